@@ -112,6 +112,12 @@ func TestDemo(t *testing.T) {
 	}
 	leftovers()
 
+	// After a slow start all acts are due at once, and no payment is old enough for drift yet.
+	d = fresh()
+	if err := d.play(ctx, d.open, d.beginLoad, d.plant); err != nil {
+		t.Errorf("with a load that has only just begun: %v\n%s", err, out)
+	}
+
 	// Who sees it fail wants to know why.
 	d = fresh()
 	if err := d.play(ctx, func(context.Context) error { return errors.New("an act failed") }); err == nil || !strings.Contains(out.String(), "databases and logs are kept: "+d.dir) {

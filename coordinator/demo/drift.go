@@ -56,18 +56,22 @@ func (d *demo) plant(ctx context.Context) error {
 	return nil
 }
 
-// loseConfirm takes the payer's confirm back, of a payment that has been confirmed by now.
-func (d *demo) loseConfirm(ctx context.Context, r *region) (*planted, error) {
-	tried := error(nil)
-	quiet := d.load.quiet(r.name)
-	for _, t := range quiet[:min(5, len(quiet))] {
-		p, err := d.world.chaos.seed(ctx, r, "--class", "D01", "--gid", t.gid, "--branch", "pay")
-		if err == nil {
-			return p, nil
+// loseConfirm takes the payer's confirm back, of a payment that has been confirmed by now. After a slow start the acts follow each
+// other without a pause, and it has to wait for one.
+func (d *demo) loseConfirm(ctx context.Context, r *region) (lost *planted, err error) {
+	err = d.poll(ctx, quietLimit, 200*time.Millisecond, func() (_ bool, err error) {
+		quiet := d.load.quiet(r.name)
+		for _, t := range quiet[:min(5, len(quiet))] {
+			if lost, err = d.world.chaos.seed(ctx, r, "--class", "D01", "--gid", t.gid, "--branch", "pay"); err == nil {
+				return true, nil
+			}
 		}
-		tried = err
+		return false, err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("no payment was found that drift could be planted in: %w", err)
 	}
-	return nil, errors.Join(errNoVictim, tried)
+	return lost, nil
 }
 
 // repair has the product find the drift, repair it, and look again; the regions go on paying.

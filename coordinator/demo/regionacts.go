@@ -2,7 +2,6 @@ package demo
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -276,5 +275,3 @@ func (d *demo) caughtUp(ctx context.Context) error {
 		}
 	}
 }
-
-var errNoVictim = errors.New("no payment was found that drift could be planted in")

@@ -272,6 +272,7 @@ func (d *demo) close() error {
 			errs = append(errs, fmt.Errorf("%s: %w: %s", what, err, p.tail()))
 		}
 	}
+	d.watch.halt() // else it tells of regions that are down, as if that were why an act has failed
 	if d.load != nil {
 		d.load.halt()
 	}
