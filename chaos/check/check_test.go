@@ -54,6 +54,8 @@ func sound() *Evidence {
 		{Region: "east", Kind: tap.Plain, Gid: "g", Branch: "pay", Op: "confirm", Slot: 7, Epoch: 101, Start: 11, End: 12, Status: 200},
 		{Region: "east", Kind: tap.Plain, Gid: "h", Branch: "pay", Op: "confirm", Slot: 7, Epoch: 202, Start: 13, End: 14, Status: 200},
 		{Region: "east", Kind: tap.Stale, Gid: "g", Branch: "pay", Op: "confirm", Slot: 7, Epoch: 101, Start: 15, End: 16, Status: 412},
+		// As a holder confirms after a forced failover.
+		{Region: "east", Kind: tap.Plain, Gid: "g", Branch: "receive", Op: "apply", Slot: 7, Epoch: 101, Start: 11, End: 12, Status: 200},
 	}
 	return e
 }
@@ -155,6 +157,10 @@ func TestEachCheckerFindsWhatItIsFor(t *testing.T) {
 		}},
 		{"I10", "another body under the same events", func(e *Evidence) { e.Decided[2].Body = "22" }},
 		{"I3", "a decision that is never finished", func(e *Evidence) { e.Decided[0].Finished = false }},
+		{"I3", "finished, and a confirm never came", func(e *Evidence) { e.Calls[0].Kind, e.Calls[0].Status = tap.Unheard, 0 }},
+		{"I3", "finished, and a confirm failed", func(e *Evidence) { e.Calls[0].Status = 500 }},
+		{"I3", "finished, and the suite alone has sent a confirm", func(e *Evidence) { e.Calls[0].Kind = tap.Stale }},
+		{"I3", "finished, and the applier alone has posted a branch", func(e *Evidence) { e.Calls[3].Epoch = appliersEpoch }},
 		{"I3", "a hold that stays", func(e *Evidence) { e.Books[0].Transfers[0].State = "pending" }},
 		{"I4", "one branch is taken back", func(e *Evidence) { e.Books[0].Transfers[1].State = "voided" }},
 		{"I4", "two journals differ", func(e *Evidence) { e.Decided[0].Phase = 6 }},

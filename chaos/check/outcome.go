@@ -10,10 +10,17 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 )
 
-const outcomesNeeded = 50
+const (
+	outcomesNeeded = 50
+	// appliersEpoch is what the applier's calls carry: less than any owner's.
+	appliersEpoch = 1
+)
 
-// terminality (I3): every transaction that a participant, a journal or a coordinator knows has ended, and every coordinator is
-// there to say so.
+// branches are those of every payment of the load.
+var branches = []string{"pay", "receive"}
+
+// terminality (I3): every transaction that a participant, a journal or a coordinator knows has ended, none before its branches
+// had, and every coordinator is there to say so.
 func terminality(v *view, r *Result) {
 	for _, gid := range v.Driven {
 		if v.asked[gid] {
@@ -43,11 +50,46 @@ func terminality(v *view, r *Result) {
 			}
 		}
 	}
+	v.drivenToTheEnd(r)
 	n := 0
 	for _, w := range v.Windows {
 		n += w.AtHeal
 	}
 	r.arm(n, 1, "transactions in flight at the healing")
+}
+
+// drivenToTheEnd holds a finished commit against the calls: each branch has answered a holder's confirm (G8). The books cannot show
+// that a holder gave up, for the applier posts what is finished in every region, the home too; a participant that keeps no copies
+// would be left with its hold.
+func (v *view) drivenToTheEnd(r *Result) {
+	if len(v.Calls) == 0 {
+		return // the drift sweep asks about rows alone
+	}
+	confirmed := map[branchKey]bool{}
+	for i := range v.Calls {
+		if c := &v.Calls[i]; c.Status == http.StatusOK && holdersConfirm(c) {
+			confirmed[branchKey{c.Gid, c.Branch}] = true
+		}
+	}
+	finished := map[string]bool{}
+	for _, d := range v.Decided {
+		if d.Finished && phaseValue(d.Phase) == history.Committed && v.asked[d.Gid] {
+			finished[d.Gid] = true
+		}
+	}
+	for _, gid := range sorted(finished) {
+		for _, branch := range branches {
+			if r.Examined++; !confirmed[branchKey{gid, branch}] {
+				r.bad("%s is finished as a commit, and no participant has answered a confirm of its %s", gid, branch)
+			}
+		}
+	}
+}
+
+// holdersConfirm says that a slot's holder sent the call to confirm a branch. After a forced failover it sends apply in confirm's
+// place (ADR 9), under its own epoch. Stale calls are the suite's.
+func holdersConfirm(c *tap.Call) bool {
+	return c.Kind != tap.Stale && (c.Op == "confirm" || c.Op == "apply" && c.Epoch > appliersEpoch)
 }
 
 // atomic (I4): no transaction has one branch posted and another taken back, and what was done is what was decided.
@@ -106,7 +148,7 @@ func acknowledged(v *view, r *Result) {
 			}
 			for i, b := range v.Books {
 				n := 0
-				for _, branch := range []string{"pay", "receive"} {
+				for _, branch := range branches {
 					for _, t := range v.transfers[i][branchKey{gid, branch}] {
 						if t.State == "posted" {
 							n++

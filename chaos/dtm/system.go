@@ -369,9 +369,6 @@ var lacks = map[string]string{
 // Read gathers what is left: both databases as one book, and each transaction as DTM's query answers.
 func (s *System) Read(ctx context.Context, e *check.Evidence, dir string) error {
 	e.Lacks, e.LateAnswer = lacks, http.StatusOK
-	for _, r := range s.d.Regions {
-		e.Calls = append(e.Calls, r.Tap.Calls()...)
-	}
 	whole, err := s.book(ctx)
 	if err != nil {
 		return err
@@ -386,6 +383,9 @@ func (s *System) Read(ctx context.Context, e *check.Evidence, dir string) error 
 		if v.known() {
 			e.Decided = append(e.Decided, check.Decided{Region: "DTM", Gid: v.Gid, Phase: v.phase(), Finished: v.ended()})
 		}
+	}
+	for _, r := range s.d.Regions { // last: what has ended has had its calls
+		e.Calls = append(e.Calls, r.Tap.Calls()...)
 	}
 	return history.Save(filepath.Join(dir, "dtm.jsonl"), all)
 }

@@ -179,7 +179,6 @@ func (r *running) read(ctx context.Context) (*check.Evidence, error) {
 	e := r.gathered()
 	var err error
 	for _, region := range r.d.Regions {
-		e.Calls, e.Repairs = append(e.Calls, region.Tap.Calls()...), append(e.Repairs, region.Tap.Repairs()...)
 		if r.d.Foreign {
 			e.Books = append(e.Books, check.Book{Region: region.Name})
 			continue
@@ -189,6 +188,9 @@ func (r *running) read(ctx context.Context) (*check.Evidence, error) {
 	}
 	var jerr error
 	e.Decided, e.Events, jerr = r.journals(ctx)
+	for _, region := range r.d.Regions { // after the journals: what is finished there has had its calls
+		e.Calls, e.Repairs = append(e.Calls, region.Tap.Calls()...), append(e.Repairs, region.Tap.Repairs()...)
+	}
 	if r.d.Foreign {
 		var berr error
 		e.Foreign, e.Deposit = true, proc.Deposit
