@@ -50,6 +50,8 @@ func (f *Finding) Options() []string {
 		return []string{Accept, Confirm}
 	case f.Class == LostCancel && f.Repair == "":
 		return []string{Accept, Cancel}
+	case f.Unproven && f.lostEffect() != "":
+		return []string{Accept, f.lostEffect()}
 	case f.Class == PhantomHold:
 		return []string{Accept, Cancel} // no barrier knows its try: a confirm would post what nobody has checked
 	case (f.Class == TxMissing || f.Class == StatusFlipped) && f.ofHold():
@@ -80,6 +82,9 @@ func (r *Reconciler) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding,
 	case f.Class == NeverTried, f.Class == SetBack, f.Class == LostConfirm, f.Class == LostCancel:
 		status = Repaired
 		outcome, err = r.asDecided(ctx, f)
+	case f.Class == EffectMissing:
+		status = Repaired
+		outcome, err = r.atParticipant(ctx, f, "/lockstep/restore")
 	default:
 		status = Repaired
 		outcome, err = r.end(ctx, f, d.What)

@@ -195,19 +195,28 @@ func (f *Finding) proposes(repair string, evidence any) {
 
 const unprovenText = "; no chain proves the record that says so"
 
-// unproven leaves a call that was lost to a person where no chain proves the record that says so: money would move by what anybody may
+// unproven leaves a call, or an effect, that was lost to a person where no chain proves the record that says so: money would move by what anybody may
 // have written into the journal, and a copy has nothing else to hold it against.
 func (f *Finding) unproven() {
-	if f.Class != LostConfirm && f.Class != LostCancel && f.Class != NeverTried {
+	if f.Class != LostConfirm && f.Class != LostCancel && f.Class != NeverTried && f.lostEffect() == "" {
 		return
 	}
 	f.Unproven = true
 	f.Text += unprovenText
-	if f.Repair == "" {
-		return
+	if f.Repair != "" && f.Class != EffectMissing {
+		f.Evidence, _ = json.Marshal(map[string]json.RawMessage{"resend": f.Evidence}) // it was just made
 	}
 	f.Repair = ""
-	f.Evidence, _ = json.Marshal(map[string]json.RawMessage{"resend": f.Evidence}) // it was just made
+}
+
+// lostEffect is the operation that a finding would have done again from the record's payload; "" where there is none. Rows that are set
+// right are not that: the try's digest proves them.
+func (f *Finding) lostEffect() string {
+	var e restore
+	if f.Class != EffectMissing || json.Unmarshal(f.Evidence, &e) != nil {
+		return ""
+	}
+	return e.Op
 }
 
 // posted judges a branch that all have as confirmed: whether its rows are what its payload says, once. Where the participant

@@ -166,6 +166,39 @@ func TestARecordThatNoChainProvesMovesNoMoney(t *testing.T) {
 	}
 }
 
+// TestABarrierRowProvesNoAmount: beside the forged record somebody writes its confirm into the barrier, so that it looks like an effect
+// that the books have lost. What it would post stands in that record alone.
+func TestABarrierRowProvesNoAmount(t *testing.T) {
+	a, _ := arbitertest.Start(t)
+	p := newPair(t, 40, 0)
+	p.copied()
+	b, r := bare(p, false)
+	forger := sample.Maker{Epoch: 101}
+	if err := p.west.j.Append(t.Context(), []engine.Row{forger.Row(sample.Payment{Gid: "{t0}forged", BegunAt: base + 50})}); err != nil {
+		t.Fatal(err)
+	}
+	b.has["{t0}forged 01"] = inspected{Ops: map[string]string{"confirm": "confirm"}, Books: &booked{}}
+	rep, err := r.Detect(t.Context(), base, base+1_000_000)
+	if err != nil {
+		t.Fatal(err)
+	}
+	list, err := Save(t.Context(), a, rep.Findings, time.Now())
+	i := slices.IndexFunc(list, func(f Finding) bool { return f.Class == EffectMissing })
+	if err != nil || i < 0 {
+		t.Fatalf("it is not found: %+v, %v", list, err)
+	}
+	f := &list[i]
+	if f.Repair != "" || !slices.Equal(f.Options(), []string{Accept, Confirm}) {
+		t.Fatalf("its repair is %q, and a person may %v", f.Repair, f.Options())
+	}
+	var sent []string
+	r.HTTP = &http.Client{Transport: heard{nil, &sent}}
+	err = r.Decide(t.Context(), a, f, Decision{What: Confirm, Reason: "the client was told so", Who: "ann"})
+	if err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/lockstep/restore") {
+		t.Errorf("a person has it done: %q, %v", sent, err)
+	}
+}
+
 // hiccup is a region that leaves questions for records unanswered.
 type hiccup struct{ *pair }
 
