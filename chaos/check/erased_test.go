@@ -75,3 +75,29 @@ func TestWhatWentWithARegionsDisks(t *testing.T) {
 		}
 	}
 }
+
+// TestWhatAnHeirCannotConfirm: its record of a transaction in doubt has the surviving branches alone. The others are posted by the region
+// that returns, or never where its disks are gone.
+func TestWhatAnHeirCannotConfirm(t *testing.T) {
+	postedAt := func(at int64) func(*Evidence) {
+		return func(e *Evidence) { e.Calls[3].Epoch, e.Calls[3].Start = appliersEpoch, at }
+	}
+	for _, c := range []struct {
+		what   string
+		change func(*Evidence)
+		want   Verdict
+	}{
+		{"given up, and committed on an operator's word", func(e *Evidence) {
+			e.Decided = append(e.Decided, Decided{Region: "west", Gid: "l", Phase: 5, Finished: true})
+		}, Passed},
+		{"posted from the record at the return", postedAt(50), Passed},
+		{"posted by the applier alone, before the loss", postedAt(20), Failed},
+		{"posted by the applier alone, when all was over", postedAt(101), Failed},
+	} {
+		e := rebuilt()
+		c.change(e)
+		if r := find(t, All(e, nil), "I3"); r.Verdict() != c.want {
+			t.Errorf("%s: %s, %v", c.what, r.Verdict(), r.Violations)
+		}
+	}
+}

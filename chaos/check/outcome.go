@@ -67,13 +67,13 @@ func (v *view) drivenToTheEnd(r *Result) {
 	}
 	confirmed := map[branchKey]bool{}
 	for i := range v.Calls {
-		if c := &v.Calls[i]; c.Status == http.StatusOK && holdersConfirm(c) {
+		if c := &v.Calls[i]; c.Status == http.StatusOK && v.confirms(c) {
 			confirmed[branchKey{c.Gid, c.Branch}] = true
 		}
 	}
 	finished := map[string]bool{}
 	for _, d := range v.Decided {
-		if d.Finished && phaseValue(d.Phase) == history.Committed && v.asked[d.Gid] {
+		if d.Finished && phaseValue(d.Phase) == history.Committed && v.asked[d.Gid] && !v.givenUp[d.Gid] {
 			finished[d.Gid] = true
 		}
 	}
@@ -86,10 +86,13 @@ func (v *view) drivenToTheEnd(r *Result) {
 	}
 }
 
-// holdersConfirm says that a slot's holder sent the call to confirm a branch. After a forced failover it sends apply in confirm's
-// place (ADR 9), under its own epoch. Stale calls are the suite's.
-func holdersConfirm(c *tap.Call) bool {
-	return c.Kind != tap.Stale && (c.Op == "confirm" || c.Op == "apply" && c.Epoch > appliersEpoch)
+// confirms says that a call was sent to end a branch of a commit. After a forced failover an apply may be that (ADR 9): the heir's, under
+// its own epoch, or the returning region's, which posts what its record alone has as the applier does. Stale calls are the suite's.
+func (v *view) confirms(c *tap.Call) bool {
+	if c.Op != "apply" {
+		return c.Op == "confirm" && c.Kind != tap.Stale
+	}
+	return c.Epoch > appliersEpoch || slices.ContainsFunc(v.Windows, func(w Window) bool { return w.Lost && c.Start >= w.Injected && c.Start <= w.Healed })
 }
 
 // atomic (I4): no transaction has one branch posted and another taken back, and what was done is what was decided.

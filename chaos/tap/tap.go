@@ -37,6 +37,9 @@ const (
 // Mend is the operation of a repair, which is written down only where a trap loses its answer.
 const Mend = "mend"
 
+// settlePath is where a branch whose record is lost is confirmed or cancelled by its name: a branch call like any other.
+const settlePath = "/lockstep/settle"
+
 // Call is one call of a branch.
 type Call struct {
 	Region       string `json:"region"`
@@ -192,7 +195,7 @@ func (t *Tap) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	req := &request{method: r.Method, path: r.URL.RequestURI(), header: r.Header.Clone(), body: body}
 	q := r.URL.Query()
 	req.call = Call{Region: t.Region, Kind: Plain, Gid: q.Get("gid"), Branch: q.Get("branch_id"), Op: q.Get("op")}
-	if req.call.Gid == "" || strings.HasPrefix(r.URL.Path, "/lockstep/") {
+	if req.call.Gid == "" || strings.HasPrefix(r.URL.Path, "/lockstep/") && r.URL.Path != settlePath {
 		t.relay(w, r, req)
 		return
 	}

@@ -122,3 +122,17 @@ func TestWhatWasKeptIsSentAgain(t *testing.T) {
 		t.Errorf("%d, %v, %d calls", n, err, p.count("g/confirm"))
 	}
 }
+
+func TestABranchThatIsEndedByItsNameIsWrittenDown(t *testing.T) {
+	k, _ := newTap(t)
+	for _, path := range []string{settlePath, "/lockstep/fence"} {
+		resp, err := http.Post(k.URL()+path+"?gid=g&branch_id=pay&op=confirm", "", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+	}
+	if calls := k.Calls(); len(calls) != 1 || calls[0].Key() != "g/pay" || calls[0].Status != http.StatusOK {
+		t.Errorf("%+v", calls)
+	}
+}
