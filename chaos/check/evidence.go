@@ -106,6 +106,8 @@ type Window struct {
 	Crash    bool   `json:"crash"`          // a process died at the injection
 	Drift    bool   `json:"drift"`          // money was altered behind the product's back, and had been repaired at the healing
 	Lost     bool   `json:"lost,omitempty"` // a region's slots were taken by force, and it returned
+	// Exposure is what the accounts of that region were let spend meanwhile; nil: nothing.
+	Exposure *Exposure `json:"exposure,omitempty"`
 	// Erased is the region whose disks were gone when it returned; "" for none. Gone is when the last of its processes was dead.
 	Erased   string `json:"erased,omitempty"`
 	Gone     int64  `json:"gone,omitempty"`

@@ -47,6 +47,11 @@ func conservation(v *view, r *Result) {
 		}
 	}
 	r.arm(judged, snapshotsNeeded, "snapshots")
+	for _, w := range v.Windows {
+		if w.Exposure != nil {
+			v.withinExposure(w.Exposure, r)
+		}
+	}
 }
 
 // passes says that an account is what money passes over between wallets.

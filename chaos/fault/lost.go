@@ -38,7 +38,8 @@ func (l Lost) Inject(ctx context.Context, e Env) (Active, error) {
 }
 
 func newLost(l Lost, e Env) *lost {
-	return &lost{l: l, e: e, settled: map[string]bool{}, gone: &gone{f: Region().(Nodes), e: e, nodes: Region().(Nodes).Pick(e.Deployment), owned: int64(len(e.Log.Flying()))}}
+	return &lost{l: l, e: e, atRisk: []string{"--at-risk", "block"}, settled: map[string]bool{},
+		gone: &gone{f: Region().(Nodes), e: e, nodes: Region().(Nodes).Pick(e.Deployment), owned: int64(len(e.Log.Flying()))}}
 }
 
 // lose kills everything of the region, and has its slots taken.
@@ -53,8 +54,8 @@ func (a *lost) lose(ctx context.Context) error {
 
 // take has the region's slots taken by force; the tool is killed after each of its steps.
 func (a *lost) take(ctx context.Context) (err error) {
-	a.kills, err = a.e.stepwise(ctx, a.heir(), 30*time.Second, "failover", "--from", a.lost().Name, "--to", a.heir().Name, "--fenced-by", "power", "--at-risk", "block", "--plan", "any",
-		"--confirm-region", a.lost().Name, "--why", "the suite has killed it")
+	args := []string{"--from", a.lost().Name, "--to", a.heir().Name, "--fenced-by", "power", "--plan", "any", "--confirm-region", a.lost().Name, "--why", "the suite has killed it"}
+	a.kills, err = a.e.stepwise(ctx, a.heir(), 30*time.Second, "failover", append(args, a.atRisk...)...)
 	return err
 }
 
@@ -65,6 +66,8 @@ type lost struct {
 	dead  int64 // when all of the region was
 	kills int   // of the tool, on its way
 	home  int   // kills of the one that took them home
+	// atRisk are the flags that say what the accounts of the lost region may spend.
+	atRisk []string
 	// settled are the transactions that only a person could settle.
 	settled map[string]bool
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
@@ -31,14 +32,42 @@ func (d *Deployment) accounts(ctx context.Context) error {
 			d.currency[id] = Currencies[len(*into)%2]
 		}
 		*into = append(*into, id)
-		d.Opened[d.currency[id]] += Deposit
-		for _, r := range d.Regions {
-			if err := d.openAccount(ctx, r, id); err != nil {
-				return err
-			}
+		if err := d.openEverywhere(ctx, id); err != nil {
+			return err
 		}
 	}
 	d.Regions[0].Accounts, d.Regions[1].Accounts = append(moving, staying...), west
+	if d.cfg.Reserve {
+		return d.reserve(ctx)
+	}
+	return nil
+}
+
+// Reserved are accounts that no load touches, so that a fault knows what they have: Deposit each, in the first currency. Spender and
+// Payee have their home in the first region, Suspense in the second.
+type Reserved struct{ Spender, Payee, Suspense string }
+
+func (d *Deployment) reserve(ctx context.Context) (err error) {
+	open := func(name string, region int) string {
+		id := name
+		for i := 0; slot.Of(id)%2 != region; i++ {
+			id = fmt.Sprint(name, i)
+		}
+		d.currency[id] = Currencies[0]
+		err = errors.Join(err, d.openEverywhere(ctx, id))
+		return id
+	}
+	d.Reserved = &Reserved{Spender: open("spender", 0), Payee: open("payee", 0), Suspense: open("suspense", 1)}
+	return err
+}
+
+func (d *Deployment) openEverywhere(ctx context.Context, id string) error {
+	d.Opened[d.currency[id]] += Deposit
+	for _, r := range d.Regions {
+		if err := d.openAccount(ctx, r, id); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

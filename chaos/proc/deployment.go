@@ -55,6 +55,8 @@ type Config struct {
 	// Wallets are the databases of the regions' wallets; empty: SQLite. Barriers are the schemas of their barriers, which must
 	// differ where both are on one MySQL or MariaDB server; empty: the default.
 	Wallets, Barriers [2]string
+	// Reserve opens Deployment.Reserved too.
+	Reserve bool
 	// Brokers puts a link between the coordinators of each region and its own broker.
 	Brokers bool
 	// Volumes names those of the first region's parts (Wallet, Coordinator, Broker) whose data are on volumes of their own, so
@@ -133,6 +135,8 @@ type Deployment struct {
 	// Links between the regions, by name: east-west/grpc is how east reaches west.
 	Links  []*netproxy.Link
 	Opened map[string]int64 // money that there is, by currency
+	// Reserved is nil without Config.Reserve.
+	Reserved *Reserved
 	// Participant is what keeps the accounts. Foreign says that it is not our wallet: nobody knows its tables.
 	Participant *Participant
 	Foreign     bool

@@ -46,6 +46,8 @@ func (r *running) lacks() string {
 	switch {
 	case r.o.Participant != nil && (r.s.Drift || r.s.Own != OnSQLite || r.s.Files || len(r.s.Volumes) > 0):
 		return "it alters or cuts off tables of our wallets, and another participant runs"
+	case r.o.Participant != nil && r.s.AtRisk:
+		return "what went past a limit is read from tables of our wallets, and another participant runs"
 	case r.s.Previous && !there(r.o.Previous, "lockstep"):
 		return "it runs the version before beside this one, and there is none: --previous DIR (deploy/dev/previous.sh DIR builds it, where the clone has it)"
 	case r.s.Files && r.wallets() != "":

@@ -59,6 +59,7 @@ func Nightly() []Scenario {
 		{ID: "K6", Title: "the end of an etcd member's log or database cut off: it gets it from the others, or is replaced", Fault: fault.Truncated{}, Hold: time.Second, Arms: armed("I3", "I8"), Pair: true, Three: true, Crash: true},
 		{ID: "O1", Title: "a member of a region's etcd lost with its disk, and replaced", Fault: fault.Replaced{}, Hold: time.Second, Arms: armed("I3"), Pair: true, Three: true},
 		{ID: "O2", Title: "a member of a region's etcd that lags, and gets a snapshot", Fault: fault.Lagging{}, Hold: 500 * time.Millisecond, Arms: armed("I3"), Pair: true, Three: true},
+		{ID: "O3-at-risk", Title: "a region lost whose accounts may spend up to a cap; what one spends twice is settled through suspense", Fault: fault.Overspent{}, Hold: time.Second, Arms: armed("I3", "I8"), Crash: true, Lost: true, AtRisk: true},
 		{ID: "O4", Title: "a region lost with its disks, failed over by force, rebuilt from nothing, and failed back", Fault: fault.Rebuilt{}, Hold: 2 * time.Second, Arms: armed("I3", "I8"), Crash: true, Lost: true, Files: true},
 		{ID: "K9-head", Title: "a topic truncated before it was read", Fault: fault.HeadLost(), Hold: time.Second, Arms: armed("I3", "I9", "I10")},
 		{ID: "K9-tail", Title: "a broker on the data of a while ago", Fault: fault.TailLost(), Hold: time.Second, Arms: armed("I3", "I9", "I10")},

@@ -156,7 +156,7 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	if r.o.System != nil {
 		return r.playOther(ctx)
 	}
-	cfg := proc.Config{Bin: r.o.Bin, Env: r.o.Env, Pair: r.s.Pair, Three: r.s.Three, Five: r.s.Five, Brokers: r.s.Brokers, Clocks: r.s.Clocks, Volumes: r.volumes(), Syncs: r.s.Syncs, Participant: r.o.Participant, Currencies: true, Now: r.log.Now}
+	cfg := proc.Config{Bin: r.o.Bin, Env: r.o.Env, Pair: r.s.Pair, Three: r.s.Three, Five: r.s.Five, Brokers: r.s.Brokers, Reserve: r.s.AtRisk, Clocks: r.s.Clocks, Volumes: r.volumes(), Syncs: r.s.Syncs, Participant: r.o.Participant, Currencies: true, Now: r.log.Now}
 	if r.s.Previous {
 		cfg.Previous = r.o.Previous
 	}
@@ -383,6 +383,9 @@ func (r *running) heal(ctx context.Context, active fault.Active) error {
 	}); ok {
 		r.win.Erased, r.win.Gone = g.Erased()
 		r.givenUp = g.GivenUp()
+	}
+	if x, ok := active.(interface{ Exposure() *check.Exposure }); ok {
+		r.win.Exposure = x.Exposure()
 	}
 	if s, ok := active.(interface{ Faults() int }); ok {
 		r.win.Faults = s.Faults()

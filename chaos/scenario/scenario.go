@@ -49,6 +49,8 @@ type Scenario struct {
 	Drift bool
 	// Lost: a region's slots are taken by force, and it returns.
 	Lost bool
+	// AtRisk: its accounts may spend meanwhile, and the fault needs some that the load leaves alone.
+	AtRisk bool
 	// Previous has the first region's coordinators start on the version before.
 	Previous bool
 	// Files wants all of the regions' data in files: it erases them.

@@ -259,15 +259,19 @@ func (s *lane) tx(p *Operation) client.Tx {
 	if p.Global {
 		durability = client.Global
 	}
-	return client.Tx{Gid: p.Gid, Branches: []client.Branch{s.branch("pay", p.From, p.Amount), s.branch("receive", p.To, p.Amount)}, Options: client.Options{
+	return client.Tx{Gid: p.Gid, Branches: Branches(s.d, p.From, p.To, p.Amount), Options: client.Options{
 		Timeout: s.o.Timeout, RequestTimeout: s.o.TryLimit, RetryInterval: 100 * time.Millisecond, RetryLimit: s.o.RetryLimit, Durability: durability,
 	}}
 }
 
-func (l *Load) branch(op, account string, amount int64) client.Branch {
-	const at = "lockstep://wallet"
-	p := l.d.Participant.Of(op)
-	return client.Branch{ID: op, Account: account, Try: at + p.Try, Confirm: at + p.Confirm, Cancel: at + p.Cancel, Payload: l.d.Body(account, amount)}
+// Branches are the two of a payment, pay and receive; amount is in minor units.
+func Branches(d *proc.Deployment, from, to string, amount int64) []client.Branch {
+	branch := func(op, account string) client.Branch {
+		const at = "lockstep://wallet"
+		p := d.Participant.Of(op)
+		return client.Branch{ID: op, Account: account, Try: at + p.Try, Confirm: at + p.Confirm, Cancel: at + p.Cancel, Payload: d.Body(account, amount)}
+	}
+	return []client.Branch{branch("pay", from), branch("receive", to)}
 }
 
 func (s *lane) client(p *Operation) *client.Client {

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/mutant"
 )
 
 // This file is what an account may do whose region was lost (ADR 9). The policy comes with the branch call (barrier.Policy)
@@ -63,6 +64,9 @@ func (l *Ledger) countOne(ctx context.Context, tx *sql.Tx, id, account string, m
 	fresh, err := changed(ctx, tx, l.insertNew("at_risk_debit (id, account, epoch, amount) VALUES (?, ?, ?, ?)", "id, account", "id"), id, account, p.Since, minor)
 	if err != nil || !fresh {
 		return err
+	}
+	if mutant.On(mutant.CapForgetsDebits) && minor <= p.Cap {
+		return nil
 	}
 	ok, err := changed(ctx, tx, l.q("UPDATE {p}at_risk SET used = used + ? WHERE account = ? AND epoch = ? AND used <= ?"), minor, account, p.Since, p.Cap-minor)
 	if err != nil || ok {

@@ -22,6 +22,8 @@ const (
 	CancelWithoutBarrier = "cancel-without-barrier"
 	// NoSuspensionCheck takes a try that comes after its cancel.
 	NoSuspensionCheck = "no-suspension-check"
+	// CapForgetsDebits holds each debit of a lost region's account against the cap by itself, as if there had been none before.
+	CapForgetsDebits = "cap-forgets-debits"
 	// AckBeforeFsync answers before what it has written to SQLite is on the disk.
 	AckBeforeFsync = "ack-before-fsync"
 )

@@ -244,6 +244,7 @@ var sweepArgs = []string{"--drift-seeds", "2", "--quiet-control", "0", "--drift-
 var furtherMutants = []mutation{
 	{"skip-balance-check", "M2", []string{"I2"}, nil},
 	{"wrong-sign", "M2", []string{"I1"}, nil},
+	{"cap-forgets-debits", "O3-at-risk", []string{"I1"}, nil},
 	{"float-rounding", "M2", []string{"I6"}, nil},
 	{"timeout-cancels-after-decision", "M2", []string{"I4"}, nil},
 	{"stale-replica-read", "M2", []string{"I14"}, nil},
