@@ -146,6 +146,9 @@ func One(w io.Writer, s *scenario.Result) {
 	fmt.Fprintf(w, "  fault: %s\n  healed: %s\n", s.Effective.What, s.Recovered.What)
 	fmt.Fprintf(w, "  load: %d operations, %d unknown, %d in flight at the injection, %.0f/s before, %.0f/s after (back in %.1f s); %.0f s in all\n",
 		s.Ops, s.Unknown, s.InFlight, s.Rate, s.RateAfter, s.Back, s.Seconds)
+	if s.HostSlowdown >= 1.01 {
+		fmt.Fprintf(w, "  host: its cores were %.2f times slower after the fault than before, and so much less was wanted\n", s.HostSlowdown)
+	}
 	if s.Times != nil {
 		fmt.Fprintf(w, "  %s\n", Felt(s.Times))
 	}

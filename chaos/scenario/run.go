@@ -56,6 +56,9 @@ type running struct {
 	plan  *Schedule
 	// crashes are those that a fault made one after another, within win.
 	crashes []check.Window
+	// host is how fast the cores are; costBefore is what it said while the rate before the fault was taken.
+	host       yardstick
+	costBefore time.Duration
 
 	mu     sync.Mutex
 	snaps  []check.Snapshot
@@ -230,6 +233,7 @@ func (r *running) underLoad(ctx context.Context) error {
 	r.before = r.terms(ctx)
 	stop := r.snapshots(ctx)
 	defer stop()
+	defer r.followHost(ctx)()
 	if r.o.Schedule != nil {
 		return r.again(ctx, load)
 	}
@@ -289,7 +293,7 @@ func (r *running) warm(ctx context.Context) error {
 	for end := time.Now().Add(5 * time.Second); len(r.log.Flying()) < inFlightNeeded && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
-	r.res.Rate = history.Rate(r.log.Ops(), from, r.log.Now())
+	r.res.Rate, r.costBefore = history.Rate(r.log.Ops(), from, r.log.Now()), r.host.cost(from, r.log.Now())
 	if r.res.Rate < need {
 		r.res.inconclusive("%.0f decisions a second before the fault, %.0f are needed", r.res.Rate, need)
 	}
@@ -331,20 +335,27 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 		if whole {
 			r.res.RateAfter = max(r.res.RateAfter, history.Rate(r.log.Ops(), now-1e9, now))
 		}
-		back := whole && r.res.RateAfter >= rateBack*r.res.Rate
+		want := r.rateWanted(now)
+		back := whole && r.res.RateAfter >= want
 		if r.res.Back > afterMin.Seconds() && (r.o.Brief || back && r.enough()) {
 			return nil
 		}
-		if late := r.res.Back > r.scaled(backLimit).Seconds(); late && r.res.RateAfter >= r.wanted(rateBack*r.res.Rate) {
+		if late := r.res.Back > r.scaled(backLimit).Seconds(); late && r.res.RateAfter >= r.wanted(want) {
 			return nil // what was too little is for the arming conditions to say
 		} else if late {
-			r.res.inconclusive("%.0f decisions a second at most within %.0f s of the healing, %.0f before the fault", r.res.RateAfter, r.res.Back, r.res.Rate)
+			r.res.inconclusive("%.0f decisions a second at most within %.0f s of the healing, %.0f before the fault, %.0f wanted", r.res.RateAfter, r.res.Back, r.res.Rate, want)
 			return nil
 		}
 		if !sleep(ctx, 200*time.Millisecond) {
 			return ctx.Err()
 		}
 	}
+}
+
+// rateWanted is how many decisions a second are a load that is back, on cores as they have been since the healing, which it notes.
+func (r *running) rateWanted(now int64) float64 {
+	r.res.HostSlowdown = r.host.slowdown(r.costBefore, r.win.Healed, now)
+	return rateBack * r.res.Rate / r.res.HostSlowdown
 }
 
 // struck notes the crashes that a fault made one after another.
@@ -430,52 +441,4 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	case <-time.After(d):
 		return true
 	}
-}
-
-// snapshots looks at the books and the journals until it is stopped.
-func (r *running) snapshots(ctx context.Context) (stop func()) {
-	if r.o.System != nil {
-		return r.otherSnapshots(ctx)
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	var wg sync.WaitGroup
-	for _, region := range r.d.Regions {
-		wg.Go(func() {
-			for sleep(ctx, snapshotEvery) {
-				s, err := check.ReadSnapshot(ctx, region.Name, region.DB, r.log.Now)
-				if err != nil {
-					continue // the arming condition counts those that came
-				}
-				r.mu.Lock()
-				r.snaps = append(r.snaps, s)
-				r.mu.Unlock()
-			}
-		})
-		wg.Go(func() {
-			for rest := glimpseEvery; !r.d.Foreign && sleep(ctx, rest); {
-				began := time.Now()
-				g, err := check.ReadGlimpse(ctx, region.Name, region.DB, region.Barrier, r.log.Now)
-				rest = max(glimpseEvery, glimpseShare*time.Since(began))
-				if err != nil {
-					continue // a database that a fault keeps away has the same branches afterwards
-				}
-				r.mu.Lock()
-				r.seen = append(r.seen, g)
-				r.mu.Unlock()
-			}
-		})
-		wg.Go(func() {
-			seen := map[[2]int64]check.Reach{}
-			for sleep(ctx, reachEvery) {
-				now, err := check.ReadReaches(ctx, region.Name, region.Journal, r.log.Now)
-				if err != nil {
-					continue
-				}
-				r.mu.Lock()
-				r.reach = append(r.reach, check.Moved(seen, now)...)
-				r.mu.Unlock()
-			}
-		})
-	}
-	return func() { cancel(); wg.Wait() }
 }

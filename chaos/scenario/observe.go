@@ -1,0 +1,71 @@
+package scenario
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/check"
+)
+
+// This file is what is looked at while the load runs.
+
+// followHost has the yardstick take samples until it is stopped.
+func (r *running) followHost(ctx context.Context) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		if err := r.host.follow(ctx, r.log.Now); err != nil {
+			r.o.Say("%s: rates are compared as if the host's speed did not change: %v", r.s.ID, err)
+		}
+	})
+	return func() { cancel(); wg.Wait() }
+}
+
+// snapshots looks at the books and the journals until it is stopped.
+func (r *running) snapshots(ctx context.Context) (stop func()) {
+	if r.o.System != nil {
+		return r.otherSnapshots(ctx)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	for _, region := range r.d.Regions {
+		wg.Go(func() {
+			for sleep(ctx, snapshotEvery) {
+				s, err := check.ReadSnapshot(ctx, region.Name, region.DB, r.log.Now)
+				if err != nil {
+					continue // the arming condition counts those that came
+				}
+				r.mu.Lock()
+				r.snaps = append(r.snaps, s)
+				r.mu.Unlock()
+			}
+		})
+		wg.Go(func() {
+			for rest := glimpseEvery; !r.d.Foreign && sleep(ctx, rest); {
+				began := time.Now()
+				g, err := check.ReadGlimpse(ctx, region.Name, region.DB, region.Barrier, r.log.Now)
+				rest = max(glimpseEvery, glimpseShare*time.Since(began))
+				if err != nil {
+					continue // a database that a fault keeps away has the same branches afterwards
+				}
+				r.mu.Lock()
+				r.seen = append(r.seen, g)
+				r.mu.Unlock()
+			}
+		})
+		wg.Go(func() {
+			seen := map[[2]int64]check.Reach{}
+			for sleep(ctx, reachEvery) {
+				now, err := check.ReadReaches(ctx, region.Name, region.Journal, r.log.Now)
+				if err != nil {
+					continue
+				}
+				r.mu.Lock()
+				r.reach = append(r.reach, check.Moved(seen, now)...)
+				r.mu.Unlock()
+			}
+		})
+	}
+	return func() { cancel(); wg.Wait() }
+}
