@@ -107,9 +107,9 @@ CHAOS_OUT ?= chaos-out
 CHAOS_ARGS ?=
 
 .PHONY: chaos
-chaos: devctl build lockstep-chaos ## the chaos suite's pull-request set on real processes, at most 12 minutes, then eight mutants that it must find; reports in CHAOS_OUT (docs/chaos.md)
+chaos: devctl build lockstep-chaos ## the chaos suite's pull-request set on real processes, at most 12 minutes, then nine mutants that it must find; reports in CHAOS_OUT (docs/chaos.md)
 	@bin/devctl run -- bin/lockstep-chaos run --out $(CHAOS_OUT) --budget 11m40s --strict $(CHAOS_ARGS)
-	@bin/devctl run -- $(GO) test -tags servers -count 1 -timeout 10m -run TestItProvesItself ./chaos/cmd/lockstep-chaos
+	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run -- $(GO) test -tags servers -count 1 -timeout 10m -run 'TestItProvesItself|TestFurtherMutants/look-ends-too-early' ./chaos/cmd/lockstep-chaos
 
 .PHONY: chaos-nightly
 chaos-nightly: devctl build lockstep-chaos ## the chaos suite's nightly set, beyond the pull-request set; reports in CHAOS_OUT

@@ -46,9 +46,9 @@ func suite(t *testing.T, args ...string) (int, *report.Run) {
 func suiteIn(t *testing.T, dir string, args ...string) (int, *report.Run) {
 	t.Helper()
 	var out bytes.Buffer
-	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 6*time.Minute)
 	defer cancel()
-	code := run(ctx, append([]string{"run", "--out", dir, "--budget", "150s", "--shared"}, args...), &out, &out)
+	code := run(ctx, append([]string{"run", "--out", dir, "--budget", "330s", "--shared"}, args...), &out, &out)
 	t.Log(out.String())
 	r, err := report.Load(dir)
 	if err != nil {
