@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -21,6 +22,9 @@ type Late interface {
 
 // reasonBytesMax bounds a reason.
 const reasonBytesMax = 500
+
+// errUnposted is no refusal: the operator's word has been taken.
+var errUnposted = errors.New("it is committed, and not all of it is posted yet; pay an account that lacks the money from suspense, and repeat the command")
 
 // resolve ends a transaction in doubt on an operator's word, or takes over one that a lost region had committed.
 func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
@@ -42,7 +46,13 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	rep, err := s.resolved(r.Context(), txn.Gid(gid), word == "commit", "operator: "+reason)
-	AuditOf(r.Context(), s.Log, "resolve", err, "gid", gid, "decision", word, "reason", reason)
+	on := []any{"gid", gid, "decision", word, "reason", reason}
+	if errors.Is(err, errUnposted) {
+		AuditOf(r.Context(), s.Log, "resolve", nil, append(on, "waits", err)...)
+		writeError(w, http.StatusServiceUnavailable, &Error{Code: "unavailable", Text: err.Error(), Next: "lockstep tx list --stuck"})
+		return
+	}
+	AuditOf(r.Context(), s.Log, "resolve", err, on...)
 	if err != nil {
 		refused(w, gid, err)
 		return
@@ -64,6 +74,8 @@ func (s *Server) resolved(ctx context.Context, gid txn.Gid, commit bool, reason 
 	}
 	late, lerr := s.Late.Record(ctx, gid)
 	switch {
+	case lerr != nil && !unknown:
+		return rep, fmt.Errorf("%w: %w", errUnposted, lerr)
 	case lerr != nil:
 		return rep, lerr
 	case late == nil:
@@ -76,7 +88,10 @@ func (s *Server) resolved(ctx context.Context, gid txn.Gid, commit bool, reason 
 		}
 	}
 	// The lost region's record may have branches that nobody here knew of, and an account of it may have no money any more.
-	return rep, s.Late.Post(ctx, late)
+	if err := s.Late.Post(ctx, late); err != nil {
+		return rep, fmt.Errorf("%w: %w", errUnposted, err)
+	}
+	return rep, nil
 }
 
 // contradicted is why a transaction is not to be committed: a record of it is here, the lost region's as a rule, that is aborted. Its

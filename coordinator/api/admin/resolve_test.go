@@ -21,10 +21,11 @@ type lateOf struct {
 	tx     *record.Tx
 	err    error
 	posted int
+	waits  error // what a posting ends with
 }
 
 func (l *lateOf) Record(context.Context, txn.Gid) (*record.Tx, error) { return l.tx, l.err }
-func (l *lateOf) Post(context.Context, *record.Tx) error              { l.posted++; return nil }
+func (l *lateOf) Post(context.Context, *record.Tx) error              { l.posted++; return l.waits }
 
 // TestResolvingIsAudited: who ended a transaction in doubt, how and on whose word is in the log, also where it was refused; what was
 // not understood ended nothing.
@@ -117,5 +118,22 @@ func TestACommitThatTheLostRegionHadAbortedPostsNothing(t *testing.T) {
 				t.Errorf("it does not say why: %s", w.Body)
 			}
 		})
+	}
+}
+
+// TestACommitWhosePostingWaitsIsNotToldAsRefused: it is decided for good, and its other branches are posted. Whoever reads that it was
+// refused, in the answer or in the audit, might pay it again.
+func TestACommitWhosePostingWaitsIsNotToldAsRefused(t *testing.T) {
+	var log bytes.Buffer
+	s := serverOf(&fake{rep: engine.Reply{State: open("g1")}})
+	s.Log = slog.New(slog.NewTextHandler(&log, nil))
+	s.Late = &lateOf{tx: &record.Tx{State: open("g1")}, waits: errors.New("no money")}
+	w := httptest.NewRecorder()
+	s.Handler().ServeHTTP(w, httptest.NewRequest("POST", "/v1/transaction/resolve?gid=g1&decision=commit&reason=T-1", nil))
+	if said := w.Body.String(); w.Code != http.StatusServiceUnavailable || !strings.Contains(said, "it is committed") || !strings.Contains(said, "no money") {
+		t.Errorf("%d %s", w.Code, said)
+	}
+	if line := log.String(); !strings.Contains(line, "msg=audit act=resolve") || !strings.Contains(line, "no money") {
+		t.Errorf("the audit has: %s", line)
 	}
 }
