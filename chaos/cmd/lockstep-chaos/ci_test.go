@@ -186,7 +186,8 @@ func areTests(t *testing.T, recipe string) {
 		}
 	}
 	for name := range strings.SplitSeq(strings.Trim(names, "'"), "|") {
-		if !bytes.Contains(tests, []byte("\nfunc "+name)) {
+		test, sub, _ := strings.Cut(name, "/")
+		if !bytes.Contains(tests, []byte("\nfunc "+test)) || !bytes.Contains(tests, []byte(`"`+sub)) {
 			t.Errorf("%s: there is no test %q", recipe, name)
 		}
 	}
