@@ -13,7 +13,7 @@ import (
 type reconWatchCmd struct {
 	reconDay
 	Every time.Duration `help:"How often to look." default:"10m"`
-	First string        `help:"The first day, where none was compared yet. Defaults to the first that has a file." placeholder:"DAY"`
+	First string        `help:"The first day, where none was compared yet. Defaults to the first that has a file; an HTTP source, which lists nothing, needs it." placeholder:"DAY"`
 	Once  bool          `help:"Look once."`
 }
 

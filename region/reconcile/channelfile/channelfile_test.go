@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"crypto"
+	"crypto/ecdsa"
 	"crypto/ed25519"
+	"crypto/elliptic"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
@@ -276,14 +278,14 @@ func TestFilesComeFromADirectoryAndOverHTTP(t *testing.T) {
 	}
 	files := http.FileServer(http.Dir(outbox(t)))
 	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Header.Get("Authorization") != "Bearer secret" {
+		if r.Header.Get("Authorization") != "Bearer secret" || r.URL.RawQuery != "merchant=1" {
 			http.Error(w, "no", http.StatusUnauthorized)
 			return
 		}
 		files.ServeHTTP(w, r)
 	}))
 	defer srv.Close()
-	m.Source = Source{URL: srv.URL + "/acme_{day}.csv", TokenFile: token}
+	m.Source = Source{URL: srv.URL + "/acme_{day}.csv?merchant=1", TokenFile: token}
 	if got := fetched(t, m, "20261120"); len(got) != 1 {
 		t.Errorf("%q", got)
 	}
@@ -359,6 +361,16 @@ func sftpServer(t *testing.T, client ssh.PublicKey) (addr string, host ssh.Publi
 		return nil, nil
 	}}
 	c.AddHostKey(signer)
+	// As OpenSSH's, it has a key of another kind too, which a client prefers and known_hosts does not have.
+	other, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	if err != nil {
+		t.Fatal(err)
+	}
+	preferred, err := ssh.NewSignerFromKey(other)
+	if err != nil {
+		t.Fatal(err)
+	}
+	c.AddHostKey(preferred)
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

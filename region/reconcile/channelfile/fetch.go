@@ -211,7 +211,7 @@ type web struct {
 
 func (m *Mapping) overHTTP(day string) (remote, error) {
 	if day == "" {
-		return nil, errors.New("day: an http source lists nothing; name the day that is to be fetched")
+		return nil, errors.New("day: an http source lists nothing; name the day that is to be fetched (--day; of a watch, --first)")
 	}
 	w := &web{client: &http.Client{}, urls: map[string]string{}}
 	if m.Source.TokenFile != "" {
@@ -275,7 +275,10 @@ func (w *web) list(ctx context.Context) (map[string]stamp, error) {
 func (w *web) open(ctx context.Context, name string) (io.ReadCloser, error) {
 	at, ok := w.urls[name]
 	if !ok {
-		at = w.urls[strings.TrimSuffix(name, SignatureSuffix)] + SignatureSuffix
+		file, query, asks := strings.Cut(w.urls[strings.TrimSuffix(name, SignatureSuffix)], "?")
+		if at = file + SignatureSuffix; asks {
+			at += "?" + query
+		}
 	}
 	resp, err := w.get(ctx, http.MethodGet, at)
 	if err != nil {
@@ -321,7 +324,7 @@ func (m *Mapping) overSFTP(ctx context.Context) (remote, error) {
 	if u.Port() == "" {
 		host += ":22"
 	}
-	conn, err := sshDial(ctx, host, &ssh.ClientConfig{User: u.User.Username(), Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: check, Timeout: 30 * time.Second})
+	conn, err := sshDialKnown(ctx, host, &ssh.ClientConfig{User: u.User.Username(), Auth: []ssh.AuthMethod{ssh.PublicKeys(key)}, HostKeyCallback: check, Timeout: 30 * time.Second})
 	if err != nil {
 		return nil, fmt.Errorf("source.url: %s: %w", host, err)
 	}
