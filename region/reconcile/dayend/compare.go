@@ -52,7 +52,6 @@ type comparer struct {
 	book     *Book
 	missing  []pending // theirs that we do not have in the period
 	unpaid   []Row     // of them, what the channel has as failed, or has not decided
-	refunds  int       // that wait for a later file: no differences
 	t, o     group
 }
 
@@ -124,8 +123,11 @@ func (c *comparer) pairUp(ctx context.Context, theirs, ours *merge, each func())
 				return err
 			}
 		}
-		if len(c.res.Findings)+len(c.missing)+len(c.res.enter)-c.refunds > c.max {
+		if len(c.res.Findings) > c.max {
 			return &TooManyError{c.max}
+		}
+		if len(c.missing)+len(c.res.enter) > poolMax+c.max {
+			return poolFull(c.max)
 		}
 		if n%65536 == 0 && ctx.Err() != nil {
 			return ctx.Err()
@@ -260,7 +262,6 @@ func (c *comparer) ours(o, failed *record, open bool) {
 		row.State = channelfile.Open // whatever the next file says, or does not say, it is known there
 		c.wait(row, "ours", false)
 	case o.pooled == nil && c.refund(o): // many channels have refunds in a later file
-		c.refunds++
 		c.wait(o.row(), "ours", false)
 	case o.pooled != nil && c.refund(o) && o.at >= c.to-c.refundWithin:
 	case o.pooled == nil && o.at >= c.to-c.straddle:
@@ -308,6 +309,9 @@ func (c *comparer) settle(ctx context.Context) error {
 			k, ok := known[p.theirs.Key]
 			k.Reversed = k.Reversed || c.reversed[p.theirs.Key]
 			c.theirs(p, k, ok)
+		}
+		if len(c.res.Findings) > c.max {
+			return &TooManyError{c.max}
 		}
 	}
 	c.missing = nil

@@ -3,25 +3,31 @@ package dayend
 import (
 	"context"
 	"database/sql"
+	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 )
 
-// poolRefunds is how many refunds may wait beside all else: they are no differences.
-const poolRefunds = 1_000_000
+// poolMax is how many rows may wait, beyond as many as may differ. They are no differences: it bounds the memory that they take.
+const poolMax = 1_000_000
+
+func poolFull(differences int) error {
+	return fmt.Errorf("more than %d rows have their other side on no day or on another, which is more than the suspense pool takes; nothing was reversed and nothing written: "+
+		"see whether the file and the mapping's day cut are right", poolMax+differences)
+}
 
 // pool reads what waits in the suspense pool, by side, in the order of keys.
 func (b *Book) pool(ctx context.Context, at of, most int) (map[string][]*pooled, error) {
 	rows, err := b.DB.QueryContext(ctx, b.Dialect.Q(`SELECT id, pool_key, side, ahead, amount, currency, state, at_ms, line_no, line_offset, part, day, file_day FROM recon_pool
-		WHERE channel = ? AND kind = ? AND left_day = '' LIMIT ?`), at.channel, string(at.kind), poolRefunds+most+1)
+		WHERE channel = ? AND kind = ? AND left_day = '' LIMIT ?`), at.channel, string(at.kind), poolMax+most+1)
 	if err != nil {
 		return nil, err
 	}
 	defer rows.Close()
 	out := map[string][]*pooled{}
-	n, all := 0, 0
+	all := 0
 	for ; rows.Next(); all++ {
 		p, day := &pooled{}, ""
 		if err := rows.Scan(&p.id, &p.Key, &p.side, &p.ahead, &p.Amount, &p.Currency, &p.State, &p.AtMS, &p.Line, &p.Offset, &p.Part, &day, &p.Day); err != nil {
@@ -31,12 +37,9 @@ func (b *Book) pool(ctx context.Context, at of, most int) (map[string][]*pooled,
 			p.Day = day
 		}
 		out[p.side] = append(out[p.side], p)
-		if !isRefund(p.Key) {
-			n++
-		}
 	}
-	if n > most || all > poolRefunds+most { // never a part of it: what is matched ahead would look long
-		return nil, &TooManyError{most}
+	if all > poolMax+most { // never a part of it: what is matched ahead would look long
+		return nil, poolFull(most)
 	}
 	for _, side := range out {
 		slices.SortFunc(side, func(x, y *pooled) int { return strings.Compare(x.Key, y.Key) })

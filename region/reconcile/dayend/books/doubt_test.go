@@ -213,3 +213,41 @@ func theTakenBack(w *world) {
 		w.t.Errorf("with the right one: %+v", r)
 	}
 }
+
+// On a large day more straddles the cut than may differ: on both sides, going into the pool and coming out of it.
+func TestWhatStraddlesIsNoDifference(t *testing.T) {
+	w := onSQLite(t)
+	before, after := on(20, "21:59:00"), on(20, "22:00:30")
+	files := map[int][]string{}
+	for i := range 3 {
+		w.pay(before, fmt.Sprint("ours", i), 100)
+		files[21] = append(files[21], line(fmt.Sprint("ours", i), 100, "SUCCESS", after))
+	}
+	for i := range 3 {
+		w.pay(after, fmt.Sprint("theirs", i), 100)
+		files[20] = append(files[20], line(fmt.Sprint("theirs", i), 100, "SUCCESS", before))
+	}
+	for _, day := range []int{20, 21} {
+		w.now = on(day, "22:02:00")
+		if _, err := w.b.Load(t.Context(), w.m, w.file(day, files[day]...)); err != nil {
+			t.Fatal(err)
+		}
+		if r, _, err := w.b.Run(t.Context(), w.m, w.our, fmt.Sprint("202611", day), dayend.Options{Max: 2}); err != nil || r.Matched != 3 || r.Differences() != 0 {
+			t.Fatalf("day %d: %+v, %v", day, r, err)
+		}
+	}
+}
+
+// What only the channel has is a difference once it has been looked for.
+func TestTooManyShortsChangeNothing(t *testing.T) {
+	w := onSQLite(t)
+	w.now = on(20, "22:02:00")
+	if _, err := w.b.Load(t.Context(), w.m, w.file(20, line("1", 100, "SUCCESS", noon), line("2", 100, "SUCCESS", noon))); err != nil {
+		t.Fatal(err)
+	}
+	var many *dayend.TooManyError
+	if _, _, err := w.b.Run(t.Context(), w.m, w.our, "20261120", dayend.Options{Max: 1}); !errors.As(err, &many) {
+		t.Fatal(err)
+	}
+	w.want(20, map[string]string{})
+}
