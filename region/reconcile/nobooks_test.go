@@ -3,7 +3,9 @@ package reconcile
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -191,12 +193,31 @@ func TestABarrierRowProvesNoAmount(t *testing.T) {
 	if f.Repair != "" || !slices.Equal(f.Options(), []string{Accept, Confirm}) {
 		t.Fatalf("its repair is %q, and a person may %v", f.Repair, f.Options())
 	}
+	// A person may leave it so for good: an altered counter that it cannot explain does not wait for it.
+	r.HTTP = &http.Client{Transport: saying{b, map[string]string{"unposted": `[{"gid":"{t0}forged","branch":"01"}]`, "cleaned": "false"}}}
+	faults := []accountFault{{Account: "ann", Have: [4]int64{3: 9}}}
+	if lost, err := r.unposted(t.Context(), rep, "west", "ledger", "http://ledger.west.example/ledger", faults); err != nil || len(lost.missing) != 0 || len(lost.unknown) != 1 {
+		t.Errorf("%+v, %v", lost, err)
+	}
 	var sent []string
 	r.HTTP = &http.Client{Transport: heard{nil, &sent}}
 	err = r.Decide(t.Context(), a, f, Decision{What: Confirm, Reason: "the client was told so", Who: "ann"})
 	if err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/lockstep/restore") {
 		t.Errorf("a person has it done: %q, %v", sent, err)
 	}
+}
+
+// saying is a participant with fixed answers to some questions, by the last word of their paths.
+type saying struct {
+	http.RoundTripper
+	answers map[string]string
+}
+
+func (s saying) RoundTrip(r *http.Request) (*http.Response, error) {
+	if text, ok := s.answers[path.Base(r.URL.Path)]; ok {
+		return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(text)), Request: r}, nil
+	}
+	return s.RoundTripper.RoundTrip(r)
 }
 
 // hiccup is a region that leaves questions for records unanswered.

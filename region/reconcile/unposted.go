@@ -76,7 +76,31 @@ func (r *Reconciler) unposted(ctx context.Context, rep *Report, region, name, en
 	if out.cleaned, err = r.cleaned(ctx, rep, endpoint); err != nil { // after the rows were looked for
 		return out, err
 	}
-	return out, r.missing(ctx, rep, region, name, out.missing)
+	if err := r.missing(ctx, rep, region, name, out.missing); err != nil {
+		return out, err
+	}
+	out.withoutUnproven(rep.Findings, region, name)
+	return out, nil
+}
+
+// withoutUnproven counts the branches whose record no chain proves among those of which no record says anything. They are not done again
+// by themselves, and a person may leave them so: only counters that they may explain wait for them.
+func (u *unposted) withoutUnproven(found []Finding, region, name string) {
+	unproven := map[branchKey]bool{}
+	for i := range found {
+		if f := &found[i]; f.Unproven && f.Region == region && f.Participant == name {
+			unproven[branchKey{f.Gid, f.Branch}] = true
+		}
+	}
+	all := u.missing
+	u.missing = nil
+	for _, b := range all {
+		if unproven[b] {
+			u.unknown = append(u.unknown, b)
+		} else {
+			u.missing = append(u.missing, b)
+		}
+	}
 }
 
 // lacking reads all pages of branches that a participant's barrier proves and its books lack; blind: it cannot say.
