@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -60,14 +61,18 @@ func (f *Finding) Options() []string {
 	return []string{Accept}
 }
 
+// Allows is nil where what is among the finding's Options; else the error names those.
+func (f *Finding) Allows(what string) error {
+	if !slices.Contains(f.Options(), what) {
+		return fmt.Errorf("finding %s of class %s is %s: of %q nothing can be decided; possible: %v", f.ID, f.Class, f.Status, what, f.Options())
+	}
+	return nil
+}
+
 // Decide does what a person has decided of a quarantined finding, and writes it down. It may be repeated after an error.
 func (r *Reconciler) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding, d Decision) error {
-	ok := false
-	for _, o := range f.Options() {
-		ok = ok || o == d.What
-	}
-	if !ok {
-		return fmt.Errorf("finding %s of class %s is %s: of %q nothing can be decided; possible: %v", f.ID, f.Class, f.Status, d.What, f.Options())
+	if err := f.Allows(d.What); err != nil {
+		return err
 	}
 	outcome, status := "it stays as it is", Accepted
 	var err error

@@ -49,7 +49,7 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 	on := []any{"gid", gid, "decision", word, "reason", reason}
 	if errors.Is(err, errUnposted) {
 		AuditOf(r.Context(), s.Log, "resolve", nil, append(on, "waits", err)...)
-		writeError(w, http.StatusServiceUnavailable, &Error{Code: "unavailable", Text: err.Error(), Next: "lockstep tx list --stuck"})
+		writeError(w, http.StatusServiceUnavailable, &Error{Code: "unavailable", Text: err.Error(), Next: "lockstep region divergence --context FILE"})
 		return
 	}
 	AuditOf(r.Context(), s.Log, "resolve", err, on...)

@@ -21,6 +21,9 @@ func TestOneDecisionIsForAllThatAreAlike(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if out, code := w.command("drift", "decide", found[1].ID, "--repair", "cancel", "--reason", "x", "--dry-run"); code != exitFailure {
+		t.Errorf("a dry run of what cannot be decided ends with %d: %s", code, out)
+	}
 	decide := []string{"drift", "decide", found[1].ID, "--accept", "--alike", "--reason", "evened out", "--who", "ann"}
 	if out := w.must(append(decide, "--dry-run")...); !strings.Contains(out, "3 findings") || strings.Contains(w.audit(), "evened out") {
 		t.Error(out)

@@ -220,6 +220,9 @@ func (c *driftDecideCmd) run(e *env, o *opened) error {
 		if f.ID != c.ID {
 			continue
 		}
+		if err := f.Allows(d.What); err != nil && c.DryRun { // a real one is refused in the audit
+			return &failure{err, fmt.Sprintf("lockstep drift show %s %s", c.ID, c.here())}
+		}
 		if c.Alike {
 			return c.alike(e, o, r, f, f.Alike(all, d.What), d)
 		}

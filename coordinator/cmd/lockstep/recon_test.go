@@ -110,6 +110,7 @@ func TestADayIsReconciledByCommands(t *testing.T) {
 		t.Errorf("%s, %v", raw, err)
 	}
 	id := strings.Fields(strings.Split(w.do(exitOK, "cases"), "\n")[1])[0]
+	w.says(w.do(exitFailure, "run", "--day", "2024-11-20", "--dry-run"), id) // of a day that was compared
 	w.says(w.do(exitOK, "show", id), "m,2,250,OK", "next: lockstep recon book "+id)
 	w.says(w.do(exitFailure, "show", "nothing"), "no such case", "next: lockstep recon cases --all")
 	w.says(w.do(exitOK, "book", id, "--buyer", "b", "--item", "x=1", "--reason", "receipt", "--payments", "http://127.0.0.1:1", "--dry-run"), "would book order 2 of merchant m: 250 CNY from b")

@@ -97,7 +97,7 @@ func (c *reconRunCmd) tell(e *env, b *dayend.Book, m *channelfile.Mapping, r *da
 		list = res.Findings
 	}
 	if err := b.Each(e.ctx, dayend.Filter{Channel: m.Channel, Kind: m.Kind, Day: r.Day}, func(f dayend.Finding) error {
-		if !c.DryRun || f.Class == dayend.BadLine {
+		if !c.DryRun || res == nil || f.Class == dayend.BadLine {
 			list = append(list, f)
 		}
 		if c.DryRun && f.Class == dayend.BadLine && res != nil {
