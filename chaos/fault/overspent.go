@@ -15,10 +15,11 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 )
 
-// In minor units: what each account of the lost region may spend at the heir, and a payment of which one fits into that and two do not.
 const (
-	atRiskCap     = 50_000
-	atRiskPayment = 30_000
+	// atRiskCap is what each account of the lost region may spend at the heir, in minor units.
+	atRiskCap = 50_000
+	// pastCapTries is how often one unit more is asked for: one payment may be aborted for another reason.
+	pastCapTries = 3
 )
 
 // Overspent is Lost with an operator who accepts an exposure (O3-at-risk). An account spends all that it has in the first region, of
@@ -68,23 +69,28 @@ func (a *overspent) Exposure() *check.Exposure {
 	return &check.Exposure{Accounts: append([]string{a.Spender, a.Payee}, a.lost.lost().Accounts...), Cap: atRiskCap, Suspense: a.Suspense}
 }
 
-// Effective wants the heir to have committed a payment of money that was spent before. It asks for one more, which is past the cap.
+// Effective wants the heir to have committed a payment of the whole cap, of money that was spent before. Then it asks for more.
 func (a *overspent) Effective(ctx context.Context) (Evidence, error) {
 	ev, err := a.lost.Effective(ctx)
 	if err != nil {
 		return ev, err
 	}
-	if _, err := a.mustPay(ctx, a.heir(), a.Spender, a.Payee, atRiskPayment); err != nil {
+	if _, err := a.mustPay(ctx, a.heir(), a.Spender, a.Payee, atRiskCap); err != nil {
 		return ev, err
 	}
-	a.spent = atRiskPayment
-	_, paid, err := a.pay(ctx, a.heir(), a.Spender, a.Payee, atRiskPayment)
-	if paid {
-		a.spent += atRiskPayment
+	a.spent = atRiskCap
+	for range pastCapTries {
+		_, paid, err := a.pay(ctx, a.heir(), a.Spender, a.Payee, 1)
+		if err != nil {
+			return ev, err
+		}
+		if paid {
+			a.spent++
+		}
 	}
-	ev.What += fmt.Sprintf("; %s had spent all that it had, asked for %d more there, and got %d", a.Spender, 2*atRiskPayment, a.spent)
+	ev.What += fmt.Sprintf("; %s had spent all that it had, asked for %d more there, and got %d", a.Spender, atRiskCap+pastCapTries, a.spent)
 	ev.Counts["spent_twice"] = a.spent
-	return ev, err
+	return ev, nil
 }
 
 // Recover has the unheard payment taken over before suspense pays, so that its posting meets an account that lacks the money.

@@ -333,9 +333,9 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 		r.res.Back = float64(now-r.win.Healed) / 1e9
 		whole := now-r.win.Healed >= 1e9 // what was held up comes at once: a part of a second says nothing
 		if whole {
-			r.res.RateAfter = max(r.res.RateAfter, history.Rate(r.log.Ops(), now-1e9, now))
+			r.res.second(history.Rate(r.log.Ops(), now-1e9, now), r.host.slowdown(r.costBefore, now-1e9, now))
 		}
-		want := r.rateWanted(now)
+		want := r.res.rateWanted()
 		back := whole && r.res.RateAfter >= want
 		if r.res.Back > afterMin.Seconds() && (r.o.Brief || back && r.enough()) {
 			return nil
@@ -352,11 +352,15 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 	}
 }
 
-// rateWanted is how many decisions a second are a load that is back, on cores as they have been since the healing, which it notes.
-func (r *running) rateWanted(now int64) float64 {
-	r.res.HostSlowdown = r.host.slowdown(r.costBefore, r.win.Healed, now)
-	return rateBack * r.res.Rate / r.res.HostSlowdown
+// second keeps the best second after the healing, each judged by how much slower the host was in it than before the fault.
+func (r *Result) second(rate, slowdown float64) {
+	if rate*slowdown > r.RateAfter*r.HostSlowdown {
+		r.RateAfter, r.HostSlowdown = rate, slowdown
+	}
 }
+
+// rateWanted is how many decisions in that second are a load that is back.
+func (r *Result) rateWanted() float64 { return rateBack * r.Rate / max(1, r.HostSlowdown) }
 
 // struck notes the crashes that a fault made one after another.
 func (r *running) struck(active fault.Active) {

@@ -203,7 +203,7 @@ type Result struct {
 	Ops       int     `json:"ops"`
 	Unknown   int     `json:"unknown"`
 	Seconds   float64 `json:"seconds"`
-	// HostSlowdown is how many times slower the host's cores were after the healing than before the fault, from 1 to 2: so much less was
+	// HostSlowdown is how many times slower the host's cores were in RateAfter's second than before the fault, from 1 to 2: so much less was
 	// wanted of RateAfter. 0 where no rate was wanted.
 	HostSlowdown float64 `json:"host_slowdown,omitempty"`
 	// Times is what clients felt; nil where the run was broken off.

@@ -4,8 +4,6 @@ import (
 	"context"
 	"testing"
 	"time"
-
-	"github.com/lockstep-tx/lockstep/chaos/check"
 )
 
 // TestALoadIsBackByWhatTheHostCanDo: 200 decisions a second before the fault, when the yardstick's work cost 100.
@@ -21,12 +19,14 @@ func TestALoadIsBackByWhatTheHostCanDo(t *testing.T) {
 		{"it is ten times slower, which excuses no more than twice", 1000, 80},
 		{"nothing is known of it", 0, 160},
 	} {
-		r := &running{res: Result{Rate: 200}, win: check.Window{Healed: 10}, costBefore: 100}
-		r.host.samples = []sample{{5, 900}} // under the fault
+		y := yardstick{samples: []sample{{5, 900}}} // under the fault
 		if c.cost > 0 {
-			r.host.samples = append(r.host.samples, sample{15, c.cost})
+			y.samples = append(y.samples, sample{15, c.cost})
 		}
-		if got := r.rateWanted(20); got != c.want {
+		r := Result{Rate: 200}
+		r.second(100, y.slowdown(100, 10, 20))
+		r.second(10, slowdownMax) // a slow second excuses no other
+		if got := r.rateWanted(); got != c.want {
 			t.Errorf("%s: %v decisions a second are wanted, not %v", c.what, got, c.want)
 		}
 	}

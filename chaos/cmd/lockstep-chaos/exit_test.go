@@ -27,6 +27,7 @@ func TestOnlyABrokenPromiseIsOne(t *testing.T) {
 		exitUsage + 500:    {"shrink", dir},
 		exitUsage + 600:    {"run", "--without", "R05", "--out", filepath.Join(dir, "out")},
 		exitUsage + 700:    {"run", "--topology", filepath.Join(dir, "own.yaml"), "--scenario", "R06", "--out", filepath.Join(dir, "out")},
+		exitUsage + 800:    {"run", "--no-fault", "--scenario", "R06", "--out", filepath.Join(dir, "out")},
 		report.ExitHarness: {"conform", dir},
 	} {
 		var out bytes.Buffer

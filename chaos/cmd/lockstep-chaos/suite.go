@@ -70,12 +70,15 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	if sweeps && len(c.Scenario) > 0 && c.Topology != "" {
 		return usageError{errors.New("--topology: the drift sweep plants its seeds in our wallets' tables; name scenarios alone")}
 	}
+	if sweeps && len(c.Scenario) > 0 && c.NoFault {
+		return usageError{errors.New("--no-fault: the drift sweep without seeds is its quiet control, --scenario E0; name scenarios alone")}
+	}
 	list, err := c.list(ids)
 	if err != nil {
 		return usageError{err}
 	}
 	// With nothing named the sweep is part of the pull-request set; its seeds are in our wallets' tables.
-	sweeps = sweeps && !slices.Contains(c.Without, sweepID) && c.Topology == ""
+	sweeps = sweeps && !slices.Contains(c.Without, sweepID) && c.Topology == "" && !c.NoFault
 	if c.Bin == "" {
 		exe, err := os.Executable()
 		if err != nil {
