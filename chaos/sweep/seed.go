@@ -31,7 +31,7 @@ type Seed struct {
 	// Seqs are the numbers of the events in question.
 	Seqs    []int64 `json:"seqs,omitempty"`
 	Variant string  `json:"variant,omitempty"`
-	// AgeMillis is how long ago the transaction had finished. Fault is what was cut off at the time.
+	// AgeMillis is how long before the injection the transaction had finished. Fault is what was cut off at the time.
 	AgeMillis int64        `json:"age_ms"`
 	Fault     string       `json:"fault,omitempty"`
 	Planted   seed.Planted `json:"planted"`
@@ -98,7 +98,6 @@ type candidate struct {
 	gid  string
 	op   history.Op
 	rows *[2]*check.Decided
-	age  time.Duration
 }
 
 // candidates are the transactions in which a class can be planted: ended in both regions, of a known request. Not of one that
@@ -114,7 +113,7 @@ func (w *world) candidates(r *reading, c *class) (out []candidate) {
 		if !ok || op.Over || age > ageMax || commit && !c.commits || !commit && !c.aborts {
 			continue
 		}
-		out = append(out, candidate{gid, op, rows, age})
+		out = append(out, candidate{gid, op, rows})
 	}
 	slices.SortFunc(out, func(a, b candidate) int { return cmp.Compare(a.gid, b.gid) })
 	w.rnd.Shuffle(len(out), func(i, k int) { out[i], out[k] = out[k], out[i] })
@@ -152,7 +151,7 @@ func (w *world) plant(ctx context.Context, r *reading, c *class) (*Seed, error) 
 // place chooses where in a transaction a seed goes; nil where it cannot.
 func (w *world) place(r *reading, c *class, t *candidate) *Seed {
 	row := t.rows[0]
-	s := &Seed{Class: c.id, class: c, Gid: t.gid, Slot: row.Slot, Origin: row.Origin, Seqs: []int64{row.DecisionSeq, row.FinishSeq}, AgeMillis: t.age.Milliseconds()}
+	s := &Seed{Class: c.id, class: c, Gid: t.gid, Slot: row.Slot, Origin: row.Origin, Seqs: []int64{row.DecisionSeq, row.FinishSeq}}
 	s.Branch, s.Account, s.Other = "pay", t.op.From, t.op.To
 	if w.rnd.IntN(2) == 0 {
 		s.Branch, s.Account, s.Other = "receive", t.op.To, t.op.From
@@ -243,6 +242,8 @@ func (w *world) put(ctx context.Context, s *Seed, t *candidate) (err error) {
 		return errors.Join(err, s.ended())
 	}
 	s.Injected, s.Variant, s.Fault = time.Now(), s.Planted.Variant, w.faulty()
+	// Not its age when the books were read, which takes long of large ones: a look goes back by this.
+	s.AgeMillis = s.Injected.UnixMilli() - t.rows[0].At
 	switch c.id {
 	case seed.D09:
 		s.Gid, s.Branch, s.Other = "", "", ""
