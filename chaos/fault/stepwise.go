@@ -2,14 +2,17 @@ package fault
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/region/failover"
 )
 
 // killsMost is how often the tool is killed in one operation; then it is let go on.
@@ -36,23 +39,34 @@ func (e Env) stepwise(ctx context.Context, at *proc.Region, limit time.Duration,
 	}
 	defer cli.Close()
 	begin := append([]string{"region", act, "--context", at.File}, args...)
-	for end := time.Now().Add(e.wait(limit)); ; time.Sleep(50 * time.Millisecond) {
+	began := time.Now()
+	for end := began.Add(e.wait(limit)); ; time.Sleep(50 * time.Millisecond) {
 		// One that had written nothing has begun nothing, and there is nothing to resume.
 		for _, command := range [][]string{{"region", "resume", "--context", at.File}, begin} {
 			out, killed, err := e.killedAfter(ctx, cli, kills+1, command)
 			switch {
 			case killed:
 				kills++
-			case err == nil:
+			case err == nil, kills > 0 && e.doneSince(ctx, at, began):
 				return kills, nil
 			case time.Now().After(end) || ctx.Err() != nil:
-				return kills, errors.Join(fmt.Errorf("region %s: %s", act, lastLine(out)), ctx.Err())
+				return kills, errors.Join(fmt.Errorf("region %s: %s", act, strings.TrimSpace(out)), ctx.Err())
 			default:
 				continue
 			}
 			break // and resumed
 		}
 	}
+}
+
+// doneSince says that an operation begun since then is known to be done: a tool that is killed after its last write leaves nothing to
+// resume, and nothing to begin.
+func (e Env) doneSince(ctx context.Context, at *proc.Region, since time.Time) bool {
+	out, err := e.Deployment.Tool(ctx, "region", "history", "--context", at.File, "-o", "json")
+	var history struct{ Runs []failover.Run }
+	return err == nil && json.Unmarshal([]byte(out), &history) == nil && slices.ContainsFunc(history.Runs, func(r failover.Run) bool {
+		return r.Status == failover.Done && r.BegunMillis >= since.UnixMilli()
+	})
 }
 
 // killedAfter runs the tool, and kills it when so many things were written since it began. What the regions write for the operation counts.
