@@ -112,7 +112,12 @@ func (a *overspent) Recover(ctx context.Context) error {
 	if _, err := a.mustPay(ctx, a.heir(), a.Suspense, a.Spender, a.spent); err != nil {
 		return err
 	}
-	return a.lost.Recover(ctx)
+	if err := a.lost.Recover(ctx); err != nil {
+		return err
+	}
+	// The account's slot was sealed before its first event. Paid or not, this is the first that the other region must get of it.
+	_, _, err := a.pay(ctx, a.lost.lost(), a.Spender, a.Payee, 1)
+	return err
 }
 
 // mustPay makes new payments while they are aborted: just after a failover tries are put off. One whose end is not known is never

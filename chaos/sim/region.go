@@ -280,7 +280,7 @@ func (r *region) arrival(n int, o slot.Owner) engine.Arrival {
 		if s := &r.seals[n][i]; s.Epoch.Region() == r.index() && s.Epoch < o.Epoch {
 			chain, err := hex.DecodeString(s.Chain)
 			r.w.check("a seal's chain", err)
-			a.Own = record.Head{Seq: s.Seq}
+			a.Own, a.Cut = record.Head{Seq: s.Seq}, s.Forced
 			copy(a.Own.Chain[:], chain)
 		}
 	}

@@ -178,3 +178,33 @@ func TestNoAccountOfALostRegionGoesFurtherThanItsPolicy(t *testing.T) {
 		return true
 	})
 }
+
+// TestAChainThatWasSealedBeforeItsFirstEventBeginsAnew: nobody has heard anything of a slot when its region is lost, so that it is sealed
+// at 0. When it is home again its events are numbered from 1, whatever the store had counted: else the peers wait for ever for the first.
+func TestAChainThatWasSealedBeforeItsFirstEventBeginsAnew(t *testing.T) {
+	d := newDeployment(t)
+	d.level(20 * time.Second)
+	account := d.openSmall(map[int]bool{}, 100, false)
+	pay := func(name string) bool {
+		c, tx := d.coord["east"].client(), d.payment(name, account, account, d.accounts.staying[0], 10)
+		return persist(t, 30*time.Second, func(ctx context.Context) (client.State, error) { return c.Execute(ctx, tx, client.Settled) }).Committed()
+	}
+	d.broker["east"].kill()
+	if !pay("unheard") {
+		t.Fatal("the payment before the loss was aborted")
+	}
+	d.killRegion("east")
+	its := strconv.Itoa(slot.Of(account))
+	tool := d.failover("east", "west", "--slots", its, "--at-risk", "block", "--fenced-by", "power")
+	if code := tool.ended(60 * time.Second); code != 0 {
+		t.Fatalf("the failover ended with %d:\n%s", code, tool.text())
+	}
+	d.revive("east")
+	d.settle(90 * time.Second)
+	eventually(t, 90*time.Second, "the slot fails back", func() bool { // refused until the regions have heard each other
+		return d.tool("failback", "--from", "west", "--to", "east", "--slots", its, "--max-lag", "60s").ended(60*time.Second) == 0
+	})
+	n := 0
+	eventually(t, 30*time.Second, "the account pays at home", func() bool { n++; return pay(fmt.Sprint("home-", n)) })
+	eventually(t, 30*time.Second, "its copy has both payments", func() bool { return d.money("west", account) == 80 })
+}

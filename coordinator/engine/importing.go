@@ -90,7 +90,7 @@ func (r *Runner) commitWithin(ctx context.Context, b *Batch) error {
 // numbered, and in a store that is new it is after what the store knows.
 func (r *Runner) importSlot(ctx context.Context, in *imported) error {
 	cl := &in.cl
-	if in.came.Own.Seq != 0 || in.owner.Forced() {
+	if in.came.Own.Seq != 0 || in.came.Cut || in.owner.Forced() {
 		cl.Head = in.came.Own
 	}
 	w := importing{r: r, cl: *cl}

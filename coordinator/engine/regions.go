@@ -92,6 +92,8 @@ type Arrival struct {
 	Live [][]byte
 	// Own is the end of this region's own last epoch of the slot before: where its chain goes on. Zero where there was none.
 	Own record.Head
+	// Cut says that this epoch ended by force. Own counts then though it is zero: nobody had heard any event of the chain.
+	Cut bool
 	// Err is ErrNotYet until this region's journal has reached the seal; then nothing else counts.
 	Err error
 }

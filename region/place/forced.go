@@ -37,7 +37,7 @@ func (p *Place) Arrivals(ctx context.Context, moves []engine.Move) ([]engine.Arr
 	}
 	for i, m := range moves {
 		if out[i].Err == nil {
-			out[i].Own, out[i].Err = p.ended(m, seals[m.Slot])
+			out[i].Own, out[i].Cut, out[i].Err = p.ended(m, seals[m.Slot])
 		}
 	}
 	return out, nil
@@ -82,20 +82,20 @@ func (p *Place) sinceEarlier(ctx context.Context, moves []engine.Move, seals map
 	return nil
 }
 
-// ended gives where the last of this region's epochs of a slot before the move's owner ended.
-func (p *Place) ended(m engine.Move, seals []slot.Seal) (last record.Head, err error) {
+// ended gives where the last of this region's epochs of a slot before the move's owner ended, and whether by force.
+func (p *Place) ended(m engine.Move, seals []slot.Seal) (last record.Head, forced bool, err error) {
 	for _, s := range seals { // oldest first
 		if s.Epoch.Region() != p.index || s.Epoch >= m.Owner.Epoch {
 			continue
 		}
 		chain, err := hex.DecodeString(s.Chain)
 		if err != nil || len(chain) != len(last.Chain) && s.Seq != 0 {
-			return last, fmt.Errorf("the seal of slot %d at epoch %d has no chain: %q", m.Slot, s.Epoch, s.Chain)
+			return last, false, fmt.Errorf("the seal of slot %d at epoch %d has no chain: %q", m.Slot, s.Epoch, s.Chain)
 		}
-		last = record.Head{Seq: s.Seq}
+		last, forced = record.Head{Seq: s.Seq}, s.Forced
 		copy(last.Chain[:], chain)
 	}
-	return last, nil
+	return last, forced, nil
 }
 
 // Lost is engine.Regions's.
