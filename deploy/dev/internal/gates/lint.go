@@ -1,0 +1,148 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"go/build"
+	"go/token"
+	"io/fs"
+	"log"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// tagSets are the build configurations to lint. A file is linted in the first one that includes it.
+var tagSets = []string{"servers", "", "servers,chaos", "servers,race"}
+
+// withoutLinter lists source languages that have no check yet. Adding such a file fails until its language gets one.
+var withoutLinter = []string{".bash", ".c", ".cc", ".cjs", ".cpp", ".cs", ".java", ".js", ".jsx", ".kt", ".mjs", ".php", ".py", ".rb", ".rs", ".sh", ".ts", ".tsx", ".vue"}
+
+type lintCmd struct{ baselineFlag }
+
+func (c *lintCmd) Run(ctx context.Context) error {
+	files, err := addedFiles(ctx, ".", c.Baseline)
+	if err != nil {
+		return err
+	}
+	findings, err := lint(ctx, ".", files)
+	if err != nil {
+		return err
+	}
+	if len(findings) > 0 {
+		return fmt.Errorf("lint findings in files added after %.7s:\n%s", c.Baseline, strings.Join(findings, "\n"))
+	}
+	log.Printf("lint: no findings in the files added after %.7s", c.Baseline)
+	return nil
+}
+
+// addedFiles lists the working tree's files, tracked or not, whose paths the baseline does not have.
+func addedFiles(ctx context.Context, repo, commit string) ([]string, error) {
+	hash, err := resolveCommit(ctx, repo, commit)
+	if err != nil {
+		return nil, err
+	}
+	tracked, err := output(ctx, repo, "git", "diff", "-z", "--name-only", "--no-renames", "--diff-filter=A", hash)
+	if err != nil {
+		return nil, err
+	}
+	untracked, err := output(ctx, repo, "git", "ls-files", "-z", "--others", "--exclude-standard")
+	return strings.FieldsFunc(tracked+untracked, func(r rune) bool { return r == 0 }), err
+}
+
+// lintRun is one run of golangci-lint: a module directory and its build tags.
+type lintRun struct{ module, tags string }
+
+// lint returns the findings in files, whose paths are relative to repo.
+func lint(ctx context.Context, repo string, files []string) ([]string, error) {
+	repo, err := filepath.Abs(repo)
+	if err == nil {
+		repo, err = filepath.EvalSymlinks(repo) // golangci-lint reports resolved paths
+	}
+	if err != nil {
+		return nil, err
+	}
+	var findings []string
+	runs := map[lintRun][]string{}
+	for _, file := range files {
+		switch ext := filepath.Ext(file); {
+		case slices.Contains(withoutLinter, ext):
+			findings = append(findings, fmt.Sprintf("%s: %s files have no linter; add a linter and a type check to deploy/dev/internal/gates", file, ext))
+		case ext == ".go":
+			path := filepath.Join(repo, file)
+			run, err := lintRunFor(path)
+			if err != nil {
+				return nil, err
+			}
+			runs[run] = append(runs[run], path)
+		}
+	}
+	for run, paths := range runs {
+		found, err := run.findings(ctx, repo, paths)
+		if err != nil {
+			return nil, err
+		}
+		findings = append(findings, found...)
+	}
+	slices.Sort(findings)
+	return findings, nil
+}
+
+func lintRunFor(path string) (lintRun, error) {
+	module, err := moduleDir(filepath.Dir(path))
+	if err != nil {
+		return lintRun{}, fmt.Errorf("%s: %w", path, err)
+	}
+	for _, tags := range tagSets {
+		config := build.Default
+		config.BuildTags = strings.Split(tags, ",")
+		if ok, err := config.MatchFile(filepath.Split(path)); ok || err != nil {
+			return lintRun{module, tags}, err
+		}
+	}
+	return lintRun{}, fmt.Errorf("%s is not part of any linted build; add its build tags to tagSets in deploy/dev/internal/gates", path)
+}
+
+func moduleDir(dir string) (string, error) {
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); !errors.Is(err, fs.ErrNotExist) {
+			return dir, err
+		}
+	}
+	return "", errors.New("not in a Go module")
+}
+
+// findings lints the packages of paths and keeps the findings in those files.
+// It keeps type errors in any file, because they prevent the linters from running.
+func (r lintRun) findings(ctx context.Context, repo string, paths []string) ([]string, error) {
+	args := []string{"run", "--config", filepath.Join(repo, ".golangci.yml"), "--build-tags=" + r.tags,
+		"--issues-exit-code=0", "--show-stats=false", "--path-mode=abs", "--output.json.path=stdout"}
+	for _, path := range paths {
+		if dir := filepath.Dir(path); !slices.Contains(args, dir) {
+			args = append(args, dir)
+		}
+	}
+	out, err := golangciLint.run(ctx, r.module, args...)
+	if err != nil {
+		return nil, err
+	}
+	var report struct {
+		Issues []struct {
+			FromLinter, Text string
+			Pos              token.Position
+		}
+	}
+	if err := json.Unmarshal([]byte(out), &report); err != nil {
+		return nil, fmt.Errorf("read golangci-lint's report: %w", err)
+	}
+	var findings []string
+	for _, issue := range report.Issues {
+		if slices.Contains(paths, issue.Pos.Filename) || issue.FromLinter == "typecheck" {
+			findings = append(findings, fmt.Sprintf("%s: %s (%s)", strings.TrimPrefix(issue.Pos.String(), repo+"/"), issue.Text, issue.FromLinter))
+		}
+	}
+	return findings, nil
+}
