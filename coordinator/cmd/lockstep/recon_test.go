@@ -7,6 +7,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -173,39 +175,51 @@ func TestAWrongMappingNamesItsFields(t *testing.T) {
 	w.do(exitUsage, "run", "--day", "yesterday")
 }
 
-// Every command of the runbook is one that can be typed, and does what the page says where it can.
+// Every command of the runbook runs in the situation that its step describes, and exits with the expected code.
 func TestTheDayEndRunbookRuns(t *testing.T) {
-	raw, err := os.ReadFile("../../../docs/runbooks/day-end-differences.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, body, _ := strings.Cut(string(raw), "\n\n"); !strings.HasPrefix(body, "**Do not run `lockstep recon ") {
+	r := openRunbook(t, "day-end-differences")
+	if !strings.HasPrefix(r.warning, "**Do not run `lockstep recon ") {
 		t.Error("it does not begin with the wrong command")
 	}
-	w := newReconWorld(t)
-	w.write("acme_20241120.csv", "m,1,100,OK,2024-11-20T12:00:01Z\nm,2,250,OK,2024-11-20T13:00:00Z\nT,2,350\n")
-	w.do(exitOK, "load", filepath.Join(w.dir, "acme_20241120.csv"))
+	payments := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, `{"state":"paid"}`) }))
+	defer payments.Close()
+	var w *reconWorld
+	receive := func(file string) {
+		w.write("outbox/acme_20241120.csv", file)
+		w.do(exitOK, "fetch")
+	}
+	incident := func(file string) {
+		w = newReconWorld(t)
+		r.values = map[string]string{"STATE": "sqlite:" + filepath.Join(w.dir, "recon.db"), "DIR": filepath.Join(w.dir, "recon"),
+			"MAPPING": filepath.Join(w.dir, "mapping.yaml"), "BOOKS": "sqlite:" + filepath.Join(w.dir, "books"), "PAYMENTS": payments.URL,
+			"DAY": "2024-11-20", "FILE": filepath.Join(w.dir, "recon", "inbox", "acme-business", "acme_20241120.csv")}
+		receive(file)
+		w.do(exitOK, "load")
+	}
+	firstCase := func(list string) string { return strings.Fields(strings.Split(list, "\n")[1])[0] }
+	const second, third = "m,2,250,OK,2024-11-20T13:00:00Z\n", "m,3,50,OK,2024-11-20T14:00:00Z\n"
+
+	incident(paidLine + second + third + "T,3,400\n") // two orders that our books lack
 	w.do(exitFailure, "run", "--day", "20241120")
-	id := strings.Fields(strings.Split(w.do(exitOK, "cases"), "\n")[1])[0]
-	place := strings.NewReplacer("CASE", id, "STATE", "sqlite:"+filepath.Join(w.dir, "recon.db"), "DIR", filepath.Join(w.dir, "recon"), "MAPPING", filepath.Join(w.dir, "mapping.yaml"),
-		"BOOKS", "sqlite:"+filepath.Join(w.dir, "books"), "PAYMENTS", "http://127.0.0.1:1", "DAY", "2024-11-20")
-	ran := 0
-	for _, block := range shellBlock.FindAllStringSubmatch(string(raw), -1) {
-		for line := range strings.SplitSeq(block[1], "\n") {
-			command, ok := strings.CutPrefix(strings.TrimSpace(line), "lockstep ")
-			if !ok {
-				continue
-			}
-			ran++
-			var out strings.Builder
-			if code := run(t.Context(), strings.Fields(place.Replace(command)), &out, &out, noEnv); code == exitUsage {
-				t.Errorf("lockstep %s:\n%s", command, out.String())
-			}
-		}
-	}
-	if ran < 6 {
-		t.Errorf("only %d commands were found", ran)
-	}
+	r.values["CASE"] = firstCase(r.expect("recon cases", exitOK, "short"))
+	r.expect("recon show", exitOK, "next: lockstep recon book")
+	r.expect("recon settle", exitOK, "is ended")
+	r.values["CASE"] = firstCase(w.do(exitOK, "cases"))
+	r.expect("recon book", exitOK, "would book")
+	r.expect("recon book", exitOK, "is paid")
+	r.expect("recon run", exitOK, "no difference stands")
+
+	incident(second + "T,1,250\n") // another account's file
+	r.expect("recon run", exitFailure, "2 differences would stand")
+	r.expect("recon unload", exitOK)
+
+	incident("T,0,0\n") // our order is in the next day's file
+	r.expect("recon run", exitOK, "no difference stands")
+	receive(third + "T,1,50\n")
+	r.expect("recon reject", exitOK)
+	receive(second + "T,1,250\n")
+	r.expect("recon amend", exitOK, "would be cases")
+	r.expect("recon amend", exitOK, "next: lockstep recon cases")
 }
 
 // What a run could not do is told with what it found, counted, and gone on with by the next look of a watch, also when no new day has

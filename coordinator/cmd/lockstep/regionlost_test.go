@@ -47,6 +47,8 @@ func leftOf(t *testing.T, members int) *world {
 			}
 			fmt.Fprintf(rw, `[{"known":true,"legs":[{"account":"%s","amount":1200,"currency":"CNY","debit":%t}]}]`,
 				map[string]string{"/pay/confirm": "alice", "/receive/confirm": "bob"}[ask[0].Path], ask[0].Path == "/pay/confirm")
+		default:
+			fmt.Fprint(rw, "null") // a drift scan finds empty books
 		}
 	}))
 	t.Cleanup(part.Close)

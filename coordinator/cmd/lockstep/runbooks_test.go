@@ -4,95 +4,196 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
 
-var (
-	shellBlock  = regexp.MustCompile("(?s)```sh\n(.*?)```")
-	placeholder = regexp.MustCompile(`--dead-for \S+`)
-)
+// regionRunbooks sets up each page's incident and lists the expected result of each of its commands.
+// The arbiter is real; coordinators and participants are mocks. At the start only west answers.
+var regionRunbooks = map[string]func(w *world, r *runbook){
+	"region-lost": func(w *world, r *runbook) {
+		w.status("west", `{"arbiter_ms": 5, "origins": [{"region": "east", "heard_ms": 60000}]}`)
+		w.answer("GET /v1/transactions", `{"transactions":[]}`)
+		w.looked("east", "west")
+		r.values["30s"] = "1ms"
+		r.expect("region watch", exitOK, "next: lockstep region failover")
+		plan := r.expect("region failover", exitOK, "--plan ")
+		r.values["HASH"] = strings.TrimPrefix(regexp.MustCompile(`--plan \w+`).FindString(plan), "--plan ")
+		w.busy.Store(true)
+		r.expect("region failover", exitFailure, "next: lockstep region resume")
+		w.busy.Store(false)
+		r.expect("region resume", exitOK, "512 slots")
+		r.expect("tx list", exitOK)
+		r.expect("region verify", exitOK)
+		r.expect("region history", exitOK, "failover")
+		r.expect("drift run", exitOK, "LEFT OUT: region east")
+	},
+	"region-returned": func(w *world, r *runbook) {
+		w.give("west", 2, 0, 2)
+		w.healthy()
+		r.expect("region status", exitOK)
+		r.expect("drift run", exitOK, "0 findings")
+		r.expect("region failback", exitOK, "2 slots moved")
 
-// TestTheRunbooksOfRegionsRun runs every command of these runbooks, as they stand there, in a world in which east is lost:
-// what they say must at least be a command, with flags that it has. Each names the wrong command first.
-func TestTheRunbooksOfRegionsRun(t *testing.T) {
-	for _, page := range []string{"region-lost", "region-returned", "arbiter-lost", "arbiter-full", "in-doubt", "divergence", "drift-quarantined", "link-down", "slot-stopped", "handover-stuck"} {
-		t.Run(page, func(t *testing.T) {
-			raw, err := os.ReadFile(filepath.Join("../../../docs/runbooks", page+".md"))
-			if err != nil {
-				t.Fatal(err)
+		w = left(w.t) // the second incident: east has lost its disks
+		r.values = w.placeholders()
+		w.must(taking("--slots", "0-9")...)
+		w.looked("east", "west")
+		r.expect("region settle", exitOK)
+		r.expect("drift run", exitOK)
+		r.values["FINDING"] = w.finding(reconcile.TxMissing, "order-1")
+		r.expect("drift decide", exitOK, "accepted")
+	},
+	"arbiter-lost": func(w *world, r *runbook) {
+		w.healthy()
+		w.answer("GET /v1/region/epochs", `{}`)
+		r.expect("arbiter --help", exitOK, "--cluster")
+		r.expect("region restored", exitOK, "nothing was written")
+		r.expect("region restored", exitOK)
+		r.expect("region verify", exitOK)
+	},
+	"arbiter-full": func(w *world, r *runbook) {
+		r.expect("region status", exitOK)
+		r.expect("arbiter --help", exitOK, "--quota")
+		w.healthy()
+		r.expect("region verify", exitOK)
+	},
+	"in-doubt": func(w *world, r *runbook) {
+		w.answer("GET /v1/transactions", `{"transactions":[{"gid":"GID","status":"in-doubt"}]}`)
+		w.answer("GET /v1/transaction", `{"gid":"GID","status":"in-doubt"}`)
+		w.answer("POST /v1/transaction/resolve", `{"gid":"GID","status":"committing"}`)
+		r.expect("tx list", exitOK, "in-doubt")
+		r.expect("tx show", exitOK, "in-doubt")
+		r.expect("tx resolve GID --commit", exitOK)
+		r.expect("tx resolve GID --abort", exitOK)
+	},
+	"divergence": func(w *world, r *runbook) {
+		w.must(taking()...)
+		w.diverge()
+		w.answer("POST /v1/transaction/resolve", `{"gid":"order-7","status":"committing"}`)
+		r.expect("region divergence", exitOK, "order-7", "order-8")
+		r.values["GID"] = "order-7"
+		r.expect("tx resolve", exitOK)
+		r.values["GID"], r.values["P-1"] = "order-8", "settled as payment 12"
+		r.expect("region divergence settle", exitOK)
+	},
+	"drift-quarantined": func(w *world, r *runbook) {
+		w.healthy()
+		first, second := w.finding(reconcile.SetBack, "order-1"), w.finding(reconcile.SetBack, "order-2")
+		w.finding(reconcile.SetBack, "order-3")
+		r.values["ID"] = first
+		r.expect("drift list", exitOK, first, second)
+		r.expect("drift plan", exitOK)
+		r.expect("drift show", exitOK, "quarantined")
+		r.expect("drift decide", exitOK, "nothing was")
+		r.expect("drift decide", exitOK, "repaired")
+		r.expect("drift apply", exitOK)
+		r.values["ID"] = second
+		r.expect("drift decide", exitOK, "2 findings")
+		r.expect("drift decide", exitOK, "2 of 2")
+		r.expect("drift verify", exitOK)
+		r.expect("region history", exitOK, "TICKET")
+	},
+	"link-down": func(w *world, r *runbook) {
+		w.healthy()
+		w.status("west", `{"arbiter_ms": 5, "origins": [{"region": "east", "heard_ms": 60000}]}`)
+		r.expect("region verify", exitFailure, "FAIL west hears east")
+		w.status("west", calm)
+		r.expect("region verify", exitOK)
+		r.expect("drift run", exitOK, "0 findings")
+	},
+	"slot-stopped": func(w *world, r *runbook) {
+		w.healthy()
+		w.status("west", `{"arbiter_ms": 5, "origins": [{"region": "east", "stopped": [{"slot": 8, "applied": 41, "reason": "no event"}]}]}`)
+		w.answer("GET /v1/transaction", `{"gid":"GID","status":"committed"}`)
+		w.answer("POST /v1/region/unstop", `{"was_stopped": true}`)
+		r.expect("region status", exitOK, `"stopped"`)
+		r.expect("tx show", exitOK, "committed")
+		r.expect("tx show", exitOK, "committed")
+		r.expect("drift run", exitOK)
+		r.expect("drift plan", exitOK)
+		r.expect("drift apply", exitOK)
+		r.expect("region unstop", exitOK, "from event 42")
+	},
+	"handover-stuck": func(w *world, r *runbook) {
+		w.healthy()
+		interrupted := func(id string, slot int) {
+			plan := failover.Plan{ID: id, Kind: failover.Handover, From: "east", To: "west", Slots: []int{slot}, Batch: 1, DeadlineMillis: 60_000, Who: "test"}
+			if err := w.conductor().Start(w.t.Context(), plan, time.Now()); err != nil {
+				w.t.Fatal(err)
 			}
-			text := string(raw)
-			_, body, _ := strings.Cut(text, "\n\n")
-			if !strings.HasPrefix(body, "**Do not ") || !strings.Contains(strings.SplitN(body, "\n\n", 2)[0], "`lockstep ") && !strings.Contains(strings.SplitN(body, "\n\n", 2)[0], "empty disks") {
+		}
+		interrupted("first", 0)
+		r.expect("region resume", exitOK, "1 slots moved")
+		r.expect("drift run", exitOK)
+		r.expect("drift plan", exitOK)
+		interrupted("second", 2)
+		r.expect("region abort", exitFailure, "handover second: aborted")
+		r.expect("region verify", exitOK)
+		r.expect("region history", exitOK, "abort")
+	},
+}
+
+// TestTheRunbooksOfRegionsRun runs every command of these runbooks as written. Each page names the wrong command first.
+func TestTheRunbooksOfRegionsRun(t *testing.T) {
+	pages, err := os.ReadDir(runbookDir)
+	if err != nil || len(pages) != len(regionRunbooks)+1 { // TestTheDayEndRunbookRuns has the other one
+		t.Fatalf("every runbook needs a test: found %v, %v", pages, err)
+	}
+	for page, follow := range regionRunbooks {
+		t.Run(page, func(t *testing.T) {
+			t.Parallel()
+			w, r := left(t), openRunbook(t, page)
+			if !strings.HasPrefix(r.warning, "**Do not ") || !strings.Contains(r.warning, "`lockstep ") && !strings.Contains(r.warning, "empty disks") {
 				t.Error("it does not begin with the wrong command")
 			}
-			w := left(t)
-			for region, mux := range w.admin {
-				mux.HandleFunc("POST /v1/transaction/resolve", func(rw http.ResponseWriter, r *http.Request) {
-					fmt.Fprintf(rw, `{"gid":%q,"status":"committing"}`, r.URL.Query().Get("gid"))
-				})
-				mux.HandleFunc("GET /v1/transactions", func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, `{"transactions":[]}`) })
-				mux.HandleFunc("GET /v1/transaction", func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, `{"gid":"GID","status":"in-doubt"}`) })
-				_ = region
-			}
-			ran := 0
-			for _, block := range shellBlock.FindAllStringSubmatch(text, -1) {
-				for line := range strings.SplitSeq(block[1], "\n") {
-					command, ok := strings.CutPrefix(strings.TrimSpace(line), "lockstep ")
-					if !ok {
-						continue
-					}
-					ran++
-					out, code := w.paste(placeholder.ReplaceAllString(command, "--dead-for 1s"))
-					if code == exitUsage && !strings.HasPrefix(out, "lockstep: slots: ") { // here nothing has moved that could go back
-						t.Errorf("lockstep %s:\n%s", command, out)
-					}
-				}
-			}
-			if ran == 0 {
-				t.Error("no command was found")
-			}
+			r.values = w.placeholders()
+			follow(w, r)
 		})
 	}
 }
 
-// paste runs a command line of a runbook, with this world's file and addresses for its placeholders.
-func (w *world) paste(line string) (string, int) {
+// placeholders returns this world's regions file and admin addresses, by their names in the runbooks.
+func (w *world) placeholders() map[string]string {
 	w.t.Helper()
 	raw, err := os.ReadFile(w.file)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	admin := func(region string) string {
-		m := regexp.MustCompile(region + `: \{grpc: \["[^"]+"\], admin: \["http://([^"]+)"`).FindStringSubmatch(string(raw))
-		if m == nil {
-			w.t.Fatalf("%s is not in\n%s", region, raw)
-		}
-		return m[1]
+	values := map[string]string{"FILE": w.file}
+	for _, m := range regexp.MustCompile(`(\w+): \{grpc: \["[^"]+"\], admin: \["http://([^"]+)"`).FindAllStringSubmatch(string(raw), -1) {
+		values[strings.ToUpper(m[1])] = m[2]
 	}
-	var args []string
-	withContext := false
-	for _, word := range strings.Fields(line) {
-		switch word {
-		case "EAST":
-			word = admin("east")
-		case "WEST":
-			word = admin("west")
-		case "--context":
-			withContext = true
-			continue
-		case "FILE":
-			continue
-		}
-		args = append(args, word)
+	return values
+}
+
+// answer makes both regions answer a route with body.
+func (w *world) answer(route, body string) {
+	for _, mux := range w.admin {
+		mux.HandleFunc(route, func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, body) })
 	}
-	if withContext {
-		return w.command(args...)
+}
+
+// healthy brings both regions up, with empty journals and no participant that blocks a handover.
+func (w *world) healthy() {
+	w.must("participant", "rm", "points")
+	w.lives(w.t)
+	w.looked("east", "west")
+}
+
+// finding stores a quarantined finding and returns its id.
+func (w *world) finding(class reconcile.Class, gid string) string {
+	w.t.Helper()
+	f := reconcile.Finding{Class: class, Region: "east", Participant: "wallet", Gid: gid, Branch: "01", Text: "needs review",
+		Evidence: []byte(`{"resend":{"path":"/pay/confirm"}}`)}
+	saved, err := reconcile.Save(w.t.Context(), w.arbiter, []reconcile.Finding{f}, time.Now())
+	if err != nil {
+		w.t.Fatal(err)
 	}
-	var out strings.Builder
-	code := run(w.t.Context(), args, &out, &out, noEnv)
-	return out.String(), code
+	return saved[0].ID
 }
