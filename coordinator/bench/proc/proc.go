@@ -204,15 +204,25 @@ func (p *Process) await(ctx context.Context, what string, limit time.Duration, t
 }
 
 // Ports are taken from below those that the kernel gives to whoever connects somewhere: one of those may be gone again before
-// the process that it was found for listens.
+// the process that it was found for listens. devctl uses the ports from 20,000 up.
 const (
-	portLow  = 18_000
-	portHigh = 32_000
+	portLow  = 8_000
+	portHigh = 20_000
 	portTry  = 2_000
 )
 
-// given are the ports that this process has found: two that look at once must not be given the same before they listen.
+// given holds the sockets that reserve ports, so that they stay open until this process exits.
 var given sync.Map
+
+// reserve claims a TCP port by binding the UDP port of the same number. No other caller, in any process, can then claim it,
+// even while the server that uses it is not listening.
+func reserve(port int) error {
+	socket, err := net.ListenPacket("udp", fmt.Sprintf("127.0.0.1:%d", port))
+	if err == nil {
+		given.Store(port, socket)
+	}
+	return err
+}
 
 // FreePorts returns n different TCP ports that were free on all addresses a moment ago, and that it has not returned before. Safe
 // for concurrent use.
@@ -229,14 +239,15 @@ func FreePorts(n int) ([]int, error) {
 			return ports, nil
 		}
 		port := portLow + rand.IntN(portHigh-portLow)
+		if reserve(port) != nil {
+			continue
+		}
 		l, err := net.Listen("tcp", fmt.Sprintf(":%d", port))
 		if err != nil {
 			continue // somebody's
 		}
 		held = append(held, l)
-		if _, again := given.LoadOrStore(port, true); !again {
-			ports = append(ports, port)
-		}
+		ports = append(ports, port)
 	}
 	return nil, errors.New("no free ports")
 }
