@@ -144,6 +144,9 @@ func run(ctx context.Context, o options) (code int, err error) {
 	if o.check && short > 0 {
 		return 1, fmt.Errorf("%d targets missed", short)
 	}
+	if o.check && !slices.ContainsFunc(res.Targets(), func(c report.Check) bool { return c.Verdict == report.Pass }) {
+		return 1, errors.New("--check: no target was measured; include lockstep, a peer and 64 clients, or pass --check=false")
+	}
 	return 0, nil
 }
 
