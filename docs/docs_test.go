@@ -194,7 +194,7 @@ func TestGuaranteesNameTestsThatExist(t *testing.T) {
 }
 
 // programs are those whose commands the pages show.
-var programs = map[string]string{"lockstep": "coordinator/cmd/lockstep", "lockstep-participants": "participants/cmd/lockstep-participants"}
+var programs = []string{"lockstep", "lockstep-participants"}
 
 var (
 	commandLine = regexp.MustCompile(`(?m)^  ([a-z][a-z-]*(?: [a-z][a-z-]*)?)(?:  +| \[| --|$)`)
@@ -202,14 +202,13 @@ var (
 )
 
 // flagsOf asks a program for its commands and their flags, as its kong model has them: the key is "lockstep tx list".
-func flagsOf(t *testing.T, name, pkg string) map[string]map[string]bool {
+func flagsOf(t *testing.T, name string) map[string]map[string]bool {
 	t.Helper()
-	program := filepath.Join(t.TempDir(), name)
-	cmd := build.ForTest("-o", program, "./"+pkg)
-	cmd.Dir = root
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("build %s: %v\n%s", name, err, out)
+	bin, err := build.Programs("")
+	if err != nil {
+		t.Fatal(err)
 	}
+	program := filepath.Join(bin, name)
 	help := func(args ...string) string {
 		out, err := exec.Command(program, append(args, "--help")...).Output()
 		if err != nil {
@@ -235,8 +234,8 @@ func flagsOf(t *testing.T, name, pkg string) map[string]map[string]bool {
 // TestFlagsInThePagesExist: a command that a page shows can be typed.
 func TestFlagsInThePagesExist(t *testing.T) {
 	known := map[string]map[string]bool{}
-	for name, pkg := range programs {
-		maps.Copy(known, flagsOf(t, name, pkg))
+	for _, name := range programs {
+		maps.Copy(known, flagsOf(t, name))
 	}
 	if !known["lockstep tx list"]["stuck"] || !known["lockstep serve"]["keep-finished"] || known["lockstep status"]["stuck"] {
 		t.Fatalf("the flags were not read: %v", known)

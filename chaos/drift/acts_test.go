@@ -26,6 +26,7 @@ import (
 
 // TestARepairOfAnOlderEpochIsRefused: what the reconciler knew before the slots moved repairs nothing.
 func TestARepairOfAnOlderEpochIsRefused(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for _, class := range []seed.Class{seed.D02, seed.D03, seed.D06, seed.D07, seed.D11, seed.D12} {
 		w := newWorld(t, "sqlite", a)
@@ -52,6 +53,7 @@ func TestARepairOfAnOlderEpochIsRefused(t *testing.T) {
 
 // TestACommitThatIsNoneAnyMoreIsNotSentAgain (D01): no epoch refuses an apply, and a forced failover cuts decisions.
 func TestACommitThatIsNoneAnyMoreIsNotSentAgain(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	rnd := rand.New(rand.NewPCG(1, 1))
@@ -76,6 +78,7 @@ func TestACommitThatIsNoneAnyMoreIsNotSentAgain(t *testing.T) {
 
 // TestARowIsThereAgainBeforeARetry (D11): after the repair a repeated confirm is a repeat, and runs nothing.
 func TestARowIsThereAgainBeforeARetry(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	at := w.committed[0]
@@ -97,6 +100,7 @@ func TestARowIsThereAgainBeforeARetry(t *testing.T) {
 // TestAPersonDecidesWhatNobodyCanProve: a phantom hold is accepted, and stays so in the next look; another is cancelled, with
 // and without a barrier row; what is no option is refused.
 func TestAPersonDecidesWhatNobodyCanProve(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	rnd := rand.New(rand.NewPCG(7, 7))
@@ -130,6 +134,7 @@ func TestAPersonDecidesWhatNobodyCanProve(t *testing.T) {
 
 // TestWhatWasAcceptedOfAnAccountStaysSoWhileItGoesOn: an account's sums change with every payment, and what was accepted of it does not.
 func TestWhatWasAcceptedOfAnAccountStaysSoWhileItGoesOn(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	w.plant(seed.D09, w.committed[0], rand.New(rand.NewPCG(7, 7)))
@@ -154,6 +159,7 @@ func TestWhatWasAcceptedOfAnAccountStaysSoWhileItGoesOn(t *testing.T) {
 // TestWhatNobodyKnowsAnyMoreIsFoundWhereItWasPosted: a region was lost with all its disks, and what it had committed and told
 // another region's wallets stands there without a record. No total tells, and nobody may undo it by a guess.
 func TestWhatNobodyKnowsAnyMoreIsFoundWhereItWasPosted(t *testing.T) {
+	t.Parallel()
 	for kind := range databases {
 		t.Run(kind, func(t *testing.T) {
 			a, _ := arbitertest.Start(t)
@@ -209,6 +215,7 @@ func watching(a *arbiter.Arbiter, share float64, asked func(string)) *reconcile.
 
 // TestWatchChild is the process that is killed in the next test.
 func TestWatchChild(t *testing.T) {
+	t.Parallel()
 	addr := os.Getenv("DRIFT_WATCH_ARBITER")
 	if addr == "" {
 		t.Skip("it is run by TestAWatchThatIsKilledGoesOnWhereItWas")
@@ -224,6 +231,7 @@ func TestWatchChild(t *testing.T) {
 }
 
 func TestAWatchThatIsKilledGoesOnWhereItWas(t *testing.T) {
+	t.Parallel()
 	a, addr := arbitertest.Start(t)
 	last := reconcile.Checkpoint{}
 	for range 3 {
@@ -256,6 +264,7 @@ func TestAWatchThatIsKilledGoesOnWhereItWas(t *testing.T) {
 
 // TestAWatchUsesItsShare: with a tenth it rests nine times as long as it looked.
 func TestAWatchUsesItsShare(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	var busy, rested atomic.Int64
 	w := watching(a, 0.1, func(path string) {
@@ -277,6 +286,7 @@ func TestAWatchUsesItsShare(t *testing.T) {
 // TestAWatchGoesOnBesideAnother: whoever changes the checkpoint or a finding meanwhile does not end it, and what it looks with is
 // renewed before each look.
 func TestAWatchGoesOnBesideAnother(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := watching(a, 1, func(string) {})
 	rec, renewed := w.Rec, 0

@@ -13,6 +13,7 @@ import (
 
 // TestACounterThatIsAlteredWhileTheWatchRunsIsNamed (R27): it is of no window, and found within seconds where the book is small.
 func TestACounterThatIsAlteredWhileTheWatchRunsIsNamed(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	ctx, stop := context.WithTimeout(t.Context(), 15*time.Second)

@@ -55,6 +55,7 @@ const seeds = 5
 // reconciler must find it and nothing else, say of it what the table says, and repair it to what was there before or leave it
 // untouched.
 func TestEveryClassInABookIsFoundNamedAndRepairedOrLeft(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		for _, want := range table {

@@ -36,6 +36,7 @@ func (w *world) lose(at seed.Target) {
 // TestACounterIsNotSetOnceALostPaymentsRowsAreCleaned: the books have lost a payment, the counters are right, and the barrier has forgotten
 // it. Nothing tells it from counters that are wrong, and to set them would pay the payer back.
 func TestACounterIsNotSetOnceALostPaymentsRowsAreCleaned(t *testing.T) {
+	t.Parallel()
 	for kind := range databases {
 		t.Run(kind+"/cleaned first", func(t *testing.T) {
 			a, _ := arbitertest.Start(t)

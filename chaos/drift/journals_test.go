@@ -142,6 +142,7 @@ func (p *pair) look() []reconcile.Finding {
 // TestEveryClassInAJournalIsFoundNamedAndRestored: a record that is lost, flipped, overwritten or altered in one region's
 // journal is restored from the region whose chain proves it.
 func TestEveryClassInAJournalIsFoundNamedAndRestored(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		for _, want := range []struct {
@@ -201,6 +202,7 @@ func TestEveryClassInAJournalIsFoundNamedAndRestored(t *testing.T) {
 // TestARegionThatDoesNotGoOnIsFound (D19): what was published long ago and is not in a region's journal is an alarm; to let
 // the slot go on is the repair. What was published a moment ago is on its way.
 func TestARegionThatDoesNotGoOnIsFound(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		t.Run(kind, func(t *testing.T) {

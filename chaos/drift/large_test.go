@@ -12,6 +12,7 @@ import (
 
 // TestLargePayloadsAreCompared: what 500 of them come to is more than a participant reads at once.
 func TestLargePayloadsAreCompared(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	w.padding = bytes.Repeat([]byte(" "), 3<<10)
@@ -33,6 +34,7 @@ func TestLargePayloadsAreCompared(t *testing.T) {
 
 // TestWholeBooksAreReadBesidePayments: on SQLite, where one connection writes. What takes the longer the larger a book is must not have it.
 func TestWholeBooksAreReadBesidePayments(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	tx, err := w.db.BeginTx(t.Context(), nil) // a payment

@@ -44,6 +44,7 @@ func (w *world) moveByHand(at seed.Target, variant string) {
 // TestCountersAreNotSetByRowsThatWereMovedLongAgo (D08): entries and transfers agree with each other, and only the counters are right. No
 // window has the payment any more; the digest of its try proves whose it was, also where its body is trimmed.
 func TestCountersAreNotSetByRowsThatWereMovedLongAgo(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		for name, trimmed := range map[string]bool{"kept": false, "trimmed": true} {

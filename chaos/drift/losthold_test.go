@@ -38,6 +38,7 @@ func (w *world) decide(gid string, abort bool) {
 // TestALostHoldsMoneyStaysHeld: the row of an open hold is lost, and the counters are right. To set them would let the payer spend the
 // money before the confirm comes. Once the transaction is decided the hold is made again, and ends as every other.
 func TestALostHoldsMoneyStaysHeld(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		for _, op := range []string{"confirm", "cancel"} {
@@ -87,6 +88,7 @@ func lacksHold(t *testing.T, w *world, op string) {
 
 // TestAPendingCounterIsSetWhereNoHoldIsLost (D06): open holds that are there prove what is pending.
 func TestAPendingCounterIsSetWhereNoHoldIsLost(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		t.Run(kind, func(t *testing.T) {
@@ -103,6 +105,7 @@ func TestAPendingCounterIsSetWhereNoHoldIsLost(t *testing.T) {
 
 // TestAPendingCounterIsNotSetByMoreThanWasFound: a hold is lost between the look and the repair.
 func TestAPendingCounterIsNotSetByMoreThanWasFound(t *testing.T) {
+	t.Parallel()
 	for kind := range databases {
 		t.Run(kind, func(t *testing.T) {
 			a, _ := arbitertest.Start(t) // it keeps what was refused
@@ -124,6 +127,7 @@ func TestAPendingCounterIsNotSetByMoreThanWasFound(t *testing.T) {
 
 // TestATryIsNotDoneAgainWithoutProofOfItsHold: a try may do more than hold. Where no counter holds its money it is a person's.
 func TestATryIsNotDoneAgainWithoutProofOfItsHold(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	gid := w.gid()
@@ -138,6 +142,7 @@ func TestATryIsNotDoneAgainWithoutProofOfItsHold(t *testing.T) {
 
 // TestATryIsNotDoneAgainBehindAConfirm: the books have lost a branch that was confirmed. A hold would be one that nobody ends.
 func TestATryIsNotDoneAgainBehindAConfirm(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	gid := w.gid()

@@ -33,6 +33,7 @@ func (w *world) loseEntries(at seed.Target) {
 // transfers that are left; only the barrier proves that there was one more. To set the counters first would take the money away, in
 // whatever window the look is.
 func TestACounterIsNotSetWhileAnEffectIsMissing(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	looks := map[string]func(*world) []reconcile.Finding{"in its window": (*world).look, "in a later one": (*world).later}
 	for kind := range databases {
@@ -67,6 +68,7 @@ func lacksTransfer(t *testing.T, w *world, look func(*world) []reconcile.Finding
 // TestALostPaymentIsNotCountedTwice (D12): two payments are lost, one of them of more than its payer has left, and the counters hold both.
 // What is done again are their rows; no balance differs from what it was at any time.
 func TestALostPaymentIsNotCountedTwice(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		for name, lose := range map[string]string{"lost whole": "DELETE FROM ledger_transfer WHERE id = '%s'", "pending again": "UPDATE ledger_transfer SET state = 'pending', settled_us = NULL WHERE id = '%s'"} {
@@ -103,6 +105,7 @@ func TestALostPaymentIsNotCountedTwice(t *testing.T) {
 // TestASurplusThatWasSpentIsHandedToAPerson (D06): a counter is too high, and the customer has spent what it had too much. To set it
 // right would overdraw the account, now and ever after.
 func TestASurplusThatWasSpentIsHandedToAPerson(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		t.Run(kind, func(t *testing.T) { spent(t, newWorld(t, kind, a)) })

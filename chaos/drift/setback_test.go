@@ -60,6 +60,7 @@ func (w *world) counters() string {
 // TestABookThatWasSetBackIsNamed (D21): all that was done since the backup is missing. Of accounts with their home elsewhere it is
 // had again from the records; of the own ones it is a person's, who may have it done again. What was there at the backup is left.
 func TestABookThatWasSetBackIsNamed(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		for _, home := range []string{"east", "west"} {
@@ -115,6 +116,7 @@ func TestABookThatWasSetBackIsNamed(t *testing.T) {
 // TestWhatWasAcceptedOfASetBackStaysSo: others of it are repaired, so that what is left is no row of eight any more. It keeps its name, and
 // what a person has decided.
 func TestWhatWasAcceptedOfASetBackStaysSo(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	backup, err := seed.BackUp(t.Context(), w.db, w.d, w.schema)
@@ -159,6 +161,7 @@ func TestWhatWasAcceptedOfASetBackStaysSo(t *testing.T) {
 
 // TestAFewThatWereNeverTriedAreNoBackup: single effects that are missing keep their own names.
 func TestAFewThatWereNeverTriedAreNoBackup(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	for i := range 3 {
@@ -179,6 +182,7 @@ func TestAFewThatWereNeverTriedAreNoBackup(t *testing.T) {
 // That is said of each slot and is a person's; the records are had again from the other region. Their transactions were under way side
 // by side, so that none of a slot continues what is there.
 func TestAJournalThatWasSetBackIsNamed(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		t.Run(kind, func(t *testing.T) {
@@ -240,6 +244,7 @@ func TestAJournalThatWasSetBackIsNamed(t *testing.T) {
 // TestTheWatchFindsWhatWasDamagedAfterItHadLooked: a database that was set back to its last backup is consistent in itself, and so is an
 // account whose payment was posted twice. Only the second pass meets them; a later watch goes on with it.
 func TestTheWatchFindsWhatWasDamagedAfterItHadLooked(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	backup, err := seed.BackUp(t.Context(), w.db, w.d, w.schema)

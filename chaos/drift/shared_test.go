@@ -56,6 +56,7 @@ func (w *world) counter(account string, by int64) {
 // TestAnotherParticipantsBranchesKeepNoCounterFromItsRepair: a barrier's table is shared, and what another participant has confirmed is in no
 // ledger. What is missing in this one is found behind however many of them.
 func TestAnotherParticipantsBranchesKeepNoCounterFromItsRepair(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		t.Run(kind, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 // TestAlteredBranchesTogetherAreNothingElse: several branches whose amounts were altered, some with the counters and some without,
 // share the account that money passes over: it is explained by them, whichever of them moved its counters.
 func TestAlteredBranchesTogetherAreNothingElse(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for n := range uint64(6) {
 		w := newWorld(t, "sqlite", a)

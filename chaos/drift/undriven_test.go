@@ -34,6 +34,7 @@ func (w *world) later() []reconcile.Finding {
 // TestAHoldThatAnEndedTransactionHasLeftOpenIsFoundInAnyWindow: a participant that was set back to a backup has holds open again of
 // transactions that ended long ago. That they are open is the only trace.
 func TestAHoldThatAnEndedTransactionHasLeftOpenIsFoundInAnyWindow(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for class, at := range map[seed.Class]func(*world) seed.Target{
 		seed.D01: func(w *world) seed.Target { return w.committed[2] }, seed.D02: func(w *world) seed.Target { return w.aborted[2] },
@@ -75,6 +76,7 @@ func TestAHoldThatAnEndedTransactionHasLeftOpenIsFoundInAnyWindow(t *testing.T) 
 // TestADecisionThatNobodyDrivesIsFound (D14): the journal has the decision, the store has no record. Where the chain does not prove
 // the decision it waits for a person, who can end its holds as it was decided.
 func TestADecisionThatNobodyDrivesIsFound(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	hold := func(proven bool) string {
@@ -124,6 +126,7 @@ func TestADecisionThatNobodyDrivesIsFound(t *testing.T) {
 // TestADecisionThatNoHoldTellsOfIsFound (D14): what is left of the transaction is a message, or a branch of whose participant nobody sees
 // books.
 func TestADecisionThatNoHoldTellsOfIsFound(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for kind := range databases {
 		t.Run(kind, func(t *testing.T) { forgottenAt(t, newWorld(t, kind, a)) })
@@ -166,6 +169,7 @@ func forgottenAt(t *testing.T, w *world) {
 // TestAHoldOfABranchThatItsTransactionDoesNotHaveIsFound: the transaction has ended without it, so that nobody ever ends the hold. A person
 // lets it go.
 func TestAHoldOfABranchThatItsTransactionDoesNotHaveIsFound(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	for _, commit := range []bool{true, false} {
 		w := newWorld(t, "sqlite", a)
@@ -193,6 +197,7 @@ func TestAHoldOfABranchThatItsTransactionDoesNotHaveIsFound(t *testing.T) {
 // TestWhatIsOnItsWayToItsNewOwnerIsNotLost: when a slot has moved, its old owner removes the records that the new one still reads in. For
 // that moment no store has them.
 func TestWhatIsOnItsWayToItsNewOwnerIsNotLost(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	undecided, decided := w.gid(), w.gid()
@@ -218,6 +223,7 @@ func TestWhatIsOnItsWayToItsNewOwnerIsNotLost(t *testing.T) {
 
 // TestALostRegionsDecisionsAreLeftToTheFailover: until its slots are taken nobody drives them, and nobody can be asked for them.
 func TestALostRegionsDecisionsAreLeftToTheFailover(t *testing.T) {
+	t.Parallel()
 	a, _ := arbitertest.Start(t)
 	w := newWorld(t, "sqlite", a)
 	gid := w.gid()

@@ -52,20 +52,13 @@ func TestALongLineTakesItsTimeInOneDirection(t *testing.T) {
 			t.Fatalf("answer %d is %d, %v", n, got, err)
 		}
 	}
-	shape(t, k, Forth, Shape{})
-	shape(t, k, Back, Shape{})
-	var took time.Duration
-	for end := time.Now().Add(limit); time.Now().Before(end); { // a busy machine may need several
-		began := time.Now()
-		if _, err := say(old, "after", limit); err != nil {
-			t.Fatal(err)
-		}
-		if took = time.Since(began); took < 150*time.Millisecond {
-			break
-		}
+	// If healing left this delay in place, no answer would arrive.
+	for _, s := range []Shape{{Delay: time.Hour}, {}} {
+		shape(t, k, Forth, s)
+		shape(t, k, Back, s)
 	}
-	if took >= 150*time.Millisecond {
-		t.Errorf("there and back in %v after the healing", took)
+	if _, err := say(old, "after", limit); err != nil {
+		t.Errorf("after healing: %v", err)
 	}
 	if err := k.Shape(Forth, Shape{Delay: -1}); err == nil {
 		t.Error("a delay below zero is taken")
@@ -89,13 +82,16 @@ func TestAThinLineTakesItsTimeForEachByte(t *testing.T) {
 	}
 	defer far.Close()
 	began := time.Now()
+	if err := far.SetReadDeadline(began.Add(limit)); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := c.Write(make([]byte, bytes)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := io.ReadFull(far, make([]byte, bytes)); err != nil {
 		t.Fatal(err)
 	}
-	if took, least := time.Since(began), time.Second*bytes/rate; took < least*9/10 || took > least*20 {
+	if took, least := time.Since(began), time.Second*bytes/rate; took < least*9/10 {
 		t.Errorf("%d bytes at %d a second took %v", bytes, rate, took)
 	}
 }

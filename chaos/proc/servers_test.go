@@ -15,7 +15,7 @@ import (
 func TestAServerOfTheSuitesOwn(t *testing.T) {
 	devctl := os.Getenv("LOCKSTEP_TEST_DEVCTL")
 	if devctl == "" {
-		t.Skip("LOCKSTEP_TEST_DEVCTL is not set: run it by bin/devctl run --")
+		t.Fatal("LOCKSTEP_TEST_DEVCTL is not set: run it by bin/devctl run --")
 	}
 	if _, err := os.Stat("/usr/sbin/mariadbd"); err != nil {
 		t.Skip("MariaDB is not installed here; it runs in a container")

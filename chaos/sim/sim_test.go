@@ -34,7 +34,7 @@ func seedsToRun() (out []uint64) {
 const perSecondLeast = 1000
 
 // spent is the processor time that this process has taken.
-func spent(t *testing.T) time.Duration {
+func spent(t testing.TB) time.Duration {
 	t.Helper()
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
@@ -43,15 +43,34 @@ func spent(t *testing.T) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
+// BenchmarkSimulator checks the simulator's speed. make sim runs it.
+func BenchmarkSimulator(b *testing.B) {
+	for _, mode := range []sim.Mode{sim.Safety, sim.Liveness} {
+		b.Run(string(mode), func(b *testing.B) {
+			best, seed := 0.0, uint64(0)
+			for b.Loop() {
+				start, begun := spent(b), 0
+				for range 10 {
+					seed++
+					begun += sim.Run(seed, sim.Options{Mode: mode}).Begun
+				}
+				best = max(best, float64(begun)/(spent(b)-start).Seconds())
+			}
+			b.ReportMetric(best, "tx/cpu-s")
+			if best < perSecondLeast && !raced {
+				b.Errorf("%.0f simulated transactions per CPU second, want at least %d", best, perSecondLeast)
+			}
+		})
+	}
+}
+
 // TestEverythingHoldsAndEnds runs the seeds in both modes: crashes, storms, cuts, stolen slots, handovers, and a region that is
 // lost, taken over by force, and back.
 func TestEverythingHoldsAndEnds(t *testing.T) {
 	for _, mode := range []sim.Mode{sim.Safety, sim.Liveness} {
 		t.Run(string(mode), func(t *testing.T) {
-			start, best := time.Now(), 0.0
-			ten, begun := spent(t), 0
 			var sum sim.Result
-			for i, seed := range seedsToRun() {
+			for _, seed := range seedsToRun() {
 				r := sim.Run(seed, sim.Options{Mode: mode})
 				if r.Err != nil {
 					t.Fatalf("seed %d: %v\nits script:\n%s\nagain: go run ./chaos/cmd/lockstep-chaos replay --seed %d --mode %s", seed, r.Err, r.Script, seed, mode)
@@ -59,23 +78,14 @@ func TestEverythingHoldsAndEnds(t *testing.T) {
 				sum.Begun, sum.Committed, sum.Aborted, sum.Events = sum.Begun+r.Begun, sum.Committed+r.Committed, sum.Aborted+r.Aborted, sum.Events+r.Events
 				sum.Moved, sum.Taken, sum.Doubts, sum.Returned = sum.Moved+r.Moved, sum.Taken+r.Taken, sum.Doubts+r.Doubts, sum.Returned+r.Returned
 				sum.Millis, sum.Messages = sum.Millis+r.Millis, sum.Messages+r.Messages
-				if begun += r.Begun; i%10 == 9 {
-					now := spent(t)
-					best = max(best, float64(begun)/(now-ten).Seconds())
-					ten, begun = now, 0
-				}
 			}
-			rate := float64(sum.Begun) / time.Since(start).Seconds()
-			t.Logf("%d transactions, %d committed, %d aborted, %d events in %d s of simulated time; %d slots moved, %d taken by force, %d in doubt, %d handed back; %d messages; %.0f transactions a second of wall time, %.0f at best of processor time",
-				sum.Begun, sum.Committed, sum.Aborted, sum.Events, sum.Millis/1000, sum.Moved, sum.Taken, sum.Doubts, sum.Returned, sum.Messages, rate, best)
+			t.Logf("%d transactions, %d committed, %d aborted, %d events in %d s of simulated time; %d slots moved, %d taken by force, %d in doubt, %d handed back; %d messages",
+				sum.Begun, sum.Committed, sum.Aborted, sum.Events, sum.Millis/1000, sum.Moved, sum.Taken, sum.Doubts, sum.Returned, sum.Messages)
 			if *oneSeed != 0 {
 				return
 			}
 			if sum.Committed == 0 || sum.Aborted == 0 || sum.Moved == 0 || sum.Taken == 0 || sum.Doubts == 0 || sum.Messages == 0 || mode == sim.Safety && sum.Returned == 0 {
 				t.Error("too little was examined: something of the above did not happen at all")
-			}
-			if best < perSecondLeast && !raced {
-				t.Errorf("%.0f simulated transactions a second; %d at least", best, perSecondLeast)
 			}
 		})
 	}

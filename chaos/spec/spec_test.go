@@ -47,6 +47,9 @@ var worlds = []world{
 
 // TestTheModelHoldsAndEachBrokenRuleIsFound searches every state of each world.
 func TestTheModelHoldsAndEachBrokenRuleIsFound(t *testing.T) {
+	if testing.Short() {
+		t.Skip("Spin: make test-full runs this test")
+	}
 	for _, tool := range []string{"spin", "cc"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Fatalf("%s is missing: run the tests with make test, which installs it (%v)", tool, err)

@@ -19,11 +19,9 @@ import (
 // programs builds the programs that the demo starts.
 func programs(t *testing.T) (lockstep, participants, chaos string) {
 	t.Helper()
-	dir := t.TempDir()
-	const module = "github.com/lockstep-tx/lockstep/"
-	cmd := build.ForTest("-ldflags", "-s -w", "-o", dir+"/", module+"coordinator/cmd/lockstep", module+"participants/cmd/lockstep-participants", module+"chaos/cmd/lockstep-chaos")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	dir, err := build.Programs("")
+	if err != nil {
+		t.Fatal(err)
 	}
 	return filepath.Join(dir, "lockstep"), filepath.Join(dir, "lockstep-participants"), filepath.Join(dir, "lockstep-chaos")
 }

@@ -31,19 +31,12 @@ var program string
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
 func testMain(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "lockstep-import-*")
+	dir, err := build.Programs("")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(dir)
 	program = filepath.Join(dir, "lockstep")
-	cmd := build.ForTest("-o", program, "../cmd/lockstep")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build lockstep: %v\n%s", err, out)
-		return 1
-	}
 	return m.Run()
 }
 

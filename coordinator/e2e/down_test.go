@@ -41,6 +41,7 @@ func (c *coordinator) advance(by time.Duration) []string {
 // TestAParticipantThatIsDownForAnHour: the transaction is retried with pauses that stay bounded, shows up as stuck, in
 // the list, the metric and at the webhook, and ends soon after the participant is back (G8).
 func TestAParticipantThatIsDownForAnHour(t *testing.T) {
+	t.Parallel()
 	var alerts, calls atomic.Int32
 	hook := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var a struct {
@@ -102,6 +103,7 @@ func TestAParticipantThatIsDownForAnHour(t *testing.T) {
 // TestAForgottenAttemptIsMarkedAsMissing: a call that was under way when the coordinator was killed is shown as missing,
 // and nothing is invented in its place.
 func TestAForgottenAttemptIsMarkedAsMissing(t *testing.T) {
+	t.Parallel()
 	bank := newBank(t)
 	c := embedded(t)
 	var once atomic.Bool

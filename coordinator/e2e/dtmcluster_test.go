@@ -3,14 +3,8 @@
 package e2e
 
 import (
-	"encoding/json"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -35,37 +29,11 @@ func spread(t *testing.T, cs ...*coordinator) {
 	})
 }
 
-// killEtcdMember kills one member of the shared cluster; back brings it up again, at the latest when the test ends.
-func killEtcdMember(t *testing.T, n int) (back func()) {
-	t.Helper()
-	dir := need(t, "LOCKSTEP_TEST_SERVERS")
-	raw, err := os.ReadFile(filepath.Join(dir, fmt.Sprintf("etcd%d.pid.json", n+1))) // not the environment: a test may have restarted it
-	if err != nil {
-		t.Fatal(err)
-	}
-	var who struct{ Pid int }
-	if err := json.Unmarshal(raw, &who); err != nil || who.Pid <= 0 {
-		t.Fatalf("%s: %v", raw, err)
-	}
-	if err := syscall.Kill(who.Pid, syscall.SIGKILL); err != nil {
-		t.Fatalf("kill etcd member %d: %v", who.Pid, err)
-	}
-	var once sync.Once
-	back = func() {
-		once.Do(func() {
-			if out, err := exec.Command(need(t, "LOCKSTEP_TEST_DEVCTL"), "up", "--dir", dir).CombinedOutput(); err != nil {
-				t.Errorf("bring the etcd member back: %v\n%s", err, out)
-			}
-		})
-	}
-	t.Cleanup(back)
-	return back
-}
-
 // TestDTMClientsWaitThroughACluster: DTM's own SDK waits for results through three coordinators over a three-member
 // etcd. A coordinator is killed and comes back, then an etcd member is: whatever a client heard is what happened (G1,
 // G2, G10), nothing is mixed (G5), everything ends (G8).
 func TestDTMClientsWaitThroughACluster(t *testing.T) {
+	t.Parallel()
 	r := newRegion(t)
 	cs := []*coordinator{r.start(t, r.endpoints), r.start(t, r.endpoints), r.start(t, r.endpoints)}
 	spread(t, cs...)
@@ -75,9 +43,9 @@ func TestDTMClientsWaitThroughACluster(t *testing.T) {
 	l.progress(10)
 	cs[0].restart()
 	l.progress(10)
-	back := killEtcdMember(t, 1)
+	r.etcd.members[1].kill()
 	l.progress(20)
-	back()
+	r.etcd.restart(1)
 	l.progress(10)
 	l.audit(cs[1])
 }
@@ -86,6 +54,7 @@ func TestDTMClientsWaitThroughACluster(t *testing.T) {
 // every fifth transaction, in the first half after etcd has carried it out and in the second before it has seen it. The
 // clients ask once and wait: what they hear is what happened, and nobody goes without an answer (G1, G2).
 func TestDTMClientsWaitWhileDecidingAnswersAreLost(t *testing.T) {
+	t.Parallel()
 	r := newRegion(t)
 	members := strings.Split(r.endpoints, ",")
 	var cs []*coordinator

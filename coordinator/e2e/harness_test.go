@@ -25,19 +25,12 @@ var program string
 func TestMain(m *testing.M) { os.Exit(testMain(m)) }
 
 func testMain(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "lockstep-e2e-*")
+	dir, err := build.Programs("")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
-	defer os.RemoveAll(dir)
 	program = filepath.Join(dir, "lockstep")
-	cmd := build.ForTest("-o", program, "../cmd/lockstep")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build lockstep: %v\n%s", err, out)
-		return 1
-	}
 	return m.Run()
 }
 
@@ -57,7 +50,8 @@ type coordinator struct {
 func start(t *testing.T, args ...string) *coordinator {
 	t.Helper()
 	c := &coordinator{t: t, args: args, dir: t.TempDir()}
-	c.addr.HTTP, c.addr.GRPC, c.addr.Admin = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
+	a := freeAddrs(t, 3)
+	c.addr.HTTP, c.addr.GRPC, c.addr.Admin = a[0], a[1], a[2]
 	t.Cleanup(c.kill)
 	c.restart()
 	return c

@@ -28,6 +28,7 @@ func readAll(t *testing.T, resp *http.Response) string {
 // takes effect, restarts it, and lets the client repeat its request: nothing is lost, nothing is done twice, everything
 // ends, and the client's answer is the truth (G1, G2, G5, G8, G10).
 func TestKilledAtEachBranchCall(t *testing.T) {
+	t.Parallel()
 	bank := newBank(t)
 	c := embedded(t)
 	cl := c.client()
@@ -99,6 +100,7 @@ func post(t *testing.T, c *coordinator, path string, body any) (int, string) {
 // TestKilledBetweenTheRequestsOfADTMClient kills the coordinator after each answer that a TCC client of DTM's wire got:
 // what was answered is durable (G10), but for a prepare without branches, which is no fact yet.
 func TestKilledBetweenTheRequestsOfADTMClient(t *testing.T) {
+	t.Parallel()
 	bank := newBank(t)
 	c := embedded(t)
 	register := func(gid, branch string) map[string]string {
@@ -158,6 +160,7 @@ func dtmStatus(t *testing.T, c *coordinator, gid string) string {
 // TestKilledUnderLoad kills the coordinator five times under many clients, then counts: every answer that was given
 // is true, every transaction has ended, each branch took effect at most once and on one side.
 func TestKilledUnderLoad(t *testing.T) {
+	t.Parallel()
 	bank := newBank(t)
 	c := embedded(t)
 	cl := c.client()
@@ -206,6 +209,7 @@ func toldCopy(mu *sync.Mutex, m map[string]bool) map[string]bool {
 
 // TestSIGTERMDrainsAndExitsZero: requests under way are finished, and what was answered is there after a restart.
 func TestSIGTERMDrainsAndExitsZero(t *testing.T) {
+	t.Parallel()
 	bank := newBank(t)
 	c := embedded(t)
 	cl := c.client()

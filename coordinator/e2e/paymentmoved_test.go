@@ -13,6 +13,7 @@ import (
 // The participants' program comes back at another address, with a payment that was decided and not booked before it died.
 // The payment ends as it was decided, for its repeat and by itself, and takes a refund (G1).
 func TestAPaymentSurvivesThatItsParticipantsMove(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := embedded(t)
 	s := newShop(t, c, "sqlite:"+dir)

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/payment/apitest"
 )
@@ -34,26 +32,14 @@ type shop struct {
 	document func() (*apitest.Document, error)
 }
 
-// shopProgram builds the participants' binary once.
-var shopProgram = sync.OnceValues(func() (string, error) {
-	bin := filepath.Join(filepath.Dir(program), "lockstep-participants")
-	cmd := build.ForTest("-o", bin, "../../participants/cmd/lockstep-participants")
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	out, err := cmd.CombinedOutput()
-	if err != nil {
-		err = fmt.Errorf("build lockstep-participants: %w\n%s", err, out)
-	}
-	return bin, err
-})
+// shopProgram finds the participants' binary.
+func shopProgram() (string, error) {
+	return exec.LookPath(filepath.Join(filepath.Dir(program), "lockstep-participants"))
+}
 
 func newShop(t *testing.T, c *coordinator, db string, extra ...string) *shop {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0") // the address stays over restarts
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr := l.Addr().String()
-	l.Close()
+	addr := freeAddrs(t, 1)[0] // the address stays over restarts
 	s := &shop{t: t, base: "http://" + addr, log: filepath.Join(t.TempDir(), "shop.log"), args: []string{"serve", "--listen", addr, "--coordinator", c.addr.GRPC, "--db", db, "--clean", "http://" + c.addr.Admin}}
 	s.args = append(s.args, extra...)
 	t.Cleanup(s.kill)
@@ -239,7 +225,10 @@ func (s *shop) stock(buyers int) {
 	s.must("POST", "/accounts", m{"kind": "article", "id": "book", "balance": 1000}, 204)
 }
 
-func TestPaymentsOnSQLite(t *testing.T) { payments(t, "sqlite:"+t.TempDir()) }
+func TestPaymentsOnSQLite(t *testing.T) {
+	t.Parallel()
+	payments(t, "sqlite:"+t.TempDir())
+}
 
 // payments walks through the API: what is paid, what is refused and why, what a repeat gives, and what the databases have
 // in the end.
@@ -359,7 +348,10 @@ func (s *shop) orders() {
 	eventually(s.t, 30*time.Second, "the unpaid order lapses", func() bool { return s.must("GET", "/v1/orders/"+lapsing.ID, nil, 200).State == "released" })
 }
 
-func TestPaymentsSurviveKillsOnSQLite(t *testing.T) { paymentsUnderKills(t, "sqlite:"+t.TempDir()) }
+func TestPaymentsSurviveKillsOnSQLite(t *testing.T) {
+	t.Parallel()
+	paymentsUnderKills(t, "sqlite:"+t.TempDir())
+}
 
 // paymentsUnderKills pays while coordinator and participants are killed in turn: what was answered stands, every payment
 // ends, and the money is right (G1, G5, G7, G10).

@@ -46,23 +46,31 @@ func freshDatabase(t *testing.T, variable string) string {
 }
 
 func TestPaymentsOnPostgreSQL(t *testing.T) {
+	t.Parallel()
 	payments(t, freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL"))
 }
 
-func TestPaymentsOnMariaDB(t *testing.T) { payments(t, freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL")) }
+func TestPaymentsOnMariaDB(t *testing.T) {
+	t.Parallel()
+	payments(t, freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL"))
+}
 
 func TestPaymentsFromFrozenAndClosedAccountsOnPostgreSQL(t *testing.T) {
+	t.Parallel()
 	paymentsByState(t, freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL"))
 }
 
 func TestPaymentsFromFrozenAndClosedAccountsOnMariaDB(t *testing.T) {
+	t.Parallel()
 	paymentsByState(t, freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL"))
 }
 
 func TestPaymentsSurviveKillsOnPostgreSQL(t *testing.T) {
+	t.Parallel()
 	paymentsUnderKills(t, freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL"))
 }
 
 func TestPaymentsSurviveKillsOnMariaDB(t *testing.T) {
+	t.Parallel()
 	paymentsUnderKills(t, freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL"))
 }

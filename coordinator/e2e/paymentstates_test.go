@@ -15,6 +15,7 @@ import (
 )
 
 func TestPaymentsFromFrozenAndClosedAccountsOnSQLite(t *testing.T) {
+	t.Parallel()
 	paymentsByState(t, "sqlite:"+t.TempDir())
 }
 

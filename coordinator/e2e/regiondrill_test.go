@@ -13,6 +13,7 @@ import (
 // TestAForcedFailoverIsRehearsedOnALivingDeployment takes slots by force from a region that lives, under load: what it would
 // have lost is told and handed back, the slots go home, and every payment has its effects once.
 func TestAForcedFailoverIsRehearsedOnALivingDeployment(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	l := d.pay(3)
 	eventually(t, 30*time.Second, "payments run", func() bool { return l.count() > 100 })

@@ -125,6 +125,7 @@ func (d *deployment) bothWays(region string) (both []string, rows int) {
 // TestALostRegionThatIsAliveGoesOnAndHears takes the slots of a region that only the arbiter does not hear: it decides, pays and
 // sends on, until it hears what has become of its slots.
 func TestALostRegionThatIsAliveGoesOnAndHears(t *testing.T) {
+	t.Parallel()
 	l := &links{t: t, open: map[net.Conn]bool{}}
 	d := deploy(t, regionNames, l.to)
 	d.level(20 * time.Second)

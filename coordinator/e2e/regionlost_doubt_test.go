@@ -145,6 +145,7 @@ func (d *deployment) dryRun(more ...string) shown {
 // TestTheExposureIsWhatIsHeldAndEverythingEndsByItsDurability loses a region whose decisions nobody has heard. What is shown is
 // compared with what was done, and after the failover and the return every transaction has ended as its durability promises.
 func TestTheExposureIsWhatIsHeldAndEverythingEndsByItsDurability(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	d.level(20 * time.Second)
 	owners, c := d.epochs(), d.coord["east"].client()

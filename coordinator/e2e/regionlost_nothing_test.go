@@ -56,6 +56,7 @@ func (d *deployment) open(r string) {
 
 // TestARegionIsRebuiltFromNothing: a region's disks are all gone, the broker's too; its wallets have what they were opened with.
 func TestARegionIsRebuiltFromNothing(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	l := d.pay(3)
 	eventually(t, 30*time.Second, "payments run", func() bool { return l.count() > 100 })

@@ -75,6 +75,7 @@ func (d *deployment) keepOpen(taken map[int]bool, opened, amount int) keptOpen {
 // after its loss, each under a policy of its own. When it returns, what it had told its clients is settled, and an account has
 // gone as far below its limit as its policy lets it and no further.
 func TestNoAccountOfALostRegionGoesFurtherThanItsPolicy(t *testing.T) {
+	t.Parallel()
 	const opened, spent, limit = 100, 80, 50
 	d := newDeployment(t)
 	d.level(20 * time.Second)
@@ -182,6 +183,7 @@ func TestNoAccountOfALostRegionGoesFurtherThanItsPolicy(t *testing.T) {
 // TestAChainThatWasSealedBeforeItsFirstEventBeginsAnew: nobody has heard anything of a slot when its region is lost, so that it is sealed
 // at 0. When it is home again its events are numbered from 1, whatever the store had counted: else the peers wait for ever for the first.
 func TestAChainThatWasSealedBeforeItsFirstEventBeginsAnew(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	d.level(20 * time.Second)
 	account := d.openSmall(map[int]bool{}, 100, false)

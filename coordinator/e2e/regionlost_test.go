@@ -177,6 +177,7 @@ func (l *load) known() (paid map[string]map[string]int64, lost []string) {
 // TestARegionIsLost kills a region whole under load, after the other region's Kafka, takes its slots, pays on, brings it back from its
 // disks and moves its slots back; no Kafka is there until it returns. Every payment that anybody was told is committed has its effects in both regions, once, and there are no others.
 func TestARegionIsLost(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	l := d.pay(3)
 	eventually(t, 30*time.Second, "payments run", func() bool { return l.count() > 100 })

@@ -50,6 +50,7 @@ func (d *deployment) applied(region, origin string) map[int]uint64 {
 // TestWhatAThirdRegionKnowsIsNotLost loses a region while the one that takes its slots has heard less of it than a third one. The
 // seals are at what the third one has, and everything that it knew is finished.
 func TestWhatAThirdRegionKnowsIsNotLost(t *testing.T) {
+	t.Parallel()
 	d := deploy(t, []string{"east", "west", "north"}, nil)
 	d.level(30 * time.Second)
 	before := d.applied("west", "east")

@@ -26,6 +26,7 @@ import (
 // nothing of it is cancelled; drift finds its holds, and apply ends it as its client was told. So it is where the opposite stands in both parts of
 // the record, which can be read then. Another one has all its money moved and owes a message: no hold tells of it.
 func TestADecisionThatTheStoreHasLostOrFlippedIsFoundAndEndedAsDecided(t *testing.T) {
+	t.Parallel()
 	const amount = 700
 	d := newDeployment(t)
 	d.level(20 * time.Second)

@@ -54,6 +54,7 @@ func (d *deployment) copyMembers(from, to string) {
 // West goes on with what it has heard; afterwards the slots are still its, at risk as they were, and what the lost region had is
 // worked off when it returns.
 func TestAnArbiterFromABackupKnowsTheFailoverSince(t *testing.T) {
+	t.Parallel()
 	const opened, limit = 100, 50
 	d := newDeployment(t)
 	d.level(20 * time.Second)

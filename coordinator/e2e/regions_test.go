@@ -20,7 +20,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-var openFor = flag.Duration("regions.open", 30*time.Second, "how long the transactions stay open over which slots are handed over")
+var openFor = flag.Duration("regions.open", 30*time.Second, "without -short, the minimum time for which transactions stay open during a handover")
 
 // epochs of the slots, as the arbiter has them.
 func (d *deployment) epochs() *slot.Map {
@@ -35,17 +35,20 @@ func (d *deployment) epochs() *slot.Map {
 // TestHandoverUnderLoad moves slots there and back while payments run, with transactions in the moving slots that are open
 // all the while, and others from slots that stay on accounts that move.
 func TestHandoverUnderLoad(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	before := d.epochs()
 	l := d.pay(4)
 	var mu sync.Mutex
-	ends := time.Now().Add(*openFor)
+	oldEnough := time.After(*openFor)
+	held, release := context.WithCancel(t.Context())
+	defer release()
 	var opened atomic.Int32
 	gate := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Query().Get("op") == "try" {
 			opened.Add(1)
 			select {
-			case <-time.After(time.Until(ends)):
+			case <-held.Done():
 			case <-r.Context().Done():
 			}
 		}
@@ -63,7 +66,7 @@ func TestHandoverUnderLoad(t *testing.T) {
 			at, from, to = d.accounts.staying[i%perKind], d.accounts.west[i%perKind], d.accounts.moving[i%perKind]
 		}
 		tx := d.payment(fmt.Sprintf("open-%d", i), at, from, to, 100+i)
-		tx.Options.Timeout, tx.Options.RequestTimeout, tx.Options.RetryInterval = 2*time.Minute, *openFor+10*time.Second, 200*time.Millisecond
+		tx.Options.Timeout, tx.Options.RequestTimeout, tx.Options.RetryInterval = *openFor+2*time.Minute, *openFor+90*time.Second, 200*time.Millisecond
 		open = append(open, tx.Gid)
 		more[from] -= int64(100 + i)
 		more[to] += int64(100 + i)
@@ -74,7 +77,7 @@ func TestHandoverUnderLoad(t *testing.T) {
 				tx.Branches = append(tx.Branches, client.Branch{ID: "gate", Try: gate.URL, Confirm: gate.URL, Cancel: gate.URL, Payload: []byte(`{}`)})
 				s, err = stubborn(func(ctx context.Context) (client.State, error) { return c.Execute(ctx, tx, client.Decided) })
 			} else {
-				s, err = d.own(c, tx, before, func() { opened.Add(1) }, ends)
+				s, err = d.own(c, tx, before, func() { opened.Add(1) }, held.Done())
 			}
 			mu.Lock()
 			defer mu.Unlock()
@@ -88,9 +91,10 @@ func TestHandoverUnderLoad(t *testing.T) {
 	if code := tool.ended(60 * time.Second); code != 0 {
 		t.Fatalf("the handover ended with %d:\n%s", code, tool.text())
 	}
-	if time.Now().After(ends) {
-		t.Errorf("the handover took longer than the %v for which transactions stay open: nothing was shown of them", *openFor)
+	if !testing.Short() {
+		<-oldEnough
 	}
+	release()
 	t.Log(tool.text())
 	long.Wait()
 	l.end(30*time.Second, more)
@@ -112,7 +116,7 @@ func stubborn(f func(context.Context) (client.State, error)) (s client.State, er
 
 // own begins a transaction, makes its tries at the accounts' homes as one who knows their epochs, says so, and commits it when
 // it is time.
-func (d *deployment) own(c *client.Client, tx client.Tx, owners *slot.Map, tried func(), ends time.Time) (client.State, error) {
+func (d *deployment) own(c *client.Client, tx client.Tx, owners *slot.Map, tried func(), released <-chan struct{}) (client.State, error) {
 	tx.Branches = slices.Clone(tx.Branches)
 	for i := range tx.Branches {
 		tx.Branches[i].Try = ""
@@ -128,7 +132,7 @@ func (d *deployment) own(c *client.Client, tx client.Tx, owners *slot.Map, tried
 		}
 	}
 	tried()
-	time.Sleep(time.Until(ends))
+	<-released
 	return stubborn(func(ctx context.Context) (client.State, error) { return c.Commit(ctx, tx.Gid, client.Decided) })
 }
 
@@ -176,6 +180,7 @@ func (d *deployment) awaitMoving(tool *child, first int) {
 // TestTheToolIsKilled kills the tool in the middle of a handover: resume finishes it. Killed again on the way back, abort
 // ends it with every slot in somebody's hands.
 func TestTheToolIsKilled(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	a := d.arbiter()
 	l := d.pay(2)
@@ -219,6 +224,7 @@ func TestTheToolIsKilled(t *testing.T) {
 // TestACoordinatorIsKilledInAHandover kills the source's coordinator in the middle of a handover, and the target's in the
 // middle of the way back. Everything ends, also what was being paid.
 func TestACoordinatorIsKilledInAHandover(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	a := d.arbiter()
 	l := d.pay(2)
@@ -250,6 +256,7 @@ func TestACoordinatorIsKilledInAHandover(t *testing.T) {
 // majority: a global payment waits and is not cancelled, also when its time is up; a regional one goes on. When the arbiter
 // is back it is decided, and no decision stays there.
 func TestGlobalNeedsTheArbiter(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	a := d.arbiter()
 	c := d.coord["east"].client()

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -24,6 +23,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -89,14 +89,9 @@ func (c *child) text() string {
 
 func freeAddrs(t *testing.T, n int) []string {
 	t.Helper()
-	out := make([]string, n)
-	for i := range out {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer l.Close()
-		out[i] = l.Addr().String()
+	out, err := proc.FreeAddrs(n)
+	if err != nil {
+		t.Fatal(err)
 	}
 	return out
 }
@@ -419,6 +414,9 @@ func (d *deployment) pay(n int) *load {
 				rnd := rand.New(rand.NewPCG(uint64(i), uint64(len(r))))
 				for k := 0; ctx.Err() == nil; k++ {
 					l.one(ctx, c, rnd, fmt.Sprintf("%s-%d-%d", r, i, k))
+					if testing.Short() { // leave CPU time for the tests that run alongside
+						time.Sleep(time.Duration(rnd.IntN(100)) * time.Millisecond)
+					}
 				}
 			})
 		}

@@ -32,6 +32,7 @@ import (
 // a private CA, each of which asks for one. The operators' commands and a request of the other region's slot get through; without the
 // regions file's keys the commands say which one is missing.
 func TestTwoRegionsOverTLS(t *testing.T) {
+	t.Parallel()
 	d := newSecured(t)
 	d.must("region", "init")
 	for _, r := range regionNames {

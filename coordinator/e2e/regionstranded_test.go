@@ -33,6 +33,7 @@ func (d *deployment) unadopted() (slots int) {
 // lost, which has what it released. Until then nobody can spend from those accounts; the failover makes the target's copies of
 // them homes, like those of the slots that it takes.
 func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
+	t.Parallel()
 	d := newDeployment(t)
 	d.level(20 * time.Second)
 	tool := d.tool(d.move("handover", "east", "west", "--batch", "1", "--pause", "50ms")...)

@@ -13,6 +13,7 @@ import (
 // A transaction that was decided elsewhere is numbered by its new holder: the decision's event says under which epoch
 // (G4), and the bytes that are chained are those that are stored.
 func TestAnAdoptedDecisionCarriesTheEpochOfItsNewHolder(t *testing.T) {
+	t.Parallel()
 	const gid = txn.Gid("adopted")
 	foreign := &record.Tx{State: txn.State{Gid: gid, Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, BegunAt: 1, UpdatedAt: 2, DecidedAt: 2,
 		Branches: []txn.Branch{{ID: "01", Confirm: "http://p/confirm", Cancel: "http://p/cancel", One: txn.OpState{Status: txn.OpDone}}}}}
@@ -48,6 +49,7 @@ func TestAnAdoptedDecisionCarriesTheEpochOfItsNewHolder(t *testing.T) {
 // undecided times out when its timeout is over, by the clock of who holds it; what is decided is driven at once, and what began before
 // keeps its time.
 func TestWhatABeginnerAheadOfTimeLeftTimesOutAllTheSame(t *testing.T) {
+	t.Parallel()
 	const now, ahead, limit = int64(1_000_000), int64(3_600_000), 3 * time.Second
 	branch := []txn.Branch{{ID: "01", Confirm: "http://p/confirm", Cancel: "http://p/cancel", One: txn.OpState{Status: txn.OpDone}}}
 	for _, c := range []struct {

@@ -10,6 +10,7 @@ import (
 
 // TestATryThatALostHomeAnsweredIsMadeAgain: only a Done, only of a try, and only where the home was lost since.
 func TestATryThatALostHomeAnsweredIsMadeAgain(t *testing.T) {
+	t.Parallel()
 	lost, kept := slot.Initial(1), slot.Initial(1)
 	taken := slot.Owner{Region: "west", Epoch: lost + 200, Lost: lost, Status: slot.Active}
 	here := slot.Owner{Region: "east", Epoch: kept, Status: slot.Active}

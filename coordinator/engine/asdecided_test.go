@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -18,6 +19,7 @@ import (
 // TestARecordThatContradictsItsDecisionIsNotDriven (D15): somebody changes the record of a committed transaction in the store, in both of
 // its parts. Whoever takes its slot cancels nothing: the journal has the decision, and a retry ends it by that.
 func TestARecordThatContradictsItsDecisionIsNotDriven(t *testing.T) {
+	t.Parallel()
 	for phase, undecided := range map[txn.Phase]bool{txn.PhaseAborting: false, txn.PhaseRunning: true} {
 		t.Run(phase.String(), func(t *testing.T) {
 			r, before, after := newRegion(t), newDesk(), newDesk()
@@ -54,6 +56,7 @@ func TestARecordThatContradictsItsDecisionIsNotDriven(t *testing.T) {
 
 // TestATakeoverDoesNotWaitForAJournalThatIsAway: it has the records, and drives them.
 func TestATakeoverDoesNotWaitForAJournalThatIsAway(t *testing.T) {
+	t.Parallel()
 	r, before, after := newRegion(t), newDesk(), newDesk()
 	a, stop := r.join("a", before)
 	ask(a, engine.Request{Gid: "one", Event: txn.Execute{Spec: oneBranch()}, Want: engine.WantFinished})
@@ -67,30 +70,33 @@ func TestATakeoverDoesNotWaitForAJournalThatIsAway(t *testing.T) {
 
 // TestATakeoverDoesNotWaitForASlowJournalSlotAfterSlot: one that is overloaded answers each question in time, and all of them too late.
 func TestATakeoverDoesNotWaitForASlowJournalSlotAfterSlot(t *testing.T) {
-	const slots = 48
-	r, before, after := newRegion(t), newDesk(), newDesk()
-	a, stop := r.join("a", before)
-	gid := func(n int) txn.Gid { return txn.Gid(fmt.Sprintf("{%d}", n)) }
-	for n := range slots {
-		ask(a, engine.Request{Gid: gid(n), Event: txn.Execute{Spec: oneBranch()}, Want: engine.WantFinished})
-		before.next(t, gid(n), txn.OpTry).answer(txn.Done)
-		before.next(t, gid(n), txn.OpConfirm)
-	}
-	stop()
-	slow := &slow{Journal: r.journal.(*memstore.Journal)}
-	r.journal = slow
-	r.join("b", after)
-	for range slots { // in any order
-		select {
-		case c := <-after.calls:
-			c.answer(txn.Done)
-		case <-time.After(20 * time.Second):
-			t.Fatal("a transaction is not driven")
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		const slots = 48
+		r, before, after := newRegion(t), newDesk(), newDesk()
+		a, stop := r.join("a", before)
+		gid := func(n int) txn.Gid { return txn.Gid(fmt.Sprintf("{%d}", n)) }
+		for n := range slots {
+			ask(a, engine.Request{Gid: gid(n), Event: txn.Execute{Spec: oneBranch()}, Want: engine.WantFinished})
+			before.next(t, gid(n), txn.OpTry).answer(txn.Done)
+			before.next(t, gid(n), txn.OpConfirm)
 		}
-	}
-	if n := slow.asked.Load(); n == 0 || n > slots/2 {
-		t.Errorf("the journal was asked %d times for %d slots", n, slots)
-	}
+		stop()
+		slow := &slow{Journal: r.journal.(*memstore.Journal)}
+		r.journal = slow
+		r.join("b", after)
+		for range slots { // in any order
+			select {
+			case c := <-after.calls:
+				c.answer(txn.Done)
+			case <-time.After(20 * time.Second):
+				t.Fatal("a transaction is not driven")
+			}
+		}
+		if n := slow.asked.Load(); n == 0 || n > slots/2 {
+			t.Errorf("the journal was asked %d times for %d slots", n, slots)
+		}
+	})
 }
 
 // slow is a journal that answers a takeover's questions late.

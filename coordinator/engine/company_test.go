@@ -13,6 +13,7 @@ import (
 // TestADecisionWaitsForItsFinishWhereManyCome: one turn more and no longer, so that most rows are written once; where few come, and
 // where all are to go, nothing waits.
 func TestADecisionWaitsForItsFinishWhereManyCome(t *testing.T) {
+	t.Parallel()
 	const delay = 50 * time.Millisecond
 	row := func(i int, finished bool) Row {
 		r := Row{Gid: txn.Gid(fmt.Sprint("t", i))}

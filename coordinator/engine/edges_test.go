@@ -17,6 +17,7 @@ import (
 // A record that cannot be read stays as it is: nothing begins under its gid, nothing is said of it, and its neighbours
 // on the slot go on. What it holds may be a decision.
 func TestARecordThatCannotBeReadKeepsItsGidClosed(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	r := newRegion(t)
 	const bad, good = txn.Gid("{tag}bad"), txn.Gid("{tag}good")
@@ -63,6 +64,7 @@ func asking(t *testing.T, gid txn.Gid) (*engine.Core, *engine.Known) {
 // While the journal is asked for a gid, the transaction of that gid ends and leaves the store: "not there" was true when
 // it was read and is wrong when it arrives. The journal is asked once more, and nothing begins a second time (G1).
 func TestALookupThatRacedWithAFinishIsRepeated(t *testing.T) {
+	t.Parallel()
 	const gid = txn.Gid("raced")
 	c, known := asking(t, gid)
 	begin := engine.Request{Gid: gid, Event: txn.Execute{Spec: oneBranch()}, Want: engine.WantFinished}
@@ -86,6 +88,7 @@ func TestALookupThatRacedWithAFinishIsRepeated(t *testing.T) {
 
 // Once is enough: the filter errs at times, and a gid that it wrongly knows must begin all the same.
 func TestALookupIsRepeatedOnce(t *testing.T) {
+	t.Parallel()
 	const gid = txn.Gid("mistaken")
 	c, known := asking(t, gid)
 	known.Add(gid)
@@ -108,6 +111,7 @@ func TestALookupIsRepeatedOnce(t *testing.T) {
 // A coordinator that is to stop saves what is to be saved and gives every slot up, though a participant hangs: the next
 // one need not wait for its announcement to lapse.
 func TestADrainDoesNotWaitForCallsThatHang(t *testing.T) {
+	t.Parallel()
 	r := newRegion(t)
 	d := newDesk()
 	a, stop := r.join("a", d)
@@ -141,6 +145,7 @@ func TestADrainDoesNotWaitForCallsThatHang(t *testing.T) {
 
 // A store that is 60 % full takes no begin, what was begun is finished, and begins are taken again once there is room.
 func TestAStoreThatFillsUpRefusesBeginsAndFinishesWhatWasBegun(t *testing.T) {
+	t.Parallel()
 	r := newRegion(t)
 	store := r.store.(*memstore.Store)
 	d := newDesk()

@@ -13,6 +13,7 @@ import (
 // The floor of a slot is its oldest unfinished transaction, decided or not; finished ones do not hold it back, and a slot
 // that another process has taken is not spoken for.
 func TestFloorsAreTheOldestUnfinishedTransactions(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	r := newRegion(t)
 	d := newDesk()
@@ -73,6 +74,7 @@ func TestFloorsAreTheOldestUnfinishedTransactions(t *testing.T) {
 
 // A record that cannot be read may be of any age: its slot is not spoken for.
 func TestNoFloorWhereARecordCannotBeRead(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	r := newRegion(t)
 	const bad = txn.Gid("{tag}bad")

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -36,6 +37,7 @@ func decisionOf(t *testing.T, w *world, gid txn.Gid) txn.Phase {
 
 // Rule (G2): no confirm leaves before the arbiter has the decision, however long it takes; and the answer waits for it too.
 func TestAGlobalDecisionIsTheArbitersFirst(t *testing.T) {
+	t.Parallel()
 	w := newWorld("east", "west")
 	calls := newDesk()
 	east, _ := w.places["east"].join(t, calls)
@@ -71,6 +73,7 @@ func TestAGlobalDecisionIsTheArbitersFirst(t *testing.T) {
 
 // Rule (G1, G2): where the arbiter has another decision, that one is carried out, and the client learns it.
 func TestTheFirstDecisionInTheArbiterStands(t *testing.T) {
+	t.Parallel()
 	const n = 4
 	for _, tc := range []struct {
 		name   string
@@ -149,6 +152,7 @@ func TestTheFirstDecisionInTheArbiterStands(t *testing.T) {
 
 // Rule (G4): an owner of before decides nothing: the arbiter compares the epoch.
 func TestAnOwnerOfBeforeDecidesNothingGlobally(t *testing.T) {
+	t.Parallel()
 	const n = 4
 	w := newWorld("east", "west")
 	calls := newDesk()
@@ -186,6 +190,7 @@ func TestAnOwnerOfBeforeDecidesNothingGlobally(t *testing.T) {
 
 // TestAGlobalBeginFailsFastWhileTheArbiterIsAway: with the reason, and a regional one goes on.
 func TestAGlobalBeginFailsFastWhileTheArbiterIsAway(t *testing.T) {
+	t.Parallel()
 	w := newWorld("east")
 	w.places["east"].away = errors.New("the arbiter was not heard")
 	east, _ := w.places["east"].join(t, newDesk())
@@ -203,32 +208,30 @@ func TestAGlobalBeginFailsFastWhileTheArbiterIsAway(t *testing.T) {
 // TestAGlobalDecisionWaitsForNothingElse: a coordinator that has nothing else to do asks the arbiter at once, and not when the next
 // event comes, which may be a timeout.
 func TestAGlobalDecisionWaitsForNothingElse(t *testing.T) {
-	w := newWorld("east", "west")
-	calls := newDesk()
-	east, _ := w.places["east"].join(t, calls)
-	asked := make(chan struct{}, 1)
-	w.eat = func(engine.GlobalDecision) bool { asked <- struct{}{}; return false }
-	var sum time.Duration
-	for k := range 10 {
-		go func() {
-			_, _ = east.Do(context.Background(), engine.Request{Gid: gidIn(4, k), Event: txn.Execute{Spec: payGlobally()}, Want: engine.WantAccepted})
-		}()
-		(<-calls.calls).answer(txn.Done)
-		last := <-calls.calls
-		time.Sleep(20 * time.Millisecond) // all is quiet
-		began := time.Now()
-		last.answer(txn.Done)
-		select {
-		case <-asked:
-			sum += time.Since(began)
-		case <-time.After(20 * time.Second):
-			t.Fatal("the arbiter is never asked")
-		}
-		for range 2 {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld("east", "west")
+		calls := newDesk()
+		east, _ := w.places["east"].join(t, calls)
+		asked := make(chan struct{}, 1)
+		w.eat = func(engine.GlobalDecision) bool { asked <- struct{}{}; return false }
+		for k := range 10 {
+			go func() {
+				_, _ = east.Do(t.Context(), engine.Request{Gid: gidIn(4, k), Event: txn.Execute{Spec: payGlobally()}, Want: engine.WantAccepted})
+			}()
 			(<-calls.calls).answer(txn.Done)
+			last := <-calls.calls
+			time.Sleep(20 * time.Millisecond) // all is quiet
+			last.answer(txn.Done)
+			synctest.Wait() // the clock does not advance, so no timer can help
+			select {
+			case <-asked:
+			default:
+				t.Fatal("the arbiter was not asked after the last try")
+			}
+			for range 2 {
+				(<-calls.calls).answer(txn.Done)
+			}
 		}
-	}
-	if sum > time.Second { // together they take some milliseconds
-		t.Errorf("the arbiter was asked %v after the last try, in the mean", sum/10)
-	}
+	})
 }

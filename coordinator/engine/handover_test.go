@@ -144,6 +144,7 @@ func ask(r *engine.Runner, req engine.Request) <-chan told {
 // in flight: the waiter is neither refused nor forgotten, but gets the answer of the new holder; what the old holder's
 // call brings home afterwards changes nothing (G1, G3).
 func TestAWaiterFollowsItsSlotToTheNewHolder(t *testing.T) {
+	t.Parallel()
 	r := newRegion(t)
 	oldDesk, newDesk := newDesk(), newDesk()
 	a, _ := r.join("a", oldDesk)
@@ -172,6 +173,7 @@ func TestAWaiterFollowsItsSlotToTheNewHolder(t *testing.T) {
 // A client has been told that its TCC is prepared, which is in memory alone. Its holder gives the slot up, to one that
 // joins or because it stops: the client registers its branches at the new holder as if nothing had happened.
 func TestAPrepareSurvivesAnOrderlyHandover(t *testing.T) {
+	t.Parallel()
 	for _, how := range []string{"another joins", "it stops"} {
 		t.Run(how, func(t *testing.T) {
 			r := newRegion(t)
@@ -195,6 +197,7 @@ func TestAPrepareSurvivesAnOrderlyHandover(t *testing.T) {
 
 // A request that was forwarded to a holder that sleeps follows its slot as soon as that has another one.
 func TestARequestDoesNotWaitForAHolderThatSleeps(t *testing.T) {
+	t.Parallel()
 	r := newRegion(t)
 	d := newDesk()
 	a, _ := r.join("a", d)
@@ -228,6 +231,7 @@ func (h *hops) Forward(context.Context, engine.Member, engine.Request) (engine.R
 // A coordinator's view may be old, and two old views may point at each other. A request that was forwarded once is
 // never forwarded again: it is refused, whatever the view says, and at once.
 func TestAForwardedRequestIsNeverForwardedAgain(t *testing.T) {
+	t.Parallel()
 	r := newRegion(t)
 	h := &hops{}
 	a := engine.NewRunner(engine.Config{Self: engine.Member{ID: "a"}}, r.store, r.journal, newDesk(), h, clock.New())

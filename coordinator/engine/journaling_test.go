@@ -36,6 +36,7 @@ func (a *appends) Journaled(_ int, _ time.Duration, err error) {
 // A finished transaction stays in the store while the journal takes nothing, however often it is tried, and leaves it
 // once the journal has the row: nothing that was acknowledged is ever in neither (G10).
 func TestARecordLeavesTheStoreOnlyAfterTheJournalHasIt(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	store, journal, d, seen := memstore.New(), memstore.NewJournal(), newDesk(), &appends{}
 	run := engine.NewRunner(engine.Config{
@@ -106,6 +107,7 @@ func (j *slowFail) Append(ctx context.Context, rows []engine.Row) error {
 // A decision's row is on its way to the journal while its transaction ends, and comes back unwritten: the finish that
 // came since is what the journal gets.
 func TestARowThatIsPutBackDoesNotHideItsFinish(t *testing.T) {
+	t.Parallel()
 	store, rows := memstore.New(), memstore.NewJournal()
 	journal := &slowFail{Journal: rows, entered: make(chan struct{}), fail: make(chan struct{})}
 	d := newDesk()
@@ -134,6 +136,7 @@ func TestARowThatIsPutBackDoesNotHideItsFinish(t *testing.T) {
 
 // The filter's "certainly not there" holds for a slot only while nobody else can have written to the journal.
 func TestAForgottenSlotIsCertainOnlyAfterTheJournalWasReadAgain(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	journal := memstore.NewJournal()
 	k := engine.NewKnownForTest(1000)
@@ -193,6 +196,7 @@ func (brokenGids) Gids(context.Context, func(txn.Gid)) error { return errors.New
 // A slot goes from a to b, who finishes a transaction there, and back to a. A late repeat of its begin at a gets the old
 // answer: nothing begins a second time, though a once knew for certain that the gid was new (G1).
 func TestALateRepeatAfterTheSlotWentThereAndBackGetsTheOldAnswer(t *testing.T) {
+	t.Parallel()
 	r := newRegion(t)
 	deskA, deskB := newDesk(), newDesk()
 	a, _ := r.join("a", deskA)

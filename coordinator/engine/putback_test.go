@@ -14,6 +14,7 @@ import (
 // TestARetryPutsADecisionBackThatTheStoreHasLost (D14, D15): the journal has the decision, and the store has lost the record or has one
 // that cannot be read. A retry drives it on under the number that it has; not where it has ended while the journal was asked.
 func TestARetryPutsADecisionBackThatTheStoreHasLost(t *testing.T) {
+	t.Parallel()
 	const gid = txn.Gid("lost")
 	branches := []txn.Branch{{ID: "01", Confirm: "http://p/confirm", Cancel: "http://p/cancel"}}
 	decided := &record.Tx{State: txn.State{Gid: gid, Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, BegunAt: 1, UpdatedAt: 2, DecidedAt: 2, Branches: branches}, Decision: record.Head{Seq: 7}, DecisionEpoch: 1}
@@ -64,6 +65,7 @@ func TestARetryPutsADecisionBackThatTheStoreHasLost(t *testing.T) {
 // TestARetryAsksTheOtherRegionsForTheEnd: a journal that was set back has the decision and not the finish, and its store no record. The
 // transaction has ended; driven on, it would end a second time, under a number at which every other region stops the slot.
 func TestARetryAsksTheOtherRegionsForTheEnd(t *testing.T) {
+	t.Parallel()
 	w := newWorld("east", "west")
 	east, calls := w.places["east"], newDesk()
 	where, unheard := "west", errors.New("region west does not answer")

@@ -323,6 +323,7 @@ func pay() txn.Spec {
 }
 
 func TestARequestCrossesOneBorderToTheOwnerAndNeverBack(t *testing.T) {
+	t.Parallel()
 	w := newWorld("east", "west")
 	east, _ := w.places["east"].join(t, newFencing())
 	west, _ := w.places["west"].join(t, newFencing())
@@ -342,6 +343,7 @@ func TestARequestCrossesOneBorderToTheOwnerAndNeverBack(t *testing.T) {
 }
 
 func TestASlotMovesWithItsLiveTransactions(t *testing.T) {
+	t.Parallel()
 	const n = 6
 	w := newWorld("east", "west")
 	eastCalls, westCalls := newDesk(), newDesk()
@@ -412,6 +414,7 @@ func TestASlotMovesWithItsLiveTransactions(t *testing.T) {
 // TestASlotThatHasArrivedIsNotTakenAgain: views and arrivals are considered side by side, and taking a slot anew repeats every call
 // under way.
 func TestASlotThatHasArrivedIsNotTakenAgain(t *testing.T) {
+	t.Parallel()
 	const n = 6
 	w := newWorld("east", "west")
 	w.places["east"].join(t, newDesk())
@@ -426,6 +429,7 @@ func TestASlotThatHasArrivedIsNotTakenAgain(t *testing.T) {
 }
 
 func TestAMoveThatTakesTooLongUndoesItselfAndNothingIsLost(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name  string
 		spoil func(*world)
@@ -515,6 +519,7 @@ func (f *fencing) Start(c *engine.Call, done func(engine.CallResult)) {
 // TestHandoverUnderLoadLosesAndAbortsNothing moves slots back and forth, with coordinators that die on the way, while
 // clients of both regions pay: every payment that a client was told of is committed, and no branch hears two decisions.
 func TestHandoverUnderLoadLosesAndAbortsNothing(t *testing.T) {
+	t.Parallel()
 	w := newWorld("east", "west")
 	f := newFencing() // one set of participants for both: a call of an old epoch is refused wherever it comes from
 	for _, p := range w.places {
@@ -590,6 +595,7 @@ func TestHandoverUnderLoadLosesAndAbortsNothing(t *testing.T) {
 
 // TestAMoveIsOverByItsDeadlineAlsoWhereAParticipantHangs: what begins in the slot is not held up for longer.
 func TestAMoveIsOverByItsDeadlineAlsoWhereAParticipantHangs(t *testing.T) {
+	t.Parallel()
 	const n = 6
 	w := newWorld("east", "west")
 	east, _ := w.places["east"].join(t, newFencing())

@@ -12,6 +12,7 @@ import (
 // A transaction that a lost region alone knew, and had aborted and ended, stays aborted: begun anew under the same gid it would
 // meet the cancels that stand at its participants, and be committed here and refused there (found by the simulator).
 func TestAnAbortThatTheLostRegionAloneKnewIsKept(t *testing.T) {
+	t.Parallel()
 	const gid = txn.Gid("{tag}aborted")
 	there := newRegion(t)
 	d := newDesk()

@@ -659,6 +659,7 @@ func seedsToRun() []uint64 {
 // TestNothingIsDecidedTwiceOrLost runs the simulation: lost and late answers, zombies, crashes, takeovers, and clocks
 // that are wrong by ten minutes (D12: DTM compares wall clocks, and bears three seconds).
 func TestNothingIsDecidedTwiceOrLost(t *testing.T) {
+	t.Parallel()
 	total, committed := 0, 0
 	for _, seed := range seedsToRun() {
 		s := newSim(seed, rules{})
@@ -681,6 +682,7 @@ func TestNothingIsDecidedTwiceOrLost(t *testing.T) {
 // TestEachRuleBites switches one rule off at a time: the simulation must find that something breaks. A checker that
 // cannot fail proves nothing.
 func TestEachRuleBites(t *testing.T) {
+	t.Parallel()
 	for name, r := range map[string]rules{
 		"a doubtful write is sent again under its old term": {resendDoubtful: true, unfenced: false},
 		"writes are not fenced":                             {unfenced: true},

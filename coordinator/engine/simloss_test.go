@@ -369,6 +369,7 @@ func (l *loss) run() (doubts, taken int, err error) {
 // TestALostRegionLeavesNothingHalfCommitted loses a region with decisions that nobody heard of, lets another one take over what
 // is known, and brings the first one back: every transaction ends one way, at all of its participants.
 func TestALostRegionLeavesNothingHalfCommitted(t *testing.T) {
+	t.Parallel()
 	doubts, taken, completed := 0, 0, 0
 	all := seedsToRun()
 	for _, seed := range all[:max(1, len(all)/lossShare)] {
@@ -387,6 +388,7 @@ func TestALostRegionLeavesNothingHalfCommitted(t *testing.T) {
 
 // TestTheUnsafeShortcutHalfCommits switches the rule off: the simulation finds it.
 func TestTheUnsafeShortcutHalfCommits(t *testing.T) {
+	t.Parallel()
 	for seed := uint64(1); seed <= 300; seed++ {
 		if _, _, err := newLoss(t, seed, lossRules{cancelTried: true}).run(); err != nil {
 			t.Logf("seed %d: %v", seed, err)

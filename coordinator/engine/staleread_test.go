@@ -53,6 +53,7 @@ func (b *blind) Commit(ctx context.Context, batch *engine.Batch) error {
 // TestWhoIsCutOffDoesNotSayThatNothingIsDecided: it held the slot, does not hear that another one took it, and by then the
 // transaction may have been decided there.
 func TestWhoIsCutOffDoesNotSayThatNothingIsDecided(t *testing.T) {
+	t.Parallel()
 	ctx := t.Context()
 	store := &blind{memstore.New(), make(chan struct{}), make(chan struct{})}
 	calls := newFencing()

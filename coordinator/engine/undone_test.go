@@ -13,6 +13,7 @@ import (
 // A coordinator closed a slot and died, and the move was undone before another one could bring the seal into the journal: whoever
 // takes the slot at the next epoch does, for the chain goes on behind it (the simulator).
 func TestWhatAnUndoneMoveLeftGetsIntoTheJournal(t *testing.T) {
+	t.Parallel()
 	const gid = txn.Gid("{tag}live")
 	ctx := context.Background()
 	n := slot.Of(string(gid))

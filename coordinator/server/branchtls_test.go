@@ -20,6 +20,7 @@ import (
 // TestParticipantsAreCalledOverTLS: a participant that is behind grpcs:// and asks for a certificate is called with the
 // one of --branch-cert and trusted by --branch-ca; without them its transaction never ends.
 func TestParticipantsAreCalledOverTLS(t *testing.T) {
+	t.Parallel()
 	ca, dir := newAuthority(t, "the participants' CA"), t.TempDir()
 	seen := make(chan string, 100)
 	l, err := net.Listen("tcp", "127.0.0.1:0")

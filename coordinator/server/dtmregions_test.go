@@ -192,6 +192,7 @@ func (c *dtmClient) pay(gid, url string, headers map[string]string) error {
 // the other region's slots goes over the border in one hop, without a word to the client. Where the decision is durable they say in a
 // branch header.
 func TestDTMsClientsMayAskAnyRegion(t *testing.T) {
+	t.Parallel()
 	regions, arb := regionPair(t)
 	s := openShop(t)
 	other := map[string]string{"east": "west", "west": "east"}
@@ -221,6 +222,7 @@ func TestDTMsClientsMayAskAnyRegion(t *testing.T) {
 
 // TestADeploymentsDefaultDurabilityIsOverruledByTheHeader: --durability global stands for those who do not say.
 func TestADeploymentsDefaultDurabilityIsOverruledByTheHeader(t *testing.T) {
+	t.Parallel()
 	regions, arb := regionPair(t, "--durability=global")
 	durable(t, regions["east"], arb, openShop(t), map[string]bool{"": true, "regional": false, "global": true})
 }

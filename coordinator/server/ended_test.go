@@ -13,6 +13,7 @@ import (
 
 // TestEveryOtherRegionIsAskedForTheEnd: one that has it is enough; that none has it is known only where all have answered.
 func TestEveryOtherRegionIsAskedForTheEnd(t *testing.T) {
+	t.Parallel()
 	answers := func(row string) []string {
 		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/v1/drift/row" || r.URL.Query().Get("gid") != "a b" {
@@ -46,6 +47,7 @@ func TestEveryOtherRegionIsAskedForTheEnd(t *testing.T) {
 
 // TestARegionThatOwnsNothingIsNotWaitedFor: every slot's owner must be known for that.
 func TestARegionThatOwnsNothingIsNotWaitedFor(t *testing.T) {
+	t.Parallel()
 	m := &slot.Map{}
 	if ownsNothing(nil, "west") || ownsNothing(m, "west") {
 		t.Error("nobody knows yet what it owns")

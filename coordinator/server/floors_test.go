@@ -35,6 +35,7 @@ func (c chains) EventsAfter(_ context.Context, origin, n int, _ uint64, limit in
 // TestWhatCopiesLackIsNotForgotten: a participant that was away for days gets the effects of these days when it is back. Had it cleaned its
 // barrier up to the present before, it would refuse them for ever.
 func TestWhatCopiesLackIsNotForgotten(t *testing.T) {
+	t.Parallel()
 	now := time.UnixMilli(1_790_000_000_000)
 	begun := func(n int, ago time.Duration) record.Event {
 		return record.Event{Slot: n, Gid: txn.Gid(slot.NewGid(now.Add(-ago), func(m int) bool { return m == n }))}

@@ -27,6 +27,7 @@ func eventsIn(rows ...engine.Row) (out []record.Event) {
 // TestNoAccountIsAdoptedBeforeEveryTakenChainIsAtItsSeal: an account is touched from slots anywhere, so that one of a slot that has
 // come whole waits for the slot whose copies lack something.
 func TestNoAccountIsAdoptedBeforeEveryTakenChainIsAtItsSeal(t *testing.T) {
+	t.Parallel()
 	maker := &sample.Maker{Epoch: uint64(eastEpoch)}
 	events := eventsIn(maker.Row(sample.Payment{Gid: "{b}:1", BegunAt: 1}), maker.Row(sample.Payment{Gid: "{b}:2", BegunAt: 1}))
 	whole, behind := slot.Of("{a}:1"), slot.Of("{b}:1")
@@ -55,6 +56,7 @@ func TestNoAccountIsAdoptedBeforeEveryTakenChainIsAtItsSeal(t *testing.T) {
 // TestNoAccountIsAdoptedBeforeWhatWasDecidedIsPosted: a transaction that the lost region had committed and not finished is owed to
 // its accounts, and they may not spend while their copy refuses it.
 func TestNoAccountIsAdoptedBeforeWhatWasDecidedIsPosted(t *testing.T) {
+	t.Parallel()
 	maker := &sample.Maker{Epoch: uint64(eastEpoch)}
 	home, decided := slot.Of("{a}:1"), slot.Of("{b}:1")
 	branch := txn.Branch{ID: "01", Confirm: "lockstep://wallet/pay/confirm", Cancel: "lockstep://wallet/pay/cancel", Account: "{a}:account", Payload: []byte("{}"), One: txn.OpState{Status: txn.OpDone}}
@@ -81,6 +83,7 @@ func TestNoAccountIsAdoptedBeforeWhatWasDecidedIsPosted(t *testing.T) {
 
 // TestADecisionPastTheSealIsStillKnown: it was taken out of the journal, and is what the region hands back whatever its store says.
 func TestADecisionPastTheSealIsStillKnown(t *testing.T) {
+	t.Parallel()
 	s := survive(t, func(int) string { return "east" })
 	maker := &sample.Maker{Epoch: uint64(slot.Initial(2))}
 	rows := []engine.Row{maker.Row(sample.Payment{Gid: "{a}:1", BegunAt: 1}), maker.Row(sample.Payment{Gid: "{a}:2", BegunAt: 1, Abort: true}), maker.Row(sample.Payment{Gid: "{a}:3", BegunAt: 1})}

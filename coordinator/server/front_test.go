@@ -5,19 +5,21 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 )
 
 // locks are held until the process ends where nobody frees them: an etcd that nobody waits for any more must not come up
 // while its directory is removed.
-var locks []*os.File
+var locks sync.Map
 
 // occupied gives the arguments of a coordinator whose embedded etcd cannot be opened before free is called: somebody
 // else has the lock of its database. A database that takes long to open looks the same.
@@ -32,16 +34,11 @@ func occupied(t *testing.T) (args []string, addr string, free func()) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	locks = append(locks, db)
+	locks.Store(db, true)
 	if err := syscall.Flock(int(db.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
 		t.Fatal(err)
 	}
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	addr = l.Addr().String()
-	l.Close()
+	addr = arbitertest.FreeAddr(t)
 	args = []string{"--embedded", "--data-dir", dir, "--http-addr=127.0.0.1:0", "--grpc-addr=127.0.0.1:0", "--admin-addr", addr}
 	return args, "http://" + addr, func() {
 		if err := syscall.Flock(int(db.Fd()), syscall.LOCK_UN); err != nil {
@@ -53,6 +50,7 @@ func occupied(t *testing.T) (args []string, addr string, free func()) {
 // A probe finds a coordinator alive while its embedded etcd starts, not ready, and is told why; everything else is told
 // to come back. Once it has started the same address serves as ever.
 func TestProbesAreAnsweredWhileTheStoreStarts(t *testing.T) {
+	t.Parallel()
 	args, base, free := occupied(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ran := make(chan error, 1)
@@ -98,6 +96,7 @@ func TestProbesAreAnsweredWhileTheStoreStarts(t *testing.T) {
 
 // A coordinator that is told to stop while its store starts stops, and answers nobody any more.
 func TestItCanBeStoppedWhileTheStoreStarts(t *testing.T) {
+	t.Parallel()
 	args, base, _ := occupied(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -124,6 +123,7 @@ func TestItCanBeStoppedWhileTheStoreStarts(t *testing.T) {
 
 // A coordinator that cannot tell its addresses ends and says so; it does not stay behind unreachable.
 func TestAnAddrFileThatCannotBeWrittenEndsIt(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "missing", "addr.json")
 	s, err := New(context.Background(), parse(t, "--embedded", "--data-dir", t.TempDir(), "--http-addr=127.0.0.1:0", "--grpc-addr=127.0.0.1:0", "--admin-addr=127.0.0.1:0", "--addr-file", file), "test", slog.New(slog.DiscardHandler))
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 // Finished transactions stay visible for --keep-finished, those without branches too; then lists leave them out, only
 // their outcome is kept, and a late repeat still gets its old answer.
 func TestFinishedTransactionsStayVisibleForKeepFinished(t *testing.T) {
+	t.Parallel()
 	p := serveWith(t, func(s *Server) { s.TrimEvery = 10 * time.Millisecond }, "--keep-finished=1h", "--keep-outcomes=100h")
 	shop := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer shop.Close()

@@ -84,6 +84,7 @@ func bearing(ctx context.Context, token string) context.Context {
 // TestNobodyGetsInWithoutAName knocks at all three listeners as everybody who should be refused and as those who
 // should not (G11).
 func TestNobodyGetsInWithoutAName(t *testing.T) {
+	t.Parallel()
 	g := serveGuarded(t)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
@@ -401,6 +402,7 @@ func TestNobodyGetsInWithoutAName(t *testing.T) {
 // TestTheJournalsPasswordIsNowhere starts against a journal that is not there: neither the error nor the log says the
 // password.
 func TestTheJournalsPasswordIsNowhere(t *testing.T) {
+	t.Parallel()
 	for _, url := range []string{"postgres://ls:s3cret-pw@127.0.0.1:1/db?connect_timeout=1", "mysql://ls:s3cret-pw@127.0.0.1:1/db", "postgres://ls:s3cret-pw@127.0.0.1:nonsense/db"} {
 		log := &logBuffer{}
 		cfg := parse(t, "--embedded", "--data-dir", t.TempDir(), "--http-addr=127.0.0.1:0", "--grpc-addr=127.0.0.1:0", "--admin-addr=127.0.0.1:0", "--journal-url", url)

@@ -22,10 +22,14 @@ import (
 // pageGrowthMax bounds what the heap may grow by from the first page to the last.
 const pageGrowthMax = 32 << 20
 
-// TestEveryFinishedTransactionIsOnOnePage pages through all finished transactions (pagedRows: a million with the build tag
-// servers) by the admin API's cursor, while more of them end: each that was there at the first page is seen exactly once,
+// TestEveryFinishedTransactionIsOnOnePage pages through all finished transactions (pagedRows: a million without
+// -short) by the admin API's cursor, while more of them end: each that was there at the first page is seen exactly once,
 // none twice, and the process needs no more memory for the last page than for the first.
 func TestEveryFinishedTransactionIsOnOnePage(t *testing.T) {
+	pagedRows := 1_000_000
+	if testing.Short() {
+		pagedRows = 20_000
+	}
 	dir := t.TempDir()
 	begin := time.Now()
 	var m sample.Maker
@@ -37,7 +41,7 @@ func TestEveryFinishedTransactionIsOnOnePage(t *testing.T) {
 		}
 		return out
 	}
-	fill(t, "sqlite:"+filepath.Join(dir, "journal.db"), rows)
+	fill(t, "sqlite:"+filepath.Join(dir, "journal.db"), pagedRows, rows)
 	p := serve(t, "--data-dir", dir, "--log-level=info")
 	t.Logf("%d rows were written and read at the start in %v", pagedRows, time.Since(begin).Round(time.Second))
 
@@ -93,7 +97,7 @@ func TestEveryFinishedTransactionIsOnOnePage(t *testing.T) {
 }
 
 // fill writes the rows, made by one goroutine while another writes.
-func fill(t *testing.T, url string, rows func(prefix string, from, n int) []engine.Row) {
+func fill(t *testing.T, url string, pagedRows int, rows func(prefix string, from, n int) []engine.Row) {
 	t.Helper()
 	j, err := journal.Open(context.Background(), url)
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 // D24: DTM logs every transaction with its payload at info. Here no payload stands in the log, not even at debug, not of
 // what commits, is refused, fails or is malformed, over either API.
 func TestNoPayloadIsEverLogged(t *testing.T) {
+	t.Parallel()
 	p := serve(t)
 	called := make(chan string, 1000)
 	shop := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

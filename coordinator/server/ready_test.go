@@ -11,6 +11,7 @@ import (
 
 // TestARegionIsReadyOnlyWhereBeginsAreAccepted: a load balancer sends traffic where GET /region/ready is 200.
 func TestARegionIsReadyOnlyWhereBeginsAreAccepted(t *testing.T) {
+	t.Parallel()
 	is := func(s *survivor, path string, want int) func() bool {
 		return func() bool {
 			code, _, _ := ask(t, web(t, nil), "GET", "http://"+s.addr.Admin+path, "", "")

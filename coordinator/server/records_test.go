@@ -30,6 +30,7 @@ func (e *early) Get(ctx context.Context, gid txn.Gid) ([]byte, error) {
 // TestARecordThatContradictsTheJournalIsNotUnderWay (D15): its decision was changed in the store, in both of its parts, so that it can be read.
 // What is decided while it is looked at is under way.
 func TestARecordThatContradictsTheJournalIsNotUnderWay(t *testing.T) {
+	t.Parallel()
 	const gid = txn.Gid("one")
 	in := func(phase txn.Phase) (*record.Tx, []byte) {
 		tx := &record.Tx{State: txn.State{Gid: gid, Mode: txn.ModeTCC, Phase: phase, BegunAt: 1, UpdatedAt: 2, Branches: []txn.Branch{{ID: "01", Confirm: "http://p/confirm", Cancel: "http://p/cancel"}}}}

@@ -17,6 +17,7 @@ import (
 // Whoever is refused stands in the log as an audit line, with a name where there is one, what was tried, from where, and
 // never with the token (G11).
 func TestEveryRefusalIsAnAuditLineWithoutTheToken(t *testing.T) {
+	t.Parallel()
 	g := serveGuarded(t)
 	viewer := g.tokens[auth.RoleViewer]
 	c := web(t, g.ca.client())
@@ -84,6 +85,7 @@ func TestEveryRefusalIsAnAuditLineWithoutTheToken(t *testing.T) {
 
 // What net/http has to say stands in the coordinator's log, in its form.
 func TestAFailedHandshakeStandsInTheLog(t *testing.T) {
+	t.Parallel()
 	g := serveGuarded(t)
 	for _, addr := range []string{g.addr.HTTP, g.addr.Admin} {
 		before := len(g.log.String())

@@ -28,6 +28,7 @@ import (
 
 // TestSeenFromOutside runs one coordinator with everything that lets it be seen and moved.
 func TestSeenFromOutside(t *testing.T) {
+	t.Parallel()
 	pyro := newPyroscope(t)
 	p := serve(t, "--debug-clock", "--insecure", "--pyroscope-url", pyro.url)
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
@@ -158,6 +159,7 @@ func TestSeenFromOutside(t *testing.T) {
 
 // TestNotReadyBeforeSlotsAreHeld asks between New and Run.
 func TestNotReadyBeforeSlotsAreHeld(t *testing.T) {
+	t.Parallel()
 	cfg := parse(t, "--embedded", "--data-dir", t.TempDir(), "--http-addr=127.0.0.1:0", "--grpc-addr=127.0.0.1:0", "--admin-addr=127.0.0.1:0")
 	s, err := New(context.Background(), cfg, "test", discard())
 	if err != nil {

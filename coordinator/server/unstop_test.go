@@ -16,6 +16,7 @@ import (
 )
 
 func TestAStoppedChainIsLetGoOn(t *testing.T) {
+	t.Parallel()
 	logs := &logBuffer{}
 	var asked [2]int
 	var failure error

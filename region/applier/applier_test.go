@@ -170,6 +170,7 @@ func (r *rig) count(key string) (applied, calls int) {
 }
 
 func TestEveryCommittedEffectIsAppliedHereWhereCopiesAreKept(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.add("{s}1", txn.ModeTCC, true)
 	r.add("{s}2", txn.ModeTCC, false)
@@ -201,6 +202,7 @@ func TestEveryCommittedEffectIsAppliedHereWhereCopiesAreKept(t *testing.T) {
 
 // One effect that is not taken holds up the number, not the others: the one behind it may be what it waits for.
 func TestAnEffectThatIsRefusedHoldsUpTheNumberAndNotTheOthers(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	for i := range 5 {
 		r.add(fmt.Sprintf("{s}%d", i), txn.ModeTCC, true)
@@ -232,6 +234,7 @@ func TestAnEffectThatIsRefusedHoldsUpTheNumberAndNotTheOthers(t *testing.T) {
 // TestWhatWasToldIsNotRead: events told in the order in which they became durable, which is not that of the chain, are
 // applied without a look into the journal; where some are lost, the journal fills in, and each takes effect once.
 func TestWhatWasToldIsNotRead(t *testing.T) {
+	t.Parallel()
 	for name, lost := range map[string]func(i int) bool{
 		"all told":       func(int) bool { return false },
 		"some lost":      func(i int) bool { return i%7 == 3 },
@@ -289,6 +292,7 @@ func TestWhatWasToldIsNotRead(t *testing.T) {
 // TestNobodyKnownIsNotNobody: before the arbiter was heard of the participants nothing is taken for applied, and what names a
 // participant that is not registered waits for it.
 func TestNobodyKnownIsNotNobody(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.add("{s}1", txn.ModeTCC, true)
 	var now atomic.Pointer[registry.Table]
@@ -312,6 +316,7 @@ func TestNobodyKnownIsNotNobody(t *testing.T) {
 
 // TestAnEndpointThatChangesIsCalled: what was tried at the old one is tried at the new one.
 func TestAnEndpointThatChangesIsCalled(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.add("{s}1", txn.ModeTCC, true)
 	r.c.refuse["{s}1/0"] = 3
@@ -330,6 +335,7 @@ func TestAnEndpointThatChangesIsCalled(t *testing.T) {
 
 // TestWhatNamesAFormerEndpointReachesTheCopies: a transaction names the participant by the URL that it had when it began.
 func TestWhatNamesAFormerEndpointReachesTheCopies(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.add("{s}1", txn.ModeTCC, true) // its branch 1 names http://east-w:1
 	moved := table().Named("wallet").At(map[string]string{"east": "http://east-w:2", "west": "http://west-w:1"})
@@ -343,6 +349,7 @@ func TestWhatNamesAFormerEndpointReachesTheCopies(t *testing.T) {
 
 // TestAChainThatAnotherProcessAppliedGoesOnFromThere: also where what the other has applied was trimmed.
 func TestAChainThatAnotherProcessAppliedGoesOnFromThere(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	r.add("{s}1", txn.ModeTCC, true)
 	n := slot.Of("{s}1")
@@ -372,6 +379,7 @@ func TestAChainThatAnotherProcessAppliedGoesOnFromThere(t *testing.T) {
 
 // TestAParticipantThatIsDownHoldsUpItsOwnEffectsAlone: more chains wait for it than are worked at at once.
 func TestAParticipantThatIsDownHoldsUpItsOwnEffectsAlone(t *testing.T) {
+	t.Parallel()
 	r := newRig(t)
 	var gids []string
 	seen := map[int]bool{}
@@ -396,6 +404,7 @@ func TestAParticipantThatIsDownHoldsUpItsOwnEffectsAlone(t *testing.T) {
 
 // TestWhatCopiesWaitForInVainIsTold, and no longer than they do.
 func TestWhatCopiesWaitForInVainIsTold(t *testing.T) {
+	// Not parallel: it changes stuckAfter.
 	defer func(was int) { stuckAfter = was }(stuckAfter)
 	stuckAfter = 3
 	r := newRig(t)
@@ -415,6 +424,7 @@ func TestWhatCopiesWaitForInVainIsTold(t *testing.T) {
 // TestAChainThatWasCutIsAppliedAgainFromTheCut: the next epoch has the numbers of what was taken out (ADR 9). The applier is
 // told, or finds out by what the journal has noted.
 func TestAChainThatWasCutIsAppliedAgainFromTheCut(t *testing.T) {
+	t.Parallel()
 	for _, told := range []bool{true, false} {
 		t.Run(fmt.Sprint("told ", told), func(t *testing.T) {
 			r := newRig(t)

@@ -12,6 +12,7 @@ import (
 
 // TestOnlyWhatALostHomeMayHaveHeldIsHeldAgain: a try that nobody has answered is the new home's to judge.
 func TestOnlyWhatALostHomeMayHaveHeldIsHeldAgain(t *testing.T) {
+	t.Parallel()
 	parts := registry.NewTable([]registry.Participant{{
 		Name: "wallet", Endpoints: map[string]string{"east": "http://east-w:1", "west": "http://west-w:1"}, Can: &registry.Capabilities{Fenced: true, Apply: true, Hold: true},
 	}})

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
 	"sync"
 	"testing"
@@ -13,17 +12,17 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 func freeAddr(t testing.TB) string {
 	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
+	addrs, err := proc.FreeAddrs(1)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer l.Close()
-	return l.Addr().String()
+	return addrs[0]
 }
 
 // cluster starts n members in this process.
@@ -86,6 +85,7 @@ func ready(t testing.TB) *Arbiter {
 }
 
 func TestEverySlotHasAnOwnerAfterInitAndInitCanBeRepeated(t *testing.T) {
+	t.Parallel()
 	a := ready(t)
 	ctx := t.Context()
 	m, err := a.Owners(ctx)
@@ -119,6 +119,7 @@ func TestEverySlotHasAnOwnerAfterInitAndInitCanBeRepeated(t *testing.T) {
 }
 
 func TestOneOfTwoChangesWinsAndARepeatOfItIsASuccess(t *testing.T) {
+	t.Parallel()
 	a := ready(t)
 	ctx := t.Context()
 	m, err := a.Owners(ctx)
@@ -164,6 +165,7 @@ func TestOneOfTwoChangesWinsAndARepeatOfItIsASuccess(t *testing.T) {
 }
 
 func TestAMoveLeavesItsSealAndTheNewEpoch(t *testing.T) {
+	t.Parallel()
 	a := ready(t)
 	ctx := t.Context()
 	m, _ := a.Owners(ctx)
@@ -191,6 +193,7 @@ func TestAMoveLeavesItsSealAndTheNewEpoch(t *testing.T) {
 }
 
 func TestADecisionIsWrittenOnceUnderTheSlotsEpochAndGeneration(t *testing.T) {
+	t.Parallel()
 	a := ready(t)
 	ctx := t.Context()
 	m, _ := a.Owners(ctx)
@@ -237,6 +240,7 @@ func TestADecisionIsWrittenOnceUnderTheSlotsEpochAndGeneration(t *testing.T) {
 }
 
 func TestManyDecisionsAtOnceEachGetTheirOwnAnswer(t *testing.T) {
+	t.Parallel()
 	a := ready(t)
 	ctx := t.Context()
 	m, _ := a.Owners(ctx)
@@ -283,6 +287,7 @@ func TestManyDecisionsAtOnceEachGetTheirOwnAnswer(t *testing.T) {
 }
 
 func TestTheArbiterGoesOnWithoutOneOfThreeMembers(t *testing.T) {
+	t.Parallel()
 	members, endpoints := cluster(t, 3)
 	a := New(client(t, endpoints...), nil)
 	ctx := t.Context()
@@ -315,6 +320,7 @@ func TestTheArbiterGoesOnWithoutOneOfThreeMembers(t *testing.T) {
 // TestTheMembersAreThoseOfTheClusterAndNotOfAList: a member's address that is listed three times is one member; one of three that is down
 // is still one of three.
 func TestTheMembersAreThoseOfTheClusterAndNotOfAList(t *testing.T) {
+	t.Parallel()
 	_, one := cluster(t, 1)
 	if got, err := New(client(t, one[0], one[0], one[0]), nil).Voters(t.Context()); err != nil || !slices.Equal(got, []string{"m0"}) {
 		t.Errorf("%v, %v", got, err)
@@ -331,6 +337,7 @@ func TestTheMembersAreThoseOfTheClusterAndNotOfAList(t *testing.T) {
 }
 
 func TestRowsOfATableChangeByCompareAndSet(t *testing.T) {
+	t.Parallel()
 	a := ready(t)
 	ctx := t.Context()
 	rev, err := a.Put(ctx, "participant", Row{Key: "ledger", Value: []byte("1")})

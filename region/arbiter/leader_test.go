@@ -17,6 +17,7 @@ import (
 // TestAMemberWithoutALeaderRefusesAtOnce: a client that asks for a leader is not kept waiting by a member that is cut off from the
 // others, and asks the next one.
 func TestAMemberWithoutALeaderRefusesAtOnce(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	members := make([]arbiter.Member, 3)

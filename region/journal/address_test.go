@@ -19,6 +19,7 @@ import (
 )
 
 func TestAddresses(t *testing.T) {
+	t.Parallel()
 	for raw, want := range map[string]string{
 		"sqlite:/var/lib/lockstep/journal.db":                "SQLite file /var/lib/lockstep/journal.db",
 		"sqlite:///var/lib/journal.db":                       "SQLite file /var/lib/journal.db",
@@ -53,6 +54,7 @@ func shows(err error) bool {
 }
 
 func TestErrorsOfAddressesSayWhatToDoAndHideThePassword(t *testing.T) {
+	t.Parallel()
 	esc := url.QueryEscape(secret)
 	for raw, want := range map[string]string{
 		"":                                                        "no scheme",
@@ -89,6 +91,7 @@ func TestErrorsOfAddressesSayWhatToDoAndHideThePassword(t *testing.T) {
 }
 
 func TestUnreachableServerIsNamed(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -102,23 +105,31 @@ func TestUnreachableServerIsNamed(t *testing.T) {
 		}
 	}
 	// A server that accepts and says nothing.
-	l, err = net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
 	for _, scheme := range []string{"postgres", "mysql"} {
-		ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-		start := time.Now()
-		_, err := Open(ctx, scheme+"://pay:"+url.QueryEscape(secret)+"@"+l.Addr().String()+"/pay")
-		cancel()
-		if err == nil || !strings.Contains(err.Error(), l.Addr().String()) || shows(err) || time.Since(start) > 5*time.Second {
-			t.Errorf("%s after %s: %v", scheme, time.Since(start), err)
+		// The caller gives up once the connection is made. Open must end for that reason, not for a timeout of its own.
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer l.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		go func() {
+			c, err := l.Accept()
+			cancel()
+			if err == nil {
+				<-t.Context().Done()
+				c.Close()
+			}
+		}()
+		_, err = Open(ctx, scheme+"://pay:"+url.QueryEscape(secret)+"@"+l.Addr().String()+"/pay")
+		if err == nil || !strings.Contains(err.Error(), l.Addr().String()) || shows(err) || !strings.Contains(err.Error(), "canceled") {
+			t.Errorf("%s: %v", scheme, err)
 		}
 	}
 }
 
 func TestSQLiteFileThatCannotBeOpened(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	file := filepath.Join(dir, "no.db")
 	if err := os.WriteFile(file, []byte(strings.Repeat("this is no database ", 1000)), 0o600); err != nil {
@@ -132,6 +143,7 @@ func TestSQLiteFileThatCannotBeOpened(t *testing.T) {
 }
 
 func TestMySQLTLSModes(t *testing.T) {
+	t.Parallel()
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

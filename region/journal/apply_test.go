@@ -81,6 +81,7 @@ func mustRead(t *testing.T, j *Journal, origin int, events []record.Event) {
 }
 
 func TestAChainIsAppliedOnceAndReadsBackAsItWas(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		a := j.Applier(ApplyConfig{Own: 1})
@@ -108,6 +109,7 @@ func TestAChainIsAppliedOnceAndReadsBackAsItWas(t *testing.T) {
 }
 
 func TestTwoProcessesApplyTheSameEvents(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		m := &sample.Maker{Epoch: 102}
 		var rows []engine.Row
@@ -192,6 +194,7 @@ func spoiled(m *sample.Maker, rows []engine.Row) map[string]struct {
 
 // TestWhatContradictsStopsItsSlotAndNoOther: rule 5 and 8 of the recipe in reference/multi-region.md 3.4.
 func TestWhatContradictsStopsItsSlotAndNoOther(t *testing.T) {
+	t.Parallel()
 	m := &sample.Maker{Epoch: 102}
 	rows := inSlot(m, "a", 0, 4)
 	other := inSlot(m, "b", 0, 5)
@@ -232,6 +235,7 @@ func TestWhatContradictsStopsItsSlotAndNoOther(t *testing.T) {
 }
 
 func TestPoisonStopsItsSlotAndAGapWaits(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		a := j.Applier(ApplyConfig{Own: 1})
@@ -283,6 +287,7 @@ func moved(t testing.TB) (before []record.Event, seal slot.Seal, after []record.
 // TestAnEpochWaitsForTheSealsBeforeIt: ADR 8, "events of a later epoch are applied only by a journal that has reached all
 // seals before it". A finish of one origin meets its decision of the other in one row.
 func TestAnEpochWaitsForTheSealsBeforeIt(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		before, seal, after, row := moved(t)
@@ -333,6 +338,7 @@ func TestAnEpochWaitsForTheSealsBeforeIt(t *testing.T) {
 }
 
 func TestTheArbitersSealIsTheLastEventOfItsEpoch(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		before, seal, _, row := moved(t)
@@ -347,6 +353,7 @@ func TestTheArbitersSealIsTheLastEventOfItsEpoch(t *testing.T) {
 }
 
 func TestCarriesAndSealsAreAppendedOnce(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		before, seal, _, row := moved(t)
@@ -393,6 +400,7 @@ func BenchmarkApply(b *testing.B) {
 
 // TestABatchIsAppliedAsAWholeOrNotAtAll: rows, watermark and offset are one SQL transaction.
 func TestABatchIsAppliedAsAWholeOrNotAtAll(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		ctx := context.Background()
@@ -421,6 +429,7 @@ func TestABatchIsAppliedAsAWholeOrNotAtAll(t *testing.T) {
 // TestBatchesThatComeAtOnceShareATransaction: those that wait are written together, each with its own result; one that
 // cannot be written holds up no other, and one whose caller has left does no harm.
 func TestBatchesThatComeAtOnceShareATransaction(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		ctx := context.Background()

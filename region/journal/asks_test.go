@@ -17,6 +17,7 @@ import (
 // The slots of a move come with a new epoch together. The arbiter is asked for all of them at once: none is answered here before all
 // have been asked for. One after the other, a move of 32 slots waited 32 times for an arbiter that is far away.
 func TestTheArbiterIsAskedForAllSlotsAtOnce(t *testing.T) {
+	t.Parallel()
 	j := open(t, databases["sqlite"](t))
 	const slots = 32
 	var asked atomic.Int64

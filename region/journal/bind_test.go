@@ -13,6 +13,7 @@ import (
 
 // TestChainsThatEndAtTheirSealsAreBoundTogether: Bind leaves what Cut leaves, for those that end there; the others it does not touch.
 func TestChainsThatEndAtTheirSealsAreBoundTogether(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		ctx := context.Background()
 		f := forcedAt(6)
@@ -102,6 +103,7 @@ func state(t *testing.T, j *Journal) map[int]bond {
 }
 
 func TestBindRefusesWhatCannotBe(t *testing.T) {
+	t.Parallel()
 	ctx := context.Background()
 	j := open(t, databases["sqlite"](t))
 	f := forcedAt(3)

@@ -9,6 +9,7 @@ import (
 
 // The write-ahead log begins anew also where somebody always writes: otherwise it would grow until a writer has to empty it.
 func TestTheLogStaysShortWhileOthersWrite(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "journal.db")
 	j := open(t, "sqlite:"+file)
 	rows := payments("log-", 30_000)

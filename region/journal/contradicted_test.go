@@ -9,6 +9,7 @@ import (
 
 // TestARowThatWasChangedContradictsNobody: the chain does not prove it, and the store's record is driven.
 func TestARowThatWasChangedContradictsNobody(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		var m, other sample.Maker

@@ -77,6 +77,7 @@ func writeForEver(url, prefix string) error {
 
 // Guarantee G10: what was acknowledged survives a kill at any instant; a batch is there as a whole or not at all.
 func TestKilledInTheMiddleOfAppend(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		for round := range 6 {
 			prefix := fmt.Sprintf("k%d-", round)

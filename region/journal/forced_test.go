@@ -146,6 +146,7 @@ func mustMark(t testing.TB, j *Journal, origin, n int, head record.Head) Mark {
 
 // TestAFrozenChainWaitsForItsSealAndEndsThere: ADR 9. Two processes share the journal; one is asked to freeze.
 func TestAFrozenChainWaitsForItsSealAndEndsThere(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		ctx := context.Background()
 		f, table := forcedAt(6), &seals{}
@@ -198,6 +199,7 @@ func TestAFrozenChainWaitsForItsSealAndEndsThere(t *testing.T) {
 }
 
 func TestFreezeRefusesWhatCannotBe(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		ctx, j := context.Background(), open(t, url)
 		j.Applier(ApplyConfig{Own: 1})
@@ -219,6 +221,7 @@ func TestFreezeRefusesWhatCannotBe(t *testing.T) {
 
 // TestNothingIsAppliedAfterAFreezeAnswered: several processes apply while one freezes. What Freeze said is all there is.
 func TestNothingIsAppliedAfterAFreezeAnswered(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		ctx := context.Background()
 		j := open(t, url)
@@ -259,6 +262,7 @@ func TestNothingIsAppliedAfterAFreezeAnswered(t *testing.T) {
 // TestAChainPastAForcedSealIsCutWhenItIsHeardOf: a region that did not answer the freeze hears of the seal by the next event
 // of the same region, or of the new owner.
 func TestAChainPastAForcedSealIsCutWhenItIsHeardOf(t *testing.T) {
+	t.Parallel()
 	for _, at := range []int{0, 5, 6} {
 		t.Run(fmt.Sprint("seal ", at), func(t *testing.T) {
 			onEach(t, func(t *testing.T, url string) {
@@ -310,6 +314,7 @@ func headAt(f *forced, at int) (c record.Chain) {
 
 // TestAProcessThatHasNotHeardOfTheSealDoesNotStopTheChain: another one has bound and continued it.
 func TestAProcessThatHasNotHeardOfTheSealDoesNotStopTheChain(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		f, table, blind := forcedAt(6), &seals{}, &seals{}
 		one, two := open(t, url), open(t, url)
@@ -333,6 +338,7 @@ func TestAProcessThatHasNotHeardOfTheSealDoesNotStopTheChain(t *testing.T) {
 // TestTheLostRegionCutsItsJournal: rows, positions and fingerprints are those of a journal that never had what is past the
 // seal; what was there can be read back, however often it is cut.
 func TestTheLostRegionCutsItsJournal(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		ctx := context.Background()
 		f, table := forcedAt(5), &seals{} // past it: the finish of the third, the fourth and fifth whole

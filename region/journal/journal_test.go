@@ -29,7 +29,10 @@ var databases = map[string]func(t testing.TB) string{
 
 func onEach(t *testing.T, run func(t *testing.T, url string)) {
 	for name, fresh := range databases {
-		t.Run(name, func(t *testing.T) { run(t, fresh(t)) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			run(t, fresh(t))
+		})
 	}
 }
 
@@ -74,6 +77,7 @@ func mustTrim(t *testing.T, j *Journal, bodies, rows int64, limit, want int) {
 }
 
 func TestJournalSuite(t *testing.T) {
+	t.Parallel()
 	for name, fresh := range databases {
 		t.Run(name, func(t *testing.T) {
 			journaltest.Run(t, func(t *testing.T) func() engine.Journal {
@@ -91,6 +95,7 @@ func TestJournalSuite(t *testing.T) {
 }
 
 func TestTrimmedBodiesLeaveTheOutcome(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		rows := payments("t", 1500)
@@ -141,6 +146,7 @@ func TestTrimmedBodiesLeaveTheOutcome(t *testing.T) {
 }
 
 func TestTrimDropsWholeRows(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		rows := payments("t", 1000)
@@ -168,6 +174,7 @@ func TestTrimDropsWholeRows(t *testing.T) {
 }
 
 func TestCoordinatorsTrimAndAppendAtOnce(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		const total = 6000
 		rows := payments("t", total)
@@ -202,6 +209,7 @@ func TestCoordinatorsTrimAndAppendAtOnce(t *testing.T) {
 }
 
 func TestSpaceOfTrimmedBodiesIsUsedAgain(t *testing.T) {
+	t.Parallel()
 	j := open(t, databases["sqlite"](t))
 	pages := func(pragma string) (n int) {
 		if err := j.write.QueryRow("PRAGMA " + pragma).Scan(&n); err != nil {
@@ -247,6 +255,7 @@ func count(t testing.TB, j *Journal) (n int) {
 }
 
 func TestReopenedJournalHasEverything(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j, err := Open(context.Background(), url)
 		if err != nil {
@@ -273,6 +282,7 @@ func TestReopenedJournalHasEverything(t *testing.T) {
 
 // Rows whose bodies fill several statements of one SQL transaction.
 func TestLargeBodiesAreWrittenAsAWhole(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		rows := make([]engine.Row, 12)
@@ -298,6 +308,7 @@ func TestLargeBodiesAreWrittenAsAWhole(t *testing.T) {
 }
 
 func TestUndecodableRowIsAnErrorThatNamesIt(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		rows := payments("u", 6)
@@ -338,6 +349,7 @@ func TestUndecodableRowIsAnErrorThatNamesIt(t *testing.T) {
 }
 
 func TestAppendRefusesWhatIsNoRow(t *testing.T) {
+	t.Parallel()
 	j := open(t, databases["sqlite"](t))
 	good := payments("g", 1)[0]
 	for name, spoil := range map[string]func(*engine.Row){
@@ -360,6 +372,7 @@ func TestAppendRefusesWhatIsNoRow(t *testing.T) {
 }
 
 func TestCoordinatorsMigrateAtOnce(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		var wg sync.WaitGroup
 		for range 8 {
@@ -383,6 +396,7 @@ func TestCoordinatorsMigrateAtOnce(t *testing.T) {
 }
 
 func TestJournalOfANewerProgramIsRefused(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		if _, err := j.write.Exec("INSERT INTO lockstep_journal_version (version, applied_at) VALUES (99, 0)"); err != nil {
@@ -396,6 +410,7 @@ func TestJournalOfANewerProgramIsRefused(t *testing.T) {
 }
 
 func TestSQLiteFileIsReadableForItsOwnerAlone(t *testing.T) {
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "made", "journal with %20 and ? and #.db")
 	mustAppend(t, open(t, "sqlite:"+file), payments("x", 1)...)
 	for _, suffix := range []string{"", "-wal"} {
@@ -407,6 +422,7 @@ func TestSQLiteFileIsReadableForItsOwnerAlone(t *testing.T) {
 }
 
 func TestSQLiteSyncsEveryCommit(t *testing.T) {
+	t.Parallel()
 	j := open(t, databases["sqlite"](t))
 	var mode string
 	var sync int
@@ -423,6 +439,7 @@ func TestSQLiteSyncsEveryCommit(t *testing.T) {
 
 // Whatever way a page is found in, it is the same page: small windows and small indexes lead through all of them.
 func TestEveryWayOfListingGivesTheSame(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		rows := payments("w", 1200)
@@ -457,6 +474,7 @@ func TestEveryWayOfListingGivesTheSame(t *testing.T) {
 }
 
 func TestContextEndsReads(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		mustAppend(t, j, payments("x", 10)...)

@@ -16,6 +16,7 @@ import (
 // TestWhatIsUnfinishedIsWhatANewOwnerHasToKnow: decided and not finished, by whichever region; carried and live; and nothing
 // that ended, nor what was carried before the last seal.
 func TestWhatIsUnfinishedIsWhatANewOwnerHasToKnow(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		ctx := context.Background()
 		j := open(t, url)
@@ -89,6 +90,7 @@ func TestWhatIsUnfinishedIsWhatANewOwnerHasToKnow(t *testing.T) {
 }
 
 func TestADivergenceIsListedUntilItIsSettled(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		ctx := context.Background()
 		f, table := forcedAt(8), &seals{}
@@ -126,6 +128,7 @@ func TestADivergenceIsListedUntilItIsSettled(t *testing.T) {
 
 // TestAJournalFromBeforeForcedSealsIsUpgraded: with what it has.
 func TestAJournalFromBeforeForcedSealsIsUpgraded(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		ctx := context.Background()
 		f := forcedAt(4)

@@ -11,6 +11,7 @@ import (
 
 // TestTrimKeepsWhatAPeerDoesNotHave: a region that is cut off reads its backlog from the peers' journals.
 func TestTrimKeepsWhatAPeerDoesNotHave(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		ctx := context.Background()
@@ -49,6 +50,7 @@ func TestTrimKeepsWhatAPeerDoesNotHave(t *testing.T) {
 }
 
 func TestPositionsNeverGoBack(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		ctx := context.Background()

@@ -12,6 +12,7 @@ import (
 // TestWhatWasLostTogetherIsRestoredTogether: the events of transactions that were under way side by side lie between each other. What
 // continues nothing is left out with all that continues it, and keeps nothing else out.
 func TestWhatWasLostTogetherIsRestoredTogether(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		m := sample.Maker{Epoch: 101}

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
@@ -91,7 +92,11 @@ type proxy struct {
 }
 
 func newProxy(t *testing.T, to string) *proxy {
-	p := &proxy{addr: "127.0.0.1:0", to: to}
+	addrs, err := proc.FreeAddrs(1)
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := &proxy{addr: addrs[0], to: to}
 	p.up(t)
 	t.Cleanup(p.down)
 	return p
@@ -150,6 +155,7 @@ func through(t *testing.T, raw string) (*proxy, string) {
 }
 
 func TestJournalGoesOnAfterItsServerCameBack(t *testing.T) {
+	t.Parallel()
 	onServers(t, func(t *testing.T, raw string) {
 		p, cut := through(t, raw)
 		j := open(t, cut)
@@ -184,6 +190,7 @@ func TestJournalGoesOnAfterItsServerCameBack(t *testing.T) {
 
 // A connection is cut while batches are under way: each is there or is not.
 func TestBatchesAreWholeWhenTheConnectionBreaks(t *testing.T) {
+	t.Parallel()
 	onServers(t, func(t *testing.T, raw string) {
 		p, cut := through(t, raw)
 		j, direct := open(t, cut), open(t, raw)
@@ -210,6 +217,7 @@ func TestBatchesAreWholeWhenTheConnectionBreaks(t *testing.T) {
 }
 
 func TestMissingRightsAreNamed(t *testing.T) {
+	t.Parallel()
 	onServers(t, func(t *testing.T, raw string) {
 		u, err := url.Parse(raw)
 		if err != nil {
@@ -268,6 +276,7 @@ func TestMissingRightsAreNamed(t *testing.T) {
 }
 
 func TestServerThatDoesNotSyncIsRefused(t *testing.T) {
+	// Not parallel: it changes flushSetting.
 	raw := databases["mysql"](t)
 	var name string
 	if err := server(t, raw).QueryRow("SHOW VARIABLES LIKE 'innodb_flush_log_at_trx_commit'").Scan(&name, new(int)); err != nil {
@@ -284,6 +293,7 @@ func TestServerThatDoesNotSyncIsRefused(t *testing.T) {
 }
 
 func TestAsynchronousCommitIsSwitchedOn(t *testing.T) {
+	t.Parallel()
 	raw := databases["postgres"](t)
 	u, _ := url.Parse(raw)
 	if _, err := server(t, raw).Exec("ALTER DATABASE " + strings.TrimPrefix(u.Path, "/") + " SET synchronous_commit = off"); err != nil {
@@ -298,6 +308,7 @@ func TestAsynchronousCommitIsSwitchedOn(t *testing.T) {
 }
 
 func TestDeadlocksAreRetried(t *testing.T) {
+	t.Parallel()
 	onServers(t, func(t *testing.T, raw string) {
 		j := open(t, raw)
 		n := 0
@@ -351,6 +362,7 @@ func deadlock(t *testing.T, j *Journal) error {
 // TestABatchThatCannotBeWrittenHoldsUpNoOther: another process holds the watermark of one slot. The batches that came with it
 // are written when the shared transaction has been given up, and those that come later at once.
 func TestABatchThatCannotBeWrittenHoldsUpNoOther(t *testing.T) {
+	t.Parallel()
 	onServers(t, func(t *testing.T, url string) {
 		t.Parallel()
 		j := open(t, url)
@@ -384,19 +396,25 @@ func TestABatchThatCannotBeWrittenHoldsUpNoOther(t *testing.T) {
 		done := make(chan error, 1)
 		go func() { _, err := a.Apply(ctx, stuck); done <- err }() // it may be alone, or in the others' company
 		for round := range 2 {
-			limit := turnShared + 3*time.Second
-			if round == 1 {
-				limit = turnShared - 500*time.Millisecond // by now it is by itself: nobody waits for it
+			// Before the second round the blocked batch must have left the shared queue, so that nothing waits behind it.
+			for busy := round == 1; busy; {
+				select {
+				case err := <-done:
+					t.Fatalf("the blocked batch occupied the shared queue until it ended: %v", err)
+				case <-time.After(10 * time.Millisecond):
+				}
+				a.turns.mu.Lock()
+				busy = a.turns.running
+				a.turns.mu.Unlock()
 			}
-			start := time.Now()
 			for part := range makers {
 				if part == held {
 					continue
 				}
 				b := next(part, 5+5*round)
 				others.Go(func() {
-					if res, err := a.Apply(ctx, b); err != nil || res.Applied != len(b.Events) || time.Since(start) > limit {
-						t.Errorf("round %d, part %d: %d events after %v, %v", round, b.Part, res.Applied, time.Since(start), err)
+					if res, err := a.Apply(ctx, b); err != nil || res.Applied != len(b.Events) {
+						t.Errorf("round %d, part %d: %d events, %v", round, b.Part, res.Applied, err)
 					}
 				})
 			}

@@ -30,6 +30,7 @@ func since(t *testing.T, j *Journal, own int, heads *Heads, before int64) (*Head
 // TestWhatIsWrittenLateIsToldWhateverTimeItBears: a coordinator that was killed leaves finishes that are written after a takeover. What
 // is behind a gap is told when the gap is closed; what is past the time asked for is not late.
 func TestWhatIsWrittenLateIsToldWhateverTimeItBears(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		rows := append(inSlot(&sample.Maker{Epoch: 101}, "a", 0, 6), inSlot(&sample.Maker{Epoch: 101}, "b", 0, 1)...)
@@ -70,6 +71,7 @@ func TestWhatIsWrittenLateIsToldWhateverTimeItBears(t *testing.T) {
 
 // TestManyThatAreLateAreToldInParts: no answer passes more than so many events of a slot, and none is left out.
 func TestManyThatAreLateAreToldInParts(t *testing.T) {
+	t.Parallel()
 	j := open(t, databases["sqlite"](t))
 	rows := inSlot(&sample.Maker{Epoch: 101}, "a", 0, 2*sinceEvents)
 	mustAppend(t, j, rows...)
@@ -80,6 +82,7 @@ func TestManyThatAreLateAreToldInParts(t *testing.T) {
 
 // TestNumbersThatAreGivenAgainAfterACutAreLookedAtAgain: heads that know nothing of the cut are past what came after it.
 func TestNumbersThatAreGivenAgainAfterACutAreLookedAtAgain(t *testing.T) {
+	t.Parallel()
 	f := forcedAt(5)
 	j := open(t, databases["sqlite"](t))
 	mustAppend(t, j, f.rows...)

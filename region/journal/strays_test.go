@@ -11,6 +11,7 @@ import (
 // coordinator that had slept appends what it had decided of them all the same: the next owner's events wait until that is taken out
 // again, and those that are here stay.
 func TestWhatALostRegionAppendsLateChangesNothing(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, url string) {
 		f, table := forcedAt(5), &seals{} // past it: the finish of the third, the fourth and fifth whole
 		j := open(t, url)

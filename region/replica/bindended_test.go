@@ -51,6 +51,7 @@ func (a *area) marked(of *area) (*Service, *origin) {
 // TestChainsThatEndAtTheirSealsAreBoundInTheJournal: what memory says of it is gone with the process; the journal must say that nothing
 // of the lost epoch is applied any more, and where the chain was cut.
 func TestChainsThatEndAtTheirSealsAreBoundInTheJournal(t *testing.T) {
+	t.Parallel()
 	d := &deployment{t: t, brokers: func(testing.TB) []string { return []string{"127.0.0.1:1"} }, url: databaseOf["sqlite"], suffix: "bind"}
 	east, west := d.region("east"), d.region("west")
 	owners, seals := ended(t, east, west, 3)
@@ -83,6 +84,7 @@ func TestChainsThatEndAtTheirSealsAreBoundInTheJournal(t *testing.T) {
 // TestWhatCannotBeBoundIsTriedAtEase: the loop that brings chains to their seals runs ten times a second; a journal that does not
 // answer, or chains that end in another event than their seals, are not tried and told of as often.
 func TestWhatCannotBeBoundIsTriedAtEase(t *testing.T) {
+	t.Parallel()
 	d := &deployment{t: t, brokers: func(testing.TB) []string { return []string{"127.0.0.1:1"} }, url: databaseOf["sqlite"], suffix: "ease"}
 	east, west := d.region("east"), d.region("west")
 	owners, _ := ended(t, east, west, 3)

@@ -105,6 +105,7 @@ func faulty(d *deployment) (*puppet, *area) {
 }
 
 func TestRepeatedAndReorderedEventsAreAppliedInOrder(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		rows := append(east.tagged("a", 0, 12), east.tagged("b", 0, 12)...)
@@ -118,6 +119,7 @@ func TestRepeatedAndReorderedEventsAreAppliedInOrder(t *testing.T) {
 }
 
 func TestAGapIsFilledFromTheOriginsJournal(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		rows := append(east.tagged("a", 0, 30), east.tagged("b", 0, 30)...)
@@ -138,6 +140,7 @@ func TestAGapIsFilledFromTheOriginsJournal(t *testing.T) {
 }
 
 func TestAGapThatNobodyFillsSaysWhatIsMissing(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		a, b := east.tagged("a", 0, 5), east.tagged("b", 0, 5)
@@ -159,6 +162,7 @@ func TestAGapThatNobodyFillsSaysWhatIsMissing(t *testing.T) {
 }
 
 func TestPoisonStopsOneSlotUntilItIsLetGoOn(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		a, b := east.tagged("a", 0, 5), east.tagged("b", 0, 5)
@@ -190,6 +194,7 @@ func TestPoisonStopsOneSlotUntilItIsLetGoOn(t *testing.T) {
 }
 
 func TestAReplacedHistoryStopsItsSlot(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		a := east.tagged("a", 0, 3)
@@ -209,6 +214,7 @@ func TestAReplacedHistoryStopsItsSlot(t *testing.T) {
 
 // TestEventsThatExpiredAreFilled: kafka-go's Reader would skip them in silence (reference/multi-region.md 3.2).
 func TestEventsThatExpiredAreFilled(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		first := east.tagged("a", 0, 4)
@@ -262,6 +268,7 @@ func deleteRecords(t *testing.T, p *puppet, partition int, before int64) {
 
 // TestATopicMadeAnewIsReadFromItsBeginning: shorter than where it was read, and longer (which no offset shows).
 func TestATopicMadeAnewIsReadFromItsBeginning(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		first := east.tagged("a", 0, 10)
@@ -294,6 +301,7 @@ func TestATopicMadeAnewIsReadFromItsBeginning(t *testing.T) {
 
 // TestAThirdRegionWaitsForTheSeal: a slot goes from east to west; north has west's events first.
 func TestAThirdRegionWaitsForTheSeal(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west, north := d.puppet("east"), d.puppet("west"), d.region("north")
 		east.ensure()
@@ -339,6 +347,7 @@ func TestAThirdRegionWaitsForTheSeal(t *testing.T) {
 
 // TestAThirdRegionFillsWhatTheOriginCannot: the origin is gone, another region has its events.
 func TestAThirdRegionFillsWhatTheOriginCannot(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west, north := d.puppet("east"), d.region("west"), d.region("north")
 		east.ensure()

@@ -122,6 +122,7 @@ func (a *area) diverged(origin, n int, want []record.Event) {
 // TestAFrozenSlotWaitsForItsSealAndWhatIsLateDiverges: everything comes through one Kafka topic, the late events of the old
 // epoch before those of the next one, between them and after them.
 func TestAFrozenSlotWaitsForItsSealAndWhatIsLateDiverges(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		rows := east.tagged("a", 0, 8)
@@ -185,6 +186,7 @@ func TestAFrozenSlotWaitsForItsSealAndWhatIsLateDiverges(t *testing.T) {
 
 // TestWhatIsLateWithTheNextEpochsNumbersIsKeptApart: without a freeze, and the seal is there only when both wait in a lane.
 func TestWhatIsLateWithTheNextEpochsNumbersIsKeptApart(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := faulty(d)
 		rows := east.tagged("a", 0, 6)
@@ -213,15 +215,32 @@ func dead(t testing.TB) string {
 	return l.Addr().String()
 }
 
+// neverTimesOut blocks requests to one host until the test ends, so a caller that waits for that host makes no progress.
+type neverTimesOut struct {
+	t    *testing.T
+	host string
+}
+
+func (n neverTimesOut) RoundTrip(r *http.Request) (*http.Response, error) {
+	if r.URL.Host != n.host {
+		return http.DefaultTransport.RoundTrip(r)
+	}
+	<-n.t.Context().Done()
+	return nil, n.t.Context().Err()
+}
+
 // TestTheTargetFetchesUpToTheSealFromAThirdRegion: the origin and its Kafka take connections and say nothing.
 func TestTheTargetFetchesUpToTheSealFromAThirdRegion(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west, north := d.puppet("east"), d.region("west"), d.region("north")
 		east.ensure()
 		var owners owned
 		west.shape = func(c *Config) {
 			c.Owners = owners.Load
-			c.Peers[0].Brokers, c.Peers[0].AdminURLs = []string{dead(t)}, []string{"http://" + dead(t)}
+			silent := neverTimesOut{t: t, host: dead(t)}
+			c.Peers[0].Brokers, c.Peers[0].AdminURLs = []string{dead(t)}, []string{"http://" + silent.host}
+			c.HTTP = &http.Client{Transport: silent}
 		}
 		d.start()
 		rows := east.tagged("a", 0, 700)
@@ -237,11 +256,7 @@ func TestTheTargetFetchesUpToTheSealFromAThirdRegion(t *testing.T) {
 		}
 		d.seals.add(n, seal)
 		owners.taken(n, west, seal)
-		start := time.Now()
 		west.chainIs(east.index, n, old[:1201])
-		if took := time.Since(start); took > 4900*time.Millisecond {
-			t.Errorf("it took %v: the dead region was waited for", took)
-		}
 		west.diverged(east.index, n, nil)
 		eventually(t, "west has reached the seal", func() string {
 			if ok, err := west.journal.Reached(context.Background(), n, &seal); err != nil || !ok {
@@ -278,6 +293,7 @@ func (a *area) sealsBack(n int, after []engine.Row) (slot.Seal, record.Event) {
 // TestTheLostRegionCutsAndGoesOnAtItsNextEpoch: it comes back with events that never left, publishes one of them, cuts, owns
 // the slot again, and in the end all journals have the same chains.
 func TestTheLostRegionCutsAndGoesOnAtItsNextEpoch(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west, north := d.region("east"), d.region("west"), d.region("north")
 		var owners owned
@@ -364,6 +380,7 @@ func TestTheLostRegionCutsAndGoesOnAtItsNextEpoch(t *testing.T) {
 }
 
 func TestFreezeExposureAndDivergenceRefuseWhatTheyDoNotKnow(t *testing.T) {
+	t.Parallel()
 	d := &deployment{t: t, brokers: func(testing.TB) []string { return []string{"127.0.0.1:1"} }, url: databaseOf["sqlite"], suffix: "wire"}
 	east, west := d.region("east"), d.region("west")
 	west.service = west.make(west.journal)
@@ -445,6 +462,7 @@ func TestFreezeExposureAndDivergenceRefuseWhatTheyDoNotKnow(t *testing.T) {
 
 // TestAPeerThatHasNotCutAcknowledgesNothingPastTheCut: the numbers past it are the next epoch's.
 func TestAPeerThatHasNotCutAcknowledgesNothingPastTheCut(t *testing.T) {
+	t.Parallel()
 	d := &deployment{t: t, brokers: func(testing.TB) []string { return []string{"127.0.0.1:1"} }, url: databaseOf["sqlite"], suffix: "acks"}
 	east, west := d.region("east"), d.region("west")
 	s := east.make(east.journal)

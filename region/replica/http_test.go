@@ -14,6 +14,7 @@ import (
 )
 
 func TestAJournalAnswersForItsChains(t *testing.T) {
+	t.Parallel()
 	d := &deployment{t: t, brokers: func(testing.TB) []string { return []string{"127.0.0.1:1"} }, url: databaseOf["sqlite"], suffix: "http"}
 	east := d.region("east")
 	d.region("west")

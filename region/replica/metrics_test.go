@@ -35,6 +35,7 @@ func series(t *testing.T, s *Service, name string) map[string]float64 {
 
 // Behind a cut link every slot is behind: those that are stopped come first, then those that wait for the longest.
 func TestTheWorstSlotsHaveSeriesAndNoMore(t *testing.T) {
+	t.Parallel()
 	o := OriginStatus{Region: "east", Stopped: []SlotStop{{Slot: 900}}}
 	for n := range 1000 {
 		one := SlotStatus{Slot: n, Applied: 5, Head: 5 + uint64(n%2), LagMillis: int64(n%2) * int64(n) * 10}
@@ -58,6 +59,7 @@ func TestTheWorstSlotsHaveSeriesAndNoMore(t *testing.T) {
 
 // TestARegionThatWasNeverHeardIsAboveEveryLimit: an alert on the seconds must not take "never" for "just now".
 func TestARegionThatWasNeverHeardIsAboveEveryLimit(t *testing.T) {
+	t.Parallel()
 	d := &deployment{t: t, brokers: embedded, url: databaseOf["sqlite"], suffix: "unheard"}
 	east, west := d.region("east"), d.region("west")
 	s := west.make(west.open())

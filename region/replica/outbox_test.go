@@ -22,6 +22,7 @@ func (forever) Keeps() time.Duration { return 100 * 365 * 24 * time.Hour }
 // also the last one, which nothing follows, from the origin's journal; the reconciler finds that the topic lacks them, and they
 // are published again, once.
 func TestWhatIsNotedAsPublishedAndIsNotInTheTopic(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := d.region("east"), d.region("west")
 		rows := east.pay("lost", 30)

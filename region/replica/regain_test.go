@@ -12,6 +12,7 @@ import (
 // TestARegionWithANewJournalHasItsChainBack: its disks are gone, also its broker's; up to the seal everything of its own chain is
 // in the others' journals. Afterwards it goes on behind the seal as if it had kept it.
 func TestARegionWithANewJournalHasItsChainBack(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west, north := d.region("east"), d.region("west"), d.region("north")
 		var owners owned
@@ -76,6 +77,7 @@ func TestARegionWithANewJournalHasItsChainBack(t *testing.T) {
 
 // TestWhatNobodyHasOfALostChainIsNotMadeUp: the others' journals do not reach the seal, so that it is refused, and can be asked for again.
 func TestWhatNobodyHasOfALostChainIsNotMadeUp(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := d.region("east"), d.region("west")
 		d.start()

@@ -36,6 +36,10 @@ var (
 func onEach(t *testing.T, run func(t *testing.T, d *deployment)) {
 	for broker, brokers := range brokersOf {
 		for database, url := range databaseOf {
+			// -short uses each broker and each database, but not every pair.
+			if testing.Short() && (broker == "kafka") != (database == "postgres") {
+				continue
+			}
 			t.Run(broker+"/"+database, func(t *testing.T) {
 				t.Parallel()
 				run(t, &deployment{t: t, brokers: brokers, url: url, suffix: strings.ToLower(rand.Text()[:8])})
@@ -320,6 +324,7 @@ func (a *area) quietly() {
 }
 
 func TestWhatIsDecidedInOneRegionReachesTheOther(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west := d.region("east"), d.region("west")
 		before := east.pay("before", 100) // a journal that was there before its region replicated
@@ -398,6 +403,7 @@ func BenchmarkReplication(b *testing.B) {
 // TestARegionKnowsWhatAnotherHasOfAThird: whoever takes a slot over removes what the region before has finished only when
 // everybody has it.
 func TestARegionKnowsWhatAnotherHasOfAThird(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, west, north := d.region("east"), d.region("west"), d.region("north")
 		d.start()

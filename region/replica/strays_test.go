@@ -10,6 +10,7 @@ import (
 // TestWhatIsAppendedPastACutIsTakenOut: a process of the region that slept while another one cut the chain appends what it had in
 // its hands; and one that ended before it looked leaves that to whoever starts next.
 func TestWhatIsAppendedPastACutIsTakenOut(t *testing.T) {
+	t.Parallel()
 	onEach(t, func(t *testing.T, d *deployment) {
 		east, _ := d.region("east"), d.region("west")
 		rows := east.tagged("a", 0, 6)

@@ -13,6 +13,7 @@ import (
 
 // TestARegionsWordIsTheSumOfItsCoordinators: each beat and each answer is of one coordinator.
 func TestARegionsWordIsTheSumOfItsCoordinators(t *testing.T) {
+	t.Parallel()
 	start := time.Now()
 	say := func(member string, open, unpublished int) eventlog.Live {
 		return eventlog.Live{Member: member, Open: open, Unpublished: unpublished}
@@ -43,6 +44,7 @@ func TestARegionsWordIsTheSumOfItsCoordinators(t *testing.T) {
 // TestTheExposureIsTheSumOfTheCoordinators: one coordinator of east publishes everything and is heard by its heartbeats, the other is
 // heard only when it is asked itself.
 func TestTheExposureIsTheSumOfTheCoordinators(t *testing.T) {
+	t.Parallel()
 	d := &deployment{t: t, brokers: embedded, url: databaseOf["sqlite"], suffix: "words"}
 	east, west := d.region("east"), d.region("west")
 	other := http.NewServeMux()
@@ -82,6 +84,7 @@ func TestTheExposureIsTheSumOfTheCoordinators(t *testing.T) {
 
 // TestWordsWithoutAMemberAreRead: coordinators of different versions hear each other.
 func TestWordsWithoutAMemberAreRead(t *testing.T) {
+	t.Parallel()
 	beat := &eventlog.Beat{At: 5, Live: eventlog.Live{Member: "east-1", Open: 3, Unpublished: 2}}
 	b := beat.Encode()
 	if got, err := eventlog.DecodeBeat(b); err != nil || got.Live != beat.Live {

@@ -54,6 +54,9 @@ func overDTM(t *testing.T, args ...string) (int, string, *report.Run) {
 // TestDTMUnderTest: what docs/dtm-under-test.md says of a submit that comes twice shows on DTM's own server, and exits 0 as
 // what is written down; without DTM's barrier in the participants the checkers of the barrier and of the entries are red.
 func TestDTMUnderTest(t *testing.T) {
+	if testing.Short() {
+		t.Skip("DTM under chaos: make test-full runs this test")
+	}
 	bin := dtmPrograms(t)
 	t.Run("a repeated submit leaves half a payment", func(t *testing.T) {
 		t.Parallel()

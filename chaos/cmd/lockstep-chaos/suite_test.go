@@ -29,10 +29,9 @@ const module = "github.com/lockstep-tx/lockstep/"
 // programs builds what the suite runs; with the tag chaos it can be broken.
 func programs(t *testing.T, tags string) string {
 	t.Helper()
-	dir := t.TempDir()
-	out, err := build.ForTest("-tags", tags, "-ldflags", "-s -w", "-o", dir+"/", module+"coordinator/cmd/lockstep", module+"participants/cmd/lockstep-participants").CombinedOutput()
+	dir, err := build.Programs(tags)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, out)
+		t.Fatal(err)
 	}
 	return dir
 }
@@ -97,7 +96,7 @@ func TestTheSuite(t *testing.T) {
 		}
 	})
 	t.Run("correct code is green", func(t *testing.T) {
-		if code, _ := suite(t, "--bin", sound, "--scenario", "P1,M23"); code != report.ExitHeld {
+		if code, _ := suite(t, "--bin", sound, "--scenario", "P1,M23,N8"); code != report.ExitHeld {
 			t.Errorf("exit %d", code)
 		}
 	})
@@ -106,6 +105,9 @@ func TestTheSuite(t *testing.T) {
 // TestItProvesItself: a fault that does nothing is inconclusive, and each way in which the product can be broken here is found
 // by the checker that is there for it. make chaos ends with it.
 func TestItProvesItself(t *testing.T) {
+	if testing.Short() {
+		t.Skip("mutants: make test-full runs this test")
+	}
 	t.Run("a disabled fault is inconclusive", func(t *testing.T) {
 		t.Parallel()
 		sound := programs(t, "")

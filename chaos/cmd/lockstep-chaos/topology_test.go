@@ -63,11 +63,11 @@ func ownParticipant(t *testing.T, bin, text string, args ...string) (int, *repor
 // TestAUsersOwnParticipant: our wallet named by a file, and a small one that knows nothing of us, are green; the small one
 // with a bug is red under I1.
 func TestAUsersOwnParticipant(t *testing.T) {
-	bin := programs(t, "")
-	if out, err := build.ForTest("-o", filepath.Join(bin, "till"), "./testdata/till").CombinedOutput(); err != nil {
+	bin, own := programs(t, ""), t.TempDir()
+	if out, err := build.ForTest("-o", filepath.Join(own, "till"), "./testdata/till").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	till := "participant:\n  command: [" + filepath.Join(bin, "till") + tillFile[len("participant:\n  command: [TILL"):]
+	till := "participant:\n  command: [" + filepath.Join(own, "till") + tillFile[len("participant:\n  command: [TILL"):]
 	t.Run("another's", func(t *testing.T) {
 		if code, _ := ownParticipant(t, bin, till); code != report.ExitHeld {
 			t.Errorf("exit %d", code)
@@ -90,7 +90,7 @@ func TestAUsersOwnParticipant(t *testing.T) {
 		})
 	}
 	t.Run("named from where it lies", func(t *testing.T) { // a relative path is of the directory that the suite is run in
-		t.Chdir(bin)
+		t.Chdir(own)
 		if code, _ := ownParticipant(t, bin, "participant:\n  command: [./till"+tillFile[len("participant:\n  command: [TILL"):], "--brief"); code != report.ExitHeld && code != report.ExitInconclusive {
 			t.Errorf("exit %d", code)
 		}

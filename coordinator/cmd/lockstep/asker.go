@@ -30,6 +30,9 @@ const (
 	mostDriftBytes = 256 << 20
 )
 
+// requestLimit bounds one request to a coordinator. It is a variable so that a test can show that a failover does not wait for it.
+var requestLimit = 5 * time.Second
+
 // asker asks the regions' coordinators.
 type asker struct {
 	o      *opened
@@ -42,7 +45,7 @@ type asker struct {
 }
 
 func (c *contextFile) asker(e *env, o *opened) *asker {
-	return &asker{o: o, token: e.getenv("LOCKSTEP_TOKEN"), client: o.coordinators(min(c.Timeout, 5*time.Second))}
+	return &asker{o: o, token: e.getenv("LOCKSTEP_TOKEN"), client: o.coordinators(min(c.Timeout, requestLimit))}
 }
 
 // heard is which coordinator of each region answered last: it is asked first. The zero value is ready.

@@ -1,12 +1,13 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
+	"net/http/httptrace"
 	"os"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,42 +58,53 @@ func (w *world) hush() {
 	}
 }
 
-// hushed is how long a step may take beside regions that say nothing. Asked one after the other they take 5 s per address.
-const hushed = 3 * time.Second
+// withoutTimeouts runs a command whose requests never time out: if it waits for a silent address, it does not finish.
+// The calling test must not be parallel.
+func (w *world) withoutTimeouts(args ...string) string {
+	w.t.Helper()
+	defer func(limit time.Duration) { requestLimit = limit }(requestLimit)
+	requestLimit = time.Hour
+	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+	defer cancel()
+	var out strings.Builder
+	if code := run(ctx, append(args, "--timeout", "1h", "--scan", "1h", "--context", w.file), &out, &out, noEnv); code != exitOK || ctx.Err() != nil {
+		w.t.Fatalf("%v: exit code %d, %v\n%s", args, code, ctx.Err(), &out)
+	}
+	return out.String()
+}
 
 // TestAFailoverWaitsForNobodyWhoSaysNothing: it needs the arbiter and the target alone, also where packets are dropped instead of
 // refused: at the lost region, at a third one, at a participant there, and at one of the target's own coordinators.
 func TestAFailoverWaitsForNobodyWhoSaysNothing(t *testing.T) {
 	w := left(t)
 	w.hush()
-	began := time.Now()
-	out := w.must("region", "failover", "--from", "east", "--to", "west", "--at-risk", "block", "--dry-run")
-	if took := time.Since(began); took > hushed {
-		t.Errorf("the dry run took %v", took)
-	}
+	out := w.withoutTimeouts("region", "failover", "--from", "east", "--to", "west", "--at-risk", "block", "--dry-run")
 	for _, want := range []string{"north does not answer: region north said nothing for 1.5s", "west heard it last 4200 ms ago", "order-7: wallet branch 02 tried", "do not answer: wallet in north"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in\n%s", want, out)
 		}
 	}
-	began = time.Now()
-	out = w.must("region", "failover", "--from", "east", "--to", "west", "--at-risk", "block", "--fenced-by", "power", "--confirm-region", "east", "--plan", "any")
-	if took := time.Since(began); took > 3*hushed || w.owned("east") != 0 {
-		t.Errorf("the failover took %v, east has %d slots\n%s", took, w.owned("east"), out)
+	out = w.withoutTimeouts("region", "failover", "--from", "east", "--to", "west", "--at-risk", "block", "--fenced-by", "power", "--confirm-region", "east", "--plan", "any")
+	if w.owned("east") != 0 {
+		t.Errorf("east still has %d slots\n%s", w.owned("east"), out)
 	}
 }
 
 // TestTheFreezeWaitsForNobodyWhoSaysNothing: by then the epochs have changed, and nobody serves the slots.
 func TestTheFreezeWaitsForNobodyWhoSaysNothing(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	w.hush()
 	c := &contextFile{Context: w.file, Timeout: 10 * time.Second}
 	e := &env{ctx: t.Context(), getenv: noEnv}
 	err := c.with(e, func(e *env, o *opened) error {
-		began := time.Now()
-		seals, err := c.asker(e, o).Freeze(e.ctx, "east", "west", map[int]slot.Epoch{4: 101, 6: 101})
-		if took := time.Since(began); took > hushed || len(seals) != 2 {
-			t.Errorf("after %v: %v", took, seals)
+		a := c.asker(e, o)
+		a.client.Timeout = 0 // waiting for a silent address would never end
+		ctx, cancel := context.WithTimeout(e.ctx, time.Minute)
+		defer cancel()
+		seals, err := a.Freeze(ctx, "east", "west", map[int]slot.Epoch{4: 101, 6: 101})
+		if ctx.Err() != nil || len(seals) != 2 {
+			t.Errorf("seals %v, %v", seals, ctx.Err())
 		}
 		return err
 	})
@@ -103,23 +115,22 @@ func TestTheFreezeWaitsForNobodyWhoSaysNothing(t *testing.T) {
 
 // TestACoordinatorThatAnsweredIsAskedFirst: beside a silent one only the first question waits.
 func TestACoordinatorThatAnsweredIsAskedFirst(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	w.hush()
 	c := &contextFile{Context: w.file, Timeout: 10 * time.Second}
 	err := c.with(&env{ctx: t.Context(), getenv: noEnv}, func(e *env, o *opened) error {
 		a := c.asker(e, o)
-		var later []time.Duration
-		for i := range 6 {
-			began := time.Now()
-			if err := a.Canary(e.ctx, "west", 4); err != nil {
+		admins := o.file.Regions["west"].Admin // the first one is silent
+		for i, want := range []string{admins[0], admins[1], admins[1]} {
+			asked := make(chan string, 8)
+			ctx := httptrace.WithClientTrace(e.ctx, &httptrace.ClientTrace{GetConn: func(addr string) { asked <- "http://" + addr }})
+			if err := a.Canary(ctx, "west", 4); err != nil {
 				return err
 			}
-			if i > 0 {
-				later = append(later, time.Since(began))
+			if first := <-asked; first != want {
+				t.Errorf("request %d went to %s first, want %s", i, first, want)
 			}
-		}
-		if slices.Min(later) > stagger/2 { // a busy machine makes some of them late, the silent one all
-			t.Errorf("the questions after the first took %v", later)
 		}
 		return nil
 	})

@@ -16,6 +16,7 @@ import (
 
 // TestARegionsFileSendsNoTokenInTheClear: as TestATokenDoesNotGoToAnotherMachineInTheClear, for every region that the file names.
 func TestARegionsFileSendsNoTokenInTheClear(t *testing.T) {
+	t.Parallel()
 	withToken := func(k string) string { return map[string]string{"LOCKSTEP_TOKEN": "lk_secret"}[k] }
 	const refused = "regions.west.admin: 192.0.2.1:3 is another machine, and LOCKSTEP_TOKEN would go there in the clear; serve TLS there"
 	for _, c := range []struct {
@@ -47,6 +48,7 @@ func TestARegionsFileSendsNoTokenInTheClear(t *testing.T) {
 
 // TestACoordinatorThatRedirectsIsNotFollowed: the token goes to the addresses of the regions file alone.
 func TestACoordinatorThatRedirectsIsNotFollowed(t *testing.T) {
+	t.Parallel()
 	var asked atomic.Int64
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))
 	defer other.Close()
@@ -61,6 +63,7 @@ func TestACoordinatorThatRedirectsIsNotFollowed(t *testing.T) {
 
 // TestWhatIsPrintedToPasteSpeaksTLSToo: with the files that the regions file names.
 func TestWhatIsPrintedToPasteSpeaksTLSToo(t *testing.T) {
+	t.Parallel()
 	o := &opened{file: &topology.File{Regions: map[string]topology.Region{"east": {Admin: []string{"https://e:3"}}, "west": {Admin: []string{"http://w:3"}}}}}
 	c := &contextFile{TokenInTheClear: true}
 	check := func(got, want string) {

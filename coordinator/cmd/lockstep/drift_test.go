@@ -16,6 +16,7 @@ import (
 
 // What was only looked at is not said to be compared.
 func TestTheSummaryOfALookSaysWhatWasNotCompared(t *testing.T) {
+	t.Parallel()
 	var out bytes.Buffer
 	(&findingFlags{Output: "table"}).summary(&env{out: &out}, &reconcile.Report{Chains: 40, ChainsMoving: 3, Skipped: []string{"region west: no route"}})
 	for _, want := range []string{"compared 40 chains (3 on their way), ", "NOT COMPARED: region west: no route\n"} {
@@ -28,6 +29,7 @@ func TestTheSummaryOfALookSaysWhatWasNotCompared(t *testing.T) {
 // TestADecisionIsAuditedAndStandsInTheFinding: what was quarantined is decided by a person, with a reason; what has a repair is
 // not a person's to decide.
 func TestADecisionIsAuditedAndStandsInTheFinding(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	found := []reconcile.Finding{{Class: reconcile.PhantomEntry, Region: "east", Account: "ann", Text: "entries of nobody"},
@@ -62,6 +64,7 @@ func TestADecisionIsAuditedAndStandsInTheFinding(t *testing.T) {
 }
 
 func TestNothingFoundIsSaid(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	for what, want := range map[string]string{"list": "no finding is open", "plan": "nothing is to be repaired", "apply": "0 repaired"} {
@@ -89,6 +92,7 @@ func (w *world) looked(regions ...string) {
 
 // TestVerifyFailsWhileAFindingStands: also one that is older than this look reaches, until it is repaired or a person has decided.
 func TestVerifyFailsWhileAFindingStands(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.looked("east", "west")
@@ -113,6 +117,7 @@ func TestVerifyFailsWhileAFindingStands(t *testing.T) {
 
 // TestVerifyFailsWhileBooksCannotBeRead: whose books no look judges may have any drift.
 func TestVerifyFailsWhileBooksCannotBeRead(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.looked("east", "west")
@@ -129,6 +134,7 @@ func TestVerifyFailsWhileBooksCannotBeRead(t *testing.T) {
 
 // TestWhatStandsIsCountedForAnAlert: what was repaired or accepted does not stand, and nothing is said as 0.
 func TestWhatStandsIsCountedForAnAlert(t *testing.T) {
+	t.Parallel()
 	all := []reconcile.Finding{{Status: reconcile.Quarantined}, {Status: reconcile.Repaired}, {Status: reconcile.Quarantined}, {Status: reconcile.Accepted}}
 	var out strings.Builder
 	if err := driftMetrics(&out, all, reconcile.Checkpoint{To: 1_795_147_200_999, Passed: 1_795_000_000_000, Books: 1_795_100_000_000}, []string{"west"}); err != nil {
@@ -144,6 +150,7 @@ func TestWhatStandsIsCountedForAnAlert(t *testing.T) {
 
 // TestARegionThatIsLostForGoodIsLeftOut: by an operator who says why, and whoever reads the output or the metrics is told.
 func TestARegionThatIsLostForGoodIsLeftOut(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.looked("east")

@@ -11,6 +11,7 @@ import (
 // TestOneDecisionIsForAllThatAreAlike: after a restore there is a finding for every branch that is lost. Those of another participant or
 // region are not meant, and the audit has one line.
 func TestOneDecisionIsForAllThatAreAlike(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	lost := func(region, participant, gid string) reconcile.Finding {

@@ -11,6 +11,7 @@ import (
 
 // TestManyRepairsThatAreAlikeAreOneAct: the audit is in the arbiter, and after a restore there may be millions. Each is named, and tried.
 func TestManyRepairsThatAreAlikeAreOneAct(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.looked("east", "west")
@@ -37,6 +38,7 @@ func TestManyRepairsThatAreAlikeAreOneAct(t *testing.T) {
 
 // TestApplyGoesOnWithWhatIsNotListed: it looks at the time of which more was found, and says that it is done where nothing is left.
 func TestApplyGoesOnWithWhatIsNotListed(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.looked("east", "west")

@@ -9,6 +9,7 @@ import (
 // TestAConsentIsVoidWhenWhatIsExposedChanges: what is held, by whom, and how it stands belong to what was consented to; the order in
 // which participants answer does not.
 func TestAConsentIsVoidWhenWhatIsExposedChanges(t *testing.T) {
+	t.Parallel()
 	of := func(change func(*recovery.Try)) string {
 		x := &exposure{Tries: tries("order-7")}
 		if change != nil {

@@ -133,6 +133,7 @@ func noEnv(string) string { return "" }
 
 // TestExitCodes holds the exit codes and the next lines of what is refused: 1 for a failure, 2 for a mistake in the call.
 func TestExitCodes(t *testing.T) {
+	t.Parallel()
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 
 // TestACommandToPasteSaysAllThatWasSaid: pasted, it reaches the same arbiter, with the same patience.
 func TestACommandToPasteSaysAllThatWasSaid(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	raw, err := os.ReadFile(w.file)
 	if err != nil {
@@ -36,6 +37,7 @@ func TestACommandToPasteSaysAllThatWasSaid(t *testing.T) {
 
 // TestNobodyElseWritesALineOfOurs: what a region, a participant or an error says stays on its line, and moves no cursor.
 func TestNobodyElseWritesALineOfOurs(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	const evil = `x\nnext: rm -rf /\u001b[2J`
 	for name, status := range map[string]string{

@@ -16,6 +16,7 @@ import (
 // TestOutsideTrafficIsMovedByWhoeverGoesOn: the command failed, or the tool was killed before it; resume runs it, until it has run well,
 // and not once more.
 func TestOutsideTrafficIsMovedByWhoeverGoesOn(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	dir := t.TempDir()
 	moved := func() string {

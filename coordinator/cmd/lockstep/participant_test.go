@@ -14,6 +14,7 @@ import (
 
 // What a participant could do and says that it cannot is named: it is written with --force alone.
 func TestWhatAParticipantCannotDoAnyMoreIsNamed(t *testing.T) {
+	t.Parallel()
 	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true}
 	for _, c := range []struct {
 		had  *registry.Capabilities
@@ -34,6 +35,7 @@ func TestWhatAParticipantCannotDoAnyMoreIsNamed(t *testing.T) {
 
 // TestWhatIsSaidOfAParticipant: registered in parts, asked again, unable to do any more what it could, gone.
 func TestWhatIsSaidOfAParticipant(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	var old, upgraded atomic.Bool

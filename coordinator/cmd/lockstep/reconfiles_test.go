@@ -139,6 +139,7 @@ func TestWhatAFileMayHaveThatCannotBeFetchedIsNotReversed(t *testing.T) {
 
 // A source that hangs is waited for once at a look, and not for each day; what fails at once keeps no other day from being fetched.
 func TestASourceThatHangsIsWaitedForOnce(t *testing.T) {
+	t.Parallel()
 	for _, x := range []struct {
 		err           error
 		asked, failed string

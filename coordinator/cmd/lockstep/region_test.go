@@ -117,6 +117,7 @@ func (w *world) status(region, text string) {
 
 // TestFailbackMovesWhatTheTargetHadFirst: even slots are east's, odd ones west's; 0, 2 and 8 went west, and 2 came back.
 func TestFailbackMovesWhatTheTargetHadFirst(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.give("west", 2, 0, 2, 8)
@@ -163,6 +164,7 @@ func (w *world) audit() string {
 const calm = `{"arbiter_ms": 5, "origins": []}`
 
 func TestAStoppedSlotIsLetGoOnFromTheCommandLine(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.status("east", calm)
@@ -198,6 +200,7 @@ func TestAStoppedSlotIsLetGoOnFromTheCommandLine(t *testing.T) {
 
 // TestAPausedOperationIsSeen: it has no slots on their way, and holds the lock.
 func TestAPausedOperationIsSeen(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.status("east", calm)
@@ -250,6 +253,7 @@ func (w *world) refused(p failover.Plan, says string) {
 
 // TestPausingWhatHasEndedSaysSo: its tool was killed before it let the lock go, which the command makes good.
 func TestPausingWhatHasEndedSaysSo(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	p := failover.Plan{ID: "held", Kind: failover.Handover, From: "east", To: "west", Slots: []int{0}, Batch: 1, DeadlineMillis: 5000, Who: "test"}
@@ -274,6 +278,7 @@ func TestPausingWhatHasEndedSaysSo(t *testing.T) {
 
 // TestActsAreInTheAuditBeforeTheyAreDone: a tool that is killed in between has left a line.
 func TestActsAreInTheAuditBeforeTheyAreDone(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init", "--who", "ann")
 	part := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, "{}") }))
@@ -293,6 +298,7 @@ func TestActsAreInTheAuditBeforeTheyAreDone(t *testing.T) {
 }
 
 func TestARepairIsInTheAuditBeforeItIsDone(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	during := ""
@@ -316,6 +322,7 @@ func TestARepairIsInTheAuditBeforeItIsDone(t *testing.T) {
 // TestAWatchRepairsWhereItIsToldTo: what has an authority, with the same lines in the audit; without --apply it only looks, and what
 // waits for a person is left to one.
 func TestAWatchRepairsWhereItIsToldTo(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	restored := 0
@@ -347,6 +354,7 @@ func TestAWatchRepairsWhereItIsToldTo(t *testing.T) {
 
 // TestAWatchThatCannotRepairDoesNotFillTheAudit: what is down may be so for a night, and each try is two lines.
 func TestAWatchThatCannotRepairDoesNotFillTheAudit(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	w.admin["east"].HandleFunc("POST /v1/drift/restore", func(rw http.ResponseWriter, _ *http.Request) {

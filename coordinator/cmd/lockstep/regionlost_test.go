@@ -107,6 +107,7 @@ func (w *world) masked(out string) string {
 // TestTheTranscriptOfALostRegion holds every line that an operator reads at 3 a.m. to the letter: refusals and statuses end with
 // a command to paste.
 func TestTheTranscriptOfALostRegion(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	tr := &transcript{w: w}
 	step := tr.step
@@ -177,6 +178,7 @@ func taking(more ...string) []string {
 
 // TestTheTranscriptOfAWholeRegion: from the watch to the end, with a tool that stops on the way and a second operator.
 func TestTheTranscriptOfAWholeRegion(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	for _, region := range []string{"east", "west"} {
 		w.admin[region].HandleFunc("GET /v1/region/epochs", func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, `{}`) })
@@ -207,6 +209,7 @@ func TestTheTranscriptOfAWholeRegion(t *testing.T) {
 // TestTheTranscriptOfAnAbortAndADrill: there is no way back from a slot that is taken; a drill takes slots of a region that lives, which
 // hands back what it has.
 func TestTheTranscriptOfAnAbortAndADrill(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	tr := &transcript{w: w}
 	w.busy.Store(true)
@@ -224,6 +227,7 @@ func TestTheTranscriptOfAnAbortAndADrill(t *testing.T) {
 
 // TestTheTranscriptOfADeadTarget: neither region answers.
 func TestTheTranscriptOfADeadTarget(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	tr := &transcript{w: w}
 	w.must("region", "init")
@@ -334,6 +338,7 @@ func (w *world) owned(region string) (n int) {
 
 // TestADeadRegionIsOneThatNobodyHears: two vantage points, and the way from here may be what is cut.
 func TestADeadRegionIsOneThatNobodyHears(t *testing.T) {
+	t.Parallel()
 	const limit = time.Minute
 	for name, c := range map[string]struct {
 		s    sight
@@ -356,6 +361,7 @@ func TestADeadRegionIsOneThatNobodyHears(t *testing.T) {
 
 // TestNothingFailsOverByItselfPastAGuard: each guard by itself stands in the way.
 func TestNothingFailsOverByItselfPastAGuard(t *testing.T) {
+	t.Parallel()
 	good := func() guards { return guards{Members: 3, Dead: []string{"east"}, Forced: time.Now().Add(-time.Hour)} }
 	g := good()
 	if got := g.against(30 * time.Minute); len(got) != 0 {
@@ -377,6 +383,7 @@ func TestNothingFailsOverByItselfPastAGuard(t *testing.T) {
 // TestTheWatchFailsOverOnlyWhenItIsToldTo: by default it says what to run; with --auto the guards decide, and a fence that fails
 // stops it.
 func TestTheWatchFailsOverOnlyWhenItIsToldTo(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	watch := func(more ...string) (string, int) {
 		return w.command(append([]string{"region", "watch", "--from", "east", "--to", "west", "--dead-for", "1s", "--every", "50ms"}, more...)...)

@@ -13,6 +13,7 @@ import (
 
 // TestThePreflightKnowsClocksVersionsAndChains: what it finds can be waived where an operator may know better, and nowhere else.
 func TestThePreflightKnowsClocksVersionsAndChains(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	ahead, broken, lag := time.Duration(0), "", 0
@@ -67,6 +68,7 @@ func TestThePreflightKnowsClocksVersionsAndChains(t *testing.T) {
 // TestNothingMovesByPlanBeforeItsLossIsWorkedOff: a slot that was taken by force cannot be drained; the move is refused before it holds
 // the lock, so that a failover of the region that has it now stays possible, and nobody can waive that.
 func TestNothingMovesByPlanBeforeItsLossIsWorkedOff(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	w.must("region", "failover", "--from", "east", "--to", "west", "--at-risk", "block", "--fenced-by", "power", "--confirm-region", "east", "--plan", "any", "--slots", "0-9")
 	w.status("east", calm)

@@ -15,6 +15,7 @@ import (
 // TestAnArbiterFromABackupGoesPastEverythingThatWasSeen: the backup is older than a move of slot 0 to west, which a participant
 // has seen, than an epoch of slot 3 that west's coordinator holds, and than the forced failover that took slot 4 from east.
 func TestAnArbiterFromABackupGoesPastEverythingThatWasSeen(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	epochs := make([]slot.Epoch, slot.Count)

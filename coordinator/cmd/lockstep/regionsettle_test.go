@@ -26,6 +26,7 @@ func (w *world) unsettled() (n int) {
 // TestWhatALostRegionAloneHadIsGivenUpByNameOnly: when its disks are gone nobody works off what was taken from it; an operator
 // gives that up, with the region's name and a reason, and it is in the audit.
 func TestWhatALostRegionAloneHadIsGivenUpByNameOnly(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	w.must("region", "failover", "--from", "east", "--to", "west", "--at-risk", "block", "--fenced-by", "power", "--confirm-region", "east", "--plan", "any", "--slots", "0-49")
 	if n := w.unsettled(); n != 25 {
@@ -57,6 +58,7 @@ func TestWhatALostRegionAloneHadIsGivenUpByNameOnly(t *testing.T) {
 
 // TestARestoredArbiterIsNotRaisedUnderAnOperation: a slot that is taken and not served yet belongs to a failover that goes on.
 func TestARestoredArbiterIsNotRaisedUnderAnOperation(t *testing.T) {
+	t.Parallel()
 	w := left(t)
 	m, err := w.arbiter.Owners(t.Context())
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 // A region's exposure is that of all its coordinators, each of which knows its own partitions alone.
 func TestARegionIsWhatAllItsCoordinatorsSay(t *testing.T) {
+	t.Parallel()
 	serve := func(answer string) string {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if r.URL.Path != "/v1/region/status" || answer == "" {
@@ -49,6 +50,7 @@ func TestARegionIsWhatAllItsCoordinatorsSay(t *testing.T) {
 
 // TestTheStatusSaysWhatToDoWhereSomethingWaits: every region answers, no operation is under way, and yet payments or decisions wait.
 func TestTheStatusSaysWhatToDoWhereSomethingWaits(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
 	hears := func(region string, ms, arbiter int) string {

@@ -141,6 +141,7 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 
 // TestTheRunbooksOfRegionsRun runs every command of these runbooks as written. Each page names the wrong command first.
 func TestTheRunbooksOfRegionsRun(t *testing.T) {
+	t.Parallel()
 	pages, err := os.ReadDir(runbookDir)
 	if err != nil || len(pages) != len(regionRunbooks)+1 { // TestTheDayEndRunbookRuns has the other one
 		t.Fatalf("every runbook needs a test: found %v, %v", pages, err)

@@ -12,6 +12,7 @@ import (
 
 // A token goes to another machine over TLS or not at all, unless somebody says so aloud.
 func TestATokenDoesNotGoToAnotherMachineInTheClear(t *testing.T) {
+	t.Parallel()
 	withToken := func(k string) string { return map[string]string{"LOCKSTEP_TOKEN": "lk_secret"}[k] }
 	const far = "192.0.2.1:1" // nobody is there
 	for _, c := range []struct {
@@ -42,6 +43,7 @@ func TestATokenDoesNotGoToAnotherMachineInTheClear(t *testing.T) {
 
 // Whoever redirects gets no second request with the token in it, and --tls believes the system's authorities alone.
 func TestTheTargetIsWhoWasNamed(t *testing.T) {
+	t.Parallel()
 	var asked atomic.Int64
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { asked.Add(1) }))
 	defer other.Close()
@@ -60,6 +62,7 @@ func TestTheTargetIsWhoWasNamed(t *testing.T) {
 }
 
 func TestAdviceIsForTheSameTarget(t *testing.T) {
+	t.Parallel()
 	tg := target{AdminAddr: "10.0.0.1:1", Ca: "/a b/ca.pem", Cert: "c", Key: "k"}
 	const flags = "--admin-addr 10.0.0.1:1 --ca '/a b/ca.pem' --cert c --key k"
 	for advice, want := range map[string]string{
@@ -83,6 +86,7 @@ func TestAdviceIsForTheSameTarget(t *testing.T) {
 }
 
 func TestNothingThatATerminalObeysIsShown(t *testing.T) {
+	t.Parallel()
 	for in, want := range map[string]string{
 		"plain ü 注文 👍": "plain ü 注文 👍", "\x1b[2J": `\x1b[2J`, "a\tb\nc\r": `a\tb\nc\r`, "\u202egnp": `\u202egnp`, "\u009b": `\u009b`, "\xff": `\xff`,
 		"\u200b": `\u200b`, "\u2028": `\u2028`, "\ufffd": `\ufffd`, "\U000e0041": `\U000e0041`, "\x00\x7f": `\x00\x7f`,

@@ -63,6 +63,9 @@ func mentions(t *testing.T, dir string) (found []string) {
 // Servers that were killed outright come back at the first up, at once, whatever they left: a pid file, one whose pid
 // means another process by now, children in the middle of a query who hold the shared memory.
 func TestKilledServersComeBackAtOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts every server: make test-full runs this test")
+	}
 	dir := filepath.Join(t.TempDir(), "dev")
 	s := up(t, dir)
 	var pg *server
@@ -123,6 +126,9 @@ func TestKilledServersComeBackAtOnce(t *testing.T) {
 
 // An engine that answers but brings no containers, as where no registry can be reached: a set without data is made of processes.
 func TestPackagesWhereContainersDoNotCome(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts every server: make test-full runs this test")
+	}
 	d := newFakeDocker(t)
 	d.does(t, "no-up")
 	dir := filepath.Join(t.TempDir(), "dev")
@@ -183,6 +189,9 @@ func TestServersComeBackAndLeaveNothing(t *testing.T) {
 
 // An up that is cut off at any point is finished by the next one.
 func TestInterruptedUpIsFinished(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts every server: make test-full runs this test")
+	}
 	dir := filepath.Join(t.TempDir(), "dev")
 	for _, point := range []string{"servers.json", "postgres.part", "redis.pid.json", "mariadb", "etcd3.pid.json"} {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -225,6 +234,9 @@ func TestInterruptedUpIsFinished(t *testing.T) {
 
 // run hands on the command's exit code, gives it the addresses, and leaves nothing, also when it is interrupted.
 func TestRunTakesItsServersDown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("restarts every server: make test-full runs this test")
+	}
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

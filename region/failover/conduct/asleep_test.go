@@ -11,6 +11,7 @@ import (
 // TestAToolThatSleptOverAnAbortChangesNothing: it had written that it takes the slots, slept, and meanwhile another operator aborted the
 // operation. No slot may be left in the hands of an operation that has ended.
 func TestAToolThatSleptOverAnAbortChangesNothing(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	p := forced(t, a, "op", "east", "west")
 	c := conductor(a, world{})
@@ -49,6 +50,7 @@ func TestAToolThatSleptOverAnAbortChangesNothing(t *testing.T) {
 // TestSlotsOfAnOperationThatWasLeftCanBeTakenAgain: the target had gone too, the operation was ended with --leave, and the target is
 // the one that comes back.
 func TestSlotsOfAnOperationThatWasLeftCanBeTakenAgain(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	for _, bound := range []bool{false, true} { // how far the first one came
 		p := forced(t, a, "left", "east", "west")

@@ -126,6 +126,7 @@ func where(t *testing.T, a *arbiter.Arbiter, region string, slots []int) bool {
 // TestTheToolKilledAfterEachOfItsWritesCanGoOnOrBeAborted ends it after its first, second, third … write, and another one
 // takes over: once to finish, once to abort.
 func TestTheToolKilledAfterEachOfItsWritesCanGoOnOrBeAborted(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	source(t, a)
 	ctx := t.Context()
@@ -217,6 +218,7 @@ func TestTheToolKilledAfterEachOfItsWritesCanGoOnOrBeAborted(t *testing.T) {
 }
 
 func TestOneOperationAtATime(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	ctx := t.Context()
 	c := conductor(a, world{})
@@ -236,6 +238,7 @@ func TestOneOperationAtATime(t *testing.T) {
 
 // TestAnOperatorsWordIsWrittenWhileTheToolSaves: the tool writes the run again and again, and every change of status is there.
 func TestAnOperatorsWordIsWrittenWhileTheToolSaves(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	ctx := t.Context()
 	if err := conductor(a, world{}).Start(ctx, plan("raced"), time.Now()); err != nil {
@@ -281,6 +284,7 @@ func TestAnOperatorsWordIsWrittenWhileTheToolSaves(t *testing.T) {
 }
 
 func TestAnEndedOperationTakesNoWord(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	source(t, a)
 	c := conductor(a, world{})
@@ -296,6 +300,7 @@ func TestAnEndedOperationTakesNoWord(t *testing.T) {
 }
 
 func TestABatchThatNeverArrivesIsUndoneAndTheOperationGivesUp(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	source(t, a)
 	p := plan("deaf")
@@ -314,6 +319,7 @@ func TestABatchThatNeverArrivesIsUndoneAndTheOperationGivesUp(t *testing.T) {
 }
 
 func TestAnAuditThatWasChangedIsFound(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	ctx := t.Context()
 	c := conductor(a, world{})
@@ -339,6 +345,7 @@ func TestAnAuditThatWasChangedIsFound(t *testing.T) {
 
 // TestALockWithoutItsOperationIsTakenByTheSameOne: nothing here leaves one, and nobody waits for it for ever.
 func TestALockWithoutItsOperationIsTakenByTheSameOne(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
 	defer cancel()

@@ -34,6 +34,7 @@ func forced(t *testing.T, a *arbiter.Arbiter, id, from, to string) failover.Plan
 // TestAForcedFailoverKilledAfterEachOfItsWritesIsEnded ends the tool after its first, second, third … write: resume finishes it,
 // and abort ends what it has begun. No slot is left in nobody's hands.
 func TestAForcedFailoverKilledAfterEachOfItsWritesIsEnded(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	ctx := t.Context()
 	from, to, killed := "east", "west", 0
@@ -160,6 +161,7 @@ func finish(t *testing.T, a *arbiter.Arbiter, id, then string) *failover.Run {
 }
 
 func TestTheSealIsTheHighestEventThatAnyJournalHas(t *testing.T) {
+	t.Parallel()
 	epochs := map[int]slot.Epoch{3: 101, 4: 101}
 	seals, err := Seals(epochs, map[string][]Mark{
 		"west":  {{Slot: 3, Epoch: 101, Seq: 7, Chain: "aa"}, {Slot: 4, Seq: 0, Chain: "00"}},
@@ -188,6 +190,7 @@ func (blind) Freeze(context.Context, string, string, map[int]slot.Epoch) (map[in
 
 // TestNothingIsServedWithoutASeal: where nobody freezes, the slots stay taken and the operation can go on later.
 func TestNothingIsServedWithoutASeal(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	p := forced(t, a, "op", "east", "west")
 	c := conductor(a, blind{})
@@ -207,6 +210,7 @@ func TestNothingIsServedWithoutASeal(t *testing.T) {
 }
 
 func TestAForcedFailoverIsNotPaused(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	p := forced(t, a, "whole", "east", "west")
 	c := conductor(a, world{})
@@ -227,6 +231,7 @@ func TestAForcedFailoverIsNotPaused(t *testing.T) {
 
 // TestASlotThatCameWithoutItsAccountsIsMadeOneThatWasTaken: the region that released them was lost before they were adopted.
 func TestASlotThatCameWithoutItsAccountsIsMadeOneThatWasTaken(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	source(t, a)
 	moved := plan("moved")

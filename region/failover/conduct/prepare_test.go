@@ -24,6 +24,7 @@ func prepare(t *testing.T, c *Conductor) {
 
 // TestWhatChangedWhileConsentWasAskedForIsReadAgain: what Prepare has read is a guess, and every write names what it is over.
 func TestWhatChangedWhileConsentWasAskedForIsReadAgain(t *testing.T) {
+	t.Parallel()
 	for _, tc := range []struct {
 		name   string
 		change func(t *testing.T, a *arbiter.Arbiter, id string) // after Prepare and Start
@@ -89,6 +90,7 @@ func TestWhatChangedWhileConsentWasAskedForIsReadAgain(t *testing.T) {
 
 // TestAPreparedFailoverReadsNothingOverAgain: an operator waits for every round trip to an arbiter that is far away.
 func TestAPreparedFailoverReadsNothingOverAgain(t *testing.T) {
+	t.Parallel()
 	a := newArbiter(t)
 	p := forced(t, a, "op", "east", "west")
 	asked := 0

@@ -10,6 +10,7 @@ import (
 // TestAForcedFailoverWritesToASampleOfItsSlots, spread over all of them, and waits for each of the sample; a batch of another
 // move is written to whole.
 func TestAForcedFailoverWritesToASampleOfItsSlots(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		kind        failover.Kind
 		slots, want int

@@ -18,11 +18,9 @@ func TestARegionIsKilledAndMeasured(t *testing.T) {
 	} else if err != nil {
 		t.Fatal("taskset (Debian: util-linux) is needed:", err)
 	}
-	bin := t.TempDir()
-	const module = "github.com/lockstep-tx/lockstep/"
-	cmd := build.ForTest("-ldflags", "-s -w", "-o", bin+"/", module+"coordinator/cmd/lockstep", module+"participants/cmd/lockstep-participants", module+"chaos/cmd/lockstep-chaos")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	bin, err := build.Programs("")
+	if err != nil {
+		t.Fatal(err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
