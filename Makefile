@@ -8,11 +8,12 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 
 GO ?= go
-# Two packages at a time: the limits of the crash and load tests are set for two cores.
-GOTEST := $(GO) test -p 2
-# The packages whose concurrency matters most; they run under the race detector too.
-RACE_PACKAGES := $(wildcard ./coordinator/txn ./coordinator/engine ./coordinator/store ./coordinator/invoke ./coordinator/dtmwire ./participants)
-RACE := $(addsuffix /...,$(addprefix ./,$(patsubst ./%,%,$(RACE_PACKAGES))))
+# Every target compiles with the release's settings, so all targets and all clones share one build cache.
+export CGO_ENABLED := 0
+export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+# The released commit that lint, the compatibility checks and the upgrade test compare with.
+BASELINE ?= 554ac7a0f76b1dfd44f7148daac582fb24cd720a
+GATES := $(GO) run ./deploy/dev/internal/gates
 FUZZTIME ?= 20s
 DIR ?= .dev
 VERSION := $(shell git describe --tags --always --dirty 2>/dev/null || echo unknown)
@@ -57,34 +58,63 @@ verify: ## fail if a generated file is not up to date (on a clean checkout)
 	git diff --exit-code
 
 .PHONY: lint
-lint: ## gofmt and go vet
-	@unformatted=$$(git ls-files -z '*.go' | xargs -0 gofmt -l); \
+lint: ## gofmt and go vet on all Go files, golangci-lint on those added after BASELINE
+	@unformatted=$$(gofmt -l chaos coordinator deploy docs participants region); \
 	if [ -n "$$unformatted" ]; then echo "not formatted:"; echo "$$unformatted"; echo "next: gofmt -w ."; exit 1; fi
 	$(GO) vet -tags servers ./...
+	$(GATES) lint --baseline $(BASELINE)
+
+.PHONY: compat
+compat: test-programs ## fail on changes to the Go API, protobuf, commands or flags that break users of BASELINE
+	$(GATES) compat --baseline $(BASELINE) --bin $(TEST_BIN)
 
 ## Testing
 
+# TESTFLAGS is added to every go test command, for example -json or -run NAME.
+TESTFLAGS ?=
+TEST_BIN := $(CURDIR)/bin/test
+# The tests spend much of their time waiting, so more of them run at once than two cores could keep busy.
+GOTEST = LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 3 -parallel 3 -timeout 30m $(TESTFLAGS)
+# SQLite is C translated to Go. Instrumenting it makes it many times slower and checks none of our code.
+RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
+# The packages whose concurrency matters most.
+RACE := ./coordinator/engine/... ./participants/... ./coordinator/txn/... ./coordinator/store/... ./coordinator/invoke/... ./coordinator/dtmwire/...
+# The packages that start whole deployments as processes.
+SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/cmd/bench-failover ./chaos/cmd/lockstep-chaos
+# All packages except those given. The slowest come first, so that no long package runs alone at the end.
+except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(2) ./coordinator/e2e ./region/replica ./coordinator/cmd/lockstep ./...))
+
+.PHONY: test-programs
+test-programs:
+	$(GO) build -ldflags '-s -w' -o $(TEST_BIN)/ ./coordinator/cmd/lockstep ./participants/cmd/lockstep-participants ./chaos/cmd/lockstep-chaos
+
 .PHONY: unit
-unit: ## the tests that need Go alone
-	$(GO) vet ./...
-	$(GOTEST) -timeout 15m ./...
+unit: test-programs ## the quick tests; they need only Go
+	@$(GOTEST) -short $(call except,$(SYSTEM))
 
-.PHONY: test
-test: devctl ## all that CI runs: real servers, race detector; says first what it installs and starts
-	@echo "make test: lint, the race detector on the core packages, then every test with these servers:"
+.PHONY: test test-full
+test: ## what CI runs: lint, compat, and the tests on real servers; first lists what it installs and starts
+test-full: ## make test, plus mutants, DTM under chaos, Spin and the long server matrices
+test test-full: devctl
+	@echo "make $@: lint and compatibility checks, then the tests with these servers:"
 	@bin/devctl plan
-	@bin/devctl run -- $(MAKE) --no-print-directory with-servers
+	@$(MAKE) --no-print-directory lint compat
+	@bin/devctl run -- $(MAKE) --no-print-directory with-servers$(@:test%=%)
 
-# Inside `make test`, with LOCKSTEP_TEST_* set. The last lines are go test's own. -race stands first, so that they are
-# those of the whole run.
-.PHONY: with-servers
-with-servers: lint
-	$(GOTEST) -race -timeout 12m $(RACE)
-	$(GOTEST) -tags servers -timeout 25m ./...
+# These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each package runs once.
+.PHONY: with-servers with-servers-full
+with-servers with-servers-full: export LOCKSTEP_TEST_BASELINE_BIN = $(shell $(GATES) baseline --baseline $(BASELINE))
+with-servers: test-programs
+	@$(RACETEST) -tags servers -short $(RACE)
+	@$(GOTEST) -tags servers -short $(call except,$(RACE),-tags servers)
+
+with-servers-full: test-programs
+	@$(RACETEST) -tags servers $(RACE)
+	@$(GOTEST) -tags servers ./coordinator/e2e ./...
 
 .PHONY: race
-race: ## the core packages under the race detector
-	$(GOTEST) -race -timeout 12m $(RACE)
+race: ## the core packages under the race detector, without servers
+	$(RACETEST) $(RACE)
 
 .PHONY: spec
 spec: devctl ## Spin on the model of the protocol over two regions, the larger worlds too (minutes, 1 GiB)
@@ -102,6 +132,7 @@ SIM_JOURNALS ?= $(firstword $(wildcard /dev/shm) /tmp)
 sim: lockstep-chaos ## SIM_SEEDS seeds of the deterministic simulator from SIM_FROM on, in both modes, and a twentieth of them on real journals (minutes)
 	bin/lockstep-chaos sim --from $(SIM_FROM) --seeds $(SIM_SEEDS)
 	bin/lockstep-chaos sim --from $(SIM_FROM) --seeds $$(($(SIM_SEEDS) / 20)) --journals $(SIM_JOURNALS)
+	$(GO) test -skip '^Test' -bench BenchmarkSimulator -benchtime 10x ./chaos/sim
 
 CHAOS_OUT ?= chaos-out
 CHAOS_ARGS ?=
@@ -145,8 +176,8 @@ fuzz: ## every fuzz target for FUZZTIME each (20s)
 ## Measuring
 
 .PHONY: bench-peers
-bench-peers: devctl build ## throughput and latency beside DTM on its stores
-	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-peers
+bench-peers: devctl build ## throughput and latency beside DTM on its stores; fails on a missed target (flags: BENCH_ARGS)
+	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-peers --check $(BENCH_ARGS)
 
 .PHONY: bench-payments
 bench-payments: devctl build ## payments on PostgreSQL and MariaDB behind barriers, beside DTM
@@ -177,6 +208,10 @@ bench-failover: build lockstep-chaos ## a region of two, 40 ms apart, killed who
 	@CGO_ENABLED=0 $(GO) build -o bin/ ./coordinator/bench/cmd/bench-failover
 	@bin/bench-failover --check
 
+.PHONY: bench-takeover
+bench-takeover: devctl ## time until a killed coordinator's slots are served again; at most 2.5 times the member TTL
+	@bin/devctl run -- $(GO) test -tags servers -count 1 -v -run TestThreeCoordinatorsAndThreeMembers ./coordinator/e2e -takeover.max 2.5
+
 .PHONY: bench-xa
 bench-xa: devctl build ## what two-phase commit does beside TCC: a slow participant, one that hangs, a killed coordinator
 	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-xa --db postgres
@@ -188,12 +223,12 @@ bench-payments-growth: devctl build ## the same payments with ten million ledger
 
 .PHONY: bench-recovery
 bench-recovery: devctl build ## 100,000 open transactions, SIGKILL, restart
-	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-recovery
+	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-recovery --check
 
 .PHONY: bench-growth
 bench-growth: build ## speed with a full store against speed with an empty one
 	CGO_ENABLED=0 $(GO) build -o bin/journal-fill ./region/journal/cmd/journal-fill
-	$(GO) run ./coordinator/bench/cmd/bench-growth --fill-journal 'bin/journal-fill --url sqlite:{data}/journal.db --rows {n}'
+	$(GO) run ./coordinator/bench/cmd/bench-growth --check --fill-journal 'bin/journal-fill --url sqlite:{data}/journal.db --rows {n}'
 
 ## The servers for development
 
