@@ -35,11 +35,13 @@ type rest struct {
 	Lacks      map[string]string `json:"lacks,omitempty"`
 	LateAnswer int               `json:"late_answer,omitempty"`
 	Part       bool              `json:"part,omitempty"`
+
+	Version int `json:"version"`
 }
 
 // Save writes the evidence into a directory, from which Load and any other program can read it.
 func (e *Evidence) Save(dir string) error {
-	raw, err := json.Marshal(rest{e.Opened, e.Windows, e.Lagged, e.Books, e.Stores, e.GivenUp, e.Owned, e.Plants, e.Repairs, e.Driven, e.Silent, e.Foreign, e.Balances, e.Deposit, e.Bound, e.Lacks, e.LateAnswer, e.Part})
+	raw, err := json.Marshal(rest{e.Opened, e.Windows, e.Lagged, e.Books, e.Stores, e.GivenUp, e.Owned, e.Plants, e.Repairs, e.Driven, e.Silent, e.Foreign, e.Balances, e.Deposit, e.Bound, e.Lacks, e.LateAnswer, e.Part, evidenceVersion})
 	if err != nil {
 		return err
 	}
@@ -59,6 +61,9 @@ func (e *Evidence) Save(dir string) error {
 func Load(dir string) (*Evidence, error) {
 	raw, err := os.ReadFile(filepath.Join(dir, "evidence.json"))
 	if err != nil {
+		return nil, err
+	}
+	if err := checkEvidenceVersion(dir, raw); err != nil {
 		return nil, err
 	}
 	var r rest

@@ -20,6 +20,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 	"github.com/lockstep-tx/lockstep/chaos/sweep"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Version of result.json's form.
@@ -236,12 +237,12 @@ func Load(dir string) (*Run, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Run{}
-	if err := json.Unmarshal(raw, r); err != nil {
+	if err := (format.Format{Title: "the chaos result", Version: Version}).CheckJSON(dir, raw); err != nil {
 		return nil, err
 	}
-	if r.Version != Version {
-		return nil, fmt.Errorf("result.json has version %d, this program knows %d", r.Version, Version)
+	r := &Run{Version: format.Unmarked}
+	if err := json.Unmarshal(raw, r); err != nil {
+		return nil, err
 	}
 	return r, nil
 }

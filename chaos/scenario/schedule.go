@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/fault"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/workload"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // scheduleVersion is of the file's form.
@@ -57,12 +58,12 @@ func LoadSchedule(path string) (*Schedule, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Schedule{}
+	if err := (format.Format{Title: "the chaos schedule", Version: scheduleVersion}).CheckJSON(path, raw); err != nil {
+		return nil, err
+	}
+	s := &Schedule{Version: format.Unmarked}
 	if err := json.Unmarshal(raw, s); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
-	}
-	if s.Version != scheduleVersion {
-		return nil, fmt.Errorf("%s has version %d, this program knows %d", path, s.Version, scheduleVersion)
 	}
 	return s, s.valid()
 }

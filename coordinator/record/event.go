@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record/recordpb"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -18,10 +19,17 @@ func EncodeEvent(e *Event) ([]byte, error) {
 }
 
 // DecodeEvent reads what EncodeEvent wrote; anything else is ErrCorrupt. It does not check the chain: see Follows.
+// An event or body of a newer version is format.ErrNewer instead.
 func DecodeEvent(b []byte) (*Event, error) {
+	if err := checkVersion(format.Event, b); err != nil {
+		return nil, err
+	}
 	pb := &recordpb.Event{}
 	if err := proto.Unmarshal(b, pb); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	if err := checkVersion(format.Record, pb.Body); err != nil {
+		return nil, err
 	}
 	e := &Event{Slot: int(pb.Slot), Kind: Kind(pb.Kind), Gid: txn.Gid(pb.Gid), Epoch: pb.Epoch, Body: pb.Body}
 	e.Head.Seq = pb.Seq

@@ -9,6 +9,7 @@
 package record
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record/recordpb"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // ErrCorrupt says that stored bytes are no record. The text names what is wrong.
@@ -216,7 +218,11 @@ func (t *Tx) Close() error {
 }
 
 // Decode reads what Encode wrote. Bytes that are no record, or whose state breaks a rule of txn, are ErrCorrupt.
+// A record of a newer version is format.ErrNewer instead.
 func Decode(b []byte) (*Tx, error) {
+	if err := checkVersion(format.Record, b); err != nil {
+		return nil, err
+	}
 	rec := &recordpb.Record{}
 	if err := proto.Unmarshal(b, rec); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
@@ -227,6 +233,9 @@ func Decode(b []byte) (*Tx, error) {
 // FromParts puts a transaction together from its two parts, as the journal keeps them. progress may be nil for a
 // transaction that was decided and whose finish is not known.
 func FromParts(closed, progress []byte, decision, finish Head, decisionEpoch, finishEpoch uint64) (*Tx, error) {
+	if err := cmp.Or(checkVersion(format.Record, closed), checkVersion(format.Record, progress)); err != nil {
+		return nil, err
+	}
 	c, p := &recordpb.Closed{}, &recordpb.Progress{}
 	if err := proto.Unmarshal(closed, c); err != nil {
 		return nil, fmt.Errorf("%w: closed part: %w", ErrCorrupt, err)

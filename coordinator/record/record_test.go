@@ -12,6 +12,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // drawTx draws a record that txn.Check takes.
@@ -93,7 +94,7 @@ func FuzzDecode(f *testing.F) {
 		}
 		tx, err := Decode(b)
 		if err != nil {
-			if !errors.Is(err, ErrCorrupt) {
+			if !errors.Is(err, ErrCorrupt) && !errors.Is(err, format.ErrNewer) {
 				t.Errorf("the error is not ErrCorrupt: %v", err)
 			}
 			return

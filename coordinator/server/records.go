@@ -8,6 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // records are what a region has under way, for drift.
@@ -43,6 +44,8 @@ func (r records) liveIn(ctx context.Context, n int, each func(gid string)) error
 	if err := r.store.Load(ctx, n, func(gid txn.Gid, raw []byte) error {
 		if tx, err := record.Decode(raw); err == nil {
 			closed[gid] = tx.Closed
+		} else if errors.Is(err, format.ErrNewer) {
+			return fmt.Errorf("transaction %q: %w", string(gid), err)
 		}
 		return nil
 	}); err != nil {

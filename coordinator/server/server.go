@@ -134,6 +134,9 @@ func (s *Server) openStore(ctx context.Context) error {
 		s.onClose(cli.Close)
 	}
 	s.store = etcdstore.New(s.etcd, s.log)
+	if err := s.store.CheckFormat(ctx); err != nil {
+		return err
+	}
 	if c.Embedded {
 		return s.store.ForgetMembers(ctx)
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // TakeFunc writes down what a slot's accounts have, and lets go what they hold. rows are the barrier rows of the branches
@@ -75,7 +77,7 @@ func (b *Barrier) demote(ctx context.Context, h Home, take TakeFunc) error {
 
 // keep writes down what a slot's accounts have when their home ends here.
 func (b *Barrier) keep(ctx context.Context, tx *sql.Tx, h Home, letGo bool, take func(*sql.Tx, []Row) (json.RawMessage, error)) error {
-	s := snapshot{Slot: h.Slot, Epoch: h.Epoch, LetGo: letGo}
+	s := snapshot{Slot: h.Slot, Epoch: h.Epoch, LetGo: letGo, Version: format.Snapshot.Version}
 	a := b.dialect.arg
 	err := tx.QueryRowContext(ctx, "SELECT risk, cap, risk_epoch FROM "+b.dialect.fence()+" WHERE slot = "+a(1), h.Slot).Scan(&s.Policy.Risk, &s.Policy.Cap, &s.Policy.Since)
 	if err != nil {

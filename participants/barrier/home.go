@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // This file is what happens to a slot's accounts when their home changes (DESIGN section 7, ADR 8): released here, adopted
@@ -48,6 +50,8 @@ type snapshot struct {
 	LetGo bool `json:"let_go,omitempty"`
 	// Policy goes with the slot until it is lifted.
 	Policy Policy `json:"policy,omitzero"`
+	// Version is the format version of the snapshot, including Data as the reference participants write it.
+	Version int `json:"version,omitempty"`
 }
 
 func (b *Barrier) beside(name string) string {
@@ -229,9 +233,13 @@ func (b *Barrier) LastReleased(ctx context.Context, slot int, below int64) ([]by
 // here. Durable on nil; a slot that has its home here at that epoch is left as it is. ErrStale when it has been at a higher
 // epoch.
 func (b *Barrier) Adopt(ctx context.Context, slot int, epoch int64, raw []byte, give func(tx *sql.Tx, data json.RawMessage, all, fresh []Row) error) error {
-	var s snapshot
+	s := snapshot{Version: format.Unmarked}
 	if raw != nil {
-		if err := json.Unmarshal(raw, &s); err != nil || s.Slot != slot || s.Epoch >= epoch {
+		err := json.Unmarshal(raw, &s) // sets Version even if another field has changed its type
+		if err := format.Snapshot.Check(fmt.Sprintf("slot %d", slot), s.Version); err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+		if err != nil || s.Slot != slot || s.Epoch >= epoch {
 			return fmt.Errorf("%w: what was released of slot %d at epoch %d is not for slot %d at epoch %d (%v)", ErrInvalid, s.Slot, s.Epoch, slot, epoch, err)
 		}
 		if s.LetGo {

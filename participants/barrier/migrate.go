@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
+
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Migrate makes the barrier's tables in the default schema of db and all fence rows at epoch 1. It may run any number of
@@ -20,6 +22,10 @@ func MigrateSchema(ctx context.Context, db *sql.DB, d Dialect, schema string) er
 	if err != nil {
 		return err
 	}
+	return markerTable(db, dialect, d).Migrate(ctx, format.Barrier, func() error { return migrateTables(ctx, db, dialect, d) })
+}
+
+func migrateTables(ctx context.Context, db *sql.DB, dialect dialect, d Dialect) error {
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("migrate barrier: %w", err)

@@ -20,6 +20,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Item is a number of one article.
@@ -68,7 +69,7 @@ func New(d sqldb.Dialect, now func() time.Time) *Inventory {
 
 // Migrate makes the tables; it may run any number of times.
 func Migrate(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
-	err := d.Migrate(ctx, db, `CREATE TABLE IF NOT EXISTS inventory_stock (
+	err := d.MigrateFormat(ctx, db, format.Inventory, `CREATE TABLE IF NOT EXISTS inventory_stock (
 			sku varchar(64) PRIMARY KEY,
 			free bigint NOT NULL CHECK (free >= 0),
 			held bigint NOT NULL DEFAULT 0 CHECK (held >= 0),

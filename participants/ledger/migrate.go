@@ -6,7 +6,6 @@ import (
 	"embed"
 	"errors"
 	"fmt"
-	"io/fs"
 	"strconv"
 	"strings"
 
@@ -102,12 +101,12 @@ func steps(ctx context.Context, db execer, n names) error {
 	if err := db.QueryRowContext(ctx, n.q("SELECT coalesce(max(version), 0) FROM {p}migration")).Scan(&has); err != nil {
 		return err
 	}
-	files, err := fs.Glob(migrations, "migrations/"+strings.ToLower(n.dialect.String())[:5]+"*.sql")
+	files, err := migrationFiles(n.dialect)
 	if err != nil {
 		return err
 	}
 	if has > len(files) {
-		return fmt.Errorf("the tables have version %d, this program knows %d: use the program that made them", has, len(files))
+		return schemaFormat(files).Check(n.text("table {p}migration"), has)
 	}
 	for i, f := range files[has:] {
 		text, err := migrations.ReadFile(f)

@@ -19,6 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/money"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Account is one merchant's income; amounts in minor units.
@@ -62,7 +63,7 @@ func New(d sqldb.Dialect, now func() time.Time) *Merchants {
 
 // Migrate makes the tables; it may run any number of times.
 func Migrate(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
-	err := d.Migrate(ctx, db, `CREATE TABLE IF NOT EXISTS merchant_account (
+	err := d.MigrateFormat(ctx, db, format.Merchant, `CREATE TABLE IF NOT EXISTS merchant_account (
 			id varchar(128) PRIMARY KEY,
 			currency varchar(3) NOT NULL,
 			pending bigint NOT NULL DEFAULT 0 CHECK (pending >= 0),

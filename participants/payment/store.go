@@ -8,11 +8,12 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Migrate makes the tables; it may run any number of times.
 func Migrate(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
-	err := d.Migrate(ctx, db, `CREATE TABLE IF NOT EXISTS payment (
+	err := d.MigrateFormat(ctx, db, format.Payment, `CREATE TABLE IF NOT EXISTS payment (
 			id varchar(64) PRIMARY KEY,
 			merchant varchar(64) NOT NULL,
 			order_no varchar(64) NOT NULL,

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Grant is the payload of a message.
@@ -33,7 +34,7 @@ func New(d sqldb.Dialect) *Points { return &Points{d} }
 
 // Migrate makes the tables; it may run any number of times.
 func Migrate(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
-	err := d.Migrate(ctx, db, `CREATE TABLE IF NOT EXISTS points_account (
+	err := d.MigrateFormat(ctx, db, format.Points, `CREATE TABLE IF NOT EXISTS points_account (
 			id varchar(128) PRIMARY KEY,
 			points bigint NOT NULL CHECK (points >= 0))`,
 		`CREATE TABLE IF NOT EXISTS points_entry (

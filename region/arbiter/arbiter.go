@@ -17,6 +17,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -86,6 +87,8 @@ type Arbiter struct {
 	cli *clientv3.Client
 	log *slog.Logger
 	dec batcher
+
+	formatChecked atomic.Bool
 }
 
 // New makes an Arbiter on a client. It sends nothing. log may be nil.
@@ -261,6 +264,11 @@ func (a *Arbiter) deployment(ctx context.Context) (Deployment, int64, error) {
 	got, err := a.cli.Get(ctx, deploymentKey)
 	if err != nil {
 		return d, 0, fmt.Errorf("read the deployment: %w", err)
+	}
+	if len(got.Kvs) == 0 || !a.formatChecked.Load() {
+		if err := a.CheckFormat(ctx); err != nil {
+			return d, 0, err
+		}
 	}
 	if len(got.Kvs) == 0 {
 		return d, 0, ErrNoDeployment

@@ -10,6 +10,8 @@ import (
 	"sync"
 
 	"go.etcd.io/etcd/server/v3/embed"
+
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Member is how one member of the arbiter's cluster is run. Addresses are HOST:PORT.
@@ -73,6 +75,9 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 		cfg.ClientTLSInfo.CertFile, cfg.ClientTLSInfo.KeyFile = m.Cert, m.Key
 		cfg.ClientTLSInfo.TrustedCAFile, cfg.ClientTLSInfo.ClientCertAuth = m.CA, m.CA != ""
 		cfg.PeerTLSInfo = cfg.ClientTLSInfo
+	}
+	if err := format.ArbiterDir.PrepareDir(m.Dir); err != nil {
+		return nil, err
 	}
 	e, err := embed.StartEtcd(cfg)
 	if err != nil {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // BrokerConfig of the embedded broker.
@@ -43,6 +45,9 @@ func RunBroker(ctx context.Context, cfg BrokerConfig) error {
 		return fmt.Errorf("broker: port %q is no number", text)
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
+		return fmt.Errorf("broker: %w", err)
+	}
+	if err := format.BrokerDir.PrepareDir(cfg.Dir); err != nil {
 		return fmt.Errorf("broker: %w", err)
 	}
 	opts := []kfake.Opt{

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -38,6 +39,8 @@ const (
 )
 
 var beatKey = []byte("beat")
+
+var beatFormat = format.Format{Title: "the heartbeat", Version: beatVersion}
 
 // AppendHeads encodes heads, 44 bytes each.
 func AppendHeads(b []byte, heads []Head) []byte {
@@ -113,8 +116,8 @@ func DecodeBeat(b []byte) (*Beat, error) {
 	if len(b) < 25 {
 		return nil, errShort
 	}
-	if b[0] != beatVersion {
-		return nil, fmt.Errorf("a heartbeat of version %d", b[0])
+	if err := beatFormat.Check("", int(b[0])); err != nil {
+		return nil, err
 	}
 	h := &Beat{At: int64(binary.BigEndian.Uint64(b[1:]))}
 	h.Open, h.Unpublished = int(int64(binary.BigEndian.Uint64(b[9:]))), int(int64(binary.BigEndian.Uint64(b[17:])))

@@ -8,6 +8,9 @@ import (
 	"time"
 
 	"github.com/segmentio/kafka-go"
+
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // ReaderConfig of a Reader.
@@ -64,6 +67,8 @@ func (r *Reader) Close() { r.link.close() }
 
 // Read waits at most 250 ms for messages and gives those that there are, in the order of offsets; none is no error. After
 // an error, the topic missing included, it may be called again.
+//
+// Read never moves past an event of a newer format: it returns the messages before it, then format.ErrNewer on every call.
 func (r *Reader) Read(ctx context.Context) (Chunk, error) {
 	cctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -116,6 +121,11 @@ func (r *Reader) collect(records kafka.RecordReader, c *Chunk) error {
 			continue
 		}
 		m := decode(key, value, r.cfg.Index, r.cfg.Partition, r.cfg.Partitions)
+		if m.Poison != nil {
+			if _, err := record.DecodeEvent(value); errors.Is(err, format.ErrNewer) {
+				return err
+			}
+		}
 		m.Offset, m.Time = rec.Offset, rec.Time
 		c.Messages = append(c.Messages, m)
 		r.next = rec.Offset + 1

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // dialect is what differs between the kinds of databases.
@@ -169,7 +170,7 @@ func (j *Journal) migrate(ctx context.Context) error {
 	switch {
 	case err == nil:
 		return nil
-	case errors.Is(err, errTooNew):
+	case errors.Is(err, format.ErrNewer):
 		return err
 	case j.d.noRight(err):
 		return fmt.Errorf("journal at %s: the user may not make the tables; grant it that, or have an administrator apply region/journal/migrations/%s: %w", j.where, j.d.name, err)
@@ -177,8 +178,6 @@ func (j *Journal) migrate(ctx context.Context) error {
 	return fmt.Errorf("journal at %s: make its tables: %w", j.where, err)
 }
 
-var errTooNew = errors.New("it was upgraded by a newer lockstep")
-
 func (j *Journal) tooNew(have, known int) error {
-	return fmt.Errorf("journal at %s has version %d, this program knows %d: %w; run that one", j.where, have, known, errTooNew)
+	return format.Format{Title: "the journal", Version: known}.Check(j.where, have)
 }

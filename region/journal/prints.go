@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -218,6 +219,8 @@ func (j *Journal) FinishedBetween(ctx context.Context, from, to int64, limit int
 		last = s.row.FinishedAt
 		if tx, err := s.tx(); err == nil {
 			each(tx, slot.Of(string(tx.State.Gid)))
+		} else if errors.Is(err, format.ErrNewer) {
+			return read, last, err
 		}
 	}
 	return read, last, rows.Err()

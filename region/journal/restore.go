@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // This file puts rows back that a journal has lost, or has altered, where their chains prove them.
@@ -40,6 +41,9 @@ func (j *Journal) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row,
 	c := continuing{j: j, given: map[position]record.Head{}, here: map[position]*record.Head{}}
 	forked := map[position]bool{}
 	for _, r := range rows {
+		if err := checkRowFormat(r); err != nil {
+			return nil, err
+		}
 		for _, e := range eventsOfRow(r) {
 			at := positionOf(&e)
 			if is, ok := c.given[at]; ok && is != e.Head {
@@ -64,6 +68,14 @@ func (j *Journal) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row,
 		})
 	}
 	return rows, err
+}
+
+// checkRowFormat keeps a row of a newer format from being treated as damaged and overwritten.
+func checkRowFormat(r *engine.Row) error {
+	if _, err := (&stored{row: *r, body: 1}).tx(); errors.Is(err, format.ErrNewer) {
+		return err
+	}
+	return nil
 }
 
 // saysItsBodies says whether a row has events, and its columns are what their bodies say: the chain hashes the bodies alone.
@@ -151,6 +163,11 @@ func (j *Journal) Restore(ctx context.Context, rows ...*engine.Row) (refused []*
 		is, err := j.Row(ctx, r.Gid)
 		if err != nil {
 			return nil, err
+		}
+		if is != nil {
+			if err := checkRowFormat(is); err != nil {
+				return nil, err
+			}
 		}
 		if is == nil || printOf(is) != printOf(r) {
 			missing = append(missing, r)

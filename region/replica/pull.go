@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -149,6 +151,9 @@ func (p *puller) step(ctx context.Context) error {
 
 // missed waits after Kafka did not answer: 100 ms, 200 ms … 1 s.
 func (p *puller) missed(ctx context.Context, err error) {
+	if errors.Is(err, format.ErrNewer) {
+		p.s.m.odd.WithLabelValues(p.o.peer.Name, "newer_format").Inc()
+	}
 	if p.away%20 == 0 {
 		p.s.log.Warn("a partition of another region's events cannot be read", "origin", p.o.peer.Name, "partition", p.part, "attempt", p.away+1, "err", err)
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // version is set by the build.
@@ -134,6 +135,10 @@ func report(stderr io.Writer, err error, command string) int {
 		return exitOK
 	}
 	fmt.Fprintln(stderr, "lockstep:", told(err))
+	if errors.Is(err, format.ErrNewer) {
+		next(stderr, "lockstep version  # then install the release that wrote the data, or a later one")
+		return exitFailure
+	}
 	advice := "lockstep " + command + " --help"
 	if f := (*failure)(nil); errors.As(err, &f) && f.next != "" {
 		advice = f.next

@@ -12,7 +12,9 @@ import (
 	"text/tabwriter"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend/books"
@@ -42,6 +44,9 @@ type reconFlags struct {
 // book opens the state.
 func (c *reconFlags) book(e *env) (*dayend.Book, error) {
 	b, err := dayend.Open(e.ctx, c.State, c.Dir)
+	if errors.Is(err, format.ErrNewer) || errors.Is(err, format.ErrMarker) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, usageError{fmt.Errorf("--state, --dir: %w", err)}
 	}
@@ -121,6 +126,10 @@ func (c *booksFlags) ours(e *env, m *channelfile.Mapping) (dayend.Ours, func(), 
 	}
 	ldb, ld, err := open("books-ledger", buyers)
 	if err != nil {
+		closeAll()
+		return nil, nil, err
+	}
+	if err := errors.Join(d.CheckFormat(e.ctx, db, format.Payment, format.Merchant), ledger.CheckFormat(e.ctx, ldb, ld.Dialect, ledger.Options{})); err != nil {
 		closeAll()
 		return nil, nil, err
 	}

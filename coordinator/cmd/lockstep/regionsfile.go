@@ -109,7 +109,12 @@ func (c *contextFile) open(e *env) (*opened, error) {
 	if err != nil {
 		return nil, &failure{fmt.Errorf("arbiter: %w", err), "lockstep arbiter --help  # a majority of its members must run"}
 	}
-	return &opened{file: f, arbiter: arbiter.New(cli, nil), close: func() { cli.Close() }, callers: by}, nil
+	o := &opened{file: f, arbiter: arbiter.New(cli, slog.New(slog.NewTextHandler(e.err, nil))), close: func() { cli.Close() }, callers: by}
+	if err := o.arbiter.CheckFormat(cctx); err != nil {
+		o.close()
+		return nil, err
+	}
+	return o, nil
 }
 
 // with runs a command's work with the regions file and the arbiter open.

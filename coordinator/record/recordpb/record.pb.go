@@ -26,11 +26,13 @@ const (
 
 // Record is the value of tx/<slot>/<gid>.
 type Record struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Closed        []byte                 `protobuf:"bytes,1,opt,name=closed,proto3" json:"closed,omitempty"`     // an encoded Closed; its bytes never change once decided
-	Progress      []byte                 `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"` // an encoded Progress; its bytes never change once finished
-	Decision      *EventHeader           `protobuf:"bytes,3,opt,name=decision,proto3" json:"decision,omitempty"` // number of the decision's event
-	Finish        *EventHeader           `protobuf:"bytes,4,opt,name=finish,proto3" json:"finish,omitempty"`     // number of the finish's event
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Closed   []byte                 `protobuf:"bytes,1,opt,name=closed,proto3" json:"closed,omitempty"`     // an encoded Closed; its bytes never change once decided
+	Progress []byte                 `protobuf:"bytes,2,opt,name=progress,proto3" json:"progress,omitempty"` // an encoded Progress; its bytes never change once finished
+	Decision *EventHeader           `protobuf:"bytes,3,opt,name=decision,proto3" json:"decision,omitempty"` // number of the decision's event
+	Finish   *EventHeader           `protobuf:"bytes,4,opt,name=finish,proto3" json:"finish,omitempty"`     // number of the finish's event
+	// Absent means version 1, which never writes this field. Readers refuse a newer version.
+	FormatVersion uint32 `protobuf:"varint,1000,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -91,6 +93,13 @@ func (x *Record) GetFinish() *EventHeader {
 		return x.Finish
 	}
 	return nil
+}
+
+func (x *Record) GetFormatVersion() uint32 {
+	if x != nil {
+		return x.FormatVersion
+	}
+	return 0
 }
 
 // EventHeader numbers one event of a slot.
@@ -157,14 +166,16 @@ func (x *EventHeader) GetChain() []byte {
 // Event is one numbered event of the chain of (origin, slot); the origin is epoch modulo 100. It is a message in Kafka and,
 // where it is a carry or a seal, the value of ev/<slot>/<seq>.
 type Event struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
-	Kind          uint32                 `protobuf:"varint,2,opt,name=kind,proto3" json:"kind,omitempty"` // 1 decision, 2 finish, 3 carry, 4 seal
-	Gid           string                 `protobuf:"bytes,3,opt,name=gid,proto3" json:"gid,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	Seq           uint64                 `protobuf:"varint,5,opt,name=seq,proto3" json:"seq,omitempty"`
-	Chain         []byte                 `protobuf:"bytes,6,opt,name=chain,proto3" json:"chain,omitempty"`
-	Body          []byte                 `protobuf:"bytes,7,opt,name=body,proto3" json:"body,omitempty"` // a Closed, a Progress, a Record, or empty
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Slot  uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	Kind  uint32                 `protobuf:"varint,2,opt,name=kind,proto3" json:"kind,omitempty"` // 1 decision, 2 finish, 3 carry, 4 seal
+	Gid   string                 `protobuf:"bytes,3,opt,name=gid,proto3" json:"gid,omitempty"`
+	Epoch uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	Seq   uint64                 `protobuf:"varint,5,opt,name=seq,proto3" json:"seq,omitempty"`
+	Chain []byte                 `protobuf:"bytes,6,opt,name=chain,proto3" json:"chain,omitempty"`
+	Body  []byte                 `protobuf:"bytes,7,opt,name=body,proto3" json:"body,omitempty"` // a Closed, a Progress, a Record, or empty
+	// Absent means version 1, which never writes this field. Readers refuse a newer version.
+	FormatVersion uint32 `protobuf:"varint,1000,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -248,23 +259,32 @@ func (x *Event) GetBody() []byte {
 	return nil
 }
 
+func (x *Event) GetFormatVersion() uint32 {
+	if x != nil {
+		return x.FormatVersion
+	}
+	return 0
+}
+
 type Closed struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gid           string                 `protobuf:"bytes,1,opt,name=gid,proto3" json:"gid,omitempty"`
-	Mode          uint32                 `protobuf:"varint,2,opt,name=mode,proto3" json:"mode,omitempty"`
-	Phase         uint32                 `protobuf:"varint,3,opt,name=phase,proto3" json:"phase,omitempty"` // at the time of encoding: prepared or running, or the decision (committing, aborting)
-	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
-	BegunAt       int64                  `protobuf:"varint,5,opt,name=begun_at,json=begunAt,proto3" json:"begun_at,omitempty"`
-	DecidedAt     int64                  `protobuf:"varint,6,opt,name=decided_at,json=decidedAt,proto3" json:"decided_at,omitempty"`
-	Options       *Options               `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
-	Branches      []*Branch              `protobuf:"bytes,8,rep,name=branches,proto3" json:"branches,omitempty"`
-	Steps         []*WorkflowStep        `protobuf:"bytes,9,rep,name=steps,proto3" json:"steps,omitempty"`
-	QueryUrl      string                 `protobuf:"bytes,10,opt,name=query_url,json=queryUrl,proto3" json:"query_url,omitempty"`
-	Custom        string                 `protobuf:"bytes,11,opt,name=custom,proto3" json:"custom,omitempty"`
-	Reason        string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`
-	Result        string                 `protobuf:"bytes,13,opt,name=result,proto3" json:"result,omitempty"`
-	Digest        []byte                 `protobuf:"bytes,14,opt,name=digest,proto3" json:"digest,omitempty"`
-	Tenant        string                 `protobuf:"bytes,15,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Gid       string                 `protobuf:"bytes,1,opt,name=gid,proto3" json:"gid,omitempty"`
+	Mode      uint32                 `protobuf:"varint,2,opt,name=mode,proto3" json:"mode,omitempty"`
+	Phase     uint32                 `protobuf:"varint,3,opt,name=phase,proto3" json:"phase,omitempty"` // at the time of encoding: prepared or running, or the decision (committing, aborting)
+	Epoch     uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
+	BegunAt   int64                  `protobuf:"varint,5,opt,name=begun_at,json=begunAt,proto3" json:"begun_at,omitempty"`
+	DecidedAt int64                  `protobuf:"varint,6,opt,name=decided_at,json=decidedAt,proto3" json:"decided_at,omitempty"`
+	Options   *Options               `protobuf:"bytes,7,opt,name=options,proto3" json:"options,omitempty"`
+	Branches  []*Branch              `protobuf:"bytes,8,rep,name=branches,proto3" json:"branches,omitempty"`
+	Steps     []*WorkflowStep        `protobuf:"bytes,9,rep,name=steps,proto3" json:"steps,omitempty"`
+	QueryUrl  string                 `protobuf:"bytes,10,opt,name=query_url,json=queryUrl,proto3" json:"query_url,omitempty"`
+	Custom    string                 `protobuf:"bytes,11,opt,name=custom,proto3" json:"custom,omitempty"`
+	Reason    string                 `protobuf:"bytes,12,opt,name=reason,proto3" json:"reason,omitempty"`
+	Result    string                 `protobuf:"bytes,13,opt,name=result,proto3" json:"result,omitempty"`
+	Digest    []byte                 `protobuf:"bytes,14,opt,name=digest,proto3" json:"digest,omitempty"`
+	Tenant    string                 `protobuf:"bytes,15,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	// Absent means version 1, which never writes this field. Readers refuse a newer version.
+	FormatVersion uint32 `protobuf:"varint,1000,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -402,6 +422,13 @@ func (x *Closed) GetTenant() string {
 		return x.Tenant
 	}
 	return ""
+}
+
+func (x *Closed) GetFormatVersion() uint32 {
+	if x != nil {
+		return x.FormatVersion
+	}
+	return 0
 }
 
 type Options struct {
@@ -717,8 +744,10 @@ type Progress struct {
 	AttemptsDropped uint32                 `protobuf:"varint,9,opt,name=attempts_dropped,json=attemptsDropped,proto3" json:"attempts_dropped,omitempty"` // attempts that were left out to bound the record
 	Takeovers       []*Takeover            `protobuf:"bytes,10,rep,name=takeovers,proto3" json:"takeovers,omitempty"`
 	InDoubt         bool                   `protobuf:"varint,11,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"` // its region was lost before anybody knew what it decided (ADR 9)
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Absent means version 1, which never writes this field. Readers refuse a newer version.
+	FormatVersion uint32 `protobuf:"varint,1000,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Progress) Reset() {
@@ -826,6 +855,13 @@ func (x *Progress) GetInDoubt() bool {
 		return x.InDoubt
 	}
 	return false
+}
+
+func (x *Progress) GetFormatVersion() uint32 {
+	if x != nil {
+		return x.FormatVersion
+	}
+	return 0
 }
 
 type BranchProgress struct {
@@ -1115,16 +1151,17 @@ var File_coordinator_record_recordpb_record_proto protoreflect.FileDescriptor
 
 const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\n" +
-	"(coordinator/record/recordpb/record.proto\x12\x12lockstep.record.v1\"\xb2\x01\n" +
+	"(coordinator/record/recordpb/record.proto\x12\x12lockstep.record.v1\"\xda\x01\n" +
 	"\x06Record\x12\x16\n" +
 	"\x06closed\x18\x01 \x01(\fR\x06closed\x12\x1a\n" +
 	"\bprogress\x18\x02 \x01(\fR\bprogress\x12;\n" +
 	"\bdecision\x18\x03 \x01(\v2\x1f.lockstep.record.v1.EventHeaderR\bdecision\x127\n" +
-	"\x06finish\x18\x04 \x01(\v2\x1f.lockstep.record.v1.EventHeaderR\x06finish\"K\n" +
+	"\x06finish\x18\x04 \x01(\v2\x1f.lockstep.record.v1.EventHeaderR\x06finish\x12&\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"K\n" +
 	"\vEventHeader\x12\x10\n" +
 	"\x03seq\x18\x01 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x14\n" +
-	"\x05chain\x18\x03 \x01(\fR\x05chain\"\x93\x01\n" +
+	"\x05chain\x18\x03 \x01(\fR\x05chain\"\xbb\x01\n" +
 	"\x05Event\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x12\n" +
 	"\x04kind\x18\x02 \x01(\rR\x04kind\x12\x10\n" +
@@ -1132,7 +1169,8 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x12\x10\n" +
 	"\x03seq\x18\x05 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05chain\x18\x06 \x01(\fR\x05chain\x12\x12\n" +
-	"\x04body\x18\a \x01(\fR\x04body\"\xd0\x03\n" +
+	"\x04body\x18\a \x01(\fR\x04body\x12&\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\xf8\x03\n" +
 	"\x06Closed\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x14\n" +
@@ -1150,7 +1188,8 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x06reason\x18\f \x01(\tR\x06reason\x12\x16\n" +
 	"\x06result\x18\r \x01(\tR\x06result\x12\x16\n" +
 	"\x06digest\x18\x0e \x01(\fR\x06digest\x12\x16\n" +
-	"\x06tenant\x18\x0f \x01(\tR\x06tenant\"\xbb\x03\n" +
+	"\x06tenant\x18\x0f \x01(\tR\x06tenant\x12&\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\xbb\x03\n" +
 	"\aOptions\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x1f\n" +
 	"\vwait_result\x18\x02 \x01(\bR\n" +
@@ -1189,7 +1228,7 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
 	"\x06failed\x18\x03 \x01(\bR\x06failed\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12\x0e\n" +
-	"\x02at\x18\x05 \x01(\x03R\x02at\"\xc2\x03\n" +
+	"\x02at\x18\x05 \x01(\x03R\x02at\"\xea\x03\n" +
 	"\bProgress\x12\x14\n" +
 	"\x05phase\x18\x01 \x01(\rR\x05phase\x12\x18\n" +
 	"\astopped\x18\x02 \x01(\bR\astopped\x12\x1d\n" +
@@ -1204,7 +1243,8 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x10attempts_dropped\x18\t \x01(\rR\x0fattemptsDropped\x12:\n" +
 	"\ttakeovers\x18\n" +
 	" \x03(\v2\x1c.lockstep.record.v1.TakeoverR\ttakeovers\x12\x19\n" +
-	"\bin_doubt\x18\v \x01(\bR\ainDoubt\"\x86\x01\n" +
+	"\bin_doubt\x18\v \x01(\bR\ainDoubt\x12&\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\x86\x01\n" +
 	"\x0eBranchProgress\x12-\n" +
 	"\x03one\x18\x01 \x01(\v2\x1b.lockstep.record.v1.OpStateR\x03one\x12-\n" +
 	"\x03two\x18\x02 \x01(\v2\x1b.lockstep.record.v1.OpStateR\x03two\x12\x16\n" +

@@ -14,6 +14,7 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/v3client"
 
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Embedded is one etcd member in this process: real raft, its log synced to disk.
@@ -28,6 +29,9 @@ const EmbeddedQuotaBytes = 4 << 30
 // StartEmbedded starts a member with its data under dir and waits until it serves. The caller stops it. One process
 // may use a directory at a time; a second gets an error that says so.
 func StartEmbedded(ctx context.Context, dir string) (*Embedded, error) {
+	if err := format.EtcdDir.PrepareDir(dir); err != nil {
+		return nil, err
+	}
 	peer, err := freeURL()
 	if err != nil {
 		return nil, err

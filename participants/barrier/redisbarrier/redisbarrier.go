@@ -107,6 +107,9 @@ func Migrate(ctx context.Context, client redis.UniversalClient, o Options) error
 	if err != nil {
 		return err
 	}
+	if err := prepareFormat(ctx, client, o); err != nil {
+		return fmt.Errorf("migrate Redis barrier: %w", err)
+	}
 	_, err = client.Pipelined(ctx, func(p redis.Pipeliner) error {
 		for n := range barrier.SlotCount {
 			p.HSetNX(ctx, o.fence(n), "epoch", 1)

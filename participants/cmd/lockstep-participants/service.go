@@ -50,6 +50,9 @@ func open(ctx context.Context, c settings) (*service, error) {
 	if c.buyer == c.merchant && strings.HasPrefix(c.buyer, "sqlite:") {
 		return nil, errors.New("--db-buyer and --db-merchant name the same file; a payment is between two databases")
 	}
+	if err := checkFormats(ctx, "", c.buyer, c.merchant); err != nil {
+		return nil, err
+	}
 	s := &service{log: c.log}
 	var err error
 	o := barrier.Options{AllowUnfenced: c.allowUnfenced}

@@ -49,6 +49,9 @@ type wallets struct {
 }
 
 func openWallets(ctx context.Context, address, schema string, log *slog.Logger) (*wallets, error) {
+	if err := checkFormats(ctx, schema, address); err != nil {
+		return nil, err
+	}
 	b, _, err := database(ctx, address, barrier.Options{Schema: schema}, func(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
 		return ledger.Migrate(ctx, db, d.Dialect, ledger.Options{})
 	})

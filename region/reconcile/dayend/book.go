@@ -25,6 +25,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 )
 
@@ -40,9 +41,18 @@ type Book struct {
 
 // Open opens the database that address names, makes its tables, and the directory. The caller closes the database.
 func Open(ctx context.Context, address, dir string) (*Book, error) {
+	if err := format.ReconDir.CheckDir(dir); err != nil {
+		return nil, err
+	}
 	db, d, err := sqldb.Open(ctx, address)
 	if err != nil {
 		return nil, err
+	}
+	if err := d.CheckFormat(ctx, db, format.ReconTables); err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	if err := format.ReconDir.PrepareDir(dir); err != nil {
+		return nil, errors.Join(err, db.Close())
 	}
 	b := &Book{DB: db, Dialect: d, Dir: dir, Now: time.Now}
 	for _, sub := range []string{"inbox", "files", "sorted", "work"} {
@@ -72,7 +82,7 @@ func (b *Book) sweep() {
 }
 
 func (b *Book) migrate(ctx context.Context) error {
-	err := b.Dialect.Migrate(ctx, b.DB,
+	err := b.Dialect.MigrateFormat(ctx, b.DB, format.ReconTables,
 		`CREATE TABLE IF NOT EXISTS recon_file (
 			digest varchar(64) PRIMARY KEY,
 			channel varchar(32) NOT NULL,

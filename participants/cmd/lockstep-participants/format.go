@@ -1,0 +1,31 @@
+package main
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/ledger"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// checkFormats checks every participant format in the given databases. It runs before the first migration, so that a
+// refusal leaves all of the databases unchanged.
+func checkFormats(ctx context.Context, barrierSchema string, addresses ...string) error {
+	for _, address := range addresses {
+		db, d, err := sqldb.Open(ctx, address)
+		if err != nil {
+			return err
+		}
+		if err := errors.Join(
+			barrier.CheckFormat(ctx, db, d.Dialect, barrierSchema),
+			ledger.CheckFormat(ctx, db, d.Dialect, ledger.Options{}),
+			d.CheckFormat(ctx, db, format.Payment, format.Merchant, format.Inventory, format.Points),
+			db.Close(),
+		); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,52 @@
+package sqlformat
+
+import (
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/go-sql-driver/mysql"
+	"modernc.org/sqlite"
+	sqlite3 "modernc.org/sqlite/lib"
+)
+
+const (
+	pgReadOnlyTransaction   = "25006"
+	pgSerializationFailure  = "40001"
+	pgInsufficientPrivilege = "42501"
+	pgUndefinedTable        = "42P01"
+
+	mysqlDatabaseDenied      = 1044
+	mysqlUnknownDatabase     = 1049
+	mysqlTableDenied         = 1142
+	mysqlNoSuchTable         = 1146
+	mysqlReadOnlyServer      = 1290
+	mysqlReadOnlyTransaction = 1792
+)
+
+// IsMissingTable reports whether a statement failed because its table or schema does not exist.
+func IsMissingTable(err error) bool {
+	return isPostgres(err, pgUndefinedTable) || isMySQL(err, mysqlNoSuchTable, mysqlUnknownDatabase) ||
+		err != nil && strings.Contains(err.Error(), "no such table") // SQLite has no error code for this
+}
+
+// IsDenied reports whether a statement failed because the user lacks a privilege or the database is read-only.
+func IsDenied(err error) bool {
+	var lite *sqlite.Error
+	return isPostgres(err, pgInsufficientPrivilege, pgReadOnlyTransaction) ||
+		isMySQL(err, mysqlDatabaseDenied, mysqlTableDenied, mysqlReadOnlyServer, mysqlReadOnlyTransaction) ||
+		errors.As(err, &lite) && lite.Code()&0xff == sqlite3.SQLITE_READONLY
+}
+
+func isSerializationFailure(err error) bool { return isPostgres(err, pgSerializationFailure) }
+
+// isPostgres matches by method because callers may open their database with pgx or lib/pq.
+func isPostgres(err error, states ...string) bool {
+	var pg interface{ SQLState() string }
+	return errors.As(err, &pg) && slices.Contains(states, pg.SQLState())
+}
+
+func isMySQL(err error, numbers ...uint16) bool {
+	var my *mysql.MySQLError
+	return errors.As(err, &my) && slices.Contains(numbers, my.Number)
+}

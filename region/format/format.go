@@ -1,0 +1,97 @@
+// Package format lists Lockstep's stored formats and checks their version markers.
+//
+// Unmarked data is version 1. A newer version or an unreadable marker is an error, and the caller must then leave the
+// data alone. docs/upgrading.md describes each marker.
+package format
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+)
+
+// Unmarked is the version of data that has no marker.
+const Unmarked = 1
+
+// Format is one kind of stored data.
+type Format struct {
+	// Name identifies the format in markers. It never changes.
+	Name string
+	// Title names the data in messages.
+	Title string
+	// Version is the newest version that this program supports.
+	Version int
+}
+
+// The stored formats. The journal and the ledger take their versions from their numbered migrations instead.
+var (
+	RegionKeys   = Format{"region-keys", "the region's etcd", 1}
+	ArbiterKeys  = Format{"arbiter-keys", "the arbiter", 1}
+	EtcdDir      = Format{"etcd", "the embedded etcd directory", 1}
+	ArbiterDir   = Format{"arbiter", "the arbiter member directory", 1}
+	BrokerDir    = Format{"broker", "the embedded broker directory", 1}
+	Record       = Format{"record", "the transaction record", 1}
+	Event        = Format{"event", "the event", 1}
+	Barrier      = Format{"barrier", "the barrier schema", 1}
+	RedisBarrier = Format{"redis-barrier", "the Redis barrier", 1}
+	Snapshot     = Format{"snapshot", "the released slot snapshot", 1}
+	Payment      = Format{"payment", "the payment schema", 1}
+	Merchant     = Format{"merchant", "the merchant schema", 1}
+	Inventory    = Format{"inventory", "the inventory schema", 1}
+	Points       = Format{"points", "the points schema", 1}
+	ReconTables  = Format{"recon", "the reconciliation schema", 1}
+	ReconDir     = Format{"recon-files", "the reconciliation directory", 1}
+)
+
+var (
+	// ErrNewer means that the data has a newer version than this program supports.
+	ErrNewer = errors.New("written by a newer lockstep")
+	// ErrMarker means that the version marker could not be read, so the data's version is unknown.
+	ErrMarker = errors.New("cannot read the format version")
+)
+
+// Check returns ErrNewer if found is newer than f.Version, and ErrMarker if it is not a valid version.
+// The message includes location, which may be empty.
+func (f Format) Check(location string, found int) error {
+	switch {
+	case found < Unmarked:
+		return f.Unreadable(location, fmt.Errorf("%d is not a version number", found))
+	case found > f.Version:
+		return fmt.Errorf("%s was %w: found format version %d, this program supports up to version %d; nothing was changed in it; "+
+			"run a release that supports version %d (see docs/upgrading.md)", f.describe(location), ErrNewer, found, f.Version, found)
+	}
+	return nil
+}
+
+// CheckText is Check for a marker that holds a decimal number. It ignores surrounding white space and a UTF-8 byte order mark.
+func (f Format) CheckText(location, marker string) error {
+	found, err := strconv.Atoi(strings.TrimSpace(strings.TrimPrefix(marker, "\ufeff")))
+	if err != nil {
+		return f.Unreadable(location, fmt.Errorf("%.40q is not a version number", marker))
+	}
+	return f.Check(location, found)
+}
+
+// CheckJSON is Check for a JSON object whose marker is the field "version". It does not interpret the other fields.
+func (f Format) CheckJSON(location string, object []byte) error {
+	marker := struct{ Version int }{Unmarked}
+	if err := json.Unmarshal(object, &marker); err != nil {
+		return f.Unreadable(location, err)
+	}
+	return f.Check(location, marker.Version)
+}
+
+// Unreadable returns an ErrMarker that wraps cause.
+func (f Format) Unreadable(location string, cause error) error {
+	return fmt.Errorf("%w of %s: %w; nothing was changed in it; make the marker readable or restore it from a backup (see docs/upgrading.md)",
+		ErrMarker, f.describe(location), cause)
+}
+
+func (f Format) describe(location string) string {
+	if location == "" {
+		return f.Title
+	}
+	return f.Title + " (" + location + ")"
+}
