@@ -255,7 +255,7 @@ func (p *Place) Resolve(c *engine.Call) (*engine.Call, error) {
 	if table == nil {
 		return nil, errUnknown
 	}
-	t, err := table.Resolve(c.URL, c.Account, c.Payload, c.Slot, m)
+	t, err := p.route(table, c, m)
 	if err != nil {
 		return nil, err
 	}

@@ -36,6 +36,10 @@ type Participant struct {
 	Former []string `json:"former,omitempty"`
 	// AccountField is the field of a JSON payload that names the account, where the branch itself names none.
 	AccountField string `json:"account_field,omitempty"`
+	// Placement is what the operator declared; empty if nothing was. See EffectivePlacement.
+	Placement Placement `json:"placement,omitempty"`
+	// Pins lists, by region and in ascending order, the slots whose accounts a pinned participant keeps there.
+	Pins map[string][]int `json:"pins,omitempty"`
 	// Can is what the participant answered when it was last probed; nil before.
 	Can *Capabilities `json:"can,omitempty"`
 	// Rev is the row's revision in the arbiter; not stored.
@@ -85,6 +89,9 @@ func (p *Participant) Check(regions []string) error {
 	}
 	if p.AccountField != "" && !fieldRule.MatchString(p.AccountField) {
 		errs = append(errs, fmt.Errorf("account-field: %q is no name of a JSON field", p.AccountField))
+	}
+	if !slices.Contains([]Placement{"", Shared, Pinned, Replicated}, p.Placement) {
+		errs = append(errs, fmt.Errorf("placement: %q is not shared, pinned or replicated", p.Placement))
 	}
 	return errors.Join(errs...)
 }
@@ -239,6 +246,11 @@ var ErrNowhere = errors.New("the branch's participant has no endpoint")
 // Resolve says where a branch call goes. account is what the branch names, "" for nothing: then the URL's query (account),
 // then the payload's field that the participant is registered with, and else the transaction's own slot stands for it.
 func (t *Table) Resolve(u, account string, payload []byte, txSlot int, owners *slot.Map) (Target, error) {
+	return t.ResolveWith(u, account, payload, txSlot, owners, func(_ *Participant, n int) string { return owners[n].Region })
+}
+
+// ResolveWith is Resolve with a function that chooses the region for a registered participant's accounts in slot n.
+func (t *Table) ResolveWith(u, account string, payload []byte, txSlot int, owners *slot.Map, region func(p *Participant, n int) string) (Target, error) {
 	p, rest := t.Split(u)
 	if p == nil && strings.HasPrefix(u, Scheme) {
 		return Target{}, fmt.Errorf("%w: %s: no participant of that name; next: lockstep participant list", ErrNowhere, u)
@@ -249,10 +261,11 @@ func (t *Table) Resolve(u, account string, payload []byte, txSlot int, owners *s
 	if p == nil {
 		return out, nil
 	}
-	e, ok := p.Endpoints[o.Region]
+	out.Region = region(p, out.Slot)
+	e, ok := p.Endpoints[out.Region]
 	if !ok {
 		if b, _ := t.baseOf(u); strings.HasPrefix(u, Scheme) || b != nil && b.former { // nobody is there any more
-			return Target{}, fmt.Errorf("%w: %s has none in region %q; next: lockstep participant set %s --endpoint %s=URL", ErrNowhere, p.Name, o.Region, p.Name, o.Region)
+			return Target{}, fmt.Errorf("%w: %s has none in region %q; next: lockstep participant set %s --endpoint %s=URL", ErrNowhere, p.Name, out.Region, p.Name, out.Region)
 		}
 		return out, nil
 	}

@@ -31,6 +31,8 @@ type exposure struct {
 	Tries    map[txn.Gid][]recovery.Try `json:"tries"`
 	Unasked  []string                   `json:"unasked,omitempty"`
 	Unfenced []string                   `json:"unfenced,omitempty"`
+	// Placements says what the failover means for each participant.
+	Placements []string `json:"placements,omitempty"`
 	// Decisions of global durability that stand in the arbiter.
 	Decisions int `json:"decisions"`
 	Slots     int `json:"slots"`
@@ -103,6 +105,13 @@ func (c *regionFailoverCmd) expose(e *env, o *opened, owners *slot.Map, views ma
 	if err != nil {
 		return nil, err
 	}
+	dep, err := o.arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range t.All() {
+		x.Placements = append(x.Placements, failoverEffect(&p, &dep, owners, slots, c.To))
+	}
 	x.askParticipants(e.ctx, c, o.participants(0), t, slots)
 	return x, nil
 }
@@ -160,7 +169,7 @@ func (x *exposure) digest() string {
 		slices.Sort(each) // in whatever order they have answered
 		fmt.Fprintf(h, "%q %q\n", gid, each)
 	}
-	fmt.Fprintln(h, x.Unasked, x.Unfenced, x.Decisions, x.Slots)
+	fmt.Fprintln(h, x.Unasked, x.Unfenced, x.Decisions, x.Slots, x.Placements)
 	return hex.EncodeToString(h.Sum(nil))[:16]
 }
 
@@ -195,6 +204,9 @@ func (x *exposure) print(w io.Writer, from, to string) {
 	}
 	if len(x.Unfenced) > 0 {
 		fmt.Fprintf(w, "  unfenced: what is open at %s stays in doubt unless its durability is global or a branch proves how it ended\n", strings.Join(x.Unfenced, ", "))
+	}
+	for _, line := range x.Placements {
+		fmt.Fprintf(w, "  %s\n", line)
 	}
 	fmt.Fprintf(w, "  accounts at risk: every account that has its home in %s, until its return is worked off; they go to %s\n", from, to)
 }

@@ -28,8 +28,9 @@ type participantSetCmd struct {
 	dryRun
 	Name         string            `arg:"" help:"Name of the participant."`
 	Endpoint     map[string]string `help:"Base of its URLs in a region." placeholder:"REGION=URL" mapsep:","`
-	Force        bool              `help:"Also where it cannot do any more what it could (its copies are no longer kept, or nothing is fenced), or an endpoint was another participant's."`
+	Force        bool              `help:"Also where it cannot do any more what it could (its copies are no longer kept, or nothing is fenced), an endpoint was another participant's, or the new placement may serve stale data."`
 	AccountField string            `help:"Field of the JSON payload that names the account, where the branch names none." placeholder:"FIELD"`
+	Placement    string            `help:"Where its data is: shared (all endpoints use one database), pinned (each account is in one region) or replicated (Lockstep keeps replicas). Inferred until you declare it." placeholder:"KIND"`
 }
 
 // Run registers a participant.
@@ -56,6 +57,9 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 	if c.AccountField != "" {
 		p.AccountField = c.AccountField
 	}
+	if c.Placement != "" {
+		p.Placement = registry.Placement(c.Placement)
+	}
 	if err := p.Check(dep.Regions); err != nil {
 		return usageError{err}
 	}
@@ -69,16 +73,31 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 	if err != nil {
 		return &failure{fmt.Errorf("it was not written: %w", err), o.probing(firstOf(p.Endpoints)) + "  # from where the coordinators are"}
 	}
+	force := "--force"
+	if c.Placement != "" {
+		force = "--placement " + c.Placement + " --force"
+	}
 	if lost := lostBy(p.Can, &can); lost != "" && !c.Force {
-		return &failure{fmt.Errorf("it was not written: %s could %s, and now says that it cannot", p.Name, lost), fmt.Sprintf("lockstep participant set %s --force%s %s  # after a look at the participant: what it cannot is not done any more", p.Name, whoFlag(c.Who), c.here())}
+		return &failure{fmt.Errorf("it was not written: %s could %s, and now says that it cannot", p.Name, lost), fmt.Sprintf("lockstep participant set %s %s%s %s  # after a look at the participant: what it cannot is not done any more", p.Name, force, whoFlag(c.Who), c.here())}
 	}
 	p.Can = &can
+	owners, err := o.arbiter.Owners(ctx)
+	if err != nil {
+		return err
+	}
+	p.UpdatePins(owners, dep.Name)
+	if err := checkPlacementChange(t.Named(c.Name), &p, &dep, owners); err != nil && !c.Force {
+		return &failure{fmt.Errorf("it was not written: %w", err), fmt.Sprintf("lockstep participant set %s %s%s %s  # only if its data is current in every region", p.Name, force, whoFlag(c.Who), c.here())}
+	}
+	if err := printPlacement(e, &p); err != nil {
+		return err
+	}
 	if c.DryRun {
 		fmt.Fprintf(e.out, "would write %s: %s\n", p.Name, describe(p.Can))
 		c.incomplete(e, &p, dep.Regions)
 		return nil
 	}
-	err = o.audited(ctx, c.Who, "participant set", fmt.Sprintf("%s: %v, account field %q, %s", p.Name, p.Endpoints, p.AccountField, describe(p.Can)), func() error {
+	err = o.audited(ctx, c.Who, "participant set", fmt.Sprintf("%s: %v, account field %q, %s, placement %s", p.Name, p.Endpoints, p.AccountField, describe(p.Can), placementText(&p)), func() error {
 		return registry.Set(ctx, o.arbiter, p)
 	})
 	if err != nil {
@@ -95,7 +114,7 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 // incomplete says where a participant has no endpoint: it works until an account there is meant.
 func (c *contextFile) incomplete(e *env, p *registry.Participant, regions []string) {
 	for _, r := range regions {
-		if p.Endpoints[r] == "" {
+		if p.Endpoints[r] == "" && (p.Pins == nil || len(p.Pins[r]) > 0) {
 			fmt.Fprintf(e.out, "NO ENDPOINT in region %s: branches wait whose account has its home there\n", r)
 			next(e.out, fmt.Sprintf("lockstep participant set %s --endpoint %s=URL %s", p.Name, r, c.here()))
 			return
@@ -128,7 +147,7 @@ func probeAll(ctx context.Context, client *http.Client, p *registry.Participant)
 		all.Tries, all.Settle = all.Tries && can.Tries, all.Settle && can.Settle
 		all.Hold = all.Hold && can.Hold
 	}
-	return all, nil
+	return p.Placement.Restrict(all), nil
 }
 
 func firstOf(m map[string]string) string {
@@ -182,14 +201,14 @@ func (c *participantListCmd) run(e *env, o *opened) error {
 		return json.NewEncoder(e.out).Encode(t.All())
 	}
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NAME\tENDPOINTS\tCAN")
+	fmt.Fprintln(w, "NAME\tENDPOINTS\tCAN\tPLACEMENT")
 	unfenced := ""
 	for _, p := range t.All() {
 		var ends []string
 		for _, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 			ends = append(ends, region+"="+p.Endpoints[region])
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\n", p.Name, strings.Join(ends, " "), describe(p.Can))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", p.Name, strings.Join(ends, " "), describe(p.Can), placementText(&p))
 		if p.Can == nil || !p.Can.Fenced {
 			unfenced = p.Name
 		}

@@ -227,6 +227,11 @@ func (m *moveFlags) conductor(e *env, o *opened) *conduct.Conductor {
 
 // start writes a new operation. Where another one was faster it says whose that is.
 func (m *moveFlags) start(ctx context.Context, c *conduct.Conductor, p failover.Plan) error {
+	pctx, cancel := m.within(ctx)
+	defer cancel()
+	if err := pinParticipants(pctx, c.Arbiter); err != nil {
+		return &failure{fmt.Errorf("could not record where pinned accounts are; no slot was moved: %w", err), "lockstep participant list " + m.here()}
+	}
 	err := c.Start(ctx, p, time.Now())
 	if err == nil {
 		return nil

@@ -118,13 +118,14 @@ func (m *moveFlags) preflight(e *env, o *opened, from, to string, slots []int) (
 		can, err := probeAll(ctx, o.participants(0), &p)
 		amiss := ""
 		switch {
-		case p.Endpoints[to] == "":
+		case p.Endpoints[to] == "" && p.Placement != registry.Pinned:
 			amiss = fmt.Sprintf("; it has no endpoint in region %s: lockstep participant set %s --endpoint %s=URL %s", to, p.Name, to, m.here())
 		case err == nil && (p.Can == nil || *p.Can != can):
 			// The coordinators go by what is registered: an account that they think cannot move stays behind, and its slot goes.
 			amiss = fmt.Sprintf("; it is registered as %s: lockstep participant probe %s %s", describe(p.Can), p.Name, m.here())
 		}
-		add("participant "+p.Name, err == nil && can.Movable && amiss == "", "%s%s%s", describe(&can), because(err), amiss)
+		effect, ok := handoverEffect(&p, &dep, owners, slots, to)
+		add("participant "+p.Name, err == nil && ok && amiss == "", "%s%s%s; %s", describe(&can), because(err), amiss, effect)
 	}
 	return out, nil
 }
