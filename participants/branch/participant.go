@@ -70,8 +70,9 @@ type OpAll[P any] func(ctx context.Context, tx *sql.Tx, calls []*barrier.Call, p
 // TCC are the functions of a branch that tries first. All three get the same payload.
 type TCC[P any] struct {
 	Try, Confirm, Cancel Op[P]
-	// Apply posts what Confirm would to a copy of the account, where there was no try; nil where copies are not kept. At a
-	// home it finds the try and confirms it. It must not fail for a business reason. With it the try can be made at a copy
+	// Apply posts what Confirm would to a copy of the account, where there was no try; nil where copies are not kept. If the
+	// try ran here and its slot has not left since, the SDK runs Confirm instead. A Holder's Apply always runs, and must
+	// confirm a hold that it finds. Apply must not fail for a business reason. With it the try can be made at a copy
 	// too (OpHold), where the home was lost: the account's policy does not count there, what it holds does.
 	Apply Op[P]
 	// TryAll, ConfirmAll and CancelAll do the same for many calls; nil where there is no such function.
@@ -98,6 +99,8 @@ type Participant struct {
 	effects  map[string]func(payload []byte) ([]Held, error) // by the branch's name
 	movable  Movable                                         // nil where accounts stay
 	exec     *executor
+
+	reservations *barrier.Reservations
 }
 
 // operation is one registered function.
@@ -114,7 +117,7 @@ type operation struct {
 // New returns a participant without branches. Close ends it.
 func New(b *barrier.Barrier, o Options) *Participant {
 	o = o.withDefaults()
-	return &Participant{barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o)}
+	return &Participant{barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o), reservations: barrier.NewReservations(b)}
 }
 
 // Close waits for the calls under way; later ones are answered as unknown.
@@ -133,8 +136,8 @@ func HandleTCC[P any](p *Participant, name string, t TCC[P]) {
 	handle(p, name, barrier.OpConfirm, t.Alone, t.Confirm, t.ConfirmAll)
 	handle(p, name, barrier.OpCancel, t.Alone, t.Cancel, t.CancelAll)
 	if t.Apply != nil {
-		handle(p, name, OpApply, t.Alone, t.Apply, nil)
-		handle(p, name, OpHold, t.Alone, t.Try, nil)
+		handle(p, name, OpApply, t.Alone, confirmOrApply(p, t), nil)
+		handle(p, name, OpHold, t.Alone, unlessPosted(p, t.Try), nil)
 	}
 	if t.Effect != nil {
 		p.effects[name] = func(raw []byte) ([]Held, error) {

@@ -9,6 +9,7 @@ package participanttest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -30,6 +31,8 @@ type Target struct {
 	// RegionURL is the base behind which the participant serves /lockstep/…, where its accounts move between regions. Empty
 	// means that it is not checked.
 	RegionURL string
+	// NoDebit says that the try debits no account that an at-risk policy protects, so that it may succeed under "block".
+	NoDebit bool
 	// Unfenced says that the participant knows no epochs (written with DTM's SDK): those checks say NotChecked.
 	Unfenced bool
 	// Timeout bounds one call. Defaults to 10 s.
@@ -91,6 +94,8 @@ func Run(t *testing.T, target Target) {
 			switch {
 			case f.Verdict == Fail:
 				t.Error(f.Why)
+			case f.Why == errMayBeCredit.Error():
+				t.Skip(f.Why)
 			case f.Verdict == NotChecked && !target.Unfenced && target.StateURL != "":
 				t.Errorf("not checked: %s", f.Why)
 			}
@@ -135,6 +140,8 @@ func Check(ctx context.Context, target Target) (*Report, error) {
 		{"a copy becomes the home by a forced adoption, field by field", needsRegion | needsTries, (*run).adoptedByForce},
 		{"what a home that is lost held is held again at the copy, once, and ends as the try would", needsRegion | needsHold, (*run).heldAgain},
 		{"a try is ended by its name, and an ordinary end excludes the other one", needsRegion | needsSettle, (*run).settled},
+		{"try and apply move what try and confirm move", needsRegion | needsTries | needsApply | needsState, (*run).applyConfirmsTry},
+		{"a debit is refused under the at-risk policy block", needsRegion | needsTries | needsApply | needsState | needsDebit, (*run).blockedDebit},
 		{"the sum of all balances never changes", needsState, (*run).conserved},
 		{"try and cancel leave every balance as it was", needsState, (*run).cancelRestores},
 		{"an empty cancel leaves every balance as it was", needsState, (*run).emptyCancelRestores},
@@ -149,10 +156,15 @@ func Check(ctx context.Context, target Target) (*Report, error) {
 		if c.needs&needsTries != 0 && !r.probes().Tries || c.needs&needsSettle != 0 && !r.probes().Settle || c.needs&needsHold != 0 && !r.probes().Hold {
 			continue // it does not say that it can
 		}
+		if c.needs&needsApply != 0 && !r.probes().Apply || c.needs&needsDebit != 0 && target.NoDebit {
+			continue
+		}
 		f := Finding{Check: c.check, Verdict: Pass}
 		if why := r.lacks(c.needs); why != "" {
 			f.Verdict, f.Why = NotChecked, why
-		} else if err := c.run(r); err != nil {
+		} else if err := c.run(r); errors.Is(err, errMayBeCredit) {
+			f.Verdict, f.Why = NotChecked, err.Error()
+		} else if err != nil {
 			f.Verdict, f.Why = Fail, err.Error()
 		}
 		r.report.Findings = append(r.report.Findings, f)
@@ -176,6 +188,8 @@ const (
 	needsTries
 	needsSettle
 	needsHold
+	needsApply
+	needsDebit
 )
 
 func (r *run) lacks(n need) string {

@@ -20,6 +20,7 @@ type checkCmd struct {
 	Refused   string        `help:"Payload of a try that is to be refused for a business reason, such as more than there is. Without it no such try is checked." placeholder:"JSON"`
 	StateURL  string        `help:"URL that answers a GET with all balances that the branch touches: {\"balances\":{\"name\":minor}}. Without it no balance is checked."`
 	RegionURL string        `help:"Base URL behind which the participant serves /lockstep/…, where its accounts move between regions. Without it that is not checked."`
+	NoDebit   bool          `help:"With --region-url: the try debits no account, so it may succeed under the at-risk policy block."`
 	Unfenced  bool          `help:"The participant knows no epochs (written with DTM's SDK)."`
 	Timeout   time.Duration `help:"How long one call may take." default:"10s"`
 }
@@ -45,7 +46,7 @@ const exitNotChecked = 3
 // nothing could be checked, 3 when nothing failed but not everything was checked.
 func (c *checkCmd) Run(ctx context.Context, out io.Writer) error {
 	target := participanttest.Target{
-		Try: c.Try, Confirm: c.Confirm, Cancel: c.Cancel, Payload: []byte(c.Payload), Refused: []byte(c.Refused), StateURL: c.StateURL, RegionURL: c.RegionURL, Unfenced: c.Unfenced, Timeout: c.Timeout,
+		Try: c.Try, Confirm: c.Confirm, Cancel: c.Cancel, Payload: []byte(c.Payload), Refused: []byte(c.Refused), StateURL: c.StateURL, RegionURL: c.RegionURL, NoDebit: c.NoDebit, Unfenced: c.Unfenced, Timeout: c.Timeout,
 	}
 	if c.URL != "" {
 		base := strings.TrimSuffix(c.URL, "/")
