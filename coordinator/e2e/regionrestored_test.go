@@ -105,9 +105,7 @@ func TestAnArbiterFromABackupKnowsTheFailoverSince(t *testing.T) {
 		}
 	}
 	eventually(t, 20*time.Second, "payments at the new epochs", func() bool { return pay("after", 5).Committed() })
-	if s := pay("more", limit-30-10-5+1); s.Committed() || !strings.Contains(s.GetReason(), "lost") {
-		t.Fatalf("the cap is forgotten: %v %s", s.GetPhase(), s.GetReason())
-	}
+	d.wantInDoubt(d.payment("more", capped, capped, d.accounts.west[0], limit-30-10-5+1), "account_at_risk")
 	d.revive("east")
 	d.settle(60 * time.Second)
 	d.level(60 * time.Second)
