@@ -404,7 +404,7 @@ func TestWhatCopiesWaitForInVainIsTold(t *testing.T) {
 	a, stop := r.start()
 	defer stop()
 	r.until("it is told", func() bool {
-		return a.Stuck() == "the effect of s1, branch 0, not taken at http://west-w:1/pay/apply"
+		return a.Stuck() == "the effect of s1, branch 0, not taken at http://west-w:1/pay/apply, account ann"
 	})
 	r.until("it was taken, and nothing is told any more", func() bool {
 		n, _ := r.count("s1/0")
