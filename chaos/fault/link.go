@@ -243,9 +243,13 @@ func (a *moved) handover(ctx context.Context, from, to string) error {
 	}
 }
 
-// try hands over once.
+// try hands over once. It does not wait for adoption: the faults race with it, and the checkers judge the accounts.
 func (a *moved) try(ctx context.Context, from, to string) (string, error) {
-	return a.e.Deployment.Tool(ctx, "region", "handover", "--context", a.e.Deployment.Regions[0].File, "--from", from, "--to", to, "--slots", a.slots(), "--max-lag", "30s")
+	out, err := a.e.Deployment.Tool(ctx, "region", "handover", "--context", a.e.Deployment.Regions[0].File, "--from", from, "--to", to, "--slots", a.slots(), "--max-lag", "30s", "--accounts-wait", "1ms")
+	if strings.Contains(out, "the slots have moved, but") {
+		return out, nil
+	}
+	return out, err
 }
 
 // Effective sends the old calls again once the participants have heard the new epoch.
