@@ -18,6 +18,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -177,7 +180,11 @@ func (p *Place) Forward(ctx context.Context, region string, req engine.Request) 
 		return engine.Reply{}, fmt.Errorf("%w: the regions file has no address for region %q", engine.ErrUnavailable, region)
 	}
 	addr := to[int(p.next.Add(1))%len(to)]
-	return p.cfg.Forward.Forward(ctx, engine.Member{ID: region, GRPC: addr}, req)
+	rep, err := p.cfg.Forward.Forward(ctx, engine.Member{ID: region, GRPC: addr}, req)
+	if status.Code(err) == codes.Unavailable {
+		err = &engine.UnreachableError{Region: region, Err: err}
+	}
+	return rep, err
 }
 
 // Ended is engine.Regions's.
@@ -255,12 +262,13 @@ func (p *Place) Resolve(c *engine.Call) (*engine.Call, error) {
 	if table == nil {
 		return nil, errUnknown
 	}
-	t, err := table.Resolve(c.URL, c.Account, c.Payload, c.Slot, m)
+	t, err := p.route(table, c, m)
 	if err != nil {
 		return nil, err
 	}
 	at := *c
 	at.URL, at.AccountSlot, at.AccountEpoch = t.URL, t.Slot, uint64(t.Epoch)
+	at.Promoted = t.Participant != nil && m[t.Slot].Forced() && t.Participant.EffectivePlacement() == registry.Replicated
 	if path, posts := fromRecord(c, &t); posts && m[t.Slot].Forced() {
 		at.URL, at.OpWord = path, applier.OpWord
 	}
