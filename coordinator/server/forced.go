@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -443,7 +444,11 @@ func (s *Server) divergedDecision(ctx context.Context, index, n int, gid txn.Gid
 		if d.Gid != gid {
 			continue
 		}
-		if e, err := record.DecodeEvent(d.Event); err == nil && e.Kind == record.KindDecision {
+		e, err := record.DecodeEvent(d.Event)
+		if errors.Is(err, format.ErrNewer) {
+			return nil, err // it may be a decision
+		}
+		if err == nil && e.Kind == record.KindDecision {
 			return record.FromParts(e.Body, nil, e.Head, record.Head{}, e.Epoch, 0)
 		}
 	}
