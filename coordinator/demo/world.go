@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -17,6 +16,7 @@ import (
 	"gopkg.in/yaml.v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -61,30 +61,10 @@ func (w *world) named(name string) *region {
 	return nil
 }
 
-// ports takes n free ports of the loopback at once, so that none is given twice.
-func ports(n int) ([]string, error) {
-	var out []string
-	var errs []error
-	var open []net.Listener
-	for range n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			errs = append(errs, err)
-			break
-		}
-		open = append(open, l)
-		out = append(out, l.Addr().String())
-	}
-	for _, l := range open {
-		errs = append(errs, l.Close())
-	}
-	return out, errors.Join(errs...)
-}
-
 // plan chooses addresses and writes the regions files.
 func (d *demo) plan(ctx context.Context) (*world, error) {
 	n := d.cfg.Regions
-	free, err := ports(2*arbiterMembers + 5*n + 3*n*(n-1) + 2)
+	free, err := proc.FreeAddrs(2*arbiterMembers + 5*n + 3*n*(n-1) + 2)
 	if err != nil {
 		return nil, err
 	}
