@@ -29,11 +29,27 @@ var errSilent = errors.New("it does not begin to answer")
 // found out before, by a question that its database answers at once.
 func (p *Place) move(ctx context.Context, endpoint, path string, body []byte) error {
 	var answers *answerError
-	if _, err := p.get(ctx, endpoint, "/lockstep/state"); err != nil && !errors.As(err, &answers) {
+	if err := p.checkResponsive(ctx, endpoint); err != nil && !errors.As(err, &answers) {
 		return err
 	}
 	_, err := exchange(ctx, p.patient(), http.MethodPost, endpoint, path, body)
 	return err
+}
+
+// checkResponsive makes a participant read its database. Concurrent callers share one request, because a returning region
+// recovers hundreds of slots at once and each request reads every fence row.
+func (p *Place) checkResponsive(ctx context.Context, endpoint string) error {
+	checked := p.healthChecks.DoChan(endpoint, func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(p.cfg.HTTP.Timeout, quickTimeout))
+		defer cancel()
+		return p.get(ctx, endpoint, "/lockstep/state")
+	})
+	select {
+	case result := <-checked:
+		return result.Err
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 }
 
 // fetch reads what a release gave, within movingTimeout; the answer must begin as soon as any other.

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -86,6 +87,8 @@ type Place struct {
 	mu       sync.Mutex
 	changed  chan struct{}
 	diverged map[txn.Gid]Diverged
+
+	healthChecks singleflight.Group // by endpoint
 }
 
 var _ engine.Regions = (*Place)(nil)
