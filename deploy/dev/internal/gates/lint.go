@@ -59,9 +59,6 @@ type lintRun struct{ module, tags string }
 // lint returns the findings in files, whose paths are relative to repo.
 func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 	repo, err := filepath.Abs(repo)
-	if err == nil {
-		repo, err = filepath.EvalSymlinks(repo) // golangci-lint reports resolved paths
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -140,9 +137,20 @@ func (r lintRun) findings(ctx context.Context, repo string, paths []string) ([]s
 	}
 	var findings []string
 	for _, issue := range report.Issues {
-		if slices.Contains(paths, issue.Pos.Filename) || issue.FromLinter == "typecheck" {
-			findings = append(findings, fmt.Sprintf("%s: %s (%s)", strings.TrimPrefix(issue.Pos.String(), repo+"/"), issue.Text, issue.FromLinter))
+		// golangci-lint's cache is keyed by content, so a cached finding may carry the path of another checkout.
+		// The longest match keeps a/x.go apart from x.go.
+		file := ""
+		for _, path := range paths {
+			if suffix := strings.TrimPrefix(path, r.module); strings.HasSuffix(issue.Pos.Filename, suffix) && len(path) > len(file) {
+				file = path
+			}
 		}
+		if file != "" {
+			issue.Pos.Filename = file
+		} else if issue.FromLinter != "typecheck" {
+			continue
+		}
+		findings = append(findings, fmt.Sprintf("%s: %s (%s)", strings.TrimPrefix(issue.Pos.String(), repo+"/"), issue.Text, issue.FromLinter))
 	}
 	return findings, nil
 }
