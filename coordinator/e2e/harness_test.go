@@ -187,11 +187,10 @@ func eventually(t *testing.T, within time.Duration, what string, ok func() bool)
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
+	// The pause grows, so that a long wait does not take CPU time from the processes it waits for.
+	for pause := 10 * time.Millisecond; !ok(); pause = min(pause+time.Millisecond, 200*time.Millisecond) {
 		select {
-		case <-tick.C:
+		case <-time.After(pause):
 		case <-ctx.Done():
 			t.Fatalf("not within %v: %s", within, what)
 		}

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -166,14 +167,25 @@ func (d *deployment) oldEpochsAreRefused(before *slot.Map, gids []string) {
 	d.level(5 * time.Second)
 }
 
+// watchMove waits until a slot is moving and the target has received at least arrived slots. Polling could miss that state.
+func (d *deployment) watchMove(target string, arrived int) {
+	d.t.Helper()
+	ctx, seen := context.WithTimeout(d.t.Context(), time.Minute)
+	defer seen()
+	d.arbiter().Follow(ctx, func(m *slot.Map) {
+		if active, moving := countOwners(m); moving > 0 && active[target] >= arrived {
+			seen()
+		}
+	}, nil)
+	if !errors.Is(ctx.Err(), context.Canceled) {
+		d.t.Fatalf("no slot was seen moving to %s: %v", target, ctx.Err())
+	}
+}
+
 // awaitMoving waits until slots are on their way and, in a direction drawn by lot, a little longer.
 func (d *deployment) awaitMoving(tool *child, first int) {
 	d.t.Helper()
-	a := d.arbiter()
-	eventually(d.t, 30*time.Second, "slots are on their way", func() bool {
-		active, moving := d.owners(a)
-		return moving > 0 && active["west"] >= first
-	})
+	d.watchMove("west", first)
 	time.Sleep(time.Duration(rand.IntN(100)) * time.Millisecond)
 }
 
@@ -198,10 +210,7 @@ func TestTheToolIsKilled(t *testing.T) {
 		t.Fatalf("after resume: active %v, on their way %d\n%s", active, moving, resume.text())
 	}
 	tool = d.tool(d.move("failback", "west", "east", "--batch", "8", "--pause", "100ms")...)
-	eventually(t, 30*time.Second, "slots are on their way back", func() bool {
-		active, moving := d.owners(a)
-		return moving > 0 && active["east"] >= 8
-	})
+	d.watchMove("east", 8)
 	tool.kill()
 	abort := d.tool("abort")
 	if code := abort.ended(60 * time.Second); code == 0 || !strings.Contains(abort.text(), "aborted") {
@@ -230,10 +239,7 @@ func TestACoordinatorIsKilledInAHandover(t *testing.T) {
 	l := d.pay(2)
 	for _, way := range [][3]string{{"handover", "east", "west"}, {"failback", "west", "east"}} {
 		tool := d.tool(d.move(way[0], way[1], way[2], "--batch", "16", "--pause", "100ms", "--deadline", "20s")...)
-		eventually(t, 30*time.Second, "slots are on their way", func() bool {
-			_, moving := d.owners(a)
-			return moving > 0
-		})
+		d.watchMove(way[2], 0)
 		time.Sleep(time.Duration(rand.IntN(30)) * time.Millisecond)
 		d.coord["east"].kill() // source first, then target
 		at := l.count()

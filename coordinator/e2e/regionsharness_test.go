@@ -307,6 +307,10 @@ func (d *deployment) owners(a *arbiter.Arbiter) (active map[string]int, onTheWay
 	if err != nil {
 		d.t.Fatal(err)
 	}
+	return countOwners(m)
+}
+
+func countOwners(m *slot.Map) (active map[string]int, onTheWay int) {
 	active = map[string]int{}
 	for n := 0; n < movingSlots; n += 2 {
 		if m[n].Status == slot.Active {

@@ -36,6 +36,13 @@ func onEach(t *testing.T, run func(t *testing.T, url string)) {
 	}
 }
 
+// onEachInTurn is onEach for a test that changes package variables. That test must not be parallel.
+func onEachInTurn(t *testing.T, run func(t *testing.T, url string)) {
+	for name, fresh := range databases {
+		t.Run(name, func(t *testing.T) { run(t, fresh(t)) })
+	}
+}
+
 func open(t testing.TB, url string) *Journal {
 	t.Helper()
 	j, err := Open(context.Background(), url)
@@ -439,8 +446,7 @@ func TestSQLiteSyncsEveryCommit(t *testing.T) {
 
 // Whatever way a page is found in, it is the same page: small windows and small indexes lead through all of them.
 func TestEveryWayOfListingGivesTheSame(t *testing.T) {
-	t.Parallel()
-	onEach(t, func(t *testing.T, url string) {
+	onEachInTurn(t, func(t *testing.T, url string) {
 		j := open(t, url)
 		rows := payments("w", 1200)
 		// Some were decided early and finished late, so that ids and finishing times disagree.

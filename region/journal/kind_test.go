@@ -14,7 +14,7 @@ import (
 // A filter by phase or mode reads the rows it gives and no others, wherever they lie and however few they are: the
 // rows between are not looked at. What is asked of the database shows it, not a clock.
 func TestASparseFilterLooksAtNoOtherRows(t *testing.T) {
-	t.Parallel()
+	// Not parallel: it changes window.
 	for name, fresh := range databases {
 		t.Run(name, func(t *testing.T) {
 			j := open(t, fresh(t))

@@ -45,6 +45,16 @@ func TestAnArbiterThatFillsUpTakesNoNewGlobalTransactions(t *testing.T) {
 		t.Fatalf("empty: %v, %+v", err, p.Usage())
 	}
 	body := []byte(strings.Repeat("x", arbiter.DecisionBytesMax))
+	// etcd updates its size when it flushes, normally on a timer. A physical compaction flushes at once.
+	compact := func() {
+		got, err := cli.Get(ctx, "/")
+		if err == nil {
+			_, err = cli.Compact(ctx, got.Header.Revision, clientv3.WithCompactPhysical())
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
 	var gids []string
 	for i := 0; p.Arbiter() == nil; i++ {
 		gid := fmt.Sprint("g", i)
@@ -53,6 +63,7 @@ func TestAnArbiterThatFillsUpTakesNoNewGlobalTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 		if i%20 == 0 {
+			compact()
 			p.lookAtUsage(ctx)
 		}
 	}
@@ -65,13 +76,7 @@ func TestAnArbiterThatFillsUpTakesNoNewGlobalTransactions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	got, err := cli.Get(ctx, "/")
-	if err == nil {
-		_, err = cli.Compact(ctx, got.Header.Revision, clientv3.WithCompactPhysical())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	compact()
 	for p.Arbiter() != nil {
 		if ctx.Err() != nil {
 			t.Fatalf("there is room again: %v, %+v", p.Arbiter(), p.Usage())
