@@ -70,15 +70,19 @@ compat: test-programs ## fail on changes to the Go API, protobuf, commands or fl
 
 ## Testing
 
-# TESTFLAGS is added to every go test command, for example -json or -run NAME.
+# TESTFLAGS is added to every go test command, for example -json or -failfast.
 TESTFLAGS ?=
 TEST_BIN := $(CURDIR)/bin/test
 # The tests spend much of their time waiting, so more of them run at once than two cores could keep busy.
-GOTEST = LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 3 -parallel 3 -timeout 30m $(TESTFLAGS)
+# GOGC trades memory for less time spent on garbage collection in the many small processes.
+GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 3 -parallel 3 -timeout 30m $(TESTFLAGS)
 # SQLite is C translated to Go. Instrumenting it makes it many times slower and checks none of our code.
 RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
 # The packages whose concurrency matters most.
 RACE := ./coordinator/engine/... ./participants/... ./coordinator/txn/... ./coordinator/store/... ./coordinator/invoke/... ./coordinator/dtmwire/...
+# Long tests in those packages that make test runs without the race detector, which would only slow them down.
+NORACE := TestNothingIsDecidedTwiceOrLost|TestALostRegionLeavesNothingHalfCommitted|TestEachRuleBites|TestSameAsDTM|TestEveryInterleavingKeepsTheMoney|TestManyAtOnceAreAsInSequence|TestStoreOnACluster
+NORACE_PACKAGES = $(sort $(dir $(shell grep -rlwE 'func ($(NORACE))' $(RACE:/...=))))
 # The packages that start whole deployments as processes.
 SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/cmd/bench-failover ./chaos/cmd/lockstep-chaos
 # All packages except those given. The slowest come first, so that no long package runs alone at the end.
@@ -101,11 +105,12 @@ test test-full: devctl
 	@$(MAKE) --no-print-directory lint compat
 	@bin/devctl run -- $(MAKE) --no-print-directory with-servers$(@:test%=%)
 
-# These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each package runs once.
+# These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
 .PHONY: with-servers with-servers-full
 with-servers with-servers-full: export LOCKSTEP_TEST_BASELINE_BIN = $(shell $(GATES) baseline --baseline $(BASELINE))
 with-servers: test-programs
-	@$(RACETEST) -tags servers -short $(RACE)
+	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$' $(RACE)
+	@$(GOTEST) -tags servers -short -run '^($(NORACE))$$' $(NORACE_PACKAGES)
 	@$(GOTEST) -tags servers -short $(call except,$(RACE),-tags servers)
 
 with-servers-full: test-programs
