@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
@@ -21,6 +22,8 @@ const (
 	// pastCapTries is how often one unit more is asked for: one payment may be aborted for another reason.
 	pastCapTries = 3
 )
+
+var errInDoubt = errors.New("the payment is in doubt")
 
 // Overspent is Lost with an operator who accepts an exposure (O3-at-risk). An account spends all that it has in the first region, of
 // which nobody hears; after the loss it spends again at the heir, as far as it is let. When the region has returned, what it lacks is
@@ -81,7 +84,7 @@ func (a *overspent) Effective(ctx context.Context) (Evidence, error) {
 	a.spent = atRiskCap
 	for range pastCapTries {
 		_, paid, err := a.pay(ctx, a.heir(), a.Spender, a.Payee, 1)
-		if err != nil {
+		if err != nil && !errors.Is(err, errInDoubt) { // a refused payment stays in doubt until the region returns
 			return ev, err
 		}
 		if paid {
@@ -144,13 +147,18 @@ func (a *overspent) pay(ctx context.Context, r *proc.Region, from, to string, mi
 	tx := client.Tx{Gid: gid, Branches: workload.Branches(a.e.Deployment, from, to, minor), Options: client.Options{RetryInterval: 100 * time.Millisecond}}
 	op := a.e.Log.Begin(history.Op{Client: a.e.Log.Client(), Kind: history.Execute, Gid: gid, Region: r.Name, From: from, To: to, Amount: minor})
 	var st client.State
+	var doubt error
 	_, err = until(ctx, a.e.wait(20*time.Second), func() (_ Evidence, _ bool, err error) {
 		cctx, cancel := context.WithTimeout(ctx, a.e.wait(workload.AnswerLimit))
 		defer cancel()
 		st, err = c.Execute(cctx, tx, client.Settled)
+		if client.Retryable(err) && strings.Contains(err.Error(), "it is in doubt") {
+			doubt = fmt.Errorf("%w: %w", errInDoubt, err)
+			return Evidence{}, true, nil
+		}
 		return Evidence{What: gid + " is not decided"}, err == nil && (st.Committed() || st.Aborted()), err
 	})
-	if err != nil {
+	if err = errors.Join(err, doubt); err != nil {
 		a.e.Log.End(op, history.Unknown, history.None, err)
 		return gid, false, err
 	}

@@ -310,6 +310,8 @@ func codeOf(c txn.Code) codes.Code {
 		return codes.FailedPrecondition
 	case txn.CodeMismatch, txn.CodeDuplicateStep:
 		return codes.AlreadyExists
+	case txn.CodeInDoubt:
+		return codes.Unavailable
 	}
 	return codes.Unknown
 }

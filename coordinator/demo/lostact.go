@@ -269,10 +269,13 @@ func (d *demo) bringBack(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("the return of %s is not worked off: %w", l.region.name, err)
 	}
-	open, err := d.inDoubt(ctx)
-	if err == nil && len(open) > 0 {
-		err = fmt.Errorf("%d transactions are still in doubt after the return of %s, such as %s", len(open), l.region.name, open[0])
-	}
+	err = d.poll(ctx, quietLimit, 200*time.Millisecond, func() (bool, error) { // withheld aborts follow the recovery
+		open, err := d.inDoubt(ctx)
+		if err == nil && len(open) > 0 {
+			err = fmt.Errorf("%d transactions are still in doubt after the return of %s, such as %s", len(open), l.region.name, open[0])
+		}
+		return err == nil, err
+	})
 	if err != nil {
 		return err
 	}

@@ -157,6 +157,9 @@ func refusal(e *txn.Error, v verb) error {
 	failure := func(format string, args ...any) error {
 		return &Fault{Kind: FaultFailure, Text: fmt.Sprintf(format, args...)}
 	}
+	if e.Code == txn.CodeInDoubt {
+		return &Fault{Kind: FaultUnavailable, Text: e.Error(), RetryAfter: time.Second}
+	}
 	if e.Code == txn.CodeInvalid {
 		if e.Gid == "" {
 			return &Fault{Kind: FaultInvalid, Text: e.Text}
@@ -195,7 +198,7 @@ func refusal(e *txn.Error, v verb) error {
 		switch e.Code {
 		case txn.CodeDuplicateStep:
 			return &Fault{Kind: FaultDuplicate, Text: "storage: UniqueKeyConflict: " + e.Text}
-		case txn.CodePhase, txn.CodeNotFound, txn.CodeMismatch, txn.CodeStaleEpoch, txn.CodeIncomplete, txn.CodeInvalid:
+		case txn.CodePhase, txn.CodeNotFound, txn.CodeMismatch, txn.CodeStaleEpoch, txn.CodeIncomplete, txn.CodeInvalid, txn.CodeInDoubt:
 			return &Fault{Kind: FaultNotFound, Text: fmt.Sprintf("no trans with gid: %s status: prepared found", e.Gid)}
 		}
 	case verbForceStop:

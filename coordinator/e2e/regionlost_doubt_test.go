@@ -327,8 +327,8 @@ func (d *deployment) endsByDurability(all map[string]held) {
 		},
 	}
 	for name, ask := range asks {
-		_, err := stubborn(func(ctx context.Context) (client.State, error) { return ask(ctx, all["decided"].tx.Gid) })
-		if err == nil || !strings.Contains(err.Error(), "lockstep tx resolve") {
+		_, err := ask(t.Context(), all["decided"].tx.Gid)
+		if !client.Retryable(err) || !strings.Contains(err.Error(), "lockstep tx resolve") {
 			t.Errorf("a client's %s of one in doubt: %v", name, err)
 		}
 	}

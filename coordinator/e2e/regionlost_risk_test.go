@@ -133,9 +133,9 @@ func TestNoAccountOfALostRegionGoesFurtherThanItsPolicy(t *testing.T) {
 		return c.Abort(ctx, kept.aborts.tx.Gid, "enough", client.Settled)
 	}), false, "")
 	must(pay("west", "free-again", kept.aborts.from, spent, client.Global), true, "")
-	must(pay("west", "again", block, 1, client.Regional), false, "lost")
+	d.wantInDoubt(d.payment("again", block, block, d.accounts.west[0], 1), "account_at_risk")
 	must(pay("west", "again", capped, 30, client.Regional), true, "")
-	must(pay("west", "more", capped, 30, client.Regional), false, "lost")
+	d.wantInDoubt(d.payment("more", capped, capped, d.accounts.west[0], 30), "account_at_risk")
 	must(pay("west", "again", allowed, 60, client.Regional), true, "")
 	if n := d.money("west", global); n != opened-spent-10 {
 		t.Errorf("the account whose debits are all global has %d, not %d", n, opened-spent-10)

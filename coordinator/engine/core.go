@@ -77,6 +77,9 @@ type Core struct {
 	shed    string           // why begins are refused; "" while they are not
 	global  error            // why begins of global durability are refused; nil while they are not
 	out     Output
+
+	// recovering reports whether a failed region may have unknown decisions in a slot. It is nil without regions.
+	recovering func(n int) bool
 }
 
 // heldSlot is a slot that this process holds or is about to hold.
@@ -103,6 +106,8 @@ type heldSlot struct {
 	held       []*entry
 	// settling holds the requests whose answers a reload will give.
 	settling []*pending
+	// withheld: the slot may have transactions whose abort is withheld.
+	withheld bool
 }
 
 // entry is one transaction in memory.
@@ -350,7 +355,11 @@ func (c *Core) Found(at int64, p *pending, tx *record.Tx) {
 		p.finish(answer{reply: rep, err: differs(&tx.State, &ev.Tx.State)})
 		return
 	}
-	_, _, err := txn.Step(tx.State, stamp(p.req.Event, at, hs.epoch))
+	state := tx.State
+	if tx.Trimmed {
+		state.Digest = digestOf(p.req.Event) // the original is gone; a repeat must still get the outcome
+	}
+	_, _, err := txn.Step(state, stamp(p.req.Event, at, hs.epoch))
 	if p.req.Resent && answered(p.req.Event, &tx.State) {
 		err = nil
 	}
@@ -395,6 +404,9 @@ func (c *Core) admit(mode txn.Mode, ev txn.Event) error {
 // step runs one event through the transaction and books what follows. p is nil for events that nobody waits for.
 func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	before := e.tx.State.Phase
+	if before == txn.PhaseRunning && c.isRecovering(e.slot.n) {
+		ev = duringRecovery(ev)
+	}
 	t := trace(&e.tx.State, ev)
 	next, effects, err := txn.Step(e.tx.State, ev)
 	bent(&next)
@@ -412,6 +424,9 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 		e.waiting = append(e.waiting, p)
 	}
 	c.perform(at, e, effects)
+	if next.AbortWithheld() {
+		c.withhold(e)
+	}
 }
 
 // refuse answers with an error. Where it speaks of a state that is not durable yet, it waits for that: a refusal

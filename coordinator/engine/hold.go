@@ -59,6 +59,7 @@ func (c *Core) reloaded(at int64, hs *heldSlot, tx *record.Tx) *entry {
 	}
 	given(&e.tx.State)
 	hs.txs[e.tx.State.Gid] = e
+	hs.withheld = hs.withheld || e.tx.State.AbortWithheld()
 	c.live++
 	switch {
 	case e.tx.State.Phase.Decided() && e.tx.Decision.Seq == 0:

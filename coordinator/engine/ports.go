@@ -202,6 +202,8 @@ type Call struct {
 	Account      string
 	AccountSlot  int
 	AccountEpoch uint64
+	// Promoted: the call goes to a replica that a failover promoted. Whoever resolves the call's address sets it.
+	Promoted bool
 	// Global: the transaction's commit point is the arbiter.
 	Global bool
 	// Results of earlier branches that this one asked for, by branch id.

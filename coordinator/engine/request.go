@@ -195,6 +195,17 @@ func stamp(ev txn.Event, at int64, epoch uint64) txn.Event {
 	return ev
 }
 
+// digestOf returns the digest of the request body that an event carries, if any.
+func digestOf(ev txn.Event) string {
+	switch e := ev.(type) {
+	case txn.Prepare:
+		return e.Spec.Digest
+	case txn.Execute:
+		return e.Spec.Digest
+	}
+	return ""
+}
+
 // Begins says that an event creates the transaction where it is absent: limits on begins count these.
 func Begins(ev txn.Event) bool {
 	_, ok := begins(ev)

@@ -150,6 +150,9 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 		changed: make(chan struct{}), claims: make(chan []int, slot.Count), lifetime: context.Background(), done: make(chan struct{}),
 	}
 	r.core = NewCore(cfg.Self.ID, cfg.Limits, r.known)
+	if cfg.Regions != nil {
+		r.core.recovering = r.recovering
+	}
 	r.inbox.signal = make(chan struct{}, 1)
 	return r
 }
@@ -227,6 +230,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	g.Go(func() error { return r.own(ctx, gctx) })
 	if r.regions != nil {
 		g.Go(func() error { r.adoptions(gctx); return nil })
+		g.Go(func() error { r.releaseAborts(gctx); return nil })
 	}
 	g.Go(func() error { r.sample(gctx); return nil })
 	g.Go(func() error {

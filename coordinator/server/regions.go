@@ -200,6 +200,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
 	g.Go(func() error { s.forgetDecisions(ctx); return nil })
 	g.Go(func() error { s.findDoubts(ctx); return nil })
+	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner); return nil })
 }
 
 // RegionStatus is what GET /v1/region/status answers.

@@ -136,7 +136,7 @@ func (w *work) advance() {
 		w.startQuery()
 	case PhaseRunning:
 		if w.timedOut() {
-			w.decide(false, w.timeoutReason())
+			w.giveUp(w.timeoutReason())
 			return
 		}
 		w.startForward()
@@ -318,6 +318,8 @@ func (w *work) reply(e Reply) {
 func (w *work) forwardReply(i int, one *OpState, e Reply) {
 	b := &w.s.Branches[i]
 	refused := e.Outcome == Refused && w.s.Phase == PhaseRunning
+	// A promoted replica may refuse a try that succeeded in the failed region. Any other refusal proves that nobody committed.
+	inconclusive := refused && e.Promoted && w.mayBeDecidedElsewhere()
 	w.settle(one, e, b.ID)
 	switch {
 	case e.Outcome == Done:
@@ -332,20 +334,25 @@ func (w *work) forwardReply(i int, one *OpState, e Reply) {
 			w.touch()
 			w.emit(Save{})
 		}
-	case e.Outcome == Refused:
+	case e.Outcome == Refused && !inconclusive:
 		one.Status = OpRefused
 	case e.Outcome == Unknown || e.Outcome == Ongoing:
 		w.s.Retries++
 		w.touch()
 		w.emit(Note{})
 	}
-	if w.s.Phase == PhaseRunning && !w.s.halted() {
-		if refused {
-			w.decide(false, fmt.Sprintf("url:%s return failed: %s", b.Try, Clip(e.Text)))
-			return
+	if refused && (!w.s.halted() || w.s.AbortWithheld()) {
+		reason := fmt.Sprintf("url:%s return failed: %s", b.Try, Clip(e.Text))
+		if inconclusive {
+			w.giveUp(reason)
+		} else {
+			w.decide(false, reason)
 		}
+		return
+	}
+	if w.s.Phase == PhaseRunning && !w.s.halted() {
 		if n := w.s.Opt.RetryLimit; n > 0 && w.s.Retries > n && one.Status == OpPending && e.Outcome != Deferred && e.Outcome != Stale {
-			w.decide(false, fmt.Sprintf("RetryCount is greater than RetryLimit, RetryLimit: %d", n))
+			w.giveUp(fmt.Sprintf("RetryCount is greater than RetryLimit, RetryLimit: %d", n))
 			return
 		}
 	}

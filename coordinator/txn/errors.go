@@ -20,6 +20,8 @@ const (
 	CodeStaleEpoch
 	// CodeIncomplete: it is committed without branches that a record from elsewhere has (ADR 9).
 	CodeIncomplete
+	// CodeInDoubt: a failed region may have decided the transaction. The client repeats the same request later.
+	CodeInDoubt
 )
 
 func (c Code) String() string {
@@ -38,6 +40,8 @@ func (c Code) String() string {
 		return "stale_epoch"
 	case CodeIncomplete:
 		return "incomplete"
+	case CodeInDoubt:
+		return "in_doubt"
 	}
 	return fmt.Sprintf("code(%d)", uint8(c))
 }

@@ -91,6 +91,8 @@ type Stop struct {
 type Retry struct {
 	At    int64
 	Epoch uint64
+	// Recovering: the slot was taken by force, and the failed region has not handed over its decisions yet.
+	Recovering bool
 }
 
 // Reply is what is known after a branch call.
@@ -108,12 +110,18 @@ type Reply struct {
 	Result []byte
 	// RetryAfterMillis is when a Deferred call should be tried again.
 	RetryAfterMillis int64
+	// Recovering: the slot was taken by force, and the failed region has not handed over its decisions yet.
+	Recovering bool
+	// Promoted: the answer came from a replica that a failover promoted, which may not know an earlier try.
+	Promoted bool
 }
 
 // Tick says what time it is. Timeouts and retries come due by it alone.
 type Tick struct {
 	At    int64
 	Epoch uint64
+	// Recovering: the slot was taken by force, and the failed region has not handed over its decisions yet.
+	Recovering bool
 }
 
 func (Prepare) isEvent()      {}

@@ -42,13 +42,13 @@ func Step(s State, ev Event) (State, []Effect, error) {
 		w.at, w.epoch = e.At, e.Epoch
 		err = w.stop()
 	case Retry:
-		w.at, w.epoch = e.At, e.Epoch
+		w.at, w.epoch, w.recovering = e.At, e.Epoch, e.Recovering
 		err = w.retry()
 	case Reply:
-		w.at, w.epoch = e.At, e.Epoch
+		w.at, w.epoch, w.recovering = e.At, e.Epoch, e.Recovering
 		w.reply(e)
 	case Tick:
-		w.at, w.epoch = e.At, e.Epoch
+		w.at, w.epoch, w.recovering = e.At, e.Epoch, e.Recovering
 		w.tick()
 	}
 	if err != nil {
@@ -64,6 +64,8 @@ type work struct {
 	epoch   uint64
 	owned   bool // w.s.Branches is our own copy
 	effects []Effect
+
+	recovering bool // see Tick.Recovering
 }
 
 func (w *work) emit(e ...Effect) { w.effects = append(w.effects, e...) }
@@ -117,14 +119,17 @@ func (w *work) prepare(e Prepare) error {
 		return nil
 	case w.s.Mode != e.Spec.Mode:
 		return w.s.refuse(CodeMismatch, "it was begun as %s, not as %s: use another gid", w.s.Mode, e.Spec.Mode)
+	case w.s.InDoubt:
+		return w.s.refuseDoubt("prepared again")
+	case e.Spec.Digest != "" && w.s.reconstructed():
+		w.emit(Answer{Accepted})
+		return nil
 	case e.Spec.Digest != w.s.Digest:
 		return w.s.refuse(CodeMismatch, "its idempotency key was used with another body: use another key")
-	case w.s.Mode == ModeWorkflow && !w.s.InDoubt:
+	case w.s.Mode == ModeWorkflow:
 		// prepareWorkflow returns the existing one in whatever status.
 		w.emit(Answer{Accepted})
 		return nil
-	case w.s.InDoubt:
-		return w.s.refuseDoubt("prepared again")
 	case w.s.Phase == PhasePrepared && !w.s.Stopped:
 		w.emit(Answer{Accepted})
 		return nil
@@ -326,7 +331,8 @@ func (w *work) execute(e Execute) error {
 		return w.s.refuseDoubt("executed")
 	}
 	if w.s.Phase != PhaseNone {
-		if w.s.Mode != e.Spec.Mode || w.s.Digest != e.Spec.Digest || w.s.Digest == "" {
+		repeat := w.s.Digest != "" && w.s.Digest == e.Spec.Digest || w.s.reconstructed()
+		if w.s.Mode != e.Spec.Mode || !repeat {
 			return w.s.refuse(CodeMismatch, "the gid or idempotency key was used with another body: use another")
 		}
 		w.emit(Answer{Accepted})
@@ -436,7 +442,11 @@ func (w *work) resolve(e Resolve) error {
 
 // refuseDoubt refuses what a client asks of a transaction in doubt.
 func (s *State) refuseDoubt(what string) error {
-	return s.refuse(CodePhase, "it is in doubt since its region was lost, and cannot be %s; it ends when the region returns or an operator resolves it: lockstep tx resolve", what)
+	if s.AbortWithheld() {
+		return s.refuse(CodeInDoubt, "it is in doubt: a failed region may have committed it, and it cannot commit here (%s); repeat the same request later. "+
+			"It ends when the region returns or an operator runs lockstep tx resolve", s.Reason)
+	}
+	return s.refuse(CodeInDoubt, "it is in doubt since its region was lost, and cannot be %s; it ends when the region returns or an operator resolves it: lockstep tx resolve", what)
 }
 
 func (w *work) stop() error {

@@ -261,6 +261,7 @@ func (p *Place) Resolve(c *engine.Call) (*engine.Call, error) {
 	}
 	at := *c
 	at.URL, at.AccountSlot, at.AccountEpoch = t.URL, t.Slot, uint64(t.Epoch)
+	at.Promoted = t.Participant != nil && m[t.Slot].Forced() && t.Participant.EffectivePlacement() == registry.Replicated
 	if path, posts := fromRecord(c, &t); posts && m[t.Slot].Forced() {
 		at.URL, at.OpWord = path, applier.OpWord
 	}

@@ -133,16 +133,18 @@ func refused(w http.ResponseWriter, gid string, err error) {
 	var te *txn.Error
 	switch {
 	case errors.As(err, &te):
-		code := http.StatusConflict
+		code, kind := http.StatusConflict, te.Code
 		next := "lockstep tx show " + word(gid)
 		switch te.Code {
 		case txn.CodeNotFound:
 			code, next = http.StatusNotFound, "lockstep tx list"
 		case txn.CodeInvalid:
 			code, next = http.StatusBadRequest, "lockstep tx list"
+		case txn.CodeInDoubt:
+			kind = txn.CodePhase // an operator resolves it instead of retrying
 		case txn.CodePhase, txn.CodeMismatch, txn.CodeDuplicateStep, txn.CodeStaleEpoch, txn.CodeIncomplete:
 		}
-		writeError(w, code, &Error{Code: te.Code.String(), Text: te.Error(), Next: next})
+		writeError(w, code, &Error{Code: kind.String(), Text: te.Error(), Next: next})
 	default:
 		writeError(w, http.StatusServiceUnavailable, &Error{Code: "unavailable", Text: err.Error(), Next: "lockstep status"})
 	}

@@ -148,7 +148,7 @@ const (
 )
 
 // SettlePath is where a participant ends a try by its name. It takes a POST, and a call without a payload is a GET: so there is one.
-const SettlePath = "/lockstep/settle"
+const SettlePath = txn.SettlePath
 
 // BranchOf is the branch of a try whose record is lost: it is ended by its name.
 func BranchOf(t Try) txn.Branch {

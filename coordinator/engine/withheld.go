@@ -1,0 +1,95 @@
+package engine
+
+import (
+	"context"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+// This file keeps the transactions whose abort waits for a failed region's recovery; see txn.State.AbortWithheld.
+
+// recovering may lag behind the arbiter. That only delays aborts: a slot is held after its failover is known.
+func (r *Runner) recovering(n int) bool {
+	owner, _ := r.owner(n)
+	return owner.Lost != 0
+}
+
+func (c *Core) isRecovering(n int) bool { return c.recovering != nil && c.recovering(n) }
+
+// duringRecovery marks the events that can make a running transaction give up.
+func duringRecovery(ev txn.Event) txn.Event {
+	switch e := ev.(type) {
+	case txn.Reply:
+		e.Recovering = true
+		return e
+	case txn.Tick:
+		e.Recovering = true
+		return e
+	case txn.Retry:
+		e.Recovering = true
+		return e
+	}
+	return ev
+}
+
+// withhold answers the waiting clients with "in doubt" once that state is durable.
+func (c *Core) withhold(e *entry) {
+	e.slot.withheld = true
+	for _, p := range e.waiting {
+		c.refuse(e, p, e.tx.State.InDoubtError())
+	}
+	e.waiting = nil
+}
+
+// releaseAborts aborts the withheld transactions of recovered slots. A decision of the failed region would have ended them by now.
+func (c *Core) releaseAborts(at int64) {
+	for n, hs := range c.slots {
+		if hs == nil || !hs.withheld || !hs.ready || hs.still || c.isRecovering(n) {
+			continue
+		}
+		hs.withheld = false
+		for _, e := range hs.txs {
+			if e.tx.State.AbortWithheld() {
+				c.step(at, e, txn.Resolve{At: at, Epoch: hs.epoch, Reason: e.tx.State.Reason}, nil)
+			}
+		}
+	}
+}
+
+// releaseAborts follows the recovery of slots until ctx ends. The ticker covers slots that are loaded after their recovery.
+func (r *Runner) releaseAborts(ctx context.Context) {
+	tick := time.NewTicker(time.Second)
+	defer tick.Stop()
+	for {
+		changed := r.regions.Changed()
+		r.inbox.put(do((*Core).releaseAborts))
+		select {
+		case <-changed:
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// Withheld returns the branches, which are read-only, of this process's transactions whose abort is withheld.
+func (r *Runner) Withheld(ctx context.Context) (map[txn.Gid][]txn.Branch, error) {
+	out := map[txn.Gid][]txn.Branch{}
+	err := r.Ask(ctx, func(c *Core, _ int64) {
+		for _, hs := range c.slots {
+			if hs == nil || !hs.withheld {
+				continue
+			}
+			for gid, e := range hs.txs {
+				if e.tx.State.AbortWithheld() {
+					out[gid] = e.tx.State.Branches
+				}
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}

@@ -1,0 +1,41 @@
+package txn
+
+import (
+	"slices"
+	"strings"
+)
+
+// This file has the rules for transactions that a failed region may have decided (ADR 9).
+
+// SettlePath ends the address of a branch that is known only from a participant's barrier.
+const SettlePath = "/lockstep/settle"
+
+// reconstructed reports whether the transaction was rebuilt from its participants. There is no request to compare a repeat with.
+func (s *State) reconstructed() bool {
+	return s.Digest == "" && slices.ContainsFunc(s.Branches, func(b Branch) bool { return strings.HasSuffix(b.Confirm, SettlePath) })
+}
+
+// AbortWithheld reports whether the transaction failed here but is in doubt, because a failed region may have committed it.
+// Reason then says why it failed.
+func (s *State) AbortWithheld() bool { return s.InDoubt && s.Reason != "" }
+
+// InDoubtError returns the answer for clients that wait for a transaction in doubt.
+func (s *State) InDoubtError() error { return s.refuseDoubt("decided") }
+
+// mayBeDecidedElsewhere reports whether a running transaction may repeat one whose decision was not replicated.
+// A global decision would be in the arbiter.
+func (w *work) mayBeDecidedElsewhere() bool {
+	return w.recovering && w.s.Mode == ModeTCC && w.s.Opt.Durability == Regional
+}
+
+// giveUp ends phase one without proof that the transaction was never committed.
+func (w *work) giveUp(reason string) {
+	switch {
+	case !w.mayBeDecidedElsewhere():
+		w.decide(false, reason)
+	case !w.s.InDoubt:
+		w.s.InDoubt, w.s.Reason = true, reason
+		w.touch()
+		w.emit(Save{})
+	}
+}
