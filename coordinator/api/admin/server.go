@@ -75,6 +75,7 @@ func (s *Server) Handler() http.Handler {
 	mux.HandleFunc("POST /v1/transaction/retry", s.act("retry", txn.Retry{}))
 	mux.HandleFunc("POST /v1/transaction/stop", s.act("stop", txn.Stop{}))
 	mux.HandleFunc("POST /v1/transaction/resolve", s.resolve)
+	mux.HandleFunc("GET /v1/transaction/resolvable", s.previewResolve)
 	mux.HandleFunc("POST /v1/adopt", s.adopt)
 	mux.HandleFunc("GET /v1/status", s.status)
 	mux.HandleFunc("GET /v1/slots", s.slots)

@@ -18,7 +18,7 @@ type txCmd struct {
 	Retry txRetryCmd `cmd:"" help:"Make everything that a transaction owes due now; undoes a stop."`
 	Stop  txStopCmd  `cmd:"" help:"Stop a transaction: its decision stays, nothing is called until a retry."`
 
-	Resolve txResolveCmd `cmd:"" help:"End a transaction in doubt on your word, or take over one that a lost region had committed."`
+	Resolve txResolveCmd `cmd:"" help:"Decide transactions that are in doubt, or take over those that a failed region committed."`
 }
 
 type txListCmd struct {
@@ -229,27 +229,6 @@ type txStopCmd struct {
 
 // Run stops one transaction.
 func (c *txStopCmd) Run(e *env) error { return c.act(e, "stop", c.Gid) }
-
-type txResolveCmd struct {
-	target
-	Gid    string `arg:"" help:"The transaction."`
-	Commit bool   `help:"It takes effect." xor:"decision" required:""`
-	Abort  bool   `help:"It takes no effect." xor:"decision" required:""`
-	Reason string `help:"On whose word, for the audit: a ticket, a name." required:"" placeholder:"TEXT"`
-}
-
-// Run resolves one transaction.
-func (c *txResolveCmd) Run(e *env) error {
-	decision := "abort"
-	if c.Commit {
-		decision = "commit"
-	}
-	var t admin.Transaction
-	if err := c.post(e, "/v1/transaction/resolve", url.Values{"gid": {c.Gid}, "decision": {decision}, "reason": {c.Reason}}, nil, &t); err != nil {
-		return err
-	}
-	return c.show(e, &t)
-}
 
 func (c *target) act(e *env, act, gid string) error {
 	var t admin.Transaction

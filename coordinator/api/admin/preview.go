@@ -1,0 +1,51 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+// previewResolve returns the transaction that resolve would act on, or the refusal that resolve would give. It changes nothing.
+// It has its own route, because an older coordinator would ignore a dry-run parameter and resolve the transaction.
+func (s *Server) previewResolve(w http.ResponseWriter, r *http.Request) {
+	gid, ok := s.gidOf(w, r)
+	if !ok {
+		return
+	}
+	decision := r.URL.Query().Get("decision")
+	if decision != "commit" && decision != "abort" {
+		writeError(w, http.StatusBadRequest, &Error{Code: "invalid", Text: "decision: must be commit or abort", Next: "lockstep tx resolve --help"})
+		return
+	}
+	rep, err := s.resolvable(r.Context(), txn.Gid(gid), decision == "commit")
+	if err != nil {
+		refused(w, gid, err)
+		return
+	}
+	write(w, http.StatusOK, ViewOf(&rep, true))
+}
+
+func (s *Server) resolvable(ctx context.Context, gid txn.Gid, commit bool) (engine.Reply, error) {
+	rep, err := s.Engine.Do(ctx, engine.Request{Gid: gid, Want: engine.WantAccepted})
+	if err != nil {
+		return rep, err
+	}
+	if commit && s.Late != nil {
+		if err := s.contradicted(ctx, gid); err != nil {
+			return rep, err
+		}
+		late, err := s.Late.Record(ctx, gid)
+		if err != nil {
+			return rep, err
+		}
+		if rep.State.Phase == txn.PhaseNone && late != nil && late.State.Phase.Commit() {
+			return engine.Reply{State: late.State}, nil
+		}
+	}
+	rep.State.Gid = gid
+	_, _, err = txn.Step(rep.State, txn.Resolve{Commit: commit, Reason: "dry run"})
+	return rep, err
+}

@@ -1,0 +1,70 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+)
+
+type txResolveCmd struct {
+	target
+	Gid    []string `arg:"" sep:"none" help:"The transactions. Each is resolved separately; a failure does not stop the others."`
+	Commit bool     `help:"Commit them." xor:"decision" required:""`
+	Abort  bool     `help:"Abort them." xor:"decision" required:""`
+	Reason string   `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
+	DryRun bool     `help:"Check that each transaction can take this decision, and change nothing."`
+}
+
+// Run resolves the transactions. It shows a single one in full, and otherwise one line for each.
+func (c *txResolveCmd) Run(e *env) error {
+	if len(c.Gid) == 1 && !c.DryRun {
+		t, err := c.resolve(e, c.Gid[0])
+		if err != nil {
+			return err
+		}
+		return c.show(e, t)
+	}
+	var failed []error
+	for _, gid := range c.Gid {
+		t, err := c.resolve(e, gid)
+		if err != nil {
+			failed = append(failed, fmt.Errorf("%s: %w", shown(gid), err))
+		} else if err := c.report(e, t); err != nil {
+			return err
+		}
+	}
+	if len(failed) > 0 {
+		return fmt.Errorf("%d of %d transactions failed:\n%w", len(failed), len(c.Gid), errors.Join(failed...))
+	}
+	return nil
+}
+
+func (c *txResolveCmd) decision() string {
+	if c.Commit {
+		return "commit"
+	}
+	return "abort"
+}
+
+func (c *txResolveCmd) resolve(e *env, gid string) (*admin.Transaction, error) {
+	t, q := &admin.Transaction{}, url.Values{"gid": {gid}, "decision": {c.decision()}, "reason": {c.Reason}}
+	if c.DryRun {
+		return t, c.get(e, "/v1/transaction/resolvable", q, t)
+	}
+	return t, c.post(e, "/v1/transaction/resolve", q, nil, t)
+}
+
+func (c *txResolveCmd) report(e *env, t *admin.Transaction) error {
+	if p := c.printer(e); p.json {
+		t.Next = c.pasteable(t.Next)
+		return p.line(t)
+	}
+	line := t.Gid + ": " + t.Status
+	if c.DryRun {
+		line += "; would " + c.decision()
+	}
+	_, err := fmt.Fprintln(e.out, shown(line))
+	return err
+}
