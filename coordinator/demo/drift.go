@@ -149,7 +149,11 @@ func (d *demo) compare(ctx context.Context, what string) ([]finding, error) {
 
 // look runs `lockstep drift run` or verify once.
 func (d *demo) look(ctx context.Context, what string, settle, since time.Duration) ([]finding, error) {
-	out, err := d.lockstep(ctx, "drift", what, "--context", d.world.context, "-o", "json", "--settle", settle.String(), "--since", since.String())
+	args := []string{"drift", what, "--context", d.world.context, "-o", "json", "--settle", settle.String(), "--since", since.String()}
+	if what == "verify" {
+		args = append(args, "--registered-only") // the shop runs in one region and is not registered
+	}
+	out, err := d.lockstep(ctx, args...)
 	if err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, out)
 	}

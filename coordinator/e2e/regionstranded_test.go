@@ -35,10 +35,10 @@ func (d *deployment) unadopted() (slots int) {
 func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
 	d := newDeployment(t)
 	d.level(20 * time.Second)
-	tool := d.tool(d.move("handover", "east", "west", "--batch", "1", "--pause", "50ms")...)
+	tool := d.tool(d.move("handover", "east", "west", "--batch", "1", "--pause", "50ms", "--accounts-wait", "1s")...)
 	d.awaitMoving(tool, 2)
 	d.purse["west"].kill()
-	if code := tool.ended(120 * time.Second); code != 0 {
+	if code := tool.ended(120 * time.Second); code != 1 || !strings.Contains(tool.text(), "are unusable in west") {
 		t.Fatalf("the handover ended with %d:\n%s", code, tool.text())
 	}
 	eventually(t, 30*time.Second, "west says that accounts did not come", func() bool { return d.unadopted() > 0 })

@@ -313,23 +313,28 @@ func (r *Runner) adoptions(ctx context.Context) {
 			}
 			moves = append(moves, Move{n, o})
 		}
-		var failed []int
+		status := AdoptionStatus{Adopted: make(map[int]slot.Epoch, len(r.AdoptionStatus().Adopted)), Failed: map[int]string{}}
 		for _, part := range adoptionParts(moves) {
-			if err := r.regions.Adopt(ctx, part); err != nil {
-				if ctx.Err() == nil {
-					r.cfg.Log.Warn("accounts were not adopted yet; trying again", "slots", len(part), "first", part[0].Slot, "err", err)
-				}
-				for _, m := range part {
-					failed = append(failed, m.Slot)
-				}
-				continue
-			}
+			err := r.regions.Adopt(ctx, part)
 			for _, m := range part {
-				done[m.Slot] = at{m.Owner.Epoch, atLoss(m.Owner, losses)}
+				if cause := adoptionFailure(err, m.Slot); cause != nil {
+					status.Failed[m.Slot] = cause.Error()
+				} else {
+					done[m.Slot] = at{m.Owner.Epoch, atLoss(m.Owner, losses)}
+				}
 			}
-			r.cfg.Log.Info("accounts adopted", "slots", len(part), "first", part[0].Slot)
+			if err == nil {
+				r.cfg.Log.Info("accounts adopted", "slots", len(part), "first", part[0].Slot)
+			} else if ctx.Err() == nil {
+				r.cfg.Log.Warn("accounts were not adopted yet; trying again", "slots", len(part), "first", part[0].Slot, "err", err)
+			}
 		}
-		r.unadopted.Store(&failed)
+		for n := range done {
+			if done[n].epoch != 0 && r.holds(n) {
+				status.Adopted[n] = done[n].epoch
+			}
+		}
+		r.adoption.Store(&status)
 		changed := r.changedChan()
 		select {
 		case <-tick.C:
@@ -343,10 +348,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 // Unadopted gives the slots held here whose accounts could not all be adopted when that was last tried: a participant, or the region
 // that released them, does not answer. Payments of these accounts wait.
 func (r *Runner) Unadopted() []int {
-	if list := r.unadopted.Load(); list != nil {
-		return *list
-	}
-	return nil
+	return slices.Sorted(maps.Keys(r.AdoptionStatus().Failed))
 }
 
 // forcedAtOnce bounds the slots that are adopted by force together: nothing is brought with them.

@@ -132,7 +132,7 @@ type Runner struct {
 	stopping             atomic.Bool
 	saidEmpty            atomic.Int64 // unix seconds
 	journalAway          atomic.Int64 // unix milliseconds: until then no takeover asks the journal again
-	unadopted            atomic.Pointer[[]int]
+	adoption             atomic.Pointer[AdoptionStatus]
 	wanted               [slot.Count]atomic.Int32 // requests that wait for a slot to have a holder
 	shedding             atomic.Bool
 	building, buildAgain atomic.Bool

@@ -264,6 +264,9 @@ func (s *Server) caughtUp(ctx context.Context, m engine.Move) error {
 			return fmt.Errorf("%w: slot %d has no seal", errBehind, n)
 		}
 		if have := s.regions.applier.Have(lost, n); have < o.Seal.Seq {
+			if stuck := s.regions.applier.Stuck(); stuck != "" {
+				return fmt.Errorf("%w: %s", errBehind, stuck)
+			}
 			return fmt.Errorf("%w: of slot %d events up to %d are applied, its seal is %d", errBehind, n, have, o.Seal.Seq)
 		}
 	}

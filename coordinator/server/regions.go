@@ -243,6 +243,10 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		admin.AuditOf(ctx, s.log, act, err, args...)
 	}}).Mount(mux)
 	mux.HandleFunc("GET /v1/region/holds", s.serveHolds)
+	mux.HandleFunc("GET /v1/region/accounts", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(s.runner.AdoptionStatus()) // fails only if the caller has disconnected
+	})
 	mux.HandleFunc("POST /v1/region/unstop", serveUnstop(r.place.Deployment(), r.replica.Unstop, s.log))
 	mux.HandleFunc("GET /v1/region/status", func(w http.ResponseWriter, _ *http.Request) {
 		st := RegionStatus{Status: r.replica.Status(), Member: s.member.ID, Version: s.version, NowMillis: time.Now().UnixMilli(), Slots: map[slot.Status]int{}, ArbiterMillis: -1, Applied: r.applier.Applied(), ApplyLag: r.applier.Lag(), ApplyStuck: r.applier.Stuck()}

@@ -299,6 +299,7 @@ type effect struct {
 	done   bool
 	tries  int
 	again  time.Time
+	answer string // to the last call
 }
 
 // pending is one event whose effects are not all applied.
@@ -371,6 +372,12 @@ func (a *Applier) complain(w *work) {
 		if e.call != nil {
 			where = "not taken at " + e.call.URL
 		}
+		if b.Account != "" {
+			where += ", account " + b.Account
+		}
+		if e.answer != "" {
+			where += ": " + e.answer
+		}
 		a.setStuck(w.at, fmt.Sprintf("the effect of %s, branch %s, %s", e.tx.State.Gid, b.ID, where))
 		a.cfg.Log.Warn("an effect is not applied to the copy; it is tried again", "gid", e.tx.State.Gid, "branch", b.ID, "url", b.Confirm,
 			"registered", e.call != nil, "origin", w.at[0], "slot", w.at[1], "events behind it", len(w.window)-1)
@@ -439,6 +446,9 @@ func (a *Applier) call(ctx context.Context, w *work) {
 			}
 			wg.Add(1)
 			a.cfg.Invoker.Start(e.call, func(r engine.CallResult) {
+				if r.Outcome != txn.Deferred {
+					e.answer = txn.Clip(r.Text)
+				}
 				if r.Outcome == txn.Done {
 					e.done = true
 					a.total.Add(1)

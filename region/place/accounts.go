@@ -96,7 +96,9 @@ func (p *Place) adoptAll(ctx context.Context, part *registry.Participant, moves 
 			continue
 		}
 		g.Go(func() error {
-			errs.note(p.adopt(ctx, part, m), "participant %s, slot %d", part.Name, m.Slot)
+			if err := p.adopt(ctx, part, m); err != nil {
+				errs.note(&engine.AdoptionError{Participant: part.Name, Slot: m.Slot, Err: err}, "handover")
+			}
 			return nil
 		})
 	}

@@ -307,7 +307,7 @@ func (p *Place) adoptForced(ctx context.Context, part *registry.Participant, mov
 			err = p.cfg.CaughtUp(ctx, m)
 		}
 		if err != nil {
-			late = append(late, fmt.Errorf("slot %d: %w", m.Slot, err))
+			late = append(late, &engine.AdoptionError{Participant: part.Name, Slot: m.Slot, Err: err})
 			continue
 		}
 		// An account is touched from slots of all kinds: it is free when nothing of the lost region is left anywhere.

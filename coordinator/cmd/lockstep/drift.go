@@ -326,13 +326,17 @@ func (c *driftApplyCmd) run(e *env, o *opened) error {
 	return nil
 }
 
-type driftVerifyCmd struct{ driftFlags }
+type driftVerifyCmd struct {
+	driftFlags
+	RegisteredOnly bool `help:"Pass even if transactions used unregistered participants, which cannot be compared."`
+}
 
 // Run looks again.
 func (c *driftVerifyCmd) Run(e *env) error { return c.with(e, c.run) }
 
 // run counts what stands, and not only what this look has found: what an earlier look found may be older than this one reaches.
 func (c *driftVerifyCmd) run(e *env, o *opened) error {
+	now := time.Now()
 	rep, err := c.look(e, o)
 	if err != nil {
 		return err
@@ -346,7 +350,10 @@ func (c *driftVerifyCmd) run(e *env, o *opened) error {
 		return err
 	}
 	c.summary(e, rep)
-	return c.verdict(list, rep)
+	if err := c.verdict(list, rep); err != nil || c.RegisteredOnly {
+		return err
+	}
+	return c.checkRegistered(e, o, now.Add(-c.Since), now.Add(-c.Settle))
 }
 
 // verdict is nil where all was looked at and nothing stands. The next command is of what is said first.

@@ -248,7 +248,7 @@ func (c *contextFile) waiting(o *opened, views []regionView, lost map[string]int
 			continue
 		}
 		if why := v.Status.ApplyStuck; why != "" && copies == "" {
-			copies = fmt.Sprintf("lockstep participant list %s  # copies in %s wait for a participant: %s", c.here(), v.Region, cut(why, 200))
+			copies = fmt.Sprintf("lockstep participant list %s  # copies in %s wait for a participant: %s", c.here(), v.Region, cut(why, 500))
 		}
 		if n := len(v.Status.Unadopted); n > 0 && v.Forced == 0 { // by force they come when what is known of them is posted
 			return fmt.Sprintf("lockstep drift run %s  # docs/runbooks/handover-stuck.md; %d slots came to %s and their accounts did not yet, payments of these wait", c.here(), n, v.Region)

@@ -20,6 +20,7 @@ import (
 // regionFailoverCmd takes the slots of a region that is lost. It asks the arbiter and the regions that are left, and nobody else.
 type regionFailoverCmd struct {
 	contextFile
+	accountsFlags
 	From          string        `help:"Region that is lost." required:"" placeholder:"NAME"`
 	To            string        `help:"Region that takes its slots." required:"" placeholder:"NAME"`
 	FencedBy      string        `help:"How it is known that the lost region spends no more: power, network or quota." placeholder:"HOW"`
@@ -186,7 +187,7 @@ func unsettledOf(owners *slot.Map, region string) (n int) {
 }
 
 func (c *regionFailoverCmd) moves() *moveFlags {
-	return &moveFlags{contextFile: c.contextFile, Why: c.Why, Who: c.Who}
+	return &moveFlags{contextFile: c.contextFile, accountsFlags: c.accountsFlags, Why: c.Why, Who: c.Who}
 }
 
 func (c *regionFailoverCmd) check() error {
@@ -326,6 +327,9 @@ func (c *regionFailoverCmd) again(flags string) string {
 	}
 	if c.Unsettled && !strings.Contains(flags, "--although-unsettled") {
 		out += " --although-unsettled"
+	}
+	if c.AccountsWait != 0 {
+		out += " --accounts-wait " + c.AccountsWait.String()
 	}
 	if c.Scan != scanLimit {
 		out += " --scan " + c.Scan.String()

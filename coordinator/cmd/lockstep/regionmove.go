@@ -17,6 +17,7 @@ import (
 // moveFlags are those of every command that moves slots.
 type moveFlags struct {
 	contextFile
+	accountsFlags
 	Slots    string        `help:"Slots to move: 0-31,40. Defaults to all that --from owns; for failback, to those of them that --to had first." placeholder:"LIST"`
 	Batch    int           `help:"Slots that move together." default:"32"`
 	Deadline time.Duration `help:"How long a batch may take until it undoes itself." default:"10s"`
@@ -192,7 +193,7 @@ func (m *moveFlags) again(command, from, to string) string {
 	out := "lockstep region " + command
 	for _, f := range []struct{ name, value, usual string }{
 		{"from", from, ""}, {"to", to, ""}, {"slots", m.Slots, ""}, {"batch", strconv.Itoa(m.Batch), "32"}, {"deadline", m.Deadline.String(), "10s"}, {"pause", m.Pause.String(), "1s"},
-		{"max-lag", m.MaxLag.String(), "5s"}, {"waive", strings.Join(m.Waive, ","), ""}, {"why", m.Why, whyNot}, {"who", m.Who, ""},
+		{"max-lag", m.MaxLag.String(), "5s"}, {"waive", strings.Join(m.Waive, ","), ""}, {"accounts-wait", m.AccountsWait.String(), "0s"}, {"why", m.Why, whyNot}, {"who", m.Who, ""},
 	} {
 		if f.value != f.usual {
 			out += " " + flagOf(f.name, f.value)
@@ -307,7 +308,11 @@ func (m *moveFlags) ended(e *env, o *opened, r *failover.Run) error {
 		return &failure{fmt.Errorf("it was aborted: %s", cut(r.Failure, 300)), then}
 	case failover.Paused:
 		then = "lockstep region resume " + m.here()
-	case failover.Done, failover.Running, failover.Aborting:
+	case failover.Done:
+		if err := m.checkMovedAccounts(e, o, r); err != nil {
+			return &failure{fmt.Errorf("the slots have moved, but %w", err), "lockstep region verify " + m.here() + "  # after fixing the cause; Lockstep retries automatically"}
+		}
+	case failover.Running, failover.Aborting:
 	}
 	next(e.out, then)
 	return nil
@@ -330,10 +335,17 @@ type regionPauseCmd struct{ wordFlags }
 // Run pauses.
 func (c *regionPauseCmd) Run(e *env) error { return c.moves().set(e, failover.Paused, false) }
 
-type regionResumeCmd struct{ wordFlags }
+type regionResumeCmd struct {
+	wordFlags
+	accountsFlags
+}
 
 // Run resumes.
-func (c *regionResumeCmd) Run(e *env) error { return c.moves().set(e, failover.Running, false) }
+func (c *regionResumeCmd) Run(e *env) error {
+	m := c.moves()
+	m.accountsFlags = c.accountsFlags
+	return m.set(e, failover.Running, false)
+}
 
 type regionAbortCmd struct {
 	wordFlags

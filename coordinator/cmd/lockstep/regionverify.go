@@ -30,6 +30,11 @@ func (c *regionVerifyCmd) run(e *env, o *opened) error {
 		if v.Status == nil {
 			continue
 		}
+		accounts, err := c.accountChecks(e, o, &v, owners)
+		if err != nil {
+			return err
+		}
+		checks = append(checks, accounts...)
 		for i := range v.Status.Origins {
 			checks = append(checks, hears(v.Region, &v.Status.Origins[i], lost))
 		}
