@@ -78,13 +78,16 @@ func TestRetriesAcrossAFailoverGetTheOriginalOutcome(t *testing.T) {
 	d.wantOutcome("east", local, true)
 	d.wantOutcome("east", across, true)
 	d.killRegion("east")
+	if _, err := d.coord["west"].client().Execute(t.Context(), local, client.Decided); !client.Retryable(err) || !strings.Contains(err.Error(), "region east owns") {
+		t.Errorf("a request for the unreachable region: %v", err)
+	}
 	succeed(d.failover("east", "west", "--at-risk", "block", "--fenced-by", "power", "--slots", slots))
 
 	d.wantOutcome("west", across, true) // proved by the payee's confirmed branch
 	d.wantOutcome("west", spend("shared", "shared", 0), true)
 	d.wantInDoubt(local, "account_at_risk")
 	d.wantInDoubt(fresh, "account_at_risk")
-	d.wantInDoubt(pinned, "RetryLimit")
+	d.wantInDoubt(pinned, "only in region east")
 	d.coord["west"].kill() // the withheld aborts must survive a restart
 	d.coord["west"].restart()
 

@@ -18,6 +18,7 @@ import (
 func (r *Runner) Do(ctx context.Context, req Request) (Reply, error) {
 	n := slot.Of(string(req.Gid))
 	deadline := time.Now().Add(r.cfg.RouteTimeout)
+	var unreachableSince time.Time
 	for {
 		if r.stopping.Load() {
 			return Reply{}, ErrStopping
@@ -30,6 +31,15 @@ func (r *Runner) Do(ctx context.Context, req Request) (Reply, error) {
 		}
 		if req.Hops > 0 || (req.Border && !r.ours(n)) {
 			return rep, err
+		}
+		var unreachable *UnreachableError
+		switch {
+		case !errors.As(err, &unreachable):
+			unreachableSince = time.Time{}
+		case unreachableSince.IsZero():
+			unreachableSince = began
+		case time.Since(unreachableSince) >= unreachableGrace:
+			return Reply{}, &UnreachableError{Region: unreachable.Region, Err: ErrUnavailable}
 		}
 		req.Resent = true // whoever had it may have carried it out before the slot moved on
 		if time.Since(began) > time.Second {

@@ -165,11 +165,6 @@ func (w *work) timedOut() bool {
 	return d != 0 && w.at >= d
 }
 
-// timeoutReason has the text that DTM's tests match; the number is the client's own timeout, 0 for the default.
-func (w *work) timeoutReason() string {
-	return fmt.Sprintf("Timeout after %d seconds", int64(w.s.Opt.Timeout.Seconds()))
-}
-
 // startQuery starts a message's check-back or a workflow's callback when it is due.
 func (w *work) startQuery() {
 	q := &w.s.Query
@@ -352,7 +347,7 @@ func (w *work) forwardReply(i int, one *OpState, e Reply) {
 	}
 	if w.s.Phase == PhaseRunning && !w.s.halted() {
 		if n := w.s.Opt.RetryLimit; n > 0 && w.s.Retries > n && one.Status == OpPending && e.Outcome != Deferred && e.Outcome != Stale {
-			w.giveUp(fmt.Sprintf("RetryCount is greater than RetryLimit, RetryLimit: %d", n))
+			w.giveUp(fmt.Sprintf("RetryCount is greater than RetryLimit, RetryLimit: %d%s", n, w.pendingTry()))
 			return
 		}
 	}

@@ -18,6 +18,9 @@ import (
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -177,7 +180,11 @@ func (p *Place) Forward(ctx context.Context, region string, req engine.Request) 
 		return engine.Reply{}, fmt.Errorf("%w: the regions file has no address for region %q", engine.ErrUnavailable, region)
 	}
 	addr := to[int(p.next.Add(1))%len(to)]
-	return p.cfg.Forward.Forward(ctx, engine.Member{ID: region, GRPC: addr}, req)
+	rep, err := p.cfg.Forward.Forward(ctx, engine.Member{ID: region, GRPC: addr}, req)
+	if status.Code(err) == codes.Unavailable {
+		err = &engine.UnreachableError{Region: region, Err: err}
+	}
+	return rep, err
 }
 
 // Ended is engine.Regions's.

@@ -7,6 +7,7 @@
 //	defer c.Close()
 //	tx, err := c.Execute(ctx, client.Tx{
 //		IdempotencyKey: "order-4711",
+//		HashTag:        "alice", // the payer's account: keeps the payment in its region
 //		Branches: []client.Branch{
 //			{ID: "buyer", Try: buyer + "/try", Confirm: buyer + "/confirm", Cancel: buyer + "/cancel", Payload: freeze},
 //			{ID: "merchant", Try: shop + "/try", Confirm: shop + "/confirm", Cancel: shop + "/cancel", Payload: book},
