@@ -327,6 +327,9 @@ func (d *Deployment) wallet(ctx context.Context, i int, r *Region, addr string) 
 			return err
 		}
 		args = d.Participant.args(addr, r.DB, dir)
+		for i := range args {
+			args[i] = strings.ReplaceAll(args[i], "{barrier_schema}", r.Barrier)
+		}
 		program, args = args[0], args[1:]
 	}
 	if r.Wallet, err = d.node(ctx, "wallet-"+r.Name, addr, "http://"+addr+d.Participant.Ready, program, args...); err != nil {

@@ -29,6 +29,8 @@ type Participant struct {
 	OpenPath string `yaml:"open_path" json:"open_path"`
 	Open     string `yaml:"open" json:"open"`
 	Balances string `yaml:"balances" json:"balances"`
+	// Replicated enables the drift sweep. Command must then use {db} and {barrier_schema}.
+	Replicated *AccountTable `yaml:"replicated" json:"replicated,omitempty"`
 }
 
 // Branch is the paths of one kind of branch.
@@ -69,7 +71,7 @@ func Load(file string) (*Participant, error) {
 
 // Valid names every key that is missing or cannot be.
 func (p *Participant) Valid() error {
-	var err error
+	err := p.validReplicated()
 	for _, k := range []struct{ key, value string }{
 		{"ready", p.Ready}, {"pay.try", p.Pay.Try}, {"pay.confirm", p.Pay.Confirm}, {"pay.cancel", p.Pay.Cancel},
 		{"receive.try", p.Receive.Try}, {"receive.confirm", p.Receive.Confirm}, {"receive.cancel", p.Receive.Cancel}, {"open_path", p.OpenPath}, {"balances", p.Balances},

@@ -108,10 +108,10 @@ func (w *world) rewinds(ctx context.Context, n int, load **workload.Load) error 
 		both := min(n, len(w.d.Regions))
 		n -= both
 		at := w.rnd.Perm(len(w.d.Regions))[:both]
-		var backups [2]*seed.Backup
+		var restore [2]func() (map[string]bool, error)
 		var err error
 		for _, i := range at {
-			if backups[i], err = seed.BackUp(ctx, w.wallets[i].db, w.wallets[i].d, w.d.Regions[i].Barrier); err != nil {
+			if restore[i], err = w.tables(i).BackUp(ctx); err != nil {
 				return err
 			}
 		}
@@ -126,7 +126,7 @@ func (w *world) rewinds(ctx context.Context, n int, load **workload.Load) error 
 		w.remember()
 		for _, i := range at {
 			s := &Seed{Class: d21, class: find(d21), Region: w.d.Regions[i].Name, Engine: w.engine(i, false), Slot: -1}
-			if s.gids, err = seed.Rewind(ctx, w.wallets[i].db, w.wallets[i].d, w.d.Regions[i].Barrier, backups[i]); err != nil {
+			if s.gids, err = restore[i](); err != nil {
 				return err
 			}
 			s.Injected, s.Variant = time.Now(), fmt.Sprintf("%d transactions lost", len(s.gids))

@@ -74,7 +74,7 @@ func (w *world) undo(ctx context.Context) error {
 		}
 		at := w.index(s.Region)
 		if s.Class != seed.D13 {
-			if err := seed.Undo(ctx, w.wallets[at].db, w.wallets[at].d, s.Planted, w.d.Regions[at].Barrier); err != nil {
+			if err := w.tables(at).Undo(ctx, s.Planted); err != nil {
 				return fmt.Errorf("undo %s: %w", s.ID, err)
 			}
 			continue

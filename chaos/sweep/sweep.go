@@ -48,6 +48,8 @@ type Options struct {
 	// Slow scales waits, at least 1.
 	Slow float64
 	Say  func(format string, args ...any)
+	// Participant replaces the reference wallet. See ClassesFor.
+	Participant *proc.Participant
 }
 
 // Bed is what a deployment's databases are on: "" is SQLite.
@@ -118,6 +120,11 @@ type span struct{ from, to time.Time }
 // Run runs a sweep: deployment after deployment until all seeds were planted.
 func Run(ctx context.Context, o Options) *Result {
 	res := &Result{Seed: o.Seed, Each: o.Each, began: time.Now()}
+	var err error
+	if o.Classes, err = ClassesFor(o.Participant, o.Classes); err != nil {
+		res.Harness = err.Error()
+		return res
+	}
 	if len(o.Beds) == 0 {
 		o.Beds = []Bed{{Name: "SQLite"}}
 	}
@@ -164,7 +171,7 @@ func (w *world) run(ctx context.Context, each, quiet int, res *Result) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, history.Save(filepath.Join(w.dir, "seeds.jsonl"), w.seeds)) }() // also of one that was broken off
-	cfg := proc.Config{Bin: w.o.Bin, Env: w.o.Env, Now: w.log.Now, Accounts: accountsPer, Wallets: w.bed.Wallets, Barriers: w.bed.Barrier, Journal: w.bed.Journal, Pair: w.bed.Journal != ""}
+	cfg := proc.Config{Bin: w.o.Bin, Env: w.o.Env, Now: w.log.Now, Accounts: accountsPer, Wallets: w.bed.Wallets, Barriers: w.bed.Barrier, Journal: w.bed.Journal, Pair: w.bed.Journal != "", Participant: w.o.Participant}
 	if cfg.Dir, err = os.MkdirTemp("", "lockstep-sweep-"); err != nil {
 		return err
 	}

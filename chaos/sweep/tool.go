@@ -110,6 +110,9 @@ func (w *world) match(f *finding) (best *Seed) {
 			best = s
 		}
 	}
+	if s := w.agedOut(f); s != nil && (best == nil || !best.Clean.IsZero()) {
+		return s
+	}
 	return best
 }
 

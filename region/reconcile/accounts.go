@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -45,6 +46,9 @@ func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpo
 	}
 	if err != nil {
 		return err
+	}
+	if bytes.HasPrefix(raw, []byte("{")) {
+		return r.checkDigests(ctx, rep, region, name, raw)
 	}
 	var faults []accountFault
 	if err := json.Unmarshal(raw, &faults); err != nil {

@@ -2,8 +2,8 @@
 //
 // The law it keeps (G9): a finding is made only of what is closed: a record whose events this journal has applied, an
 // effect that was applied here; lag is no drift. A repair follows authority (the record that its chain proves, the decision
-// for the effect, the entries for the counters where they are what the transfers of the same book say; no other region's
-// account is asked) and never the later clock; where there is none, or two, the finding is quarantined for a person. Every
+// for the effect, the entries for the counters where they are what the transfers of the same book say; for
+// participants/replicated, the home for a replica) and never the later clock; where there is none, or two, the finding is quarantined for a person. Every
 // repair can be repeated.
 //
 // Tier 1 compares the heads of chains, tier 2 sums of fingerprints over the journals' rows, tier 3 decisions with barrier

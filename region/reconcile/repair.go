@@ -109,7 +109,9 @@ func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
 	switch f.Class {
 	case EventMissing, TxMissing, Overwritten, StatusFlipped, RecordAltered:
 		return r.restore(ctx, f)
-	case AmountAltered, Compensating, CancelTwice, ConfirmTwice, AppliedTwice, LegAltered, WrongAccount, UnitSwapped:
+	case AmountAltered:
+		return r.mendAccount(ctx, f)
+	case Compensating, CancelTwice, ConfirmTwice, AppliedTwice, LegAltered, WrongAccount, UnitSwapped:
 		return r.atParticipant(ctx, f, "/lockstep/mend")
 	case EffectMissing:
 		if isMend(f.Evidence) {

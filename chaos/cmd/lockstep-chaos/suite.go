@@ -67,8 +67,15 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if sweeps && len(c.Scenario) > 0 && c.Topology != "" {
-		return usageError{errors.New("--topology: the drift sweep plants its seeds in our wallets' tables; name scenarios alone")}
+	var own *proc.Participant
+	if c.Topology != "" {
+		if own, err = proc.Load(c.Topology); err != nil {
+			return usageError{err}
+		}
+	}
+	_, unsupported := sweep.ClassesFor(own, classes)
+	if sweeps && len(c.Scenario) > 0 && unsupported != nil {
+		return usageError{fmt.Errorf("--topology: %w", unsupported)}
 	}
 	if sweeps && len(c.Scenario) > 0 && c.NoFault {
 		return usageError{errors.New("--no-fault: the drift sweep without seeds is its quiet control, --scenario E0; name scenarios alone")}
@@ -77,8 +84,8 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return usageError{err}
 	}
-	// With nothing named the sweep is part of the pull-request set; its seeds are in our wallets' tables.
-	sweeps = sweeps && !slices.Contains(c.Without, sweepID) && c.Topology == "" && !c.NoFault
+	// With nothing named the sweep is part of the pull-request set, if it supports the participant.
+	sweeps = sweeps && !slices.Contains(c.Without, sweepID) && unsupported == nil && !c.NoFault
 	if c.Bin == "" {
 		exe, err := os.Executable()
 		if err != nil {
@@ -91,12 +98,6 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	}
 	if err := os.MkdirAll(c.Out, 0o755); err != nil {
 		return err
-	}
-	var own *proc.Participant
-	if c.Topology != "" {
-		if own, err = proc.Load(c.Topology); err != nil {
-			return usageError{err}
-		}
 	}
 	slow, err := scenario.Calibrate(c.Out)
 	if err != nil {
@@ -133,7 +134,7 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	}
 	if sweeps && (c.KeepGoing || run.Exit() != report.ExitViolation) {
 		sctx, cancel := context.WithDeadline(ctx, end)
-		err := c.sweep(sctx, out, run, classes, slow)
+		err := c.sweep(sctx, out, run, own, classes, slow)
 		if cancel(); err != nil { // what was run before it is reported all the same
 			res := scenario.Result{ID: sweepID, Title: "the drift sweep", Seed: c.Seed, Harness: err.Error(), Verdict: check.Inconclusive}
 			report.One(out, &res)

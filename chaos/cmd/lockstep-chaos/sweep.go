@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/report"
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 	"github.com/lockstep-tx/lockstep/chaos/sweep"
@@ -52,8 +53,8 @@ func parted(ids []string) (rest, classes []string, wanted bool, err error) {
 }
 
 // sweep runs the drift sweep and adds it to the report.
-func (c *runCmd) sweep(ctx context.Context, out io.Writer, run *report.Run, classes []string, slow float64) (err error) {
-	o := sweep.Options{Dir: c.Out, Bin: c.Bin, Env: c.Env, Seed: c.Seed, Each: c.DriftSeeds, Classes: classes, Quiet: c.QuietControl, Limit: c.DriftLimit, Slow: slow,
+func (c *runCmd) sweep(ctx context.Context, out io.Writer, run *report.Run, own *proc.Participant, classes []string, slow float64) (err error) {
+	o := sweep.Options{Dir: c.Out, Bin: c.Bin, Env: c.Env, Seed: c.Seed, Each: c.DriftSeeds, Classes: classes, Quiet: c.QuietControl, Limit: c.DriftLimit, Slow: slow, Participant: own,
 		Say: func(string, ...any) {}}
 	if c.Verbose {
 		o.Say = func(f string, args ...any) {
@@ -104,6 +105,9 @@ func (c *runCmd) sweep(ctx context.Context, out io.Writer, run *report.Run, clas
 	res.Table(out)
 	run.Sweep = res
 	for _, s := range res.Scenarios() {
+		if own != nil {
+			s.Again = c.again(&s)
+		}
 		if s.Verdict != "passed" {
 			report.One(out, &s)
 		}

@@ -1,0 +1,70 @@
+package sdktables
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+
+	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// Read presents the tables as a double-entry ledger, so that the suite's checkers apply unchanged.
+// Balances and held amounts come from the author's table, and transfers from lockstep_entry.
+func (t Tables) Read(ctx context.Context, region string) (check.Book, error) {
+	b := book{Book: check.Book{Region: region}, debits: map[string]int64{}}
+	err := t.snapshot(ctx, func(tx *sql.Tx) error {
+		return errors.Join(
+			t.each(ctx, tx, "SELECT gid, branch_id, account, amount, currency, debit, state FROM lockstep_entry ORDER BY gid, branch_id", b.scanEntry),
+			t.each(ctx, tx, "SELECT {id}, {available}, {held} FROM {accounts}", b.scanAccount),
+			t.each(ctx, tx, "SELECT gid, branch_id, op, reason FROM {barrier}", b.scanBarrierRow))
+	})
+	return b.Book, err
+}
+
+type book struct {
+	check.Book
+	debits map[string]int64 // posted, by account
+}
+
+func (b *book) scanEntry(rows *sql.Rows) error {
+	t := check.Transfer{Kind: "hold", Credit: "house:passage:" + proc.Currencies[0]}
+	var debit bool
+	if err := rows.Scan(&t.Gid, &t.Branch, &t.Debit, &t.Amount, &t.Currency, &debit, &t.State); err != nil {
+		return err
+	}
+	t.ID, t.Currency = t.Gid+":"+t.Branch, cmp.Or(t.Currency, proc.Currencies[0])
+	if !debit {
+		t.Debit, t.Credit = t.Credit, t.Debit
+	}
+	b.Transfers = append(b.Transfers, t)
+	if t.State == "posted" {
+		b.debits[t.Debit] += t.Amount
+		for _, side := range [][2]string{{"debit", t.Debit}, {"credit", t.Credit}} {
+			b.Entries = append(b.Entries, check.Entry{Gid: t.Gid, Branch: t.Branch, Direction: side[0], Account: side[1], Amount: t.Amount, Currency: t.Currency, Transfer: t.ID})
+		}
+	}
+	return nil
+}
+
+func (b *book) scanAccount(rows *sql.Rows) error {
+	a := check.Account{Currency: proc.Currencies[0]}
+	var available int64
+	if err := rows.Scan(&a.ID, &available, &a.DebitsPending); err != nil {
+		return err
+	}
+	// The author's table has only a net balance. An error in it appears as an error in the credits.
+	a.DebitsPosted = b.debits[a.ID]
+	a.CreditsPosted = available + a.DebitsPending + a.DebitsPosted
+	b.Accounts = append(b.Accounts, a)
+	b.Entries = append(b.Entries, check.Entry{Direction: "credit", Account: a.ID, Amount: proc.Deposit, Currency: a.Currency})
+	return nil
+}
+
+func (b *book) scanBarrierRow(rows *sql.Rows) error {
+	var r check.Row
+	err := rows.Scan(&r.Gid, &r.Branch, &r.Op, &r.Reason)
+	b.Rows = append(b.Rows, r)
+	return err
+}

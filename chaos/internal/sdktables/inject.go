@@ -1,0 +1,95 @@
+package sdktables
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+
+	"github.com/lockstep-tx/lockstep/chaos/seed"
+)
+
+const ofBranch = " WHERE gid = ? AND branch_id = ?"
+
+// Plant injects one drift in one transaction.
+func (t Tables) Plant(ctx context.Context, class seed.Class, at seed.Target, rnd *rand.Rand) (seed.Planted, error) {
+	p := seed.Planted{Class: class, Gid: at.Gid, Branch: at.Branch, Account: at.Account}
+	n := 1 + rnd.Int64N(89)
+	end := "cancel"
+	if at.Commit {
+		end = "confirm"
+	}
+	var steps []statement
+	switch class {
+	case seed.D01, seed.D02:
+		steps = []statement{setEntry(p, "state = ?", "pending"), dropBarrierRow(p, end)}
+	case seed.D05:
+		steps = []statement{setEntry(p, "state = ?", "posted"),
+			stmt("INSERT INTO {barrier} (trans_type, gid, branch_id, op, barrier_id, reason) VALUES ('tcc', ?, ?, 'confirm', '01', 'confirm')", p.Gid, p.Branch)}
+	case seed.D06:
+		steps = []statement{addBalance(at.Account, n*(1-2*rnd.Int64N(2)))}
+	case seed.D07:
+		steps = []statement{setEntry(p, "amount = amount + ?", n)}
+	case seed.D08:
+		p.Other, steps = at.Other, []statement{setEntry(p, "account = ?", at.Other)}
+	case seed.D09:
+		p.Gid, p.Branch = "", fmt.Sprintf("phantom-%d", rnd.Int64())
+		steps = []statement{copyEntry(at, p, "posted")}
+	case seed.D10:
+		p.Gid = fmt.Sprintf("ghost-%d", rnd.Int64())
+		steps = []statement{copyEntry(at, p, "pending")}
+	case seed.D11:
+		steps = []statement{dropBarrierRow(p, end)}
+	case seed.D12:
+		steps = []statement{setEntry(p, "state = ?", "pending")}
+		if at.Commit {
+			steps = []statement{dropEntry(p)}
+		}
+	case seed.D13:
+		steps = []statement{dropEntry(p), dropBarrierRow(p, "confirm"), dropBarrierRow(p, "try")}
+	case seed.D23:
+		p.Other, steps = at.Other, []statement{addBalance(at.Account, n), addBalance(at.Other, -n)}
+	case seed.D24:
+		steps = []statement{setEntry(p, "amount = amount * ?", 100)}
+		if rnd.IntN(2) == 0 {
+			steps = []statement{setEntry(p, "currency = ?", "USD")}
+		}
+	default:
+		return p, fmt.Errorf("drift class %s cannot be injected into replicated accounts", class)
+	}
+	p.Variant = fmt.Sprintf("%.70s %v", t.names.Replace(steps[0].text), steps[0].args)
+	return p, t.exec(ctx, steps...)
+}
+
+// Undo removes drift that needs manual review, as an operator would.
+func (t Tables) Undo(ctx context.Context, p seed.Planted) error {
+	switch p.Class {
+	case seed.D05:
+		return t.exec(ctx, setEntry(p, "state = ?", "voided"), dropBarrierRow(p, "confirm"))
+	case seed.D09, seed.D10:
+		return t.exec(ctx, dropEntry(p))
+	default:
+		return fmt.Errorf("drift class %s cannot be undone by SQL", p.Class)
+	}
+}
+
+func addBalance(account string, n int64) statement {
+	return stmt("UPDATE {accounts} SET {available} = {available} + ? WHERE {id} = ?", n, account)
+}
+
+func setEntry(p seed.Planted, assignment string, value any) statement {
+	return stmt("UPDATE lockstep_entry SET "+assignment+ofBranch, value, p.Gid, p.Branch)
+}
+
+func dropEntry(p seed.Planted) statement {
+	return stmt("DELETE FROM lockstep_entry"+ofBranch, p.Gid, p.Branch)
+}
+
+func dropBarrierRow(p seed.Planted, op string) statement {
+	return stmt("DELETE FROM {barrier}"+ofBranch+" AND op = ?", p.Gid, p.Branch, op)
+}
+
+func copyEntry(from seed.Target, to seed.Planted, state string) statement {
+	const copied = "participant, account, amount, currency, debit, handler, payload, risk_epoch, checksum"
+	return stmt("INSERT INTO lockstep_entry (gid, branch_id, state, changed_ms, "+copied+") SELECT ?, ?, ?, 1000, "+copied+" FROM lockstep_entry"+ofBranch,
+		to.Gid, to.Branch, state, from.Gid, from.Branch)
+}

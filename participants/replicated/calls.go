@@ -1,0 +1,189 @@
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+)
+
+// try serves a try, and a hold that is recreated after a failover.
+func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
+	stored, err := a.store.entry(ctx, a.tx, e.key(), "")
+	switch {
+	case err != nil:
+		return err
+	case stored.damaged, a.row == "":
+		return fmt.Errorf("account %q %w", a.id, errDamaged)
+	case stored.State == voided:
+		return fmt.Errorf("%w: the branch was already cancelled", barrier.ErrRefused)
+	case stored.State != absent:
+		return nil
+	}
+	if err := a.requireVerified(ctx); err != nil {
+		return err
+	}
+	if err := a.checkRouting(ctx, call); err != nil {
+		return err
+	}
+	if err := a.checkPolicy(call.Policy(), &e); err != nil {
+		return err
+	}
+	if err := a.checkBranch(e); err != nil {
+		return err
+	}
+	return a.move(ctx, e, pending)
+}
+
+// checkRouting stops a try that reached a replica because the coordinator routed it by another slot than the account's.
+func (a *account) checkRouting(ctx context.Context, call *barrier.Call) error {
+	if call.Apply {
+		return nil
+	}
+	home, err := a.store.isHome(ctx, a.tx, a.id)
+	if err == nil && !home {
+		err = fmt.Errorf("%w: this region has only a replica of account %q; register the participant with the correct --account-field", barrier.ErrInvalid, a.id)
+	}
+	return err
+}
+
+// checkPolicy enforces the at-risk policy and counts a debit against its cap.
+func (a *account) checkPolicy(p barrier.Policy, e *entry) error {
+	switch {
+	case e.Debit && p.Risk == barrier.RiskBlock:
+		return fmt.Errorf("%w: account_at_risk: debits of %q are blocked until its failed region is recovered", barrier.ErrRefused, a.id)
+	case e.Debit && p.Risk == barrier.RiskLimit:
+		if a.RiskEpoch != p.Since {
+			a.RiskEpoch, a.RiskUsed = p.Since, 0
+		}
+		if e.Amount > p.Cap-a.RiskUsed {
+			return fmt.Errorf("%w: account_at_risk: %q has used %d of its cap of %d since the failover", barrier.ErrRefused, a.id, a.RiskUsed, p.Cap)
+		}
+		a.RiskUsed += e.Amount
+		e.RiskEpoch = p.Since
+	}
+	return nil
+}
+
+// checkBranch runs the author's Check on both the record and the row, so that an altered balance cannot be spent.
+func (a *account) checkBranch(e entry) error {
+	h, err := a.store.handler(e.Handler)
+	if err != nil {
+		return err
+	}
+	for _, state := range []string{a.Current, a.row} {
+		if err := h.check(state, e.Payload); err != nil {
+			return err
+		}
+	}
+	undone, err := h.run(a.Current, e.Payload, barrier.OpTry, barrier.OpCancel)
+	if err == nil && undone != a.Current {
+		err = fmt.Errorf("branch %q: Cancel does not undo Try", e.Handler)
+	}
+	return err
+}
+
+// find returns the stored entry for the call e. If the row is missing or damaged it returns e, which is pending if the
+// record proves that its hold exists, and absent otherwise.
+func (a *account) find(ctx context.Context, e entry) (entry, error) {
+	stored, err := a.store.entry(ctx, a.tx, e.key(), "")
+	if err != nil || stored.State != absent && !stored.damaged {
+		return stored, err
+	}
+	e.State, e.damaged = absent, stored.damaged
+	if a.Pending == 0 {
+		return e, nil
+	}
+	gap, err := a.gap(ctx, pending)
+	if gap == e.fingerprint() {
+		e.State = pending
+	}
+	return e, err
+}
+
+// confirm serves a confirm and an apply. Only an apply may post without a hold.
+func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) error {
+	e, err := a.find(ctx, want)
+	switch {
+	case err != nil:
+		return err
+	case e.fingerprint() != want.fingerprint():
+		return fmt.Errorf("%w: the confirm differs from its try, which was %s %s", barrier.ErrInvalid, e.Handler, e.Payload)
+	case e.State != absent, !call.Apply:
+		return a.end(ctx, e, posted)
+	}
+	included, err := a.includes(ctx, e, call.Restore || e.damaged)
+	if err != nil {
+		return err
+	}
+	if included {
+		return a.store.putEntry(ctx, a.tx, e, posted)
+	}
+	return a.move(ctx, e, posted)
+}
+
+// includes reports whether the account's state already includes a posting whose row is lost, so that a repair does not
+// post it twice. ranBefore means that a barrier row or a damaged entry shows an earlier call.
+func (a *account) includes(ctx context.Context, e entry, ranBefore bool) (bool, error) {
+	if !ranBefore {
+		// This is the normal path at a replica, which must not read the account's history. Its home can repair it.
+		if home, err := a.store.isHome(ctx, a.tx, a.id); err != nil || !home {
+			return false, err
+		}
+	}
+	gap, lost := a.Posted, a.Postings
+	if err := a.eachEntry(ctx, posted, func(e entry) { gap, lost = gap-e.fingerprint(), lost-1 }); err != nil {
+		return false, err
+	}
+	if gap == 0 || lost == 1 && gap != e.fingerprint() && !a.Unverified {
+		return false, nil
+	}
+	// If several entries are lost, only restoring the last one proves that the state included all of them.
+	a.Unverified = gap != e.fingerprint()
+	return true, nil
+}
+
+func (a *account) cancel(ctx context.Context, _ *barrier.Call, want entry) error {
+	e, err := a.find(ctx, want)
+	switch {
+	case err != nil:
+		return err
+	case e.Account != a.id:
+		return fmt.Errorf("%w: the cancel names account %q, but its try named %q", barrier.ErrInvalid, a.id, e.Account)
+	case e.State == absent: // For example, the hold was released when the slot left this region.
+		return a.store.putEntry(ctx, a.tx, e, voided)
+	}
+	return a.end(ctx, e, voided)
+}
+
+// end posts or voids a hold. A repeat changes nothing.
+func (a *account) end(ctx context.Context, e entry, to string) error {
+	switch e.State {
+	case to:
+		return nil
+	case pending:
+		return a.move(ctx, e, to)
+	case absent:
+		return fmt.Errorf("%w: branch %s of %s has no hold", barrier.ErrNotTried, e.Branch, e.Gid)
+	}
+	return fmt.Errorf("%w: branch %s of %s is already %s", barrier.ErrContradiction, e.Branch, e.Gid, e.State)
+}
+
+// Settle implements branch.Settler.
+func (s *store) Settle(ctx context.Context, tx *sql.Tx, gid, branchID, op string) error {
+	e, err := s.entry(ctx, tx, barrier.BranchKey{Gid: gid, Branch: branchID}, s.forUpdate())
+	switch {
+	case err != nil:
+		return err
+	case e.damaged:
+		return fmt.Errorf("the entry of branch %s of %s %w", branchID, gid, errDamaged)
+	case e.State == absent:
+		return fmt.Errorf("%w: branch %s of %s has no hold", barrier.ErrNotTried, branchID, gid)
+	}
+	to := voided
+	if op == barrier.OpConfirm {
+		to = posted
+	}
+	return s.update(ctx, tx, e.Account, func(a *account) error { return a.end(ctx, e, to) })
+}

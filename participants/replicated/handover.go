@@ -1,0 +1,148 @@
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// snapshot carries a slot's accounts to their new home.
+type snapshot struct {
+	Version  int            `json:"version"`
+	Accounts []movedAccount `json:"replicated_accounts"`
+}
+
+type movedAccount struct {
+	ID     string `json:"id"`
+	Record record `json:"record"`
+	// Entries are the holds, and the postings that the new home may not have received yet.
+	Entries []entry `json:"entries"`
+}
+
+// Take implements branch.Movable. It releases the slot's holds, because a replica has none.
+func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.Row) (json.RawMessage, error) {
+	byAccount, err := s.slotEntries(ctx, tx, slot, rows)
+	if err != nil {
+		return nil, err
+	}
+	out := snapshot{Version: format.Replicated.Version, Accounts: []movedAccount{}}
+	for _, id := range slices.Sorted(maps.Keys(byAccount)) {
+		err := s.update(ctx, tx, id, func(a *account) error {
+			if err := a.requireVerified(ctx); err != nil {
+				return err
+			}
+			out.Accounts = append(out.Accounts, movedAccount{id, a.record, byAccount[id]})
+			for _, e := range byAccount[id] {
+				if e.State != pending {
+					continue
+				}
+				if err := a.move(ctx, e, absent); err != nil {
+					return err
+				}
+			}
+			return a.verifyEntries(ctx, pending)
+		})
+		if err != nil {
+			return nil, err
+		}
+	}
+	return json.Marshal(out)
+}
+
+// slotEntries maps each of a slot's accounts to the pending and posted entries behind the barrier rows.
+func (s *store) slotEntries(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.Row) (map[string][]entry, error) {
+	ids, err := selectIDs(ctx, tx, s.dialect.Q("SELECT id FROM lockstep_account WHERE participant = ? AND slot = ?"), s.name, slot)
+	if err != nil {
+		return nil, err
+	}
+	byAccount := map[string][]entry{}
+	for _, id := range ids {
+		byAccount[id] = nil
+	}
+	keys := map[barrier.BranchKey]bool{}
+	for _, r := range rows {
+		keys[barrier.BranchKey{Gid: r.Gid, Branch: r.BranchID}] = true
+	}
+	found, err := s.entries(ctx, tx, slices.Collect(maps.Keys(keys)))
+	if err != nil {
+		return nil, err
+	}
+	for k := range keys {
+		switch e := found[k]; {
+		case e.damaged:
+			return nil, fmt.Errorf("the entry of branch %s of %s %w", e.Branch, e.Gid, errDamaged)
+		case e.State == pending, e.State == posted:
+			byAccount[e.Account] = append(byAccount[e.Account], e)
+		}
+	}
+	return byAccount, nil
+}
+
+// Give implements branch.Movable.
+func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMessage, _, fresh []barrier.Row) error {
+	if err := format.Replicated.CheckJSON(fmt.Sprintf("snapshot of slot %d", slot), data); err != nil {
+		return fmt.Errorf("%w: %w", barrier.ErrInvalid, err)
+	}
+	var in snapshot
+	if err := json.Unmarshal(data, &in); err != nil {
+		return fmt.Errorf("%w: snapshot of slot %d: %w", barrier.ErrInvalid, slot, err)
+	}
+	if in.Accounts == nil {
+		return fmt.Errorf("%w: the snapshot of slot %d comes from a different kind of participant", barrier.ErrInvalid, slot)
+	}
+	unseen := map[barrier.BranchKey]bool{}
+	for _, r := range fresh {
+		if r.Op == barrier.OpConfirm {
+			unseen[barrier.BranchKey{Gid: r.Gid, Branch: r.BranchID}] = true
+		}
+	}
+	for _, m := range in.Accounts {
+		if err := s.table.normalize(&m.Record.Opening, &m.Record.Settled); err != nil {
+			return err
+		}
+		if err := s.ensureRecord(ctx, tx, m.ID, m.Record.Opening); err != nil {
+			return err
+		}
+		if err := s.update(ctx, tx, m.ID, func(a *account) error { return a.adopt(ctx, m, unseen) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// adopt catches up with the previous home, recreates its holds, and takes over its state.
+func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.BranchKey]bool) error {
+	source := account{record: m.Record, store: a.store}
+	for _, e := range m.Entries {
+		if e.State == posted && !unseen[e.key()] {
+			continue
+		}
+		local, err := a.find(ctx, e)
+		switch {
+		case err != nil:
+		case local.State == absent:
+			err = a.move(ctx, local, e.State)
+		case e.State == posted:
+			err = a.end(ctx, local, posted)
+		case local.State != pending: // The hold ended here after the release.
+			err = source.transition(e, pending, local.State)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if a.Posted != source.Posted && a.Settled != source.Settled {
+		return fmt.Errorf("account %q was released as %s but is %s here, with different postings; run `lockstep drift run`", a.id, source.Settled, a.Settled)
+	}
+	if err := a.reset(ctx, source.Opening, source.Settled); err != nil {
+		return err
+	}
+	a.RiskEpoch, a.RiskUsed = source.RiskEpoch, source.RiskUsed
+	return nil
+}

@@ -1,0 +1,95 @@
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"math"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+)
+
+// Held implements branch.Holder.
+func (s *store) Held(ctx context.Context, db *sql.DB, keys []barrier.BranchKey) (map[barrier.BranchKey]branch.Held, error) {
+	found, err := s.entries(ctx, db, keys)
+	held := map[barrier.BranchKey]branch.Held{}
+	for _, k := range keys {
+		if e := found[k]; e.State == pending && !e.damaged {
+			held[k] = e.Held
+		}
+	}
+	return held, err
+}
+
+// Inspect implements branch.Inspectable.
+func (s *store) Inspect(ctx context.Context, db *sql.DB, keys []barrier.BranchKey) ([]json.RawMessage, error) {
+	found, err := s.entries(ctx, db, keys)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]json.RawMessage, len(keys))
+	for i, k := range keys {
+		if out[i], err = json.Marshal(found[k].inspection()); err != nil {
+			return nil, err
+		}
+	}
+	return out, nil
+}
+
+// inspection describes an entry in the drift protocol's double-entry form, with an unnamed counter-account.
+func (e entry) inspection() map[string]any {
+	if e.damaged {
+		// The row does not prove that the branch ended. The reconciler ends it again from the journal, which rewrites the row.
+		return map[string]any{"state": pending}
+	}
+	if e.State != posted {
+		return map[string]any{"state": e.State}
+	}
+	side := "credit"
+	if e.Debit {
+		side = "debit"
+	}
+	return map[string]any{
+		"state":   posted,
+		"legs":    []map[string]any{{side: e.Account, "amount": e.Amount, "currency": e.Currency}},
+		"entries": []branch.Held{e.Held, {Amount: e.Amount, Currency: e.Currency, Debit: !e.Debit}},
+	}
+}
+
+// EndedAs implements branch.Restorable.
+func (s *store) EndedAs(ctx context.Context, tx *sql.Tx, k barrier.BranchKey) (string, error) {
+	e, err := s.entry(ctx, tx, k, s.forUpdate())
+	if err != nil || e.damaged {
+		return "", err
+	}
+	return map[string]string{posted: barrier.OpConfirm, voided: barrier.OpCancel}[e.State], nil
+}
+
+// OpenHolds implements branch.Restorable.
+func (s *store) OpenHolds(ctx context.Context, db *sql.DB, before int64, after string, limit int) ([]branch.OpenHold, error) {
+	return s.page(ctx, db, pending, math.MinInt64, before, after, limit)
+}
+
+// PostedHolds implements branch.Restorable.
+func (s *store) PostedHolds(ctx context.Context, db *sql.DB, from, before int64, after string, limit int) ([]branch.OpenHold, error) {
+	return s.page(ctx, db, posted, from, before, after, limit)
+}
+
+// page lists entries by time. Each ID contains the sort key, so paging continues even if that entry has ended.
+func (s *store) page(ctx context.Context, db *sql.DB, state string, from, before int64, after string, limit int) ([]branch.OpenHold, error) {
+	const cursor = "%q/%q@%d"
+	var last barrier.BranchKey
+	if after != "" {
+		if _, err := fmt.Sscanf(after, cursor, &last.Gid, &last.Branch, &from); err != nil {
+			return nil, fmt.Errorf("%w: after: %q is not the id of a hold: %w", barrier.ErrInvalid, after, err)
+		}
+	}
+	out := []branch.OpenHold{}
+	err := s.eachEntry(ctx, db, `AND state = ? AND changed_ms >= ? AND changed_ms < ? AND (changed_ms, gid, branch_id) > (?, ?, ?)
+		ORDER BY changed_ms, gid, branch_id LIMIT ?`, []any{state, from, before, from, last.Gid, last.Branch, limit}, func(e entry) {
+		out = append(out, branch.OpenHold{ID: fmt.Sprintf(cursor, e.Gid, e.Branch, e.changedMillis), BranchKey: e.key(), Held: e.Held, Since: e.changedMillis})
+	})
+	return out, err
+}

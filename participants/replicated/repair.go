@@ -1,0 +1,181 @@
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// exported is a verified record that another region may repair itself from.
+type exported struct {
+	Version int    `json:"version"`
+	Account string `json:"account"`
+	Home    bool   `json:"home"`
+	Record  record `json:"record"`
+}
+
+// Mend implements branch.Inspectable. Every action is safe to repeat:
+//   - "row" rewrites the author's row from the record.
+//   - "export" returns the record.
+//   - "import" rebuilds the record and the row from another region's export.
+func (s *store) Mend(ctx context.Context, tx *sql.Tx, raw json.RawMessage) (json.RawMessage, error) {
+	var order struct {
+		Do      string   `json:"do"`
+		Account string   `json:"account"`
+		Source  exported `json:"source"`
+	}
+	if err := json.Unmarshal(raw, &order); err != nil {
+		return nil, fmt.Errorf("%w: repair request: %w", barrier.ErrInvalid, err)
+	}
+	var out any
+	var err error
+	switch order.Do {
+	case "row":
+		out, err = s.rewrite(ctx, tx, order.Account, func(*account) error { return nil })
+	case "export":
+		out, err = s.export(ctx, tx, order.Account)
+	case "import":
+		out, err = s.importRecord(ctx, tx, order.Account, order.Source)
+	default:
+		err = fmt.Errorf("%w: replicated accounts do not support the repair %q", barrier.ErrRefused, order.Do)
+	}
+	if unusable(err) {
+		err = fmt.Errorf("%w: %w", barrier.ErrRefused, err)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(out)
+}
+
+// rewrite runs change, sets the row to the record's state, and reports the row before and after.
+func (s *store) rewrite(ctx context.Context, tx *sql.Tx, id string, change func(*account) error) (map[string]any, error) {
+	var before, after string
+	err := s.update(ctx, tx, id, func(a *account) error {
+		before = a.row
+		err := change(a)
+		a.row, after = a.Current, a.Current
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return map[string]any{"account": id, "before": before, "after": after}, s.verifyRow(ctx, tx, id, after)
+}
+
+func (s *store) export(ctx context.Context, tx *sql.Tx, id string) (exported, error) {
+	r, err := s.lockRecord(ctx, tx, id)
+	if err != nil {
+		return exported{}, err
+	}
+	a := account{record: r, store: s, tx: tx, id: id}
+	if err := a.verifyEntries(ctx, posted); err != nil {
+		return exported{}, err
+	}
+	home, err := s.isHome(ctx, tx, id)
+	return exported{format.Replicated.Version, id, home, r}, err
+}
+
+// importRecord repairs a replica from its home. It accepts a replica as the source only to replace an unusable record,
+// and only if both regions have the same postings.
+func (s *store) importRecord(ctx context.Context, tx *sql.Tx, id string, source exported) (map[string]any, error) {
+	from := source.Record
+	if source.Account != id {
+		return nil, fmt.Errorf("%w: the source is account %q, not %q", barrier.ErrInvalid, source.Account, id)
+	}
+	if err := errors.Join(format.Replicated.Check("repair source", source.Version), s.table.normalize(&from.Opening, &from.Settled)); err != nil {
+		return nil, fmt.Errorf("%w: %w", barrier.ErrInvalid, err)
+	}
+	home, err := s.isHome(ctx, tx, id)
+	if err != nil {
+		return nil, err
+	}
+	authoritative := source.Home && !home
+	_, err = s.lockRecord(ctx, tx, id)
+	replaced := unusable(err)
+	if err != nil && !replaced {
+		return nil, err
+	}
+	if !replaced && !authoritative {
+		return nil, fmt.Errorf("%w: the record of account %q is intact, and only its home may overwrite it", barrier.ErrRefused, id)
+	}
+	if err := s.ensureRecord(ctx, tx, id, from.Opening); err != nil {
+		return nil, err
+	}
+	return s.rewrite(ctx, tx, id, func(a *account) error {
+		gap, err := a.gap(ctx, posted)
+		switch {
+		case err != nil:
+			return err
+		case a.Posted-gap == from.Posted:
+			a.Posted, a.Postings, a.Unverified = from.Posted, from.Postings, false
+			return a.reset(ctx, from.Opening, from.Settled)
+		case authoritative && gap == 0 && (a.Opening != from.Opening || replaced):
+			return a.rebuild(ctx, from.Opening)
+		}
+		return fmt.Errorf("%w: the regions have different postings for account %q; repeat the repair when replication has caught up", barrier.ErrRefused, id)
+	})
+}
+
+// ensureRecord rebuilds a missing or damaged record from an opening state and the local entries.
+func (s *store) ensureRecord(ctx context.Context, tx *sql.Tx, id, opening string) error {
+	_, cause := s.lockRecord(ctx, tx, id)
+	if !unusable(cause) {
+		return cause
+	}
+	a := account{store: s, tx: tx, id: id}
+	if err := a.rebuild(ctx, opening); err != nil {
+		return err
+	}
+	if errors.Is(cause, errDamaged) {
+		return s.updateRecord(ctx, tx, id, a.record)
+	}
+	_, err := s.insertRecord(ctx, tx, id, a.record) // A concurrent Open may win; the caller locks and reads the record again.
+	return err
+}
+
+// rebuild recomputes the account from an opening state and all local entries.
+func (a *account) rebuild(ctx context.Context, opening string) error {
+	fresh := newRecord(opening)
+	fresh.Revision = a.Revision
+	a.record, a.row = fresh, opening
+	for _, state := range []string{posted, pending} {
+		if err := a.replay(ctx, state, a.countRisk); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (a *account) countRisk(e entry) {
+	if e.RiskEpoch > a.RiskEpoch {
+		a.RiskEpoch, a.RiskUsed = e.RiskEpoch, 0
+	}
+	if e.RiskEpoch != 0 && e.RiskEpoch == a.RiskEpoch {
+		a.RiskUsed += e.Amount
+	}
+}
+
+// reset replaces the settled state and applies the local holds to it.
+func (a *account) reset(ctx context.Context, opening, settled string) error {
+	a.Opening, a.Settled, a.Current, a.row = opening, settled, settled, settled
+	a.Pending = 0
+	return a.replay(ctx, pending, func(entry) {})
+}
+
+// replay applies and visits the local entries that are in a state.
+func (a *account) replay(ctx context.Context, state string, visit func(entry)) error {
+	var failed error
+	err := a.eachEntry(ctx, state, func(e entry) {
+		if failed == nil {
+			failed = a.transition(e, absent, state)
+			visit(e)
+		}
+	})
+	return errors.Join(err, failed)
+}

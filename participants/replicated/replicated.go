@@ -1,0 +1,115 @@
+// Package replicated keeps a participant's accounts in every region.
+//
+// The author describes each branch as pure functions over an account's state, and says how to read and write that state.
+// The package supplies holds, replication, handover, the at-risk policy, and drift inspection and repair.
+// See docs/replicated-accounts.md and the program in the example directory.
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+// Table connects the package to the author's storage. S is the state of one account and must survive a round trip through
+// encoding/json. All fields are required. The functions use only tx and take no locks: the package serializes each account.
+type Table[S any] struct {
+	// Name separates participants that share a database. It is stored, so it must never change.
+	Name string
+	// Read returns an account's state, or sql.ErrNoRows.
+	Read func(ctx context.Context, tx *sql.Tx, id string) (S, error)
+	// Insert stores a new account. Update replaces the state of an existing account.
+	Insert, Update func(ctx context.Context, tx *sql.Tx, id string, state S) error
+	// ListQuery is a SQL query that selects the id of every account.
+	ListQuery string
+}
+
+// Branch is a TCC branch that changes one account. P is its JSON payload.
+//
+// The functions run in every region, several times per call, and must depend only on their arguments. Regions receive
+// transactions in different orders, so the changes must commute: add and subtract, do not assign.
+type Branch[S, P any] struct {
+	// Effect returns the account and amount of a payload. The at-risk policy applies if Debit is set. Required.
+	Effect func(payload P) branch.Held
+	// Check decides whether a try may proceed. Any error refuses the try. Required for debits.
+	// It does not run when a replica applies a committed transaction.
+	Check func(state S, payload P) error
+	// Try reserves, Confirm completes the reservation, and Cancel exactly undoes Try.
+	// Confirm is required. Try and Cancel may be nil if there is nothing to reserve.
+	Try, Confirm, Cancel func(state *S, payload P)
+}
+
+// Accounts are the replicated accounts of one participant. They are safe for concurrent use after all Handle calls.
+type Accounts[S any] struct {
+	participant *branch.Participant
+	store       *store
+}
+
+// New creates the package's tables if they are missing and makes p a replicated participant.
+// Call it once per participant, before serving. Do not call p.Move.
+func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accounts[S], error) {
+	if t.Read == nil || t.Insert == nil || t.Update == nil || t.ListQuery == "" {
+		return nil, errors.New("replicated: Table requires Read, Insert, Update and ListQuery")
+	}
+	if err := errors.Join(barrier.CheckID("Table.Name", t.Name, maxNameBytes), checkFields[S]()); err != nil {
+		return nil, fmt.Errorf("replicated: %w", err)
+	}
+	s := &store{name: t.Name, barrier: p.Barrier(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, table: t, listQuery: t.ListQuery}
+	if err := s.migrate(ctx); err != nil {
+		return nil, fmt.Errorf("replicated: %w", err)
+	}
+	p.Move(s)
+	return &Accounts[S]{participant: p, store: s}, nil
+}
+
+// Handle serves b under name, as branch.HandleTCC does. The name is stored with each call, so it must never change.
+// Handle panics if the name is invalid or taken, or if a required function is missing.
+func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
+	if b.Effect == nil || b.Confirm == nil || (b.Try == nil) != (b.Cancel == nil) {
+		panic(fmt.Sprintf("replicated: branch %q requires Effect, Confirm, and both or neither of Try and Cancel", name))
+	}
+	serve := func(op func(*account, context.Context, *barrier.Call, entry) error) branch.Op[P] {
+		return func(ctx context.Context, tx *sql.Tx, call *barrier.Call, payload P) error {
+			e := entry{Gid: call.Gid, Branch: call.BranchID, Handler: name}
+			var err error
+			if e.Held, err = b.effect(payload); err != nil {
+				return err
+			}
+			if e.Payload, err = encode(payload); err != nil {
+				return err
+			}
+			err = a.store.update(ctx, tx, e.Account, func(acct *account) error { return op(acct, ctx, call, e) })
+			if errors.Is(err, errNotOpen) && call.Op == barrier.OpTry {
+				return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
+			}
+			return err
+		}
+	}
+	branch.HandleTCC(a.participant, name, branch.TCC[P]{
+		Try: serve((*account).try), Confirm: serve((*account).confirm), Apply: serve((*account).confirm), Cancel: serve((*account).cancel),
+		Effect: func(payload P) ([]branch.Held, error) {
+			effect, err := b.effect(payload)
+			return []branch.Held{effect}, err
+		},
+	})
+	a.store.handlers = append(a.store.handlers, namedHandler{name, b})
+}
+
+// Open opens an account in this region. Call it in every region with the same state. A repeat changes nothing, even after
+// payments. If the author's table already has the account with this state, Open adopts the row.
+// It returns barrier.ErrRefused if the account was opened with another state, or if the row to adopt differs.
+func (a *Accounts[S]) Open(ctx context.Context, id string, state S) error {
+	if err := barrier.CheckID("account", id, maxAccountBytes); err != nil {
+		return err
+	}
+	opening, err := encode(state)
+	if err != nil {
+		return fmt.Errorf("%w: state of account %q: %w", barrier.ErrInvalid, id, err)
+	}
+	return a.store.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error { return a.store.open(ctx, tx, id, opening) })
+}

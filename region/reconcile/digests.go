@@ -1,0 +1,192 @@
+package reconcile
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file compares the accounts of participants built on participants/replicated. They answer /lockstep/check with an
+// object that has digests of every account, where a ledger answers with an array of faults.
+
+// accountDigest mirrors the summary type of participants/replicated.
+type accountDigest struct {
+	Unrecorded    bool        `json:"unrecorded"`
+	Opening       string      `json:"opening"`
+	Settled       string      `json:"settled"`
+	Posted        string      `json:"posted"`
+	EntriesDiffer bool        `json:"entries_differ"`
+	Damaged       []branchKey `json:"damaged"`
+	Row           string      `json:"row"`
+	Want          string      `json:"want"`
+}
+
+// trusted reports whether the account's record can be the source of a repair.
+func (d *accountDigest) trusted() bool { return d != nil && !d.Unrecorded && !d.EntriesDiffer }
+
+// accountRepair is the evidence of a finding and the request to /lockstep/mend.
+type accountRepair struct {
+	Do      string `json:"do"`
+	Account string `json:"account"`
+	// From is the region to import from. Source is its export, which is fetched at the time of the repair.
+	From   string          `json:"from,omitempty"`
+	Source json.RawMessage `json:"source,omitempty"`
+}
+
+// regionDigests holds digests by region and account.
+type regionDigests map[string]map[string]*accountDigest
+
+func (all regionDigests) add(region string, raw []byte) error {
+	var answer struct{ Accounts map[string]*accountDigest }
+	if err := json.Unmarshal(raw, &answer); err != nil {
+		return err
+	}
+	if answer.Accounts == nil {
+		return errors.New(`the answer of /lockstep/check has no field "accounts"`)
+	}
+	all[region] = answer.Accounts
+	return nil
+}
+
+// checkDigests reports one region's accounts that are inconsistent or differ from their home. raw is that region's answer.
+func (r *Reconciler) checkDigests(ctx context.Context, rep *Report, region, name string, raw []byte) error {
+	all := regionDigests{}
+	if err := all.add(region, raw); err != nil {
+		return err
+	}
+	rep.Books++
+	complete := r.addPeers(ctx, rep, all, region, name)
+	faulty := map[string]bool{}
+	for _, accounts := range all {
+		for id := range accounts {
+			faulty[id] = false
+		}
+	}
+	// A branch's own finding explains its entry. The account's entries are judged again after that repair.
+	branches, explained := rep.branchesFound(region, name), map[string]bool{}
+	for i := range rep.Findings {
+		if f := &rep.Findings[i]; f.Region == region && f.Participant == name && f.Branch != "" {
+			explained[f.Account] = true
+		}
+	}
+	for _, id := range slices.Sorted(maps.Keys(faulty)) {
+		f := Finding{Class: AmountAltered, Region: region, Participant: name, Account: id, Slot: slot.Of(id)}
+		local := all[region][id]
+		if local != nil {
+			faulty[id] = local.EntriesDiffer || len(local.Damaged) > 0
+			local.Damaged = slices.DeleteFunc(local.Damaged, func(k branchKey) bool { return branches[[2]string{k.Gid, k.Branch}] })
+		}
+		if problem := all.judge(&f, r.Owners[f.Slot].Region, explained[id]); problem != "" {
+			faulty[id], f.Text = true, fmt.Sprintf("account %s in %s %s", id, region, problem)
+			rep.Findings = append(rep.Findings, f)
+		}
+	}
+	if complete {
+		r.looked.faulty[place{region, name}] = faulty
+	}
+	return nil
+}
+
+// addPeers reads the other regions' digests and reports whether all of them answered.
+func (r *Reconciler) addPeers(ctx context.Context, rep *Report, all regionDigests, region, name string) bool {
+	skipped := len(rep.Skipped)
+	for _, peer := range r.Regions {
+		endpoint := r.participants(peer)[name]
+		if peer == region || endpoint == "" || !r.answers(ctx, rep, peer, name, endpoint) {
+			continue
+		}
+		raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+"/lockstep/check", nil, nil)
+		if err == nil {
+			err = all.add(peer, raw)
+		}
+		if err != nil {
+			rep.skip("accounts of %s in %s against %s: %v", name, region, peer, err)
+		}
+	}
+	return len(rep.Skipped) == skipped
+}
+
+// source returns the region whose record may repair f's account, or "". For a replica this is the home. For a home with an
+// unusable record it is a replica with the same postings.
+func (all regionDigests) source(f *Finding, home string) string {
+	local := all[f.Region][f.Account]
+	for _, region := range slices.Sorted(maps.Keys(all)) {
+		peer := all[region][f.Account]
+		if region == f.Region || !peer.trusted() {
+			continue
+		}
+		if region == home || f.Region == home && local != nil && local.Unrecorded && local.Posted == peer.Posted {
+			return region
+		}
+	}
+	return ""
+}
+
+// judge returns the account's most serious problem, or "", and proposes a repair if there is a source of truth.
+func (all regionDigests) judge(f *Finding, home string, explained bool) string {
+	from := all.source(f, home)
+	local, source := all[f.Region][f.Account], all[from][f.Account]
+	importing := func(problem string) string {
+		if source != nil {
+			f.proposes("rebuild the account from its record in "+from, accountRepair{Do: "import", Account: f.Account, From: from})
+		}
+		return problem
+	}
+	if local == nil {
+		for _, region := range slices.Sorted(maps.Keys(all)) {
+			if all[region][f.Account].trusted() {
+				return importing("is not open, but it is open in " + region)
+			}
+		}
+		return ""
+	}
+	switch {
+	case local.Unrecorded:
+		return importing("has no valid record in lockstep_account: it was never opened, or the record was altered")
+	case source != nil && local.Opening != source.Opening:
+		return importing("was opened with a different state than in its home, " + from)
+	case source != nil && local.Posted == source.Posted && (local.Settled != source.Settled || local.EntriesDiffer):
+		return importing("has the same postings as its home, " + from + ", but a different state")
+	case local.Want != "":
+		f.proposes("rewrite the row from the account's record", accountRepair{Do: "row", Account: f.Account})
+		f.Facts = "the row differs from the record"
+		if local.Row == "" {
+			return fmt.Sprintf("has no row; it should be %.300s", local.Want)
+		}
+		return fmt.Sprintf("is %.300s; it should be %.300s", local.Row, local.Want)
+	case local.EntriesDiffer && !explained:
+		return "has missing or altered rows in lockstep_entry; scan with a longer --since to restore them from the journal"
+	case len(local.Damaged) > 0:
+		f.Class = PhantomEntry
+		return fmt.Sprintf("has an invalid row in lockstep_entry for branch %s of %s; review it, and delete it if no such transaction exists", local.Damaged[0].Branch, local.Damaged[0].Gid)
+	}
+	return ""
+}
+
+// mendAccount sends a finding's repair to its participant. For an import it first fetches the source's current record.
+func (r *Reconciler) mendAccount(ctx context.Context, f *Finding) (string, error) {
+	var order accountRepair
+	if json.Unmarshal(f.Evidence, &order) != nil || order.Do != "import" {
+		return r.atParticipant(ctx, f, "/lockstep/mend")
+	}
+	send := func(region string, request accountRepair) (_ string, err error) {
+		at := *f
+		at.Region = region
+		if at.Evidence, err = json.Marshal(request); err != nil {
+			return "", err
+		}
+		return r.atParticipant(ctx, &at, "/lockstep/mend")
+	}
+	source, err := send(order.From, accountRepair{Do: "export", Account: order.Account})
+	if err != nil {
+		return "", fmt.Errorf("read account %s in %s: %w", order.Account, order.From, err)
+	}
+	order.Source = json.RawMessage(source)
+	return send(f.Region, order)
+}
