@@ -94,6 +94,8 @@ type Barrier struct {
 	// seen are epochs that the fence rows certainly have. They say which lock to ask for, and nothing else: what the row
 	// says under the lock decides.
 	seen [SlotCount]atomic.Int64
+
+	contact contact
 }
 
 // New returns the barrier of db, whose tables Migrate has made. It does not touch db.

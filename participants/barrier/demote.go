@@ -44,6 +44,11 @@ func (b *Barrier) Homes(ctx context.Context, homes []Home, take TakeFunc) error 
 			err = b.demote(ctx, h, take)
 		}
 	}
+	if err == nil {
+		for _, h := range homes {
+			b.contact.announced[h.Slot].Store(true)
+		}
+	}
 	return err
 }
 

@@ -102,6 +102,9 @@ func (b *Barrier) judge(call *Call, m *member, f *facts, own *found) (Outcome, e
 	if err := b.judgeFences(call, m, f, own); err != nil {
 		return Unknown, err
 	}
+	if call.Fence.given() && !call.Apply {
+		b.contact.routed.Store(true)
+	}
 	call.tried = own.rows[OpTry] == OpTry
 	if own.first && !m.needRows {
 		return Done, nil

@@ -37,11 +37,15 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 }
 
 // checkRouting stops a try that reached a replica because the coordinator routed it by another slot than the account's.
+// It also stops a client's own try, which has no epoch, in a region that may have been failed over while it was down.
 func (a *account) checkRouting(ctx context.Context, call *barrier.Call) error {
 	if call.Apply {
 		return nil
 	}
-	home, err := a.store.isHome(ctx, a.tx, a.id)
+	home, confirmed, err := a.store.barrier.IsHome(ctx, a.tx, barrier.SlotOf(a.id))
+	if err == nil && !confirmed {
+		err = fmt.Errorf("%w: no coordinator has confirmed the home of account %q since this process started; repeat the call", barrier.ErrMoved, a.id)
+	}
 	if err == nil && !home {
 		err = fmt.Errorf("%w: this region has only a replica of account %q; register the participant with the correct --account-field", barrier.ErrInvalid, a.id)
 	}

@@ -61,6 +61,7 @@ type site struct {
 	p        *branch.Participant
 	handler  http.Handler
 	accounts *replicated.Accounts[credits]
+	schema   string
 	epoch    int64
 }
 
@@ -85,16 +86,22 @@ func newSite(t *testing.T, create database, home bool) *site {
 	t.Cleanup(func() { must(t, db.Close()) })
 	must(t, barrier.MigrateSchema(t.Context(), db, d.Dialect, schema))
 	must(t, d.Migrate(t.Context(), db, "CREATE TABLE IF NOT EXISTS credits (id varchar(128) PRIMARY KEY, free bigint, held bigint, spent bigint, tier varchar(20))"))
-	b, err := barrier.New(db, d.Dialect, barrier.Options{Schema: schema})
-	must(t, err)
-	s := &site{t: t, db: db, dialect: d, epoch: 101, p: branch.New(b, branch.Options{Timeout: time.Minute, Workers: 4, BatchMax: 2})}
-	t.Cleanup(s.p.Close)
-	s.accounts, err = replicated.New(t.Context(), s.p, s.table())
-	must(t, err)
-	replicated.Handle(s.accounts, "spend", spend)
-	s.handler = s.p.Handler()
+	s := &site{t: t, db: db, dialect: d, schema: schema, epoch: 101}
+	s.start()
 	s.ok("POST", "/lockstep/homes", fmt.Sprintf(`[{"slot":%d,"epoch":101,"here":%t}]`, annSlot, home))
 	return s
+}
+
+// start creates the participant, as a new process would.
+func (s *site) start() {
+	b, err := barrier.New(s.db, s.dialect.Dialect, barrier.Options{Schema: s.schema})
+	must(s.t, err)
+	s.p = branch.New(b, branch.Options{Timeout: time.Minute, Workers: 4, BatchMax: 2})
+	s.t.Cleanup(s.p.Close)
+	s.accounts, err = replicated.New(s.t.Context(), s.p, s.table())
+	must(s.t, err)
+	replicated.Handle(s.accounts, "spend", spend)
+	s.handler = s.p.Handler()
 }
 
 // onEachDatabase runs test with ann's home in east, where she has 1,000. She is not yet open in west.

@@ -106,14 +106,38 @@ func TestFailoverCapCountsDebitsAndFollowsTheSlot(t *testing.T) {
 	})
 }
 
+func TestRestartedRegionWaitsForACoordinator(t *testing.T) {
+	s := newSite(t, sqlite, true)
+	s.open(1000)
+	clientTry := func(gid string) error {
+		return s.p.Call(t.Context(), "/spend/try", &barrier.Call{TransType: "tcc", Gid: gid, BranchID: "01", Op: "try"}, payload(1))
+	}
+	must(t, clientTry("before"))
+	s.start()
+	s.do("replicated", 10, "apply")
+	wantError(t, clientTry("early"), 421, "no coordinator has confirmed")
+	s.do("early", 1, "cancel")
+	must(t, clientTry("after"))
+	s.want(988, 2, 10)
+}
+
 func TestConcurrentTriesNeverOverdraw(t *testing.T) {
 	onEachDatabase(t, func(t *testing.T, east, _ *site) {
-		var wg sync.WaitGroup
+		// Calls for other accounts share transactions with ann's, so MySQL takes some snapshots before her lock.
+		var users []string
 		for i := range 30 {
+			other := fmt.Sprint("user", i)
+			must(t, east.accounts.Open(t.Context(), other, credits{Free: 50}))
+			users = append(users, other, ann)
+		}
+		var wg sync.WaitGroup
+		for i, user := range users {
 			wg.Go(func() {
 				var err error
-				for range 200 { // A coordinator also repeats a call whose outcome is unknown.
-					if err = east.call(fmt.Sprint("g", i), 50, "try"); err == nil || errors.Is(err, barrier.ErrRefused) {
+				for range 200 { // An unknown outcome is repeated.
+					call := &barrier.Call{TransType: "tcc", Gid: fmt.Sprint("g", i), BranchID: "01", Op: "try"}
+					err = east.p.Call(t.Context(), "/spend/try", call, fmt.Appendf(nil, `{"User":%q,"Amount":50}`, user))
+					if err == nil || errors.Is(err, barrier.ErrRefused) {
 						return
 					}
 				}

@@ -75,7 +75,8 @@ func (s *store) AccountOf(payload []byte) string {
 }
 
 func (s *store) isHome(ctx context.Context, tx *sql.Tx, id string) (bool, error) {
-	return s.barrier.IsHome(ctx, tx, barrier.SlotOf(id))
+	home, _, err := s.barrier.IsHome(ctx, tx, barrier.SlotOf(id))
+	return home, err
 }
 
 func (s *store) forUpdate() string {
