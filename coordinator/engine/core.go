@@ -412,6 +412,9 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	bent(&next)
 	t.end(&next, effects, err)
 	if err != nil {
+		if c.isRecovering(e.slot.n) {
+			err = doubtUnknownCommit(ev, err)
+		}
 		c.refuse(e, p, err)
 		return
 	}

@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -31,6 +32,18 @@ func duringRecovery(ev txn.Event) txn.Event {
 		return e
 	}
 	return ev
+}
+
+// doubtUnknownCommit turns the refusal to commit an unknown gid into "in doubt": the failed region may have committed it.
+func doubtUnknownCommit(ev txn.Event, err error) error {
+	switch ev.(type) {
+	case txn.Submit, txn.EndWorkflow:
+		if refusal, ok := errors.AsType[*txn.Error](err); ok && refusal.Code == txn.CodeNotFound {
+			return &txn.Error{Code: txn.CodeInDoubt, Gid: refusal.Gid,
+				Text: "it is in doubt: it is unknown here, and a failed region may have committed it; repeat the request after that region has recovered"}
+		}
+	}
+	return err
 }
 
 // withhold answers the waiting clients with "in doubt" once that state is durable.
