@@ -141,7 +141,7 @@ func (j *Journal) migrate(ctx context.Context) error {
 	if err == nil && have == len(list) {
 		return nil
 	}
-	if have > len(list) {
+	if have < 0 || have > len(list) {
 		return j.tooNew(have, len(list))
 	}
 	err = j.d.locked(ctx, j.write, func(q querier) error {
@@ -151,7 +151,7 @@ func (j *Journal) migrate(ctx context.Context) error {
 		if err := q.QueryRowContext(ctx, selectVersion).Scan(&have); err != nil {
 			return err
 		}
-		if have > len(list) {
+		if have < 0 || have > len(list) {
 			return j.tooNew(have, len(list))
 		}
 		for _, m := range list[have:] {
