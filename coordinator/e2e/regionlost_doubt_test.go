@@ -253,7 +253,7 @@ func (d *deployment) exposureIsTrue(all map[string]held, owners *slot.Map) {
 		if err != nil || st.Frozen["CNY"] != debits {
 			t.Fatalf("west holds %v, %d were tried there: %v", st.Frozen, debits, err)
 		}
-		if !slices.Equal(s.gids, gids) || s.count != fmt.Sprint(len(gids)) || s.debits != fmt.Sprint(debits) || s.decisions != "2" || !strings.Contains(s.text, "unfenced: what is open at shop stays in doubt") {
+		if !slices.Equal(s.gids, gids) || s.count != fmt.Sprint(len(gids)) || s.debits != fmt.Sprint(debits) || s.decisions != "2" || !strings.Contains(s.text, "unfenced: open transactions at shop cannot be counted") {
 			t.Errorf("shown: %s decisions, %s transactions, %s held, %v\ntrue: 2 decisions, %d held, %v\n%s", s.decisions, s.count, s.debits, s.gids, debits, gids, s.text)
 		}
 	}

@@ -59,7 +59,7 @@ func (d *deployment) openDTMShop() *dtmShop {
 	s := &dtmShop{d: d, db: db}
 	srv := httptest.NewServer(http.HandlerFunc(s.serve))
 	d.t.Cleanup(srv.Close)
-	out, err := d.lockstep("participant", "set", "shop", "--context", d.file, "--endpoint", "east="+srv.URL+"/east,west="+srv.URL+"/west")
+	out, err := d.lockstep("participant", "set", "shop", "--placement", "shared", "--context", d.file, "--endpoint", "east="+srv.URL+"/east,west="+srv.URL+"/west")
 	if err != nil || !strings.Contains(out, "UNFENCED") {
 		d.t.Fatalf("a participant of DTM's is registered: %v %s", err, out)
 	}

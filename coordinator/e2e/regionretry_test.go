@@ -81,7 +81,10 @@ func TestRetriesAcrossAFailoverGetTheOriginalOutcome(t *testing.T) {
 	if _, err := d.coord["west"].client().Execute(t.Context(), local, client.Decided); !client.Retryable(err) || !strings.Contains(err.Error(), "region east owns") {
 		t.Errorf("a request for the unreachable region: %v", err)
 	}
-	succeed(d.failover("east", "west", "--at-risk", "block", "--fenced-by", "power", "--slots", slots))
+	failover := d.failover("east", "west", "--at-risk", "block", "--fenced-by", "power", "--slots", slots)
+	if code := failover.ended(2 * time.Minute); code != 1 || !strings.Contains(failover.text(), "the slots have moved, but participant pinned") {
+		t.Fatalf("exit %d, want 1 for the undeclared participant:\n%s", code, failover.text())
+	}
 
 	d.wantOutcome("west", across, true) // proved by the payee's confirmed branch
 	d.wantOutcome("west", spend("shared", "shared", 0), true)

@@ -104,7 +104,7 @@ func ViewOf(rep *engine.Reply, full bool) Transaction {
 func next(s *txn.State, shown bool) string {
 	switch stuck := s.Phase.Decided() && !s.Phase.Finished() && s.MaxFails() >= engine.StuckFails; {
 	case s.InDoubt:
-		return fmt.Sprintf("lockstep tx resolve %s --abort --reason TEXT  # or --commit; first docs/runbooks/in-doubt.md", word(string(s.Gid)))
+		return fmt.Sprintf("lockstep tx resolve %s --abort --reason TEXT --dry-run  # or --commit: it may have committed, so first read docs/runbooks/in-doubt.md", word(string(s.Gid)))
 	case s.Stopped:
 		return "lockstep tx retry " + word(string(s.Gid))
 	case stuck && shown:

@@ -203,7 +203,7 @@ func (x *exposure) print(w io.Writer, from, to string) {
 		fmt.Fprintf(w, "  not asked, since they do not answer: %s\n", strings.Join(x.Unasked, ", "))
 	}
 	if len(x.Unfenced) > 0 {
-		fmt.Fprintf(w, "  unfenced: what is open at %s stays in doubt unless its durability is global or a branch proves how it ended\n", strings.Join(x.Unfenced, ", "))
+		fmt.Fprintf(w, "  unfenced: open transactions at %s cannot be counted or listed; without a replicated record, their holds stay until the region returns\n", strings.Join(x.Unfenced, ", "))
 	}
 	for _, line := range x.Placements {
 		fmt.Fprintf(w, "  %s\n", line)

@@ -139,6 +139,10 @@ func report(stderr io.Writer, err error, command string) int {
 		next(stderr, "lockstep version  # then install the release that wrote the data, or a later one")
 		return exitFailure
 	}
+	if errors.Is(err, format.ErrMarker) {
+		next(stderr, "lockstep "+command+" --help  # run the command again after you have restored the marker")
+		return exitFailure
+	}
 	advice := "lockstep " + command + " --help"
 	if f := (*failure)(nil); errors.As(err, &f) && f.next != "" {
 		advice = f.next

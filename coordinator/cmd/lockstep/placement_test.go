@@ -38,7 +38,7 @@ func TestPlacementsAreShownAndGuardMoves(t *testing.T) {
 	w.expect("participant set credits --placement nowhere", exitUsage, "not shared, pinned or replicated")
 	w.expect("participant set credits --placement replicated", exitFailure, "must serve apply")
 
-	w.expect(failOverEast+" --slots 0-3", exitOK, "credits is pinned (inferred): the accounts of 2 slots stay in east and are UNAVAILABLE")
+	w.expect(failOverEast+" --slots 0-3", exitFailure, "credits is pinned (inferred): the accounts of 2 slots stay in east and are UNAVAILABLE")
 	w.expect("participant list -o json", exitOK, `"pins":{"east":[0,2,4,`)
 	w.expect("region failback --from west --to east --dry-run", exitFailure, "ok   participant credits")
 

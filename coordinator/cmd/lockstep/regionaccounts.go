@@ -118,20 +118,23 @@ func (m *moveFlags) checkMovedAccounts(e *env, o *opened, r *failover.Run) error
 	}
 	for region, slots := range byRegion {
 		err = errors.Join(err, m.asker(e, o).awaitAccounts(e.ctx, region, owners, slots, cmp.Or(m.AccountsWait, defaultAccountsWait)), m.checkEndpoints(e, o, region))
+		pinned, readErr := m.pinnedChecks(e, o, region, owners, slots)
+		err = errors.Join(err, readErr)
+		for _, ck := range pinned {
+			if !ck.OK {
+				err = errors.Join(err, fmt.Errorf("%s: %s", ck.Name, ck.Text))
+			}
+		}
 	}
 	return err
 }
 
 // accountChecks are the checks of region verify for the accounts, replicas and participants of one reachable region.
 func (c *regionVerifyCmd) accountChecks(e *env, o *opened, v *regionView, owners *slot.Map) ([]check, error) {
-	var slots, recovering []int
+	var slots []int
 	for n, owner := range owners {
-		if owner.Region != v.Region {
-			continue
-		}
-		slots = append(slots, n)
-		if owner.Lost != 0 {
-			recovering = append(recovering, n)
+		if owner.Region == v.Region {
+			slots = append(slots, n)
 		}
 	}
 	checks := []check{{Name: "accounts in " + v.Region, OK: true, Text: fmt.Sprintf("adopted in all %d slots", len(slots))}}
@@ -141,6 +144,16 @@ func (c *regionVerifyCmd) accountChecks(e *env, o *opened, v *regionView, owners
 	if v.Status.ApplyStuck != "" {
 		checks = append(checks, check{Name: "replicas in " + v.Region, Text: v.Status.ApplyStuck})
 	}
+	if err := c.checkEndpoints(e, o, v.Region); err != nil && len(slots) > 0 {
+		checks = append(checks, check{Name: "participants in " + v.Region, Text: err.Error()})
+	}
+	pinned, err := c.pinnedChecks(e, o, v.Region, owners, slots)
+	return append(checks, pinned...), err
+}
+
+// pinnedChecks has a check for each participant whose accounts in a region's slots are pinned to a failed region.
+func (c *contextFile) pinnedChecks(e *env, o *opened, region string, owners *slot.Map, slots []int) (checks []check, err error) {
+	recovering := slices.DeleteFunc(slices.Clone(slots), func(n int) bool { return owners[n].Lost == 0 })
 	ctx, cancel := c.within(e.ctx)
 	defer cancel()
 	dep, err := o.arbiter.Deployment(ctx)
@@ -152,14 +165,11 @@ func (c *regionVerifyCmd) accountChecks(e *env, o *opened, v *regionView, owners
 		return nil, err
 	}
 	for _, p := range table.All() {
-		if stay := pinnedElsewhere(&p, &dep, owners, recovering, v.Region); stay != "" {
+		if stay := pinnedElsewhere(&p, &dep, owners, recovering, region); stay != "" {
 			// Declaring the placement accepts this outage.
 			checks = append(checks, check{Name: "participant " + p.Name, OK: p.Placement == registry.Pinned,
-				Text: fmt.Sprintf("placement %s: %s and are unavailable while that region is down", placementText(&p), stay)})
+				Text: fmt.Sprintf("placement %s: %s and are unavailable until that region has recovered", placementText(&p), stay)})
 		}
-	}
-	if err := c.checkEndpoints(e, o, v.Region); err != nil && len(slots) > 0 {
-		checks = append(checks, check{Name: "participants in " + v.Region, Text: err.Error()})
 	}
 	return checks, nil
 }

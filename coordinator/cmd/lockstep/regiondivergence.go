@@ -260,18 +260,18 @@ func (d *divergent) propose(origin *target, here string) {
 	switch {
 	case d.Ours == d.Theirs:
 		d.Book = append([]string{"both say the same, but it waits: " + d.Waits}, d.legLines()...)
-		d.Book = append(d.Book, "an account that lacks the money is paid it from "+suspense+"; what waits is tried again by itself")
+		d.Book = append(d.Book, "if an account has insufficient funds, transfer the shortfall to it from "+suspense+"; Lockstep then retries the posting")
 		d.Next = "lockstep region divergence " + here
 	case d.Ours == "commit":
-		d.Book = d.entries(true, "its client was told abort: take the payment back")
+		d.Book = d.entries(true, "its client was told abort: check each account's ledger first, and reverse only the entries that were posted")
 		d.Next = settle
 	case d.Ours == "abort" && d.Theirs == "commit":
-		d.Book = d.entries(false, "its client was told commit: make the payment again")
+		d.Book = d.entries(false, "its client was told commit: check each account's ledger first, and pay only the entries that are missing")
 		d.Next = settle
 	case d.Theirs == "commit":
 		d.Book = []string{"its client was told commit: take it over, and its effects are posted from its record"}
 		d.Book = append(d.Book, d.legLines()...)
-		d.Book = append(d.Book, "an account that lacks the money is paid it from "+suspense+" first")
+		d.Book = append(d.Book, "if an account has insufficient funds, first transfer the shortfall to it from "+suspense)
 		d.Next = origin.command("tx", "resolve", shellQuote(d.Gid), "--commit", "--reason", "REASON")
 	default:
 		d.Book = []string{"it aborted there: abort it"}
