@@ -83,8 +83,8 @@ RACE := ./coordinator/engine/... ./participants/... ./coordinator/txn/... ./coor
 # Long tests in those packages that make test runs without the race detector, which would only slow them down.
 NORACE := TestNothingIsDecidedTwiceOrLost|TestALostRegionLeavesNothingHalfCommitted|TestEachRuleBites|TestSameAsDTM|TestEveryInterleavingKeepsTheMoney|TestManyAtOnceAreAsInSequence|TestStoreOnACluster
 NORACE_PACKAGES = $(sort $(dir $(shell grep -rlwE 'func ($(NORACE))' $(RACE:/...=))))
-# The packages that start whole deployments as processes.
-SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/cmd/bench-failover ./chaos/cmd/lockstep-chaos
+# make unit leaves out whole deployments, the chaos suite and the benchmarks.
+SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/... ./chaos/...
 # All packages except those given. The slowest come first, so that no long package runs alone at the end.
 except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(2) ./coordinator/e2e ./region/replica ./coordinator/cmd/lockstep ./...))
 
