@@ -86,7 +86,7 @@ NORACE_PACKAGES = $(sort $(dir $(shell grep -rlwE 'func ($(NORACE))' $(RACE:/...
 # make unit leaves out whole deployments, the chaos suite and the benchmarks.
 SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/... ./chaos/...
 # All packages except those given. The slowest come first, so that no long package runs alone at the end.
-except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(2) ./coordinator/e2e ./region/replica ./coordinator/cmd/lockstep ./...))
+except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(2) ./coordinator/e2e ./region/journal ./coordinator/cmd/lockstep ./region/replica ./coordinator/dtmimport ./...))
 
 .PHONY: test-programs
 test-programs:
