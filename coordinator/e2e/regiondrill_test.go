@@ -34,8 +34,12 @@ func TestAForcedFailoverIsRehearsedOnALivingDeployment(t *testing.T) {
 		return n
 	}
 	known := moved(l.ok)
-	time.Sleep(time.Second) // what is known by now is published
 	cut := time.Now()
+	func() { // pause the clients until every payment so far has reached west
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		d.level(time.Minute)
+	}()
 	d.broker["east"].kill()
 	published := moved(l.tried)
 	eventually(t, 30*time.Second, "the east pays on", func() bool { return moved(l.ok) >= published+10 })
@@ -56,7 +60,7 @@ func TestAForcedFailoverIsRehearsedOnALivingDeployment(t *testing.T) {
 		}
 		return true
 	})
-	most, longest := moved(l.tried)-known, time.Since(cut)+time.Second
+	most, longest := moved(l.tried)-known, time.Since(cut)
 	d.again(d.broker, "east")
 	if code := drill.ended(150 * time.Second); code != 0 {
 		t.Fatalf("the drill ended with %d:\n%s", code, drill.text())
