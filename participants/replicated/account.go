@@ -3,6 +3,7 @@ package replicated
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -39,6 +40,32 @@ func (s *store) update(ctx context.Context, tx *sql.Tx, id string, change func(*
 		}
 	}
 	return s.updateRecord(ctx, tx, id, a.record)
+}
+
+// use is update for a branch call, which opens the account under OpenOnUse.
+func (s *store) use(ctx context.Context, tx *sql.Tx, id string, change func(*account) error) error {
+	err := s.update(ctx, tx, id, change)
+	if s.initial == "" || !errors.Is(err, errNotOpen) {
+		return err
+	}
+	created, err := s.insertRecord(ctx, tx, id, newRecord(s.initial))
+	if err != nil {
+		return err
+	}
+	return s.update(ctx, tx, id, func(a *account) error {
+		if !created {
+			return change(a)
+		}
+		// A used account whose record was deleted must not start over.
+		if a.row != "" && a.row != s.initial {
+			return fmt.Errorf("the record of account %q %w", id, errDamaged)
+		}
+		if err := a.verifyEntries(ctx, posted, pending); err != nil {
+			return err
+		}
+		a.row = s.initial
+		return change(a)
+	})
 }
 
 func (s *store) open(ctx context.Context, tx *sql.Tx, id, opening string) error {

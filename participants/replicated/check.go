@@ -14,6 +14,8 @@ import (
 type summary struct {
 	// Unrecorded means that the record is missing or damaged. Opening and Settled are then unknown.
 	Unrecorded bool `json:"unrecorded,omitempty"`
+	// OpenOnUse means that a region opens the account only when its first posting arrives.
+	OpenOnUse bool `json:"open_on_use,omitempty"`
 	// Opening and Settled are digests of those states. Posted identifies the undamaged posted entries.
 	Opening int64 `json:"opening,string"`
 	Settled int64 `json:"settled,string"`
@@ -89,6 +91,7 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, id string, sum *summary
 	if err != nil {
 		return err
 	}
+	sum.OpenOnUse = s.initial != ""
 	sum.Opening, sum.Settled = digest(r.Opening), digest(r.Settled)
 	sum.EntriesDiffer = sum.Posted != r.Posted || sum.pending != r.Pending
 	row, err := s.table.read(ctx, tx, id)

@@ -17,7 +17,7 @@ import (
 )
 
 // Table connects the package to the author's storage. S is the state of one account and must survive a round trip through
-// encoding/json. All fields are required. The functions use only tx and take no locks: the package serializes each account.
+// encoding/json. All fields except OpenOnUse are required. The functions use only tx and take no locks: the package serializes each account.
 type Table[S any] struct {
 	// Name separates participants that share a database. It is stored, so it must never change.
 	Name string
@@ -27,6 +27,8 @@ type Table[S any] struct {
 	Insert, Update func(ctx context.Context, tx *sql.Tx, id string, state S) error
 	// ListQuery is a SQL query that selects the id of every account.
 	ListQuery string
+	// OpenOnUse opens an account with the zero state when a branch first names it. Use it instead of Open, not with it.
+	OpenOnUse bool
 }
 
 // Branch is a TCC branch that changes one account. P is its JSON payload.
@@ -60,6 +62,12 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
 	s := &store{name: t.Name, barrier: p.Barrier(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, table: t, listQuery: t.ListQuery}
+	if t.OpenOnUse {
+		var err error
+		if s.initial, err = encode(new(S)); err != nil {
+			return nil, fmt.Errorf("replicated: %w", err)
+		}
+	}
 	if err := s.migrate(ctx); err != nil {
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
@@ -83,7 +91,7 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 			if e.Payload, err = encode(payload); err != nil {
 				return err
 			}
-			err = a.store.update(ctx, tx, e.Account, func(acct *account) error { return op(acct, ctx, call, e) })
+			err = a.store.use(ctx, tx, e.Account, func(acct *account) error { return op(acct, ctx, call, e) })
 			if errors.Is(err, errNotOpen) && call.Op == barrier.OpTry {
 				return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
 			}

@@ -27,6 +27,8 @@ type store struct {
 	table     table
 	listQuery string
 	handlers  []namedHandler
+	// initial is the opening state under OpenOnUse, and otherwise empty.
+	initial string
 }
 
 var _ interface {

@@ -18,6 +18,7 @@ import (
 // accountDigest mirrors the summary type of participants/replicated.
 type accountDigest struct {
 	Unrecorded    bool        `json:"unrecorded"`
+	OpenOnUse     bool        `json:"open_on_use"`
 	Opening       string      `json:"opening"`
 	Settled       string      `json:"settled"`
 	Posted        string      `json:"posted"`
@@ -140,7 +141,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	}
 	if local == nil {
 		for _, region := range slices.Sorted(maps.Keys(all)) {
-			if all[region][f.Account].trusted() {
+			if peer := all[region][f.Account]; peer.trusted() && !peer.OpenOnUse {
 				return importing("is not open, but it is open in " + region)
 			}
 		}

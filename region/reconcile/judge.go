@@ -264,7 +264,7 @@ func (b *booked) differs(want posting) Class {
 	switch {
 	case g.Currency != want.Currency, debit.Currency != want.Currency, credit.Currency != want.Currency:
 		return UnitSwapped
-	case scaled(amounts, want.Amount):
+	case want.Amount != 0 && scaled(amounts, want.Amount):
 		return UnitSwapped
 	case customer[0] != want.Account, customer[1] != want.Account, debit.Account != g.Debit, credit.Account != g.Credit:
 		return WrongAccount
