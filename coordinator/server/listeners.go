@@ -172,6 +172,7 @@ func (s *Server) grpcServer() *grpc.Server {
 	g := grpc.NewServer(opts...)
 	s.wire.RegisterGRPC(g)
 	s.native.RegisterGRPC(g)
+	apipb.RegisterAccountsServer(g, s.accountReader())
 	peer.Register(g, s.runner)
 	reflection.Register(g)
 	return g
@@ -190,6 +191,8 @@ func needOf(method string) (auth.Role, bool) {
 		return auth.RoleNone, false // peersOnly judges it
 	case strings.HasPrefix(method, dtmService):
 		return auth.RoleOperator, true
+	case method == apipb.Accounts_Read_FullMethodName:
+		return auth.RoleOperator, false
 	}
 	switch strings.TrimPrefix(method, nativeService) {
 	case "Get", "Watch", "List", "NewGid":

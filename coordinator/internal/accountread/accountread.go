@@ -1,0 +1,147 @@
+// Package accountread serves lockstep.v1.Accounts. It forwards reads to a replicated participant in each account's home region.
+package accountread
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+const (
+	maxAccounts    = 256
+	maxAnswerBytes = 3 << 20 // below gRPC's default message limit
+	regionTimeout  = 2 * time.Second
+)
+
+// Server implements apipb.AccountsServer. The zero value serves a coordinator without regions.
+type Server struct {
+	apipb.UnimplementedAccountsServer
+	// Owners and Participants return nil until the arbiter has answered.
+	Owners       func() *slot.Map
+	Participants func() *registry.Table
+	RegionName   func(index int) string
+	HTTP         *http.Client
+}
+
+// Read implements apipb.AccountsServer.
+func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadReply, error) {
+	if s.Owners == nil {
+		return nil, status.Error(codes.FailedPrecondition, "this coordinator has no regions; start it with --regions-file")
+	}
+	if n := len(in.GetAccounts()); n > maxAccounts {
+		return nil, status.Errorf(codes.InvalidArgument, "accounts: %d exceeds the limit of %d", n, maxAccounts)
+	}
+	owners, table := s.Owners(), s.Participants()
+	if owners == nil || table == nil {
+		return nil, status.Error(codes.Unavailable, "the coordinator has not reached the arbiter yet")
+	}
+	participant := table.Named(in.GetParticipant())
+	if participant == nil || participant.EffectivePlacement() != registry.Replicated {
+		return nil, status.Errorf(codes.NotFound, "%.64q is not a replicated participant; register it with lockstep participant set", in.GetParticipant())
+	}
+	reply := &apipb.ReadReply{Values: s.route(in, owners)}
+	byRegion := map[string][]*apipb.AccountValue{}
+	for _, v := range reply.Values {
+		byRegion[v.Region] = append(byRegion[v.Region], v)
+	}
+	var wg sync.WaitGroup
+	for region, values := range byRegion {
+		wg.Go(func() {
+			if err := s.fetch(ctx, participant.Endpoints[region], values); err != nil {
+				for _, v := range values {
+					v.Error = strings.ToValidUTF8(err.Error(), "?")
+				}
+			}
+		})
+	}
+	wg.Wait()
+	return reply, nil
+}
+
+// route returns an empty value for each account and region to ask.
+func (s *Server) route(in *apipb.ReadRequest, owners *slot.Map) (values []*apipb.AccountValue) {
+	for _, account := range in.GetAccounts() {
+		candidates := owners[:]
+		if !in.GetEveryRegion() {
+			candidates = owners[slot.Of(account):][:1]
+		}
+		byRegion := map[string]*apipb.AccountValue{}
+		for _, owner := range candidates {
+			v := byRegion[owner.Region]
+			if v == nil {
+				v = &apipb.AccountValue{Account: account, Region: owner.Region}
+				byRegion[owner.Region], values = v, append(values, v)
+			}
+			if owner.Lost != 0 {
+				v.FailedRegion = s.RegionName(owner.Lost.Region())
+				v.Blocked = v.Blocked || owner.Risk.Policy == slot.Block
+			}
+		}
+	}
+	return values
+}
+
+// fetch fills in values from one endpoint.
+func (s *Server) fetch(ctx context.Context, endpoint string, values []*apipb.AccountValue) error {
+	if !strings.HasPrefix(endpoint, "http") {
+		return errors.New("the participant has no HTTP endpoint in this region")
+	}
+	accounts := make([]string, len(values))
+	for i, v := range values {
+		accounts[i] = v.Account
+	}
+	body, err := json.Marshal(accounts)
+	if err != nil {
+		return err
+	}
+	if body, err = s.post(ctx, strings.TrimSuffix(endpoint, "/")+"/lockstep/read", body); err != nil {
+		return err
+	}
+	var found map[string]json.RawMessage
+	if err := json.Unmarshal(body, &found); err != nil {
+		return fmt.Errorf("decode the answer of /lockstep/read: %w", err)
+	}
+	for _, v := range values {
+		v.Value = found[v.Account]
+	}
+	return nil
+}
+
+func (s *Server) post(ctx context.Context, url string, body []byte) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
+	defer cancel()
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	request.Header.Set("Content-Type", "application/json")
+	request.Header["Idempotency-Key"] = nil // Not sent. It lets net/http resend the read if a pooled connection was closed.
+	response, err := s.HTTP.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes+1))
+	switch err := errors.Join(err, response.Body.Close()); {
+	case err != nil:
+		return nil, err
+	case response.StatusCode != http.StatusOK:
+		return nil, fmt.Errorf("/lockstep/read answered %d: %.300s", response.StatusCode, bytes.TrimSpace(answer))
+	case len(answer) > maxAnswerBytes:
+		return nil, fmt.Errorf("the answer of /lockstep/read exceeds %d bytes", maxAnswerBytes)
+	}
+	return answer, nil
+}

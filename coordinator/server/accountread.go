@@ -1,0 +1,12 @@
+package server
+
+import "github.com/lockstep-tx/lockstep/coordinator/internal/accountread"
+
+func (s *Server) accountReader() *accountread.Server {
+	if s.regions == nil {
+		return &accountread.Server{}
+	}
+	p := s.regions.place
+	deployment := p.Deployment()
+	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: deployment.Name, HTTP: s.regions.http}
+}
