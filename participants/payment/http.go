@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"strconv"
 	"strings"
@@ -26,25 +27,29 @@ const (
 // route is one operation of the API.
 type route struct {
 	method, path string
-	serve        func(s *Service, w http.ResponseWriter, r *http.Request) error
+	serve        func(s *server, w http.ResponseWriter, r *http.Request) error
 }
 
 // routes are all operations; openapi.json describes the same ones.
 var routes = []route{
-	{"POST", "/v1/payments", (*Service).servePay},
-	{"GET", "/v1/payments", (*Service).serveList},
-	{"GET", "/v1/payments/{id}", (*Service).serveGet},
-	{"POST", "/v1/payments/{id}/refunds", (*Service).serveRefund},
-	{"GET", "/v1/payments/{id}/refunds", (*Service).serveRefunds},
-	{"POST", "/v1/payments/{id}/ask", (*Service).serveAsk},
-	{"POST", "/v1/reversals", (*Service).serveReverse},
-	{"POST", "/v1/orders", (*Service).serveOrder},
-	{"GET", "/v1/orders/{id}", (*Service).serveGetOrder},
-	{"POST", "/v1/orders/{id}/cancel", (*Service).serveCancelOrder},
+	{"POST", "/v1/payments", (*server).servePay},
+	{"GET", "/v1/payments", (*server).serveList},
+	{"GET", "/v1/payments/{id}", (*server).serveGet},
+	{"POST", "/v1/payments/{id}/refunds", (*server).serveRefund},
+	{"GET", "/v1/payments/{id}/refunds", (*server).serveRefunds},
+	{"POST", "/v1/payments/{id}/ask", (*server).serveAsk},
+	{"POST", "/v1/reversals", (*server).serveReverse},
+	{"POST", "/v1/orders", (*server).serveOrder},
+	{"GET", "/v1/orders/{id}", (*server).serveGetOrder},
+	{"POST", "/v1/orders/{id}/cancel", (*server).serveCancelOrder},
 }
 
 // Handler serves the API, and its OpenAPI document at /v1/openapi.json.
-func (s *Service) Handler() http.Handler {
+func (s *Service) Handler() http.Handler { return NewHandler(s, s.Log) }
+
+// NewHandler serves the API and its OpenAPI document over any backend.
+func NewHandler(backend Backend, log *slog.Logger) http.Handler {
+	s := &server{backend, log}
 	mux := http.NewServeMux()
 	for _, rt := range routes {
 		mux.HandleFunc(rt.method+" "+rt.path, func(w http.ResponseWriter, r *http.Request) {
@@ -64,13 +69,16 @@ func (s *Service) Handler() http.Handler {
 }
 
 // refuse writes a problem; an error that is none says that nothing is known.
-func (s *Service) refuse(w http.ResponseWriter, r *http.Request, err error) {
+func (s *server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	var p *Problem
 	if !errors.As(err, &p) {
 		s.Log.Error("request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 		p = &Problem{Type: "about:blank", Title: "The request failed; repeat it with the same body", Status: http.StatusInternalServerError}
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
+	if p.Status == http.StatusServiceUnavailable {
+		w.Header().Set("Retry-After", "1")
+	}
 	w.WriteHeader(p.Status)
 	_ = json.NewEncoder(w).Encode(p)
 }
@@ -125,7 +133,7 @@ func within(r *http.Request) (context.Context, context.CancelFunc, error) {
 	return ctx, cancel, nil
 }
 
-func (s *Service) servePay(w http.ResponseWriter, r *http.Request) error {
+func (s *server) servePay(w http.ResponseWriter, r *http.Request) error {
 	var req Request
 	if err := decode(w, r, &req); err != nil {
 		return err
@@ -143,7 +151,7 @@ func (s *Service) servePay(w http.ResponseWriter, r *http.Request) error {
 }
 
 // answer gives a payment as it stands: 200 when it is paid, 202 while it is not decided, a problem when it was refused.
-func (s *Service) answer(w http.ResponseWriter, p *Payment) error {
+func (s *server) answer(w http.ResponseWriter, p *Payment) error {
 	w.Header().Set("Location", "/v1/payments/"+p.ID)
 	switch p.State {
 	case Paid:
@@ -154,7 +162,7 @@ func (s *Service) answer(w http.ResponseWriter, p *Payment) error {
 	return write(w, http.StatusAccepted, p)
 }
 
-func (s *Service) serveGet(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveGet(w http.ResponseWriter, r *http.Request) error {
 	p, err := s.Get(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return err
@@ -171,7 +179,7 @@ type Page struct {
 	Next     string     `json:"next,omitempty"`
 }
 
-func (s *Service) serveList(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveList(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
 	f := Filter{Merchant: q.Get("merchant"), State: State(q.Get("state")), After: q.Get("after"), Limit: pageDefault}
 	switch f.State {
@@ -200,7 +208,7 @@ func (s *Service) serveList(w http.ResponseWriter, r *http.Request) error {
 	return write(w, http.StatusOK, page)
 }
 
-func (s *Service) serveRefund(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveRefund(w http.ResponseWriter, r *http.Request) error {
 	var req RefundRequest
 	if err := decode(w, r, &req); err != nil {
 		return err
@@ -229,7 +237,7 @@ type RefundList struct {
 	Refunds []*Refund `json:"refunds"`
 }
 
-func (s *Service) serveRefunds(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveRefunds(w http.ResponseWriter, r *http.Request) error {
 	if _, err := s.Get(r.Context(), r.PathValue("id")); err != nil {
 		return err
 	}
@@ -244,7 +252,7 @@ func (s *Service) serveRefunds(w http.ResponseWriter, r *http.Request) error {
 }
 
 // serveAsk asks for a payment that is not decided, and gives it as it stands, refused or not.
-func (s *Service) serveAsk(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveAsk(w http.ResponseWriter, r *http.Request) error {
 	ctx, cancel, err := within(r)
 	if err != nil {
 		return err
@@ -257,7 +265,7 @@ func (s *Service) serveAsk(w http.ResponseWriter, r *http.Request) error {
 	return write(w, http.StatusOK, p)
 }
 
-func (s *Service) serveReverse(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveReverse(w http.ResponseWriter, r *http.Request) error {
 	var req ReversalRequest
 	if err := decode(w, r, &req); err != nil {
 		return err
@@ -281,7 +289,7 @@ func (s *Service) serveReverse(w http.ResponseWriter, r *http.Request) error {
 	return write(w, http.StatusAccepted, re)
 }
 
-func (s *Service) serveOrder(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveOrder(w http.ResponseWriter, r *http.Request) error {
 	var req OrderRequest
 	if err := decode(w, r, &req); err != nil {
 		return err
@@ -294,7 +302,7 @@ func (s *Service) serveOrder(w http.ResponseWriter, r *http.Request) error {
 	return write(w, http.StatusOK, o)
 }
 
-func (s *Service) serveGetOrder(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveGetOrder(w http.ResponseWriter, r *http.Request) error {
 	o, err := s.Order(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return err
@@ -302,7 +310,7 @@ func (s *Service) serveGetOrder(w http.ResponseWriter, r *http.Request) error {
 	return write(w, http.StatusOK, o)
 }
 
-func (s *Service) serveCancelOrder(w http.ResponseWriter, r *http.Request) error {
+func (s *server) serveCancelOrder(w http.ResponseWriter, r *http.Request) error {
 	o, err := s.CancelOrder(r.Context(), r.PathValue("id"))
 	if err != nil {
 		return err

@@ -16,7 +16,6 @@ import (
 	"database/sql"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"log/slog"
 	"regexp"
@@ -233,7 +232,7 @@ func digest(v any) string {
 // Pay pays an order, and returns when it is decided or ctx ends; then the payment is Processing and goes on. A repeat gives
 // the same payment; after a refusal there can be a new attempt (see insert). *Problem says what was wrong with the request; nothing is held then.
 func (s *Service) Pay(ctx context.Context, r Request, idempotencyKey string) (*Payment, error) {
-	if err := errors.Join(r.check(), checkKey(idempotencyKey)); err != nil {
+	if err := r.Check(idempotencyKey); err != nil {
 		return nil, err
 	}
 	p := &Payment{ID: PaymentID(r.Merchant, r.OrderNo), Request: r, State: Processing, Gid: slot.NewGid(s.Now(), nil), CreatedMS: s.Now().UnixMilli(), digest: digest(r)}

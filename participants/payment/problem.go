@@ -72,6 +72,8 @@ var kinds = map[string]kind{
 	"duplicate_refund":       {"The refund was made with another request", http.StatusConflict, "refund_no"},
 	"key_reused":             {"The idempotency key belongs to another request", http.StatusConflict, "Idempotency-Key"},
 	"order_taken":            {"The order is being paid or was paid", http.StatusConflict, ""},
+	"region_unavailable":     {"A region is unavailable; repeat the same request later", http.StatusServiceUnavailable, ""},
+	"in_doubt":               {"The outcome is not known yet; repeat the same request later", http.StatusServiceUnavailable, ""},
 }
 
 // refusalText is how the participants word a refusal: the reason first, the field last. Before it may stand whatever a
@@ -84,7 +86,7 @@ func reasonOf(text string) (reason, field string) {
 	text = message(text)
 	for _, refusal := range refusalText.FindAllString(text, -1) {
 		for _, word := range refusalWord.FindAllString(refusal, -1) {
-			if k, ok := kinds[word]; ok && k.status != http.StatusBadRequest { // the others are words as well
+			if k, ok := kinds[word]; ok && k.status != http.StatusBadRequest && k.status != http.StatusServiceUnavailable { // the others are words as well
 				return word, k.field
 			}
 		}

@@ -36,11 +36,8 @@ type Refund struct {
 // Refund gives money of a paid payment back, from the merchant to the buyer, and returns when it is decided or ctx ends. A
 // repeat gives the same refund. *Problem says what was wrong; nothing moved then.
 func (s *Service) Refund(ctx context.Context, payment string, r RefundRequest, idempotencyKey string) (*Refund, error) {
-	if err := errors.Join(checkID("refund_no", r.RefundNo, textMax), checkKey(idempotencyKey)); err != nil {
+	if err := r.Check(idempotencyKey); err != nil {
 		return nil, err
-	}
-	if r.Amount <= 0 || r.Amount > money.MinorMax {
-		return nil, invalid("amount", fmt.Sprintf("1 to %d minor units are possible", int64(money.MinorMax)))
 	}
 	wctx := context.WithoutCancel(ctx) // ctx is how long the decision is waited for
 	p, err := s.Get(wctx, payment)
@@ -146,25 +143,7 @@ const (
 
 // PreOrder reserves an order's stock; durable on nil. A repeat gives the same order.
 func (s *Service) PreOrder(ctx context.Context, r OrderRequest, idempotencyKey string) (*Order, error) {
-	for _, f := range []struct{ name, value string }{{"merchant", r.Merchant}, {"order_no", r.OrderNo}} {
-		if err := checkID(f.name, f.value, textMax); err != nil {
-			return nil, err
-		}
-	}
-	if len(r.Items) == 0 {
-		return nil, invalid("items", "at least one article")
-	}
-	if err := checkItems(r.Items); err != nil {
-		return nil, err
-	}
-	ttl := time.Duration(r.TTLSeconds) * time.Second
-	if r.TTLSeconds == 0 {
-		ttl = ttlDefault
-	}
-	if r.TTLSeconds < 0 || r.TTLSeconds > int64(ttlMax/time.Second) {
-		return nil, invalid("ttl_seconds", "0 to 86400 are possible")
-	}
-	if err := checkKey(idempotencyKey); err != nil {
+	if err := r.Check(idempotencyKey); err != nil {
 		return nil, err
 	}
 	switch known, err := s.HasMerchant(ctx, r.Merchant); {
@@ -177,7 +156,7 @@ func (s *Service) PreOrder(ctx context.Context, r OrderRequest, idempotencyKey s
 	if err := s.keepOrder(ctx, id, r, idempotencyKey); err != nil {
 		return nil, err
 	}
-	if err := s.Inventory.ReserveOrder(ctx, s.InventoryDB, id, r.Items, s.Now().Add(ttl)); err != nil {
+	if err := s.Inventory.ReserveOrder(ctx, s.InventoryDB, id, r.Items, s.Now().Add(r.TTL())); err != nil {
 		return nil, stockProblem(err)
 	}
 	return s.Order(ctx, id)

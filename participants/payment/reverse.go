@@ -37,10 +37,8 @@ const ReversalDone = "reversed"
 // is asked for, never decided here. What was paid and not given back goes back as one refund under the reversal's number, so
 // that the buyer's and the merchant's books move together. A repeat goes on where the last one stopped, and so does Settle.
 func (s *Service) Reverse(ctx context.Context, r ReversalRequest) (*Reversal, error) {
-	for _, f := range []struct{ name, value string }{{"merchant", r.Merchant}, {"order_no", r.OrderNo}, {"reversal_no", r.ReversalNo}} {
-		if err := checkID(f.name, f.value, textMax); err != nil {
-			return nil, err
-		}
+	if err := r.Check(); err != nil {
+		return nil, err
 	}
 	out := &Reversal{ReversalRequest: r, Payment: PaymentID(r.Merchant, r.OrderNo), State: string(Processing)}
 	if err := s.claimReversal(context.WithoutCancel(ctx), out); err != nil {

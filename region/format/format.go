@@ -42,6 +42,7 @@ var (
 	Inventory    = Format{"inventory", "the inventory schema", 1}
 	Points       = Format{"points", "the points schema", 1}
 	Replicated   = Format{"replicated", "the replicated accounts schema", 1}
+	Shop         = Format{"shop", "the replicated payment schema", 1}
 	ReconTables  = Format{"recon", "the reconciliation schema", 1}
 	ReconDir     = Format{"recon-files", "the reconciliation directory", 1}
 )

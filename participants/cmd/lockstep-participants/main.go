@@ -23,7 +23,6 @@ import (
 
 	"github.com/alecthomas/kong"
 
-	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/payer"
 )
 
@@ -57,10 +56,16 @@ type serveCmd struct {
 	PortFile      string        `help:"File to write the port to once it is served." type:"path"`
 	AllowUnfenced bool          `help:"Take confirms and cancels without an epoch, as DTM's own server sends them."`
 	DrainLimit    time.Duration `help:"How long open calls may take to end after SIGTERM." default:"10s"`
+	Replicated    bool          `help:"Run the payment service active-active, with one database in each region. See docs/payments.md."`
+	Participant   string        `help:"With --replicated: the name under which the service is registered. It must never change." default:"payments"`
+	Schema        string        `help:"With --replicated: schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
 }
 
 // Validate wants databases, and refuses to be reachable from outside.
 func (c *serveCmd) Validate() error {
+	if err := c.validateReplicated(); err != nil {
+		return err
+	}
 	if c.DB == "" && (c.DBBuyer == "" || c.DBMerchant == "") {
 		return errors.New("no database: give --db, or --db-buyer and --db-merchant")
 	}
@@ -68,7 +73,7 @@ func (c *serveCmd) Validate() error {
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}
-	if c.Coordinator != "" && c.BaseURL == "" && port == "0" {
+	if c.Coordinator != "" && c.BaseURL == "" && port == "0" && !c.Replicated {
 		return fmt.Errorf("--coordinator with --listen %s: give a port, or --base-url: the coordinator calls the address that a payment was begun with, also after this program was started again", c.Listen)
 	}
 	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
@@ -116,6 +121,12 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 // Run serves until ctx ends and returns when open calls have ended.
 func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	set := settings{buyer: c.address(c.DBBuyer, "buyer"), merchant: c.address(c.DBMerchant, "merchant"), allowUnfenced: c.AllowUnfenced, log: log}
+	if err := c.checkMode(ctx, set.merchant); err != nil {
+		return err
+	}
+	if c.Replicated {
+		return c.runReplicated(ctx, set.merchant, log)
+	}
 	s, err := open(ctx, set)
 	if err != nil {
 		return err
@@ -126,11 +137,12 @@ func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 		return err
 	}
 	if c.Coordinator != "" {
-		cl, err := client.Dial(c.Coordinator)
+		cl, err := dialCoordinator(c.Coordinator)
 		if err != nil {
 			return errors.Join(err, l.Close())
 		}
 		defer cl.Close()
+		defer runInBackground(ctx, func(ctx context.Context) { warnIfRegional(ctx, cl, log) })()
 		base := c.BaseURL
 		if base == "" {
 			base = "http://" + l.Addr().String()
@@ -139,7 +151,12 @@ func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	}
 	stop := s.background(ctx, c.Clean)
 	defer stop()
-	srv := &http.Server{Handler: s.handler(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
+	return c.serve(ctx, l, s.handler(), log)
+}
+
+// serve answers requests until ctx ends, then drains them.
+func (c *serveCmd) serve(ctx context.Context, l net.Listener, handler http.Handler, log *slog.Logger) error {
+	srv := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	served := make(chan error, 1)
 	go func() { served <- srv.Serve(l) }()
 	port := l.Addr().(*net.TCPAddr).Port

@@ -1,0 +1,124 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"regexp"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+var participantName = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)
+
+func (c *serveCmd) validateReplicated() error {
+	switch {
+	case !c.Replicated && c.Schema != "":
+		return errors.New("--barrier-schema requires --replicated")
+	case !c.Replicated:
+	case c.DB == "" || c.Coordinator == "":
+		return errors.New("--replicated requires --db and --coordinator")
+	case c.DBBuyer != "" || c.DBMerchant != "" || c.BaseURL != "" || len(c.Clean) > 0 || c.AllowUnfenced:
+		return errors.New("--db-buyer, --db-merchant, --base-url, --clean and --allow-unfenced do not apply with --replicated")
+	case !participantName.MatchString(c.Participant):
+		return fmt.Errorf("--participant %q must be 1 to 32 lower-case letters, digits and hyphens", c.Participant)
+	}
+	return nil
+}
+
+// checkMode refuses a database of the other mode. Its paid orders would be unknown, and could be charged again.
+func (c *serveCmd) checkMode(ctx context.Context, address string) (err error) {
+	table, problem := shop.Table, "the database belongs to a replicated payment service; add --replicated"
+	if c.Replicated {
+		table, problem = "payment", "the database belongs to a single-region payment service; --replicated requires a new database"
+	}
+	db, _, err := sqldb.Open(ctx, address)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	switch err := db.QueryRowContext(ctx, "SELECT 1 FROM "+table+" LIMIT 1").Scan(new(int)); {
+	case err == nil:
+		return errors.New(problem)
+	case errors.Is(err, sql.ErrNoRows), sqlformat.IsMissingTable(err), sqlformat.IsDenied(err):
+		return nil
+	default:
+		return err
+	}
+}
+
+// runReplicated serves one region of the active-active payment service.
+func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.Logger) (err error) {
+	if err := checkFormats(ctx, c.Schema, address); err != nil {
+		return err
+	}
+	b, _, err := database(ctx, address, barrier.Options{Schema: c.Schema})
+	if err != nil {
+		return err
+	}
+	kit := branch.New(b, branch.Options{Log: log})
+	defer func() { kit.Close(); err = errors.Join(err, b.DB().Close()) }()
+	coordinator, err := dialCoordinator(c.Coordinator)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, coordinator.Close()) }()
+	service, err := shop.New(ctx, c.Participant, kit, coordinator, log)
+	if err != nil {
+		return err
+	}
+	l, err := net.Listen("tcp", c.Listen)
+	if err != nil {
+		return fmt.Errorf("--listen: %w", err)
+	}
+	defer runInBackground(ctx, func(ctx context.Context) { service.Settle(ctx, time.Second) })()
+	return c.serve(ctx, l, service.Handler(), log)
+}
+
+// dialCoordinator reconnects every second. With gRPC's default, a returning coordinator could go unused for two minutes.
+func dialCoordinator(address string) (*client.Client, error) {
+	retry := backoff.DefaultConfig
+	retry.BaseDelay, retry.MaxDelay = 100*time.Millisecond, time.Second
+	return client.Dial(address, client.WithDialOptions(grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 20 * time.Second})))
+}
+
+func runInBackground(ctx context.Context, f func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() { f(ctx) })
+	return func() { cancel(); wg.Wait() }
+}
+
+// warnIfRegional warns if a single-region payment service uses a coordinator that has regions.
+func warnIfRegional(ctx context.Context, coordinator *client.Client, log *slog.Logger) {
+	for {
+		// Only a coordinator with regions has a registry in which to miss the empty name.
+		_, err := coordinator.Read(ctx, &client.ReadRequest{})
+		if status.Code(err) == codes.NotFound {
+			log.Warn("this payment service is not replicated: an instance with its own database in another region would charge the same order again; use --replicated (docs/payments.md)")
+		}
+		if !client.Retryable(err) {
+			return
+		}
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return
+		}
+	}
+}

@@ -1,0 +1,160 @@
+package shop
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+// This file derives an order's state from its log. The result does not depend on the order in which events arrived.
+
+// The states of a reservation.
+const (
+	reserved = "reserved"
+	paying   = "paying"
+	sold     = "sold"
+	released = "released"
+)
+
+// outcome is what an account's log says about one operation.
+type outcome struct {
+	// event is the committed attempt, or else the latest known one.
+	event
+	// state is Paid for any committed operation, and empty for an unknown one.
+	state                payment.State
+	reason               string
+	createdMS, decidedMS int64
+	keys                 []string
+	// acknowledged means that the operation has a receipt. complete means that it has one with its decision.
+	acknowledged, complete bool
+}
+
+func (o *outcome) decided() bool { return o.state == payment.Paid || o.state == payment.Refused }
+
+func (o *outcome) add(r *receipt) {
+	o.acknowledged = true
+	o.createdMS = earliest(o.createdMS, r.CreatedMS)
+	if r.Key != "" {
+		o.keys = append(o.keys, r.Key)
+	}
+	if o.state == "" || o.state != payment.Paid && r.State != payment.Processing {
+		o.state, o.reason, o.Gid = r.State, r.Reason, r.Gid
+	}
+	if r.State == o.state && o.decided() {
+		o.complete, o.decidedMS = true, earliest(o.decidedMS, r.DecidedMS)
+	}
+}
+
+// earliest ignores an unknown time, which is 0.
+func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
+// outcomes returns the account's operations except receipts, oldest first.
+func (a account) outcomes() (all []*outcome) {
+	byDigest := map[string]*outcome{}
+	of := func(op operation) *outcome {
+		id := digest(op)
+		if byDigest[id] == nil {
+			byDigest[id] = &outcome{event: event{operation: op}}
+			all = append(all, byDigest[id])
+		}
+		return byDigest[id]
+	}
+	for _, e := range a.Pending.where(isRequest) {
+		*of(e.operation) = outcome{event: e, state: payment.Processing}
+	}
+	for _, e := range a.Events.where(isRequest) {
+		*of(e.operation) = outcome{event: e, state: payment.Paid}
+	}
+	for _, e := range a.Events {
+		if e.Receipt != nil {
+			of(e.Receipt.Of).add(e.Receipt)
+		}
+	}
+	const last = 1 << 62
+	slices.SortStableFunc(all, func(x, y *outcome) int { return cmp.Compare(cmp.Or(x.createdMS, last), cmp.Or(y.createdMS, last)) })
+	return all
+}
+
+func (a account) outcome(op operation) *outcome {
+	id := digest(op)
+	for _, o := range a.outcomes() {
+		if digest(o.operation) == id {
+			return o
+		}
+	}
+	return &outcome{event: event{operation: op}}
+}
+
+func isRequest(e event) bool       { return e.Receipt == nil }
+func isPay(e event) bool           { return e.Pay != nil }
+func paysReservation(e event) bool { return e.Pay != nil && e.Pay.Order != "" }
+
+// charge returns the committed payment, or the zero event. If a failover left several, it prefers one with ordinary refunds.
+// The others are duplicates.
+func (a account) charge() (best event) {
+	for _, e := range a.Events.where(isPay) {
+		refunds := a.refundsOf(e)
+		switch {
+		case refunds.any(func(r event) bool { return r.Refund.Duplicate }):
+		case len(refunds) > 0:
+			return e
+		case best.Pay == nil:
+			best = e
+		}
+	}
+	return best
+}
+
+func (a account) refundsOf(charge event) events {
+	return a.Events.where(func(e event) bool { return e.Refund != nil && e.Refund.Charge == charge.Gid })
+}
+
+func (a account) refundable(charge event) int64 {
+	left := charge.Pay.Amount
+	for _, e := range a.refundsOf(charge) {
+		left -= e.Refund.Amount
+	}
+	return left
+}
+
+// refundNumbered returns the refund with a number, or nil. It prefers a paid one.
+func (a account) refundNumbered(number string) (found *outcome) {
+	for _, o := range a.outcomes() {
+		if o.Refund != nil && o.Refund.RefundNo == number && (found == nil || o.state == payment.Paid) {
+			found = o
+		}
+	}
+	return found
+}
+
+func (a account) reversal() *payment.ReversalRequest {
+	return a.Events.first(func(e event) bool { return e.Reverse != nil }).Reverse
+}
+
+func (a account) reservation() event {
+	return a.Events.first(func(e event) bool { return e.Reserve != nil })
+}
+
+// reservationState returns "" if the order has reserved nothing.
+func (a account) reservationState() string {
+	switch {
+	case a.reservation().Reserve == nil:
+		return ""
+	case a.Events.any(paysReservation):
+		return sold
+	case a.Events.any(func(e event) bool { return e.Release }):
+		return released
+	case a.Pending.any(paysReservation):
+		return paying
+	}
+	return reserved
+}
+
+// expiresMS returns when the reservation expires, or 0 if that is not known yet.
+func (o *outcome) expiresMS() int64 {
+	if o.Reserve == nil || !o.complete {
+		return 0
+	}
+	return o.decidedMS + o.Reserve.TTL().Milliseconds()
+}

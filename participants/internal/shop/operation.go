@@ -1,0 +1,150 @@
+package shop
+
+import (
+	"strconv"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/inventory"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+// operation is one requested change. Its JSON determines the gids, so a new field must be omitted when it is empty.
+// It contains nothing that could differ between two regions that receive the same request.
+type operation struct {
+	// Account logs the operation and decides whether it is allowed.
+	Account string `json:"account"`
+
+	// Exactly one of these is set.
+	Pay     *payment.Request         `json:"pay,omitempty"`
+	Refund  *refund                  `json:"refund,omitempty"`
+	Reverse *payment.ReversalRequest `json:"reverse,omitempty"`
+	Reserve *payment.OrderRequest    `json:"reserve,omitempty"`
+	Release bool                     `json:"release,omitempty"`
+	Receipt *receipt                 `json:"receipt,omitempty"`
+	Bind    string                   `json:"bind,omitempty"` // the digest of the request that a key belongs to
+	Open    *opening                 `json:"open,omitempty"`
+	Deposit *posting                 `json:"deposit,omitempty"`
+	Status  string                   `json:"status,omitempty"`
+
+	// Sequence counts the earlier refusals of the same Pay request, or the earlier changes of Status.
+	Sequence int `json:"sequence,omitempty"`
+	// Reserved are the items that a Pay sells from, or a Release returns from, the order's reservation.
+	Reserved []inventory.Item `json:"reserved,omitempty"`
+}
+
+type opening struct {
+	Currency string `json:"currency,omitempty"`
+	Balance  int64  `json:"balance,omitempty"`
+}
+
+type refund struct {
+	payment.RefundRequest
+	Charge   string `json:"charge"` // the gid of the payment
+	Buyer    string `json:"buyer"`
+	Currency string `json:"currency"`
+	// Duplicate returns a second charge of the order, which only a failover under the policy allow or limit can cause.
+	Duplicate bool `json:"duplicate,omitempty"`
+}
+
+// receipt records what an operation's own transaction cannot: a refusal, the coordinator's times, and the client's key.
+type receipt struct {
+	Of        operation     `json:"of"`
+	Gid       string        `json:"gid"`
+	State     payment.State `json:"state"`
+	Reason    string        `json:"reason,omitempty"`
+	CreatedMS int64         `json:"created_ms,omitempty"`
+	DecidedMS int64         `json:"decided_ms,omitempty"`
+	Key       string        `json:"key,omitempty"` // the key's account
+}
+
+// event is an attempt of an operation in an account's log.
+type event struct {
+	operation
+	Gid     string `json:"gid"`
+	Attempt int    `json:"attempt,omitempty"`
+}
+
+// posting is the payload of every branch.
+type posting struct {
+	Account  string `json:"account"`
+	Amount   int64  `json:"amount,omitempty"`
+	Currency string `json:"currency,omitempty"`
+	Event    *event `json:"event,omitempty"`
+}
+
+// step is one branch of an operation's transaction.
+type step struct {
+	branch string
+	posting
+}
+
+// movesMoney reports whether the operation is a payment or refund. Their refusals are recorded, and a retry gets the same one.
+func (op operation) movesMoney() bool { return op.Pay != nil || op.Refund != nil }
+
+// payer is the account whose home region coordinates the transaction.
+func (op operation) payer() string {
+	if op.Pay != nil {
+		return accountID(kindBuyer, "", op.Pay.Buyer)
+	}
+	return op.Account
+}
+
+// requestDigest identifies the client's request, for an idempotency key.
+func (op operation) requestDigest() string {
+	request := operation{Account: op.Account, Pay: op.Pay, Reserve: op.Reserve}
+	if op.Refund != nil {
+		request.Refund = &refund{RefundRequest: op.Refund.RefundRequest}
+	}
+	return digest(request)
+}
+
+// steps returns the event's branches. The first one logs it.
+func (e event) steps() []step {
+	steps := []step{{branchLog, posting{Account: e.Account, Event: &e}}}
+	add := func(branch, kind, owner string, amount int64, currency string) {
+		steps = append(steps, step{branch, posting{Account: accountID(kind, "", owner), Amount: amount, Currency: currency}})
+	}
+	addItems := func(branch string, items []inventory.Item) {
+		for _, item := range items {
+			add(branch, kindArticle, item.SKU, item.N, "")
+		}
+	}
+	_, _, merchant := splitID(e.Account)
+	switch {
+	case e.Pay != nil:
+		add(branchBuyerPay, kindBuyer, e.Pay.Buyer, e.Pay.Amount, e.Pay.Currency)
+		add(branchMerchantIncome, kindMerchant, merchant, e.Pay.Amount, e.Pay.Currency)
+		addItems(branchStockSell, e.Pay.Items)
+		addItems(branchStockCollect, e.Reserved)
+	case e.Refund != nil:
+		add(branchMerchantRefund, kindMerchant, merchant, e.Refund.Amount, e.Refund.Currency)
+		add(branchBuyerRefund, kindBuyer, e.Refund.Buyer, e.Refund.Amount, e.Refund.Currency)
+	case e.Reserve != nil:
+		addItems(branchStockReserve, e.Reserve.Items)
+	case e.Release:
+		addItems(branchStockRelease, e.Reserved)
+	case e.Deposit != nil:
+		steps = append(steps, step{branchDeposit, *e.Deposit})
+	case e.Receipt != nil && e.Receipt.Key != "":
+		binding := event{operation: operation{Account: e.Receipt.Key, Bind: e.Receipt.Of.requestDigest()}, Gid: e.Gid}
+		steps = append(steps, binding.steps()...)
+	}
+	return steps
+}
+
+func (op operation) accounts() (ids []string) {
+	for _, s := range (event{operation: op}).steps() {
+		ids = append(ids, s.Account)
+	}
+	return ids
+}
+
+func (op operation) transaction(participant string, attempt int) client.Tx {
+	tx := client.Tx{Gid: op.gid(participant, attempt)}
+	for i, s := range (event{op, tx.Gid, attempt}).steps() {
+		url := "lockstep://" + participant + "/" + s.branch
+		tx.Branches = append(tx.Branches, client.Branch{ID: strconv.Itoa(i + 1), Account: s.Account, Payload: encode(s.posting),
+			Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"})
+	}
+	return tx
+}

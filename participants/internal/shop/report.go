@@ -1,0 +1,141 @@
+package shop
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/inventory"
+	"github.com/lockstep-tx/lockstep/participants/ledger"
+	"github.com/lockstep-tx/lockstep/participants/merchant"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/points"
+)
+
+// report is the answer of GET /state: this region's homes and replicas. Its fields are a subset of the single-region service's.
+type report struct {
+	Buyer struct {
+		Accounts []buyer `json:"accounts"`
+		Balance  int64   `json:"balance"`
+		Frozen   int64   `json:"frozen"`
+		Spent    int64   `json:"spent"`
+		Refunded int64   `json:"refunded"`
+	} `json:"buyer"`
+	Merchant struct {
+		Accounts []merchant.Account `json:"accounts"`
+		Pending  int64              `json:"pending"`
+		Posted   int64              `json:"posted"`
+		Refunded int64              `json:"refunded"`
+	} `json:"merchant"`
+	Points struct {
+		Accounts []points.Account `json:"accounts"`
+		Points   int64            `json:"points"`
+	} `json:"points"`
+	Inventory inventory.State `json:"inventory"`
+	Open      int64           `json:"open"`
+	Settled   bool            `json:"settled"`
+	// Faults are meaningful only when nothing is open and replication has caught up.
+	Faults []string `json:"faults"`
+
+	charged, refunded int64 // according to the orders
+}
+
+type buyer struct {
+	ledger.Buyer
+	Status string `json:"status"`
+}
+
+func (s *Service) state(ctx context.Context) (*report, error) {
+	r := &report{Faults: []string{}}
+	if err := s.scan(ctx, "kind <> ? ORDER BY kind, owner, ref", []any{kindKey}, r.add); err != nil {
+		return nil, err
+	}
+	r.Settled = r.Open == 0
+	if r.Settled && (r.Buyer.Spent != r.charged || r.Merchant.Posted != r.charged) {
+		r.fault("orders were charged %d, buyers spent %d, and merchants received %d", r.charged, r.Buyer.Spent, r.Merchant.Posted)
+	}
+	if r.Settled && (r.Buyer.Refunded != r.refunded || r.Merchant.Refunded != r.refunded) {
+		r.fault("orders were refunded %d, buyers received %d, and merchants returned %d", r.refunded, r.Buyer.Refunded, r.Merchant.Refunded)
+	}
+	return r, nil
+}
+
+func (r *report) fault(format string, args ...any) {
+	r.Faults = append(r.Faults, fmt.Sprintf(format, args...))
+}
+
+func (r *report) add(id string, a account) {
+	kind, ref, owner := splitID(id)
+	r.Open += a.Holds + int64(len(a.Pending))
+	if a.available() < 0 || a.Reserved < 0 {
+		r.fault("%s %s is overdrawn: %d available, %d reserved", kind, owner, a.available(), a.Reserved)
+	}
+	switch opened := a.opening(); {
+	case kind == kindOrder:
+		r.addOrder(paymentPrefix+ref, a)
+	case opened == nil:
+	case kind == kindBuyer:
+		status, _ := a.status()
+		b := &r.Buyer
+		b.Accounts = append(b.Accounts, buyer{ledger.Buyer{ID: owner, Currency: opened.Currency, Deposited: a.funds(), Balance: a.available(), Frozen: a.Held, Spent: a.Spent}, status})
+		b.Balance, b.Frozen, b.Spent, b.Refunded = b.Balance+a.available(), b.Frozen+a.Held, b.Spent+a.Spent, b.Refunded+a.Received
+		r.Points.Accounts = append(r.Points.Accounts, points.Account{ID: owner, Points: a.Points})
+		r.Points.Points += a.Points
+	case kind == kindMerchant:
+		m := &r.Merchant
+		m.Accounts = append(m.Accounts, merchant.Account{ID: owner, Currency: opened.Currency, Pending: a.Incoming, Posted: a.Received, Refunded: a.Spent, Returns: a.Held})
+		m.Pending, m.Posted, m.Refunded = m.Pending+a.Incoming, m.Posted+a.Received, m.Refunded+a.Spent
+	case kind == kindArticle:
+		r.Inventory.Articles = append(r.Inventory.Articles, inventory.Article{SKU: owner, Free: a.available(), Held: a.Held + a.Reserved, Sold: a.Spent})
+		r.Inventory.OpenHolds += a.Holds
+	}
+}
+
+func (r *report) addOrder(paymentID string, order account) {
+	for _, charge := range order.Events.where(isPay) {
+		left := order.refundable(charge)
+		r.charged, r.refunded = r.charged+charge.Pay.Amount, r.refunded+charge.Pay.Amount-left
+		if left < 0 {
+			r.fault("the refunds of %s exceed the payment by %d", paymentID, -left)
+		} else if left > 0 && charge.Gid != order.charge().Gid {
+			r.fault("%s has a second charge, %s, of which %d is not refunded yet", paymentID, charge.Gid, left)
+		}
+	}
+}
+
+// balances is the answer of GET /balances, for `lockstep-participants check`. Only openings and deposits change its sum.
+func (s *Service) balances(ctx context.Context) (any, error) {
+	all := map[string]int64{}
+	err := s.scan(ctx, "kind IN (?, ?, ?)", []any{kindBuyer, kindMerchant, kindArticle}, func(id string, a account) {
+		kind, _, owner := splitID(id)
+		name := kind + " " + owner
+		all[name], all["held by "+name], all["paid by "+name] = a.available(), a.Held+a.Reserved, a.Spent-a.Received
+	})
+	return map[string]any{"balances": all}, err
+}
+
+// days sums a merchant's payments and refunds by UTC day, newest first.
+func (s *Service) days(ctx context.Context, merchantID string) (any, error) {
+	const maxDays = 366
+	byDay := map[int]merchant.Day{}
+	err := s.scan(ctx, "kind = ? AND owner = ?", []any{kindOrder, merchantID}, func(_ string, order account) {
+		for _, o := range order.outcomes() {
+			if o.state != payment.Paid || !o.complete || !o.movesMoney() {
+				continue
+			}
+			year, month, dayOfMonth := time.UnixMilli(o.decidedMS).UTC().Date()
+			date := year*10000 + int(month)*100 + dayOfMonth
+			day := byDay[date]
+			if day.Day = date; o.Pay != nil {
+				day.Payments, day.Amount = day.Payments+1, day.Amount+o.Pay.Amount
+			} else {
+				day.Refunds, day.Refunded = day.Refunds+1, day.Refunded+o.Refund.Amount
+			}
+			byDay[date] = day
+		}
+	})
+	days := slices.SortedFunc(maps.Values(byDay), func(a, b merchant.Day) int { return b.Day - a.Day })
+	return map[string]any{"days": days[:min(len(days), maxDays)]}, err
+}

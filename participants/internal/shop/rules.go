@@ -1,0 +1,105 @@
+package shop
+
+import "slices"
+
+// admit decides whether an account may log an operation. It runs in the account's home, with the account locked.
+// A conflict with an open transaction is errBusy, because that transaction may still abort.
+func (a account) admit(op operation) error {
+	if err := a.conflict(op); err != nil {
+		return err
+	}
+	if a.Pending.any(op.waitsFor) {
+		return errBusy
+	}
+	return nil
+}
+
+// waitsFor reports whether the outcome of the open event e could make op invalid.
+func (op operation) waitsFor(e event) bool {
+	switch {
+	case op.Bind != "":
+		return false
+	case op.Receipt != nil:
+		return op.Receipt.contradicts(e)
+	case op.Reverse != nil: // A reversal is logged at once, and then waits for an open payment.
+		return e.Reverse != nil
+	}
+	return e.Receipt == nil
+}
+
+// contradicts reports whether e binds the receipt's key to another operation.
+func (r *receipt) contradicts(e event) bool {
+	return r.Key != "" && e.Receipt != nil && e.Receipt.Key == r.Key && digest(e.Receipt.Of) != digest(r.Of)
+}
+
+// conflict checks an operation against the committed events.
+func (a account) conflict(op operation) error {
+	switch {
+	case op.Pay != nil:
+		return a.payConflict(op)
+	case op.Refund != nil:
+		return a.refundConflict(op.Refund)
+	case op.Status != "":
+		return a.statusConflict(op)
+	case op.Reverse != nil && a.reversal() != nil:
+		return errReversed
+	case op.Reserve != nil && a.reservation().Reserve != nil:
+		return errDuplicateOrder
+	case op.Release && a.reservationState() != reserved:
+		return refusal("order_taken")
+	case op.Receipt != nil && a.Events.any(op.Receipt.contradicts):
+		return errBusy // The request starts over and finds the key's operation.
+	case op.Open != nil && a.opening() != nil:
+		return errAccountExists
+	case op.Deposit != nil && len(a.Events) > 0:
+		return errDuplicateDeposit
+	}
+	return nil
+}
+
+func (a account) payConflict(op operation) error {
+	switch {
+	case a.Events.any(isPay):
+		return errDuplicateOrder
+	case a.reversal() != nil:
+		return errReversed
+	case op.Pay.Order == "":
+		return nil
+	}
+	if state := a.reservationState(); state != reserved && state != paying || !slices.Equal(op.Reserved, a.reservation().Reserve.Items) {
+		return refusal("order_gone")
+	}
+	return nil
+}
+
+func (a account) refundConflict(r *refund) error {
+	for _, o := range a.outcomes() {
+		if o.Refund != nil && o.Refund.RefundNo == r.RefundNo && o.decided() {
+			return errDuplicateRefund
+		}
+	}
+	charge := a.Events.first(func(e event) bool { return e.Gid == r.Charge })
+	reversal := a.reversal()
+	switch {
+	case charge.Pay == nil, charge.Pay.Buyer != r.Buyer, r.Duplicate == (r.Charge == a.charge().Gid):
+		return refusal("no_payment")
+	case r.Amount > a.refundable(charge),
+		reversal != nil && !r.Duplicate && r.RefundNo != reversal.ReversalNo: // The reversal returns all that is left.
+		return refusal("refund_exceeds_payment")
+	}
+	return nil
+}
+
+func (a account) statusConflict(op operation) error {
+	switch status, next := a.status(); {
+	case a.opening() == nil:
+		return notOpen(op.Account)
+	case op.Sequence != next:
+		return errBusy
+	case status == statusClosed:
+		return refusal("account_closed")
+	case op.Status == statusClosed && (a.available() != 0 || a.Holds != 0):
+		return errAccountNotEmpty
+	}
+	return nil
+}

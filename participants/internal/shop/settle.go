@@ -1,0 +1,126 @@
+package shop
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+const (
+	immediately  = 1 // a due time
+	settlePage   = 200
+	settleAtOnce = 8
+)
+
+// followUp is work on an order that does not wait for a client.
+type followUp struct {
+	operation
+	dueMS int64
+}
+
+func (f followUp) due(now time.Time) bool { return f.dueMS != 0 && f.dueMS <= now.UnixMilli() }
+
+func (a account) followUps() (all []followUp) {
+	for _, o := range a.outcomes() {
+		if o.hasReceipts() && !o.complete && (o.acknowledged || o.state == payment.Paid) {
+			all = append(all, followUp{o.operation, immediately})
+		}
+	}
+	if op := a.reversalRefund(); op.Refund != nil {
+		all = append(all, followUp{op, immediately})
+	}
+	for _, extra := range a.Events.where(isPay).without(a.charge().Gid) {
+		op := refundOf(extra, payment.RefundRequest{RefundNo: "duplicate-" + digest(extra.Gid), Amount: a.refundable(extra)})
+		if op.Refund.Duplicate = true; op.Refund.Amount > 0 && a.refundNumbered(op.Refund.RefundNo) == nil {
+			all = append(all, followUp{op, immediately})
+		}
+	}
+	if f := a.expiry(); f.dueMS != 0 {
+		all = append(all, f)
+	}
+	return all
+}
+
+// expiry returns the release of an unpaid reservation, or the zero followUp.
+func (a account) expiry() followUp {
+	if a.reservationState() != reserved {
+		return followUp{}
+	}
+	return followUp{a.release(), a.outcome(a.reservation().operation).expiresMS()}
+}
+
+// Settle runs the follow-ups of the orders whose home is this region, until ctx ends. Several processes may run it.
+func (s *Service) Settle(ctx context.Context, every time.Duration) {
+	var seen map[string]bool
+	for {
+		select {
+		case <-time.After(every):
+		case <-ctx.Done():
+			return
+		}
+		var err error
+		if seen, err = s.settleOnce(ctx, seen); err != nil && ctx.Err() == nil {
+			s.log.Warn("could not complete all open orders; retrying", "err", err)
+		}
+	}
+}
+
+// settleOnce returns the orders that are due. It works only on those that were due before: a request may still be handling the others.
+func (s *Service) settleOnce(ctx context.Context, before map[string]bool) (map[string]bool, error) {
+	due := map[string]bool{}
+	var workers errgroup.Group
+	workers.SetLimit(settleAtOnce)
+	for after := ""; ; {
+		var page []string
+		err := s.scan(ctx, "due_ms BETWEEN 1 AND ? AND id > ? ORDER BY id LIMIT ?", []any{time.Now().UnixMilli(), after, settlePage},
+			func(id string, _ account) { page, after = append(page, id), id })
+		for _, id := range page {
+			if due[id] = true; before[id] {
+				workers.Go(func() error { return s.settleOrder(ctx, id) })
+			}
+		}
+		if err != nil || len(page) < settlePage {
+			return due, errors.Join(err, workers.Wait())
+		}
+	}
+}
+
+func (s *Service) settleOrder(ctx context.Context, id string) error {
+	if _, home, err := s.accounts.Read(ctx, id); err != nil || !home {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, defaultWait)
+	defer cancel()
+	r := &request{s, view{}, time.Now().Add(defaultWait - grace)}
+	order, err := r.read(ctx, id)
+	for _, f := range order.followUps() {
+		// Neither can be undone, and a failed region may still report a refund or a payment that changes them.
+		needsFullHistory := f.Release || f.Refund != nil && f.Refund.Duplicate
+		if f.due(time.Now()) && (!needsFullHistory || order.failedRegion == "") {
+			err = errors.Join(err, r.followUp(ctx, order.outcome(f.operation)))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", id, err)
+	}
+	return nil
+}
+
+func (r *request) followUp(ctx context.Context, o *outcome) error {
+	err := r.load(ctx, r.view, o.accounts()...)
+	switch {
+	case err != nil:
+	case o.state == payment.Paid:
+		err = r.completeCommit(ctx, o, "")
+	case o.Refund != nil:
+		_, err = r.refund(ctx, o.operation, "")
+	default:
+		_, err = r.submit(ctx, o.operation, "")
+	}
+	return err
+}

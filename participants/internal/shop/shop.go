@@ -1,0 +1,68 @@
+// Package shop is the active-active backend of the reference payment service (docs/payments.md).
+//
+// Buyers, merchants, articles, orders and idempotency keys are accounts of package replicated. Every change is a transaction
+// whose gid is derived from the request, so a retry in any region finds the first attempt. The package has no other state.
+package shop
+
+import (
+	"context"
+	"database/sql"
+	"log/slog"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+// Coordinator is the part of client.Client that the service uses.
+type Coordinator interface {
+	Execute(ctx context.Context, t client.Tx, until client.Until) (client.State, error)
+	Get(ctx context.Context, gid string) (client.State, error)
+	Read(ctx context.Context, request *client.ReadRequest) ([]*client.AccountValue, error)
+}
+
+// Service is one region's payment service. It is safe for concurrent use.
+type Service struct {
+	name        string // in the participant registry
+	coordinator Coordinator
+	participant *branch.Participant
+	accounts    *replicated.Accounts[account]
+	db          *sql.DB
+	dialect     sqldb.Dialect
+	log         *slog.Logger
+}
+
+// New creates the tables and registers the branches with p. name is the participant's name in the registry.
+func New(ctx context.Context, name string, p *branch.Participant, c Coordinator, log *slog.Logger) (*Service, error) {
+	s := &Service{name: name, coordinator: c, participant: p, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, log: log}
+	err := s.migrate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.accounts, err = replicated.New(ctx, p, s.table()); err != nil {
+		return nil, err
+	}
+	for name, b := range branches {
+		replicated.Handle(s.accounts, name, b)
+	}
+	return s, nil
+}
+
+// Handler serves the payment API, the account routes and the participant protocol.
+func (s *Service) Handler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("/", s.participant.Handler())
+	mux.Handle("/v1/", payment.NewHandler(s, s.log))
+	mux.Handle("POST /lockstep/read", post(s, s.readAtHome))
+	mux.Handle("POST /accounts", post(s, s.open))
+	mux.Handle("POST /accounts/deposits", post(s, s.deposit))
+	mux.Handle("POST /accounts/status", post(s, s.setStatus))
+	mux.Handle("GET /state", s.route(func(r *http.Request) (any, error) { return s.state(r.Context()) }))
+	mux.Handle("GET /balances", s.route(func(r *http.Request) (any, error) { return s.balances(r.Context()) }))
+	mux.Handle("GET /merchants/{id}/days", s.route(func(r *http.Request) (any, error) { return s.days(r.Context(), r.PathValue("id")) }))
+	mux.Handle("GET /healthz", s.route(func(*http.Request) (any, error) { return "ok", nil }))
+	return mux
+}

@@ -1,0 +1,151 @@
+package shop
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+// snapshot is an account as its home reported it. It guides a request; the try checks every rule again under a lock.
+type snapshot struct {
+	account
+	// stale says why the home could not be read. The account is then this region's replica.
+	stale error
+	// failedRegion may have unreplicated changes to the account.
+	failedRegion string
+	blocked      bool
+}
+
+// view has the accounts that one request has read, by id.
+type view map[string]snapshot
+
+// load reads the accounts that are missing from v. It ignores empty ids.
+func (s *Service) load(ctx context.Context, v view, ids ...string) error {
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, loaded := v[id]; return loaded || id == "" })
+	if len(ids) == 0 {
+		return nil
+	}
+	values, readErr := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: ids})
+	for _, id := range ids {
+		var snap snapshot
+		var err error
+		if i := slices.IndexFunc(values, func(value *client.AccountValue) bool { return value.GetAccount() == id }); i < 0 {
+			snap.stale = coordinatorProblem(readErr)
+		} else if snap, err = snapshotOf(values[i]); err != nil {
+			return fmt.Errorf("decode account %q: %w", id, err)
+		}
+		if snap.stale != nil {
+			if snap.account, _, err = s.accounts.Read(ctx, id); err != nil {
+				return errors.Join(snap.stale, err)
+			}
+		}
+		v[id] = snap
+	}
+	return nil
+}
+
+func snapshotOf(value *client.AccountValue) (snap snapshot, err error) {
+	snap.failedRegion, snap.blocked = value.GetFailedRegion(), value.GetBlocked()
+	switch {
+	case value.GetError() != "":
+		kind, _, owner := splitID(value.GetAccount())
+		if kind == kindOrder || kind == kindKey {
+			kind = kindMerchant
+		}
+		snap.stale = unavailable(value, fmt.Sprintf("is the home of %s %q", kind, owner))
+	case len(value.GetValue()) == 0: // The region has not adopted the account yet.
+		snap.stale = errBusy
+	default:
+		err = json.Unmarshal(value.GetValue(), &snap.account)
+	}
+	return snap, err
+}
+
+func unavailable(value *client.AccountValue, role string) error {
+	return payment.NewProblem("region_unavailable", "",
+		fmt.Sprintf("region %s %s and could not be read: %s", value.GetRegion(), role, withoutAddresses(value.GetError())))
+}
+
+// missing returns the answer if something is not in the snapshot: absent, unless the snapshot may be incomplete.
+func (snap snapshot) missing(absent error) error {
+	switch {
+	case snap.stale != nil:
+		return snap.stale
+	case snap.failedRegion != "":
+		return inDoubt("it is not known here, but region %s may have committed it and has not recovered from its failover", snap.failedRegion)
+	}
+	return absent
+}
+
+// refPattern matches the hash in a payment or order id.
+var refPattern = regexp.MustCompile(`^[0-9a-f]{28}$`)
+
+// readAtHome serves /lockstep/read. It returns the accounts whose home is here. For an order's ref it returns the account's id.
+func (s *Service) readAtHome(ctx context.Context, ids []string) (any, error) {
+	found := map[string]any{}
+	for _, id := range ids {
+		var value any
+		var err error
+		answer := true
+		if refPattern.MatchString(id) {
+			value, err = s.findLocally(ctx, id)
+		} else {
+			value, answer, err = s.accounts.Read(ctx, id)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if answer {
+			found[id] = value
+		}
+	}
+	return found, nil
+}
+
+func (s *Service) findLocally(ctx context.Context, ref string) (found string, err error) {
+	err = s.scan(ctx, "kind = ? AND ref = ?", []any{kindOrder, ref}, func(id string, _ account) {
+		if _, own, _ := splitID(id); own == ref {
+			found = id
+		}
+	})
+	return found, err
+}
+
+// find returns the account of a payment or order id. The id does not name the merchant, so the search may involve every region.
+func (s *Service) find(ctx context.Context, prefix, publicID string) (string, error) {
+	ref, ok := strings.CutPrefix(publicID, prefix)
+	if !ok || !refPattern.MatchString(ref) {
+		return "", notFound(publicID)
+	}
+	id, err := s.findLocally(ctx, ref)
+	if id != "" || err != nil {
+		return id, err
+	}
+	values, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: []string{ref}, EveryRegion: true})
+	if err != nil {
+		return "", coordinatorProblem(err)
+	}
+	var search snapshot
+	for _, value := range values {
+		if value.GetFailedRegion() != "" {
+			search.failedRegion = value.GetFailedRegion()
+		}
+		if value.GetError() != "" {
+			search.stale = unavailable(value, "may have "+publicID)
+		} else if err := json.Unmarshal(value.GetValue(), &id); err != nil || id != "" {
+			return id, err
+		}
+	}
+	return "", search.missing(notFound(publicID))
+}
+
+func notFound(publicID string) error {
+	return payment.NewProblem("not_found", "id", fmt.Sprintf("%.100q does not exist", publicID))
+}
