@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
@@ -54,6 +55,12 @@ var (
 	_ engine.Lister    = (*Client)(nil)
 )
 
+// connecting replaces gRPC's defaults, which wait 20 s for a silent peer and up to two minutes before they try a returned one.
+var connecting = grpc.ConnectParams{
+	MinConnectTimeout: 2 * time.Second,
+	Backoff:           backoff.Config{BaseDelay: 200 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 4 * time.Second},
+}
+
 // Close ends every connection.
 func (c *Client) Close() {
 	c.mu.Lock()
@@ -70,7 +77,7 @@ func (c *Client) peer(addr string) (peerpb.PeerClient, error) {
 	conn := c.conns[addr]
 	if conn == nil {
 		var err error
-		if conn, err = grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(c.creds), grpc.WithDisableServiceConfig(),
+		if conn, err = grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(c.creds), grpc.WithDisableServiceConfig(), grpc.WithConnectParams(connecting),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)), grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: silence, Timeout: answer})); err != nil {
 			return nil, fmt.Errorf("connect to coordinator at %s: %w", addr, err)
 		}

@@ -30,7 +30,7 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 			case started && obstacle != nil, retryable(obstacle) && !state.Committed() && !state.Ended():
 				return receipt{}, obstacle
 			case err != nil && !started:
-				return receipt{}, coordinatorProblem(err)
+				return receipt{}, coordinatorProblem(r.view[e.payer()].region, err)
 			}
 		}
 		if !state.Ended() && !retryable(obstacle) {
@@ -60,10 +60,12 @@ func (r *request) execute(ctx context.Context, e event) (client.State, error) {
 	defer cancel()
 	state, err := r.coordinator.Execute(wait, tx, client.Settled)
 	if err != nil && (status.Code(err) == codes.DeadlineExceeded || !time.Now().Before(r.waitUntil)) {
+		ctx, cancel := context.WithTimeout(ctx, grace/2)
+		defer cancel()
 		state, err = r.coordinator.Execute(ctx, tx, client.Accepted)
 	}
 	if err != nil {
-		return state, coordinatorProblem(err)
+		return state, coordinatorProblem(r.view[e.payer()].region, err)
 	}
 	return state, nil
 }

@@ -90,11 +90,14 @@ var addressPattern = regexp.MustCompile(`\S*://\S+|\S+:[0-9]{2,5}\b`)
 
 func withoutAddresses(text string) string { return addressPattern.ReplaceAllString(text, "(address)") }
 
-// coordinatorProblem converts an error of the coordinator.
-func coordinatorProblem(err error) error {
+// coordinatorProblem converts an error of the coordinator. region is the one that was asked for a transaction, if any.
+func coordinatorProblem(region string, err error) error {
 	text := withoutAddresses(status.Convert(err).Message())
 	if status.Code(err) == codes.InvalidArgument {
 		return invalid("", "the coordinator rejected the transaction: %s", text)
+	}
+	if region != "" {
+		return inDoubt("region %s coordinates the transaction and gave no outcome: %s", region, text)
 	}
 	return inDoubt("coordinator: %s", text)
 }

@@ -77,6 +77,9 @@ func (r *request) submit(ctx context.Context, op operation, key string) (*outcom
 	case o.state == payment.Refused:
 		return o, nil
 	}
+	if err := r.view[op.payer()].stale; err != nil {
+		return nil, err
+	}
 	obstacle := r.obstacle(o)
 	if op.Pay != nil && op.Sequence > 0 && obstacle == nil {
 		// Bind the key first, so that a concurrent copy of this request cannot report the previous refusal.

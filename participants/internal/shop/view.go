@@ -16,6 +16,7 @@ import (
 // snapshot is an account as its home reported it. It guides a request; the try checks every rule again under a lock.
 type snapshot struct {
 	account
+	region string
 	// stale says why the home could not be read. The account is then this region's replica.
 	stale error
 	// failedRegion may have unreplicated changes to the account.
@@ -37,7 +38,7 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 		var snap snapshot
 		var err error
 		if i := slices.IndexFunc(values, func(value *client.AccountValue) bool { return value.GetAccount() == id }); i < 0 {
-			snap.stale = coordinatorProblem(readErr)
+			snap.stale = coordinatorProblem("", readErr)
 		} else if snap, err = snapshotOf(values[i]); err != nil {
 			return fmt.Errorf("decode account %q: %w", id, err)
 		}
@@ -52,7 +53,7 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 }
 
 func snapshotOf(value *client.AccountValue) (snap snapshot, err error) {
-	snap.failedRegion, snap.blocked = value.GetFailedRegion(), value.GetBlocked()
+	snap.region, snap.failedRegion, snap.blocked = value.GetRegion(), value.GetFailedRegion(), value.GetBlocked()
 	switch {
 	case value.GetError() != "":
 		kind, _, owner := splitID(value.GetAccount())
@@ -130,7 +131,7 @@ func (s *Service) find(ctx context.Context, prefix, publicID string) (string, er
 	}
 	values, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: []string{ref}, EveryRegion: true})
 	if err != nil {
-		return "", coordinatorProblem(err)
+		return "", coordinatorProblem("", err)
 	}
 	var search snapshot
 	for _, value := range values {
