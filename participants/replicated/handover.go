@@ -27,12 +27,20 @@ type movedAccount struct {
 
 // Take implements branch.Movable. It releases the slot's holds, because a replica has none.
 func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.Row) (json.RawMessage, error) {
+	idle, err := s.idleRecords(ctx, tx, slot)
+	if err != nil {
+		return nil, err
+	}
 	byAccount, err := s.slotEntries(ctx, tx, slot, rows)
 	if err != nil {
 		return nil, err
 	}
 	out := snapshot{Version: format.Replicated.Version, Accounts: []movedAccount{}}
 	for _, id := range slices.Sorted(maps.Keys(byAccount)) {
+		if r, ok := idle[id]; ok {
+			out.Accounts = append(out.Accounts, movedAccount{id, r, byAccount[id]})
+			continue
+		}
 		err := s.update(ctx, tx, id, func(a *account) error {
 			if err := a.requireVerified(ctx); err != nil {
 				return err
@@ -53,6 +61,38 @@ func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.R
 		}
 	}
 	return json.Marshal(out)
+}
+
+// idleRecords returns a slot's intact records that have no holds. A handover need not rewrite them one by one.
+func (s *store) idleRecords(ctx context.Context, tx *sql.Tx, slot int) (map[string]record, error) {
+	idle := map[string]record{}
+	query := s.dialect.Q("SELECT id, record, checksum FROM lockstep_account WHERE participant = ? AND slot = ?" + s.forUpdate())
+	err := eachRow(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
+		var id, text string
+		var checksum int64
+		if err := rows.Scan(&id, &text, &checksum); err != nil || checksum != digest(id, slot, text) {
+			return err
+		}
+		r, err := decode[record](text)
+		if r.Pending == 0 && !r.Unverified {
+			idle[id] = r
+		}
+		return err
+	})
+	if err != nil || len(idle) == 0 {
+		return nil, err
+	}
+	return idle, s.eachEntry(ctx, tx, "AND state = ?", []any{pending}, func(e entry) { delete(idle, e.Account) })
+}
+
+// caughtUp reports whether an idle replica and its row already equal the released account.
+func (s *store) caughtUp(ctx context.Context, tx *sql.Tx, local record, m movedAccount, unseen map[barrier.BranchKey]bool) (bool, error) {
+	local.Revision = m.Record.Revision
+	if local != m.Record || slices.ContainsFunc(m.Entries, func(e entry) bool { return e.State != posted || unseen[e.key()] }) {
+		return false, nil
+	}
+	row, err := s.table.read(ctx, tx, m.ID)
+	return row == local.Current, err
 }
 
 // slotEntries maps each of a slot's accounts to the pending and posted entries behind the barrier rows.
@@ -102,7 +142,16 @@ func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMes
 			unseen[barrier.BranchKey{Gid: r.Gid, Branch: r.BranchID}] = true
 		}
 	}
+	idle, err := s.idleRecords(ctx, tx, slot)
+	if err != nil {
+		return err
+	}
 	for _, m := range in.Accounts {
+		if done, err := s.caughtUp(ctx, tx, idle[m.ID], m, unseen); err != nil {
+			return err
+		} else if done {
+			continue
+		}
 		if err := s.table.normalize(&m.Record.Opening, &m.Record.Settled); err != nil {
 			return err
 		}

@@ -2,7 +2,6 @@ package shop
 
 import (
 	"fmt"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -160,15 +159,5 @@ func TestIDsAreOnlyText(t *testing.T) {
 		f.want(pay, strings.Replace(order(id, id, 2), "shop", id, 1), 422, "insufficient_funds")
 		f.want(pay, strings.Replace(order(id, id, 1), "shop", id, 1), 200, "", key1)
 		f.want("GET /state", "", 200, fmt.Sprintf(`{"id":%q,"currency":"CNY","pending":0,"posted":1,`, id))
-	}
-}
-
-func BenchmarkPay(b *testing.B) {
-	f := newFixture(b)
-	f.document = nil
-	f.want("POST /accounts/deposits", `{"kind":"article","id":"book","deposit_no":"d","amount":1000000000}`, 204, "")
-	f.want("POST /accounts/deposits", `{"kind":"buyer","id":"ann","deposit_no":"d","amount":1000000000}`, 204, "")
-	for i := 0; b.Loop(); i++ {
-		f.want(pay, order(strconv.Itoa(i), "ann", 1), 200, "", key1+strconv.Itoa(i))
 	}
 }

@@ -47,8 +47,9 @@ type fixture struct {
 	// inject chooses the fault for each execution of an undecided transaction.
 	inject func(event) fault
 	// edit changes the result of a read.
-	edit func(*client.AccountValue)
-	skew time.Duration
+	edit  func(*client.AccountValue)
+	skew  time.Duration
+	epoch int64
 }
 
 func must(t testing.TB, err error) {
@@ -67,7 +68,7 @@ func emptyFixture(t testing.TB) *fixture {
 	must(t, err)
 	p := branch.New(b, branch.Options{Timeout: time.Minute})
 	t.Cleanup(p.Close)
-	f := &fixture{t: t, states: map[string]client.State{}}
+	f := &fixture{t: t, epoch: 1, states: map[string]client.State{}}
 	f.service, err = New(t.Context(), "payments", p, f, slog.New(slog.DiscardHandler))
 	must(t, err)
 	f.handler = f.service.Handler()
@@ -89,7 +90,7 @@ func (f *fixture) call(tx client.Tx, op string) error {
 	for _, b := range tx.Branches {
 		path := strings.TrimSuffix(strings.TrimPrefix(b.Try, "lockstep://payments"), "try") + op
 		call := &barrier.Call{TransType: "tcc", Gid: tx.Gid, BranchID: b.ID, Op: op,
-			Fence: barrier.Fence{Slot: barrier.SlotOf(tx.Gid), Epoch: 1}, Account: barrier.Fence{Slot: barrier.SlotOf(b.Account), Epoch: 1}}
+			Fence: barrier.Fence{Slot: barrier.SlotOf(tx.Gid), Epoch: f.epoch}, Account: barrier.Fence{Slot: barrier.SlotOf(b.Account), Epoch: f.epoch}}
 		if err := f.service.participant.Call(f.t.Context(), path, call, b.Payload); err != nil {
 			return err
 		}
