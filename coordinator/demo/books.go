@@ -3,8 +3,10 @@ package demo
 import (
 	"context"
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
 	"path/filepath"
 	"slices"
@@ -17,13 +19,28 @@ import (
 // This file counts the money. It reads the participants' tables with statements of its own and shares nothing with what
 // finds and repairs drift.
 
-// book is what one region's wallets hold, in minor units.
+// book is the content of one region's payment database.
 type book struct {
-	balances map[string]int64 // posted, with what is buffered
-	held     int64            // of undecided payments
-	holds    int64            // their number
-	faults   []string
+	balances map[string]int64 // of buyers and merchants, in minor units
+	sold     int64            // items
+	charges  map[string]int   // by order number
+	holds    int
+	states   map[string]string // every used account, as stored
 }
+
+// storedAccount has the fields of shop_account.state that the count needs.
+type storedAccount struct {
+	Deposited, Received, Spent int64
+	Holds                      int
+	Pending, Events            []struct {
+		Open struct{ Balance int64 }
+		Pay  *struct {
+			OrderNo string `json:"order_no"`
+		}
+	}
+}
+
+func buyerAccount(id string) string { return "buyer:{" + id + "}" }
 
 func (b *book) total() int64 {
 	var n int64
@@ -33,89 +50,96 @@ func (b *book) total() int64 {
 	return n
 }
 
-// readBook reads a region's book in one transaction.
+// readBook reads a region's book with one statement.
 func readBook(ctx context.Context, address string) (b *book, err error) {
-	db, dialect, err := sqldb.Open(ctx, address)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, db.Close()) }()
-	tx, err := dialect.BeginRead(ctx, db)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = tx.Rollback() }()
-	b = &book{balances: map[string]int64{}}
-	rows, err := tx.QueryContext(ctx, `SELECT a.id, a.overdraft, sum(a.credits_posted - a.debits_posted), sum(a.debits_pending), (SELECT coalesce(sum(u.credit - u.debit), 0) FROM ledger_buffer u WHERE u.account = a.id),
-		(SELECT coalesce(sum(CASE WHEN e.direction = 'credit' THEN e.amount ELSE -e.amount END), 0) FROM ledger_entry e WHERE e.account = a.id)
-		FROM ledger_account a GROUP BY a.id, a.overdraft ORDER BY a.id`)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var id, overdraft string
-		var posted, pending, buffered, entries int64
-		if err := rows.Scan(&id, &overdraft, &posted, &pending, &buffered, &entries); err != nil {
-			return nil, err
-		}
-		if posted+buffered != entries {
-			b.faults = append(b.faults, fmt.Sprintf("account %s: its counters say %d, its entries %d", id, posted+buffered, entries))
-		}
-		if overdraft == "none" {
-			b.balances[id] = posted + buffered
-			b.held += pending
-		} else if strings.HasPrefix(id, "house:passage:") && posted+buffered != 0 {
-			b.faults = append(b.faults, fmt.Sprintf("%s holds %d: one side of a payment is missing", id, posted+buffered))
-		}
-	}
-	if err := errors.Join(rows.Close(), rows.Err()); err != nil {
-		return nil, err
-	}
-	return b, tx.QueryRowContext(ctx, "SELECT count(*) FROM ledger_transfer WHERE state = 'pending'").Scan(&b.holds)
-}
-
-// readJournal counts the transactions that a region's journal knows as decided, and as finished.
-func readJournal(ctx context.Context, address string) (decided, finished int64, err error) {
 	db, _, err := sqldb.Open(ctx, address)
 	if err != nil {
-		return 0, 0, err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	return decided, finished, db.QueryRowContext(ctx, "SELECT count(*), count(finish_seq) FROM lockstep_journal").Scan(&decided, &finished)
+	rows, err := db.QueryContext(ctx, "SELECT id, kind, owner, state FROM shop_account WHERE state <> '{}'")
+	if err != nil {
+		return nil, err
+	}
+	b = &book{balances: map[string]int64{}, charges: map[string]int{}, states: map[string]string{}}
+	for err == nil && rows.Next() {
+		err = b.scan(rows)
+	}
+	return b, errors.Join(err, rows.Err(), rows.Close())
 }
 
-// expected is what every wallet should hold by what the clients were told.
-func (l *load) expected() map[string]int64 {
-	out := map[string]int64{}
-	for _, a := range l.accounts {
-		out[a] = firstDeposit
+func (b *book) scan(rows *sql.Rows) error {
+	var id, kind, owner, state string
+	if err := rows.Scan(&id, &kind, &owner, &state); err != nil {
+		return err
 	}
-	for _, t := range l.pays {
-		if t.outcome == paid {
-			out[t.from] -= t.amount
-			out[t.to] += t.amount
+	var a storedAccount
+	if err := json.Unmarshal([]byte(state), &a); err != nil {
+		return fmt.Errorf("account %s: %w", id, err)
+	}
+	b.states[id] = state
+	b.holds += a.Holds + len(a.Pending)
+	balance := a.Deposited + a.Received - a.Spent
+	for _, e := range a.Events {
+		if balance += e.Open.Balance; e.Pay != nil {
+			b.charges[e.Pay.OrderNo]++
 		}
 	}
-	return out
+	switch kind {
+	case "buyer", "merchant":
+		b.balances[owner] = balance
+	case "article":
+		b.sold += a.Spent
+	}
+	return nil
 }
 
-// differs names the accounts that are not as they should be.
-func (b *book) differs(want map[string]int64) []string {
-	var out []string
-	for id, n := range want {
-		if b.balances[id] != n {
-			out = append(out, fmt.Sprintf("%s has %s, and should have %s", id, yuan(b.balances[id]), yuan(n)))
+// differs compares the book with what the clients were told.
+func (b *book) differs(l *load) (wrong []string) {
+	want, sold := map[string]int64{}, int64(0)
+	for _, id := range l.buyers {
+		want[id] = firstDeposit
+	}
+	for _, p := range l.purchases {
+		if b.charges[p.no] != btoi(p.paid()) {
+			wrong = append(wrong, fmt.Sprintf("%s was charged %d times, and its client was told %s", p.no, b.charges[p.no], p.answer))
+		}
+		if p.paid() {
+			want[p.buyer] -= p.amount - p.refunded
+			want[p.merchant] += p.amount - p.refunded
+			sold++
 		}
 	}
-	slices.Sort(out)
-	return append(out, b.faults...)
+	for _, id := range slices.Concat(l.buyers, l.merchants) {
+		if b.balances[id] != want[id] {
+			wrong = append(wrong, fmt.Sprintf("%s has %s, and should have %s", id, yuan(b.balances[id]), yuan(want[id])))
+		}
+	}
+	if b.sold != sold {
+		wrong = append(wrong, fmt.Sprintf("%d items were sold for %d paid orders", b.sold, sold))
+	}
+	return wrong
 }
 
-// walletDatabase gives the address of a region's own database: a SQLite file, or a new database of the PostgreSQL given.
-func (d *demo) walletDatabase(ctx context.Context, r *region) (address string, err error) {
+// unequal names the accounts that differ from another region's.
+func (b *book) unequal(other *book) (wrong []string) {
+	all := maps.Clone(b.states)
+	maps.Copy(all, other.states)
+	for _, id := range slices.Sorted(maps.Keys(all)) {
+		if b.states[id] != other.states[id] {
+			wrong = append(wrong, id+" differs between the regions")
+		}
+	}
+	return wrong
+}
+
+// shopFile is the payment service's SQLite file within its directory.
+const shopFile = "merchant.db"
+
+// shopDatabase gives the address of a region's own database: a SQLite file, or a new database of the PostgreSQL given.
+func (d *demo) shopDatabase(ctx context.Context, r *region) (address string, err error) {
 	if !strings.HasPrefix(d.cfg.DB, "postgres") {
-		return "sqlite:" + filepath.Join(r.dir, "wallets.db"), nil // MySQL has one barrier per server: two regions need two
+		return "sqlite:" + filepath.Join(r.dir, shopFile), nil // MySQL has one barrier per server: two regions need two
 	}
 	u, err := url.Parse(d.cfg.DB)
 	if err != nil {
@@ -128,7 +152,7 @@ func (d *demo) walletDatabase(ctx context.Context, r *region) (address string, e
 	defer func() { err = errors.Join(err, db.Close()) }()
 	name := "lockstep_demo_" + strings.ReplaceAll(r.name, "-", "_")
 	if err := createDatabase(ctx, db, dialect, name); err != nil {
-		return "", fmt.Errorf("--db: a database for the wallets of %s: %w; next: drop it, or give another server", r.name, err)
+		return "", fmt.Errorf("--db: a database for the payment service of %s: %w; next: drop it, or give another server", r.name, err)
 	}
 	u.Path = "/" + name
 	return u.String(), nil

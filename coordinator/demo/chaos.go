@@ -51,26 +51,15 @@ func (c *chaos) ask(ctx context.Context, what string) ([]linkCounters, error) {
 
 // planted is a drift that is in a database.
 type planted struct {
-	Class   string `json:"class"`
-	Gid     string `json:"gid"`
-	Branch  string `json:"branch"`
-	Account string `json:"account"`
-	Before  int64  `json:"before"`
-	After   int64  `json:"after"`
-
-	Region          string `json:"-"`
-	found, repaired bool
+	Class, Region, Gid, Branch, Account string
+	found, repaired                     bool
 }
 
-// seed plants drift in a region's wallets.
-func (c *chaos) seed(ctx context.Context, r *region, args ...string) (*planted, error) {
-	out, err := output(ctx, c.program, append([]string{"seed-drift", "--db", r.db}, args...)...)
-	if err != nil {
-		return nil, err
+// poke runs a statement that must change one row of a region's database.
+func (c *chaos) poke(ctx context.Context, r *region, statement string) error {
+	out, err := output(ctx, c.program, "poke", "--db", r.db, "--sql", statement)
+	if err == nil && out != "1 rows changed\n" {
+		err = fmt.Errorf("%s: %s", statement, out)
 	}
-	p := &planted{Region: r.name}
-	if err := json.Unmarshal([]byte(out), p); err != nil {
-		return nil, fmt.Errorf("what was planted: %w: %s", err, out)
-	}
-	return p, nil
+	return err
 }

@@ -33,7 +33,7 @@ type Config struct {
 	// Keep leaves everything running at the end until ctx ends, and the directory with databases and logs behind.
 	Keep bool
 	// DB is the address of a database for the participants, which must be empty; "" is SQLite files. On PostgreSQL the
-	// regions' wallets get databases beside it.
+	// regions' payment services get databases beside it.
 	DB string
 	// Kafka is the address of a broker; "" is an embedded one for each region.
 	Kafka string
@@ -46,6 +46,7 @@ type Config struct {
 // demo is one run.
 type demo struct {
 	cfg      Config
+	console  *console
 	dir      string
 	start    time.Time
 	first    time.Duration // when the first payment was made
@@ -73,14 +74,13 @@ type demo struct {
 
 // ledger is what the shop's money should be in the end, counted from what the coordinator answered alone.
 type ledger struct {
-	mu       sync.Mutex
-	spent    int64
-	refunded int64
-	points   int64
+	mu     sync.Mutex
+	spent  int64
+	points int64
 }
 
 func newDemo(cfg Config) *demo {
-	d := &demo{cfg: cfg, start: time.Now(), load: newLoad(cfg.Rate), patience: quietLimit}
+	d := &demo{cfg: cfg, console: newConsole(cfg.Out), start: time.Now(), load: newLoad(cfg.Rate), patience: quietLimit}
 	d.watch = &watcher{d: d, seconds: map[string][]second{}}
 	return d
 }
@@ -88,7 +88,7 @@ func newDemo(cfg Config) *demo {
 // Run plays the demo. It returns an error when anything did not go as told, and when the money is off.
 func Run(ctx context.Context, cfg Config) error {
 	d := newDemo(cfg)
-	return d.play(ctx, d.open, d.payWithDTM, d.payNative, d.payOrders, d.refuse, d.beginLoad, d.kill, d.moveSlots, d.cutLink, d.heal, d.repair, d.loseRegion, d.bringBack, d.end, d.keep)
+	return d.play(ctx, d.open, d.payWithDTM, d.payNative, d.refuse, d.beginLoad, d.kill, d.moveSlots, d.cutLink, d.heal, d.repair, d.loseRegion, d.bringBack, d.end, d.keep)
 }
 
 // play plays acts in a directory of its own, and cleans up.
@@ -111,12 +111,12 @@ func (d *demo) play(ctx context.Context, acts ...func(context.Context) error) (e
 
 // tell prints one line of the story. Several goroutines may.
 func (d *demo) tell(format string, args ...any) {
-	fmt.Fprintf(d.cfg.Out, "%6.2fs  %s\n", time.Since(d.start).Seconds(), fmt.Sprintf(format, args...))
+	d.console.line(stamped(time.Since(d.start), fmt.Sprintf(format, args...)))
 }
 
 func (d *demo) act(format string, args ...any) {
 	d.acts++
-	d.tell("act %d: %s", d.acts, fmt.Sprintf(format, args...))
+	d.tell("%2d. %s", d.acts, fmt.Sprintf(format, args...))
 }
 
 // until waits for a part of the whole duration to be over.
@@ -164,29 +164,18 @@ func (d *demo) open(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := d.parts.create(ctx, "article", article, articleStock); err != nil {
-		return err
-	}
 	d.introduce()
 	return nil
 }
 
 // introduce says what runs.
 func (d *demo) introduce() {
-	where := "SQLite databases"
-	if scheme, _, ok := strings.Cut(d.cfg.DB, ":"); ok {
-		where = "a " + scheme + " database"
-	}
-	brokers := "an embedded Kafka broker each"
+	database, _, _ := strings.Cut(d.home().db, ":")
+	brokers := "embedded test brokers"
 	if d.cfg.Kafka != "" {
 		brokers = "Kafka at " + d.cfg.Kafka
 	}
-	var pids []string
-	for _, r := range d.world.regions {
-		pids = append(pids, fmt.Sprintf("%s (coordinator %d)", r.name, r.coord.pid()))
-	}
-	d.tell("regions %s with %s, an arbiter of %d members, wallets and a shop (pid %d) on %s run; %d wallets and %d buyers have %s each",
-		strings.Join(pids, ", "), brokers, arbiterMembers, d.parts.pid(), where, wallets, buyers, yuan(firstDeposit))
+	d.act("Started regions %s on %s and %s, with a %d-member arbiter", strings.Join(d.world.names(), ", "), database, brokers, arbiterMembers)
 }
 
 func yuan(fen int64) string {

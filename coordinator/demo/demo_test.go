@@ -44,7 +44,7 @@ func TestDemo(t *testing.T) {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	defer cancel()
 	out := &lines{}
-	cfg := Config{Out: out, Lockstep: lockstep, Participants: participants, Chaos: chaos, Regions: 2, Duration: 15 * time.Second, Rate: 10, Timeline: timeline}
+	cfg := Config{Out: out, Lockstep: lockstep, Participants: participants, Chaos: chaos, Regions: 2, Duration: 15 * time.Second, Rate: 3, Timeline: timeline}
 	fresh := func() *demo { out = &lines{}; cfg.Out = out; return newDemo(cfg) }
 	leftovers := func() {
 		t.Helper()
@@ -56,7 +56,7 @@ func TestDemo(t *testing.T) {
 	if err := Run(ctx, cfg); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, want := range []string{"The first payment was made", "SIGKILL", "lockstep region handover", "is asked for a payment of", "the link is healed", "D01 in east", "D06 in east", "drift verify looks again and finds nothing", "everything of east is killed", "exposure of east", "plan ", "first success", "returns from its disks", "worked off", "failback", "REGION LOST", "MONEY BEFORE", "not a cent is off"} {
+	for _, want := range []string{"DTM's unchanged Go SDK", "POST /v1/payments", "SIGKILL", "lockstep region handover", "got 503 from east", "Restored the link", "D12 in east", "D06 in east", "drift verify passes", "Lost region east", "lockstep region failover", "refunded them there", "from its disks", "Recovery took", "failback", "charged exactly once", "REGION LOST", "MONEY BEFORE", "not a cent is off"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it does not say %q:\n%s", want, out)
 		}
@@ -92,10 +92,15 @@ func TestDemo(t *testing.T) {
 		}
 		unwell("with a cent too much in the shop", d.countShop(ctx), "THE MONEY IS WRONG", "1 fen are missing or too many")
 		d.drift = []*planted{{Class: "D06", Account: "wallet-05", Region: "east", found: true}}
-		if _, err := d.world.chaos.seed(ctx, d.world.regions[1], "--class", "D06", "--account", "wallet-03", "--delta", "1"); err != nil {
+		if err := d.world.chaos.poke(ctx, d.world.regions[1], raiseBalance("customer-03", 1)); err != nil {
 			return err
 		}
-		unwell("with a cent too much in a wallet, and drift that nobody repaired", d.end(ctx), "THE MONEY IS WRONG", "west: wallet-03 has ¥10000.01", "drift D06 of wallet-05 was found: true, repaired: false")
+		refused := &purchase{no: "refused", buyer: "customer-01", merchant: "store-01", amount: 1, answer: shopAnswer{status: 422}}
+		if _, err := refused.request().succeed(ctx, d.home()); err != nil {
+			return err
+		}
+		d.load.purchases = append(d.load.purchases, refused)
+		unwell("with a cent too much in a wallet, and drift that nobody repaired", d.end(ctx), "THE MONEY IS WRONG", "west: customer-03 has ¥10000.01", "west: buyer:{customer-03} differs", "refused was charged 1 times", "drift D06 of wallet-05 was found: true, repaired: false")
 		unwell("when something was found that nobody planted", d.matched([]finding{{Class: "D01", Region: "west", Gid: "g"}}), "found and not planted")
 		if err := d.home().coord.kill(); err != nil {
 			return err

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"strconv"
+	"slices"
 	"strings"
 	"time"
 )
@@ -31,47 +31,46 @@ func (f *finding) is(p *planted) bool {
 // alteredBy is how much the altered account has too much.
 const alteredBy = 12_345
 
-// plant plants a lost confirm and an altered amount in the first region's database, while the regions are apart.
+// raiseBalance returns a statement that gives a buyer money from nowhere.
+func raiseBalance(buyer string, amount int64) string {
+	return fmt.Sprintf("UPDATE shop_account SET state = replace(state, ':%d}', ':%d}') WHERE id = '%s'", firstDeposit, firstDeposit+amount, buyerAccount(buyer))
+}
+
+// plant deletes a posting and alters a balance in the first region's database, while the regions are apart.
 func (d *demo) plant(ctx context.Context) error {
-	r := d.world.regions[0]
-	lost, err := d.loseConfirm(ctx, r)
+	r := d.home()
+	p, err := d.oldPayment(ctx, r)
 	if err != nil {
 		return err
 	}
-	account := ""
-	for _, a := range d.load.accounts {
-		if a != lost.Account {
-			account = a
-		}
-	}
-	altered, err := d.world.chaos.seed(ctx, r, "--class", "D06", "--account", account, "--delta", strconv.Itoa(alteredBy))
+	const buyerBranch = "2"
+	other := d.load.buyers[btoi(p.buyer == d.load.buyers[0])]
+	err = errors.Join(
+		d.world.chaos.poke(ctx, r, fmt.Sprintf("DELETE FROM lockstep_entry WHERE gid = '%s' AND branch_id = '%s'", p.answer.Gid, buyerBranch)),
+		d.world.chaos.poke(ctx, r, raiseBalance(other, alteredBy)))
 	if err != nil {
 		return err
 	}
-	d.drift = append(d.drift, lost, altered)
-	d.watch.mark(r.name, "planted", "D01: the confirm of %s/%s is lost", lost.Gid, lost.Branch)
-	d.watch.mark(r.name, "planted", "D06: %s has %s too much", altered.Account, yuan(alteredBy))
-	d.act("behind the product's back, in the wallets' database of %s: the confirm of payment %s is lost (%s has %s instead of %s), and %s is altered from %s to %s",
-		r.name, lost.Gid, lost.Account, yuan(lost.After), yuan(lost.Before), altered.Account, yuan(altered.Before), yuan(altered.After))
+	d.drift = append(d.drift, &planted{Class: "D12", Region: r.name, Gid: p.answer.Gid, Branch: buyerBranch, Account: buyerAccount(p.buyer)},
+		&planted{Class: "D06", Region: r.name, Account: buyerAccount(other)})
+	d.watch.mark(r.name, "planted", "D12: a posting of %s is deleted", p.no)
+	d.watch.mark(r.name, "planted", "D06: %s has %s too much", other, yuan(alteredBy))
+	d.act("Injected drift into the database of %s: deleted a posting of %s and gave %s %s", r.name, p.no, other, yuan(alteredBy))
 	return nil
 }
 
-// loseConfirm takes the payer's confirm back, of a payment that has been confirmed by now. After a slow start the acts follow each
-// other without a pause, and it has to wait for one.
-func (d *demo) loseConfirm(ctx context.Context, r *region) (lost *planted, err error) {
-	err = d.poll(ctx, quietLimit, 200*time.Millisecond, func() (_ bool, err error) {
-		quiet := d.load.quiet(r.name)
-		for _, t := range quiet[:min(5, len(quiet))] {
-			if lost, err = d.world.chaos.seed(ctx, r, "--class", "D01", "--gid", t.gid, "--branch", "pay"); err == nil {
+// oldPayment waits for a payment of one of the region's buyers that is old enough for a drift scan.
+func (d *demo) oldPayment(ctx context.Context, r *region) (found *purchase, err error) {
+	local := d.load.atHome(r.name, d.load.buyers)
+	err = d.poll(ctx, quietLimit, 200*time.Millisecond, func() (bool, error) {
+		for _, found = range d.load.paidBefore(time.Now().Add(-3 * time.Second)) {
+			if slices.Contains(local, found.buyer) {
 				return true, nil
 			}
 		}
-		return false, err
+		return false, fmt.Errorf("no buyer of %s has paid", r.name)
 	})
-	if err != nil {
-		return nil, fmt.Errorf("no payment was found that drift could be planted in: %w", err)
-	}
-	return lost, nil
+	return found, err
 }
 
 // repair has the product find the drift, repair it, and look again; the regions go on paying.
@@ -80,12 +79,12 @@ func (d *demo) repair(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.act("lockstep drift run compares the regions' journals, decisions and books, and finds:")
+	var found []string
 	for _, f := range list {
 		d.watch.mark(f.Region, "found", "%s %s", f.Class, f.Text)
-		d.tell("  %s %s in %s: %.160s", f.ID, f.Class, f.Region, f.Text)
+		found = append(found, fmt.Sprintf("%s in %s (%s)", f.Class, f.Region, f.Account))
 	}
-	d.watch.setFindings(len(list))
+	d.act("lockstep drift run found %s", strings.Join(found, " and "))
 	if err := d.matched(list); err != nil {
 		return err
 	}
@@ -99,18 +98,16 @@ func (d *demo) repair(ctx context.Context) error {
 	}
 	for _, f := range done {
 		d.watch.mark(f.Region, "repaired", "%s: %s", f.Class, f.Repair)
-		d.tell("  repaired: %s in %s: %.160s", f.Class, f.Region, f.Repair)
 	}
 	if _, err := d.compare(ctx, "verify"); err != nil {
 		return fmt.Errorf("after the repair: %w", err)
 	}
-	d.watch.setFindings(0)
 	for _, p := range d.drift {
 		for _, f := range done {
 			p.repaired = p.repaired || f.is(p)
 		}
 	}
-	d.tell("  lockstep drift verify looks again and finds nothing")
+	d.act("lockstep drift apply made %d repairs, and lockstep drift verify passes", len(done))
 	return nil
 }
 
@@ -151,7 +148,7 @@ func (d *demo) compare(ctx context.Context, what string) ([]finding, error) {
 func (d *demo) look(ctx context.Context, what string, settle, since time.Duration) ([]finding, error) {
 	args := []string{"drift", what, "--context", d.world.context, "-o", "json", "--settle", settle.String(), "--since", since.String()}
 	if what == "verify" {
-		args = append(args, "--registered-only") // the shop runs in one region and is not registered
+		args = append(args, "--registered-only") // the single-region participants are not registered
 	}
 	out, err := d.lockstep(ctx, args...)
 	if err != nil {

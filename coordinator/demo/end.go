@@ -15,32 +15,27 @@ func (d *demo) end(ctx context.Context) error {
 	if err := d.until(ctx, loadEnds); err != nil {
 		return err
 	}
-	d.load.halt()
+	if err := d.load.drain(quietLimit); err != nil {
+		return err
+	}
 	d.rested = time.Now()
 	d.watch.mark("", "rest", "the load is over")
-	if err := d.load.fault; err != nil {
-		return err
-	}
-	doubtful, err := d.load.resolve(ctx, quietLimit)
-	if err != nil {
-		return err
-	}
-	d.act("the load is over; %d payments whose answers were lost were asked for again; now everything comes to rest, and the money is counted", doubtful)
+	d.act("Stopped the load: every client has a final answer")
 	books, wrong, err := d.settled(ctx)
 	d.watch.halt()
 	if err != nil {
 		return err
 	}
-	table, err := d.table(ctx, books, doubtful)
+	table, err := d.table(books)
 	if err != nil {
 		return err
 	}
-	fmt.Fprintln(d.cfg.Out, table)
+	d.console.line(table)
 	file, err := d.writeTimeline(table)
 	if err != nil {
 		return err
 	}
-	d.tell("the timeline: %s", file)
+	d.act("Wrote the timeline to %s", file)
 	shop := d.countShop(ctx)
 	for _, p := range d.drift {
 		if !p.found || !p.repaired {
@@ -53,24 +48,23 @@ func (d *demo) end(ctx context.Context) error {
 	if shop != nil {
 		return shop
 	}
-	d.tell("not a cent is off; the first payment was made %.1f s after the start, the whole took %.0f s", d.first.Seconds(), time.Since(d.start).Seconds())
+	d.act("All %d paid orders were charged exactly once, and every account is equal in all regions: not a cent is off", len(d.load.paidBefore(d.rested)))
 	return nil
 }
 
 // settled reads the books until every region's is as the clients were told, and gives what is wrong where that does not
 // come to be.
 func (d *demo) settled(ctx context.Context) (books map[string]*book, wrong []string, err error) {
-	want := d.load.expected()
 	deadline := time.Now().Add(d.patience)
 	for {
 		books, wrong = map[string]*book{}, nil
 		for _, r := range d.world.regions {
 			b, err := readBook(ctx, r.db)
 			if err != nil {
-				return nil, nil, fmt.Errorf("the wallets of %s: %w", r.name, err)
+				return nil, nil, fmt.Errorf("the database of %s: %w", r.name, err)
 			}
 			books[r.name] = b
-			for _, w := range b.differs(want) {
+			for _, w := range slices.Concat(b.differs(d.load), b.unequal(books[d.home().name])) {
 				wrong = append(wrong, r.name+": "+w)
 			}
 			if b.holds > 0 {
@@ -89,46 +83,29 @@ func (d *demo) settled(ctx context.Context) (books map[string]*book, wrong []str
 }
 
 // table is what was counted, region by region.
-func (d *demo) table(ctx context.Context, books map[string]*book, doubtful int) (string, error) {
+func (d *demo) table(books map[string]*book) (string, error) {
 	var b strings.Builder
 	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "\nREGION\tASKED FOR\tPAID\tNOT PAID\tIN DOUBT\tDECIDED IN JOURNAL\tFINISHED\tDRIFT PLANTED\tFOUND\tREPAIRED\tMONEY BEFORE\tAFTER\tFROZEN")
-	var errs []error
+	fmt.Fprintln(w, "\nREGION\tORDERS SENT\tRETRIED\tPAID\tREFUSED\tREFUNDED\tCHARGES STORED\tMONEY BEFORE\tAFTER")
 	for _, r := range d.world.regions {
-		var asked, paidHere, no, open, drift, found, repaired int
-		for _, t := range d.load.pays {
-			if t.region != r.name {
-				continue
-			}
-			asked++
-			switch t.outcome {
-			case paid:
-				paidHere++
-			case notPaid:
-				no++
-			case inDoubt:
-				open++
+		var sent, retried, paid, refunded, charges int
+		for _, p := range d.load.purchases {
+			if p.region == r.name {
+				sent, retried, paid, refunded = sent+1, retried+btoi(p.retries > 0), paid+btoi(p.paid()), refunded+btoi(p.refunded > 0)
 			}
 		}
-		for _, p := range d.drift {
-			if p.Region == r.name {
-				drift++
-				found += btoi(p.found)
-				repaired += btoi(p.repaired)
-			}
+		for _, n := range books[r.name].charges {
+			charges += n
 		}
-		decided, finished, err := readJournal(ctx, r.journal())
-		errs = append(errs, err)
-		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\t%s\n", r.name, asked, paidHere, no, open, decided, finished, drift, found, repaired,
-			yuan(int64(wallets)*firstDeposit), yuan(books[r.name].total()), yuan(books[r.name].held))
+		fmt.Fprintf(w, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", r.name, sent, retried, paid, sent-paid, refunded, charges,
+			yuan(loadAccounts*firstDeposit), yuan(books[r.name].total()))
 	}
-	errs = append(errs, w.Flush())
+	err := w.Flush()
 	if d.loss != nil {
 		fmt.Fprintln(&b)
-		errs = append(errs, d.loss.table(&b, books[d.loss.heir.name].total()))
+		err = errors.Join(err, d.loss.table(&b))
 	}
-	fmt.Fprintf(&b, "(each journal has the decisions of all regions, and the shop's; each region has a copy of every wallet; %d answers were lost and asked for again)\n", doubtful)
-	return b.String(), errors.Join(errs...)
+	return b.String(), err
 }
 
 func btoi(b bool) int {
@@ -136,17 +113,4 @@ func btoi(b bool) int {
 		return 1
 	}
 	return 0
-}
-
-// quiet payments of a region are those whose confirms have come by now; the newest come first.
-func (l *load) quiet(region string) []*transferred {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var out []*transferred
-	for _, t := range slices.Backward(l.pays) {
-		if t.outcome == paid && l.home[t.from] == region && time.Since(t.at) > 5*time.Second {
-			out = append(out, t)
-		}
-	}
-	return out
 }

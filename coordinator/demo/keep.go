@@ -18,9 +18,9 @@ func (d *demo) keep(ctx context.Context) error {
 	if !d.cfg.Keep {
 		return nil
 	}
-	r, account := d.world.regions[len(d.world.regions)-1], d.load.accounts[3]
+	r, account := d.world.regions[len(d.world.regions)-1], d.load.buyers[3]
 	d.tell("everything stays up until Ctrl-C; the operator's file is %s. Break something, from another shell:\n\n  %s poke --db '%s' --sql \"%s\"\n",
-		d.world.context, d.cfg.Chaos, r.db, fmt.Sprintf("UPDATE ledger_account SET credits_posted = credits_posted + 77700 WHERE id = '%s' AND shard = 0", account))
+		d.world.context, d.cfg.Chaos, r.db, raiseBalance(account, 77_700))
 	told := map[string]bool{}
 	for {
 		if err := d.lookOnce(ctx, told); err != nil && ctx.Err() == nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -11,7 +12,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -23,10 +23,10 @@ const (
 	// atRiskCap is what an account of the lost region may spend until its return is worked off, in fen.
 	atRiskCap = 200_000
 	// aloneFor is how long the others go on without it, once its accounts pay again.
-	aloneFor = 6 * time.Second
-	// failbackBatch moves half of all slots at once: nobody waits longer for two batches than for sixteen.
-	failbackBatch = 256
-	probeLimit    = time.Second
+	aloneFor      = 6 * time.Second
+	failbackBatch = 64
+	// refundsInSurvivor is the number of orders that are refunded while the region is lost.
+	refundsInSurvivor = 10
 )
 
 // loss is what was measured while a region was lost.
@@ -56,11 +56,8 @@ func (d *demo) loseRegion(ctx context.Context) error {
 		return err
 	}
 	d.watch.mark(from.name, "lost", "everything of %s is killed: %s", from.name, pids)
-	d.act("everything of %s is killed with SIGKILL: %s; its disks stay, and nobody knows what it decided last", from.name, pids)
+	d.act("Lost region %s: killed all of its processes (%s)", from.name, pids)
 	if err := d.detect(ctx); err != nil {
-		return err
-	}
-	if err := d.consider(ctx); err != nil {
 		return err
 	}
 	return d.takeOver(ctx)
@@ -72,7 +69,7 @@ func (r *region) pids() string {
 	for i, p := range r.procs {
 		what := "broker"
 		if i == len(r.procs)-1 {
-			what = "wallets"
+			what = "payment service"
 		}
 		parts = append(parts, fmt.Sprintf("%s %d", what, p.pid()))
 	}
@@ -105,7 +102,7 @@ func (d *demo) detect(ctx context.Context) error {
 	})
 	l.detect = time.Since(l.killed)
 	if err == nil {
-		d.tell("  %s has not heard %s for %v: noticed %d ms after the kill", l.heir.name, l.region.name, unheard, l.detect.Milliseconds())
+		d.act("Detected the loss after %.1f s; %d clients are retrying", l.detect.Seconds(), d.load.waiting.Load())
 	}
 	return err
 }
@@ -116,35 +113,14 @@ func (d *demo) failoverArgs(more ...string) []string {
 		"--at-risk", "limit", "--cap", strconv.Itoa(atRiskCap), "--fenced-by", "power", "--why", "lockstep demo"}, more...)
 }
 
-// consider shows what the operator has to consent to.
-func (d *demo) consider(ctx context.Context) error {
-	d.tell("  lockstep region failover --from %s --to %s --fenced-by power --at-risk limit --cap %d --dry-run says:", d.loss.region.name, d.loss.heir.name, atRiskCap)
-	out, err := d.lockstep(ctx, d.failoverArgs("--dry-run")...)
-	if err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
-	}
-	d.quote(out, "next:")
-	return nil
-}
-
-// quote prints what a command printed, but for lines that begin with one of but.
-func (d *demo) quote(out string, but ...string) {
-	for line := range strings.Lines(out) {
-		skip := strings.TrimSpace(line) == ""
-		for _, b := range but {
-			skip = skip || strings.HasPrefix(line, b)
-		}
-		if !skip {
-			d.tell("  | %.200s", strings.TrimRight(line, "\n"))
-		}
-	}
-}
-
 // takeOver has the slots taken, and times it from the tool's own record and from the first payment that works again.
 func (d *demo) takeOver(ctx context.Context) error {
 	l := d.loss
-	probe := d.probe(ctx)
-	defer probe.halt()
+	probe := d.load.newPurchase(l.heir.name, l.region.name, l.region.name)
+	probing, stop := context.WithTimeout(ctx, quietLimit)
+	var prober sync.WaitGroup
+	defer func() { stop(); prober.Wait() }()
+	prober.Go(func() { d.load.pay(probing, probe, l.heir) })
 	out, err := d.lockstep(ctx, d.failoverArgs("--plan", "any", "--confirm-region", l.region.name)...)
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
@@ -160,20 +136,48 @@ func (d *demo) takeOver(ctx context.Context) error {
 	l.slots, l.switched = len(run.Batches[0].Slots), time.UnixMilli(run.Batches[0].Given).Sub(begun)
 	l.decide = begun.Sub(l.killed) - l.detect
 	d.watch.mark(l.heir.name, "failover", "%d slots of %s are taken by force, and given %d ms after the consent", l.slots, l.region.name, l.switched.Milliseconds())
-	d.quote(out[strings.LastIndex(out, "batch 1:"):], "next:")
-	at, err := probe.wait(ctx)
-	if err != nil {
+	if prober.Wait(); !probe.paid() {
+		return fmt.Errorf("an order with the accounts of %s was answered with %s", l.region.name, probe.answer)
+	}
+	l.first = probe.answered.Sub(begun)
+	d.watch.mark(l.heir.name, "first success", "the first payment from an account of %s works again", l.region.name)
+	d.act("lockstep region failover gave %d slots to %s; the accounts of %s paid again %.1f s after it began", l.slots, l.heir.name, l.region.name, l.first.Seconds())
+	if err := d.refundInSurvivor(ctx); err != nil {
 		return err
 	}
-	l.first = at.Sub(begun)
-	d.watch.mark(l.heir.name, "first success", "the first payment from an account of %s works again", l.region.name)
-	d.load.leave(l.region.name)
 	if _, err := d.findHomes(ctx); err != nil {
 		return err
 	}
-	d.tell("  detect %d ms, decide %d ms, switch %d ms, first success %d ms after the consent: a payment from %s, an account of %s, is made in %s",
-		l.detect.Milliseconds(), l.decide.Milliseconds(), l.switched.Milliseconds(), l.first.Milliseconds(), probe.from, l.region.name, l.heir.name)
 	return d.goOn(ctx)
+}
+
+// refundInSurvivor repeats and refunds orders that the lost region had paid.
+func (d *demo) refundInSurvivor(ctx context.Context) error {
+	l := d.loss
+	merchants, refunded := d.load.atHome(l.region.name, d.load.merchants), 0
+	for _, p := range d.load.paidBefore(l.killed) {
+		if p.region != l.region.name || !slices.Contains(merchants, p.merchant) || refunded == refundsInSurvivor {
+			continue
+		}
+		again, err := p.request().succeed(ctx, l.heir)
+		if err != nil {
+			return err
+		}
+		if again.Gid != p.answer.Gid {
+			return fmt.Errorf("%s was paid by transaction %s, and its repeat by %s", p.no, p.answer.Gid, again.Gid)
+		}
+		refund := shopRequest{path: "/v1/payments/" + p.answer.ID + "/refunds", body: object{"refund_no": "1", "amount": p.amount}}
+		if _, err := refund.succeed(ctx, l.heir); err != nil {
+			return err
+		}
+		p.refunded = p.amount
+		refunded++
+	}
+	if refunded == 0 {
+		return fmt.Errorf("%s paid no order that could be refunded", l.region.name)
+	}
+	d.act("Repeated %d of the last orders of %s in %s, got the original payments, and refunded them there", refunded, l.region.name, l.heir.name)
+	return nil
 }
 
 // goOn pays on without the lost region, and looks at what is in doubt.
@@ -193,61 +197,8 @@ func (d *demo) goOn(ctx context.Context) error {
 	if l.alone = d.load.made[l.heir.name].Load() - before; l.alone == 0 {
 		return fmt.Errorf("%s made no payment while %s was lost", l.heir.name, l.region.name)
 	}
-	d.tell("  %s made %d payments with the accounts of both; %d transactions of %s are in doubt: lockstep tx list --in-doubt", l.heir.name, l.alone, len(l.doubts), l.region.name)
+	d.act("Paid %d orders in %s alone; %d transactions of %s are in doubt", l.alone, l.heir.name, len(l.doubts), l.region.name)
 	return nil
-}
-
-// probe is a payment from an account of the lost region, asked of the heir again and again until it is made.
-type probe struct {
-	from   string
-	cancel context.CancelFunc
-	wg     sync.WaitGroup
-	at     time.Time
-	err    error
-}
-
-func (d *demo) probe(ctx context.Context) *probe {
-	ctx, cancel := context.WithCancel(ctx)
-	p := &probe{cancel: cancel}
-	t := d.load.across(d.loss.heir, d.loss.region)
-	if t == nil {
-		p.err = fmt.Errorf("no wallet has its home in %s", d.loss.region.name)
-		return p
-	}
-	p.from = t.from
-	p.wg.Go(func() {
-		for ctx.Err() == nil {
-			p.err = d.load.pay(ctx, d.loss.heir, t, client.Regional, probeLimit)
-			switch {
-			case p.err == nil && d.load.outcomeOf(t) == paid:
-				p.at = time.Now()
-				return
-			case p.err == nil && d.load.outcomeOf(t) == notPaid: // its time was over before anybody could decide it
-				t = d.load.across(d.loss.heir, d.loss.region)
-			}
-			time.Sleep(10 * time.Millisecond)
-		}
-	})
-	return p
-}
-
-func (p *probe) halt() { p.cancel(); p.wg.Wait() }
-
-// wait gives when the payment was made.
-func (p *probe) wait(ctx context.Context) (time.Time, error) {
-	done := make(chan struct{})
-	go func() { p.wg.Wait(); close(done) }()
-	select {
-	case <-done:
-	case <-time.After(quietLimit):
-		p.halt()
-	case <-ctx.Done():
-		p.halt()
-	}
-	if p.at.IsZero() {
-		return p.at, errors.Join(errors.New("no payment from an account of the lost region was made"), p.err)
-	}
-	return p.at, nil
 }
 
 // bringBack starts the lost region from its disks, and waits until its return is worked off.
@@ -258,8 +209,7 @@ func (d *demo) bringBack(ctx context.Context) error {
 		return err
 	}
 	d.watch.mark(l.region.name, "return", "everything of %s starts again from its disks: %s", l.region.name, l.region.pids())
-	d.act("%s returns from its disks (%s), and learns that its slots have another owner", l.region.name, l.region.pids())
-	d.load.enter(l.region.name)
+	d.act("Restarted %s from its disks", l.region.name)
 	err := d.poll(ctx, quietLimit, 200*time.Millisecond, func() (bool, error) {
 		if err := errors.Join(d.findDoubts(ctx), d.adoptLate(ctx)); err != nil {
 			return false, err
@@ -280,7 +230,7 @@ func (d *demo) bringBack(ctx context.Context) error {
 		return err
 	}
 	d.watch.mark(l.region.name, "settled", "%d transactions had been in doubt, %d were taken over; nothing is left", len(l.doubts), len(l.resolved))
-	d.tell("  worked off %.1f s after it began to start: %d in doubt, all of them settled; %d that it had committed alone, all of them taken over", time.Since(before).Seconds(), len(l.doubts), len(l.resolved))
+	d.act("Recovery took %.1f s: %d transactions in doubt ended, and %d unreplicated ones were settled", time.Since(before).Seconds(), len(l.doubts), len(l.resolved))
 	return d.failBack(ctx)
 }
 
@@ -291,8 +241,7 @@ func (r *region) revive(ctx context.Context, lockstep string) (err error) {
 			return err
 		}
 	}
-	w := r.procs[len(r.procs)-1]
-	if err := w.await(ctx, "the wallets of "+r.name, func() bool { return ok(ctx, r.wallet+"/healthz") }); err != nil {
+	if err := r.awaitShop(ctx); err != nil {
 		return err
 	}
 	c, err := r.coord.again(ctx, lockstep)
@@ -315,11 +264,9 @@ func (d *demo) adoptLate(ctx context.Context) error {
 			}
 			out, err := d.lockstep(ctx, "tx", "resolve", string(x.Gid), "--commit", "--reason", "its client was told that it is paid", "--admin-addr", r.addr.Admin)
 			if err != nil {
-				d.tell("  it is tried again: %v %.100s", err, out)
-				continue
+				return fmt.Errorf("%w\n%s", err, out)
 			}
 			d.loss.resolved[string(x.Gid)] = true
-			d.tell("  taken over: lockstep tx resolve %s --commit  # %s", x.Gid, x.Why)
 		}
 	}
 	return nil
@@ -352,7 +299,6 @@ func (d *demo) failBack(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
 	}
-	d.quote(out, "ok ", "plan ")
 	m, err := d.findHomes(ctx)
 	if err != nil {
 		return err
@@ -364,5 +310,6 @@ func (d *demo) failBack(ctx context.Context) error {
 		return fmt.Errorf("%s has none of its slots back", l.region.name)
 	}
 	d.watch.mark(l.region.name, "failback", "%s has %d slots again", l.region.name, l.back)
+	d.act("lockstep region failback returned %d slots to %s", l.back, l.region.name)
 	return nil
 }

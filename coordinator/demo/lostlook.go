@@ -83,28 +83,12 @@ func (d *demo) findDoubts(ctx context.Context) error {
 	return err
 }
 
-// leave keeps a region's clients from asking it, as whoever moves outside traffic does; enter lets them again.
-func (l *load) leave(region string) { l.setAway(region, true) }
-func (l *load) enter(region string) { l.setAway(region, false) }
-
-func (l *load) setAway(region string, away bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.away[region] = away
-}
-
-func (l *load) outcomeOf(t *transferred) outcome {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return t.outcome
-}
-
 // table is the loss's line in the end.
-func (l *loss) table(out io.Writer, after int64) error {
+func (l *loss) table(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "REGION LOST\tTO\tSLOTS\tDETECT\tDECIDE\tSWITCH\tFIRST SUCCESS\tPAID WITHOUT IT\tIN DOUBT\tSETTLED\tTAKEN OVER\tSLOTS BACK\tMONEY BEFORE\tAFTER")
+	fmt.Fprintln(w, "REGION LOST\tTO\tSLOTS\tDETECT\tDECIDE\tSWITCH\tFIRST SUCCESS\tPAID WITHOUT IT\tIN DOUBT\tUNREPLICATED\tSLOTS BACK")
 	ms := func(d time.Duration) string { return fmt.Sprintf("%d ms", d.Milliseconds()) }
-	fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d\t%d\t%s\t%s\n", l.region.name, l.heir.name, l.slots, ms(l.detect), ms(l.decide), ms(l.switched), ms(l.first),
-		l.alone, len(l.doubts), len(l.doubts), len(l.resolved), l.back, yuan(int64(wallets)*firstDeposit), yuan(after))
+	fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d\n", l.region.name, l.heir.name, l.slots, ms(l.detect), ms(l.decide), ms(l.switched), ms(l.first),
+		l.alone, len(l.doubts), len(l.resolved), l.back)
 	return w.Flush()
 }

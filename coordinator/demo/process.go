@@ -164,12 +164,12 @@ type participants struct {
 	base string
 }
 
-// startParticipants starts the shop's. Payments remember where they were begun: the address is chosen, and fixed.
-func startParticipants(ctx context.Context, program, dir, db, addr, coordinator string) (*participants, error) {
+// startParticipants starts the single-region participants that DTM's SDK and the native API call directly.
+func startParticipants(ctx context.Context, program, dir, db, addr string) (*participants, error) {
 	if db == "" {
 		db = "sqlite:" + dir
 	}
-	p, err := start(program, filepath.Join(dir, "participants.log"), "serve", "--listen", addr, "--db", db, "--coordinator", coordinator)
+	p, err := start(program, filepath.Join(dir, "participants.log"), "serve", "--listen", addr, "--db", db)
 	if err != nil {
 		return nil, err
 	}
@@ -184,7 +184,7 @@ func (p *participants) create(ctx context.Context, kind, id string, balance int6
 	return openAccount(ctx, p.base, map[string]any{"kind": kind, "id": id, "balance": balance})
 }
 
-// openAccount opens an account of the shop or a wallet.
+// openAccount opens an account at the single-region participants.
 func openAccount(ctx context.Context, base string, account map[string]any) error {
 	body, err := json.Marshal(account)
 	if err != nil {

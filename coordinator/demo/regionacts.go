@@ -3,15 +3,12 @@ package demo
 import (
 	"context"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-	"google.golang.org/grpc/status"
-
-	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -29,9 +26,6 @@ const (
 	loseAt    = 0.70
 	loadEnds  = 0.95
 	movedMost = 64 // slots
-
-	// globalShare of the payments, of a hundred, are decided at the arbiter.
-	globalShare = 10
 )
 
 // owners asks the arbiter who owns which slot.
@@ -49,7 +43,7 @@ func (d *demo) owners(ctx context.Context) (*slot.Map, error) {
 func (d *demo) findHomes(ctx context.Context) (*slot.Map, error) {
 	m, err := d.owners(ctx)
 	if err == nil {
-		d.load.settle(func(n int) string { return m[n].Region })
+		d.load.setOwners(m)
 	}
 	return m, err
 }
@@ -59,13 +53,13 @@ func (d *demo) beginLoad(ctx context.Context) error {
 	if _, err := d.findHomes(ctx); err != nil {
 		return err
 	}
-	d.load.start(ctx, d.world.regions, globalShare)
+	d.load.start(ctx, d.world.regions)
 	d.watch.start(ctx)
-	d.act("from now on every region pays between wallets of all regions, at most %d payments/s each; %d in a hundred are decided at the arbiter (durability global)", d.cfg.Rate, globalShare)
+	d.act("Sending up to %d orders/s to POST /v1/payments in each region; clients retry with the same key in any region", d.cfg.Rate)
 	return d.until(ctx, killAt)
 }
 
-// moveSlots hands slots over while both regions pay, those of wallets among them.
+// moveSlots hands slots over while both regions pay, those of accounts among them.
 func (d *demo) moveSlots(ctx context.Context) error {
 	if err := d.until(ctx, moveAt); err != nil {
 		return err
@@ -79,11 +73,17 @@ func (d *demo) moveSlots(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	moving := d.load.slotsOf(from.name)
-	moving = moving[:len(moving)/2]
-	touched := len(moving)
+	var moving, used []int
+	for _, accounts := range [][]string{d.load.buyers, d.load.merchants} {
+		for i, id := range d.load.atHome(from.name, accounts) {
+			if i%2 == 1 && !slices.Contains(used, slot.Of(id)) {
+				moving = append(moving, slot.Of(id))
+			}
+			used = append(used, slot.Of(id))
+		}
+	}
 	for n := range m {
-		if len(moving) < movedMost && m[n].Region == from.name && !slices.Contains(d.load.slotsOf(from.name), n) {
+		if len(moving) < movedMost && m[n].Region == from.name && !slices.Contains(used, n) {
 			moving = append(moving, n)
 		}
 	}
@@ -92,17 +92,11 @@ func (d *demo) moveSlots(ctx context.Context) error {
 		list = append(list, strconv.Itoa(n))
 	}
 	before := d.load.made[to.name].Load() + d.load.made[from.name].Load()
-	d.act("%d slots go from %s to %s under load, %d of them with wallets: lockstep region handover", len(moving), from.name, to.name, touched)
 	d.watch.mark(from.name, "handover", "%d slots leave for %s", len(moving), to.name)
 	out, err := d.lockstep(ctx, "region", "handover", "--context", d.world.context, "--from", from.name, "--to", to.name, "--slots", strings.Join(list, ","),
 		"--pause", "200ms", "--max-lag", "30s", "--deadline", "20s", "--why", "lockstep demo")
 	if err != nil {
 		return fmt.Errorf("%w\n%s", err, out)
-	}
-	for line := range strings.Lines(out) {
-		if strings.HasPrefix(line, "batch") || strings.HasPrefix(line, "handover") {
-			d.tell("  %s", strings.TrimSpace(line))
-		}
 	}
 	d.watch.mark(to.name, "handover", "%d slots have arrived from %s", len(moving), from.name)
 	if m, err = d.findHomes(ctx); err != nil {
@@ -113,21 +107,9 @@ func (d *demo) moveSlots(ctx context.Context) error {
 			return fmt.Errorf("slot %d was handed over and is %s in %s", n, m[n].Status, m[n].Region)
 		}
 	}
-	d.tell("  %d payments were made meanwhile", d.load.made[to.name].Load()+d.load.made[from.name].Load()-before)
+	d.act("lockstep region handover moved %d slots from %s to %s; %d orders were paid meanwhile", len(moving), from.name, to.name,
+		d.load.made[to.name].Load()+d.load.made[from.name].Load()-before)
 	return nil
-}
-
-// slotsOf lists the slots of the wallets whose home is in a region.
-func (l *load) slotsOf(region string) []int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var out []int
-	for _, a := range l.accounts {
-		if n := slot.Of(a); l.home[a] == region && !slices.Contains(out, n) {
-			out = append(out, n)
-		}
-	}
-	return out
 }
 
 // cutLink cuts what is between the coordinators and brokers of all regions: each goes on with its own slots.
@@ -136,12 +118,12 @@ func (d *demo) cutLink(ctx context.Context) error {
 		return err
 	}
 	d.apartSince = time.Now().Add(-10 * time.Second) // what is planted is in payments that are young
-	d.load.part(ctx)
+	d.load.apart.Store(true)
 	if _, err := d.world.chaos.ask(ctx, "cut"); err != nil {
 		return err
 	}
 	d.watch.mark("", "cut", "the link between the regions is cut, both directions")
-	d.act("the link between the regions is cut, both directions: replication, gap fill and requests that are handed on; the arbiter stays within reach")
+	d.act("Cut the link between the regions' coordinators and brokers")
 	before := map[string]int64{}
 	for _, r := range d.world.regions {
 		before[r.name] = d.load.made[r.name].Load()
@@ -158,53 +140,39 @@ func (d *demo) cutLink(ctx context.Context) error {
 	if err := d.until(ctx, healAt); err != nil {
 		return err
 	}
-	for _, r := range d.world.regions {
-		n := d.load.made[r.name].Load() - before[r.name]
-		d.tell("  %s made %d payments on its own", r.name, n)
-		if n == 0 {
-			return fmt.Errorf("region %s made no payment while the link was cut", r.name)
+	var counts []string
+	err := d.poll(ctx, quietLimit, 100*time.Millisecond, func() (bool, error) {
+		counts = nil
+		for _, r := range d.world.regions {
+			n := d.load.made[r.name].Load() - before[r.name]
+			if n == 0 {
+				return false, fmt.Errorf("region %s made no payment while the link was cut", r.name)
+			}
+			counts = append(counts, fmt.Sprintf("%s %d", r.name, n))
 		}
+		return true, nil
+	})
+	if err == nil {
+		d.act("Each region kept paying its own orders: %s", strings.Join(counts, ", "))
 	}
-	return nil
+	return err
 }
 
-// askAcross asks each region for a payment of the next one's, and wants a no that says that it may be asked again.
+// askAcross sends an order to the wrong side of the cut, expects a retryable answer that names the other side, and retries there.
 func (d *demo) askAcross(ctx context.Context) error {
-	var g errgroup.Group
-	for i, r := range d.world.regions {
-		far := d.world.regions[(i+1)%len(d.world.regions)]
-		t := d.load.across(r, far)
-		if t == nil {
-			continue // no wallet has its home there
-		}
-		g.Go(func() error {
-			before := time.Now()
-			err := d.load.pay(ctx, r, t, client.Regional, acrossLimit)
-			if err == nil {
-				return fmt.Errorf("%s made payment %s, whose home %s is behind the cut", r.name, t.gid, far.name)
-			}
-			if !client.Retryable(err) {
-				return fmt.Errorf("a payment of %s's asked of %s during the cut: the client is not told that it may try again: %w", far.name, r.name, err)
-			}
-			d.tell("  %s is asked for a payment of %s's, and fails after %d ms: %s: %.100s", r.name, far.name, time.Since(before).Milliseconds(), status.Code(err), status.Convert(err).Message())
-			return nil
-		})
+	near, far := d.world.regions[0], d.world.regions[1]
+	p, began := d.load.newPurchase(near.name, far.name, far.name), time.Now()
+	answer, err := p.request().send(ctx, near)
+	if err != nil {
+		return err
 	}
-	return g.Wait()
-}
-
-// across makes up a payment of another region's.
-func (l *load) across(r, far *region) *transferred {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for i, a := range l.accounts {
-		if l.home[a] == far.name {
-			t := &transferred{from: a, to: l.accounts[(i+1)%len(l.accounts)], amount: 1, region: r.name, at: time.Now()}
-			t.gid = fmt.Sprintf("{%s}%s-%d", a, r.name, len(l.pays))
-			l.pays = append(l.pays, t)
-			return t
-		}
+	if answer.status != http.StatusServiceUnavailable || !strings.Contains(answer.Detail, "region "+far.name) {
+		return fmt.Errorf("%s answered an order that needs %s with %s", near.name, far.name, answer)
 	}
+	d.act("An order that needs %s got 503 from %s after %.1f s, naming the region; its client retries there", far.name, near.name, time.Since(began).Seconds())
+	ctx, cancel := context.WithTimeout(ctx, quietLimit)
+	defer cancel()
+	d.load.pay(ctx, p, far)
 	return nil
 }
 
@@ -222,14 +190,13 @@ func (d *demo) heal(ctx context.Context) error {
 		return fmt.Errorf("the cut has not bitten: %d connections ended, %d refused, %d bytes refused", ended, refused, bytes)
 	}
 	d.watch.mark("", "heal", "the link is healed; it had ended %d connections and refused %d, with %d bytes", ended, refused, bytes)
-	d.act("the link is healed; meanwhile it had ended %d connections, refused %d and swallowed %d bytes", ended, refused, bytes)
 	before := time.Now()
 	if err := d.caughtUp(ctx); err != nil {
 		return err
 	}
 	d.togetherAt = time.Now()
 	d.watch.mark("", "caught up", "all regions have what the others decided meanwhile")
-	d.tell("  the regions have caught up with each other %.1f s after the healing", time.Since(before).Seconds())
+	d.act("Restored the link: replication caught up in %.1f s", time.Since(before).Seconds())
 	d.load.apart.Store(false)
 	return nil
 }

@@ -4,85 +4,113 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
-// article is what the story's shop sells.
+// This file is a client of the replicated payment service.
+
 const (
-	article      = "lantern"
-	articleStock = 50
+	articleStock = 1_000_000_000
+	retryPause   = 500 * time.Millisecond
 )
 
-// shopAnswer is what the payment service answers: a payment, an order, a refund or a problem.
+var shopClient = &http.Client{Timeout: 15 * time.Second, Transport: &http.Transport{MaxIdleConnsPerHost: clientsPerRegion}}
+
+type object = map[string]any
+
+// shopRequest is a POST request that can be repeated.
+type shopRequest struct {
+	path, key string
+	body      object
+}
+
+// shopAnswer is a payment, a refund or a problem.
 type shopAnswer struct {
 	status int
 	ID     string `json:"id"`
-	State  string `json:"state"`
+	Gid    string `json:"gid"`
 	Type   string `json:"type"`
-	Field  string `json:"field"`
+	Detail string `json:"detail"`
 }
 
-func (p *participants) post(ctx context.Context, path string, body any) (a shopAnswer, err error) {
-	raw, err := json.Marshal(body)
+func (a shopAnswer) String() string { return fmt.Sprintf("%d %s %s", a.status, a.Type, a.Detail) }
+
+func (q shopRequest) send(ctx context.Context, to *region) (a shopAnswer, err error) {
+	body, err := json.Marshal(q.body)
 	if err != nil {
 		return a, err
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, p.base+path, bytes.NewReader(raw))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.shop+q.path, bytes.NewReader(body))
 	if err != nil {
 		return a, err
 	}
-	req.Header.Set("Prefer", "wait=10")
-	resp, err := http.DefaultClient.Do(req)
+	req.Header.Set("Idempotency-Key", q.key)
+	resp, err := shopClient.Do(req)
 	if err != nil {
 		return a, err
 	}
-	defer resp.Body.Close()
 	a.status = resp.StatusCode
-	text, err := io.ReadAll(io.LimitReader(resp.Body, 1<<16))
-	if err == nil {
+	text, err := io.ReadAll(resp.Body)
+	if err = errors.Join(err, resp.Body.Close()); err == nil && len(text) > 0 {
 		err = json.Unmarshal(text, &a)
 	}
 	return a, err
 }
 
-// expect makes a request whose answer the story knows.
-func (p *participants) expect(ctx context.Context, path string, body any, status int, typ string) (shopAnswer, error) {
-	a, err := p.post(ctx, path, body)
-	if err == nil && (a.status != status || (typ != "" && a.Type != "/problems/"+typ)) {
-		err = fmt.Errorf("POST %s: answered %d %s, not %d %s", path, a.status, a.Type, status, typ)
+// retry sends the request to the regions in turn until one gives a final answer. It returns that region and the number of retries.
+func (q shopRequest) retry(ctx context.Context, regions ...*region) (shopAnswer, *region, int, error) {
+	for retries := 0; ; retries++ {
+		to := regions[retries%len(regions)]
+		a, err := q.send(ctx, to)
+		if err == nil && a.status != http.StatusAccepted && a.status < http.StatusInternalServerError {
+			return a, to, retries, nil
+		}
+		if (retries+1)%len(regions) != 0 {
+			continue
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return a, to, retries, errors.Join(fmt.Errorf("POST %s %v has no final answer; the last one was %s", q.path, q.body, a), err)
+		}
+	}
+}
+
+// succeed retries the request in one region and requires success.
+func (q shopRequest) succeed(ctx context.Context, in *region) (shopAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, quietLimit)
+	defer cancel()
+	a, _, _, err := q.retry(ctx, in)
+	if err == nil && a.status >= http.StatusMultipleChoices {
+		err = fmt.Errorf("POST %s %v in %s: %s", q.path, q.body, in.name, a)
 	}
 	return a, err
 }
 
-// payOrders pays orders through the payment service: stock that was reserved ahead, stock that is not there, a refund.
-func (d *demo) payOrders(ctx context.Context) error {
-	type m = map[string]any
-	items := []m{{"sku": article, "n": 2}}
-	const price, back, again = 30_000, 12_000, 20_000 // again: the merchant has it, the payment does not
-	order, err := d.parts.expect(ctx, "/v1/orders", m{"merchant": merchant(6), "order_no": "A-1", "items": items}, 200, "")
-	if err != nil {
-		return err
+// articleOf names a merchant's article. The hash tag keeps it in the merchant's region.
+func articleOf(merchant string) string { return "{" + merchant + "}lantern" }
+
+// openShopAccounts opens every account through the first region only.
+func (d *demo) openShopAccounts(ctx context.Context) error {
+	g, ctx := errgroup.WithContext(ctx)
+	open := func(kind, id string, balance int64) {
+		g.Go(func() error {
+			_, err := shopRequest{path: "/accounts", body: object{"kind": kind, "id": id, "balance": balance}}.succeed(ctx, d.home())
+			return err
+		})
 	}
-	paid, err := d.parts.expect(ctx, "/v1/payments", m{"merchant": merchant(6), "order_no": "A-1", "buyer": buyer(6), "amount": price, "order": order.ID}, 200, "")
-	if err != nil {
-		return err
+	for _, id := range d.load.buyers {
+		open("buyer", id, firstDeposit)
 	}
-	d.book(6, price)
-	if _, err := d.parts.expect(ctx, "/v1/payments", m{"merchant": merchant(6), "order_no": "A-2", "buyer": buyer(6), "amount": price, "items": []m{{"sku": article, "n": articleStock}}}, 422, "stock_gone"); err != nil {
-		return err
+	for _, id := range d.load.merchants {
+		open("merchant", id, 0)
+		open("article", articleOf(id), articleStock)
 	}
-	d.refused.Add(1)
-	if _, err := d.parts.expect(ctx, "/v1/payments/"+paid.ID+"/refunds", m{"refund_no": "R-1", "amount": back}, 200, ""); err != nil {
-		return err
-	}
-	if _, err := d.parts.expect(ctx, "/v1/payments/"+paid.ID+"/refunds", m{"refund_no": "R-2", "amount": again}, 422, "refund_exceeds_payment"); err != nil {
-		return err
-	}
-	d.want.mu.Lock()
-	d.want.refunded += back
-	d.want.mu.Unlock()
-	d.act("an order that reserved its stock is paid through POST /v1/payments (%s): money, income and stock in one transaction; another is refused for want of stock, and %s are refunded, never more than was paid", yuan(price), yuan(back))
-	return nil
+	return g.Wait()
 }

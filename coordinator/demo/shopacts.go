@@ -18,8 +18,7 @@ func (d *demo) payWithDTM(ctx context.Context) error {
 		return fmt.Errorf("the first payment, with DTM's SDK: %w", err)
 	}
 	d.first = time.Since(d.start)
-	d.act("%s pays %s to %s with DTM's Go SDK, unchanged: both frozen, decided, confirmed (gid %s, %d ms). The first payment was made %.1f s after the start",
-		buyer(1), yuan(10_000), merchant(1), gid, (d.first - before).Milliseconds(), d.first.Seconds())
+	d.act("Paid %s with DTM's unchanged Go SDK in %d ms (transaction %s)", yuan(10_000), (d.first - before).Milliseconds(), gid)
 	return nil
 }
 
@@ -33,7 +32,7 @@ func (d *demo) payNative(ctx context.Context) error {
 	if !tx.Committed() {
 		return fmt.Errorf("the payment of %s was %s: %s", buyer(2), tx.GetPhase(), tx.GetReason())
 	}
-	d.act("%s pays %s to %s with one call of the native API, 250 points follow as a message (%d ms)", buyer(2), yuan(25_050), merchant(2), time.Since(before).Milliseconds())
+	d.act("Paid %s with one call of the native API in %d ms", yuan(25_050), time.Since(before).Milliseconds())
 	return nil
 }
 
@@ -63,7 +62,7 @@ func (d *demo) refuse(ctx context.Context) error {
 	if st.Open != 0 {
 		return fmt.Errorf("%d holds are still open after the refusals", st.Open)
 	}
-	d.act("two payments of %s are refused for want of money: whatever was frozen is free again", yuan(firstDeposit+1))
+	d.act("Two payments above the balance were refused, and their holds were released")
 	return nil
 }
 
@@ -98,7 +97,7 @@ func (d *demo) kill(ctx context.Context) error {
 		return errors.New("the client got an answer from a coordinator that was killed")
 	}
 	d.gate.open()
-	d.act("the coordinator of %s (pid %d) is killed with SIGKILL after it decided to commit %s and before any participant heard of it; the client knows nothing; the other regions go on", home.name, pid, yuan(amount))
+	d.act("Killed the coordinator of %s with SIGKILL between a commit and its confirms", home.name)
 	before := time.Now()
 	if home.coord, err = home.coord.again(ctx, d.cfg.Lockstep); err != nil {
 		return err
@@ -112,7 +111,7 @@ func (d *demo) kill(ctx context.Context) error {
 	}
 	d.book(5, amount)
 	d.watch.mark(home.name, "start", "coordinator %d reads the decision back and confirms", home.coord.pid())
-	d.tell("restarted (pid %d), it reads the decision back and confirms both sides: finished %.1f s after the restart began", home.coord.pid(), time.Since(before).Seconds())
+	d.act("Restarted it: the payment completed after %.1f s", time.Since(before).Seconds())
 	return nil
 }
 
@@ -153,8 +152,7 @@ func (d *demo) countShop(ctx context.Context) error {
 	}
 	total := int64(buyers) * firstDeposit
 	income := st.Merchant.Posted - st.Merchant.Refunded
-	d.tell("the shop's money, counted in its databases: buyers %s + merchants %s = %s; it was %s", yuan(st.Buyer.Balance), yuan(income), yuan(st.Buyer.Balance+income), yuan(total))
-	d.tell("the shop's payments %d, refused %d; still frozen %d; points %d, expected %d", d.made.Load(), d.refused.Load(), st.Open, st.Points.Points, d.want.points)
+	d.act("Counted the direct payments (%d paid, %d refused): %s before, %s after", d.made.Load(), d.refused.Load(), yuan(total), yuan(st.Buyer.Balance+income))
 	var errs []error
 	check := func(ok bool, format string, args ...any) {
 		if !ok {
@@ -164,7 +162,7 @@ func (d *demo) countShop(ctx context.Context) error {
 	check(len(st.Faults) == 0, "the databases contradict themselves: %v", st.Faults)
 	check(st.Settled, "%d holds are still open", st.Open)
 	check(st.Buyer.Balance+income == total, "%d fen are missing or too many", st.Buyer.Balance+income-total)
-	check(st.Merchant.Refunded == d.want.refunded, "%d fen were refunded, the coordinator committed %d", st.Merchant.Refunded, d.want.refunded)
+	check(st.Merchant.Refunded == 0, "%d fen were refunded without a request", st.Merchant.Refunded)
 	check(st.Merchant.Posted == d.want.spent, "merchants got %d fen, the coordinator committed %d", st.Merchant.Posted, d.want.spent)
 	check(st.Points.Points == d.want.points, "%d points were given, %d were due", st.Points.Points, d.want.points)
 	if err := errors.Join(errs...); err != nil {

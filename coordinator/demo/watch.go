@@ -34,10 +34,9 @@ type watcher struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	mu       sync.Mutex
-	seconds  map[string][]second
-	events   []event
-	findings int // open ones
+	mu      sync.Mutex
+	seconds map[string][]second
+	events  []event
 }
 
 // mark notes an event for the timeline.
@@ -45,12 +44,6 @@ func (w *watcher) mark(lane, kind, format string, args ...any) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.events = append(w.events, event{time.Since(w.d.start).Seconds(), lane, kind, fmt.Sprintf(format, args...)})
-}
-
-func (w *watcher) setFindings(n int) {
-	w.mu.Lock()
-	w.findings = n
-	w.mu.Unlock()
 }
 
 func (w *watcher) start(ctx context.Context) {
@@ -77,32 +70,29 @@ func (w *watcher) halt() {
 		w.stop()
 	}
 	w.wg.Wait()
+	w.d.console.progress(0, "")
 }
 
 // look asks every region once and prints the progress line.
 func (w *watcher) look(ctx context.Context, took float64, before map[string]int64) {
-	var rates, lags, copies []string
+	var parts []string
 	for _, r := range w.d.world.regions {
 		made := w.d.load.made[r.name].Load()
 		s := second{At: time.Since(w.d.start).Seconds(), Rate: float64(made-before[r.name]) / took, Lag: -1}
 		before[r.name] = made
-		rates = append(rates, fmt.Sprintf("%s %.0f/s", r.name, s.Rate))
 		st, err := regionStatus(ctx, r)
 		if err != nil {
-			lags, copies = append(lags, r.name+" is down"), append(copies, r.name+" ?")
+			parts = append(parts, r.name+" down")
 		} else {
 			s.Lag, s.Copies = worst(st), st.ApplyLag
-			lags, copies = append(lags, fmt.Sprintf("%s %d ms", r.name, s.Lag)), append(copies, fmt.Sprintf("%s %d", r.name, s.Copies))
+			parts = append(parts, fmt.Sprintf("%s %.0f/s, lag %d ms", r.name, s.Rate, s.Lag))
 		}
 		w.mu.Lock()
 		w.seconds[r.name] = append(w.seconds[r.name], s)
 		w.mu.Unlock()
 	}
-	w.mu.Lock()
-	n := w.findings
-	w.mu.Unlock()
 	if ctx.Err() == nil {
-		w.d.tell("  %s · lag %s · copies behind %s · findings %d", strings.Join(rates, ", "), strings.Join(lags, ", "), strings.Join(copies, ", "), n)
+		w.d.console.progress(time.Since(w.d.start), fmt.Sprintf("    %s | %d orders open", strings.Join(parts, " | "), w.d.load.waiting.Load()))
 	}
 }
 

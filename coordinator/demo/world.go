@@ -31,12 +31,12 @@ type region struct {
 	dir    string
 	addr   addresses
 	kafka  string
-	wallet string // base of the wallets' URLs
-	db     string // address of the wallets' database
+	shop   string // base URL of the payment service
+	db     string // address of the payment service's database
 	file   string // its regions file: its own addresses, and the links to the others
 	coord  *coordinator
 	native *client.Client
-	procs  []*process // broker and wallets
+	procs  []*process // broker and payment service
 }
 
 func (r *region) journal() string {
@@ -81,14 +81,14 @@ func (d *demo) plan(ctx context.Context) (*world, error) {
 		}
 		r.dir = filepath.Join(d.dir, r.name)
 		r.addr = addresses{HTTP: next(), GRPC: next(), Admin: next()}
-		r.kafka, r.wallet, r.file = next(), "http://"+next(), filepath.Join(r.dir, "regions.yaml")
+		r.kafka, r.shop, r.file = next(), "http://"+next(), filepath.Join(r.dir, "regions.yaml")
 		if d.cfg.Kafka != "" {
 			r.kafka = d.cfg.Kafka
 		}
 		if err := os.MkdirAll(r.dir, 0o700); err != nil {
 			return nil, err
 		}
-		if r.db, err = d.walletDatabase(ctx, r); err != nil {
+		if r.db, err = d.shopDatabase(ctx, r); err != nil {
 			return nil, err
 		}
 		w.regions = append(w.regions, r)
@@ -149,10 +149,10 @@ func (d *demo) bringUp(ctx context.Context) error {
 			r.native, err = client.Dial(r.addr.GRPC)
 			return err
 		})
-		g.Go(func() error { return d.openWallets(gctx, r) })
+		g.Go(func() error { return r.awaitShop(gctx) })
 	}
 	g.Go(func() (err error) {
-		d.parts, err = startParticipants(gctx, d.cfg.Participants, d.dir, d.cfg.DB, d.shopAddr, w.regions[0].addr.GRPC)
+		d.parts, err = startParticipants(gctx, d.cfg.Participants, d.dir, d.cfg.DB, d.shopAddr)
 		return err
 	})
 	if err := g.Wait(); err != nil {
@@ -160,13 +160,15 @@ func (d *demo) bringUp(ctx context.Context) error {
 	}
 	var ends []string
 	for _, r := range w.regions {
-		ends = append(ends, r.name+"="+r.wallet)
+		ends = append(ends, r.name+"="+r.shop)
 	}
-	_, err = d.lockstep(ctx, "participant", "set", "wallet", "--context", w.context, "--account-field", "account", "--endpoint", strings.Join(ends, ","))
-	return err
+	if _, err := d.lockstep(ctx, "participant", "set", "payments", "--context", w.context, "--placement", "replicated", "--account-field", "account", "--endpoint", strings.Join(ends, ",")); err != nil {
+		return err
+	}
+	return d.openShopAccounts(ctx)
 }
 
-// startBase starts what needs nothing: arbiter, links, brokers, wallets.
+// startBase starts what needs nothing: arbiter, links, brokers, payment services.
 func (d *demo) startBase() error {
 	w := d.world
 	var cluster []string
@@ -196,7 +198,8 @@ func (d *demo) startBase() error {
 				return err
 			}
 		}
-		if err := begin(&r.procs, d.cfg.Participants, r.name+"-wallets", "wallet", "--db", r.db, "--listen", strings.TrimPrefix(r.wallet, "http://")); err != nil {
+		if err := begin(&r.procs, d.cfg.Participants, r.name+"-payments", "serve", "--replicated", "--coordinator", r.addr.GRPC,
+			"--db", strings.TrimSuffix(r.db, shopFile), "--listen", strings.TrimPrefix(r.shop, "http://")); err != nil {
 			return err
 		}
 	}
@@ -211,18 +214,8 @@ func (w *world) names() []string {
 	return out
 }
 
-// openWallets opens every account in a region's wallets: all regions have all of them alike.
-func (d *demo) openWallets(ctx context.Context, r *region) error {
-	p := r.procs[len(r.procs)-1]
-	if err := p.await(ctx, "the wallets of "+r.name, func() bool { return ok(ctx, r.wallet+"/healthz") }); err != nil {
-		return err
-	}
-	for _, id := range d.load.accounts {
-		if err := openAccount(ctx, r.wallet, map[string]any{"id": id, "balance": firstDeposit}); err != nil {
-			return fmt.Errorf("region %s: %w", r.name, err)
-		}
-	}
-	return nil
+func (r *region) awaitShop(ctx context.Context) error {
+	return r.procs[len(r.procs)-1].await(ctx, "the payment service of "+r.name, func() bool { return ok(ctx, r.shop+"/healthz") })
 }
 
 // lockstep runs a command of the product's program and gives what it printed.
@@ -254,7 +247,9 @@ func (d *demo) close() error {
 	}
 	d.watch.halt() // else it tells of regions that are down, as if that were why an act has failed
 	if d.load != nil {
-		d.load.halt()
+		d.load.abandon()
+		d.load.wg.Wait()
+		shopClient.CloseIdleConnections()
 	}
 	if d.payer != nil {
 		errs = append(errs, d.payer.stop())
@@ -298,7 +293,7 @@ func (w *world) close(end func(string, *process)) []error {
 		others = append(others, r.procs...)
 	}
 	together("a coordinator", coordinators)
-	together("a broker or the wallets", others)
+	together("a broker or a payment service", others)
 	for _, p := range w.procs {
 		// Members that stop at once look in vain, for seconds, for one that takes over the lead. Nobody asks them any more.
 		errs = append(errs, p.kill())

@@ -16,7 +16,7 @@ type demoCmd struct {
 	Keep     bool          `help:"Leave everything running at the end, until Ctrl-C, and the databases and logs behind."`
 	DB       string        `help:"An empty database for the participants: postgres://… or mysql://…; SQLite files without it." name:"db"`
 	Kafka    string        `help:"A Kafka broker for all regions, instead of an embedded one for each." placeholder:"HOST:PORT"`
-	Rate     int           `help:"Payments per second in each region, at the most." default:"40"`
+	Rate     int           `help:"Payments per second in each region, at the most." default:"15"`
 	Timeline string        `help:"File to write the HTML timeline to. Defaults to lockstep-demo.html in the directory for temporary files." placeholder:"FILE"`
 }
 
