@@ -65,6 +65,16 @@ type Config struct {
 	BranchCert string `help:"Client certificate towards participants. Reloaded when the file changes." placeholder:"FILE" group:"Branches"`
 	BranchKey  string `help:"Key of --branch-cert." placeholder:"FILE" group:"Branches"`
 
+	BranchProxy         bool          `help:"Send HTTP branch calls through the proxy in HTTP_PROXY, HTTPS_PROXY and NO_PROXY." group:"Branches"`
+	BranchConnectionAge time.Duration `help:"How long a connection to a participant takes new calls before it is replaced." default:"1m" group:"Branches"`
+
+	TimeoutToFail  time.Duration `help:"Timeout of a TCC, XA or prepared message whose client sets none. Unset: 35s." group:"Transactions"`
+	RequestTimeout time.Duration `help:"Timeout of a branch call if the client sets none. Unset: 3s." group:"Transactions"`
+	RetryInterval  time.Duration `help:"First pause after a failed call, and the pause after ONGOING, if the client sets none. Unset: 500ms and 10s." group:"Transactions"`
+
+	Registry   string `help:"Service registry for discovery:/// targets and --register-as: etcd://HOST:PORT[,HOST:PORT] or consul://HOST:PORT." placeholder:"URL" secret:"true" group:"Discovery"`
+	RegisterAs string `help:"List the advertised gRPC address in --registry under this name, for go-zero and Kratos clients." placeholder:"NAME" group:"Discovery"`
+
 	BranchesMax       int           `help:"Branches of one transaction." default:"500" group:"Limits"`
 	BodyBytesMax      int64         `help:"Bytes of one request." default:"1048576" group:"Limits"`
 	PayloadBytesMax   int           `help:"Bytes of all payloads of one transaction together." default:"524288" group:"Limits"`
@@ -331,6 +341,7 @@ func (c *Config) Check() error {
 			bad(key, "it is no http or https URL")
 		}
 	}
+	c.checkBranchSettings(bad)
 	sortErrors(errs)
 	return errors.Join(errs...)
 }

@@ -51,6 +51,13 @@ func show(f reflect.StructField, v any) string {
 
 // Redact takes the password and the query out of a URL.
 func Redact(raw string) string {
+	if hosts, ok := strings.CutPrefix(raw, "etcd://"); ok { // A list of hosts is not a valid URL.
+		hosts, _, hasQuery := strings.Cut(hosts, "?")
+		if at := strings.LastIndexByte(hosts, '@'); hasQuery || at >= 0 {
+			hosts = hosts[at+1:] + "?redacted"
+		}
+		return "etcd://" + hosts
+	}
 	u, err := url.Parse(raw)
 	if err != nil || raw == "" {
 		return ""

@@ -148,7 +148,7 @@ func TestMsgAbortEndsAPreparedMessage(t *testing.T) {
 // FAILURE from a message's action is retried like any error (section 2.2).
 func TestMsgActionIsRetriedWhateverItAnswers(t *testing.T) {
 	eachMsg(t, func(t *testing.T, c msgClient, m msg, o *dtmcli.Msg, r *rig.Rig, p *rig.Participant, gid string) {
-		p.Once("01", "action", rig.Failure, rig.Broken, rig.Ongoing, rig.Reset)
+		p.Once("01", "action", rig.Reset, rig.Failure, rig.Broken, rig.Ongoing) // A reset of a reused connection would be resent at once.
 		noErr(t, m.Submit())
 		for range 4 {
 			r.PassOver(gid)

@@ -5,13 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"net"
 	"net/url"
 	"strings"
 	"time"
 	"unicode/utf8"
 
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/discovery"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
@@ -207,21 +207,19 @@ func checkAddress(raw string) error {
 	switch {
 	case raw == "":
 		return nil
-	case !utf8.ValidString(raw) || strings.ContainsAny(raw, " \r\n\t\x00"):
+	case !utf8.ValidString(raw) || strings.ContainsAny(raw, "\r\n\t\x00"):
 		return fmt.Errorf("%.60q is no address", raw)
 	case strings.HasPrefix(raw, "http://"), strings.HasPrefix(raw, "https://"):
 		if u, err := url.Parse(raw); err != nil || u.Hostname() == "" {
 			return fmt.Errorf("%.200q is no http address", raw)
 		}
 		return nil
-	case strings.Contains(raw, "://"):
-		return fmt.Errorf("%.200q needs a driver of DTM's for service discovery; http, https and host:port/package.Service/Method are spoken here", raw)
 	}
-	target, method, _ := strings.Cut(raw, "/")
-	if host, _, err := net.SplitHostPort(target); err != nil || host == "" || method == "" {
-		return fmt.Errorf("%.200q is no gRPC address: host:port/package.Service/Method", raw)
+	_, _, err := discovery.Parse(raw)
+	if err != nil && strings.Contains(raw, "://") {
+		err = fmt.Errorf("service discovery: %w", err)
 	}
-	return nil
+	return err
 }
 
 // call turns a row's status into that of a call.

@@ -1,11 +1,11 @@
 package dtmwire
 
 import (
-	"net"
 	"net/url"
 	"strings"
 	"unicode/utf8"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/discovery"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
@@ -51,7 +51,7 @@ func checkHeaders(field string, headers map[string]string, grpc bool) error {
 		switch {
 		case !headerName(k) || !headerValue(v):
 			return invalid(field, "%q is no header name, or its value holds a control character", k)
-		case grpc && (!metadataName(k) || !printable(v)):
+		case grpc && (!metadataName(k) || !printable(v) && !strings.HasSuffix(strings.ToLower(k), "-bin")):
 			return invalid(field, "%q or its value cannot go as gRPC metadata: letters, digits, - _ . in the name, printable ASCII in the value", k)
 		case size > headersBytesMax:
 			return invalid(field, "they have more than %d bytes", headersBytesMax)
@@ -127,20 +127,18 @@ func (s *Server) checkBranches(gid string, bs []txn.Branch) error {
 // urlBytesMax bounds an address.
 const urlBytesMax = 4096
 
-// grpcsScheme begins the address of a gRPC server that is called over TLS.
-const grpcsScheme = "grpcs://"
-
 // namedScheme begins the address of a participant that is called by its name.
 const namedScheme = "lockstep://"
 
 func isHTTP(raw string) bool {
-	return strings.HasPrefix(raw, "http://") || strings.HasPrefix(raw, "https://")
+	scheme, _, _ := strings.Cut(raw, "://")
+	return strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https")
 }
 
 // checkURL refuses what can never be called: no address, no host, a scheme without a driver, a host that is not
 // allowed, a gRPC address for ids that gRPC's metadata cannot carry.
 func (s *Server) checkURL(field, raw string, ids ...string) error {
-	if len(raw) > urlBytesMax || !utf8.ValidString(raw) || strings.ContainsAny(raw, " \r\n\t\x00") {
+	if len(raw) > urlBytesMax || !utf8.ValidString(raw) || strings.ContainsAny(raw, "\r\n\t\x00") || !isHTTP(raw) && strings.Contains(raw, " ") {
 		return invalid(field, "%.60q is no address", raw)
 	}
 	if strings.HasPrefix(raw, namedScheme) {
@@ -153,31 +151,31 @@ func (s *Server) checkURL(field, raw string, ids ...string) error {
 		}
 		return nil
 	}
+	hosts := []string{raw}
 	if isHTTP(raw) {
 		u, err := url.Parse(raw)
-		if err != nil || u.Host == "" || u.Hostname() == "" {
+		if err != nil || u.Host == "" || u.Hostname() == "" || strings.Contains(u.RawQuery, " ") {
 			return invalid(field, "%.200q is no http address: write http://host:port/path", raw)
 		}
 	} else {
-		plain := strings.TrimPrefix(raw, grpcsScheme)
-		if strings.Contains(plain, "://") {
-			return invalid(field, "call dtmdriver.Use() before you use custom scheme for '%.200s'; http, https, host:port/package.Service/Method and the same behind grpcs:// are spoken here", raw)
+		target, _, err := discovery.Parse(raw)
+		if err == nil && target.Kind == discovery.Kratos && !s.Registry {
+			err = discovery.ErrNoRegistry
 		}
-		target, method, ok := strings.Cut(plain, "/")
-		if !ok {
-			return invalid(field, "bad url: '%.200s'. no '/' found", raw)
+		if err != nil {
+			return invalid(field, "%v", err)
 		}
-		if host, _, err := net.SplitHostPort(target); err != nil || host == "" || method == "" {
-			return invalid(field, "%.200q is no gRPC address: write host:port/package.Service/Method, behind grpcs:// over TLS", raw)
-		}
+		hosts = target.HostList()
 		for _, id := range ids {
 			if !printable(id) {
 				return invalid(field, "%.200q is called over gRPC, whose metadata cannot carry the id %q: use printable ASCII", raw, id)
 			}
 		}
 	}
-	if err := s.allow.CheckURL(raw); err != nil {
-		return invalid(field, "%v", err)
+	for _, host := range hosts {
+		if err := s.allow.CheckURL(host); err != nil {
+			return invalid(field, "%v", err)
+		}
 	}
 	return nil
 }

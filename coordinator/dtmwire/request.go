@@ -142,7 +142,7 @@ func (s *Server) branchEvent(b *branch) (txn.Event, error) {
 		br.Confirm, br.Cancel = b.Confirm, b.Cancel
 		for field, u := range map[string]string{"confirm": b.Confirm, "cancel": b.Cancel} {
 			if u == "" {
-				return nil, invalid(field, "it is empty: a TCC branch needs both its confirm and its cancel address")
+				continue // a no-op, as in DTM
 			}
 			if err := s.checkURL(field, u, b.Gid, b.BranchID); err != nil {
 				return nil, err
@@ -150,10 +150,7 @@ func (s *Server) branchEvent(b *branch) (txn.Event, error) {
 		}
 		return txn.Register{Mode: txn.ModeTCC, Branch: br}, nil
 	case "xa":
-		if b.URL == "" {
-			return nil, invalid("url", "it is empty: an XA branch needs its phase-two address")
-		}
-		if err := s.checkURL("url", b.URL, b.Gid, b.BranchID); err != nil {
+		if err := s.checkURL("url", b.URL, b.Gid, b.BranchID); b.URL != "" && err != nil {
 			return nil, err
 		}
 		br.Confirm, br.Cancel = b.URL, b.URL

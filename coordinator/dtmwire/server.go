@@ -72,6 +72,8 @@ type URLChecker interface{ CheckURL(raw string) error }
 type Server struct {
 	// Named: participants may be called by name (lockstep://name/path). Set it before serving.
 	Named bool
+	// Registry: discovery:/// targets can be resolved. Set it before serving.
+	Registry bool
 	// Global: there is an arbiter, so that a decision can be durable there (branch header Lockstep-Durability).
 	// GlobalDefault: it is where the client does not say. Set them before serving.
 	Global, GlobalDefault bool

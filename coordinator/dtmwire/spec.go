@@ -82,6 +82,14 @@ func (s *Server) durability(mode txn.Mode, headers map[string]string) (txn.Durab
 
 // payload is the body of step i: payloads first, then the legacy field data of the steps.
 func (g *global) payloads() ([][]byte, error) {
+	for i, step := range g.Steps {
+		for key := range step {
+			// An empty action is a no-op, so a misspelled one must not pass for it.
+			if _, given := step["action"]; !given && key != "compensate" && key != "data" {
+				return nil, invalid("steps", "step %d has no action, but the unknown field %.40q", i, key)
+			}
+		}
+	}
 	out := g.BinPayloads
 	if out == nil {
 		for _, p := range g.Payloads {
@@ -115,9 +123,6 @@ func (s *Server) sagaSpec(g *global, sp *txn.Spec) error {
 	}
 	for i, st := range g.Steps {
 		b := txn.Branch{ID: stepID(i), Try: st["action"], Cancel: st["compensate"], Payload: payloads[i]}
-		if b.Try == "" {
-			return invalid("steps", "step %d has no action", i)
-		}
 		if !custom.Concurrent && i > 0 {
 			b.After = []int{i - 1}
 		}
@@ -195,9 +200,6 @@ func (s *Server) msgSpec(ctx context.Context, g *global, sp *txn.Spec, submit bo
 			if len(urls) > 1 {
 				id = txn.BranchID(fmt.Sprintf("%s-%02d", id, k+1))
 			}
-			if u == "" {
-				return invalid("steps", "step %d has no action", i)
-			}
 			b := txn.Branch{ID: id, Confirm: u, Payload: payloads[i]}
 			if n := len(sp.Branches); n > 0 && !g.Concurrent {
 				b.After = []int{n - 1}
@@ -217,7 +219,7 @@ func (s *Server) workflowSpec(g *global, sp *txn.Spec) error {
 		return invalid("custom_data", `a workflow needs {"name":…,"data":<base64>}`)
 	}
 	if g.QueryPrepared == "" {
-		return invalid("query_prepared", "a workflow needs its callback address")
+		return nil // Only its client can resume it.
 	}
 	sp.QueryURL = g.QueryPrepared
 	return s.checkURL("query_prepared", g.QueryPrepared, g.Gid)

@@ -92,7 +92,7 @@ func (c *Core) Replied(at int64, r CallResult) {
 	if e == nil {
 		return
 	}
-	if r.Outcome == txn.Stale {
+	if r.Outcome == txn.Stale && c.reloads[hs.n].allow(at, hs.epoch) {
 		c.out.StaleSlots = append(c.out.StaleSlots, hs.n)
 	}
 	if r.Outcome != txn.Deferred {

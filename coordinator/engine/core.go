@@ -61,6 +61,9 @@ type Filterer interface {
 // I/O: one goroutine calls it, tells it the time, and takes what is to be done from Drain. Not safe for concurrent
 // use.
 type Core struct {
+	defaults Defaults
+	reloads  [slot.Count]reloadBackoff
+
 	lim    Limits
 	known  Filterer
 	holder string
@@ -406,6 +409,9 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	before := e.tx.State.Phase
 	if before == txn.PhaseRunning && c.isRecovering(e.slot.n) {
 		ev = duringRecovery(ev)
+	}
+	if before == txn.PhaseNone {
+		ev = c.defaults.apply(ev)
 	}
 	t := trace(&e.tx.State, ev)
 	next, effects, err := txn.Step(e.tx.State, ev)

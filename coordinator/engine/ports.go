@@ -204,6 +204,8 @@ type Call struct {
 	AccountEpoch uint64
 	// Promoted: the call goes to a replica that a failover promoted. Whoever resolves the call's address sets it.
 	Promoted bool
+	// Fenced: the registry says that the participant checks epochs. Whoever resolves the call's address sets it.
+	Fenced bool
 	// Global: the transaction's commit point is the arbiter.
 	Global bool
 	// Results of earlier branches that this one asked for, by branch id.

@@ -142,7 +142,9 @@ func (w Want) satisfied(m txn.Milestone, s *txn.State) bool {
 	case WantFinished:
 		return m == txn.FinishedAll
 	case WantPass:
-		return m == txn.PassOver || m == txn.FinishedAll
+		// The retries that a limit allows belong to the first pass, as in DTM.
+		retrying := s.Phase == txn.PhaseRunning && s.Opt.RetryLimit > 0 && !s.Stopped && !s.InDoubt
+		return m == txn.PassOver && !retrying || m == txn.FinishedAll
 	case WantOption:
 		if s.Opt.WaitResult {
 			return WantPass.satisfied(m, s)

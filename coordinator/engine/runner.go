@@ -45,6 +45,8 @@ type Config struct {
 	Log *slog.Logger
 	// Observer is told of what happens; nil for nobody.
 	Observer Observer
+	// Defaults of new transactions.
+	Defaults Defaults
 }
 
 func (c Config) withDefaults() Config {
@@ -150,6 +152,7 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 		changed: make(chan struct{}), claims: make(chan []int, slot.Count), lifetime: context.Background(), done: make(chan struct{}),
 	}
 	r.core = NewCore(cfg.Self.ID, cfg.Limits, r.known)
+	r.core.defaults = cfg.Defaults
 	if cfg.Regions != nil {
 		r.core.recovering = r.recovering
 	}

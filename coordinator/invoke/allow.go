@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"strings"
 	"syscall"
 )
@@ -162,4 +163,15 @@ func (a *Allow) dialer(d net.Dialer) dialFunc {
 		}
 		return d.DialContext(ctx, network, addr)
 	}
+}
+
+// checkProxied checks a destination that a proxy will dial. A name that only the proxy can resolve must not need an address pattern.
+func (a *Allow) checkProxied(ctx context.Context, hostport string) error {
+	host := hostOf(hostport)
+	addresses, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	named := a.named(host)
+	if err != nil && !named && len(a.prefixes)+len(a.hosts) > 0 || slices.ContainsFunc(addresses, func(ip netip.Addr) bool { return !a.allowed(ip, named) }) {
+		return &NotAllowedError{Address: host}
+	}
+	return nil
 }

@@ -6,17 +6,16 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
-	"github.com/valyala/fasthttp"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/discovery"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 )
@@ -35,8 +34,6 @@ const (
 	slowMax       = 64
 	// refusedFor is how long an offer is not believed after a batch was answered with "no such thing".
 	refusedFor = time.Minute
-	// askEvery: of the gRPC calls to a destination without an offer, so many are asked for one. Over HTTP it costs nothing.
-	askEvery = 64
 )
 
 // lane is one way to a destination, HTTP or gRPC with or without TLS, and what is batched on it. Its destination's lock
@@ -47,7 +44,6 @@ type lane struct {
 	apart       map[string]bool // paths of this address that the offer does not cover
 	waiting     []job
 	young, slow int // batches under way
-	asked       int
 }
 
 // laneOf names the lane that a call may share; "" if it must go by itself.
@@ -57,6 +53,11 @@ func laneOf(c *engine.Call) string {
 	}
 	switch kindOf(c) {
 	case kindHTTP:
+		for name := range c.Headers {
+			if strings.EqualFold(name, "Host") {
+				return "" // another virtual host is another participant
+			}
+		}
 		scheme, _, _ := strings.Cut(c.URL, "://")
 		return scheme
 	case kindGRPC:
@@ -74,6 +75,11 @@ func laneOf(c *engine.Call) string {
 // targetOf is what a member calls: path and query, or method.
 func targetOf(c *engine.Call) string {
 	u := c.URL
+	if kindOf(c) == kindGRPC {
+		if _, method, err := discovery.Parse(u); err == nil {
+			return method
+		}
+	}
 	if i := strings.Index(u, "://"); i >= 0 {
 		u = u[i+3:]
 	}
@@ -157,11 +163,7 @@ func (v *Invoker) workBatches(d *destination, ln *lane) {
 		}
 		d.mu.Lock()
 		over = true
-		var deferred []job
-		if d.fails >= v.cfg.BreakerFails {
-			// What waits would wait for nothing: it comes back by its own timer.
-			deferred, ln.waiting = ln.waiting, nil
-		}
+		deferred := d.shed(v, &ln.waiting)
 		if len(deferred) > 0 {
 			d.mu.Unlock()
 			for _, j := range deferred {
@@ -227,6 +229,7 @@ func (v *Invoker) sendBatch(d *destination, offer string, jobs []job) (again []j
 		d.mu.Unlock()
 		return jobs
 	}
+	cause := err
 	if err != nil && errors.Is(context.Cause(ctx), errCallTimeout) {
 		err = fmt.Errorf("%w (%v)", errCallTimeout, first.Timeout)
 	}
@@ -240,10 +243,11 @@ func (v *Invoker) sendBatch(d *destination, offer string, jobs []job) (again []j
 			continue
 		}
 		failed = failed && res.Outcome == txn.Unknown
+		d.backOff(&res, time.Now())
 		j.done(res)
 	}
 	d.mu.Lock()
-	d.book(v, failed && len(again) == 0)
+	d.book(v, failed && len(again) == 0, cause)
 	d.mu.Unlock()
 	return again
 }
@@ -351,76 +355,34 @@ func headersOf(c *engine.Call) map[string]string {
 	return out
 }
 
+// batchRejections are the statuses after which calls are sent one by one.
+var batchRejections = []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotAcceptable,
+	http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusNotImplemented}
+
 func (v *Invoker) batchHTTP(ctx context.Context, c *engine.Call, offer string, raw []byte) ([]byte, error) {
-	u, err := url.Parse(c.URL)
-	if err != nil || u.Host == "" {
-		return nil, fmt.Errorf("bad branch url: %q", c.URL)
-	}
-	req, resp := fasthttp.AcquireRequest(), fasthttp.AcquireResponse()
-	defer fasthttp.ReleaseRequest(req)
-	defer fasthttp.ReleaseResponse(resp)
-	req.SetRequestURI(u.Scheme + "://" + u.Host + offer)
-	req.Header.SetMethod(http.MethodPost)
-	req.Header.SetContentType(batchpb.ContentType)
-	req.SetBodyRaw(raw)
-	deadline, _ := ctx.Deadline()
-	if err := v.http.client.DoDeadline(req, resp, deadline); err != nil {
-		if errors.Is(err, fasthttp.ErrTimeout) || errors.Is(err, fasthttp.ErrDialTimeout) {
-			err = errCallTimeout
-		}
-		if ctx.Err() != nil {
-			err = context.Cause(ctx)
-		}
+	own, err := url.Parse(c.URL)
+	if err != nil {
 		return nil, err
 	}
-	switch status := resp.StatusCode(); status {
-	case http.StatusOK:
-		body, err := resp.BodyUncompressed()
-		return append([]byte(nil), body...), err
-	case http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented:
+	u, err := url.Parse(own.Scheme + "://" + own.Host + offer)
+	if err != nil {
 		return nil, errNoOffer
-	default:
-		return nil, fmt.Errorf("HTTP status %d to a batch: %s", status, text(resp.Body()))
 	}
+	u.User = own.User
+	a, err := v.send(ctx, http.MethodPost, u, http.Header{"Content-Type": {batchpb.ContentType}, "User-Agent": {userAgent}}, raw)
+	switch {
+	case err != nil, a.status == http.StatusOK:
+		return a.body, err
+	case slices.Contains(batchRejections, a.status):
+		return nil, errNoOffer // for example from a gateway that requires each call's own path or headers
+	}
+	return nil, fmt.Errorf("HTTP status %d to a batch: %s", a.status, text(a.body))
 }
 
 func (v *Invoker) batchGRPC(ctx context.Context, c *engine.Call, offer string, raw []byte) ([]byte, error) {
-	server, _, err := splitGRPC(c.URL)
-	if err != nil {
-		return nil, err
-	}
-	conn, err := v.grpc.get(server)
-	if err != nil {
-		return nil, err
-	}
-	var out []byte
-	err = conn.Invoke(ctx, offer, &raw, &out, grpc.MaxCallRecvMsgSize(answerBytesMax))
-	if status.Code(err) == codes.Unimplemented {
+	out, _, err := v.invokeGRPC(ctx, c.URL, offer, raw)
+	if code := status.Code(err); code == codes.Unimplemented || code == codes.Unauthenticated || code == codes.PermissionDenied {
 		return nil, errNoOffer
 	}
 	return out, err
-}
-
-// askOffer says whether a gRPC call is to be asked for an offer, and gives the option that does it.
-func (v *Invoker) askOffer(c *engine.Call, md *metadata.MD) []grpc.CallOption {
-	name := laneOf(c)
-	if name == "" {
-		return nil
-	}
-	d := v.destination(destinationOf(c))
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if d.lanes == nil {
-		d.lanes = map[string]*lane{}
-	}
-	ln := d.lanes[name]
-	if ln == nil {
-		ln = &lane{}
-		d.lanes[name] = ln
-	}
-	ln.asked++
-	if ln.offer != "" || ln.asked%askEvery != 1 {
-		return nil
-	}
-	return []grpc.CallOption{grpc.Header(md)}
 }

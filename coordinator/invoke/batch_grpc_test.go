@@ -276,7 +276,7 @@ func TestOverGRPCAnOfferThatIsTakenBack(t *testing.T) {
 	b.mu.Lock()
 	b.whole = func() ([]byte, error) { return nil, status.Error(codes.Unimplemented, "unknown method") }
 	b.mu.Unlock()
-	const n = 2 * askEvery // the offer is heard again among them
+	const n = 128 // the offer is heard again among them
 	for i := range n {
 		if res := one(t, v, b.member(i)); res.Outcome != txn.Done {
 			t.Fatalf("%+v", res)

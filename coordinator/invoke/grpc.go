@@ -1,12 +1,13 @@
 package invoke
 
 import (
+	"cmp"
 	"context"
-	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"google.golang.org/grpc"
@@ -15,102 +16,70 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/discovery"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/participants/branch/rawgrpc"
 )
 
-// grpcPool keeps one connection per server and way to reach it.
-type grpcPool struct {
-	dial  dialFunc
-	tls   credentials.TransportCredentials
-	mu    sync.Mutex
-	conns map[endpoint]*grpc.ClientConn
-}
-
-// endpoint is a server as an address names it: over TLS, or in the clear.
-type endpoint struct {
-	target string // host:port
-	tls    bool
-}
-
-func newGRPCPool(d dialFunc, c *tls.Config) *grpcPool {
-	return &grpcPool{dial: d, tls: credentials.NewTLS(c), conns: map[endpoint]*grpc.ClientConn{}}
-}
-
-func (p *grpcPool) get(s endpoint) (*grpc.ClientConn, error) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if c := p.conns[s]; c != nil {
-		return c, nil
-	}
+func (v *Invoker) newConn(t discovery.Target) (*grpc.ClientConn, error) {
 	creds := insecure.NewCredentials()
-	if s.tls {
-		creds = p.tls
+	if t.TLS {
+		creds = credentials.NewTLS(v.cfg.TLS)
 	}
-	target := s.target
-	c, err := grpc.NewClient("dns:///"+target,
+	options := []grpc.DialOption{
 		grpc.WithTransportCredentials(creds),
-		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawgrpc.Codec{}), grpc.MaxCallRecvMsgSize(bodyMax)),
+		grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawgrpc.Codec{}), grpc.MaxCallRecvMsgSize(answerBytesMax)),
 		grpc.WithDisableServiceConfig(),
-		grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
-			return p.dial(ctx, "tcp", addr, target)
-		}),
 		// gRPC's own pauses grow to two minutes; a participant that is back must not wait for them.
 		grpc.WithConnectParams(grpc.ConnectParams{MinConnectTimeout: 3 * time.Second, Backoff: backoff.Config{
 			BaseDelay: 100 * time.Millisecond, Multiplier: 1.6, Jitter: 0.2, MaxDelay: 2 * time.Second,
-		}}))
-	if err != nil {
-		return nil, err
+		}}),
 	}
-	p.conns[s] = c
-	return c, nil
-}
-
-func (p *grpcPool) close() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, c := range p.conns {
-		c.Close()
+	if t.Kind != discovery.DNS || t.Balanced {
+		options = append(options, grpc.WithDefaultServiceConfig(`{"loadBalancingConfig":[{"round_robin":{}}]}`))
 	}
-	clear(p.conns)
+	if t.Kind != discovery.DNS {
+		builder := v.targets.Builder(t)
+		return grpc.NewClient(builder.Scheme()+":///service", append(options, grpc.WithResolvers(builder), grpc.WithContextDialer(v.targets.Dial))...)
+	}
+	return grpc.NewClient("dns:///"+t.Hosts, append(options, grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
+		return v.dial(ctx, "tcp", addr, t.Hosts)
+	}))...)
 }
 
 // grpcsScheme begins the address of a gRPC server that is called over TLS.
 const grpcsScheme = "grpcs://"
 
-// splitGRPC splits host:port/pkg.Service/Method, or the same behind grpcs://, at the first slash behind the host.
-func splitGRPC(url string) (s endpoint, method string, err error) {
-	url, s.tls = strings.CutPrefix(url, grpcsScheme)
-	if strings.Contains(url, "://") {
-		return s, "", fmt.Errorf("no driver for the scheme of %q: give host:port/pkg.Service/Method, behind grpcs:// over TLS", url)
+// invokeGRPC calls the server of an address. An empty method stands for the address's own.
+func (v *Invoker) invokeGRPC(ctx context.Context, address, method string, in []byte) (out []byte, header metadata.MD, err error) {
+	target, own, err := discovery.Parse(address)
+	if err != nil {
+		return nil, nil, unreachableError{err}
 	}
-	i := strings.IndexByte(url, '/')
-	if i <= 0 {
-		return s, "", fmt.Errorf("bad url: '%s'. no '/' found", url)
+	var server peer.Peer
+	err = v.grpc.use(ctx, target, func(conn *grpc.ClientConn) error {
+		return conn.Invoke(ctx, cmp.Or(method, own), &in, &out, grpc.Header(&header), grpc.Peer(&server))
+	})
+	if err != nil && server.Addr == nil {
+		_, why := judgeGRPC(err)
+		err = unreachableError{errors.New(why)}
 	}
-	s.target = url[:i]
-	return s, url[i:], nil
+	return out, header, err
 }
 
-func (v *Invoker) callGRPC(ctx context.Context, c *engine.Call, res *engine.CallResult) {
-	server, method, err := splitGRPC(c.URL)
-	if err != nil {
-		unknown(res, err)
-		return
-	}
-	conn, err := v.grpc.get(server)
-	if err != nil {
-		unknown(res, err)
-		return
-	}
+// identityKeys are the metadata keys that name a call.
+var identityKeys = []string{"dtm-gid", "dtm-trans_type", "dtm-branch_id", "dtm-op", "dtm-dtm"}
+
+func (v *Invoker) callGRPC(ctx context.Context, c *engine.Call, res *engine.CallResult) error {
 	kv := make([]string, 0, 24)
 	for k, val := range c.Headers {
 		// A client's header never takes the place of what names the call.
-		if k = strings.ToLower(k); !strings.HasPrefix(k, "dtm-") && !strings.HasPrefix(k, "lockstep-") {
+		if k = strings.ToLower(k); !slices.Contains(identityKeys, k) && !strings.HasPrefix(k, "lockstep-") {
 			kv = append(kv, k, val)
 		}
 	}
@@ -119,20 +88,25 @@ func (v *Invoker) callGRPC(ctx context.Context, c *engine.Call, res *engine.Call
 	for _, r := range c.Results {
 		kv = append(kv, "lockstep-result-"+strings.ToLower(string(r.Branch))+"-bin", string(r.Body))
 	}
-	in, out := c.Payload, []byte(nil)
+	in := c.Payload
 	if c.Op == txn.OpCallback {
 		// A workflow's callback is a message of its own: WorkflowData{bytes Data = 1}.
 		in = workflowData(c.Payload)
 	}
-	var answered metadata.MD
-	err = conn.Invoke(metadata.NewOutgoingContext(ctx, metadata.Pairs(kv...)), method, &in, &out, v.askOffer(c, &answered)...)
-	if offer := answered.Get(batchpb.OfferHeader); len(offer) > 0 {
+	out, header, err := v.invokeGRPC(metadata.NewOutgoingContext(ctx, metadata.Pairs(kv...)), c.URL, "", in)
+	if isUnreachable(err) {
+		return err
+	}
+	offer := header.Get(batchpb.OfferHeader)
+	if len(offer) > 0 {
 		v.offered(c, offer[0])
 	}
 	res.Outcome, res.Text = judgeGRPC(err)
+	requireFencing(res, func() string { return "gRPC " + status.Code(err).String() }, func() bool { return len(offer) > 0 })
 	if res.Outcome == txn.Done && c.WantResult {
 		keep(res, out, v.cfg.ResultBytesMax)
 	}
+	return nil
 }
 
 // workflowData encodes WorkflowData: field 1, bytes.

@@ -3,6 +3,7 @@ package invoke
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -28,31 +29,31 @@ const (
 // statusStale is the HTTP status of Stale: a newer epoch has been here.
 const statusStale = http.StatusPreconditionFailed
 
-// bodyMax bounds what is read of an answer: enough for a result and for the words that decide.
+// bodyMax bounds what is read of an answer whose status is not 200.
 const bodyMax = 64 << 10
 
-func (v *Invoker) callHTTP(ctx context.Context, c *engine.Call, res *engine.CallResult) {
+func (v *Invoker) callHTTP(ctx context.Context, c *engine.Call, res *engine.CallResult) error {
 	body := c.Payload
 	if len(c.Results) > 0 {
 		var err error
 		if body, err = withResults(c.Payload, c.Results); err != nil {
-			unknown(res, err)
-			return
+			return err
 		}
 	}
 	method := http.MethodGet
 	if len(body) > 0 || c.Mode == txn.ModeXA {
 		method = http.MethodPost
 	}
-	answer, status, err := v.roundTrip(ctx, c, method, identity(c), body)
+	a, err := v.roundTrip(ctx, c, method, identity(c), body)
 	if err != nil {
-		unknown(res, err)
-		return
+		return err
 	}
-	res.Outcome, res.Text = judge(status, answer)
+	res.Outcome, res.Text = judge(a.status, a.body)
+	requireFencing(res, a.code, a.fromLockstep)
 	if res.Outcome == txn.Done && c.WantResult {
-		keep(res, answer, v.cfg.ResultBytesMax)
+		keep(res, a.body, v.cfg.ResultBytesMax)
 	}
+	return nil
 }
 
 // identity adds gid, trans_type, branch_id and op to the url's own query.
@@ -133,9 +134,9 @@ func judge(status int, body []byte) (txn.Outcome, string) {
 		return txn.Deferred, text(body)
 	case status != http.StatusOK:
 		return txn.Unknown, fmt.Sprintf("HTTP status %d: %s", status, text(body))
-	case bytes.Contains(body, []byte("ONGOING")):
+	case bytes.Contains(body, wordOngoing):
 		return txn.Ongoing, text(body)
-	case bytes.Contains(body, []byte("FAILURE")):
+	case bytes.Contains(body, wordFailure):
 		return txn.Refused, text(body)
 	}
 	return txn.Done, ""
@@ -195,46 +196,44 @@ const (
 	rpcStale   = -32903
 )
 
-func (v *Invoker) callJSONRPC(ctx context.Context, c *engine.Call, res *engine.CallResult) {
+func (v *Invoker) callJSONRPC(ctx context.Context, c *engine.Call, res *engine.CallResult) error {
 	u, err := url.Parse(c.URL)
 	if err != nil {
-		unknown(res, fmt.Errorf("bad branch url: %w", err))
-		return
+		return fmt.Errorf("bad branch url: %w", err)
 	}
 	params := map[string]json.RawMessage{}
 	if p := bytes.TrimSpace(c.Payload); len(p) > 0 && string(p) != "null" {
 		if err := json.Unmarshal(p, &params); err != nil {
-			unknown(res, fmt.Errorf("the payload of a JSON-RPC branch must be a JSON object: %w", err))
-			return
+			return fmt.Errorf("the payload of a JSON-RPC branch must be a JSON object: %w", err)
 		}
 	}
 	for k, val := range map[string]string{"gid": string(c.Gid), "trans_type": c.Mode.String(), "branch_id": string(c.Branch), "op": c.OpWord} {
 		quoted, err := json.Marshal(val)
 		if err != nil {
-			unknown(res, err)
-			return
+			return err
 		}
 		params[k] = quoted
 	}
 	body, err := json.Marshal(map[string]any{
-		"jsonrpc": "2.0", "id": string(c.Gid) + "-" + string(c.Branch) + "-" + strconv.Itoa(c.Attempt), "method": u.Query().Get("method"), "params": params,
+		"jsonrpc": "2.0", "id": rand.Text(), // It is echoed, and a gid could contain a result word.
+		"method": u.Query().Get("method"), "params": params,
 	})
 	if err != nil {
-		unknown(res, err)
-		return
+		return err
 	}
-	answer, status, err := v.roundTrip(ctx, c, http.MethodPost, c.URL, body)
+	a, err := v.roundTrip(ctx, c, http.MethodPost, c.URL, body)
 	if err != nil {
-		unknown(res, err)
-		return
+		return err
 	}
-	res.Outcome, res.Text = judgeRPC(status, answer)
+	res.Outcome, res.Text = judgeRPC(a.status, a.body)
+	requireFencing(res, a.code, a.fromLockstep)
 	if res.Outcome == txn.Done && c.WantResult {
 		var r struct{ Result json.RawMessage }
-		if json.Unmarshal(answer, &r) == nil {
+		if json.Unmarshal(a.body, &r) == nil {
 			keep(res, r.Result, v.cfg.ResultBytesMax)
 		}
 	}
+	return nil
 }
 
 func judgeRPC(status int, body []byte) (txn.Outcome, string) {
@@ -245,26 +244,27 @@ func judgeRPC(status int, body []byte) (txn.Outcome, string) {
 		} `json:"error"`
 	}
 	if status != http.StatusOK {
-		out, why := judge(status, body)
-		return out, why
+		return judge(status, body)
 	}
-	if err := json.Unmarshal(body, &r); err != nil {
-		return txn.Unknown, "the answer is no JSON-RPC: " + text(body)
+	outcome, why := txn.Unknown, "the answer is no JSON-RPC: "+text(body)
+	if err := json.Unmarshal(body, &r); err == nil && r.Error == nil {
+		outcome, why = txn.Done, ""
+	} else if err == nil {
+		code, err := r.Error.Code.Float64()
+		if known, ok := rpcOutcomes[code]; ok && err == nil {
+			return known, r.Error.Message
+		}
+		why = fmt.Sprintf("JSON-RPC error %s: %s", r.Error.Code, r.Error.Message)
 	}
-	if r.Error == nil {
-		return txn.Done, ""
+	// DTM ignores the codes, so its participants use the result words.
+	if byWord, text := judge(status, body); byWord != txn.Done {
+		return byWord, text
 	}
-	code, err := r.Error.Code.Float64()
-	if err != nil {
-		return txn.Unknown, "JSON-RPC error without a number: " + text(body)
-	}
-	switch code {
-	case rpcFailure, http.StatusConflict:
-		return txn.Refused, r.Error.Message
-	case rpcOngoing, http.StatusTooEarly:
-		return txn.Ongoing, r.Error.Message
-	case rpcStale, statusStale:
-		return txn.Stale, r.Error.Message
-	}
-	return txn.Unknown, fmt.Sprintf("JSON-RPC error %v: %s", code, r.Error.Message)
+	return outcome, why
+}
+
+var rpcOutcomes = map[float64]txn.Outcome{
+	rpcFailure: txn.Refused, http.StatusConflict: txn.Refused,
+	rpcOngoing: txn.Ongoing, http.StatusTooEarly: txn.Ongoing,
+	rpcStale: txn.Stale, statusStale: txn.Stale,
 }

@@ -14,13 +14,17 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/url"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"google.golang.org/grpc"
+
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/discovery"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
@@ -41,6 +45,12 @@ type Config struct {
 	// TLS is how https:// and grpcs:// addresses are called; nil means by the system's certificate authorities, without a
 	// client certificate, from TLS 1.2 on.
 	TLS *tls.Config
+	// Proxy chooses the proxy for an HTTP call, as in http.Transport; nil means none.
+	Proxy func(*http.Request) (*url.URL, error)
+	// Registry is the etcd:// or consul:// address at which discovery:/// targets are resolved.
+	Registry string
+	// ConnectionAge is how long a connection takes new calls. Defaults to one minute.
+	ConnectionAge time.Duration
 	// Resolve gives a call the address and the epoch of its account's home, on a copy of the call; nil leaves calls as they
 	// are. An error makes the call Unknown.
 	Resolve func(c *engine.Call) (*engine.Call, error)
@@ -72,6 +82,12 @@ func (c Config) withDefaults() Config {
 	if c.TLS == nil {
 		c.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
 	}
+	if c.Proxy == nil {
+		c.Proxy = http.ProxyURL(nil)
+	}
+	if c.ConnectionAge == 0 {
+		c.ConnectionAge = time.Minute
+	}
 	if c.Around == nil {
 		c.Around = func(_ *engine.Call, f func()) { f() }
 	}
@@ -83,11 +99,13 @@ func (c Config) withDefaults() Config {
 
 // Invoker calls branches. Safe for concurrent use.
 type Invoker struct {
-	cfg   Config
-	http  *caller
-	grpc  *grpcPool
-	mu    sync.Mutex
-	dests map[string]*destination
+	cfg     Config
+	dial    dialFunc
+	http    pool[route, *http.Transport]
+	grpc    pool[discovery.Target, *grpc.ClientConn]
+	targets discovery.Resolver
+	mu      sync.Mutex
+	dests   map[string]*destination
 	// lives are what calls hang on: one context for all of them would make its lock the busiest of the process.
 	lives  [64]context.Context
 	cancel context.CancelFunc
@@ -113,31 +131,39 @@ func New(cfg Config) *Invoker {
 			c()
 		}
 	}
-	dial := cfg.Allow.dialer(net.Dialer{Timeout: 3 * time.Second, KeepAlive: 15 * time.Second})
-	return &Invoker{
-		cfg: cfg, http: newCaller(dial, cfg.InFlightMax, cfg.TLS), grpc: newGRPCPool(dial, cfg.TLS), dests: map[string]*destination{}, lives: lives, cancel: cancel,
+	v := &Invoker{
+		cfg: cfg, dial: cfg.Allow.dialer(dialer), dests: map[string]*destination{}, lives: lives, cancel: cancel,
 		idle: make(chan task), ended: make(chan struct{}),
 	}
+	v.http = pool[route, *http.Transport]{open: v.newTransport, close: (*http.Transport).CloseIdleConnections, maxAge: cfg.ConnectionAge}
+	v.grpc = pool[discovery.Target, *grpc.ClientConn]{open: v.newConn, close: func(c *grpc.ClientConn) { c.Close() }, maxAge: cfg.ConnectionAge}
+	v.targets = discovery.Resolver{Registry: cfg.Registry, Log: cfg.Log, Dial: func(ctx context.Context, address string) (net.Conn, error) {
+		return v.dial(ctx, "tcp", address, address)
+	}}
+	return v
 }
+
+var dialer = net.Dialer{Timeout: 3 * time.Second, KeepAlive: 15 * time.Second}
 
 // Close ends every call under way with Unknown and waits for that.
 func (v *Invoker) Close() {
 	v.cancel()
-	v.http.interrupt()
 	v.wg.Wait()
 	v.end.Do(func() { close(v.ended) })
-	v.http.client.CloseIdleConnections()
-	v.grpc.close()
+	v.http.retireAll()
+	v.grpc.retireAll()
 }
 
 // destination is one participant's address: its calls under way, those that wait, and its breaker.
 type destination struct {
-	mu       sync.Mutex
-	running  int
-	queue    []job
-	fails    int
-	openTill time.Time
-	lanes    map[string]*lane // of a participant that takes batches
+	mu          sync.Mutex
+	running     int
+	queue       []job
+	fails       int
+	unreachable int             // consecutive calls without a connection
+	away        map[int]absence // by slot
+	openTill    time.Time
+	lanes       map[string]*lane // of a participant that takes batches
 }
 
 type job struct {
@@ -162,12 +188,12 @@ func (v *Invoker) Start(c *engine.Call, done func(engine.CallResult)) {
 	d := v.destination(destinationOf(c))
 	d.mu.Lock()
 	now := time.Now()
-	if wait := d.openTill.Sub(now); wait > 0 && d.fails >= v.cfg.BreakerFails {
+	if wait := d.openTill.Sub(now); wait > 0 && d.holdsBack(v, c) {
 		d.mu.Unlock()
 		done(engine.CallResult{Call: c, Outcome: txn.Deferred, Text: "the destination's breaker is open", StartedAt: now, RetryAfter: wait + spread(c)})
 		return
 	}
-	if d.fails >= v.cfg.BreakerFails {
+	if d.holdsBack(v, c) {
 		// Half open: this call probes, the others wait for what it finds.
 		d.openTill = now.Add(v.cfg.BreakerPause)
 	}
@@ -276,11 +302,11 @@ func (v *Invoker) destination(key string) *destination {
 // destinationsMax bounds the destinations that are remembered; those that nobody calls make room.
 const destinationsMax = 10_000
 
-// sweep forgets destinations that are idle and sound; v.mu is held.
+// sweep forgets destinations that are idle and whose breaker is not open; v.mu is held.
 func (v *Invoker) sweep() {
 	for key, d := range v.dests {
 		d.mu.Lock()
-		idle := d.running == 0 && len(d.queue) == 0 && d.fails == 0
+		idle := d.running == 0 && len(d.queue) == 0 && time.Now().After(d.openTill)
 		d.mu.Unlock()
 		if idle {
 			delete(v.dests, key)
@@ -297,6 +323,9 @@ func (v *Invoker) life(c *engine.Call) context.Context {
 func destinationOf(c *engine.Call) string {
 	u := c.URL
 	if i := strings.Index(u, "://"); i >= 0 {
+		if kindOf(c) == kindGRPC && !strings.HasPrefix(u, grpcsScheme) {
+			return strings.TrimSuffix(u, targetOf(c)) // One registry lists many services.
+		}
 		u = u[i+3:]
 	}
 	if i := strings.IndexAny(u, "/?#"); i >= 0 {
@@ -309,15 +338,12 @@ func destinationOf(c *engine.Call) string {
 func (v *Invoker) work(d *destination, j job) {
 	defer v.wg.Done()
 	for {
-		res := v.call(j.call)
+		res, err := v.call(j.call)
+		d.backOff(&res, time.Now())
 		j.done(res)
 		d.mu.Lock()
-		d.book(v, res.Outcome == txn.Unknown)
-		var deferred []job
-		if d.fails >= v.cfg.BreakerFails {
-			// What waits would wait for nothing: it comes back by its own timer.
-			deferred, d.queue = d.queue, nil
-		}
+		d.book(v, res.Outcome == txn.Unknown, err)
+		deferred := d.shed(v, &d.queue)
 		if len(d.queue) == 0 {
 			d.running--
 			d.mu.Unlock()
@@ -337,22 +363,10 @@ func (v *Invoker) breakerOpen(c *engine.Call) engine.CallResult {
 	return engine.CallResult{Call: c, Outcome: txn.Deferred, Text: "the destination's breaker is open", StartedAt: time.Now(), RetryAfter: v.cfg.BreakerPause + spread(c)}
 }
 
-// book counts a call or a batch for the breaker; d.mu is held.
-func (d *destination) book(v *Invoker, failed bool) {
-	if !failed {
-		d.fails = 0
-		return
-	}
-	d.fails++
-	if d.fails >= v.cfg.BreakerFails {
-		d.openTill = time.Now().Add(v.cfg.BreakerPause)
-	}
-}
-
 var errCallTimeout = errors.New("the participant did not answer within the request timeout")
 
-// call makes one call and says what is known after it.
-func (v *Invoker) call(c *engine.Call) (res engine.CallResult) {
+// call makes one call and says what is known after it. The result already describes err.
+func (v *Invoker) call(c *engine.Call) (res engine.CallResult, err error) {
 	start := time.Now()
 	res = engine.CallResult{Call: c, StartedAt: start}
 	defer func() {
@@ -367,21 +381,24 @@ func (v *Invoker) call(c *engine.Call) (res engine.CallResult) {
 	v.cfg.Around(c, func() {
 		switch kindOf(c) {
 		case kindHTTP:
-			v.callHTTP(ctx, c, &res)
+			err = v.callHTTP(ctx, c, &res)
 		case kindJSONRPC:
-			v.callJSONRPC(ctx, c, &res)
+			err = v.callJSONRPC(ctx, c, &res)
 		case kindGRPC:
-			v.callGRPC(ctx, c, &res)
+			err = v.callGRPC(ctx, c, &res)
 		}
 	})
+	if err != nil {
+		unknown(&res, err)
+	}
 	if res.Outcome != txn.Unknown {
 		awayFrom(&res)
-		return res
+		return res, nil
 	}
 	if errors.Is(context.Cause(ctx), errCallTimeout) {
 		res.Text = fmt.Sprintf("%v (%v)", errCallTimeout, c.Timeout)
 	}
-	return res
+	return res, err
 }
 
 // awayFrom makes a call that came too early or too late for its account's home one that is made again soon, where the
@@ -406,7 +423,8 @@ const (
 // kindOf follows DTM's rule: an http url is HTTP, or JSON-RPC where the protocol says so and the url names a method;
 // all else is gRPC, over TLS behind grpcs://, so that protocols may be mixed in one transaction.
 func kindOf(c *engine.Call) kind {
-	isHTTP := strings.HasPrefix(c.URL, "http://") || strings.HasPrefix(c.URL, "https://")
+	scheme, _, _ := strings.Cut(c.URL, "://")
+	isHTTP := strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https")
 	switch {
 	case isHTTP && c.Protocol == txn.ProtocolJSONRPC && strings.Contains(c.URL, "method"):
 		return kindJSONRPC

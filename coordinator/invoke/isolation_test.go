@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
@@ -131,7 +132,7 @@ func TestBreakerOpensProbesAndCloses(t *testing.T) {
 	}
 	d := v.destination(destinationOf(callTo(s.URL)))
 	waitFor(t, d, func() bool { return d.fails == 3 })
-	if res := one(t, v, callTo(s.URL)); res.Outcome != txn.Deferred || res.RetryAfter <= 0 {
+	if res := one(t, v, lateAttempt(s.URL)); res.Outcome != txn.Deferred || res.RetryAfter <= 0 {
 		t.Errorf("a call to an open breaker ended %v", res.Outcome)
 	}
 	if calls.Load() != 3 {
@@ -141,12 +142,12 @@ func TestBreakerOpensProbesAndCloses(t *testing.T) {
 	d.mu.Lock()
 	d.openTill = time.Now() // the pause is over
 	d.mu.Unlock()
-	if res := one(t, v, callTo(s.URL)); res.Outcome != txn.Done {
+	if res := one(t, v, lateAttempt(s.URL)); res.Outcome != txn.Done {
 		t.Errorf("the probe ended %v", res.Outcome)
 	}
 	waitFor(t, d, func() bool { return d.fails == 0 })
 	for range 5 {
-		if res := one(t, v, callTo(s.URL)); res.Outcome != txn.Done {
+		if res := one(t, v, lateAttempt(s.URL)); res.Outcome != txn.Done {
 			t.Errorf("a call after the probe ended %v", res.Outcome)
 		}
 	}
@@ -163,7 +164,7 @@ func TestOnlyOneCallProbesAnOpenBreaker(t *testing.T) {
 	d.mu.Unlock()
 	r := newResults()
 	for range 10 {
-		v.Start(callTo(slow), r.done)
+		v.Start(lateAttempt(slow), r.done)
 	}
 	for range 9 {
 		if res := r.next(t); res.Outcome != txn.Deferred {
@@ -185,7 +186,7 @@ func TestAnswersThatAreNoFailureOpenNoBreaker(t *testing.T) {
 	t.Cleanup(s.Close)
 	v := newInvoker(t, Config{BreakerFails: 2})
 	for range 12 {
-		if res := one(t, v, callTo(s.URL)); res.Outcome == txn.Deferred {
+		if res := one(t, v, lateAttempt(s.URL)); res.Outcome == txn.Deferred {
 			t.Fatal("the breaker opened")
 		}
 	}
@@ -255,7 +256,7 @@ func TestWhatSaysNothingIsUnknown(t *testing.T) {
 func TestPanicWhileCallingIsUnknown(t *testing.T) {
 	t.Parallel()
 	v := newInvoker(t, Config{})
-	v.http.client.DialTimeout = func(string, time.Duration) (net.Conn, error) { panic("codec") }
+	v.cfg.Around = func(*engine.Call, func()) { panic("codec") }
 	if res := one(t, v, callTo("http://127.0.0.1:1/")); res.Outcome != txn.Unknown || !strings.Contains(res.Text, "panic") {
 		t.Errorf("ended %v %q", res.Outcome, res.Text)
 	}

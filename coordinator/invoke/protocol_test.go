@@ -88,12 +88,12 @@ func TestHTTPAnswersAreJudgedByTheirStatusFirst(t *testing.T) {
 // D7: DTM compares a float with an int and never recognises the codes. 409 and 425 are what PHP's client answers.
 func TestJSONRPCAnswersAreJudgedByTheirCode(t *testing.T) {
 	for body, want := range map[string]txn.Outcome{
-		`{"result":null}`: txn.Done, `{"jsonrpc":"2.0","id":"1","result":{"a":"FAILURE"}}`: txn.Done, `{"result":1,"error":null}`: txn.Done, `{}`: txn.Done,
+		`{"result":null}`: txn.Done, `{"jsonrpc":"2.0","id":"1","result":{"a":"FAILURE"}}`: txn.Refused, `{"result":1,"error":null}`: txn.Done, `{}`: txn.Done,
 		`{"error":{"code":-32901}}`: txn.Refused, `{"error":{"code":-32901.0}}`: txn.Refused, `{"error":{"code":409,"message":"ONGOING"}}`: txn.Refused,
 		`{"error":{"code":-32902}}`: txn.Ongoing, `{"error":{"code":425,"message":"FAILURE"}}`: txn.Ongoing,
 		`{"error":{"code":-32903}}`: txn.Stale, `{"error":{"code":412}}`: txn.Stale,
-		`{"error":{"code":-32603,"message":"FAILURE"}}`: txn.Unknown, `{"error":{}}`: txn.Unknown, `{"error":"FAILURE"}`: txn.Unknown, `{"error":{"code":409.7}}`: txn.Unknown,
-		`{"error":{"code":1e999}}`: txn.Unknown, `FAILURE`: txn.Unknown, ``: txn.Unknown, `[]`: txn.Unknown, `<html>`: txn.Unknown,
+		`{"error":{"code":-32603,"message":"FAILURE"}}`: txn.Refused, `{"error":{}}`: txn.Unknown, `{"error":"FAILURE"}`: txn.Refused, `{"error":{"code":409.7}}`: txn.Unknown,
+		`{"error":{"code":1e999}}`: txn.Unknown, `FAILURE`: txn.Refused, ``: txn.Unknown, `[]`: txn.Unknown, `<html>`: txn.Unknown,
 	} {
 		if got, _ := judgeRPC(http.StatusOK, []byte(body)); got != want {
 			t.Errorf("%s is %v, want %v", body, got, want)
@@ -128,7 +128,7 @@ func TestGRPCAnswersAreJudgedByTheirCode(t *testing.T) {
 func TestGRPCRawStatusNumbersArriveAsTheyWereSent(t *testing.T) {
 	t.Parallel()
 	v := newInvoker(t, Config{})
-	for code, want := range map[codes.Code]txn.Outcome{409: txn.Refused, 425: txn.Ongoing, codes.OutOfRange: txn.Stale} {
+	for code, want := range map[codes.Code]txn.Outcome{409: txn.Refused, 425: txn.Ongoing, codes.OutOfRange: txn.Unknown} {
 		addr := grpcServer(t, "", func(metadata.MD, []byte) error { return status.Error(code, "x") })
 		if res := one(t, v, callTo(addr+"/p.S/M")); res.Outcome != want {
 			t.Errorf("status %d is %v, want %v", code, res.Outcome, want)

@@ -80,13 +80,26 @@ func (s *Server) secure(l net.Listener) net.Listener {
 	return tls.NewListener(l, s.certs.Server())
 }
 
+// dtmMetricsPath is where DTM deployments scrape metrics.
+const dtmMetricsPath = "/api/metrics"
+
 // httpServer answers DTM's HTTP and JSON-RPC.
 func (s *Server) httpServer() *http.Server {
-	wire := s.wire.Handler()
+	protocol, metrics := s.wire.Handler(), promhttp.HandlerFor(s.metrics.Registry(), promhttp.HandlerOpts{})
+	wire := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == dtmMetricsPath {
+			metrics.ServeHTTP(w, r)
+		} else {
+			protocol.ServeHTTP(w, r)
+		}
+	})
 	guarded := s.guard.HTTP(wire, true, func(r *http.Request) auth.Role {
 		_, path := auth.PathToken(r.URL.Path)
 		if path == "/api/ping" {
 			return auth.RoleNone
+		}
+		if path == dtmMetricsPath {
+			return auth.RoleViewer
 		}
 		switch dtmwire.RouteOf(path) {
 		case "query", "all", "version", "scanKV", "queryKV", "newGid":

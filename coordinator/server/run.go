@@ -53,6 +53,9 @@ func (s *Server) Run(ctx context.Context) error {
 		s.runRegions(gctx, g)
 	}
 	g.Go(func() error { s.store.Maintain(gctx, compactEvery); return nil })
+	listed, unlist := context.WithCancel(gctx)
+	defer context.AfterFunc(ctx, unlist)() // Leave the registry before requests drain.
+	g.Go(func() error { return s.register(listed) })
 	g.Go(func() error { s.trim(gctx); return nil })
 	if s.alerts != nil {
 		g.Go(func() error { s.alerts.Run(gctx); return nil })

@@ -177,7 +177,8 @@ func (s *Server) build(context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.invoker = invoke.New(invoke.Config{InFlightMax: c.BranchInflightMax, BreakerFails: c.BreakerFails, BreakerPause: c.BreakerPause, Allow: allow, TLS: secure, Resolve: s.resolver(), Around: s.aroundCall(), Log: s.log})
+	s.invoker = invoke.New(invoke.Config{InFlightMax: c.BranchInflightMax, BreakerFails: c.BreakerFails, BreakerPause: c.BreakerPause, Allow: allow, TLS: secure, Resolve: s.resolver(), Around: s.aroundCall(), Log: s.log,
+		Proxy: s.branchProxy(), Registry: c.Registry, ConnectionAge: c.BranchConnectionAge})
 	s.onClose(func() error { s.invoker.Close(); return nil })
 	var creds credentials.TransportCredentials
 	if s.certs != nil {
@@ -192,6 +193,7 @@ func (s *Server) build(context.Context) error {
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: s.metrics,
+		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
 	}, s.store, s.journal, s.invoker, s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {
 		return err
@@ -199,6 +201,7 @@ func (s *Server) build(context.Context) error {
 	guarded := &limited{Runner: s.runner, rates: newRates(c.BeginsPerSecond), log: s.log}
 	s.wire = dtmwire.New(guarded, s.store.KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
+	s.wire.Registry = c.Registry != ""
 	s.wire.AuditTopic = func(ctx context.Context, act, topic, url string, err error) {
 		admin.AuditOf(ctx, s.log, act, err, "topic", topic, "url", bare(url))
 	}

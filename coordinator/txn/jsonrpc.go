@@ -8,7 +8,8 @@ import (
 // JSONRPC says that an address is called by JSON-RPC: the transaction's protocol says so and the address is of http and
 // names a method (DTM's rule).
 func (p Protocol) JSONRPC(url string) bool {
-	return p == ProtocolJSONRPC && (strings.HasPrefix(url, "http://") || strings.HasPrefix(url, "https://")) && strings.Contains(url, "method")
+	scheme, _, _ := strings.Cut(url, "://")
+	return p == ProtocolJSONRPC && (strings.EqualFold(scheme, "http") || strings.EqualFold(scheme, "https")) && strings.Contains(url, "method")
 }
 
 // UncallableByRPC finds a branch whose payload no JSON-RPC call can carry, by index; -1 when there is none. The payload's

@@ -98,7 +98,7 @@ func (w *work) begin(sp Spec, phase Phase) {
 	switch {
 	case sp.Mode == ModeMsg:
 		w.s.Query.NextAt = w.s.Deadline()
-	case sp.Mode == ModeWorkflow:
+	case sp.Mode == ModeWorkflow && sp.QueryURL != "":
 		w.s.Query.NextAt = w.at + w.s.retryInterval()
 	default:
 		w.s.Query.Status = OpSkipped
@@ -485,8 +485,12 @@ func (w *work) retry() error {
 }
 
 // dueNow makes every owed call that is waiting due at once. A prepared message keeps its check-back's time: its
-// sender may still be at work.
+// sender may still be at work. A delayed message keeps its delay.
 func (w *work) dueNow() {
+	due := w.at
+	if w.s.Mode == ModeMsg && w.s.Opt.Delay > 0 {
+		due = max(due, w.s.BegunAt+w.s.Opt.Delay.Milliseconds())
+	}
 	if w.s.Mode == ModeWorkflow {
 		w.s.Query.NextAt = w.at
 	}
@@ -494,8 +498,8 @@ func (w *work) dueNow() {
 	for i := range w.s.Branches {
 		b := &w.s.Branches[i]
 		for _, op := range []*OpState{&b.One, &b.Two} {
-			if op.Status == OpPending && !op.InFlight && op.NextAt > w.at {
-				op.NextAt = w.at
+			if op.Status == OpPending && !op.InFlight && op.NextAt > due {
+				op.NextAt = due
 			}
 		}
 	}

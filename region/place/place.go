@@ -270,6 +270,7 @@ func (p *Place) Resolve(c *engine.Call) (*engine.Call, error) {
 		return nil, err
 	}
 	at := *c
+	at.Fenced = t.Participant != nil && t.Participant.Can != nil && t.Participant.Can.Fenced
 	at.URL, at.AccountSlot, at.AccountEpoch = t.URL, t.Slot, uint64(t.Epoch)
 	at.Promoted = t.Participant != nil && m[t.Slot].Forced() && t.Participant.EffectivePlacement() == registry.Replicated
 	if path, posts := fromRecord(c, &t); posts && m[t.Slot].Forced() {
