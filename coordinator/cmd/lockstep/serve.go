@@ -57,6 +57,7 @@ func newLog(w io.Writer, c *config.Config) *slog.Logger {
 type configCmd struct {
 	Print     configPrintCmd     `cmd:"" help:"Print the configuration that the same flags would run with, as a file."`
 	Check     configCheckCmd     `cmd:"" help:"Report every fault of a configuration at once."`
+	FromDTM   configFromDTMCmd   `cmd:"" name:"from-dtm" help:"Convert DTM's configuration file, and report the keys that have no equivalent."`
 	Reference configReferenceCmd `cmd:"" hidden:"" help:"Print docs/reference/config.md."`
 }
 
