@@ -21,6 +21,7 @@ type installed struct {
 	redis                    string
 	java, mvn                string
 	spin, cc                 string // for the model of the protocol, and for the race detector
+	nginx, node              string // participants in the comparison with DTM
 	jars                     bool   // Kafka's, in the cache: Maven is not needed any more
 	docker                   string // where an engine answers: then nothing above is needed
 }
@@ -53,6 +54,7 @@ func find() installed {
 	have.java = program("java", "/usr/bin")
 	have.mvn = program("mvn", "/usr/bin")
 	have.spin, have.cc = program("spin", "/usr/bin"), program("cc", "/usr/bin")
+	have.nginx, have.node = program("nginx", "/usr/sbin"), program("node", "/usr/bin")
 	have.jars = haveJars()
 	return have
 }
@@ -98,6 +100,12 @@ func (h installed) missing() []string {
 	if h.cc == "" {
 		pkgs = append(pkgs, "gcc", "libc6-dev")
 	}
+	if h.nginx == "" {
+		pkgs = append(pkgs, "nginx")
+	}
+	if h.node == "" {
+		pkgs = append(pkgs, "nodejs")
+	}
 	return pkgs
 }
 
@@ -110,7 +118,7 @@ func (h installed) describe(w io.Writer, refused error) {
 		fmt.Fprintln(w, "will start, on free ports of 127.0.0.1, with docker compose: postgres, mariadb, redis, redis (appendfsync always), kafka; as processes: etcd x 3")
 		return
 	}
-	for _, p := range []struct{ name, path string }{{"PostgreSQL", h.postgres}, {"MariaDB", h.mariadbd}, {"Redis", h.redis}, {"Java", h.java}, {"Spin", h.spin}} {
+	for _, p := range []struct{ name, path string }{{"PostgreSQL", h.postgres}, {"MariaDB", h.mariadbd}, {"Redis", h.redis}, {"Java", h.java}, {"Spin", h.spin}, {"nginx", h.nginx}, {"Node.js", h.node}} {
 		if p.path == "" {
 			p.path = "missing"
 		}
@@ -206,7 +214,7 @@ apt-get -qq -o DPkg::Lock::Timeout=300 update
 apt-get -qq -y -o DPkg::Lock::Timeout=300 -o Dpkg::Use-Pty=0 install --no-install-recommends "$@"
 # Nor may they start with the machine.
 if command -v systemctl >/dev/null; then
-  for p in "$@"; do case "$p" in postgresql|redis-server) systemctl disable "$p" >/dev/null 2>&1 || true;; esac; done
+  for p in "$@"; do case "$p" in postgresql|redis-server|nginx) systemctl disable "$p" >/dev/null 2>&1 || true;; esac; done
 fi
 `
 
