@@ -216,6 +216,8 @@ type posts struct {
 	epochs [slot.Count]slot.Epoch // for which they are noted in owed
 	owed   map[int][]*post
 	read   map[int]readAt
+
+	backlogs [slot.Count]slot.Epoch // for which the unapplied events are noted in owed
 }
 
 // readAt is what was read of a slot that was taken.
@@ -259,17 +261,8 @@ func (s *Server) caughtUp(ctx context.Context, m engine.Move) error {
 	owners := s.regions.place.Owners()
 	lost := m.Owner.Seal.Epoch.Region()
 	taken := takenSlots(owners, lost)
-	for _, n := range taken {
-		o := &owners[n]
-		if o.Seal == nil || o.Lost != 0 && o.Seal.Epoch != o.Lost {
-			return fmt.Errorf("%w: slot %d has no seal", errBehind, n)
-		}
-		if have := s.regions.applier.Have(lost, n); have < o.Seal.Seq {
-			if stuck := s.regions.applier.Stuck(); stuck != "" {
-				return fmt.Errorf("%w: %s", errBehind, stuck)
-			}
-			return fmt.Errorf("%w: of slot %d events up to %d are applied, its seal is %d", errBehind, n, have, o.Seal.Seq)
-		}
+	if err := s.oweBacklog(ctx, owners, lost, taken); err != nil {
+		return err
 	}
 	if err := s.posted(ctx, owners, taken, m.Slot); err != nil {
 		return err
@@ -277,7 +270,7 @@ func (s *Server) caughtUp(ctx context.Context, m engine.Move) error {
 	return s.rebuilt(ctx, owners, lost, m.Slot)
 }
 
-// posted posts what was decided in slots that were taken, as far as accounts of slot n are concerned; nil when all of it is.
+// posted posts what was decided in slots that were taken, as far as accounts of slot n are concerned. Failed calls stay in owed.
 func (s *Server) posted(ctx context.Context, owners *slot.Map, taken []int, n int) error {
 	p := &s.regions.posts
 	p.mu.Lock()
@@ -294,7 +287,13 @@ func (s *Server) posted(ctx context.Context, owners *slot.Map, taken []int, n in
 	}
 	// What another coordinator of this region took is not asked for here.
 	maps.DeleteFunc(p.read, func(k int, r readAt) bool { return owners[k].Lost == 0 || owners[k].Epoch != r.epoch })
-	return s.post(p.owed[n])
+	// A debit can fail until a credit of the same pass is posted.
+	for left := 0; left != len(p.owed[n]); {
+		left = len(p.owed[n])
+		s.call(p.owed[n])
+		p.owed[n] = slices.DeleteFunc(p.owed[n], func(owed *post) bool { return owed.done })
+	}
+	return nil
 }
 
 // readPosts reads what is left in slots that were taken, and notes what is to be posted of it where that is not noted; posts.mu is

@@ -68,6 +68,8 @@ func (s *Server) openRegions(ctx context.Context) error {
 	s.regions.admin = &http.Client{Timeout: 10 * time.Second, Transport: s.peerTransport(),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token
 	s.regions.place, err = place.New(ctx, place.Config{
+		Unapplied: s.unappliedIn,
+
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, Arrivals: s.arrivals, Reached: s.reached, Cut: s.cut, CaughtUp: s.caughtUp, Post: late{s}.Post, Cancel: s.cancelFrom, End: s.endTry, Close: s.closeDivergences, Noted: s.noted, Decided: s.decidedPast, Ended: s.endedAbroad, HTTP: s.regions.http, Log: s.log,
 	})
 	if errors.Is(err, arbiter.ErrNoDeployment) {
@@ -196,6 +198,7 @@ func (s *Server) mine(part int) bool {
 
 func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.place.Run(ctx); return nil })
+	g.Go(func() error { s.regions.place.RelayDefinitions(ctx, func() bool { return s.mine(0) }); return nil })
 	g.Go(func() error { return s.regions.replica.Run(ctx) })
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
 	g.Go(func() error { s.forgetDecisions(ctx); return nil })
@@ -223,6 +226,8 @@ type RegionStatus struct {
 	ApplyLag uint64 `json:"apply_lag"`
 	// ApplyStuck names an effect that a copy's participant has not taken for ten seconds or more; "" for none.
 	ApplyStuck string `json:"apply_stuck,omitempty"`
+	// Incomplete lists up to 200 accounts whose replication keeps failing.
+	Incomplete []place.AccountProblem `json:"incomplete,omitempty"`
 	// Unsettled: slots that the region took by force and whose loss is not worked off. Diverged: what this region had when it
 	// was lost, and the slots' owners have not taken over.
 	Unsettled int `json:"unsettled,omitempty"`
@@ -268,6 +273,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 			}
 		}
 		st.Diverged = r.place.Diverged()
+		st.Incomplete = s.incompleteAccounts()
 		st.Unadopted = s.runner.Unadopted()
 		st.ArbiterPercent, st.ArbiterFull = r.place.Usage().Percent(), r.place.Usage().Full()
 		if at := r.place.Heard(); at != 0 {

@@ -96,6 +96,8 @@ type Barrier struct {
 	seen [SlotCount]atomic.Int64
 
 	contact contact
+	// hasBlocks is set once the table of blocks is known to be readable.
+	hasBlocks atomic.Bool
 }
 
 // New returns the barrier of db, whose tables Migrate has made. It does not touch db.

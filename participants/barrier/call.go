@@ -114,6 +114,7 @@ type Call struct {
 	// Foreseen is what the books have read for Restore before calls wait for it; only they know it.
 	Foreseen any
 
+	moved  bool   // the account's slot is past its first epoch
 	tried  bool   // the barrier holds the row of a try that ran; known for confirms and cancels
 	calls  int    // the barrier_id last given out
 	policy Policy // of the account's slot, as the fence row says it under this call's lock

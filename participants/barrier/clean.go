@@ -64,6 +64,9 @@ func (b *Barrier) Clean(ctx context.Context, o CleanOptions) (Cleaned, error) {
 	for n, oldest := range unfinished {
 		c.floors[n] = min(oldest-1, o.Now().Add(-o.Keep).UnixMilli())
 	}
+	if err := b.deleteEndedBlocks(ctx); err != nil {
+		return done, fmt.Errorf("clean barrier: %w", err)
+	}
 	if err := c.timed(ctx); err != nil {
 		return done, fmt.Errorf("clean barrier: %w", err)
 	}

@@ -16,7 +16,11 @@ func CheckFormat(ctx context.Context, db *sql.DB, d Dialect, schema string) erro
 	if err != nil {
 		return err
 	}
-	return markerTable(db, dialect, d).Check(ctx, format.Barrier)
+	marker := markerTable(db, dialect, d)
+	if err := marker.Check(ctx, format.Barrier); err != nil {
+		return err
+	}
+	return marker.Check(ctx, format.Blocks)
 }
 
 // markerTable is lockstep_format in the schema of the fence table.

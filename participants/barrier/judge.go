@@ -105,6 +105,7 @@ func (b *Barrier) judge(call *Call, m *member, f *facts, own *found) (Outcome, e
 	if call.Fence.given() && !call.Apply {
 		b.contact.routed.Store(true)
 	}
+	call.moved = f.fences[call.account()].epoch >= 2*RegionsFrom
 	call.tried = own.rows[OpTry] == OpTry
 	if own.first && !m.needRows {
 		return Done, nil

@@ -22,7 +22,10 @@ func MigrateSchema(ctx context.Context, db *sql.DB, d Dialect, schema string) er
 	if err != nil {
 		return err
 	}
-	return markerTable(db, dialect, d).Migrate(ctx, format.Barrier, func() error { return migrateTables(ctx, db, dialect, d) })
+	if err := markerTable(db, dialect, d).Migrate(ctx, format.Barrier, func() error { return migrateTables(ctx, db, dialect, d) }); err != nil {
+		return err
+	}
+	return migrateBlocks(ctx, db, dialect, d)
 }
 
 func migrateTables(ctx context.Context, db *sql.DB, dialect dialect, d Dialect) error {

@@ -170,6 +170,9 @@ func handle[P any](p *Participant, name, op string, alone bool, f Op[P], all OpA
 		if err != nil {
 			return fmt.Errorf("%w: payload: %w", barrier.ErrInvalid, err)
 		}
+		if err := p.checkBlocks(ctx, tx, name, call, raw); err != nil {
+			return err
+		}
 		return f(ctx, tx, call, payload)
 	}}
 	if all != nil {
@@ -181,6 +184,9 @@ func handle[P any](p *Participant, name, op string, alone bool, f Op[P], all OpA
 				var err error
 				if payloads[i], err = Decode[P](j.payload, j.overGRPC); err != nil {
 					return err // each gets its own answer
+				}
+				if err := p.checkBlocks(ctx, tx, name, j.call, j.payload); err != nil {
+					return err
 				}
 				calls[i] = j.call
 			}

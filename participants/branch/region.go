@@ -63,7 +63,9 @@ type Probe struct {
 const snapshotBytesMax = 256 << 20
 
 // RegionPaths are what RegionHandler serves.
-var RegionPaths = []string{"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
+var RegionPaths = []string{
+	"/lockstep/definitions", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable",
+	"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
 	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
 	"/lockstep/restore", "/lockstep/holds"}
 
@@ -101,6 +103,8 @@ func (p *Participant) RegionHandler() http.Handler {
 	})
 	mux.HandleFunc("GET /lockstep/released", p.serveReleased)
 	mux.HandleFunc("POST /lockstep/adopt", p.serveAdopt)
+	p.mountDefinitions(mux)
+	p.mountBlocks(mux)
 	p.mountInspection(mux)
 	p.mountEffects(mux)
 	p.mountMending(mux)
@@ -118,7 +122,7 @@ func (p *Participant) RegionHandler() http.Handler {
 		}
 		p.answer(w, "refuse", been, err)
 	})
-	return mux
+	return p.withDefinitions(mux)
 }
 
 func (p *Participant) probe() Probe {
@@ -195,7 +199,7 @@ func (p *Participant) serveAdopt(w http.ResponseWriter, r *http.Request) {
 	}
 	if err == nil {
 		err = p.barrier.Adopt(r.Context(), n, epoch, raw, func(tx *sql.Tx, data json.RawMessage, all, fresh []barrier.Row) error {
-			return p.movable.Give(r.Context(), tx, n, data, all, fresh)
+			return p.movable.Give(context.WithValue(r.Context(), adoptionKey{}, p.barrier), tx, n, data, all, fresh)
 		})
 	}
 	p.answer(w, "adopt", struct{}{}, err)

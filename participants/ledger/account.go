@@ -189,36 +189,43 @@ func (l *Ledger) definition(ctx context.Context, db Querier, id string) (Account
 }
 
 // SetState freezes, opens or closes an account; durable on nil. Closing wants it empty: nothing pending, buffered or on
-// balance, else a *Refusal with AccountInUse; a closed account stays closed.
+// balance, else a *Refusal with AccountInUse; a closed account stays closed. A wallet's state is replicated.
 func (l *Ledger) SetState(ctx context.Context, db *sql.DB, id string, to State) error {
 	if to != Open && to != Frozen && to != Closed {
 		return fmt.Errorf("%w: state %q", barrier.ErrInvalid, to)
 	}
-	return l.InTx(ctx, db, func(tx *sql.Tx) error {
-		if l.dialect == barrier.PostgreSQL {
-			if _, err := tx.ExecContext(ctx, l.q("SELECT pg_advisory_xact_lock({lock}, hashtext(?))"), id); err != nil {
-				return err
-			}
-		}
-		// Nobody moves money on it between the look and the change.
-		if _, err := tx.ExecContext(ctx, l.q("UPDATE {p}account SET state = state WHERE id = ?"), id); err != nil {
+	return l.changeAccount(ctx, db, id, to, func(tx *sql.Tx) error { return l.setState(ctx, tx, id, to) })
+}
+
+// lockAccount keeps transfers off an account until tx ends.
+func (l *Ledger) lockAccount(ctx context.Context, tx *sql.Tx, id string) error {
+	if l.dialect == barrier.PostgreSQL {
+		if _, err := tx.ExecContext(ctx, l.q("SELECT pg_advisory_xact_lock({lock}, hashtext(?))"), id); err != nil {
 			return err
 		}
-		b, err := l.Balance(ctx, tx, id)
-		if err != nil {
-			return err
-		}
-		if b.State == Closed && to != Closed {
-			return &Refusal{Reason: AccountClosed, Field: "state", Account: id}
-		}
-		if to == Closed && (b.DebitsPending != 0 || b.CreditsPending != 0 || b.Total() != 0 || b.BufferedCredits != 0 || b.BufferedDebits != 0) {
-			return &Refusal{Reason: AccountInUse, Field: "state", Account: id, Detail: fmt.Sprintf("balance %d, pending debits %d, pending credits %d", b.Total(), b.DebitsPending, b.CreditsPending)}
-		}
-		if _, err := tx.ExecContext(ctx, l.q("UPDATE {p}account SET state = ? WHERE id = ?"), to, id); err != nil {
-			return fmt.Errorf("account %s to %s: %w", id, to, err)
-		}
-		return nil
-	})
+	}
+	_, err := tx.ExecContext(ctx, l.q("UPDATE {p}account SET state = state WHERE id = ?"), id)
+	return err
+}
+
+func (l *Ledger) setState(ctx context.Context, tx *sql.Tx, id string, to State) error {
+	if err := l.lockAccount(ctx, tx, id); err != nil {
+		return err
+	}
+	b, err := l.Balance(ctx, tx, id)
+	if err != nil {
+		return err
+	}
+	if b.State == Closed && to != Closed {
+		return &Refusal{Reason: AccountClosed, Field: "state", Account: id}
+	}
+	if to == Closed && (b.DebitsPending != 0 || b.CreditsPending != 0 || b.Total() != 0 || b.BufferedCredits != 0 || b.BufferedDebits != 0) {
+		return &Refusal{Reason: AccountInUse, Field: "state", Account: id, Detail: fmt.Sprintf("balance %d, pending debits %d, pending credits %d", b.Total(), b.DebitsPending, b.CreditsPending)}
+	}
+	if _, err := tx.ExecContext(ctx, l.q("UPDATE {p}account SET state = ? WHERE id = ?"), to, id); err != nil {
+		return fmt.Errorf("account %s to %s: %w", id, to, err)
+	}
+	return nil
 }
 
 // meta is what never changes of an account.

@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 	"github.com/lockstep-tx/lockstep/participants/money"
 )
 
@@ -54,6 +55,8 @@ type Ledger struct {
 
 	mu    sync.Mutex
 	known map[string]meta
+
+	definitions *lifecycle.Store
 }
 
 // writer is what differs between databases when money moves.
@@ -70,6 +73,8 @@ func New(d barrier.Dialect, o Options) (*Ledger, error) {
 		return nil, err
 	}
 	l := &Ledger{names: n, now: o.Now, location: o.Location, generic: newGeneric(n), known: map[string]meta{}}
+	l.definitions = newDefinitions(n)
+	l.definitions.Receive = l.receiveDefinition
 	if l.now == nil {
 		l.now = time.Now
 	}

@@ -29,6 +29,14 @@ func Migrate(ctx context.Context, db *sql.DB, d barrier.Dialect, o Options) erro
 	if err != nil {
 		return err
 	}
+	if err := migrateNumbered(ctx, db, d, n); err != nil {
+		return err
+	}
+	// Definitions have their own marker, so that a release without them can still open the ledger.
+	return newDefinitions(n).Migrate(ctx, db)
+}
+
+func migrateNumbered(ctx context.Context, db *sql.DB, d barrier.Dialect, n names) error {
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return fmt.Errorf("migrate ledger: %w", err)

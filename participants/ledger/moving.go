@@ -11,6 +11,8 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 )
 
 // This file is how a region's ledger takes what was decided elsewhere: as the effect of one transfer on a copy, and as the
@@ -135,6 +137,8 @@ type movedAccount struct {
 	DebitsPosted   int64 `json:"debits_posted"`
 	CreditsPending int64 `json:"credits_pending"`
 	CreditsPosted  int64 `json:"credits_posted"`
+	// Definition is set for wallets, except by older releases.
+	Definition *lifecycle.Definition `json:"definition,omitempty"`
 }
 
 // Take is branch.Movable's.
@@ -148,6 +152,13 @@ func (s Slots) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.Ro
 		a, err := s.counters(ctx, tx, id)
 		if err != nil {
 			return nil, err
+		}
+		w, revision, err := s.recordedWallet(ctx, tx, id)
+		if err != nil {
+			return nil, err
+		}
+		if d := w.at(revision); w.isWallet() {
+			a.Definition = &d
 		}
 		out.Accounts = append(out.Accounts, a)
 	}
@@ -307,7 +318,7 @@ func (l *Ledger) transfers(ctx context.Context, q Querier, ids []string) (map[st
 }
 
 // Differs is the error of an adoption whose accounts do not come out as they were released: somebody has changed one of the
-// two databases behind the ledger's back. Nothing was adopted.
+// two databases behind the ledger's back. Package branch blocks the account and adopts the rest of the slot.
 type Differs struct {
 	Account    string
 	Want, Have [4]int64 // debits pending and posted, credits pending and posted
@@ -331,8 +342,24 @@ func (s Slots) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMess
 			isFresh[HoldID(r.Gid, r.BranchID)] = true
 		}
 	}
-	if err := s.openAll(ctx, tx, in.Accounts); err != nil {
-		return err
+	moving := map[string]bool{}
+	for _, a := range in.Accounts {
+		moving[a.ID] = true
+		if err := branch.Isolate(ctx, tx, a.ID, func() error { return s.adoptDefinition(ctx, tx, a) }); err != nil {
+			return err
+		}
+	}
+	// Other accounts of a failed transfer are blocked by the final comparison.
+	enter := func(t Transfer, post bool) error {
+		work := func() error { return s.enterCopy(ctx, tx, t, post) }
+		for _, leg := range t.Legs {
+			for _, id := range []string{leg.Debit, leg.Credit} {
+				if moving[id] {
+					return branch.Isolate(ctx, tx, id, work)
+				}
+			}
+		}
+		return work()
 	}
 	debits := func(t Transfer) int {
 		if len(t.Legs) > 0 && barrier.SlotOf(t.Legs[0].Debit) == slot {
@@ -343,7 +370,7 @@ func (s Slots) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMess
 	slices.SortStableFunc(in.Posted, func(a, b Transfer) int { return cmp.Compare(debits(a), debits(b)) })
 	for _, t := range in.Posted {
 		if isFresh[t.ID] {
-			if err := s.Effect(ctx, tx, t); err != nil {
+			if err := enter(t, true); err != nil {
 				return err
 			}
 		}
@@ -356,14 +383,19 @@ func (s Slots) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMess
 		if state == "posted" {
 			in.confirmed(t)
 		}
-		if err := s.HoldCopy(ctx, tx, t); err != nil {
+		if err := enter(t, false); err != nil {
 			return err
 		}
 	}
 	if err := s.expose(ctx, tx, in.AtRisk); err != nil {
 		return err
 	}
-	return s.asReleased(ctx, tx, in.Accounts)
+	for _, a := range in.Accounts {
+		if err := branch.Isolate(ctx, tx, a.ID, func() error { return s.asReleased(ctx, tx, []movedAccount{a}) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // confirmed says that a hold which was released open has been posted here since: after a forced seal apply

@@ -19,7 +19,7 @@ type Wallets struct{ *Ledger }
 // Passage is the house's account that money passes over between two wallets.
 func Passage(currency string) string { return "house:passage:" + currency }
 
-// OpenWallet makes an account with a first deposit, as Buyers.Create does. Every region opens it alike.
+// OpenWallet makes an account with a first deposit, as Buyers.Create does. The opening is replicated.
 func (w Wallets) OpenWallet(ctx context.Context, db *sql.DB, id, currency string, deposit int64) error {
 	return w.OpenWalletIn(ctx, db, Account{ID: id, Currency: currency}, deposit)
 }
@@ -29,10 +29,7 @@ func (w Wallets) OpenWalletIn(ctx context.Context, db *sql.DB, a Account, deposi
 	if strings.HasPrefix(a.ID, "house:") {
 		return fmt.Errorf("%w: account id %q is of the house", barrier.ErrInvalid, a.ID)
 	}
-	if err := w.OpenAccount(ctx, db, Account{ID: Passage(a.Currency), Currency: a.Currency, Overdraft: true}); err != nil {
-		return err
-	}
-	return Buyers{w.Ledger}.CreateIn(ctx, db, a, deposit)
+	return w.changeAccount(ctx, db, a.ID, "", func(tx *sql.Tx) error { return w.openWallet(ctx, tx, wallet{a, deposit}) })
 }
 
 // Direction of a wallet's branch.

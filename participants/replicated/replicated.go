@@ -63,6 +63,9 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	if err := s.migrate(ctx); err != nil {
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
+	if err := s.migrateDefinitions(ctx); err != nil {
+		return nil, fmt.Errorf("replicated: %w", err)
+	}
 	p.Move(s)
 	return &Accounts[S]{participant: p, store: s}, nil
 }
@@ -100,7 +103,7 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 	a.store.handlers = append(a.store.handlers, namedHandler{name, b})
 }
 
-// Open opens an account in this region. Call it in every region with the same state. A repeat changes nothing, even after
+// Open opens an account and replicates the opening. A repeat with the same state, in any region, changes nothing, even after
 // payments. If the author's table already has the account with this state, Open adopts the row.
 // It returns barrier.ErrRefused if the account was opened with another state, or if the row to adopt differs.
 func (a *Accounts[S]) Open(ctx context.Context, id string, state S) error {
@@ -111,5 +114,5 @@ func (a *Accounts[S]) Open(ctx context.Context, id string, state S) error {
 	if err != nil {
 		return fmt.Errorf("%w: state of account %q: %w", barrier.ErrInvalid, id, err)
 	}
-	return a.store.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error { return a.store.open(ctx, tx, id, opening) })
+	return a.store.openEverywhere(ctx, id, opening)
 }

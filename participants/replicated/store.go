@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -27,6 +28,8 @@ type store struct {
 	table     table
 	listQuery string
 	handlers  []namedHandler
+
+	definitions *lifecycle.Store
 }
 
 var _ interface {

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -66,6 +67,8 @@ type Applier struct {
 	room    chan struct{}
 	total   atomic.Uint64
 	waiting atomic.Int64
+
+	failures sync.Map // [2]int -> []Failure
 
 	mu      sync.Mutex
 	applied map[[2]int]uint64
@@ -336,7 +339,9 @@ func (a *Applier) chain(ctx context.Context, at [2]int) {
 		return
 	}
 	defer a.setStuck(at, "")
+	defer a.failures.Delete(at)
 	for tries := 0; ctx.Err() == nil; tries++ {
+		before := w.read
 		progress, err := a.round(ctx, w)
 		if err != nil {
 			if ctx.Err() == nil {
@@ -349,12 +354,16 @@ func (a *Applier) chain(ctx context.Context, at [2]int) {
 			a.told.drop(at, w.read)
 			return
 		}
+		a.noteFailures(w)
 		if progress {
 			tries = 0
 			a.setStuck(at, "")
 		}
 		if tries == stuckAfter {
 			a.complain(w)
+		}
+		if w.read-before >= windowEvents {
+			continue // A failing effect must not slow down the backlog behind it.
 		}
 		a.waiting.Add(1)
 		a.rest(ctx, min(time.Duration(1+tries)*50*time.Millisecond, backOffMax))
@@ -411,12 +420,15 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 		a.rest(ctx, mutant.ApplyDelay)
 	}
 	a.call(ctx, w)
-	for len(w.window) > 0 && w.window[0].done() {
-		if !a.noteOf(w, w.window[0].seq) {
-			w.window = nil // the chain begins again where it was cut
-			return true, nil
-		}
-		w.window, progress = w.window[1:], true
+	progress = len(w.window) > 0 && w.window[0].done()
+	// Only failing events stay, so that one account cannot fill the window with other accounts' events.
+	w.window = slices.DeleteFunc(w.window, (*pending).done)
+	applied := w.read
+	if len(w.window) > 0 {
+		applied = w.window[0].seq - 1
+	}
+	if progress && !a.noteOf(w, applied) {
+		w.window = nil // the chain begins again where it was cut
 	}
 	return progress, nil
 }
@@ -425,37 +437,41 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 func (a *Applier) call(ctx context.Context, w *work) {
 	var wg sync.WaitGroup
 	now, retries := time.Now(), 0
+	var effects []*effect
 	for _, p := range w.window {
-		for _, e := range p.effects {
-			if e.done || now.Before(e.again) || e.tries > 0 && retries >= retriesAtOnce {
+		effects = append(effects, p.effects...)
+	}
+	// Longest wait first, so that one account's retries cannot starve the others.
+	slices.SortStableFunc(effects, func(x, y *effect) int { return x.again.Compare(y.again) })
+	for _, e := range effects {
+		if e.done || now.Before(e.again) || e.tries > 0 && retries >= retriesAtOnce {
+			continue
+		}
+		if e.tries > 0 {
+			retries++
+		}
+		e.again = now.Add(min(50*time.Millisecond<<min(e.tries, 10), backOffMax))
+		e.tries++
+		if e.tries > 1 || e.call == nil { // the participant may be registered otherwise by now
+			if !a.effect(e, w.at[1]) {
+				e.done = true
 				continue
 			}
-			if e.tries > 0 {
-				retries++
+			if e.call == nil {
+				continue
 			}
-			e.again = now.Add(min(50*time.Millisecond<<min(e.tries, 10), backOffMax))
-			e.tries++
-			if e.tries > 1 || e.call == nil { // the participant may be registered otherwise by now
-				if !a.effect(e, w.at[1]) {
-					e.done = true
-					continue
-				}
-				if e.call == nil {
-					continue
-				}
-			}
-			wg.Add(1)
-			a.cfg.Invoker.Start(e.call, func(r engine.CallResult) {
-				if r.Outcome != txn.Deferred {
-					e.answer = txn.Clip(r.Text)
-				}
-				if r.Outcome == txn.Done {
-					e.done = true
-					a.total.Add(1)
-				}
-				wg.Done()
-			})
 		}
+		wg.Add(1)
+		a.cfg.Invoker.Start(e.call, func(r engine.CallResult) {
+			if r.Outcome != txn.Deferred {
+				e.answer = txn.Clip(r.Text)
+			}
+			if r.Outcome == txn.Done {
+				e.done = true
+				a.total.Add(1)
+			}
+			wg.Done()
+		})
 	}
 	wg.Wait() // the invoker ends its calls with the process
 }

@@ -42,6 +42,8 @@ var (
 	Inventory    = Format{"inventory", "the inventory schema", 1}
 	Points       = Format{"points", "the points schema", 1}
 	Replicated   = Format{"replicated", "the replicated accounts schema", 1}
+	Definitions  = Format{"definitions", "the account definitions", 1}
+	Blocks       = Format{"blocks", "the blocked accounts table", 1}
 	ReconTables  = Format{"recon", "the reconciliation schema", 1}
 	ReconDir     = Format{"recon-files", "the reconciliation directory", 1}
 )

@@ -32,6 +32,14 @@ func (p *Place) move(ctx context.Context, endpoint, path string, body []byte) er
 	if err := p.checkResponsive(ctx, endpoint); err != nil && !errors.As(err, &answers) {
 		return err
 	}
+	// Each request occupies a database connection, and a returning region recovers hundreds of slots at once.
+	entry, _ := p.moving.LoadOrStore(endpoint, make(chan struct{}, adoptionsAtOnce))
+	select {
+	case entry.(chan struct{}) <- struct{}{}:
+		defer func() { <-entry.(chan struct{}) }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
 	_, err := exchange(ctx, p.patient(), http.MethodPost, endpoint, path, body)
 	return err
 }

@@ -304,7 +304,9 @@ func (p *Place) adoptForced(ctx context.Context, part *registry.Participant, mov
 		at, risk := home{Slot: m.Slot, Epoch: m.Owner.Epoch}, m.Owner.Risk
 		back, err := p.takeBack(ctx, part, m)
 		if err == nil && !back {
-			err = p.cfg.CaughtUp(ctx, m)
+			if err = p.cfg.CaughtUp(ctx, m); err == nil {
+				err = p.blockIncomplete(ctx, part, m)
+			}
 		}
 		if err != nil {
 			late = append(late, &engine.AdoptionError{Participant: part.Name, Slot: m.Slot, Err: err})

@@ -48,8 +48,10 @@ type Config struct {
 	// Cut is engine.Regions's, on the region's journal and what publishes it.
 	Cut func(ctx context.Context, n int, seal slot.Seal, rows []engine.Row, events []record.Event) ([]record.Event, error)
 	// CaughtUp is nil when the copies here have everything up to all seals of the region that a slot was taken from, and all
-	// that was decided there and touches accounts of the slot.
+	// that was decided there and touches accounts of the slot, except for the effects that Unapplied returns.
 	CaughtUp func(ctx context.Context, m engine.Move) error
+	// Unapplied returns the committed effects that accounts of a slot still lack after CaughtUp. It may be nil.
+	Unapplied func(n int) []applier.Failure
 	// Post posts the effects of all branches of a committed transaction to all copies that do not have them, from its record.
 	// It may be repeated.
 	Post func(ctx context.Context, tx *record.Tx) error
@@ -89,6 +91,8 @@ type Place struct {
 	diverged map[txn.Gid]Diverged
 
 	healthChecks singleflight.Group // by endpoint
+	moving       sync.Map           // endpoint -> chan struct{}, a semaphore
+	undelivered  sync.Map           // relay -> []AccountProblem
 }
 
 var _ engine.Regions = (*Place)(nil)

@@ -279,14 +279,24 @@ func (t *Table) AccountSlot(u, account string, payload []byte, txSlot int) int {
 	return accountSlot(p, rest, account, payload, txSlot)
 }
 
-func accountSlot(p *Participant, rest, account string, payload []byte, txSlot int) int {
+// Account returns the account that a branch works on, as Resolve finds it, or "".
+func (t *Table) Account(u, account string, payload []byte) string {
+	p, rest := t.Split(u)
+	return accountOf(p, rest, account, payload)
+}
+
+func accountOf(p *Participant, rest, account string, payload []byte) string {
 	if account == "" {
 		account = inQuery(rest)
 	}
 	if account == "" && p != nil && p.AccountField != "" {
 		account = inPayload(payload, p.AccountField)
 	}
-	if account == "" {
+	return account
+}
+
+func accountSlot(p *Participant, rest, account string, payload []byte, txSlot int) int {
+	if account = accountOf(p, rest, account, payload); account == "" {
 		return txSlot
 	}
 	return slot.Of(account)

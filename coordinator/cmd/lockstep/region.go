@@ -16,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
+	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -108,6 +109,9 @@ type regionView struct {
 	Forced int                  `json:"forced,omitempty"` // slots taken by force whose loss is not worked off
 	Lost   int                  `json:"lost,omitempty"`   // slots taken from it by force whose loss is not worked off
 	Status *server.RegionStatus `json:"status,omitempty"`
+	// Blocked are the accounts that cannot be debited. BlockedError says why the list may be incomplete.
+	Blocked      []place.AccountProblem `json:"blocked,omitempty"`
+	BlockedError string                 `json:"blocked_error,omitempty"`
 	// Coordinators are those that answer.
 	Coordinators []coordinatorView `json:"coordinators,omitempty"`
 }
@@ -148,6 +152,7 @@ func (c *regionStatusCmd) run(e *env, o *opened) error {
 	if err != nil {
 		return err
 	}
+	c.addBlocked(e, o, views)
 	if c.Output == "json" {
 		return json.NewEncoder(e.out).Encode(views)
 	}
@@ -195,6 +200,9 @@ func (c *regionStatusCmd) run(e *env, o *opened) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", v.Region, v.State, slots, v.Status.Open, exposed(v.Status), strings.TrimSpace(lag), strings.TrimSpace(heard), v.Status.ApplyLag, since(v.Status.ArbiterMillis))
 	}
 	if err := w.Flush(); err != nil {
+		return err
+	}
+	if err := printAccounts(e, views); err != nil {
 		return err
 	}
 	under, err := c.underWay(e, o, owners)
@@ -249,6 +257,9 @@ func (c *contextFile) waiting(o *opened, views []regionView, lost map[string]int
 		}
 		if why := v.Status.ApplyStuck; why != "" && copies == "" {
 			copies = fmt.Sprintf("lockstep participant list %s  # copies in %s wait for a participant: %s", c.here(), v.Region, cut(why, 500))
+		}
+		if len(v.Blocked) > 0 && v.Forced == 0 {
+			return "lockstep drift run " + c.here()
 		}
 		if n := len(v.Status.Unadopted); n > 0 && v.Forced == 0 { // by force they come when what is known of them is posted
 			return fmt.Sprintf("lockstep drift run %s  # docs/runbooks/handover-stuck.md; %d slots came to %s and their accounts did not yet, payments of these wait", c.here(), n, v.Region)
@@ -435,6 +446,7 @@ func (v *regionView) add(st *server.RegionStatus) {
 	v.Status.Held += st.Held
 	v.Status.ApplyStuck = cmp.Or(v.Status.ApplyStuck, st.ApplyStuck)
 	v.Status.Diverged = append(v.Status.Diverged, st.Diverged...)
+	v.Status.Incomplete = append(v.Status.Incomplete, st.Incomplete...)
 	v.Status.Unadopted = append(v.Status.Unadopted, st.Unadopted...)
 	for n, why := range st.Unpublishable {
 		if v.Status.Unpublishable == nil {

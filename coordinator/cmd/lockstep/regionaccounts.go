@@ -117,7 +117,7 @@ func (m *moveFlags) checkMovedAccounts(e *env, o *opened, r *failover.Run) error
 		byRegion[owners[n].Region] = append(byRegion[owners[n].Region], n)
 	}
 	for region, slots := range byRegion {
-		err = errors.Join(err, m.asker(e, o).awaitAccounts(e.ctx, region, owners, slots, cmp.Or(m.AccountsWait, defaultAccountsWait)), m.checkEndpoints(e, o, region))
+		err = errors.Join(err, m.checkAccounts(e, o, region, owners, slots, cmp.Or(m.AccountsWait, defaultAccountsWait)))
 		pinned, readErr := m.pinnedChecks(e, o, region, owners, slots)
 		err = errors.Join(err, readErr)
 		for _, ck := range pinned {
@@ -130,7 +130,7 @@ func (m *moveFlags) checkMovedAccounts(e *env, o *opened, r *failover.Run) error
 }
 
 // accountChecks are the checks of region verify for the accounts, replicas and participants of one reachable region.
-func (c *regionVerifyCmd) accountChecks(e *env, o *opened, v *regionView, owners *slot.Map) ([]check, error) {
+func (c *regionVerifyCmd) accountChecks(e *env, o *opened, v *regionView, views []regionView, owners *slot.Map) ([]check, error) {
 	var slots []int
 	for n, owner := range owners {
 		if owner.Region == v.Region {
@@ -138,14 +138,13 @@ func (c *regionVerifyCmd) accountChecks(e *env, o *opened, v *regionView, owners
 		}
 	}
 	checks := []check{{Name: "accounts in " + v.Region, OK: true, Text: fmt.Sprintf("adopted in all %d slots", len(slots))}}
-	if err := c.asker(e, o).awaitAccounts(e.ctx, v.Region, owners, slots, verifyAccountsWait); err != nil {
+	if err := c.checkAccounts(e, o, v.Region, owners, slots, verifyAccountsWait); err != nil {
 		checks[0].OK, checks[0].Text = false, err.Error()
 	}
-	if v.Status.ApplyStuck != "" {
+	if problems := incompleteIn(v.Region, views...); len(problems) > 0 {
+		checks = append(checks, check{Name: "replicas in " + v.Region, Text: "incomplete accounts: " + problemsText(problems)})
+	} else if v.Status.ApplyStuck != "" {
 		checks = append(checks, check{Name: "replicas in " + v.Region, Text: v.Status.ApplyStuck})
-	}
-	if err := c.checkEndpoints(e, o, v.Region); err != nil && len(slots) > 0 {
-		checks = append(checks, check{Name: "participants in " + v.Region, Text: err.Error()})
 	}
 	pinned, err := c.pinnedChecks(e, o, v.Region, owners, slots)
 	return append(checks, pinned...), err

@@ -70,6 +70,9 @@ func (c *regionFailoverCmd) run(e *env, o *opened) error {
 		return err
 	}
 	x.print(e.out, c.From, c.To)
+	if err := warnIncomplete(e, sc.to, p.Slots); err != nil {
+		return err
+	}
 	if len(left) > 0 {
 		fmt.Fprintf(e.out, "slots %s were taken for %s by an operation that has ended before they were served: this one goes on with them\n", slotList(left), c.To)
 	}

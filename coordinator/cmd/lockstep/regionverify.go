@@ -30,7 +30,7 @@ func (c *regionVerifyCmd) run(e *env, o *opened) error {
 		if v.Status == nil {
 			continue
 		}
-		accounts, err := c.accountChecks(e, o, &v, owners)
+		accounts, err := c.accountChecks(e, o, &v, views, owners)
 		if err != nil {
 			return err
 		}

@@ -146,6 +146,7 @@ func (w *wallets) handler() http.Handler {
 			http.Error(rw, err.Error(), branch.Status(err))
 		}
 	})
+	mux.HandleFunc("POST /accounts/state", w.serveState)
 	// What lockstep-participants check --state-url asks.
 	mux.HandleFunc("GET /balances", func(rw http.ResponseWriter, r *http.Request) {
 		s, err := w.book.State(r.Context(), w.barrier.DB())

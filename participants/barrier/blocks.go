@@ -1,0 +1,136 @@
+package barrier
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// Block stops the debits of an account whose state is known to be incomplete, so that the rest of its slot can be used.
+type Block struct {
+	Slot int `json:"slot"`
+	// Account is "" if it is unknown. The block then applies to the whole slot.
+	Account string `json:"account"`
+	// BranchKey is the committed branch that the account lacks. The block ends when that branch is applied.
+	// A block without a branch ends with Unblock.
+	BranchKey
+	Cause string `json:"cause"`
+}
+
+// migrateBlocks creates the table of blocks, unless the database user may not. Without it, adoptions fail for the whole slot.
+func migrateBlocks(ctx context.Context, db *sql.DB, d dialect, kind Dialect) error {
+	create := "CREATE TABLE IF NOT EXISTS " + strings.TrimSuffix(d.fence(), "fence") + `blocked (slot int NOT NULL, account varchar(255) NOT NULL,
+		gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, cause text NOT NULL, PRIMARY KEY (slot, account, gid, branch_id))`
+	switch kind {
+	case MySQL:
+		create += " ENGINE = InnoDB DEFAULT CHARSET = utf8mb4 COLLATE = utf8mb4_bin"
+	case PostgreSQL:
+		create = fmt.Sprintf("DO $$ BEGIN PERFORM pg_advisory_xact_lock(%d, -1); %s; END $$", lockClass, create)
+	}
+	err := markerTable(db, d, kind).Migrate(ctx, format.Blocks, func() error {
+		_, err := db.ExecContext(ctx, create)
+		return err
+	})
+	if sqlformat.IsDenied(err) {
+		return nil
+	}
+	return err
+}
+
+// Block stores a block. tx must hold the slot's exclusive lock, as in Fenced and Adopt.
+func (b *Barrier) Block(ctx context.Context, tx *sql.Tx, block Block) error {
+	cause := strings.ReplaceAll(strings.ToValidUTF8(fmt.Sprintf("%.600s", block.Cause), "?"), "\x00", "?")
+	_, err := tx.ExecContext(ctx, b.insertNew("blocked (slot, account, gid, branch_id, cause)", b.tuples(1, 5)), block.Slot, block.Account, block.Gid, block.Branch, cause)
+	return err
+}
+
+// Unblock removes an account's block that has no branch.
+func (b *Barrier) Unblock(ctx context.Context, tx *sql.Tx, account string) error {
+	_, err := tx.ExecContext(ctx, "DELETE FROM "+b.beside("blocked")+" WHERE gid = '' AND account = "+b.dialect.arg(1), account)
+	return err
+}
+
+// Isolate runs one account's part of an adoption. If work fails, Isolate undoes it and blocks the account.
+func (b *Barrier) Isolate(ctx context.Context, tx *sql.Tx, account string, work func() error) error {
+	if err := b.dialect.savepoint(ctx, tx, "SAVEPOINT adoption"); err != nil {
+		return err
+	}
+	if cause := work(); cause != nil {
+		if b.dialect.retryable(cause) {
+			return cause
+		}
+		err := b.dialect.savepoint(ctx, tx, "ROLLBACK TO SAVEPOINT adoption")
+		if err == nil {
+			err = b.Block(ctx, tx, Block{Slot: SlotOf(account), Account: account, Cause: "its adoption was refused: " + cause.Error()})
+		}
+		if err != nil {
+			return errors.Join(cause, err)
+		}
+	}
+	return b.dialect.savepoint(ctx, tx, "RELEASE SAVEPOINT adoption")
+}
+
+// Blocks returns one active block for each blocked account, with only the gid of its branch.
+func (b *Barrier) Blocks(ctx context.Context) ([]Block, error) {
+	blocks, err := scanBlocks(Reading(b.db).QueryContext(ctx, b.blocksQuery("")))
+	return blocks, unlessUnavailable(err)
+}
+
+// BlocksFor is Blocks for the slot of a call's account. Use it in the call's transaction.
+func (b *Barrier) BlocksFor(ctx context.Context, tx *sql.Tx, call *Call) ([]Block, error) {
+	if !call.moved {
+		return nil, nil // Only an adoption creates blocks.
+	}
+	if b.kind == PostgreSQL && !b.hasBlocks.Load() { // A failed statement would abort the transaction.
+		var readable bool
+		err := tx.QueryRowContext(ctx, "SELECT coalesce(has_table_privilege(to_regclass($1), 'SELECT'), false)", b.beside("blocked")).Scan(&readable)
+		if err != nil || !readable {
+			return nil, err
+		}
+		b.hasBlocks.Store(true)
+	}
+	blocks, err := scanBlocks(tx.QueryContext(ctx, b.blocksQuery(" AND slot = "+b.dialect.arg(1)), call.account()))
+	return blocks, unlessUnavailable(err)
+}
+
+// deleteEndedBlocks must run before barrier rows are cleaned, because those rows are what ends a block.
+func (b *Barrier) deleteEndedBlocks(ctx context.Context) error {
+	_, err := b.db.ExecContext(ctx, "DELETE FROM "+b.beside("blocked")+" WHERE "+b.blockEnded())
+	return unlessUnavailable(err)
+}
+
+func (b *Barrier) blockEnded() string {
+	return fmt.Sprintf("EXISTS (SELECT 1 FROM %s r WHERE r.gid = %[2]s.gid AND r.branch_id = %[2]s.branch_id AND r.op = 'confirm')", b.Table(), b.beside("blocked"))
+}
+
+func (b *Barrier) blocksQuery(and string) string {
+	return "SELECT slot, account, min(gid), min(cause) FROM " + b.beside("blocked") + " WHERE NOT " + b.blockEnded() + and + " GROUP BY slot, account ORDER BY account, slot"
+}
+
+func scanBlocks(rows *sql.Rows, failed error) (blocks []Block, err error) {
+	if failed != nil {
+		return nil, failed
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		var block Block
+		if err := rows.Scan(&block.Slot, &block.Account, &block.Gid, &block.Cause); err != nil {
+			return nil, err
+		}
+		blocks = append(blocks, block)
+	}
+	return blocks, rows.Err()
+}
+
+// unlessUnavailable ignores a missing or inaccessible table, in which this program cannot have stored a block.
+func unlessUnavailable(err error) error {
+	if sqlformat.IsMissingTable(err) || sqlformat.IsDenied(err) {
+		return nil
+	}
+	return err
+}

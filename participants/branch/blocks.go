@@ -1,0 +1,120 @@
+package branch
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+)
+
+type adoptionKey struct{}
+
+// Isolate runs one account's part of Movable.Give, with Give's ctx and tx. If work fails, its changes are undone, the
+// account's debits are blocked until a drift repair, and the rest of the slot is adopted. Outside Give it returns work's error.
+func Isolate(ctx context.Context, tx *sql.Tx, account string, work func() error) error {
+	if b, ok := ctx.Value(adoptionKey{}).(*barrier.Barrier); ok {
+		return b.Isolate(ctx, tx, account, work)
+	}
+	return work()
+}
+
+// legsOf returns the accounts of a payload. Without an Effect function it assumes a debit, of account "" if that is unknown too.
+func (p *Participant) legsOf(name string, payload []byte) []Held {
+	if effect := p.effects[name]; effect != nil {
+		if legs, err := effect(payload); err == nil && len(legs) > 0 {
+			return legs
+		}
+	}
+	leg := Held{Debit: true}
+	if named, ok := p.movable.(Named); ok {
+		leg.Account = named.AccountOf(payload)
+	}
+	return []Held{leg}
+}
+
+// checkBlocks defers a try or action that debits a blocked account. A refusal could abort the retry of a committed payment.
+// Credits pass, because the missing effect may be a debit that needs them.
+func (p *Participant) checkBlocks(ctx context.Context, tx *sql.Tx, name string, call *barrier.Call, payload []byte) error {
+	if p.movable == nil || call.Apply || call.Op != barrier.OpTry && call.Op != barrier.OpAction {
+		return nil
+	}
+	blocks, err := p.barrier.BlocksFor(ctx, tx, call)
+	if err != nil || len(blocks) == 0 {
+		return err
+	}
+	for _, leg := range p.legsOf(name, payload) {
+		for _, block := range blocks {
+			if leg.Debit && (leg.Account == block.Account || leg.Account == "" || block.Account == "") {
+				// The cause is omitted: it may quote a FAILURE answer, which DTM's clients would take for this call's result.
+				return fmt.Errorf("%w: account_blocked: account %q is incomplete in this region; see lockstep region status", barrier.ErrOngoing, block.Account)
+			}
+		}
+	}
+	return nil
+}
+
+func (p *Participant) mountBlocks(mux *http.ServeMux) {
+	mux.HandleFunc("GET /lockstep/blocks", func(w http.ResponseWriter, r *http.Request) {
+		blocks, err := p.barrier.Blocks(r.Context())
+		p.answer(w, "blocks", map[string]any{"accounts": blocks}, err)
+	})
+	mux.HandleFunc("GET /lockstep/unusable", func(w http.ResponseWriter, r *http.Request) {
+		list, err := p.unusable(r.Context(), r.URL.Query()["slot"])
+		p.answer(w, "unusable", map[string]any{"accounts": list}, err)
+	})
+	mux.HandleFunc("POST /lockstep/blocks", func(w http.ResponseWriter, r *http.Request) {
+		p.answer(w, "blocks", map[string]bool{"blocked": true}, p.block(w, r))
+	})
+}
+
+// block blocks the accounts of a committed branch that could not be applied.
+func (p *Participant) block(w http.ResponseWriter, r *http.Request) error {
+	var in struct {
+		barrier.SlotEpoch
+		barrier.BranchKey
+		Effect
+		Cause string `json:"cause"`
+	}
+	if err := readJSON(w, r, &in); err != nil {
+		return err
+	}
+	if err := errors.Join(barrier.CheckID("gid", in.Gid, 128), barrier.CheckID("branch", in.Branch, 128)); err != nil {
+		return err
+	}
+	return p.barrier.Fenced(r.Context(), []barrier.SlotEpoch{in.SlotEpoch}, nil, func(ctx context.Context, tx *sql.Tx) error {
+		for _, leg := range p.legsOf(branchOf(in.Path), in.Payload) {
+			if err := p.barrier.Block(ctx, tx, barrier.Block{Slot: in.Slot, Account: leg.Account, BranchKey: in.BranchKey, Cause: in.Cause}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// unusable lists the blocked and damaged accounts, and all accounts of the slots that the caller knows to be unadopted.
+func (p *Participant) unusable(ctx context.Context, unadopted []string) ([]barrier.Block, error) {
+	list, err := p.barrier.Blocks(ctx)
+	books, ok := p.movable.(interface {
+		AccountProblems(context.Context, *sql.DB) (map[string]string, error)
+	})
+	if err != nil || !ok {
+		return list, err
+	}
+	problems, err := books.AccountProblems(ctx, p.barrier.DB())
+	for _, block := range list {
+		delete(problems, block.Account)
+	}
+	for _, id := range slices.Sorted(maps.Keys(problems)) {
+		if n := barrier.SlotOf(id); problems[id] != "" || slices.Contains(unadopted, strconv.Itoa(n)) {
+			list = append(list, barrier.Block{Slot: n, Account: id, Cause: cmp.Or(problems[id], "its slot is not adopted")})
+		}
+	}
+	return list, err
+}

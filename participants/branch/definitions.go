@@ -1,0 +1,128 @@
+package branch
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"net/http"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// This file serves the replication of account definitions. See package lifecycle.
+
+// definitionPage travels unchanged from one region's outbox to another region's participant.
+type definitionPage struct {
+	Version     int                    `json:"version"`
+	Definitions []lifecycle.Definition `json:"definitions"`
+	Next        string                 `json:"next"`
+}
+
+// definitions returns the participant's store, or nil if it has none.
+func (p *Participant) definitions(ctx context.Context) (*lifecycle.Store, error) {
+	owner, ok := p.movable.(interface{ Definitions() *lifecycle.Store })
+	if !ok {
+		return nil, nil
+	}
+	if ok, err := owner.Definitions().Available(ctx, p.barrier.DB()); !ok {
+		return nil, err
+	}
+	return owner.Definitions(), nil
+}
+
+// withDefinitions looks for the table of definitions before a request that may use it inside a transaction.
+func (p *Participant) withDefinitions(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/lockstep/probe" {
+			if _, err := p.definitions(r.Context()); err != nil {
+				p.answer(w, "definitions", nil, err)
+				return
+			}
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+func (p *Participant) mountDefinitions(mux *http.ServeMux) {
+	route := func(pattern string, serve func(*http.Request, *lifecycle.Store) (any, error)) {
+		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+			var out any
+			store, err := p.definitions(r.Context())
+			if store != nil {
+				r.Body = http.MaxBytesReader(w, r.Body, snapshotBytesMax)
+				out, err = serve(r, store)
+			} else if err == nil {
+				http.Error(w, "this participant does not replicate account definitions", http.StatusNotFound)
+				return
+			}
+			p.answer(w, "definitions", out, err)
+		})
+	}
+	route("GET /lockstep/definitions", func(r *http.Request, store *lifecycle.Store) (any, error) {
+		records, err := store.Pending(r.Context(), p.barrier.DB(), r.URL.Query().Get("for"), r.URL.Query().Get("after"))
+		page := definitionPage{Version: format.Definitions.Version}
+		for _, record := range records {
+			if page.Next = record.Account; !record.Damaged {
+				page.Definitions = append(page.Definitions, record.Definition)
+			}
+		}
+		return page, err
+	})
+	route("POST /lockstep/definitions", p.receiveDefinitions)
+	route("POST /lockstep/delivered", func(r *http.Request, store *lifecycle.Store) (any, error) {
+		var in struct {
+			Region    string
+			Peers     []string
+			Delivered []lifecycle.Definition
+		}
+		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
+			return nil, fmt.Errorf("%w: body: %w", barrier.ErrInvalid, err)
+		}
+		if !slices.Contains(in.Peers, in.Region) {
+			return nil, fmt.Errorf("%w: peers must include region %q", barrier.ErrInvalid, in.Region)
+		}
+		return struct{}{}, store.Acknowledge(r.Context(), p.barrier.DB(), in.Region, in.Peers, in.Delivered)
+	})
+}
+
+// receiveDefinitions applies each definition in its own transaction, so that a failure affects only that account.
+func (p *Participant) receiveDefinitions(r *http.Request, store *lifecycle.Store) (any, error) {
+	var page definitionPage
+	err := json.NewDecoder(r.Body).Decode(&page)
+	if err == nil {
+		err = format.Definitions.Check("request", page.Version)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: body: %w", barrier.ErrInvalid, err)
+	}
+	var delivered []lifecycle.Definition
+	failed := map[string]string{}
+	for _, d := range page.Definitions {
+		// The slot's lock keeps its home from moving. A definition is valid in every epoch.
+		at := barrier.SlotEpoch{Slot: barrier.SlotOf(d.Account), Epoch: math.MaxInt64}
+		err := p.barrier.Fenced(r.Context(), []barrier.SlotEpoch{at}, nil, func(ctx context.Context, tx *sql.Tx) error {
+			home, confirmed, err := p.barrier.IsHome(ctx, tx, at.Slot)
+			if err != nil {
+				return err
+			}
+			if home && !confirmed && d.Revision > 1 {
+				return errors.New("no coordinator has confirmed the account's home since this process started")
+			}
+			return store.Receive(ctx, tx, d, home)
+		})
+		if errors.Is(err, barrier.ErrRefused) {
+			p.options.Log.Warn("another region opened this account differently; run lockstep drift run", "account", d.Account, "err", err)
+		} else if err != nil {
+			failed[d.Account] = err.Error()
+			continue
+		}
+		delivered = append(delivered, d)
+	}
+	return map[string]any{"delivered": delivered, "failed": failed}, nil
+}
