@@ -70,6 +70,14 @@ var accounts = []string{"ann", "bob", "cid", "dan", "eve", "fay"}
 
 func newWorld(t *testing.T, kind string, a *arbiter.Arbiter) *world {
 	t.Helper()
+	w := openWorld(t, kind, a)
+	w.pay()
+	return w
+}
+
+// openWorld returns a world with accounts and no payments.
+func openWorld(t *testing.T, kind string, a *arbiter.Arbiter) *world {
+	t.Helper()
 	ctx := t.Context()
 	address := databases[kind](t)
 	w := &world{t: t, arbiter: a, live: map[string]bool{}, maker: sample.Maker{Epoch: epoch}, name: strconv.FormatInt(time.Now().UnixNano(), 36), mux: http.NewServeMux()}
@@ -133,7 +141,6 @@ func newWorld(t *testing.T, kind string, a *arbiter.Arbiter) *world {
 	}
 	w.rec = &reconcile.Reconciler{Ask: w, Regions: []string{"east"}, Owners: owners, Moving: time.Millisecond, Table: registry.NewTable([]registry.Participant{
 		{Name: "wallets", Endpoints: map[string]string{"east": srv.URL}, Can: &registry.Capabilities{Apply: true}}})}
-	w.pay()
 	return w
 }
 

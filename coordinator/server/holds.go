@@ -364,7 +364,7 @@ func (s *Server) noteHolds(now *heard, region string, a *holdsAnswer, fresh map[
 	return nil
 }
 
-// hold makes the calls that hold again; nil when each was answered. A refusal is an answer when everything is applied: the
+// hold makes the calls that hold again; an unanswered one blocks its account (unappliedIn). A refusal is an answer when everything is applied: the
 // transaction has ended, or the copy lacks what the lost region had not told.
 func (s *Server) hold(ctx context.Context, h *holds, owed []*post, patient bool) error {
 	s.call(owed)
@@ -379,9 +379,6 @@ func (s *Server) hold(ctx context.Context, h *holds, owed []*post, patient bool)
 		if refused(p) {
 			p.done = true
 			s.log.Warn("what a transaction holds of an account of the lost region is not held here", "gid", string(p.call.Gid), "branch", string(p.call.Branch), "why", p.said)
-		}
-		if !p.done {
-			return fmt.Errorf("%w: what branch %s of %q holds is not held here: %s", errBehind, p.call.Branch, string(p.call.Gid), p.said)
 		}
 	}
 	return nil

@@ -44,7 +44,10 @@ func (s *Server) unappliedIn(n int) []applier.Failure {
 	p := &s.regions.posts
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, owed := range p.owed[n] {
+	h := &s.regions.holds
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, owed := range slices.Concat(p.owed[n], h.owed[n]) {
 		if !owed.done {
 			failures = append(failures, applier.Failure{Call: owed.call, Cause: owed.said})
 		}

@@ -19,13 +19,15 @@ type Block struct {
 	// BranchKey is the committed branch that the account lacks. The block ends when that branch is applied.
 	// A block without a branch ends with Unblock.
 	BranchKey
+	// Hold means that the account lacks only the branch's hold, so a cancel also ends the block.
+	Hold  bool   `json:"hold,omitempty"`
 	Cause string `json:"cause"`
 }
 
 // migrateBlocks creates the table of blocks, unless the database user may not. Without it, adoptions fail for the whole slot.
 func migrateBlocks(ctx context.Context, db *sql.DB, d dialect, kind Dialect) error {
 	create := "CREATE TABLE IF NOT EXISTS " + strings.TrimSuffix(d.fence(), "fence") + `blocked (slot int NOT NULL, account varchar(255) NOT NULL,
-		gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, cause text NOT NULL, PRIMARY KEY (slot, account, gid, branch_id))`
+		gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, is_hold boolean NOT NULL, cause text NOT NULL, PRIMARY KEY (slot, account, gid, branch_id))`
 	switch kind {
 	case MySQL:
 		create += " ENGINE = InnoDB DEFAULT CHARSET = utf8mb4 COLLATE = utf8mb4_bin"
@@ -45,7 +47,7 @@ func migrateBlocks(ctx context.Context, db *sql.DB, d dialect, kind Dialect) err
 // Block stores a block. tx must hold the slot's exclusive lock, as in Fenced and Adopt.
 func (b *Barrier) Block(ctx context.Context, tx *sql.Tx, block Block) error {
 	cause := strings.ReplaceAll(strings.ToValidUTF8(fmt.Sprintf("%.600s", block.Cause), "?"), "\x00", "?")
-	_, err := tx.ExecContext(ctx, b.insertNew("blocked (slot, account, gid, branch_id, cause)", b.tuples(1, 5)), block.Slot, block.Account, block.Gid, block.Branch, cause)
+	_, err := tx.ExecContext(ctx, b.insertNew("blocked (slot, account, gid, branch_id, is_hold, cause)", b.tuples(1, 6)), block.Slot, block.Account, block.Gid, block.Branch, block.Hold, cause)
 	return err
 }
 
@@ -105,7 +107,7 @@ func (b *Barrier) deleteEndedBlocks(ctx context.Context) error {
 }
 
 func (b *Barrier) blockEnded() string {
-	return fmt.Sprintf("EXISTS (SELECT 1 FROM %s r WHERE r.gid = %[2]s.gid AND r.branch_id = %[2]s.branch_id AND r.op = 'confirm')", b.Table(), b.beside("blocked"))
+	return fmt.Sprintf("EXISTS (SELECT 1 FROM %s r WHERE r.gid = %[2]s.gid AND r.branch_id = %[2]s.branch_id AND (r.op = 'confirm' OR r.op = 'cancel' AND is_hold))", b.Table(), b.beside("blocked"))
 }
 
 func (b *Barrier) blocksQuery(and string) string {

@@ -142,5 +142,8 @@ func (b *Barrier) OpsIn(ctx context.Context, tx *sql.Tx, k BranchKey) (map[strin
 // if it was there.
 func (b *Barrier) RestoreRow(ctx context.Context, tx *sql.Tx, k BranchKey, op string) (bool, error) {
 	fresh, err := b.insertRows(ctx, tx, -1, []Row{{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: op, BarrierID: "01", Reason: op}})
+	if err == nil && op == OpCancel { // Without its tombstone, a late try would run.
+		_, err = b.insertRows(ctx, tx, -1, []Row{{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: OpTry, BarrierID: "01", Reason: op}})
+	}
 	return len(fresh) > 0, err
 }

@@ -80,6 +80,7 @@ func (p *Participant) block(w http.ResponseWriter, r *http.Request) error {
 		barrier.SlotEpoch
 		barrier.BranchKey
 		Effect
+		Hold  bool   `json:"hold"`
 		Cause string `json:"cause"`
 	}
 	if err := readJSON(w, r, &in); err != nil {
@@ -90,7 +91,7 @@ func (p *Participant) block(w http.ResponseWriter, r *http.Request) error {
 	}
 	return p.barrier.Fenced(r.Context(), []barrier.SlotEpoch{in.SlotEpoch}, nil, func(ctx context.Context, tx *sql.Tx) error {
 		for _, leg := range p.legsOf(branchOf(in.Path), in.Payload) {
-			if err := p.barrier.Block(ctx, tx, barrier.Block{Slot: in.Slot, Account: leg.Account, BranchKey: in.BranchKey, Cause: in.Cause}); err != nil {
+			if err := p.barrier.Block(ctx, tx, barrier.Block{Slot: in.Slot, Account: leg.Account, BranchKey: in.BranchKey, Hold: in.Hold, Cause: in.Cause}); err != nil {
 				return err
 			}
 		}

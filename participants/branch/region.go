@@ -64,7 +64,7 @@ const snapshotBytesMax = 256 << 20
 
 // RegionPaths are what RegionHandler serves.
 var RegionPaths = []string{
-	"/lockstep/definitions", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable",
+	"/lockstep/definitions", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair",
 	"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
 	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
 	"/lockstep/restore", "/lockstep/holds"}
@@ -104,6 +104,7 @@ func (p *Participant) RegionHandler() http.Handler {
 	mux.HandleFunc("GET /lockstep/released", p.serveReleased)
 	mux.HandleFunc("POST /lockstep/adopt", p.serveAdopt)
 	p.mountDefinitions(mux)
+	p.mountAudit(mux)
 	p.mountBlocks(mux)
 	p.mountInspection(mux)
 	p.mountEffects(mux)

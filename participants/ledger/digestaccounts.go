@@ -32,6 +32,7 @@ type accountDigest struct {
 	stored, want     wallet
 	rows             int
 	counters, posted [2]int64 // debits and credits
+	unheld           [2]int64 // pending debits and credits beyond the open holds
 }
 
 type accountDigests map[string]*accountDigest
@@ -65,11 +66,11 @@ func (s Slots) readAccounts(ctx context.Context, tx *sql.Tx) (accountDigests, er
 		depositID = "concat('" + depositPrefix + "', a.id)"
 	}
 	err := each(ctx, tx, s.q(`SELECT id, shard, currency, mode, shards, overdraft = 'any', coalesce(max_credit, 0), coalesce(max_debit, 0), state, global_only <> 0,
-		debits_posted, credits_posted, (SELECT coalesce(sum(t.amount), 0) FROM {p}transfer t WHERE t.id = `+depositID+`) FROM {p}account a ORDER BY id, shard`), nil, func(rows *sql.Rows) error {
+		debits_posted, credits_posted, debits_pending, credits_pending, (SELECT coalesce(sum(t.amount), 0) FROM {p}transfer t WHERE t.id = `+depositID+`) FROM {p}account a ORDER BY id, shard`), nil, func(rows *sql.Rows) error {
 		var w wallet
 		var shard int
-		var debits, credits int64
-		err := rows.Scan(&w.ID, &shard, &w.Currency, &w.Mode, &w.Shards, &w.Overdraft, &w.MaxCredit, &w.MaxDebit, &w.State, &w.GlobalOnly, &debits, &credits, &w.Deposit)
+		var debits, credits, heldDebits, heldCredits int64
+		err := rows.Scan(&w.ID, &shard, &w.Currency, &w.Mode, &w.Shards, &w.Overdraft, &w.MaxCredit, &w.MaxDebit, &w.State, &w.GlobalOnly, &debits, &credits, &heldDebits, &heldCredits, &w.Deposit)
 		d := all.of(w.ID)
 		if d.rows == 0 {
 			d.stored = w
@@ -78,6 +79,7 @@ func (s Slots) readAccounts(ctx context.Context, tx *sql.Tx) (accountDigests, er
 			d.Problem = "its rows in the account table contradict each other"
 		}
 		d.rows++
+		d.unheld = [2]int64{d.unheld[0] + heldDebits, d.unheld[1] + heldCredits}
 		d.counters = [2]int64{d.counters[0] + debits, d.counters[1] + credits}
 		return err
 	})

@@ -51,7 +51,7 @@ func (s Slots) Foresee(ctx context.Context, tx *sql.Tx, raw json.RawMessage) (js
 	var order MendOrder
 	err := json.Unmarshal(raw, &order)
 	switch {
-	case err != nil, mutant.On(mutant.RepairNotIdempotent):
+	case err != nil, isReplicaRepair(order.Do), mutant.On(mutant.RepairNotIdempotent):
 		return raw, nil //nolint:nilerr // Mend says it
 	case order.Do == MendCounters:
 		order.Now, err = s.fault(ctx, tx, order.Account)
@@ -75,7 +75,11 @@ func (s Slots) Mend(ctx context.Context, tx *sql.Tx, raw json.RawMessage) (out j
 		return nil, fmt.Errorf("%w: the fault: %w", barrier.ErrInvalid, err)
 	}
 	err = s.alone(ctx, tx, func() error {
-		out, err = s.mend(ctx, tx, order)
+		if isReplicaRepair(order.Do) {
+			out, err = s.repairReplica(ctx, tx, raw)
+		} else {
+			out, err = s.mend(ctx, tx, order)
+		}
 		return err
 	})
 	return out, err
@@ -101,6 +105,9 @@ func (s Slots) mend(ctx context.Context, tx *sql.Tx, order MendOrder) (json.RawM
 // barrier.ErrRefused says why another is not. What was and what is stands in the answer. now is nil where nobody has looked yet.
 func (s Slots) mendCounters(ctx context.Context, tx *sql.Tx, want AccountFault, now *AccountFault) (json.RawMessage, error) {
 	a, err := s.definition(ctx, tx, want.Account)
+	if errors.Is(err, sql.ErrNoRows) {
+		return nil, fmt.Errorf("%w: account %q has no row, so its counters cannot be set", barrier.ErrRefused, want.Account)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: account %q: %w", barrier.ErrInvalid, want.Account, err)
 	}

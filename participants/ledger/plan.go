@@ -225,6 +225,7 @@ func (b *planner) account(ctx context.Context, id, field, currency string) (meta
 	case m.mode == clearing:
 		return m, &Refusal{Reason: AccountInternal, Field: field, Account: id}
 	case m.currency != currency:
+		b.l.forget(id) // Another process may have repaired the account.
 		return m, &Refusal{Reason: WrongCurrency, Field: "currency", Account: id, Detail: fmt.Sprintf("it is in %s, not %s", m.currency, currency)}
 	}
 	return m, nil

@@ -5,8 +5,8 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
@@ -46,7 +46,7 @@ func (s Slots) adoptDefinition(ctx context.Context, tx *sql.Tx, a movedAccount) 
 	return s.definitions.Put(ctx, tx, w.at(max(a.Definition.Revision, 1)), false)
 }
 
-// redefine replaces an account's rows and opening deposit, and recomputes its counters from its transfers.
+// redefine replaces an account's rows and opening deposit, and recomputes its counters from its entries and holds.
 func (s Slots) redefine(ctx context.Context, tx *sql.Tx, w wallet) error {
 	defer s.forget(w.ID)
 	if err := s.lockAccount(ctx, tx, w.ID); err != nil {
@@ -59,6 +59,9 @@ func (s Slots) redefine(ctx context.Context, tx *sql.Tx, w wallet) error {
 		if err := s.replaceDeposit(ctx, tx, w); err != nil {
 			return err
 		}
+	}
+	if err := s.requireSoundEntries(ctx, tx, w.ID); err != nil {
+		return err
 	}
 	// sums are the pending and posted debits, then credits, of the first row that has counters.
 	var sums [4]int64
@@ -87,54 +90,61 @@ func (s Slots) redefine(ctx context.Context, tx *sql.Tx, w wallet) error {
 	return err
 }
 
+// requireSoundEntries refuses to derive a wallet's counters from entries that their transfers do not prove.
+func (s Slots) requireSoundEntries(ctx context.Context, tx *sql.Tx, id string) error {
+	if strings.HasPrefix(id, housePrefix) {
+		return nil // Its counters limit nothing, and a later scan corrects them.
+	}
+	f, err := s.fault(ctx, tx, id)
+	if err != nil {
+		return err
+	}
+	damaged := f.EntriesDiffer
+	err = s.eachAltered(ctx, tx, " AND id IN (SELECT transfer_id FROM {p}entry WHERE account = ?)", []any{id}, func(t *digested) { damaged = append(damaged, t.ID) })
+	if err == nil && len(damaged) > 0 {
+		err = fmt.Errorf("%w: transfer %s of account %q is damaged; repair it first", barrier.ErrRefused, damaged[0], id)
+	}
+	return err
+}
+
 // replaceDeposit rewrites a wallet's opening deposit if it differs, and adjusts the house account that funded it.
 func (s Slots) replaceDeposit(ctx context.Context, tx *sql.Tx, w wallet) error {
 	want := w.deposit()
-	old, _, err := s.transfer(ctx, tx, want.ID)
-	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+	old, err := s.readTransfer(ctx, tx, want.ID)
+	if err != nil || old.intact() && slices.Equal(old.legs(), want.Legs) {
 		return err
-	}
-	if slices.Equal(old.Legs, want.Legs) {
-		return nil
 	}
 	sides, err := s.sidesOf(ctx, tx, want.ID)
 	if err != nil {
 		return err
 	}
-	funding := map[string]int64{outside + w.Currency: w.Deposit}
+	var rows []transferRow
+	if us, _ := s.time(); w.Deposit > 0 {
+		rows = []transferRow{{ID: want.ID, Legs: 1, Kind: kindTransfer, State: "posted", Digest: want.digest(kindTransfer), Leg: want.Legs[0],
+			DebitShard: insertOnly, CreditShard: min(w.rows(), 1), Total: w.Deposit, Micros: us}}
+	}
+	if err := s.replaceTransfer(ctx, tx, want.ID, rows); err != nil {
+		return err
+	}
+	funding := []string{outside + w.Currency}
+	if len(sides) == 0 && len(old.rows) == 0 { // A new account does not justify reading every other deposit.
+		house, err := s.definition(ctx, tx, funding[0])
+		if err == nil {
+			_, err = tx.ExecContext(ctx, s.generic.settleMove, 0, 0, w.Deposit, 0, house.ID, house.rows())
+		}
+		return err
+	}
 	for _, side := range sides {
-		if side.Debit {
-			funding[side.Account] -= side.Minor
+		if _, ok := houseAccount(side.Account, "", 0); ok && side.Account != funding[0] {
+			funding = append(funding, side.Account)
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(funding)) {
-		if err := s.adjustDebits(ctx, tx, id, funding[id]); err != nil {
+	for _, id := range funding {
+		if _, err := s.rewriteAccount(ctx, tx, id); err != nil {
 			return err
 		}
 	}
-	if w.Deposit == 0 {
-		return s.replaceTransfer(ctx, tx, want.ID, nil)
-	}
-	row := transferRow{ID: want.ID, Legs: 1, Kind: kindTransfer, State: "posted", Digest: want.digest(kindTransfer), Leg: want.Legs[0], DebitShard: insertOnly, Total: w.Deposit}
-	row.CreditShard = min(w.rows(), 1)
-	row.Micros, _ = s.time()
-	return s.replaceTransfer(ctx, tx, want.ID, []transferRow{row})
-}
-
-// adjustDebits changes the posted debits of a house account, after posting its buffer.
-func (s Slots) adjustDebits(ctx context.Context, tx *sql.Tx, id string, by int64) error {
-	if by == 0 {
-		return nil
-	}
-	a, err := s.definition(ctx, tx, id)
-	for more := a.Mode == Buffered; more && err == nil; {
-		more, err = s.writer.fold(ctx, tx, id)
-	}
-	if err != nil {
-		return fmt.Errorf("account %q: %w", id, err)
-	}
-	_, err = tx.ExecContext(ctx, s.q("UPDATE {p}account SET debits_posted = debits_posted + ? WHERE id = ? AND shard = ?"), by, id, a.rows())
-	return err
+	return nil
 }
 
 // transferRow is one row of the transfer table.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -22,8 +23,12 @@ func (p *Place) blockIncomplete(ctx context.Context, part *registry.Participant,
 			continue
 		}
 		cause := fmt.Sprintf("branch %s of %s is committed but not applied: %s", f.Call.Branch, f.Call.Gid, f.Cause)
+		hold := f.Call.OpWord == applier.HoldWord
+		if hold {
+			cause = fmt.Sprintf("the hold of branch %s of %s could not be recreated: %s", f.Call.Branch, f.Call.Gid, f.Cause)
+		}
 		raw, err := p.post(ctx, part.Endpoints[p.cfg.Self], "/lockstep/blocks", map[string]any{
-			"slot": m.Slot, "epoch": m.Owner.Epoch, "gid": f.Call.Gid, "branch": f.Call.Branch, "path": path, "payload": f.Call.Payload, "cause": cause,
+			"slot": m.Slot, "epoch": m.Owner.Epoch, "gid": f.Call.Gid, "branch": f.Call.Branch, "path": path, "payload": f.Call.Payload, "hold": hold, "cause": cause,
 		})
 		var answer struct{ Blocked bool }
 		if err == nil && (json.Unmarshal(raw, &answer) != nil || !answer.Blocked) {

@@ -25,7 +25,7 @@ type asked struct {
 
 // tier3 compares a region's decisions with what its participants have: barrier rows, books, and the books in themselves.
 func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from, to int64, how pass) {
-	parts := r.participants(region)
+	parts := r.inspectable(region)
 	if len(parts) == 0 {
 		return
 	}
@@ -46,7 +46,7 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 		from = page.Next
 	}
 	rep.setBack()
-	for name, endpoint := range parts {
+	for name, endpoint := range r.participants(region) {
 		if !r.answers(ctx, rep, region, name, endpoint) {
 			continue
 		}

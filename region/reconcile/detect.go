@@ -32,6 +32,10 @@ type Reconciler struct {
 	Regions []string
 	Table   *registry.Table
 	Owners  *slot.Map
+	// ReadOwners returns the current owners, for the comparison of fence rows. If it is nil, Owners is used.
+	ReadOwners func(context.Context) (*slot.Map, error)
+	// Excluded names the participants that are not compared.
+	Excluded []string
 	// StaleAfter is how long an event may be on its way to another region before that is a finding; 0 for ever.
 	StaleAfter time.Duration
 	// Moving is how long the records of a slot that moves may be in no region's store: the old owner has removed them, and the new one
@@ -108,6 +112,8 @@ type Report struct {
 	Skipped []string `json:"skipped,omitempty"`
 	// Unread says whose books cannot be read at all, and why: no look judges them.
 	Unread []string `json:"unread,omitempty"`
+	// Partial names the participants that were excluded, or compared only in part.
+	Partial []string `json:"partial,omitempty"`
 	// LeftOut are regions that were not asked, as the operator said; PassedOver says which times nobody looks at any more, and why.
 	LeftOut    []string `json:"left_out,omitempty"`
 	PassedOver []string `json:"passed_over,omitempty"`
@@ -153,6 +159,9 @@ func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass) (*Rep
 	}
 	if how.first() { // it is of no window
 		r.forgotten(ctx, rep)
+	}
+	if how == onDemand {
+		r.compareStates(ctx, rep, from)
 	}
 	rep.doubtful()
 	rep.distinct()
@@ -444,7 +453,7 @@ func (f *Finding) restoredFrom(row RowAnswer, region string) error {
 func (r *Reconciler) participants(region string) map[string]string {
 	out := map[string]string{}
 	for _, p := range r.Table.All() {
-		if e := p.Endpoints[region]; p.Can != nil && p.Can.Apply && strings.HasPrefix(e, "http") {
+		if e := p.Endpoints[region]; p.Can != nil && p.Can.Apply && strings.HasPrefix(e, "http") && !slices.Contains(r.Excluded, p.Name) {
 			out[p.Name] = strings.TrimSuffix(e, "/")
 		}
 	}
@@ -457,10 +466,14 @@ func (r *Reconciler) unread(rep *Report, region string) {
 		why := ""
 		switch e := p.Endpoints[region]; {
 		case e == "":
+		case slices.Contains(r.Excluded, p.Name):
+			rep.partial("participant %s: excluded by the operator", p.Name)
+		case barrierOnly(&p, region):
+			rep.partial("participant %s: it is %s, so only its barrier rows were compared with TCC decisions", p.Name, p.Placement)
 		case p.Can == nil:
 			why = "it was never probed (lockstep participant probe)"
 		case !p.Can.Apply:
-			why = "it does not speak the reconciler's questions (it has no apply)"
+			why = "it has no apply, and is not a shared or pinned participant that serves /lockstep/inspect"
 		case !strings.HasPrefix(e, "http"):
 			why = "its endpoint is gRPC, and the reconciler asks over HTTP"
 		}

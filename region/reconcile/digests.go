@@ -34,6 +34,8 @@ func (d *accountDigest) trusted() bool { return d != nil && !d.Unrecorded && !d.
 type accountRepair struct {
 	Do      string `json:"do"`
 	Account string `json:"account"`
+	// Transfer limits the repair to one transfer of a ledger.
+	Transfer string `json:"transfer,omitempty"`
 	// From is the region to import from. Source is its export, which is fetched at the time of the repair.
 	From   string          `json:"from,omitempty"`
 	Source json.RawMessage `json:"source,omitempty"`
@@ -172,7 +174,19 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 // mendAccount sends a finding's repair to its participant. For an import it first fetches the source's current record.
 func (r *Reconciler) mendAccount(ctx context.Context, f *Finding) (string, error) {
 	var order accountRepair
-	if json.Unmarshal(f.Evidence, &order) != nil || order.Do != "import" {
+	if err := json.Unmarshal(f.Evidence, &order); err != nil {
+		return "", fmt.Errorf("the finding's evidence: %w", err)
+	}
+	switch order.Do {
+	case "import":
+	case "unblock":
+		if err := r.restoreReleasedHolds(ctx, f); err != nil {
+			return "", err
+		}
+		fallthrough
+	case "fence", "track":
+		return r.atParticipant(ctx, f, "/lockstep/repair")
+	default:
 		return r.atParticipant(ctx, f, "/lockstep/mend")
 	}
 	send := func(region string, request accountRepair) (_ string, err error) {
@@ -183,7 +197,7 @@ func (r *Reconciler) mendAccount(ctx context.Context, f *Finding) (string, error
 		}
 		return r.atParticipant(ctx, &at, "/lockstep/mend")
 	}
-	source, err := send(order.From, accountRepair{Do: "export", Account: order.Account})
+	source, err := send(order.From, accountRepair{Do: "export", Account: order.Account, Transfer: order.Transfer})
 	if err != nil {
 		return "", fmt.Errorf("read account %s in %s: %w", order.Account, order.From, err)
 	}

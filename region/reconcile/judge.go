@@ -94,6 +94,9 @@ func (c *case3) holds() bool {
 // judge compares a decision with what a participant has of one of its branches.
 func (r *Reconciler) judge(region, name string, a *asked, in *inspected, want *effects) *Finding {
 	n := r.Table.AccountSlot(a.b.URL, a.b.Account, a.b.Payload, a.tx.Slot)
+	if p := r.Table.Named(name); p != nil && barrierOnly(p, region) {
+		return r.judgeBarrier(region, p, n, a, in)
+	}
 	c := &case3{asked: a, in: in, want: want, home: r.Owners[n].Region == "" || r.Owners[n].Region == region}
 	_, c.confirmed = in.Ops["confirm"]
 	_, c.cancelled = in.Ops["cancel"]

@@ -42,7 +42,7 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	switch f.Class {
 	case AmountAltered, Compensating, PhantomEntry, CancelTwice:
 		faulty, checked := r.looked.faulty[at]
-		return checked && f.FoundMillis < r.looked.begun && f.Account != "" && !faulty[f.Account]
+		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()]
 	case PhantomHold, TxMissing:
 		return f.Participant == "" && r.recordsAgree(ctx, f)
 	case LostConfirm, LostCancel, ConfirmTwice, BothApplied, LegAltered, WrongAccount, RowMissing, EffectMissing, NeverTried, AppliedTwice, UnitSwapped, StatusFlipped, SetBack:
@@ -89,7 +89,7 @@ func (r *Reconciler) recordsAgree(ctx context.Context, f *Finding) bool {
 
 // branchIsRight judges a branch anew, as a look at its time would.
 func (r *Reconciler) branchIsRight(ctx context.Context, f *Finding) bool {
-	endpoint := r.participants(f.Region)[f.Participant]
+	endpoint := r.inspectable(f.Region)[f.Participant]
 	var row RowAnswer
 	if err := r.get(ctx, &Report{}, f.Region, "/v1/drift/row?gid="+escape(f.Gid), &row); endpoint == "" || err != nil || row.Row == nil || row.Row.Finish.Seq == 0 {
 		return false
@@ -109,6 +109,10 @@ func (r *Reconciler) branchIsRight(ctx context.Context, f *Finding) bool {
 		}
 		part := []asked{{tx, b, rest}}
 		in, want, err := r.facts(ctx, &Report{}, endpoint, part)
+		if err == nil && barrierOnly(p, f.Region) {
+			n := r.Table.AccountSlot(b.URL, b.Account, b.Payload, tx.Slot)
+			return len(in[0].Ops) > 0 && r.judgeBarrier(p.DataRegion(n, r.Owners[n], r.name), p, n, &part[0], &in[0]) == nil
+		}
 		if err != nil || !proves(f, tx, &in[0], &want[0]) || r.judge(f.Region, f.Participant, &part[0], &in[0], &want[0]) != nil {
 			return false
 		}

@@ -23,7 +23,7 @@ const (
 // limits are how long a participant may take for what grows with its book: to add up an account of the house is to read every payment. All
 // others have the client's own.
 var limits = map[string]time.Duration{"/lockstep/check": 30 * time.Minute, "/lockstep/unposted": 30 * time.Minute, "/lockstep/unheld": 30 * time.Minute, "/lockstep/holds": 3 * time.Minute,
-	"/lockstep/mend": 30 * time.Minute, "/lockstep/restore": 30 * time.Minute}
+	"/lockstep/audit": 30 * time.Minute, "/lockstep/mend": 30 * time.Minute, "/lockstep/restore": 30 * time.Minute}
 
 // client asks a participant, for as long as the question may take.
 func (r *Reconciler) client(path string) *http.Client {
@@ -90,10 +90,12 @@ func (w *Watch) begin(ctx context.Context, at place, c *bookCheck) {
 		if rec.answers(ctx, c.rep, at.region, at.participant, endpoint) {
 			if err := rec.check(ctx, c.rep, at.region, at.participant, endpoint); err != nil {
 				c.rep.skip("books of %s in %s: %v", at.participant, at.region, err)
+			} else {
+				rec.compareState(ctx, c.rep, at.participant, []string{at.region}, c.rep.horizon-watchedWindow.Milliseconds())
 			}
 		}
 		c.rep.distinct()
-		c.took = time.Since(now)
+		c.took = time.Since(now) - c.rep.waited
 	}()
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 type driftCmd struct {
@@ -42,6 +43,8 @@ type driftFlags struct {
 	StaleAfter time.Duration `help:"What is on its way to another region for longer is a finding; 0 never." default:"10m"`
 	Without    []string      `help:"Regions that are lost for good: they are left out, and the others are compared. Audited." placeholder:"REGION"`
 	Reason     string        `help:"With --without (and --from): why, for the audit." placeholder:"TEXT"`
+
+	ExcludeParticipant []string `help:"Do not compare these participants. Use it for those that expose no barrier rows, which otherwise fail drift verify." placeholder:"NAME"`
 }
 
 // Validate is kong's.
@@ -58,7 +61,12 @@ func (c *driftFlags) looker(e *env, o *opened) (*reconcile.Reconciler, error) {
 	if err != nil {
 		return nil, err
 	}
-	r.StaleAfter = c.StaleAfter
+	r.StaleAfter, r.Excluded = c.StaleAfter, c.ExcludeParticipant
+	for _, name := range r.Excluded {
+		if r.Table.Named(name) == nil {
+			return nil, usageError{fmt.Errorf("--exclude-participant: %q is not registered", name)}
+		}
+	}
 	if len(c.Without) > 0 {
 		if err := r.LeaveOut(c.Without...); err != nil {
 			return nil, usageError{fmt.Errorf("--without: %w", err)}
@@ -107,7 +115,12 @@ func (c *contextFile) reconciler(e *env, o *opened) (*reconcile.Reconciler, erro
 	over := func(ctx context.Context, text, id string) error {
 		return con.Audit(ctx, "drift over", text, id, time.Now())
 	}
-	return &reconcile.Reconciler{Ask: a, HTTP: o.participants(30 * time.Second), Regions: dep.Regions, Table: table, Owners: owners, Audit: over}, nil
+	readOwners := func(ctx context.Context) (*slot.Map, error) {
+		ctx, cancel := c.within(ctx)
+		defer cancel()
+		return o.arbiter.Owners(ctx)
+	}
+	return &reconcile.Reconciler{ReadOwners: readOwners, Ask: a, HTTP: o.participants(30 * time.Second), Regions: dep.Regions, Table: table, Owners: owners, Audit: over}, nil
 }
 
 // look detects and writes down what it found.
@@ -178,6 +191,9 @@ func (c *findingFlags) summary(e *env, rep *reconcile.Report) {
 	}
 	for _, s := range rep.PassedOver {
 		fmt.Fprintln(w, "PASSED OVER:", shown(s))
+	}
+	for _, s := range rep.Partial {
+		fmt.Fprintln(w, "LIMITED:", shown(s))
 	}
 	for _, s := range rep.Unread {
 		fmt.Fprintln(w, "NOT READABLE:", shown(s))
@@ -372,7 +388,7 @@ func (c *driftVerifyCmd) verdict(standing []reconcile.Finding, rep *reconcile.Re
 		}))
 	}
 	if len(rep.Unread) > 0 {
-		say("lockstep participant list", "nobody knows whether these are right: %s", some(rep.Unread, func(s string) string { return s }))
+		say("lockstep participant list", "nobody knows whether these are right: %s. To verify the rest, pass --exclude-participant NAME", some(rep.Unread, func(s string) string { return s }))
 	}
 	if len(rep.Skipped) > 0 {
 		say("lockstep region status", "not everything was compared: %s", some(rep.Skipped, func(s string) string { return s }))

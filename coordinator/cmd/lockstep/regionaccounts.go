@@ -137,12 +137,12 @@ func (c *regionVerifyCmd) accountChecks(e *env, o *opened, v *regionView, views 
 			slots = append(slots, n)
 		}
 	}
-	checks := []check{{Name: "accounts in " + v.Region, OK: true, Text: fmt.Sprintf("adopted in all %d slots", len(slots))}}
+	checks := []check{{Name: "accounts in " + v.Region, OK: true, multiline: true, Text: fmt.Sprintf("adopted in all %d slots", len(slots))}}
 	if err := c.checkAccounts(e, o, v.Region, owners, slots, verifyAccountsWait); err != nil {
 		checks[0].OK, checks[0].Text = false, err.Error()
 	}
 	if problems := incompleteIn(v.Region, views...); len(problems) > 0 {
-		checks = append(checks, check{Name: "replicas in " + v.Region, Text: "incomplete accounts: " + problemsText(problems)})
+		checks = append(checks, check{Name: "replicas in " + v.Region, multiline: true, Text: "incomplete accounts: " + problemsText(problems)})
 	} else if v.Status.ApplyStuck != "" {
 		checks = append(checks, check{Name: "replicas in " + v.Region, Text: v.Status.ApplyStuck})
 	}

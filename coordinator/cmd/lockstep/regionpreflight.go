@@ -19,6 +19,9 @@ import (
 
 // check is one preflight check. One that fails and was waived is not OK and stops nothing.
 type check struct {
+	// multiline means that Text is a list, whose lines are escaped and shortened separately.
+	multiline bool
+
 	Name   string `json:"name"`
 	OK     bool   `json:"ok"`
 	Waived bool   `json:"waived,omitempty"`
@@ -195,7 +198,14 @@ func printChecks(e *env, checks []check) (ok bool) {
 		case !c.OK:
 			word, ok = "FAIL", false
 		}
-		fmt.Fprintf(e.out, "%s %s: %s\n", word, shown(c.Name), shown(cut(c.Text, 600)))
+		lines := []string{c.Text}
+		if c.multiline {
+			lines = strings.Split(c.Text, "\n")
+		}
+		for i, line := range lines {
+			lines[i] = shown(cut(strings.TrimSpace(line), 600))
+		}
+		fmt.Fprintf(e.out, "%s %s: %s\n", word, shown(c.Name), strings.Join(lines, "\n     "))
 	}
 	return ok
 }

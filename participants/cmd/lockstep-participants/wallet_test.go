@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -264,7 +265,7 @@ func TestWalletsStayEqualInTwoRegionsWhateverMoves(t *testing.T) {
 	}
 }
 
-func TestAnAdoptionThatDoesNotAddUpIsRefusedAndSaysWhich(t *testing.T) {
+func TestAnAdoptionThatDoesNotAddUpBlocksTheAccount(t *testing.T) {
 	east, west := newPlace(t, "east"), newPlace(t, "west")
 	n := slot.Of("ann")
 	for i, p := range []*place{east, west} {
@@ -276,8 +277,11 @@ func TestAnAdoptionThatDoesNotAddUpIsRefusedAndSaysWhich(t *testing.T) {
 	}
 	east.must("POST", "/lockstep/release", []barrier.Home{{Slot: n, Epoch: 200}})
 	raw := east.must("GET", fmt.Sprintf("/lockstep/released?slot=%d&epoch=200", n), nil)
-	status, text := west.do("POST", fmt.Sprintf("/lockstep/adopt?slot=%d&epoch=202", n), raw)
-	if status == http.StatusOK || !bytes.Contains(text, []byte("ann")) || !bytes.Contains(text, []byte("drift")) {
+	if status, text := west.do("POST", fmt.Sprintf("/lockstep/adopt?slot=%d&epoch=202", n), raw); status != http.StatusOK {
+		t.Fatalf("%d %s", status, text)
+	}
+	status, text := west.do("GET", "/lockstep/blocks", nil)
+	if status != http.StatusOK || !bytes.Contains(text, []byte("ann")) || !bytes.Contains(text, []byte("drift")) {
 		t.Fatalf("%d %s", status, text)
 	}
 	if status, _ := west.do("GET", fmt.Sprintf("/lockstep/released?slot=%d&epoch=300", n), nil); status != http.StatusNotFound {

@@ -1,0 +1,107 @@
+package barrier
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// This file exposes the barrier's own tables to drift detection.
+
+// FenceState is a complete fence row.
+type FenceState struct {
+	Slot        int    `json:"slot"`
+	Epoch       int64  `json:"epoch"`
+	HomeEpoch   int64  `json:"home_epoch,omitempty"`
+	Replica     bool   `json:"replica,omitempty"`
+	FloorMillis int64  `json:"floor,omitempty"`
+	Policy      Policy `json:"policy,omitzero"`
+}
+
+// Audit describes the barrier's tables.
+type Audit struct {
+	Fences []FenceState `json:"fences"`
+	// Malformed branches have a row that no call writes.
+	Malformed []BranchKey `json:"malformed,omitempty"`
+	// Unassigned branches are recent and belong to no account's slot.
+	Unassigned []BranchKey `json:"unassigned,omitempty"`
+}
+
+// Audit reads all fence rows, and up to 1,000 suspicious TCC branches of each kind. Rows written after since are recent.
+func (b *Barrier) Audit(ctx context.Context, since time.Time) (out Audit, err error) {
+	reader := &Barrier{db: Reading(b.db)}
+	err = reader.each(ctx, "SELECT slot, epoch, home_epoch, copied, floor_ms, risk, cap, risk_epoch FROM "+b.dialect.fence(), nil, func(rows *sql.Rows) error {
+		var f FenceState
+		err := rows.Scan(&f.Slot, &f.Epoch, &f.HomeEpoch, &f.Replica, &f.FloorMillis, &f.Policy.Risk, &f.Policy.Cap, &f.Policy.Since)
+		out.Fences = append(out.Fences, f)
+		return err
+	})
+	branches := func(where string, args ...any) (keys []BranchKey) {
+		query := "SELECT DISTINCT gid, branch_id FROM " + b.Table() + " r WHERE op IN ('try', 'confirm', 'cancel') AND " + where + " ORDER BY gid, branch_id LIMIT 1000"
+		err = errors.Join(err, reader.each(ctx, query, args, func(rows *sql.Rows) error {
+			var k BranchKey
+			err := rows.Scan(&k.Gid, &k.Branch)
+			keys = append(keys, k)
+			return err
+		}))
+		return keys
+	}
+	out.Malformed = branches("(trans_type NOT IN ('tcc', 'workflow') OR reason <> op AND NOT (op = 'try' AND reason IN ('cancel', 'fence')) OR op = 'cancel' AND NOT EXISTS (SELECT 1 FROM "+
+		b.Table()+" t WHERE t.gid = r.gid AND t.branch_id = r.branch_id AND t.barrier_id = r.barrier_id AND t.op = 'try') AND create_time >= "+b.dialect.arg(1)+")", b.dialect.timeArg(since))
+	out.Unassigned = branches("reason IN ('try', 'confirm') AND create_time >= "+b.dialect.arg(1)+" AND NOT EXISTS (SELECT 1 FROM "+b.beside("touched")+
+		" t WHERE t.gid = r.gid AND t.branch_id = r.branch_id)", b.dialect.timeArg(since))
+	return out, err
+}
+
+// RepairFence corrects a fence row that is missing or still has was's epochs and role. It never lowers the epoch, and keeps the floor.
+func (b *Barrier) RepairFence(ctx context.Context, was, want FenceState) error {
+	at := []SlotEpoch{{Slot: want.Slot, Epoch: want.Epoch}}
+	if err := checkSlots(at); err != nil {
+		return err
+	}
+	if was.Epoch == 0 {
+		was = FenceState{Epoch: want.Epoch, Replica: true}
+		if _, err := b.db.ExecContext(ctx, b.insertNew("fence (slot, epoch, copied)", b.tuples(1, 3)), want.Slot, want.Epoch, true); err != nil {
+			return err
+		}
+	}
+	return b.Fenced(ctx, at, nil, func(ctx context.Context, tx *sql.Tx) error {
+		a := b.dialect.arg
+		var now FenceState
+		if err := tx.QueryRowContext(ctx, "SELECT home_epoch, copied FROM "+b.dialect.fence()+" WHERE slot = "+a(1), want.Slot).Scan(&now.HomeEpoch, &now.Replica); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc([]FenceState{was, want}, func(f FenceState) bool { return f.HomeEpoch == now.HomeEpoch && f.Replica == now.Replica }) {
+			return fmt.Errorf("%w: the fence row of slot %d has changed; scan again", ErrRefused, want.Slot)
+		}
+		_, err := tx.ExecContext(ctx, "UPDATE "+b.dialect.fence()+" SET epoch = "+a(1)+", home_epoch = "+a(2)+", copied = "+a(3)+" WHERE slot = "+a(4), want.Epoch, want.HomeEpoch, want.Replica, want.Slot)
+		if err != nil {
+			return err
+		}
+		return b.setPolicy(ctx, tx, want.Slot, want.Policy)
+	})
+}
+
+// TracksHold reports whether an open hold has the rows that its cancel and a handover of its account depend on.
+func (b *Barrier) TracksHold(ctx context.Context, k BranchKey, account string) (bool, error) {
+	a, n := b.dialect.arg, 0
+	err := Reading(b.db).QueryRowContext(ctx, "SELECT count(*) FROM "+b.Table()+" r JOIN "+b.beside("touched")+" t ON t.gid = r.gid AND t.branch_id = r.branch_id WHERE r.gid = "+a(1)+
+		" AND r.branch_id = "+a(2)+" AND r.op = 'try' AND r.reason = 'try' AND r.barrier_id = '01' AND t.slot IN ("+a(3)+", "+a(4)+") AND t.durability IN ('', 'global')",
+		k.Gid, k.Branch, SlotOf(account), SlotOf(k.Gid)).Scan(&n)
+	return n > 0, err
+}
+
+// TrackHold restores those rows. An unknown durability becomes regional, for which recovery presumes no outcome.
+func (b *Barrier) TrackHold(ctx context.Context, tx *sql.Tx, k BranchKey, account string) error {
+	where := " gid = " + b.dialect.arg(1) + " AND branch_id = " + b.dialect.arg(2)
+	for _, from := range []string{b.Table() + " WHERE op = 'try' AND barrier_id = '01' AND", b.beside("touched") + " WHERE durability <> 'global' AND"} {
+		if _, err := tx.ExecContext(ctx, "DELETE FROM "+from+where, k.Gid, k.Branch); err != nil {
+			return err
+		}
+	}
+	_, err := b.insertRows(ctx, tx, SlotOf(account), []Row{{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: OpTry, BarrierID: "01", Reason: OpTry}})
+	return err
+}

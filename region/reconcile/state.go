@@ -1,0 +1,183 @@
+package reconcile
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file compares the state that a region relies on after a takeover, whenever it was written.
+
+// audit is a participant's answer to GET /lockstep/audit.
+type audit struct {
+	Fences                []fenceRow
+	Malformed, Unassigned []branchKey
+	Untracked             []struct{ Gid, Branch, Account string }
+	Blocks                []struct{ Account, Gid, Cause string }
+	Ledger                struct {
+		Accounts map[string]*ledgerAccount
+		Damaged  []damagedTransfer
+		Other    map[string]string
+	}
+}
+
+// stateScan is one comparison of a participant across regions.
+type stateScan struct {
+	*Reconciler
+	rep  *Report
+	name string
+	// since is when the comparison with the journal begins, in Unix milliseconds.
+	since  int64
+	audits map[string]*audit
+	// reported has the accounts and transfers of the report's earlier findings, by region and under "".
+	reported map[[2]string]bool
+
+	found []Finding
+	// undecided has the accounts that could not be judged. The value is the reason, or "" if other findings explain it.
+	undecided map[string]string
+}
+
+// watchedWindow is how far back a watch leaves postings to its comparison with the journal.
+const watchedWindow = time.Hour
+
+// compareStates runs compareState for every participant.
+func (r *Reconciler) compareStates(ctx context.Context, rep *Report, since int64) {
+	for _, p := range r.Table.All() {
+		r.compareState(ctx, rep, p.Name, r.Regions, since)
+	}
+}
+
+// compareState reports a participant's drift in some regions. Regions are read at different times, so it reports only
+// what two scans both find.
+func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string, regions []string, since int64) {
+	first, err := r.scanState(ctx, rep, name, regions, since)
+	second := first
+	if err == nil && (len(first.found) > 0 || len(first.waiting(first)) > 0) {
+		wait := cmp.Or(r.Moving, time.Second)
+		rep.waited += wait
+		if err = sleep(ctx, wait); err == nil {
+			second, err = r.scanState(ctx, rep, name, regions, since)
+		}
+	}
+	if err != nil {
+		rep.skip("state of %s: %v", name, err)
+		for _, region := range regions {
+			delete(r.looked.faulty, place{region, name})
+		}
+		return
+	}
+	if waiting := second.waiting(first); len(waiting) > 0 {
+		rep.skip("%d accounts of %s, such as %s: %s", len(waiting), name, waiting[0], second.undecided[waiting[0]])
+	}
+	keepOpen := func(region, subject string) {
+		if faulty := r.looked.faulty[place{region, name}]; faulty != nil {
+			faulty[subject] = true
+		}
+	}
+	for id := range second.undecided {
+		for _, region := range regions {
+			keepOpen(region, id)
+		}
+	}
+	seen := map[string]string{}
+	for _, f := range first.found {
+		seen[f.ID] = f.facts()
+	}
+	var confirmed []Finding
+	for _, f := range second.found {
+		if keepOpen(f.Region, f.subject()); seen[f.ID] == f.facts() {
+			confirmed = append(confirmed, f)
+		}
+	}
+	// An account's definition must be repaired before its counters, which have the same finding id. The first one is kept.
+	rep.Findings = append(confirmed, rep.Findings...)
+}
+
+// subject is the key of a finding in looked.faulty.
+func (f *Finding) subject() string { return cmp.Or(f.Account, fmt.Sprint("\x00", f.Slot, f.Gid)) }
+
+// waiting lists the accounts that both scans left undecided for a reason that the operator needs to know.
+func (s *stateScan) waiting(earlier *stateScan) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(s.undecided)), func(id string) bool { return s.undecided[id] == "" || earlier.undecided[id] == "" })
+}
+
+func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, regions []string, since int64) (*stateScan, error) {
+	s := &stateScan{Reconciler: r, rep: rep, name: name, since: since, audits: map[string]*audit{}, reported: map[[2]string]bool{}, undecided: map[string]string{}}
+	for _, f := range rep.Findings {
+		for _, key := range []string{f.Account, f.Gid + ":" + f.Branch} {
+			if f.Participant == name {
+				s.reported[[2]string{f.Region, key}], s.reported[[2]string{"", key}] = true, true
+			}
+		}
+	}
+	for _, region := range r.Regions {
+		if err := s.read(ctx, region, slices.Contains(regions, region)); err != nil {
+			return nil, err
+		}
+	}
+	for _, region := range regions {
+		if s.audits[region] == nil {
+			continue
+		}
+		for _, compare := range []func(context.Context, string) error{s.fences, s.barrierRows, s.transfers, s.accounts, s.blocks} {
+			if err := compare(ctx, region); err != nil {
+				return nil, fmt.Errorf("in %s: %w", region, err)
+			}
+		}
+	}
+	for i := range s.found {
+		s.found[i].identify()
+	}
+	return s, nil
+}
+
+// read fetches a region's audit. The region's own check reports it if the participant is unreachable.
+func (s *stateScan) read(ctx context.Context, region string, checked bool) error {
+	endpoint := s.participants(region)[s.name]
+	if endpoint == "" {
+		return nil
+	}
+	if (!checked || s.looked.faulty[place{region, s.name}] == nil) && !s.answers(ctx, &Report{}, region, s.name, endpoint) {
+		s.rep.partial("participant %s in %s: it does not answer, so other regions were not compared with it", s.name, region)
+		return nil
+	}
+	a := &audit{}
+	status, err := s.ask(ctx, region, "", a)
+	switch {
+	case status == http.StatusNotFound, status == http.StatusBadRequest, status == http.StatusOK && err == nil && a.Fences == nil && a.Ledger.Accounts == nil:
+		s.rep.partial("participant %s in %s: it does not serve /lockstep/audit, so its fence rows and ledger accounts were not compared with other regions", s.name, region)
+	case err != nil:
+		return err
+	default:
+		s.audits[region] = a
+	}
+	return nil
+}
+
+func (s *stateScan) ask(ctx context.Context, region, query string, into any) (int, error) {
+	raw, status, err := s.call(ctx, s.rep, http.MethodGet, fmt.Sprintf("%s/lockstep/audit?since=%d%s", s.participants(region)[s.name], s.since, query), nil, nil)
+	if err == nil && (query != "" || bytes.HasPrefix(raw, []byte("{"))) { // Some participants answer every path with 200.
+		err = json.Unmarshal(raw, into)
+	}
+	return status, err
+}
+
+// report adds a finding. The pointer is valid until the next call.
+func (s *stateScan) report(region, account, format string, args ...any) *Finding {
+	s.found = append(s.found, Finding{Class: AmountAltered, Region: region, Participant: s.name, Account: account, Slot: slot.Of(account), Text: fmt.Sprintf(format, args...)})
+	return &s.found[len(s.found)-1]
+}
+
+func (rep *Report) partial(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(rep.Partial, text) {
+		rep.Partial = append(rep.Partial, text)
+	}
+}

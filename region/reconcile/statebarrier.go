@@ -1,0 +1,134 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file checks fence rows against the arbiter, and barrier rows against holds and journals.
+
+// fenceRow mirrors barrier.FenceState.
+type fenceRow struct {
+	Slot      int         `json:"slot"`
+	Epoch     slot.Epoch  `json:"epoch"`
+	HomeEpoch slot.Epoch  `json:"home_epoch"`
+	Replica   bool        `json:"replica"`
+	Floor     int64       `json:"floor"`
+	Policy    fencePolicy `json:"policy"`
+}
+
+type fencePolicy struct {
+	Risk  string     `json:"risk"`
+	Cap   int64      `json:"cap"`
+	Since slot.Epoch `json:"since"`
+}
+
+func (f fenceRow) String() string {
+	if f.Epoch == 0 {
+		return "no row"
+	}
+	return fmt.Sprintf("epoch=%d home_epoch=%d copied=%t risk=%q cap=%d risk_epoch=%d floor_ms=%d", f.Epoch, f.HomeEpoch, f.Replica, f.Policy.Risk, f.Policy.Cap, f.Policy.Since, f.Floor)
+}
+
+// expected returns the row that the slot's owner implies. It allows for adoptions and announcements that are still to come.
+func (f fenceRow) expected(region string, owner slot.Owner, recovering bool) fenceRow {
+	home, want := owner.Region == region, f
+	switch {
+	case owner.Status != slot.Active || owner.Epoch == 0:
+		return f
+	case f.Epoch == 0 && home && owner.Seal != nil:
+		// Only an adoption can show that the accounts have arrived.
+		return fenceRow{Slot: f.Slot, Epoch: owner.Epoch, Replica: true}
+	case home && (f.Epoch == 0 || f.HomeEpoch == owner.Epoch || f.HomeEpoch > owner.Epoch && !f.Replica):
+		want.Epoch, want.HomeEpoch, want.Replica = owner.Epoch, owner.Epoch, false
+	case f.Epoch == 0, f.HomeEpoch > owner.Epoch, !home && f.Epoch == owner.Epoch && !f.Replica && owner.Lost == 0:
+		want.Epoch, want.HomeEpoch, want.Replica = owner.Epoch, 0, true
+	}
+	want.Epoch = min(want.Epoch, owner.Epoch)
+	switch {
+	case want.Replica, !recovering:
+		want.Policy = fencePolicy{}
+	case home && owner.Lost != 0 && f.Policy.Since >= owner.Epoch:
+		want.Policy = fencePolicy{string(cmp.Or(owner.Risk.Policy, slot.Allow)), owner.Risk.Cap, owner.Epoch}
+	}
+	if f.Floor > time.Now().UnixMilli() {
+		want.Floor = 0
+	}
+	return want
+}
+
+func (s *stateScan) fences(ctx context.Context, region string) error {
+	if !s.Table.Named(s.name).Movable() {
+		return nil // Coordinators do not announce homes to it.
+	}
+	rows, owners := map[int]fenceRow{}, s.Owners
+	for _, row := range s.audits[region].Fences {
+		rows[row.Slot] = row
+	}
+	if s.ReadOwners != nil { // No row can be newer than owners that are read after it.
+		var err error
+		if owners, err = s.ReadOwners(ctx); err != nil {
+			return err
+		}
+	}
+	recovering := slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost != 0 })
+	for n, owner := range owners {
+		row := rows[n]
+		row.Slot = n
+		want := row.expected(region, owner, recovering)
+		if row == want {
+			continue
+		}
+		f := s.report(region, "", "the fence of slot %d in %s has %v; expected %v", n, region, row, want)
+		if f.Slot = n; want.Epoch >= row.Epoch && want.Floor == row.Floor { // Lowering either could admit a stale call.
+			f.proposes("rewrite the fence row from the arbiter's record", map[string]any{"do": "fence", "was": row, "want": want})
+		}
+	}
+	return nil
+}
+
+func (s *stateScan) barrierRows(ctx context.Context, region string) error {
+	a := s.audits[region]
+	report := func(k branchKey, account, problem string) *Finding {
+		if s.reported[[2]string{region, k.Gid + ":" + k.Branch}] {
+			return &Finding{}
+		}
+		f := s.report(region, account, "branch %s of %s in %s %s", k.Branch, k.Gid, region, problem)
+		f.Gid, f.Branch, f.Slot = k.Gid, k.Branch, slot.Of(k.Gid)
+		return f
+	}
+	for _, k := range a.Malformed {
+		report(k, "", "has a barrier row with an invalid trans_type or reason, or a cancel without its try row")
+	}
+	var gids []string
+	for _, k := range a.Unassigned {
+		gids = append(gids, k.Gid)
+	}
+	for _, hold := range a.Untracked {
+		gids = append(gids, hold.Gid)
+	}
+	if len(gids) == 0 {
+		return nil
+	}
+	known, err := s.known(ctx, s.rep, gids, "")
+	if err != nil {
+		return err
+	}
+	for _, k := range a.Unassigned {
+		if known[k.Gid] == "" {
+			report(k, "", "has barrier rows, but no region knows the transaction")
+		}
+	}
+	for _, hold := range a.Untracked {
+		if known[hold.Gid] == knownOpen {
+			report(branchKey{Gid: hold.Gid, Branch: hold.Branch}, hold.Account, "has a hold without the barrier rows that a cancel or a handover needs").
+				proposes("restore the hold's barrier rows", map[string]string{"do": "track", "gid": hold.Gid, "branch": hold.Branch, "account": hold.Account})
+		}
+	}
+	return nil
+}
