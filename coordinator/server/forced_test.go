@@ -71,7 +71,8 @@ func TestNoAccountIsAdoptedBeforeWhatWasDecidedIsPosted(t *testing.T) {
 	s.heard(events...)
 	s.take(map[int]record.Head{home: {}, decided: events[0].Head})
 	eventually(t, "the effect is posted again and again", func() bool { return s.wallet.posted() > 3 })
-	if err := s.caughtUp(t.Context(), s.move(home)); !errors.Is(err, errBehind) || !strings.Contains(err.Error(), "is decided and not posted") {
+	// This participant cannot block a single account, so its slot waits.
+	if err := s.regions.place.Adopt(t.Context(), []engine.Move{s.move(home)}); err == nil || !strings.Contains(err.Error(), "is committed but not applied") {
 		t.Errorf("%v", err)
 	}
 	if s.wallet.has(home) {

@@ -26,7 +26,7 @@ type Audit struct {
 	Fences []FenceState `json:"fences"`
 	// Malformed branches have a row that no call writes.
 	Malformed []BranchKey `json:"malformed,omitempty"`
-	// Unassigned branches are recent and belong to no account's slot.
+	// Unassigned branches are recent, have a single row, and belong to no account's slot.
 	Unassigned []BranchKey `json:"unassigned,omitempty"`
 }
 
@@ -49,10 +49,13 @@ func (b *Barrier) Audit(ctx context.Context, since time.Time) (out Audit, err er
 		}))
 		return keys
 	}
-	out.Malformed = branches("(trans_type NOT IN ('tcc', 'workflow') OR reason <> op AND NOT (op = 'try' AND reason IN ('cancel', 'fence')) OR op = 'cancel' AND NOT EXISTS (SELECT 1 FROM "+
-		b.Table()+" t WHERE t.gid = r.gid AND t.branch_id = r.branch_id AND t.barrier_id = r.barrier_id AND t.op = 'try') AND create_time >= "+b.dialect.arg(1)+")", b.dialect.timeArg(since))
-	out.Unassigned = branches("reason IN ('try', 'confirm') AND create_time >= "+b.dialect.arg(1)+" AND NOT EXISTS (SELECT 1 FROM "+b.beside("touched")+
-		" t WHERE t.gid = r.gid AND t.branch_id = r.branch_id)", b.dialect.timeArg(since))
+	recent := " AND create_time >= " + b.dialect.arg(1)
+	without := func(table, and string) string {
+		return " AND NOT EXISTS (SELECT 1 FROM " + table + " t WHERE t.gid = r.gid AND t.branch_id = r.branch_id" + and + ")"
+	}
+	out.Malformed = branches("(trans_type NOT IN ('tcc', 'workflow') OR reason <> op AND NOT (op = 'try' AND reason IN ('cancel', 'fence')) OR op = 'cancel'"+
+		recent+without(b.Table(), " AND t.barrier_id = r.barrier_id AND t.op = 'try'")+")", b.dialect.timeArg(since))
+	out.Unassigned = branches("reason IN ('try', 'confirm')"+recent+without(b.beside("touched"), "")+without(b.Table(), " AND t.op <> r.op"), b.dialect.timeArg(since))
 	return out, err
 }
 

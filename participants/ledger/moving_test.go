@@ -70,9 +70,8 @@ func TestASlotMovesAfterARepair(t *testing.T) {
 			to.homes(lost, false, "busy")
 			from.ok("POST", "/lockstep/release", fmt.Sprintf(`[{"slot":%d,"epoch":300}]`, n))
 			raw := from.ok("GET", fmt.Sprintf("/lockstep/released?slot=%d&epoch=300", n), "")
-			if status, said := to.ask("POST", fmt.Sprintf("/lockstep/adopt?slot=%d&epoch=%d", n, taken), raw, nil); status == 200 || !strings.Contains(said, "drift") {
-				t.Errorf("adopted with another balance: %d %s", status, said)
-			}
+			to.ok("POST", fmt.Sprintf("/lockstep/adopt?slot=%d&epoch=%d", n, taken), raw)
+			to.want(425, "account_blocked", "/wallet/pay/try", "after", "try", "busy", 1, taken)
 		})
 	}
 }

@@ -48,7 +48,7 @@ func (a *Applier) Backlog(ctx context.Context, origin, n int, end uint64) (calls
 			return nil, err
 		}
 		if len(events) == 0 {
-			return nil, fmt.Errorf("slot %d has events up to %d, and its seal is at %d", n, read, end)
+			return nil, fmt.Errorf("slot %d has events up to %d, and its seal is %d", n, read, end)
 		}
 		for _, ev := range events {
 			p, err := a.effectsOf(ctx, [2]int{origin, n}, &toldEvent{seq: ev.Head.Seq, gid: ev.Gid, finish: ev.Kind == record.KindFinish})

@@ -146,6 +146,9 @@ func (c *regionVerifyCmd) accountChecks(e *env, o *opened, v *regionView, views 
 	} else if v.Status.ApplyStuck != "" {
 		checks = append(checks, check{Name: "replicas in " + v.Region, Text: v.Status.ApplyStuck})
 	}
+	if err := c.checkEndpoints(e, o, v.Region); err != nil && len(slots) > 0 {
+		checks = append(checks, check{Name: "participants in " + v.Region, Text: err.Error()})
+	}
 	pinned, err := c.pinnedChecks(e, o, v.Region, owners, slots)
 	return append(checks, pinned...), err
 }

@@ -53,9 +53,13 @@ type Store struct {
 
 func (s *Store) table() string { return s.Prefix + "definition" }
 
+func (s *Store) marker(db *sql.DB) sqlformat.Table {
+	return sqlformat.Table{DB: db, Name: s.Prefix + "format", PostgreSQL: s.Dialect.Dialect == barrier.PostgreSQL, MySQL: s.Dialect.Dialect == barrier.MySQL}
+}
+
 // Migrate creates the table, unless the database user may not.
 func (s *Store) Migrate(ctx context.Context, db *sql.DB) error {
-	marker := sqlformat.Table{DB: db, Name: s.Prefix + "format", PostgreSQL: s.Dialect.Dialect == barrier.PostgreSQL, MySQL: s.Dialect.Dialect == barrier.MySQL}
+	marker := s.marker(db)
 	text := "text"
 	if marker.MySQL {
 		text = "longtext"
@@ -82,6 +86,9 @@ func (s *Store) Available(ctx context.Context, db *sql.DB) (bool, error) {
 			slog.Warn("account changes are not replicated; run the migration and grant access to the table", "table", s.table(), "err", err)
 		})
 		return false, nil
+	}
+	if err == nil {
+		err = s.marker(db).Check(ctx, format.Definitions)
 	}
 	s.available.Store(err == nil)
 	return err == nil, err
