@@ -3,12 +3,16 @@ package drift
 import (
 	"cmp"
 	"fmt"
+	"math/rand/v2"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/chaos/seed"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -170,4 +174,17 @@ func TestTransfersAndBarrierTablesAreRepairedOnEveryDatabase(t *testing.T) {
 		p.west.exec("UPDATE ledger_transfer SET refunded = 1 WHERE debit = 'ann'", "DELETE FROM ledger_buffer")
 		p.wantRepaired(noPayments)
 	})
+}
+
+func TestAnOldPostingThatContradictsTheJournalIsNotCopied(t *testing.T) {
+	t.Parallel()
+	p := newReplicas(t, "sqlite")
+	p.exchange()
+	before := p.west.image()
+	p.east.plant(seed.D05, p.east.aborted[0], rand.New(rand.NewPCG(1, 1)))
+	p.east.plant(seed.D03, p.east.committed[1], rand.New(rand.NewPCG(1, 1)))
+	_, left := p.repair(noPayments)
+	if !slices.ContainsFunc(left, func(f reconcile.Finding) bool { return f.Class == reconcile.BothApplied && f.Region == "east" }) || !slices.Equal(before, p.west.image()) {
+		t.Fatalf("the replica was changed, or the home was not reported: %s", text(left))
+	}
 }

@@ -71,7 +71,7 @@ func TestASlotMovesAfterARepair(t *testing.T) {
 			from.ok("POST", "/lockstep/release", fmt.Sprintf(`[{"slot":%d,"epoch":300}]`, n))
 			raw := from.ok("GET", fmt.Sprintf("/lockstep/released?slot=%d&epoch=300", n), "")
 			to.ok("POST", fmt.Sprintf("/lockstep/adopt?slot=%d&epoch=%d", n, taken), raw)
-			to.want(425, "account_blocked", "/wallet/pay/try", "after", "try", "busy", 1, taken)
+			to.want(425, "account_blocked", "/pay", "after", "try", "busy", 1, taken)
 		})
 	}
 }

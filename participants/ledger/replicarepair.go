@@ -161,12 +161,13 @@ func (s Slots) Details(ctx context.Context, db *sql.DB, account, transfer string
 	}
 	type posting struct {
 		Gid    string `json:"gid,omitempty"`
+		Branch string `json:"branch,omitempty"`
 		Net    int64  `json:"net"`
 		Recent bool   `json:"recent,omitempty"`
 	}
 	postings := map[string]posting{}
 	return postings, s.eachTransfer(ctx, tx, "id IN (SELECT transfer_id FROM {p}entry WHERE account = ?)", []any{account}, func(t storedTransfer) {
-		p := posting{Gid: t.rows[0].Gid, Recent: t.recent(sinceMillis)}
+		p := posting{Gid: t.rows[0].Gid, Branch: t.rows[0].Branch, Recent: t.recent(sinceMillis)}
 		for _, r := range t.rows {
 			p.Net += r.Minor * int64(oneIf(r.Credit == account)-oneIf(r.Debit == account))
 		}

@@ -131,9 +131,9 @@ func (s *stateScan) sameDefinition(region, from, id string, pending bool) bool {
 // postings explains why an account's balance differs between two regions. Recent branches are compared with the journal instead.
 func (s *stateScan) postings(ctx context.Context, region, from, account string) error {
 	var local, source map[string]struct {
-		Gid    string
-		Net    int64
-		Recent bool
+		Gid, Branch string
+		Net         int64
+		Recent      bool
 	}
 	_, localErr := s.ask(ctx, region, "&account="+escape(account), &local)
 	if _, err := s.ask(ctx, from, "&account="+escape(account), &source); err != nil || localErr != nil {
@@ -156,12 +156,47 @@ func (s *stateScan) postings(ctx context.Context, region, from, account string) 
 		return nil // For example, a posting and its reversal exist in one region only.
 	}
 	for _, id := range differing {
+		k := branchKey{Gid: cmp.Or(local[id].Gid, source[id].Gid), Branch: cmp.Or(local[id].Branch, source[id].Branch)}
+		explained, valid, err := s.byJournal(ctx, id, k, region, from)
+		if err != nil {
+			return err
+		}
+		if explained {
+			continue
+		}
 		f := s.report(region, account, "transfer %s changes account %s by %+d minor units in %s and by %+d in %s", id, account, local[id].Net, region, source[id].Net, from)
-		if f.Gid = id; source[id].Net != 0 {
+		if f.Gid = id; valid && source[id].Net != 0 {
 			f.proposes("copy the transfer from "+from, accountRepair{Do: "import", Account: account, Transfer: id, From: from})
 		}
 	}
 	return nil
+}
+
+// byJournal reports the regions in which a transfer's branch differs from its decision, which outranks the home.
+// valid means that nothing contradicts the transfer, so that it may be copied.
+func (s *stateScan) byJournal(ctx context.Context, id string, k branchKey, regions ...string) (explained, valid bool, err error) {
+	if k.Gid == "" {
+		return false, true, nil
+	}
+	valid = id == k.Gid+":"+k.Branch
+	for _, region := range regions {
+		var row RowAnswer
+		if err := s.get(ctx, s.rep, region, "/v1/drift/row?gid="+escape(k.Gid), &row); err != nil {
+			return false, false, err
+		}
+		if row.Row == nil {
+			continue
+		}
+		valid = valid && row.Row.Phase.Commit()
+		f, _, err := s.branchNow(ctx, s.rep, region, s.name, k.Gid, k.Branch, row.Row.FinishedAt)
+		if err != nil {
+			return false, false, err
+		}
+		if f != nil {
+			s.found, explained = append(s.found, *f), true
+		}
+	}
+	return explained, valid, nil
 }
 
 // inFlight reports whether a transaction exists and one of the regions has not applied it yet.
