@@ -1,9 +1,16 @@
 package replicated_test
 
 import (
+	"database/sql"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
 
 func TestAnOpeningReachesEachRegionOnce(t *testing.T) {
@@ -37,4 +44,22 @@ func TestUnusableAccountsAreNamed(t *testing.T) {
 			t.Fatal("an account without a row is not named")
 		}
 	})
+}
+
+func TestDriftRepairUnblocksAnAccountOnceItHasCaughtUp(t *testing.T) {
+	t.Parallel()
+	east, west := newSite(t, sqlite, true), newSite(t, sqlite, false)
+	east.open(1000)
+	west.open(1000)
+	east.do("paid", 100, "try", "confirm")
+	must(t, sqldb.InTx(t.Context(), west.db, func(tx *sql.Tx) error {
+		return west.p.Barrier().Isolate(t.Context(), tx, ann, func() error { return errors.New("different postings") })
+	}))
+	a, _ := arbitertest.Start(t)
+	s := newScanner(t, a, east, west)
+	if found := s.scan(); !slices.ContainsFunc(found, func(f reconcile.Finding) bool { return f.Gid == "adoption" && f.Repair == "" }) {
+		t.Fatalf("the block must stay while a posting is missing: %+v", found)
+	}
+	s.wantNone(s.repair())
+	west.want(900, 0, 100)
 }
