@@ -68,9 +68,9 @@ type Config struct {
 	BranchProxy         bool          `help:"Send HTTP branch calls through the proxy in HTTP_PROXY, HTTPS_PROXY and NO_PROXY." group:"Branches"`
 	BranchConnectionAge time.Duration `help:"How long a connection to a participant takes new calls before it is replaced." default:"1m" group:"Branches"`
 
-	TimeoutToFail  time.Duration `help:"Timeout of a TCC, XA or prepared message whose client sets none. Unset: 35s." group:"Transactions"`
-	RequestTimeout time.Duration `help:"Timeout of a branch call if the client sets none. Unset: 3s." group:"Transactions"`
-	RetryInterval  time.Duration `help:"First pause after a failed call, and the pause after ONGOING, if the client sets none. Unset: 500ms and 10s." group:"Transactions"`
+	TimeoutToFail  time.Duration `help:"Timeout of a TCC, XA or prepared message whose client sets none. 0 means 35s." default:"0s" group:"Transactions"`
+	RequestTimeout time.Duration `help:"Timeout of a branch call if the client sets none. 0 means 3s." default:"0s" group:"Transactions"`
+	RetryInterval  time.Duration `help:"First pause after a failed call, and the pause after ONGOING, if the client sets none. 0 means 500ms and 10s." default:"0s" group:"Transactions"`
 
 	Registry   string `help:"Service registry for discovery:/// targets and --register-as: etcd://HOST:PORT[,HOST:PORT] or consul://HOST:PORT." placeholder:"URL" secret:"true" group:"Discovery"`
 	RegisterAs string `help:"List the advertised gRPC address in --registry under this name, for go-zero and Kratos clients." placeholder:"NAME" group:"Discovery"`

@@ -48,7 +48,7 @@ func newActiveShops(t *testing.T, database func(region string) []string) *active
 }
 
 func onSQLite(t *testing.T) func(string) []string {
-	return func(string) []string { return []string{"--db", "sqlite:" + t.TempDir()} }
+	return func(region string) []string { return []string{"--db", "sqlite:" + filepath.Join(t.TempDir(), region)} }
 }
 
 func (a *activeShops) succeed(args ...string) {

@@ -30,6 +30,13 @@ branch-allow: []
 branch-ca: ""
 branch-cert: ""
 branch-key: ""
+branch-proxy: false
+branch-connection-age: 1m0s
+timeout-to-fail: 0s
+request-timeout: 0s
+retry-interval: 0s
+registry: ""
+register-as: ""
 branches-max: 500
 body-bytes-max: 1048576
 payload-bytes-max: 524288

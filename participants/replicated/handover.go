@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -186,12 +187,11 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 			return err
 		}
 	}
-	if a.Posted != source.Posted && a.Settled != source.Settled {
-		return fmt.Errorf("account %q was released as %s but is %s here, with different postings; run `lockstep drift run`", a.id, source.Settled, a.Settled)
-	}
-	if err := a.reset(ctx, source.Opening, source.Settled); err != nil {
-		return err
-	}
 	a.RiskEpoch, a.RiskUsed = source.RiskEpoch, source.RiskUsed
-	return nil
+	if a.Posted != source.Posted && a.Settled != source.Settled {
+		return branch.Isolate(ctx, a.tx, a.id, func() error {
+			return fmt.Errorf("account %q was released as %.200s but is %.200s here, with different postings; run `lockstep drift run`", a.id, source.Settled, a.Settled)
+		})
+	}
+	return a.reset(ctx, source.Opening, source.Settled)
 }

@@ -3,8 +3,8 @@
 package dtmcompat
 
 import (
-	"net"
 	"fmt"
+	"net"
 	"testing"
 )
 

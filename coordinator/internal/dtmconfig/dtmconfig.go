@@ -140,6 +140,9 @@ func read(r io.Reader) (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(raw) == 0 {
+		return nil, errors.New("it is empty")
+	}
 	if len(raw) > maxFileBytes {
 		return nil, errors.New("it is larger than 1 MiB")
 	}

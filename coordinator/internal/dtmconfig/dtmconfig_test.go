@@ -31,7 +31,7 @@ func TestConvert(t *testing.T) {
 
 func TestBadFilesNameTheCause(t *testing.T) {
 	for file, cause := range map[string]string{
-		"HttpPort: 70000": "HttpPort", "RequestTimeout: 3s": "integer", "LogLevel: loud": "LogLevel", "- a": "mapping", "embedded: true": "none of its keys",
+		"HttpPort: 70000": "HttpPort", "RequestTimeout: 3s": "integer", "LogLevel: loud": "LogLevel", "": "empty", "- a": "mapping", "embedded: true": "none of its keys",
 		"HttpPort: 1\nHttpPort: 2": "already defined", "HttpPort: 1\n---\nHttpPort: 2": "more than one", strings.Repeat("#", maxFileBytes+1): "1 MiB",
 		"MicroService: {Driver: dtm-driver-gozero, Target: 'etcd://a:1'}": "MicroService.Target",
 	} {

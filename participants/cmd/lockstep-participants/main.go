@@ -121,6 +121,11 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 // Run serves until ctx ends and returns when open calls have ended.
 func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	set := settings{buyer: c.address(c.DBBuyer, "buyer"), merchant: c.address(c.DBMerchant, "merchant"), allowUnfenced: c.AllowUnfenced, log: log}
+	if dir, ok := strings.CutPrefix(c.DB, "sqlite:"); ok && dir != "" && c.Replicated {
+		if err := os.MkdirAll(dir, 0o700); err != nil {
+			return fmt.Errorf("--db: %w", err)
+		}
+	}
 	if err := c.checkMode(ctx, set.merchant); err != nil {
 		return err
 	}

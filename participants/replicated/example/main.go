@@ -69,7 +69,7 @@ func main() {
 	ctx := context.Background()
 	db, d, err := sqldb.Open(ctx, *address)
 	must(err)
-	db.SetMaxOpenConns(cmp.Or(db.Stats().MaxOpenConnections, 16)) // Recovery sends hundreds of requests at once.
+	db.SetMaxOpenConns(cmp.Or(db.Stats().MaxOpenConnections, 16))
 	must(barrier.MigrateSchema(ctx, db, d.Dialect, *schema))
 	must(d.Migrate(ctx, db, "CREATE TABLE IF NOT EXISTS credits (id varchar(128) PRIMARY KEY, free bigint NOT NULL, held bigint NOT NULL, spent bigint NOT NULL)"))
 	b, err := barrier.New(db, d.Dialect, barrier.Options{Schema: *schema})
