@@ -9,7 +9,9 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
+	"github.com/jackc/pgx/v5"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 // Migrate makes the barrier's tables in the default schema of db and all fence rows at epoch 1. It may run any number of
@@ -103,9 +105,10 @@ func isDuplicateColumn(err error) bool {
 
 // OpenPostgres opens the database that url names (postgres://…) as a participant needs it. The caller closes it.
 func OpenPostgres(ctx context.Context, url string) (*sql.DB, error) {
-	db, err := sql.Open("pgx", url)
+	config, err := pgx.ParseConfig(url)
 	if err != nil {
 		return nil, fmt.Errorf("open PostgreSQL: %w", err)
 	}
-	return ready(ctx, db, "PostgreSQL")
+	delete(config.RuntimeParams, "durability") // an option of the journal, which may share the URL
+	return ready(ctx, sqlconn.OpenPostgres(config, sqlconn.PostgresOptions{}), "PostgreSQL")
 }

@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 
 	"github.com/go-sql-driver/mysql"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 // mysqlDialect is MySQL's and MariaDB's way. The fence row's shared lock and the insert of a barrier row read what is
@@ -117,19 +119,34 @@ func lostConnection(err error) bool {
 	return errors.Is(err, driver.ErrBadConn) || errors.Is(err, sql.ErrConnDone) || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, &ne)
 }
 
-// OpenMySQL opens the database that dsn names (go-sql-driver's form) as a participant needs it: times parsed as UTC,
+// OpenMySQL opens the database that dsn names (a mysql:// URL or go-sql-driver's form) as a participant needs it: times parsed as UTC,
 // arguments filled in on this side, which spares a round trip per statement. The caller closes it.
 func OpenMySQL(ctx context.Context, dsn string) (*sql.DB, error) {
+	cfg, err := parseMySQL(dsn)
+	if err != nil {
+		return nil, err
+	}
+	cfg.ParseTime, cfg.InterpolateParams = true, true
+	db, err := sqlconn.OpenMySQL(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("open MySQL %s: %w", cfg.Addr, err)
+	}
+	return ready(ctx, db, "MySQL "+cfg.Addr)
+}
+
+func parseMySQL(dsn string) (*mysql.Config, error) {
+	if strings.HasPrefix(dsn, "mysql://") || strings.HasPrefix(dsn, "mariadb://") {
+		u, err := sqlconn.Parse(dsn)
+		if err != nil {
+			return nil, fmt.Errorf("the database's address: %w", err)
+		}
+		return u.MySQL, nil
+	}
 	cfg, err := mysql.ParseDSN(dsn)
 	if err != nil {
 		return nil, errors.New("the DSN is not of the form user:password@tcp(host:port)/database?options") // its text may hold the password
 	}
-	cfg.ParseTime, cfg.InterpolateParams = true, true
-	connector, err := mysql.NewConnector(cfg)
-	if err != nil {
-		return nil, fmt.Errorf("open MySQL %s: %w", cfg.Addr, err)
-	}
-	return ready(ctx, sql.OpenDB(connector), "MySQL "+cfg.Addr)
+	return cfg, nil
 }
 
 func ready(ctx context.Context, db *sql.DB, where string) (*sql.DB, error) {

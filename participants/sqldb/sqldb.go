@@ -188,15 +188,10 @@ func Open(ctx context.Context, address string) (*sql.DB, Dialect, error) {
 		return db, Dialect{barrier.PostgreSQL}, err
 	case "mysql", "mariadb":
 		u, err := url.Parse(address)
-		if err != nil || u.Host == "" {
+		if err != nil || u.Host == "" && !u.Query().Has("socket") {
 			return nil, Dialect{}, errors.New("the address is not of the form mysql://user:password@host:port/database, with the password percent-encoded")
 		}
-		password, _ := u.User.Password()
-		dsn := u.User.Username() + ":" + password + "@tcp(" + u.Host + ")" + u.Path
-		if u.RawQuery != "" {
-			dsn += "?" + u.RawQuery
-		}
-		db, err := barrier.OpenMySQL(ctx, dsn)
+		db, err := barrier.OpenMySQL(ctx, address)
 		return db, Dialect{barrier.MySQL}, err
 	}
 	return nil, Dialect{}, fmt.Errorf("the database's address begins with %q: write sqlite:PATH, postgres://… or mysql://…", scheme)

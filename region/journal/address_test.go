@@ -66,7 +66,7 @@ func TestErrorsOfAddressesSayWhatToDoAndHideThePassword(t *testing.T) {
 		"mysql://u:" + secret + "@h/db":                           "percent-encoded",
 		"postgres://u:" + esc + "@h:port/db":                      "percent-encoded",
 		"mysql://u:" + esc + "@h/":                                "names no database",
-		"mysql://u:" + esc + "@h/db?tls=true":                     "unknown option tls; there are sslmode",
+		"mysql://u:" + esc + "@h/db?ssl=true":                     "unknown option ssl; there are sslmode",
 		"mysql://u:" + esc + "@h/db?sslmode=on":                   `sslmode="on" is none of disable`,
 		"mysql://u:" + esc + "@h/db?sslcert=/x":                   "sslcert and sslkey go together",
 		"mysql://u:" + esc + "@h/db?durability=":                  "",

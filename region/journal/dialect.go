@@ -173,7 +173,7 @@ func (j *Journal) migrate(ctx context.Context) error {
 	case errors.Is(err, format.ErrNewer):
 		return err
 	case j.d.noRight(err):
-		return fmt.Errorf("journal at %s: the user may not make the tables; grant it that, or have an administrator apply region/journal/migrations/%s: %w", j.where, j.d.name, err)
+		return fmt.Errorf("journal at %s: the user may not make the tables; run `lockstep migrate --journal-url URL` as a user who may: %w", j.where, err)
 	}
 	return fmt.Errorf("journal at %s: make its tables: %w", j.where, err)
 }

@@ -71,14 +71,7 @@ func Open(ctx context.Context, url string) (*Journal, error) {
 		return nil, err
 	}
 	j := &Journal{where: a.where}
-	switch {
-	case a.postgres != nil:
-		err = j.openPostgres(ctx, a)
-	case a.mysql != nil:
-		err = j.openMySQL(ctx, a)
-	default:
-		err = j.openSQLite(ctx, a)
-	}
+	err = j.connect(ctx, a)
 	if err == nil {
 		err = j.migrate(ctx)
 	}
@@ -101,6 +94,16 @@ func Open(ctx context.Context, url string) (*Journal, error) {
 		j.idle = func() { cancel(); background.Wait() }
 	}
 	return j, nil
+}
+
+func (j *Journal) connect(ctx context.Context, a *address) error {
+	switch {
+	case a.postgres != nil:
+		return j.openPostgres(ctx, a)
+	case a.mysql != nil:
+		return j.openMySQL(ctx, a)
+	}
+	return j.openSQLite(ctx, a)
 }
 
 // Close ends all connections. On SQLite it takes the write-ahead log into the file.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql"
-	"database/sql/driver"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -13,6 +12,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 var mysqlDialect = &dialect{
@@ -75,40 +75,19 @@ func lockedMySQL(ctx context.Context, db *sql.DB, migrate func(querier) error) e
 	return migrate(c)
 }
 
-// prepared runs statements on every new connection.
-type prepared struct {
-	driver.Connector
-	statements []string
-}
-
-func (p *prepared) Connect(ctx context.Context) (driver.Conn, error) {
-	c, err := p.Connector.Connect(ctx)
-	if err != nil {
-		return nil, err
-	}
-	for _, s := range p.statements {
-		if _, err := c.(driver.ExecerContext).ExecContext(ctx, s, nil); err != nil {
-			c.Close()
-			return nil, err
-		}
-	}
-	return c, nil
-}
-
 // flushSetting asks how the server syncs. It is a variable for a test's sake: the setting itself is the whole server's,
 // and others use that server.
 var flushSetting = "SELECT @@innodb_flush_log_at_trx_commit"
 
 func (j *Journal) openMySQL(ctx context.Context, a *address) error {
 	j.d = mysqlDialect
-	c, err := mysql.NewConnector(a.mysql)
+	// Fewer gaps are locked, so that batches of two coordinators seldom meet. Where a client gives up, the server goes on
+	// waiting for a lock, with all that the transaction has locked: not longer than the client.
+	db, err := sqlconn.OpenMySQL(a.mysql, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
+		fmt.Sprintf("SET SESSION innodb_lock_wait_timeout = %d", int(turnShared.Seconds())))
 	if err != nil {
 		return fmt.Errorf("journal at %s: %w", a.where, err)
 	}
-	// Fewer gaps are locked, so that batches of two coordinators seldom meet. Where a client gives up, the server goes on
-	// waiting for a lock, with all that the transaction has locked: not longer than the client.
-	db := sql.OpenDB(&prepared{c, []string{"SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
-		fmt.Sprintf("SET SESSION innodb_lock_wait_timeout = %d", int(turnShared.Seconds()))}})
 	usual(db)
 	j.write, j.read = db, db
 	var flush int

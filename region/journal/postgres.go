@@ -7,11 +7,10 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
-	"github.com/jackc/pgx/v5/stdlib"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 // migrateLock is the key of the advisory lock under which migrations run: "lockstep" in ASCII.
@@ -64,13 +63,7 @@ func postgresCode(err error) string {
 
 func (j *Journal) openPostgres(ctx context.Context, a *address) error {
 	j.d = postgresDialect
-	db := stdlib.OpenDB(*a.postgres, stdlib.OptionAfterConnect(func(ctx context.Context, c *pgx.Conn) error {
-		if a.asServer {
-			return nil
-		}
-		_, err := c.Exec(ctx, "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'")
-		return err
-	}))
+	db := sqlconn.OpenPostgres(a.postgres, sqlconn.PostgresOptions{SynchronousCommit: !a.asServer})
 	usual(db)
 	j.write, j.read = db, db
 	var fsync string

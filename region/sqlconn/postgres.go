@@ -1,0 +1,127 @@
+package sqlconn
+
+import (
+	"context"
+	"database/sql"
+	"database/sql/driver"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/stdlib"
+)
+
+// PostgresOptions are the options of OpenPostgres.
+type PostgresOptions struct {
+	// SynchronousCommit overrides synchronous_commit=off for transactions and Exec calls.
+	SynchronousCommit bool
+}
+
+// OpenPostgres returns a pool without connecting. Behind a pooler such as PgBouncer it keeps no state in server sessions.
+// The password, TLS settings and fallback hosts always come from the string that config was parsed from.
+func OpenPostgres(config *pgx.ConnConfig, options PostgresOptions) *sql.DB {
+	c := &postgresConnector{options: options}
+	c.Connector = stdlib.GetConnector(*config,
+		stdlib.OptionBeforeConnect(c.configure),
+		stdlib.OptionResetSession(checkPostgres),
+		stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return false }))
+	return openPool(c)
+}
+
+type postgresConnector struct {
+	driver.Connector
+	options PostgresOptions
+	// pooled is set once any connection has gone through a pooler.
+	pooled atomic.Bool
+}
+
+const (
+	healthKey = "lockstep.health"
+	// synchronousCommit takes true to last for the transaction, or false to last for the session.
+	synchronousCommit = "SELECT set_config('synchronous_commit', 'on', $1) WHERE current_setting('synchronous_commit') = 'off'"
+)
+
+func (c *postgresConnector) configure(_ context.Context, config *pgx.ConnConfig) error {
+	if c.pooled.Load() && config.DefaultQueryExecMode == pgx.QueryExecModeCacheStatement {
+		config.DefaultQueryExecMode = pgx.QueryExecModeCacheDescribe
+	}
+	// Parsing again reads the certificate and password files, which may have been rotated.
+	current, err := pgx.ParseConfig(config.ConnString())
+	if err != nil {
+		return err
+	}
+	config.TLSConfig, config.Fallbacks, config.Password = current.TLSConfig, current.Fallbacks, current.Password
+	return nil
+}
+
+func (c *postgresConnector) Connect(ctx context.Context) (driver.Conn, error) {
+	opened, err := c.Connector.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	wrapper := opened.(*stdlib.Conn)
+	conn := wrapper.Conn()
+	conn.PgConn().CustomData()[healthKey] = &health{checked: time.Now()}
+
+	// A pooler makes up the process id that it announces in the handshake.
+	var backend int64
+	if err := conn.QueryRow(ctx, "SELECT pg_backend_pid()", pgx.QueryExecModeExec).Scan(&backend); err != nil {
+		return nil, errors.Join(err, opened.Close())
+	}
+	pooled := backend != int64(conn.PgConn().PID())
+	switch {
+	case pooled && conn.Config().DefaultQueryExecMode == pgx.QueryExecModeCacheStatement:
+		c.pooled.Store(true)
+		if err := opened.Close(); err != nil {
+			return nil, err
+		}
+		return c.Connect(ctx)
+	case !c.options.SynchronousCommit:
+		return opened, nil
+	case pooled:
+		return synchronousConn{wrapper}, nil
+	}
+	if _, err := conn.Exec(ctx, synchronousCommit, false); err != nil {
+		return nil, errors.Join(err, opened.Close())
+	}
+	return opened, nil
+}
+
+func checkPostgres(ctx context.Context, conn *pgx.Conn) error {
+	return conn.PgConn().CustomData()[healthKey].(*health).check(ctx, func(ctx context.Context) (bool, error) {
+		var readOnly string
+		err := conn.QueryRow(ctx, "SHOW transaction_read_only", pgx.QueryExecModeExec).Scan(&readOnly)
+		return readOnly == "on", err
+	})
+}
+
+// synchronousConn sets synchronous_commit in every transaction, because a pooler may run each one in a different session.
+type synchronousConn struct{ *stdlib.Conn }
+
+func (c synchronousConn) BeginTx(ctx context.Context, options driver.TxOptions) (driver.Tx, error) {
+	tx, err := c.Conn.BeginTx(ctx, options)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := c.Conn.Conn().Exec(ctx, synchronousCommit, true); err != nil {
+		return nil, errors.Join(err, tx.Rollback())
+	}
+	return tx, nil
+}
+
+func (c synchronousConn) ExecContext(ctx context.Context, query string, args []driver.NamedValue) (driver.Result, error) {
+	const idle = 'I'
+	if c.Conn.Conn().PgConn().TxStatus() != idle {
+		return c.Conn.ExecContext(ctx, query, args)
+	}
+	tx, err := c.BeginTx(ctx, driver.TxOptions{})
+	if err != nil {
+		return nil, err
+	}
+	result, err := c.Conn.ExecContext(ctx, query, args)
+	if err != nil {
+		return nil, errors.Join(err, tx.Rollback())
+	}
+	return result, tx.Commit()
+}
