@@ -117,6 +117,11 @@ with-servers-full: test-programs
 	@$(RACETEST) -tags servers $(RACE)
 	@$(GOTEST) -tags servers ./coordinator/e2e ./...
 
+.PHONY: test-infra
+test-infra: devctl test-programs ## failover, authentication and least privilege on production-like servers; needs micromamba (docs/testing.md)
+	@bin/devctl run -- env $(GOTEST) -p 1 -tags servers,infra ./coordinator/internal/dbtest $(wildcard ./coordinator/internal/infratest)
+	@$(GOTEST) -tags servers,infra -run Consul ./coordinator/internal/dtmcompat
+
 .PHONY: race
 race: ## the core packages under the race detector, without servers
 	$(RACETEST) $(RACE)

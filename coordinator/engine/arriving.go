@@ -201,7 +201,7 @@ func (r *Runner) arrive(ctx context.Context, moves []Move) {
 		records, moves, came = records+k, moves[n:], came[n:]
 	}
 	if len(held) > 0 {
-		r.buildKnown(ctx)
+		r.known.requestRebuild()
 		r.cfg.Log.Info("slots arrived", "slots", len(held), "transactions", records, "read", read, "took", time.Since(start))
 	}
 	_ = r.Ask(ctx, func(c *Core, _ int64) {

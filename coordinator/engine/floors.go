@@ -60,6 +60,21 @@ func (r *Runner) Floors(ctx context.Context) (map[int]int64, error) {
 	return floors, nil
 }
 
+// LastEvents returns the number of this region's last event in each held slot.
+func (r *Runner) LastEvents(ctx context.Context) (map[int]uint64, error) {
+	last := map[int]uint64{}
+	if err := r.Ask(ctx, func(c *Core, _ int64) {
+		for _, n := range c.Held() {
+			if hs := c.slots[n]; hs.ready {
+				last[n] = hs.head.Seq
+			}
+		}
+	}); err != nil {
+		return nil, err
+	}
+	return last, nil
+}
+
 func notOf(guards []Guard, slots []int) []Guard {
 	gone := map[int]bool{}
 	for _, n := range slots {

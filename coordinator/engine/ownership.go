@@ -216,7 +216,7 @@ func (r *Runner) claim(ctx context.Context, slots []int) {
 		}
 		loaded, records := r.loadAll(ctx, claims, r.generations(ctx, len(claims) > 0))
 		if len(loaded) > 0 {
-			r.buildKnown(ctx)
+			r.known.requestRebuild()
 			r.cfg.Log.Info("slots taken", "slots", len(loaded), "transactions", records, "took", time.Since(start))
 		}
 		slots = without(slots, loaded)

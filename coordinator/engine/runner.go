@@ -47,6 +47,8 @@ type Config struct {
 	Observer Observer
 	// Defaults of new transactions.
 	Defaults Defaults
+	// JournalGuard may be nil.
+	JournalGuard JournalGuard
 }
 
 func (c Config) withDefaults() Config {
@@ -117,30 +119,29 @@ type Runner struct {
 	clock   Clock
 	known   *Known
 
-	core                 *Core // owned by loop
-	inbox                inbox
-	batches              chan *Writing
-	writing              int // owned by loop
-	rows                 *rowQueue
-	view                 atomic.Pointer[View]
-	changed              chan struct{} // closed and replaced when the view or what we hold changes
-	mu                   sync.Mutex    // guards changed
-	claims               chan []int
-	heldEpoch, purged    [slot.Count]atomic.Uint64
-	working              works
-	arrivals             queue                    // slots that arrive
-	held                 [slot.Count]atomic.Int64 // the term of what is held, 0 for nothing; for routing: the core is the truth
-	ready                atomic.Bool
-	stopping             atomic.Bool
-	saidEmpty            atomic.Int64 // unix seconds
-	journalAway          atomic.Int64 // unix milliseconds: until then no takeover asks the journal again
-	adoption             atomic.Pointer[AdoptionStatus]
-	wanted               [slot.Count]atomic.Int32 // requests that wait for a slot to have a holder
-	shedding             atomic.Bool
-	building, buildAgain atomic.Bool
-	open                 atomic.Int64 // transactions in memory, when they were last counted
-	lifetime             context.Context
-	done                 chan struct{}
+	core              *Core // owned by loop
+	inbox             inbox
+	batches           chan *Writing
+	writing           int // owned by loop
+	rows              *rowQueue
+	view              atomic.Pointer[View]
+	changed           chan struct{} // closed and replaced when the view or what we hold changes
+	mu                sync.Mutex    // guards changed
+	claims            chan []int
+	heldEpoch, purged [slot.Count]atomic.Uint64
+	working           works
+	arrivals          queue                    // slots that arrive
+	held              [slot.Count]atomic.Int64 // the term of what is held, 0 for nothing; for routing: the core is the truth
+	ready             atomic.Bool
+	stopping          atomic.Bool
+	saidEmpty         atomic.Int64 // unix seconds
+	journalAway       atomic.Int64 // unix milliseconds: until then no takeover asks the journal again
+	adoption          atomic.Pointer[AdoptionStatus]
+	wanted            [slot.Count]atomic.Int32 // requests that wait for a slot to have a holder
+	shedding          atomic.Bool
+	open              atomic.Int64 // transactions in memory, when they were last counted
+	lifetime          context.Context
+	done              chan struct{}
 }
 
 // NewRunner makes a Runner. forward may be nil where the region has one coordinator.
@@ -229,6 +230,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	for range r.cfg.Committers {
 		g.Go(func() error { r.commitLoop(gctx); return nil })
 	}
+	g.Go(func() error { r.knownLoop(gctx); return nil })
 	g.Go(func() error { r.journalLoop(gctx); return nil })
 	g.Go(func() error { return r.own(ctx, gctx) })
 	if r.regions != nil {
@@ -346,7 +348,9 @@ func (r *Runner) lookup(p *pending) {
 	tx, err := r.journal.Get(ctx, p.req.Gid)
 	if err != nil {
 		err = fmt.Errorf("ask the journal for %q: %w", string(p.req.Gid), err)
-	} else if p.lost && tx != nil && !tx.State.Phase.Finished() {
+	} else if tx == nil {
+		err = r.checkComplete(ctx, slot.Of(string(p.req.Gid)))
+	} else if p.lost && !tx.State.Phase.Finished() {
 		err = r.unended(ctx, p.req.Gid)
 	}
 	if err != nil {

@@ -27,6 +27,7 @@ const (
 type unapplied struct {
 	*engine.Runner
 	journal effects
+	remote  func(context.Context) (map[int]heldFloor, error)
 }
 
 // effects is what is read of the journal.
@@ -42,14 +43,35 @@ func (u unapplied) Floors(ctx context.Context) (map[int]int64, error) {
 	if err != nil {
 		return nil, err
 	}
-	return floors, lower(ctx, u.journal, floors)
+	remote, err := u.remote(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var chains [][2]int
+	for n, held := range remote {
+		if _, own := floors[n]; own {
+			continue
+		}
+		floors[n] = held.Floor
+		for origin, seq := range held.Events {
+			if seq > 0 {
+				chains = append(chains, [2]int{origin, n})
+			}
+		}
+	}
+	return floors, lower(ctx, u.journal, floors, chains...)
 }
 
-// lower lowers floors to what the copies lack.
-func lower(ctx context.Context, j effects, floors map[int]int64) error {
+// lower lowers floors to what the copies lack. The given chains are checked even if nothing of them has been applied.
+func lower(ctx context.Context, j effects, floors map[int]int64, chains ...[2]int) error {
 	applied, err := j.Applied(ctx) // after the floors: what has ended by them is in the journal
 	if err != nil {
 		return err
+	}
+	for _, chain := range chains {
+		if _, ok := applied[chain]; !ok {
+			applied[chain] = 0
+		}
 	}
 	var mu sync.Mutex
 	g, gctx := errgroup.WithContext(ctx)

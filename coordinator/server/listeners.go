@@ -248,6 +248,10 @@ func (s *Server) adminServer() *http.Server {
 	mux := http.NewServeMux()
 	api := s.admin.Handler()
 	mux.Handle("/v1/", api)
+	s.mountJournalLoss(mux)
+	if s.regions != nil {
+		mux.HandleFunc("GET "+heldFloorsPath, s.serveHeldFloors)
+	}
 	s.mountRegions(mux)
 	mux.Handle("/debug/clock/", api)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "alive") })

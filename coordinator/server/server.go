@@ -27,6 +27,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
@@ -49,6 +50,7 @@ type Server struct {
 	etcd     *clientv3.Client
 	store    *etcdstore.Store
 	journal  *journal.Journal
+	receipts *journalguard.Guard
 	invoker  *invoke.Invoker
 	peers    *peer.Client
 	runner   *engine.Runner
@@ -193,7 +195,8 @@ func (s *Server) build(context.Context) error {
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: s.metrics,
-		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
+		JournalGuard: s.guardJournal(),
+		Defaults:     engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
 	}, s.store, s.journal, s.invoker, s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {
 		return err
@@ -213,7 +216,7 @@ func (s *Server) build(context.Context) error {
 	s.admin = &admin.Server{Engine: s.runner, Log: s.log, CheckGid: dtmwire.CheckGid}
 	if s.regions != nil {
 		s.admin.Late = late{s}
-		s.admin.Engine = unapplied{s.runner, s.journal}
+		s.admin.Engine = unapplied{s.runner, s.journal, s.remoteFloors}
 	}
 	if c.DebugClock {
 		s.admin.Advance = func(ctx context.Context, by time.Duration) ([]txn.Gid, error) {

@@ -35,6 +35,11 @@ func migrateBlocks(ctx context.Context, db *sql.DB, d dialect, kind Dialect) err
 		create = fmt.Sprintf("DO $$ BEGIN PERFORM pg_advisory_xact_lock(%d, -1); %s; END $$", lockClass, create)
 	}
 	err := markerTable(db, d, kind).Migrate(ctx, format.Blocks, func() error {
+		if kind != SQLite {
+			if exists, err := sqlformat.Exists(ctx, db, kind == PostgreSQL, strings.TrimSuffix(d.fence(), "fence")+"blocked"); exists || err != nil {
+				return err
+			}
+		}
 		_, err := db.ExecContext(ctx, create)
 		return err
 	})

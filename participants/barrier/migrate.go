@@ -10,6 +10,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
@@ -25,12 +26,17 @@ func MigrateSchema(ctx context.Context, db *sql.DB, d Dialect, schema string) er
 		return err
 	}
 	if err := markerTable(db, dialect, d).Migrate(ctx, format.Barrier, func() error { return migrateTables(ctx, db, dialect, d) }); err != nil {
-		return err
+		return sqlformat.ExplainDenied(err)
 	}
 	return migrateBlocks(ctx, db, dialect, d)
 }
 
 func migrateTables(ctx context.Context, db *sql.DB, dialect dialect, d Dialect) error {
+	if current, err := isCurrent(ctx, db, dialect, d); err != nil {
+		return fmt.Errorf("migrate barrier: %w", err)
+	} else if current {
+		return nil
+	}
 	tx, err := db.BeginTx(ctx, nil)
 	if err != nil {
 		return fmt.Errorf("migrate barrier: %w", err)

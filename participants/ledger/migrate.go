@@ -8,8 +8,10 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 )
 
 // Migrations are numbered files, one set per kind of database; what was released is not edited, the next number corrects
@@ -30,13 +32,18 @@ func Migrate(ctx context.Context, db *sql.DB, d barrier.Dialect, o Options) erro
 		return err
 	}
 	if err := migrateNumbered(ctx, db, d, n); err != nil {
-		return err
+		return sqlformat.ExplainDenied(err)
 	}
 	// Definitions have their own marker, so that a release without them can still open the ledger.
 	return newDefinitions(n).Migrate(ctx, db)
 }
 
 func migrateNumbered(ctx context.Context, db *sql.DB, d barrier.Dialect, n names) error {
+	if current, err := isCurrent(ctx, db, n); err != nil {
+		return fmt.Errorf("migrate ledger: %w", err)
+	} else if current {
+		return nil
+	}
 	conn, err := db.Conn(ctx)
 	if err != nil {
 		return fmt.Errorf("migrate ledger: %w", err)
@@ -51,6 +58,23 @@ func migrateNumbered(ctx context.Context, db *sql.DB, d barrier.Dialect, n names
 		return fmt.Errorf("migrate ledger: %w", err)
 	}
 	return nil
+}
+
+// isCurrent reads the version without DDL, so that a user with only data privileges can start.
+func isCurrent(ctx context.Context, db *sql.DB, n names) (bool, error) {
+	files, err := migrationFiles(n.dialect)
+	if err != nil {
+		return false, err
+	}
+	var version int
+	err = db.QueryRowContext(ctx, n.q("SELECT coalesce(max(version), 0) FROM {p}migration")).Scan(&version)
+	if sqlformat.IsMissingTable(err) {
+		return false, nil
+	}
+	if version > len(files) {
+		err = schemaFormat(files).Check(n.text("table {p}migration"), version)
+	}
+	return version == len(files), err
 }
 
 // migrateTx makes all steps in one transaction, under a lock.
@@ -116,13 +140,16 @@ func steps(ctx context.Context, db execer, n names) error {
 	if has > len(files) {
 		return schemaFormat(files).Check(n.text("table {p}migration"), has)
 	}
+	var warn sync.Once
 	for i, f := range files[has:] {
 		text, err := migrations.ReadFile(f)
 		if err != nil {
 			return err
 		}
 		for stmt := range strings.SplitSeq(string(text), "-- next\n") {
-			if _, err := db.ExecContext(ctx, n.text(stmt)); err != nil {
+			if _, err := db.ExecContext(ctx, n.text(stmt)); triggerDenied(stmt, err) {
+				warn.Do(func() { warnNoTriggers(err) })
+			} else if err != nil {
 				return fmt.Errorf("%s: %w", f, err)
 			}
 		}

@@ -11,10 +11,12 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 )
 
 // Dialect rewrites statements for one kind of database.
@@ -71,7 +73,7 @@ func (d Dialect) Migrate(ctx context.Context, db *sql.DB, statements ...string) 
 			}
 			return d.migrate(ctx, tx, stmt)
 		}); err != nil {
-			return err
+			return sqlformat.ExplainDenied(err)
 		}
 	}
 	return nil
@@ -83,6 +85,11 @@ const (
 )
 
 func (d Dialect) migrate(ctx context.Context, tx *sql.Tx, stmt string) error {
+	if name := d.created(stmt); name != "" {
+		if exists, err := sqlformat.Exists(ctx, tx, d.Dialect == barrier.PostgreSQL, name); exists || err != nil {
+			return err
+		}
+	}
 	switch {
 	case strings.HasPrefix(stmt, createIndex):
 		return d.index(ctx, tx, stmt)
@@ -91,6 +98,22 @@ func (d Dialect) migrate(ctx context.Context, tx *sql.Tx, stmt string) error {
 	}
 	_, err := tx.ExecContext(ctx, d.Create(stmt))
 	return err
+}
+
+var (
+	createdTable = regexp.MustCompile(`^\s*CREATE TABLE IF NOT EXISTS ([\w.]+)\s*\([^;]*;?\s*$`)
+	createdIndex = regexp.MustCompile(`^\s*CREATE (?:UNIQUE )?INDEX IF NOT EXISTS (\w+) ON (\w+\.)?\w+[^;]*;?\s*$`)
+)
+
+// created returns the name that sqlformat.Exists can look up for a CREATE statement, or "".
+func (d Dialect) created(stmt string) string {
+	if m := createdTable.FindStringSubmatch(stmt); m != nil && d.Dialect != barrier.SQLite {
+		return m[1]
+	}
+	if m := createdIndex.FindStringSubmatch(stmt); m != nil && d.Dialect == barrier.PostgreSQL {
+		return m[2] + m[1]
+	}
+	return ""
 }
 
 // column adds a column unless it is there, which not every database can say in one statement.

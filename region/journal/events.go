@@ -138,7 +138,7 @@ const selectChain = `SELECT decision_seq AS seq, 1 AS kind, decision_epoch, deci
 		WHERE slot = ? AND decision_seq > ? AND decision_seq <= ? AND decision_epoch % 100 = ?
 	UNION ALL SELECT finish_seq, 2, finish_epoch, finish_chain, gid, body, progress FROM lockstep_journal
 		WHERE slot = ? AND finish_seq > ? AND finish_seq <= ? AND finish_epoch % 100 = ?
-	UNION ALL SELECT seq, kind, epoch, chain, gid, 1, body FROM lockstep_event
+	UNION ALL SELECT seq, kind, epoch, chain, gid, CASE WHEN kind = 3 AND length(body) = 0 THEN 0 ELSE 1 END, body FROM lockstep_event
 		WHERE slot = ? AND seq > ? AND seq <= ? AND origin = ?
 	ORDER BY seq`
 

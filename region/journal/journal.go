@@ -149,6 +149,10 @@ var columnNames = strings.Split(columns, ", ")[1:]
 // Append is engine.Journal's. Deadlocks and serialization errors are retried, since it is idempotent: eight times,
 // after 2 ms, 4 ms, 8 ms … 250 ms, each ±50 %.
 func (j *Journal) Append(ctx context.Context, rows []engine.Row) error {
+	return j.appendWith(ctx, rows, j.d.insert)
+}
+
+func (j *Journal) appendWith(ctx context.Context, rows []engine.Row, insert func(context.Context, *Journal, []*engine.Row) error) error {
 	batch, err := distinct(rows)
 	if err != nil || len(batch) == 0 {
 		return err
@@ -163,7 +167,7 @@ func (j *Journal) Append(ctx context.Context, rows []engine.Row) error {
 		if attempt == 1 || attempt == 0 && j.sortUntil.Load() > time.Now().UnixMilli() {
 			slices.SortFunc(batch, func(a, b *engine.Row) int { return strings.Compare(string(a.Gid), string(b.Gid)) })
 		}
-		return j.d.insert(ctx, j, batch)
+		return insert(ctx, j, batch)
 	})
 	if err != nil {
 		return fmt.Errorf("append %d rows to the journal at %s: %w", len(rows), j.where, err)
@@ -300,30 +304,6 @@ func (j *Journal) Get(ctx context.Context, gid txn.Gid) (*record.Tx, error) {
 	return tx, nil
 }
 
-// Gids is engine.Journal's. It sees at least all that was acknowledged before it was called. It reads as it goes: a slow
-// each keeps a connection, and on SQLite the write-ahead log grows until it ends.
-func (j *Journal) Gids(ctx context.Context, each func(txn.Gid)) error {
-	err := func() error {
-		rows, err := j.read.QueryContext(ctx, "SELECT gid FROM lockstep_journal")
-		if err != nil {
-			return err
-		}
-		defer rows.Close()
-		var gid sql.RawBytes
-		for rows.Next() {
-			if err := rows.Scan(&gid); err != nil {
-				return err
-			}
-			each(txn.Gid(gid))
-		}
-		return rows.Err()
-	}()
-	if err != nil {
-		return fmt.Errorf("read the gids of the journal at %s: %w", j.where, err)
-	}
-	return nil
-}
-
 // trimChunk is how many rows Trim touches in one SQL transaction: an Append never waits for more.
 const trimChunk = 500
 
@@ -343,6 +323,10 @@ func (j *Journal) Trim(ctx context.Context, bodies, rows int64, limit int) (int,
 			return affected(j.write.ExecContext(ctx, j.d.deleteRows, body, rows, chunk))
 		})
 	}
+	events, err := j.trimEvents(ctx, bodies, rows, limit)
+	if err != nil {
+		return events, fmt.Errorf("trim the events of the journal at %s: %w", j.where, err)
+	}
 	deleted, err := drop(0, limit)
 	if err == nil && deleted < limit {
 		var n int
@@ -356,7 +340,7 @@ func (j *Journal) Trim(ctx context.Context, bodies, rows int64, limit int) (int,
 	if err != nil {
 		err = fmt.Errorf("trim the journal at %s: %w", j.where, err)
 	}
-	return deleted + emptied, err
+	return events + deleted + emptied, err
 }
 
 // trim repeats work, which touches at most chunk rows, until none is left or limit is reached.

@@ -34,7 +34,7 @@ var mysqlDialect = &dialect{
 		return false
 	},
 	locked:     lockedMySQL,
-	deleteRows: `DELETE FROM lockstep_journal WHERE body = ? AND finished_at < ?` + keepUnread + ` ORDER BY finished_at LIMIT ?`,
+	deleteRows: `DELETE FROM lockstep_journal WHERE body = ? AND finished_at < ?` + keepUnread + keepCarried + ` ORDER BY finished_at LIMIT ?`,
 	empty: emptyBy(`UPDATE lockstep_journal SET body = 0, closed = NULL, progress = NULL
 		WHERE body = ? AND finished_at < ?` + keepUnread + ` ORDER BY finished_at LIMIT ?`),
 	byFinish: " FORCE INDEX (lockstep_journal_finished)",

@@ -41,7 +41,7 @@ var sqliteDialect = &dialect{
 		return tx.Commit()
 	},
 	deleteRows: `DELETE FROM lockstep_journal WHERE id IN (SELECT id FROM lockstep_journal
-		WHERE body = ? AND finished_at < ?` + keepUnread + ` ORDER BY finished_at LIMIT ?)`,
+		WHERE body = ? AND finished_at < ?` + keepUnread + keepCarried + ` ORDER BY finished_at LIMIT ?)`,
 	empty:    emptySQLite,
 	byFinish: " INDEXED BY lockstep_journal_finished",
 	byID:     "NOT INDEXED ", // but by rowid

@@ -50,6 +50,8 @@ type cli struct {
 	Drift       driftCmd       `cmd:"" help:"Drift: records of one fact that disagree, found and repaired."`
 	Recon       reconCmd       `cmd:"" help:"Day-end reconciliation with a channel's files: business, funds and bill."`
 	Participant participantCmd `cmd:"" help:"Register participants by name, with an endpoint per region."`
+	Migrate     migrateCmd     `cmd:"" help:"Create or upgrade the journal's tables, so that coordinators can run with only data privileges."`
+	Journal     journalCmd     `cmd:"" help:"Check the journal after a database failover or restore."`
 	Version     struct{}       `cmd:"" help:"Print the version."`
 }
 

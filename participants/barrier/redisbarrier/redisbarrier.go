@@ -95,6 +95,9 @@ func New(client redis.UniversalClient, o Options) (*Barrier, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := o.checkClient(client); err != nil {
+		return nil, err
+	}
 	return &Barrier{client, o}, nil
 }
 
@@ -106,6 +109,9 @@ func Migrate(ctx context.Context, client redis.UniversalClient, o Options) error
 	o, err := o.checked()
 	if err != nil {
 		return err
+	}
+	if err := o.checkServer(ctx, client); err != nil {
+		return fmt.Errorf("migrate Redis barrier: %w", err)
 	}
 	if err := prepareFormat(ctx, client, o); err != nil {
 		return fmt.Errorf("migrate Redis barrier: %w", err)
@@ -131,7 +137,7 @@ func (b *Barrier) Durable(ctx context.Context) error {
 	for _, want := range [][2]string{{"appendonly", "yes"}, {"appendfsync", "always"}, {"maxmemory-policy", "noeviction"}} {
 		got, err := b.client.ConfigGet(ctx, want[0]).Result()
 		if err != nil {
-			return fmt.Errorf("ask Redis for %s: %w", want[0], err)
+			return fmt.Errorf("ask Redis for %s (if CONFIG is disabled, check the setting with your provider): %w", want[0], err)
 		}
 		if got[want[0]] != want[1] {
 			errs = append(errs, fmt.Errorf("Redis has %s %s: a participant's answers need %s", want[0], got[want[0]], want[1]))

@@ -33,8 +33,8 @@ func (c *serveCmd) validateReplicated() error {
 	case !c.Replicated:
 	case c.DB == "" || c.Coordinator == "":
 		return errors.New("--replicated requires --db and --coordinator")
-	case c.DBBuyer != "" || c.DBMerchant != "" || c.BaseURL != "" || len(c.Clean) > 0 || c.AllowUnfenced:
-		return errors.New("--db-buyer, --db-merchant, --base-url, --clean and --allow-unfenced do not apply with --replicated")
+	case c.DBBuyer != "" || c.DBMerchant != "" || c.BaseURL != "" || c.AllowUnfenced:
+		return errors.New("--db-buyer, --db-merchant, --base-url and --allow-unfenced do not apply with --replicated")
 	case !participantName.MatchString(c.Participant):
 		return fmt.Errorf("--participant %q must be 1 to 32 lower-case letters, digits and hyphens", c.Participant)
 	}
@@ -87,6 +87,7 @@ func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.
 		return fmt.Errorf("--listen: %w", err)
 	}
 	defer runInBackground(ctx, func(ctx context.Context) { service.Settle(ctx, time.Second) })()
+	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, c.Clean, log, b) })()
 	return c.serve(ctx, l, service.Handler(), log)
 }
 

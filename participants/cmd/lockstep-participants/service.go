@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"time"
@@ -181,27 +180,7 @@ func (s *service) background(ctx context.Context, coordinators []string) (stop f
 		wg.Go(func() { s.payments.Settle(ctx, 2*time.Second, 10*time.Second) })
 	}
 	wg.Go(func() { _ = ledger.Poster{Ledger: s.buyers.Ledger, DB: s.buyer.DB(), Log: s.log}.Run(ctx) }) // nil when ctx ends
-	if len(coordinators) > 0 {
-		floors := barrier.FloorsFrom(coordinators, os.Getenv("LOCKSTEP_TOKEN"), nil)
-		wg.Go(func() {
-			for {
-				again := time.Hour
-				for _, b := range []*barrier.Barrier{s.buyer, s.merchant} {
-					if done, err := b.Clean(ctx, barrier.CleanOptions{Floors: floors}); err != nil && ctx.Err() == nil {
-						s.log.Warn("barrier rows were not cleaned; it is tried again in a minute", "err", err)
-						again = time.Minute
-					} else if done.Timed+done.Untimed > 0 {
-						s.log.Info("barrier rows cleaned", "timed", done.Timed, "untimed", done.Untimed, "floors", done.Raised)
-					}
-				}
-				select {
-				case <-time.After(again):
-				case <-ctx.Done():
-					return
-				}
-			}
-		})
-	}
+	wg.Go(func() { cleanBarriers(ctx, coordinators, s.log, s.buyer, s.merchant) })
 	return func() { cancel(); wg.Wait() }
 }
 

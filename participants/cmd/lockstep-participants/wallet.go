@@ -24,6 +24,7 @@ type walletCmd struct {
 	Listen     string        `help:"Address to serve HTTP on; loopback only, it has no authentication." default:"127.0.0.1:0"`
 	DB         string        `help:"Database of this region's wallets: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." name:"db" required:""`
 	Schema     string        `help:"Schema of the barrier's tables. Wallets of two regions on one MySQL or MariaDB server need one each: without it, all databases of the server share dtm_barrier, and one region's epochs make the other's calls stale." name:"barrier-schema" placeholder:"NAME"`
+	Clean      []string      `help:"Admin URLs of all coordinators of this region. With them, old barrier rows are deleted once an hour." placeholder:"URL"`
 	PortFile   string        `help:"File to write the port to once it is served." type:"path"`
 	DrainLimit time.Duration `help:"How long open calls may take to end after SIGTERM." default:"10s"`
 }
@@ -90,6 +91,7 @@ func (c *walletCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
+	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, c.Clean, log, w.barrier) })()
 	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)

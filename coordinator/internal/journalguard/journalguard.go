@@ -1,0 +1,205 @@
+// Package journalguard detects that the journal's database has lost acknowledged rows.
+//
+// Each coordinator is a writer that numbers its batches. The journal stores the number in the batch's SQL transaction. Before
+// the batch's records leave etcd, the writer stores a receipt there with the last batch number of each slot. A receipt above
+// the journal's number proves that the slot has lost rows. A writer that finds a loss continues under a new id, so the
+// evidence stays until an operator accepts the loss.
+package journalguard
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// Path is the admin route. GET reports the loss, and POST accepts it.
+const Path = "/v1/journal/loss"
+
+// Loss is the response of both methods.
+type Loss struct {
+	Slots []int `json:"slots"`
+}
+
+const (
+	// A writer's id is its start time in milliseconds, followed by random bits.
+	randomBits = 20
+	// writerLifetime limits the use of an id, so that Trim can tell from the id how old a receipt is.
+	writerLifetime = 24 * time.Hour
+)
+
+func firstWriterAt(t time.Time) int64 { return max(t.UnixMilli(), 0) << randomBits }
+
+// Guard implements engine.JournalGuard.
+type Guard struct {
+	journal *journal.Journal
+	etcd    clientv3.KV
+	log     *slog.Logger
+
+	// Only Append uses these.
+	own                  receipt
+	acknowledged, number int64
+
+	mu       sync.Mutex
+	receipts map[int64]*receipt
+	revision int64
+	// loadedFor holds, for each slot, Check's taken argument when the receipts were last read for it.
+	loadedFor [slot.Count]uint64
+}
+
+// New returns a guard without reading anything.
+func New(j *journal.Journal, etcd clientv3.KV, log *slog.Logger) *Guard {
+	return &Guard{journal: j, etcd: etcd, log: log, receipts: map[int64]*receipt{}}
+}
+
+func (g *Guard) startWriter() {
+	g.own = receipt{writer: firstWriterAt(time.Now()) | rand.Int64N(1<<randomBits)}
+	g.acknowledged, g.number = 0, 0
+}
+
+// Append writes the rows to the journal, and then the receipt to etcd.
+func (g *Guard) Append(ctx context.Context, rows []engine.Row) error {
+	if g.own.writer < firstWriterAt(time.Now().Add(-writerLifetime)) {
+		g.startWriter()
+	}
+	g.number++
+	err := g.journal.AppendBatch(ctx, rows, g.own.writer, g.acknowledged, g.number)
+	if errors.Is(err, journal.ErrBatchLost) {
+		g.log.Error("the journal has lost acknowledged rows; unknown gids may be refused", "next", "lockstep journal check")
+		g.startWriter()
+	}
+	if err != nil {
+		return err
+	}
+	g.acknowledged = g.number
+	for i := range rows {
+		if rows[i].Finish.Seq != 0 { // the others are still in etcd
+			g.own.last, g.own.slots[rows[i].Slot] = g.number, g.number
+		}
+	}
+	if g.own.last != g.number {
+		return nil
+	}
+	stored := g.own
+	if err := stored.put(ctx, g.etcd); err != nil {
+		return err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.receipts[stored.writer] = &stored
+	return nil
+}
+
+// Check returns an error if slot n has lost rows.
+func (g *Guard) Check(ctx context.Context, n int, taken uint64) error {
+	receipts, err := g.receiptsFor(ctx, n, taken)
+	if err != nil || len(receipts) == 0 {
+		return err
+	}
+	counters, err := g.journal.Batches(ctx) // after the receipts, which may otherwise be ahead
+	if err != nil {
+		return err
+	}
+	for _, r := range receipts {
+		if r.slots[n] <= counters[r.writer] {
+			continue
+		}
+		stored, err := g.etcd.Get(ctx, keyOf(r.writer), clientv3.WithCountOnly())
+		if err != nil {
+			return fmt.Errorf("read a journal receipt: %w", err)
+		}
+		if stored.Count > 0 {
+			return fmt.Errorf("%w: the journal has lost finished transactions of slot %d, so an unknown gid may not be new; run `lockstep journal check`", engine.ErrUnavailable, n)
+		}
+		g.mu.Lock()
+		delete(g.receipts, r.writer) // accepted or trimmed
+		g.mu.Unlock()
+	}
+	return nil
+}
+
+// receiptsFor returns the receipts that name slot n. Only the holder deletes a slot's records, so one read per term is enough.
+func (g *Guard) receiptsFor(ctx context.Context, n int, taken uint64) ([]*receipt, error) {
+	g.mu.Lock()
+	loaded, revision := g.loadedFor[n] == taken, g.revision
+	g.mu.Unlock()
+	var changed []*receipt
+	if !loaded {
+		var err error
+		if changed, revision, err = readReceipts(ctx, g.etcd, revision); err != nil {
+			return nil, err
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, r := range changed {
+		if cached := g.receipts[r.writer]; cached == nil || cached.last < r.last {
+			g.receipts[r.writer] = r
+		}
+	}
+	g.loadedFor[n], g.revision = taken, revision
+	return slices.DeleteFunc(slices.Collect(maps.Values(g.receipts)), func(r *receipt) bool { return r.slots[n] == 0 }), nil
+}
+
+// Find returns the slots that have lost rows.
+func (g *Guard) Find(ctx context.Context) (Loss, error) {
+	loss, _, err := g.find(ctx)
+	return loss, err
+}
+
+// Accept deletes the evidence of the loss and returns the slots that accept unknown gids again.
+func (g *Guard) Accept(ctx context.Context) (Loss, error) {
+	loss, writers, err := g.find(ctx)
+	for _, writer := range writers {
+		if _, err := g.etcd.Delete(ctx, keyOf(writer)); err != nil {
+			return Loss{}, fmt.Errorf("delete a journal receipt: %w", err)
+		}
+	}
+	return loss, err
+}
+
+func (g *Guard) find(ctx context.Context) (loss Loss, writers []int64, err error) {
+	receipts, _, err := readReceipts(ctx, g.etcd, 0)
+	if err != nil {
+		return Loss{}, nil, err
+	}
+	counters, err := g.journal.Batches(ctx)
+	if err != nil {
+		return Loss{}, nil, err
+	}
+	loss.Slots = []int{}
+	for n := range slot.Count {
+		if slices.ContainsFunc(receipts, func(r *receipt) bool { return r.slots[n] > counters[r.writer] }) {
+			loss.Slots = append(loss.Slots, n)
+		}
+	}
+	for _, r := range receipts {
+		if r.last > counters[r.writer] {
+			writers = append(writers, r.writer)
+		}
+	}
+	return loss, writers, nil
+}
+
+// Trim deletes the receipts and counters of writers whose rows are all older than keep.
+func (g *Guard) Trim(ctx context.Context, keep time.Duration) error {
+	below := firstWriterAt(time.Now().Add(-keep).Add(-2 * writerLifetime))
+	if _, err := g.etcd.Delete(ctx, keyOf(0), clientv3.WithRange(keyOf(below))); err != nil {
+		return fmt.Errorf("delete old journal receipts: %w", err)
+	}
+	g.mu.Lock()
+	maps.DeleteFunc(g.receipts, func(writer int64, _ *receipt) bool { return writer < below })
+	g.mu.Unlock()
+	return g.journal.DeleteBatches(ctx, below)
+}

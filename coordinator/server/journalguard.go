@@ -1,0 +1,62 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+)
+
+// guardJournal returns nil for SQLite, which has no standbys.
+func (s *Server) guardJournal() engine.JournalGuard {
+	s.receipts = journalguard.New(s.journal, s.etcd, s.log)
+	if !s.journal.OnServer() {
+		return nil
+	}
+	return s.receipts
+}
+
+// maintainReceipts warns about asynchronous standbys and deletes old receipts, at start and then every hour.
+func (s *Server) maintainReceipts(ctx context.Context) {
+	for s.journal.OnServer() {
+		round, cancel := context.WithTimeout(ctx, time.Minute)
+		if d := s.journal.DiagnoseStandbys(round); d.Fix != "" && ctx.Err() == nil {
+			s.log.Warn("journal: "+d.Detail, "fix", d.Fix)
+		}
+		if err := s.receipts.Trim(round, s.cfg.KeepOutcomes); err != nil && ctx.Err() == nil {
+			s.log.Warn("old journal receipts were not deleted", "err", err)
+		}
+		cancel()
+		select {
+		case <-time.After(time.Hour):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// mountJournalLoss serves `lockstep journal check` and `lockstep journal accept-loss`.
+func (s *Server) mountJournalLoss(mux *http.ServeMux) {
+	mux.HandleFunc("GET "+journalguard.Path, func(w http.ResponseWriter, r *http.Request) {
+		loss, err := s.receipts.Find(r.Context())
+		respondJSON(w, r, loss, err)
+	})
+	mux.HandleFunc("POST "+journalguard.Path, func(w http.ResponseWriter, r *http.Request) {
+		loss, err := s.receipts.Accept(r.Context())
+		admin.AuditOf(r.Context(), s.log, "accept journal loss", err, "slots", loss.Slots)
+		respondJSON(w, r, loss, err)
+	})
+}
+
+func respondJSON(w http.ResponseWriter, r *http.Request, body any, err error) {
+	if err != nil {
+		admin.Refuse(w, r, http.StatusServiceUnavailable, err.Error())
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(body) // fails only if the caller has disconnected
+}

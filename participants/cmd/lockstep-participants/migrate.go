@@ -1,0 +1,58 @@
+package main
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/inventory"
+	"github.com/lockstep-tx/lockstep/participants/ledger"
+	"github.com/lockstep-tx/lockstep/participants/merchant"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/points"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+type migrateCmd struct {
+	Tables string `arg:"" enum:"barrier,wallet,serve,replicated" help:"Whose tables: barrier (for your own participant), wallet, serve, or replicated (for serve --replicated)."`
+	DB     string `name:"db" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE."`
+	Schema string `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables, as the service is given it."`
+}
+
+// Run creates or upgrades the tables.
+func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) (err error) {
+	if err := checkFormats(ctx, c.Schema, c.DB); err != nil {
+		return err
+	}
+	migrations := map[string][]func(context.Context, *sql.DB, sqldb.Dialect) error{
+		"wallet": {migrateLedger},
+		"serve":  {migrateLedger, merchant.Migrate, points.Migrate, inventory.Migrate, payment.Migrate},
+	}
+	b, _, err := database(ctx, c.DB, barrier.Options{Schema: c.Schema}, migrations[c.Tables]...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, b.DB().Close()) }()
+	if c.Tables == "replicated" {
+		kit := branch.New(b, branch.Options{Log: log})
+		defer kit.Close()
+		if _, err := shop.New(ctx, "payments", kit, nil, log); err != nil {
+			return err
+		}
+	}
+	_, err = fmt.Fprintln(out, "the tables are up to date")
+	return err
+}
+
+func migrateLedger(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
+	if err := ledger.Migrate(ctx, db, d.Dialect, ledger.Options{}); err != nil {
+		return err
+	}
+	return ledger.InstallTriggers(ctx, db, d.Dialect, ledger.Options{})
+}

@@ -1,0 +1,67 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+const (
+	gidsPerPage    = 1000
+	gidPageTimeout = 30 * time.Second
+)
+
+// Gids implements engine.Journal. It sees at least the rows that were acknowledged before the call.
+func (j *Journal) Gids(ctx context.Context, each func(txn.Gid)) error {
+	return j.gidPages(ctx, func(after gidPosition) (string, []any) { return "id > ? ORDER BY id", []any{after.id} }, func(page []txn.Gid) {
+		for _, gid := range page {
+			each(gid)
+		}
+	})
+}
+
+// SlotGids reads the gids of slot n in pages. It holds no connection while page runs.
+func (j *Journal) SlotGids(ctx context.Context, n int, page func([]txn.Gid)) error {
+	return j.gidPages(ctx, func(after gidPosition) (string, []any) {
+		// Each region numbers its own decisions, so the id breaks ties.
+		return "slot = ? AND decision_seq >= ? AND (decision_seq > ? OR id > ?) ORDER BY decision_seq, id", []any{n, after.seq, after.seq, after.id}
+	}, page)
+}
+
+type gidPosition struct{ seq, id int64 }
+
+func (j *Journal) gidPages(ctx context.Context, where func(gidPosition) (string, []any), page func([]txn.Gid)) error {
+	position := gidPosition{math.MinInt64, math.MinInt64}
+	for {
+		clause, args := where(position)
+		gids, err := j.gidPage(ctx, clause, args, &position)
+		if err != nil {
+			return fmt.Errorf("read the gids of the journal at %s: %w", j.where, err)
+		}
+		if page(gids); len(gids) < gidsPerPage {
+			return nil
+		}
+	}
+}
+
+func (j *Journal) gidPage(ctx context.Context, clause string, args []any, last *gidPosition) ([]txn.Gid, error) {
+	ctx, cancel := context.WithTimeout(ctx, gidPageTimeout)
+	defer cancel()
+	rows, err := j.read.QueryContext(ctx, j.d.bind(fmt.Sprintf("SELECT decision_seq, id, gid FROM lockstep_journal WHERE %s LIMIT %d", clause, gidsPerPage)), args...)
+	if err != nil {
+		return nil, err
+	}
+	var gids []txn.Gid
+	for rows.Next() {
+		var gid string
+		if err := rows.Scan(&last.seq, &last.id, &gid); err != nil {
+			return nil, errors.Join(err, rows.Close())
+		}
+		gids = append(gids, txn.Gid(gid))
+	}
+	return gids, errors.Join(rows.Err(), rows.Close())
+}
