@@ -63,7 +63,7 @@ type Probe struct {
 const snapshotBytesMax = 256 << 20
 
 // RegionPaths are what RegionHandler serves.
-var RegionPaths = []string{"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
+var RegionPaths = []string{reopenPath, "/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
 	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
 	"/lockstep/restore", "/lockstep/holds"}
 
@@ -99,6 +99,7 @@ func (p *Participant) RegionHandler() http.Handler {
 		}
 		p.answer(w, "release", struct{}{}, err)
 	})
+	mux.HandleFunc("POST "+reopenPath, p.serveReopen)
 	mux.HandleFunc("GET /lockstep/released", p.serveReleased)
 	mux.HandleFunc("POST /lockstep/adopt", p.serveAdopt)
 	p.mountInspection(mux)
