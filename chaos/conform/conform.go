@@ -196,6 +196,8 @@ func event(kind string, raw json.RawMessage) (txn.Event, error) {
 		return as[txn.Abort](raw)
 	case "txn.Resolve":
 		return as[txn.Resolve](raw)
+	case "txn.WaiveCancels":
+		return as[txn.WaiveCancels](raw)
 	case "txn.Stop":
 		return as[txn.Stop](raw)
 	case "txn.Retry":

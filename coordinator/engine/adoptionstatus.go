@@ -13,6 +13,8 @@ type AdoptionStatus struct {
 	Adopted map[int]slot.Epoch `json:"adopted"`
 	// Failed has the cause for each slot whose last adoption failed.
 	Failed map[int]string `json:"failed"`
+	// AtRisk lists the adopted slots whose at-risk policy has not been lifted.
+	AtRisk []int `json:"at_risk,omitempty"`
 }
 
 // AdoptionStatus returns the result of the last round of adoptions. Its maps are read-only.

@@ -332,6 +332,9 @@ func (r *Runner) adoptions(ctx context.Context) {
 		for n := range done {
 			if done[n].epoch != 0 && r.holds(n) {
 				status.Adopted[n] = done[n].epoch
+				if done[n].lost {
+					status.AtRisk = append(status.AtRisk, n)
+				}
 			}
 		}
 		r.adoption.Store(&status)

@@ -404,7 +404,10 @@ func (c *Core) admit(mode txn.Mode, ev txn.Event) error {
 // step runs one event through the transaction and books what follows. p is nil for events that nobody waits for.
 func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	before := e.tx.State.Phase
-	if before == txn.PhaseRunning && c.isRecovering(e.slot.n) {
+	if (before == txn.PhaseRunning || before == txn.PhasePrepared) && c.isRecovering(e.slot.n) {
+		if _, repeat := ev.(txn.Submit); repeat && before == txn.PhaseRunning {
+			c.step(at, e, txn.Tick{At: at, Epoch: e.slot.epoch}, nil) // withholds a timeout that the submit would otherwise decide
+		}
 		ev = duringRecovery(ev)
 	}
 	t := trace(&e.tx.State, ev)
@@ -413,7 +416,7 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	t.end(&next, effects, err)
 	if err != nil {
 		if c.isRecovering(e.slot.n) {
-			err = doubtUnknownCommit(ev, err)
+			err = doubtUnknown(ev, err)
 		}
 		c.refuse(e, p, err)
 		return

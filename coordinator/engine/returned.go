@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -48,6 +49,11 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 
 // learnt ends a doubt by the record of the region that was lost: it has every branch.
 func (c *Core) learnt(at int64, e *entry, theirs *record.Tx) {
+	if e.tx.State.AbortWithheld() && !theirs.State.Phase.Commit() {
+		// The retry may have run branches that their record lacks or skips. The failed region cancels any that only it knows.
+		c.step(at, e, txn.Resolve{At: at, Epoch: e.slot.epoch, Reason: cmp.Or(theirs.State.Reason, e.tx.State.Reason)}, nil)
+		return
+	}
 	if theirs.State.Phase.Decided() {
 		c.overrule(at, e, theirs.Closed)
 		return

@@ -18,13 +18,16 @@ func (r *Runner) recovering(n int) bool {
 
 func (c *Core) isRecovering(n int) bool { return c.recovering != nil && c.recovering(n) }
 
-// duringRecovery marks the events that can make a running transaction give up.
+// duringRecovery marks the events that can make an undecided transaction give up.
 func duringRecovery(ev txn.Event) txn.Event {
 	switch e := ev.(type) {
 	case txn.Reply:
 		e.Recovering = true
 		return e
 	case txn.Tick:
+		e.Recovering = true
+		return e
+	case txn.Abort:
 		e.Recovering = true
 		return e
 	case txn.Retry:
@@ -34,10 +37,10 @@ func duringRecovery(ev txn.Event) txn.Event {
 	return ev
 }
 
-// doubtUnknownCommit turns the refusal to commit an unknown gid into "in doubt": the failed region may have committed it.
-func doubtUnknownCommit(ev txn.Event, err error) error {
+// doubtUnknown turns the refusal to continue an unknown gid into "in doubt": the failed region may have committed it.
+func doubtUnknown(ev txn.Event, err error) error {
 	switch ev.(type) {
-	case txn.Submit, txn.EndWorkflow:
+	case txn.Submit, txn.EndWorkflow, txn.Abort, txn.Register:
 		if refusal, ok := errors.AsType[*txn.Error](err); ok && refusal.Code == txn.CodeNotFound {
 			return &txn.Error{Code: txn.CodeInDoubt, Gid: refusal.Gid,
 				Text: "it is in doubt: it is unknown here, and a failed region may have committed it; repeat the request after that region has recovered"}

@@ -65,7 +65,8 @@ func (s *Server) canary(ctx context.Context, n int) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	// One whose abort is lost on the way ends soon by itself.
-	spec := txn.Spec{Mode: txn.ModeTCC, Opt: txn.Options{Timeout: 10 * time.Second}}
+	// It is XA, because the abort of a TCC transaction is withheld after a failover.
+	spec := txn.Spec{Mode: txn.ModeXA, Opt: txn.Options{Timeout: 10 * time.Second}}
 	if _, err := s.runner.Do(ctx, engine.Request{Gid: gid, Event: txn.Prepare{Spec: spec}, Want: engine.WantAccepted, Border: true}); err != nil {
 		return err
 	}

@@ -8,7 +8,8 @@ import (
 // decide takes the decision, once. What must be cancelled is fixed here: a later answer of a call that was in flight
 // does not make a step that could not have started owe a compensation.
 func (w *work) decide(commit bool, reason string) {
-	driven, doubt := w.s.Phase == PhaseRunning, w.s.InDoubt
+	// A failed region may have made tries that have not started here.
+	driven, doubt := w.s.Phase == PhaseRunning, w.s.InDoubt || w.s.Mode == ModeTCC && w.mayBeDecidedElsewhere()
 	w.s.InDoubt = false
 	w.own()
 	for i := range w.s.Branches {
@@ -130,7 +131,7 @@ func (w *work) advance() {
 	switch w.s.Phase {
 	case PhasePrepared:
 		if w.timedOut() && (w.s.Mode == ModeTCC || w.s.Mode == ModeXA) {
-			w.decide(false, w.timeoutReason())
+			w.giveUp(w.timeoutReason())
 			return
 		}
 		w.startQuery()

@@ -69,6 +69,8 @@ type Abort struct {
 	// Mode that the request names; 0 when it names none. One that contradicts the stored mode is refused.
 	Mode   Mode
 	Reason string
+	// Recovering: see Tick.
+	Recovering bool
 }
 
 // Resolve ends a doubt: the decision that evidence, the lost region's return or an operator says. It is the one decision that

@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 )
@@ -22,10 +23,10 @@ func (s *State) AbortWithheld() bool { return s.InDoubt && s.Reason != "" }
 // InDoubtError returns the answer for clients that wait for a transaction in doubt.
 func (s *State) InDoubtError() error { return s.refuseDoubt("decided") }
 
-// mayBeDecidedElsewhere reports whether a running transaction may repeat one whose decision was not replicated.
+// mayBeDecidedElsewhere reports whether an undecided transaction may repeat one whose decision was not replicated.
 // A global decision would be in the arbiter.
 func (w *work) mayBeDecidedElsewhere() bool {
-	return w.recovering && w.s.Mode == ModeTCC && w.s.Opt.Durability == Regional
+	return w.recovering && (w.s.Mode == ModeTCC || w.s.Mode == ModeSaga) && w.s.Opt.Durability == Regional
 }
 
 // giveUp ends phase one without proof that the transaction was never committed.
@@ -34,7 +35,7 @@ func (w *work) giveUp(reason string) {
 	case !w.mayBeDecidedElsewhere():
 		w.decide(false, reason)
 	case !w.s.InDoubt:
-		w.s.InDoubt, w.s.Reason = true, reason
+		w.s.InDoubt, w.s.Reason = true, cmp.Or(reason, "its client aborted it")
 		w.touch()
 		w.emit(Save{})
 	}

@@ -33,8 +33,11 @@ func Step(s State, ev Event) (State, []Effect, error) {
 		w.at, w.epoch = e.At, e.Epoch
 		err = w.endWorkflow(e)
 	case Abort:
-		w.at, w.epoch = e.At, e.Epoch
+		w.at, w.epoch, w.recovering = e.At, e.Epoch, e.Recovering
 		err = w.abort(e)
+	case WaiveCancels:
+		w.at, w.epoch = e.At, e.Epoch
+		w.waiveCancels()
 	case Resolve:
 		w.at, w.epoch = e.At, e.Epoch
 		err = w.resolve(e)
@@ -396,13 +399,13 @@ func (w *work) abort(e Abort) error {
 	}
 	switch w.s.Phase {
 	case PhasePrepared:
-		w.decide(false, e.Reason)
+		w.giveUp(e.Reason)
 		return nil
 	case PhaseRunning:
 		if w.s.Mode != ModeTCC {
 			break
 		}
-		w.decide(false, e.Reason)
+		w.giveUp(e.Reason)
 		return nil
 	case PhaseAborting:
 		if w.s.Mode == ModeMsg {
