@@ -238,6 +238,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	r := s.regions
 	r.replica.Mount(mux)
 	s.mountMoves(mux)
+	s.mountSettlement(mux)
 	held := records{s.store, s.journal}
 	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, Topic: r.replica, Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
 		admin.AuditOf(ctx, s.log, act, err, args...)

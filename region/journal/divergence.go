@@ -47,7 +47,7 @@ func (j *Journal) DivergencesBefore(ctx context.Context, before int64, settled b
 	if before == 0 {
 		before = math.MaxInt64
 	}
-	where := "WHERE id < ? "
+	where := "WHERE id < ? AND origin > 0 "
 	if !settled {
 		where += "AND settled_at = 0 "
 	}

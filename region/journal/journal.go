@@ -291,6 +291,11 @@ func (j *Journal) Get(ctx context.Context, gid txn.Gid) (*record.Tx, error) {
 	if err == nil {
 		tx, err = s.tx()
 	}
+	if err == nil && tx.State.Phase == txn.PhaseAborted {
+		var settled overrulings
+		settled, err = j.overrulingOf(ctx, gid)
+		settled.apply(tx)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read %q in the journal at %s: %w", string(gid), j.where, err)
 	}

@@ -81,7 +81,8 @@ func (j *Journal) List(ctx context.Context, f engine.Filter, cursor string, limi
 			return nil, "", fmt.Errorf("list the journal at %s: %w", j.where, err)
 		}
 	}
-	return out, next, nil
+	out, err = j.overrulePage(ctx, out, f.Phases)
+	return out, next, err
 }
 
 // parseCursor reads the id below which a page begins; the empty cursor is above every id.

@@ -206,6 +206,10 @@ func (j *Journal) Row(ctx context.Context, gid txn.Gid) (*engine.Row, error) {
 // limit rows, and says how many it has read and when the last of them finished (unix ms): limit of them are not the end. One
 // that cannot be read is left out here: its fingerprint finds it.
 func (j *Journal) FinishedBetween(ctx context.Context, from, to int64, limit int, each func(tx *record.Tx, n int)) (read int, last int64, err error) {
+	settled, err := j.overrulings(ctx, "")
+	if err != nil {
+		return 0, 0, err
+	}
 	rows, err := j.read.QueryContext(ctx, j.d.bind(selectWindow+"WHERE body = 1 AND finished_at >= ? AND finished_at < ? ORDER BY finished_at LIMIT ?"), from, to, limit)
 	if err != nil {
 		return 0, 0, fmt.Errorf("finished transactions of the journal at %s: %w", j.where, err)
@@ -218,7 +222,7 @@ func (j *Journal) FinishedBetween(ctx context.Context, from, to int64, limit int
 		}
 		last = s.row.FinishedAt
 		if tx, err := s.tx(); err == nil {
-			each(tx, slot.Of(string(tx.State.Gid)))
+			each(settled.apply(tx), slot.Of(string(tx.State.Gid)))
 		} else if errors.Is(err, format.ErrNewer) {
 			return read, last, err
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -10,6 +11,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -22,13 +25,31 @@ import (
 )
 
 type regionDivergenceCmd struct {
-	List   divergenceListCmd   `cmd:"" default:"withargs" help:"Show what a lost region says otherwise, per transaction, with a proposed settlement."`
-	Settle divergenceSettleCmd `cmd:"" help:"Note that a transaction that two regions ended differently was settled outside of it."`
+	List   divergenceListCmd   `cmd:"" default:"withargs" help:"List the transactions whose outcome differs between a failed region and the new owner. With --settle, settle them."`
+	Settle divergenceSettleCmd `cmd:"" help:"Record that you settled a transaction by hand. This posts nothing: prefer --settle."`
 }
 
 type divergenceListCmd struct {
 	contextFile
 	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	Settle bool   `help:"Commit each transaction that any region committed: post its missing branches in every region, verify them, and wait for recovery to complete. Safe to repeat."`
+	dryRun
+	Reason string        `help:"Reason for the audit log, such as a ticket. Required with --settle." placeholder:"TEXT"`
+	Gid    []string      `help:"Settle only this transaction, and do not wait for recovery. Repeatable." sep:"none" placeholder:"GID"`
+	Wait   time.Duration `help:"How long --settle keeps trying without progress." default:"1m"`
+}
+
+// Validate rejects flags that would be ignored.
+func (c *divergenceListCmd) Validate() error {
+	switch {
+	case !c.Settle && (c.DryRun || c.Reason != "" || len(c.Gid) > 0):
+		return errors.New("--dry-run, --reason and --gid require --settle")
+	case c.Settle && !c.DryRun && strings.TrimSpace(c.Reason) == "", len(c.Reason) > 500:
+		return errors.New("--settle requires a --reason of 1 to 500 bytes")
+	case slices.Contains(c.Gid, ""):
+		return errors.New("--gid must not be empty")
+	}
+	return nil
 }
 
 // divergent is a transaction that a lost region has otherwise than the owner of its slot.
@@ -51,6 +72,8 @@ type divergent struct {
 
 	branches []replica.DivergedBranch
 	ids      map[string][]int64 // of the events, by the region that lists them
+	recordIn string             // a region that has the decision
+	note     string             // how it was settled, if it was
 }
 
 // leg is a branch's effect on an account.
@@ -70,6 +93,9 @@ type divergences struct {
 func (c *divergenceListCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *divergenceListCmd) run(e *env, o *opened) error {
+	if c.Settle {
+		return c.settle(e, o)
+	}
 	ctx, cancel := c.within(e.ctx)
 	defer cancel()
 	all, err := c.divergences(ctx, e, o)
@@ -95,12 +121,11 @@ func (c *divergenceListCmd) run(e *env, o *opened) error {
 		fmt.Fprintln(e.out, "no region that answers has a transaction otherwise than its owner")
 		return nil
 	}
-	first := max(0, slices.IndexFunc(all.Transactions, func(d *divergent) bool { return d.Ours != d.Theirs })) // else nothing but waiting is left
-	next(e.out, all.Transactions[first].Next)
+	next(e.out, "lockstep region divergence --settle --dry-run "+c.here())
 	return nil
 }
 
-// divergenceMost bounds the events that a region is asked for; what was settled makes room for more.
+// divergenceMost is the page size for divergence records.
 const divergenceMost = 1000
 
 // divergences asks all regions, and for each transaction its owner; what agrees is left out.
@@ -150,23 +175,24 @@ func (d *divergent) agrees() bool {
 // events asks all regions for their divergence records, by gid.
 func (a *asker) events(ctx context.Context) (by map[string]*divergent, unheard []string) {
 	by = map[string]*divergent{}
-	answers := a.askAll(ctx, "", fmt.Sprintf("/v1/region/divergence?limit=%d", divergenceMost), nil, nil)
-	for _, region := range slices.Sorted(maps.Keys(answers)) {
-		var list []replica.DivergenceInfo
-		ans := answers[region]
-		if ans.err == nil {
-			ans.err = json.Unmarshal(ans.body, &list)
-		}
-		switch {
-		case ans.err != nil:
-			unheard = append(unheard, fmt.Sprintf("%s did not say what it has in its divergence record: %v", region, ans.err))
-		case len(list) == divergenceMost:
-			unheard = append(unheard, fmt.Sprintf("%s has more than the %d events that are shown: settle these, then ask again", region, divergenceMost))
-		}
-		for i := range list {
-			gather(by, region, &list[i])
-		}
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for _, region := range a.o.file.Names() {
+		all.Go(func() {
+			var list []*replica.DivergenceInfo
+			err := a.eachDivergence(ctx, region, false, func(info *replica.DivergenceInfo) { list = append(list, info) })
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				unheard = append(unheard, fmt.Sprintf("%s did not say what it has in its divergence record: %v", region, err))
+			}
+			for _, info := range list {
+				gather(by, region, info)
+			}
+		})
 	}
+	all.Wait()
+	slices.Sort(unheard)
 	return by, unheard
 }
 
@@ -180,7 +206,10 @@ func gather(by map[string]*divergent, region string, info *replica.DivergenceInf
 		d = &divergent{Gid: info.Gid, Slot: info.Slot, Origin: info.Origin, ids: map[string][]int64{}}
 		by[info.Gid] = d
 	}
-	d.Theirs = info.Decided
+	d.Theirs, d.note = info.Decided, cmp.Or(d.note, info.Settled)
+	if info.Kind == "decision" {
+		d.recordIn = region
+	}
 	d.ids[region] = append(d.ids[region], info.ID)
 	if len(info.Branches) > 0 {
 		d.branches = info.Branches
@@ -250,28 +279,18 @@ func (a *asker) effects(ctx context.Context, table *registry.Table, d *divergent
 	}
 }
 
-// suspense is how the house's account is called in proposals.
-const suspense = "suspense"
-
-// propose fills in the settlement. What nobody has ended yet is taken over as the lost region told its client; what stands both
-// ways changes no more, and is evened out by entries against suspense, which sum to nothing where all legs are known.
+// propose describes the settlement.
 func (d *divergent) propose(origin *target, here string) {
-	settle := fmt.Sprintf("lockstep region divergence settle %s --text 'settled as payment P' %s", shellQuote(d.Gid), here)
+	d.Next = settleCommand(here, d.Gid)
 	switch {
 	case d.Ours == d.Theirs:
 		d.Book = append([]string{"both say the same, but it waits: " + d.Waits}, d.legLines()...)
-		d.Book = append(d.Book, "if an account has insufficient funds, transfer the shortfall to it from "+suspense+"; Lockstep then retries the posting")
+		d.Book = append(d.Book, "if an account has insufficient funds, transfer the shortfall to it; Lockstep then retries the posting")
 		d.Next = "lockstep region divergence " + here
-	case d.Ours == "commit":
-		d.Book = d.entries(true, "its client was told abort: check each account's ledger first, and reverse only the entries that were posted")
-		d.Next = settle
-	case d.Ours == "abort" && d.Theirs == "commit":
-		d.Book = d.entries(false, "its client was told commit: check each account's ledger first, and pay only the entries that are missing")
-		d.Next = settle
+	case d.Ours == "commit", d.Ours == "abort":
+		d.Book = append([]string{"the commit wins: --settle posts its branches wherever they are missing; do not pay them by hand"}, d.legLines()...)
 	case d.Theirs == "commit":
-		d.Book = []string{"its client was told commit: take it over, and its effects are posted from its record"}
-		d.Book = append(d.Book, d.legLines()...)
-		d.Book = append(d.Book, "if an account has insufficient funds, first transfer the shortfall to it from "+suspense)
+		d.Book = append([]string{"its client was told commit: --settle posts it from its record"}, d.legLines()...)
 		d.Next = origin.command("tx", "resolve", shellQuote(d.Gid), "--commit", "--reason", "REASON")
 	default:
 		d.Book = []string{"it aborted there: abort it"}
@@ -288,19 +307,6 @@ func (d *divergent) legLines() (out []string) {
 		out = append(out, fmt.Sprintf("%s %s%d %s", l.Account, sign, l.Amount, l.Currency))
 	}
 	return out
-}
-
-// entries lists what evens the legs out against suspense; back turns them round.
-func (d *divergent) entries(back bool, why string) []string {
-	out := []string{why}
-	for _, l := range d.Legs {
-		from, to := suspense, l.Account
-		if l.Debit != back {
-			from, to = to, from
-		}
-		out = append(out, fmt.Sprintf("%s -> %s %d %s", from, to, l.Amount, l.Currency))
-	}
-	return append(out, "then note it, with the payment's name")
 }
 
 type divergenceSettleCmd struct {
@@ -322,6 +328,22 @@ func (c *divergenceSettleCmd) run(e *env, o *opened) error {
 		return &failure{err, again}
 	}
 	at := slices.IndexFunc(all.Transactions, func(d *divergent) bool { return d.Gid == c.Gid })
+	a := c.asker(e, o)
+	if at < 0 && len(all.Unheard) == 0 {
+		// An abort can be stuck on a confirmed branch without an open divergence record.
+		d, err := a.divergentByGid(ctx, all, c.Gid)
+		var tx admin.Transaction
+		if err == nil && d.Ours == "abort" {
+			tx, err = a.atOwner(ctx, d)
+		}
+		if err != nil {
+			return &failure{err, again}
+		}
+		if tx.Phase == "aborting" {
+			d.ids[d.Owner] = nil
+			at, all.Transactions = 0, []*divergent{d}
+		}
+	}
 	if at < 0 {
 		err := fmt.Errorf("gid: %s is not among what diverges", shellQuote(c.Gid))
 		if len(all.Unheard) > 0 {
@@ -341,20 +363,11 @@ func (c *divergenceSettleCmd) run(e *env, o *opened) error {
 		next(e.out, "lockstep region divergence settle "+shellQuote(c.Gid)+" "+flagOf("text", c.Text)+whoFlag(c.Who)+" "+c.here())
 		return nil
 	}
-	a := c.asker(e, o)
 	err = o.audited(ctx, c.Who, "divergence settled", c.Gid+": "+c.Text, func() error {
-		for _, region := range slices.Sorted(maps.Keys(d.ids)) {
-			for _, id := range d.ids[region] {
-				body, err := json.Marshal(replica.SettleRequest{ID: id, Text: c.Text})
-				if err == nil {
-					_, err = a.askAny(ctx, region, "/v1/region/divergence/settle", body)
-				}
-				if err != nil {
-					return fmt.Errorf("region %s: %w", region, err)
-				}
-			}
+		if err := a.noteSettled(ctx, d, c.Text); err != nil {
+			return err
 		}
-		return nil
+		return a.finishAbort(ctx, d)
 	})
 	if err != nil {
 		return &failure{err, again}

@@ -1,0 +1,164 @@
+// Package settlement completes transactions that a failed region and the new owner of its slots decided differently (ADR 9).
+//
+// A commit always wins, because a client may have delivered goods for it and the participant protocol cannot reverse a confirm.
+// Each branch is posted under its original gid and branch id wherever it is missing. The barrier makes that safe to repeat.
+package settlement
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// The admin routes. Each takes the query parameter gid.
+const (
+	// PostingsPath returns a Result. GET only plans, and POST also posts.
+	PostingsPath = "/v1/region/divergence/postings"
+	// OverrulePath takes Result.Overrule and stores it in the region's journal.
+	OverrulePath = "/v1/region/divergence/overrule"
+	// WaivePath ends the cancels of confirmed branches at the coordinator that drives the transaction.
+	WaivePath = "/v1/region/divergence/waive"
+)
+
+// ErrManual means that Lockstep cannot settle the transaction. Repeating the request does not help.
+var ErrManual = errors.New("cannot be settled automatically")
+
+// Result describes the settlement of one transaction.
+type Result struct {
+	Gid string `json:"gid"`
+	// Postings have the state that was found before anything was posted.
+	Postings []Posting `json:"postings"`
+	// Overrule is the committed record if the owner has aborted the transaction.
+	Overrule []byte `json:"overrule,omitempty"`
+	Error    string `json:"error,omitempty"`
+	Manual   bool   `json:"manual,omitempty"`
+}
+
+// Settler settles transactions with one view of the deployment.
+type Settler struct {
+	Table   *registry.Table
+	Owners  *slot.Map
+	Regions []string // in the order of their indexes
+	HTTP    *http.Client
+	Invoker engine.Invoker
+	// Do sends a request to the transaction's owner.
+	Do func(context.Context, engine.Request) (engine.Reply, error)
+}
+
+// Settle posts a transaction wherever it is missing and verifies the result. lost is the failed region's decision, or nil.
+func (s *Settler) Settle(ctx context.Context, gid txn.Gid, lost *record.Tx, dryRun bool) (Result, error) {
+	result := Result{Gid: string(gid)}
+	owner, err := s.ownerState(ctx, gid, lost, dryRun)
+	if err != nil {
+		return result, err
+	}
+	if lost != nil && !lost.State.Phase.Commit() && !owner.Phase.Commit() {
+		return result, nil
+	}
+	state, err := completeRecord(&owner, lost)
+	if err != nil {
+		return result, err
+	}
+	overruled := owner.Phase.Decided() && !owner.Phase.Commit()
+	if result.Postings, err = s.plan(ctx, state, overruled || lost != nil && !lost.State.Phase.Commit()); err != nil {
+		return result, err
+	}
+	if lost == nil && overruled && !slices.ContainsFunc(result.Postings, func(p Posting) bool { return p.Found == Posted }) {
+		return result, fmt.Errorf("%w: it is aborted, and no record or confirmed branch shows a commit", ErrManual)
+	}
+	if dryRun {
+		return result, nil
+	}
+	if owner.Mode == txn.ModeSaga && owner.Phase == txn.PhaseAborting {
+		return result, errors.New("its compensations are still running") // they would undo the settlement
+	}
+	if err := s.post(ctx, state, result.Postings); err != nil {
+		return result, err
+	}
+	if overruled || byName(&owner) { // otherwise the owner delivers the messages
+		if err := s.deliverMessages(state); err != nil {
+			return result, err
+		}
+	}
+	if overruled {
+		result.Overrule, err = committed(*state).Encode()
+	}
+	return result, err
+}
+
+// Verify fails unless every branch of a transaction is posted in every database that has its account.
+func (s *Settler) Verify(ctx context.Context, state *txn.State) error {
+	postings, err := s.plan(ctx, state, true)
+	if err != nil {
+		return err
+	}
+	return s.verify(ctx, state, postings)
+}
+
+// ownerState returns the owner's state. An owner without a decision first gets that of the failed region.
+func (s *Settler) ownerState(ctx context.Context, gid txn.Gid, lost *record.Tx, dryRun bool) (txn.State, error) {
+	request := engine.Request{Gid: gid, Want: engine.WantAccepted}
+	reply, err := s.Do(ctx, request)
+	if err != nil || dryRun || lost == nil || reply.State.Phase.Decided() {
+		return reply.State, err
+	}
+	switch {
+	case reply.State.InDoubt:
+		request.Event = engine.Returned{Tx: *lost}
+	case reply.State.Phase == txn.PhaseNone:
+		request.Event = engine.Adopt{Tx: *lost}
+	}
+	if reply, err = s.Do(ctx, request); err == nil && !reply.State.Phase.Decided() {
+		err = errors.New("a retry of it is still in progress")
+	}
+	return reply.State, err
+}
+
+// completeRecord chooses the record that has all branches of the commit, with their payloads.
+func completeRecord(owner *txn.State, lost *record.Tx) (*txn.State, error) {
+	switch {
+	case owner.Phase.Commit() && !byName(owner) && (lost == nil || !lost.State.Phase.Commit()):
+		return owner, nil
+	case lost != nil && (lost.State.Phase.Commit() || executed(&lost.State)):
+		return &lost.State, nil
+	case lost == nil && owner.Phase.Decided() && executed(owner):
+		return owner, nil
+	}
+	return nil, fmt.Errorf("%w: no decided record is known to list all of its branches", ErrManual)
+}
+
+// byName reports whether a record lacks the payloads, because it was trimmed or rebuilt from participants' barriers.
+func byName(s *txn.State) bool {
+	return len(s.Branches) == 0 || slices.ContainsFunc(s.Branches, func(b txn.Branch) bool { return strings.HasSuffix(b.Confirm, txn.SettlePath) })
+}
+
+// executed reports whether all branches came in one request. A client that registers them one by one may have stopped halfway.
+func executed(s *txn.State) bool {
+	return s.Mode == txn.ModeTCC && slices.ContainsFunc(s.Branches, func(b txn.Branch) bool { return b.Try != "" })
+}
+
+// committed returns the record of a transaction after its settlement.
+func committed(s txn.State) *record.Tx {
+	s.Phase, s.Reason, s.Stopped, s.FinishedAt = txn.PhaseCommitted, "", false, s.DecidedAt
+	s.Branches = slices.Clone(s.Branches)
+	done := txn.OpState{Status: txn.OpDone, DoneAt: s.DecidedAt}
+	for i := range s.Branches {
+		b := &s.Branches[i]
+		if b.Try != "" {
+			b.One = done
+		}
+		if s.Mode != txn.ModeSaga || b.Message {
+			b.Two = done
+		}
+	}
+	return &record.Tx{State: s}
+}

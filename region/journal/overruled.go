@@ -1,0 +1,78 @@
+package journal
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// An abort is part of a hash chain and is never rewritten. If a settlement commits the transaction after all, its committed record
+// is stored in lockstep_divergence under origin 0, which is no region. Reads of the transaction then return that record.
+
+// Overrule records that a settlement has committed an aborted transaction. A repeat changes nothing.
+func (j *Journal) Overrule(ctx context.Context, committed *record.Tx) error {
+	gid := committed.State.Gid
+	if committed.State.Phase != txn.PhaseCommitted {
+		return fmt.Errorf("overrule the abort of %q: the record is %s, not committed", string(gid), committed.State.Phase)
+	}
+	raw, err := committed.Encode()
+	if err != nil {
+		return err
+	}
+	return j.retry(ctx, func(int) error {
+		if known, err := j.overrulingOf(ctx, gid); err != nil || len(known) > 0 {
+			return err
+		}
+		now := time.Now().UnixMilli()
+		return j.put(ctx, j.write, "lockstep_divergence (origin, slot, seq, at, reason, event, epoch, gid, seal, settled, settled_at)", "id", "",
+			[][]any{{0, slot.Of(string(gid)), 0, now, "a commit overrules the abort", raw, int64(max(1, committed.State.Epoch)), []byte(gid), 0, "committed", now}})
+	})
+}
+
+// overrulings are the committed states of transactions whose journal row is an abort.
+type overrulings map[txn.Gid]txn.State
+
+func (j *Journal) overrulingOf(ctx context.Context, gid txn.Gid) (overrulings, error) {
+	return j.overrulings(ctx, " AND slot = ? AND gid = ?", slot.Of(string(gid)), []byte(gid))
+}
+
+func (j *Journal) overrulings(ctx context.Context, and string, args ...any) (overrulings, error) {
+	rows, err := j.divergences(ctx, j.read, "WHERE origin = 0"+and, args...)
+	if err != nil {
+		return nil, fmt.Errorf("read the settlements: %w", err)
+	}
+	out := overrulings{}
+	for _, row := range rows {
+		tx, err := record.Decode(row.Event)
+		if err != nil {
+			return nil, fmt.Errorf("the settlement of %q: %w", string(row.Gid), err)
+		}
+		out[row.Gid] = tx.State
+	}
+	return out, nil
+}
+
+// apply replaces the state of an overruled abort. Events and finish time remain those of the row.
+func (o overrulings) apply(tx *record.Tx) *record.Tx {
+	if state, ok := o[tx.State.Gid]; ok && tx.State.Phase == txn.PhaseAborted {
+		state.FinishedAt = tx.State.FinishedAt
+		tx.State = state
+	}
+	return tx
+}
+
+// overrulePage applies the settlements to a page of a listing, and drops the transactions that no longer have one of phases.
+func (j *Journal) overrulePage(ctx context.Context, page []*record.Tx, phases []txn.Phase) ([]*record.Tx, error) {
+	settled, err := j.overrulings(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(page, func(tx *record.Tx) bool {
+		return !slices.Contains(phases, settled.apply(tx).State.Phase) && len(phases) > 0
+	}), nil
+}
