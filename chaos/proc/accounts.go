@@ -88,11 +88,9 @@ func (d *Deployment) Alike(one string, accounts []string) (out []string) {
 
 // OpenAccounts opens all accounts once more at a region whose wallets have none.
 func (d *Deployment) OpenAccounts(ctx context.Context, r *Region) error {
-	for _, of := range d.Regions {
-		for _, id := range of.Accounts {
-			if err := d.openAccount(ctx, r, id); err != nil {
-				return err
-			}
+	for id := range d.currency {
+		if err := d.openAccount(ctx, r, id); err != nil {
+			return err
 		}
 	}
 	return nil

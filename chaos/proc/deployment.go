@@ -82,6 +82,7 @@ type Region struct {
 	Coordinators []*Node
 	GRPC         []string // of the coordinators, as clients reach them
 	Admin        []string
+	HTTP         []string // serves DTM's protocol
 	Wallet       *Node
 	Broker       *Node
 	DB, Barrier  string // address of the wallets' database, and the schema of its barrier
@@ -223,7 +224,7 @@ func (d *Deployment) Clocks() bool { return d.cfg.Clocks }
 func (d *Deployment) Between() []*netproxy.Link { return d.Links }
 
 func (d *Deployment) open(ctx context.Context) error {
-	a, err := proc.FreeAddrs(32)
+	a, err := proc.FreeAddrs(35)
 	if err != nil {
 		return err
 	}
@@ -440,7 +441,8 @@ func (d *Deployment) coordinators(ctx context.Context, i int, r *Region, next fu
 		if n == 0 && r.ownFile != "" {
 			file = r.ownFile
 		}
-		args := []string{"serve", "--grpc-addr", r.GRPC[n], "--admin-addr", r.Admin[n], "--http-addr", "127.0.0.1:0", "--region", r.Name, "--regions-file", file,
+		r.HTTP = append(r.HTTP, next())
+		args := []string{"serve", "--grpc-addr", r.GRPC[n], "--admin-addr", r.Admin[n], "--http-addr", r.HTTP[n], "--region", r.Name, "--regions-file", file,
 			"--member-ttl", "2s", "--log-level", "info"}
 		if d.cfg.Clocks {
 			args = append(args, "--debug-clock")

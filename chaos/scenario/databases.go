@@ -48,6 +48,8 @@ func (r *running) lacks() string {
 		return "it alters or cuts off tables of our wallets, and another participant runs"
 	case r.o.Participant != nil && r.s.AtRisk:
 		return "what went past a limit is read from tables of our wallets, and another participant runs"
+	case r.o.Participant != nil && r.o.Participant.Replicated == nil && r.s.retries != nil:
+		return "it compares replicas, and the topology has no participant.replicated"
 	case r.s.Previous && !there(r.o.Previous, "lockstep"):
 		return "it runs the version before beside this one, and there is none: --previous DIR (deploy/dev/previous.sh DIR builds it, where the clone has it)"
 	case r.s.Files && r.wallets() != "":

@@ -9,7 +9,7 @@ import (
 
 // Nightly are the scenarios that take too long for each pull request, in the order in which they run.
 func Nightly() []Scenario {
-	return []Scenario{
+	return append([]Scenario{
 		{ID: "M2", Title: "cancel before a try that never comes", Fault: fault.CancelFirst(false), Hold: 2 * time.Second, Arms: armed("I3"), TryLimit: 500 * time.Millisecond},
 		{ID: "P2-postgres", Title: "SIGKILL of the coordinator at each phase of a transaction, with wallets on PostgreSQL", Fault: fault.Phases{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I5", "I6", "I8", "I9"), Own: OnPostgreSQL, Brokers: true},
 		{ID: "P3", Title: "everything of a region killed at once", Fault: fault.Region(), Hold: time.Second, Arms: armed("I3", "I8"), Crash: true},
@@ -74,5 +74,5 @@ func Nightly() []Scenario {
 		{ID: "X1", Title: "one to four faults over each other, as the seed draws them", Fault: fault.Sink{Draw: 1}, Arms: armed("I3"), Pair: true, Three: true, Brokers: true, TryLimit: 2 * time.Second},
 		{ID: "X1-2", Title: "others of them", Fault: fault.Sink{Draw: 2}, Arms: armed("I3"), Pair: true, Three: true, Brokers: true, TryLimit: 2 * time.Second},
 		{ID: "X1-3", Title: "and others", Fault: fault.Sink{Draw: 3}, Arms: armed("I3"), Pair: true, Three: true, Brokers: true, TryLimit: 2 * time.Second},
-	}
+	}, retryScenarios()...)
 }

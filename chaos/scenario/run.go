@@ -160,6 +160,9 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		return r.playOther(ctx)
 	}
 	cfg := proc.Config{Bin: r.o.Bin, Env: r.o.Env, Pair: r.s.Pair, Three: r.s.Three, Five: r.s.Five, Brokers: r.s.Brokers, Reserve: r.s.AtRisk, Clocks: r.s.Clocks, Volumes: r.volumes(), Syncs: r.s.Syncs, Participant: r.o.Participant, Currencies: true, Now: r.log.Now}
+	if r.s.retries != nil {
+		cfg.Reserve, cfg.Currencies = true, false
+	}
 	if r.s.Previous {
 		cfg.Previous = r.o.Previous
 	}
@@ -191,6 +194,9 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	if err != nil {
 		r.res.Unstarted = true
 		return nil, fmt.Errorf("the deployment did not start: %w", err)
+	}
+	if r.s.retries != nil {
+		return nil, r.playRetries(ctx)
 	}
 	r.env = fault.Env{Deployment: r.d, Log: r.log, Server: r.own, Slow: r.o.Slow, Seed: r.o.Seed, Draws: r.draws(), Dir: r.o.Dir}
 	if err := r.s.Fault.Available(r.env); err != nil {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/fault"
+	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -63,6 +64,9 @@ type Scenario struct {
 	Volumes [][]string
 	// Syncs has their syncs be such that they can be slowed, and made to fail.
 	Syncs bool
+
+	// retries replaces the load, the fault and the checkers with those of package retries.
+	retries *retries.Options
 }
 
 // always are armed by the load alone.

@@ -74,7 +74,7 @@ func (t *Tap) branch(w http.ResponseWriter, r *http.Request, req *request) {
 		return
 	}
 	t.dawdle(r.Context(), c, rules)
-	answer(w, resp, raw)
+	t.answer(w, resp, raw)
 }
 
 // dawdle keeps an answer back for a while: longer than its caller waits, for some. For how long hangs on the call, and on how often it

@@ -2,7 +2,7 @@
 // lose answers and make them late, send calls several times, keep calls back until it is too late for them, and send old ones again.
 //
 // Its law: what it writes down as answered was answered by the participant, whatever its caller was told; and its counters
-// say what each fault did, not what was asked of it. Calls come one by one: the offer of batches is taken out of answers.
+// say what each fault did, not what was asked of it. Calls come one by one: the offer of batches is taken out of answers, unless Rules.Batch is set.
 package tap
 
 import (
@@ -86,6 +86,8 @@ type Rules struct {
 	SlowMax   time.Duration
 	// Keep keeps confirms and cancels for Replay.
 	Keep bool
+	// Batch lets coordinators batch their calls. Batches are counted, but their calls are not recorded and no other rule applies to them.
+	Batch bool
 }
 
 // Tap is one participant's. Safe for concurrent use.
@@ -109,6 +111,7 @@ type Tap struct {
 	slow  []LateAnswer
 	// dawdled counts the answers that were kept back, by branch and op.
 	dawdled map[string]int
+	batches int
 }
 
 // request is what is needed to send a call.
@@ -227,7 +230,7 @@ func (t *Tap) relay(w http.ResponseWriter, r *http.Request, req *request) {
 		drop(w)
 		return
 	}
-	answer(w, resp, raw)
+	t.answer(w, resp, raw)
 }
 
 // repaired writes a repair down: whom it was about, as far as its order says so.
@@ -247,9 +250,22 @@ func (t *Tap) Repairs() []Repair {
 	return append([]Repair(nil), t.mends...)
 }
 
-func answer(w http.ResponseWriter, resp *http.Response, raw []byte) {
+// Batches returns the number of batches that the participant has answered.
+func (t *Tap) Batches() int {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.batches
+}
+
+func (t *Tap) answer(w http.ResponseWriter, resp *http.Response, raw []byte) {
+	t.mu.Lock()
+	offer := t.rules.Batch
+	if resp.StatusCode == http.StatusOK && resp.Request.URL.Path == resp.Header.Get("Lockstep-Batch") {
+		t.batches++
+	}
+	t.mu.Unlock()
 	for k, v := range resp.Header {
-		if k != http.CanonicalHeaderKey("Lockstep-Batch") && k != "Content-Length" {
+		if (offer || k != http.CanonicalHeaderKey("Lockstep-Batch")) && k != "Content-Length" {
 			w.Header()[k] = v
 		}
 	}
