@@ -11,7 +11,7 @@ import (
 // The failed region may have committed the gid without replicating it, so "not found" would be a false refusal.
 func TestCommitOfAnUnknownGidIsInDoubtUntilRecovery(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []txn.Event{txn.Submit{Spec: txn.Spec{Mode: txn.ModeTCC}}, txn.Submit{Spec: txn.Spec{Mode: txn.ModeXA}}, txn.EndWorkflow{Commit: true}} {
+	for _, commit := range []txn.Event{txn.Submit{Spec: txn.Spec{Mode: txn.ModeTCC}}, txn.Submit{Spec: txn.Spec{Mode: txn.ModeXA}}, txn.EndWorkflow{Commit: true}, txn.Abort{}, txn.Register{}} {
 		for recovering, want := range map[bool]txn.Code{true: txn.CodeInDoubt, false: txn.CodeNotFound} {
 			c := NewCore("me", Limits{}, newKnown(16))
 			c.recovering = func(int) bool { return recovering }

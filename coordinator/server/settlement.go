@@ -22,8 +22,7 @@ const recordBytesMax = 2 << 20
 func (s *Server) mountSettlement(mux *http.ServeMux) {
 	handle := func(pattern, act string, step func(*http.Request, *settlement.Settler, txn.Gid) (settlement.Result, error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			gid, p := txn.Gid(r.URL.Query().Get("gid")), s.regions.place
-			settler := &settlement.Settler{Table: p.Registry().Table(), Owners: p.Owners(), Regions: p.Deployment().Regions, HTTP: s.regions.http, Invoker: s.invoker, Do: s.runner.Do}
+			gid, settler := txn.Gid(r.URL.Query().Get("gid")), s.settler()
 			if gid == "" {
 				http.Error(w, "gid is required", http.StatusBadRequest)
 				return
@@ -85,4 +84,17 @@ func (s *Server) overrule(ctx context.Context, settler *settlement.Settler, gid 
 		return err
 	}
 	return s.journal.Overrule(ctx, tx)
+}
+
+func (s *Server) settler() *settlement.Settler {
+	p := s.regions.place
+	return &settlement.Settler{Table: p.Registry().Table(), Owners: p.Owners(), Regions: p.Deployment().Regions, HTTP: s.regions.http, Invoker: s.invoker, Do: s.runner.Do}
+}
+
+// completeCommit is place.Config.Post. The owner has committed the transaction without its record, so it knows none of its messages.
+func (s *Server) completeCommit(ctx context.Context, tx *record.Tx) error {
+	if err := (late{s}).Post(ctx, tx); err != nil {
+		return err
+	}
+	return s.settler().DeliverMessages(&tx.State)
 }

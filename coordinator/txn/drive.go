@@ -292,7 +292,7 @@ func (w *work) reply(e Reply) {
 		return
 	}
 	b := &w.s.Branches[i]
-	forward := e.Op == w.s.ForwardOp() && b.One.Status != OpSkipped && !b.Message
+	forward := e.Op == w.s.ForwardOp() && b.One.Status != OpSkipped && !b.Message && w.s.Mode != ModeMsg
 	op := &b.Two
 	if forward {
 		op = &b.One

@@ -59,3 +59,60 @@ func TestARepeatOfAReconstructedTransactionGetsItsOutcome(t *testing.T) {
 		}
 	}
 }
+
+func TestSagasAndClientDrivenTCCWithholdTheirAbort(t *testing.T) {
+	t.Parallel()
+	late := t0 + DefaultTimeout.Milliseconds()
+	saga := Submit(twoBranchPayment(Options{Timeout: DefaultTimeout}))
+	saga.Spec.Mode = ModeSaga
+	begin, global := Prepare(twoBranchPayment(Options{})), Prepare(twoBranchPayment(Options{Durability: Global}))
+	abort, timeout := Abort{At: t0, Epoch: 1, Recovering: true}, Tick{At: late, Epoch: 1, Recovering: true}
+	for name, c := range map[string]struct {
+		begin, end Event
+		withheld   bool
+	}{
+		"the client aborts":            {begin, abort, true},
+		"the client aborts an Execute": {twoBranchPayment(Options{}), abort, true},
+		"the client disappears":        {begin, timeout, true},
+		"a saga times out":             {saga, timeout, true},
+		"a survivor refuses a saga":    {saga, Reply{At: t0, Epoch: 1, Branch: "pay", Op: OpAction, Attempt: 1, Outcome: Refused, Recovering: true}, false},
+		"global durability":            {global, abort, false},
+		"the slot never failed":        {begin, Abort{At: t0, Epoch: 1}, false},
+	} {
+		if s := mustStep(gidState("g"), c.begin, c.end); s.AbortWithheld() != c.withheld || s.Phase.Decided() == c.withheld {
+			t.Errorf("%s: phase %s, withheld %v", name, s.Phase, s.AbortWithheld())
+		}
+	}
+}
+
+func TestAnAbortDuringRecoveryCancelsTriesThatOnlyTheFailedRegionMade(t *testing.T) {
+	t.Parallel()
+	execute := twoBranchPayment(Options{})
+	execute.Spec.Branches[1].After = []int{0}
+	s := mustStep(gidState("g"), execute, Reply{At: t0, Epoch: 1, Branch: "pay", Op: OpTry, Attempt: 1, Outcome: Refused, Recovering: true})
+	if !s.Branches[1].Two.InFlight {
+		t.Errorf("the second branch is not cancelled: %+v", s.Branches[1].Two)
+	}
+}
+
+// A decision's record has no call states, so nothing marks a message's first phase as skipped.
+func TestAMessageRecoveredFromItsDecisionFinishes(t *testing.T) {
+	t.Parallel()
+	s := State{Gid: "g", Mode: ModeMsg, Phase: PhaseCommitting, DecidedAt: t0, Branches: []Branch{{ID: "01", Confirm: "c"}}}
+	if s = mustStep(s, Tick{At: t0}, Reply{At: t0, Branch: "01", Op: OpAction, Attempt: 1, Outcome: Done}); s.Phase != PhaseCommitted {
+		t.Errorf("it is %s", s.Phase)
+	}
+}
+
+func TestOnlyCancelsOfConfirmedBranchesAreWaived(t *testing.T) {
+	t.Parallel()
+	s := mustStep(gidState("g"), Prepare(twoBranchPayment(Options{})), Abort{At: t0, Epoch: 1},
+		Reply{At: t0, Branch: "pay", Op: OpCancel, Attempt: 1, Outcome: Unknown, Text: "timeout"},
+		Reply{At: t0, Branch: "receive", Op: OpCancel, Attempt: 1, Outcome: Unknown, Text: "status 500: " + contradiction}, WaiveCancels{At: t0})
+	if s.Phase != PhaseAborting {
+		t.Fatalf("it is %s with a cancel that timed out", s.Phase)
+	}
+	if s = mustStep(s, Reply{At: t0, Branch: "pay", Op: OpCancel, Attempt: 2, Outcome: Done}); s.Phase != PhaseAborted {
+		t.Errorf("it is %s", s.Phase)
+	}
+}

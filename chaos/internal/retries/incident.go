@@ -76,7 +76,11 @@ func (r *run) handOver(ctx context.Context) error {
 
 func (r *run) eastNodes() []*proc.Node {
 	region := r.d.Regions[east]
-	return []*proc.Node{region.Broker, region.Wallet, region.Coordinators[0]}
+	nodes := []*proc.Node{region.Broker, region.Wallet, region.Coordinators[0]}
+	if r.payments() {
+		nodes = append(nodes, r.shops[east])
+	}
+	return nodes
 }
 
 func (r *run) killEast() {
@@ -103,7 +107,7 @@ func (r *run) regionLost(ctx context.Context) error {
 		b.values["HASH"] = hash[1:]
 	}
 	b.once(ctx, "region failover", 0)
-	b.once(ctx, "region resume", 0)
+	b.once(ctx, "region resume", 1) // nothing to resume; O3-forced interrupts the failover
 	b.once(ctx, "tx list", 0)
 	b.until(ctx, "region verify", "")
 	b.until(ctx, "region history", "failover")

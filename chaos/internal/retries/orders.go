@@ -35,6 +35,9 @@ type order struct {
 	global   bool
 	// scripted keeps the clients from repeating it.
 	scripted bool
+	// paymentID and refunded belong to the payment service.
+	paymentID string
+	refunded  bool
 }
 
 func (r *run) newOrder(p protocol, from, to string, amount int64) *order {
@@ -52,7 +55,8 @@ func (r *run) newOrders() []*order {
 		pick := random.Perm(len(r.d.Regions[east].Accounts))
 		return r.newOrder(p, r.d.Regions[payer].Accounts[pick[0]], r.d.Regions[payee].Accounts[pick[1]], amount)
 	}
-	for _, p := range protocols {
+	r.newRefunds()
+	for _, p := range r.protocols() {
 		if r.Brief {
 			add(p, east, random.IntN(2), 1+random.Int64N(99)).global = p.canBeGlobal && random.IntN(2) == 0
 			continue

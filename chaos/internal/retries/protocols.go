@@ -36,7 +36,7 @@ var (
 	saga      = protocol{"dtm-saga", false, (*run).dtmSaga, func(o *order) map[string]int64 {
 		return map[string]int64{pointsOf(o.from): -o.amount, pointsOf(o.to): o.amount}
 	}}
-	protocols = []protocol{execute, clientTCC, saga, {"dtm-tcc", true, (*run).dtmTCC, transfer},
+	transactionProtocols = []protocol{execute, clientTCC, saga, {"dtm-tcc", true, (*run).dtmTCC, transfer},
 		{"dtm-message", true, (*run).dtmMessage, func(o *order) map[string]int64 { return map[string]int64{pointsOf(o.to): o.amount % 1000} }}}
 )
 

@@ -28,7 +28,7 @@ const (
 const (
 	answerLimit = 3 * time.Second
 	// patience bounds every wait. Only a failing run reaches it.
-	patience = 90 * time.Second
+	patience = 60 * time.Second
 )
 
 // Options select the incident.
@@ -58,6 +58,7 @@ type run struct {
 	native  [2]*client.Client
 	http    *http.Client
 	points  *points
+	shops   [2]*proc.Node
 	closers []func() error
 
 	mu     sync.Mutex
@@ -107,13 +108,19 @@ func (r *run) connect(ctx context.Context) (err error) {
 		}
 		r.closers = append(r.closers, r.native[i].Close)
 	}
-	return r.startPoints(ctx)
+	if err := r.startPoints(ctx); err != nil || !r.payments() {
+		return err
+	}
+	return r.startShops(ctx)
 }
 
 // Unexercised lists the situations that a complete run must contain and this one did not.
 func (r *Result) Unexercised(o Options) (missing []string) {
 	want := []string{"batches", "retries in the other region"}
-	for _, p := range protocols {
+	if o.payments() {
+		want = append(want, "refund committed")
+	}
+	for _, p := range o.protocols() {
 		want = append(want, p.name+" committed")
 	}
 	if !o.DisksGone {

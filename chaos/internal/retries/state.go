@@ -29,7 +29,10 @@ func (r *run) balances(ctx context.Context, region int) (map[string]int64, error
 			return nil, err
 		}
 	}
-	return out, nil
+	if r.payments() {
+		err = r.addShopBalances(ctx, region, out)
+	}
+	return out, err
 }
 
 func (r *run) adminURL(region int, path string) string {

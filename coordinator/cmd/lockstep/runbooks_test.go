@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -39,6 +40,8 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 		r.expect("region status", exitOK)
 		r.expect("drift run", exitOK, "0 findings")
 		r.expect("region failback", exitOK, "2 slots moved")
+		r.expect("region verify", exitOK)
+		r.expect("drift verify", exitOK)
 
 		w = left(w.t) // the second incident: east has lost its disks
 		r.values = w.placeholders()
@@ -75,12 +78,14 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 	"divergence": func(w *world, r *runbook) {
 		w.must(taking()...)
 		w.diverge()
-		w.answer("POST /v1/transaction/resolve", `{"gid":"order-7","status":"committing"}`)
+		w.answer("GET /v1/region/divergence/postings", `{"postings":[{"branch":"01","participant":"wallet","region":"west","found":"cancelled"}]}`)
+		w.answer("POST /v1/region/divergence/postings", `{"error":"its barrier rows have been cleaned","manual":true}`)
 		r.expect("region divergence", exitOK, "order-7", "order-8")
-		r.values["GID"] = "order-7"
-		r.expect("tx resolve", exitOK)
-		r.values["GID"], r.values["P-1"] = "order-8", "settled as payment 12"
-		r.expect("region divergence settle", exitOK)
+		r.expect("region divergence --settle --dry-run", exitOK, "branch 01 at wallet in west: found cancelled", "nothing was written")
+		// The chaos scenarios O5 run a successful settlement against real processes.
+		r.expect("region divergence --settle", exitFailure, "order-8: NOT SETTLED: its barrier rows")
+		w.expect("region divergence --settle", exitUsage, "--reason")
+		w.expect("region divergence --gid order-8", exitUsage, "require --settle")
 	},
 	"drift-quarantined": func(w *world, r *runbook) {
 		w.healthy()
@@ -142,7 +147,7 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 // TestTheRunbooksOfRegionsRun runs every command of these runbooks as written. Each page names the wrong command first.
 func TestTheRunbooksOfRegionsRun(t *testing.T) {
 	t.Parallel()
-	pages, err := os.ReadDir(runbookDir)
+	pages, err := filepath.Glob(filepath.Join(runbookDir, "*.md"))
 	if err != nil || len(pages) != len(regionRunbooks)+1 { // TestTheDayEndRunbookRuns has the other one
 		t.Fatalf("every runbook needs a test: found %v, %v", pages, err)
 	}

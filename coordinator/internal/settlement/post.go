@@ -63,7 +63,8 @@ func (s *Settler) confirm(state *txn.State, p *Posting) error {
 	return s.invoke(call)
 }
 
-func (s *Settler) deliverMessages(state *txn.State) error {
+// DeliverMessages delivers the messages of a committed transaction, possibly for a second time.
+func (s *Settler) DeliverMessages(state *txn.State) error {
 	for i := range state.Branches {
 		if b := &state.Branches[i]; b.Confirm != "" && (b.Message || state.Mode == txn.ModeMsg) {
 			if err := s.invoke(s.call(state, b, "action", b.Confirm)); err != nil {

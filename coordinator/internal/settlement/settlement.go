@@ -85,7 +85,7 @@ func (s *Settler) Settle(ctx context.Context, gid txn.Gid, lost *record.Tx, dryR
 		return result, err
 	}
 	if overruled || byName(&owner) { // otherwise the owner delivers the messages
-		if err := s.deliverMessages(state); err != nil {
+		if err := s.DeliverMessages(state); err != nil {
 			return result, err
 		}
 	}
@@ -156,8 +156,8 @@ func committed(s txn.State) *record.Tx {
 		if b.Try != "" {
 			b.One = done
 		}
-		if s.Mode != txn.ModeSaga || b.Message {
-			b.Two = done
+		if b.Two = done; s.Mode == txn.ModeSaga && !b.Message {
+			b.Two = txn.OpState{Status: txn.OpSkipped}
 		}
 	}
 	return &record.Tx{State: s}

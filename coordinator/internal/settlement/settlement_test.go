@@ -1,0 +1,107 @@
+package settlement
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// participant has one barrier row for each branch, and does not describe its payloads. The chaos suite covers real replicas.
+type participant struct {
+	engine.Invoker
+	mu        sync.Mutex
+	lastOp    map[string]string
+	calls     []string
+	forgetful bool // acknowledges calls without storing them
+}
+
+func (p *participant) record(op, branch string) {
+	if p.calls = append(p.calls, op+" "+branch); !p.forgetful {
+		p.lastOp[branch] = op
+	}
+}
+
+func (p *participant) Start(c *engine.Call, done func(engine.CallResult)) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.record(c.OpWord, string(c.Branch))
+	done(engine.CallResult{Outcome: txn.Done})
+}
+
+func (p *participant) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	keys := make([]struct{ Branch string }, 1)
+	err := errors.New("not served")
+	switch r.URL.Path {
+	case "/lockstep/inspect":
+		err = json.NewDecoder(r.Body).Decode(&keys)
+		op := p.lastOp[keys[0].Branch]
+		err = errors.Join(err, json.NewEncoder(w).Encode([]any{map[string]any{"ops": map[string]string{op: op}}}))
+	case "/lockstep/reopen":
+		err = errors.Join(json.NewDecoder(r.Body).Decode(&keys[0]), json.NewEncoder(w).Encode(struct{}{}))
+		p.record("reopen", keys[0].Branch)
+	}
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusNotFound)
+	}
+}
+
+func TestSettleAnAbortedTransactionAtASharedParticipant(t *testing.T) {
+	t.Parallel()
+	const redo = "reopen b, try b, confirm b, action m"
+	for name, c := range map[string]struct {
+		mode                                txn.Mode
+		a, b                                string
+		dryRun, noRecord, dtmSDK, forgetful bool
+		calls, failure                      string
+	}{
+		"TCC":                   {mode: txn.ModeTCC, a: "confirm", b: "cancel", calls: redo},
+		"saga":                  {mode: txn.ModeSaga, a: "compensate", b: "compensate", calls: "reopen a, action a, reopen b, action b, action m"},
+		"a repeat":              {mode: txn.ModeTCC, a: "confirm", b: "confirm", calls: "action m"},
+		"a dry run":             {mode: txn.ModeTCC, a: "confirm", b: "cancel", dryRun: true},
+		"the record is gone":    {mode: txn.ModeTCC, a: "confirm", b: "cancel", noRecord: true, calls: redo},
+		"an ordinary abort":     {mode: txn.ModeTCC, a: "cancel", b: "cancel", noRecord: true, failure: "no record or confirmed branch"},
+		"DTM's SDK":             {mode: txn.ModeTCC, dtmSDK: true, failure: "/lockstep/inspect"},
+		"XA":                    {mode: txn.ModeXA, failure: ErrManual.Error()},
+		"a posting is not kept": {mode: txn.ModeTCC, a: "confirm", b: "cancel", forgetful: true, calls: "reopen b, try b, confirm b", failure: "still cancelled"},
+	} {
+		p := &participant{lastOp: map[string]string{"a": c.a, "b": c.b}, forgetful: c.forgetful}
+		server := httptest.NewServer(p)
+		owner := txn.State{Gid: "g", Mode: c.mode, Phase: txn.PhaseAborted, DecidedAt: 1, Branches: []txn.Branch{{ID: "m", Message: true, Confirm: "lockstep://seats/mail"}}}
+		for _, id := range []txn.BranchID{"a", "b"} {
+			owner.Branches = append(owner.Branches, txn.Branch{ID: id, Try: "lockstep://seats/book/try", Confirm: "lockstep://seats/book/confirm"})
+		}
+		lost := &record.Tx{State: owner}
+		if lost.State.Phase = txn.PhaseCommitting; c.noRecord {
+			lost = nil
+		}
+		s := &Settler{Owners: &slot.Map{}, Regions: []string{"east", "west"}, HTTP: server.Client(), Invoker: p,
+			Table: registry.NewTable([]registry.Participant{{Name: "seats", Endpoints: map[string]string{"west": server.URL}, Can: &registry.Capabilities{Tries: !c.dtmSDK}}}),
+			Do:    func(context.Context, engine.Request) (engine.Reply, error) { return engine.Reply{State: owner}, nil }}
+		s.Owners[slot.Of("g")] = slot.Owner{Region: "west", Epoch: 202}
+		result, err := s.Settle(t.Context(), "g", lost, c.dryRun)
+		server.Close()
+		if calls := strings.Join(p.calls, ", "); calls != c.calls || (err == nil) != (c.failure == "") || err != nil && !strings.Contains(err.Error(), c.failure) {
+			t.Errorf("%s: calls %q, error %v", name, calls, err)
+		}
+		if c.dryRun || c.failure != "" {
+			if result.Overrule != nil {
+				t.Errorf("%s: the abort is overruled", name)
+			}
+		} else if tx, err := record.Decode(result.Overrule); err != nil || tx.State.Phase != txn.PhaseCommitted {
+			t.Errorf("%s: the committed record is %v, %v", name, tx, err)
+		}
+	}
+}
