@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -43,6 +44,9 @@ func (r *run) startShops(ctx context.Context) error {
 	}
 	for i, region := range r.d.Regions {
 		name := "payments-" + region.Name
+		if err := os.Mkdir(filepath.Join(r.Dir, name), 0o700); err != nil {
+			return err
+		}
 		r.shops[i] = proc.NewNode(addrs[i], "http://"+addrs[i]+"/healthz", process.Spec{Name: name, Dir: r.Dir, Path: r.d.Program("lockstep-participants"),
 			Args: []string{"serve", "--replicated", "--listen", addrs[i], "--db", "sqlite:" + filepath.Join(r.Dir, name), "--coordinator", region.GRPC[0]}})
 		r.closers = append(r.closers, r.shops[i].Close)
