@@ -15,7 +15,11 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/server"
 )
 
-const settlePause = 250 * time.Millisecond
+const (
+	settlePause = 250 * time.Millisecond
+	// recoveryNote is the note on divergence records that a coordinator closed itself.
+	recoveryNote = "the return of the lost region was worked off"
+)
 
 // settleRun is one run of `region divergence --settle`.
 type settleRun struct {
@@ -92,7 +96,7 @@ func (r *settleRun) discover(pending map[string]*divergent) error {
 		if err != nil {
 			return err
 		}
-		if d.note != "" && d.Ours != "commit" {
+		if d.note != "" && d.note != recoveryNote && d.Ours != "commit" {
 			return fmt.Errorf("%s %w: it was already settled by hand: %s", shown(gid), settlement.ErrManual, shown(d.note))
 		}
 		found = append(found, d)
