@@ -101,7 +101,7 @@ func (b *runbook) end() error {
 
 // lockstep runs the CLI, which must exit with code.
 func (r *run) lockstep(ctx context.Context, code int, args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, 2*patience) // longer than the commands' own waits, so that they report the cause
 	defer cancel()
 	out, err := r.d.Tool(ctx, args...)
 	got := 0

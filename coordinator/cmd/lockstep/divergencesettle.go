@@ -27,12 +27,13 @@ type settleRun struct {
 	e       *env
 	a       *asker
 	results map[string]*settlement.Result
+	settled map[string]bool
 }
 
 // settle works in rounds: a returning region reports its decisions slot by slot, and one settlement may fund another.
 // It gives up after --wait without progress.
 func (c *divergenceListCmd) settle(e *env, o *opened) error {
-	r := &settleRun{c, e, c.asker(e, o), map[string]*settlement.Result{}}
+	r := &settleRun{c, e, c.asker(e, o), map[string]*settlement.Result{}, map[string]bool{}}
 	pending := map[string]*divergent{}
 	for deadline := time.Now().Add(c.Wait); ; {
 		progress, err := r.round(pending)
@@ -42,7 +43,7 @@ func (c *divergenceListCmd) settle(e *env, o *opened) error {
 		if err == nil && !c.DryRun && len(c.Gid) == 0 {
 			err = r.recovered()
 		}
-		if err == nil || c.DryRun || time.Now().After(deadline) || errors.Is(err, settlement.ErrManual) {
+		if err == nil || c.DryRun || !progress && time.Now().After(deadline) || errors.Is(err, settlement.ErrManual) {
 			return r.report(err)
 		}
 		select {
@@ -62,7 +63,8 @@ func (r *settleRun) round(pending map[string]*divergent) (progress bool, err err
 	for _, gid := range slices.Sorted(maps.Keys(pending)) {
 		if err := r.settleOne(pending[gid]); err == nil {
 			delete(pending, gid)
-			progress = true
+			progress = progress || !r.settled[gid]
+			r.settled[gid] = true
 		} else if r.results[gid].Error = err.Error(); r.results[gid].Manual {
 			manual++
 		}
@@ -76,7 +78,7 @@ func (r *settleRun) round(pending map[string]*divergent) (progress bool, err err
 	return progress, fmt.Errorf("%d transactions are not settled and may be partly posted; fix the listed causes, such as insufficient funds, and repeat the command", len(pending))
 }
 
-// discover adds the transactions that this run has not seen yet. Each is written to the audit log before anything is posted.
+// discover adds the listed transactions to pending. Each is written to the audit log before anything is posted.
 func (r *settleRun) discover(pending map[string]*divergent) error {
 	ctx, cancel := r.within(r.e.ctx)
 	defer cancel()
@@ -103,6 +105,7 @@ func (r *settleRun) discover(pending map[string]*divergent) error {
 	}
 	for _, d := range found {
 		if r.results[d.Gid] != nil {
+			pending[d.Gid] = d // the returning region may list its record after another region's was settled
 			continue
 		}
 		if !r.DryRun {
