@@ -61,6 +61,9 @@ type Filterer interface {
 // I/O: one goroutine calls it, tells it the time, and takes what is to be done from Drain. Not safe for concurrent
 // use.
 type Core struct {
+	defaults Defaults
+	reloads  [slot.Count]reloadBackoff
+
 	lim    Limits
 	known  Filterer
 	holder string
@@ -409,6 +412,9 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 			c.step(at, e, txn.Tick{At: at, Epoch: e.slot.epoch}, nil) // withholds a timeout that the submit would otherwise decide
 		}
 		ev = duringRecovery(ev)
+	}
+	if before == txn.PhaseNone {
+		ev = c.defaults.apply(ev)
 	}
 	t := trace(&e.tx.State, ev)
 	next, effects, err := txn.Step(e.tx.State, ev)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -29,6 +30,8 @@ type store struct {
 	handlers  []namedHandler
 	// initial is the opening state under OpenOnUse, and otherwise empty.
 	initial string
+
+	definitions *lifecycle.Store
 }
 
 var _ interface {
