@@ -150,9 +150,7 @@ func (r *run) regionReturned(ctx context.Context, symptom string, settle func() 
 	})
 	drain("at the end")
 	b.until(ctx, "region verify", "")
-	// The shared participant has no replicas to compare. The checker counts its accounts.
-	b.do(func() error { return r.tool(ctx, "participant", "rm", "loyalty") })
-	b.until(ctx, "drift verify", "", append([]string{"--registered-only"}, scanAll...)...)
+	b.until(ctx, "drift verify", "", scanAll...)
 	return b.end()
 }
 

@@ -148,7 +148,7 @@ func (r *settleRun) settleOne(d *divergent) error {
 	return r.a.noteSettled(ctx, d, "settled by lockstep region divergence --settle: "+r.Reason)
 }
 
-// recovered fails while a slot is recovering, a replica is stalled, or an at-risk policy is still in force.
+// recovered fails while a slot is recovering, a replica is stalled, an account is unusable, or an at-risk policy is still in force.
 func (r *settleRun) recovered() error {
 	ctx, cancel := r.within(r.e.ctx)
 	defer cancel()
@@ -180,7 +180,7 @@ func (r *settleRun) recovered() error {
 	}
 	for region, slots := range taken {
 		if err == nil {
-			err = errors.Join(r.a.awaitAccounts(ctx, region, owners, slots, 0), r.a.checkUnrestricted(ctx, region, slots))
+			err = errors.Join(r.a.checkUnrestricted(ctx, region, slots), r.checkAccounts(r.e, r.a.o, region, owners, slots, 0))
 		}
 	}
 	return err
