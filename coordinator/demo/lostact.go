@@ -251,23 +251,23 @@ func (r *region) revive(ctx context.Context, lockstep string) (err error) {
 	return err
 }
 
-// adoptLate takes over what the lost region had committed alone, as `lockstep region status` proposes: its clients were told.
+// adoptLate settles the transactions that only the lost region had committed.
 func (d *demo) adoptLate(ctx context.Context) error {
+	diverged := false
 	for _, r := range d.world.regions {
 		st, err := regionStatus(ctx, r)
 		if err != nil {
 			return err
 		}
 		for _, x := range st.Diverged {
-			if d.loss.resolved[string(x.Gid)] {
-				continue
-			}
-			out, err := d.lockstep(ctx, "tx", "resolve", string(x.Gid), "--commit", "--reason", "its client was told that it is paid", "--admin-addr", r.addr.Admin)
-			if err != nil {
-				return fmt.Errorf("%w\n%s", err, out)
-			}
-			d.loss.resolved[string(x.Gid)] = true
+			diverged, d.loss.resolved[string(x.Gid)] = true, true
 		}
+	}
+	if !diverged {
+		return nil
+	}
+	if out, err := d.lockstep(ctx, "region", "divergence", "--settle", "--reason", "lockstep demo", "--context", d.world.context); err != nil {
+		return fmt.Errorf("%w\n%s", err, out)
 	}
 	return nil
 }

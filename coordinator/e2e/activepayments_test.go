@@ -273,15 +273,6 @@ func paymentsAcrossAFailover(t *testing.T, policy string) {
 // recoverEast posts east's unreplicated commits and waits until its recovery is complete.
 func (a *activeShops) recoverEast() {
 	a.t.Helper()
-	arbiter := a.arbiter()
-	eventually(a.t, 2*time.Minute, "east has recovered", func() bool {
-		for _, region := range regionNames {
-			for gid := range a.diverged(region) {
-				out, err := a.lockstep("tx", "resolve", gid, "--commit", "--reason", "test", "--admin-addr", a.coord[region].addr.Admin)
-				a.t.Logf("%.100s %v", out, err)
-			}
-		}
-		owners, err := arbiter.Owners(a.t.Context())
-		return err == nil && owners[slot.Of(a.accounts.staying[1])].Lost == 0
-	})
+	eventually(a.t, 2*time.Minute, "the unreplicated commits are found", func() bool { return len(a.diverged("east"))+len(a.diverged("west")) > 0 })
+	a.succeed("region", "divergence", "--settle", "--reason", "test")
 }

@@ -161,8 +161,13 @@ func (r *Runner) knownLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		started := time.Now()
 		err := r.rebuildFilters(ctx)
-		if err == nil || ctx.Err() != nil {
+		if ctx.Err() != nil {
+			return
+		}
+		if err == nil {
+			r.cfg.Log.Debug("the gid filters are built", "took", time.Since(started))
 			pause = time.Second
 			continue
 		}

@@ -24,7 +24,7 @@ func (j *Journal) trimEvents(ctx context.Context, bodies, rows int64, limit int)
 		cutoff                        int64
 	}{
 		{"DELETE FROM %s", "lockstep_event", eventKey, finishedBefore, rows},
-		{"UPDATE %s SET body = ''", "lockstep_event", eventKey, "length(lockstep_event.body) > 0 AND " + finishedBefore, bodies},
+		{"UPDATE %s SET body = substr(body, 1, 0)", "lockstep_event", eventKey, "length(lockstep_event.body) > 0 AND " + finishedBefore, bodies},
 		{"DELETE FROM %s", "lockstep_divergence", "id", settledBefore, rows},
 	} {
 		where := step.condition + " LIMIT ?"

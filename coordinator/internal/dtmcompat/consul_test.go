@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/testtools"
 )
 
 // The coordinator finds itself in Consul: each saga's action is its own NewGid.
@@ -14,7 +16,7 @@ func TestRegistrationAndLookupInConsul(t *testing.T) {
 	gossip, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}) // freePort keeps the UDP port, which Consul needs too.
 	must(t, err)
 	must(t, gossip.Close())
-	agent := start(t, local(port), "consul", "agent", "-dev", "-bind=127.0.0.1", "-client=127.0.0.1", "-hcl",
+	agent := start(t, local(port), testtools.Conda(t, "consul")+"/consul", "agent", "-dev", "-bind=127.0.0.1", "-client=127.0.0.1", "-hcl",
 		fmt.Sprintf("disable_update_check=true ports{http=%d server=%d serf_lan=%d serf_wan=-1 dns=-1 grpc=-1}", port, freePort(t), gossip.Addr().(*net.TCPAddr).Port))
 	c := startLockstep(t, fmt.Sprintf("MicroService: {Driver: dtm-driver-kratos, Target: 'consul://%s/dtm'}\n", local(port)), "--branch-connection-age", "1ms")
 	calls := 0

@@ -1,0 +1,211 @@
+//go:build servers && infra
+
+package dbtest
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/testtools"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func eventually(t *testing.T, what string, done func() bool) {
+	t.Helper()
+	for deadline := time.Now().Add(90 * time.Second); !done(); time.Sleep(100 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("timed out waiting until %s", what)
+		}
+	}
+}
+
+func freeAddr(t *testing.T) string {
+	addrs, err := proc.FreeAddrs(1)
+	must(t, err)
+	return addrs[0]
+}
+
+func portOf(addr string) string { return addr[strings.LastIndex(addr, ":")+1:] }
+
+// unprivileged runs a server that refuses root in a user namespace, where it can still read root's files.
+func unprivileged(argv ...string) []string {
+	if os.Geteuid() != 0 {
+		return argv
+	}
+	return append([]string{"unshare", "--user", "--map-user=65534", "--map-group=65534"}, argv...)
+}
+
+// run returns the output of a command that must exit with the given code.
+func run(t *testing.T, code int, argv ...string) string {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), argv[0], argv[1:]...)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != code {
+		t.Fatalf("%v: %v, want exit code %d\n%s", argv, err, code, out)
+	}
+	return string(out)
+}
+
+func start(t *testing.T, addr string, argv ...string) *proc.Process {
+	t.Helper()
+	p, err := proc.Start(proc.Spec{Name: filepath.Base(argv[0]), Path: argv[0], Args: argv[1:], Dir: t.TempDir()})
+	must(t, err)
+	t.Cleanup(func() {
+		if err := p.Stop(); err != nil || t.Failed() {
+			log := logOf(t, p)
+			t.Logf("%v: %v\n%s", argv, err, log[max(0, len(log)-1500):])
+		}
+	})
+	must(t, p.AwaitTCP(t.Context(), addr, 2*time.Minute))
+	return p
+}
+
+func logOf(t *testing.T, p *proc.Process) string {
+	text, err := os.ReadFile(p.Log)
+	must(t, err)
+	return string(text)
+}
+
+// database is a server with a database named pay, a user owner who may create tables, and a user app who may not.
+type database struct {
+	t                       *testing.T
+	scheme, addr, superuser string
+}
+
+func (d database) url(user string) string { return d.scheme + "://" + user + "@" + d.addr + "/pay" }
+
+// sql runs statements as the superuser, and returns the first column of the last one's first row.
+func (d database) sql(statements ...string) string {
+	d.t.Helper()
+	return runSQL(d.t, d.url(d.superuser), statements...)
+}
+
+func runSQL(t *testing.T, url string, statements ...string) (value string) {
+	t.Helper()
+	db, _, err := sqldb.Open(t.Context(), url)
+	eventually(t, url+" accepts connections", func() bool {
+		if err != nil {
+			db, _, err = sqldb.Open(t.Context(), url)
+		}
+		return err == nil
+	})
+	for _, statement := range statements {
+		if strings.HasPrefix(statement, "SELECT") {
+			err = db.QueryRowContext(t.Context(), statement).Scan(&value)
+		} else {
+			_, err = db.ExecContext(t.Context(), statement)
+		}
+		must(t, err)
+	}
+	must(t, db.Close())
+	return value
+}
+
+// grantData runs the grants of docs/databases.md.
+func (d database) grantData() {
+	if d.scheme == "mysql" {
+		return // granted per database in startMySQL
+	}
+	d.sql("GRANT USAGE ON SCHEMA public, dtm_barrier TO app",
+		"GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public, dtm_barrier TO app",
+		"GRANT USAGE ON ALL SEQUENCES IN SCHEMA public, dtm_barrier TO app")
+}
+
+func (d database) makeReadOnly() {
+	if d.scheme == "mysql" {
+		d.sql("SET GLOBAL super_read_only = ON")
+	} else {
+		d.sql("ALTER SYSTEM SET default_transaction_read_only = on", "SELECT pg_reload_conf()")
+	}
+}
+
+func servePostgres(t *testing.T, create ...string) database {
+	bin, dir, addr := testtools.Conda(t, "postgresql=18"), filepath.Join(t.TempDir(), "data"), freeAddr(t)
+	run(t, 0, append(unprivileged(bin+"/"+create[0], "-D", dir, "-U", "postgres", "--no-sync"), create[1:]...)...)
+	start(t, addr, unprivileged(bin+"/postgres", "-D", dir, "-h", "127.0.0.1", "-p", portOf(addr), "-k", "")...)
+	return database{t, "postgres", addr, "postgres"}
+}
+
+func startPostgres(t *testing.T) database {
+	d := servePostgres(t, "initdb", "-A", "trust", "-E", "UTF8")
+	runSQL(t, "postgres://postgres@"+d.addr+"/postgres", "CREATE USER owner", "CREATE USER app", "CREATE DATABASE pay OWNER owner")
+	return d
+}
+
+func startStandby(t *testing.T, primary database) database {
+	d := servePostgres(t, "pg_basebackup", "-R", "-c", "fast", "-h", "127.0.0.1", "-p", portOf(primary.addr))
+	eventually(t, "the standby streams", func() bool {
+		return d.sql("SELECT count(*) FROM pg_stat_wal_receiver WHERE status = 'streaming'") == "1"
+	})
+	return d
+}
+
+// startPgBouncer resets the server session after every transaction, so that no session setting can work by luck.
+func startPgBouncer(t *testing.T) database {
+	d, addr, dir := startPostgres(t), freeAddr(t), t.TempDir()
+	root := testtools.Debian(t, "pgbouncer", "libc-ares2", "libevent-2.1-7")
+	libraries, err := filepath.Glob(root + "/usr/lib/*-linux-gnu")
+	must(t, err)
+	must(t, os.WriteFile(dir+"/users", []byte("\"postgres\" \"\"\n\"owner\" \"\"\n\"app\" \"\"\n"), 0o600))
+	must(t, os.WriteFile(dir+"/ini", fmt.Appendf(nil, "[databases]\npay = host=127.0.0.1 port=%s\n[pgbouncer]\nlisten_addr=127.0.0.1\nlisten_port=%s\n"+
+		"pool_mode=transaction\nserver_reset_query_always=1\nauth_type=trust\nauth_file=%s/users\nunix_socket_dir=\n", portOf(d.addr), portOf(addr), dir), 0o600))
+	start(t, addr, unprivileged("env", "LD_LIBRARY_PATH="+strings.Join(libraries, ":"), root+"/usr/sbin/pgbouncer", dir+"/ini")...)
+	d.addr = addr
+	return d
+}
+
+func startMySQL(t *testing.T) database {
+	dir, addr := t.TempDir(), freeAddr(t)
+	mysqld := unprivileged(testtools.Conda(t, "mysql-server=8.4")+"/mysqld", "--no-defaults", "--datadir="+dir+"/data", "--tmpdir="+dir)
+	run(t, 0, append(mysqld, "--initialize-insecure")...)
+	start(t, addr, append(mysqld, "--socket=socket", "--port="+portOf(addr), "--bind-address=127.0.0.1", "--loose-mysqlx=OFF")...)
+	runSQL(t, "mysql://root@"+addr+"/mysql", "CREATE DATABASE pay", "CREATE USER owner, app", "GRANT ALL ON pay.* TO owner", "GRANT ALL ON dtm_barrier.* TO owner",
+		"GRANT SELECT, INSERT, UPDATE, DELETE ON pay.* TO app", "GRANT SELECT, INSERT, UPDATE, DELETE ON dtm_barrier.* TO app")
+	return database{t, "mysql", addr, "root"}
+}
+
+// endpoint stands for a DNS name: new connections go to the current target, and open ones stay where they are.
+func endpoint(t *testing.T, first database) (front database, pointAt func(database)) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	must(t, err)
+	t.Cleanup(func() { must(t, listener.Close()) })
+	var target atomic.Value
+	target.Store(first.addr)
+	pipe := func(to, from net.Conn) {
+		_, _ = io.Copy(to, from) // either side may hang up
+		_ = to.Close()
+	}
+	go func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			server, err := net.Dial("tcp", target.Load().(string))
+			if err != nil {
+				t.Error(err, client.Close())
+				return
+			}
+			go pipe(client, server)
+			go pipe(server, client)
+		}
+	}()
+	first.addr = listener.Addr().String()
+	return first, func(d database) { target.Store(d.addr) }
+}
