@@ -78,7 +78,7 @@ func differs(here, theirs *txn.State) error {
 	}
 	switch {
 	case here.Phase == txn.PhaseNone && theirs.Phase.Commit():
-		return refuse(txn.CodeMismatch, "the lost region had committed it, and it is not known here; next: lockstep tx resolve --commit")
+		return refuse(txn.CodeMismatch, "the lost region had committed it, and it is not known here")
 	case here.Phase == txn.PhaseNone:
 		return nil
 	case theirs.Phase.Decided() && here.Phase.Decided() && here.Phase.Commit() != theirs.Phase.Commit():

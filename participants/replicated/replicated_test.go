@@ -78,7 +78,7 @@ func TestAdoptionRefusesWhatItCannotVerify(t *testing.T) {
 	west.fails(slotPath("adopt", 202), strings.Replace(snapshot, `{"version":1`, `{"version":2`, 1), "newer lockstep")
 	west.want(995, 0, 5)
 	west.adopt(202, "", snapshot) // blocks the account, not the slot
-	wantError(t, west.call("new", 1, "try"), 503, "different postings")
+	wantError(t, west.call("new", 1, "try"), 425, "account_blocked")
 	west.want(985, 10, 5)
 
 	empty := newSite(t, sqlite, false)

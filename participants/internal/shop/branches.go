@@ -20,6 +20,7 @@ const (
 	branchStockReserve   = "stock/reserve"
 	branchStockCollect   = "stock/collect"
 	branchStockRelease   = "stock/release"
+	branchStockRetake    = "stock/retake"
 )
 
 const (
@@ -59,6 +60,7 @@ var branches = map[string]tcc{
 	// The order's log ensures that a reservation ends once, so these two need no limit of their own.
 	branchStockCollect: credit(func(a *account, n int64) { a.Reserved -= n; a.Spent += n }),
 	branchStockRelease: credit(func(a *account, n int64) { a.Reserved -= n }),
+	branchStockRetake:  debit("", func(a *account, n int64) { a.Reserved += n }),
 }
 
 // debit holds an amount, or refuses with shortage. Without a shortage reason it has no limit.

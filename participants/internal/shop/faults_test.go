@@ -1,12 +1,14 @@
 package shop
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 func TestATimeoutIsNotARefusal(t *testing.T) {
@@ -144,4 +146,40 @@ func TestTransactionsAreStable(t *testing.T) {
 	if got, want := digest(all), "b3eea2db8a09cb78b08c2a0c8e59c871"; got != want {
 		t.Errorf("the digest is %s, want %s:\n%s", got, want, strings.Join(all, "\n"))
 	}
+}
+
+func TestPermanentChangesWaitForRecovery(t *testing.T) {
+	f := newFixture(t)
+	f.want(pay, order("all", "ann", 1000), 200, "")
+	f.want("POST /v1/orders", `{"merchant":"shop","order_no":"r","items":[{"sku":"book","n":1}]}`, 200, "")
+	f.edit = func(v *client.AccountValue) { v.FailedRegion = "west" }
+	f.want(cancel("r"), "", 503, "region west")
+	f.want("POST /accounts/status", `{"kind":"buyer","id":"ann","status":"closed"}`, 503, "region west")
+	f.want("POST /accounts/status", `{"kind":"buyer","id":"ann","status":"frozen"}`, 204, "")
+}
+
+// The failed region's changes were not replicated, so the survivor accepted ones that conflict with them.
+func TestUnreplicatedConflictsAreRepairedOrReported(t *testing.T) {
+	failed, survivor := newFixture(t), newFixture(t)
+	for amount, f := range map[int]*fixture{30: failed, 40: survivor} {
+		f.want(pay, order("all", "ann", 1000), 200, "")
+		f.want(pay, order("some", "bob", 100), 200, "")
+		f.want(refunds("some"), refundBody("twice", amount), 200, "")
+		f.want("POST /accounts/deposits", fmt.Sprintf(`{"kind":"buyer","id":"bob","deposit_no":"d","amount":%d}`, amount), 204, "")
+		f.want("POST /v1/orders", `{"merchant":"shop","order_no":"r","items":[{"sku":"book","n":1}]}`, 200, "")
+	}
+	failed.want(cancel("r"), "", 200, "")
+	survivor.want(pay, `{"merchant":"shop","order_no":"r","buyer":"bob","amount":1,"order":"`+payment.OrderID("shop", "r")+`"}`, 200, "")
+	failed.want("POST /accounts/status", `{"kind":"buyer","id":"ann","status":"closed"}`, 204, "")
+	survivor.want(refunds("all"), refundBody("r", 5), 200, "")
+
+	for _, tx := range failed.commits {
+		must(t, survivor.call(tx, branch.OpApply))
+	}
+	survivor.settle()
+	for _, text := range []string{`"free":7,"held":0,"sold":3`, "refund number twice", "deposit number", "ann is closed with a balance of 5"} {
+		survivor.want("GET /state", "", 200, text)
+	}
+	survivor.want("POST /accounts/status", `{"kind":"buyer","id":"ann","status":"open"}`, 204, "")
+	survivor.want(pay, order("rest", "ann", 5), 200, "")
 }

@@ -20,13 +20,14 @@ type operation struct {
 	Reverse *payment.ReversalRequest `json:"reverse,omitempty"`
 	Reserve *payment.OrderRequest    `json:"reserve,omitempty"`
 	Release bool                     `json:"release,omitempty"`
+	Retake  bool                     `json:"retake,omitempty"` // corrects the stock of a reservation that two regions have ended
 	Receipt *receipt                 `json:"receipt,omitempty"`
 	Bind    string                   `json:"bind,omitempty"` // the digest of the request that a key belongs to
 	Open    *opening                 `json:"open,omitempty"`
 	Deposit *posting                 `json:"deposit,omitempty"`
 	Status  string                   `json:"status,omitempty"`
 
-	// Sequence counts the earlier refusals of the same Pay request, or the earlier changes of Status.
+	// Sequence counts the earlier refusals of the same Pay request, the earlier changes of Status, or the earlier Retakes.
 	Sequence int `json:"sequence,omitempty"`
 	// Reserved are the items that a Pay sells from, or a Release returns from, the order's reservation.
 	Reserved []inventory.Item `json:"reserved,omitempty"`
@@ -81,6 +82,11 @@ type step struct {
 // movesMoney reports whether the operation is a payment or refund. Their refusals are recorded, and a retry gets the same one.
 func (op operation) movesMoney() bool { return op.Pay != nil || op.Refund != nil }
 
+// needsFullHistory reports whether the operation cannot be undone and a failed region's commit could make it wrong.
+func (op operation) needsFullHistory() bool {
+	return op.Release || op.Retake || op.Status == statusClosed || op.Refund != nil && op.Refund.Duplicate
+}
+
 // payer is the account whose home region coordinates the transaction.
 func (op operation) payer() string {
 	if op.Pay != nil {
@@ -123,6 +129,8 @@ func (e event) steps() []step {
 		addItems(branchStockReserve, e.Reserve.Items)
 	case e.Release:
 		addItems(branchStockRelease, e.Reserved)
+	case e.Retake:
+		addItems(branchStockRetake, e.Reserved)
 	case e.Deposit != nil:
 		steps = append(steps, step{branchDeposit, *e.Deposit})
 	case e.Receipt != nil && e.Receipt.Key != "":

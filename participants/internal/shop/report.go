@@ -72,12 +72,20 @@ func (r *report) add(id string, a account) {
 	if a.available() < 0 || a.Reserved < 0 {
 		r.fault("%s %s is overdrawn: %d available, %d reserved", kind, owner, a.available(), a.Reserved)
 	}
+	if len(a.Events.where(func(e event) bool { return e.Open != nil && *e.Open != *a.opening() })) > 0 {
+		r.fault("%s %s was opened differently in two regions; the opening balance of %d applies", kind, owner, a.opening().Balance)
+	}
 	switch opened := a.opening(); {
 	case kind == kindOrder:
 		r.addOrder(paymentPrefix+ref, a)
+	case kind == kindDeposit && len(a.Events) > 1:
+		r.fault("one deposit number of %s was credited twice, by %s and %s", owner, a.Events[0].Gid, a.Events[1].Gid)
 	case opened == nil:
 	case kind == kindBuyer:
 		status, _ := a.status()
+		if status == statusClosed && a.available() != 0 {
+			r.fault("buyer %s is closed with a balance of %d; set its status to open", owner, a.available())
+		}
 		b := &r.Buyer
 		b.Accounts = append(b.Accounts, buyer{ledger.Buyer{ID: owner, Currency: opened.Currency, Deposited: a.funds(), Balance: a.available(), Frozen: a.Held, Spent: a.Spent}, status})
 		b.Balance, b.Frozen, b.Spent, b.Refunded = b.Balance+a.available(), b.Frozen+a.Held, b.Spent+a.Spent, b.Refunded+a.Received
@@ -94,6 +102,13 @@ func (r *report) add(id string, a account) {
 }
 
 func (r *report) addOrder(paymentID string, order account) {
+	paid := map[string]int64{}
+	for _, e := range order.Events.where(func(e event) bool { return e.Refund != nil }) {
+		if earlier, twice := paid[e.Refund.RefundNo]; twice {
+			r.fault("refund number %s of %s was paid twice, with %d and %d", e.Refund.RefundNo, paymentID, earlier, e.Refund.Amount)
+		}
+		paid[e.Refund.RefundNo] = e.Refund.Amount
+	}
 	for _, charge := range order.Events.where(isPay) {
 		left := order.refundable(charge)
 		r.charged, r.refunded = r.charged+charge.Pay.Amount, r.refunded+charge.Pay.Amount-left

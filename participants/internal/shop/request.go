@@ -120,6 +120,9 @@ func (r *request) completeCommit(ctx context.Context, o *outcome, key string) er
 	result := receipt{Of: o.operation, Gid: o.Gid, State: o.state, CreatedMS: o.createdMS, DecidedMS: o.decidedMS}
 	if r.unconfirmed(o) {
 		state, err := r.execute(ctx, o.event)
+		if payer := r.view[o.payer()]; err != nil && payer.blocked {
+			return inDoubt("the payment is not posted to %s yet, and the at-risk policy blocks that until region %s has recovered", o.payer(), payer.failedRegion)
+		}
 		if err != nil {
 			return err
 		}
@@ -168,6 +171,9 @@ func (r *request) obstacle(o *outcome) error {
 		return err
 	}
 	failedRegion := r.view[o.payer()].failedRegion
+	if failedRegion != "" && o.needsFullHistory() {
+		return inDoubt("it cannot be undone, and region %s may have committed a conflicting request and has not recovered", failedRegion)
+	}
 	for _, s := range o.steps() {
 		snap, b := r.view[s.Account], branches[s.branch]
 		reason, refused := errors.AsType[refusal](b.Check(snap.account, s.posting))

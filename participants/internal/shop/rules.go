@@ -96,7 +96,7 @@ func (a account) statusConflict(op operation) error {
 		return notOpen(op.Account)
 	case op.Sequence != next:
 		return errBusy
-	case status == statusClosed:
+	case status == statusClosed && a.available() == 0: // A failover can leave a balance in a closed account.
 		return refusal("account_closed")
 	case op.Status == statusClosed && (a.available() != 0 || a.Holds != 0):
 		return errAccountNotEmpty

@@ -40,6 +40,10 @@ func (a account) followUps() (all []followUp) {
 			all = append(all, followUp{op, immediately})
 		}
 	}
+	ends := a.Events.where(func(e event) bool { return e.Release || paysReservation(e) })
+	if done := len(a.Events.where(func(e event) bool { return e.Retake })); done < len(ends)-1 {
+		all = append(all, followUp{operation{Account: ends[0].Account, Retake: true, Sequence: done, Reserved: ends[0].Reserved}, immediately})
+	}
 	if f := a.expiry(); f.dueMS != 0 {
 		all = append(all, f)
 	}
@@ -99,9 +103,7 @@ func (s *Service) settleOrder(ctx context.Context, id string) error {
 	r := &request{s, view{}, time.Now().Add(defaultWait - grace)}
 	order, err := r.read(ctx, id)
 	for _, f := range order.followUps() {
-		// Neither can be undone, and a failed region may still report a refund or a payment that changes them.
-		needsFullHistory := f.Release || f.Refund != nil && f.Refund.Duplicate
-		if f.due(time.Now()) && (!needsFullHistory || order.failedRegion == "") {
+		if f.due(time.Now()) && (!f.needsFullHistory() || order.failedRegion == "") {
 			err = errors.Join(err, r.followUp(ctx, order.outcome(f.operation)))
 		}
 	}
