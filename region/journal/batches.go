@@ -9,7 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 )
 
-// Batch counters are stored in lockstep_offset under origin -1, which is no region. The part column holds the writer's id.
+// Batch counters are stored in lockstep_offset under origin -10, which is no region. The part column holds the writer's id.
 
 // ErrBatchLost means that the journal lacks the writer's previous batch.
 var ErrBatchLost = errors.New("the journal has lost an acknowledged batch")
@@ -23,12 +23,12 @@ func (j *Journal) AppendBatch(ctx context.Context, rows []engine.Row, writer, ac
 	return j.appendWith(ctx, rows, func(ctx context.Context, j *Journal, batch []*engine.Row) error {
 		return j.inTx(ctx, func(tx *sql.Tx) error {
 			if acknowledged == 0 {
-				if err := j.put(ctx, tx, "lockstep_offset (origin, part, next_offset)", "origin, part", "", [][]any{{-1, writer, 0}}); err != nil {
+				if err := j.put(ctx, tx, "lockstep_offset (origin, part, next_offset)", "origin, part", "", [][]any{{-10, writer, 0}}); err != nil {
 					return err
 				}
 			}
 			updated, err := affected(tx.ExecContext(ctx,
-				j.d.bind("UPDATE lockstep_offset SET next_offset = ? WHERE origin = -1 AND part = ? AND next_offset >= ? AND next_offset < ?"),
+				j.d.bind("UPDATE lockstep_offset SET next_offset = ? WHERE origin = -10 AND part = ? AND next_offset >= ? AND next_offset < ?"),
 				number, writer, acknowledged, number))
 			if err != nil {
 				return err
@@ -43,7 +43,7 @@ func (j *Journal) AppendBatch(ctx context.Context, rows []engine.Row, writer, ac
 
 // Batches returns the counter of each writer.
 func (j *Journal) Batches(ctx context.Context) (map[int64]int64, error) {
-	rows, err := j.read.QueryContext(ctx, "SELECT part, next_offset FROM lockstep_offset WHERE origin = -1")
+	rows, err := j.read.QueryContext(ctx, "SELECT part, next_offset FROM lockstep_offset WHERE origin = -10")
 	if err != nil {
 		return nil, fmt.Errorf("read the batch counters of the journal at %s: %w", j.where, err)
 	}
@@ -60,6 +60,6 @@ func (j *Journal) Batches(ctx context.Context) (map[int64]int64, error) {
 
 // DeleteBatches deletes the counters of the writers whose ids are below the given one.
 func (j *Journal) DeleteBatches(ctx context.Context, below int64) error {
-	_, err := j.write.ExecContext(ctx, j.d.bind("DELETE FROM lockstep_offset WHERE origin = -1 AND part < ?"), below)
+	_, err := j.write.ExecContext(ctx, j.d.bind("DELETE FROM lockstep_offset WHERE origin = -10 AND part < ?"), below)
 	return err
 }
