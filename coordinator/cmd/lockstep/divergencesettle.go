@@ -98,6 +98,9 @@ func (r *settleRun) discover(pending map[string]*divergent) error {
 		if err != nil {
 			return err
 		}
+		if d.Ours == "unknown" && len(d.ids) == 0 && d.recordIn == "" && !slices.Contains(all.Transactions, d) {
+			return fmt.Errorf("%s %w: no region knows this gid", shown(gid), settlement.ErrManual)
+		}
 		if d.note != "" && d.note != recoveryNote && d.Ours != "commit" {
 			return fmt.Errorf("%s %w: it was already settled by hand: %s", shown(gid), settlement.ErrManual, shown(d.note))
 		}
@@ -199,7 +202,7 @@ func (r *settleRun) report(failed error) error {
 	}
 	var out strings.Builder
 	for _, result := range results {
-		outcome := "settled"
+		outcome := "settled; every branch is now posted. The state found when its settlement began:"
 		if result.Error != "" {
 			outcome = "NOT SETTLED: " + result.Error
 		} else if r.DryRun {

@@ -60,6 +60,11 @@ const (
 
 // preflight checks whether slots may go from one region to another; nil slots: those of --slots that from owns.
 func (m *moveFlags) preflight(e *env, o *opened, from, to string, slots []int) ([]check, error) {
+	for _, name := range []string{from, to} {
+		if _, known := o.file.Regions[name]; !known {
+			return nil, usageError{fmt.Errorf("region %q is not one of %s", name, strings.Join(o.file.Names(), ", "))}
+		}
+	}
 	for _, name := range m.Waive {
 		if !slices.Contains(waivable, name) {
 			return nil, usageError{fmt.Errorf("--waive: %q; %s can be waived", name, strings.Join(waivable, ", "))}
