@@ -475,6 +475,8 @@ func (d *Deployment) coordinators(ctx context.Context, i int, r *Region, next fu
 		program := "lockstep"
 		if d.cfg.Previous != "" && i == 0 {
 			program = d.Before(program)
+		} else {
+			args = append(args, "--ready-without-kafka") // Scenarios restart coordinators while their broker is down.
 		}
 		c, err := d.node(ctx, name, r.GRPC[n], "http://"+r.Admin[n]+"/readyz", program, args...)
 		if err != nil {

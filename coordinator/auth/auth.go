@@ -69,6 +69,17 @@ type Identity struct {
 	Name string
 	Role Role
 	How  string // token, certificate, network, loopback, insecure
+
+	noCommonName bool
+}
+
+// Tenant is the scope of the caller's idempotency keys. Certificates without a CommonName share the empty tenant:
+// gids are derived from it, so changing it would turn a retry into a second transaction.
+func (id Identity) Tenant() string {
+	if id.noCommonName {
+		return ""
+	}
+	return id.Name
 }
 
 type identityKey struct{}
@@ -278,7 +289,11 @@ func (g *Guard) Identify(c Caller) (Identity, error) {
 				role = r
 			}
 		}
-		return Identity{Name: leaf.Subject.CommonName, Role: role, How: "certificate"}, nil
+		name := nameOf(leaf)
+		if name == "" {
+			name = fmt.Sprintf("serial:%x", leaf.SerialNumber)
+		}
+		return Identity{Name: name, Role: role, How: "certificate", noCommonName: leaf.Subject.CommonName == ""}, nil
 	}
 	if c.DTM {
 		if ip, ok := addrOf(c.Remote); ok {

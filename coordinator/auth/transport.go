@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -159,7 +160,8 @@ type Certificates struct {
 	log                       *slog.Logger
 	mu                        sync.Mutex
 	looked                    time.Time
-	mtime                     time.Time
+	stamp                     string // identifies the version of the files that was loaded
+	peerName                  string
 	cert                      *tls.Certificate
 	pool                      *x509.CertPool
 }
@@ -178,6 +180,7 @@ func loadCertificates(field, cert, key, ca string, log *slog.Logger) (*Certifica
 }
 
 func (c *Certificates) load() error {
+	stamp := fileStamp(c.certFile, c.keyFile, c.caFile)
 	pair, err := tls.LoadX509KeyPair(c.certFile, c.keyFile)
 	if err != nil {
 		return fmt.Errorf("%s: %w", c.field, err)
@@ -193,11 +196,10 @@ func (c *Certificates) load() error {
 			return fmt.Errorf("tls-client-ca: %w", err)
 		}
 	}
-	st, err := os.Stat(c.certFile)
-	if err != nil {
-		return fmt.Errorf("%s: %w", c.field, err)
+	if pool != nil && nameOf(pair.Leaf) == "" {
+		return fmt.Errorf("%s: %s has no CommonName, URI or DNS name, so coordinators cannot recognise each other; reissue it with a name", c.field, c.certFile)
 	}
-	c.cert, c.pool, c.mtime, c.looked = &pair, pool, st.ModTime(), time.Now()
+	c.cert, c.pool, c.stamp, c.looked = &pair, pool, stamp, time.Now()
 	return nil
 }
 
@@ -219,7 +221,7 @@ func (c *Certificates) current() (*tls.Certificate, *x509.CertPool) {
 	defer c.mu.Unlock()
 	if time.Since(c.looked) > reloadEvery {
 		c.looked = time.Now()
-		if st, err := os.Stat(c.certFile); err == nil && !st.ModTime().Equal(c.mtime) {
+		if fileStamp(c.certFile, c.keyFile, c.caFile) != c.stamp {
 			if err := c.load(); err != nil {
 				c.log.Error("the certificate was not reloaded: the one read before stays", "err", err)
 			} else {
@@ -230,10 +232,21 @@ func (c *Certificates) current() (*tls.Certificate, *x509.CertPool) {
 	return c.cert, c.pool
 }
 
-// Name is the common name of the certificate: the coordinators of all regions share it.
+// fileStamp changes when one of the files changes, appears or disappears.
+func fileStamp(files ...string) (stamp string) {
+	for _, file := range files {
+		if st, err := os.Stat(file); err == nil {
+			stamp += fmt.Sprintln(file, st.ModTime().UnixNano(), st.Size())
+		}
+	}
+	return stamp
+}
+
+// Name is the name that the coordinators of all regions share: the name given to SetPeerName, or else the certificate's
+// CommonName, first URI or first DNS name.
 func (c *Certificates) Name() string {
 	cert, _ := c.current()
-	return cert.Leaf.Subject.CommonName
+	return cmp.Or(c.peerName, nameOf(cert.Leaf))
 }
 
 // Server is the TLS configuration of a listener. A client certificate is verified when one is sent; who needs a name
@@ -248,18 +261,6 @@ func (c *Certificates) Server() *tls.Config {
 				cfg.ClientCAs, cfg.ClientAuth = pool, tls.VerifyClientCertIfGiven
 			}
 			return cfg, nil
-		},
-	}
-}
-
-// Peer is the TLS configuration towards another coordinator: mutual, by the client CA.
-func (c *Certificates) Peer() *tls.Config {
-	_, pool := c.current()
-	return &tls.Config{
-		MinVersion: tls.VersionTLS12, RootCAs: pool,
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			cert, _ := c.current()
-			return cert, nil
 		},
 	}
 }
@@ -286,25 +287,4 @@ func Client(prefix, ca, cert, key string, log *slog.Logger) (*tls.Config, error)
 		}
 	}
 	return cfg, nil
-}
-
-// PeerOnly lets only coordinators in: callers with a verified certificate of the name given, whatever their region. name "" lets
-// everybody in: on loopback, where there is no TLS.
-func (g *Guard) PeerOnly(ctx context.Context, method, name string) error {
-	if name == "" {
-		return nil
-	}
-	id, remote := Identity{}, ""
-	if p, ok := peer.FromContext(ctx); ok {
-		remote = p.Addr.String()
-		if ti, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(ti.State.VerifiedChains) > 0 {
-			id = Identity{Name: ti.State.VerifiedChains[0][0].Subject.CommonName, How: "certificate"}
-		}
-	}
-	if id.Name == name {
-		return nil
-	}
-	err := fmt.Errorf("only coordinators may call this: a certificate named %q is needed", name)
-	g.refused(method, id, remote, err) // one region's coordinators may be misnamed: their clients hear of it late
-	return status.Error(codes.PermissionDenied, err.Error())
 }

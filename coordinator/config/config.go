@@ -35,6 +35,14 @@ type Config struct {
 	EtcdKey       string   `help:"Key of --etcd-cert." placeholder:"FILE" group:"Store"`
 	JournalUrl    string   `name:"journal-url" help:"SQL journal that the region's coordinators share: postgres://… or mysql://…. Beside an embedded etcd it is SQLite in the data directory." placeholder:"URL" secret:"true" group:"Store"`
 
+	JournalUrlFile   string `help:"Read --journal-url from this file." placeholder:"FILE" group:"Store"`
+	EtcdUser         string `help:"User name for etcd authentication." placeholder:"NAME" group:"Store"`
+	EtcdPasswordFile string `help:"File with the password of --etcd-user." placeholder:"FILE" group:"Store"`
+	EtcdPrefix       string `help:"Put this before every etcd key, such as /staging, to share a cluster. Do not change it after the first start." placeholder:"PREFIX" group:"Store"`
+	EtcdQuotaBytes   int64  `help:"The cluster's --quota-backend-bytes, used if etcd does not report it." default:"0" group:"Store"`
+	EtcdCompaction   string `help:"When Lockstep compacts an external etcd: always, never, or auto (only if it has no other application's keys)." default:"auto" group:"Store"`
+	RebindStores     string `help:"Accept an etcd and a journal whose identities differ, after you replaced a store. The startup error gives the one-time code." placeholder:"CODE" group:"Store"`
+
 	KeepFinished time.Duration `help:"How long finished transactions stay visible." default:"24h" group:"Store"`
 	KeepOutcomes time.Duration `help:"How long the outcome of a finished transaction is remembered, so that a late repeat gets its old answer." default:"744h" group:"Store"`
 
@@ -44,6 +52,8 @@ type Config struct {
 	Durability       string   `help:"Where a decision must be durable before it counts, where the client does not say: regional, or global (survives the loss of the region; needs --regions-file)." default:"regional" group:"Regions"`
 	LogLevel         string   `help:"debug, info, warn or error." default:"info" group:"General"`
 	LogJson          bool     `name:"log-json" help:"Structured logs as JSON instead of text." group:"General"`
+
+	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers." group:"Regions"`
 
 	HttpAddr  string `name:"http-addr" help:"DTM's HTTP and JSON-RPC." default:"127.0.0.1:36789" placeholder:"HOST:PORT" group:"Listeners"`
 	GrpcAddr  string `name:"grpc-addr" help:"DTM's gRPC, the native API, and the other coordinators." default:"127.0.0.1:36790" placeholder:"HOST:PORT" group:"Listeners"`
@@ -55,6 +65,7 @@ type Config struct {
 	TlsCert     string   `help:"Certificate of every listener, and towards other coordinators. Reloaded when the file changes." placeholder:"FILE" group:"Security"`
 	TlsKey      string   `help:"Key of --tls-cert." placeholder:"FILE" group:"Security"`
 	TlsClientCa string   `name:"tls-client-ca" help:"CA that signs the certificates of clients and coordinators: a certificate names its bearer." placeholder:"FILE" group:"Security"`
+	TlsPeerName string   `help:"CommonName, URI or DNS name that only coordinators' certificates have. Defaults to the first such name in --tls-cert." placeholder:"NAME" group:"Security"`
 	Tokens      string   `help:"File of bearer tokens: one \"ROLE NAME SHA256\" a line. Reloaded when it changes. Make one with: lockstep token new." placeholder:"FILE" group:"Security"`
 	AllowFrom   []string `help:"Networks whose DTM clients need no name (gRPC cannot send a token)." placeholder:"CIDR" group:"Security"`
 	Insecure    bool     `help:"Listen off loopback without TLS or names. For a closed network only; every start says so." group:"Security"`
@@ -72,8 +83,9 @@ type Config struct {
 	RequestTimeout time.Duration `help:"Timeout of a branch call if the client sets none. 0 means 3s." default:"0s" group:"Transactions"`
 	RetryInterval  time.Duration `help:"First pause after a failed call, and the pause after ONGOING, if the client sets none. 0 means 500ms and 10s." default:"0s" group:"Transactions"`
 
-	Registry   string `help:"Service registry for discovery:/// targets and --register-as: etcd://HOST:PORT[,HOST:PORT] or consul://HOST:PORT." placeholder:"URL" secret:"true" group:"Discovery"`
-	RegisterAs string `help:"List the advertised gRPC address in --registry under this name, for go-zero and Kratos clients." placeholder:"NAME" group:"Discovery"`
+	Registry     string `help:"Service registry for discovery:/// targets and --register-as: etcd://HOST:PORT[,HOST:PORT] or consul://HOST:PORT." placeholder:"URL" secret:"true" group:"Discovery"`
+	RegistryFile string `help:"Read --registry from this file." placeholder:"FILE" group:"Discovery"`
+	RegisterAs   string `help:"List the advertised gRPC address in --registry under this name, for go-zero and Kratos clients." placeholder:"NAME" group:"Discovery"`
 
 	BranchesMax       int           `help:"Branches of one transaction." default:"500" group:"Limits"`
 	BodyBytesMax      int64         `help:"Bytes of one request." default:"1048576" group:"Limits"`
@@ -90,8 +102,12 @@ type Config struct {
 
 	AlertWebhook string `help:"POST here when a branch call keeps failing." placeholder:"URL" secret:"true" group:"Observability"`
 	AlertFails   int    `help:"Failures in a row from which a branch call is alerted." default:"3" group:"Observability"`
-	PyroscopeUrl string `name:"pyroscope-url" help:"Send profiles with labels by mode and phase to this Pyroscope server." placeholder:"URL" group:"Observability"`
+	PyroscopeUrl string `name:"pyroscope-url" help:"Send profiles with labels by mode and phase to this Pyroscope server." placeholder:"URL" secret:"true" group:"Observability"`
 	DebugClock   bool   `help:"POST /debug/clock/advance?by=35s on the admin address moves the clock. For tests only; every start says so." group:"Observability"`
+
+	AlertWebhookFile string `help:"Read --alert-webhook from this file." placeholder:"FILE" group:"Observability"`
+	PyroscopeUrlFile string `help:"Read --pyroscope-url, which may include USER:PASSWORD@, from this file." placeholder:"FILE" group:"Observability"`
+	PyroscopeTenant  string `help:"Tenant ID for a multi-tenant Pyroscope server." placeholder:"ID" group:"Observability"`
 }
 
 // Key is the name of a field: its flag, its key in the file, and, in upper snake case behind LOCKSTEP_, its variable.
@@ -229,7 +245,7 @@ func distance(a, b string) int {
 
 // Check reports everything that is wrong with the values, each line beginning with its key; nil when they are sound.
 func (c *Config) Check() error {
-	var errs []error
+	c, errs := c.readSecrets()
 	bad := func(key, format string, args ...any) { errs = append(errs, fmt.Errorf(key+": "+format, args...)) }
 	switch {
 	case c.Embedded && len(c.EtcdEndpoints) > 0:
@@ -238,7 +254,7 @@ func (c *Config) Check() error {
 		bad("embedded", "no store: give --embedded --data-dir DIR, or --etcd-endpoints and --journal-url")
 	case c.Embedded && c.DataDir == "":
 		bad("data-dir", "the embedded etcd needs a directory")
-	case !c.Embedded && c.JournalUrl == "":
+	case !c.Embedded && c.JournalUrl == "" && c.JournalUrlFile == "":
 		bad("journal-url", "coordinators on an external etcd share a journal: give postgres://… or mysql://…")
 	}
 	if c.JournalUrl != "" {
@@ -342,6 +358,7 @@ func (c *Config) Check() error {
 		}
 	}
 	c.checkBranchSettings(bad)
+	c.checkClusterSettings(bad)
 	sortErrors(errs)
 	return errors.Join(errs...)
 }

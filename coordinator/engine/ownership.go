@@ -486,6 +486,9 @@ func (r *Runner) sample(ctx context.Context) {
 		uctx, cancel := context.WithTimeout(ctx, time.Second)
 		usage, err := r.store.Usage(uctx)
 		cancel()
+		if ctx.Err() == nil {
+			r.space.update(usage, err, r.cfg.Log)
+		}
 		var g Gauges
 		if r.Ask(ctx, func(c *Core, _ int64) {
 			if err == nil {

@@ -101,6 +101,8 @@ type View struct {
 // Usage is how full a store is, the region's or the arbiter. QuotaBytes 0 means unbounded.
 type Usage struct {
 	UsedBytes, QuotaBytes int64
+	// NoSpace means that the store refuses all writes until an operator clears its alarm.
+	NoSpace bool
 }
 
 // fullPercent is from where on a store takes nothing new: the rest is for what was begun.

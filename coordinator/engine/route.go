@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -22,6 +23,9 @@ func (r *Runner) Do(ctx context.Context, req Request) (Reply, error) {
 	for {
 		if r.stopping.Load() {
 			return Reply{}, ErrStopping
+		}
+		if req.Event != nil && r.space.on.Load() && r.ours(n) {
+			return Reply{}, errNoSpace
 		}
 		changed := r.changedChan()
 		began := time.Now()
@@ -47,6 +51,9 @@ func (r *Runner) Do(ctx context.Context, req Request) (Reply, error) {
 		}
 		left := time.Until(deadline)
 		if left <= 0 {
+			if cause := strings.TrimPrefix(err.Error(), ErrNotHolder.Error()); cause != "" {
+				return Reply{}, fmt.Errorf("%w (slot %d): %s", ErrUnavailable, n, strings.TrimPrefix(cause, ": "))
+			}
 			return Reply{}, fmt.Errorf("%w (slot %d)", ErrUnavailable, n)
 		}
 		r.wanted[n].Add(1)
@@ -182,7 +189,13 @@ func (r *Runner) local(ctx context.Context, req Request) (Reply, error) {
 		defer func() { t.Stop(); patience.Put(t) }()
 		over = t.C
 	}
+	var noSpace chan struct{}
+	if req.Event != nil {
+		noSpace = r.space.raised()
+	}
 	select {
+	case <-noSpace:
+		return Reply{}, errNoSpace
 	case a := <-p.done:
 		return a.reply, a.err
 	case <-over:

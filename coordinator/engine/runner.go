@@ -108,6 +108,8 @@ func (nobody) Sampled(Gauges)                         {}
 // Runner drives a Core: one goroutine owns it, others write batches, call branches and keep the journal. Its methods
 // are safe for concurrent use. It does nothing before Run.
 type Runner struct {
+	space spaceAlarm
+
 	cfg     Config
 	store   Store
 	journal Journal

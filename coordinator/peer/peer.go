@@ -11,7 +11,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -37,6 +39,10 @@ const (
 
 // Client forwards requests. Safe for concurrent use.
 type Client struct {
+	// Log, if set before the first call, receives the causes of failed calls.
+	Log    *slog.Logger
+	warned atomic.Int64 // Unix time of the last warning
+
 	creds credentials.TransportCredentials
 	mu    sync.Mutex
 	conns map[string]*grpc.ClientConn
@@ -101,6 +107,9 @@ func (c *Client) Forward(ctx context.Context, to engine.Member, req engine.Reque
 	if err != nil {
 		if ctx.Err() != nil {
 			return engine.Reply{}, context.Cause(ctx)
+		}
+		if now, last := time.Now().Unix(), c.warned.Load(); c.Log != nil && now-last >= 10 && c.warned.CompareAndSwap(last, now) {
+			c.Log.Warn("cannot forward a request to another coordinator", "member", to.ID, "address", to.GRPC, "err", err)
 		}
 		if status.Code(err) == codes.Unavailable {
 			// It may have been carried out. The engine sends it again, marked Resent: an outcome that stands as it asks

@@ -49,28 +49,28 @@ func (s *Server) mountMoves(mux *http.ServeMux) {
 			return
 		}
 		start := time.Now()
-		if err := s.canary(r.Context(), n); err != nil {
+		reply, err := s.canary(r.Context(), n)
+		if err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		admin.AuditOf(r.Context(), s.log, "canary", nil, "slot", n)
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(map[string]int64{"took_ms": time.Since(start).Milliseconds()}) // the caller has left, then
+		_ = json.NewEncoder(w).Encode(map[string]int64{"took_ms": time.Since(start).Milliseconds(), "seq": int64(reply.Decision.Seq)}) // the caller has left, then
 	})
 }
 
 // canary begins a transaction in the slot, in this region, and aborts it.
-func (s *Server) canary(ctx context.Context, n int) error {
+func (s *Server) canary(ctx context.Context, n int) (engine.Reply, error) {
 	gid := txn.Gid("{" + tagOf(n) + "}canary-" + uuid.NewString())
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	// One whose abort is lost on the way ends soon by itself.
 	spec := txn.Spec{Mode: txn.ModeTCC, Opt: txn.Options{Timeout: 10 * time.Second}}
 	if _, err := s.runner.Do(ctx, engine.Request{Gid: gid, Event: txn.Prepare{Spec: spec}, Want: engine.WantAccepted, Border: true}); err != nil {
-		return err
+		return engine.Reply{}, err
 	}
-	_, err := s.runner.Do(ctx, engine.Request{Gid: gid, Event: txn.Abort{Reason: "canary"}, Want: engine.WantDecided, Border: true})
-	return err
+	return s.runner.Do(ctx, engine.Request{Gid: gid, Event: txn.Abort{Reason: "canary"}, Want: engine.WantDecided, Border: true})
 }
 
 // tagOf gives a hash tag of a slot.

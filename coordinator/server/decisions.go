@@ -2,7 +2,10 @@ package server
 
 import (
 	"context"
+	"slices"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -16,6 +19,7 @@ const decisionsEvery = 5 * time.Second
 func (s *Server) forgetDecisions(ctx context.Context) {
 	tick := time.NewTicker(decisionsEvery)
 	defer tick.Stop()
+	var cursors [slot.Count]string
 	for {
 		select {
 		case <-tick.C:
@@ -23,7 +27,13 @@ func (s *Server) forgetDecisions(ctx context.Context) {
 			return
 		}
 		holds := s.runner.LocalSlots()
-		all, err := s.regions.arbiter.AllDecisions(ctx)
+		var held []int
+		for n := range slot.Count {
+			if holds(n) {
+				held = append(held, n)
+			}
+		}
+		counts, err := s.regions.arbiter.CountDecisions(ctx, held)
 		if err != nil {
 			if ctx.Err() == nil {
 				s.log.Warn("the arbiter's decisions could not be read; they are removed later", "err", err)
@@ -35,11 +45,20 @@ func (s *Server) forgetDecisions(ctx context.Context) {
 			s.log.Warn("what the peers have could not be read; decisions are removed later", "err", err)
 			continue
 		}
-		for n, gids := range all {
-			if holds(n) {
-				s.forgetSlot(ctx, n, gids, acks)
+		var group errgroup.Group
+		group.SetLimit(8)
+		for _, n := range held {
+			if counts[n] <= decisionsPage {
+				cursors[n] = ""
+			}
+			if counts[n] > 0 {
+				group.Go(func() error { return s.forgetSlot(ctx, n, &cursors[n], acks) })
 			}
 		}
+		if err := group.Wait(); err != nil && ctx.Err() == nil {
+			s.log.Warn("global decisions were not removed; it is tried again", "err", err)
+		}
+		tick.Reset(decisionsEvery) // Pause after a long round too.
 	}
 }
 
@@ -63,22 +82,68 @@ func (s *Server) everywhere(n, origin int, seq uint64, acks map[int]map[int]uint
 	return true
 }
 
-// forgetSlot removes those of a slot's decisions that nobody needs any more.
-func (s *Server) forgetSlot(ctx context.Context, n int, gids []string, acks map[int]map[int]uint64) {
-	var done []txn.Gid
-	for _, gid := range gids {
-		tx, err := s.journal.Get(ctx, txn.Gid(gid))
-		if err != nil || tx == nil || !tx.State.Phase.Finished() {
-			continue
+// decisionsPage is the most that one arbiter transaction removes.
+const decisionsPage = 100
+
+// forgetSlot removes a slot's obsolete decisions, page by page from cursor. It stops at a page with nothing to remove,
+// so a backlog that must stay costs one page per round.
+func (s *Server) forgetSlot(ctx context.Context, n int, cursor *string, acks map[int]map[int]uint64) error {
+	for {
+		gids, err := s.regions.arbiter.DecisionsAfter(ctx, n, *cursor, decisionsPage)
+		if err != nil {
+			return err
 		}
-		if s.everywhere(n, slot.Epoch(tx.FinishEpoch).Region(), tx.Finish.Seq, acks) && len(done) < 100 {
-			done = append(done, txn.Gid(gid))
+		if *cursor = ""; len(gids) == decisionsPage {
+			*cursor = gids[len(gids)-1]
+		}
+		finishes, err := s.journal.Finishes(ctx, gids)
+		if err != nil {
+			return err
+		}
+		var done []txn.Gid
+		for gid, finish := range finishes {
+			if s.everywhere(n, slot.Epoch(finish.Epoch).Region(), finish.Seq, acks) {
+				done = append(done, txn.Gid(gid))
+			}
+		}
+		if len(done) == 0 {
+			return nil
+		}
+		if err := s.runner.ForgetDecisions(ctx, n, done); err != nil || *cursor == "" {
+			return err
 		}
 	}
-	if len(done) == 0 {
-		return
+}
+
+// neededDecisions reads the decisions that recovery of slot n needs, given their count and the gids of the slot's open records.
+// Of a large backlog it skips those whose transactions have finished.
+func (s *Server) neededDecisions(ctx context.Context, n, count int, open []string) (map[string][]byte, error) {
+	const scanPage = 5000
+	arb := s.regions.arbiter
+	switch {
+	case count == 0:
+		return nil, nil
+	case count <= decisionsPage:
+		return arb.DecisionsOf(ctx, n)
 	}
-	if err := s.runner.ForgetDecisions(ctx, n, done); err != nil && ctx.Err() == nil {
-		s.log.Warn("global decisions were not removed; it is tried again", "slot", n, "decisions", len(done), "err", err)
+	needed := slices.Clone(open)
+	for after := ""; ; {
+		gids, err := arb.DecisionsAfter(ctx, n, after, scanPage)
+		if err != nil {
+			return nil, err
+		}
+		finishes, err := s.journal.Finishes(ctx, gids)
+		if err != nil {
+			return nil, err
+		}
+		for _, gid := range gids {
+			if _, finished := finishes[gid]; !finished {
+				needed = append(needed, gid)
+			}
+			after = gid
+		}
+		if len(gids) < scanPage {
+			return arb.DecisionsFor(ctx, n, needed)
+		}
 	}
 }

@@ -142,12 +142,10 @@ func (s *Server) recovered(ctx context.Context, slots []int) ([]left, error) {
 	}
 	arb := s.regions.arbiter
 	var dep arbiter.Deployment
-	var decided map[int][]string // nil where all are read
+	var decided *[slot.Count]int
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) { dep, err = arb.Deployment(gctx); return err }) // as it is now: it may have been restored since this process began
-	if len(slots) > readsAtOnce {
-		g.Go(func() (err error) { decided, err = arb.AllDecisions(gctx); return err })
-	}
+	g.Go(func() (err error) { decided, err = arb.CountDecisions(gctx, slots); return err })
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
@@ -159,25 +157,19 @@ func (s *Server) recovered(ctx context.Context, slots []int) ([]left, error) {
 	g = &errgroup.Group{}
 	g.SetLimit(readsAtOnce)
 	for i, n := range slots {
-		if decided != nil && len(decided[n]) == 0 && !open[n] {
+		if decided[n] == 0 && !open[n] {
 			continue
 		}
 		g.Go(func() error {
-			var bodies map[string][]byte
-			if decided == nil || len(decided[n]) > 0 {
-				bodies, out[i].err = arb.DecisionsOf(ctx, n)
-			}
-			if out[i].err == nil {
-				out[i].records, out[i].err = s.driven(ctx, n, bodies, uint64(dep.RestoredEpoch))
-			}
+			out[i].records, out[i].err = s.driven(ctx, n, decided[n], uint64(dep.RestoredEpoch))
 			return nil // the others are read all the same
 		})
 	}
 	return out, g.Wait()
 }
 
-// driven is recovered for one slot, with the arbiter's decisions at hand.
-func (s *Server) driven(ctx context.Context, n int, decisions map[string][]byte, restored uint64) ([][]byte, error) {
+// driven is recovered for one slot, which has count decisions in the arbiter.
+func (s *Server) driven(ctx context.Context, n, count int, restored uint64) ([][]byte, error) {
 	open, err := s.journal.Unfinished(ctx, n)
 	if err != nil {
 		return nil, err
@@ -190,11 +182,16 @@ func (s *Server) driven(ctx context.Context, n int, decisions map[string][]byte,
 	if k.Ended, err = s.ended(ctx, n); err != nil {
 		return nil, err
 	}
+	var gids []string
+	for _, l := range open {
+		k.Records, gids = append(k.Records, l.Record), append(gids, string(l.Gid))
+	}
+	decisions, err := s.neededDecisions(ctx, n, count, gids)
+	if err != nil {
+		return nil, err
+	}
 	for gid, body := range decisions {
 		k.Decisions[txn.Gid(gid)] = body
-	}
-	for _, l := range open {
-		k.Records = append(k.Records, l.Record)
 	}
 	return recovery.Drive(k)
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net"
 	"net/http"
@@ -22,6 +23,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/reflection"
 	"google.golang.org/grpc/status"
@@ -29,6 +31,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/peer/peerpb"
@@ -168,15 +171,11 @@ func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 // grpcServer answers DTM's gRPC, the native API and the other coordinators.
 func (s *Server) grpcServer() *grpc.Server {
 	unary, stream := s.guard.GRPC(needOf)
-	peerName := ""
-	if s.certs != nil {
-		peerName = s.certs.Name()
-	}
 	opts := []grpc.ServerOption{
 		grpc.NumStreamWorkers(64), // handlers keep their grown stacks; with 256 the caches are colder (4 % more CPU)
 		grpc.MaxRecvMsgSize(int(s.cfg.BodyBytesMax) + 64<<10),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.ChainUnaryInterceptor(s.countUnary, s.peersOnly(peerName), unary),
+		grpc.ChainUnaryInterceptor(s.countUnary, s.peersOnly(), unary),
 		grpc.ChainStreamInterceptor(stream),
 	}
 	if s.certs != nil {
@@ -187,6 +186,7 @@ func (s *Server) grpcServer() *grpc.Server {
 	s.native.RegisterGRPC(g)
 	apipb.RegisterAccountsServer(g, s.accountReader())
 	peer.Register(g, s.runner)
+	healthpb.RegisterHealthServer(g, &grpcHealth{s: s})
 	reflection.Register(g)
 	return g
 }
@@ -202,6 +202,8 @@ func needOf(method string) (auth.Role, bool) {
 	switch {
 	case strings.HasPrefix(method, peerService):
 		return auth.RoleNone, false // peersOnly judges it
+	case method == healthpb.Health_Check_FullMethodName, method == healthpb.Health_Watch_FullMethodName:
+		return auth.RoleNone, false
 	case strings.HasPrefix(method, dtmService):
 		return auth.RoleOperator, true
 	case method == apipb.Accounts_Read_FullMethodName:
@@ -218,14 +220,14 @@ func needOf(method string) (auth.Role, bool) {
 
 // peersOnly keeps everybody but coordinators from the peer service. Beside an embedded etcd there are no others: where
 // names are asked for, nobody gets in.
-func (s *Server) peersOnly(name string) grpc.UnaryServerInterceptor {
-	nobody := s.cfg.Embedded && s.cfg.Tokens != "" && !s.cfg.Insecure && name == ""
+func (s *Server) peersOnly() grpc.UnaryServerInterceptor {
+	nobody := s.cfg.Embedded && s.cfg.Tokens != "" && !s.cfg.Insecure && s.certs == nil
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
 		if strings.HasPrefix(info.FullMethod, peerService) {
 			if nobody {
 				return nil, status.Error(codes.PermissionDenied, "only coordinators may call this, and this one runs alone")
 			}
-			if err := s.guard.PeerOnly(ctx, info.FullMethod, name); err != nil {
+			if err := s.guard.PeersOf(ctx, info.FullMethod, s.certs); err != nil {
 				return nil, err
 			}
 		}
@@ -252,9 +254,9 @@ func (s *Server) adminServer() *http.Server {
 	mux.Handle("/debug/clock/", api)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "alive") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {
-		if !s.ready() {
+		if reason := s.unready(); reason != "" {
 			w.WriteHeader(http.StatusServiceUnavailable)
-			fmt.Fprintln(w, "not ready: some slots have no holder yet, or this coordinator is stopping")
+			fmt.Fprintln(w, "not ready:", reason)
 			return
 		}
 		fmt.Fprintln(w, "ready")
@@ -265,12 +267,15 @@ func (s *Server) adminServer() *http.Server {
 	}
 	mux.Handle("GET /metrics", promhttp.HandlerFor(gather, promhttp.HandlerOpts{}))
 	mux.HandleFunc("/debug/pprof/", pprof.Index)
-	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/cmdline", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
+		_, _ = io.WriteString(w, strings.Join(config.RedactArgs(os.Args), "\x00")) // fails only if the caller has disconnected
+	})
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	return s.newHTTPServer(s.guard.HTTP(mux, false, func(r *http.Request) auth.Role {
-		if r.URL.Path == "/healthz" || r.URL.Path == "/readyz" {
+		if r.URL.Path == "/healthz" || r.URL.Path == "/readyz" || r.URL.Path == "/region/ready" {
 			return auth.RoleNone
 		}
 		return admin.Need(r)

@@ -101,7 +101,7 @@ func survive(t *testing.T, owner func(n int) string) *survivor {
 	}
 	file := filepath.Join(t.TempDir(), "regions.yaml")
 	put(t, file, fmt.Sprintf("arbiter: [%q]\nregions:\n  east: {grpc: [\"127.0.0.1:1\"], admin: [\"http://127.0.0.1:1\"], kafka: [\"127.0.0.1:1\"]}\n  west: {grpc: [\"127.0.0.1:1\"], admin: [\"http://127.0.0.1:1\"], kafka: [\"127.0.0.1:1\"]}\n", at))
-	return &survivor{process: serve(t, "--region=west", "--regions-file="+file), arbiter: arb, wallet: w}
+	return &survivor{process: serve(t, "--region=west", "--ready-without-kafka", "--regions-file="+file), arbiter: arb, wallet: w}
 }
 
 // eastEpoch is east's first, westEpoch what west has after it.

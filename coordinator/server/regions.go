@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -13,11 +12,12 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
-	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
@@ -39,10 +39,13 @@ type regions struct {
 	applier *applier.Applier
 	posts   posts
 	holds   holds
+
+	client   *clientv3.Client // the arbiter's
+	identity arbiter.Identity
 }
 
 // openRegions reads the regions file and asks the arbiter who this region is.
-func (s *Server) openRegions(ctx context.Context) error {
+func (s *Server) openRegions(ctx context.Context) (err error) {
 	c := s.cfg
 	if c.RegionsFile == "" {
 		return nil
@@ -54,17 +57,23 @@ func (s *Server) openRegions(ctx context.Context) error {
 	if _, ok := f.Regions[c.Region]; !ok {
 		return fmt.Errorf("region: %q is not in %s, which has %v", c.Region, c.RegionsFile, f.Names())
 	}
-	s.front.say("the arbiter is asked for the first time")
-	cli, err := etcdstore.Connect(ctx, etcdstore.Cluster{Endpoints: f.Arbiter, CAFile: f.ArbiterCa, CertFile: f.ArbiterCert, KeyFile: f.ArbiterKey, RequireLeader: true})
+	s.front.say("waiting for the arbiter")
+	cli, err := services.Arbiter(ctx, f)
 	if err != nil {
 		return fmt.Errorf("regions-file: arbiter: %w", err)
 	}
-	s.onClose(cli.Close)
+	defer func() {
+		if err != nil {
+			_ = cli.Close() // err has the cause
+		} else {
+			s.onClose(cli.Close)
+		}
+	}()
 	secure, err := s.branchTLS()
 	if err != nil {
 		return err
 	}
-	s.regions = &regions{file: f, posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}}, arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 16}}}
+	s.regions = &regions{file: f, client: cli, posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}}, arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 16}}}
 	s.regions.admin = &http.Client{Timeout: 10 * time.Second, Transport: s.peerTransport(),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token
 	s.regions.place, err = place.New(ctx, place.Config{
@@ -72,6 +81,9 @@ func (s *Server) openRegions(ctx context.Context) error {
 
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, Arrivals: s.arrivals, Reached: s.reached, Cut: s.cut, CaughtUp: s.caughtUp, Post: late{s}.Post, Cancel: s.cancelFrom, End: s.endTry, Close: s.closeDivergences, Noted: s.noted, Decided: s.decidedPast, Ended: s.endedAbroad, HTTP: s.regions.http, Log: s.log,
 	})
+	if err == nil {
+		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
+	}
 	if errors.Is(err, arbiter.ErrNoDeployment) {
 		return fmt.Errorf("regions-file: %w", err)
 	}
@@ -80,11 +92,11 @@ func (s *Server) openRegions(ctx context.Context) error {
 
 // peerTransport asks the other regions' admin addresses: by this coordinator's certificate, or with LOCKSTEP_TOKEN.
 func (s *Server) peerTransport() http.RoundTripper {
-	var secure *tls.Config
+	transport := &http.Transport{MaxIdleConnsPerHost: 16}
 	if s.certs != nil {
-		secure = s.certs.Peer()
+		transport.DialTLSContext = s.certs.DialPeer
 	}
-	return withToken{token: os.Getenv("LOCKSTEP_TOKEN"), next: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 16}}
+	return withToken{token: os.Getenv("LOCKSTEP_TOKEN"), next: transport}
 }
 
 // withToken adds a token to requests.
@@ -133,12 +145,12 @@ func (s *Server) buildRegions() error {
 	}
 	r, dep := s.regions, s.regions.place.Deployment()
 	own := r.file.Regions[s.cfg.Region]
-	secure, err := own.KafkaTLS()
+	ours, err := services.Kafka(r.file, s.cfg.Region, r.identity)
 	if err != nil {
-		return fmt.Errorf("regions-file: regions.%s: %w", s.cfg.Region, err)
+		return err
 	}
 	cfg := replica.Config{
-		TLS: secure, Region: s.cfg.Region, Index: r.place.Index(), Journal: s.journal, Brokers: own.Kafka, Partitions: r.file.Partitions, HTTP: r.admin,
+		Kafka: ours.Options, Retention: own.KafkaRetention, Region: s.cfg.Region, Index: r.place.Index(), Journal: s.journal, Brokers: own.Kafka, Partitions: r.file.Partitions, HTTP: r.admin,
 		Owners: r.place.Owners, Seals: r.arbiter.Seals, Live: func() eventlog.Live {
 			open, backlog := s.runner.Counts()
 			return eventlog.Live{Member: s.member.ID, Open: open, Unpublished: backlog}
@@ -153,11 +165,11 @@ func (s *Server) buildRegions() error {
 		if index == 0 {
 			return fmt.Errorf("regions-file: region %q is not one of the deployment's %v; next: lockstep region init --context %s", name, dep.Regions, s.cfg.RegionsFile)
 		}
-		theirs, err := r.file.Regions[name].KafkaTLS()
+		theirs, err := services.Kafka(r.file, name, r.identity)
 		if err != nil {
-			return fmt.Errorf("regions-file: regions.%s: %w", name, err)
+			return err
 		}
-		cfg.Peers = append(cfg.Peers, replica.Peer{TLS: theirs, Name: name, Index: index, Brokers: r.file.Regions[name].Kafka, AdminURLs: r.file.Regions[name].Admin})
+		cfg.Peers = append(cfg.Peers, replica.Peer{Kafka: theirs.Options, Name: name, Index: index, Brokers: r.file.Regions[name].Kafka, AdminURLs: r.file.Regions[name].Admin})
 	}
 	r.applier = applier.New(applier.Config{
 		Self: s.cfg.Region, Journal: s.journal, Invoker: s.invoker, Table: r.place.Registry().Table, Owners: r.place.Owners,
@@ -210,6 +222,10 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 type RegionStatus struct {
 	replica.Status
 	Member string `json:"member"`
+	// Deployment is the deployment's ID.
+	Deployment string `json:"deployment,omitempty"`
+	// Failing has the error of each dependency that does not work: etcd, journal or kafka.
+	Failing map[string]string `json:"failing,omitempty"`
 	// Version of the program, and the time of day here in unix milliseconds.
 	Version   string `json:"version"`
 	NowMillis int64  `json:"now_ms"`
@@ -273,6 +289,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 			}
 		}
 		st.Diverged = r.place.Diverged()
+		st.Deployment, st.Failing = r.identity.ID, s.failing()
 		st.Incomplete = s.incompleteAccounts()
 		st.Unadopted = s.runner.Unadopted()
 		st.ArbiterPercent, st.ArbiterFull = r.place.Usage().Percent(), r.place.Usage().Full()

@@ -30,7 +30,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}()
 	s.warn()
 	if s.cfg.PyroscopeUrl != "" {
-		stop, err := telemetry.StartProfiles(s.cfg.PyroscopeUrl, s.cfg.Region, s.member.ID, s.log)
+		stop, err := telemetry.StartTenantProfiles(s.cfg.PyroscopeUrl, s.cfg.PyroscopeTenant, s.cfg.Region, s.member.ID, s.log)
 		if err != nil {
 			return err
 		}
@@ -52,7 +52,10 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.regions != nil {
 		s.runRegions(gctx, g)
 	}
-	g.Go(func() error { s.store.Maintain(gctx, compactEvery); return nil })
+	s.maintainClusters(gctx, g)
+	for _, m := range s.monitors {
+		g.Go(func() error { m.Run(gctx, readyGrace, s.log); return nil })
+	}
 	listed, unlist := context.WithCancel(gctx)
 	defer context.AfterFunc(ctx, unlist)() // Leave the registry before requests drain.
 	g.Go(func() error { return s.register(listed) })
@@ -116,8 +119,8 @@ func (s *Server) Run(ctx context.Context) error {
 	return err
 }
 
-// ready says that requests may come: every slot has a holder, and nobody has asked this process to stop.
-func (s *Server) ready() bool { return !s.stopping.Load() && s.runner.Ready() }
+// ready says that requests may come: every slot has a holder, the dependencies work, and nobody has asked this process to stop.
+func (s *Server) ready() bool { return s.unready() == "" }
 
 // drain ends the listeners of clients: requests under way get until ctx ends.
 func (s *Server) drain(ctx context.Context, h *http.Server, graceful, hard func()) {

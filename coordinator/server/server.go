@@ -11,7 +11,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -27,6 +29,8 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
@@ -63,6 +67,7 @@ type Server struct {
 	listen   listeners
 	front    *front
 	regions  *regions // nil where there is one
+	monitors []*health.Monitor
 	stops    []func() error
 	stopping atomic.Bool
 }
@@ -71,20 +76,33 @@ type Server struct {
 const startTimeout = 20 * time.Second
 
 // New opens everything that a coordinator needs, and listens; the admin address answers probes from then on. On an error
-// everything is closed again.
+// everything is closed again. With several regions it waits for the arbiter until ctx ends.
 func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logger) (*Server, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
+	cfg, err := cfg.WithSecrets()
+	if err != nil {
+		return nil, err
+	}
 	s := &Server{TrimEvery: trimEvery, cfg: cfg, version: version, log: log, clock: clock.New()}
-	sctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("it did not start within 20 s"))
-	defer cancel()
-	for _, step := range []func(context.Context) error{s.openSecurity, s.openListeners, s.openFront, s.openStore, s.openJournal, s.openRegions, s.build} {
-		if err := step(sctx); err != nil {
+	for _, step := range []func(context.Context) error{
+		s.openSecurity, s.openListeners, s.openFront, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors,
+	} {
+		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
 	}
 	return s, nil
+}
+
+// timed limits a startup step to startTimeout.
+func timed(step func(context.Context) error) func(context.Context) error {
+	return func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("it did not start within 20 s"))
+		defer cancel()
+		return step(ctx)
+	}
 }
 
 func (s *Server) onClose(f func() error) { s.stops = append(s.stops, f) }
@@ -104,6 +122,9 @@ func (s *Server) openSecurity(context.Context) error {
 	var err error
 	if c.TlsCert != "" {
 		if s.certs, err = auth.LoadCertificates(c.TlsCert, c.TlsKey, c.TlsClientCa, s.log); err != nil {
+			return err
+		}
+		if err := s.certs.SetPeerName(c.TlsPeerName); err != nil {
 			return err
 		}
 	}
@@ -126,7 +147,7 @@ func (s *Server) openStore(ctx context.Context) error {
 		s.onClose(e.Close)
 	} else {
 		s.front.say("the etcd cluster is asked for the first time")
-		cli, err := etcdstore.Connect(ctx, etcdstore.Cluster{Endpoints: c.EtcdEndpoints, CAFile: c.EtcdCa, CertFile: c.EtcdCert, KeyFile: c.EtcdKey})
+		cli, err := services.Etcd(ctx, c)
 		if err != nil {
 			return fmt.Errorf("etcd-endpoints: %w", err)
 		}
@@ -185,10 +206,18 @@ func (s *Server) build(context.Context) error {
 		creds = credentials.NewTLS(s.certs.Peer())
 	}
 	s.peers = peer.NewClient(creds)
+	s.peers.Log = s.log
 	s.onClose(func() error { s.peers.Close(); return nil })
 	s.member = engine.Member{ID: c.Region + "-" + uuid.NewString()[:8], HTTP: s.listen.http.Addr().String(), GRPC: s.listen.grpc.Addr().String(), Admin: s.listen.admin.Addr().String()}
 	if c.AdvertiseGrpc != "" {
 		s.member.GRPC = c.AdvertiseGrpc
+	} else if problem := c.CheckAdvertised(); problem != nil {
+		host, err := os.Hostname()
+		if err != nil {
+			return errors.Join(problem, err)
+		}
+		s.member.GRPC = net.JoinHostPort(host, strconv.Itoa(s.listen.grpc.Addr().(*net.TCPAddr).Port))
+		s.log.Warn("advertising this machine's host name", "address", s.member.GRPC, "reason", problem)
 	}
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
@@ -208,7 +237,7 @@ func (s *Server) build(context.Context) error {
 	s.native = api.New(api.Config{
 		Engine: guarded, Rules: s.wire, CheckGid: dtmwire.CheckGid, NewGid: s.wire.NewGid, WaitMax: c.WaitMax,
 		Global: s.regions != nil, GlobalDefault: c.Durability == "global",
-		Tenant: func(ctx context.Context) string { return auth.From(ctx).Name },
+		Tenant: func(ctx context.Context) string { return auth.From(ctx).Tenant() },
 	})
 	s.admin = &admin.Server{Engine: s.runner, Log: s.log, CheckGid: dtmwire.CheckGid}
 	if s.regions != nil {

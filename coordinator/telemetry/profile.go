@@ -2,9 +2,12 @@ package telemetry
 
 import (
 	"context"
+	"encoding/base64"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
+	"net/url"
 	"runtime/pprof"
 	"time"
 
@@ -16,8 +19,25 @@ const uploadTimeout = 5 * time.Second
 
 // StartProfiles sends CPU and memory profiles to a Pyroscope server until stop is called.
 func StartProfiles(url, region, member string, log *slog.Logger) (stop func() error, err error) {
+	return StartTenantProfiles(url, "", region, member, log)
+}
+
+// StartTenantProfiles is StartProfiles for one tenant of a multi-tenant server.
+func StartTenantProfiles(address, tenant, region, member string, log *slog.Logger) (stop func() error, err error) {
+	server, err := url.Parse(address)
+	if err != nil {
+		return nil, errors.New("pyroscope: the address is not a URL")
+	}
+	user := server.User
+	server.User = nil // The client logs its address.
+	headers := map[string]string{}
+	if user != nil {
+		password, _ := user.Password()
+		headers["Authorization"] = "Basic " + base64.StdEncoding.EncodeToString([]byte(user.Username()+":"+password))
+	}
 	p, err := pyroscope.Start(pyroscope.Config{
-		ApplicationName: "lockstep.coordinator", ServerAddress: url, Tags: map[string]string{"region": region, "member": member},
+		TenantID: tenant, HTTPHeaders: headers,
+		ApplicationName: "lockstep.coordinator", ServerAddress: server.String(), Tags: map[string]string{"region": region, "member": member},
 		Logger: profileLog{log}, HTTPClient: &http.Client{Timeout: uploadTimeout},
 		ProfileTypes: []pyroscope.ProfileType{
 			pyroscope.ProfileCPU, pyroscope.ProfileAllocSpace, pyroscope.ProfileInuseSpace, pyroscope.ProfileGoroutines,

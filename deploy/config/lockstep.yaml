@@ -7,6 +7,13 @@ etcd-ca: ""
 etcd-cert: ""
 etcd-key: ""
 journal-url: ""
+journal-url-file: ""
+etcd-user: ""
+etcd-password-file: ""
+etcd-prefix: ""
+etcd-quota-bytes: 0
+etcd-compaction: "auto"
+rebind-stores: ""
 keep-finished: 24h0m0s
 keep-outcomes: 744h0m0s
 region: "local"
@@ -15,6 +22,7 @@ arbiter-endpoints: []
 durability: "regional"
 log-level: "info"
 log-json: false
+ready-without-kafka: false
 http-addr: "127.0.0.1:36789"
 grpc-addr: "127.0.0.1:36790"
 admin-addr: "127.0.0.1:36788"
@@ -23,6 +31,7 @@ addr-file: ""
 tls-cert: ""
 tls-key: ""
 tls-client-ca: ""
+tls-peer-name: ""
 tokens: ""
 allow-from: []
 insecure: false
@@ -36,6 +45,7 @@ timeout-to-fail: 0s
 request-timeout: 0s
 retry-interval: 0s
 registry: ""
+registry-file: ""
 register-as: ""
 branches-max: 500
 body-bytes-max: 1048576
@@ -53,3 +63,6 @@ alert-webhook: ""
 alert-fails: 3
 pyroscope-url: ""
 debug-clock: false
+alert-webhook-file: ""
+pyroscope-url-file: ""
+pyroscope-tenant: ""

@@ -12,6 +12,7 @@ package arbiter
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -183,10 +184,14 @@ func (a *Arbiter) initDeployment(ctx context.Context, want Deployment) (Deployme
 			if len(want.Regions) == len(got.Regions) {
 				return got, nil
 			}
-			want.BegunMillis = got.BegunMillis
+			want.BegunMillis, want.RestoredEpoch = got.BegunMillis, got.RestoredEpoch
+		}
+		puts := []clientv3.Op{clientv3.OpPut(deploymentKey, mustJSON(want))}
+		if rev == 0 {
+			puts = append(puts, clientv3.OpPut(idKey, rand.Text()))
 		}
 		resp, err := a.settle(ctx, func(t clientv3.Txn) clientv3.Txn {
-			return t.If(clientv3.Compare(clientv3.ModRevision(deploymentKey), "=", rev)).Then(clientv3.OpPut(deploymentKey, mustJSON(want)))
+			return t.If(clientv3.Compare(clientv3.ModRevision(deploymentKey), "=", rev)).Then(puts...)
 		})
 		if err != nil {
 			return got, fmt.Errorf("write the deployment: %w", err)

@@ -84,12 +84,12 @@ func (a *Arbiter) Decided(ctx context.Context, n int, gid string) ([]byte, error
 // Decisions lists the gids of a slot that have a decision.
 func (a *Arbiter) Decisions(ctx context.Context, n int) ([]string, error) {
 	prefix := fmt.Sprintf("%s%04d/", decPrefix, n)
-	got, err := a.cli.Get(ctx, prefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	kvs, err := a.readAll(ctx, prefix, clientv3.WithKeysOnly())
 	if err != nil {
 		return nil, fmt.Errorf("read the decisions of slot %d: %w", n, err)
 	}
 	var out []string
-	for _, kv := range got.Kvs {
+	for _, kv := range kvs {
 		out = append(out, strings.TrimPrefix(string(kv.Key), prefix))
 	}
 	return out, nil
@@ -98,12 +98,12 @@ func (a *Arbiter) Decisions(ctx context.Context, n int) ([]string, error) {
 // DecisionsOf gives the decisions of a slot that stand, by gid.
 func (a *Arbiter) DecisionsOf(ctx context.Context, n int) (map[string][]byte, error) {
 	prefix := fmt.Sprintf("%s%04d/", decPrefix, n)
-	got, err := a.cli.Get(ctx, prefix, clientv3.WithPrefix())
+	kvs, err := a.readAll(ctx, prefix)
 	if err != nil {
 		return nil, fmt.Errorf("read the decisions of slot %d: %w", n, err)
 	}
 	out := map[string][]byte{}
-	for _, kv := range got.Kvs {
+	for _, kv := range kvs {
 		out[strings.TrimPrefix(string(kv.Key), prefix)] = kv.Value
 	}
 	return out, nil
@@ -111,12 +111,12 @@ func (a *Arbiter) DecisionsOf(ctx context.Context, n int) (map[string][]byte, er
 
 // AllDecisions lists the gids that have a decision, by slot.
 func (a *Arbiter) AllDecisions(ctx context.Context) (map[int][]string, error) {
-	got, err := a.cli.Get(ctx, decPrefix, clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	kvs, err := a.readAll(ctx, decPrefix, clientv3.WithKeysOnly())
 	if err != nil {
 		return nil, fmt.Errorf("read the decisions: %w", err)
 	}
 	out := map[int][]string{}
-	for _, kv := range got.Kvs {
+	for _, kv := range kvs {
 		name, gid, _ := strings.Cut(strings.TrimPrefix(string(kv.Key), decPrefix), "/")
 		n, err := strconv.Atoi(name)
 		if err != nil {

@@ -2,9 +2,10 @@ package arbiter
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/etcdread"
 )
 
 // MemberQuotaBytes is the size at which a member that Start made refuses writes, and with it the arbiter. See Usage.
@@ -16,24 +17,13 @@ const usageTimeout = 2 * time.Second
 // Usage gives the bytes in use and the quota (0: none) of the member that is fullest for its quota, of those that answer; an error where
 // none does. One that is full stops the writes of all.
 func (a *Arbiter) Usage(ctx context.Context) (used, quota int64, err error) {
-	var errs []error
-	answered := false
-	for _, endpoint := range a.cli.Endpoints() {
-		mctx, cancel := context.WithTimeout(ctx, usageTimeout)
-		st, err := a.cli.Status(mctx, endpoint)
-		cancel()
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", endpoint, err))
-			continue
-		}
-		if !answered || fullness(st.DbSizeInUse, st.DbSizeQuota) > fullness(used, quota) {
-			used, quota, answered = st.DbSizeInUse, st.DbSizeQuota, true
-		}
+	ctx, cancel := context.WithTimeout(ctx, usageTimeout)
+	defer cancel()
+	st, err := etcdread.Fullest(ctx, a.cli)
+	if err != nil {
+		return 0, 0, fmt.Errorf("how full the arbiter is: %w", err)
 	}
-	if !answered {
-		return 0, 0, fmt.Errorf("how full the arbiter is: %w", errors.Join(errs...))
-	}
-	return used, quota, nil
+	return st.DbSizeInUse, st.DbSizeQuota, nil
 }
 
 // Stir writes a little. A member says how full it was at its last write: where nobody writes any more, because it is full, it would not
@@ -41,13 +31,6 @@ func (a *Arbiter) Usage(ctx context.Context) (used, quota int64, err error) {
 func (a *Arbiter) Stir(ctx context.Context) error {
 	_, err := a.cli.Put(ctx, Prefix+"stirred", "")
 	return err
-}
-
-func fullness(used, quota int64) float64 {
-	if quota <= 0 {
-		return 0
-	}
-	return float64(used) / float64(quota)
 }
 
 // Voters gives the names of the members that vote, as the cluster itself has them and not whoever lists addresses of it: one without a

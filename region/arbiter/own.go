@@ -109,12 +109,12 @@ func put(m *slot.Map, key string, value []byte) error {
 
 // Seals gives the seals of a slot's past epochs, oldest first.
 func (a *Arbiter) Seals(ctx context.Context, n int) ([]slot.Seal, error) {
-	got, err := a.cli.Get(ctx, fmt.Sprintf("%s%04d/", sealPrefix, n), clientv3.WithPrefix())
+	kvs, err := a.readAll(ctx, fmt.Sprintf("%s%04d/", sealPrefix, n))
 	if err != nil {
 		return nil, fmt.Errorf("read the seals of slot %d: %w", n, err)
 	}
 	var out []slot.Seal
-	for _, kv := range got.Kvs {
+	for _, kv := range kvs {
 		var s slot.Seal
 		if err := json.Unmarshal(kv.Value, &s); err != nil {
 			return nil, fmt.Errorf("a seal of slot %d: %w", n, err)
@@ -126,12 +126,12 @@ func (a *Arbiter) Seals(ctx context.Context, n int) ([]slot.Seal, error) {
 
 // AllSeals gives the seals of every slot's past epochs, oldest first.
 func (a *Arbiter) AllSeals(ctx context.Context) (map[int][]slot.Seal, error) {
-	got, err := a.cli.Get(ctx, sealPrefix, clientv3.WithPrefix())
+	kvs, err := a.readAll(ctx, sealPrefix)
 	if err != nil {
 		return nil, fmt.Errorf("read the seals: %w", err)
 	}
 	out := map[int][]slot.Seal{}
-	for _, kv := range got.Kvs {
+	for _, kv := range kvs {
 		name, _, _ := strings.Cut(strings.TrimPrefix(string(kv.Key), sealPrefix), "/")
 		n, err := strconv.Atoi(name)
 		var s slot.Seal

@@ -32,12 +32,12 @@ func (a *Arbiter) Get(ctx context.Context, table, key string) (Row, error) {
 // List reads the rows of a table whose keys begin with prefix, in the order of keys.
 func (a *Arbiter) List(ctx context.Context, table, prefix string) ([]Row, error) {
 	base := tablePrefix + table + "/"
-	got, err := a.cli.Get(ctx, base+prefix, clientv3.WithPrefix())
+	kvs, err := a.readAll(ctx, base+prefix)
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", table, err)
 	}
-	out := make([]Row, 0, len(got.Kvs))
-	for _, kv := range got.Kvs {
+	out := make([]Row, 0, len(kvs))
+	for _, kv := range kvs {
 		out = append(out, Row{Key: strings.TrimPrefix(string(kv.Key), base), Value: kv.Value, Rev: kv.ModRevision})
 	}
 	return out, nil

@@ -52,7 +52,7 @@ func RunBroker(ctx context.Context, cfg BrokerConfig) error {
 	}
 	opts := []kfake.Opt{
 		kfake.NumBrokers(1), kfake.Ports(port), kfake.DataDir(cfg.Dir), kfake.SyncWrites(), kfake.ClusterID("lockstep"),
-		kfake.BrokerConfigs(map[string]string{"message.max.bytes": strconv.Itoa(eventBytes)}),
+		kfake.BrokerConfigs(map[string]string{"message.max.bytes": strconv.Itoa(eventBytes), "default.replication.factor": "1"}),
 		kfake.WithLogger(&brokerLog{logger(cfg.Log)}),
 		kfake.ListenFn(func(network, address string) (net.Listener, error) {
 			_, p, err := net.SplitHostPort(address)

@@ -14,15 +14,15 @@
 package eventlog
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
-	"errors"
-	"fmt"
 	"log/slog"
-	"strconv"
+	"net"
 	"time"
 
 	"github.com/segmentio/kafka-go"
+	"github.com/segmentio/kafka-go/sasl"
 )
 
 // Retention of a topic where nothing else is configured.
@@ -49,7 +49,38 @@ type Kafka struct {
 	// TLS, where set, is used for all connections.
 	TLS *tls.Config
 	// Region whose topic is meant.
-	Region string
+	Region  string
+	Options Options
+}
+
+// Options are the settings for a Kafka cluster that is shared or requires authentication.
+type Options struct {
+	// Topic replaces the default name, lockstep.REGION.
+	Topic string
+	// Replicas is the replication factor of a new topic; see Ensure for the default.
+	Replicas int
+	// Deployment is sent in a header of every message. If it is set, readers skip messages with another ID or none.
+	Deployment string
+	// AcceptUnmarked makes readers accept messages without an ID, which older releases write.
+	AcceptUnmarked bool
+	SASL           sasl.Mechanism
+	// LoadTLS replaces Kafka.TLS. It is called for each connection and must return a configuration or an error.
+	LoadTLS func() (*tls.Config, error)
+}
+
+const deploymentHeader = "lockstep-deployment"
+
+// foreign reports whether a message belongs to another deployment.
+func (o *Options) foreign(headers []kafka.Header) bool {
+	if o.Deployment == "" {
+		return false
+	}
+	for _, h := range headers {
+		if h.Key == deploymentHeader {
+			return string(h.Value) != o.Deployment
+		}
+	}
+	return !o.AcceptUnmarked
 }
 
 // link is a client for one topic.
@@ -61,78 +92,27 @@ type link struct {
 
 func connect(k Kafka) *link {
 	ctx, end := context.WithCancel(context.Background())
-	topic := Topic(k.Region)
-	return &link{topic: topic, end: end, Client: &kafka.Client{
-		Addr: kafka.TCP(k.Brokers...), Timeout: callTimeout,
-		Transport: &kafka.Transport{
-			DialTimeout: dialTimeout, IdleTimeout: 30 * time.Second, MetadataTTL: time.Second, MetadataTopics: []string{topic},
-			ClientID: "lockstep", TLS: k.TLS, Context: ctx,
-		},
-	}}
+	topic := cmp.Or(k.Options.Topic, Topic(k.Region))
+	transport := &kafka.Transport{
+		DialTimeout: dialTimeout, IdleTimeout: 30 * time.Second, MetadataTTL: time.Second, MetadataTopics: []string{topic},
+		ClientID: "lockstep", TLS: k.TLS, SASL: k.Options.SASL, Context: ctx,
+	}
+	if k.Options.LoadTLS != nil {
+		transport.TLS = nil
+		transport.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+			current, err := k.Options.LoadTLS()
+			if err != nil {
+				return nil, err
+			}
+			return (&tls.Dialer{Config: current}).DialContext(ctx, network, address)
+		}
+	}
+	return &link{topic: topic, end: end, Client: &kafka.Client{Addr: kafka.TCP(k.Brokers...), Timeout: callTimeout, Transport: transport}}
 }
 
 func (l *link) close() {
 	l.end()
 	l.Transport.(*kafka.Transport).CloseIdleConnections()
-}
-
-// Ensure makes the topic of a region if it is missing. A topic with another number of partitions is an error: slots would
-// be looked for in the wrong one.
-//
-// Settings: as many replicas as there are brokers, at most 3; min.insync.replicas 2 where there are 3; no unclean leader
-// election; records expire (retention; 0 means 7 days) and are never compacted.
-func Ensure(ctx context.Context, k Kafka, partitions int, retention time.Duration) error {
-	l := connect(k)
-	defer l.close()
-	if retention == 0 {
-		retention = Retention
-	}
-	cctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	meta, err := l.Metadata(cctx, &kafka.MetadataRequest{Topics: []string{l.topic}})
-	if err != nil {
-		return fmt.Errorf("topic %s: %w", l.topic, err)
-	}
-	have := 0
-	for _, t := range meta.Topics {
-		if t.Name == l.topic && t.Error == nil {
-			have = len(t.Partitions)
-		}
-	}
-	if have == 0 {
-		if err := l.create(cctx, partitions, min(3, len(meta.Brokers)), retention); err != nil {
-			return fmt.Errorf("make topic %s: %w", l.topic, err)
-		}
-		return nil
-	}
-	if have != partitions {
-		return fmt.Errorf("topic %s has %d partitions, not %d: their number is fixed for ever; configure %d, or delete the topic on all sides", l.topic, have, partitions, have)
-	}
-	return nil
-}
-
-func (l *link) create(ctx context.Context, partitions, replicas int, retention time.Duration) error {
-	insync := 1
-	if replicas >= 3 {
-		insync = 2
-	}
-	res, err := l.CreateTopics(ctx, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{
-		Topic: l.topic, NumPartitions: partitions, ReplicationFactor: replicas,
-		ConfigEntries: []kafka.ConfigEntry{
-			{ConfigName: "cleanup.policy", ConfigValue: "delete"},
-			{ConfigName: "retention.ms", ConfigValue: strconv.FormatInt(retention.Milliseconds(), 10)},
-			{ConfigName: "min.insync.replicas", ConfigValue: strconv.Itoa(insync)},
-			{ConfigName: "unclean.leader.election.enable", ConfigValue: "false"},
-			{ConfigName: "max.message.bytes", ConfigValue: strconv.Itoa(eventBytes)},
-		},
-	}}})
-	if err != nil {
-		return err
-	}
-	if err := res.Errors[l.topic]; err != nil && !errors.Is(err, kafka.TopicAlreadyExists) {
-		return err
-	}
-	return nil
 }
 
 func logger(l *slog.Logger) *slog.Logger {

@@ -25,6 +25,8 @@ type part struct {
 	moved   map[int]bool   // heads that no heartbeat has told
 	broken  map[int]string // slots whose next event does not continue the chain
 	bounds  map[int]Bound  // the cuts that are known; never forgotten
+
+	writeErr error // result of the last write to Kafka
 }
 
 func (t *part) forget() {

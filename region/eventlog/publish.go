@@ -2,15 +2,13 @@ package eventlog
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"github.com/segmentio/kafka-go"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 )
@@ -55,6 +53,10 @@ type Publisher struct {
 	parts []*part
 	// failed says that something could not be published.
 	failed chan struct{}
+	// batchLimit starts at batchBytes and shrinks to fit the topic.
+	batchLimit atomic.Int64
+	// topicErr is the last result of Ensure; nil before the first.
+	topicErr atomic.Pointer[error]
 }
 
 // Bounds of what waits in memory and of a batch. What finds no room is read from the journal.
@@ -82,6 +84,7 @@ func NewPublisher(cfg PublisherConfig) *Publisher {
 	}
 	cfg.Log = logger(cfg.Log)
 	p := &Publisher{cfg: cfg, link: connect(cfg.Kafka), failed: make(chan struct{}, 1)}
+	p.batchLimit.Store(batchBytes)
 	for n := range cfg.Partitions {
 		t := &part{n: n, signal: make(chan struct{}, 1), bounds: map[int]Bound{}}
 		t.forget()
@@ -260,10 +263,6 @@ func (p *Publisher) publish(ctx context.Context, t *part) {
 			if fails == 1 || fails%20 == 0 {
 				p.cfg.Log.Warn("events could not be published; they wait in the journal", "partition", t.n, "attempt", fails, "err", err)
 			}
-			select {
-			case p.failed <- struct{}{}:
-			default:
-			}
 			pause(ctx, min(100*time.Millisecond<<min(fails-1, 4), time.Second))
 			continue
 		case err == nil:
@@ -310,6 +309,7 @@ func pause(ctx context.Context, d time.Duration) {
 func (p *Publisher) keep(ctx context.Context) {
 	for n := 0; ctx.Err() == nil; n++ {
 		err := Ensure(ctx, p.cfg.Kafka, p.cfg.Partitions, p.cfg.Retention)
+		p.topicErr.Store(&err)
 		if err == nil {
 			n = -1
 			select {
@@ -327,7 +327,7 @@ func (p *Publisher) keep(ctx context.Context) {
 func (p *Publisher) step(ctx context.Context, t *part) (bool, error) {
 	if !p.cfg.Mine(t.n) {
 		t.mu.Lock()
-		t.active = false
+		t.active, t.writeErr = false, nil
 		t.mu.Unlock()
 		return false, nil
 	}
@@ -338,14 +338,14 @@ func (p *Publisher) step(ctx context.Context, t *part) (bool, error) {
 	if err != nil || len(batch) == 0 {
 		return false, err
 	}
-	records := make([]kafka.Record, len(batch))
+	records := make([]outgoing, len(batch))
 	now := time.Now()
 	for i := range batch {
 		b, err := record.EncodeEvent(&batch[i])
 		if err != nil {
 			return false, fmt.Errorf("event %d of slot %d: %w", batch[i].Head.Seq, batch[i].Slot, err)
 		}
-		records[i] = kafka.Record{Time: now, Key: kafka.NewBytes(eventKey(batch[i].Slot, batch[i].Head.Seq)), Value: kafka.NewBytes(b)}
+		records[i] = outgoing{eventKey(batch[i].Slot, batch[i].Head.Seq), b}
 	}
 	if err := p.produce(ctx, t.n, records); err != nil {
 		for i := range batch { // nothing has moved: the next step begins with the first that is not acknowledged
@@ -396,7 +396,7 @@ func (p *Publisher) collect(ctx context.Context, t *part) ([]record.Event, error
 			return nil, err
 		}
 		for _, e := range list {
-			if size += len(e.Body) + 128; size > batchBytes && len(out) > 0 {
+			if size += len(e.Body) + 128; size > int(p.batchLimit.Load()) && len(out) > 0 {
 				t.mustRead(n)
 				return out, nil
 			}
@@ -446,25 +446,6 @@ func (p *Publisher) next(ctx context.Context, t *part, n, limit int) ([]record.E
 	return sound, nil
 }
 
-// errUnacknowledged: kafka-go answers nothing where no acknowledgement was asked for.
-var errUnacknowledged = errors.New("the broker was not asked to acknowledge")
-
-// produce writes one batch and waits for all replicas. Any error means: maybe written, also later.
-func (p *Publisher) produce(ctx context.Context, partition int, records []kafka.Record) error {
-	cctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
-	res, err := p.link.Produce(cctx, &kafka.ProduceRequest{
-		Topic: p.link.topic, Partition: partition, RequiredAcks: kafka.RequireAll, Records: kafka.NewRecordReader(records...),
-	})
-	switch {
-	case err != nil:
-		return err
-	case res == nil:
-		return errUnacknowledged
-	}
-	return res.Error
-}
-
 // beat publishes a partition's heartbeat.
 func (p *Publisher) beat(ctx context.Context, t *part, full bool) error {
 	t.mu.Lock()
@@ -485,7 +466,7 @@ func (p *Publisher) beat(ctx context.Context, t *part, full bool) error {
 		b.Live = p.cfg.Live()
 	}
 	b.Unpublished += p.Unpublished()
-	err := p.produce(ctx, t.n, []kafka.Record{{Time: time.Now(), Key: kafka.NewBytes(beatKey), Value: kafka.NewBytes(b.Encode())}})
+	err := p.produce(ctx, t.n, []outgoing{{beatKey, b.Encode()}})
 	if err == nil {
 		t.mu.Lock()
 		for _, n := range told {

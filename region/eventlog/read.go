@@ -43,6 +43,8 @@ type Chunk struct {
 	// Next is the offset after the last message; High is the partition's end.
 	Next, High int64
 	Notice     Notice // empty: nothing is odd
+	// Foreign counts the skipped messages of other deployments.
+	Foreign int
 }
 
 // Reader reads a partition of an origin's topic. For one goroutine.
@@ -118,6 +120,11 @@ func (r *Reader) collect(records kafka.RecordReader, c *Chunk) error {
 			return err
 		}
 		if rec.Offset < r.next {
+			continue
+		}
+		if r.cfg.Kafka.Options.foreign(rec.Headers) {
+			c.Foreign++
+			r.next = rec.Offset + 1
 			continue
 		}
 		m := decode(key, value, r.cfg.Index, r.cfg.Partition, r.cfg.Partitions)

@@ -90,8 +90,8 @@ func lackingIn(ctx context.Context, cfg ReaderConfig, end int64, count int, want
 // Again publishes events of an own slot once more, as the journal has them, and says how many. Whoever has them drops them.
 func (p *Publisher) Again(ctx context.Context, n int, seqs []uint64) (int, error) {
 	sent := 0
-	var batch []kafka.Record
-	size, now := 0, time.Now()
+	var batch []outgoing
+	size := 0
 	flush := func() error {
 		if len(batch) == 0 {
 			return nil
@@ -120,7 +120,7 @@ func (p *Publisher) Again(ctx context.Context, n int, seqs []uint64) (int, error
 			}
 			size = len(b) + 128
 		}
-		batch = append(batch, kafka.Record{Time: now, Key: kafka.NewBytes(eventKey(n, seq)), Value: kafka.NewBytes(b)})
+		batch = append(batch, outgoing{eventKey(n, seq), b})
 	}
 	return sent, flush()
 }

@@ -32,6 +32,7 @@ var (
 	EtcdDir      = Format{"etcd", "the embedded etcd directory", 1}
 	ArbiterDir   = Format{"arbiter", "the arbiter member directory", 1}
 	BrokerDir    = Format{"broker", "the embedded broker directory", 1}
+	Identity     = Format{"identity", "the store identity", 1}
 	Record       = Format{"record", "the transaction record", 1}
 	Event        = Format{"event", "the event", 1}
 	Barrier      = Format{"barrier", "the barrier schema", 1}

@@ -27,8 +27,8 @@ const (
 // Mount adds the handlers to an admin address: GET /v1/region/events, heads, exposure and divergence, POST /v1/region/freeze
 // and divergence/settle. Whoever may ask is the caller's business.
 func (s *Service) Mount(mux *http.ServeMux) {
-	mux.HandleFunc("GET /v1/region/events", s.serveEvents)
-	mux.HandleFunc("GET /v1/region/heads", s.serveHeads)
+	mux.HandleFunc("GET /v1/region/events", s.ownDeployment(s.serveEvents))
+	mux.HandleFunc("GET /v1/region/heads", s.ownDeployment(s.serveHeads))
 	mux.HandleFunc("POST /v1/region/freeze", s.serveFreeze)
 	mux.HandleFunc("GET /v1/region/exposure", s.serveExposure)
 	mux.HandleFunc("GET /v1/region/divergence", s.serveDivergence)
@@ -197,6 +197,7 @@ func (s *Service) getFrom(ctx context.Context, address string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	req.Header.Set(deploymentHeader, s.cfg.Kafka.Deployment)
 	res, err := s.cfg.HTTP.Do(req)
 	if err != nil {
 		return nil, err

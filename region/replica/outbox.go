@@ -9,7 +9,7 @@ import (
 
 // Lacking is eventlog.Lacking of the own topic.
 func (s *Service) Lacking(ctx context.Context, since time.Time, want map[int]map[uint64]bool) error {
-	return eventlog.Lacking(ctx, eventlog.Kafka{Brokers: s.cfg.Brokers, TLS: s.cfg.TLS, Region: s.cfg.Region}, s.cfg.Index, s.cfg.Partitions, since, want)
+	return eventlog.Lacking(ctx, eventlog.Kafka{Brokers: s.cfg.Brokers, TLS: s.cfg.TLS, Region: s.cfg.Region, Options: s.cfg.Kafka}, s.cfg.Index, s.cfg.Partitions, since, want)
 }
 
 // Keeps is for how long the own topic keeps what was published.

@@ -68,6 +68,7 @@ func (s *Service) pull(ctx context.Context, o *origin, part int) {
 	fails := 0
 	for ctx.Err() == nil {
 		if !s.cfg.Mine(part) {
+			o.noteRead(part, nil)
 			rest(ctx, 200*time.Millisecond)
 			continue
 		}
@@ -109,7 +110,7 @@ func (p *puller) begin(ctx context.Context) error {
 	}
 	p.o.settled(mine)
 	p.reader = readAhead(ctx, eventlog.NewReader(eventlog.ReaderConfig{
-		Kafka: eventlog.Kafka{Brokers: p.o.peer.Brokers, TLS: p.o.peer.TLS, Region: p.o.peer.Name},
+		Kafka: eventlog.Kafka{Brokers: p.o.peer.Brokers, TLS: p.o.peer.TLS, Region: p.o.peer.Name, Options: p.o.peer.Kafka},
 		Index: p.o.peer.Index, Partition: p.part, Partitions: p.s.cfg.Partitions, Offset: offsets[p.part],
 	}))
 	return nil
@@ -127,6 +128,7 @@ func (p *puller) lane(n int) *lane {
 // step reads once and applies what can be applied. An error is of the journal: what is held in memory is given up.
 func (p *puller) step(ctx context.Context) error {
 	c, err := p.reader.next(ctx)
+	p.o.noteRead(p.part, err)
 	switch {
 	case err == nil:
 		p.away = 0
@@ -171,6 +173,12 @@ func (p *puller) took(c *eventlog.Chunk) {
 		p.s.log.Warn("reading another region's events did not simply go on; what is missing is asked of it", "origin", name,
 			"partition", p.part, "what", string(c.Notice), "next", c.Next, "end", c.High)
 		p.offset = c.Next
+	}
+	if c.Foreign > 0 {
+		p.s.noteForeign(p.o, c.Foreign)
+		if len(c.Messages) == 0 {
+			p.offset = c.Next
+		}
 	}
 	p.atEnd = c.Next >= c.High
 }

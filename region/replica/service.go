@@ -38,6 +38,8 @@ type Peer struct {
 	Brokers []string
 	// TLS for its brokers; nil: none.
 	TLS *tls.Config
+	// Kafka has further settings for its topic.
+	Kafka eventlog.Options
 	// AdminURLs are its coordinators' admin addresses, without a path: any one of them answers.
 	AdminURLs []string
 }
@@ -52,6 +54,8 @@ type Config struct {
 	// Brokers are the own region's.
 	Brokers []string
 	TLS     *tls.Config
+	// Kafka has further settings for the region's own topic, including the deployment ID.
+	Kafka eventlog.Options
 	// Partitions of every topic, the same in all regions and for ever; 0 means eventlog.Partitions.
 	Partitions int
 	// Retention of the own topic; 0 means 7 days.
@@ -168,7 +172,7 @@ func (s *Service) publisher() eventlog.PublisherConfig {
 		poll = 100 * time.Millisecond
 	}
 	return eventlog.PublisherConfig{
-		Kafka: eventlog.Kafka{Brokers: s.cfg.Brokers, TLS: s.cfg.TLS, Region: s.cfg.Region},
+		Kafka: eventlog.Kafka{Brokers: s.cfg.Brokers, TLS: s.cfg.TLS, Region: s.cfg.Region, Options: s.cfg.Kafka},
 		Index: own, Partitions: s.cfg.Partitions, Source: j, Live: s.cfg.Live, Mine: s.cfg.Mine, Poll: poll, Retention: s.cfg.Retention, Log: s.log,
 		Load: func(ctx context.Context) ([]eventlog.Head, error) {
 			marks, err := j.Published(ctx, own)

@@ -23,6 +23,11 @@ type origin struct {
 	words words
 	trust int               // which of AdminURLs answered last
 	marks map[[2]int]uint64 // by origin and slot: how far its journal is
+
+	backlog       backlog
+	unreadable    map[int]readFailure // by partition
+	foreign       uint64              // skipped messages of other deployments
+	foreignWarned time.Time
 }
 
 // view is how one chain of an origin stands.
@@ -70,6 +75,7 @@ func (o *origin) learn(heads []eventlog.Head, live *eventlog.Live) {
 		v.head = max(v.head, v.counts(h.Head.Seq))
 		v.settle(o.heard)
 	}
+	o.trackBacklog()
 }
 
 // settled takes watermarks as they are in the journal.
@@ -252,7 +258,10 @@ type OriginStatus struct {
 	Index  int    `json:"index"`
 	// HeardMillis is how long ago it was last heard of; -1: never.
 	HeardMillis int64 `json:"heard_ms"`
-	// LagEvents are known and not applied; LagMillis is since when the oldest of them is known, or since when nothing was
+	// KafkaError says why its topic cannot be read. Foreign counts skipped messages of other deployments.
+	KafkaError string `json:"kafka_error,omitempty"`
+	Foreign    uint64 `json:"foreign_messages,omitempty"`
+	// LagEvents are known and not applied, or stuck unpublished at the origin; LagMillis is since when the oldest of them is known, or since when nothing was
 	// heard where that is more than 3 s.
 	LagEvents uint64 `json:"lag_events"`
 	LagMillis int64  `json:"lag_ms"`
@@ -311,7 +320,7 @@ func (s *Service) Status() Status {
 	}
 	s.mu.Unlock()
 	for _, o := range s.origins {
-		st.Origins = append(st.Origins, o.status())
+		st.Origins = append(st.Origins, o.withHealth(o.status()))
 	}
 	slices.SortFunc(st.Origins, func(a, b OriginStatus) int { return cmp.Compare(a.Index, b.Index) })
 	return st

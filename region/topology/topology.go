@@ -12,6 +12,7 @@ import (
 	"os"
 	"sort"
 	"strings"
+	"time"
 
 	"gopkg.in/yaml.v3"
 )
@@ -24,6 +25,8 @@ type File struct {
 	ArbiterCa   string `yaml:"arbiter-ca,omitempty"`
 	ArbiterCert string `yaml:"arbiter-cert,omitempty"`
 	ArbiterKey  string `yaml:"arbiter-key,omitempty"`
+	// ArbiterOptions are for an arbiter on an existing etcd cluster.
+	ArbiterOptions EtcdOptions `yaml:",inline"`
 	// AdminCa, AdminCert and AdminKey are for the command line, towards admin addresses with https://. Default to the system's
 	// authorities, and no certificate. Coordinators have settings of their own.
 	AdminCa   string `yaml:"admin-ca,omitempty"`
@@ -35,6 +38,8 @@ type File struct {
 	BranchKey  string `yaml:"branch-key,omitempty"`
 	// Partitions of each region's topic in Kafka; fixed for ever once events were published. Defaults to 4.
 	Partitions int `yaml:"partitions,omitempty"`
+	// RequireDeploymentID makes an upgraded deployment skip Kafka messages without a deployment ID, as a new one always does.
+	RequireDeploymentID bool `yaml:"require-deployment-id,omitempty"`
 	// Regions by name.
 	Regions map[string]Region `yaml:"regions"`
 }
@@ -50,6 +55,17 @@ type Region struct {
 	KafkaCa   string `yaml:"kafka-ca,omitempty"`
 	KafkaCert string `yaml:"kafka-cert,omitempty"`
 	KafkaKey  string `yaml:"kafka-key,omitempty"`
+	// KafkaSystemTLS turns TLS on with the system's CAs, if KafkaCa is not set.
+	KafkaSystemTLS bool `yaml:"kafka-tls,omitempty"`
+	// KafkaSASL is plain, scram-sha-256 or scram-sha-512. It requires KafkaUser and KafkaPasswordFile.
+	KafkaSASL         string `yaml:"kafka-sasl,omitempty"`
+	KafkaUser         string `yaml:"kafka-user,omitempty"`
+	KafkaPasswordFile string `yaml:"kafka-password-file,omitempty"`
+	// KafkaTopic defaults to lockstep.REGION.
+	KafkaTopic string `yaml:"kafka-topic,omitempty"`
+	// KafkaReplicas and KafkaRetention apply when Lockstep creates the topic.
+	KafkaReplicas  int           `yaml:"kafka-replicas,omitempty"`
+	KafkaRetention time.Duration `yaml:"kafka-retention,omitempty"`
 }
 
 // DefaultPartitions of a region's topic.
@@ -98,6 +114,7 @@ func (f *File) check() error {
 			bad("%[1]s-cert: %[1]s-cert and %[1]s-key belong together", pair[0])
 		}
 	}
+	f.ArbiterOptions.Check(func(key, problem string) { bad("arbiter-%s: %s", key, problem) })
 	if f.Partitions < 1 || f.Partitions > 1024 {
 		bad("partitions: %d; 1 to 1024 are possible", f.Partitions)
 	}
@@ -114,9 +131,10 @@ func (f *File) check() error {
 				address("regions."+name+"."+key, a)
 			}
 		}
-		if (r.KafkaCert == "") != (r.KafkaKey == "") || r.KafkaCert != "" && r.KafkaCa == "" {
+		if (r.KafkaCert == "") != (r.KafkaKey == "") || r.KafkaCert != "" && r.KafkaCa == "" && !r.KafkaSystemTLS {
 			bad("regions.%s.kafka-cert: kafka-cert and kafka-key belong together, and with kafka-ca", name)
 		}
+		f.checkKafka(name, func(key, problem string) { bad("regions.%s.kafka-%s: %s", name, key, problem) })
 		if len(r.Admin) == 0 {
 			bad("regions.%s.admin: no address", name)
 		}

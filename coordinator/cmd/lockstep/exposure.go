@@ -91,12 +91,12 @@ func (c *regionFailoverCmd) expose(e *env, o *opened, owners *slot.Map, views ma
 	x.Slots = len(slots)
 	ctx, cancel := c.within(e.ctx)
 	defer cancel()
-	decisions, err := o.arbiter.AllDecisions(ctx)
+	decisions, err := o.arbiter.CountDecisions(ctx, slots)
 	if err != nil {
 		return nil, err
 	}
 	for _, n := range slots {
-		x.Decisions += len(decisions[n])
+		x.Decisions += decisions[n]
 	}
 	if len(slots) == 0 {
 		return x, nil

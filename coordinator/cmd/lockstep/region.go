@@ -255,6 +255,9 @@ func (c *contextFile) waiting(o *opened, views []regionView, lost map[string]int
 		if v.Status == nil {
 			continue
 		}
+		if failed := v.failures(func(string) bool { return false }); len(failed) > 0 {
+			return fmt.Sprintf("lockstep region verify %s  # docs/infrastructure.md; %s is failing: %s", c.here(), failed[0].Name, cut(failed[0].Text, 200))
+		}
 		if why := v.Status.ApplyStuck; why != "" && copies == "" {
 			copies = fmt.Sprintf("lockstep participant list %s  # copies in %s wait for a participant: %s", c.here(), v.Region, cut(why, 500))
 		}
@@ -441,6 +444,7 @@ func (v *regionView) add(st *server.RegionStatus) {
 		v.Status = st
 		return
 	}
+	v.addFailures(st)
 	v.Status.Open += st.Open
 	v.Status.Unpublished += st.Unpublished
 	v.Status.Held += st.Held

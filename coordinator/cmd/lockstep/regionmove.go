@@ -23,7 +23,7 @@ type moveFlags struct {
 	Deadline time.Duration `help:"How long a batch may take until it undoes itself." default:"10s"`
 	Pause    time.Duration `help:"Rest between batches." default:"1s"`
 	MaxLag   time.Duration `help:"Lag of the target above which nothing is moved." default:"5s"`
-	Waive    []string      `help:"Preflight checks that may fail: lag, version, clock. What was waived is in the audit." placeholder:"NAME"`
+	Waive    []string      `help:"Preflight checks that may fail: lag, version, clock, kafka. What was waived is in the audit." placeholder:"NAME"`
 	Why      string        `help:"Reason, for the audit: a ticket, a name." default:"not given"`
 	Who      string        `help:"Who does it, for the audit. Defaults to the user."`
 	DryRun   bool          `help:"Do every read and every check, and write nothing."`

@@ -38,7 +38,7 @@ type coordinatorView struct {
 }
 
 // waivable are the first words of the checks that an operator may know better than. What fails of the others fails in the move too.
-var waivable = []string{"lag", "version", "clock"}
+var waivable = []string{"lag", "version", "clock", "kafka"}
 
 // statusOf asks a coordinator for its status, and looks at its clock.
 func (a *asker) statusOf(ctx context.Context, base string, into *server.RegionStatus) (coordinatorView, error) {
@@ -161,6 +161,9 @@ func (m *moveFlags) checkRegion(v *regionView, from, to string, versions map[str
 	}
 	add("region "+v.Region, true, "a coordinator answers %s", v.Error)
 	add("arbiter from "+v.Region, v.Status.ArbiterMillis >= 0 && v.Status.ArbiterMillis < 5000, "heard %s", ago(v.Status.ArbiterMillis))
+	for _, failed := range v.failures(func(origin string) bool { return origin == from }) {
+		add(failed.Name, false, "%s", failed.Text)
+	}
 	limit := min(clockMax, m.Deadline/10)
 	for _, c := range v.Coordinators {
 		versions[c.Version] = true

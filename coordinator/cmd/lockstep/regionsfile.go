@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/topology"
@@ -105,7 +105,7 @@ func (c *contextFile) open(e *env) (*opened, error) {
 	}
 	cctx, cancel := context.WithTimeoutCause(e.ctx, c.Timeout, errors.New("the arbiter did not answer in time"))
 	defer cancel()
-	cli, err := etcdstore.Connect(cctx, etcdstore.Cluster{Endpoints: f.Arbiter, CAFile: f.ArbiterCa, CertFile: f.ArbiterCert, KeyFile: f.ArbiterKey, RequireLeader: true})
+	cli, err := services.Arbiter(cctx, f)
 	if err != nil {
 		return nil, &failure{fmt.Errorf("arbiter: %w", err), "lockstep arbiter --help  # a majority of its members must run"}
 	}

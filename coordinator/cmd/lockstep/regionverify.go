@@ -26,9 +26,20 @@ func (c *regionVerifyCmd) run(e *env, o *opened) error {
 	a := c.asker(e, o)
 	lost := lostOf(views)
 	for _, v := range views {
-		checks = append(checks, c.writes(e, a, &v, owners))
+		written := testWrites{}
+		checks = append(checks, c.writes(e, a, &v, owners, written))
 		if v.Status == nil {
 			continue
+		}
+		if !v.lost() {
+			checks = append(checks, v.failures(func(origin string) bool { return lost[origin] == 0 })...)
+		}
+		for _, to := range views {
+			if len(written) > 0 && to.Region != v.Region && to.Status != nil && !to.lost() {
+				ctx, cancel := c.within(e.ctx)
+				checks = append(checks, written.await(ctx, a, v.Region, to.Region))
+				cancel()
+			}
 		}
 		accounts, err := c.accountChecks(e, o, &v, views, owners)
 		if err != nil {
@@ -46,7 +57,7 @@ func (c *regionVerifyCmd) run(e *env, o *opened) error {
 }
 
 // writes is verify's look at a region's own slots.
-func (c *regionVerifyCmd) writes(e *env, a *asker, v *regionView, owners *slot.Map) check {
+func (c *regionVerifyCmd) writes(e *env, a *asker, v *regionView, owners *slot.Map, written testWrites) check {
 	ck := check{Name: "writes in " + v.Region, OK: true}
 	if v.lost() {
 		ck.Text = fmt.Sprintf("none: the region was lost, %d slots were taken from it and it owns nothing", v.Lost)
@@ -56,7 +67,7 @@ func (c *regionVerifyCmd) writes(e *env, a *asker, v *regionView, owners *slot.M
 	for n, w := range owners {
 		if w.Region == v.Region && w.Status == slot.Active && wrote < c.Slots && failed == nil {
 			wrote++
-			failed = a.Canary(e.ctx, v.Region, n)
+			failed = written.write(e.ctx, a, v.Region, n)
 		}
 	}
 	ck.OK, ck.Text = failed == nil, fmt.Sprintf("%d slots%s", wrote, because(failed))
@@ -86,5 +97,8 @@ func hears(region string, or *replica.OriginStatus, lost map[string]int) check {
 	}
 	ck.OK = ck.OK && !unheard(or.HeardMillis)
 	ck.Text = fmt.Sprintf("%s, %d events behind, %d chains stopped", heard, or.LagEvents, stopped)
+	if or.Foreign > 0 {
+		ck.Text += fmt.Sprintf("; skipped %d Kafka messages of another deployment", or.Foreign)
+	}
 	return ck
 }

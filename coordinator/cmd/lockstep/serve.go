@@ -37,7 +37,7 @@ func (c *serveCmd) Run(e *env) error {
 		if e.ctx.Err() != nil && errors.Is(err, context.Canceled) {
 			return nil
 		}
-		return &failure{err, "lockstep config check  # with the same flags"}
+		return &failure{err, "lockstep doctor  # with the same flags"}
 	}
 	return s.Run(e.ctx)
 }
@@ -73,7 +73,7 @@ type configCheckCmd struct{ config.Config }
 
 // Run reports faults.
 func (c *configCheckCmd) Run(e *env) error {
-	if err := errors.Join(e.faults, c.Check()); err != nil {
+	if err := errors.Join(e.faults, c.Check(), c.CheckAdvertised()); err != nil {
 		return &failure{fmt.Errorf("the configuration has faults:\n%w", err), "lockstep serve --help"}
 	}
 	fmt.Fprintln(e.out, "the configuration is sound")

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/etcdread"
 )
 
 // claimChunk slots go into one transaction: each is one put and two gets of at most 128 operations.
@@ -140,26 +141,19 @@ func beside(c *engine.Claim, head, imported []*mvccpb.KeyValue) (err error) {
 
 // Events is engine.Store's.
 func (s *Store) Events(ctx context.Context, n int) ([]record.Event, error) {
-	prefix := s.keys[n].events
-	from, end := prefix, clientv3.GetPrefixRangeEnd(prefix)
 	var out []record.Event
-	for {
-		got, err := s.cli.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(loadPage))
+	err := etcdread.Each(ctx, s.cli, s.keys[n].events, func(kv *mvccpb.KeyValue) error {
+		e, err := record.DecodeEvent(kv.Value)
 		if err != nil {
-			return nil, fmt.Errorf("read the events of slot %d: %w", n, err)
+			return fmt.Errorf("event %s: %w", kv.Key, err)
 		}
-		for _, kv := range got.Kvs {
-			e, err := record.DecodeEvent(kv.Value)
-			if err != nil {
-				return nil, fmt.Errorf("event %s: %w", kv.Key, err)
-			}
-			out = append(out, *e)
-		}
-		if !got.More || len(got.Kvs) == 0 {
-			return out, nil
-		}
-		from = string(got.Kvs[len(got.Kvs)-1].Key) + "\x00"
+		out = append(out, *e)
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the events of slot %d: %w", n, err)
 	}
+	return out, nil
 }
 
 // ForgetEvents is engine.Store's.

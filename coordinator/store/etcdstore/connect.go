@@ -2,15 +2,17 @@ package etcdstore
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
+	"errors"
 	"fmt"
-	"os"
+	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/namespace"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
 )
 
 // Cluster names an external etcd. The files turn TLS on; a certificate and a key make it mutual.
@@ -20,46 +22,48 @@ type Cluster struct {
 	// RequireLeader has a member that sees no leader refuse at once, so that the next one is asked: who cannot wait for a member that
 	// is cut off from the others. Without it a request waits for an election, which is over in a second or two.
 	RequireLeader bool
+	// User and Password are for etcd's own authentication.
+	User, Password string
+	// Prefix is put before every key.
+	Prefix string
+	// QuotaBytes is used for members that do not report their quota.
+	QuotaBytes int64
 }
 
 // Connect makes a client and proves with a real request that the cluster answers.
 func Connect(ctx context.Context, c Cluster) (*clientv3.Client, error) {
 	cfg := clientv3.Config{
 		Endpoints: c.Endpoints, DialTimeout: DialTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
-		Logger: zap.NewNop(), MaxCallRecvMsgSize: 64 << 20,
+		Logger: zap.NewNop(), MaxCallRecvMsgSize: 64 << 20, Username: c.User, Password: c.Password,
 	}
 	if c.RequireLeader {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(requireLeader))
 	}
 	if c.CAFile != "" || c.CertFile != "" {
-		t := &tls.Config{MinVersion: tls.VersionTLS12}
-		if c.CAFile != "" {
-			raw, err := os.ReadFile(c.CAFile)
-			if err != nil {
-				return nil, err
-			}
-			t.RootCAs = x509.NewCertPool()
-			if !t.RootCAs.AppendCertsFromPEM(raw) {
-				return nil, fmt.Errorf("%s holds no PEM certificate", c.CAFile)
-			}
+		var err error
+		if cfg.TLS, err = c.loadTLS(); err != nil {
+			return nil, err
 		}
-		if c.CertFile != "" {
-			// Read at every handshake, so that a renewed certificate needs no restart.
-			t.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-				pair, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
-				return &pair, err
-			}
+		if len(c.Endpoints) > 0 && !strings.HasPrefix(c.Endpoints[0], "http://") { // The client lets this scheme turn TLS off.
+			cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(reloadingTLS{credentials.NewTLS(cfg.TLS), c.loadTLS}))
 		}
-		cfg.TLS = t
 	}
 	cli, err := clientv3.New(cfg)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("connect to %v: %w", c.Endpoints, err)
+	}
+	cli.Maintenance = &quotaReporter{Maintenance: cli.Maintenance, cluster: c}
+	if c.Prefix != "" {
+		cli.KV, cli.Watcher = namespace.NewKV(cli.KV, c.Prefix), namespace.NewWatcher(cli.Watcher, c.Prefix)
 	}
 	cctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
-	if _, err := cli.Get(cctx, Prefix+"probe"); err != nil {
+	// A refusal is an answer too: the arbiter's user has no access to this key.
+	if _, err := cli.Get(cctx, Prefix+"probe"); err != nil && !errors.Is(err, rpctypes.ErrPermissionDenied) {
 		cli.Close()
+		if errors.Is(err, rpctypes.ErrUserEmpty) {
+			return nil, fmt.Errorf("%v requires authentication; configure a user and a password file: %w", c.Endpoints, err)
+		}
 		return nil, fmt.Errorf("no answer from %v: %w", c.Endpoints, err)
 	}
 	return cli, nil

@@ -14,16 +14,20 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/mvccpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/etcdread"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -137,7 +141,8 @@ func (s *Store) closing(ctx context.Context, g *engine.Guard) (clientv3.Op, erro
 	return clientv3.OpPut(s.keys[g.Slot].slot, string(value)), err
 }
 
-// classify keeps apart what is certain not to have been written. All else is unknown.
+// classify keeps apart what is certain not to have been written. All else is unknown, including NOSPACE:
+// etcd may apply the write that exceeds its quota and still return that error.
 func classify(err error) error {
 	switch {
 	case errors.Is(err, rpctypes.ErrTooManyRequests):
@@ -177,28 +182,16 @@ func (s *Store) Release(ctx context.Context, n int, term engine.Term) error {
 	return nil
 }
 
-// loadPage bounds one read of records.
-const loadPage = 2000
-
 // Load is engine.Store's.
 func (s *Store) Load(ctx context.Context, n int, each func(txn.Gid, []byte) error) error {
 	prefix := s.keys[n].tx
-	from, end := prefix, clientv3.GetPrefixRangeEnd(prefix)
-	for {
-		got, err := s.cli.Get(ctx, from, clientv3.WithRange(end), clientv3.WithLimit(loadPage))
-		if err != nil {
-			return fmt.Errorf("load slot %d: %w", n, err)
-		}
-		for _, kv := range got.Kvs {
-			if err := each(txn.Gid(strings.TrimPrefix(string(kv.Key), prefix)), kv.Value); err != nil {
-				return err
-			}
-		}
-		if !got.More || len(got.Kvs) == 0 {
-			return nil
-		}
-		from = string(got.Kvs[len(got.Kvs)-1].Key) + "\x00"
+	err := etcdread.Each(ctx, s.cli, prefix, func(kv *mvccpb.KeyValue) error {
+		return each(txn.Gid(strings.TrimPrefix(string(kv.Key), prefix)), kv.Value)
+	})
+	if err != nil {
+		return fmt.Errorf("load slot %d: %w", n, err)
 	}
+	return nil
 }
 
 // Get is engine.Store's.
@@ -215,49 +208,16 @@ func (s *Store) Get(ctx context.Context, gid txn.Gid) ([]byte, error) {
 
 // Usage is engine.Store's: the bytes in use, without the free pages, against the backend's quota.
 func (s *Store) Usage(ctx context.Context) (engine.Usage, error) {
-	endpoint := ""
-	if eps := s.cli.Endpoints(); len(eps) > 0 {
-		endpoint = eps[0]
+	st, err := etcdread.Fullest(ctx, s.cli)
+	if err != nil {
+		return engine.Usage{}, fmt.Errorf("etcd status: %w", err)
 	}
-	var last error
-	for range max(1, len(s.cli.Endpoints())) {
-		st, err := s.cli.Status(ctx, endpoint)
-		if err == nil {
-			return engine.Usage{UsedBytes: st.DbSizeInUse, QuotaBytes: st.DbSizeQuota}, nil
-		}
-		last = err
-		if eps := s.cli.Endpoints(); len(eps) > 1 {
-			endpoint = eps[1+int(time.Now().UnixNano())%(len(eps)-1)]
-		}
-	}
-	return engine.Usage{}, fmt.Errorf("etcd status: %w", last)
+	alarm := slices.ContainsFunc(st.Errors, func(text string) bool { return strings.Contains(text, "NOSPACE") })
+	return engine.Usage{UsedBytes: st.DbSizeInUse, QuotaBytes: st.DbSizeQuota, NoSpace: alarm}, nil
 }
 
 // Maintain compacts the history every interval until ctx ends: nothing here reads the past but the watches, which
 // follow closely. Several coordinators may do it at once.
 func (s *Store) Maintain(ctx context.Context, interval time.Duration) {
-	tick := time.NewTicker(interval)
-	defer tick.Stop()
-	var before int64
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		cctx, cancel := context.WithTimeout(ctx, interval)
-		got, err := s.cli.Get(cctx, Prefix+"compact", clientv3.WithCountOnly())
-		if err == nil {
-			if before > 0 && before < got.Header.Revision {
-				if _, err = s.cli.Compact(cctx, before); errors.Is(err, rpctypes.ErrCompacted) {
-					err = nil
-				}
-			}
-			before = got.Header.Revision
-		}
-		cancel()
-		if err != nil && ctx.Err() == nil {
-			s.log.Warn("etcd was not compacted", "err", err)
-		}
-	}
+	etcdadmin.Compact(ctx, s.cli, Prefix, "always", interval, s.log)
 }

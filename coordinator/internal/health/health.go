@@ -1,0 +1,93 @@
+// Package health probes a coordinator's dependencies in the background.
+package health
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+)
+
+const (
+	interval      = time.Second
+	retryInterval = 200 * time.Millisecond
+	timeout       = 3 * time.Second
+)
+
+// Monitor tracks one dependency. It is safe for concurrent use.
+type Monitor struct {
+	Name  string
+	Probe func(context.Context) error
+
+	mu           sync.Mutex
+	err          error
+	worked       bool
+	failingSince time.Time
+}
+
+// Err returns the last probe's error if the dependency has never worked, or has been failing for longer than grace.
+func (m *Monitor) Err(grace time.Duration) error {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	switch {
+	case !m.worked && m.err == nil:
+		return errors.New("not checked yet")
+	case m.worked && time.Since(m.failingSince) < grace:
+		return nil
+	}
+	return m.err
+}
+
+// Run probes until ctx ends. It logs failures that last longer than grace, and the recovery from them.
+func (m *Monitor) Run(ctx context.Context, grace time.Duration, log *slog.Logger) {
+	for reported := false; ; {
+		failingFor, err := m.check(ctx)
+		switch {
+		case ctx.Err() != nil:
+			return
+		case failingFor > grace && !reported:
+			log.Error("a dependency is failing", "dependency", m.Name, "err", err, "next", "lockstep doctor")
+			reported = true
+		case err == nil && reported:
+			log.Info("a dependency has recovered", "dependency", m.Name)
+			reported = false
+		}
+		pause := interval
+		if err != nil {
+			pause = retryInterval
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (m *Monitor) check(ctx context.Context) (failingFor time.Duration, err error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	result := make(chan error, 1)
+	go func() { result <- m.Probe(ctx) }()
+	select {
+	case err = <-result:
+	case <-ctx.Done(): // Some drivers ignore the deadline, for example during COMMIT.
+		m.record(fmt.Errorf("no answer within %v", timeout))
+		err = <-result
+	}
+	return m.record(err), err
+}
+
+func (m *Monitor) record(err error) (failingFor time.Duration) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.err = err; err == nil {
+		m.worked, m.failingSince = true, time.Time{}
+		return 0
+	}
+	m.failingSince = cmp.Or(m.failingSince, time.Now())
+	return time.Since(m.failingSince)
+}

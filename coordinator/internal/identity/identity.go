@@ -1,0 +1,165 @@
+// Package identity keeps a coordinator from using an etcd or a journal of another region or deployment.
+//
+// The journal has a random ID. The region's etcd records that ID with the region's name and the deployment's ID.
+// Pairing takes three repeatable steps: assign the journal's ID, record it in etcd, and mark the journal as paired.
+package identity
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"math"
+	"math/rand/v2"
+	"strings"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/coordinator/config"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/journal"
+)
+
+const key = etcdstore.Prefix + "identity"
+
+// owner is the value of key.
+type owner struct {
+	Version    int    `json:"version"`
+	Journal    int64  `json:"journal,string"`
+	Region     string `json:"region"`
+	Deployment string `json:"deployment,omitempty"`
+}
+
+// Stores are the stores that a coordinator is configured to use.
+type Stores struct {
+	Config  *config.Config
+	Etcd    clientv3.KV
+	Journal *journal.Journal
+	// Deployment is the arbiter's deployment ID, or empty for a single region.
+	Deployment string
+}
+
+// state is the identity found in both stores.
+type state struct {
+	etcd     owner
+	revision int64 // 0 if etcd has no identity
+	journal  journal.Identity
+}
+
+// Check returns the error with which Bind would refuse the stores. It writes nothing.
+func (s Stores) Check(ctx context.Context) error {
+	found, err := s.read(ctx)
+	if err == nil {
+		_, err = s.compare(found)
+	}
+	return err
+}
+
+// Bind verifies that the stores belong together and to this coordinator. It pairs stores that have no identity yet.
+func (s Stores) Bind(ctx context.Context, log *slog.Logger) error {
+	for {
+		found, err := s.read(ctx)
+		if err != nil {
+			return err
+		}
+		accepted, err := s.compare(found)
+		if err != nil {
+			return err
+		}
+		if found.journal.ID == 0 {
+			if err := s.Journal.InitIdentity(ctx, 1+rand.Int64N(math.MaxInt64)); err != nil {
+				return err
+			}
+			continue
+		}
+		want := owner{format.Identity.Version, found.journal.ID, s.Config.Region, s.Deployment}
+		if found.etcd == want && found.journal.Paired {
+			return nil
+		}
+		if accepted != "" {
+			log.Warn("rebinding etcd and the journal", "mismatch", accepted)
+		}
+		value, err := json.Marshal(want)
+		if err != nil {
+			return err
+		}
+		put, err := s.Etcd.Txn(ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", found.revision)).Then(clientv3.OpPut(key, string(value))).Commit()
+		if err != nil {
+			return fmt.Errorf("write the identity to etcd: %w", err)
+		}
+		if put.Succeeded {
+			return s.Journal.PairIdentity(ctx, want.Journal)
+		}
+	}
+}
+
+// read returns a consistent view of both stores, although another coordinator may be pairing them.
+func (s Stores) read(ctx context.Context) (state, error) {
+	for {
+		before, err := s.Journal.Identity(ctx)
+		if err != nil {
+			return state{}, err
+		}
+		found, err := s.readEtcd(ctx)
+		if err != nil {
+			return state{}, fmt.Errorf("read the identity in etcd: %w", err)
+		}
+		if found.journal, err = s.Journal.Identity(ctx); err != nil || found.journal == before {
+			return found, err
+		}
+	}
+}
+
+func (s Stores) readEtcd(ctx context.Context) (found state, err error) {
+	got, err := s.Etcd.Get(ctx, key)
+	if err != nil {
+		return found, err
+	}
+	if len(got.Kvs) > 0 {
+		found.revision = got.Kvs[0].ModRevision
+		if err = format.Identity.CheckJSON("key "+key, got.Kvs[0].Value); err == nil {
+			err = json.Unmarshal(got.Kvs[0].Value, &found.etcd)
+		}
+		return found, err
+	}
+	// Older releases store no identity, but their running coordinators are listed as REGION-SUFFIX.
+	const members = etcdstore.Prefix + "member/"
+	if got, err = s.Etcd.Get(ctx, members, clientv3.WithPrefix(), clientv3.WithLimit(1)); err == nil && len(got.Kvs) > 0 {
+		member := strings.TrimPrefix(string(got.Kvs[0].Key), members)
+		found.etcd.Region = member[:max(0, strings.LastIndexByte(member, '-'))]
+	}
+	return found, err
+}
+
+// compare refuses a mismatch, or returns its description if it is accepted.
+func (s Stores) compare(found state) (accepted string, err error) {
+	c := s.Config
+	// Both stores are in one locked directory, so no other coordinator can be using either.
+	private := c.Embedded && c.JournalUrl == ""
+	var mismatch string
+	switch {
+	case found.etcd.Deployment != "" && found.etcd.Deployment != s.Deployment:
+		mismatch = fmt.Sprintf("etcd and the journal belong to deployment %s, but --regions-file leads to %s", found.etcd.Deployment, cmp.Or(s.Deployment, "none"))
+		private = false
+	case found.etcd.Region != "" && found.etcd.Region != c.Region:
+		mismatch = fmt.Sprintf("etcd belongs to region %q, not %q", found.etcd.Region, c.Region)
+		private = private && found.etcd.Deployment == ""
+	case found.revision != 0 && found.etcd.Journal != found.journal.ID:
+		mismatch = "etcd is paired with another journal"
+	case found.revision == 0 && found.journal.Paired:
+		mismatch = "the journal is paired with another etcd or --etcd-prefix"
+	default:
+		return "", nil
+	}
+	// The code names this mismatch, so a flag left in the configuration does not turn the check off.
+	code := fmt.Sprintf("%.4x", sha256.Sum256(fmt.Append(nil, mismatch, found.revision, cmp.Or(found.etcd.Journal, found.journal.ID))))
+	if private || c.RebindStores == code {
+		return mismatch, nil
+	}
+	return "", fmt.Errorf("%s; no transaction was read or changed. Check --region, --regions-file, --journal-url and --etcd-endpoints. "+
+		"Deployments that share an etcd each need their own --etcd-prefix. If the change is intended, stop the region's other coordinators "+
+		"and start once with --rebind-stores=%s", mismatch, code)
+}

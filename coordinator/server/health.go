@@ -1,0 +1,111 @@
+package server
+
+import (
+	"context"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc/codes"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+)
+
+// readyGrace is how long a dependency may fail before the coordinator is unready. It covers a leader election.
+const readyGrace = 5 * time.Second
+
+// buildMonitors prepares the probes of etcd, the journal and the region's own Kafka.
+func (s *Server) buildMonitors(context.Context) error {
+	s.monitors = []*health.Monitor{
+		{Name: "etcd", Probe: func(ctx context.Context) error { return etcdadmin.CheckWritable(ctx, s.etcd, etcdstore.Prefix) }},
+		{Name: "journal", Probe: s.journal.CheckWritable},
+	}
+	if s.regions != nil {
+		s.monitors = append(s.monitors, &health.Monitor{Name: "kafka", Probe: s.regions.replica.CheckKafka})
+	}
+	for _, m := range s.monitors {
+		options := prometheus.GaugeOpts{Name: "lockstep_dependency_up", Help: "1 if the last probe of the dependency succeeded.", ConstLabels: prometheus.Labels{"dependency": m.Name}}
+		err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 {
+			if m.Err(0) != nil {
+				return 0
+			}
+			return 1
+		}))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// unready returns why the coordinator should get no requests, or "". The text is shown without authentication.
+func (s *Server) unready() string {
+	for _, m := range s.monitors {
+		if m.Err(readyGrace) != nil && (m.Name != "kafka" || !s.cfg.ReadyWithoutKafka) {
+			return m.Name + " does not accept writes; see the log or run lockstep doctor"
+		}
+	}
+	if s.stopping.Load() || !s.runner.Ready() {
+		return "some slots have no holder yet, or this coordinator is stopping"
+	}
+	return ""
+}
+
+// failing returns the errors of the dependencies whose last probe failed.
+func (s *Server) failing() map[string]string {
+	out := map[string]string{}
+	for _, m := range s.monitors {
+		if err := m.Err(0); err != nil {
+			out[m.Name] = err.Error()
+		}
+	}
+	return out
+}
+
+// grpcHealth serves readiness through grpc.health.v1.
+type grpcHealth struct {
+	healthpb.UnimplementedHealthServer
+	s *Server
+}
+
+func (h *grpcHealth) state(service string) healthpb.HealthCheckResponse_ServingStatus {
+	switch path := "/" + service + "/"; {
+	case service != "" && path != dtmService && path != nativeService:
+		return healthpb.HealthCheckResponse_SERVICE_UNKNOWN
+	case h.s.ready():
+		return healthpb.HealthCheckResponse_SERVING
+	}
+	return healthpb.HealthCheckResponse_NOT_SERVING
+}
+
+// Check implements healthpb.HealthServer.
+func (h *grpcHealth) Check(_ context.Context, req *healthpb.HealthCheckRequest) (*healthpb.HealthCheckResponse, error) {
+	state := h.state(req.GetService())
+	if state == healthpb.HealthCheckResponse_SERVICE_UNKNOWN {
+		return nil, status.Error(codes.NotFound, "unknown service")
+	}
+	return &healthpb.HealthCheckResponse{Status: state}, nil
+}
+
+// Watch implements healthpb.HealthServer. Unlike gRPC's own implementation, it ends at shutdown and so does not delay the drain.
+func (h *grpcHealth) Watch(req *healthpb.HealthCheckRequest, stream healthpb.Health_WatchServer) error {
+	for last := healthpb.HealthCheckResponse_UNKNOWN; ; {
+		if state := h.state(req.GetService()); state != last {
+			if err := stream.Send(&healthpb.HealthCheckResponse{Status: state}); err != nil {
+				return err
+			}
+			last = state
+		}
+		if h.s.stopping.Load() {
+			return status.Error(codes.Unavailable, "the coordinator is stopping")
+		}
+		select {
+		case <-time.After(250 * time.Millisecond):
+		case <-stream.Context().Done():
+			return status.FromContextError(stream.Context().Err()).Err()
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package journal
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+// Finish locates a transaction's finish event.
+type Finish struct{ Epoch, Seq uint64 }
+
+// Finishes returns the finish events of the given transactions. Unknown and unfinished transactions are left out.
+func (j *Journal) Finishes(ctx context.Context, gids []string) (map[string]Finish, error) {
+	out := make(map[string]Finish, len(gids))
+	for chunk := range slices.Chunk(gids, 100) {
+		if err := j.readFinishes(ctx, chunk, out); err != nil {
+			return nil, fmt.Errorf("read finished transactions in the journal at %s: %w", j.where, err)
+		}
+	}
+	return out, nil
+}
+
+func (j *Journal) readFinishes(ctx context.Context, gids []string, out map[string]Finish) (err error) {
+	args := make([]any, len(gids))
+	for i, gid := range gids {
+		args[i] = []byte(gid)
+	}
+	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT gid, phase, COALESCE(finish_epoch, 0), COALESCE(finish_seq, 0) FROM lockstep_journal "+
+		"WHERE finished_at IS NOT NULL AND gid IN (?"+strings.Repeat(", ?", len(gids)-1)+")"), args...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		var gid string
+		var phase, epoch, seq int64
+		if err := rows.Scan(&gid, &phase, &epoch, &seq); err != nil {
+			return err
+		}
+		if txn.Phase(phase).Finished() {
+			out[gid] = Finish{uint64(epoch), uint64(seq)}
+		}
+	}
+	return rows.Err()
+}

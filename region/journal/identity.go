@@ -1,0 +1,63 @@
+package journal
+
+import (
+	"context"
+	"database/sql"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// The identity is stored in lockstep_offset under an origin that no region has. It needs no DDL, and older releases ignore it.
+const (
+	identityOrigin = -1
+
+	partVersion = 0
+	partID      = 1
+	partPaired  = 2
+	partProbe   = 3
+
+	offsetColumns = "lockstep_offset (origin, part, next_offset)"
+)
+
+// Identity ties a journal to one region's etcd.
+type Identity struct {
+	// ID is 0 until a coordinator assigns it.
+	ID int64
+	// Paired means that an etcd has recorded the ID.
+	Paired bool
+}
+
+// Identity returns the journal's identity.
+func (j *Journal) Identity(ctx context.Context) (Identity, error) {
+	parts, err := j.Offsets(ctx, identityOrigin)
+	if version, ok := parts[partVersion]; err == nil && ok {
+		err = format.Identity.Check("table lockstep_offset", int(version))
+	}
+	return Identity{ID: parts[partID], Paired: parts[partPaired] != 0}, err
+}
+
+// InitIdentity assigns id unless the journal already has an ID.
+func (j *Journal) InitIdentity(ctx context.Context, id int64) error {
+	return j.writeIdentity(ctx, id, 0, "next_offset = lockstep_offset.next_offset")
+}
+
+// PairIdentity sets the ID and notes that an etcd has recorded it.
+func (j *Journal) PairIdentity(ctx context.Context, id int64) error {
+	return j.writeIdentity(ctx, id, 1, "next_offset = new(next_offset)")
+}
+
+func (j *Journal) writeIdentity(ctx context.Context, id, paired int64, onConflict string) error {
+	return j.note(ctx, offsetColumns, "origin, part", onConflict, [][]any{
+		{identityOrigin, partVersion, int64(format.Identity.Version)}, {identityOrigin, partID, id}, {identityOrigin, partPaired, paired},
+	})
+}
+
+// CheckWritable commits a small write, and checks that the transaction table can be written.
+func (j *Journal) CheckWritable(ctx context.Context) error {
+	return j.noteAnd(ctx, offsetColumns, "origin, part", "next_offset = new(next_offset)", [][]any{{identityOrigin, partProbe, time.Now().UnixMilli()}},
+		func(tx *sql.Tx) error {
+			_, err := tx.ExecContext(ctx, "UPDATE lockstep_journal SET body = body WHERE 1 = 0")
+			return err
+		})
+}
