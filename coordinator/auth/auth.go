@@ -70,13 +70,14 @@ type Identity struct {
 	Role Role
 	How  string // token, certificate, network, loopback, insecure
 
-	noCommonName bool
+	// NoCommonName means that Name comes from another part of a certificate.
+	NoCommonName bool
 }
 
 // Tenant is the scope of the caller's idempotency keys. Certificates without a CommonName share the empty tenant:
 // gids are derived from it, so changing it would turn a retry into a second transaction.
 func (id Identity) Tenant() string {
-	if id.noCommonName {
+	if id.NoCommonName {
 		return ""
 	}
 	return id.Name
@@ -293,7 +294,7 @@ func (g *Guard) Identify(c Caller) (Identity, error) {
 		if name == "" {
 			name = fmt.Sprintf("serial:%x", leaf.SerialNumber)
 		}
-		return Identity{Name: name, Role: role, How: "certificate", noCommonName: leaf.Subject.CommonName == ""}, nil
+		return Identity{Name: name, Role: role, How: "certificate", NoCommonName: leaf.Subject.CommonName == ""}, nil
 	}
 	if c.DTM {
 		if ip, ok := addrOf(c.Remote); ok {

@@ -36,11 +36,11 @@ func (s *Server) awaitRegions(ctx context.Context) error {
 }
 
 func (s *Server) bindStores(ctx context.Context) error {
-	stores := identity.Stores{Config: s.cfg, Etcd: s.etcd, Journal: s.journal}
+	stores := identity.Stores{Config: s.cfg, Etcd: s.etcd}
 	if s.regions != nil {
 		stores.Deployment = s.regions.identity.ID
 	}
-	return stores.Bind(ctx, s.log)
+	return stores.Bind(ctx, s.journal, s.log)
 }
 
 // maintainClusters compacts the region's etcd and the arbiter, as far as the configuration allows.

@@ -71,7 +71,7 @@ func regionPair(t *testing.T, args ...string) (map[string]*process, *arbiter.Arb
 	put(t, file, text)
 	out := map[string]*process{}
 	for _, r := range names {
-		out[r] = serve(t, append([]string{"--region=" + r, "--regions-file=" + file, "--grpc-addr=" + addr[r]}, args...)...)
+		out[r] = serve(t, append([]string{"--region=" + r, "--ready-without-kafka", "--regions-file=" + file, "--grpc-addr=" + addr[r]}, args...)...)
 	}
 	return out, arb
 }

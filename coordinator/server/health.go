@@ -9,6 +9,7 @@ import (
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/status"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/doctor"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
@@ -106,6 +107,22 @@ func (h *grpcHealth) Watch(req *healthpb.HealthCheckRequest, stream healthpb.Hea
 		case <-time.After(250 * time.Millisecond):
 		case <-stream.Context().Done():
 			return status.FromContextError(stream.Context().Err()).Err()
+		}
+	}
+}
+
+// reportTopic logs the problems of the region's Kafka topic once, as soon as Kafka works.
+func (s *Server) reportTopic(ctx context.Context) {
+	for ok := false; !ok; ok = s.failing()["kafka"] == "" {
+		select {
+		case <-time.After(readyGrace):
+		case <-ctx.Done():
+			return
+		}
+	}
+	for _, problem := range doctor.Topic(ctx, s.cfg, s.regions.file, s.regions.identity) {
+		if ctx.Err() == nil {
+			s.log.Warn("the Kafka topic needs attention", "check", problem.Check, "found", problem.Detail, "fix", problem.Fix)
 		}
 	}
 }

@@ -213,6 +213,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.place.RelayDefinitions(ctx, func() bool { return s.mine(0) }); return nil })
 	g.Go(func() error { return s.regions.replica.Run(ctx) })
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
+	g.Go(func() error { s.reportTopic(ctx); return nil })
 	g.Go(func() error { s.forgetDecisions(ctx); return nil })
 	g.Go(func() error { s.findDoubts(ctx); return nil })
 	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner); return nil })

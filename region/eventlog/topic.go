@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"io"
 	"strconv"
-	"sync/atomic"
 	"time"
 
 	"github.com/segmentio/kafka-go"
-	"golang.org/x/sync/errgroup"
 )
 
 // Ensure creates a region's topic if it is missing. An existing topic with another number of partitions is an error.
@@ -28,11 +26,7 @@ func Ensure(ctx context.Context, k Kafka, partitions int, retention time.Duratio
 	case err != nil:
 		return err
 	case len(have) == 0:
-		replicas := k.Options.Replicas
-		if replicas == 0 {
-			replicas = l.defaultReplicas(ctx, brokers)
-		}
-		if err := l.create(ctx, partitions, replicas, cmp.Or(retention, Retention)); err != nil {
+		if err := l.create(ctx, partitions, l.replicas(ctx, k, brokers), cmp.Or(retention, Retention), false); err != nil {
 			return fmt.Errorf("make topic %s: %w", l.topic, err)
 		}
 	case len(have) != partitions:
@@ -65,9 +59,9 @@ func (l *link) layout(ctx context.Context) ([]kafka.Broker, []kafka.Partition, e
 // brokerDefault lets the cluster choose the replication factor.
 const brokerDefault = -1
 
-func (l *link) defaultReplicas(ctx context.Context, brokers []kafka.Broker) int {
-	if len(brokers) == 0 {
-		return brokerDefault
+func (l *link) replicas(ctx context.Context, k Kafka, brokers []kafka.Broker) int {
+	if k.Options.Replicas != 0 || len(brokers) == 0 {
+		return cmp.Or(k.Options.Replicas, brokerDefault)
 	}
 	const key = "default.replication.factor"
 	settings, err := l.settings(ctx, kafka.ResourceTypeBroker, strconv.Itoa(brokers[0].ID), key)
@@ -97,7 +91,7 @@ func (l *link) settings(ctx context.Context, kind kafka.ResourceType, name strin
 	return settings, nil
 }
 
-func (l *link) create(ctx context.Context, partitions, replicas int, retention time.Duration) error {
+func (l *link) create(ctx context.Context, partitions, replicas int, retention time.Duration, validateOnly bool) error {
 	settings := []kafka.ConfigEntry{
 		{ConfigName: "cleanup.policy", ConfigValue: "delete"},
 		{ConfigName: "retention.ms", ConfigValue: strconv.FormatInt(retention.Milliseconds(), 10)},
@@ -111,7 +105,7 @@ func (l *link) create(ctx context.Context, partitions, replicas int, retention t
 		kafka.ConfigEntry{ConfigName: "unclean.leader.election.enable", ConfigValue: "false"})
 	// A cluster's creation policy may forbid the optional settings. Drop them from the end until it accepts the topic.
 	for ; ; settings = settings[:len(settings)-1] {
-		res, err := l.CreateTopics(ctx, &kafka.CreateTopicsRequest{Topics: []kafka.TopicConfig{{
+		res, err := l.CreateTopics(ctx, &kafka.CreateTopicsRequest{ValidateOnly: validateOnly, Topics: []kafka.TopicConfig{{
 			Topic: l.topic, NumPartitions: partitions, ReplicationFactor: replicas, ConfigEntries: settings,
 		}}})
 		if err != nil {
@@ -125,51 +119,4 @@ func (l *link) create(ctx context.Context, partitions, replicas int, retention t
 			return err
 		}
 	}
-}
-
-// TopicInfo describes a region's topic.
-type TopicInfo struct {
-	Name string
-	// Partitions is 0 if the topic does not exist. Replicas and InSync are the lowest counts of any partition.
-	Partitions, Replicas, InSync int
-	// Settings is the topic's configuration, unless SettingsError says why it could not be read.
-	Settings      map[string]string
-	SettingsError error
-	// Foreign counts other deployments' messages among the last 20 of each partition.
-	Foreign int
-}
-
-// Describe reads a topic's layout, settings and latest messages. It changes nothing.
-func Describe(ctx context.Context, k Kafka) (TopicInfo, error) {
-	l := connect(k)
-	defer l.close()
-	ctx, cancel := context.WithTimeout(ctx, 2*callTimeout)
-	defer cancel()
-	_, partitions, err := l.layout(ctx)
-	info := TopicInfo{Name: l.topic, Partitions: len(partitions)}
-	if err != nil || len(partitions) == 0 {
-		return info, err
-	}
-	info.Settings, info.SettingsError = l.settings(ctx, kafka.ResourceTypeTopic, l.topic,
-		"min.insync.replicas", "cleanup.policy", "max.message.bytes", "retention.ms", "unclean.leader.election.enable")
-	info.Replicas, info.InSync = len(partitions[0].Replicas), len(partitions[0].Isr)
-	var foreign atomic.Int64
-	var group errgroup.Group
-	group.SetLimit(32)
-	for _, p := range partitions {
-		info.Replicas, info.InSync = min(info.Replicas, len(p.Replicas)), min(info.InSync, len(p.Isr))
-		group.Go(func() error {
-			first, end, err := l.offsetAt(ctx, p.ID, time.UnixMilli(1))
-			if err != nil {
-				return err
-			}
-			reader := Reader{cfg: ReaderConfig{Kafka: k, Partition: p.ID, Partitions: len(partitions)}, link: l, next: max(first, end-20)}
-			chunk, err := reader.Read(ctx)
-			foreign.Add(int64(chunk.Foreign))
-			return err
-		})
-	}
-	err = group.Wait()
-	info.Foreign = int(foreign.Load())
-	return info, err
 }

@@ -33,6 +33,7 @@ var (
 	ArbiterDir   = Format{"arbiter", "the arbiter member directory", 1}
 	BrokerDir    = Format{"broker", "the embedded broker directory", 1}
 	Identity     = Format{"identity", "the store identity", 1}
+	Archive      = Format{"archive", "the audit archive marker", 1}
 	Record       = Format{"record", "the transaction record", 1}
 	Event        = Format{"event", "the event", 1}
 	Barrier      = Format{"barrier", "the barrier schema", 1}

@@ -3,6 +3,8 @@ package journal
 import (
 	"context"
 	"database/sql"
+	"errors"
+	"os"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -35,6 +37,26 @@ func (j *Journal) Identity(ctx context.Context) (Identity, error) {
 		err = format.Identity.Check("table lockstep_offset", int(version))
 	}
 	return Identity{ID: parts[partID], Paired: parts[partPaired] != 0}, err
+}
+
+// ReadIdentity returns the identity of the journal at url without creating or migrating it.
+func ReadIdentity(ctx context.Context, url string) (id Identity, err error) {
+	a, err := parseAddress(url)
+	if err != nil {
+		return id, err
+	}
+	if _, err := os.Stat(a.file); a.file != "" && errors.Is(err, os.ErrNotExist) {
+		return id, nil
+	}
+	j := &Journal{where: a.where}
+	defer func() { err = errors.Join(err, j.Close()) }()
+	if err := j.connect(ctx, a); err != nil {
+		return id, err
+	}
+	if id, err = j.Identity(ctx); err != nil && j.d.noTable(err) {
+		return Identity{}, nil
+	}
+	return id, err
 }
 
 // InitIdentity assigns id unless the journal already has an ID.

@@ -42,6 +42,8 @@ type Region struct {
 	GRPC   string
 	Admin  string
 	Wallet string // base of the wallets' URLs
+	// Journal is the URL of the coordinator's journal.
+	Journal string
 	// Noop and PlainGRPC are those of Config.Idle.
 	Noop, PlainGRPC string
 
@@ -314,6 +316,7 @@ func (b *Bed) coordinators(ctx context.Context, next func() string) error {
 	}
 	for _, r := range b.Regions {
 		plainAdmin := next()
+		r.Journal = "sqlite:" + filepath.Join(b.dir, "coordinator-"+r.Name, "journal.db")
 		started := map[string][]string{"coordinator-" + r.Name: {"--grpc-addr", r.GRPC, "--admin-addr", r.Admin, "--region", r.Name, "--regions-file", r.File}}
 		if b.o.Idle {
 			r.PlainGRPC = next()

@@ -41,6 +41,7 @@ type cli struct {
 	Tx          txCmd          `cmd:"" help:"Look at transactions, retry and stop them."`
 	Status      statusCmd      `cmd:"" help:"Show the region's coordinators and their slots."`
 	Config      configCmd      `cmd:"" help:"Print or check a configuration."`
+	Doctor      doctorCmd      `cmd:"" help:"Check a configuration against the live etcd, journal, arbiter and Kafka; exit code 1 on problems."`
 	Token       tokenCmd       `cmd:"" help:"Make bearer tokens."`
 	ImportDtm   importCmd      `cmd:"" name:"import-dtm" help:"Adopt the open transactions of a DTM server that was stopped."`
 	Demo        demoCmd        `cmd:"" help:"Run two regions on this machine: payments, a kill, a handover, a cut link, drift; and count the money."`

@@ -40,6 +40,7 @@ type regionCmd struct {
 	Restored   regionRestoredCmd   `cmd:"" help:"After the arbiter was restored from a backup: raise every epoch above any that was seen since."`
 	Verify     regionVerifyCmd     `cmd:"" help:"Write to slots of every region and read what it says of the others; exit code 1 when something is wrong."`
 	History    regionHistoryCmd    `cmd:"" help:"Print every operation and the audit, whose chain is checked."`
+	Archive    regionArchiveCmd    `cmd:"" help:"Move old operations and audit lines from the arbiter to a file."`
 }
 
 type regionInitCmd struct {

@@ -57,6 +57,10 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 		r.expect("region restored", exitOK)
 		r.expect("region verify", exitOK)
 	},
+	"etcd-full": func(w *world, r *runbook) {
+		w.healthy()
+		r.expect("region verify", exitOK)
+	},
 	"arbiter-full": func(w *world, r *runbook) {
 		r.expect("region status", exitOK)
 		r.expect("arbiter --help", exitOK, "--quota")

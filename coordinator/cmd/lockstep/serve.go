@@ -37,7 +37,7 @@ func (c *serveCmd) Run(e *env) error {
 		if e.ctx.Err() != nil && errors.Is(err, context.Canceled) {
 			return nil
 		}
-		return &failure{err, "lockstep doctor  # with the same flags"}
+		return &failure{err, "lockstep config check  # with the same flags; lockstep doctor also checks the services"}
 	}
 	return s.Run(e.ctx)
 }

@@ -35,9 +35,8 @@ type owner struct {
 
 // Stores are the stores that a coordinator is configured to use.
 type Stores struct {
-	Config  *config.Config
-	Etcd    clientv3.KV
-	Journal *journal.Journal
+	Config *config.Config
+	Etcd   clientv3.KV
 	// Deployment is the arbiter's deployment ID, or empty for a single region.
 	Deployment string
 }
@@ -51,7 +50,9 @@ type state struct {
 
 // Check returns the error with which Bind would refuse the stores. It writes nothing.
 func (s Stores) Check(ctx context.Context) error {
-	found, err := s.read(ctx)
+	found, err := s.read(ctx, func(ctx context.Context) (journal.Identity, error) {
+		return journal.ReadIdentity(ctx, s.Config.JournalAddress())
+	})
 	if err == nil {
 		_, err = s.compare(found)
 	}
@@ -59,9 +60,9 @@ func (s Stores) Check(ctx context.Context) error {
 }
 
 // Bind verifies that the stores belong together and to this coordinator. It pairs stores that have no identity yet.
-func (s Stores) Bind(ctx context.Context, log *slog.Logger) error {
+func (s Stores) Bind(ctx context.Context, j *journal.Journal, log *slog.Logger) error {
 	for {
-		found, err := s.read(ctx)
+		found, err := s.read(ctx, j.Identity)
 		if err != nil {
 			return err
 		}
@@ -70,7 +71,7 @@ func (s Stores) Bind(ctx context.Context, log *slog.Logger) error {
 			return err
 		}
 		if found.journal.ID == 0 {
-			if err := s.Journal.InitIdentity(ctx, 1+rand.Int64N(math.MaxInt64)); err != nil {
+			if err := j.InitIdentity(ctx, 1+rand.Int64N(math.MaxInt64)); err != nil {
 				return err
 			}
 			continue
@@ -91,15 +92,15 @@ func (s Stores) Bind(ctx context.Context, log *slog.Logger) error {
 			return fmt.Errorf("write the identity to etcd: %w", err)
 		}
 		if put.Succeeded {
-			return s.Journal.PairIdentity(ctx, want.Journal)
+			return j.PairIdentity(ctx, want.Journal)
 		}
 	}
 }
 
 // read returns a consistent view of both stores, although another coordinator may be pairing them.
-func (s Stores) read(ctx context.Context) (state, error) {
+func (s Stores) read(ctx context.Context, journalIdentity func(context.Context) (journal.Identity, error)) (state, error) {
 	for {
-		before, err := s.Journal.Identity(ctx)
+		before, err := journalIdentity(ctx)
 		if err != nil {
 			return state{}, err
 		}
@@ -107,7 +108,7 @@ func (s Stores) read(ctx context.Context) (state, error) {
 		if err != nil {
 			return state{}, fmt.Errorf("read the identity in etcd: %w", err)
 		}
-		if found.journal, err = s.Journal.Identity(ctx); err != nil || found.journal == before {
+		if found.journal, err = journalIdentity(ctx); err != nil || found.journal == before {
 			return found, err
 		}
 	}

@@ -107,22 +107,34 @@ func (c *Conductor) readLast(ctx context.Context) error {
 	return nil
 }
 
-// History reads the audit and checks its chain: an error names the first line that does not fit.
+// History reads the audit and checks its chain: an error names the first line that does not fit. Archived lines are left out.
 func (c *Conductor) History(ctx context.Context) ([]Entry, error) {
+	mark, _, err := c.archived(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return c.historyAfter(ctx, mark)
+}
+
+func (c *Conductor) historyAfter(ctx context.Context, mark archiveMark) ([]Entry, error) {
 	rows, err := c.Arbiter.List(ctx, auditTable, "")
 	if err != nil {
 		return nil, err
 	}
+	rows = slices.DeleteFunc(rows, mark.covers)
 	out := make([]Entry, len(rows))
-	prev := ""
+	prev := mark.Hash
 	for i, row := range rows {
 		if err := json.Unmarshal(row.Value, &out[i]); err != nil {
 			return out[:i], fmt.Errorf("audit line %s: %w", row.Key, err)
 		}
-		if out[i].Prev != prev || out[i].Hash != out[i].sum() || strings.TrimLeft(row.Key, "0") != fmt.Sprint(i+1) {
+		if out[i].Prev != prev || out[i].Hash != out[i].sum() || strings.TrimLeft(row.Key, "0") != fmt.Sprint(mark.Lines+i+1) {
 			return out, fmt.Errorf("audit line %s does not follow the one before it: somebody has changed the audit", row.Key)
 		}
 		prev = out[i].Hash
+	}
+	if mark.Lines > 0 && !slices.ContainsFunc(out, func(e Entry) bool { return e.Act == archiveAct && e.Text == mark.String() }) {
+		return out, fmt.Errorf("the first %d audit lines are marked as archived, but the audit does not record that", mark.Lines)
 	}
 	return out, nil
 }

@@ -174,7 +174,11 @@ func (l *load) close() {
 // probe has new clients come all the time that ask west for a payment from an account of east's, until each of the accounts has
 // paid. What it gives waits for that, and says when the first one and the last one did.
 func (l *load) probe(ctx context.Context) func() (first, last time.Time, err error) {
-	ctx, cancel := context.WithTimeout(ctx, probeLimit)
+	limit := probeLimit
+	if l.o.decisions > 0 {
+		limit = l.o.limit
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	paid := map[string]time.Time{}
@@ -215,7 +219,7 @@ func (l *load) probe(ctx context.Context) func() (first, last time.Time, err err
 			}
 		}
 		if len(paid) < accountsEach {
-			err = errors.Join(fmt.Errorf("of %d accounts of east %d have paid in west after %v", accountsEach, len(paid), probeLimit), failed)
+			err = errors.Join(fmt.Errorf("of %d accounts of east %d have paid in west after %v", accountsEach, len(paid), limit), failed)
 		}
 		return first, last, err
 	}

@@ -24,6 +24,7 @@ type options struct {
 	runs          int
 	rate          float64
 	global        int
+	decisions     int
 	warm, unheard time.Duration
 	limit         time.Duration
 	dir, bin      string
@@ -40,6 +41,7 @@ func main() {
 	flag.IntVar(&o.runs, "runs", 20, "how often a region is killed")
 	flag.Float64Var(&o.rate, "rate", 60, "payments per second in each region")
 	flag.IntVar(&o.global, "global", 25, "payments of a hundred that have durability global")
+	flag.IntVar(&o.decisions, "decisions", 0, "store this many global decisions in the arbiter before each run; raise --limit too")
 	flag.DurationVar(&o.warm, "warm", 3*time.Second, "load before the kill; up to two seconds more, at random")
 	flag.DurationVar(&o.unheard, "unheard", 3*time.Second, "silence after which west's status calls east lost")
 	flag.DurationVar(&o.limit, "limit", 2*time.Minute, "for one run")
@@ -87,7 +89,7 @@ func measure(ctx context.Context, o options) (short int, err error) {
 		fmt.Printf("run %2d: %s\n", i+1, out)
 	}
 	fmt.Println()
-	return report(all), nil
+	return report(all, o.decisions > 0), nil
 }
 
 // row prints one figure with its target.
@@ -101,7 +103,7 @@ func row(what, got, target string, ok bool) int {
 }
 
 // report prints p50 and worst over the runs, and gives how many targets are missed.
-func report(all []*outcome) (short int) {
+func report(all []*outcome, backlog bool) (short int) {
 	times := func(of func(*outcome) time.Duration) (string, time.Duration) {
 		var list []time.Duration
 		for _, o := range all {
@@ -121,7 +123,11 @@ func report(all []*outcome) (short int) {
 	got, _ = times(func(o *outcome) time.Duration { return o.served })
 	row("  until canaries in 64 slots, evenly spread, were served", got, "", true)
 	got, worst := times(func(o *outcome) time.Duration { return o.first })
-	short += row("first success: from the confirmation to a payment", got, fmt.Sprintf("worst at most %v", firstSuccess), worst <= firstSuccess)
+	target := fmt.Sprintf("worst at most %v", firstSuccess)
+	if backlog {
+		target = "no target with --decisions"
+	}
+	short += row("first success: from the confirmation to a payment", got, target, backlog || worst <= firstSuccess)
 	got, _ = times(func(o *outcome) time.Duration { return o.decide + o.first })
 	row("  from the operator's command, with what it shows first", got, "", true)
 	got, _ = times(func(o *outcome) time.Duration { return o.every })

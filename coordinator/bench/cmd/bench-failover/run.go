@@ -42,6 +42,11 @@ func run(ctx context.Context, o options) (*outcome, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.decisions > 0 {
+		if err := fillBacklog(ctx, b, o.decisions); err != nil {
+			return nil, fmt.Errorf("fill the arbiter: %w", err)
+		}
+	}
 	l, err := newLoad(ctx, b, o)
 	if err != nil {
 		return nil, err

@@ -1,0 +1,80 @@
+package identity
+
+import (
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"go.etcd.io/etcd/client/v3/namespace"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/coordinator/config"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/journal"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestStoresOfAnotherRegionOrDeploymentAreRefused(t *testing.T) {
+	t.Parallel()
+	member, err := etcdstore.StartEmbedded(t.Context(), t.TempDir())
+	must(t, err)
+	t.Cleanup(func() { must(t, member.Close()) })
+	dir, journals := t.TempDir(), map[string]*journal.Journal{}
+	for _, name := range []string{"a", "b", "c", "d"} {
+		journals[name], err = journal.Open(t.Context(), "sqlite:"+filepath.Join(dir, name))
+		must(t, err)
+		t.Cleanup(func() { must(t, journals[name].Close()) })
+	}
+	bind := func(prefix, name, region, deployment, code string) error {
+		stores := Stores{Etcd: namespace.NewKV(member.Client(), prefix), Deployment: deployment,
+			Config: &config.Config{Region: region, JournalUrl: "sqlite:" + filepath.Join(dir, name), RebindStores: code}}
+		checked := stores.Check(t.Context())
+		err := stores.Bind(t.Context(), journals[name], slog.New(slog.DiscardHandler))
+		if fmt.Sprint(checked) != fmt.Sprint(err) {
+			t.Errorf("Check returned %v, Bind returned %v", checked, err)
+		}
+		return err
+	}
+	refused := func(err error, want string) (code string) {
+		t.Helper()
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Fatalf("got %v, want %q", err, want)
+		}
+		_, code, _ = strings.Cut(err.Error(), "--rebind-stores=")
+		return code
+	}
+	var firstStart errgroup.Group
+	for range 6 {
+		firstStart.Go(func() error { return bind("/p", "a", "prod", "one", "") })
+	}
+	must(t, firstStart.Wait())
+	refused(bind("/p", "b", "staging", "one", ""), `region "prod"`)
+	refused(bind("/p", "a", "prod", "two", ""), "deployment one")
+	refused(bind("/p", "a", "prod", "", ""), "deployment one")
+	refused(bind("/s", "a", "prod", "one", ""), "another etcd")
+	must(t, bind("/s", "b", "staging", "two", ""))
+	refused(bind("/p", "b", "prod", "one", ""), "another journal")
+	must(t, bind("/p", "a", "prod", "one", ""))
+
+	code := refused(bind("/p", "c", "prod", "one", ""), "another journal")
+	must(t, bind("/p", "c", "prod", "one", code))
+	must(t, bind("/p", "c", "prod", "one", ""))
+	refused(bind("/p", "a", "prod", "one", code), "another journal") // The code works once.
+
+	_, err = member.Client().Put(t.Context(), "/old"+etcdstore.Prefix+"member/us-east-1a2b3c4d", "{}")
+	must(t, err)
+	refused(bind("/old", "d", "staging", "", ""), `region "us-east"`)
+	must(t, bind("/old", "d", "us-east", "", ""))
+	_, err = member.Client().Put(t.Context(), "/old"+key, `{"version":2}`)
+	must(t, err)
+	refused(bind("/old", "d", "us-east", "", ""), format.ErrNewer.Error())
+}
