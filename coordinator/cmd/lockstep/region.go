@@ -40,6 +40,7 @@ type regionCmd struct {
 	Restored   regionRestoredCmd   `cmd:"" help:"After the arbiter was restored from a backup: raise every epoch above any that was seen since."`
 	Verify     regionVerifyCmd     `cmd:"" help:"Write to slots of every region and read what it says of the others; exit code 1 when something is wrong."`
 	History    regionHistoryCmd    `cmd:"" help:"Print every operation and the audit, whose chain is checked."`
+	Archive    regionArchiveCmd    `cmd:"" help:"Move old operations and audit lines from the arbiter to a file."`
 }
 
 type regionInitCmd struct {
@@ -255,6 +256,9 @@ func (c *contextFile) waiting(o *opened, views []regionView, lost map[string]int
 		if v.Status == nil {
 			continue
 		}
+		if failed := v.failures(func(string) bool { return false }); len(failed) > 0 {
+			return fmt.Sprintf("lockstep region verify %s  # docs/infrastructure.md; %s is failing: %s", c.here(), failed[0].Name, cut(failed[0].Text, 200))
+		}
 		if why := v.Status.ApplyStuck; why != "" && copies == "" {
 			copies = fmt.Sprintf("lockstep participant list %s  # copies in %s wait for a participant: %s", c.here(), v.Region, cut(why, 500))
 		}
@@ -441,6 +445,7 @@ func (v *regionView) add(st *server.RegionStatus) {
 		v.Status = st
 		return
 	}
+	v.addFailures(st)
 	v.Status.Open += st.Open
 	v.Status.Unpublished += st.Unpublished
 	v.Status.Held += st.Held
