@@ -68,7 +68,11 @@ func (v *Invoker) roundTrip(ctx context.Context, c *engine.Call, method, target 
 	}
 	u, trusted := first, true
 	for n := range maxRequests {
-		a, err := v.send(ctx, method, u, branchHeader(c, trusted), body)
+		header := branchHeader(c, trusted)
+		if u.Scheme == "https" { // The request carries the coordinator's certificate to a URL that the application chose.
+			header.Set(batchpb.CallHeader, url.Values{"gid": {string(c.Gid)}, "branch_id": {string(c.Branch)}, "op": {c.OpWord}, "trans_type": {c.Mode.String()}}.Encode())
+		}
+		a, err := v.send(ctx, method, u, header, body)
 		if unreachable, ok := errors.AsType[unreachableError](err); ok && n > 0 {
 			err = unreachable.error // The call's own destination did answer.
 		}

@@ -5,7 +5,6 @@ import (
 	"database/sql"
 	"fmt"
 	"log"
-	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
@@ -31,7 +30,7 @@ func change(stmt string) branch.Op[Reserve] {
 	}
 }
 
-// A complete participant: a shop's stock on PostgreSQL, over HTTP and in batches.
+// A complete participant: a shop's stock on PostgreSQL, over mutual TLS.
 func Example() {
 	ctx := context.Background()
 	db, err := barrier.OpenPostgres(ctx, "postgres://shop@localhost/shop")
@@ -51,5 +50,9 @@ func Example() {
 		Confirm: change(`UPDATE stock SET held = held - $1, sold = sold + $2 WHERE item = $3 AND held >= $4`),
 		Cancel:  change(`UPDATE stock SET held = held - $1, free = free + $2 WHERE item = $3 AND held >= $4`),
 	})
-	log.Fatal(http.ListenAndServe("127.0.0.1:8080", p.Handler()))
+	guard, err := branch.NewGuard(branch.GuardOptions{Cert: "tls.crt", Key: "tls.key", CA: "ca.crt", Coordinators: []string{"lockstep"}})
+	if err != nil {
+		log.Fatal(err)
+	}
+	log.Fatal(guard.Server("127.0.0.1:8080", p.Handler()).ListenAndServeTLS("", ""))
 }

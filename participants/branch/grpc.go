@@ -77,6 +77,7 @@ func rawMethod(method string, h func(context.Context, []byte) ([]byte, error)) g
 // serveGRPC answers one call by f. op "" stands for any: a check-back's caller need not know it.
 func serveGRPC(ctx context.Context, h host, op string, raw []byte, f func(*barrier.Call) error) error {
 	_ = grpc.SetHeader(ctx, metadata.Pairs(strings.ToLower(OfferHeader), BatchMethod)) // an offer that is lost is made again
+	warnIfUnguarded(ctx, h.log())
 	md, _ := metadata.FromIncomingContext(ctx)
 	call, err := barrier.FromMetadata(md)
 	if err == nil && op != "" {

@@ -52,6 +52,7 @@ func handler(log *slog.Logger, f func(context.Context, *barrier.Call, []byte) er
 		log = slog.New(slog.DiscardHandler)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		warnIfUnguarded(r.Context(), log)
 		call, err := barrier.FromHTTP(r)
 		var payload []byte
 		if err == nil {

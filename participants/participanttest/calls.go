@@ -16,6 +16,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -48,11 +49,11 @@ func newRun(ctx context.Context, t Target) (*run, error) {
 		t.Seed = "check-" + rand.Text()
 	}
 	for _, a := range []struct{ name, url string }{{"try", t.Try}, {"confirm", t.Confirm}, {"cancel", t.Cancel}} {
-		if !isHTTP(a.url) && !strings.Contains(a.url, "/") || strings.Contains(a.url, "://") && !isHTTP(a.url) {
+		if rest := strings.TrimPrefix(a.url, grpcsScheme); !isHTTP(a.url) && (!strings.Contains(rest, "/") || strings.Contains(rest, "://")) {
 			return nil, fmt.Errorf("%s %q: write http://host:port/path or host:port/package.Service/Method", a.name, a.url)
 		}
 	}
-	return &run{ctx: ctx, target: t, client: &http.Client{Timeout: t.Timeout}, conns: map[string]*grpc.ClientConn{}, raised: map[int]bool{}}, nil
+	return &run{ctx: ctx, target: t, client: t.httpClient(), conns: map[string]*grpc.ClientConn{}, raised: map[int]bool{}}, nil
 }
 
 func (r *run) close() {
@@ -61,6 +62,9 @@ func (r *run) close() {
 	}
 	r.client.CloseIdleConnections()
 }
+
+// grpcsScheme begins the address of a gRPC method that is called over TLS.
+const grpcsScheme = "grpcs://"
 
 func isHTTP(u string) bool {
 	return strings.HasPrefix(u, "http://") || strings.HasPrefix(u, "https://")
@@ -181,11 +185,16 @@ func (r *run) sendHTTP(ctx context.Context, c call) answer {
 }
 
 func (r *run) conn(address string) (*grpc.ClientConn, string, error) {
+	creds := insecure.NewCredentials()
+	address, secure := strings.CutPrefix(address, grpcsScheme)
+	if secure {
+		creds = credentials.NewTLS(r.target.tlsConfig())
+	}
 	host, method, _ := strings.Cut(address, "/")
 	if c := r.conns[host]; c != nil {
 		return c, "/" + method, nil
 	}
-	c, err := grpc.NewClient(host, grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawgrpc.Codec{})))
+	c, err := grpc.NewClient(host, grpc.WithTransportCredentials(creds), grpc.WithDefaultCallOptions(grpc.ForceCodecV2(rawgrpc.Codec{})))
 	if err == nil {
 		r.conns[host] = c
 	}
@@ -211,6 +220,7 @@ func (r *run) sendGRPC(ctx context.Context, c call) answer {
 	st := status.Convert(err)
 	http := map[codes.Code]int{
 		codes.OK: 200, codes.Aborted: 409, codes.FailedPrecondition: 425, codes.OutOfRange: 412, codes.InvalidArgument: 400, codes.Unavailable: 503,
+		codes.Unauthenticated: 401, codes.PermissionDenied: 403,
 	}
 	n, ok := http[st.Code()]
 	if !ok {
@@ -223,7 +233,7 @@ func (r *run) sendGRPC(ctx context.Context, c call) answer {
 func (r *run) sendBatch(calls []call) ([]answer, error) {
 	req := &batchpb.BatchRequest{}
 	for _, c := range calls {
-		target := "/" + strings.SplitN(r.address(c.op), "/", 2)[1]
+		target := "/" + strings.SplitN(strings.TrimPrefix(r.address(c.op), grpcsScheme), "/", 2)[1]
 		if isHTTP(r.address(c.op)) {
 			u, err := url.Parse(r.address(c.op))
 			if err != nil {

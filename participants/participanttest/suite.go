@@ -9,6 +9,8 @@ package participanttest
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -39,6 +41,12 @@ type Target struct {
 	Timeout time.Duration
 	// Seed begins the gids, so that two runs against one participant do not meet. Defaults to the time.
 	Seed string
+	// RootCAs verify https:// and grpcs:// addresses. Defaults to the system's CAs.
+	RootCAs *x509.CertPool
+	// Certificate is a coordinator's client certificate. With it, the suite also checks that other callers are rejected.
+	Certificate *tls.Certificate
+	// OtherCertificate is a viewer's or an application's certificate from the same CA, which must be rejected too.
+	OtherCertificate *tls.Certificate
 }
 
 // Verdict of one check.
@@ -172,7 +180,7 @@ func Check(ctx context.Context, target Target) (*Report, error) {
 			return &r.report, ctx.Err()
 		}
 	}
-	return &r.report, nil
+	return &r.report, r.checkAuthentication()
 }
 
 // need is what a check cannot do without.

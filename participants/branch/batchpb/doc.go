@@ -15,3 +15,7 @@ const (
 	// ContentType is that of a batch and its reply over HTTP.
 	ContentType = "application/protobuf"
 )
+
+// CallHeader marks a single branch call over HTTPS. It holds the call's gid, branch_id, op and trans_type as a query string.
+// An application chooses a branch's URL, but cannot change this header.
+const CallHeader = "Lockstep-Call"

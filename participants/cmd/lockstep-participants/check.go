@@ -2,12 +2,15 @@ package main
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/keyfiles"
 	"github.com/lockstep-tx/lockstep/participants/participanttest"
 )
 
@@ -23,6 +26,11 @@ type checkCmd struct {
 	NoDebit   bool          `help:"With --region-url: the try debits no account, so it may succeed under the at-risk policy block."`
 	Unfenced  bool          `help:"The participant knows no epochs (written with DTM's SDK)."`
 	Timeout   time.Duration `help:"How long one call may take." default:"10s"`
+	CA        string        `name:"ca" help:"CAs that sign the participant's certificate, for https:// and grpcs:// addresses." placeholder:"FILE"`
+	Cert      string        `help:"A certificate that the participant accepts as a coordinator's. With it, authentication is checked too." placeholder:"FILE" and:"pair"`
+	Key       string        `help:"Key of --cert." placeholder:"FILE" and:"pair"`
+	OtherCert string        `help:"A viewer's or an application's certificate from the same CA. It must not pass as a coordinator's." placeholder:"FILE" and:"other"`
+	OtherKey  string        `help:"Key of --other-cert." placeholder:"FILE" and:"other"`
 }
 
 // Validate wants the addresses in one of their two forms.
@@ -31,7 +39,29 @@ func (c *checkCmd) Validate() error {
 	if none := c.Try == "" && c.Confirm == "" && c.Cancel == ""; (c.URL != "") == apart || (!apart && !none) {
 		return errors.New("give --url http://HOST:PORT/BRANCH, or --try, --confirm and --cancel")
 	}
+	if c.OtherCert != "" && c.Cert == "" {
+		return errors.New("--other-cert requires --cert")
+	}
 	return nil
+}
+
+func (c *checkCmd) loadCertificates(target *participanttest.Target, log *slog.Logger) error {
+	config, err := keyfiles.Client(c.CA, "", "", log)
+	if err != nil {
+		return fmt.Errorf("--ca: %w", err)
+	}
+	target.RootCAs = config().RootCAs
+	load := func(cert, key string, into **tls.Certificate) error {
+		if cert == "" {
+			return nil
+		}
+		pair, err := keyfiles.Pair(cert, key, log)
+		if err == nil {
+			*into = pair.Get()
+		}
+		return err
+	}
+	return errors.Join(load(c.Cert, c.Key, &target.Certificate), load(c.OtherCert, c.OtherKey, &target.OtherCertificate))
 }
 
 // exitError ends the program with a code of its own; what is to be said was said.
@@ -44,19 +74,25 @@ const exitNotChecked = 3
 
 // Run checks a participant and prints the report. It exits with 0 when all holds, 1 when something does not, 2 when
 // nothing could be checked, 3 when nothing failed but not everything was checked.
-func (c *checkCmd) Run(ctx context.Context, out io.Writer) error {
+func (c *checkCmd) Run(ctx context.Context, out io.Writer, log *slog.Logger) error {
 	target := participanttest.Target{
 		Try: c.Try, Confirm: c.Confirm, Cancel: c.Cancel, Payload: []byte(c.Payload), Refused: []byte(c.Refused), StateURL: c.StateURL, RegionURL: c.RegionURL, NoDebit: c.NoDebit, Unfenced: c.Unfenced, Timeout: c.Timeout,
 	}
 	if c.URL != "" {
 		base := strings.TrimSuffix(c.URL, "/")
 		target.Try, target.Confirm, target.Cancel = base+"/try", base+"/confirm", base+"/cancel"
-		if !strings.Contains(base, "://") {
+		if !strings.Contains(base, "://") || strings.HasPrefix(base, "grpcs://") {
 			target.Try, target.Confirm, target.Cancel = base+"/Try", base+"/Confirm", base+"/Cancel"
 		}
 	}
+	if err := c.loadCertificates(&target, log); err != nil {
+		return errors.Join(err, exitError(2))
+	}
 	r, err := participanttest.Check(ctx, target)
 	if r != nil {
+		if c.Cert == "" {
+			log.Warn("the participant accepted the coordinator's calls without a client certificate; protect it, then check it with --cert and --key")
+		}
 		r.Write(out)
 	}
 	switch {

@@ -3,18 +3,17 @@ package main
 import (
 	"context"
 	"log/slog"
-	"os"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
 
 // cleanBarriers deletes old barrier rows once an hour until ctx ends. Without coordinators it returns at once.
-func cleanBarriers(ctx context.Context, coordinators []string, log *slog.Logger, barriers ...*barrier.Barrier) {
+func cleanBarriers(ctx context.Context, upstream *coordinatorFlags, coordinators []string, log *slog.Logger, barriers ...*barrier.Barrier) {
 	if len(coordinators) == 0 {
 		return
 	}
-	floors := barrier.FloorsFrom(coordinators, os.Getenv("LOCKSTEP_TOKEN"), nil)
+	floors := func(ctx context.Context) (map[int]int64, error) { return upstream.floors(ctx, coordinators) }
 	for {
 		pause := time.Hour
 		for _, b := range barriers {

@@ -47,7 +47,7 @@ func (c *payCmd) Run() error {
 }
 
 type serveCmd struct {
-	Listen        string        `help:"Address to serve HTTP on; loopback only, it has no authentication." default:"127.0.0.1:0"`
+	Listen        string        `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
 	DB            string        `help:"Database of all participants: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR for two files in a directory." name:"db"`
 	DBBuyer       string        `help:"Database of the buyers, if it is one of its own; a SQLite file without a scheme." name:"db-buyer"`
 	DBMerchant    string        `help:"Database of merchants, stock, points and payments, if it is one of its own." name:"db-merchant"`
@@ -60,9 +60,12 @@ type serveCmd struct {
 	Replicated    bool          `help:"Run the payment service active-active, with one database in each region. See docs/payments.md."`
 	Participant   string        `help:"With --replicated: the name under which the service is registered. It must never change." default:"payments"`
 	Schema        string        `help:"With --replicated: schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
+
+	Listener listenerFlags    `embed:""`
+	Upstream coordinatorFlags `embed:""`
 }
 
-// Validate wants databases, and refuses to be reachable from outside.
+// Validate requires databases, and authentication off loopback.
 func (c *serveCmd) Validate() error {
 	if err := c.validateReplicated(); err != nil {
 		return err
@@ -77,10 +80,16 @@ func (c *serveCmd) Validate() error {
 	if c.Coordinator != "" && c.BaseURL == "" && port == "0" && !c.Replicated {
 		return fmt.Errorf("--coordinator with --listen %s: give a port, or --base-url: the coordinator calls the address that a payment was begun with, also after this program was started again", c.Listen)
 	}
-	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return fmt.Errorf("--listen %s: only a loopback address will do: anybody who reaches it can move money", c.Listen)
+	if err := c.Listener.validate(c.Listen); err != nil {
+		return err
 	}
-	return nil
+	if c.Coordinator != "" && c.BaseURL == "" && !c.Replicated && (host == "" || net.ParseIP(host).IsUnspecified()) {
+		return fmt.Errorf("--coordinator with --listen %s requires --base-url, the address at which coordinators reach this service", c.Listen)
+	}
+	if c.Listener.Cert != "" && strings.HasPrefix(c.BaseURL, "http://") {
+		return errors.New("--base-url must use https:// with --tls-cert")
+	}
+	return c.Upstream.validate(c.Coordinator, c.Clean)
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
@@ -121,6 +130,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 // Run serves until ctx ends and returns when open calls have ended.
 func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
+	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
+		return err
+	}
 	set := settings{buyer: c.address(c.DBBuyer, "buyer"), merchant: c.address(c.DBMerchant, "merchant"), allowUnfenced: c.AllowUnfenced, log: log}
 	if dir, ok := strings.CutPrefix(c.DB, "sqlite:"); ok && dir != "" && c.Replicated {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -143,28 +155,28 @@ func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 		return err
 	}
 	if c.Coordinator != "" {
-		cl, err := dialCoordinator(c.Coordinator)
+		cl, err := c.Upstream.dial(c.Coordinator)
 		if err != nil {
 			return errors.Join(err, l.Close())
 		}
 		defer cl.Close()
 		defer runInBackground(ctx, func(ctx context.Context) { warnIfRegional(ctx, cl, log) })()
 		base := c.BaseURL
-		if base == "" {
+		if base == "" && c.Listener.Cert != "" {
+			base = "https://" + c.Listen // The certificate may have the host's name and not its address.
+		} else if base == "" {
 			base = "http://" + l.Addr().String()
 		}
 		s.pay(cl, strings.TrimSuffix(base, "/"))
 	}
-	stop := s.background(ctx, c.Clean)
+	stop := s.background(ctx, &c.Upstream, c.Clean)
 	defer stop()
 	return c.serve(ctx, l, s.handler(), log)
 }
 
 // serve answers requests until ctx ends, then drains them.
 func (c *serveCmd) serve(ctx context.Context, l net.Listener, handler http.Handler, log *slog.Logger) error {
-	srv := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
-	served := make(chan error, 1)
-	go func() { served <- srv.Serve(l) }()
+	srv, served := c.Listener.start(l, handler)
 	port := l.Addr().(*net.TCPAddr).Port
 	if c.PortFile != "" {
 		if err := writeFile(c.PortFile, strconv.Itoa(port)+"\n"); err != nil {

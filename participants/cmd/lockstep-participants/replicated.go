@@ -11,8 +11,6 @@ import (
 	"sync"
 	"time"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
@@ -73,7 +71,7 @@ func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.
 	}
 	kit := branch.New(b, branch.Options{Log: log})
 	defer func() { kit.Close(); err = errors.Join(err, b.DB().Close()) }()
-	coordinator, err := dialCoordinator(c.Coordinator)
+	coordinator, err := c.Upstream.dial(c.Coordinator)
 	if err != nil {
 		return err
 	}
@@ -87,15 +85,8 @@ func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.
 		return fmt.Errorf("--listen: %w", err)
 	}
 	defer runInBackground(ctx, func(ctx context.Context) { service.Settle(ctx, time.Second) })()
-	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, c.Clean, log, b) })()
+	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, b) })()
 	return c.serve(ctx, l, service.Handler(), log)
-}
-
-// dialCoordinator reconnects every second. With gRPC's default, a returning coordinator could go unused for two minutes.
-func dialCoordinator(address string) (*client.Client, error) {
-	retry := backoff.DefaultConfig
-	retry.BaseDelay, retry.MaxDelay = 100*time.Millisecond, time.Second
-	return client.Dial(address, client.WithDialOptions(grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 20 * time.Second})))
 }
 
 func runInBackground(ctx context.Context, f func(context.Context)) (stop func()) {

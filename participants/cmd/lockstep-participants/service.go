@@ -173,14 +173,14 @@ func (s *service) held(ctx context.Context, hold string) (string, error) {
 
 // background posts what buffered accounts have accepted, settles payments that were left open and forgets barrier rows,
 // until stop.
-func (s *service) background(ctx context.Context, coordinators []string) (stop func()) {
+func (s *service) background(ctx context.Context, upstream *coordinatorFlags, coordinators []string) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
 	if s.payments != nil {
 		wg.Go(func() { s.payments.Settle(ctx, 2*time.Second, 10*time.Second) })
 	}
 	wg.Go(func() { _ = ledger.Poster{Ledger: s.buyers.Ledger, DB: s.buyer.DB(), Log: s.log}.Run(ctx) }) // nil when ctx ends
-	wg.Go(func() { cleanBarriers(ctx, coordinators, s.log, s.buyer, s.merchant) })
+	wg.Go(func() { cleanBarriers(ctx, upstream, coordinators, s.log, s.buyer, s.merchant) })
 	return func() { cancel(); wg.Wait() }
 }
 

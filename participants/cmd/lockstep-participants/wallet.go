@@ -21,24 +21,20 @@ import (
 )
 
 type walletCmd struct {
-	Listen     string        `help:"Address to serve HTTP on; loopback only, it has no authentication." default:"127.0.0.1:0"`
+	Listen     string        `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
 	DB         string        `help:"Database of this region's wallets: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." name:"db" required:""`
 	Schema     string        `help:"Schema of the barrier's tables. Wallets of two regions on one MySQL or MariaDB server need one each: without it, all databases of the server share dtm_barrier, and one region's epochs make the other's calls stale." name:"barrier-schema" placeholder:"NAME"`
 	Clean      []string      `help:"Admin URLs of all coordinators of this region. With them, old barrier rows are deleted once an hour." placeholder:"URL"`
 	PortFile   string        `help:"File to write the port to once it is served." type:"path"`
 	DrainLimit time.Duration `help:"How long open calls may take to end after SIGTERM." default:"10s"`
+
+	Listener listenerFlags    `embed:""`
+	Upstream coordinatorFlags `embed:""`
 }
 
-// Validate refuses to be reachable from outside.
+// Validate requires authentication off loopback.
 func (c *walletCmd) Validate() error {
-	host, _, err := net.SplitHostPort(c.Listen)
-	if err != nil {
-		return fmt.Errorf("--listen: %w", err)
-	}
-	if ip := net.ParseIP(host); host != "localhost" && (ip == nil || !ip.IsLoopback()) {
-		return fmt.Errorf("--listen %s: only a loopback address will do: anybody who reaches it can move money", c.Listen)
-	}
-	return nil
+	return errors.Join(c.Listener.validate(c.Listen), c.Upstream.validate("", c.Clean))
 }
 
 // wallets is one region's wallets: branches wallet/pay and wallet/receive, which can be applied to copies and moved.
@@ -86,19 +82,20 @@ func (w *wallets) Close() error {
 
 // Run serves until ctx ends.
 func (c *walletCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
+	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
+		return err
+	}
 	w, err := openWallets(ctx, c.DB, c.Schema, log)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
-	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, c.Clean, log, w.barrier) })()
+	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, w.barrier) })()
 	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}
-	srv := &http.Server{Handler: w.handler(), ReadHeaderTimeout: 10 * time.Second}
-	done := make(chan error, 1)
-	go func() { done <- srv.Serve(l) }()
+	srv, done := c.Listener.start(l, w.handler())
 	if c.PortFile != "" {
 		if err := writeWhole(c.PortFile, strconv.Itoa(l.Addr().(*net.TCPAddr).Port)+"\n"); err != nil {
 			return errors.Join(err, srv.Close())

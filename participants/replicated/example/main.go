@@ -1,4 +1,4 @@
-// Command example is a replicated participant that keeps credits in its own table. It has no authentication.
+// Command example is a replicated participant that keeps credits in its own table.
 package main
 
 import (
@@ -65,6 +65,7 @@ func main() {
 	address := flag.String("db", "sqlite:credits.db", "database: sqlite:FILE, postgres://... or mysql://...")
 	schema := flag.String("barrier-schema", "", "schema of the barrier's tables")
 	listen := flag.String("listen", "127.0.0.1:8081", "HTTP address")
+	dir := flag.String("tls-dir", "", "directory with tls.crt, tls.key and ca.crt; without it, callers are not authenticated")
 	flag.Parse()
 	ctx := context.Background()
 	db, d, err := sqldb.Open(ctx, *address)
@@ -89,28 +90,27 @@ func main() {
 		}
 	})
 	http.HandleFunc("GET /balances", func(w http.ResponseWriter, r *http.Request) {
-		if err := writeBalances(r.Context(), db, json.NewEncoder(w)); err != nil {
+		balances, id, c := map[string]int64{}, "", credits{}
+		rows, err := db.QueryContext(r.Context(), "SELECT id, free, held, spent FROM credits")
+		for err == nil && rows.Next() { // The rows close when the request ends.
+			err = rows.Scan(&id, &c.Free, &c.Held, &c.Spent)
+			balances[id], balances[id+":held"], balances[id+":spent"] = c.Free, c.Held, c.Spent
+		}
+		if err == nil {
+			err = rows.Err()
+		}
+		if err != nil {
 			http.Error(w, err.Error(), http.StatusInternalServerError)
+		} else if err := json.NewEncoder(w).Encode(map[string]any{"balances": balances}); err != nil {
+			log.Print(err)
 		}
 	})
-	must(http.ListenAndServe(*listen, nil))
-}
-
-func writeBalances(ctx context.Context, db *sql.DB, out *json.Encoder) error {
-	rows, err := db.QueryContext(ctx, "SELECT id, free, held, spent FROM credits")
-	if err != nil {
-		return err
+	if *dir == "" {
+		log.Fatal(http.ListenAndServe(*listen, nil))
 	}
-	balances := map[string]int64{}
-	for err == nil && rows.Next() {
-		id, c := "", credits{}
-		err = rows.Scan(&id, &c.Free, &c.Held, &c.Spent)
-		balances[id], balances[id+":held"], balances[id+":spent"] = c.Free, c.Held, c.Spent
-	}
-	if err := errors.Join(err, rows.Err(), rows.Close()); err != nil {
-		return err
-	}
-	return out.Encode(map[string]any{"balances": balances})
+	guard, err := branch.NewGuard(branch.GuardOptions{Cert: *dir + "/tls.crt", Key: *dir + "/tls.key", CA: *dir + "/ca.crt", Coordinators: []string{"lockstep", "OU=admin"}, Clients: []string{"OU=application"}})
+	must(err)
+	must(guard.Server(*listen, http.DefaultServeMux, "/accounts", "/balances").ListenAndServeTLS("", ""))
 }
 
 func must(err error) {

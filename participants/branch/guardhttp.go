@@ -1,0 +1,84 @@
+package branch
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/url"
+	"path"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
+)
+
+type connectedAtKey struct{}
+
+// Server returns an HTTPS server for handler. Start it with ListenAndServeTLS("", "").
+//
+// apiPaths are the service's own routes, which Clients may call too. Each includes the paths below it.
+// Everything else requires a coordinator, except GET /healthz and tries without an epoch at paths that end in /try.
+func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *http.Server {
+	return &http.Server{
+		Addr: addr, TLSConfig: g.tlsConfig(), ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
+		ErrorLog: slog.NewLogLogger(g.options.Log.Handler(), slog.LevelWarn),
+		ConnContext: func(ctx context.Context, _ net.Conn) context.Context {
+			return context.WithValue(ctx, connectedAtKey{}, time.Now())
+		},
+		Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			err := g.authorize(g.requestAudience(r, apiPaths), r.TLS)
+			if at, ok := r.Context().Value(connectedAtKey{}).(time.Time); err != nil || ok && time.Since(at) > maxConnectionAge {
+				w.Header().Set("Connection", "close")
+			}
+			if err == nil {
+				handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), guardedKey{}, true)))
+				return
+			}
+			g.logRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
+			status := http.StatusForbidden
+			if errors.Is(err, errUnauthenticated) {
+				status = http.StatusUnauthorized
+			}
+			http.Error(w, err.Error(), status)
+		}),
+	}
+}
+
+func (g *Guard) requestAudience(r *http.Request, apiPaths []string) audience {
+	route, query := path.Clean(r.URL.Path), r.URL.Query()
+	endsIn := func(suffix string) bool { return strings.HasSuffix(route, suffix) }
+	control := slices.ContainsFunc(RegionPaths, endsIn) || endsIn(BatchPath) || endsIn("/lockstep/read")
+	api := slices.ContainsFunc(apiPaths, func(p string) bool {
+		prefix := strings.TrimSuffix(p, "/") + "/"
+		return strings.HasPrefix(route+"/", prefix) || strings.HasPrefix(r.URL.Path, prefix)
+	})
+	intended := r.Header.Get(batchpb.CallHeader)
+	switch {
+	case intended != "" && (api || control && !endsIn("/lockstep/settle") || !namesCall(query, intended)):
+		return misdirected
+	case control, route != strings.TrimSuffix(r.URL.Path, "/") && r.URL.Path != "/": // Routers disagree about dot segments.
+		return coordinatorsOnly
+	case query.Has("op") && query.Has("gid"):
+		return g.callAudience(!api && endsIn("/"+barrier.OpTry), query.Get("trans_type"), query.Get("op"), r.Header.Values)
+	case route == "/healthz" && (r.Method == http.MethodGet || r.Method == http.MethodHead):
+		return everyone
+	case api:
+		return clientsToo
+	}
+	return coordinatorsOnly
+}
+
+// namesCall reports whether query agrees with the call that the coordinator intended. JSON-RPC calls have no such parameters.
+func namesCall(query url.Values, intended string) bool {
+	want, err := url.ParseQuery(intended)
+	for name := range want {
+		if slices.ContainsFunc(query[name], func(value string) bool { return value != want.Get(name) }) {
+			return false
+		}
+	}
+	return err == nil
+}
