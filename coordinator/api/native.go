@@ -8,7 +8,6 @@ package api
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"math"
@@ -51,6 +50,8 @@ type Config struct {
 	NewGid func() string
 	// Tenant names who asks; nil where there are no tenants.
 	Tenant func(ctx context.Context) string
+	// UsedScopes returns the tenant names under which the caller's idempotency keys may exist already. It may be nil.
+	UsedScopes func(ctx context.Context) []string
 	// Global: there is an arbiter, so that a decision can be durable there. GlobalDefault: it is where the client does not
 	// say.
 	Global, GlobalDefault bool
@@ -108,16 +109,16 @@ func (s *Server) identify(ctx context.Context, in begun) (txn.Gid, string, strin
 	case len(tag) > 64 || strings.ContainsAny(tag, "{}"):
 		return "", "", "", invalid("hash_tag", "it has at most 64 bytes and no braces")
 	case key != "":
-		sum := sha256.Sum256([]byte(tenant + "\x00" + key))
-		gid = hex.EncodeToString(sum[:16])
-		if tag != "" {
-			gid = "{" + tag + "}" + gid
-		}
+		gid = keyGid(tenant, key, tag)
 	case gid == "":
 		gid = s.cfg.NewGid()
 	}
 	if err := s.cfg.CheckGid(gid); err != nil {
 		return "", "", "", status.Error(codes.InvalidArgument, err.Error())
+	}
+	gid, err := s.usedGid(ctx, key, tag, gid)
+	if err != nil {
+		return "", "", "", err
 	}
 	digest, err := digestOf(in)
 	return txn.Gid(gid), digest, tenant, err

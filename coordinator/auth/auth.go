@@ -38,6 +38,8 @@ const (
 	RoleViewer
 	RoleOperator
 	RoleAdmin
+	// RoleApplication runs its own tenant's transactions. It includes no other role, so compare roles with Need.
+	RoleApplication
 )
 
 func (r Role) String() string {
@@ -50,13 +52,15 @@ func (r Role) String() string {
 		return "operator"
 	case RoleAdmin:
 		return "admin"
+	case RoleApplication:
+		return "application"
 	}
 	return "unknown"
 }
 
 // ParseRole reads what String gives, but for none.
 func ParseRole(s string) (Role, bool) {
-	for _, r := range []Role{RoleViewer, RoleOperator, RoleAdmin} {
+	for _, r := range []Role{RoleViewer, RoleOperator, RoleAdmin, RoleApplication} {
 		if r.String() == s {
 			return r, true
 		}
@@ -124,6 +128,10 @@ type Guard struct {
 	openHow    string
 	log        *slog.Logger
 
+	strict            bool
+	own               *Certificates
+	applicationRoutes map[string]bool
+
 	refusals refusals
 
 	mu     sync.Mutex
@@ -143,11 +151,17 @@ type Config struct {
 	// Insecure lets everybody in.
 	Insecure bool
 	Log      *slog.Logger
+
+	// Strict makes a certificate without a role a viewer's, unless it is named like Own, the coordinator's certificate.
+	Strict bool
+	Own    *Certificates
+	// ApplicationRoutes are the HTTP paths and full gRPC method names that RoleApplication may call.
+	ApplicationRoutes map[string]bool
 }
 
 // New makes a Guard. A tokens file that cannot be read is an error that names every bad line.
 func New(c Config) (*Guard, error) {
-	g := &Guard{tokensFile: c.TokensFile, log: c.Log}
+	g := &Guard{tokensFile: c.TokensFile, log: c.Log, strict: c.Strict, own: c.Own, applicationRoutes: c.ApplicationRoutes}
 	if g.log == nil {
 		g.log = slog.New(slog.DiscardHandler)
 	}
@@ -211,7 +225,7 @@ func parseTokens(r io.Reader, file string) (map[[sha256.Size]byte]Identity, erro
 		role, ok := ParseRole(fields[0])
 		raw, err := hex.DecodeString(fields[2])
 		if !ok || err != nil || len(raw) != sha256.Size {
-			bad("the role is viewer, operator or admin, and the hash has 64 hex digits")
+			bad("the role is application, viewer, operator or admin, and the hash has 64 hex digits")
 			continue
 		}
 		if err := CheckName(fields[1]); err != nil {
@@ -284,12 +298,7 @@ func (g *Guard) Identify(c Caller) (Identity, error) {
 	}
 	if len(c.Certs) > 0 {
 		leaf := c.Certs[0]
-		role := RoleOperator
-		for _, ou := range leaf.Subject.OrganizationalUnit {
-			if r, ok := ParseRole(ou); ok {
-				role = r
-			}
-		}
+		role := g.certificateRole(leaf)
 		name := nameOf(leaf)
 		if name == "" {
 			name = fmt.Sprintf("serial:%x", leaf.SerialNumber)
@@ -318,7 +327,7 @@ func (g *Guard) anybody() (Identity, bool) {
 
 // Need refuses an identity whose role is too small.
 func Need(id Identity, need Role) error {
-	if id.Role < need {
+	if id.Role < need || id.Role == RoleApplication && need != RoleNone && need != RoleApplication {
 		return &ForbiddenError{Have: id, Need: need}
 	}
 	return nil

@@ -41,7 +41,7 @@ func FuzzParseTokens(f *testing.F) {
 		}
 		var b strings.Builder
 		for hash, id := range tokens {
-			if id.Role < RoleViewer || id.Role > RoleAdmin || id.Name == "" || id.How != "token" || !strings.Contains(text, id.Name) || !strings.Contains(strings.ToLower(text), hex.EncodeToString(hash[:])) {
+			if id.Role < RoleViewer || id.Role > RoleApplication || id.Name == "" || id.How != "token" || !strings.Contains(text, id.Name) || !strings.Contains(strings.ToLower(text), hex.EncodeToString(hash[:])) {
 				t.Errorf("%+v is in no line", id)
 			}
 			fmt.Fprintf(&b, "%s %s %s\n", id.Role, id.Name, hex.EncodeToString(hash[:]))

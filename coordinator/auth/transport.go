@@ -70,7 +70,7 @@ func (g *Guard) HTTP(next http.Handler, dtm bool, need func(r *http.Request) Rol
 		}
 		id, err := g.Identify(c)
 		if err == nil {
-			err = Need(id, role)
+			err = g.authorize(id, role, r.URL.Path)
 		}
 		if err != nil {
 			g.refused(r.Method+" "+r.URL.Path, id, c.Remote, err)
@@ -113,7 +113,7 @@ func (g *Guard) GRPC(need func(method string) (role Role, dtm bool)) (grpc.Unary
 		}
 		id, err := g.Identify(c)
 		if err == nil {
-			err = Need(id, role)
+			err = g.authorize(id, role, method)
 		}
 		if err != nil {
 			g.refused(method, id, c.Remote, err)

@@ -16,9 +16,11 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"gopkg.in/yaml.v3"
 )
 
@@ -69,6 +71,10 @@ type Config struct {
 	Tokens      string   `help:"File of bearer tokens: one \"ROLE NAME SHA256\" a line. Reloaded when it changes. Make one with: lockstep token new." placeholder:"FILE" group:"Security"`
 	AllowFrom   []string `help:"Networks whose DTM clients need no name (gRPC cannot send a token)." placeholder:"CIDR" group:"Security"`
 	Insecure    bool     `help:"Listen off loopback without TLS or names. For a closed network only; every start says so." group:"Security"`
+
+	StrictAccess bool     `help:"Treat a certificate without a role as a viewer, accept OU=application, and keep stored records from viewers. See docs/access.md." group:"Security"`
+	Tenants      []string `help:"Credentials that share a tenant, with its transactions and idempotency keys. Use the same list on every coordinator." placeholder:"CREDENTIAL=TENANT" group:"Security"`
+	TenantKeys   string   `help:"Stage of moving idempotency keys from credentials to their tenant: prepare, migrate or shared. See docs/access.md." default:"migrate" placeholder:"STAGE" group:"Security"`
 
 	BranchAllow []string `help:"Where branches may be called: networks, addresses, host names, *.domain. Without it all but link-local and cloud metadata addresses." placeholder:"PATTERN" group:"Branches"`
 
@@ -266,6 +272,12 @@ func (c *Config) Check() error {
 		} else if u.Scheme == "sqlite" && !c.Embedded {
 			bad("journal-url", "SQLite cannot be shared by coordinators: give postgres://… or mysql://…")
 		}
+	}
+	if _, err := access.ParseTenants(c.Tenants, c.TenantKeys); err != nil {
+		bad("tenants", "%v", err)
+	}
+	if !slices.Contains([]string{"", "prepare", "migrate", "shared"}, c.TenantKeys) {
+		bad("tenant-keys", "%q is not prepare, migrate or shared", c.TenantKeys)
 	}
 	for key, same := range map[string][2]string{"http-addr": {c.HttpAddr, c.AdminAddr}, "grpc-addr": {c.GrpcAddr, c.HttpAddr}, "admin-addr": {c.AdminAddr, c.GrpcAddr}} {
 		if same[0] == same[1] && !strings.HasSuffix(same[0], ":0") {

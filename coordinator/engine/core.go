@@ -265,6 +265,9 @@ func (c *Core) Apply(at int64, p *pending) {
 		c.out.Lookups = append(c.out.Lookups, p)
 		return
 	}
+	if e != nil && p.refusedByTenant(&e.tx.State) {
+		return
+	}
 	if p.req.Event == nil {
 		c.read(e, p)
 		return
@@ -340,6 +343,9 @@ func (c *Core) Found(at int64, p *pending, tx *record.Tx) {
 	if tx == nil || hs.txs[p.req.Gid] != nil {
 		p.looked = true
 		c.Apply(at, p)
+		return
+	}
+	if p.refusedByTenant(&tx.State) {
 		return
 	}
 	rep := replyOf(tx)

@@ -42,6 +42,8 @@ type Request struct {
 	Hops int
 	// Border: it came from another region, and does not go back over a border.
 	Border bool
+	// Tenants, if set, limits the request to transactions of these tenants, joined by TenantSeparator.
+	Tenants string
 }
 
 // Reply answers a request. State is a snapshot; its slices are read-only. Its Phase is PhaseNone where the

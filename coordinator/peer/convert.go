@@ -84,7 +84,7 @@ func checkBranches(bs []*recordpb.Branch) error {
 
 // encode gives a request's wire form.
 func encode(r engine.Request) (*peerpb.DoRequest, error) {
-	out := &peerpb.DoRequest{Gid: string(r.Gid), Want: uint32(r.Want), Resent: r.Resent, Border: r.Border && r.Hops == 0}
+	out := &peerpb.DoRequest{Gid: string(r.Gid), Want: uint32(r.Want), Resent: r.Resent, Border: r.Border && r.Hops == 0, Tenants: r.Tenants}
 	switch e := r.Event.(type) {
 	case nil:
 	case txn.Prepare:
@@ -133,7 +133,7 @@ func decode(in *peerpb.DoRequest) (r engine.Request, err error) {
 	if in.GetWant() < uint32(engine.WantAccepted) || in.GetWant() > uint32(engine.WantOption) {
 		return r, fmt.Errorf("want: unknown milestone %d: the coordinators of a region must not be more than one version apart", in.GetWant())
 	}
-	r = engine.Request{Gid: txn.Gid(in.GetGid()), Want: engine.Want(in.GetWant()), Hops: 1, Resent: in.GetResent()}
+	r = engine.Request{Gid: txn.Gid(in.GetGid()), Want: engine.Want(in.GetWant()), Hops: 1, Resent: in.GetResent(), Tenants: in.GetTenants()}
 	if in.GetBorder() {
 		r.Hops, r.Border = 0, true
 	}

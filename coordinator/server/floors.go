@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -25,7 +25,7 @@ const (
 // unapplied is the engine that participants clean their barriers by, where there are several regions: a finished transaction still counts
 // while the accounts' copies here lack its effect, which comes as a call that meets the barrier.
 type unapplied struct {
-	*engine.Runner
+	access.Engine
 	journal effects
 	remote  func(context.Context) (map[int]heldFloor, error)
 }

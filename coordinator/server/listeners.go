@@ -97,7 +97,7 @@ func (s *Server) httpServer() *http.Server {
 		}
 	})
 	guarded := s.guard.HTTP(wire, true, func(r *http.Request) auth.Role {
-		_, path := auth.PathToken(r.URL.Path)
+		path := r.URL.Path
 		if path == "/api/ping" {
 			return auth.RoleNone
 		}
@@ -106,7 +106,7 @@ func (s *Server) httpServer() *http.Server {
 		}
 		switch dtmwire.RouteOf(path) {
 		case "query", "all", "version", "scanKV", "queryKV", "newGid":
-			return auth.RoleViewer
+			return s.strictRole(r, auth.RoleViewer)
 		}
 		return auth.RoleOperator
 	}, refuseDTM)
@@ -250,6 +250,7 @@ func (s *Server) adminServer() *http.Server {
 	mux := http.NewServeMux()
 	api := s.admin.Handler()
 	mux.Handle("/v1/", api)
+	mux.HandleFunc("POST /v1/authorize", func(http.ResponseWriter, *http.Request) {}) // the guard's answer is the result
 	s.mountJournalLoss(mux)
 	if s.regions != nil {
 		mux.HandleFunc("GET "+heldFloorsPath, s.serveHeldFloors)
@@ -278,10 +279,10 @@ func (s *Server) adminServer() *http.Server {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return s.newHTTPServer(s.guard.HTTP(mux, false, func(r *http.Request) auth.Role {
+	return s.newHTTPServer(s.guard.HTTP(s.auditChanges(mux), false, func(r *http.Request) auth.Role {
 		if r.URL.Path == "/healthz" || r.URL.Path == "/readyz" || r.URL.Path == "/region/ready" {
 			return auth.RoleNone
 		}
-		return admin.Need(r)
+		return s.strictRole(r, admin.Need(r))
 	}, admin.Refuse))
 }

@@ -11,13 +11,14 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
 // limited is the Runner as clients' protocols get it: begins are limited per tenant, what was begun never is; and an
 // operator's act that comes by DTM's protocol (forceStop, resetNextCronTime) is logged with who did it.
 type limited struct {
-	*engine.Runner
+	access.Engine
 	rates *rates
 	log   *slog.Logger
 }
@@ -25,11 +26,11 @@ type limited struct {
 // Do is engine.Runner's, behind the limit.
 func (l *limited) Do(ctx context.Context, req engine.Request) (engine.Reply, error) {
 	if l.rates != nil && engine.Begins(req.Event) {
-		if wait := l.rates.take(auth.From(ctx).Name); wait > 0 {
+		if wait := l.rates.take(l.Tenants.Of(auth.From(ctx))); wait > 0 {
 			return engine.Reply{}, &engine.OverloadedError{Why: "this tenant begins more transactions than its limit", RetryAfter: wait}
 		}
 	}
-	rep, err := l.Runner.Do(ctx, req)
+	rep, err := l.Engine.Do(ctx, req)
 	switch req.Event.(type) {
 	case txn.Stop:
 		admin.Audit(ctx, l.log, "stop", string(req.Gid), err)

@@ -29,6 +29,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
@@ -130,7 +131,8 @@ func (s *Server) openSecurity(context.Context) error {
 			return err
 		}
 	}
-	s.guard, err = auth.New(auth.Config{TokensFile: c.Tokens, ClientCerts: c.TlsClientCa != "", AllowFrom: c.AllowFrom, Insecure: c.Insecure, Log: s.log})
+	s.guard, err = auth.New(auth.Config{TokensFile: c.Tokens, ClientCerts: c.TlsClientCa != "", AllowFrom: c.AllowFrom, Insecure: c.Insecure, Log: s.log,
+		Strict: c.StrictAccess, Own: s.certs, ApplicationRoutes: applicationRoutes()})
 	return err
 }
 
@@ -230,7 +232,12 @@ func (s *Server) build(context.Context) error {
 	if err := s.buildRegions(); err != nil {
 		return err
 	}
-	guarded := &limited{Runner: s.runner, rates: newRates(c.BeginsPerSecond), log: s.log}
+	tenants, err := access.ParseTenants(c.Tenants, c.TenantKeys)
+	if err != nil {
+		return fmt.Errorf("tenants: %w", err)
+	}
+	scoped := access.Engine{Runner: s.runner, Tenants: tenants}
+	guarded := &limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log}
 	s.wire = dtmwire.New(guarded, s.store.KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
 	s.wire.Registry = c.Registry != ""
@@ -240,12 +247,13 @@ func (s *Server) build(context.Context) error {
 	s.native = api.New(api.Config{
 		Engine: guarded, Rules: s.wire, CheckGid: dtmwire.CheckGid, NewGid: s.wire.NewGid, WaitMax: c.WaitMax,
 		Global: s.regions != nil, GlobalDefault: c.Durability == "global",
-		Tenant: func(ctx context.Context) string { return auth.From(ctx).Tenant() },
+		Tenant:     func(ctx context.Context) string { return tenants.KeyScope(auth.From(ctx)) },
+		UsedScopes: func(ctx context.Context) []string { return tenants.UsedScopes(auth.From(ctx)) },
 	})
-	s.admin = &admin.Server{Engine: s.runner, Log: s.log, CheckGid: dtmwire.CheckGid}
+	s.admin = &admin.Server{Engine: scoped, Log: s.log, CheckGid: dtmwire.CheckGid}
 	if s.regions != nil {
 		s.admin.Late = late{s}
-		s.admin.Engine = unapplied{s.runner, s.journal, s.remoteFloors}
+		s.admin.Engine = unapplied{scoped, s.journal, s.remoteFloors}
 	}
 	if c.DebugClock {
 		s.admin.Advance = func(ctx context.Context, by time.Duration) ([]txn.Gid, error) {
@@ -279,6 +287,9 @@ func bare(address string) string {
 
 // warn says loudly what an operator should not overlook.
 func (s *Server) warn() {
+	for _, warning := range s.cfg.AccessWarnings() {
+		s.log.Warn(warning)
+	}
 	if s.cfg.Insecure {
 		s.log.Warn("INSECURE: everybody who reaches these listeners may begin, decide and stop transactions", "next", "lockstep config check --help  # give --tls-cert, --tls-key and --tokens")
 	}

@@ -35,6 +35,9 @@ tls-peer-name: ""
 tokens: ""
 allow-from: []
 insecure: false
+strict-access: false
+tenants: []
+tenant-keys: "migrate"
 branch-allow: []
 branch-ca: ""
 branch-cert: ""

@@ -18,3 +18,4 @@ branch-ca: "/etc/lockstep/ca.crt"
 branch-cert: "/etc/lockstep/tls.crt"
 branch-key: "/etc/lockstep/tls.key"
 tokens: "/etc/lockstep/tokens"
+strict-access: true

@@ -31,6 +31,10 @@ type Member struct {
 	QuotaBytes int64
 	// Cert, Key and CA (PEM files) turn mutual TLS on, towards regions and members alike.
 	Cert, Key, CA string
+	// StrictAccess refuses client certificates without OU=viewer, operator or admin. A viewer may only read in any case.
+	StrictAccess bool
+	// MemberNames, if set, are the only CommonNames that may connect to Peer.
+	MemberNames []string
 }
 
 // Running is a member in this process.
@@ -75,6 +79,11 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 		cfg.ClientTLSInfo.CertFile, cfg.ClientTLSInfo.KeyFile = m.Cert, m.Key
 		cfg.ClientTLSInfo.TrustedCAFile, cfg.ClientTLSInfo.ClientCertAuth = m.CA, m.CA != ""
 		cfg.PeerTLSInfo = cfg.ClientTLSInfo
+		cfg.PeerTLSInfo.AllowedCNs = m.MemberNames
+		if m.CA != "" {
+			cfg.GRPCAdditionalServerOptions = m.roleChecks()
+			cfg.EnableGRPCGateway = false // it would forward any caller under the member's own certificate
+		}
 	}
 	if err := format.ArbiterDir.PrepareDir(m.Dir); err != nil {
 		return nil, err

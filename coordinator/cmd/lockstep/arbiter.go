@@ -24,6 +24,9 @@ type arbiterCmd struct {
 	TlsCert string   `help:"Certificate, towards regions and members." placeholder:"FILE"`
 	TlsKey  string   `help:"Key of --tls-cert." placeholder:"FILE"`
 	TlsCa   string   `name:"tls-ca" help:"CA of the regions' and the other members' certificates." placeholder:"FILE"`
+
+	MemberNames []string `name:"tls-member-names" help:"CommonNames of the members' certificates. No other certificate may connect to --peer." placeholder:"NAME"`
+	exposureFlags
 }
 
 // Run serves until the process is told to stop.
@@ -34,14 +37,27 @@ func (c *arbiterCmd) Run(e *env) error {
 	if (c.TlsCert == "") != (c.TlsKey == "") {
 		return usageError{errors.New("--tls-cert: --tls-cert and --tls-key belong together")}
 	}
+	log := slog.New(slog.NewTextHandler(e.err, nil))
+	switch {
+	case c.TlsCa != "" && c.TlsCert == "":
+		return usageError{errors.New("--tls-ca requires --tls-cert and --tls-key; without them the member would serve plain text")}
+	case c.TlsCa == "" && (c.TlsCert != "" && !c.Insecure || len(c.MemberNames) > 0):
+		return usageError{errors.New("--tls-ca is missing, so the member would admit every caller; add it, or add --insecure")}
+	case c.TlsCa == "":
+		if err := c.checkUnauthenticated(log, c.Client, c.Peer); err != nil {
+			return err
+		}
+	case len(c.MemberNames) == 0:
+		log.Warn("any certificate of the CA may connect to --peer; set --tls-member-names")
+	}
 	if err := os.MkdirAll(c.DataDir, 0o700); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
-	log := slog.New(slog.NewTextHandler(e.err, nil))
 	sctx, cancel := context.WithTimeoutCause(e.ctx, time.Minute, errors.New("it did not start within a minute"))
 	defer cancel()
 	m, err := arbiter.Start(sctx, arbiter.Member{
 		Name: c.Name, Dir: c.DataDir, Client: c.Client, Peer: c.Peer, Cluster: c.Cluster, Join: c.Join, TickMillis: c.Tick, QuotaBytes: int64(c.Quota) << 30, Cert: c.TlsCert, Key: c.TlsKey, CA: c.TlsCa,
+		StrictAccess: c.StrictAccess, MemberNames: c.MemberNames,
 	})
 	if err != nil {
 		return err

@@ -12,11 +12,15 @@ type brokerCmd struct {
 	Listen   string `help:"Address to listen on; a fixed port, or clients do not find it again." default:"127.0.0.1:36792" placeholder:"HOST:PORT"`
 	DataDir  string `help:"Directory of its data." required:"" placeholder:"DIR"`
 	AddrFile string `help:"Write the address that is listened on into this file, for port 0." placeholder:"FILE"`
+	exposureFlags
 }
 
 // Run serves until the process is told to stop.
 func (c *brokerCmd) Run(e *env) error {
 	log := slog.New(slog.NewTextHandler(e.err, nil))
+	if err := c.checkUnauthenticated(log, c.Listen); err != nil {
+		return err
+	}
 	return eventlog.RunBroker(e.ctx, eventlog.BrokerConfig{Addr: c.Listen, Dir: c.DataDir, Log: log, Ready: func(addr string) {
 		log.Info("broker serves", "addr", addr)
 		if c.AddrFile != "" {

@@ -115,6 +115,8 @@ type regionView struct {
 	BlockedError string                 `json:"blocked_error,omitempty"`
 	// Coordinators are those that answer.
 	Coordinators []coordinatorView `json:"coordinators,omitempty"`
+	// rejects means that a coordinator runs but refuses the caller's credentials.
+	rejects bool
 }
 
 // lost says that the region was lost whole: it owns nothing, and what was taken from it is not worked off. It is silent by right.
@@ -417,6 +419,7 @@ func (a *asker) view(ctx context.Context, region string, owners *slot.Map) regio
 		})
 	}
 	all.Wait()
+	v.rejects = slices.ContainsFunc(errs, rejected)
 	up := 0
 	for i := range bases {
 		if errs[i] == nil {

@@ -51,6 +51,9 @@ func (c *regionDrillCmd) rehearse(e *env, o *opened) error {
 		next(e.out, c.again("drill --forced", c.From, c.To))
 		return nil
 	}
+	if err := c.checkRole(e, o, c.To); err != nil {
+		return err
+	}
 	con := c.conductor(e, o)
 	if err := c.start(e.ctx, con, *p); err != nil {
 		return err

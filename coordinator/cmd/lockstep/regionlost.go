@@ -50,6 +50,9 @@ func (c *regionFailoverCmd) run(e *env, o *opened) error {
 	if err := c.mayGo(o, sc); err != nil {
 		return err
 	}
+	if err := c.checkRole(e, o, c.To); err != nil {
+		return err
+	}
 	if n := unsettledOf(sc.owners, c.From); n > 0 && !c.Unsettled {
 		return &failure{fmt.Errorf("%d slots of %s were taken by force from another region, and that loss is not worked off: a second one is told apart from the first by nobody but you", n, c.From), c.again("--although-unsettled --dry-run")}
 	}
@@ -234,6 +237,9 @@ func (c *regionFailoverCmd) mayGo(o *opened, sc *scene) error {
 	if sc.from.Status != nil && !c.Answers {
 		return &failure{fmt.Errorf("region %s answers (%s): it is not lost, and may still decide", c.From, sc.from.State), fmt.Sprintf("lockstep region handover --from %s --to %s %s", c.From, c.To, c.here())}
 	}
+	if sc.from.rejects && !c.Answers {
+		return &failure{fmt.Errorf("region %s answers but rejects your credentials: it is not lost, and may still decide", c.From), "lockstep region status " + c.here()}
+	}
 	if sc.to.Status == nil {
 		return &failure{fmt.Errorf("region %s does not answer: %s", c.To, cut(sc.to.Error, 200)), o.readyz(c.To)}
 	}
@@ -280,6 +286,10 @@ func (c *regionFailoverCmd) consent(e *env, p *failover.Plan) error {
 	hash := p.Hash()[:16]
 	consented := "--" + evidenceFlag(p.Loss.Evidence) + " --plan " + hash + " --confirm-region " + c.From
 	switch {
+	case c.DryRun && c.evidence() != "":
+		fmt.Fprintln(e.out, "nothing was written")
+		next(e.out, c.again(consented))
+		return nil
 	case c.DryRun:
 		fmt.Fprintln(e.out, "nothing was written")
 		next(e.out, c.again("--fenced-by power --plan "+hash+" --confirm-region "+c.From)+"  # or --may-spend in place of --fenced-by")

@@ -181,6 +181,9 @@ func (m *moveFlags) move(e *env, kind failover.Kind, from, to string, hold time.
 		next(e.out, m.again(command, from, to))
 		return nil
 	}
+	if err := m.checkRole(e, o, to); err != nil {
+		return err
+	}
 	c := m.conductor(e, o)
 	if err := m.start(e.ctx, c, p); err != nil {
 		return err

@@ -11,9 +11,12 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/topology"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // contextFile names the file that says where everything is: it works with a region, its coordinators and Kafka gone.
@@ -106,6 +109,9 @@ func (c *contextFile) open(e *env) (*opened, error) {
 	cctx, cancel := context.WithTimeoutCause(e.ctx, c.Timeout, errors.New("the arbiter did not answer in time"))
 	defer cancel()
 	cli, err := services.Arbiter(cctx, f)
+	if errors.Is(err, etcdstore.ErrCertificate) || status.Code(err) == codes.PermissionDenied {
+		return nil, fmt.Errorf("arbiter: %w (arbiter-ca, arbiter-cert and arbiter-key in %s)", err, c.Context)
+	}
 	if err != nil {
 		return nil, &failure{fmt.Errorf("arbiter: %w", err), "lockstep arbiter --help  # a majority of its members must run"}
 	}

@@ -135,10 +135,14 @@ func (c *regionWatchCmd) look(e *env, o *opened) sight {
 	ctx, cancel := context.WithTimeout(e.ctx, min(c.Timeout, 3*time.Second))
 	defer cancel()
 	a := c.asker(e, o)
-	s := sight{Here: a.view(ctx, c.From, &slot.Map{}).Status == nil, Unheard: map[string]time.Duration{}}
+	watched := a.view(ctx, c.From, &slot.Map{})
+	s := sight{Here: watched.Status == nil && !watched.rejects, Unheard: map[string]time.Duration{}}
 	if !s.Here {
 		return s
 	}
+	// A hung region has used up the first deadline.
+	ctx, cancel = context.WithTimeout(e.ctx, min(c.Timeout, 3*time.Second))
+	defer cancel()
 	for region, ans := range a.askAll(ctx, c.From, "/v1/region/exposure?"+url.Values{"origin": {c.From}}.Encode(), nil, nil) {
 		var v regionExposure
 		if ans.err != nil || json.Unmarshal(ans.body, &v) != nil {
@@ -172,6 +176,9 @@ func (c *regionWatchCmd) found(e *env, o *opened) error {
 	}
 	if against := g.against(c.CoolDown); len(against) > 0 {
 		return &failure{fmt.Errorf("nothing is done by itself: %s", strings.Join(against, "; ")), by}
+	}
+	if err := c.checkRole(e, o, c.To); err != nil {
+		return err
 	}
 	cmd := exec.CommandContext(e.ctx, "sh", "-c", c.FenceCmd)
 	cmd.Env = append(os.Environ(), "LOCKSTEP_REGION="+c.From)

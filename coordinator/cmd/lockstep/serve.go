@@ -76,6 +76,9 @@ func (c *configCheckCmd) Run(e *env) error {
 	if err := errors.Join(e.faults, c.Check(), c.CheckAdvertised()); err != nil {
 		return &failure{fmt.Errorf("the configuration has faults:\n%w", err), "lockstep serve --help"}
 	}
+	for _, warning := range c.AccessWarnings() {
+		fmt.Fprintln(e.err, "warning:", warning)
+	}
 	fmt.Fprintln(e.out, "the configuration is sound")
 	return nil
 }
@@ -93,7 +96,7 @@ type tokenCmd struct {
 }
 
 type tokenNewCmd struct {
-	Role string `help:"viewer, operator or admin." required:"" enum:"viewer,operator,admin"`
+	Role string `help:"viewer, operator, admin or application." required:"" enum:"viewer,operator,admin,application"`
 	Name string `help:"Who it is for; it stands in the audit log." required:""`
 }
 

@@ -135,8 +135,9 @@ type DoRequest struct {
 	//	*DoRequest_Resolve
 	//	*DoRequest_Returned
 	Event         isDoRequest_Event `protobuf_oneof:"event"`
-	Resent        bool              `protobuf:"varint,13,opt,name=resent,proto3" json:"resent,omitempty"` // the engine's own repeat
-	Border        bool              `protobuf:"varint,14,opt,name=border,proto3" json:"border,omitempty"` // it comes from another region: it may be handed on inside this one, once
+	Resent        bool              `protobuf:"varint,13,opt,name=resent,proto3" json:"resent,omitempty"`  // the engine's own repeat
+	Border        bool              `protobuf:"varint,14,opt,name=border,proto3" json:"border,omitempty"`  // it comes from another region: it may be handed on inside this one, once
+	Tenants       string            `protobuf:"bytes,17,opt,name=tenants,proto3" json:"tenants,omitempty"` // see engine.Request.Tenants
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -312,6 +313,13 @@ func (x *DoRequest) GetBorder() bool {
 		return x.Border
 	}
 	return false
+}
+
+func (x *DoRequest) GetTenants() string {
+	if x != nil {
+		return x.Tenants
+	}
+	return ""
 }
 
 type isDoRequest_Event interface {
@@ -982,7 +990,7 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\tquery_url\x18\x04 \x01(\tR\bqueryUrl\x12\x16\n" +
 	"\x06custom\x18\x05 \x01(\tR\x06custom\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12\x16\n" +
-	"\x06tenant\x18\a \x01(\tR\x06tenant\"\xc9\x05\n" +
+	"\x06tenant\x18\a \x01(\tR\x06tenant\"\xe3\x05\n" +
 	"\tDoRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04want\x18\x02 \x01(\rR\x04want\x122\n" +
@@ -1000,7 +1008,8 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\aresolve\x18\x0f \x01(\v2\x19.lockstep.peer.v1.ResolveH\x00R\aresolve\x12\x1c\n" +
 	"\breturned\x18\x10 \x01(\fH\x00R\breturned\x12\x16\n" +
 	"\x06resent\x18\r \x01(\bR\x06resent\x12\x16\n" +
-	"\x06border\x18\x0e \x01(\bR\x06borderB\a\n" +
+	"\x06border\x18\x0e \x01(\bR\x06border\x12\x18\n" +
+	"\atenants\x18\x11 \x01(\tR\atenantsB\a\n" +
 	"\x05event\"\a\n" +
 	"\x05Empty\"9\n" +
 	"\aResolve\x12\x16\n" +

@@ -12,7 +12,9 @@ import (
 	"go.etcd.io/etcd/client/v3/namespace"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/status"
 )
 
 // Cluster names an external etcd. The files turn TLS on; a certificate and a key make it mutual.
@@ -63,6 +65,12 @@ func Connect(ctx context.Context, c Cluster) (*clientv3.Client, error) {
 		cli.Close()
 		if errors.Is(err, rpctypes.ErrUserEmpty) {
 			return nil, fmt.Errorf("%v requires authentication; configure a user and a password file: %w", c.Endpoints, err)
+		}
+		if status.Code(err) == codes.PermissionDenied {
+			return nil, fmt.Errorf("%v: %w", c.Endpoints, err)
+		}
+		if cause := c.diagnoseTLS(context.WithoutCancel(ctx), cfg.TLS); cause != nil {
+			return nil, cause
 		}
 		return nil, fmt.Errorf("no answer from %v: %w", c.Endpoints, err)
 	}

@@ -1,0 +1,13 @@
+package config
+
+// AccessWarnings describes the protections that an authenticated coordinator leaves off.
+func (c *Config) AccessWarnings() []string {
+	if c.StrictAccess || c.Tokens == "" && c.TlsClientCa == "" {
+		return nil
+	}
+	warnings := []string{"strict-access is off: viewers can read stored records, including payloads and branch credentials (docs/access.md)"}
+	if c.TlsClientCa != "" {
+		warnings = append(warnings, "strict-access is off: a certificate with no role, or with OU=application, is an operator")
+	}
+	return warnings
+}

@@ -1,0 +1,63 @@
+package access
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+// Engine is the runner as the caller in the context may use it. Every API goes through it.
+type Engine struct {
+	*engine.Runner
+	Tenants *Tenants
+}
+
+// Do runs a request for the caller.
+func (e Engine) Do(ctx context.Context, req engine.Request) (engine.Reply, error) {
+	id := auth.From(ctx)
+	if id.Authenticated() {
+		req.Event = withTenant(req.Event, e.Tenants.Of(id))
+	}
+	if id.Role == auth.RoleApplication {
+		req.Tenants = strings.Join(e.Tenants.owners(id), engine.TenantSeparator)
+	}
+	reply, err := e.Runner.Do(ctx, req)
+	if id.Role == auth.RoleViewer {
+		reply = masked(reply)
+	}
+	return reply, err
+}
+
+// List returns one page. An application's page may be short or empty although more follow.
+func (e Engine) List(ctx context.Context, f engine.Filter, cursor string, limit int) ([]engine.Reply, string, error) {
+	page, next, err := e.Runner.List(ctx, f, cursor, limit)
+	switch id := auth.From(ctx); id.Role {
+	case auth.RoleApplication:
+		owners := e.Tenants.owners(id)
+		page = slices.DeleteFunc(page, func(r engine.Reply) bool { return !slices.Contains(owners, r.State.Tenant) })
+	case auth.RoleViewer:
+		for i := range page {
+			page[i] = masked(page[i])
+		}
+	}
+	return page, next, err
+}
+
+func withTenant(event txn.Event, tenant string) txn.Event {
+	switch e := event.(type) {
+	case txn.Prepare:
+		e.Spec.Tenant = tenant
+		return e
+	case txn.Submit:
+		e.Spec.Tenant = tenant
+		return e
+	case txn.Execute:
+		e.Spec.Tenant = tenant
+		return e
+	}
+	return event
+}

@@ -1,0 +1,67 @@
+package server
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
+)
+
+// applicationRoutes returns the HTTP paths and gRPC methods of the application role. All of them go through access.Engine.
+func applicationRoutes() map[string]bool {
+	routes := map[string]bool{"/api/json-rpc": true}
+	for prefix, names := range map[string]string{
+		dtmwire.Prefix + "/": "newGid version prepare submit abort registerBranch registerTccBranch registerXaBranch prepareWorkflow query all",
+		dtmService:           "NewGid Prepare Submit Abort RegisterBranch PrepareWorkflow",
+		nativeService:        "NewGid Begin Register Commit Abort Execute Get Watch List",
+	} {
+		for name := range strings.FieldsSeq(names) {
+			routes[prefix+name] = true
+		}
+	}
+	return routes
+}
+
+// unmaskedRoutes return stored records or topic URLs. They cannot be masked, because their callers verify or use the bytes.
+var unmaskedRoutes = []string{
+	"/v1/drift/row", "/v1/drift/finished", "/v1/region/events", "/v1/region/divergence", settlement.PostingsPath,
+	dtmwire.Prefix + "/scanKV", dtmwire.Prefix + "/queryKV",
+}
+
+// strictRole raises the role of the unmasked routes under --strict-access.
+func (s *Server) strictRole(r *http.Request, role auth.Role) auth.Role {
+	if s.cfg.StrictAccess && slices.Contains(unmaskedRoutes, strings.TrimRight(r.URL.Path, "/")) {
+		return max(role, auth.RoleOperator)
+	}
+	return role
+}
+
+// unauditedPosts either change nothing or write a more detailed audit line themselves.
+var unauditedPosts = []string{
+	"/v1/authorize", "/v1/region/reached", "/v1/drift/known", "/v1/drift/branches", "/v1/drift/forgotten", "/v1/drift/lost", "/v1/drift/since",
+	"/v1/transaction/retry", "/v1/transaction/stop", "/v1/transaction/resolve", "/v1/adopt",
+	journalguard.Path, settlement.PostingsPath, settlement.OverrulePath, settlement.WaivePath,
+}
+
+// auditChanges logs every other POST with its caller, so that a new route is audited by default.
+func (s *Server) auditChanges(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodPost || !strings.HasPrefix(r.URL.Path, "/v1/") || slices.Contains(unauditedPosts, r.URL.Path) {
+			next.ServeHTTP(w, r)
+			return
+		}
+		response := &statusWriter{ResponseWriter: w, status: http.StatusOK}
+		next.ServeHTTP(response, r)
+		var err error
+		if response.status >= http.StatusBadRequest {
+			err = errors.New(http.StatusText(response.status))
+		}
+		admin.AuditOf(r.Context(), s.log, "POST "+r.URL.Path, err)
+	})
+}
