@@ -201,7 +201,7 @@ func (r *Runner) arrive(ctx context.Context, moves []Move) {
 		records, moves, came = records+k, moves[n:], came[n:]
 	}
 	if len(held) > 0 {
-		r.buildKnown(ctx)
+		r.known.requestRebuild()
 		r.cfg.Log.Info("slots arrived", "slots", len(held), "transactions", records, "read", read, "took", time.Since(start))
 	}
 	_ = r.Ask(ctx, func(c *Core, _ int64) {
@@ -332,6 +332,9 @@ func (r *Runner) adoptions(ctx context.Context) {
 		for n := range done {
 			if done[n].epoch != 0 && r.holds(n) {
 				status.Adopted[n] = done[n].epoch
+				if done[n].lost {
+					status.AtRisk = append(status.AtRisk, n)
+				}
 			}
 		}
 		r.adoption.Store(&status)

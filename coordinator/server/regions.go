@@ -79,7 +79,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	s.regions.place, err = place.New(ctx, place.Config{
 		Unapplied: s.unappliedIn,
 
-		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, Arrivals: s.arrivals, Reached: s.reached, Cut: s.cut, CaughtUp: s.caughtUp, Post: late{s}.Post, Cancel: s.cancelFrom, End: s.endTry, Close: s.closeDivergences, Noted: s.noted, Decided: s.decidedPast, Ended: s.endedAbroad, HTTP: s.regions.http, Log: s.log,
+		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, Arrivals: s.arrivals, Reached: s.reached, Cut: s.cut, CaughtUp: s.caughtUp, Post: s.completeCommit, Cancel: s.cancelFrom, End: s.endTry, Close: s.closeDivergences, Noted: s.noted, Decided: s.decidedPast, Ended: s.endedAbroad, HTTP: s.regions.http, Log: s.log,
 	})
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
@@ -260,6 +260,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	r := s.regions
 	r.replica.Mount(mux)
 	s.mountMoves(mux)
+	s.mountSettlement(mux)
 	held := records{s.store, s.journal}
 	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, Topic: r.replica, Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
 		admin.AuditOf(ctx, s.log, act, err, args...)

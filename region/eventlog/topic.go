@@ -69,6 +69,9 @@ func (l *link) replicas(ctx context.Context, k Kafka, brokers []kafka.Broker) in
 	if (err != nil || parseErr != nil) && len(brokers) < 3 { // The user may lack the right to read it.
 		return brokerDefault
 	}
+	if configured > len(brokers) {
+		return brokerDefault
+	}
 	return max(configured, min(3, len(brokers)))
 }
 
