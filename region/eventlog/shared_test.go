@@ -22,7 +22,11 @@ func TestReadersSkipOtherDeployments(t *testing.T) {
 		sent := make(chan struct{}, 1)
 		cfg.Partitions, cfg.Sent = 1, func(int, time.Duration) { sent <- struct{}{} }
 		stop := run(t, NewPublisher(cfg))
-		<-sent
+		select {
+		case <-sent:
+		case <-time.After(time.Minute):
+			t.Fatal("nothing was published")
+		}
 		stop()
 	}
 	for want, options := range map[string]Options{
