@@ -237,7 +237,7 @@ bench-recovery: devctl build ## 100,000 open transactions, SIGKILL, restart
 
 .PHONY: bench-growth
 bench-growth: build devctl ## speed with large stores against speed with small ones
-	bin/devctl run --only postgres -- $(GO) run ./coordinator/bench/cmd/bench-journal
+	bin/devctl run --only postgres -- $(GO) run ./coordinator/bench/cmd/bench-journal --check
 	CGO_ENABLED=0 $(GO) build -o bin/journal-fill ./region/journal/cmd/journal-fill
 	$(GO) run ./coordinator/bench/cmd/bench-growth --check --fill-journal 'bin/journal-fill --url sqlite:{data}/journal.db --rows {n}'
 

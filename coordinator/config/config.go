@@ -279,11 +279,6 @@ func (c *Config) Check() error {
 	if !slices.Contains([]string{"", "prepare", "migrate", "shared"}, c.TenantKeys) {
 		bad("tenant-keys", "%q is not prepare, migrate or shared", c.TenantKeys)
 	}
-	for key, same := range map[string][2]string{"http-addr": {c.HttpAddr, c.AdminAddr}, "grpc-addr": {c.GrpcAddr, c.HttpAddr}, "admin-addr": {c.AdminAddr, c.GrpcAddr}} {
-		if same[0] == same[1] && !strings.HasSuffix(same[0], ":0") {
-			bad(key, "%s is also the address of another listener; http-addr, grpc-addr and admin-addr must differ", same[0])
-		}
-	}
 	for key, addr := range map[string]string{"http-addr": c.HttpAddr, "grpc-addr": c.GrpcAddr, "admin-addr": c.AdminAddr} {
 		host, _, err := net.SplitHostPort(addr)
 		if err != nil {

@@ -39,7 +39,11 @@ func rejected(err error) bool {
 func (c *contextFile) checkRole(e *env, o *opened, region string) error {
 	ctx, cancel := c.within(e.ctx)
 	defer cancel()
-	_, err := c.asker(e, o).askAny(ctx, region, "/v1/authorize", []byte{})
+	a := c.asker(e, o)
+	_, err := a.askAny(ctx, region, "/v1/region/status", nil) // finds a coordinator that answers
+	if err == nil {
+		_, err = a.send(ctx, http.MethodPost, o.heard.of(region)+"/v1/authorize", nil)
+	}
 	// Older coordinators check the role and then answer 404.
 	if status, ok := errors.AsType[*statusError](err); err == nil || ok && status.status == http.StatusNotFound {
 		return nil

@@ -65,7 +65,7 @@ func TestUnsafeSettingsAreNamed(t *testing.T) {
 		arbiter + "--peer 0.0.0.0:1":                                       "INSECURE",
 		arbiter + "--client 0.0.0.0:1 --strict-access":                     "is not loopback",
 		"broker --data-dir /dev/null/x --listen 0.0.0.0:1 --strict-access": "is not loopback",
-		"config check --embedded --tokens /dev/null":                       "strict-access is off",
+		"config check --embedded --data-dir d --tokens /dev/null":          "strict-access is off",
 		"config check --embedded --tenants a=b,b=c":                        "both a tenant and a credential",
 		"config check --embedded --tenants a":                              "CREDENTIAL=TENANT",
 		"config check --embedded --http-addr 127.0.0.1:36788":              "another listener",

@@ -7,6 +7,8 @@ import (
 	"io"
 	"log/slog"
 	"runtime/debug"
+	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
@@ -73,13 +75,24 @@ type configCheckCmd struct{ config.Config }
 
 // Run reports faults.
 func (c *configCheckCmd) Run(e *env) error {
-	if err := errors.Join(e.faults, c.Check(), c.CheckAdvertised()); err != nil {
+	if err := errors.Join(e.faults, c.Check(), c.CheckAdvertised(), c.checkListeners()); err != nil {
 		return &failure{fmt.Errorf("the configuration has faults:\n%w", err), "lockstep serve --help"}
 	}
 	for _, warning := range c.AccessWarnings() {
 		fmt.Fprintln(e.err, "warning:", warning)
 	}
 	fmt.Fprintln(e.out, "the configuration is sound")
+	return nil
+}
+
+// checkListeners finds what serve would report only when it binds.
+func (c *configCheckCmd) checkListeners() error {
+	addresses := []string{c.HttpAddr, c.GrpcAddr, c.AdminAddr}
+	for i, address := range addresses {
+		if slices.Contains(addresses[:i], address) && !strings.HasSuffix(address, ":0") {
+			return fmt.Errorf("%s is also the address of another listener; http-addr, grpc-addr and admin-addr must differ", address)
+		}
+	}
 	return nil
 }
 

@@ -29,16 +29,17 @@ func main() {
 	large := flag.Int("large", 10_000_000, "rows in the large journal")
 	rounds := flag.Int("rounds", 9, "turns for each journal")
 	program := flag.String("lockstep", "bin/lockstep", "the coordinator to measure")
+	check := flag.Bool("check", false, "exit with 1 if a ratio is above the target")
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := run(ctx, *program, [2]int{*small, *large}, max(*rounds, 1)); err != nil {
+	if err := run(ctx, *program, [2]int{*small, *large}, max(*rounds, 1), *check); err != nil {
 		fmt.Fprintln(os.Stderr, "bench-journal:", err)
 		os.Exit(1)
 	}
 }
 
-func run(ctx context.Context, program string, sizes [2]int, rounds int) (err error) {
+func run(ctx context.Context, program string, sizes [2]int, rounds int, check bool) (err error) {
 	var regions [2]*region
 	for i, rows := range sizes {
 		fmt.Printf("filling a journal with %d rows\n", rows)
@@ -71,7 +72,7 @@ func run(ctx context.Context, program string, sizes [2]int, rounds int) (err err
 		small, large := median(regions[0].samples[name]), median(regions[1].samples[name])
 		ratio := float64(large) / float64(small)
 		fmt.Printf("%-30s %12s %12s  %.2f\n", name, small, large, ratio)
-		if ratio > maxRatio {
+		if check && ratio > maxRatio {
 			err = errors.Join(err, fmt.Errorf("%s: the ratio %.2f is above %.1f", name, ratio, maxRatio))
 		}
 	}
