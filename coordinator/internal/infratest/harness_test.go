@@ -27,7 +27,7 @@ import (
 )
 
 const (
-	patience = 2 * time.Minute
+	patience = time.Minute
 	password = "s3cret-word"
 )
 
