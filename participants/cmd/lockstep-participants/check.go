@@ -91,7 +91,7 @@ func (c *checkCmd) Run(ctx context.Context, out io.Writer, log *slog.Logger) err
 	r, err := participanttest.Check(ctx, target)
 	if r != nil {
 		if c.Cert == "" {
-			log.Warn("the participant accepted the coordinator's calls without a client certificate; protect it, then check it with --cert and --key")
+			fmt.Fprint(out, "Note: authentication is checked only with --cert and --key. This participant accepted calls without a certificate.\n\n")
 		}
 		r.Write(out)
 	}
