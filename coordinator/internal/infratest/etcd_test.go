@@ -92,7 +92,9 @@ func TestQuotaGuardAndFullEtcd(t *testing.T) {
 		ok(e.cli.Compact(t.Context(), deleted.Header.Revision, clientv3.WithCompactPhysical()))
 		ok(e.cli.Defragment(t.Context(), e.address))
 		ok(e.cli.AlarmDisarm(t.Context(), &clientv3.AlarmMember{}))
-		await(t, "^200", func() string { return c.commit("second") })
+		// The commit that got 503 may still take effect. Like DTM, Lockstep then answers the retry with the status.
+		await(t, "^200|current status 'succeed'", func() string { return c.commit("second") })
+		await(t, `"transaction":.*"status":"succeed"`, func() string { return request(c.api+"/api/dtmsvr/query?gid=second", "") })
 		await(t, "^200", func() string { return c.open("third", 1) })
 	})
 }
