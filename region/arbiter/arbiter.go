@@ -85,6 +85,9 @@ func (d *Deployment) Grows(regions []string) error {
 
 // Arbiter is a client of the arbiter's cluster. It does not own the etcd client. Safe for concurrent use.
 type Arbiter struct {
+	// Caller is the name in the client's credentials, for the audit. Set it before the first use.
+	Caller string
+
 	cli *clientv3.Client
 	log *slog.Logger
 	dec batcher

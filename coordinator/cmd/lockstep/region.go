@@ -471,6 +471,7 @@ func (v *regionView) add(st *server.RegionStatus) {
 }
 
 type regionHistoryCmd struct {
+	ExpectHead string `help:"Head hash that an earlier run printed. Fails if that line is gone." placeholder:"HASH"`
 	contextFile
 	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
 }
@@ -487,6 +488,9 @@ func (c *regionHistoryCmd) run(e *env, o *opened) error {
 		return err
 	}
 	entries, chain := con.History(ctx)
+	if chain == nil {
+		chain = checkNotTruncated(entries, runs, c.ExpectHead)
+	}
 	if c.Output == "json" {
 		if err := json.NewEncoder(e.out).Encode(map[string]any{"runs": runs, "audit": entries}); err != nil {
 			return err
@@ -505,5 +509,8 @@ func (c *regionHistoryCmd) run(e *env, o *opened) error {
 		return &failure{chain, "compare with the operators' own records: the audit was changed"}
 	}
 	fmt.Fprintf(e.out, "%d lines, the chain is whole\n", len(entries))
+	if len(entries) > 0 {
+		fmt.Fprintln(e.out, "head hash:", entries[len(entries)-1].Hash)
+	}
 	return nil
 }

@@ -116,7 +116,8 @@ func (c *contextFile) open(e *env) (*opened, error) {
 		return nil, &failure{fmt.Errorf("arbiter: %w", err), "lockstep arbiter --help  # a majority of its members must run"}
 	}
 	o := &opened{file: f, arbiter: arbiter.New(cli, slog.New(slog.NewTextHandler(e.err, nil))), close: func() { cli.Close() }, callers: by}
-	if err := o.arbiter.CheckFormat(cctx); err != nil {
+	o.arbiter.Caller, err = arbiterCaller(f, cli.Username)
+	if err := errors.Join(err, o.arbiter.CheckFormat(cctx)); err != nil {
 		o.close()
 		return nil, err
 	}

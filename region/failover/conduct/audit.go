@@ -36,7 +36,11 @@ func (e Entry) sum() string {
 
 // line is a line of the audit that is not chained yet.
 func (c *Conductor) line(act, text, op string, at time.Time) *Entry {
-	return &Entry{At: at.UTC().Format(time.RFC3339Nano), Who: c.Who, Act: act, Text: text, Op: op}
+	who := c.Who
+	if caller := c.Arbiter.Caller; caller != "" && caller != who {
+		who = fmt.Sprintf("%s (note: %s)", caller, who)
+	}
+	return &Entry{At: at.UTC().Format(time.RFC3339Nano), Who: who, Act: act, Text: text, Op: op}
 }
 
 // Audit appends a line to the chain; durable on nil.
