@@ -11,7 +11,7 @@ import (
 func TestSecretsComeFromFilesAndAreNotShown(t *testing.T) {
 	const address = "postgres://u:hunter2@db/j"
 	file := filepath.Join(t.TempDir(), "secret")
-	for content, valid := range map[string]bool{address: true, "\ufeff" + address + "\r\n": true, "\n": false, address + "\nmore": false, "\xff\xfep\x00": false} {
+	for content, valid := range map[string]bool{address: true, "\ufeff" + address + "\r\n  \r\n": true, "\n": false, address + "\nmore": false, "\xff\xfep\x00": false} {
 		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}

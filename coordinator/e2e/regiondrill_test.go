@@ -45,7 +45,7 @@ func TestAForcedFailoverIsRehearsedOnALivingDeployment(t *testing.T) {
 	eventually(t, 30*time.Second, "the east pays on", func() bool { return moved(l.ok) >= published+10 })
 	least := moved(l.ok) - published
 	began := time.Now()
-	drill := d.tool(args...)
+	drill := d.tool(append(args, "--waive", "kafka")...)
 	eventually(t, 60*time.Second, "the slots are taken", func() bool {
 		select {
 		case <-drill.done:

@@ -26,11 +26,12 @@ func Read(path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	line := strings.TrimRight(strings.TrimPrefix(string(raw), "\ufeff"), "\r\n")
+	line, rest, _ := strings.Cut(strings.TrimPrefix(string(raw), "\ufeff"), "\n")
+	line = strings.TrimRight(line, "\r")
 	switch {
-	case strings.TrimSpace(line) == "":
+	case strings.TrimSpace(line+rest) == "":
 		return "", fmt.Errorf("%s is empty", path)
-	case !utf8.ValidString(line) || strings.ContainsAny(line, "\x00\r\n"):
+	case !utf8.ValidString(line) || strings.ContainsAny(line, "\x00\r") || strings.TrimSpace(rest) != "":
 		return "", fmt.Errorf("%s must contain one line of UTF-8 text", path)
 	}
 	return line, nil

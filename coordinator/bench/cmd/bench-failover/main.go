@@ -89,7 +89,7 @@ func measure(ctx context.Context, o options) (short int, err error) {
 		fmt.Printf("run %2d: %s\n", i+1, out)
 	}
 	fmt.Println()
-	return report(all, o.decisions > 0), nil
+	return report(all), nil
 }
 
 // row prints one figure with its target.
@@ -103,7 +103,7 @@ func row(what, got, target string, ok bool) int {
 }
 
 // report prints p50 and worst over the runs, and gives how many targets are missed.
-func report(all []*outcome, backlog bool) (short int) {
+func report(all []*outcome) (short int) {
 	times := func(of func(*outcome) time.Duration) (string, time.Duration) {
 		var list []time.Duration
 		for _, o := range all {
@@ -123,6 +123,7 @@ func report(all []*outcome, backlog bool) (short int) {
 	got, _ = times(func(o *outcome) time.Duration { return o.served })
 	row("  until canaries in 64 slots, evenly spread, were served", got, "", true)
 	got, worst := times(func(o *outcome) time.Duration { return o.first })
+	backlog := all[0].backlog
 	target := fmt.Sprintf("worst at most %v", firstSuccess)
 	if backlog {
 		target = "no target with --decisions"

@@ -14,6 +14,8 @@ import (
 
 // outcome is what one run measured.
 type outcome struct {
+	backlog bool // the run had --decisions
+
 	detect time.Duration // from the kill until the heir's status says so
 	decide time.Duration // from the tool's start to the consent
 	// From the consent: until the target may serve, canaries in 64 of its new slots (evenly spread) were served, a payment on
@@ -59,7 +61,7 @@ func run(ctx context.Context, o options) (*outcome, error) {
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	out := &outcome{}
+	out := &outcome{backlog: o.decisions > 0}
 	killed := time.Now()
 	b.Regions[0].Kill()
 	l.leave(0)
