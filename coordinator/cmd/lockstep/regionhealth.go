@@ -8,10 +8,12 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/server"
 	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // addFailures merges the failures that another coordinator of the region reports.
@@ -49,6 +51,22 @@ func (v *regionView) failures(needed func(origin string) bool) []check {
 		}
 	}
 	return out
+}
+
+// lookPatiently repeats look for up to --timeout while a dependency fails whose check is not waived.
+// A probe's result can be some seconds old, so a service that has just recovered may still be reported.
+func (c *contextFile) lookPatiently(e *env, o *opened, waived []string) ([]regionView, *slot.Map, error) {
+	counts := func(failed check) bool { return !slices.Contains(waived, strings.Fields(failed.Name)[0]) }
+	for deadline := time.Now().Add(c.Timeout); ; time.Sleep(500 * time.Millisecond) {
+		views, owners, err := c.look(e, o)
+		up := func(region string) bool {
+			return slices.ContainsFunc(views, func(v regionView) bool { return v.Region == region && v.Status != nil })
+		}
+		failing := func(v regionView) bool { return v.Status != nil && slices.ContainsFunc(v.failures(up), counts) }
+		if err != nil || !slices.ContainsFunc(views, failing) || time.Now().After(deadline) {
+			return views, owners, err
+		}
+	}
 }
 
 // testWrites maps slots to the event numbers of verify's test transactions. Older coordinators report 0.

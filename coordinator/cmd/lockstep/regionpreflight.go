@@ -70,7 +70,7 @@ func (m *moveFlags) preflight(e *env, o *opened, from, to string, slots []int) (
 			return nil, usageError{fmt.Errorf("--waive: %q; %s can be waived", name, strings.Join(waivable, ", "))}
 		}
 	}
-	views, owners, err := m.look(e, o)
+	views, owners, err := m.lookPatiently(e, o, m.Waive)
 	if err != nil {
 		return nil, err
 	}

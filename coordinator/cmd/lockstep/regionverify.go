@@ -18,7 +18,7 @@ type regionVerifyCmd struct {
 func (c *regionVerifyCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionVerifyCmd) run(e *env, o *opened) error {
-	views, owners, err := c.look(e, o)
+	views, owners, err := c.lookPatiently(e, o, nil)
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ func TestMissedTargetsAreCounted(t *testing.T) {
 		"all is well": {[]*outcome{good(), good()}, 0}, "one run is late": {[]*outcome{good(), late, good()}, 1},
 		"one global payment is lost": {[]*outcome{lost, good()}, 1}, "nothing was asked": {[]*outcome{none}, 1},
 	} {
-		if got := report(c.runs, false); got != c.want {
+		if got := report(c.runs); got != c.want {
 			t.Errorf("%s: %d targets are missed, not %d", what, got, c.want)
 		}
 	}
