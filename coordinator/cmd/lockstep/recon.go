@@ -6,12 +6,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"path/filepath"
 	"strings"
 	"text/tabwriter"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -87,6 +89,10 @@ type booksFlags struct {
 	Books       string `help:"Database of the participants: postgres://…, mysql://…, or sqlite:DIR for the two files in a directory." required:"" placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS"`
 	BooksLedger string `help:"Database of the buyers' ledger, if it is one of its own." placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS_LEDGER"`
 	Payments    string `help:"Base URL of the payments' API, through which is asked, reversed and booked." placeholder:"URL" env:"LOCKSTEP_RECON_PAYMENTS"`
+
+	PaymentsCa   string `help:"CA of the payment service's certificate." placeholder:"FILE" env:"LOCKSTEP_RECON_PAYMENTS_CA"`
+	PaymentsCert string `help:"Client certificate for the payment service." placeholder:"FILE" env:"LOCKSTEP_RECON_PAYMENTS_CERT"`
+	PaymentsKey  string `help:"Key of --payments-cert." placeholder:"FILE" env:"LOCKSTEP_RECON_PAYMENTS_KEY"`
 }
 
 // merchantSide is the database that has the payments: with SQLite, one of the two in a directory.
@@ -106,6 +112,12 @@ func (c *booksFlags) ours(e *env, m *channelfile.Mapping) (dayend.Ours, func(), 
 	if buyers == "" {
 		buyers = at
 	}
+	secure, err := auth.Client("--payments-", c.PaymentsCa, c.PaymentsCert, c.PaymentsKey, slog.New(slog.NewTextHandler(e.err, nil)))
+	if err != nil {
+		return nil, nil, usageError{err}
+	}
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.TLSClientConfig = secure
 	var opened []*sql.DB
 	closeAll := func() {
 		for _, db := range opened {
@@ -133,7 +145,7 @@ func (c *booksFlags) ours(e *env, m *channelfile.Mapping) (dayend.Ours, func(), 
 		closeAll()
 		return nil, nil, err
 	}
-	api := &books.Payments{DB: db, Dialect: d, API: c.Payments, Client: &http.Client{Timeout: 40 * time.Second}}
+	api := &books.Payments{DB: db, Dialect: d, API: c.Payments, Client: &http.Client{Timeout: 40 * time.Second, Transport: transport}}
 	o, err := books.Of(m, db, d, ldb, ld, api)
 	if err != nil {
 		closeAll()
