@@ -119,7 +119,7 @@ with-servers-full: test-programs
 
 .PHONY: test-infra
 test-infra: devctl test-programs ## failover, authentication and least privilege on production-like servers; needs micromamba (docs/testing.md)
-	@bin/devctl run -- env $(GOTEST) -p 1 -tags servers,infra ./coordinator/internal/dbtest $(wildcard ./coordinator/internal/infratest)
+	@bin/devctl run -- env $(GOTEST) -p 1 -tags servers,infra ./coordinator/internal/dbtest ./coordinator/internal/infratest
 	@$(GOTEST) -tags servers,infra -run Consul ./coordinator/internal/dtmcompat
 
 .PHONY: race
@@ -236,8 +236,9 @@ bench-recovery: devctl build ## 100,000 open transactions, SIGKILL, restart
 	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-recovery --check
 
 .PHONY: bench-growth
-bench-growth: build devctl ## speed with large stores against speed with small ones
+bench-growth: build devctl lockstep-chaos ## speed with large stores against speed with small ones
 	bin/devctl run --only postgres -- $(GO) run ./coordinator/bench/cmd/bench-journal --check
+	$(GO) run ./coordinator/bench/cmd/bench-failover --runs 1 --decisions 2000000 --limit 12m --check
 	CGO_ENABLED=0 $(GO) build -o bin/journal-fill ./region/journal/cmd/journal-fill
 	$(GO) run ./coordinator/bench/cmd/bench-growth --check --fill-journal 'bin/journal-fill --url sqlite:{data}/journal.db --rows {n}'
 

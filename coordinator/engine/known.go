@@ -17,7 +17,7 @@ import (
 type Known struct {
 	mu          sync.RWMutex
 	minCapacity int
-	slots       [slot.Count]slotFilter
+	slots       *[slot.Count]slotFilter
 	// wake tells the runner that a filter needs rebuilding.
 	wake chan struct{}
 }
@@ -42,7 +42,7 @@ const (
 func NewKnown() *Known { return newKnown(initialGids) }
 
 func newKnown(gids uint) *Known {
-	return &Known{minCapacity: max(int(gids)/slot.Count, 64), wake: make(chan struct{}, 1)}
+	return &Known{minCapacity: max(int(gids)/slot.Count, 64), slots: new([slot.Count]slotFilter), wake: make(chan struct{}, 1)}
 }
 
 // Add records that the journal has a gid.
