@@ -131,9 +131,7 @@ func (c *coordinator) kill() {
 
 func (c *coordinator) signal(s syscall.Signal) {
 	c.t.Helper()
-	if err := c.cmd.Process.Signal(s); err != nil {
-		c.t.Fatal(err)
-	}
+	sendSignal(c.t, c.cmd.Process, s)
 }
 
 func (c *coordinator) log() string {

@@ -62,9 +62,7 @@ func (c *child) kill() {
 
 func (c *child) signal(s syscall.Signal) {
 	c.t.Helper()
-	if err := c.cmd.Process.Signal(s); err != nil {
-		c.t.Fatal(err)
-	}
+	sendSignal(c.t, c.cmd.Process, s)
 }
 
 // ended waits for the end and gives the exit code.
