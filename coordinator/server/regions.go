@@ -292,6 +292,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		}
 		st.Diverged = r.place.Diverged()
 		st.Deployment, st.Failing = r.identity.ID, s.failing()
+		s.addJournalDamage(&st)
 		st.Incomplete = s.incompleteAccounts()
 		st.Unadopted = s.runner.Unadopted()
 		st.ArbiterPercent, st.ArbiterFull = r.place.Usage().Percent(), r.place.Usage().Full()

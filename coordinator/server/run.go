@@ -51,6 +51,7 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	if s.regions != nil {
 		s.runRegions(gctx, g)
+		g.Go(func() error { s.watchJournal(gctx); return nil })
 	}
 	s.maintainClusters(gctx, g)
 	for _, m := range s.monitors {

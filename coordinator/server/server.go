@@ -56,6 +56,7 @@ type Server struct {
 	store    *etcdstore.Store
 	journal  *journal.Journal
 	receipts *journalguard.Guard
+	damage   atomic.Pointer[journalDamage]
 	invoker  *invoke.Invoker
 	peers    *peer.Client
 	runner   *engine.Runner

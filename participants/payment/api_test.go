@@ -1,6 +1,7 @@
 package payment
 
 import (
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -53,6 +54,8 @@ func TestWhatIsSpokenIsWhatTheDocumentSays(t *testing.T) {
 	walkRefunds(b, call, commit, abort)
 	walkReversals(b, call, commit, abort)
 	walkOrders(b, call)
+	h = NewHandler(unavailable{}, slog.Default())
+	walkUnavailable(call)
 	for path, ops := range doc.Paths {
 		for method, op := range ops {
 			for _, status := range slices.Sorted(maps.Keys(op.Responses)) {

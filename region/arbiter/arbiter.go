@@ -25,6 +25,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 // Prefix of every key of version 1 of the layout.
@@ -126,7 +128,8 @@ const attemptTimeout = 2 * time.Second
 // settle sends one transaction until its outcome is certain or ctx ends. Whoever calls it has written the transaction so
 // that sending it again is harmless: it compares what it changes. An error means that the outcome is unknown.
 func (a *Arbiter) settle(ctx context.Context, txn func(clientv3.Txn) clientv3.Txn) (*clientv3.TxnResponse, error) {
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 500*time.Millisecond) {
+	const firstPause = 20 * time.Millisecond
+	for pause := firstPause; ; pause = min(2*pause, 500*time.Millisecond) {
 		actx, cancel := context.WithTimeout(ctx, attemptTimeout)
 		resp, err := txn(a.cli.Txn(actx)).Commit()
 		cancel()
@@ -134,6 +137,10 @@ func (a *Arbiter) settle(ctx context.Context, txn func(clientv3.Txn) clientv3.Tx
 			return resp, nil
 		}
 		if errors.Is(err, rpctypes.ErrRequestTooLarge) || errors.Is(err, rpctypes.ErrTooManyOps) || errors.Is(err, rpctypes.ErrDuplicateKey) {
+			return nil, err
+		}
+		// After an earlier attempt whose outcome is unknown, a refusal would not prove that nothing was written.
+		if pause == firstPause && (status.Code(err) == codes.PermissionDenied || errors.Is(err, rpctypes.ErrPermissionDenied)) {
 			return nil, err
 		}
 		if ctx.Err() != nil {

@@ -58,6 +58,19 @@ func (j *Journal) Batches(ctx context.Context) (map[int64]int64, error) {
 	return counters, errors.Join(rows.Err(), rows.Close())
 }
 
+// ReadBatches is Batches without Open's migrations.
+func ReadBatches(ctx context.Context, url string) (counters map[int64]int64, err error) {
+	a, err := parseAddress(url)
+	if err != nil {
+		return nil, err
+	}
+	j := &Journal{where: a.where}
+	if err = j.connect(ctx, a); err == nil {
+		counters, err = j.Batches(ctx)
+	}
+	return counters, errors.Join(err, j.Close())
+}
+
 // DeleteBatches deletes the counters of the writers whose ids are below the given one.
 func (j *Journal) DeleteBatches(ctx context.Context, below int64) error {
 	_, err := j.write.ExecContext(ctx, j.d.bind("DELETE FROM lockstep_offset WHERE origin = -10 AND part < ?"), below)

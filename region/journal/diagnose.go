@@ -127,7 +127,13 @@ func (j *Journal) diagnoseTables(ctx context.Context) Diagnosis {
 	case version > len(known):
 		return failure("tables", j.tooNew(version, len(known)), "Upgrade Lockstep.")
 	case version < len(known):
-		return Diagnosis{Check: "tables", Detail: fmt.Sprintf("%d of %d migrations are applied; the coordinator starts only if its user may apply the rest", version, len(known)),
+		mayCreate := true // MySQL has no simple way to ask
+		if j.d == postgresDialect {
+			if err := j.read.QueryRowContext(ctx, "SELECT coalesce(has_schema_privilege(current_schema(), 'CREATE'), false)").Scan(&mayCreate); err != nil {
+				return failure("tables", err, grantFix)
+			}
+		}
+		return Diagnosis{Failed: !mayCreate, Check: "tables", Detail: fmt.Sprintf("%d of %d migrations are applied; the coordinator starts only if its user may apply the rest", version, len(known)),
 			Fix: "Run `lockstep migrate --journal-url URL` as a user who may create tables."}
 	}
 	return Diagnosis{Check: "tables", Detail: "up to date"}

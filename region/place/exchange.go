@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"net/http"
 	"net/http/httptrace"
 	"strings"
@@ -87,6 +88,11 @@ type answerError struct {
 }
 
 func (e *answerError) Error() string { return fmt.Sprintf("HTTP status %d: %s", e.status, e.text) }
+
+// Is matches fs.ErrPermission if the participant refused the caller's credentials.
+func (e *answerError) Is(target error) bool {
+	return target == fs.ErrPermission && (e.status == http.StatusUnauthorized || e.status == http.StatusForbidden)
+}
 
 func (p *Place) get(ctx context.Context, endpoint, path string) ([]byte, error) {
 	return p.roundTrip(ctx, http.MethodGet, endpoint, path, nil)

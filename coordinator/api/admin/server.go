@@ -112,7 +112,11 @@ func Refuse(w http.ResponseWriter, r *http.Request, status int, text string) {
 		if auth.CheckName(name) != nil {
 			name = "YOU"
 		}
-		e.Code, e.Next = "forbidden", fmt.Sprintf("lockstep token new --role %s --name %s  # give the line to whoever keeps the tokens file", Need(r), quote(name))
+		role := Need(r)
+		if auth.Need(auth.From(r.Context()), role) == nil { // --strict-access requires more
+			role = auth.RoleOperator
+		}
+		e.Code, e.Next = "forbidden", fmt.Sprintf("lockstep token new --role %s --name %s  # give the line to whoever keeps the tokens file", role, quote(name))
 	}
 	writeError(w, status, e)
 }

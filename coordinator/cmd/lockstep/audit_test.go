@@ -78,7 +78,7 @@ func TestTheAuditNamesTheCertificateAndAViewerOnlyReads(t *testing.T) {
 		return w
 	}
 	watcher := as("watcher")
-	watcher.expect("region init", exitFailure, "is a viewer's")
+	watcher.expect("region init", exitFailure, `1": rpc error: code = PermissionDenied`, "is a viewer's")
 	as("ann").must("region", "init", "--who", "someone-else")
 	watcher.expect("region history", exitOK, "ann (note: someone-else)")
 	watcher.must("drift", "list")

@@ -31,7 +31,7 @@ func (c *migrateCmd) Run(e *env) error {
 }
 
 type journalCmd struct {
-	Check      journalCheckCmd  `cmd:"" help:"Check whether the journal has lost finished transactions, for example in a database failover. Exits 1 if it has."`
+	Check      journalCheckCmd  `cmd:"" help:"Check whether a PostgreSQL or MySQL journal has lost finished transactions, for example in a database failover. Exits 1 if it has."`
 	AcceptLoss journalAcceptCmd `cmd:"" help:"Accept unknown gids again in slots that lost transactions. A lost transaction that was not restored can then be decided again."`
 }
 
@@ -66,7 +66,7 @@ func printLoss(p printer, loss journalguard.Loss, title string) (err error) {
 	case p.json:
 		err = p.object(loss)
 	case len(loss.Slots) == 0:
-		_, err = fmt.Fprintln(p.w, "No loss was found. SQLite journals are not checked.")
+		_, err = fmt.Fprintln(p.w, "No loss was found.")
 	default:
 		_, err = fmt.Fprintf(p.w, "%s: %v\n", title, loss.Slots)
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"net/http"
 	"slices"
@@ -186,8 +187,10 @@ func (c *contextFile) checkEndpoints(e *env, o *opened, region string) error {
 	}
 	var errs []error
 	for _, p := range table.All() {
-		if _, err := place.Probe(e.ctx, o.participants(c.Timeout), p.Endpoints[region]); err != nil {
-			errs = append(errs, fmt.Errorf("participant %s does not answer in %s: %s", p.Name, region, shown(err.Error())))
+		if _, err := place.Probe(e.ctx, o.participants(c.Timeout), p.Endpoints[region]); errors.Is(err, fs.ErrPermission) {
+			errs = append(errs, fmt.Errorf("participant %s in %s could not be checked: it refuses the branch-cert of %s", p.Name, region, c.Context))
+		} else if err != nil {
+			errs = append(errs, fmt.Errorf("participant %s does not answer in %s: %s; all of its accounts there are unusable", p.Name, region, shown(err.Error())))
 		}
 	}
 	return errors.Join(errs...)

@@ -85,7 +85,7 @@ func (c *contextFile) checkAccounts(e *env, o *opened, region string, owners *sl
 		}
 	}
 	if err := c.checkEndpoints(e, o, region); err != nil {
-		return errors.Join(unadopted, fmt.Errorf("%w; all of its accounts there are unusable", err))
+		return errors.Join(unadopted, err)
 	}
 	for {
 		problems, err := c.askAccounts(e, o, region, "/lockstep/unusable?"+query.Encode(), max(c.Timeout, accountScanTimeout))
@@ -149,6 +149,11 @@ func (c *contextFile) addBlocked(e *env, o *opened, views []regionView) {
 func printAccounts(e *env, views []regionView) error {
 	text := ""
 	for _, v := range views {
+		if v.Status != nil {
+			for _, failed := range v.failures(func(string) bool { return false }) {
+				text += fmt.Sprintf("FAILING: %s: %s\n", shown(failed.Name), shown(failed.Text))
+			}
+		}
 		if len(v.Blocked) > 0 {
 			text += fmt.Sprintf("blocked accounts in %s (docs/runbooks/handover-stuck.md): %s\n", v.Region, problemsText(v.Blocked))
 		}

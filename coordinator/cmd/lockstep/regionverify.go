@@ -3,6 +3,8 @@ package main
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -33,6 +35,10 @@ func (c *regionVerifyCmd) run(e *env, o *opened) error {
 		}
 		if !v.lost() {
 			checks = append(checks, v.failures(func(origin string) bool { return lost[origin] == 0 })...)
+		}
+		if n := unpublishable(v.Status); n >= 0 {
+			checks = append(checks, check{Name: "publishing in " + v.Region, Text: fmt.Sprintf("slots %s do not replicate; slot %d: %s",
+				slotList(slices.Sorted(maps.Keys(v.Status.Unpublishable))), n, v.Status.Unpublishable[n])})
 		}
 		for _, to := range views {
 			if len(written) > 0 && to.Region != v.Region && to.Status != nil && !to.lost() {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -82,7 +83,7 @@ func Run(ctx context.Context, c *config.Config) ([]Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
 	cli, err := services.Etcd(ctx, c)
-	if !r.require(err, "etcd connection", strings.Join(c.EtcdEndpoints, ", "), "Start a majority of the members. Check --etcd-endpoints, --etcd-user, --etcd-password-file and --etcd-ca.") {
+	if !r.require(err, "etcd connection", strings.Join(c.EtcdEndpoints, ", "), "Check --etcd-endpoints, --etcd-user, --etcd-password-file and --etcd-ca, and that a majority of the members run.") {
 		return r, nil
 	}
 	r.cluster(ctx, "etcd", cli, etcdstore.Prefix, c.EtcdOptions())
@@ -90,6 +91,11 @@ func Run(ctx context.Context, c *config.Config) ([]Result, error) {
 	if readable {
 		stores := identity.Stores{Config: c, Etcd: cli, Deployment: deployment.ID}
 		r.require(stores.Check(ctx), "identity", "etcd and the journal belong to no other region or deployment", "Use this region's own stores; see docs/infrastructure.md#identity.")
+		loss, err := journalguard.FindAt(ctx, c.JournalAddress(), cli)
+		if err == nil && len(loss.Slots) > 0 {
+			err = fmt.Errorf("%d slots have lost finished transactions", len(loss.Slots))
+		}
+		r.require(err, "journal rows", "no loss found", "Follow docs/databases.md#when-the-journal-has-lost-rows.")
 	}
 	return r, cli.Close()
 }

@@ -17,6 +17,8 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/topology"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 func (r *report) arbiter(ctx context.Context, f *topology.File) (id arbiter.Identity) {
@@ -48,6 +50,8 @@ func (r *report) cluster(ctx context.Context, name string, cli *clientv3.Client,
 	fix := fmt.Sprintf("Grant the user's role access: etcdctl role grant-permission ROLE --prefix readwrite %s%s", strings.TrimRight(options.Prefix, "/"), strings.TrimSuffix(prefix, "1/"))
 	if errors.Is(err, rpctypes.ErrNoSpace) {
 		fix = "Follow docs/runbooks/" + name + "-full.md."
+	} else if status.Code(err) == codes.PermissionDenied {
+		fix = "Use a certificate with OU=operator."
 	} else if services.Unavailable(err) {
 		fix = "Start a majority of the members."
 	}

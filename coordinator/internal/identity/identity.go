@@ -143,7 +143,7 @@ func (s Stores) compare(found state) (accepted string, err error) {
 	var mismatch string
 	switch {
 	case found.etcd.Deployment != "" && found.etcd.Deployment != s.Deployment:
-		mismatch = fmt.Sprintf("etcd and the journal belong to deployment %s, but --regions-file leads to %s", found.etcd.Deployment, cmp.Or(s.Deployment, "none"))
+		mismatch = fmt.Sprintf("the etcd keys belong to deployment %s, but --regions-file leads to %s", found.etcd.Deployment, cmp.Or(s.Deployment, "none"))
 		private = false
 	case found.etcd.Region != "" && found.etcd.Region != c.Region:
 		mismatch = fmt.Sprintf("etcd belongs to region %q, not %q", found.etcd.Region, c.Region)

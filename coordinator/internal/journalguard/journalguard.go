@@ -120,7 +120,7 @@ func (g *Guard) Check(ctx context.Context, n int, taken uint64) error {
 			return fmt.Errorf("read a journal receipt: %w", err)
 		}
 		if stored.Count > 0 {
-			return fmt.Errorf("%w: the journal has lost finished transactions of slot %d, so an unknown gid may not be new; run `lockstep journal check`", engine.ErrUnavailable, n)
+			return lossError(n)
 		}
 		g.mu.Lock()
 		delete(g.receipts, r.writer) // accepted or trimmed
@@ -128,6 +128,15 @@ func (g *Guard) Check(ctx context.Context, n int, taken uint64) error {
 	}
 	return nil
 }
+
+// lossError is the slot that has lost rows. Clients may retry, as after engine.ErrUnavailable.
+type lossError int
+
+func (n lossError) Error() string {
+	return fmt.Sprintf("the journal has lost finished transactions of slot %d, so an unknown gid may not be new; run `lockstep journal check`", int(n))
+}
+
+func (lossError) Unwrap() error { return engine.ErrUnavailable }
 
 // receiptsFor returns the receipts that name slot n. Only the holder deletes a slot's records, so one read per term is enough.
 func (g *Guard) receiptsFor(ctx context.Context, n int, taken uint64) ([]*receipt, error) {
@@ -154,13 +163,13 @@ func (g *Guard) receiptsFor(ctx context.Context, n int, taken uint64) ([]*receip
 
 // Find returns the slots that have lost rows.
 func (g *Guard) Find(ctx context.Context) (Loss, error) {
-	loss, _, err := g.find(ctx)
+	loss, _, err := find(ctx, g.etcd, g.journal.Batches)
 	return loss, err
 }
 
 // Accept deletes the evidence of the loss and returns the slots that accept unknown gids again.
 func (g *Guard) Accept(ctx context.Context) (Loss, error) {
-	loss, writers, err := g.find(ctx)
+	loss, writers, err := find(ctx, g.etcd, g.journal.Batches)
 	for _, writer := range writers {
 		if _, err := g.etcd.Delete(ctx, keyOf(writer)); err != nil {
 			return Loss{}, fmt.Errorf("delete a journal receipt: %w", err)
@@ -169,12 +178,18 @@ func (g *Guard) Accept(ctx context.Context) (Loss, error) {
 	return loss, err
 }
 
-func (g *Guard) find(ctx context.Context) (loss Loss, writers []int64, err error) {
-	receipts, _, err := readReceipts(ctx, g.etcd, 0)
-	if err != nil {
-		return Loss{}, nil, err
+// FindAt is Find for a journal that is not open. It changes nothing.
+func FindAt(ctx context.Context, journalURL string, etcd clientv3.KV) (Loss, error) {
+	loss, _, err := find(ctx, etcd, func(ctx context.Context) (map[int64]int64, error) { return journal.ReadBatches(ctx, journalURL) })
+	return loss, err
+}
+
+func find(ctx context.Context, etcd clientv3.KV, batches func(context.Context) (map[int64]int64, error)) (loss Loss, writers []int64, err error) {
+	receipts, _, err := readReceipts(ctx, etcd, 0)
+	if err != nil || len(receipts) == 0 {
+		return Loss{Slots: []int{}}, nil, err
 	}
-	counters, err := g.journal.Batches(ctx)
+	counters, err := batches(ctx)
 	if err != nil {
 		return Loss{}, nil, err
 	}

@@ -70,6 +70,9 @@ func TestALossIsReportedUntilItIsAccepted(t *testing.T) {
 			}
 		}
 	}
+	if loss, err := FindAt(ctx, "sqlite:"+filepath.Join(dir, "standby"), etcd.Client()); err != nil || len(loss.Slots) != 1 {
+		t.Errorf("found %v: %v", loss, err)
+	}
 	if loss, err := successor.Accept(ctx); err != nil || !slices.Equal(loss.Slots, []int{slot.Of("lost")}) {
 		t.Errorf("accepted %v: %v", loss, err)
 	}
