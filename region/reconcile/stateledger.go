@@ -128,17 +128,33 @@ func (s *stateScan) sameDefinition(region, from, id string, pending bool) bool {
 	return false
 }
 
+// accountPostings are one account's postings by transfer id.
+type accountPostings map[string]struct {
+	Gid, Branch string
+	Net         int64
+	Recent      bool
+}
+
+// dropRepaired removes each duplicate posting together with the reversal that repaired it. Only the repaired region has the two,
+// and the reversal can be recent while the duplicate is old.
+func (all accountPostings) dropRepaired() {
+	for id, reversal := range all {
+		if duplicate, ok := strings.CutPrefix(id, "mend:"); ok && all[duplicate].Net == -reversal.Net {
+			delete(all, id)
+			delete(all, duplicate)
+		}
+	}
+}
+
 // postings explains why an account's balance differs between two regions. Recent branches are compared with the journal instead.
 func (s *stateScan) postings(ctx context.Context, region, from, account string) error {
-	var local, source map[string]struct {
-		Gid, Branch string
-		Net         int64
-		Recent      bool
-	}
+	var local, source accountPostings
 	_, localErr := s.ask(ctx, region, "&account="+escape(account), &local)
 	if _, err := s.ask(ctx, from, "&account="+escape(account), &source); err != nil || localErr != nil {
 		return errors.Join(err, localErr)
 	}
+	local.dropRepaired()
+	source.dropRepaired()
 	var differing []string
 	var net int64
 	for _, id := range slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(local)), maps.Keys(source))))) {
