@@ -127,10 +127,17 @@ func (a *swept) outboxWritten(ctx context.Context, name string, limit time.Durat
 // eventPublished: the event is in the broker, and the other region cannot read it. That it was there shows when the region
 // that had published it is dead, and the other gets it nevertheless.
 func (a *swept) eventPublished(ctx context.Context, name string, limit time.Duration) (bool, error) {
-	var gid string
+	// The coordinator has just restarted. Its publisher must catch up before a new event can reach the broker in time.
+	gid, err := a.decided(ctx, limit)
+	if gid == "" {
+		return false, err
+	}
+	if caughtUp, err := a.comes(ctx, 1, gid, a.e.wait(eventStep)); !caughtUp {
+		return false, err
+	}
 	var dead, far bool
 	var c Crash
-	err := cutting(a.fetch(), func() (err error) {
+	err = cutting(a.fetch(), func() (err error) {
 		if gid, err = a.decided(ctx, limit); gid == "" {
 			return err
 		}
