@@ -27,7 +27,7 @@ const (
 func main() {
 	small := flag.Int("small", 1_000_000, "rows in the small journal")
 	large := flag.Int("large", 10_000_000, "rows in the large journal")
-	rounds := flag.Int("rounds", 9, "turns for each journal")
+	rounds := flag.Int("rounds", 31, "turns for each journal; takeover times vary too much for fewer")
 	program := flag.String("lockstep", "bin/lockstep", "the coordinator to measure")
 	check := flag.Bool("check", false, "exit with 1 if a ratio is above the target")
 	flag.Parse()
