@@ -72,10 +72,12 @@ func ParseRole(s string) (Role, bool) {
 type Identity struct {
 	Name string
 	Role Role
-	How  string // token, certificate, network, loopback, insecure
+	How  string // token, certificate, oidc, network, loopback, insecure
 
 	// NoCommonName means that Name comes from another part of a certificate.
 	NoCommonName bool
+	// MFAAt is the time of a multi-factor OIDC login in Unix seconds, as the provider reported it. It is 0 for any other login.
+	MFAAt int64
 }
 
 // Tenant is the scope of the caller's idempotency keys. Certificates without a CommonName share the empty tenant:
@@ -157,6 +159,8 @@ type Config struct {
 	Own    *Certificates
 	// ApplicationRoutes are the HTTP paths and full gRPC method names that RoleApplication may call.
 	ApplicationRoutes map[string]bool
+	// RequireCredentials refuses anonymous callers even on loopback or with Insecure.
+	RequireCredentials bool
 }
 
 // New makes a Guard. A tokens file that cannot be read is an error that names every bad line.
@@ -173,6 +177,7 @@ func New(c Config) (*Guard, error) {
 		g.networks = append(g.networks, p.Masked())
 	}
 	switch {
+	case c.RequireCredentials:
 	case c.Insecure:
 		g.open, g.openHow = true, "insecure"
 	case c.TokensFile == "" && !c.ClientCerts:
@@ -287,14 +292,7 @@ type Caller struct {
 // Identify names a caller. A token that is wrong is an error even where nobody needs a name.
 func (g *Guard) Identify(c Caller) (Identity, error) {
 	if c.Token != "" && g.tokensFile != "" {
-		g.mu.Lock()
-		g.refresh()
-		id, ok := g.tokens[sha256.Sum256([]byte(c.Token))]
-		g.mu.Unlock()
-		if !ok {
-			return Identity{}, ErrBadToken
-		}
-		return id, nil
+		return g.IdentifyTokenHash(sha256.Sum256([]byte(c.Token)))
 	}
 	if len(c.Certs) > 0 {
 		leaf := c.Certs[0]

@@ -7,7 +7,7 @@ import (
 
 // Authenticated reports whether the caller has a name of its own.
 func (id Identity) Authenticated() bool {
-	return id.How == "token" || id.How == "certificate" || id.How == "network"
+	return id.How == "token" || id.How == "certificate" || id.How == "network" || id.How == "oidc"
 }
 
 // certificateRole reads the role in a certificate's organizational units.

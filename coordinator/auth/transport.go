@@ -46,8 +46,16 @@ func bearerOf(header string) string {
 // RoleNone for what is open to everybody. dtm says that next speaks DTM's protocol. refuse writes a refusal in the
 // protocol's own form.
 func (g *Guard) HTTP(next http.Handler, dtm bool, need func(r *http.Request) Role, refuse func(w http.ResponseWriter, r *http.Request, status int, text string)) http.Handler {
+	return g.HTTPWith(func(_ *http.Request, c Caller) (Identity, error) {
+		c.DTM = dtm
+		return g.Identify(c)
+	}, next, need, refuse)
+}
+
+// HTTPWith is HTTP with another way to identify callers.
+func (g *Guard) HTTPWith(identify func(*http.Request, Caller) (Identity, error), next http.Handler, need func(r *http.Request) Role, refuse func(w http.ResponseWriter, r *http.Request, status int, text string)) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c := Caller{Token: bearerOf(r.Header.Get("Authorization")), Remote: r.RemoteAddr, DTM: dtm}
+		c := CallerOf(r)
 		if token, rest := PathToken(r.URL.Path); token != "" {
 			// The token leaves the request here: nothing behind this line can log it.
 			r2 := new(http.Request)
@@ -60,15 +68,12 @@ func (g *Guard) HTTP(next http.Handler, dtm bool, need func(r *http.Request) Rol
 				c.Token = token
 			}
 		}
-		if r.TLS != nil && len(r.TLS.VerifiedChains) > 0 {
-			c.Certs = r.TLS.VerifiedChains[0]
-		}
 		role := need(r)
 		if role == RoleNone {
 			next.ServeHTTP(w, r)
 			return
 		}
-		id, err := g.Identify(c)
+		id, err := identify(r, c)
 		if err == nil {
 			err = g.authorize(id, role, r.URL.Path)
 		}
@@ -79,6 +84,8 @@ func (g *Guard) HTTP(next http.Handler, dtm bool, need func(r *http.Request) Rol
 		switch {
 		case errors.Is(err, ErrForbidden):
 			refuse(w, r, http.StatusForbidden, err.Error())
+		case errors.Is(err, ErrUnavailable):
+			refuse(w, r, http.StatusServiceUnavailable, err.Error())
 		case err != nil:
 			w.Header().Set("WWW-Authenticate", `Bearer realm="lockstep"`)
 			refuse(w, r, http.StatusUnauthorized, err.Error())

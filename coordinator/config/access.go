@@ -1,8 +1,13 @@
 package config
 
+// Authenticates reports whether any kind of credential is configured.
+func (c *Config) Authenticates() bool {
+	return c.Tokens != "" || c.TlsClientCa != "" || c.OidcIssuer != ""
+}
+
 // AccessWarnings describes the protections that an authenticated coordinator leaves off.
 func (c *Config) AccessWarnings() []string {
-	if c.StrictAccess || c.Tokens == "" && c.TlsClientCa == "" {
+	if c.StrictAccess || !c.Authenticates() {
 		return nil
 	}
 	warnings := []string{"strict-access is off: viewers can read stored records, including payloads and branch credentials (docs/access.md)"}

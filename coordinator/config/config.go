@@ -76,6 +76,20 @@ type Config struct {
 	Tenants      []string `help:"Credentials that share a tenant, with its transactions and idempotency keys. Use the same list on every coordinator." placeholder:"CREDENTIAL=TENANT" group:"Security"`
 	TenantKeys   string   `help:"Stage of moving idempotency keys from credentials to their tenant: prepare, migrate or shared. See docs/access.md." default:"migrate" placeholder:"STAGE" group:"Security"`
 
+	OidcIssuer           string        `help:"Issuer URL of an OpenID Connect provider for signing in on the admin address. Anonymous callers are then refused on every listener. See docs/sign-in.md." placeholder:"URL" group:"Sign-in"`
+	OidcClientId         string        `help:"Client ID registered at the provider. ID tokens must have it as their audience." placeholder:"ID" group:"Sign-in"`
+	OidcClientSecretFile string        `help:"File with the client secret. Omit it for a public client." placeholder:"FILE" group:"Sign-in"`
+	OidcRedirectUrl      string        `help:"URL of /auth/callback as browsers reach it. Without it, only ID tokens sent as bearer tokens are accepted." placeholder:"URL" group:"Sign-in"`
+	OidcCa               string        `help:"CA that signed the provider's certificate, instead of the system's." placeholder:"FILE" group:"Sign-in"`
+	OidcScopes           []string      `help:"Scopes to request in addition to openid, profile and email." placeholder:"SCOPE" group:"Sign-in"`
+	OidcNameClaim        string        `help:"ID token claim with the user's name for the audit. Users must not be able to change it." default:"email" placeholder:"CLAIM" group:"Sign-in"`
+	OidcGroupsClaim      string        `help:"ID token claim with the user's groups." default:"groups" placeholder:"CLAIM" group:"Sign-in"`
+	OidcRoles            []string      `help:"Role of each group: viewer, operator or admin. A user gets the highest role of their groups." placeholder:"GROUP=ROLE" group:"Sign-in"`
+	OidcMfaAmr           []string      `help:"Values of the amr claim that count as a multi-factor login. Defaults to mfa, unless --oidc-mfa-acr is set." placeholder:"VALUE" group:"Sign-in"`
+	OidcMfaAcr           []string      `help:"Values of the acr claim that count as a multi-factor login. /auth/login?mfa=1 requests them." placeholder:"VALUE" group:"Sign-in"`
+	SessionKeyFile       string        `help:"File with a random secret of at least 32 characters that protects browser sessions. Share it between coordinators. Without it, a session works on one coordinator until it restarts." placeholder:"FILE" group:"Sign-in"`
+	SessionLifetime      time.Duration `help:"How long a browser session lasts. 0 means 8h." default:"0s" group:"Sign-in"`
+
 	BranchAllow []string `help:"Where branches may be called: networks, addresses, host names, *.domain. Without it all but link-local and cloud metadata addresses." placeholder:"PATTERN" group:"Branches"`
 
 	BranchCa   string `name:"branch-ca" help:"CA that signed the participants' certificates, instead of the system's: for https:// and grpcs:// branches." placeholder:"FILE" group:"Branches"`
@@ -289,10 +303,10 @@ func (c *Config) Check() error {
 			bad(key, "%s is not loopback: give --tls-cert and --tls-key (or --insecure on a closed network)", addr)
 		}
 	}
-	if named := c.Tokens != "" || c.TlsClientCa != ""; !named && !c.Insecure && !(Loopback(c.HttpAddr) && Loopback(c.GrpcAddr) && Loopback(c.AdminAddr)) {
-		bad("tokens", "off loopback nobody may come without a name: give --tokens or --tls-client-ca (or --insecure on a closed network)")
+	if named := c.Authenticates(); !named && !c.Insecure && !(Loopback(c.HttpAddr) && Loopback(c.GrpcAddr) && Loopback(c.AdminAddr)) {
+		bad("tokens", "off loopback nobody may come without a name: give --tokens or --tls-client-ca or --oidc-issuer (or --insecure on a closed network)")
 	}
-	if len(c.EtcdEndpoints) > 0 && !c.Insecure && c.TlsClientCa == "" && (c.Tokens != "" || c.TlsCert != "") {
+	if len(c.EtcdEndpoints) > 0 && !c.Insecure && c.TlsClientCa == "" && (c.Authenticates() || c.TlsCert != "") {
 		bad("tls-client-ca", "the coordinators of a region know one another by their certificates: give --tls-cert, --tls-key and --tls-client-ca")
 	}
 	if c.AdvertiseGrpc != "" {
@@ -371,6 +385,7 @@ func (c *Config) Check() error {
 	}
 	c.checkBranchSettings(bad)
 	c.checkClusterSettings(bad)
+	c.checkSignInSettings(bad)
 	sortErrors(errs)
 	return errors.Join(errs...)
 }

@@ -221,7 +221,7 @@ func needOf(method string) (auth.Role, bool) {
 // peersOnly keeps everybody but coordinators from the peer service. Beside an embedded etcd there are no others: where
 // names are asked for, nobody gets in.
 func (s *Server) peersOnly() grpc.UnaryServerInterceptor {
-	nobody := s.cfg.Embedded && s.cfg.Tokens != "" && !s.cfg.Insecure && s.certs == nil
+	nobody := s.cfg.Embedded && s.cfg.Authenticates() && !s.cfg.Insecure && s.certs == nil
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, h grpc.UnaryHandler) (any, error) {
 		if strings.HasPrefix(info.FullMethod, peerService) {
 			if nobody {
@@ -247,6 +247,11 @@ func (s *Server) countUnary(ctx context.Context, req any, info *grpc.UnaryServer
 
 // adminServer answers operators, Prometheus and probes.
 func (s *Server) adminServer() *http.Server {
+	return s.newHTTPServer(sameOrigin(s.guard.HTTPWith(s.signIn.Identify, s.auditChanges(s.adminRoutes()), s.adminRole, admin.Refuse)))
+}
+
+// adminRoutes registers every route of the admin address.
+func (s *Server) adminRoutes() *http.ServeMux {
 	mux := http.NewServeMux()
 	api := s.admin.Handler()
 	mux.Handle("/v1/", api)
@@ -279,10 +284,6 @@ func (s *Server) adminServer() *http.Server {
 	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
-	return s.newHTTPServer(s.guard.HTTP(s.auditChanges(mux), false, func(r *http.Request) auth.Role {
-		if r.URL.Path == "/healthz" || r.URL.Path == "/readyz" || r.URL.Path == "/region/ready" {
-			return auth.RoleNone
-		}
-		return s.strictRole(r, admin.Need(r))
-	}, admin.Refuse))
+	s.signIn.Mount(mux)
+	return mux
 }

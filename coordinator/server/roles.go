@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 )
 
 // applicationRoutes returns the HTTP paths and gRPC methods of the application role. All of them go through access.Engine.
@@ -34,6 +35,31 @@ var unmaskedRoutes = []string{
 	dtmwire.Prefix + "/scanKV", dtmwire.Prefix + "/queryKV",
 }
 
+// controlPrefix is the prefix of the control API, which checks exact roles and audits changes itself.
+const controlPrefix = "/v1/control/"
+
+// adminRole returns the least role for a request to the admin address.
+func (s *Server) adminRole(r *http.Request) auth.Role {
+	switch path := r.URL.Path; {
+	case path == "/healthz", path == "/readyz", path == "/region/ready":
+		return auth.RoleNone
+	case path == "/console", strings.HasPrefix(path, "/console/"), strings.HasPrefix(path, signin.Prefix):
+		return auth.RoleNone
+	case strings.HasPrefix(path, controlPrefix):
+		return auth.RoleViewer
+	}
+	return s.strictRole(r, admin.Need(r))
+}
+
+// sameOrigin refuses state-changing requests that a browser sends on behalf of another site.
+func sameOrigin(next http.Handler) http.Handler {
+	protection := http.NewCrossOriginProtection()
+	protection.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		signin.WriteError(w, http.StatusForbidden, "cross_origin", "the request came from another origin and was refused; nothing was changed")
+	}))
+	return protection.Handler(next)
+}
+
 // strictRole raises the role of the unmasked routes under --strict-access.
 func (s *Server) strictRole(r *http.Request, role auth.Role) auth.Role {
 	if s.cfg.StrictAccess && slices.Contains(unmaskedRoutes, strings.TrimRight(r.URL.Path, "/")) {
@@ -52,7 +78,7 @@ var unauditedPosts = []string{
 // auditChanges logs every other POST with its caller, so that a new route is audited by default.
 func (s *Server) auditChanges(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodPost || !strings.HasPrefix(r.URL.Path, "/v1/") || slices.Contains(unauditedPosts, r.URL.Path) {
+		if r.Method != http.MethodPost || !strings.HasPrefix(r.URL.Path, "/v1/") || strings.HasPrefix(r.URL.Path, controlPrefix) || slices.Contains(unauditedPosts, r.URL.Path) {
 			next.ServeHTTP(w, r)
 			return
 		}

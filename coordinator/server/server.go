@@ -33,6 +33,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
@@ -64,6 +65,7 @@ type Server struct {
 	metrics  *telemetry.Metrics
 	alerts   *telemetry.Alerts
 	guard    *auth.Guard
+	signIn   *signin.Service
 	certs    *auth.Certificates
 	wire     *dtmwire.Server
 	native   *api.Server
@@ -133,7 +135,11 @@ func (s *Server) openSecurity(context.Context) error {
 		}
 	}
 	s.guard, err = auth.New(auth.Config{TokensFile: c.Tokens, ClientCerts: c.TlsClientCa != "", AllowFrom: c.AllowFrom, Insecure: c.Insecure, Log: s.log,
-		Strict: c.StrictAccess, Own: s.certs, ApplicationRoutes: applicationRoutes()})
+		Strict: c.StrictAccess, Own: s.certs, ApplicationRoutes: applicationRoutes(), RequireCredentials: c.OidcIssuer != ""})
+	if err != nil {
+		return err
+	}
+	s.signIn, err = signin.New(c.SignIn(), s.guard, s.log)
 	return err
 }
 
