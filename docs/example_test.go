@@ -1,6 +1,8 @@
 package docs_test
 
 import (
+	"bytes"
+	"errors"
 	"os"
 	"path/filepath"
 	"slices"
@@ -8,6 +10,9 @@ import (
 	"testing"
 
 	"github.com/alecthomas/kong"
+	"github.com/tink-crypto/tink-go/v2/daead"
+	"github.com/tink-crypto/tink-go/v2/insecurecleartextkeyset"
+	"github.com/tink-crypto/tink-go/v2/keyset"
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/region/topology"
@@ -25,6 +30,7 @@ func TestTheExampleOfTwoRegionsIsLoaded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+	writeKeyset(t, filepath.Join(etc, "keyset.json"))
 	f, err := topology.Load(filepath.Join(etc, "regions.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +49,7 @@ func TestTheExampleOfTwoRegionsIsLoaded(t *testing.T) {
 		var args []string
 		for key, v := range values {
 			args = append(args, "--"+key+"="+v)
-			if strings.HasPrefix(v, etc) && key != "regions-file" {
+			if strings.HasPrefix(v, etc) && key != "regions-file" && key != "keyset" {
 				if err := os.WriteFile(v, nil, 0o600); err != nil {
 					t.Fatal(err)
 				}
@@ -60,8 +66,22 @@ func TestTheExampleOfTwoRegionsIsLoaded(t *testing.T) {
 		if err != nil {
 			t.Errorf("coordinator-%s.yaml: %v", region, err)
 		}
+		if warnings := c.AccessWarnings(); !c.Authenticates() || len(warnings) > 0 {
+			t.Errorf("coordinator-%s.yaml leaves protections off: %q", region, warnings)
+		}
 		if c.Region != region || c.RegionsFile != filepath.Join(etc, "regions.yaml") || !slices.Contains(f.Regions[region].Grpc, c.AdvertiseGrpc) {
 			t.Errorf("coordinator-%s.yaml is of region %q with %s, and advertises %s; the regions file has %v", region, c.Region, c.RegionsFile, c.AdvertiseGrpc, f.Regions[region].Grpc)
 		}
+	}
+}
+
+func writeKeyset(t *testing.T, path string) {
+	handle, err := keyset.NewHandle(daead.AESSIVKeyTemplate())
+	if err != nil {
+		t.Fatal(err)
+	}
+	var content bytes.Buffer
+	if err := errors.Join(insecurecleartextkeyset.Write(handle, keyset.NewJSONWriter(&content)), os.WriteFile(path, content.Bytes(), 0o600)); err != nil {
+		t.Fatal(err)
 	}
 }

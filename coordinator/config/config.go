@@ -76,6 +76,9 @@ type Config struct {
 	Tenants      []string `help:"Credentials that share a tenant, with its transactions and idempotency keys. Use the same list on every coordinator." placeholder:"CREDENTIAL=TENANT" group:"Security"`
 	TenantKeys   string   `help:"Stage of moving idempotency keys from credentials to their tenant: prepare, migrate or shared. See docs/access.md." default:"migrate" placeholder:"STAGE" group:"Security"`
 
+	Keyset         string `help:"Tink keyset that encrypts transactions in etcd, the journal, Kafka and the arbiter. Reloaded when the file changes. See docs/encryption.md." placeholder:"FILE" group:"Security"`
+	KeysetReadOnly bool   `help:"Decrypt with --keyset, but store new data unencrypted. Use it until every coordinator has the keyset." group:"Security"`
+
 	OidcIssuer           string        `help:"Issuer URL of an OpenID Connect provider for signing in on the admin address. Anonymous callers are then refused on every listener. See docs/sign-in.md." placeholder:"URL" group:"Sign-in"`
 	OidcClientId         string        `help:"Client ID registered at the provider. ID tokens must have it as their audience." placeholder:"ID" group:"Sign-in"`
 	OidcClientSecretFile string        `help:"File with the client secret. Omit it for a public client." placeholder:"FILE" group:"Sign-in"`
@@ -386,6 +389,7 @@ func (c *Config) Check() error {
 	c.checkBranchSettings(bad)
 	c.checkClusterSettings(bad)
 	c.checkSignInSettings(bad)
+	c.checkKeyset(bad)
 	sortErrors(errs)
 	return errors.Join(errs...)
 }

@@ -134,7 +134,7 @@ func encodeClosed(s *txn.State) ([]byte, error) {
 	e.text(13, s.Result)
 	e.data(14, []byte(s.Digest))
 	e.text(15, s.Tenant)
-	return e.b, e.err
+	return e.encrypted(purposeClosed)
 }
 
 func (e *encoder) options(o *txn.Options) {
@@ -213,7 +213,7 @@ func encodeProgress(s *txn.State, tl *Timeline) ([]byte, error) {
 		e.shut(at)
 	}
 	e.bool(11, s.InDoubt)
-	return e.b, e.err
+	return e.encrypted(purposeProgress)
 }
 
 // op writes nothing for a call that was never made nor owed: most of them.

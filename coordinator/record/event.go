@@ -19,7 +19,7 @@ func EncodeEvent(e *Event) ([]byte, error) {
 }
 
 // DecodeEvent reads what EncodeEvent wrote; anything else is ErrCorrupt. It does not check the chain: see Follows.
-// An event or body of a newer version is format.ErrNewer instead.
+// An event or body of a newer version is format.ErrNewer instead, and a body whose key is missing is format.ErrNoKey.
 func DecodeEvent(b []byte) (*Event, error) {
 	if err := checkVersion(format.Event, b); err != nil {
 		return nil, err
@@ -44,6 +44,9 @@ func DecodeEvent(b []byte) (*Event, error) {
 		return nil, fmt.Errorf("%w: an event with number %d of epoch %d", ErrCorrupt, pb.Seq, pb.Epoch)
 	case (pb.Gid == "") != (e.Kind == KindSeal), e.Kind != KindSeal && slot.Of(pb.Gid) != e.Slot:
 		return nil, fmt.Errorf("%w: an event of %q in slot %d", ErrCorrupt, pb.Gid, e.Slot)
+	}
+	if err := checkKeys(e); err != nil {
+		return nil, err
 	}
 	copy(e.Head.Chain[:], pb.Chain)
 	return e, nil

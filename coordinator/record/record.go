@@ -3,7 +3,8 @@
 //
 // The law it keeps: the bytes of an event never change once they are numbered. The closed part of a record is encoded
 // when the transaction is decided and the progress part when it is finished; each is kept as it was written, so that
-// the chain over them can be checked for ever. Like txn it is pure.
+// the chain over them can be checked for ever. Like txn it is pure, except that both parts are encrypted
+// if the process has a keyset.
 //
 // It is tested by round trips over random states and by fuzzing the decoder.
 package record
@@ -218,7 +219,7 @@ func (t *Tx) Close() error {
 }
 
 // Decode reads what Encode wrote. Bytes that are no record, or whose state breaks a rule of txn, are ErrCorrupt.
-// A record of a newer version is format.ErrNewer instead.
+// A record of a newer version is format.ErrNewer instead, and one whose key is missing is format.ErrNoKey.
 func Decode(b []byte) (*Tx, error) {
 	if err := checkVersion(format.Record, b); err != nil {
 		return nil, err
@@ -237,11 +238,8 @@ func FromParts(closed, progress []byte, decision, finish Head, decisionEpoch, fi
 		return nil, err
 	}
 	c, p := &recordpb.Closed{}, &recordpb.Progress{}
-	if err := proto.Unmarshal(closed, c); err != nil {
-		return nil, fmt.Errorf("%w: closed part: %w", ErrCorrupt, err)
-	}
-	if err := proto.Unmarshal(progress, p); err != nil {
-		return nil, fmt.Errorf("%w: progress part: %w", ErrCorrupt, err)
+	if err := cmp.Or(decodePart(purposeClosed, closed, c), decodePart(purposeProgress, progress, p)); err != nil {
+		return nil, err
 	}
 	t := &Tx{Decision: decision, Finish: finish, DecisionEpoch: decisionEpoch, FinishEpoch: finishEpoch}
 	if err := decodeState(c, p, &t.State); err != nil {

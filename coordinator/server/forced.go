@@ -441,7 +441,7 @@ func (s *Server) divergedDecision(ctx context.Context, index, n int, gid txn.Gid
 			continue
 		}
 		e, err := record.DecodeEvent(d.Event)
-		if errors.Is(err, format.ErrNewer) {
+		if format.MustKeep(err) {
 			return nil, err // it may be a decision
 		}
 		if err == nil && e.Kind == record.KindDecision {

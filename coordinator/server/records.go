@@ -44,7 +44,7 @@ func (r records) liveIn(ctx context.Context, n int, each func(gid string)) error
 	if err := r.store.Load(ctx, n, func(gid txn.Gid, raw []byte) error {
 		if tx, err := record.Decode(raw); err == nil {
 			closed[gid] = tx.Closed
-		} else if errors.Is(err, format.ErrNewer) {
+		} else if format.MustKeep(err) {
 			return fmt.Errorf("transaction %q: %w", string(gid), err)
 		}
 		return nil

@@ -93,7 +93,7 @@ func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logg
 	}
 	s := &Server{TrimEvery: trimEvery, cfg: cfg, version: version, log: log, clock: clock.New()}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openListeners, s.openFront, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())

@@ -38,6 +38,8 @@ insecure: false
 strict-access: false
 tenants: []
 tenant-keys: "migrate"
+keyset: ""
+keyset-read-only: false
 oidc-issuer: ""
 oidc-client-id: ""
 oidc-client-secret-file: ""

@@ -19,3 +19,4 @@ branch-cert: "/etc/lockstep/tls.crt"
 branch-key: "/etc/lockstep/tls.key"
 tokens: "/etc/lockstep/tokens"
 strict-access: true
+keyset: "/etc/lockstep/keyset.json"

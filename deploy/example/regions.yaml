@@ -12,6 +12,7 @@ admin-key: /etc/lockstep/tls.key
 branch-ca: /etc/lockstep/ca.crt
 branch-cert: /etc/lockstep/tls.crt
 branch-key: /etc/lockstep/tls.key
+keyset: /etc/lockstep/keyset.json
 partitions: 8
 regions:
   east:

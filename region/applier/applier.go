@@ -479,7 +479,7 @@ func (a *Applier) call(ctx context.Context, w *work) {
 // effectsOf gives the calls that an event owes here.
 func (a *Applier) effectsOf(ctx context.Context, at [2]int, ev *toldEvent) (*pending, error) {
 	p := &pending{seq: ev.seq}
-	if !ev.finish || ev.closed != nil && !a.cfg.Table().Mentions(ev.closed) {
+	if !ev.finish || ev.closed != nil && !record.Encrypted(ev.closed) && !a.cfg.Table().Mentions(ev.closed) {
 		return p, nil
 	}
 	tx, err := a.transaction(ctx, ev)

@@ -71,6 +71,7 @@ func (r *Reader) Close() { r.link.close() }
 // an error, the topic missing included, it may be called again.
 //
 // Read never moves past an event of a newer format: it returns the messages before it, then format.ErrNewer on every call.
+// The same holds for an event whose key is missing, with format.ErrNoKey.
 func (r *Reader) Read(ctx context.Context) (Chunk, error) {
 	cctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -129,7 +130,7 @@ func (r *Reader) collect(records kafka.RecordReader, c *Chunk) error {
 		}
 		m := decode(key, value, r.cfg.Index, r.cfg.Partition, r.cfg.Partitions)
 		if m.Poison != nil {
-			if _, err := record.DecodeEvent(value); errors.Is(err, format.ErrNewer) {
+			if _, err := record.DecodeEvent(value); format.MustKeep(err) {
 				return err
 			}
 		}

@@ -34,7 +34,7 @@ var (
 	BrokerDir    = Format{"broker", "the embedded broker directory", 1}
 	Identity     = Format{"identity", "the store identity", 1}
 	Archive      = Format{"archive", "the audit archive marker", 1}
-	Record       = Format{"record", "the transaction record", 1}
+	Record       = Format{"record", "the transaction record", 2}
 	Event        = Format{"event", "the event", 1}
 	Barrier      = Format{"barrier", "the barrier schema", 1}
 	RedisBarrier = Format{"redis-barrier", "the Redis barrier", 1}
@@ -56,7 +56,12 @@ var (
 	ErrNewer = errors.New("written by a newer lockstep")
 	// ErrMarker means that the version marker could not be read, so the data's version is unknown.
 	ErrMarker = errors.New("cannot read the format version")
+	// ErrNoKey means that the data is encrypted with a key that this process does not have.
+	ErrNoKey = errors.New("an encryption key is missing")
 )
+
+// MustKeep reports whether err is about intact data that this process cannot read. Such data must not be skipped or repaired.
+func MustKeep(err error) bool { return errors.Is(err, ErrNewer) || errors.Is(err, ErrNoKey) }
 
 // Check returns ErrNewer if found is newer than f.Version, and ErrMarker if it is not a valid version.
 // The message includes location, which may be empty.

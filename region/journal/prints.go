@@ -223,7 +223,7 @@ func (j *Journal) FinishedBetween(ctx context.Context, from, to int64, limit int
 		last = s.row.FinishedAt
 		if tx, err := s.tx(); err == nil {
 			each(settled.apply(tx), slot.Of(string(tx.State.Gid)))
-		} else if errors.Is(err, format.ErrNewer) {
+		} else if format.MustKeep(err) {
 			return read, last, err
 		}
 	}

@@ -72,7 +72,7 @@ func (j *Journal) sound(ctx context.Context, rows []*engine.Row) ([]*engine.Row,
 
 // checkRowFormat keeps a row of a newer format from being treated as damaged and overwritten.
 func checkRowFormat(r *engine.Row) error {
-	if _, err := (&stored{row: *r, body: 1}).tx(); errors.Is(err, format.ErrNewer) {
+	if _, err := (&stored{row: *r, body: 1}).tx(); format.MustKeep(err) {
 		return err
 	}
 	return nil

@@ -22,6 +22,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
@@ -158,6 +159,9 @@ func (f *Finding) identify() {
 
 const driftTable = "drift"
 
+// findingPurpose is part of the stored format. Findings are encrypted because their evidence contains payloads.
+const findingPurpose = "finding"
+
 // evidenceMax bounds what of a finding's evidence is kept: the arbiter takes 1.5 MiB at once, and payloads of 900 KiB come to 1.2 as text.
 const evidenceMax = 1_400_000
 
@@ -238,6 +242,9 @@ func alike(a, b any) bool {
 
 func (f *Finding) put(ctx context.Context, a *arbiter.Arbiter) error {
 	value, err := json.Marshal(f)
+	if err == nil {
+		value, err = record.Encrypt(findingPurpose, value)
+	}
 	if err != nil {
 		return err
 	}
@@ -249,6 +256,15 @@ func (f *Finding) put(ctx context.Context, a *arbiter.Arbiter) error {
 	return err
 }
 
+// decode reads what put stored.
+func (f *Finding) decode(stored []byte) error {
+	value, err := record.Decrypt(findingPurpose, stored)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(value, f)
+}
+
 // List reads all findings.
 func List(ctx context.Context, a *arbiter.Arbiter) ([]Finding, error) {
 	rows, err := a.List(ctx, driftTable, "")
@@ -257,7 +273,7 @@ func List(ctx context.Context, a *arbiter.Arbiter) ([]Finding, error) {
 	}
 	out := make([]Finding, len(rows))
 	for i, row := range rows {
-		if err := json.Unmarshal(row.Value, &out[i]); err != nil {
+		if err := out[i].decode(row.Value); err != nil {
 			return nil, fmt.Errorf("finding %s: %w", row.Key, err)
 		}
 		out[i].rev = row.Rev

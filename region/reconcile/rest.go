@@ -273,7 +273,7 @@ func (f *Finding) worked(ctx context.Context, a *arbiter.Arbiter, done Span, at 
 		return err
 	}
 	var now Finding
-	if err := json.Unmarshal(row.Value, &now); err != nil {
+	if err := now.decode(row.Value); err != nil {
 		return fmt.Errorf("finding %s: %w", f.ID, err)
 	}
 	if now.rev = row.Rev; !now.Stands() {

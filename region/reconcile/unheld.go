@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // This file looks for open holds that are lost in books whose counters still hold the money. To set the counters would let the payer spend
@@ -71,6 +72,9 @@ func (r *Reconciler) lostHold(ctx context.Context, rep *Report, region, name str
 		return true, nil
 	}
 	rec, err := record.FromParts(row.Row.Closed, row.Row.Progress, row.Row.Decision, row.Row.Finish, row.Row.DecisionEpoch, row.Row.FinishEpoch)
+	if format.MustKeep(err) {
+		return true, fmt.Errorf("the record of %q in %s: %w", b.Gid, region, err)
+	}
 	if err != nil {
 		return true, nil //nolint:nilerr // the same
 	}

@@ -30,7 +30,7 @@ func newMetrics(s *Service) *metrics {
 	m.dropped = counter("dropped_total", "Events read while their slot was stopped; they are asked for again when it goes on.", "origin")
 	m.filled = counter("filled_total", "Events that were missing in Kafka and were asked of the origin's journal.", "origin")
 	m.diverged = counter("diverged_total", "Events after a forced seal, which are kept as divergences and not applied; a repeat counts again.", "origin")
-	m.odd = counter("oddities_total", "Reading did not simply go on: expired, rewound, stalled, unreadable, gap_unfilled, newer_format, foreign_deployment.", "origin", "kind")
+	m.odd = counter("oddities_total", "Reading did not simply go on: expired, rewound, stalled, unreadable, gap_unfilled, newer_format, missing_key, foreign_deployment.", "origin", "kind")
 	m.delay = prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "lockstep_replication_delay_seconds", Help: "From a decision in its region to its row here, by both clocks.",
 		Buckets: []float64{.005, .01, .02, .04, .06, .08, .1, .15, .2, .25, .35, .5, 1, 2, 5, 15, 60, 300, 3600},

@@ -155,6 +155,8 @@ func (p *puller) step(ctx context.Context) error {
 func (p *puller) missed(ctx context.Context, err error) {
 	if errors.Is(err, format.ErrNewer) {
 		p.s.m.odd.WithLabelValues(p.o.peer.Name, "newer_format").Inc()
+	} else if errors.Is(err, format.ErrNoKey) {
+		p.s.m.odd.WithLabelValues(p.o.peer.Name, "missing_key").Inc()
 	}
 	if p.away%20 == 0 {
 		p.s.log.Warn("a partition of another region's events cannot be read", "origin", p.o.peer.Name, "partition", p.part, "attempt", p.away+1, "err", err)

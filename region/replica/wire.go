@@ -9,10 +9,7 @@ import (
 	"net/http"
 	"strconv"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/lockstep-tx/lockstep/coordinator/record"
-	"github.com/lockstep-tx/lockstep/coordinator/record/recordpb"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -239,9 +236,8 @@ func stateOf(e *record.Event) txn.State {
 			return tx.State
 		}
 	case record.KindFinish:
-		p := &recordpb.Progress{}
-		if err := proto.Unmarshal(e.Body, p); err == nil && txn.Phase(p.Phase).Finished() {
-			return txn.State{Phase: txn.Phase(p.Phase)}
+		if phase, err := record.FinishPhase(e.Body); err == nil && phase.Finished() {
+			return txn.State{Phase: phase}
 		}
 	}
 	return txn.State{}

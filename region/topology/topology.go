@@ -36,6 +36,8 @@ type File struct {
 	BranchCa   string `yaml:"branch-ca,omitempty"`
 	BranchCert string `yaml:"branch-cert,omitempty"`
 	BranchKey  string `yaml:"branch-key,omitempty"`
+	// Keyset is the command line's copy of the coordinators' --keyset. It needs it for drift findings.
+	Keyset string `yaml:"keyset,omitempty"`
 	// Partitions of each region's topic in Kafka; fixed for ever once events were published. Defaults to 4.
 	Partitions int `yaml:"partitions,omitempty"`
 	// RequireDeploymentID makes an upgraded deployment skip Kafka messages without a deployment ID, as a new one always does.

@@ -43,6 +43,7 @@ type cli struct {
 	Config      configCmd      `cmd:"" help:"Print or check a configuration."`
 	Doctor      doctorCmd      `cmd:"" help:"Check a configuration against the live etcd, journal, arbiter and Kafka; exit code 1 on problems."`
 	Token       tokenCmd       `cmd:"" help:"Make bearer tokens."`
+	Keyset      keysetCmd      `cmd:"" help:"Create and rotate the keys that encrypt stored transactions."`
 	ImportDtm   importCmd      `cmd:"" name:"import-dtm" help:"Adopt the open transactions of a DTM server that was stopped."`
 	Demo        demoCmd        `cmd:"" help:"Run two regions on this machine: payments, a kill, a handover, a cut link, drift; and count the money."`
 	Arbiter     arbiterCmd     `cmd:"" help:"Run one member of the arbiter, which says who owns which slots."`

@@ -19,6 +19,9 @@ func (s *Store) KV() engine.KV { return kv{s} }
 
 type kv struct{ s *Store }
 
+// kvPurpose is part of the stored format. Rows are encrypted because the URLs of topic subscribers can contain credentials.
+const kvPurpose = "kv"
+
 type kvValue struct {
 	Value     string `json:"v"`
 	Version   int64  `json:"version"`
@@ -30,6 +33,10 @@ type kvValue struct {
 func (k kv) prefix(cat string) string { return Prefix + "kv/" + url.PathEscape(cat) + "/" }
 
 func (k kv) decode(cat, key string, value []byte, rev int64) (engine.KVPair, error) {
+	value, err := record.Decrypt(kvPurpose, value)
+	if err != nil {
+		return engine.KVPair{}, fmt.Errorf("row %s/%s: %w", cat, key, err)
+	}
 	var v kvValue
 	if err := json.Unmarshal(value, &v); err != nil {
 		return engine.KVPair{}, fmt.Errorf("row %s/%s: %w: %w", cat, key, record.ErrCorrupt, err)
@@ -76,6 +83,9 @@ func (k kv) Set(ctx context.Context, p engine.KVPair) error {
 		v.Version, v.CreatedAt = 1, v.UpdatedAt
 	}
 	value, err := json.Marshal(v)
+	if err == nil {
+		value, err = record.Encrypt(kvPurpose, value)
+	}
 	if err != nil {
 		return err
 	}
