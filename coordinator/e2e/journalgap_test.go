@@ -4,12 +4,14 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -25,12 +27,11 @@ func TestAGapInTheJournalIsReportedAndAFailoverEndsIt(t *testing.T) {
 		}).GetGid()
 	}
 	a.broker["east"].kill()
-	deletes := func() float64 { return a.coord["east"].metric("etcd_mvcc_delete_total") }
-	before := deletes()
 	lost := pay("lost", payer)
-	eventually(t, time.Minute, "the record has left etcd", func() bool { return a.decided("east", lost) && deletes() > before })
+	eventually(t, time.Minute, "the journal has the record", func() bool { return a.decided("east", lost) })
 	pay("behind-the-gap", a.accounts.west[1])
 	a.killRegion("east")
+	deleteLiveRecord(t, dataDir(a.coord["east"]), lost)
 	db, err := sql.Open("sqlite", filepath.Join(dataDir(a.coord["east"]), "journal.db"))
 	if err != nil {
 		t.Fatal(err)
@@ -50,4 +51,19 @@ func TestAGapInTheJournalIsReportedAndAFailoverEndsIt(t *testing.T) {
 	eventually(t, time.Minute, "the slot replicates again", func() bool { return a.decided("west", after) })
 	a.awaitOutput("region verify", true)
 	a.level(time.Minute)
+}
+
+// deleteLiveRecord removes a finished transaction from a stopped coordinator's etcd, unless the coordinator already has.
+// A remaining record would be written to the journal again after the restart.
+func deleteLiveRecord(t *testing.T, dir, gid string) {
+	t.Helper()
+	store, err := etcdstore.StartEmbedded(t.Context(), dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	key := fmt.Sprintf("%stx/%04d/%s", etcdstore.Prefix, slot.Of(gid), gid)
+	_, err = store.Client().Delete(t.Context(), key)
+	if err := errors.Join(err, store.Close()); err != nil {
+		t.Fatal(err)
+	}
 }
