@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -220,38 +221,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 }
 
 // RegionStatus is what GET /v1/region/status answers.
-type RegionStatus struct {
-	replica.Status
-	Member string `json:"member"`
-	// Deployment is the deployment's ID.
-	Deployment string `json:"deployment,omitempty"`
-	// Failing has the error of each dependency that does not work: etcd, journal or kafka.
-	Failing map[string]string `json:"failing,omitempty"`
-	// Version of the program, and the time of day here in unix milliseconds.
-	Version   string `json:"version"`
-	NowMillis int64  `json:"now_ms"`
-	// Slots by status, of those that the region owns; Held of those that this coordinator holds.
-	Slots map[slot.Status]int `json:"slots"`
-	Held  int                 `json:"held"`
-	// ArbiterMillis is how long ago the arbiter was last heard; -1 never.
-	ArbiterMillis int64 `json:"arbiter_ms"`
-	// ArbiterPercent of its quota that the arbiter has in use; ArbiterFull: begins of global durability are refused for it.
-	ArbiterPercent int64 `json:"arbiter_percent"`
-	ArbiterFull    bool  `json:"arbiter_full,omitempty"`
-	// Applied effects since the start; ApplyLag events that the copies lack.
-	Applied  uint64 `json:"applied"`
-	ApplyLag uint64 `json:"apply_lag"`
-	// ApplyStuck names an effect that a copy's participant has not taken for ten seconds or more; "" for none.
-	ApplyStuck string `json:"apply_stuck,omitempty"`
-	// Incomplete lists up to 200 accounts whose replication keeps failing.
-	Incomplete []place.AccountProblem `json:"incomplete,omitempty"`
-	// Unsettled: slots that the region took by force and whose loss is not worked off. Diverged: what this region had when it
-	// was lost, and the slots' owners have not taken over.
-	Unsettled int `json:"unsettled,omitempty"`
-	// Unadopted are slots that came here and whose accounts did not yet: payments of them wait.
-	Unadopted []int            `json:"unadopted,omitempty"`
-	Diverged  []place.Diverged `json:"diverged,omitempty"`
-}
+type RegionStatus = adminclient.RegionStatus
 
 func (s *Server) mountRegions(mux *http.ServeMux) {
 	if s.regions == nil {

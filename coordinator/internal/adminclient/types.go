@@ -1,0 +1,50 @@
+package adminclient
+
+import (
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// RegionStatus is the response of GET /v1/region/status.
+type RegionStatus struct {
+	replica.Status
+	Member string `json:"member"`
+	// Deployment is the deployment's ID.
+	Deployment string `json:"deployment,omitempty"`
+	// Failing has the error of each dependency that does not work: etcd, journal or kafka.
+	Failing map[string]string `json:"failing,omitempty"`
+	// Version is the program's version. NowMillis is the coordinator's clock in Unix milliseconds.
+	Version   string `json:"version"`
+	NowMillis int64  `json:"now_ms"`
+	// Slots counts the region's slots by status. Held counts those that this coordinator holds.
+	Slots map[slot.Status]int `json:"slots"`
+	Held  int                 `json:"held"`
+	// ArbiterMillis is the time since the arbiter last answered, or -1 if it never has.
+	ArbiterMillis int64 `json:"arbiter_ms"`
+	// ArbiterPercent is the used share of the arbiter's quota. While ArbiterFull, transactions with global durability are refused.
+	ArbiterPercent int64 `json:"arbiter_percent"`
+	ArbiterFull    bool  `json:"arbiter_full,omitempty"`
+	// Applied counts the effects applied since the start. ApplyLag counts the events that the replicas lack.
+	Applied  uint64 `json:"applied"`
+	ApplyLag uint64 `json:"apply_lag"`
+	// ApplyStuck names an effect that a replica has not accepted for at least ten seconds.
+	ApplyStuck string `json:"apply_stuck,omitempty"`
+	// Incomplete lists up to 200 accounts whose replication keeps failing.
+	Incomplete []place.AccountProblem `json:"incomplete,omitempty"`
+	// Unsettled counts the slots that the region took in a failover and that have not recovered.
+	Unsettled int `json:"unsettled,omitempty"`
+	// Unadopted lists the slots that arrived without their accounts. Payments from those accounts wait.
+	Unadopted []int `json:"unadopted,omitempty"`
+	// Diverged lists the transactions that this region had when it failed, and that the new owners have not taken over.
+	Diverged []place.Diverged `json:"diverged,omitempty"`
+}
+
+// Coordinator describes one coordinator that answered.
+type Coordinator struct {
+	Member  string `json:"member"`
+	Version string `json:"version"`
+	// OffsetMillis is how far its clock is ahead of the caller's, within half of RTTMillis.
+	OffsetMillis int64 `json:"offset_ms"`
+	RTTMillis    int64 `json:"rtt_ms"`
+}
