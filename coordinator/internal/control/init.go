@@ -1,0 +1,51 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+)
+
+// PlanInit checks the regions for Init and returns those of the existing deployment, or nil if there is none.
+func (s *Service) PlanInit(ctx context.Context, regions []string) ([]string, error) {
+	if err := s.inFile("regions", regions...); err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	dep, err := s.Arbiter.Deployment(ctx)
+	if errors.Is(err, arbiter.ErrNoDeployment) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if err := dep.Grows(regions); err != nil {
+		return nil, &Error{Code: Invalid, Err: err}
+	}
+	return dep.Regions, nil
+}
+
+// Init creates the deployment and spreads the slots evenly over its regions. For an existing deployment it appends regions.
+func (s *Service) Init(ctx context.Context, a Actor, regions []string) error {
+	if err := s.inFile("regions", regions...); err != nil {
+		return err
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	return s.audited(ctx, a, "init", "regions "+strings.Join(regions, ", "), func() error {
+		return s.Arbiter.Init(ctx, regions, time.Now(), func(n int) string { return regions[n%len(regions)] })
+	})
+}
+
+func (s *Service) inFile(field string, regions ...string) error {
+	for _, name := range regions {
+		if _, ok := s.File.Regions[name]; !ok {
+			return invalid(field, "%q is not in the regions file, which has %s", name, strings.Join(s.File.Names(), ", "))
+		}
+	}
+	return nil
+}

@@ -1,0 +1,145 @@
+package control
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/replica"
+)
+
+// Issue is a condition that needs an operator.
+type Issue struct {
+	Summary string `json:"summary"`
+	// Runbook is a page of the manual, such as runbooks/link-down.md.
+	Runbook string `json:"runbook"`
+	Action  Action `json:"action"`
+	// Critical means that payments or replication have stopped for some accounts.
+	Critical bool `json:"critical"`
+}
+
+// lagMax is the replication lag that counts as an issue.
+const lagMax = 30 * time.Second
+
+// Issues are listed in the order of these ranks.
+const (
+	rankStopped = iota
+	rankOperation
+	rankAccounts
+	rankLink
+	rankReplicas
+	rankRecovery
+	rankCount
+)
+
+type issueList [rankCount][]Issue
+
+func (l *issueList) add(rank int, runbook string, action Action, format string, args ...any) {
+	l[rank] = append(l[rank], Issue{Summary: fmt.Sprintf(format, args...), Runbook: runbook, Action: action, Critical: rank == rankStopped || rank == rankAccounts})
+}
+
+// issues lists what needs an operator. operation describes the operation in progress, if any.
+func issues(regions []Region, operation string) []Issue {
+	var list issueList
+	lost := failedOverRegions(regions)
+	for i := range regions {
+		switch r := &regions[i]; {
+		case r.Status != nil:
+			list.addRegion(r, lost)
+			list.addAccounts(r)
+			list.addLinks(r, regions, lost)
+		case !r.failedOver(): // Otherwise the next steps are in the region that took its slots.
+			list.addUnreachable(r, regions)
+		}
+	}
+	slices.Reverse(list[rankStopped]) // A region's later conditions are the more specific ones.
+	if operation != "" {
+		list.add(rankOperation, "runbooks/handover-stuck.md", Action{Kind: Resume}, "%s", operation)
+	}
+	return append([]Issue{}, slices.Concat(list[:]...)...)
+}
+
+func (l *issueList) addUnreachable(r *Region, regions []Region) {
+	survivor := slices.IndexFunc(regions, func(other Region) bool { return other.Status != nil })
+	if r.owned() > 0 && survivor >= 0 {
+		l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}, "it does not answer: %s", text.Shorten(r.Error, 120))
+		return
+	}
+	l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: CheckRegion, Region: r.Region}, "%s", text.Shorten(r.Error, 200))
+}
+
+func (l *issueList) addRegion(r *Region, lost map[string]int) {
+	if r.Error != "" {
+		l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: ShowDetails}, "%s in %s: %s", r.State, r.Region, text.Shorten(r.Error, 200))
+	}
+	if diverged := r.Status.Diverged; len(diverged) > 0 {
+		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200))
+	} else if r.Forced > 0 {
+		l.add(rankRecovery, "runbooks/region-lost.md", Action{Kind: ListInDoubt, Region: r.Region}, "%d slots were taken by force, docs/runbooks/region-lost.md", r.Forced)
+	}
+	if broken := slices.Sorted(maps.Keys(r.Status.Unpublishable)); len(broken) > 0 {
+		l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: ScanDrift}, "slot %d of %s goes to no other region, docs/runbooks/slot-stopped.md: %s", broken[0], r.Region, text.Shorten(r.Status.Unpublishable[broken[0]], 200))
+	}
+	for _, origin := range r.Status.Origins {
+		switch stop := firstStop(&origin, lost[origin.Region] > 0); {
+		case stop == nil:
+		case stop.Missing: // It continues when its origin answers.
+			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: CheckRegion, Region: origin.Region}, "slot %d of %s does not go on in %s: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200))
+		default:
+			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: Unstop, Region: r.Region, From: origin.Region, Slots: strconv.Itoa(stop.Slot)}, "first docs/runbooks/slot-stopped.md; it is stopped: %s", text.Shorten(stop.Reason, 200))
+		}
+	}
+}
+
+// firstStop returns the stopped slot that most needs an operator, or nil. Events of a failed region are expected to be missing.
+func firstStop(origin *replica.OriginStatus, failedOver bool) *replica.SlotStop {
+	if at := slices.IndexFunc(origin.Stopped, func(s replica.SlotStop) bool { return !s.Missing }); at >= 0 {
+		return &origin.Stopped[at]
+	}
+	if len(origin.Stopped) == 0 || failedOver {
+		return nil
+	}
+	return &origin.Stopped[0]
+}
+
+func (l *issueList) addAccounts(r *Region) {
+	for _, failed := range r.FailedDependencies() {
+		l.add(rankAccounts, "infrastructure.md", Action{Kind: VerifyRegions}, "%s is failing: %s", failed.Name, text.Shorten(failed.Text, 200))
+	}
+	if reason := r.Status.ApplyStuck; reason != "" {
+		l.add(rankReplicas, "runbooks/handover-stuck.md", Action{Kind: ListParticipants}, "copies in %s wait for a participant: %s", r.Region, text.Shorten(reason, 500))
+	}
+	if r.Forced > 0 { // After a failover, accounts are adopted once their known effects are posted.
+		return
+	}
+	if n := len(r.Blocked); n > 0 {
+		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d accounts are blocked in %s", n, r.Region)
+	}
+	if n := len(r.Status.Unadopted); n > 0 {
+		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d slots came to %s and their accounts did not yet, payments of these wait", n, r.Region)
+	}
+}
+
+func (l *issueList) addLinks(r *Region, regions []Region, lost map[string]int) {
+	const runbook = "runbooks/link-down.md"
+	verify := Action{Kind: VerifyRegions}
+	if ms := r.Status.ArbiterMillis; silent(ms) {
+		l.add(rankLink, runbook, Action{Kind: CheckRegion, Region: r.Region}, "%s has not heard the arbiter (%s), global decisions wait there", r.Region, Age(ms))
+	}
+	if r.Status.ArbiterFull {
+		l.add(rankLink, "runbooks/arbiter-full.md", verify, "the arbiter is %d%% full, begins of global durability are refused", r.Status.ArbiterPercent)
+	}
+	for _, origin := range r.Status.Origins {
+		up := slices.ContainsFunc(regions, func(other Region) bool { return other.Region == origin.Region && other.Status != nil })
+		switch {
+		case !up || lost[origin.Region] > 0:
+		case silent(origin.HeardMillis):
+			l.add(rankLink, runbook, verify, "%s does not hear %s (%s), and both answer", r.Region, origin.Region, Age(origin.HeardMillis))
+		case origin.LagMillis >= lagMax.Milliseconds():
+			l.add(rankLink, runbook, verify, "%s hears %s, and is %d ms behind: is %s's Kafka within reach of both?", r.Region, origin.Region, origin.LagMillis, origin.Region)
+		}
+	}
+}

@@ -1,0 +1,195 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/failover/conduct"
+)
+
+// Operation is an authorized handle on a recorded operation. Its state is in the arbiter, so any process can continue it.
+// It is not safe for concurrent use.
+type Operation struct {
+	ID        string
+	service   *Service
+	conductor *conduct.Conductor
+	world     *testedWorld
+}
+
+// testedWorld remembers the slots in which a test transaction succeeded.
+type testedWorld struct {
+	*adminclient.Client
+	tested sync.Map
+}
+
+func (w *testedWorld) Canary(ctx context.Context, region string, n int) error {
+	err := w.Client.Canary(ctx, region, n)
+	if err == nil {
+		w.tested.Store(n, true)
+	}
+	return err
+}
+
+func (s *Service) operation(a Actor, id string) *Operation {
+	op := &Operation{ID: id, service: s, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions}}
+	op.conductor.World = op.world
+	return op
+}
+
+// start records a new operation, unless another one holds the lock.
+func (op *Operation) start(ctx context.Context, p failover.Plan) error {
+	pinCtx, cancel := op.service.within(ctx)
+	defer cancel()
+	if err := pinParticipants(pinCtx, op.service.Arbiter); err != nil {
+		return fail(Unavailable, Action{Kind: ListParticipants}, "could not record where pinned accounts are; no slot was moved: %w", err)
+	}
+	switch err := op.conductor.Start(ctx, p, time.Now()); {
+	case err == nil:
+		return nil
+	case !errors.Is(err, conduct.ErrBusy):
+		return fail(Unavailable, resumeOrAbort, "%w", err)
+	default:
+		if r, loadErr := op.conductor.Load(ctx, ""); loadErr == nil {
+			err = fmt.Errorf("%w: %s, of %d slots from %s to %s", conduct.ErrBusy, Describe(&r), len(r.Plan.Slots), r.Plan.From, r.Plan.To)
+		}
+		return fail(Busy, resumeOrAbort, "%w", err)
+	}
+}
+
+// Result is an operation that has ended or paused.
+type Result struct {
+	failover.Run
+	// Moved counts the slots that have moved. Tested counts those in which this process ran a test transaction.
+	Moved, Tested int
+}
+
+// Drive continues the operation until it ends or is paused. progress, if not nil, receives a description of each step.
+func (op *Operation) Drive(ctx context.Context, progress func(string)) (*Result, error) {
+	if progress != nil {
+		op.conductor.Tell = func(format string, args ...any) { progress(fmt.Sprintf(format, args...)) }
+	}
+	run, err := op.conductor.Drive(ctx, op.ID)
+	if err != nil {
+		return nil, fail(Incomplete, Action{Kind: Resume}, "the operation stands still: %w", err)
+	}
+	out := &Result{Run: run}
+	for _, batch := range run.Batches {
+		out.Moved += len(batch.Slots)
+		for _, n := range batch.Slots {
+			if _, ok := op.world.tested.Load(n); ok {
+				out.Tested++
+			}
+		}
+	}
+	return out, nil
+}
+
+// Conclude returns the next step after an operation. It fails if the operation was aborted, or if moved accounts are still unusable
+// after accountsWait (0 means 30 seconds).
+func (s *Service) Conclude(ctx context.Context, r *failover.Run, accountsWait time.Duration) (Action, error) {
+	next := Action{Kind: VerifyRegions}
+	if r.Plan.Kind == failover.Forced && len(r.Batches) > 0 {
+		next = Action{Kind: ListInDoubt, Region: r.Plan.To}
+	} else if r.Status == failover.Aborted {
+		next = Action{Kind: ShowStatus}
+	}
+	switch r.Status {
+	case failover.Aborted:
+		return next, fail(Incomplete, next, "it was aborted: %s", text.Shorten(r.Failure, 300))
+	case failover.Paused:
+		next = Action{Kind: Resume}
+	case failover.Done:
+		if err := s.checkMovedAccounts(ctx, r, cmp.Or(accountsWait, defaultAccountsWait)); err != nil {
+			return next, fail(Incomplete, Action{Kind: VerifyRegions, Note: "after fixing the cause; Lockstep retries automatically"}, "the slots have moved, but %w", err)
+		}
+	case failover.Running, failover.Aborting:
+	}
+	return next, nil
+}
+
+// LoadOperation reads an operation. The empty id means the one in progress.
+func (s *Service) LoadOperation(ctx context.Context, id string) (*failover.Run, error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	run, err := s.conductor(Actor{}).Load(ctx, id)
+	switch {
+	case errors.Is(err, conduct.ErrNone) && id == "":
+		return nil, fail(NotFound, Action{Kind: ShowHistory}, "no operation is under way")
+	case errors.Is(err, conduct.ErrNone):
+		return nil, fail(NotFound, Action{Kind: ShowHistory}, "there is no operation %q", id)
+	}
+	return &run, err
+}
+
+// StatusChange pauses, resumes or aborts an operation.
+type StatusChange struct {
+	// ID is the operation. Empty means the one in progress.
+	ID string
+	// To is Paused, Running or Aborting.
+	To failover.Status
+	// Leave aborts a failover without serving the slots that it took, so that another failover can take them.
+	Leave bool
+	Why   string
+}
+
+// ChangeStatus records a change of status. Drive the returned operation unless it is nil. There can be one even with an error,
+// because an operation that has ended may still hold the lock.
+func (s *Service) ChangeStatus(ctx context.Context, a Actor, change StatusChange) (*Operation, error) {
+	if err := s.authorize(a); err != nil {
+		return nil, err
+	}
+	run, err := s.LoadOperation(ctx, change.ID)
+	if err != nil {
+		return nil, err
+	}
+	op := s.operation(a, run.Plan.ID)
+	var now failover.Run
+	switch {
+	case run.Status == failover.Aborting && change.To == failover.Running:
+	case change.Leave:
+		now, err = op.conductor.Leave(ctx, op.ID, change.Why, time.Now())
+	default:
+		now, err = op.conductor.Set(ctx, op.ID, change.To, change.Why, time.Now())
+	}
+	switch {
+	case errors.Is(err, conduct.ErrEnded) && change.To != failover.Running:
+		return op, fail(Conflict, Action{Kind: ShowHistory}, "operation %s was %s before it could be %s", op.ID, now.Status, change.To)
+	case errors.Is(err, conduct.ErrAtOnce):
+		return nil, fail(Conflict, Action{Kind: Abort}, "%w; abort takes no more slots and ends what was begun", err)
+	case err != nil && !errors.Is(err, conduct.ErrEnded):
+		return nil, fail(Unavailable, Action{Kind: Resume}, "%w", err)
+	case change.To == failover.Paused:
+		return nil, nil
+	}
+	return op, nil
+}
+
+// Switched is the audit action that records a successful traffic switch.
+const Switched = "switched"
+
+// Unswitched returns the latest operation if it is a completed failover whose traffic switch is not in the audit, or else nil.
+// The switch runs after the lock is released, so that payments do not wait for it.
+func (s *Service) Unswitched(ctx context.Context) (*failover.Run, error) {
+	c := s.conductor(Actor{})
+	runs, err := c.Runs(ctx)
+	if err != nil || len(runs) == 0 {
+		return nil, err
+	}
+	last := slices.MaxFunc(runs, func(a, b failover.Run) int { return cmp.Compare(a.BegunMillis, b.BegunMillis) })
+	if last.Status != failover.Done || last.Plan.Loss == nil || last.Plan.Loss.OnSwitch == "" {
+		return nil, nil
+	}
+	lines, err := c.History(ctx)
+	if err != nil || slices.ContainsFunc(lines, func(l conduct.Entry) bool { return l.Act == Switched && l.Op == last.Plan.ID }) {
+		return nil, err
+	}
+	return &last, nil
+}

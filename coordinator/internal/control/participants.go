@@ -1,0 +1,206 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// Participants lists the registered participants.
+func (s *Service) Participants(ctx context.Context) ([]registry.Participant, error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	table, err := registry.Load(ctx, s.Arbiter)
+	if err != nil {
+		return nil, err
+	}
+	return append([]registry.Participant{}, table.All()...), nil
+}
+
+// Participant returns one registered participant.
+func (s *Service) Participant(ctx context.Context, name string) (*registry.Participant, error) {
+	all, err := s.Participants(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(all, func(p registry.Participant) bool { return p.Name == name }); i >= 0 {
+		return &all[i], nil
+	}
+	return nil, fail(NotFound, Action{Kind: ListParticipants}, "no participant %q", name)
+}
+
+// ParticipantRequest registers or changes a participant. Empty fields keep their values.
+type ParticipantRequest struct {
+	Name string `json:"name"`
+	// Endpoints maps regions to base URLs.
+	Endpoints    map[string]string `json:"endpoints,omitempty"`
+	AccountField string            `json:"account_field,omitempty"`
+	Placement    string            `json:"placement,omitempty"`
+	// Force accepts lost capabilities, another participant's former endpoint, or a placement that may serve stale data.
+	Force  bool `json:"force,omitempty"`
+	DryRun bool `json:"dry_run,omitempty"`
+}
+
+// Registration is the result of SetParticipant.
+type Registration struct {
+	Participant registry.Participant `json:"participant"`
+	// MissingEndpoints lists the regions that need an endpoint. Branches for their accounts wait.
+	MissingEndpoints []string `json:"missing_endpoints,omitempty"`
+}
+
+// SetParticipant probes a participant's endpoints and registers it.
+func (s *Service) SetParticipant(ctx context.Context, a Actor, req ParticipantRequest) (*Registration, error) {
+	if err := s.authorize(a); err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	dep, err := s.Arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.planParticipant(ctx, &dep, req)
+	if err != nil {
+		return nil, err
+	}
+	out := &Registration{Participant: p}
+	for _, region := range dep.Regions {
+		if p.Endpoints[region] == "" && (p.Pins == nil || len(p.Pins[region]) > 0) {
+			out.MissingEndpoints = append(out.MissingEndpoints, region)
+		}
+	}
+	if req.DryRun {
+		return out, nil
+	}
+	err = s.audited(ctx, a, "participant set", fmt.Sprintf("%s: %v, account field %q, %s, placement %s", p.Name, p.Endpoints, p.AccountField, Capabilities(p.Can), Placement(&p)), func() error {
+		return registry.Set(ctx, s.Arbiter, p)
+	})
+	if errors.Is(err, arbiter.ErrChanged) {
+		err = fail(Conflict, Action{Kind: ListParticipants}, "%w", err)
+	}
+	return out, err
+}
+
+func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, req ParticipantRequest) (registry.Participant, error) {
+	p, endpoints := registry.Participant{Name: req.Name}, map[string]string{}
+	table, err := registry.Load(ctx, s.Arbiter)
+	if err != nil {
+		return p, err
+	}
+	before := table.Named(req.Name)
+	if before != nil {
+		p = *before
+		maps.Copy(endpoints, before.Endpoints)
+	}
+	maps.Copy(endpoints, req.Endpoints)
+	p = p.At(endpoints)
+	if req.AccountField != "" {
+		p.AccountField = req.AccountField
+	}
+	if req.Placement != "" {
+		p.Placement = registry.Placement(req.Placement)
+	}
+	if err := p.Check(dep.Regions); err != nil {
+		return p, &Error{Code: Invalid, Err: err}
+	}
+	for _, region := range slices.Sorted(maps.Keys(req.Endpoints)) {
+		if had := table.Formerly(req.Endpoints[region]); had != nil && had.Name != p.Name && !req.Force {
+			next := Action{Kind: SetEndpoint, Participant: p.Name, Region: region, Note: fmt.Sprintf("another URL; or this one with --force, when nothing of %s's is under way", had.Name)}
+			return p, fail(Conflict, next, "it was not written: endpoint %s=%s was %s's before, and branches that still name it would go to %s", region, req.Endpoints[region], had.Name, p.Name)
+		}
+	}
+	can, err := s.probe(ctx, &p)
+	if err != nil {
+		first := p.Endpoints[slices.Min(slices.Collect(maps.Keys(p.Endpoints)))]
+		return p, fail(Unavailable, Action{Kind: CheckParticipant, Endpoint: first, Note: "from where the coordinators are"}, "it was not written: %w", err)
+	}
+	if lost := lostCapabilities(p.Can, &can); lost != "" && !req.Force {
+		return p, fail(Conflict, Action{Kind: Force, Note: "after a look at the participant: what it cannot is not done any more"}, "it was not written: %s could %s, and now says that it cannot", p.Name, lost)
+	}
+	p.Can = &can
+	owners, err := s.Arbiter.Owners(ctx)
+	if err != nil {
+		return p, err
+	}
+	p.UpdatePins(owners, dep.Name)
+	if err := checkPlacementChange(before, &p, dep, owners); err != nil && !req.Force {
+		return p, fail(Conflict, Action{Kind: Force, Note: "only if its data is current in every region"}, "it was not written: %w", err)
+	}
+	return p, nil
+}
+
+// RemoveParticipant deletes a registration and returns it.
+func (s *Service) RemoveParticipant(ctx context.Context, a Actor, name string) (*registry.Participant, error) {
+	if err := s.authorize(a); err != nil {
+		return nil, err
+	}
+	p, err := s.Participant(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	return p, s.audited(ctx, a, "participant rm", p.Name, func() error { return registry.Remove(ctx, s.Arbiter, *p) })
+}
+
+// lostCapabilities names the safety-relevant capabilities that a participant no longer has. had may be nil.
+func lostCapabilities(had, can *registry.Capabilities) string {
+	if had == nil {
+		return ""
+	}
+	var lost []string
+	for name, gone := range map[string]bool{"keep copies (apply)": had.Apply && !can.Apply, "refuse old epochs (fenced)": had.Fenced && !can.Fenced, "move accounts": had.Movable && !can.Movable} {
+		if gone {
+			lost = append(lost, name)
+		}
+	}
+	slices.Sort(lost)
+	return strings.Join(lost, ", ")
+}
+
+// probe returns the capabilities that all of a participant's endpoints have.
+func (s *Service) probe(ctx context.Context, p *registry.Participant) (registry.Capabilities, error) {
+	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true}
+	for _, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
+		can, err := place.Probe(ctx, s.participants(0), p.Endpoints[region])
+		if err != nil {
+			return all, fmt.Errorf("the endpoint in region %s does not answer: %w", region, err)
+		}
+		all.Fenced, all.Batch = all.Fenced && can.Fenced, all.Batch && can.Batch
+		all.Apply, all.Movable = all.Apply && can.Apply, all.Movable && can.Movable
+		all.Tries, all.Settle = all.Tries && can.Tries, all.Settle && can.Settle
+		all.Hold = all.Hold && can.Hold
+	}
+	return p.Placement.Restrict(all), nil
+}
+
+// Capabilities describes what a participant supports. Missing capabilities that affect safety are in capitals.
+func Capabilities(can *registry.Capabilities) string {
+	if can == nil {
+		return "NOT PROBED"
+	}
+	var words []string
+	word := func(has bool, yes, no string) {
+		if !has {
+			yes = no
+		}
+		words = append(words, yes)
+	}
+	word(can.Fenced, "fenced", "UNFENCED (an owner of before is not kept out)")
+	word(can.Batch, "batch", "no batch")
+	word(can.Apply, "apply", "NO COPIES (no apply)")
+	word(can.Movable, "movable", "NOT MOVABLE (no release/adopt)")
+	if can.Fenced {
+		word(can.Tries, "tries", "NO TRIES (what is open there is not seen when a region is lost)")
+		word(can.Settle, "settle", "no settle")
+		word(can.Hold, "hold", "no hold")
+	}
+	return strings.Join(words, ", ")
+}

@@ -1,0 +1,186 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// Check is one result of a preflight or a verification. A waived check is not OK, but blocks nothing.
+type Check struct {
+	Name   string `json:"name"`
+	OK     bool   `json:"ok"`
+	Waived bool   `json:"waived,omitempty"`
+	Text   string `json:"text"`
+	// List means that Text has one item per line, each already escaped.
+	List   bool   `json:"list,omitempty"`
+	Action Action `json:"action,omitzero"`
+}
+
+// Passed reports whether every check is OK or waived.
+func Passed(checks []Check) bool {
+	return !slices.ContainsFunc(checks, func(c Check) bool { return !c.OK && !c.Waived })
+}
+
+// waivable holds the first words of the checks that an operator may waive. Any other failure would also fail the move.
+var waivable = []string{"lag", "version", "clock", "kafka"}
+
+// A batch rolls back at a deadline that one process writes and others read, so their clocks must roughly agree.
+const (
+	arbiterRTTMax = time.Second
+	clockSkewMax  = time.Second
+)
+
+// preflight collects the checks of one move.
+type preflight struct {
+	MoveRequest
+	checks []Check
+}
+
+func (p *preflight) add(name string, ok bool, format string, args ...any) *Check {
+	first, _, _ := strings.Cut(name, " ")
+	p.checks = append(p.checks, Check{Name: name, OK: ok, Waived: !ok && slices.Contains(p.Waive, first), Text: fmt.Sprintf(format, args...)})
+	return &p.checks[len(p.checks)-1]
+}
+
+// Preflight checks whether the requested slots can move. It changes nothing.
+func (s *Service) Preflight(ctx context.Context, req MoveRequest) ([]Check, error) {
+	selected, err := parseSlots(req.Slots)
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range []string{req.From, req.To} {
+		if _, known := s.File.Regions[name]; !known {
+			return nil, invalid("", "region %q is not one of %s", name, strings.Join(s.File.Names(), ", "))
+		}
+	}
+	for _, name := range req.Waive {
+		if !slices.Contains(waivable, name) {
+			return nil, invalid("waive", "%q; %s can be waived", name, strings.Join(waivable, ", "))
+		}
+	}
+	regions, owners, err := s.settledRegions(ctx, req.Waive)
+	if err != nil {
+		return nil, err
+	}
+	p, slots := &preflight{MoveRequest: req}, selected.ownedBy(owners, req.From)
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	began := time.Now()
+	dep, err := s.Arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, err
+	}
+	took := time.Since(began)
+	p.add("arbiter", took < arbiterRTTMax, "a majority answers in %v, %d slots have owners", took.Round(time.Millisecond), slot.Count)
+	switch operation, err := s.inProgress(ctx, owners); {
+	case err != nil:
+		return nil, err
+	case operation == "":
+		p.add("operation", true, "no other one is under way")
+	default:
+		p.add("operation", false, "%s; resume or abort it", operation)
+	}
+	p.checkRecovery(&dep, owners, slots)
+	versions := map[string]bool{}
+	for _, r := range regions {
+		if r.Region == req.From || r.Region == req.To {
+			p.checkRegion(&r, versions)
+		}
+	}
+	if len(versions) > 0 {
+		p.add("version", len(versions) == 1, "the coordinators are of %s", strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
+	}
+	table, err := registry.Load(ctx, s.Arbiter)
+	if err != nil {
+		return nil, err
+	}
+	for _, part := range table.All() {
+		can, err := s.probe(ctx, &part)
+		effect, ok, action := handoverEffect(&part, &dep, owners, slots, req.To)
+		problem := ""
+		switch {
+		case part.Endpoints[req.To] == "" && part.Placement != registry.Pinned:
+			problem, action = "; it has no endpoint in region "+req.To, Action{Kind: SetEndpoint, Participant: part.Name, Region: req.To}
+		case err == nil && (part.Can == nil || *part.Can != can):
+			// Coordinators use the registered capabilities. They would move a slot and leave its accounts behind.
+			problem, action = "; it is registered as "+Capabilities(part.Can), Action{Kind: ProbeParticipant, Participant: part.Name}
+		}
+		p.add("participant "+part.Name, err == nil && ok && problem == "", "%s%s; %s%s", Capabilities(&can), because(err), effect, problem).Action = action
+	}
+	return p.checks, nil
+}
+
+// checkRecovery fails for slots that have not recovered from a failover. They cannot drain, so the move would hold the lock forever.
+func (p *preflight) checkRecovery(dep *arbiter.Deployment, owners *slot.Map, slots []int) {
+	lost := map[string]int{}
+	for _, n := range slots {
+		if epoch := owners[n].Lost; epoch != 0 {
+			lost[dep.Name(epoch.Region())]++
+		}
+	}
+	if len(lost) == 0 {
+		p.add("loss", true, "no slot has a loss that is not worked off")
+		return
+	}
+	var parts []string
+	for _, region := range slices.Sorted(maps.Keys(lost)) {
+		parts = append(parts, fmt.Sprintf("%d slots were taken by force from %s", lost[region], region))
+	}
+	p.add("loss", false, "%s, and what it had of them is not worked off: it hands that over by itself when it is back (docs/runbooks/region-returned.md), or region settle gives it up", strings.Join(parts, ", "))
+}
+
+// checkRegion checks the source or the target, and collects its coordinators' versions.
+func (p *preflight) checkRegion(r *Region, versions map[string]bool) {
+	if r.Status == nil {
+		p.add("region "+r.Region, false, "no coordinator answers: %s", r.Error)
+		return
+	}
+	p.add("region "+r.Region, true, "a coordinator answers %s", r.Error)
+	p.add("arbiter from "+r.Region, r.Status.ArbiterMillis >= 0 && r.Status.ArbiterMillis < 5000, "heard %s", ago(r.Status.ArbiterMillis))
+	for _, failed := range r.failures(func(origin string) bool { return origin == p.From }) {
+		p.add(failed.Name, false, "%s", failed.Text)
+	}
+	limit := min(clockSkewMax, millis(p.DeadlineMillis)/10)
+	for _, c := range r.Coordinators {
+		versions[c.Version] = true
+		skew := max(c.OffsetMillis, -c.OffsetMillis) - c.RTTMillis/2
+		p.add("clock of "+c.Member, skew <= limit.Milliseconds(), "%d ms ahead of this one (within %d ms); at most %v, for a batch undoes itself by the time of day", c.OffsetMillis, c.RTTMillis/2, limit)
+	}
+	if r.Region == p.From {
+		p.add("unpublishable slots", len(r.Status.Unpublishable) == 0, "%d chains of %s do not continue in its journal", len(r.Status.Unpublishable), p.From)
+	} else if origin := originOf(r.Status, p.From); origin != nil {
+		p.add("lag", origin.LagMillis <= p.MaxLagMillis && origin.HeardMillis >= 0, "%s is %d ms and %d events behind %s, heard %s; at most %v", p.To, origin.LagMillis, origin.LagEvents, p.From, ago(origin.HeardMillis), millis(p.MaxLagMillis))
+		p.add("stopped slots", len(origin.Stopped) == 0, "%d chains of %s are stopped in %s", len(origin.Stopped), p.From, p.To)
+	}
+}
+
+// because formats an error as a suffix. It returns "" for nil.
+func because(err error) string {
+	if err == nil {
+		return ""
+	}
+	return fmt.Sprintf(" (%s)", text.Shorten(err.Error(), 300))
+}
+
+// withWaivers adds the waived checks to a reason for the audit.
+func withWaivers(reason string, checks []Check) string {
+	var names []string
+	for _, c := range checks {
+		if c.Waived {
+			names = append(names, c.Name)
+		}
+	}
+	if len(names) == 0 {
+		return reason
+	}
+	return fmt.Sprintf("%s (waived: %s)", reason, strings.Join(names, ", "))
+}

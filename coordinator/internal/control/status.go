@@ -1,0 +1,302 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/failover/conduct"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// Status is the state of a deployment.
+type Status struct {
+	Regions []Region `json:"regions"`
+	// Owners names the owner of each slot.
+	Owners []string `json:"owners"`
+	// Operation is the handover or failover in progress.
+	Operation *failover.Run `json:"operation,omitempty"`
+	// Issues lists the conditions that need an operator, most urgent first.
+	Issues []Issue `json:"issues"`
+}
+
+// Region is the state of one region.
+type Region struct {
+	Region string `json:"region"`
+	// State is "up", "unreachable", or for example "up 1/2" if one of two coordinators answers.
+	State string              `json:"state"`
+	Error string              `json:"error,omitempty"`
+	Slots map[slot.Status]int `json:"slots"`
+	// Forced counts the unrecovered slots that it took in a failover. Lost counts those that were taken from it.
+	Forced int `json:"forced,omitempty"`
+	Lost   int `json:"lost,omitempty"`
+	// Status merges the responses of its coordinators. It is nil if none answers.
+	Status *adminclient.RegionStatus `json:"status,omitempty"`
+	// Blocked are the accounts that cannot be debited. BlockedError says why the list may be incomplete.
+	Blocked      []place.AccountProblem    `json:"blocked,omitempty"`
+	BlockedError string                    `json:"blocked_error,omitempty"`
+	Coordinators []adminclient.Coordinator `json:"coordinators,omitempty"`
+	// Rejects means that a coordinator runs but refuses the caller's credentials.
+	Rejects bool `json:"rejects,omitempty"`
+}
+
+func (r *Region) owned() int {
+	return r.Slots[slot.Active] + r.Slots[slot.Draining] + r.Slots[slot.Sealed] + r.Slots[slot.Taken]
+}
+
+// failedOver reports whether all of the region's slots were taken and have not recovered. Such a region may be silent.
+func (r *Region) failedOver() bool { return r.Lost > 0 && r.owned() == 0 }
+
+// failedOverRegions maps the regions that were failed over to the number of slots taken from them.
+func failedOverRegions(regions []Region) map[string]int {
+	lost := map[string]int{}
+	for _, r := range regions {
+		if r.failedOver() {
+			lost[r.Region] = r.Lost
+		}
+	}
+	return lost
+}
+
+// Exposed returns the number of events that some other region would lack if this one failed now.
+func (r *Region) Exposed() uint64 {
+	worst := uint64(0)
+	for _, n := range r.Status.Unacknowledged {
+		worst = max(worst, n)
+	}
+	return uint64(r.Status.Unpublished) + worst
+}
+
+// Status asks the arbiter, every coordinator and every participant.
+func (s *Service) Status(ctx context.Context) (*Status, error) {
+	regions, owners, err := s.regions(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.addBlocked(ctx, regions)
+	out := &Status{Regions: regions}
+	for _, owner := range owners {
+		out.Owners = append(out.Owners, owner.Region)
+	}
+	if out.Operation, err = s.current(ctx); err != nil {
+		return nil, err
+	}
+	out.Issues = issues(regions, progressText(out.Operation, owners))
+	return out, nil
+}
+
+// regions asks the arbiter and every coordinator.
+func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	dep, err := s.Arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	owners, err := s.Arbiter.Owners(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	out := make([]Region, len(dep.Regions))
+	var all sync.WaitGroup
+	for i, name := range dep.Regions {
+		all.Go(func() {
+			r := s.region(ctx, name)
+			for _, owner := range owners {
+				if owner.Region == name {
+					r.Slots[owner.Status]++
+				}
+				if owner.Lost != 0 && owner.Region == name {
+					r.Forced++
+				}
+				if owner.Lost != 0 && owner.Lost.Region() == i+1 {
+					r.Lost++
+				}
+			}
+			out[i] = r
+		})
+	}
+	all.Wait()
+	return out, owners, nil
+}
+
+// settledRegions repeats regions for up to Timeout while a dependency fails whose check is not waived.
+// A probe's result can be some seconds old, so a service that has just recovered may still be reported.
+func (s *Service) settledRegions(ctx context.Context, waived []string) ([]Region, *slot.Map, error) {
+	counts := func(failed Check) bool { return !slices.Contains(waived, strings.Fields(failed.Name)[0]) }
+	for deadline := time.Now().Add(s.Timeout); ; {
+		regions, owners, err := s.regions(ctx)
+		up := func(name string) bool {
+			return slices.ContainsFunc(regions, func(r Region) bool { return r.Region == name && r.Status != nil })
+		}
+		failing := func(r Region) bool { return r.Status != nil && slices.ContainsFunc(r.failures(up), counts) }
+		if err != nil || !slices.ContainsFunc(regions, failing) || time.Now().After(deadline) {
+			return regions, owners, err
+		}
+		if err := sleep(ctx, 500*time.Millisecond); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// region asks all of a region's coordinators, because each knows only its own transactions and partitions. It counts no slots.
+func (s *Service) region(ctx context.Context, name string) Region {
+	r := Region{Region: name, State: "unreachable", Slots: map[slot.Status]int{}}
+	results := s.Regions.Statuses(ctx, name)
+	var errs []error
+	for i := range results {
+		if err := results[i].Err; err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		r.merge(&results[i].Status)
+		r.Coordinators = append(r.Coordinators, results[i].Coordinator)
+	}
+	switch {
+	case len(results) == 0:
+		r.Error = fmt.Sprintf("the regions file has no admin address of region %s", name)
+	case len(errs) == 0:
+		r.State = "up"
+	default:
+		r.Error, r.Rejects = errors.Join(errs...).Error(), slices.ContainsFunc(errs, adminclient.Rejected)
+		if r.Status != nil {
+			r.State = fmt.Sprintf("up %d/%d", len(r.Coordinators), len(results))
+		}
+	}
+	return r
+}
+
+// merge adds one coordinator's response. Facts about the whole region come from the first response.
+func (r *Region) merge(st *adminclient.RegionStatus) {
+	if r.Status == nil {
+		r.Status = st
+		return
+	}
+	sum := r.Status
+	sum.Open += st.Open
+	sum.Unpublished += st.Unpublished
+	sum.Held += st.Held
+	sum.ApplyStuck = cmp.Or(sum.ApplyStuck, st.ApplyStuck)
+	sum.Diverged = append(sum.Diverged, st.Diverged...)
+	sum.Incomplete = append(sum.Incomplete, st.Incomplete...)
+	sum.Unadopted = append(sum.Unadopted, st.Unadopted...)
+	for name, problem := range st.Failing {
+		put(&sum.Failing, name, problem)
+	}
+	for n, reason := range st.Unpublishable {
+		put(&sum.Unpublishable, n, reason)
+	}
+	for peer, n := range st.Unacknowledged {
+		put(&sum.Unacknowledged, peer, sum.Unacknowledged[peer]+n)
+	}
+	for _, theirs := range st.Origins {
+		if ours := originOf(sum, theirs.Region); ours != nil {
+			ours.KafkaError = cmp.Or(ours.KafkaError, theirs.KafkaError)
+			ours.Foreign += theirs.Foreign
+		}
+	}
+}
+
+func put[K comparable, V any](m *map[K]V, key K, value V) {
+	if *m == nil {
+		*m = map[K]V{}
+	}
+	(*m)[key] = value
+}
+
+func originOf(st *adminclient.RegionStatus, region string) *replica.OriginStatus {
+	for i := range st.Origins {
+		if st.Origins[i].Region == region {
+			return &st.Origins[i]
+		}
+	}
+	return nil
+}
+
+// FailedDependencies returns a failed check for each of a reachable region's own dependencies that does not work.
+func (r *Region) FailedDependencies() []Check { return r.failures(func(string) bool { return false }) }
+
+// failures is FailedDependencies, plus a check for each needed origin whose Kafka the region cannot read.
+func (r *Region) failures(needed func(origin string) bool) []Check {
+	var out []Check
+	for _, name := range slices.Sorted(maps.Keys(r.Status.Failing)) {
+		out = append(out, Check{Name: name + " in " + r.Region, Text: r.Status.Failing[name]})
+	}
+	for _, origin := range r.Status.Origins {
+		if origin.KafkaError != "" && needed(origin.Region) {
+			out = append(out, Check{Name: fmt.Sprintf("kafka of %s from %s", origin.Region, r.Region), Text: origin.KafkaError})
+		}
+	}
+	return out
+}
+
+// current returns the operation that holds the lock, or nil.
+func (s *Service) current(ctx context.Context) (*failover.Run, error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	run, err := s.conductor(Actor{}).Load(ctx, "")
+	if errors.Is(err, conduct.ErrNone) {
+		return nil, nil
+	}
+	return &run, err
+}
+
+// inProgress describes the operation that holds the lock or has slots in transit. It returns "" if there is none.
+func (s *Service) inProgress(ctx context.Context, owners *slot.Map) (string, error) {
+	run, err := s.current(ctx)
+	if err != nil {
+		return "", err
+	}
+	return progressText(run, owners), nil
+}
+
+func progressText(run *failover.Run, owners *slot.Map) string {
+	switch {
+	case run != nil && run.Status == failover.Running:
+		return Describe(run) + " is on its way, or its tool was killed"
+	case run != nil:
+		return fmt.Sprintf("%s is %s", Describe(run), run.Status)
+	}
+	for _, owner := range owners {
+		if owner.Op != "" {
+			return "operation " + owner.Op + " has slots on their way"
+		}
+	}
+	return ""
+}
+
+// Describe names an operation, who started it, and when.
+func Describe(r *failover.Run) string {
+	return fmt.Sprintf("%s %s by %s since %s", r.Plan.Kind, r.Plan.ID, text.Escape(r.Plan.Who), time.UnixMilli(r.BegunMillis).UTC().Format(time.RFC3339))
+}
+
+// Age formats the time since a heartbeat. A negative value means that there never was one.
+func Age(millis int64) string {
+	if millis < 0 {
+		return "never"
+	}
+	return fmt.Sprintf("%d ms", millis)
+}
+
+func ago(millis int64) string {
+	if millis < 0 {
+		return Age(millis)
+	}
+	return Age(millis) + " ago"
+}
+
+// heartbeatMax is the age at which a heartbeat counts as missing.
+const heartbeatMax = 10 * time.Second
+
+func silent(millis int64) bool { return millis < 0 || millis >= heartbeatMax.Milliseconds() }
