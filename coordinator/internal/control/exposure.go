@@ -1,0 +1,147 @@
+package control
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// Exposure is what a failover may lose or leave in doubt.
+type Exposure struct {
+	// Views holds each surviving region's knowledge of the failed one.
+	Views map[string]RegionExposure `json:"views"`
+	// Tries holds, by gid, the unfinished branches at surviving participants.
+	Tries map[txn.Gid][]recovery.Try `json:"tries"`
+	// Unasked lists the participants that did not answer. Unfenced lists those that cannot report open transactions.
+	Unasked  []string `json:"unasked,omitempty"`
+	Unfenced []string `json:"unfenced,omitempty"`
+	// Placements says what the failover means for each participant.
+	Placements []string `json:"placements,omitempty"`
+	// Decisions counts the decisions with global durability, which the arbiter keeps.
+	Decisions int `json:"decisions"`
+	Slots     int `json:"slots"`
+}
+
+// RegionExposure is the failed region's last heartbeat, as one survivor received it.
+type RegionExposure struct {
+	Error       string `json:"error,omitempty"`
+	HeardMillis int64  `json:"heard_ms"`
+	Open        int    `json:"open"`
+	Unpublished int    `json:"unpublished"`
+	Unapplied   uint64 `json:"unapplied"`
+}
+
+func exposurePath(region string) string {
+	return "/v1/region/exposure?" + url.Values{"origin": {region}}.Encode()
+}
+
+// askSurvivors waits for the target as long as for a scan, and only briefly for the other regions.
+func (s *Service) askSurvivors(ctx context.Context, req *FailoverRequest) map[string]RegionExposure {
+	scan, out := millis(req.ScanMillis), map[string]RegionExposure{}
+	for region, response := range s.Regions.WithLimits(scan, adminclient.MaxBytes).All(ctx, req.From, exposurePath(req.From), nil, func(region string) time.Duration {
+		if region == req.To {
+			return scan
+		}
+		return adminclient.Silence
+	}) {
+		var view RegionExposure
+		if err := response.Decode(&view); err != nil {
+			view = RegionExposure{Error: err.Error(), HeardMillis: -1}
+		}
+		out[region] = view
+	}
+	return out
+}
+
+func (s *Service) exposure(ctx context.Context, req *FailoverRequest, state *failoverState, slots []int) (*Exposure, error) {
+	x := &Exposure{Views: state.survivors, Tries: map[txn.Gid][]recovery.Try{}, Slots: len(slots)}
+	if len(slots) == 0 {
+		return x, nil
+	}
+	countCtx, cancel := s.within(ctx)
+	defer cancel()
+	decisions, err := s.Arbiter.CountDecisions(countCtx, slots)
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range slots {
+		x.Decisions += decisions[n]
+	}
+	all, err := s.Participants(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range all {
+		x.Placements = append(x.Placements, failoverEffect(&p, &state.dep, state.owners, slots, req.To))
+	}
+	s.addTries(ctx, x, req, all, slots)
+	return x, nil
+}
+
+// addTries asks the surviving participants. One in a silent region may still run, but gets only a second.
+func (s *Service) addTries(ctx context.Context, x *Exposure, req *FailoverRequest, participants []registry.Participant, slots []int) {
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for _, part := range participants {
+		if part.Can == nil || !part.Can.Tries {
+			x.Unfenced = append(x.Unfenced, part.Name)
+			continue
+		}
+		for region, endpoint := range part.Endpoints {
+			if region == req.From {
+				continue
+			}
+			limit := millis(req.ScanMillis)
+			if region != req.To && x.Views[region].Error != "" {
+				limit = min(limit, time.Second)
+			}
+			all.Go(func() {
+				ctx, cancel := context.WithTimeout(ctx, limit)
+				defer cancel()
+				list, err := place.Tries(ctx, s.participants(0), endpoint, slots)
+				mu.Lock()
+				defer mu.Unlock()
+				if err != nil {
+					x.Unasked = append(x.Unasked, part.Name+" in "+region)
+				}
+				for _, try := range list {
+					try.Participant = part.Name
+					x.Tries[try.Gid] = append(x.Tries[try.Gid], try)
+				}
+			})
+		}
+	}
+	all.Wait()
+	slices.Sort(x.Unasked)
+}
+
+// digest covers everything that may change the operator's decision. It leaves out ages and the order of responses.
+func (x *Exposure) digest() string {
+	var data []byte
+	for _, region := range slices.Sorted(maps.Keys(x.Views)) {
+		v := x.Views[region]
+		data = fmt.Appendln(data, region, v.Error != "", v.Open, v.Unpublished, v.Unapplied)
+	}
+	for _, gid := range slices.Sorted(maps.Keys(x.Tries)) {
+		var each []string
+		for _, t := range x.Tries[gid] {
+			each = append(each, fmt.Sprintf("%+q", []any{t.Participant, string(t.Branch), t.Mode, t.Global, t.State, t.Account, t.Amount, t.Currency, t.Debit}))
+		}
+		slices.Sort(each)
+		data = fmt.Appendf(data, "%q %q\n", gid, each)
+	}
+	sum := sha256.Sum256(fmt.Appendln(data, x.Unasked, x.Unfenced, x.Decisions, x.Slots, x.Placements))
+	return hex.EncodeToString(sum[:])[:16]
+}

@@ -1,0 +1,278 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// DefaultScan is how long surviving participants get to list their open transactions.
+const DefaultScan = 10 * time.Second
+
+// FailoverRequest describes a forced failover. It needs only the arbiter and the target region.
+type FailoverRequest struct {
+	From string `json:"from"`
+	To   string `json:"to"`
+	// Slots is a list such as 0-31,40. By default all of From's slots are taken.
+	Slots string `json:"slots,omitempty"`
+	// FencedBy is power, network, or quorum (also spelled quota). MaySpend instead accepts that From may still spend.
+	FencedBy string `json:"fenced_by,omitempty"`
+	MaySpend bool   `json:"may_spend,omitempty"`
+	// AtRisk is block, limit or allow. Cap is the limit per account, in minor units.
+	AtRisk            slot.Policy `json:"at_risk"`
+	Cap               int64       `json:"cap,omitempty"`
+	AlthoughItAnswers bool        `json:"although_it_answers,omitempty"`
+	AlthoughUnsettled bool        `json:"although_unsettled,omitempty"`
+	ScanMillis        int64       `json:"scan_ms,omitempty"`
+	Why               string      `json:"why,omitempty"`
+	// OnSwitch is a shell command that only the CLI supplies and runs.
+	OnSwitch string `json:"-"`
+}
+
+// Check validates the request without contacting anything.
+func (r *FailoverRequest) Check() error {
+	switch {
+	case r.From == r.To:
+		return invalid("to", "it is the lost region itself")
+	case r.FencedBy != "" && r.MaySpend:
+		return invalid("may_spend", "it goes without --fenced-by")
+	case r.FencedBy != "" && !slices.Contains([]failover.Evidence{failover.Power, failover.Network, failover.Quota}, r.evidence()):
+		return invalid("fenced_by", "%q is none of power, network, quota", r.FencedBy)
+	case r.AtRisk != slot.Block && r.AtRisk != slot.Limit && r.AtRisk != slot.Allow:
+		return invalid("at_risk", "%q is not block, limit or allow", r.AtRisk)
+	case r.AtRisk == slot.Limit && r.Cap <= 0:
+		return invalid("cap", "--at-risk=limit wants the amount that an account may spend, in minor units; or say --at-risk=block")
+	case r.AtRisk != slot.Limit && r.Cap != 0:
+		return invalid("cap", "it goes with --at-risk=limit, not with %s", r.AtRisk)
+	}
+	_, err := parseSlots(r.Slots)
+	return err
+}
+
+// evidence returns the operator's statement about fencing, or "" if there is none.
+func (r *FailoverRequest) evidence() failover.Evidence {
+	switch {
+	case r.MaySpend:
+		return failover.MaySpend
+	case r.FencedBy == "quorum":
+		return failover.Quota
+	}
+	return failover.Evidence(r.FencedBy)
+}
+
+func (r *FailoverRequest) requireEvidence() error {
+	if r.evidence() != "" {
+		return nil
+	}
+	return fail(FencingRequired, Action{}, "say how it is known that %s spends no more (power, network, quota), or accept with --may-spend that it may", r.From).in("fenced_by")
+}
+
+// FailoverPlan is what a failover would do.
+type FailoverPlan struct {
+	Plan failover.Plan `json:"plan"`
+	// Hash identifies the slots and the exposure. Consent refers to it.
+	Hash     string    `json:"hash"`
+	Exposure *Exposure `json:"exposure"`
+	// Unserved lists slots that an aborted failover took for the target and never served.
+	Unserved []int `json:"unserved,omitempty"`
+	// Stranded lists slots that a handover moved to the target without their accounts.
+	Stranded []int `json:"stranded,omitempty"`
+	// WillBlock lists the accounts that stay blocked in the target until they are repaired.
+	WillBlock []place.AccountProblem `json:"will_block,omitempty"`
+
+	owners *slot.Map
+}
+
+// AnyPlan consents to whatever the plan is.
+const AnyPlan = "any"
+
+// Consent is the operator's confirmation of a plan.
+type Consent struct {
+	// Plan is the plan's hash, or AnyPlan.
+	Plan string `json:"plan"`
+	// Region repeats the name of the failed region.
+	Region string `json:"confirm_region"`
+}
+
+// PlanFailover evaluates every guard and computes the exposure. It changes nothing, and needs no statement about fencing.
+func (s *Service) PlanFailover(ctx context.Context, a Actor, req FailoverRequest) (*FailoverPlan, error) {
+	if err := req.Check(); err != nil {
+		return nil, err
+	}
+	state := s.readState(ctx, &req)
+	if err := state.guard(&req); err != nil {
+		return nil, err
+	}
+	if err := s.authorizeIn(ctx, a, req.To); err != nil {
+		return nil, err
+	}
+	if n := len(allSlots.where(state.owners, func(o slot.Owner) bool { return o.Region == req.From && o.Lost != 0 && o.Status != slot.Taken })); n > 0 && !req.AlthoughUnsettled {
+		return nil, fail(RecoveryIncomplete, Action{}, "%d slots of %s were taken by force from another region, and that loss is not worked off: a second one is told apart from the first by nobody but you", n, req.From)
+	}
+	evidence := req.evidence()
+	if evidence == "" {
+		evidence = failover.MaySpend // The hash does not depend on it.
+	}
+	return s.planFailover(ctx, a, &req, state, evidence)
+}
+
+func (s *Service) planFailover(ctx context.Context, a Actor, req *FailoverRequest, state *failoverState, evidence failover.Evidence) (*FailoverPlan, error) {
+	selected, err := parseSlots(req.Slots)
+	if err != nil {
+		return nil, err
+	}
+	out := &FailoverPlan{owners: state.owners}
+	if out.Exposure, err = s.exposure(ctx, req, state, selected.ownedBy(state.owners, req.From)); err != nil {
+		return nil, err
+	}
+	if evidence != failover.Rehearsed {
+		out.Unserved, out.Stranded = state.unserved(req, selected), state.stranded(req, selected)
+	}
+	out.Plan = failover.Plan{
+		ID: newOperationID(), Kind: failover.Forced, From: req.From, To: req.To, Batch: slot.Count, DeadlineMillis: 10_000, Who: a.Name, Why: req.Why,
+		Loss: &failover.Loss{Evidence: evidence, Risk: slot.Risk{Policy: req.AtRisk, Cap: req.Cap}, Exposure: out.Exposure.digest(), OnSwitch: req.OnSwitch},
+	}
+	p := &out.Plan
+	for n, owner := range state.owners {
+		if owner.Region == req.From && selected.has(n) || slices.Contains(out.Unserved, n) || slices.Contains(out.Stranded, n) {
+			p.Slots, p.Loss.Epochs = append(p.Slots, n), append(p.Loss.Epochs, owner.Epoch)
+		}
+	}
+	if err := p.Check(); err != nil {
+		return nil, &Error{Code: Invalid, Err: err}
+	}
+	out.Hash, out.WillBlock = shortHash(p), inSlots(IncompleteIn(req.To, state.to), p.Slots)
+	return out, nil
+}
+
+// StartFailover evaluates every guard again, checks the consent and records the operation. Nothing moves before Drive.
+// planned, if not nil, receives the plan before the consent is checked.
+func (s *Service) StartFailover(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*Operation, error) {
+	if err := s.authorize(a); err != nil {
+		return nil, err
+	}
+	p, err := s.PlanFailover(ctx, a, req)
+	if err != nil {
+		return nil, err
+	}
+	if err := req.requireEvidence(); err != nil {
+		return nil, err
+	}
+	if planned != nil {
+		planned(p)
+	}
+	if err := p.checkConsent(consent); err != nil {
+		return nil, err
+	}
+	op := s.operation(a, p.Plan.ID)
+	prepareCtx, cancel := s.within(ctx)
+	defer cancel()
+	if err := op.conductor.Prepare(prepareCtx, p.owners); err != nil {
+		return nil, fail(Unavailable, checkArbiter, "%w", err)
+	}
+	return op, op.start(ctx, p.Plan)
+}
+
+func (p *FailoverPlan) checkConsent(c Consent) error {
+	switch {
+	case c.Plan != "" && c.Plan != AnyPlan && c.Plan != p.Hash:
+		return fail(PlanChanged, Action{}, "it is %s by now, not %s: what is exposed has changed, and the consent is void; nothing was written", p.Hash, c.Plan).in("plan")
+	case c.Region != p.Plan.From:
+		return fail(ConsentRequired, Action{}, "%q; type the lost region's name to consent to what is shown; nothing was written", c.Region).in("confirm_region")
+	case c.Plan == "":
+		return fail(ConsentRequired, Action{}, "say which plan you consent to: this one is %s; nothing was written", p.Hash).in("plan")
+	}
+	return nil
+}
+
+// failoverState is what the arbiter and the regions report before a failover.
+type failoverState struct {
+	dep       arbiter.Deployment
+	owners    *slot.Map
+	operation string // in progress
+	voters    int
+	err       error // of the arbiter
+
+	from, to  Region
+	survivors map[string]RegionExposure
+}
+
+// readState asks everybody concurrently, each with its own deadline, so that a silent region delays nothing else.
+func (s *Service) readState(ctx context.Context, req *FailoverRequest) *failoverState {
+	state := &failoverState{}
+	var all sync.WaitGroup
+	all.Go(func() {
+		ctx, cancel := context.WithTimeout(ctx, adminclient.Silence)
+		defer cancel()
+		state.from = s.region(ctx, req.From)
+	})
+	all.Go(func() { state.to = s.region(ctx, req.To) })
+	all.Go(func() { state.survivors = s.askSurvivors(ctx, req) })
+	all.Go(func() {
+		ctx, cancel := s.within(ctx)
+		defer cancel()
+		g, ctx := errgroup.WithContext(ctx)
+		g.Go(func() (err error) { state.dep, err = s.Arbiter.Deployment(ctx); return err })
+		g.Go(func() (err error) { state.owners, err = s.Arbiter.Owners(ctx); return err })
+		g.Go(func() (err error) { state.operation, err = s.inProgress(ctx, &slot.Map{}); return err })
+		g.Go(func() error {
+			names, err := s.Arbiter.Voters(ctx)
+			state.voters = len(names)
+			return err
+		})
+		if state.err = g.Wait(); state.err != nil && !errors.Is(state.err, arbiter.ErrNoDeployment) {
+			state.err = fail(Unavailable, checkArbiter, "%w", state.err)
+		}
+	})
+	all.Wait()
+	return state
+}
+
+// guard returns the refusals that no consent overrides.
+func (state *failoverState) guard(req *FailoverRequest) error {
+	if state.err != nil {
+		return state.err
+	}
+	if err := knownRegions(&state.dep, req.From, req.To); err != nil {
+		return err
+	}
+	switch {
+	case len(state.dep.Regions) == 2 && state.voters < 3 && req.MaySpend:
+		return fail(NoWitness, Action{}, "two regions without a third failure domain (the arbiter has fewer than three members that vote): nobody but you can know that the other one is down").in("may_spend")
+	case state.from.Status != nil && !req.AlthoughItAnswers:
+		return fail(RegionAlive, Action{Kind: HandOver, From: req.From, To: req.To}, "region %s answers (%s): it is not lost, and may still decide", req.From, state.from.State)
+	case state.from.Rejects && !req.AlthoughItAnswers:
+		return fail(RegionAlive, Action{Kind: ShowStatus}, "region %s answers but rejects your credentials: it is not lost, and may still decide", req.From)
+	case state.to.Status == nil:
+		return fail(Unavailable, Action{Kind: CheckRegion, Region: req.To}, "region %s does not answer: %s", req.To, text.Shorten(state.to.Error, 200))
+	case state.operation != "":
+		return fail(Busy, resumeOrAbort, "%s", state.operation)
+	}
+	return nil
+}
+
+// stranded returns the slots that a handover moved from the failed region to the target, and whose accounts were released but not adopted.
+func (state *failoverState) stranded(req *FailoverRequest, selected slotSet) []int {
+	handedOver := selected.where(state.owners, func(o slot.Owner) bool {
+		return o.Region == req.To && o.Status == slot.Active && o.Lost == 0 && o.Seal != nil && !o.Seal.Forced && state.dep.Name(o.Seal.Epoch.Region()) == req.From
+	})
+	return slices.DeleteFunc(handedOver, func(n int) bool { return !slices.Contains(state.to.Status.Unadopted, n) })
+}
+
+// unserved returns the slots that an aborted failover took from the failed region for the target.
+func (state *failoverState) unserved(req *FailoverRequest, selected slotSet) []int {
+	return selected.where(state.owners, func(o slot.Owner) bool {
+		return o.Region == req.To && o.Status == slot.Taken && state.dep.Name(o.Lost.Region()) == req.From
+	})
+}
