@@ -1,0 +1,200 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// ScanRequest describes a drift scan.
+type ScanRequest struct {
+	// The scan covers the transactions that finished between SinceMillis and SettleMillis ago.
+	SinceMillis  int64 `json:"since_ms,omitempty"`
+	SettleMillis int64 `json:"settle_ms,omitempty"`
+	// StaleAfterMillis is the age at which an unreplicated record becomes a finding. 0 means never.
+	StaleAfterMillis int64 `json:"stale_after_ms,omitempty"`
+	// Without lists permanently lost regions to leave out. It is audited with Reason.
+	Without            []string `json:"without,omitempty"`
+	Reason             string   `json:"reason,omitempty"`
+	ExcludeParticipant []string `json:"exclude_participant,omitempty"`
+}
+
+// DefaultScanRequest returns a scan of the last hour.
+func DefaultScanRequest() ScanRequest {
+	return ScanRequest{SinceMillis: time.Hour.Milliseconds(), SettleMillis: time.Second.Milliseconds(), StaleAfterMillis: (10 * time.Minute).Milliseconds()}
+}
+
+// Scan is the result of a drift scan.
+type Scan struct {
+	*reconcile.Report
+	// Ended lists the earlier findings that no longer apply.
+	Ended []reconcile.Finding `json:"ended,omitempty"`
+
+	from, to int64
+}
+
+func (s *Service) reconciler(ctx context.Context, a Actor) (*reconcile.Reconciler, error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	dep, err := s.Arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, err
+	}
+	owners, err := s.Arbiter.Owners(ctx)
+	if err != nil {
+		return nil, err
+	}
+	table, err := registry.Load(ctx, s.Arbiter)
+	if err != nil {
+		return nil, err
+	}
+	return &reconcile.Reconciler{
+		Ask: s.Regions.WithLimits(time.Minute, adminclient.MaxScanBytes), HTTP: s.participants(30 * time.Second),
+		Regions: dep.Regions, Table: table, Owners: owners, ReadOwners: s.owners,
+		Audit: func(ctx context.Context, description, id string) error {
+			return s.Audit(ctx, a, "drift over", description, id)
+		},
+	}, nil
+}
+
+// scanner returns a reconciler with the request's settings.
+func (s *Service) scanner(ctx context.Context, a Actor, req ScanRequest) (*reconcile.Reconciler, error) {
+	r, err := s.reconciler(ctx, a)
+	if err != nil {
+		return nil, err
+	}
+	r.StaleAfter, r.Excluded = millis(req.StaleAfterMillis), req.ExcludeParticipant
+	for _, name := range r.Excluded {
+		if r.Table.Named(name) == nil {
+			return nil, invalid("exclude_participant", "%q is not registered", name)
+		}
+	}
+	if len(req.Without) > 0 {
+		if err := r.LeaveOut(req.Without...); err != nil {
+			return nil, invalid("without", "%w", err)
+		}
+	}
+	return r, nil
+}
+
+// beginScan authorizes a scan and audits the regions that it leaves out.
+func (s *Service) beginScan(ctx context.Context, a Actor, req ScanRequest, act string) (*reconcile.Reconciler, error) {
+	if err := s.authorize(a); err != nil {
+		return nil, err
+	}
+	if len(req.Without) > 0 && strings.TrimSpace(req.Reason) == "" {
+		return nil, invalid("reason", "the audit requires a reason for leaving out a region")
+	}
+	r, err := s.scanner(ctx, a, req)
+	if err != nil || len(req.Without) == 0 {
+		return r, err
+	}
+	return r, s.Audit(ctx, a, act, fmt.Sprintf("without %s: %s", strings.Join(req.Without, ", "), req.Reason), "")
+}
+
+// Scan compares the regions and the participants once, and stores the findings.
+func (s *Service) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, error) {
+	r, err := s.beginScan(ctx, a, req, "drift look")
+	if err != nil {
+		return nil, err
+	}
+	now := time.Now()
+	out := &Scan{from: now.UnixMilli() - req.SinceMillis, to: now.UnixMilli() - req.SettleMillis}
+	if out.Report, err = r.Detect(ctx, out.from, out.to); err != nil {
+		return nil, err
+	}
+	if out.Findings, err = reconcile.Save(ctx, s.Arbiter, out.Findings, now); err != nil {
+		return nil, err
+	}
+	if out.Ended, err = r.Ended(ctx, s.Arbiter, time.Now()); err != nil {
+		out.Skipped = append(out.Skipped, "what may have ended by itself: "+err.Error())
+	}
+	return out, nil
+}
+
+// Findings lists the unresolved findings, or all of them.
+func (s *Service) Findings(ctx context.Context, all bool) ([]reconcile.Finding, error) {
+	list, err := reconcile.List(ctx, s.Arbiter)
+	return append([]reconcile.Finding{}, slices.DeleteFunc(list, func(f reconcile.Finding) bool { return !all && !f.Stands() })...), err
+}
+
+// FindFinding returns the finding with an id.
+func FindFinding(list []reconcile.Finding, id string) (*reconcile.Finding, error) {
+	if i := slices.IndexFunc(list, func(f reconcile.Finding) bool { return f.ID == id }); i >= 0 {
+		return &list[i], nil
+	}
+	return nil, fail(NotFound, Action{Kind: ListAllFindings}, "no finding %q", id)
+}
+
+// Verdict returns nil if a scan compared everything and no finding is unresolved, including those of earlier scans.
+func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
+	var problems []error
+	var next Action
+	add := func(kind ActionKind, format string, args ...any) {
+		if problems = append(problems, fmt.Errorf(format, args...)); len(problems) == 1 {
+			next.Kind = kind
+		}
+	}
+	same := func(s string) string { return s }
+	if len(unresolved) > 0 {
+		add(PlanRepairs, "%d findings stand: %s", len(unresolved), text.First(unresolved, func(f reconcile.Finding) string {
+			return fmt.Sprintf("%s %s in %s is %s", f.ID, f.Class, f.Region, f.Status)
+		}))
+	}
+	if len(scan.Unread) > 0 {
+		add(ListParticipants, "nobody knows whether these are right: %s. To verify the rest, pass --exclude-participant NAME", text.First(scan.Unread, same))
+	}
+	if len(scan.Skipped) > 0 {
+		add(ShowStatus, "not everything was compared: %s", text.First(scan.Skipped, same))
+	}
+	if len(problems) == 0 {
+		return nil
+	}
+	return &Error{Code: Conflict, Err: errors.Join(problems...), Action: next}
+}
+
+// CheckRegistered fails if TCC branches in a scan's period ran at unregistered participants. No scan compares those.
+func (s *Service) CheckRegistered(ctx context.Context, scan *Scan) error {
+	r, err := s.reconciler(ctx, Actor{})
+	if err != nil {
+		return err
+	}
+	hosts := map[string]bool{}
+	for _, region := range r.Regions {
+		if slices.Contains(scan.LeftOut, region) {
+			continue
+		}
+		for at := scan.from; at != 0 && at < scan.to; {
+			var page reconcile.FinishedAnswer
+			raw, err := r.Ask.Get(ctx, region, fmt.Sprintf("/v1/drift/finished?from=%d&to=%d", at, scan.to))
+			if err == nil {
+				err = json.Unmarshal(raw, &page)
+			}
+			if err != nil {
+				return fmt.Errorf("list the finished transactions of %s: %w", region, err)
+			}
+			for _, tx := range page.List {
+				for _, b := range tx.Branches {
+					if p, _ := r.Table.Split(b.URL); p == nil {
+						hosts[text.Host(b.URL)] = true
+					}
+				}
+			}
+			at = page.Next
+		}
+	}
+	if len(hosts) == 0 {
+		return nil
+	}
+	return fail(Conflict, Action{Kind: ListParticipants}, "unregistered participants were not compared: %s. Register them, or pass --registered-only", text.First(slices.Sorted(maps.Keys(hosts)), text.Escape))
+}
