@@ -1,10 +1,8 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 )
@@ -27,26 +25,4 @@ func (f exposureFlags) checkUnauthenticated(log *slog.Logger, addresses ...strin
 		}
 	}
 	return nil
-}
-
-// rejected reports whether a server answered but refused the caller's credentials.
-func rejected(err error) bool {
-	status, ok := errors.AsType[*statusError](err)
-	return ok && (status.status == http.StatusUnauthorized || status.status == http.StatusForbidden)
-}
-
-// checkRole fails if the region would refuse the changes that an operation makes after it has written to the arbiter.
-func (c *contextFile) checkRole(e *env, o *opened, region string) error {
-	ctx, cancel := c.within(e.ctx)
-	defer cancel()
-	a := c.asker(e, o)
-	_, err := a.askAny(ctx, region, "/v1/region/status", nil) // finds a coordinator that answers
-	if err == nil {
-		_, err = a.send(ctx, http.MethodPost, o.heard.of(region)+"/v1/authorize", nil)
-	}
-	// Older coordinators check the role and then answer 404.
-	if status, ok := errors.AsType[*statusError](err); err == nil || ok && status.status == http.StatusNotFound {
-		return nil
-	}
-	return &failure{fmt.Errorf("region %s did not confirm that you may change it; nothing was written: %w", region, err), "export LOCKSTEP_TOKEN=TOKEN  # an operator's or admin's"}
 }

@@ -7,6 +7,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 )
 
 func answerWith(status int) http.HandlerFunc {
@@ -32,7 +34,7 @@ func TestARegionThatRejectsCredentialsIsNotLost(t *testing.T) {
 	w := left(t)
 	w.admin["east"].Handle("/", answerWith(http.StatusUnauthorized))
 	w.expect(failOverEast+" --slots 0", exitFailure, "rejects your credentials")
-	if w.watchEast().Here {
+	if w.watchEast().Unreachable {
 		t.Error("the watcher counts east as silent")
 	}
 }
@@ -41,15 +43,15 @@ func TestAHungRegionLeavesTimeToAskItsPeers(t *testing.T) {
 	t.Parallel()
 	w := left(t)
 	w.admin["east"].HandleFunc("/", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	if seen := w.watchEast(); !seen.Here || seen.Unheard["west"] <= 0 {
+	if seen := w.watchEast(); !seen.Unreachable || seen.Heartbeats["west"] <= 0 {
 		t.Errorf("%+v", seen)
 	}
 }
 
-func (w *world) watchEast() (seen sight) {
+func (w *world) watchEast() (seen control.Health) {
 	c := regionWatchCmd{contextFile: contextFile{Context: w.file, Timeout: time.Minute}, From: "east", To: "west"}
 	e := &env{ctx: w.t.Context(), out: io.Discard, err: io.Discard, getenv: func(string) string { return "" }}
-	if err := c.with(e, func(e *env, o *opened) error { seen = c.look(e, o); return nil }); err != nil {
+	if err := c.with(e, func(e *env, o *opened) error { seen = o.Health(e.ctx, c.From); return nil }); err != nil {
 		w.t.Fatal(err)
 	}
 	return seen

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -98,8 +99,7 @@ func TestTheFreezeWaitsForNobodyWhoSaysNothing(t *testing.T) {
 	c := &contextFile{Context: w.file, Timeout: 10 * time.Second}
 	e := &env{ctx: t.Context(), getenv: noEnv}
 	err := c.with(e, func(e *env, o *opened) error {
-		a := c.asker(e, o)
-		a.client.Timeout = 0 // waiting for a silent address would never end
+		a := o.Regions.WithLimits(0, adminclient.MaxBytes) // waiting for a silent address would never end
 		ctx, cancel := context.WithTimeout(e.ctx, time.Minute)
 		defer cancel()
 		seals, err := a.Freeze(ctx, "east", "west", map[int]slot.Epoch{4: 101, 6: 101})
@@ -120,8 +120,8 @@ func TestACoordinatorThatAnsweredIsAskedFirst(t *testing.T) {
 	w.hush()
 	c := &contextFile{Context: w.file, Timeout: 10 * time.Second}
 	err := c.with(&env{ctx: t.Context(), getenv: noEnv}, func(e *env, o *opened) error {
-		a := c.asker(e, o)
-		admins := o.file.Regions["west"].Admin // the first one is silent
+		a := o.Regions
+		admins := o.File.Regions["west"].Admin // the first one is silent
 		for i, want := range []string{admins[0], admins[1], admins[1]} {
 			asked := make(chan string, 8)
 			ctx := httptrace.WithClientTrace(e.ctx, &httptrace.ClientTrace{GetConn: func(addr string) { asked <- "http://" + addr }})

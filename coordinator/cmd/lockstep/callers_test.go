@@ -11,6 +11,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -54,9 +56,8 @@ func TestACoordinatorThatRedirectsIsNotFollowed(t *testing.T) {
 	defer other.Close()
 	redirect := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))
 	defer redirect.Close()
-	o := &opened{file: &topology.File{Regions: map[string]topology.Region{"east": {Admin: []string{redirect.URL}}}}}
-	a := (&contextFile{}).asker(&env{getenv: noEnv}, o)
-	if _, err := a.askAny(t.Context(), "east", "/v1/region/status", nil); err == nil || asked.Load() != 0 {
+	a := adminclient.New(&topology.File{Regions: map[string]topology.Region{"east": {Admin: []string{redirect.URL}}}}, nil, "", 0)
+	if _, err := a.Any(t.Context(), "east", "/v1/region/status", nil); err == nil || asked.Load() != 0 {
 		t.Errorf("%v, %d requests followed", err, asked.Load())
 	}
 }
@@ -64,7 +65,7 @@ func TestACoordinatorThatRedirectsIsNotFollowed(t *testing.T) {
 // TestWhatIsPrintedToPasteSpeaksTLSToo: with the files that the regions file names.
 func TestWhatIsPrintedToPasteSpeaksTLSToo(t *testing.T) {
 	t.Parallel()
-	o := &opened{file: &topology.File{Regions: map[string]topology.Region{"east": {Admin: []string{"https://e:3"}}, "west": {Admin: []string{"http://w:3"}}}}}
+	o := &opened{&control.Service{File: &topology.File{Regions: map[string]topology.Region{"east": {Admin: []string{"https://e:3"}}, "west": {Admin: []string{"http://w:3"}}}}}}
 	c := &contextFile{TokenInTheClear: true}
 	check := func(got, want string) {
 		t.Helper()
@@ -74,7 +75,7 @@ func TestWhatIsPrintedToPasteSpeaksTLSToo(t *testing.T) {
 	}
 	check(o.readyz("east"), "curl https://e:3/readyz")
 	check(c.target(o, "east").command("tx", "list"), "lockstep tx list --admin-addr e:3 --tls")
-	o.file.AdminCa, o.file.AdminCert, o.file.AdminKey, o.file.BranchCa = "/a b/ca", "c", "k", "b"
+	o.File.AdminCa, o.File.AdminCert, o.File.AdminKey, o.File.BranchCa = "/a b/ca", "c", "k", "b"
 	check(o.readyz("east"), "curl --cacert '/a b/ca' --cert c --key k https://e:3/readyz")
 	check(c.target(o, "east").command("tx", "list"), "lockstep tx list --admin-addr e:3 --ca '/a b/ca' --cert c --key k")
 	check(o.readyz("west"), "curl http://w:3/readyz")

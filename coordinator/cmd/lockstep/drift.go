@@ -1,20 +1,16 @@
 package main
 
 import (
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 	"text/tabwriter"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/region/failover/conduct"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
-	"github.com/lockstep-tx/lockstep/region/registry"
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 type driftCmd struct {
@@ -55,99 +51,22 @@ func (c *driftFlags) Validate() error {
 	return nil
 }
 
-// looker makes what looks, as the flags say.
-func (c *driftFlags) looker(e *env, o *opened) (*reconcile.Reconciler, error) {
-	r, err := c.reconciler(e, o)
-	if err != nil {
-		return nil, err
-	}
-	r.StaleAfter, r.Excluded = c.StaleAfter, c.ExcludeParticipant
-	for _, name := range r.Excluded {
-		if r.Table.Named(name) == nil {
-			return nil, usageError{fmt.Errorf("--exclude-participant: %q is not registered", name)}
-		}
-	}
-	if len(c.Without) > 0 {
-		if err := r.LeaveOut(c.Without...); err != nil {
-			return nil, usageError{fmt.Errorf("--without: %w", err)}
-		}
-	}
-	return r, nil
-}
-
-// leaveOut writes into the audit which regions are not asked.
-func (c *driftFlags) leaveOut(e *env, o *opened, act string) error {
-	if len(c.Without) == 0 {
-		return nil
-	}
-	return o.audited(e.ctx, "", act, fmt.Sprintf("without %s: %s", strings.Join(c.Without, ", "), c.Reason), func() error { return nil })
-}
-
-// Get is reconcile.Asker's.
-func (a *asker) Get(ctx context.Context, region, path string) ([]byte, error) {
-	return a.askInTurn(ctx, region, http.MethodGet, path, nil)
-}
-
-// Post is reconcile.Asker's.
-func (a *asker) Post(ctx context.Context, region, path string, body []byte) ([]byte, error) {
-	return a.askInTurn(ctx, region, http.MethodPost, path, body)
-}
-
-// reconciler makes what compares and repairs.
-func (c *contextFile) reconciler(e *env, o *opened) (*reconcile.Reconciler, error) {
-	ctx, cancel := c.within(e.ctx)
-	defer cancel()
-	dep, err := o.arbiter.Deployment(ctx)
-	if err != nil {
-		return nil, err
-	}
-	owners, err := o.arbiter.Owners(ctx)
-	if err != nil {
-		return nil, err
-	}
-	table, err := registry.Load(ctx, o.arbiter)
-	if err != nil {
-		return nil, err
-	}
-	a := c.asker(e, o)
-	a.client.Timeout, a.most = time.Minute, mostDriftBytes
-	con := &conduct.Conductor{Arbiter: o.arbiter, Who: whoOr("")}
-	over := func(ctx context.Context, text, id string) error {
-		return con.Audit(ctx, "drift over", text, id, time.Now())
-	}
-	readOwners := func(ctx context.Context) (*slot.Map, error) {
-		ctx, cancel := c.within(ctx)
-		defer cancel()
-		return o.arbiter.Owners(ctx)
-	}
-	return &reconcile.Reconciler{ReadOwners: readOwners, Ask: a, HTTP: o.participants(30 * time.Second), Regions: dep.Regions, Table: table, Owners: owners, Audit: over}, nil
+// request is the scan that the flags describe.
+func (c *driftFlags) request() control.ScanRequest {
+	return control.ScanRequest{SinceMillis: c.Since.Milliseconds(), SettleMillis: c.Settle.Milliseconds(), StaleAfterMillis: c.StaleAfter.Milliseconds(),
+		Without: c.Without, Reason: c.Reason, ExcludeParticipant: c.ExcludeParticipant}
 }
 
 // look detects and writes down what it found.
-func (c *driftFlags) look(e *env, o *opened) (*reconcile.Report, error) {
-	r, err := c.looker(e, o)
-	if err == nil {
-		err = c.leaveOut(e, o, "drift look")
-	}
+func (c *driftFlags) look(e *env, o *opened) (*control.Scan, error) {
+	scan, err := o.Scan(e.ctx, actor(""), c.request())
 	if err != nil {
 		return nil, err
 	}
-	now := time.Now()
-	rep, err := r.Detect(e.ctx, now.Add(-c.Since).UnixMilli(), now.Add(-c.Settle).UnixMilli())
-	if err != nil {
-		return rep, err
-	}
-	if rep.Findings, err = reconcile.Save(e.ctx, o.arbiter, rep.Findings, now); err != nil {
-		return rep, err
-	}
-	ended, err := r.Ended(e.ctx, o.arbiter, time.Now())
-	for _, f := range ended {
+	for _, f := range scan.Ended {
 		fmt.Fprintf(e.err, "%s %s in %s is over: %s\n", f.Class, f.ID, f.Region, f.Outcome)
 	}
-	if err != nil {
-		rep.Skipped = append(rep.Skipped, "what may have ended by itself: "+err.Error())
-	}
-	return rep, nil
+	return scan, nil
 }
 
 func (c *findingFlags) print(e *env, list []reconcile.Finding) error {
@@ -212,8 +131,8 @@ func (c *driftFlags) found(e *env, o *opened) (*reconcile.Report, error) {
 	if err := c.print(e, rep.Findings); err != nil {
 		return nil, err
 	}
-	c.summary(e, rep)
-	return rep, nil
+	c.summary(e, rep.Report)
+	return rep.Report, nil
 }
 
 type driftRunCmd struct{ driftFlags }
@@ -241,15 +160,9 @@ type driftListCmd struct {
 func (c *driftListCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *driftListCmd) run(e *env, o *opened) error {
-	all, err := reconcile.List(e.ctx, o.arbiter)
+	list, err := o.Findings(e.ctx, c.All)
 	if err != nil {
 		return err
-	}
-	var list []reconcile.Finding
-	for _, f := range all {
-		if c.All || f.Stands() {
-			list = append(list, f)
-		}
 	}
 	if len(list) == 0 && c.Output == "table" {
 		fmt.Fprintln(e.out, "no finding is open; what is new is found by lockstep drift run")
@@ -266,18 +179,15 @@ type driftShowCmd struct {
 func (c *driftShowCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *driftShowCmd) run(e *env, o *opened) error {
-	all, err := reconcile.List(e.ctx, o.arbiter)
+	all, err := o.Findings(e.ctx, true)
 	if err != nil {
 		return err
 	}
-	for _, f := range all {
-		if f.ID == c.ID {
-			enc := json.NewEncoder(e.out)
-			enc.SetIndent("", "  ")
-			return enc.Encode(f)
-		}
+	f, err := control.FindFinding(all, c.ID)
+	if err != nil {
+		return err
 	}
-	return &failure{fmt.Errorf("no finding %q", c.ID), "lockstep drift list --all " + c.here()}
+	return printer{w: e.out}.object(f)
 }
 
 type driftPlanCmd struct{ findingFlags }
@@ -286,7 +196,7 @@ type driftPlanCmd struct{ findingFlags }
 func (c *driftPlanCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *driftPlanCmd) run(e *env, o *opened) error {
-	all, err := reconcile.List(e.ctx, o.arbiter)
+	all, err := o.Findings(e.ctx, true)
 	if err != nil {
 		return err
 	}
@@ -324,16 +234,12 @@ type driftApplyCmd struct {
 func (c *driftApplyCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *driftApplyCmd) run(e *env, o *opened) error {
-	r, err := c.reconciler(e, o)
-	if err != nil {
-		return err
-	}
-	done, failed := repairAll(e.ctx, o.arbiter, r, whoOr(c.Who), c.Pause)
+	done, failed := o.Repair(e.ctx, actor(c.Who), control.RepairRequest{PauseMillis: c.Pause.Milliseconds()})
 	if err := c.print(e, done); err != nil {
 		return errors.Join(failed, err)
 	}
 	if failed != nil {
-		return &failure{failed, "lockstep drift run " + c.here()}
+		return failed
 	}
 	if c.Output == "table" {
 		done = slices.DeleteFunc(done, func(f reconcile.Finding) bool { return f.Rest != "" })
@@ -352,62 +258,20 @@ func (c *driftVerifyCmd) Run(e *env) error { return c.with(e, c.run) }
 
 // run counts what stands, and not only what this look has found: what an earlier look found may be older than this one reaches.
 func (c *driftVerifyCmd) run(e *env, o *opened) error {
-	now := time.Now()
-	rep, err := c.look(e, o)
+	scan, err := c.look(e, o)
 	if err != nil {
 		return err
 	}
-	list, err := reconcile.List(e.ctx, o.arbiter)
+	list, err := o.Findings(e.ctx, false)
 	if err != nil {
 		return err
 	}
-	list = slices.DeleteFunc(list, func(f reconcile.Finding) bool { return !f.Stands() })
 	if err := c.print(e, list); err != nil {
 		return err
 	}
-	c.summary(e, rep)
-	if err := c.verdict(list, rep); err != nil || c.RegisteredOnly {
+	c.summary(e, scan.Report)
+	if err := scan.Verdict(list); err != nil || c.RegisteredOnly {
 		return err
 	}
-	return c.checkRegistered(e, o, now.Add(-c.Since), now.Add(-c.Settle))
-}
-
-// verdict is nil where all was looked at and nothing stands. The next command is of what is said first.
-func (c *driftVerifyCmd) verdict(standing []reconcile.Finding, rep *reconcile.Report) error {
-	var wrong []error
-	then := ""
-	say := func(next, format string, args ...any) {
-		wrong = append(wrong, fmt.Errorf(format, args...))
-		if then == "" {
-			then = next + " " + c.here()
-		}
-	}
-	if len(standing) > 0 {
-		say("lockstep drift plan", "%d findings stand: %s", len(standing), some(standing, func(f reconcile.Finding) string {
-			return fmt.Sprintf("%s %s in %s is %s", f.ID, f.Class, f.Region, f.Status)
-		}))
-	}
-	if len(rep.Unread) > 0 {
-		say("lockstep participant list", "nobody knows whether these are right: %s. To verify the rest, pass --exclude-participant NAME", some(rep.Unread, func(s string) string { return s }))
-	}
-	if len(rep.Skipped) > 0 {
-		say("lockstep region status", "not everything was compared: %s", some(rep.Skipped, func(s string) string { return s }))
-	}
-	if len(wrong) == 0 {
-		return nil
-	}
-	return &failure{errors.Join(wrong...), then}
-}
-
-// some names the first of a list, and how many there are besides.
-func some[T any](list []T, name func(T) string) string {
-	const most = 5
-	var names []string
-	for _, x := range list[:min(len(list), most)] {
-		names = append(names, name(x))
-	}
-	if more := len(list) - most; more > 0 {
-		names = append(names, fmt.Sprintf("and %d more", more))
-	}
-	return strings.Join(names, "; ")
+	return o.CheckRegistered(e.ctx, scan)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
 
@@ -16,7 +17,7 @@ func TestManyRepairsThatAreAlikeAreOneAct(t *testing.T) {
 	w.must("region", "init")
 	w.looked("east", "west")
 	var lost []reconcile.Finding
-	for i := range 2*actMax + actMin - 1 {
+	for i := range 2*control.RepairGroupMax + control.RepairGroupMin - 1 {
 		lost = append(lost, reconcile.Finding{Class: reconcile.LostConfirm, Region: "east", Participant: "gone", Gid: fmt.Sprintf("gid-%d", i), Branch: "01", Text: "lost", Repair: "send it again", Evidence: []byte(`{"path":"/pay/confirm"}`)})
 	}
 	if _, err := reconcile.Save(t.Context(), w.arbiter, lost, time.Now()); err != nil {
@@ -26,10 +27,10 @@ func TestManyRepairsThatAreAlikeAreOneAct(t *testing.T) {
 		t.Fatalf("a participant that is none takes them: %s", out)
 	}
 	audit := w.audit()
-	if begun, ended := strings.Count(audit, "ann drift apply "), strings.Count(audit, "ann drift applied "); begun != 2+actMin-1 || ended != begun {
+	if begun, ended := strings.Count(audit, "ann drift apply "), strings.Count(audit, "ann drift applied "); begun != 2+control.RepairGroupMin-1 || ended != begun {
 		t.Errorf("%d lines begin, %d end", begun, ended)
 	}
-	for _, want := range []string{"gid-7 01", fmt.Sprintf("0 of %d not done", actMax)} {
+	for _, want := range []string{"gid-7 01", fmt.Sprintf("0 of %d not done", control.RepairGroupMax)} {
 		if !strings.Contains(audit, want) {
 			t.Errorf("%q is not in the audit", want)
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
@@ -23,10 +24,6 @@ type driftWatchCmd struct {
 	// Metrics is how somebody is told: nobody reads a log that says nothing for months.
 	Metrics string `help:"File to write metrics to after each look, for a textfile collector." type:"path" placeholder:"FILE"`
 }
-
-// Repairs that fail are tried again after a wait that doubles: each try leaves two lines in the audit, and a participant may be gone for
-// a night. What is found anew does not wait.
-const repairWaitMin, repairWaitMax = 5 * time.Second, time.Hour
 
 // Run looks on and on.
 func (c *driftWatchCmd) Run(e *env) error {
@@ -58,52 +55,26 @@ func (c *driftWatchCmd) from() (int64, error) {
 }
 
 func (c *driftWatchCmd) run(e *env, o *opened) error {
-	r, err := c.looker(e, o)
-	if err == nil {
-		err = c.leaveOut(e, o, "drift watch")
-	}
-	if err != nil {
+	req := control.WatchRequest{ScanRequest: c.request(), Share: c.Share, Window: c.Window, Scans: c.Looks, Repair: c.Apply}
+	if from, err := c.from(); err != nil {
 		return err
+	} else if from > 0 {
+		req.From = time.UnixMilli(from)
 	}
-	from, err := c.from()
-	if err != nil {
-		return err
-	}
-	if from > 0 {
-		what := fmt.Sprintf("from %s: %s", instant(from), c.Reason)
-		if err := o.audited(e.ctx, "", "drift watch", what, func() error { return reconcile.ResetCheckpoint(e.ctx, o.arbiter, from) }); err != nil {
-			return err
-		}
-	}
-	renew := func(context.Context) (*reconcile.Reconciler, error) { return c.looker(e, o) }
-	w := &reconcile.Watch{Rec: r, Renew: renew, Arbiter: o.arbiter, Share: c.Share, Window: c.Window, Settle: c.Settle, From: time.Now().Add(-c.Since).UnixMilli()}
-	seen := map[string]bool{}
 	var failed error
-	wait, again := repairWaitMin, time.Time{}
-	w.Looked = func(rep *reconcile.Report, from, to int64, rest time.Duration) {
-		c.say(e, rep, from, to, rest)
-		var fresh []reconcile.Finding
-		for _, f := range rep.Findings {
-			if !seen[f.ID] {
-				seen[f.ID], fresh = true, append(fresh, f)
-			}
+	err := o.WatchDrift(e.ctx, actor(c.Who), req, func(scan control.WatchEvent) {
+		c.say(e, scan.Report, scan.From.UnixMilli(), scan.To.UnixMilli(), scan.Rest)
+		failed = errors.Join(failed, c.print(e, scan.New))
+		for _, f := range scan.Repairs {
+			fmt.Fprintf(e.err, "%s %s in %s: %s: %s\n", f.Class, f.ID, f.Region, f.Status, shown(f.Outcome))
 		}
-		failed = errors.Join(failed, c.print(e, fresh))
-		if c.Apply && (len(fresh) > 0 || time.Now().After(again)) {
-			if c.repair(e, o, w.Rec) {
-				wait, again = repairWaitMin, time.Time{}
-			} else {
-				wait, again = min(2*wait, repairWaitMax), time.Now().Add(wait)
-			}
+		if scan.RepairErr != nil && e.ctx.Err() == nil {
+			fmt.Fprintln(e.err, "--apply:", shown(scan.RepairErr.Error()))
 		}
-		if err := c.count(e.ctx, o.arbiter); err != nil { // it is written after the next look
+		if err := c.count(e.ctx, o.Arbiter); err != nil { // it is written after the next look
 			fmt.Fprintln(e.err, "--metrics:", shown(err.Error()))
 		}
-	}
-	err = w.Run(e.ctx, c.Looks)
-	if errors.Is(err, context.Canceled) {
-		err = nil // told to stop
-	}
+	})
 	return errors.Join(err, failed)
 }
 
@@ -121,18 +92,6 @@ func (c *driftWatchCmd) say(e *env, rep *reconcile.Report, from, to int64, rest 
 	}
 	fmt.Fprintf(e.err, "%s to %s, rests %v: ", instant(from), instant(to), rest.Truncate(time.Millisecond))
 	(&findingFlags{Output: "table"}).summary(&env{out: e.err}, rep)
-}
-
-// repair repairs what stands, and says what came of it; false: some of it is to be tried again, until it is refused for good.
-func (c *driftWatchCmd) repair(e *env, o *opened, r *reconcile.Reconciler) bool {
-	tried, err := repairAll(e.ctx, o.arbiter, r, whoOr(c.Who), 0)
-	for _, f := range tried {
-		fmt.Fprintf(e.err, "%s %s in %s: %s: %s\n", f.Class, f.ID, f.Region, f.Status, shown(f.Outcome))
-	}
-	if err != nil && e.ctx.Err() == nil {
-		fmt.Fprintln(e.err, "--apply:", shown(err.Error()))
-	}
-	return err == nil
 }
 
 // count writes the metrics.
@@ -203,40 +162,24 @@ func (c *driftDecideCmd) Run(e *env) error {
 }
 
 func (c *driftDecideCmd) run(e *env, o *opened) error {
-	r, err := c.reconciler(e, o)
-	if err != nil {
-		return err
-	}
-	all, err := reconcile.List(e.ctx, o.arbiter)
-	if err != nil {
-		return err
-	}
-	d := reconcile.Decision{What: c.Repair, Reason: c.Reason, Who: whoOr(c.Who), At: time.Now().UnixMilli()}
+	req := control.DecideRequest{ID: c.ID, Decision: c.Repair, Alike: c.Alike, Reason: c.Reason, DryRun: c.DryRun}
 	if c.Accept {
-		d.What = reconcile.Accept
+		req.Decision = reconcile.Accept
 	}
-	for i := range all {
-		f := &all[i]
-		if f.ID != c.ID {
-			continue
-		}
-		if err := f.Allows(d.What); err != nil && c.DryRun { // a real one is refused in the audit
-			return &failure{err, fmt.Sprintf("lockstep drift show %s %s", c.ID, c.here())}
-		}
-		if c.Alike {
-			return c.alike(e, o, r, f, f.Alike(all, d.What), d)
-		}
-		what := fmt.Sprintf("%s %s in %s: %s: %s: %s", f.Class, f.ID, f.Region, d.What, c.Reason, cut(f.Text, 200))
-		if c.DryRun {
-			fmt.Fprintf(e.out, "would decide %s; possible: %v; nothing was written\n", shown(what), f.Options())
-			return nil
-		}
-		if err := o.audited(e.ctx, c.Who, "drift decide", what, func() error { return r.Decide(e.ctx, o.arbiter, f, d) }); err != nil {
-			return &failure{err, fmt.Sprintf("lockstep drift show %s %s", c.ID, c.here())}
-		}
-		fmt.Fprintf(e.out, "%s is %s: %s\n", f.ID, f.Status, shown(f.Outcome))
-		next(e.out, "lockstep drift verify "+c.here())
+	result, err := o.Decide(e.ctx, actor(c.Who), req)
+	switch {
+	case result == nil:
+		return err
+	case c.DryRun:
+		fmt.Fprintf(e.out, "would decide %s; possible: %v; nothing was written\n", shown(result.Description), result.Finding.Options())
 		return nil
+	case c.Alike:
+		fmt.Fprintf(e.out, "%d of %d are decided\n", result.Done, result.Tried)
+	case err == nil:
+		fmt.Fprintf(e.out, "%s is %s: %s\n", c.ID, result.Finding.Status, shown(result.Finding.Outcome))
 	}
-	return &failure{fmt.Errorf("no finding %q", c.ID), "lockstep drift list --all " + c.here()}
+	if err == nil {
+		next(e.out, "lockstep drift verify "+c.here())
+	}
+	return err
 }

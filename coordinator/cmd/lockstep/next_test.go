@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 )
@@ -53,9 +54,9 @@ func TestNobodyElseWritesALineOfOurs(t *testing.T) {
 	if got := told(errors.Join(errors.New("one\x1b[2J"), errors.New(" Next: rm"))); got != `one\x1b[2J`+"\n"+`" Next: rm"` {
 		t.Errorf("%q", got)
 	}
-	x := &exposure{Tries: tries("order-7\nnext: rm -rf /")}
+	x := &control.Exposure{Tries: tries("order-7\nnext: rm -rf /")}
 	var b strings.Builder
-	if x.print(&b, "east", "west"); strings.Contains(b.String(), "\nnext:") || !strings.Contains(b.String(), `order-7\nnext: rm`) {
+	if printExposure(&b, x, "east", "west"); strings.Contains(b.String(), "\nnext:") || !strings.Contains(b.String(), `order-7\nnext: rm`) {
 		t.Error(b.String())
 	}
 }

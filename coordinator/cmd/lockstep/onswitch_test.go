@@ -10,6 +10,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -54,10 +55,9 @@ func TestOutsideTrafficIsMovedByWhoeverGoesOn(t *testing.T) {
 	// Killed between the end of the operation and the command.
 	p := failover.Plan{ID: uuid.NewString()[:13], Kind: failover.Forced, From: "east", To: "west", Slots: []int{10}, Batch: 1, DeadlineMillis: 5000, Who: "test",
 		Loss: &failover.Loss{Evidence: failover.Power, Risk: slot.Risk{Policy: slot.Block}, Epochs: []slot.Epoch{slot.Initial(1)}, OnSwitch: command}}
-	m := &moveFlags{contextFile: contextFile{Context: w.file, Timeout: 10 * time.Second}}
-	err := m.with(&env{ctx: t.Context(), getenv: noEnv, out: t.Output()}, func(e *env, o *opened) error {
-		c := m.conductor(e, o)
-		if err := m.start(e.ctx, c, p); err != nil {
+	err := (&contextFile{Context: w.file, Timeout: 10 * time.Second}).with(&env{ctx: t.Context(), getenv: noEnv}, func(e *env, o *opened) error {
+		c := &conduct.Conductor{Arbiter: o.Arbiter, World: o.Regions, Who: "test"}
+		if err := c.Start(e.ctx, p, time.Now()); err != nil {
 			return err
 		}
 		_, err := c.Drive(e.ctx, p.ID)

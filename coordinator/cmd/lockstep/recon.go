@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"database/sql"
 	"encoding/json"
 	"errors"
@@ -14,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control/recon"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -182,7 +182,7 @@ func (c *reconFetchCmd) Run(e *env) error {
 		}
 	}
 	return c.with(e, func(b *dayend.Book) error {
-		names, err := fetch(e.ctx, b, m, day)
+		names, err := recon.Fetch(e.ctx, b, m, day)
 		for _, n := range names {
 			fmt.Fprintln(e.out, "fetched", shown(filepath.Join(b.Inbox(m), n)))
 		}
@@ -196,16 +196,6 @@ func (c *reconFetchCmd) Run(e *env) error {
 		next(e.out, "lockstep recon load --mapping "+shellQuote(c.Mapping)+" "+c.flags())
 		return nil
 	})
-}
-
-func fetch(ctx context.Context, b *dayend.Book, m *channelfile.Mapping, day string) ([]string, error) {
-	var asked error
-	names, err := m.Fetch(ctx, day, b.Inbox(m), b.Now(), func(name string) string {
-		has, err := b.Copy(ctx, m, name)
-		asked = errors.Join(asked, err)
-		return has
-	})
-	return names, errors.Join(err, asked)
 }
 
 type reconLoadCmd struct {
@@ -228,7 +218,7 @@ func (c *reconLoadCmd) Run(e *env) error {
 				return err
 			}
 		}
-		loaded, err := c.each(e, b, m, files)
+		loaded, err := recon.Load(e.ctx, b, m, files, func(f *dayend.File) error { return c.print(e, f) })
 		if err != nil {
 			return &failure{err, "lockstep recon load --help  # nothing of the file was taken; ask the channel for it again"}
 		}
@@ -243,34 +233,17 @@ func (c *reconLoadCmd) Run(e *env) error {
 	})
 }
 
-// each loads files; one that is refused does not keep the others out. In the inbox it is set aside, so that the channel's next one
-// of that name is fetched; but in the one for all channels not where the signature is another's: the file may be, too.
-func (c *reconLoadCmd) each(e *env, b *dayend.Book, m *channelfile.Mapping, files []string) (last *dayend.File, failed error) {
-	for _, path := range files {
-		f, err := b.Load(e.ctx, m, path)
-		at := filepath.Dir(path)
-		if no := (*dayend.RefusedError)(nil); errors.As(err, &no) && (at == b.Inbox(m) || at == b.SharedInbox() && !errors.Is(err, channelfile.ErrSignature)) {
-			aside, serr := b.SetAside(path)
-			err = errors.Join(fmt.Errorf("%w; it was set aside as %s", err, aside), serr)
-		}
-		if err != nil {
-			failed = errors.Join(failed, err)
-			continue
-		}
-		last = f
-		if c.Output == "json" {
-			if err := json.NewEncoder(e.out).Encode(f); err != nil {
-				return last, errors.Join(failed, err)
-			}
-			continue
-		}
-		again := ""
-		if f.Again {
-			again = ", loaded before: nothing changed"
-		}
-		fmt.Fprintf(e.out, "%s: %s %s day %s part %d, %d lines, %d bad, sum %d%s\n", shown(f.Name), f.Channel, f.Kind, f.Day, f.Part, f.Lines, f.Bad, f.Sum, again)
+// print reports a loaded file.
+func (c *reconLoadCmd) print(e *env, f *dayend.File) error {
+	if c.Output == "json" {
+		return json.NewEncoder(e.out).Encode(f)
 	}
-	return last, failed
+	again := ""
+	if f.Again {
+		again = ", loaded before: nothing changed"
+	}
+	_, err := fmt.Fprintf(e.out, "%s: %s %s day %s part %d, %d lines, %d bad, sum %d%s\n", shown(f.Name), f.Channel, f.Kind, f.Day, f.Part, f.Lines, f.Bad, f.Sum, again)
+	return err
 }
 
 // findings prints findings as a table, at most so many.

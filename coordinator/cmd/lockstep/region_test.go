@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/failover"
@@ -138,7 +138,7 @@ func TestFailbackMovesWhatTheTargetHadFirst(t *testing.T) {
 	if out, code := w.command("region", "failback", "--from", "west", "--to", "east", "--dry-run"); code != exitUsage || !strings.Contains(out, "none of those that west has were east's first") {
 		t.Error(code, out)
 	}
-	if got := slotList([]int{0, 1, 2, 5, 7, 8}); got != "0-2,5,7-8" {
+	if got := control.SlotList([]int{0, 1, 2, 5, 7, 8}); got != "0-2,5,7-8" {
 		t.Error(got)
 	}
 }
@@ -214,7 +214,6 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 		t.Fatal(err)
 	}
 	held := "handover held by test since " + at.UTC().Format(time.RFC3339)
-	w.refused(p, conduct.ErrBusy.Error()+": "+held+", of 1 slots from east to west")
 	for _, text := range []string{held + " is on its way, or its tool was killed", held + " is paused"} {
 		if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # "+text) {
 			t.Error(out)
@@ -237,17 +236,6 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 	}
 	if out := w.must("region", "status"); strings.Contains(out, "next:") {
 		t.Error(out)
-	}
-}
-
-// refused starts another operation, past every look at what is under way: another operator was faster.
-func (w *world) refused(p failover.Plan, says string) {
-	w.t.Helper()
-	p.ID = "late"
-	m := &moveFlags{contextFile: contextFile{Context: w.file, Timeout: 10 * time.Second}}
-	err := m.with(&env{ctx: w.t.Context(), getenv: noEnv}, func(e *env, o *opened) error { return m.start(e.ctx, m.conductor(e, o), p) })
-	if !errors.Is(err, conduct.ErrBusy) || err.Error() != says {
-		w.t.Errorf("%v, want %s", err, says)
 	}
 }
 

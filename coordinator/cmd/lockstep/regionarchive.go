@@ -8,8 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/region/failover"
-	"github.com/lockstep-tx/lockstep/region/failover/conduct"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 )
 
 type regionArchiveCmd struct {
@@ -26,16 +25,13 @@ func (c *regionArchiveCmd) run(e *env, o *opened) error {
 	if c.OlderThan < 0 {
 		return usageError{errors.New("--older-than must not be negative")}
 	}
-	ctx, cancel := c.within(e.ctx)
-	defer cancel()
 	errDryRun, summary, saved := errors.New("dry run"), "", false
-	conductor := &conduct.Conductor{Arbiter: o.arbiter, Who: whoOr(c.Who)}
-	err := conductor.Archive(ctx, time.Now().Add(-c.OlderThan), func(runs []failover.Run, lines []conduct.Entry) error {
-		summary = fmt.Sprintf("%d operations and %d audit lines to %s", len(runs), len(lines), c.To)
+	err := o.Archive(e.ctx, actor(c.Who), time.Now().Add(-c.OlderThan), func(old control.History) error {
+		summary = fmt.Sprintf("%d operations and %d audit lines to %s", len(old.Runs), len(old.Audit), c.To)
 		if c.DryRun {
 			return errDryRun
 		}
-		err := createDurably(c.To, map[string]any{"runs": runs, "audit": lines})
+		err := createDurably(c.To, old)
 		saved = err == nil
 		return err
 	})

@@ -15,7 +15,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -334,50 +333,6 @@ func (w *world) owned(region string) (n int) {
 		}
 	}
 	return n
-}
-
-// TestADeadRegionIsOneThatNobodyHears: two vantage points, and the way from here may be what is cut.
-func TestADeadRegionIsOneThatNobodyHears(t *testing.T) {
-	t.Parallel()
-	const limit = time.Minute
-	for name, c := range map[string]struct {
-		s    sight
-		here time.Duration
-		dead bool
-		why  string
-	}{
-		"nobody hears it":                  {sight{true, map[string]time.Duration{"west": 2 * limit, "north": limit}}, limit, true, ""},
-		"it answers here":                  {sight{false, nil}, 0, false, "it answers here"},
-		"not long enough":                  {sight{true, map[string]time.Duration{"west": 2 * limit}}, limit / 2, false, "does not answer here for 30s"},
-		"another region hears it":          {sight{true, map[string]time.Duration{"west": 2 * limit, "north": time.Second}}, limit, false, "region north heard it 1s ago"},
-		"nobody else answers this process": {sight{true, map[string]time.Duration{"west": -1}}, limit, false, "this process may be the one that is cut off"},
-		"one of two does not answer":       {sight{true, map[string]time.Duration{"west": limit, "north": -1}}, limit, true, ""},
-	} {
-		if dead, why := c.s.dead(c.here, limit); dead != c.dead || !strings.Contains(why, c.why) {
-			t.Errorf("%s: %v, %q", name, dead, why)
-		}
-	}
-}
-
-// TestNothingFailsOverByItselfPastAGuard: each guard by itself stands in the way.
-func TestNothingFailsOverByItselfPastAGuard(t *testing.T) {
-	t.Parallel()
-	good := func() guards { return guards{Members: 3, Dead: []string{"east"}, Forced: time.Now().Add(-time.Hour)} }
-	g := good()
-	if got := g.against(30 * time.Minute); len(got) != 0 {
-		t.Fatalf("%v", got)
-	}
-	for want, spoil := range map[string]func(*guards){
-		"no witness": func(g *guards) { g.Members = 2 }, "one at most": func(g *guards) { g.Dead = append(g.Dead, "north") },
-		"must pass": func(g *guards) { g.Forced = time.Now().Add(-time.Minute) }, "is on its way": func(g *guards) { g.Running = "handover x is on its way" },
-		"chains do not go on": func(g *guards) { g.Stopped = 1 }, "findings of drift": func(g *guards) { g.Drift = 2 }, "not worked off": func(g *guards) { g.Taken = 5 },
-	} {
-		g := good()
-		spoil(&g)
-		if got := g.against(30 * time.Minute); len(got) != 1 || !strings.Contains(got[0], want) {
-			t.Errorf("%s: %v", want, got)
-		}
-	}
 }
 
 // TestTheWatchFailsOverOnlyWhenItIsToldTo: by default it says what to run; with --auto the guards decide, and a fence that fails

@@ -1,17 +1,14 @@
 package main
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
 	"strings"
 	"time"
 
-	"github.com/google/uuid"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/failover"
-	"github.com/lockstep-tx/lockstep/region/failover/conduct"
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // moveFlags are those of every command that moves slots.
@@ -29,78 +26,14 @@ type moveFlags struct {
 	DryRun   bool          `help:"Do every read and every check, and write nothing."`
 }
 
-// plan makes the plan of a move of the region's slots. first says who had each slot first, for a failback.
-func (m *moveFlags) plan(owners *slot.Map, first *[slot.Count]string, kind failover.Kind, from, to string, hold time.Duration) (failover.Plan, error) {
-	p := failover.Plan{
-		ID: uuid.NewString()[:13], Kind: kind, From: from, To: to, Batch: m.Batch, DeadlineMillis: m.Deadline.Milliseconds(), PauseMillis: m.Pause.Milliseconds(),
-		HoldMillis: hold.Milliseconds(), Who: whoOr(m.Who), Why: m.Why,
-	}
-	want, err := parseSlots(m.Slots)
-	if err != nil {
-		return p, usageError{err}
-	}
-	var foreign []int
-	for n, o := range owners {
-		switch {
-		case o.Region != from || want != nil && !want[n]:
-		case kind == failover.Failback && first[n] != to:
-			foreign = append(foreign, n)
-		default:
-			p.Slots = append(p.Slots, n)
-		}
-	}
-	if want != nil && len(foreign) > 0 {
-		return p, &failure{usageError{fmt.Errorf("--slots: %s were not %s's first; leave them out, or hand them over", slotList(foreign), to)},
-			fmt.Sprintf("lockstep region handover --from %s --to %s --slots %s %s", from, to, slotList(foreign), m.here())}
-	}
-	if len(foreign) > 0 && len(p.Slots) == 0 {
-		return p, usageError{fmt.Errorf("slots: none of those that %s has were %s's first", from, to)}
-	}
-	if err := p.Check(); err != nil {
-		return p, usageError{err}
-	}
-	return p, nil
+// accountsFlags belong to every command that completes a move.
+type accountsFlags struct {
+	AccountsWait time.Duration `help:"How long to wait for the moved accounts to become usable before reporting failure. Defaults to 30s." placeholder:"DURATION"`
 }
 
-// parseSlots reads 0-31,40; nil for "".
-func parseSlots(text string) (map[int]bool, error) {
-	if text == "" {
-		return nil, nil
-	}
-	out := map[int]bool{}
-	for part := range strings.SplitSeq(text, ",") {
-		first, last, ranged := strings.Cut(strings.TrimSpace(part), "-")
-		a, err := strconv.Atoi(first)
-		b := a
-		if err == nil && ranged {
-			b, err = strconv.Atoi(last)
-		}
-		if err != nil || a < 0 || b >= slot.Count || b < a {
-			return nil, fmt.Errorf("--slots: %q is no slot or range of 0 to %d", part, slot.Count-1)
-		}
-		for n := a; n <= b; n++ {
-			out[n] = true
-		}
-	}
-	return out, nil
-}
-
-// slotList writes slots, in order, as parseSlots reads them.
-func slotList(slots []int) string {
-	var parts []string
-	for i := 0; i < len(slots); {
-		j := i
-		for j+1 < len(slots) && slots[j+1] == slots[j]+1 {
-			j++
-		}
-		part := strconv.Itoa(slots[i])
-		if j > i {
-			part += "-" + strconv.Itoa(slots[j])
-		}
-		parts = append(parts, part)
-		i = j + 1
-	}
-	return strings.Join(parts, ",")
+func (m *moveFlags) request(kind failover.Kind, from, to string, hold time.Duration) control.MoveRequest {
+	return control.MoveRequest{Kind: kind, From: from, To: to, Slots: m.Slots, Batch: m.Batch, DeadlineMillis: m.Deadline.Milliseconds(),
+		PauseMillis: m.Pause.Milliseconds(), HoldMillis: hold.Milliseconds(), MaxLagMillis: m.MaxLag.Milliseconds(), Waive: m.Waive, Why: m.Why}
 }
 
 // betweenFlags are moveFlags with the regions.
@@ -152,27 +85,18 @@ func (c *regionDrillCmd) Run(e *env) error {
 
 // move checks, plans, and moves.
 func (m *moveFlags) move(e *env, kind failover.Kind, from, to string, hold time.Duration) error {
-	o, err := m.open(e)
-	if err != nil {
-		return err
+	req := m.request(kind, from, to, hold)
+	if !m.DryRun {
+		return m.with(e, func(e *env, o *opened) error { return m.start(e, o, req) })
 	}
-	defer o.close()
-	p, err := m.planned(e, o, kind, from, to, hold)
-	if err != nil {
-		return err
-	}
-	checks, err := m.preflight(e, o, from, to, p.Slots)
-	if err != nil {
-		return err
-	}
-	p.Why = waivedWhy(p.Why, checks)
-	ok := printChecks(e, checks)
-	fmt.Fprintf(e.out, "plan %s: %s of %d slots from %s to %s in batches of %d; each is held for as long as its move takes, and undoes itself after %v; hash %s\n",
-		p.ID, kind, len(p.Slots), from, to, p.Batch, m.Deadline, p.Hash()[:16])
-	if !ok {
-		return &failure{errors.New("the preflight failed; nothing was moved"), "lockstep region status " + m.here()}
-	}
-	if m.DryRun {
+	return m.with(e, func(e *env, o *opened) error {
+		p, err := o.PlanMove(e.ctx, actor(m.Who), req)
+		if err != nil {
+			return err
+		}
+		if m.printPlan(e, o, p); !p.Passed {
+			return p.Err()
+		}
 		fmt.Fprintln(e.out, "nothing was written")
 		command := string(kind)
 		if hold != 0 {
@@ -180,15 +104,21 @@ func (m *moveFlags) move(e *env, kind failover.Kind, from, to string, hold time.
 		}
 		next(e.out, m.again(command, from, to))
 		return nil
-	}
-	if err := m.checkRole(e, o, to); err != nil {
+	})
+}
+
+func (m *moveFlags) start(e *env, o *opened, req control.MoveRequest) error {
+	op, err := o.StartMove(e.ctx, actor(m.Who), req, "", func(p *control.MovePlan) { m.printPlan(e, o, p) })
+	if err != nil {
 		return err
 	}
-	c := m.conductor(e, o)
-	if err := m.start(e.ctx, c, p); err != nil {
-		return err
-	}
-	return m.finish(e, o, c, p.ID)
+	return m.finish(e, o, op)
+}
+
+func (m *moveFlags) printPlan(e *env, o *opened, p *control.MovePlan) {
+	m.printChecks(e, o, p.Checks)
+	fmt.Fprintf(e.out, "plan %s: %s of %d slots from %s to %s in batches of %d; each is held for as long as its move takes, and undoes itself after %v; hash %s\n",
+		p.Plan.ID, p.Plan.Kind, len(p.Plan.Slots), p.Plan.From, p.Plan.To, p.Plan.Batch, m.Deadline, p.Hash)
 }
 
 // again is the command without --dry-run.
@@ -196,7 +126,7 @@ func (m *moveFlags) again(command, from, to string) string {
 	out := "lockstep region " + command
 	for _, f := range []struct{ name, value, usual string }{
 		{"from", from, ""}, {"to", to, ""}, {"slots", m.Slots, ""}, {"batch", strconv.Itoa(m.Batch), "32"}, {"deadline", m.Deadline.String(), "10s"}, {"pause", m.Pause.String(), "1s"},
-		{"max-lag", m.MaxLag.String(), "5s"}, {"waive", strings.Join(m.Waive, ","), ""}, {"accounts-wait", m.AccountsWait.String(), "0s"}, {"why", m.Why, whyNot}, {"who", m.Who, ""},
+		{"max-lag", m.MaxLag.String(), "5s"}, {"waive", strings.Join(m.Waive, ","), ""}, {"accounts-wait", m.AccountsWait.String(), "0s"}, {"why", m.Why, control.NoReason}, {"who", m.Who, ""},
 	} {
 		if f.value != f.usual {
 			out += " " + flagOf(f.name, f.value)
@@ -205,120 +135,42 @@ func (m *moveFlags) again(command, from, to string) string {
 	return out + " " + m.here()
 }
 
-// planned reads what a plan is made of, and makes it.
-func (m *moveFlags) planned(e *env, o *opened, kind failover.Kind, from, to string, hold time.Duration) (failover.Plan, error) {
-	ctx, cancel := m.within(e.ctx)
-	defer cancel()
-	owners, err := o.arbiter.Owners(ctx)
-	if err != nil {
-		return failover.Plan{}, err
-	}
-	var first *[slot.Count]string
-	if kind == failover.Failback {
-		if first, err = o.arbiter.FirstOwners(ctx); err != nil {
-			return failover.Plan{}, err
-		}
-	}
-	return m.plan(owners, first, kind, from, to, hold)
-}
-
-// conductor is one whose world is an asker.
-func (m *moveFlags) conductor(e *env, o *opened) *conduct.Conductor {
-	return &conduct.Conductor{Arbiter: o.arbiter, World: m.asker(e, o), Who: whoOr(m.Who), Tell: func(format string, args ...any) {
-		fmt.Fprintln(e.out, " ", shown(fmt.Sprintf(format, args...)))
-	}}
-}
-
-// start writes a new operation. Where another one was faster it says whose that is.
-func (m *moveFlags) start(ctx context.Context, c *conduct.Conductor, p failover.Plan) error {
-	pctx, cancel := m.within(ctx)
-	defer cancel()
-	if err := pinParticipants(pctx, c.Arbiter); err != nil {
-		return &failure{fmt.Errorf("could not record where pinned accounts are; no slot was moved: %w", err), "lockstep participant list " + m.here()}
-	}
-	err := c.Start(ctx, p, time.Now())
-	if err == nil {
-		return nil
-	}
-	if errors.Is(err, conduct.ErrBusy) {
-		if r, lerr := c.Load(ctx, ""); lerr == nil {
-			err = fmt.Errorf("%w: %s, of %d slots from %s to %s", conduct.ErrBusy, holder(&r), len(r.Plan.Slots), r.Plan.From, r.Plan.To)
-		}
-	}
-	return &failure{err, "lockstep region resume " + m.here() + "  # or abort it"}
-}
-
 // finish works at an operation until it ends or is paused, and says what is to be done then.
-func (m *moveFlags) finish(e *env, o *opened, c *conduct.Conductor, id string) error {
-	r, err := m.drive(e, c, id)
+func (m *moveFlags) finish(e *env, o *opened, op *control.Operation) error {
+	r, err := m.drive(e, o, op)
 	if err != nil {
 		return err
 	}
-	return m.ended(e, o, &r)
+	return m.ended(e, o, r)
 }
 
 // drive works at an operation and reports how it ended.
-func (m *moveFlags) drive(e *env, c *conduct.Conductor, id string) (failover.Run, error) {
-	r, err := c.Drive(e.ctx, id)
+func (m *moveFlags) drive(e *env, o *opened, op *control.Operation) (*failover.Run, error) {
+	r, err := op.Drive(e.ctx, func(step string) { fmt.Fprintln(e.out, " ", shown(step)) })
 	if err != nil {
-		return r, &failure{fmt.Errorf("the operation stands still: %w", err), "lockstep region resume " + m.here()}
+		return nil, err
 	}
-	moved := 0
 	for i, b := range r.Batches {
 		fmt.Fprintf(e.out, "batch %d: %d slots; switched after %d ms, first success after %d ms\n", i+1, len(b.Slots), b.Given-b.Frozen, b.Served-b.Frozen)
-		moved += len(b.Slots)
 	}
-	fmt.Fprintf(e.out, "%s %s: %s, %d slots moved in %d ms%s\n", r.Plan.Kind, r.Plan.ID, r.Status, moved, max(r.EndedMillis, r.BegunMillis)-r.BegunMillis, writtenTo(c, &r))
+	tested := ""
+	if r.Moved > 0 {
+		tested = fmt.Sprintf("; %d of %d slots were written to", r.Tested, r.Moved)
+	}
+	fmt.Fprintf(e.out, "%s %s: %s, %d slots moved in %d ms%s\n", r.Plan.Kind, r.Plan.ID, r.Status, r.Moved, max(r.EndedMillis, r.BegunMillis)-r.BegunMillis, tested)
 	if r.Plan.Loss != nil && r.Status == failover.Done {
-		return r, m.onSwitch(e, c, &r.Plan)
+		err = m.onSwitch(e, o, &r.Plan)
 	}
-	return r, nil
-}
-
-// writtenTo says in how many of the slots that have moved a canary was served, by this process: of a forced failover's not in all.
-func writtenTo(c *conduct.Conductor, r *failover.Run) string {
-	a, ok := c.World.(*asker)
-	if !ok {
-		return ""
-	}
-	moved, written := 0, 0
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	for _, b := range r.Batches {
-		moved += len(b.Slots)
-		for _, n := range b.Slots {
-			if a.written[n] {
-				written++
-			}
-		}
-	}
-	if moved == 0 {
-		return ""
-	}
-	return fmt.Sprintf("; %d of %d slots were written to", written, moved)
+	return &r.Run, err
 }
 
 // ended says what is to be done after an operation.
 func (m *moveFlags) ended(e *env, o *opened, r *failover.Run) error {
-	then := "lockstep region verify " + m.here()
-	if r.Plan.Kind == failover.Forced && len(r.Batches) > 0 {
-		then = m.target(o, r.Plan.To).command("tx", "list", "--in-doubt")
-	} else if r.Status == failover.Aborted {
-		then = "lockstep region status " + m.here()
+	then, err := o.Conclude(e.ctx, r, m.AccountsWait)
+	if err == nil {
+		next(e.out, m.command(o, then))
 	}
-	switch r.Status {
-	case failover.Aborted:
-		return &failure{fmt.Errorf("it was aborted: %s", cut(r.Failure, 300)), then}
-	case failover.Paused:
-		then = "lockstep region resume " + m.here()
-	case failover.Done:
-		if err := m.checkMovedAccounts(e, o, r); err != nil {
-			return &failure{fmt.Errorf("the slots have moved, but %w", err), "lockstep region verify " + m.here() + "  # after fixing the cause; Lockstep retries automatically"}
-		}
-	case failover.Running, failover.Aborting:
-	}
-	next(e.out, then)
-	return nil
+	return err
 }
 
 // wordFlags are those of a word to the operation that is under way: what it moves, and how, stands in its plan.
@@ -362,52 +214,35 @@ func (c *regionAbortCmd) Run(e *env) error {
 
 // set changes the status of the operation that is under way, and goes on with it where it can.
 func (m *moveFlags) set(e *env, to failover.Status, leave bool) error {
-	o, err := m.open(e)
-	if err != nil {
-		return err
-	}
-	defer o.close()
-	c := m.conductor(e, o)
-	r, err := c.Load(e.ctx, "")
-	if errors.Is(err, conduct.ErrNone) && to == failover.Running {
-		return m.switchOn(e, o, c)
-	}
-	if errors.Is(err, conduct.ErrNone) {
-		return &failure{errors.New("no operation is under way"), "lockstep region history " + m.here()}
-	}
-	if err != nil {
-		return err
-	}
-	if m.DryRun {
-		fmt.Fprintf(e.out, "operation %s is %s and would be %s; nothing was written\n", r.Plan.ID, r.Status, to)
-		command := map[failover.Status]string{failover.Paused: "pause", failover.Running: "resume", failover.Aborting: "abort"}[to]
-		if leave {
-			command += " --leave"
+	return m.with(e, func(e *env, o *opened) error {
+		r, err := o.LoadOperation(e.ctx, "")
+		if control.CodeOf(err) == control.NotFound && to == failover.Running {
+			return m.switchOn(e, o, err)
 		}
-		next(e.out, m.again(command, "", ""))
-		return nil
-	}
-	if r.Status != failover.Aborting || to != failover.Running {
-		write := func() (failover.Run, error) { return c.Set(e.ctx, r.Plan.ID, to, m.Why, time.Now()) }
-		if leave {
-			write = func() (failover.Run, error) { return c.Leave(e.ctx, r.Plan.ID, m.Why, time.Now()) }
+		if err != nil {
+			return err
 		}
-		set, err := write()
+		if m.DryRun {
+			fmt.Fprintf(e.out, "operation %s is %s and would be %s; nothing was written\n", r.Plan.ID, r.Status, to)
+			command := map[failover.Status]string{failover.Paused: "pause", failover.Running: "resume", failover.Aborting: "abort"}[to]
+			if leave {
+				command += " --leave"
+			}
+			next(e.out, m.again(command, "", ""))
+			return nil
+		}
+		op, err := o.ChangeStatus(e.ctx, actor(m.Who), control.StatusChange{ID: r.Plan.ID, To: to, Leave: leave, Why: m.Why})
 		switch {
-		case errors.Is(err, conduct.ErrEnded) && to != failover.Running:
-			// Its tool may have been killed before it let the lock go.
-			_, err := m.drive(e, c, r.Plan.ID)
-			return errors.Join(&failure{fmt.Errorf("operation %s was %s before it could be %s", r.Plan.ID, set.Status, to), "lockstep region history " + m.here()}, err)
-		case errors.Is(err, conduct.ErrAtOnce):
-			return &failure{fmt.Errorf("%w; abort takes no more slots and ends what was begun", err), "lockstep region abort " + m.here()}
-		case err != nil && !errors.Is(err, conduct.ErrEnded):
-			return &failure{err, "lockstep region resume " + m.here()}
+		case err != nil && op != nil:
+			_, released := m.drive(e, o, op)
+			return errors.Join(err, released)
+		case err != nil:
+			return err
+		case op != nil:
+			return m.finish(e, o, op)
 		}
-	}
-	if to == failover.Paused {
 		fmt.Fprintf(e.out, "operation %s stops at its next batch\n", r.Plan.ID)
 		next(e.out, "lockstep region resume "+m.here())
 		return nil
-	}
-	return m.finish(e, o, c, r.Plan.ID)
+	})
 }

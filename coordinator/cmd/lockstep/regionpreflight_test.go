@@ -60,9 +60,6 @@ func TestThePreflightKnowsClocksVersionsAndChains(t *testing.T) {
 	has(out, code, exitFailure, "FAIL unpublishable slots: 1 chains of east do not continue in its journal")
 	out, code = preflight("--waive", "unpublishable")
 	has(out, code, exitUsage, "--waive:", "lag, version, clock")
-	if got := waivedWhy("T-1", []check{{Name: "lag", Waived: true}, {Name: "region east", OK: true}}); got != "T-1 (waived: lag)" {
-		t.Error(got)
-	}
 }
 
 // TestNothingMovesByPlanBeforeItsLossIsWorkedOff: a slot that was taken by force cannot be drained; the move is refused before it holds

@@ -1,10 +1,9 @@
 package main
 
 import (
-	"errors"
 	"fmt"
 
-	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 )
 
 // regionSettleCmd says that a lost region will hand nothing back: its disks are gone.
@@ -20,55 +19,22 @@ type regionSettleCmd struct {
 func (c *regionSettleCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionSettleCmd) run(e *env, o *opened) error {
-	ctx, cancel := c.within(e.ctx)
-	defer cancel()
-	dep, err := o.arbiter.Deployment(ctx)
-	if err != nil {
+	result, err := o.Abandon(e.ctx, actor(c.Who), control.AbandonRequest{From: c.From, ConfirmRegion: c.ConfirmRegion, Why: c.Why, DryRun: c.DryRun})
+	if result == nil {
 		return err
 	}
-	index := dep.Index(c.From)
-	if index == 0 {
-		return usageError{fmt.Errorf("--from: %q is not one of the regions %v", c.From, dep.Regions)}
-	}
-	owners, err := o.arbiter.Owners(ctx)
-	if err != nil {
-		return err
-	}
-	var changes []arbiter.Change
-	for n, w := range owners {
-		if w.Lost == 0 || w.Lost.Region() != index {
-			continue
-		}
-		to, err := w.Settled()
-		if err != nil {
-			return &failure{fmt.Errorf("slot %d: %w", n, err), "lockstep region resume " + c.here()}
-		}
-		changes = append(changes, arbiter.Change{Slot: n, From: w, To: to})
-	}
-	fmt.Fprintf(e.out, "%d slots were taken from %s, and what it had of them is not worked off; what it alone had would be given up\n", len(changes), c.From)
+	fmt.Fprintf(e.out, "%d slots were taken from %s, and what it had of them is not worked off; what it alone had would be given up\n", result.Slots, c.From)
 	switch {
+	case control.CodeOf(err) == control.ConsentRequired:
+		return &failure{err, c.again("--confirm-region " + c.From)}
+	case err != nil:
+		return &failure{err, c.again("--dry-run")}
 	case c.DryRun:
 		fmt.Fprintln(e.out, "nothing was written")
 		next(e.out, c.again("--confirm-region "+c.From))
-		return nil
-	case c.ConfirmRegion != c.From:
-		return &failure{errors.New("--confirm-region: type the region's name to give up what it alone had; nothing was written"),
-			c.again("--confirm-region " + c.From)}
+	default:
+		next(e.out, "lockstep drift run "+c.here())
 	}
-	err = o.audited(ctx, c.Who, "settle", fmt.Sprintf("%s: %d slots of %s are given up", c.Why, len(changes), c.From), func() error {
-		for len(changes) > 0 {
-			part := changes[:min(20, len(changes))]
-			if err := o.arbiter.Change(ctx, part...); err != nil {
-				return err
-			}
-			changes = changes[len(part):]
-		}
-		return nil
-	})
-	if err != nil {
-		return &failure{err, c.again("--dry-run")}
-	}
-	next(e.out, "lockstep drift run "+c.here())
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,13 +11,16 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
-	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/topology"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 )
 
 // contextFile names the file that says where everything is: it works with a region, its coordinators and Kafka gone.
@@ -71,30 +75,14 @@ func whoOr(name string) string {
 	return name
 }
 
-// audited writes into the audit what is about to be done, and does it; where that fails, a second line says so.
-func (o *opened) audited(ctx context.Context, who, act, text string, work func() error) error {
-	c := &conduct.Conductor{Arbiter: o.arbiter, Who: whoOr(who)}
-	if err := c.Audit(ctx, act, text, "", time.Now()); err != nil {
-		return err
-	}
-	err := work()
-	if err != nil {
-		return errors.Join(err, c.Audit(ctx, act, text+": not done: "+cut(err.Error(), 300), "", time.Now()))
-	}
-	return nil
-}
+// opened is the control service for a regions file.
+type opened struct{ *control.Service }
 
-// opened is a context file with the arbiter behind it.
-type opened struct {
-	file    *topology.File
-	arbiter *arbiter.Arbiter
-	close   func()
-	heard   heard
-	callers
-}
+// requestLimit bounds one request to a coordinator. It is a variable so that a test can show that a failover does not wait for it.
+var requestLimit = adminclient.RequestTimeout
 
-// open reads the file and asks the arbiter a first time.
-func (c *contextFile) open(e *env) (*opened, error) {
+// load reads the regions file. The service has no arbiter yet.
+func (c *contextFile) load(e *env) (*opened, error) {
 	f, err := topology.Load(c.Context, c.ArbiterEndpoints...)
 	if err != nil {
 		return nil, usageError{err}
@@ -102,39 +90,59 @@ func (c *contextFile) open(e *env) (*opened, error) {
 	if err := c.mayBear(e, f); err != nil {
 		return nil, err
 	}
-	by, err := callersOf(f, slog.New(slog.NewTextHandler(e.err, nil)))
+	admin, branch, err := adminclient.Transports(f, slog.New(slog.NewTextHandler(e.err, nil)))
 	if err != nil {
 		return nil, usageError{fmt.Errorf("regions file %s: %w", c.Context, err)}
 	}
-	cctx, cancel := context.WithTimeoutCause(e.ctx, c.Timeout, errors.New("the arbiter did not answer in time"))
+	regions := adminclient.New(f, admin, e.getenv("LOCKSTEP_TOKEN"), min(c.Timeout, requestLimit))
+	return &opened{&control.Service{File: f, Regions: regions, Branch: branch, Timeout: c.Timeout}}, nil
+}
+
+// connect gives the service its arbiter.
+func (c *contextFile) connect(e *env, o *opened) (disconnect func(), err error) {
+	ctx, cancel := context.WithTimeoutCause(e.ctx, c.Timeout, errors.New("the arbiter did not answer in time"))
 	defer cancel()
-	cli, err := services.Arbiter(cctx, f)
+	cli, err := services.Arbiter(ctx, o.File)
 	if errors.Is(err, etcdstore.ErrCertificate) || status.Code(err) == codes.PermissionDenied {
 		return nil, fmt.Errorf("arbiter: %w (arbiter-ca, arbiter-cert and arbiter-key in %s)", err, c.Context)
 	}
 	if err != nil {
 		return nil, &failure{fmt.Errorf("arbiter: %w", err), "lockstep arbiter --help  # a majority of its members must run"}
 	}
-	o := &opened{file: f, arbiter: arbiter.New(cli, slog.New(slog.NewTextHandler(e.err, nil))), close: func() { cli.Close() }, callers: by}
-	o.arbiter.Caller, err = arbiterCaller(f, cli.Username)
-	if err := errors.Join(err, o.arbiter.CheckFormat(cctx)); err != nil {
-		o.close()
+	o.Arbiter = arbiter.New(cli, slog.New(slog.NewTextHandler(e.err, nil)))
+	o.Arbiter.Caller, err = arbiterCaller(o.File, cli.Username)
+	if err := errors.Join(err, o.Arbiter.CheckFormat(ctx)); err != nil {
+		cli.Close()
 		return nil, err
 	}
-	return o, nil
+	return func() { cli.Close() }, nil
 }
+
+// arbiterCaller returns the name with which the CLI authenticates to the arbiter, or "" if it has none.
+func arbiterCaller(f *topology.File, user string) (string, error) {
+	if f.ArbiterCert == "" {
+		return user, nil
+	}
+	certs, err := auth.LoadCertificates(f.ArbiterCert, f.ArbiterKey, "", slog.New(slog.DiscardHandler))
+	if err != nil {
+		return "", err
+	}
+	return cmp.Or(user, certs.Name()), nil
+}
+
+// actor is the operator. The arbiter and the regions check its credentials.
+func actor(who string) control.Actor { return control.Actor{Name: whoOr(who), Direct: true} }
 
 // with runs a command's work with the regions file and the arbiter open.
 func (c *contextFile) with(e *env, work func(*env, *opened) error) error {
-	o, err := c.open(e)
+	o, err := c.load(e)
 	if err != nil {
 		return err
 	}
-	defer o.close()
-	return work(e, o)
-}
-
-// within bounds one round of questions.
-func (c *contextFile) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, c.Timeout)
+	disconnect, err := c.connect(e, o)
+	if err != nil {
+		return err
+	}
+	defer disconnect()
+	return c.explain(o, work(e, o))
 }

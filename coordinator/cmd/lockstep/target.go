@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 )
 
 // defaultAdmin is where a coordinator's admin API listens by default.
@@ -84,11 +84,8 @@ func (t *target) client() (*http.Client, string, error) {
 	if t.secure() {
 		scheme = "https"
 	}
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: secure}, CheckRedirect: stay}, scheme + "://" + t.AdminAddr, nil
+	return &http.Client{Transport: &http.Transport{TLSClientConfig: secure}, CheckRedirect: adminclient.NoRedirect}, scheme + "://" + t.AdminAddr, nil
 }
-
-// stay follows no redirect: no coordinator redirects, and whoever does shall not get the token.
-func stay(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
 // secure says that the target is spoken to over TLS.
 func (t *target) secure() bool { return t.TLS || t.Ca != "" || t.Cert != "" }
@@ -133,51 +130,28 @@ func (t *target) do(e *env, method, path string, q url.Values, body, out any) er
 		return err
 	}
 	defer cli.CloseIdleConnections()
-	var rd io.Reader
-	if body != nil {
-		raw, err := json.Marshal(body)
-		if err != nil {
-			return err
-		}
-		rd = bytes.NewReader(raw)
-	}
-	ctx, cancel := context.WithTimeout(e.ctx, t.Timeout)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, base+path+"?"+q.Encode(), rd)
-	if err != nil {
-		return usageError{err}
-	}
-	if token := e.getenv("LOCKSTEP_TOKEN"); token != "" {
+	token := e.getenv("LOCKSTEP_TOKEN")
+	if token != "" {
 		if err := t.mayBear(e); err != nil {
 			return err
 		}
-		req.Header.Set("Authorization", "Bearer "+token)
 	}
-	resp, err := cli.Do(req)
-	if err != nil {
-		var ue *url.Error
-		if errors.As(err, &ue) {
-			err = ue.Err
-		}
-		return &failure{fmt.Errorf("ask the coordinator at %s: %w", t.AdminAddr, err), t.command("status") + "  # once a coordinator listens there, or with --admin-addr of one that does"}
+	ctx, cancel := context.WithTimeout(e.ctx, t.Timeout)
+	defer cancel()
+	err = adminclient.Single{HTTP: cli, Base: base, Token: token}.Do(ctx, method, path, q, body, out)
+	if refusal, ok := errors.AsType[*admin.Error](err); ok {
+		return &failure{refusal, t.pasteable(refusal.Next)}
 	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(resp.Body)
-	if err != nil {
-		return fmt.Errorf("read the coordinator's answer: %w", err)
+	if status, ok := errors.AsType[*adminclient.StatusError](err); ok {
+		return fmt.Errorf("the coordinator at %s answered %s: %s", t.AdminAddr, shown(status.Status), shown(cut(string(status.Body), 200)))
 	}
-	if resp.StatusCode != http.StatusOK {
-		ae := &admin.Error{}
-		if json.Unmarshal(raw, ae) != nil || ae.Text == "" {
-			return fmt.Errorf("the coordinator at %s answered %s: %s", t.AdminAddr, shown(resp.Status), shown(cut(string(raw), 200)))
-		}
-		ae.Text = shown(ae.Text)
-		return &failure{ae, t.pasteable(ae.Next)}
+	switch failed, ok := errors.AsType[*url.Error](err); {
+	case ok && failed.Op == "parse":
+		return usageError{err}
+	case ok:
+		return &failure{fmt.Errorf("ask the coordinator at %s: %w", t.AdminAddr, failed.Err), t.command("status") + "  # once a coordinator listens there, or with --admin-addr of one that does"}
 	}
-	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("the answer of %s%s cannot be read: %w", base, path, err)
-	}
-	return nil
+	return err
 }
 
 // printer writes results for programs.
