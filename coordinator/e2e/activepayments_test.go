@@ -96,7 +96,7 @@ func (s *shop) final(method, path string, body any, status int, headers ...strin
 }
 
 // counted waits until both regions are equal and consistent, and compares their totals.
-func (a *activeShops) counted(spent, refunded, sold int64) {
+func (a *activeShops) counted(spent, refunded, sold, points int64) {
 	a.t.Helper()
 	var east, west string
 	defer func() {
@@ -111,7 +111,7 @@ func (a *activeShops) counted(spent, refunded, sold int64) {
 		for _, article := range got.Inventory.Articles {
 			unsold -= article.Sold
 		}
-		return east == west && got.Settled && len(got.Faults) == 0 && got.Buyer.Spent == spent && got.Merchant.Refunded == refunded && unsold == 0 && got.Points.Points == spent/100
+		return east == west && got.Settled && len(got.Faults) == 0 && got.Buyer.Spent == spent && got.Merchant.Refunded == refunded && unsold == 0 && got.Points.Points == points
 	})
 	eventually(a.t, time.Minute, "both regions list the same payments", func() bool {
 		_, east = a.east.raw("GET", "/v1/payments?limit=500", "")
@@ -177,7 +177,7 @@ func activePayments(t *testing.T, database func(string) []string) {
 		t.Errorf("the repeat after the handover: %+v", again)
 	}
 	a.east.final("POST", "/v1/reversals", m{"merchant": e, "order_no": "1", "reversal_no": "v"}, 200)
-	a.counted(1000, 100, 13)
+	a.counted(1000, 100, 13, 10)
 
 	single := newShop(t, a.coord["east"], "sqlite:"+t.TempDir())
 	eventually(t, time.Minute, "a single-region service warns", func() bool {
@@ -219,7 +219,7 @@ func paymentsAcrossAFailover(t *testing.T, policy string) {
 		return "/v1/payments/" + payment.PaymentID(order["merchant"].(string), order["order_no"].(string))
 	}
 	payAll()
-	a.counted(400, 0, 4)
+	a.counted(400, 0, 4, 4)
 	a.broker["east"].kill()
 	unreplicated := purchase("unreplicated", e, e, 100, 1)
 	pay(a.east, unreplicated)
@@ -267,7 +267,7 @@ func paymentsAcrossAFailover(t *testing.T, policy string) {
 		pay(a.east, order)
 		a.east.final("POST", path(order)+"/refunds", m{"refund_no": "r", "amount": 10}, 200)
 	}
-	a.counted(1000+100*duplicates, 80+100*duplicates, 10+duplicates)
+	a.counted(1000+100*duplicates, 80+100*duplicates, 10, 10)
 }
 
 // recoverEast posts east's unreplicated commits and waits until its recovery is complete.

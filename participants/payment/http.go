@@ -44,6 +44,9 @@ var routes = []route{
 	{"POST", "/v1/orders/{id}/cancel", (*server).serveCancelOrder},
 }
 
+// OpenAPI returns the OpenAPI document of the routes that NewHandler serves.
+func OpenAPI() []byte { return append([]byte(nil), openAPI...) }
+
 // Handler serves the API, and its OpenAPI document at /v1/openapi.json.
 func (s *Service) Handler() http.Handler { return NewHandler(s, s.Log) }
 

@@ -49,7 +49,8 @@ func (r *report) expect(ok bool, level Level, check, detail, fix string) {
 	if ok {
 		level, fix = OK, ""
 	}
-	*r = append(*r, Result{check, level, detail, fix})
+	// Drivers put each connection attempt on a line of its own.
+	*r = append(*r, Result{check, level, strings.Join(strings.Fields(detail), " "), fix})
 }
 
 // require records a check that fails with err, and reports whether it passed.

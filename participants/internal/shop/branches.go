@@ -14,6 +14,8 @@ const (
 	branchDeposit        = "deposit"
 	branchBuyerPay       = "buyer/pay"
 	branchBuyerRefund    = "buyer/refund"
+	branchBuyerRevoke    = "buyer/revoke"
+	branchStockReturn    = "stock/return"
 	branchMerchantIncome = "merchant/income"
 	branchMerchantRefund = "merchant/refund"
 	branchStockSell      = "stock/sell"
@@ -61,6 +63,16 @@ var branches = map[string]tcc{
 	branchStockCollect: credit(func(a *account, n int64) { a.Reserved -= n; a.Spent += n }),
 	branchStockRelease: credit(func(a *account, n int64) { a.Reserved -= n }),
 	branchStockRetake:  debit("", func(a *account, n int64) { a.Reserved += n }),
+	// These two undo a duplicate payment.
+	branchStockReturn: credit(func(a *account, n int64) { a.Spent -= n }),
+	branchBuyerRevoke: takingPoints(credit(func(a *account, n int64) { a.Received += n })),
+}
+
+// takingPoints makes a branch also take back the posting's points.
+func takingPoints(b tcc) tcc {
+	confirm := b.Confirm
+	b.Confirm = func(a *account, p posting) { confirm(a, p); a.Points -= p.Points }
+	return b
 }
 
 // debit holds an amount, or refuses with shortage. Without a shortage reason it has no limit.

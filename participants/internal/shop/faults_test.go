@@ -100,10 +100,24 @@ func TestReplicasConvergeAndASecondChargeIsRefunded(t *testing.T) {
 			t.Errorf("seed %d:\n%s\nwant\n%s", seed, state, first)
 		}
 		replica.settle()
-		replica.counted(500, 230, 7)
+		replica.counted(500, 230, 8)
+		replica.want("GET /state", "", 200, `[{"id":"ann","points":1},{"id":"bob","points":2}]`)
 		replica.want(get("different"), "", 200, `"buyer":"bob"`)
 		replica.want(get("different"), "", 200, `"refunded":30,`)
 	}
+}
+
+func TestASecondChargeThatKeepsItsStockIsReported(t *testing.T) {
+	replica := emptyFixture(t)
+	for buyer, f := range map[string]*fixture{"ann": newFixture(t), "bob": newFixture(t)} {
+		f.want(pay, order("1", buyer, 200), 200, "")
+		f.want(refunds("1"), refundBody(buyer, 200), 200, "")
+		for _, tx := range f.commits {
+			must(t, replica.call(tx, branch.OpApply))
+		}
+	}
+	replica.settle()
+	replica.want("GET /state", "", 200, "keeps 2 points")
 }
 
 func TestEveryAlteredColumnIsReportedAndRepaired(t *testing.T) {

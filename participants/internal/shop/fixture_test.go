@@ -164,7 +164,7 @@ func (f *fixture) onPayments(injected fault, n int) {
 	}
 }
 
-// send takes headers as "Name: value". It checks exchanges with /v1 against the OpenAPI document.
+// send takes headers as "Name: value". It checks exchanges with the public routes against the OpenAPI document.
 func (f *fixture) send(route, body string, headers ...string) *httptest.ResponseRecorder {
 	f.t.Helper()
 	method, path, _ := strings.Cut(route, " ")
@@ -177,7 +177,7 @@ func (f *fixture) send(route, body string, headers ...string) *httptest.Response
 		r.Header.Set(name, value)
 	}
 	f.handler.ServeHTTP(w, r)
-	if f.document != nil && strings.HasPrefix(path, "/v1/") {
+	if f.document != nil && !strings.HasPrefix(path, "/lockstep/") && path != "/balances" {
 		_, err := f.document.Check(apitest.Exchange{Method: method, Path: path, RequestHeader: r.Header, RequestBody: []byte(body), Status: w.Code, Header: w.Header(), Body: w.Body.Bytes()})
 		must(f.t, err)
 	}

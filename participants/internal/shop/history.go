@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -104,6 +105,11 @@ func (a account) charge() (best event) {
 		}
 	}
 	return best
+}
+
+// soldAndEarned returns the stock that a payment sold and the points that it earned.
+func (e event) soldAndEarned() ([]inventory.Item, int64) {
+	return slices.Concat(e.Pay.Items, e.Reserved), e.Pay.Amount / minorUnitsPerPoint
 }
 
 func (a account) refundsOf(charge event) events {

@@ -45,6 +45,9 @@ type refund struct {
 	Currency string `json:"currency"`
 	// Duplicate returns a second charge of the order, which only a failover under the policy allow or limit can cause.
 	Duplicate bool `json:"duplicate,omitempty"`
+	// Items and Points are the stock that a duplicate sold and the points that it earned. Its refund undoes both.
+	Items  []inventory.Item `json:"items,omitempty"`
+	Points int64            `json:"points,omitempty"`
 }
 
 // receipt records what an operation's own transaction cannot: a refusal, the coordinator's times, and the client's key.
@@ -71,6 +74,7 @@ type posting struct {
 	Amount   int64  `json:"amount,omitempty"`
 	Currency string `json:"currency,omitempty"`
 	Event    *event `json:"event,omitempty"`
+	Points   int64  `json:"points,omitempty"` // to take back
 }
 
 // step is one branch of an operation's transaction.
@@ -125,6 +129,10 @@ func (e event) steps() []step {
 	case e.Refund != nil:
 		add(branchMerchantRefund, kindMerchant, merchant, e.Refund.Amount, e.Refund.Currency)
 		add(branchBuyerRefund, kindBuyer, e.Refund.Buyer, e.Refund.Amount, e.Refund.Currency)
+		if buyer := &steps[len(steps)-1]; e.Refund.Points > 0 {
+			buyer.branch, buyer.Points = branchBuyerRevoke, e.Refund.Points
+		}
+		addItems(branchStockReturn, e.Refund.Items)
 	case e.Reserve != nil:
 		addItems(branchStockReserve, e.Reserve.Items)
 	case e.Release:

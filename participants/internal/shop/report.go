@@ -49,6 +49,7 @@ type buyer struct {
 
 func (s *Service) state(ctx context.Context) (*report, error) {
 	r := &report{Faults: []string{}}
+	r.Buyer.Accounts, r.Merchant.Accounts, r.Points.Accounts, r.Inventory.Articles = []buyer{}, []merchant.Account{}, []points.Account{}, []inventory.Article{}
 	if err := s.scan(ctx, "kind <> ? ORDER BY kind, owner, ref", []any{kindKey}, r.add); err != nil {
 		return nil, err
 	}
@@ -116,6 +117,10 @@ func (r *report) addOrder(paymentID string, order account) {
 			r.fault("the refunds of %s exceed the payment by %d", paymentID, -left)
 		} else if left > 0 && charge.Gid != order.charge().Gid {
 			r.fault("%s has a second charge, %s, of which %d is not refunded yet", paymentID, charge.Gid, left)
+		} else if charge.Gid != order.charge().Gid && !order.refundsOf(charge).any(func(e event) bool { return len(e.Refund.Items) > 0 }) {
+			items, earned := charge.soldAndEarned()
+			r.fault("%s has a second charge, %s, that was refunded without its stock and points: %s stay sold, and %s keeps %d points",
+				paymentID, charge.Gid, encode(items), charge.Pay.Buyer, earned)
 		}
 	}
 }
@@ -152,5 +157,5 @@ func (s *Service) days(ctx context.Context, merchantID string) (any, error) {
 		}
 	})
 	days := slices.SortedFunc(maps.Values(byDay), func(a, b merchant.Day) int { return b.Day - a.Day })
-	return map[string]any{"days": days[:min(len(days), maxDays)]}, err
+	return map[string]any{"days": append([]merchant.Day{}, days[:min(len(days), maxDays)]...)}, err
 }

@@ -36,6 +36,7 @@ func (a account) followUps() (all []followUp) {
 	}
 	for _, extra := range a.Events.where(isPay).without(a.charge().Gid) {
 		op := refundOf(extra, payment.RefundRequest{RefundNo: "duplicate-" + digest(extra.Gid), Amount: a.refundable(extra)})
+		op.Refund.Items, op.Refund.Points = extra.soldAndEarned()
 		if op.Refund.Duplicate = true; op.Refund.Amount > 0 && a.refundNumbered(op.Refund.RefundNo) == nil {
 			all = append(all, followUp{op, immediately})
 		}

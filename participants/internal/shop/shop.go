@@ -56,6 +56,7 @@ func (s *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", s.participant.Handler())
 	mux.Handle("/v1/", payment.NewHandler(s, s.log))
+	mux.Handle("GET /v1/openapi.json", s.route(func(*http.Request) (any, error) { return openAPI() }))
 	mux.Handle("POST /lockstep/read", post(s, s.readAtHome))
 	mux.Handle("POST /accounts", post(s, s.open))
 	mux.Handle("POST /accounts/deposits", post(s, s.deposit))

@@ -112,7 +112,11 @@ func (d *Document) Check(e Exchange) (name string, err error) {
 		errs = append(errs, errors.New("the header Location is not described"))
 	}
 	m, ok := answer.Content[e.Header.Get("Content-Type")]
-	if !ok {
+	if e.Status == http.StatusNoContent {
+		if len(e.Body) > 0 {
+			errs = append(errs, errors.New("a 204 has a body"))
+		}
+	} else if !ok {
 		errs = append(errs, fmt.Errorf("the content type %q is not described", e.Header.Get("Content-Type")))
 	} else if err := d.text(m.Schema, e.Body); err != nil {
 		errs = append(errs, fmt.Errorf("answer: %w", err))
@@ -211,6 +215,10 @@ func (d *Document) value(s *Schema, at string, v any) error {
 		n, err := num.Int64()
 		if err != nil || s.Minimum != nil && float64(n) < *s.Minimum || s.Maximum != nil && float64(n) > *s.Maximum {
 			return bad("%v is no such integer", v)
+		}
+	case "boolean":
+		if _, ok := v.(bool); !ok {
+			return bad("%v is not a boolean", v)
 		}
 	case "array":
 		list, ok := v.([]any)
