@@ -35,6 +35,12 @@ lockstep-chaos: ## bin/lockstep-chaos, which makes faults and runs the chaos sui
 	@mkdir -p bin
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/lockstep-chaos ./chaos/cmd/lockstep-chaos
 
+DIST_ARCH ?= $(shell $(GO) env GOARCH)
+
+.PHONY: dist
+dist: ## archives, Debian packages and OCI images in dist/, for DIST_ARCH (such as amd64,arm64)
+	$(GO) -C deploy/internal/dist run . -root $(CURDIR) -version $(VERSION) -arch $(DIST_ARCH)
+
 DEMO_DB := $(if $(DB), --db "$$LOCKSTEP_TEST_$(if $(filter postgres,$(DB)),POSTGRES,MYSQL)_URL")
 DEMO_KAFKA := $(if $(filter real,$(KAFKA)), --kafka "$$LOCKSTEP_TEST_KAFKA_URL")
 
@@ -121,6 +127,10 @@ with-servers-full: test-programs
 test-infra: devctl test-programs ## failover, authentication and least privilege on production-like servers; needs micromamba (docs/testing.md)
 	@bin/devctl run -- env $(GOTEST) -p 1 -tags servers,infra ./coordinator/internal/dbtest ./coordinator/internal/infratest
 	@$(GOTEST) -tags servers,infra -run Consul ./coordinator/internal/dtmcompat
+
+.PHONY: test-deploy
+test-deploy: devctl test-programs dist ## packages, Helm chart, Compose file, alerts and tracing with real tools; needs root and micromamba
+	@bin/devctl run --only postgres -- env $(GOTEST) -tags servers,infra ./coordinator/internal/deploytest
 
 .PHONY: race
 race: ## the core packages under the race detector, without servers

@@ -121,7 +121,7 @@ func TestConfigurationReferenceIsTheCode(t *testing.T) {
 
 func TestMetricsReferenceIsTheCode(t *testing.T) {
 	var b strings.Builder
-	b.WriteString("# Metrics\n\nGenerated from `coordinator/telemetry` by `make generate`. Served at `/metrics` on the admin address, with Go's and the\nprocess's own, and with etcd's (`etcd_…`) beside an embedded member. No label holds a gid, a branch or an address.\n\n| metric | kind | labels | meaning |\n|---|---|---|---|\n")
+	b.WriteString("# Metrics\n\nCoordinators serve these at `/metrics` on the admin address, with the Go runtime's metrics and those of an embedded etcd.\nNo label holds a gid, a branch or an address. See [Monitoring](../monitoring.md) for alerts. `make generate` writes the first table.\n\n| metric | kind | labels | meaning |\n|---|---|---|---|\n")
 	seen := map[string]bool{}
 	for _, e := range telemetry.NewMetrics(nil).Catalogue() {
 		if seen[e.Name] || !strings.HasPrefix(e.Name, "lockstep_") {
@@ -133,7 +133,10 @@ func TestMetricsReferenceIsTheCode(t *testing.T) {
 		}
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", e.Name, e.Kind, strings.Join(e.Labels, ", "), e.Help)
 	}
-	generated(t, "reference/metrics.md", b.String())
+	// make test-deploy compares the remaining sections with a running coordinator.
+	const others = "\n## Other coordinator metrics\n"
+	_, rest, _ := strings.Cut(read(t, "reference/metrics.md"), others)
+	generated(t, "reference/metrics.md", b.String()+others+rest)
 }
 
 func TestErrorsReferenceNamesEveryKind(t *testing.T) {

@@ -131,6 +131,9 @@ type Config struct {
 	AlertWebhookFile string `help:"Read --alert-webhook from this file." placeholder:"FILE" group:"Observability"`
 	PyroscopeUrlFile string `help:"Read --pyroscope-url, which may include USER:PASSWORD@, from this file." placeholder:"FILE" group:"Observability"`
 	PyroscopeTenant  string `help:"Tenant ID for a multi-tenant Pyroscope server." placeholder:"ID" group:"Observability"`
+
+	OtlpEndpoint     string  `help:"Send traces to this OTLP/gRPC receiver, such as http://127.0.0.1:4317. See docs/monitoring.md." placeholder:"URL" group:"Observability"`
+	TraceSampleRatio float64 `help:"Share of requests that are traced if the client sends no trace context." default:"1" group:"Observability"`
 }
 
 // Key is the name of a field: its flag, its key in the file, and, in upper snake case behind LOCKSTEP_, its variable.
@@ -390,6 +393,7 @@ func (c *Config) Check() error {
 	c.checkClusterSettings(bad)
 	c.checkSignInSettings(bad)
 	c.checkKeyset(bad)
+	c.checkTracing(bad)
 	sortErrors(errs)
 	return errors.Join(errs...)
 }

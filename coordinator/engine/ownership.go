@@ -498,7 +498,8 @@ func (r *Runner) sample(ctx context.Context) {
 			if r.regions != nil {
 				c.NoGlobal(r.regions.Arbiter())
 			}
-			g = Gauges{Live: c.Live(), Unsaved: c.Unsaved(), Slots: len(c.Held()), Stuck: c.Stuck(StuckFails)}
+			g = Gauges{Live: c.Live(), Unsaved: c.Unsaved(), Slots: len(c.Held())}
+			g.Stuck, g.InDoubt = c.troubled()
 		}) != nil {
 			return
 		}

@@ -97,6 +97,7 @@ type Observer interface {
 type Gauges struct {
 	Live, Unsaved, Slots, JournalBacklog, Stuck int
 	Usage                                       Usage
+	InDoubt                                     int
 }
 
 type nobody struct{}

@@ -88,7 +88,7 @@ const dtmMetricsPath = "/api/metrics"
 
 // httpServer answers DTM's HTTP and JSON-RPC.
 func (s *Server) httpServer() *http.Server {
-	protocol, metrics := s.wire.Handler(), promhttp.HandlerFor(s.metrics.Registry(), promhttp.HandlerOpts{})
+	protocol, metrics := s.tracer.HTTP(s.wire.Handler()), promhttp.HandlerFor(s.metrics.Registry(), promhttp.HandlerOpts{})
 	wire := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == dtmMetricsPath {
 			metrics.ServeHTTP(w, r)

@@ -173,7 +173,7 @@ func (s *Server) buildRegions() error {
 		cfg.Peers = append(cfg.Peers, replica.Peer{Kafka: theirs.Options, Name: name, Index: index, Brokers: r.file.Regions[name].Kafka, AdminURLs: r.file.Regions[name].Admin})
 	}
 	r.applier = applier.New(applier.Config{
-		Self: s.cfg.Region, Journal: s.journal, Invoker: s.invoker, Table: r.place.Registry().Table, Owners: r.place.Owners,
+		Self: s.cfg.Region, Journal: s.journal, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
 		Ends: func(each func(origin, slot int, seq uint64)) { r.replica.Ends(each) },
 		Mine: func(n int) bool { return s.mine(n % r.file.Partitions) }, Log: s.log,
 	})

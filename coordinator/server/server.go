@@ -34,6 +34,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/tracing"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
@@ -64,6 +65,7 @@ type Server struct {
 	clock    *clock.Clock
 	metrics  *telemetry.Metrics
 	alerts   *telemetry.Alerts
+	tracer   *tracing.Tracer
 	guard    *auth.Guard
 	signIn   *signin.Service
 	certs    *auth.Certificates
@@ -93,7 +95,7 @@ func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logg
 	}
 	s := &Server{TrimEvery: trimEvery, cfg: cfg, version: version, log: log, clock: clock.New()}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors, s.registerGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -187,7 +189,7 @@ func (s *Server) openJournal(ctx context.Context) error {
 }
 
 // build makes the engine and what speaks for it.
-func (s *Server) build(context.Context) error {
+func (s *Server) build(ctx context.Context) error {
 	c := s.cfg
 	allow := invoke.DefaultAllow()
 	if len(c.BranchAllow) > 0 {
@@ -230,12 +232,15 @@ func (s *Server) build(context.Context) error {
 		s.member.GRPC = net.JoinHostPort(host, strconv.Itoa(s.listen.grpc.Addr().(*net.TCPAddr).Port))
 		s.log.Warn("advertising this machine's host name", "address", s.member.GRPC, "reason", problem)
 	}
+	if err := s.openTracing(ctx); err != nil {
+		return err
+	}
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: s.metrics,
 		JournalGuard: s.guardJournal(),
 		Defaults:     engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
-	}, s.store, s.journal, s.invoker, s.peers, s.clock)
+	}, s.store, s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {
 		return err
 	}
@@ -244,7 +249,7 @@ func (s *Server) build(context.Context) error {
 		return fmt.Errorf("tenants: %w", err)
 	}
 	scoped := access.Engine{Runner: s.runner, Tenants: tenants}
-	guarded := &limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log}
+	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log})
 	s.wire = dtmwire.New(guarded, s.store.KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
 	s.wire.Registry = c.Registry != ""

@@ -31,6 +31,7 @@ type Metrics struct {
 	live        prometheus.Gauge
 	unsaved     prometheus.Gauge
 	stuck       prometheus.Gauge
+	inDoubt     prometheus.Gauge
 	slots       prometheus.Gauge
 	backlog     prometheus.Gauge
 	storeUsed   prometheus.Gauge
@@ -89,6 +90,7 @@ func NewMetrics(onCall func(r engine.CallResult, fails int)) *Metrics {
 	m.live = gauge("lockstep_transactions_live", "Transactions in memory.")
 	m.unsaved = gauge("lockstep_transactions_unsaved", "Transactions that wait to be saved.")
 	m.stuck = gauge("lockstep_transactions_stuck", "Transactions with a call that keeps failing.")
+	m.inDoubt = gauge("lockstep_transactions_in_doubt", "Transactions whose outcome is unknown after a failover.")
 	m.slots = gauge("lockstep_slots_held", "Slots that this coordinator holds.")
 	m.backlog = gauge("lockstep_journal_backlog_rows", "Rows on their way to the journal.")
 	m.storeUsed = gauge("lockstep_store_used_bytes", "Bytes in use in the store.")
@@ -164,6 +166,7 @@ func (m *Metrics) Sampled(g engine.Gauges) {
 	m.live.Set(float64(g.Live))
 	m.unsaved.Set(float64(g.Unsaved))
 	m.stuck.Set(float64(g.Stuck))
+	m.inDoubt.Set(float64(g.InDoubt))
 	m.slots.Set(float64(g.Slots))
 	m.backlog.Set(float64(g.JournalBacklog))
 	m.storeUsed.Set(float64(g.Usage.UsedBytes))

@@ -84,3 +84,5 @@ debug-clock: false
 alert-webhook-file: ""
 pyroscope-url-file: ""
 pyroscope-tenant: ""
+otlp-endpoint: ""
+trace-sample-ratio: 1

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -20,6 +21,8 @@ type Member struct {
 	Dir  string
 	// Client is where the regions ask, Peer where the other members do.
 	Client, Peer string
+	// ListenHost, if set, is the IP address to listen on. Client and Peer may then be host names.
+	ListenHost string
 	// Cluster names every member's peer address: name=HOST:PORT.
 	Cluster []string
 	// Join says that the cluster exists and that this member was just added to it: it begins with nothing and gets what the others
@@ -55,6 +58,11 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 	cfg.Name, cfg.Dir = m.Name, filepath.Join(m.Dir, "arbiter")
 	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = at(m.Client), at(m.Client)
 	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = at(m.Peer), at(m.Peer)
+	if m.ListenHost != "" {
+		for _, u := range []*url.URL{&cfg.ListenClientUrls[0], &cfg.ListenPeerUrls[0]} {
+			u.Host = net.JoinHostPort(m.ListenHost, u.Port())
+		}
+	}
 	var cluster []string
 	for _, c := range m.Cluster {
 		name, addr, ok := strings.Cut(c, "=")

@@ -47,6 +47,7 @@ type cli struct {
 	Status    linksCmd   `cmd:"" help:"Show the links of a running proxy and what they carried and refused."`
 	SeedDrift seedCmd    `cmd:"" help:"Plant drift in a participant's database behind the product's back."`
 	Poke      pokeCmd    `cmd:"" help:"Run one SQL statement on a participant's database."`
+	Version   versionCmd `cmd:"" help:"Print the version."`
 	simCommands
 }
 

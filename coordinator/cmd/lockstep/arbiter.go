@@ -1,10 +1,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"time"
 
@@ -26,6 +28,7 @@ type arbiterCmd struct {
 	TlsCa   string   `name:"tls-ca" help:"CA of the regions' and the other members' certificates." placeholder:"FILE"`
 
 	MemberNames []string `name:"tls-member-names" help:"CommonNames of the members' certificates. No other certificate may connect to --peer." placeholder:"NAME"`
+	ListenHost  string   `help:"IP address to listen on, such as 0.0.0.0. --client and --peer may then be host names." placeholder:"IP"`
 	exposureFlags
 }
 
@@ -37,6 +40,9 @@ func (c *arbiterCmd) Run(e *env) error {
 	if (c.TlsCert == "") != (c.TlsKey == "") {
 		return usageError{errors.New("--tls-cert: --tls-cert and --tls-key belong together")}
 	}
+	if c.ListenHost != "" && net.ParseIP(c.ListenHost) == nil {
+		return usageError{fmt.Errorf("--listen-host: %q is not an IP address", c.ListenHost)}
+	}
 	log := slog.New(slog.NewTextHandler(e.err, nil))
 	switch {
 	case c.TlsCa != "" && c.TlsCert == "":
@@ -44,7 +50,7 @@ func (c *arbiterCmd) Run(e *env) error {
 	case c.TlsCa == "" && (c.TlsCert != "" && !c.Insecure || len(c.MemberNames) > 0):
 		return usageError{errors.New("--tls-ca is missing, so the member would admit every caller; add it, or add --insecure")}
 	case c.TlsCa == "":
-		if err := c.checkUnauthenticated(log, c.Client, c.Peer); err != nil {
+		if err := c.checkUnauthenticated(log, c.Client, c.Peer, net.JoinHostPort(cmp.Or(c.ListenHost, "127.0.0.1"), "0")); err != nil {
 			return err
 		}
 	case len(c.MemberNames) == 0:
@@ -57,7 +63,7 @@ func (c *arbiterCmd) Run(e *env) error {
 	defer cancel()
 	m, err := arbiter.Start(sctx, arbiter.Member{
 		Name: c.Name, Dir: c.DataDir, Client: c.Client, Peer: c.Peer, Cluster: c.Cluster, Join: c.Join, TickMillis: c.Tick, QuotaBytes: int64(c.Quota) << 30, Cert: c.TlsCert, Key: c.TlsKey, CA: c.TlsCa,
-		StrictAccess: c.StrictAccess, MemberNames: c.MemberNames,
+		StrictAccess: c.StrictAccess, MemberNames: c.MemberNames, ListenHost: c.ListenHost,
 	})
 	if err != nil {
 		return err

@@ -37,18 +37,11 @@ func (c *demoCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	beside := func(name string) (string, error) {
-		path := filepath.Join(filepath.Dir(self), name)
-		if _, err := os.Stat(path); err != nil {
-			return "", &failure{fmt.Errorf("a program of the demo is missing: %w", err), "make demo  # builds it"}
-		}
-		return path, nil
-	}
-	participants, err := beside("lockstep-participants")
+	participants, err := demoProgram(e, self, "participants/cmd/lockstep-participants")
 	if err != nil {
 		return err
 	}
-	chaos, err := beside("lockstep-chaos")
+	chaos, err := demoProgram(e, self, "chaos/cmd/lockstep-chaos")
 	if err != nil {
 		return err
 	}

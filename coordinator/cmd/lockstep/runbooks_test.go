@@ -63,6 +63,17 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 		r.expect("region restored", exitOK)
 		r.expect("region verify", exitOK)
 	},
+	"alerts": func(w *world, r *runbook) {
+		w.healthy()
+		w.answer("GET /v1/transactions", `{"transactions":[{"gid":"order-1"}]}`)
+		r.values["ADMIN"] = r.values["WEST"]
+		r.expect("region status", exitOK)
+		r.expect("region verify", exitOK)
+		r.expect("tx list --stuck", exitOK, "order-1")
+		r.expect("drift list", exitOK)
+		r.expect("drift verify", exitOK)
+		r.expect("drift run", exitOK, "0 findings")
+	},
 	"etcd-full": func(w *world, r *runbook) {
 		w.healthy()
 		r.expect("region verify", exitOK)

@@ -34,6 +34,7 @@ type cli struct {
 	Migrate migrateCmd `cmd:"" help:"Create or upgrade the tables, so that the service can run with only data privileges."`
 	Check   checkCmd   `cmd:"" help:"Check any participant, in any language: repeats, late and stale calls, confirm against cancel, conservation."`
 	Pay     payCmd     `cmd:"" help:"Pay with DTM's Go SDK, unchanged: orders come as JSON lines on standard input, answers leave as lines."`
+	Version versionCmd `cmd:"" help:"Print the version."`
 }
 
 type payCmd struct {

@@ -1,0 +1,107 @@
+//go:build infra
+
+package deploytest
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"net"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/testtools"
+)
+
+// render returns the manifests of deploy/example/helm-east.yaml with some values changed.
+func render(t *testing.T, namespace string, values ...string) (string, error) {
+	args := []string{"template", "lockstep", source(t, "deploy/helm/lockstep"), "--kube-version", "1.34.3", "-n", namespace, "-f", source(t, "deploy/example/helm-east.yaml")}
+	for _, value := range values {
+		args = append(args, "--set", value)
+	}
+	return try(exec.CommandContext(t.Context(), filepath.Join(testtools.Conda(t, "kubernetes-helm=4.2.0"), "helm"), args...))
+}
+
+// startEtcd runs an arbiter member, which is an etcd, and returns its address.
+func startEtcd(t *testing.T) string {
+	client, peer := freeAddr(t), freeAddr(t)
+	p := start(t, program(t, "lockstep"), "arbiter", "--name", "a", "--data-dir", t.TempDir(), "--client", client, "--peer", peer, "--cluster", "a="+peer)
+	must(t, p.AwaitTCP(t.Context(), client, patience))
+	return client
+}
+
+// startKubernetes returns kubectl for an API server with the operators' CRDs and the restricted namespace east.
+func startKubernetes(t *testing.T) func(stdin string, args ...string) (string, error) {
+	dir, address, token := t.TempDir(), freeAddr(t), rand.Text()
+	host, port, err := net.SplitHostPort(address)
+	must(t, err)
+	for name, text := range newIssuer(t).issue(t, certificate{CommonName: "kubernetes"}) {
+		write(t, filepath.Join(dir, name), text)
+	}
+	start(t, filepath.Join(testtools.Conda(t, "kubernetes-server=1.34.3"), "kube-apiserver"), "--etcd-servers=http://"+startEtcd(t),
+		"--bind-address="+host, "--advertise-address="+host, "--secure-port="+port, "--endpoint-reconciler-type=none", "--authorization-mode=RBAC",
+		"--tls-cert-file="+dir+"/tls.crt", "--tls-private-key-file="+dir+"/tls.key", "--token-auth-file="+write(t, dir+"/tokens", token+",admin,1,system:masters"),
+		"--service-account-issuer=https://localhost", "--service-account-key-file="+dir+"/tls.key", "--service-account-signing-key-file="+dir+"/tls.key")
+	path := filepath.Join(testtools.Conda(t, "kubernetes-client=1.34.3"), "kubectl")
+	kubectl := func(stdin string, args ...string) (string, error) {
+		cmd := exec.CommandContext(t.Context(), path, append([]string{"--kubeconfig=/dev/null", "--cache-dir=" + dir, "--server=https://" + address,
+			"--certificate-authority=" + dir + "/ca.crt", "--token=" + token, "--namespace=east"}, args...)...)
+		cmd.Stdin = strings.NewReader(stdin)
+		return try(cmd)
+	}
+	setup := [][]string{{"get", "--raw=/readyz"}, {"create", "namespace", "east"},
+		{"label", "namespace", "east", "pod-security.kubernetes.io/warn=restricted", "pod-security.kubernetes.io/enforce=restricted"}}
+	for module, file := range map[string]string{
+		"github.com/cert-manager/cert-manager@v1.19.1":               "deploy/crds/cert-manager.io_certificates.yaml",
+		"github.com/prometheus-operator/prometheus-operator@v0.86.1": "example/prometheus-operator-crd/monitoring.coreos.com_servicemonitors.yaml",
+	} {
+		var download struct{ Dir string }
+		must(t, json.Unmarshal([]byte(run(t, "go", "-C", dir, "mod", "download", "-json", module)), &download))
+		setup = append(setup, []string{"apply", "--server-side", "-f", filepath.Join(download.Dir, file)})
+	}
+	for _, args := range append(setup, []string{"wait", "crd", "--all", "--for=condition=Established"}) {
+		eventually(t, func() error { _, err := kubectl("", args...); return err })
+	}
+	return kubectl
+}
+
+func TestKubernetesAcceptsTheChart(t *testing.T) {
+	kubectl := startKubernetes(t)
+	apply := func(manifests string) (string, error) {
+		return kubectl(manifests, "apply", "--dry-run=server", "--warnings-as-errors", "-f", "-")
+	}
+	for name, c := range map[string]struct{ values, want []string }{
+		"example":     {nil, []string{"statefulset.apps/lockstep ", "statefulset.apps/lockstep-arbiter", "job.batch/", "poddisruptionbudget", "networkpolicy", "servicemonitor", "certificate.cert-manager.io/lockstep-arbiter"}},
+		"witness":     {[]string{"region=witness", "coordinator.enabled=false", "initRegions=null"}, []string{"statefulset.apps/lockstep-arbiter"}},
+		"autoscaling": {[]string{"regions=null", "initRegions=null", "arbiter.enabled=false", "autoscaling.enabled=true"}, []string{"horizontalpodautoscaler"}},
+		"own secrets": {[]string{"certManager.enabled=false", "coordinator.tlsSecret=a", "arbiter.tlsSecret=b", "serviceMonitor.tlsSecret=c", "secretMounts={keys}"}, []string{"statefulset.apps/lockstep "}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			manifests, err := render(t, "east", c.values...)
+			must(t, err)
+			out, err := apply(manifests)
+			must(t, err)
+			contains(t, out, c.want...)
+		})
+	}
+	manifests, err := render(t, "east")
+	must(t, err)
+	if strings.Contains(manifests, "helm.sh/hook") {
+		t.Error("a hook can deadlock helm --wait and Argo CD")
+	}
+	if _, err := apply(strings.ReplaceAll(manifests, "runAsNonRoot: true", "runAsNonRoot: false")); err == nil || !strings.Contains(err.Error(), "restricted") {
+		t.Errorf("the API server does not check the restricted level: %v", err)
+	}
+}
+
+func TestTheChartNamesInvalidValues(t *testing.T) {
+	for value, want := range map[string]string{
+		"coordinator.replcas=2": "replcas", "region=East": "region", "region=north": "no region north", "image.tag=": "set image.tag",
+		"coordinator.replicas=3": "must list all 3", "arbiter.replicas=2": "4 members", "certManager.enabled=false": "tlsSecret or certManager.enabled",
+	} {
+		if _, err := render(t, "east", value); err == nil || !strings.Contains(strings.SplitN(err.Error(), "\n", 2)[1], want) {
+			t.Errorf("%s: got %v, want %q", value, err, want)
+		}
+	}
+}

@@ -1,0 +1,81 @@
+# Two regions with the payment service on one machine, for evaluation. See docs/install.md.
+# Everything listens on the host's loopback address, without authentication.
+name: lockstep
+
+x-lockstep: &lockstep
+  image: ${LOCKSTEP_IMAGE:-localhost/lockstep:dev}
+  network_mode: host
+  read_only: true
+  tmpfs: [/tmp]
+  cap_drop: [ALL]
+  restart: on-failure
+
+x-regions: &regions ./regions.yaml:/etc/lockstep/regions.yaml:ro
+
+services:
+  arbiter:
+    <<: *lockstep
+    command: arbiter --name a --data-dir /data --client 127.0.0.1:36780 --peer 127.0.0.1:36781 --cluster a=127.0.0.1:36781
+    volumes: ["arbiter:/data"]
+  init:
+    <<: *lockstep
+    command: region init --context /etc/lockstep/regions.yaml
+    volumes: [*regions]
+    depends_on: [arbiter]
+
+  east-broker:
+    <<: *lockstep
+    command: broker --data-dir /data --listen 127.0.0.1:36792
+    volumes: ["east-broker:/data"]
+  east:
+    <<: *lockstep
+    command: >-
+      serve --embedded --data-dir /data --region east --regions-file /etc/lockstep/regions.yaml
+      --admin-addr 127.0.0.1:36788 --http-addr 127.0.0.1:36789 --grpc-addr 127.0.0.1:36790
+    volumes: [*regions, "east:/data"]
+    depends_on:
+      init: {condition: service_completed_successfully}
+      east-broker: {condition: service_started}
+  east-payments:
+    <<: *lockstep
+    entrypoint: /usr/bin/lockstep-participants
+    command: serve --replicated --db sqlite:/data --listen 127.0.0.1:36800 --coordinator 127.0.0.1:36790
+    volumes: ["east-payments:/data"]
+    depends_on: [east]
+
+  west-broker:
+    <<: *lockstep
+    command: broker --data-dir /data --listen 127.0.0.1:37792
+    volumes: ["west-broker:/data"]
+  west:
+    <<: *lockstep
+    command: >-
+      serve --embedded --data-dir /data --region west --regions-file /etc/lockstep/regions.yaml
+      --admin-addr 127.0.0.1:37788 --http-addr 127.0.0.1:37789 --grpc-addr 127.0.0.1:37790
+    volumes: [*regions, "west:/data"]
+    depends_on:
+      init: {condition: service_completed_successfully}
+      west-broker: {condition: service_started}
+  west-payments:
+    <<: *lockstep
+    entrypoint: /usr/bin/lockstep-participants
+    command: serve --replicated --db sqlite:/data --listen 127.0.0.1:37800 --coordinator 127.0.0.1:37790
+    volumes: ["west-payments:/data"]
+    depends_on: [west]
+
+  register:
+    <<: *lockstep
+    command: >-
+      participant set payments --context /etc/lockstep/regions.yaml --placement replicated --account-field account
+      --endpoint east=http://127.0.0.1:36800,west=http://127.0.0.1:37800
+    volumes: [*regions]
+    depends_on: [east-payments, west-payments]
+
+volumes:
+  arbiter:
+  east:
+  east-broker:
+  east-payments:
+  west:
+  west-broker:
+  west-payments:

@@ -1,0 +1,44 @@
+# Helm values for region east, released as "lockstep" in namespace east. The arbiter's three members are in east, west and witness.
+# This uses one cluster's DNS names. Across clusters, use names that resolve to the pods from every cluster.
+# For west, change region and arbiter.otherMembers, and leave out initRegions. For witness, also set coordinator.enabled to false.
+image: {repository: registry.example/lockstep, tag: v1.0.0}
+region: east
+initRegions: [east, west]
+etcd:
+  endpoints: ["etcd.east.example:2379"]
+journal: {existingSecret: journal, migrationSecret: journal-owner}
+certManager:
+  enabled: true
+  issuerRef: {kind: ClusterIssuer, name: lockstep-ca}
+coordinator:
+  replicas: 2
+arbiter:
+  enabled: true
+  otherMembers:
+    - west-lockstep-arbiter-0=lockstep-arbiter-0.lockstep-arbiter.west.svc.cluster.local:36781
+    - witness-lockstep-arbiter-0=lockstep-arbiter-0.lockstep-arbiter.witness.svc.cluster.local:36781
+regions:
+  arbiter:
+    - lockstep-arbiter-0.lockstep-arbiter.east.svc.cluster.local:36780
+    - lockstep-arbiter-0.lockstep-arbiter.west.svc.cluster.local:36780
+    - lockstep-arbiter-0.lockstep-arbiter.witness.svc.cluster.local:36780
+  regions:
+    east:
+      grpc: ["lockstep-0.lockstep-pods.east.svc.cluster.local:36790", "lockstep-1.lockstep-pods.east.svc.cluster.local:36790"]
+      admin: ["https://lockstep-0.lockstep-pods.east.svc.cluster.local:36788", "https://lockstep-1.lockstep-pods.east.svc.cluster.local:36788"]
+      kafka: ["kafka.east.example:9092"]
+    west:
+      grpc: ["lockstep-0.lockstep-pods.west.svc.cluster.local:36790", "lockstep-1.lockstep-pods.west.svc.cluster.local:36790"]
+      admin: ["https://lockstep-0.lockstep-pods.west.svc.cluster.local:36788", "https://lockstep-1.lockstep-pods.west.svc.cluster.local:36788"]
+      kafka: ["kafka.west.example:9092"]
+serviceMonitor:
+  enabled: true
+networkPolicy:
+  enabled: true
+  clients:
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: payments}}
+  operators:
+    - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
+  regions:
+    - namespaceSelector:
+        matchExpressions: [{key: kubernetes.io/metadata.name, operator: In, values: [east, west, witness]}]

@@ -1,0 +1,83 @@
+{{- define "lockstep.name" -}}
+{{ ternary .Release.Name (printf "%s-lockstep" .Release.Name) (contains "lockstep" .Release.Name) | trunc 40 | trimSuffix "-" }}
+{{- end }}
+
+{{- define "lockstep.domain" -}}
+{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "lockstep.arbiterDomain" -}}
+{{ .Values.arbiter.domain | default (printf "%s-arbiter.%s" (include "lockstep.name" .) (include "lockstep.domain" .)) }}
+{{- end }}
+
+{{/* The next three take (list $ COMPONENT). */}}
+{{- define "lockstep.labels" -}}
+{{ dict "app.kubernetes.io/name" "lockstep" "app.kubernetes.io/instance" (first .).Release.Name "app.kubernetes.io/component" (last .) | toJson }}
+{{- end }}
+
+{{- define "lockstep.tlsSecret" -}}
+{{- $ := first . }}
+{{- $existing := (get $.Values (last .)).tlsSecret }}
+{{- if $existing }}{{ $existing }}
+{{- else if $.Values.certManager.enabled }}{{ include "lockstep.name" $ }}-{{ lower (last .) }}-tls
+{{- else }}{{ fail (printf "set %s.tlsSecret or certManager.enabled" (last .)) }}
+{{- end }}
+{{- end }}
+
+{{- define "lockstep.scheduling" -}}
+{{- $ := first . }}
+{{- $component := last . -}}
+nodeSelector: {{ toJson (get $.Values $component).nodeSelector }}
+tolerations: {{ toJson (get $.Values $component).tolerations }}
+topologySpreadConstraints:
+  {{- range $.Values.topologySpread.keys }}
+  - maxSkew: 1
+    topologyKey: {{ . }}
+    whenUnsatisfiable: {{ $.Values.topologySpread.whenUnsatisfiable }}
+    labelSelector:
+      matchLabels: {{ include "lockstep.labels" (list $ $component) }}
+  {{- end }}
+{{- end }}
+
+{{- define "lockstep.pod" -}}
+automountServiceAccountToken: false
+{{- /* Service links would add LOCKSTEP_* variables, which are settings. */}}
+enableServiceLinks: false
+imagePullSecrets: {{ toJson .Values.image.pullSecrets }}
+securityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+{{- end }}
+
+{{- define "lockstep.container" -}}
+image: "{{ required "set image.repository" .Values.image.repository }}:{{ required "set image.tag" .Values.image.tag }}"
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{- define "lockstep.mounts" -}}
+volumeMounts:
+  - {name: config, mountPath: /etc/lockstep/config, readOnly: true}
+  - {name: tls, mountPath: /etc/lockstep/tls, readOnly: true}
+  - {name: tmp, mountPath: /tmp}
+  {{- range $i, $name := .Values.secretMounts }}
+  - {name: secret-{{ $i }}, mountPath: /etc/lockstep/secrets/{{ $name }}, readOnly: true}
+  {{- end }}
+{{- end }}
+
+{{- define "lockstep.volumes" -}}
+volumes:
+  - {name: config, configMap: {name: {{ include "lockstep.name" . }}}}
+  - {name: tls, secret: {secretName: {{ include "lockstep.tlsSecret" (list . "coordinator") }}}}
+  - {name: tmp, emptyDir: {}}
+  {{- range $i, $name := .Values.secretMounts }}
+  - {name: secret-{{ $i }}, secret: {secretName: {{ $name }}}}
+  {{- end }}
+{{- end }}

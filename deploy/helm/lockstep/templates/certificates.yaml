@@ -1,0 +1,32 @@
+{{- if .Values.certManager.enabled }}
+{{- if not .Values.certManager.issuerRef }}{{ fail "set certManager.issuerRef" }}{{ end }}
+{{- $name := include "lockstep.name" . }}
+{{- $domain := include "lockstep.domain" . }}
+{{- $extra := .Values.certManager.extraDnsNames }}
+{{- $certificates := dict
+  "coordinator" (dict "name" "lockstep" "role" "operator" "dns" (concat (list $name (printf "%s.%s" $name $domain) (printf "*.%s-pods.%s" $name $domain)) $extra))
+  "arbiter" (dict "name" "arbiter" "dns" (concat (list (printf "*.%s" (include "lockstep.arbiterDomain" .))) $extra))
+  "serviceMonitor" (dict "name" "prometheus" "role" "viewer") }}
+{{- range $component, $c := $certificates }}
+{{- if and (get $.Values $component).enabled (not (get $.Values $component).tlsSecret) }}
+---
+apiVersion: cert-manager.io/v1
+kind: Certificate
+metadata:
+  name: {{ $name }}-{{ lower $component }}
+  labels: {{ include "lockstep.labels" (list $ $component) }}
+spec:
+  secretName: {{ include "lockstep.tlsSecret" (list $ $component) }}
+  issuerRef: {{ toJson $.Values.certManager.issuerRef }}
+  commonName: {{ $c.name }}
+  privateKey: {algorithm: ECDSA, rotationPolicy: Always}
+  {{- with $c.role }}
+  subject: {organizationalUnits: [{{ . }}]}
+  {{- end }}
+  {{- with $c.dns }}
+  dnsNames: {{ toJson . }}
+  {{- end }}
+  usages: [digital signature, client auth{{ if $c.dns }}, server auth{{ end }}]
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,102 @@
+# One release is one region, or a witness with only an arbiter member. See docs/install.md.
+image:
+  # Required. Push the image from make dist to your registry.
+  repository: ""
+  tag: ""
+  pullPolicy: IfNotPresent
+  pullSecrets: []
+
+region: local
+clusterDomain: cluster.local
+
+# The regions file, the same in every release. Leave it empty for a single region.
+# The chart adds the paths of its certificates. List every coordinator under grpc and admin.
+regions: {}
+# In one release, list the regions to run lockstep region init as a Job. Never change their order.
+initRegions: []
+
+etcd:
+  # Required for coordinators. Set etcd-ca, etcd-user and the like in coordinator.config.
+  endpoints: []
+
+journal:
+  # Required for coordinators: a Secret whose key url is postgres://… or mysql://….
+  existingSecret: ""
+  # A Secret with the owner's url, if that user may not create tables. Only an init container gets it.
+  migrationSecret: ""
+
+# Certificates come from cert-manager, or from the existing Secrets named below, each with tls.crt, tls.key and ca.crt.
+# Use one CA for all regions.
+certManager:
+  enabled: false
+  issuerRef: {}
+  # Names under which clients and other regions reach the pods.
+  extraDnsNames: []
+
+# Secrets to mount in coordinators and the Job at /etc/lockstep/secrets/NAME: tokens, keysets, passwords and CAs.
+secretMounts: []
+
+coordinator:
+  enabled: true
+  replicas: 3
+  # CommonName lockstep in all regions, OU=operator, for server and client authentication.
+  tlsSecret: ""
+  # Any keys of docs/reference/config.md. They override the chart's.
+  config: {}
+  env: []
+  resources:
+    requests: {cpu: "1", memory: 1536Mi}
+    limits: {memory: 2Gi}
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+  service:
+    type: ClusterIP
+    annotations: {}
+
+arbiter:
+  enabled: false
+  # Members in this release. With otherMembers there must be 3 or 5, or 1 for a test. Fixed after the first start.
+  replicas: 1
+  # Members in other releases, as REGION-POD=HOST:36781.
+  otherMembers: []
+  # A member's address is POD.DOMAIN. The default is the headless Service's domain.
+  domain: ""
+  # CommonName arbiter, for server and client authentication.
+  tlsSecret: ""
+  extraArgs: []
+  storage:
+    size: 10Gi
+    className: ""
+  resources:
+    requests: {cpu: 250m, memory: 512Mi}
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+
+autoscaling:
+  enabled: false
+  minReplicas: 3
+  maxReplicas: 6
+  targetCPUUtilization: 70
+
+podDisruptionBudget:
+  enabled: true
+
+topologySpread:
+  keys: [topology.kubernetes.io/zone, kubernetes.io/hostname]
+  whenUnsatisfiable: ScheduleAnyway
+
+# Restricts ingress. The release's own pods always reach each other. Each list holds NetworkPolicy peers.
+networkPolicy:
+  enabled: false
+  clients: [] # DTM's HTTP and gRPC
+  operators: [] # admin address and arbiter; include Prometheus
+  regions: [] # other regions: gRPC, admin address and arbiter
+
+serviceMonitor:
+  enabled: false
+  interval: 15s
+  labels: {}
+  # A client certificate with OU=viewer.
+  tlsSecret: ""

@@ -1,0 +1,158 @@
+# Prometheus alert rules. They expect the job name lockstep and a region label; see docs/monitoring.md.
+groups:
+  - name: lockstep
+    rules:
+      - alert: LockstepCoordinatorDown
+        expr: up{job="lockstep"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A coordinator cannot be scraped.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#coordinator-down
+      - alert: LockstepNotScraped
+        expr: absent(up{job="lockstep"})
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: Prometheus has no target in the job lockstep.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#coordinator-down
+      - alert: LockstepStoreDown
+        expr: min by (region, dependency) (lockstep_dependency_up{dependency!="kafka"}) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: etcd or the journal does not accept writes.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#store-down
+      - alert: LockstepKafkaDown
+        expr: min by (region) (lockstep_dependency_up{dependency="kafka"}) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: The region's Kafka does not accept writes.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#kafka-down
+      - alert: LockstepRegionUnreachable
+        expr: min by (region, origin) (lockstep_replication_heard_seconds) > 15
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: No heartbeat arrives from another region.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/link-down.md
+      - alert: LockstepReplicationLagging
+        expr: max by (region, origin) (lockstep_replication_lag_seconds) > 60
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: The journal is more than a minute behind another region.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/link-down.md
+      - alert: LockstepReplicaLagging
+        expr: max by (region) (lockstep_replica_lag_events) > 10000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The account replicas are far behind the journal.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#replicas-behind
+      - alert: LockstepReplicaFailing
+        expr: max by (region) (lockstep_replica_failing_accounts) > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Replication of some accounts keeps failing.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#replicas-behind
+      - alert: LockstepSlotsStopped
+        expr: max by (region, origin) (lockstep_replication_stopped_slots) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Replication of some slots has stopped.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/slot-stopped.md
+      - alert: LockstepSlotsUnpublishable
+        expr: max by (region) (lockstep_replication_unpublishable_slots) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Some of the region's slots cannot be published.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/slot-stopped.md
+      - alert: LockstepArbiterUnreachable
+        expr: max by (region) (lockstep_arbiter_heard_seconds) > 30
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: A coordinator cannot reach the arbiter.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/arbiter-lost.md
+      - alert: LockstepEtcdFilling
+        expr: max by (region) (lockstep_store_used_bytes / (lockstep_store_quota_bytes > 0)) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: etcd is more than half full. New transactions are refused from 60%.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/etcd-full.md
+      - alert: LockstepArbiterFilling
+        expr: max(lockstep_arbiter_used_bytes / (lockstep_arbiter_quota_bytes > 0)) > 0.5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The arbiter is more than half full. Global transactions are refused from 60%.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/arbiter-full.md
+      - alert: LockstepTransactionsStuck
+        expr: sum by (region) (lockstep_transactions_stuck) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Branch calls keep failing.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#transactions-stuck
+      - alert: LockstepTransactionsInDoubt
+        expr: sum by (region) (lockstep_transactions_in_doubt) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The outcome of some transactions is unknown after a failover.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/in-doubt.md
+      - alert: LockstepParticipantDown
+        expr: min by (region, participant) (lockstep_participant_up) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A participant does not answer.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#participant-down
+      - alert: LockstepAccountsBlocked
+        expr: max by (region, participant) (lockstep_accounts_blocked) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Blocked accounts cannot be debited.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/handover-stuck.md
+      - alert: LockstepSlotsUnadopted
+        expr: sum by (region) (lockstep_slots_unadopted) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Slots have moved without their accounts, so their payments wait.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/handover-stuck.md
+      - alert: LockstepDriftFound
+        expr: max(lockstep_drift_findings{status="open"}) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Drift has been found and is not repaired.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-found
+      - alert: LockstepDriftQuarantined
+        expr: max(lockstep_drift_findings{status="quarantined"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: Drift needs manual review.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/drift-quarantined.md
+      - alert: LockstepDriftScanStale
+        expr: time() - max(lockstep_drift_scan_finished_timestamp_seconds) > 900
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: No drift scan has finished recently.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-scan-stale
+      - alert: LockstepCertificateExpiring
+        expr: lockstep_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A certificate expires within 14 days, or cannot be read.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#certificate-expiring

@@ -1,0 +1,269 @@
+# Run with promtool test rules. Each input is healthy for 30 minutes and then fails.
+rule_files: [alerts.yaml]
+tests:
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="lockstep"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepCoordinatorDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepCoordinatorDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lockstep}
+            exp_annotations:
+              summary: A coordinator cannot be scraped.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#coordinator-down
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="lockstep"}', values: 1+0x30 _x30}
+    alert_rule_test:
+      - {alertname: LockstepNotScraped, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepNotScraped
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: lockstep}
+            exp_annotations:
+              summary: Prometheus has no target in the job lockstep.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#coordinator-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_dependency_up{dependency="etcd"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepStoreDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepStoreDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, dependency: etcd}
+            exp_annotations:
+              summary: etcd or the journal does not accept writes.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#store-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_dependency_up{dependency="kafka"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepKafkaDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepKafkaDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: The region's Kafka does not accept writes.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#kafka-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_replication_heard_seconds{origin="west"}', values: 15+0x30 99+0x30}
+    alert_rule_test:
+      - {alertname: LockstepRegionUnreachable, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepRegionUnreachable
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, origin: west}
+            exp_annotations:
+              summary: No heartbeat arrives from another region.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/link-down.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_replication_lag_seconds{origin="west"}', values: 60+0x30 61+0x30}
+    alert_rule_test:
+      - {alertname: LockstepReplicationLagging, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepReplicationLagging
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, origin: west}
+            exp_annotations:
+              summary: The journal is more than a minute behind another region.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/link-down.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_replica_lag_events', values: 10000+0x30 10001+0x30}
+    alert_rule_test:
+      - {alertname: LockstepReplicaLagging, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepReplicaLagging
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The account replicas are far behind the journal.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#replicas-behind
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_replica_failing_accounts', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepReplicaFailing, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepReplicaFailing
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Replication of some accounts keeps failing.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#replicas-behind
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_replication_stopped_slots{origin="west"}', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepSlotsStopped, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepSlotsStopped
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, origin: west}
+            exp_annotations:
+              summary: Replication of some slots has stopped.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/slot-stopped.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_replication_unpublishable_slots', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepSlotsUnpublishable, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepSlotsUnpublishable
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Some of the region's slots cannot be published.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/slot-stopped.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_arbiter_heard_seconds', values: 30+0x30 31+0x30}
+    alert_rule_test:
+      - {alertname: LockstepArbiterUnreachable, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepArbiterUnreachable
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: A coordinator cannot reach the arbiter.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/arbiter-lost.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_store_used_bytes', values: 60+0x30 51+0x30}
+      - {series: 'lockstep_store_quota_bytes', values: 0+0x30 100+0x30}
+    alert_rule_test:
+      - {alertname: LockstepEtcdFilling, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepEtcdFilling
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: etcd is more than half full. New transactions are refused from 60%.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/etcd-full.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_arbiter_used_bytes', values: 50+0x30 51+0x30}
+      - {series: 'lockstep_arbiter_quota_bytes', values: 100+0x30 100+0x30}
+    alert_rule_test:
+      - {alertname: LockstepArbiterFilling, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepArbiterFilling
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The arbiter is more than half full. Global transactions are refused from 60%.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/arbiter-full.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_transactions_stuck', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepTransactionsStuck, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepTransactionsStuck
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Branch calls keep failing.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#transactions-stuck
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_transactions_in_doubt', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepTransactionsInDoubt, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepTransactionsInDoubt
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: The outcome of some transactions is unknown after a failover.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/in-doubt.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_participant_up{participant="wallet"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepParticipantDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepParticipantDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, participant: wallet}
+            exp_annotations:
+              summary: A participant does not answer.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#participant-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_accounts_blocked{participant="wallet"}', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepAccountsBlocked, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepAccountsBlocked
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, participant: wallet}
+            exp_annotations:
+              summary: Blocked accounts cannot be debited.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/handover-stuck.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_slots_unadopted', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepSlotsUnadopted, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepSlotsUnadopted
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Slots have moved without their accounts, so their payments wait.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/handover-stuck.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_drift_findings{status="open"}', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepDriftFound, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepDriftFound
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Drift has been found and is not repaired.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-found
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_drift_findings{status="quarantined"}', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepDriftQuarantined, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepDriftQuarantined
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: Drift needs manual review.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/drift-quarantined.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_drift_scan_finished_timestamp_seconds', values: 3600+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepDriftScanStale, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepDriftScanStale
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: No drift scan has finished recently.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-scan-stale
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_certificate_expiry_timestamp_seconds{setting="tls-cert"}', values: 1300000+0x30 1200000+0x30}
+    alert_rule_test:
+      - {alertname: LockstepCertificateExpiring, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepCertificateExpiring
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, setting: tls-cert}
+            exp_annotations:
+              summary: A certificate expires within 14 days, or cannot be read.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#certificate-expiring
