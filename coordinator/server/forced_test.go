@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
@@ -41,7 +42,7 @@ func TestNoAccountIsAdoptedBeforeEveryTakenChainIsAtItsSeal(t *testing.T) {
 	s.take(map[int]record.Head{whole: {}, behind: events[3].Head})
 	eventually(t, "what came is applied to the copies", func() bool { return s.regions.applier.Have(1, behind) == 2 })
 	for _, n := range []int{whole, behind} {
-		if err := s.caughtUp(t.Context(), s.move(n)); !errors.Is(err, errBehind) || !strings.Contains(err.Error(), "its seal is 4") {
+		if err := s.regions.takeover.CaughtUp(t.Context(), s.move(n)); !errors.Is(err, takeover.ErrBehind) || !strings.Contains(err.Error(), "its seal is 4") {
 			t.Errorf("slot %d: %v", n, err)
 		}
 	}
@@ -97,7 +98,7 @@ func TestADecisionPastTheSealIsStillKnown(t *testing.T) {
 		t.Fatal(err)
 	}
 	for gid, want := range map[txn.Gid]txn.Phase{"{a}:1": 0, "{a}:2": txn.PhaseAborting, "{a}:3": txn.PhaseCommitting, "{a}:4": 0} {
-		tx, err := s.decidedPast(t.Context(), rows[0].Slot, gid)
+		tx, err := s.regions.takeover.DecidedPastSeal(t.Context(), rows[0].Slot, gid)
 		if err != nil || (tx == nil) != (want == 0) || tx != nil && tx.State.Phase != want {
 			t.Errorf("%s: %+v, %v; want phase %s", gid, tx, err, want)
 		}

@@ -257,9 +257,6 @@ func (s *Server) adminRoutes() *http.ServeMux {
 	mux.Handle("/v1/", api)
 	mux.HandleFunc("POST /v1/authorize", func(http.ResponseWriter, *http.Request) {}) // the guard's answer is the result
 	s.mountJournalLoss(mux)
-	if s.regions != nil {
-		mux.HandleFunc("GET "+heldFloorsPath, s.serveHeldFloors)
-	}
 	s.mountRegions(mux)
 	mux.Handle("/debug/clock/", api)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "alive") })

@@ -17,7 +17,9 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/floors"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
@@ -37,8 +39,9 @@ type regions struct {
 	admin   *http.Client // to the other regions' coordinators
 	replica *replica.Service
 	applier *applier.Applier
-	posts   posts
-	holds   holds
+
+	takeover *takeover.Service
+	floors   *floors.Service
 
 	client   *clientv3.Client // the arbiter's
 	identity arbiter.Identity
@@ -73,14 +76,12 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.regions = &regions{file: f, client: cli, posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}}, arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 16}}}
+	s.regions = &regions{file: f, client: cli, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 16}}}
 	s.regions.admin = &http.Client{Timeout: 10 * time.Second, Transport: s.peerTransport(),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token
-	s.regions.place, err = place.New(ctx, place.Config{
-		Unapplied: s.unappliedIn,
-
-		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, Arrivals: s.arrivals, Reached: s.reached, Cut: s.cut, CaughtUp: s.caughtUp, Post: s.completeCommit, Cancel: s.cancelFrom, End: s.endTry, Close: s.closeDivergences, Noted: s.noted, Decided: s.decidedPast, Ended: s.endedAbroad, HTTP: s.regions.http, Log: s.log,
-	})
+	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
+		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Log: s.log,
+	}))
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
 	}
@@ -181,6 +182,11 @@ func (s *Server) buildRegions() error {
 	if err != nil {
 		return err
 	}
+	r.takeover.Dependencies = takeover.Dependencies{
+		Region: s.cfg.Region, Regions: r.file.Regions, Log: s.log, Admin: r.admin, Participants: r.http,
+		Arbiter: r.arbiter, Journal: s.journal, Store: s.store, Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier,
+	}
+	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.file.Regions, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}
 	return s.gaugeArbiter()
 }
 
@@ -214,8 +220,8 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return s.regions.replica.Run(ctx) })
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
 	g.Go(func() error { s.reportTopic(ctx); return nil })
-	g.Go(func() error { s.forgetDecisions(ctx); return nil })
-	g.Go(func() error { s.findDoubts(ctx); return nil })
+	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
+	g.Go(func() error { s.regions.takeover.FindDoubts(ctx); return nil })
 	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner); return nil })
 }
 
@@ -265,7 +271,11 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, Topic: r.replica, Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
 		admin.AuditOf(ctx, s.log, act, err, args...)
 	}}).Mount(mux)
-	mux.HandleFunc("GET /v1/region/holds", s.serveHolds)
+	mux.HandleFunc("GET /v1/region/holds", s.regions.takeover.ServeHolds)
+	mux.HandleFunc("GET "+floors.HeldPath, func(w http.ResponseWriter, req *http.Request) {
+		held, err := r.floors.Held(req.Context())
+		respondJSON(w, req, held, err)
+	})
 	mux.HandleFunc("GET /v1/region/accounts", func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(s.runner.AdoptionStatus()) // fails only if the caller has disconnected
@@ -293,7 +303,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.Diverged = r.place.Diverged()
 		st.Deployment, st.Failing = r.identity.ID, s.failing()
 		s.addJournalDamage(&st)
-		st.Incomplete = s.incompleteAccounts()
+		st.Incomplete = s.regions.takeover.IncompleteAccounts()
 		st.Unadopted = s.runner.Unadopted()
 		st.ArbiterPercent, st.ArbiterFull = r.place.Usage().Percent(), r.place.Usage().Full()
 		if at := r.place.Heard(); at != 0 {

@@ -259,8 +259,8 @@ func (s *Server) build(context.Context) error {
 	})
 	s.admin = &admin.Server{Engine: scoped, Log: s.log, CheckGid: dtmwire.CheckGid}
 	if s.regions != nil {
-		s.admin.Late = late{s}
-		s.admin.Engine = unapplied{scoped, s.journal, s.remoteFloors}
+		s.admin.Late = s.regions.takeover
+		s.admin.Engine = s.regions.floors.Wrap(scoped)
 	}
 	if c.DebugClock {
 		s.admin.Advance = func(ctx context.Context, by time.Duration) ([]txn.Gid, error) {

@@ -22,7 +22,7 @@ const recordBytesMax = 2 << 20
 func (s *Server) mountSettlement(mux *http.ServeMux) {
 	handle := func(pattern, act string, step func(*http.Request, *settlement.Settler, txn.Gid) (settlement.Result, error)) {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-			gid, settler := txn.Gid(r.URL.Query().Get("gid")), s.settler()
+			gid, settler := txn.Gid(r.URL.Query().Get("gid")), s.regions.takeover.Settler()
 			if gid == "" {
 				http.Error(w, "gid is required", http.StatusBadRequest)
 				return
@@ -56,7 +56,7 @@ func (s *Server) mountSettlement(mux *http.ServeMux) {
 func (s *Server) settlePostings(r *http.Request, settler *settlement.Settler, gid txn.Gid) (settlement.Result, error) {
 	var lost *record.Tx
 	for i := range settler.Regions {
-		tx, err := s.divergedDecision(r.Context(), i+1, slot.Of(string(gid)), gid)
+		tx, err := s.regions.takeover.DivergedDecision(r.Context(), i+1, slot.Of(string(gid)), gid)
 		if err != nil {
 			return settlement.Result{}, err
 		}
@@ -84,17 +84,4 @@ func (s *Server) overrule(ctx context.Context, settler *settlement.Settler, gid 
 		return err
 	}
 	return s.journal.Overrule(ctx, tx)
-}
-
-func (s *Server) settler() *settlement.Settler {
-	p := s.regions.place
-	return &settlement.Settler{Table: p.Registry().Table(), Owners: p.Owners(), Regions: p.Deployment().Regions, HTTP: s.regions.http, Invoker: s.invoker, Do: s.runner.Do}
-}
-
-// completeCommit is place.Config.Post. The owner has committed the transaction without its record, so it knows none of its messages.
-func (s *Server) completeCommit(ctx context.Context, tx *record.Tx) error {
-	if err := (late{s}).Post(ctx, tx); err != nil {
-		return err
-	}
-	return s.settler().DeliverMessages(&tx.State)
 }

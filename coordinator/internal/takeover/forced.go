@@ -1,4 +1,4 @@
-package server
+package takeover
 
 import (
 	"context"
@@ -25,7 +25,7 @@ import (
 // know of it, and when its accounts may be homes.
 
 // arrivals is place.Config.Arrivals: what came is in the own journal, and where nobody wrote the seal, also at the arbiter.
-func (s *Server) arrivals(ctx context.Context, moves []engine.Move) ([]engine.Arrival, error) {
+func (s *Service) arrivals(ctx context.Context, moves []engine.Move) ([]engine.Arrival, error) {
 	out := make([]engine.Arrival, len(moves))
 	var forced, at []int
 	marks, err := s.heads(ctx, moves)
@@ -35,12 +35,12 @@ func (s *Server) arrivals(ctx context.Context, moves []engine.Move) ([]engine.Ar
 	for i, m := range moves {
 		seal := m.Owner.Seal
 		if !seal.Forced {
-			out[i].Live, out[i].Err = s.regions.replica.Carried(ctx, m.Slot, seal)
+			out[i].Live, out[i].Err = s.Replica.Carried(ctx, m.Slot, seal)
 			continue
 		}
 		reached, err := marks[[2]int{seal.Epoch.Region(), m.Slot}] == head{seal.Seq, seal.Chain}, error(nil)
 		if !reached { // it may be past the seal, or contradict it
-			reached, err = s.journal.Reached(ctx, m.Slot, seal)
+			reached, err = s.Journal.Reached(ctx, m.Slot, seal)
 		}
 		switch {
 		case err != nil:
@@ -64,11 +64,11 @@ func (s *Server) arrivals(ctx context.Context, moves []engine.Move) ([]engine.Ar
 // readLost gives what is left in slots that were taken. What is to be posted of it is noted in the same go, and so are the other
 // slots of which the journal has all, for accounts wait for all of them: what was read of those is given when they are asked
 // for, once.
-func (s *Server) readLost(ctx context.Context, slots []int, marks map[[2]int]head) ([]left, error) {
-	p := &s.regions.posts
+func (s *Service) readLost(ctx context.Context, slots []int, marks map[[2]int]head) ([]left, error) {
+	p := &s.posts
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	owners := s.regions.place.Owners()
+	owners := s.Place.Owners()
 	var wanted []int
 	for _, n := range slots {
 		if r, ok := p.read[n]; !ok || r.epoch != owners[n].Epoch {
@@ -100,8 +100,8 @@ func (s *Server) readLost(ctx context.Context, slots []int, marks map[[2]int]hea
 }
 
 // reached asks the journal, which may be opened later than the place is made.
-func (s *Server) reached(ctx context.Context, n int, seal *slot.Seal) (bool, error) {
-	return s.journal.Reached(ctx, n, seal)
+func (s *Service) reached(ctx context.Context, n int, seal *slot.Seal) (bool, error) {
+	return s.Journal.Reached(ctx, n, seal)
 }
 
 // head is where a chain ends, as seals say it.
@@ -111,11 +111,11 @@ type head struct {
 }
 
 // heads gives where chains end in the own journal, by origin and slot, if any of the moves is forced: one look instead of many.
-func (s *Server) heads(ctx context.Context, moves []engine.Move) (map[[2]int]head, error) {
+func (s *Service) heads(ctx context.Context, moves []engine.Move) (map[[2]int]head, error) {
 	if !slices.ContainsFunc(moves, func(m engine.Move) bool { return m.Owner.Seal.Forced }) {
 		return nil, nil
 	}
-	marks, err := s.journal.Marks(ctx)
+	marks, err := s.Journal.Marks(ctx)
 	out := make(map[[2]int]head, len(marks))
 	for _, m := range marks {
 		out[[2]int{m.Origin, m.Slot}] = head{m.Head.Seq, hex.EncodeToString(m.Head.Chain[:])}
@@ -136,11 +136,11 @@ const readsAtOnce = 32
 
 // recovered gives what journal and arbiter know of slots that were taken. Nothing is decided any more in the epochs that were
 // lost, so that of many slots one look at the arbiter says in which there is anything to read.
-func (s *Server) recovered(ctx context.Context, slots []int) ([]left, error) {
+func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
 	if len(slots) == 0 {
 		return nil, nil
 	}
-	arb := s.regions.arbiter
+	arb := s.Arbiter
 	var dep arbiter.Deployment
 	var decided *[slot.Count]int
 	g, gctx := errgroup.WithContext(ctx)
@@ -149,7 +149,7 @@ func (s *Server) recovered(ctx context.Context, slots []int) ([]left, error) {
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
-	open, err := s.journal.AnyUnfinished(ctx, slots)
+	open, err := s.Journal.AnyUnfinished(ctx, slots)
 	if err != nil {
 		return nil, err
 	}
@@ -169,14 +169,14 @@ func (s *Server) recovered(ctx context.Context, slots []int) ([]left, error) {
 }
 
 // driven is recovered for one slot, which has count decisions in the arbiter.
-func (s *Server) driven(ctx context.Context, n, count int, restored uint64) ([][]byte, error) {
-	open, err := s.journal.Unfinished(ctx, n)
+func (s *Service) driven(ctx context.Context, n, count int, restored uint64) ([][]byte, error) {
+	open, err := s.Journal.Unfinished(ctx, n)
 	if err != nil {
 		return nil, err
 	}
 	k := recovery.Known{Decisions: map[txn.Gid][]byte{}, RestoredEpoch: restored, AtMillis: time.Now().UnixMilli(),
 		Finished: func(gid txn.Gid) (bool, error) {
-			tx, err := s.journal.Get(ctx, gid)
+			tx, err := s.Journal.Get(ctx, gid)
 			return tx != nil && tx.State.Phase.Finished(), err
 		}}
 	if k.Ended, err = s.ended(ctx, n); err != nil {
@@ -197,12 +197,12 @@ func (s *Server) driven(ctx context.Context, n, count int, restored uint64) ([][
 }
 
 // ended says that the owner of a slot that was taken had written the end of its epoch: the forced seal is where it is.
-func (s *Server) ended(ctx context.Context, n int) (bool, error) {
-	seal := s.regions.place.Owners()[n].Seal
+func (s *Service) ended(ctx context.Context, n int) (bool, error) {
+	seal := s.Place.Owners()[n].Seal
 	if seal == nil || seal.Seq == 0 {
 		return false, nil
 	}
-	events, err := s.journal.EventsAfter(ctx, seal.Epoch.Region(), n, seal.Seq-1, 1)
+	events, err := s.Journal.EventsAfter(ctx, seal.Epoch.Region(), n, seal.Seq-1, 1)
 	return len(events) > 0 && events[0].Kind == record.KindSeal && events[0].Head.Seq == seal.Seq && events[0].Epoch == uint64(seal.Epoch), err
 }
 
@@ -230,8 +230,8 @@ type post struct {
 	said    string // by the participant that does not take it
 }
 
-// errBehind: it is on its way.
-var errBehind = errors.New("the copies do not have everything of the lost region yet")
+// ErrBehind: it is on its way.
+var ErrBehind = errors.New("the copies do not have everything of the lost region yet")
 
 // takenFrom gives the slots that were taken by force from a region and are not settled, whoever took them: accounts are touched from
 // slots anywhere.
@@ -253,9 +253,9 @@ func takenSlots(owners *slot.Map, lost int) (out []int) {
 	return out
 }
 
-// caughtUp is place.Config.CaughtUp.
-func (s *Server) caughtUp(ctx context.Context, m engine.Move) error {
-	owners := s.regions.place.Owners()
+// CaughtUp is place.Config.CaughtUp.
+func (s *Service) CaughtUp(ctx context.Context, m engine.Move) error {
+	owners := s.Place.Owners()
 	lost := m.Owner.Seal.Epoch.Region()
 	taken := takenSlots(owners, lost)
 	if err := s.oweBacklog(ctx, owners, lost, taken); err != nil {
@@ -268,8 +268,8 @@ func (s *Server) caughtUp(ctx context.Context, m engine.Move) error {
 }
 
 // posted posts what was decided in slots that were taken, as far as accounts of slot n are concerned. Failed calls stay in owed.
-func (s *Server) posted(ctx context.Context, owners *slot.Map, taken []int, n int) error {
-	p := &s.regions.posts
+func (s *Service) posted(ctx context.Context, owners *slot.Map, taken []int, n int) error {
+	p := &s.posts
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	fresh := slices.DeleteFunc(taken, func(k int) bool { return p.epochs[k] == owners[k].Epoch })
@@ -295,8 +295,8 @@ func (s *Server) posted(ctx context.Context, owners *slot.Map, taken []int, n in
 
 // readPosts reads what is left in slots that were taken, and notes what is to be posted of it where that is not noted; posts.mu is
 // held.
-func (s *Server) readPosts(ctx context.Context, owners *slot.Map, slots []int) ([]left, error) {
-	p := &s.regions.posts
+func (s *Service) readPosts(ctx context.Context, owners *slot.Map, slots []int) ([]left, error) {
+	p := &s.posts
 	found, err := s.recovered(ctx, slots)
 	if err != nil {
 		return nil, err
@@ -314,7 +314,7 @@ func (s *Server) readPosts(ctx context.Context, owners *slot.Map, slots []int) (
 }
 
 // owe notes the effects of a slot's records: all of them or none.
-func (s *Server) owe(n int, records [][]byte) error {
+func (s *Service) owe(n int, records [][]byte) error {
 	var all []*engine.Call
 	for _, raw := range records {
 		tx, err := record.Decode(raw)
@@ -324,38 +324,38 @@ func (s *Server) owe(n int, records [][]byte) error {
 		if !tx.State.Phase.Commit() || tx.State.Mode != txn.ModeTCC {
 			continue
 		}
-		calls, known := s.regions.applier.Posts(tx, n, s.cfg.Region)
+		calls, known := s.Applier.Posts(tx, n, s.Region)
 		if !known {
-			return fmt.Errorf("%w: a participant of %q is not registered", errBehind, string(tx.State.Gid))
+			return fmt.Errorf("%w: a participant of %q is not registered", ErrBehind, string(tx.State.Gid))
 		}
 		all = append(all, calls...)
 	}
 	for _, c := range all {
-		s.regions.posts.owed[c.AccountSlot] = append(s.regions.posts.owed[c.AccountSlot], &post{call: c})
+		s.posts.owed[c.AccountSlot] = append(s.posts.owed[c.AccountSlot], &post{call: c})
 	}
 	return nil
 }
 
 // post posts what is owed to accounts of a slot; nil when all of it is.
-func (s *Server) post(owed []*post) error {
+func (s *Service) post(owed []*post) error {
 	s.call(owed)
 	for _, p := range owed {
 		if !p.done {
-			return fmt.Errorf("%w: branch %s of %q is decided and not posted: %s", errBehind, p.call.Branch, string(p.call.Gid), p.said)
+			return fmt.Errorf("%w: branch %s of %q is decided and not posted: %s", ErrBehind, p.call.Branch, string(p.call.Gid), p.said)
 		}
 	}
 	return nil
 }
 
 // call makes those of the calls that are not done, all at once, and waits for their answers.
-func (s *Server) call(owed []*post) {
+func (s *Service) call(owed []*post) {
 	var all sync.WaitGroup
 	for _, p := range owed {
 		if p.done {
 			continue
 		}
 		all.Add(1)
-		s.invoker.Start(p.call, func(r engine.CallResult) {
+		s.Invoker.Start(p.call, func(r engine.CallResult) {
 			p.done, p.refused, p.said = r.Outcome == txn.Done, r.Outcome == txn.Refused, r.Text
 			all.Done()
 		})
@@ -364,26 +364,26 @@ func (s *Server) call(owed []*post) {
 }
 
 // cut is place.Config.Cut.
-func (s *Server) cut(ctx context.Context, n int, seal slot.Seal, rows []engine.Row, events []record.Event) ([]record.Event, error) {
-	was, err := s.journal.Cuts(ctx, s.regions.place.Index())
+func (s *Service) cut(ctx context.Context, n int, seal slot.Seal, rows []engine.Row, events []record.Event) ([]record.Event, error) {
+	was, err := s.Journal.Cuts(ctx, s.Place.Index())
 	if err != nil {
 		return nil, err
 	}
 	if was[n] != seal {
 		// Until it is cut, no event of the owners behind the seal is applied here.
-		if err := s.journal.Append(ctx, rows); err != nil {
+		if err := s.Journal.Append(ctx, rows); err != nil {
 			return nil, err
 		}
-		if err := s.journal.AppendEvents(ctx, events); err != nil {
+		if err := s.Journal.AppendEvents(ctx, events); err != nil {
 			return nil, err
 		}
 	}
-	return s.regions.replica.Returned(ctx, n, seal)
+	return s.Replica.Returned(ctx, n, seal)
 }
 
 // noted is place.Config.Noted.
-func (s *Server) noted(ctx context.Context, n int, gid txn.Gid) (bool, error) {
-	list, err := s.journal.Diverged(ctx, s.regions.place.Index(), n)
+func (s *Service) noted(ctx context.Context, n int, gid txn.Gid) (bool, error) {
+	list, err := s.Journal.Diverged(ctx, s.Place.Index(), n)
 	for _, d := range list {
 		if d.Gid == gid && d.SettledAt != 0 {
 			return true, err
@@ -393,8 +393,8 @@ func (s *Server) noted(ctx context.Context, n int, gid txn.Gid) (bool, error) {
 }
 
 // closeDivergences is place.Config.Close.
-func (s *Server) closeDivergences(ctx context.Context, n int, epoch slot.Epoch) error {
-	list, err := s.journal.Diverged(ctx, epoch.Region(), n)
+func (s *Service) closeDivergences(ctx context.Context, n int, epoch slot.Epoch) error {
+	list, err := s.Journal.Diverged(ctx, epoch.Region(), n)
 	if err != nil {
 		return err
 	}
@@ -402,37 +402,34 @@ func (s *Server) closeDivergences(ctx context.Context, n int, epoch slot.Epoch) 
 		if d.SettledAt != 0 || d.Sealed == 0 || d.Epoch > uint64(epoch) {
 			continue
 		}
-		if err := s.journal.SettleDivergence(ctx, d.ID, "the return of the lost region was worked off"); err != nil {
+		if err := s.Journal.SettleDivergence(ctx, d.ID, "the return of the lost region was worked off"); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// late is admin.Late.
-type late struct{ s *Server }
-
 // Record is admin.Late's: what the store still has of a slot that was taken from this region, or what came past a seal.
-func (l late) Record(ctx context.Context, gid txn.Gid) (*record.Tx, error) {
-	raw, err := l.s.store.Get(ctx, gid)
+func (s *Service) Record(ctx context.Context, gid txn.Gid) (*record.Tx, error) {
+	raw, err := s.Store.Get(ctx, gid)
 	if err != nil {
 		return nil, err
 	}
 	if raw != nil {
 		return record.Decode(raw)
 	}
-	dep := l.s.regions.place.Deployment()
+	dep := s.Place.Deployment()
 	for i := range dep.Regions {
-		if tx, err := l.s.divergedDecision(ctx, i+1, slot.Of(string(gid)), gid); err != nil || tx != nil {
+		if tx, err := s.DivergedDecision(ctx, i+1, slot.Of(string(gid)), gid); err != nil || tx != nil {
 			return tx, err
 		}
 	}
 	return nil, nil
 }
 
-// divergedDecision gives a transaction as a region had decided it past a forced seal; nil where none is known.
-func (s *Server) divergedDecision(ctx context.Context, index, n int, gid txn.Gid) (*record.Tx, error) {
-	list, err := s.journal.Diverged(ctx, index, n)
+// DivergedDecision gives a transaction as a region had decided it past a forced seal; nil where none is known.
+func (s *Service) DivergedDecision(ctx context.Context, index, n int, gid txn.Gid) (*record.Tx, error) {
+	list, err := s.Journal.Diverged(ctx, index, n)
 	if err != nil {
 		return nil, err
 	}
@@ -451,13 +448,13 @@ func (s *Server) divergedDecision(ctx context.Context, index, n int, gid txn.Gid
 	return nil, nil
 }
 
-// decidedPast is place.Config.Decided.
-func (s *Server) decidedPast(ctx context.Context, n int, gid txn.Gid) (*record.Tx, error) {
-	return s.divergedDecision(ctx, s.regions.place.Index(), n, gid)
+// DecidedPastSeal is place.Config.Decided.
+func (s *Service) DecidedPastSeal(ctx context.Context, n int, gid txn.Gid) (*record.Tx, error) {
+	return s.DivergedDecision(ctx, s.Place.Index(), n, gid)
 }
 
 // cancelFrom is place.Config.Cancel.
-func (s *Server) cancelFrom(_ context.Context, m engine.Move, tx *record.Tx) error {
+func (s *Service) cancelFrom(_ context.Context, m engine.Move, tx *record.Tx) error {
 	st := &tx.State
 	var owed []*post
 	for i := range st.Branches {
@@ -471,7 +468,7 @@ func (s *Server) cancelFrom(_ context.Context, m engine.Move, tx *record.Tx) err
 }
 
 // endTry is place.Config.End.
-func (s *Server) endTry(_ context.Context, m engine.Move, try recovery.Try, op txn.Op) error {
+func (s *Service) endTry(_ context.Context, m engine.Move, try recovery.Try, op txn.Op) error {
 	b := recovery.BranchOf(try)
 	return s.post([]*post{{call: ending(m, try.Gid, &b, op, txn.ProtocolHTTP, txn.DefaultRequestTimeout)}})
 }
@@ -490,10 +487,10 @@ func ending(m engine.Move, gid txn.Gid, b *txn.Branch, op txn.Op, protocol txn.P
 
 // Post is admin.Late's. What an account has no money for any more at its home is refused there, and all of it can be repeated
 // when the account was paid: past its limit in one region alone, its copies would never agree again (ADR 9).
-func (l late) Post(_ context.Context, tx *record.Tx) error {
+func (s *Service) Post(_ context.Context, tx *record.Tx) error {
 	var owed []*post
-	for _, region := range l.s.regions.place.Deployment().Regions {
-		calls, known := l.s.regions.applier.Posts(tx, slot.Of(string(tx.State.Gid)), region)
+	for _, region := range s.Place.Deployment().Regions {
+		calls, known := s.Applier.Posts(tx, slot.Of(string(tx.State.Gid)), region)
 		if !known {
 			return fmt.Errorf("a participant of %q is not registered; next: lockstep participant list", string(tx.State.Gid))
 		}
@@ -501,10 +498,10 @@ func (l late) Post(_ context.Context, tx *record.Tx) error {
 			owed = append(owed, &post{call: c})
 		}
 	}
-	return l.s.post(owed)
+	return s.post(owed)
 }
 
-// findDoubts looks for what is in doubt in slots that this process holds.
-func (s *Server) findDoubts(ctx context.Context) {
-	s.regions.place.FindDoubts(ctx, s.runner.LocalSlots(), s.runner.Do)
+// FindDoubts looks for what is in doubt in slots that this process holds.
+func (s *Service) FindDoubts(ctx context.Context) {
+	s.Place.FindDoubts(ctx, s.Runner.LocalSlots(), s.Runner.Do)
 }

@@ -1,4 +1,4 @@
-package server
+package takeover
 
 import (
 	"context"
@@ -14,9 +14,9 @@ import (
 // decisionsEvery is how often global decisions are looked through that may be removed.
 const decisionsEvery = 5 * time.Second
 
-// forgetDecisions removes global decisions from the arbiter once their transactions have ended and every region's journal
+// ForgetDecisions removes global decisions from the arbiter once their transactions have ended and every region's journal
 // has the finish: until then somebody may have to read them.
-func (s *Server) forgetDecisions(ctx context.Context) {
+func (s *Service) ForgetDecisions(ctx context.Context) {
 	tick := time.NewTicker(decisionsEvery)
 	defer tick.Stop()
 	var cursors [slot.Count]string
@@ -26,23 +26,23 @@ func (s *Server) forgetDecisions(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		holds := s.runner.LocalSlots()
+		holds := s.Runner.LocalSlots()
 		var held []int
 		for n := range slot.Count {
 			if holds(n) {
 				held = append(held, n)
 			}
 		}
-		counts, err := s.regions.arbiter.CountDecisions(ctx, held)
+		counts, err := s.Arbiter.CountDecisions(ctx, held)
 		if err != nil {
 			if ctx.Err() == nil {
-				s.log.Warn("the arbiter's decisions could not be read; they are removed later", "err", err)
+				s.Log.Warn("the arbiter's decisions could not be read; they are removed later", "err", err)
 			}
 			continue
 		}
-		acks, err := s.journal.Acknowledged(ctx, s.regions.place.Index())
+		acks, err := s.Journal.Acknowledged(ctx, s.Place.Index())
 		if err != nil {
-			s.log.Warn("what the peers have could not be read; decisions are removed later", "err", err)
+			s.Log.Warn("what the peers have could not be read; decisions are removed later", "err", err)
 			continue
 		}
 		var group errgroup.Group
@@ -56,7 +56,7 @@ func (s *Server) forgetDecisions(ctx context.Context) {
 			}
 		}
 		if err := group.Wait(); err != nil && ctx.Err() == nil {
-			s.log.Warn("global decisions were not removed; it is tried again", "err", err)
+			s.Log.Warn("global decisions were not removed; it is tried again", "err", err)
 		}
 		tick.Reset(decisionsEvery) // Pause after a long round too.
 	}
@@ -64,14 +64,14 @@ func (s *Server) forgetDecisions(ctx context.Context) {
 
 // everywhere says that every region's journal has the event of a chain, which is in this one: its origin may be the region
 // that had the slot before.
-func (s *Server) everywhere(n, origin int, seq uint64, acks map[int]map[int]uint64) bool {
-	own := s.regions.place.Index()
-	for i := range s.regions.place.Deployment().Regions {
+func (s *Service) everywhere(n, origin int, seq uint64, acks map[int]map[int]uint64) bool {
+	own := s.Place.Index()
+	for i := range s.Place.Deployment().Regions {
 		peer := i + 1
 		if peer == own || peer == origin {
 			continue
 		}
-		have := s.regions.replica.Has(peer, origin, n)
+		have := s.Replica.Has(peer, origin, n)
 		if origin == own {
 			have = max(have, acks[peer][n])
 		}
@@ -87,16 +87,16 @@ const decisionsPage = 100
 
 // forgetSlot removes a slot's obsolete decisions, page by page from cursor. It stops at a page with nothing to remove,
 // so a backlog that must stay costs one page per round.
-func (s *Server) forgetSlot(ctx context.Context, n int, cursor *string, acks map[int]map[int]uint64) error {
+func (s *Service) forgetSlot(ctx context.Context, n int, cursor *string, acks map[int]map[int]uint64) error {
 	for {
-		gids, err := s.regions.arbiter.DecisionsAfter(ctx, n, *cursor, decisionsPage)
+		gids, err := s.Arbiter.DecisionsAfter(ctx, n, *cursor, decisionsPage)
 		if err != nil {
 			return err
 		}
 		if *cursor = ""; len(gids) == decisionsPage {
 			*cursor = gids[len(gids)-1]
 		}
-		finishes, err := s.journal.Finishes(ctx, gids)
+		finishes, err := s.Journal.Finishes(ctx, gids)
 		if err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (s *Server) forgetSlot(ctx context.Context, n int, cursor *string, acks map
 		if len(done) == 0 {
 			return nil
 		}
-		if err := s.runner.ForgetDecisions(ctx, n, done); err != nil || *cursor == "" {
+		if err := s.Runner.ForgetDecisions(ctx, n, done); err != nil || *cursor == "" {
 			return err
 		}
 	}
@@ -117,9 +117,9 @@ func (s *Server) forgetSlot(ctx context.Context, n int, cursor *string, acks map
 
 // neededDecisions reads the decisions that recovery of slot n needs, given their count and the gids of the slot's open records.
 // Of a large backlog it skips those whose transactions have finished.
-func (s *Server) neededDecisions(ctx context.Context, n, count int, open []string) (map[string][]byte, error) {
+func (s *Service) neededDecisions(ctx context.Context, n, count int, open []string) (map[string][]byte, error) {
 	const scanPage = 5000
-	arb := s.regions.arbiter
+	arb := s.Arbiter
 	switch {
 	case count == 0:
 		return nil, nil
@@ -132,7 +132,7 @@ func (s *Server) neededDecisions(ctx context.Context, n, count int, open []strin
 		if err != nil {
 			return nil, err
 		}
-		finishes, err := s.journal.Finishes(ctx, gids)
+		finishes, err := s.Journal.Finishes(ctx, gids)
 		if err != nil {
 			return nil, err
 		}

@@ -1,4 +1,4 @@
-package server
+package takeover
 
 import (
 	"cmp"
@@ -14,21 +14,21 @@ import (
 // This file tracks committed effects that this region's participants lack, so that each affects only its own account.
 
 // oweBacklog sorts the lost region's unapplied effects by the slot of their account. Adoption then need not wait for whole chains.
-func (s *Server) oweBacklog(ctx context.Context, owners *slot.Map, lost int, taken []int) error {
-	p := &s.regions.posts
+func (s *Service) oweBacklog(ctx context.Context, owners *slot.Map, lost int, taken []int) error {
+	p := &s.posts
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, n := range taken {
 		o := &owners[n]
 		if o.Seal == nil || o.Lost != 0 && o.Seal.Epoch != o.Lost {
-			return fmt.Errorf("%w: slot %d has no seal", errBehind, n)
+			return fmt.Errorf("%w: slot %d has no seal", ErrBehind, n)
 		}
 		if p.backlogs[n] == o.Epoch {
 			continue
 		}
-		calls, err := s.regions.applier.Backlog(ctx, lost, n, o.Seal.Seq)
+		calls, err := s.Applier.Backlog(ctx, lost, n, o.Seal.Seq)
 		if err != nil {
-			return fmt.Errorf("%w: %w", errBehind, err)
+			return fmt.Errorf("%w: %w", ErrBehind, err)
 		}
 		for _, c := range calls {
 			p.owed[c.AccountSlot] = append(p.owed[c.AccountSlot], &post{call: c})
@@ -39,12 +39,12 @@ func (s *Server) oweBacklog(ctx context.Context, owners *slot.Map, lost int, tak
 }
 
 // unappliedIn implements place.Config.Unapplied.
-func (s *Server) unappliedIn(n int) []applier.Failure {
-	failures := slices.DeleteFunc(s.regions.applier.Failures(), func(f applier.Failure) bool { return f.Call.AccountSlot != n })
-	p := &s.regions.posts
+func (s *Service) unappliedIn(n int) []applier.Failure {
+	failures := slices.DeleteFunc(s.Applier.Failures(), func(f applier.Failure) bool { return f.Call.AccountSlot != n })
+	p := &s.posts
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	h := &s.regions.holds
+	h := &s.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, owed := range slices.Concat(p.owed[n], h.owed[n]) {
@@ -57,12 +57,12 @@ func (s *Server) unappliedIn(n int) []applier.Failure {
 
 const maxIncompleteListed = 200
 
-// incompleteAccounts lists the accounts whose replication keeps failing, each once.
-func (s *Server) incompleteAccounts() []place.AccountProblem {
-	problems := s.regions.place.Undelivered()
-	for _, f := range s.regions.applier.Failures() {
-		if part, _ := s.regions.place.Registry().Table().Split(f.Call.URL); part != nil && f.Persistent {
-			problems = append(problems, place.AccountProblem{Region: s.cfg.Region, Participant: part.Name, Account: f.Account, Slot: f.Call.AccountSlot,
+// IncompleteAccounts lists the accounts whose replication keeps failing, each once.
+func (s *Service) IncompleteAccounts() []place.AccountProblem {
+	problems := s.Place.Undelivered()
+	for _, f := range s.Applier.Failures() {
+		if part, _ := s.Place.Registry().Table().Split(f.Call.URL); part != nil && f.Persistent {
+			problems = append(problems, place.AccountProblem{Region: s.Region, Participant: part.Name, Account: f.Account, Slot: f.Call.AccountSlot,
 				Cause: fmt.Sprintf("branch %s of %s is committed but not applied: %s", f.Call.Branch, f.Call.Gid, f.Cause)})
 		}
 	}

@@ -1,4 +1,4 @@
-package server
+package takeover
 
 import (
 	"database/sql"
@@ -32,11 +32,11 @@ func TestADivergedEventOfANewerFormatIsNotSkipped(t *testing.T) {
 	check(err)
 	_, err = db.ExecContext(t.Context(), "INSERT INTO lockstep_divergence (origin, slot, seq, at, reason, event, epoch, gid, seal) VALUES (1, 7, 1, 1, '', ?, 101, ?, 101)", event, []byte("g"))
 	check(err)
-	s := &Server{journal: j}
-	if _, err := s.divergedDecision(t.Context(), 1, 7, "g"); !errors.Is(err, format.ErrNewer) {
+	s := &Service{Dependencies: Dependencies{Journal: j}}
+	if _, err := s.DivergedDecision(t.Context(), 1, 7, "g"); !errors.Is(err, format.ErrNewer) {
 		t.Errorf("got %v, want ErrNewer", err)
 	}
-	if tx, err := s.divergedDecision(t.Context(), 1, 7, "other"); tx != nil || err != nil {
+	if tx, err := s.DivergedDecision(t.Context(), 1, 7, "other"); tx != nil || err != nil {
 		t.Errorf("another gid: got %v, %v", tx, err)
 	}
 }

@@ -1,4 +1,4 @@
-package server
+package takeover
 
 import (
 	"context"
@@ -25,11 +25,11 @@ const (
 
 // endedAbroad is engine.Regions's Ended: every other region is asked, for each may be the only one that has it. One that owns nothing is not
 // waited for: it is lost for good, or everything was moved away from it.
-func (s *Server) endedAbroad(ctx context.Context, gid txn.Gid) (where string, err error) {
+func (s *Service) endedAbroad(ctx context.Context, gid txn.Gid) (where string, err error) {
 	var g errgroup.Group
-	ended := make(chan string, len(s.regions.file.Regions))
-	for name, r := range s.regions.file.Regions {
-		if name == s.cfg.Region {
+	ended := make(chan string, len(s.Regions))
+	for name, r := range s.Regions {
+		if name == s.Region {
 			continue
 		}
 		g.Go(func() error {
@@ -37,7 +37,7 @@ func (s *Server) endedAbroad(ctx context.Context, gid txn.Gid) (where string, er
 			if finished {
 				ended <- name
 			}
-			if err != nil && ownsNothing(s.regions.place.Owners(), name) {
+			if err != nil && ownsNothing(s.Place.Owners(), name) {
 				return nil
 			}
 			if err != nil {
@@ -68,7 +68,7 @@ func ownsNothing(owners *slot.Map, region string) bool {
 }
 
 // finishedIn asks a region's coordinators, one after the other, whether its journal has the end of a transaction.
-func (s *Server) finishedIn(ctx context.Context, addresses []string, gid txn.Gid) (bool, error) {
+func (s *Service) finishedIn(ctx context.Context, addresses []string, gid txn.Gid) (bool, error) {
 	errs := []error{errors.New("none of its coordinators has answered")}
 	for _, address := range addresses {
 		row, err := s.rowAt(ctx, address, gid)
@@ -80,18 +80,18 @@ func (s *Server) finishedIn(ctx context.Context, addresses []string, gid txn.Gid
 	return false, errors.Join(errs...)
 }
 
-func (s *Server) rowAt(ctx context.Context, address string, gid txn.Gid) (row reconcile.RowAnswer, err error) {
+func (s *Service) rowAt(ctx context.Context, address string, gid txn.Gid) (row reconcile.RowAnswer, err error) {
 	ctx, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/v1/drift/row?gid="+url.QueryEscape(string(gid)), nil)
 	if err != nil {
 		return row, err
 	}
-	resp, err := s.regions.admin.Do(req)
+	resp, err := s.Admin.Do(req)
 	if err != nil {
 		return row, err
 	}
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, rowBytes))
 	switch {
 	case err != nil:

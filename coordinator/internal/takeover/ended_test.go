@@ -1,11 +1,10 @@
-package server
+package takeover
 
 import (
 	"net/http"
 	"net/http/httptest"
 	"testing"
 
-	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/topology"
@@ -37,8 +36,8 @@ func TestEveryOtherRegionIsAskedForTheEnd(t *testing.T) {
 		{"none has it", open, unknown, "", true},
 		{"one is down", open, down, "", false},
 	} {
-		s := &Server{cfg: &config.Config{Region: "east"}, regions: &regions{admin: http.DefaultClient, place: &place.Place{}, file: &topology.File{Regions: map[string]topology.Region{
-			"east": {Admin: down}, "west": {Admin: x.west}, "north": {Admin: x.north}}}}}
+		s := &Service{Dependencies: Dependencies{Region: "east", Admin: http.DefaultClient, Place: &place.Place{}, Regions: map[string]topology.Region{
+			"east": {Admin: down}, "west": {Admin: x.west}, "north": {Admin: x.north}}}}
 		if where, err := s.endedAbroad(t.Context(), "a b"); where != x.where || (err == nil) != x.known {
 			t.Errorf("%s: %q, %v", x.name, where, err)
 		}

@@ -1,4 +1,4 @@
-package server
+package takeover
 
 import (
 	"context"
@@ -49,9 +49,9 @@ const (
 	holdsPatience = 6 * time.Second
 )
 
-// serveHolds answers GET /v1/region/holds?origin=REGION with a holdsAnswer.
-func (s *Server) serveHolds(w http.ResponseWriter, r *http.Request) {
-	dep := s.regions.place.Deployment()
+// ServeHolds answers GET /v1/region/holds?origin=REGION with a holdsAnswer.
+func (s *Service) ServeHolds(w http.ResponseWriter, r *http.Request) {
+	dep := s.Place.Deployment()
 	lost := dep.Index(r.URL.Query().Get("origin"))
 	if lost == 0 {
 		http.Error(w, fmt.Sprintf("origin: %q is not one of %v", r.URL.Query().Get("origin"), dep.Regions), http.StatusBadRequest)
@@ -67,8 +67,8 @@ func (s *Server) serveHolds(w http.ResponseWriter, r *http.Request) {
 }
 
 // holdsHere is the holdsAnswer of this process.
-func (s *Server) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error) {
-	owners := s.regions.place.Owners()
+func (s *Service) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error) {
+	owners := s.Place.Owners()
 	if owners == nil {
 		return nil, fmt.Errorf("the slots' owners are not known yet")
 	}
@@ -77,7 +77,7 @@ func (s *Server) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error) 
 	add := func(st *txn.State) error {
 		tx := &record.Tx{State: *st}
 		n := slot.Of(string(st.Gid))
-		if len(s.regions.applier.Holds(tx, n, in)) == 0 {
+		if len(s.Applier.Holds(tx, n, in)) == 0 {
 			return nil
 		}
 		raw, err := tx.Encode()
@@ -86,7 +86,7 @@ func (s *Server) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error) 
 	}
 	// First what is live, then what has left memory since: nothing is in between.
 	var live []engine.Reply
-	if err := s.runner.Ask(ctx, func(c *engine.Core, _ int64) {
+	if err := s.Runner.Ask(ctx, func(c *engine.Core, _ int64) {
 		out.Held = append(out.Held, c.Ready()...)
 		c.Each(func(r engine.Reply) {
 			if r.State.Mode == txn.ModeTCC {
@@ -101,14 +101,14 @@ func (s *Server) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error) 
 			return nil, err
 		}
 	}
-	own := s.regions.place.Index()
-	s.regions.replica.Ends(func(origin, n int, seq uint64) {
+	own := s.Place.Index()
+	s.Replica.Ends(func(origin, n int, seq uint64) {
 		if origin == own {
 			out.Heads[n] = seq
 		}
 	})
 	for n, have := range s.unapplied(own, out.Heads) {
-		events, err := s.journal.EventsAfter(ctx, own, n, have, holdsEvents)
+		events, err := s.Journal.EventsAfter(ctx, own, n, have, holdsEvents)
 		if err != nil {
 			return nil, err
 		}
@@ -116,7 +116,7 @@ func (s *Server) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error) 
 			if e.Kind != record.KindFinish {
 				continue
 			}
-			tx, err := s.journal.Get(ctx, e.Gid)
+			tx, err := s.Journal.Get(ctx, e.Gid)
 			if err == nil && tx != nil {
 				err = add(&tx.State)
 			}
@@ -131,14 +131,14 @@ func (s *Server) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error) 
 // unapplied gives the own region's chains whose finishes may not all be applied to the copies here, with how far they are: those
 // that are published further, and those of which the journal has more than is published. The regions that are published to
 // have applied what they have heard of, or wait for it.
-func (s *Server) unapplied(own int, heads map[int]uint64) map[int]uint64 {
+func (s *Service) unapplied(own int, heads map[int]uint64) map[int]uint64 {
 	out := map[int]uint64{}
 	for n, seq := range heads {
-		if have := s.regions.applier.Have(own, n); have < seq {
+		if have := s.Applier.Have(own, n); have < seq {
 			out[n] = have
 		}
 	}
-	for _, h := range s.regions.replica.Behind() {
+	for _, h := range s.Replica.Behind() {
 		if _, also := out[h.Slot]; !also {
 			out[h.Slot] = h.Head.Seq
 		}
@@ -191,8 +191,8 @@ func (h *heard) take(now heard) {
 
 // rebuilt holds again, at the copies of slot n, what is known to be held of its accounts; nil when nothing of it is left to be
 // done. All slots that this region took are worked at together.
-func (s *Server) rebuilt(ctx context.Context, owners *slot.Map, lost, n int) error {
-	h := &s.regions.holds
+func (s *Service) rebuilt(ctx context.Context, owners *slot.Map, lost, n int) error {
+	h := &s.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.began.IsZero() {
@@ -201,7 +201,7 @@ func (s *Server) rebuilt(ctx context.Context, owners *slot.Map, lost, n int) err
 	patient := time.Since(h.began) < holdsPatience
 	fresh := map[int]slot.Epoch{}
 	for k, epoch := range takenFrom(owners, lost) {
-		if owners[k].Region == s.cfg.Region && h.epochs[k] != epoch {
+		if owners[k].Region == s.Region && h.epochs[k] != epoch {
 			fresh[k] = epoch
 		}
 	}
@@ -212,9 +212,9 @@ func (s *Server) rebuilt(ctx context.Context, owners *slot.Map, lost, n int) err
 	}
 	if left := s.applied(ctx, h.until); left > 0 {
 		if patient {
-			return fmt.Errorf("%w: %d chains of the regions that are there are not applied", errBehind, left)
+			return fmt.Errorf("%w: %d chains of the regions that are there are not applied", ErrBehind, left)
 		}
-		s.log.Warn("accounts of the lost region spend without effects that are not applied yet", "chains", left)
+		s.Log.Warn("accounts of the lost region spend without effects that are not applied yet", "chains", left)
 		clear(h.until)
 	}
 	if h.fresh { // all at once, and not slot by slot
@@ -229,15 +229,15 @@ func (s *Server) rebuilt(ctx context.Context, owners *slot.Map, lost, n int) err
 }
 
 // learnHolds asks what is held at slots that were not asked for yet; holds.mu is held.
-func (s *Server) learnHolds(ctx context.Context, lost int, fresh map[int]slot.Epoch, patient bool) error {
+func (s *Service) learnHolds(ctx context.Context, lost int, fresh map[int]slot.Epoch, patient bool) error {
 	now, err := s.askHolds(ctx, lost, fresh)
 	if err != nil && patient {
-		return fmt.Errorf("%w: what is held of its accounts is not known: %w", errBehind, err)
+		return fmt.Errorf("%w: what is held of its accounts is not known: %w", ErrBehind, err)
 	}
 	if err != nil {
-		s.log.Warn("accounts of the lost region spend without holds that nobody tells of", "slots", len(fresh), "err", err)
+		s.Log.Warn("accounts of the lost region spend without holds that nobody tells of", "slots", len(fresh), "err", err)
 	}
-	h := &s.regions.holds
+	h := &s.holds
 	h.take(now)
 	h.fresh = true
 	count := 0
@@ -247,28 +247,28 @@ func (s *Server) learnHolds(ctx context.Context, lost int, fresh map[int]slot.Ep
 	for _, list := range now.owed {
 		count += len(list)
 	}
-	s.log.Info("asked what is held of the lost region's accounts", "slots", len(fresh), "holds", count, "chains behind", len(now.until))
+	s.Log.Info("asked what is held of the lost region's accounts", "slots", len(fresh), "holds", count, "chains behind", len(now.until))
 	return nil
 }
 
 // applied waits a little until chains are applied, and gives how many are not; those that are leave the map.
-func (s *Server) applied(ctx context.Context, until map[chain]uint64) int {
+func (s *Service) applied(ctx context.Context, until map[chain]uint64) int {
 	for look := 0; len(until) > 0 && look < 60 && ctx.Err() == nil; look++ {
 		if look > 0 {
 			time.Sleep(10 * time.Millisecond) // it is soon over as a rule, and whoever asks asks again much later
 		}
-		maps.DeleteFunc(until, func(at chain, seq uint64) bool { return s.regions.applier.Have(at.origin, at.slot) >= seq })
+		maps.DeleteFunc(until, func(at chain, seq uint64) bool { return s.Applier.Have(at.origin, at.slot) >= seq })
 	}
 	return len(until)
 }
 
 // askHolds asks all coordinators of all regions but the lost one. An error says who did not answer; what the others said is
 // given all the same.
-func (s *Server) askHolds(ctx context.Context, lost int, fresh map[int]slot.Epoch) (heard, error) {
+func (s *Service) askHolds(ctx context.Context, lost int, fresh map[int]slot.Epoch) (heard, error) {
 	var mu sync.Mutex
 	now := newHeard()
 	covered := map[string]map[int]bool{}
-	dep := s.regions.place.Deployment()
+	dep := s.Place.Deployment()
 	origin := dep.Name(lost)
 	var g errgroup.Group
 	ask := func(region string, get func(ctx context.Context) (*holdsAnswer, error)) {
@@ -293,11 +293,11 @@ func (s *Server) askHolds(ctx context.Context, lost int, fresh map[int]slot.Epoc
 			return nil
 		})
 	}
-	for name, r := range s.regions.file.Regions {
+	for name, r := range s.Regions {
 		if name == origin {
 			continue
 		}
-		if name == s.cfg.Region {
+		if name == s.Region {
 			ask(name, func(ctx context.Context) (*holdsAnswer, error) { return s.holdsHere(ctx, lost) })
 		}
 		for _, address := range r.Admin {
@@ -305,7 +305,7 @@ func (s *Server) askHolds(ctx context.Context, lost int, fresh map[int]slot.Epoc
 		}
 	}
 	err := g.Wait() // one of several coordinators may be away: what counts is whose slots nobody spoke for
-	for n, o := range s.regions.place.Owners() {
+	for n, o := range s.Place.Owners() {
 		if o.Region != origin && o.Region != "" && o.Status == slot.Active && fresh[n] == 0 && !covered[o.Region][n] {
 			return now, fmt.Errorf("nobody of region %s speaks for slot %d (%v)", o.Region, n, err)
 		}
@@ -313,16 +313,16 @@ func (s *Server) askHolds(ctx context.Context, lost int, fresh map[int]slot.Epoc
 	return now, nil
 }
 
-func (s *Server) getHolds(ctx context.Context, address, origin string) (*holdsAnswer, error) {
+func (s *Service) getHolds(ctx context.Context, address, origin string) (*holdsAnswer, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address+"/v1/region/holds?origin="+origin, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := s.regions.admin.Do(req)
+	resp, err := s.Admin.Do(req)
 	if err != nil {
 		return nil, err
 	}
-	defer resp.Body.Close()
+	defer func() { _ = resp.Body.Close() }()
 	raw, err := io.ReadAll(io.LimitReader(resp.Body, holdsBytes))
 	switch {
 	case err != nil:
@@ -335,7 +335,7 @@ func (s *Server) getHolds(ctx context.Context, address, origin string) (*holdsAn
 }
 
 // noteHolds takes an answer: the calls that hold again, and how far the region's chains are to be applied.
-func (s *Server) noteHolds(now *heard, region string, a *holdsAnswer, fresh map[int]slot.Epoch) error {
+func (s *Service) noteHolds(now *heard, region string, a *holdsAnswer, fresh map[int]slot.Epoch) error {
 	for n, epoch := range fresh {
 		if a.Slots[n] < epoch {
 			return fmt.Errorf("it has not heard that slot %d was taken", n)
@@ -346,18 +346,18 @@ func (s *Server) noteHolds(now *heard, region string, a *holdsAnswer, fresh map[
 		if err != nil {
 			return err
 		}
-		for _, c := range s.regions.applier.Holds(tx, r.Slot, func(n int) bool { return fresh[n] != 0 }) {
+		for _, c := range s.Applier.Holds(tx, r.Slot, func(n int) bool { return fresh[n] != 0 }) {
 			now.owed[c.AccountSlot] = append(now.owed[c.AccountSlot], &post{call: c})
 		}
 	}
 	until := now.until
-	if region == s.cfg.Region {
+	if region == s.Region {
 		until = now.own
 	}
-	dep := s.regions.place.Deployment()
+	dep := s.Place.Deployment()
 	origin := dep.Index(region)
 	for n, seq := range a.Heads {
-		if at := (chain{origin, n}); seq > s.regions.applier.Have(origin, n) {
+		if at := (chain{origin, n}); seq > s.Applier.Have(origin, n) {
 			until[at] = max(until[at], seq)
 		}
 	}
@@ -366,19 +366,19 @@ func (s *Server) noteHolds(now *heard, region string, a *holdsAnswer, fresh map[
 
 // hold makes the calls that hold again; an unanswered one blocks its account (unappliedIn). A refusal is an answer when everything is applied: the
 // transaction has ended, or the copy lacks what the lost region had not told.
-func (s *Server) hold(ctx context.Context, h *holds, owed []*post, patient bool) error {
+func (s *Service) hold(ctx context.Context, h *holds, owed []*post, patient bool) error {
 	s.call(owed)
 	refused := func(p *post) bool { return p.refused && !p.done }
 	if slices.ContainsFunc(owed, refused) {
 		if left := s.applied(ctx, h.own); left > 0 && patient {
-			return fmt.Errorf("%w: %d chains of this region are not applied, and what is held of the lost region's accounts is refused", errBehind, left)
+			return fmt.Errorf("%w: %d chains of this region are not applied, and what is held of the lost region's accounts is refused", ErrBehind, left)
 		}
 		s.call(owed)
 	}
 	for _, p := range owed {
 		if refused(p) {
 			p.done = true
-			s.log.Warn("what a transaction holds of an account of the lost region is not held here", "gid", string(p.call.Gid), "branch", string(p.call.Branch), "why", p.said)
+			s.Log.Warn("what a transaction holds of an account of the lost region is not held here", "gid", string(p.call.Gid), "branch", string(p.call.Branch), "why", p.said)
 		}
 	}
 	return nil

@@ -1,4 +1,4 @@
-package server
+package floors
 
 import (
 	"context"
@@ -27,7 +27,7 @@ const (
 type unapplied struct {
 	access.Engine
 	journal effects
-	remote  func(context.Context) (map[int]heldFloor, error)
+	remote  func(context.Context) (map[int]HeldFloor, error)
 }
 
 // effects is what is read of the journal.

@@ -1,4 +1,4 @@
-package server
+package floors
 
 import (
 	"context"
@@ -13,38 +13,35 @@ import (
 )
 
 const (
-	heldFloorsPath = "/v1/floors/held"
+	// HeldPath is the admin route that serves Held.
+	HeldPath = "/v1/floors/held"
 	// remoteFloorsTimeout limits both the requests to other regions and the wait for their events.
 	remoteFloorsTimeout = 2 * time.Second
 )
 
-// heldFloor is a slot's floor as its holder reports it to other regions.
-type heldFloor struct {
+// HeldFloor is a slot's floor as its holder reports it to other regions.
+type HeldFloor struct {
 	Floor int64 `json:"floor"`
 	// Events gives, by region index, the event number up to which a journal must be complete for Floor to hold there.
 	Events map[int]uint64 `json:"events"`
 }
 
-func (s *Server) serveHeldFloors(w http.ResponseWriter, r *http.Request) {
-	held, err := s.heldFloors(r.Context())
-	respondJSON(w, r, held, err)
-}
-
-func (s *Server) heldFloors(ctx context.Context) (map[int]heldFloor, error) {
-	floors, err := s.runner.Floors(ctx)
+// Held returns the floors of the slots that this coordinator holds.
+func (s *Service) Held(ctx context.Context) (map[int]HeldFloor, error) {
+	floors, err := s.Runner.Floors(ctx)
 	if err != nil {
 		return nil, err
 	}
 	// These are read after the floors, so they cover every transaction below them.
-	heads, err := s.runner.LastEvents(ctx)
+	heads, err := s.Runner.LastEvents(ctx)
 	if err != nil {
 		return nil, err
 	}
-	marks, err := s.journal.Marks(ctx)
-	held, self := map[int]heldFloor{}, s.regions.place.Index()
+	marks, err := s.Journal.Marks(ctx)
+	held, self := map[int]HeldFloor{}, s.Place.Index()
 	for n, floor := range floors {
 		if head, stillHeld := heads[n]; stillHeld {
-			held[n] = heldFloor{floor, map[int]uint64{self: head}}
+			held[n] = HeldFloor{floor, map[int]uint64{self: head}}
 		}
 	}
 	for _, mark := range marks {
@@ -56,10 +53,10 @@ func (s *Server) heldFloors(ctx context.Context) (map[int]heldFloor, error) {
 }
 
 // remoteFloors returns the floors of other regions' slots whose events have all arrived in this region's journal.
-func (s *Server) remoteFloors(ctx context.Context) (map[int]heldFloor, error) {
+func (s *Service) remoteFloors(ctx context.Context) (map[int]HeldFloor, error) {
 	reported := s.askHeldFloors(ctx)
 	for deadline := time.Now().Add(remoteFloorsTimeout); ; time.Sleep(remoteFloorsTimeout / 10) {
-		marks, err := s.journal.Marks(ctx)
+		marks, err := s.Journal.Marks(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -67,14 +64,14 @@ func (s *Server) remoteFloors(ctx context.Context) (map[int]heldFloor, error) {
 		for _, mark := range marks {
 			arrived[[2]int{mark.Origin, mark.Slot}] = mark.Head.Seq
 		}
-		if usable := caughtUpFloors(reported, arrived, s.regions.place.Index()); len(usable) == len(reported) || time.Now().After(deadline) {
+		if usable := caughtUpFloors(reported, arrived, s.Place.Index()); len(usable) == len(reported) || time.Now().After(deadline) {
 			return usable, nil
 		}
 	}
 }
 
-func caughtUpFloors(reported map[int]heldFloor, arrived map[[2]int]uint64, self int) map[int]heldFloor {
-	usable := map[int]heldFloor{}
+func caughtUpFloors(reported map[int]HeldFloor, arrived map[[2]int]uint64, self int) map[int]HeldFloor {
+	usable := map[int]HeldFloor{}
 	for n, floor := range reported {
 		usable[n] = floor
 		for origin, seq := range floor.Events {
@@ -87,21 +84,21 @@ func caughtUpFloors(reported map[int]heldFloor, arrived map[[2]int]uint64, self 
 }
 
 // askHeldFloors asks every coordinator of the other regions. The slots of one that does not answer are left out.
-func (s *Server) askHeldFloors(ctx context.Context) map[int]heldFloor {
+func (s *Service) askHeldFloors(ctx context.Context) map[int]HeldFloor {
 	ctx, cancel := context.WithTimeout(ctx, remoteFloorsTimeout)
 	defer cancel()
 	var mu sync.Mutex
 	var requests sync.WaitGroup
-	reported, owners, deployment := map[int]heldFloor{}, s.regions.place.Owners(), s.regions.place.Deployment()
-	for name, region := range s.regions.file.Regions {
-		if name == s.cfg.Region {
+	reported, owners, deployment := map[int]HeldFloor{}, s.Place.Owners(), s.Place.Deployment()
+	for name, region := range s.Regions {
+		if name == s.Region {
 			continue
 		}
 		for _, address := range region.Admin {
 			requests.Go(func() {
 				held, err := s.getHeldFloors(ctx, address)
 				if err != nil {
-					s.log.Warn("a coordinator did not report its floors, so barrier rows of its slots are kept", "region", name, "err", err)
+					s.Log.Warn("a coordinator did not report its floors, so barrier rows of its slots are kept", "region", name, "err", err)
 					return
 				}
 				mu.Lock()
@@ -119,18 +116,18 @@ func (s *Server) askHeldFloors(ctx context.Context) map[int]heldFloor {
 	return reported
 }
 
-func (s *Server) getHeldFloors(ctx context.Context, address string) (held map[int]heldFloor, err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(address, "/")+heldFloorsPath, nil)
+func (s *Service) getHeldFloors(ctx context.Context, address string) (held map[int]HeldFloor, err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(address, "/")+HeldPath, nil)
 	if err != nil {
 		return nil, err
 	}
-	response, err := s.regions.admin.Do(request)
+	response, err := s.Admin.Do(request)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, response.Body.Close()) }()
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s: %s", bare(address), response.Status)
+		return nil, fmt.Errorf("%s: %s", request.URL.Host, response.Status)
 	}
 	err = json.NewDecoder(io.LimitReader(response.Body, 1<<20)).Decode(&held)
 	return held, err

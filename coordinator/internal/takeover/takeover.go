@@ -1,0 +1,75 @@
+// Package takeover recovers slots after a forced failover, and settles them when the failed region returns.
+//
+// Before an account may spend in its new region, committed effects are posted to it and known holds are recreated.
+// The package also removes global decisions from the arbiter once no takeover can need them.
+package takeover
+
+import (
+	"context"
+	"log/slog"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/applier"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/topology"
+)
+
+// Dependencies are the parts of a coordinator that a takeover uses.
+type Dependencies struct {
+	Region  string
+	Regions map[string]topology.Region
+	Log     *slog.Logger
+
+	Admin        *http.Client // for other coordinators
+	Participants *http.Client
+
+	Arbiter *arbiter.Arbiter
+	Journal *journal.Journal
+	Store   engine.Store
+	Invoker engine.Invoker
+	Runner  *engine.Runner
+	Place   *place.Place
+	Replica *replica.Service
+	Applier *applier.Applier
+}
+
+// Service is one coordinator's takeover state.
+// Place and Runner are built from its callbacks, so set Dependencies after WithCallbacks and before either runs.
+type Service struct {
+	Dependencies
+	posts posts
+	holds holds
+}
+
+// New returns a Service without dependencies.
+func New() *Service {
+	return &Service{posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}}}
+}
+
+// WithCallbacks returns c with the callbacks that this service implements.
+func (s *Service) WithCallbacks(c place.Config) place.Config {
+	c.Arrivals, c.Reached, c.CaughtUp, c.Unapplied = s.arrivals, s.reached, s.CaughtUp, s.unappliedIn
+	c.Cut, c.Noted, c.Decided, c.Ended, c.Close = s.cut, s.noted, s.DecidedPastSeal, s.endedAbroad, s.closeDivergences
+	c.Post, c.Cancel, c.End = s.completeCommit, s.cancelFrom, s.endTry
+	return c
+}
+
+// Settler returns a settler for the current participants and slot owners.
+func (s *Service) Settler() *settlement.Settler {
+	p := s.Place
+	return &settlement.Settler{Table: p.Registry().Table(), Owners: p.Owners(), Regions: p.Deployment().Regions, HTTP: s.Participants, Invoker: s.Invoker, Do: s.Runner.Do}
+}
+
+// completeCommit is place.Config.Post. The owner has committed the transaction without its record, so it knows none of its messages.
+func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
+	if err := s.Post(ctx, tx); err != nil {
+		return err
+	}
+	return s.Settler().DeliverMessages(&tx.State)
+}
