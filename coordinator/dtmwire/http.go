@@ -104,13 +104,18 @@ func (s *Server) Handler() http.Handler {
 	get("GET", Prefix+"/queryKV", s.httpQueryKV)
 	mux.HandleFunc("/api/ping", func(w http.ResponseWriter, _ *http.Request) { writeBody(w, http.StatusOK, []byte(`{"msg":"pong"}`)) })
 	mux.HandleFunc("POST /api/json-rpc", s.jsonRPC)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if h, pattern := mux.Handler(r); pattern == "" {
-			unknown(w, r, h)
-			return
-		}
-		mux.ServeHTTP(w, r)
-	})
+	return router{mux}
+}
+
+// router is a ServeMux that reports unknown routes in DTM's form.
+type router struct{ mux *http.ServeMux }
+
+func (rt router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if h, pattern := rt.mux.Handler(r); pattern == "" {
+		unknown(w, r, h)
+		return
+	}
+	rt.mux.ServeHTTP(w, r)
 }
 
 // unknown answers a path or method that is not of the protocol in the protocol's form; h is what the mux would answer.

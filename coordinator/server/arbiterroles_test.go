@@ -51,6 +51,8 @@ func TestTheArbiterAppliesCertificateRoles(t *testing.T) {
 		}
 	}
 
+	t.Run("every method", func(t *testing.T) { testEveryArbiterMethod(t, ca, m.Client) })
+
 	viewer := web(t, ca.client(ca.named("", "viewer", expiry)))
 	if code, _, _ := ask(t, viewer, "POST", "https://"+m.Client+"/v3/kv/put", "", `{"key":"YQ==","value":"YQ=="}`); code != http.StatusNotFound {
 		t.Errorf("the JSON gateway answers %d", code)

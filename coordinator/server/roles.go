@@ -62,6 +62,9 @@ func sameOrigin(next http.Handler) http.Handler {
 
 // strictRole raises the role of the unmasked routes under --strict-access.
 func (s *Server) strictRole(r *http.Request, role auth.Role) auth.Role {
+	if s.cfg.StrictAccess && r.URL.Path == "/debug/pprof/cmdline" {
+		return auth.RoleAdmin
+	}
 	if s.cfg.StrictAccess && slices.Contains(unmaskedRoutes, strings.TrimRight(r.URL.Path, "/")) {
 		return max(role, auth.RoleOperator)
 	}

@@ -126,8 +126,8 @@ func TestViewersSeeNoSecrets(t *testing.T) {
 		seen := ""
 		for _, p := range regions {
 			urls := []string{p.addr.HTTP + "/api/dtmsvr/query", p.addr.HTTP + "/api/dtmsvr/all"}
-			for _, path := range sourcePaths(t) {
-				if strings.HasPrefix(path, "/v1/") {
+			for _, pattern := range p.adminPatterns() {
+				if path, ok := strings.CutPrefix(pattern, "GET "); ok && strings.HasPrefix(path, "/v1/") {
 					urls = append(urls, p.addr.Admin+path)
 				}
 			}

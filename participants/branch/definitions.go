@@ -37,16 +37,23 @@ func (p *Participant) definitions(ctx context.Context) (*lifecycle.Store, error)
 }
 
 // withDefinitions looks for the table of definitions before a request that may use it inside a transaction.
-func (p *Participant) withDefinitions(next http.Handler) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != "/lockstep/probe" {
-			if _, err := p.definitions(r.Context()); err != nil {
-				p.answer(w, "definitions", nil, err)
-				return
-			}
+func (p *Participant) withDefinitions(mux *http.ServeMux) http.Handler {
+	return definitionsFirst{p, mux}
+}
+
+type definitionsFirst struct {
+	p   *Participant
+	mux *http.ServeMux
+}
+
+func (d definitionsFirst) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if r.URL.Path != "/lockstep/probe" {
+		if _, err := d.p.definitions(r.Context()); err != nil {
+			d.p.answer(w, "definitions", nil, err)
+			return
 		}
-		next.ServeHTTP(w, r)
-	})
+	}
+	d.mux.ServeHTTP(w, r)
 }
 
 func (p *Participant) mountDefinitions(mux *http.ServeMux) {

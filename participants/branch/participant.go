@@ -281,8 +281,13 @@ func handlerOf(all ...host) http.Handler {
 		}
 	}
 	mux.Handle("POST "+BatchPath, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveBatch(all, w, r) }))
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set(OfferHeader, BatchPath)
-		mux.ServeHTTP(w, r)
-	})
+	return batchOffer{mux}
+}
+
+// batchOffer announces the batch route in every response.
+type batchOffer struct{ mux *http.ServeMux }
+
+func (o batchOffer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(OfferHeader, BatchPath)
+	o.mux.ServeHTTP(w, r)
 }

@@ -115,6 +115,9 @@ func Refuse(w http.ResponseWriter, r *http.Request, status int, text string) {
 		role := Need(r)
 		if auth.Need(auth.From(r.Context()), role) == nil { // --strict-access requires more
 			role = auth.RoleOperator
+			if r.URL.Path == "/debug/pprof/cmdline" {
+				role = auth.RoleAdmin
+			}
 		}
 		e.Code, e.Next = "forbidden", fmt.Sprintf("lockstep token new --role %s --name %s  # give the line to whoever keeps the tokens file", role, quote(name))
 	}

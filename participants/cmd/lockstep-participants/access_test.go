@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -14,7 +15,6 @@ import (
 	"path"
 	"path/filepath"
 	"reflect"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -136,34 +136,63 @@ func testGuard(t *testing.T, ca *testca.Identity) *branch.Guard {
 	return guard
 }
 
-// declaredRoutes finds the fixed routes in the source, so that a new route is tested without being listed here.
-func declaredRoutes(t *testing.T) map[string]int {
-	routes := map[string]int{"POST " + branch.BatchPath: levelCoordinator, "GET /unknown": levelCoordinator}
-	for _, p := range branch.RegionPaths {
-		routes["POST "+p] = levelCoordinator
-	}
-	declaration := regexp.MustCompile(`(?:"(GET|POST|PUT|PATCH|DELETE)(?: |", ")|Handle(?:Func)?\(")(/[^"]*[^"/])"`)
-	for _, dir := range []string{".", "../../branch", "../../payment", "../../internal/shop"} {
-		files, err := filepath.Glob(dir + "/*.go")
-		noError(t, err)
-		for _, file := range slices.DeleteFunc(files, func(f string) bool { return strings.HasSuffix(f, "_test.go") }) {
-			source, err := os.ReadFile(file)
-			noError(t, err)
-			for _, m := range declaration.FindAllStringSubmatch(string(source), -1) {
-				need := levelClient
-				if m[2] == "/healthz" {
-					need = levelAnonymous
-				} else if strings.HasPrefix(m[2], "/lockstep/") || strings.HasSuffix(m[2], "/query-prepared") {
-					need = levelCoordinator
-				}
-				routes[m[1]+" "+strings.ReplaceAll(m[2], "{id}", "try")] = need
+// requiredLevels lists every fixed route. A route is its pattern, with ":" after the method.
+var requiredLevels = map[int]string{
+	levelAnonymous: "GET:/healthz",
+	levelClient: `/v1/ GET:/v1/openapi.json POST:/v1/payments GET:/v1/payments GET:/v1/payments/{id} POST:/v1/payments/{id}/refunds GET:/v1/payments/{id}/refunds
+		POST:/v1/payments/{id}/ask POST:/v1/reversals POST:/v1/orders GET:/v1/orders/{id} POST:/v1/orders/{id}/cancel
+		POST:/accounts POST:/accounts/state POST:/accounts/status POST:/accounts/deposits GET:/state GET:/balances GET:/merchants/{id}/days`,
+	levelCoordinator: `/ /query-prepared /buyer/query-prepared /merchant/query-prepared POST:` + branch.BatchPath + ` POST:/lockstep/read
+		GET:/lockstep/probe GET:/lockstep/state GET:/lockstep/released GET:/lockstep/holds GET:/lockstep/check GET:/lockstep/cleaned GET:/lockstep/unposted
+		GET:/lockstep/unheld GET:/lockstep/blocks GET:/lockstep/unusable GET:/lockstep/audit GET:/lockstep/definitions
+		POST:/lockstep/homes POST:/lockstep/release POST:/lockstep/reopen POST:/lockstep/adopt POST:/lockstep/refuse POST:/lockstep/mend POST:/lockstep/restore
+		POST:/lockstep/tries POST:/lockstep/fence POST:/lockstep/risk POST:/lockstep/settle POST:/lockstep/inspect POST:/lockstep/blocks POST:/lockstep/repair
+		POST:/lockstep/effects POST:/lockstep/definitions POST:/lockstep/delivered ` + strings.Join(branch.RegionPaths, " "),
+}
+
+// muxPatterns returns the patterns registered in a ServeMux and in those mounted on it. net/http has no API for that.
+func muxPatterns(v reflect.Value) (patterns []string) {
+	switch v.Kind() {
+	case reflect.Pointer, reflect.Interface:
+		return muxPatterns(v.Elem())
+	case reflect.Slice, reflect.Map:
+		for _, item := range v.Seq2() {
+			patterns = append(patterns, muxPatterns(item)...)
+		}
+	case reflect.Struct:
+		if v.Type().String() == "http.pattern" {
+			return []string{v.FieldByName("str").String()}
+		}
+		for _, field := range v.Fields() {
+			if v.Type().PkgPath() == "net/http" || field.Type() == reflect.TypeFor[*http.ServeMux]() {
+				patterns = append(patterns, muxPatterns(field)...)
 			}
 		}
 	}
-	for _, known := range []string{"POST /v1/payments", "POST /lockstep/read", "GET /lockstep/definitions", " /buyer/query-prepared", "GET /healthz"} {
-		if _, ok := routes[known]; !ok {
-			t.Fatalf("the scan missed %q", known)
+	slices.Sort(patterns)
+	return slices.Compact(patterns)
+}
+
+// fixedRoutes returns the level of each request that the handlers' routes need, except for branches.
+func fixedRoutes(t *testing.T, branches []string, handlers ...http.Handler) map[string]int {
+	unlisted := slices.DeleteFunc(muxPatterns(reflect.ValueOf(handlers)), func(pattern string) bool { return slices.Contains(branches, pattern) })
+	routes := map[string]int{"GET /unknown": levelCoordinator}
+	for level, list := range requiredLevels {
+		for route := range strings.FieldsSeq(list) {
+			pattern := strings.Replace(route, ":", " ", 1)
+			if at := slices.Index(unlisted, pattern); at >= 0 {
+				unlisted = slices.Delete(unlisted, at, at+1)
+			} else {
+				t.Errorf("%s is listed but not registered", pattern)
+			}
+			if pattern == route {
+				pattern = "POST " + route
+			}
+			routes[strings.ReplaceAll(pattern, "{id}", "try")] = level
 		}
+	}
+	if len(unlisted) > 0 {
+		t.Errorf("add these routes to requiredLevels: %q", unlisted)
 	}
 	return routes
 }
@@ -185,10 +214,12 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 	single, err := open(t.Context(), settings{buyer: "sqlite:" + dir + "/b.db", merchant: "sqlite:" + dir + "/m.db", log: noLog})
 	noError(t, err)
 	replicated := branch.New(single.buyer, branch.Options{})
-	_, err = shop.New(t.Context(), "payments", replicated, nil, noLog)
+	payments, err := shop.New(t.Context(), "payments", replicated, nil, noLog)
 	replicated.Close()
 	noError(t, errors.Join(err, single.Close()))
-	coordinator, walletPaths := startGRPC(t, grpc.NewServer()), branchPaths(testWallets(t).kit)
+	wallet := testWallets(t)
+	coordinator, walletPaths := startGRPC(t, grpc.NewServer()), branchPaths(wallet.kit)
+	fixed := fixedRoutes(t, branchPaths(single.buyerKit, single.sellKit, replicated, wallet.kit), single.handler(), payments.Handler(), wallet.handler())
 	for name, service := range map[string]struct {
 		args, branches []string
 		try            int
@@ -201,7 +232,7 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			const query = "?gid=g&branch_id=01&trans_type=tcc&op="
-			base, routes := startProtected(t, ca, service.args...), declaredRoutes(t)
+			base, routes := startProtected(t, ca, service.args...), maps.Clone(fixed)
 			for _, p := range service.branches {
 				routes["POST "+p+query+path.Base(p)] = levelCoordinator
 				if path.Base(p) == "try" {
