@@ -1,4 +1,4 @@
-package main
+package control
 
 import (
 	"context"
@@ -12,8 +12,8 @@ import (
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// placementText names a participant's placement and says whether the operator declared it.
-func placementText(p *registry.Participant) string {
+// Placement names a participant's placement and says whether the operator declared it.
+func Placement(p *registry.Participant) string {
 	if p.Placement == "" {
 		return string(p.EffectivePlacement()) + " (inferred)"
 	}
@@ -52,30 +52,30 @@ func failoverEffect(p *registry.Participant, dep *arbiter.Deployment, owners *sl
 	default:
 		effect = "its replicas in " + to + " serve WITHOUT the --at-risk policy, because it cannot adopt accounts"
 	}
-	return fmt.Sprintf("participant %s is %s: %s", p.Name, placementText(p), effect)
+	return fmt.Sprintf("participant %s is %s: %s", p.Name, Placement(p), effect)
 }
 
 // handoverEffect says what a planned move of the slots means for a participant, and whether the move may proceed.
-func handoverEffect(p *registry.Participant, dep *arbiter.Deployment, owners *slot.Map, slots []int, to string) (text string, ok bool) {
-	text = "placement " + placementText(p)
+func handoverEffect(p *registry.Participant, dep *arbiter.Deployment, owners *slot.Map, slots []int, to string) (text string, ok bool, next Action) {
+	text = "placement " + Placement(p)
 	pinned := p.EffectivePlacement() == registry.Pinned
 	switch stay := pinnedElsewhere(p, dep, owners, slots, to); {
 	case p.Movable() && pinned && slices.ContainsFunc(slots, func(n int) bool { return owners[n].Forced() }):
-		return text + ": it has no replicas, so this move would overwrite its accounts with stale data (see Placements in docs/regions.md)", false
+		return text + ": it has no replicas, so this move would overwrite its accounts with stale data (see Placements in docs/regions.md)", false, next
 	case p.Movable():
-		return text, true
+		return text, true, next
 	case p.Placement == registry.Shared, pinned && stay == "":
-		return text + ": no data needs to move", true
+		return text + ": no data needs to move", true, next
 	case p.Placement == registry.Pinned:
-		return text + ": " + stay, true
+		return text + ": " + stay, true, next
 	}
-	return fmt.Sprintf("%s: its accounts cannot move; declare where they are with lockstep participant set %s --placement shared (or pinned)", text, p.Name), false
+	return text + ": its accounts cannot move; declare where they are", false, Action{Kind: SetPlacement, Participant: p.Name}
 }
 
 // checkPlacementChange refuses a registration that could serve accounts from stale data. before is nil for a new participant.
 func checkPlacementChange(before, after *registry.Participant, dep *arbiter.Deployment, owners *slot.Map) error {
 	if after.Placement == registry.Replicated && (!after.Can.Apply || !after.Can.Movable) {
-		return fmt.Errorf("a replicated participant must serve apply, release and adopt, but %s is: %s", after.Name, describe(after.Can))
+		return fmt.Errorf("a replicated participant must serve apply, release and adopt, but %s is: %s", after.Name, Capabilities(after.Can))
 	}
 	if before == nil || before.EffectivePlacement() != registry.Pinned {
 		return nil
@@ -114,14 +114,4 @@ func pinParticipants(ctx context.Context, a *arbiter.Arbiter) error {
 		}
 	}
 	return nil
-}
-
-// printPlacement reports the placement of a participant that is being registered.
-func printPlacement(e *env, p *registry.Participant) error {
-	text := "placement: " + placementText(p)
-	if p.Placement == "" && p.EffectivePlacement() == registry.Pinned {
-		text += ". After a failover, its accounts in the failed region are unavailable. If all endpoints use one database, add --placement shared."
-	}
-	_, err := fmt.Fprintln(e.out, text)
-	return err
 }
