@@ -322,9 +322,6 @@ func (s *Server) adoptable(r io.Reader) (*record.Tx, error) {
 	if err := s.checkGid(string(tx.State.Gid)); err != nil {
 		return nil, fmt.Errorf("body: %w", err)
 	}
-	if tx.Decision.Seq == 0 {
-		tx.Closed = nil // encode it again, with this coordinator's keyset
-	}
 	return tx, nil
 }
 

@@ -14,7 +14,9 @@ import (
 )
 
 // chains are a journal's, by origin and slot; all have one event applied.
-type chains map[[2]int]struct {
+type chains map[[2]int]chain
+
+type chain struct {
 	events []record.Event
 	err    error
 }
@@ -39,10 +41,6 @@ func TestWhatCopiesLackIsNotForgotten(t *testing.T) {
 	now := time.UnixMilli(1_790_000_000_000)
 	begun := func(n int, ago time.Duration) record.Event {
 		return record.Event{Slot: n, Gid: txn.Gid(slot.NewGid(now.Add(-ago), func(m int) bool { return m == n }))}
-	}
-	type chain = struct {
-		events []record.Event
-		err    error
 	}
 	floors := map[int]int64{}
 	for n := 1; n <= 6; n++ {
