@@ -57,6 +57,12 @@ type Config struct {
 
 	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers." group:"Regions"`
 
+	DriftScan         string        `help:"Drift scanning by one elected coordinator: detect, repair (also apply automatic repairs) or off." default:"detect" placeholder:"MODE" group:"Regions"`
+	DriftScanInterval time.Duration `help:"Time between drift scans." default:"1m" group:"Regions"`
+	DriftScanShare    float64       `help:"Share of one core that drift scanning may use, above 0 and at most 1." default:"0.05" group:"Regions"`
+
+	Console string `help:"Web console at /console/ on the admin address: on, read-only or off." default:"on" placeholder:"MODE" group:"Listeners"`
+
 	HttpAddr  string `name:"http-addr" help:"DTM's HTTP and JSON-RPC." default:"127.0.0.1:36789" placeholder:"HOST:PORT" group:"Listeners"`
 	GrpcAddr  string `name:"grpc-addr" help:"DTM's gRPC, the native API, and the other coordinators." default:"127.0.0.1:36790" placeholder:"HOST:PORT" group:"Listeners"`
 	AdminAddr string `help:"Admin API, metrics, health, profiles." default:"127.0.0.1:36788" placeholder:"HOST:PORT" group:"Listeners"`
@@ -389,6 +395,7 @@ func (c *Config) Check() error {
 	c.checkBranchSettings(bad)
 	c.checkClusterSettings(bad)
 	c.checkSignInSettings(bad)
+	c.checkControlSettings(bad)
 	c.checkKeyset(bad)
 	sortErrors(errs)
 	return errors.Join(errs...)

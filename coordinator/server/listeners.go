@@ -258,6 +258,7 @@ func (s *Server) adminRoutes() *http.ServeMux {
 	mux.HandleFunc("POST /v1/authorize", func(http.ResponseWriter, *http.Request) {}) // the guard's answer is the result
 	s.mountJournalLoss(mux)
 	s.mountRegions(mux)
+	s.mountControl(mux)
 	mux.Handle("/debug/clock/", api)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "alive") })
 	mux.HandleFunc("GET /readyz", func(w http.ResponseWriter, _ *http.Request) {

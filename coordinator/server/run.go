@@ -53,6 +53,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.runRegions(gctx, g)
 		g.Go(func() error { s.watchJournal(gctx); return nil })
 	}
+	s.runControl(gctx, g)
 	s.maintainClusters(gctx, g)
 	for _, m := range s.monitors {
 		g.Go(func() error { m.Run(gctx, readyGrace, s.log); return nil })

@@ -70,6 +70,7 @@ type Server struct {
 	wire     *dtmwire.Server
 	native   *api.Server
 	admin    *admin.Server
+	control  controlPlane
 	listen   listeners
 	front    *front
 	regions  *regions // nil where there is one
@@ -232,7 +233,7 @@ func (s *Server) build(context.Context) error {
 	}
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
-		Regions: s.beyond(), Log: s.log, Observer: s.metrics,
+		Regions: s.beyond(), Log: s.log, Observer: s.observer(s.metrics),
 		JournalGuard: s.guardJournal(),
 		Defaults:     engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
 	}, s.store, s.journal, s.invoker, s.peers, s.clock)

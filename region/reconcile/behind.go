@@ -191,7 +191,7 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 		end = w.From
 	}
 	if next.Second <= end {
-		if begun.UnixMilli()-next.Began < passRest.Milliseconds() || next.To <= end {
+		if begun.UnixMilli()-next.Began < max(passRest, w.Interval).Milliseconds() || next.To <= end {
 			return 0
 		}
 		next.Second, next.Began = next.To, begun.UnixMilli()

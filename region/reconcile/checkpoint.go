@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"path"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -47,8 +48,13 @@ const (
 
 // LoadCheckpoint reads how far was looked; To is 0 where nobody has.
 func LoadCheckpoint(ctx context.Context, a *arbiter.Arbiter) (Checkpoint, error) {
+	return LoadNamedCheckpoint(ctx, a, "")
+}
+
+// LoadNamedCheckpoint is LoadCheckpoint for the watches with that Name.
+func LoadNamedCheckpoint(ctx context.Context, a *arbiter.Arbiter, name string) (Checkpoint, error) {
 	var c Checkpoint
-	rev, err := read(ctx, a, watchKey, &c)
+	rev, err := read(ctx, a, path.Join(name, watchKey), &c)
 	c.rev = rev
 	return c, err
 }
@@ -67,10 +73,10 @@ func read(ctx context.Context, a *arbiter.Arbiter, key string, into any) (rev in
 func (w *Watch) load(ctx context.Context) error {
 	h := heads{by: map[string]*journal.Heads{}}
 	var err error
-	if h.rev, err = read(ctx, w.Arbiter, headsKey, &h.by); err != nil {
+	if h.rev, err = read(ctx, w.Arbiter, path.Join(w.Name, headsKey), &h.by); err != nil {
 		return err
 	}
-	at, err := LoadCheckpoint(ctx, w.Arbiter)
+	at, err := LoadNamedCheckpoint(ctx, w.Arbiter, w.Name)
 	if err != nil {
 		return err
 	}
@@ -87,7 +93,7 @@ func (w *Watch) put(ctx context.Context, next Checkpoint) error {
 	if time.Since(w.heads.saved) < headsEvery {
 		with = nil
 	}
-	rev, err := put(ctx, w.Arbiter, &next, with, w.heads.rev)
+	rev, err := put(ctx, w.Arbiter, w.Name, &next, with, w.heads.rev)
 	if err != nil {
 		return err
 	}
@@ -98,17 +104,17 @@ func (w *Watch) put(ctx context.Context, next Checkpoint) error {
 	return nil
 }
 
-func put(ctx context.Context, a *arbiter.Arbiter, c *Checkpoint, by map[string]*journal.Heads, headsRev int64) (int64, error) {
+func put(ctx context.Context, a *arbiter.Arbiter, name string, c *Checkpoint, by map[string]*journal.Heads, headsRev int64) (int64, error) {
 	raw, err := json.Marshal(c)
 	if err != nil {
 		return 0, err
 	}
-	rows := []arbiter.In{{Table: watchTable, Row: arbiter.Row{Key: watchKey, Value: raw, Rev: c.rev}}}
+	rows := []arbiter.In{{Table: watchTable, Row: arbiter.Row{Key: path.Join(name, watchKey), Value: raw, Rev: c.rev}}}
 	if by != nil {
 		if raw, err = json.Marshal(by); err != nil {
 			return 0, err
 		}
-		rows = append(rows, arbiter.In{Table: watchTable, Row: arbiter.Row{Key: headsKey, Value: raw, Rev: headsRev}})
+		rows = append(rows, arbiter.In{Table: watchTable, Row: arbiter.Row{Key: path.Join(name, headsKey), Value: raw, Rev: headsRev}})
 	}
 	rev, err := a.PutAll(ctx, rows...)
 	if errors.Is(err, arbiter.ErrChanged) {
@@ -129,6 +135,6 @@ func ResetCheckpoint(ctx context.Context, a *arbiter.Arbiter, to int64) error {
 		return err
 	}
 	at.To, at.At, at.Again = to, time.Now().UnixMilli(), nil
-	_, err = put(ctx, a, &at, map[string]*journal.Heads{}, rev)
+	_, err = put(ctx, a, "", &at, map[string]*journal.Heads{}, rev)
 	return err
 }

@@ -385,6 +385,7 @@ func (r *Reconciler) differ(ctx context.Context, rep *Report, heads map[string]m
 		}
 		f := &Finding{Class: EventMissing, Region: region, Gid: gid, Slot: other.Row.Slot, at: other.Row.FinishedAt,
 			Text: fmt.Sprintf("%s has passed event %d of %s in slot %d and has no record of it", region, other.Row.Finish.Seq, r.name(origin), other.Row.Slot)}
+		f.compare(nil, journalRecord(other.Row), "region "+[]string{a, b}[1-i])
 		if r.name(origin) == region {
 			f.Class, f.Text = TxMissing, fmt.Sprintf("%s has finished transaction %s as its event %d of slot %d, which %s has, and has no record of it", region, gid, other.Row.Finish.Seq, other.Row.Slot, []string{a, b}[1-i])
 		}
@@ -401,9 +402,11 @@ func (r *Reconciler) differ(ctx context.Context, rep *Report, heads map[string]m
 	switch {
 	case rows[0].Sound && !rows[1].Sound:
 		f.Region, f.Text = b, fmt.Sprintf("%s's record does not continue its chain, %s's does", b, a)
+		f.compare(journalRecord(rows[1].Row), journalRecord(rows[0].Row), "region "+a)
 		return f, f.restoredFrom(rows[0], a)
 	case rows[1].Sound && !rows[0].Sound:
 		f.Region, f.Text = a, fmt.Sprintf("%s's record does not continue its chain, %s's does", a, b)
+		f.compare(journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
 		return f, f.restoredFrom(rows[1], b)
 	}
 	f.Region, f.Text = a+" or "+b, fmt.Sprintf("the records in %s and %s differ, and the chain proves neither", a, b)

@@ -87,6 +87,7 @@ func (r *Reconciler) checkDigests(ctx context.Context, rep *Report, region, name
 		}
 		if problem := all.judge(&f, r.Owners[f.Slot].Region, explained[id]); problem != "" {
 			faulty[id], f.Text = true, fmt.Sprintf("account %s in %s %s", id, region, problem)
+			all.compareDigests(&f, r.Owners[f.Slot].Region)
 			rep.Findings = append(rep.Findings, f)
 		}
 	}

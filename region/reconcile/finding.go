@@ -111,7 +111,9 @@ type Finding struct {
 	Facts string `json:"facts,omitempty"`
 	// Evidence is what the repair is derived from.
 	Evidence json.RawMessage `json:"evidence,omitempty"`
-	Status   Status          `json:"status"`
+	// Comparison shows the records that disagree. Some classes have only one record.
+	Comparison *Comparison `json:"comparison,omitempty"`
+	Status     Status      `json:"status"`
 	// FoundMillis and RepairedMillis are unix.
 	FoundMillis    int64  `json:"found"`
 	RepairedMillis int64  `json:"repaired,omitempty"`
@@ -167,6 +169,9 @@ const evidenceMax = 1_400_000
 
 // fit leaves out evidence that the arbiter would not take: the finding is known, and a person's.
 func (f *Finding) fit() {
+	if c := f.Comparison; c != nil && len(c.Actual)+len(c.Expected) > 32<<10 {
+		f.Comparison = nil
+	}
 	if n := len(f.Evidence); n > evidenceMax {
 		f.Evidence, f.Repair, f.Text = nil, "", fmt.Sprintf("%s; its evidence has %d bytes, which is too much to be kept", f.Text, n)
 	}

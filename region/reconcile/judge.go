@@ -116,6 +116,7 @@ func (r *Reconciler) judge(region, name string, a *asked, in *inspected, want *e
 	if !c.judged(f, n) {
 		return nil
 	}
+	c.compareBranch(f)
 	if f.Evidence == nil { // for whoever decides; the payload is in what would be sent again
 		f.Evidence, _ = json.Marshal(map[string]any{"decision": word(a.tx.Commit), "says": want, "has": in,
 			"resend": resend{Path: a.rest, Payload: a.b.Payload, AccountSlot: n, Commit: a.tx.Commit}}) // maps and texts

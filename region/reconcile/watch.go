@@ -27,6 +27,9 @@ type Watch struct {
 	Window, Settle time.Duration
 	// From is where it begins (unix ms) when nobody has looked before.
 	From int64
+	// Name selects a separate checkpoint. Interval is the least time between scans of the same kind. Both may be zero.
+	Name     string
+	Interval time.Duration
 	// Looked is called after each look; nil for nobody.
 	Looked func(rep *Report, from, to int64, rest time.Duration)
 
@@ -101,7 +104,7 @@ func (w *Watch) end() int64 { return time.Now().Add(-w.Settle).UnixMilli() }
 
 // next looks at the next window, if there is one, and says how long to rest.
 func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
-	if w.end() <= w.at.To {
+	if w.end() <= w.at.To+w.Interval.Milliseconds() {
 		return idle, false
 	}
 	begun, used := time.Now(), cpuTime()

@@ -152,7 +152,7 @@ func (w *Watch) checked(ctx context.Context, c *bookCheck) {
 	if len(c.rep.Skipped) > 0 {
 		cycle = min(cycle, c.took+wholeFailed)
 	}
-	c.done, c.rests, c.next = nil, c.begun.Add(cycle), c.begun.Add(max(cycle, wholeRest))
+	c.done, c.rests, c.next = nil, c.begun.Add(cycle), c.begun.Add(max(cycle, wholeRest, w.Interval))
 	w.keep(ctx, c.rec, c.rep)
 	if len(c.rep.Skipped) == 0 {
 		c.answered = c.begun.UnixMilli()

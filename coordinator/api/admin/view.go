@@ -58,6 +58,8 @@ type Branch struct {
 	Fails     int    `json:"fails"`
 	NextAt    int64  `json:"next_at,omitempty"`
 	LastError string `json:"last_error,omitempty"`
+	// Payload is the start of the payload, with bytes that are not UTF-8 replaced.
+	Payload string `json:"payload,omitempty"`
 }
 
 // Moment is one line of a transaction's story.
@@ -145,9 +147,11 @@ func quote(s string) string {
 	return out + "'"
 }
 
+const payloadShown = 4096
+
 func branchOf(s *txn.State, i int) Branch {
 	b := &s.Branches[i]
-	out := Branch{ID: string(b.ID)}
+	out := Branch{ID: string(b.ID), Payload: strings.ToValidUTF8(string(b.Payload[:min(len(b.Payload), payloadShown)]), "\uFFFD")}
 	op, st := &b.Two, ""
 	if s.Phase.Decided() {
 		out.Op, out.URL = s.SecondOp(i, s.Phase.Commit()).String(), s.SecondURL(i)

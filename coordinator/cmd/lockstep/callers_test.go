@@ -65,7 +65,7 @@ func TestACoordinatorThatRedirectsIsNotFollowed(t *testing.T) {
 // TestWhatIsPrintedToPasteSpeaksTLSToo: with the files that the regions file names.
 func TestWhatIsPrintedToPasteSpeaksTLSToo(t *testing.T) {
 	t.Parallel()
-	o := &opened{&control.Service{File: &topology.File{Regions: map[string]topology.Region{"east": {Admin: []string{"https://e:3"}}, "west": {Admin: []string{"http://w:3"}}}}}}
+	o := &opened{Service: &control.Service{File: &topology.File{Regions: map[string]topology.Region{"east": {Admin: []string{"https://e:3"}}, "west": {Admin: []string{"http://w:3"}}}}}}
 	c := &contextFile{TokenInTheClear: true}
 	check := func(got, want string) {
 		t.Helper()

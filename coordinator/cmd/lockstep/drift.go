@@ -157,10 +157,10 @@ type driftListCmd struct {
 }
 
 // Run lists findings.
-func (c *driftListCmd) Run(e *env) error { return c.with(e, c.run) }
+func (c *driftListCmd) Run(e *env) error { return c.reading(e, c.run) }
 
 func (c *driftListCmd) run(e *env, o *opened) error {
-	list, err := o.Findings(e.ctx, c.All)
+	list, err := o.read.Findings(e.ctx, c.All)
 	if err != nil {
 		return err
 	}
@@ -176,10 +176,10 @@ type driftShowCmd struct {
 }
 
 // Run shows a finding.
-func (c *driftShowCmd) Run(e *env) error { return c.with(e, c.run) }
+func (c *driftShowCmd) Run(e *env) error { return c.reading(e, c.run) }
 
 func (c *driftShowCmd) run(e *env, o *opened) error {
-	all, err := o.Findings(e.ctx, true)
+	all, err := o.read.Findings(e.ctx, true)
 	if err != nil {
 		return err
 	}
@@ -193,10 +193,10 @@ func (c *driftShowCmd) run(e *env, o *opened) error {
 type driftPlanCmd struct{ findingFlags }
 
 // Run prints what would be repaired.
-func (c *driftPlanCmd) Run(e *env) error { return c.with(e, c.run) }
+func (c *driftPlanCmd) Run(e *env) error { return c.reading(e, c.run) }
 
 func (c *driftPlanCmd) run(e *env, o *opened) error {
-	all, err := o.Findings(e.ctx, true)
+	all, err := o.read.Findings(e.ctx, true)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func (m *moveFlags) onSwitch(e *env, o *opened, p *failover.Plan) error {
 	}
 	again := "lockstep region resume " + m.here() + "  # runs it again: " + switchLine(p)
 	audit := func(act, text string) error { return o.Audit(e.ctx, actor(m.Who), act, text, p.ID) }
-	if err := audit("switch", p.Loss.OnSwitch); err != nil {
+	if err := audit(control.Switch, p.Loss.OnSwitch); err != nil {
 		return &failure{fmt.Errorf("--on-switch: it was not run: %w", err), again}
 	}
 	start := time.Now()
@@ -32,7 +32,7 @@ func (m *moveFlags) onSwitch(e *env, o *opened, p *failover.Plan) error {
 	fmt.Fprintf(e.out, "outside traffic: %v after %d ms\n", orDone(err), time.Since(start).Milliseconds())
 	if err != nil {
 		err = fmt.Errorf("--on-switch: %w; the slots are served by %s, the outside traffic was not moved", err, p.To)
-		return &failure{errors.Join(err, audit("switch", "not done: "+err.Error())), again}
+		return &failure{errors.Join(err, audit(control.Switch, "not done: "+err.Error())), again}
 	}
 	return audit(control.Switched, p.Loss.OnSwitch)
 }

@@ -68,10 +68,10 @@ type participantListCmd struct {
 }
 
 // Run lists participants.
-func (c *participantListCmd) Run(e *env) error { return c.with(e, c.run) }
+func (c *participantListCmd) Run(e *env) error { return c.reading(e, c.run) }
 
 func (c *participantListCmd) run(e *env, o *opened) error {
-	all, err := o.Participants(e.ctx)
+	all, err := o.read.Participants(e.ctx)
 	if err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"text/tabwriter"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -30,6 +31,7 @@ type regionCmd struct {
 	Restored   regionRestoredCmd   `cmd:"" help:"After the arbiter was restored from a backup: raise every epoch above any that was seen since."`
 	Verify     regionVerifyCmd     `cmd:"" help:"Write to slots of every region and read what it says of the others; exit code 1 when something is wrong."`
 	History    regionHistoryCmd    `cmd:"" help:"Print every operation and the audit, whose chain is checked."`
+	Policy     regionPolicyCmd     `cmd:"" help:"Show or set the requirements for a forced failover: a second admin, or a recent multi-factor login."`
 	Archive    regionArchiveCmd    `cmd:"" help:"Move old operations and audit lines from the arbiter to a file."`
 }
 
@@ -78,15 +80,23 @@ type regionStatusCmd struct {
 }
 
 // Run shows the regions.
-func (c *regionStatusCmd) Run(e *env) error { return c.with(e, c.run) }
+func (c *regionStatusCmd) Run(e *env) error { return c.reading(e, c.run) }
 
 func (c *regionStatusCmd) run(e *env, o *opened) error {
-	status, err := o.Status(e.ctx)
+	status, err := o.read.Status(e.ctx)
 	if err != nil {
 		return err
 	}
 	if c.Output == "json" {
-		return json.NewEncoder(e.out).Encode(status.Regions)
+		type withDrift struct {
+			control.Region
+			Drift control.DriftStatus `json:"drift"`
+		}
+		var out []withDrift
+		for _, r := range status.Regions {
+			out = append(out, withDrift{r, status.Drift})
+		}
+		return json.NewEncoder(e.out).Encode(out)
 	}
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, "REGION\tSTATE\tSLOTS\tOPEN\tEXPOSED\tLAG\tHEARD\tCOPIES LAG\tARBITER")
@@ -115,6 +125,7 @@ func (c *regionStatusCmd) run(e *env, o *opened) error {
 		return err
 	}
 	printAccounts(e, status.Regions)
+	fmt.Fprintln(e.out, "last drift scan:", lastScan(status.Drift))
 	if len(status.Issues) > 0 {
 		issue := status.Issues[0]
 		issue.Action.Note = issue.Summary
@@ -153,10 +164,10 @@ type regionHistoryCmd struct {
 }
 
 // Run prints the audit.
-func (c *regionHistoryCmd) Run(e *env) error { return c.with(e, c.run) }
+func (c *regionHistoryCmd) Run(e *env) error { return c.reading(e, c.run) }
 
 func (c *regionHistoryCmd) run(e *env, o *opened) error {
-	history, err := o.History(e.ctx, c.ExpectHead)
+	history, err := o.read.History(e.ctx, c.ExpectHead)
 	if err != nil {
 		return err
 	}
@@ -186,4 +197,15 @@ func (c *regionHistoryCmd) run(e *env, o *opened) error {
 		fmt.Fprintln(e.out, "head hash:", entries[len(entries)-1].Hash)
 	}
 	return nil
+}
+
+func lastScan(drift control.DriftStatus) string {
+	line := "never"
+	if drift.FinishedMillis != 0 {
+		line = fmt.Sprintf("%s (%v ago)", instant(drift.FinishedMillis), time.Since(time.UnixMilli(drift.FinishedMillis)).Round(time.Second))
+	}
+	if drift.Paused {
+		line += "; paused while slots move or recover"
+	}
+	return line
 }

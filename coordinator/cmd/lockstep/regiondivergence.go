@@ -40,13 +40,15 @@ func (c *divergenceListCmd) Validate() error {
 }
 
 // Run lists.
-func (c *divergenceListCmd) Run(e *env) error { return c.with(e, c.run) }
+func (c *divergenceListCmd) Run(e *env) error {
+	if c.Settle {
+		return c.with(e, c.settle)
+	}
+	return c.reading(e, c.run)
+}
 
 func (c *divergenceListCmd) run(e *env, o *opened) error {
-	if c.Settle {
-		return c.settle(e, o)
-	}
-	all, err := o.Divergences(e.ctx)
+	all, err := o.read.Divergences(e.ctx)
 	if err != nil {
 		return err
 	}

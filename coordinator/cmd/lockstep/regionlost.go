@@ -30,6 +30,8 @@ type regionFailoverCmd struct {
 	Why           string        `help:"Reason, for the audit: a ticket, a name." default:"not given"`
 	Who           string        `help:"Who does it, for the audit. Defaults to the user."`
 	DryRun        bool          `help:"Show the exposure and the plan, and write nothing."`
+	Approve       bool          `help:"Approve the plan for another admin, and start nothing. See region policy."`
+	BreakGlass    string        `help:"Override the failover policy, with a reason for the audit." placeholder:"REASON"`
 	Scan          time.Duration `help:"How long surviving participants may take to say what stands there." default:"10s"`
 }
 
@@ -56,11 +58,22 @@ func (c *regionFailoverCmd) run(e *env, o *opened) error {
 		}
 		return nil
 	}
-	hash := ""
-	op, err := o.StartFailover(e.ctx, actor(c.Who), c.request(), control.Consent{Plan: c.Plan, Region: c.ConfirmRegion}, func(p *control.FailoverPlan) {
+	hash, consent := "", control.Consent{Plan: c.Plan, Region: c.ConfirmRegion, BreakGlass: strings.TrimSpace(c.BreakGlass)}
+	planned := func(p *control.FailoverPlan) {
 		hash = p.Hash
 		c.print(e, p)
-	})
+	}
+	if c.Approve {
+		approval, err := o.ApproveFailover(e.ctx, actor(c.Who), c.request(), consent, planned)
+		if err != nil {
+			return c.advise(err, hash)
+		}
+		fmt.Fprintf(e.out, "approved as %s; another admin can start this plan within %v\n", shown(approval.Who), control.ApprovalLifetime)
+		c.Approve = false
+		next(e.out, c.consented(hash))
+		return nil
+	}
+	op, err := o.StartFailover(e.ctx, actor(c.Who), c.request(), consent, planned)
 	if err != nil {
 		return c.advise(err, hash)
 	}
@@ -78,6 +91,10 @@ func (c *regionFailoverCmd) advise(err error, hash string) error {
 		return &failure{err, c.again("--dry-run")}
 	case control.ConsentRequired:
 		return &failure{err, c.consented(hash)}
+	case control.ApprovalRequired:
+		return &failure{err, c.consented(hash) + " --approve  # run by another admin; then repeat your command"}
+	case control.MFARequired:
+		return &failure{err, c.consented(hash) + " --break-glass REASON  # only if you cannot sign in to the console"}
 	}
 	return err
 }
@@ -127,6 +144,12 @@ func (c *regionFailoverCmd) again(flags string) string {
 	}
 	if c.Why != control.NoReason {
 		out += " " + flagOf("why", c.Why)
+	}
+	if c.Approve {
+		out += " --approve"
+	}
+	if c.BreakGlass != "" {
+		out += " " + flagOf("break-glass", c.BreakGlass)
 	}
 	if c.Answers {
 		out += " --although-it-answers"

@@ -89,8 +89,8 @@ func (m *moveFlags) move(e *env, kind failover.Kind, from, to string, hold time.
 	if !m.DryRun {
 		return m.with(e, func(e *env, o *opened) error { return m.start(e, o, req) })
 	}
-	return m.with(e, func(e *env, o *opened) error {
-		p, err := o.PlanMove(e.ctx, actor(m.Who), req)
+	return m.reading(e, func(e *env, o *opened) error {
+		p, err := o.read.PlanMove(e.ctx, actor(m.Who), req)
 		if err != nil {
 			return err
 		}

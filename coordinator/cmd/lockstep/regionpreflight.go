@@ -15,9 +15,7 @@ import (
 func (c *contextFile) withCommands(o *opened, checks []control.Check) []control.Check {
 	checks = slices.Clone(checks)
 	for i, check := range checks {
-		if check.Action.Kind == control.SetPlacement {
-			checks[i].Text += " with lockstep participant set " + check.Action.Participant + " --placement shared (or pinned)"
-		} else if check.Action.Kind != "" {
+		if check.Action.Kind != "" {
 			checks[i].Text += ": " + c.command(o, check.Action)
 		}
 	}
@@ -52,10 +50,10 @@ type regionPreflightCmd struct {
 }
 
 // Run checks.
-func (c *regionPreflightCmd) Run(e *env) error { return c.with(e, c.run) }
+func (c *regionPreflightCmd) Run(e *env) error { return c.reading(e, c.run) }
 
 func (c *regionPreflightCmd) run(e *env, o *opened) error {
-	checks, err := o.Preflight(e.ctx, c.request(failover.Handover, c.From, c.To, 0))
+	checks, err := o.read.Preflight(e.ctx, c.request(failover.Handover, c.From, c.To, 0))
 	if err != nil {
 		return err
 	}

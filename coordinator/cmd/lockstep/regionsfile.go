@@ -76,7 +76,11 @@ func whoOr(name string) string {
 }
 
 // opened is the control service for a regions file.
-type opened struct{ *control.Service }
+type opened struct {
+	*control.Service
+	// read is set for read-only commands.
+	read reader
+}
 
 // requestLimit bounds one request to a coordinator. It is a variable so that a test can show that a failover does not wait for it.
 var requestLimit = adminclient.RequestTimeout
@@ -95,7 +99,7 @@ func (c *contextFile) load(e *env) (*opened, error) {
 		return nil, usageError{fmt.Errorf("regions file %s: %w", c.Context, err)}
 	}
 	regions := adminclient.New(f, admin, e.getenv("LOCKSTEP_TOKEN"), min(c.Timeout, requestLimit))
-	return &opened{&control.Service{File: f, Regions: regions, Branch: branch, Timeout: c.Timeout}}, nil
+	return &opened{Service: &control.Service{File: f, Regions: regions, Branch: branch, Timeout: c.Timeout}}, nil
 }
 
 // connect gives the service its arbiter.

@@ -19,8 +19,8 @@ var (
 // because they quote URLs and response bodies.
 func masked(r engine.Reply) engine.Reply {
 	s := &r.State
-	s.QueryURL, s.Custom, s.Result, s.Reason = maskURL(s.QueryURL), hide(s.Custom), hide(s.Result), hide(s.Reason)
-	s.Query.LastError = hide(s.Query.LastError)
+	s.QueryURL, s.Custom, s.Result, s.Reason = maskURL(s.QueryURL), Hide(s.Custom), Hide(s.Result), Hide(s.Reason)
+	s.Query.LastError = Hide(s.Query.LastError)
 	if headers := s.Opt.Headers; headers != nil {
 		s.Opt.Headers = map[string]string{}
 		for name := range headers {
@@ -31,19 +31,20 @@ func masked(r engine.Reply) engine.Reply {
 	for i := range s.Branches {
 		b := &s.Branches[i]
 		b.Try, b.Confirm, b.Cancel = maskURL(b.Try), maskURL(b.Confirm), maskURL(b.Cancel)
-		b.Payload, b.Result = hide(b.Payload), hide(b.Result)
-		b.One.LastError, b.Two.LastError = hide(b.One.LastError), hide(b.Two.LastError)
+		b.Payload, b.Result = Hide(b.Payload), Hide(b.Result)
+		b.One.LastError, b.Two.LastError = Hide(b.One.LastError), Hide(b.Two.LastError)
 	}
 	for i := range s.Steps {
-		s.Steps[i].Data = hide(s.Steps[i].Data)
+		s.Steps[i].Data = Hide(s.Steps[i].Data)
 	}
 	for i := range r.Timeline.Attempts {
-		r.Timeline.Attempts[i].Text = hide(r.Timeline.Attempts[i].Text)
+		r.Timeline.Attempts[i].Text = Hide(r.Timeline.Attempts[i].Text)
 	}
 	return r
 }
 
-func hide[T string | []byte](value T) T {
+// Hide replaces a value that is not empty.
+func Hide[T string | []byte](value T) T {
 	if len(value) == 0 {
 		return value
 	}
@@ -55,3 +56,8 @@ func maskURL(url string) string {
 	url = pathToken.ReplaceAllString(url, "/t/"+mask+"/")
 	return userInfo.ReplaceAllString(url, "//"+mask+"@")
 }
+
+var anyURL = regexp.MustCompile(`[a-z][a-z0-9+.-]*://[^\s"]+`)
+
+// MaskURLs hides the credentials and queries of the URLs in a text.
+func MaskURLs(text string) string { return anyURL.ReplaceAllStringFunc(text, maskURL) }

@@ -87,6 +87,7 @@ type autoGuards struct {
 	Stopped     int // slots that do not replicate into the target
 	Findings    int
 	Recovering  int // slots
+	Policy      Policy
 }
 
 func (g *autoGuards) objections(coolDown time.Duration) (out []string) {
@@ -102,6 +103,7 @@ func (g *autoGuards) objections(coolDown time.Duration) (out []string) {
 	add(g.Stopped > 0, "%d chains do not go on in the target", g.Stopped)
 	add(g.Findings > 0, "%d findings of drift are open", g.Findings)
 	add(g.Recovering > 0, "%d slots were taken by force, and that loss is not worked off", g.Recovering)
+	add(g.Policy != Policy{}, "the failover policy requires an approval or a multi-factor login")
 	return out
 }
 
@@ -143,6 +145,9 @@ func (s *Service) autoGuards(ctx context.Context, from, to string) (*autoGuards,
 		}
 	}
 	if g.Operation, err = s.inProgress(ctx, owners); err != nil {
+		return nil, err
+	}
+	if g.Policy, err = s.Policy(ctx); err != nil {
 		return nil, err
 	}
 	findings, err := reconcile.List(ctx, s.Arbiter)

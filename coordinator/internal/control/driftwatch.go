@@ -21,6 +21,9 @@ type WatchRequest struct {
 	From time.Time
 	// Repair repairs the findings that have a source of truth.
 	Repair bool
+	// Name and Interval are those of reconcile.Watch.
+	Name     string
+	Interval time.Duration
 }
 
 // WatchEvent reports one scan of WatchDrift.
@@ -51,7 +54,7 @@ func (s *Service) WatchDrift(ctx context.Context, a Actor, req WatchRequest, sca
 			return err
 		}
 	}
-	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
+	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Name: req.Name, Interval: req.Interval, Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
 		Renew: func(ctx context.Context) (*reconcile.Reconciler, error) { return s.scanner(ctx, a, req.ScanRequest) }}
 	seen := map[string]bool{}
 	wait, retryAt := repairWaitMin, time.Time{}
@@ -61,6 +64,9 @@ func (s *Service) WatchDrift(ctx context.Context, a Actor, req WatchRequest, sca
 			if !seen[f.ID] {
 				seen[f.ID], event.New = true, append(event.New, f)
 			}
+		}
+		if len(seen) > seenMax {
+			clear(seen)
 		}
 		if req.Repair && (len(event.New) > 0 || time.Now().After(retryAt)) {
 			if event.Repairs, event.RepairErr = s.repair(ctx, a, w.Rec, RepairRequest{}); event.RepairErr == nil {
@@ -76,3 +82,6 @@ func (s *Service) WatchDrift(ctx context.Context, a Actor, req WatchRequest, sca
 	}
 	return nil
 }
+
+// seenMax limits the memory of a long watch. Beyond it, findings are reported again.
+const seenMax = 100_000

@@ -91,6 +91,10 @@ type FailoverPlan struct {
 	// WillBlock lists the accounts that stay blocked in the target until they are repaired.
 	WillBlock []place.AccountProblem `json:"will_block,omitempty"`
 
+	Policy Policy `json:"policy"`
+	// Approvals lists the valid approvals of this plan and this statement about fencing.
+	Approvals []Approval `json:"approvals,omitempty"`
+
 	owners *slot.Map
 }
 
@@ -103,6 +107,8 @@ type Consent struct {
 	Plan string `json:"plan"`
 	// Region repeats the name of the failed region.
 	Region string `json:"confirm_region"`
+	// BreakGlass is the reason for overriding the policy. It counts only for a direct actor.
+	BreakGlass string `json:"-"`
 }
 
 // PlanFailover evaluates every guard and computes the exposure. It changes nothing, and needs no statement about fencing.
@@ -124,7 +130,11 @@ func (s *Service) PlanFailover(ctx context.Context, a Actor, req FailoverRequest
 	if evidence == "" {
 		evidence = failover.MaySpend // The hash does not depend on it.
 	}
-	return s.planFailover(ctx, a, &req, state, evidence)
+	p, err := s.planFailover(ctx, a, &req, state, evidence)
+	if err == nil && p.Policy.RequireApproval {
+		p.Approvals, err = s.approvals(ctx, p.Hash, req.evidence())
+	}
+	return p, err
 }
 
 func (s *Service) planFailover(ctx context.Context, a Actor, req *FailoverRequest, state *failoverState, evidence failover.Evidence) (*FailoverPlan, error) {
@@ -132,7 +142,7 @@ func (s *Service) planFailover(ctx context.Context, a Actor, req *FailoverReques
 	if err != nil {
 		return nil, err
 	}
-	out := &FailoverPlan{owners: state.owners}
+	out := &FailoverPlan{Policy: state.policy, owners: state.owners}
 	if out.Exposure, err = s.exposure(ctx, req, state, selected.ownedBy(state.owners, req.From)); err != nil {
 		return nil, err
 	}
@@ -159,6 +169,23 @@ func (s *Service) planFailover(ctx context.Context, a Actor, req *FailoverReques
 // StartFailover evaluates every guard again, checks the consent and records the operation. Nothing moves before Drive.
 // planned, if not nil, receives the plan before the consent is checked.
 func (s *Service) StartFailover(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*Operation, error) {
+	p, err := s.consentedPlan(ctx, a, req, consent, planned)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.checkPolicy(a, p, consent.BreakGlass); err != nil {
+		return nil, err
+	}
+	op := s.operation(a, p.Plan.ID)
+	prepareCtx, cancel := s.within(ctx)
+	defer cancel()
+	if err := op.conductor.Prepare(prepareCtx, p.owners); err != nil {
+		return nil, fail(Unavailable, checkArbiter, "%w", err)
+	}
+	return op, op.start(ctx, p.Plan)
+}
+
+func (s *Service) consentedPlan(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*FailoverPlan, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -172,16 +199,7 @@ func (s *Service) StartFailover(ctx context.Context, a Actor, req FailoverReques
 	if planned != nil {
 		planned(p)
 	}
-	if err := p.checkConsent(consent); err != nil {
-		return nil, err
-	}
-	op := s.operation(a, p.Plan.ID)
-	prepareCtx, cancel := s.within(ctx)
-	defer cancel()
-	if err := op.conductor.Prepare(prepareCtx, p.owners); err != nil {
-		return nil, fail(Unavailable, checkArbiter, "%w", err)
-	}
-	return op, op.start(ctx, p.Plan)
+	return p, p.checkConsent(consent)
 }
 
 func (p *FailoverPlan) checkConsent(c Consent) error {
@@ -202,6 +220,7 @@ type failoverState struct {
 	owners    *slot.Map
 	operation string // in progress
 	voters    int
+	policy    Policy
 	err       error // of the arbiter
 
 	from, to  Region
@@ -226,6 +245,7 @@ func (s *Service) readState(ctx context.Context, req *FailoverRequest) *failover
 		g.Go(func() (err error) { state.dep, err = s.Arbiter.Deployment(ctx); return err })
 		g.Go(func() (err error) { state.owners, err = s.Arbiter.Owners(ctx); return err })
 		g.Go(func() (err error) { state.operation, err = s.inProgress(ctx, &slot.Map{}); return err })
+		g.Go(func() (err error) { state.policy, err = s.Policy(ctx); return err })
 		g.Go(func() error {
 			names, err := s.Arbiter.Voters(ctx)
 			state.voters = len(names)

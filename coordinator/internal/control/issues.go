@@ -32,6 +32,7 @@ const (
 	rankLink
 	rankReplicas
 	rankRecovery
+	rankDrift
 	rankCount
 )
 
@@ -42,7 +43,7 @@ func (l *issueList) add(rank int, runbook string, action Action, format string, 
 }
 
 // issues lists what needs an operator. operation describes the operation in progress, if any.
-func issues(regions []Region, operation string) []Issue {
+func issues(regions []Region, operation string, drift DriftStatus) []Issue {
 	var list issueList
 	lost := failedOverRegions(regions)
 	for i := range regions {
@@ -58,6 +59,12 @@ func issues(regions []Region, operation string) []Issue {
 	slices.Reverse(list[rankStopped]) // A region's later conditions are the more specific ones.
 	if operation != "" {
 		list.add(rankOperation, "runbooks/handover-stuck.md", Action{Kind: Resume}, "%s", operation)
+	}
+	if n := drift.Open + drift.Quarantined; n > 0 {
+		list.add(rankDrift, "runbooks/drift-quarantined.md", Action{Kind: PlanRepairs}, "%d drift findings are unresolved; %d of them need manual review", n, drift.Quarantined)
+	}
+	if drift.Problem != "" && !drift.Paused {
+		list.add(rankDrift, "drift.md", Action{Kind: ScanDrift}, "the last drift scan was incomplete: %s", drift.Problem)
 	}
 	return append([]Issue{}, slices.Concat(list[:]...)...)
 }

@@ -172,8 +172,8 @@ func (s *Service) ChangeStatus(ctx context.Context, a Actor, change StatusChange
 	return op, nil
 }
 
-// Switched is the audit action that records a successful traffic switch.
-const Switched = "switched"
+// Switch and Switched are the audit actions for an attempted and a successful traffic switch.
+const Switch, Switched = "switch", "switched"
 
 // Unswitched returns the latest operation if it is a completed failover whose traffic switch is not in the audit, or else nil.
 // The switch runs after the lock is released, so that payments do not wait for it.
@@ -192,4 +192,26 @@ func (s *Service) Unswitched(ctx context.Context) (*failover.Run, error) {
 		return nil, err
 	}
 	return &last, nil
+}
+
+// Stalled is the audit action of a server that stopped driving an operation after an error.
+const Stalled = "stalled"
+
+// Progress is an operation with its audit lines.
+type Progress struct {
+	Run   *failover.Run   `json:"run"`
+	Steps []conduct.Entry `json:"steps"`
+}
+
+// Progress reads an operation and its audit lines.
+func (s *Service) Progress(ctx context.Context, id string) (*Progress, error) {
+	run, err := s.LoadOperation(ctx, id)
+	if err != nil {
+		return nil, err
+	}
+	history, err := s.History(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	return &Progress{run, slices.DeleteFunc(history.Audit, func(line conduct.Entry) bool { return line.Op != id })}, nil
 }

@@ -27,6 +27,7 @@ type Status struct {
 	Owners []string `json:"owners"`
 	// Operation is the handover or failover in progress.
 	Operation *failover.Run `json:"operation,omitempty"`
+	Drift     DriftStatus   `json:"drift"`
 	// Issues lists the conditions that need an operator, most urgent first.
 	Issues []Issue `json:"issues"`
 }
@@ -92,7 +93,10 @@ func (s *Service) Status(ctx context.Context) (*Status, error) {
 	if out.Operation, err = s.current(ctx); err != nil {
 		return nil, err
 	}
-	out.Issues = issues(regions, progressText(out.Operation, owners))
+	if out.Drift, err = s.DriftStatus(ctx); err != nil { // The other results must survive unreadable findings.
+		out.Drift.Problem = err.Error()
+	}
+	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift)
 	return out, nil
 }
 

@@ -1,0 +1,703 @@
+// Generated from the control API's routes by go generate. Do not edit.
+
+interface ActivityPoint {
+  at: number;
+  per_second: number;
+  success: number;
+  p50_ms: number;
+  p99_ms: number;
+}
+
+interface AdminBranch {
+  id: string;
+  op: string;
+  url: string;
+  status: string;
+  attempts: number;
+  fails: number;
+  next_at?: number;
+  last_error?: string;
+  payload?: string;
+}
+
+interface AdminList {
+  transactions: Array<AdminTransaction> | null;
+  next_cursor: string;
+}
+
+interface AdminMemberStatus {
+  id: string;
+  grpc: string;
+  http: string;
+  admin: string;
+  slots: number;
+}
+
+interface AdminMoment {
+  at: number;
+  what: string;
+  branch?: string;
+  op?: string;
+  attempt?: number;
+  took_ms?: number;
+  took_us?: number;
+  outcome?: string;
+  text?: string;
+}
+
+interface AdminStatus {
+  ready: boolean;
+  members: Array<AdminMemberStatus> | null;
+  slots_without_holder: number;
+}
+
+interface AdminTransaction {
+  gid: string;
+  mode: string;
+  status: string;
+  phase: string;
+  slot: number;
+  epoch: number;
+  begun_at: number;
+  updated_at: number;
+  decided_at?: number;
+  finished_at?: number;
+  next_at?: number;
+  reason?: string;
+  fails: number;
+  branches?: Array<AdminBranch> | null;
+  timeline?: Array<AdminMoment> | null;
+  next?: string;
+  bodies: boolean;
+}
+
+interface AdminclientCoordinator {
+  member: string;
+  version: string;
+  offset_ms: number;
+  rtt_ms: number;
+}
+
+interface AdminclientRegionStatus {
+  region: string;
+  index: number;
+  open: number;
+  unpublished: number;
+  unacknowledged: Record<string, number> | null;
+  unpublishable?: Record<string, string> | null;
+  origins: Array<ReplicaOriginStatus> | null;
+  member: string;
+  deployment?: string;
+  failing?: Record<string, string> | null;
+  version: string;
+  now_ms: number;
+  slots: Record<string, number> | null;
+  held: number;
+  arbiter_ms: number;
+  arbiter_percent: number;
+  arbiter_full?: boolean;
+  applied: number;
+  apply_lag: number;
+  apply_stuck?: string;
+  incomplete?: Array<PlaceAccountProblem> | null;
+  unsettled?: number;
+  unadopted?: Array<number> | null;
+  diverged?: Array<PlaceDiverged> | null;
+}
+
+interface ApiAbandonRequest {
+  from: string;
+  confirm_region: string;
+  why: string;
+  dry_run?: boolean;
+}
+
+interface ApiAbandoned {
+  slots: number;
+}
+
+interface ApiAction {
+  kind: string;
+  region?: string;
+  from?: string;
+  to?: string;
+  slots?: string;
+  participant?: string;
+  endpoint?: string;
+  id?: string;
+  decision?: string;
+  note?: string;
+}
+
+interface ApiActivity {
+  transactions: Array<ActivityPoint> | null;
+  participants: Record<string, Array<ActivityPoint> | null> | null;
+  missing?: Array<string> | null;
+}
+
+interface ApiApproval {
+  who: string;
+  plan: string;
+  evidence: string;
+  at: number;
+}
+
+interface ApiBulkItem {
+  gid: string;
+  status?: string;
+  error?: string;
+}
+
+interface ApiBulkResult {
+  items: Array<ApiBulkItem> | null;
+  failed: number;
+}
+
+interface ApiCheck {
+  name: string;
+  ok: boolean;
+  waived?: boolean;
+  text: string;
+  list?: boolean;
+  action?: ApiAction;
+}
+
+interface ApiDecideRequest {
+  id: string;
+  decision: string;
+  alike?: boolean;
+  reason: string;
+  dry_run?: boolean;
+}
+
+interface ApiDecided {
+  finding: ReconcileFinding;
+  description: string;
+  done: number;
+  tried: number;
+}
+
+interface ApiDivergences {
+  transactions: Array<ApiDivergent> | null;
+  unheard?: Array<string> | null;
+}
+
+interface ApiDivergent {
+  gid: string;
+  slot: number;
+  origin: string;
+  theirs: string;
+  ours: string;
+  owner: string;
+  legs?: Array<ApiLeg> | null;
+  unsaid?: Array<string> | null;
+  waits?: string;
+  book?: Array<string> | null;
+  action?: ApiAction;
+}
+
+interface ApiDriftStatus {
+  finished_ms: number;
+  scanner?: string;
+  repairs?: boolean;
+  paused?: boolean;
+  problem?: string;
+  open: number;
+  quarantined: number;
+}
+
+interface ApiExposure {
+  views: Record<string, ApiRegionExposure> | null;
+  tries: Record<string, Array<RecoveryTry> | null> | null;
+  unasked?: Array<string> | null;
+  unfenced?: Array<string> | null;
+  placements?: Array<string> | null;
+  decisions: number;
+  slots: number;
+}
+
+interface ApiFailoverPlan {
+  plan: FailoverPlan;
+  hash: string;
+  exposure: ApiExposure;
+  unserved?: Array<number> | null;
+  stranded?: Array<number> | null;
+  will_block?: Array<PlaceAccountProblem> | null;
+  policy: ApiPolicy;
+  approvals?: Array<ApiApproval> | null;
+}
+
+interface ApiFailoverRequest {
+  from: string;
+  to: string;
+  slots?: string;
+  fenced_by?: string;
+  may_spend?: boolean;
+  at_risk: string;
+  cap?: number;
+  although_it_answers?: boolean;
+  although_unsettled?: boolean;
+  scan_ms?: number;
+  why?: string;
+}
+
+interface ApiFinding {
+  id: string;
+  class: string;
+  region: string;
+  gid?: string;
+  branch?: string;
+  participant?: string;
+  account?: string;
+  slot: number;
+  text: string;
+  repair?: string;
+  facts?: string;
+  evidence?: unknown;
+  comparison?: ReconcileComparison;
+  status: string;
+  found: number;
+  repaired?: number;
+  outcome?: string;
+  refused?: number;
+  failed?: number;
+  unproven?: boolean;
+  decision?: ReconcileDecision;
+  rest?: string;
+  of?: ReconcileSpan;
+  options?: Array<string> | null;
+}
+
+interface ApiHistory {
+  runs: Array<FailoverRun> | null;
+  audit: Array<ConductEntry> | null;
+  problem?: string;
+}
+
+interface ApiInfo {
+  version: string;
+  region: string;
+  regions: Array<string> | null;
+  read_only_console: boolean;
+}
+
+interface ApiIssue {
+  summary: string;
+  runbook: string;
+  action: ApiAction;
+  critical: boolean;
+}
+
+interface ApiLeg {
+  branch: string;
+  account: string;
+  amount: number;
+  currency: string;
+  debit: boolean;
+}
+
+interface ApiMovePlan {
+  plan: FailoverPlan;
+  hash: string;
+  checks: Array<ApiCheck> | null;
+  passed: boolean;
+}
+
+interface ApiMoveRequest {
+  kind: string;
+  from: string;
+  to: string;
+  slots?: string;
+  batch?: number;
+  deadline_ms?: number;
+  pause_ms?: number;
+  hold_ms?: number;
+  max_lag_ms?: number;
+  waive?: Array<string> | null;
+  why?: string;
+}
+
+interface ApiOutcome {
+  ok: boolean;
+  problem?: string;
+  next: ApiAction;
+}
+
+interface ApiParticipantRequest {
+  name: string;
+  endpoints?: Record<string, string> | null;
+  account_field?: string;
+  placement?: string;
+  force?: boolean;
+  dry_run?: boolean;
+}
+
+interface ApiPolicy {
+  require_approval: boolean;
+  mfa_within_ms: number;
+}
+
+interface ApiProblem {
+  code: string;
+  error: string;
+  field?: string;
+  action?: ApiAction;
+  result?: unknown;
+}
+
+interface ApiProgress {
+  run: FailoverRun;
+  steps: Array<ConductEntry> | null;
+}
+
+interface ApiRegion {
+  region: string;
+  state: string;
+  error?: string;
+  slots: Record<string, number> | null;
+  forced?: number;
+  lost?: number;
+  status?: AdminclientRegionStatus;
+  blocked?: Array<PlaceAccountProblem> | null;
+  blocked_error?: string;
+  coordinators?: Array<AdminclientCoordinator> | null;
+  rejects?: boolean;
+}
+
+interface ApiRegionExposure {
+  error?: string;
+  heard_ms: number;
+  open: number;
+  unpublished: number;
+  unapplied: number;
+}
+
+interface ApiRegistration {
+  participant: RegistryParticipant;
+  missing_endpoints?: Array<string> | null;
+}
+
+interface ApiRepairRequest {
+  ids?: Array<string> | null;
+  pause_ms?: number;
+}
+
+interface ApiResolveRequest {
+  gids: Array<string> | null;
+  decision: string;
+  reason: string;
+  dry_run?: boolean;
+}
+
+interface ApiRetryRequest {
+  gids: Array<string> | null;
+}
+
+interface ApiScan {
+  findings: Array<ReconcileFinding> | null;
+  chains: number;
+  chains_moving: number;
+  slots: number;
+  transactions: number;
+  branches: number;
+  books: number;
+  published: number;
+  open: number;
+  bytes: number;
+  skipped?: Array<string> | null;
+  unread?: Array<string> | null;
+  partial?: Array<string> | null;
+  left_out?: Array<string> | null;
+  passed_over?: Array<string> | null;
+  behind?: boolean;
+  whole?: boolean;
+  ended?: Array<ReconcileFinding> | null;
+}
+
+interface ApiScanRequest {
+  since_ms?: number;
+  settle_ms?: number;
+  stale_after_ms?: number;
+  without?: Array<string> | null;
+  reason?: string;
+  exclude_participant?: Array<string> | null;
+}
+
+interface ApiSettleRequest {
+  reason: string;
+  gids?: Array<string> | null;
+  dry_run?: boolean;
+  wait_ms?: number;
+}
+
+interface ApiSettlement {
+  transactions: Array<SettlementResult> | null;
+  dry_run: boolean;
+}
+
+interface ApiStartFailover {
+  from: string;
+  to: string;
+  slots?: string;
+  fenced_by?: string;
+  may_spend?: boolean;
+  at_risk: string;
+  cap?: number;
+  although_it_answers?: boolean;
+  although_unsettled?: boolean;
+  scan_ms?: number;
+  why?: string;
+  plan: string;
+  confirm_region: string;
+}
+
+interface ApiStartMove {
+  kind: string;
+  from: string;
+  to: string;
+  slots?: string;
+  batch?: number;
+  deadline_ms?: number;
+  pause_ms?: number;
+  hold_ms?: number;
+  max_lag_ms?: number;
+  waive?: Array<string> | null;
+  why?: string;
+  plan?: string;
+}
+
+interface ApiStarted {
+  operation: string;
+}
+
+interface ApiStatus {
+  regions: Array<ApiRegion> | null;
+  owners: Array<string> | null;
+  operation?: FailoverRun;
+  drift: ApiDriftStatus;
+  issues: Array<ApiIssue> | null;
+}
+
+interface ApiStatusChange {
+  why?: string;
+  leave?: boolean;
+}
+
+interface ApiUnstopRequest {
+  region: string;
+  origin: string;
+  slot: number;
+  why: string;
+  dry_run?: boolean;
+}
+
+interface ApiUnstopped {
+  description: string;
+  applied: number;
+  was_stopped: boolean;
+}
+
+interface ConductEntry {
+  at: string;
+  who: string;
+  act: string;
+  text?: string;
+  op?: string;
+  prev: string;
+  hash: string;
+}
+
+interface FailoverBatch {
+  slots: Array<number> | null;
+  frozen: number;
+  given: number;
+  served: number;
+}
+
+interface FailoverLoss {
+  evidence: string;
+  risk: SlotRisk;
+  epochs: Array<number> | null;
+  on_switch?: string;
+  exposure: string;
+}
+
+interface FailoverPlan {
+  id: string;
+  kind: string;
+  from: string;
+  to: string;
+  slots: Array<number> | null;
+  batch: number;
+  deadline_ms: number;
+  pause_ms: number;
+  hold_ms?: number;
+  loss?: FailoverLoss;
+  who: string;
+  why: string;
+}
+
+interface FailoverRun {
+  plan: FailoverPlan;
+  status: string;
+  back?: boolean;
+  next: number;
+  attempts: number;
+  batches?: Array<FailoverBatch> | null;
+  failure?: string;
+  leave?: boolean;
+  begun: number;
+  ended?: number;
+  rest_until?: number;
+  started?: number;
+  given?: number;
+}
+
+interface PlaceAccountProblem {
+  region: string;
+  participant: string;
+  account: string;
+  slot: number;
+  cause: string;
+}
+
+interface PlaceDiverged {
+  slot: number;
+  gid: string;
+  why: string;
+}
+
+interface PlaceEffect {
+  account: string;
+  amount: number;
+  currency: string;
+  debit: boolean;
+}
+
+interface ReconcileComparison {
+  actual: unknown;
+  expected: unknown;
+  source: string;
+}
+
+interface ReconcileDecision {
+  what: string;
+  reason: string;
+  who: string;
+  at: number;
+}
+
+interface ReconcileFinding {
+  id: string;
+  class: string;
+  region: string;
+  gid?: string;
+  branch?: string;
+  participant?: string;
+  account?: string;
+  slot: number;
+  text: string;
+  repair?: string;
+  facts?: string;
+  evidence?: unknown;
+  comparison?: ReconcileComparison;
+  status: string;
+  found: number;
+  repaired?: number;
+  outcome?: string;
+  refused?: number;
+  failed?: number;
+  unproven?: boolean;
+  decision?: ReconcileDecision;
+  rest?: string;
+  of?: ReconcileSpan;
+}
+
+interface ReconcileSpan {
+  from: number;
+  to: number;
+}
+
+interface RecoveryTry {
+  Participant: string;
+  Gid: string;
+  Branch: string;
+  Mode: number;
+  Global: boolean;
+  State: string;
+  Account: string;
+  Amount: number;
+  Currency: string;
+  Debit: boolean;
+}
+
+interface RegistryCapabilities {
+  fenced: boolean;
+  batch: boolean;
+  apply: boolean;
+  movable: boolean;
+  tries?: boolean;
+  settle?: boolean;
+  hold?: boolean;
+}
+
+interface RegistryParticipant {
+  name: string;
+  endpoints: Record<string, string> | null;
+  former?: Array<string> | null;
+  account_field?: string;
+  placement?: string;
+  pins?: Record<string, Array<number> | null> | null;
+  can?: RegistryCapabilities;
+}
+
+interface ReplicaOriginStatus {
+  region: string;
+  index: number;
+  heard_ms: number;
+  kafka_error?: string;
+  foreign_messages?: number;
+  lag_events: number;
+  lag_ms: number;
+  open: number;
+  unpublished: number;
+  stopped?: Array<ReplicaSlotStop> | null;
+  waiting: number;
+  slots?: Array<ReplicaSlotStatus> | null;
+}
+
+interface ReplicaSlotStatus {
+  slot: number;
+  applied: number;
+  head: number;
+  lag_ms: number;
+  waiting?: boolean;
+}
+
+interface ReplicaSlotStop {
+  slot: number;
+  applied: number;
+  reason: string;
+  missing?: boolean;
+}
+
+interface SettlementPosting {
+  branch: string;
+  participant: string;
+  region: string;
+  found: string;
+  effects?: Array<PlaceEffect> | null;
+}
+
+interface SettlementResult {
+  gid: string;
+  postings: Array<SettlementPosting> | null;
+  overrule?: string | null;
+  error?: string;
+  manual?: boolean;
+}
+
+interface SlotRisk {
+  policy: string;
+  cap?: number;
+}

@@ -1,0 +1,61 @@
+package control
+
+import (
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/failover/conduct"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// Viewers must not see payloads, shell commands or the credentials in URLs. These functions change their arguments.
+
+// MaskFindings removes the evidence, which can hold payloads.
+func MaskFindings(list []reconcile.Finding) {
+	for i := range list {
+		list[i].Evidence = nil
+		list[i].Text, list[i].Outcome = access.MaskURLs(list[i].Text), access.MaskURLs(list[i].Outcome)
+	}
+}
+
+// MaskRun hides the traffic switch command.
+func MaskRun(r *failover.Run) {
+	if r != nil && r.Plan.Loss != nil {
+		r.Plan.Loss.OnSwitch = access.Hide(r.Plan.Loss.OnSwitch)
+	}
+}
+
+// MaskAudit hides traffic switch commands and the credentials in URLs. The hashes no longer match such lines.
+func MaskAudit(lines []conduct.Entry) {
+	for i, line := range lines {
+		if lines[i].Text = access.MaskURLs(line.Text); line.Act == Switch || line.Act == Switched {
+			lines[i].Text = access.Hide(line.Text)
+		}
+	}
+}
+
+// MaskParticipants hides the credentials in endpoints.
+func MaskParticipants(list []registry.Participant) {
+	for _, p := range list {
+		for region, endpoint := range p.Endpoints {
+			p.Endpoints[region] = access.MaskURLs(endpoint)
+		}
+		for i, endpoint := range p.Former {
+			p.Former[i] = access.MaskURLs(endpoint)
+		}
+	}
+}
+
+// MaskStatus hides the traffic switch command and the credentials in URLs.
+func MaskStatus(status *Status) {
+	MaskRun(status.Operation)
+	status.Drift.Problem = access.MaskURLs(status.Drift.Problem)
+	for i, r := range status.Regions {
+		if status.Regions[i].BlockedError = access.MaskURLs(r.BlockedError); r.Status != nil {
+			r.Status.ApplyStuck = access.MaskURLs(r.Status.ApplyStuck)
+		}
+	}
+	for i, issue := range status.Issues {
+		status.Issues[i].Summary = access.MaskURLs(issue.Summary)
+	}
+}

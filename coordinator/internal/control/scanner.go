@@ -1,0 +1,181 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// The scanner's election only avoids duplicate work. Two scanners at once are safe, because checkpoints and findings are written by compare-and-set.
+const (
+	electionKey        = arbiter.Prefix + "scanner"
+	electionTTLSeconds = 10
+	// scannerName keeps the scanner's checkpoint apart from that of `drift watch`.
+	scannerName              = "server"
+	scannerTable, scannerKey = "scanner", "state"
+)
+
+// DriftStatus describes drift scanning.
+type DriftStatus struct {
+	// FinishedMillis is when the last complete scan finished, in Unix milliseconds. It is 0 if none has.
+	FinishedMillis int64 `json:"finished_ms"`
+	scannerState
+	// Open findings have an automatic repair. Quarantined ones need manual review.
+	Open        int `json:"open"`
+	Quarantined int `json:"quarantined"`
+}
+
+type scannerState struct {
+	// Scanner is the coordinator that was elected most recently.
+	Scanner string `json:"scanner,omitempty"`
+	Repairs bool   `json:"repairs,omitempty"`
+	// Paused means that slots are moving or recovering. Problem says what the latest scan could not compare.
+	Paused  bool   `json:"paused,omitempty"`
+	Problem string `json:"problem,omitempty"`
+}
+
+// DriftStatus reads the scanner's state and counts the findings.
+func (s *Service) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	for _, name := range []string{scannerName, ""} {
+		at, err := reconcile.LoadNamedCheckpoint(ctx, s.Arbiter, name)
+		if err != nil {
+			return out, err
+		}
+		out.FinishedMillis = max(out.FinishedMillis, at.At)
+	}
+	if err := s.readRow(ctx, scannerTable, scannerKey, &out.scannerState); err != nil {
+		return out, err
+	}
+	findings, err := s.Findings(ctx, false)
+	for _, f := range findings {
+		if f.Status == reconcile.Open {
+			out.Open++
+		} else {
+			out.Quarantined++
+		}
+	}
+	return out, err
+}
+
+// Scanner scans for drift in one elected coordinator of the deployment.
+type Scanner struct {
+	// Service returns a service for the current regions.
+	Service func() *Service
+	// Election is the arbiter's client. Owners returns the cached slot owners, or nil.
+	Election *clientv3.Client
+	Owners   func() *slot.Map
+	Member   string
+	// Interval is the time between scans. Share is the budget, as a share of one core.
+	Interval time.Duration
+	Share    float64
+	Repair   bool
+	Log      *slog.Logger
+}
+
+// Run stands for election until ctx ends. It waits one Interval first, so that a starting deployment is not reported as incomplete.
+func (sc *Scanner) Run(ctx context.Context) {
+	for wait := sc.Interval; sleep(ctx, wait) == nil; wait = min(sc.Interval, electionTTLSeconds*time.Second) {
+		if err := sc.lead(ctx); err != nil && ctx.Err() == nil {
+			sc.Log.Warn("drift scanning stopped and will be restarted", "err", err)
+		}
+	}
+}
+
+// lead waits to be elected, and then scans until the session ends.
+func (sc *Scanner) lead(ctx context.Context) (err error) {
+	session, err := concurrency.NewSession(sc.Election, concurrency.WithTTL(electionTTLSeconds), concurrency.WithContext(ctx))
+	if err != nil {
+		return err
+	}
+	defer func() {
+		session.Orphan()
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+		defer cancel()
+		_, revokeErr := sc.Election.Revoke(ctx, session.Lease())
+		err = errors.Join(err, revokeErr)
+	}()
+	ctx = session.Ctx()
+	// A mutex, unlike an election, does not wait for an unreachable arbiter forever when it is cancelled.
+	for lock := concurrency.NewMutex(session, electionKey); ; {
+		if err := lock.TryLock(ctx); err == nil {
+			break
+		} else if !errors.Is(err, concurrency.ErrLocked) {
+			return err
+		}
+		if err := sleep(ctx, min(sc.Interval, electionTTLSeconds*time.Second)); err != nil {
+			return err
+		}
+	}
+	sc.Log.Info("this coordinator now scans for drift", "repair", sc.Repair)
+	var saved scannerState
+	report := func(paused bool, problem string) {
+		state := scannerState{sc.Member, sc.Repair, paused, problem}
+		if state == saved {
+			return
+		}
+		if err := sc.Service().writeRow(ctx, scannerTable, scannerKey, state); err == nil {
+			saved = state
+		} else if ctx.Err() == nil {
+			sc.Log.Warn("the drift scanner's state was not saved", "err", err)
+		}
+	}
+	for {
+		paused := sc.unsettled()
+		if report(paused, ""); !paused {
+			if err := sc.scanWhileSettled(ctx, report); err != nil {
+				return err
+			}
+		}
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// unsettled reports whether slots are moving or recovering. Regions are expected to differ then.
+func (sc *Scanner) unsettled() bool {
+	owners := sc.Owners()
+	return owners == nil || slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost != 0 || o.Status != slot.Active })
+}
+
+func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(paused bool, problem string)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s := sc.Service()
+	go func() {
+		defer cancel()
+		for sleep(ctx, 250*time.Millisecond) == nil && !sc.unsettled() && sc.Service().File == s.File {
+		}
+	}()
+	req := WatchRequest{ScanRequest: DefaultScanRequest(), Share: sc.Share, Window: max(time.Minute, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interval: sc.Interval}
+	req.SinceMillis = req.Window.Milliseconds() // The second pass covers older transactions.
+	problems := map[[2]bool]string{}            // by kind of scan
+	return s.WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, req, func(scan WatchEvent) {
+		if ctx.Err() != nil {
+			return
+		}
+		for _, f := range scan.New {
+			sc.Log.Warn("drift found", "id", f.ID, "class", f.Class, "region", f.Region, "status", f.Status)
+		}
+		if scan.RepairErr != nil {
+			sc.Log.Warn("a drift repair failed and will be retried", "err", scan.RepairErr)
+		}
+		problems[[2]bool{scan.Report.Behind, scan.Report.Whole}] = text.Shorten(strings.Join(scan.Report.Skipped, "; "), 500)
+		report(false, slices.Max(slices.Collect(maps.Values(problems))))
+	})
+}

@@ -1,0 +1,107 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/activity"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/console"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/controlhttp"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+)
+
+// controlTimeout limits one round of the control service's requests.
+const controlTimeout = 10 * time.Second
+
+// controlPlane wires the control service into a coordinator.
+type controlPlane struct {
+	api      *controlhttp.API
+	activity *activity.Recorder
+	local    *adminclient.Single
+}
+
+// observer returns the engine's observer, which feeds the metrics and the console's charts.
+func (s *Server) observer(next engine.Observer) engine.Observer {
+	s.control.activity = &activity.Recorder{Observer: next, Participant: func(url string) string {
+		if s.regions != nil {
+			if table := s.regions.place.Registry().Table(); table != nil {
+				if p, _ := table.Split(url); p != nil {
+					return p.Name
+				}
+			}
+		}
+		return text.Host(url)
+	}}
+	return s.control.activity
+}
+
+// controlService returns a service for one request. Its client remembers which coordinators answered, which must not outlast the request.
+func (s *Server) controlService() *control.Service {
+	service := &control.Service{Timeout: controlTimeout, Local: s.control.local, Region: s.cfg.Region}
+	if r := s.regions; r != nil {
+		service.File, service.Arbiter, service.Branch = r.file, r.arbiter, r.http.Transport
+		service.Regions = adminclient.New(r.file, r.admin.Transport, "", adminclient.RequestTimeout)
+	}
+	return service
+}
+
+// runControl starts the background work. Call it before the admin routes are mounted.
+func (s *Server) runControl(ctx context.Context, g *errgroup.Group) {
+	api := &controlhttp.API{Service: s.controlService, Lifetime: ctx, ReadOnlyConsole: s.cfg.Console == "read-only" || s.cfg.Console == "off", Version: s.version, Log: s.log}
+	s.control.api = api
+	g.Go(func() error { <-ctx.Done(); api.Wait(); return nil })
+	if s.regions == nil {
+		return
+	}
+	g.Go(func() error { return s.gaugeDrift(ctx) })
+	if s.cfg.DriftScan == "detect" || s.cfg.DriftScan == "repair" {
+		scanner := &control.Scanner{Service: s.controlService, Election: s.regions.client, Owners: s.regions.place.Owners, Member: s.member.ID,
+			Interval: s.cfg.DriftScanInterval, Share: s.cfg.DriftScanShare, Repair: s.cfg.DriftScan == "repair", Log: s.log}
+		g.Go(func() error { scanner.Run(ctx); return nil })
+	}
+}
+
+func (s *Server) mountControl(mux *http.ServeMux) {
+	s.control.local = adminclient.InProcess(mux)
+	mux.HandleFunc("GET "+activity.Path, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/json")
+		_ = json.NewEncoder(w).Encode(s.control.activity.Buckets()) // fails only if the caller has disconnected
+	})
+	mux.Handle(controlhttp.Prefix, s.control.api.Handler())
+	if s.cfg.Console != "off" {
+		mux.Handle(console.Prefix, console.Handler())
+		mux.HandleFunc("GET /console", console.Redirect)
+	}
+}
+
+// gaugeDrift exports the deployment's drift status from every coordinator. The gauges keep their values while the arbiter is unreachable.
+func (s *Server) gaugeDrift(ctx context.Context) error {
+	findings := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "lockstep_drift_findings", Help: "Unresolved drift findings: open ones have an automatic repair, quarantined ones need manual review."}, []string{"status"})
+	finished := prometheus.NewGauge(prometheus.GaugeOpts{Name: "lockstep_drift_scan_finished_timestamp_seconds", Help: "When the last complete drift scan finished; 0 if none has."})
+	if err := errors.Join(s.metrics.Registry().Register(findings), s.metrics.Registry().Register(finished)); err != nil {
+		return err
+	}
+	for {
+		if status, err := s.controlService().DriftStatus(ctx); err == nil {
+			findings.WithLabelValues("open").Set(float64(status.Open))
+			findings.WithLabelValues("quarantined").Set(float64(status.Quarantined))
+			finished.Set(float64(status.FinishedMillis / 1000))
+		} else if ctx.Err() == nil {
+			s.log.Warn("the drift metrics were not updated", "err", err)
+		}
+		select {
+		case <-time.After(min(max(s.cfg.DriftScanInterval, time.Second), 30*time.Second)):
+		case <-ctx.Done():
+			return nil
+		}
+	}
+}
