@@ -72,6 +72,7 @@ type Server struct {
 	wire     *dtmwire.Server
 	native   *api.Server
 	admin    *admin.Server
+	control  controlPlane
 	listen   listeners
 	front    *front
 	regions  *regions // nil where there is one
@@ -237,7 +238,7 @@ func (s *Server) build(ctx context.Context) error {
 	}
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
-		Regions: s.beyond(), Log: s.log, Observer: s.metrics,
+		Regions: s.beyond(), Log: s.log, Observer: s.observer(s.metrics),
 		JournalGuard: s.guardJournal(),
 		Defaults:     engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
 	}, s.store, s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
@@ -264,8 +265,8 @@ func (s *Server) build(ctx context.Context) error {
 	})
 	s.admin = &admin.Server{Engine: scoped, Log: s.log, CheckGid: dtmwire.CheckGid}
 	if s.regions != nil {
-		s.admin.Late = late{s}
-		s.admin.Engine = unapplied{scoped, s.journal, s.remoteFloors}
+		s.admin.Late = s.regions.takeover
+		s.admin.Engine = s.regions.floors.Wrap(scoped)
 	}
 	if c.DebugClock {
 		s.admin.Advance = func(ctx context.Context, by time.Duration) ([]txn.Gid, error) {

@@ -115,6 +115,9 @@ func Refuse(w http.ResponseWriter, r *http.Request, status int, text string) {
 		role := Need(r)
 		if auth.Need(auth.From(r.Context()), role) == nil { // --strict-access requires more
 			role = auth.RoleOperator
+			if r.URL.Path == "/debug/pprof/cmdline" {
+				role = auth.RoleAdmin
+			}
 		}
 		e.Code, e.Next = "forbidden", fmt.Sprintf("lockstep token new --role %s --name %s  # give the line to whoever keeps the tokens file", role, quote(name))
 	}
@@ -318,9 +321,6 @@ func (s *Server) adoptable(r io.Reader) (*record.Tx, error) {
 	}
 	if err := s.checkGid(string(tx.State.Gid)); err != nil {
 		return nil, fmt.Errorf("body: %w", err)
-	}
-	if tx.Decision.Seq == 0 {
-		tx.Closed = nil // encode it again, with this coordinator's keyset
 	}
 	return tx, nil
 }
