@@ -35,7 +35,7 @@ func (s *Server) registerGauges(context.Context) error {
 		gauge("lockstep_replica_lag_events", "Events that the journal has and this region's participants have not applied.",
 			func() float64 { return float64(r.applier.Lag()) }),
 		gauge("lockstep_replica_failing_accounts", "Accounts whose replication keeps failing, up to 200.",
-			func() float64 { return float64(len(s.incompleteAccounts())) }),
+			func() float64 { return float64(len(s.regions.takeover.IncompleteAccounts())) }),
 		gauge("lockstep_slots_unadopted", "Slots that moved to this coordinator and whose accounts could not be adopted.",
 			func() float64 { return float64(len(s.runner.Unadopted())) }),
 		gauge("lockstep_arbiter_heard_seconds", "Time since the arbiter last answered.", func() float64 {
