@@ -74,7 +74,7 @@ func (d *deployment) serve(r *region, flags ...string) {
 
 // failOver forces east's slots over to west.
 func (d *deployment) failOver() {
-	args := []string{"region", "failover", "--context", d.file, "--from", "east", "--to", "west", "--at-risk", "allow", "--fenced-by", "power"}
+	args := []string{"region", "failover", "--context", d.file, "--from", "east", "--to", "west", "--at-risk", "allow", "--fenced-by", "power", "--confirm-region", "east"}
 	eventually(d.t, func() error {
 		plan, err := try(exec.CommandContext(d.t.Context(), program(d.t, "lockstep"), append(args, "--dry-run")...))
 		if err == nil {
