@@ -58,7 +58,7 @@ verify: ## fail if a generated file is not up to date (on a clean checkout)
 	git diff --exit-code
 
 .PHONY: lint
-lint: ## gofmt and go vet on all Go files, golangci-lint on those added after BASELINE
+lint: ## gofmt and go vet on all Go files, golangci-lint on those added after BASELINE, oxlint and tsc on the console
 	@unformatted=$$(gofmt -l chaos coordinator deploy docs participants region); \
 	if [ -n "$$unformatted" ]; then echo "not formatted:"; echo "$$unformatted"; echo "next: gofmt -w ."; exit 1; fi
 	$(GO) vet -tags servers ./...
@@ -102,8 +102,7 @@ test-full: ## make test, plus mutants, DTM under chaos, Spin and the long server
 test test-full: devctl
 	@echo "make $@: lint and compatibility checks, then the tests with these servers:"
 	@bin/devctl plan
-	@$(MAKE) --no-print-directory lint compat
-	@bin/devctl run -- $(MAKE) --no-print-directory with-servers$(@:test%=%)
+	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat with-servers$(@:test%=%)
 
 # These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
 .PHONY: with-servers with-servers-full

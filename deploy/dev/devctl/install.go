@@ -22,6 +22,7 @@ type installed struct {
 	java, mvn                string
 	spin, cc                 string // for the model of the protocol, and for the race detector
 	nginx, node              string // participants in the comparison with DTM
+	npm, chromium            string // to lint and test the console
 	jars                     bool   // Kafka's, in the cache: Maven is not needed any more
 	docker                   string // where an engine answers: then nothing above is needed
 }
@@ -55,6 +56,7 @@ func find() installed {
 	have.mvn = program("mvn", "/usr/bin")
 	have.spin, have.cc = program("spin", "/usr/bin"), program("cc", "/usr/bin")
 	have.nginx, have.node = program("nginx", "/usr/sbin"), program("node", "/usr/bin")
+	have.npm, have.chromium = program("npm", "/usr/bin"), program("chromium", "/usr/bin")
 	have.jars = haveJars()
 	return have
 }
@@ -106,6 +108,12 @@ func (h installed) missing() []string {
 	if h.node == "" {
 		pkgs = append(pkgs, "nodejs")
 	}
+	if h.npm == "" {
+		pkgs = append(pkgs, "npm")
+	}
+	if h.chromium == "" {
+		pkgs = append(pkgs, "chromium")
+	}
 	return pkgs
 }
 
@@ -118,7 +126,7 @@ func (h installed) describe(w io.Writer, refused error) {
 		fmt.Fprintln(w, "will start, on free ports of 127.0.0.1, with docker compose: postgres, mariadb, redis, redis (appendfsync always), kafka; as processes: etcd x 3")
 		return
 	}
-	for _, p := range []struct{ name, path string }{{"PostgreSQL", h.postgres}, {"MariaDB", h.mariadbd}, {"Redis", h.redis}, {"Java", h.java}, {"Spin", h.spin}, {"nginx", h.nginx}, {"Node.js", h.node}} {
+	for _, p := range []struct{ name, path string }{{"PostgreSQL", h.postgres}, {"MariaDB", h.mariadbd}, {"Redis", h.redis}, {"Java", h.java}, {"Spin", h.spin}, {"nginx", h.nginx}, {"Node.js", h.node}, {"npm", h.npm}, {"Chromium", h.chromium}} {
 		if p.path == "" {
 			p.path = "missing"
 		}

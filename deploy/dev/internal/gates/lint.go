@@ -19,7 +19,7 @@ import (
 var tagSets = []string{"servers", "", "servers,chaos", "servers,race", "servers,infra", "no_k8s"}
 
 // withoutLinter lists source languages that have no check yet. Adding such a file fails until its language gets one.
-var withoutLinter = []string{".bash", ".c", ".cc", ".cjs", ".cpp", ".cs", ".java", ".js", ".jsx", ".kt", ".mjs", ".php", ".py", ".rb", ".rs", ".sh", ".ts", ".tsx", ".vue"}
+var withoutLinter = []string{".bash", ".c", ".cc", ".cjs", ".cpp", ".cs", ".java", ".jsx", ".kt", ".mjs", ".php", ".py", ".rb", ".rs", ".sh", ".tsx", ".vue"}
 
 type lintCmd struct{ baselineFlag }
 
@@ -63,11 +63,14 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 		return nil, err
 	}
 	var findings []string
+	var scripts []string
 	runs := map[lintRun][]string{}
 	for _, file := range files {
 		switch ext := filepath.Ext(file); {
 		case slices.Contains(withoutLinter, ext):
 			findings = append(findings, fmt.Sprintf("%s: %s files have no linter; add a linter and a type check to deploy/dev/internal/gates", file, ext))
+		case ext == ".js", ext == ".ts":
+			scripts = append(scripts, file)
 		case ext == ".go":
 			path := filepath.Join(repo, file)
 			run, err := lintRunFor(path)
@@ -84,8 +87,10 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 		}
 		findings = append(findings, found...)
 	}
+	found, err := lintScripts(ctx, repo, scripts)
+	findings = append(findings, found...)
 	slices.Sort(findings)
-	return findings, nil
+	return findings, err
 }
 
 func lintRunFor(path string) (lintRun, error) {

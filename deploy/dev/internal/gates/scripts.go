@@ -1,0 +1,66 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// scriptTools are the pinned npm packages that lint and type-check JavaScript and TypeScript.
+var scriptTools = []string{"typescript@5.9.3", "oxlint@1.99.0"}
+
+// lintScripts lints files with oxlint, and type-checks them with the nearest tsconfig.json, which must include them.
+func lintScripts(ctx context.Context, repo string, files []string) (findings []string, err error) {
+	if len(files) == 0 {
+		return nil, nil
+	}
+	tools, err := cached(strings.Join(scriptTools, "-"), func(dir string) error {
+		log.Printf("installing %s (first use only)", strings.Join(scriptTools, " and "))
+		_, err := output(ctx, dir, "npm", append([]string{"install", "--prefix", dir, "--no-audit", "--no-fund", "--ignore-scripts"}, scriptTools...)...)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("install the JavaScript checks, which need Node.js and npm: %w", err)
+	}
+	// Both tools print their findings and then exit with an error.
+	check := func(tool string, args ...string) (string, error) {
+		out, err := output(ctx, repo, filepath.Join(tools, "node_modules", ".bin", tool), args...)
+		if _, exited := errors.AsType[*exec.ExitError](err); exited && out != "" {
+			findings, err = append(findings, slices.DeleteFunc(lines(out), filepath.IsAbs)...), nil
+		}
+		return out, err
+	}
+	if _, err := check("oxlint", append([]string{"--deny-warnings", "--format=unix"}, files...)...); err != nil {
+		return nil, err
+	}
+	checked := map[string]string{} // the included files, by project
+	for _, file := range files {
+		project := projectOf(repo, file)
+		if _, done := checked[project]; !done && project != "" {
+			if checked[project], err = check("tsc", "--project", project, "--pretty", "false", "--listFiles"); err != nil {
+				return nil, err
+			}
+		}
+		if !strings.Contains(checked[project], "/"+file+"\n") {
+			findings = append(findings, file+": no tsconfig.json includes this file, so it is not type-checked")
+		}
+	}
+	return findings, nil
+}
+
+// projectOf returns the nearest tsconfig.json above a file, or "".
+func projectOf(repo, file string) string {
+	for dir := file; dir != "."; {
+		dir = filepath.Dir(dir)
+		if _, err := os.Stat(filepath.Join(repo, dir, "tsconfig.json")); err == nil {
+			return filepath.Join(dir, "tsconfig.json")
+		}
+	}
+	return ""
+}
