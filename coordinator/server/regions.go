@@ -227,7 +227,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 }
 
 // RegionStatus is what GET /v1/region/status answers.
-type RegionStatus = adminclient.RegionStatus
+type RegionStatus adminclient.RegionStatus
 
 func (s *Server) mountRegions(mux *http.ServeMux) {
 	if s.regions == nil {

@@ -69,7 +69,7 @@ func amounts(x *control.Exposure) string {
 	return ", debits held: " + shown(strings.Join(parts, ", ")) + " (minor units)"
 }
 
-func triesText(list []recovery.Try) string {
+func triesText(list []control.OpenBranch) string {
 	var parts []string
 	for _, t := range list {
 		text := fmt.Sprintf("%s branch %s %s", t.Participant, t.Branch, t.State)

@@ -62,8 +62,8 @@ func TestNobodyElseWritesALineOfOurs(t *testing.T) {
 }
 
 // tries is what a wallet holds for a transaction: 12.00 of alice's.
-func tries(gid txn.Gid) map[txn.Gid][]recovery.Try {
-	return map[txn.Gid][]recovery.Try{gid: {
+func tries(gid txn.Gid) map[txn.Gid][]control.OpenBranch {
+	return map[txn.Gid][]control.OpenBranch{gid: {
 		{Participant: "wallet", Gid: gid, Branch: "01", State: recovery.Tried, Account: "alice", Amount: 1200, Currency: "CNY", Debit: true},
 		{Participant: "wallet", Gid: gid, Branch: "02", State: recovery.Tried, Account: "bob", Amount: 1200, Currency: "CNY"},
 	}}

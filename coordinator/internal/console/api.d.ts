@@ -208,7 +208,7 @@ interface ApiDriftStatus {
 
 interface ApiExposure {
   views: Record<string, ApiRegionExposure> | null;
-  tries: Record<string, Array<RecoveryTry> | null> | null;
+  tries: Record<string, Array<ApiOpenBranch> | null> | null;
   unasked?: Array<string> | null;
   unfenced?: Array<string> | null;
   placements?: Array<string> | null;
@@ -317,10 +317,33 @@ interface ApiMoveRequest {
   why?: string;
 }
 
+interface ApiOpenBranch {
+  participant: string;
+  gid: string;
+  branch: string;
+  global: boolean;
+  state: string;
+  account: string;
+  amount: number;
+  currency: string;
+  debit: boolean;
+}
+
 interface ApiOutcome {
   ok: boolean;
   problem?: string;
   next: ApiAction;
+}
+
+interface ApiParticipant {
+  name: string;
+  endpoints: Record<string, string> | null;
+  former?: Array<string> | null;
+  account_field?: string;
+  placement?: string;
+  pins?: Record<string, Array<number> | null> | null;
+  can?: RegistryCapabilities;
+  effective_placement: string;
 }
 
 interface ApiParticipantRequest {
@@ -616,19 +639,6 @@ interface ReconcileFinding {
 interface ReconcileSpan {
   from: number;
   to: number;
-}
-
-interface RecoveryTry {
-  Participant: string;
-  Gid: string;
-  Branch: string;
-  Mode: number;
-  Global: boolean;
-  State: string;
-  Account: string;
-  Amount: number;
-  Currency: string;
-  Debit: boolean;
 }
 
 interface RegistryCapabilities {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
@@ -23,7 +22,7 @@ type Exposure struct {
 	// Views holds each surviving region's knowledge of the failed one.
 	Views map[string]RegionExposure `json:"views"`
 	// Tries holds, by gid, the unfinished branches at surviving participants.
-	Tries map[txn.Gid][]recovery.Try `json:"tries"`
+	Tries map[txn.Gid][]OpenBranch `json:"tries"`
 	// Unasked lists the participants that did not answer. Unfenced lists those that cannot report open transactions.
 	Unasked  []string `json:"unasked,omitempty"`
 	Unfenced []string `json:"unfenced,omitempty"`
@@ -32,6 +31,20 @@ type Exposure struct {
 	// Decisions counts the decisions with global durability, which the arbiter keeps.
 	Decisions int `json:"decisions"`
 	Slots     int `json:"slots"`
+}
+
+// OpenBranch is a recovery.Try with the API's field names.
+type OpenBranch struct {
+	Participant string       `json:"participant"`
+	Gid         txn.Gid      `json:"gid"`
+	Branch      txn.BranchID `json:"branch"`
+	Mode        txn.Mode     `json:"-"`
+	Global      bool         `json:"global"`
+	State       string       `json:"state"`
+	Account     string       `json:"account"`
+	Amount      int64        `json:"amount"`
+	Currency    string       `json:"currency"`
+	Debit       bool         `json:"debit"`
 }
 
 // RegionExposure is the failed region's last heartbeat, as one survivor received it.
@@ -66,7 +79,7 @@ func (s *Service) askSurvivors(ctx context.Context, req *FailoverRequest) map[st
 }
 
 func (s *Service) exposure(ctx context.Context, req *FailoverRequest, state *failoverState, slots []int) (*Exposure, error) {
-	x := &Exposure{Views: state.survivors, Tries: map[txn.Gid][]recovery.Try{}, Slots: len(slots)}
+	x := &Exposure{Views: state.survivors, Tries: map[txn.Gid][]OpenBranch{}, Slots: len(slots)}
 	if len(slots) == 0 {
 		return x, nil
 	}
@@ -118,7 +131,7 @@ func (s *Service) addTries(ctx context.Context, x *Exposure, req *FailoverReques
 				}
 				for _, try := range list {
 					try.Participant = part.Name
-					x.Tries[try.Gid] = append(x.Tries[try.Gid], try)
+					x.Tries[try.Gid] = append(x.Tries[try.Gid], OpenBranch(try))
 				}
 			})
 		}

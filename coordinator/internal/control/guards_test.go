@@ -127,7 +127,7 @@ func TestARegionIsWhatAllItsCoordinatorsSay(t *testing.T) {
 // which participants answer does not.
 func TestAConsentIsVoidWhenWhatIsExposedChanges(t *testing.T) {
 	t.Parallel()
-	of := func(change func(*recovery.Try)) string {
+	of := func(change func(*OpenBranch)) string {
 		x := &Exposure{Tries: tries("order-7")}
 		if change != nil {
 			change(&x.Tries["order-7"][0])
@@ -135,10 +135,10 @@ func TestAConsentIsVoidWhenWhatIsExposedChanges(t *testing.T) {
 		return x.digest()
 	}
 	was := of(nil)
-	for name, change := range map[string]func(*recovery.Try){
-		"state": func(r *recovery.Try) { r.State = recovery.Confirmed }, "amount": func(r *recovery.Try) { r.Amount++ }, "currency": func(r *recovery.Try) { r.Currency = "EUR" },
-		"account": func(r *recovery.Try) { r.Account = "carol" }, "side": func(r *recovery.Try) { r.Debit = false }, "branch": func(r *recovery.Try) { r.Branch = "03" },
-		"participant": func(r *recovery.Try) { r.Participant = "points" }, "durability": func(r *recovery.Try) { r.Global = true },
+	for name, change := range map[string]func(*OpenBranch){
+		"state": func(r *OpenBranch) { r.State = recovery.Confirmed }, "amount": func(r *OpenBranch) { r.Amount++ }, "currency": func(r *OpenBranch) { r.Currency = "EUR" },
+		"account": func(r *OpenBranch) { r.Account = "carol" }, "side": func(r *OpenBranch) { r.Debit = false }, "branch": func(r *OpenBranch) { r.Branch = "03" },
+		"participant": func(r *OpenBranch) { r.Participant = "points" }, "durability": func(r *OpenBranch) { r.Global = true },
 	} {
 		if of(change) == was {
 			t.Errorf("another %s is the same exposure", name)
@@ -153,8 +153,8 @@ func TestAConsentIsVoidWhenWhatIsExposedChanges(t *testing.T) {
 }
 
 // tries is what a wallet holds for a transaction: 12.00 of alice's.
-func tries(gid txn.Gid) map[txn.Gid][]recovery.Try {
-	return map[txn.Gid][]recovery.Try{gid: {
+func tries(gid txn.Gid) map[txn.Gid][]OpenBranch {
+	return map[txn.Gid][]OpenBranch{gid: {
 		{Participant: "wallet", Gid: gid, Branch: "01", State: recovery.Tried, Account: "alice", Amount: 1200, Currency: "CNY", Debit: true},
 		{Participant: "wallet", Gid: gid, Branch: "02", State: recovery.Tried, Account: "bob", Amount: 1200, Currency: "CNY"},
 	}}

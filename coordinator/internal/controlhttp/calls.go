@@ -12,7 +12,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/failover"
-	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 func (c *call) info(none) (Info, error) {
@@ -142,12 +141,16 @@ func (c *call) outcome(none) (Outcome, error) {
 
 func (c *call) divergences(none) (*control.Divergences, error) { return c.Divergences(c.ctx) }
 
-func (c *call) participants(none) ([]registry.Participant, error) {
+func (c *call) participants(none) ([]Participant, error) {
 	list, err := c.Participants(c.ctx)
-	if c.viewer() {
-		control.MaskParticipants(list)
+	out := make([]Participant, len(list))
+	for i := range list {
+		out[i] = Participant{list[i], list[i].EffectivePlacement()}
 	}
-	return list, err
+	if c.viewer() {
+		control.MaskParticipants(list) // out shares their endpoints
+	}
+	return out, err
 }
 
 func (c *call) findings(q findingsQuery) ([]Finding, error) {

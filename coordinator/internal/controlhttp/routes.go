@@ -57,6 +57,12 @@ type Finding struct {
 	Options []string `json:"options,omitempty"`
 }
 
+// Participant adds the placement that applies, whether declared or inferred.
+type Participant struct {
+	registry.Participant
+	EffectivePlacement registry.Placement `json:"effective_placement"`
+}
+
 type startMove struct {
 	control.MoveRequest
 	// Plan is the hash that the plan must still have.

@@ -1,0 +1,123 @@
+import { get, link, post, query } from "./api.js";
+import { h } from "./dom.js";
+import { amount, count, sentence, time } from "./format.js";
+import { change, checkbox, dialog, field, reasonField, run, select } from "./forms.js";
+import { scanSummary } from "./overview.js";
+import { badge, card, empty, facts, gidLink, live, manual, notice, page, table } from "./widgets.js";
+
+/** @import { Context } from "./api.js" */
+
+const rowsMax = 200;
+
+/** @type {Record<string, string>} */
+const classes = {
+  D01: "Lost confirm", D02: "Lost cancel", D03: "Confirmed twice", D04: "Cancelled twice", D05: "Confirmed and cancelled", D06: "Account differs", D07: "Wrong amount",
+  D08: "Wrong account", D09: "Entry without a transfer", D10: "Hold without a transaction", D11: "Missing barrier row", D12: "Missing effect", D13: "Committed without a try",
+  D14: "Missing transaction", D15: "Conflicting decision", D16: "Missing event", D17: "Applied twice", D18: "Overwritten record", D19: "Stalled replication", D20: "Altered record",
+  D21: "Restored from an older backup", D22: "Missing in Kafka", D23: "Offsetting alterations", D24: "Wrong unit or currency", CHAIN: "Hash chains differ",
+};
+
+/** @type {Record<string, string>} */
+const decisions = { accept: "Accept: leave it as it is", confirm: "Confirm the branch", cancel: "Cancel the branch", again: "Try the repair again" };
+
+/** @param {ReconcileFinding} f */
+const title = (f) => `${classes[f.class] ?? "Drift"} (${f.class})`;
+
+/**
+ * Flattens a record into its fields. An amount is shown in its currency if the record names one.
+ * @param {unknown} record
+ * @param {string} path
+ * @returns {Array<[string, string]>}
+ */
+function fields(record, path = "") {
+  if (record === null || record === undefined) return [];
+  if (typeof record !== "object") return [[path || "value", typeof record === "string" ? record : JSON.stringify(record)]];
+  const currency = "currency" in record && typeof record.currency === "string" ? record.currency : "";
+  return Object.entries(record).flatMap(([name, value]) => {
+    const money = currency && typeof value === "number" && /amount|balance|held|debits|credits/.test(name);
+    return fields(money ? amount(value, currency) : value, `${path}${path && " › "}${name.replaceAll("_", " ")}`);
+  });
+}
+
+/** @param {ReconcileFinding} f */
+function sideBySide({ comparison, region }) {
+  if (!comparison) return empty("This finding has no second record to compare. See its description.");
+  const [actual, expected] = [new Map(fields(comparison.actual)), new Map(fields(comparison.expected))];
+  return table(["Field", `Found in ${region}`, `Expected from ${comparison.source}`], [...new Set([...expected.keys(), ...actual.keys()])].map((name) => {
+    const differs = actual.get(name) !== expected.get(name);
+    return [name, h(differs ? "del" : "span", { class: "mono" }, actual.get(name) ?? "missing"), h(differs ? "ins" : "span", { class: "mono" }, expected.get(name) ?? "absent")];
+  }));
+}
+
+/**
+ * @param {ReconcileFinding[]} findings
+ * @param {() => void} changed
+ */
+function repair(findings, changed) {
+  dialog(`Repair ${count(findings.length, "finding")}`, table(["Finding", "Repair"], findings.slice(0, rowsMax).map((f) => [`${title(f)} in ${f.region}`, sentence(f.repair ?? "")])),
+    [{ label: "Repair", class: "primary" }], async () => void (await post("drift/repairs", { ids: findings.map((f) => f.id) }).finally(changed)));
+}
+
+/**
+ * @param {ApiFinding} f
+ * @param {() => void} changed
+ */
+function decide(f, changed) {
+  dialog(`Decide finding ${f.id}`, [field("Decision", select("decision", (f.options ?? []).map((option) => [option, decisions[option] ?? option]), "")), reasonField(),
+    checkbox("alike", "Also decide all findings of this class, region and participant")],
+  [{ label: "Decide", class: "danger" }], async (data) => void (await post("drift/decisions", { id: f.id, decision: data.decision, reason: data.reason, alike: Boolean(data.alike) }).finally(changed)));
+}
+
+/**
+ * @param {Context} context
+ * @param {string} id
+ */
+function finding(context, id) {
+  const view = live(context.signal, async () => (/** @type {ApiFinding[]} */ (await get("drift/findings?all=true", context.signal))).find((f) => f.id === id) ?? null, (f) => {
+    if (!f) return card("", empty("There is no such finding."));
+    return [
+      card(title(f), facts([["Status", badge(f.status)], ["Region", f.region], Boolean(f.participant) && ["Participant", f.participant], Boolean(f.account) && ["Account", f.account],
+        f.gid !== undefined && ["Transaction", gidLink(f.gid)], ["Found", time(f.found)]]), h("p", { class: "lines" }, sentence(f.text))),
+      card(f.status === "repaired" ? "Records before the repair" : "Records", sideBySide(f)),
+      card(f.status === "open" ? "Proposed repair" : "Resolution",
+        h("p", {}, sentence(f.repair ?? "no record can serve as the source of truth, so this finding needs manual review") + "."),
+        f.outcome && notice(f.status === "repaired" || f.status === "accepted" ? "good" : "warn", `${sentence(f.status)}: ${f.outcome}`),
+        f.decision && h("p", {}, `${f.decision.who} decided to ${f.decision.what}: ${f.decision.reason}`),
+        h("div", { class: "actions" }, f.status === "open" && change(context, "Repair…", { class: "primary", click: () => repair([f], view.reload) }),
+          f.options && change(context, "Decide…", { click: () => decide(f, view.reload) }), manual("runbooks/drift-quarantined.md"))),
+    ];
+  }, 5000);
+  return page("Drift finding", [h("span", { class: "mono" }, id), " · ", h("a", { href: link("drift") }, "All findings")], view);
+}
+
+/** @param {Context} context */
+export function drift(context) {
+  const id = context.params.get("id");
+  if (id) return finding(context, id);
+  const all = context.params.get("all") ?? "";
+  const output = h("div", { class: "stack" });
+  const list = live(context.signal, () => get("drift/findings" + query({ all }), context.signal), (/** @type {ApiFinding[]} */ findings) => {
+    const open = findings.filter((f) => f.status === "open");
+    return [
+      findings.length ? table(["Finding", "Status", "Region", "Subject", "Proposed repair", "Found"], findings.slice(0, rowsMax).map((f) => [
+        h("a", { href: link("drift", { id: f.id }) }, title(f)), badge(f.status), f.region, h("span", { class: "mono" }, f.account ?? f.gid ?? `slot ${f.slot}`), sentence(f.repair ?? "needs manual review"), time(f.found)]))
+        : empty(all ? "No drift has been found." : "There are no unresolved findings."),
+      h("div", { class: "actions" }, open.length > 0 && change(context, `Repair ${count(open.length, "finding")}…`, { class: "primary", click: () => repair(open, list.reload) }),
+        findings.length > rowsMax && h("span", { class: "muted" }, `The first ${rowsMax} of ${count(findings.length, "finding")} are shown.`),
+        h("a", { href: link("drift", { all: all ? "" : "true" }) }, all ? "Hide resolved findings" : "Show resolved findings")),
+    ];
+  }, 5000);
+  const scan = () => run(output, "Scanning the last hour…", async () => {
+    /** @type {ApiScan} */
+    const result = await post("drift/scans", {}).finally(list.reload);
+    const gaps = [...(result.skipped ?? []), ...(result.unread ?? [])];
+    return [notice(result.findings?.length || gaps.length ? "warn" : "good", `Compared ${count(result.transactions, "transaction")} and ${count(result.books, "ledger")}: ${count(result.findings?.length ?? 0, "finding")}.`),
+      gaps.slice(0, 10).map((gap) => notice("warn", `Not compared: ${gap}`))];
+  });
+  return page("Drift", ["Records that should agree and do not. ", manual("drift.md", "How it works")],
+    card("Scanning", live(context.signal, () => get("status", context.signal), (/** @type {ApiStatus} */ { drift: status }) => [
+      h("p", {}, scanSummary(status), status.scanner && ` Coordinator ${status.scanner} scans ${status.repairs ? "and repairs" : "without repairing"}.`),
+      status.problem && notice("warn", `The last scan was incomplete: ${status.problem}`)], 3000),
+    output, h("div", { class: "actions" }, change(context, "Scan now", { click: scan }))),
+    card("Findings", list));
+}

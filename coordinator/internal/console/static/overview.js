@@ -1,0 +1,105 @@
+import { get, link, query } from "./api.js";
+import { activityCharts } from "./chart.js";
+import { h } from "./dom.js";
+import { ago, count, duration, number, sentence } from "./format.js";
+import { field, select } from "./forms.js";
+import { diagram, exposed, owned, slotMap } from "./topology.js";
+import { actionLink, badge, card, empty, live, manual, notice, page, table } from "./widgets.js";
+
+/** @import { Context } from "./api.js" */
+
+/** @param {ApiDriftStatus} drift */
+export function scanSummary(drift) {
+  const last = drift.finished_ms ? `The last drift scan finished ${ago(drift.finished_ms)}.` : "No drift scan has finished yet.";
+  return drift.paused ? `${last} Scanning is paused while slots move or recover.` : last;
+}
+
+/**
+ * Counts stuck and in-doubt transactions. A region that does not answer is already among the status's issues.
+ * @param {Context} context
+ * @param {string[]} regions
+ */
+async function troubledTransactions(context, regions) {
+  const limit = 100;
+  const kinds = [
+    { view: "in-doubt", filter: { status: "in-doubt" }, text: "in doubt", runbook: "runbooks/in-doubt.md" },
+    { view: "stuck", filter: { stuck: "true" }, text: "stuck on a failing call", runbook: "runbooks/stuck-transactions.md" },
+  ];
+  const found = await Promise.all(regions.flatMap((region) => kinds.map(async (kind) => {
+    const href = link("transactions", { region, view: kind.view });
+    try {
+      /** @type {AdminList} */
+      const list = await get("transactions" + query({ region, limit, ...kind.filter }), context.signal);
+      const n = list.transactions?.length ?? 0;
+      return { href, runbook: kind.runbook, text: n ? `${n === limit ? "At least " : ""}${count(n, "transaction")} in ${region} ${n === 1 ? "is" : "are"} ${kind.text}.` : "" };
+    } catch (error) {
+      return { href, runbook: kind.runbook, text: `Transactions in ${region} that are ${kind.text} could not be counted: ${error instanceof Error ? error.message : ""}` };
+    }
+  })));
+  return found.filter((item) => item.text);
+}
+
+/**
+ * @param {ApiIssue[]} issues
+ * @param {Awaited<ReturnType<typeof troubledTransactions>>} troubled
+ * @param {string} allClear
+ */
+function attention(issues, troubled, allClear) {
+  if (!issues.length && !troubled.length) return notice("good", h("span", {}, h("strong", {}, "Nothing needs action. "), allClear));
+  return h("section", { class: "stack tight", "aria-label": "Needs action" },
+    issues.map((issue) => notice(issue.critical ? "bad" : "warn", h("span", {}, sentence(issue.summary)), actionLink(issue.action), manual(issue.runbook))),
+    troubled.map((item) => notice("warn", h("span", {}, item.text), h("a", { href: item.href }, "List them"), manual(item.runbook))));
+}
+
+/** @param {ApiRegion[]} regions */
+function regionTable(regions) {
+  return table(["Region", "State", "Slots", "Open transactions", "Exposed events", "Replica lag", "Arbiter last heard", "Version"], regions.map((region) => {
+    const s = region.status;
+    return [h("strong", {}, region.region), badge(region.state, s && region.state !== "up" ? "warn" : undefined), number(owned(region)),
+      ...(s ? [number(s.open), number(exposed(s)), count(s.apply_lag, "event"), s.arbiter_ms < 0 ? "never" : `${duration(s.arbiter_ms)} ago`, s.version] : ["–", "–", "–", "–", "–"])];
+  }));
+}
+
+/** @param {Context} context */
+function deployment(context) {
+  return live(context.signal, async () => {
+    /** @type {ApiStatus} */
+    const status = await get("status", context.signal);
+    return { status, troubled: await troubledTransactions(context, (status.regions ?? []).filter((r) => r.status).map((r) => r.region)) };
+  }, ({ status, troubled }) => [
+    attention(status.issues ?? [], troubled, scanSummary(status.drift)),
+    card("Regions", diagram(status.regions ?? []), regionTable(status.regions ?? []), h("h3", {}, "Slot ownership"), slotMap(status)),
+  ], 2000);
+}
+
+/** @param {Context} context */
+function singleRegion(context) {
+  return live(context.signal, async () => {
+    /** @type {AdminStatus} */
+    const status = await get("coordinators", context.signal);
+    return { status, troubled: await troubledTransactions(context, [context.info.region]) };
+  }, ({ status, troubled }) => [
+    attention(status.slots_without_holder ? [{ summary: `${count(status.slots_without_holder, "slot")} have no coordinator.`, runbook: "infrastructure.md", action: { kind: "" }, critical: true }] : [], troubled, ""),
+    card("Coordinators", table(["Coordinator", "Slots", "gRPC", "HTTP", "Admin"], (status.members ?? []).map((m) => [m.id, number(m.slots), m.grpc, m.http, m.admin]))),
+  ], 2000);
+}
+
+/** @param {Context} context */
+function traffic(context) {
+  const region = select("region", [["", "All regions"], ...context.regions], "");
+  const charts = live(context.signal, () => get("activity" + query({ region: region.value }), context.signal), (/** @type {ApiActivity} */ activity) => {
+    const participants = Object.entries(activity.participants ?? {});
+    return [
+      activity.missing && h("p", { class: "muted" }, `Traffic of unreachable coordinators in ${activity.missing.join(", ")} is missing.`),
+      activityCharts(activity.transactions ?? [], "Transactions"),
+      h("h3", {}, "Calls by participant"),
+      participants.length ? h("div", {}, participants.map(([name, points], i) => h("details", { open: i === 0 }, h("summary", {}, name), activityCharts(points ?? [], "Calls"))))
+        : empty("No participant was called in the last five minutes."),
+    ];
+  }, 2000);
+  region.addEventListener("change", charts.reload);
+  return h("section", { class: "card" }, h("div", { class: "heading" }, h("h2", {}, "Traffic"), context.regions.length > 0 && field("Region", region)), charts);
+}
+
+/** @param {Context} context */
+export const overview = (context) => page("Overview", "", context.regions.length ? deployment(context) : singleRegion(context), traffic(context));

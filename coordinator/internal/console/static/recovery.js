@@ -1,0 +1,101 @@
+import { ApiError, get, link, post } from "./api.js";
+import { h } from "./dom.js";
+import { count, number, posting, sentence } from "./format.js";
+import { change, dialog, reasonField, run, typedConfirmation } from "./forms.js";
+import { badge, card, checkTable, empty, failure, gidLink, live, manual, notice, page, table } from "./widgets.js";
+
+/** @import { Context } from "./api.js" */
+
+const rowsMax = 200;
+
+/** @param {ApiSettlement} settlement */
+const settlementTable = (settlement) => Boolean(settlement.transactions?.length) && table(["Gid", "Result", "Postings found"], (settlement.transactions ?? []).slice(0, rowsMax).map((tx) => [
+  h("span", { class: "mono" }, tx.gid), tx.error ?? (settlement.dry_run ? "Would be settled" : "Settled"),
+  (tx.postings ?? []).map((p) => h("div", {}, `${p.participant} in ${p.region}: ${p.found}. ${(p.effects ?? []).map(posting).join(", ")}`))]));
+
+function settle() {
+  dialog("Settle divergent transactions", [h("p", {}, "Lockstep commits each transaction that any region committed, and posts its missing branches in every region. This is safe to repeat."), reasonField()],
+    [{ label: "Preview", name: "preview" }, { label: "Settle", name: "settle", class: "danger" }], async (data, button) => {
+      try {
+        /** @type {ApiSettlement} */
+        const result = await post("divergences/settle", { reason: data.reason, dry_run: button !== "settle" });
+        const n = count(result.transactions?.length ?? 0, "transaction");
+        return [notice("good", result.dry_run ? `${n} would be settled. Nothing was changed.` : `${n} settled. Recovery is complete.`), settlementTable(result)];
+      } catch (error) {
+        return [failure(error), error instanceof ApiError && Boolean(error.problem.result) && settlementTable(/** @type {ApiSettlement} */ (error.problem.result))];
+      }
+    });
+}
+
+/** @param {string} region */
+function abandon(region) {
+  dialog(`Give up ${region}'s unreplicated transactions`, [
+    notice("warn", `Do this only if the disks of ${region} are gone. Transactions that only ${region} has are lost permanently.`), reasonField(), typedConfirmation(region),
+  ], [{ label: "Give up", class: "danger" }], async (data) => void (await post("recovery/abandon", { from: region, why: data.reason, confirm_region: data.confirm_region })));
+}
+
+/**
+ * @param {Context} context
+ * @param {ApiRegion[]} regions
+ */
+function failedRegions(context, regions) {
+  const failed = regions.filter((region) => region.lost);
+  const targets = regions.filter((region) => region.forced).map((region) => region.region);
+  if (!failed.length) {
+    const idle = regions.filter((region) => !region.slots?.active);
+    const from = regions.find((region) => region.slots?.active)?.region;
+    return card("Failed regions", empty("No slot is waiting for recovery."), idle.map((region) =>
+      notice("info", h("span", {}, `${region.region} owns no slots.`), h("a", { href: link("handover", { kind: "failback", from, to: region.region }) }, "Plan a failback"))));
+  }
+  return failed.map((region) => card(`Recovery of ${region.region}`,
+    h("p", {}, badge(region.state), ` ${count(region.lost ?? 0, "slot")} were taken from ${region.region} and have not recovered. The spending policy applies to their accounts until they do.`),
+    h("ol", {},
+      h("li", {}, "Review the transactions in doubt in ", targets.map((target, i) => [i > 0 && ", ", h("a", { href: link("transactions", { region: target, view: "in-doubt" }) }, target)]), "."),
+      h("li", {}, `Start ${region.region} from its disks. It then hands back its transactions automatically. `, manual("runbooks/region-returned.md")),
+      h("li", {}, "Settle the divergent transactions below."),
+      h("li", {}, h("a", { href: link("handover", { kind: "failback", from: targets[0], to: region.region }) }, "Fail back"), ".")),
+    h("div", { class: "actions" }, change(context, "Its disks are gone…", { click: () => abandon(region.region) }))));
+}
+
+/**
+ * @param {Context} context
+ * @param {ApiRegion[]} regions
+ */
+function problems(context, regions) {
+  const stops = regions.flatMap(({ region, status }) => (status?.origins ?? []).flatMap((origin) => (origin.stopped ?? []).filter((stop) => !stop.missing).map((stop) => [
+    stop.slot, `${origin.region} to ${region}`, stop.reason,
+    change(context, "Resume…", { click: () => dialog(`Resume slot ${stop.slot}`, [h("p", {}, "Repair the cause first. No event is skipped."), reasonField()], [{ label: "Resume", class: "primary" }],
+      async (data) => void (await post("recovery/unstop", { region, origin: origin.region, slot: stop.slot, why: data.reason }))) })])));
+  const accounts = regions.flatMap((region) => [...(region.blocked ?? []), ...(region.status?.incomplete ?? [])]);
+  return [
+    stops.length > 0 && card("Stopped replication", manual("runbooks/slot-stopped.md"), table(["Slot", "Link", "Cause", ""], stops)),
+    accounts.length > 0 && card(`Blocked or incomplete accounts (${number(accounts.length)})`, manual("runbooks/handover-stuck.md"),
+      table(["Account", "Region", "Participant", "Cause"], accounts.slice(0, rowsMax).map((p) => [p.account || "All accounts", p.region, p.participant, p.cause]))),
+  ];
+}
+
+/** @param {ApiDivergences} all */
+const divergences = (all) => [
+  Boolean(all.unheard?.length) && notice("warn", h("details", {}, h("summary", {}, "A region did not answer, so this list may be incomplete."), (all.unheard ?? []).map((line) => h("p", {}, line)))),
+  all.transactions?.length ? [h("p", { class: "muted" }, count(all.transactions.length, "transaction") + (all.transactions.length > rowsMax ? `; the first ${rowsMax} are shown` : "")),
+    table(["Gid", "Failed region", "New owner", "Effects"], all.transactions.slice(0, rowsMax).map((d) => [gidLink(d.gid), [`${d.origin} `, badge(d.theirs)], [`${d.owner} `, badge(d.ours)],
+      [...(d.legs ?? []).filter((leg) => leg.amount).map((leg) => h("div", {}, posting(leg))), d.waits && h("div", { class: "muted" }, sentence(d.waits))]]))]
+    : empty("No reachable region has a divergent transaction."),
+];
+
+/** @param {Context} context */
+export function recovery(context) {
+  const checks = h("div", { class: "stack" });
+  const verify = () => run(checks, "Running test transactions…", async () => {
+    /** @type {ApiCheck[]} */
+    const results = await post("verify", {});
+    const failed = results.filter((check) => !check.ok && !check.waived).length;
+    return [failed ? notice("bad", `${count(failed, "check")} failed.`) : notice("good", "Every check passed."), checkTable(results)];
+  });
+  return page("Recovery", "Bring the regions back into agreement after a failover.",
+    live(context.signal, () => get("status", context.signal), (/** @type {ApiStatus} */ status) => [failedRegions(context, status.regions ?? []), problems(context, status.regions ?? [])], 3000),
+    card("Divergent transactions", live(context.signal, () => get("divergences", context.signal), divergences, 5000),
+      h("div", { class: "actions" }, change(context, "Settle…", { click: settle }), manual("runbooks/divergence.md"))),
+    card("Verify", h("p", { class: "muted" }, "Run test transactions in every region, and check replication and the accounts. No money moves."), checks,
+      h("div", { class: "actions" }, change(context, "Verify now", { click: verify }))));
+}
