@@ -21,6 +21,7 @@ type deployment struct {
 type region struct {
 	name, grpc, http, admin, kafka, shop, dir, file string
 	broker, coordinator                             process
+	store                                           []string // flags; nil means embedded
 }
 
 func newDeployment(t *testing.T) *deployment {
@@ -67,7 +68,12 @@ func (d *deployment) startBroker(r *region) {
 }
 
 func (d *deployment) serve(r *region, flags ...string) {
-	r.coordinator = start(d.t, program(d.t, "lockstep"), append([]string{"serve", "--embedded", "--data-dir", r.dir + "/data", "--region", r.name,
+	store := r.store
+	if store == nil {
+		store = []string{"--embedded", "--data-dir", r.dir + "/data"}
+	}
+	flags = append(flags, store...)
+	r.coordinator = start(d.t, program(d.t, "lockstep"), append([]string{"serve", "--region", r.name,
 		"--regions-file", r.file, "--grpc-addr", r.grpc, "--http-addr", r.http, "--admin-addr", r.admin}, flags...)...)
 	request(d.t, "http://"+r.admin+"/readyz", "")
 }

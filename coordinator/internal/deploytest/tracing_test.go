@@ -25,8 +25,8 @@ type span struct {
 	Attributes, Resource    map[string]any
 }
 
-// A transaction of east's begins through west. Its confirm fails while east restarts, and succeeds after a failover.
-func TestOneTraceSpansRetriesRestartsAndRegions(t *testing.T) {
+// A transaction of east's begins through west. Its confirm fails before and after a takeover within east, and succeeds after a failover.
+func TestOneTraceSpansRetriesTakeoversAndRegions(t *testing.T) {
 	const traceID, clientSpan = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
 	const traceparent = "00-" + traceID + "-" + clientSpan + "-01"
 	binary, otlp := filepath.Join(t.TempDir(), "collector"), freeAddr(t)
@@ -61,6 +61,8 @@ func TestOneTraceSpansRetriesRestartsAndRegions(t *testing.T) {
 	}))
 	defer participant.Close()
 	d, flag := newDeployment(t), "--otlp-endpoint=http://"+otlp
+	journal, _ := newJournal(t)
+	d.east.store = []string{"--etcd-endpoints", startEtcd(t), "--journal-url", journal}
 	d.serve(d.east, flag)
 	d.serve(d.west, flag)
 
@@ -84,13 +86,15 @@ func TestOneTraceSpansRetriesRestartsAndRegions(t *testing.T) {
 	first := await("branch try", "east", childOf(root.ID))
 	retry := await("branch confirm", "east", func(s span) bool { return s.Parent == root.ID && s.Attributes["lockstep.attempt"] == 2.0 })
 
+	second := *d.east
+	second.grpc, second.http, second.admin = freeAddr(t), freeAddr(t), freeAddr(t)
 	d.east.coordinator.Kill()
-	d.serve(d.east, flag)
+	d.serve(&second, flag)
 	resumed := await("branch confirm", "east", func(s span) bool {
 		return s.Parent == root.ID && s.Resource["service.instance.id"] != first.Resource["service.instance.id"]
 	})
 
-	d.east.coordinator.Kill()
+	second.coordinator.Kill()
 	accept.Store(true)
 	d.failOver()
 	last := await("branch confirm", "west", func(s span) bool { return s.Parent == root.ID && s.Attributes["lockstep.outcome"] == "done" })
