@@ -128,10 +128,7 @@ func (c *regionStatusCmd) run(e *env, o *opened) error {
 	fmt.Fprintln(e.out, "last drift scan:", lastScan(status.Drift))
 	if len(status.Issues) > 0 {
 		issue := status.Issues[0]
-		issue.Action.Note = issue.Summary
-		if kind := issue.Action.Kind; !strings.Contains(issue.Summary, "docs/") && kind != control.Resume && kind != control.ShowDetails && kind != control.ListParticipants && (kind != control.CheckRegion || issue.Runbook == "runbooks/link-down.md") {
-			issue.Action.Note = "docs/" + issue.Runbook + "; " + issue.Summary
-		}
+		issue.Action.Note = "docs/" + issue.Runbook + "; " + issue.Summary
 		next(e.out, c.command(o, issue.Action))
 	}
 	return nil

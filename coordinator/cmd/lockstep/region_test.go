@@ -215,7 +215,7 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 	}
 	held := "handover held by test since " + at.UTC().Format(time.RFC3339)
 	for _, text := range []string{held + " is on its way, or its tool was killed", held + " is paused"} {
-		if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # "+text) {
+		if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # docs/runbooks/handover-stuck.md; "+text) {
 			t.Error(out)
 		}
 		if out, code := w.command("region", "preflight", "--from", "east", "--to", "west"); code != exitFailure || !strings.Contains(out, "FAIL operation: "+text+"; resume or abort it") {

@@ -16,16 +16,16 @@ func TestTheStatusSaysWhatToDoWhereSomethingWaits(t *testing.T) {
 	}
 	for _, c := range []struct{ name, east, west, next, cell string }{
 		{"all is well", hears("west", 30, 5), hears("east", 9000, 5), "", "east 9000 ms"},
-		{"the link is cut", hears("west", 30, 5), hears("east", 12000, 5), "next: lockstep region verify --context " + w.file + "  # docs/runbooks/link-down.md; west does not hear east (12000 ms)", "east 12000 ms"},
-		{"never heard", hears("west", -1, 5), hears("east", 30, 5), "next: lockstep region verify --context " + w.file + "  # docs/runbooks/link-down.md; east does not hear west (never)", "west never"},
+		{"the link is cut", hears("west", 30, 5), hears("east", 12000, 5), "next: lockstep region verify --context " + w.file + "  # docs/runbooks/link-down.md; west receives no heartbeats from east (last one: 12000 ms)", "east 12000 ms"},
+		{"never heard", hears("west", -1, 5), hears("east", 30, 5), "next: lockstep region verify --context " + w.file + "  # docs/runbooks/link-down.md; east receives no heartbeats from west (last one: never)", "west never"},
 		{"far behind", hears("west", 30, 5), `{"arbiter_ms": 5, "origins": [{"region": "east", "heard_ms": 200, "lag_ms": 40000, "lag_events": 9}]}`,
-			"# docs/runbooks/link-down.md; west hears east, and is 40000 ms behind: is east's Kafka within reach of both?", "east 9 events 40000 ms"},
-		{"no arbiter", hears("west", 30, 5), hears("east", 30, -1), "# docs/runbooks/link-down.md; west has not heard the arbiter (never)", "never"},
+			"# docs/runbooks/link-down.md; west is 40000 ms behind east; check that both can reach the Kafka of east", "east 9 events 40000 ms"},
+		{"no arbiter", hears("west", 30, 5), hears("east", 30, -1), "# docs/runbooks/link-down.md; west cannot reach the arbiter (last response: never)", "never"},
 		{"the arbiter fills up", hears("west", 30, 5), `{"arbiter_ms": 5, "arbiter_percent": 61, "arbiter_full": true, "origins": [{"region": "east", "heard_ms": 12000}]}`,
 			"next: lockstep region verify --context " + w.file + "  # docs/runbooks/arbiter-full.md; the arbiter is 61% full", "east 12000 ms"},
 		{"a copy's participant is down", hears("west", 30, 5), `{"arbiter_ms": 5, "apply_lag": 7, "apply_stuck": "the effect of g, branch 1, not taken at http://w:1/pay/apply", "origins": []}`,
-			"next: lockstep participant list --context " + w.file + "  # copies in west wait for a participant: the effect of g, branch 1, not taken at http://w:1/pay/apply", "7"},
-		{"accounts that did not come", hears("west", 30, 5), `{"arbiter_ms": 5, "unadopted": [4, 6], "origins": []}`, "next: lockstep drift run --context " + w.file + "  # docs/runbooks/handover-stuck.md; 2 slots came to west", ""},
+			"next: lockstep participant list --context " + w.file + "  # docs/runbooks/handover-stuck.md; replicas in west wait for a participant: the effect of g, branch 1, not taken at http://w:1/pay/apply", "7"},
+		{"accounts that did not come", hears("west", 30, 5), `{"arbiter_ms": 5, "unadopted": [4, 6], "origins": []}`, "next: lockstep drift run --context " + w.file + "  # docs/runbooks/handover-stuck.md; 2 slots moved to west", ""},
 	} {
 		w.status("east", c.east)
 		w.status("west", c.west)

@@ -72,31 +72,31 @@ func issues(regions []Region, operation string, drift DriftStatus) []Issue {
 func (l *issueList) addUnreachable(r *Region, regions []Region) {
 	survivor := slices.IndexFunc(regions, func(other Region) bool { return other.Status != nil })
 	if r.owned() > 0 && survivor >= 0 {
-		l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}, "it does not answer: %s", text.Shorten(r.Error, 120))
+		l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 120))
 		return
 	}
-	l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: CheckRegion, Region: r.Region}, "%s", text.Shorten(r.Error, 200))
+	l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: CheckRegion, Region: r.Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 200))
 }
 
 func (l *issueList) addRegion(r *Region, lost map[string]int) {
 	if r.Error != "" {
-		l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: ShowDetails}, "%s in %s: %s", r.State, r.Region, text.Shorten(r.Error, 200))
+		l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, text.Shorten(r.Error, 200))
 	}
 	if diverged := r.Status.Diverged; len(diverged) > 0 {
-		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200))
+		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s must be settled: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200))
 	} else if r.Forced > 0 {
-		l.add(rankRecovery, "runbooks/region-lost.md", Action{Kind: ListInDoubt, Region: r.Region}, "%d slots were taken by force, docs/runbooks/region-lost.md", r.Forced)
+		l.add(rankRecovery, "runbooks/region-lost.md", Action{Kind: ListInDoubt, Region: r.Region}, "%d slots that %s took in a failover have not recovered", r.Forced, r.Region)
 	}
 	if broken := slices.Sorted(maps.Keys(r.Status.Unpublishable)); len(broken) > 0 {
-		l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: ScanDrift}, "slot %d of %s goes to no other region, docs/runbooks/slot-stopped.md: %s", broken[0], r.Region, text.Shorten(r.Status.Unpublishable[broken[0]], 200))
+		l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: ScanDrift}, "slot %d of %s does not replicate: %s", broken[0], r.Region, text.Shorten(r.Status.Unpublishable[broken[0]], 200))
 	}
 	for _, origin := range r.Status.Origins {
 		switch stop := firstStop(&origin, lost[origin.Region] > 0); {
 		case stop == nil:
 		case stop.Missing: // It continues when its origin answers.
-			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: CheckRegion, Region: origin.Region}, "slot %d of %s does not go on in %s: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200))
+			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: CheckRegion, Region: origin.Region}, "slot %d of %s waits for missing events in %s: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200))
 		default:
-			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: Unstop, Region: r.Region, From: origin.Region, Slots: strconv.Itoa(stop.Slot)}, "first docs/runbooks/slot-stopped.md; it is stopped: %s", text.Shorten(stop.Reason, 200))
+			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: Unstop, Region: r.Region, From: origin.Region, Slots: strconv.Itoa(stop.Slot)}, "replication of slot %d from %s to %s has stopped; repair the cause first: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200))
 		}
 	}
 }
@@ -117,7 +117,7 @@ func (l *issueList) addAccounts(r *Region) {
 		l.add(rankAccounts, "infrastructure.md", Action{Kind: VerifyRegions}, "%s is failing: %s", failed.Name, text.Shorten(failed.Text, 200))
 	}
 	if reason := r.Status.ApplyStuck; reason != "" {
-		l.add(rankReplicas, "runbooks/handover-stuck.md", Action{Kind: ListParticipants}, "copies in %s wait for a participant: %s", r.Region, text.Shorten(reason, 500))
+		l.add(rankReplicas, "runbooks/handover-stuck.md", Action{Kind: ListParticipants}, "replicas in %s wait for a participant: %s", r.Region, text.Shorten(reason, 500))
 	}
 	if r.Forced > 0 { // After a failover, accounts are adopted once their known effects are posted.
 		return
@@ -126,7 +126,7 @@ func (l *issueList) addAccounts(r *Region) {
 		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d accounts are blocked in %s", n, r.Region)
 	}
 	if n := len(r.Status.Unadopted); n > 0 {
-		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d slots came to %s and their accounts did not yet, payments of these wait", n, r.Region)
+		l.add(rankAccounts, "runbooks/handover-stuck.md", Action{Kind: ScanDrift}, "%d slots moved to %s without their accounts, whose payments wait", n, r.Region)
 	}
 }
 
@@ -134,19 +134,19 @@ func (l *issueList) addLinks(r *Region, regions []Region, lost map[string]int) {
 	const runbook = "runbooks/link-down.md"
 	verify := Action{Kind: VerifyRegions}
 	if ms := r.Status.ArbiterMillis; silent(ms) {
-		l.add(rankLink, runbook, Action{Kind: CheckRegion, Region: r.Region}, "%s has not heard the arbiter (%s), global decisions wait there", r.Region, Age(ms))
+		l.add(rankLink, runbook, Action{Kind: CheckRegion, Region: r.Region}, "%s cannot reach the arbiter (last response: %s), so its global decisions wait", r.Region, Age(ms))
 	}
 	if r.Status.ArbiterFull {
-		l.add(rankLink, "runbooks/arbiter-full.md", verify, "the arbiter is %d%% full, begins of global durability are refused", r.Status.ArbiterPercent)
+		l.add(rankLink, "runbooks/arbiter-full.md", verify, "the arbiter is %d%% full, so new transactions with global durability are refused", r.Status.ArbiterPercent)
 	}
 	for _, origin := range r.Status.Origins {
 		up := slices.ContainsFunc(regions, func(other Region) bool { return other.Region == origin.Region && other.Status != nil })
 		switch {
 		case !up || lost[origin.Region] > 0:
 		case silent(origin.HeardMillis):
-			l.add(rankLink, runbook, verify, "%s does not hear %s (%s), and both answer", r.Region, origin.Region, Age(origin.HeardMillis))
+			l.add(rankLink, runbook, verify, "%s receives no heartbeats from %s (last one: %s), although both are up", r.Region, origin.Region, Age(origin.HeardMillis))
 		case origin.LagMillis >= lagMax.Milliseconds():
-			l.add(rankLink, runbook, verify, "%s hears %s, and is %d ms behind: is %s's Kafka within reach of both?", r.Region, origin.Region, origin.LagMillis, origin.Region)
+			l.add(rankLink, runbook, verify, "%s is %d ms behind %s; check that both can reach the Kafka of %s", r.Region, origin.LagMillis, origin.Region, origin.Region)
 		}
 	}
 }
