@@ -302,6 +302,7 @@ func (d *deployment) endsByDurability(all map[string]held) {
 		got = d.inDoubt("west")
 		return len(got) >= len(want)
 	})
+	d.awaitGauge("west", "lockstep_transactions_in_doubt", len(want), len(want))
 	if !slices.Equal(got, want) {
 		t.Fatalf("in doubt are %v, not %v", got, want)
 	}

@@ -43,6 +43,7 @@ func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
 		t.Fatalf("the handover ended with %d:\n%s", code, tool.text())
 	}
 	eventually(t, 30*time.Second, "west says that accounts did not come", func() bool { return d.unadopted() > 0 })
+	d.awaitGauge("west", "lockstep_slots_unadopted", 1, 1024)
 	d.killRegion("east")
 	d.again(d.purse, "west")
 

@@ -85,6 +85,8 @@ func TestAFailoverBlocksOnlyTheAccountThatLacksAnEffect(t *testing.T) {
 	d.awaitWallet("west", abroad, 95, ledger.Frozen)
 	d.awaitOutput("region status", true, "incomplete accounts in west: 1", broken)
 	d.awaitOutput("region verify --slots 0", false, "FAIL replicas in west", broken)
+	d.awaitGauge("west", "lockstep_replica_failing_accounts", 1, 1)
+	d.awaitGauge("west", "lockstep_replica_lag_events", 1, 100)
 
 	d.killRegion("east")
 	d.awaitOutput("region failover --from east --to west --at-risk allow --dry-run", true, "will be blocked in west", broken)
@@ -96,6 +98,7 @@ func TestAFailoverBlocksOnlyTheAccountThatLacksAnEffect(t *testing.T) {
 	d.wantOutcome("west", d.payment("same-slot", payer, atHome, d.accounts.moving[1], 105), true)
 	d.wantBlocked("west", broken)
 	d.awaitOutput("region status", true, "blocked accounts in west", broken, "committed but not applied")
+	d.awaitGauge("west", "lockstep_accounts_blocked", 1, 1)
 
 	d.alterWallet("west", "UPDATE ledger_account SET id = ? WHERE id = 'hidden'", broken)
 	d.awaitWallet("west", broken, 107, ledger.Open)
