@@ -45,7 +45,7 @@ func newBrowser(t *testing.T, base string) browser {
 		case *runtime.EventExceptionThrown:
 			t.Errorf("script error: %v", e.ExceptionDetails)
 		case *log.EventEntryAdded:
-			if e.Entry.Source == log.SourceSecurity {
+			if e.Entry.Source == "security" {
 				t.Errorf("policy violation: %s", e.Entry.Text)
 			}
 		case *network.EventRequestWillBeSent:

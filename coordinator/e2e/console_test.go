@@ -30,12 +30,12 @@ func TestTheConsoleRepairsDriftAndFailsOver(t *testing.T) {
 	// The servers' scanner finds the drift and leaves the repair to the operator.
 	account := d.accounts.staying[2]
 	d.alterWallet("west", "UPDATE ledger_account SET credits_posted = credits_posted + 5 WHERE id = ?", account)
-	b.see("1 drift findings are unresolved")
+	b.see("1 with an automatic repair")
 	b.click("Open drift")
 	b.see(account, "without repairing")
 	b.screenshot("drift")
 	b.click("Account differs")
-	b.see("Found in west", "Expected from", "Proposed repair")
+	b.see("Found in west", "CNY 0.00", "Expected from", "Proposed repair")
 	b.until(`scope.querySelector("del") && scope.querySelector("ins")`)
 	b.screenshot("finding")
 	if d.differences() == "" {

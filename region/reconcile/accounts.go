@@ -85,7 +85,7 @@ func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpo
 		}
 		out := Finding{Class: AmountAltered, Region: region, Participant: name, Account: f.Account, Slot: slot.Of(f.Account), Evidence: evidence}
 		out.Text, out.Repair = f.say(region)
-		out.compare(counters(f.Have), counters(f.Fold), "the account's entries")
+		out.compare(counters(f.Have, f.Currency), counters(f.Fold, f.Currency), "the account's entries")
 		if why := lost.unproven(f, faults); why != "" && out.Repair != "" {
 			if out.Text, out.Repair = out.Text+"; "+why, ""; f.mayLack(faults) { // whatever else is known, or forgotten, of that transfer by and by
 				out.Facts = fmt.Sprintf("a transfer may be missing; %+d; %v more than the transfers", f.balance(), f.beyond())

@@ -87,6 +87,6 @@ func asJSON(s string) any {
 }
 
 // counters names a ledger account's four counters.
-func counters(c [4]int64) map[string]int64 {
-	return map[string]int64{"debits_pending": c[0], "debits_posted": c[1], "credits_pending": c[2], "credits_posted": c[3]}
+func counters(c [4]int64, currency string) map[string]any {
+	return map[string]any{"currency": currency, "debits_pending": c[0], "debits_posted": c[1], "credits_pending": c[2], "credits_posted": c[3]}
 }

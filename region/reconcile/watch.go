@@ -175,17 +175,24 @@ func (w *Watch) tell(ctx context.Context, rep *Report, from, to int64, rest time
 // detect looks at a window and writes down what it found, and what has ended by itself. What fails is said in the report, and the window
 // is looked at again: a watch that ended at the arbiter's first hiccup would be no watch.
 func (w *Watch) detect(ctx context.Context, from, to int64, how pass) *Report {
+	began := time.Now()
 	rep, err := w.Rec.detect(ctx, from, to, how)
 	if err != nil {
 		rep.skip("%v", err)
 	}
-	w.keep(ctx, w.Rec, rep)
+	w.keep(ctx, w.Rec, rep, began)
 	return rep
 }
 
 // keep writes down what was found, and what has ended by itself.
-func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report) {
-	found, err := Save(ctx, w.Arbiter, rep.Findings, time.Now())
+func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began time.Time) {
+	found, err := rep.Findings, error(nil)
+	if w.Interval > 0 {
+		found, err = withoutRepaired(ctx, w.Arbiter, found, began)
+	}
+	if err == nil {
+		found, err = Save(ctx, w.Arbiter, found, time.Now())
+	}
 	if err != nil {
 		rep.skip("what was found is not written down yet: %v", err)
 		return

@@ -153,7 +153,7 @@ func (w *Watch) checked(ctx context.Context, c *bookCheck) {
 		cycle = min(cycle, c.took+wholeFailed)
 	}
 	c.done, c.rests, c.next = nil, c.begun.Add(cycle), c.begun.Add(max(cycle, wholeRest, w.Interval))
-	w.keep(ctx, c.rec, c.rep)
+	w.keep(ctx, c.rec, c.rep, c.begun)
 	if len(c.rep.Skipped) == 0 {
 		c.answered = c.begun.UnixMilli()
 	}

@@ -60,8 +60,8 @@ func issues(regions []Region, operation string, drift DriftStatus) []Issue {
 	if operation != "" {
 		list.add(rankOperation, "runbooks/handover-stuck.md", Action{Kind: Resume}, "%s", operation)
 	}
-	if n := drift.Open + drift.Quarantined; n > 0 {
-		list.add(rankDrift, "runbooks/drift-quarantined.md", Action{Kind: PlanRepairs}, "%d drift findings are unresolved; %d of them need manual review", n, drift.Quarantined)
+	if drift.Open+drift.Quarantined > 0 {
+		list.add(rankDrift, "runbooks/drift-quarantined.md", Action{Kind: PlanRepairs}, "unresolved drift findings: %d with an automatic repair, %d for manual review", drift.Open, drift.Quarantined)
 	}
 	if drift.Problem != "" && !drift.Paused {
 		list.add(rankDrift, "drift.md", Action{Kind: ScanDrift}, "the last drift scan was incomplete: %s", drift.Problem)

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 const (
@@ -45,6 +46,8 @@ type settleRun struct {
 	pending map[string]*Divergent
 	results map[string]*settlement.Result
 	settled map[string]bool
+	// recovering is the lowest number of unrecovered slots so far.
+	recovering int
 }
 
 // Settle posts the missing branches in every region and verifies them. It is safe to repeat. After a failure it also returns the partial results.
@@ -56,7 +59,7 @@ func (s *Service) Settle(ctx context.Context, a Actor, req SettleRequest) (*Sett
 	if !req.DryRun && strings.TrimSpace(req.Reason) == "" || len(req.Reason) > 500 {
 		return nil, invalid("reason", "a settlement requires a reason of 1 to 500 bytes")
 	}
-	r := &settleRun{s, req, a, map[string]*Divergent{}, map[string]*settlement.Result{}, map[string]bool{}}
+	r := &settleRun{s, req, a, map[string]*Divergent{}, map[string]*settlement.Result{}, map[string]bool{}, slot.Count}
 	err := r.run(ctx)
 	out := &Settlement{Transactions: []*settlement.Result{}, DryRun: req.DryRun}
 	for _, gid := range slices.Sorted(maps.Keys(r.results)) {
@@ -72,11 +75,14 @@ func (r *settleRun) run(ctx context.Context) error {
 	wait := millis(r.WaitMillis)
 	for deadline := time.Now().Add(wait); ; {
 		progress, err := r.round(ctx)
+		if err == nil && !r.DryRun && len(r.Gids) == 0 {
+			var recovering int
+			if recovering, err = r.recovered(ctx); recovering < r.recovering {
+				r.recovering, progress = recovering, true
+			}
+		}
 		if progress {
 			deadline = time.Now().Add(wait)
-		}
-		if err == nil && !r.DryRun && len(r.Gids) == 0 {
-			err = r.recovered(ctx)
 		}
 		if err == nil || r.DryRun || !progress && time.Now().After(deadline) || errors.Is(err, settlement.ErrManual) {
 			return err
@@ -184,12 +190,12 @@ func (r *settleRun) settleOne(ctx context.Context, d *Divergent) error {
 }
 
 // recovered fails while a slot is recovering, a replica is stalled, an account is unusable, or an at-risk policy is still in force.
-func (s *Service) recovered(ctx context.Context) error {
+func (s *Service) recovered(ctx context.Context) (recovering int, err error) {
 	owners, err := s.owners(ctx)
 	if err != nil {
-		return err
+		return slot.Count, err
 	}
-	recovering, taken := 0, map[string][]int{}
+	taken := map[string][]int{}
 	for n, owner := range owners {
 		if owner.Lost != 0 {
 			recovering++
@@ -218,7 +224,7 @@ func (s *Service) recovered(ctx context.Context) error {
 			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.checkAccounts(ctx, region, owners, slots, 0))
 		}
 	}
-	return err
+	return recovering, err
 }
 
 // MarkSettled records that an operator settled a transaction by hand. It posts nothing, and returns the regions that have its records.

@@ -125,7 +125,7 @@ func routes() []route {
 		define("POST operations/{id}/abort", admin, "Abort an operation. Slots that have moved stay", unexplained, changeStatus(failover.Aborting)).asynchronous(),
 
 		define("GET divergences", viewer, "List the transactions whose outcome differs between a failed region and the new owner", none{}, (*call).divergences),
-		define("POST divergences/settle", admin, "Settle divergent transactions and wait for recovery", control.SettleRequest{WaitMillis: 20_000}, forward((*control.Service).Settle)),
+		define("POST divergences/settle", admin, "Settle divergent transactions and wait for recovery", control.SettleRequest{WaitMillis: 60_000}, forward((*control.Service).Settle)),
 		define("POST recovery/abandon", admin, "Give up the unreplicated transactions of a permanently lost region", control.AbandonRequest{Why: control.NoReason}, forward((*control.Service).Abandon)),
 		define("POST recovery/unstop", admin, "Resume the replication of a stopped slot", control.UnstopRequest{Why: control.NoReason}, forward((*control.Service).Unstop)),
 

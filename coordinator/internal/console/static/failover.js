@@ -88,7 +88,7 @@ export function failover(context) {
   h("div", { class: "fields" },
     field("Failed region", select("from", regions, params.get("from") ?? regions.find((region) => region !== info.region))),
     field("Target region", select("to", regions, params.get("to") ?? info.region)),
-    field("How you fenced it", fenced), field("Its accounts until recovery", atRisk), field("Limit per account", cap, "In minor units, such as cents")),
+    field("How you fenced it", fenced), field("Until it recovers", atRisk), field("Limit per account", cap, "In minor units, such as cents")),
   h("details", { open: ["slots", "answers", "unsettled"].some((name) => params.has(name)) }, h("summary", {}, "Advanced"),
     h("div", { class: "fields" }, field("Slots", input("slots", { value: params.get("slots") ?? "", placeholder: "All, or 0-31,40" }))),
     checkbox("answers", "Continue although the failed region answers", params.has("answers")),

@@ -12,13 +12,16 @@ const changes = {
   abort: "No more slots are taken. A handover rolls back its current batch. Slots that have moved stay.",
 };
 
+/** @type {Record<string, string>} */
+const slotSteps = { take: "Raised the epochs of", bind: "Sealed the replicated history of", serve: "Started serving", drain: "Drained", give: "Transferred", undo: "Rolled back" };
+
 /** @param {FailoverRun} run */
 const ended = (run) => run.status === "done" || run.status === "aborted";
 
 /** @param {ConductEntry} step */
 function stepText(step) {
   const slots = /^slots \[([\d ]+)\]$/.exec(step.text ?? "")?.[1];
-  return slots ? count(slots.split(" ").length, "slot") : step.text;
+  return slots ? `${slotSteps[step.act] ?? ""} ${count(slots.split(" ").length, "slot")}` : step.text?.replace(/(plan [0-9a-f]{16})[0-9a-f]+/, "$1");
 }
 
 /** @param {ConductEntry[]} steps */

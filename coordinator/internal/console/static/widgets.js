@@ -124,7 +124,7 @@ export function live(signal, load, render, every = 0) {
       if (turn !== latest) return;
       const json = JSON.stringify(data);
       const selecting = getSelection()?.isCollapsed === false && content.contains(getSelection()?.anchorNode ?? null);
-      if (json !== shown && !selecting) {
+      if ((json !== shown && !selecting) || !shown) {
         refill(content, render(data));
         shown = json;
       }
