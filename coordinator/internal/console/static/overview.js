@@ -23,7 +23,7 @@ async function troubledTransactions(context, regions) {
   const limit = 100;
   const kinds = [
     { view: "in-doubt", filter: { status: "in-doubt" }, text: "in doubt", runbook: "runbooks/in-doubt.md" },
-    { view: "stuck", filter: { stuck: "true" }, text: "stuck on a failing call", runbook: "runbooks/stuck-transactions.md" },
+    { view: "stuck", filter: { stuck: "true" }, text: "stuck on a failing call", runbook: "runbooks/alerts.md#transactions-stuck" },
   ];
   const found = await Promise.all(regions.flatMap((region) => kinds.map(async (kind) => {
     const href = link("transactions", { region, view: kind.view });
