@@ -15,6 +15,7 @@ amount: minor
 currency: CNY
 time: "20060102150405"
 zone: Asia/Shanghai
+day_cut: "22:00"
 name: '^statement_(?P<day>\d{8})_(?P<part>\d)\.txt$'
 parts: 2
 signature: {type: ed25519, key_file: /etc/lockstep/acme.pub}

@@ -76,10 +76,13 @@ type mappingFlag struct {
 	Mapping string `help:"File that describes the channel's files." required:"" placeholder:"FILE" env:"LOCKSTEP_RECON_MAPPING"`
 }
 
-func (c *mappingFlag) load() (*channelfile.Mapping, error) {
+func (c *mappingFlag) load(e *env) (*channelfile.Mapping, error) {
 	m, err := channelfile.LoadMapping(c.Mapping)
 	if err != nil {
 		return nil, usageError{err}
+	}
+	for _, warning := range m.Warnings() {
+		fmt.Fprintf(e.err, "warning: %s; nothing is refunded automatically\n", warning)
 	}
 	return m, nil
 }
@@ -171,7 +174,7 @@ type reconFetchCmd struct {
 
 // Run fetches.
 func (c *reconFetchCmd) Run(e *env) error {
-	m, err := c.load()
+	m, err := c.load(e)
 	if err != nil {
 		return err
 	}
@@ -207,7 +210,7 @@ type reconLoadCmd struct {
 
 // Run loads.
 func (c *reconLoadCmd) Run(e *env) error {
-	m, err := c.load()
+	m, err := c.load(e)
 	if err != nil {
 		return err
 	}

@@ -71,6 +71,8 @@ func (c *reconShowCmd) Run(e *env) error {
 		switch {
 		case f.Status == dayend.StatusDue:
 			next(e.out, "lockstep recon run --day "+f.Day+" "+c.flags()+"  # goes on with what is due")
+		case len(f.Candidates) > 0:
+			next(e.out, "lockstep recon settle "+f.ID+" --reason TEXT "+c.flags()+"  # if a candidate is the same payment; booking it would charge the buyer twice")
 		case dayend.Bookable(f) == nil:
 			next(e.out, "lockstep recon book "+f.ID+" --buyer BUYER --item SKU=1 --reason TEXT "+c.flags())
 		default:
@@ -115,7 +117,7 @@ type reconBookCmd struct {
 
 // Run books a missing order.
 func (c *reconBookCmd) Run(e *env) error {
-	m, err := c.load()
+	m, err := c.load(e)
 	if err != nil {
 		return err
 	}

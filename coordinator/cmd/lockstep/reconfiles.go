@@ -25,7 +25,7 @@ func (c *reconUnloadCmd) Run(e *env) error {
 	if err != nil {
 		return err
 	}
-	m, err := c.load()
+	m, err := c.load(e)
 	if err != nil {
 		return err
 	}
@@ -60,7 +60,7 @@ type reconAmendCmd struct {
 
 // Run takes a new file of a day that was compared.
 func (c *reconAmendCmd) Run(e *env) error {
-	m, err := c.load()
+	m, err := c.load(e)
 	if err != nil {
 		return err
 	}
@@ -89,7 +89,7 @@ type reconRejectCmd struct {
 
 // Run passes over a file.
 func (c *reconRejectCmd) Run(e *env) error {
-	m, err := c.load()
+	m, err := c.load(e)
 	if err != nil {
 		return err
 	}

@@ -49,7 +49,7 @@ func (c *reconRunCmd) Run(e *env) error {
 	if c.MaxDifferences < 0 {
 		return usageError{errors.New("--max-differences: at least 1 belongs there")}
 	}
-	m, err := c.load()
+	m, err := c.load(e)
 	if err != nil {
 		return err
 	}

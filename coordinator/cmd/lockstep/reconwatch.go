@@ -19,7 +19,7 @@ type reconWatchCmd struct {
 
 // Run fetches, loads and compares until the context ends. What fails is said and tried again.
 func (c *reconWatchCmd) Run(e *env) error {
-	m, err := c.load()
+	m, err := c.load(e)
 	if err != nil {
 		return err
 	}
@@ -40,7 +40,7 @@ func (c *reconWatchCmd) Run(e *env) error {
 				return nil
 			case <-time.After(c.Every):
 			}
-			if now, err := c.load(); err == nil { // what was put right holds for the next look
+			if now, err := c.load(e); err == nil { // what was put right holds for the next look
 				m = now
 			} else {
 				fmt.Fprintln(e.err, "lockstep recon watch: the mapping that was read before stays:", shown(err.Error()))

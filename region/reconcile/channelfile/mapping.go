@@ -11,6 +11,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"slices"
@@ -91,6 +92,8 @@ type Mapping struct {
 	name *regexp.Regexp
 	cut  time.Duration
 	ends []Frame // the trailer, or the footer
+
+	zoneAssumed, cutAssumed, extraDocument bool // see Warnings
 }
 
 // Field is where a value stands: the column of a csv, from 1, or the first byte, from 1, and the width of a fixed line.
@@ -141,6 +144,14 @@ func LoadMapping(path string) (*Mapping, error) {
 	dec.KnownFields(true)
 	if err := dec.Decode(m); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	for {
+		var extra any
+		err := dec.Decode(&extra)
+		m.extraDocument = m.extraDocument || extra != nil || err != nil && !errors.Is(err, io.EOF)
+		if err != nil {
+			break
+		}
 	}
 	if err := m.Check(); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
@@ -222,6 +233,8 @@ func (m *Mapping) defaults() {
 			*s = v
 		}
 	}
+	m.zoneAssumed = m.Zone == "" || m.zoneAssumed && m.Zone == "UTC"
+	m.cutAssumed = m.DayCut == "" || m.cutAssumed && m.DayCut == "22:00"
 	set(&m.Comma, ",")
 	set(&m.Encoding, "utf-8")
 	set(&m.Amount, "minor")

@@ -24,6 +24,10 @@ func (b *Book) act(ctx context.Context, ours Ours, m *channelfile.Mapping, o Opt
 	if err != nil || len(due) == 0 {
 		return err
 	}
+	lines, err := b.unmatchedLines(ctx, of{channel: channel, kind: kind}, due, nil)
+	if err != nil {
+		return err
+	}
 	held := o.Held
 	var failed []error
 	for i := range due {
@@ -43,7 +47,7 @@ func (b *Book) act(ctx context.Context, ours Ours, m *channelfile.Mapping, o Opt
 		case f.Class == Long && held == "":
 			// Before each: there may be many, and a file with what is missed may come meanwhile.
 			if held, err = b.HeldOf(ctx, m); err == nil && held == "" {
-				err = b.reverse(ctx, ours, m, f)
+				err = b.reverse(ctx, ours, m, f, lines)
 			}
 		}
 		if err != nil {
@@ -188,11 +192,14 @@ func ReversalID(f *Finding) string { return ReversalPrefix + f.ID }
 
 // reverse undoes what is long, unless a finding has its line by now. The reversal is written down before it is made, so that nothing is undone
 // that is not recorded.
-func (b *Book) reverse(ctx context.Context, ours Ours, m *channelfile.Mapping, f *Finding) error {
+func (b *Book) reverse(ctx context.Context, ours Ours, m *channelfile.Mapping, f *Finding, lines unmatched) error {
 	if err := b.meetOne(ctx, ours, f); err != nil || f.Status != StatusDue {
 		return err
 	}
 	if err := b.lost(ctx, ours, m, f); err != nil || f.Status != StatusDue {
+		return err
+	}
+	if err := b.recheck(ctx, ours, m, f, lines); err != nil || f.Status != StatusDue {
 		return err
 	}
 	id := ReversalID(f)

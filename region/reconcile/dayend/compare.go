@@ -53,6 +53,10 @@ type comparer struct {
 	missing  []pending // theirs that we do not have in the period
 	unpaid   []Row     // of them, what the channel has as failed, or has not decided
 	t, o     group
+
+	evidence  evidence
+	statesCut bool  // the file names the end of its day
+	undecided []Row // lines that the channel has not decided and that match no payment
 }
 
 // pending is a line that has to be looked for.
@@ -92,7 +96,7 @@ func (g *group) collect(m *merge, key []byte) error {
 
 // join compares both sides.
 func (c *comparer) join(ctx context.Context, theirs, ours *merge) error {
-	return c.pairUp(ctx, theirs, ours, func() { c.count(); c.judge() })
+	return c.pairUp(ctx, theirs, ours, func() { c.count(); c.observe(); c.judge() })
 }
 
 // pairUp goes through both sides once, key by key: each finds the records in c.t and c.o.
@@ -341,6 +345,8 @@ func (c *comparer) lookBack(ctx context.Context) error {
 		if line.State == channelfile.Open {
 			if k.State == channelfile.Open || k.State == channelfile.Paid && k.AtMS >= c.to { // on the day on which it is paid here, the channel knows of it
 				c.wait(line, "theirs", false)
+			} else if k.Key == "" && len(c.undecided) < poolMax {
+				c.undecided = append(c.undecided, line)
 			}
 			continue
 		}

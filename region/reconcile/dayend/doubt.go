@@ -19,6 +19,9 @@ const longsUnseen = 10
 
 // doubt says all that speaks against a day's file: whoever overrides one of it overrides the other too.
 func (b *Book) doubt(ctx context.Context, c *comparer) error {
+	if err := c.wrongDay(); err != nil {
+		return err
+	}
 	return errors.Join(c.misread(), b.doubtLongs(ctx, c))
 }
 
@@ -62,7 +65,7 @@ func (c *comparer) misread() error {
 // doubt takes a file that has nothing of ours for one that says nothing about ours.
 func (c *comparer) doubt() error {
 	most := max(longsUnseen, min(c.res.Ours/100, c.unseen))
-	if c.longs <= most && (c.res.Matched > 0 || c.longs <= 1) {
+	if c.longs <= most && (c.evidence.matched > 0 || c.res.FromPool > 0 && c.res.Matched > 0 || c.longs <= 1) {
 		return nil
 	}
 	return &NotReadyError{Field: FieldLong, Stuck: true, Text: fmt.Sprintf("%d of our %d rows are not in the channel's %d lines of %s, and %d are: so many are not reversed unseen; nothing was reversed and nothing written. "+

@@ -71,6 +71,8 @@ type Finding struct {
 	// Merchant and OrderNo are the line's, for the order to be booked.
 	Merchant string `json:"merchant,omitempty"`
 	OrderNo  string `json:"order_no,omitempty"`
+	// Candidates are unmatched records on the other side that may be the same payment.
+	Candidates []Candidate `json:"candidates,omitempty"`
 
 	Outcome  string `json:"outcome,omitempty"`
 	Who      string `json:"who,omitempty"`

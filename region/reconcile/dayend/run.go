@@ -301,7 +301,7 @@ func (b *Book) compare(ctx context.Context, m *channelfile.Mapping, ours Ours, a
 		return nil, nil, err
 	}
 	res := &Result{digests: digests}
-	c := comparer{of: at, from: r.FromMS, to: r.ToMS, straddle: cmp.Or(o.Straddle, m.Straddle).Milliseconds(), refundWithin: m.RefundWithin.Milliseconds(), first: p.first, max: o.Max, res: res, side: ours, book: b, unseen: int64(m.LongsMax)}
+	c := comparer{of: at, from: r.FromMS, to: r.ToMS, straddle: cmp.Or(o.Straddle, m.Straddle).Milliseconds(), refundWithin: m.RefundWithin.Milliseconds(), first: p.first, max: o.Max, res: res, side: ours, book: b, unseen: int64(m.LongsMax), statesCut: m.Says("cut")}
 	switch at.kind {
 	case channelfile.Funds:
 		c.counted = m.Has("count")
@@ -330,6 +330,10 @@ func (b *Book) compare(ctx context.Context, m *channelfile.Mapping, ours Ours, a
 		}
 	}
 	if err := b.locate(ctx, m, at, p.files, res.Findings); err != nil {
+		return nil, nil, err
+	}
+	c.holdUnproven(m, !o.doubt)
+	if err := b.linkCandidates(ctx, &c); err != nil {
 		return nil, nil, err
 	}
 	nobodys, err := b.uncompared(ctx, at, r, ours)

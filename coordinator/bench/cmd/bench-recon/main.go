@@ -260,8 +260,8 @@ func (c *cli) fill(ctx context.Context, cut time.Time, out [3]*bufio.Writer) err
 					}
 					fmt.Fprintf(out[2], "%s,%d\n", id, amount)
 				}
-				if i%c.Every == 2 { // another amount
-					amount++
+				if i%c.Every == 2 { // another amount, and not that of a missing payment, whose refund it would hold
+					amount += 7
 				}
 				if i%c.Every != 3 { // 3 is only ours
 					lines = append(lines, fmt.Sprintf("%s,%d.%02d,CNY,SUCCESS,%s\n", id, amount/100, amount%100, when.UTC().Format("2006-01-02 15:04:05")))

@@ -27,11 +27,11 @@ func theNewFile(w *world) {
 	w.pay(on(20, "21:50:00"), "5", 500)
 	w.pay(on(20, "22:30:00"), "6", 600)
 	paid := func(no string) string { return line(no, 100, "SUCCESS", noon) }
-	w.day(20, paid("1"), paid("2"), paid("7"), "nonsense")
+	w.day(20, paid("1"), paid("2"), line("7", 700, "SUCCESS", noon), "nonsense")
 	w.want(20, map[string]string{"3": "long/due", "4": "long/due", "7": "short/open", " line 6": "bad-line/open"}) // held by the bad line
 	w.now = on(21, "09:00:00")
 	near := on(20, "21:50:00")
-	again := []string{line("1", 101, "SUCCESS", noon), paid("3"), line("7", 200, "SUCCESS", noon), line("5", 500, "SUCCESS", near), line("6", 600, "SUCCESS", near), paid("8"), paid("8")}
+	again := []string{line("1", 101, "SUCCESS", noon), paid("3"), line("7", 200, "SUCCESS", noon), line("5", 500, "SUCCESS", near), line("6", 600, "SUCCESS", near), line("8", 800, "SUCCESS", noon), line("8", 800, "SUCCESS", noon)}
 	if list := w.amend(w.file(20, again...)); len(list) != 7 {
 		t.Errorf("%+v", list)
 	}

@@ -1,0 +1,17 @@
+package channelfile
+
+// Warnings lists the reasons why this mapping cannot prove that a payment is missing from a statement.
+// While there is one, reconciliation opens cases and refunds nothing automatically.
+func (m *Mapping) Warnings() []string {
+	var warnings []string
+	if m.zoneAssumed {
+		warnings = append(warnings, "the mapping has no zone, so UTC is assumed")
+	}
+	if m.cutAssumed && !m.Says("cut") {
+		warnings = append(warnings, "the mapping has no day_cut, so 22:00 is assumed")
+	}
+	if m.extraDocument {
+		warnings = append(warnings, "the mapping has settings after a --- line, which are ignored")
+	}
+	return warnings
+}
