@@ -1,25 +1,27 @@
-# WeChat Pay's trade bill (bill_type ALL), unpacked, one file a day: see docs/reconciliation.md. Its download is signed, so that
-# a script of yours puts the files into the directory of `source`, as wechat_yyyymmdd.csv. Where the channel answers that a day has no
-# bill, it writes the titles, the totals' titles, and totals of 0.
-channel: wechat # payments that name it, and no others, are compared
+# WeChat Pay's trade bill (bill_type ALL), plain or gzip. See docs/reference/mapping-files.md.
+# Its download is a signed API call, so your own script saves each bill in `source` as wechat_yyyymmdd.csv.
+# For a day without a bill, have the script write the titles, the titles of the totals, and totals of 0.
+channel: wechat
 kind: business
 format: csv
-comma: ",`" # each value begins with a backquote; a name of goods may have commas and quotes
+comma: ",`" # each value starts with a backquote; product names may contain commas and quotes
 trim: "`"
-skip: 1
-footer: # the totals' titles, and the totals: lines, money of orders, money of refunds
+skip: 1 # skip and the column numbers apply to bills with other titles
+footer:
   - {begins: "总交易单数"}
   - {begins: "`", fields: {count: {column: 1}, sum: {column: 6}, refund_sum: {column: 7}}}
 fields:
-  payment: {column: 7} # out_trade_no, for which the payment's id was sent
-  refund: {column: 16, none: "0"} # out_refund_no
-  state: {column: 10}
-  amount: {column: 25}
-  refund_amount: {column: 26}
-  currency: {column: 12}
-  time: {column: 1}
-# A refund is in the file when it was accepted, and not again. REVOKED is left out: a person should see it, as a bad line.
-states: {SUCCESS: paid, REFUND: paid}
+  payment: {title: 商户订单号, column: 7} # send the payment id as out_trade_no
+  refund: {title: 商户退款单号, column: 16, none: "0"} # out_refund_no
+  state: {title: 交易状态, column: 10}
+  refund_state: {title: 退款状态, column: 20}
+  amount: {title: 订单金额, column: 25}
+  refund_amount: {title: 申请退款金额, column: 26}
+  currency: {title: 货币种类, column: 12}
+  time: {title: 交易时间, column: 1}
+states: {SUCCESS: paid, REFUND: paid} # REVOKED is omitted, so that it opens a case
+# A refund is listed once, when it is accepted.
+refund_states: {SUCCESS: paid, PROCESSING: paid, FAIL: failed, CHANGE: failed}
 amount: decimal
 time: "2006-01-02 15:04:05"
 zone: Asia/Shanghai

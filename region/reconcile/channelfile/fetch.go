@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"net/http"
 	"net/url"
 	"os"
@@ -95,6 +96,7 @@ func (m *Mapping) Fetch(ctx context.Context, day, inbox string, now time.Time, l
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, from.close()) }()
+	from = bounded{from, m.maxFileBytes()}
 	have, err := from.list(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("source: %w", err)
@@ -105,6 +107,9 @@ func (m *Mapping) Fetch(ctx context.Context, day, inbox string, now time.Time, l
 	for _, name := range slices.Sorted(maps.Keys(have)) {
 		if !m.isOf(name, day, now) {
 			continue
+		}
+		if err := checkSize(have[name].size, m.maxFileBytes()); err != nil {
+			return fetched, fmt.Errorf("source: %s: %w", name, err)
 		}
 		to := filepath.Join(inbox, name)
 		if here, err := have[name].here(ctx, from, name, to, loaded(name), to+RejectedSuffix); err != nil {
@@ -127,6 +132,28 @@ func (m *Mapping) Fetch(ctx context.Context, day, inbox string, now time.Time, l
 }
 
 const fetchMost = time.Hour
+
+// bounded limits the size of what a source delivers.
+type bounded struct {
+	remote
+	limit int64
+}
+
+type readCloser struct {
+	io.Reader
+	io.Closer
+}
+
+func (b bounded) open(ctx context.Context, name string) (io.ReadCloser, error) {
+	r, err := b.remote.open(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	if strings.HasSuffix(name, SignatureSuffix) {
+		b.limit = maxSignatureBytes
+	}
+	return readCloser{atMost(r, b.limit), r}, nil
+}
 
 // RejectedSuffix is behind the names of files of an inbox that a person has rejected: the same one is not brought again.
 const RejectedSuffix = ".rejected"
@@ -248,6 +275,9 @@ func (w *web) get(ctx context.Context, method, at string) (*http.Response, error
 	if w.token != "" {
 		req.Header.Set("Authorization", "Bearer "+w.token)
 	}
+	if method == http.MethodGet {
+		req.Header.Set("Accept-Encoding", "gzip") // open decompresses, so that it can limit the expansion
+	}
 	return w.client.Do(req)
 }
 
@@ -288,7 +318,14 @@ func (w *web) open(ctx context.Context, name string) (io.ReadCloser, error) {
 		resp.Body.Close()
 		return nil, fmt.Errorf("%s: %s", at, resp.Status)
 	}
-	return resp.Body, nil
+	if !strings.EqualFold(resp.Header.Get("Content-Encoding"), "gzip") {
+		return resp.Body, nil
+	}
+	body, err := gunzip(resp.Body, math.MaxInt64) // bounded limits the size
+	if err != nil {
+		return nil, errors.Join(err, resp.Body.Close())
+	}
+	return readCloser{body, resp.Body}, nil
 }
 
 func (w *web) close() error { w.client.CloseIdleConnections(); return nil }

@@ -2,14 +2,11 @@ package channelfile
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
-	"time"
-
-	"golang.org/x/text/encoding/simplifiedchinese"
 )
 
 // This file reads what a file says of itself, in its first line and in its last ones, and holds it against what was counted.
@@ -25,7 +22,7 @@ type Frame struct {
 }
 
 // frameFields are what a frame may say. The refund's are of a file that counts refunds apart: count and sum are without them then.
-var frameFields = []string{"count", "sum", "refund_count", "refund_sum", "day", "cut", "opening", "closing"}
+var frameFields = []string{"count", "sum", "refund_count", "refund_sum", "credit_sum", "debit_sum", "day", "cut", "opening", "closing"}
 
 func (m *Mapping) checkFrames(place func(string, Field), fault func(field, format string, args ...any)) {
 	m.ends = m.Footer
@@ -60,6 +57,14 @@ func (m *Mapping) checkFrames(place func(string, Field), fault func(field, forma
 	if m.Header != nil {
 		check("header", m.Header)
 	}
+	if m.Summary != nil {
+		if check("summary", m.Summary); m.Summary.Begins == "" && m.Summary.Match == "" {
+			fault("summary", "set begins or match")
+		}
+	}
+	if slices.Contains(m.Ignore, "") {
+		fault("ignore", "an empty text would ignore every line")
+	}
 	for i := range m.ends {
 		where := "trailer"
 		if m.Trailer == nil {
@@ -70,8 +75,8 @@ func (m *Mapping) checkFrames(place func(string, Field), fault func(field, forma
 		}
 		check(where, &m.ends[i])
 	}
-	if !totals["count"] || !totals["sum"] {
-		fault("trailer", "header and trailer, or footer, together must hold the control totals count and sum: without them a file that was cut short would pass")
+	if summed := totals["sum"] || totals["credit_sum"] && totals["debit_sum"]; m.Totals != "none" && (!totals["count"] || !summed) {
+		fault("trailer", "map the control totals count and sum, which reveal an incomplete file; if the file has none, set totals: none")
 	}
 }
 
@@ -81,7 +86,7 @@ func (m *Mapping) Says(field string) bool {
 		_, ok := fr.Fields[field]
 		return ok || fr.match != nil && fr.match.SubexpIndex(field) >= 0
 	}
-	return m.Header != nil && says(m.Header) || slices.ContainsFunc(m.ends, func(fr Frame) bool { return says(&fr) })
+	return m.Header != nil && says(m.Header) || m.Summary != nil && says(m.Summary) || slices.ContainsFunc(m.ends, func(fr Frame) bool { return says(&fr) })
 }
 
 // fits says whether a line looks like this one.
@@ -89,7 +94,16 @@ func (fr *Frame) fits(text []byte) bool {
 	if fr.match != nil {
 		return fr.match.Match(text)
 	}
-	return bytes.HasPrefix(text, []byte(fr.Begins))
+	return len(text) >= len(fr.Begins) && bytes.EqualFold(text[:len(fr.Begins)], []byte(fr.Begins))
+}
+
+// fits also recognises a frame that was saved with quotes, padding or another separator.
+func (r *reader) fits(fr *Frame, text []byte) bool {
+	if fr.fits(r.readable(text)) {
+		return true
+	}
+	plain := r.plain(text)
+	return plain != nil && fr.fits(plain)
 }
 
 func (fr *Frame) String() string {
@@ -99,48 +113,34 @@ func (fr *Frame) String() string {
 	return fmt.Sprintf("begins with %q", fr.Begins)
 }
 
-// decoded is a text of the file as UTF-8; what is no character becomes U+FFFD.
-func (m *Mapping) decoded(text []byte) []byte {
-	if m.Encoding != "gb18030" || !bytes.ContainsFunc(text, func(c rune) bool { return c >= 0x80 }) {
-		return text
-	}
-	out, _ := simplifiedchinese.GB18030.NewDecoder().Bytes(text) // it has no error: it replaces what it cannot read
-	return out
-}
-
 // uncut is a line as its fields are cut out of it. Those of a fixed one are counted in the file's own bytes, and decoded one by one.
-func (m *Mapping) uncut(text []byte) []byte {
-	if m.Format == "fixed" {
+func (r *reader) uncut(text []byte) []byte {
+	if r.m.Format == "fixed" {
 		return text
 	}
-	return m.decoded(text)
+	return decode(r.encoding, text)
 }
 
 // readable is an uncut line as UTF-8.
-func (m *Mapping) readable(text []byte) []byte {
-	if m.Format == "fixed" {
-		return m.decoded(text)
+func (r *reader) readable(text []byte) []byte {
+	if r.m.Format == "fixed" {
+		return decode(r.encoding, text)
 	}
 	return text
 }
 
-// kept is a line that is judged when it is known what follows; empty ones may.
+// kept is a line that is judged when it is known what follows.
 type kept struct {
 	n, at int64
 	text  []byte
-	empty int64
 }
 
 // follow takes a line that may be one of the file's last ones, and is that if only the others of them follow: an order whose merchant
 // is named as the trailer begins is an order.
 func (r *reader) follow(text []byte, n, at int64) error {
-	if len(text) == 0 && len(r.ends) > 0 {
-		r.ends[len(r.ends)-1].empty++
-		return nil
-	}
 	for {
 		i := len(r.ends)
-		if i < len(r.m.ends) && r.m.ends[i].fits(r.m.readable(text)) {
+		if i < len(r.m.ends) && r.fits(&r.m.ends[i], text) {
 			if i < cap(r.ends) {
 				r.ends = r.ends[:i+1]
 			} else {
@@ -170,11 +170,6 @@ func (r *reader) went() error {
 		if err := take(k.text, k.n, k.at); err != nil {
 			return err
 		}
-		for e := int64(1); e <= k.empty; e++ {
-			if err := r.follow(nil, k.n+e, k.at); err != nil {
-				return err
-			}
-		}
 	}
 	r.spare = was
 	return nil
@@ -195,7 +190,10 @@ func (r *reader) closed() error {
 
 // frame reads a header or trailer; a wrong one voids the file.
 func (r *reader) frame(name string, fr *Frame, text []byte) error {
-	shown := r.m.readable(text)
+	shown := r.readable(text)
+	if !fr.fits(shown) {
+		shown = r.plain(text)
+	}
 	if !fr.fits(shown) {
 		return fmt.Errorf("%s: line %d is not one that %s", name, r.n, fr)
 	}
@@ -205,7 +203,7 @@ func (r *reader) frame(name string, fr *Frame, text []byte) error {
 			if field == "" {
 				continue
 			}
-			if err := r.says(field, found[i]); err != nil {
+			if err := r.says(fr, field, found[i]); err != nil {
 				return fmt.Errorf("%s.%s: %w", name, field, err)
 			}
 		}
@@ -217,7 +215,7 @@ func (r *reader) frame(name string, fr *Frame, text []byte) error {
 	for field, place := range fr.Fields {
 		v, err := r.field(place)
 		if err == nil {
-			err = r.says(field, v)
+			err = r.says(fr, field, v)
 		}
 		if err != nil {
 			return fmt.Errorf("%s.%s: %w", name, field, err)
@@ -227,18 +225,26 @@ func (r *reader) frame(name string, fr *Frame, text []byte) error {
 }
 
 // says notes what the file says of itself.
-func (r *reader) says(field string, v []byte) (err error) {
+func (r *reader) says(fr *Frame, field string, v []byte) (err error) {
+	var before, n int64
+	if fr == r.m.Summary { // its lines add up
+		before = r.said[field]
+	}
 	switch field {
 	case "day":
 		r.totals.Day = strings.ReplaceAll(string(v), "-", "")
 	case "cut":
-		var at time.Time
-		at, err = time.ParseInLocation(r.m.Time, string(v), r.m.zone)
-		r.totals.CutMS = at.UnixMilli()
+		r.totals.CutMS, err = r.time(v, r.m.zone)
 	case "count", "refund_count":
-		r.said[field], err = strconv.ParseInt(string(v), 10, 64)
+		n, err = scaled(v, 0)
+		r.said[field] = before + n
 	default:
-		r.said[field], err = r.m.minor(v)
+		if r.m.Amount == "minor" {
+			n, err = scaled(v, 0)
+		} else {
+			n, err = r.minor(v, cmp.Or(r.m.Currency, r.moneyText))
+		}
+		r.said[field] = before + n
 	}
 	return err
 }
@@ -252,12 +258,15 @@ func (r *reader) check() error {
 	if n, ok := r.said["closing"]; ok {
 		r.totals.Closing = &n
 	}
+	if r.m.Totals == "none" {
+		return nil
+	}
 	n, ok := r.said["count"]
 	if !ok {
-		return fmt.Errorf("%w: count: the file does not say it", ErrTotals)
+		return fmt.Errorf("%w: count: the file has no line with its totals, so it may be incomplete", ErrTotals)
 	}
-	if n += r.said["refund_count"]; n != r.totals.Lines {
-		return fmt.Errorf("%w: count: the file says %d lines and has %d", ErrTotals, n, r.totals.Lines)
+	if n += r.said["refund_count"]; n != r.totals.Lines+r.ignored {
+		return fmt.Errorf("%w: count: the file says %d lines and has %d", ErrTotals, n, r.totals.Lines+r.ignored)
 	}
 	if r.totals.Bad > 0 {
 		return nil
@@ -269,7 +278,13 @@ func (r *reader) check() error {
 	if apart && refunds != r.refunds.sum {
 		return fmt.Errorf("%w: refund_sum: the file says %d minor units, its refunds come to %d", ErrTotals, refunds, r.refunds.sum)
 	}
-	if n := r.said["sum"] + refunds; n != r.totals.Sum {
+	if n, ok := r.said["credit_sum"]; ok && n != r.credits {
+		return fmt.Errorf("%w: credit_sum: the file says %d minor units, but its credits add up to %d", ErrTotals, n, r.credits)
+	}
+	if n, ok := r.said["debit_sum"]; ok && max(n, -n) != r.debits {
+		return fmt.Errorf("%w: debit_sum: the file says %d minor units, but its debits add up to %d", ErrTotals, n, r.debits)
+	}
+	if n := r.said["sum"] + refunds; r.m.Says("sum") && n != r.totals.Sum {
 		return fmt.Errorf("%w: sum: the file says %d minor units, its lines come to %d", ErrTotals, n, r.totals.Sum)
 	}
 	opening, ok := r.said["opening"]

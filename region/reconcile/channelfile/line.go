@@ -2,35 +2,54 @@ package channelfile
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 	"unicode/utf8"
 )
 
+// rowFacts is what the last line said beyond its Line.
+type rowFacts struct {
+	negative     bool // a refund's amount was written with a minus sign
+	ignored      bool
+	hasTotal     bool
+	total        int64 // the amount that counts towards the control totals
+	zone         *time.Location
+	otherAccount string
+}
+
 // line reads a line's fields. The error begins with the field's name.
 func (r *reader) line(text []byte, l *Line) error {
-	r.negative = false
+	r.row = rowFacts{zone: r.m.zone}
 	if err := r.split(text); err != nil {
 		return err
 	}
-	for _, name := range fieldsOf[r.m.Kind] {
-		name, _ = strings.CutSuffix(name, "!")
-		place, ok := r.m.Fields[name]
-		if !ok {
-			continue
-		}
-		v, err := r.field(place)
+	if r.titles > 0 && r.m.Totals == "none" && r.usedCells() > r.titles { // no sum would reveal shifted cells
+		return fmt.Errorf("columns: the line has %d cells but there are %d titles; a value may contain an unquoted separator", r.usedCells(), r.titles)
+	}
+	l.Currency = r.m.Currency
+	if r.m.Kind == Bill && len(r.m.Accounts) > 0 {
+		l.Account = r.m.Accounts[0] // unless a field names it
+	}
+	for i := range r.columns {
+		c := &r.columns[i]
+		v, err := r.field(c.Field)
 		if err == nil {
-			err = r.value(name, v, l)
+			err = r.value(c.name, v, l)
 		}
 		if err != nil {
-			return fmt.Errorf("%s: %w", name, err)
+			return fmt.Errorf("%s: %w", c.name, err)
+		}
+		if r.row.ignored && r.m.Totals == "none" {
+			break
 		}
 	}
-	if l.Currency == "" {
-		l.Currency = r.m.Currency
+	if r.row.ignored {
+		return nil
 	}
 	return r.complete(l)
 }
@@ -38,14 +57,18 @@ func (r *reader) line(text []byte, l *Line) error {
 // complete refuses a line that names nothing. A refund's amount may be written as what it takes away.
 func (r *reader) complete(l *Line) error {
 	if l.Refund != "" && l.Amount < 0 {
-		l.Amount, r.negative = -l.Amount, true
+		l.Amount, r.row.negative = -l.Amount, true
 	}
 	moved := l.State == Paid || r.m.Kind == Bill // what failed or is open may have neither amount nor time
 	switch {
 	case r.m.Kind == Business && l.Payment == "" && (l.Merchant == "" || l.OrderNo == ""):
 		return errors.New("order_no: the line names no order")
 	case moved && l.Amount <= 0:
-		return fmt.Errorf("amount: %d; it is positive, what it is says another field", l.Amount)
+		return fmt.Errorf("amount: %d is not positive, and the line is not a refund", l.Amount)
+	case moved && r.m.Kind == Business && l.Debit && l.Refund == "":
+		return errors.New("direction: the line is a debit but names no refund")
+	case l.Currency == "":
+		return errors.New("currency: neither the line nor the mapping names it")
 	case moved && l.TimeMS == 0:
 		return fmt.Errorf("time: it is empty: a time such as %s belongs here", r.m.Time)
 	case r.m.Kind == Bill && (l.Account == "" || l.Transfer == ""):
@@ -57,7 +80,7 @@ func (r *reader) complete(l *Line) error {
 const textMax = 128
 
 func (r *reader) value(name string, v []byte, l *Line) (err error) {
-	if len(v) == 0 && (name == "time" || name == "amount" && (l.State == Failed || l.State == Open)) {
+	if len(v) == 0 && (name == "time" || name == "zone" || r.row.ignored || (name == "amount" || name == "total") && (l.State == Failed || l.State == Open)) {
 		return nil // complete says whether it may be empty
 	}
 	switch name {
@@ -76,19 +99,36 @@ func (r *reader) value(name string, v []byte, l *Line) (err error) {
 	case "currency":
 		l.Currency, err = r.currency(v)
 	case "amount":
-		l.Amount, err = r.m.minor(v)
+		if len(v) > 0 || l.Refund == "" || !r.m.Has("refund_amount") {
+			l.Amount, err = r.minor(v, l.Currency)
+		}
 	case "refund_amount":
 		if l.Refund != "" {
-			l.Amount, err = r.m.minor(v)
+			l.Amount, err = r.minor(v, l.Currency)
 		}
+	case "total":
+		r.row.total, err = r.minor(v, l.Currency)
+		r.row.hasTotal = true
+	case "refund_state":
+		if l.Refund != "" && l.State == Paid {
+			if l.State = stateNamed(translate(r.m.RefundStates, v)); l.State == None {
+				err = fmt.Errorf("%q is not listed in the mapping's refund_states", v)
+			}
+		}
+	case "statement_account":
+		if !strings.EqualFold(string(v), r.m.StatementAccount) {
+			r.row.otherAccount = cmp.Or(string(v), "(empty)")
+		}
+	case "zone":
+		r.row.zone, err = r.zoneNamed(string(v))
 	case "count":
 		l.Count, err = integer(v)
 	case "state":
-		l.State, err = r.m.state(v)
+		err = r.state(v, l)
 	case "direction":
-		l.Debit, err = direction(v)
+		l.Debit, err = r.m.direction(v)
 	case "time":
-		l.TimeMS, err = r.m.time(v)
+		l.TimeMS, err = r.time(v, r.row.zone)
 	}
 	return err
 }
@@ -105,8 +145,8 @@ func text(v []byte) (string, error) {
 		}
 		ascii = ascii && c < utf8.RuneSelf
 	}
-	if !ascii && !utf8.Valid(v) {
-		return "", fmt.Errorf("%q is not UTF-8: if the file has another encoding, the mapping's field encoding says so", v)
+	if !ascii && bytes.ContainsRune(v, utf8.RuneError) {
+		return "", fmt.Errorf("%q is not UTF-8 or has a damaged character; check the mapping's encoding", v)
 	}
 	return string(v), nil
 }
@@ -115,10 +155,10 @@ func (r *reader) currency(v []byte) (string, error) {
 	if r.moneyText != "" && bytes.Equal(r.money[:len(r.moneyText)], v) {
 		return r.moneyText, nil
 	}
-	if len(v) != 3 || bytes.ContainsFunc(v, func(c rune) bool { return c < 'A' || c > 'Z' }) {
-		return "", fmt.Errorf("%q: three capital letters belong here", v)
+	if len(v) != 3 || bytes.ContainsFunc(v, func(c rune) bool { return (c < 'A' || c > 'Z') && (c < 'a' || c > 'z') }) {
+		return "", fmt.Errorf("%q is not a three-letter currency code", v)
 	}
-	r.moneyText = string(v)
+	r.moneyText = strings.ToUpper(string(v))
 	copy(r.money[:], v)
 	return r.moneyText, nil
 }
@@ -136,53 +176,34 @@ func integer(v []byte) (n int64, err error) {
 	return n, nil
 }
 
-// minor reads an amount. A decimal has exactly as many digits after its point as the mapping says: 1.5 for 1.50 is refused,
-// not guessed.
-func (m *Mapping) minor(v []byte) (int64, error) {
-	digits, negative := bytes.CutPrefix(v, []byte("-"))
-	if m.Amount == "decimal" && *m.Decimals > 0 {
-		whole, part, ok := bytes.Cut(digits, []byte("."))
-		if !ok || len(whole) == 0 || len(part) != *m.Decimals {
-			return 0, fmt.Errorf("%q: an amount with %d digits after the point belongs here", v, *m.Decimals)
+// state reads the line's type. If the mapping has a word for refunds, only such lines keep their refund number.
+func (r *reader) state(v []byte, l *Line) error {
+	switch meaning := translate(r.m.States, v); meaning {
+	case "":
+		return fmt.Errorf("%q is not listed in the mapping's states", v)
+	case "ignore":
+		r.row.ignored, l.Refund = true, ""
+	case "refund":
+		if l.State = Paid; l.Refund == "" {
+			return fmt.Errorf("%q marks a refund, but the line has no refund number", v)
 		}
-		digits = append(append(make([]byte, 0, 24), whole...), part...)
+	default:
+		if l.State = stateNamed(meaning); l.State == Paid && l.Refund != "" && slices.Contains(slices.Collect(maps.Values(r.m.States)), "refund") {
+			l.Refund = ""
+		}
 	}
-	n, err := integer(digits)
-	if err != nil {
-		return 0, fmt.Errorf("%q: an amount of at most 18 digits belongs here", v)
-	}
-	if negative {
-		n = -n
-	}
-	return n, nil
+	return nil
 }
 
-func (m *Mapping) state(v []byte) (State, error) {
-	switch m.States[string(v)] {
-	case "paid":
-		return Paid, nil
-	case "failed":
-		return Failed, nil
-	case "open":
-		return Open, nil
-	}
-	return None, fmt.Errorf("%q: the mapping's states do not have it", v)
-}
+var defaultDirections = map[string]string{"debit": "debit", "D": "debit", "DR": "debit", "-": "debit", "credit": "credit", "C": "credit", "CR": "credit", "+": "credit"}
 
-func direction(v []byte) (debit bool, err error) {
-	switch string(v) {
-	case "debit", "D", "DR", "-":
-		return true, nil
-	case "credit", "C", "CR", "+":
-		return false, nil
+func (m *Mapping) direction(v []byte) (debit bool, err error) {
+	meaning := translate(m.Directions, v)
+	if meaning == "" {
+		meaning = translate(defaultDirections, v)
 	}
-	return false, fmt.Errorf("%q: debit or credit belongs here", v)
-}
-
-func (m *Mapping) time(v []byte) (int64, error) {
-	at, err := time.ParseInLocation(m.Time, string(v), m.zone)
-	if err != nil {
-		return 0, fmt.Errorf("%q: a time such as %s belongs here", v, m.Time)
+	if meaning == "" {
+		return false, fmt.Errorf("%q is neither debit nor credit; add it to the mapping's directions", v)
 	}
-	return at.UnixMilli(), nil
+	return meaning == "debit", nil
 }

@@ -9,6 +9,7 @@ package channelfile
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -19,6 +20,7 @@ import (
 	"time"
 	_ "time/tzdata" // a channel's zone is known on a machine that has none
 
+	"golang.org/x/text/encoding"
 	"gopkg.in/yaml.v3"
 )
 
@@ -58,7 +60,7 @@ type Mapping struct {
 	Fields map[string]Field `yaml:"fields"`
 	// States translates the channel's words: to paid, failed or open.
 	States map[string]string `yaml:"states"`
-	// Amount is minor (an integer of minor units) or decimal (with a point and exactly Decimals digits after it).
+	// Amount is minor (an integer of minor units) or decimal (with up to Decimals places), or major (with the places of its currency).
 	Amount   string `yaml:"amount"`
 	Decimals *int   `yaml:"decimals"`
 	// Currency stands for a file that has no such field.
@@ -88,6 +90,28 @@ type Mapping struct {
 	// Accounts are the ledger's accounts whose statements a bill holds, or whose entries come to the sums of funds.
 	Accounts []string `yaml:"accounts"`
 
+	// Totals is none for files without control totals. Nothing is then refunded automatically.
+	Totals string `yaml:"totals"`
+	// Summary describes lines anywhere in the file whose totals add up, such as one line per currency.
+	Summary *Frame `yaml:"summary"`
+	// Ignore lists the beginnings of lines that are neither orders nor counted in the totals.
+	Ignore []string `yaml:"ignore"`
+	// RefundStates translates the field refund_state, and Directions the field direction.
+	RefundStates map[string]string `yaml:"refund_states"`
+	Directions   map[string]string `yaml:"directions"`
+	// StatementAccount is our account at the channel or bank. Another account's file is refused.
+	StatementAccount string `yaml:"statement_account"`
+	// NameDate is the Go layout of the group day in Name. Defaults to 20060102.
+	NameDate string `yaml:"name_date"`
+	// Member is a regular expression that selects the statement in a zip archive. Sheet names a worksheet.
+	Member string `yaml:"member"`
+	Sheet  string `yaml:"sheet"`
+	// MaxFileBytes limits downloads and unpacked files. Defaults to 4 GiB.
+	MaxFileBytes int64 `yaml:"max_file_bytes"`
+
+	decoder    encoding.Encoding // nil is UTF-8
+	memberName *regexp.Regexp
+
 	zone *time.Location
 	name *regexp.Regexp
 	cut  time.Duration
@@ -103,6 +127,10 @@ type Field struct {
 	Width  int `yaml:"width"`
 	// None is what stands there for nothing.
 	None string `yaml:"none"`
+	// Title finds the column by its title. Column then applies only to files without a title row.
+	Title string `yaml:"title"`
+	// Optional allows the title to be absent.
+	Optional bool `yaml:"optional"`
 }
 
 // Signature says how a file is signed: a detached signature in a file of the same name and .sig, hexadecimal or base64.
@@ -128,9 +156,9 @@ type Source struct {
 
 // fieldsOf are the fields that a kind has; those with a ! must be mapped.
 var fieldsOf = map[Kind][]string{
-	Business: {"payment", "merchant", "order_no", "refund", "state!", "amount!", "refund_amount", "currency", "time!"},
-	Funds:    {"merchant", "amount!", "currency", "count"},
-	Bill:     {"account!", "transfer!", "direction!", "amount!", "currency", "time!"},
+	Business: {"payment", "merchant", "order_no", "refund", "state!", "refund_state", "statement_account", "currency", "amount!", "refund_amount", "total", "direction", "zone", "time!"},
+	Funds:    {"merchant", "statement_account", "currency", "amount!", "count"},
+	Bill:     {"account", "transfer!", "direction!", "statement_account", "currency", "amount!", "zone", "time!"},
 }
 
 // LoadMapping reads a mapping file. An error names the field and what belongs there.
@@ -174,17 +202,14 @@ func (m *Mapping) Check() error {
 		fault("kind", "%q: business, funds or bill belongs here", m.Kind)
 	}
 	m.defaults()
-	if m.Format != "csv" && m.Format != "fixed" {
-		fault("format", "%q: csv or fixed belongs here", m.Format)
+	if m.Format != "csv" && m.Format != "fixed" && !m.isBank() {
+		fault("format", "%q: use csv (which also reads xlsx), fixed, camt053 or mt940", m.Format)
 	}
 	if len(m.Comma) > 4 || strings.ContainsAny(m.Comma, "\"\r\n") {
 		fault("comma", "%q: one character belongs here, or a few", m.Comma)
 	}
-	if m.Encoding != "utf-8" && m.Encoding != "gb18030" {
-		fault("encoding", "%q: utf-8 or gb18030 belongs here", m.Encoding)
-	}
-	if m.Amount != "minor" && m.Amount != "decimal" {
-		fault("amount", "%q: minor or decimal belongs here", m.Amount)
+	if m.Amount != "minor" && m.Amount != "decimal" && m.Amount != "major" {
+		fault("amount", "%q: use minor, decimal or major", m.Amount)
 	}
 	if *m.Decimals < 0 || *m.Decimals > 4 {
 		fault("decimals", "%d: 0 to 4 are possible", *m.Decimals)
@@ -216,7 +241,10 @@ func (m *Mapping) Check() error {
 		fault("accounts", "none: the ledger's accounts that the file is about belong here")
 	}
 	m.NoFile.check(fault)
-	m.checkFields(fault)
+	m.checkOptions(fault)
+	if !m.isBank() {
+		m.checkFields(fault)
+	}
 	return errors.Join(faults...)
 }
 
@@ -261,8 +289,11 @@ func (m *Mapping) defaults() {
 
 func (m *Mapping) checkFields(fault func(field, format string, args ...any)) {
 	place := func(name string, f Field) {
-		if m.Format == "csv" && (f.Column < 1 || f.Column > 500) {
-			fault(name, "column: a number from 1 belongs here")
+		if m.Format == "csv" && (f.Column < 0 || f.Column > 500 || f.Column == 0 && (f.Title == "" || !strings.HasPrefix(name, "fields."))) {
+			fault(name, "column: give a number from 1 to 500, or a title for a field of the data rows")
+		}
+		if f.Optional && (f.Title == "" || slices.Contains(fieldsOf[m.Kind], strings.TrimPrefix(name, "fields.")+"!")) {
+			fault(name, "optional: it requires a title and a field that is not mandatory")
 		}
 		if m.Format == "fixed" && (f.From < 1 || f.Width < 1 || f.From+f.Width > lineMax) {
 			fault(name, "from and width: the first byte, from 1, and the number of bytes belong here")
@@ -291,8 +322,8 @@ func (m *Mapping) checkFields(fault func(field, format string, args ...any)) {
 		fault("currency", "neither the file nor the mapping says it")
 	}
 	for word, state := range m.States {
-		if state != "paid" && state != "failed" && state != "open" {
-			fault("states."+word, "%q: paid, failed or open belongs here", state)
+		if stateNamed(state) == None && state != "refund" && state != "ignore" {
+			fault("states."+word, "%q: use paid, failed, open, refund or ignore", state)
 		}
 	}
 	if m.Kind == Business && len(m.States) == 0 {
@@ -319,9 +350,11 @@ func (m *Mapping) DayOf(name string) (day string, part int, err error) {
 		return "", 0, fmt.Errorf("name: %q does not match %q", name, m.Name)
 	}
 	day = g[m.name.SubexpIndex("day")]
-	if _, err := time.Parse("20060102", day); err != nil {
-		return "", 0, fmt.Errorf("name: %q: %q is no day", name, day)
+	date, err := time.Parse(cmp.Or(m.NameDate, dayLayout), day)
+	if err != nil {
+		return "", 0, fmt.Errorf("name: %q: %q is not a date in the layout %s (name_date)", name, day, cmp.Or(m.NameDate, dayLayout))
 	}
+	day = date.Format(dayLayout)
 	part = 1
 	if i := m.name.SubexpIndex("part"); i >= 0 {
 		if _, err := fmt.Sscanf(g[i], "%d", &part); err != nil || part < 1 {

@@ -1,13 +1,13 @@
 package channelfile
 
 import (
-	"bufio"
 	"bytes"
-	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
+	"time"
 )
 
 // State is what a channel says of an order.
@@ -63,24 +63,55 @@ var ErrTotals = errors.New("the control totals are wrong")
 // Read gives every line of a file: good ones to each, others to bad. The error says why the file cannot be taken: it
 // contradicts its control totals, is cut short, or has too many bad lines. What each was given before then is void.
 func (m *Mapping) Read(r io.Reader, each func(*Line) error, bad func(Bad) error) (Totals, error) {
-	rd := reader{m: m, each: each, bad: bad, said: map[string]int64{}}
-	br := bufio.NewReaderSize(r, 1<<20)
+	return m.ReadDay(r, "", each, bad)
+}
+
+// ReadDay is Read for the file of a known day (yyyymmdd), which supplies the year for times that lack one.
+func (m *Mapping) ReadDay(file io.Reader, day string, each func(*Line) error, bad func(Bad) error) (Totals, error) {
+	r, err := m.open(file, day)
+	r.each, r.bad = each, bad
+	switch {
+	case err != nil:
+	case m.isBank():
+		err = r.readBank()
+	default:
+		if err = r.readText(); err != nil && r.hint != "" {
+			err = fmt.Errorf("%w; %s", err, r.hint)
+		}
+	}
+	return r.totals, errors.Join(err, r.in.close())
+}
+
+// open returns a reader whose content the caller closes, even after an error.
+func (m *Mapping) open(file io.Reader, day string) (*reader, error) {
+	r := &reader{m: m, day: day, in: &content{}, said: map[string]int64{}}
+	r.in.from(file)
+	return r, m.unpack(r.in, day)
+}
+
+func (r *reader) readText() error {
+	if err := r.detect(); err != nil {
+		return err
+	}
 	for {
-		text, err := rd.next(br)
+		text, err := r.next()
 		if errors.Is(err, io.EOF) {
 			break
 		}
 		if err != nil {
-			return rd.totals, fmt.Errorf("line %d: %w", rd.n, err)
+			return fmt.Errorf("line %d: %w", r.n, err)
 		}
-		if err := rd.take(text); err != nil {
-			return rd.totals, err
+		if err := r.take(text); err != nil {
+			return err
 		}
 	}
-	if err := rd.closed(); err != nil {
-		return rd.totals, err
+	if err := r.closed(); err != nil {
+		return err
 	}
-	return rd.totals, rd.check()
+	if err := r.dropTitles(); err != nil {
+		return err
+	}
+	return r.check()
 }
 
 type reader struct {
@@ -92,52 +123,46 @@ type reader struct {
 	totals  Totals
 	said    map[string]int64 // by frame fields
 	fields  [][]byte
-	buf     []byte
+	layout
+	in         *content
+	day        string
+	extraLines int64  // of the last record, beyond its first
+	joint      string // the mapping's separator for the last record
+	raw        string // the last entry of a bank statement
+	account    string // of a bank statement
+	zones      map[string]*time.Location
+	row        rowFacts
+	// leading are the unreadable lines before the first good one; see dropTitles.
+	leading                  []Bad
+	started                  bool
+	ignored, credits, debits int64
 	// ends are the last lines, as far as they look like the file's end; spare has the memory of those that were not.
 	ends, spare []kept
 	refunds     struct{ count, sum int64 }
-	negative    bool     // the line's amount was written so
 	money       [16]byte // the currency that was read last, so that it is not made anew for each line
 	moneyText   string
 }
 
-// next reads a line without its end. A line that is too long is an error: the file is something else.
-func (r *reader) next(br *bufio.Reader) ([]byte, error) {
-	r.buf, r.at = r.buf[:0], r.end
-	for {
-		part, err := br.ReadSlice('\n')
-		r.end += int64(len(part))
-		if len(r.buf) == 0 && err == nil {
-			r.n++
-			return bytes.TrimRight(part, "\r\n"), nil
-		}
-		r.buf = append(r.buf, part...)
-		switch {
-		case len(r.buf) > lineMax:
-			return nil, fmt.Errorf("it has more than %d bytes", lineMax)
-		case errors.Is(err, bufio.ErrBufferFull):
-			continue
-		case errors.Is(err, io.EOF) && len(r.buf) == 0:
-			return nil, io.EOF
-		case err != nil && !errors.Is(err, io.EOF):
-			return nil, err
-		}
-		r.n++
-		return bytes.TrimRight(r.buf, "\r\n"), nil
-	}
-}
-
 func (r *reader) take(text []byte) error {
 	m := r.m
-	if r.n == 1 {
-		text = bytes.TrimPrefix(text, []byte("\ufeff"))
-	}
-	text = m.uncut(text)
+	text = r.uncut(text)
 	switch {
-	case m.Header != nil && r.n == 1:
+	case r.n == r.header:
 		return r.frame("header", m.Header, text)
-	case r.n <= int64(m.Skip)+r.headers():
+	case r.n <= r.preamble:
+		if m.Totals == "none" && r.titles == 0 && r.line(text, &Line{}) == nil {
+			return fmt.Errorf("skip: line %d would be lost", r.n)
+		}
 		return nil
+	case r.blank(text):
+		return nil
+	case m.Summary != nil && r.fits(m.Summary, text):
+		return r.frame("summary", m.Summary, text)
+	}
+	for _, prefix := range m.Ignore {
+		if r.fits(&Frame{Begins: prefix}, text) {
+			return nil
+		}
 	}
 	return r.follow(text, r.n, r.at)
 }
@@ -145,71 +170,78 @@ func (r *reader) take(text []byte) error {
 // order takes a line that is neither header nor trailer.
 func (r *reader) order(text []byte, n, at int64) error {
 	m := r.m
-	r.totals.Lines++
 	l := Line{Number: n, Offset: at}
-	if err := r.line(text, &l); err != nil {
+	err := r.line(text, &l)
+	if r.row.otherAccount != "" && err == nil {
+		return fmt.Errorf("statement_account: line %d is for the account %q, not %q", n, r.row.otherAccount, m.StatementAccount)
+	}
+	if r.totals.Lines++; err != nil {
+		if !r.started && len(r.leading) < sampleLines {
+			r.leading = append(r.leading, r.badLine(text, n, err))
+			return nil
+		}
 		return r.refuse(text, n, err)
 	}
+	r.started = true
 	amount := l.Amount // as it was written
-	if m.Kind == Bill && l.Debit || r.negative {
+	if r.row.negative || m.Kind == Bill && l.Debit {
 		amount = -amount
 	}
+	if r.row.hasTotal {
+		amount = r.row.total
+	}
 	r.totals.Sum += amount
+	if l.Debit {
+		r.debits += max(amount, -amount)
+	} else {
+		r.credits += amount
+	}
 	if l.Refund != "" {
 		r.refunds.count++
 		r.refunds.sum += amount
 	}
+	if r.row.ignored {
+		r.totals.Lines--
+		r.ignored++
+		return nil
+	}
 	return r.each(&l)
 }
 
-func (r *reader) headers() int64 {
-	if r.m.Header != nil {
-		return 1
+// dropTitles discards unreadable lines above the data only if the file's own count shows that they are not orders.
+func (r *reader) dropTitles() error {
+	if count, ok := r.said["count"]; ok {
+		if extra := r.totals.Lines + r.ignored - count - r.said["refund_count"]; extra > 0 && extra <= int64(len(r.leading)) {
+			r.leading = r.leading[extra:]
+			r.totals.Lines -= extra
+		}
 	}
-	return 0
+	for _, b := range r.leading {
+		if err := r.report(b); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *reader) badLine(text []byte, n int64, why error) Bad {
+	return Bad{Number: n, Why: why.Error(), Text: strings.ToValidUTF8(string(r.readable(text)), "\ufffd")}
 }
 
 // refuse reports a bad line.
 func (r *reader) refuse(text []byte, n int64, why error) error {
-	r.totals.Bad++
-	if r.totals.Bad > int64(r.m.BadLinesMax) {
-		return fmt.Errorf("line %d: %w; it is bad line %d: the file is not what the mapping describes, nothing of it is taken", n, why, r.totals.Bad)
-	}
-	return r.bad(Bad{Number: n, Why: why.Error(), Text: strings.ToValidUTF8(string(r.m.readable(text)), "\ufffd")})
+	return r.report(r.badLine(text, n, why))
 }
 
-// split finds a line's fields. A csv line without quotes is cut at its commas; encoding/csv reads the others.
-func (r *reader) split(text []byte) error {
-	r.fields = r.fields[:0]
-	if r.m.Format == "fixed" {
-		r.fields = append(r.fields, text)
-		return nil
+func (r *reader) report(b Bad) error {
+	r.totals.Bad++
+	if r.totals.Bad > int64(r.m.BadLinesMax) {
+		return fmt.Errorf("line %d: %s; with %d unreadable lines the file does not match the mapping, so nothing of it is taken", b.Number, b.Why, r.totals.Bad)
 	}
-	if len(r.m.Comma) > 1 {
-		r.fields = append(r.fields, bytes.Split(text, []byte(r.m.Comma))...)
-		return nil
+	if r.hint == "" {
+		r.hint = fmt.Sprintf("line %d is unreadable: %s", b.Number, b.Why)
 	}
-	if bytes.IndexByte(text, '"') < 0 {
-		for {
-			i := bytes.IndexByte(text, r.m.Comma[0])
-			if i < 0 {
-				r.fields = append(r.fields, text)
-				return nil
-			}
-			r.fields = append(r.fields, text[:i])
-			text = text[i+1:]
-		}
-	}
-	cr := csv.NewReader(bytes.NewReader(text))
-	cr.Comma = rune(r.m.Comma[0])
-	rec, err := cr.Read()
-	if err != nil {
-		return fmt.Errorf("quotes: %w", err)
-	}
-	for _, f := range rec {
-		r.fields = append(r.fields, []byte(f))
-	}
-	return nil
+	return r.bad(b)
 }
 
 // field is a value's text.
@@ -217,12 +249,12 @@ func (r *reader) field(f Field) ([]byte, error) {
 	if r.m.Format == "fixed" {
 		text := r.fields[0]
 		if len(text) < f.From-1+f.Width {
-			return nil, fmt.Errorf("the line has %d bytes, it stands in %d to %d", len(text), f.From, f.From+f.Width-1)
+			return nil, fmt.Errorf("the line has %d bytes, but the field is at bytes %d to %d", len(text), f.From, f.From+f.Width-1)
 		}
-		return r.bare(r.m.decoded(text[f.From-1:f.From-1+f.Width]), f), nil
+		return r.bare(decode(r.encoding, text[f.From-1:f.From-1+f.Width]), f), nil
 	}
 	if len(r.fields) < f.Column {
-		return nil, fmt.Errorf("the line has %d columns, it stands in column %d", len(r.fields), f.Column)
+		return nil, fmt.Errorf("the line has %d columns, but the field is in column %d", len(r.fields), f.Column)
 	}
 	return r.bare(r.fields[f.Column-1], f), nil
 }
@@ -241,13 +273,10 @@ func (r *reader) bare(v []byte, f Field) []byte {
 
 // LineAt reads the one line of a file that begins at an offset, as it stands there and as the mapping reads it.
 func (m *Mapping) LineAt(f io.ReaderAt, offset int64) (l Line, raw string, err error) {
-	r := reader{m: m}
-	text, err := r.next(bufio.NewReader(io.NewSectionReader(f, offset, lineMax)))
-	if err != nil {
-		return l, "", err
+	missing := fmt.Errorf("there is no readable line at offset %d", offset)
+	err = m.LinesAt(io.NewSectionReader(f, 0, math.MaxInt64), "", []int64{offset}, func(line Line, text string) { l, raw, missing = line, text, nil })
+	if err == nil {
+		err = missing
 	}
-	text = m.uncut(text)
-	raw = strings.ToValidUTF8(string(m.readable(text)), "\ufffd")
-	l.Offset = offset
-	return l, raw, r.line(text, &l)
+	return l, raw, err
 }

@@ -59,7 +59,7 @@ func (m *Mapping) Verify(path string) (digest string, err error) {
 	if m.Signature.Type == "none" {
 		return digest, nil
 	}
-	sig, err := os.ReadFile(path + SignatureSuffix)
+	sig, err := readSignature(path + SignatureSuffix)
 	if err != nil {
 		return "", fmt.Errorf("%w: signature: %w", ErrSignature, err)
 	}
@@ -81,6 +81,21 @@ func (m *Mapping) Verify(path string) (digest string, err error) {
 		return "", fmt.Errorf("%w: %s is not what the channel's key signed", ErrSignature, path)
 	}
 	return digest, nil
+}
+
+const maxSignatureBytes = 4 << 10
+
+func readSignature(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	sig, err := io.ReadAll(io.LimitReader(f, maxSignatureBytes+1))
+	if err == nil && len(sig) > maxSignatureBytes {
+		err = fmt.Errorf("%s has more than %d bytes, so it is not a signature", path, maxSignatureBytes)
+	}
+	return sig, err
 }
 
 // decoded reads n bytes that are written raw, in hexadecimal or in base64.

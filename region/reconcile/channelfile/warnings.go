@@ -13,5 +13,11 @@ func (m *Mapping) Warnings() []string {
 	if m.extraDocument {
 		warnings = append(warnings, "the mapping has settings after a --- line, which are ignored")
 	}
+	if m.Totals == "none" && m.Kind != Funds {
+		warnings = append(warnings, "the mapping waives control totals, so an incomplete file cannot be detected")
+	}
+	if m.isBank() {
+		warnings = append(warnings, "a bank may book an entry days later or under another reference")
+	}
 	return warnings
 }

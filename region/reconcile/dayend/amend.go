@@ -64,7 +64,7 @@ func (b *Book) replaced(ctx context.Context, m *channelfile.Mapping, path string
 	if m.Kind == channelfile.Funds {
 		return nil, nil, &Conflict{"kind", "a sum is compared once: end its case by what the new file says"}
 	}
-	if f.Day, f.Part, err = m.DayOf(f.Name); err != nil {
+	if f.Day, f.Part, err = m.DayOfCopy(f.Name); err != nil {
 		return nil, nil, &RefusedError{err}
 	}
 	if err := f.verify(m, path); err != nil {

@@ -55,6 +55,7 @@ type comparer struct {
 	t, o     group
 
 	evidence  evidence
+	bank      bool  // the file is a camt.053 statement
 	statesCut bool  // the file names the end of its day
 	undecided []Row // lines that the channel has not decided and that match no payment
 }
@@ -427,6 +428,9 @@ func (c *comparer) find(class Class, status Status, ours, theirs *record, text s
 		row := theirs.row()
 		f.Theirs, f.Key = &row, row.Key
 		fact = fmt.Sprint(row.Part, ":", row.Line)
+		if c.bank { // an XML file may have several entries on one line
+			fact += fmt.Sprint(":", row.Offset)
+		}
 		if row.Day != "" { // another file's line may have the same number
 			fact = row.Day + ":" + fact
 		}

@@ -6,7 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
+	"maps"
 	"os"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
@@ -219,6 +222,7 @@ func (b *Book) move(ctx context.Context, tx *sql.Tx, f *Finding, to Status, who,
 // suspense pool stands in an earlier day's.
 func (b *Book) locate(ctx context.Context, m *channelfile.Mapping, at of, files []File, list []Finding) error {
 	byDay := map[string][]File{"": files}
+	wanted := map[*File]map[int64][]*Finding{} // by offset
 	for i := range list {
 		f := &list[i]
 		if f.Theirs == nil || f.Theirs.Line == 0 {
@@ -231,24 +235,33 @@ func (b *Book) locate(ctx context.Context, m *channelfile.Mapping, at of, files 
 			}
 			byDay[f.Theirs.Day] = earlier
 		}
-		b.locateIn(m, byDay[f.Theirs.Day], f)
+		for k := range byDay[f.Theirs.Day] {
+			if file := &byDay[f.Theirs.Day][k]; file.Part == f.Theirs.Part {
+				f.File, f.Part, f.Line = file.Name, file.Part, f.Theirs.Line
+				if wanted[file] == nil {
+					wanted[file] = map[int64][]*Finding{}
+				}
+				wanted[file][f.Theirs.Offset] = append(wanted[file][f.Theirs.Offset], f)
+			}
+		}
+	}
+	for file, byOffset := range wanted {
+		if err := b.locateIn(m, file, byOffset); err != nil { // the sorted lines are enough to go on
+			slog.Warn("cases are shown without the statement's text", "file", file.Name, "err", err)
+		}
 	}
 	return nil
 }
 
-func (b *Book) locateIn(m *channelfile.Mapping, files []File, f *Finding) {
-	for _, file := range files {
-		if file.Part != f.Theirs.Part {
-			continue
-		}
-		f.File, f.Part, f.Line = file.Name, file.Part, f.Theirs.Line
-		in, err := os.Open(b.filePath(file.Digest))
-		if err != nil {
-			return // the sorted line is enough to go on
-		}
-		defer in.Close()
-		if l, raw, err := m.LineAt(in, f.Theirs.Offset); err == nil {
+func (b *Book) locateIn(m *channelfile.Mapping, file *File, byOffset map[int64][]*Finding) error {
+	in, err := os.Open(b.filePath(file.Digest))
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	return m.LinesAt(in, file.Day, slices.Collect(maps.Keys(byOffset)), func(l channelfile.Line, raw string) {
+		for _, f := range byOffset[l.Offset] {
 			f.Raw, f.Merchant, f.OrderNo = clip(raw, 2000), l.Merchant, l.OrderNo
 		}
-	}
+	})
 }

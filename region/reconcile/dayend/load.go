@@ -59,7 +59,7 @@ func refused(ctx context.Context, err error) error {
 func (b *Book) Load(ctx context.Context, m *channelfile.Mapping, path string) (*File, error) {
 	f := &File{Channel: m.Channel, Kind: m.Kind, Name: filepath.Base(path)}
 	var err error
-	if f.Day, f.Part, err = m.DayOf(f.Name); errors.As(err, new(*channelfile.MorePartsError)) {
+	if f.Day, f.Part, err = m.DayOfCopy(f.Name); errors.As(err, new(*channelfile.MorePartsError)) {
 		return nil, err // it is right, and stays where it is: the mapping has to change
 	} else if err != nil {
 		return nil, &RefusedError{err}
@@ -171,13 +171,17 @@ func (b *Book) sorted(ctx context.Context, m *channelfile.Mapping, path string, 
 		return nil, err
 	}
 	row, sum := Row{Part: f.Part}, sha256.New()
-	totals, err := m.Read(io.TeeReader(in, sum), func(l *channelfile.Line) error {
+	totals, err := m.ReadDay(io.TeeReader(in, sum), f.Day, func(l *channelfile.Line) error {
 		if l.Number%65536 == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
 		rowOf(m.Kind, l, &row)
 		return s.add(&row)
-	}, func(x channelfile.Bad) error { bad = append(bad, x); return nil })
+	}, func(x channelfile.Bad) error {
+		x.Text, x.Why = clip(x.Text, 2000), clip(x.Why, 1000)
+		bad = append(bad, x)
+		return nil
+	})
 	if err == nil && hex.EncodeToString(sum.Sum(nil)) != f.content {
 		s.abandon()
 		return nil, &fs.PathError{Op: "read", Path: path, Err: errors.New("it was changed meanwhile; load it again")}
@@ -296,9 +300,14 @@ func (b *Book) insertFile(ctx context.Context, tx *sql.Tx, f *File, now int64) e
 
 // badLines are the cases of a file's bad lines. In one that takes another's place a line of the same number is another line.
 func badLines(f *File, bad []channelfile.Bad, instead string) (out []Finding) {
+	seen := map[string]bool{}
 	for _, x := range bad {
 		fd := Finding{Class: BadLine, Status: StatusOpen, Line: x.Number, Raw: clip(x.Text, 2000), File: f.Name, Text: x.Why, Part: f.Part}
 		fd.identify(of{f.Channel, f.Kind, f.Day}, fmt.Sprint(instead, f.Part, ":", x.Number))
+		if seen[fd.ID] { // an XML file may have several entries on one line
+			fd.identify(of{f.Channel, f.Kind, f.Day}, fmt.Sprint(instead, f.Part, ":", x.Number, ":", len(out)))
+		}
+		seen[fd.ID] = true
 		out = append(out, fd)
 	}
 	return out

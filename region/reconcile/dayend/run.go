@@ -301,7 +301,7 @@ func (b *Book) compare(ctx context.Context, m *channelfile.Mapping, ours Ours, a
 		return nil, nil, err
 	}
 	res := &Result{digests: digests}
-	c := comparer{of: at, from: r.FromMS, to: r.ToMS, straddle: cmp.Or(o.Straddle, m.Straddle).Milliseconds(), refundWithin: m.RefundWithin.Milliseconds(), first: p.first, max: o.Max, res: res, side: ours, book: b, unseen: int64(m.LongsMax), statesCut: m.Says("cut")}
+	c := comparer{of: at, from: r.FromMS, to: r.ToMS, straddle: cmp.Or(o.Straddle, m.Straddle).Milliseconds(), refundWithin: m.RefundWithin.Milliseconds(), first: p.first, max: o.Max, res: res, side: ours, book: b, unseen: int64(m.LongsMax), statesCut: m.Says("cut"), bank: m.Format == "camt053"}
 	switch at.kind {
 	case channelfile.Funds:
 		c.counted = m.Has("count")

@@ -1,0 +1,25 @@
+# Adyen's settlement details report, saved as one file per day. See docs/reference/mapping-files.md.
+# Send the payment id as the merchant reference, and the refund number as the refund's reference.
+# If settlement lags the payment, lines fall outside the day and open cases.
+channel: adyen
+kind: business
+format: csv
+totals: none
+fields:
+  payment: {title: Merchant Reference}
+  refund: {title: Modification Merchant Reference, optional: true}
+  state: {title: Type}
+  amount: {title: Gross Credit (GC)}
+  refund_amount: {title: Gross Debit (GC)}
+  currency: {title: Gross Currency}
+  zone: {title: TimeZone}
+  time: {title: Creation Date}
+# Other types, such as Chargeback, open a case.
+states: {Settled: paid, Refunded: refund, Fee: ignore, MerchantPayout: ignore, InvoiceDeduction: ignore, DepositCorrection: ignore, Balancetransfer: ignore}
+amount: major
+time: "2006-01-02 15:04:05"
+zone: Europe/Amsterdam # the time zone of your merchant account
+day_cut: "00:00"
+name: '^adyen_(?P<day>\d{8})\.csv$'
+signature: {type: none}
+source: {url: /var/spool/adyen}
