@@ -7,6 +7,5 @@ func (s *Server) accountReader() *accountread.Server {
 		return &accountread.Server{}
 	}
 	p := s.regions.place
-	deployment := p.Deployment()
-	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: deployment.Name, HTTP: s.regions.http}
+	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: p.RegionName, HTTP: s.regions.http}
 }

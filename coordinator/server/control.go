@@ -48,8 +48,8 @@ func (s *Server) observer(next engine.Observer) engine.Observer {
 func (s *Server) controlService() *control.Service {
 	service := &control.Service{Timeout: controlTimeout, Local: s.control.local, Region: s.cfg.Region}
 	if r := s.regions; r != nil {
-		service.File, service.Arbiter, service.Branch = r.file, r.arbiter, r.http.Transport
-		service.Regions = adminclient.New(r.file, r.admin.Transport, "", adminclient.RequestTimeout)
+		service.File, service.Arbiter, service.Branch = r.place.Topology(), r.arbiter, r.http.Transport
+		service.Regions = adminclient.New(service.File, r.admin.Transport, "", adminclient.RequestTimeout)
 	}
 	return service
 }

@@ -33,7 +33,7 @@ import (
 
 // regions is what a coordinator of a deployment with several regions has beside the others; nil where there is one.
 type regions struct {
-	file    *topology.File
+	file    *topology.File // as read at startup; place has the current one
 	arbiter *arbiter.Arbiter
 	place   *place.Place
 	http    *http.Client // to participants
@@ -159,20 +159,10 @@ func (s *Server) buildRegions() error {
 		},
 		Mine: func(part int) bool { return s.mine(part) }, Shared: !s.cfg.Embedded, Registerer: s.metrics.Registry(), Log: s.log,
 	}
-	for _, name := range r.file.Names() {
-		if name == s.cfg.Region {
-			continue
-		}
-		index := dep.Index(name)
-		if index == 0 {
-			return fmt.Errorf("regions-file: region %q is not one of the deployment's %v; next: lockstep region init --context %s", name, dep.Regions, s.cfg.RegionsFile)
-		}
-		theirs, err := services.Kafka(r.file, name, r.identity)
-		if err != nil {
-			return err
-		}
-		cfg.Peers = append(cfg.Peers, replica.Peer{Kafka: theirs.Options, Name: name, Index: index, Brokers: r.file.Regions[name].Kafka, AdminURLs: r.file.Regions[name].Admin})
+	if cfg.Peers, err = s.replicationPeers(&dep, r.file); err != nil {
+		return err
 	}
+	r.place.SetRegions(dep, withoutRemoved(r.file, &dep))
 	r.applier = applier.New(applier.Config{
 		Self: s.cfg.Region, Journal: s.journal, Invoker: s.invoker, Table: r.place.Registry().Table, Owners: r.place.Owners,
 		Ends: func(each func(origin, slot int, seq uint64)) { r.replica.Ends(each) },
@@ -184,10 +174,10 @@ func (s *Server) buildRegions() error {
 		return err
 	}
 	r.takeover.Dependencies = takeover.Dependencies{
-		Region: s.cfg.Region, Regions: r.file.Regions, Log: s.log, Admin: r.admin, Participants: r.http,
+		Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Participants: r.http,
 		Arbiter: r.arbiter, Journal: s.journal, Store: s.store, Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier,
 	}
-	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.file.Regions, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}
+	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}
 	return s.gaugeArbiter()
 }
 
@@ -217,6 +207,7 @@ func (s *Server) mine(part int) bool {
 
 func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.place.Run(ctx); return nil })
+	g.Go(func() error { return s.followMembership(ctx) })
 	g.Go(func() error { s.regions.place.RelayDefinitions(ctx, func() bool { return s.mine(0) }); return nil })
 	g.Go(func() error { return s.regions.replica.Run(ctx) })
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
@@ -242,6 +233,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		admin.AuditOf(ctx, s.log, act, err, args...)
 	}}).Mount(mux)
 	mux.HandleFunc("GET /v1/region/holds", s.regions.takeover.ServeHolds)
+	mux.HandleFunc("GET "+adminclient.AppliedPath, s.serveApplied)
 	mux.HandleFunc("GET "+floors.HeldPath, func(w http.ResponseWriter, req *http.Request) {
 		held, err := r.floors.Held(req.Context())
 		respondJSON(w, req, held, err)
@@ -250,7 +242,9 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(s.runner.AdoptionStatus()) // fails only if the caller has disconnected
 	})
-	mux.HandleFunc("POST /v1/region/unstop", serveUnstop(r.place.Deployment(), r.replica.Unstop, s.log))
+	mux.HandleFunc("POST /v1/region/unstop", func(w http.ResponseWriter, req *http.Request) {
+		serveUnstop(r.place.Deployment(), r.replica.Unstop, s.log)(w, req)
+	})
 	mux.HandleFunc("GET /v1/region/status", func(w http.ResponseWriter, _ *http.Request) {
 		st := RegionStatus{Status: r.replica.Status(), Member: s.member.ID, Version: s.version, NowMillis: time.Now().UnixMilli(), Slots: map[slot.Status]int{}, ArbiterMillis: -1, Applied: r.applier.Applied(), ApplyLag: r.applier.Lag(), ApplyStuck: r.applier.Stuck()}
 		if m := r.place.Owners(); m != nil {

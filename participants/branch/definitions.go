@@ -24,6 +24,16 @@ type definitionPage struct {
 	Next        string                 `json:"next"`
 }
 
+func pageOf(records []lifecycle.Record, err error) (definitionPage, error) {
+	page := definitionPage{Version: format.Definitions.Version}
+	for _, record := range records {
+		if page.Next = record.Account; !record.Damaged {
+			page.Definitions = append(page.Definitions, record.Definition)
+		}
+	}
+	return page, err
+}
+
 // definitions returns the participant's store, or nil if it has none.
 func (p *Participant) definitions(ctx context.Context) (*lifecycle.Store, error) {
 	owner, ok := p.movable.(interface{ Definitions() *lifecycle.Store })
@@ -72,14 +82,10 @@ func (p *Participant) mountDefinitions(mux *http.ServeMux) {
 		})
 	}
 	route("GET /lockstep/definitions", func(r *http.Request, store *lifecycle.Store) (any, error) {
-		records, err := store.Pending(r.Context(), p.barrier.DB(), r.URL.Query().Get("for"), r.URL.Query().Get("after"))
-		page := definitionPage{Version: format.Definitions.Version}
-		for _, record := range records {
-			if page.Next = record.Account; !record.Damaged {
-				page.Definitions = append(page.Definitions, record.Definition)
-			}
-		}
-		return page, err
+		return pageOf(store.Pending(r.Context(), p.barrier.DB(), r.URL.Query().Get("for"), r.URL.Query().Get("after")))
+	})
+	route("GET /lockstep/definitions/all", func(r *http.Request, store *lifecycle.Store) (any, error) {
+		return pageOf(store.Page(r.Context(), p.barrier.DB(), r.URL.Query().Get("after")))
 	})
 	route("POST /lockstep/definitions", p.receiveDefinitions)
 	route("POST /lockstep/delivered", func(r *http.Request, store *lifecycle.Store) (any, error) {

@@ -64,6 +64,8 @@ type Deployment struct {
 	// RestoredEpoch is 0, or the least epoch since the arbiter was last restored from a backup: of transactions that began in
 	// an earlier one, the absence of a decision proves nothing.
 	RestoredEpoch slot.Epoch `json:"restored_epoch,omitempty"`
+	// Removed lists the regions that have left. They stay in Regions, because epochs contain their indexes.
+	Removed []string `json:"removed,omitempty"`
 }
 
 // Index of a region, from 1 on; 0 when the deployment has none of that name.
@@ -194,7 +196,7 @@ func (a *Arbiter) initDeployment(ctx context.Context, want Deployment) (Deployme
 			if len(want.Regions) == len(got.Regions) {
 				return got, nil
 			}
-			want.BegunMillis, want.RestoredEpoch = got.BegunMillis, got.RestoredEpoch
+			want.BegunMillis, want.RestoredEpoch, want.Removed = got.BegunMillis, got.RestoredEpoch, got.Removed
 		}
 		puts := []clientv3.Op{clientv3.OpPut(deploymentKey, mustJSON(want))}
 		if rev == 0 {

@@ -129,7 +129,7 @@ const adoptionsAtOnce = 8
 func (p *Place) adopt(ctx context.Context, part *registry.Participant, m engine.Move) error {
 	from := p.cfg.Self
 	if s := m.Owner.Seal; s != nil && m.Owner.Status != slot.Sealed && s.Epoch.Released() == m.Owner.Epoch-m.Owner.Epoch%100 {
-		from = p.dep.Name(s.Epoch.Region())
+		from = p.RegionName(s.Epoch.Region())
 	}
 	source, ok := part.Endpoints[from]
 	if !ok {

@@ -100,7 +100,7 @@ func (p *Place) tries(ctx context.Context, moves []engine.Move) (map[txn.Gid][]r
 	for _, m := range moves {
 		fences = append(fences, map[string]any{"slot": m.Slot, "epoch": m.Owner.Epoch})
 		slots = append(slots, m.Slot)
-		lost[p.dep.Name(m.Owner.Lost.Region())] = true
+		lost[p.RegionName(m.Owner.Lost.Region())] = true
 	}
 	out := map[txn.Gid][]recovery.Try{}
 	var errs []error

@@ -15,13 +15,13 @@ import (
 // because its recovery depends on them.
 func (p *Place) route(table *registry.Table, c *engine.Call, owners *slot.Map) (registry.Target, error) {
 	t, err := table.ResolveWith(c.URL, c.Account, c.Payload, c.Slot, owners, func(part *registry.Participant, n int) string {
-		return part.DataRegion(n, owners[n], p.dep.Name)
+		return part.DataRegion(n, owners[n], p.RegionName)
 	})
 	if err != nil {
 		return t, err
 	}
 	owner := owners[t.Slot]
-	failed := t.Region != owner.Region && owner.Lost != 0 && p.dep.Name(owner.Lost.Region()) == t.Region
+	failed := t.Region != owner.Region && owner.Lost != 0 && p.RegionName(owner.Lost.Region()) == t.Region
 	if failed && (c.Op == txn.OpTry || c.Op == txn.OpAction) {
 		return t, fmt.Errorf("participant %s keeps the accounts of slot %d only in region %s, which has not recovered from a failover", t.Participant.Name, t.Slot, t.Region)
 	}

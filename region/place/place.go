@@ -86,6 +86,8 @@ type Place struct {
 	next     atomic.Uint64
 	lost     atomic.Pointer[[slot.Count]*slot.Seal]
 
+	regionsMu sync.RWMutex // guards dep and cfg.Topology
+
 	mu       sync.Mutex
 	changed  chan struct{}
 	diverged map[txn.Gid]Diverged
@@ -112,6 +114,9 @@ func New(ctx context.Context, cfg Config) (*Place, error) {
 	index := dep.Index(cfg.Self)
 	if index == 0 {
 		return nil, fmt.Errorf("region: %q is not one of the deployment's regions %v", cfg.Self, dep.Regions)
+	}
+	if dep.WasRemoved(cfg.Self) {
+		return nil, fmt.Errorf("region %s: %w", cfg.Self, arbiter.ErrRemoved)
 	}
 	return &Place{cfg: cfg, index: index, dep: dep, registry: registry.New(cfg.Arbiter, cfg.Log), changed: make(chan struct{}), diverged: map[txn.Gid]Diverged{}}, nil
 }
@@ -161,8 +166,12 @@ func (p *Place) Self() string { return p.cfg.Self }
 // Index is engine.Regions's.
 func (p *Place) Index() int { return p.index }
 
-// Deployment is what the arbiter said at the start.
-func (p *Place) Deployment() arbiter.Deployment { return p.dep }
+// Deployment is what the arbiter said at the start, or at the last SetRegions.
+func (p *Place) Deployment() arbiter.Deployment {
+	p.regionsMu.RLock()
+	defer p.regionsMu.RUnlock()
+	return p.dep
+}
 
 // Owners is engine.Regions's.
 func (p *Place) Owners() *slot.Map { return p.owners.Load() }
@@ -182,7 +191,7 @@ func (p *Place) Changed() <-chan struct{} {
 
 // Forward is engine.Regions's: any coordinator of the region will do, so that each attempt takes the next.
 func (p *Place) Forward(ctx context.Context, region string, req engine.Request) (engine.Reply, error) {
-	to := p.cfg.Topology.Regions[region].Grpc
+	to := p.Topology().Regions[region].Grpc
 	if len(to) == 0 {
 		return engine.Reply{}, fmt.Errorf("%w: the regions file has no address for region %q", engine.ErrUnavailable, region)
 	}

@@ -47,6 +47,7 @@ type Reconciler struct {
 	looked looked
 	// byIndex are all regions where some are left out.
 	byIndex []string
+	removed []string
 }
 
 // LeaveOut has regions not asked any more, for they are lost for good: without it all that they should answer waits for them.
@@ -56,7 +57,9 @@ func (r *Reconciler) LeaveOut(regions ...string) error {
 			return fmt.Errorf("region %q is none of %s", name, strings.Join(r.Regions, ", "))
 		}
 	}
-	r.byIndex = r.Regions
+	if r.byIndex == nil {
+		r.byIndex = r.Regions
+	}
 	r.Regions = slices.DeleteFunc(slices.Clone(r.Regions), func(name string) bool { return slices.Contains(regions, name) })
 	if len(r.Regions) == 0 {
 		return fmt.Errorf("no region is left to ask")
@@ -67,7 +70,7 @@ func (r *Reconciler) LeaveOut(regions ...string) error {
 // leftOut are the regions that are not asked.
 func (r *Reconciler) leftOut() (out []string) {
 	for _, name := range r.byIndex {
-		if !slices.Contains(r.Regions, name) {
+		if !slices.Contains(r.Regions, name) && !slices.Contains(r.removed, name) {
 			out = append(out, name)
 		}
 	}

@@ -32,7 +32,8 @@ func (s *Service) fillFrom(ctx context.Context, index int, first *origin, n int,
 		events []record.Event
 		err    error
 	}
-	answers := make(chan said, len(s.origins))
+	origins := s.allOrigins()
+	answers := make(chan said, len(origins)+1)
 	ask := func(from *origin) {
 		b, err := s.get(ctx, from, path)
 		var a said
@@ -50,8 +51,8 @@ func (s *Service) fillFrom(ctx context.Context, index int, first *origin, n int,
 			return
 		}
 		others = true
-		for _, other := range s.origins {
-			if other != first {
+		for _, other := range origins {
+			if other != first && !other.removed.Load() {
 				waiting++
 				go ask(other)
 			}

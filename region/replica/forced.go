@@ -138,7 +138,7 @@ func (s *Service) ofOurs(ctx context.Context, heads []eventlog.Head) []eventlog.
 // cutsMade tells of chains that an Apply of this process has cut.
 func (s *Service) cutsMade(cuts []journal.Cut) {
 	for _, c := range cuts {
-		o := s.origins[c.Origin]
+		o := s.allOrigins()[c.Origin]
 		if o == nil {
 			continue
 		}

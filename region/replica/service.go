@@ -42,6 +42,8 @@ type Peer struct {
 	Kafka eventlog.Options
 	// AdminURLs are its coordinators' admin addresses, without a path: any one of them answers.
 	AdminURLs []string
+	// Removed means that the region has left the deployment. Its events stay in the journal, and nothing more is read from it.
+	Removed bool
 }
 
 // Config of a Service.
@@ -93,7 +95,7 @@ type Service struct {
 	cfg     Config
 	log     *slog.Logger
 	pub     *eventlog.Publisher
-	origins map[int]*origin
+	origins map[int]*origin // replaced as a whole, under originsMu
 	apply   *journal.Applier
 	m       *metrics
 
@@ -102,6 +104,9 @@ type Service struct {
 	cuts map[int]slot.Seal      // by slot: where our chains were cut last
 
 	appended appended
+
+	originsMu    sync.RWMutex
+	peersChanged chan struct{}
 }
 
 // New makes one. From now on the journal tells it what is appended.
@@ -121,12 +126,13 @@ func New(cfg Config) (*Service, error) {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	s := &Service{cfg: cfg, log: cfg.Log, origins: map[int]*origin{}, acks: map[int]map[int]uint64{}, cuts: map[int]slot.Seal{}}
+	s := &Service{cfg: cfg, log: cfg.Log, origins: map[int]*origin{}, acks: map[int]map[int]uint64{}, cuts: map[int]slot.Seal{}, peersChanged: make(chan struct{}, 1)}
 	for _, p := range cfg.Peers {
 		if p.Index == cfg.Index || s.origins[p.Index] != nil || p.Index < 1 || p.Index > slot.RegionsMax {
 			return nil, fmt.Errorf("peer %q has index %d, which is another region's or none", p.Name, p.Index)
 		}
 		s.origins[p.Index] = &origin{peer: p, started: time.Now()}
+		s.origins[p.Index].removed.Store(p.Removed)
 		s.acks[p.Index] = map[int]uint64{}
 	}
 	s.apply = cfg.Journal.Applier(journal.ApplyConfig{Own: cfg.Index, Seals: cfg.Seals})
@@ -203,16 +209,7 @@ func (s *Service) Run(ctx context.Context) error {
 		return nil
 	}
 	all.Go(func() { _ = s.pub.Run(ctx) })
-	for _, o := range s.origins {
-		for p := range s.cfg.Partitions {
-			all.Go(func() { s.pull(ctx, o, p) })
-		}
-		all.Go(func() { s.ask(ctx, o) })
-		all.Go(func() { s.askEach(ctx, o) })
-		if s.cfg.Owners != nil {
-			all.Go(func() { s.reach(ctx, o) })
-		}
-	}
+	all.Go(func() { s.followPeers(ctx) })
 	all.Go(func() { s.refresh(ctx) })
 	all.Go(func() { s.keepCuts(ctx) })
 	return nil
@@ -251,7 +248,7 @@ func (s *Service) prepare(ctx context.Context) error {
 	if err := s.cfg.Journal.SetPublished(ctx, marks); err != nil {
 		return err
 	}
-	for index := range s.origins {
+	for index := range s.peers() {
 		if err := s.cfg.Journal.Acknowledge(ctx, s.cfg.Index, index, zero); err != nil {
 			return err
 		}
@@ -263,8 +260,8 @@ func (s *Service) prepare(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for index, seqs := range acks {
-		if s.origins[index] == nil {
-			s.log.Warn("the journal keeps events for a region that is no peer any more; if it is gone for good, forget it", "index", index)
+		if s.allOrigins()[index] == nil {
+			s.log.Warn("the journal keeps events for a region that is no peer any more; if it is gone permanently, run lockstep region remove", "index", index)
 			continue
 		}
 		s.acks[index] = seqs

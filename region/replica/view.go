@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/eventlog"
@@ -16,6 +17,7 @@ import (
 type origin struct {
 	peer    Peer
 	started time.Time
+	removed atomic.Bool
 
 	mu    sync.Mutex
 	slots [slot.Count]view
@@ -112,7 +114,7 @@ func (o *origin) told(heads map[int][]eventlog.Head) {
 
 // Has is how far a peer's journal has a chain of any origin, as the peer said last; 0 where it has said nothing.
 func (s *Service) Has(peer, index, n int) uint64 {
-	o := s.origins[peer]
+	o := s.allOrigins()[peer]
 	if o == nil {
 		return 0
 	}
@@ -227,7 +229,7 @@ func (s *Service) refresh(ctx context.Context) {
 			by[m.Origin] = append(by[m.Origin], m)
 		}
 		for index, list := range by {
-			if o := s.origins[index]; o != nil {
+			if o := s.allOrigins()[index]; o != nil {
 				o.settled(list)
 			}
 		}
@@ -306,7 +308,7 @@ func (s *Service) Status() Status {
 	}
 	heads := s.pub.Heads()
 	s.mu.Lock()
-	for index, o := range s.origins {
+	for index, o := range s.peers() {
 		sum := uint64(0)
 		for _, h := range heads {
 			if !s.cfg.Mine(h.Slot % s.cfg.Partitions) {
@@ -319,7 +321,7 @@ func (s *Service) Status() Status {
 		st.Unacknowledged[o.peer.Name] = sum
 	}
 	s.mu.Unlock()
-	for _, o := range s.origins {
+	for _, o := range s.peers() {
 		st.Origins = append(st.Origins, o.withHealth(o.status()))
 	}
 	slices.SortFunc(st.Origins, func(a, b OriginStatus) int { return cmp.Compare(a.Index, b.Index) })
@@ -371,7 +373,7 @@ func (s *Service) Ends(each func(origin, slot int, seq uint64)) {
 	for _, h := range s.pub.Heads() {
 		each(s.cfg.Index, h.Slot, h.Head.Seq)
 	}
-	for index, o := range s.origins {
+	for index, o := range s.allOrigins() {
 		for _, sl := range o.status().Slots {
 			if sl.Applied > 0 {
 				each(index, sl.Slot, sl.Applied)

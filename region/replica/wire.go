@@ -141,7 +141,7 @@ func (s *Service) named(origin string) (*origin, error) {
 	if origin == s.cfg.Region {
 		return nil, fmt.Errorf("%w: origin: %s is this region itself", ErrRequest, origin)
 	}
-	for _, o := range s.origins {
+	for _, o := range s.allOrigins() {
 		if o.peer.Name == origin {
 			return o, nil
 		}
@@ -194,7 +194,7 @@ func (s *Service) info(d *journal.Divergence) DivergenceInfo {
 	out := DivergenceInfo{ID: d.ID, Origin: strconv.Itoa(d.Origin), Slot: d.Slot, Seq: d.Seq, Epoch: slot.Epoch(d.Epoch), Gid: string(d.Gid), Reason: d.Reason, At: d.At, Settled: d.Settled}
 	if d.Origin == s.cfg.Index {
 		out.Origin = s.cfg.Region
-	} else if o := s.origins[d.Origin]; o != nil {
+	} else if o := s.allOrigins()[d.Origin]; o != nil {
 		out.Origin = o.peer.Name
 	}
 	e, err := record.DecodeEvent(d.Event)

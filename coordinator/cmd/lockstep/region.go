@@ -29,6 +29,9 @@ type regionCmd struct {
 	Divergence regionDivergenceCmd `cmd:"" help:"What a lost region that is back says otherwise: a proposed settlement per transaction, and the note that it was done."`
 	Settle     regionSettleCmd     `cmd:"" help:"Give up what a lost region alone had, when its disks are gone for good."`
 	Restored   regionRestoredCmd   `cmd:"" help:"After the arbiter was restored from a backup: raise every epoch above any that was seen since."`
+	Add        regionAddCmd        `cmd:"" help:"Add a region to a running deployment and copy the accounts to it."`
+	Remove     regionRemoveCmd     `cmd:"" help:"Permanently remove a region that owns no slots."`
+	CatchUp    regionCatchUpCmd    `cmd:"" help:"Copy missing accounts to a restored region, wait until it is current, and compare it with the others."`
 	Verify     regionVerifyCmd     `cmd:"" help:"Write to slots of every region and read what it says of the others; exit code 1 when something is wrong."`
 	History    regionHistoryCmd    `cmd:"" help:"Print every operation and the audit, whose chain is checked."`
 	Policy     regionPolicyCmd     `cmd:"" help:"Show or set the requirements for a forced failover: a second admin, or a recent multi-factor login."`

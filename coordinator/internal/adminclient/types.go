@@ -48,3 +48,6 @@ type Coordinator struct {
 	OffsetMillis int64 `json:"offset_ms"`
 	RTTMillis    int64 `json:"rtt_ms"`
 }
+
+// AppliedPath serves the last event that the region's participants have applied, by origin index and slot.
+const AppliedPath = "/v1/region/applied"

@@ -58,13 +58,15 @@ func (s *Service) reconciler(ctx context.Context, a Actor) (*reconcile.Reconcile
 	if err != nil {
 		return nil, err
 	}
-	return &reconcile.Reconciler{
+	r := &reconcile.Reconciler{
 		Ask: s.Regions.WithLimits(time.Minute, adminclient.MaxScanBytes), HTTP: s.participants(30 * time.Second),
 		Regions: dep.Regions, Table: table, Owners: owners, ReadOwners: s.owners,
 		Audit: func(ctx context.Context, description, id string) error {
 			return s.Audit(ctx, a, "drift over", description, id)
 		},
-	}, nil
+	}
+	r.DropRemoved(dep.Removed)
+	return r, nil
 }
 
 // scanner returns a reconciler with the request's settings.

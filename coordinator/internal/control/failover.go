@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -264,11 +265,11 @@ func (state *failoverState) guard(req *FailoverRequest) error {
 	if state.err != nil {
 		return state.err
 	}
-	if err := knownRegions(&state.dep, req.From, req.To); err != nil {
+	if err := cmp.Or(knownRegions(&state.dep, req.From, req.To), notRemoved(&state.dep, req.To)); err != nil {
 		return err
 	}
 	switch {
-	case len(state.dep.Regions) == 2 && state.voters < 3 && req.MaySpend:
+	case len(state.dep.Members()) == 2 && state.voters < 3 && req.MaySpend:
 		return fail(NoWitness, Action{}, "two regions without a third failure domain (the arbiter has fewer than three members that vote): nobody but you can know that the other one is down").in("may_spend")
 	case state.from.Status != nil && !req.AlthoughItAnswers:
 		return fail(RegionAlive, Action{Kind: HandOver, From: req.From, To: req.To}, "region %s answers (%s): it is not lost, and may still decide", req.From, state.from.State)

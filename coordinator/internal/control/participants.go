@@ -71,7 +71,7 @@ func (s *Service) SetParticipant(ctx context.Context, a Actor, req ParticipantRe
 		return nil, err
 	}
 	out := &Registration{Participant: p}
-	for _, region := range dep.Regions {
+	for _, region := range dep.Members() {
 		if p.Endpoints[region] == "" && (p.Pins == nil || len(p.Pins[region]) > 0) {
 			out.MissingEndpoints = append(out.MissingEndpoints, region)
 		}
@@ -107,7 +107,7 @@ func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	if req.Placement != "" {
 		p.Placement = registry.Placement(req.Placement)
 	}
-	if err := p.Check(dep.Regions); err != nil {
+	if err := p.Check(dep.Members()); err != nil {
 		return p, &Error{Code: Invalid, Err: err}
 	}
 	for _, region := range slices.Sorted(maps.Keys(req.Endpoints)) {

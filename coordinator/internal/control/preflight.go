@@ -79,6 +79,9 @@ func (s *Service) Preflight(ctx context.Context, req MoveRequest) ([]Check, erro
 	if err != nil {
 		return nil, err
 	}
+	if err := notRemoved(&dep, req.To); err != nil {
+		return nil, err
+	}
 	took := time.Since(began)
 	p.add("arbiter", took < arbiterRTTMax, "a majority answers in %v, %d slots have owners", took.Round(time.Millisecond), slot.Count)
 	switch operation, err := s.inProgress(ctx, owners); {

@@ -53,7 +53,7 @@ func (s *Service) RaiseEpochs(ctx context.Context, a Actor, without []string, dr
 	if operation != "" {
 		return nil, fail(Busy, resumeOrAbort, "%s, as the backup has it: end it first", operation)
 	}
-	if err := s.collectEpochs(ctx, dep.Regions, without, seen); err != nil {
+	if err := s.collectEpochs(ctx, dep.Members(), without, seen); err != nil {
 		return nil, fail(Unavailable, Action{Kind: LeaveOut, Note: "only for a region that is gone for good"}, "%w; an epoch that nobody tells of cannot be passed", err)
 	}
 	floor, changes := raise(&dep, owners, seen)

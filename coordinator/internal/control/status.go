@@ -112,9 +112,9 @@ func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	out := make([]Region, len(dep.Regions))
+	out := make([]Region, len(dep.Members()))
 	var all sync.WaitGroup
-	for i, name := range dep.Regions {
+	for i, name := range dep.Members() {
 		all.Go(func() {
 			r := s.region(ctx, name)
 			for _, owner := range owners {
@@ -124,7 +124,7 @@ func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
 				if owner.Lost != 0 && owner.Region == name {
 					r.Forced++
 				}
-				if owner.Lost != 0 && owner.Lost.Region() == i+1 {
+				if owner.Lost != 0 && owner.Lost.Region() == dep.Index(name) {
 					r.Lost++
 				}
 			}

@@ -90,7 +90,7 @@ func (s *Service) askHeldFloors(ctx context.Context) map[int]HeldFloor {
 	var mu sync.Mutex
 	var requests sync.WaitGroup
 	reported, owners, deployment := map[int]HeldFloor{}, s.Place.Owners(), s.Place.Deployment()
-	for name, region := range s.Regions {
+	for name, region := range s.Regions() {
 		if name == s.Region {
 			continue
 		}

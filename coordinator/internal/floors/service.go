@@ -17,7 +17,7 @@ import (
 // Service computes floors for one coordinator. All fields are required.
 type Service struct {
 	Region  string
-	Regions map[string]topology.Region
+	Regions func() map[string]topology.Region
 	Log     *slog.Logger
 	Admin   *http.Client // for other coordinators
 	Journal *journal.Journal

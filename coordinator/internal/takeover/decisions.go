@@ -66,8 +66,9 @@ func (s *Service) ForgetDecisions(ctx context.Context) {
 // that had the slot before.
 func (s *Service) everywhere(n, origin int, seq uint64, acks map[int]map[int]uint64) bool {
 	own := s.Place.Index()
-	for i := range s.Place.Deployment().Regions {
-		peer := i + 1
+	dep := s.Place.Deployment()
+	for _, region := range dep.Members() {
+		peer := dep.Index(region)
 		if peer == own || peer == origin {
 			continue
 		}

@@ -27,8 +27,9 @@ const (
 // waited for: it is lost for good, or everything was moved away from it.
 func (s *Service) endedAbroad(ctx context.Context, gid txn.Gid) (where string, err error) {
 	var g errgroup.Group
-	ended := make(chan string, len(s.Regions))
-	for name, r := range s.Regions {
+	regions := s.Regions()
+	ended := make(chan string, len(regions))
+	for name, r := range regions {
 		if name == s.Region {
 			continue
 		}

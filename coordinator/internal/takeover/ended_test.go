@@ -36,8 +36,8 @@ func TestEveryOtherRegionIsAskedForTheEnd(t *testing.T) {
 		{"none has it", open, unknown, "", true},
 		{"one is down", open, down, "", false},
 	} {
-		s := &Service{Dependencies: Dependencies{Region: "east", Admin: http.DefaultClient, Place: &place.Place{}, Regions: map[string]topology.Region{
-			"east": {Admin: down}, "west": {Admin: x.west}, "north": {Admin: x.north}}}}
+		regions := map[string]topology.Region{"east": {Admin: down}, "west": {Admin: x.west}, "north": {Admin: x.north}}
+		s := &Service{Dependencies: Dependencies{Region: "east", Admin: http.DefaultClient, Place: &place.Place{}, Regions: func() map[string]topology.Region { return regions }}}
 		if where, err := s.endedAbroad(t.Context(), "a b"); where != x.where || (err == nil) != x.known {
 			t.Errorf("%s: %q, %v", x.name, where, err)
 		}

@@ -489,7 +489,8 @@ func ending(m engine.Move, gid txn.Gid, b *txn.Branch, op txn.Op, protocol txn.P
 // when the account was paid: past its limit in one region alone, its copies would never agree again (ADR 9).
 func (s *Service) Post(_ context.Context, tx *record.Tx) error {
 	var owed []*post
-	for _, region := range s.Place.Deployment().Regions {
+	dep := s.Place.Deployment()
+	for _, region := range dep.Members() {
 		calls, known := s.Applier.Posts(tx, slot.Of(string(tx.State.Gid)), region)
 		if !known {
 			return fmt.Errorf("a participant of %q is not registered; next: lockstep participant list", string(tx.State.Gid))

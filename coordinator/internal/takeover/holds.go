@@ -293,7 +293,7 @@ func (s *Service) askHolds(ctx context.Context, lost int, fresh map[int]slot.Epo
 			return nil
 		})
 	}
-	for name, r := range s.Regions {
+	for name, r := range s.Regions() {
 		if name == origin {
 			continue
 		}

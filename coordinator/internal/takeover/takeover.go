@@ -23,7 +23,7 @@ import (
 // Dependencies are the parts of a coordinator that a takeover uses.
 type Dependencies struct {
 	Region  string
-	Regions map[string]topology.Region
+	Regions func() map[string]topology.Region
 	Log     *slog.Logger
 
 	Admin        *http.Client // for other coordinators

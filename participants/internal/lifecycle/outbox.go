@@ -36,6 +36,11 @@ func (s *Store) Pending(ctx context.Context, db *sql.DB, region, after string) (
 	}
 }
 
+// Page returns a page of all records, ordered by account.
+func (s *Store) Page(ctx context.Context, db *sql.DB, after string) ([]Record, error) {
+	return s.list(ctx, barrier.Reading(db), "AND account > ? ORDER BY account LIMIT 100", after)
+}
+
 // Acknowledge records a delivery to a region. A definition leaves the outbox when all peers have it.
 func (s *Store) Acknowledge(ctx context.Context, db *sql.DB, region string, peers []string, delivered []Definition) error {
 	defer s.delivered.notify()

@@ -1,0 +1,298 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// Positions holds the number of the last event that a journal has, by origin index and slot.
+type Positions map[int]map[int]uint64
+
+// CheckRestore fails unless a region can be rebuilt from stores at the given positions, without serving from them.
+func (s *Service) CheckRestore(ctx context.Context, region, deployment string, from Positions) error {
+	dep, owners, err := s.membership(ctx)
+	if err != nil {
+		return err
+	}
+	if err := notRemoved(dep, region); err != nil {
+		return err
+	}
+	ictx, cancel := s.within(ctx)
+	defer cancel()
+	id, err := s.Arbiter.Identity(ictx)
+	if err != nil {
+		return err
+	}
+	if id.ID != deployment {
+		return fail(Conflict, Action{}, "the backup belongs to deployment %q, but the regions file leads to %q", deployment, id.ID)
+	}
+	if n := ownedBy(owners, region); n > 0 {
+		return fail(Conflict, Action{Kind: ShowStatus}, "region %s still owns %d slots and would serve them from old data; fail over to another region first, or use --no-survivors if none is left", region, n)
+	}
+	return s.CheckHistory(ctx, region, from)
+}
+
+// CheckNoSurvivors fails if a coordinator of any region answers. It does not need the arbiter.
+func (s *Service) CheckNoSurvivors(ctx context.Context) error {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	for _, name := range s.File.Names() {
+		if r := s.region(ctx, name); r.Status != nil || r.Rejects {
+			return fail(RegionAlive, Action{Kind: ShowStatus}, "region %s answers and may have newer data; fail over to it, and restore without --no-survivors", name)
+		}
+	}
+	return nil
+}
+
+// CheckHistory fails unless the other regions still have the events that follow the given positions.
+func (s *Service) CheckHistory(ctx context.Context, region string, from Positions) error {
+	dep, _, err := s.membership(ctx)
+	if err != nil {
+		return err
+	}
+	var sources []string
+	for _, name := range otherMembers(dep, region) {
+		if s.region(ctx, name).Status != nil {
+			sources = append(sources, name)
+		}
+	}
+	if len(sources) == 0 {
+		return fail(Unavailable, Action{Kind: ShowStatus}, "no other region answers, so %s cannot catch up", region)
+	}
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(8)
+	for _, origin := range dep.Regions {
+		for n := range slot.Count {
+			g.Go(func() error { return s.checkChain(gctx, dep, sources, origin, n, from[dep.Index(origin)][n]) })
+		}
+	}
+	return g.Wait()
+}
+
+func (s *Service) checkChain(ctx context.Context, dep *arbiter.Deployment, sources []string, origin string, n int, after uint64) error {
+	path := fmt.Sprintf("/v1/region/events?origin=%d&slot=%d&after=%d&limit=1", dep.Index(origin), n, after)
+	for _, source := range sources {
+		events, err := s.Regions.Get(ctx, source, path)
+		switch {
+		case hasStatus(err, http.StatusGone):
+			continue
+		case err != nil:
+			return fmt.Errorf("read the history in region %s: %w", source, err)
+		case len(events) > 0 && dep.WasRemoved(origin):
+			return fail(Conflict, Action{}, "event %d of slot %d came from the removed region %s and is no longer replicated", after+1, n, origin)
+		}
+		return nil
+	}
+	return fail(Conflict, Action{}, "event %d of slot %d from %s is older than --keep-finished, and no region has it any more", after+1, n, origin)
+}
+
+// CatchUp copies the account definitions to a new or restored region, waits until it has applied the other regions' history,
+// and compares its accounts with theirs. wait limits how long a step may make no progress.
+func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
+	if err := s.authorize(a); err != nil {
+		return err
+	}
+	dep, owners, err := s.membership(ctx)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(knownRegions(dep, region), notRemoved(dep, region)); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost.Region() == dep.Index(region) }) {
+		return fail(RecoveryIncomplete, Action{Kind: ShowStatus}, "recovery from the failover of %s is incomplete; if it was restored from a backup, run lockstep region settle first", region)
+	}
+	others := otherMembers(dep, region)
+	if err := s.audited(ctx, a, "region catch-up", region, func() error { return s.copyAccounts(ctx, region, others, progress) }); err != nil {
+		return err
+	}
+	if err := s.await(ctx, wait, progress, func(ctx context.Context) (string, error) { return s.awaitPeer(ctx, others, region, true), nil }); err != nil {
+		return err
+	}
+	if err := s.awaitHistory(ctx, region, others, wait, progress); err != nil {
+		return err
+	}
+	progress("comparing the accounts of " + region + " with the other regions")
+	req := DefaultScanRequest()
+	req.SinceMillis = time.Minute.Milliseconds() // Accounts are compared in full, whatever the window.
+	scan, err := s.Scan(ctx, a, req)
+	if err != nil {
+		return err
+	}
+	if len(scan.Skipped) > 0 {
+		return fail(Incomplete, Action{Kind: ScanDrift}, "region %s has caught up, but the comparison is incomplete: %s", region, strings.Join(scan.Skipped, "; "))
+	}
+	for _, f := range scan.Findings {
+		if f.Region == region && f.Stands() {
+			return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but differs from the others: %s %s", region, f.Class, f.Text)
+		}
+	}
+	for _, note := range slices.Concat(scan.Unread, scan.Partial) {
+		progress("not fully compared: " + note)
+	}
+	return nil
+}
+
+// awaitHistory waits until a region has every event that the other regions know of now, and has applied it to its accounts.
+func (s *Service) awaitHistory(ctx context.Context, region string, others []string, wait time.Duration, progress func(string)) error {
+	var goal map[string]map[int]uint64
+	return s.await(ctx, wait, progress, func(ctx context.Context) (string, error) {
+		r := s.region(ctx, region)
+		if r.State != "up" {
+			return fmt.Sprintf("waiting for the coordinators of %s: %s", region, r.Error), nil
+		}
+		heads := map[string]map[int]uint64{}
+		var total, received uint64
+		for _, name := range others {
+			origin := originOf(r.Status, name)
+			if origin == nil || origin.HeardMillis < 0 {
+				return fmt.Sprintf("waiting for %s to reach %s", region, name), nil
+			}
+			if len(origin.Stopped) > 0 {
+				return fmt.Sprintf("slot %d from %s is stalled: %s", origin.Stopped[0].Slot, name, origin.Stopped[0].Reason), nil
+			}
+			heads[name] = map[int]uint64{}
+			for _, chain := range origin.Slots {
+				heads[name][chain.Slot] = chain.Head
+				total += goal[name][chain.Slot]
+				received += min(chain.Applied, goal[name][chain.Slot])
+			}
+		}
+		switch {
+		case goal == nil:
+			// A heartbeat covers one partition. The next round has the heads of all of them.
+			goal = map[string]map[int]uint64{}
+			return "reading the other regions' positions", nil
+		case len(goal) < len(others):
+			goal = heads
+			return "reading the other regions' positions", nil
+		case received < total:
+			return fmt.Sprintf("received %d of %d events", received, total), nil
+		case r.Status.ApplyStuck != "":
+			return "waiting for a participant: " + r.Status.ApplyStuck, nil
+		}
+		var applied Positions
+		if err := s.Regions.Call(ctx, region, http.MethodGet, adminclient.AppliedPath, &applied); err != nil {
+			return fmt.Sprintf("waiting for %s: %v", region, err), nil
+		}
+		var done uint64
+		for _, origin := range r.Status.Origins {
+			for n, seq := range goal[origin.Region] {
+				done += min(applied[origin.Index][n], seq)
+			}
+		}
+		if done < total {
+			return fmt.Sprintf("applied %d of %d events to the accounts", done, total), nil
+		}
+		progress(fmt.Sprintf("applied all %d events to the accounts", total))
+		return "", nil
+	})
+}
+
+// await repeats step until it returns "". It reports each new state, and fails if the state stays the same for longer than wait.
+func (s *Service) await(ctx context.Context, wait time.Duration, progress func(string), step func(context.Context) (string, error)) error {
+	for last, since := "", time.Now(); ; {
+		sctx, cancel := s.within(ctx)
+		state, err := step(sctx)
+		cancel()
+		switch {
+		case err != nil || state == "":
+			return err
+		case state != last:
+			progress(state)
+			last, since = state, time.Now()
+		case time.Since(since) > wait:
+			return fail(Incomplete, Action{Kind: ShowStatus}, "no progress for %v: %s; fix the cause and repeat the command", wait, state)
+		}
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.
+func (s *Service) copyAccounts(ctx context.Context, region string, others []string, progress func(string)) error {
+	all, err := s.Participants(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range all {
+		for _, source := range others {
+			if p.EffectivePlacement() != registry.Replicated || p.Endpoints[source] == "" {
+				continue
+			}
+			if p.Endpoints[region] == "" {
+				return fail(Conflict, Action{Kind: SetEndpoint, Participant: p.Name, Region: region}, "participant %s has no endpoint in %s", p.Name, region)
+			}
+			count, err := s.copyDefinitions(ctx, &p, source, region)
+			if err != nil {
+				return fail(Incomplete, Action{Kind: Repeat}, "copy the accounts of %s from %s to %s: %w; fix the cause and repeat the command", p.Name, source, region, err)
+			}
+			progress(fmt.Sprintf("copied %d account definitions of %s from %s", count, p.Name, source))
+		}
+	}
+	return nil
+}
+
+var errSource = errors.New("the source did not list its accounts")
+
+// copyDefinitions is safe to repeat. It copies nothing for a participant that keeps no definitions.
+func (s *Service) copyDefinitions(ctx context.Context, p *registry.Participant, from, to string) (count int, err error) {
+	if p.EffectivePlacement() != registry.Replicated {
+		return 0, nil
+	}
+	for after := ""; ; {
+		var page struct{ Next string }
+		raw, err := s.callParticipant(ctx, http.MethodGet, p.Endpoints[from], "/lockstep/definitions/all?after="+url.QueryEscape(after), nil)
+		if hasStatus(err, http.StatusNotFound) {
+			return count, nil
+		}
+		if err == nil {
+			err = json.Unmarshal(raw, &page)
+		}
+		if err != nil {
+			return count, fmt.Errorf("%w: %w", errSource, err)
+		}
+		if page.Next == "" {
+			return count, nil
+		}
+		var result struct {
+			Delivered []json.RawMessage
+			Failed    map[string]string
+		}
+		if raw, err = s.callParticipant(ctx, http.MethodPost, p.Endpoints[to], "/lockstep/definitions", raw); err == nil {
+			err = json.Unmarshal(raw, &result)
+		}
+		if err != nil {
+			return count, err
+		}
+		if failed := slices.Sorted(maps.Keys(result.Failed)); len(failed) > 0 {
+			return count, fmt.Errorf("account %q: %s", failed[0], result.Failed[failed[0]])
+		}
+		after, count = page.Next, count+len(result.Delivered)
+	}
+}
+
+func (s *Service) callParticipant(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
+	return adminclient.Send(ctx, s.participants(5*time.Minute), "", method, strings.TrimSuffix(endpoint, "/")+path, body, adminclient.MaxBytes)
+}
+
+func hasStatus(err error, code int) bool {
+	status, ok := errors.AsType[*adminclient.StatusError](err)
+	return ok && status.Code == code
+}

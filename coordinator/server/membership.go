@@ -1,0 +1,140 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/topology"
+)
+
+const (
+	membershipEvery   = time.Second
+	membershipTimeout = 10 * time.Second
+)
+
+func (r *regions) addresses() map[string]topology.Region { return r.place.Topology().Regions }
+
+// followMembership applies added and removed regions until ctx ends. It fails if this coordinator's own region is removed.
+func (s *Server) followMembership(ctx context.Context) error {
+	for reported := ""; ; {
+		select {
+		case <-time.After(membershipEvery):
+		case <-ctx.Done():
+			return nil
+		}
+		switch err := s.updateMembership(ctx); {
+		case errors.Is(err, arbiter.ErrRemoved):
+			return err
+		case err == nil:
+			reported = ""
+		case ctx.Err() == nil && err.Error() != reported:
+			reported = err.Error()
+			s.log.Warn("the list of regions could not be updated; retrying", "err", err)
+		}
+	}
+}
+
+func (s *Server) updateMembership(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, membershipTimeout)
+	defer cancel()
+	r := s.regions
+	dep, err := r.arbiter.Deployment(ctx)
+	if err != nil {
+		return err
+	}
+	known, current := r.place.Deployment(), r.place.Topology()
+	switch {
+	case known.Grows(dep.Regions) != nil || len(dep.Removed) < len(known.Removed):
+		return fmt.Errorf("the arbiter lists the regions %v, but listed %v before; after restoring it, repeat lockstep region add or remove", dep.Members(), known.Members())
+	case dep.WasRemoved(s.cfg.Region):
+		return fmt.Errorf("region %s: %w", s.cfg.Region, arbiter.ErrRemoved)
+	}
+	file := withoutRemoved(current, &dep)
+	unlisted := s.addAddresses(file, &dep)
+	if slices.Equal(dep.Regions, known.Regions) && slices.Equal(dep.Removed, known.Removed) && slices.Equal(file.Names(), current.Names()) {
+		return unlisted
+	}
+	peers, err := s.replicationPeers(&dep, file)
+	if err != nil {
+		return err
+	}
+	for _, peer := range peers {
+		if err := r.replica.SetPeer(ctx, peer); err != nil {
+			return err
+		}
+	}
+	r.place.SetRegions(dep, file)
+	s.log.Info("the deployment's regions changed", "regions", dep.Members())
+	return unlisted
+}
+
+// addAddresses copies the entries of new regions from the regions file. Any other edit of that file requires a restart.
+func (s *Server) addAddresses(file *topology.File, dep *arbiter.Deployment) error {
+	var errs []error
+	for _, name := range dep.Members() {
+		if _, known := file.Regions[name]; known {
+			continue
+		}
+		stored, err := topology.Load(s.cfg.RegionsFile, s.cfg.ArbiterEndpoints...)
+		if err != nil {
+			return err
+		}
+		if region, listed := stored.Regions[name]; listed {
+			file.Regions[name] = region
+		} else {
+			errs = append(errs, fmt.Errorf("region %s is not in %s, so nothing is replicated from it; add its addresses", name, s.cfg.RegionsFile))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// withoutRemoved returns a copy of file without the regions that have left.
+func withoutRemoved(file *topology.File, dep *arbiter.Deployment) *topology.File {
+	out := *file
+	out.Regions = maps.Clone(file.Regions)
+	maps.DeleteFunc(out.Regions, func(name string, _ topology.Region) bool { return dep.WasRemoved(name) })
+	return &out
+}
+
+// replicationPeers returns the file's other regions, and every removed region.
+func (s *Server) replicationPeers(dep *arbiter.Deployment, file *topology.File) (peers []replica.Peer, err error) {
+	for _, name := range dep.Removed {
+		peers = append(peers, replica.Peer{Name: name, Index: dep.Index(name), Removed: true})
+	}
+	for _, name := range file.Names() {
+		if name == s.cfg.Region || dep.WasRemoved(name) {
+			continue
+		}
+		if dep.Index(name) == 0 {
+			return nil, fmt.Errorf("regions-file: region %q is not one of the deployment's %v; next: lockstep region add %s --context %s", name, dep.Members(), name, s.cfg.RegionsFile)
+		}
+		kafka, err := services.Kafka(file, name, s.regions.identity)
+		if err != nil {
+			return nil, err
+		}
+		region := file.Regions[name]
+		peers = append(peers, replica.Peer{Kafka: kafka.Options, Name: name, Index: dep.Index(name), Brokers: region.Kafka, AdminURLs: region.Admin})
+	}
+	return peers, nil
+}
+
+func (s *Server) serveApplied(w http.ResponseWriter, r *http.Request) {
+	applied, err := s.journal.Applied(r.Context())
+	positions := control.Positions{}
+	for chain, seq := range applied {
+		if positions[chain[0]] == nil {
+			positions[chain[0]] = map[int]uint64{}
+		}
+		positions[chain[0]][chain[1]] = seq
+	}
+	respondJSON(w, r, positions, err)
+}
