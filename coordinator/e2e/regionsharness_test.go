@@ -405,7 +405,10 @@ type load struct {
 
 // pay starts n clients at each coordinator. A client repeats a request until its answer is definite, and gives up when
 // that takes a minute.
-func (d *deployment) pay(n int) *load {
+func (d *deployment) pay(n int) *load { return d.payAs("", n) }
+
+// payAs is pay with a prefix for the gids, so that a test can run a second load.
+func (d *deployment) payAs(prefix string, n int) *load {
 	d.t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	l := &load{d: d, stop: cancel, ok: map[string]map[string]int64{}, tried: map[string]map[string]int64{}}
@@ -415,7 +418,7 @@ func (d *deployment) pay(n int) *load {
 			l.wg.Go(func() {
 				rnd := rand.New(rand.NewPCG(uint64(i), uint64(len(r))))
 				for k := 0; ctx.Err() == nil; k++ {
-					l.one(ctx, c, rnd, fmt.Sprintf("%s-%d-%d", r, i, k))
+					l.one(ctx, c, rnd, fmt.Sprintf("%s%s-%d-%d", prefix, r, i, k))
 					if testing.Short() { // leave CPU time for the tests that run alongside
 						time.Sleep(time.Duration(rnd.IntN(100)) * time.Millisecond)
 					}

@@ -33,6 +33,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/peer/peerpb"
 )
@@ -88,7 +89,7 @@ const dtmMetricsPath = "/api/metrics"
 
 // httpServer answers DTM's HTTP and JSON-RPC.
 func (s *Server) httpServer() *http.Server {
-	protocol, metrics := s.wire.Handler(), promhttp.HandlerFor(s.metrics.Registry(), promhttp.HandlerOpts{})
+	protocol, metrics := s.tracer.HTTP(s.wire.Handler()), promhttp.HandlerFor(s.metrics.Registry(), promhttp.HandlerOpts{})
 	wire := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == dtmMetricsPath {
 			metrics.ServeHTTP(w, r)
@@ -257,6 +258,7 @@ func (s *Server) adminRoutes() *http.ServeMux {
 	mux.Handle("/v1/", api)
 	mux.HandleFunc("POST /v1/authorize", func(http.ResponseWriter, *http.Request) {}) // the guard's answer is the result
 	s.mountJournalLoss(mux)
+	mux.HandleFunc("GET "+backup.SnapshotPath, s.serveSnapshot)
 	s.mountRegions(mux)
 	s.mountControl(mux)
 	mux.Handle("/debug/clock/", api)

@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
@@ -45,6 +46,8 @@ func (s *Server) adminRole(r *http.Request) auth.Role {
 		return auth.RoleNone
 	case path == "/console", strings.HasPrefix(path, "/console/"), strings.HasPrefix(path, signin.Prefix):
 		return auth.RoleNone
+	case path == backup.SnapshotPath:
+		return auth.RoleAdmin
 	case strings.HasPrefix(path, controlPrefix):
 		return auth.RoleViewer
 	}

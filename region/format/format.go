@@ -47,6 +47,7 @@ var (
 	Shop         = Format{"shop", "the replicated payment schema", 1}
 	Definitions  = Format{"definitions", "the account definitions", 1}
 	Blocks       = Format{"blocks", "the blocked accounts table", 1}
+	Backup       = Format{"backup", "the backup", 1}
 	ReconTables  = Format{"recon", "the reconciliation schema", 1}
 	ReconDir     = Format{"recon-files", "the reconciliation directory", 1}
 )

@@ -12,94 +12,10 @@ import (
 	"strings"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
-	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
-
-// Positions holds the number of the last event that a journal has, by origin index and slot.
-type Positions map[int]map[int]uint64
-
-// CheckRestore fails unless a region can be rebuilt from stores at the given positions, without serving from them.
-func (s *Service) CheckRestore(ctx context.Context, region, deployment string, from Positions) error {
-	dep, owners, err := s.membership(ctx)
-	if err != nil {
-		return err
-	}
-	if err := notRemoved(dep, region); err != nil {
-		return err
-	}
-	ictx, cancel := s.within(ctx)
-	defer cancel()
-	id, err := s.Arbiter.Identity(ictx)
-	if err != nil {
-		return err
-	}
-	if id.ID != deployment {
-		return fail(Conflict, Action{}, "the backup belongs to deployment %q, but the regions file leads to %q", deployment, id.ID)
-	}
-	if n := ownedBy(owners, region); n > 0 {
-		return fail(Conflict, Action{Kind: ShowStatus}, "region %s still owns %d slots and would serve them from old data; fail over to another region first, or use --no-survivors if none is left", region, n)
-	}
-	return s.CheckHistory(ctx, region, from)
-}
-
-// CheckNoSurvivors fails if a coordinator of any region answers. It does not need the arbiter.
-func (s *Service) CheckNoSurvivors(ctx context.Context) error {
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	for _, name := range s.File.Names() {
-		if r := s.region(ctx, name); r.Status != nil || r.Rejects {
-			return fail(RegionAlive, Action{Kind: ShowStatus}, "region %s answers and may have newer data; fail over to it, and restore without --no-survivors", name)
-		}
-	}
-	return nil
-}
-
-// CheckHistory fails unless the other regions still have the events that follow the given positions.
-func (s *Service) CheckHistory(ctx context.Context, region string, from Positions) error {
-	dep, _, err := s.membership(ctx)
-	if err != nil {
-		return err
-	}
-	var sources []string
-	for _, name := range otherMembers(dep, region) {
-		if s.region(ctx, name).Status != nil {
-			sources = append(sources, name)
-		}
-	}
-	if len(sources) == 0 {
-		return fail(Unavailable, Action{Kind: ShowStatus}, "no other region answers, so %s cannot catch up", region)
-	}
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(8)
-	for _, origin := range dep.Regions {
-		for n := range slot.Count {
-			g.Go(func() error { return s.checkChain(gctx, dep, sources, origin, n, from[dep.Index(origin)][n]) })
-		}
-	}
-	return g.Wait()
-}
-
-func (s *Service) checkChain(ctx context.Context, dep *arbiter.Deployment, sources []string, origin string, n int, after uint64) error {
-	path := fmt.Sprintf("/v1/region/events?origin=%d&slot=%d&after=%d&limit=1", dep.Index(origin), n, after)
-	for _, source := range sources {
-		events, err := s.Regions.Get(ctx, source, path)
-		switch {
-		case hasStatus(err, http.StatusGone):
-			continue
-		case err != nil:
-			return fmt.Errorf("read the history in region %s: %w", source, err)
-		case len(events) > 0 && dep.WasRemoved(origin):
-			return fail(Conflict, Action{}, "event %d of slot %d came from the removed region %s and is no longer replicated", after+1, n, origin)
-		}
-		return nil
-	}
-	return fail(Conflict, Action{}, "event %d of slot %d from %s is older than --keep-finished, and no region has it any more", after+1, n, origin)
-}
 
 // CatchUp copies the account definitions to a new or restored region, waits until it has applied the other regions' history,
 // and compares its accounts with theirs. wait limits how long a step may make no progress.

@@ -1,0 +1,246 @@
+package e2e
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+)
+
+// runCLI runs lockstep, and checks its exit code and that its output contains want.
+func runCLI(t *testing.T, code int, want string, args ...string) string {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, program, args...)
+	out, err := cmd.CombinedOutput()
+	if cmd.ProcessState.ExitCode() != code || !strings.Contains(string(out), want) {
+		t.Fatalf("lockstep %v: %v, want exit code %d and %q:\n%s", args, err, code, want, out)
+	}
+	return string(out)
+}
+
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// backupArgs returns the arguments of backup create or restore for a region and its wallet.
+func (d *deployment) backupArgs(verb, location, region string, more ...string) []string {
+	c := d.coord[region]
+	return slices.Concat([]string{"backup", verb, "region", location, "--admin-addr", c.addr.Admin,
+		"--participant-db", "wallet=sqlite:" + filepath.Join(d.dir, region+".db")}, c.args, more)
+}
+
+func (d *deployment) region(code int, want string, args ...string) {
+	d.t.Helper()
+	runCLI(d.t, code, want, slices.Concat([]string{"region"}, args, []string{"--context", d.file})...)
+}
+
+// payMore waits for n more committed payments.
+func (l *load) payMore(n int) {
+	l.d.t.Helper()
+	goal := l.count() + n
+	eventually(l.d.t, time.Minute, "payments continue", func() bool { return l.count() >= goal })
+}
+
+// openAndCredit opens an account in west only, pays it, and returns the payment's effects.
+func (d *deployment) openAndCredit(account string) map[string]int64 {
+	d.t.Helper()
+	resp, err := http.Post(d.wallet["west"]+"/accounts", "application/json", strings.NewReader(fmt.Sprintf(`{"id":%q,"balance":%d}`, account, deposit)))
+	noError(d.t, err)
+	noError(d.t, resp.Body.Close())
+	d.opened += deposit
+	payer, c := d.accounts.west[0], d.coord["west"].client()
+	state := persist(d.t, time.Minute, func(ctx context.Context) (client.State, error) {
+		return c.Execute(ctx, d.payment("credit-"+account, payer, payer, account, 7), client.Settled)
+	})
+	if !state.Committed() {
+		d.t.Fatalf("the payment to %s did not commit: %v", account, state)
+	}
+	return map[string]int64{payer: -7, account: 7}
+}
+
+func TestBackupDrill(t *testing.T) {
+	t.Parallel()
+	d := newDeployment(t)
+	location := filepath.Join(t.TempDir(), "east")
+	before := d.pay(2)
+	before.payMore(40)
+	runCLI(t, 0, "participant-wallet.dump", d.backupArgs("create", location, "east")...)
+	paid := d.openAndCredit("acct-after-backup")
+	before.payMore(40)
+	before.end(time.Minute, paid)
+	for _, effects := range before.ok {
+		for account, amount := range effects {
+			paid[account] += amount
+		}
+	}
+
+	d.killRegion("east")
+	d.wipe("east")
+	runCLI(t, 1, "still owns 512 slots", d.backupArgs("restore", location, "east")...)
+	runCLI(t, 1, "region west answers", d.backupArgs("restore", location, "east", "--no-survivors")...)
+	d.region(0, "", "failover", "--from", "east", "--to", "west", "--confirm-region", "east", "--plan", "any", "--fenced-by", "power", "--at-risk", "allow")
+	runCLI(t, 0, "region settle", d.backupArgs("restore", location, "east")...)
+	d.revive("east")
+	after := d.payAs("after-", 2)
+	d.region(1, "region settle", "catch-up", "east")
+	d.region(0, "", "settle", "--from", "east", "--confirm-region", "east", "--why", "drill")
+	d.region(0, "region east is current", "catch-up", "east", "--wait", "1m")
+	d.region(0, "", d.move("failback", "west", "east")...)
+
+	// The restored region knows the outcomes from after the backup too.
+	c := d.coord["east"].client()
+	for gid := range before.ok {
+		if state := persist(t, time.Minute, func(ctx context.Context) (client.State, error) { return c.Get(ctx, gid) }); !state.Committed() {
+			t.Errorf("%s was committed before the restore, and is now %v", gid, state.GetPhase())
+		}
+	}
+	after.payMore(40)
+	after.end(time.Minute, paid)
+}
+
+func TestArbiterIsRestoredFromItsBackup(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long")
+	}
+	t.Parallel()
+	d := newDeployment(t)
+	location := filepath.Join(t.TempDir(), "arbiter")
+	l := d.pay(2)
+	l.payMore(40)
+	runCLI(t, 0, "backup of the arbiter", "backup", "create", "arbiter", location, "--context", d.file)
+	d.region(0, "", d.move("handover", "east", "west")...)
+	d.arbiterOff()
+	for _, member := range d.members {
+		flag := func(name string) string { return member.cmd.Args[slices.Index(member.cmd.Args, name)+1] }
+		restore := []string{"backup", "restore", "arbiter", location, "--name", flag("--name"), "--data-dir", flag("--data-dir"), "--cluster", flag("--cluster")}
+		runCLI(t, 1, "is not empty", restore...)
+		noError(t, os.RemoveAll(flag("--data-dir")))
+		runCLI(t, 0, "LOST WINDOW", restore...)
+	}
+	d.arbiterOn()
+	d.region(0, "", "restored")
+	if active, _ := d.owners(d.arbiter()); active["west"] != movingSlots/2 {
+		t.Errorf("the handover after the backup was lost: %v", active)
+	}
+	l.payMore(40)
+	d.region(0, "", d.move("failback", "west", "east")...)
+	l.end(time.Minute, nil)
+}
+
+func TestRestoreWithoutSurvivorsDecidesNothingTwice(t *testing.T) {
+	t.Parallel()
+	dataDir := t.TempDir()
+	c := start(t, "--embedded", "--data-dir", dataDir)
+	checkStandaloneRestore(t, c, []string{filepath.Join(t.TempDir(), "backup")}, func() { noError(t, os.RemoveAll(dataDir)) })
+}
+
+// checkStandaloneRestore backs up a single region, commits more, wipes the region and restores it. flags start with the location.
+func checkStandaloneRestore(t *testing.T, c *coordinator, flags []string, wipe func()) {
+	t.Helper()
+	b, conn := newBank(t), c.client()
+	command := func(verb string) []string {
+		return slices.Concat([]string{"backup", verb, "region", "--admin-addr", c.addr.Admin}, flags, c.args)
+	}
+	execute := func(gid string) func(context.Context) (client.State, error) {
+		return func(ctx context.Context) (client.State, error) {
+			return conn.Execute(ctx, client.Tx{Gid: gid, Branches: b.branches()}, client.Finished)
+		}
+	}
+	persist(t, time.Minute, execute("kept"))
+	open := client.Tx{Gid: "open", Branches: b.branches(), Options: client.Options{Timeout: time.Hour}}
+	for i := range open.Branches {
+		open.Branches[i].Try = ""
+		b.apply("open", open.Branches[i].ID, "try")
+	}
+	persist(t, time.Minute, func(ctx context.Context) (client.State, error) { return conn.Begin(ctx, open) })
+	runCLI(t, 0, "journal.dump", command("create")...)
+	runCLI(t, 1, "the location is not empty", command("create")...)
+	persist(t, time.Minute, func(ctx context.Context) (client.State, error) { return conn.Commit(ctx, "open", client.Finished) })
+	persist(t, time.Minute, execute("lost"))
+
+	c.kill()
+	runCLI(t, 1, "nothing was changed", command("restore")...)
+	wipe()
+	if out := runCLI(t, 0, "LOST WINDOW: from 20", command("restore")...); !strings.Contains(out, "1 undecided transactions") {
+		t.Errorf("the open transaction is not reported:\n%s", out)
+	}
+	c.restart()
+	conn = c.client()
+	if state := persist(t, time.Minute, execute("kept")); !state.Committed() {
+		t.Errorf("a transaction from before the backup is %v", state.GetPhase())
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	if state, err := conn.Abort(ctx, "open", "retry", client.Decided); err == nil {
+		t.Errorf("a transaction that committed after the backup was decided again: %v", state.GetPhase())
+	}
+	brief, cancelBrief := context.WithTimeout(ctx, 3*time.Second)
+	defer cancelBrief()
+	if state, err := execute("lost")(brief); err == nil {
+		t.Errorf("a gid from the lost window ran again: %v", state.GetPhase())
+	}
+	runCLI(t, 1, "has lost", "journal", "check", "--admin-addr", c.addr.Admin)
+	runCLI(t, 0, "open", "tx", "list", "--in-doubt", "--admin-addr", c.addr.Admin)
+	runCLI(t, 0, "", "tx", "resolve", "open", "--commit", "--reason", "the bank confirmed it", "--admin-addr", c.addr.Admin)
+	runCLI(t, 0, "", "journal", "accept-loss", "--admin-addr", c.addr.Admin)
+	if state := persist(t, time.Minute, execute("new")); !state.Committed() {
+		t.Errorf("a new transaction is %v", state.GetPhase())
+	}
+	for _, gid := range []string{"kept", "open", "lost", "new"} {
+		b.audit(gid, true)
+	}
+}
+
+func TestDamagedBackupIsRefusedBeforeAnythingIsWritten(t *testing.T) {
+	t.Parallel()
+	c, intact := embedded(t), filepath.Join(t.TempDir(), "backup")
+	runCLI(t, 0, "", slices.Concat([]string{"backup", "create", "region", intact, "--admin-addr", c.addr.Admin}, c.args)...)
+	runCLI(t, 0, "verified", "backup", "verify", intact)
+	runCLI(t, 1, `belongs to region "local", not "east"`, slices.Concat([]string{"backup", "create", "region", t.TempDir(), "--admin-addr", c.addr.Admin, "--region", "east"}, c.args)...)
+	runCLI(t, 2, "not of the arbiter", "backup", "restore", "arbiter", intact, "--name", "a", "--data-dir", t.TempDir(), "--cluster", "a=127.0.0.1:1")
+
+	flip := func(content []byte) []byte { content[len(content)/2] ^= 1; return content }
+	replace := func(old, with string) func([]byte) []byte {
+		return func(content []byte) []byte { return []byte(strings.Replace(string(content), old, with, 1)) }
+	}
+	for _, damage := range []struct {
+		file, want string
+		change     func([]byte) []byte // nil deletes the file
+	}{
+		{"journal.dump", "journal.dump fails its checksum", flip},
+		{"etcd.snapshot", "etcd.snapshot fails its checksum", flip},
+		{"journal.dump", "has 100 bytes", func(content []byte) []byte { return content[:100] }},
+		{"etcd.snapshot", "etcd.snapshot is missing", nil},
+		{"manifest.json", "did not finish", nil},
+		{"manifest.json", "manifest.json fails its checksum", replace(`"started":"2`, `"started":"3`)},
+		{"manifest.json", "found format version 99", replace(`"version":1`, `"version":99`)},
+	} {
+		location, target := t.TempDir(), filepath.Join(t.TempDir(), "data")
+		noError(t, os.CopyFS(location, os.DirFS(intact)))
+		path := filepath.Join(location, damage.file)
+		content, err := os.ReadFile(path)
+		noError(t, err)
+		noError(t, os.Remove(path))
+		if damage.change != nil {
+			noError(t, os.WriteFile(path, damage.change(content), 0o600))
+		}
+		runCLI(t, 1, damage.want, "backup", "verify", location)
+		runCLI(t, 1, damage.want, "backup", "restore", "region", location, "--embedded", "--data-dir", target)
+		if _, err := os.Stat(target); !os.IsNotExist(err) {
+			t.Errorf("%s: the restore created %s", damage.want, target)
+		}
+	}
+}

@@ -1,0 +1,117 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// describeRegion adds a region to the regions file, and returns a function that starts its broker and wallet.
+func (d *deployment) describeRegion(name string) (startServices func()) {
+	a := freeAddrs(d.t, 5)
+	text, err := os.ReadFile(d.file)
+	noError(d.t, err)
+	noError(d.t, os.WriteFile(d.file, fmt.Appendf(text, "  %s: {grpc: [%q], admin: [%q], kafka: [%q]}\n", name, a[0], "http://"+a[1], a[2]), 0o600))
+	c := &coordinator{t: d.t, dir: d.t.TempDir(), args: []string{"--embedded", "--data-dir", d.t.TempDir(), "--region", name, "--regions-file", d.file}}
+	c.addr.GRPC, c.addr.Admin, c.addr.HTTP = a[0], a[1], a[4]
+	d.t.Cleanup(c.kill)
+	d.coord[name], d.wallet[name] = c, "http://"+a[3]
+	return func() {
+		d.broker[name] = startChild(d.t, filepath.Join(d.dir, "broker-"+name), program, "broker", "--data-dir", filepath.Join(d.dir, "b"+name), "--listen", a[2])
+		d.purse[name] = startChild(d.t, filepath.Join(d.dir, "wallet-"+name), d.purse["east"].cmd.Path, "wallet", "--db", "sqlite:"+filepath.Join(d.dir, name+".db"), "--listen", a[3])
+		eventually(d.t, time.Minute, "the wallet answers", func() bool {
+			resp, err := http.Get(d.wallet[name] + "/healthz")
+			return err == nil && resp.Body.Close() == nil
+		})
+	}
+}
+
+func (d *deployment) addRegion(name string, flags ...string) {
+	d.t.Helper()
+	add := d.tool(append([]string{"add", name, "--endpoint", "wallet=" + d.wallet[name], "--wait", "1m"}, flags...)...)
+	eventually(d.t, time.Minute, "the region is registered", func() bool {
+		return strings.Contains(add.text(), "start its coordinators") || strings.Contains(add.text(), "lockstep:")
+	})
+	if strings.Contains(add.text(), "lockstep:") {
+		d.t.Fatal(add.text())
+	}
+	d.coord[name].restart()
+	if code := add.ended(3 * time.Minute); code != 0 || !strings.Contains(add.text(), "applied all") {
+		d.t.Fatalf("region add ended with %d:\n%s\n%s", code, add.text(), tail(d.coord[name].log()))
+	}
+	d.t.Log(add.text())
+	d.names = append(slices.Clone(d.names), name)
+}
+
+func (d *deployment) withJournal(region string, use func(*journal.Journal)) {
+	args := d.coord[region].args
+	j, err := journal.Open(d.t.Context(), "sqlite:"+filepath.Join(args[slices.Index(args, "--data-dir")+1], "journal.db"))
+	noError(d.t, err)
+	use(j)
+	noError(d.t, j.Close())
+}
+
+// East and west are never restarted, and every payment must commit.
+func TestRegionsAreAddedAndRemovedUnderLoad(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long")
+	}
+	t.Parallel()
+	d := newDeployment(t)
+	l := d.pay(1)
+	l.payMore(50)
+
+	t.Log("north copies the whole history, owns slots for a while, and leaves")
+	d.describeRegion("north")()
+	d.region(2, "needs an endpoint", "add", "north")
+	d.region(2, "needs its own database", "add", "north", "--endpoint", "wallet="+d.wallet["east"])
+	d.addRegion("north")
+	d.region(0, "", d.move("handover", "east", "north")...)
+	l.payMore(50)
+	d.region(1, "still owns 32 slots", "remove", "north", "--confirm-region", "north")
+	d.region(0, "", d.move("handover", "north", "east")...)
+	d.region(1, "--confirm-region", "remove", "north")
+	d.region(0, "north was removed", "remove", "north", "--confirm-region", "north", "--wait", "1m")
+	eventually(t, time.Minute, "north's coordinator stops", func() bool { return strings.Contains(d.coord["north"].log(), "it was removed") })
+	d.killRegion("north")
+	d.names = regionNames
+	d.region(2, "cannot be used again", d.move("handover", "east", "north")...)
+	d.region(2, "cannot be used again", "add", "north")
+	d.region(0, "", "verify")
+	d.withJournal("east", func(j *journal.Journal) {
+		eventually(t, time.Minute, "trimming no longer waits for north", func() bool {
+			acknowledged, err := j.Acknowledged(t.Context(), 1)
+			return err == nil && len(acknowledged) == 1
+		})
+	})
+
+	t.Log("once the history is trimmed, south starts from a backup of west")
+	for _, region := range regionNames {
+		d.withJournal(region, func(j *journal.Journal) {
+			_, err := j.Trim(t.Context(), time.Now().Add(-5*time.Second).UnixMilli(), 0, 1_000_000)
+			noError(t, err)
+		})
+	}
+	location := filepath.Join(t.TempDir(), "west")
+	runCLI(t, 0, "", d.backupArgs("create", location, "west")...)
+	late := d.openAndCredit("acct-after-backup")
+	startSouth := d.describeRegion("south")
+	d.region(1, "--seed", "add", "south", "--endpoint", "wallet="+d.wallet["south"])
+	runCLI(t, 2, "add --seed", d.backupArgs("restore", location, "south")...)
+	runCLI(t, 0, "restored as a replica", d.backupArgs("restore", location, "south", "--seed")...)
+	startSouth()
+	d.addRegion("south", "--seeded")
+	d.region(0, "", d.move("handover", "east", "south")...)
+	d.region(0, "", "handover", "--from", "west", "--to", "south", "--slots", fmt.Sprint(slot.Of(d.accounts.west[1])), "--max-lag", "30s")
+	l.payMore(50)
+	l.end(time.Minute, late)
+	runCLI(t, 0, "", "drift", "verify", "--since", "10s", "--context", d.file)
+}
