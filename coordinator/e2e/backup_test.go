@@ -144,15 +144,15 @@ func TestRestoreWithoutSurvivorsDecidesNothingTwice(t *testing.T) {
 	t.Parallel()
 	dataDir := t.TempDir()
 	c := start(t, "--embedded", "--data-dir", dataDir)
-	checkStandaloneRestore(t, c, []string{filepath.Join(t.TempDir(), "backup")}, func() { noError(t, os.RemoveAll(dataDir)) })
+	checkStandaloneRestore(t, c, filepath.Join(t.TempDir(), "backup"), nil, func() { noError(t, os.RemoveAll(dataDir)) })
 }
 
-// checkStandaloneRestore backs up a single region, commits more, wipes the region and restores it. flags start with the location.
-func checkStandaloneRestore(t *testing.T, c *coordinator, flags []string, wipe func()) {
+// checkStandaloneRestore backs up a single region, commits more, wipes the region and restores it.
+func checkStandaloneRestore(t *testing.T, c *coordinator, location string, createFlags []string, wipe func()) {
 	t.Helper()
 	b, conn := newBank(t), c.client()
-	command := func(verb string) []string {
-		return slices.Concat([]string{"backup", verb, "region", "--admin-addr", c.addr.Admin}, flags, c.args)
+	command := func(verb string, flags ...string) []string {
+		return slices.Concat([]string{"backup", verb, "region", location, "--admin-addr", c.addr.Admin}, flags, c.args)
 	}
 	execute := func(gid string) func(context.Context) (client.State, error) {
 		return func(ctx context.Context) (client.State, error) {
@@ -166,8 +166,8 @@ func checkStandaloneRestore(t *testing.T, c *coordinator, flags []string, wipe f
 		b.apply("open", open.Branches[i].ID, "try")
 	}
 	persist(t, time.Minute, func(ctx context.Context) (client.State, error) { return conn.Begin(ctx, open) })
-	runCLI(t, 0, "journal.dump", command("create")...)
-	runCLI(t, 1, "the location is not empty", command("create")...)
+	runCLI(t, 0, "journal.dump", command("create", createFlags...)...)
+	runCLI(t, 1, "the location is not empty", command("create", createFlags...)...)
 	persist(t, time.Minute, func(ctx context.Context) (client.State, error) { return conn.Commit(ctx, "open", client.Finished) })
 	persist(t, time.Minute, execute("lost"))
 

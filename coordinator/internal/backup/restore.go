@@ -217,7 +217,10 @@ func seedJournal(ctx context.Context, url string, source int) error {
 // lost in a failover: when it is told the owners, it releases its holds and becomes a replica.
 func seedParticipant(ctx context.Context, db *database) error {
 	fence := db.barrier + ".lockstep_fence"
-	if db.engine == sqlite {
+	switch {
+	case db.engine == sqlite && db.barrier == DefaultBarrierSchema:
+		fence = "lockstep_fence"
+	case db.engine == sqlite:
 		fence = db.barrier + "_lockstep_fence"
 	}
 	return db.exec(ctx, "UPDATE "+fence+" SET epoch = 100, home_epoch = 100 WHERE NOT copied")

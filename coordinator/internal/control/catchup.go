@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -53,10 +54,18 @@ func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time
 	if len(scan.Skipped) > 0 {
 		return fail(Incomplete, Action{Kind: ScanDrift}, "region %s has caught up, but the comparison is incomplete: %s", region, strings.Join(scan.Skipped, "; "))
 	}
+	unpublished := false
 	for _, f := range scan.Findings {
-		if f.Region == region && f.Stands() {
+		switch {
+		case f.Region != region || !f.Stands():
+		case f.Class == reconcile.Unpublished:
+			unpublished = true
+		default:
 			return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but differs from the others: %s %s", region, f.Class, f.Text)
 		}
+	}
+	if unpublished {
+		progress("the Kafka topic of " + region + " lacks older events, which the journals have; lockstep drift apply publishes them again")
 	}
 	for _, note := range slices.Concat(scan.Unread, scan.Partial) {
 		progress("not fully compared: " + note)

@@ -1,0 +1,44 @@
+package backup
+
+import (
+	"errors"
+	"os"
+	"testing"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestSnapshotOfASharedClusterWithPasswords(t *testing.T) {
+	ctx := t.Context()
+	member, err := etcdstore.StartEmbedded(ctx, t.TempDir())
+	must(t, err)
+	defer func() { must(t, member.Close()) }()
+	etcd := member.Client()
+	failure := func(_ any, err error) error { return err }
+	must(t, errors.Join(failure(etcd.Put(ctx, "/ours/key", "value")), failure(etcd.Put(ctx, "/theirs/key", "other")),
+		failure(etcd.UserAdd(ctx, "root", "password")), failure(etcd.UserGrantRole(ctx, "root", "root")), failure(etcd.AuthEnable(ctx))))
+
+	l := &Local{dir: t.TempDir(), Manifest: Manifest{EtcdPrefix: "/ours/"}}
+	must(t, l.addSnapshot(ctx, etcd.Snapshot))
+	must(t, l.withSnapshot(ctx, func(kv clientv3.KV) error {
+		got, err := kv.Get(ctx, "/", clientv3.WithPrefix())
+		if err == nil && (len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "value") {
+			t.Errorf("the snapshot has %v under the prefix", got.Kvs)
+		}
+		return err
+	}))
+
+	must(t, os.Truncate(l.path(snapshotName), 4096))
+	if err := checkSnapshot(l.path(snapshotName)); !errors.Is(err, ErrDamaged) {
+		t.Errorf("a truncated snapshot: %v", err)
+	}
+}
