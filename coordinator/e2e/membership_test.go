@@ -96,8 +96,12 @@ func TestRegionsAreAddedAndRemovedUnderLoad(t *testing.T) {
 	t.Log("once the history is trimmed, south starts from a backup of west")
 	for _, region := range regionNames {
 		d.withJournal(region, func(j *journal.Journal) {
-			_, err := j.Trim(t.Context(), time.Now().Add(-5*time.Second).UnixMilli(), 0, 1_000_000)
-			noError(t, err)
+			// The cutoff is before the window of the scans below, which take a missing body for damage.
+			eventually(t, time.Minute, "some history is trimmed", func() bool {
+				trimmed, err := j.Trim(t.Context(), time.Now().Add(-15*time.Second).UnixMilli(), 0, 1_000_000)
+				noError(t, err)
+				return trimmed > 0
+			})
 		})
 	}
 	location := filepath.Join(t.TempDir(), "west")

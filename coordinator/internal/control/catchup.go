@@ -46,7 +46,7 @@ func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time
 	}
 	progress("comparing the accounts of " + region + " with the other regions")
 	req := DefaultScanRequest()
-	req.SinceMillis = time.Minute.Milliseconds() // Accounts are compared in full, whatever the window.
+	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.
 	scan, err := s.Scan(ctx, a, req)
 	if err != nil {
 		return err
