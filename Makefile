@@ -125,7 +125,7 @@ with-servers-full: test-programs
 .PHONY: test-infra
 test-infra: devctl test-programs ## failover, authentication and least privilege on production-like servers; needs micromamba (docs/testing.md)
 	@bin/devctl run -- env $(GOTEST) -p 1 -tags servers,infra ./coordinator/internal/dbtest ./coordinator/internal/infratest
-	@bin/devctl run --only etcd,postgres,mysql -- env $(GOTEST) -tags servers,infra -run BackupOnServers ./coordinator/e2e
+	@bin/devctl run --only etcd1,etcd2,etcd3,postgres,mariadb -- env $(GOTEST) -tags servers,infra -run BackupOnServers ./coordinator/e2e
 	@$(GOTEST) -tags servers,infra -run Consul ./coordinator/internal/dtmcompat
 
 .PHONY: test-deploy

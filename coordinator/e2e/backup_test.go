@@ -71,7 +71,17 @@ func (d *deployment) openAndCredit(account string) map[string]int64 {
 	return map[string]int64{payer: -7, account: 7}
 }
 
-func TestBackupDrill(t *testing.T) {
+func TestBackupDrill(t *testing.T) { backupDrill(t, false) }
+
+func TestBackupDrillFromAnotherRegionsBackup(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long")
+	}
+	backupDrill(t, true)
+}
+
+// backupDrill wipes east, restores it and counts the money. A handover after the backup makes east's own backup unusable.
+func backupDrill(t *testing.T, handOver bool) {
 	t.Parallel()
 	d := newDeployment(t)
 	location := filepath.Join(t.TempDir(), "east")
@@ -79,6 +89,9 @@ func TestBackupDrill(t *testing.T) {
 	before.payMore(40)
 	runCLI(t, 0, "participant-wallet.dump", d.backupArgs("create", location, "east")...)
 	paid := d.openAndCredit("acct-after-backup")
+	if handOver {
+		d.region(0, "", d.move("handover", "east", "west")...)
+	}
 	before.payMore(40)
 	before.end(time.Minute, paid)
 	for _, effects := range before.ok {
@@ -89,10 +102,17 @@ func TestBackupDrill(t *testing.T) {
 
 	d.killRegion("east")
 	d.wipe("east")
-	runCLI(t, 1, "still owns 512 slots", d.backupArgs("restore", location, "east")...)
+	runCLI(t, 1, "region east still owns", d.backupArgs("restore", location, "east")...)
 	runCLI(t, 1, "region west answers", d.backupArgs("restore", location, "east", "--no-survivors")...)
 	d.region(0, "", "failover", "--from", "east", "--to", "west", "--confirm-region", "east", "--plan", "any", "--fenced-by", "power", "--at-risk", "allow")
-	runCLI(t, 0, "region settle", d.backupArgs("restore", location, "east")...)
+	restore := d.backupArgs("restore", location, "east")
+	if handOver {
+		runCLI(t, 1, "handed over slot 0 after the backup", restore...)
+		location = filepath.Join(t.TempDir(), "west")
+		runCLI(t, 0, "", d.backupArgs("create", location, "west")...)
+		restore = d.backupArgs("restore", location, "east", "--seed")
+	}
+	runCLI(t, 0, "region settle", restore...)
 	d.revive("east")
 	after := d.payAs("after-", 2)
 	d.region(1, "region settle", "catch-up", "east")
@@ -109,6 +129,7 @@ func TestBackupDrill(t *testing.T) {
 	}
 	after.payMore(40)
 	after.end(time.Minute, paid)
+	d.region(0, "", "verify")
 }
 
 func TestArbiterIsRestoredFromItsBackup(t *testing.T) {

@@ -9,7 +9,8 @@ import (
 
 // BecomeReplicaOf turns a copy of a region's journal into the starting point for another region. No coordinator may be using it.
 // The source's published events count as received. Its identity, receipts and acknowledgements are deleted.
-func (j *Journal) BecomeReplicaOf(ctx context.Context, source int) error {
+// own is the other region's index, or 0 for a new region. Its events in the copy count as published.
+func (j *Journal) BecomeReplicaOf(ctx context.Context, source, own int) error {
 	published, err := j.Published(ctx, source)
 	if err != nil {
 		return err
@@ -37,7 +38,8 @@ func (j *Journal) BecomeReplicaOf(ctx context.Context, source int) error {
 				return err
 			}
 		}
-		return nil
+		_, err := tx.ExecContext(ctx, j.d.bind("INSERT INTO lockstep_published (origin, slot, seq, chain) SELECT origin, slot, seq, chain FROM lockstep_watermark WHERE origin = ?"), own)
+		return err
 	})
 	if err != nil {
 		return fmt.Errorf("turn the journal at %s into a replica: %w", j.where, err)

@@ -31,11 +31,11 @@ func (c *restoreRegionCmd) Run(e *env) error {
 		}
 	}
 	return c.fetch(e, backup.OfRegion, func(l *backup.Local) (err error) {
-		mode, err := c.mode(e, &l.Manifest)
+		target := backup.Target{DataDir: cfg.DataDir, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB}
+		mode, err := c.mode(e, &l.Manifest, &target)
 		if err != nil {
 			return fmt.Errorf("%w; nothing was changed", err)
 		}
-		target := backup.Target{DataDir: cfg.DataDir, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB}
 		if !cfg.Embedded {
 			etcd, dialErr := services.Etcd(e.ctx, cfg)
 			if dialErr != nil {
@@ -56,13 +56,13 @@ func (c *restoreRegionCmd) Run(e *env) error {
 			return out.finish(l.CheckTarget(e.ctx, target), dryRunPassed, "")
 		}
 		restored, err := l.RestoreRegion(e.ctx, target, mode)
-		result, command := c.nextSteps(cfg, mode, restored)
+		result, command := c.nextSteps(cfg, mode, target.RegionIndex == 0, restored)
 		return out.finish(err, result, command)
 	})
 }
 
-// mode chooses how to restore, and checks that the deployment's state allows it.
-func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest) (backup.Mode, error) {
+// mode chooses how to restore, and checks that the deployment's state allows it. It sets the target's index.
+func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest, target *backup.Target) (backup.Mode, error) {
 	switch {
 	case c.Seed && (m.Deployment == "" || m.Region == c.Region):
 		return 0, usageError{errors.New("--seed requires a backup of another region of the deployment")}
@@ -81,20 +81,23 @@ func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest) (backup.Mode, error)
 		}
 		return backup.Standalone, c.regions().explain(o, o.CheckNoSurvivors(e.ctx))
 	}
-	err := c.regions().with(e, func(e *env, o *opened) error { return o.CheckRestore(e.ctx, c.Region, m.Deployment, m.Positions) })
+	err := c.regions().with(e, func(e *env, o *opened) (err error) {
+		target.RegionIndex, err = o.CheckRestore(e.ctx, c.Region, m.Deployment, m.Positions)
+		return err
+	})
 	if c.Seed {
 		return backup.Seed, err
 	}
 	return backup.CatchUp, err
 }
 
-func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, restored backup.Restored) (result, command string) {
+func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, newRegion bool, restored backup.Restored) (result, command string) {
 	here := c.regions().here()
-	switch mode {
-	case backup.Standalone:
+	switch {
+	case mode == backup.Standalone:
 		return fmt.Sprintf("restored; %d undecided transactions are now in doubt. Start the region. It refuses unknown gids until you run lockstep journal accept-loss", restored.InDoubt),
 			"lockstep tx list --in-doubt"
-	case backup.Seed:
+	case newRegion:
 		return "restored as a replica. Start Kafka and the participants, but no coordinator until the region is added",
 			"lockstep region add " + cfg.Region + " --seeded --endpoint PARTICIPANT=URL " + here
 	}

@@ -39,6 +39,8 @@ type Target struct {
 	JournalURL string
 	// Participants maps names to database URLs.
 	Participants map[string]string
+	// RegionIndex is the region's index in the deployment, or 0 if it has none yet.
+	RegionIndex int
 }
 
 // Restored is the result of RestoreRegion.
@@ -195,7 +197,7 @@ func (l *Local) restoreDatabase(ctx context.Context, next load, target Target, m
 	switch {
 	case err != nil || mode != Seed:
 	case next.Name == journalName:
-		err = seedJournal(ctx, target.JournalURL, l.RegionIndex)
+		err = seedJournal(ctx, target.JournalURL, l.RegionIndex, target.RegionIndex)
 	default:
 		err = seedParticipant(ctx, next.into)
 	}
@@ -205,12 +207,12 @@ func (l *Local) restoreDatabase(ctx context.Context, next load, target Target, m
 	return nil
 }
 
-func seedJournal(ctx context.Context, url string, source int) error {
+func seedJournal(ctx context.Context, url string, source, own int) error {
 	j, err := journal.Open(ctx, url)
 	if err != nil {
 		return err
 	}
-	return errors.Join(j.BecomeReplicaOf(ctx, source), j.Close())
+	return errors.Join(j.BecomeReplicaOf(ctx, source, own), j.Close())
 }
 
 // seedParticipant puts the source's home slots below every owner's epoch. The participant then treats them as slots that it

@@ -3,7 +3,9 @@ package control
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -34,27 +36,55 @@ func (s *Service) BackupScope(ctx context.Context, region string) (index int, pa
 type Positions map[int]map[int]uint64
 
 // CheckRestore fails unless a region can be rebuilt from stores at the given positions, without serving from them.
-func (s *Service) CheckRestore(ctx context.Context, region, deployment string, from Positions) error {
+// It returns the region's index, or 0 if the region has not been added yet.
+func (s *Service) CheckRestore(ctx context.Context, region, deployment string, from Positions) (int, error) {
 	dep, owners, err := s.membership(ctx)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if err := notRemoved(dep, region); err != nil {
-		return err
+		return 0, err
 	}
 	ictx, cancel := s.within(ctx)
 	defer cancel()
 	id, err := s.Arbiter.Identity(ictx)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	if id.ID != deployment {
-		return fail(Conflict, Action{}, "the backup belongs to deployment %q, but the regions file leads to %q", deployment, id.ID)
+		return 0, fail(Conflict, Action{}, "the backup belongs to deployment %q, but the regions file leads to %q", deployment, id.ID)
 	}
 	if n := ownedBy(owners, region); n > 0 {
-		return fail(Conflict, Action{Kind: ShowStatus}, "region %s still owns %d slots and would serve them from old data; fail over to another region first, or use --no-survivors if none is left", region, n)
+		return 0, fail(Conflict, Action{Kind: ShowStatus}, "region %s still owns %d slots and would serve them from old data; fail over to another region first, or use --no-survivors if none is left", region, n)
 	}
-	return s.CheckHistory(ctx, region, from)
+	index := dep.Index(region)
+	last, err := s.lastSeals(ctx, index)
+	if err != nil {
+		return 0, err
+	}
+	for _, n := range slices.Sorted(maps.Keys(last)) {
+		// A region gets its own events back only up to a forced seal.
+		if seal := last[n]; !seal.Forced && seal.Seq > from[index][n] {
+			return 0, fail(Conflict, Action{}, "region %s handed over slot %d after the backup and cannot get its own events back; restore a new backup of another region with --seed", region, n)
+		}
+	}
+	return index, s.CheckHistory(ctx, region, from)
+}
+
+// lastSeals returns the seal of a region's latest epoch in each slot that it has left.
+func (s *Service) lastSeals(ctx context.Context, index int) (map[int]*slot.Seal, error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	seals, err := s.Arbiter.AllSeals(ctx)
+	last := map[int]*slot.Seal{}
+	for n, list := range seals {
+		for _, seal := range list {
+			if seal.Epoch.Region() == index {
+				last[n] = &seal
+			}
+		}
+	}
+	return last, err
 }
 
 // CheckNoSurvivors fails if a coordinator of any region answers. It does not need the arbiter.

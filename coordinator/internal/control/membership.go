@@ -194,7 +194,7 @@ func (s *Service) RemoveRegion(ctx context.Context, a Actor, req RemoveRegionReq
 	if req.ConfirmRegion != req.Region {
 		return fail(ConsentRequired, Action{}, "repeat the region's name to remove it permanently; nothing was changed").in("confirm_region")
 	}
-	if err := s.audited(ctx, a, "region remove", req.Region, func() error { return s.unregister(ctx, req.Region, others[0], progress) }); err != nil {
+	if err := s.audited(ctx, a, "region remove", req.Region, func() error { return s.unregister(ctx, req.Region, progress) }); err != nil {
 		return err
 	}
 	return s.await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) { return s.awaitPeer(ctx, others, req.Region, false), nil })
@@ -223,19 +223,9 @@ func (s *Service) checkRemovable(ctx context.Context, req RemoveRegionRequest, d
 			return fail(Conflict, Action{Kind: ListParticipants}, "participant %s has accounts that exist only in %s; move them first; nothing was changed", p.Name, req.Region)
 		}
 	}
-	lctx, cancel := s.within(ctx)
-	defer cancel()
-	seals, err := s.Arbiter.AllSeals(lctx)
+	last, err := s.lastSeals(ctx, dep.Index(req.Region))
 	if err != nil {
 		return err
-	}
-	last := map[int]*slot.Seal{}
-	for n, list := range seals {
-		for _, seal := range list {
-			if seal.Epoch.Region() == dep.Index(req.Region) {
-				last[n] = &seal
-			}
-		}
 	}
 	return s.await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) {
 		for _, name := range others {
@@ -258,7 +248,7 @@ func (s *Service) checkRemovable(ctx context.Context, req RemoveRegionRequest, d
 }
 
 // unregister saves the accounts that were opened in a region, marks it as removed, and deletes its endpoints.
-func (s *Service) unregister(ctx context.Context, region, successor string, progress func(string)) error {
+func (s *Service) unregister(ctx context.Context, region string, progress func(string)) error {
 	all, err := s.Participants(ctx)
 	if err != nil {
 		return err
@@ -270,7 +260,7 @@ func (s *Service) unregister(ctx context.Context, region, successor string, prog
 				continue
 			}
 			if _, err := s.copyDefinitions(ctx, &p, region, to); errors.Is(err, errSource) {
-				progress(fmt.Sprintf("warning: accounts of %s that were opened in %s and not yet replicated to %s are lost: %v", p.Name, region, successor, err))
+				progress(fmt.Sprintf("warning: accounts of %s that were opened in %s and not yet replicated to %s are lost: %v", p.Name, region, to, err))
 				break
 			} else if err != nil {
 				return err
