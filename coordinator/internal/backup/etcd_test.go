@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"google.golang.org/grpc/metadata"
 
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 )
@@ -28,7 +29,9 @@ func TestSnapshotOfASharedClusterWithPasswords(t *testing.T) {
 		failure(etcd.UserAdd(ctx, "root", "password")), failure(etcd.UserGrantRole(ctx, "root", "root")), failure(etcd.AuthEnable(ctx))))
 
 	l := &Local{dir: t.TempDir(), Manifest: Manifest{EtcdPrefix: "/ours/"}}
-	must(t, l.addSnapshot(ctx, etcd.Snapshot))
+	login, err := etcd.Authenticate(ctx, "root", "password")
+	must(t, err)
+	must(t, l.addSnapshot(metadata.NewIncomingContext(ctx, metadata.Pairs("token", login.Token)), etcd.Snapshot))
 	must(t, l.withSnapshot(ctx, func(kv clientv3.KV) error {
 		got, err := kv.Get(ctx, "/", clientv3.WithPrefix())
 		if err == nil && (len(got.Kvs) != 1 || string(got.Kvs[0].Value) != "value") {

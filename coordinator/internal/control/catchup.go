@@ -35,7 +35,7 @@ func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time
 		return fail(RecoveryIncomplete, Action{Kind: ShowStatus}, "recovery from the failover of %s is incomplete; if it was restored from a backup, run lockstep region settle first", region)
 	}
 	others := otherMembers(dep, region)
-	if err := s.audited(ctx, a, "region catch-up", region, func() error { return s.copyAccounts(ctx, region, others, progress) }); err != nil {
+	if err := s.audited(ctx, a, "region catch-up", region, func() error { return s.copyAccounts(ctx, region, others, owners, progress) }); err != nil {
 		return err
 	}
 	if err := s.await(ctx, wait, progress, func(ctx context.Context) (string, error) { return s.awaitPeer(ctx, others, region, true), nil }); err != nil {
@@ -151,12 +151,18 @@ func (s *Service) await(ctx context.Context, wait time.Duration, progress func(s
 }
 
 // copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.
-func (s *Service) copyAccounts(ctx context.Context, region string, others []string, progress func(string)) error {
+func (s *Service) copyAccounts(ctx context.Context, region string, others []string, owners *slot.Map, progress func(string)) error {
 	all, err := s.Participants(ctx)
 	if err != nil {
 		return err
 	}
 	for _, p := range all {
+		// The region's coordinators do this too, but may not have finished.
+		if p.Endpoints[region] != "" && ownedBy(owners, region) == 0 {
+			if err := s.makeReplica(ctx, &p, region, owners); err != nil {
+				return err
+			}
+		}
 		for _, source := range others {
 			if p.EffectivePlacement() != registry.Replicated || p.Endpoints[source] == "" {
 				continue
