@@ -34,9 +34,27 @@ func (d *deployment) describeRegion(name string) (startServices func()) {
 	}
 }
 
-func (d *deployment) addRegion(name string, flags ...string) {
+// runbook returns the arguments of each command in a runbook's code blocks. It replaces the examples, which are given in pairs.
+func (d *deployment) runbook(page string, count int, examples ...string) (commands [][]string) {
 	d.t.Helper()
-	add := d.tool(append([]string{"add", name, "--endpoint", "wallet=" + d.wallet[name], "--wait", "1m"}, flags...)...)
+	text, err := os.ReadFile(filepath.Join("..", "..", "docs", "runbooks", page+".md"))
+	noError(d.t, err)
+	replacer := strings.NewReplacer(append(examples, "FILE", d.file)...)
+	for line := range strings.Lines(string(text)) {
+		if args, ok := strings.CutPrefix(strings.TrimSpace(line), "lockstep "); ok {
+			commands = append(commands, strings.Fields(replacer.Replace(args)))
+		}
+	}
+	if len(commands) != count {
+		d.t.Fatalf("%s has %d commands, and the test runs %d", page, len(commands), count)
+	}
+	return commands
+}
+
+// addRegion runs a region add command, and starts the region's coordinator when the command says so.
+func (d *deployment) addRegion(name string, args ...string) {
+	d.t.Helper()
+	add := startChild(d.t, filepath.Join(d.dir, "add-"+name), program, args...)
 	eventually(d.t, time.Minute, "the region is registered", func() bool {
 		return strings.Contains(add.text(), "start its coordinators") || strings.Contains(add.text(), "lockstep:")
 	})
@@ -73,13 +91,14 @@ func TestRegionsAreAddedAndRemovedUnderLoad(t *testing.T) {
 	d.describeRegion("north")()
 	d.region(2, "needs an endpoint", "add", "north")
 	d.region(2, "needs its own database", "add", "north", "--endpoint", "wallet="+d.wallet["east"])
-	d.addRegion("north")
+	d.addRegion("north", "region", "add", "north", "--endpoint", "wallet="+d.wallet["north"], "--context", d.file)
 	d.region(0, "", d.move("handover", "east", "north")...)
 	l.payMore(50)
 	d.region(1, "still owns 32 slots", "remove", "north", "--confirm-region", "north")
-	d.region(0, "", d.move("handover", "north", "east")...)
+	remove := d.runbook("remove-region", 2)
+	runCLI(t, 0, "", append(remove[0], "--max-lag", "30s")...)
 	d.region(1, "--confirm-region", "remove", "north")
-	d.region(0, "north was removed", "remove", "north", "--confirm-region", "north", "--wait", "1m")
+	runCLI(t, 0, "north was removed", remove[1]...)
 	eventually(t, time.Minute, "north's coordinator stops", func() bool { return strings.Contains(d.coord["north"].log(), "it was removed") })
 	d.killRegion("north")
 	d.names = regionNames
@@ -105,15 +124,22 @@ func TestRegionsAreAddedAndRemovedUnderLoad(t *testing.T) {
 		})
 	}
 	location := filepath.Join(t.TempDir(), "west")
-	runCLI(t, 0, "", d.backupArgs("create", location, "west")...)
-	late := d.openAndCredit("acct-after-backup")
 	startSouth := d.describeRegion("south")
+	add := d.runbook("add-region", 5, "/backups/seed", location,
+		"--config west.yaml", strings.Join(d.coord["west"].args, " ")+" --admin-addr "+d.coord["west"].addr.Admin,
+		"--config north.yaml", strings.Join(d.coord["south"].args, " "),
+		"postgres://backup@west-db/wallet", "sqlite:"+filepath.Join(d.dir, "west.db"),
+		"postgres://owner@north-db/wallet", "sqlite:"+filepath.Join(d.dir, "south.db"),
+		"https://wallet.north.example", d.wallet["south"], "north", "south")
+	runCLI(t, 0, "", add[0]...)
+	late := d.openAndCredit("acct-after-backup")
 	d.region(1, "--seed", "add", "south", "--endpoint", "wallet="+d.wallet["south"])
 	runCLI(t, 2, "add --seed", d.backupArgs("restore", location, "south")...)
-	runCLI(t, 0, "restored as a replica", d.backupArgs("restore", location, "south", "--seed")...)
+	runCLI(t, 0, "restored as a replica", add[1]...)
 	startSouth()
-	d.addRegion("south", "--seeded")
-	d.region(0, "", d.move("handover", "east", "south")...)
+	d.addRegion("south", add[2]...)
+	runCLI(t, 0, "", append(add[3], "--max-lag", "30s")...)
+	runCLI(t, 0, "", add[4]...)
 	d.region(0, "", "handover", "--from", "west", "--to", "south", "--slots", fmt.Sprint(slot.Of(d.accounts.west[1])), "--max-lag", "30s")
 	l.payMore(50)
 	l.end(time.Minute, late)

@@ -166,7 +166,7 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 func TestTheRunbooksOfRegionsRun(t *testing.T) {
 	t.Parallel()
 	pages, err := filepath.Glob(filepath.Join(runbookDir, "*.md"))
-	if err != nil || len(pages) != len(regionRunbooks)+1 { // TestTheDayEndRunbookRuns has the other one
+	if err != nil || len(pages) != len(regionRunbooks)+3 { // TestTheDayEndRunbookRuns has one, and e2e's TestRegionsAreAddedAndRemovedUnderLoad two
 		t.Fatalf("every runbook needs a test: found %v, %v", pages, err)
 	}
 	for page, follow := range regionRunbooks {
