@@ -8,11 +8,13 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // runCLI runs lockstep, and checks its exit code and that its output contains want.
@@ -52,6 +54,17 @@ func (l *load) payMore(n int) {
 	l.d.t.Helper()
 	goal := l.count() + n
 	eventually(l.d.t, time.Minute, "payments continue", func() bool { return l.count() >= goal })
+}
+
+// total returns the net effect of a load that has ended.
+func (l *load) total() map[string]int64 {
+	total := map[string]int64{}
+	for _, effects := range l.ok {
+		for account, amount := range effects {
+			total[account] += amount
+		}
+	}
+	return total
 }
 
 // openAndCredit opens an account in west only, pays it, and returns the payment's effects.
@@ -94,10 +107,8 @@ func backupDrill(t *testing.T, handOver bool) {
 	}
 	before.payMore(40)
 	before.end(time.Minute, paid)
-	for _, effects := range before.ok {
-		for account, amount := range effects {
-			paid[account] += amount
-		}
+	for account, amount := range before.total() {
+		paid[account] += amount
 	}
 
 	d.killRegion("east")
@@ -130,6 +141,41 @@ func backupDrill(t *testing.T, handOver bool) {
 	after.payMore(40)
 	after.end(time.Minute, paid)
 	d.region(0, "", "verify")
+}
+
+func TestEveryRegionIsLostAndRestoredFromOneBackup(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long")
+	}
+	t.Parallel()
+	d := newDeployment(t)
+	kept := d.pay(2)
+	kept.payMore(40)
+	kept.end(time.Minute, nil)
+	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(t.TempDir(), "second")
+	runCLI(t, 0, "", d.backupArgs("create", first, "east")...)
+	lost := d.payAs("lost-", 2)
+	lost.payMore(40)
+	lost.stop()
+	lost.wg.Wait()
+	for _, region := range regionNames {
+		d.killRegion(region)
+		d.wipe(region)
+	}
+
+	runCLI(t, 0, "LOST WINDOW", d.backupArgs("restore", first, "east", "--no-survivors")...)
+	d.revive("east")
+	runCLI(t, 0, "accept unknown gids", "journal", "accept-loss", "--admin-addr", d.coord["east"].addr.Admin)
+	d.region(0, "", "failover", "--from", "west", "--to", "east", "--confirm-region", "west", "--plan", "any", "--fenced-by", "power", "--at-risk", "allow")
+	runCLI(t, 0, "", d.backupArgs("create", second, "east")...)
+	runCLI(t, 0, "region settle", d.backupArgs("restore", second, "west", "--seed")...)
+	d.revive("west")
+	d.region(0, "", "settle", "--from", "west", "--confirm-region", "west", "--why", "drill")
+	d.region(0, "region west is current", "catch-up", "west", "--wait", "1m")
+	d.region(0, "", "failback", "--from", "east", "--to", "west", "--slots", strconv.Itoa(slot.Of(d.accounts.west[0])), "--max-lag", "30s")
+	after := d.payAs("after-", 2)
+	after.payMore(40)
+	after.end(time.Minute, kept.total())
 }
 
 func TestArbiterIsRestoredFromItsBackup(t *testing.T) {

@@ -122,14 +122,14 @@ func TestRollingUpgradeUnderLoad(t *testing.T) {
 	workers.Wait()
 	must(t, errors.Join(l.errs...))
 
-	eventually(t, func(ctx context.Context) error {
+	eventually(t, func(context.Context) error {
 		for _, r := range []region{east, west} {
 			var got struct {
 				Balances, Frozen map[string]int
 				Faults           []string
 			}
-			must(t, request(ctx, http.MethodGet, r.walletURL+"/balances", "", &got))
-			must(t, request(ctx, http.MethodGet, r.walletURL+"/state", "", &got))
+			must(t, request(t.Context(), http.MethodGet, r.walletURL+"/balances", "", &got))
+			must(t, request(t.Context(), http.MethodGet, r.walletURL+"/state", "", &got))
 			for account, want := range l.balances {
 				if got.Balances[account] != want || got.Frozen["CNY"] != 0 || len(got.Faults) > 0 {
 					return fmt.Errorf("%s has %+v, want %v", r.walletURL, got, l.balances)
