@@ -86,3 +86,7 @@ pyroscope-url-file: ""
 pyroscope-tenant: ""
 otlp-endpoint: ""
 trace-sample-ratio: 1
+drift-scan: detect
+drift-scan-interval: 1m0s
+drift-scan-share: 0.05
+console: "on"

@@ -30,6 +30,10 @@ func serveManual(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "The manual has no such page. Links to source files work only in the repository.", http.StatusNotFound)
 		return
 	}
+	if !strings.HasSuffix(name, ".md") {
+		http.ServeContent(w, r, name, time.Time{}, bytes.NewReader(source))
+		return
+	}
 	var body, page bytes.Buffer
 	if err = markdown.Convert(source, &body); err == nil {
 		title, _, _ := strings.Cut(strings.TrimPrefix(string(source), "# "), "\n")

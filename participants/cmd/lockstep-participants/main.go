@@ -135,7 +135,7 @@ func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 		return err
 	}
 	set := settings{buyer: c.address(c.DBBuyer, "buyer"), merchant: c.address(c.DBMerchant, "merchant"), allowUnfenced: c.AllowUnfenced, log: log}
-	if dir, ok := strings.CutPrefix(c.DB, "sqlite:"); ok && dir != "" && c.Replicated {
+	if dir, ok := strings.CutPrefix(c.DB, "sqlite:"); ok && dir != "" {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return fmt.Errorf("--db: %w", err)
 		}

@@ -1,0 +1,109 @@
+package docs
+
+import (
+	"context"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+)
+
+var (
+	shellBlock = regexp.MustCompile("(?ms)^```sh\n(.*?)^```")
+	guidePort  = regexp.MustCompile(`\b3[67][0-9]{3}\b`)
+)
+
+// runGuide executes a page's sh blocks in one bash session in an empty directory, and returns their output.
+// Only the port numbers are changed. Any failing command fails the test.
+func runGuide(t *testing.T, page string) string {
+	t.Helper()
+	bin, err := build.Programs("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	script := "set -euo pipefail\ntrap 'echo \"FAILED: $BASH_COMMAND\"' ERR\n"
+	for _, block := range shellBlock.FindAllStringSubmatch(read(t, page), -1) {
+		script += block[1]
+	}
+	written := slices.Compact(slices.Sorted(slices.Values(guidePort.FindAllString(script, -1))))
+	free, err := proc.FreePorts(len(written))
+	if err != nil {
+		t.Fatal(err)
+	}
+	script = guidePort.ReplaceAllStringFunc(script, func(port string) string { return strconv.Itoa(free[slices.Index(written, port)]) })
+
+	// The output goes to a file: the servers inherit it, and a pipe would stay open until they exit.
+	output, err := os.Create(filepath.Join(t.TempDir(), "output"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer output.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+	defer cancel()
+	shell := exec.CommandContext(ctx, "bash", "-c", script)
+	shell.Dir, shell.Stdout, shell.Stderr = t.TempDir(), output, output
+	shell.Env = []string{"PATH=" + bin + string(os.PathListSeparator) + os.Getenv("PATH"), "HOME=" + shell.Dir}
+	shell.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := shell.Start(); err != nil {
+		t.Fatal(err)
+	}
+	runErr := shell.Wait()
+	endGroup(t, shell.Process.Pid)
+	out := read(t, output.Name())
+	if runErr != nil {
+		logs, err := filepath.Glob(filepath.Join(shell.Dir, "*.log"))
+		if err != nil {
+			t.Error(err)
+		}
+		for _, name := range logs {
+			log := read(t, name)
+			t.Logf("%s:\n%s", filepath.Base(name), log[max(0, len(log)-4000):])
+		}
+		t.Fatalf("%s: %v\n%s", page, runErr, out)
+	}
+	t.Log(out)
+	return out
+}
+
+// endGroup kills the servers that a guide left running, and waits until they no longer write to its directory.
+func endGroup(t *testing.T, group int) {
+	t.Helper()
+	if err := syscall.Kill(-group, syscall.SIGKILL); err != nil && err != syscall.ESRCH {
+		t.Error(err)
+	}
+	for end := time.Now().Add(5 * time.Second); syscall.Kill(-group, 0) == nil && time.Now().Before(end); {
+		time.Sleep(20 * time.Millisecond)
+	}
+}
+
+func wantInOrder(t *testing.T, out string, patterns ...string) {
+	t.Helper()
+	for _, pattern := range patterns {
+		at := regexp.MustCompile(pattern).FindStringIndex(out)
+		if at == nil {
+			t.Fatalf("the rest of the output does not match %q:\n%s", pattern, strings.TrimSpace(out))
+		}
+		out = out[at[1]:]
+	}
+}
+
+func TestTheReadmesTransactionRunsAsWritten(t *testing.T) {
+	wantInOrder(t, runGuide(t, "../README.md"), `"state":"paid"`)
+}
+
+func TestTheQuickStartRunsAsWritten(t *testing.T) {
+	wantInOrder(t, runGuide(t, "quickstart.md"), `first`, `committed`, `confirm`, `"state":"paid"`)
+}
+
+func TestTheTwoRegionGuideRunsAsWritten(t *testing.T) {
+	wantInOrder(t, runGuide(t, "two-regions.md"), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`)
+}
