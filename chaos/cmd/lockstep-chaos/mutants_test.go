@@ -20,7 +20,7 @@ func TestEveryMutantAndEveryCheckerIsTried(t *testing.T) {
 		}
 		return string(raw)
 	}
-	tests, page := read("suite_test.go"), read(root, "docs", "chaos.md")
+	tests, page := read("suite_test.go"), read(root, "docs", "reference", "chaos-scenarios.md")
 	named := 0
 	for _, of := range []string{"coordinator", "participants"} {
 		for _, m := range regexp.MustCompile(`(?m)^\t[A-Z]\w+ += "([a-z-]+)"$`).FindAllStringSubmatch(read(root, of, "mutant", "mutant.go"), -1) {
@@ -42,7 +42,7 @@ func TestEveryMutantAndEveryCheckerIsTried(t *testing.T) {
 			row = row || all
 		}
 		if !row {
-			t.Errorf("docs/chaos.md has no row that says of %s: %s, found by %s", m[1], m[2], m[3])
+			t.Errorf("docs/reference/chaos-scenarios.md has no row that says of %s: %s, found by %s", m[1], m[2], m[3])
 		}
 	}
 	if named < 27 || len(tried) < named-1 { // transition-outside-step is found by conform
