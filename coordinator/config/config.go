@@ -28,14 +28,14 @@ import (
 type Config struct {
 	Config string `help:"YAML file with any of the keys below." placeholder:"FILE" group:"General"`
 
-	Embedded bool   `help:"Run an etcd member in this process: for one coordinator on one machine." group:"Store"`
-	DataDir  string `help:"Directory of the embedded etcd and its SQLite journal. Needed with --embedded." placeholder:"DIR" group:"Store"`
+	Embedded bool   `help:"Run etcd inside this process, for a single coordinator." group:"Store"`
+	DataDir  string `help:"Directory of the embedded etcd and its SQLite journal. Required with --embedded." placeholder:"DIR" group:"Store"`
 
 	EtcdEndpoints []string `help:"Endpoints of the region's etcd cluster, instead of --embedded." placeholder:"HOST:PORT" group:"Store"`
-	EtcdCa        string   `name:"etcd-ca" help:"CA that signed the etcd servers' certificates; turns TLS on." placeholder:"FILE" group:"Store"`
+	EtcdCa        string   `name:"etcd-ca" help:"CA of the etcd servers' certificates. Enables TLS." placeholder:"FILE" group:"Store"`
 	EtcdCert      string   `help:"Client certificate for etcd." placeholder:"FILE" group:"Store"`
 	EtcdKey       string   `help:"Key of --etcd-cert." placeholder:"FILE" group:"Store"`
-	JournalUrl    string   `name:"journal-url" help:"SQL journal that the region's coordinators share: postgres://… or mysql://…. Beside an embedded etcd it is SQLite in the data directory." placeholder:"URL" secret:"true" group:"Store"`
+	JournalUrl    string   `name:"journal-url" help:"SQL journal shared by the region's coordinators: postgres://… or mysql://…. With --embedded it defaults to SQLite in the data directory." placeholder:"URL" secret:"true" group:"Store"`
 
 	JournalUrlFile   string `help:"Read --journal-url from this file." placeholder:"FILE" group:"Store"`
 	EtcdUser         string `help:"User name for etcd authentication." placeholder:"NAME" group:"Store"`
@@ -45,15 +45,15 @@ type Config struct {
 	EtcdCompaction   string `help:"When Lockstep compacts an external etcd: always, never, or auto (only if it has no other application's keys)." default:"auto" group:"Store"`
 	RebindStores     string `help:"Accept an etcd and a journal whose identities differ, after you replaced a store. The startup error gives the one-time code." placeholder:"CODE" group:"Store"`
 
-	KeepFinished time.Duration `help:"How long finished transactions stay visible." default:"24h" group:"Store"`
-	KeepOutcomes time.Duration `help:"How long the outcome of a finished transaction is remembered, so that a late repeat gets its old answer." default:"744h" group:"Store"`
+	KeepFinished time.Duration `help:"How long to keep the full records of finished transactions." default:"24h" group:"Store"`
+	KeepOutcomes time.Duration `help:"How long to keep the outcomes of finished transactions, so that a late retry gets the original result." default:"744h" group:"Store"`
 
 	Region           string   `help:"Name of this region." default:"local" group:"General"`
-	RegionsFile      string   `help:"YAML file with the addresses of the arbiter and of all regions: this coordinator is one of a deployment with several." placeholder:"FILE" group:"Regions"`
-	ArbiterEndpoints []string `help:"Client addresses of the arbiter's members, in place of those in the regions file." placeholder:"HOST:PORT" group:"Regions"`
-	Durability       string   `help:"Where a decision must be durable before it counts, where the client does not say: regional, or global (survives the loss of the region; needs --regions-file)." default:"regional" group:"Regions"`
-	LogLevel         string   `help:"debug, info, warn or error." default:"info" group:"General"`
-	LogJson          bool     `name:"log-json" help:"Structured logs as JSON instead of text." group:"General"`
+	RegionsFile      string   `help:"YAML file with the addresses of the arbiter and all regions. Enables multi-region mode." placeholder:"FILE" group:"Regions"`
+	ArbiterEndpoints []string `help:"Client addresses of the arbiter's members. Overrides the regions file." placeholder:"HOST:PORT" group:"Regions"`
+	Durability       string   `help:"Default durability of decisions: regional, or global (survives the loss of the region; requires --regions-file)." default:"regional" group:"Regions"`
+	LogLevel         string   `help:"Log level: debug, info, warn or error." default:"info" group:"General"`
+	LogJson          bool     `name:"log-json" help:"Write logs as JSON instead of text." group:"General"`
 
 	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers." group:"Regions"`
 
@@ -63,20 +63,20 @@ type Config struct {
 
 	Console string `help:"Web console at /console/ on the admin address: on, read-only or off." default:"on" placeholder:"MODE" group:"Listeners"`
 
-	HttpAddr  string `name:"http-addr" help:"DTM's HTTP and JSON-RPC." default:"127.0.0.1:36789" placeholder:"HOST:PORT" group:"Listeners"`
-	GrpcAddr  string `name:"grpc-addr" help:"DTM's gRPC, the native API, and the other coordinators." default:"127.0.0.1:36790" placeholder:"HOST:PORT" group:"Listeners"`
-	AdminAddr string `help:"Admin API, metrics, health, profiles." default:"127.0.0.1:36788" placeholder:"HOST:PORT" group:"Listeners"`
+	HttpAddr  string `name:"http-addr" help:"Listen address for DTM's HTTP and JSON-RPC protocols." default:"127.0.0.1:36789" placeholder:"HOST:PORT" group:"Listeners"`
+	GrpcAddr  string `name:"grpc-addr" help:"Listen address for DTM's gRPC protocol, the native API and other coordinators." default:"127.0.0.1:36790" placeholder:"HOST:PORT" group:"Listeners"`
+	AdminAddr string `help:"Listen address for the admin API, the console, metrics, health checks and profiles." default:"127.0.0.1:36788" placeholder:"HOST:PORT" group:"Listeners"`
 	// AdvertiseGrpc is where the other coordinators reach GrpcAddr.
-	AdvertiseGrpc string `help:"Address of --grpc-addr as the other coordinators reach it. Defaults to the address that is listened on." placeholder:"HOST:PORT" group:"Listeners"`
-	AddrFile      string `help:"Write the addresses that are listened on into this file (JSON), for port 0." placeholder:"FILE" group:"Listeners"`
+	AdvertiseGrpc string `help:"Address at which other coordinators reach --grpc-addr. Defaults to the listen address." placeholder:"HOST:PORT" group:"Listeners"`
+	AddrFile      string `help:"Write the listening addresses to this file as JSON. Useful with port 0." placeholder:"FILE" group:"Listeners"`
 
-	TlsCert     string   `help:"Certificate of every listener, and towards other coordinators. Reloaded when the file changes." placeholder:"FILE" group:"Security"`
+	TlsCert     string   `help:"Certificate for all listeners and for calls to other coordinators. Reloaded when the file changes." placeholder:"FILE" group:"Security"`
 	TlsKey      string   `help:"Key of --tls-cert." placeholder:"FILE" group:"Security"`
-	TlsClientCa string   `name:"tls-client-ca" help:"CA that signs the certificates of clients and coordinators: a certificate names its bearer." placeholder:"FILE" group:"Security"`
+	TlsClientCa string   `name:"tls-client-ca" help:"CA of the clients' and coordinators' certificates. Enables authentication by certificate." placeholder:"FILE" group:"Security"`
 	TlsPeerName string   `help:"CommonName, URI or DNS name that only coordinators' certificates have. Defaults to the first such name in --tls-cert." placeholder:"NAME" group:"Security"`
-	Tokens      string   `help:"File of bearer tokens: one \"ROLE NAME SHA256\" a line. Reloaded when it changes. Make one with: lockstep token new." placeholder:"FILE" group:"Security"`
-	AllowFrom   []string `help:"Networks whose DTM clients need no name (gRPC cannot send a token)." placeholder:"CIDR" group:"Security"`
-	Insecure    bool     `help:"Listen off loopback without TLS or names. For a closed network only; every start says so." group:"Security"`
+	Tokens      string   `help:"File of bearer tokens, with one \"ROLE NAME SHA256\" per line. Reloaded when it changes. Create a token with lockstep token new." placeholder:"FILE" group:"Security"`
+	AllowFrom   []string `help:"Networks whose DTM clients need no credentials. DTM's gRPC clients cannot send a token." placeholder:"CIDR" group:"Security"`
+	Insecure    bool     `help:"Allow listening off loopback without TLS or authentication. For closed networks only; logs a warning." group:"Security"`
 
 	StrictAccess bool     `help:"Treat a certificate without a role as a viewer, accept OU=application, and keep stored records from viewers. See docs/access.md." group:"Security"`
 	Tenants      []string `help:"Credentials that share a tenant, with its transactions and idempotency keys. Use the same list on every coordinator." placeholder:"CREDENTIAL=TENANT" group:"Security"`
@@ -99,10 +99,10 @@ type Config struct {
 	SessionKeyFile       string        `help:"File with a random secret of at least 32 characters that protects browser sessions. Share it between coordinators. Without it, a session works on one coordinator until it restarts." placeholder:"FILE" group:"Sign-in"`
 	SessionLifetime      time.Duration `help:"How long a browser session lasts. 0 means 8h." default:"0s" group:"Sign-in"`
 
-	BranchAllow []string `help:"Where branches may be called: networks, addresses, host names, *.domain. Without it all but link-local and cloud metadata addresses." placeholder:"PATTERN" group:"Branches"`
+	BranchAllow []string `help:"Allowed branch destinations: networks, addresses, host names or *.domain. Defaults to all but link-local and cloud metadata addresses." placeholder:"PATTERN" group:"Branches"`
 
-	BranchCa   string `name:"branch-ca" help:"CA that signed the participants' certificates, instead of the system's: for https:// and grpcs:// branches." placeholder:"FILE" group:"Branches"`
-	BranchCert string `help:"Client certificate towards participants. Reloaded when the file changes." placeholder:"FILE" group:"Branches"`
+	BranchCa   string `name:"branch-ca" help:"CA of the participants' certificates, for https:// and grpcs:// branches. Defaults to the system's CAs." placeholder:"FILE" group:"Branches"`
+	BranchCert string `help:"Client certificate for calls to participants. Reloaded when the file changes." placeholder:"FILE" group:"Branches"`
 	BranchKey  string `help:"Key of --branch-cert." placeholder:"FILE" group:"Branches"`
 
 	BranchProxy         bool          `help:"Send HTTP branch calls through the proxy in HTTP_PROXY, HTTPS_PROXY and NO_PROXY." group:"Branches"`
@@ -116,23 +116,23 @@ type Config struct {
 	RegistryFile string `help:"Read --registry from this file." placeholder:"FILE" group:"Discovery"`
 	RegisterAs   string `help:"List the advertised gRPC address in --registry under this name, for go-zero and Kratos clients." placeholder:"NAME" group:"Discovery"`
 
-	BranchesMax       int           `help:"Branches of one transaction." default:"500" group:"Limits"`
-	BodyBytesMax      int64         `help:"Bytes of one request." default:"1048576" group:"Limits"`
-	PayloadBytesMax   int           `help:"Bytes of all payloads of one transaction together." default:"524288" group:"Limits"`
-	LiveMax           int           `help:"Unfinished transactions in one process; begins are refused above it." default:"2000000" group:"Limits"`
-	UnsavedMax        int           `help:"Transactions that wait to be saved; begins are refused above it, messages above half of it." default:"20000" group:"Limits"`
-	BeginsPerSecond   float64       `help:"Begins a second per tenant; 0 means no limit." default:"0" group:"Limits"`
-	BranchInflightMax int           `help:"Calls under way to one destination." default:"256" group:"Branches"`
-	BreakerFails      int           `help:"Failures in a row that open a destination's breaker." default:"20" group:"Branches"`
-	BreakerPause      time.Duration `help:"How often an open breaker lets one call through." default:"1s" group:"Branches"`
-	WaitMax           time.Duration `help:"Longest wait of an answer that waits for a result." default:"60s" group:"Limits"`
-	MemberTtl         time.Duration `name:"member-ttl" help:"After how long a dead coordinator's slots are taken over." default:"3s" group:"General"`
-	DrainTimeout      time.Duration `help:"How long a shutdown waits for requests under way." default:"10s" group:"General"`
+	BranchesMax       int           `help:"Maximum number of branches per transaction." default:"500" group:"Limits"`
+	BodyBytesMax      int64         `help:"Maximum request size in bytes." default:"1048576" group:"Limits"`
+	PayloadBytesMax   int           `help:"Maximum total payload size per transaction, in bytes." default:"524288" group:"Limits"`
+	LiveMax           int           `help:"Maximum open transactions per process. New ones are refused above it." default:"2000000" group:"Limits"`
+	UnsavedMax        int           `help:"Maximum transactions waiting to be saved. New transactions are refused above it, and new messages above half of it." default:"20000" group:"Limits"`
+	BeginsPerSecond   float64       `help:"Maximum new transactions per second for each tenant. 0 means no limit." default:"0" group:"Limits"`
+	BranchInflightMax int           `help:"Maximum concurrent calls to one destination." default:"256" group:"Branches"`
+	BreakerFails      int           `help:"Consecutive failures that open a destination's circuit breaker." default:"20" group:"Branches"`
+	BreakerPause      time.Duration `help:"Time between probe calls while a circuit breaker is open." default:"1s" group:"Branches"`
+	WaitMax           time.Duration `help:"Maximum time that a request waits for a transaction's result." default:"60s" group:"Limits"`
+	MemberTtl         time.Duration `name:"member-ttl" help:"Time after which a dead coordinator's slots are taken over." default:"3s" group:"General"`
+	DrainTimeout      time.Duration `help:"How long a shutdown waits for requests in progress." default:"10s" group:"General"`
 
-	AlertWebhook string `help:"POST here when a branch call keeps failing." placeholder:"URL" secret:"true" group:"Observability"`
-	AlertFails   int    `help:"Failures in a row from which a branch call is alerted." default:"3" group:"Observability"`
-	PyroscopeUrl string `name:"pyroscope-url" help:"Send profiles with labels by mode and phase to this Pyroscope server." placeholder:"URL" secret:"true" group:"Observability"`
-	DebugClock   bool   `help:"POST /debug/clock/advance?by=35s on the admin address moves the clock. For tests only; every start says so." group:"Observability"`
+	AlertWebhook string `help:"URL that receives a POST when a branch call keeps failing." placeholder:"URL" secret:"true" group:"Observability"`
+	AlertFails   int    `help:"Consecutive failures of a branch call that trigger the webhook." default:"3" group:"Observability"`
+	PyroscopeUrl string `name:"pyroscope-url" help:"Send profiles, labelled by mode and phase, to this Pyroscope server." placeholder:"URL" secret:"true" group:"Observability"`
+	DebugClock   bool   `help:"Let POST /debug/clock/advance?by=35s on the admin address advance the clock. For tests only; logs a warning." group:"Observability"`
 
 	AlertWebhookFile string `help:"Read --alert-webhook from this file." placeholder:"FILE" group:"Observability"`
 	PyroscopeUrlFile string `help:"Read --pyroscope-url, which may include USER:PASSWORD@, from this file." placeholder:"FILE" group:"Observability"`

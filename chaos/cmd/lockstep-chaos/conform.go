@@ -12,7 +12,7 @@ import (
 )
 
 type conformCmd struct {
-	Dir string `arg:"" help:"Directory of a run (--out) of programs with the tag chaos." type:"existingdir"`
+	Dir string `arg:"" help:"Output directory (--out) of a run with chaos-tagged binaries." type:"existingdir"`
 }
 
 // Run replays, and says how much that was.

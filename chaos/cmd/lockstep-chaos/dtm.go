@@ -18,20 +18,20 @@ import (
 )
 
 type dtmCmd struct {
-	Out       string        `help:"Directory for the reports, the histories and the processes' logs." default:"chaos-dtm" type:"path"`
-	Seed      uint64        `help:"What the load draws from. Defaults to one of the clock's."`
-	Budget    time.Duration `help:"No scenario is begun that would not end in time; what is not run makes the run inconclusive." default:"60m"`
-	Scenario  []string      `help:"Only these: see docs/dtm-under-test.md." placeholder:"ID"`
-	Store     []string      `help:"Stores of DTM: boltdb, postgres, mysql, redis, redis-aof. Defaults to all." placeholder:"STORE"`
-	Bin       string        `help:"Where dtmpeer and dtm-wallet are. Defaults to this program's directory." type:"path"`
+	Out       string        `help:"Directory for reports, histories and process logs." default:"chaos-dtm" type:"path"`
+	Seed      uint64        `help:"Random seed of the load. Defaults to one derived from the clock."`
+	Budget    time.Duration `help:"Time limit. Scenarios that would exceed it are not started, which makes the run inconclusive." default:"60m"`
+	Scenario  []string      `help:"Run only these scenarios. See docs/dtm-under-test.md." placeholder:"ID"`
+	Store     []string      `help:"DTM stores to test: boltdb, postgres, mysql, redis, redis-aof. Defaults to all." placeholder:"STORE"`
+	Bin       string        `help:"Directory of dtmpeer and dtm-wallet. Defaults to this program's directory." type:"path"`
 	Postgres  string        `help:"PostgreSQL server." env:"LOCKSTEP_TEST_POSTGRES_URL" placeholder:"postgres://…"`
 	MySQL     string        `help:"MySQL or MariaDB server." name:"mysql" env:"LOCKSTEP_TEST_MYSQL_URL" placeholder:"mysql://…"`
-	Lanes     int           `help:"Clients at once." default:"24"`
-	Quiet     time.Duration `help:"How long to wait after the load for nothing to be open any more, on the reference machine." default:"40s"`
-	Shared    bool          `help:"Other work comes and goes on this machine: the load's rates are told and not compared, beyond that there are some before and after the fault."`
-	NoFault   bool          `help:"Inject nothing. Every scenario must end inconclusive: a test of the suite itself."`
-	NoBarrier bool          `help:"The participants leave DTM's barrier out: a test of the suite itself."`
-	Verdicts  bool          `help:"Exit by the verdicts alone, also where a violation is one that is written down."`
+	Lanes     int           `help:"Number of concurrent clients." default:"24"`
+	Quiet     time.Duration `help:"How long to wait for open transactions to finish after the load. Scaled to this machine's speed." default:"40s"`
+	Shared    bool          `help:"The machine runs other work too: report throughput, but require only that it is above zero before and after the fault."`
+	NoFault   bool          `help:"Inject no fault. This tests the suite: every scenario must be inconclusive."`
+	NoBarrier bool          `help:"Run the participants without DTM's barrier. This tests the suite, which must fail."`
+	Verdicts  bool          `help:"Fail on any violation, including known defects."`
 }
 
 // Run runs the scenarios of DTM, and compares what they find with what is written down.

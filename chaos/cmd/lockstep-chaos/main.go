@@ -35,17 +35,17 @@ func main() {
 }
 
 type cli struct {
-	Run       runCmd     `cmd:"" help:"Run the suite: faults under load on real processes, then the checkers. Exits 1 on a violation, 4 on an error of its own, 3 where nothing is proven."`
-	List      listCmd    `cmd:"" help:"List the scenarios and the checkers that each arms."`
-	Check     checkCmd   `cmd:"" help:"Run the checkers again on what a run has stored."`
-	Conform   conformCmd `cmd:"" help:"Replay the transitions that coordinators of a chaos build have made in a run against the core. Exits 1 at the first that differs."`
-	DTM       dtmCmd     `cmd:"" name:"dtm" help:"Run the suite against DTM's own servers. Exits 1 where what it finds is not what docs/dtm-under-test.md says."`
-	Doctor    doctorCmd  `cmd:"" help:"Say what this machine has of what the suite wants."`
-	Proxy     proxyCmd   `cmd:"" help:"Carry connections over links that can be cut."`
-	Cut       cutCmd     `cmd:"" help:"Cut links of a running proxy."`
-	Heal      healCmd    `cmd:"" help:"Heal links of a running proxy."`
-	Status    linksCmd   `cmd:"" help:"Show the links of a running proxy and what they carried and refused."`
-	SeedDrift seedCmd    `cmd:"" help:"Plant drift in a participant's database behind the product's back."`
+	Run       runCmd     `cmd:"" help:"Inject faults into real processes under load, then run the checkers. Exits with 1 on a violation, 3 if inconclusive, and 4 on its own error."`
+	List      listCmd    `cmd:"" help:"List the scenarios and the checkers that each one exercises."`
+	Check     checkCmd   `cmd:"" help:"Run the checkers again on a run's stored evidence."`
+	Conform   conformCmd `cmd:"" help:"Replay a chaos build's recorded state transitions through the state machine. Exits with 1 at the first difference."`
+	DTM       dtmCmd     `cmd:"" name:"dtm" help:"Run the suite against DTM's servers. Exits with 1 if the results differ from docs/dtm-under-test.md."`
+	Doctor    doctorCmd  `cmd:"" help:"Check which of the suite's requirements this machine meets."`
+	Proxy     proxyCmd   `cmd:"" help:"Run a TCP proxy whose links can be partitioned."`
+	Cut       cutCmd     `cmd:"" help:"Partition links of a running proxy."`
+	Heal      healCmd    `cmd:"" help:"Restore links of a running proxy."`
+	Status    linksCmd   `cmd:"" help:"Show a running proxy's links and their traffic."`
+	SeedDrift seedCmd    `cmd:"" help:"Inject drift directly into a participant's database."`
 	Poke      pokeCmd    `cmd:"" help:"Run one SQL statement on a participant's database."`
 	Version   versionCmd `cmd:"" help:"Print the version."`
 	simCommands
@@ -92,8 +92,8 @@ type usageError struct{ error }
 func (e usageError) Unwrap() error { return e.error }
 
 type proxyCmd struct {
-	Control string   `help:"Address of the control; loopback only." required:"" placeholder:"HOST:PORT"`
-	Route   []string `help:"A link: who connects to LISTEN reaches TO. A name that ends in /kafka has the addresses in Kafka's metadata replaced." required:"" placeholder:"NAME=LISTEN>TO" sep:"none"`
+	Control string   `help:"Address of the control API. Must be loopback." required:"" placeholder:"HOST:PORT"`
+	Route   []string `help:"A link that forwards LISTEN to TO. If its name ends in /kafka, the addresses in Kafka's metadata are rewritten." required:"" placeholder:"NAME=LISTEN>TO" sep:"none"`
 }
 
 // routes reads --route.
@@ -136,8 +136,8 @@ func (c *proxyCmd) Run(ctx context.Context) error {
 
 // controlled is what the commands that speak to a proxy share.
 type controlled struct {
-	Control string `help:"Address of the proxy's control." required:"" placeholder:"HOST:PORT"`
-	Route   string `help:"Name of the links, or what their names begin with. Defaults to all." placeholder:"NAME"`
+	Control string `help:"Address of the proxy's control API." required:"" placeholder:"HOST:PORT"`
+	Route   string `help:"Link name or name prefix. Defaults to all links." placeholder:"NAME"`
 }
 
 func (c *controlled) call(ctx context.Context, out io.Writer, method, path string, q url.Values) error {
@@ -164,7 +164,7 @@ func (c *controlled) call(ctx context.Context, out io.Writer, method, path strin
 
 type cutCmd struct {
 	controlled
-	Way string `help:"drop swallows what is sent, refuse closes connections." enum:"drop,refuse" default:"drop"`
+	Way string `help:"drop discards traffic; refuse closes connections." enum:"drop,refuse" default:"drop"`
 }
 
 // Run cuts.
@@ -192,11 +192,11 @@ type dbFlag struct {
 
 type seedCmd struct {
 	dbFlag
-	Class   string `help:"D01 takes a confirm back (--gid, --branch), D06 alters an account's counter (--account, --delta)." required:"" enum:"D01,D06"`
+	Class   string `help:"D01 undoes a confirm (--gid, --branch). D06 alters an account's counter (--account, --delta)." required:"" enum:"D01,D06"`
 	Gid     string `help:"Transaction whose confirm is lost."`
-	Branch  string `help:"Its branch."`
+	Branch  string `help:"Branch whose confirm is lost."`
 	Account string `help:"Account whose counter is altered."`
-	Delta   int64  `help:"Minor units by which it is altered."`
+	Delta   int64  `help:"Size of the change, in minor units."`
 }
 
 // Validate wants what the class needs.

@@ -17,14 +17,14 @@ import (
 
 // realFlags say on what a schedule is made again.
 type realFlags struct {
-	Out      string        `help:"Directory for what the runs leave. Defaults to replay or shrink beside the schedule." type:"path"`
-	Bin      string        `help:"Where lockstep and lockstep-participants are. Defaults to this program's directory." type:"path"`
+	Out      string        `help:"Output directory. Defaults to replay or shrink beside the schedule." type:"path"`
+	Bin      string        `help:"Directory of lockstep and lockstep-participants. Defaults to this program's directory." type:"path"`
 	Journal  string        `help:"PostgreSQL server, as for run." env:"LOCKSTEP_TEST_POSTGRES_URL" placeholder:"postgres://…"`
 	MySQL    string        `help:"MySQL or MariaDB server, as for run." name:"mysql" env:"LOCKSTEP_TEST_MYSQL_URL" placeholder:"mysql://…"`
-	Devctl   string        `help:"Program that starts database servers of the suite's own, as for run." env:"LOCKSTEP_TEST_DEVCTL" placeholder:"FILE"`
-	Previous string        `help:"Where lockstep of the version before is, as for run." env:"LOCKSTEP_TEST_PREVIOUS" type:"path" placeholder:"DIR"`
-	Wait     time.Duration `help:"How long to wait after the load for nothing to be open any more, on the reference machine." default:"15s"`
-	Env      []string      `help:"Added to the environment of the programs." placeholder:"NAME=VALUE" hidden:""`
+	Devctl   string        `help:"Path of devctl, as for run." env:"LOCKSTEP_TEST_DEVCTL" placeholder:"FILE"`
+	Previous string        `help:"Directory of the previous lockstep release, as for run." env:"LOCKSTEP_TEST_PREVIOUS" type:"path" placeholder:"DIR"`
+	Wait     time.Duration `help:"How long to wait for open transactions to finish after the load. Scaled to this machine's speed." default:"15s"`
+	Env      []string      `help:"Extra environment variables for the tested programs." placeholder:"NAME=VALUE" hidden:""`
 }
 
 // replayer makes schedules again.

@@ -13,23 +13,23 @@ import (
 
 // simCommands are the simulator's part of the command line.
 type simCommands struct {
-	Sim    simCmd    `cmd:"" help:"Run seeds of the deterministic simulator. Exits 1 at the first violation."`
-	Replay replayCmd `cmd:"" help:"Make a scenario's run again on real processes, by the schedule that it has written; or run one seed of the simulator and print its trace."`
-	Shrink shrinkCmd `cmd:"" help:"Take the fault and operations out of a run that is red, as long as it is; or faults and transactions out of a seed of the simulator."`
+	Sim    simCmd    `cmd:"" help:"Run the deterministic simulator on a range of seeds. Exits with 1 at the first violation."`
+	Replay replayCmd `cmd:"" help:"Repeat a scenario from its recorded schedule, or run one simulator seed and print its trace."`
+	Shrink shrinkCmd `cmd:"" help:"Minimize a failing scenario or simulator seed by removing faults and operations."`
 }
 
 // simFlags say which run of the simulator is meant: the same flags give the same run, to the byte.
 type simFlags struct {
 	Seed    uint64 `help:"The simulator's seed."`
-	Mode    string `help:"safety: all faults heal and everything ends. liveness: what is broken stays so, and the rest goes on." enum:"safety,liveness" default:"safety"`
-	Clients int    `help:"How many transactions are begun." default:"120"`
+	Mode    string `help:"safety: all faults heal and every transaction must end. liveness: faults persist and the rest must continue." enum:"safety,liveness" default:"safety"`
+	Clients int    `help:"Number of transactions." default:"120"`
 	journalsFlag
-	Without string `help:"Switch one rule off, to see what follows: cancel-tried, spend-early, seal-at-target, serve-early, last-seal-alone, no-barrier, trust-silence or cut-nothing."`
+	Without string `help:"Disable one safety rule: cancel-tried, spend-early, seal-at-target, serve-early, last-seal-alone, no-barrier, trust-silence or cut-nothing."`
 }
 
 // journalsFlag says by what journal a run is made.
 type journalsFlag struct {
-	Journals string `help:"A directory, best in memory (/dev/shm), in which regions keep the product's own journal on SQLite while a run lasts; without it they have a model, which is some twenty times faster." type:"existingdir"`
+	Journals string `help:"Use real SQLite journals in this directory, ideally /dev/shm. The default model journal is about 20 times faster." type:"existingdir"`
 }
 
 // valid wants a seed where no directory names a run, and a rule that there is.
@@ -52,7 +52,7 @@ func (f *simFlags) options() sim.Options {
 type simCmd struct {
 	From  uint64        `help:"The first seed." default:"1"`
 	Seeds uint64        `help:"How many seeds to run, half of them in each mode." default:"1000"`
-	For   time.Duration `help:"Stop after this time, whatever the seeds; 0 for no limit." default:"0"`
+	For   time.Duration `help:"Stop after this time. 0 means no limit." default:"0"`
 	journalsFlag
 }
 
@@ -84,11 +84,11 @@ func (f journalsFlag) again() string {
 }
 
 type replayCmd struct {
-	Dir string `arg:"" optional:"" help:"A scenario's directory in what a run has left (--out), or its schedule.json."`
+	Dir string `arg:"" optional:"" help:"A scenario's directory under a run's --out, or its schedule.json."`
 	simFlags
 	realFlags
-	Times int  `help:"How often; processes are not deterministic." default:"1"`
-	Quiet bool `help:"Of the simulator's run: print the script and the result, not the trace."`
+	Times int  `help:"Number of replays. Real processes are not deterministic." default:"1"`
+	Quiet bool `help:"For a simulator seed: print the script and the result without the trace."`
 }
 
 // Validate is kong's.
@@ -105,11 +105,11 @@ func (c *replayCmd) Run(ctx context.Context, out io.Writer) error {
 }
 
 type shrinkCmd struct {
-	Dir string `arg:"" optional:"" help:"A scenario's directory in what a run has left (--out), or its schedule.json."`
+	Dir string `arg:"" optional:"" help:"A scenario's directory under a run's --out, or its schedule.json."`
 	simFlags
 	realFlags
-	Tries  int           `help:"How often a smaller schedule of real processes is tried before it counts as green." default:"2"`
-	Budget time.Duration `help:"On real processes, no run is begun after it." default:"15m"`
+	Tries  int           `help:"Number of runs before a smaller schedule counts as passing." default:"2"`
+	Budget time.Duration `help:"Start no further process run after this time." default:"15m"`
 }
 
 // Validate is kong's.

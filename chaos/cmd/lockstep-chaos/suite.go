@@ -28,28 +28,28 @@ type exitError int
 func (e exitError) Error() string { return fmt.Sprintf("exit %d", int(e)) }
 
 type runCmd struct {
-	Out       string        `help:"Directory for the reports, the histories and the processes' logs." default:"chaos-out" type:"path"`
-	Seed      uint64        `help:"What the load draws from. Defaults to one of the clock's."`
-	Budget    time.Duration `help:"No scenario is begun that would not end in time; what is not run makes the run inconclusive." default:"12m"`
-	Scenario  []string      `help:"Only these. See list." placeholder:"ID"`
-	Nightly   bool          `help:"The nightly set instead of the pull-request set."`
-	Without   []string      `help:"All but these: for hosts that cannot have them, where --strict is to be red for anything else." placeholder:"ID"`
-	Bin       string        `help:"Where lockstep and lockstep-participants are. Defaults to this program's directory." type:"path"`
-	DB        string        `help:"PostgreSQL, MySQL or MariaDB server for the wallets, instead of SQLite, of the scenarios that name no server." name:"db" placeholder:"postgres://…|mysql://…"`
-	Journal   string        `help:"PostgreSQL server for the journal of regions with two coordinators, and for the wallets of scenarios that name it; without it they are skipped." env:"LOCKSTEP_TEST_POSTGRES_URL" placeholder:"postgres://…"`
-	MySQL     string        `help:"MySQL or MariaDB server for the wallets of scenarios that name it; without it they are skipped." name:"mysql" env:"LOCKSTEP_TEST_MYSQL_URL" placeholder:"mysql://…"`
-	Devctl    string        `help:"Program that starts database servers of the suite's own, for scenarios that kill one or move its clock; without it they are skipped." env:"LOCKSTEP_TEST_DEVCTL" placeholder:"FILE"`
-	Previous  string        `help:"Where lockstep of the version before is, for scenarios that run both; without it they are skipped." env:"LOCKSTEP_TEST_PREVIOUS" type:"path" placeholder:"DIR"`
-	Topology  string        `help:"YAML file that names a participant of your own, which is started in place of our wallets. See docs/chaos.md." type:"existingfile" placeholder:"FILE"`
-	Lanes     int           `help:"Clients at once." default:"24"`
-	Quiet     time.Duration `help:"How long to wait after the load for nothing to be open any more, on the reference machine." default:"30s"`
-	Brief     bool          `help:"End each load soon after the healing: enough to look for violations, too little to arm all checkers."`
-	Shared    bool          `help:"Other work comes and goes on this machine: the load's rates are told and not compared, beyond that there are some before and after the fault."`
-	NoFault   bool          `help:"Inject nothing. Every scenario must end inconclusive: a test of the suite itself."`
-	Env       []string      `help:"Added to the environment of the programs." placeholder:"NAME=VALUE" hidden:""`
-	Strict    bool          `help:"A scenario that is skipped makes the run inconclusive."`
-	KeepGoing bool          `help:"Run the rest after a violation too." default:"true" negatable:""`
-	Verbose   bool          `help:"Tell each seed of the drift sweep, and each look for it."`
+	Out       string        `help:"Directory for reports, histories and process logs." default:"chaos-out" type:"path"`
+	Seed      uint64        `help:"Random seed of the load. Defaults to one derived from the clock."`
+	Budget    time.Duration `help:"Time limit. Scenarios that would exceed it are not started, which makes the run inconclusive." default:"12m"`
+	Scenario  []string      `help:"Run only these scenarios. See the list command." placeholder:"ID"`
+	Nightly   bool          `help:"Run the nightly set instead of the pull-request set."`
+	Without   []string      `help:"Exclude these scenarios, for hosts that cannot run them. --strict still applies to the rest." placeholder:"ID"`
+	Bin       string        `help:"Directory of lockstep and lockstep-participants. Defaults to this program's directory." type:"path"`
+	DB        string        `help:"PostgreSQL, MySQL or MariaDB server for wallets that would otherwise use SQLite." name:"db" placeholder:"postgres://…|mysql://…"`
+	Journal   string        `help:"PostgreSQL server for shared journals and for wallets. Scenarios that need it are skipped without it." env:"LOCKSTEP_TEST_POSTGRES_URL" placeholder:"postgres://…"`
+	MySQL     string        `help:"MySQL or MariaDB server for wallets. Scenarios that need it are skipped without it." name:"mysql" env:"LOCKSTEP_TEST_MYSQL_URL" placeholder:"mysql://…"`
+	Devctl    string        `help:"Path of devctl, which starts private database servers. Scenarios that kill one or change its clock are skipped without it." env:"LOCKSTEP_TEST_DEVCTL" placeholder:"FILE"`
+	Previous  string        `help:"Directory of the previous lockstep release. Mixed-version scenarios are skipped without it." env:"LOCKSTEP_TEST_PREVIOUS" type:"path" placeholder:"DIR"`
+	Topology  string        `help:"YAML file that describes your own participant, which replaces the reference wallets. See docs/chaos.md." type:"existingfile" placeholder:"FILE"`
+	Lanes     int           `help:"Number of concurrent clients." default:"24"`
+	Quiet     time.Duration `help:"How long to wait for open transactions to finish after the load. Scaled to this machine's speed." default:"30s"`
+	Brief     bool          `help:"End each load soon after the fault heals. This finds violations, but does not exercise every checker."`
+	Shared    bool          `help:"The machine runs other work too: report throughput, but require only that it is above zero before and after the fault."`
+	NoFault   bool          `help:"Inject no fault. This tests the suite: every scenario must be inconclusive."`
+	Env       []string      `help:"Extra environment variables for the tested programs." placeholder:"NAME=VALUE" hidden:""`
+	Strict    bool          `help:"Make the run inconclusive if a scenario is skipped."`
+	KeepGoing bool          `help:"Continue after a violation." default:"true" negatable:""`
+	Verbose   bool          `help:"Print each injection and scan of the drift sweep."`
 	sweepFlags
 }
 
@@ -268,7 +268,7 @@ func describe(out io.Writer, set string, s *scenario.Scenario) {
 }
 
 type checkCmd struct {
-	Dir string `arg:"" help:"Directory of a run (--out)." type:"existingdir"`
+	Dir string `arg:"" help:"Output directory (--out) of a run." type:"existingdir"`
 }
 
 // Run runs all checkers on what was stored. The verdicts on the faults and the load stay as they were.
@@ -316,8 +316,8 @@ func (c *checkCmd) Run(out io.Writer) error {
 }
 
 type doctorCmd struct {
-	Bin    string `help:"Where lockstep and lockstep-participants are. Defaults to this program's directory." type:"path"`
-	Strict bool   `help:"Exit with 3 where something is missing for which a scenario would be skipped."`
+	Bin    string `help:"Directory of lockstep and lockstep-participants. Defaults to this program's directory." type:"path"`
+	Strict bool   `help:"Exit with 3 if a scenario would be skipped."`
 }
 
 // Run says what the suite finds here.

@@ -17,10 +17,10 @@ import (
 
 // sweepFlags are those of the drift sweep, the scenarios R01 to R24 and E0.
 type sweepFlags struct {
-	DriftSeeds   int           `help:"Seeds of each class of drift in the sweep." default:"5"`
-	QuietControl int           `help:"Transactions that the sweep's quiet control is to reconcile; 0: there is none." default:"1000"`
-	DriftLimit   time.Duration `help:"How long a seed may stay unfound, or unrepaired once it was found, on the reference machine." default:"40s"`
-	SQLiteAlone  bool          `help:"The sweep's deployments are on SQLite, also where servers are given." name:"sqlite-alone"`
+	DriftSeeds   int           `help:"Number of injections per drift class." default:"5"`
+	QuietControl int           `help:"Number of transactions in the sweep's control run, which injects no drift. 0 disables it." default:"1000"`
+	DriftLimit   time.Duration `help:"Time allowed to find injected drift, and again to repair it. Scaled to this machine's speed." default:"40s"`
+	SQLiteAlone  bool          `help:"Run the sweep on SQLite even if database servers are given." name:"sqlite-alone"`
 }
 
 // Sweep stands for all of R01 to R24 and E0.

@@ -16,16 +16,16 @@ import (
 // arbiterCmd runs one member of the arbiter.
 type arbiterCmd struct {
 	Name    string   `help:"Name of this member." required:""`
-	DataDir string   `help:"Directory of its data." required:"" placeholder:"DIR"`
-	Client  string   `help:"Address that the regions ask." default:"127.0.0.1:36780" placeholder:"HOST:PORT"`
-	Peer    string   `help:"Address that the other members ask." default:"127.0.0.1:36781" placeholder:"HOST:PORT"`
-	Cluster []string `help:"Every member's peer address, this one's too: three or five, each in a failure domain of its own." required:"" placeholder:"NAME=HOST:PORT"`
-	Join    bool     `help:"The cluster exists, and this member was just added to it: for the one that takes a lost member's place."`
-	Tick    uint     `help:"Heartbeat in milliseconds; an election takes ten. Half to one and a half round trips between the members." default:"100"`
-	Quota   uint     `help:"Size in GiB at which it refuses writes. Where a region stays away for long, decisions of global durability are kept for it: begins of these are refused from 60 % on." default:"4"`
-	TlsCert string   `help:"Certificate, towards regions and members." placeholder:"FILE"`
+	DataDir string   `help:"Data directory." required:"" placeholder:"DIR"`
+	Client  string   `help:"Address for coordinators and the CLI." default:"127.0.0.1:36780" placeholder:"HOST:PORT"`
+	Peer    string   `help:"Address for the other members." default:"127.0.0.1:36781" placeholder:"HOST:PORT"`
+	Cluster []string `help:"Peer addresses of all members, including this one. Use three or five, in separate failure domains." required:"" placeholder:"NAME=HOST:PORT"`
+	Join    bool     `help:"Join an existing cluster that this member was just added to, as when replacing a lost member."`
+	Tick    uint     `help:"Heartbeat interval in milliseconds. An election takes ten. Use 0.5 to 1.5 times the round trip between members." default:"100"`
+	Quota   uint     `help:"Storage limit in GiB. New transactions of global durability are refused above 60%. Usage grows while a region is unreachable." default:"4"`
+	TlsCert string   `help:"Certificate for client and peer connections." placeholder:"FILE"`
 	TlsKey  string   `help:"Key of --tls-cert." placeholder:"FILE"`
-	TlsCa   string   `name:"tls-ca" help:"CA of the regions' and the other members' certificates." placeholder:"FILE"`
+	TlsCa   string   `name:"tls-ca" help:"CA of the clients' and the other members' certificates." placeholder:"FILE"`
 
 	MemberNames []string `name:"tls-member-names" help:"CommonNames of the members' certificates. No other certificate may connect to --peer." placeholder:"NAME"`
 	ListenHost  string   `help:"IP address to listen on, such as 0.0.0.0. --client and --peer may then be host names." placeholder:"IP"`

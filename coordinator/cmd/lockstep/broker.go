@@ -9,9 +9,9 @@ import (
 
 // brokerCmd runs the embedded broker.
 type brokerCmd struct {
-	Listen   string `help:"Address to listen on; a fixed port, or clients do not find it again." default:"127.0.0.1:36792" placeholder:"HOST:PORT"`
-	DataDir  string `help:"Directory of its data." required:"" placeholder:"DIR"`
-	AddrFile string `help:"Write the address that is listened on into this file, for port 0." placeholder:"FILE"`
+	Listen   string `help:"Address to listen on. Use a fixed port, so that clients can reconnect after a restart." default:"127.0.0.1:36792" placeholder:"HOST:PORT"`
+	DataDir  string `help:"Data directory." required:"" placeholder:"DIR"`
+	AddrFile string `help:"Write the listening address to this file. Useful with port 0." placeholder:"FILE"`
 	exposureFlags
 }
 

@@ -11,13 +11,13 @@ import (
 )
 
 type demoCmd struct {
-	Regions  int           `help:"How many regions there are." default:"2"`
-	Duration time.Duration `help:"How long it takes, about; less than half a minute is too short for its acts." default:"90s"`
-	Keep     bool          `help:"Leave everything running at the end, until Ctrl-C, and the databases and logs behind."`
-	DB       string        `help:"An empty database for the participants: postgres://… or mysql://…; SQLite files without it." name:"db"`
-	Kafka    string        `help:"A Kafka broker for all regions, instead of an embedded one for each." placeholder:"HOST:PORT"`
-	Rate     int           `help:"Payments per second in each region, at the most." default:"15"`
-	Timeline string        `help:"File to write the HTML timeline to. Defaults to lockstep-demo.html in the directory for temporary files." placeholder:"FILE"`
+	Regions  int           `help:"Number of regions." default:"2"`
+	Duration time.Duration `help:"Approximate duration. The demo needs at least 30s." default:"90s"`
+	Keep     bool          `help:"Keep everything running until Ctrl-C, and keep the databases and logs."`
+	DB       string        `help:"An empty database for the participants: postgres://… or mysql://…. Defaults to SQLite files." name:"db"`
+	Kafka    string        `help:"A Kafka broker for all regions. Defaults to one embedded broker per region." placeholder:"HOST:PORT"`
+	Rate     int           `help:"Maximum payments per second in each region." default:"15"`
+	Timeline string        `help:"File for the HTML timeline. Defaults to lockstep-demo.html in the temporary directory." placeholder:"FILE"`
 }
 
 // Validate refuses what cannot be played.

@@ -13,7 +13,7 @@ import (
 
 type doctorCmd struct {
 	config.Config
-	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 	Strict bool   `help:"Exit with 1 on warnings too."`
 }
 

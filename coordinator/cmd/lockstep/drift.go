@@ -14,31 +14,31 @@ import (
 )
 
 type driftCmd struct {
-	Run    driftRunCmd    `cmd:"" help:"Look for records that disagree: between the regions' journals, and between decisions, barriers and books."`
-	List   driftListCmd   `cmd:"" help:"List what was found."`
+	Run    driftRunCmd    `cmd:"" help:"Scan for drift: compare the regions' journals, and decisions with barrier rows and ledgers."`
+	List   driftListCmd   `cmd:"" help:"List findings."`
 	Show   driftShowCmd   `cmd:"" help:"Show one finding with its evidence."`
-	Plan   driftPlanCmd   `cmd:"" help:"Print what apply would repair, and what it leaves to a person. Changes nothing."`
-	Apply  driftApplyCmd  `cmd:"" help:"Repair what has an authority, one after the other."`
-	Decide driftDecideCmd `cmd:"" help:"Decide what a person must: of a finding that is quarantined."`
-	Watch  driftWatchCmd  `cmd:"" help:"Look on and on with a share of one core, from where the last look ended."`
-	Verify driftVerifyCmd `cmd:"" help:"Look again; exit code 1 while a finding stands, whenever it was found, or something cannot be looked at."`
+	Plan   driftPlanCmd   `cmd:"" help:"Show which findings apply would repair and which need manual review. Changes nothing."`
+	Apply  driftApplyCmd  `cmd:"" help:"Repair the findings that have a source of truth, one at a time."`
+	Decide driftDecideCmd `cmd:"" help:"Repair or accept a quarantined finding."`
+	Watch  driftWatchCmd  `cmd:"" help:"Scan for drift continuously, resuming from the last checkpoint. --share limits CPU use."`
+	Verify driftVerifyCmd `cmd:"" help:"Scan again. Exits with 1 if any finding is unresolved or any data cannot be compared."`
 }
 
 // findingFlags are those of every command that shows findings.
 type findingFlags struct {
 	contextFile
-	Output string `help:"table or json (one finding a line)." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json (one finding per line)." enum:"table,json" default:"table" short:"o"`
 }
 
 // driftFlags are those of a look.
 type driftFlags struct {
 	findingFlags
-	Since  time.Duration `help:"How far back: transactions that finished in this time." default:"1h"`
-	Settle time.Duration `help:"What finished within this last time is left for the next look." default:"1s"`
+	Since  time.Duration `help:"Scan transactions that finished within this time." default:"1h"`
+	Settle time.Duration `help:"Leave transactions that finished this recently for the next scan." default:"1s"`
 	// StaleAfter bounds what is called on its way.
-	StaleAfter time.Duration `help:"What is on its way to another region for longer is a finding; 0 never." default:"10m"`
-	Without    []string      `help:"Regions that are lost for good: they are left out, and the others are compared. Audited." placeholder:"REGION"`
-	Reason     string        `help:"With --without (and --from): why, for the audit." placeholder:"TEXT"`
+	StaleAfter time.Duration `help:"Report events that have not replicated after this time. 0 disables this." default:"10m"`
+	Without    []string      `help:"Exclude these failed regions and compare the others. Audited." placeholder:"REGION"`
+	Reason     string        `help:"Reason for --without or --from, for the audit log." placeholder:"TEXT"`
 
 	ExcludeParticipant []string `help:"Do not compare these participants. Use it for those that expose no barrier rows, which otherwise fail drift verify." placeholder:"NAME"`
 }
@@ -153,7 +153,7 @@ func (c *driftRunCmd) run(e *env, o *opened) error {
 
 type driftListCmd struct {
 	findingFlags
-	All bool `help:"Also what was repaired."`
+	All bool `help:"Include repaired findings."`
 }
 
 // Run lists findings.
@@ -172,7 +172,7 @@ func (c *driftListCmd) run(e *env, o *opened) error {
 
 type driftShowCmd struct {
 	contextFile
-	ID string `arg:"" help:"Id of the finding."`
+	ID string `arg:"" help:"Finding ID."`
 }
 
 // Run shows a finding.
@@ -226,8 +226,8 @@ func (c *driftPlanCmd) run(e *env, o *opened) error {
 
 type driftApplyCmd struct {
 	findingFlags
-	Who   string        `help:"Who does it, for the audit. Defaults to the user."`
-	Pause time.Duration `help:"Rest between repairs." default:"0s"`
+	Who   string        `help:"Note for the audit log. Defaults to the local user name."`
+	Pause time.Duration `help:"Pause between repairs." default:"0s"`
 }
 
 // Run repairs.

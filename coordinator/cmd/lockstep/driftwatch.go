@@ -15,14 +15,14 @@ import (
 
 type driftWatchCmd struct {
 	driftFlags
-	Share  float64       `help:"Share of one core that it uses, above 0 and at most 1: it rests after each look." default:"0.1"`
-	Window time.Duration `help:"How much time of transactions one look has." default:"1m"`
-	Looks  int           `help:"Stop after so many looks; 0 never." default:"0"`
-	From   string        `help:"Begin here (RFC 3339) instead of where the last look ended: what lies between is left to the second pass. Audited." placeholder:"TIME"`
-	Apply  bool          `help:"After each look, repair what has an authority, as drift apply does; the rest waits for a person. Repairs come on top of --share."`
-	Who    string        `help:"With --apply: who does it, for the audit. Defaults to the user."`
+	Share  float64       `help:"Share of one core to use, above 0 and at most 1." default:"0.1"`
+	Window time.Duration `help:"Span of transaction time that one scan covers." default:"1m"`
+	Looks  int           `help:"Stop after this many scans. 0 means never." default:"0"`
+	From   string        `help:"Start at this time (RFC 3339) instead of the checkpoint. The background rescan covers the gap. Audited." placeholder:"TIME"`
+	Apply  bool          `help:"After each scan, make the repairs that drift apply would make. Repairs do not count against --share."`
+	Who    string        `help:"With --apply: note for the audit log. Defaults to the local user name."`
 	// Metrics is how somebody is told: nobody reads a log that says nothing for months.
-	Metrics string `help:"File to write metrics to after each look, for a textfile collector." type:"path" placeholder:"FILE"`
+	Metrics string `help:"Write metrics to this file after each scan, for a textfile collector." type:"path" placeholder:"FILE"`
 }
 
 // Run looks on and on.
@@ -141,13 +141,13 @@ func instant(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3
 
 type driftDecideCmd struct {
 	contextFile
-	ID     string `arg:"" help:"Id of the finding."`
-	Accept bool   `help:"It stays as it is."`
-	Repair string `help:"End the branch so at its participant: confirm or cancel. Or again: try the repair that was given up once more." placeholder:"OP"`
-	Alike  bool   `help:"Decide the same of all that wait, of its class and at its participant: after a restore there is a finding for every branch."`
-	Reason string `help:"Why, for the audit." required:"" placeholder:"TEXT"`
-	Who    string `help:"Who decides, for the audit. Defaults to the user."`
-	DryRun bool   `help:"Say what would be done, and do nothing."`
+	ID     string `arg:"" help:"Finding ID."`
+	Accept bool   `help:"Accept the difference and change no data."`
+	Repair string `help:"confirm or cancel ends the branch at its participant. again retries an automatic repair that failed." placeholder:"OP"`
+	Alike  bool   `help:"Apply the decision to all quarantined findings with the same class, region and participant."`
+	Reason string `help:"Reason, for the audit log." required:"" placeholder:"TEXT"`
+	Who    string `help:"Note for the audit log. Defaults to the local user name."`
+	DryRun bool   `help:"Show what would be done and change nothing."`
 }
 
 // Run does what a person decided of a finding that has no authority.

@@ -15,8 +15,8 @@ type importCmd struct {
 	From        string `help:"Store of the stopped DTM server: postgres://…, mysql://… or redis://…." required:"" placeholder:"URL"`
 	RedisPrefix string `help:"Prefix of DTM's keys in Redis." default:"{a}"`
 	Schema      string `help:"Schema of DTM's tables in PostgreSQL." default:"public"`
-	DryRun      bool   `help:"Show what would be adopted and change nothing."`
-	Force       bool   `help:"Read the store although somebody seems to be using it. DTM itself must be stopped all the same."`
+	DryRun      bool   `help:"Show what would be imported and change nothing."`
+	Force       bool   `help:"Read the store even if it appears to be in use. DTM must still be stopped."`
 }
 
 // imported is what became of one transaction.

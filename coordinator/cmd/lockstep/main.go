@@ -38,18 +38,18 @@ const (
 // cli is every command.
 type cli struct {
 	Serve       serveCmd       `cmd:"" help:"Run a coordinator."`
-	Tx          txCmd          `cmd:"" help:"Look at transactions, retry and stop them."`
+	Tx          txCmd          `cmd:"" help:"List, inspect, retry, stop and resolve transactions."`
 	Status      statusCmd      `cmd:"" help:"Show the region's coordinators and their slots."`
 	Config      configCmd      `cmd:"" help:"Print or check a configuration."`
 	Doctor      doctorCmd      `cmd:"" help:"Check a configuration against the live etcd, journal, arbiter and Kafka; exit code 1 on problems."`
-	Token       tokenCmd       `cmd:"" help:"Make bearer tokens."`
+	Token       tokenCmd       `cmd:"" help:"Create bearer tokens."`
 	Keyset      keysetCmd      `cmd:"" help:"Create and rotate the keys that encrypt stored transactions."`
-	ImportDtm   importCmd      `cmd:"" name:"import-dtm" help:"Adopt the open transactions of a DTM server that was stopped."`
-	Demo        demoCmd        `cmd:"" help:"Run two regions on this machine: payments, a kill, a handover, a cut link, drift; and count the money."`
-	Arbiter     arbiterCmd     `cmd:"" help:"Run one member of the arbiter, which says who owns which slots."`
-	Broker      brokerCmd      `cmd:"" help:"Run the embedded Kafka broker: for demos and small deployments."`
-	Region      regionCmd      `cmd:"" help:"Regions: their state, and slots that move between them."`
-	Drift       driftCmd       `cmd:"" help:"Drift: records of one fact that disagree, found and repaired."`
+	ImportDtm   importCmd      `cmd:"" name:"import-dtm" help:"Import the open transactions of a stopped DTM server."`
+	Demo        demoCmd        `cmd:"" help:"Run two regions on this machine through payments, a crash, a handover, a partition, drift and a failover, and count the money."`
+	Arbiter     arbiterCmd     `cmd:"" help:"Run one member of the arbiter, which stores slot ownership and global decisions."`
+	Broker      brokerCmd      `cmd:"" help:"Run the embedded broker (kfake, a test double for Kafka). For evaluation only."`
+	Region      regionCmd      `cmd:"" help:"Inspect regions and move slots between them."`
+	Drift       driftCmd       `cmd:"" help:"Find and repair differences between regions and participants."`
 	Recon       reconCmd       `cmd:"" help:"Day-end reconciliation with a channel's files: business, funds and bill."`
 	Participant participantCmd `cmd:"" help:"Register participants by name, with an endpoint per region."`
 	Backup      backupCmd      `cmd:"" help:"Create, verify and restore backups of a region or the arbiter."`

@@ -14,19 +14,19 @@ import (
 )
 
 type participantCmd struct {
-	Set   participantSetCmd   `cmd:"" help:"Register a participant, or change it: one endpoint per region. It is probed before it is written."`
-	List  participantListCmd  `cmd:"" help:"List the participants and what each can do."`
-	Probe participantProbeCmd `cmd:"" help:"Ask a participant's endpoints what they can do, and write it down."`
-	Rm    participantRmCmd    `cmd:"" help:"Remove a participant. Branches that name it are not called until it is back; its URLs, former ones too, are nobody's. To change an endpoint use set."`
+	Set   participantSetCmd   `cmd:"" help:"Register or change a participant, with one endpoint per region. Lockstep probes the endpoints first."`
+	List  participantListCmd  `cmd:"" help:"List the participants and their capabilities."`
+	Probe participantProbeCmd `cmd:"" help:"Probe a participant's endpoints again and store their capabilities."`
+	Rm    participantRmCmd    `cmd:"" help:"Remove a participant and its current and former endpoints. Branches that name it wait, and branches that use its URLs are no longer replicated. To change an endpoint, use set."`
 }
 
 type participantSetCmd struct {
 	contextFile
 	dryRun
 	Name         string            `arg:"" help:"Name of the participant."`
-	Endpoint     map[string]string `help:"Base of its URLs in a region." placeholder:"REGION=URL" mapsep:","`
+	Endpoint     map[string]string `help:"The participant's base URL in a region." placeholder:"REGION=URL" mapsep:","`
 	Force        bool              `help:"Also where it cannot do any more what it could (its copies are no longer kept, or nothing is fenced), an endpoint was another participant's, or the new placement may serve stale data."`
-	AccountField string            `help:"Field of the JSON payload that names the account, where the branch names none." placeholder:"FIELD"`
+	AccountField string            `help:"JSON payload field that holds the account, for branches that do not name one." placeholder:"FIELD"`
 	Placement    string            `help:"Where its data is: shared (all endpoints use one database), pinned (each account is in one region) or replicated (Lockstep keeps replicas). Inferred until you declare it." placeholder:"KIND"`
 }
 
@@ -64,7 +64,7 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 
 type participantListCmd struct {
 	contextFile
-	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 }
 
 // Run lists participants.

@@ -13,27 +13,27 @@ import (
 )
 
 type regionCmd struct {
-	Init       regionInitCmd       `cmd:"" help:"Create the deployment in the arbiter: its regions, and which one owns which slots first."`
-	Status     regionStatusCmd     `cmd:"" help:"Show every region: its state, slots, open transactions, lag, and when it was last heard."`
-	Preflight  regionPreflightCmd  `cmd:"" help:"Check whether slots can be moved; exit code 1 when not. Changes nothing."`
+	Init       regionInitCmd       `cmd:"" help:"Create the deployment in the arbiter, with its regions and their initial slots."`
+	Status     regionStatusCmd     `cmd:"" help:"Show each region's state, slots, open transactions, lag and last heartbeat."`
+	Preflight  regionPreflightCmd  `cmd:"" help:"Check whether slots can be moved, and exit with 1 if not. Changes nothing."`
 	Plan       regionPlanCmd       `cmd:"" help:"Print what a handover would do. Changes nothing."`
-	Handover   regionHandoverCmd   `cmd:"" help:"Move slots to another region, under load."`
-	Failover   regionFailoverCmd   `cmd:"" help:"Take the slots of a region that is lost, from the arbiter and the target alone."`
-	Watch      regionWatchCmd      `cmd:"" help:"Look whether a region is dead, from here and from the other regions; with --auto and every guard, fail over."`
-	Failback   regionFailbackCmd   `cmd:"" help:"Move slots back to the region that the deployment gave them first."`
-	Drill      regionDrillCmd      `cmd:"" help:"Move slots there and back again, to practise."`
-	Pause      regionPauseCmd      `cmd:"" help:"Let the operation stop at its next batch."`
-	Resume     regionResumeCmd     `cmd:"" help:"Go on with the operation, also after the tool was killed."`
-	Abort      regionAbortCmd      `cmd:"" help:"End the operation: what is on its way goes back, what has moved stays."`
-	Unstop     regionUnstopCmd     `cmd:"" help:"Let a stopped slot of another region go on, after what stopped it was repaired. Nothing of it is skipped."`
+	Handover   regionHandoverCmd   `cmd:"" help:"Move slots to another region while both are running. No transaction is lost."`
+	Failover   regionFailoverCmd   `cmd:"" help:"Force a failed region's slots over to another region. Only the arbiter and the target must be reachable. Unreplicated regional transactions may be lost or left in doubt."`
+	Watch      regionWatchCmd      `cmd:"" help:"Check whether a region has failed, from here and from the other regions. With --auto, fence it and fail over if every safety check passes."`
+	Failback   regionFailbackCmd   `cmd:"" help:"Move slots back to their original region."`
+	Drill      regionDrillCmd      `cmd:"" help:"Rehearse a move: hand slots over and back again."`
+	Pause      regionPauseCmd      `cmd:"" help:"Pause the current operation before its next batch."`
+	Resume     regionResumeCmd     `cmd:"" help:"Resume a paused or interrupted operation."`
+	Abort      regionAbortCmd      `cmd:"" help:"Abort the current operation. The batch in progress is rolled back, and completed batches stay moved."`
+	Unstop     regionUnstopCmd     `cmd:"" help:"Resume replication of a stopped slot after you have repaired the cause. No event is skipped."`
 	Divergence regionDivergenceCmd `cmd:"" help:"What a lost region that is back says otherwise: a proposed settlement per transaction, and the note that it was done."`
-	Settle     regionSettleCmd     `cmd:"" help:"Give up what a lost region alone had, when its disks are gone for good."`
-	Restored   regionRestoredCmd   `cmd:"" help:"After the arbiter was restored from a backup: raise every epoch above any that was seen since."`
+	Settle     regionSettleCmd     `cmd:"" help:"Declare a failed region's unreplicated transactions lost, when its disks cannot be recovered."`
+	Restored   regionRestoredCmd   `cmd:"" help:"After restoring the arbiter from a backup, raise every epoch above those used since the backup."`
 	Add        regionAddCmd        `cmd:"" help:"Add a region to a running deployment and copy the accounts to it."`
 	Remove     regionRemoveCmd     `cmd:"" help:"Permanently remove a region that owns no slots."`
 	CatchUp    regionCatchUpCmd    `cmd:"" help:"Copy missing accounts to a restored region, wait until it is current, and compare it with the others."`
-	Verify     regionVerifyCmd     `cmd:"" help:"Write to slots of every region and read what it says of the others; exit code 1 when something is wrong."`
-	History    regionHistoryCmd    `cmd:"" help:"Print every operation and the audit, whose chain is checked."`
+	Verify     regionVerifyCmd     `cmd:"" help:"Run test transactions in every region and check replication. Exits with 1 if a check fails."`
+	History    regionHistoryCmd    `cmd:"" help:"Print all operations and the audit log, and verify its hash chain."`
 	Policy     regionPolicyCmd     `cmd:"" help:"Show or set the requirements for a forced failover: a second admin, or a recent multi-factor login."`
 	Archive    regionArchiveCmd    `cmd:"" help:"Move old operations and audit lines from the arbiter to a file."`
 }
@@ -41,7 +41,7 @@ type regionCmd struct {
 type regionInitCmd struct {
 	contextFile
 	dryRun
-	Regions []string `help:"Regions in the order of their indexes, which never changes; new ones go to the end. Defaults to those of the file, by name." placeholder:"NAME"`
+	Regions []string `help:"Regions in index order, which is permanent. Defaults to the regions in the file, sorted by name." placeholder:"NAME"`
 }
 
 // Run creates the deployment: the slots are spread evenly over the regions.
@@ -79,7 +79,7 @@ func (c *regionInitCmd) again(names []string) string {
 
 type regionStatusCmd struct {
 	contextFile
-	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 }
 
 // Run shows the regions.
@@ -160,7 +160,7 @@ func printAccounts(e *env, regions []control.Region) {
 type regionHistoryCmd struct {
 	ExpectHead string `help:"Head hash that an earlier run printed. Fails if that line is gone." placeholder:"HASH"`
 	contextFile
-	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 }
 
 // Run prints the audit.

@@ -18,7 +18,7 @@ type regionDivergenceCmd struct {
 
 type divergenceListCmd struct {
 	contextFile
-	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 	Settle bool   `help:"Commit each transaction that any region committed: post its missing branches in every region, verify them, and wait for recovery to complete. Safe to repeat."`
 	dryRun
 	Reason string        `help:"Reason for the audit log, such as a ticket. Required with --settle." placeholder:"TEXT"`
@@ -89,8 +89,8 @@ func (c *divergenceListCmd) run(e *env, o *opened) error {
 type divergenceSettleCmd struct {
 	contextFile
 	dryRun
-	Gid  string `arg:"" help:"The transaction."`
-	Text string `help:"How it was settled, for the record: the payment that did it." required:"" placeholder:"TEXT"`
+	Gid  string `arg:"" help:"The transaction's gid."`
+	Text string `help:"How the transaction was settled, for the audit log." required:"" placeholder:"TEXT"`
 }
 
 // Run notes the settlement in every region that has an event of the transaction.

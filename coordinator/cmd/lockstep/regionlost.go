@@ -15,24 +15,24 @@ import (
 type regionFailoverCmd struct {
 	contextFile
 	accountsFlags
-	From          string        `help:"Region that is lost." required:"" placeholder:"NAME"`
-	To            string        `help:"Region that takes its slots." required:"" placeholder:"NAME"`
-	FencedBy      string        `help:"How it is known that the lost region spends no more: power, network or quota." placeholder:"HOW"`
-	MaySpend      bool          `help:"In place of --fenced-by: accept that the lost region may still spend."`
-	ConfirmRegion string        `help:"The lost region's name once more: the consent to what is shown." placeholder:"NAME"`
-	Plan          string        `help:"Hash of the plan that the consent is to, as --dry-run prints it. Where it is another one by now, nothing is done. any: whatever the plan is, for scripts." placeholder:"HASH"`
-	AtRisk        string        `help:"What accounts of the lost region may spend until its return is worked off: block, limit or allow." enum:"block,limit,allow" default:"limit"`
-	Cap           int64         `help:"With limit: how much each such account may spend, in minor units." placeholder:"AMOUNT"`
-	Slots         string        `help:"Slots to take: 0-31,40. Defaults to all that the lost region owns." placeholder:"LIST"`
-	OnSwitch      string        `help:"Command that moves outside traffic, run by sh once the slots are served, with LOCKSTEP_FROM and LOCKSTEP_TO; it is timed. Where it fails, or the tool is killed before it, region resume runs it again." placeholder:"CMD"`
-	Answers       bool          `help:"Go on although a coordinator of the lost region answers." name:"although-it-answers"`
-	Unsettled     bool          `help:"Go on although slots of --from were taken from another lost region, and that loss is not worked off." name:"although-unsettled"`
-	Why           string        `help:"Reason, for the audit: a ticket, a name." default:"not given"`
-	Who           string        `help:"Who does it, for the audit. Defaults to the user."`
-	DryRun        bool          `help:"Show the exposure and the plan, and write nothing."`
+	From          string        `help:"The failed region." required:"" placeholder:"NAME"`
+	To            string        `help:"The region that takes over its slots." required:"" placeholder:"NAME"`
+	FencedBy      string        `help:"How you fenced the failed region: power (machines off), network (isolated), or quorum (its etcd has permanently lost quorum; also spelled quota). Lockstep does not verify this." placeholder:"HOW"`
+	MaySpend      bool          `help:"Instead of --fenced-by: accept that the failed region may still spend money."`
+	ConfirmRegion string        `help:"Repeat the failed region's name to confirm." placeholder:"NAME"`
+	Plan          string        `help:"The plan hash that --dry-run printed. Nothing happens if the plan has changed. Scripts can pass any to accept every plan." placeholder:"HASH"`
+	AtRisk        string        `help:"What the failed region's accounts may spend until recovery is complete: block, limit or allow." enum:"block,limit,allow" default:"limit"`
+	Cap           int64         `help:"With --at-risk limit: the most each account may spend, in minor units." placeholder:"AMOUNT"`
+	Slots         string        `help:"Slots to take, such as 0-31,40. Defaults to all slots of the failed region." placeholder:"LIST"`
+	OnSwitch      string        `help:"Shell command that moves client traffic once the slots are served. It gets LOCKSTEP_FROM and LOCKSTEP_TO. If it fails or is interrupted, region resume runs it again." placeholder:"CMD"`
+	Answers       bool          `help:"Continue even though a coordinator of the failed region responds." name:"although-it-answers"`
+	Unsettled     bool          `help:"Continue even though recovery from an earlier failover to --from is incomplete." name:"although-unsettled"`
+	Why           string        `help:"Reason for the audit log, such as a ticket." default:"not given"`
+	Who           string        `help:"Note for the audit log. Defaults to the local user name."`
+	DryRun        bool          `help:"Show the data at risk and the plan, and change nothing."`
 	Approve       bool          `help:"Approve the plan for another admin, and start nothing. See region policy."`
 	BreakGlass    string        `help:"Override the failover policy, with a reason for the audit." placeholder:"REASON"`
-	Scan          time.Duration `help:"How long surviving participants may take to say what stands there." default:"10s"`
+	Scan          time.Duration `help:"How long to wait for surviving participants to list their open tries." default:"10s"`
 }
 
 // Run takes the slots.

@@ -15,15 +15,15 @@ import (
 type moveFlags struct {
 	contextFile
 	accountsFlags
-	Slots    string        `help:"Slots to move: 0-31,40. Defaults to all that --from owns; for failback, to those of them that --to had first." placeholder:"LIST"`
-	Batch    int           `help:"Slots that move together." default:"32"`
-	Deadline time.Duration `help:"How long a batch may take until it undoes itself." default:"10s"`
-	Pause    time.Duration `help:"Rest between batches." default:"1s"`
-	MaxLag   time.Duration `help:"Lag of the target above which nothing is moved." default:"5s"`
+	Slots    string        `help:"Slots to move, such as 0-31,40. Defaults to all slots of --from; for failback, those that originally belonged to --to." placeholder:"LIST"`
+	Batch    int           `help:"Number of slots per batch." default:"32"`
+	Deadline time.Duration `help:"Roll a batch back if it takes longer than this." default:"10s"`
+	Pause    time.Duration `help:"Pause between batches." default:"1s"`
+	MaxLag   time.Duration `help:"Refuse to move slots if the target lags by more than this." default:"5s"`
 	Waive    []string      `help:"Preflight checks that may fail: lag, version, clock, kafka. What was waived is in the audit." placeholder:"NAME"`
-	Why      string        `help:"Reason, for the audit: a ticket, a name." default:"not given"`
-	Who      string        `help:"Who does it, for the audit. Defaults to the user."`
-	DryRun   bool          `help:"Do every read and every check, and write nothing."`
+	Why      string        `help:"Reason for the audit log, such as a ticket." default:"not given"`
+	Who      string        `help:"Note for the audit log. Defaults to the local user name."`
+	DryRun   bool          `help:"Run every check and change nothing."`
 }
 
 // accountsFlags belong to every command that completes a move.
@@ -39,8 +39,8 @@ func (m *moveFlags) request(kind failover.Kind, from, to string, hold time.Durat
 // betweenFlags are moveFlags with the regions.
 type betweenFlags struct {
 	moveFlags
-	From string `help:"Region that gives slots." required:""`
-	To   string `help:"Region that takes them." required:""`
+	From string `help:"Source region." required:""`
+	To   string `help:"Target region." required:""`
 }
 
 type regionPlanCmd struct{ betweenFlags }
@@ -61,7 +61,7 @@ func (c *regionHandoverCmd) Run(e *env) error {
 type regionFailbackCmd struct {
 	moveFlags
 	From string `help:"Region that has the slots now." required:""`
-	To   string `help:"Region that had them." required:""`
+	To   string `help:"The slots' original region." required:""`
 }
 
 // Run moves slots back.
@@ -71,8 +71,8 @@ func (c *regionFailbackCmd) Run(e *env) error {
 
 type regionDrillCmd struct {
 	betweenFlags
-	Hold   time.Duration `help:"How long they stay there." default:"30s"`
-	Forced bool          `help:"Take the slots by force, as if --from were lost, though it lives: it measures what would be lost, and how long it takes. Wants --slots."`
+	Hold   time.Duration `help:"How long the slots stay in the target region." default:"30s"`
+	Forced bool          `help:"Force the slots over as if --from had failed, and measure the time and the data at risk. Requires --slots."`
 }
 
 // Run moves slots there and back.
@@ -177,7 +177,7 @@ func (m *moveFlags) ended(e *env, o *opened, r *failover.Run) error {
 type wordFlags struct {
 	contextFile
 	dryRun
-	Why string `help:"Reason, for the audit: a ticket, a name." default:"not given"`
+	Why string `help:"Reason for the audit log, such as a ticket." default:"not given"`
 }
 
 // moves has the plan's flags as if nobody had said them.
@@ -204,7 +204,7 @@ func (c *regionResumeCmd) Run(e *env) error {
 
 type regionAbortCmd struct {
 	wordFlags
-	Leave bool `help:"Of a forced failover whose target is gone too: leave what it has taken as it is, for another failover, from the target to the next region."`
+	Leave bool `help:"Use if the failover target has also failed. Its new slots stay unavailable until you run another failover."`
 }
 
 // Run aborts.

@@ -44,9 +44,9 @@ func (c *contextFile) printChecks(e *env, o *opened, checks []control.Check) {
 
 type regionPreflightCmd struct {
 	moveFlags
-	From   string `help:"Region that gives slots." required:""`
-	To     string `help:"Region that takes them." required:""`
-	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	From   string `help:"Source region." required:""`
+	To     string `help:"Target region." required:""`
+	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 }
 
 // Run checks.

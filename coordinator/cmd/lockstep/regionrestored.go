@@ -13,7 +13,7 @@ import (
 type regionRestoredCmd struct {
 	contextFile
 	dryRun
-	Without []string `help:"Regions that are not asked, since they are gone: what they alone have seen is not known." placeholder:"NAME"`
+	Without []string `help:"Permanently lost regions to skip. Epochs that only they have seen are not considered." placeholder:"NAME"`
 }
 
 // Run raises every epoch above any that was seen, and gives every slot to the region that had it last.

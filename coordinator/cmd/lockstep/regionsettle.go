@@ -10,9 +10,9 @@ import (
 type regionSettleCmd struct {
 	contextFile
 	dryRun
-	From          string `help:"Region that was lost." required:"" placeholder:"NAME"`
-	ConfirmRegion string `help:"Its name once more: what it alone had is given up." placeholder:"NAME"`
-	Why           string `help:"Reason, for the audit: a ticket, a name." required:""`
+	From          string `help:"The failed region." required:"" placeholder:"NAME"`
+	ConfirmRegion string `help:"Repeat the region's name to confirm that its unreplicated transactions are lost." placeholder:"NAME"`
+	Why           string `help:"Reason for the audit log, such as a ticket." required:""`
 }
 
 // Run settles every slot that was taken from the region.

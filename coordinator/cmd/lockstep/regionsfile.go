@@ -25,10 +25,10 @@ import (
 
 // contextFile names the file that says where everything is: it works with a region, its coordinators and Kafka gone.
 type contextFile struct {
-	Context          string        `help:"File with the addresses of the arbiter and the regions, the same that coordinators get as --regions-file." required:"" placeholder:"FILE" env:"LOCKSTEP_REGIONS_FILE"`
-	ArbiterEndpoints []string      `help:"Client addresses of the arbiter's members, in place of those in the file." placeholder:"HOST:PORT"`
-	Timeout          time.Duration `help:"How long to wait for an answer." default:"10s"`
-	TokenInTheClear  bool          `help:"Send the token to admin addresses with http:// on other machines: everybody on the way can read it and act with it." env:"LOCKSTEP_TOKEN_IN_THE_CLEAR"`
+	Context          string        `help:"The regions file, with the addresses of the arbiter and the regions. Coordinators read the same file as --regions-file." required:"" placeholder:"FILE" env:"LOCKSTEP_REGIONS_FILE"`
+	ArbiterEndpoints []string      `help:"Client addresses of the arbiter's members. Overrides the regions file." placeholder:"HOST:PORT"`
+	Timeout          time.Duration `help:"How long to wait for a response." default:"10s"`
+	TokenInTheClear  bool          `help:"Allow sending the token over http:// to other machines. Anyone on the network path can read and use it." env:"LOCKSTEP_TOKEN_IN_THE_CLEAR"`
 }
 
 // here is the flags that name this file and how it is used, for a command to paste.
@@ -48,8 +48,8 @@ func (c *contextFile) here() string {
 
 // dryRun is for commands that write.
 type dryRun struct {
-	DryRun bool   `help:"Do every read and every check, and write nothing."`
-	Who    string `help:"Who does it, for the audit. Defaults to the user."`
+	DryRun bool   `help:"Run every check and change nothing."`
+	Who    string `help:"Note for the audit log. Defaults to the local user name."`
 }
 
 // whoFlag is --who as it was given, for a command to paste; "" where it was not.

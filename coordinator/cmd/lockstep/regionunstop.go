@@ -9,10 +9,10 @@ import (
 type regionUnstopCmd struct {
 	contextFile
 	dryRun
-	Region string `help:"Region in whose journal the slot is stopped." required:""`
-	Origin string `help:"Region whose events they are." required:""`
-	Slot   int    `help:"The slot." required:""`
-	Why    string `help:"Reason, for the audit: what was found and repaired." required:"" placeholder:"TEXT"`
+	Region string `help:"Region where replication has stopped." required:""`
+	Origin string `help:"Region that produced the events." required:""`
+	Slot   int    `help:"Slot number." required:""`
+	Why    string `help:"What you found and repaired, for the audit log." required:"" placeholder:"TEXT"`
 }
 
 // Run lets a stopped slot go on.

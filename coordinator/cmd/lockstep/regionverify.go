@@ -8,7 +8,7 @@ import (
 
 type regionVerifyCmd struct {
 	contextFile
-	Slots int `help:"How many slots of each region are written to." default:"8"`
+	Slots int `help:"Number of slots to test in each region." default:"8"`
 }
 
 // Run writes to every region and reads what each says of the others.

@@ -15,17 +15,17 @@ import (
 type regionWatchCmd struct {
 	contextFile
 	From     string        `help:"Region to watch." required:"" placeholder:"NAME"`
-	To       string        `help:"Region that would take its slots." required:"" placeholder:"NAME"`
-	DeadFor  time.Duration `help:"How long it must be unheard, from here and from every other region, to be called dead." default:"60s"`
-	Every    time.Duration `help:"How often to look." default:"1s"`
-	Auto     bool          `help:"Fail over when it is dead and every guard allows it. Wants --fence-cmd."`
-	FenceCmd string        `help:"Command that fences the dead region (power or network off), run by sh with LOCKSTEP_REGION; only its exit code 0 is taken as proof." placeholder:"CMD"`
-	FencedBy string        `help:"What --fence-cmd does: power, network or quota." enum:"power,network,quota" default:"power"`
-	AtRisk   string        `help:"What accounts of the lost region may spend: block, limit or allow." enum:"block,limit,allow" default:"block"`
-	Cap      int64         `help:"With limit: how much each such account may spend, in minor units." placeholder:"AMOUNT"`
-	CoolDown time.Duration `help:"How long after a forced failover none follows by itself." default:"30m"`
-	OnSwitch string        `help:"As of region failover." placeholder:"CMD"`
-	Once     bool          `help:"Look once, and say with exit code 1 that it is not alive."`
+	To       string        `help:"The region that would take over its slots." required:"" placeholder:"NAME"`
+	DeadFor  time.Duration `help:"Declare the region failed after it has been unreachable this long, from here and from every other region." default:"60s"`
+	Every    time.Duration `help:"Time between health checks." default:"1s"`
+	Auto     bool          `help:"Fail over automatically if the region has failed and every safety check passes. Requires --fence-cmd."`
+	FenceCmd string        `help:"Shell command that powers off or isolates the failed region. It gets LOCKSTEP_REGION and must exit with 0 only on success." placeholder:"CMD"`
+	FencedBy string        `help:"How --fence-cmd fences the region: power, network or quorum (also spelled quota)." enum:"power,network,quorum,quota" default:"power"`
+	AtRisk   string        `help:"What the failed region's accounts may spend: block, limit or allow." enum:"block,limit,allow" default:"block"`
+	Cap      int64         `help:"With --at-risk limit: the most each account may spend, in minor units." placeholder:"AMOUNT"`
+	CoolDown time.Duration `help:"Minimum time between a forced failover and an automatic one." default:"30m"`
+	OnSwitch string        `help:"Same as for region failover." placeholder:"CMD"`
+	Once     bool          `help:"Check once, and exit with 1 if the region is not healthy."`
 }
 
 // Run watches until the region is dead, or once.

@@ -57,8 +57,8 @@ func newLog(w io.Writer, c *config.Config) *slog.Logger {
 }
 
 type configCmd struct {
-	Print     configPrintCmd     `cmd:"" help:"Print the configuration that the same flags would run with, as a file."`
-	Check     configCheckCmd     `cmd:"" help:"Report every fault of a configuration at once."`
+	Print     configPrintCmd     `cmd:"" help:"Print the effective configuration as a YAML file."`
+	Check     configCheckCmd     `cmd:"" help:"Check a configuration and report all its errors."`
 	FromDTM   configFromDTMCmd   `cmd:"" name:"from-dtm" help:"Convert DTM's configuration file, and report the keys that have no equivalent."`
 	Reference configReferenceCmd `cmd:"" hidden:"" help:"Print docs/reference/config.md."`
 }
@@ -105,12 +105,12 @@ func (configReferenceCmd) Run(e *env) error {
 }
 
 type tokenCmd struct {
-	New tokenNewCmd `cmd:"" help:"Make a token: it is shown once; the line for the tokens file holds only its hash."`
+	New tokenNewCmd `cmd:"" help:"Create a token. It is shown once; the tokens file stores only its hash."`
 }
 
 type tokenNewCmd struct {
 	Role string `help:"viewer, operator, admin or application." required:"" enum:"viewer,operator,admin,application"`
-	Name string `help:"Who it is for; it stands in the audit log." required:""`
+	Name string `help:"The holder's name, as shown in the audit log." required:""`
 }
 
 // Run makes a token.

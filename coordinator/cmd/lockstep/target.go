@@ -25,14 +25,14 @@ const defaultAdmin = "127.0.0.1:36788"
 // target is a coordinator that a command asks, and how it prints the answer.
 type target struct {
 	AdminAddr string        `help:"Admin address of any coordinator of the region." default:"127.0.0.1:36788" placeholder:"HOST:PORT"`
-	TLS       bool          `name:"tls" help:"Speak TLS, with the system's authorities. --ca and --cert turn it on, too."`
-	Ca        string        `name:"ca" help:"CA of the coordinators' certificates, instead of the system's authorities." placeholder:"FILE"`
+	TLS       bool          `name:"tls" help:"Use TLS with the system's CAs. --ca and --cert also enable TLS."`
+	Ca        string        `name:"ca" help:"CA of the coordinators' certificates. Defaults to the system's CAs." placeholder:"FILE"`
 	Cert      string        `help:"Client certificate, instead of a token (LOCKSTEP_TOKEN)." placeholder:"FILE"`
 	Key       string        `help:"Key of --cert." placeholder:"FILE"`
-	Output    string        `help:"table or json." enum:"table,json" default:"table" short:"o"`
-	Timeout   time.Duration `help:"How long to wait for an answer." default:"30s"`
+	Output    string        `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
+	Timeout   time.Duration `help:"How long to wait for a response." default:"30s"`
 
-	TokenInTheClear bool `help:"Send the token without TLS to another machine: everybody on the way can read it and act with it."`
+	TokenInTheClear bool `help:"Allow sending the token without TLS to another machine. Anyone on the network path can read and use it."`
 }
 
 // flags are those that name the target as it was named.

@@ -14,26 +14,26 @@ import (
 
 type txCmd struct {
 	List  txListCmd  `cmd:"" help:"List transactions, newest first."`
-	Show  txShowCmd  `cmd:"" help:"Show one transaction with every call that was made for it."`
-	Retry txRetryCmd `cmd:"" help:"Make everything that a transaction owes due now; undoes a stop."`
-	Stop  txStopCmd  `cmd:"" help:"Stop a transaction: its decision stays, nothing is called until a retry."`
+	Show  txShowCmd  `cmd:"" help:"Show one transaction and all its calls."`
+	Retry txRetryCmd `cmd:"" help:"Retry a transaction's pending calls now. Also resumes a stopped transaction."`
+	Stop  txStopCmd  `cmd:"" help:"Stop calling a transaction's branches until tx retry. Its decision does not change."`
 
 	Resolve txResolveCmd `cmd:"" help:"Decide transactions that are in doubt, or take over those that a failed region committed."`
 }
 
 type txListCmd struct {
 	target
-	Status    []string      `help:"prepared, running, committing, aborting, committed, aborted, stopped, in-doubt." placeholder:"STATUS"`
-	InDoubt   bool          `help:"Only those of a lost region that nobody knows the decision of."`
-	Mode      string        `help:"tcc, saga, msg, xa or workflow."`
-	OlderThan time.Duration `help:"Begun at least so long ago." placeholder:"1h"`
-	NewerThan time.Duration `help:"Begun at most so long ago." placeholder:"1h"`
+	Status    []string      `help:"Filter by status: prepared, running, committing, aborting, committed, aborted, stopped or in-doubt." placeholder:"STATUS"`
+	InDoubt   bool          `help:"Only transactions whose outcome is unknown after a failover."`
+	Mode      string        `help:"Filter by mode: tcc, saga, msg, xa or workflow."`
+	OlderThan time.Duration `help:"Only transactions that began at least this long ago." placeholder:"1h"`
+	NewerThan time.Duration `help:"Only transactions that began at most this long ago." placeholder:"1h"`
 	Slot      int           `help:"Only this slot." default:"-1"`
-	Prefix    string        `help:"Only gids that begin so."`
-	Stuck     bool          `help:"Only those with a call that keeps failing."`
-	Limit     int           `help:"Rows of a page." default:"50"`
-	Cursor    string        `help:"The place where the page before ended."`
-	All       bool          `help:"All pages."`
+	Prefix    string        `help:"Only gids with this prefix."`
+	Stuck     bool          `help:"Only transactions with a call that keeps failing."`
+	Limit     int           `help:"Rows per page." default:"50"`
+	Cursor    string        `help:"Continue from the cursor of the previous page."`
+	All       bool          `help:"Print all pages."`
 }
 
 // Run lists transactions.
@@ -148,7 +148,7 @@ func (c *txListCmd) flags() []string {
 
 type txShowCmd struct {
 	target
-	Gid string `arg:"" help:"The transaction."`
+	Gid string `arg:"" help:"The transaction's gid."`
 }
 
 // Run shows one transaction.
@@ -216,7 +216,7 @@ func (c *target) show(e *env, t *admin.Transaction) error {
 
 type txRetryCmd struct {
 	target
-	Gid string `arg:"" help:"The transaction."`
+	Gid string `arg:"" help:"The transaction's gid."`
 }
 
 // Run retries one transaction.
@@ -224,7 +224,7 @@ func (c *txRetryCmd) Run(e *env) error { return c.act(e, "retry", c.Gid) }
 
 type txStopCmd struct {
 	target
-	Gid string `arg:"" help:"The transaction."`
+	Gid string `arg:"" help:"The transaction's gid."`
 }
 
 // Run stops one transaction.

@@ -16,16 +16,16 @@ import (
 
 type checkCmd struct {
 	URL       string        `help:"Address of the branch; its operations are called at URL/try, URL/confirm and URL/cancel. Over gRPC: HOST:PORT/Service, with the methods Try, Confirm and Cancel." `
-	Try       string        `help:"Address of the try, where the three are not at one URL."`
+	Try       string        `help:"Address of the try, if the three operations do not share one URL."`
 	Confirm   string        `help:"Address of the confirm."`
 	Cancel    string        `help:"Address of the cancel."`
-	Payload   string        `help:"Payload of every call; its try must be possible at least thirty times. It moves real balances: use accounts made for it." default:"{}"`
-	Refused   string        `help:"Payload of a try that is to be refused for a business reason, such as more than there is. Without it no such try is checked." placeholder:"JSON"`
-	StateURL  string        `help:"URL that answers a GET with all balances that the branch touches: {\"balances\":{\"name\":minor}}. Without it no balance is checked."`
-	RegionURL string        `help:"Base URL behind which the participant serves /lockstep/…, where its accounts move between regions. Without it that is not checked."`
+	Payload   string        `help:"Payload of every call. Its try must succeed at least 30 times. The check changes real balances, so use test accounts." default:"{}"`
+	Refused   string        `help:"Payload of a try that must be refused, such as an overdraft. Without it, refusals are not checked." placeholder:"JSON"`
+	StateURL  string        `help:"URL whose GET returns all balances that the branch changes: {\"balances\":{\"name\":minor}}. Without it, balances are not checked."`
+	RegionURL string        `help:"Base URL of a replicated participant's /lockstep/… routes. Without it, replication is not checked."`
 	NoDebit   bool          `help:"With --region-url: the try debits no account, so it may succeed under the at-risk policy block."`
-	Unfenced  bool          `help:"The participant knows no epochs (written with DTM's SDK)."`
-	Timeout   time.Duration `help:"How long one call may take." default:"10s"`
+	Unfenced  bool          `help:"The participant does not check epochs, as with DTM's SDK."`
+	Timeout   time.Duration `help:"Timeout of one call." default:"10s"`
 	CA        string        `name:"ca" help:"CAs that sign the participant's certificate, for https:// and grpcs:// addresses." placeholder:"FILE"`
 	Cert      string        `help:"A certificate that the participant accepts as a coordinator's. With it, authentication is checked too." placeholder:"FILE" and:"pair"`
 	Key       string        `help:"Key of --cert." placeholder:"FILE" and:"pair"`

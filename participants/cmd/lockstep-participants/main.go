@@ -30,10 +30,10 @@ func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stder
 
 type cli struct {
 	Serve   serveCmd   `cmd:"" help:"Serve the buyer, merchant and points participants."`
-	Wallet  walletCmd  `cmd:"" help:"Serve one region's wallets, which can be copied to and moved between regions."`
+	Wallet  walletCmd  `cmd:"" help:"Serve one region's replicated wallets."`
 	Migrate migrateCmd `cmd:"" help:"Create or upgrade the tables, so that the service can run with only data privileges."`
-	Check   checkCmd   `cmd:"" help:"Check any participant, in any language: repeats, late and stale calls, confirm against cancel, conservation."`
-	Pay     payCmd     `cmd:"" help:"Pay with DTM's Go SDK, unchanged: orders come as JSON lines on standard input, answers leave as lines."`
+	Check   checkCmd   `cmd:"" help:"Check a participant in any language: repeated, late and stale calls, races, and conservation of money."`
+	Pay     payCmd     `cmd:"" help:"Pay with DTM's Go SDK. Reads orders as JSON lines from standard input and prints one result per line."`
 	Version versionCmd `cmd:"" help:"Print the version."`
 }
 
@@ -49,15 +49,15 @@ func (c *payCmd) Run() error {
 
 type serveCmd struct {
 	Listen        string        `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
-	DB            string        `help:"Database of all participants: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR for two files in a directory." name:"db"`
-	DBBuyer       string        `help:"Database of the buyers, if it is one of its own; a SQLite file without a scheme." name:"db-buyer"`
-	DBMerchant    string        `help:"Database of merchants, stock, points and payments, if it is one of its own." name:"db-merchant"`
-	Coordinator   string        `help:"gRPC address of a coordinator; with it, payments are served at /v1, and --listen needs a port, or --base-url is given: the coordinator calls the address that a payment was begun with."`
-	BaseURL       string        `help:"Where the coordinator reaches this program. Defaults to the address it listens on." name:"base-url"`
-	Clean         []string      `help:"Admin URLs of all of the region's coordinators; with them, barrier rows that nobody can ask for any more are forgotten, once an hour." placeholder:"URL"`
-	PortFile      string        `help:"File to write the port to once it is served." type:"path"`
-	AllowUnfenced bool          `help:"Take confirms and cancels without an epoch, as DTM's own server sends them."`
-	DrainLimit    time.Duration `help:"How long open calls may take to end after SIGTERM." default:"10s"`
+	DB            string        `help:"Database of all participants: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR, which is created if necessary." name:"db"`
+	DBBuyer       string        `help:"Separate database for the buyers. A path without a scheme is a SQLite file." name:"db-buyer"`
+	DBMerchant    string        `help:"Separate database for merchants, stock, points and payments." name:"db-merchant"`
+	Coordinator   string        `help:"gRPC address of a coordinator. Enables the payment API at /v1. Requires a fixed port in --listen, or --base-url."`
+	BaseURL       string        `help:"URL at which the coordinator reaches this program. Defaults to the listen address." name:"base-url"`
+	Clean         []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`
+	PortFile      string        `help:"Write the listening port to this file once it is served." type:"path"`
+	AllowUnfenced bool          `help:"Accept confirms and cancels without an epoch, as DTM's server sends them."`
+	DrainLimit    time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
 	Replicated    bool          `help:"Run the payment service active-active, with one database in each region. See docs/payments.md."`
 	Participant   string        `help:"With --replicated: the name under which the service is registered. It must never change." default:"payments"`
 	Schema        string        `help:"With --replicated: schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`

@@ -23,10 +23,10 @@ import (
 type walletCmd struct {
 	Listen     string        `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
 	DB         string        `help:"Database of this region's wallets: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." name:"db" required:""`
-	Schema     string        `help:"Schema of the barrier's tables. Wallets of two regions on one MySQL or MariaDB server need one each: without it, all databases of the server share dtm_barrier, and one region's epochs make the other's calls stale." name:"barrier-schema" placeholder:"NAME"`
+	Schema     string        `help:"Schema of the barrier tables. Defaults to dtm_barrier. Each region on one MySQL or MariaDB server needs its own, or their epochs conflict." name:"barrier-schema" placeholder:"NAME"`
 	Clean      []string      `help:"Admin URLs of all coordinators of this region. With them, old barrier rows are deleted once an hour." placeholder:"URL"`
-	PortFile   string        `help:"File to write the port to once it is served." type:"path"`
-	DrainLimit time.Duration `help:"How long open calls may take to end after SIGTERM." default:"10s"`
+	PortFile   string        `help:"Write the listening port to this file once it is served." type:"path"`
+	DrainLimit time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
 
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`

@@ -34,9 +34,9 @@ type options struct {
 	URL     string        `required:"" help:"The journal: sqlite:/path/file.db, postgres://… or mysql://…" env:"LOCKSTEP_JOURNAL_URL"`
 	Rows    int           `default:"1000000" help:"How many transactions to write."`
 	Batch   int           `default:"1000" help:"Rows in one append."`
-	Workers int           `default:"2" help:"Appends at a time. SQLite takes one after the other."`
-	Span    time.Duration `default:"1h" help:"The transactions began evenly over this time, up to now."`
-	Gids    string        `default:"new" enum:"new,random" help:"new: as the coordinator makes them, which sort by time. random: as DTM's clients make them."`
+	Workers int           `default:"2" help:"Concurrent appends. SQLite serializes them."`
+	Span    time.Duration `default:"1h" help:"Spread the transactions' start times over this period, ending now."`
+	Gids    string        `default:"new" enum:"new,random" help:"new: time-ordered gids, as the coordinator creates them. random: as DTM's clients create them."`
 }
 
 func (o *options) Validate() error {
