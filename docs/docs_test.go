@@ -285,7 +285,7 @@ func TestTheGuidesParticipantIsTheExample(t *testing.T) {
 func TestEveryDefectOfDTMHasARow(t *testing.T) {
 	page := read(t, "reference/dtm.md")
 	for i := 1; i <= 43; i++ {
-		row := regexp.MustCompile(fmt.Sprintf(`(?m)^\| D%d \|.*$`, i)).FindString(page)
+		row := regexp.MustCompile(fmt.Sprintf(`(?m)^\| %d \|.*$`, i)).FindString(page)
 		if !testName.MatchString(row) && !strings.Contains(row, "out of scope:") {
 			t.Errorf("D%d names no test and does not say why it is out of scope: %q", i, row)
 		}

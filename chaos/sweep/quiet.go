@@ -44,7 +44,7 @@ const (
 )
 
 // watchLine is what a look of the watch says: its window, and what it has looked at.
-var watchLine = regexp.MustCompile(`(?m)^(\S+) to (\S+), rests \S+: compared \d+ chains .*?, (\d+) transactions, .*?; (\d+) on their way;`)
+var watchLine = regexp.MustCompile(`(?m)^(\S+) to (\S+), pausing \S+: compared \d+ chains .*?, (\d+) transactions, .*?; (\d+) in flight;`)
 
 // shares is how many of the control's transactions are each deployment's. All have a part of it: a look adds up the whole books, so
 // that the cost of all would grow with the square of what one deployment has. Those with database servers beside them have a small

@@ -104,7 +104,7 @@ func From(ctx context.Context) Identity {
 
 // Errors of Identify. Their texts say what to do.
 var (
-	ErrNoName    = errors.New("no name: send a bearer token, put it into the base URL's path (/t/TOKEN), or use a client certificate")
+	ErrNoName    = errors.New("unauthenticated: send a bearer token, put it into the base URL's path (/t/TOKEN), or use a client certificate")
 	ErrBadToken  = errors.New("the token is not known")
 	ErrForbidden = errors.New("the role does not allow this")
 )
@@ -238,7 +238,7 @@ func parseTokens(r io.Reader, file string) (map[[sha256.Size]byte]Identity, erro
 			continue
 		}
 		if _, twice := tokens[[sha256.Size]byte(raw)]; twice {
-			bad("this token stands twice: leave one line of it")
+			bad("duplicate token: remove one of its lines")
 			continue
 		}
 		tokens[[sha256.Size]byte(raw)] = Identity{Name: fields[1], Role: role, How: "token"}
@@ -252,7 +252,7 @@ func parseTokens(r io.Reader, file string) (map[[sha256.Size]byte]Identity, erro
 // CheckName refuses a name that a line of the tokens file cannot hold.
 func CheckName(name string) error {
 	if name == "" || !utf8.ValidString(name) || strings.ContainsFunc(name, func(r rune) bool { return r == '#' || unicode.IsSpace(r) || !unicode.IsPrint(r) }) {
-		return fmt.Errorf("the name %.60q is no single word: write letters, digits and -_.@ without spaces and #", name)
+		return fmt.Errorf("the name %.60q must be one word of letters, digits and -_.@", name)
 	}
 	return nil
 }
@@ -274,7 +274,7 @@ func (g *Guard) refresh() {
 		err = g.load()
 	}
 	if err != nil {
-		g.log.Error("the tokens file was not reloaded: the tokens read before stay", "err", err)
+		g.log.Error("the tokens file was not reloaded; the previous tokens stay in use", "err", err)
 		return
 	}
 	g.log.Info("the tokens file was reloaded", "tokens", len(g.tokens))

@@ -230,7 +230,7 @@ func (c *Certificates) current() (*tls.Certificate, *x509.CertPool) {
 		c.looked = time.Now()
 		if fileStamp(c.certFile, c.keyFile, c.caFile) != c.stamp {
 			if err := c.load(); err != nil {
-				c.log.Error("the certificate was not reloaded: the one read before stays", "err", err)
+				c.log.Error("the certificate was not reloaded; the previous one stays in use", "err", err)
 			} else {
 				c.log.Info("the certificate was reloaded", "until", c.cert.Leaf.NotAfter)
 			}

@@ -185,7 +185,7 @@ func ReadFile(path string) (map[string]string, error) {
 	var doc, more yaml.Node
 	dec := yaml.NewDecoder(bytes.NewReader(raw))
 	if err := dec.Decode(&doc); err != nil && !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("config: %s is no YAML: %w", path, err)
+		return nil, fmt.Errorf("config: %s is not valid YAML: %w", path, err)
 	}
 	if err := dec.Decode(&more); !errors.Is(err, io.EOF) {
 		return nil, fmt.Errorf("config: %s holds more than one document: put all keys into the first", path)
@@ -210,7 +210,7 @@ func ReadFile(path string) (map[string]string, error) {
 			continue
 		}
 		if _, twice := out[k.Value]; twice {
-			errs = append(errs, fmt.Errorf("%s: it stands twice in %s (line %d)", k.Value, path, k.Line))
+			errs = append(errs, fmt.Errorf("%s: duplicate key in %s (line %d)", k.Value, path, k.Line))
 		}
 		switch v.Kind {
 		case yaml.ScalarNode:
@@ -219,14 +219,14 @@ func ReadFile(path string) (map[string]string, error) {
 			var items []string
 			for _, it := range v.Content {
 				if it.Kind != yaml.ScalarNode || scalar(it) == "" || strings.Contains(it.Value, ",") {
-					errs = append(errs, fmt.Errorf("%s: an item of the list is no single value (%s line %d)", k.Value, path, it.Line))
+					errs = append(errs, fmt.Errorf("%s: each list item must be a single value (%s line %d)", k.Value, path, it.Line))
 					continue
 				}
 				items = append(items, it.Value)
 			}
 			out[k.Value] = strings.Join(items, ",")
 		case yaml.DocumentNode, yaml.MappingNode, yaml.AliasNode:
-			errs = append(errs, fmt.Errorf("%s: a value or a list belongs here (%s line %d)", k.Value, path, v.Line))
+			errs = append(errs, fmt.Errorf("%s: expected a value or a list (%s line %d)", k.Value, path, v.Line))
 		}
 	}
 	return out, errors.Join(errs...)
@@ -292,7 +292,7 @@ func (c *Config) Check() error {
 	if c.JournalUrl != "" {
 		u, err := url.Parse(c.JournalUrl)
 		if err != nil {
-			bad("journal-url", "it is no URL")
+			bad("journal-url", "it is not a URL")
 		} else if u.Scheme != "postgres" && u.Scheme != "postgresql" && u.Scheme != "mysql" && u.Scheme != "sqlite" {
 			bad("journal-url", "scheme %q is not one of postgres, mysql, sqlite", u.Scheme)
 		} else if u.Scheme == "sqlite" && !c.Embedded {
@@ -308,7 +308,7 @@ func (c *Config) Check() error {
 	for key, addr := range map[string]string{"http-addr": c.HttpAddr, "grpc-addr": c.GrpcAddr, "admin-addr": c.AdminAddr} {
 		host, _, err := net.SplitHostPort(addr)
 		if err != nil {
-			bad(key, "%q is no HOST:PORT", addr)
+			bad(key, "%q is not HOST:PORT", addr)
 			continue
 		}
 		if !loopback(host) && !c.Insecure && c.TlsCert == "" {
@@ -319,16 +319,16 @@ func (c *Config) Check() error {
 		bad("tokens", "off loopback nobody may come without a name: give --tokens or --tls-client-ca or --oidc-issuer (or --insecure on a closed network)")
 	}
 	if len(c.EtcdEndpoints) > 0 && !c.Insecure && c.TlsClientCa == "" && (c.Authenticates() || c.TlsCert != "") {
-		bad("tls-client-ca", "the coordinators of a region know one another by their certificates: give --tls-cert, --tls-key and --tls-client-ca")
+		bad("tls-client-ca", "the coordinators of a region authenticate each other by certificate: give --tls-cert, --tls-key and --tls-client-ca")
 	}
 	if c.AdvertiseGrpc != "" {
 		if _, _, err := net.SplitHostPort(c.AdvertiseGrpc); err != nil {
-			bad("advertise-grpc", "%q is no HOST:PORT", c.AdvertiseGrpc)
+			bad("advertise-grpc", "%q is not HOST:PORT", c.AdvertiseGrpc)
 		}
 	}
 	for _, pair := range [][4]string{{"tls-cert", c.TlsCert, "tls-key", c.TlsKey}, {"etcd-cert", c.EtcdCert, "etcd-key", c.EtcdKey}, {"branch-cert", c.BranchCert, "branch-key", c.BranchKey}} {
 		if (pair[1] == "") != (pair[3] == "") {
-			bad(pair[0], "%s and %s belong together", pair[0], pair[2])
+			bad(pair[0], "%s and %s must be given together", pair[0], pair[2])
 		}
 	}
 	for key, file := range map[string]string{"tls-cert": c.TlsCert, "tls-key": c.TlsKey, "tls-client-ca": c.TlsClientCa, "tokens": c.Tokens, "etcd-ca": c.EtcdCa, "etcd-cert": c.EtcdCert, "etcd-key": c.EtcdKey, "branch-ca": c.BranchCa, "branch-cert": c.BranchCert, "branch-key": c.BranchKey} {
@@ -346,7 +346,7 @@ func (c *Config) Check() error {
 	}
 	for _, n := range c.AllowFrom {
 		if _, err := netip.ParsePrefix(n); err != nil {
-			bad("allow-from", "%q is no network: write 10.0.0.0/8", n)
+			bad("allow-from", "%q is not a network such as 10.0.0.0/8", n)
 		}
 	}
 	switch {
@@ -363,11 +363,11 @@ func (c *Config) Check() error {
 	if c.Region == "" || len(c.Region) > 32 || strings.ContainsFunc(c.Region, func(r rune) bool {
 		return !(r >= 'a' && r <= 'z' || r >= '0' && r <= '9' || r == '-')
 	}) {
-		bad("region", "%q is no name: small letters, digits and dashes, at most 32", c.Region)
+		bad("region", "%q is not a valid name: use at most 32 lowercase letters, digits and dashes", c.Region)
 	}
 	for key, d := range map[string]time.Duration{"keep-finished": c.KeepFinished, "keep-outcomes": c.KeepOutcomes, "breaker-pause": c.BreakerPause, "wait-max": c.WaitMax, "drain-timeout": c.DrainTimeout} {
 		if d <= 0 {
-			bad(key, "%v is not a time that passes", d)
+			bad(key, "%v is not a positive duration", d)
 		}
 	}
 	if c.KeepOutcomes < c.KeepFinished {
@@ -378,7 +378,7 @@ func (c *Config) Check() error {
 	}
 	for key, n := range map[string]int64{"branches-max": int64(c.BranchesMax), "body-bytes-max": c.BodyBytesMax, "payload-bytes-max": int64(c.PayloadBytesMax), "live-max": int64(c.LiveMax), "unsaved-max": int64(c.UnsavedMax), "branch-inflight-max": int64(c.BranchInflightMax), "breaker-fails": int64(c.BreakerFails), "alert-fails": int64(c.AlertFails)} {
 		if n < 1 {
-			bad(key, "%d is not at least 1", n)
+			bad(key, "%d is less than 1", n)
 		}
 	}
 	if c.PayloadBytesMax > 900<<10 {
@@ -392,7 +392,7 @@ func (c *Config) Check() error {
 			continue
 		}
 		if u, err := url.Parse(raw); err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
-			bad(key, "it is no http or https URL")
+			bad(key, "it is not an http or https URL")
 		}
 	}
 	c.checkBranchSettings(bad)

@@ -72,8 +72,8 @@ func Redact(raw string) string {
 // Reference is docs/reference/config.md.
 func Reference() string {
 	var b strings.Builder
-	b.WriteString("# Configuration\n\nGenerated from `coordinator/config` by `make generate`. A flag wins over the environment, that over the file\n" +
-		"(`--config`), that over the default. The key in the file is the flag's name; the variable is `LOCKSTEP_` and the key in\nupper case with `_` for `-`.\n")
+	b.WriteString("# Configuration\n\nGenerated from `coordinator/config` by `make generate`. Flags override environment variables, which override the file\n" +
+		"(`--config`). A key in the file is the flag's name. Its variable is `LOCKSTEP_` plus the key in\nupper case, with `_` for `-`.\n")
 	t := reflect.TypeFor[Config]()
 	var groups []string
 	rows := map[string][]string{}

@@ -179,7 +179,7 @@ func TestProtectedParticipantsInTwoRegions(t *testing.T) {
 	d.must("region", "handover", "--from", "west", "--to", "east", "--slots", slots, "--max-lag", "5m")
 	pay("east", "west")
 	d.must("participant", "probe", "payments")
-	if out := d.must("drift", "run", "--settle", "0s"); !strings.Contains(out, "2 participants' books") || !strings.Contains(out, " 0 findings") {
+	if out := d.must("drift", "run", "--settle", "0s"); !strings.Contains(out, "2 participant ledgers") || !strings.Contains(out, " 0 findings") {
 		t.Error(out)
 	}
 

@@ -66,7 +66,7 @@ func TestAForcedFailoverIsRehearsedOnALivingDeployment(t *testing.T) {
 		t.Fatalf("the drill ended with %d:\n%s", code, drill.text())
 	}
 	t.Log(drill.text())
-	says := regexp.MustCompile(`against what east had: (\d+) decisions were past the seals, the oldest of them made (\d+) ms before`).FindStringSubmatch(drill.text())
+	says := regexp.MustCompile(`compared with east: (\d+) decisions were after the seals, the oldest made (\d+) ms before`).FindStringSubmatch(drill.text())
 	if says == nil || !strings.Contains(drill.text(), "first success after") {
 		t.Fatalf("it does not say what it would have lost, or how long it took:\n%s", drill.text())
 	}

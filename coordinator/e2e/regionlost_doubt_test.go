@@ -107,7 +107,7 @@ func (d *deployment) written() int64 {
 
 var (
 	planLine  = regexp.MustCompile(`(?m)^plan ([0-9a-f]+):`)
-	heldLine  = regexp.MustCompile(`surviving participants hold (\d+) transactions without an end(?:, debits held: (\d+) CNY)?`)
+	heldLine  = regexp.MustCompile(`surviving participants hold (\d+) transactions without an outcome(?:, debits held: (\d+) CNY)?`)
 	tryLine   = regexp.MustCompile(`(?m)^    (\{\S+): wallet branch`)
 	countLine = regexp.MustCompile(`the arbiter has (\d+) decisions of global durability`)
 )

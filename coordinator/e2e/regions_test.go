@@ -225,7 +225,7 @@ func TestTheToolIsKilled(t *testing.T) {
 	}
 	l.end(30*time.Second, nil)
 	history := d.tool("history")
-	if code := history.ended(20 * time.Second); code != 0 || !strings.Contains(history.text(), "the chain is whole") {
+	if code := history.ended(20 * time.Second); code != 0 || !strings.Contains(history.text(), "the hash chain is intact") {
 		t.Fatalf("history ended with %d:\n%s", code, history.text())
 	}
 }

@@ -75,7 +75,7 @@ func TestTwoRegionsOverTLS(t *testing.T) {
 		if err != nil || strings.Contains(out, "NOT ") {
 			t.Fatalf("%v\n%s", err, out)
 		}
-		return strings.Contains(out, " 1 transactions, 4 branches and 2 participants' books; 0 on their way;") && strings.Contains(out, " 0 findings")
+		return strings.Contains(out, " 1 transactions, 4 branches and 2 participant ledgers; 0 in flight;") && strings.Contains(out, " 0 findings")
 	})
 	for _, c := range []struct {
 		without, key string

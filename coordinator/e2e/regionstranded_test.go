@@ -57,7 +57,7 @@ func TestARegionIsLostBetweenReleaseAndAdoption(t *testing.T) {
 		t.Fatal("an account spends whose counters are in the region that released it")
 	}
 	lost := d.failover("east", "west", "--fenced-by", "power", "--at-risk", "allow")
-	if code := lost.ended(60 * time.Second); code != 0 || !strings.Contains(lost.text(), "came to west by plan and their accounts did not") {
+	if code := lost.ended(60 * time.Second); code != 0 || !strings.Contains(lost.text(), "to west but not their accounts") {
 		t.Fatalf("the failover ended with %d:\n%s", code, lost.text())
 	}
 	for i, from := range append(append([]string{}, d.accounts.moving...), d.accounts.staying...) {

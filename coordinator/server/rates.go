@@ -27,7 +27,7 @@ type limited struct {
 func (l *limited) Do(ctx context.Context, req engine.Request) (engine.Reply, error) {
 	if l.rates != nil && engine.Begins(req.Event) {
 		if wait := l.rates.take(l.Tenants.Of(auth.From(ctx))); wait > 0 {
-			return engine.Reply{}, &engine.OverloadedError{Why: "this tenant begins more transactions than its limit", RetryAfter: wait}
+			return engine.Reply{}, &engine.OverloadedError{Why: "this tenant has exceeded its limit of new transactions", RetryAfter: wait}
 		}
 	}
 	rep, err := l.Engine.Do(ctx, req)

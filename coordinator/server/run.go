@@ -104,7 +104,7 @@ func (s *Server) Run(ctx context.Context) error {
 		case <-gctx.Done():
 		}
 		s.stopping.Store(true)
-		s.log.Info("stopping: no new requests, those under way are finished")
+		s.log.Info("stopping: refusing new requests and finishing those in progress")
 		dctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.DrainTimeout)
 		defer cancel()
 		s.drain(dctx, dtmHTTP, rpc.GracefulStop, rpc.Stop)

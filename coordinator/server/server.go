@@ -308,7 +308,7 @@ func (s *Server) warn() {
 		s.log.Warn(warning)
 	}
 	if s.cfg.Insecure {
-		s.log.Warn("INSECURE: everybody who reaches these listeners may begin, decide and stop transactions", "next", "lockstep config check --help  # give --tls-cert, --tls-key and --tokens")
+		s.log.Warn("INSECURE: anyone who can reach these listeners may begin, decide and stop transactions", "next", "lockstep config check --help  # give --tls-cert, --tls-key and --tokens")
 	}
 	if s.cfg.DebugClock {
 		s.log.Warn("DEBUG CLOCK: anybody with the admin address can move this coordinator's time; never in production")

@@ -218,7 +218,7 @@ func (a *Applier) Run(ctx context.Context) {
 		if err == nil {
 			break
 		}
-		a.cfg.Log.Warn("what is applied could not be read; trying again", "err", err)
+		a.cfg.Log.Warn("could not read the replica position; retrying", "err", err)
 		a.rest(ctx, time.Second)
 	}
 	var wg, noter sync.WaitGroup
@@ -261,7 +261,7 @@ func (a *Applier) notes(ctx context.Context, ended <-chan struct{}) {
 		if !last && time.Since(looked) > lookEvery {
 			looked = time.Now()
 			if err := a.look(ctx); err != nil && ctx.Err() == nil {
-				a.cfg.Log.Warn("what others have applied could not be read; trying again", "err", err)
+				a.cfg.Log.Warn("could not read other coordinators' replica positions; retrying", "err", err)
 			}
 		}
 	}
@@ -278,7 +278,7 @@ func (a *Applier) write(ctx context.Context) {
 	nctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 	defer cancel()
 	if err := a.cfg.Journal.SetApplied(nctx, seqs); err != nil {
-		a.cfg.Log.Warn("what is applied could not be noted; trying again", "chains", len(seqs), "err", err)
+		a.cfg.Log.Warn("could not save the replica position; retrying", "chains", len(seqs), "err", err)
 		for at, seq := range seqs {
 			if a.have(at) >= seq { // else it was cut meanwhile
 				a.note(at, seq)
@@ -345,7 +345,7 @@ func (a *Applier) chain(ctx context.Context, at [2]int) {
 		progress, err := a.round(ctx, w)
 		if err != nil {
 			if ctx.Err() == nil {
-				a.cfg.Log.Warn("events could not be applied to the copies; trying again", "origin", at[0], "slot", at[1], "err", err)
+				a.cfg.Log.Warn("could not apply events to the replicas; retrying", "origin", at[0], "slot", at[1], "err", err)
 				a.rest(ctx, 500*time.Millisecond)
 			}
 			return
@@ -388,7 +388,7 @@ func (a *Applier) complain(w *work) {
 			where += ": " + e.answer
 		}
 		a.setStuck(w.at, fmt.Sprintf("the effect of %s, branch %s, %s", e.tx.State.Gid, b.ID, where))
-		a.cfg.Log.Warn("an effect is not applied to the copy; it is tried again", "gid", e.tx.State.Gid, "branch", b.ID, "url", b.Confirm,
+		a.cfg.Log.Warn("could not apply an effect to a replica; retrying", "gid", e.tx.State.Gid, "branch", b.ID, "url", b.Confirm,
 			"registered", e.call != nil, "origin", w.at[0], "slot", w.at[1], "events behind it", len(w.window)-1)
 		return
 	}

@@ -82,7 +82,7 @@ func (d *Deployment) Name(index int) string {
 // Grows says what is wrong with regions as the deployment's next; nil when they are its own, with or without new ones behind.
 func (d *Deployment) Grows(regions []string) error {
 	if len(regions) < len(d.Regions) || !slices.Equal(regions[:len(d.Regions)], d.Regions) {
-		return fmt.Errorf("regions: the deployment has %v in this order; new ones go to the end", d.Regions)
+		return fmt.Errorf("regions: the deployment has %v in this order; add new regions at the end", d.Regions)
 	}
 	return nil
 }
@@ -165,7 +165,7 @@ func (a *Arbiter) Init(ctx context.Context, regions []string, now time.Time, ass
 	}
 	for i, r := range regions {
 		if r == "" || slices.Contains(regions[:i], r) {
-			return fmt.Errorf("regions: name %q is empty or stands twice", r)
+			return fmt.Errorf("regions: name %q is empty or listed twice", r)
 		}
 	}
 	d, err := a.initDeployment(ctx, Deployment{Regions: regions, Slots: slot.Count, BegunMillis: now.UnixMilli()})

@@ -68,7 +68,7 @@ func (a *Arbiter) change(ctx context.Context, cmps []clientv3.Cmp, changes []Cha
 			if len(kvs) > 0 {
 				stands = string(kvs[0].Value)
 			}
-			return fmt.Errorf("slot %d: %w: %s stands there", changes[i].Slot, ErrChanged, stands)
+			return fmt.Errorf("slot %d: %w: its current owner is %s", changes[i].Slot, ErrChanged, stands)
 		}
 	}
 	return nil
@@ -200,7 +200,7 @@ func (a *Arbiter) FirstOwners(ctx context.Context) (*[slot.Count]string, error) 
 func (a *Arbiter) Follow(ctx context.Context, each func(*slot.Map), heard func()) {
 	for ctx.Err() == nil {
 		if err := a.follow(ctx, each, heard); err != nil && ctx.Err() == nil {
-			a.log.Warn("the arbiter's owners cannot be followed; what was known stays", "err", err)
+			a.log.Warn("cannot watch slot owners in the arbiter; using the last known owners", "err", err)
 			select {
 			case <-time.After(500 * time.Millisecond):
 			case <-ctx.Done():

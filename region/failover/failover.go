@@ -63,19 +63,19 @@ func (p *Plan) Check() error {
 	case p.Kind != Handover && p.Kind != Failback && p.Kind != Drill && p.Kind != Forced:
 		return fmt.Errorf("kind: %q", p.Kind)
 	case p.From == "" || p.To == "" || p.From == p.To:
-		return fmt.Errorf("to: slots go from one region to another, not from %q to %q", p.From, p.To)
+		return fmt.Errorf("to: source and target must be two different regions, got %q and %q", p.From, p.To)
 	case len(p.Slots) == 0:
 		return fmt.Errorf("slots: region %s owns none of them", p.From)
 	case p.Batch < 1 || p.Batch > slot.Count:
 		return fmt.Errorf("batch: %d slots at once; 1 to %d are possible", p.Batch, slot.Count)
 	case p.DeadlineMillis < 1000:
-		return fmt.Errorf("deadline: %d ms is no time; a second at least", p.DeadlineMillis)
+		return fmt.Errorf("deadline: %d ms is too short; the minimum is one second", p.DeadlineMillis)
 	case p.Who == "":
-		return fmt.Errorf("who: nobody; the audit names who moved slots")
+		return fmt.Errorf("who: required, because the audit log names who moved slots")
 	}
 	for i, n := range p.Slots {
 		if n < 0 || n >= slot.Count || slices.Contains(p.Slots[:i], n) {
-			return fmt.Errorf("slots: %d is no slot, or stands twice", n)
+			return fmt.Errorf("slots: %d is out of range or listed twice", n)
 		}
 	}
 	return p.checkLoss()
@@ -257,7 +257,7 @@ func Next(r Run, o Observed) Step {
 	}
 	switch {
 	case len(astray) > 0:
-		return abort(r, o, fmt.Sprintf("slot %d is in other hands: %+v", astray[0], o.Owners[astray[0]]))
+		return abort(r, o, fmt.Sprintf("slot %d has another owner: %+v", astray[0], o.Owners[astray[0]]))
 	case r.Status == Aborting && len(moving)+len(sealed) > 0:
 		return Step{Run: r, Act: Undo, Slots: append(moving, sealed...), Why: r.Failure}
 	case r.Status == Aborting:
@@ -266,9 +266,9 @@ func Next(r Run, o Observed) Step {
 	case len(r.Current()) == 0:
 		return endOf(r, o)
 	case len(moving) > 0:
-		return Step{Run: r, Act: Wait, Why: "slots come to rest"}
+		return Step{Run: r, Act: Wait, Why: "draining the slots"}
 	case len(sealed) > 0:
-		return pass(r, o, sealed, Give, "the target catches up")
+		return pass(r, o, sealed, Give, "waiting for the target to catch up")
 	case len(active) > 0:
 		return begin(r, o, active)
 	}
@@ -279,10 +279,10 @@ func Next(r Run, o Observed) Step {
 func begin(r Run, o Observed, active []int) Step {
 	if r.StartedMillis != 0 { // it was under way, and came back
 		if r.Attempts >= AttemptsMax {
-			return abort(r, o, fmt.Sprintf("a batch was undone %d times: slots %v do not come to rest or do not arrive in time", r.Attempts, active))
+			return abort(r, o, fmt.Sprintf("a batch was rolled back %d times: slots %v do not drain or do not arrive in time", r.Attempts, active))
 		}
 		r.StartedMillis, r.GivenMillis, r.RestUntilMillis = 0, 0, o.AtMillis+1000
-		return Step{Run: r, Act: Save, Why: "a batch was undone by its deadline; it is tried again"}
+		return Step{Run: r, Act: Save, Why: "a batch missed its deadline and was rolled back; retrying"}
 	}
 	if r.Status == Paused {
 		return Step{Run: r, Act: Wait, Why: "paused"}
@@ -330,7 +330,7 @@ func arrived(r Run, o Observed, there []int) Step {
 func endOf(r Run, o Observed) Step {
 	if r.Plan.Kind == Drill && !r.Back {
 		r.Back, r.Next, r.RestUntilMillis = true, 0, o.AtMillis+r.Plan.HoldMillis
-		return Step{Run: r, Act: Save, Why: "the drill goes back"}
+		return Step{Run: r, Act: Save, Why: "moving the slots back"}
 	}
 	r.Status, r.EndedMillis = Done, o.AtMillis
 	return Step{Run: r, Act: Finish}

@@ -41,17 +41,17 @@ func (p *Plan) checkLoss() error {
 	l := p.Loss
 	switch {
 	case (p.Kind == Forced) != (l != nil):
-		return fmt.Errorf("loss: it goes with a forced failover, and with nothing else")
+		return fmt.Errorf("loss: only valid for a forced failover")
 	case l == nil:
 		return nil
 	case !slices.Contains([]Evidence{Power, Network, Quota, MaySpend, Rehearsed}, l.Evidence):
-		return fmt.Errorf("fenced-by: %q is none of power, network, quota", l.Evidence)
+		return fmt.Errorf("fenced-by: %q must be power, network, quorum or quota", l.Evidence)
 	case !slices.Contains([]slot.Policy{slot.Block, slot.Limit, slot.Allow}, l.Risk.Policy):
-		return fmt.Errorf("at-risk: %q is none of block, limit, allow", l.Risk.Policy)
+		return fmt.Errorf("at-risk: %q must be block, limit or allow", l.Risk.Policy)
 	case l.Risk.Policy == slot.Limit && l.Risk.Cap <= 0:
-		return fmt.Errorf("cap: %d; limit wants an amount in minor units, more than 0", l.Risk.Cap)
+		return fmt.Errorf("cap: %d; limit requires a positive amount in minor units", l.Risk.Cap)
 	case l.Risk.Policy != slot.Limit && l.Risk.Cap != 0:
-		return fmt.Errorf("cap: %d; it goes with limit alone", l.Risk.Cap)
+		return fmt.Errorf("cap: %d; only valid with limit", l.Risk.Cap)
 	case len(l.Epochs) != len(p.Slots):
 		return fmt.Errorf("epochs: %d for %d slots", len(l.Epochs), len(p.Slots))
 	}
@@ -110,7 +110,7 @@ func endForced(r Run, o Observed, there, astray []int) Step {
 	}
 	r.Status, r.EndedMillis = to, o.served()
 	if len(astray) > 0 {
-		r.Failure = fmt.Sprintf("slots %v are in other hands and were left there", astray)
+		r.Failure = fmt.Sprintf("slots %v have another owner and were skipped", astray)
 	}
 	return Step{Run: r, Act: Finish, Why: r.Failure}
 }

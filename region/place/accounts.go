@@ -27,7 +27,7 @@ type home struct {
 }
 
 // errUnknown: nobody may be taken for nobody.
-var errUnknown = errors.New("the participants are not known yet: the arbiter was not heard since the start")
+var errUnknown = errors.New("the participants are not known yet: the arbiter has not answered since startup")
 
 // movable lists the participants of this region whose accounts move, with their endpoints here.
 func (p *Place) movable() ([]registry.Participant, error) {
@@ -208,7 +208,7 @@ func (p *Place) introduce(ctx context.Context) {
 			}
 			if _, err := p.post(ctx, endpoint, "/lockstep/homes", homes); err != nil {
 				if ctx.Err() == nil {
-					p.cfg.Log.Warn("a participant was not told its homes; trying again", "participant", part.Name, "err", err)
+					p.cfg.Log.Warn("could not notify a participant of its home slots; retrying", "participant", part.Name, "err", err)
 				}
 				told[endpoint] = time.Now().Add(-59 * time.Second)
 				continue

@@ -51,7 +51,7 @@ func (p *Place) FindDoubts(ctx context.Context, mine func(n int) bool, do func(c
 				since = time.Now()
 			}
 			if err != nil && ctx.Err() == nil {
-				p.cfg.Log.Warn("not everybody was asked for tries without a record; asking again", "slots", len(moves), "err", err)
+				p.cfg.Log.Warn("could not list the open tries of every participant; retrying", "slots", len(moves), "err", err)
 			}
 			for _, m := range moves {
 				looked[m.Slot] = time.Now()
@@ -189,7 +189,7 @@ func (p *Place) doubt(ctx context.Context, m engine.Move, gid txn.Gid, tries []r
 	slices.SortFunc(tries, func(a, b recovery.Try) int { return strings.Compare(string(a.Branch), string(b.Branch)) })
 	tx, proven, err := recovery.Doubt(gid, tries, p.begun(gid), uint64(m.Owner.Epoch))
 	if err != nil {
-		p.cfg.Log.Error("participants contradict each other; an operator must look", "gid", gid, "err", err)
+		p.cfg.Log.Error("participants report conflicting outcomes; this needs manual review", "gid", gid, "err", err)
 	}
 	if rep.State.Phase != txn.PhaseNone {
 		return p.known(ctx, m, &rep.State, tries, proven, do)
@@ -204,7 +204,7 @@ func (p *Place) doubt(ctx context.Context, m engine.Move, gid txn.Gid, tries []r
 	if err := p.take(ctx, gid, engine.Adopt{Tx: *tx}, do); err != nil {
 		return err
 	}
-	p.cfg.Log.Warn("a transaction of the lost region stands at participants and has no record", "gid", gid, "branches", len(tx.State.Branches),
+	p.cfg.Log.Warn("participants hold branches of a transaction whose record is in the failed region", "gid", gid, "branches", len(tx.State.Branches),
 		"durability", tx.State.Opt.Durability.String(), "in_doubt", tx.State.InDoubt, "proven", proven != nil)
 	if proven == nil {
 		return nil

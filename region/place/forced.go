@@ -187,7 +187,7 @@ func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) erro
 			return err
 		}
 		if decided != nil {
-			p.cfg.Log.Error("the store has a transaction undecided that the journal has decided: it is older than the journal; was it restored from a backup? The journal's decision is handed back",
+			p.cfg.Log.Error("etcd has a transaction as undecided that the journal has decided, so etcd may have been restored from a backup; using the journal's decision",
 				"gid", tx.State.Gid, "slot", m.Slot, "decided", decided.State.Phase.String())
 			tx = decided
 		}

@@ -132,7 +132,7 @@ func (p *Place) Run(ctx context.Context) {
 	p.cfg.Arbiter.Follow(ctx, func(m *slot.Map) {
 		back := keepNewer(m, p.owners.Load())
 		if back > 0 && !said {
-			p.cfg.Log.Error("the arbiter says less than it has said before: it was restored from a backup; what was known stays; next: lockstep region restored --context FILE", "slots", back)
+			p.cfg.Log.Error("the arbiter reports an older state than before, so it was restored from a backup; using the last known state; next: lockstep region restored --context FILE", "slots", back)
 		}
 		said = back > 0
 		p.owners.Store(m)

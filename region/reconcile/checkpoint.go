@@ -118,7 +118,7 @@ func put(ctx context.Context, a *arbiter.Arbiter, name string, c *Checkpoint, by
 	}
 	rev, err := a.PutAll(ctx, rows...)
 	if errors.Is(err, arbiter.ErrChanged) {
-		err = fmt.Errorf("somebody else looks for drift too: %w", err)
+		err = fmt.Errorf("another drift scan is running: %w", err)
 	}
 	return rev, err
 }

@@ -74,7 +74,7 @@ func (r *Reconciler) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding,
 	if err := f.Allows(d.What); err != nil {
 		return err
 	}
-	outcome, status := "it stays as it is", Accepted
+	outcome, status := "accepted without changes", Accepted
 	var err error
 	switch {
 	case d.What == Accept:

@@ -423,7 +423,7 @@ func (r *Reconciler) onItsWay(rep *Report, region string, origin int, row *engin
 	}
 	f := &Finding{Class: Stale, Region: region, Slot: row.Slot,
 		Text: fmt.Sprintf("%s has finished event %d of slot %d at %d, and %s still stands at event %d", r.name(origin), row.Finish.Seq, row.Slot, row.FinishedAt, region, has)}
-	f.proposes("let the slot go on, if it is stopped", resume{Origin: r.name(origin), Slot: row.Slot, Gid: string(row.Gid)})
+	f.proposes("resume the slot if it is stopped", resume{Origin: r.name(origin), Slot: row.Slot, Gid: string(row.Gid)})
 	return f
 }
 

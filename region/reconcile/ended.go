@@ -19,7 +19,7 @@ type unapplied struct {
 }
 
 // cameOutcome is what becomes of a finding that has ended by itself.
-const cameOutcome = "it has come since"
+const cameOutcome = "it has since arrived"
 
 // Ended closes the findings whose facts are gone, and gives them: those of class D19 whose events have come and whose effects were
 // applied meanwhile, and those of which overNow is sure. What does not answer leaves its findings as they are; those of D19 with an

@@ -15,7 +15,7 @@ import (
 const (
 	// askedAgainMax bounds how many findings one call of Ended asks for.
 	askedAgainMax = 200
-	overOutcome   = "it was looked at again and is right by now"
+	overOutcome   = "a later scan found no difference"
 )
 
 // place is a participant of a region.

@@ -101,7 +101,7 @@ func (f *Finding) givenUp() bool { return f.Refused >= refusals || f.Failed >= f
 
 func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
 	if f.Repair == "" {
-		return "", fmt.Errorf("the finding has no repair; a person must decide")
+		return "", fmt.Errorf("the finding has no automatic repair and needs manual review")
 	}
 	if f.decided() != "" || f.ofUndriven() {
 		return r.driveOn(ctx, f)
@@ -138,7 +138,7 @@ func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
 		}
 	case BothApplied, PhantomEntry, NeverTried, ChainsDiffer:
 	}
-	return "", fmt.Errorf("a finding of class %s has no repair; a person must decide", f.Class)
+	return "", fmt.Errorf("a finding of class %s has no automatic repair and needs manual review", f.Class)
 }
 
 // isMend says whether a finding's evidence is about rows of the books.

@@ -219,7 +219,7 @@ func (r *Reconciler) Next(ctx context.Context, a *arbiter.Arbiter, f *Finding, a
 		to := min(done.To+restStep.Milliseconds(), f.Of.To)
 		rep, err := r.detect(ctx, done.To, to, secondPass)
 		if err == nil && len(rep.Skipped) > 0 {
-			err = fmt.Errorf("not everything could be looked at: %s", rep.Skipped[0])
+			err = fmt.Errorf("not everything could be scanned: %s", rep.Skipped[0])
 		}
 		if err != nil {
 			return fresh, err

@@ -73,7 +73,7 @@ var (
 func (p *Participant) Check(regions []string) error {
 	var errs []error
 	if !nameRule.MatchString(p.Name) {
-		errs = append(errs, fmt.Errorf("name: %q has not 1 to 32 small letters, digits and dashes", p.Name))
+		errs = append(errs, fmt.Errorf("name: %q must be 1 to 32 lowercase letters, digits and dashes", p.Name))
 	}
 	if len(p.Endpoints) == 0 {
 		errs = append(errs, errors.New("endpoints: none; give REGION=URL for each region"))
@@ -84,11 +84,11 @@ func (p *Participant) Check(regions []string) error {
 		}
 		u, err := url.Parse(e)
 		if isHTTP(e) && (err != nil || u.Host == "" || u.RawQuery != "" || u.Fragment != "") || strings.HasPrefix(e, Scheme) || strings.TrimSpace(e) == "" {
-			errs = append(errs, fmt.Errorf("endpoints: %s=%q is no base of a URL: http://host:port/path or host:port", region, e))
+			errs = append(errs, fmt.Errorf("endpoints: %s=%q is not a base URL: use http://host:port/path or host:port", region, e))
 		}
 	}
 	if p.AccountField != "" && !fieldRule.MatchString(p.AccountField) {
-		errs = append(errs, fmt.Errorf("account-field: %q is no name of a JSON field", p.AccountField))
+		errs = append(errs, fmt.Errorf("account-field: %q is not a JSON field name", p.AccountField))
 	}
 	if !slices.Contains([]Placement{"", Shared, Pinned, Replicated}, p.Placement) {
 		errs = append(errs, fmt.Errorf("placement: %q is not shared, pinned or replicated", p.Placement))

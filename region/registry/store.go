@@ -75,7 +75,7 @@ func (r *Registry) Run(ctx context.Context) {
 				r.now.Store(t)
 				return
 			}
-			r.log.Warn("the participants could not be read; what was known stays", "err", err)
+			r.log.Warn("could not read the participants; using the last known list", "err", err)
 			select {
 			case <-time.After(time.Second):
 			case <-ctx.Done():

@@ -142,7 +142,7 @@ func (s *Service) cutsMade(cuts []journal.Cut) {
 		if o == nil {
 			continue
 		}
-		s.log.Warn("this region had more of a slot than its forced seal; that was taken out of the journal, and is in the divergence record",
+		s.log.Warn("this region had events after a slot's forced seal; they were moved from the journal to the divergence record",
 			"origin", o.peer.Name, "slot", c.Slot, "sealed at", c.Seal.Seq, "events", len(c.Events))
 		s.m.diverged.WithLabelValues(o.peer.Name).Add(float64(len(c.Events)))
 		o.sealed(c.Slot, &c.Seal)

@@ -225,14 +225,14 @@ func (s *Service) ask(ctx context.Context, o *origin) {
 		}
 		if err != nil {
 			if ctx.Err() == nil {
-				s.log.Debug("a peer did not say how far it is", "region", o.peer.Name, "err", err)
+				s.log.Debug("a peer region did not report its position", "region", o.peer.Name, "err", err)
 			}
 			continue
 		}
 		o.learn(a.heads[o.peer.Index], &a.live)
 		o.told(a.heads)
 		if err := s.acknowledged(ctx, o.peer.Index, a.heads[s.cfg.Index]); err != nil && ctx.Err() == nil {
-			s.log.Warn("what a peer has could not be noted", "region", o.peer.Name, "err", err)
+			s.log.Warn("could not save a peer region's position", "region", o.peer.Name, "err", err)
 		}
 	}
 }

@@ -172,7 +172,7 @@ func (p *puller) took(c *eventlog.Chunk) {
 	name := p.o.peer.Name
 	if c.Notice != "" {
 		p.s.m.odd.WithLabelValues(name, string(c.Notice)).Inc()
-		p.s.log.Warn("reading another region's events did not simply go on; what is missing is asked of it", "origin", name,
+		p.s.log.Warn("another region's event stream was interrupted; fetching the missing events from it", "origin", name,
 			"partition", p.part, "what", string(c.Notice), "next", c.Next, "end", c.High)
 		p.offset = c.Next
 	}
@@ -203,7 +203,7 @@ func (p *puller) take(messages []eventlog.Message) {
 			}
 		case m.Poison.Slot < 0:
 			p.s.m.odd.WithLabelValues(name, "unreadable").Inc()
-			p.s.log.Error("a message that is of no slot was skipped", "origin", name, "partition", p.part, "offset", m.Offset, "reason", m.Poison.Reason)
+			p.s.log.Error("skipped a message that belongs to no slot", "origin", name, "partition", p.part, "offset", m.Offset, "reason", m.Poison.Reason)
 		default:
 			p.poison = append(p.poison, journal.Poison{Slot: m.Poison.Slot, Seq: m.Poison.Seq, Reason: m.Poison.Reason, Bytes: m.Poison.Bytes})
 		}
@@ -311,11 +311,11 @@ func (p *puller) apply(ctx context.Context, b journal.Batch) (progress bool, err
 		p.s.m.delay.WithLabelValues(name).Observe(float64(max(0, now-at)) / 1000)
 	}
 	for _, st := range res.Stopped {
-		p.s.log.Error("a slot of another region is stopped; nothing more of it is applied until an operator lets it go on", "origin", name, "slot", st.Slot, "seq", st.Seq, "reason", st.Reason)
+		p.s.log.Error("replication of a slot has stopped; an operator must resume it (docs/runbooks/slot-stopped.md)", "origin", name, "slot", st.Slot, "seq", st.Seq, "reason", st.Reason)
 	}
 	if res.Unsure != nil && time.Since(p.unsure) > 10*time.Second {
 		p.unsure = time.Now()
-		p.s.log.Warn("slots of another region wait: the arbiter does not say which seals there are", "origin", name, "slots", len(res.Waiting), "err", res.Unsure)
+		p.s.log.Warn("replication is waiting for the seals from the arbiter", "origin", name, "slots", len(res.Waiting), "err", res.Unsure)
 	}
 	p.o.settled(res.Marks)
 	p.diverged(&res)
@@ -442,10 +442,10 @@ func (p *puller) unfilled(ctx context.Context, n int, l *lane, err error) {
 	l.again = time.Now().Add(min(500*time.Millisecond<<min(l.fails, 6), fillPauseMax))
 	head, _ := p.o.headOf(n)
 	last := max(l.promise, head)
-	text := fmt.Sprintf("events %d to %d are missing in Kafka, and no region gives them: %v", l.applied+1, last, err)
+	text := fmt.Sprintf("events %d to %d are missing in Kafka, and no region has supplied them yet: %v", l.applied+1, last, err)
 	p.o.note(n, false, text)
 	if l.fails == 1 || l.fails%20 == 0 {
 		p.s.m.odd.WithLabelValues(p.o.peer.Name, "gap_unfilled").Inc()
-		p.s.log.Error("a slot of another region does not go on", "origin", p.o.peer.Name, "slot", n, "reason", text)
+		p.s.log.Error("replication of a slot is waiting", "origin", p.o.peer.Name, "slot", n, "reason", text)
 	}
 }

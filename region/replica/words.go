@@ -59,7 +59,7 @@ func (s *Service) askEach(ctx context.Context, o *origin) {
 			}
 			if err != nil {
 				if ctx.Err() == nil {
-					s.log.Debug("a coordinator of a peer did not say how it stands", "region", o.peer.Name, "address", address, "err", err)
+					s.log.Debug("a coordinator of a peer region did not report its state", "region", o.peer.Name, "address", address, "err", err)
 				}
 				continue
 			}

@@ -102,7 +102,7 @@ func (f *File) check() error {
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	address := func(key, a string) {
 		if _, port, err := net.SplitHostPort(a); err != nil || port == "" {
-			bad("%s: %q is no HOST:PORT", key, a)
+			bad("%s: %q is not HOST:PORT", key, a)
 		}
 	}
 	if len(f.Arbiter) == 0 {
@@ -113,7 +113,7 @@ func (f *File) check() error {
 	}
 	for _, pair := range [][3]string{{"arbiter", f.ArbiterCert, f.ArbiterKey}, {"admin", f.AdminCert, f.AdminKey}, {"branch", f.BranchCert, f.BranchKey}} {
 		if (pair[1] == "") != (pair[2] == "") {
-			bad("%[1]s-cert: %[1]s-cert and %[1]s-key belong together", pair[0])
+			bad("%[1]s-cert: %[1]s-cert and %[1]s-key must be given together", pair[0])
 		}
 	}
 	f.ArbiterOptions.Check(func(key, problem string) { bad("arbiter-%s: %s", key, problem) })
@@ -134,7 +134,7 @@ func (f *File) check() error {
 			}
 		}
 		if (r.KafkaCert == "") != (r.KafkaKey == "") || r.KafkaCert != "" && r.KafkaCa == "" && !r.KafkaSystemTLS {
-			bad("regions.%s.kafka-cert: kafka-cert and kafka-key belong together, and with kafka-ca", name)
+			bad("regions.%s.kafka-cert: kafka-cert, kafka-key and kafka-ca must be given together", name)
 		}
 		f.checkKafka(name, func(key, problem string) { bad("regions.%s.kafka-%s: %s", name, key, problem) })
 		if len(r.Admin) == 0 {
@@ -142,7 +142,7 @@ func (f *File) check() error {
 		}
 		for _, a := range r.Admin {
 			if u, err := url.Parse(a); err != nil || u.Host == "" || (u.Scheme != "http" && u.Scheme != "https") {
-				bad("regions.%s.admin: %q is no http(s)://HOST:PORT", name, a)
+				bad("regions.%s.admin: %q is not http(s)://HOST:PORT", name, a)
 			}
 		}
 	}

@@ -24,7 +24,7 @@ type Late interface {
 const reasonBytesMax = 500
 
 // errUnposted is no refusal: the operator's word has been taken.
-var errUnposted = errors.New("it is committed, and not all of it is posted yet; pay an account that lacks the money from suspense, and repeat the command")
+var errUnposted = errors.New("it is committed, but not fully posted; if an account has insufficient funds, transfer the shortfall to it from the suspense account and repeat the command")
 
 // resolve ends a transaction in doubt on an operator's word, or takes over one that a lost region had committed.
 func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
@@ -39,7 +39,7 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case reason == "" || len(reason) > reasonBytesMax:
-		bad("reason", "say in 1 to 500 bytes on whose word it is resolved")
+		bad("reason", "give a reason of 1 to 500 bytes")
 		return
 	case word != "commit" && word != "abort":
 		bad("decision", "it is neither commit nor abort")
@@ -102,5 +102,5 @@ func (s *Server) contradicted(ctx context.Context, gid txn.Gid) error {
 	if err != nil || late == nil || !late.State.Phase.Decided() || late.State.Phase.Commit() {
 		return err
 	}
-	return &txn.Error{Code: txn.CodePhase, Gid: gid, Phase: late.State.Phase, Text: "this region has a record of it that says it was aborted: its participants were told to cancel, and nothing is posted"}
+	return &txn.Error{Code: txn.CodePhase, Gid: gid, Phase: late.State.Phase, Text: "this region's record shows that it was aborted and its branches were cancelled; nothing was posted"}
 }

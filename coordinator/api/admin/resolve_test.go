@@ -114,7 +114,7 @@ func TestACommitThatTheLostRegionHadAbortedPostsNothing(t *testing.T) {
 			if c.code != http.StatusOK && len(f.asks) > 0 {
 				t.Errorf("it was resolved all the same: %+v", f.asks)
 			}
-			if c.code == http.StatusConflict && !strings.Contains(w.Body.String(), "says it was aborted") {
+			if c.code == http.StatusConflict && !strings.Contains(w.Body.String(), "shows that it was aborted") {
 				t.Errorf("it does not say why: %s", w.Body)
 			}
 		})

@@ -252,7 +252,7 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request) {
 	}
 	rep, err := s.Engine.Do(r.Context(), engine.Request{Gid: txn.Gid(gid), Want: engine.WantAccepted})
 	if err == nil && rep.State.Phase == txn.PhaseNone {
-		err = &txn.Error{Code: txn.CodeNotFound, Gid: txn.Gid(gid), Text: "it is unknown: never begun here, or ended longer ago than outcomes are kept"}
+		err = &txn.Error{Code: txn.CodeNotFound, Gid: txn.Gid(gid), Text: "it is unknown: it never began here, or its outcome has expired (--keep-outcomes)"}
 	}
 	if err != nil {
 		refused(w, gid, err)
@@ -302,7 +302,7 @@ func (s *Server) adoptable(r io.Reader) (*record.Tx, error) {
 	var raw []byte
 	dec := json.NewDecoder(r)
 	if err := dec.Decode(&raw); err != nil {
-		return nil, fmt.Errorf("body: a JSON string with a base64 record belongs here: %w", err)
+		return nil, fmt.Errorf("body: expected a JSON string with a base64 record: %w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
 		return nil, errors.New("body: something follows the record")
@@ -403,7 +403,7 @@ func (s *Server) slots(w http.ResponseWriter, _ *http.Request) {
 func (s *Server) advance(w http.ResponseWriter, r *http.Request) {
 	by, err := time.ParseDuration(r.URL.Query().Get("by"))
 	if err != nil || by < 0 {
-		writeError(w, http.StatusBadRequest, &Error{Code: "invalid", Text: "by: a time such as 35s belongs here", Next: "curl -X POST " + quote("http://"+r.Host+"/debug/clock/advance?by=35s")})
+		writeError(w, http.StatusBadRequest, &Error{Code: "invalid", Text: "by: expected a duration such as 35s", Next: "curl -X POST " + quote("http://"+r.Host+"/debug/clock/advance?by=35s")})
 		return
 	}
 	gids, err := s.Advance(r.Context(), by)

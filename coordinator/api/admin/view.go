@@ -198,7 +198,7 @@ func timelineOf(rep *engine.Reply) []Moment {
 	missing := func(b txn.BranchID, op txn.Op, st *txn.OpState, after int64) {
 		for n := 1; n <= st.Attempts && tl.Dropped == 0; n++ {
 			if !seen[key{b, op}][n] && !(st.InFlight && n == st.Attempts) {
-				out = append(out, Moment{At: takeoverAfter(tl, after), What: "missing", Branch: string(b), Op: op.String(), Attempt: n, Text: "the call may have been made; a crash forgot its answer"})
+				out = append(out, Moment{At: takeoverAfter(tl, after), What: "missing", Branch: string(b), Op: op.String(), Attempt: n, Text: "the call may have been made; its response was lost in a crash"})
 			}
 		}
 	}

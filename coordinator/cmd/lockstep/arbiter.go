@@ -35,10 +35,10 @@ type arbiterCmd struct {
 // Run serves until the process is told to stop.
 func (c *arbiterCmd) Run(e *env) error {
 	if len(c.Cluster)%2 == 0 {
-		return usageError{fmt.Errorf("--cluster: %d members; an even number bears no more losses than one less: give 1 (for tests), 3 or 5", len(c.Cluster))}
+		return usageError{fmt.Errorf("--cluster: %d members tolerate no more failures than one member fewer; use 1 (for tests), 3 or 5", len(c.Cluster))}
 	}
 	if (c.TlsCert == "") != (c.TlsKey == "") {
-		return usageError{errors.New("--tls-cert: --tls-cert and --tls-key belong together")}
+		return usageError{errors.New("--tls-cert: --tls-cert and --tls-key must be given together")}
 	}
 	if c.ListenHost != "" && net.ParseIP(c.ListenHost) == nil {
 		return usageError{fmt.Errorf("--listen-host: %q is not an IP address", c.ListenHost)}

@@ -80,7 +80,7 @@ func TestAFailoverWaitsForNobodyWhoSaysNothing(t *testing.T) {
 	w := left(t)
 	w.hush()
 	out := w.withoutTimeouts("region", "failover", "--from", "east", "--to", "west", "--at-risk", "block", "--dry-run")
-	for _, want := range []string{"north does not answer: region north said nothing for 1.5s", "west heard it last 4200 ms ago", "order-7: wallet branch 02 tried", "do not answer: wallet in north"} {
+	for _, want := range []string{"north does not answer: region north did not respond within 1.5s", "west got its last heartbeat 4200 ms ago", "order-7: wallet branch 02 tried", "not included: wallet in north"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("%q is not in\n%s", want, out)
 		}

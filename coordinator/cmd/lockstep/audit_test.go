@@ -33,7 +33,7 @@ func TestATruncatedAuditIsDetected(t *testing.T) {
 	w.must(strings.Fields(failOverEast + " --slots 0")...)
 	words := strings.Fields(w.must("region", "history"))
 	withHead := "region history --expect-head " + words[len(words)-1]
-	w.expect(withHead, exitOK, "the chain is whole")
+	w.expect(withHead, exitOK, "the hash chain is intact")
 	for _, row := range slices.Backward(rows()[before:]) {
 		if err := w.arbiter.Delete(t.Context(), "audit", row.Key, row.Rev); err != nil {
 			t.Fatal(err)

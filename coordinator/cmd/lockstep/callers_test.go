@@ -30,7 +30,7 @@ func TestARegionsFileSendsNoTokenInTheClear(t *testing.T) {
 		not    string
 	}{
 		{"http://192.0.2.1:3", nil, withToken, exitUsage, refused, "arbiter:"},
-		{"http://192.0.2.1:3", []string{"--token-in-the-clear"}, withToken, exitFailure, "TOKEN IN THE CLEAR: LOCKSTEP_TOKEN goes to 192.0.2.1:3 ", "another machine"},
+		{"http://192.0.2.1:3", []string{"--token-in-the-clear"}, withToken, exitFailure, "TOKEN IN THE CLEAR: LOCKSTEP_TOKEN is sent to 192.0.2.1:3 ", "another machine"},
 		{"http://192.0.2.1:3", nil, noEnv, exitFailure, "arbiter:", "CLEAR"},
 		{"https://192.0.2.1:3", nil, withToken, exitFailure, "arbiter:", "CLEAR"},
 		{"http://127.0.0.1:3", nil, withToken, exitFailure, "arbiter:", "CLEAR"},

@@ -26,7 +26,7 @@ func (c *demoCmd) Validate() error {
 	case c.Regions < 2 || c.Regions > 8:
 		return fmt.Errorf("--regions %d; 2 to 8 are possible", c.Regions)
 	case c.Rate < 1:
-		return errors.New("--rate: at least one payment a second")
+		return errors.New("--rate: must be at least one payment per second")
 	}
 	return nil
 }

@@ -20,7 +20,7 @@ type doctorCmd struct {
 // Run prints every check, with a fix for each problem.
 func (c *doctorCmd) Run(e *env) error {
 	if err := errors.Join(e.faults, c.Check()); err != nil {
-		return &failure{fmt.Errorf("the configuration has faults:\n%w", err), "lockstep doctor --help"}
+		return &failure{fmt.Errorf("the configuration is invalid:\n%w", err), "lockstep doctor --help"}
 	}
 	results, err := doctor.Run(e.ctx, &c.Config)
 	if err != nil {

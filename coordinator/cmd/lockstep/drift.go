@@ -46,7 +46,7 @@ type driftFlags struct {
 // Validate is kong's.
 func (c *driftFlags) Validate() error {
 	if len(c.Without) > 0 && strings.TrimSpace(c.Reason) == "" {
-		return errors.New("--reason: it says nothing; with --without it says in the audit why a region is not asked")
+		return errors.New("--reason: required with --without, to record in the audit log why a region is excluded")
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (c *driftFlags) look(e *env, o *opened) (*control.Scan, error) {
 		return nil, err
 	}
 	for _, f := range scan.Ended {
-		fmt.Fprintf(e.err, "%s %s in %s is over: %s\n", f.Class, f.ID, f.Region, f.Outcome)
+		fmt.Fprintf(e.err, "%s %s in %s is resolved: %s\n", f.Class, f.ID, f.Region, f.Outcome)
 	}
 	return scan, nil
 }
@@ -103,10 +103,10 @@ func (c *findingFlags) summary(e *env, rep *reconcile.Report) {
 	if c.Output == "json" {
 		w = e.err // the output is findings alone
 	}
-	fmt.Fprintf(w, "compared %d chains (%d on their way), %d transactions, %d branches and %d participants' books; %d on their way; %d bytes exchanged; %d findings\n",
+	fmt.Fprintf(w, "compared %d chains (%d in flight), %d transactions, %d branches and %d participant ledgers; %d in flight; %d bytes exchanged; %d findings\n",
 		rep.Chains, rep.ChainsMoving, rep.Transactions, rep.Branches, rep.Books, rep.Open, rep.Bytes, len(rep.Findings))
 	for _, s := range rep.LeftOut {
-		fmt.Fprintf(w, "LEFT OUT: region %s, as --without says\n", shown(s))
+		fmt.Fprintf(w, "LEFT OUT: region %s, because of --without\n", shown(s))
 	}
 	for _, s := range rep.PassedOver {
 		fmt.Fprintln(w, "PASSED OVER:", shown(s))
@@ -165,7 +165,7 @@ func (c *driftListCmd) run(e *env, o *opened) error {
 		return err
 	}
 	if len(list) == 0 && c.Output == "table" {
-		fmt.Fprintln(e.out, "no finding is open; what is new is found by lockstep drift run")
+		fmt.Fprintln(e.out, "no finding is open; run lockstep drift run to scan for new ones")
 	}
 	return c.print(e, list)
 }
@@ -205,7 +205,7 @@ func (c *driftPlanCmd) run(e *env, o *opened) error {
 		return c.print(e, plan)
 	}
 	if len(plan) == 0 {
-		fmt.Fprintln(e.out, "nothing is to be repaired")
+		fmt.Fprintln(e.out, "nothing to repair")
 	}
 	for _, f := range plan {
 		fmt.Fprintf(e.out, "%s %s in %s: %s\n", f.ID, f.Class, f.Region, f.Repair)
@@ -213,9 +213,9 @@ func (c *driftPlanCmd) run(e *env, o *opened) error {
 	for _, f := range all {
 		switch {
 		case f.Status == reconcile.Quarantined:
-			fmt.Fprintf(e.out, "%s %s in %s: QUARANTINED, a person must decide: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
+			fmt.Fprintf(e.out, "%s %s in %s: QUARANTINED, needs manual review: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
 		case f.Rest != "" && f.Stands():
-			fmt.Fprintf(e.out, "%s %s in %s: NOT LISTED one by one, until the others are repaired or decided: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
+			fmt.Fprintf(e.out, "%s %s in %s: NOT LISTED individually until the others are repaired or decided: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
 		}
 	}
 	if len(plan) > 0 {

@@ -19,7 +19,7 @@ func TestTheSummaryOfALookSaysWhatWasNotCompared(t *testing.T) {
 	t.Parallel()
 	var out bytes.Buffer
 	(&findingFlags{Output: "table"}).summary(&env{out: &out}, &reconcile.Report{Chains: 40, ChainsMoving: 3, Skipped: []string{"region west: no route"}})
-	for _, want := range []string{"compared 40 chains (3 on their way), ", "NOT COMPARED: region west: no route\n"} {
+	for _, want := range []string{"compared 40 chains (3 in flight), ", "NOT COMPARED: region west: no route\n"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("%q is not in %q", want, out.String())
 		}
@@ -67,7 +67,7 @@ func TestNothingFoundIsSaid(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
-	for what, want := range map[string]string{"list": "no finding is open", "plan": "nothing is to be repaired", "apply": "0 repaired"} {
+	for what, want := range map[string]string{"list": "no finding is open", "plan": "nothing to repair", "apply": "0 repaired"} {
 		if out := w.must("drift", what); !strings.Contains(out, want) {
 			t.Errorf("%s: %q", what, out)
 		}
@@ -104,13 +104,13 @@ func TestVerifyFailsWhileAFindingStands(t *testing.T) {
 		t.Fatal(err)
 	}
 	out, code := w.command("drift", "verify")
-	for _, want := range []string{"2 findings stand: ", old[0].ID + " D09 in east is quarantined", old[1].ID + " D22 in west is open", "next: lockstep drift plan"} {
+	for _, want := range []string{"2 findings are unresolved: ", old[0].ID + " D09 in east is quarantined", old[1].ID + " D22 in west is open", "next: lockstep drift plan"} {
 		if code != exitFailure || !strings.Contains(out, want) {
 			t.Errorf("%d, and %q is not in\n%s", code, want, out)
 		}
 	}
 	w.must("drift", "decide", old[0].ID, "--accept", "--reason", "booked by hand", "--who", "ann")
-	if out, code := w.command("drift", "verify"); code != exitFailure || !strings.Contains(out, "1 findings stand: "+old[1].ID) {
+	if out, code := w.command("drift", "verify"); code != exitFailure || !strings.Contains(out, "1 findings are unresolved: "+old[1].ID) {
 		t.Errorf("%d %s", code, out)
 	}
 }

@@ -28,7 +28,7 @@ type driftWatchCmd struct {
 // Run looks on and on.
 func (c *driftWatchCmd) Run(e *env) error {
 	if c.Share <= 0 || c.Share > 1 || c.Window <= 0 {
-		return usageError{fmt.Errorf("--share and --window: %v of one core and %v; above 0 and at most 1, and longer than nothing", c.Share, c.Window)}
+		return usageError{fmt.Errorf("--share and --window: got %v and %v; --share must be above 0 and at most 1, and --window must be positive", c.Share, c.Window)}
 	}
 	if _, err := c.from(); err != nil {
 		return usageError{err}
@@ -43,13 +43,13 @@ func (c *driftWatchCmd) from() (int64, error) {
 	}
 	at, err := time.Parse(time.RFC3339, c.From)
 	if err != nil {
-		return 0, fmt.Errorf("--from: %q: a time such as 2026-11-24T03:00:00Z belongs there", c.From)
+		return 0, fmt.Errorf("--from: %q is not a time such as 2026-11-24T03:00:00Z", c.From)
 	}
 	if at.After(time.Now()) {
 		return 0, fmt.Errorf("--from: %s is in the future", c.From)
 	}
 	if strings.TrimSpace(c.Reason) == "" {
-		return 0, errors.New("--reason: it says nothing; with --from it says in the audit why a time is not looked at")
+		return 0, errors.New("--reason: required with --from, to record in the audit log why a period is skipped")
 	}
 	return at.UnixMilli(), nil
 }
@@ -90,7 +90,7 @@ func (c *driftWatchCmd) say(e *env, rep *reconcile.Report, from, to int64, rest 
 	case rep.Whole:
 		fmt.Fprint(e.err, "whole books, ")
 	}
-	fmt.Fprintf(e.err, "%s to %s, rests %v: ", instant(from), instant(to), rest.Truncate(time.Millisecond))
+	fmt.Fprintf(e.err, "%s to %s, pausing %v: ", instant(from), instant(to), rest.Truncate(time.Millisecond))
 	(&findingFlags{Output: "table"}).summary(&env{out: e.err}, rep)
 }
 
@@ -117,18 +117,18 @@ func driftMetrics(w io.Writer, all []reconcile.Finding, at reconcile.Checkpoint,
 		standing[all[i].Status]++
 	}
 	var b strings.Builder
-	b.WriteString("# HELP lockstep_drift_findings Findings that stand: open ones have a repair, quarantined ones wait for a person.\n# TYPE lockstep_drift_findings gauge\n")
+	b.WriteString("# HELP lockstep_drift_findings Unresolved findings: open ones can be repaired automatically, quarantined ones need manual review.\n# TYPE lockstep_drift_findings gauge\n")
 	for _, s := range []reconcile.Status{reconcile.Open, reconcile.Quarantined} { // also where there is none: an alert must end
 		fmt.Fprintf(&b, "lockstep_drift_findings{status=%q} %d\n", s, standing[s])
 	}
-	b.WriteString("# HELP lockstep_drift_looked_seconds What finished before it was looked at, unix.\n# TYPE lockstep_drift_looked_seconds gauge\n")
+	b.WriteString("# HELP lockstep_drift_looked_seconds Transactions that finished before this Unix time have been scanned.\n# TYPE lockstep_drift_looked_seconds gauge\n")
 	fmt.Fprintf(&b, "lockstep_drift_looked_seconds %d\n", at.To/1000)
-	b.WriteString("# HELP lockstep_drift_second_pass_seconds When the last whole second pass began, unix: what was damaged before was found. 0: none has ended.\n# TYPE lockstep_drift_second_pass_seconds gauge\n")
+	b.WriteString("# HELP lockstep_drift_second_pass_seconds Unix time at which the last complete rescan of older records began. 0 if there was none.\n# TYPE lockstep_drift_second_pass_seconds gauge\n")
 	fmt.Fprintf(&b, "lockstep_drift_second_pass_seconds %d\n", at.Passed/1000)
-	b.WriteString("# HELP lockstep_drift_books_seconds Since when the whole books of every participant were checked, unix: accounts that differed then were found. 0: not all were.\n# TYPE lockstep_drift_books_seconds gauge\n")
+	b.WriteString("# HELP lockstep_drift_books_seconds All accounts have been compared since this Unix time. 0 if they have not.\n# TYPE lockstep_drift_books_seconds gauge\n")
 	fmt.Fprintf(&b, "lockstep_drift_books_seconds %d\n", at.Books/1000)
 	if len(leftOut) > 0 {
-		b.WriteString("# HELP lockstep_drift_left_out Regions that are not compared, as --without says.\n# TYPE lockstep_drift_left_out gauge\n")
+		b.WriteString("# HELP lockstep_drift_left_out Regions that --without excludes.\n# TYPE lockstep_drift_left_out gauge\n")
 	}
 	for _, region := range leftOut {
 		fmt.Fprintf(&b, "lockstep_drift_left_out{region=%q} 1\n", region)
@@ -153,10 +153,10 @@ type driftDecideCmd struct {
 // Run does what a person decided of a finding that has no authority.
 func (c *driftDecideCmd) Run(e *env) error {
 	if c.Accept == (c.Repair != "") {
-		return usageError{errors.New("--accept or --repair: one of them, to say what is decided")}
+		return usageError{errors.New("--accept or --repair: pass exactly one of them")}
 	}
 	if strings.TrimSpace(c.Reason) == "" {
-		return usageError{errors.New("--reason: it says nothing")}
+		return usageError{errors.New("--reason: must not be blank")}
 	}
 	return c.with(e, c.run)
 }

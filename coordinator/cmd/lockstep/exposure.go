@@ -22,14 +22,14 @@ func printExposure(w io.Writer, x *control.Exposure, from, to string) {
 		case v.Error != "":
 			fmt.Fprintf(w, "  %s does not answer: %s\n", region, shown(cut(v.Error, 120)))
 		case v.HeardMillis < 0:
-			fmt.Fprintf(w, "  %s has never heard of it\n", region)
+			fmt.Fprintf(w, "  %s has never received its heartbeat\n", region)
 		default:
-			fmt.Fprintf(w, "  %s heard it last %d ms ago: %d transactions open, %d decisions not published; %d events that it told of have not arrived\n", region, v.HeardMillis, v.Open, v.Unpublished, v.Unapplied)
-			fmt.Fprintf(w, "    nothing is known of the last %d ms\n", v.HeardMillis)
+			fmt.Fprintf(w, "  %s got its last heartbeat %d ms ago: %d transactions open, %d decisions not published; %d announced events have not arrived\n", region, v.HeardMillis, v.Open, v.Unpublished, v.Unapplied)
+			fmt.Fprintf(w, "    its activity in the last %d ms is unknown\n", v.HeardMillis)
 		}
 	}
 	fmt.Fprintf(w, "  the arbiter has %d decisions of global durability: none of them is lost\n", x.Decisions)
-	fmt.Fprintf(w, "  surviving participants hold %d transactions without an end%s\n", len(x.Tries), amounts(x))
+	fmt.Fprintf(w, "  surviving participants hold %d transactions without an outcome%s\n", len(x.Tries), amounts(x))
 	for i, gid := range slices.Sorted(maps.Keys(x.Tries)) {
 		if i == gidsShown {
 			fmt.Fprintf(w, "    and %d more\n", len(x.Tries)-gidsShown)
@@ -38,7 +38,7 @@ func printExposure(w io.Writer, x *control.Exposure, from, to string) {
 		fmt.Fprintf(w, "    %s: %s\n", shown(string(gid)), shown(triesText(x.Tries[gid])))
 	}
 	if len(x.Unasked) > 0 {
-		fmt.Fprintf(w, "  not asked, since they do not answer: %s\n", strings.Join(x.Unasked, ", "))
+		fmt.Fprintf(w, "  unreachable, so not included: %s\n", strings.Join(x.Unasked, ", "))
 	}
 	if len(x.Unfenced) > 0 {
 		fmt.Fprintf(w, "  unfenced: open transactions at %s cannot be counted or listed; without a replicated record, their holds stay until the region returns\n", strings.Join(x.Unfenced, ", "))
@@ -46,7 +46,7 @@ func printExposure(w io.Writer, x *control.Exposure, from, to string) {
 	for _, line := range x.Placements {
 		fmt.Fprintf(w, "  %s\n", line)
 	}
-	fmt.Fprintf(w, "  accounts at risk: every account that has its home in %s, until its return is worked off; they go to %s\n", from, to)
+	fmt.Fprintf(w, "  accounts at risk: every account whose home is %s, until recovery is complete; they move to %s\n", from, to)
 }
 
 // amounts sums what is held by currency: debits alone, each transaction has as much on its other side.

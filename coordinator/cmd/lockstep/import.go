@@ -32,10 +32,10 @@ type imported struct {
 // Run reads DTM's open transactions and hands them to a coordinator one by one. It may be repeated: what is known
 // already is left as it is.
 func (c *importCmd) Run(e *env) error {
-	fmt.Fprintln(e.err, "every DTM server on this store must be stopped, and stay so: two coordinators would drive the same transactions")
+	fmt.Fprintln(e.err, "stop every DTM server on this store and keep it stopped; otherwise two coordinators would run the same transactions")
 	list, err := dtmimport.Read(e.ctx, dtmimport.Source{URL: c.From, RedisPrefix: c.RedisPrefix, Schema: c.Schema, Force: c.Force})
 	if errors.Is(err, dtmimport.ErrInUse) {
-		return &failure{fmt.Errorf("read DTM's transactions: %w", err), c.again("--force") + "  # if it is not DTM that uses the store"}
+		return &failure{fmt.Errorf("read DTM's transactions: %w", err), c.again("--force") + "  # only if the store is not being used by DTM"}
 	}
 	if err != nil {
 		return &failure{fmt.Errorf("read DTM's transactions: %w", err), "lockstep import-dtm --help"}
@@ -69,7 +69,7 @@ func (c *importCmd) Run(e *env) error {
 	switch {
 	case count["not adopted"] > 0:
 		return &failure{fmt.Errorf("not adopted: %d transactions; DTM's store still has them", count["not adopted"]),
-			c.again() + "  # again, when the reasons above are mended; what was adopted is left as it is"}
+			c.again() + "  # repeat after fixing the causes above; adopted transactions are skipped"}
 	case p.json:
 	case c.DryRun:
 		next(e.out, c.again()+"  # without --dry-run")

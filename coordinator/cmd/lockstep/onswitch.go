@@ -19,7 +19,7 @@ func (m *moveFlags) onSwitch(e *env, o *opened, p *failover.Plan) error {
 	if p.Loss.OnSwitch == "" {
 		return nil
 	}
-	again := "lockstep region resume " + m.here() + "  # runs it again: " + switchLine(p)
+	again := "lockstep region resume " + m.here() + "  # retries the hook: " + switchLine(p)
 	audit := func(act, text string) error { return o.Audit(e.ctx, actor(m.Who), act, text, p.ID) }
 	if err := audit(control.Switch, p.Loss.OnSwitch); err != nil {
 		return &failure{fmt.Errorf("--on-switch: it was not run: %w", err), again}
@@ -29,9 +29,9 @@ func (m *moveFlags) onSwitch(e *env, o *opened, p *failover.Plan) error {
 	cmd.Env = append(os.Environ(), "LOCKSTEP_FROM="+p.From, "LOCKSTEP_TO="+p.To)
 	cmd.Stdout, cmd.Stderr = e.out, e.err
 	err := cmd.Run()
-	fmt.Fprintf(e.out, "outside traffic: %v after %d ms\n", orDone(err), time.Since(start).Milliseconds())
+	fmt.Fprintf(e.out, "traffic switch: %v after %d ms\n", orDone(err), time.Since(start).Milliseconds())
 	if err != nil {
-		err = fmt.Errorf("--on-switch: %w; the slots are served by %s, the outside traffic was not moved", err, p.To)
+		err = fmt.Errorf("--on-switch: %w; %s serves the slots, but client traffic was not moved", err, p.To)
 		return &failure{errors.Join(err, audit(control.Switch, "not done: "+err.Error())), again}
 	}
 	return audit(control.Switched, p.Loss.OnSwitch)
@@ -46,7 +46,7 @@ func (m *moveFlags) switchOn(e *env, o *opened, none error) error {
 	case r == nil:
 		return none
 	}
-	fmt.Fprintf(e.out, "%s has ended, and outside traffic was not moved, as far as the audit says\n", control.Describe(r))
+	fmt.Fprintf(e.out, "%s has ended, but the audit log does not show that client traffic was moved\n", control.Describe(r))
 	if m.DryRun {
 		fmt.Fprintln(e.out, "nothing was run:", shown(switchLine(&r.Plan)))
 		next(e.out, m.again("resume", "", ""))

@@ -29,10 +29,10 @@ func TestOutsideTrafficIsMovedByWhoeverGoesOn(t *testing.T) {
 	}
 	command := "test -e " + dir + "/go && echo $LOCKSTEP_FROM to $LOCKSTEP_TO >> " + dir + "/moved"
 	out, code := w.command(taking("--slots", "0-9", "--on-switch", command)...)
-	if code != exitFailure || !strings.Contains(out, "the outside traffic was not moved") || !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # runs it again: LOCKSTEP_FROM=east LOCKSTEP_TO=west sh -c '") {
+	if code != exitFailure || !strings.Contains(out, "client traffic was not moved") || !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # runs it again: LOCKSTEP_FROM=east LOCKSTEP_TO=west sh -c '") {
 		t.Fatal(code, out)
 	}
-	if out, code := w.command("region", "resume"); code != exitFailure || !strings.Contains(out, "has ended, and outside traffic was not moved") || moved() != "" {
+	if out, code := w.command("region", "resume"); code != exitFailure || !strings.Contains(out, "does not show that client traffic was moved") || moved() != "" {
 		t.Fatal(code, out)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "go"), nil, 0o600); err != nil {
@@ -41,8 +41,8 @@ func TestOutsideTrafficIsMovedByWhoeverGoesOn(t *testing.T) {
 	if out := w.must("region", "resume", "--dry-run"); !strings.Contains(out, "nothing was run: LOCKSTEP_FROM=east") || moved() != "" {
 		t.Fatal(out)
 	}
-	const nothing = "no operation is under way"
-	if out := w.must("region", "resume", "--who", "ann"); !strings.Contains(out, "outside traffic: moved after") || !strings.Contains(out, "next: lockstep tx list --in-doubt") || moved() != "east to west\n" {
+	const nothing = "no operation is in progress"
+	if out := w.must("region", "resume", "--who", "ann"); !strings.Contains(out, "traffic switch: moved after") || !strings.Contains(out, "next: lockstep tx list --in-doubt") || moved() != "east to west\n" {
 		t.Fatal(moved(), out)
 	}
 	if !strings.Contains(w.audit(), "ann switched "+command) {

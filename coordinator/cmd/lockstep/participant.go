@@ -56,7 +56,7 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 	}
 	fmt.Fprintf(e.out, "%s: %s\n", p.Name, control.Capabilities(p.Can))
 	if missing := result.MissingEndpoints; len(missing) > 0 {
-		fmt.Fprintf(e.out, "NO ENDPOINT in region %s: branches wait whose account has its home there\n", missing[0])
+		fmt.Fprintf(e.out, "NO ENDPOINT in region %s: branches for accounts homed there will wait\n", missing[0])
 		next(e.out, c.command(o, control.Action{Kind: control.SetEndpoint, Participant: p.Name, Region: missing[0]}))
 	}
 	return nil
@@ -145,6 +145,6 @@ func (c *participantRmCmd) run(e *env, o *opened) error {
 func (c *participantRmCmd) meaning(e *env, p *registry.Participant) {
 	urls := slices.Concat(slices.Collect(maps.Values(p.Endpoints)), p.Former)
 	slices.Sort(urls)
-	fmt.Fprintf(e.out, "branches that name it (%s%s) wait until it is back\n", registry.Scheme, p.Name)
-	fmt.Fprintf(e.out, "branches by URL (%s) are called as they stand; what of them is finished meanwhile NEVER REACHES ITS COPIES\n", strings.Join(slices.Compact(urls), ", "))
+	fmt.Fprintf(e.out, "branches that name it (%s%s) wait until it is registered again\n", registry.Scheme, p.Name)
+	fmt.Fprintf(e.out, "branches that use its URLs (%s) still run, but their effects are NEVER REPLICATED\n", strings.Join(slices.Compact(urls), ", "))
 }

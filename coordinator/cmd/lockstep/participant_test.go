@@ -28,7 +28,7 @@ func TestWhatIsSaidOfAParticipant(t *testing.T) {
 		}
 	}
 	says("no participant \"bank\"\nnext: lockstep participant list"+here, exitFailure, "probe", "bank")
-	says("NO ENDPOINT in region west: branches wait whose account has its home there\nnext: lockstep participant set bank --endpoint west=URL"+here, exitOK, "set", "bank", "--endpoint", "east="+part.URL)
+	says("NO ENDPOINT in region west: branches for accounts homed there will wait\nnext: lockstep participant set bank --endpoint west=URL"+here, exitOK, "set", "bank", "--endpoint", "east="+part.URL)
 	if out, code := w.command("region", "preflight", "--from", "east", "--to", "west"); code != exitFailure || !strings.Contains(out, "FAIL participant bank: fenced, batch, apply, movable") || !strings.Contains(out, "it has no endpoint in region west: lockstep participant set bank --endpoint west=URL") {
 		t.Error(code, out)
 	}
@@ -44,7 +44,7 @@ func TestWhatIsSaidOfAParticipant(t *testing.T) {
 		t.Error(out)
 	}
 	old.Store(true)
-	says("bank could keep copies (apply), and now says that it cannot\nnext: lockstep participant set bank --force"+here, exitFailure, "probe", "bank")
+	says("bank could keep copies (apply), and now reports that it cannot\nnext: lockstep participant set bank --force"+here, exitFailure, "probe", "bank")
 	says("bank  east="+part.URL+" west="+part.URL+"  fenced, batch, apply, movable", exitOK, "list")
 	says("NO COPIES (no apply)", exitOK, "set", "bank", "--force")
 	moved := httptest.NewServer(part.Config.Handler)
@@ -52,6 +52,6 @@ func TestWhatIsSaidOfAParticipant(t *testing.T) {
 	w.must("participant", "set", "bank", "--endpoint", "east="+moved.URL, "--endpoint", "west="+moved.URL)
 	says(`"former":["`+part.URL+`"]`, exitOK, "list", "--output", "json")
 	says("was bank's before, and branches that still name it would go to shop\nnext: lockstep participant set shop --endpoint east=URL", exitFailure, "set", "shop", "--endpoint", "east="+part.URL)
-	says("branches by URL ("+strings.Join(slices.Sorted(slices.Values([]string{moved.URL, part.URL})), ", ")+") are called as they stand", exitOK, "rm", "bank")
+	says("branches that use its URLs ("+strings.Join(slices.Sorted(slices.Values([]string{moved.URL, part.URL})), ", ")+") still run", exitOK, "rm", "bank")
 	says("no participant \"bank\"", exitFailure, "rm", "bank")
 }

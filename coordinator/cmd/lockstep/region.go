@@ -190,9 +190,9 @@ func (c *regionHistoryCmd) run(e *env, o *opened) error {
 		return err
 	}
 	if chain != nil {
-		return &failure{chain, "compare with the operators' own records: the audit was changed"}
+		return &failure{chain, "compare it with your own records: the audit log was altered"}
 	}
-	fmt.Fprintf(e.out, "%d lines, the chain is whole\n", len(entries))
+	fmt.Fprintf(e.out, "%d lines, the hash chain is intact\n", len(entries))
 	if len(entries) > 0 {
 		fmt.Fprintln(e.out, "head hash:", entries[len(entries)-1].Hash)
 	}

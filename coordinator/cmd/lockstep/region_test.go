@@ -135,7 +135,7 @@ func TestFailbackMovesWhatTheTargetHadFirst(t *testing.T) {
 		t.Error(out)
 	}
 	w.give("east", 1, 0, 8)
-	if out, code := w.command("region", "failback", "--from", "west", "--to", "east", "--dry-run"); code != exitUsage || !strings.Contains(out, "none of those that west has were east's first") {
+	if out, code := w.command("region", "failback", "--from", "west", "--to", "east", "--dry-run"); code != exitUsage || !strings.Contains(out, "none of the slots of west originally belonged to east") {
 		t.Error(code, out)
 	}
 	if got := control.SlotList([]int{0, 1, 2, 5, 7, 8}); got != "0-2,5,7-8" {
@@ -182,13 +182,13 @@ func TestAStoppedSlotIsLetGoOnFromTheCommandLine(t *testing.T) {
 	if out := w.must(append(unstop, "8", "--dry-run")...); asked != "" || !strings.Contains(out, "after event 41: no event; nothing was written") {
 		t.Error(asked, out)
 	}
-	if out := w.must(append(unstop, "8")...); asked != "origin=east&slot=8 after 1 lines;" || !strings.Contains(out, "goes on in west from event 42") {
+	if out := w.must(append(unstop, "8")...); asked != "origin=east&slot=8 after 1 lines;" || !strings.Contains(out, "resumes in west from event 42") {
 		t.Error(asked, out)
 	}
 	if got := w.audit(); !strings.Contains(got, "ann unstop T-1: slot 8 of east in west, stopped after event 41: no event") {
 		t.Error(got)
 	}
-	for n, want := range map[string]string{"6": "goes on by itself when what is missing can be had", "9": "slot 9 of east is not stopped in west"} {
+	for n, want := range map[string]string{"6": "resumes automatically when the missing events are available", "9": "slot 9 of east is not stopped in west"} {
 		if out, code := w.command(append(unstop, n)...); code != exitFailure || !strings.Contains(out, want) {
 			t.Error(code, out)
 		}
@@ -214,7 +214,7 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 		t.Fatal(err)
 	}
 	held := "handover held by test since " + at.UTC().Format(time.RFC3339)
-	for _, text := range []string{held + " is on its way, or its tool was killed", held + " is paused"} {
+	for _, text := range []string{held + " is in progress, or its command was interrupted", held + " is paused"} {
 		if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # docs/runbooks/handover-stuck.md; "+text) {
 			t.Error(out)
 		}
@@ -259,7 +259,7 @@ func TestPausingWhatHasEndedSaysSo(t *testing.T) {
 	if out, code := w.command("region", "pause"); code != exitFailure || !strings.Contains(out, "operation held was done before it could be paused") || strings.Contains(out, "stops at its next batch") {
 		t.Error(code, out)
 	}
-	if out, code := w.command("region", "pause"); code != exitFailure || !strings.Contains(out, "no operation is under way") {
+	if out, code := w.command("region", "pause"); code != exitFailure || !strings.Contains(out, "no operation is in progress") {
 		t.Error(code, out)
 	}
 }

@@ -72,14 +72,14 @@ func (c *divergenceListCmd) run(e *env, o *opened) error {
 			fmt.Fprintf(e.out, "    %s\n", shown(line))
 		}
 		if len(d.Unsaid) > 0 {
-			fmt.Fprintf(e.out, "    what branches %s do, their participants do not say: read their books\n", shown(strings.Join(d.Unsaid, ", ")))
+			fmt.Fprintf(e.out, "    the participants do not report the effects of branches %s: check their ledgers\n", shown(strings.Join(d.Unsaid, ", ")))
 		}
 	}
 	for _, text := range all.Unheard {
 		fmt.Fprintln(e.out, shown(text))
 	}
 	if len(all.Transactions) == 0 {
-		fmt.Fprintln(e.out, "no region that answers has a transaction otherwise than its owner")
+		fmt.Fprintln(e.out, "no reachable region disagrees with a transaction's owner")
 		return nil
 	}
 	next(e.out, "lockstep region divergence --settle --dry-run "+c.here())

@@ -24,7 +24,7 @@ func (c *regionDrillCmd) rehearse(e *env, o *opened) error {
 		if print(p); !p.Passed {
 			return p.Err()
 		}
-		fmt.Fprintf(e.out, "plan %s: %d slots would be taken by force and go home again; nothing was written\n", p.Failover.Hash, len(p.Failover.Plan.Slots))
+		fmt.Fprintf(e.out, "plan %s: %d slots would be failed over and moved back; nothing was written\n", p.Failover.Hash, len(p.Failover.Plan.Slots))
 		next(e.out, c.again("drill --forced", c.From, c.To))
 		return nil
 	}
@@ -45,9 +45,9 @@ func (c *regionDrillCmd) rehearse(e *env, o *opened) error {
 	}
 	oldest := ""
 	if len(loss.DecidedAt) > 0 && len(r.Batches) > 0 {
-		oldest = fmt.Sprintf(", the oldest of them made %d ms before the slots were taken", max(0, r.Batches[0].Frozen-slices.Min(loss.DecidedAt)))
+		oldest = fmt.Sprintf(", the oldest made %d ms before the failover", max(0, r.Batches[0].Frozen-slices.Min(loss.DecidedAt)))
 	}
-	fmt.Fprintf(e.out, "against what %s had: %d decisions were past the seals%s; %d transactions were known to nobody else and were taken over\n", c.From, len(loss.DecidedAt), oldest, loss.TakenOver)
+	fmt.Fprintf(e.out, "compared with %s: %d decisions were after the seals%s; %d unreplicated transactions were recovered\n", c.From, len(loss.DecidedAt), oldest, loss.TakenOver)
 	back := c.request(failover.Handover, c.To, c.From, 0)
 	back.Why, back.Slots = "back from forced drill "+op.ID, control.SlotList(r.Plan.Slots)
 	return c.start(e, o, back)

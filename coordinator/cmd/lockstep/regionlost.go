@@ -114,10 +114,10 @@ func (c *regionFailoverCmd) print(e *env, p *control.FailoverPlan) {
 		fmt.Fprintf(e.out, "warning: accounts that will be blocked in %s until they are repaired: %s\n", c.To, control.AccountList(p.WillBlock))
 	}
 	if len(p.Unserved) > 0 {
-		fmt.Fprintf(e.out, "slots %s were taken for %s by an operation that has ended before they were served: this one goes on with them\n", control.SlotList(p.Unserved), c.To)
+		fmt.Fprintf(e.out, "slots %s were assigned to %s by an operation that ended before serving them; this failover includes them\n", control.SlotList(p.Unserved), c.To)
 	}
 	if len(p.Stranded) > 0 {
-		fmt.Fprintf(e.out, "slots %s came to %s by plan and their accounts did not: %s's copies of them become homes too, and what was held of them is held again as far as it is known\n",
+		fmt.Fprintf(e.out, "a handover moved slots %s to %s but not their accounts; the replicas in %s will be promoted and known holds recreated\n",
 			control.SlotList(p.Stranded), c.To, c.To)
 	}
 	evidence := cmp.Or(c.FencedBy, "not said yet")

@@ -343,7 +343,7 @@ func TestTheWatchFailsOverOnlyWhenItIsToldTo(t *testing.T) {
 	watch := func(more ...string) (string, int) {
 		return w.command(append([]string{"region", "watch", "--from", "east", "--to", "west", "--dead-for", "1s", "--every", "50ms"}, more...)...)
 	}
-	if out, code := watch(); code != exitOK || !strings.Contains(out, "east is dead") || !strings.Contains(out, "next: lockstep region failover --from east --to west") {
+	if out, code := watch(); code != exitOK || !strings.Contains(out, "east has failed") || !strings.Contains(out, "next: lockstep region failover --from east --to west") {
 		t.Fatal(code, out)
 	}
 	if out, code := watch("--auto"); code != exitUsage || !strings.Contains(out, "--fence-cmd:") {
@@ -377,7 +377,7 @@ func TestTheWatchFailsOverOnlyWhenItIsToldTo(t *testing.T) {
 	if out, code := watch("--auto", "--fence-cmd", `test "$LOCKSTEP_REGION" = east`); code != exitOK || w.owned("west") != slot.Count {
 		t.Fatal(code, out)
 	}
-	if !strings.Contains(w.audit(), "watch: unheard for 1s") {
+	if !strings.Contains(w.audit(), "watch: unreachable for 1s") {
 		t.Error(w.audit())
 	}
 }

@@ -117,7 +117,7 @@ func (m *moveFlags) start(e *env, o *opened, req control.MoveRequest) error {
 
 func (m *moveFlags) printPlan(e *env, o *opened, p *control.MovePlan) {
 	m.printChecks(e, o, p.Checks)
-	fmt.Fprintf(e.out, "plan %s: %s of %d slots from %s to %s in batches of %d; each is held for as long as its move takes, and undoes itself after %v; hash %s\n",
+	fmt.Fprintf(e.out, "plan %s: %s of %d slots from %s to %s in batches of %d; each batch pauses while it moves, and is rolled back after %v; hash %s\n",
 		p.Plan.ID, p.Plan.Kind, len(p.Plan.Slots), p.Plan.From, p.Plan.To, p.Plan.Batch, m.Deadline, p.Hash)
 }
 
@@ -155,7 +155,7 @@ func (m *moveFlags) drive(e *env, o *opened, op *control.Operation) (*failover.R
 	}
 	tested := ""
 	if r.Moved > 0 {
-		tested = fmt.Sprintf("; %d of %d slots were written to", r.Tested, r.Moved)
+		tested = fmt.Sprintf("; %d of %d slots accepted a test write", r.Tested, r.Moved)
 	}
 	fmt.Fprintf(e.out, "%s %s: %s, %d slots moved in %d ms%s\n", r.Plan.Kind, r.Plan.ID, r.Status, r.Moved, max(r.EndedMillis, r.BegunMillis)-r.BegunMillis, tested)
 	if r.Plan.Loss != nil && r.Status == failover.Done {

@@ -70,7 +70,7 @@ func TestNothingMovesByPlanBeforeItsLossIsWorkedOff(t *testing.T) {
 	w.must("region", "failover", "--from", "east", "--to", "west", "--at-risk", "block", "--fenced-by", "power", "--confirm-region", "east", "--plan", "any", "--slots", "0-9")
 	w.status("east", calm)
 	w.must("participant", "rm", "points") // it cannot be moved
-	const says = "FAIL loss: 5 slots were taken by force from east, and what it had of them is not worked off"
+	const says = "FAIL loss: 5 slots were taken by force from east, and their recovery is incomplete"
 	for _, args := range [][]string{
 		{"preflight", "--from", "west", "--to", "east"}, {"failback", "--from", "west", "--to", "east"}, {"handover", "--from", "west", "--to", "east", "--slots", "0-20"},
 		{"drill", "--from", "west", "--to", "east", "--hold", "1ms"}, {"drill", "--forced", "--from", "west", "--to", "east", "--slots", "0-20"},

@@ -22,7 +22,7 @@ func (c *regionRestoredCmd) Run(e *env) error { return c.with(e, c.run) }
 func (c *regionRestoredCmd) run(e *env, o *opened) error {
 	raised, err := o.RaiseEpochs(e.ctx, actor(c.Who), c.Without, c.DryRun)
 	if raised != nil {
-		fmt.Fprintf(e.out, "the highest epoch that was seen is %d; every slot goes to an epoch from %d on; %d slots had moved since the backup\n", raised.Highest, raised.Floor, raised.Moved)
+		fmt.Fprintf(e.out, "the highest epoch seen is %d; every slot gets an epoch of at least %d; %d slots had moved since the backup\n", raised.Highest, raised.Floor, raised.Moved)
 	}
 	switch refusal, _ := errors.AsType[*control.Error](err); {
 	case refusal != nil && refusal.Action.Kind == control.LeaveOut:
@@ -36,7 +36,7 @@ func (c *regionRestoredCmd) run(e *env, o *opened) error {
 		next(e.out, c.again())
 		return nil
 	}
-	fmt.Fprintln(e.out, "done: of transactions that began before, the absence of a decision proves nothing")
+	fmt.Fprintln(e.out, "done: if a region fails, transactions that began before this restore will be in doubt")
 	next(e.out, "lockstep region verify "+c.here())
 	return nil
 }

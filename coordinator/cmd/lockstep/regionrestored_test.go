@@ -59,7 +59,7 @@ func TestAnArbiterFromABackupGoesPastEverythingThatWasSeen(t *testing.T) {
 		t.Fatal(out)
 	}
 	out := w.must("region", "restored", "--who", "ann")
-	if !strings.Contains(out, "the highest epoch that was seen is 800; every slot goes to an epoch from 900 on; 2 slots had moved") {
+	if !strings.Contains(out, "the highest epoch seen is 800; every slot gets an epoch of at least 900; 2 slots had moved") {
 		t.Fatal(out)
 	}
 	m, err := w.arbiter.Owners(t.Context())

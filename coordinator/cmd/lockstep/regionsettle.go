@@ -23,7 +23,7 @@ func (c *regionSettleCmd) run(e *env, o *opened) error {
 	if result == nil {
 		return err
 	}
-	fmt.Fprintf(e.out, "%d slots were taken from %s, and what it had of them is not worked off; what it alone had would be given up\n", result.Slots, c.From)
+	fmt.Fprintf(e.out, "%d slots were taken from %s and their recovery is incomplete; its unreplicated transactions would be declared lost\n", result.Slots, c.From)
 	switch {
 	case control.CodeOf(err) == control.ConsentRequired:
 		return &failure{err, c.again("--confirm-region " + c.From)}

@@ -51,7 +51,7 @@ func TestWhatALostRegionAloneHadIsGivenUpByNameOnly(t *testing.T) {
 	if n := w.unsettled(); n != 0 {
 		t.Errorf("%d slots are not settled", n)
 	}
-	if out := w.must("region", "history"); !strings.Contains(out, "T-1: 25 slots of east are given up") || !strings.Contains(out, "ann") {
+	if out := w.must("region", "history"); !strings.Contains(out, "T-1: the unreplicated transactions of 25 slots of east are declared lost") || !strings.Contains(out, "ann") {
 		t.Errorf("it is not in the audit:\n%s", out)
 	}
 }
@@ -75,7 +75,7 @@ func TestARestoredArbiterIsNotRaisedUnderAnOperation(t *testing.T) {
 	if m, err = w.arbiter.Owners(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if code == 0 || !strings.Contains(out, "taken by force and not served yet") || !strings.Contains(out, "next: lockstep region resume") || !m[2].Equal(taken) {
+	if code == 0 || !strings.Contains(out, "slots that are not served yet") || !strings.Contains(out, "next: lockstep region resume") || !m[2].Equal(taken) {
 		t.Errorf("exit code %d, slot 2 is %+v\n%s", code, m[2], out)
 	}
 }

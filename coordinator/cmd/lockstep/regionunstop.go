@@ -24,13 +24,13 @@ func (c *regionUnstopCmd) run(e *env, o *opened) error {
 	case err != nil:
 		return err
 	case c.DryRun:
-		fmt.Fprintf(e.out, "would let go on: %s; nothing was written\n", result.Description)
+		fmt.Fprintf(e.out, "would resume: %s; nothing was written\n", result.Description)
 		next(e.out, fmt.Sprintf("lockstep region unstop --region %s --origin %s --slot %d %s%s %s", c.Region, c.Origin, c.Slot, flagOf("why", c.Why), whoFlag(c.Who), c.here()))
 		return nil
 	case !result.WasStopped:
-		fmt.Fprintln(e.out, "it had been let go on already")
+		fmt.Fprintln(e.out, "replication had already resumed")
 	default:
-		fmt.Fprintf(e.out, "slot %d of %s goes on in %s from event %d\n", c.Slot, c.Origin, c.Region, result.Applied+1)
+		fmt.Fprintf(e.out, "slot %d of %s resumes in %s from event %d\n", c.Slot, c.Origin, c.Region, result.Applied+1)
 	}
 	fmt.Fprintln(e.out, "next: lockstep region status", c.here())
 	return nil

@@ -20,7 +20,7 @@ func (c *regionVerifyCmd) run(e *env, o *opened) error {
 		return err
 	}
 	if c.printChecks(e, o, checks); !control.Passed(checks) {
-		return &failure{errors.New("something is wrong"), "lockstep region status " + c.here()}
+		return &failure{errors.New("verification failed; see the FAIL lines above"), "lockstep region status " + c.here()}
 	}
 	return nil
 }

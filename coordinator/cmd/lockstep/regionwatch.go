@@ -31,7 +31,7 @@ type regionWatchCmd struct {
 // Run watches until the region is dead, or once.
 func (c *regionWatchCmd) Run(e *env) error {
 	if c.Auto && c.FenceCmd == "" {
-		return usageError{errors.New("--fence-cmd: --auto takes no slots from a region that may still spend; say how it is fenced")}
+		return usageError{errors.New("--fence-cmd: required with --auto, because an unfenced region may still spend money")}
 	}
 	return c.with(e, c.run)
 }
@@ -61,7 +61,7 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 			fmt.Fprintf(e.out, "%s lives: %s\n", c.From, why)
 			return nil
 		case c.Once:
-			return &failure{fmt.Errorf("%s is not called dead: %s", c.From, why), fmt.Sprintf("lockstep region watch --from %s --to %s %s", c.From, c.To, c.here())}
+			return &failure{fmt.Errorf("%s is not considered failed: %s", c.From, why), fmt.Sprintf("lockstep region watch --from %s --to %s %s", c.From, c.To, c.here())}
 		case why != said && s.Unreachable:
 			fmt.Fprintf(e.out, "%s: %s\n", c.From, why)
 		}
@@ -77,12 +77,12 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 // failover is the command that an operator would run.
 func (c *regionWatchCmd) failover() *regionFailoverCmd {
 	return &regionFailoverCmd{contextFile: c.contextFile, From: c.From, To: c.To, FencedBy: c.FencedBy, ConfirmRegion: c.From, Plan: control.AnyPlan, AtRisk: c.AtRisk, Cap: c.Cap, OnSwitch: c.OnSwitch,
-		Why: fmt.Sprintf("watch: unheard for %v from here and from every other region", c.DeadFor), Scan: control.DefaultScan}
+		Why: fmt.Sprintf("watch: unreachable for %v from here and from every other region", c.DeadFor), Scan: control.DefaultScan}
 }
 
 // found tells that the region is dead, and where that was asked for and every guard allows it, fails over.
 func (c *regionWatchCmd) found(e *env, o *opened) error {
-	fmt.Fprintf(e.out, "%s is dead: it was not heard for %v, neither from here nor from any other region\n", c.From, c.DeadFor)
+	fmt.Fprintf(e.out, "%s has failed: it was unreachable for %v from here and from every other region\n", c.From, c.DeadFor)
 	f := c.failover()
 	f.Why = control.NoReason
 	by := f.again("--dry-run")
@@ -99,7 +99,7 @@ func (c *regionWatchCmd) found(e *env, o *opened) error {
 	cmd.Env = append(os.Environ(), "LOCKSTEP_REGION="+c.From)
 	cmd.Stdout, cmd.Stderr = e.out, e.err
 	if err := cmd.Run(); err != nil {
-		return &failure{fmt.Errorf("--fence-cmd: %w: %s may still spend, and nothing is done by itself", err, c.From), by}
+		return &failure{fmt.Errorf("--fence-cmd: %w: %s may still spend money, so no failover was started", err, c.From), by}
 	}
 	return c.failover().run(e, o)
 }

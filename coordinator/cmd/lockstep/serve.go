@@ -29,7 +29,7 @@ const (
 // Run serves until the process is told to stop.
 func (c *serveCmd) Run(e *env) error {
 	if err := errors.Join(e.faults, c.Check()); err != nil {
-		return &failure{usageError{fmt.Errorf("the configuration has faults:\n%w", err)}, "lockstep config check  # with the same flags"}
+		return &failure{usageError{fmt.Errorf("the configuration is invalid:\n%w", err)}, "lockstep config check  # with the same flags"}
 	}
 	log := newLog(e.err, &c.Config)
 	debug.SetGCPercent(gcPercent)
@@ -76,12 +76,12 @@ type configCheckCmd struct{ config.Config }
 // Run reports faults.
 func (c *configCheckCmd) Run(e *env) error {
 	if err := errors.Join(e.faults, c.Check(), c.CheckAdvertised(), c.checkListeners()); err != nil {
-		return &failure{fmt.Errorf("the configuration has faults:\n%w", err), "lockstep serve --help"}
+		return &failure{fmt.Errorf("the configuration is invalid:\n%w", err), "lockstep serve --help"}
 	}
 	for _, warning := range c.AccessWarnings() {
 		fmt.Fprintln(e.err, "warning:", warning)
 	}
-	fmt.Fprintln(e.out, "the configuration is sound")
+	fmt.Fprintln(e.out, "the configuration is valid")
 	return nil
 }
 

@@ -95,7 +95,7 @@ func (t *target) mayBear(e *env) error {
 	if t.secure() {
 		return nil
 	}
-	if err := inTheClear(e, "--admin-addr", t.AdminAddr, "speak TLS (--tls, or --ca FILE)", t.TokenInTheClear); err != nil {
+	if err := inTheClear(e, "--admin-addr", t.AdminAddr, "use TLS (--tls, or --ca FILE)", t.TokenInTheClear); err != nil {
 		safe := *t
 		safe.TLS = true
 		return &failure{err, safe.command("status")}
@@ -110,10 +110,10 @@ func inTheClear(e *env, key, addr, fix string, allowed bool) error {
 	case config.Loopback(addr):
 		return nil
 	case allowed:
-		fmt.Fprintf(e.err, "TOKEN IN THE CLEAR: LOCKSTEP_TOKEN goes to %s without TLS; everybody on the way can read it and act with it\n", addr)
+		fmt.Fprintf(e.err, "TOKEN IN THE CLEAR: LOCKSTEP_TOKEN is sent to %s without TLS; anyone on the network path can read and use it\n", addr)
 		return nil
 	}
-	return usageError{fmt.Errorf("%s: %s is another machine, and LOCKSTEP_TOKEN would go there in the clear; %s, or say --token-in-the-clear", key, addr, fix)}
+	return usageError{fmt.Errorf("%s: %s is another machine, and LOCKSTEP_TOKEN would be sent in the clear; %s, or pass --token-in-the-clear", key, addr, fix)}
 }
 
 func (t *target) get(e *env, path string, q url.Values, out any) error {
@@ -149,7 +149,7 @@ func (t *target) do(e *env, method, path string, q url.Values, body, out any) er
 	case ok && failed.Op == "parse":
 		return usageError{err}
 	case ok:
-		return &failure{fmt.Errorf("ask the coordinator at %s: %w", t.AdminAddr, failed.Err), t.command("status") + "  # once a coordinator listens there, or with --admin-addr of one that does"}
+		return &failure{fmt.Errorf("ask the coordinator at %s: %w", t.AdminAddr, failed.Err), t.command("status") + "  # after starting a coordinator there, or with another coordinator's --admin-addr"}
 	}
 	return err
 }

@@ -205,7 +205,7 @@ func (c *target) show(e *env, t *admin.Transaction) error {
 		row(w, stamp(m.At), m.What, m.Branch, m.Op, attempt, took, strings.TrimSpace(m.Outcome+" "+cut(m.Text, 100)))
 	}
 	if !t.Bodies {
-		fmt.Fprintln(w, "\nonly the outcome is still kept (--keep-finished)")
+		fmt.Fprintln(w, "\nthe full record has expired (--keep-finished); only the outcome is stored")
 	}
 	w.Flush()
 	if t.Next != "" {
@@ -260,7 +260,7 @@ func (c *statusCmd) Run(e *env) error {
 	w.Flush()
 	if st.Unheld > 0 {
 		fmt.Fprintf(e.out, "%d slots have no live holder\n", st.Unheld)
-		next(e.out, c.command("status")+"  # again in some seconds; if it stays, look at the coordinators' logs")
+		next(e.out, c.command("status")+"  # retry in a few seconds; if this persists, check the coordinators' logs")
 	}
 	return nil
 }

@@ -185,7 +185,7 @@ func (c *Client) All(ctx context.Context, except, path string, body []byte, limi
 			ctx := ctx
 			if limit != nil && limit(region) > 0 {
 				var cancel context.CancelFunc
-				ctx, cancel = context.WithTimeoutCause(ctx, limit(region), fmt.Errorf("region %s said nothing for %v", region, limit(region)))
+				ctx, cancel = context.WithTimeoutCause(ctx, limit(region), fmt.Errorf("region %s did not respond within %v", region, limit(region)))
 				defer cancel()
 			}
 			raw, err := c.Any(ctx, region, path, body)

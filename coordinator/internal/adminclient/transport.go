@@ -50,7 +50,7 @@ func (t transport) RoundTrip(r *http.Request) (*http.Response, error) {
 	case errors.As(err, &unknown):
 		err = fmt.Errorf("set %s-ca in the regions file to the CA of its certificate: %w", t.keyPrefix, err)
 	case errors.As(err, &op) && op.Op == "remote error" && strings.Contains(op.Err.Error(), "certificate"): // a TLS alert
-		err = fmt.Errorf("set %[1]s-cert and %[1]s-key in the regions file to a certificate that it knows: %[2]w", t.keyPrefix, err)
+		err = fmt.Errorf("set %[1]s-cert and %[1]s-key in the regions file to a certificate that it trusts: %[2]w", t.keyPrefix, err)
 	}
 	return resp, err
 }

@@ -25,20 +25,20 @@ func (h *Health) Dead(unreachableFor, limit time.Duration) (bool, string) {
 		return false, "it answers here"
 	}
 	if unreachableFor < limit {
-		return false, fmt.Sprintf("it does not answer here for %v", unreachableFor.Truncate(time.Millisecond))
+		return false, fmt.Sprintf("it has been unreachable from here for %v", unreachableFor.Truncate(time.Millisecond))
 	}
 	witnesses := 0
 	for region, age := range h.Heartbeats {
 		switch {
 		case age < 0:
 		case age < limit:
-			return false, fmt.Sprintf("region %s heard it %v ago: only the way from here to it may be cut", region, age.Truncate(time.Millisecond))
+			return false, fmt.Sprintf("region %s got its heartbeat %v ago, so only this machine's link to it may be down", region, age.Truncate(time.Millisecond))
 		default:
 			witnesses++
 		}
 	}
 	if witnesses == 0 {
-		return false, "no other region answers: this process may be the one that is cut off"
+		return false, "no other region answers: this machine may be the isolated one"
 	}
 	return true, ""
 }
@@ -97,12 +97,12 @@ func (g *autoGuards) objections(coolDown time.Duration) (out []string) {
 		}
 	}
 	add(g.Voters < 3, "the arbiter has %d members: there is no witness in a third failure domain", g.Voters)
-	add(len(g.Unreachable) > 1, "%d regions do not answer (%s): one at most", len(g.Unreachable), strings.Join(g.Unreachable, ", "))
+	add(len(g.Unreachable) > 1, "%d regions do not answer (%s); at most one may be down", len(g.Unreachable), strings.Join(g.Unreachable, ", "))
 	add(!g.LastForced.IsZero() && time.Since(g.LastForced) < coolDown, "the last forced failover was %v ago: %v must pass", time.Since(g.LastForced).Truncate(time.Second), coolDown)
 	add(g.Operation != "", "%s", g.Operation)
-	add(g.Stopped > 0, "%d chains do not go on in the target", g.Stopped)
+	add(g.Stopped > 0, "%d chains are stopped in the target", g.Stopped)
 	add(g.Findings > 0, "%d findings of drift are open", g.Findings)
-	add(g.Recovering > 0, "%d slots were taken by force, and that loss is not worked off", g.Recovering)
+	add(g.Recovering > 0, "%d slots were taken by force, and their recovery is incomplete", g.Recovering)
 	add(g.Policy != Policy{}, "the failover policy requires an approval or a multi-factor login")
 	return out
 }
@@ -114,7 +114,7 @@ func (s *Service) CheckAutomatic(ctx context.Context, a Actor, req FailoverReque
 		return err
 	}
 	if objections := g.objections(coolDown); len(objections) > 0 {
-		return fail(Conflict, Action{}, "nothing is done by itself: %s", strings.Join(objections, "; "))
+		return fail(Conflict, Action{}, "automatic failover refused: %s", strings.Join(objections, "; "))
 	}
 	return s.authorizeIn(ctx, a, req.To)
 }

@@ -116,7 +116,7 @@ func (s *Service) divergenceRecords(ctx context.Context) (byGid map[string]*Dive
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				unheard = append(unheard, fmt.Sprintf("%s did not say what it has in its divergence record: %v", region, err))
+				unheard = append(unheard, fmt.Sprintf("%s did not return its divergence record: %v", region, err))
 			}
 			for _, info := range list {
 				gather(byGid, region, info)
@@ -176,7 +176,7 @@ func (s *Service) waitingReasons(ctx context.Context) (reasons map[string]string
 	for _, region := range slices.Sorted(maps.Keys(responses)) {
 		var st adminclient.RegionStatus
 		if err := responses[region].Decode(&st); err != nil {
-			unheard = append(unheard, fmt.Sprintf("%s did not say what it has not worked off: %v", region, err))
+			unheard = append(unheard, fmt.Sprintf("%s did not report its recovery state: %v", region, err))
 		}
 		for _, d := range st.Diverged {
 			reasons[d.Gid] = d.Why
@@ -197,7 +197,7 @@ func (s *Service) outcomeAtOwner(ctx context.Context, d *Divergent) (string, err
 	case adminclient.HasStatus(err, http.StatusNotFound):
 		return "unknown", nil
 	case err != nil:
-		return "", fmt.Errorf("%s cannot be asked how %s stands: %w", d.Owner, text.Escape(text.Quote(d.Gid)), err)
+		return "", fmt.Errorf("%s could not be asked for the state of %s: %w", d.Owner, text.Escape(text.Quote(d.Gid)), err)
 	case tx.Status == "in-doubt":
 		return "in doubt", nil
 	default:
@@ -261,14 +261,14 @@ func (d *Divergent) propose() {
 	}
 	switch {
 	case d.Ours == d.Theirs:
-		d.Book = append([]string{"both say the same, but it waits: " + d.Waits}, legs...)
+		d.Book = append([]string{"both regions agree, but posting is pending: " + d.Waits}, legs...)
 		d.Book = append(d.Book, "if an account has insufficient funds, transfer the shortfall to it; Lockstep then retries the posting")
 		d.Action = Action{Kind: ListDivergence}
 	case d.Ours == "commit", d.Ours == "abort":
 		d.Book = append([]string{"the commit wins: --settle posts its branches wherever they are missing; do not pay them by hand"}, legs...)
 		d.Action = Action{Kind: SettleDivergence, ID: d.Gid}
 	case d.Theirs == "commit":
-		d.Book = append([]string{"its client was told commit: --settle posts it from its record"}, legs...)
+		d.Book = append([]string{"the failed region committed it: --settle posts it from its record"}, legs...)
 		d.Action = Action{Kind: Resolve, Region: d.Origin, ID: d.Gid, Decision: "commit"}
 	default:
 		d.Book = []string{"it aborted there: abort it"}

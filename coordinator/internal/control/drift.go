@@ -119,7 +119,7 @@ func (s *Service) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, er
 		return nil, err
 	}
 	if out.Ended, err = r.Ended(ctx, s.Arbiter, time.Now()); err != nil {
-		out.Skipped = append(out.Skipped, "what may have ended by itself: "+err.Error())
+		out.Skipped = append(out.Skipped, "recheck of earlier findings: "+err.Error())
 	}
 	return out, nil
 }
@@ -149,7 +149,7 @@ func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 	}
 	same := func(s string) string { return s }
 	if len(unresolved) > 0 {
-		add(PlanRepairs, "%d findings stand: %s", len(unresolved), text.First(unresolved, func(f reconcile.Finding) string {
+		add(PlanRepairs, "%d findings are unresolved: %s", len(unresolved), text.First(unresolved, func(f reconcile.Finding) string {
 			return fmt.Sprintf("%s %s in %s is %s", f.ID, f.Class, f.Region, f.Status)
 		}))
 	}

@@ -102,7 +102,7 @@ func (s *Service) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) (
 			if taken[d.Gid] {
 				continue
 			}
-			q := url.Values{"gid": {d.Gid}, "decision": {"commit"}, "reason": {"drill " + p.ID + ": the living region had committed it"}}
+			q := url.Values{"gid": {d.Gid}, "decision": {"commit"}, "reason": {"drill " + p.ID + ": the source region had committed it"}}
 			if refused[d.Gid] = s.Regions.Call(ctx, p.From, http.MethodPost, "/v1/transaction/resolve?"+q.Encode(), &json.RawMessage{}); refused[d.Gid] == nil {
 				taken[d.Gid] = true
 			}
@@ -121,7 +121,7 @@ func (s *Service) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) (
 
 // notHandedBack names the transactions that keep a drill's slots from recovering.
 func notHandedBack(from string, slots int, left []place.Diverged, refused map[string]error) error {
-	err := fmt.Errorf("region %s has not handed back what it had in %d slots", from, slots)
+	err := fmt.Errorf("region %s has not returned its records of %d slots", from, slots)
 	for _, d := range left {
 		err = fmt.Errorf("%w\n  slot %d, %s: %s", err, d.Slot, d.Gid, d.Why)
 		if r := refused[d.Gid]; r != nil {

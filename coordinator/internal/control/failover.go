@@ -125,7 +125,7 @@ func (s *Service) PlanFailover(ctx context.Context, a Actor, req FailoverRequest
 		return nil, err
 	}
 	if n := len(allSlots.where(state.owners, func(o slot.Owner) bool { return o.Region == req.From && o.Lost != 0 && o.Status != slot.Taken })); n > 0 && !req.AlthoughUnsettled {
-		return nil, fail(RecoveryIncomplete, Action{}, "%d slots of %s were taken by force from another region, and that loss is not worked off: a second one is told apart from the first by nobody but you", n, req.From)
+		return nil, fail(RecoveryIncomplete, Action{}, "%d slots of %s came from an earlier failover whose recovery is incomplete; another failover overwrites its recovery marker, so you must track it manually", n, req.From)
 	}
 	evidence := req.evidence()
 	if evidence == "" {
@@ -272,7 +272,7 @@ func (state *failoverState) guard(req *FailoverRequest) error {
 	case len(state.dep.Members()) == 2 && state.voters < 3 && req.MaySpend:
 		return fail(NoWitness, Action{}, "two regions without a third failure domain (the arbiter has fewer than three members that vote): nobody but you can know that the other one is down").in("may_spend")
 	case state.from.Status != nil && !req.AlthoughItAnswers:
-		return fail(RegionAlive, Action{Kind: HandOver, From: req.From, To: req.To}, "region %s answers (%s): it is not lost, and may still decide", req.From, state.from.State)
+		return fail(RegionAlive, Action{Kind: HandOver, From: req.From, To: req.To}, "region %s answers (%s): it has not failed, and may still decide transactions", req.From, state.from.State)
 	case state.from.Rejects && !req.AlthoughItAnswers:
 		return fail(RegionAlive, Action{Kind: ShowStatus}, "region %s answers but rejects your credentials: it is not lost, and may still decide", req.From)
 	case state.to.Status == nil:

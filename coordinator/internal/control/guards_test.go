@@ -48,9 +48,9 @@ func TestADeadRegionIsOneThatNobodyHears(t *testing.T) {
 	}{
 		"nobody hears it":                  {Health{true, map[string]time.Duration{"west": 2 * limit, "north": limit}}, limit, true, ""},
 		"it answers here":                  {Health{false, nil}, 0, false, "it answers here"},
-		"not long enough":                  {Health{true, map[string]time.Duration{"west": 2 * limit}}, limit / 2, false, "does not answer here for 30s"},
-		"another region hears it":          {Health{true, map[string]time.Duration{"west": 2 * limit, "north": time.Second}}, limit, false, "region north heard it 1s ago"},
-		"nobody else answers this process": {Health{true, map[string]time.Duration{"west": -1}}, limit, false, "this process may be the one that is cut off"},
+		"not long enough":                  {Health{true, map[string]time.Duration{"west": 2 * limit}}, limit / 2, false, "unreachable from here for 30s"},
+		"another region hears it":          {Health{true, map[string]time.Duration{"west": 2 * limit, "north": time.Second}}, limit, false, "region north got its heartbeat 1s ago"},
+		"nobody else answers this process": {Health{true, map[string]time.Duration{"west": -1}}, limit, false, "this machine may be the isolated one"},
 		"one of two does not answer":       {Health{true, map[string]time.Duration{"west": limit, "north": -1}}, limit, true, ""},
 	} {
 		if dead, why := c.s.Dead(c.here, limit); dead != c.dead || !strings.Contains(why, c.why) {
@@ -70,9 +70,9 @@ func TestNothingFailsOverByItselfPastAGuard(t *testing.T) {
 		t.Fatalf("%v", got)
 	}
 	for want, spoil := range map[string]func(*autoGuards){
-		"no witness": func(g *autoGuards) { g.Voters = 2 }, "one at most": func(g *autoGuards) { g.Unreachable = append(g.Unreachable, "north") },
+		"no witness": func(g *autoGuards) { g.Voters = 2 }, "at most one may be down": func(g *autoGuards) { g.Unreachable = append(g.Unreachable, "north") },
 		"must pass": func(g *autoGuards) { g.LastForced = time.Now().Add(-time.Minute) }, "is on its way": func(g *autoGuards) { g.Operation = "handover x is on its way" },
-		"chains do not go on": func(g *autoGuards) { g.Stopped = 1 }, "findings of drift": func(g *autoGuards) { g.Findings = 2 }, "not worked off": func(g *autoGuards) { g.Recovering = 5 },
+		"chains are stopped": func(g *autoGuards) { g.Stopped = 1 }, "findings of drift": func(g *autoGuards) { g.Findings = 2 }, "recovery is incomplete": func(g *autoGuards) { g.Recovering = 5 },
 	} {
 		g := good()
 		spoil(&g)

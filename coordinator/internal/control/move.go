@@ -111,7 +111,7 @@ func (s *Service) slotsToMove(ctx context.Context, req MoveRequest) ([]int, erro
 	case len(foreign) > 0 && selected != nil:
 		return nil, fail(Invalid, Action{Kind: HandOver, From: req.From, To: req.To, Slots: SlotList(foreign)}, "%s were not %s's first; leave them out, or hand them over", SlotList(foreign), req.To).in("slots")
 	case len(foreign) > 0 && len(back) == 0:
-		return nil, invalid("", "slots: none of those that %s has were %s's first", req.From, req.To)
+		return nil, invalid("", "slots: none of the slots of %s originally belonged to %s", req.From, req.To)
 	}
 	return back, nil
 }

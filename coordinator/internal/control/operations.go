@@ -78,7 +78,7 @@ func (op *Operation) Drive(ctx context.Context, progress func(string)) (*Result,
 	}
 	run, err := op.conductor.Drive(ctx, op.ID)
 	if err != nil {
-		return nil, fail(Incomplete, Action{Kind: Resume}, "the operation stands still: %w", err)
+		return nil, fail(Incomplete, Action{Kind: Resume}, "the operation has stalled: %w", err)
 	}
 	out := &Result{Run: run}
 	for _, batch := range run.Batches {
@@ -122,7 +122,7 @@ func (s *Service) LoadOperation(ctx context.Context, id string) (*failover.Run, 
 	run, err := s.conductor(Actor{}).Load(ctx, id)
 	switch {
 	case errors.Is(err, conduct.ErrNone) && id == "":
-		return nil, fail(NotFound, Action{Kind: ShowHistory}, "no operation is under way")
+		return nil, fail(NotFound, Action{Kind: ShowHistory}, "no operation is in progress")
 	case errors.Is(err, conduct.ErrNone):
 		return nil, fail(NotFound, Action{Kind: ShowHistory}, "there is no operation %q", id)
 	}
@@ -163,7 +163,7 @@ func (s *Service) ChangeStatus(ctx context.Context, a Actor, change StatusChange
 	case errors.Is(err, conduct.ErrEnded) && change.To != failover.Running:
 		return op, fail(Conflict, Action{Kind: ShowHistory}, "operation %s was %s before it could be %s", op.ID, now.Status, change.To)
 	case errors.Is(err, conduct.ErrAtOnce):
-		return nil, fail(Conflict, Action{Kind: Abort}, "%w; abort takes no more slots and ends what was begun", err)
+		return nil, fail(Conflict, Action{Kind: Abort}, "%w; abort takes no further slots and completes those already taken", err)
 	case err != nil && !errors.Is(err, conduct.ErrEnded):
 		return nil, fail(Unavailable, Action{Kind: Resume}, "%w", err)
 	case change.To == failover.Paused:

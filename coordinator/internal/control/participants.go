@@ -113,16 +113,16 @@ func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	for _, region := range slices.Sorted(maps.Keys(req.Endpoints)) {
 		if had := table.Formerly(req.Endpoints[region]); had != nil && had.Name != p.Name && !req.Force {
 			next := Action{Kind: SetEndpoint, Participant: p.Name, Region: region, Note: fmt.Sprintf("another URL; or this one with --force, when nothing of %s's is under way", had.Name)}
-			return p, fail(Conflict, next, "it was not written: endpoint %s=%s was %s's before, and branches that still name it would go to %s", region, req.Endpoints[region], had.Name, p.Name)
+			return p, fail(Conflict, next, "nothing was changed: endpoint %s=%s previously belonged to %s, and branches that still use it would go to %s", region, req.Endpoints[region], had.Name, p.Name)
 		}
 	}
 	can, err := s.probe(ctx, &p)
 	if err != nil {
 		first := p.Endpoints[slices.Min(slices.Collect(maps.Keys(p.Endpoints)))]
-		return p, fail(Unavailable, Action{Kind: CheckParticipant, Endpoint: first, Note: "from where the coordinators are"}, "it was not written: %w", err)
+		return p, fail(Unavailable, Action{Kind: CheckParticipant, Endpoint: first, Note: "from where the coordinators are"}, "nothing was changed: %w", err)
 	}
 	if lost := lostCapabilities(p.Can, &can); lost != "" && !req.Force {
-		return p, fail(Conflict, Action{Kind: Force, Note: "after a look at the participant: what it cannot is not done any more"}, "it was not written: %s could %s, and now says that it cannot", p.Name, lost)
+		return p, fail(Conflict, Action{Kind: Force, Note: "after a look at the participant: what it cannot is not done any more"}, "nothing was changed: %s could %s, and now reports that it cannot", p.Name, lost)
 	}
 	p.Can = &can
 	owners, err := s.Arbiter.Owners(ctx)
@@ -131,7 +131,7 @@ func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	}
 	p.UpdatePins(owners, dep.Name)
 	if err := checkPlacementChange(before, &p, dep, owners); err != nil && !req.Force {
-		return p, fail(Conflict, Action{Kind: Force, Note: "only if its data is current in every region"}, "it was not written: %w", err)
+		return p, fail(Conflict, Action{Kind: Force, Note: "only if its data is current in every region"}, "nothing was changed: %w", err)
 	}
 	return p, nil
 }
@@ -193,12 +193,12 @@ func Capabilities(can *registry.Capabilities) string {
 		}
 		words = append(words, yes)
 	}
-	word(can.Fenced, "fenced", "UNFENCED (an owner of before is not kept out)")
+	word(can.Fenced, "fenced", "UNFENCED (calls from a previous owner are accepted)")
 	word(can.Batch, "batch", "no batch")
 	word(can.Apply, "apply", "NO COPIES (no apply)")
 	word(can.Movable, "movable", "NOT MOVABLE (no release/adopt)")
 	if can.Fenced {
-		word(can.Tries, "tries", "NO TRIES (what is open there is not seen when a region is lost)")
+		word(can.Tries, "tries", "NO TRIES (its open tries cannot be listed after a failover)")
 		word(can.Settle, "settle", "no settle")
 		word(can.Hold, "hold", "no hold")
 	}

@@ -88,7 +88,7 @@ func (s *Service) Preflight(ctx context.Context, req MoveRequest) ([]Check, erro
 	case err != nil:
 		return nil, err
 	case operation == "":
-		p.add("operation", true, "no other one is under way")
+		p.add("operation", true, "no other operation is in progress")
 	default:
 		p.add("operation", false, "%s; resume or abort it", operation)
 	}
@@ -100,7 +100,7 @@ func (s *Service) Preflight(ctx context.Context, req MoveRequest) ([]Check, erro
 		}
 	}
 	if len(versions) > 0 {
-		p.add("version", len(versions) == 1, "the coordinators are of %s", strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
+		p.add("version", len(versions) == 1, "the coordinators run version %s", strings.Join(slices.Sorted(maps.Keys(versions)), ", "))
 	}
 	table, err := registry.Load(ctx, s.Arbiter)
 	if err != nil {
@@ -131,14 +131,14 @@ func (p *preflight) checkRecovery(dep *arbiter.Deployment, owners *slot.Map, slo
 		}
 	}
 	if len(lost) == 0 {
-		p.add("loss", true, "no slot has a loss that is not worked off")
+		p.add("loss", true, "no slot is recovering from a failover")
 		return
 	}
 	var parts []string
 	for _, region := range slices.Sorted(maps.Keys(lost)) {
 		parts = append(parts, fmt.Sprintf("%d slots were taken by force from %s", lost[region], region))
 	}
-	p.add("loss", false, "%s, and what it had of them is not worked off: it hands that over by itself when it is back (docs/runbooks/region-returned.md), or region settle gives it up", strings.Join(parts, ", "))
+	p.add("loss", false, "%s, and their recovery is incomplete: it completes automatically when the region returns (docs/runbooks/region-returned.md), or run region settle if its disks are lost", strings.Join(parts, ", "))
 }
 
 // checkRegion checks the source or the target, and collects its coordinators' versions.
@@ -156,7 +156,7 @@ func (p *preflight) checkRegion(r *Region, versions map[string]bool) {
 	for _, c := range r.Coordinators {
 		versions[c.Version] = true
 		skew := max(c.OffsetMillis, -c.OffsetMillis) - c.RTTMillis/2
-		p.add("clock of "+c.Member, skew <= limit.Milliseconds(), "%d ms ahead of this one (within %d ms); at most %v, for a batch undoes itself by the time of day", c.OffsetMillis, c.RTTMillis/2, limit)
+		p.add("clock of "+c.Member, skew <= limit.Milliseconds(), "%d ms ahead of this machine (within %d ms); the limit is %v, because batch deadlines use the clock", c.OffsetMillis, c.RTTMillis/2, limit)
 	}
 	if r.Region == p.From {
 		p.add("unpublishable slots", len(r.Status.Unpublishable) == 0, "%d chains of %s do not continue in its journal", len(r.Status.Unpublishable), p.From)

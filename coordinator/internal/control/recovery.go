@@ -64,7 +64,7 @@ func (s *Service) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Ab
 	case req.ConfirmRegion != req.From:
 		return out, fail(ConsentRequired, Action{}, "type the region's name to give up what it alone had; nothing was written").in("confirm_region")
 	}
-	if err := s.audited(ctx, a, "settle", fmt.Sprintf("%s: %d slots of %s are given up", req.Why, len(changes), req.From), func() error { return s.changeOwners(ctx, changes) }); err != nil {
+	if err := s.audited(ctx, a, "settle", fmt.Sprintf("%s: the unreplicated transactions of %d slots of %s are declared lost", req.Why, len(changes), req.From), func() error { return s.changeOwners(ctx, changes) }); err != nil {
 		return out, fail(Incomplete, Action{}, "%w", err)
 	}
 	return out, nil
@@ -124,7 +124,7 @@ func (s *Service) findStop(ctx context.Context, req UnstopRequest) (*replica.Slo
 	if origin := originOf(&st, req.Origin); origin != nil {
 		for _, stop := range origin.Stopped {
 			if stop.Slot == req.Slot && stop.Missing {
-				return nil, fail(Conflict, Action{Kind: CheckRegion, Region: req.Origin}, "slot %d of %s is not stopped in %s: it goes on by itself when what is missing can be had: %s", req.Slot, req.Origin, req.Region, text.Escape(stop.Reason))
+				return nil, fail(Conflict, Action{Kind: CheckRegion, Region: req.Origin}, "slot %d of %s is not stopped in %s: it resumes automatically when the missing events are available: %s", req.Slot, req.Origin, req.Region, text.Escape(stop.Reason))
 			}
 			if stop.Slot == req.Slot {
 				return &stop, nil

@@ -47,14 +47,14 @@ func (s *Service) RaiseEpochs(ctx context.Context, a Actor, without []string, dr
 	seen := &seenEpochs{seals: map[int][]slot.Seal{}}
 	for n, owner := range owners {
 		if seen.add(n, owner.Epoch); owner.Status == slot.Taken {
-			operation = "slots are taken by force and not served yet"
+			operation = "a failover has taken slots that are not served yet"
 		}
 	}
 	if operation != "" {
-		return nil, fail(Busy, resumeOrAbort, "%s, as the backup has it: end it first", operation)
+		return nil, fail(Busy, resumeOrAbort, "%s, according to the backup: end it first", operation)
 	}
 	if err := s.collectEpochs(ctx, dep.Members(), without, seen); err != nil {
-		return nil, fail(Unavailable, Action{Kind: LeaveOut, Note: "only for a region that is gone for good"}, "%w; an epoch that nobody tells of cannot be passed", err)
+		return nil, fail(Unavailable, Action{Kind: LeaveOut, Note: "only for a region that is gone for good"}, "%w; every region must report its epochs", err)
 	}
 	floor, changes := raise(&dep, owners, seen)
 	out := &Raised{Highest: slices.Max(seen.highest[:]), Floor: floor}
@@ -66,7 +66,7 @@ func (s *Service) RaiseEpochs(ctx context.Context, a Actor, without []string, dr
 	if dryRun {
 		return out, nil
 	}
-	if err := s.audited(ctx, a, "restored", fmt.Sprintf("epochs from %d on, %d slots had moved since the backup, not asked: %v", floor, out.Moved, without), func() error {
+	if err := s.audited(ctx, a, "restored", fmt.Sprintf("epochs start at %d, %d slots had moved since the backup, not asked: %v", floor, out.Moved, without), func() error {
 		// First record that a missing decision proves nothing. If interrupted after that, the arbiter only claims to know less.
 		if err := s.Arbiter.Restored(ctx, floor); err != nil {
 			return err

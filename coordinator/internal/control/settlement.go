@@ -20,7 +20,7 @@ import (
 const (
 	settlePause = 250 * time.Millisecond
 	// recoveryNote is the stored note on divergence records that a coordinator closed itself.
-	recoveryNote = "the return of the lost region was worked off"
+	recoveryNote = "recovery after the failover is complete"
 )
 
 // SettleRequest commits each divergent transaction that any region committed.
@@ -240,9 +240,9 @@ func (s *Service) MarkSettled(ctx context.Context, a Actor, gid, note string, dr
 	case err != nil:
 		return nil, fail(CodeOf(err), list, "%w", err)
 	case d.Ours == d.Theirs:
-		return nil, fail(Conflict, list, "gid: %s is %s in both regions and is posted by itself: %s; nothing was noted", text.Quote(gid), d.Ours, d.Waits)
+		return nil, fail(Conflict, list, "gid: %s is %s in both regions and will be posted automatically: %s; nothing was noted", text.Quote(gid), d.Ours, d.Waits)
 	case d.Ours != "commit" && d.Ours != "abort":
-		return nil, fail(Conflict, d.Action, "gid: %s is %s in %s: it can still be ended as %s told its client; nothing was noted", text.Quote(gid), d.Ours, d.Owner, d.Origin)
+		return nil, fail(Conflict, d.Action, "gid: %s is %s in %s: it can still be resolved to the outcome that %s acknowledged; nothing was noted", text.Quote(gid), d.Ours, d.Owner, d.Origin)
 	}
 	if !dryRun {
 		if err := s.audited(ctx, a, "divergence settled", gid+": "+note, func() error {
@@ -278,7 +278,7 @@ func (s *Service) settledByHand(ctx context.Context, gid string) (*Divergent, er
 		return nil, err
 	}
 	if tx.Phase != "aborting" {
-		return nil, fail(NotFound, Action{}, "gid: %s is not among what diverges", text.Quote(gid))
+		return nil, fail(NotFound, Action{}, "gid: %s is not a divergent transaction", text.Quote(gid))
 	}
 	d.ids[d.Owner] = nil
 	return d, nil

@@ -268,13 +268,13 @@ func (s *Service) inProgress(ctx context.Context, owners *slot.Map) (string, err
 func progressText(run *failover.Run, owners *slot.Map) string {
 	switch {
 	case run != nil && run.Status == failover.Running:
-		return Describe(run) + " is on its way, or its tool was killed"
+		return Describe(run) + " is in progress, or its command was interrupted"
 	case run != nil:
 		return fmt.Sprintf("%s is %s", Describe(run), run.Status)
 	}
 	for _, owner := range owners {
 		if owner.Op != "" {
-			return "operation " + owner.Op + " has slots on their way"
+			return "operation " + owner.Op + " has slots that are being moved"
 		}
 	}
 	return ""

@@ -58,7 +58,7 @@ func (s *Service) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Ch
 func (s *Service) testWrites(ctx context.Context, r *Region, owners *slot.Map, most int) (map[int]uint64, Check) {
 	check := Check{Name: "writes in " + r.Region, OK: true}
 	if r.failedOver() {
-		check.Text = fmt.Sprintf("none: the region was lost, %d slots were taken from it and it owns nothing", r.Lost)
+		check.Text = fmt.Sprintf("none: the region failed, %d slots were taken from it and it owns none", r.Lost)
 		return nil, check
 	}
 	written, tried := map[int]uint64{}, 0
@@ -119,7 +119,7 @@ func checkOrigin(region string, origin *replica.OriginStatus, lost map[string]in
 	}
 	check := Check{Name: fmt.Sprintf("%s hears %s", region, origin.Region), OK: stopped == 0}
 	if taken > 0 {
-		check.Text = fmt.Sprintf("it was lost and may be silent: heard %s, %d slots were taken from it, %d chains stopped for more than what it alone has", ago(origin.HeardMillis), taken, stopped)
+		check.Text = fmt.Sprintf("it was failed over and may be silent: heard %s, %d slots were taken from it, %d chains stopped for reasons other than its unreplicated events", ago(origin.HeardMillis), taken, stopped)
 		return check
 	}
 	check.OK = check.OK && !silent(origin.HeardMillis)

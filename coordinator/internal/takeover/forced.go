@@ -402,7 +402,7 @@ func (s *Service) closeDivergences(ctx context.Context, n int, epoch slot.Epoch)
 		if d.SettledAt != 0 || d.Sealed == 0 || d.Epoch > uint64(epoch) {
 			continue
 		}
-		if err := s.Journal.SettleDivergence(ctx, d.ID, "the return of the lost region was worked off"); err != nil {
+		if err := s.Journal.SettleDivergence(ctx, d.ID, "recovery after the failover is complete"); err != nil {
 			return err
 		}
 	}

@@ -79,7 +79,7 @@ func (c *serveCmd) Validate() error {
 		return fmt.Errorf("--listen: %w", err)
 	}
 	if c.Coordinator != "" && c.BaseURL == "" && port == "0" && !c.Replicated {
-		return fmt.Errorf("--coordinator with --listen %s: give a port, or --base-url: the coordinator calls the address that a payment was begun with, also after this program was started again", c.Listen)
+		return fmt.Errorf("--coordinator with --listen %s: give a port, or --base-url: the coordinator keeps calling a payment's original address, even after this program restarts", c.Listen)
 	}
 	if err := c.Listener.validate(c.Listen); err != nil {
 		return err

@@ -133,7 +133,7 @@ func (c *Conductor) historyAfter(ctx context.Context, mark archiveMark) ([]Entry
 			return out[:i], fmt.Errorf("audit line %s: %w", row.Key, err)
 		}
 		if out[i].Prev != prev || out[i].Hash != out[i].sum() || strings.TrimLeft(row.Key, "0") != fmt.Sprint(mark.Lines+i+1) {
-			return out, fmt.Errorf("audit line %s does not follow the one before it: somebody has changed the audit", row.Key)
+			return out, fmt.Errorf("audit line %s does not follow the previous line: the audit log was altered", row.Key)
 		}
 		prev = out[i].Hash
 	}

@@ -34,13 +34,13 @@ const (
 // Errors.
 var (
 	// ErrBusy: another operation holds the lock.
-	ErrBusy = errors.New("another operation is under way")
+	ErrBusy = errors.New("another operation is in progress")
 	// ErrNone: there is no such operation.
 	ErrNone = errors.New("there is no such operation")
 	// ErrEnded: the operation has ended, and takes no change of status any more.
 	ErrEnded = errors.New("the operation has ended")
 	// ErrAtOnce: a forced failover takes all its slots at once and has no batch to stop at.
-	ErrAtOnce = errors.New("a forced failover takes all its slots at once: there is no batch at which it could stop")
+	ErrAtOnce = errors.New("a forced failover takes all its slots at once, so it cannot be paused")
 )
 
 // World is what is asked and told beyond the arbiter.
@@ -218,7 +218,7 @@ func (c *Conductor) set(ctx context.Context, id, act, why string, at time.Time, 
 			return r, fmt.Errorf("operation %s: %w", r.Plan.ID, ErrAtOnce)
 		}
 		if was == failover.Aborting && r.Status != failover.Aborting {
-			return r, fmt.Errorf("operation %s is being aborted; let it end", r.Plan.ID)
+			return r, fmt.Errorf("operation %s is being aborted; wait until it ends", r.Plan.ID)
 		}
 		if r.Status == failover.Aborting {
 			r.Failure = why

@@ -42,7 +42,7 @@ func Seals(epochs map[int]slot.Epoch, marks map[string][]Mark) (map[int]*slot.Se
 	}
 	for n := range epochs {
 		if out[n] == nil {
-			return nil, fmt.Errorf("slot %d: no journal says how far it is", n)
+			return nil, fmt.Errorf("slot %d: no journal reports its position", n)
 		}
 	}
 	return out, nil
