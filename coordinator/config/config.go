@@ -316,7 +316,7 @@ func (c *Config) Check() error {
 		}
 	}
 	if named := c.Authenticates(); !named && !c.Insecure && !(Loopback(c.HttpAddr) && Loopback(c.GrpcAddr) && Loopback(c.AdminAddr)) {
-		bad("tokens", "off loopback nobody may come without a name: give --tokens or --tls-client-ca or --oidc-issuer (or --insecure on a closed network)")
+		bad("tokens", "a listener off loopback requires authentication: give --tokens or --tls-client-ca or --oidc-issuer (or --insecure on a closed network)")
 	}
 	if len(c.EtcdEndpoints) > 0 && !c.Insecure && c.TlsClientCa == "" && (c.Authenticates() || c.TlsCert != "") {
 		bad("tls-client-ca", "the coordinators of a region authenticate each other by certificate: give --tls-cert, --tls-key and --tls-client-ca")

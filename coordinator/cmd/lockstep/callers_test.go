@@ -20,7 +20,7 @@ import (
 func TestARegionsFileSendsNoTokenInTheClear(t *testing.T) {
 	t.Parallel()
 	withToken := func(k string) string { return map[string]string{"LOCKSTEP_TOKEN": "lk_secret"}[k] }
-	const refused = "regions.west.admin: 192.0.2.1:3 is another machine, and LOCKSTEP_TOKEN would go there in the clear; serve TLS there"
+	const refused = "regions.west.admin: 192.0.2.1:3 is another machine, and LOCKSTEP_TOKEN would be sent in the clear; serve TLS there"
 	for _, c := range []struct {
 		west   string
 		more   []string

@@ -29,7 +29,7 @@ func TestOutsideTrafficIsMovedByWhoeverGoesOn(t *testing.T) {
 	}
 	command := "test -e " + dir + "/go && echo $LOCKSTEP_FROM to $LOCKSTEP_TO >> " + dir + "/moved"
 	out, code := w.command(taking("--slots", "0-9", "--on-switch", command)...)
-	if code != exitFailure || !strings.Contains(out, "client traffic was not moved") || !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # runs it again: LOCKSTEP_FROM=east LOCKSTEP_TO=west sh -c '") {
+	if code != exitFailure || !strings.Contains(out, "client traffic was not moved") || !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # retries the hook: LOCKSTEP_FROM=east LOCKSTEP_TO=west sh -c '") {
 		t.Fatal(code, out)
 	}
 	if out, code := w.command("region", "resume"); code != exitFailure || !strings.Contains(out, "does not show that client traffic was moved") || moved() != "" {

@@ -51,7 +51,7 @@ func TestWhatIsSaidOfAParticipant(t *testing.T) {
 	defer moved.Close()
 	w.must("participant", "set", "bank", "--endpoint", "east="+moved.URL, "--endpoint", "west="+moved.URL)
 	says(`"former":["`+part.URL+`"]`, exitOK, "list", "--output", "json")
-	says("was bank's before, and branches that still name it would go to shop\nnext: lockstep participant set shop --endpoint east=URL", exitFailure, "set", "shop", "--endpoint", "east="+part.URL)
+	says("previously belonged to bank, and branches that still use it would go to shop\nnext: lockstep participant set shop --endpoint east=URL", exitFailure, "set", "shop", "--endpoint", "east="+part.URL)
 	says("branches that use its URLs ("+strings.Join(slices.Sorted(slices.Values([]string{moved.URL, part.URL})), ", ")+") still run", exitOK, "rm", "bank")
 	says("no participant \"bank\"", exitFailure, "rm", "bank")
 }

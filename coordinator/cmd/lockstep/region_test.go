@@ -205,7 +205,7 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 	w.must("region", "init")
 	w.status("east", calm)
 	w.status("west", calm)
-	if out := w.must("region", "preflight", "--from", "east", "--to", "west"); !strings.Contains(out, "ok   operation: no other one is under way") {
+	if out := w.must("region", "preflight", "--from", "east", "--to", "west"); !strings.Contains(out, "ok   operation: no other operation is in progress") {
 		t.Error(out)
 	}
 	p := failover.Plan{ID: "held", Kind: failover.Handover, From: "east", To: "west", Slots: []int{0}, Batch: 1, DeadlineMillis: 5000, Who: "test"}

@@ -43,11 +43,11 @@ func TestThePreflightKnowsClocksVersionsAndChains(t *testing.T) {
 		}
 	}
 	out, code := preflight()
-	has(out, code, exitOK, "ok   arbiter: a majority answers in", "ok   version: the coordinators are of v1.2.3", "ok   clock of east-1", "ok   clock of west-1", "ok   unpublishable slots: 0 chains")
+	has(out, code, exitOK, "ok   arbiter: a majority answers in", "ok   version: the coordinators run version v1.2.3", "ok   clock of east-1", "ok   clock of west-1", "ok   unpublishable slots: 0 chains")
 
 	ahead, version["west"], lag = 2*time.Second, "v1.3.0", 6000
 	out, code = preflight()
-	has(out, code, exitFailure, "FAIL version: the coordinators are of v1.2.3, v1.3.0", "FAIL clock of west-1", "FAIL lag", "ok   clock of east-1")
+	has(out, code, exitFailure, "FAIL version: the coordinators run version v1.2.3, v1.3.0", "FAIL clock of west-1", "FAIL lag", "ok   clock of east-1")
 	out, code = preflight("--waive", "version,clock")
 	has(out, code, exitFailure, "waived version", "waived clock of west-1", "FAIL lag")
 	out, code = preflight("--waive", "version,clock,lag")
@@ -90,7 +90,7 @@ func TestNothingMovesByPlanBeforeItsLossIsWorkedOff(t *testing.T) {
 		t.Error(out)
 	}
 	w.must("region", "settle", "--from", "east", "--why", "T-1", "--confirm-region", "east")
-	if out := w.must("region", "preflight", "--from", "west", "--to", "east"); !strings.Contains(out, "ok   loss: no slot has a loss") {
+	if out := w.must("region", "preflight", "--from", "west", "--to", "east"); !strings.Contains(out, "ok   loss: no slot is recovering") {
 		t.Error(out)
 	}
 }

@@ -81,7 +81,7 @@ func TestAnArbiterFromABackupGoesPastEverythingThatWasSeen(t *testing.T) {
 	if d, err := w.arbiter.Deployment(t.Context()); err != nil || d.RestoredEpoch != 900 {
 		t.Fatalf("%+v, %v", d, err)
 	}
-	if !strings.Contains(w.audit(), "ann restored epochs from 900 on") {
+	if !strings.Contains(w.audit(), "ann restored epochs start at 900") {
 		t.Error(w.audit())
 	}
 	seals, err := w.arbiter.AllSeals(t.Context())

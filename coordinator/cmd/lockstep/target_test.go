@@ -26,9 +26,9 @@ func TestATokenDoesNotGoToAnotherMachineInTheClear(t *testing.T) {
 		{"in the clear", []string{"--admin-addr", far}, withToken, exitUsage, "next: lockstep status --admin-addr " + far + " --tls\n", "CLEAR"},
 		{"a name that may be anywhere", []string{"--admin-addr", "localhost.example:1"}, withToken, exitUsage, "in the clear", "CLEAR"},
 		{"by wish", []string{"--admin-addr", far, "--token-in-the-clear"}, withToken, exitFailure, "TOKEN IN THE CLEAR", "another machine"},
-		{"over TLS", []string{"--admin-addr", far, "--tls"}, withToken, exitFailure, "next: lockstep status --admin-addr " + far + " --tls  # once", "CLEAR"},
-		{"without a token", []string{"--admin-addr", far}, noEnv, exitFailure, "next: lockstep status --admin-addr " + far + "  # once", "CLEAR"},
-		{"on loopback", []string{"--admin-addr", "127.0.0.1:1"}, withToken, exitFailure, "next: lockstep status --admin-addr 127.0.0.1:1  # once", "CLEAR"},
+		{"over TLS", []string{"--admin-addr", far, "--tls"}, withToken, exitFailure, "next: lockstep status --admin-addr " + far + " --tls  # after starting", "CLEAR"},
+		{"without a token", []string{"--admin-addr", far}, noEnv, exitFailure, "next: lockstep status --admin-addr " + far + "  # after starting", "CLEAR"},
+		{"on loopback", []string{"--admin-addr", "127.0.0.1:1"}, withToken, exitFailure, "next: lockstep status --admin-addr 127.0.0.1:1  # after starting", "CLEAR"},
 		{"on loopback of IPv6", []string{"--admin-addr", "[::1]:1"}, withToken, exitFailure, "ask the coordinator at", "CLEAR"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
