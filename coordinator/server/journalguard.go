@@ -11,13 +11,18 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 )
 
-// guardJournal returns nil for SQLite, which has no standbys.
-func (s *Server) guardJournal() engine.JournalGuard {
+// guardJournal returns nil for SQLite, which has no standbys, unless a restore has recorded a loss.
+func (s *Server) guardJournal(ctx context.Context) (engine.JournalGuard, error) {
 	s.receipts = journalguard.New(s.journal, s.etcd, s.log)
-	if !s.journal.OnServer() {
-		return nil
+	if s.journal.OnServer() {
+		return s.receipts, nil
 	}
-	return s.receipts
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
+	defer cancel()
+	if loss, err := s.receipts.Find(ctx); err != nil || len(loss.Slots) == 0 {
+		return nil, err
+	}
+	return s.receipts.CheckOnly(), nil
 }
 
 // maintainReceipts warns about asynchronous standbys and deletes old receipts, at start and then every hour.

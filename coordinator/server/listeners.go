@@ -33,6 +33,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
 	"github.com/lockstep-tx/lockstep/coordinator/peer/peerpb"
 )
@@ -257,6 +258,7 @@ func (s *Server) adminRoutes() *http.ServeMux {
 	mux.Handle("/v1/", api)
 	mux.HandleFunc("POST /v1/authorize", func(http.ResponseWriter, *http.Request) {}) // the guard's answer is the result
 	s.mountJournalLoss(mux)
+	mux.HandleFunc("GET "+backup.SnapshotPath, s.serveSnapshot)
 	s.mountRegions(mux)
 	s.mountControl(mux)
 	mux.Handle("/debug/clock/", api)

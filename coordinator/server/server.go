@@ -236,10 +236,14 @@ func (s *Server) build(ctx context.Context) error {
 	if err := s.openTracing(ctx); err != nil {
 		return err
 	}
+	journalGuard, err := s.guardJournal(ctx)
+	if err != nil {
+		return err
+	}
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: s.observer(s.metrics),
-		JournalGuard: s.guardJournal(),
+		JournalGuard: journalGuard,
 		Defaults:     engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
 	}, s.store, s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {
@@ -304,7 +308,7 @@ func (s *Server) warn() {
 		s.log.Warn(warning)
 	}
 	if s.cfg.Insecure {
-		s.log.Warn("INSECURE: everybody who reaches these listeners may begin, decide and stop transactions", "next", "lockstep config check --help  # give --tls-cert, --tls-key and --tokens")
+		s.log.Warn("INSECURE: anyone who can reach these listeners may begin, decide and stop transactions", "next", "lockstep config check --help  # give --tls-cert, --tls-key and --tokens")
 	}
 	if s.cfg.DebugClock {
 		s.log.Warn("DEBUG CLOCK: anybody with the admin address can move this coordinator's time; never in production")

@@ -64,6 +64,8 @@ type Deployment struct {
 	// RestoredEpoch is 0, or the least epoch since the arbiter was last restored from a backup: of transactions that began in
 	// an earlier one, the absence of a decision proves nothing.
 	RestoredEpoch slot.Epoch `json:"restored_epoch,omitempty"`
+	// Removed lists the regions that have left. They stay in Regions, because epochs contain their indexes.
+	Removed []string `json:"removed,omitempty"`
 }
 
 // Index of a region, from 1 on; 0 when the deployment has none of that name.
@@ -80,7 +82,7 @@ func (d *Deployment) Name(index int) string {
 // Grows says what is wrong with regions as the deployment's next; nil when they are its own, with or without new ones behind.
 func (d *Deployment) Grows(regions []string) error {
 	if len(regions) < len(d.Regions) || !slices.Equal(regions[:len(d.Regions)], d.Regions) {
-		return fmt.Errorf("regions: the deployment has %v in this order; new ones go to the end", d.Regions)
+		return fmt.Errorf("regions: the deployment has %v in this order; add new regions at the end", d.Regions)
 	}
 	return nil
 }
@@ -163,7 +165,7 @@ func (a *Arbiter) Init(ctx context.Context, regions []string, now time.Time, ass
 	}
 	for i, r := range regions {
 		if r == "" || slices.Contains(regions[:i], r) {
-			return fmt.Errorf("regions: name %q is empty or stands twice", r)
+			return fmt.Errorf("regions: name %q is empty or listed twice", r)
 		}
 	}
 	d, err := a.initDeployment(ctx, Deployment{Regions: regions, Slots: slot.Count, BegunMillis: now.UnixMilli()})
@@ -194,7 +196,7 @@ func (a *Arbiter) initDeployment(ctx context.Context, want Deployment) (Deployme
 			if len(want.Regions) == len(got.Regions) {
 				return got, nil
 			}
-			want.BegunMillis, want.RestoredEpoch = got.BegunMillis, got.RestoredEpoch
+			want.BegunMillis, want.RestoredEpoch, want.Removed = got.BegunMillis, got.RestoredEpoch, got.Removed
 		}
 		puts := []clientv3.Op{clientv3.OpPut(deploymentKey, mustJSON(want))}
 		if rev == 0 {

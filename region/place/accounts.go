@@ -27,7 +27,7 @@ type home struct {
 }
 
 // errUnknown: nobody may be taken for nobody.
-var errUnknown = errors.New("the participants are not known yet: the arbiter was not heard since the start")
+var errUnknown = errors.New("the participants are not known yet: the arbiter has not answered since startup")
 
 // movable lists the participants of this region whose accounts move, with their endpoints here.
 func (p *Place) movable() ([]registry.Participant, error) {
@@ -129,7 +129,7 @@ const adoptionsAtOnce = 8
 func (p *Place) adopt(ctx context.Context, part *registry.Participant, m engine.Move) error {
 	from := p.cfg.Self
 	if s := m.Owner.Seal; s != nil && m.Owner.Status != slot.Sealed && s.Epoch.Released() == m.Owner.Epoch-m.Owner.Epoch%100 {
-		from = p.dep.Name(s.Epoch.Region())
+		from = p.RegionName(s.Epoch.Region())
 	}
 	source, ok := part.Endpoints[from]
 	if !ok {
@@ -208,7 +208,7 @@ func (p *Place) introduce(ctx context.Context) {
 			}
 			if _, err := p.post(ctx, endpoint, "/lockstep/homes", homes); err != nil {
 				if ctx.Err() == nil {
-					p.cfg.Log.Warn("a participant was not told its homes; trying again", "participant", part.Name, "err", err)
+					p.cfg.Log.Warn("could not notify a participant of its home slots; retrying", "participant", part.Name, "err", err)
 				}
 				told[endpoint] = time.Now().Add(-59 * time.Second)
 				continue

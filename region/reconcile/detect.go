@@ -47,6 +47,7 @@ type Reconciler struct {
 	looked looked
 	// byIndex are all regions where some are left out.
 	byIndex []string
+	removed []string
 }
 
 // LeaveOut has regions not asked any more, for they are lost for good: without it all that they should answer waits for them.
@@ -56,7 +57,9 @@ func (r *Reconciler) LeaveOut(regions ...string) error {
 			return fmt.Errorf("region %q is none of %s", name, strings.Join(r.Regions, ", "))
 		}
 	}
-	r.byIndex = r.Regions
+	if r.byIndex == nil {
+		r.byIndex = r.Regions
+	}
 	r.Regions = slices.DeleteFunc(slices.Clone(r.Regions), func(name string) bool { return slices.Contains(regions, name) })
 	if len(r.Regions) == 0 {
 		return fmt.Errorf("no region is left to ask")
@@ -67,7 +70,7 @@ func (r *Reconciler) LeaveOut(regions ...string) error {
 // leftOut are the regions that are not asked.
 func (r *Reconciler) leftOut() (out []string) {
 	for _, name := range r.byIndex {
-		if !slices.Contains(r.Regions, name) {
+		if !slices.Contains(r.Regions, name) && !slices.Contains(r.removed, name) {
 			out = append(out, name)
 		}
 	}
@@ -420,7 +423,7 @@ func (r *Reconciler) onItsWay(rep *Report, region string, origin int, row *engin
 	}
 	f := &Finding{Class: Stale, Region: region, Slot: row.Slot,
 		Text: fmt.Sprintf("%s has finished event %d of slot %d at %d, and %s still stands at event %d", r.name(origin), row.Finish.Seq, row.Slot, row.FinishedAt, region, has)}
-	f.proposes("let the slot go on, if it is stopped", resume{Origin: r.name(origin), Slot: row.Slot, Gid: string(row.Gid)})
+	f.proposes("resume the slot if it is stopped", resume{Origin: r.name(origin), Slot: row.Slot, Gid: string(row.Gid)})
 	return f
 }
 

@@ -138,11 +138,11 @@ func (s *Service) ofOurs(ctx context.Context, heads []eventlog.Head) []eventlog.
 // cutsMade tells of chains that an Apply of this process has cut.
 func (s *Service) cutsMade(cuts []journal.Cut) {
 	for _, c := range cuts {
-		o := s.origins[c.Origin]
+		o := s.allOrigins()[c.Origin]
 		if o == nil {
 			continue
 		}
-		s.log.Warn("this region had more of a slot than its forced seal; that was taken out of the journal, and is in the divergence record",
+		s.log.Warn("this region had events after a slot's forced seal; they were moved from the journal to the divergence record",
 			"origin", o.peer.Name, "slot", c.Slot, "sealed at", c.Seal.Seq, "events", len(c.Events))
 		s.m.diverged.WithLabelValues(o.peer.Name).Add(float64(len(c.Events)))
 		o.sealed(c.Slot, &c.Seal)

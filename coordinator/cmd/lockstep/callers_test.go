@@ -20,7 +20,7 @@ import (
 func TestARegionsFileSendsNoTokenInTheClear(t *testing.T) {
 	t.Parallel()
 	withToken := func(k string) string { return map[string]string{"LOCKSTEP_TOKEN": "lk_secret"}[k] }
-	const refused = "regions.west.admin: 192.0.2.1:3 is another machine, and LOCKSTEP_TOKEN would go there in the clear; serve TLS there"
+	const refused = "regions.west.admin: 192.0.2.1:3 is another machine, and LOCKSTEP_TOKEN would be sent in the clear; serve TLS there"
 	for _, c := range []struct {
 		west   string
 		more   []string
@@ -30,7 +30,7 @@ func TestARegionsFileSendsNoTokenInTheClear(t *testing.T) {
 		not    string
 	}{
 		{"http://192.0.2.1:3", nil, withToken, exitUsage, refused, "arbiter:"},
-		{"http://192.0.2.1:3", []string{"--token-in-the-clear"}, withToken, exitFailure, "TOKEN IN THE CLEAR: LOCKSTEP_TOKEN goes to 192.0.2.1:3 ", "another machine"},
+		{"http://192.0.2.1:3", []string{"--token-in-the-clear"}, withToken, exitFailure, "TOKEN IN THE CLEAR: LOCKSTEP_TOKEN is sent to 192.0.2.1:3 ", "another machine"},
 		{"http://192.0.2.1:3", nil, noEnv, exitFailure, "arbiter:", "CLEAR"},
 		{"https://192.0.2.1:3", nil, withToken, exitFailure, "arbiter:", "CLEAR"},
 		{"http://127.0.0.1:3", nil, withToken, exitFailure, "arbiter:", "CLEAR"},

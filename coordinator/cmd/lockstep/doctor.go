@@ -13,14 +13,14 @@ import (
 
 type doctorCmd struct {
 	config.Config
-	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 	Strict bool   `help:"Exit with 1 on warnings too."`
 }
 
 // Run prints every check, with a fix for each problem.
 func (c *doctorCmd) Run(e *env) error {
 	if err := errors.Join(e.faults, c.Check()); err != nil {
-		return &failure{fmt.Errorf("the configuration has faults:\n%w", err), "lockstep doctor --help"}
+		return &failure{fmt.Errorf("the configuration is invalid:\n%w", err), "lockstep doctor --help"}
 	}
 	results, err := doctor.Run(e.ctx, &c.Config)
 	if err != nil {

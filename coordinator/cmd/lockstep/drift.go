@@ -14,31 +14,31 @@ import (
 )
 
 type driftCmd struct {
-	Run    driftRunCmd    `cmd:"" help:"Look for records that disagree: between the regions' journals, and between decisions, barriers and books."`
-	List   driftListCmd   `cmd:"" help:"List what was found."`
+	Run    driftRunCmd    `cmd:"" help:"Scan for drift: compare the regions' journals, and decisions with barrier rows and ledgers."`
+	List   driftListCmd   `cmd:"" help:"List findings."`
 	Show   driftShowCmd   `cmd:"" help:"Show one finding with its evidence."`
-	Plan   driftPlanCmd   `cmd:"" help:"Print what apply would repair, and what it leaves to a person. Changes nothing."`
-	Apply  driftApplyCmd  `cmd:"" help:"Repair what has an authority, one after the other."`
-	Decide driftDecideCmd `cmd:"" help:"Decide what a person must: of a finding that is quarantined."`
-	Watch  driftWatchCmd  `cmd:"" help:"Look on and on with a share of one core, from where the last look ended."`
-	Verify driftVerifyCmd `cmd:"" help:"Look again; exit code 1 while a finding stands, whenever it was found, or something cannot be looked at."`
+	Plan   driftPlanCmd   `cmd:"" help:"Show which findings apply would repair and which need manual review. Changes nothing."`
+	Apply  driftApplyCmd  `cmd:"" help:"Repair the findings that have a source of truth, one at a time."`
+	Decide driftDecideCmd `cmd:"" help:"Repair or accept a quarantined finding."`
+	Watch  driftWatchCmd  `cmd:"" help:"Scan for drift continuously, resuming from the last checkpoint. --share limits CPU use."`
+	Verify driftVerifyCmd `cmd:"" help:"Scan again. Exits with 1 if any finding is unresolved or any data cannot be compared."`
 }
 
 // findingFlags are those of every command that shows findings.
 type findingFlags struct {
 	contextFile
-	Output string `help:"table or json (one finding a line)." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json (one finding per line)." enum:"table,json" default:"table" short:"o"`
 }
 
 // driftFlags are those of a look.
 type driftFlags struct {
 	findingFlags
-	Since  time.Duration `help:"How far back: transactions that finished in this time." default:"1h"`
-	Settle time.Duration `help:"What finished within this last time is left for the next look." default:"1s"`
+	Since  time.Duration `help:"Scan transactions that finished within this time." default:"1h"`
+	Settle time.Duration `help:"Leave transactions that finished this recently for the next scan." default:"1s"`
 	// StaleAfter bounds what is called on its way.
-	StaleAfter time.Duration `help:"What is on its way to another region for longer is a finding; 0 never." default:"10m"`
-	Without    []string      `help:"Regions that are lost for good: they are left out, and the others are compared. Audited." placeholder:"REGION"`
-	Reason     string        `help:"With --without (and --from): why, for the audit." placeholder:"TEXT"`
+	StaleAfter time.Duration `help:"Report events that have not replicated after this time. 0 disables this." default:"10m"`
+	Without    []string      `help:"Exclude these failed regions and compare the others. Audited." placeholder:"REGION"`
+	Reason     string        `help:"Reason for --without or --from, for the audit log." placeholder:"TEXT"`
 
 	ExcludeParticipant []string `help:"Do not compare these participants. Use it for those that expose no barrier rows, which otherwise fail drift verify." placeholder:"NAME"`
 }
@@ -46,7 +46,7 @@ type driftFlags struct {
 // Validate is kong's.
 func (c *driftFlags) Validate() error {
 	if len(c.Without) > 0 && strings.TrimSpace(c.Reason) == "" {
-		return errors.New("--reason: it says nothing; with --without it says in the audit why a region is not asked")
+		return errors.New("--reason: required with --without, to record in the audit log why a region is excluded")
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (c *driftFlags) look(e *env, o *opened) (*control.Scan, error) {
 		return nil, err
 	}
 	for _, f := range scan.Ended {
-		fmt.Fprintf(e.err, "%s %s in %s is over: %s\n", f.Class, f.ID, f.Region, f.Outcome)
+		fmt.Fprintf(e.err, "%s %s in %s is resolved: %s\n", f.Class, f.ID, f.Region, f.Outcome)
 	}
 	return scan, nil
 }
@@ -103,10 +103,10 @@ func (c *findingFlags) summary(e *env, rep *reconcile.Report) {
 	if c.Output == "json" {
 		w = e.err // the output is findings alone
 	}
-	fmt.Fprintf(w, "compared %d chains (%d on their way), %d transactions, %d branches and %d participants' books; %d on their way; %d bytes exchanged; %d findings\n",
+	fmt.Fprintf(w, "compared %d chains (%d in flight), %d transactions, %d branches and %d participant ledgers; %d in flight; %d bytes exchanged; %d findings\n",
 		rep.Chains, rep.ChainsMoving, rep.Transactions, rep.Branches, rep.Books, rep.Open, rep.Bytes, len(rep.Findings))
 	for _, s := range rep.LeftOut {
-		fmt.Fprintf(w, "LEFT OUT: region %s, as --without says\n", shown(s))
+		fmt.Fprintf(w, "LEFT OUT: region %s, because of --without\n", shown(s))
 	}
 	for _, s := range rep.PassedOver {
 		fmt.Fprintln(w, "PASSED OVER:", shown(s))
@@ -153,7 +153,7 @@ func (c *driftRunCmd) run(e *env, o *opened) error {
 
 type driftListCmd struct {
 	findingFlags
-	All bool `help:"Also what was repaired."`
+	All bool `help:"Include repaired findings."`
 }
 
 // Run lists findings.
@@ -165,14 +165,14 @@ func (c *driftListCmd) run(e *env, o *opened) error {
 		return err
 	}
 	if len(list) == 0 && c.Output == "table" {
-		fmt.Fprintln(e.out, "no finding is open; what is new is found by lockstep drift run")
+		fmt.Fprintln(e.out, "no finding is open; run lockstep drift run to scan for new ones")
 	}
 	return c.print(e, list)
 }
 
 type driftShowCmd struct {
 	contextFile
-	ID string `arg:"" help:"Id of the finding."`
+	ID string `arg:"" help:"Finding ID."`
 }
 
 // Run shows a finding.
@@ -205,7 +205,7 @@ func (c *driftPlanCmd) run(e *env, o *opened) error {
 		return c.print(e, plan)
 	}
 	if len(plan) == 0 {
-		fmt.Fprintln(e.out, "nothing is to be repaired")
+		fmt.Fprintln(e.out, "nothing to repair")
 	}
 	for _, f := range plan {
 		fmt.Fprintf(e.out, "%s %s in %s: %s\n", f.ID, f.Class, f.Region, f.Repair)
@@ -213,9 +213,9 @@ func (c *driftPlanCmd) run(e *env, o *opened) error {
 	for _, f := range all {
 		switch {
 		case f.Status == reconcile.Quarantined:
-			fmt.Fprintf(e.out, "%s %s in %s: QUARANTINED, a person must decide: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
+			fmt.Fprintf(e.out, "%s %s in %s: QUARANTINED, needs manual review: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
 		case f.Rest != "" && f.Stands():
-			fmt.Fprintf(e.out, "%s %s in %s: NOT LISTED one by one, until the others are repaired or decided: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
+			fmt.Fprintf(e.out, "%s %s in %s: NOT LISTED individually until the others are repaired or decided: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
 		}
 	}
 	if len(plan) > 0 {
@@ -226,8 +226,8 @@ func (c *driftPlanCmd) run(e *env, o *opened) error {
 
 type driftApplyCmd struct {
 	findingFlags
-	Who   string        `help:"Who does it, for the audit. Defaults to the user."`
-	Pause time.Duration `help:"Rest between repairs." default:"0s"`
+	Who   string        `help:"Note for the audit log. Defaults to the local user name."`
+	Pause time.Duration `help:"Pause between repairs." default:"0s"`
 }
 
 // Run repairs.

@@ -18,7 +18,7 @@ type regionDivergenceCmd struct {
 
 type divergenceListCmd struct {
 	contextFile
-	Output string `help:"table or json." enum:"table,json" default:"table" short:"o"`
+	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 	Settle bool   `help:"Commit each transaction that any region committed: post its missing branches in every region, verify them, and wait for recovery to complete. Safe to repeat."`
 	dryRun
 	Reason string        `help:"Reason for the audit log, such as a ticket. Required with --settle." placeholder:"TEXT"`
@@ -72,14 +72,14 @@ func (c *divergenceListCmd) run(e *env, o *opened) error {
 			fmt.Fprintf(e.out, "    %s\n", shown(line))
 		}
 		if len(d.Unsaid) > 0 {
-			fmt.Fprintf(e.out, "    what branches %s do, their participants do not say: read their books\n", shown(strings.Join(d.Unsaid, ", ")))
+			fmt.Fprintf(e.out, "    the participants do not report the effects of branches %s: check their ledgers\n", shown(strings.Join(d.Unsaid, ", ")))
 		}
 	}
 	for _, text := range all.Unheard {
 		fmt.Fprintln(e.out, shown(text))
 	}
 	if len(all.Transactions) == 0 {
-		fmt.Fprintln(e.out, "no region that answers has a transaction otherwise than its owner")
+		fmt.Fprintln(e.out, "no reachable region disagrees with a transaction's owner")
 		return nil
 	}
 	next(e.out, "lockstep region divergence --settle --dry-run "+c.here())
@@ -89,8 +89,8 @@ func (c *divergenceListCmd) run(e *env, o *opened) error {
 type divergenceSettleCmd struct {
 	contextFile
 	dryRun
-	Gid  string `arg:"" help:"The transaction."`
-	Text string `help:"How it was settled, for the record: the payment that did it." required:"" placeholder:"TEXT"`
+	Gid  string `arg:"" help:"The transaction's gid."`
+	Text string `help:"How the transaction was settled, for the audit log." required:"" placeholder:"TEXT"`
 }
 
 // Run notes the settlement in every region that has an event of the transaction.

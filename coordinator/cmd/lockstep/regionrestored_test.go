@@ -59,7 +59,7 @@ func TestAnArbiterFromABackupGoesPastEverythingThatWasSeen(t *testing.T) {
 		t.Fatal(out)
 	}
 	out := w.must("region", "restored", "--who", "ann")
-	if !strings.Contains(out, "the highest epoch that was seen is 800; every slot goes to an epoch from 900 on; 2 slots had moved") {
+	if !strings.Contains(out, "the highest epoch seen is 800; every slot gets an epoch of at least 900; 2 slots had moved") {
 		t.Fatal(out)
 	}
 	m, err := w.arbiter.Owners(t.Context())
@@ -81,7 +81,7 @@ func TestAnArbiterFromABackupGoesPastEverythingThatWasSeen(t *testing.T) {
 	if d, err := w.arbiter.Deployment(t.Context()); err != nil || d.RestoredEpoch != 900 {
 		t.Fatalf("%+v, %v", d, err)
 	}
-	if !strings.Contains(w.audit(), "ann restored epochs from 900 on") {
+	if !strings.Contains(w.audit(), "ann restored epochs start at 900") {
 		t.Error(w.audit())
 	}
 	seals, err := w.arbiter.AllSeals(t.Context())

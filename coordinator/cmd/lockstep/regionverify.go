@@ -8,7 +8,7 @@ import (
 
 type regionVerifyCmd struct {
 	contextFile
-	Slots int `help:"How many slots of each region are written to." default:"8"`
+	Slots int `help:"Number of slots to test in each region." default:"8"`
 }
 
 // Run writes to every region and reads what each says of the others.
@@ -20,7 +20,7 @@ func (c *regionVerifyCmd) run(e *env, o *opened) error {
 		return err
 	}
 	if c.printChecks(e, o, checks); !control.Passed(checks) {
-		return &failure{errors.New("something is wrong"), "lockstep region status " + c.here()}
+		return &failure{errors.New("verification failed; see the FAIL lines above"), "lockstep region status " + c.here()}
 	}
 	return nil
 }

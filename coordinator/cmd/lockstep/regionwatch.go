@@ -15,23 +15,23 @@ import (
 type regionWatchCmd struct {
 	contextFile
 	From     string        `help:"Region to watch." required:"" placeholder:"NAME"`
-	To       string        `help:"Region that would take its slots." required:"" placeholder:"NAME"`
-	DeadFor  time.Duration `help:"How long it must be unheard, from here and from every other region, to be called dead." default:"60s"`
-	Every    time.Duration `help:"How often to look." default:"1s"`
-	Auto     bool          `help:"Fail over when it is dead and every guard allows it. Wants --fence-cmd."`
-	FenceCmd string        `help:"Command that fences the dead region (power or network off), run by sh with LOCKSTEP_REGION; only its exit code 0 is taken as proof." placeholder:"CMD"`
-	FencedBy string        `help:"What --fence-cmd does: power, network or quota." enum:"power,network,quota" default:"power"`
-	AtRisk   string        `help:"What accounts of the lost region may spend: block, limit or allow." enum:"block,limit,allow" default:"block"`
-	Cap      int64         `help:"With limit: how much each such account may spend, in minor units." placeholder:"AMOUNT"`
-	CoolDown time.Duration `help:"How long after a forced failover none follows by itself." default:"30m"`
-	OnSwitch string        `help:"As of region failover." placeholder:"CMD"`
-	Once     bool          `help:"Look once, and say with exit code 1 that it is not alive."`
+	To       string        `help:"The region that would take over its slots." required:"" placeholder:"NAME"`
+	DeadFor  time.Duration `help:"Declare the region failed after it has been unreachable this long, from here and from every other region." default:"60s"`
+	Every    time.Duration `help:"Time between health checks." default:"1s"`
+	Auto     bool          `help:"Fail over automatically if the region has failed and every safety check passes. Requires --fence-cmd."`
+	FenceCmd string        `help:"Shell command that powers off or isolates the failed region. It gets LOCKSTEP_REGION and must exit with 0 only on success." placeholder:"CMD"`
+	FencedBy string        `help:"How --fence-cmd fences the region: power, network or quorum (also spelled quota)." enum:"power,network,quorum,quota" default:"power"`
+	AtRisk   string        `help:"What the failed region's accounts may spend: block, limit or allow." enum:"block,limit,allow" default:"block"`
+	Cap      int64         `help:"With --at-risk limit: the most each account may spend, in minor units." placeholder:"AMOUNT"`
+	CoolDown time.Duration `help:"Minimum time between a forced failover and an automatic one." default:"30m"`
+	OnSwitch string        `help:"Same as for region failover." placeholder:"CMD"`
+	Once     bool          `help:"Check once, and exit with 1 if the region is not healthy."`
 }
 
 // Run watches until the region is dead, or once.
 func (c *regionWatchCmd) Run(e *env) error {
 	if c.Auto && c.FenceCmd == "" {
-		return usageError{errors.New("--fence-cmd: --auto takes no slots from a region that may still spend; say how it is fenced")}
+		return usageError{errors.New("--fence-cmd: required with --auto, because an unfenced region may still spend money")}
 	}
 	return c.with(e, c.run)
 }
@@ -61,7 +61,7 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 			fmt.Fprintf(e.out, "%s lives: %s\n", c.From, why)
 			return nil
 		case c.Once:
-			return &failure{fmt.Errorf("%s is not called dead: %s", c.From, why), fmt.Sprintf("lockstep region watch --from %s --to %s %s", c.From, c.To, c.here())}
+			return &failure{fmt.Errorf("%s is not considered failed: %s", c.From, why), fmt.Sprintf("lockstep region watch --from %s --to %s %s", c.From, c.To, c.here())}
 		case why != said && s.Unreachable:
 			fmt.Fprintf(e.out, "%s: %s\n", c.From, why)
 		}
@@ -77,12 +77,12 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 // failover is the command that an operator would run.
 func (c *regionWatchCmd) failover() *regionFailoverCmd {
 	return &regionFailoverCmd{contextFile: c.contextFile, From: c.From, To: c.To, FencedBy: c.FencedBy, ConfirmRegion: c.From, Plan: control.AnyPlan, AtRisk: c.AtRisk, Cap: c.Cap, OnSwitch: c.OnSwitch,
-		Why: fmt.Sprintf("watch: unheard for %v from here and from every other region", c.DeadFor), Scan: control.DefaultScan}
+		Why: fmt.Sprintf("watch: unreachable for %v from here and from every other region", c.DeadFor), Scan: control.DefaultScan}
 }
 
 // found tells that the region is dead, and where that was asked for and every guard allows it, fails over.
 func (c *regionWatchCmd) found(e *env, o *opened) error {
-	fmt.Fprintf(e.out, "%s is dead: it was not heard for %v, neither from here nor from any other region\n", c.From, c.DeadFor)
+	fmt.Fprintf(e.out, "%s has failed: it was unreachable for %v from here and from every other region\n", c.From, c.DeadFor)
 	f := c.failover()
 	f.Why = control.NoReason
 	by := f.again("--dry-run")
@@ -99,7 +99,7 @@ func (c *regionWatchCmd) found(e *env, o *opened) error {
 	cmd.Env = append(os.Environ(), "LOCKSTEP_REGION="+c.From)
 	cmd.Stdout, cmd.Stderr = e.out, e.err
 	if err := cmd.Run(); err != nil {
-		return &failure{fmt.Errorf("--fence-cmd: %w: %s may still spend, and nothing is done by itself", err, c.From), by}
+		return &failure{fmt.Errorf("--fence-cmd: %w: %s may still spend money, so no failover was started", err, c.From), by}
 	}
 	return c.failover().run(e, o)
 }

@@ -25,14 +25,14 @@ const defaultAdmin = "127.0.0.1:36788"
 // target is a coordinator that a command asks, and how it prints the answer.
 type target struct {
 	AdminAddr string        `help:"Admin address of any coordinator of the region." default:"127.0.0.1:36788" placeholder:"HOST:PORT"`
-	TLS       bool          `name:"tls" help:"Speak TLS, with the system's authorities. --ca and --cert turn it on, too."`
-	Ca        string        `name:"ca" help:"CA of the coordinators' certificates, instead of the system's authorities." placeholder:"FILE"`
+	TLS       bool          `name:"tls" help:"Use TLS with the system's CAs. --ca and --cert also enable TLS."`
+	Ca        string        `name:"ca" help:"CA of the coordinators' certificates. Defaults to the system's CAs." placeholder:"FILE"`
 	Cert      string        `help:"Client certificate, instead of a token (LOCKSTEP_TOKEN)." placeholder:"FILE"`
 	Key       string        `help:"Key of --cert." placeholder:"FILE"`
-	Output    string        `help:"table or json." enum:"table,json" default:"table" short:"o"`
-	Timeout   time.Duration `help:"How long to wait for an answer." default:"30s"`
+	Output    string        `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
+	Timeout   time.Duration `help:"How long to wait for a response." default:"30s"`
 
-	TokenInTheClear bool `help:"Send the token without TLS to another machine: everybody on the way can read it and act with it."`
+	TokenInTheClear bool `help:"Allow sending the token without TLS to another machine. Anyone on the network path can read and use it."`
 }
 
 // flags are those that name the target as it was named.
@@ -95,7 +95,7 @@ func (t *target) mayBear(e *env) error {
 	if t.secure() {
 		return nil
 	}
-	if err := inTheClear(e, "--admin-addr", t.AdminAddr, "speak TLS (--tls, or --ca FILE)", t.TokenInTheClear); err != nil {
+	if err := inTheClear(e, "--admin-addr", t.AdminAddr, "use TLS (--tls, or --ca FILE)", t.TokenInTheClear); err != nil {
 		safe := *t
 		safe.TLS = true
 		return &failure{err, safe.command("status")}
@@ -110,10 +110,10 @@ func inTheClear(e *env, key, addr, fix string, allowed bool) error {
 	case config.Loopback(addr):
 		return nil
 	case allowed:
-		fmt.Fprintf(e.err, "TOKEN IN THE CLEAR: LOCKSTEP_TOKEN goes to %s without TLS; everybody on the way can read it and act with it\n", addr)
+		fmt.Fprintf(e.err, "TOKEN IN THE CLEAR: LOCKSTEP_TOKEN is sent to %s without TLS; anyone on the network path can read and use it\n", addr)
 		return nil
 	}
-	return usageError{fmt.Errorf("%s: %s is another machine, and LOCKSTEP_TOKEN would go there in the clear; %s, or say --token-in-the-clear", key, addr, fix)}
+	return usageError{fmt.Errorf("%s: %s is another machine, and LOCKSTEP_TOKEN would be sent in the clear; %s, or pass --token-in-the-clear", key, addr, fix)}
 }
 
 func (t *target) get(e *env, path string, q url.Values, out any) error {
@@ -149,7 +149,7 @@ func (t *target) do(e *env, method, path string, q url.Values, body, out any) er
 	case ok && failed.Op == "parse":
 		return usageError{err}
 	case ok:
-		return &failure{fmt.Errorf("ask the coordinator at %s: %w", t.AdminAddr, failed.Err), t.command("status") + "  # once a coordinator listens there, or with --admin-addr of one that does"}
+		return &failure{fmt.Errorf("ask the coordinator at %s: %w", t.AdminAddr, failed.Err), t.command("status") + "  # after starting a coordinator there, or with another coordinator's --admin-addr"}
 	}
 	return err
 }

@@ -58,13 +58,15 @@ func (s *Service) reconciler(ctx context.Context, a Actor) (*reconcile.Reconcile
 	if err != nil {
 		return nil, err
 	}
-	return &reconcile.Reconciler{
+	r := &reconcile.Reconciler{
 		Ask: s.Regions.WithLimits(time.Minute, adminclient.MaxScanBytes), HTTP: s.participants(30 * time.Second),
 		Regions: dep.Regions, Table: table, Owners: owners, ReadOwners: s.owners,
 		Audit: func(ctx context.Context, description, id string) error {
 			return s.Audit(ctx, a, "drift over", description, id)
 		},
-	}, nil
+	}
+	r.DropRemoved(dep.Removed)
+	return r, nil
 }
 
 // scanner returns a reconciler with the request's settings.
@@ -117,7 +119,7 @@ func (s *Service) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, er
 		return nil, err
 	}
 	if out.Ended, err = r.Ended(ctx, s.Arbiter, time.Now()); err != nil {
-		out.Skipped = append(out.Skipped, "what may have ended by itself: "+err.Error())
+		out.Skipped = append(out.Skipped, "recheck of earlier findings: "+err.Error())
 	}
 	return out, nil
 }
@@ -147,7 +149,7 @@ func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 	}
 	same := func(s string) string { return s }
 	if len(unresolved) > 0 {
-		add(PlanRepairs, "%d findings stand: %s", len(unresolved), text.First(unresolved, func(f reconcile.Finding) string {
+		add(PlanRepairs, "%d findings are unresolved: %s", len(unresolved), text.First(unresolved, func(f reconcile.Finding) string {
 			return fmt.Sprintf("%s %s in %s is %s", f.ID, f.Class, f.Region, f.Status)
 		}))
 	}

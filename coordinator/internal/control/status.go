@@ -112,9 +112,9 @@ func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	out := make([]Region, len(dep.Regions))
+	out := make([]Region, len(dep.Members()))
 	var all sync.WaitGroup
-	for i, name := range dep.Regions {
+	for i, name := range dep.Members() {
 		all.Go(func() {
 			r := s.region(ctx, name)
 			for _, owner := range owners {
@@ -124,7 +124,7 @@ func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
 				if owner.Lost != 0 && owner.Region == name {
 					r.Forced++
 				}
-				if owner.Lost != 0 && owner.Lost.Region() == i+1 {
+				if owner.Lost != 0 && owner.Lost.Region() == dep.Index(name) {
 					r.Lost++
 				}
 			}
@@ -268,13 +268,13 @@ func (s *Service) inProgress(ctx context.Context, owners *slot.Map) (string, err
 func progressText(run *failover.Run, owners *slot.Map) string {
 	switch {
 	case run != nil && run.Status == failover.Running:
-		return Describe(run) + " is on its way, or its tool was killed"
+		return Describe(run) + " is in progress, or its command was interrupted"
 	case run != nil:
 		return fmt.Sprintf("%s is %s", Describe(run), run.Status)
 	}
 	for _, owner := range owners {
 		if owner.Op != "" {
-			return "operation " + owner.Op + " has slots on their way"
+			return "operation " + owner.Op + " has slots that are being moved"
 		}
 	}
 	return ""

@@ -164,3 +164,19 @@ func (s Stores) compare(found state) (accepted string, err error) {
 		"Deployments that share an etcd each need their own --etcd-prefix. If the change is intended, stop the region's other coordinators "+
 		"and start once with --rebind-stores=%s", mismatch, code)
 }
+
+// Match returns the deployment that etcd belongs to. It fails if etcd belongs to another region or journal.
+func Match(ctx context.Context, etcd clientv3.KV, region string, id journal.Identity) (deployment string, err error) {
+	found, err := Stores{Etcd: etcd}.readEtcd(ctx)
+	switch {
+	case err != nil:
+		return "", err
+	case found.revision == 0:
+		return "", fmt.Errorf("etcd has no key %s; check --etcd-prefix, and that a coordinator of this release has started on it", key)
+	case found.etcd.Region != region:
+		return "", fmt.Errorf("etcd belongs to region %q, not %q", found.etcd.Region, region)
+	case found.etcd.Journal != id.ID:
+		return "", fmt.Errorf("the etcd of region %q is paired with another journal", region)
+	}
+	return found.etcd.Deployment, nil
+}

@@ -402,7 +402,7 @@ func (s *Service) closeDivergences(ctx context.Context, n int, epoch slot.Epoch)
 		if d.SettledAt != 0 || d.Sealed == 0 || d.Epoch > uint64(epoch) {
 			continue
 		}
-		if err := s.Journal.SettleDivergence(ctx, d.ID, "the return of the lost region was worked off"); err != nil {
+		if err := s.Journal.SettleDivergence(ctx, d.ID, "recovery after the failover is complete"); err != nil {
 			return err
 		}
 	}
@@ -489,7 +489,8 @@ func ending(m engine.Move, gid txn.Gid, b *txn.Branch, op txn.Op, protocol txn.P
 // when the account was paid: past its limit in one region alone, its copies would never agree again (ADR 9).
 func (s *Service) Post(_ context.Context, tx *record.Tx) error {
 	var owed []*post
-	for _, region := range s.Place.Deployment().Regions {
+	dep := s.Place.Deployment()
+	for _, region := range dep.Members() {
 		calls, known := s.Applier.Posts(tx, slot.Of(string(tx.State.Gid)), region)
 		if !known {
 			return fmt.Errorf("a participant of %q is not registered; next: lockstep participant list", string(tx.State.Gid))

@@ -1,0 +1,133 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/config"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/encryption"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+)
+
+type restoreRegionCmd struct {
+	Seed        bool `help:"Use another region's backup as the initial copy of this one." xor:"mode"`
+	NoSurvivors bool `help:"Every region is lost. Everything after the backup is lost too." xor:"mode"`
+	DryRun      bool `help:"Run every check, and write nothing."`
+	regionStores
+}
+
+// Run restores the region.
+func (c *restoreRegionCmd) Run(e *env) error {
+	cfg, err := c.settings(e)
+	if err != nil {
+		return err
+	}
+	if cfg.Keyset != "" {
+		if err := encryption.Use(cfg.Keyset, cfg.KeysetReadOnly, slog.New(slog.NewTextHandler(e.err, nil))); err != nil {
+			return fmt.Errorf("keyset: %w", err)
+		}
+	}
+	return c.fetch(e, backup.OfRegion, func(l *backup.Local) (err error) {
+		target := backup.Target{DataDir: cfg.DataDir, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB}
+		mode, err := c.mode(e, &l.Manifest, &target)
+		if err != nil {
+			return fmt.Errorf("%w; nothing was changed", err)
+		}
+		if !cfg.Embedded {
+			etcd, dialErr := services.Etcd(e.ctx, cfg)
+			if dialErr != nil {
+				return dialErr
+			}
+			defer func() { err = errors.Join(err, etcd.Close()) }()
+			target.Etcd = etcd
+		}
+		if err := printManifest(e, &l.Manifest); err != nil {
+			return err
+		}
+		out := &linePrinter{e: e}
+		if mode == backup.Standalone {
+			out.line(fmt.Sprintf("LOST WINDOW: from %s until the failure (at most %v). Transactions in it are missing, or only partly posted.",
+				l.Started.Format(time.RFC3339), time.Since(l.Started).Truncate(time.Second)+time.Second))
+		}
+		if c.DryRun {
+			return out.finish(l.CheckTarget(e.ctx, target), dryRunPassed, "")
+		}
+		restored, err := l.RestoreRegion(e.ctx, target, mode)
+		result, command := c.nextSteps(cfg, mode, target.RegionIndex == 0, restored)
+		return out.finish(err, result, command)
+	})
+}
+
+// mode chooses how to restore, and checks that the deployment's state allows it. It sets the target's index.
+func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest, target *backup.Target) (backup.Mode, error) {
+	switch {
+	case c.Seed && (m.Deployment == "" || m.Region == c.Region):
+		return 0, usageError{errors.New("--seed requires a backup of another region of the deployment")}
+	case !c.Seed && m.Region != c.Region:
+		return 0, usageError{fmt.Errorf("the backup is of region %s, but --region is %s; to start a region from another one's backup, add --seed", m.Region, c.Region)}
+	case m.Deployment == "" && c.RegionsFile != "":
+		return 0, usageError{errors.New("the backup is of a single region; restore it without --regions-file")}
+	case m.Deployment == "":
+		return backup.Standalone, nil
+	case c.RegionsFile == "":
+		return 0, usageError{errors.New("the backup is of one of several regions; give --regions-file")}
+	case c.NoSurvivors:
+		o, err := c.regions().load(e)
+		if err != nil {
+			return 0, err
+		}
+		return backup.Standalone, c.regions().explain(o, o.CheckNoSurvivors(e.ctx))
+	}
+	err := c.regions().with(e, func(e *env, o *opened) (err error) {
+		target.RegionIndex, err = o.CheckRestore(e.ctx, c.Region, m.Deployment, m.Positions)
+		return err
+	})
+	if c.Seed {
+		return backup.Seed, err
+	}
+	return backup.CatchUp, err
+}
+
+func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, newRegion bool, restored backup.Restored) (result, command string) {
+	here := c.regions().here()
+	switch {
+	case mode == backup.Standalone:
+		return fmt.Sprintf("restored; %d undecided transactions are now in doubt. Start the region. It refuses unknown gids until you run lockstep journal accept-loss", restored.InDoubt),
+			"lockstep tx list --in-doubt"
+	case newRegion:
+		return "restored as a replica. Start Kafka and the participants, but no coordinator until the region is added",
+			"lockstep region add " + cfg.Region + " --seeded --endpoint PARTICIPANT=URL " + here
+	}
+	return "restored. Start Kafka, the participants and the coordinators, settle the failover, then run lockstep region catch-up " + cfg.Region,
+		"lockstep region settle --from " + cfg.Region + " --confirm-region " + cfg.Region + " --why REASON " + here
+}
+
+type restoreArbiterCmd struct {
+	backupLocation
+	Name    string   `help:"Name of this member." required:""`
+	DataDir string   `help:"Empty directory for its data." required:"" placeholder:"DIR"`
+	Cluster []string `help:"Every member's peer address, as for lockstep arbiter." required:"" placeholder:"NAME=HOST:PORT"`
+	PeerTLS bool     `name:"peer-tls" help:"The members will run with --tls-cert."`
+	DryRun  bool     `help:"Run every check, and write nothing."`
+}
+
+// Run restores one member.
+func (c *restoreArbiterCmd) Run(e *env) error {
+	return c.fetch(e, backup.OfArbiter, func(l *backup.Local) error {
+		if err := printManifest(e, &l.Manifest); err != nil {
+			return err
+		}
+		out := &linePrinter{e: e}
+		out.line("LOST WINDOW: participant registrations, audit lines and global decisions in the arbiter since " + l.Started.Format(time.RFC3339) +
+			". Slot owners and epochs are recovered from the running regions.")
+		err := l.RestoreArbiter(backup.Member{Name: c.Name, DataDir: c.DataDir, Cluster: c.Cluster, TLS: c.PeerTLS}, c.DryRun)
+		if c.DryRun {
+			return out.finish(err, dryRunPassed, "")
+		}
+		return out.finish(err, "restored member "+c.Name+". Restore the others from the same backup and start them all. Do not restart coordinators before the next command",
+			"lockstep region restored --context FILE")
+	})
+}

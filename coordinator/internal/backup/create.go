@@ -1,0 +1,150 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
+	"github.com/lockstep-tx/lockstep/region/journal"
+)
+
+// Source is a running region.
+type Source struct {
+	Region      string
+	RegionIndex int
+	Etcd        Snapshot
+	EtcdPrefix  string
+	JournalURL  string
+	// Participants maps names to database URLs. BarrierSchemas has the schemas that are not the default.
+	Participants, BarrierSchemas map[string]string
+}
+
+// CreateRegion backs up a running region, and verifies the stored backup.
+//
+// The order matters. The journal records which effects the participants have, so they must not be older than it.
+// The same holds for etcd, where an older record could lack a decision that the journal has.
+func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, error) {
+	journalDB, err := parseDatabase(source.JournalURL, "")
+	if err != nil {
+		return nil, fmt.Errorf("journal: %w", err)
+	}
+	participants := map[string]*database{}
+	for name, address := range source.Participants {
+		if !fileName.MatchString(name) {
+			return nil, fmt.Errorf("participant %q: use lower-case letters, digits and dashes", name)
+		}
+		if participants[name], err = parseDatabase(address, cmp.Or(source.BarrierSchemas[name], DefaultBarrierSchema)); err != nil {
+			return nil, fmt.Errorf("participant %s: %w", name, err)
+		}
+	}
+	for name := range source.BarrierSchemas {
+		if participants[name] == nil {
+			return nil, fmt.Errorf("participant %s has a barrier schema but no database", name)
+		}
+	}
+	return create(ctx, store, func(l *Local) (err error) {
+		l.Kind, l.Region, l.RegionIndex, l.EtcdPrefix = OfRegion, source.Region, source.RegionIndex, source.EtcdPrefix
+		if l.Positions, err = readPositions(ctx, journalDB); err != nil {
+			return fmt.Errorf("read the journal: %w", err)
+		}
+		if err := l.addDump(ctx, journalDB, File{Name: journalName}); err != nil {
+			return fmt.Errorf("dump the journal: %w", err)
+		}
+		if err := l.addSnapshot(ctx, source.Etcd); err != nil {
+			return err
+		}
+		for _, name := range slices.Sorted(maps.Keys(participants)) {
+			db := participants[name]
+			if err := l.addDump(ctx, db, File{Name: participantPrefix + name + ".dump", Participant: name, Database: db.name, BarrierSchema: db.barrier}); err != nil {
+				return fmt.Errorf("dump participant %s: %w", name, err)
+			}
+		}
+		return l.identify(ctx, source.JournalURL)
+	})
+}
+
+// identify records the deployment, and fails unless the snapshot and the journal are both the named region's.
+func (l *Local) identify(ctx context.Context, journalURL string) error {
+	id, err := journal.ReadIdentity(ctx, journalURL)
+	if err != nil {
+		return err
+	}
+	return l.withSnapshot(ctx, func(kv clientv3.KV) (err error) {
+		if l.Deployment, err = identity.Match(ctx, kv, l.Region, id); err == nil && l.Deployment != "" && l.RegionIndex == 0 {
+			return errors.New("the region is one of several; give its --regions-file")
+		}
+		return err
+	})
+}
+
+// CreateArbiter backs up the running arbiter, and verifies the stored backup.
+func CreateArbiter(ctx context.Context, store Store, deployment string, etcd Snapshot) (*Manifest, error) {
+	return create(ctx, store, func(l *Local) error {
+		l.Kind, l.Deployment = OfArbiter, deployment
+		return l.addSnapshot(ctx, etcd)
+	})
+}
+
+func create(ctx context.Context, store Store, collect func(*Local) error) (_ *Manifest, err error) {
+	if empty, err := store.Empty(ctx); err != nil || !empty {
+		return nil, cmp.Or(err, errors.New("the location is not empty; each backup needs a new one; nothing was changed"))
+	}
+	l, err := newLocal()
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, l.Close()) }()
+	l.Started = time.Now().UTC()
+	if err := collect(l); err != nil {
+		return nil, err
+	}
+	l.Finished = time.Now().UTC()
+	if err := errors.Join(l.upload(ctx, store), l.Close()); err != nil {
+		return nil, err
+	}
+	stored, err := Fetch(ctx, store)
+	if err != nil {
+		return nil, fmt.Errorf("read the backup back: %w", err)
+	}
+	if !stored.Started.Equal(l.Started) {
+		err = errors.New("another backup was written to the same location")
+	}
+	return &stored.Manifest, errors.Join(err, stored.Close())
+}
+
+func (l *Local) addDump(ctx context.Context, db *database, f File) error {
+	f.Engine = db.engine
+	l.Files = append(l.Files, f)
+	return db.dump(ctx, l.path(f.Name))
+}
+
+func readPositions(ctx context.Context, journalDB *database) (map[int]map[int]uint64, error) {
+	positions := map[int]map[int]uint64{}
+	return positions, journalDB.with(func(db *sql.DB) (err error) {
+		rows, err := db.QueryContext(ctx, "SELECT origin, slot, seq FROM lockstep_watermark WHERE seq > 0 UNION ALL SELECT origin, slot, seq FROM lockstep_published WHERE seq > 0")
+		if err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, rows.Close()) }()
+		for rows.Next() {
+			var origin, n int
+			var seq uint64
+			if err := rows.Scan(&origin, &n, &seq); err != nil {
+				return err
+			}
+			if positions[origin] == nil {
+				positions[origin] = map[int]uint64{}
+			}
+			positions[origin][n] = max(positions[origin][n], seq)
+		}
+		return rows.Err()
+	})
+}

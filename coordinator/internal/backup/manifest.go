@@ -1,0 +1,208 @@
+// Package backup creates, verifies and restores backups of a region and of the arbiter.
+//
+// A backup is an etcd snapshot, dumps made by the databases' own tools, and a manifest with their checksums. The manifest is
+// written last. A restore verifies a local copy of every file first, and writes only to empty stores.
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// Kind says what a backup is of.
+type Kind string
+
+// The kinds of backup.
+const (
+	OfRegion  Kind = "region"
+	OfArbiter Kind = "arbiter"
+)
+
+const (
+	manifestName      = "manifest.json"
+	snapshotName      = "etcd.snapshot"
+	journalName       = "journal.dump"
+	participantPrefix = "participant-"
+	etcdEngine        = "etcd"
+)
+
+var fileName = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]*$`)
+
+// ErrDamaged means that a backup is incomplete or fails a checksum.
+var ErrDamaged = errors.New("the backup is damaged")
+
+// Manifest describes a backup.
+type Manifest struct {
+	Kind   Kind   `json:"kind"`
+	Region string `json:"region,omitempty"`
+	// Deployment is the deployment's ID and RegionIndex the region's index in it. A single region has neither.
+	Deployment  string `json:"deployment,omitempty"`
+	RegionIndex int    `json:"region_index,omitempty"`
+	EtcdPrefix  string `json:"etcd_prefix,omitempty"`
+	// The backup has everything that finished before Started. It may have parts of what happened until Finished.
+	Started  time.Time `json:"started"`
+	Finished time.Time `json:"finished"`
+	Files    []File    `json:"files"`
+	// Positions holds the last event that the journal is known to have, by origin index and slot.
+	Positions map[int]map[int]uint64 `json:"positions,omitempty"`
+}
+
+// File is one file of a backup.
+type File struct {
+	Name   string `json:"name"`
+	Engine string `json:"engine"`
+	Bytes  int64  `json:"bytes"`
+	SHA256 string `json:"sha256"`
+	// Participant, Database and BarrierSchema are set for a participant's dump.
+	Participant   string `json:"participant,omitempty"`
+	Database      string `json:"database,omitempty"`
+	BarrierSchema string `json:"barrier_schema,omitempty"`
+}
+
+// envelope is the stored form of a manifest.
+type envelope struct {
+	Version  int             `json:"version"`
+	SHA256   string          `json:"sha256"`
+	Manifest json.RawMessage `json:"manifest"`
+}
+
+// Local is a backup in a temporary directory. Close deletes the directory.
+type Local struct {
+	Manifest
+	dir string
+}
+
+func newLocal() (*Local, error) {
+	dir, err := os.MkdirTemp("", "lockstep-backup-")
+	return &Local{dir: dir}, err
+}
+
+// Close deletes the local copy.
+func (l *Local) Close() error { return os.RemoveAll(l.dir) }
+
+func (l *Local) path(name string) string { return filepath.Join(l.dir, name) }
+
+// upload stores the files and then the manifest.
+func (l *Local) upload(ctx context.Context, store Store) error {
+	for i := range l.Files {
+		f := &l.Files[i]
+		err := withFile(l.path(f.Name), func(in *os.File) (err error) {
+			if f.Bytes, f.SHA256, err = copyHashed(io.Discard, in); err != nil {
+				return err
+			}
+			return store.Put(ctx, f.Name, io.NewSectionReader(in, 0, f.Bytes), f.Bytes)
+		})
+		if err != nil {
+			return fmt.Errorf("store %s: %w", f.Name, err)
+		}
+	}
+	manifest, err := json.Marshal(l.Manifest)
+	if err != nil {
+		return err
+	}
+	stored, err := json.Marshal(envelope{format.Backup.Version, checksum(manifest), manifest})
+	if err != nil {
+		return err
+	}
+	return store.Put(ctx, manifestName, bytes.NewReader(stored), int64(len(stored)))
+}
+
+// Fetch copies a backup to a temporary directory, and checks every file's checksum and structure.
+func Fetch(ctx context.Context, store Store) (_ *Local, err error) {
+	l, err := newLocal()
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, l.Close())
+		}
+	}()
+	if l.Manifest, err = readManifest(ctx, store); err != nil {
+		return nil, err
+	}
+	for _, f := range l.Files {
+		if err := l.download(ctx, store, f); err != nil {
+			return nil, err
+		}
+		if err := checkStructure(ctx, f.Engine, l.path(f.Name)); err != nil {
+			return nil, fmt.Errorf("check %s: %w", f.Name, err)
+		}
+	}
+	return l, nil
+}
+
+func readManifest(ctx context.Context, store Store) (m Manifest, err error) {
+	in, err := store.Open(ctx, manifestName)
+	if errors.Is(err, fs.ErrNotExist) {
+		return m, fmt.Errorf("there is no %s: this is not a backup, or its creation did not finish", manifestName)
+	}
+	if err != nil {
+		return m, err
+	}
+	raw, err := io.ReadAll(io.LimitReader(in, 16<<20))
+	if err := errors.Join(err, in.Close()); err != nil {
+		return m, err
+	}
+	var stored envelope
+	if err := json.Unmarshal(raw, &stored); err != nil {
+		return m, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
+	}
+	if err := format.Backup.Check(manifestName, stored.Version); err != nil {
+		return m, err
+	}
+	if checksum(stored.Manifest) != stored.SHA256 {
+		return m, fmt.Errorf("%w: %s fails its checksum", ErrDamaged, manifestName)
+	}
+	if err := json.Unmarshal(stored.Manifest, &m); err != nil {
+		return m, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
+	}
+	if slices.ContainsFunc(m.Files, func(f File) bool { return !fileName.MatchString(f.Name) }) {
+		return m, fmt.Errorf("%w: %s lists an invalid file name", ErrDamaged, manifestName)
+	}
+	return m, nil
+}
+
+func (l *Local) download(ctx context.Context, store Store, f File) (err error) {
+	in, err := store.Open(ctx, f.Name)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%w: %s is missing", ErrDamaged, f.Name)
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, in.Close()) }()
+	return createFile(l.path(f.Name), func(out io.Writer) error {
+		switch size, sum, err := copyHashed(out, in); {
+		case err != nil:
+			return fmt.Errorf("read %s: %w", f.Name, err)
+		case size != f.Bytes:
+			return fmt.Errorf("%w: %s has %d bytes instead of %d", ErrDamaged, f.Name, size, f.Bytes)
+		case sum != f.SHA256:
+			return fmt.Errorf("%w: %s fails its checksum", ErrDamaged, f.Name)
+		}
+		return nil
+	})
+}
+
+func checksum(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }
+
+func copyHashed(out io.Writer, in io.Reader) (int64, string, error) {
+	hash := sha256.New()
+	size, err := io.Copy(io.MultiWriter(out, hash), in)
+	return size, hex.EncodeToString(hash.Sum(nil)), err
+}

@@ -1,0 +1,229 @@
+package backup
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/journal"
+)
+
+// Mode says where a restored region gets the data that is newer than the backup.
+type Mode int
+
+const (
+	// CatchUp is for a region that was failed over. Its old transaction records are not restored: the new owner could take an
+	// undecided one as proof of an abort.
+	CatchUp Mode = iota
+	// Seed turns the backup into a replica for another region. That region catches up too.
+	Seed
+	// Standalone is for when no newer data exists. Undecided transactions are put in doubt, and unknown gids are refused
+	// until an operator accepts the loss.
+	Standalone
+)
+
+// Target is the empty stores of a region whose processes are stopped.
+type Target struct {
+	// DataDir is the directory of an embedded etcd. Etcd is an external cluster. Set one of them.
+	DataDir    string
+	Etcd       clientv3.KV
+	JournalURL string
+	// Participants maps names to database URLs.
+	Participants map[string]string
+	// RegionIndex is the region's index in the deployment, or 0 if it has none yet.
+	RegionIndex int
+}
+
+// Restored is the result of RestoreRegion.
+type Restored struct {
+	// InDoubt counts the transactions that were undecided in the backup.
+	InDoubt int
+}
+
+// load is one dump and the database for it.
+type load struct {
+	File
+	into *database
+}
+
+// CheckTarget fails unless the target is empty and has a database for every dump. It changes nothing.
+func (l *Local) CheckTarget(ctx context.Context, target Target) error {
+	_, err := l.plan(ctx, target)
+	return err
+}
+
+// plan returns the dumps to load. The journal is last, so that it never claims effects that a participant lacks.
+func (l *Local) plan(ctx context.Context, target Target) (loads []load, err error) {
+	for name := range target.Participants {
+		if !slices.ContainsFunc(l.Files, func(f File) bool { return f.Participant == name }) {
+			return nil, fmt.Errorf("the backup has no participant %q", name)
+		}
+	}
+	for _, f := range slices.Backward(l.Files) {
+		title, address := "participant "+f.Participant, target.Participants[f.Participant]
+		switch {
+		case f.Name == snapshotName:
+			continue
+		case f.Name == journalName:
+			title, address = "journal", target.JournalURL
+		case address == "":
+			return nil, fmt.Errorf("the backup includes %s; give --participant-db %s=URL", title, f.Participant)
+		}
+		into, err := parseDatabase(address, f.BarrierSchema)
+		if err == nil {
+			err = into.checkTarget(ctx, f)
+		}
+		if err == nil && slices.ContainsFunc(loads, func(other load) bool { return other.into.sameAs(into) }) {
+			err = errors.New("another dump has the same target database")
+		}
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", title, err)
+		}
+		loads = append(loads, load{f, into})
+	}
+	if target.Etcd == nil {
+		return loads, requireEmptyDir(target.DataDir)
+	}
+	keys, err := target.Etcd.Get(ctx, etcdstore.Prefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	if err == nil && keys.Count > 0 {
+		err = fmt.Errorf("etcd has %d keys under %s; restore into an empty cluster or another --etcd-prefix", keys.Count, etcdstore.Prefix)
+	}
+	return loads, err
+}
+
+func (d *database) sameAs(other *database) bool {
+	return d.engine == other.engine && d.name == other.name && (d.engine == sqlite || d.url.Host == other.url.Host)
+}
+
+func requireEmptyDir(dir string) error {
+	if empty, err := isEmptyDir(dir); err != nil || !empty {
+		return cmp.Or(err, fmt.Errorf("%s is not empty; move its contents away first", dir))
+	}
+	return nil
+}
+
+// RestoreRegion writes the backup to empty stores. The caller has checked that the mode fits the deployment's state.
+func (l *Local) RestoreRegion(ctx context.Context, target Target, mode Mode) (result Restored, err error) {
+	loads, err := l.plan(ctx, target)
+	if err != nil {
+		return result, fmt.Errorf("%w; nothing was changed", err)
+	}
+	written := false
+	err = l.withSnapshot(ctx, func(snapshot clientv3.KV) (err error) {
+		if mode == Standalone {
+			if result.InDoubt, err = markInDoubt(ctx, snapshot); err != nil {
+				return err
+			}
+		}
+		written = true
+		return restoreKeys(ctx, snapshot, target, mode)
+	})
+	for _, next := range loads {
+		if err == nil {
+			err = l.restoreDatabase(ctx, next, target, mode)
+		}
+	}
+	switch {
+	case err == nil:
+		return result, nil
+	case written:
+		return result, fmt.Errorf("%w; the restore is incomplete: do not start the region; empty its stores and repeat the restore", err)
+	}
+	return result, fmt.Errorf("%w; nothing was changed", err)
+}
+
+// markInDoubt changes the private copy of the snapshot. Its undecided transactions may have been decided after it was taken.
+func markInDoubt(ctx context.Context, snapshot clientv3.KV) (count int, err error) {
+	out := &keyWriter{kv: snapshot}
+	err = eachKey(ctx, snapshot, etcdstore.Prefix+"tx/", func(pair *mvccpb.KeyValue) error {
+		tx, err := record.Decode(pair.Value)
+		if err != nil {
+			return fmt.Errorf("transaction record %q: %w", pair.Key, err)
+		}
+		if tx.State.Phase.Decided() {
+			return nil
+		}
+		// A reason would mark it as a withheld abort.
+		tx.State.InDoubt, tx.State.Reason, tx.Closed, tx.Progress = true, "", nil, nil
+		value, err := tx.Encode()
+		if err != nil {
+			return fmt.Errorf("transaction record %q: %w", pair.Key, err)
+		}
+		count++
+		return out.put(ctx, pair.Key, value)
+	})
+	return count, cmp.Or(err, out.flush(ctx))
+}
+
+func restoreKeys(ctx context.Context, snapshot clientv3.KV, target Target, mode Mode) (err error) {
+	out := &keyWriter{kv: target.Etcd}
+	if target.Etcd == nil {
+		member, startErr := etcdstore.StartEmbedded(ctx, target.DataDir)
+		if startErr != nil {
+			return startErr
+		}
+		defer func() { err = errors.Join(err, member.Close()) }()
+		out.kv = member.Client()
+	}
+	if mode == Standalone {
+		if err := journalguard.RecordLoss(ctx, out.kv); err != nil {
+			return err
+		}
+	}
+	err = eachKey(ctx, snapshot, etcdstore.Prefix, func(pair *mvccpb.KeyValue) error {
+		name := pair.Key[len(etcdstore.Prefix):]
+		if mode == Standalone || bytes.HasPrefix(name, []byte("kv/")) || mode == CatchUp && string(name) == "identity" {
+			return out.put(ctx, pair.Key, pair.Value)
+		}
+		return nil
+	})
+	if err := cmp.Or(err, out.flush(ctx)); err != nil {
+		return fmt.Errorf("restore the etcd keys: %w", err)
+	}
+	return nil
+}
+
+func (l *Local) restoreDatabase(ctx context.Context, next load, target Target, mode Mode) error {
+	err := next.into.load(ctx, l.path(next.Name))
+	switch {
+	case err != nil || mode != Seed:
+	case next.Name == journalName:
+		err = seedJournal(ctx, target.JournalURL, l.RegionIndex, target.RegionIndex)
+	default:
+		err = seedParticipant(ctx, next.into)
+	}
+	if err != nil {
+		return fmt.Errorf("restore %s: %w", next.Name, err)
+	}
+	return nil
+}
+
+func seedJournal(ctx context.Context, url string, source, own int) error {
+	j, err := journal.Open(ctx, url)
+	if err != nil {
+		return err
+	}
+	return errors.Join(j.BecomeReplicaOf(ctx, source, own), j.Close())
+}
+
+// seedParticipant puts the source's home slots below every owner's epoch. The participant then treats them as slots that it
+// lost in a failover: when it is told the owners, it releases its holds and becomes a replica.
+func seedParticipant(ctx context.Context, db *database) error {
+	fence := db.barrier + ".lockstep_fence"
+	switch {
+	case db.engine == sqlite && db.barrier == DefaultBarrierSchema:
+		fence = "lockstep_fence"
+	case db.engine == sqlite:
+		fence = db.barrier + "_lockstep_fence"
+	}
+	return db.exec(ctx, "UPDATE "+fence+" SET epoch = 100, home_epoch = 100 WHERE NOT copied")
+}

@@ -1,0 +1,229 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// CatchUp copies the account definitions to a new or restored region, waits until it has applied the other regions' history,
+// and compares its accounts with theirs. wait limits how long a step may make no progress.
+func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
+	if err := s.authorize(a); err != nil {
+		return err
+	}
+	dep, owners, err := s.membership(ctx)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(knownRegions(dep, region), notRemoved(dep, region)); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost.Region() == dep.Index(region) }) {
+		return fail(RecoveryIncomplete, Action{Kind: ShowStatus}, "recovery from the failover of %s is incomplete; if it was restored from a backup, run lockstep region settle first", region)
+	}
+	others := otherMembers(dep, region)
+	if err := s.audited(ctx, a, "region catch-up", region, func() error { return s.copyAccounts(ctx, region, others, owners, progress) }); err != nil {
+		return err
+	}
+	if err := s.await(ctx, wait, progress, func(ctx context.Context) (string, error) { return s.awaitPeer(ctx, others, region, true), nil }); err != nil {
+		return err
+	}
+	if err := s.awaitHistory(ctx, region, others, wait, progress); err != nil {
+		return err
+	}
+	progress("comparing the accounts of " + region + " with the other regions")
+	req := DefaultScanRequest()
+	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.
+	scan, err := s.Scan(ctx, a, req)
+	if err != nil {
+		return err
+	}
+	if len(scan.Skipped) > 0 {
+		return fail(Incomplete, Action{Kind: ScanDrift}, "region %s has caught up, but the comparison is incomplete: %s", region, strings.Join(scan.Skipped, "; "))
+	}
+	unpublished := false
+	for _, f := range scan.Findings {
+		switch {
+		case f.Region != region || !f.Stands():
+		case f.Class == reconcile.Unpublished:
+			unpublished = true
+		default:
+			return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but differs from the others: %s %s", region, f.Class, f.Text)
+		}
+	}
+	if unpublished {
+		progress("the Kafka topic of " + region + " lacks older events, which the journals have; lockstep drift apply publishes them again")
+	}
+	for _, note := range slices.Concat(scan.Unread, scan.Partial) {
+		progress("not fully compared: " + note)
+	}
+	return nil
+}
+
+// awaitHistory waits until a region has every event that the other regions know of now, and has applied it to its accounts.
+func (s *Service) awaitHistory(ctx context.Context, region string, others []string, wait time.Duration, progress func(string)) error {
+	var goal map[string]map[int]uint64
+	return s.await(ctx, wait, progress, func(ctx context.Context) (string, error) {
+		r := s.region(ctx, region)
+		if r.State != "up" {
+			return fmt.Sprintf("waiting for the coordinators of %s: %s", region, r.Error), nil
+		}
+		heads := map[string]map[int]uint64{}
+		var total, received uint64
+		for _, name := range others {
+			origin := originOf(r.Status, name)
+			if origin == nil || origin.HeardMillis < 0 {
+				return fmt.Sprintf("waiting for %s to reach %s", region, name), nil
+			}
+			if len(origin.Stopped) > 0 {
+				return fmt.Sprintf("slot %d from %s is stalled: %s", origin.Stopped[0].Slot, name, origin.Stopped[0].Reason), nil
+			}
+			heads[name] = map[int]uint64{}
+			for _, chain := range origin.Slots {
+				heads[name][chain.Slot] = chain.Head
+				total += goal[name][chain.Slot]
+				received += min(chain.Applied, goal[name][chain.Slot])
+			}
+		}
+		switch {
+		case goal == nil:
+			// A heartbeat covers one partition. The next round has the heads of all of them.
+			goal = map[string]map[int]uint64{}
+			return "reading the other regions' positions", nil
+		case len(goal) < len(others):
+			goal = heads
+			return "reading the other regions' positions", nil
+		case received < total:
+			return fmt.Sprintf("received %d of %d events", received, total), nil
+		case r.Status.ApplyStuck != "":
+			return "waiting for a participant: " + r.Status.ApplyStuck, nil
+		}
+		var applied Positions
+		if err := s.Regions.Call(ctx, region, http.MethodGet, adminclient.AppliedPath, &applied); err != nil {
+			return fmt.Sprintf("waiting for %s: %v", region, err), nil
+		}
+		var done uint64
+		for _, origin := range r.Status.Origins {
+			for n, seq := range goal[origin.Region] {
+				done += min(applied[origin.Index][n], seq)
+			}
+		}
+		if done < total {
+			return fmt.Sprintf("applied %d of %d events to the accounts", done, total), nil
+		}
+		progress(fmt.Sprintf("applied all %d events to the accounts", total))
+		return "", nil
+	})
+}
+
+// await repeats step until it returns "". It reports each new state, and fails if the state stays the same for longer than wait.
+func (s *Service) await(ctx context.Context, wait time.Duration, progress func(string), step func(context.Context) (string, error)) error {
+	for last, since := "", time.Now(); ; {
+		sctx, cancel := s.within(ctx)
+		state, err := step(sctx)
+		cancel()
+		switch {
+		case err != nil || state == "":
+			return err
+		case state != last:
+			progress(state)
+			last, since = state, time.Now()
+		case time.Since(since) > wait:
+			return fail(Incomplete, Action{Kind: ShowStatus}, "no progress for %v: %s; fix the cause and repeat the command", wait, state)
+		}
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+// copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.
+func (s *Service) copyAccounts(ctx context.Context, region string, others []string, owners *slot.Map, progress func(string)) error {
+	all, err := s.Participants(ctx)
+	if err != nil {
+		return err
+	}
+	for _, p := range all {
+		// The region's coordinators do this too, but may not have finished.
+		if p.Endpoints[region] != "" && ownedBy(owners, region) == 0 {
+			if err := s.makeReplica(ctx, &p, region, owners); err != nil {
+				return err
+			}
+		}
+		for _, source := range others {
+			if p.EffectivePlacement() != registry.Replicated || p.Endpoints[source] == "" {
+				continue
+			}
+			if p.Endpoints[region] == "" {
+				return fail(Conflict, Action{Kind: SetEndpoint, Participant: p.Name, Region: region}, "participant %s has no endpoint in %s", p.Name, region)
+			}
+			count, err := s.copyDefinitions(ctx, &p, source, region)
+			if err != nil {
+				return fail(Incomplete, Action{Kind: Repeat}, "copy the accounts of %s from %s to %s: %w; fix the cause and repeat the command", p.Name, source, region, err)
+			}
+			progress(fmt.Sprintf("copied %d account definitions of %s from %s", count, p.Name, source))
+		}
+	}
+	return nil
+}
+
+var errSource = errors.New("the source did not list its accounts")
+
+// copyDefinitions is safe to repeat. It copies nothing for a participant that keeps no definitions.
+func (s *Service) copyDefinitions(ctx context.Context, p *registry.Participant, from, to string) (count int, err error) {
+	if p.EffectivePlacement() != registry.Replicated {
+		return 0, nil
+	}
+	for after := ""; ; {
+		var page struct{ Next string }
+		raw, err := s.callParticipant(ctx, http.MethodGet, p.Endpoints[from], "/lockstep/definitions/all?after="+url.QueryEscape(after), nil)
+		if hasStatus(err, http.StatusNotFound) {
+			return count, nil
+		}
+		if err == nil {
+			err = json.Unmarshal(raw, &page)
+		}
+		if err != nil {
+			return count, fmt.Errorf("%w: %w", errSource, err)
+		}
+		if page.Next == "" {
+			return count, nil
+		}
+		var result struct {
+			Delivered []json.RawMessage
+			Failed    map[string]string
+		}
+		if raw, err = s.callParticipant(ctx, http.MethodPost, p.Endpoints[to], "/lockstep/definitions", raw); err == nil {
+			err = json.Unmarshal(raw, &result)
+		}
+		if err != nil {
+			return count, err
+		}
+		if failed := slices.Sorted(maps.Keys(result.Failed)); len(failed) > 0 {
+			return count, fmt.Errorf("account %q: %s", failed[0], result.Failed[failed[0]])
+		}
+		after, count = page.Next, count+len(result.Delivered)
+	}
+}
+
+func (s *Service) callParticipant(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
+	return adminclient.Send(ctx, s.participants(5*time.Minute), "", method, strings.TrimSuffix(endpoint, "/")+path, body, adminclient.MaxBytes)
+}
+
+func hasStatus(err error, code int) bool {
+	status, ok := errors.AsType[*adminclient.StatusError](err)
+	return ok && status.Code == code
+}
