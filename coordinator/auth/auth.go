@@ -28,6 +28,9 @@ import (
 	"time"
 	"unicode"
 	"unicode/utf8"
+
+	xunicode "golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
 // Role is what somebody may do; each includes the one before.
@@ -214,7 +217,7 @@ func (g *Guard) load() error {
 func parseTokens(r io.Reader, file string) (map[[sha256.Size]byte]Identity, error) {
 	tokens := map[[sha256.Size]byte]Identity{}
 	var errs []error
-	sc := bufio.NewScanner(r)
+	sc := bufio.NewScanner(transform.NewReader(r, xunicode.BOMOverride(transform.Nop))) // Windows editors add a BOM or write UTF-16
 	line := 1
 	bad := func(text string) { errs = append(errs, fmt.Errorf("tokens: %s line %d: %s", file, line, text)) }
 	for ; sc.Scan(); line++ {

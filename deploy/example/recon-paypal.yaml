@@ -3,7 +3,7 @@
 channel: paypal
 kind: business
 format: csv
-summary: {begins: "RF,", fields: {credit_sum: {column: 3}, debit_sum: {column: 4}, count: {column: 18}}} # one per currency
+summary: {begins: "RF,", fields: {credit_sum: {column: 3}, debit_sum: {column: 4}, count: {column: 19}}} # one per currency
 ignore: ["SF,", "SC,", "RC,", "FF,"]
 fields:
   payment: {title: Invoice ID}

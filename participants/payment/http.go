@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 )
 
 //go:embed openapi.json
@@ -94,7 +96,7 @@ func write(w http.ResponseWriter, status int, v any) error {
 }
 
 func decode(w http.ResponseWriter, r *http.Request, into any) error {
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, bodyBytesMax))
+	d := jsonbody.NewDecoder(http.MaxBytesReader(w, r.Body, bodyBytesMax))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
 		return invalid(fieldOf(err), err.Error())

@@ -10,6 +10,7 @@ import (
 	"net"
 	"net/url"
 	"os"
+	"regexp"
 	"sort"
 	"strings"
 	"time"
@@ -97,6 +98,9 @@ func Load(path string, arbiter ...string) (*File, error) {
 	return f, nil
 }
 
+// regionName is what a coordinator accepts as --region.
+var regionName = regexp.MustCompile(`^[a-z0-9-]{1,32}$`)
+
 func (f *File) check() error {
 	var errs []error
 	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
@@ -125,6 +129,9 @@ func (f *File) check() error {
 	}
 	for _, name := range f.Names() {
 		r := f.Regions[name]
+		if !regionName.MatchString(name) {
+			bad("regions: %q is not a valid name: use at most 32 lowercase letters, digits and dashes", name)
+		}
 		for key, list := range map[string][]string{"grpc": r.Grpc, "kafka": r.Kafka} {
 			if len(list) == 0 {
 				bad("regions.%s.%s: no address", name, key)

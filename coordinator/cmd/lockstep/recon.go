@@ -23,18 +23,19 @@ import (
 )
 
 type reconCmd struct {
-	Fetch  reconFetchCmd  `cmd:"" help:"Bring a day's files from the channel into the inbox."`
-	Load   reconLoadCmd   `cmd:"" help:"Take files, whole or not at all: signature, control totals, every line. The same file again changes nothing."`
-	Unload reconUnloadCmd `cmd:"" help:"Take back the files of a day that was not compared: they were another day's, or another account's."`
-	Amend  reconAmendCmd  `cmd:"" help:"Take the channel's new file of a day that was compared, and make a case of each order that it has otherwise."`
-	Reject reconRejectCmd `cmd:"" help:"Pass over a file of the inbox: another one of its name holds, or none."`
-	Run    reconRunCmd    `cmd:"" help:"Compare a day, ask for lost answers, reverse what only we have. Exit code 1 while a difference stands."`
-	Watch  reconWatchCmd  `cmd:"" help:"Fetch, load and run on schedule, every day as soon as it can be compared."`
-	Report reconReportCmd `cmd:"" help:"Write a day's report as HTML or CSV, or show the audit."`
-	Cases  reconCasesCmd  `cmd:"" help:"List the cases that wait for a person."`
-	Show   reconShowCmd   `cmd:"" help:"Show one case, with the channel's line."`
-	Book   reconBookCmd   `cmd:"" help:"End a short case: book the missing order."`
-	Settle reconSettleCmd `cmd:"" help:"End a case without moving money: a person has seen to it elsewhere."`
+	Compare reconCompareCmd `cmd:"" help:"Compare a statement with your own orders, from CSV or SQL, and write an HTML report. Needs no server and moves no money."`
+	Fetch   reconFetchCmd   `cmd:"" help:"Bring a day's files from the channel into the inbox."`
+	Load    reconLoadCmd    `cmd:"" help:"Take files, whole or not at all: signature, control totals, every line. The same file again changes nothing."`
+	Unload  reconUnloadCmd  `cmd:"" help:"Take back the files of a day that was not compared: they were another day's, or another account's."`
+	Amend   reconAmendCmd   `cmd:"" help:"Take the channel's new file of a day that was compared, and make a case of each order that it has otherwise."`
+	Reject  reconRejectCmd  `cmd:"" help:"Pass over a file of the inbox: another one of its name holds, or none."`
+	Run     reconRunCmd     `cmd:"" help:"Compare a day, ask for lost answers, reverse what only we have. Exit code 1 while a difference stands."`
+	Watch   reconWatchCmd   `cmd:"" help:"Fetch, load and run on schedule, every day as soon as it can be compared."`
+	Report  reconReportCmd  `cmd:"" help:"Write a day's report as HTML or CSV, or show the audit."`
+	Cases   reconCasesCmd   `cmd:"" help:"List the cases that wait for a person."`
+	Show    reconShowCmd    `cmd:"" help:"Show one case, with the channel's line."`
+	Book    reconBookCmd    `cmd:"" help:"End a short case: book the missing order."`
+	Settle  reconSettleCmd  `cmd:"" help:"End a case without moving money: a person has seen to it elsewhere."`
 }
 
 // reconFlags say where reconciliation keeps what it knows.
@@ -76,10 +77,19 @@ type mappingFlag struct {
 	Mapping string `help:"File that describes the channel's files." required:"" placeholder:"FILE" env:"LOCKSTEP_RECON_MAPPING"`
 }
 
-func (c *mappingFlag) load(e *env) (*channelfile.Mapping, error) {
+func (c *mappingFlag) read() (*channelfile.Mapping, error) {
 	m, err := channelfile.LoadMapping(c.Mapping)
 	if err != nil {
 		return nil, usageError{err}
+	}
+	return m, nil
+}
+
+// load reads the mapping and prints its warnings.
+func (c *mappingFlag) load(e *env) (*channelfile.Mapping, error) {
+	m, err := c.read()
+	if err != nil {
+		return nil, err
 	}
 	for _, warning := range m.Warnings() {
 		fmt.Fprintf(e.err, "warning: %s; nothing is refunded automatically\n", warning)

@@ -36,6 +36,7 @@ trailer: {begins: "T", fields: {count: {column: 2}, sum: {column: 3}}}
 fields: {merchant: {column: 1}, order_no: {column: 2}, amount: {column: 3}, state: {column: 4}, time: {column: 5}}
 states: {OK: paid}
 currency: CNY
+zone: UTC
 day_cut: "22:00"
 name: '^acme_(?P<day>\d{8})\.csv$'
 signature: {type: none}
@@ -64,6 +65,24 @@ func newReconWorld(t *testing.T) *reconWorld {
 		t.Fatal(err)
 	}
 	return w
+}
+
+// lacking pays a second order at the time of the first, and returns a statement that has only that one.
+// Unlike an empty file, it proves that the channel lacks the first order.
+func (w *reconWorld) lacking() string {
+	w.t.Helper()
+	db, _, err := sqldb.Open(w.t.Context(), "sqlite:"+filepath.Join(w.dir, "books", "merchant.db"))
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	defer db.Close()
+	var at int64
+	if err := db.QueryRow(`INSERT INTO payment (id, merchant, order_no, body, digest, gid, state, created_ms, decided_ms)
+		SELECT ?, 'm', '9', '{"merchant":"m","order_no":"9","buyer":"b","amount":900,"currency":"CNY"}', '', 'g9', 'paid', created_ms, decided_ms FROM payment RETURNING decided_ms`,
+		payment.PaymentID("m", "9")).Scan(&at); err != nil {
+		w.t.Fatal(err)
+	}
+	return "m,9,900,OK," + time.UnixMilli(at).UTC().Format(time.RFC3339) + "\nT,1,900\n"
 }
 
 func (w *reconWorld) write(name, text string) {
@@ -226,7 +245,7 @@ func TestTheDayEndRunbookRuns(t *testing.T) {
 // come.
 func TestWhatIsDueIsCountedAndGoneOnWith(t *testing.T) {
 	w := newReconWorld(t)
-	w.write("outbox/acme_20241120.csv", "T,0,0\n") // the channel does not have what is paid here
+	w.write("outbox/acme_20241120.csv", w.lacking()) // the channel does not have what is paid here
 	metrics := filepath.Join(w.dir, "recon.prom")
 	counted := func(lines ...string) {
 		t.Helper()
@@ -240,7 +259,7 @@ func TestWhatIsDueIsCountedAndGoneOnWith(t *testing.T) {
 	w.says(w.do(exitFailure, "watch", "--once", "--metrics", metrics), "payments: it is empty", "long", "1 differences stand")
 	counted(owed...)
 	w.says(w.do(exitFailure, "watch", "--once"), "payments: it is empty")
-	w.write("outbox/acme_20241121.csv", "T,0,0\n") // the same to the byte; a clean day does not hide the day before
+	w.write("outbox/acme_20241121.csv", "T,0,0\n") // a clean day does not hide the day before
 	w.says(w.do(exitFailure, "watch", "--once", "--metrics", metrics), "payments: it is empty", "day 20241121", "no difference stands")
 	counted(owed...)
 	id := strings.Fields(strings.Split(w.do(exitOK, "cases"), "\n")[1])[0]

@@ -67,7 +67,7 @@ func TestWhatTheNextFileHasIsNotReversed(t *testing.T) {
 	w := newReconWorld(t)
 	w.write("outbox/acme_20241119.csv", "T,0,0\n")
 	w.do(exitOK, "watch", "--once")
-	w.write("outbox/acme_20241120.csv", "T,0,0\n")
+	w.write("outbox/acme_20241120.csv", w.lacking())
 	w.write("outbox/acme_20241121.csv", "m,1,100,OK,2024-11-20T23:00:01Z\nT,1,100\n")
 	w.says(w.do(exitFailure, "watch", "--once"), "not reversed: acme has it as paid on day 20241121")
 	out := w.do(exitOK, "report", "--audit")
@@ -82,7 +82,7 @@ func TestWhatAFileHasThatCannotBeComparedIsNotReversed(t *testing.T) {
 	w.inParts("")
 	w.write("outbox/acme_20241119_1.csv", "T,0,0\n")
 	w.do(exitOK, "watch", "--once")
-	w.write("outbox/acme_20241120_1.csv", "T,0,0\n")
+	w.write("outbox/acme_20241120_1.csv", w.lacking())
 	w.write("outbox/acme_20241121_1.csv", "m,1,100,OK,2024-11-20T23:00:01Z\nT,1,100\n")
 	w.write("outbox/acme_20241121_2.csv", "T,0,0\n")
 	w.says(w.do(exitFailure, "watch", "--once"), "part 2 of its day", "HELD: ")
@@ -101,7 +101,7 @@ func theRefused(w *reconWorld, place string) {
 	w.write("outbox/acme_20241119.csv", "T,0,0\n")
 	w.do(exitOK, "watch", "--once")
 	late := "m,1,100,OK,2024-11-20T23:00:01Z\n"
-	w.write("outbox/acme_20241120.csv", "T,0,0\n")
+	w.write("outbox/acme_20241120.csv", w.lacking())
 	w.write(place+"acme_20241121.csv", late+"T,2,100\n")
 	w.says(w.do(exitFailure, "watch", "--once"), "acme_20241121.csv.refused", "HELD: ")
 	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "HELD: ")
@@ -114,11 +114,11 @@ func theRefused(w *reconWorld, place string) {
 // Nor while its source does not give it.
 func TestWhatAFileMayHaveThatCannotBeFetchedIsNotReversed(t *testing.T) {
 	w := newReconWorld(t)
-	down := true
+	down, statement := true, w.lacking()
 	w.over(func(rw http.ResponseWriter, r *http.Request) {
 		switch {
 		case strings.HasSuffix(r.URL.Path, "_20241120.csv"):
-			fmt.Fprint(rw, "T,0,0\n")
+			fmt.Fprint(rw, statement)
 		case !strings.HasSuffix(r.URL.Path, "_20241121.csv"):
 			rw.WriteHeader(http.StatusNotFound)
 		case down:
@@ -144,8 +144,9 @@ func TestADayThatHasNotEndedHoldsNothing(t *testing.T) {
 			rw.WriteHeader(http.StatusForbidden)
 			return
 		}
-		fmt.Fprint(rw, "T,0,0\n")
+		fmt.Fprintf(rw, "m,9,900,OK,%s\nT,1,900\n", cut.Add(-2*time.Hour).Format(time.RFC3339))
 	})
+	w.lacking()
 	raw, err := os.ReadFile(filepath.Join(w.dir, "mapping.yaml"))
 	if err != nil {
 		t.Fatal(err)
@@ -349,7 +350,7 @@ func TestARefusedFileHoldsNothingOnceTheRightOneHasCome(t *testing.T) {
 	w.write("mapping.yaml", strings.Replace(fmt.Sprintf(reconMapping, filepath.Join(w.dir, "outbox")), `\d{8})\.csv`, `\d{8})_\d{4}\.csv`, 1))
 	w.write("outbox/acme_20241120_0900.csv", "T,1,100\n")
 	w.says(w.do(exitFailure, "watch", "--once"), "it was set aside")
-	w.write("outbox/acme_20241120_1500.csv", "T,0,0\n")
+	w.write("outbox/acme_20241120_1500.csv", w.lacking())
 	w.says(w.do(exitFailure, "watch", "--once"), "HELD: ") // the first lies there again, and a person has to say that it does not hold
 	w.do(exitOK, "reject", filepath.Join(w.dir, "recon", "inbox", "acme-business", "acme_20241120_0900.csv"), "--reason", "the channel has sent it anew")
 	out := w.do(exitFailure, "watch", "--once")
@@ -369,7 +370,7 @@ func TestARefusedCorrectionHoldsWhateverElseIsTaken(t *testing.T) {
 		w.untouched()
 	}
 	w.write("outbox/acme_20241120-1.csv", paidLine+"T,1,101\n")
-	w.write("outbox/acme_20241120.csv", "T,0,0\n")
+	w.write("outbox/acme_20241120.csv", w.lacking())
 	w.do(exitOK, "fetch")
 	w.says(w.do(exitFailure, "load"), "acme_20241120-1.csv.refused", "acme_20241120.csv: acme business day 20241120")
 	held()
@@ -390,7 +391,7 @@ func TestARefusedFileThatStaysAtTheChannelIsRejected(t *testing.T) {
 	w.write("mapping.yaml", strings.Replace(string(raw), `\d{8})\.csv`, `\d{8})_\d{4}\.csv`, 1))
 	bad, text := "outbox/acme_20241120_0900.csv", "m,2,250,OK,2024-11-20T13:00:00Z\nT,1,250\n"
 	w.signed("second", bad, text)
-	w.signed("first", "outbox/acme_20241120_1500.csv", "T,0,0\n")
+	w.signed("first", "outbox/acme_20241120_1500.csv", w.lacking())
 	for range 2 {
 		w.says(w.do(exitFailure, "watch", "--once"), "the signature is wrong")
 		w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "HELD: ", "lockstep recon reject")

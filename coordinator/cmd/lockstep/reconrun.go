@@ -65,7 +65,11 @@ func (c *reconRunCmd) run(e *env, b *dayend.Book, m *channelfile.Mapping, day st
 	r, res, acted := b.Run(e.ctx, m, ours, day, dayend.Options{DryRun: c.DryRun, Max: c.MaxDifferences, Straddle: c.Straddle, Held: c.held})
 	again := c.again(day, acted)
 	if acted != nil {
-		acted = &failure{acted, again}
+		retry := again
+		if c.DryRun && strings.HasPrefix(again, "lockstep recon run") && !strings.Contains(again, " --dry-run") {
+			retry += " --dry-run"
+		}
+		acted = &failure{acted, retry}
 	}
 	if r == nil {
 		return acted

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"os"
 	"runtime/debug"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/server"
+	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
 type serveCmd struct {
@@ -75,7 +77,7 @@ type configCheckCmd struct{ config.Config }
 
 // Run reports faults.
 func (c *configCheckCmd) Run(e *env) error {
-	if err := errors.Join(e.faults, c.Check(), c.CheckAdvertised(), c.checkListeners()); err != nil {
+	if err := errors.Join(e.faults, c.Check(), c.CheckAdvertised(), c.checkListeners(), c.checkFiles()); err != nil {
 		return &failure{fmt.Errorf("the configuration is invalid:\n%w", err), "lockstep serve --help"}
 	}
 	for _, warning := range c.AccessWarnings() {
@@ -83,6 +85,23 @@ func (c *configCheckCmd) Run(e *env) error {
 	}
 	fmt.Fprintln(e.out, "the configuration is valid")
 	return nil
+}
+
+// checkFiles parses the files that serve would parse at startup.
+func (c *configCheckCmd) checkFiles() error {
+	var faults []error
+	if _, err := os.Stat(c.Tokens); err == nil { // Check reports a missing file
+		_, err = auth.New(auth.Config{TokensFile: c.Tokens})
+		faults = append(faults, err)
+	}
+	if c.RegionsFile != "" {
+		if f, err := topology.Load(c.RegionsFile, c.ArbiterEndpoints...); err != nil {
+			faults = append(faults, fmt.Errorf("regions-file: %w", err))
+		} else if _, ok := f.Regions[c.Region]; !ok {
+			faults = append(faults, fmt.Errorf("region: %q is not in %s, which has %v", c.Region, c.RegionsFile, f.Names()))
+		}
+	}
+	return errors.Join(faults...)
 }
 
 // checkListeners finds what serve would report only when it binds.

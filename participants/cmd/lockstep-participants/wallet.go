@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/money"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -132,7 +133,7 @@ func (w *wallets) handler() http.Handler {
 			// GlobalOnly refuses debits of transactions that are not of durability global.
 			GlobalOnly bool `json:"global_only"`
 		}
-		err := json.NewDecoder(http.MaxBytesReader(rw, r.Body, 1<<20)).Decode(&in)
+		err := jsonbody.NewDecoder(http.MaxBytesReader(rw, r.Body, 1<<20)).Decode(&in)
 		if err != nil {
 			err = fmt.Errorf("%w: body: %w", barrier.ErrInvalid, err)
 		} else if in.Currency == "" {

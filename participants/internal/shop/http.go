@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -42,7 +43,7 @@ func (s *Service) route(f func(*http.Request) (any, error)) http.Handler {
 func post[T any](s *Service, f func(context.Context, T) (any, error)) http.Handler {
 	return s.route(func(r *http.Request) (any, error) {
 		var body T
-		decoder := json.NewDecoder(r.Body)
+		decoder := jsonbody.NewDecoder(r.Body)
 		decoder.DisallowUnknownFields()
 		if err := decoder.Decode(&body); err != nil {
 			return nil, invalid("", "%v", err)

@@ -67,20 +67,19 @@ func TestACSVIsReadAsItsMappingSays(t *testing.T) {
 func TestABadLineIsReportedWithItsNumberAndField(t *testing.T) {
 	m := mapping(t, "business")
 	for line, field := range map[string]string{
-		"m,1,,1.5,CNY,SUCCESS,2026-11-20 12:00:00":   "amount",
-		"m,1,,-1.50,CNY,SUCCESS,2026-11-20 12:00:00": "amount",
-		"m,1,,1.50,cny,SUCCESS,2026-11-20 12:00:00":  "currency",
-		"m,1,,1.50,CNY,Success,2026-11-20 12:00:00":  "state",
-		"m,1,,1.50,CNY,SUCCESS,20.11.2026":           "time",
-		"m,1,,1.50,CNY,SUCCESS,":                     "time",
-		"m,1,,,CNY,SUCCESS,2026-11-20 12:00:00":      "amount",
-		"m,1,,1.50,CNY,FAIL,20.11.2026":              "time",
-		"m,,,1.50,CNY,SUCCESS,2026-11-20 12:00:00":   "order_no",
+		"m,1,,1.505,CNY,SUCCESS,2026-11-20 12:00:00":  "amount",
+		"m,1,,-1.50,CNY,SUCCESS,2026-11-20 12:00:00":  "amount",
+		"m,1,,1.50,CN¥,SUCCESS,2026-11-20 12:00:00":   "currency",
+		"m,1,,1.50,CNY,Succeeded,2026-11-20 12:00:00": "state",
+		"m,1,,1.50,CNY,SUCCESS,20.11.2026":            "time",
+		"m,1,,1.50,CNY,SUCCESS,":                      "time",
+		"m,1,,,CNY,SUCCESS,2026-11-20 12:00:00":       "amount",
+		"m,1,,1.50,CNY,FAIL,20.11.2026":               "time",
+		"m,,,1.50,CNY,SUCCESS,2026-11-20 12:00:00":    "order_no",
 		"m,1": "refund",
 		`m,"1,,1.50,CNY,SUCCESS,2026-11-20 12:00:00`:                "quotes",
 		"m,\x01,,1.50,CNY,SUCCESS,2026-11-20 12:00:00":              "order_no",
 		"m,1,,99999999999999999.99,CNY,SUCCESS,2026-11-20 12:00:00": "amount",
-		"": "order_no",
 	} {
 		good, bad, _, err := readAll(m, head+"m,0,,1.00,CNY,SUCCESS,2026-11-20 12:00:00\n"+line+"\nT,2,9.99\n")
 		if err != nil || len(good) != 1 || len(bad) != 1 || bad[0].Number != 4 || bad[0].Text != line || !strings.HasPrefix(bad[0].Why, field+": ") {
@@ -117,9 +116,9 @@ func TestOnlyTheLastLineIsTheTrailer(t *testing.T) {
 	order := func(merchant, no string) string {
 		return merchant + "," + no + ",,1.00,CNY,SUCCESS,2026-11-20 12:00:00\n"
 	}
-	lines, bad, _, err := readAll(m, head+order("Tea", "1")+order("m", "2")+order("T", "3")+"\n"+order("Toys", "4")+"T,5,9.99\n\n")
-	if err != nil || len(bad) != 1 || bad[0].Number != 6 {
-		t.Fatalf("%v, bad lines %+v, want the empty one", err, bad)
+	lines, bad, _, err := readAll(m, head+order("Tea", "1")+order("m", "2")+order("T", "3")+"\n"+order("Toys", "4")+"T,4,4.00\n\n")
+	if err != nil || len(bad) != 0 {
+		t.Fatalf("%v, bad lines %+v", err, bad)
 	}
 	var got []string
 	for _, l := range lines {

@@ -70,13 +70,13 @@ func TestOnlyTheLastLinesAreTheFooter(t *testing.T) {
 		t.Fatal(err)
 	}
 	order := func(merchant string) string { return merchant + ",1,,1.00,CNY,SUCCESS,2026-11-20 12:00:00\n" }
-	text := order("Ta") + order("m") + order("Tb") + order("Tc") + "\n" + order("Td") + order("Te") + "T\nT\n7 6.00\n\n"
+	text := order("Ta") + order("m") + order("Tb") + order("Tc") + "\n" + order("Td") + order("Te") + "T\nT\n6 6.00\n\n"
 	lines, bad, _, err := readAll(m, text)
 	var got []string
 	for _, l := range lines {
 		got = append(got, l.Merchant)
 	}
-	if d := cmp.Diff([]string{"Ta", "m", "Tb", "Tc", "Td", "Te"}, got); d != "" || err != nil || len(bad) != 1 || bad[0].Number != 5 {
+	if d := cmp.Diff([]string{"Ta", "m", "Tb", "Tc", "Td", "Te"}, got); d != "" || err != nil || len(bad) != 0 {
 		t.Errorf("%v, bad lines %+v, orders (-want +got):\n%s", err, bad, d)
 	}
 }

@@ -18,6 +18,7 @@ type Result struct {
 	enter                 []pooled // into the suspense pool
 	leave                 []leaving
 	crossed               []pooled // the day's end, between posting and decision
+	warning               string   // of a preview
 	digests               []string // of the channel's files
 }
 

@@ -76,7 +76,18 @@ func (c *comparer) wrongDay() error {
 		return nil
 	}
 	return &NotReadyError{Field: FieldLong, Stuck: true, Text: fmt.Sprintf("%s: %s. The file is from another day, or the mapping's zone or day_cut is wrong. "+
-		"Nothing was refunded or recorded. Remove the file with lockstep recon unload", c.of, c.describeOutside())}
+		"Nothing was refunded or recorded", c.of, c.describeOutside())}
+}
+
+// misplaced explains why the statement's day seems to differ from ours, or returns "".
+func (c *comparer) misplaced() string {
+	switch e := &c.evidence; {
+	case e.outside > 0:
+		return c.describeOutside() + ", so check zone and day_cut"
+	case 2*e.shifted > e.matched:
+		return fmt.Sprintf("%d of %d matched lines are more than %s from our times, so check the time zones", e.shifted, e.matched, time.Duration(c.clockTolerance())*time.Millisecond)
+	}
+	return ""
 }
 
 // unproven explains why the statement does not prove that a payment is missing, or returns "".
@@ -101,10 +112,8 @@ func (c *comparer) unproven(m *channelfile.Mapping, confirmed bool) string {
 		}
 	}
 	switch {
-	case e.outside > 0:
-		return c.describeOutside() + ", so check zone and day_cut"
-	case 2*e.shifted > e.matched:
-		return fmt.Sprintf("%d of %d matched lines are more than %s from our times, so check zone", e.shifted, e.matched, time.Duration(c.clockTolerance())*time.Millisecond)
+	case c.misplaced() != "":
+		return c.misplaced()
 	case confirmed:
 		return ""
 	case e.inside == 0 && !m.Says("day") && !m.Says("cut"):

@@ -66,8 +66,9 @@ type Options struct {
 	// Held says why nothing is reversed now, beside what the book knows of; "" if nothing is in the way.
 	Held string
 	// acted is called before each act; tests end the run there.
-	acted func() error
-	doubt bool
+	acted   func() error
+	doubt   bool
+	preview bool
 }
 
 // Run compares a day and does what follows from it: lost answers are asked for, what is long is reversed. A run that was killed
@@ -321,7 +322,12 @@ func (b *Book) compare(ctx context.Context, m *channelfile.Mapping, ours Ours, a
 	if err := b.pairs(ctx, &c, ours); err != nil {
 		return nil, nil, err
 	}
-	if err := c.begun(ctx, m, o.doubt); err != nil {
+	if o.preview {
+		err = c.finishPreview(m)
+	} else {
+		err = c.begun(ctx, m, o.doubt)
+	}
+	if err != nil {
 		return nil, nil, err
 	}
 	if o.doubt {
@@ -332,7 +338,9 @@ func (b *Book) compare(ctx context.Context, m *channelfile.Mapping, ours Ours, a
 	if err := b.locate(ctx, m, at, p.files, res.Findings); err != nil {
 		return nil, nil, err
 	}
-	c.holdUnproven(m, !o.doubt)
+	if !o.preview {
+		c.holdUnproven(m, !o.doubt)
+	}
 	if err := b.linkCandidates(ctx, &c); err != nil {
 		return nil, nil, err
 	}

@@ -12,6 +12,7 @@ import (
 	"html/template"
 	"io"
 	"maps"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +29,9 @@ var columns = []string{"id", "day", "kind", "class", "status", "key", "ours_amou
 // CSV writes findings as CSV (RFC 4180) with a line of titles. A text that a spreadsheet would take for a formula begins with
 // an apostrophe.
 func CSV(w io.Writer, findings Findings) error {
+	if _, err := io.WriteString(w, "\ufeff"); err != nil { // without it, Excel assumes a legacy encoding
+		return err
+	}
 	out := csv.NewWriter(w)
 	if err := out.Write(columns); err != nil {
 		return err
@@ -45,8 +49,11 @@ func CSV(w io.Writer, findings Findings) error {
 	return out.Error()
 }
 
+// formula matches wherever a spreadsheet could start a cell with a formula, whichever separator it assumes.
+var formula = regexp.MustCompile(`(^|[;,|\t\r\n])([\s\p{Z}"]*[=+\-@＝＋－＠])`)
+
 func text(s string) string {
-	if s != "" && strings.ContainsAny(s[:1], "=+-@\t\r") {
+	if s = formula.ReplaceAllString(s, "$1'$2"); s != "" && strings.ContainsAny(s[:1], "\t\r") {
 		return "'" + s
 	}
 	return s
@@ -124,11 +131,11 @@ tr.due,tr.open{background:#fff3e0}tr.ended{color:#666}.held{background:#ffe0e0;p
 {{with .Held}}<p class="held">{{.}}</p>{{end}}
 <table><tr><th>ours</th><th>theirs</th><th>matched</th><th>from the suspense pool</th><th>into the suspense pool</th></tr>
 <tr><td class="n">{{.Ours}}</td><td class="n">{{.Theirs}}</td><td class="n">{{.Matched}}</td><td class="n">{{.FromPool}}</td><td class="n">{{.ToPool}}</td></tr></table>
-<table><tr><th>class</th><th>stand</th><th>ended</th></tr>
+<table><tr><th>class</th><th>unresolved</th><th>resolved</th></tr>
 {{range .Counts}}<tr><td>{{.Class}}</td><td class="n">{{.Standing}}</td><td class="n">{{.Ended}}</td></tr>{{end}}</table>
-<table><tr><th>case</th><th>class</th><th>status</th><th>what</th><th>ours</th><th>theirs</th><th>in the file</th><th>text</th><th>outcome</th></tr>
+<table><tr><th>case</th><th>class</th><th>status</th><th>reference</th><th>ours</th><th>theirs</th><th>in the file</th><th>description</th><th>outcome</th></tr>
 {{end}}
-{{define "row"}}<tr class="{{.Status}}"><td>{{.ID}}</td><td>{{.Class}}</td><td>{{.Status}}</td><td>{{.Shown}}</td><td class="n">{{.OursAmount}}</td><td class="n">{{.TheirsAmount}} {{.Currency}}</td><td>{{.File}}{{with .LineNo}} line {{.}}{{end}}{{with .Raw}}<br><code>{{.}}</code>{{end}}</td><td>{{.Text}}</td><td>{{.Outcome}}{{with .Who}} ({{.}}){{end}}</td></tr>
+{{define "row"}}<tr class="{{.Status}}"><td>{{.ID}}</td><td>{{.Class}}</td><td>{{.Status}}</td><td>{{.Shown}}</td><td class="n">{{.OursAmount}}</td><td class="n">{{.TheirsAmount}} {{.Currency}}</td><td>{{.File}}{{with .LineNo}} line {{.}}{{end}}{{with .Raw}}<br><code>{{.}}</code>{{end}}</td><td>{{.Text}}{{range .Candidates}}{{if .Raw}}<br>Candidate, {{.}}: <code>{{.Raw}}</code>{{end}}{{end}}</td><td>{{.Outcome}}{{with .Who}} ({{.}}){{end}}</td></tr>
 {{end}}
-{{define "foot"}}</table><p>Amounts are in minor units.</p></body></html>
+{{define "foot"}}</table><p>Amounts are in minor units, such as cents. Long: only in our records. Short: only in the statement.</p></body></html>
 {{end}}`))
