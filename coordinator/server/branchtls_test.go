@@ -69,7 +69,7 @@ func TestParticipantsAreCalledOverTLS(t *testing.T) {
 	for want, flags := range map[string][]string{
 		"branch-ca: ":   {"--branch-ca", none},
 		"branch-cert: ": {"--branch-cert", none, "--branch-key", key},
-		"branch-cert: branch-cert and branch-key belong together": {"--branch-cert", cert},
+		"branch-cert: branch-cert and branch-key must be given together": {"--branch-cert", cert},
 		"branch-key: ": {"--branch-cert", cert, "--branch-key", filepath.Join(dir, "nowhere.pem")},
 	} {
 		cfg := parse(t, append([]string{"--embedded", "--data-dir", t.TempDir(), "--http-addr=127.0.0.1:0", "--grpc-addr=127.0.0.1:0", "--admin-addr=127.0.0.1:0"}, flags...)...)

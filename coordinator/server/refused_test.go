@@ -30,7 +30,7 @@ func TestEveryRefusalIsAnAuditLineWithoutTheToken(t *testing.T) {
 		line []string
 	}{
 		{"no token at the admin API", func() bool { code, _, _ := ask(t, c, "GET", g.admin+"/v1/transactions", "", ""); return code == 401 },
-			[]string{`act="GET /v1/transactions"`, `who="nobody known"`, "from=127.0.0.1:", "no name"}},
+			[]string{`act="GET /v1/transactions"`, `who="nobody known"`, "from=127.0.0.1:", "unauthenticated"}},
 		{"a token that nobody knows", func() bool {
 			code, _, _ := ask(t, c, "POST", g.admin+"/v1/transaction/stop?gid=x", "lk_stolen", "")
 			return code == 401

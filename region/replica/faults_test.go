@@ -152,7 +152,7 @@ func TestAGapThatNobodyFillsSaysWhatIsMissing(t *testing.T) {
 			t.Fatalf("%+v", st)
 		}
 		west.has(b)
-		if !strings.Contains(west.logs.String(), "does not go on") {
+		if !strings.Contains(west.logs.String(), "replication of a slot is waiting") {
 			t.Fatal("no alarm in the log")
 		}
 		east.append(a...)
