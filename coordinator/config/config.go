@@ -61,6 +61,8 @@ type Config struct {
 	DriftScanInterval time.Duration `help:"Time between drift scans." default:"1m" group:"Regions"`
 	DriftScanShare    float64       `help:"Share of one core that drift scanning may use, above 0 and at most 1." default:"0.05" group:"Regions"`
 
+	ReconState string `help:"Database of lockstep recon (its --state), whose cases the console then shows: postgres://…, mysql://… or sqlite:FILE." placeholder:"URL" secret:"true" group:"Listeners"`
+
 	Console string `help:"Web console at /console/ on the admin address: on, read-only or off." default:"on" placeholder:"MODE" group:"Listeners"`
 
 	HttpAddr  string `name:"http-addr" help:"Listen address for DTM's HTTP and JSON-RPC protocols." default:"127.0.0.1:36789" placeholder:"HOST:PORT" group:"Listeners"`

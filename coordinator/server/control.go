@@ -46,7 +46,7 @@ func (s *Server) observer(next engine.Observer) engine.Observer {
 
 // controlService returns a service for one request. Its client remembers which coordinators answered, which must not outlast the request.
 func (s *Server) controlService() *control.Service {
-	service := &control.Service{Timeout: controlTimeout, Local: s.control.local, Region: s.cfg.Region}
+	service := &control.Service{Timeout: controlTimeout, Local: s.control.local, Region: s.cfg.Region, ReconState: s.cfg.ReconState}
 	if r := s.regions; r != nil {
 		service.File, service.Arbiter, service.Branch = r.place.Topology(), r.arbiter, r.http.Transport
 		service.Regions = adminclient.New(service.File, r.admin.Transport, "", adminclient.RequestTimeout)

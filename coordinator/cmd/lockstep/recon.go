@@ -24,24 +24,24 @@ import (
 
 type reconCmd struct {
 	Compare reconCompareCmd `cmd:"" help:"Compare a statement with your own orders, from CSV or SQL, and write an HTML report. Needs no server and moves no money."`
-	Fetch   reconFetchCmd   `cmd:"" help:"Bring a day's files from the channel into the inbox."`
-	Load    reconLoadCmd    `cmd:"" help:"Take files, whole or not at all: signature, control totals, every line. The same file again changes nothing."`
-	Unload  reconUnloadCmd  `cmd:"" help:"Take back the files of a day that was not compared: they were another day's, or another account's."`
-	Amend   reconAmendCmd   `cmd:"" help:"Take the channel's new file of a day that was compared, and make a case of each order that it has otherwise."`
-	Reject  reconRejectCmd  `cmd:"" help:"Pass over a file of the inbox: another one of its name holds, or none."`
-	Run     reconRunCmd     `cmd:"" help:"Compare a day, ask for lost answers, reverse what only we have. Exit code 1 while a difference stands."`
-	Watch   reconWatchCmd   `cmd:"" help:"Fetch, load and run on schedule, every day as soon as it can be compared."`
-	Report  reconReportCmd  `cmd:"" help:"Write a day's report as HTML or CSV, or show the audit."`
-	Cases   reconCasesCmd   `cmd:"" help:"List the cases that wait for a person."`
-	Show    reconShowCmd    `cmd:"" help:"Show one case, with the channel's line."`
-	Book    reconBookCmd    `cmd:"" help:"End a short case: book the missing order."`
-	Settle  reconSettleCmd  `cmd:"" help:"End a case without moving money: a person has seen to it elsewhere."`
+	Fetch   reconFetchCmd   `cmd:"" help:"Download statements from the channel into the inbox."`
+	Load    reconLoadCmd    `cmd:"" help:"Check each statement's signature and control totals, and load it. Loading a file twice changes nothing."`
+	Unload  reconUnloadCmd  `cmd:"" help:"Remove a wrongly loaded statement before its day is compared."`
+	Amend   reconAmendCmd   `cmd:"" help:"Load a corrected statement for a day that is already compared. Each changed order opens a case."`
+	Reject  reconRejectCmd  `cmd:"" help:"Ignore an inbox file that is invalid or superseded."`
+	Run     reconRunCmd     `cmd:"" help:"Compare a day, recover missed payment results, and refund payments that the channel provably lacks. Exits with 1 while cases are unresolved."`
+	Watch   reconWatchCmd   `cmd:"" help:"Fetch, load and compare each day as soon as its statement is available."`
+	Report  reconReportCmd  `cmd:"" help:"Write a day's report as HTML or CSV, or print the audit log."`
+	Cases   reconCasesCmd   `cmd:"" help:"List unresolved cases."`
+	Show    reconShowCmd    `cmd:"" help:"Show a case with its statement line and candidates."`
+	Book    reconBookCmd    `cmd:"" help:"Resolve a short case by creating the missing payment."`
+	Settle  reconSettleCmd  `cmd:"" help:"Close a case that you have resolved elsewhere. No money moves."`
 }
 
 // reconFlags say where reconciliation keeps what it knows.
 type reconFlags struct {
-	State string `help:"Database of the reconciliation: postgres://…, mysql://… or sqlite:FILE." required:"" placeholder:"URL" env:"LOCKSTEP_RECON_STATE"`
-	Dir   string `help:"Directory of the channel's files and their sorted lines." required:"" type:"path" env:"LOCKSTEP_RECON_DIR"`
+	State string `help:"Reconciliation database: postgres://…, mysql://… or sqlite:FILE." required:"" placeholder:"URL" env:"LOCKSTEP_RECON_STATE"`
+	Dir   string `help:"Directory for statements and their sorted copies." required:"" type:"path" env:"LOCKSTEP_RECON_DIR"`
 }
 
 // book opens the state.
@@ -74,7 +74,7 @@ func (c *reconFlags) flags() string {
 
 // mappingFlag names the mapping file.
 type mappingFlag struct {
-	Mapping string `help:"File that describes the channel's files." required:"" placeholder:"FILE" env:"LOCKSTEP_RECON_MAPPING"`
+	Mapping string `help:"Mapping file that describes the channel's statements." required:"" placeholder:"FILE" env:"LOCKSTEP_RECON_MAPPING"`
 }
 
 func (c *mappingFlag) read() (*channelfile.Mapping, error) {
@@ -99,9 +99,9 @@ func (c *mappingFlag) load(e *env) (*channelfile.Mapping, error) {
 
 // booksFlags say where our own side is.
 type booksFlags struct {
-	Books       string `help:"Database of the participants: postgres://…, mysql://…, or sqlite:DIR for the two files in a directory." required:"" placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS"`
-	BooksLedger string `help:"Database of the buyers' ledger, if it is one of its own." placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS_LEDGER"`
-	Payments    string `help:"Base URL of the payments' API, through which is asked, reversed and booked." placeholder:"URL" env:"LOCKSTEP_RECON_PAYMENTS"`
+	Books       string `help:"The payment service's database: postgres://…, mysql://… or sqlite:DIR." required:"" placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS"`
+	BooksLedger string `help:"Database of the buyers' ledger, if it is separate." placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS_LEDGER"`
+	Payments    string `help:"Base URL of the payment API, used to query, refund and book payments." placeholder:"URL" env:"LOCKSTEP_RECON_PAYMENTS"`
 
 	PaymentsCa   string `help:"CA of the payment service's certificate." placeholder:"FILE" env:"LOCKSTEP_RECON_PAYMENTS_CA"`
 	PaymentsCert string `help:"Client certificate for the payment service." placeholder:"FILE" env:"LOCKSTEP_RECON_PAYMENTS_CERT"`
@@ -171,7 +171,7 @@ func (c *booksFlags) ours(e *env, m *channelfile.Mapping) (dayend.Ours, func(), 
 func dayOf(text string) (string, error) {
 	day := strings.ReplaceAll(text, "-", "")
 	if _, err := time.Parse("20060102", day); err != nil {
-		return "", usageError{fmt.Errorf("--day: %q: a day such as 2026-11-21 belongs there", text)}
+		return "", usageError{fmt.Errorf("--day: %q is not a date such as 2026-11-21", text)}
 	}
 	return day, nil
 }
@@ -179,7 +179,7 @@ func dayOf(text string) (string, error) {
 type reconFetchCmd struct {
 	reconFlags
 	mappingFlag
-	Day string `help:"The day; every day there is, if the source can list its files." placeholder:"DAY"`
+	Day string `help:"Day to fetch. Defaults to every day that the source lists." placeholder:"DAY"`
 }
 
 // Run fetches.
@@ -200,7 +200,7 @@ func (c *reconFetchCmd) Run(e *env) error {
 			fmt.Fprintln(e.out, "fetched", shown(filepath.Join(b.Inbox(m), n)))
 		}
 		if err != nil {
-			return &failure{err, "lockstep recon fetch --mapping " + shellQuote(c.Mapping) + " " + c.flags() + "  # when the source answers; nothing was lost"}
+			return &failure{err, "lockstep recon fetch --mapping " + shellQuote(c.Mapping) + " " + c.flags() + "  # retry when the source is available"}
 		}
 		if len(names) == 0 {
 			fmt.Fprintln(e.out, "nothing new")
@@ -214,8 +214,8 @@ func (c *reconFetchCmd) Run(e *env) error {
 type reconLoadCmd struct {
 	reconFlags
 	mappingFlag
-	Files  []string `arg:"" optional:"" help:"Files; those of the inbox that the mapping names, if none is given." type:"path"`
-	Output string   `help:"table or json (one file a line)." enum:"table,json" default:"table" short:"o"`
+	Files  []string `arg:"" optional:"" help:"Statements to load. Defaults to the inbox files that match the mapping." type:"path"`
+	Output string   `help:"table or json (one file per line)." enum:"table,json" default:"table" short:"o"`
 }
 
 // Run loads.
@@ -233,7 +233,7 @@ func (c *reconLoadCmd) Run(e *env) error {
 		}
 		loaded, err := recon.Load(e.ctx, b, m, files, func(f *dayend.File) error { return c.print(e, f) })
 		if err != nil {
-			return &failure{err, "lockstep recon load --help  # nothing of the file was taken; ask the channel for it again"}
+			return &failure{err, "lockstep recon load --help  # the file was not loaded; correct the mapping or get a new copy"}
 		}
 		if loaded == nil {
 			fmt.Fprintln(e.out, "nothing to load")
@@ -265,7 +265,7 @@ func findings(e *env, list []dayend.Finding, most int) error {
 		return nil
 	}
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "CASE\tDAY\tCLASS\tSTATUS\tWHAT\tLINE\tTEXT")
+	fmt.Fprintln(w, "CASE\tDAY\tCLASS\tSTATUS\tREFERENCE\tLINE\tDESCRIPTION")
 	for _, f := range list[:min(len(list), most)] {
 		line := ""
 		if f.Line > 0 {

@@ -123,10 +123,10 @@ func TestADayIsReconciledByCommands(t *testing.T) {
 	w.says(w.do(exitOK, "fetch"), "acme_20241120.csv", "next: lockstep recon load")
 	w.says(w.do(exitOK, "load"), "2 lines, 0 bad", "next: lockstep recon run --dry-run")
 	w.says(w.do(exitOK, "load"), "nothing to load")
-	w.says(w.do(exitFailure, "run", "--day", "2024-11-20", "--dry-run"), "short", "1 differences would stand; nothing was changed")
+	w.says(w.do(exitFailure, "run", "--day", "2024-11-20", "--dry-run"), "short", "unresolved differences: 1; this dry run changed nothing")
 	w.says(w.do(exitOK, "cases"), "no case is open")
 	metrics := filepath.Join(w.dir, "recon.prom")
-	w.says(w.do(exitFailure, "run", "--day", "20241120", "--metrics", metrics), "1 matched", "1 differences stand", "next: lockstep recon cases")
+	w.says(w.do(exitFailure, "run", "--day", "20241120", "--metrics", metrics), "1 matched", "unresolved differences: 1", "next: lockstep recon cases")
 	if raw, err := os.ReadFile(metrics); err != nil || !strings.Contains(string(raw), `lockstep_recon_differences{channel="acme",kind="business",class="short"} 1`) {
 		t.Errorf("%s, %v", raw, err)
 	}
@@ -137,7 +137,7 @@ func TestADayIsReconciledByCommands(t *testing.T) {
 	w.says(w.do(exitOK, "book", id, "--buyer", "b", "--item", "x=1", "--reason", "receipt", "--payments", "http://127.0.0.1:1", "--dry-run"), "would book order 2 of merchant m: 250 CNY from b")
 	w.says(w.do(exitFailure, "book", id, "--buyer", "b", "--item", "x=1", "--reason", "receipt"), "payments: it is empty", "next: ")
 	w.says(w.do(exitOK, "settle", id, "--reason", "the channel gave it back", "--who", "ann"), "is ended")
-	w.says(w.do(exitOK, "run", "--day", "2024-11-20"), "no difference stands", "next: lockstep recon report")
+	w.says(w.do(exitOK, "run", "--day", "2024-11-20"), "no unresolved differences", "next: lockstep recon report")
 	html, sheet := filepath.Join(w.dir, "r.html"), filepath.Join(w.dir, "r.csv")
 	w.do(exitOK, "report", "--channel", "acme", "--day", "2024-11-20", "--html", html, "--csv", sheet)
 	for _, path := range []string{html, sheet} {
@@ -155,7 +155,7 @@ func TestWatchingGoesThroughTheDays(t *testing.T) {
 	w := newReconWorld(t)
 	w.write("outbox/acme_20241120.csv", "m,1,100,OK,2024-11-20T12:00:01Z\nT,1,100\n")
 	w.write("outbox/acme_20241121.csv", "T,0,0\n")
-	w.says(w.do(exitOK, "watch", "--once"), "day 20241120", "1 matched", "day 20241121", "no difference stands", "day 20241122 waits: file: 0 of the 1 files")
+	w.says(w.do(exitOK, "watch", "--once"), "day 20241120", "1 matched", "day 20241121", "no unresolved differences", "day 20241122 waits: file: 0 of the 1 files")
 }
 
 // A watch that finds no file, because there is none or the mapping looks for another name, says so, and its alert fires.
@@ -163,7 +163,7 @@ func TestWatchingSaysThatNothingHasCome(t *testing.T) {
 	w := newReconWorld(t)
 	w.write("outbox/acme-20241120.csv", "T,0,0\n")
 	metrics := filepath.Join(w.dir, "recon.prom")
-	w.says(w.do(exitOK, "watch", "--once", "--metrics", metrics), "nothing was compared yet: no file has come whose name fits ^acme_")
+	w.says(w.do(exitOK, "watch", "--once", "--metrics", metrics), "nothing was compared yet: no file name matches ^acme_")
 	raw, err := os.ReadFile(metrics)
 	if err != nil {
 		t.Fatal(err)
@@ -226,14 +226,14 @@ func TestTheDayEndRunbookRuns(t *testing.T) {
 	r.values["CASE"] = firstCase(w.do(exitOK, "cases"))
 	r.expect("recon book", exitOK, "would book")
 	r.expect("recon book", exitOK, "is paid")
-	r.expect("recon run", exitOK, "no difference stands")
+	r.expect("recon run", exitOK, "no unresolved differences")
 
 	incident(second + "T,1,250\n") // another account's file
-	r.expect("recon run", exitFailure, "2 differences would stand")
+	r.expect("recon run", exitFailure, "unresolved differences: 2")
 	r.expect("recon unload", exitOK)
 
 	incident("T,0,0\n") // our order is in the next day's file
-	r.expect("recon run", exitOK, "no difference stands")
+	r.expect("recon run", exitOK, "no unresolved differences")
 	receive(third + "T,1,50\n")
 	r.expect("recon reject", exitOK)
 	receive(second + "T,1,250\n")
@@ -256,11 +256,11 @@ func TestWhatIsDueIsCountedAndGoneOnWith(t *testing.T) {
 		w.says(string(raw), lines...)
 	}
 	owed := []string{`lockstep_recon_differences{channel="acme",kind="business",class="long"} 1`, `lockstep_recon_due{channel="acme",kind="business"} 1`}
-	w.says(w.do(exitFailure, "watch", "--once", "--metrics", metrics), "payments: it is empty", "long", "1 differences stand")
+	w.says(w.do(exitFailure, "watch", "--once", "--metrics", metrics), "payments: it is empty", "long", "unresolved differences: 1")
 	counted(owed...)
 	w.says(w.do(exitFailure, "watch", "--once"), "payments: it is empty")
 	w.write("outbox/acme_20241121.csv", "T,0,0\n") // a clean day does not hide the day before
-	w.says(w.do(exitFailure, "watch", "--once", "--metrics", metrics), "payments: it is empty", "day 20241121", "no difference stands")
+	w.says(w.do(exitFailure, "watch", "--once", "--metrics", metrics), "payments: it is empty", "day 20241121", "no unresolved differences")
 	counted(owed...)
 	id := strings.Fields(strings.Split(w.do(exitOK, "cases"), "\n")[1])[0]
 	w.says(w.do(exitOK, "show", id), "next: lockstep recon run --day 20241120")
@@ -372,7 +372,7 @@ func TestAFileOfTheSharedInboxStopsNoOtherChannel(t *testing.T) {
 	w.do(exitOK, "fetch")
 	w.do(exitOK, "load")
 	w.signed("second", "recon/inbox/acme_20241120.csv", "m,1,100,OK,2024-11-20T12:00:01Z\nT,1,100\n")
-	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "1 differences stand", "HELD: ")
+	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "unresolved differences: 1", "HELD: ")
 	w.untouched()
 	w.says(w.do(exitFailure, "reject", filepath.Join(w.dir, "recon", "inbox", "acme_20241120.csv"), "--reason", "not ours"), "may be another channel's")
 	w.of("second")
@@ -394,7 +394,7 @@ func TestAFileOfTheSharedInboxStopsNoOtherChannelWhateverItsName(t *testing.T) {
 	for _, name := range []string{"acme_20241120_1_0915.csv", "acme_20241120_2.csv"} {
 		w.signed("second", "recon/inbox/"+name, "m,1,100,OK,2024-11-20T12:00:01Z\nT,1,100\n")
 	}
-	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "1 differences stand", "HELD: ", "moved it to its channel's inbox")
+	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "unresolved differences: 1", "HELD: ", "moved it to its channel's inbox")
 	w.untouched()
 }
 
@@ -422,8 +422,8 @@ func TestAWrongFileIsTakenBack(t *testing.T) {
 	w.do(exitOK, "fetch")
 	w.do(exitOK, "load")
 	back := []string{"unload", "--day", "2024-11-20", "--reason", "the other account's"}
-	w.says(w.do(exitOK, append(back, "--dry-run")...), "would take back acme_20241120.csv")
-	w.says(w.do(exitOK, back...), "took back acme_20241120.csv", "next: lockstep recon fetch --day 20241120")
+	w.says(w.do(exitOK, append(back, "--dry-run")...), "would remove acme_20241120.csv")
+	w.says(w.do(exitOK, back...), "removed acme_20241120.csv", "next: lockstep recon fetch --day 20241120")
 	w.says(w.do(exitFailure, back...), "day: no such file of")
 	w.says(w.do(exitOK, "cases"), "no case is open")
 	w.says(w.do(exitOK, "load"), "nothing to load")

@@ -12,9 +12,9 @@ import (
 
 type reconCasesCmd struct {
 	reconFlags
-	Day    string `help:"Those of one day." placeholder:"DAY"`
-	All    bool   `help:"Also those that are ended."`
-	Output string `help:"table or json (one case a line)." enum:"table,json" default:"table" short:"o"`
+	Day    string `help:"List only this day's cases." placeholder:"DAY"`
+	All    bool   `help:"Include resolved cases."`
+	Output string `help:"table or json (one case per line)." enum:"table,json" default:"table" short:"o"`
 }
 
 // Run lists cases.
@@ -70,8 +70,8 @@ func (c *reconShowCmd) Run(e *env) error {
 		}
 		switch {
 		case f.Status == dayend.StatusDue:
-			next(e.out, "lockstep recon run --day "+f.Day+" "+c.flags()+"  # goes on with what is due")
-		case len(f.Candidates) > 0:
+			next(e.out, "lockstep recon run --day "+f.Day+" "+c.flags()+"  # retries pending queries and refunds")
+		case len(f.CandidateList()) > 0:
 			next(e.out, "lockstep recon settle "+f.ID+" --reason TEXT "+c.flags()+"  # if a candidate is the same payment; booking it would charge the buyer twice")
 		case dayend.Bookable(f) == nil:
 			next(e.out, "lockstep recon book "+f.ID+" --buyer BUYER --item SKU=1 --reason TEXT "+c.flags())
@@ -87,7 +87,7 @@ func (c *reconFlags) none(err error) error {
 		return &failure{fmt.Errorf("case: %w", err), "lockstep recon cases --all " + c.flags()}
 	}
 	if errors.Is(err, books.ErrNoAPI) {
-		return &failure{err, "lockstep recon cases " + c.flags() + "  # nothing was changed; the same again with --payments URL"}
+		return &failure{err, "lockstep recon cases " + c.flags() + "  # nothing was changed; repeat with --payments URL"}
 	}
 	var no *dayend.Conflict
 	if errors.As(err, &no) {
@@ -99,9 +99,9 @@ func (c *reconFlags) none(err error) error {
 // person says who ends a case, and why.
 type person struct {
 	ID     string `arg:"" help:"Id of the case."`
-	Reason string `help:"Why, for the audit." required:"" placeholder:"TEXT"`
-	Who    string `help:"Who does it, for the audit. Defaults to the user."`
-	DryRun bool   `help:"Do every check, and change nothing."`
+	Reason string `help:"Reason, for the audit log." required:"" placeholder:"TEXT"`
+	Who    string `help:"Your name, for the audit log. Defaults to the current user."`
+	DryRun bool   `help:"Run the checks without changing anything."`
 }
 
 type reconBookCmd struct {
@@ -109,10 +109,10 @@ type reconBookCmd struct {
 	mappingFlag
 	booksFlags
 	person
-	Buyer    string           `help:"Who pays." placeholder:"ID"`
-	Item     map[string]int64 `help:"What was sold, as SKU=NUMBER." placeholder:"SKU=N"`
-	Merchant string           `help:"Whose order it is. Defaults to the line's."`
-	OrderNo  string           `help:"Its number. Defaults to the line's."`
+	Buyer    string           `help:"The buyer to charge." placeholder:"ID"`
+	Item     map[string]int64 `help:"An item sold, as SKU=QUANTITY." placeholder:"SKU=N"`
+	Merchant string           `help:"The order's merchant. Defaults to the one in the statement."`
+	OrderNo  string           `help:"The order number. Defaults to the one in the statement."`
 }
 
 // Run books a missing order.
@@ -132,7 +132,7 @@ func (c *reconBookCmd) Run(e *env) error {
 			return c.none(err)
 		}
 		if f.Channel != m.Channel || f.Kind != m.Kind {
-			return &failure{fmt.Errorf("--mapping: it is of %s %s, the case of %s %s", m.Channel, m.Kind, f.Channel, f.Kind), "lockstep recon show " + f.ID + " " + c.flags()}
+			return &failure{fmt.Errorf("--mapping: it describes %s %s, but the case belongs to %s %s", m.Channel, m.Kind, f.Channel, f.Kind), "lockstep recon show " + f.ID + " " + c.flags()}
 		}
 		if c.DryRun {
 			return c.plan(e, b)
@@ -143,7 +143,7 @@ func (c *reconBookCmd) Run(e *env) error {
 		}
 		fmt.Fprintf(e.out, "%s is %s: %s\n", f.ID, f.Status, shown(f.Outcome))
 		if f.Status != dayend.StatusEnded {
-			next(e.out, "lockstep recon book "+f.ID+" --buyer BUYER --item SKU=1 --reason TEXT "+c.flags()+"  # the same again, until it is decided")
+			next(e.out, "lockstep recon book "+f.ID+" --buyer BUYER --item SKU=1 --reason TEXT "+c.flags()+"  # repeat until the payment is decided")
 		}
 		return nil
 	})
@@ -164,8 +164,8 @@ func (c *reconBookCmd) plan(e *env, b *dayend.Book) error {
 type reconSettleCmd struct {
 	reconFlags
 	person
-	Books       string `help:"Database of the participants, as run has it: it says whether a reversal that was begun was made." placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS"`
-	BooksLedger string `help:"Database of the buyers' ledger, if it is one of its own." placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS_LEDGER"`
+	Books       string `help:"The payment service's database. Required if the case's refund has started." placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS"`
+	BooksLedger string `help:"Database of the buyers' ledger, if it is separate." placeholder:"URL" env:"LOCKSTEP_RECON_BOOKS_LEDGER"`
 }
 
 // Run settles a case.

@@ -12,11 +12,11 @@ type reconUnloadCmd struct {
 	reconFlags
 	mappingFlag
 	Day    string `help:"The day." required:"" placeholder:"DAY"`
-	File   string `help:"Name of the file that is wrong, where the day has several." placeholder:"NAME"`
-	Again  bool   `help:"The file is right, and the mapping was wrong: the same one is loaded again."`
-	Reason string `help:"Why, for the audit." required:"" placeholder:"TEXT"`
-	Who    string `help:"Who does it, for the audit. Defaults to the user."`
-	DryRun bool   `help:"Do every check, and change nothing."`
+	File   string `help:"Name of the file to remove, if the day has several." placeholder:"NAME"`
+	Again  bool   `help:"Allow the same file to be loaded again, for example after you correct the mapping."`
+	Reason string `help:"Reason, for the audit log." required:"" placeholder:"TEXT"`
+	Who    string `help:"Your name, for the audit log. Defaults to the current user."`
+	DryRun bool   `help:"Run the checks without changing anything."`
 }
 
 // Run takes a day's files back.
@@ -31,20 +31,20 @@ func (c *reconUnloadCmd) Run(e *env) error {
 	}
 	return c.with(e, func(b *dayend.Book) error {
 		f, err := b.MayUnload(e.ctx, m, day, c.File, whoOr(c.Who), c.Reason)
-		did := "would take back"
+		did := "would remove"
 		if err == nil && !c.DryRun {
 			f, err = b.Unload(e.ctx, m, day, c.File, whoOr(c.Who), c.Reason, c.Again)
-			did = "took back"
+			did = "removed"
 		}
 		if err != nil {
 			return c.none(err)
 		}
 		fmt.Fprintf(e.out, "%s %s: %d lines, %d bad\n", did, shown(f.Name), f.Lines, f.Bad)
 		if c.Again {
-			next(e.out, "lockstep recon load --mapping "+shellQuote(c.Mapping)+" "+c.flags()+"  # once the mapping is right")
+			next(e.out, "lockstep recon load --mapping "+shellQuote(c.Mapping)+" "+c.flags()+"  # after you correct the mapping")
 			return nil
 		}
-		next(e.out, "lockstep recon fetch --day "+day+" --mapping "+shellQuote(c.Mapping)+" "+c.flags()+"  # once the channel has the right one")
+		next(e.out, "lockstep recon fetch --day "+day+" --mapping "+shellQuote(c.Mapping)+" "+c.flags()+"  # when the channel has the correct file")
 		return nil
 	})
 }
@@ -52,10 +52,10 @@ func (c *reconUnloadCmd) Run(e *env) error {
 type reconAmendCmd struct {
 	reconFlags
 	mappingFlag
-	File   string `arg:"" help:"The channel's new file, or a part that the day lacked." type:"path"`
-	Reason string `help:"Why, for the audit." required:"" placeholder:"TEXT"`
-	Who    string `help:"Who does it, for the audit. Defaults to the user."`
-	DryRun bool   `help:"Say what cases there would be, and change nothing."`
+	File   string `arg:"" help:"The corrected statement, or a part that arrived late." type:"path"`
+	Reason string `help:"Reason, for the audit log." required:"" placeholder:"TEXT"`
+	Who    string `help:"Your name, for the audit log. Defaults to the current user."`
+	DryRun bool   `help:"List the cases without changing anything."`
 }
 
 // Run takes a new file of a day that was compared.
@@ -69,11 +69,11 @@ func (c *reconAmendCmd) Run(e *env) error {
 		if err != nil {
 			return c.none(err)
 		}
-		did := "are cases now"
+		did := "are now cases"
 		if c.DryRun {
 			did = "would be cases"
 		}
-		fmt.Fprintf(e.out, "%d orders that it has otherwise, or lines that cannot be read, %s\n", len(list), did)
+		fmt.Fprintf(e.out, "%d changed orders or unreadable lines %s\n", len(list), did)
 		next(e.out, "lockstep recon cases "+c.flags())
 		return findings(e, list, 50)
 	})
@@ -83,8 +83,8 @@ type reconRejectCmd struct {
 	reconFlags
 	mappingFlag
 	File   string `arg:"" help:"The file, in the inbox." type:"path"`
-	Reason string `help:"Why, for the audit." required:"" placeholder:"TEXT"`
-	Who    string `help:"Who does it, for the audit. Defaults to the user."`
+	Reason string `help:"Reason, for the audit log." required:"" placeholder:"TEXT"`
+	Who    string `help:"Your name, for the audit log. Defaults to the current user."`
 }
 
 // Run passes over a file.
@@ -97,8 +97,8 @@ func (c *reconRejectCmd) Run(e *env) error {
 		if err := b.Reject(e.ctx, m, c.File, whoOr(c.Who), c.Reason); err != nil {
 			return c.none(err)
 		}
-		fmt.Fprintln(e.out, "passed over from now on:", shown(c.File))
-		next(e.out, "lockstep recon fetch --mapping "+shellQuote(c.Mapping)+" "+c.flags()+"  # once the channel has another one in its place")
+		fmt.Fprintln(e.out, "ignored from now on:", shown(c.File))
+		next(e.out, "lockstep recon fetch --mapping "+shellQuote(c.Mapping)+" "+c.flags()+"  # when the channel has replaced it")
 		return nil
 	})
 }

@@ -44,7 +44,7 @@ func TestADayWithMorePartsThanTheMappingSaysIsNotCompared(t *testing.T) {
 	w.says(w.do(exitFailure, "watch", "--once"), "parts: acme_20241120_2.csv is part 2 of its day, and the mapping says that 1 make one")
 	w.says(w.do(exitOK, "cases"), "no case is open")
 	w.inParts("parts: 2\n")
-	w.says(w.do(exitOK, "watch", "--once"), "1 matched", "no difference stands")
+	w.says(w.do(exitOK, "watch", "--once"), "1 matched", "no unresolved differences")
 }
 
 // A file that the channel replaces before its day is compared is said, and the day waits for a person's word.
@@ -54,10 +54,10 @@ func TestAFileThatTheChannelReplacesIsNotComparedUnseen(t *testing.T) {
 	w.do(exitOK, "fetch")
 	w.do(exitOK, "load")
 	w.write("outbox/acme_20241120.csv", paidLine+"T,1,100\n")
-	w.says(w.do(exitFailure, "watch", "--once"), "is loaded already", "is another file than the one of its name that was loaded")
+	w.says(w.do(exitFailure, "watch", "--once"), "is loaded already", "differs from the loaded file of that name")
 	w.says(w.do(exitOK, "cases"), "no case is open")
 	w.do(exitOK, "unload", "--day", "2024-11-20", "--reason", "it was replaced")
-	w.says(w.do(exitOK, "watch", "--once"), "1 matched", "no difference stands")
+	w.says(w.do(exitOK, "watch", "--once"), "1 matched", "no unresolved differences")
 	w.write("outbox/acme_20241120.csv", paidLine+"T,1,100\n") // the same anew is no other file
 	w.do(exitOK, "watch", "--once")
 }
@@ -127,7 +127,7 @@ func TestWhatAFileMayHaveThatCannotBeFetchedIsNotReversed(t *testing.T) {
 			fmt.Fprint(rw, "m,1,100,OK,2024-11-20T23:00:01Z\nT,1,100\n")
 		}
 	})
-	w.says(w.do(exitFailure, "watch", "--once", "--first", "2024-11-20"), "503", "long", "HELD: the file of day 20241121 could not be fetched", "or says that there is none (404 over HTTP)")
+	w.says(w.do(exitFailure, "watch", "--once", "--first", "2024-11-20"), "503", "long", "HELD: the file of day 20241121 could not be fetched", "or reports that there is none (404 over HTTP)")
 	w.says(w.do(exitFailure, "watch", "--once"), "503", "HELD: ")
 	down = false
 	w.do(exitFailure, "watch", "--once")
@@ -188,7 +188,7 @@ func TestAFileThatIsMadeAnewAtEachDownloadIsTheSame(t *testing.T) {
 	w.dated()
 	w.do(exitOK, "fetch", "--day", "2024-11-20")
 	w.do(exitOK, "load")
-	w.says(w.do(exitFailure, "watch", "--once"), "loaded before: nothing changed", "1 matched", "day 20241121", "no difference stands")
+	w.says(w.do(exitFailure, "watch", "--once"), "loaded before: nothing changed", "1 matched", "day 20241121", "no unresolved differences")
 	if out := w.do(exitOK, "watch", "--once"); strings.Contains(out, "loaded already") {
 		t.Error(out)
 	}
@@ -222,7 +222,7 @@ func TestAFileThatIsMadeAnewStaysTakenBack(t *testing.T) {
 		w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-20"), "0 of the 1 files")
 	}
 	text = paidLine + "T,1,100\n"
-	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-20"), "1 matched", "no difference stands")
+	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-20"), "1 matched", "no unresolved differences")
 }
 
 // Also where a newer download of it had come before.
@@ -397,7 +397,7 @@ func TestARefusedFileThatStaysAtTheChannelIsRejected(t *testing.T) {
 		w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "HELD: ", "lockstep recon reject")
 	}
 	refused := filepath.Join(w.dir, "recon", "inbox", "first-business", "acme_20241120_0900.csv.refused")
-	w.says(w.do(exitOK, "reject", refused, "--reason", "the later one holds"), "passed over from now on")
+	w.says(w.do(exitOK, "reject", refused, "--reason", "the later one holds"), "ignored from now on")
 	out := w.do(exitFailure, "watch", "--once") + w.do(exitFailure, "run", "--day", "2024-11-20")
 	w.says(out, "payments: it is empty") // which is how far a reversal comes here
 	if strings.Contains(out, "HELD") || strings.Contains(out, "signature") {
@@ -441,12 +441,12 @@ func TestAPersonSaysWhichFileHolds(t *testing.T) {
 	w.write("recon/inbox/acme_20241120.csv", "T,0,0\n")
 	w.says(w.do(exitOK, "load"), "0 lines")
 	w.write("recon/inbox/acme_20241120.csv", paidLine+"T,1,100\n") // in place
-	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "is another file than the one of its name that was loaded")
+	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "differs from the loaded file of that name")
 	w.do(exitOK, "unload", "--day", "2024-11-20", "--reason", "it was written over")
 	w.write("outbox/acme_20241120.csv", "m,3,1,OK,2024-11-20T12:00:01Z\nT,1,1\n") // another account's
 	w.do(exitOK, "fetch")
 	wrong := filepath.Join(w.dir, "recon", "inbox", "acme-business", "acme_20241120.csv")
-	w.says(w.do(exitOK, "reject", wrong, "--reason", "another account's"), "passed over from now on")
+	w.says(w.do(exitOK, "reject", wrong, "--reason", "another account's"), "ignored from now on")
 	w.says(w.do(exitFailure, "reject", wrong, "--reason", "again"), "is none that waits")
 	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-20"), "1 matched")
 	w.says(w.do(exitOK, "fetch"), "nothing new")
@@ -460,7 +460,7 @@ func TestANewFileInTheSharedInboxIsNoticed(t *testing.T) {
 	w.do(exitOK, "load")
 	w.write("recon/inbox/acme_20241120.csv", paidLine+"T,1,100\n")
 	w.says(w.do(exitFailure, "load"), "is loaded already")
-	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "is another file than the one of its name that was loaded")
+	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "differs from the loaded file of that name")
 }
 
 // What is due of a day waits while a correction of it lies in the inbox.
@@ -490,11 +490,11 @@ func TestOneOfSeveralPartsIsTakenBack(t *testing.T) {
 	w.do(exitOK, "load")
 	back := []string{"unload", "--day", "2024-11-20", "--reason", "another account's"}
 	w.says(w.do(exitFailure, back...), "name the one that is wrong")
-	w.says(w.do(exitOK, append(back, "--file", "acme_20241120_2.csv")...), "took back acme_20241120_2.csv")
+	w.says(w.do(exitOK, append(back, "--file", "acme_20241120_2.csv")...), "removed acme_20241120_2.csv")
 	w.write("outbox/acme_20241120_2.csv", "m,3,1,OK,2024-11-20T12:00:01Z\nT,1,1\n") // the same again
 	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-20"), "1 of the 2 files")
 	w.write("outbox/acme_20241120_2.csv", "T,0,0\n")
-	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-20"), "1 matched", "no difference stands")
+	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-20"), "1 matched", "no unresolved differences")
 }
 
 // The first day that a person names holds, whatever was loaded to try it out.
@@ -504,7 +504,7 @@ func TestTheFirstDayIsTheOneThatIsNamed(t *testing.T) {
 	w.do(exitOK, "fetch")
 	w.do(exitOK, "load")
 	w.write("outbox/acme_20241121.csv", "T,0,0\n")
-	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-21"), "day 20241121", "no difference stands")
+	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-21"), "day 20241121", "no unresolved differences")
 	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "day 20241120")
 }
 
@@ -521,5 +521,5 @@ func TestAFileIsLoadedAgainWhereTheMappingWasWrong(t *testing.T) {
 	w.do(exitOK, "load")
 	w.write("mapping.yaml", string(raw))
 	w.says(w.do(exitOK, "unload", "--day", "2024-11-20", "--again", "--reason", "a wrong column"), "next: lockstep recon load")
-	w.says(w.do(exitOK, "watch", "--once"), "1 matched", "no difference stands")
+	w.says(w.do(exitOK, "watch", "--once"), "1 matched", "no unresolved differences")
 }

@@ -33,11 +33,11 @@ type reconDay struct {
 
 type reconRunCmd struct {
 	reconDay
-	Day            string        `help:"The day that the file is of." required:"" placeholder:"DAY"`
-	DryRun         bool          `help:"Compare, and change nothing."`
-	MaxDifferences int           `help:"More differences than this end the run, with nothing changed: the file or the books are not those of the day. Defaults to 100000, and to 10 or a hundredth of our rows of what only we have." placeholder:"N"`
-	Straddle       time.Duration `help:"How long before the day's end what the channel lacks may stand in its next file, for this day alone. Defaults to the mapping's." placeholder:"24h"`
-	Output         string        `help:"table or json (the run, then one finding a line)." enum:"table,json" default:"table" short:"o"`
+	Day            string        `help:"The statement's day, such as 2026-11-20." required:"" placeholder:"DAY"`
+	DryRun         bool          `help:"Show the result without changing anything."`
+	MaxDifferences int           `help:"Stop without changes above this many differences (default 100000). Setting it also lifts the limit on automatic refunds, so confirm the statement with the channel first." placeholder:"N"`
+	Straddle       time.Duration `help:"For this day only, let unmatched payments this close to the cutoff wait for the next statement. Defaults to the mapping's straddle." placeholder:"24h"`
+	Output         string        `help:"table or json (the run, then one case per line)." enum:"table,json" default:"table" short:"o"`
 }
 
 // Run reconciles a day.
@@ -47,7 +47,7 @@ func (c *reconRunCmd) Run(e *env) error {
 		return err
 	}
 	if c.MaxDifferences < 0 {
-		return usageError{errors.New("--max-differences: at least 1 belongs there")}
+		return usageError{errors.New("--max-differences: it must be at least 1")}
 	}
 	m, err := c.load(e)
 	if err != nil {
@@ -139,7 +139,7 @@ func (c *reconRunCmd) print(e *env, r *dayend.Run, list []dayend.Finding) error 
 	if err := findings(e, list, 50); err != nil {
 		return err
 	}
-	fmt.Fprintf(e.out, "%s %s day %s, %s to %s: %d ours, %d theirs, %d matched; %d left the suspense pool, %d went into it\n", r.Channel, r.Kind, r.Day,
+	fmt.Fprintf(e.out, "%s %s day %s, %s to %s: %d ours, %d theirs, %d matched; %d left the suspense pool, %d entered it\n", r.Channel, r.Kind, r.Day,
 		time.UnixMilli(r.FromMS).UTC().Format(time.RFC3339), time.UnixMilli(r.ToMS).UTC().Format(time.RFC3339), r.Ours, r.Theirs, r.Matched, r.FromPool, r.ToPool)
 	return nil
 }
@@ -161,15 +161,15 @@ func (c *reconRunCmd) verdict(e *env, b *dayend.Book, m *channelfile.Mapping, r 
 	n := r.Differences()
 	switch {
 	case n == 0 && c.Output == "table" && !c.DryRun:
-		fmt.Fprintln(e.out, "no difference stands")
+		fmt.Fprintln(e.out, "no unresolved differences")
 		next(e.out, fmt.Sprintf("lockstep recon report --channel %s --kind %s --day %s --html report.html %s", r.Channel, r.Kind, r.Day, c.flags()))
 		return nil
 	case n == 0:
 		return nil
 	case c.DryRun:
-		return &failure{fmt.Errorf("%d differences would stand; nothing was changed", n), again}
+		return &failure{fmt.Errorf("unresolved differences: %d; this dry run changed nothing", n), again}
 	}
-	return &failure{fmt.Errorf("%d differences stand", n), "lockstep recon cases " + c.flags()}
+	return &failure{fmt.Errorf("unresolved differences: %d", n), "lockstep recon cases " + c.flags()}
 }
 
 // writeMetrics makes the file appear whole, as a collector wants it.
@@ -183,15 +183,15 @@ func writeMetrics(ctx context.Context, path string, book *dayend.Book, r *dayend
 	label := fmt.Sprintf("channel=%q,kind=%q", r.Channel, r.Kind)
 	var b strings.Builder
 	gauge := func(name, help string) { fmt.Fprintf(&b, "# HELP %s %s\n# TYPE %s gauge\n", name, help, name) }
-	gauge("lockstep_recon_differences", "Differences that are not ended, of every day, by class.")
+	gauge("lockstep_recon_differences", "Unresolved cases of all days, by class.")
 	for _, c := range slices.Sorted(maps.Keys(classes)) {
 		fmt.Fprintf(&b, "lockstep_recon_differences{%s,class=%q} %d\n", label, c, classes[c])
 	}
-	gauge("lockstep_recon_due", "Those of them that are asked for or reversed without a person, and were not yet.")
+	gauge("lockstep_recon_due", "Cases that await an automatic query or refund.")
 	fmt.Fprintf(&b, "lockstep_recon_due{%s} %d\n", label, due)
-	gauge("lockstep_recon_matched", "Pairs of the day that was compared last.")
+	gauge("lockstep_recon_matched", "Matched records of the last compared day.")
 	fmt.Fprintf(&b, "lockstep_recon_matched{%s} %d\n", label, r.Matched)
-	gauge("lockstep_recon_day_cut_seconds", "End of the day that was compared last, unix.")
+	gauge("lockstep_recon_day_cut_seconds", "Cutoff of the last compared day, in Unix seconds.")
 	fmt.Fprintf(&b, "lockstep_recon_day_cut_seconds{%s} %d\n", label, r.ToMS/1000)
 	return writeWhole(path, func(w io.Writer) error { _, err := io.WriteString(w, b.String()); return err })
 }
@@ -215,9 +215,9 @@ type reconReportCmd struct {
 	Channel string `help:"The channel." placeholder:"NAME"`
 	Kind    string `help:"business, funds or bill." enum:"business,funds,bill" default:"business"`
 	Day     string `help:"The day." placeholder:"DAY"`
-	HTML    string `help:"File to write a page to." name:"html" type:"path" placeholder:"FILE"`
-	CSV     string `help:"File to write CSV to." name:"csv" type:"path" placeholder:"FILE"`
-	Audit   bool   `help:"Print who did what, and check that no line is missing or altered."`
+	HTML    string `help:"Write the HTML report to this file." name:"html" type:"path" placeholder:"FILE"`
+	CSV     string `help:"Write the CSV report to this file." name:"csv" type:"path" placeholder:"FILE"`
+	Audit   bool   `help:"Print the audit log and verify its hash chain."`
 }
 
 // Run writes reports.
@@ -230,7 +230,7 @@ func (c *reconReportCmd) Run(e *env) error {
 		return err
 	}
 	if c.HTML == "" && c.CSV == "" {
-		return usageError{errors.New("--html, --csv: one of them belongs there: where the report goes")}
+		return usageError{errors.New("give --html FILE, --csv FILE or both")}
 	}
 	return c.with(e, func(b *dayend.Book) error {
 		kind := channelfile.Kind(c.Kind)
@@ -277,7 +277,7 @@ func audit(e *env, b *dayend.Book) error {
 		row(e.out, l.Seq, time.UnixMilli(l.AtMS).UTC().Format(time.RFC3339), l.Who, l.Act, l.Text)
 	}
 	if broken != 0 {
-		return &failure{fmt.Errorf("line %d of the audit is not what was written: the chain is broken there", broken), "lockstep recon report --audit  # compare it with a backup"}
+		return &failure{fmt.Errorf("line %d of the audit log was altered: the hash chain breaks there", broken), "lockstep recon report --audit  # compare it with a backup"}
 	}
 	return nil
 }

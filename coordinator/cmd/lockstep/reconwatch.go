@@ -12,9 +12,9 @@ import (
 
 type reconWatchCmd struct {
 	reconDay
-	Every time.Duration `help:"How often to look." default:"10m"`
-	First string        `help:"The first day, where none was compared yet. Defaults to the first that has a file; an HTTP source, which lists nothing, needs it." placeholder:"DAY"`
-	Once  bool          `help:"Look once."`
+	Every time.Duration `help:"Polling interval." default:"10m"`
+	First string        `help:"The first day to compare. Defaults to the earliest statement. Required for an HTTP source." placeholder:"DAY"`
+	Once  bool          `help:"Poll once and exit."`
 }
 
 // Run fetches, loads and compares until the context ends. What fails is said and tried again.
@@ -24,7 +24,7 @@ func (c *reconWatchCmd) Run(e *env) error {
 		return err
 	}
 	if c.Every < time.Second {
-		return usageError{errors.New("--every: at least 1s belongs there")}
+		return usageError{errors.New("--every: it must be at least 1s")}
 	}
 	return c.with(e, func(b *dayend.Book) error {
 		for {
@@ -43,7 +43,7 @@ func (c *reconWatchCmd) Run(e *env) error {
 			if now, err := c.load(e); err == nil { // what was put right holds for the next look
 				m = now
 			} else {
-				fmt.Fprintln(e.err, "lockstep recon watch: the mapping that was read before stays:", shown(err.Error()))
+				fmt.Fprintln(e.err, "lockstep recon watch: keeping the previous mapping:", shown(err.Error()))
 			}
 		}
 	})

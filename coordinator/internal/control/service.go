@@ -35,6 +35,8 @@ type Service struct {
 	// Local calls the coordinator that runs the service, with the identity in the context. Region names its region. The CLI sets neither.
 	Local  *adminclient.Single
 	Region string
+	// ReconState is the address of the reconciliation database, or empty.
+	ReconState string
 }
 
 // Actor is the caller of a method.

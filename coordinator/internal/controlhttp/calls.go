@@ -15,7 +15,7 @@ import (
 )
 
 func (c *call) info(none) (Info, error) {
-	info := Info{Version: c.api.Version, Region: c.Region, Regions: []string{}, ReadOnlyConsole: c.api.ReadOnlyConsole}
+	info := Info{Version: c.api.Version, Region: c.Region, Regions: []string{}, ReadOnlyConsole: c.api.ReadOnlyConsole, Reconciliation: c.ReconState != ""}
 	if c.File != nil {
 		info.Regions = c.File.Names()
 	}

@@ -20,6 +20,8 @@ type Info struct {
 	// Regions is empty without a regions file.
 	Regions         []string `json:"regions"`
 	ReadOnlyConsole bool     `json:"read_only_console"`
+	// Reconciliation means that the coordinator serves reconciliation cases.
+	Reconciliation bool `json:"reconciliation"`
 }
 
 type regionQuery struct {
@@ -132,6 +134,10 @@ func routes() []route {
 		define("GET participants", viewer, "List the participants", none{}, (*call).participants),
 		define("POST participants", admin, "Probe a participant, and register or change it", control.ParticipantRequest{}, forward((*control.Service).SetParticipant)),
 		define("DELETE participants/{id}", admin, "Remove a participant", none{}, func(c *call, _ none) (*registry.Participant, error) { return c.RemoveParticipant(c.ctx, c.actor, c.id) }),
+
+		define("GET recon/cases", viewer, "List up to 500 reconciliation cases", control.CaseFilter{}, (*call).reconCases).withoutArbiter(),
+		define("GET recon/cases/{id}", viewer, "Get a reconciliation case with its candidates", none{}, (*call).reconCase).withoutArbiter(),
+		define("POST recon/settlements", admin, "Close a reconciliation case without moving money", control.SettleCaseRequest{}, forward((*control.Service).SettleCase)).withoutArbiter(),
 
 		define("GET drift/findings", viewer, "List the unresolved findings, or all of them", findingsQuery{}, (*call).findings),
 		define("POST drift/scans", admin, "Scan for drift now", control.DefaultScanRequest(), forward((*control.Service).Scan)),

@@ -34,7 +34,7 @@ func (n *NoFile) check(fault func(field, format string, args ...any)) {
 			}
 		}
 		if !known {
-			fault("no_file.weekdays", "%q: a day's English name such as saturday belongs here", name)
+			fault("no_file.weekdays", "%q: use an English day name such as saturday", name)
 		}
 	}
 	for _, list := range []struct {
@@ -45,7 +45,7 @@ func (n *NoFile) check(fault func(field, format string, args ...any)) {
 		for _, date := range list.dates {
 			day := strings.ReplaceAll(date, "-", "")
 			if _, err := time.Parse(dayLayout, day); err != nil {
-				fault("no_file."+list.field, "%q: a date such as 2026-10-01 belongs here", date)
+				fault("no_file."+list.field, "%q: use a date such as 2026-10-01", date)
 			}
 			if none, ok := n.date[day]; ok && none != list.none {
 				fault("no_file."+list.field, "%q: it is among the dates and the exceptions", date)
@@ -95,7 +95,7 @@ func (m *Mapping) DayBefore(day string) (string, error) { return m.step(day, -1)
 func (m *Mapping) step(day string, by int) (string, error) {
 	d, err := time.Parse(dayLayout, day)
 	if err != nil {
-		return "", fmt.Errorf("day %q: yyyymmdd belongs here", day)
+		return "", fmt.Errorf("day %q: use the form yyyymmdd", day)
 	}
 	for range DaysWithoutFileMax + 1 {
 		if d = d.AddDate(0, 0, by); m.HasFile(d) {

@@ -195,13 +195,13 @@ func (m *Mapping) remote(ctx context.Context, day string) (remote, error) {
 	at := m.Source.URL
 	switch {
 	case at == "":
-		return nil, errors.New("source.url: it is empty: a directory, https:// or sftp:// belongs there")
+		return nil, errors.New("source.url: it is empty; use a directory, https:// or sftp://")
 	case strings.HasPrefix(at, "https://"), strings.HasPrefix(at, "http://"):
 		return m.overHTTP(day)
 	case strings.HasPrefix(at, "sftp://"):
 		return m.overSFTP(ctx)
 	case strings.Contains(at, "://"):
-		return nil, fmt.Errorf("source.url: %q: a directory, https:// or sftp:// belongs there", at)
+		return nil, fmt.Errorf("source.url: %q: use a directory, https:// or sftp://", at)
 	}
 	return directory(at), nil
 }
@@ -238,7 +238,7 @@ type web struct {
 
 func (m *Mapping) overHTTP(day string) (remote, error) {
 	if day == "" {
-		return nil, errors.New("day: an http source lists nothing; name the day that is to be fetched (--day; of a watch, --first)")
+		return nil, errors.New("day: an HTTP source cannot list its files; give --day, or --first for a watch")
 	}
 	w := &web{client: &http.Client{}, urls: map[string]string{}}
 	if m.Source.TokenFile != "" {
@@ -340,10 +340,10 @@ type box struct {
 func (m *Mapping) overSFTP(ctx context.Context) (remote, error) {
 	u, err := url.Parse(m.Source.URL)
 	if err != nil || u.Host == "" || u.User == nil {
-		return nil, fmt.Errorf("source.url: %q: sftp://user@host:port/directory belongs there", m.Source.URL)
+		return nil, fmt.Errorf("source.url: %q: use the form sftp://user@host:port/directory", m.Source.URL)
 	}
 	if m.Source.KnownHosts == "" {
-		return nil, errors.New("source.known_hosts: it is empty: a file with the host's key belongs there; a host that is not checked could be anybody's")
+		return nil, errors.New("source.known_hosts: it is empty; name a file with the host's key, which is always verified")
 	}
 	check, err := knownhosts.New(m.Source.KnownHosts)
 	if err != nil {

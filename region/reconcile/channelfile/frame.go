@@ -29,7 +29,7 @@ func (m *Mapping) checkFrames(place func(string, Field), fault func(field, forma
 	if m.Trailer != nil {
 		m.ends = []Frame{*m.Trailer}
 		if len(m.Footer) > 0 {
-			fault("footer", "there is a trailer, too: one of them belongs here")
+			fault("footer", "use either trailer or footer")
 		}
 	}
 	totals := map[string]bool{}
@@ -42,7 +42,7 @@ func (m *Mapping) checkFrames(place func(string, Field), fault func(field, forma
 		if fr.Match != "" {
 			var err error
 			if fr.match, err = regexp.Compile(fr.Match); err != nil || len(fr.Fields) > 0 || fr.Begins != "" {
-				fault(where+".match", "%q: an expression belongs here, and neither begins nor fields beside it (%v)", fr.Match, err)
+				fault(where+".match", "%q: use a valid regular expression, without begins or fields (%v)", fr.Match, err)
 				return
 			}
 			names = slices.DeleteFunc(slices.Clone(fr.match.SubexpNames()), func(name string) bool { return name == "" })
@@ -70,7 +70,7 @@ func (m *Mapping) checkFrames(place func(string, Field), fault func(field, forma
 		if m.Trailer == nil {
 			where = fmt.Sprintf("footer.%d", i+1)
 			if fr := m.ends[i]; fr.Begins == "" && fr.Match == "" {
-				fault(where, "begins or match belongs here: every line would do")
+				fault(where, "set begins or match")
 			}
 		}
 		check(where, &m.ends[i])
@@ -178,7 +178,7 @@ func (r *reader) went() error {
 // closed reads the file's last lines.
 func (r *reader) closed() error {
 	if i := len(r.ends); i < len(r.m.ends) {
-		return fmt.Errorf("%w: trailer: the file ends without the line that %s: it was cut short, or something follows that line", ErrTotals, &r.m.ends[i])
+		return fmt.Errorf("%w: trailer: the file ends without the line that %s: the file is truncated, or has extra lines at its end", ErrTotals, &r.m.ends[i])
 	}
 	for i, k := range r.ends {
 		if err := r.frame("trailer", &r.m.ends[i], k.text); err != nil {
@@ -276,7 +276,7 @@ func (r *reader) check() error {
 	}
 	refunds, apart := r.said["refund_sum"]
 	if apart && refunds != r.refunds.sum {
-		return fmt.Errorf("%w: refund_sum: the file says %d minor units, its refunds come to %d", ErrTotals, refunds, r.refunds.sum)
+		return fmt.Errorf("%w: refund_sum: the file says %d minor units, but its refunds add up to %d", ErrTotals, refunds, r.refunds.sum)
 	}
 	if n, ok := r.said["credit_sum"]; ok && n != r.credits {
 		return fmt.Errorf("%w: credit_sum: the file says %d minor units, but its credits add up to %d", ErrTotals, n, r.credits)
@@ -285,12 +285,12 @@ func (r *reader) check() error {
 		return fmt.Errorf("%w: debit_sum: the file says %d minor units, but its debits add up to %d", ErrTotals, n, r.debits)
 	}
 	if n := r.said["sum"] + refunds; r.m.Says("sum") && n != r.totals.Sum {
-		return fmt.Errorf("%w: sum: the file says %d minor units, its lines come to %d", ErrTotals, n, r.totals.Sum)
+		return fmt.Errorf("%w: sum: the file says %d minor units, but its lines add up to %d", ErrTotals, n, r.totals.Sum)
 	}
 	opening, ok := r.said["opening"]
 	closing, both := r.said["closing"]
 	if ok && both && opening+r.totals.Sum != closing {
-		return fmt.Errorf("%w: closing: the file says %d, its opening %d and its lines come to %d", ErrTotals, closing, opening, opening+r.totals.Sum)
+		return fmt.Errorf("%w: closing: the file says %d, its opening %d and but its lines add up to %d", ErrTotals, closing, opening, opening+r.totals.Sum)
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func (r *reader) complete(l *Line) error {
 	case l.Currency == "":
 		return errors.New("currency: neither the line nor the mapping names it")
 	case moved && l.TimeMS == 0:
-		return fmt.Errorf("time: it is empty: a time such as %s belongs here", r.m.Time)
+		return fmt.Errorf("time: it is empty; the layout is %s", r.m.Time)
 	case r.m.Kind == Bill && (l.Account == "" || l.Transfer == ""):
 		return errors.New("transfer: the line names no entry")
 	}
@@ -165,11 +165,11 @@ func (r *reader) currency(v []byte) (string, error) {
 
 func integer(v []byte) (n int64, err error) {
 	if len(v) == 0 || len(v) > 18 {
-		return 0, fmt.Errorf("%q: a number of at most 18 digits belongs here", v)
+		return 0, fmt.Errorf("%q is not a number of at most 18 digits", v)
 	}
 	for _, c := range v {
 		if c < '0' || c > '9' {
-			return 0, fmt.Errorf("%q: a number belongs here", v)
+			return 0, fmt.Errorf("%q is not a number", v)
 		}
 		n = n*10 + int64(c-'0')
 	}

@@ -196,17 +196,17 @@ func (m *Mapping) Check() error {
 		faults = append(faults, fmt.Errorf("%s: "+format, append([]any{field}, args...)...))
 	}
 	if !channelName.MatchString(m.Channel) {
-		fault("channel", "%q: a name of small letters, digits, - and _ belongs here", m.Channel)
+		fault("channel", "%q: use lowercase letters, digits, - and _", m.Channel)
 	}
 	if fieldsOf[m.Kind] == nil {
-		fault("kind", "%q: business, funds or bill belongs here", m.Kind)
+		fault("kind", "%q: use business, funds or bill", m.Kind)
 	}
 	m.defaults()
 	if m.Format != "csv" && m.Format != "fixed" && !m.isBank() {
 		fault("format", "%q: use csv (which also reads xlsx), fixed, camt053 or mt940", m.Format)
 	}
 	if len(m.Comma) > 4 || strings.ContainsAny(m.Comma, "\"\r\n") {
-		fault("comma", "%q: one character belongs here, or a few", m.Comma)
+		fault("comma", "%q: use one to four bytes without quotes or line breaks", m.Comma)
 	}
 	if m.Amount != "minor" && m.Amount != "decimal" && m.Amount != "major" {
 		fault("amount", "%q: use minor, decimal or major", m.Amount)
@@ -216,10 +216,10 @@ func (m *Mapping) Check() error {
 	}
 	var err error
 	if m.zone, err = time.LoadLocation(m.Zone); err != nil {
-		fault("zone", "%w: a name such as Asia/Shanghai belongs here", err)
+		fault("zone", "%w: use a name such as Asia/Shanghai", err)
 	}
 	if at, err := time.Parse("15:04", m.DayCut); err != nil {
-		fault("day_cut", "%q: a time such as 22:00 belongs here", m.DayCut)
+		fault("day_cut", "%q: use a time such as 22:00", m.DayCut)
 	} else {
 		m.cut = time.Duration(at.Hour())*time.Hour + time.Duration(at.Minute())*time.Minute
 	}
@@ -230,15 +230,15 @@ func (m *Mapping) Check() error {
 		fault("refund_within", "%s: up to 1440h are possible", m.RefundWithin)
 	}
 	if m.name, err = regexp.Compile(m.Name); err != nil || m.name.SubexpIndex("day") < 0 || m.Parts > 1 && m.name.SubexpIndex("part") < 0 {
-		fault("name", "%q: an expression with a group (?P<day>\\d{8}) belongs here, and of several parts (?P<part>\\d+)", m.Name)
+		fault("name", "%q: use a regular expression with the group (?P<day>\\d{8}) and, for several parts, (?P<part>\\d+)", m.Name)
 	}
 	if !slices.Contains([]string{"none", "hmac-sha256", "ed25519"}, m.Signature.Type) {
-		fault("signature.type", "%q: hmac-sha256, ed25519 or none belongs here", m.Signature.Type)
+		fault("signature.type", "%q: use hmac-sha256, ed25519 or none", m.Signature.Type)
 	} else if m.Signature.Type != "none" && m.Signature.KeyFile == "" {
-		fault("signature.key_file", "it is empty: the file with the channel's key belongs here")
+		fault("signature.key_file", "name the file with the channel's key")
 	}
 	if m.Kind != Business && len(m.Accounts) == 0 && m.Kind != "" {
-		fault("accounts", "none: the ledger's accounts that the file is about belong here")
+		fault("accounts", "list the ledger accounts that the statement covers")
 	}
 	m.NoFile.check(fault)
 	m.checkOptions(fault)
@@ -296,7 +296,7 @@ func (m *Mapping) checkFields(fault func(field, format string, args ...any)) {
 			fault(name, "optional: it requires a title and a field that is not mandatory")
 		}
 		if m.Format == "fixed" && (f.From < 1 || f.Width < 1 || f.From+f.Width > lineMax) {
-			fault(name, "from and width: the first byte, from 1, and the number of bytes belong here")
+			fault(name, "set from (the first byte, counted from 1) and width")
 		}
 	}
 	known := map[string]bool{}
@@ -316,10 +316,10 @@ func (m *Mapping) checkFields(fault func(field, format string, args ...any)) {
 		}
 	}
 	if _, ok := m.Fields["payment"]; m.Kind == Business && !ok && (m.Fields["merchant"] == Field{} || m.Fields["order_no"] == Field{}) {
-		fault("fields.payment", "the payment's id, or merchant and order_no, must be mapped: nothing else names the order")
+		fault("fields.payment", "map the payment id, or both merchant and order_no")
 	}
 	if _, ok := m.Fields["currency"]; !ok && m.Currency == "" {
-		fault("currency", "neither the file nor the mapping says it")
+		fault("currency", "set currency or map fields.currency")
 	}
 	for word, state := range m.States {
 		if stateNamed(state) == None && state != "refund" && state != "ignore" {
@@ -327,7 +327,7 @@ func (m *Mapping) checkFields(fault func(field, format string, args ...any)) {
 		}
 	}
 	if m.Kind == Business && len(m.States) == 0 {
-		fault("states", "none: the channel's words belong here, each with paid, failed or open")
+		fault("states", "map the channel's status words to paid, failed or open")
 	}
 	m.checkFrames(place, fault)
 }
@@ -340,7 +340,7 @@ type MorePartsError struct {
 }
 
 func (e *MorePartsError) Error() string {
-	return fmt.Sprintf("parts: %s is part %d of its day, and the mapping says that %d make one: have it say how many there are", e.Name, e.Part, e.Parts)
+	return fmt.Sprintf("parts: %s is part %d of its day, and the mapping says that %d make one; raise parts in the mapping", e.Name, e.Part, e.Parts)
 }
 
 // DayOf gives the day and the part that a file's name says; both also with a *MorePartsError.
@@ -371,7 +371,7 @@ func (m *Mapping) DayOf(name string) (day string, part int, err error) {
 func (m *Mapping) CutOf(day string) (time.Time, error) {
 	d, err := time.ParseInLocation("20060102", day, m.zone)
 	if err != nil {
-		return d, fmt.Errorf("day %q: yyyymmdd belongs here", day)
+		return d, fmt.Errorf("day %q: use the form yyyymmdd", day)
 	}
 	cut := m.cut
 	if cut == 0 { // midnight ends the day, it does not begin it

@@ -110,7 +110,7 @@ func decoded(text []byte, n int) ([]byte, error) {
 	if raw, err := base64.StdEncoding.DecodeString(string(text)); err == nil && len(raw) == n {
 		return raw, nil
 	}
-	return nil, fmt.Errorf("%d bytes belong here, raw, in hexadecimal or in base64", n)
+	return nil, fmt.Errorf("expected %d bytes: raw, in hexadecimal or in base64", n)
 }
 
 func publicKey(raw []byte) (ed25519.PublicKey, error) {

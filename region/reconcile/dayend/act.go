@@ -117,22 +117,22 @@ func (b *Book) HeldOf(ctx context.Context, m *channelfile.Mapping) (string, erro
 			continue
 		}
 		if b.mayBeAnothers(m, path) {
-			return path + " is not signed by " + m.Channel + ", and may have what is missed all the same: nothing is reversed until a person has moved it to its channel's inbox, or removed it", nil
+			return path + " is not signed by " + m.Channel + ", and may list the missing payments; refunds are held until you move it to its channel's inbox or remove it", nil
 		}
 		if day > last {
-			return path + " is of a day that was not compared yet, and may have what is missed: nothing is reversed until that day is compared, or a person has rejected the file (lockstep recon reject)", nil
+			return path + " is for a later day and may list the missing payments; refunds are held until that day is compared or you reject the file (lockstep recon reject)", nil
 		}
-		return path + " is of a day that was compared without it: nothing is reversed until a person has taken it (lockstep recon amend) or rejected it (lockstep recon reject)", nil
+		return path + " arrived after its day was compared; refunds are held until you load it (lockstep recon amend) or reject it (lockstep recon reject)", nil
 	}
 	path, err := b.refusedAfter(m, last)
 	if err != nil || path == "" {
 		return "", err
 	}
-	end := "has rejected this one (lockstep recon reject)"
+	end := "reject it (lockstep recon reject)"
 	if filepath.Dir(path) == b.SharedInbox() {
-		end = "has removed this one"
+		end = "remove it"
 	}
-	return path + " was refused: the channel's right one may have what is missed. Have it sent again; nothing is reversed until it has come under the same name and its day is compared, or a later day is, or a person " + end, nil
+	return path + " was refused, and the correct file may list the missing payments. Refunds are held until its replacement or a later day is compared, or you " + end, nil
 }
 
 // Held says why what is long is not reversed, "" if nothing is in the way.
@@ -142,7 +142,7 @@ func (b *Book) Held(ctx context.Context, channel string, kind channelfile.Kind) 
 		return "", err
 	}
 	if n > 0 {
-		return fmt.Sprintf("%d bad lines of %s %s are open: any of them may be what is missed, so nothing is reversed until a person has ended them", n, channel, kind), nil
+		return fmt.Sprintf("%d bad lines of %s %s are open and may be the missing payments; refunds are held until you settle them", n, channel, kind), nil
 	}
 	var later sql.NullString // NULL also where no day was compared
 	err = b.DB.QueryRowContext(ctx, b.Dialect.Q("SELECT min(day) FROM recon_file WHERE channel = ? AND kind = ? AND day > (SELECT max(day) FROM recon_run WHERE channel = ? AND kind = ?)"),
@@ -150,7 +150,7 @@ func (b *Book) Held(ctx context.Context, channel string, kind channelfile.Kind) 
 	if err != nil || !later.Valid {
 		return "", err
 	}
-	return fmt.Sprintf("the file of day %s is loaded and not compared, and may have what is missed: nothing is reversed until that day is compared (lockstep recon run), or the file taken back (lockstep recon unload)", later.String), nil
+	return fmt.Sprintf("the file of day %s is loaded and may list the missing payments; refunds are held until you compare that day (lockstep recon run) or remove the file (lockstep recon unload)", later.String), nil
 }
 
 // recover asks what became of a payment whose answer was lost. A payment that is paid now is one of a later day: its line
@@ -166,11 +166,11 @@ func (b *Book) recover(ctx context.Context, ours Ours, f *Finding) error {
 	}
 	switch {
 	case since != nil && k.State != channelfile.Open:
-		return b.moved(ctx, f, StatusOpen, machine, fmt.Sprintf("it is %s here, and the channel says something else since: see case %s", k.State, since.ID), nil)
+		return b.moved(ctx, f, StatusOpen, machine, fmt.Sprintf("our payment is %s, and the channel has since changed its record; see case %s", k.State, since.ID), nil)
 	case k.State == channelfile.Open:
 		return nil // it stays due
 	case k.State == channelfile.Failed:
-		return b.moved(ctx, f, StatusOpen, machine, "it was refused here, the channel has it as paid: book the order anew, or have the channel give it back", nil)
+		return b.moved(ctx, f, StatusOpen, machine, "refused in our records but paid in the statement; book the order or ask the channel to refund it", nil)
 	case k.Amount != f.Theirs.Amount || k.Currency != f.Theirs.Currency:
 		return b.moved(ctx, f, StatusOpen, machine, fmt.Sprintf("it is paid, with %d %s; theirs is %d %s", k.Amount, k.Currency, f.Theirs.Amount, f.Theirs.Currency), b.ahead(ctx, f))
 	}
@@ -257,7 +257,7 @@ func (b *Book) reversed(ctx context.Context, id, outcome string) func(*sql.Tx) e
 // Bookable is nil for a case that Book ends, and a *Conflict that says why for any other.
 func Bookable(f *Finding) error {
 	if f.Class != Short && f.Class != StateDiffers && f.Class != LostAnswer && f.Class != Corrected || f.Theirs == nil || f.Theirs.State != channelfile.Paid {
-		return &Conflict{"case", fmt.Sprintf("%s is %s: what is booked is what the channel has and we lack; settle it instead", f.ID, f.Class)}
+		return &Conflict{"case", fmt.Sprintf("%s is %s: only a payment that is missing from our records can be booked; settle it instead", f.ID, f.Class)}
 	}
 	return nil
 }
@@ -273,7 +273,7 @@ func (b *Book) MayBook(ctx context.Context, id, who, reason string) (*Finding, e
 	}
 	since, err := b.since(ctx, f)
 	if err == nil && since != nil {
-		err = &Conflict{"case", fmt.Sprintf("the channel says something else of it since, see case %s (%s): what holds now is booked there; settle this one", since.ID, since.Class)}
+		err = &Conflict{"case", fmt.Sprintf("the channel has since changed this order; book case %s (%s) and settle this one", since.ID, since.Class)}
 	}
 	return f, err
 }
@@ -339,7 +339,7 @@ func (b *Book) MaySettle(ctx context.Context, ours Ours, id, who, reason string)
 }
 
 func reversing(id string) error {
-	return &Conflict{"case", id + ": its reversal was begun, and was made or may have been; run the day again first, which finishes it"}
+	return &Conflict{"case", id + ": its reversal was begun and may have completed; run the day again to finish it"}
 }
 
 // person reads a case that a person is about to end.
@@ -360,10 +360,10 @@ func (b *Book) person(ctx context.Context, id, who, reason string) (*Finding, er
 // whoAndWhy refuses what nobody could be asked about later.
 func whoAndWhy(who, reason string) error {
 	if who == "" {
-		return &Conflict{"who", "it is empty: who does it belongs there"}
+		return &Conflict{"who", "it is empty; give your name for the audit log"}
 	}
 	if reason == "" {
-		return &Conflict{"reason", "it is empty: why, for whoever reads the audit, belongs there"}
+		return &Conflict{"reason", "it is empty; give a reason for the audit log"}
 	}
 	return nil
 }

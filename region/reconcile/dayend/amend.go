@@ -62,7 +62,7 @@ func (b *Book) Amend(ctx context.Context, m *channelfile.Mapping, path, who, rea
 func (b *Book) replaced(ctx context.Context, m *channelfile.Mapping, path string) (was, f *File, err error) {
 	f = &File{Channel: m.Channel, Kind: m.Kind, Name: filepath.Base(path)}
 	if m.Kind == channelfile.Funds {
-		return nil, nil, &Conflict{"kind", "a sum is compared once: end its case by what the new file says"}
+		return nil, nil, &Conflict{"kind", "totals are compared only once; settle the case using the new file"}
 	}
 	if f.Day, f.Part, err = m.DayOfCopy(f.Name); err != nil {
 		return nil, nil, &RefusedError{err}
@@ -77,7 +77,7 @@ func (b *Book) replaced(ctx context.Context, m *channelfile.Mapping, path string
 	was, err = b.loaded(ctx, m, f)
 	switch {
 	case r == nil:
-		return nil, nil, &Conflict{"day", f.Day + " was not compared: take its files back (lockstep recon unload), and load the new ones"}
+		return nil, nil, &Conflict{"day", f.Day + " was not compared; remove its files (lockstep recon unload) and load the new ones"}
 	case err == nil && was != nil:
 		return nil, nil, &Conflict{"name", f.Name + " is what the day was compared with: nothing is to be done"}
 	case err == nil:

@@ -33,17 +33,17 @@ func (c *comparer) begun(ctx context.Context, m *channelfile.Mapping, doubted bo
 		before := ""
 		switch {
 		case c.first && made < c.from+c.straddle:
-			before = "the file of the day before may, and was not compared"
+			before = "the previous day's statement was never compared and may list it"
 		case made < lost.UnixMilli():
-			before = "a file that the channel has lost may"
+			before = "a lost statement may list it"
 		case !doubted && c.from < lost.UnixMilli():
-			before = "the limit was set with a file lost, and nobody has looked at this one"
+			before = "the limit was raised after a lost statement"
 		default:
 			continue
 		}
 		f.Status = StatusOpen
 		c.longs--
-		f.Text += "; " + before + ": ask the channel before it goes back"
+		f.Text += "; " + before + "; ask the channel before you refund"
 	}
 	return nil
 }
@@ -70,7 +70,7 @@ func (b *Book) lost(ctx context.Context, ours Ours, m *channelfile.Mapping, f *F
 	if untouched, err := b.withdraw(ctx, ours, f, machine); err != nil || !untouched {
 		return err
 	}
-	return b.moved(ctx, f, StatusOpen, machine, "not reversed: a file that the channel has lost may have it: ask the channel before it goes back", nil)
+	return b.moved(ctx, f, StatusOpen, machine, "not reversed: a lost statement may list it; ask the channel before you refund", nil)
 }
 
 // balances finds where a statement does not begin with what the last one ended with: an entry stands in neither.
@@ -88,7 +88,7 @@ func (b *Book) balances(ctx context.Context, at of, p *period, res *Result) erro
 				continue
 			}
 			f := Finding{Class: AmountDiffers, Status: StatusOpen, Key: "balance", File: now.Name, Part: now.Part,
-				Text: fmt.Sprintf("it opens with %d minor units, and %s closed with %d: what is between them stands in neither", *now.Opening, was.Name, *was.Closing)}
+				Text: fmt.Sprintf("it opens with %d minor units, and %s closed with %d; neither statement explains the difference", *now.Opening, was.Name, *was.Closing)}
 			f.identify(at, fmt.Sprint("opening ", now.Part))
 			res.Findings = append(res.Findings, f)
 		}

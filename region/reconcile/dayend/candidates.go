@@ -39,6 +39,14 @@ func (c Candidate) String() string {
 	return text
 }
 
+// CandidateList returns the finding's candidates, if any.
+func (f *Finding) CandidateList() []Candidate {
+	if f.Candidates == nil {
+		return nil
+	}
+	return *f.Candidates
+}
+
 const (
 	// candidateWindow is wide because a statement that alters references may also shift times.
 	candidateWindow = 24 * time.Hour
@@ -161,17 +169,18 @@ func (b *Book) linkCandidates(ctx context.Context, c *comparer) error {
 		if f.Class != Long {
 			continue
 		}
-		if f.Candidates = lines.near(f.Ours); len(f.Candidates) == 0 {
+		candidates := lines.near(f.Ours)
+		if len(candidates) == 0 {
 			continue
 		}
-		f.Status, f.Text = StatusOpen, f.Text+"; "+mayBe(f.Candidates)
+		f.Status, f.Text, f.Candidates = StatusOpen, f.Text+"; "+mayBe(candidates), &candidates
 		ours := Candidate{Case: f.ID, Key: f.Key, Amount: f.Ours.Amount, Currency: f.Ours.Currency, AtMS: f.Ours.AtMS}
-		for _, candidate := range f.Candidates {
+		for _, candidate := range candidates {
 			line := byID[candidate.Case]
-			if line == nil || len(line.Candidates) == maxCandidates {
+			if line == nil || len(line.CandidateList()) == maxCandidates {
 				continue
 			}
-			if line.Candidates = append(line.Candidates, ours); len(line.Candidates) == 1 {
+			if line.Candidates = new(append(line.CandidateList(), ours)); len(*line.Candidates) == 1 {
 				line.Text += fmt.Sprintf("; it may be our payment %s", ours)
 			}
 		}
@@ -197,7 +206,9 @@ func (b *Book) recheck(ctx context.Context, ours Ours, m *channelfile.Mapping, f
 	if untouched, err := b.withdraw(ctx, ours, f, machine); err != nil || !untouched {
 		return err
 	}
-	f.Candidates = candidates
+	if len(candidates) > 0 {
+		f.Candidates = &candidates
+	}
 	body, err := json.Marshal(f)
 	if err != nil {
 		return err

@@ -29,7 +29,7 @@ type leaving struct{ id, key, day string }
 type TooManyError struct{ Max int }
 
 func (e *TooManyError) Error() string {
-	return fmt.Sprintf("more than %d differences: the file, the mapping or the books are not those of this day; nothing was reversed and nothing written", e.Max)
+	return fmt.Sprintf("more than %d differences, so the statement, the mapping or the database is probably wrong; nothing was refunded or recorded", e.Max)
 }
 
 // comparer joins the two sides by key.
@@ -183,7 +183,7 @@ func takenBack(paid, failed *record) bool {
 func (c *comparer) judge() {
 	paid, failed, open, again := c.t.standing()
 	for _, r := range again {
-		c.find(Duplicate, StatusOpen, nil, r, "the channel has a second line for it")
+		c.find(Duplicate, StatusOpen, nil, r, "the statement lists it twice")
 		c.left(r)
 	}
 	var ours *record
@@ -191,7 +191,7 @@ func (c *comparer) judge() {
 		ours = &c.o.rows[0]
 	}
 	if takenBack(paid, failed) {
-		c.find(TakenBack, StatusOpen, ours, paid, "the channel has it as paid and, after that, as failed: ask it who has the money")
+		c.find(TakenBack, StatusOpen, ours, paid, "the statement lists it as paid and later as failed; ask the channel who has the money")
 		c.left(paid)
 		if ours != nil {
 			c.left(ours)
@@ -255,14 +255,14 @@ func (c *comparer) ours(o, failed *record, open bool) {
 	switch {
 	case c.of.kind == channelfile.Funds && c.explained(string(o.key), o.amount, o.count): // all of it is in the channel's next day
 	case c.of.kind == channelfile.Funds:
-		c.find(AmountDiffers, StatusOpen, o, nil, "ours "+c.said(o)+", and theirs has no such sum")
+		c.find(AmountDiffers, StatusOpen, o, nil, "ours "+c.said(o)+"; the statement has no such total")
 	case failed != nil && o.pooled == nil && o.at >= c.to-c.straddle && failed.at < o.at: // an attempt before ours, which may be in the next file
 		row := o.row()
 		row.State = channelfile.Failed // where it is not there, it is no long
 		c.wait(row, "ours", false)
 	case failed != nil:
 		c.left(o)
-		c.find(StateDiffers, StatusOpen, o, nil, "ours is paid, theirs has failed")
+		c.find(StateDiffers, StatusOpen, o, nil, "paid in our records but failed in the statement")
 	case o.pooled == nil && open:
 		row := o.row()
 		row.State = channelfile.Open // whatever the next file says, or does not say, it is known there
@@ -274,10 +274,10 @@ func (c *comparer) ours(o, failed *record, open bool) {
 		c.wait(o.row(), "ours", false)
 	case open || o.state == channelfile.Open: // still, a day later: what the channel may yet pay is not taken for missing
 		c.left(o)
-		c.find(StateDiffers, StatusOpen, o, nil, "ours is paid, the channel has not decided it a day after")
+		c.find(StateDiffers, StatusOpen, o, nil, "paid in our records but still pending at the channel a day later")
 	case o.state == channelfile.Failed:
 		c.left(o)
-		c.find(StateDiffers, StatusOpen, o, nil, "ours is paid, theirs has failed, and the day after has nothing of it")
+		c.find(StateDiffers, StatusOpen, o, nil, "paid in our records but failed in the statement, with no later attempt on the next day")
 	default:
 		waited := o.pooled != nil
 		c.left(o)
@@ -286,9 +286,9 @@ func (c *comparer) ours(o, failed *record, open bool) {
 			status = StatusDue
 			c.longs++
 		}
-		text := "ours is paid, the channel does not have it"
+		text := "paid in our records but missing from the statement"
 		if waited {
-			text += ", nor on the day after"
+			text += " and from the next one"
 		}
 		c.find(Long, status, o, nil, text)
 	}
@@ -355,14 +355,14 @@ func (c *comparer) lookBack(ctx context.Context) error {
 		if f := waiting[line.Key]; f != nil && f.Theirs != nil && (line.AtMS == 0 || line.AtMS > f.Theirs.AtMS) {
 			var t record
 			t.of(line)
-			c.find(TakenBack, StatusOpen, nil, &t, "the channel had it as paid, and has it as failed now: case "+f.ID+" is of nothing")
+			c.find(TakenBack, StatusOpen, nil, &t, "the channel listed it as paid and now lists it as failed, which voids case "+f.ID)
 			continue
 		}
 		if k.State == channelfile.Paid && !k.Reversed && !c.reversed[line.Key] && k.Elsewhere == "" && k.AtMS < c.from && (line.AtMS == 0 || line.AtMS > k.AtMS) {
 			var t, o record
 			t.of(line)
 			o.of(k.Row)
-			c.find(TakenBack, StatusOpen, &o, &t, "ours is paid, and the channel, which had it, has it as failed now")
+			c.find(TakenBack, StatusOpen, &o, &t, "paid in our records, but the channel now lists it as failed")
 		}
 	}
 	c.unpaid = c.unpaid[:0]
@@ -378,27 +378,27 @@ func (c *comparer) theirs(p pending, k Known, known bool) {
 	switch {
 	case c.of.kind == channelfile.Funds && c.explained(p.theirs.Key, -t.amount, -t.count): // all of it was in our day before
 	case c.of.kind == channelfile.Funds:
-		c.find(AmountDiffers, StatusOpen, nil, &t, "theirs "+c.said(&t)+", and ours has no such sum")
+		c.find(AmountDiffers, StatusOpen, nil, &t, "theirs "+c.said(&t)+"; our records have no such total")
 	case !known && ahead: // it was there when this was matched ahead: it cannot be gone
 		c.left(&t)
-		c.find(Short, StatusOpen, nil, &t, "ours was there and is gone: an operator must look")
+		c.find(Short, StatusOpen, nil, &t, "our record matched earlier and has since disappeared")
 	case !known && p.pooled == nil && t.at >= c.to-c.straddle:
 		c.wait(p.theirs, "theirs", false)
 	case !known:
 		c.left(&t)
-		c.find(Short, StatusOpen, nil, &t, "the channel has it as paid, we have no such thing")
+		c.find(Short, StatusOpen, nil, &t, "paid in the statement but missing from our records")
 	case k.Elsewhere != "" && k.State != channelfile.Failed && !k.Reversed: // never matched: it is compared with the other channel's file
 		c.left(&t)
-		c.find(Duplicate, StatusOpen, &o, &t, "the channel has it as paid, and ours goes through "+k.Elsewhere+": if both have the money, one of them owes it back")
+		c.find(Duplicate, StatusOpen, &o, &t, "paid in this statement, but our payment names the channel "+k.Elsewhere+"; if both charged the buyer, one must refund")
 	case k.State == channelfile.Open:
 		c.left(&t)
-		c.find(LostAnswer, StatusDue, &o, &t, "the channel has it as paid, ours is not decided")
+		c.find(LostAnswer, StatusDue, &o, &t, "paid in the statement but undecided in our records")
 	case k.State == channelfile.Failed && k.Reversed, k.State == channelfile.Paid && k.Reversed && (k.AtMS < c.from || k.Elsewhere != ""):
 		c.left(&t)
-		c.find(LateOriginal, StatusOpen, &o, &t, "the channel brings what was reversed here: it is not booked; the channel owes it back")
+		c.find(LateOriginal, StatusOpen, &o, &t, "the statement lists a payment that we have refunded; ask the channel to return the money")
 	case k.State == channelfile.Failed:
 		c.left(&t)
-		c.find(StateDiffers, StatusOpen, &o, &t, "ours is refused, theirs is paid")
+		c.find(StateDiffers, StatusOpen, &o, &t, "refused in our records but paid in the statement")
 	case o.amount != t.amount || o.currency != t.currency:
 		c.left(&t)
 		c.find(AmountDiffers, StatusOpen, &o, &t, fmt.Sprintf("ours %d %s, theirs %d %s", o.amount, o.currency[:], t.amount, t.currency[:]))
@@ -413,7 +413,7 @@ func (c *comparer) theirs(p pending, k Known, known bool) {
 		c.res.Matched++
 	default:
 		c.left(&t)
-		c.find(Duplicate, StatusOpen, &o, &t, "it was settled on an earlier day, and the channel has it again")
+		c.find(Duplicate, StatusOpen, &o, &t, "our payment is from an earlier day, which is already compared")
 	}
 }
 

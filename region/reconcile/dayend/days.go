@@ -67,10 +67,10 @@ func (b *Book) passed(ctx context.Context, f *File) error {
 	err := b.DB.QueryRowContext(ctx, b.Dialect.Q(`SELECT coalesce(sum(CASE WHEN day < ? THEN 1 ELSE 0 END), 0), coalesce(sum(CASE WHEN day = ? THEN 1 ELSE 0 END), 0), coalesce(sum(CASE WHEN day > ? THEN 1 ELSE 0 END), 0)
 		FROM recon_run WHERE channel = ? AND kind = ?`), f.Day, f.Day, f.Day, f.Channel, string(f.Kind)).Scan(&before, &same, &after)
 	if err == nil && same > 0 {
-		err = &Conflict{"name", fmt.Sprintf("%s: %s was compared without it, and what only it has may have been reversed: lockstep recon amend makes cases of its orders", f.Name, f.Day)}
+		err = &Conflict{"name", fmt.Sprintf("%s: %s was compared without it, so its payments may have been refunded; load it with lockstep recon amend", f.Name, f.Day)}
 	}
 	if err != nil || before == 0 || after == 0 {
 		return err
 	}
-	return &Conflict{"no_file", fmt.Sprintf("%s: the mapping says that %s has no file, and the day after it was compared without this one: look at what was long there; it may have been reversed wrongly", f.Name, f.Day)}
+	return &Conflict{"no_file", fmt.Sprintf("%s: the mapping says that %s has no file, and the next day was compared without it; check that day's long cases for wrong refunds", f.Name, f.Day)}
 }

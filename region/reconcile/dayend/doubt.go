@@ -58,8 +58,8 @@ func (c *comparer) misread() error {
 	if n <= longsUnseen || n <= 3*c.res.Matched {
 		return nil
 	}
-	return &NotReadyError{Field: FieldLong, Stuck: true, Text: fmt.Sprintf("%d orders of %s have another amount or state, and only %d are alike: nothing was written. Is the column of the amount or of the state the wrong one? "+
-		"Put the mapping right, and load the file again: lockstep recon unload --again", n, c.of, c.res.Matched)}
+	return &NotReadyError{Field: FieldLong, Stuck: true, Text: fmt.Sprintf("%d orders of %s differ in amount or state, and only %d match. Nothing was recorded. "+
+		"Check the mapping's amount and state columns, then run lockstep recon unload --again and reload the file", n, c.of, c.res.Matched)}
 }
 
 // doubt takes a file that has nothing of ours for one that says nothing about ours.
@@ -68,7 +68,7 @@ func (c *comparer) doubt() error {
 	if c.longs <= most && (c.evidence.matched > 0 || c.res.FromPool > 0 && c.res.Matched > 0 || c.longs <= 1) {
 		return nil
 	}
-	return &NotReadyError{Field: FieldLong, Stuck: true, Text: fmt.Sprintf("%d of our %d rows are not in the channel's %d lines of %s, and %d are: so many are not reversed unseen; nothing was reversed and nothing written. "+
-		"Is it another day's file or another account's, one whose totals are 0 by mistake, is a column of the mapping wrong, or has the channel lost a file before it (no_file.lost)? Look with --dry-run --max-differences %d; take a wrong file back with lockstep recon unload; run the day once with that limit only if the channel says that the file is right",
+	return &NotReadyError{Field: FieldLong, Stuck: true, Text: fmt.Sprintf("%d of our %d rows are missing from the %d lines of %s, and %d match. That is too many to refund automatically, so nothing was refunded or recorded. "+
+		"Check the file's day and account, the mapping's columns, and whether an earlier file was lost (no_file.lost). List the differences with --dry-run --max-differences %d. Remove a wrong file with lockstep recon unload. Run with that limit only if the channel confirms the file",
 		c.longs, c.res.Ours, c.res.Theirs, c.of, c.res.Matched, c.max)}
 }

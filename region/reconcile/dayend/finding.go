@@ -74,8 +74,8 @@ type Finding struct {
 	// Merchant and OrderNo are the line's, for the order to be booked.
 	Merchant string `json:"merchant,omitempty"`
 	OrderNo  string `json:"order_no,omitempty"`
-	// Candidates are unmatched records on the other side that may be the same payment.
-	Candidates []Candidate `json:"candidates,omitempty"`
+	// Candidates are unmatched records on the other side that may be the same payment. The pointer keeps Finding comparable; see CandidateList.
+	Candidates *[]Candidate `json:"candidates,omitempty"`
 
 	Outcome  string `json:"outcome,omitempty"`
 	Who      string `json:"who,omitempty"`
@@ -213,7 +213,7 @@ func (b *Book) move(ctx context.Context, tx *sql.Tx, f *Finding, to Status, who,
 	ok, err := b.Dialect.Change(ctx, tx, "UPDATE recon_finding SET status = ?, who = ?, outcome = ?, attempts = attempts + 1, ended_ms = ? WHERE id = ? AND status = ? AND attempts = ?",
 		string(to), clip(who, 200), clip(outcome, 1000), b.endedMS(to), f.ID, string(f.Status), f.Attempts)
 	if err == nil && !ok {
-		err = &Conflict{"case", fmt.Sprintf("%s was changed by somebody else meanwhile; look at it again", f.ID)}
+		err = &Conflict{"case", fmt.Sprintf("%s was changed by someone else; review it again", f.ID)}
 	}
 	return err
 }

@@ -93,7 +93,7 @@ func (b *Book) Reject(ctx context.Context, m *channelfile.Mapping, path, who, re
 		return err
 	}
 	if !slices.Contains(waiting, path) {
-		return &Conflict{"file", path + " is none that waits in an inbox; one that is loaded is taken back by lockstep recon unload"}
+		return &Conflict{"file", path + " is not waiting in an inbox; to remove a loaded file, use lockstep recon unload"}
 	}
 	if b.mayBeAnothers(m, path) {
 		return &Conflict{"file", fmt.Sprintf("%s is not signed by %s, and may be another channel's: put it into that one's inbox (%s), or remove it", path, m.Channel, filepath.Join(b.SharedInbox(), "CHANNEL-KIND"))}
@@ -318,8 +318,8 @@ func (b *Book) strays(ctx context.Context, m *channelfile.Mapping, at of) error 
 		if err != nil {
 			return &NotReadyError{Field: "file", Text: err.Error(), Stuck: true}
 		}
-		return &NotReadyError{Field: "file", Text: path + " is another file than the one of its name that was loaded: ask the channel which of the two holds. If it is this one, take the other back " +
-			"(lockstep recon unload); if not, have this one passed over (lockstep recon reject)", Stuck: true}
+		return &NotReadyError{Field: "file", Text: path + " differs from the loaded file of that name; ask the channel which is correct. If it is this one, remove the other " +
+			"(lockstep recon unload); otherwise reject this one (lockstep recon reject)", Stuck: true}
 	}
 	return nil
 }

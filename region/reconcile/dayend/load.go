@@ -126,8 +126,8 @@ func (b *Book) loaded(ctx context.Context, m *channelfile.Mapping, f *File) (*Fi
 		return has, nil
 	}
 	if err == nil {
-		return has, &Conflict{"name", fmt.Sprintf("%s: part %d of %s %s of day %s is loaded already, as %s with the digest %.12s; this file has %.12s. Nothing was changed: ask the channel which of the two holds. "+
-			"If it is this one: lockstep recon unload where the day was not compared, lockstep recon amend where it was", f.Name, f.Part, f.Channel, f.Kind, f.Day, has.Name, has.Digest, f.Digest)}
+		return has, &Conflict{"name", fmt.Sprintf("%s: part %d of %s %s of day %s is loaded already, as %s with the digest %.12s; this file has %.12s. Nothing was changed. Ask the channel which file is correct. "+
+			"If it is this one, use lockstep recon unload before the day is compared, or lockstep recon amend afterwards", f.Name, f.Part, f.Channel, f.Kind, f.Day, has.Name, has.Digest, f.Digest)}
 	}
 	if !errors.Is(err, sql.ErrNoRows) {
 		return nil, err
@@ -138,7 +138,7 @@ func (b *Book) loaded(ctx context.Context, m *channelfile.Mapping, f *File) (*Fi
 		return nil, nil
 	}
 	if err == nil {
-		return nil, &Conflict{"name", fmt.Sprintf("%s: the very same file was loaded as %s, for part %d of %s %s of day %s; the channel sent a day twice", f.Name, has.Name, has.Part, has.Channel, has.Kind, has.Day)}
+		return nil, &Conflict{"name", fmt.Sprintf("%s: an identical file was loaded as %s, for part %d of %s %s of day %s; the channel sent a day twice", f.Name, has.Name, has.Part, has.Channel, has.Kind, has.Day)}
 	}
 	if errors.Is(err, sql.ErrNoRows) {
 		err = nil
@@ -205,7 +205,7 @@ func (b *Book) sorted(ctx context.Context, m *channelfile.Mapping, path string, 
 	}
 	if end := time.UnixMilli(f.CutMS); b.Now().Before(end) {
 		s.abandon()
-		return nil, fmt.Errorf("%s: day: it ends at %s, so this file has not all of it: have the channel's of after that", f.Name, end.UTC().Format(time.RFC3339))
+		return nil, fmt.Errorf("%s: day: it ends at %s, so this file is incomplete; download it again after that time", f.Name, end.UTC().Format(time.RFC3339))
 	}
 	kept, fetched := b.filePath(f.Digest), filepath.Dir(path) == b.Inbox(m)
 	err = keep(path, kept, fetched)

@@ -174,7 +174,7 @@ func (b *Book) period(ctx context.Context, m *channelfile.Mapping, at of) (r *Ru
 	}
 	files := p.files
 	if len(files) != m.Parts {
-		return nil, p, &NotReadyError{Field: "file", Text: fmt.Sprintf("%d of the %d files of %s are loaded; without them everything of ours would be taken for long", len(files), m.Parts, at)}
+		return nil, p, &NotReadyError{Field: "file", Text: fmt.Sprintf("%d of the %d files of %s are loaded; the comparison requires all of them", len(files), m.Parts, at)}
 	}
 	if err := b.strays(ctx, m, at); err != nil {
 		return nil, p, err
@@ -207,12 +207,12 @@ func (b *Book) period(ctx context.Context, m *channelfile.Mapping, at of) (r *Ru
 			return nil, p, err
 		}
 		if next != at.day {
-			return nil, p, &NotReadyError{Field: "day", Text: fmt.Sprintf("the last day that was compared is %s: the next one is %s, not %s", prev.Day, next, at.day), Stuck: true}
+			return nil, p, &NotReadyError{Field: "day", Text: fmt.Sprintf("days are compared in order: the last was %s, so the next is %s, not %s", prev.Day, next, at.day), Stuck: true}
 		}
 		p.before, r.FromMS = prev.Day, prev.ToMS
 	}
 	if r.ToMS <= r.FromMS {
-		return nil, p, &NotReadyError{Field: "cut", Stuck: true, Text: fmt.Sprintf("%s ends at %s, and the day before it ended at %s: one of their files says a wrong time. Take this one's back (lockstep recon unload), and have the channel send the right one",
+		return nil, p, &NotReadyError{Field: "cut", Stuck: true, Text: fmt.Sprintf("%s ends at %s, but the previous day ended at %s, so one file has a wrong cutoff. Remove this one with lockstep recon unload and ask the channel for a correct file",
 			at, time.UnixMilli(r.ToMS).UTC().Format(time.RFC3339), time.UnixMilli(r.FromMS).UTC().Format(time.RFC3339))}
 	}
 	if m.OnlyChannel {
@@ -237,7 +237,7 @@ func (b *Book) alone(ctx context.Context, at of, since string) error {
 	if err != nil {
 		return err
 	}
-	return &NotReadyError{Field: "only_channel", Stuck: true, Text: fmt.Sprintf("it says that there is no other channel than %s, and files of %s are loaded: leave it out of both mappings, and have payments name their channel", at.channel, other)}
+	return &NotReadyError{Field: "only_channel", Stuck: true, Text: fmt.Sprintf("the mapping says that %s is the only channel, but statements of %s are loaded; remove only_channel from both mappings and set each payment's channel", at.channel, other)}
 }
 
 // businessFirst refuses a day of sums before the orders of the same channel and day are compared: their suspense pool explains by
@@ -250,7 +250,7 @@ func (b *Book) businessFirst(ctx context.Context, at of, before string, cut time
 	if err != nil || compared > 0 || loaded == 0 && (used == 0 || b.Now().Sub(cut) > 24*time.Hour) {
 		return err
 	}
-	return &NotReadyError{Field: "business", Text: fmt.Sprintf("%s %s %s is not compared yet: run it first, what straddles its day cut explains by what the sums differ", at.channel, kind, at.day)}
+	return &NotReadyError{Field: "business", Text: fmt.Sprintf("%s %s %s is not compared yet; run it first, because orders near the cutoff explain differences in the totals", at.channel, kind, at.day)}
 }
 
 // compare reads both sides and joins them. It writes nothing but its own temporary file.

@@ -21,7 +21,7 @@ func (b *Book) uncompared(ctx context.Context, at of, r *Run, ours Ours) (out []
 	}
 	others, err := by.Elsewhere(ctx, known, r.FromMS, r.ToMS)
 	for _, o := range others {
-		f := Finding{Class: Uncompared, Status: StatusOpen, Key: o.Channel, Text: fmt.Sprintf("%d payments, such as %s, name the channel %s, which nobody compares. "+
+		f := Finding{Class: Uncompared, Status: StatusOpen, Key: o.Channel, Text: fmt.Sprintf("%d payments, such as %s, name the channel %s, which is not reconciled. "+
 			"Correct the name (UPDATE payment SET channel = …), or reconcile that channel too", o.Payments, o.One, o.Channel)}
 		f.identify(at, o.Channel)
 		out = append(out, f)

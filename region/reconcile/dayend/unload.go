@@ -45,7 +45,7 @@ func (b *Book) MayUnload(ctx context.Context, m *channelfile.Mapping, day, name,
 }
 
 func alreadyCompared(at of) error {
-	return &Conflict{"day", at.String() + " was compared with its files, which stay: its differences are cases"}
+	return &Conflict{"day", at.String() + " was compared with its files, so they cannot be removed; use lockstep recon amend"}
 }
 
 // Unload takes back a file of a day, by its name, which may be "" where the day has no other, and its bad lines. It is rejected then, and what
@@ -156,5 +156,5 @@ func (b *Book) still(ctx context.Context, tx *sql.Tx, at of, digests []string) e
 	if err := rows.Err(); err != nil || slices.Equal(now, digests) {
 		return err
 	}
-	return &NotReadyError{Field: "file", Text: fmt.Sprintf("the files of %s were taken back while it was compared; nothing was written", at)}
+	return &NotReadyError{Field: "file", Text: fmt.Sprintf("the files of %s were unloaded during the comparison; nothing was recorded", at)}
 }

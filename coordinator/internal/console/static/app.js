@@ -9,6 +9,7 @@ import { handover } from "./handover.js";
 import { operation } from "./operation.js";
 import { overview } from "./overview.js";
 import { participants } from "./participants.js";
+import { reconciliation } from "./reconciliation.js";
 import { recovery } from "./recovery.js";
 import { transaction } from "./transaction.js";
 import { transactions } from "./transactions.js";
@@ -29,6 +30,7 @@ const pages = [
   { path: "recovery", render: recovery, label: "Recovery" },
   { path: "operation", render: operation, parent: "audit" },
   { path: "drift", render: drift, label: "Drift" },
+  { path: "reconciliation", render: reconciliation, label: "Reconciliation", local: true },
   { path: "participants", render: participants, label: "Participants" },
   { path: "audit", render: audit, label: "Audit" },
 ];

@@ -89,7 +89,7 @@ func (o *orders) label(ctx context.Context, findings []dayend.Finding, names map
 		for link, name := range names {
 			renames = append(renames, link, name)
 		}
-		for _, c := range f.Candidates {
+		for _, c := range f.CandidateList() {
 			label, err := o.labelOf(ctx, c.Key)
 			if err != nil {
 				return err
@@ -100,8 +100,8 @@ func (o *orders) label(ctx context.Context, findings []dayend.Finding, names map
 		}
 		rename := strings.NewReplacer(renames...)
 		f.Text, f.File = rename.Replace(f.Text), rename.Replace(f.File)
-		for k := range f.Candidates {
-			f.Candidates[k].File = rename.Replace(f.Candidates[k].File)
+		for k := range f.CandidateList() {
+			f.CandidateList()[k].File = rename.Replace(f.CandidateList()[k].File)
 		}
 		label, err := o.labelOf(ctx, f.Key)
 		if err != nil {

@@ -81,7 +81,7 @@ func (s *Schedule) round(ctx context.Context, result *Result) error {
 	result.Held = ""
 	for _, day := range unfetched {
 		if cutoff, err := m.CutOf(day); day > after && err == nil && !b.Now().Before(cutoff) { // A day has no file before its cutoff.
-			result.Held = "the file of day " + day + " could not be fetched, and may have what is missed: nothing is reversed until the source gives it, or says that there is none (404 over HTTP)"
+			result.Held = "the file of day " + day + " could not be fetched and may list the missing payments; refunds are held until the source delivers it or reports that there is none (404 over HTTP)"
 		}
 	}
 	files, err := b.Waiting(ctx, m)
@@ -146,7 +146,7 @@ func (s *Schedule) retryPending(ctx context.Context, result *Result) (err error)
 	if result.Last == nil {
 		result.Last = &dayend.Run{Channel: m.Channel, Kind: m.Kind} // Its metrics then reveal a wrong file name or directory.
 		if next, err := b.NextDay(ctx, m); err == nil && next == "" && s.First == "" {
-			s.Notice("nothing was compared yet: no file has come whose name fits " + m.Name)
+			s.Notice("nothing was compared yet: no file name matches " + m.Name)
 		}
 	}
 	if _, due, err := b.Standing(ctx, m.Channel, m.Kind); err != nil || due == 0 {

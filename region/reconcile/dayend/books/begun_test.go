@@ -81,7 +81,7 @@ func TestWhatTheChannelTakesBackBeforeItIsPaidHere(t *testing.T) {
 			continue
 		}
 		if _, err := w.b.MayBook(t.Context(), f.ID, "ann", "the receipt is there"); !errors.As(err, new(*dayend.Conflict)) || !strings.Contains(err.Error(), "(taken-back)") {
-			t.Errorf("what the channel took back may be booked: %v", err)
+			t.Errorf("what the channel removed may be booked: %v", err)
 		}
 	}
 }

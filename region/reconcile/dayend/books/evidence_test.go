@@ -210,8 +210,8 @@ func TestCandidatesAreShownTogether(t *testing.T) {
 		t.Fatalf("want a long and a short case: %+v", cases)
 	}
 	for i, f := range cases {
-		if len(f.Candidates) != 1 || f.Candidates[0].Case != cases[1-i].ID || f.Class == dayend.Long && !strings.HasPrefix(f.Candidates[0].Raw, "m,7,") {
-			t.Errorf("the %s case does not show the other: %+v", f.Class, f.Candidates)
+		if len(f.CandidateList()) != 1 || f.CandidateList()[0].Case != cases[1-i].ID || f.Class == dayend.Long && !strings.HasPrefix(f.CandidateList()[0].Raw, "m,7,") {
+			t.Errorf("the %s case does not show the other: %+v", f.Class, f.CandidateList())
 		}
 	}
 }
@@ -230,7 +230,7 @@ func TestACandidateInALaterStatementHoldsARefundThatIsDue(t *testing.T) {
 	w.day(21, line("7", 700, "SUCCESS", on(20, "22:30:00")))
 	w.refunded(map[string]int64{"007": 0})
 	if !slices.ContainsFunc(w.cases(), func(f dayend.Finding) bool {
-		return f.Key == payment.PaymentID("m", "007") && f.Status == dayend.StatusOpen && len(f.Candidates) == 1
+		return f.Key == payment.PaymentID("m", "007") && f.Status == dayend.StatusOpen && len(f.CandidateList()) == 1
 	}) {
 		t.Errorf("want an open case with its candidate: %+v", w.cases())
 	}

@@ -27,7 +27,7 @@ func (noAct) Ask(context.Context, string) (dayend.Known, error) {
 
 // Book is dayend.Ours's.
 func (noAct) Book(context.Context, *dayend.Finding, dayend.Missing) (string, bool, error) {
-	return "", false, &dayend.Conflict{Field: "case", Text: "a statement's entry is booked with the payment that it is of: book that one's case, and settle this one"}
+	return "", false, &dayend.Conflict{Field: "case", Text: "a statement entry is booked through its payment; book the payment's case and settle this one"}
 }
 
 // Entries is our side of the bill kind: the entries of accounts, a transfer's together.

@@ -97,7 +97,7 @@ func (p *Payments) Elsewhere(ctx context.Context, these []string, from, to int64
 
 func (p *Payments) nobodys(key string) error {
 	return &dayend.NotReadyError{Field: "only_channel", Stuck: true, Text: fmt.Sprintf("%s names no channel, and the mapping does not say that %s is the only one: "+
-		"set only_channel: true if it is; if not, write into the column channel of the table payment whose such payments are, and name it in new ones", key, p.Channel)}
+		"set only_channel: true if it is; otherwise fill in payment.channel for existing payments and send it with new ones", key, p.Channel)}
 }
 
 // owns says whether a payment that names a channel, or none, is this one's.
@@ -169,7 +169,7 @@ func (p *Payments) Reverse(ctx context.Context, id, key string) (string, bool, e
 	if err != nil || r.State != payment.ReversalDone {
 		return "", false, conflict(err)
 	}
-	return fmt.Sprintf("reversed as %s: %d %s went back", req.ReversalNo, r.Amount, has.Currency), true, nil
+	return fmt.Sprintf("reversed as %s: %d %s refunded", req.ReversalNo, r.Amount, has.Currency), true, nil
 }
 
 // Withdraw is dayend.Withdrawing's.
@@ -232,7 +232,7 @@ func conflict(err error) error {
 }
 
 // ErrNoAPI says that nobody can be asked: where the payments' API is was not given. It is no answer, so what is due stays due.
-var ErrNoAPI = errors.New("payments: it is empty: the base URL of the payments' API belongs there")
+var ErrNoAPI = errors.New("payments: it is empty; set --payments to the base URL of the payment API")
 
 // call asks the payments' API. A *refusal is an answer; any other error says that nothing is known.
 func (p *Payments) call(ctx context.Context, method, path, key string, body, into any) error {

@@ -62,10 +62,11 @@ func text(s string) string {
 type view struct {
 	dayend.Finding
 	Shown, OursAmount, TheirsAmount, Currency, LineNo, Found, Ended string
+	Alike                                                           []dayend.Candidate
 }
 
 func viewOf(f dayend.Finding) view {
-	v := view{Finding: f, Shown: dayend.ShownKey(f.Key), Found: at(f.FoundMS), Ended: at(f.EndedMS)}
+	v := view{Finding: f, Shown: dayend.ShownKey(f.Key), Found: at(f.FoundMS), Ended: at(f.EndedMS), Alike: f.CandidateList()}
 	if f.Ours != nil {
 		v.OursAmount, v.Currency = strconv.FormatInt(f.Ours.Amount, 10), f.Ours.Currency
 	}
@@ -127,7 +128,7 @@ th,td{border:1px solid #ccc;padding:.25em .6em;text-align:left;vertical-align:to
 tr.due,tr.open{background:#fff3e0}tr.ended{color:#666}.held{background:#ffe0e0;padding:.6em}code{white-space:pre-wrap;word-break:break-all}
 </style></head><body>
 <h1>{{.Channel}}, {{.Kind}}, day {{.Day}}</h1>
-<p>From {{.From}} to {{.To}}. <strong>{{if .Stand}}{{.Stand}} differences stand.{{else}}No difference stands.{{end}}</strong></p>
+<p>From {{.From}} to {{.To}}. <strong>{{if .Stand}}Unresolved differences: {{.Stand}}{{else}}No unresolved differences.{{end}}</strong></p>
 {{with .Held}}<p class="held">{{.}}</p>{{end}}
 <table><tr><th>ours</th><th>theirs</th><th>matched</th><th>from the suspense pool</th><th>into the suspense pool</th></tr>
 <tr><td class="n">{{.Ours}}</td><td class="n">{{.Theirs}}</td><td class="n">{{.Matched}}</td><td class="n">{{.FromPool}}</td><td class="n">{{.ToPool}}</td></tr></table>
@@ -135,7 +136,7 @@ tr.due,tr.open{background:#fff3e0}tr.ended{color:#666}.held{background:#ffe0e0;p
 {{range .Counts}}<tr><td>{{.Class}}</td><td class="n">{{.Standing}}</td><td class="n">{{.Ended}}</td></tr>{{end}}</table>
 <table><tr><th>case</th><th>class</th><th>status</th><th>reference</th><th>ours</th><th>theirs</th><th>in the file</th><th>description</th><th>outcome</th></tr>
 {{end}}
-{{define "row"}}<tr class="{{.Status}}"><td>{{.ID}}</td><td>{{.Class}}</td><td>{{.Status}}</td><td>{{.Shown}}</td><td class="n">{{.OursAmount}}</td><td class="n">{{.TheirsAmount}} {{.Currency}}</td><td>{{.File}}{{with .LineNo}} line {{.}}{{end}}{{with .Raw}}<br><code>{{.}}</code>{{end}}</td><td>{{.Text}}{{range .Candidates}}{{if .Raw}}<br>Candidate, {{.}}: <code>{{.Raw}}</code>{{end}}{{end}}</td><td>{{.Outcome}}{{with .Who}} ({{.}}){{end}}</td></tr>
+{{define "row"}}<tr class="{{.Status}}"><td>{{.ID}}</td><td>{{.Class}}</td><td>{{.Status}}</td><td>{{.Shown}}</td><td class="n">{{.OursAmount}}</td><td class="n">{{.TheirsAmount}} {{.Currency}}</td><td>{{.File}}{{with .LineNo}} line {{.}}{{end}}{{with .Raw}}<br><code>{{.}}</code>{{end}}</td><td>{{.Text}}{{range .Alike}}{{if .Raw}}<br>Candidate, {{.}}: <code>{{.Raw}}</code>{{end}}{{end}}</td><td>{{.Outcome}}{{with .Who}} ({{.}}){{end}}</td></tr>
 {{end}}
 {{define "foot"}}</table><p>Amounts are in minor units, such as cents. Long: only in our records. Short: only in the statement.</p></body></html>
 {{end}}`))

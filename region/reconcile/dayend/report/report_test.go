@@ -26,7 +26,7 @@ func TestAReportHoldsEveryFindingAsText(t *testing.T) {
 	if err := report.HTML(&page, run, "3 bad lines", all); err != nil {
 		t.Fatal(err)
 	}
-	if s := page.String(); strings.Contains(s, "<script>") || strings.Count(s, "<td>f1</td>") != 2 || !strings.Contains(s, "2 differences stand") || !strings.Contains(s, "3 bad lines") {
+	if s := page.String(); strings.Contains(s, "<script>") || strings.Count(s, "<td>f1</td>") != 2 || !strings.Contains(s, "Unresolved differences: 2") || !strings.Contains(s, "3 bad lines") {
 		t.Error(s)
 	}
 	if err := report.CSV(&sheet, all); err != nil {
