@@ -103,11 +103,11 @@ func (s *Server) identify(ctx context.Context, in begun) (txn.Gid, string, strin
 	case key != "" && gid != "":
 		return "", "", "", invalid("idempotency_key", "give a gid or an idempotency key, not both")
 	case tag != "" && key == "":
-		return "", "", "", invalid("hash_tag", "it goes with an idempotency key; in a gid write {tag} yourself")
+		return "", "", "", invalid("hash_tag", "only valid with an idempotency key; with a gid, put {tag} in the gid")
 	case len(key) > 256 || !utf8.ValidString(key):
-		return "", "", "", invalid("idempotency_key", "it is not a text of at most 256 bytes")
+		return "", "", "", invalid("idempotency_key", "must be text of at most 256 bytes")
 	case len(tag) > 64 || strings.ContainsAny(tag, "{}"):
-		return "", "", "", invalid("hash_tag", "it has at most 64 bytes and no braces")
+		return "", "", "", invalid("hash_tag", "must have at most 64 bytes and no braces")
 	case key != "":
 		gid = keyGid(tenant, key, tag)
 	case gid == "":
@@ -294,9 +294,9 @@ func Status(ctx context.Context, err error) error {
 		_ = grpc.SetTrailer(ctx, metadata.Pairs("retry-after", strconv.Itoa(max(1, int(oe.RetryAfter/time.Second)))))
 		return status.Error(codes.ResourceExhausted, oe.Error())
 	case errors.Is(err, context.DeadlineExceeded):
-		return status.Error(codes.DeadlineExceeded, "the wait is over; the transaction goes on, ask for it with Get")
+		return status.Error(codes.DeadlineExceeded, "the wait timed out; the transaction continues, so query it with Get")
 	case errors.Is(err, context.Canceled):
-		return status.Error(codes.Canceled, "the caller went away; the transaction goes on")
+		return status.Error(codes.Canceled, "the caller disconnected; the transaction continues")
 	}
 	return status.Error(codes.Unavailable, "nothing is known of the outcome; repeat the same request: "+err.Error())
 }

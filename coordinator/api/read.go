@@ -43,7 +43,7 @@ func (s *Server) Get(ctx context.Context, in *apipb.GetRequest) (*apipb.Transact
 		return nil, Status(ctx, err)
 	}
 	if rep.State.Phase == txn.PhaseNone {
-		return nil, status.Errorf(codes.NotFound, "transaction %q is unknown: it was never begun here, or it ended longer ago than outcomes are kept", in.GetGid())
+		return nil, status.Errorf(codes.NotFound, "transaction %q is unknown: it never began here, or its outcome has expired", in.GetGid())
 	}
 	out := transactionOf(&rep.State)
 	if mutant.On(mutant.StaleRead) && time.Since(time.UnixMilli(out.DecidedAt)) < mutant.ReadDelay {

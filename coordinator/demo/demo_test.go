@@ -101,7 +101,7 @@ func TestDemo(t *testing.T) {
 		}
 		d.load.purchases = append(d.load.purchases, refused)
 		unwell("with a cent too much in a wallet, and drift that nobody repaired", d.end(ctx), "THE MONEY IS WRONG", "west: customer-03 has ¥10000.01", "west: buyer:{customer-03} differs", "refused was charged 1 times", "drift D06 of wallet-05 was found: true, repaired: false")
-		unwell("when something was found that nobody planted", d.matched([]finding{{Class: "D01", Region: "west", Gid: "g"}}), "found and not planted")
+		unwell("when something was found that nobody planted", d.matched([]finding{{Class: "D01", Region: "west", Gid: "g"}}), "found and not injected")
 		if err := d.home().coord.kill(); err != nil {
 			return err
 		}

@@ -162,7 +162,7 @@ func (d *demo) matched(list []finding) error {
 	var errs []error
 	for _, p := range d.drift {
 		if !p.found {
-			errs = append(errs, fmt.Errorf("planted and not found: %s of %s%s in %s", p.Class, p.Gid, p.Account, p.Region))
+			errs = append(errs, fmt.Errorf("injected and not found: %s of %s%s in %s", p.Class, p.Gid, p.Account, p.Region))
 		}
 	}
 	for _, f := range list {
@@ -171,7 +171,7 @@ func (d *demo) matched(list []finding) error {
 			known = known || f.is(p)
 		}
 		if !known {
-			errs = append(errs, fmt.Errorf("found and not planted: %+v", f))
+			errs = append(errs, fmt.Errorf("found and not injected: %+v", f))
 		}
 	}
 	return errors.Join(errs...)

@@ -49,7 +49,7 @@ func (d *demo) lookOnce(ctx context.Context, told map[string]bool) error {
 		fresh++
 		d.tell("found: %s %s in %s: %s", f.ID, f.Class, f.Region, f.Text)
 		if f.Repair == "" {
-			d.tell("  it has no authority that a repair could follow: a person must decide; lockstep drift show %s --context %s", f.ID, d.world.context)
+			d.tell("  it needs manual review: lockstep drift show %s --context %s", f.ID, d.world.context)
 		}
 	}
 	if fresh == 0 {

@@ -217,7 +217,7 @@ func (d *demo) bringBack(ctx context.Context) error {
 		return d.worked(ctx)
 	})
 	if err != nil {
-		return fmt.Errorf("the return of %s is not worked off: %w", l.region.name, err)
+		return fmt.Errorf("the recovery of %s is incomplete: %w", l.region.name, err)
 	}
 	err = d.poll(ctx, quietLimit, 200*time.Millisecond, func() (bool, error) { // withheld aborts follow the recovery
 		open, err := d.inDoubt(ctx)
@@ -283,7 +283,7 @@ func (d *demo) worked(ctx context.Context) (bool, error) {
 		left += btoi(o.Lost != 0)
 	}
 	if left > 0 {
-		return false, fmt.Errorf("%d slots have a loss that is not worked off", left)
+		return false, fmt.Errorf("%d slots have not completed recovery", left)
 	}
 	return true, nil
 }

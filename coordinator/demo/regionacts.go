@@ -187,7 +187,7 @@ func (d *demo) heal(ctx context.Context) error {
 		ended, refused, bytes = ended+k.EndedConns, refused+k.RefusedConns, bytes+k.RefusedBytes
 	}
 	if ended == 0 || bytes == 0 {
-		return fmt.Errorf("the cut has not bitten: %d connections ended, %d refused, %d bytes refused", ended, refused, bytes)
+		return fmt.Errorf("the partition had no effect: %d connections ended, %d refused, %d bytes refused", ended, refused, bytes)
 	}
 	d.watch.mark("", "heal", "the link is healed; it had ended %d connections and refused %d, with %d bytes", ended, refused, bytes)
 	before := time.Now()
@@ -224,7 +224,7 @@ func (d *demo) caughtUp(ctx context.Context) error {
 				}
 				for _, s := range o.Stopped {
 					if !s.Missing {
-						return fmt.Errorf("in %s slot %d of %s stands still: %s", r.name, s.Slot, o.Region, s.Reason)
+						return fmt.Errorf("in %s, replication of slot %d of %s has stalled: %s", r.name, s.Slot, o.Region, s.Reason)
 					}
 				}
 			}

@@ -87,7 +87,7 @@ func TestARegionIsRebuiltFromNothing(t *testing.T) {
 		return n
 	}
 	eventually(t, 30*time.Second, "its coordinator says that its store is empty", func() bool {
-		return strings.Contains(d.coord["east"].log(), "was it started with empty disks?")
+		return strings.Contains(d.coord["east"].log(), "its etcd has no record of them")
 	})
 	if n := lost(); n != slot.Count/2 {
 		t.Errorf("%d slots are by force before anybody gave up what east alone had", n)

@@ -145,10 +145,10 @@ func (r *Runner) start(n int, work func()) {
 // undo gives a slot back to this region: its move took too long. Against the other region's activation one of the two wins.
 func (r *Runner) undo(ctx context.Context, m Move) {
 	if err := r.regions.Undo(ctx, m); err != nil {
-		r.cfg.Log.Warn("a move that took too long was not undone", "slot", m.Slot, "op", m.Owner.Op, "err", err)
+		r.cfg.Log.Warn("could not roll back an expired move", "slot", m.Slot, "op", m.Owner.Op, "err", err)
 		return
 	}
-	r.cfg.Log.Warn("a move took too long: the slot stays here, at a higher epoch", "slot", m.Slot, "op", m.Owner.Op, "to", m.Owner.To)
+	r.cfg.Log.Warn("a move missed its deadline; the slot stays here at a higher epoch", "slot", m.Slot, "op", m.Owner.Op, "to", m.Owner.To)
 }
 
 // purge removes the records of a slot that another region has taken over; they went there under the seal.
@@ -188,7 +188,7 @@ func (r *Runner) arrive(ctx context.Context, moves []Move) {
 	g.Go(func() (err error) { came, err = r.regions.Arrivals(actx, moves); return err })
 	g.Go(func() error { generation = r.generations(ctx, true); return nil })
 	if err := g.Wait(); err != nil {
-		r.cfg.Log.Warn("what came with slots that arrive could not be read; trying again", "slots", len(moves), "err", err)
+		r.cfg.Log.Warn("could not read the records of incoming slots; retrying", "slots", len(moves), "err", err)
 		came = nil
 	}
 	read := time.Since(start)
@@ -245,7 +245,7 @@ func (r *Runner) takeArrived(ctx context.Context, moves []Move, came []Arrival, 
 	for i, m := range moves {
 		if came[i].Err != nil {
 			if !errors.Is(came[i].Err, ErrNotYet) {
-				r.cfg.Log.Warn("what came with a slot cannot be read; trying again", "slot", m.Slot, "err", came[i].Err)
+				r.cfg.Log.Warn("could not read the records of an incoming slot; retrying", "slot", m.Slot, "err", came[i].Err)
 			}
 			continue
 		}
@@ -258,7 +258,7 @@ func (r *Runner) takeArrived(ctx context.Context, moves []Move, came []Arrival, 
 	claims, err := r.store.Claim(cctx, r.cfg.Self.ID, slots, func(n int) uint64 { return uint64(moves[at[n]].Owner.Epoch) })
 	cancel()
 	if err != nil {
-		r.cfg.Log.Warn("slots that arrive could not be claimed; trying again", "slots", len(slots), "err", err)
+		r.cfg.Log.Warn("could not claim incoming slots; retrying", "slots", len(slots), "err", err)
 	}
 	var read []Claim // imported before
 	var list []*imported
@@ -276,7 +276,7 @@ func (r *Runner) takeArrived(ctx context.Context, moves []Move, came []Arrival, 
 	r.importAll(ctx, list)
 	for _, in := range list {
 		if in.err != nil {
-			r.cfg.Log.Warn("a slot that arrives could not be imported; trying again", "slot", in.cl.Slot, "err", in.err)
+			r.cfg.Log.Warn("could not import an incoming slot; retrying", "slot", in.cl.Slot, "err", in.err)
 			continue
 		}
 		in.cl.Generation = generation(in.cl.Slot)

@@ -38,7 +38,7 @@ func (r *Runner) asDecided(ctx context.Context, n int, txs []*record.Tx, asked *
 	asked.Add(int64(time.Since(begun)))
 	if err != nil {
 		r.journalAway.Store(now + contradictedRest.Milliseconds())
-		r.cfg.Log.Warn("records are driven without a look at the journal's decisions", "slot", n, "transactions", len(txs), "err", err)
+		r.cfg.Log.Warn("resuming records without checking the journal's decisions", "slot", n, "transactions", len(txs), "err", err)
 		return txs, nil
 	}
 	if len(against) == 0 {

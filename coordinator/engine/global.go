@@ -120,7 +120,7 @@ func (r *Runner) decide(d Deciding) {
 		case r.lifetime.Err() != nil:
 			return
 		}
-		r.cfg.Log.Warn("a decision is not settled in the arbiter; trying again", "gid", d.Gid, "slot", d.Slot, "attempt", attempt, "err", err)
+		r.cfg.Log.Warn("a decision is not confirmed by the arbiter yet; retrying", "gid", d.Gid, "slot", d.Slot, "attempt", attempt, "err", err)
 		current := false
 		if r.Ask(r.lifetime, func(c *Core, _ int64) { t, ok := c.Term(d.Slot); current = ok && t == d.Term }) != nil || !current {
 			return

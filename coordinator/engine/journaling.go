@@ -142,7 +142,7 @@ func (r *Runner) journalLoop(ctx context.Context) {
 		r.cfg.Observer.Journaled(len(rows), time.Since(start), err)
 		if err != nil {
 			r.rows.putBack(rows)
-			r.cfg.Log.Error("the journal takes no rows: finished transactions stay in the store", "rows", len(rows), "err", err)
+			r.cfg.Log.Error("the journal rejects writes; finished transactions stay in etcd", "rows", len(rows), "err", err)
 			select {
 			case <-time.After(500 * time.Millisecond):
 			case <-ctx.Done():

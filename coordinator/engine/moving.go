@@ -149,7 +149,7 @@ func (r *Runner) retry(ctx context.Context, moves []Move, what string, work func
 				return false
 			}
 		}
-		r.cfg.Log.Warn("a move waits; trying again", "what", what, "slots", len(moves), "first", moves[0].Slot, "attempt", attempt, "err", err)
+		r.cfg.Log.Warn("a move is waiting; retrying", "what", what, "slots", len(moves), "first", moves[0].Slot, "attempt", attempt, "err", err)
 		select {
 		case <-time.After(time.Duration(min(attempt, 10)) * 50 * time.Millisecond):
 		case <-ctx.Done():
@@ -175,7 +175,7 @@ func (r *Runner) seal(ctx context.Context, m Move) error {
 			return ErrNotHolder
 		case time.Now().After(until):
 			r.resume(ctx, n)
-			return errors.New("it did not come to rest")
+			return errors.New("the slot did not drain")
 		case !still:
 			time.Sleep(2 * time.Millisecond)
 		}

@@ -311,7 +311,7 @@ func (r *Runner) load(ctx context.Context, cl Claim, asked *atomic.Int64) (recor
 	}
 	if o, _ := r.owner(cl.Slot); r.regions != nil && o.Epoch != slot.Initial(r.regions.Index()) {
 		if err := r.journalLeft(ctx, cl.Slot); err != nil {
-			r.cfg.Log.Warn("what an undone move has left in a slot is not in the journal yet", "slot", cl.Slot, "err", err)
+			r.cfg.Log.Warn("the events of a rolled-back move are not in the journal yet", "slot", cl.Slot, "err", err)
 			return 0, false
 		}
 	}
@@ -358,7 +358,7 @@ func (r *Runner) generations(ctx context.Context, any bool) func(n int) int64 {
 	defer cancel()
 	all, err := r.regions.Generations(gctx)
 	if err != nil {
-		r.cfg.Log.Warn("the arbiter is not heard: global decisions wait for it", "err", err)
+		r.cfg.Log.Warn("the arbiter is unreachable; global decisions wait for it", "err", err)
 		return func(int) int64 { return -1 }
 	}
 	return func(n int) int64 { return all[n] }

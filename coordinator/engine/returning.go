@@ -29,7 +29,7 @@ func (r *Runner) lostIt(n int, o slot.Owner, closed uint64) *slot.Seal {
 func (r *Runner) emptied() {
 	now := time.Now().Unix()
 	if last := r.saidEmpty.Load(); now-last > 60 && r.saidEmpty.CompareAndSwap(last, now) {
-		r.cfg.Log.Error("slots were taken from this region, and its store has never had them: was it started with empty disks? Start it with its own, or, if they are gone for good: lockstep region settle")
+		r.cfg.Log.Error("slots were taken from this region, and its etcd has no record of them. Start it on its own disks, or run lockstep region settle if they are lost")
 	}
 }
 
@@ -42,10 +42,10 @@ func (r *Runner) handBack(ctx context.Context, m Move, seal *slot.Seal) {
 	err := r.handBackOnce(ctx, m, seal)
 	switch {
 	case err == nil:
-		r.cfg.Log.Info("what was left of a slot that was taken is worked off", "slot", m.Slot, "epoch", seal.Epoch, "owner", m.Owner.Region)
+		r.cfg.Log.Info("recovery of a failed-over slot is complete", "slot", m.Slot, "epoch", seal.Epoch, "owner", m.Owner.Region)
 	case ctx.Err() == nil:
 		if !errors.Is(err, ErrDiverged) {
-			r.cfg.Log.Warn("what is left of a slot that was taken is not worked off yet; trying again", "slot", m.Slot, "err", err)
+			r.cfg.Log.Warn("recovery of a failed-over slot is incomplete; retrying", "slot", m.Slot, "err", err)
 		}
 		select {
 		case <-time.After(handBackPause):

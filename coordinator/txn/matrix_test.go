@@ -229,9 +229,9 @@ const (
 
 const docHead = `# The state machine
 
-Generated from coordinator/txn by ` + "`go test ./coordinator/txn -run TestMatrix -update`" + `. Every state that can occur meets every event;
-` + "`=`" + ` means that nothing changed, ` + "`-`" + ` that the event was refused. What stands behind SAVE in a line happens only when the state is
-durable (G2). wake+Nms is the time of the next tick, from the begin.
+Generated from coordinator/txn by ` + "`go test ./coordinator/txn -run TestMatrix -update`" + `. The table applies every event to every reachable state.
+` + "`=`" + ` means that nothing changed, ` + "`-`" + ` that the event was refused. Effects after SAVE happen only once the state is
+durable (G2). wake+Nms is the next timer, counted from the transaction's start.
 
 ` + "```\n"
 

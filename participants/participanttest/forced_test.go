@@ -46,7 +46,7 @@ var forcedMistakes = map[string]struct {
 	do    func(w http.ResponseWriter, r *http.Request, right http.Handler)
 }{
 	"it makes none": {"", func(w http.ResponseWriter, r *http.Request, right http.Handler) { right.ServeHTTP(w, r) }},
-	"it lists no tries": {"what was tried is listed until it has ended", func(w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it lists no tries": {"a try is listed until it has ended", func(w http.ResponseWriter, r *http.Request, right http.Handler) {
 		if r.URL.Path == "/lockstep/tries" {
 			fmt.Fprint(w, `{"tries":[]}`)
 			return
@@ -58,7 +58,7 @@ var forcedMistakes = map[string]struct {
 			right.ServeHTTP(w, r)
 		}
 	}},
-	"it adopts under any policy": {"a copy becomes the home by a forced adoption, field by field", func(w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it adopts under any policy": {"a forced adoption promotes a replica", func(w http.ResponseWriter, r *http.Request, right http.Handler) {
 		if r.URL.Path == "/lockstep/adopt" && r.URL.Query().Get("forced") == "true" {
 			q := r.URL.Query()
 			q.Set("at_risk", "allow")
@@ -67,7 +67,7 @@ var forcedMistakes = map[string]struct {
 		}
 		right.ServeHTTP(w, r)
 	}},
-	"it settles beside the barrier": {"a try is ended by its name, and an ordinary end excludes the other one", func(w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it settles beside the barrier": {"a try can be ended by gid and branch, and the opposite ending then fails", func(w http.ResponseWriter, r *http.Request, right http.Handler) {
 		if r.URL.Path != "/lockstep/settle" {
 			right.ServeHTTP(w, r)
 		}
@@ -97,7 +97,7 @@ func TestMistakesThatOnlyTheLossOfARegionShowsAreFound(t *testing.T) {
 				switch {
 				case f.Check == mistake.check:
 					found = f.Verdict == participanttest.Fail
-				case f.Verdict != participanttest.Pass && !strings.Contains(f.Check, "applied to a copy"): // which the bank does not serve
+				case f.Verdict != participanttest.Pass && !strings.Contains(f.Check, "applied to a replica"): // which the bank does not serve
 					t.Errorf("%q says %s: %s", f.Check, f.Verdict, f.Why)
 				}
 			}

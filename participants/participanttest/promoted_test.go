@@ -42,10 +42,10 @@ func TestParticipantsThatAreUnsafeAfterAFailoverFail(t *testing.T) {
 		fails      []string
 	}{
 		"simple apply":          {try: obeyPolicy, apply: post, movable: vault{}},
-		"apply ignores the try": {try: obeyPolicy, apply: post, movable: holdingVault{}, fails: []string{"what a home that is lost held", "try and apply"}},
+		"apply ignores the try": {try: obeyPolicy, apply: post, movable: holdingVault{}, fails: []string{"a lost hold is recreated", "try and apply"}},
 		"ignores the policy":    {try: reserve, apply: post, movable: vault{}, fails: []string{"a debit is refused"}},
 		"declared as no debit":  {try: reserve, apply: post, movable: vault{}, noDebit: true},
-		"no replicas":           {try: reserve, fails: []string{"a slot that is released", "an effect is applied", "a copy becomes the home"}},
+		"no replicas":           {try: reserve, fails: []string{"across a release and an adoption", "an effect is applied", "a forced adoption promotes"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -131,30 +131,30 @@ func Check(ctx context.Context, target Target) (*Report, error) {
 		{"a try after its cancel is refused with 409", needsNothing, (*run).lateTry},
 		{"repeats of try and confirm succeed", needsNothing, (*run).repeatedConfirm},
 		{"repeats of try and cancel succeed", needsNothing, (*run).repeatedCancel},
-		{"a cancel after the confirm is no success", needsNothing, (*run).cancelAfterConfirm},
-		{"a confirm after the cancel is no success", needsNothing, (*run).confirmAfterCancel},
+		{"a cancel after the confirm fails", needsNothing, (*run).cancelAfterConfirm},
+		{"a confirm after the cancel fails", needsNothing, (*run).confirmAfterCancel},
 		{"parallel repeats all succeed in the end", needsNothing, (*run).parallel},
-		{"a broken payload is no success", needsNothing, (*run).brokenPayload},
-		{"a try that the business refuses is answered 409, as its repeat is, and its cancel succeeds", needsRefused, (*run).businessRefusal},
+		{"a malformed payload fails", needsNothing, (*run).brokenPayload},
+		{"a refused try and its repeat get 409, and its cancel succeeds", needsRefused, (*run).businessRefusal},
 		{"a try, a confirm and a cancel of an older epoch are Stale (412)", needsFence, (*run).stale},
-		{"a confirm and a cancel without an epoch are no success", needsFence, (*run).unfenced},
-		{"a gid that names another slot is no success", needsFence, (*run).wrongSlot},
+		{"a confirm and a cancel without an epoch fail", needsFence, (*run).unfenced},
+		{"a gid that names another slot fails", needsFence, (*run).wrongSlot},
 		{"members of a batch have their own answers", needsBatch, (*run).batch},
 		{"the probe answers", needsRegion, (*run).probed},
-		{"a slot that is released and adopted again: old calls are refused, new ones put off, nothing is lost", needsRegion, (*run).handedOver},
-		{"an effect is applied to a copy once", needsRegion, (*run).appliedOnce},
-		{"what was tried is listed until it has ended", needsRegion | needsTries, (*run).triesListed},
+		{"across a release and an adoption, old calls are refused, new ones are deferred and nothing is lost", needsRegion, (*run).handedOver},
+		{"an effect is applied to a replica once", needsRegion, (*run).appliedOnce},
+		{"a try is listed until it has ended", needsRegion | needsTries, (*run).triesListed},
 		{"after a fence every call with a lower epoch is Stale", needsRegion | needsTries, (*run).fenced},
-		{"a copy becomes the home by a forced adoption, field by field", needsRegion | needsTries, (*run).adoptedByForce},
-		{"what a home that is lost held is held again at the copy, once, and ends as the try would", needsRegion | needsHold, (*run).heldAgain},
-		{"a try is ended by its name, and an ordinary end excludes the other one", needsRegion | needsSettle, (*run).settled},
+		{"a forced adoption promotes a replica", needsRegion | needsTries, (*run).adoptedByForce},
+		{"a lost hold is recreated once at the replica, and ends like the original try", needsRegion | needsHold, (*run).heldAgain},
+		{"a try can be ended by gid and branch, and the opposite ending then fails", needsRegion | needsSettle, (*run).settled},
 		{"try and apply move what try and confirm move", needsRegion | needsTries | needsApply | needsState, (*run).applyConfirmsTry},
 		{"a debit is refused under the at-risk policy block", needsRegion | needsTries | needsApply | needsState | needsDebit, (*run).blockedDebit},
 		{"the sum of all balances never changes", needsState, (*run).conserved},
 		{"try and cancel leave every balance as it was", needsState, (*run).cancelRestores},
 		{"an empty cancel leaves every balance as it was", needsState, (*run).emptyCancelRestores},
-		{"repeats of try and confirm move what one of each moves", needsState, (*run).repeatsMoveOnce},
-		{"parallel repeats move what one of each moves", needsState, (*run).parallelMovesOnce},
+		{"repeats of try and confirm move the money once", needsState, (*run).repeatsMoveOnce},
+		{"parallel repeats move the money once", needsState, (*run).parallelMovesOnce},
 		{"a stale call moves nothing", needsState | needsFence, (*run).staleMovesNothing},
 		{"a refused try moves nothing", needsState, (*run).refusedMovesNothing},
 	} {
@@ -205,9 +205,9 @@ func (r *run) lacks(n need) string {
 	case n&needsState != 0 && r.target.StateURL == "":
 		return "no state URL was given"
 	case n&needsFence != 0 && r.target.Unfenced:
-		return "the participant is said to know no epochs: after a forced failover its open transactions stay in doubt"
+		return "the participant is declared unfenced: after a forced failover its open transactions stay in doubt"
 	case n&needsRefused != 0 && len(r.target.Refused) == 0:
-		return "no payload was given that is to be refused"
+		return "no payload to be refused was given"
 	case n&needsBatch != 0 && r.offer == "":
 		return "the participant offers no batches: each branch call is a request of its own"
 	}

@@ -149,7 +149,7 @@ var mistakes = map[string]struct {
 			copyTo(w, rec)
 		}
 	}},
-	"it does what it refuses": {"a try that the business refuses is answered 409, as its repeat is, and its cancel succeeds", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it does what it refuses": {"a refused try and its repeat get 409, and its cancel succeeds", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(bytes.ReplaceAll(body, []byte("1000000"), []byte("1"))))
 		right.ServeHTTP(w, r)
@@ -161,7 +161,7 @@ var mistakes = map[string]struct {
 		}
 		right.ServeHTTP(w, r)
 	}},
-	"it has no barrier": {"repeats of try and confirm move what one of each moves", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it has no barrier": {"repeats of try and confirm move the money once", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
 		q := r.URL.Query() // each call as if it were the first of its kind
 		q.Set("branch_id", fmt.Sprint(m.seen("")))
 		r.URL.RawQuery = q.Encode()
@@ -174,21 +174,21 @@ var mistakes = map[string]struct {
 		}
 		right.ServeHTTP(w, r)
 	}},
-	"it takes calls without an epoch": {"a confirm and a cancel without an epoch are no success", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it takes calls without an epoch": {"a confirm and a cancel without an epoch fail", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
 		if r.Header.Get(barrier.HeaderEpoch) == "" {
 			r.Header.Set(barrier.HeaderEpoch, "2")
 			r.Header.Set(barrier.HeaderSlot, fmt.Sprint(barrier.SlotOf(r.URL.Query().Get("gid"))))
 		}
 		right.ServeHTTP(w, r)
 	}},
-	"it answers every cancel with success": {"a cancel after the confirm is no success", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it answers every cancel with success": {"a cancel after the confirm fails", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
 		rec := record(r, right)
 		if r.URL.Query().Get("op") == "cancel" && rec.Code != http.StatusPreconditionFailed && r.Header.Get(barrier.HeaderEpoch) != "" {
 			rec.Code = 200
 		}
 		copyTo(w, rec)
 	}},
-	"it answers every confirm with success": {"a confirm after the cancel is no success", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it answers every confirm with success": {"a confirm after the cancel fails", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
 		rec := record(r, right)
 		if r.URL.Query().Get("op") == "confirm" && rec.Code != http.StatusPreconditionFailed && r.Header.Get(barrier.HeaderEpoch) != "" {
 			rec.Code = 200
@@ -207,7 +207,7 @@ var mistakes = map[string]struct {
 			_, _ = m.db.Exec(`UPDATE account SET minor = minor + CASE name WHEN 'a' THEN -1 ELSE 1 END WHERE name IN ('a', 'held')`)
 		}
 	}},
-	"it takes anything for a payload": {"a broken payload is no success", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
+	"it takes anything for a payload": {"a malformed payload fails", func(m *mistaken, w http.ResponseWriter, r *http.Request, right http.Handler) {
 		body, _ := io.ReadAll(r.Body)
 		if !json.Valid(body) {
 			body = []byte(`{}`)

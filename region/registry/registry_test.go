@@ -149,7 +149,7 @@ func TestABadParticipantIsRefusedWithTheField(t *testing.T) {
 		"name":                {Name: "Ledger!", Endpoints: map[string]string{"east": "http://e:1"}},
 		"endpoints: none":     {Name: "a"},
 		"no region \"north\"": {Name: "a", Endpoints: map[string]string{"north": "http://n:1"}},
-		"not a base":             {Name: "a", Endpoints: map[string]string{"east": "http://"}},
+		"not a base":          {Name: "a", Endpoints: map[string]string{"east": "http://"}},
 		"account-field":       {Name: "a", Endpoints: map[string]string{"east": "e:1"}, AccountField: "a b"},
 	} {
 		if err := p.Check([]string{"east", "west"}); err == nil || !strings.Contains(err.Error(), field) {

@@ -149,7 +149,7 @@ type options struct {
 
 // ErrTokenInTheClear: a token would go to another machine without TLS, where everybody on the way could read it and act
 // with it. Dial gives it for WithToken, a call for WithAuth; nothing was sent.
-var ErrTokenInTheClear = errors.New("a token would go to another machine in the clear: give WithTLS (or, if you must, WithTokenInTheClear)")
+var ErrTokenInTheClear = errors.New("the token would be sent to another machine in the clear: use WithTLS, or WithTokenInTheClear")
 
 // WithTLS speaks TLS with the configuration given; a client certificate in it names the caller.
 func WithTLS(c *tls.Config) Option { return func(o *options) { o.tls = c } }

@@ -405,14 +405,14 @@ func conformance(t *testing.T, wrong func(w http.ResponseWriter, r *http.Request
 	return report
 }
 
-const heldAgain = "what a home that is lost held is held again at the copy, once, and ends as the try would"
+const heldAgain = "a lost hold is recreated once at the replica, and ends like the original try"
 
 func TestWalletsPassTheConformanceSuiteWithItsRegionCases(t *testing.T) {
 	report := conformance(t, func(w http.ResponseWriter, r *http.Request, right http.Handler) { right.ServeHTTP(w, r) })
 	forced := 0
 	for _, f := range report.Findings {
-		for _, check := range []string{"what was tried is listed until it has ended", "after a fence every call with a lower epoch is Stale", heldAgain,
-			"a copy becomes the home by a forced adoption, field by field", "a try is ended by its name, and an ordinary end excludes the other one"} {
+		for _, check := range []string{"a try is listed until it has ended", "after a fence every call with a lower epoch is Stale", heldAgain,
+			"a forced adoption promotes a replica", "a try can be ended by gid and branch, and the opposite ending then fails"} {
 			if f.Check == check {
 				forced++
 			}
