@@ -153,6 +153,11 @@ interface ApiBulkResult {
   failed: number;
 }
 
+interface ApiCaseList {
+  cases: Array<DayendFinding> | null;
+  more: boolean;
+}
+
 interface ApiCheck {
   name: string;
   ok: boolean;
@@ -279,6 +284,7 @@ interface ApiInfo {
   region: string;
   regions: Array<string> | null;
   read_only_console: boolean;
+  reconciliation: boolean;
 }
 
 interface ApiIssue {
@@ -446,6 +452,11 @@ interface ApiScanRequest {
   exclude_participant?: Array<string> | null;
 }
 
+interface ApiSettleCaseRequest {
+  id: string;
+  reason: string;
+}
+
 interface ApiSettleRequest {
   reason: string;
   gids?: Array<string> | null;
@@ -528,6 +539,55 @@ interface ConductEntry {
   op?: string;
   prev: string;
   hash: string;
+}
+
+interface DayendCandidate {
+  case?: string;
+  key: string;
+  amount: number;
+  currency: string;
+  at_ms: number;
+  file?: string;
+  line?: number;
+  raw?: string;
+}
+
+interface DayendFinding {
+  id: string;
+  channel: string;
+  kind: string;
+  day: string;
+  class: string;
+  status: string;
+  key?: string;
+  text: string;
+  ours?: DayendRow;
+  theirs?: DayendRow;
+  file?: string;
+  part?: number;
+  line?: number;
+  raw?: string;
+  merchant?: string;
+  order_no?: string;
+  candidates?: Array<DayendCandidate> | null;
+  outcome?: string;
+  who?: string;
+  attempts?: number;
+  found_ms: number;
+  ended_ms?: number;
+}
+
+interface DayendRow {
+  Key: string;
+  Amount: number;
+  Currency: string;
+  State: number;
+  AtMS: number;
+  Line: number;
+  Offset: number;
+  Part: number;
+  Day?: string;
+  Count?: number;
 }
 
 interface FailoverBatch {

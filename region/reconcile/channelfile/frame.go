@@ -214,6 +214,9 @@ func (r *reader) frame(name string, fr *Frame, text []byte) error {
 	}
 	for field, place := range fr.Fields {
 		v, err := r.field(place)
+		if err == nil && name == "trailer" && r.cutOff(field, v, text) {
+			err = fmt.Errorf("%w: the file ends in the middle of the amount %q", ErrTotals, v)
+		}
 		if err == nil {
 			err = r.says(fr, field, v)
 		}
@@ -222,6 +225,15 @@ func (r *reader) frame(name string, fr *Frame, text []byte) error {
 		}
 	}
 	return nil
+}
+
+// cutOff reports whether an amount ends the file and lacks both decimal places and a line ending.
+func (r *reader) cutOff(field string, v, text []byte) bool {
+	if !r.unterminated || r.m.Amount != "decimal" || !strings.HasSuffix(field, "sum") || !bytes.HasSuffix(text, v) {
+		return false
+	}
+	point := bytes.LastIndexAny(v, ".,")
+	return *r.m.Decimals > 0 && (point < 0 || len(v)-point-1 < *r.m.Decimals)
 }
 
 // says notes what the file says of itself.

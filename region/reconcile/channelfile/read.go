@@ -124,14 +124,15 @@ type reader struct {
 	said    map[string]int64 // by frame fields
 	fields  [][]byte
 	layout
-	in         *content
-	day        string
-	extraLines int64  // of the last record, beyond its first
-	joint      string // the mapping's separator for the last record
-	raw        string // the last entry of a bank statement
-	account    string // of a bank statement
-	zones      map[string]*time.Location
-	row        rowFacts
+	in           *content
+	day          string
+	unterminated bool   // the last record has no line ending
+	extraLines   int64  // of the last record, beyond its first
+	joint        string // the mapping's separator for the last record
+	raw          string // the last entry of a bank statement
+	account      string // of a bank statement
+	zones        map[string]*time.Location
+	row          rowFacts
 	// leading are the unreadable lines before the first good one; see dropTitles.
 	leading                  []Bad
 	started                  bool

@@ -27,6 +27,7 @@ func (r *reader) next() ([]byte, error) {
 	if end > lineMax+1 || len(text) > lineMax {
 		return nil, fmt.Errorf("it has more than %d bytes", lineMax)
 	}
+	r.unterminated = end == len(window)
 	n, err := r.in.Discard(min(end+1, len(window)))
 	r.end += int64(n)
 	if r.at == 0 {

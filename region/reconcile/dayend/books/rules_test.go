@@ -196,7 +196,7 @@ func TestTheLateOriginalIsRefusedAfterAReversal(t *testing.T) {
 func TestABadLineIsACaseAndHoldsReversals(t *testing.T) {
 	w := onSQLite(t)
 	w.pay(noon, "1", 100)
-	w.day(20, "m,1,,1.00,CNY,UNHEARD OF,2026-11-20 12:00:00", "m,2,,1.5,CNY,SUCCESS,2026-11-20 12:00:00")
+	w.day(20, "m,1,,1.00,CNY,UNHEARD OF,2026-11-20 12:00:00", "m,2,,1.505,CNY,SUCCESS,2026-11-20 12:00:00")
 	got := w.found(20)
 	if got["1"] != "long/due" || got[" line 3"] != "bad-line/open" || got[" line 4"] != "bad-line/open" {
 		t.Fatalf("%v", got)
