@@ -46,7 +46,6 @@ func runGuide(t *testing.T, page string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer output.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "bash", "-c", script)
@@ -58,6 +57,9 @@ func runGuide(t *testing.T, page string) string {
 	}
 	runErr := shell.Wait()
 	endGroup(t, shell.Process.Pid)
+	if err := output.Close(); err != nil {
+		t.Error(err)
+	}
 	out := read(t, output.Name())
 	if runErr != nil {
 		logs, err := filepath.Glob(filepath.Join(shell.Dir, "*.log"))
