@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -111,6 +112,9 @@ func TestItCanBeStoppedWhileTheStoreStarts(t *testing.T) {
 		}
 		return err == nil
 	})
+	// etcd keeps starting after the cancellation, and panics if the test's directory is removed before it has opened its database.
+	database := filepath.Join(args[slices.Index(args, "--data-dir")+1], "etcd", "member", "snap", "db")
+	eventually(t, "etcd waits for the database's lock", func() bool { return timesOpen(t, database) >= 2 })
 	cancel()
 	if err := <-ended; !errors.Is(err, context.Canceled) {
 		t.Errorf("New: %v", err)
@@ -119,6 +123,26 @@ func TestItCanBeStoppedWhileTheStoreStarts(t *testing.T) {
 		resp.Body.Close()
 		t.Error("its admin address still answers")
 	}
+}
+
+// timesOpen counts this process's file descriptors for a file.
+func timesOpen(t *testing.T, path string) (n int) {
+	t.Helper()
+	want, err := os.Stat(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	descriptors, err := os.ReadDir("/dev/fd")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, fd := range descriptors {
+		// Other tests close descriptors meanwhile.
+		if got, err := os.Stat("/dev/fd/" + fd.Name()); err == nil && os.SameFile(got, want) {
+			n++
+		}
+	}
+	return n
 }
 
 // A coordinator that cannot tell its addresses ends and says so; it does not stay behind unreachable.
