@@ -90,5 +90,4 @@ drift-scan: detect
 drift-scan-interval: 1m0s
 drift-scan-share: 0.05
 console: "on"
-# Database of lockstep recon, whose cases the console then shows.
 recon-state: ""

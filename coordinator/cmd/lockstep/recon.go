@@ -231,7 +231,7 @@ func (c *reconLoadCmd) Run(e *env) error {
 				return err
 			}
 		}
-		loaded, err := recon.Load(e.ctx, b, m, files, func(f *dayend.File) error { return c.print(e, f) })
+		loaded, err := recon.Load(e.ctx, b, m, files, func(f *dayend.File) error { return errors.Join(c.print(e, f), warnBadLines(e, b, f)) })
 		if err != nil {
 			return &failure{err, "lockstep recon load --help  # the file was not loaded; correct the mapping or get a new copy"}
 		}
@@ -244,6 +244,24 @@ func (c *reconLoadCmd) Run(e *env) error {
 		}
 		return nil
 	})
+}
+
+// warnBadLines names the first unreadable line of a file that was just loaded.
+func warnBadLines(e *env, b *dayend.Book, f *dayend.File) error {
+	if f.Bad == 0 || f.Again {
+		return nil
+	}
+	var first dayend.Finding
+	err := b.Each(e.ctx, dayend.Filter{Channel: f.Channel, Kind: f.Kind, Day: f.Day, Standing: true}, func(x dayend.Finding) error {
+		if x.Class == dayend.BadLine && x.Part == f.Part && (first.Line == 0 || x.Line < first.Line) {
+			first = x
+		}
+		return nil
+	})
+	if err == nil {
+		fmt.Fprintf(e.err, "warning: %s: unreadable lines: %d; each is a case. The first is line %d: %s\n", shown(f.Name), f.Bad, first.Line, shown(first.Text))
+	}
+	return err
 }
 
 // print reports a loaded file.

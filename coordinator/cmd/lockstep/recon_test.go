@@ -394,7 +394,7 @@ func TestAFileOfTheSharedInboxStopsNoOtherChannelWhateverItsName(t *testing.T) {
 	for _, name := range []string{"acme_20241120_1_0915.csv", "acme_20241120_2.csv"} {
 		w.signed("second", "recon/inbox/"+name, "m,1,100,OK,2024-11-20T12:00:01Z\nT,1,100\n")
 	}
-	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "unresolved differences: 1", "HELD: ", "moved it to its channel's inbox")
+	w.says(w.do(exitFailure, "run", "--day", "2024-11-20"), "unresolved differences: 1", "HELD: ", "move it to its channel's inbox")
 	w.untouched()
 }
 

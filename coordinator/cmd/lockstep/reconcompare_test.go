@@ -92,3 +92,9 @@ func TestAMappingWithoutAZoneWarnsAndRefundsNothing(t *testing.T) {
 	w.says(w.do(exitFailure, "watch", "--once"), "warning: the mapping has no zone", "not refunded automatically")
 	w.untouched()
 }
+
+func TestLoadNamesTheFirstUnreadableLine(t *testing.T) {
+	w := newReconWorld(t)
+	w.write("acme_20241120.csv", paidLine+"m,2,250,OK,20.11.2024\nT,2,350\n")
+	w.says(w.do(exitOK, "load", filepath.Join(w.dir, "acme_20241120.csv")), `The first is line 2: time: "20.11.2024"`)
+}

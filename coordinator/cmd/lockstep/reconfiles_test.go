@@ -288,7 +288,7 @@ func TestACorrectionOfAComparedDayIsNoticedAndTaken(t *testing.T) {
 	w.write("outbox/acme_20241120.csv", paidLine+"m,2,250,OK,2024-11-20T13:00:00Z\nT,2,350\n")
 	w.says(w.do(exitFailure, "watch", "--once"), "is loaded already", "lockstep recon amend")
 	amend := []string{"amend", filepath.Join(w.dir, "recon", "inbox", "acme-business", "acme_20241120.csv"), "--reason", "the channel forgot one"}
-	w.says(w.do(exitOK, append(amend, "--dry-run")...), "corrected", "1 orders that it has otherwise, or lines that cannot be read, would be cases")
+	w.says(w.do(exitOK, append(amend, "--dry-run")...), "corrected", "1 changed orders or unreadable lines would be cases")
 	w.says(w.do(exitOK, "cases"), "no case is open")
 	w.says(w.do(exitOK, amend...), "corrected", "next: lockstep recon cases")
 	w.says(w.do(exitOK, "cases"), "the file that was compared had no line of it as paid, the channel's new one has 250 CNY")
@@ -447,7 +447,7 @@ func TestAPersonSaysWhichFileHolds(t *testing.T) {
 	w.do(exitOK, "fetch")
 	wrong := filepath.Join(w.dir, "recon", "inbox", "acme-business", "acme_20241120.csv")
 	w.says(w.do(exitOK, "reject", wrong, "--reason", "another account's"), "ignored from now on")
-	w.says(w.do(exitFailure, "reject", wrong, "--reason", "again"), "is none that waits")
+	w.says(w.do(exitFailure, "reject", wrong, "--reason", "again"), "is not waiting")
 	w.says(w.do(exitOK, "watch", "--once", "--first", "2024-11-20"), "1 matched")
 	w.says(w.do(exitOK, "fetch"), "nothing new")
 }

@@ -80,6 +80,7 @@ var (
 	ambiguous     = regexp.MustCompile(`^[1-9]\d{0,2}[.,]\d{3}$`)
 	decimalPoint  = regexp.MustCompile(`^(\d+|[1-9]\d{0,2}(?:[, ']\d{3})+)(?:\.(\d+))?$`)
 	decimalComma  = regexp.MustCompile(`^(\d+|[1-9]\d{0,2}(?:[. ']\d{3})+),(\d*)$`)
+	scientific    = regexp.MustCompile(`^[\d.,]+[eE][+-]?\d+$`)
 	groupingMarks = strings.NewReplacer(",", "", ".", "", " ", "", "'", "")
 )
 
@@ -102,6 +103,9 @@ func formatted(text string, places int) (whole, fraction []byte, negative bool, 
 	parts := decimalPoint.FindStringSubmatch(s)
 	if parts == nil {
 		parts = decimalComma.FindStringSubmatch(s)
+	}
+	if parts == nil && scientific.MatchString(s) {
+		return nil, nil, false, fmt.Errorf("%q is in scientific notation, which may have lost digits; export plain numbers", text)
 	}
 	if parts == nil {
 		return nil, nil, false, fmt.Errorf("%q is not a number", text)

@@ -202,7 +202,7 @@ func (r *reader) findTitles(lines [][]byte) error {
 			missing := slices.DeleteFunc(slices.Clone(required), func(title string) bool { return slices.Contains(folded, foldTitle(title)) })
 			if len(missing) == 0 {
 				r.preamble = int64(i + 1)
-				return r.useTitles(folded)
+				return r.useTitles(folded, lines[i+1:])
 			}
 			if len(missing) < len(closest.Missing) || len(missing) == len(closest.Missing) && len(cells) > len(closest.Found) {
 				closest = &MissingTitlesError{missing, cells}
@@ -215,8 +215,9 @@ func (r *reader) findTitles(lines [][]byte) error {
 	return closest
 }
 
-func (r *reader) useTitles(titles []string) error {
-	if r.titles = len(titles); r.m.marksValues() && r.comma == r.m.Comma[:1] && r.in.sheet == nil {
+func (r *reader) useTitles(titles []string, data [][]byte) error {
+	marked := slices.ContainsFunc(data, func(text []byte) bool { return bytes.Contains(text, []byte(r.m.Comma)) })
+	if r.titles = len(titles); r.m.marksValues() && r.comma == r.m.Comma[:1] && marked && r.in.sheet == nil {
 		r.comma = r.m.Comma // titles carry no mark
 	}
 	for i := range r.columns {

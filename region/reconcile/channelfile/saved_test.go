@@ -178,6 +178,7 @@ func TestADamagedFirstLineIsNotTakenForATitle(t *testing.T) {
 	for cause, file := range map[string]string{
 		"ambiguous":      edited("1236.50", "1.236"),
 		"decimal places": edited("1236.50", "1236.505"),
+		"scientific":     edited("1236.50", "1.24E+03"),
 		"time layout":    edited("2026-11-20 09", "01/02/2026 09"),
 		"encoding":       encoded(simplifiedchinese.GB18030, cleanFile),
 	} {

@@ -110,7 +110,7 @@ func (b *Book) differ(ctx context.Context, was, f *File) (out []Finding, err err
 		if alike(now, before) {
 			return
 		}
-		x := Finding{Class: Corrected, Status: StatusOpen, Text: fmt.Sprintf("the file that was compared had %s, the channel's new one has %s", told(before), told(now))}
+		x := Finding{Class: Corrected, Status: StatusOpen, Text: fmt.Sprintf("the original statement had %s; the corrected one has %s", told(before), told(now))}
 		row := Row{}
 		if len(now) > 0 {
 			row = now[0].row()
@@ -148,7 +148,7 @@ func alike(x, y []*record) bool {
 }
 
 func told(lines []*record) string {
-	text := "no line of it as paid"
+	text := "no paid line"
 	for i, r := range lines {
 		if i == 0 {
 			text = fmt.Sprintf("%d %s", r.amount, r.currency[:])
