@@ -56,14 +56,16 @@ func (c *reconCompareCmd) Run(e *env) error {
 		return &failure{err, "lockstep recon compare --help  # no report was written"}
 	}
 	if p.Warning != "" {
-		fmt.Fprintln(e.err, "warning:", shown(p.Warning))
+		if _, err := fmt.Fprintln(e.err, "warning:", shown(p.Warning)); err != nil {
+			return err
+		}
 	}
 	if err := findings(e, p.Findings, 20); err != nil {
 		return err
 	}
-	fmt.Fprintf(e.out, "%s day %s: %d paid orders, %d statement lines, %d matched; order times without an offset were read as %s\n",
+	_, err = fmt.Fprintf(e.out, "%s day %s: %d paid orders, %d statement lines, %d matched; order times without an offset were read as %s\n",
 		p.Run.Channel, p.Run.Day, p.Run.Ours, p.Run.Theirs, p.Run.Matched, c.OrdersZone)
-	if err := c.write(e, p); err != nil {
+	if err := errors.Join(err, c.write(e, p)); err != nil {
 		return err
 	}
 	if n := len(p.Findings); n > 0 {
@@ -98,13 +100,12 @@ func (c *reconCompareCmd) write(e *env, p *dayend.Preview) error {
 	if err := writeWhole(c.HTML, func(w io.Writer) error { return dayreport.HTML(w, p.Run, p.Warning, all) }); err != nil {
 		return fmt.Errorf("--html: %w", err)
 	}
-	fmt.Fprintln(e.out, "wrote", shown(c.HTML))
-	if c.CSV == "" {
-		return nil
+	if _, err := fmt.Fprintln(e.out, "wrote", shown(c.HTML)); err != nil || c.CSV == "" {
+		return err
 	}
 	if err := writeWhole(c.CSV, func(w io.Writer) error { return dayreport.CSV(w, all) }); err != nil {
 		return fmt.Errorf("--csv: %w", err)
 	}
-	fmt.Fprintln(e.out, "wrote", shown(c.CSV))
-	return nil
+	_, err := fmt.Fprintln(e.out, "wrote", shown(c.CSV))
+	return err
 }
