@@ -107,5 +107,5 @@ func TestTheQuickStartRunsAsWritten(t *testing.T) {
 }
 
 func TestTheTwoRegionGuideRunsAsWritten(t *testing.T) {
-	wantInOrder(t, runGuide(t, "two-regions.md"), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`)
+	wantInOrder(t, runGuide(t, "two-regions.md"), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`, `verified`)
 }

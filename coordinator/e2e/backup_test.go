@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"os"
@@ -84,6 +85,41 @@ func (d *deployment) openAndCredit(account string) map[string]int64 {
 	return map[string]int64{payer: -7, account: 7}
 }
 
+// postWithoutRecord posts a payment in west as if east had committed it and not replicated it, and adds its effects to paid.
+func (d *deployment) postWithoutRecord(paid map[string]int64) client.Tx {
+	d.t.Helper()
+	from, to := d.accounts.west[1], d.accounts.west[2]
+	payment := d.payment("lost", d.accounts.staying[0], from, to, 11)
+	for _, op := range []string{"try", "confirm"} {
+		for _, b := range payment.Branches {
+			status, text, err := branchCall(d.wallet["west"]+"/wallet/"+b.ID+"/"+op, payment.Gid, b.ID, op, b.Payload, fences(payment.Gid, b.Account, d.epochs()))
+			if err != nil || status != http.StatusOK {
+				d.t.Fatal(op, status, text, err)
+			}
+		}
+	}
+	paid[from], paid[to] = paid[from]-11, paid[to]+11
+	return payment
+}
+
+// repeatAndAccept repairs a lost transaction as the runbook says.
+func (d *deployment) repeatAndAccept(lost client.Tx) {
+	d.t.Helper()
+	c := d.coord["west"].client()
+	if state := persist(d.t, time.Minute, func(ctx context.Context) (client.State, error) { return c.Execute(ctx, lost, client.Settled) }); !state.Committed() {
+		d.t.Fatalf("the repeated payment did not commit: %v", state)
+	}
+	for line := range strings.Lines(runCLI(d.t, 0, "", "drift", "list", "-o", "json", "--context", d.file)) {
+		var f struct{ ID, Gid string }
+		if strings.HasPrefix(line, "{") {
+			noError(d.t, json.Unmarshal([]byte(line), &f))
+		}
+		if f.Gid == lost.Gid {
+			runCLI(d.t, 0, "", "drift", "decide", f.ID, "--accept", "--reason", "repeated", "--context", d.file)
+		}
+	}
+}
+
 func TestBackupDrill(t *testing.T) { backupDrill(t, false) }
 
 func TestBackupDrillFromAnotherRegionsBackup(t *testing.T) {
@@ -111,6 +147,7 @@ func backupDrill(t *testing.T, handOver bool) {
 		paid[account] += amount
 	}
 
+	lost := d.postWithoutRecord(paid)
 	d.killRegion("east")
 	d.wipe("east")
 	runCLI(t, 1, "region east still owns", d.backupArgs("restore", location, "east")...)
@@ -128,6 +165,8 @@ func backupDrill(t *testing.T, handOver bool) {
 	after := d.payAs("after-", 2)
 	d.region(1, "region settle", "catch-up", "east")
 	d.region(0, "", "settle", "--from", "east", "--confirm-region", "east", "--why", "drill")
+	d.region(1, "D14", "catch-up", "east", "--wait", "1m")
+	d.repeatAndAccept(lost)
 	d.region(0, "region east is current", "catch-up", "east", "--wait", "1m")
 	d.region(0, "", d.move("failback", "west", "east")...)
 

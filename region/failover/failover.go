@@ -288,7 +288,7 @@ func begin(r Run, o Observed, active []int) Step {
 		return Step{Run: r, Act: Wait, Why: "paused"}
 	}
 	if o.AtMillis < r.RestUntilMillis {
-		return Step{Run: r, Act: Wait, Why: "rests between batches"}
+		return Step{Run: r, Act: Wait, Why: "pausing between batches"}
 	}
 	r.StartedMillis, r.Attempts = o.AtMillis, r.Attempts+1
 	return Step{Run: r, Act: Drain, Slots: active, DeadlineMillis: o.AtMillis + r.Plan.DeadlineMillis}

@@ -479,7 +479,7 @@ func (r *Reconciler) unread(rep *Report, region string) {
 		case p.Can == nil:
 			why = "it was never probed (lockstep participant probe)"
 		case !p.Can.Apply:
-			why = "it has no apply, and is not a shared or pinned participant that serves /lockstep/inspect"
+			why = "it has no apply, so it must be declared shared or pinned and also serve /lockstep/inspect, as the Go SDK does"
 		case !strings.HasPrefix(e, "http"):
 			why = "its endpoint is gRPC, and the reconciler asks over HTTP"
 		}

@@ -183,7 +183,7 @@ func (c *backupRegionCmd) embeddedSnapshot(ctx context.Context, e *env) (io.Read
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: secure, ResponseHeaderTimeout: time.Minute}, CheckRedirect: adminclient.NoRedirect}
 	resp, err := client.Do(req)
 	if err != nil {
-		return nil, fmt.Errorf("the coordinator must be running: %w", err)
+		return nil, fmt.Errorf("%w; the coordinator must be running, and TLS requires --admin-url https://HOST:PORT and --admin-ca", err)
 	}
 	if resp.StatusCode != http.StatusOK {
 		body, err := io.ReadAll(io.LimitReader(resp.Body, 300))

@@ -23,7 +23,9 @@ func (c *regionSettleCmd) run(e *env, o *opened) error {
 	if result == nil {
 		return err
 	}
-	fmt.Fprintf(e.out, "%d slots were taken from %s and their recovery is incomplete; its unreplicated transactions would be declared lost\n", result.Slots, c.From)
+	if err != nil || c.DryRun {
+		fmt.Fprintf(e.out, "%d slots were taken from %s and their recovery is incomplete; its unreplicated transactions would be declared lost\n", result.Slots, c.From)
+	}
 	switch {
 	case control.CodeOf(err) == control.ConsentRequired:
 		return &failure{err, c.again("--confirm-region " + c.From)}
@@ -33,7 +35,8 @@ func (c *regionSettleCmd) run(e *env, o *opened) error {
 		fmt.Fprintln(e.out, "nothing was written")
 		next(e.out, c.again("--confirm-region "+c.From))
 	default:
-		next(e.out, "lockstep drift run "+c.here())
+		fmt.Fprintf(e.out, "%d slots were taken from %s; its unreplicated transactions are now declared lost\n", result.Slots, c.From)
+		next(e.out, "lockstep drift run "+c.here()+"  # if you restored "+c.From+" from a backup, run lockstep region catch-up first")
 	}
 	return nil
 }

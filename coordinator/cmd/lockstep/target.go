@@ -24,7 +24,7 @@ const defaultAdmin = "127.0.0.1:36788"
 
 // target is a coordinator that a command asks, and how it prints the answer.
 type target struct {
-	AdminAddr string        `help:"Admin address of any coordinator of the region." default:"127.0.0.1:36788" placeholder:"HOST:PORT"`
+	AdminAddr string        `help:"Admin address of any coordinator of the region. An https:// prefix enables TLS." default:"127.0.0.1:36788" placeholder:"HOST:PORT"`
 	TLS       bool          `name:"tls" help:"Use TLS with the system's CAs. --ca and --cert also enable TLS."`
 	Ca        string        `name:"ca" help:"CA of the coordinators' certificates. Defaults to the system's CAs." placeholder:"FILE"`
 	Cert      string        `help:"Client certificate, instead of a token (LOCKSTEP_TOKEN)." placeholder:"FILE"`
@@ -73,6 +73,16 @@ func (t *target) pasteable(advice string) string {
 		}
 	}
 	return advice
+}
+
+// AfterApply accepts an admin address in the URL form of the regions file.
+func (t *target) AfterApply() error {
+	addr, secure := strings.CutPrefix(t.AdminAddr, "https://")
+	if !secure {
+		addr = strings.TrimPrefix(addr, "http://")
+	}
+	t.AdminAddr, t.TLS = strings.TrimSuffix(addr, "/"), t.TLS || secure
+	return nil
 }
 
 func (t *target) client() (*http.Client, string, error) {
@@ -143,6 +153,9 @@ func (t *target) do(e *env, method, path string, q url.Values, body, out any) er
 		return &failure{refusal, t.pasteable(refusal.Next)}
 	}
 	if status, ok := errors.AsType[*adminclient.StatusError](err); ok {
+		if strings.Contains(string(status.Body), "HTTP request to an HTTPS server") {
+			return fmt.Errorf("the coordinator at %s requires TLS; pass --tls or --ca FILE, with LOCKSTEP_TOKEN or --cert and --key", t.AdminAddr)
+		}
 		return fmt.Errorf("the coordinator at %s answered %s: %s", t.AdminAddr, shown(status.Status), shown(cut(string(status.Body), 200)))
 	}
 	switch failed, ok := errors.AsType[*url.Error](err); {

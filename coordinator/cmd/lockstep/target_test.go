@@ -41,6 +41,19 @@ func TestATokenDoesNotGoToAnotherMachineInTheClear(t *testing.T) {
 	}
 }
 
+func TestTheAdminAddressMayBeAURL(t *testing.T) {
+	t.Parallel()
+	secure := httptest.NewTLSServer(http.NotFoundHandler())
+	defer secure.Close()
+	addr := secure.Listener.Addr().String()
+	for given, want := range map[string]string{secure.URL + "/": "certificate", "http://" + addr: "requires TLS", addr: "requires TLS"} {
+		var out bytes.Buffer
+		if code := run(t.Context(), []string{"tx", "list", "--admin-addr", given}, &out, &out, noEnv); code != exitFailure || !strings.Contains(out.String(), want) {
+			t.Errorf("%s: exit code %d, want %q in:\n%s", given, code, want, out.String())
+		}
+	}
+}
+
 // Whoever redirects gets no second request with the token in it, and --tls believes the system's authorities alone.
 func TestTheTargetIsWhoWasNamed(t *testing.T) {
 	t.Parallel()

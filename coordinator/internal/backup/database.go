@@ -50,6 +50,9 @@ func parseDatabase(address, barrier string) (*database, error) {
 		return nil, fmt.Errorf("%q is not a schema name", barrier)
 	}
 	if path, ok := strings.CutPrefix(address, "sqlite:"); ok {
+		if info, err := os.Stat(path); err == nil && info.IsDir() {
+			return nil, fmt.Errorf("%s is a directory; name the database file, such as sqlite:%s for the replicated payment service", path, filepath.Join(path, "merchant.db"))
+		}
 		path, err := filepath.Abs(path)
 		return &database{engine: sqlite, name: path, barrier: barrier}, err
 	}

@@ -44,6 +44,9 @@ func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time
 	if err := s.awaitHistory(ctx, region, others, wait, progress); err != nil {
 		return err
 	}
+	if err := s.checkLostTransactions(ctx, a, region, progress); err != nil {
+		return err
+	}
 	progress("comparing the accounts of " + region + " with the other regions")
 	req := DefaultScanRequest()
 	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.
@@ -69,6 +72,57 @@ func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time
 	}
 	for _, note := range slices.Concat(scan.Unread, scan.Partial) {
 		progress("not fully compared: " + note)
+	}
+	return nil
+}
+
+// lossMargin is how far before a failover the search for lost transactions begins.
+const lossMargin = time.Hour
+
+// notLost is false for a participant's posting or hold whose transaction no region knows.
+func notLost(f reconcile.Finding) bool {
+	return f.Class != reconcile.TxMissing || f.Participant == "" || f.Repair != ""
+}
+
+// checkLostTransactions fails if participants have postings of transactions that no region knows. Such postings are in the
+// surviving regions and date from before the failover, so a comparison of the restored region may not find them.
+func (s *Service) checkLostTransactions(ctx context.Context, a Actor, region string, progress func(string)) error {
+	history, err := s.History(ctx, "")
+	if err != nil {
+		return err
+	}
+	var failedAt int64
+	for _, run := range history.Runs {
+		if run.Plan.Loss != nil && run.Plan.From == region {
+			failedAt = max(failedAt, run.BegunMillis)
+		}
+	}
+	if failedAt > 0 {
+		progress("searching for transactions that were lost with " + region)
+		r, err := s.reconciler(ctx, a)
+		if err != nil {
+			return err
+		}
+		report, err := r.Detect(ctx, failedAt-lossMargin.Milliseconds(), failedAt+time.Second.Milliseconds())
+		if err != nil {
+			return err
+		}
+		lost := slices.DeleteFunc(report.Findings, notLost)
+		if _, err := reconcile.Save(ctx, s.Arbiter, lost, time.Now()); err != nil {
+			return err
+		}
+		for _, note := range report.Skipped {
+			progress("not fully searched: " + note)
+		}
+	}
+	findings, err := s.Findings(ctx, false)
+	if err != nil {
+		return err
+	}
+	lost := slices.DeleteFunc(findings, notLost)
+	if len(lost) > 0 {
+		return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but %d D14 findings show transactions that were lost and may be only partly posted; "+
+			"repair them (docs/runbooks/region-returned.md) and repeat the command", region, len(lost))
 	}
 	return nil
 }

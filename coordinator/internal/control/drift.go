@@ -154,7 +154,7 @@ func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 		}))
 	}
 	if len(scan.Unread) > 0 {
-		add(ListParticipants, "nobody knows whether these are right: %s. To verify the rest, pass --exclude-participant NAME", text.First(scan.Unread, same))
+		add(ListParticipants, "these participants cannot be compared: %s. To verify the rest, pass --exclude-participant NAME", text.First(scan.Unread, same))
 	}
 	if len(scan.Skipped) > 0 {
 		add(ShowStatus, "not everything was compared: %s", text.First(scan.Skipped, same))

@@ -23,6 +23,15 @@ const decisions = { accept: "Accept: leave it as it is", confirm: "Confirm the b
 /** @param {ReconcileFinding} f */
 const title = (f) => `${classes[f.class] ?? "Drift"} (${f.class})`;
 
+/** @param {ReconcileFinding} f */
+const subject = (f) => h("span", { class: "mono lines" }, [f.account, f.gid].filter(Boolean).join("\n") || `slot ${f.slot}`);
+
+/**
+ * Shows the Unix times in a finding's text as dates.
+ * @param {string} text
+ */
+const withDates = (text) => text.replace(/\b(at|since|from|to) (1\d{12})\b/g, (_, word, ms) => `${word} ${new Date(Number(ms)).toLocaleString()}`);
+
 /**
  * Flattens a record into its fields. An amount is shown in its currency if the record names one.
  * @param {unknown} record
@@ -77,7 +86,8 @@ function finding(context, id) {
     if (!f) return card("", empty("There is no such finding."));
     return [
       card(title(f), facts([["Status", badge(f.status)], ["Region", f.region], Boolean(f.participant) && ["Participant", f.participant], Boolean(f.account) && ["Account", f.account],
-        f.gid !== undefined && ["Transaction", gidLink(f.gid)], ["Found", time(f.found)]]), h("p", { class: "lines" }, sentence(f.text))),
+        f.gid !== undefined && ["Transaction", gidLink(f.gid)], ["Found", time(f.found)]]), h("p", { class: "lines" }, sentence(withDates(f.text))),
+        Boolean(f.account) && h("p", { class: "muted" }, "Amounts in this description are in minor units.")),
       card(f.status === "repaired" ? "Records before the repair" : "Records", sideBySide(f)),
       card(f.status === "open" ? "Proposed repair" : "Resolution",
         h("p", {}, sentence(f.repair ?? "no record can serve as the source of truth, so this finding needs manual review") + "."),
@@ -97,10 +107,11 @@ export function drift(context) {
   const all = context.params.get("all") ?? "";
   const output = h("div", { class: "stack" });
   const list = live(context.signal, () => get("drift/findings" + query({ all }), context.signal), (/** @type {ApiFinding[]} */ findings) => {
+    const sorted = [...findings].sort((a, b) => a.class.localeCompare(b.class) || (a.gid ?? "").localeCompare(b.gid ?? ""));
     const open = findings.filter((f) => f.status === "open");
     return [
-      findings.length ? table(["Finding", "Status", "Region", "Subject", "Proposed repair", "Found"], findings.slice(0, rowsMax).map((f) => [
-        h("a", { href: link("drift", { id: f.id }) }, title(f)), badge(f.status), f.region, h("span", { class: "mono" }, f.account ?? f.gid ?? `slot ${f.slot}`), sentence(f.repair ?? "needs manual review"), time(f.found)]))
+      findings.length ? table(["Finding", "ID", "Status", "Region", "Subject", "Proposed repair", "Found"], sorted.slice(0, rowsMax).map((f) => [
+        h("a", { href: link("drift", { id: f.id }) }, title(f)), h("span", { class: "mono" }, f.id), badge(f.status), f.region, subject(f), sentence(f.repair ?? "needs manual review"), time(f.found)]))
         : empty(all ? "No drift has been found." : "There are no unresolved findings."),
       h("div", { class: "actions" }, open.length > 0 && change(context, `Repair ${count(open.length, "finding")}…`, { class: "primary", click: () => repair(open, list.reload) }),
         findings.length > rowsMax && h("span", { class: "muted" }, `The first ${rowsMax} of ${count(findings.length, "finding")} are shown.`),

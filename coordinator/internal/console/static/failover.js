@@ -48,10 +48,12 @@ function exposure({ plan, exposure: x, will_block: blocked, unserved, stranded }
 function confirmation(context, request, { hash, policy, approvals }) {
   const output = h("div");
   const approver = approvals?.find((approval) => approval.who !== context.session.name)?.who;
+  const waiting = notice("info", "A second admin must approve this plan. Send them this page's address. Once they have approved, start the failover here.");
   return card("Confirm", form((data, button) => run(output, "Checking the plan again…", async () => {
     const body = { ...request, why: data.reason, plan: hash, confirm_region: data.confirm_region };
     if (button === "approve") {
       await post("failovers/approvals", body);
+      waiting.remove();
       return notice("good", "Approved. Another admin can start this plan within 15 minutes.");
     }
     /** @type {ApiStarted} */
@@ -60,7 +62,7 @@ function confirmation(context, request, { hash, policy, approvals }) {
     return null;
   }),
   notice("warn", `A failover cannot be undone or paused. Lockstep does not verify that ${request.from} is fenced.`),
-  policy.require_approval && (approver ? notice("good", `Approved by ${approver}.`) : notice("info", "A second admin must approve this plan. Send them this page's address.")),
+  policy.require_approval && (approver ? notice("good", `Approved by ${approver}.`) : waiting),
   policy.mfa_within_ms > 0 && notice("info", h("span", {}, `You need a multi-factor login from the last ${duration(policy.mfa_within_ms)}.`), h("a", { href: "../auth/login?mfa=1", target: "_blank" }, "Sign in again")),
   h("div", { class: "fields" }, reasonField(), typedConfirmation(request.from)), output,
   h("div", { class: "actions" }, policy.require_approval && !approver && change(context, "Approve for another admin", { type: "submit", name: "approve" }),

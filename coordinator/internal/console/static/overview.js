@@ -40,6 +40,16 @@ async function troubledTransactions(context, regions) {
 }
 
 /**
+ * Folds the cause of a long summary away.
+ * @param {string} text
+ */
+function summary(text) {
+  const cause = text.indexOf(": ");
+  if (text.length < 120 || cause < 0) return h("span", {}, text);
+  return h("details", {}, h("summary", {}, text.slice(0, cause)), text.slice(cause + 2));
+}
+
+/**
  * @param {ApiIssue[]} issues
  * @param {Awaited<ReturnType<typeof troubledTransactions>>} troubled
  * @param {string} allClear
@@ -47,7 +57,7 @@ async function troubledTransactions(context, regions) {
 function attention(issues, troubled, allClear) {
   if (!issues.length && !troubled.length) return notice("good", h("span", {}, h("strong", {}, "Nothing needs action. "), allClear));
   return h("section", { class: "stack tight", "aria-label": "Needs action" },
-    issues.map((issue) => notice(issue.critical ? "bad" : "warn", h("span", {}, sentence(issue.summary)), actionLink(issue.action), manual(issue.runbook))),
+    issues.map((issue) => notice(issue.critical ? "bad" : "warn", summary(sentence(issue.summary)), actionLink(issue.action), manual(issue.runbook))),
     troubled.map((item) => notice("warn", h("span", {}, item.text), h("a", { href: item.href }, "List them"), manual(item.runbook))));
 }
 
@@ -68,7 +78,7 @@ function deployment(context) {
     return { status, troubled: await troubledTransactions(context, (status.regions ?? []).filter((r) => r.status).map((r) => r.region)) };
   }, ({ status, troubled }) => [
     attention(status.issues ?? [], troubled, scanSummary(status.drift)),
-    card("Regions", diagram(status.regions ?? []), regionTable(status.regions ?? []), h("h3", {}, "Slot ownership"), slotMap(status)),
+    card("Regions", h("div", { class: "scroll" }, diagram(status.regions ?? [])), regionTable(status.regions ?? []), h("h3", {}, "Slot ownership"), slotMap(status)),
   ], 2000);
 }
 
