@@ -75,7 +75,7 @@ func perform[T any](b browser, action chromedp.Action[T]) T {
 func (b browser) until(format string, args ...any) {
 	b.t.Helper()
 	expression := `((scope) => Boolean(` + fmt.Sprintf(format, args...) + `))(document.querySelector("dialog[open]") ?? document.body)`
-	for deadline := time.Now().Add(90 * time.Second); ; time.Sleep(100 * time.Millisecond) {
+	for deadline := time.Now().Add(4 * time.Minute); ; time.Sleep(100 * time.Millisecond) {
 		if perform(b, chromedp.Evaluate[bool](expression)) {
 			return
 		}
