@@ -108,7 +108,7 @@ func TestTheConsoleRepairsDriftAndFailsOver(t *testing.T) {
 	b.see("Recovery is complete")
 	b.click("Close")
 	b.click("Plan a failback")
-	b.set("batch", "256")
+	b.set("batch", "64")
 	b.click("Waive checks")
 	b.until(`[...scope.querySelectorAll("[name=lag]")].map((box) => (box.checked = true)).length`)
 	b.click("Run preflight")
