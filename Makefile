@@ -98,6 +98,11 @@ except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(
 test-programs:
 	$(GO) build -ldflags '-s -w' -o $(TEST_BIN)/ ./coordinator/cmd/lockstep ./participants/cmd/lockstep-participants ./chaos/cmd/lockstep-chaos
 
+# Built before the tests, which would otherwise compile it several times at once while others wait on deadlines.
+.PHONY: dtm-server
+dtm-server:
+	cd coordinator/bench/dtmpeer && GOWORK=off $(GO) build -o ../../../bin/dtmpeer .
+
 .PHONY: unit
 unit: test-programs ## the quick tests; they need only Go
 	@$(GOTEST) -short $(call except,$(SYSTEM))
@@ -113,12 +118,12 @@ test test-full: devctl
 # These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
 .PHONY: with-servers with-servers-full
 with-servers with-servers-full: export LOCKSTEP_TEST_BASELINE_BIN = $(shell $(GATES) baseline --baseline $(BASELINE))
-with-servers: test-programs
+with-servers: test-programs dtm-server
 	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$' $(RACE)
 	@$(GOTEST) -tags servers -short -run '^($(NORACE))$$' $(NORACE_PACKAGES)
 	@$(GOTEST) -tags servers -short $(call except,$(RACE),-tags servers)
 
-with-servers-full: test-programs
+with-servers-full: test-programs dtm-server
 	@$(RACETEST) -tags servers $(RACE)
 	@$(GOTEST) -tags servers ./coordinator/e2e ./...
 
@@ -177,8 +182,7 @@ chaos-mutants: devctl ## the product broken on purpose: each mutant must go red 
 	LOCKSTEP_FURTHER_MUTANTS=1 LOCKSTEP_TEST_PREVIOUS=$(CURDIR)/bin/previous bin/devctl run --faketime -- $(GO) test -tags servers -count 1 -timeout 90m -run 'TestTheSuite|TestItProvesItself|TestFurtherMutants|TestADisabledFaultProvesNothing|TestWhatFindsAMutantIsGreenWithoutIt|TestAUsersOwnParticipant' -v ./chaos/cmd/lockstep-chaos
 
 .PHONY: dtm-programs
-dtm-programs: lockstep-chaos
-	cd coordinator/bench/dtmpeer && GOWORK=off $(GO) build -o ../../../bin/dtmpeer .
+dtm-programs: lockstep-chaos dtm-server
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/dtm-wallet ./chaos/cmd/dtm-wallet
 
 .PHONY: chaos-dtm
