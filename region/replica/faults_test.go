@@ -339,9 +339,13 @@ func TestAThirdRegionWaitsForTheSeal(t *testing.T) {
 		late := east.tagged("a", 20, 1)[0]
 		late.Decision = seal.Head.Next(n, late.DecisionEpoch, record.KindDecision, late.Gid, late.Closed)
 		east.events(eventsOf([]engine.Row{sample.Decision(late)})...)
-		if st := north.stoppedAt(east.area); !strings.Contains(st.Reason, "after the seal") {
-			t.Fatalf("%+v", st)
-		}
+		// Until north has read the event, it may report it as missing.
+		eventually(t, "the slot stops at the event after the seal", func() string {
+			if st := north.stoppedAt(east.area); !strings.Contains(st.Reason, "after the seal") {
+				return fmt.Sprintf("%+v", st)
+			}
+			return ""
+		})
 	})
 }
 

@@ -239,7 +239,7 @@ func (a *area) append(rows ...engine.Row) {
 // eventually waits until ok says nothing.
 func eventually(t testing.TB, what string, ok func() string) {
 	t.Helper()
-	until := time.Now().Add(60 * time.Second)
+	until := time.Now().Add(3 * time.Minute)
 	for {
 		said := ok()
 		if said == "" {

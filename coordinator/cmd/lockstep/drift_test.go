@@ -125,7 +125,7 @@ func TestVerifyFailsWhileBooksCannotBeRead(t *testing.T) {
 	defer plain.Close()
 	w.must("participant", "set", "points", "--endpoint", "east="+plain.URL)
 	out, code := w.command("drift", "verify")
-	for _, want := range []string{"nobody knows whether these are right: participant points in east: it has no apply", "next: lockstep participant list"} {
+	for _, want := range []string{"these participants cannot be compared: participant points in east: it has no apply", "next: lockstep participant list"} {
 		if code != exitFailure || !strings.Contains(out, want) {
 			t.Errorf("%d, and %q is not in\n%s", code, want, out)
 		}
