@@ -4,11 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/reconstate"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
@@ -41,14 +40,9 @@ func (s *Service) withCases(ctx context.Context, work func(context.Context, *day
 	if s.ReconState == "" {
 		return &Error{Code: NotConfigured, Err: errors.New("this coordinator runs without --recon-state, so it cannot show reconciliation cases")}
 	}
-	if path, ok := strings.CutPrefix(s.ReconState, "sqlite:"); ok {
-		if _, err := os.Stat(path); err != nil {
-			return fmt.Errorf("recon-state: %w", err)
-		}
-	}
 	ctx, cancel := s.within(ctx)
 	defer cancel()
-	db, dialect, err := sqldb.Open(ctx, s.ReconState)
+	db, dialect, err := reconstate.Open(ctx, s.ReconState)
 	if err != nil {
 		return fmt.Errorf("recon-state: %w", err)
 	}
