@@ -120,7 +120,8 @@ func startCoordinator(ctx context.Context, program, dir string, a addresses, arg
 	}
 	addrFile := filepath.Join(dir, "addresses")
 	_ = os.Remove(addrFile) // of the process before
-	p, err := start(program, filepath.Join(dir, "log"), append([]string{"serve", "--embedded", "--data-dir", filepath.Join(dir, "data"),
+	// The demo runs and reports its own drift scans.
+	p, err := start(program, filepath.Join(dir, "log"), append([]string{"serve", "--embedded", "--drift-scan", "off", "--data-dir", filepath.Join(dir, "data"),
 		"--http-addr", a.HTTP, "--grpc-addr", a.GRPC, "--admin-addr", a.Admin, "--addr-file", addrFile, "--log-level", "warn"}, args...)...)
 	if err != nil {
 		return nil, err
