@@ -54,7 +54,7 @@ func (s *Service) RaiseEpochs(ctx context.Context, a Actor, without []string, dr
 		return nil, fail(Busy, resumeOrAbort, "%s, according to the backup: end it first", operation)
 	}
 	if err := s.collectEpochs(ctx, dep.Members(), without, seen); err != nil {
-		return nil, fail(Unavailable, Action{Kind: LeaveOut, Note: "only for a region that is gone for good"}, "%w; every region must report its epochs", err)
+		return nil, fail(Unavailable, Action{Kind: LeaveOut, Note: "only for a region that is permanently lost"}, "%w; every region must report its epochs", err)
 	}
 	floor, changes := raise(&dep, owners, seen)
 	out := &Raised{Highest: slices.Max(seen.highest[:]), Floor: floor}
