@@ -1,0 +1,116 @@
+// Package channel is the interface between the payment service and an external payment channel (docs/channels.md).
+//
+// An adapter keeps no state about an order. Any process in any region can query, close or refund an order from its Order value.
+package channel
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+)
+
+// Channel is one merchant account at an external channel. It is safe for concurrent use.
+//
+// An error means that the outcome is unknown, unless it wraps ErrNotSent. A refusal is a Result, never an error.
+// Every method except Start can be repeated, also concurrently, and takes effect once.
+type Channel interface {
+	// Kind returns the payment method that the channel serves.
+	Kind() Kind
+	// Start authorizes a card, or creates a pre-order for a wallet. It returns Authorized, AwaitingPayer, Declined or Unavailable.
+	Start(ctx context.Context, o Order) (Result, error)
+	// Query returns the order's state. A refunded order is Paid. A protocol without queries returns errors.ErrUnsupported.
+	Query(ctx context.Context, o Order) (Result, error)
+	// Capture collects an authorization. It returns Paid or Declined.
+	Capture(ctx context.Context, o Order) (Result, error)
+	// Close ends an unpaid order. It voids a known authorization and reverses an unknown one.
+	// It returns Closed only if the order can no longer be paid, and Paid if the payer was first.
+	Close(ctx context.Context, o Order) (Result, error)
+	// Refund returns Refunded, Processing or Declined. Repeat the call to learn the outcome of a Processing refund.
+	Refund(ctx context.Context, r Refund) (Result, error)
+	// Callback verifies a notification's signature and merchant account, and decodes it.
+	Callback(header http.Header, body []byte) (Notice, error)
+	// Acknowledge answers a notification. If handled is false, the channel sends it again.
+	Acknowledge(w http.ResponseWriter, handled bool)
+	// Statement downloads a business day's statement. day is formatted as time.DateOnly.
+	Statement(ctx context.Context, day string) (File, error)
+}
+
+// ErrNotSent marks a failure before any part of the request left this process.
+var ErrNotSent = errors.New("the request was not sent")
+
+// Kind is a payment method.
+type Kind string
+
+// The payment methods.
+const (
+	Card   Kind = "card"
+	WeChat Kind = "wechat"
+	Alipay Kind = "alipay"
+)
+
+// Order is one attempt to collect a payment through a channel.
+type Order struct {
+	// ID has at most 32 lower-case letters and digits. The channel's statement lists it as the merchant's order number.
+	ID          string
+	Amount      int64 // in minor units
+	Currency    string
+	Description string
+	CardToken   string // 12 to 19 digits, for Card
+	// Created and Expires are the same in every call for the order.
+	Created, Expires time.Time
+	// Reference is the Result.Reference of Start or Capture. It is empty if their responses were lost.
+	Reference string
+}
+
+// Refund returns part or all of a paid order.
+type Refund struct {
+	Order   Order
+	ID      string // like Order.ID
+	Amount  int64
+	Created time.Time
+}
+
+// State is what a channel says about an order or refund.
+type State string
+
+// The states.
+const (
+	// Absent means that the channel does not know the order. A delayed request may still create it.
+	Absent        State = "absent"
+	AwaitingPayer State = "awaiting_payer"
+	Authorized    State = "authorized"
+	Processing    State = "processing"
+	Paid          State = "paid"
+	Refunded      State = "refunded"
+	// Declined is a final refusal that another channel would repeat, such as insufficient funds.
+	Declined State = "declined"
+	// Unavailable is a final refusal that is the channel's fault. Nothing was charged, and another channel may succeed.
+	Unavailable State = "unavailable"
+	Closed      State = "closed"
+)
+
+// Result is a verified answer of a channel.
+type Result struct {
+	State     State
+	Reference string // the channel's id of the order or refund
+	PayURL    string // for AwaitingPayer from Start
+	Code      string // the channel's reason for Declined or Unavailable
+	// Amount and Currency are what the channel collected. They are set for Paid.
+	Amount   int64
+	Currency string
+	// Time is when the channel booked a Paid order or Refunded refund. It is zero if the channel does not say.
+	Time time.Time
+}
+
+// Notice is a verified notification about an order.
+type Notice struct {
+	OrderID string
+	Result
+}
+
+// File is a statement as the channel delivers it.
+type File struct {
+	Name string
+	Data []byte
+}
