@@ -80,3 +80,8 @@ func Token(file string, log *slog.Logger) (*Value[string], error) {
 		return token, nil
 	}, file)
 }
+
+// Parsed reads a file with parse.
+func Parsed[T any](file string, log *slog.Logger, parse func([]byte) (T, error)) (*Value[T], error) {
+	return watch(log, func(contents [][]byte) (T, error) { return parse(contents[0]) }, file)
+}

@@ -1,0 +1,64 @@
+package gateway
+
+import (
+	"cmp"
+	"strconv"
+	"time"
+)
+
+// This file has the changes that a merchant can request for an existing payment. A repeat changes nothing.
+
+const maxRefunds = 50
+
+func (p *payment) wrongState(action string) error {
+	return conflict("wrong_state", "", "the payment is %s and cannot be %s", p.state(), action)
+}
+
+func (p *payment) completeChallenge(passed bool, now time.Time) error {
+	result := map[bool]string{true: "passed", false: "failed"}[passed]
+	switch {
+	case p.Risk.Challenge == result:
+	case p.state() != challenged:
+		return conflict("wrong_state", "", "the payment is %s and has no open challenge", p.state())
+	case passed:
+		p.Risk.Challenge = result
+	default:
+		p.Risk.Challenge = result
+		p.finish(denied, reasonChallengeFailed, now)
+	}
+	return nil
+}
+
+func (p *payment) requestCapture(now time.Time) error {
+	switch {
+	case !p.Request.ManualCapture:
+		return conflict("wrong_state", "", "the payment was not created with manual_capture")
+	case p.Capture:
+	case p.state() != authorized:
+		return p.wrongState("captured")
+	default:
+		p.Capture = true
+		p.proceed(now)
+	}
+	return nil
+}
+
+func (p *payment) requestRefund(in refundRequest, now time.Time) error {
+	if err := cmp.Or(checkText("refund_no", in.RefundNo, 1, 64), checkAmount(in.Amount)); err != nil {
+		return err
+	}
+	switch earlier, left := p.refundNumbered(in.RefundNo), p.Request.Amount-p.refundTotal(processing, refunded); {
+	case earlier != nil && earlier.refundRequest != in:
+		return conflict("duplicate_refund", "refund_no", "the refund number was used with an amount of %d", earlier.Amount)
+	case earlier != nil:
+	case p.Outcome != paid:
+		return p.wrongState("refunded")
+	case in.Amount > left:
+		return refused("refund_exceeds_payment", "amount", "%d of the payment can still be refunded", left)
+	case len(p.Refunds) >= maxRefunds:
+		return refused("too_many_refunds", "", "a payment takes at most %d refunds", maxRefunds)
+	default:
+		p.Refunds = append(p.Refunds, &refund{refundRequest: in, ID: p.ID + "r" + strconv.Itoa(len(p.Refunds)+1), State: processing, Created: now})
+	}
+	return nil
+}

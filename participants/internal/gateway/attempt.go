@@ -1,0 +1,85 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/routing"
+)
+
+const (
+	maxAttempts = 5
+	// takeoverMargin is the time to commit the result of Start before another process treats it as lost.
+	takeoverMargin = 5 * time.Second
+)
+
+// serves reports whether a channel can take a request now.
+func (s *Service) serves(c *settings, name string, r paymentRequest) bool {
+	adapter, set := s.Channels[name], c.Channels[name]
+	return adapter != nil && adapter.Kind() == r.Method && !set.Disabled && slices.Contains(set.Currencies, r.Currency)
+}
+
+// candidates leaves out a channel that has refused this payment. One whose response was lost may be tried again.
+func (s *Service) candidates(c *settings, p *payment) (all []routing.Candidate) {
+	for _, name := range p.Channels {
+		candidate := routing.Candidate{Name: name, Cost: c.Channels[name].Cost.Of(p.Request.Amount, p.Request.Currency)}
+		usable := s.serves(c, name, p.Request) && len(p.Attempts) < maxAttempts
+		for _, a := range p.Attempts {
+			if a.Channel == name {
+				candidate.Tries, usable = candidate.Tries+1, usable && a.State != failed
+			}
+		}
+		if usable {
+			all = append(all, candidate)
+		}
+	}
+	return all
+}
+
+// attempt sends a payment to the best channel. The caller saw no open attempt, and the commit checks that again.
+func (s *Service) attempt(ctx context.Context, c *settings, seen *payment) (*payment, bool, error) {
+	name, done := s.router.Choose(c.Routing, s.candidates(c, seen))
+	p, changed, err := s.onAttempt(ctx, seen, func(p *payment) (books.Counters, error) {
+		if now := s.clock(); name == "" {
+			p.stop(reasonNoChannel, now)
+		} else {
+			p.Attempts = append(p.Attempts, &attempt{Channel: name, OrderID: p.nextOrderID(), State: starting, Created: now, Takeover: now.Add(c.channelTimeout() + takeoverMargin)})
+		}
+		return nil, nil
+	})
+	if name == "" {
+		return p, changed, err
+	}
+	if !changed {
+		done(routing.ErrNotCalled)
+		return p, false, err
+	}
+	result, err := s.call(ctx, c, p, channel.Channel.Start)
+	if errors.Is(err, channel.ErrNotSent) {
+		result = channel.Result{State: channel.Unavailable, Code: codeNotSent}
+	} else if result.State == channel.Unavailable {
+		err = errors.New("the channel is unavailable: " + result.Code)
+	}
+	if done(err); err != nil {
+		s.Log.Warn("a channel did not start a payment", "payment", p.ID, "channel", name, "err", err)
+	}
+	return s.recordStart(ctx, c, p, result)
+}
+
+// recordStart commits the result of Start, which is empty if the response was lost.
+func (s *Service) recordStart(ctx context.Context, c *settings, seen *payment, result channel.Result) (*payment, bool, error) {
+	p, changed, err := s.onAttempt(ctx, seen, func(p *payment) (books.Counters, error) {
+		p.started(result, result.State == "", s.clock())
+		return nil, nil
+	})
+	if err == nil && !changed && result.State == channel.Authorized {
+		// Another process took over, and its reversal may have preceded this authorization. Nothing will capture it.
+		seen.last().Reference = result.Reference
+		_, err = s.call(ctx, c, seen, channel.Channel.Close)
+	}
+	return p, changed, err
+}

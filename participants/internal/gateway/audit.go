@@ -1,0 +1,94 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+)
+
+// report is the answer of GET /state. It covers this region's homes and replicas.
+type report struct {
+	Payments      map[state]int  `json:"payments"`
+	Refunds       map[state]int  `json:"refunds"`
+	Notifications map[string]int `json:"notifications"`
+	// Unresolved lists up to maxListed payments that are waiting for a channel's answer.
+	Unresolved []string `json:"unresolved"`
+	// Balances sum the merchants' books, by account and currency.
+	Balances map[string]map[string]int64 `json:"balances"`
+	// Faults are meaningful only when no payment is changing and replication has caught up.
+	Faults []string `json:"faults"`
+
+	stored, posted map[string]books.Counters // by merchant
+}
+
+const maxListed = 100
+
+// audit recomputes each merchant's balances from the legs of its payments, refunds and settlements.
+func (s *Service) audit(ctx context.Context) (*report, error) {
+	r := &report{
+		Payments: map[state]int{}, Refunds: map[state]int{}, Notifications: map[string]int{}, Unresolved: []string{}, Faults: []string{},
+		stored: map[string]books.Counters{}, posted: map[string]books.Counters{},
+	}
+	if err := s.store.Scan(ctx, "kind IN (?, ?, ?) ORDER BY id", []any{kindPayment, kindBook, kindSettlement}, r.add); err != nil {
+		return nil, err
+	}
+	total := books.Counters{}
+	for _, merchant := range slices.Sorted(maps.Keys(r.posted)) {
+		if stored, posted := r.stored[merchant].Balances(), r.posted[merchant].Balances(); !reflect.DeepEqual(stored, posted) {
+			r.Faults = append(r.Faults, fmt.Sprintf("the book of %s has %v, but its postings sum to %v", merchant, stored, posted))
+		}
+		for name, n := range r.stored[merchant] {
+			total[name] += n
+		}
+	}
+	r.Balances = total.Balances()
+	return r, nil
+}
+
+func (r *report) add(id string, a store.Account) error {
+	if a.Writes != a.Version {
+		r.Faults = append(r.Faults, fmt.Sprintf("%s has %d committed writes but version %d", id, a.Writes, a.Version))
+	}
+	switch kind, _, tag := store.Split(id); {
+	case kind == kindBook:
+		r.stored[tag] = a.Counters
+		r.post(tag, nil, nil)
+	case a.Version == 0:
+	case kind == kindSettlement:
+		st, err := decode[*settlement](a)
+		if err != nil {
+			return err
+		}
+		r.post(st.Merchant, st.Legs, st.Notices)
+	default:
+		p, err := decode[*payment](a)
+		if err != nil {
+			return err
+		}
+		r.Payments[p.state()]++
+		r.post(p.Merchant, p.Legs, p.Notices)
+		for _, refund := range p.Refunds {
+			r.Refunds[refund.State]++
+			r.post(p.Merchant, refund.Legs, nil)
+		}
+		if (p.state() == processing || p.refundTotal(processing) > 0) && len(r.Unresolved) < maxListed {
+			r.Unresolved = append(r.Unresolved, p.ID)
+		}
+	}
+	return nil
+}
+
+func (r *report) post(merchant string, legs []books.Leg, all notices) {
+	if r.posted[merchant] == nil {
+		r.posted[merchant] = books.Counters{}
+	}
+	r.posted[merchant].Post(legs)
+	for _, n := range all {
+		r.Notifications[n.State]++
+	}
+}

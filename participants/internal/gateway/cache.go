@@ -1,0 +1,122 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+)
+
+// cacheAge is how long a process uses settings before it checks its region's database again.
+const cacheAge = time.Second
+
+// maxStoredBytes keeps a document within a transaction's default payload limit.
+const maxStoredBytes = 400 << 10
+
+// editable is a document that operators replace at run time.
+type editable interface {
+	comparable
+	version() *int64
+}
+
+// cache holds parsed documents. It reads the local replica, so payments do not depend on the settings' home region.
+type cache[T editable] struct {
+	parse   func(text string) (T, error)
+	mu      sync.Mutex
+	entries map[string]cached[T]
+}
+
+type cached[T editable] struct {
+	value   T
+	checked time.Time
+}
+
+// get returns nil if the document does not exist.
+func (c *cache[T]) get(ctx context.Context, s *Service, id string) (none T, err error) {
+	c.mu.Lock()
+	entry, known := c.entries[id]
+	c.mu.Unlock()
+	if known && s.now().Sub(entry.checked).Abs() < cacheAge {
+		return entry.value, nil
+	}
+	a, home, err := s.store.Local(ctx, id)
+	switch {
+	case err != nil:
+		return none, err
+	case known && a.Version <= *entry.value.version():
+		return c.keep(id, entry.value, s.now()), nil
+	case a.Version == 0 && !home: // It may not have been replicated yet.
+		return c.fetch(ctx, s, id)
+	}
+	return c.adopt(s, id, a)
+}
+
+// fetch reads the document from its home.
+func (c *cache[T]) fetch(ctx context.Context, s *Service, id string) (none T, err error) {
+	accounts, err := s.store.Read(ctx, id)
+	if err != nil {
+		return none, err
+	}
+	return c.adopt(s, id, accounts[0])
+}
+
+func (c *cache[T]) adopt(s *Service, id string, a store.Account) (none T, err error) {
+	if a.Version == 0 {
+		return none, nil
+	}
+	value, err := c.parse(a.Data)
+	if err != nil { // Not wrapped: it is no fault of the current request.
+		return none, fmt.Errorf("this release cannot read version %d of %s; upgrade it or replace the document: %v", a.Version, id, err)
+	}
+	return c.keep(id, value, s.now()), nil
+}
+
+// keep caches a value unless a newer one is cached, and returns the newer one.
+func (c *cache[T]) keep(id string, value T, now time.Time) T {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if entry, known := c.entries[id]; known && *entry.value.version() > *value.version() {
+		value = entry.value
+	}
+	if c.entries == nil {
+		c.entries = map[string]cached[T]{}
+	}
+	c.entries[id] = cached[T]{value, now}
+	return value
+}
+
+// put stores a validated document as the next version.
+func (c *cache[T]) put(ctx context.Context, s *Service, id string, value T) (T, error) {
+	expected := *value.version()
+	err := retry(ctx, func() error {
+		accounts, err := s.store.Read(ctx, id)
+		if err != nil {
+			return err
+		}
+		current := accounts[0]
+		if expected != 0 && expected != current.Version {
+			return conflict("version_changed", "version", "the current version is %d, not %d; read it again, or omit version to replace it", current.Version, expected)
+		}
+		*value.version() = current.Version + 1
+		change := s.write(id, current, value)
+		if n := len(encode(change)); n > maxStoredBytes {
+			return invalid("", "the document takes %d bytes when it is stored; the limit is %d", n, maxStoredBytes)
+		}
+		return s.store.Commit(ctx, change)
+	})
+	if err == nil {
+		c.keep(id, value, s.now())
+	}
+	return value, err
+}
+
+// currentSettings returns the cached settings, which must exist.
+func (s *Service) currentSettings(ctx context.Context) (*settings, error) {
+	c, err := s.settings.get(ctx, s, settingsAccount)
+	if err == nil && c == nil {
+		err = unavailable("the gateway has no settings yet; an operator must send PUT /settings")
+	}
+	return c, err
+}

@@ -1,0 +1,102 @@
+package gateway
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+)
+
+// scheduled is a document with background work.
+type scheduled interface {
+	// due returns when the next work is due, or the zero time.
+	due(updated time.Time) time.Time
+}
+
+// decode returns the zero value for a document that does not exist.
+func decode[T any](a store.Account) (document T, err error) {
+	if a.Version > 0 {
+		if err = json.Unmarshal([]byte(a.Data), &document); err != nil {
+			err = fmt.Errorf("a stored document is damaged; run lockstep drift run: %w", err)
+		}
+	}
+	return document, err
+}
+
+// load reads a document from its home region.
+func load[T any](ctx context.Context, s *Service, id string) (document T, a store.Account, err error) {
+	accounts, err := s.store.Read(ctx, id)
+	if err != nil {
+		return document, a, err
+	}
+	document, err = decode[T](accounts[0])
+	return document, accounts[0], err
+}
+
+// write returns the change that replaces the version in previous.
+func (s *Service) write(id string, previous store.Account, document any) store.Change {
+	now := s.now()
+	r := &store.Record{Version: previous.Version + 1, Data: string(encode(document)), CreatedMS: previous.CreatedMS, UpdatedMS: now.UnixMilli()}
+	if previous.Version == 0 {
+		r.CreatedMS = r.UpdatedMS
+	}
+	if d, ok := document.(scheduled); ok && !d.due(now).IsZero() {
+		r.DueMS = d.due(now).UnixMilli()
+	}
+	return store.Change{Account: id, Write: r}
+}
+
+// retry repeats f while its commit conflicts with another one.
+func retry(ctx context.Context, f func() error) error {
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+		err := f()
+		if !errors.Is(err, store.ErrConflict) {
+			return err
+		}
+		select {
+		case <-time.After(pause + rand.N(pause)):
+		case <-ctx.Done():
+			return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+		}
+	}
+}
+
+// updatePayment applies edit to the current payment, and commits the result together with the posting that edit returns.
+// edit can run several times. If it changes nothing, nothing is written. changed is true only if this call's commit succeeded.
+func (s *Service) updatePayment(ctx context.Context, id string, edit func(*payment) (books.Counters, error)) (p *payment, changed bool, err error) {
+	account := paymentAccount(id)
+	err = retry(ctx, func() (err error) {
+		var a store.Account
+		if p, a, err = load[*payment](ctx, s, account); err != nil {
+			return err
+		} else if p == nil {
+			return notFound("payment", id)
+		}
+		posting, err := edit(p)
+		changes := []store.Change{s.write(account, a, p)}
+		if err != nil || changes[0].Write.Data == a.Data {
+			return err
+		}
+		if posting != nil {
+			changes = append(changes, store.Change{Account: bookAccount(p.Merchant), Add: posting})
+		}
+		err = s.store.Commit(ctx, changes...)
+		changed = err == nil
+		return err
+	})
+	return p, changed, err
+}
+
+// encode marshals this package's types. Their only floats come from JSON, so it cannot fail.
+func encode(v any) []byte {
+	raw, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return raw
+}

@@ -1,0 +1,120 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+)
+
+// drive advances a payment until it must wait. poll also queries an order that waits for its payer.
+// Several processes may drive one payment at once.
+func (s *Service) drive(ctx context.Context, p *payment, poll bool) error {
+	for changed := true; changed; {
+		c, err := s.currentSettings(ctx)
+		if err != nil {
+			return err
+		}
+		switch a, now := p.last(), s.now(); {
+		case p.Outcome != "":
+			return s.driveRefunds(ctx, c, p)
+		case p.Stop == "" && !now.Before(p.Expires):
+			p, changed, err = s.updatePayment(ctx, p.ID, func(p *payment) (books.Counters, error) { p.stop(reasonExpired, now); return nil, nil })
+		case p.state() == challenged:
+			return nil
+		case !a.open():
+			p, changed, err = s.attempt(ctx, c, p)
+		case a.State == starting && !now.Before(a.Takeover):
+			p, changed, err = s.onAttempt(ctx, p, func(p *payment) (books.Counters, error) { p.started(channel.Result{}, true, now); return nil, nil })
+		case a.State == capturing, a.State == closing, a.State == awaitingPayer && poll:
+			p, changed, err = s.resolve(ctx, c, p)
+		default:
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// onAttempt applies edit only if the latest attempt is still as the caller saw it.
+func (s *Service) onAttempt(ctx context.Context, seen *payment, edit func(*payment) (books.Counters, error)) (*payment, bool, error) {
+	return s.updatePayment(ctx, seen.ID, func(p *payment) (books.Counters, error) {
+		if p.Outcome != "" || p.last().OrderID != seen.last().OrderID || p.last().State != seen.last().State {
+			return nil, nil
+		}
+		return edit(p)
+	})
+}
+
+// call makes one call to the channel of the latest attempt.
+func (s *Service) call(ctx context.Context, c *settings, p *payment, f func(channel.Channel, context.Context, channel.Order) (channel.Result, error)) (channel.Result, error) {
+	name := p.last().Channel
+	adapter, known := s.Channels[name]
+	if !known {
+		return channel.Result{}, fmt.Errorf("channel %s is missing from this process's channels file", name)
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.channelTimeout())
+	defer cancel()
+	result, err := f(adapter, ctx, p.order())
+	if err != nil {
+		return channel.Result{}, fmt.Errorf("channel %s, order %s: %w", name, p.last().OrderID, err)
+	}
+	return result, nil
+}
+
+// resolve captures, queries or closes the open attempt. Without an answer the attempt stays open.
+func (s *Service) resolve(ctx context.Context, c *settings, p *payment) (_ *payment, _ bool, err error) {
+	var result channel.Result
+	if p.last().State == capturing {
+		result, err = s.call(ctx, c, p, channel.Channel.Capture)
+	} else {
+		result, err = s.call(ctx, c, p, channel.Channel.Query)
+	}
+	if p.last().State == closing && result.State != channel.Paid {
+		queryErr := err
+		if errors.Is(queryErr, errors.ErrUnsupported) {
+			queryErr = nil
+		}
+		if result, err = s.call(ctx, c, p, channel.Channel.Close); err != nil {
+			err = errors.Join(queryErr, err)
+		}
+	}
+	if err != nil {
+		return p, false, err
+	}
+	return s.onAttempt(ctx, p, func(p *payment) (books.Counters, error) { return p.answered(result, s.moment(c)) })
+}
+
+func (s *Service) driveRefunds(ctx context.Context, c *settings, p *payment) (all error) {
+	for _, r := range p.Refunds {
+		if r.State != processing {
+			continue
+		}
+		result, err := s.call(ctx, c, p, func(adapter channel.Channel, ctx context.Context, o channel.Order) (channel.Result, error) {
+			return adapter.Refund(ctx, channel.Refund{Order: o, ID: r.ID, Amount: r.Amount, Created: r.Created})
+		})
+		if err == nil {
+			_, _, err = s.updatePayment(ctx, p.ID, func(p *payment) (books.Counters, error) {
+				if current := p.refundNumbered(r.RefundNo); current != nil && current.State == processing {
+					return p.refundAnswered(current, result, s.moment(c))
+				}
+				return nil, nil
+			})
+		}
+		all = errors.Join(all, err)
+	}
+	return all
+}
+
+func (s *Service) moment(c *settings) moment {
+	now := s.clock()
+	return moment{now, c.day(now)}
+}
+
+// clock returns the time as documents store it.
+func (s *Service) clock() time.Time { return s.now().UTC().Truncate(time.Millisecond) }

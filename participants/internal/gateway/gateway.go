@@ -1,0 +1,51 @@
+// Package gateway takes merchants' payments through external channels, and settles them (docs/channels.md).
+//
+// It is a replicated participant. Each payment is one document, and each step is committed before the channel call that it
+// permits. Any process in any region can therefore continue a payment. Clocks only schedule work; they decide no outcome.
+package gateway
+
+import (
+	"context"
+	"crypto/ed25519"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/routing"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+)
+
+// Config has a service's dependencies.
+type Config struct {
+	// Name is the participant's name in the registry.
+	Name        string
+	Participant *branch.Participant
+	Coordinator store.Coordinator
+	Channels    map[string]channel.Channel
+	// SigningKey returns the key for notifications and for calls of the scoring hook.
+	SigningKey func() ed25519.PrivateKey
+	Log        *slog.Logger
+}
+
+// Service is one process of the gateway. It is safe for concurrent use.
+type Service struct {
+	Config
+	store     *store.Store
+	settings  cache[*settings]
+	merchants cache[*merchant]
+	router    routing.Router
+	tasks     tasks
+	client    *http.Client
+	now       func() time.Time
+}
+
+// New creates the tables and registers the branch. Call Run to complete payments in the background.
+func New(ctx context.Context, c Config) (s *Service, err error) {
+	s = &Service{Config: c, now: time.Now}
+	s.settings.parse, s.merchants.parse = parseSettings, parseMerchant
+	s.client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	s.store, err = store.New(ctx, c.Name, c.Participant, c.Coordinator)
+	return s, err
+}

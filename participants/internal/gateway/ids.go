@@ -1,0 +1,78 @@
+package gateway
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"regexp"
+	"strconv"
+	"sync"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// Everything in this file is part of the stored format. All of a merchant's accounts share the slot of its id.
+
+// The kinds of account.
+const (
+	kindSettings   = "settings"
+	kindMerchant   = "merchant"
+	kindPayment    = "payment"
+	kindHistory    = "history"
+	kindBook       = "book"
+	kindSettlement = "settlement"
+)
+
+var settingsAccount = store.ID(kindSettings, "all", "settings")
+
+func merchantAccount(merchant string) string { return store.ID(kindMerchant, "", merchant) }
+func bookAccount(merchant string) string     { return store.ID(kindBook, "", merchant) }
+
+func settlementAccount(merchant, cycle string) string {
+	return store.ID(kindSettlement, cycle, merchant)
+}
+
+func historyAccount(merchant, subject, value string) string {
+	return store.ID(kindHistory, hash(subject, value), merchant)
+}
+
+// paymentID starts with the merchant's slot, so that a channel's callback can find the payment from its id alone.
+func paymentID(merchant, orderNo string) string {
+	return fmt.Sprintf("%03x%s", slot.Of(merchant), hash(merchant, orderNo))
+}
+
+var (
+	paymentIDPattern = regexp.MustCompile(`^[0-3][0-9a-f]{27}$`)
+	// orderIDPattern matches what a channel knows as the order number: a payment id and an attempt.
+	orderIDPattern = regexp.MustCompile(`^([0-3][0-9a-f]{27})p[1-9]$`)
+	// statementIDPattern also matches a refund number.
+	statementIDPattern = regexp.MustCompile(`^([0-3][0-9a-f]{27})[pr][0-9]+$`)
+	merchantPattern    = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_-]{0,47}$`)
+)
+
+// paymentAccount returns "" for a malformed id.
+func paymentAccount(id string) string {
+	if !paymentIDPattern.MatchString(id) {
+		return ""
+	}
+	return store.ID(kindPayment, id, slotTags()[id[:3]])
+}
+
+// slotTags has a hash tag for each slot, by the slot's number in a payment id.
+var slotTags = sync.OnceValue(func() map[string]string {
+	tags := map[string]string{}
+	for i := 0; len(tags) < slot.Count; i++ {
+		tag := strconv.Itoa(i)
+		if number := fmt.Sprintf("%03x", slot.Of(tag)); tags[number] == "" {
+			tags[number] = tag
+		}
+	}
+	return tags
+})
+
+// hash returns 25 hexadecimal digits. scope contains no colon.
+func hash(scope, value string) string {
+	sum := sha256.Sum256([]byte(scope + ":" + value))
+	return hex.EncodeToString(sum[:])[:25]
+}

@@ -1,0 +1,146 @@
+package gateway
+
+import (
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/routing"
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+)
+
+const maxOperatorBody = 256 << 10
+
+// OperatorPaths are the routes of Handler that are not part of the participant protocol.
+var OperatorPaths = []string{"/settings", "/merchants", "/payments", "/channels", "/settlements", "/state"}
+
+// Handler serves operators and the participant protocol. It does no authentication: serve it through a guard.
+func (s *Service) Handler() http.Handler {
+	mux := http.NewServeMux()
+	route := func(pattern string, f func(*http.Request) (any, error)) {
+		mux.Handle(pattern, jsonapi.Route(s.Log, maxOperatorBody, func(r *http.Request) (any, error) {
+			result, err := f(r)
+			return result, forOperator(err)
+		}))
+	}
+	mux.Handle("/", s.Participant.Handler())
+	mux.Handle("GET /healthz", s.health())
+	mux.HandleFunc("GET /channels/{name}/orders", s.exportOrders)
+	route("POST /lockstep/read", func(r *http.Request) (any, error) {
+		ids, err := jsonapi.Decode[[]string](r.Body)
+		if err != nil {
+			return nil, err
+		}
+		return s.store.ReadAtHome(r.Context(), ids)
+	})
+	route("GET /settings", s.getSettings)
+	route("PUT /settings", s.putSettings)
+	route("GET /channels", s.getChannels)
+	route("GET /merchants/{id}", func(r *http.Request) (any, error) { return s.getMerchant(r.Context(), r.PathValue("id")) })
+	route("PUT /merchants/{id}", s.putMerchant)
+	route("GET /merchants/{id}/balances", s.getBalances)
+	route("GET /merchants/{id}/settlements/{cycle}", func(r *http.Request) (any, error) {
+		if _, err := s.getMerchant(r.Context(), r.PathValue("id")); err != nil {
+			return nil, err
+		}
+		return s.getSettlement(r.Context(), r.PathValue("id"), r.PathValue("cycle"))
+	})
+	route("GET /payments/{id}", func(r *http.Request) (any, error) {
+		id := r.PathValue("id")
+		if match := statementIDPattern.FindStringSubmatch(id); match != nil {
+			id = match[1]
+		}
+		p, err := s.ownPayment(r.Context(), "", id)
+		if err != nil {
+			return nil, err
+		}
+		return p.view(), nil
+	})
+	route("POST /settlements", func(r *http.Request) (any, error) {
+		in, err := jsonapi.Decode[settlementRequest](r.Body)
+		if err != nil {
+			return nil, err
+		}
+		return s.settleAll(r.Context(), in)
+	})
+	route("GET /state", func(r *http.Request) (any, error) { return s.audit(r.Context()) })
+	return mux
+}
+
+func (s *Service) getSettings(r *http.Request) (any, error) {
+	c, err := s.settings.fetch(r.Context(), s, settingsAccount)
+	if err == nil && c == nil {
+		err = notFound("document", "settings")
+	}
+	return c, err
+}
+
+// replace validates a request's document and stores it. The previous version stays in force if anything fails.
+func replace[T editable](r *http.Request, s *Service, c *cache[T], account string, check func(T) error) (any, error) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, invalid("", "the body is incomplete or has more than %d bytes", maxOperatorBody)
+	}
+	value, err := c.parse(string(body))
+	if err == nil {
+		err = check(value)
+	}
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	return c.put(ctx, s, account, value)
+}
+
+func (s *Service) putSettings(r *http.Request) (any, error) {
+	return replace(r, s, &s.settings, settingsAccount, func(c *settings) error {
+		for name := range c.Channels {
+			if s.Channels[name] == nil {
+				return invalid("channels", "channel %.64q is not in the channels file, which has %v", name, slices.Sorted(maps.Keys(s.Channels)))
+			}
+		}
+		return nil
+	})
+}
+
+func (s *Service) putMerchant(r *http.Request) (any, error) {
+	id := r.PathValue("id")
+	if !merchantPattern.MatchString(id) {
+		return nil, invalid("id", "a merchant's id must have 1 to 48 letters, digits, hyphens and underscores, and start with a letter or digit")
+	}
+	return replace(r, s, &s.merchants, merchantAccount(id), func(*merchant) error { return nil })
+}
+
+func (s *Service) getMerchant(ctx context.Context, id string) (m *merchant, err error) {
+	if merchantPattern.MatchString(id) {
+		m, err = s.merchants.fetch(ctx, s, merchantAccount(id))
+	}
+	if err == nil && m == nil {
+		err = notFound("merchant", id)
+	}
+	return m, err
+}
+
+func (s *Service) getBalances(r *http.Request) (any, error) {
+	if _, err := s.getMerchant(r.Context(), r.PathValue("id")); err != nil {
+		return nil, err
+	}
+	head, a, err := load[book](r.Context(), s, bookAccount(r.PathValue("id")))
+	return map[string]any{"last_cycle": head.LastCycle, "balances": books.Counters(a.Counters).Balances()}, err
+}
+
+func (s *Service) getChannels(r *http.Request) (any, error) {
+	c, err := s.currentSettings(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]routing.Health{}
+	for name := range c.Channels {
+		all[name] = s.router.Health(c.Routing, name)
+	}
+	return all, nil
+}

@@ -1,0 +1,184 @@
+package gateway
+
+import (
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/rules"
+)
+
+// state is the state of a payment, an attempt or a refund.
+type state string
+
+// The states of a payment. The last four are final.
+const (
+	challenged    state = "challenged"
+	processing    state = "processing"
+	awaitingPayer state = "awaiting_payer"
+	authorized    state = "authorized"
+	paid          state = "paid"
+	denied        state = "denied"
+	failed        state = "failed"
+	closed        state = "closed"
+)
+
+// An attempt also has these states, but is never challenged, processing or denied. A refund is processing, refunded or failed.
+const (
+	// starting permits one call of Start, by the process that committed it.
+	starting  state = "starting"
+	capturing state = "capturing"
+	// closing ends only when the channel reports that the order is closed or paid.
+	closing  state = "closing"
+	refunded state = "refunded"
+)
+
+// payment is the stored document of one order.
+type payment struct {
+	ID       string         `json:"id"`
+	Merchant string         `json:"merchant"`
+	Request  paymentRequest `json:"request"`
+	Created  time.Time      `json:"created"`
+	Expires  time.Time      `json:"expires"`
+	Risk     risk           `json:"risk"`
+	Route    string         `json:"route,omitempty"`
+	// Channels are those that the route allowed when the payment was created.
+	Channels []string    `json:"channels,omitempty"`
+	Terms    books.Terms `json:"terms"`
+
+	// Outcome is empty until the payment is final.
+	Outcome state  `json:"outcome,omitempty"`
+	Reason  string `json:"reason,omitempty"`
+	// Capture is set when an authorization is to be captured. Stop is the reason to make no further attempt.
+	Capture bool   `json:"capture,omitempty"`
+	Stop    string `json:"stop,omitempty"`
+
+	// Attempts has at most one open attempt, which is the last.
+	Attempts []*attempt  `json:"attempts,omitempty"`
+	PaidAt   time.Time   `json:"paid_at,omitzero"`
+	Legs     []books.Leg `json:"legs,omitempty"`
+	Refunds  []*refund   `json:"refunds,omitempty"`
+	Notices  notices     `json:"notices,omitempty"`
+}
+
+// risk records the risk check.
+type risk struct {
+	rules.Verdict
+	SettingsVersion int64    `json:"settings_version"`
+	Score           *float64 `json:"score,omitempty"`
+	// Challenge is "open", "passed" or "failed", if the action was a challenge.
+	Challenge string `json:"challenge,omitempty"`
+}
+
+const challengeOpen = "open"
+
+// attempt is one order at one channel.
+type attempt struct {
+	Channel string    `json:"channel"`
+	OrderID string    `json:"order_id"`
+	State   state     `json:"state"`
+	Created time.Time `json:"created"`
+	// Takeover is when another process stops waiting for the result of Start.
+	Takeover  time.Time `json:"takeover,omitzero"`
+	Reference string    `json:"reference,omitempty"`
+	PayURL    string    `json:"pay_url,omitempty"`
+	// Code says why the attempt is closing, closed or failed.
+	Code string `json:"code,omitempty"`
+}
+
+type refund struct {
+	refundRequest
+	// ID is the refund's number at the channel.
+	ID         string      `json:"id"`
+	State      state       `json:"state"`
+	Code       string      `json:"code,omitempty"`
+	Created    time.Time   `json:"created"`
+	RefundedAt time.Time   `json:"refunded_at,omitzero"`
+	Legs       []books.Leg `json:"legs,omitempty"`
+}
+
+// last returns the latest attempt, or an empty one.
+func (p *payment) last() *attempt {
+	if len(p.Attempts) == 0 {
+		return &attempt{}
+	}
+	return p.Attempts[len(p.Attempts)-1]
+}
+
+// open reports whether the channel has collected the order, or still might, without the payment knowing.
+func (a *attempt) open() bool {
+	return a.State != "" && a.State != paid && a.State != failed && a.State != closed
+}
+
+func (p *payment) state() state {
+	switch last := p.last().State; {
+	case p.Outcome != "":
+		return p.Outcome
+	case p.Risk.Challenge == challengeOpen:
+		return challenged
+	case last == awaitingPayer, last == authorized:
+		return last
+	}
+	return processing
+}
+
+// order returns what the channel knows about the latest attempt.
+func (p *payment) order() channel.Order {
+	a, r := p.last(), p.Request
+	return channel.Order{
+		ID: a.OrderID, Amount: r.Amount, Currency: r.Currency, Description: r.Description, CardToken: r.CardToken,
+		Created: a.Created, Expires: p.Expires, Reference: a.Reference,
+	}
+}
+
+func (p *payment) sale() books.Sale {
+	return books.Sale{Channel: p.last().Channel, Currency: p.Request.Currency, Amount: p.Request.Amount, Terms: p.Terms}
+}
+
+// refundTotal sums the refunds in the given states.
+func (p *payment) refundTotal(states ...state) (total int64) {
+	for _, r := range p.Refunds {
+		if slices.Contains(states, r.State) {
+			total += r.Amount
+		}
+	}
+	return total
+}
+
+func (p *payment) refundNumbered(number string) *refund {
+	if i := slices.IndexFunc(p.Refunds, func(r *refund) bool { return r.RefundNo == number }); i >= 0 {
+		return p.Refunds[i]
+	}
+	return nil
+}
+
+func (p *payment) nextOrderID() string { return p.ID + "p" + strconv.Itoa(len(p.Attempts)+1) }
+
+// resumeAfter leaves a step to the request that began it before the background worker joins in.
+const resumeAfter = time.Second
+
+func (p *payment) due(updated time.Time) time.Time {
+	var next time.Time
+	switch last := p.last(); {
+	case p.refundTotal(processing) > 0:
+		next = updated.Add(resumeAfter)
+	case p.Outcome != "":
+	case last.State == starting:
+		next = last.Takeover
+	case p.state() == challenged, p.state() == authorized:
+		next = p.Expires
+	default:
+		next = updated.Add(resumeAfter)
+	}
+	return earliest(next, p.Notices.due())
+}
+
+// earliest ignores a zero time.
+func earliest(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
+}

@@ -1,0 +1,116 @@
+package gateway
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+	_ "time/tzdata" // The settings name a zone, and an image may have no zone files.
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/routing"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/rules"
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+)
+
+// versioned is the version field of a document that operators edit. A request that names a version replaces only that one.
+type versioned struct {
+	Version int64 `json:"version,omitempty"`
+}
+
+func (v *versioned) version() *int64 { return &v.Version }
+
+// settings apply to all merchants.
+type settings struct {
+	versioned
+	Zone     string                     `json:"zone"`
+	Channels map[string]channelSettings `json:"channels"`
+	Routing  routing.Policy             `json:"routing"`
+	Rates    books.Rates                `json:"rates,omitempty"`
+	rules.Config
+	Scoring          *scoring `json:"scoring,omitempty"`
+	ChannelTimeoutMS int64    `json:"channel_timeout_ms"`
+	NotifySeconds    []int64  `json:"notify_retry_seconds"`
+
+	zone  *time.Location
+	rules *rules.Set
+}
+
+type channelSettings struct {
+	Disabled   bool        `json:"disabled,omitempty"`
+	Currencies []string    `json:"currencies"`
+	Cost       books.Price `json:"cost"`
+}
+
+func (c *settings) channelTimeout() time.Duration {
+	return time.Duration(c.ChannelTimeoutMS) * time.Millisecond
+}
+
+// day returns the business day of a time.
+func (c *settings) day(t time.Time) string { return t.In(c.zone).Format(time.DateOnly) }
+
+func parseSettings(text string) (*settings, error) {
+	c := &settings{Routing: routing.DefaultPolicy, ChannelTimeoutMS: 5000, NotifySeconds: []int64{5, 15, 60, 300, 900, 3600, 10800, 21600, 43200, 86400}}
+	err := jsonapi.DecodeInto(strings.NewReader(text), c)
+	if err != nil {
+		return nil, err
+	}
+	if c.zone, err = time.LoadLocation(c.Zone); err != nil || c.Zone == "" || c.Zone == "Local" {
+		return nil, invalid("zone", "it must name the time zone of the business day, such as Asia/Shanghai or UTC")
+	}
+	if len(c.Channels) == 0 {
+		return nil, invalid("channels", "it must name at least one channel")
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Channels)) {
+		if err := c.Channels[name].check(); err != nil {
+			return nil, invalid("channels."+name, "%v", err)
+		}
+	}
+	for _, route := range c.Routes {
+		for _, name := range route.Channels {
+			if _, known := c.Channels[name]; !known {
+				return nil, invalid("routes", "route %.64q names channel %.64q, which is not under channels", route.Name, name)
+			}
+		}
+	}
+	if c.rules, err = rules.Compile(c.Config); err != nil {
+		return nil, invalid("", "%v", err)
+	}
+	for field, err := range map[string]error{"routing": c.Routing.Check(), "rates": c.Rates.Check(), "scoring": c.Scoring.check()} {
+		if err != nil {
+			return nil, invalid(field, "%v", err)
+		}
+	}
+	if c.ChannelTimeoutMS < 100 || c.ChannelTimeoutMS > 30_000 {
+		return nil, invalid("channel_timeout_ms", "it must be 100 to 30000")
+	}
+	if n := c.NotifySeconds; len(n) == 0 || len(n) > 20 || !slices.IsSorted(n) || n[0] < 1 || n[len(n)-1] > 86400 {
+		return nil, invalid("notify_retry_seconds", "it must have 1 to 20 intervals of 1 to 86400 seconds, in ascending order")
+	}
+	return c, nil
+}
+
+func (c channelSettings) check() error {
+	if len(c.Currencies) == 0 {
+		return errors.New("currencies must list the currencies that the channel accepts")
+	}
+	for _, code := range c.Currencies {
+		if err := books.CheckCurrency(code); err != nil {
+			return fmt.Errorf("currencies: %w", err)
+		}
+	}
+	if err := c.Cost.Check(); err != nil {
+		return fmt.Errorf("cost: %w", err)
+	}
+	return nil
+}
+
+func checkURL(text string) error {
+	if u, err := url.Parse(text); err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "" || u.User != nil || len(text) > 1024 {
+		return errors.New("it must be an http or https URL of at most 1024 bytes, without credentials")
+	}
+	return nil
+}

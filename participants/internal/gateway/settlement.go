@@ -1,0 +1,149 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+)
+
+// book is the document beside a merchant's counters. Each settlement replaces it, so two cannot close the same postings.
+type book struct {
+	LastCycle string `json:"last_cycle"`
+}
+
+// settlement is a merchant's result of one cycle. A cycle is named by its last business day.
+type settlement struct {
+	ID       string    `json:"id"`
+	Merchant string    `json:"merchant"`
+	Cycle    string    `json:"cycle"`
+	Previous string    `json:"previous_cycle,omitempty"`
+	Created  time.Time `json:"created"`
+	books.Statement
+	Notices notices `json:"notifications"`
+}
+
+func (st *settlement) due(time.Time) time.Time { return st.Notices.due() }
+
+type settlementRequest struct {
+	Cycle    string `json:"cycle"`
+	Merchant string `json:"merchant"`
+	// Early permits today's cycle. The rest of the day is then settled with the next cycle.
+	Early bool `json:"early"`
+}
+
+func checkDay(field, day string) error {
+	if _, err := time.Parse(time.DateOnly, day); err != nil {
+		return invalid(field, "it must be a day such as 2026-11-20")
+	}
+	return nil
+}
+
+// settleAll settles one merchant or all. One merchant's failure does not stop the others.
+func (s *Service) settleAll(ctx context.Context, in settlementRequest) (any, error) {
+	if err := checkDay("cycle", in.Cycle); err != nil {
+		return nil, err
+	}
+	c, err := s.currentSettings(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if today := c.day(s.now()); in.Cycle > today || in.Cycle == today && !in.Early {
+		return nil, refused("cycle_open", "cycle", "it is %s in %s, so the day has not ended; early: true settles today so far", today, c.Zone)
+	}
+	merchants := []string{in.Merchant}
+	if in.Merchant == "" {
+		merchants, err = s.merchantIDs(ctx)
+	} else {
+		_, err = s.getMerchant(ctx, in.Merchant)
+	}
+	if err != nil {
+		return nil, err
+	}
+	result := struct {
+		Settlements []*settlement     `json:"settlements"`
+		Failed      map[string]string `json:"failed,omitempty"`
+	}{[]*settlement{}, map[string]string{}}
+	status := http.StatusOK
+	for _, id := range merchants {
+		st, err := s.settle(ctx, id, in.Cycle)
+		if err == nil {
+			result.Settlements = append(result.Settlements, st)
+			continue
+		}
+		result.Failed[id] = err.Error()
+		if status = max(status, http.StatusConflict); !errors.Is(err, errLaterCycle) {
+			status = http.StatusServiceUnavailable
+		}
+	}
+	return withStatus(status, result), nil
+}
+
+func (s *Service) merchantIDs(ctx context.Context) (ids []string, err error) {
+	err = s.store.Scan(ctx, "kind = ? AND updated_ms > 0 ORDER BY id", []any{kindMerchant}, func(account string, _ store.Account) error {
+		_, _, id := store.Split(account)
+		ids = append(ids, id)
+		return nil
+	})
+	return ids, err
+}
+
+var errLaterCycle = errors.New("a later cycle is already settled, and it includes this day")
+
+// settle pays a merchant for a cycle, or returns the existing settlement.
+func (s *Service) settle(ctx context.Context, merchant, cycle string) (st *settlement, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	ids := []string{bookAccount(merchant), settlementAccount(merchant, cycle)}
+	err = retry(ctx, func() error {
+		accounts, err := s.store.Read(ctx, ids...)
+		if err != nil {
+			return err
+		}
+		if st, err = decode[*settlement](accounts[1]); err != nil || st != nil {
+			return err
+		}
+		head, err := decode[book](accounts[0])
+		switch {
+		case err != nil:
+			return err
+		case head.LastCycle == cycle, accounts[1].Pending > 0: // Its transaction is still being confirmed.
+			return store.ErrConflict
+		case head.LastCycle > cycle:
+			return errLaterCycle
+		}
+		st = &settlement{ID: merchant + ":" + cycle, Merchant: merchant, Cycle: cycle, Previous: head.LastCycle, Created: s.clock()}
+		closing := s.write(ids[0], accounts[0], book{cycle})
+		st.Statement, closing.Add = books.Settle(accounts[0].Counters, cycle)
+		st.Notices.add(event{ID: st.ID, Type: "settlement.completed", Merchant: merchant, Cycle: cycle}, st.Created)
+		return s.store.Commit(ctx, closing, s.write(ids[1], accounts[1], st))
+	})
+	return st, err
+}
+
+func (s *Service) getSettlement(ctx context.Context, merchant, cycle string) (any, error) {
+	if err := checkDay("cycle", cycle); err != nil {
+		return nil, err
+	}
+	st, _, err := load[*settlement](ctx, s, settlementAccount(merchant, cycle))
+	if err == nil && st == nil {
+		err = notFound("settlement", cycle)
+	}
+	return st, err
+}
+
+func (s *Service) notifySettlement(ctx context.Context, account string, a store.Account) error {
+	st, err := decode[*settlement](a)
+	if err != nil {
+		return err
+	}
+	sent, err := s.deliver(ctx, st.Notices)
+	if err != nil || len(sent) == 0 {
+		return err
+	}
+	st.Notices.merge(sent)
+	return s.store.Commit(ctx, s.write(account, a, st))
+}

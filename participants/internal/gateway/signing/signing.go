@@ -1,0 +1,96 @@
+// Package signing signs and verifies HTTP requests with Ed25519. Merchants sign their calls, and the gateway its notifications.
+//
+// Only public keys are shared, so the replicated settings contain no secret.
+package signing
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The headers of a signed request.
+const (
+	HeaderMerchant  = "Lockstep-Merchant"
+	HeaderTimestamp = "Lockstep-Timestamp"
+	HeaderSignature = "Lockstep-Signature"
+)
+
+// maxSkew limits how long a captured request can be repeated. A repeat moves no money: every operation is idempotent.
+const maxSkew = 5 * time.Minute
+
+func message(r *http.Request, body []byte) []byte {
+	return fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s", r.Header.Get(HeaderMerchant), r.Header.Get(HeaderTimestamp), r.Method, r.URL.RequestURI(), body)
+}
+
+// NewRequest returns a signed request with a JSON body.
+func NewRequest(ctx context.Context, key ed25519.PrivateKey, merchant, method, url string, body []byte) (*http.Request, error) {
+	r, err := http.NewRequestWithContext(ctx, method, url, bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	r.Header.Set("Content-Type", "application/json")
+	r.Header.Set(HeaderMerchant, merchant)
+	r.Header.Set(HeaderTimestamp, strconv.FormatInt(time.Now().Unix(), 10))
+	r.Header.Set(HeaderSignature, base64.StdEncoding.EncodeToString(ed25519.Sign(key, message(r, body))))
+	return r, nil
+}
+
+// Verify accepts a recent request that one of the keys has signed.
+func Verify(keys []ed25519.PublicKey, r *http.Request, body []byte, now time.Time) error {
+	seconds, err := strconv.ParseInt(r.Header.Get(HeaderTimestamp), 10, 64)
+	if err != nil || now.Sub(time.Unix(seconds, 0)).Abs() > maxSkew {
+		return fmt.Errorf("%s must be Unix seconds within %v of %d", HeaderTimestamp, maxSkew, now.Unix())
+	}
+	signature, err := base64.StdEncoding.DecodeString(r.Header.Get(HeaderSignature))
+	if err != nil || len(signature) != ed25519.SignatureSize {
+		return fmt.Errorf("%s must be an Ed25519 signature in standard base64", HeaderSignature)
+	}
+	signed := message(r, body)
+	if !slices.ContainsFunc(keys, func(key ed25519.PublicKey) bool { return ed25519.Verify(key, signed, signature) }) {
+		return errors.New("the merchant is unknown, or none of its keys signed the merchant, timestamp, method, path and body, joined by line feeds")
+	}
+	return nil
+}
+
+// ParsePrivateKey reads a PKCS #8 key in PEM.
+func ParsePrivateKey(text []byte) (ed25519.PrivateKey, error) {
+	if block, _ := pem.Decode(bytes.TrimPrefix(text, []byte("\ufeff"))); block != nil {
+		parsed, err := x509.ParsePKCS8PrivateKey(block.Bytes)
+		if key, ok := parsed.(ed25519.PrivateKey); ok && err == nil {
+			return key, nil
+		}
+	}
+	return nil, errors.New("it is not an unencrypted Ed25519 private key in PEM; create one with openssl genpkey -algorithm ed25519")
+}
+
+// ParsePublicKey reads a public key in PEM, or only the base64 line of that PEM.
+func ParsePublicKey(text string) (ed25519.PublicKey, error) {
+	der, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))
+	if block, _ := pem.Decode([]byte(text)); block != nil {
+		der, err = block.Bytes, nil
+	}
+	if err == nil {
+		parsed, err := x509.ParsePKIXPublicKey(der)
+		if key, ok := parsed.(ed25519.PublicKey); ok && err == nil {
+			return key, nil
+		}
+	}
+	return nil, errors.New("it is not an Ed25519 public key; use the output of openssl pkey -pubout")
+}
+
+// PublicKeyText returns the public half of a key in PEM.
+func PublicKeyText(key ed25519.PrivateKey) (string, error) {
+	der, err := x509.MarshalPKIXPublicKey(key.Public())
+	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})), err
+}

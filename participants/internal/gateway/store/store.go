@@ -1,0 +1,152 @@
+// Package store keeps the gateway's documents and counters as replicated accounts.
+//
+// A commit is an atomic compare-and-swap of several documents. It has global durability, because the gateway calls external
+// channels on the strength of it, and a failover must not forget that.
+package store
+
+import (
+	"context"
+	"crypto/rand"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+// Coordinator is the part of client.Client that the store uses.
+type Coordinator interface {
+	Execute(ctx context.Context, t client.Tx, until client.Until) (client.State, error)
+	Read(ctx context.Context, request *client.ReadRequest) ([]*client.AccountValue, error)
+}
+
+var (
+	// ErrConflict means that a commit changed nothing. Read again and repeat it.
+	ErrConflict = errors.New("the transaction was aborted")
+	// ErrUnavailable means that a read failed or that the outcome of a commit is unknown.
+	ErrUnavailable = errors.New("the records are unavailable")
+)
+
+// Store is safe for concurrent use.
+type Store struct {
+	name        string // in the participant registry
+	coordinator Coordinator
+	accounts    *replicated.Accounts[Account]
+	db          *sql.DB
+	dialect     sqldb.Dialect
+}
+
+// New creates the tables and registers the branch with p.
+func New(ctx context.Context, name string, p *branch.Participant, c Coordinator) (*Store, error) {
+	s := &Store{name: name, coordinator: c, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}}
+	err := s.migrate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.accounts, err = replicated.New(ctx, p, s.table()); err != nil {
+		return nil, err
+	}
+	replicated.Handle(s.accounts, branchName, change)
+	return s, nil
+}
+
+// ID names an account. It lives in the slot of tag, which may contain only characters that are valid in a gid.
+func ID(kind, name, tag string) string { return kind + "/" + name + ":{" + tag + "}" }
+
+// Split reverses ID.
+func Split(id string) (kind, name, tag string) {
+	kind, rest, _ := strings.Cut(id, "/")
+	name, tag, _ = strings.Cut(rest, ":")
+	return kind, name, strings.Trim(tag, "{}")
+}
+
+// Local returns this region's state of an account, and whether this region is its home.
+func (s *Store) Local(ctx context.Context, id string) (Account, bool, error) {
+	return s.accounts.Read(ctx, id)
+}
+
+// ReadAtHome serves /lockstep/read.
+func (s *Store) ReadAtHome(ctx context.Context, ids []string) (map[string]Account, error) {
+	found := map[string]Account{}
+	for _, id := range ids {
+		a, home, err := s.Local(ctx, id)
+		if err != nil {
+			return nil, err
+		}
+		if home {
+			found[id] = a
+		}
+	}
+	return found, nil
+}
+
+// Read returns accounts from their home regions, in the order of ids.
+func (s *Store) Read(ctx context.Context, ids ...string) ([]Account, error) {
+	values, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: ids})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s", ErrUnavailable, status.Convert(err).Message())
+	}
+	accounts := make([]Account, len(ids))
+	for n, id := range ids {
+		i := slices.IndexFunc(values, func(v *client.AccountValue) bool { return v.GetAccount() == id })
+		switch {
+		case i >= 0 && values[i].GetError() != "":
+			return nil, fmt.Errorf("%w: region %s: %s", ErrUnavailable, values[i].GetRegion(), values[i].GetError())
+		case i < 0 || len(values[i].GetValue()) == 0:
+			return nil, fmt.Errorf("%w: their slot is moving to another region", ErrUnavailable)
+		}
+		if err := json.Unmarshal(values[i].GetValue(), &accounts[n]); err != nil {
+			return nil, fmt.Errorf("decode account %q: %w", id, err)
+		}
+	}
+	return accounts, nil
+}
+
+// Commit applies all changes or none. Each call is a new transaction, so of two equal writes only one returns nil.
+func (s *Store) Commit(ctx context.Context, changes ...Change) error {
+	_, _, tag := Split(changes[0].Account)
+	tx := client.Tx{Gid: "{" + tag + "}" + s.name + "-" + rand.Text(), Options: client.Options{Durability: client.Global, Timeout: 15 * time.Second}}
+	url := "lockstep://" + s.name + "/" + branchName
+	for i, c := range changes {
+		b := client.Branch{ID: strconv.Itoa(i + 1), Account: c.Account, Payload: []byte(encode(c)), Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}
+		if i > 0 && c.Write != nil { // Writers that lock in order do not abort each other.
+			b.After = []string{strconv.Itoa(i)}
+		}
+		tx.Branches = append(tx.Branches, b)
+	}
+	for {
+		state, err := s.coordinator.Execute(ctx, tx, client.Settled)
+		switch {
+		case err == nil && state.Committed():
+			return nil
+		case err == nil && state.Aborted():
+			return fmt.Errorf("%w: %s", ErrConflict, state.GetReason())
+		case err != nil && (ctx.Err() != nil || !client.Retryable(err)):
+			return fmt.Errorf("%w: %s", ErrUnavailable, status.Convert(err).Message())
+		}
+		select {
+		case <-time.After(200 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("%w: transaction %s has no outcome yet: %s", ErrUnavailable, tx.Gid, status.Convert(err).Message())
+		}
+	}
+}
+
+// encode marshals this package's types, which contain only strings, integers and booleans.
+func encode(v any) string {
+	raw, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return string(raw)
+}

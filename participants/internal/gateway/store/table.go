@@ -1,0 +1,100 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+func (s *Store) migrate(ctx context.Context) error {
+	text := "text"
+	if s.dialect.Dialect == barrier.MySQL {
+		text = "longtext"
+	}
+	return s.dialect.MigrateFormat(ctx, s.db, format.Gateway,
+		`CREATE TABLE IF NOT EXISTS gateway_record (id varchar(128) PRIMARY KEY, state `+text+` NOT NULL, kind varchar(128) NOT NULL,
+			due_ms bigint NOT NULL, created_ms bigint NOT NULL, updated_ms bigint NOT NULL)`,
+		`CREATE INDEX IF NOT EXISTS gateway_record_kind ON gateway_record (kind, updated_ms)`,
+		`CREATE INDEX IF NOT EXISTS gateway_record_due ON gateway_record (due_ms)`)
+}
+
+func (s *Store) table() replicated.Table[Account] {
+	write := func(statement string) func(context.Context, *sql.Tx, string, Account) error {
+		statement = s.dialect.Q(statement)
+		return func(ctx context.Context, tx *sql.Tx, id string, a Account) error {
+			kind, _, _ := Split(id)
+			_, err := tx.ExecContext(ctx, statement, encode(a), kind, a.DueMS, a.CreatedMS, a.UpdatedMS, id)
+			return err
+		}
+	}
+	return replicated.Table[Account]{
+		Name: "gateway", ListQuery: "SELECT id FROM gateway_record", OpenOnUse: true, Read: s.readRow,
+		Insert: write("INSERT INTO gateway_record (state, kind, due_ms, created_ms, updated_ms, id) VALUES (?, ?, ?, ?, ?, ?)"),
+		Update: write("UPDATE gateway_record SET state = ?, kind = ?, due_ms = ?, created_ms = ?, updated_ms = ? WHERE id = ?"),
+	}
+}
+
+func (s *Store) readRow(ctx context.Context, tx *sql.Tx, id string) (a Account, err error) {
+	var state []byte
+	var storedKind string
+	var due, created, updated int64
+	err = tx.QueryRowContext(ctx, s.dialect.Q("SELECT state, kind, due_ms, created_ms, updated_ms FROM gateway_record WHERE id = ?"), id).
+		Scan(&state, &storedKind, &due, &created, &updated)
+	if err != nil {
+		return a, err
+	}
+	kind, _, _ := Split(id)
+	if json.Unmarshal(state, &a) != nil || storedKind != kind || due != a.DueMS || created != a.CreatedMS || updated != a.UpdatedMS {
+		a.Altered = true
+	}
+	return a, nil
+}
+
+// Scan visits this region's rows that match a SQL clause, homes and replicas alike. visit must not use the store.
+func (s *Store) Scan(ctx context.Context, clause string, args []any, visit func(id string, a Account) error) (err error) {
+	rows, err := barrier.Reading(s.db).QueryContext(ctx, s.dialect.Q("SELECT id, state FROM gateway_record WHERE "+clause), args...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		var id string
+		var state sql.RawBytes
+		var a Account
+		if err := rows.Scan(&id, &state); err != nil {
+			return err
+		}
+		if err := json.Unmarshal(state, &a); err != nil {
+			return fmt.Errorf("the row of account %q is damaged; run lockstep drift run: %w", id, err)
+		}
+		if err := visit(id, a); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}
+
+// Due returns the UpdatedMS of each document in this region whose DueMS has passed, by id.
+func (s *Store) Due(ctx context.Context, nowMS int64) (due map[string]int64, err error) {
+	rows, err := barrier.Reading(s.db).QueryContext(ctx, s.dialect.Q("SELECT id, updated_ms FROM gateway_record WHERE due_ms BETWEEN 1 AND ?"), nowMS)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	due = map[string]int64{}
+	for rows.Next() {
+		var id string
+		var updated int64
+		if err := rows.Scan(&id, &updated); err != nil {
+			return nil, err
+		}
+		due[id] = updated
+	}
+	return due, rows.Err()
+}

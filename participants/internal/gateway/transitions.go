@@ -1,0 +1,128 @@
+package gateway
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+)
+
+// This file has the payment's state machine. It does no I/O.
+
+// The reasons why a payment is not paid.
+const (
+	reasonRisk            = "risk"
+	reasonChallengeFailed = "challenge_failed"
+	reasonDeclined        = "declined"
+	reasonNoChannel       = "channel_unavailable"
+	reasonExpired         = "expired"
+	reasonMerchant        = "closed_by_merchant"
+	reasonChannelClosed   = "closed_by_channel"
+)
+
+// The codes of an attempt that do not come from its channel.
+const (
+	codeLostResponse = "lost_response"
+	codeNotSent      = "not_sent"
+)
+
+// moment is the time of a transition, with its business day.
+type moment struct {
+	time.Time
+	day string
+}
+
+func (p *payment) finish(outcome state, reason string, now time.Time) {
+	p.Outcome, p.Reason = outcome, reason
+	p.Notices.add(p.event("payment."+string(outcome), p.ID), now)
+}
+
+// stop allows no further attempt, and closes the open one. A capture or a paid order still wins.
+func (p *payment) stop(reason string, now time.Time) {
+	if p.Outcome != "" {
+		return
+	}
+	p.Stop = cmp.Or(p.Stop, reason)
+	switch a := p.last(); {
+	case a.State == awaitingPayer, a.State == authorized:
+		a.State, a.Code = closing, p.Stop
+	case a.open():
+	case p.Stop == reasonExpired, p.Stop == reasonMerchant, p.Stop == reasonChannelClosed:
+		p.finish(closed, p.Stop, now)
+	default:
+		p.finish(failed, p.Stop, now)
+	}
+}
+
+// proceed applies the decisions that were waiting for the attempt's current state.
+func (p *payment) proceed(now time.Time) {
+	if p.Stop != "" {
+		p.stop(p.Stop, now)
+	} else if a := p.last(); a.State == authorized && p.Capture {
+		a.State = capturing
+	}
+}
+
+// started records the result of Start. unknown means that there was none.
+func (p *payment) started(result channel.Result, unknown bool, now time.Time) {
+	a := p.last()
+	a.Takeover, a.Reference, a.Code = time.Time{}, result.Reference, result.Code
+	switch {
+	case !unknown && result.State == channel.Authorized:
+		a.State = authorized
+	case !unknown && result.State == channel.AwaitingPayer:
+		a.State, a.PayURL = awaitingPayer, result.PayURL
+	case !unknown && result.State == channel.Unavailable:
+		a.State = failed
+	case !unknown && result.State == channel.Declined:
+		a.State, p.Stop = failed, cmp.Or(p.Stop, reasonDeclined)
+	default:
+		a.State, a.Code = closing, codeLostResponse
+	}
+	p.proceed(now)
+}
+
+// answered records a channel's later answer about an open attempt. It ignores an answer that decides nothing.
+func (p *payment) answered(result channel.Result, now moment) (books.Counters, error) {
+	a := p.last()
+	switch ended := result.State == channel.Closed || result.State == channel.Declined; {
+	case result.State == channel.Paid:
+		if result.Amount != p.Request.Amount || result.Currency != p.Request.Currency {
+			return nil, fmt.Errorf("channel %s collected %d %s for order %s, which is for %d %s; nothing was posted",
+				a.Channel, result.Amount, result.Currency, a.OrderID, p.Request.Amount, p.Request.Currency)
+		}
+		var posting books.Counters
+		a.State, a.Code, a.Reference = paid, "", cmp.Or(result.Reference, a.Reference)
+		p.PaidAt = cmp.Or(result.Time, now.Time).UTC()
+		p.Legs, posting = p.sale().Paid(now.day)
+		p.finish(paid, "", now.Time)
+		return posting, nil
+	case ended && a.State == capturing: // The authorization must still be voided.
+		a.State, a.Code, p.Stop = closing, result.Code, cmp.Or(p.Stop, reasonDeclined)
+	case ended && a.State == awaitingPayer: // Closing it too ensures that the payer cannot try again.
+		p.stop(reasonChannelClosed, now.Time)
+	case result.State == channel.Closed && a.State == closing:
+		a.State = closed
+		p.proceed(now.Time)
+	}
+	return nil, nil
+}
+
+// refundAnswered records a channel's answer about a refund that is processing.
+func (p *payment) refundAnswered(r *refund, result channel.Result, now moment) (posting books.Counters, err error) {
+	switch result.State {
+	case channel.Refunded:
+		r.Legs, posting, err = p.sale().Refunded(now.day, p.refundTotal(refunded), r.Amount)
+		r.State, r.RefundedAt = refunded, cmp.Or(result.Time, now.Time).UTC()
+	case channel.Declined:
+		r.State, r.Code = failed, result.Code
+	default:
+		return nil, nil
+	}
+	e := p.event("refund."+string(r.State), r.ID)
+	e.RefundNo, e.Amount, e.Reason = r.RefundNo, r.Amount, r.Code
+	p.Notices.add(e, now.Time)
+	return posting, err
+}

@@ -1,0 +1,135 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+)
+
+const (
+	workerTick = 250 * time.Millisecond
+	// maxTasks limits the background work. Tasks that requests start count towards it, but are never refused.
+	maxTasks    = 64
+	taskTimeout = 2 * time.Minute
+	maxBackoff  = 30 * time.Second
+)
+
+// tasks are the documents that this process is working on.
+type tasks struct {
+	mu      sync.Mutex
+	running map[string]int
+	all     sync.WaitGroup
+}
+
+// start runs f even after ctx ends, so that a client that disconnects does not cut off a channel call.
+func (s *Service) start(ctx context.Context, account string, f func(context.Context) error) <-chan struct{} {
+	done, t := make(chan struct{}), &s.tasks
+	t.count(account, 1)
+	t.all.Go(func() {
+		defer close(done)
+		defer t.count(account, -1)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), taskTimeout)
+		defer cancel()
+		if err := f(ctx); err != nil {
+			s.Log.Warn("a step did not complete; it will be retried", "account", account, "err", err)
+		}
+	})
+	return done
+}
+
+func (t *tasks) count(account string, n int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.running == nil {
+		t.running = map[string]int{}
+	}
+	if t.running[account] += n; t.running[account] == 0 {
+		delete(t.running, account)
+	}
+}
+
+func (t *tasks) admits(account string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.running[account] == 0 && len(t.running) < maxTasks
+}
+
+// Wait returns when the running tasks have ended, or when ctx does. Call it after Run and the handlers have returned.
+// An interrupted task is safe: another process continues it.
+func (s *Service) Wait(ctx context.Context) {
+	done := make(chan struct{})
+	go func() { s.tasks.all.Wait(); close(done) }()
+	select {
+	case <-done:
+	case <-ctx.Done():
+	}
+}
+
+// backoff spaces the visits to a document that stays due without changing.
+type backoff struct {
+	updatedMS int64
+	pause     time.Duration
+	next      time.Time
+}
+
+// Run continues the open payments and notifications whose home is this region, until ctx ends.
+func (s *Service) Run(ctx context.Context) {
+	var waits map[string]backoff
+	for ticks := time.Tick(workerTick); ; {
+		select {
+		case <-ticks:
+		case <-ctx.Done():
+			return
+		}
+		var err error
+		if waits, err = s.startDue(ctx, waits); err != nil && ctx.Err() == nil {
+			s.Log.Warn("could not list the open payments; retrying", "err", err)
+		}
+	}
+}
+
+func (s *Service) startDue(ctx context.Context, before map[string]backoff) (map[string]backoff, error) {
+	now := s.now()
+	due, err := s.store.Due(ctx, now.UnixMilli())
+	if err != nil {
+		return before, err
+	}
+	waits := map[string]backoff{}
+	for account, updatedMS := range due {
+		wait := before[account]
+		if wait.updatedMS != updatedMS {
+			wait = backoff{updatedMS: updatedMS, pause: time.Second}
+		}
+		if !now.Before(wait.next) && s.tasks.admits(account) {
+			wait.next, wait.pause = now.Add(wait.pause), min(wait.pause*3/2, maxBackoff)
+			s.start(ctx, account, func(ctx context.Context) error { return s.visit(ctx, account) })
+		}
+		waits[account] = wait
+	}
+	return waits, nil
+}
+
+// visit does the work that is due on one document.
+func (s *Service) visit(ctx context.Context, account string) error {
+	a, home, err := s.store.Local(ctx, account)
+	if err != nil || !home || a.DueMS == 0 {
+		return err
+	}
+	if kind, _, _ := store.Split(account); kind == kindSettlement {
+		return s.notifySettlement(ctx, account, a)
+	}
+	p, err := decode[*payment](a)
+	if err != nil {
+		return err
+	}
+	sent, err := s.deliver(ctx, p.Notices)
+	if len(sent) > 0 {
+		_, _, updateErr := s.updatePayment(ctx, p.ID, func(p *payment) (books.Counters, error) { p.Notices.merge(sent); return nil, nil })
+		err = errors.Join(err, updateErr)
+	}
+	return errors.Join(err, s.drive(ctx, p, true))
+}

@@ -1,0 +1,90 @@
+// Package jsonapi has the request and response handling that the reference services share.
+package jsonapi
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"reflect"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+// WithStatus is a result with another status than 200.
+type WithStatus struct {
+	Status int
+	Body   any
+}
+
+// Route answers with f's result as JSON, with 204 if it is nil, or with a problem.
+func Route(log *slog.Logger, maxBodyBytes int64, f func(*http.Request) (any, error)) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Body = http.MaxBytesReader(w, r.Body, maxBodyBytes)
+		result, err := f(r)
+		status, contentType := http.StatusOK, "application/json"
+		if other, ok := result.(WithStatus); ok {
+			status, result = other.Status, other.Body
+		}
+		switch {
+		case err != nil:
+			problem, ok := errors.AsType[*payment.Problem](err)
+			if !ok {
+				problem = &payment.Problem{Type: "about:blank", Title: "The request failed", Status: http.StatusInternalServerError, Detail: err.Error()}
+			}
+			status, contentType, result = problem.Status, "application/problem+json", problem
+		case result == nil:
+			w.WriteHeader(http.StatusNoContent)
+			return
+		}
+		w.Header().Set("Content-Type", contentType)
+		w.WriteHeader(status)
+		if err := json.NewEncoder(w).Encode(result); err != nil {
+			log.Debug("could not send a response", "path", r.URL.Path, "err", err)
+		}
+	})
+}
+
+// Decode reads exactly one JSON value and refuses unknown fields.
+func Decode[T any](body io.Reader) (value T, err error) {
+	err = DecodeInto(body, &value)
+	return value, err
+}
+
+// DecodeInto is Decode for a value with defaults.
+func DecodeInto(body io.Reader, value any) error {
+	decoder := jsonbody.NewDecoder(body)
+	decoder.DisallowUnknownFields()
+	err := decoder.Decode(value)
+	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		return payment.NewProblem("invalid", wrong.Field, fmt.Sprintf("expected %s, not the JSON %.60s", typeName(wrong.Type), wrong.Value))
+	}
+	if errors.Is(err, io.EOF) {
+		return payment.NewProblem("invalid", "", "the body is empty")
+	}
+	if err != nil {
+		return payment.NewProblem("invalid", "", err.Error())
+	}
+	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
+		return payment.NewProblem("invalid", "", "the body has data after its JSON value")
+	}
+	return nil
+}
+
+func typeName(t reflect.Type) string {
+	switch kind := t.Kind(); {
+	case kind == reflect.Struct, kind == reflect.Map:
+		return "an object"
+	case kind == reflect.Slice:
+		return "an array"
+	case kind >= reflect.Int && kind <= reflect.Uint64:
+		return "a whole number"
+	case kind == reflect.Float64:
+		return "a number"
+	default:
+		return "a " + kind.String()
+	}
+}
