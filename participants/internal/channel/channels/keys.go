@@ -1,0 +1,89 @@
+package channels
+
+import (
+	"crypto/rsa"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+const keyBitsMin = 2048
+
+// text reads a file setting without a byte order mark and surrounding white space.
+func (a account) text(key string) (string, error) {
+	data, err := readFile(a.path(key))
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", key, err)
+	}
+	text := strings.TrimSpace(strings.TrimPrefix(string(data), "\ufeff"))
+	if text == "" {
+		return "", fmt.Errorf("%s: %s is empty", key, a.path(key))
+	}
+	return text, nil
+}
+
+// der reads PEM, or the bare base64 that Alipay's key tool writes.
+func (a account) der(key string) ([]byte, error) {
+	text, err := a.text(key)
+	if err != nil {
+		return nil, err
+	}
+	if block, _ := pem.Decode([]byte(text)); block != nil {
+		return block.Bytes, nil
+	}
+	der, err := base64.StdEncoding.DecodeString(text)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %s is neither PEM nor base64", key, a.path(key))
+	}
+	return der, nil
+}
+
+// keys reads the merchant's private key and the channel's public key.
+func (a account) keys() (*rsa.PrivateKey, *rsa.PublicKey, error) {
+	der, err := a.der("private_key_file")
+	if err != nil {
+		return nil, nil, err
+	}
+	private := parsePrivate(der)
+	if private == nil || private.N.BitLen() < keyBitsMin {
+		return nil, nil, fmt.Errorf("private_key_file: %s is not an unencrypted RSA private key of at least %d bits", a.path("private_key_file"), keyBitsMin)
+	}
+	if der, err = a.der("public_key_file"); err != nil {
+		return nil, nil, err
+	}
+	public := parsePublic(der)
+	if public == nil || public.N.BitLen() < keyBitsMin {
+		return nil, nil, fmt.Errorf("public_key_file: %s is not an RSA public key or certificate of at least %d bits", a.path("public_key_file"), keyBitsMin)
+	}
+	if public.Equal(&private.PublicKey) {
+		return nil, nil, errors.New("public_key_file holds the merchant's own public key; use the channel's public key")
+	}
+	return private, public, nil
+}
+
+// parsePrivate returns nil unless der is an RSA key in PKCS #8 or PKCS #1 form.
+func parsePrivate(der []byte) *rsa.PrivateKey {
+	if key, err := x509.ParsePKCS8PrivateKey(der); err == nil {
+		private, _ := key.(*rsa.PrivateKey)
+		return private
+	}
+	if key, err := x509.ParsePKCS1PrivateKey(der); err == nil {
+		return key
+	}
+	return nil
+}
+
+// parsePublic returns nil unless der is an RSA public key or a certificate with one.
+func parsePublic(der []byte) *rsa.PublicKey {
+	var key any
+	if parsed, err := x509.ParsePKIXPublicKey(der); err == nil {
+		key = parsed
+	} else if certificate, err := x509.ParseCertificate(der); err == nil {
+		key = certificate.PublicKey
+	}
+	public, _ := key.(*rsa.PublicKey)
+	return public
+}
