@@ -106,6 +106,10 @@ func TestTheQuickStartRunsAsWritten(t *testing.T) {
 	wantInOrder(t, runGuide(t, "quickstart.md"), `first`, `committed`, `confirm`, `"state":"paid"`)
 }
 
+func TestTheHTTPGuideRunsAsWritten(t *testing.T) {
+	wantInOrder(t, runGuide(t, "http-api.md"), `PHASE_COMMITTED`, `PHASE_COMMITTED`, `"alice"[^}]*\b700\b`, `branches\[0\]\.id: expected a string`)
+}
+
 func TestTheTwoRegionGuideRunsAsWritten(t *testing.T) {
 	wantInOrder(t, runGuide(t, "two-regions.md"), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`, `verified`)
 }

@@ -65,7 +65,7 @@ type Config struct {
 
 	Console string `help:"Web console at /console/ on the admin address: on, read-only or off." default:"on" placeholder:"MODE" group:"Listeners"`
 
-	HttpAddr  string `name:"http-addr" help:"Listen address for DTM's HTTP and JSON-RPC protocols." default:"127.0.0.1:36789" placeholder:"HOST:PORT" group:"Listeners"`
+	HttpAddr  string `name:"http-addr" help:"Listen address for the native API over HTTP, and for DTM's HTTP and JSON-RPC protocols." default:"127.0.0.1:36789" placeholder:"HOST:PORT" group:"Listeners"`
 	GrpcAddr  string `name:"grpc-addr" help:"Listen address for DTM's gRPC protocol, the native API and other coordinators." default:"127.0.0.1:36790" placeholder:"HOST:PORT" group:"Listeners"`
 	AdminAddr string `help:"Listen address for the admin API, the console, metrics, health checks and profiles." default:"127.0.0.1:36788" placeholder:"HOST:PORT" group:"Listeners"`
 	// AdvertiseGrpc is where the other coordinators reach GrpcAddr.

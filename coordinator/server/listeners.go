@@ -111,10 +111,10 @@ func (s *Server) httpServer() *http.Server {
 		}
 		return auth.RoleOperator
 	}, refuseDTM)
-	return s.newHTTPServer(s.counted("http", guarded, func(r *http.Request) string {
+	return s.newHTTPServer(s.withNativeAPI(s.counted("http", guarded, func(r *http.Request) string {
 		_, path := auth.PathToken(r.URL.Path)
 		return dtmwire.RouteOf(path)
-	}))
+	})))
 }
 
 // JSON-RPC's codes for who may not: next to those of dtmwire's faults.

@@ -11,13 +11,14 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/nativehttp"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 )
 
 // applicationRoutes returns the HTTP paths and gRPC methods of the application role. All of them go through access.Engine.
 func applicationRoutes() map[string]bool {
-	routes := map[string]bool{"/api/json-rpc": true}
+	routes := map[string]bool{"/api/json-rpc": true, nativehttp.OpenAPIPath: true}
 	for prefix, names := range map[string]string{
 		dtmwire.Prefix + "/": "newGid version prepare submit abort registerBranch registerTccBranch registerXaBranch prepareWorkflow query all",
 		dtmService:           "NewGid Prepare Submit Abort RegisterBranch PrepareWorkflow",

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/nativehttp"
 )
 
 // admitted lists every route by the roles that may call it under --strict-access.
@@ -25,7 +26,7 @@ import (
 var admitted = map[string]string{
 	"anonymous application viewer operator admin": `GET:/healthz GET:/readyz GET:/region/ready /api/ping Health/Check Health/Watch
 		GET:/auth/login GET:/auth/callback GET:/auth/session POST:/auth/token POST:/auth/logout GET:/console/any`,
-	"application viewer operator admin": "GET:newGid GET:version GET:query GET:all Coordinator/Get Coordinator/Watch Coordinator/List Coordinator/NewGid",
+	"application viewer operator admin": "/openapi.json GET:newGid GET:version GET:query GET:all Coordinator/Get Coordinator/Watch Coordinator/List Coordinator/NewGid",
 	"application operator admin": `POST:prepare POST:submit POST:abort POST:registerBranch POST:registerTccBranch POST:registerXaBranch POST:prepareWorkflow POST:/api/json-rpc
 		Dtm/NewGid Dtm/Prepare Dtm/Submit Dtm/Abort Dtm/RegisterBranch Dtm/PrepareWorkflow
 		Coordinator/Begin Coordinator/Register Coordinator/Commit Coordinator/Abort Coordinator/Execute`,
@@ -83,7 +84,7 @@ func (p *process) probes() map[string][]probe {
 	probes := map[string][]probe{}
 	for address, patterns := range map[string][]string{
 		p.addr.Admin: append(p.adminPatterns(), "GET /console/any", "GET /v1/control/any", "POST /v1/control/any"),
-		p.addr.HTTP:  append(muxPatterns(reflect.ValueOf(p.wire.Handler())), dtmMetricsPath),
+		p.addr.HTTP:  append(muxPatterns(reflect.ValueOf(p.wire.Handler())), dtmMetricsPath, nativehttp.OpenAPIPath),
 	} {
 		for _, pattern := range patterns {
 			method, path, found := strings.Cut(pattern, " ")
@@ -108,6 +109,12 @@ func (p *process) probes() map[string][]probe {
 			probes[name] = append(probes[name], func(_ *http.Client, conn *grpc.ClientConn) bool {
 				return admitsRPC(p.t, conn, "/"+service+"/"+method.Name)
 			})
+			if path := "/" + service + "/" + method.Name; nativehttp.Serves(path) {
+				probes[name] = append(probes[name], func(client *http.Client, _ *grpc.ClientConn) bool {
+					code, _, _ := ask(p.t, client, http.MethodPost, "https://"+p.addr.HTTP+path, "", "")
+					return code != http.StatusUnauthorized && code != http.StatusForbidden
+				})
+			}
 		}
 	}
 	return probes
