@@ -110,7 +110,7 @@ func TestNativeAPIOverHTTP(t *testing.T) {
 		{shop.call("Execute", `{"branches":[{"id":"a"}]}`), 400, "needs confirm_url"},
 		{shop.call("Execute", order+strings.Repeat(" ", 1<<20)), 413, "body-bytes-max"},
 		{shop.call("Execute", order, "Content-Type", "application/x-www-form-urlencoded"), 415, "must be application/json"},
-		{shop.call("Pay", order), 404, "is not a method"},
+		{as("operator").call("Pay", order), 404, "is not a method"},
 		{shop.call("Get?gid=a", ""), 400, "query parameters"},
 		{shop.call("Get", `{"gid":"unknown"}`), 404, "not_found"},
 		{shop.call("Execute", order, "Authorization", ""), 401, "unauthenticated"},
