@@ -56,6 +56,11 @@ func (f *listenerFlags) load(log *slog.Logger) (err error) {
 
 // start serves in the background. The channel receives the error that ended the server.
 func (f *listenerFlags) start(l net.Listener, handler http.Handler) (*http.Server, <-chan error) {
+	return f.startFor(l, handler, apiPaths)
+}
+
+// startFor is start for a service whose clients call other paths.
+func (f *listenerFlags) startFor(l net.Listener, handler http.Handler, apiPaths []string) (*http.Server, <-chan error) {
 	ended := make(chan error, 1)
 	if f.Cert == "" {
 		server := &http.Server{Handler: handler, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}

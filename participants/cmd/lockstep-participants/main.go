@@ -31,6 +31,7 @@ func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stder
 type cli struct {
 	Serve   serveCmd   `cmd:"" help:"Serve the buyer, merchant and points participants."`
 	Wallet  walletCmd  `cmd:"" help:"Serve one region's replicated wallets."`
+	Gateway gatewayCmd `cmd:"" help:"Take merchants' payments through card, WeChat Pay and Alipay channels, and settle them."`
 	Migrate migrateCmd `cmd:"" help:"Create or upgrade the tables, so that the service can run with only data privileges."`
 	Check   checkCmd   `cmd:"" help:"Check a participant in any language: repeated, late and stale calls, races, and conservation of money."`
 	Pay     payCmd     `cmd:"" help:"Pay with DTM's Go SDK. Reads orders as JSON lines from standard input and prints one result per line."`

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/shop"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
@@ -20,7 +21,7 @@ import (
 )
 
 type migrateCmd struct {
-	Tables string `arg:"" enum:"barrier,wallet,serve,replicated" help:"Whose tables: barrier (for your own participant), wallet, serve, or replicated (for serve --replicated)."`
+	Tables string `arg:"" enum:"barrier,wallet,serve,replicated,gateway" help:"Whose tables: barrier (for your own participant), wallet, gateway, serve, or replicated (for serve --replicated)."`
 	DB     string `name:"db" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE."`
 	Schema string `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables, as the service is given it."`
 }
@@ -39,12 +40,16 @@ func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) (
 		return err
 	}
 	defer func() { err = errors.Join(err, b.DB().Close()) }()
-	if c.Tables == "replicated" {
-		kit := branch.New(b, branch.Options{Log: log})
-		defer kit.Close()
-		if _, err := shop.New(ctx, "payments", kit, nil, log); err != nil {
-			return err
-		}
+	kit := branch.New(b, branch.Options{Log: log})
+	defer kit.Close()
+	switch c.Tables {
+	case "replicated":
+		_, err = shop.New(ctx, "payments", kit, nil, log)
+	case "gateway":
+		_, err = gateway.New(ctx, gateway.Config{Participant: kit, Log: log})
+	}
+	if err != nil {
+		return err
 	}
 	_, err = fmt.Fprintln(out, "the tables are up to date")
 	return err
