@@ -1,3 +1,5 @@
+//go:build servers
+
 package e2e
 
 import (
@@ -37,15 +39,15 @@ type channelDay struct {
 	operator  map[string]string // the private URLs
 	merchants []*merchantClient // the first is at home in east, the second in west
 
-	mu                   sync.Mutex
-	finished             int
-	lost                 map[string]int   // lost responses by method
-	net                  map[string]int64 // what each merchant's answers add up to, in fen
+	mu                     sync.Mutex
+	finished               int
+	lost                   map[string]int   // lost responses by method
+	net                    map[string]int64 // what each merchant's answers add up to, in fen
 	paid, refunds, dollars int
-	events               map[*merchantClient][]string
+	events                 map[*merchantClient][]string
 }
 
-func newChannelDay(t *testing.T, database func(dir, region string) []string) *channelDay {
+func newChannelDay(t *testing.T, database map[string][]string) *channelDay {
 	bin, err := shopProgram()
 	if err != nil {
 		t.Fatal(err)
@@ -67,7 +69,7 @@ func newChannelDay(t *testing.T, database func(dir, region string) []string) *ch
 	for i, region := range regionNames {
 		d.operator[region] = "http://" + addrs[2+i]
 		d.gateways[region] = startChild(t, d.path("gateway-"+region+".log"), bin, append([]string{"gateway", "--listen", addrs[2+i], "--public-listen", addrs[i], "--coordinator", d.coord[region].addr.GRPC,
-			"--channels", d.path([]string{"channels.yaml", "channels-2.yaml"}[i]), "--signing-key", d.path("signing.pem")}, database(d.dir, region)...)...)
+			"--channels", d.path([]string{"channels.yaml", "channels-2.yaml"}[i]), "--signing-key", d.path("signing.pem")}, database[region]...)...)
 		d.operate(region, "GET", "/healthz", nil)
 		t.Cleanup(func() {
 			if t.Failed() {
@@ -260,10 +262,8 @@ func (d *channelDay) reconcile(name, day string, edit func(orders []byte) []byte
 
 func TestABusinessDayThroughThreeChannelsWithAFailover(t *testing.T) {
 	t.Parallel()
-	businessDay(t, func(dir, region string) []string { return []string{"--db", "sqlite:" + filepath.Join(dir, "gateway-"+region+".db")} })
-}
-
-func businessDay(t *testing.T, database func(dir, region string) []string) {
+	postgres, mariadb := freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL"), freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL")
+	database := map[string][]string{"east": {"--db", postgres}, "west": {"--db", mariadb, "--barrier-schema", filepath.Base(mariadb)}}
 	today := func() string { return time.Now().In(shanghai).Format(time.DateOnly) }
 	d, firstDay := newChannelDay(t, database), today()
 	stop, eastern := d.startLoad(), d.merchants[0]

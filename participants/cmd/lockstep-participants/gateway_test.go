@@ -18,7 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/testca"
 )
 
-// gatewayArgs returns valid arguments. The first address is --public-listen, and nothing listens on the coordinator's.
+// gatewayArgs returns valid arguments and the public address. Nothing listens at the address of the coordinator.
 func gatewayArgs(t *testing.T) (args []string, public string) {
 	dir := t.TempDir()
 	sim, err := simulator.Start(simulator.Config{Dir: dir, Accounts: map[string]channel.Kind{"card": channel.Card}})
@@ -44,7 +44,7 @@ func TestTheGatewaySeparatesMerchantsFromOperators(t *testing.T) {
 		method, path, _ := strings.Cut(route, " ")
 		r, err := http.NewRequestWithContext(t.Context(), method, base+path, strings.NewReader("{"))
 		noError(t, err)
-		response, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: ca.ClientTLS(id), DisableKeepAlives: true}}).Do(r)
+		response, err := (&http.Client{Transport: &http.Transport{TLSClientConfig: ca.Client(id), DisableKeepAlives: true}}).Do(r)
 		noError(t, err)
 		noError(t, response.Body.Close())
 		return response.StatusCode
