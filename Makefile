@@ -137,6 +137,19 @@ test-infra: devctl test-programs ## failover, authentication and least privilege
 test-deploy: devctl test-programs dist ## packages, Helm chart, Compose file, alerts and tracing with real tools; needs root and micromamba
 	@bin/devctl run --only postgres -- env $(GOTEST) -tags servers,infra ./coordinator/internal/deploytest
 
+VENDOR_SCRIPTS := participants/internal/channel/testdata/vendors
+VENDOR_DIR ?= $(CURDIR)/bin/vendors
+
+.PHONY: test-vendors
+test-vendors: ## channel signatures and ISO 8583 messages against the vendors' SDKs; needs Python, a JDK and Maven
+	python3 -m venv $(VENDOR_DIR)/python
+	$(VENDOR_DIR)/python/bin/pip install -q --no-compile --disable-pip-version-check -r $(VENDOR_SCRIPTS)/requirements.txt
+	$(VENDOR_DIR)/python/bin/ruff check --no-cache $(VENDOR_SCRIPTS)
+	$(VENDOR_DIR)/python/bin/mypy --strict --disable-error-code import-untyped --cache-dir $(VENDOR_DIR)/mypy $(VENDOR_SCRIPTS)
+	mvn -q -B -f $(VENDOR_SCRIPTS)/pom.xml dependency:copy-dependencies -DoutputDirectory=$(VENDOR_DIR)/java
+	javac -Xlint:all -Werror -cp '$(VENDOR_DIR)/java/*' -d $(VENDOR_DIR)/classes $(VENDOR_SCRIPTS)/WeChatPeer.java
+	LOCKSTEP_TEST_VENDORS=$(VENDOR_DIR) $(GO) test -tags vendors -count 1 -run '^TestVendor' $(TESTFLAGS) ./participants/internal/channel
+
 .PHONY: race
 race: ## the core packages under the race detector, without servers
 	$(RACETEST) $(RACE)

@@ -35,6 +35,9 @@ type cli struct {
 	Check   checkCmd   `cmd:"" help:"Check a participant in any language: repeated, late and stale calls, races, and conservation of money."`
 	Pay     payCmd     `cmd:"" help:"Pay with DTM's Go SDK. Reads orders as JSON lines from standard input and prints one result per line."`
 	Version versionCmd `cmd:"" help:"Print the version."`
+
+	SimulateChannels simulateCmd  `cmd:"" help:"Simulate two card acquirers, WeChat Pay and Alipay on loopback."`
+	Statement        statementCmd `cmd:"" help:"Download a payment channel's statement for one day."`
 }
 
 type payCmd struct {

@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -101,10 +102,12 @@ func (f *fixture) settings() map[string]string {
 	return file.Channels[0]
 }
 
-// with returns an adapter for "main" with one setting changed.
-func (f *fixture) with(key, value string) channel.Channel {
+// with returns an adapter for "main" with some settings changed.
+func (f *fixture) with(keysAndValues ...string) channel.Channel {
 	settings := f.settings()
-	settings[key] = value
+	for pair := range slices.Chunk(keysAndValues, 2) {
+		settings[pair[0]] = pair[1]
+	}
 	data, err := yaml.Marshal(map[string]any{"channels": []any{settings}})
 	file := filepath.Join(f.TempDir(), "changed.yaml")
 	f.ok(errors.Join(err, os.WriteFile(file, data, 0o600)))

@@ -16,7 +16,7 @@ import (
 )
 
 // tagSets are the build configurations to lint. A file is linted in the first one that includes it.
-var tagSets = []string{"servers", "", "servers,chaos", "servers,race", "servers,infra", "no_k8s"}
+var tagSets = []string{"servers", "", "servers,chaos", "servers,race", "servers,infra", "no_k8s", "vendors"}
 
 // withoutLinter lists source languages that have no check yet. Adding such a file fails until its language gets one.
 var withoutLinter = []string{".bash", ".c", ".cc", ".cjs", ".cpp", ".cs", ".java", ".jsx", ".kt", ".mjs", ".php", ".py", ".rb", ".rs", ".sh", ".tsx", ".vue"}
