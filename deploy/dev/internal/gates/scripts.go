@@ -41,7 +41,7 @@ func lintScripts(ctx context.Context, repo string, files []string) (findings []s
 	}
 	checked := map[string]string{} // the included files, by project
 	for _, file := range files {
-		project := projectOf(repo, file)
+		project := nearest(repo, file, "tsconfig.json")
 		if _, done := checked[project]; !done && project != "" {
 			if checked[project], err = check("tsc", "--project", project, "--pretty", "false", "--listFiles"); err != nil {
 				return nil, err
@@ -54,12 +54,12 @@ func lintScripts(ctx context.Context, repo string, files []string) (findings []s
 	return findings, nil
 }
 
-// projectOf returns the nearest tsconfig.json above a file, or "".
-func projectOf(repo, file string) string {
+// nearest returns the closest project file with the given name above a file, or "".
+func nearest(repo, file, name string) string {
 	for dir := file; dir != "."; {
 		dir = filepath.Dir(dir)
-		if _, err := os.Stat(filepath.Join(repo, dir, "tsconfig.json")); err == nil {
-			return filepath.Join(dir, "tsconfig.json")
+		if _, err := os.Stat(filepath.Join(repo, dir, name)); err == nil {
+			return filepath.Join(dir, name)
 		}
 	}
 	return ""

@@ -75,7 +75,7 @@ func TestLintReportsEveryNewFileAndNoOldOne(t *testing.T) {
 			"tagged.go":         "//go:build chaos\n\n" + unchecked,
 			"nested/go.mod":     goMod,
 			"nested/module.go":  unchecked,
-			"client.py":         "",
+			"client.rb":         "",
 			"notes.md":          "",
 		})
 		files, err := addedFiles(t.Context(), repo, base)
@@ -83,7 +83,7 @@ func TestLintReportsEveryNewFileAndNoOldOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		got, err := lint(t.Context(), repo, files)
-		wantFindings(t, got, err, "committed.go:5", "untracked_test.go:5", "tagged.go:7", "nested/module.go:5", "client.py: .py files have no linter")
+		wantFindings(t, got, err, "committed.go:5", "untracked_test.go:5", "tagged.go:7", "nested/module.go:5", "client.rb: .rb files have no linter")
 
 		writeFiles(t, repo, map[string]string{"old.go": "package m\n\nvar _ = missing\n"})
 		got, err = lint(t.Context(), repo, []string{"committed.go"})
