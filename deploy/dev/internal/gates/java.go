@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 )
 
 // lintJava compiles files with all of javac's warnings as errors, against the dependencies of the nearest pom.xml.
@@ -38,7 +39,12 @@ func compileJava(ctx context.Context, repo, pom string, sources []string) (findi
 	if out, err := output(ctx, repo, "mvn", "-q", "-B", "-f", pom, "dependency:copy-dependencies", "-DoutputDirectory="+dir); err != nil {
 		return nil, fmt.Errorf("%w\n%s", err, out)
 	}
-	javac := exec.CommandContext(ctx, "javac", append([]string{"-Xlint:all", "-Werror", "-proc:none", "-cp", filepath.Join(dir, "*"), "-d", dir}, sources...)...)
+	jars, err := filepath.Glob(filepath.Join(dir, "*.jar"))
+	if err != nil {
+		return nil, err
+	}
+	classpath := strings.Join(append(jars, dir), string(filepath.ListSeparator))
+	javac := exec.CommandContext(ctx, "javac", append([]string{"-Xlint:all", "-Werror", "-proc:none", "-cp", classpath, "-d", dir}, sources...)...)
 	javac.Dir = repo
 	out, err := javac.CombinedOutput()
 	if _, exited := errors.AsType[*exec.ExitError](err); exited && len(out) > 0 {
