@@ -113,3 +113,11 @@ func TestTheHTTPGuideRunsAsWritten(t *testing.T) {
 func TestTheTwoRegionGuideRunsAsWritten(t *testing.T) {
 	wantInOrder(t, runGuide(t, "two-regions.md"), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`, `verified`)
 }
+
+func TestTheChannelGuideRunsAsWritten(t *testing.T) {
+	// The guide's payments must fall into one day in Shanghai, which ends at 16:00 UTC.
+	if left := time.Until(time.Now().Add(8 * time.Hour).Truncate(24 * time.Hour).Add(16 * time.Hour)); left < 2*time.Minute {
+		time.Sleep(left)
+	}
+	wantInOrder(t, runGuide(t, "channels.md"), `"state":"challenged"`, `"rule":"abroad"`, `"state":"refunded"`, `2 matched`, `1 matched`, `"payouts":\{"CNY":53161\}`)
+}

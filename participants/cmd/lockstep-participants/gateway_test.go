@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/pem"
@@ -64,15 +65,17 @@ func TestTheGatewaySeparatesMerchantsFromOperators(t *testing.T) {
 func TestTheGatewayRefusesUnsafeOrWrongFlags(t *testing.T) {
 	t.Parallel()
 	args, _ := gatewayArgs(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // Wrongly accepted flags must not start a server.
 	for cause, more := range map[string][]string{
 		"requires --public-cert": {"--public-listen", "0.0.0.0:0"},
 		"requires --tls-cert":    {"--listen", "0.0.0.0:0"},
 		"--anonymous-tries does": {"--anonymous-tries"},
-		"openssl genpkey":        {"--signing-key", testca.New(t).Issue(t, "ecdsa").Key},
+		"openssl genpkey":        {"--signing-key", testca.New(t).Cert},
 		"--channels":             {"--channels", filepath.Join(t.TempDir(), "missing")},
 	} {
 		var stderr strings.Builder
-		if code := run(t.Context(), slices.Concat(args, more), io.Discard, &stderr); code == 0 || !strings.Contains(stderr.String(), cause) {
+		if code := run(ctx, slices.Concat(args, more), io.Discard, &stderr); code == 0 || !strings.Contains(stderr.String(), cause) {
 			t.Errorf("%v: exit code %d, %s", more, code, &stderr)
 		}
 	}

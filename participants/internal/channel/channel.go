@@ -24,7 +24,8 @@ type Channel interface {
 	// Capture collects an authorization. It returns Paid or Declined.
 	Capture(ctx context.Context, o Order) (Result, error)
 	// Close ends an unpaid order. It voids a known authorization and reverses an unknown one.
-	// It returns Closed only if the order can no longer be paid, and Paid if the payer was first.
+	// It returns Closed only if the order can no longer be paid. If the payer was first, it returns Paid, or Closed with
+	// CodeRefundedByClose. Once Close may have been called, only its own result is final, not a query's or a callback's.
 	Close(ctx context.Context, o Order) (Result, error)
 	// Refund returns Refunded, Processing or Declined. Repeat the call to learn the outcome of a Processing refund.
 	Refund(ctx context.Context, r Refund) (Result, error)
@@ -38,6 +39,9 @@ type Channel interface {
 
 // ErrNotSent marks a failure before any part of the request left this process.
 var ErrNotSent = errors.New("the request was not sent")
+
+// CodeRefundedByClose marks a Closed order that was paid and that Close refunded, under the order's own ID.
+const CodeRefundedByClose = "refunded_by_cancel"
 
 // Kind is a payment method.
 type Kind string

@@ -47,9 +47,10 @@ func (s *Service) noticed(ctx context.Context, name string, n channel.Notice) er
 	}
 	_, _, err = s.updatePayment(ctx, match[1], func(p *payment) (books.Counters, error) {
 		switch a := p.last(); {
-		case a.Channel == name && a.OrderID == n.OrderID && a.State == paid:
+		case a.Channel != name || a.OrderID != n.OrderID:
+		case a.State == paid, a.State == closing, !a.Returned.IsZero():
 			return nil, nil
-		case a.Channel == name && a.OrderID == n.OrderID && a.open():
+		case a.State == awaitingPayer:
 			return p.answered(n.Result, s.moment(c))
 		}
 		return nil, fmt.Errorf("order %s is reported as paid, but it is closed or belongs to another channel; reconciliation will list it", n.OrderID)

@@ -29,7 +29,7 @@ func (s *Service) drive(ctx context.Context, p *payment, poll bool) error {
 			p, changed, err = s.attempt(ctx, c, p)
 		case a.State == starting && !now.Before(a.Takeover):
 			p, changed, err = s.onAttempt(ctx, p, func(p *payment) (books.Counters, error) { p.started(channel.Result{}, true, now); return nil, nil })
-		case a.State == capturing, a.State == closing, a.State == awaitingPayer && poll:
+		case a.State == capturing, a.State == closing, a.State == awaitingPayer && (poll || p.Stop != ""):
 			p, changed, err = s.resolve(ctx, c, p)
 		default:
 			return nil
@@ -51,8 +51,10 @@ func (s *Service) onAttempt(ctx context.Context, seen *payment, edit func(*payme
 	})
 }
 
+type channelCall func(channel.Channel, context.Context, channel.Order) (channel.Result, error)
+
 // call makes one call to the channel of the latest attempt.
-func (s *Service) call(ctx context.Context, c *settings, p *payment, f func(channel.Channel, context.Context, channel.Order) (channel.Result, error)) (channel.Result, error) {
+func (s *Service) call(ctx context.Context, c *settings, p *payment, f channelCall) (channel.Result, error) {
 	name := p.last().Channel
 	adapter, known := s.Channels[name]
 	if !known {
@@ -68,22 +70,9 @@ func (s *Service) call(ctx context.Context, c *settings, p *payment, f func(chan
 }
 
 // resolve captures, queries or closes the open attempt. Without an answer the attempt stays open.
-func (s *Service) resolve(ctx context.Context, c *settings, p *payment) (_ *payment, _ bool, err error) {
-	var result channel.Result
-	if p.last().State == capturing {
-		result, err = s.call(ctx, c, p, channel.Channel.Capture)
-	} else {
-		result, err = s.call(ctx, c, p, channel.Channel.Query)
-	}
-	if p.last().State == closing && result.State != channel.Paid {
-		queryErr := err
-		if errors.Is(queryErr, errors.ErrUnsupported) {
-			queryErr = nil
-		}
-		if result, err = s.call(ctx, c, p, channel.Channel.Close); err != nil {
-			err = errors.Join(queryErr, err)
-		}
-	}
+func (s *Service) resolve(ctx context.Context, c *settings, p *payment) (*payment, bool, error) {
+	methods := map[state]channelCall{capturing: channel.Channel.Capture, awaitingPayer: channel.Channel.Query, closing: channel.Channel.Close}
+	result, err := s.call(ctx, c, p, methods[p.last().State])
 	if err != nil {
 		return p, false, err
 	}

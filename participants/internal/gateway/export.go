@@ -55,7 +55,12 @@ func (p *payment) rows(channelName string) (rows [][]string) {
 		rows = append(rows, []string{orderID, refundID, strconv.FormatInt(amount, 10), p.Request.Currency, status, at.Format(time.RFC3339)})
 	}
 	for _, a := range p.Attempts {
-		if a.Channel == channelName {
+		switch {
+		case a.Channel != channelName:
+		case !a.Returned.IsZero():
+			add(a.OrderID, "", p.Request.Amount, paid, a.Created, a.Returned)
+			add(a.OrderID, a.OrderID, p.Request.Amount, refunded, a.Created, a.Returned)
+		default:
 			add(a.OrderID, "", p.Request.Amount, a.State, a.Created, p.PaidAt)
 		}
 	}

@@ -102,6 +102,7 @@ type world struct {
 type fakeOrder struct {
 	channel.Order
 	state channel.State
+	code  string
 }
 
 func (w *world) count(call string) (n int) {
@@ -154,7 +155,7 @@ func (c fakeChannel) do(method string, o channel.Order, f func(*fakeOrder)) (cha
 		return channel.Result{}, context.DeadlineExceeded
 	}
 	if c.orders[o.ID] == nil {
-		c.orders[o.ID] = &fakeOrder{o, channel.Absent}
+		c.orders[o.ID] = &fakeOrder{Order: o, state: channel.Absent}
 	}
 	stored := c.orders[o.ID]
 	if f(stored); fate == responseLost {
@@ -198,11 +199,17 @@ func (c fakeChannel) Capture(_ context.Context, o channel.Order) (channel.Result
 }
 
 func (c fakeChannel) Close(_ context.Context, o channel.Order) (channel.Result, error) {
-	return c.do("close", o, func(stored *fakeOrder) {
-		if stored.state != channel.Paid {
+	var code string
+	result, err := c.do("close", o, func(stored *fakeOrder) {
+		if stored.state == channel.Paid && c.kind != channel.Card { // as Alipay does
+			stored.code = channel.CodeRefundedByClose
+		}
+		if code = stored.code; stored.state != channel.Paid || code != "" {
 			stored.state = channel.Closed
 		}
 	})
+	result.Code = code
+	return result, err
 }
 
 // Refund declines the amount 13.

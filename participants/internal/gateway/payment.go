@@ -30,7 +30,7 @@ const (
 	// starting permits one call of Start, by the process that committed it.
 	starting  state = "starting"
 	capturing state = "capturing"
-	// closing ends only when the channel reports that the order is closed or paid.
+	// closing ends only with the result of Close: a close that is in flight may return a payment that a query or callback reports.
 	closing  state = "closing"
 	refunded state = "refunded"
 )
@@ -86,6 +86,8 @@ type attempt struct {
 	PayURL    string    `json:"pay_url,omitempty"`
 	// Code says why the attempt is closing, closed or failed.
 	Code string `json:"code,omitempty"`
+	// Returned is when the channel gave back a payment that arrived during the close.
+	Returned time.Time `json:"returned,omitzero"`
 }
 
 type refund struct {
@@ -118,7 +120,7 @@ func (p *payment) state() state {
 		return p.Outcome
 	case p.Risk.Challenge == challengeOpen:
 		return challenged
-	case last == awaitingPayer, last == authorized:
+	case last == awaitingPayer && p.Stop == "", last == authorized:
 		return last
 	}
 	return processing

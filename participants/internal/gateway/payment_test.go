@@ -135,6 +135,22 @@ func TestWalletPayments(t *testing.T) {
 	f.balanced()
 }
 
+func TestAPaymentThatACloseReturnsIsNotCredited(t *testing.T) {
+	f := newFixture(t)
+	order := f.want(pay, wallet("1"), 202, "").PayURL
+	f.losing(map[string]loss{"wechat close": requestLost})
+	f.want(on("1", "close"), "", 202, "closing")
+	f.scan(order)
+	f.notice("wechat", order, 500, 200)
+	f.after(time.Minute)
+	equal(t, "state while the close may be in flight", f.get("1").State, processing)
+	f.losing(nil)
+	f.want(on("1", "close"), "", 200, channel.CodeRefundedByClose)
+	f.notice("wechat", order, 500, 200)
+	f.operator("GET /channels/wechat/orders?day=2026-11-20", "", 200, order+","+order+",500,CNY,paid")
+	f.balanced()
+}
+
 func TestRefunds(t *testing.T) {
 	f := newFixture(t)
 	f.want(pay, card("1", 1000, ""), 200, "")

@@ -39,14 +39,14 @@ func (p *payment) finish(outcome state, reason string, now time.Time) {
 	p.Notices.add(p.event("payment."+string(outcome), p.ID), now)
 }
 
-// stop allows no further attempt, and closes the open one. A capture or a paid order still wins.
+// stop allows no further attempt, and closes the open one. A capture still wins, and a wallet order is queried once more first.
 func (p *payment) stop(reason string, now time.Time) {
 	if p.Outcome != "" {
 		return
 	}
 	p.Stop = cmp.Or(p.Stop, reason)
 	switch a := p.last(); {
-	case a.State == awaitingPayer, a.State == authorized:
+	case a.State == authorized:
 		a.State, a.Code = closing, p.Stop
 	case a.open():
 	case p.Stop == reasonExpired, p.Stop == reasonMerchant, p.Stop == reasonChannelClosed:
@@ -101,10 +101,13 @@ func (p *payment) answered(result channel.Result, now moment) (books.Counters, e
 		return posting, nil
 	case ended && a.State == capturing: // The authorization must still be voided.
 		a.State, a.Code, p.Stop = closing, result.Code, cmp.Or(p.Stop, reasonDeclined)
-	case ended && a.State == awaitingPayer: // Closing it too ensures that the payer cannot try again.
-		p.stop(reasonChannelClosed, now.Time)
+	case a.State == awaitingPayer && (ended || p.Stop != ""): // Only Close ensures that the payer cannot try again.
+		p.Stop = cmp.Or(p.Stop, reasonChannelClosed)
+		a.State, a.Code = closing, p.Stop
 	case result.State == channel.Closed && a.State == closing:
-		a.State = closed
+		if a.State = closed; result.Code == channel.CodeRefundedByClose {
+			a.Code, a.Returned = result.Code, now.Time
+		}
 		p.proceed(now.Time)
 	}
 	return nil, nil

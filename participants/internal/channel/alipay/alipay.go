@@ -15,7 +15,7 @@ import (
 )
 
 // CodeRefundedByCancel is the Result.Code of a Closed order that was paid during Close. Alipay has returned the money.
-const CodeRefundedByCancel = "refunded_by_cancel"
+const CodeRefundedByCancel = channel.CodeRefundedByClose
 
 const (
 	precreate   = "alipay.trade.precreate"
@@ -143,37 +143,25 @@ func (a *Adapter) Capture(context.Context, channel.Order) (channel.Result, error
 	return channel.Result{}, fmt.Errorf("an Alipay payment has no capture: %w", errors.ErrUnsupported)
 }
 
-// Close closes a scanned trade, or revokes a QR code that no payer has scanned.
+// Close cancels the trade, which also revokes a QR code that no payer has scanned. Alipay refunds a trade that was just paid.
+// It never tries alipay.trade.close first: one call could then report a payment that a concurrent call's cancellation returns.
 func (a *Adapter) Close(ctx context.Context, o channel.Order) (channel.Result, error) {
 	if err := wire.CheckID(o.ID); err != nil {
 		return channel.Result{}, err
 	}
-	_, err := a.call(ctx, "alipay.trade.close", map[string]any{"out_trade_no": o.ID})
-	if err == nil {
-		return channel.Result{State: channel.Closed}, nil
-	}
-	if _, ok := rejectedWith(err, notExist); ok {
-		return a.cancel(ctx, o)
-	}
-	if _, ok := errors.AsType[*rejection](err); !ok {
-		return channel.Result{}, err
-	}
-	result, queryErr := a.Query(ctx, o)
-	if queryErr != nil {
-		return channel.Result{}, errors.Join(err, wire.FollowUp("querying the order", queryErr))
-	}
-	if result.State != channel.Paid && result.State != channel.Closed {
-		return channel.Result{}, fmt.Errorf("the order is still %s: %w", result.State, err)
-	}
-	return result, nil
-}
-
-// cancel revokes the QR code. Alipay refunds a paid trade when it is cancelled, so Close uses this only for a trade that did not exist.
-func (a *Adapter) cancel(ctx context.Context, o channel.Order) (channel.Result, error) {
 	out, err := a.call(ctx, "alipay.trade.cancel", map[string]any{"out_trade_no": o.ID})
+	if _, final := rejectedWith(err, cancelRefusals...); final {
+		result, queryErr := a.Query(ctx, o)
+		if queryErr != nil {
+			return channel.Result{}, errors.Join(err, wire.FollowUp("querying the order", queryErr))
+		}
+		if result.State == channel.Paid || result.State == channel.Closed {
+			return result, nil
+		}
+	}
 	switch {
 	case err != nil:
-		return channel.Result{}, wire.FollowUp("revoking the QR code", err)
+		return channel.Result{}, fmt.Errorf("revoking the QR code: %w", err)
 	case out.RetryFlag != "N":
 		return channel.Result{}, fmt.Errorf("revoking the QR code: Alipay answered retry_flag %.8q; try again", out.RetryFlag)
 	case out.Action == "refund":
@@ -181,6 +169,9 @@ func (a *Adapter) cancel(ctx context.Context, o channel.Order) (channel.Result, 
 	}
 	return channel.Result{State: channel.Closed}, nil
 }
+
+// cancelRefusals mean that the trade can never be cancelled.
+var cancelRefusals = []string{"ACQ.TRADE_HAS_FINISHED", "ACQ.TRADE_CANCEL_TIME_OUT", "ACQ.REASON_TRADE_REFUND_FEE_ERR"}
 
 // Refund requests a refund, or returns the state of an earlier request with the same id.
 func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result, error) {
