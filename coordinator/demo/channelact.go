@@ -82,7 +82,7 @@ func (d *demo) reconcileChannel(ctx context.Context, g *gateways, day string) er
 	if err := os.WriteFile(g.path("orders.csv"), orders, 0o600); err != nil {
 		return err
 	}
-	out, err := d.lockstep(ctx, "recon", "compare", strings.TrimSpace(statement), "--mapping", g.path("recon-wechat.yaml"), "--orders", g.path("orders.csv"), "--html", g.path("report.html"))
+	out, err := d.lockstep(ctx, "recon", "compare", "--partial", strings.TrimSpace(statement), "--mapping", g.path("recon-wechat.yaml"), "--orders", g.path("orders.csv"), "--html", g.path("report.html"))
 	if err == nil && !strings.Contains(out, " 1 statement lines, 1 matched") {
 		err = fmt.Errorf("expected one matched line: %s", out)
 	}

@@ -252,7 +252,7 @@ func (d *channelDay) reconcile(name, day string, edit func(orders []byte) []byte
 	if err := os.WriteFile(d.path("orders.csv"), edit(d.operate("west", "GET", "/channels/"+name+"/orders?day="+day, nil)), 0o600); err != nil {
 		d.t.Fatal(err)
 	}
-	out, err := exec.Command(program, "recon", "compare", strings.TrimSpace(string(file)), "--mapping", d.path("recon-"+name+".yaml"), "--orders", d.path("orders.csv"), "--html", d.path("report.html")).CombinedOutput()
+	out, err := exec.Command(program, "recon", "compare", "--partial", strings.TrimSpace(string(file)), "--mapping", d.path("recon-"+name+".yaml"), "--orders", d.path("orders.csv"), "--html", d.path("report.html")).CombinedOutput()
 	match := matchedPattern.FindSubmatch(out)
 	if err != nil || match == nil {
 		return 0, fmt.Errorf("%s on %s: %v\n%s", name, day, err, out)

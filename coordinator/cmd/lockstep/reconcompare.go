@@ -24,6 +24,7 @@ type reconCompareCmd struct {
 	OrdersTime     string            `help:"Go layout of order times that do not start with the year, such as '02.01.2006 15:04'." placeholder:"LAYOUT"`
 	OrdersEncoding string            `help:"Encoding of the orders file, if it is not Unicode." placeholder:"NAME"`
 	Day            string            `help:"The statement's day. Defaults to the day in its name." placeholder:"DAY"`
+	Partial        bool              `help:"Accept the statement of a day that has not ended."`
 	HTML           string            `name:"html" help:"Write the HTML report to this file." default:"report.html" type:"path" placeholder:"FILE"`
 	CSV            string            `name:"csv" help:"Also write the differences to this CSV file." type:"path" placeholder:"FILE"`
 }
@@ -51,7 +52,7 @@ func (c *reconCompareCmd) Run(e *env) error {
 			return err
 		}
 	}
-	p, err := ordercheck.Compare(e.ctx, m, c.Statement, day, source)
+	p, err := ordercheck.Compare(e.ctx, m, c.Statement, day, c.Partial, source)
 	if err != nil {
 		return &failure{err, "lockstep recon compare --help  # no report was written"}
 	}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 )
 
 const comparedStatement = "m,A-1,3650,OK,2024-11-20T01:15:00Z\nm,A-2,12000,OK,2024-11-20T04:40:12Z\nm,<A-3>,899,OK,2024-11-20T10:05:59Z\nT,3,16549\n"
@@ -53,6 +54,17 @@ func TestOwnOrdersAreComparedFromSQL(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(w.dir, "recon.db")); err == nil || !bytes.Equal(before, w.contents("shop.db")) {
 		t.Error("the comparison kept state or changed the orders")
 	}
+}
+
+func TestAnUnfinishedDayIsComparedOnlyOnRequest(t *testing.T) {
+	w := newReconWorld(t)
+	at := time.Now().Add(time.Hour).In(time.FixedZone("Asia/Shanghai", 8*60*60))
+	name := "acme_" + at.Format("20060102") + ".csv"
+	w.write(name, "m,A-1,3650,OK,"+at.Format(time.RFC3339)+"\nT,1,3650\n")
+	w.write("orders.csv", "order_no,amount_minor,status,paid_at\nA-1,3650,paid,"+at.Format(time.RFC3339)+"\n")
+	w.says(w.compare(exitFailure, name, "--orders", "orders.csv"), "incomplete")
+	w.says(w.compare(0, name, "--orders", "orders.csv", "--partial"), "1 matched")
+	w.says(string(w.contents("report.html")), "compare it again after that")
 }
 
 func TestOwnOrdersAreComparedFromCSV(t *testing.T) {

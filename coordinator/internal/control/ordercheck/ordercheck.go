@@ -10,13 +10,15 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
 // Compare reads one day's statement, which may have several parts. day (yyyymmdd) may be empty if the files' names say it.
-func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []string, day string, source Source) (_ *dayend.Preview, err error) {
+// partial accepts a day that has not ended.
+func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []string, day string, partial bool, source Source) (_ *dayend.Preview, err error) {
 	if mapping.Kind != channelfile.Business {
 		return nil, fmt.Errorf("orders are compared with a mapping of the kind business, but this one is %s", mapping.Kind)
 	}
@@ -30,6 +32,9 @@ func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []str
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, book.DB.Close()) }()
+	if partial { // Today has ended in every zone two days from now.
+		book.Now = func() time.Time { return time.Now().AddDate(0, 0, 2) }
+	}
 	ours := &orders{db: book.DB, byMerchant: !mapping.Has("payment")}
 	if err := ours.load(ctx, source, mapping.Currency, dir); err != nil {
 		return nil, fmt.Errorf("orders: %w", err)
@@ -45,6 +50,7 @@ func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []str
 			return nil, err
 		}
 	}
+	var end time.Time
 	for _, path := range statements {
 		f, err := book.Load(ctx, &m, path)
 		if err != nil {
@@ -53,11 +59,14 @@ func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []str
 		if day != "" && f.Day != day {
 			return nil, fmt.Errorf("statement: the files are from two days, %s and %s", day, f.Day)
 		}
-		day = f.Day
+		day, end = f.Day, time.UnixMilli(f.CutMS)
 	}
 	preview, err := book.Preview(ctx, &m, ours, day)
 	if err != nil {
 		return nil, err
+	}
+	if time.Now().Before(end) {
+		preview.Warning = strings.TrimSuffix("the day ends at "+end.UTC().Format(time.RFC3339)+", so compare it again after that; "+preview.Warning, "; ")
 	}
 	return preview, ours.label(ctx, preview.Findings, names)
 }
