@@ -64,7 +64,7 @@ verify: ## fail if a generated file is not up to date (on a clean checkout)
 	git diff --exit-code
 
 .PHONY: lint
-lint: ## gofmt and go vet on all Go files, golangci-lint on those added after BASELINE, oxlint and tsc on the console
+lint: ## gofmt and go vet on all Go files, golangci-lint on those added after BASELINE, oxlint and tsc on the console, Checkstyle and javac on Java
 	@unformatted=$$(gofmt -l chaos coordinator deploy docs participants region); \
 	if [ -n "$$unformatted" ]; then echo "not formatted:"; echo "$$unformatted"; echo "next: gofmt -w ."; exit 1; fi
 	$(GO) vet -tags servers ./...
@@ -113,7 +113,7 @@ test-full: ## make test, plus mutants, DTM under chaos, Spin and the long server
 test test-full: devctl
 	@echo "make $@: lint and compatibility checks, then the tests with these servers:"
 	@bin/devctl plan
-	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat with-servers$(@:test%=%)
+	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat java-with-servers with-servers$(@:test%=%)
 
 # These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
 .PHONY: with-servers with-servers-full
@@ -126,6 +126,17 @@ with-servers: test-programs dtm-server
 with-servers-full: test-programs dtm-server
 	@$(RACETEST) -tags servers $(RACE)
 	@$(GOTEST) -tags servers ./coordinator/e2e ./...
+
+# A short-lived JVM is faster without its optimizing compiler.
+MVN = MAVEN_OPTS="$${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -B -q
+
+.PHONY: test-java java-with-servers
+test-java: devctl ## the Spring Boot starter and its example on PostgreSQL and MariaDB; installs the starter in the local Maven repository
+	@bin/devctl run --only postgres,mariadb -- $(MAKE) --no-print-directory java-with-servers
+
+java-with-servers: test-programs
+	$(MVN) -f participants/java/pom.xml install
+	@$(GOTEST) -tags servers,infra -run TestExample ./chaos/internal/javatest
 
 .PHONY: test-infra
 test-infra: devctl test-programs ## failover, authentication and least privilege on production-like servers; needs micromamba (docs/testing.md)
@@ -171,6 +182,19 @@ chaos: devctl build lockstep-chaos ## the chaos suite's pull-request set on real
 chaos-nightly: devctl build lockstep-chaos ## the chaos suite's nightly set, beyond the pull-request set; reports in CHAOS_OUT
 	@deploy/dev/previous.sh bin/previous
 	@bin/devctl run --faketime -- bin/lockstep-chaos run --nightly --previous bin/previous --out $(CHAOS_OUT) --budget 45m --strict $(CHAOS_ARGS)
+
+JAVA_SCENARIOS ?= P1,P5,N8,M8,O3,O3-forced
+
+.PHONY: chaos-java java-chaos-with-servers
+chaos-java: devctl ## the Java example under kills, a partition, handovers and a failover, and its drift checks; reports in CHAOS_OUT
+	@bin/devctl run --only postgres,mariadb -- $(MAKE) --no-print-directory java-chaos-with-servers
+
+java-chaos-with-servers: test-programs
+	$(MVN) -f participants/java/pom.xml install -DskipTests
+	$(MVN) -f participants/java/example/pom.xml package
+	@$(GOTEST) -tags servers,infra -run TestDrift ./chaos/internal/javatest
+	@$(TEST_BIN)/lockstep-chaos run --topology participants/java/example/topology.yaml --db "$$LOCKSTEP_TEST_POSTGRES_URL" \
+	  --scenario $(JAVA_SCENARIOS) --out $(CHAOS_OUT) --budget 30m --strict $(CHAOS_ARGS)
 
 .PHONY: chaos-recall
 chaos-recall: devctl build lockstep-chaos ## the drift sweep with sixty seeds of each class, and its control of 100,000 transactions (an hour and a half); reports in CHAOS_OUT

@@ -64,7 +64,7 @@ func (d *Deployment) reserve(ctx context.Context) (err error) {
 func (d *Deployment) openEverywhere(ctx context.Context, id string) error {
 	d.Opened[d.currency[id]] += Deposit
 	for _, r := range d.Regions {
-		if err := d.openAccount(ctx, r, id); err != nil {
+		if err := d.openAccount(ctx, r, id); err != nil || d.Participant.Shared() {
 			return err
 		}
 	}
@@ -101,6 +101,7 @@ func (d *Deployment) openAccount(ctx context.Context, r *Region, id string) erro
 	if err != nil {
 		return err
 	}
+	req.Header.Set("Content-Type", "application/json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err

@@ -266,7 +266,7 @@ func (d *Deployment) open(ctx context.Context) error {
 		}
 	}
 	at := "east=" + d.Regions[0].Tap.URL() + ",west=" + d.Regions[1].Tap.URL()
-	if err := d.persist(ctx, "participant", "set", "wallet", "--context", d.Regions[0].File, "--endpoint", at, "--account-field", d.Participant.Account); err != nil {
+	if err := d.persist(ctx, append([]string{"participant", "set", "wallet", "--context", d.Regions[0].File, "--endpoint", at}, d.Participant.registration()...)...); err != nil {
 		return err
 	}
 	if err := d.accounts(ctx); err != nil {
@@ -310,6 +310,9 @@ func (d *Deployment) dir(region int, part, name string) (dir string, on func(*No
 
 func (d *Deployment) wallet(ctx context.Context, i int, r *Region, addr string) (err error) {
 	on := func(*Node) {}
+	if d.Participant.Shared() {
+		r.DB, r.Barrier = d.Regions[0].DB, d.Regions[0].Barrier
+	}
 	if r.DB == "" {
 		var dir string
 		if dir, on, err = d.dir(i, Wallet, ""); err != nil {
@@ -327,9 +330,8 @@ func (d *Deployment) wallet(ctx context.Context, i int, r *Region, addr string) 
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
-		args = d.Participant.args(addr, r.DB, dir)
-		for i := range args {
-			args[i] = strings.ReplaceAll(args[i], "{barrier_schema}", r.Barrier)
+		if args, err = d.Participant.command(addr, r, dir); err != nil {
+			return err
 		}
 		program, args = args[0], args[1:]
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/url"
 	"os"
+	"path/filepath"
 	"strings"
 
 	"gopkg.in/yaml.v3"
@@ -31,6 +32,8 @@ type Participant struct {
 	Balances string `yaml:"balances" json:"balances"`
 	// Replicated enables the drift sweep. Command must then use {db} and {barrier_schema}.
 	Replicated *AccountTable `yaml:"replicated" json:"replicated,omitempty"`
+	// Placement is declared at registration. If it is shared, both regions get the same database. Empty lets Lockstep infer it.
+	Placement string `yaml:"placement" json:"placement,omitempty"`
 }
 
 // Branch is the paths of one kind of branch.
@@ -63,6 +66,13 @@ func Load(file string) (*Participant, error) {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
 	p := &t.Participant
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if err != nil {
+		return nil, err
+	}
+	for i := range p.Command {
+		p.Command[i] = strings.ReplaceAll(p.Command[i], "{topology_dir}", dir)
+	}
 	if err := p.Valid(); err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
@@ -71,7 +81,7 @@ func Load(file string) (*Participant, error) {
 
 // Valid names every key that is missing or cannot be.
 func (p *Participant) Valid() error {
-	err := p.validReplicated()
+	err := errors.Join(p.validReplicated(), p.validPlacement())
 	for _, k := range []struct{ key, value string }{
 		{"ready", p.Ready}, {"pay.try", p.Pay.Try}, {"pay.confirm", p.Pay.Confirm}, {"pay.cancel", p.Pay.Cancel},
 		{"receive.try", p.Receive.Try}, {"receive.confirm", p.Receive.Confirm}, {"receive.cancel", p.Receive.Cancel}, {"open_path", p.OpenPath}, {"balances", p.Balances},
@@ -80,8 +90,8 @@ func (p *Participant) Valid() error {
 			err = errors.Join(err, fmt.Errorf("participant.%s: %q is no path", k.key, k.value))
 		}
 	}
-	if len(p.Command) == 0 || !strings.Contains(strings.Join(p.Command, " "), "{listen}") {
-		err = errors.Join(err, errors.New("participant.command: a program is to be named, and told {listen}"))
+	if !p.uses("{listen}") && !p.uses("{port}") {
+		err = errors.Join(err, errors.New("participant.command: a program is to be named, and told {listen} or {port}"))
 	}
 	for key, text := range map[string]string{"payload": p.Payload, "open": p.Open} {
 		if !strings.Contains(text, "{account}") || !strings.Contains(text, "{amount}") {

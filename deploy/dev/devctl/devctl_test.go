@@ -167,20 +167,20 @@ func TestPortsAreFreeAndNobodyElses(t *testing.T) {
 // The list of what is missing is exact, whatever is installed here.
 func TestMissingNamesExactlyThePackages(t *testing.T) {
 	none := installed{}
-	if got := strings.Join(none.missing(), " "); got != "postgresql mariadb-server-core mariadb-client-core redis-server default-jre-headless maven spin gcc libc6-dev nginx nodejs npm chromium" {
+	if got := strings.Join(none.missing(), " "); got != "postgresql mariadb-server-core mariadb-client-core redis-server default-jdk-headless maven spin gcc libc6-dev nginx nodejs npm chromium" {
 		t.Errorf("missing %q", got)
 	}
-	all := installed{postgres: "p", initdb: "i", mariadbd: "m", mariadbInstall: "mi", myPrintDefaults: "mp", redis: "r", java: "j", spin: "s", cc: "c", nginx: "x", node: "x", npm: "x", chromium: "x", jars: true}
+	all := installed{postgres: "p", initdb: "i", mariadbd: "m", mariadbInstall: "mi", myPrintDefaults: "mp", redis: "r", java: "j", javac: "jc", mvn: "mvn", spin: "s", cc: "c", nginx: "x", node: "x", npm: "x", chromium: "x", jars: true}
 	if got := all.missing(); got != nil {
 		t.Errorf("missing %q", got)
 	}
-	all.jars = false
-	if got := strings.Join(all.missing(), " "); got != "maven" {
-		t.Errorf("without the jars, missing %q", got)
+	all.javac, all.mvn = "", ""
+	if got := strings.Join(all.missing(), " "); got != "default-jdk-headless maven" {
+		t.Errorf("with only a Java runtime, missing %q", got)
 	}
 	var w bytes.Buffer
 	none.describe(&w, nil)
-	if !strings.Contains(w.String(), "will install Debian packages: postgresql mariadb-server-core mariadb-client-core redis-server default-jre-headless maven spin gcc libc6-dev nginx nodejs npm chromium\n") {
+	if !strings.Contains(w.String(), "will install Debian packages: postgresql mariadb-server-core mariadb-client-core redis-server default-jdk-headless maven spin gcc libc6-dev nginx nodejs npm chromium\n") {
 		t.Errorf("%s", w.String())
 	}
 }

@@ -19,11 +19,11 @@ type installed struct {
 	mariadbd, mariadbInstall string
 	myPrintDefaults          string // mariadb-install-db calls it
 	redis                    string
-	java, mvn                string
+	java, javac, mvn         string
 	spin, cc                 string // for the model of the protocol, and for the race detector
 	nginx, node              string // participants in the comparison with DTM
 	npm, chromium            string // to lint and test the console
-	jars                     bool   // Kafka's, in the cache: Maven is not needed any more
+	jars                     bool   // Kafka's, in the cache
 	docker                   string // where an engine answers: then nothing above is needed
 }
 
@@ -53,6 +53,7 @@ func find() installed {
 	have.myPrintDefaults = program("my_print_defaults", "/usr/bin")
 	have.redis = program("redis-server", "/usr/bin")
 	have.java = program("java", "/usr/bin")
+	have.javac = program("javac", "/usr/bin")
 	have.mvn = program("mvn", "/usr/bin")
 	have.spin, have.cc = program("spin", "/usr/bin"), program("cc", "/usr/bin")
 	have.nginx, have.node = program("nginx", "/usr/sbin"), program("node", "/usr/bin")
@@ -90,10 +91,10 @@ func (h installed) missing() []string {
 	if h.redis == "" {
 		pkgs = append(pkgs, "redis-server")
 	}
-	if h.java == "" {
-		pkgs = append(pkgs, "default-jre-headless")
+	if h.java == "" || h.javac == "" {
+		pkgs = append(pkgs, "default-jdk-headless")
 	}
-	if h.mvn == "" && !h.jars {
+	if h.mvn == "" {
 		pkgs = append(pkgs, "maven")
 	}
 	if h.spin == "" {
@@ -126,7 +127,7 @@ func (h installed) describe(w io.Writer, refused error) {
 		fmt.Fprintln(w, "will start, on free ports of 127.0.0.1, with docker compose: postgres, mariadb, redis, redis (appendfsync always), kafka; as processes: etcd x 3")
 		return
 	}
-	for _, p := range []struct{ name, path string }{{"PostgreSQL", h.postgres}, {"MariaDB", h.mariadbd}, {"Redis", h.redis}, {"Java", h.java}, {"Spin", h.spin}, {"nginx", h.nginx}, {"Node.js", h.node}, {"npm", h.npm}, {"Chromium", h.chromium}} {
+	for _, p := range []struct{ name, path string }{{"PostgreSQL", h.postgres}, {"MariaDB", h.mariadbd}, {"Redis", h.redis}, {"Java", h.java}, {"javac", h.javac}, {"Maven", h.mvn}, {"Spin", h.spin}, {"nginx", h.nginx}, {"Node.js", h.node}, {"npm", h.npm}, {"Chromium", h.chromium}} {
 		if p.path == "" {
 			p.path = "missing"
 		}

@@ -19,7 +19,7 @@ import (
 var tagSets = []string{"servers", "", "servers,chaos", "servers,race", "servers,infra", "no_k8s"}
 
 // withoutLinter lists source languages that have no check yet. Adding such a file fails until its language gets one.
-var withoutLinter = []string{".bash", ".c", ".cc", ".cjs", ".cpp", ".cs", ".java", ".jsx", ".kt", ".mjs", ".php", ".py", ".rb", ".rs", ".sh", ".tsx", ".vue"}
+var withoutLinter = []string{".bash", ".c", ".cc", ".cjs", ".cpp", ".cs", ".jsx", ".kt", ".mjs", ".php", ".py", ".rb", ".rs", ".sh", ".tsx", ".vue"}
 
 type lintCmd struct{ baselineFlag }
 
@@ -63,7 +63,7 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 		return nil, err
 	}
 	var findings []string
-	var scripts []string
+	var scripts, java []string
 	runs := map[lintRun][]string{}
 	for _, file := range files {
 		switch ext := filepath.Ext(file); {
@@ -71,6 +71,8 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 			findings = append(findings, fmt.Sprintf("%s: %s files have no linter; add a linter and a type check to deploy/dev/internal/gates", file, ext))
 		case ext == ".js", ext == ".ts":
 			scripts = append(scripts, file)
+		case ext == ".java":
+			java = append(java, file)
 		case ext == ".go":
 			path := filepath.Join(repo, file)
 			run, err := lintRunFor(path)
@@ -87,10 +89,11 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 		}
 		findings = append(findings, found...)
 	}
-	found, err := lintScripts(ctx, repo, scripts)
-	findings = append(findings, found...)
+	inScripts, scriptErr := lintScripts(ctx, repo, scripts)
+	inJava, javaErr := lintJava(ctx, repo, java)
+	findings = slices.Concat(findings, inScripts, inJava)
 	slices.Sort(findings)
-	return findings, err
+	return findings, errors.Join(scriptErr, javaErr)
 }
 
 func lintRunFor(path string) (lintRun, error) {

@@ -1,0 +1,96 @@
+package io.github.locksteptx.client;
+
+import com.fasterxml.jackson.databind.JsonNode;
+import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.node.JsonNodeFactory;
+import io.micrometer.observation.Observation;
+import io.micrometer.observation.ObservationRegistry;
+import io.micrometer.observation.transport.Kind;
+import io.micrometer.observation.transport.SenderContext;
+import java.net.URI;
+import java.net.http.HttpClient;
+import java.time.Duration;
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import java.util.Optional;
+import java.util.function.Predicate;
+
+/** Runs transactions through the native HTTP API, with retries and fallback to other regions. It is thread-safe. */
+public final class LockstepClient {
+    private final Transport transport;
+    private final ObjectMapper mapper;
+    private final ObservationRegistry observations;
+
+    /**
+     * How to reach the coordinators.
+     *
+     * @param urls HTTP addresses of one deployment's coordinators, in order of preference
+     * @param token a bearer token, or null
+     * @param attemptTimeout the time after which an attempt is abandoned for the next address
+     * @param timeout the limit for all attempts together
+     */
+    public record Settings(List<URI> urls, String token, Duration attemptTimeout, Duration timeout) {
+        public Settings {
+            urls = List.copyOf(urls);
+            token = token == null || token.isBlank() ? null : token.strip();
+            require(!urls.isEmpty(), "urls must not be empty");
+            require(attemptTimeout.toMillis() > 0 && timeout.toMillis() > 0, "timeout and attempt-timeout must be positive");
+            require(token == null || token.matches("[!-~]+"), "token must be one word of ASCII characters");
+            for (URI url : urls) {
+                boolean https = "https".equals(url.getScheme());
+                require((https || "http".equals(url.getScheme())) && url.getHost() != null, "urls must begin with http://HOST or https://HOST");
+                require(token == null || https || url.getHost().matches("localhost|127(\\.[0-9]+){3}|\\[::1]"),
+                        "token would be sent to " + url.getHost() + " unencrypted; use https://");
+            }
+        }
+
+        private static void require(boolean condition, String problem) {
+            if (!condition) {
+                throw new IllegalArgumentException("lockstep.client." + problem);
+            }
+        }
+
+        @Override
+        public String toString() {
+            return "Settings[urls=" + urls + "]"; // without the token
+        }
+    }
+
+    /** The mapper serializes payloads. */
+    public LockstepClient(Settings settings, HttpClient http, ObjectMapper mapper, ObservationRegistry observations) {
+        transport = new Transport(settings, http);
+        this.mapper = mapper;
+        this.observations = observations;
+    }
+
+    /**
+     * Runs a transaction and returns its decision: exactly one of {@link Outcome#committed} and {@link Outcome#aborted} is true.
+     *
+     * @throws OutcomeUnknownException if there was no final answer in time. This is not a refusal
+     * @throws RequestRejectedException if the request is invalid or not authorized
+     */
+    public Outcome execute(Transaction transaction) {
+        return call("Execute", transaction.toJson(mapper), outcome -> outcome.committed() || outcome.aborted());
+    }
+
+    /** Reads a transaction. It is empty if the gid is unknown or its outcome has expired. */
+    public Optional<Outcome> get(String gid) {
+        try {
+            return Optional.of(call("Get", JsonNodeFactory.instance.objectNode().put("gid", gid), outcome -> true));
+        } catch (RequestRejectedException e) {
+            if (e.code().equals("not_found")) {
+                return Optional.empty();
+            }
+            throw e;
+        }
+    }
+
+    private Outcome call(String method, JsonNode request, Predicate<Outcome> isFinal) {
+        Map<String, String> headers = new HashMap<>();
+        SenderContext<Map<String, String>> context = new SenderContext<>(Map::put, Kind.CLIENT);
+        context.setCarrier(headers);
+        return Observation.createNotStarted("lockstep.client", () -> context, observations).contextualName("lockstep " + method)
+                .lowCardinalityKeyValue("lockstep.method", method).observe(() -> transport.call(method, request, headers, isFinal));
+    }
+}

@@ -1,0 +1,109 @@
+package io.github.locksteptx.internal;
+
+import static io.github.locksteptx.internal.Call.CANCEL;
+import static io.github.locksteptx.internal.Call.CONFIRM;
+import static io.github.locksteptx.internal.Call.TRY;
+
+import java.util.HashMap;
+import java.util.List;
+import java.util.Map;
+import org.springframework.jdbc.core.RowCallbackHandler;
+
+/** Runs each branch operation at most once. The fence check, the barrier rows and the business change are one transaction. */
+final class Barrier {
+    /** Epochs from this value on belong to a deployment with several regions. */
+    private static final long REGIONS_FROM = 100;
+    private static final String BRANCH = " WHERE gid = ? AND branch_id = ? AND barrier_id = '01'";
+
+    private final Database db;
+    private final Fences fences;
+
+    Barrier(Database db, Fences fences) {
+        this.db = db;
+        this.fences = fences;
+    }
+
+    void run(Call call, Runnable business) {
+        if (call.own().epoch() == 0 && !call.op().equals(TRY)) {
+            throw new ProtocolException(500, "a " + call.op() + " must come from a Lockstep coordinator, with Lockstep-Slot and Lockstep-Epoch");
+        }
+        db.inTransaction(() -> {
+            if (enter(call)) {
+                business.run();
+                // After a swallowed SQL error the server may have ended the transaction, and the commit would still succeed.
+                if (!rows(call.gid(), call.branchId(), "").containsKey(call.op())) {
+                    throw new IllegalStateException("the database rolled back the " + call + ", but the method continued");
+                }
+            }
+            return null;
+        });
+    }
+
+    /** Writes the call's rows, and reports whether its business method must run. */
+    private boolean enter(Call call) {
+        Map<Integer, Fences.Row> locked = fences.lock(List.of(call.own(), call.account()), false);
+        Fences.Row own = locked.get(call.own().slot());
+        Fences.Row account = locked.get(call.account().slot());
+        Fences.requireCurrent(call.own(), own);
+        Fences.requireCurrent(call.account(), account);
+        if (account.replica()) {
+            throw new ProtocolException(call.account().epoch() == 0 ? 412 : 421, "slot " + call.account().slot() + " has its home elsewhere");
+        }
+
+        boolean isTry = call.op().equals(TRY);
+        if (db.postgres() && !isTry) {
+            db.jdbc().queryForList("SELECT pg_advisory_xact_lock(hashtextextended(?, 0))", call.gid() + "\u001f" + call.branchId() + "\u001f01");
+        }
+        boolean first = insert(call, call.op());
+        // A cancel also writes the try's row, which blocks a try that is still on its way.
+        boolean emptyCancel = call.op().equals(CANCEL) && insert(call, TRY);
+        // On MySQL, a confirm and a cancel exclude each other on the try's row. Without one, they lock the rows that they read.
+        boolean lockRows = !db.postgres() && (emptyCancel || call.op().equals(CONFIRM) && !lockTry(call));
+        Map<String, String> rows = rows(call.gid(), call.branchId(), lockRows ? " LOCK IN SHARE MODE" : "");
+
+        if (first && rows.size() == (emptyCancel ? 2 : 1) && own.mayHaveCleaned(call.gid())) {
+            throw new ProtocolException(isTry ? 409 : 500, "the " + call + " is older than the barrier rows that are kept");
+        }
+        if (isTry && (rows.containsKey(CANCEL) || !TRY.equals(rows.get(TRY)))) {
+            throw new ProtocolException(409, "the " + call + " arrived after its cancel");
+        }
+        if (rows.containsKey(CONFIRM) && rows.containsKey(CANCEL)) {
+            throw new ProtocolException(500, "the " + call + " contradicts the branch's earlier outcome; this needs manual review");
+        }
+        if ((first && isTry || emptyCancel) && (call.global() || Math.max(call.account().epoch(), account.epoch()) >= REGIONS_FROM)) {
+            db.insertIfAbsent("lockstep_touched", "slot, gid, branch_id, durability",
+                    call.account().slot(), call.gid(), call.branchId(), isTry && call.global() ? "global" : "");
+        }
+        return first && (!call.op().equals(CANCEL) || TRY.equals(rows.get(TRY)));
+    }
+
+    private boolean insert(Call call, String op) {
+        return db.insertIfAbsent("barrier", "trans_type, gid, branch_id, op, barrier_id, reason",
+                call.transType(), call.gid(), call.branchId(), op, "01", call.op());
+    }
+
+    private boolean lockTry(Call call) {
+        return !db.jdbc().queryForList("SELECT id FROM " + db.table("barrier") + BRANCH + " AND op = 'try' FOR UPDATE", call.gid(), call.branchId()).isEmpty();
+    }
+
+    /** Maps each op that has a row to the op that wrote the row. */
+    Map<String, String> rows(String gid, String branchId, String lockClause) {
+        Map<String, String> rows = new HashMap<>();
+        RowCallbackHandler add = row -> rows.put(row.getString(1), row.getString(2));
+        db.jdbc().query("SELECT op, reason FROM " + db.table("barrier") + BRANCH + lockClause, add, gid, branchId);
+        return rows;
+    }
+
+    /** Deletes a cancelled branch's rows, so that an operator can settle a transaction that another region has committed. */
+    void reopen(String gid, String branchId, long epoch) {
+        Call.Fence fence = new Call.Fence(Slots.of(gid), epoch);
+        db.inTransaction(() -> {
+            Fences.requireCurrent(fence, fences.lock(List.of(fence), true).get(fence.slot()));
+            Map<String, String> rows = rows(gid, branchId, "");
+            if (rows.containsKey(CANCEL) && rows.containsKey(CONFIRM)) {
+                throw new ProtocolException(409, "branch " + branchId + " of " + gid + " is both confirmed and cancelled; run lockstep drift run");
+            }
+            return rows.containsKey(CANCEL) ? db.jdbc().update("DELETE FROM " + db.table("barrier") + BRANCH, gid, branchId) : 0;
+        });
+    }
+}

@@ -1,0 +1,82 @@
+package io.github.locksteptx.internal;
+
+import io.github.locksteptx.internal.Call.Fence;
+import java.util.List;
+import java.util.Map;
+import java.util.SortedMap;
+import java.util.TreeMap;
+import java.util.concurrent.atomic.AtomicLongArray;
+
+/** The highest epoch seen for each slot. It takes the same locks as the Go SDK, so both can share the table. */
+final class Fences {
+    private static final int LOCK_CLASS = 0x4c6f636b;
+
+    private final Database db;
+    private final String table;
+    /** The epochs last read. They only choose between a shared and an exclusive lock; the locked row decides. */
+    private final AtomicLongArray seen = new AtomicLongArray(Slots.COUNT);
+
+    /** A fence row. The Go SDK's cleaner sets the floor, and its replication marks replicas. */
+    record Row(long epoch, long floorMillis, boolean replica) {
+        /** Reports whether the barrier rows of a gid from NewGid may have been deleted. */
+        boolean mayHaveCleaned(String gid) {
+            if (floorMillis == 0 || !gid.matches("ls1[0-9a-hjkmnp-tv-z]{10}.{12}")) {
+                return false;
+            }
+            long millis = 0;
+            for (char digit : gid.substring(3, 13).toCharArray()) {
+                millis = millis << 5 | "0123456789abcdefghjkmnpqrstvwxyz".indexOf(digit);
+            }
+            return millis <= floorMillis;
+        }
+    }
+
+    Fences(Database db) {
+        this.db = db;
+        table = db.table("lockstep_fence");
+    }
+
+    /** Locks the rows until the transaction ends, raises those that are lower, and returns them as they were. */
+    Map<Integer, Row> lock(List<Fence> fences, boolean alwaysExclusive) {
+        SortedMap<Integer, Long> epochs = new TreeMap<>(); // Locking in slot order avoids deadlocks.
+        fences.forEach(fence -> epochs.merge(fence.slot(), fence.epoch(), Math::max));
+        Map<Integer, Row> rows = new TreeMap<>();
+        epochs.forEach((slot, epoch) -> {
+            boolean exclusive = alwaysExclusive || epoch > seen.get(slot);
+            Row row = lockRow(slot, exclusive);
+            seen.set(slot, row.epoch());
+            if (epoch > row.epoch()) {
+                if (!exclusive) {
+                    throw new ProtocolException(503, "the fence of slot " + slot + " went back to epoch " + row.epoch() + "; repeat the call");
+                }
+                db.jdbc().update("UPDATE " + table + " SET epoch = ? WHERE slot = ?", epoch, slot);
+            }
+            rows.put(slot, row);
+        });
+        return rows;
+    }
+
+    private Row lockRow(int slot, boolean exclusive) {
+        if (!db.postgres()) {
+            return read(slot, exclusive ? " FOR UPDATE" : " LOCK IN SHARE MODE");
+        }
+        db.jdbc().queryForList("SELECT pg_advisory_xact_lock" + (exclusive ? "" : "_shared") + "(?, ?)", LOCK_CLASS, slot);
+        return read(slot, "");
+    }
+
+    Row read(int slot, String lockClause) {
+        return db.jdbc().queryForObject("SELECT epoch, floor_ms, copied FROM " + table + " WHERE slot = ?" + lockClause,
+                (row, n) -> new Row(row.getLong(1), row.getLong(2), row.getBoolean(3)), slot);
+    }
+
+    List<Map<String, Object>> state() {
+        return db.jdbc().query("SELECT slot, epoch, copied FROM " + table + " ORDER BY slot",
+                (row, n) -> Map.of("slot", row.getInt(1), "epoch", row.getLong(2), "here", !row.getBoolean(3)));
+    }
+
+    static void requireCurrent(Fence fence, Row row) {
+        if (fence.epoch() != 0 && fence.epoch() < row.epoch()) {
+            throw new ProtocolException(412, "slot " + fence.slot() + " is at epoch " + row.epoch() + ", and the call has " + fence.epoch());
+        }
+    }
+}

@@ -1,0 +1,71 @@
+package io.github.locksteptx.internal;
+
+import io.github.locksteptx.internal.Branches.Route;
+import io.micrometer.observation.Observation;
+import io.micrometer.observation.ObservationRegistry;
+import io.micrometer.observation.transport.Kind;
+import io.micrometer.observation.transport.ReceiverContext;
+import java.util.Map;
+
+/** Runs branch calls behind the barrier, each in a span that continues the coordinator's trace. */
+final class Participant {
+    private final Map<String, Route> routes;
+    private final Barrier barrier;
+    private final OpenTries openTries;
+    private final ObservationRegistry observations;
+
+    Participant(Map<String, Route> routes, Barrier barrier, OpenTries openTries, ObservationRegistry observations) {
+        this.routes = routes;
+        this.barrier = barrier;
+        this.openTries = openTries;
+        this.observations = observations;
+    }
+
+    boolean serves(String path) {
+        return routes.containsKey(path);
+    }
+
+    void call(String path, Call call, byte[] payload) {
+        Route route = routes.get(path);
+        if (route == null) {
+            throw new ProtocolException(404, "no branch is served at this path");
+        }
+        if (!route.op().equals(call.op())) {
+            throw ProtocolException.invalid("op", "this path serves " + route.op());
+        }
+        if (payload.length > Call.PAYLOAD_BYTES_MAX) {
+            throw ProtocolException.invalid("payload", "exceeds " + Call.PAYLOAD_BYTES_MAX + " bytes");
+        }
+        observe(route.name(), call, () -> invoke(route, call, payload));
+    }
+
+    /** Confirms or cancels a branch with the payload of its try. */
+    void settle(Call call) {
+        if (!call.op().equals(Call.CONFIRM) && !call.op().equals(Call.CANCEL)) {
+            throw ProtocolException.invalid("op", "must be confirm or cancel");
+        }
+        observe("lockstep/settle", call, () -> {
+            OpenTries.Stored stored = openTries.find(call).filter(found -> serves(Branches.path(found.name(), call.op())))
+                    .orElseThrow(() -> new ProtocolException(422, "this participant has no open try for the " + call));
+            invoke(routes.get(Branches.path(stored.name(), call.op())), call, stored.payload());
+        });
+    }
+
+    private void invoke(Route route, Call call, byte[] payload) {
+        route.method().invoke(call, payload);
+        if (call.op().equals(Call.TRY)) {
+            openTries.add(call, route.name(), payload);
+        } else {
+            openTries.remove(call);
+        }
+    }
+
+    private void observe(String name, Call call, Runnable business) {
+        ReceiverContext<Map<String, String>> context = new ReceiverContext<>(Map::get, Kind.SERVER);
+        context.setCarrier(call.headers());
+        Observation.createNotStarted("lockstep.branch", () -> context, observations).contextualName(name + " " + call.op())
+                .lowCardinalityKeyValue("lockstep.name", name).lowCardinalityKeyValue("lockstep.op", call.op())
+                .highCardinalityKeyValue("lockstep.gid", call.gid()).highCardinalityKeyValue("lockstep.branch", call.branchId())
+                .observe(() -> barrier.run(call, business));
+    }
+}
