@@ -110,6 +110,15 @@ func TestTheHTTPGuideRunsAsWritten(t *testing.T) {
 	wantInOrder(t, runGuide(t, "http-api.md"), `PHASE_COMMITTED`, `PHASE_COMMITTED`, `"alice"[^}]*\b700\b`, `branches\[0\]\.id: expected a string`)
 }
 
+func TestTheJavaGuideQuotesTheExample(t *testing.T) {
+	unindented := func(text string) string { return strings.Join(strings.Fields(text), " ") }
+	quoted := regexp.MustCompile("(?s)```java\n(@TccTry.*?)```").FindStringSubmatch(read(t, "java.md"))
+	example := read(t, "../participants/java/example/src/main/java/example/AccountService.java")
+	if quoted == nil || !strings.Contains(unindented(example), unindented(quoted[1])) {
+		t.Error("java.md does not quote the example's methods")
+	}
+}
+
 func TestTheTwoRegionGuideRunsAsWritten(t *testing.T) {
 	wantInOrder(t, runGuide(t, "two-regions.md"), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`, `verified`)
 }

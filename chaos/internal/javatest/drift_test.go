@@ -32,7 +32,7 @@ func TestDriftComparesDecisionsWithBarrierRows(t *testing.T) {
 
 			east, west := d.Regions[0], d.Regions[1]
 			branch := func(name, account string) string {
-				return fmt.Sprintf(`{"id":"%s","try_url":"%s/%[1]s/try","confirm_url":"%[2]s/%[1]s/confirm","cancel_url":"%[2]s/%[1]s/cancel","payload":%s}`,
+				return fmt.Sprintf(`{"id":"%s","try_url":"%s/%[1]s/try","confirm_url":"%[2]s/%[1]s/confirm","cancel_url":"%[2]s/%[1]s/cancel","payload":%[3]s}`,
 					name, east.Tap.URL(), d.Body(account, 5))
 			}
 			payment := `{"gid":"payment","wait":"WAIT_FINISHED","branches":[` + branch("debit", east.Accounts[0]) + "," + branch("credit", west.Accounts[0]) + "]}"

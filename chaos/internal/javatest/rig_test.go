@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	chaosproc "github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/chaos/scenario"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
 
@@ -65,7 +65,7 @@ func database(t *testing.T, variable string) (address, schema string) {
 	if os.Getenv(variable) == "" {
 		t.Fatal(variable, "is not set; run make test-java")
 	}
-	address, drop, err := chaosproc.Database(t.Context(), os.Getenv(variable), "java", &schema)
+	address, drop, err := scenario.Database(t.Context(), os.Getenv(variable), "java", &schema)
 	must(t, err)
 	t.Cleanup(func() { must(t, drop()) })
 	return address, schema

@@ -12,6 +12,10 @@ import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.web.ServerProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
+import org.springframework.boot.ssl.DefaultSslBundleRegistry;
+import org.springframework.boot.ssl.SslBundle;
+import org.springframework.boot.ssl.SslBundles;
+import org.springframework.boot.ssl.SslStoreBundle;
 import org.springframework.boot.test.context.FilteredClassLoader;
 import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
 import org.springframework.jdbc.datasource.DriverManagerDataSource;
@@ -66,7 +70,8 @@ class StartupTest {
         assertFails(participant, "Set either lockstep.participant.coordinators");
         assertFails(participant.withPropertyValues("lockstep.participant.coordinator=x"), "lockstep.participant.coordinator");
         assertFails(participant.withPropertyValues("lockstep.participant.coordinators=x"), "requires mutual TLS");
-        assertFails(participant.withPropertyValues("lockstep.participant.coordinators=x", "server.ssl.client-auth=want"), "requires mutual TLS");
+        assertFails(participant.withPropertyValues("lockstep.participant.coordinators=x", "server.ssl.client-auth=want", "server.ssl.bundle=no-trust")
+                .withBean(SslBundles.class, () -> new DefaultSslBundleRegistry("no-trust", SslBundle.of(SslStoreBundle.NONE))), "requires mutual TLS");
     }
 
     @Test
