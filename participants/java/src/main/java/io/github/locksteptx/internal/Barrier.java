@@ -87,7 +87,7 @@ final class Barrier {
     }
 
     /** Maps each op that has a row to the op that wrote the row. */
-    Map<String, String> rows(String gid, String branchId, String lockClause) {
+    private Map<String, String> rows(String gid, String branchId, String lockClause) {
         Map<String, String> rows = new HashMap<>();
         RowCallbackHandler add = row -> rows.put(row.getString(1), row.getString(2));
         db.jdbc().query("SELECT op, reason FROM " + db.table("barrier") + BRANCH + lockClause, add, gid, branchId);

@@ -20,6 +20,7 @@ final class Database {
 
     private final JdbcTemplate jdbc;
     private final TransactionTemplate transactions;
+    private final TransactionTemplate withoutTimeout;
     private final String schema;
     private final boolean postgres;
 
@@ -41,7 +42,9 @@ final class Database {
             // At a higher level, the snapshot would be older than the locks that the barrier has waited for.
             transactions.setIsolationLevel(TransactionDefinition.ISOLATION_READ_COMMITTED);
         }
-        transactions.executeWithoutResult(status -> {
+        withoutTimeout = new TransactionTemplate(manager, transactions);
+        withoutTimeout.setTimeout(TransactionDefinition.TIMEOUT_DEFAULT);
+        withoutTimeout.executeWithoutResult(status -> {
             if (!TransactionSynchronizationManager.hasResource(dataSource)) {
                 throw new IllegalStateException("The primary transaction manager does not manage the primary DataSource, "
                         + "so Lockstep's barrier would not commit together with your data");
@@ -81,9 +84,18 @@ final class Database {
 
     /** Runs work in a new transaction, and again if the database rolled it back to resolve a deadlock. */
     <T> T inTransaction(Supplier<T> work) {
+        return retryDeadlocks(transactions, work);
+    }
+
+    /** The same for migrations and failovers, which may take longer than a branch call. */
+    <T> T inLongTransaction(Supplier<T> work) {
+        return retryDeadlocks(withoutTimeout, work);
+    }
+
+    private static <T> T retryDeadlocks(TransactionTemplate template, Supplier<T> work) {
         for (int attempt = 1;; attempt++) {
             try {
-                return transactions.execute(status -> work.get());
+                return template.execute(status -> work.get());
             } catch (RuntimeException e) {
                 if (attempt == ATTEMPTS || !isDeadlock(e)) {
                     throw e;

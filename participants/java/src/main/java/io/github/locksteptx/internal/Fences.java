@@ -6,10 +6,12 @@ import java.util.Map;
 import java.util.SortedMap;
 import java.util.TreeMap;
 import java.util.concurrent.atomic.AtomicLongArray;
+import org.springframework.jdbc.core.RowMapper;
 
 /** The highest epoch seen for each slot. It takes the same locks as the Go SDK, so both can share the table. */
 final class Fences {
     private static final int LOCK_CLASS = 0x4c6f636b;
+    private static final RowMapper<Row> ROW = (row, n) -> new Row(row.getInt(1), row.getLong(2), row.getLong(3), row.getBoolean(4));
 
     private final Database db;
     private final String table;
@@ -17,7 +19,7 @@ final class Fences {
     private final AtomicLongArray seen = new AtomicLongArray(Slots.COUNT);
 
     /** A fence row. The Go SDK's cleaner sets the floor, and its replication marks replicas. */
-    record Row(long epoch, long floorMillis, boolean replica) {
+    record Row(int slot, long epoch, long floorMillis, boolean replica) {
         /** Reports whether the barrier rows of a gid from NewGid may have been deleted. */
         boolean mayHaveCleaned(String gid) {
             if (floorMillis == 0 || !gid.matches("ls1[0-9a-hjkmnp-tv-z]{10}.{12}")) {
@@ -38,10 +40,8 @@ final class Fences {
 
     /** Locks the rows until the transaction ends, raises those that are lower, and returns them as they were. */
     Map<Integer, Row> lock(List<Fence> fences, boolean alwaysExclusive) {
-        SortedMap<Integer, Long> epochs = new TreeMap<>(); // Locking in slot order avoids deadlocks.
-        fences.forEach(fence -> epochs.merge(fence.slot(), fence.epoch(), Math::max));
         Map<Integer, Row> rows = new TreeMap<>();
-        epochs.forEach((slot, epoch) -> {
+        inLockOrder(fences).forEach((slot, epoch) -> {
             boolean exclusive = alwaysExclusive || epoch > seen.get(slot);
             Row row = lockRow(slot, exclusive);
             seen.set(slot, row.epoch());
@@ -56,22 +56,42 @@ final class Fences {
         return rows;
     }
 
+    /** Raises many fences in few round trips, as a failover requires. It waits for the calls that hold them. */
+    void raise(List<Fence> fences) {
+        SortedMap<Integer, Long> epochs = inLockOrder(fences);
+        db.inLongTransaction(() -> {
+            if (db.postgres()) {
+                db.jdbc().queryForList("SELECT pg_advisory_xact_lock(?, slot) FROM unnest(?) slot", LOCK_CLASS,
+                        epochs.keySet().stream().mapToInt(Integer::intValue).toArray());
+            }
+            return db.jdbc().batchUpdate("UPDATE " + table + " SET epoch = greatest(epoch, ?) WHERE slot = ?",
+                    epochs.entrySet().stream().map(at -> new Object[] {at.getValue(), at.getKey()}).toList());
+        });
+    }
+
+    /** Locking in slot order avoids deadlocks. */
+    private static SortedMap<Integer, Long> inLockOrder(List<Fence> fences) {
+        SortedMap<Integer, Long> epochs = new TreeMap<>();
+        fences.forEach(fence -> epochs.merge(fence.slot(), fence.epoch(), Math::max));
+        return epochs;
+    }
+
     private Row lockRow(int slot, boolean exclusive) {
-        if (!db.postgres()) {
-            return read(slot, exclusive ? " FOR UPDATE" : " LOCK IN SHARE MODE");
+        String lockClause = exclusive ? " FOR UPDATE" : " LOCK IN SHARE MODE";
+        if (db.postgres()) {
+            db.jdbc().queryForList("SELECT pg_advisory_xact_lock" + (exclusive ? "" : "_shared") + "(?, ?)", LOCK_CLASS, slot);
+            lockClause = "";
         }
-        db.jdbc().queryForList("SELECT pg_advisory_xact_lock" + (exclusive ? "" : "_shared") + "(?, ?)", LOCK_CLASS, slot);
-        return read(slot, "");
+        return db.jdbc().queryForObject("SELECT slot, epoch, floor_ms, copied FROM " + table + " WHERE slot = ?" + lockClause, ROW, slot);
     }
 
-    Row read(int slot, String lockClause) {
-        return db.jdbc().queryForObject("SELECT epoch, floor_ms, copied FROM " + table + " WHERE slot = ?" + lockClause,
-                (row, n) -> new Row(row.getLong(1), row.getLong(2), row.getBoolean(3)), slot);
-    }
-
-    List<Map<String, Object>> state() {
-        return db.jdbc().query("SELECT slot, epoch, copied FROM " + table + " ORDER BY slot",
-                (row, n) -> Map.of("slot", row.getInt(1), "epoch", row.getLong(2), "here", !row.getBoolean(3)));
+    /** Returns every row, indexed by slot. */
+    List<Row> all() {
+        List<Row> rows = db.jdbc().query("SELECT slot, epoch, floor_ms, copied FROM " + table + " ORDER BY slot", ROW);
+        if (rows.size() != Slots.COUNT) {
+            throw new IllegalStateException(table + " must have one row for each of the " + Slots.COUNT + " slots");
+        }
+        return rows;
     }
 
     static void requireCurrent(Fence fence, Row row) {

@@ -5,6 +5,7 @@ import static io.github.locksteptx.internal.Call.CONFIRM;
 import static io.github.locksteptx.internal.Call.TRY;
 
 import java.util.Arrays;
+import java.util.HashMap;
 import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
@@ -37,7 +38,7 @@ final class RegionRoutes {
     Object serve(String method, String path, byte[] body) {
         return switch (method + " " + path) {
             case "GET /lockstep/probe" -> Map.of("fenced", true, "batch", true, "tries", true, "settle", true, "apply", false, "movable", false, "hold", false);
-            case "GET /lockstep/state" -> fences.state();
+            case "GET /lockstep/state" -> fences.all().stream().map(row -> Map.of("slot", row.slot(), "epoch", row.epoch(), "here", !row.replica())).toList();
             case "POST /lockstep/fence" -> raise(read(body, SlotEpoch[].class));
             case "POST /lockstep/tries" -> Map.of("tries", tries(read(body, SlotList.class).slots()));
             case "POST /lockstep/inspect" -> inspect(read(body, Key[].class));
@@ -65,8 +66,7 @@ final class RegionRoutes {
         if (slots.length == 0) {
             throw ProtocolException.invalid("slots", "must not be empty");
         }
-        List<Call.Fence> wanted = Arrays.stream(slots).map(at -> new Call.Fence(Slots.check("slot", at.slot()), checkEpoch(at.epoch()))).toList();
-        db.inTransaction(() -> fences.lock(wanted, true));
+        fences.raise(Arrays.stream(slots).map(at -> new Call.Fence(Slots.check("slot", at.slot()), checkEpoch(at.epoch()))).toList());
         return Map.of();
     }
 
@@ -106,10 +106,16 @@ final class RegionRoutes {
         if (keys.length > INSPECT_MAX) {
             throw ProtocolException.invalid("body", "has more than " + INSPECT_MAX + " branches");
         }
-        return Arrays.stream(keys).map(key -> {
-            Map<String, String> ops = barrier.rows(Call.id("gid", key.gid(), 128), Call.id("branch", key.branch(), 128), "");
-            boolean forgotten = ops.isEmpty() && fences.read(Slots.of(key.gid()), "").mayHaveCleaned(key.gid());
-            return Map.of("gid", key.gid(), "branch", key.branch(), "ops", ops, "forgotten", forgotten);
-        }).toList();
+        if (keys.length == 0) {
+            return List.of();
+        }
+        Map<Key, Map<String, String>> found = new HashMap<>();
+        RowCallbackHandler add = row -> found.computeIfAbsent(new Key(row.getString(1), row.getString(2)), key -> new HashMap<>())
+                .put(row.getString(3), row.getString(4));
+        db.jdbc().query("SELECT gid, branch_id, op, reason FROM " + db.table("barrier") + " WHERE barrier_id = '01' AND gid IN (?"
+                + ", ?".repeat(keys.length - 1) + ")", add, Arrays.stream(keys).map(key -> Call.id("gid", key.gid(), 128)).toArray());
+        List<Fences.Row> floors = fences.all(); // A cleaner raises a floor before it deletes, so read them second.
+        return Arrays.stream(keys).map(key -> Map.of("gid", key.gid(), "branch", Call.id("branch", key.branch(), 128), "ops", found.getOrDefault(key, Map.of()),
+                "forgotten", !found.containsKey(key) && floors.get(Slots.of(key.gid())).mayHaveCleaned(key.gid()))).toList();
     }
 }

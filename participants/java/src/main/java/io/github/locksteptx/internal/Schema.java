@@ -21,9 +21,7 @@ final class Schema {
         if (!checkVersions(db)) {
             create(db);
         }
-        if (count(db, "SELECT count(*) FROM " + db.table("lockstep_fence")) != Slots.COUNT) {
-            throw new IllegalStateException(db.table("lockstep_fence") + " must have one row for each of the " + Slots.COUNT + " slots");
-        }
+        new Fences(db).all(); // throws if a row is missing
         if (!db.postgres() && count(db, "SELECT count(*) FROM information_schema.columns WHERE table_schema = ? AND table_name = 'barrier' "
                 + "AND column_name IN ('gid', 'branch_id') AND collation_name = 'utf8mb4_bin' AND is_nullable = 'NO'", db.schema()) != 2) {
             throw new IllegalStateException(db.table("barrier") + " may treat different gids as equal; change its columns gid and branch_id to "
@@ -52,7 +50,7 @@ final class Schema {
         ClassPathResource file = new ClassPathResource("lockstep/schema-" + (db.postgres() ? "postgresql" : "mysql") + ".sql", Schema.class.getClassLoader());
         try {
             byte[] script = file.getContentAsString(StandardCharsets.UTF_8).replace("dtm_barrier", db.schema()).getBytes(StandardCharsets.UTF_8);
-            db.inTransaction(() -> db.jdbc().execute((ConnectionCallback<Void>) connection -> {
+            db.inLongTransaction(() -> db.jdbc().execute((ConnectionCallback<Void>) connection -> {
                 ScriptUtils.executeSqlScript(connection, new ByteArrayResource(script, file.getPath()));
                 return null;
             }));

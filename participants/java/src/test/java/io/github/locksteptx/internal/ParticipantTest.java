@@ -4,6 +4,8 @@ import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
+import com.google.protobuf.ByteString;
+import com.google.protobuf.UnknownFieldSet;
 import io.github.locksteptx.fixture.Endpoint;
 import io.github.locksteptx.fixture.Server;
 import io.github.locksteptx.participant.OngoingException;
@@ -165,6 +167,30 @@ abstract class ParticipantTest {
                 branch -> seen.addAll(List.of(branch.gid(), branch.branchId(), endpoint.bean(Tracer.class).currentSpan().context().traceId())));
         assertThat(call(account, "try", 1, "traceparent", "00-" + TRACE + "-00f067aa0ba902b7-01")).isEqualTo(200);
         assertThat(seen).containsExactly(account, "01", TRACE);
+    }
+
+    @Test
+    void aBatchMemberKeepsItsTraceAndDurability() throws Exception {
+        String account = open("batched");
+        List<String> traces = new ArrayList<>();
+        endpoint.accounts().afterNextChange(account, branch -> traces.add(endpoint.bean(Tracer.class).currentSpan().context().traceId()));
+        ByteString member = strings("/shop/debit/try?x=1", account, "tcc", "01", "try", "{\"account\":\"batched\",\"amount\":30}")
+                .mergeVarintField(7, Slots.of(account)).mergeVarintField(8, 101)
+                .mergeLengthDelimitedField(11, strings("traceparent", "00-" + TRACE + "-00f067aa0ba902b7-01").build().toByteString())
+                .mergeLengthDelimitedField(11, strings("lockstep-durability", "global").build().toByteString()).build().toByteString();
+        endpoint.send("POST", "/shop/lockstep/v1/batch", Map.of(), Map.of(), strings().mergeLengthDelimitedField(1, member).build().toByteArray());
+        assertThat(traces).containsExactly(TRACE);
+        byte[] slots = ("{\"slots\":[" + Slots.of(account) + "]}").getBytes(StandardCharsets.UTF_8);
+        assertThat(endpoint.send("POST", "/shop/lockstep/tries", Map.of(), Map.of(), slots).body()).asString(StandardCharsets.UTF_8).contains("global");
+    }
+
+    /** Builds a protobuf message with string fields 1, 2 and so on. */
+    private static UnknownFieldSet.Builder strings(String... values) {
+        UnknownFieldSet.Builder message = UnknownFieldSet.newBuilder();
+        for (int i = 0; i < values.length; i++) {
+            message.mergeLengthDelimitedField(i + 1, ByteString.copyFromUtf8(values[i]));
+        }
+        return message;
     }
 
     @Test
