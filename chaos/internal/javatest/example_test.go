@@ -115,7 +115,7 @@ func TestExample(t *testing.T) {
 		request(t, http.DefaultClient, wallet+"/accounts", `{"id":"shop","balance":0,"currency":"CNY"}`)
 
 		down := "http://" + addrs[5]
-		out := run(t, "", "java", quickJVM, "-cp", filepath.Join(app, "lib", "*"), project+"/src/it/Pay.java", down, "http://"+addrs[2], service+"/debit", wallet+"/wallet/receive")
+		out := run(t, "", "java", quickJVM, "-cp", filepath.Join(app, "lib", "*"), project+"/src/test/java/Pay.java", down, "http://"+addrs[2], service+"/debit", wallet+"/wallet/receive")
 		if !strings.Contains(out, "first:300 COMMITTED\nfirst:300 COMMITTED\nfirst:301 already_exists\nsecond:5000 ABORTED\n") {
 			t.Error(out)
 		}
