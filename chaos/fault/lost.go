@@ -47,6 +47,11 @@ func (a *lost) lose(ctx context.Context) error {
 	for _, n := range a.gone.nodes {
 		n.Kill()
 	}
+	if db := a.lost().Database; db != nil {
+		if err := db.Kill(); err != nil {
+			return err
+		}
+	}
 	a.dead = a.e.Log.Now()
 	time.Sleep(a.e.wait(silence))
 	return a.take(ctx)
@@ -118,6 +123,11 @@ func (a *lost) heirs(c *tap.Call) bool {
 func (a *lost) Recover(ctx context.Context) error {
 	if a.l.off {
 		return nil
+	}
+	if db := a.lost().Database; db != nil {
+		if err := db.Start(ctx); err != nil {
+			return err
+		}
 	}
 	if err := a.gone.Recover(ctx); err != nil {
 		return err

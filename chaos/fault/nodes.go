@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -34,7 +35,7 @@ type Nodes struct {
 func Region() Fault {
 	return Nodes{Title: "kill-region", Pick: func(d *proc.Deployment) []*proc.Node {
 		r := d.Regions[0]
-		return append([]*proc.Node{r.Broker, r.Wallet}, r.Coordinators...)
+		return slices.Concat([]*proc.Node{r.Broker, r.Wallet}, r.Etcd, r.Coordinators)
 	}}
 }
 

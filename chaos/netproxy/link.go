@@ -7,6 +7,7 @@
 package netproxy
 
 import (
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -42,6 +43,8 @@ type Route struct {
 	Kafka bool
 	// Dial connects to To; nil: as this process does.
 	Dial func(address string, limit time.Duration) (net.Conn, error)
+	// TLS, if set, ends TLS at the link.
+	TLS *tls.Config
 }
 
 // Counters say what a link did.
@@ -132,6 +135,9 @@ func Open(r Route) (*Link, error) {
 	l, err := net.Listen("tcp", r.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("route %s: %w", r.Name, err)
+	}
+	if r.TLS != nil {
+		l = tls.NewListener(l, r.TLS)
 	}
 	if r.Dial == nil {
 		r.Dial = func(address string, limit time.Duration) (net.Conn, error) {

@@ -72,6 +72,8 @@ type Config struct {
 	Accounts int
 	// Currencies has the accounts in both of Currencies, one after the other; else all are in the first.
 	Currencies bool
+	// Production, if set, selects the topology that users run.
+	Production *Production
 	// Now is the run's clock.
 	Now func() int64
 }
@@ -106,6 +108,9 @@ type Region struct {
 	Etcd []*Node
 	// Disks are the volumes that Config asks for.
 	Disks []Disk
+	// Database and Secured are set with Config.Production.
+	Database *Server
+	Secured  *Secured
 }
 
 // Disk is a volume and the process whose data are on it.
@@ -145,6 +150,7 @@ type Deployment struct {
 	currency map[string]string // of each account
 
 	cfg   Config
+	pki   *pki
 	mu    sync.Mutex
 	undo  []func() error
 	nodes []*Node
@@ -158,6 +164,9 @@ func New(ctx context.Context, cfg Config) (*Deployment, error) {
 	}
 	if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {
 		return d, err
+	}
+	if cfg.Production != nil {
+		return d, d.openProduction(ctx)
 	}
 	return d, d.open(ctx)
 }
@@ -194,7 +203,9 @@ func (d *Deployment) node(ctx context.Context, name, addr, ready, program string
 }
 
 func (d *Deployment) start(ctx context.Context, n *Node) (*Node, error) {
+	d.mu.Lock()
 	d.nodes = append(d.nodes, n)
+	d.mu.Unlock()
 	d.defers(n.stop)
 	return n, n.Start(ctx)
 }

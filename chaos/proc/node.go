@@ -6,6 +6,7 @@ package proc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -25,6 +26,9 @@ const readyLimit = 60 * time.Second
 type Node struct {
 	Name string
 	Addr string // a TCP address that it listens on
+
+	// listens is its own address, if Addr is a link to it.
+	listens string
 
 	spec  proc.Spec
 	ready string // URL that answers 200 when it is up; "" for one that only listens
@@ -57,7 +61,7 @@ func (n *Node) Start(ctx context.Context) error {
 	if n.ready != "" {
 		return p.AwaitHTTP(ctx, n.ready, readyLimit)
 	}
-	return p.AwaitTCP(ctx, n.Addr, readyLimit)
+	return p.AwaitTCP(ctx, cmp.Or(n.listens, n.Addr), readyLimit)
 }
 
 func (n *Node) process() *proc.Process {
@@ -145,7 +149,7 @@ func (n *Node) State() (byte, error) {
 
 // Refuses says that nobody listens on its address.
 func (n *Node) Refuses() bool {
-	c, err := net.DialTimeout("tcp", n.Addr, time.Second)
+	c, err := net.DialTimeout("tcp", cmp.Or(n.listens, n.Addr), time.Second)
 	if err != nil {
 		return true
 	}

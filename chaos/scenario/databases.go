@@ -44,6 +44,7 @@ func (r *running) wallets() string {
 // lacks is why the scenario is skipped, or nothing.
 func (r *running) lacks() string {
 	switch {
+	case r.o.Production != nil: // It starts its own servers.
 	case r.o.Participant != nil && (r.s.Drift || r.s.Own != OnSQLite || r.s.Files || len(r.s.Volumes) > 0):
 		return "it alters or cuts off tables of our wallets, and another participant runs"
 	case r.o.Participant != nil && r.s.AtRisk:
@@ -115,6 +116,9 @@ func (r *running) databases(ctx context.Context, cfg *proc.Config) (drop func() 
 			err = errors.Join(err, f())
 		}
 		return err
+	}
+	if cfg.Production != nil {
+		return drop, nil
 	}
 	one := func(into, barrier *string, base, name string) {
 		if err != nil || base == "" {

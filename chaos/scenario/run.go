@@ -160,6 +160,7 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		return r.playOther(ctx)
 	}
 	cfg := proc.Config{Bin: r.o.Bin, Env: r.o.Env, Pair: r.s.Pair, Three: r.s.Three, Five: r.s.Five, Brokers: r.s.Brokers, Reserve: r.s.AtRisk, Clocks: r.s.Clocks, Volumes: r.volumes(), Syncs: r.s.Syncs, Participant: r.o.Participant, Currencies: true, Now: r.log.Now}
+	cfg.Production = r.o.Production
 	if r.s.retries != nil {
 		cfg.Reserve, cfg.Currencies = true, false
 	}

@@ -172,6 +172,8 @@ type Options struct {
 	Previous string
 	// Participant is started in place of our wallets; nil: ours.
 	Participant *proc.Participant
+	// Production selects the production topology, which only the scenarios of OnProduction support.
+	Production *proc.Production
 	// Quiet is how long is waited for nothing to be open any more, before it is scaled; 0 is the usual.
 	Quiet time.Duration
 	// Brief ends the load soon after the healing, whether or not it is back and has done what arms all checkers: enough to

@@ -99,7 +99,7 @@ func (r *running) lookAtStores(ctx context.Context) (s check.Stores, err error) 
 		m, merr := check.ReadMembers(ctx, name, endpoints)
 		s.Members, err = append(s.Members, m...), errors.Join(err, merr)
 	}
-	for _, region := range r.d.Regions {
+	for _, region := range r.d.Regions[:1] { // Stores has room for one region's slots.
 		if len(region.Etcd) == 0 {
 			continue
 		}

@@ -50,6 +50,8 @@ type Options struct {
 	Say  func(format string, args ...any)
 	// Participant replaces the reference wallet. See ClassesFor.
 	Participant *proc.Participant
+	// Production selects the production topology.
+	Production *proc.Production
 }
 
 // Bed is what a deployment's databases are on: "" is SQLite.
@@ -171,7 +173,7 @@ func (w *world) run(ctx context.Context, each, quiet int, res *Result) (err erro
 		return err
 	}
 	defer func() { err = errors.Join(err, history.Save(filepath.Join(w.dir, "seeds.jsonl"), w.seeds)) }() // also of one that was broken off
-	cfg := proc.Config{Bin: w.o.Bin, Env: w.o.Env, Now: w.log.Now, Accounts: accountsPer, Wallets: w.bed.Wallets, Barriers: w.bed.Barrier, Journal: w.bed.Journal, Pair: w.bed.Journal != "", Participant: w.o.Participant}
+	cfg := proc.Config{Bin: w.o.Bin, Env: w.o.Env, Now: w.log.Now, Accounts: accountsPer, Wallets: w.bed.Wallets, Barriers: w.bed.Barrier, Journal: w.bed.Journal, Pair: w.bed.Journal != "", Participant: w.o.Participant, Production: w.o.Production}
 	if cfg.Dir, err = os.MkdirTemp("", "lockstep-sweep-"); err != nil {
 		return err
 	}

@@ -51,6 +51,7 @@ type runCmd struct {
 	KeepGoing bool          `help:"Continue after a violation." default:"true" negatable:""`
 	Verbose   bool          `help:"Print each injection and scan of the drift sweep."`
 	sweepFlags
+	profileFlags
 }
 
 // lanesDefault is that of runCmd.Lanes.
@@ -66,6 +67,9 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	ids, classes, sweeps, err := parted(c.Scenario)
 	if err != nil {
 		return err
+	}
+	if err := c.checkProfile(ids); err != nil {
+		return usageError{err}
 	}
 	var own *proc.Participant
 	if c.Topology != "" {
@@ -113,7 +117,7 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 		}
 		sctx, cancel := context.WithDeadline(ctx, end)
 		res := scenario.Run(sctx, s, scenario.Options{Dir: filepath.Join(c.Out, s.ID), Bin: c.Bin, Seed: c.Seed, Lanes: c.Lanes, Slow: slow, Disabled: c.NoFault, Quiet: c.Quiet, Brief: c.Brief, Shared: c.Shared, Env: c.Env,
-			Journal: c.Journal, MySQL: c.MySQL, DB: c.DB, Devctl: c.Devctl, Previous: c.Previous, Participant: own, Say: func(f string, args ...any) { fmt.Fprintf(out, f+"\n", args...) }})
+			Journal: c.Journal, MySQL: c.MySQL, DB: c.DB, Devctl: c.Devctl, Previous: c.Previous, Participant: own, Production: c.production(), Say: func(f string, args ...any) { fmt.Fprintf(out, f+"\n", args...) }})
 		if errors.Is(sctx.Err(), context.DeadlineExceeded) && res.Verdict != check.Failed {
 			res.Harness, res.Verdict = "", check.Inconclusive
 			res.Reasons = append(res.Reasons, "inconclusive: the budget ended in the middle of it")
@@ -156,6 +160,9 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 // again is the command that draws the same once more, with what was given to this one.
 func (c *runCmd) again(res *scenario.Result) string {
 	also := ""
+	if c.production() != nil {
+		also += " --profile production"
+	}
 	if c.Topology != "" {
 		also += " --topology " + c.Topology
 	}
@@ -202,6 +209,9 @@ func (c *runCmd) list(ids []string) ([]scenario.Scenario, error) {
 	if c.Topology != "" || c.DB != "" { // all of them run where that says
 		set, rest = scenario.All(), nil
 	}
+	if c.production() != nil {
+		set = scenario.OnProduction()
+	}
 	switch {
 	case len(ids) > 0:
 		if list, err = scenario.Find(ids); err != nil {
@@ -221,6 +231,9 @@ func (c *runCmd) bed(ctx context.Context) string {
 	v, err := exec.CommandContext(ctx, filepath.Join(c.Bin, "lockstep"), "version").Output()
 	if err != nil {
 		v = []byte("of unknown version")
+	}
+	if c.production() != nil {
+		return fmt.Sprintf("lockstep %s: the production profile, two regions: %s", strings.TrimSpace(string(v)), proc.ProductionTopology)
 	}
 	db := "SQLite"
 	if kind, _, ok := strings.Cut(c.DB, ":"); ok {

@@ -54,7 +54,7 @@ func parted(ids []string) (rest, classes []string, wanted bool, err error) {
 
 // sweep runs the drift sweep and adds it to the report.
 func (c *runCmd) sweep(ctx context.Context, out io.Writer, run *report.Run, own *proc.Participant, classes []string, slow float64) (err error) {
-	o := sweep.Options{Dir: c.Out, Bin: c.Bin, Env: c.Env, Seed: c.Seed, Each: c.DriftSeeds, Classes: classes, Quiet: c.QuietControl, Limit: c.DriftLimit, Slow: slow, Participant: own,
+	o := sweep.Options{Dir: c.Out, Bin: c.Bin, Env: c.Env, Seed: c.Seed, Each: c.DriftSeeds, Classes: classes, Quiet: c.QuietControl, Limit: c.DriftLimit, Slow: slow, Participant: own, Production: c.production(),
 		Say: func(string, ...any) {}}
 	if c.Verbose {
 		o.Say = func(f string, args ...any) {
@@ -79,6 +79,10 @@ func (c *runCmd) sweep(ctx context.Context, out io.Writer, run *report.Run, own 
 	runs := (c.DriftSeeds + sweep.PerDeployment - 1) / sweep.PerDeployment
 	for n := range max(1, runs) {
 		bed := sweep.Bed{}
+		if o.Production != nil {
+			o.Beds = append(o.Beds, sweep.Bed{Name: "the production profile"})
+			continue
+		}
 		// One deployment has all the servers that there are; of several each third one.
 		kinds := [2]string{c.Journal, c.MySQL}
 		if c.SQLiteAlone || c.Nightly { // the pull-request set has the servers
@@ -105,7 +109,7 @@ func (c *runCmd) sweep(ctx context.Context, out io.Writer, run *report.Run, own 
 	res.Table(out)
 	run.Sweep = res
 	for _, s := range res.Scenarios() {
-		if own != nil {
+		if own != nil || o.Production != nil {
 			s.Again = c.again(&s)
 		}
 		if s.Verdict != "passed" {

@@ -1,0 +1,46 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/chaos/scenario"
+)
+
+type profileFlags struct {
+	Profile   string `help:"Topology to test: default, or production (three-member etcd clusters, two coordinators a region, PostgreSQL, Apache Kafka and TLS). Production takes about 20 minutes, so raise --budget." enum:"default,production" default:"default"`
+	KafkaLibs string `help:"With --profile production: the directory of Apache Kafka's jars. Defaults to the one that devctl installs." type:"path" placeholder:"DIR"`
+}
+
+// production returns nil for the default profile.
+func (c *runCmd) production() *proc.Production {
+	if c.Profile != "production" {
+		return nil
+	}
+	// The suite restarts coordinators while their broker is down, and runs its own drift scans.
+	return &proc.Production{Devctl: c.Devctl, KafkaLibs: cmp.Or(c.KafkaLibs, proc.KafkaLibs()), Flags: []string{"--member-ttl", "2s", "--ready-without-kafka", "--drift-scan", "off"}}
+}
+
+// checkProfile refuses options that the production profile would otherwise ignore.
+func (c *runCmd) checkProfile(ids []string) error {
+	if c.production() == nil {
+		return nil
+	}
+	if c.Topology != "" || c.DB != "" || c.Nightly || c.SQLiteAlone {
+		return errors.New("--profile production cannot be combined with --topology, --db, --nightly or --sqlite-alone")
+	}
+	var supported []string
+	for _, s := range scenario.OnProduction() {
+		supported = append(supported, s.ID)
+	}
+	for _, id := range ids {
+		if !slices.Contains(supported, id) {
+			return fmt.Errorf("--profile production does not run scenario %q; it runs %s and the drift sweep %s", id, strings.Join(supported, ", "), sweepID)
+		}
+	}
+	return c.production().Check()
+}
