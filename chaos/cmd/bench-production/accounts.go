@@ -1,0 +1,102 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+const (
+	accountPrefix = "acct"
+	deposit       = 1_000_000
+)
+
+// copyAccounts copies the rows of account 0 for the others. Opening a million through the API would take most of an hour.
+const copyAccounts = `
+INSERT INTO ledger_account SELECT (jsonb_populate_record(a, jsonb_build_object('id', 'acct' || n))).*
+	FROM ledger_account a, generate_series(1, %[1]d) n WHERE a.id = 'acct0';
+INSERT INTO ledger_transfer SELECT (jsonb_populate_record(t, jsonb_build_object('id', replace(t.id, 'acct0', 'acct' || n), 'credit', 'acct' || n))).*
+	FROM ledger_transfer t, generate_series(1, %[1]d) n WHERE t.credit = 'acct0';
+INSERT INTO ledger_entry SELECT (jsonb_populate_record(e, jsonb_build_object('transfer_id', replace(e.transfer_id, 'acct0', 'acct' || n), 'account', replace(e.account, 'acct0', 'acct' || n)))).*
+	FROM ledger_entry e, generate_series(1, %[1]d) n WHERE e.transfer_id LIKE '%%acct0';
+INSERT INTO ledger_buffer (account, day, debit, credit) SELECT debit, 0, amount * %[1]d, 0 FROM ledger_transfer WHERE credit = 'acct0';
+ANALYZE`
+
+func (e *environment) fund(ctx context.Context, r *proc.Region, accounts int) (err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+r.Secured.Wallet+"/accounts", strings.NewReader(fmt.Sprintf(`{"id":"acct0","balance":%d}`, deposit)))
+	if err != nil {
+		return err
+	}
+	if _, err := e.fetch(request); err != nil {
+		return err
+	}
+	db, _, err := sqldb.Open(ctx, r.DB)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	_, err = db.ExecContext(ctx, fmt.Sprintf(copyAccounts, accounts-1))
+	return err
+}
+
+func (e *environment) fetch(request *http.Request) ([]byte, error) {
+	response, err := e.https.Do(request)
+	if err != nil {
+		return nil, err
+	}
+	body, err := io.ReadAll(response.Body)
+	if err = errors.Join(err, response.Body.Close()); err == nil && response.StatusCode != http.StatusOK {
+		err = fmt.Errorf("%s: %s: %.300s", request.URL.Path, response.Status, body)
+	}
+	return body, err
+}
+
+// ledgerTotals are what every region must agree on once it has caught up.
+type ledgerTotals struct {
+	balance, debits, held int64
+	hash                  string
+}
+
+func totalsOf(ctx context.Context, r *proc.Region) (t ledgerTotals, err error) {
+	db, _, err := sqldb.Open(ctx, r.DB)
+	if err != nil {
+		return t, err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	err = db.QueryRowContext(ctx, `SELECT sum(credits_posted - debits_posted), sum(debits_posted), sum(debits_pending + credits_pending),
+		sum(hashtext(id || ' ' || credits_posted || ' ' || debits_posted))::text FROM ledger_account WHERE id LIKE 'acct%'`).Scan(&t.balance, &t.debits, &t.held, &t.hash)
+	return t, err
+}
+
+// verify waits until the regions have equal accounts, with all of the money and one debit for each committed payment.
+func (e *environment) verify(ctx context.Context, payments int64) error {
+	want := ledgerTotals{debits: payments}
+	for _, list := range e.accounts {
+		want.balance += int64(len(list)) * deposit
+	}
+	for deadline := time.Now().Add(5 * time.Minute); ; {
+		var wrong error
+		for i, r := range e.regions {
+			got, err := totalsOf(ctx, r)
+			if i == 0 {
+				want.hash = got.hash
+			}
+			if err != nil || got != want {
+				wrong = errors.Join(wrong, err, fmt.Errorf("%s has %+v, want %+v", r.Name, got, want))
+			}
+		}
+		if wrong == nil || time.Now().After(deadline) {
+			return wrong
+		}
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}

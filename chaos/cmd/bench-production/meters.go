@@ -1,0 +1,142 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+)
+
+// metrics returns a server's samples, summed over their labels.
+func (e *environment) metrics(ctx context.Context, url string) (map[string]float64, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return nil, err
+	}
+	text, err := e.fetch(request)
+	sums := map[string]float64{}
+	for line := range strings.Lines(string(text)) {
+		if end := strings.IndexAny(line, "{ "); end > 0 && line[0] != '#' {
+			value, parseErr := strconv.ParseFloat(strings.TrimSpace(line[strings.LastIndexByte(line, ' '):]), 64)
+			sums[line[:end]], err = sums[line[:end]]+value, errors.Join(err, parseErr)
+		}
+	}
+	return sums, err
+}
+
+// backlog returns the number of events that are not in Kafka, not in the other region's journal, or not in its ledger.
+func (e *environment) backlog(ctx context.Context) (events float64, _ error) {
+	for _, r := range e.regions {
+		worst := map[string]float64{}
+		for _, admin := range r.Secured.Admin {
+			m, err := e.metrics(ctx, "https://"+admin+"/metrics")
+			if err != nil {
+				return 0, err
+			}
+			for _, name := range []string{"lockstep_replication_lag_events", "lockstep_replica_lag_events"} {
+				worst[name] = max(worst[name], m[name])
+			}
+		}
+		for _, n := range worst {
+			events += n
+		}
+	}
+	return events, nil
+}
+
+// processes returns the pids of each component, over all regions.
+func (e *environment) processes() (map[string][]int, error) {
+	pids := map[string][]int{"clients": {os.Getpid()}}
+	add := func(name string, nodes ...*proc.Node) {
+		for _, n := range nodes {
+			pids[name] = append(pids[name], n.PID())
+		}
+	}
+	add("arbiter", e.Arbiter...)
+	for _, r := range e.regions {
+		add("coordinators", r.Coordinators...)
+		add("etcd", r.Etcd...)
+		add("Kafka", r.Broker)
+		add("wallets", r.Wallet)
+		pid, err := r.Database.PID()
+		if err != nil {
+			return nil, err
+		}
+		pids["PostgreSQL"] = append(pids["PostgreSQL"], pid)
+	}
+	return pids, nil
+}
+
+// usage is what the components have consumed so far.
+type usage struct {
+	by map[string]process.Usage
+	// proposals and commits count the writes of the regions' etcd clusters and PostgreSQL servers.
+	proposals, commits float64
+}
+
+func (e *environment) usage(ctx context.Context) (u usage, _ error) {
+	pids, err := e.processes()
+	u.by = map[string]process.Usage{}
+	for name, list := range pids {
+		read := process.ReadUsage
+		if name == "PostgreSQL" {
+			read = process.ReadTreeUsage
+		}
+		for _, pid := range list {
+			one, readErr := read(pid)
+			u.by[name], err = u.by[name].Add(one), errors.Join(err, readErr)
+		}
+	}
+	for _, r := range e.regions {
+		revision, commits, writesErr := writesOf(ctx, r)
+		u.proposals, u.commits, err = u.proposals+float64(revision), u.commits+float64(commits), errors.Join(err, writesErr)
+	}
+	return u, err
+}
+
+var residentPattern = regexp.MustCompile(`VmRSS:\s+(\d+) kB`)
+
+// residentMB returns the largest resident size among some processes.
+func residentMB(pids []int) (largest float64, _ error) {
+	for _, pid := range pids {
+		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+		match := residentPattern.FindSubmatch(status)
+		if match == nil {
+			return 0, errors.Join(fmt.Errorf("process %d has no resident size", pid), err)
+		}
+		kB, err := strconv.ParseFloat(string(match[1]), 64)
+		if err != nil {
+			return 0, err
+		}
+		largest = max(largest, kB*1024/1e6)
+	}
+	return largest, nil
+}
+
+// printCost prints the consumption per payment since before.
+func (e *environment) printCost(before, after usage, w window) error {
+	pids, err := e.processes()
+	n, table := float64(len(w.latencies)), tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
+	rows := "component\tprocesses\tCPU µs/payment\tbytes written/payment\tlargest process, MB\t\n"
+	for _, name := range slices.Sorted(maps.Keys(pids)) {
+		used := after.by[name].Sub(before.by[name])
+		resident, residentErr := residentMB(pids[name])
+		rows += fmt.Sprintf("%s\t%d\t%.0f\t%.0f\t%.0f\t\n", name, len(pids[name]), float64(used.CPU/time.Microsecond)/n, float64(used.WrittenBytes)/n, resident)
+		err = errors.Join(err, residentErr)
+	}
+	_, writeErr := fmt.Fprint(table, rows)
+	err = errors.Join(err, writeErr, table.Flush())
+	fmt.Printf("writes per payment: %.2f etcd revisions, %.2f PostgreSQL transactions\n", (after.proposals-before.proposals)/n, (after.commits-before.commits)/n)
+	return err
+}
