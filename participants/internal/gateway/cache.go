@@ -41,13 +41,13 @@ func (c *cache[T]) get(ctx context.Context, s *Service, id string) (none T, err 
 	if known && s.now().Sub(entry.checked).Abs() < cacheAge {
 		return entry.value, nil
 	}
-	a, home, err := s.store.Local(ctx, id)
+	a, _, err := s.store.Local(ctx, id)
 	switch {
 	case err != nil:
 		return none, err
 	case known && a.Version <= *entry.value.version():
 		return c.keep(id, entry.value, s.now()), nil
-	case a.Version == 0 && !home: // It may not have been replicated yet.
+	case a.Version == 0: // It may not have been replicated yet. A new database cannot tell whether it is the home.
 		return c.fetch(ctx, s, id)
 	}
 	return c.adopt(s, id, a)

@@ -59,8 +59,9 @@ func keyOf(seed string) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32s", seed))
 }
 
-func newFixture(t *testing.T) *fixture {
-	t.Parallel()
+// newService returns a service with an empty database.
+func (f *fixture) newService() *Service {
+	t := f.t
 	db, d, err := sqldb.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "db"))
 	must(t, err)
 	t.Cleanup(func() { must(t, db.Close()) })
@@ -69,16 +70,23 @@ func newFixture(t *testing.T) *fixture {
 	must(t, err)
 	p := branch.New(b, branch.Options{Timeout: time.Minute})
 	t.Cleanup(p.Close)
-	f := &fixture{t: t, key: keyOf("merchant"), coordinator: &fakeCoordinator{t: t}, world: &world{orders: map[string]*fakeOrder{}, refunds: map[string]int64{}}}
 	channels := map[string]channel.Channel{}
 	for name, kind := range map[string]channel.Kind{"cheap": channel.Card, "dear": channel.Card, "wechat": channel.WeChat} {
 		channels[name] = fakeChannel{f.world, name, kind}
 	}
-	f.Service, err = New(t.Context(), Config{Name: "gateway", Participant: p, Coordinator: f.coordinator, Channels: channels,
+	s, err := New(t.Context(), Config{Name: "gateway", Participant: p, Coordinator: f.coordinator, Channels: channels,
 		SigningKey: func() ed25519.PrivateKey { return keyOf("gateway") }, Log: slog.New(slog.DiscardHandler)})
 	must(t, err)
-	t.Cleanup(f.tasks.all.Wait)
-	f.coordinator.service, f.now = f.Service, func() time.Time { return time.UnixMilli(f.clockMS.Load()) }
+	t.Cleanup(s.tasks.all.Wait)
+	s.now = func() time.Time { return time.UnixMilli(f.clockMS.Load()) }
+	return s
+}
+
+func newFixture(t *testing.T) *fixture {
+	t.Parallel()
+	f := &fixture{t: t, key: keyOf("merchant"), coordinator: &fakeCoordinator{t: t}, world: &world{orders: map[string]*fakeOrder{}, refunds: map[string]int64{}}}
+	f.Service = f.newService()
+	f.coordinator.service = f.Service
 	f.clockMS.Store(time.Date(2026, 11, 20, 2, 0, 0, 0, time.UTC).UnixMilli())
 	f.configure("")
 	f.addMerchant("shop", "")

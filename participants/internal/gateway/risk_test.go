@@ -102,6 +102,12 @@ func TestAnotherProcessSeesChangedSettings(t *testing.T) {
 	equal(t, "refreshed version", version(), 2)
 }
 
+func TestANewRegionReadsSettingsFromTheirHome(t *testing.T) {
+	f := newFixture(t)
+	replica := f.newService()
+	f.check("a payment in the new region", serve(replica.PublicHandler(), f.request("shop", pay, card("1", 100, ""))), 200, `"state":"paid"`)
+}
+
 func TestScoringHook(t *testing.T) {
 	f := newFixture(t)
 	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
