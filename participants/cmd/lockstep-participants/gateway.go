@@ -20,19 +20,20 @@ import (
 )
 
 type gatewayCmd struct {
-	DB           string        `help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." name:"db" required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
-	Coordinator  string        `help:"gRPC address of a coordinator in this region." required:""`
-	Channels     string        `help:"File with the channel accounts and their keys." required:"" placeholder:"FILE"`
-	SigningKey   string        `help:"Ed25519 private key in PEM that signs notifications. Use the same key in every region." required:"" placeholder:"FILE"`
-	Listen       string        `help:"Address for coordinators and operators. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
-	PublicListen string        `help:"Address for merchants and channel callbacks. An address off loopback requires --public-cert." required:"" placeholder:"ADDRESS"`
-	PublicCert   string        `help:"Server certificate of --public-listen." placeholder:"FILE" and:"public"`
-	PublicKey    string        `help:"Key of --public-cert." placeholder:"FILE" and:"public"`
-	Participant  string        `help:"The name under which the gateway is registered. It must never change." default:"gateway"`
-	Schema       string        `help:"Schema of the barrier's tables. Participants that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
-	Clean        []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`
-	PortFile     string        `help:"Write the port of --listen to this file once it is served." type:"path"`
-	DrainLimit   time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
+	DB             string        `help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." name:"db" required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
+	Coordinator    string        `help:"gRPC address of a coordinator in this region." required:""`
+	Channels       string        `help:"File with the channel accounts and their keys." required:"" placeholder:"FILE"`
+	SigningKey     string        `help:"Ed25519 private key in PEM that signs notifications. Use the same key in every region." required:"" placeholder:"FILE"`
+	Listen         string        `help:"Address for coordinators and operators. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
+	PublicListen   string        `help:"Address for merchants and channel callbacks. An address off loopback requires --public-cert." required:"" placeholder:"ADDRESS"`
+	PublicCert     string        `help:"Server certificate of --public-listen." placeholder:"FILE" and:"public"`
+	PublicKey      string        `help:"Key of --public-cert." placeholder:"FILE" and:"public"`
+	Participant    string        `help:"The name under which the gateway is registered. It must never change." default:"gateway"`
+	Schema         string        `help:"Schema of the barrier's tables. Participants that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
+	Clean          []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`
+	PortFile       string        `help:"Write the port of --listen to this file once it is served." type:"path"`
+	PublicPortFile string        `help:"Write the port of --public-listen to this file." type:"path"`
+	DrainLimit     time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
 
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`
@@ -107,10 +108,7 @@ func (c *gatewayCmd) serve(ctx context.Context, service *gateway.Service, log *s
 	publicEnded := make(chan error, 1)
 	go func() { publicEnded <- publicServer.Serve(public) }()
 	stopWorker := runInBackground(ctx, service.Run)
-	if c.PortFile != "" {
-		err = writeFile(c.PortFile, strconv.Itoa(private.Addr().(*net.TCPAddr).Port)+"\n")
-	}
-	if err == nil {
+	if err = errors.Join(writePort(c.PublicPortFile, public), writePort(c.PortFile, private)); err == nil {
 		log.Info("serving", "addr", private.Addr().String(), "public", public.Addr().String())
 		select {
 		case err = <-privateEnded:
@@ -128,6 +126,13 @@ func (c *gatewayCmd) serve(ctx context.Context, service *gateway.Service, log *s
 		log.Warn("calls were still in progress after --drain-limit; another process will continue their payments")
 	}
 	return errors.Join(err, publicServer.Close(), privateServer.Close())
+}
+
+func writePort(file string, l net.Listener) error {
+	if file == "" {
+		return nil
+	}
+	return writeFile(file, strconv.Itoa(l.Addr().(*net.TCPAddr).Port)+"\n")
 }
 
 func (c *gatewayCmd) listenPublic(log *slog.Logger) (l net.Listener, err error) {

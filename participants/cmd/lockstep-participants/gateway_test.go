@@ -7,40 +7,43 @@ import (
 	"encoding/pem"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
 
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel/simulator"
 	"github.com/lockstep-tx/lockstep/participants/internal/testca"
 )
 
-// gatewayArgs returns valid arguments and the public address. Nothing listens at the address of the coordinator.
-func gatewayArgs(t *testing.T) (args []string, public string) {
+// gatewayArgs returns valid arguments and the file with the public port. The coordinator is a server that does not speak gRPC.
+func gatewayArgs(t *testing.T) (args []string, portFile string) {
 	dir := t.TempDir()
 	sim, err := simulator.Start(simulator.Config{Dir: dir, Accounts: map[string]channel.Kind{"card": channel.Card}})
 	noError(t, err)
 	t.Cleanup(func() { noError(t, sim.Close()) })
-	addrs, err := proc.FreeAddrs(2)
-	noError(t, err)
-	noError(t, sim.WriteChannels(dir+"/channels.yaml", "http://"+addrs[0]))
+	other := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(other.Close)
+	noError(t, sim.WriteChannels(dir+"/channels.yaml", other.URL))
 	der, err := x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
 	noError(t, err)
 	noError(t, os.WriteFile(dir+"/key.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600))
 	return []string{"gateway", "--db", "sqlite:" + dir + "/db", "--channels", dir + "/channels.yaml", "--signing-key", dir + "/key.pem",
-		"--public-listen", addrs[0], "--coordinator", addrs[1]}, addrs[0]
+		"--public-listen", "127.0.0.1:0", "--public-port-file", dir + "/port", "--coordinator", other.Listener.Addr().String()}, dir + "/port"
 }
 
 func TestTheGatewaySeparatesMerchantsFromOperators(t *testing.T) {
 	t.Parallel()
 	ca := testca.New(t)
 	own := ca.Issue(t, "public")
-	args, public := gatewayArgs(t)
+	args, portFile := gatewayArgs(t)
 	private := startProtected(t, ca, append(args, "--public-cert", own.Cert, "--public-key", own.Key)...)
+	port, err := os.ReadFile(portFile)
+	noError(t, err)
+	public := "127.0.0.1:" + strings.TrimSpace(string(port))
 	status := func(id *testca.Identity, base, route string) int {
 		method, path, _ := strings.Cut(route, " ")
 		r, err := http.NewRequestWithContext(t.Context(), method, base+path, strings.NewReader("{"))
