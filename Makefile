@@ -191,6 +191,11 @@ chaos: devctl build lockstep-chaos ## the chaos suite's pull-request set on real
 	@bin/devctl run -- bin/lockstep-chaos run --out $(CHAOS_OUT) --budget 11m40s --strict $(CHAOS_ARGS)
 	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run -- $(GO) test -tags servers -count 1 -timeout 10m -run 'TestItProvesItself|TestFurtherMutants/look-ends-too-early' ./chaos/cmd/lockstep-chaos
 
+.PHONY: chaos-production
+chaos-production: devctl build lockstep-chaos ## kills, partitions, handover, region loss and the drift sweep on the production topology; reports in CHAOS_OUT
+	@bin/devctl run --only kafka -- true
+	@bin/lockstep-chaos run --profile production --devctl bin/devctl --out $(CHAOS_OUT) --budget 40m --strict $(CHAOS_ARGS)
+
 .PHONY: chaos-nightly
 chaos-nightly: devctl build lockstep-chaos ## the chaos suite's nightly set, beyond the pull-request set; reports in CHAOS_OUT
 	@deploy/dev/previous.sh bin/previous
@@ -244,6 +249,12 @@ bench-peers: devctl build ## throughput and latency beside DTM on its stores; fa
 bench-payments: devctl build ## payments on PostgreSQL and MariaDB behind barriers, beside DTM
 	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-payments --db postgres --check
 	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-payments --db mysql --check
+
+.PHONY: bench-production
+bench-production: devctl build ## payments on the production topology; BENCH_ARGS=recovery or soak for the other measurements
+	@$(GO) build -o bin/ ./chaos/cmd/bench-production
+	@bin/devctl run --only kafka -- true
+	@bin/bench-production --check $(BENCH_ARGS)
 
 .PHONY: bench-hot
 bench-hot: devctl ## every payment goes to one merchant: direct, serial batch, buffered, aggregated, sub-accounts
