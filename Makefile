@@ -256,6 +256,14 @@ bench-production: devctl build ## payments on the production topology; BENCH_ARG
 	@bin/devctl run --only kafka -- true
 	@bin/bench-production --check $(BENCH_ARGS)
 
+RESTATE := $(CURDIR)/bin/restate/node_modules/@restatedev/restate-server-linux-x64/bin/restate-server
+
+.PHONY: bench-durable
+bench-durable: devctl build ## against Restate, and against DTM with a synchronous standby; needs npm and x86-64
+	@test -x $(RESTATE) || npm install --prefix bin/restate --ignore-scripts --no-audit --no-fund @restatedev/restate-server-linux-x64@1.8.1
+	@cd coordinator/bench/restatepeer && GOWORK=off $(GO) build -o ../../../bin/restatepeer .
+	@bin/devctl run --only etcd1,etcd2,etcd3,postgres -- $(GO) run ./coordinator/bench/cmd/bench-durable --check --restate $(RESTATE) --restate-service $(CURDIR)/bin/restatepeer $(BENCH_ARGS)
+
 .PHONY: bench-hot
 bench-hot: devctl ## every payment goes to one merchant: direct, serial batch, buffered, aggregated, sub-accounts
 	@bin/devctl run -- $(GO) run ./coordinator/bench/cmd/bench-hot --check
