@@ -18,6 +18,9 @@ func (c *Config) checkClusterSettings(bad func(key, format string, args ...any))
 	if c.Embedded && (c.EtcdUser != "" || c.EtcdPrefix != "" || c.EtcdQuotaBytes != 0 || c.EtcdCompaction == "never") {
 		bad("embedded", "--etcd-user, --etcd-prefix, --etcd-quota-bytes and --etcd-compaction apply only to --etcd-endpoints")
 	}
+	if _, _, err := c.Shards(); err != nil {
+		bad("etcd-clusters", "%v", err)
+	}
 	if c.TlsPeerName != "" && c.TlsClientCa == "" {
 		bad("tls-peer-name", "it requires --tls-client-ca")
 	}

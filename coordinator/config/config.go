@@ -37,13 +37,14 @@ type Config struct {
 	EtcdKey       string   `help:"Key of --etcd-cert." placeholder:"FILE" group:"Store"`
 	JournalUrl    string   `name:"journal-url" help:"SQL journal shared by the region's coordinators: postgres://… or mysql://…. With --embedded it defaults to SQLite in the data directory." placeholder:"URL" secret:"true" group:"Store"`
 
-	JournalUrlFile   string `help:"Read --journal-url from this file." placeholder:"FILE" group:"Store"`
-	EtcdUser         string `help:"User name for etcd authentication." placeholder:"NAME" group:"Store"`
-	EtcdPasswordFile string `help:"File with the password of --etcd-user." placeholder:"FILE" group:"Store"`
-	EtcdPrefix       string `help:"Put this before every etcd key, such as /staging, to share a cluster. Do not change it after the first start." placeholder:"PREFIX" group:"Store"`
-	EtcdQuotaBytes   int64  `help:"The cluster's --quota-backend-bytes, used if etcd does not report it." default:"0" group:"Store"`
-	EtcdCompaction   string `help:"When Lockstep compacts an external etcd: always, never, or auto (only if it has no other application's keys)." default:"auto" group:"Store"`
-	RebindStores     string `help:"Accept an etcd and a journal whose identities differ, after you replaced a store. The startup error gives the one-time code." placeholder:"CODE" group:"Store"`
+	JournalUrlFile   string   `help:"Read --journal-url from this file." placeholder:"FILE" group:"Store"`
+	EtcdUser         string   `help:"User name for etcd authentication." placeholder:"NAME" group:"Store"`
+	EtcdPasswordFile string   `help:"File with the password of --etcd-user." placeholder:"FILE" group:"Store"`
+	EtcdPrefix       string   `help:"Put this before every etcd key, such as /staging, to share a cluster. Do not change it after the first start." placeholder:"PREFIX" group:"Store"`
+	EtcdClusters     []string `help:"Every endpoint of every etcd cluster, if the region spreads its slots over several. Number the clusters from 0. This coordinator serves the cluster in --etcd-endpoints." placeholder:"NUMBER=HOST:PORT" group:"Store"`
+	EtcdQuotaBytes   int64    `help:"The cluster's --quota-backend-bytes, used if etcd does not report it." default:"0" group:"Store"`
+	EtcdCompaction   string   `help:"When Lockstep compacts an external etcd: always, never, or auto (only if it has no other application's keys)." default:"auto" group:"Store"`
+	RebindStores     string   `help:"Accept an etcd and a journal whose identities differ, after you replaced a store. The startup error gives the one-time code." placeholder:"CODE" group:"Store"`
 
 	KeepFinished time.Duration `help:"How long to keep the full records of finished transactions." default:"24h" group:"Store"`
 	KeepOutcomes time.Duration `help:"How long to keep the outcomes of finished transactions, so that a late retry gets the original result." default:"744h" group:"Store"`

@@ -50,6 +50,13 @@ func newRegion(t *testing.T) region {
 	t.Helper()
 	r := region{etcd: startEtcdCluster(t)}
 	r.endpoints = strings.Join(r.etcd.urls, ",")
+	r.journal = newPostgresDatabase(t)
+	return r
+}
+
+// newPostgresDatabase returns the URL of an empty database.
+func newPostgresDatabase(t *testing.T) string {
+	t.Helper()
 	base := need(t, "LOCKSTEP_TEST_POSTGRES_URL")
 	db, err := sql.Open("pgx", base)
 	if err != nil {
@@ -70,8 +77,7 @@ func newRegion(t *testing.T) region {
 		t.Fatal(err)
 	}
 	u.Path = "/" + name
-	r.journal = u.String()
-	return r
+	return u.String()
 }
 
 func (r region) start(t *testing.T, endpoints string) *coordinator {

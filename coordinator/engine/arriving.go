@@ -64,7 +64,7 @@ func (r *Runner) between(ctx context.Context, v *View, ids []string, take []int)
 	var leave, arrive []Move
 	for n := range slot.Count {
 		o, known := r.owner(n)
-		if !known || slot.Prefer(n, ids) != r.cfg.Self.ID || r.working.busy(n) {
+		if !known || !r.inShard(n) || slot.Prefer(n, ids) != r.cfg.Self.ID || r.working.busy(n) {
 			continue
 		}
 		m := Move{n, o}

@@ -111,6 +111,9 @@ func (r *Runner) List(ctx context.Context, f Filter, cursor string, limit int) (
 	if err != nil {
 		return nil, "", err
 	}
+	if err := r.checkListable(f); err != nil {
+		return nil, "", err
+	}
 	list, err := r.ListLive(ctx, f, after, limit)
 	if err != nil {
 		return nil, "", err

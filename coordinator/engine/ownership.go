@@ -95,12 +95,9 @@ func (r *Runner) consider(ctx, inner context.Context, v *View) {
 	r.view.Store(v)
 	r.broadcast()
 	live := map[string]bool{}
-	var ids []string
-	for _, m := range v.Members {
-		if !live[m.ID] {
-			live[m.ID] = true
-			ids = append(ids, m.ID)
-		}
+	ids := r.candidates(v)
+	for _, id := range ids {
+		live[id] = true
 	}
 	self := r.cfg.Self.ID
 	if !live[self] || ctx.Err() != nil {
@@ -110,7 +107,7 @@ func (r *Runner) consider(ctx, inner context.Context, v *View) {
 	covered := 0
 	for n := range slot.Count {
 		holder, want := v.Holders[n], slot.Prefer(n, ids)
-		ours := r.ours(n)
+		ours := r.ours(n) && r.inShard(n)
 		switch mine := r.holds(n); {
 		case mine && holder != self && int64(v.Terms[n]) > r.held[n].Load():
 			lost = append(lost, n)
@@ -156,7 +153,7 @@ func (r *Runner) checkReady(v *View) {
 		if !known {
 			return
 		}
-		if r.ours(n) && o.Status == slot.Active && !r.holds(n) && (v.Holders[n] == r.cfg.Self.ID || !live[v.Holders[n]]) {
+		if r.ours(n) && r.inShard(n) && o.Status == slot.Active && !r.holds(n) && (v.Holders[n] == r.cfg.Self.ID || !live[v.Holders[n]]) {
 			return
 		}
 	}
@@ -404,11 +401,7 @@ func (r *Runner) again(n, try int) {
 	if v == nil || r.lifetime.Err() != nil || !r.holds(n) {
 		return
 	}
-	var ids []string
-	for _, m := range v.Members {
-		ids = append(ids, m.ID)
-	}
-	if slot.Prefer(n, ids) != r.cfg.Self.ID || !r.ours(n) {
+	if slot.Prefer(n, r.candidates(v)) != r.cfg.Self.ID || !r.ours(n) {
 		r.giveUp(r.lifetime, []int{n}, try)
 	}
 }

@@ -88,6 +88,8 @@ type Member struct {
 	GRPC  string `json:"grpc"`
 	HTTP  string `json:"http"`
 	Admin string `json:"admin"`
+	// Shard is the store whose slots the member serves; see Shards. The store sets it in views.
+	Shard int `json:"shard,omitempty"`
 }
 
 // View is what is known of the region's coordinators. It may be old: it prompts, it never proves.

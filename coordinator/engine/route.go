@@ -29,7 +29,7 @@ func (r *Runner) Do(ctx context.Context, req Request) (Reply, error) {
 		}
 		changed := r.changedChan()
 		began := time.Now()
-		rep, err := r.try(ctx, n, req)
+		rep, err := r.tryWhileAvailable(ctx, n, req)
 		if !errors.Is(err, ErrNotHolder) {
 			return rep, err
 		}

@@ -49,6 +49,8 @@ type Config struct {
 	Defaults Defaults
 	// JournalGuard may be nil.
 	JournalGuard JournalGuard
+	// Shards is nil if one store keeps all slots.
+	Shards Shards
 }
 
 func (c Config) withDefaults() Config {

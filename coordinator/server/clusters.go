@@ -36,6 +36,9 @@ func (s *Server) awaitRegions(ctx context.Context) error {
 }
 
 func (s *Server) bindStores(ctx context.Context) error {
+	if len(s.cfg.EtcdClusters) > 0 {
+		return s.openShards(ctx)
+	}
 	stores := identity.Stores{Config: s.cfg, Etcd: s.etcd}
 	if s.regions != nil {
 		stores.Deployment = s.regions.identity.ID
@@ -61,6 +64,9 @@ func (s *Server) maintainClusters(ctx context.Context, g *errgroup.Group) {
 		g.Go(func() error { s.store.Maintain(ctx, compactEvery); return nil })
 	} else {
 		maintain("etcd", s.etcd, etcdstore.Prefix, s.cfg.EtcdCompaction, compactEvery)
+	}
+	if s.shards != nil {
+		g.Go(func() error { s.shards.Run(ctx); return nil })
 	}
 	if r := s.regions; r != nil {
 		maintain("arbiter", r.client, arbiter.Prefix, r.file.ArbiterOptions.Compaction, arbiterCompactEvery)

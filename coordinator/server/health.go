@@ -63,6 +63,7 @@ func (s *Server) failing() map[string]string {
 			out[m.Name] = err.Error()
 		}
 	}
+	s.addFailingShards(out)
 	return out
 }
 

@@ -14,6 +14,9 @@ import (
 // guardJournal returns nil for SQLite, which has no standbys, unless a restore has recorded a loss.
 func (s *Server) guardJournal(ctx context.Context) (engine.JournalGuard, error) {
 	s.receipts = journalguard.New(s.journal, s.etcd, s.log)
+	if s.shards != nil {
+		s.receipts.Others = s.shards.Others
+	}
 	if s.journal.OnServer() {
 		return s.receipts, nil
 	}
@@ -47,11 +50,11 @@ func (s *Server) maintainReceipts(ctx context.Context) {
 // mountJournalLoss serves `lockstep journal check` and `lockstep journal accept-loss`.
 func (s *Server) mountJournalLoss(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+journalguard.Path, func(w http.ResponseWriter, r *http.Request) {
-		loss, err := s.receipts.Find(r.Context())
+		loss, err := s.receipts.FindInRegion(r.Context())
 		respondJSON(w, r, loss, err)
 	})
 	mux.HandleFunc("POST "+journalguard.Path, func(w http.ResponseWriter, r *http.Request) {
-		loss, err := s.receipts.Accept(r.Context())
+		loss, err := s.receipts.AcceptInRegion(r.Context())
 		admin.AuditOf(r.Context(), s.log, "accept journal loss", err, "slots", loss.Slots)
 		respondJSON(w, r, loss, err)
 	})

@@ -175,7 +175,7 @@ func (s *Server) buildRegions() error {
 	}
 	r.takeover.Dependencies = takeover.Dependencies{
 		Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Participants: r.http,
-		Arbiter: r.arbiter, Journal: s.journal, Store: s.store, Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier,
+		Arbiter: r.arbiter, Journal: s.journal, Store: s.regionStore(), Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier,
 	}
 	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}
 	return s.gaugeArbiter()
@@ -228,7 +228,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	r.replica.Mount(mux)
 	s.mountMoves(mux)
 	s.mountSettlement(mux)
-	held := records{s.store, s.journal}
+	held := records{s.regionStore(), s.journal}
 	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, Topic: r.replica, Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
 		admin.AuditOf(ctx, s.log, act, err, args...)
 	}}).Mount(mux)

@@ -33,6 +33,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/shards"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/tracing"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
@@ -56,6 +57,7 @@ type Server struct {
 	embedded *etcdstore.Embedded
 	etcd     *clientv3.Client
 	store    *etcdstore.Store
+	shards   *shards.Store // nil with one etcd cluster
 	journal  *journal.Journal
 	receipts *journalguard.Guard
 	damage   atomic.Pointer[journalDamage]
@@ -96,7 +98,7 @@ func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logg
 	}
 	s := &Server{TrimEvery: trimEvery, cfg: cfg, version: version, log: log, clock: clock.New()}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors, s.registerGauges,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -243,9 +245,9 @@ func (s *Server) build(ctx context.Context) error {
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: s.observer(s.metrics),
-		JournalGuard: journalGuard,
-		Defaults:     engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
-	}, s.store, s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
+		JournalGuard: journalGuard, Shards: s.engineShards(),
+		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
+	}, s.regionStore(), s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {
 		return err
 	}
@@ -255,7 +257,7 @@ func (s *Server) build(ctx context.Context) error {
 	}
 	scoped := access.Engine{Runner: s.runner, Tenants: tenants}
 	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log})
-	s.wire = dtmwire.New(guarded, s.store.KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
+	s.wire = dtmwire.New(guarded, s.regionStore().KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
 	s.wire.Registry = c.Registry != ""
 	s.wire.AuditTopic = func(ctx context.Context, act, topic, url string, err error) {

@@ -11,6 +11,7 @@ journal-url-file: ""
 etcd-user: ""
 etcd-password-file: ""
 etcd-prefix: ""
+etcd-clusters: []
 etcd-quota-bytes: 0
 etcd-compaction: "auto"
 rebind-stores: ""

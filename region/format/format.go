@@ -50,6 +50,9 @@ var (
 	Backup       = Format{"backup", "the backup", 1}
 	ReconTables  = Format{"recon", "the reconciliation schema", 1}
 	ReconDir     = Format{"recon-files", "the reconciliation directory", 1}
+
+	// ShardIdentity replaces Identity in a region with several etcd clusters, so that older releases refuse them.
+	ShardIdentity = Format{"identity", "the store identity", 2}
 )
 
 var (

@@ -96,6 +96,9 @@ func (c *regionStores) settings(e *env) (*config.Config, error) {
 	if err := errors.Join(e.faults, c.Check()); err != nil {
 		return nil, usageError{fmt.Errorf("the configuration is invalid:\n%w", err)}
 	}
+	if len(c.EtcdClusters) > 0 {
+		return nil, usageError{errors.New("lockstep backup does not support a region with several etcd clusters; nothing was changed. See docs/scaling.md")}
+	}
 	return c.WithSecrets()
 }
 

@@ -11,7 +11,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -81,6 +80,10 @@ func Run(ctx context.Context, c *config.Config) ([]Result, error) {
 		r.expect(true, OK, "etcd", "embedded; it is checked at startup and by /readyz", "")
 		return r, nil
 	}
+	if len(c.EtcdClusters) > 0 {
+		err := r.shards(ctx, c, deployment.ID, readable)
+		return r, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
 	cli, err := services.Etcd(ctx, c)
@@ -92,11 +95,7 @@ func Run(ctx context.Context, c *config.Config) ([]Result, error) {
 	if readable {
 		stores := identity.Stores{Config: c, Etcd: cli, Deployment: deployment.ID}
 		r.require(stores.Check(ctx), "identity", "etcd and the journal belong to no other region or deployment", "Use this region's own stores; see docs/infrastructure.md#identity.")
-		loss, err := journalguard.FindAt(ctx, c.JournalAddress(), cli)
-		if err == nil && len(loss.Slots) > 0 {
-			err = fmt.Errorf("%d slots have lost finished transactions", len(loss.Slots))
-		}
-		r.require(err, "journal rows", "no loss found", "Follow docs/databases.md#when-the-journal-has-lost-rows.")
+		r.journalRows(ctx, c, cli)
 	}
 	return r, cli.Close()
 }

@@ -121,6 +121,9 @@ func (s Stores) readEtcd(ctx context.Context) (found state, err error) {
 	}
 	if len(got.Kvs) > 0 {
 		found.revision = got.Kvs[0].ModRevision
+		if err := refuseShard(got.Kvs[0].Value); err != nil {
+			return found, err
+		}
 		if err = format.Identity.CheckJSON("key "+key, got.Kvs[0].Value); err == nil {
 			err = json.Unmarshal(got.Kvs[0].Value, &found.etcd)
 		}

@@ -43,6 +43,9 @@ func firstWriterAt(t time.Time) int64 { return max(t.UnixMilli(), 0) << randomBi
 
 // Guard implements engine.JournalGuard.
 type Guard struct {
+	// Others returns the region's other etcd clusters. It is nil if there is only one. Set it before use.
+	Others func() ([]clientv3.KV, error)
+
 	journal *journal.Journal
 	etcd    clientv3.KV
 	log     *slog.Logger
@@ -210,8 +213,14 @@ func find(ctx context.Context, etcd clientv3.KV, batches func(context.Context) (
 // Trim deletes the receipts and counters of writers whose rows are all older than keep.
 func (g *Guard) Trim(ctx context.Context, keep time.Duration) error {
 	below := firstWriterAt(time.Now().Add(-keep).Add(-2 * writerLifetime))
-	if _, err := g.etcd.Delete(ctx, keyOf(0), clientv3.WithRange(keyOf(below))); err != nil {
-		return fmt.Errorf("delete old journal receipts: %w", err)
+	clusters, err := g.clusters() // A receipt that outlived its counter in any cluster would look like a loss.
+	if err != nil {
+		return err
+	}
+	for _, etcd := range clusters {
+		if _, err := etcd.Delete(ctx, keyOf(0), clientv3.WithRange(keyOf(below))); err != nil {
+			return fmt.Errorf("delete old journal receipts: %w", err)
+		}
 	}
 	g.mu.Lock()
 	maps.DeleteFunc(g.receipts, func(writer int64, _ *receipt) bool { return writer < below })

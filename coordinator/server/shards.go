@@ -1,0 +1,78 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/shards"
+)
+
+// openShards replaces the pairing of one etcd cluster in a region that has several.
+func (s *Server) openShards(ctx context.Context) (err error) {
+	stores := identity.Shards{Config: s.cfg}
+	if s.regions != nil {
+		owners, err := s.regions.arbiter.Owners(ctx)
+		if err != nil {
+			return fmt.Errorf("read the slots' owners: %w", err)
+		}
+		stores.Deployment = s.regions.identity.ID
+		stores.Owns = func(n int) bool { return owners[n].Region == s.cfg.Region || owners[n].To == s.cfg.Region }
+	}
+	if s.shards, err = shards.Open(ctx, stores, s.etcd, s.journal, s.log); err != nil {
+		return err
+	}
+	s.onClose(s.shards.Close)
+	return nil
+}
+
+// regionStore can read the records of all of the region's slots.
+func (s *Server) regionStore() engine.Store {
+	if s.shards == nil {
+		return s.store
+	}
+	return s.shards
+}
+
+// engineShards is nil in a region with one etcd cluster.
+func (s *Server) engineShards() engine.Shards {
+	if s.shards == nil {
+		return nil
+	}
+	return s.shards
+}
+
+// addFailingShards adds the clusters that do not answer or have no coordinator. They do not affect readiness.
+func (s *Server) addFailingShards(failing map[string]string) {
+	if s.shards == nil {
+		return
+	}
+	for i := range s.shards.Count() {
+		if err := s.runner.CheckShard(i); err != nil {
+			failing[fmt.Sprint("etcd cluster ", i)] = err.Error()
+		}
+	}
+}
+
+func (s *Server) registerShardGauges(context.Context) error {
+	if s.shards == nil {
+		return nil
+	}
+	for i := range s.shards.Count() {
+		options := prometheus.GaugeOpts{Name: "lockstep_etcd_cluster_up", Help: "1 if the etcd cluster answers and has a coordinator.", ConstLabels: prometheus.Labels{"etcd_cluster": strconv.Itoa(i)}}
+		err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 {
+			if s.runner.CheckShard(i) != nil {
+				return 0
+			}
+			return 1
+		}))
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
