@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -127,6 +128,18 @@ func newDeployment(t *testing.T) *deployment { return deploy(t, regionNames, nil
 // address; nil: by the addresses.
 func deploy(t *testing.T, names []string, through func(addr string) string) *deployment {
 	t.Helper()
+	return deployOn(t, names, through, nil, nil, func(*deployment) {})
+}
+
+// deployOn is deploy with the store flags of some regions' coordinators and wallets. started runs once each region has a coordinator.
+func deployOn(t *testing.T, names []string, through func(addr string) string, stores, databases map[string][]string, started func(*deployment)) *deployment {
+	t.Helper()
+	or := func(flags []string, otherwise ...string) []string {
+		if flags == nil {
+			return otherwise
+		}
+		return slices.Clone(flags)
+	}
 	shopBin, err := shopProgram()
 	if err != nil {
 		t.Fatal(err)
@@ -156,7 +169,7 @@ func deploy(t *testing.T, names []string, through func(addr string) string) *dep
 	for i, r := range names {
 		p := a[2*arbiters+5*i:]
 		d.broker[r] = startChild(t, filepath.Join(d.dir, "broker-"+r), program, "broker", "--data-dir", filepath.Join(d.dir, "b"+r), "--listen", p[2])
-		d.purse[r] = startChild(t, filepath.Join(d.dir, "wallet-"+r), shopBin, "wallet", "--db", "sqlite:"+filepath.Join(d.dir, r+".db"), "--listen", p[3])
+		d.purse[r] = startChild(t, filepath.Join(d.dir, "wallet-"+r), shopBin, slices.Concat([]string{"wallet"}, or(databases[r], "--db", "sqlite:"+filepath.Join(d.dir, r+".db")), []string{"--listen", p[3]})...)
 		d.wallet[r] = "http://" + p[3]
 	}
 	eventually(t, 30*time.Second, "the arbiter answers", func() bool {
@@ -168,7 +181,7 @@ func deploy(t *testing.T, names []string, through func(addr string) string) *dep
 	})
 	for i, r := range names {
 		p := a[2*arbiters+5*i:]
-		c := &coordinator{t: t, dir: t.TempDir(), args: []string{"--embedded", "--data-dir", t.TempDir(), "--region", r, "--regions-file", d.file}}
+		c := &coordinator{t: t, dir: t.TempDir(), args: append(or(stores[r], "--embedded", "--data-dir", t.TempDir()), "--region", r, "--regions-file", d.file)}
 		if r == "west" {
 			c.args = append(c.args, "--arbiter-endpoints", strings.Join(d.at, ","))
 		} else if r == "east" && through != nil {
@@ -183,6 +196,7 @@ func deploy(t *testing.T, names []string, through func(addr string) string) *dep
 		d.coord[r] = c
 		c.restart()
 	}
+	started(d)
 	var last string
 	eventually(t, 30*time.Second, "the wallets are registered", func() bool {
 		var at []string

@@ -12,6 +12,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -247,6 +248,9 @@ func encodeError(err error) *peerpb.Error {
 	case errors.Is(err, engine.ErrNotHolder):
 		return &peerpb.Error{Kind: errNotHolder}
 	case errors.Is(err, engine.ErrUnavailable):
+		if cause, ok := strings.CutPrefix(err.Error(), engine.ErrUnavailable.Error()+": "); ok {
+			return &peerpb.Error{Kind: errUnavailable, Text: strings.ToValidUTF8(cause, "?")}
+		}
 		return &peerpb.Error{Kind: errUnavailable}
 	case errors.Is(err, engine.ErrStopping):
 		return &peerpb.Error{Kind: errStopping}
@@ -269,6 +273,9 @@ func decodeError(e *peerpb.Error, gid txn.Gid) error {
 	case errNotHolder, errStopping:
 		return engine.ErrNotHolder // look again who holds the slot
 	case errUnavailable:
+		if e.Text != "" {
+			return fmt.Errorf("%w: %s", engine.ErrUnavailable, e.Text)
+		}
 		return engine.ErrUnavailable
 	}
 	return fmt.Errorf("the holder says: %s", e.Text)

@@ -64,7 +64,7 @@ func (b blockedAccounts) Collect(to chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), blockedTimeout)
 	defer cancel()
 	var requests sync.WaitGroup
-	for _, part := range b.s.regions.place.Registry().Table().All() {
+	for _, part := range b.s.regions.place.Registry().Table().Databases() {
 		if !part.Movable() || part.Endpoints[b.s.cfg.Region] == "" {
 			continue
 		}

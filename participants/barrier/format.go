@@ -18,7 +18,7 @@ func CheckFormat(ctx context.Context, db *sql.DB, d Dialect, schema string) erro
 	}
 	marker := markerTable(db, dialect, d)
 	if err := marker.Check(ctx, format.Barrier); err != nil {
-		return err
+		return explainShard(ctx, db, dialect, d, err)
 	}
 	return marker.Check(ctx, format.Blocks)
 }

@@ -26,7 +26,7 @@ func MigrateSchema(ctx context.Context, db *sql.DB, d Dialect, schema string) er
 		return err
 	}
 	if err := markerTable(db, dialect, d).Migrate(ctx, format.Barrier, func() error { return migrateTables(ctx, db, dialect, d) }); err != nil {
-		return sqlformat.ExplainDenied(err)
+		return sqlformat.ExplainDenied(explainShard(ctx, db, dialect, d, err))
 	}
 	return migrateBlocks(ctx, db, dialect, d)
 }

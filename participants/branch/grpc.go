@@ -118,7 +118,7 @@ func Code(err error) codes.Code {
 		return codes.Aborted
 	case errors.Is(err, barrier.ErrInvalid):
 		return codes.InvalidArgument
-	case errors.Is(err, errBusy), errors.Is(err, errClosed):
+	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable):
 		return codes.Unavailable
 	}
 	return codes.Unknown

@@ -94,7 +94,7 @@ func Status(err error) int {
 		return http.StatusUnprocessableEntity
 	case errors.Is(err, errNoSettler):
 		return http.StatusNotImplemented
-	case errors.Is(err, errBusy), errors.Is(err, errClosed):
+	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusInternalServerError

@@ -106,6 +106,7 @@ type Participant struct {
 // operation is one registered function.
 type operation struct {
 	op    string
+	path  string // over HTTP
 	alone bool
 	run   func(ctx context.Context, tx *sql.Tx, call *barrier.Call, payload []byte, overGRPC bool) error
 	all   func(ctx context.Context, tx *sql.Tx, jobs []*job) error // nil where calls run one by one
@@ -201,7 +202,8 @@ func register(branches map[string]operation, name string, o operation, given boo
 	if !branchName.MatchString(name) || !given {
 		panic(fmt.Sprintf("branch: %q with op %s: a name has lower-case letters, digits, hyphens and slashes, and a function", name, o.op))
 	}
-	for _, address := range []string{"/" + name + "/" + o.op, grpcMethod(name, o.op)} {
+	o.path = "/" + name + "/" + o.op
+	for _, address := range []string{o.path, grpcMethod(name, o.op)} {
 		if _, taken := branches[address]; taken {
 			panic(fmt.Sprintf("branch: %s is registered twice", address))
 		}

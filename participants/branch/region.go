@@ -57,6 +57,8 @@ type Probe struct {
 	Settle bool `json:"settle"`
 	// Hold: it rebuilds at a copy what a try holds whose home was lost.
 	Hold bool `json:"hold"`
+	// Databases is the number of databases of a participant that has several; see Shards.
+	Databases int `json:"databases,omitempty"`
 }
 
 // snapshotBytesMax bounds what an adoption may bring.

@@ -53,6 +53,8 @@ var (
 
 	// ShardIdentity replaces Identity in a region with several etcd clusters, so that older releases refuse them.
 	ShardIdentity = Format{"identity", "the store identity", 2}
+	// ShardBarrier replaces Barrier in each database of a participant that has several, for the same reason.
+	ShardBarrier = Format{"barrier", "the barrier schema", 2}
 )
 
 var (

@@ -36,7 +36,7 @@ func (p *Place) movable() ([]registry.Participant, error) {
 		return nil, errUnknown
 	}
 	var out []registry.Participant
-	for _, part := range t.All() {
+	for _, part := range t.Databases() {
 		if part.Can != nil && part.Can.Movable && isHTTP(part.Endpoints[p.cfg.Self]) {
 			out = append(out, part)
 		}

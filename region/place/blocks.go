@@ -19,7 +19,7 @@ func (p *Place) blockIncomplete(ctx context.Context, part *registry.Participant,
 	}
 	for _, f := range p.cfg.Unapplied(m.Slot) {
 		owner, path := p.registry.Table().Split(f.Call.URL)
-		if owner != nil && owner.Endpoints[p.cfg.Self] != part.Endpoints[p.cfg.Self] {
+		if owner != nil && owner.DatabaseOf(f.Call.AccountSlot).Endpoints[p.cfg.Self] != part.Endpoints[p.cfg.Self] {
 			continue
 		}
 		cause := fmt.Sprintf("branch %s of %s is committed but not applied: %s", f.Call.Branch, f.Call.Gid, f.Cause)

@@ -41,7 +41,7 @@ func (p *Place) RelayDefinitions(ctx context.Context, active func() bool) {
 		if table == nil {
 			continue
 		}
-		for _, part := range table.All() {
+		for _, part := range table.Databases() {
 			for region := range part.Endpoints {
 				if r := (relay{part.Name, region}); region != p.cfg.Self && !started[r] {
 					started[r] = true

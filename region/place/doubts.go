@@ -106,7 +106,7 @@ func (p *Place) tries(ctx context.Context, moves []engine.Move) (map[txn.Gid][]r
 	var errs []error
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	for _, part := range t.All() {
+	for _, part := range t.Databases() {
 		if part.Can == nil || !part.Can.Tries {
 			continue
 		}

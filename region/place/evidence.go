@@ -85,7 +85,7 @@ func (p *Place) witness(gid txn.Gid, b *txn.Branch) string {
 	if err != nil || t.Participant == nil || t.Participant.Can == nil || !t.Participant.Can.Tries {
 		return "" // the branch's own calls report routing errors
 	}
-	return t.Participant.Endpoints[t.Region]
+	return t.Participant.DatabaseOf(t.Slot).Endpoints[t.Region]
 }
 
 func (p *Place) commitConfirmed(ctx context.Context, runner *engine.Runner, endpoint string, keys []branchKey) error {

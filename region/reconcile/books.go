@@ -80,8 +80,9 @@ func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, 
 			continue
 		}
 		for k := range tx.Branches {
-			if p, rest := r.Table.Split(tx.Branches[k].URL); p != nil && parts[p.Name] != "" {
-				by[p.Name] = append(by[p.Name], asked{tx, &tx.Branches[k], rest})
+			b := &tx.Branches[k]
+			if p, rest := r.Table.SplitDatabase(b.URL, b.Account, b.Payload, tx.Slot); p != nil && parts[p.Name] != "" {
+				by[p.Name] = append(by[p.Name], asked{tx, b, rest})
 			}
 		}
 	}

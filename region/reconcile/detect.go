@@ -458,7 +458,7 @@ func (f *Finding) restoredFrom(row RowAnswer, region string) error {
 // participants of a region that can be asked, with their endpoints there.
 func (r *Reconciler) participants(region string) map[string]string {
 	out := map[string]string{}
-	for _, p := range r.Table.All() {
+	for _, p := range r.Table.Databases() {
 		if e := p.Endpoints[region]; p.Can != nil && p.Can.Apply && strings.HasPrefix(e, "http") && !slices.Contains(r.Excluded, p.Name) {
 			out[p.Name] = strings.TrimSuffix(e, "/")
 		}
@@ -468,7 +468,7 @@ func (r *Reconciler) participants(region string) map[string]string {
 
 // unread says which of a region's participants cannot be asked.
 func (r *Reconciler) unread(rep *Report, region string) {
-	for _, p := range r.Table.All() {
+	for _, p := range r.Table.Databases() {
 		why := ""
 		switch e := p.Endpoints[region]; {
 		case e == "":

@@ -103,7 +103,7 @@ func (r *Reconciler) branchIsRight(ctx context.Context, f *Finding) bool {
 		if b.ID != f.Branch {
 			continue
 		}
-		p, rest := r.Table.Split(b.URL)
+		p, rest := r.Table.SplitDatabase(b.URL, b.Account, b.Payload, tx.Slot)
 		if p == nil || p.Name != f.Participant {
 			return false
 		}

@@ -20,7 +20,7 @@ func barrierOnly(p *registry.Participant, region string) bool {
 // inspectable returns the endpoints of all participants whose branches can be compared with decisions in a region.
 func (r *Reconciler) inspectable(region string) map[string]string {
 	out := r.participants(region)
-	for _, p := range r.Table.All() {
+	for _, p := range r.Table.Databases() {
 		if barrierOnly(&p, region) && !slices.Contains(r.Excluded, p.Name) {
 			out[p.Name] = strings.TrimSuffix(p.Endpoints[region], "/")
 		}

@@ -50,7 +50,7 @@ const watchedWindow = time.Hour
 
 // compareStates runs compareState for every participant.
 func (r *Reconciler) compareStates(ctx context.Context, rep *Report, since int64) {
-	for _, p := range r.Table.All() {
+	for _, p := range r.Table.Databases() {
 		r.compareState(ctx, rep, p.Name, r.Regions, since)
 	}
 }

@@ -157,7 +157,7 @@ func (r *Reconciler) branchNow(ctx context.Context, rep *Report, region, name, g
 func (r *Reconciler) branchOf(tx *Finished, name, branch string) *asked {
 	for i := range tx.Branches {
 		b := &tx.Branches[i]
-		if p, rest := r.Table.Split(b.URL); b.ID == branch && p != nil && p.Name == name {
+		if p, rest := r.Table.SplitDatabase(b.URL, b.Account, b.Payload, tx.Slot); b.ID == branch && p != nil && p.Name == name {
 			return &asked{tx, b, rest}
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file looks for effects that are missing in books whose counters are right: a transfer is lost whole, and nothing in the books
@@ -162,7 +164,7 @@ func (r *Reconciler) whose(ctx context.Context, rep *Report, region, name string
 	for _, b := range page {
 		owner := ""
 		for _, known := range records[b.Gid] {
-			if p, _ := r.Table.Split(known.URL); known.ID == b.Branch && p != nil {
+			if p, _ := r.Table.SplitDatabase(known.URL, known.Account, known.Payload, slot.Of(b.Gid)); known.ID == b.Branch && p != nil {
 				owner = p.Name
 			}
 		}

@@ -61,6 +61,8 @@ type Capabilities struct {
 	Settle bool `json:"settle,omitempty"`
 	// Hold: it rebuilds at a copy what a try holds whose home was lost.
 	Hold bool `json:"hold,omitempty"`
+	// Databases is the number of databases over which it spreads its accounts, or 0 for one.
+	Databases int `json:"databases,omitempty"`
 }
 
 var (
@@ -130,7 +132,7 @@ func isHTTP(u string) bool {
 // Table is all participants as Resolve needs them. The zero Table knows none.
 type Table struct {
 	list  []Participant
-	named map[string]int
+	named map[string]*Participant // also the databases of a participant that has several
 	// bases by length, the longest first: an absolute URL belongs to the longest one that begins it. Of equal ones a present
 	// endpoint comes before a former one.
 	bases []base
@@ -145,9 +147,12 @@ type base struct {
 
 // NewTable makes a table. The participants are not changed afterwards.
 func NewTable(list []Participant) *Table {
-	t := &Table{list: list, named: map[string]int{}}
+	t := &Table{list: list, named: map[string]*Participant{}}
 	for i := range list {
-		t.named[list[i].Name] = i
+		for _, database := range list[i].Databases() {
+			t.named[database.Name] = &database
+		}
+		t.named[list[i].Name] = &list[i]
 		for _, e := range list[i].Endpoints {
 			t.bases = append(t.bases, base{baseOf(e), []byte(baseOf(e)), i, false})
 		}
@@ -173,10 +178,7 @@ func (t *Table) All() []Participant {
 
 // Named gives a participant; nil when there is none of that name.
 func (t *Table) Named(name string) *Participant {
-	if i, ok := t.named[name]; ok {
-		return &t.list[i]
-	}
-	return nil
+	return t.named[name]
 }
 
 // Mentions is false where bytes cannot contain a URL of a participant's, registered under its name or not: what a transaction's

@@ -197,7 +197,7 @@ func (s *Service) pinnedChecks(ctx context.Context, region string, owners *slot.
 
 // checkEndpoints names the participants whose endpoint in a region does not answer. Adoption does not contact shared or pinned ones.
 func (s *Service) checkEndpoints(ctx context.Context, region string) error {
-	all, err := s.Participants(ctx)
+	all, err := s.databases(ctx)
 	for _, p := range all {
 		switch _, failed := place.Probe(ctx, s.participants(s.Timeout), p.Endpoints[region]); {
 		case errors.Is(failed, fs.ErrPermission):
@@ -211,7 +211,7 @@ func (s *Service) checkEndpoints(ctx context.Context, region string) error {
 
 // listAccounts collects the accounts that a region's movable participants list at a path. A participant may lack the route.
 func (s *Service) listAccounts(ctx context.Context, region, path string, timeout time.Duration) (problems []place.AccountProblem, err error) {
-	all, err := s.Participants(ctx)
+	all, err := s.databases(ctx)
 	for _, p := range all {
 		if !p.Movable() || !strings.HasPrefix(p.Endpoints[region], "http") {
 			continue

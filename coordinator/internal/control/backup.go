@@ -23,7 +23,7 @@ func (s *Service) BackupScope(ctx context.Context, region string) (index int, pa
 	if err := knownRegions(dep, region); err != nil {
 		return 0, nil, err
 	}
-	all, err := s.Participants(ctx)
+	all, err := s.databases(ctx)
 	for _, p := range all {
 		if p.Endpoints[region] != "" && p.EffectivePlacement() != registry.Shared {
 			participants = append(participants, p.Name)

@@ -206,7 +206,7 @@ func (s *Service) await(ctx context.Context, wait time.Duration, progress func(s
 
 // copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.
 func (s *Service) copyAccounts(ctx context.Context, region string, others []string, owners *slot.Map, progress func(string)) error {
-	all, err := s.Participants(ctx)
+	all, err := s.databases(ctx)
 	if err != nil {
 		return err
 	}

@@ -75,10 +75,14 @@ func (s *Service) scanner(ctx context.Context, a Actor, req ScanRequest) (*recon
 	if err != nil {
 		return nil, err
 	}
-	r.StaleAfter, r.Excluded = millis(req.StaleAfterMillis), req.ExcludeParticipant
-	for _, name := range r.Excluded {
-		if r.Table.Named(name) == nil {
+	r.StaleAfter = millis(req.StaleAfterMillis)
+	for _, name := range req.ExcludeParticipant {
+		p := r.Table.Named(name)
+		if p == nil {
 			return nil, invalid("exclude_participant", "%q is not registered", name)
+		}
+		for _, database := range p.Databases() {
+			r.Excluded = append(r.Excluded, database.Name)
 		}
 	}
 	if len(req.Without) > 0 {

@@ -99,7 +99,7 @@ func (s *Service) exposure(ctx context.Context, req *FailoverRequest, state *fai
 	for _, p := range all {
 		x.Placements = append(x.Placements, failoverEffect(&p, &state.dep, state.owners, slots, req.To))
 	}
-	s.addTries(ctx, x, req, all, slots)
+	s.addTries(ctx, x, req, registry.Databases(all), slots)
 	return x, nil
 }
 

@@ -66,7 +66,7 @@ func (s *Service) AddRegion(ctx context.Context, a Actor, req AddRegionRequest, 
 		ctx, cancel := context.WithTimeout(ctx, max(req.Wait, s.Timeout))
 		defer cancel()
 		// The endpoints come first. A coordinator skips the effects of a participant that has no endpoint in its region.
-		for _, p := range changed {
+		for _, p := range registry.Databases(changed) {
 			if err := s.makeReplica(ctx, &p, req.Region, owners); err != nil {
 				return err
 			}

@@ -124,6 +124,9 @@ func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	if lost := lostCapabilities(p.Can, &can); lost != "" && !req.Force {
 		return p, fail(Conflict, Action{Kind: Force, Note: "after a look at the participant: what it cannot is not done any more"}, "nothing was changed: %s could %s, and now reports that it cannot", p.Name, lost)
 	}
+	if err := checkDatabases(&p, &can); err != nil {
+		return p, &Error{Code: Invalid, Err: fmt.Errorf("nothing was changed: %w", err)}
+	}
 	p.Can = &can
 	owners, err := s.Arbiter.Owners(ctx)
 	if err != nil {
@@ -168,11 +171,15 @@ func lostCapabilities(had, can *registry.Capabilities) string {
 // probe returns the capabilities that all of a participant's endpoints have.
 func (s *Service) probe(ctx context.Context, p *registry.Participant) (registry.Capabilities, error) {
 	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true}
-	for _, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
+	for i, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 		can, err := place.Probe(ctx, s.participants(0), p.Endpoints[region])
 		if err != nil {
 			return all, fmt.Errorf("the endpoint in region %s does not answer: %w", region, err)
 		}
+		if i > 0 && can.Databases != all.Databases {
+			return all, fmt.Errorf("the endpoint in region %s has %d databases, and another has %d; every region needs the same number", region, max(can.Databases, 1), max(all.Databases, 1))
+		}
+		all.Databases = can.Databases
 		all.Fenced, all.Batch = all.Fenced && can.Fenced, all.Batch && can.Batch
 		all.Apply, all.Movable = all.Apply && can.Apply, all.Movable && can.Movable
 		all.Tries, all.Settle = all.Tries && can.Tries, all.Settle && can.Settle
@@ -201,6 +208,9 @@ func Capabilities(can *registry.Capabilities) string {
 		word(can.Tries, "tries", "NO TRIES (its open tries cannot be listed after a failover)")
 		word(can.Settle, "settle", "no settle")
 		word(can.Hold, "hold", "no hold")
+	}
+	if can.Databases > 1 {
+		words = append(words, fmt.Sprintf("%d databases", can.Databases))
 	}
 	return strings.Join(words, ", ")
 }

@@ -178,7 +178,7 @@ func (s *Service) collectEpochs(ctx context.Context, regions, without []string, 
 			seen.addCoordinator(out.Epochs, out.Owners, out.Seals)
 		}
 	}
-	all, err := s.Participants(ctx)
+	all, err := s.databases(ctx)
 	for _, p := range all {
 		for region, endpoint := range p.Endpoints {
 			if p.Can == nil || !p.Can.Fenced || slices.Contains(without, region) {

@@ -89,7 +89,7 @@ func (s *Settler) locate(ctx context.Context, state *txn.State, b *txn.Branch, c
 	if url == "" || b.Message || state.Mode == txn.ModeMsg {
 		return nil, nil
 	}
-	part, path := s.Table.Split(url)
+	part, path := s.Table.SplitDatabase(url, b.Account, b.Payload, slot.Of(string(state.Gid)))
 	inspectable := part != nil && part.Can != nil && part.Can.Tries
 	applyPath := sibling(path, "apply")
 	replicated := inspectable && part.EffectivePlacement() == registry.Replicated && state.Mode == txn.ModeTCC && applyPath != ""

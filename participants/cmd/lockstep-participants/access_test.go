@@ -31,6 +31,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/shop"
 	"github.com/lockstep-tx/lockstep/participants/internal/testca"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 var noLog = slog.New(slog.DiscardHandler)
@@ -227,6 +228,7 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 		"serve":           {[]string{"serve", "--db", "sqlite:" + dir, "--coordinator", coordinator, "--base-url", "https://127.0.0.1"}, branchPaths(single.buyerKit, single.sellKit), levelClient},
 		"replicated":      {[]string{"serve", "--replicated", "--db", "sqlite:" + dir + "/r", "--coordinator", coordinator}, branchPaths(replicated), levelClient},
 		"wallet":          {[]string{"wallet", "--db", "sqlite:" + dir + "/w1.db"}, walletPaths, levelClient},
+		"two databases":   {[]string{"wallet", "--db", "sqlite:" + dir + "/s0.db", "--db", "sqlite:" + dir + "/s1.db"}, walletPaths, levelClient},
 		"anonymous tries": {[]string{"wallet", "--db", "sqlite:" + dir + "/w2.db", "--anonymous-tries"}, walletPaths, levelAnonymous},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -239,6 +241,11 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 					routes["POST "+p+query+"try"] = service.try
 					routes["POST "+p+query+"try "+barrier.HeaderEpoch] = levelCoordinator
 					routes["POST "+p+query+"try "+barrier.HeaderAccountEpoch] = levelCoordinator
+				}
+			}
+			if name == "two databases" {
+				for _, p := range append([]string{branch.BatchPath, "/accounts", "/wallet/pay/apply" + query + "apply"}, branch.RegionPaths...) {
+					routes["POST "+slot.DatabasePath(1, 2)+p] = levelCoordinator
 				}
 			}
 			for _, disguised := range []string{"/v1/payments/try" + query + "try", "/lockstep/state" + query + "try", "/wallet/pay/try" + query + "apply",

@@ -20,21 +20,33 @@ import (
 )
 
 type migrateCmd struct {
-	Tables string `arg:"" enum:"barrier,wallet,serve,replicated" help:"Whose tables: barrier (for your own participant), wallet, serve, or replicated (for serve --replicated)."`
-	DB     string `name:"db" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE."`
-	Schema string `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables, as the service is given it."`
+	Tables string   `arg:"" enum:"barrier,wallet,serve,replicated" help:"Whose tables: barrier (for your own participant), wallet, serve, or replicated (for serve --replicated)."`
+	DB     []string `name:"db" sep:"none" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE. Repeat it for a participant with several databases."`
+	Schema string   `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables, as the service is given it."`
 }
 
 // Run creates or upgrades the tables.
-func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) (err error) {
-	if err := checkFormats(ctx, c.Schema, c.DB); err != nil {
+func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) error {
+	migrate := c.migrateOne
+	if len(c.DB) != 1 {
+		migrate = c.migrateShards
+	}
+	if err := migrate(ctx, log); err != nil {
+		return err
+	}
+	_, err := fmt.Fprintln(out, "the tables are up to date")
+	return err
+}
+
+func (c *migrateCmd) migrateOne(ctx context.Context, log *slog.Logger) (err error) {
+	if err := checkFormats(ctx, c.Schema, c.DB[0]); err != nil {
 		return err
 	}
 	migrations := map[string][]func(context.Context, *sql.DB, sqldb.Dialect) error{
 		"wallet": {migrateLedger},
 		"serve":  {migrateLedger, merchant.Migrate, points.Migrate, inventory.Migrate, payment.Migrate},
 	}
-	b, _, err := database(ctx, c.DB, barrier.Options{Schema: c.Schema}, migrations[c.Tables]...)
+	b, _, err := database(ctx, c.DB[0], barrier.Options{Schema: c.Schema}, migrations[c.Tables]...)
 	if err != nil {
 		return err
 	}
@@ -46,8 +58,7 @@ func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) (
 			return err
 		}
 	}
-	_, err = fmt.Fprintln(out, "the tables are up to date")
-	return err
+	return nil
 }
 
 func migrateLedger(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
@@ -55,4 +66,28 @@ func migrateLedger(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
 		return err
 	}
 	return ledger.InstallTriggers(ctx, db, d.Dialect, ledger.Options{})
+}
+
+// migrateShards creates or upgrades the tables in every database.
+func (c *migrateCmd) migrateShards(ctx context.Context, log *slog.Logger) (err error) {
+	if c.Tables != "wallet" && c.Tables != "barrier" {
+		return errors.New("only wallet and barrier support several databases; nothing was changed")
+	}
+	shards, err := branch.OpenShards(ctx, branch.ShardOptions[struct{}]{
+		Databases: c.DB, Account: func([]byte) string { return "" }, Barrier: barrier.Options{Schema: c.Schema}, Options: branch.Options{Log: log},
+		Setup: func(ctx context.Context, p *branch.Participant) (none struct{}, err error) {
+			if c.Tables == "wallet" {
+				err = migrateLedger(ctx, p.Barrier().DB(), sqldb.Dialect{Dialect: p.Barrier().Dialect()})
+			}
+			return none, err
+		},
+	})
+	if err != nil {
+		return err
+	}
+	for i := range shards.Count() {
+		_, unavailable := shards.At(i)
+		err = errors.Join(err, unavailable)
+	}
+	return errors.Join(err, shards.Close())
 }

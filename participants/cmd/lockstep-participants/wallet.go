@@ -23,7 +23,7 @@ import (
 
 type walletCmd struct {
 	Listen     string        `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
-	DB         string        `help:"Database of this region's wallets: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." name:"db" required:""`
+	DB         []string      `help:"Database of this region's wallets: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE. Repeat it to spread the wallets over several databases, always in the same order." name:"db" sep:"none" required:""`
 	Schema     string        `help:"Schema of the barrier tables. Defaults to dtm_barrier. Each region on one MySQL or MariaDB server needs its own, or their epochs conflict." name:"barrier-schema" placeholder:"NAME"`
 	Clean      []string      `help:"Admin URLs of all coordinators of this region. With them, old barrier rows are deleted once an hour." placeholder:"URL"`
 	PortFile   string        `help:"Write the listening port to this file once it is served." type:"path"`
@@ -56,11 +56,20 @@ func openWallets(ctx context.Context, address, schema string, log *slog.Logger) 
 	if err != nil {
 		return nil, err
 	}
-	book, err := ledger.New(b.Dialect(), ledger.Options{})
+	w, err := newWallets(branch.New(b, branch.Options{Log: log}), log)
 	if err != nil {
 		return nil, errors.Join(err, b.DB().Close())
 	}
-	w := &wallets{barrier: b, kit: branch.New(b, branch.Options{Log: log}), book: ledger.Wallets{Ledger: book}, log: log}
+	return w, nil
+}
+
+// newWallets registers the branches on a participant whose database is migrated.
+func newWallets(p *branch.Participant, log *slog.Logger) (*wallets, error) {
+	book, err := ledger.New(p.Barrier().Dialect(), ledger.Options{})
+	if err != nil {
+		return nil, err
+	}
+	w := &wallets{barrier: p.Barrier(), kit: p, book: ledger.Wallets{Ledger: book}, log: log}
 	for name, d := range map[string]ledger.Direction{"wallet/pay": ledger.Pay, "wallet/receive": ledger.Receive} {
 		branch.HandleTCC(w.kit, name, branch.TCC[money.Transfer]{
 			Try: branch.Op[money.Transfer](w.book.Try(d)), Confirm: branch.Op[money.Transfer](w.book.Confirm(d)),
@@ -86,12 +95,14 @@ func (c *walletCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
 		return err
 	}
-	w, err := openWallets(ctx, c.DB, c.Schema, log)
+	w, err := openWalletService(ctx, c.DB, c.Schema, log)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.Close()) }()
-	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, w.barrier) })()
+	defer runInBackground(ctx, func(ctx context.Context) {
+		w.withBarriers(ctx, func(b *barrier.Barrier) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, b) })
+	})()
 	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
