@@ -188,7 +188,7 @@ func TestTwoEtcdClustersAndTwoDatabasesKeepTheMoney(t *testing.T) {
 	d.awaitOutput("drift verify", false, "D06", damaged)
 	d.repairDrift()
 	l.exact(l.ok, d.more, time.Minute)
-	d.awaitOutput("region verify --slots "+moved, true)
+	d.awaitOutput("region verify", true)
 }
 
 func TestARegionMovesToTwoEtcdClustersAndIsFailedOver(t *testing.T) {

@@ -158,6 +158,7 @@ func (r *shardedRegion) lose(lost int, stop, restore func()) {
 		wantUnavailable(err)
 		r.commit(i, idInShard(fmt.Sprint(name, "-via", i), kept))
 	}
+	r.coord[kept].awaitCluster(lost, 0)
 	_, _, err := via.List(t.Context(), &apipb.ListRequest{PageSize: 10})
 	wantUnavailable(err)
 
