@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"os/exec"
 	"slices"
@@ -117,7 +118,16 @@ func (d *deployment) proposed(gid string, again bool) {
 
 // diverged are the transactions that a region had when it was lost and that were not taken over, with why.
 func (d *deployment) diverged(region string) map[string]string {
-	resp, err := http.Get("http://" + d.coord[region].addr.Admin + "/v1/region/status")
+	out := map[string]string{}
+	maps.Copy(out, d.coord[region].diverged())
+	if region == "east" && d.second != nil {
+		maps.Copy(out, d.second.diverged())
+	}
+	return out
+}
+
+func (c *coordinator) diverged() map[string]string {
+	resp, err := http.Get("http://" + c.addr.Admin + "/v1/region/status")
 	if err != nil {
 		return nil
 	}

@@ -104,6 +104,7 @@ type deployment struct {
 	members []*child
 	at      []string // the arbiter's addresses
 	coord   map[string]*coordinator
+	second  *coordinator // east's second coordinator, or nil
 	broker  map[string]*child
 	purse   map[string]*child // the wallets' processes
 	wallet  map[string]string // base URLs

@@ -26,7 +26,6 @@ type shardedDeployment struct {
 	journal   string
 	etcd      []*etcdCluster
 	databases []string
-	second    *coordinator // of east's cluster 1
 	more      map[string]int64
 }
 

@@ -63,7 +63,7 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 		return nil, err
 	}
 	var findings []string
-	var scripts, python, java []string
+	var scripts, python, java, starter []string
 	runs := map[lintRun][]string{}
 	for _, file := range files {
 		switch ext := filepath.Ext(file); {
@@ -73,6 +73,8 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 			scripts = append(scripts, file)
 		case ext == ".py":
 			python = append(python, file)
+		case ext == ".java" && inStarter(file):
+			starter = append(starter, file)
 		case ext == ".java":
 			java = append(java, file)
 		case ext == ".go":
@@ -94,9 +96,10 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 	found, err := lintScripts(ctx, repo, scripts)
 	inPython, pythonErr := lintPython(ctx, repo, python)
 	inJava, javaErr := lintJava(ctx, repo, java)
-	findings = slices.Concat(findings, found, inPython, inJava)
+	starterFindings, starterErr := lintStarter(ctx, repo, starter)
+	findings = slices.Concat(findings, found, inPython, inJava, starterFindings)
 	slices.Sort(findings)
-	return findings, errors.Join(err, pythonErr, javaErr)
+	return findings, errors.Join(err, pythonErr, javaErr, starterErr)
 }
 
 func lintRunFor(path string) (lintRun, error) {
