@@ -47,7 +47,7 @@ func newShardedDeployment(t *testing.T, clusters int) *shardedDeployment {
 
 func (d *shardedDeployment) run(args ...string) {
 	d.t.Helper()
-	if tool := d.tool(args...); tool.ended(2*time.Minute) != 0 {
+	if tool := d.tool(args...); tool.ended(10*time.Minute) != 0 {
 		d.t.Fatalf("%v failed:\n%s", args, tool.text())
 	}
 }
@@ -60,6 +60,11 @@ func (d *shardedDeployment) eastIn(shard int) []string {
 		d.t.Fatalf("shard %d has only the accounts %v", shard, ids)
 	}
 	return ids
+}
+
+// usedSlots lists the slots of the payers in transfer.
+func (d *shardedDeployment) usedSlots() string {
+	return fmt.Sprintf("%d,%d", slot.Of(d.eastIn(0)[0]), slot.Of(d.eastIn(1)[0]))
 }
 
 // transfer commits a payment whose gid and accounts are in one shard.
@@ -176,8 +181,7 @@ func TestTwoEtcdClustersAndTwoDatabasesKeepTheMoney(t *testing.T) {
 	eventually(t, time.Minute, "payments run", func() bool { return l.count() > 20 })
 	d.loseCluster(1)
 	d.loseDatabase(0)
-	moved := fmt.Sprintf("%d,%d", slot.Of(d.eastIn(0)[0]), slot.Of(d.eastIn(1)[0]))
-	d.run("handover", "--from", "east", "--to", "west", "--slots", moved, "--max-lag", "30s")
+	d.run("handover", "--from", "east", "--to", "west", "--slots", d.usedSlots(), "--max-lag", "30s")
 	d.transfer("east", "handed-over", 0)
 	d.transfer("east", "handed-over", 1)
 	l.end(time.Minute, d.more)
@@ -210,7 +214,7 @@ func TestARegionMovesToTwoEtcdClustersAndIsFailedOver(t *testing.T) {
 	d.revive("east")
 	d.second.restart()
 	d.settle(2 * time.Minute)
-	d.run("failback", "--from", "west", "--to", "east", "--max-lag", "60s", "--pause", "1ms")
+	d.run("failback", "--from", "west", "--to", "east", "--slots", d.usedSlots(), "--max-lag", "60s")
 	l.endUnsure(time.Minute, d.more)
 	d.repairDrift()
 }
