@@ -206,7 +206,11 @@ func TestTheAssignmentOfEtcdClustersIsEnforced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer cli.Close()
+	t.Cleanup(func() {
+		if err := cli.Close(); err != nil {
+			t.Error(err)
+		}
+	})
 	if claims, err := etcdstore.New(cli, nil).Claim(t.Context(), "old", []int{0, 511}, nil); err != nil || len(claims) != 2 || !claims[0].Closed || !claims[1].Closed {
 		t.Fatalf("cluster 1 gave out slots of cluster 0: %+v, %v", claims, err)
 	}
@@ -219,9 +223,9 @@ func TestTheAssignmentOfEtcdClustersIsEnforced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer resp.Body.Close()
-	if loss := readAll(t, resp); !strings.Contains(loss, "1023") {
-		t.Fatalf("the loss in cluster 1 is not reported: %s", loss)
+	loss := readAll(t, resp)
+	if err := resp.Body.Close(); err != nil || !strings.Contains(loss, "1023") {
+		t.Fatalf("the loss in cluster 1 is not reported: %s (%v)", loss, err)
 	}
 
 	// After an intended replacement, the old cluster is refused.
