@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -45,6 +46,9 @@ func (s *Server) Get(ctx context.Context, in *apipb.GetRequest) (*apipb.Transact
 	if rep.State.Phase == txn.PhaseNone {
 		return nil, status.Errorf(codes.NotFound, "transaction %q is unknown: it never began here, or its outcome has expired", in.GetGid())
 	}
+	if rep.State.InDoubt {
+		return nil, inDoubt(in.GetGid())
+	}
 	out := transactionOf(&rep.State)
 	if mutant.On(mutant.StaleRead) && time.Since(time.UnixMilli(out.DecidedAt)) < mutant.ReadDelay {
 		out.Phase = apipb.Phase_PHASE_RUNNING
@@ -65,7 +69,7 @@ func (s *Server) Watch(in *apipb.GetRequest, stream apipb.Coordinator_WatchServe
 	var last *apipb.Transaction
 	for pause := watchSoon; ; pause = min(2*pause, watchSeldom) {
 		now, err := s.Get(ctx, in)
-		if err != nil && (last == nil || status.Code(err) != codes.Unavailable) {
+		if err != nil && !client.InDoubt(err) && (last == nil || status.Code(err) != codes.Unavailable) {
 			return err
 		}
 		if err == nil && !proto.Equal(now, last) {

@@ -169,7 +169,7 @@ func (l *load) known() (paid map[string]map[string]int64, lost []string) {
 	for gid, effect := range l.tried {
 		s := persist(l.d.t, 20*time.Second, func(ctx context.Context) (client.State, error) {
 			s, err := c.Get(ctx, gid)
-			if status.Code(err) == codes.NotFound {
+			if status.Code(err) == codes.NotFound || client.InDoubt(err) {
 				err = nil
 			}
 			return s, err

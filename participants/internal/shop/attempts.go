@@ -29,7 +29,7 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 			switch {
 			case started && obstacle != nil, retryable(obstacle) && !state.Committed() && !state.Ended():
 				return receipt{}, obstacle
-			case err != nil && !started:
+			case err != nil && !started && !client.InDoubt(err): // A repeat can commit a transaction in doubt.
 				return receipt{}, coordinatorProblem(r.view[e.payer()].region, err)
 			}
 		}
