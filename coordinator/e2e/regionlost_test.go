@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"os/exec"
 	"slices"
@@ -117,7 +118,16 @@ func (d *deployment) proposed(gid string, again bool) {
 
 // diverged are the transactions that a region had when it was lost and that were not taken over, with why.
 func (d *deployment) diverged(region string) map[string]string {
-	resp, err := http.Get("http://" + d.coord[region].addr.Admin + "/v1/region/status")
+	out := map[string]string{}
+	maps.Copy(out, d.coord[region].diverged())
+	if region == "east" && d.second != nil {
+		maps.Copy(out, d.second.diverged())
+	}
+	return out
+}
+
+func (c *coordinator) diverged() map[string]string {
+	resp, err := http.Get("http://" + c.addr.Admin + "/v1/region/status")
 	if err != nil {
 		return nil
 	}
@@ -159,7 +169,7 @@ func (l *load) known() (paid map[string]map[string]int64, lost []string) {
 	for gid, effect := range l.tried {
 		s := persist(l.d.t, 20*time.Second, func(ctx context.Context) (client.State, error) {
 			s, err := c.Get(ctx, gid)
-			if status.Code(err) == codes.NotFound {
+			if status.Code(err) == codes.NotFound || client.InDoubt(err) {
 				err = nil
 			}
 			return s, err
