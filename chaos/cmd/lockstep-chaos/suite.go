@@ -109,6 +109,9 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	}
 	run := &report.Run{Seed: c.Seed, Slow: slow, Bed: c.bed(ctx), Strict: c.Strict, Whole: c.Strict && c.Nightly && len(c.Scenario) == 0}
 	fmt.Fprintf(out, "%s; seed %d, this machine is %.1f times slower than the reference\n", run.Bed, c.Seed, slow)
+	if c.production() != nil {
+		slow = max(1, slow) * scenario.ProductionSlowdown
+	}
 	end := time.Now().Add(c.Budget)
 	for i, s := range list {
 		if ctx.Err() != nil || i > 0 && time.Until(end) < scenarioEstimate {
@@ -213,6 +216,8 @@ func (c *runCmd) list(ids []string) ([]scenario.Scenario, error) {
 		set = scenario.OnProduction()
 	}
 	switch {
+	case len(ids) > 0 && c.production() != nil:
+		list = slices.DeleteFunc(set, func(s scenario.Scenario) bool { return !slices.Contains(ids, s.ID) })
 	case len(ids) > 0:
 		if list, err = scenario.Find(ids); err != nil {
 			return nil, err
