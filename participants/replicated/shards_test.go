@@ -50,13 +50,17 @@ func openShards(t *testing.T, create database) *branch.Shards[*site] {
 }
 
 func TestAHoldIsHandedOverBetweenParticipantsWithTwoDatabases(t *testing.T) {
+	gid := "g" // It must be in the other database, so that only the payload leads to ann's.
+	for i := 0; slot.ShardOf(slot.Of(gid), 2) == slot.ShardOf(annSlot, 2); i++ {
+		gid = fmt.Sprint("g", i)
+	}
 	for name, create := range databases {
 		t.Run(name, func(t *testing.T) {
 			east, west := openShards(t, create), openShards(t, create)
 			send := func(to *branch.Shards[*site], method, path, body string, epoch int) string {
 				t.Helper()
 				r, w := httptest.NewRequest(method, path, strings.NewReader(body)), httptest.NewRecorder()
-				for header, value := range map[string]int{barrier.HeaderSlot: slot.Of("g"), barrier.HeaderEpoch: epoch, barrier.HeaderAccountSlot: annSlot, barrier.HeaderAccountEpoch: epoch} {
+				for header, value := range map[string]int{barrier.HeaderSlot: slot.Of(gid), barrier.HeaderEpoch: epoch, barrier.HeaderAccountSlot: annSlot, barrier.HeaderAccountEpoch: epoch} {
 					r.Header.Set(header, fmt.Sprint(value))
 				}
 				if to.Handler().ServeHTTP(w, r); w.Code != http.StatusOK {
@@ -72,11 +76,11 @@ func TestAHoldIsHandedOverBetweenParticipantsWithTwoDatabases(t *testing.T) {
 				must(t, s.accounts.Open(t.Context(), ann, credits{Free: 1000}))
 			}
 			payload := fmt.Sprintf(`{"User":%q,"Amount":30}`, ann)
-			send(east, "POST", "/spend/try?gid=g&branch_id=01&trans_type=tcc&op=try", payload, 101)
+			send(east, "POST", "/spend/try?gid="+gid+"&branch_id=01&trans_type=tcc&op=try", payload, 101)
 			send(east, "POST", base+"release", fmt.Sprintf(`[{"slot":%d,"epoch":200}]`, annSlot), 101)
 			released := send(east, "GET", fmt.Sprintf("%sreleased?slot=%d&epoch=200", base, annSlot), "", 101)
 			send(west, "POST", fmt.Sprintf("%sadopt?slot=%d&epoch=202", base, annSlot), released, 202)
-			send(west, "POST", "/spend/confirm?gid=g&branch_id=01&trans_type=tcc&op=confirm", payload, 202)
+			send(west, "POST", "/spend/confirm?gid="+gid+"&branch_id=01&trans_type=tcc&op=confirm", payload, 202)
 
 			s, err := west.For(ann)
 			must(t, err)
