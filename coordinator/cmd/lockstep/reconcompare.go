@@ -66,7 +66,10 @@ func (c *reconCompareCmd) Run(e *env) error {
 	}
 	_, err = fmt.Fprintf(e.out, "%s day %s: %d paid orders, %d statement lines, %d matched; order times without an offset were read as %s\n",
 		p.Run.Channel, p.Run.Day, p.Run.Ours, p.Run.Theirs, p.Run.Matched, c.OrdersZone)
-	if err := errors.Join(err, c.write(e, p)); err != nil {
+	if err == nil && p.OtherDays > 0 {
+		_, err = fmt.Fprintf(e.out, "paid orders outside this day, which the statement need not list: %d; check --orders-zone if that is unexpected\n", p.OtherDays)
+	}
+	if err := errors.Join(err, c.write(e, p.Preview)); err != nil {
 		return err
 	}
 	if n := len(p.Findings); n > 0 {

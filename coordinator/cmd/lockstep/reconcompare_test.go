@@ -46,13 +46,30 @@ func TestOwnOrdersAreComparedFromSQL(t *testing.T) {
 		return w.compare(exitFailure, "acme_20241120.csv", "--orders-db", "sqlite:shop.db", "--orders-zone", "Asia/Shanghai", "--query", text)
 	}
 	out := query("SELECT no AS order_no, cents AS amount_minor, status, paid_at FROM orders")
-	if w.says(out, "3 paid orders, 3 statement lines, 2 matched", "unresolved differences: 2"); strings.Contains(out, "warning") {
+	if w.says(out, "3 paid orders, 3 statement lines, 2 matched", "unresolved differences: 2", "need not list: 1;"); strings.Contains(out, "warning") {
 		t.Error(out)
 	}
 	w.says(string(w.contents("report.html")), "<td>long</td><td>open</td><td>A-9</td>", "<td>short</td><td>open</td><td>&lt;A-3&gt;</td>")
 	w.says(query("DELETE FROM orders RETURNING no"), "readonly")
 	if _, err := os.Stat(filepath.Join(w.dir, "recon.db")); err == nil || !bytes.Equal(before, w.contents("shop.db")) {
 		t.Error("the comparison kept state or changed the orders")
+	}
+}
+
+func TestErrorsOfAComparisonNameTheFlagThatHelps(t *testing.T) {
+	w := newReconWorld(t)
+	const titles = "order_no,amount_minor,status,paid_at\n"
+	for _, c := range [][3]string{
+		{"export (1).csv", "A-1,3650,paid,2024-11-20 09:15:00\n", "--day"},
+		{"acme_20241120.csv", "caf\xe9,3650,paid,2024-11-20 09:15:00\n", "--orders-encoding"},
+		{"acme_20241120.csv", "A-1,3650,paid,11/20/2024 09:15\n", "--orders-time"},
+	} {
+		w.write(c[0], comparedStatement)
+		w.write("orders.csv", titles+c[1])
+		out := w.compare(exitFailure, c[0], "--orders", "orders.csv")
+		if w.says(out, c[2]); strings.Contains(out, "mapping's") {
+			t.Error(out)
+		}
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -36,6 +37,9 @@ func (f *coordinatorFlags) usesTLS() bool { return f.TLS || f.CA != "" || f.Cert
 
 // validate keeps the token file's content off unencrypted networks.
 func (f *coordinatorFlags) validate(address string, clean []string) error {
+	if strings.HasPrefix(address, "http://") || strings.HasPrefix(address, "https://") {
+		return fmt.Errorf("--coordinator %s: give the coordinator's gRPC address as HOST:PORT, without a scheme", address)
+	}
 	if f.TokenFile == "" {
 		return nil
 	}

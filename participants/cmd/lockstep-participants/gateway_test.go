@@ -74,6 +74,7 @@ func TestTheGatewayRefusesUnsafeOrWrongFlags(t *testing.T) {
 		"requires --public-cert": {"--public-listen", "0.0.0.0:0"},
 		"requires --tls-cert":    {"--listen", "0.0.0.0:0"},
 		"--anonymous-tries does": {"--anonymous-tries"},
+		"without a scheme":       {"--coordinator", "http://127.0.0.1:0"},
 		"openssl genpkey":        {"--signing-key", testca.New(t).Cert},
 		"--channels":             {"--channels", filepath.Join(t.TempDir(), "missing")},
 	} {

@@ -44,14 +44,14 @@ func parseMerchant(text string) (*merchant, error) {
 	if err := books.CheckCurrency(m.Currency); err != nil {
 		return nil, invalid("currency", "%v", err)
 	}
-	if err := m.Fee.Check(); err != nil {
+	if err := m.Fee.Check(m.Currency); err != nil {
 		return nil, invalid("fee", "%v", err)
 	}
 	for method, fee := range m.MethodFees {
 		if !isMethod(method) {
 			return nil, invalid("method_fees", "%.20q is not card, wechat or alipay", method)
 		}
-		if err := fee.Check(); err != nil {
+		if err := fee.Check(m.Currency); err != nil {
 			return nil, invalid("method_fees."+string(method), "%v", err)
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/routing"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
@@ -98,9 +99,12 @@ func replace[T editable](r *http.Request, s *Service, c *cache[T], account strin
 
 func (s *Service) putSettings(r *http.Request) (any, error) {
 	return replace(r, s, &s.settings, settingsAccount, func(c *settings) error {
-		for name := range c.Channels {
+		for name, set := range c.Channels {
 			if s.Channels[name] == nil {
 				return invalid("channels", "channel %.64q is not in the channels file, which has %v", name, slices.Sorted(maps.Keys(s.Channels)))
+			}
+			if kind := s.Channels[name].Kind(); kind != channel.Card && !slices.Equal(set.Currencies, []string{"CNY"}) {
+				return invalid("channels."+name, "a %s channel takes only CNY", kind)
 			}
 		}
 		return nil

@@ -63,14 +63,17 @@ func TestInvalidSettingsLeaveThePreviousOnes(t *testing.T) {
 		return fmt.Sprintf(`,"risk":[{"name":"bad","when":%q,"action":%q}]`, when, action)
 	}
 	for more, cause := range map[string]string{
-		rule("amount >", "deny"):                                  `risk rule 1 (\"bad\"): ERROR`,
-		rule("amont > 1", "deny"):                                 "undeclared reference to 'amont'",
-		rule("amount", "deny"):                                    "must be true or false",
-		rule("amount == 'x'", "deny"):                             "no matching overload",
-		rule("payer in lists.missing", "deny"):                    "undeclared reference",
-		rule("payer.matches('(')", "deny"):                        "invalid matches argument",
-		rule("true", "block"):                                     "allow, deny or challenge",
-		`,"routes":[{"name":"r","when":"true","channels":["x"]}]`: "not under channels",
+		rule("amount >", "deny"):                      `risk rule 1 (\"bad\"): ERROR`,
+		rule("amont > 1", "deny"):                     "undeclared reference to 'amont'",
+		rule("amount", "deny"):                        "must be true or false",
+		rule("amount == 'x'", "deny"):                 "no matching overload",
+		rule("payer in lists.missing", "deny"):        "is not under lists",
+		rule("amount > 1 && 'us' == country", "deny"): "country is never",
+		rule("method in ['card', 'Alipay']", "deny"):  "method is never",
+		rule("client_ip in lists.a", "deny") + `,"lists":{"a":["10.0.0.1","10.0.0.0/8"]}`: "client_ip is never",
+		rule("payer.matches('(')", "deny"):                                                "invalid matches argument",
+		rule("true", "block"):                                                             "allow, deny or challenge",
+		`,"routes":[{"name":"r","when":"true","channels":["x"]}]`:                         "not under channels",
 		`,"risks":[]`:                                             "unknown field",
 		`,"notify_retry_seconds":[5,1]`:                           "ascending",
 		`,"scoring":{"url":"file:///x","timeout_ms":1}`:           "http or https",
@@ -81,6 +84,11 @@ func TestInvalidSettingsLeaveThePreviousOnes(t *testing.T) {
 		f.operator("PUT /settings", "{"+baseSettings+more+"}", 400, cause)
 	}
 	f.operator("PUT /settings", `{"zone":"UTC","channels":{"other":{"currencies":["CNY"]}}}`, 400, "not in the channels file")
+	f.operator("PUT /settings", `{"zone":"UTC","channels":{"wechat":{"currencies":["CNY","USD"]}}}`, 400, "only CNY")
+	f.operator("PUT /settings", `{"zone":"UTC","channels":{"cheap":{"currencies":["CNY"],"cost":{"fixed":{"USD":1}}}}}`, 400, "fixed.USD would never apply")
+	for _, fee := range []string{`"fixed":{"USD":30}}`, `"fixed":{}},"method_fees":{"card":{"fixed":{"USD":30}}}`} {
+		f.operator("PUT /merchants/shop", strings.Replace(f.operator("GET /merchants/shop", "", 200, ""), `"basis_points":100}`, fee, 1), 400, "fixed.USD would never apply")
+	}
 	f.operator("PUT /settings", `{"version":1,`+baseSettings+"}", 409, "version_changed")
 	f.after(time.Minute)
 	f.want(pay, card("1", 100, `,"payer":"mallory"`), 422, `"rule":"blocked","settings_version":2`)

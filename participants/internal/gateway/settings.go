@@ -102,7 +102,7 @@ func (c channelSettings) check() error {
 			return fmt.Errorf("currencies: %w", err)
 		}
 	}
-	if err := c.Cost.Check(); err != nil {
+	if err := c.Cost.Check(c.Currencies...); err != nil {
 		return fmt.Errorf("cost: %w", err)
 	}
 	return nil

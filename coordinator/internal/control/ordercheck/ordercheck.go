@@ -16,9 +16,16 @@ import (
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
+// Result is a comparison.
+type Result struct {
+	*dayend.Preview
+	// OtherDays counts the paid orders that are outside the day. The statement is not expected to list them.
+	OtherDays int64
+}
+
 // Compare reads one day's statement, which may have several parts. day (yyyymmdd) may be empty if the files' names say it.
 // partial accepts a day that has not ended.
-func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []string, day string, partial bool, source Source) (_ *dayend.Preview, err error) {
+func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []string, day string, partial bool, source Source) (_ *Result, err error) {
 	if mapping.Kind != channelfile.Business {
 		return nil, fmt.Errorf("orders are compared with a mapping of the kind business, but this one is %s", mapping.Kind)
 	}
@@ -53,6 +60,9 @@ func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []str
 	var end time.Time
 	for _, path := range statements {
 		f, err := book.Load(ctx, &m, path)
+		if err != nil && strings.Contains(err.Error(), "name: ") {
+			err = fmt.Errorf("%w; name the statement's day with --day", err)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("statement: %w", err)
 		}
@@ -68,7 +78,11 @@ func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []str
 	if time.Now().Before(end) {
 		preview.Warning = strings.TrimSuffix("the day ends at "+end.UTC().Format(time.RFC3339)+", so compare it again after that; "+preview.Warning, "; ")
 	}
-	return preview, ours.label(ctx, preview.Findings, names)
+	var paid int64
+	if err := book.DB.QueryRowContext(ctx, "SELECT count(*) FROM own_order WHERE state = ?", int(channelfile.Paid)).Scan(&paid); err != nil {
+		return nil, err
+	}
+	return &Result{preview, paid - int64(preview.Run.Ours)}, ours.label(ctx, preview.Findings, names)
 }
 
 // nameFor links the statements under names that say their day, and has m expect those. names maps them back.

@@ -97,10 +97,16 @@ func (s Source) read(amount, currency string, each func(*channelfile.Line) error
 	defer func() { err = errors.Join(err, f.Close()) }()
 	var first error
 	_, err = m.Read(f, each, func(b channelfile.Bad) error {
-		advice := map[string]string{"state": "; add it with --status WORD=paid, failed, open or ignore", "time": "; set --orders-time"}
+		advice := map[string]string{"state": "; add it with --status WORD=paid, failed, open or ignore", "time": "; give its Go layout with --orders-time"}
 		field, _, _ := strings.Cut(b.Why, ":")
 		first = fmt.Errorf("line %d: %s%s", b.Number, b.Why, advice[field])
 		return first
 	})
-	return cmp.Or(first, err)
+	if err = cmp.Or(first, err); err != nil && !errors.As(err, new(*channelfile.MissingTitlesError)) {
+		return errors.New(ordersWording.Replace(err.Error()))
+	}
+	return err
 }
+
+// ordersWording corrects the reader's messages: the orders have flags instead of a mapping.
+var ordersWording = strings.NewReplacer("check the mapping's encoding", "set --orders-encoding, such as windows-1252", "the mapping's time layout", "the layout")

@@ -4,6 +4,7 @@ package books
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/bojanz/currency"
@@ -26,14 +27,14 @@ type Price struct {
 	Fixed       map[string]int64 `json:"fixed,omitempty"`
 }
 
-// Check validates a price.
-func (p Price) Check() error {
+// Check validates a price that is charged in the given currencies.
+func (p Price) Check(currencies ...string) error {
 	if p.BasisPoints < 0 || p.BasisPoints > 10_000 {
 		return fmt.Errorf("basis_points must be 0 to 10000, not %d", p.BasisPoints)
 	}
 	for code, n := range p.Fixed {
-		if err := CheckCurrency(code); err != nil {
-			return fmt.Errorf("fixed: %w", err)
+		if !slices.Contains(currencies, code) {
+			return fmt.Errorf("fixed.%.20s would never apply: the price is computed in %s", code, strings.Join(currencies, " or "))
 		}
 		if n < 0 || n > MaxAmount {
 			return fmt.Errorf("fixed.%s must be 0 to %d minor units", code, int64(MaxAmount))

@@ -67,7 +67,10 @@ type Set struct {
 	risk, routes []cel.Program
 }
 
-var listName = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
+var (
+	listName      = regexp.MustCompile(`^[a-z][a-z0-9_]{0,63}$`)
+	listReference = regexp.MustCompile(`\blists\.(\w+)`)
+)
 
 // Compile checks every rule. Its error names the first invalid one.
 func Compile(c Config) (*Set, error) {
@@ -97,7 +100,7 @@ func Compile(c Config) (*Set, error) {
 	}
 	s, names := &Set{config: c}, map[string]bool{}
 	for i, r := range c.Risk {
-		program, err := r.compile(env, names)
+		program, err := r.compile(env, names, c.Lists)
 		if err == nil && r.Action != Allow && r.Action != Deny && r.Action != Challenge {
 			err = fmt.Errorf("action must be allow, deny or challenge, not %.20q", r.Action)
 		}
@@ -106,7 +109,7 @@ func Compile(c Config) (*Set, error) {
 		}
 	}
 	for i, r := range c.Routes {
-		program, err := r.compile(env, names)
+		program, err := r.compile(env, names, c.Lists)
 		if err == nil && len(r.Channels) == 0 {
 			err = errors.New("channels is empty")
 		}
@@ -117,17 +120,25 @@ func Compile(c Config) (*Set, error) {
 	return s, nil
 }
 
-func (c Condition) compile(env *cel.Env, names map[string]bool) (cel.Program, error) {
+func (c Condition) compile(env *cel.Env, names map[string]bool, lists map[string][]string) (cel.Program, error) {
 	if c.Name == "" || len(c.Name) > 64 || names[c.Name] {
 		return nil, errors.New("name must be unique and have 1 to 64 bytes")
 	}
 	names[c.Name] = true
 	ast, issues := env.Compile(c.When)
 	if err := issues.Err(); err != nil {
+		for _, match := range listReference.FindAllStringSubmatch(c.When, -1) {
+			if _, defined := lists[match[1]]; !defined {
+				return nil, fmt.Errorf("list %.70q is not under lists", match[1])
+			}
+		}
 		return nil, fmt.Errorf("%.1000s", err.Error())
 	}
 	if !ast.OutputType().IsExactType(cel.BoolType) {
 		return nil, fmt.Errorf("when must be true or false, but its type is %s", ast.OutputType())
+	}
+	if err := checkConstants(ast, lists); err != nil {
+		return nil, err
 	}
 	return env.Program(ast, cel.CostLimit(maxCost))
 }
