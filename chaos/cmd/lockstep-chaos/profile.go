@@ -16,22 +16,29 @@ type profileFlags struct {
 	KafkaLibs string `help:"With --profile production: the directory of Apache Kafka's jars. Defaults to the one that devctl installs." type:"path" placeholder:"DIR"`
 }
 
+// productionLanes keeps just enough transactions in flight for a scenario to count.
+const productionLanes = 16
+
 // production returns nil for the default profile.
 func (c *runCmd) production() *proc.Production {
 	if c.Profile != "production" {
 		return nil
 	}
+	// On two saturated cores, live coordinators would lose a shorter lease.
 	// The suite restarts coordinators while their broker is down, and runs its own drift scans.
-	return &proc.Production{Devctl: c.Devctl, KafkaLibs: cmp.Or(c.KafkaLibs, proc.KafkaLibs()), Flags: []string{"--member-ttl", "2s", "--ready-without-kafka", "--drift-scan", "off"}}
+	return &proc.Production{Devctl: c.Devctl, KafkaLibs: cmp.Or(c.KafkaLibs, proc.KafkaLibs()), Flags: []string{"--member-ttl", "10s", "--ready-without-kafka", "--drift-scan", "off"}}
 }
 
-// checkProfile refuses options that the production profile would otherwise ignore.
-func (c *runCmd) checkProfile(ids []string) error {
+// applyProfile sets the production profile's load, and refuses options that it would otherwise ignore.
+func (c *runCmd) applyProfile(ids []string) error {
 	if c.production() == nil {
 		return nil
 	}
 	if c.Topology != "" || c.DB != "" || c.Nightly || c.SQLiteAlone {
 		return errors.New("--profile production cannot be combined with --topology, --db, --nightly or --sqlite-alone")
+	}
+	if c.Lanes == lanesDefault {
+		c.Lanes = productionLanes
 	}
 	var supported []string
 	for _, s := range scenario.OnProduction() {

@@ -68,7 +68,7 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	if err := c.checkProfile(ids); err != nil {
+	if err := c.applyProfile(ids); err != nil {
 		return usageError{err}
 	}
 	var own *proc.Participant
