@@ -79,7 +79,7 @@ func (j *Journal) openPostgres(ctx context.Context, a *address) error {
 // usual sizes a pool: the journal's work is a few statements at a time.
 func usual(db *sql.DB) {
 	db.SetMaxOpenConns(16)
-	db.SetMaxIdleConns(4)
+	db.SetMaxIdleConns(16) // A new connection costs a TLS handshake, a SCRAM exchange and a server process.
 	db.SetConnMaxIdleTime(5 * time.Minute)
 }
 

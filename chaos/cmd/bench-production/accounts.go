@@ -27,7 +27,7 @@ INSERT INTO ledger_transfer SELECT (jsonb_populate_record(t, jsonb_build_object(
 INSERT INTO ledger_entry SELECT (jsonb_populate_record(e, jsonb_build_object('transfer_id', replace(e.transfer_id, 'acct0', 'acct' || n), 'account', replace(e.account, 'acct0', 'acct' || n)))).*
 	FROM ledger_entry e, generate_series(1, %[1]d) n WHERE e.transfer_id LIKE '%%acct0';
 INSERT INTO ledger_buffer (account, day, debit, credit) SELECT debit, 0, amount * %[1]d, 0 FROM ledger_transfer WHERE credit = 'acct0';
-ANALYZE`
+ANALYZE ledger_account, ledger_transfer, ledger_entry`
 
 func (e *environment) fund(ctx context.Context, r *proc.Region, accounts int) (err error) {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+r.Secured.Wallet+"/accounts", strings.NewReader(fmt.Sprintf(`{"id":"acct0","balance":%d}`, deposit)))
