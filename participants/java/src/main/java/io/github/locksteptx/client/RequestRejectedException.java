@@ -7,7 +7,7 @@ public final class RequestRejectedException extends RuntimeException {
     private final String code;
 
     RequestRejectedException(String code, String message) {
-        super(code + ": " + message);
+        super((message.startsWith(code) ? "" : code + ": ") + message + (code.equals("unauthenticated") ? "; set lockstep.client.token or ssl-bundle" : ""));
         this.code = code;
     }
 

@@ -31,11 +31,12 @@ public class ClientAutoConfiguration {
     record Properties(List<URI> urls, String token, String sslBundle, @DefaultValue("2s") Duration connectTimeout,
             @DefaultValue("10s") Duration attemptTimeout, @DefaultValue("60s") Duration timeout) { }
 
-    /** ConditionalOnProperty does not match a YAML list. */
+    /** Also matches the misspelling url, so that binding reports it. ConditionalOnProperty does not match a YAML list. */
     static final class HasUrls implements Condition {
         @Override
         public boolean matches(ConditionContext context, AnnotatedTypeMetadata metadata) {
-            return Binder.get(context.getEnvironment()).bind("lockstep.client.urls", Bindable.listOf(String.class)).isBound();
+            return Binder.get(context.getEnvironment()).bind("lockstep.client.urls", Bindable.listOf(String.class)).isBound()
+                    || context.getEnvironment().containsProperty("lockstep.client.url");
         }
     }
 

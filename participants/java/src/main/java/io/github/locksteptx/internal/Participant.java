@@ -1,10 +1,13 @@
 package io.github.locksteptx.internal;
 
 import io.github.locksteptx.internal.Branches.Route;
+import io.github.locksteptx.participant.OngoingException;
+import io.github.locksteptx.participant.RefusedException;
 import io.micrometer.observation.Observation;
 import io.micrometer.observation.ObservationRegistry;
 import io.micrometer.observation.transport.Kind;
 import io.micrometer.observation.transport.ReceiverContext;
+import java.lang.reflect.UndeclaredThrowableException;
 import java.util.Map;
 
 /** Runs branch calls behind the barrier, each in a span that continues the coordinator's trace. */
@@ -52,7 +55,17 @@ final class Participant {
     }
 
     private void invoke(Route route, Call call, byte[] payload) {
-        route.method().invoke(call, payload);
+        if (call.op().equals(Call.CONFIRM) && openTries.find(call).isEmpty()) {
+            throw new ProtocolException(500, "the " + call + " has no try, so nothing was run; the transaction must set try_url");
+        }
+        try {
+            route.method().invoke(call, payload);
+        } catch (RefusedException | OngoingException | ProtocolException e) {
+            throw e;
+        } catch (RuntimeException e) {
+            Throwable cause = e instanceof UndeclaredThrowableException ? e.getCause() : e;
+            throw new IllegalStateException("the " + call + " failed: " + cause, cause);
+        }
         if (call.op().equals(Call.TRY)) {
             openTries.add(call, route.name(), payload);
         } else {

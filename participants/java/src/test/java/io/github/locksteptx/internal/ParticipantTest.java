@@ -103,6 +103,13 @@ abstract class ParticipantTest {
     }
 
     @Test
+    void aConfirmWithoutATryRunsNothing() throws Exception {
+        String account = open("untried");
+        assertThat(call(account, "confirm", 1)).isEqualTo(500);
+        assertFunds(account, 100, 0);
+    }
+
+    @Test
     void anyExceptionRollsBackTheChangeAndTheBarrierRow() throws Exception {
         String account = open("failing");
         for (var failure : Map.of(new IOException("checked"), 500, new IllegalStateException(), 500, new OngoingException("later"), 425).entrySet()) {
