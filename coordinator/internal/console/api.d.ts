@@ -30,6 +30,7 @@ interface AdminMemberStatus {
   grpc: string;
   http: string;
   admin: string;
+  shard?: number;
   slots: number;
 }
 
@@ -709,6 +710,7 @@ interface RegistryCapabilities {
   tries?: boolean;
   settle?: boolean;
   hold?: boolean;
+  databases?: number;
 }
 
 interface RegistryParticipant {
