@@ -191,7 +191,7 @@ func gidOn(t *testing.T, c *coordinator) string {
 // TestThreeCoordinatorsAndThreeMembers: three coordinators share a region; each forwards in one hop. One is killed, then
 // one etcd member: work goes on, also in the killed holder's slots.
 func TestThreeCoordinatorsAndThreeMembers(t *testing.T) {
-	t.Parallel()
+	// Not parallel: beside another deployment, its coordinators get too little CPU to move their slots in time.
 	r := newRegion(t)
 	bank := newBank(t)
 	cs := []*coordinator{r.start(t, r.endpoints), r.start(t, r.endpoints), r.start(t, r.endpoints)}

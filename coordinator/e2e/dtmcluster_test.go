@@ -54,7 +54,7 @@ func TestDTMClientsWaitThroughACluster(t *testing.T) {
 // every fifth transaction, in the first half after etcd has carried it out and in the second before it has seen it. The
 // clients ask once and wait: what they hear is what happened, and nobody goes without an answer (G1, G2).
 func TestDTMClientsWaitWhileDecidingAnswersAreLost(t *testing.T) {
-	t.Parallel()
+	// Not parallel: beside another deployment, its coordinators get too little CPU to move their slots in time.
 	r := newRegion(t)
 	members := strings.Split(r.endpoints, ",")
 	var cs []*coordinator

@@ -18,7 +18,7 @@ import (
 // clients of DTM's wire and of the native API wait for results and confirms are in flight. Nobody hears anything wrong,
 // nobody is left waiting, and begins go on.
 func TestACoordinatorThatJoinsUnderLoad(t *testing.T) {
-	t.Parallel()
+	// Not parallel: beside another deployment, its coordinators get too little CPU to move their slots in time.
 	r := newRegion(t)
 	cs := []*coordinator{r.start(t, r.endpoints), r.start(t, r.endpoints)}
 	spread(t, cs...)
