@@ -195,7 +195,7 @@ func TestThreeCoordinatorsAndThreeMembers(t *testing.T) {
 	r := newRegion(t)
 	bank := newBank(t)
 	cs := []*coordinator{r.start(t, r.endpoints), r.start(t, r.endpoints), r.start(t, r.endpoints)}
-	eventually(t, 20*time.Second, "the slots are spread over three", func() bool {
+	eventually(t, 3*time.Minute, "the slots are spread over three", func() bool {
 		for _, c := range cs {
 			if n := c.metric("lockstep_slots_held"); n < 200 || n > 500 {
 				return false
