@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"regexp"
 	"strconv"
-	"sync"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/slottag"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -53,23 +53,12 @@ var (
 
 // paymentAccount returns "" for a malformed id.
 func paymentAccount(id string) string {
-	if !paymentIDPattern.MatchString(id) {
+	n, err := strconv.ParseInt(id[:min(3, len(id))], 16, 0)
+	if err != nil || !paymentIDPattern.MatchString(id) {
 		return ""
 	}
-	return store.ID(kindPayment, id, slotTags()[id[:3]])
+	return store.ID(kindPayment, id, slottag.Of(int(n)))
 }
-
-// slotTags has a hash tag for each slot, by the slot's number in a payment id.
-var slotTags = sync.OnceValue(func() map[string]string {
-	tags := map[string]string{}
-	for i := 0; len(tags) < slot.Count; i++ {
-		tag := strconv.Itoa(i)
-		if number := fmt.Sprintf("%03x", slot.Of(tag)); tags[number] == "" {
-			tags[number] = tag
-		}
-	}
-	return tags
-})
 
 // hash returns 25 hexadecimal digits. scope contains no colon.
 func hash(scope, value string) string {

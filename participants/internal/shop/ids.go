@@ -6,8 +6,8 @@ import (
 	"encoding/json"
 	"strconv"
 	"strings"
-	"sync"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/slottag"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -67,21 +67,9 @@ func keyID(order, key string) string {
 	return accountID(kindKey, digest(key), merchant)
 }
 
-// slotTags has a short hash tag for each slot. Users' ids are not always valid in a gid.
-var slotTags = sync.OnceValue(func() *[slot.Count]string {
-	var tags [slot.Count]string
-	for i, missing := 0, slot.Count; missing > 0; i++ {
-		if tag := strconv.Itoa(i); tags[slot.Of(tag)] == "" {
-			tags[slot.Of(tag)] = tag
-			missing--
-		}
-	}
-	return &tags
-})
-
-// gid identifies one attempt of an operation, in its payer's slot.
+// gid identifies one attempt of an operation, in its payer's slot. Users' ids are not always valid in a gid.
 func (op operation) gid(participant string, attempt int) string {
-	return "{" + slotTags()[slot.Of(op.payer())] + "}" + participant + "-" + digest(op) + "-" + strconv.Itoa(attempt)
+	return "{" + slottag.Of(slot.Of(op.payer())) + "}" + participant + "-" + digest(op) + "-" + strconv.Itoa(attempt)
 }
 
 func digest(v any) string {
