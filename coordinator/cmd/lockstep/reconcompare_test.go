@@ -73,6 +73,17 @@ func TestErrorsOfAComparisonNameTheFlagThatHelps(t *testing.T) {
 	}
 }
 
+func TestASymbolOfAnotherCurrencyIsRefused(t *testing.T) {
+	w := newReconWorld(t)
+	w.write("acme_20241120.csv", "m,A-1,3650,OK,2024-11-20T01:15:00Z\nT,1,3650\n")
+	for amount, code := range map[string]int{"¥36.50": 0, "36.50 ￥": 0, "€36.50": exitFailure, "$36.50": exitFailure, "36.50£": exitFailure} {
+		w.write("orders.csv", "order_no,amount,currency,status,paid_at\nA-1,"+amount+",CNY,paid,2024-11-20T01:15:00Z\n")
+		if out := w.compare(code, "acme_20241120.csv", "--orders", "orders.csv"); code != 0 {
+			w.says(out, "symbol of another currency than CNY")
+		}
+	}
+}
+
 func TestAnUnfinishedDayIsComparedOnlyOnRequest(t *testing.T) {
 	w := newReconWorld(t)
 	at := time.Now().Add(time.Hour).In(time.FixedZone("Asia/Shanghai", 8*60*60))

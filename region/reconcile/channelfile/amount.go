@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"unicode"
 )
 
 // exponent is the number of decimal places of a currency in ISO 4217.
@@ -35,7 +36,21 @@ func (r *reader) minor(v []byte, currency string) (int64, error) {
 	if r.m.Amount == "minor" && bytes.ContainsAny(v, ".,") {
 		return 0, fmt.Errorf("%q is not a whole number of minor units; check the mapping's amount", v)
 	}
+	if contradicts(v, currency) {
+		return 0, fmt.Errorf("%q has the symbol of another currency than %s", v, currency)
+	}
 	return scaled(v, places)
+}
+
+// symbols are those of the currencies that are never written with another one.
+var symbols = map[string]string{"USD": "$", "EUR": "€", "GBP": "£", "CNY": "¥￥", "JPY": "¥￥"}
+
+// contradicts reports whether an amount has a symbol that cannot stand for its currency.
+func contradicts(v []byte, currency string) bool {
+	own, known := symbols[currency]
+	return known && bytes.ContainsFunc(v, func(c rune) bool {
+		return (c == '$' || c > unicode.MaxASCII) && unicode.Is(unicode.Sc, c) && !strings.ContainsRune(own, c)
+	})
 }
 
 // scaled reads a number and multiplies it by 10^places. It refuses a number that would be rounded or is ambiguous.
