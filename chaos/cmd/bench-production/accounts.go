@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -18,15 +19,18 @@ const (
 	deposit       = 1_000_000
 )
 
-// copyAccounts copies the rows of account 0 for the others. Opening a million through the API would take most of an hour.
+// copyAccounts copies the rows of account 0; its arguments are the last and the first number.
+// Opening a million through the API would take most of an hour.
 const copyAccounts = `
 INSERT INTO ledger_account SELECT (jsonb_populate_record(a, jsonb_build_object('id', 'acct' || n))).*
-	FROM ledger_account a, generate_series(1, %[1]d) n WHERE a.id = 'acct0';
-INSERT INTO ledger_transfer SELECT (jsonb_populate_record(t, jsonb_build_object('id', replace(t.id, 'acct0', 'acct' || n), 'credit', 'acct' || n))).*
-	FROM ledger_transfer t, generate_series(1, %[1]d) n WHERE t.credit = 'acct0';
+	FROM ledger_account a, generate_series(%[2]d, %[1]d) n WHERE a.id = 'acct0';
+INSERT INTO ledger_transfer SELECT (jsonb_populate_record(t, jsonb_build_object('id', replace(t.id, 'acct0', 'acct' || n), 'credit', 'acct' || n,
+	'digest', left(encode(sha256(convert_to('{"Kind":"transfer","Gid":"","Branch":"","Of":"","Legs":[{"debit":"' || t.debit || '","credit":"acct' || n ||
+		'","amount":' || t.amount || ',"currency":"' || t.currency || '"}]}', 'UTF8')), 'hex'), 32)))).*
+	FROM ledger_transfer t, generate_series(%[2]d, %[1]d) n WHERE t.credit = 'acct0';
 INSERT INTO ledger_entry SELECT (jsonb_populate_record(e, jsonb_build_object('transfer_id', replace(e.transfer_id, 'acct0', 'acct' || n), 'account', replace(e.account, 'acct0', 'acct' || n)))).*
-	FROM ledger_entry e, generate_series(1, %[1]d) n WHERE e.transfer_id LIKE '%%acct0';
-INSERT INTO ledger_buffer (account, day, debit, credit) SELECT debit, 0, amount * %[1]d, 0 FROM ledger_transfer WHERE credit = 'acct0';
+	FROM ledger_entry e, generate_series(%[2]d, %[1]d) n WHERE e.transfer_id LIKE '%%acct0';
+INSERT INTO ledger_buffer (account, day, debit, credit) SELECT debit, 0, amount * (%[1]d - %[2]d + 1), 0 FROM ledger_transfer WHERE credit = 'acct0';
 ANALYZE ledger_account, ledger_transfer, ledger_entry`
 
 func (e *environment) fund(ctx context.Context, r *proc.Region, accounts int) (err error) {
@@ -42,8 +46,34 @@ func (e *environment) fund(ctx context.Context, r *proc.Region, accounts int) (e
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	_, err = db.ExecContext(ctx, fmt.Sprintf(copyAccounts, accounts-1))
+	// The audit lists every account, so it checks the first copy before the others are made.
+	if _, err := db.ExecContext(ctx, fmt.Sprintf(copyAccounts, 1, 1)); err != nil {
+		return err
+	}
+	if err := e.audit(ctx, r); err != nil {
+		return err
+	}
+	_, err = db.ExecContext(ctx, fmt.Sprintf(copyAccounts, accounts-1, 2))
 	return err
+}
+
+// audit fails if the drift scanner would report a transfer as damaged.
+func (e *environment) audit(ctx context.Context, r *proc.Region) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+r.Secured.Wallet+"/lockstep/audit?since=0", nil)
+	if err != nil {
+		return err
+	}
+	body, err := e.fetch(request)
+	if err != nil {
+		return err
+	}
+	var audit struct {
+		Ledger struct{ Damaged []json.RawMessage }
+	}
+	if err := json.Unmarshal(body, &audit); err != nil || len(audit.Ledger.Damaged) == 0 {
+		return err
+	}
+	return fmt.Errorf("the ledger reports a copied deposit as damaged: %s", audit.Ledger.Damaged[0])
 }
 
 func (e *environment) fetch(request *http.Request) ([]byte, error) {
