@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
@@ -93,6 +94,16 @@ func (b *Barrier) BlocksFor(ctx context.Context, tx *sql.Tx, call *Call) ([]Bloc
 	if !call.moved {
 		return nil, nil // Only an adoption creates blocks.
 	}
+	return b.blocksOfSlot(ctx, tx, call.account())
+}
+
+// IsBlocked reports whether an account, or its whole slot, has an active block.
+func (b *Barrier) IsBlocked(ctx context.Context, tx *sql.Tx, account string) (bool, error) {
+	blocks, err := b.blocksOfSlot(ctx, tx, SlotOf(account))
+	return slices.ContainsFunc(blocks, func(block Block) bool { return block.Account == account || block.Account == "" }), err
+}
+
+func (b *Barrier) blocksOfSlot(ctx context.Context, tx *sql.Tx, slot int) ([]Block, error) {
 	if b.kind == PostgreSQL && !b.hasBlocks.Load() { // A failed statement would abort the transaction.
 		var readable bool
 		err := tx.QueryRowContext(ctx, "SELECT coalesce(has_table_privilege(to_regclass($1), 'SELECT'), false)", b.beside("blocked")).Scan(&readable)
@@ -101,7 +112,7 @@ func (b *Barrier) BlocksFor(ctx context.Context, tx *sql.Tx, call *Call) ([]Bloc
 		}
 		b.hasBlocks.Store(true)
 	}
-	blocks, err := scanBlocks(tx.QueryContext(ctx, b.blocksQuery(" AND slot = "+b.dialect.arg(1)), call.account()))
+	blocks, err := scanBlocks(tx.QueryContext(ctx, b.blocksQuery(" AND slot = "+b.dialect.arg(1)), slot))
 	return blocks, unlessUnavailable(err)
 }
 

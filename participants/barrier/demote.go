@@ -19,10 +19,15 @@ type TakeFunc func(tx *sql.Tx, slot int, rows []Row) (json.RawMessage, error)
 // released the slot before, and is not disturbed. Durable on nil; after an error some slots may have been told, and a repeat
 // goes on.
 func (b *Barrier) Homes(ctx context.Context, homes []Home, take TakeFunc) error {
+	news, err := b.unknownHomes(ctx, homes)
+	if err != nil {
+		return err
+	}
 	var demoted []Home
-	err := b.change(ctx, slotsOf(homes), func(tx *sql.Tx, f *facts) error {
+	err = b.change(ctx, slotsOf(news), func(tx *sql.Tx, f *facts) error {
 		demoted = nil
-		for _, h := range homes {
+		var changed []Home
+		for _, h := range news {
 			row := f.fences[h.Slot]
 			ends, err := b.ends(ctx, tx, row, h)
 			switch {
@@ -32,12 +37,10 @@ func (b *Barrier) Homes(ctx context.Context, homes []Home, take TakeFunc) error 
 				demoted = append(demoted, h)
 			case row.epoch >= h.Epoch || row.epoch >= RegionsFrom && h.Here:
 			default:
-				if err := b.setFence(ctx, tx, h); err != nil {
-					return err
-				}
+				changed = append(changed, h)
 			}
 		}
-		return nil
+		return b.setFences(ctx, tx, changed)
 	})
 	for _, h := range demoted {
 		if err == nil {

@@ -410,13 +410,7 @@ func exclusive(slots []int) ([]lock, error) {
 }
 
 func (b *Barrier) setFence(ctx context.Context, tx *sql.Tx, h Home) error {
-	a := b.dialect.arg
-	if h.Here {
-		_, err := tx.ExecContext(ctx, "UPDATE "+b.dialect.fence()+" SET epoch = "+a(1)+", home_epoch = "+a(2)+", copied = "+a(3)+" WHERE slot = "+a(4), h.Epoch, h.Epoch, false, h.Slot)
-		return err
-	}
-	_, err := tx.ExecContext(ctx, "UPDATE "+b.dialect.fence()+" SET epoch = "+a(1)+", copied = "+a(2)+" WHERE slot = "+a(3), h.Epoch, !h.Here, h.Slot)
-	return err
+	return b.setFences(ctx, tx, []Home{h})
 }
 
 func sortLocks(locks []lock) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 
 	"github.com/go-sql-driver/mysql"
@@ -65,6 +66,9 @@ func (d mysqlDialect) migrate() []string {
 const octal = `(SELECT 0 AS n UNION ALL SELECT 1 UNION ALL SELECT 2 UNION ALL SELECT 3 UNION ALL SELECT 4 UNION ALL SELECT 5 UNION ALL SELECT 6 UNION ALL SELECT 7)`
 
 func (d mysqlDialect) enter(ctx context.Context, tx *sql.Tx, locks []lock, members []member) (*facts, error) {
+	if len(members) == 0 && len(locks) > 1 && !slices.ContainsFunc(locks, func(l lock) bool { return !l.exclusive }) {
+		return d.lockExclusively(ctx, tx, locks)
+	}
 	if together(locks, members) {
 		if f, err := d.enterTogether(ctx, tx, locks, members); f != nil || err != nil {
 			return f, err

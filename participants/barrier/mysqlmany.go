@@ -20,7 +20,7 @@ func together(locks []lock, members []member) bool {
 // two batches that have calls of the same branches can deadlock, which InnoDB ends and the caller does again one by one.
 func (d mysqlDialect) enterTogether(ctx context.Context, tx *sql.Tx, locks []lock, members []member) (*facts, error) {
 	f := &facts{fences: map[int]fenceRow{}, members: make([]found, len(members))}
-	if err := d.shareFences(ctx, tx, locks, f); err != nil {
+	if err := d.readFences(ctx, tx, locks, d.share, f); err != nil {
 		return nil, err
 	}
 	if new, err := d.insertAll(ctx, tx, members); err != nil || !new {
@@ -57,14 +57,34 @@ func (d mysqlDialect) enterTogether(ctx context.Context, tx *sql.Tx, locks []loc
 // allOps stands for whatever op a row has; no op is written so.
 const allOps = "*"
 
-// shareFences locks and reads fence rows, by their slots.
-func (d mysqlDialect) shareFences(ctx context.Context, tx *sql.Tx, locks []lock, f *facts) error {
+// lockExclusively locks and raises many fence rows with a few statements.
+func (d mysqlDialect) lockExclusively(ctx context.Context, tx *sql.Tx, locks []lock) (*facts, error) {
+	f := &facts{fences: map[int]fenceRow{}}
+	if err := d.readFences(ctx, tx, locks, d.exclusive, f); err != nil {
+		return nil, err
+	}
+	raised := map[int64][]int{} // by epoch
+	for _, l := range locks {
+		if l.epoch > f.fences[l.slot].epoch {
+			raised[l.epoch] = append(raised[l.epoch], l.slot)
+		}
+	}
+	for epoch, slots := range raised {
+		if err := updateFences(ctx, tx, d, "epoch = ?", slots, epoch); err != nil {
+			return nil, fmt.Errorf("raise %d slots: %w", len(slots), err)
+		}
+	}
+	return f, nil
+}
+
+// readFences reads fence rows in slot order, with the locking clause how.
+func (d mysqlDialect) readFences(ctx context.Context, tx *sql.Tx, locks []lock, how string, f *facts) error {
 	slots := make([]any, len(locks))
 	for i, l := range locks {
 		slots[i] = l.slot
 	}
 	rows, err := tx.QueryContext(ctx, "SELECT slot, epoch, floor_ms, copied, risk, cap, risk_epoch FROM "+d.fenceName+
-		" FORCE INDEX (PRIMARY) WHERE slot IN (?"+strings.Repeat(", ?", len(slots)-1)+") ORDER BY slot"+d.share, slots...)
+		" FORCE INDEX (PRIMARY) WHERE slot IN (?"+strings.Repeat(", ?", len(slots)-1)+") ORDER BY slot"+how, slots...)
 	if err != nil {
 		return err
 	}

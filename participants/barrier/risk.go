@@ -116,6 +116,8 @@ func (b *Barrier) AdoptForced(ctx context.Context, p Policy, slots ...SlotEpoch)
 		homes = append(homes, Home{Slot: at.Slot, Epoch: at.Epoch, Here: true})
 	}
 	return b.change(ctx, slotsOf(homes), func(tx *sql.Tx, f *facts) error {
+		var changed []Home
+		promoted := map[int64][]int{} // by epoch
 		for _, h := range homes {
 			row := f.fences[h.Slot]
 			switch {
@@ -124,16 +126,17 @@ func (b *Barrier) AdoptForced(ctx context.Context, p Policy, slots ...SlotEpoch)
 			case row.epoch == h.Epoch && !row.copied:
 				continue
 			case row.copied:
-				p.Since = h.Epoch
-				if err := b.setPolicy(ctx, tx, h.Slot, p); err != nil {
-					return err
-				}
+				promoted[h.Epoch] = append(promoted[h.Epoch], h.Slot)
 			}
-			if err := b.setFence(ctx, tx, h); err != nil {
+			changed = append(changed, h)
+		}
+		for epoch, slots := range promoted {
+			p.Since = epoch
+			if err := b.setPolicies(ctx, tx, slots, p); err != nil {
 				return err
 			}
 		}
-		return nil
+		return b.setFences(ctx, tx, changed)
 	})
 }
 
@@ -147,20 +150,16 @@ func (b *Barrier) LiftRisk(ctx context.Context, slots []SlotEpoch) error {
 		homes[i] = Home{Slot: s.Slot}
 	}
 	return b.change(ctx, slotsOf(homes), func(tx *sql.Tx, f *facts) error {
+		var lifted []int
 		for _, s := range slots {
-			if row := f.fences[s.Slot]; row.epoch != s.Epoch || row.policy == (Policy{}) {
-				continue
-			}
-			if err := b.setPolicy(ctx, tx, s.Slot, Policy{}); err != nil {
-				return err
+			if row := f.fences[s.Slot]; row.epoch == s.Epoch && row.policy != (Policy{}) {
+				lifted = append(lifted, s.Slot)
 			}
 		}
-		return nil
+		return b.setPolicies(ctx, tx, lifted, Policy{})
 	})
 }
 
 func (b *Barrier) setPolicy(ctx context.Context, tx *sql.Tx, slot int, p Policy) error {
-	a := b.dialect.arg
-	_, err := tx.ExecContext(ctx, "UPDATE "+b.dialect.fence()+" SET risk = "+a(1)+", cap = "+a(2)+", risk_epoch = "+a(3)+" WHERE slot = "+a(4), string(p.Risk), p.Cap, p.Since, slot)
-	return err
+	return b.setPolicies(ctx, tx, []int{slot}, p)
 }
