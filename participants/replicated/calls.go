@@ -27,6 +27,9 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.checkRouting(ctx, call); err != nil {
 		return err
 	}
+	if err := a.checkComplete(ctx, call); err != nil {
+		return err
+	}
 	if err := a.checkPolicy(call.Policy(), &e); err != nil {
 		return err
 	}
@@ -48,6 +51,18 @@ func (a *account) checkRouting(ctx context.Context, call *barrier.Call) error {
 	}
 	if err == nil && !home {
 		err = fmt.Errorf("%w: this region has only a replica of account %q; register the participant with the correct --account-field", barrier.ErrInvalid, a.id)
+	}
+	return err
+}
+
+// checkComplete defers a try under Table.RequireComplete. A refusal could abort the retry of a committed transaction.
+func (a *account) checkComplete(ctx context.Context, call *barrier.Call) error {
+	if call.Apply {
+		return nil
+	}
+	incomplete, err := a.store.isIncomplete(ctx, a.tx, a.id)
+	if err == nil && incomplete {
+		err = fmt.Errorf("%w: account_blocked: account %q is incomplete in this region; see lockstep region status", barrier.ErrOngoing, a.id)
 	}
 	return err
 }

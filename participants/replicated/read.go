@@ -19,6 +19,11 @@ func (a *Accounts[S]) Read(ctx context.Context, id string) (state S, home bool, 
 	if home, err = s.isHome(ctx, tx, id); err != nil {
 		return state, false, err
 	}
+	incomplete, err := s.isIncomplete(ctx, tx, id)
+	if err != nil {
+		return state, false, err
+	}
+	home = home && !incomplete
 	r, err := s.readRecord(ctx, tx, id, "")
 	switch {
 	case err == nil:

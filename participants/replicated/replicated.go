@@ -29,6 +29,9 @@ type Table[S any] struct {
 	ListQuery string
 	// OpenOnUse opens an account with the zero state when a branch first names it. Use it instead of Open, not with it.
 	OpenOnUse bool
+	// RequireComplete is for accounts that must never be judged by an outdated state, such as versioned documents.
+	// While an account is blocked because it lacks a committed change, every try waits, not only debits, and Read reports no home.
+	RequireComplete bool
 }
 
 // Branch is a TCC branch that changes one account. P is its JSON payload.
@@ -61,7 +64,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	if err := errors.Join(barrier.CheckID("Table.Name", t.Name, maxNameBytes), checkFields[S]()); err != nil {
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
-	s := &store{name: t.Name, barrier: p.Barrier(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, table: t, listQuery: t.ListQuery}
+	s := &store{name: t.Name, barrier: p.Barrier(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, table: t, listQuery: t.ListQuery, requireComplete: t.RequireComplete}
 	if t.OpenOnUse {
 		var err error
 		if s.initial, err = encode(new(S)); err != nil {

@@ -31,6 +31,8 @@ type store struct {
 	// initial is the opening state under OpenOnUse, and otherwise empty.
 	initial string
 
+	requireComplete bool
+
 	definitions *lifecycle.Store
 }
 
@@ -82,6 +84,14 @@ func (s *store) AccountOf(payload []byte) string {
 func (s *store) isHome(ctx context.Context, tx *sql.Tx, id string) (bool, error) {
 	home, _, err := s.barrier.IsHome(ctx, tx, barrier.SlotOf(id))
 	return home, err
+}
+
+// isIncomplete reports whether Table.RequireComplete forbids using an account now.
+func (s *store) isIncomplete(ctx context.Context, tx *sql.Tx, id string) (bool, error) {
+	if !s.requireComplete {
+		return false, nil
+	}
+	return s.barrier.IsBlocked(ctx, tx, id)
 }
 
 func (s *store) forUpdate() string {

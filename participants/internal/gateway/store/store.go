@@ -103,7 +103,7 @@ func (s *Store) Read(ctx context.Context, ids ...string) ([]Account, error) {
 		case i >= 0 && values[i].GetError() != "":
 			return nil, fmt.Errorf("%w: region %s: %s", ErrUnavailable, values[i].GetRegion(), values[i].GetError())
 		case i < 0 || len(values[i].GetValue()) == 0:
-			return nil, fmt.Errorf("%w: their slot is moving to another region", ErrUnavailable)
+			return nil, fmt.Errorf("%w: they are moving to another region or are incomplete after a failover", ErrUnavailable)
 		}
 		if err := json.Unmarshal(values[i].GetValue(), &accounts[n]); err != nil {
 			return nil, fmt.Errorf("decode account %q: %w", id, err)

@@ -34,7 +34,7 @@ func (s *Store) table() replicated.Table[Account] {
 		}
 	}
 	return replicated.Table[Account]{
-		Name: "gateway", ListQuery: "SELECT id FROM gateway_record", OpenOnUse: true, Read: s.readRow,
+		Name: "gateway", ListQuery: "SELECT id FROM gateway_record", OpenOnUse: true, RequireComplete: true, Read: s.readRow,
 		Insert: write("INSERT INTO gateway_record (state, kind, due_ms, created_ms, updated_ms, id) VALUES (?, ?, ?, ?, ?, ?)"),
 		Update: write("UPDATE gateway_record SET state = ?, kind = ?, due_ms = ?, created_ms = ?, updated_ms = ? WHERE id = ?"),
 	}
