@@ -81,7 +81,7 @@ TESTFLAGS ?=
 TEST_BIN := $(CURDIR)/bin/test
 # The tests spend much of their time waiting, so more of them run at once than two cores could keep busy.
 # GOGC trades memory for less time spent on garbage collection in the many small processes.
-GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 3 -parallel 3 -timeout 30m $(TESTFLAGS)
+GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 2 -parallel 3 -timeout 30m $(TESTFLAGS)
 # SQLite is C translated to Go. Instrumenting it makes it many times slower and checks none of our code.
 RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
 # The packages whose concurrency matters most.

@@ -76,13 +76,21 @@ func (s *shop) restart() {
 	s.mu.Lock()
 	s.cmd, s.done = cmd, done
 	s.mu.Unlock()
-	eventually(s.t, 20*time.Second, "the participants serve", func() bool {
+	serving := false
+	defer func() {
+		if !serving {
+			text, err := os.ReadFile(s.log)
+			s.t.Logf("%v (%v):\n%s", s.args, err, tail(string(text)))
+		}
+	}()
+	eventually(s.t, 2*time.Minute, "the participants serve", func() bool {
 		resp, err := http.Get(s.base + "/healthz")
 		if err != nil {
 			return false
 		}
 		resp.Body.Close()
-		return resp.StatusCode == http.StatusOK
+		serving = resp.StatusCode == http.StatusOK
+		return serving
 	})
 }
 

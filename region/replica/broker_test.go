@@ -90,7 +90,7 @@ func withProcess(t *testing.T) (*process, *area, *area) {
 func TestABrokerThatIsKilledKeepsWhatItAcknowledged(t *testing.T) {
 	p, east, west := withProcess(t)
 	p.start()
-	east.d.start()
+	east.start() // West starts later: while the broker is down, it would rightly fetch events from east's journal.
 	var all sync.WaitGroup
 	all.Go(func() {
 		for range 3 {
@@ -111,6 +111,7 @@ func TestABrokerThatIsKilledKeepsWhatItAcknowledged(t *testing.T) {
 		}
 		return ""
 	})
+	west.start()
 	west.quietly()
 	if filled := counted(t, west, "lockstep_replication_filled_total"); filled != 0 {
 		t.Errorf("%v events had to be filled: the broker lost what it had acknowledged", filled)
