@@ -37,7 +37,7 @@ type PublisherConfig struct {
 	Live func() Live
 	// Mine says which partitions this process publishes. nil: all.
 	Mine func(partition int) bool
-	// Poll is how often Unread is asked; 0 means 500 ms.
+	// Poll is how often Unread is asked; 0 means 500 ms. A slow journal is asked less often, down to once a second.
 	Poll time.Duration
 	// Retention of the topic, where it has to be made; 0 means 7 days.
 	Retention time.Duration
@@ -206,7 +206,9 @@ func (p *Publisher) poll(ctx context.Context) {
 		if p.cfg.Unread == nil {
 			continue
 		}
+		began := time.Now()
 		slots, err := p.cfg.Unread(ctx)
+		tick.Reset(pollInterval(p.cfg.Poll, time.Since(began)))
 		if err != nil {
 			p.cfg.Log.Warn("the journal could not be asked for unpublished events", "err", err)
 			continue
@@ -221,6 +223,11 @@ func (p *Publisher) poll(ctx context.Context) {
 			t.wake()
 		}
 	}
+}
+
+// pollInterval keeps the search for unpublished events to a fiftieth of the time. Its cost does not depend on what it finds.
+func pollInterval(configured, took time.Duration) time.Duration {
+	return max(configured, min(50*took, time.Second))
 }
 
 // store notes how far all partitions are published.

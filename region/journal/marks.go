@@ -189,11 +189,23 @@ func (j *Journal) Offsets(ctx context.Context, origin int) (map[int]int64, error
 // Unread finds the slots of which the own chain goes on after what is noted as published: work of other processes of the
 // region. Slots never published are found too.
 func (j *Journal) Unread(ctx context.Context, origin int) ([]int, error) {
+	return j.UnreadIn(ctx, origin, 1, []int{0})
+}
+
+// UnreadIn is Unread for the slots of some of a topic's partitions.
+func (j *Journal) UnreadIn(ctx context.Context, origin, partitions int, wanted []int) ([]int, error) {
+	if len(wanted) == 0 {
+		return nil, nil
+	}
+	args := []any{origin, partitions}
+	for _, partition := range wanted {
+		args = append(args, partition)
+	}
 	// PostgreSQL may answer EXISTS by hashing the whole journal. A scalar subquery probes the index.
-	rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT p.slot FROM lockstep_published p WHERE p.origin = ? AND (
+	rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT p.slot FROM lockstep_published p WHERE p.origin = ? AND p.slot % ? IN (?`+strings.Repeat(", ?", len(wanted)-1)+`) AND (
 		(SELECT 1 FROM lockstep_journal d WHERE d.slot = p.slot AND d.decision_seq = p.seq + 1 AND d.decision_epoch % 100 = p.origin LIMIT 1) = 1
 		OR (SELECT 1 FROM lockstep_journal f WHERE f.slot = p.slot AND f.finish_seq = p.seq + 1 AND f.finish_epoch % 100 = p.origin LIMIT 1) = 1
-		OR (SELECT 1 FROM lockstep_event e WHERE e.origin = p.origin AND e.slot = p.slot AND e.seq = p.seq + 1 LIMIT 1) = 1)`), origin)
+		OR (SELECT 1 FROM lockstep_event e WHERE e.origin = p.origin AND e.slot = p.slot AND e.seq = p.seq + 1 LIMIT 1) = 1)`), args...)
 	if err != nil {
 		return nil, fmt.Errorf("look for unpublished events in the journal at %s: %w", j.where, err)
 	}

@@ -83,6 +83,11 @@ func TestPositionsNeverGoBack(t *testing.T) {
 		if got, err := j.Unread(ctx, 1); err != nil || len(got) != 1 || got[0] != n {
 			t.Fatal(got, err)
 		}
+		for partition := range 4 {
+			if got, err := j.UnreadIn(ctx, 1, 4, []int{partition}); err != nil || (len(got) == 1) != (partition == n%4) {
+				t.Fatal(partition, got, err)
+			}
+		}
 		marks, err := j.Published(ctx, 1)
 		if err != nil || len(marks) != 2 {
 			t.Fatal(marks, err)

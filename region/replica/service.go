@@ -196,8 +196,16 @@ func (s *Service) publisher() eventlog.PublisherConfig {
 			return j.SetPublished(ctx, marks)
 		},
 		Bounds: s.bounds,
-		Unread: func(ctx context.Context) ([]int, error) { return j.Unread(ctx, own) },
-		Sent:   func(events int, took time.Duration) { s.m.published.Add(float64(events)) },
+		Unread: func(ctx context.Context) ([]int, error) {
+			var mine []int
+			for partition := range s.cfg.Partitions {
+				if s.cfg.Mine(partition) {
+					mine = append(mine, partition)
+				}
+			}
+			return j.UnreadIn(ctx, own, s.cfg.Partitions, mine)
+		},
+		Sent: func(events int, took time.Duration) { s.m.published.Add(float64(events)) },
 	}
 }
 

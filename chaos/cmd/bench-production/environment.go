@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
@@ -57,10 +58,14 @@ func (o *options) with(ctx context.Context, regions, accounts int, f func(*envir
 		home := slot.Of(id) % regions
 		e.accounts[home] = append(e.accounts[home], id)
 	}
+	var funding errgroup.Group
+	for _, r := range e.regions {
+		funding.Go(func() error { return e.fund(ctx, r, accounts) })
+	}
+	if err := funding.Wait(); err != nil {
+		return fmt.Errorf("fund the accounts: %w", err)
+	}
 	for i, r := range e.regions {
-		if err := e.fund(ctx, r, accounts); err != nil {
-			return fmt.Errorf("fund the accounts of %s: %w", r.Name, err)
-		}
 		for _, address := range r.Secured.GRPC {
 			c, dialErr := client.Dial(address, client.WithDialOptions(grpc.WithTransportCredentials(credentials.NewTLS(d.ClientTLS()))))
 			if dialErr != nil {

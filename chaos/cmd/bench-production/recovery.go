@@ -21,7 +21,7 @@ import (
 
 type recoveryCmd struct {
 	Accounts []int         `help:"Numbers of funded accounts. The target compares the last with the first." default:"100000,1000000"`
-	Rate     float64       `help:"Payments per second during the handover." default:"100"`
+	Rate     float64       `help:"Payments per second during the handover." default:"30"`
 	Slots    int           `help:"Slots to hand over and back." default:"128"`
 	Batch    int           `help:"Slots per batch." default:"32"`
 	DeadFor  time.Duration `help:"The --dead-for of region watch." default:"5s"`

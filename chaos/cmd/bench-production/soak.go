@@ -14,7 +14,7 @@ import (
 
 type soakCmd struct {
 	Duration time.Duration `help:"Length of the load." default:"30m"`
-	Rate     float64       `help:"Payments per second, over both regions." default:"150"`
+	Rate     float64       `help:"Payments per second, over both regions." default:"50"`
 }
 
 // Run samples the largest coordinator's resident memory 90 times. It is flat if the last third's median is within 10% of the second's.

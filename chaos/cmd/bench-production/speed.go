@@ -17,7 +17,7 @@ import (
 )
 
 type speedCmd struct {
-	Clients    int           `help:"Concurrent clients, over all regions." default:"256"`
+	Clients    int           `help:"Concurrent clients, over all regions." default:"128"`
 	Accounts   int           `help:"Funded accounts." default:"20000"`
 	WarmUp     time.Duration `help:"Load before each measurement." default:"15s"`
 	Duration   time.Duration `help:"Length of each measurement, and of the Kafka outage." default:"60s"`

@@ -54,7 +54,7 @@ func Connect(ctx context.Context, c Cluster) (*clientv3.Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("connect to %v: %w", c.Endpoints, err)
 	}
-	cli.Maintenance = &quotaReporter{Maintenance: cli.Maintenance, cluster: c}
+	cli.Maintenance = &quotaReporter{Maintenance: newMemberConnections(cli), cluster: c}
 	if c.Prefix != "" {
 		cli.KV, cli.Watcher = namespace.NewKV(cli.KV, c.Prefix), namespace.NewWatcher(cli.Watcher, c.Prefix)
 	}
