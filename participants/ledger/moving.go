@@ -148,19 +148,19 @@ func (s Slots) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.Ro
 	if err != nil {
 		return nil, err
 	}
+	wallets, err := s.walletsOf(ctx, tx, ids)
+	if err != nil {
+		return nil, err
+	}
 	for _, id := range ids {
-		a, err := s.counters(ctx, tx, id)
-		if err != nil {
-			return nil, err
+		w := wallets[id]
+		if w == nil {
+			return nil, fmt.Errorf("account %s was deleted during the release", id)
 		}
-		w, revision, err := s.recordedWallet(ctx, tx, id)
-		if err != nil {
-			return nil, err
+		if d := w.recorded.at(w.revision); w.recorded.isWallet() {
+			w.Definition = &d
 		}
-		if d := w.at(revision); w.isWallet() {
-			a.Definition = &d
-		}
-		out.Accounts = append(out.Accounts, a)
+		out.Accounts = append(out.Accounts, w.movedAccount)
 	}
 	if out.AtRisk, err = s.exposuresOf(ctx, tx, slot); err != nil {
 		return nil, err
@@ -235,26 +235,6 @@ func (s Slots) letGo(ctx context.Context, tx *sql.Tx, t Transfer) error {
 	}
 	_, err = tx.ExecContext(ctx, s.q("DELETE FROM {p}transfer WHERE id = ? AND state = 'pending'"), t.ID)
 	return err
-}
-
-// accountsOf lists the accounts of a slot that move.
-func (s Slots) accountsOf(ctx context.Context, q Querier, slot int) ([]string, error) {
-	rows, err := q.QueryContext(ctx, s.q("SELECT id FROM {p}account WHERE shard = 0 AND overdraft = 'none' AND mode <> 'clearing' ORDER BY id"))
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	var out []string
-	for rows.Next() {
-		var id string
-		if err := rows.Scan(&id); err != nil {
-			return nil, err
-		}
-		if barrier.SlotOf(id) == slot {
-			out = append(out, id)
-		}
-	}
-	return out, rows.Err()
 }
 
 func (s Slots) counters(ctx context.Context, q Querier, id string) (movedAccount, error) {
@@ -342,9 +322,20 @@ func (s Slots) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMess
 			isFresh[HoldID(r.Gid, r.BranchID)] = true
 		}
 	}
+	ids := make([]string, len(in.Accounts))
+	for i, a := range in.Accounts {
+		ids[i] = a.ID
+	}
+	wallets, err := s.walletsOf(ctx, tx, ids)
+	if err != nil && !errors.Is(err, barrier.ErrInvalid) { // A malformed definition blocks only its account, below.
+		return err
+	}
 	moving := map[string]bool{}
 	for _, a := range in.Accounts {
 		moving[a.ID] = true
+		if wallets[a.ID].hasDefinition(a.Definition) {
+			continue
+		}
 		if err := branch.Isolate(ctx, tx, a.ID, func() error { return s.adoptDefinition(ctx, tx, a) }); err != nil {
 			return err
 		}
@@ -390,7 +381,14 @@ func (s Slots) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMess
 	if err := s.expose(ctx, tx, in.AtRisk); err != nil {
 		return err
 	}
+	counters, err := s.countersOf(ctx, tx, ids)
+	if err != nil {
+		return err
+	}
 	for _, a := range in.Accounts {
+		if have := counters[a.ID]; have != nil && !have.differsFrom(a) {
+			continue
+		}
 		if err := branch.Isolate(ctx, tx, a.ID, func() error { return s.asReleased(ctx, tx, []movedAccount{a}) }); err != nil {
 			return err
 		}
@@ -437,7 +435,7 @@ func (s Slots) asReleased(ctx context.Context, tx *sql.Tx, accounts []movedAccou
 		}
 		w := [4]int64{want.DebitsPending, want.DebitsPosted, want.CreditsPending, want.CreditsPosted}
 		h := [4]int64{have.DebitsPending, have.DebitsPosted, have.CreditsPending, have.CreditsPosted}
-		if w[0] != h[0] || w[2] != h[2] || w[3]-w[1] != h[3]-h[1] {
+		if have.differsFrom(want) {
 			return &Differs{Account: want.ID, Want: w, Have: h}
 		}
 	}

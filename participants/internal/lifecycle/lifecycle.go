@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -132,6 +133,15 @@ func (s *Store) list(ctx context.Context, q querier, clause string, args ...any)
 
 // All returns every record.
 func (s *Store) All(ctx context.Context, q querier) ([]Record, error) { return s.list(ctx, q, "") }
+
+// Many returns the records of at least one account, including damaged ones.
+func (s *Store) Many(ctx context.Context, q querier, accounts []string) ([]Record, error) {
+	args := make([]any, len(accounts))
+	for i, account := range accounts {
+		args[i] = account
+	}
+	return s.list(ctx, q, "AND account IN (?"+strings.Repeat(", ?", len(args)-1)+")", args...)
+}
 
 // Get returns an account's record, or the zero Record if it is missing or damaged.
 func (s *Store) Get(ctx context.Context, q querier, account string) (Record, error) {
