@@ -105,13 +105,16 @@ func (e *environment) usage(ctx context.Context) (u usage, _ error) {
 	return u, err
 }
 
-var residentPattern = regexp.MustCompile(`VmRSS:\s+(\d+) kB`)
+var (
+	residentPattern = regexp.MustCompile(`VmRSS:\s+(\d+) kB`)
+	peakPattern     = regexp.MustCompile(`VmHWM:\s+(\d+) kB`)
+)
 
-// residentMB returns the largest resident size among some processes.
-func residentMB(pids []int) (largest float64, _ error) {
+// memoryMB returns the largest resident size among some processes.
+func memoryMB(pattern *regexp.Regexp, pids []int) (largest float64, _ error) {
 	for _, pid := range pids {
 		status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
-		match := residentPattern.FindSubmatch(status)
+		match := pattern.FindSubmatch(status)
 		if match == nil {
 			return 0, errors.Join(fmt.Errorf("process %d has no resident size", pid), err)
 		}
@@ -131,7 +134,7 @@ func (e *environment) printCost(before, after usage, w window) error {
 	rows := "component\tprocesses\tCPU µs/payment\tbytes written/payment\tlargest process, MB\t\n"
 	for _, name := range slices.Sorted(maps.Keys(pids)) {
 		used := after.by[name].Sub(before.by[name])
-		resident, residentErr := residentMB(pids[name])
+		resident, residentErr := memoryMB(residentPattern, pids[name])
 		rows += fmt.Sprintf("%s\t%d\t%.0f\t%.0f\t%.0f\t\n", name, len(pids[name]), float64(used.CPU/time.Microsecond)/n, float64(used.WrittenBytes)/n, resident)
 		err = errors.Join(err, residentErr)
 	}

@@ -22,8 +22,8 @@ import (
 type recoveryCmd struct {
 	Accounts []int         `help:"Numbers of funded accounts. The target compares the last with the first." default:"100000,1000000"`
 	Rate     float64       `help:"Payments per second during the handover." default:"30"`
-	Slots    int           `help:"Slots to hand over and back." default:"128"`
-	Batch    int           `help:"Slots per batch." default:"32"`
+	Slots    int           `help:"Slots to hand over and back." default:"32"`
+	Batch    int           `help:"Slots per batch." default:"4"`
 	DeadFor  time.Duration `help:"The --dead-for of region watch." default:"5s"`
 }
 
@@ -37,6 +37,12 @@ func (c *recoveryCmd) Run(ctx context.Context, o *options) error {
 			if err := errors.Join(c.handover(ctx, o, e, l), e.finish(ctx, l)); err != nil {
 				return err
 			}
+			pids, err := e.processes()
+			peak, memoryErr := memoryMB(peakPattern, pids["coordinators"])
+			if err := errors.Join(err, memoryErr); err != nil {
+				return err
+			}
+			o.target("peak memory of a coordinator", fmt.Sprintf("%.0f MB", peak), "under 1000 MB", peak < 1000)
 			took, err := c.failover(ctx, e)
 			failovers = append(failovers, took.Seconds())
 			return err

@@ -28,7 +28,7 @@ func (c *soakCmd) Run(ctx context.Context, o *options) error {
 		w, err := l.during(func() (err error) {
 			for i := 0; i < len(samples) && err == nil; i++ {
 				if err = sleep(ctx, c.Duration/time.Duration(len(samples))); err == nil {
-					samples[i], err = residentMB(pids["coordinators"])
+					samples[i], err = memoryMB(residentPattern, pids["coordinators"])
 				}
 			}
 			return err
