@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
@@ -66,7 +67,7 @@ func (p *Participant) mountBlocks(mux *http.ServeMux) {
 		p.answer(w, "blocks", map[string]any{"accounts": blocks}, err)
 	})
 	mux.HandleFunc("GET /lockstep/unusable", func(w http.ResponseWriter, r *http.Request) {
-		list, err := p.unusable(r.Context(), r.URL.Query()["slot"])
+		list, err := p.unusable(r.Context(), r.URL.Query()["slot"], r.URL.Query().Get("only"))
 		p.answer(w, "unusable", map[string]any{"accounts": list}, err)
 	})
 	mux.HandleFunc("POST /lockstep/blocks", func(w http.ResponseWriter, r *http.Request) {
@@ -100,15 +101,31 @@ func (p *Participant) block(w http.ResponseWriter, r *http.Request) error {
 }
 
 // unusable lists the blocked and damaged accounts, and all accounts of the slots that the caller knows to be unadopted.
-func (p *Participant) unusable(ctx context.Context, unadopted []string) ([]barrier.Block, error) {
+// If only lists slots, separated by commas, the others may be left out.
+func (p *Participant) unusable(ctx context.Context, unadopted []string, only string) ([]barrier.Block, error) {
 	list, err := p.barrier.Blocks(ctx)
-	books, ok := p.movable.(interface {
-		AccountProblems(context.Context, *sql.DB) (map[string]string, error)
-	})
-	if err != nil || !ok {
-		return list, err
+	if err != nil {
+		return nil, err
 	}
-	problems, err := books.AccountProblems(ctx, p.barrier.DB())
+	var wanted [barrier.SlotCount]bool
+	for text := range strings.FieldsFuncSeq(only, func(r rune) bool { return r == ',' }) {
+		n, err := strconv.Atoi(text)
+		if err != nil || n < 0 || n >= len(wanted) {
+			return nil, fmt.Errorf("%w: only: %.20q is not a slot", barrier.ErrInvalid, text)
+		}
+		wanted[n] = true
+	}
+	var problems map[string]string
+	switch books := p.movable.(type) {
+	case interface {
+		AccountProblemsIn(context.Context, *sql.DB, func(slot int) bool) (map[string]string, error)
+	}:
+		problems, err = books.AccountProblemsIn(ctx, p.barrier.DB(), func(slot int) bool { return only == "" || wanted[slot] })
+	case interface {
+		AccountProblems(context.Context, *sql.DB) (map[string]string, error)
+	}:
+		problems, err = books.AccountProblems(ctx, p.barrier.DB())
+	}
 	for _, block := range list {
 		delete(problems, block.Account)
 	}

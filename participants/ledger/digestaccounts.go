@@ -4,11 +4,11 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql"
-	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 	"github.com/lockstep-tx/lockstep/participants/money"
 )
 
@@ -60,13 +60,22 @@ func houseAccount(id string, stored Mode, rows int) (Account, bool) {
 
 // readAccounts compares each account's rows with each other and with its definition. It reads no payments.
 func (s Slots) readAccounts(ctx context.Context, tx *sql.Tx) (accountDigests, error) {
+	records, err := s.definitions.All(ctx, tx)
+	if err != nil {
+		return nil, err
+	}
+	return s.compareAccounts(ctx, tx, records, "", nil)
+}
+
+// compareAccounts is readAccounts for the accounts that a WHERE clause selects. records are their definitions.
+func (s Slots) compareAccounts(ctx context.Context, tx *sql.Tx, records []lifecycle.Record, where string, args []any) (accountDigests, error) {
 	all := accountDigests{}
 	depositID := "'" + depositPrefix + "' || a.id"
 	if s.dialect == barrier.MySQL {
 		depositID = "concat('" + depositPrefix + "', a.id)"
 	}
 	err := each(ctx, tx, s.q(`SELECT id, shard, currency, mode, shards, overdraft = 'any', coalesce(max_credit, 0), coalesce(max_debit, 0), state, global_only <> 0,
-		debits_posted, credits_posted, debits_pending, credits_pending, (SELECT coalesce(sum(t.amount), 0) FROM {p}transfer t WHERE t.id = `+depositID+`) FROM {p}account a ORDER BY id, shard`), nil, func(rows *sql.Rows) error {
+		debits_posted, credits_posted, debits_pending, credits_pending, (SELECT coalesce(sum(t.amount), 0) FROM {p}transfer t WHERE t.id = `+depositID+`) FROM {p}account a `+where+" ORDER BY id, shard"), args, func(rows *sql.Rows) error {
 		var w wallet
 		var shard int
 		var debits, credits, heldDebits, heldCredits int64
@@ -83,10 +92,6 @@ func (s Slots) readAccounts(ctx context.Context, tx *sql.Tx) (accountDigests, er
 		d.counters = [2]int64{d.counters[0] + debits, d.counters[1] + credits}
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	records, err := s.definitions.All(ctx, tx)
 	if err != nil {
 		return nil, err
 	}
@@ -124,25 +129,4 @@ func (d *accountDigest) compareDefinition(id string) {
 	case d.rows != d.stored.rows()+1:
 		d.Problem = fmt.Sprintf("it has %d rows in the account table instead of %d", d.rows, d.stored.rows()+1)
 	}
-}
-
-// AccountProblems is for package branch. It maps every wallet to the way in which it differs from its definition, or to "".
-func (s Slots) AccountProblems(ctx context.Context, db *sql.DB) (_ map[string]string, err error) {
-	tx, err := Wallets(s).beginRead(ctx, db)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, tx.Rollback()) }()
-	all, err := s.readAccounts(ctx, tx)
-	problems := map[string]string{}
-	for id, d := range all {
-		if d.Local {
-			continue
-		}
-		problems[id] = d.Problem
-		if passage := all[Passage(d.want.Currency)]; d.Problem == "" && passage != nil && passage.Problem != "" {
-			problems[id] = "its payments need " + passage.want.ID + ", and " + passage.Problem
-		}
-	}
-	return problems, err
 }

@@ -4,6 +4,7 @@ import (
 	"database/sql"
 	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -86,6 +87,28 @@ func TestAReleaseHasTheBalanceOfEachAccountOfItsSlot(t *testing.T) {
 				if err := s.db.QueryRow("SELECT "+s.prefix+"slot_of($1) FROM pg_index WHERE indexrelid = $2::regclass", id, s.prefix+"account_slot").Scan(&got); err != nil || got != barrier.SlotOf(id) {
 					t.Errorf("the slot of %q is %d, want %d (%v)", id, got, barrier.SlotOf(id), err)
 				}
+			}
+		})
+	}
+}
+
+func TestUnusableAccountsCanBeListedBySlot(t *testing.T) {
+	for name, open := range openers {
+		t.Run(name, func(t *testing.T) {
+			s := newSurvivor(t, open(t))
+			for _, id := range []string{"{a}good", "{a}deleted", "{b}deleted"} {
+				s.wallet(id, 100)
+			}
+			if _, err := s.db.Exec("DELETE FROM " + s.prefix + "account WHERE id LIKE '%deleted'"); err != nil {
+				t.Fatal(err)
+			}
+			for only, want := range map[string]int{"": 2, fmt.Sprint("0,", barrier.SlotOf("a")): 1, "0": 0} {
+				if got := s.ok("GET", "/lockstep/unusable?only="+only, ""); strings.Count(got, "is missing") != want || strings.Contains(got, "good") {
+					t.Errorf("only=%s: %s", only, got)
+				}
+			}
+			if status, text := s.ask("GET", "/lockstep/unusable?only=1024", "", nil); status != 400 {
+				t.Errorf("%d %s", status, text)
 			}
 		})
 	}

@@ -81,8 +81,9 @@ func (e *environment) processes() (map[string][]int, error) {
 // usage is what the components have consumed so far.
 type usage struct {
 	by map[string]process.Usage
-	// proposals and commits count the writes of the regions' etcd clusters and PostgreSQL servers.
-	proposals, commits float64
+	writes
+	// replicated counts the decisions that reached another region's journal, and delay sums the seconds that they took.
+	replicated, delay float64
 }
 
 func (e *environment) usage(ctx context.Context) (u usage, _ error) {
@@ -99,8 +100,12 @@ func (e *environment) usage(ctx context.Context) (u usage, _ error) {
 		}
 	}
 	for _, r := range e.regions {
-		revision, commits, writesErr := writesOf(ctx, r)
-		u.proposals, u.commits, err = u.proposals+float64(revision), u.commits+float64(commits), errors.Join(err, writesErr)
+		err = errors.Join(err, u.add(ctx, r))
+		for _, admin := range r.Secured.Admin {
+			m, metricsErr := e.metrics(ctx, "https://"+admin+"/metrics")
+			u.replicated, u.delay = u.replicated+m["lockstep_replication_delay_seconds_count"], u.delay+m["lockstep_replication_delay_seconds_sum"]
+			err = errors.Join(err, metricsErr)
+		}
 	}
 	return u, err
 }
@@ -140,6 +145,10 @@ func (e *environment) printCost(before, after usage, w window) error {
 	}
 	_, writeErr := fmt.Fprint(table, rows)
 	err = errors.Join(err, writeErr, table.Flush())
-	fmt.Printf("writes per payment: %.2f etcd revisions, %.2f PostgreSQL transactions\n", (after.proposals-before.proposals)/n, (after.commits-before.commits)/n)
+	fmt.Printf("writes per payment: %.2f etcd revisions, %.2f PostgreSQL transactions\n", (after.revisions-before.revisions)/n, (after.transactions-before.transactions)/n)
+	fmt.Printf("PostgreSQL per payment: %.0f bytes of WAL, %.0f bytes of tables and indexes\n", (after.walBytes-before.walBytes)/n, (after.tableBytes-before.tableBytes)/n)
+	if replicated := after.replicated - before.replicated; replicated > 0 {
+		fmt.Printf("mean time from a decision to the other region's journal: %.0f ms\n", 1000*(after.delay-before.delay)/replicated)
+	}
 	return err
 }

@@ -11,24 +11,32 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
-// writesOf returns a region's etcd revision and its number of PostgreSQL transactions that wrote.
-func writesOf(ctx context.Context, r *proc.Region) (revision, transactions int64, err error) {
+// writes are running totals of the regions' etcd clusters and PostgreSQL servers.
+type writes struct {
+	revisions, transactions float64
+	walBytes, tableBytes    float64
+}
+
+// add adds one region's totals.
+func (w *writes) add(ctx context.Context, r *proc.Region) (err error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	etcd, err := clientv3.New(clientv3.Config{Endpoints: []string{r.Etcd[0].Addr}})
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
 	defer func() { err = errors.Join(err, etcd.Close()) }()
 	status, err := etcd.Get(ctx, "/lockstep/1/identity")
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
 	db, _, err := sqldb.Open(ctx, r.DB)
 	if err != nil {
-		return 0, 0, err
+		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	err = db.QueryRowContext(ctx, "SELECT txid_current()").Scan(&transactions)
-	return status.Header.Revision, transactions, err
+	var transactions, wal, tables float64
+	err = db.QueryRowContext(ctx, "SELECT txid_current(), pg_current_wal_lsn() - '0/0', pg_database_size('journal') + pg_database_size('wallet')").Scan(&transactions, &wal, &tables)
+	*w = writes{w.revisions + float64(status.Header.Revision), w.transactions + transactions, w.walBytes + wal, w.tableBytes + tables}
+	return err
 }

@@ -104,11 +104,15 @@ func (s *Service) checkAccounts(ctx context.Context, region string, owners *slot
 	for n := range causes {
 		query.Add("slot", strconv.Itoa(n))
 	}
+	only := make([]string, len(slots))
+	for i, n := range slots {
+		only[i] = strconv.Itoa(n)
+	}
 	if err := s.checkEndpoints(ctx, region); err != nil {
 		return errors.Join(unadopted, err)
 	}
 	for {
-		problems, err := s.listAccounts(ctx, region, "/lockstep/unusable?"+query.Encode(), max(s.Timeout, accountScanTimeout))
+		problems, err := s.listAccounts(ctx, region, "/lockstep/unusable?"+query.Encode()+"&only="+strings.Join(only, ","), max(s.Timeout, accountScanTimeout, wait))
 		if problems = inSlots(problems, slots); len(problems) == 0 {
 			return errors.Join(unadopted, err)
 		}
