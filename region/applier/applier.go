@@ -63,6 +63,7 @@ type Config struct {
 type Applier struct {
 	cfg     Config
 	told    *told
+	pacer   *pacer
 	busy    sync.Map // [2]int -> bool
 	room    chan struct{}
 	total   atomic.Uint64
@@ -88,7 +89,7 @@ func New(cfg Config) *Applier {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Applier{cfg: cfg, told: newTold(), room: make(chan struct{}, roundsAtOnce), applied: map[[2]int]uint64{}, unnoted: map[[2]int]uint64{}, cuts: map[[2]int]int{}, stuck: map[[2]int]string{}}
+	return &Applier{cfg: cfg, told: newTold(), pacer: &pacer{invoker: cfg.Invoker, lanes: map[laneKey]*lane{}}, room: make(chan struct{}, roundsAtOnce), applied: map[[2]int]uint64{}, unnoted: map[[2]int]uint64{}, cuts: map[[2]int]int{}, stuck: map[[2]int]string{}}
 }
 
 const (
@@ -462,7 +463,7 @@ func (a *Applier) call(ctx context.Context, w *work) {
 			}
 		}
 		wg.Add(1)
-		a.cfg.Invoker.Start(e.call, func(r engine.CallResult) {
+		a.pacer.start(e.call, e.tries > 1, func(r engine.CallResult) {
 			if r.Outcome != txn.Deferred {
 				e.answer = txn.Clip(r.Text)
 			}
