@@ -181,6 +181,9 @@ func (s *Service) reach(ctx context.Context, o *origin) {
 				o.began(n, uint64(own.Epoch))
 			}
 			seal := own.Seal
+			if seal != nil && seal.Forced && seal.Epoch.Region() == o.peer.Index {
+				o.sealed(n, seal) // Also in other coordinators' partitions, or their divergent events would count as lag forever.
+			}
 			mu.Lock()
 			soon := time.Now().Before(again[n])
 			mu.Unlock()
