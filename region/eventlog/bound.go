@@ -31,8 +31,14 @@ func (p *Publisher) Back(b Bound) {
 	}
 	t.bounds[n] = b
 	if !t.active {
-		return // begin finds it in the journal
+		return // begin applies it
 	}
+	t.rewind(b)
+}
+
+// rewind drops what is known past a cut. The caller has the lock.
+func (t *part) rewind(b Bound) {
+	n := b.Slot
 	if t.heads[n].Seq > b.Head.Seq {
 		t.heads[n] = b.Head
 		t.moved[n] = true

@@ -3,6 +3,7 @@ package eventlog
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -131,7 +132,7 @@ func (p *Publisher) begin(ctx context.Context, t *part) error {
 	}
 	t.mu.Unlock()
 	for n := t.n; n < slot.Count; n += len(p.parts) {
-		tail, err := p.tail(ctx, n, published[n].Seq)
+		tail, err := p.tail(ctx, t, n, published[n].Seq)
 		if err != nil {
 			return err
 		}
@@ -140,6 +141,11 @@ func (p *Publisher) begin(ctx context.Context, t *part) error {
 		t.mu.Unlock()
 	}
 	t.mu.Lock()
+	for _, b := range t.bounds {
+		if !slices.Contains(bounds, b) { // It was cut while the journal was read.
+			t.rewind(b)
+		}
+	}
 	t.active = true
 	t.mu.Unlock()
 	return nil
@@ -147,14 +153,16 @@ func (p *Publisher) begin(ctx context.Context, t *part) error {
 
 // tail finds the last event of a slot in the journal by a few looks, however many there are after from: the chain has no
 // gaps, but for what is being appended right now.
-func (p *Publisher) tail(ctx context.Context, n int, from uint64) (uint64, error) {
+func (p *Publisher) tail(ctx context.Context, t *part, n int, from uint64) (uint64, error) {
 	var err error
 	has := func(seq uint64) bool {
 		var list []record.Event
 		if err == nil {
 			list, err = p.cfg.Source.EventsAfter(ctx, p.cfg.Index, n, seq-1, 1)
 		}
-		return err == nil && len(list) == 1
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		return err == nil && len(list) == 1 && !t.past(&list[0])
 	}
 	last, stride := from, uint64(1)
 	for has(last + stride) {
