@@ -25,6 +25,13 @@ func (r *Runner) lostIt(n int, o slot.Owner, closed uint64) *slot.Seal {
 	return nil
 }
 
+// Recovering reports whether this region still has to hand back what it had of a failed-over slot.
+func (r *Runner) Recovering(n int) bool {
+	owner, known := r.owner(n)
+	view := r.view.Load()
+	return !known || view == nil || r.regions != nil && r.lostIt(n, owner, view.Closed[n]) != nil
+}
+
 // emptied says, now and then, that slots that were taken from this region have never been in its store.
 func (r *Runner) emptied() {
 	now := time.Now().Unix()

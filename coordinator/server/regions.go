@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
+	"slices"
 	"strconv"
 	"time"
 
@@ -264,7 +265,8 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 				st.Held++
 			}
 		}
-		st.Diverged = r.place.Diverged()
+		// Another coordinator may have completed a slot's recovery.
+		st.Diverged = slices.DeleteFunc(r.place.Diverged(), func(d place.Diverged) bool { return !s.runner.Recovering(d.Slot) })
 		st.Deployment, st.Failing = r.identity.ID, s.failing()
 		s.addJournalDamage(&st)
 		st.Incomplete = s.regions.takeover.IncompleteAccounts()

@@ -172,13 +172,19 @@ func gather(byGid map[string]*Divergent, region string, info *replica.Divergence
 // waitingReasons returns, by gid, why returned regions have not completed the recovery of their transactions.
 func (s *Service) waitingReasons(ctx context.Context) (reasons map[string]string, unheard []string) {
 	reasons = map[string]string{}
-	responses := s.Regions.All(ctx, "", "/v1/region/status", nil, nil)
-	for _, region := range slices.Sorted(maps.Keys(responses)) {
-		var st adminclient.RegionStatus
-		if err := responses[region].Decode(&st); err != nil {
-			unheard = append(unheard, fmt.Sprintf("%s did not report its recovery state: %v", region, err))
+	names := s.File.Names()
+	regions := make([]Region, len(names))
+	var all sync.WaitGroup
+	for i, name := range names {
+		all.Go(func() { regions[i] = s.region(ctx, name) }) // Each coordinator knows only what it worked on.
+	}
+	all.Wait()
+	for i, r := range regions {
+		if r.Status == nil {
+			unheard = append(unheard, fmt.Sprintf("%s did not report its recovery state: %s", names[i], r.Error))
+			continue
 		}
-		for _, d := range st.Diverged {
+		for _, d := range r.Status.Diverged {
 			reasons[d.Gid] = d.Why
 		}
 	}

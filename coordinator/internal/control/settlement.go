@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -210,8 +209,12 @@ func (s *Service) recovered(ctx context.Context) (recovering int, err error) {
 	statusCtx, cancel := s.within(ctx)
 	defer cancel()
 	for _, region := range s.File.Names() {
-		var status adminclient.RegionStatus
-		err = errors.Join(err, s.Regions.Call(statusCtx, region, http.MethodGet, "/v1/region/status", &status))
+		all := s.region(statusCtx, region)
+		status := all.Status
+		if status == nil {
+			err = errors.Join(err, errors.New(all.Error))
+			continue
+		}
 		for _, d := range status.Diverged {
 			err = errors.Join(err, fmt.Errorf("%s: %s", text.Escape(d.Gid), text.Escape(d.Why)))
 		}
