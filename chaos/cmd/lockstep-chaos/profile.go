@@ -12,7 +12,7 @@ import (
 )
 
 type profileFlags struct {
-	Profile   string `help:"Topology to test: default, or production (three-member etcd clusters, two coordinators a region, PostgreSQL, Apache Kafka and TLS). Production takes about 20 minutes, so raise --budget." enum:"default,production" default:"default"`
+	Profile   string `help:"Topology to test: default, or production (three-member etcd clusters, two coordinators a region, PostgreSQL, Apache Kafka and TLS). Production takes about 30 minutes, so raise --budget." enum:"default,production" default:"default"`
 	KafkaLibs string `help:"With --profile production: the directory of Apache Kafka's jars. Defaults to the one that devctl installs." type:"path" placeholder:"DIR"`
 }
 
