@@ -116,16 +116,19 @@ test test-full: devctl
 	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat java-with-servers with-servers$(@:test%=%)
 
 # These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
+# The deployments of coordinator/e2e run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
 .PHONY: with-servers with-servers-full
 with-servers with-servers-full: export LOCKSTEP_TEST_BASELINE_BIN = $(shell $(GATES) baseline --baseline $(BASELINE))
 with-servers: test-programs dtm-server
 	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$' $(RACE)
 	@$(GOTEST) -tags servers -short -run '^($(NORACE))$$' $(NORACE_PACKAGES)
-	@$(GOTEST) -tags servers -short $(call except,$(RACE),-tags servers)
+	@$(GOTEST) -tags servers -short ./coordinator/e2e
+	@$(GOTEST) -tags servers -short $(call except,$(RACE) ./coordinator/e2e,-tags servers)
 
 with-servers-full: test-programs dtm-server
 	@$(RACETEST) -tags servers $(RACE)
-	@$(GOTEST) -tags servers ./coordinator/e2e ./...
+	@$(GOTEST) -tags servers ./coordinator/e2e
+	@$(GOTEST) -tags servers $(call except,./coordinator/e2e,-tags servers)
 
 # A short-lived JVM is faster without its optimizing compiler.
 MVN = MAVEN_OPTS="$${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -B -q

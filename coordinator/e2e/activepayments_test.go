@@ -58,6 +58,15 @@ func (a *activeShops) succeed(args ...string) {
 	}
 }
 
+// failOverEast allows for a slow machine. Adoption applies east's last transactions one statement at a time.
+func (a *activeShops) failOverEast(policy, slots string) {
+	a.t.Helper()
+	tool := a.tool("failover", "--from", "east", "--to", "west", "--confirm-region", "east", "--plan", "any", "--at-risk", policy, "--fenced-by", "power", "--slots", slots, "--accounts-wait", "3m")
+	if code := tool.ended(5 * time.Minute); code != 0 {
+		a.t.Fatalf("the failover exited with %d:\n%s", code, tool.text())
+	}
+}
+
 func (s *shop) raw(method, path, body string) (int, string) {
 	s.t.Helper()
 	request, err := http.NewRequest(method, s.base+path, strings.NewReader(body))
@@ -234,7 +243,7 @@ func paymentsAcrossAFailover(t *testing.T, policy string) {
 		t.Errorf("a payment that needs east: %d %s", status, text)
 	}
 	slots := strconv.Itoa(slot.Of(e))
-	a.succeed("region", "failover", "--from", "east", "--to", "west", "--confirm-region", "east", "--plan", "any", "--at-risk", policy, "--fenced-by", "power", "--slots", slots)
+	a.failOverEast(policy, slots)
 
 	a.west.must("GET", path(unreplicated), nil, 503)
 	for i, order := range orders {

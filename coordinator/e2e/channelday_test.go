@@ -276,7 +276,7 @@ func TestABusinessDayThroughThreeChannelsWithAFailover(t *testing.T) {
 	if n := slot.Of("settings"); n%2 == 0 {
 		slots = append(slots, strconv.Itoa(n))
 	}
-	d.succeed("region", "failover", "--from", "east", "--to", "west", "--confirm-region", "east", "--plan", "any", "--at-risk", "block", "--fenced-by", "power", "--slots", strings.Join(slots, ","))
+	d.failOverEast("block", strings.Join(slots, ","))
 	d.moreOrders(eastern, 12)
 	d.await("every method has lost a response", func() bool { return len(d.lost) == len(channelMethods) && d.dollars > 0 && d.refunds > 0 })
 	stop()

@@ -13,6 +13,8 @@ type AdoptionStatus struct {
 	Adopted map[int]slot.Epoch `json:"adopted"`
 	// Failed has the cause for each slot whose last adoption failed.
 	Failed map[int]string `json:"failed"`
+	// Running lists the slots whose adoption is in progress.
+	Running []int `json:"running,omitempty"`
 	// AtRisk lists the adopted slots whose at-risk policy has not been lifted.
 	AtRisk []int `json:"at_risk,omitempty"`
 }
@@ -23,6 +25,13 @@ func (r *Runner) AdoptionStatus() AdoptionStatus {
 		return *status
 	}
 	return AdoptionStatus{}
+}
+
+// reportRunning marks a round's slots until its result replaces the status.
+func (r *Runner) reportRunning(moves []Move) {
+	status := r.AdoptionStatus()
+	status.Running = slotsOf(moves)
+	r.adoption.Store(&status)
 }
 
 // AdoptionError is a failure of Regions.Adopt that affects only one slot.

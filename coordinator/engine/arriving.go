@@ -313,6 +313,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 			}
 			moves = append(moves, Move{n, o})
 		}
+		r.reportRunning(moves)
 		status := AdoptionStatus{Adopted: make(map[int]slot.Epoch, len(r.AdoptionStatus().Adopted)), Failed: map[int]string{}}
 		for _, part := range adoptionParts(moves) {
 			err := r.regions.Adopt(ctx, part)

@@ -23,7 +23,7 @@ func TestCommandsFailWhileAccountsAreUnusable(t *testing.T) {
 	t.Parallel()
 	w := left(t)
 	w.admin["west"].Handle("GET /v1/region/accounts", serveJSON(t, engine.AdoptionStatus{
-		Adopted: map[int]slot.Epoch{0: 202, 4: 102, 6: 202, 8: 202}, Failed: map[int]string{2: "no_account ann"},
+		Adopted: map[int]slot.Epoch{0: 202, 4: 102, 6: 202, 8: 202}, Failed: map[int]string{2: "no_account ann"}, Running: []int{2, 10},
 	}))
 	srv := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(srv.Close)
@@ -33,7 +33,8 @@ func TestCommandsFailWhileAccountsAreUnusable(t *testing.T) {
 	w.expect("region verify", exitFailure, "FAIL participant credits: placement pinned")
 	w.must("participant", "set", "credits", "--placement", "pinned")
 	w.expect(failOver+"0", exitOK, "done")
-	w.expect(failOver+"2,4", exitFailure, "the slots have moved", "slots 2: no_account ann", "slots 4: no coordinator reports them")
+	w.expect(failOver+"2,4,10", exitFailure, "the slots have moved", "slots 2: no_account ann", "slots 4: no coordinator reports them",
+		"slots 10: their adoption is still in progress")
 	srv.Close()
 	w.expect(failOver+"6", exitFailure, "participant credits does not answer in west")
 	w.expect("region verify", exitFailure, "FAIL accounts in west", "no_account ann", "ok   participant credits: placement pinned", "FAIL participants in west")

@@ -127,7 +127,7 @@ func (s *Service) checkAccounts(ctx context.Context, region string, owners *slot
 
 // unadopted returns the cause for each of a region's slots whose accounts are not known to be adopted.
 func (s *Service) unadopted(ctx context.Context, region string, owners *slot.Map, slots []int) map[int]string {
-	adopted, failed := map[int]bool{}, map[int]string{}
+	adopted, failed, running := map[int]bool{}, map[int]string{}, map[int]string{}
 	unknown := "no coordinator reports them as adopted"
 	for _, base := range s.Regions.Addresses(region) {
 		if !slices.ContainsFunc(slots, func(n int) bool { return !adopted[n] }) {
@@ -136,6 +136,9 @@ func (s *Service) unadopted(ctx context.Context, region string, owners *slot.Map
 		status, err := s.adoptionAt(ctx, base, owners)
 		unknown += because(err)
 		maps.Copy(failed, status.Failed)
+		for _, n := range status.Running {
+			running[n] = "their adoption is still in progress; a participant or its database may be overloaded"
+		}
 		for _, n := range slots {
 			adopted[n] = adopted[n] || status.Adopted[n] >= owners[n].Epoch
 		}
@@ -143,7 +146,7 @@ func (s *Service) unadopted(ctx context.Context, region string, owners *slot.Map
 	out := map[int]string{}
 	for _, n := range slots {
 		if !adopted[n] || failed[n] != "" {
-			out[n] = cmp.Or(failed[n], unknown)
+			out[n] = cmp.Or(failed[n], running[n], unknown)
 		}
 	}
 	return out
