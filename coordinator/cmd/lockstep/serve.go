@@ -7,7 +7,6 @@ import (
 	"io"
 	"log/slog"
 	"os"
-	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -21,21 +20,13 @@ type serveCmd struct {
 	config.Config
 }
 
-// The garbage collector may use memory to save work while there is little of it: at the limit it works as hard as it
-// must.
-const (
-	gcPercent     = 800
-	gcMemoryBytes = 1200 << 20
-)
-
 // Run serves until the process is told to stop.
 func (c *serveCmd) Run(e *env) error {
 	if err := errors.Join(e.faults, c.Check()); err != nil {
 		return &failure{usageError{fmt.Errorf("the configuration is invalid:\n%w", err)}, "lockstep config check  # with the same flags"}
 	}
 	log := newLog(e.err, &c.Config)
-	debug.SetGCPercent(gcPercent)
-	debug.SetMemoryLimit(gcMemoryBytes)
+	tuneCollector()
 	s, err := server.New(e.ctx, &c.Config, version, log)
 	if err != nil {
 		if e.ctx.Err() != nil && errors.Is(err, context.Canceled) {

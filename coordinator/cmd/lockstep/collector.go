@@ -1,0 +1,22 @@
+package main
+
+import (
+	"os"
+	"runtime/debug"
+)
+
+// The garbage collector trades memory for CPU time until the process nears the limit, which leaves room for its code within 1 GB.
+const (
+	gcPercent     = 800
+	gcMemoryBytes = 850 << 20
+)
+
+// tuneCollector applies the coordinator's defaults for the runtime settings that the operator has not set.
+func tuneCollector() {
+	if os.Getenv("GOGC") == "" {
+		debug.SetGCPercent(gcPercent)
+	}
+	if os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(gcMemoryBytes)
+	}
+}
