@@ -116,6 +116,12 @@ func (r *Runner) ours(n int) bool {
 	return known && (r.regions == nil || o.Region == r.regions.Self())
 }
 
+// Foreign reports whether another region is known to own slot n.
+func (r *Runner) Foreign(n int) bool {
+	o, known := r.owner(n)
+	return known && r.regions != nil && o.Region != r.regions.Self()
+}
+
 // epochOf is the epoch at which a slot is to be taken; 0 as it stands.
 func (r *Runner) epochOf(n int) uint64 {
 	o, _ := r.owner(n)

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -65,6 +67,21 @@ func (s *Server) failing() map[string]string {
 	}
 	s.addFailingShards(out)
 	return out
+}
+
+// warnings describes the current problems for lockstep status.
+func (s *Server) warnings() (out []string) {
+	if why := s.unready(); why != "" {
+		out = append(out, "this coordinator is not ready, so its list of members may be out of date: "+why)
+	}
+	for _, m := range s.monitors {
+		if err := m.Err(0); err != nil {
+			out = append(out, m.Name+": "+err.Error())
+		}
+	}
+	clusters := map[string]string{}
+	s.addFailingShards(clusters)
+	return append(out, slices.Sorted(maps.Values(clusters))...)
 }
 
 // grpcHealth serves readiness through grpc.health.v1.

@@ -269,7 +269,7 @@ func (s *Server) build(ctx context.Context) error {
 		Tenant:     func(ctx context.Context) string { return tenants.KeyScope(auth.From(ctx)) },
 		UsedScopes: func(ctx context.Context) []string { return tenants.UsedScopes(auth.From(ctx)) },
 	})
-	s.admin = &admin.Server{Engine: scoped, Log: s.log, CheckGid: dtmwire.CheckGid}
+	s.admin = &admin.Server{Engine: scoped, Log: s.log, CheckGid: dtmwire.CheckGid, Foreign: s.runner.Foreign, Warnings: s.warnings}
 	if s.regions != nil {
 		s.admin.Late = s.regions.takeover
 		s.admin.Engine = s.regions.floors.Wrap(scoped)

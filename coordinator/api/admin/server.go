@@ -37,6 +37,10 @@ type Server struct {
 	Late Late
 	// Advance moves the debug clock and gives the gids that became due; nil without --debug-clock.
 	Advance func(ctx context.Context, by time.Duration) ([]txn.Gid, error)
+	// Foreign reports whether another region owns slot n. If it is nil, every slot is this region's.
+	Foreign func(n int) bool
+	// Warnings supplies Status.Warnings. It may be nil.
+	Warnings func() []string
 }
 
 // Error is a refusal. Next is a command to paste; no refusal is without one.
@@ -59,6 +63,8 @@ type Status struct {
 	Ready   bool           `json:"ready"`
 	Members []MemberStatus `json:"members"`
 	Unheld  int            `json:"slots_without_holder"`
+	// Warnings name the failing dependencies and etcd clusters, and say why the coordinator is not ready.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // MemberStatus is one coordinator.
@@ -364,13 +370,19 @@ func (s *Server) status(w http.ResponseWriter, _ *http.Request) {
 		for _, h := range v.Holders {
 			slots[h]++
 		}
+		live := map[string]bool{}
 		for _, m := range v.Members {
 			out.Members = append(out.Members, MemberStatus{Member: m, Slots: slots[m.ID]})
-			delete(slots, m.ID)
+			live[m.ID] = true
 		}
-		for _, n := range slots {
-			out.Unheld += n
+		for n, h := range v.Holders {
+			if !live[h] && (s.Foreign == nil || !s.Foreign(n)) {
+				out.Unheld++
+			}
 		}
+	}
+	if s.Warnings != nil {
+		out.Warnings = s.Warnings()
 	}
 	write(w, http.StatusOK, out)
 }

@@ -258,8 +258,13 @@ func (c *statusCmd) Run(e *env) error {
 		row(w, m.ID, m.Slots, m.HTTP, m.GRPC, m.Admin)
 	}
 	w.Flush()
+	for _, warning := range st.Warnings {
+		fmt.Fprintln(e.out, "warning:", shown(warning))
+	}
 	if st.Unheld > 0 {
 		fmt.Fprintf(e.out, "%d slots have no live holder\n", st.Unheld)
+	}
+	if st.Unheld > 0 || len(st.Warnings) > 0 {
 		next(e.out, c.command("status")+"  # retry in a few seconds; if this persists, check the coordinators' logs")
 	}
 	return nil

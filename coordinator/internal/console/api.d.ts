@@ -50,6 +50,7 @@ interface AdminStatus {
   ready: boolean;
   members: Array<AdminMemberStatus> | null;
   slots_without_holder: number;
+  warnings?: Array<string> | null;
 }
 
 interface AdminTransaction {
