@@ -19,6 +19,19 @@ type Shards interface {
 	Available(shard int) context.Context
 }
 
+// ShardError says that a shard cannot serve requests. It matches ErrUnavailable, but its text stands alone.
+type ShardError string
+
+func (e ShardError) Error() string { return string(e) }
+
+// Unwrap returns ErrUnavailable.
+func (ShardError) Unwrap() error { return ErrUnavailable }
+
+// retryLater is the error of a transaction's request once its shard is unavailable.
+func retryLater(available context.Context) error {
+	return fmt.Errorf("%w; the outcome is unknown, so retry with the same gid", context.Cause(available))
+}
+
 // inShard reports whether this process may hold slot n.
 func (r *Runner) inShard(n int) bool {
 	s := r.cfg.Shards
@@ -44,14 +57,14 @@ func (r *Runner) tryWhileAvailable(ctx context.Context, n int, req Request) (Rep
 	}
 	available := s.Available(slot.ShardOf(n, s.Count()))
 	if available.Err() != nil {
-		return Reply{}, context.Cause(available)
+		return Reply{}, retryLater(available)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(available, cancel)()
 	rep, err := r.try(ctx, n, req)
 	if err != nil && available.Err() != nil {
-		return Reply{}, context.Cause(available)
+		return Reply{}, retryLater(available)
 	}
 	return rep, err
 }
@@ -64,7 +77,7 @@ func (r *Runner) CheckShard(shard int) error {
 	}
 	if v := r.view.Load(); v == nil || !slices.ContainsFunc(v.Members, func(m Member) bool { return m.Shard == shard }) {
 		first, last := slot.ShardRange(shard, r.cfg.Shards.Count())
-		return fmt.Errorf("%w: no coordinator serves etcd cluster %d (slots %d-%d)", ErrUnavailable, shard, first, last)
+		return ShardError(fmt.Sprintf("no coordinator serves etcd cluster %d (slots %d-%d)", shard, first, last))
 	}
 	return nil
 }

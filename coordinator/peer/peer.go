@@ -235,6 +235,9 @@ const (
 	errOther       = 6
 )
 
+// codeShard marks an errUnavailable as an engine.ShardError. Older releases ignore it.
+const codeShard = 1
+
 func encodeError(err error) *peerpb.Error {
 	var te *txn.Error
 	var oe *engine.OverloadedError
@@ -247,6 +250,8 @@ func encodeError(err error) *peerpb.Error {
 		return &peerpb.Error{Kind: errOverloaded, Text: oe.Why, RetryAfterMs: oe.RetryAfter.Milliseconds()}
 	case errors.Is(err, engine.ErrNotHolder):
 		return &peerpb.Error{Kind: errNotHolder}
+	case errors.As(err, new(engine.ShardError)):
+		return &peerpb.Error{Kind: errUnavailable, Code: codeShard, Text: strings.ToValidUTF8(err.Error(), "?")}
 	case errors.Is(err, engine.ErrUnavailable):
 		if cause, ok := strings.CutPrefix(err.Error(), engine.ErrUnavailable.Error()+": "); ok {
 			return &peerpb.Error{Kind: errUnavailable, Text: strings.ToValidUTF8(cause, "?")}
@@ -273,6 +278,9 @@ func decodeError(e *peerpb.Error, gid txn.Gid) error {
 	case errNotHolder, errStopping:
 		return engine.ErrNotHolder // look again who holds the slot
 	case errUnavailable:
+		if e.Code == codeShard && e.Text != "" {
+			return engine.ShardError(e.Text)
+		}
 		if e.Text != "" {
 			return fmt.Errorf("%w: %s", engine.ErrUnavailable, e.Text)
 		}

@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
@@ -146,10 +147,23 @@ func (s Shards) readCluster(ctx context.Context, kv clientv3.KV, i int) (found s
 	case found.Clusters == 0:
 		return found, fmt.Errorf("etcd cluster %d has the data of a region with one cluster; nothing was changed. Use empty clusters or a new --etcd-prefix; see docs/scaling.md", i)
 	case found.Cluster != i || found.Clusters != len(s.Clusters):
-		return found, fmt.Errorf("--etcd-clusters lists a cluster as number %d of %d, but it was created as number %d of %d; nothing was changed. Restore the original list; see docs/scaling.md",
-			i, len(s.Clusters), found.Cluster, found.Clusters)
+		return found, s.misplaced(i, found)
 	}
 	return found, nil
+}
+
+// misplaced is the error for a cluster that is listed at position i, but has recorded another position.
+func (s Shards) misplaced(i int, found shardOwner) error {
+	endpoints, _, err := s.Config.Shards()
+	if err != nil {
+		return err
+	}
+	advice := "Restore the original list"
+	if found.Clusters == len(s.Clusters) {
+		advice = "Check that the cluster is not listed twice under different names, and that the list has its original order"
+	}
+	return fmt.Errorf("--etcd-clusters lists %s as number %d of %d, but it was created as number %d of %d; no transaction was changed. %s; see docs/scaling.md",
+		strings.Join(endpoints[i], ","), i, len(s.Clusters), found.Cluster, found.Clusters, advice)
 }
 
 // paired reports whether every reachable cluster has completed the pairing.

@@ -43,7 +43,7 @@ func (c *cluster) state() (context.Context, *clientv3.Client, *etcdstore.Store) 
 // unavailable is the error for requests. It omits the cause, which is logged, because it may contain addresses.
 func (s *Store) unavailable(i int) error {
 	first, last := slot.ShardRange(i, s.Count())
-	return fmt.Errorf("%w: etcd cluster %d (slots %d-%d) is unavailable; retry with the same gid", engine.ErrUnavailable, i, first, last)
+	return engine.ShardError(fmt.Sprintf("etcd cluster %d (slots %d-%d) is unavailable", i, first, last))
 }
 
 // monitor probes a cluster until ctx ends.
