@@ -81,11 +81,22 @@ func (s *Shards[T]) checkSet(_ context.Context, found []barrier.Shard) error {
 	s.set = setOf(found)
 	for i, f := range found {
 		if f.Set != "" && f.Set != s.set {
-			return fmt.Errorf("%w: database %d was created with other databases than those listed; no account was changed; "+
-				"correct the list, or restore a lost database from its backup (see docs/scaling.md)", barrier.ErrAssignment, i)
+			return fmt.Errorf("%w: %s; no account was changed; "+
+				"correct the list, or restore a lost database from its backup (see docs/scaling.md)", barrier.ErrAssignment, describeMismatch(found, i))
 		}
 	}
 	return nil
+}
+
+// describeMismatch names the database that does not belong with database paired.
+func describeMismatch(found []barrier.Shard, paired int) string {
+	if i := slices.IndexFunc(found, func(f barrier.Shard) bool { return f.Count == 0 }); i >= 0 {
+		return fmt.Sprintf("database %d is empty, but database %d is already paired with another database in that position", i, paired)
+	}
+	if i := slices.IndexFunc(found, func(f barrier.Shard) bool { return f.Set != found[paired].Set }); i >= 0 {
+		return fmt.Sprintf("databases %d and %d were created in different lists, so one of them is foreign", min(i, paired), max(i, paired))
+	}
+	return fmt.Sprintf("database %d was created with other databases than those listed", paired)
 }
 
 func (s *Shards[T]) assign(ctx context.Context, found []barrier.Shard) error {

@@ -168,6 +168,9 @@ func (s *Shards[T]) read(ctx context.Context, d *shard[T]) (found barrier.Shard,
 	}
 	if found, err = d.barrier.Shard(ctx); err == nil && found.Count != 0 && (found.Index != d.index || found.Count != s.Count()) {
 		err = fmt.Errorf("%w: it is listed as number %d of %d, but was created as number %d of %d", barrier.ErrAssignment, d.index, s.Count(), found.Index, found.Count)
+		if found.Count == s.Count() {
+			err = fmt.Errorf("%w; check that it is not listed twice under different names, and that the list has its original order", err)
+		}
 	}
 	return found, err
 }

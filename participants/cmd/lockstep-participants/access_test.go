@@ -221,6 +221,7 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 	wallet := testWallets(t)
 	coordinator, walletPaths := startGRPC(t, grpc.NewServer()), branchPaths(wallet.kit)
 	fixed := fixedRoutes(t, branchPaths(single.buyerKit, single.sellKit, replicated, wallet.kit), single.handler(), payments.Handler(), wallet.handler())
+	fixed["GET /databases"] = levelClient // Only a wallet with several databases serves it.
 	for name, service := range map[string]struct {
 		args, branches []string
 		try            int

@@ -12,7 +12,7 @@ import (
 )
 
 // apiPaths are the routes of the reference services that applications call.
-var apiPaths = []string{"/v1", "/accounts", "/merchants", "/state", "/balances"}
+var apiPaths = []string{"/v1", "/accounts", "/merchants", "/state", "/balances", "/databases"}
 
 // listenerFlags configure TLS and authentication of a service's callers.
 type listenerFlags struct {

@@ -84,6 +84,7 @@ func (s shardedWallets) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", s.Handler())
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
+	mux.HandleFunc("GET /databases", s.serveDatabases)
 	mux.HandleFunc("POST /accounts", s.serveAccount)
 	mux.HandleFunc("POST /accounts/state", s.serveAccount)
 	mux.HandleFunc("GET /state", s.serveTotals(func(state ledger.WalletsState) any { return state }))

@@ -27,13 +27,17 @@ func TestTheAssignmentOfDatabasesIsEnforced(t *testing.T) {
 	if code := run(t.Context(), []string{"migrate", "wallet", "--db", a, "--db", b}, io.Discard, t.Output()); code != 0 {
 		t.Fatalf("migrate exited with %d", code)
 	}
+	foreign, twice := file(), file()
+	noError(t, open(file(), foreign))
 	noError(t, open(single))
 	for want, addresses := range map[string][]string{
 		"listed as number 0 of 2, but was created as number 1 of 2": {b, a},
 		"listed as number 0 of 3, but was created as number 0 of 2": {a, b, empty},
 		"this is database 1 of 2":                                   {b},
-		"database 0 was created with other databases":               {a, empty},
-		"database 1 was created with other databases":               {other, b},
+		"database 1 is empty, but database 0":                       {a, empty},
+		"databases 0 and 1 were created in different lists":         {a, foreign},
+		"listed twice under different names":                        {twice, strings.Replace(twice, "w.db", "./w.db", 1)},
+		"database 0 is empty, but database 1":                       {other, b},
 		"a participant's only database":                             {single, empty},
 	} {
 		if err := open(addresses...); !errors.Is(err, barrier.ErrAssignment) || !strings.Contains(err.Error(), want) {

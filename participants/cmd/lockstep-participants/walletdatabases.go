@@ -1,0 +1,31 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+type databaseState struct {
+	Database int    `json:"database"`
+	Slots    string `json:"slots"`
+	State    string `json:"state"`
+}
+
+// serveDatabases reports the last probe of each database, with status 503 if any is down.
+// It is for alerts, not for load balancers: the wallet still serves the other databases' accounts.
+func (s shardedWallets) serveDatabases(rw http.ResponseWriter, _ *http.Request) {
+	status, states := http.StatusOK, make([]databaseState, s.Count())
+	for i := range states {
+		first, last := slot.ShardRange(i, s.Count())
+		states[i] = databaseState{Database: i, Slots: fmt.Sprintf("%d-%d", first, last), State: "up"}
+		if _, unavailable := s.At(i); unavailable != nil {
+			status, states[i].State = http.StatusServiceUnavailable, "down"
+		}
+	}
+	rw.Header().Set("Content-Type", "application/json")
+	rw.WriteHeader(status)
+	_ = json.NewEncoder(rw).Encode(map[string]any{"databases": states}) // fails only if the caller has disconnected
+}
