@@ -135,7 +135,7 @@ func exchange(ctx context.Context, client *http.Client, method, endpoint, path s
 		return nil, fmt.Errorf("%s%s: the answer is longer than %d bytes", endpoint, path, answerBytesMax)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return nil, &answerError{resp.StatusCode, strings.ToValidUTF8(string(raw[:min(len(raw), 300)]), "?")}
+		return nil, &answerError{resp.StatusCode, strings.TrimSpace(strings.ToValidUTF8(string(raw[:min(len(raw), 300)]), "?"))}
 	}
 	return raw, nil
 }

@@ -36,7 +36,7 @@ func (r *Reconciler) call(ctx context.Context, rep *Report, method, url string, 
 	case err != nil:
 		err = late(ctx, true, err)
 	case resp.StatusCode != http.StatusOK:
-		err = fmt.Errorf("%s: %s: %s", url, resp.Status, strings.ToValidUTF8(string(raw[:min(len(raw), 300)]), "?"))
+		err = fmt.Errorf("%s: %s: %s", url, resp.Status, strings.TrimSpace(strings.ToValidUTF8(string(raw[:min(len(raw), 300)]), "?")))
 		if why := refusal(resp.StatusCode); why != nil {
 			err = fmt.Errorf("%w: %w", why, err)
 		}
