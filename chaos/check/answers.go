@@ -33,9 +33,12 @@ type Retries struct {
 	Balances map[string]map[string]int64 `json:"balances"`
 }
 
+// RetriesID is the ID of Retries.Check. IDs omits it, because only scenarios with retrying clients run it.
+const RetriesID = "I15"
+
 // Check (I15) compares the answers to each request with each other, and with each account in each region.
 func (e *Retries) Check() Result {
-	r := Result{ID: "I15", Title: "every account in every region matches what clients were told", Required: true}
+	r := Result{ID: RetriesID, Title: "every account in every region matches what clients were told", Required: true}
 	moved, repeated := map[string]int64{}, 0
 	for _, request := range e.Requests {
 		r.Examined++

@@ -28,28 +28,28 @@ type exitError int
 func (e exitError) Error() string { return fmt.Sprintf("exit %d", int(e)) }
 
 type runCmd struct {
-	Out       string        `help:"Directory for reports, histories and process logs." default:"chaos-out" type:"path"`
-	Seed      uint64        `help:"Random seed of the load. Defaults to one derived from the clock."`
-	Budget    time.Duration `help:"Time limit. Scenarios that would exceed it are not started, which makes the run inconclusive." default:"12m"`
-	Scenario  []string      `help:"Run only these scenarios. See the list command." placeholder:"ID"`
-	Nightly   bool          `help:"Run the nightly set instead of the pull-request set."`
-	Without   []string      `help:"Exclude these scenarios, for hosts that cannot run them. --strict still applies to the rest." placeholder:"ID"`
-	Bin       string        `help:"Directory of lockstep and lockstep-participants. Defaults to this program's directory." type:"path"`
-	DB        string        `help:"PostgreSQL, MySQL or MariaDB server for wallets that would otherwise use SQLite." name:"db" placeholder:"postgres://…|mysql://…"`
-	Journal   string        `help:"PostgreSQL server for shared journals and for wallets. Scenarios that need it are skipped without it." env:"LOCKSTEP_TEST_POSTGRES_URL" placeholder:"postgres://…"`
-	MySQL     string        `help:"MySQL or MariaDB server for wallets. Scenarios that need it are skipped without it." name:"mysql" env:"LOCKSTEP_TEST_MYSQL_URL" placeholder:"mysql://…"`
-	Devctl    string        `help:"Path of devctl, which starts private database servers. Scenarios that kill one or change its clock are skipped without it." env:"LOCKSTEP_TEST_DEVCTL" placeholder:"FILE"`
-	Previous  string        `help:"Directory of the previous lockstep release. Mixed-version scenarios are skipped without it." env:"LOCKSTEP_TEST_PREVIOUS" type:"path" placeholder:"DIR"`
-	Topology  string        `help:"YAML file that describes your own participant, which replaces the reference wallets. See docs/chaos.md." type:"existingfile" placeholder:"FILE"`
-	Lanes     int           `help:"Number of concurrent clients." default:"24"`
-	Quiet     time.Duration `help:"How long to wait for open transactions to finish after the load. Scaled to this machine's speed." default:"30s"`
-	Brief     bool          `help:"End each load soon after the fault heals. This finds violations, but does not exercise every checker."`
-	Shared    bool          `help:"The machine runs other work too: report throughput, but require only that it is above zero before and after the fault."`
-	NoFault   bool          `help:"Inject no fault. This tests the suite: every scenario must be inconclusive."`
-	Env       []string      `help:"Extra environment variables for the tested programs." placeholder:"NAME=VALUE" hidden:""`
-	Strict    bool          `help:"Make the run inconclusive if a scenario is skipped."`
-	KeepGoing bool          `help:"Continue after a violation." default:"true" negatable:""`
-	Verbose   bool          `help:"Print each injection and scan of the drift sweep."`
+	Out       string         `help:"Directory for reports, histories and process logs." default:"chaos-out" type:"path"`
+	Seed      uint64         `help:"Random seed of the load. Defaults to one derived from the clock."`
+	Budget    *time.Duration `help:"Time limit. Scenarios that would exceed it are not started, which makes the run inconclusive. Defaults to 12m, or 40m with --profile production." placeholder:"DURATION"`
+	Scenario  []string       `help:"Run only these scenarios. See the list command." placeholder:"ID"`
+	Nightly   bool           `help:"Run the nightly set instead of the pull-request set."`
+	Without   []string       `help:"Exclude these scenarios, for hosts that cannot run them. --strict still applies to the rest." placeholder:"ID"`
+	Bin       string         `help:"Directory of lockstep and lockstep-participants. Defaults to this program's directory." type:"path"`
+	DB        string         `help:"PostgreSQL, MySQL or MariaDB server for wallets that would otherwise use SQLite." name:"db" placeholder:"postgres://…|mysql://…"`
+	Journal   string         `help:"PostgreSQL server for shared journals and for wallets. Scenarios that need it are skipped without it." env:"LOCKSTEP_TEST_POSTGRES_URL" placeholder:"postgres://…"`
+	MySQL     string         `help:"MySQL or MariaDB server for wallets. Scenarios that need it are skipped without it." name:"mysql" env:"LOCKSTEP_TEST_MYSQL_URL" placeholder:"mysql://…"`
+	Devctl    string         `help:"Path of devctl, which starts private database servers. Scenarios that kill one or change its clock are skipped without it." env:"LOCKSTEP_TEST_DEVCTL" placeholder:"FILE"`
+	Previous  string         `help:"Directory of the previous lockstep release. Mixed-version scenarios are skipped without it." env:"LOCKSTEP_TEST_PREVIOUS" type:"path" placeholder:"DIR"`
+	Topology  string         `help:"YAML file that describes your own participant, which replaces the reference wallets. See docs/chaos.md." type:"existingfile" placeholder:"FILE"`
+	Lanes     int            `help:"Number of concurrent clients." default:"24"`
+	Quiet     time.Duration  `help:"How long to wait for open transactions to finish after the load. Scaled to this machine's speed." default:"30s"`
+	Brief     bool           `help:"End each load soon after the fault heals. This finds violations, but does not exercise every checker."`
+	Shared    bool           `help:"The machine runs other work too: report throughput, but require only that it is above zero before and after the fault."`
+	NoFault   bool           `help:"Inject no fault. This tests the suite: every scenario must be inconclusive."`
+	Env       []string       `help:"Extra environment variables for the tested programs." placeholder:"NAME=VALUE" hidden:""`
+	Strict    bool           `help:"Make the run inconclusive if a scenario is skipped."`
+	KeepGoing bool           `help:"Continue after a violation." default:"true" negatable:""`
+	Verbose   bool           `help:"Print each injection and scan of the drift sweep."`
 	sweepFlags
 	profileFlags
 }
@@ -112,7 +112,7 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 	if c.production() != nil {
 		slow = max(1, slow) * scenario.ProductionSlowdown
 	}
-	end := time.Now().Add(c.Budget)
+	end := time.Now().Add(c.budget())
 	for i, s := range list {
 		if ctx.Err() != nil || i > 0 && time.Until(end) < scenarioEstimate {
 			run.Unrun = append(run.Unrun, s.ID)
@@ -262,7 +262,8 @@ func (listCmd) Run(out io.Writer) error {
 		describe(out, "nightly; ", &s)
 	}
 	fmt.Fprintf(out, "%-14s drift of each class, seeded and measured: %s\n", sweepID, strings.Join(sweep.IDs(), " "))
-	_, err := fmt.Fprintf(out, "checkers: %s\n", strings.Join(check.IDs(), " "))
+	fmt.Fprintf(out, "--profile production: %s %s\n", strings.Join(productionIDs(), " "), sweepID)
+	_, err := fmt.Fprintf(out, "checkers: %s %s\n", strings.Join(check.IDs(), " "), check.RetriesID)
 	return err
 }
 
