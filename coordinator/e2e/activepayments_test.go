@@ -61,10 +61,12 @@ func (a *activeShops) succeed(args ...string) {
 // failOverEast allows for a slow machine. Adoption applies east's last transactions one statement at a time.
 func (a *activeShops) failOverEast(policy, slots string) {
 	a.t.Helper()
+	began := time.Now()
 	tool := a.tool("failover", "--from", "east", "--to", "west", "--confirm-region", "east", "--plan", "any", "--at-risk", policy, "--fenced-by", "power", "--slots", slots, "--accounts-wait", "3m")
 	if code := tool.ended(5 * time.Minute); code != 0 {
 		a.t.Fatalf("the failover exited with %d:\n%s", code, tool.text())
 	}
+	a.t.Logf("the failover took %v", time.Since(began).Round(time.Millisecond))
 }
 
 func (s *shop) raw(method, path, body string) (int, string) {

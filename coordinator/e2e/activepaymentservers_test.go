@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// Each region uses a different database server.
+// Each region uses a different database server. Not parallel, because MariaDB's many round trips are slow on a busy machine.
 func TestActivePaymentsOnPostgreSQLAndMariaDB(t *testing.T) {
-	t.Parallel()
 	postgres, mariadb := freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL"), freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL")
 	activePayments(t, func(region string) []string {
 		if region == "east" {

@@ -260,8 +260,8 @@ func (d *channelDay) reconcile(name, day string, edit func(orders []byte) []byte
 	return strconv.Atoi(string(match[1]))
 }
 
+// Not parallel: a call takes about 15 round trips to MariaDB, and on a busy machine west cannot carry the load.
 func TestABusinessDayThroughThreeChannelsWithAFailover(t *testing.T) {
-	t.Parallel()
 	postgres, mariadb := freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL"), freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL")
 	database := map[string][]string{"east": {"--db", postgres}, "west": {"--db", mariadb, "--barrier-schema", filepath.Base(mariadb)}}
 	today := func() string { return time.Now().In(shanghai).Format(time.DateOnly) }
