@@ -7,7 +7,7 @@ import (
 
 // The garbage collector trades memory for CPU time until the process nears the limit, which leaves room for its code within 1 GB.
 const (
-	gcPercent     = 800
+	gcPercent     = 300
 	gcMemoryBytes = 850 << 20
 )
 
