@@ -85,7 +85,7 @@ const enterFunction = `CREATE OR REPLACE FUNCTION %[1]s.lockstep_enter2(
 	slots int[], epochs bigint[], raises boolean[],
 	types text[], gids text[], branches text[], ops text[], undones text[], ids text[], reasons text[], excludes boolean[], needs boolean[])
 RETURNS TABLE (kind "char", n int, op_ text, reason_ text, epoch_ bigint, floor_ bigint, copied_ boolean)
-LANGUAGE plpgsql VOLATILE AS $body$
+LANGUAGE plpgsql VOLATILE SET plan_cache_mode = force_generic_plan SET enable_seqscan = off AS $body$
 DECLARE
 	i int;
 	lockkey bigint;

@@ -37,6 +37,9 @@ func Migrate(ctx context.Context, db *sql.DB, d barrier.Dialect, o Options) erro
 	if err := createSlotIndex(ctx, db, n); err != nil {
 		return fmt.Errorf("index the ledger's accounts by slot: %w", err)
 	}
+	if err := replaceBatchFunctions(ctx, db, n); err != nil {
+		return fmt.Errorf("update the ledger's batch functions: %w", err)
+	}
 	// Definitions have their own marker, so that a release without them can still open the ledger.
 	return newDefinitions(n).Migrate(ctx, db)
 }
