@@ -146,7 +146,8 @@ func (e *environment) printCost(before, after usage, w window) error {
 	_, writeErr := fmt.Fprint(table, rows)
 	err = errors.Join(err, writeErr, table.Flush())
 	fmt.Printf("writes per payment: %.2f etcd revisions, %.2f PostgreSQL transactions\n", (after.revisions-before.revisions)/n, (after.transactions-before.transactions)/n)
-	fmt.Printf("PostgreSQL per payment: %.0f bytes of WAL, %.0f bytes of tables and indexes\n", (after.walBytes-before.walBytes)/n, (after.tableBytes-before.tableBytes)/n)
+	fmt.Printf("PostgreSQL per payment: %.0f bytes of WAL, %.0f bytes of journal tables, %.0f bytes of ledger tables\n",
+		(after.walBytes-before.walBytes)/n, (after.journalBytes-before.journalBytes)/n, (after.ledgerBytes-before.ledgerBytes)/n)
 	if replicated := after.replicated - before.replicated; replicated > 0 {
 		fmt.Printf("mean time from a decision to the other region's journal: %.0f ms\n", 1000*(after.delay-before.delay)/replicated)
 	}

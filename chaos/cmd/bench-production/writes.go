@@ -13,8 +13,8 @@ import (
 
 // writes are running totals of the regions' etcd clusters and PostgreSQL servers.
 type writes struct {
-	revisions, transactions float64
-	walBytes, tableBytes    float64
+	revisions, transactions             float64
+	walBytes, journalBytes, ledgerBytes float64
 }
 
 // add adds one region's totals.
@@ -35,8 +35,8 @@ func (w *writes) add(ctx context.Context, r *proc.Region) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
-	var transactions, wal, tables float64
-	err = db.QueryRowContext(ctx, "SELECT txid_current(), pg_current_wal_lsn() - '0/0', pg_database_size('journal') + pg_database_size('wallet')").Scan(&transactions, &wal, &tables)
-	*w = writes{w.revisions + float64(status.Header.Revision), w.transactions + transactions, w.walBytes + wal, w.tableBytes + tables}
+	var transactions, wal, journal, ledger float64
+	err = db.QueryRowContext(ctx, "SELECT txid_current(), pg_current_wal_lsn() - '0/0', pg_database_size('journal'), pg_database_size('wallet')").Scan(&transactions, &wal, &journal, &ledger)
+	*w = writes{w.revisions + float64(status.Header.Revision), w.transactions + transactions, w.walBytes + wal, w.journalBytes + journal, w.ledgerBytes + ledger}
 	return err
 }
