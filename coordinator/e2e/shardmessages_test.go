@@ -34,7 +34,9 @@ func TestAnEtcdOutageIsExplained(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer resp.Body.Close()
+		if err := resp.Body.Close(); err != nil {
+			t.Fatal(err)
+		}
 		return resp.StatusCode == http.StatusServiceUnavailable
 	})
 
@@ -64,8 +66,10 @@ func TestAnEtcdOutageIsExplained(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer resp.Body.Close()
 	want("DTM prepare", readAll(t, resp), 1)
+	if err := resp.Body.Close(); err != nil {
+		t.Fatal(err)
+	}
 	_, _, err = c.client().List(t.Context(), &apipb.ListRequest{PageSize: 10})
 	want("list", err, 0)
 	want("tx list", wantRefused(t, cause, program, "tx", "list", "--admin-addr", c.addr.Admin), 0)
