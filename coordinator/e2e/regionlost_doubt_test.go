@@ -297,13 +297,14 @@ func (d *deployment) endsByDurability(all map[string]held) {
 		want = append(want, all[name].tx.Gid)
 	}
 	slices.Sort(want)
-	var got []string
-	eventually(t, 30*time.Second, "what is regional and proves nothing is in doubt", func() bool {
-		got = d.inDoubt("west")
-		return len(got) >= len(want)
-	})
+	got := d.inDoubt("west")
+	for _, gid := range want {
+		if !slices.Contains(got, gid) {
+			t.Errorf("the failover returned before %s was listed as in doubt", gid)
+		}
+	}
 	d.awaitGauge("west", "lockstep_transactions_in_doubt", len(want), len(want))
-	if !slices.Equal(got, want) {
+	if got = d.inDoubt("west"); !slices.Equal(got, want) {
 		t.Fatalf("in doubt are %v, not %v", got, want)
 	}
 	d.endedAs(all, map[string]bool{"evident": true, "global-decided": true, "global-open": false, "global-hung": false})

@@ -60,6 +60,13 @@ func leftOf(t *testing.T, members int) *world {
 		w.admin["west"].HandleFunc(pattern, func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, answer) })
 	}
 	handle("GET /v1/region/exposure", `{"origin":"east","heard_ms":4200,"open":3,"unpublished":1,"unapplied":2,"slots":[{"slot":4,"applied":7,"head":9}]}`)
+	w.admin["west"].HandleFunc("/v1/transaction", func(rw http.ResponseWriter, r *http.Request) { // A test's GET route takes precedence.
+		if r.FormValue("gid") != "order-7" {
+			http.NotFound(rw, r)
+			return
+		}
+		fmt.Fprint(rw, `{"gid":"order-7","status":"in-doubt"}`)
+	})
 	w.admin["west"].HandleFunc("POST /v1/region/reached", w.reached)
 	handle("POST /v1/region/canary", `{"took_ms":1}`)
 	w.admin["west"].HandleFunc("POST /v1/region/freeze", func(rw http.ResponseWriter, r *http.Request) {

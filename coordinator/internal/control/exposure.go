@@ -99,12 +99,17 @@ func (s *Service) exposure(ctx context.Context, req *FailoverRequest, state *fai
 	for _, p := range all {
 		x.Placements = append(x.Placements, failoverEffect(&p, &state.dep, state.owners, slots, req.To))
 	}
-	s.addTries(ctx, x, req, registry.Databases(all), slots)
+	s.addTries(ctx, x, req.From, registry.Databases(all), slots, func(region string) time.Duration {
+		if region != req.To && x.Views[region].Error != "" { // A participant in a silent region may still run.
+			return min(millis(req.ScanMillis), time.Second)
+		}
+		return millis(req.ScanMillis)
+	})
 	return x, nil
 }
 
-// addTries asks the surviving participants. One in a silent region may still run, but gets only a second.
-func (s *Service) addTries(ctx context.Context, x *Exposure, req *FailoverRequest, participants []registry.Participant, slots []int) {
+// addTries asks the participants outside the failed region. limit returns the timeout for a region's participants.
+func (s *Service) addTries(ctx context.Context, x *Exposure, failed string, participants []registry.Participant, slots []int, limit func(region string) time.Duration) {
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	for _, part := range participants {
@@ -113,15 +118,11 @@ func (s *Service) addTries(ctx context.Context, x *Exposure, req *FailoverReques
 			continue
 		}
 		for region, endpoint := range part.Endpoints {
-			if region == req.From {
+			if region == failed {
 				continue
 			}
-			limit := millis(req.ScanMillis)
-			if region != req.To && x.Views[region].Error != "" {
-				limit = min(limit, time.Second)
-			}
 			all.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, limit)
+				ctx, cancel := context.WithTimeout(ctx, limit(region))
 				defer cancel()
 				list, err := place.Tries(ctx, s.participants(0), endpoint, slots)
 				mu.Lock()

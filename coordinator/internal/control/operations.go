@@ -93,7 +93,7 @@ func (op *Operation) Drive(ctx context.Context, progress func(string)) (*Result,
 }
 
 // Conclude returns the next step after an operation. It fails if the operation was aborted, or if moved accounts are still unusable
-// after accountsWait (0 means 30 seconds).
+// after accountsWait (0 means 30 seconds). After a failover it also waits until the transactions in doubt are listed.
 func (s *Service) Conclude(ctx context.Context, r *failover.Run, accountsWait time.Duration) (Action, error) {
 	next := Action{Kind: VerifyRegions}
 	if r.Plan.Kind == failover.Forced && len(r.Batches) > 0 {
@@ -109,6 +109,11 @@ func (s *Service) Conclude(ctx context.Context, r *failover.Run, accountsWait ti
 	case failover.Done:
 		if err := s.checkMovedAccounts(ctx, r, cmp.Or(accountsWait, defaultAccountsWait)); err != nil {
 			return next, fail(Incomplete, Action{Kind: VerifyRegions, Note: "after fixing the cause; Lockstep retries automatically"}, "the slots have moved, but %w", err)
+		}
+		if next.Kind == ListInDoubt {
+			if err := s.awaitDoubts(ctx, &r.Plan); err != nil {
+				next.Note = "the list may be incomplete: " + text.Escape(err.Error())
+			}
 		}
 	case failover.Running, failover.Aborting:
 	}

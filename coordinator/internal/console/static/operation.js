@@ -35,6 +35,7 @@ function outcome(context, { plan }) {
   return live(context.signal, () => get(`operations/${encodeURIComponent(plan.id)}/outcome`, context.signal), (/** @type {ApiOutcome} */ result) => [
     result.ok ? notice("good", h("span", {}, `The ${plan.kind} is complete, and the moved accounts are usable.`), actionLink(result.next), plan.loss && h("a", { href: link("recovery") }, "Open recovery"))
       : notice("bad", h("span", { class: "lines" }, sentence(result.problem ?? "")), actionLink(result.next), manual("runbooks/handover-stuck.md")),
+    result.next?.kind === "in_doubt" && result.next.note && notice("warn", `Transactions in doubt: ${result.next.note}.`),
     plan.loss?.on_switch && notice("warn", "This failover has a traffic switch command, which only the CLI runs. If the steps do not include “switched”, run lockstep region resume."),
   ], (result) => (result.ok ? 0 : 3000));
 }
