@@ -177,9 +177,22 @@ func (f *Finding) fit() {
 	}
 }
 
-// Save writes findings; those that are known keep the time at which they were found first, and one that was repaired and is
-// found again is open again. One that somebody else changes at that moment keeps no other from being written; it is said in the error.
-func Save(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.Time) ([]Finding, error) {
+// saveAttempts limits how often Save starts again because another scan stored the same findings.
+const saveAttempts = 5
+
+// Save stores findings. A known finding keeps the time at which it was first found, and a repaired one is opened again.
+// If another writer changes a finding at the same time, Save merges with that change.
+func Save(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.Time) (saved []Finding, err error) {
+	for range saveAttempts {
+		if saved, err = saveOnce(ctx, a, found, at); !errors.Is(err, arbiter.ErrChanged) {
+			break
+		}
+	}
+	return saved, err
+}
+
+// saveOnce stores every finding that no other writer changes meanwhile. Its error names the others.
+func saveOnce(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.Time) ([]Finding, error) {
 	found = kept(found)
 	known, err := List(ctx, a)
 	if err != nil {

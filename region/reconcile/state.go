@@ -41,6 +41,8 @@ type stateScan struct {
 	reported map[[2]string]bool
 
 	found []Finding
+	// explained has the faults that are not reported because another finding covers them. A stored finding about one must stay open.
+	explained []Finding
 	// undecided has the accounts that could not be judged. The value is the reason, or "" if other findings explain it.
 	undecided map[string]string
 }
@@ -86,6 +88,9 @@ func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string,
 		for _, region := range regions {
 			keepOpen(region, id)
 		}
+	}
+	for _, f := range second.explained {
+		keepOpen(f.Region, f.subject())
 	}
 	seen := map[string]string{}
 	for _, f := range first.found {

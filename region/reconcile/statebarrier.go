@@ -96,6 +96,7 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 	a := s.audits[region]
 	report := func(k branchKey, account, problem string) *Finding {
 		if s.reported[[2]string{region, k.Gid + ":" + k.Branch}] {
+			s.explained = append(s.explained, Finding{Region: region, Account: account, Gid: k.Gid, Slot: slot.Of(k.Gid)})
 			return &Finding{}
 		}
 		f := s.report(region, account, "branch %s of %s in %s %s", k.Branch, k.Gid, region, problem)

@@ -191,7 +191,7 @@ func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began ti
 		found, err = withoutRepaired(ctx, w.Arbiter, found, began)
 	}
 	if err == nil {
-		found, err = Save(ctx, w.Arbiter, found, time.Now())
+		found, err = saveOnce(ctx, w.Arbiter, found, time.Now()) // A retry could reopen a finding that was just repaired.
 	}
 	if err != nil {
 		rep.skip("what was found is not written down yet: %v", err)
