@@ -19,7 +19,7 @@ import (
 type sweepFlags struct {
 	DriftSeeds   int           `help:"Number of injections per drift class." default:"5"`
 	QuietControl int           `help:"Number of transactions in the sweep's control run, which injects no drift. 0 disables it." default:"1000"`
-	DriftLimit   time.Duration `help:"Time allowed to find injected drift, and again to repair it. Scaled to this machine's speed." default:"40s"`
+	DriftLimit   time.Duration `help:"How long the sweep waits for injected drift to be found, and again for its repair. A later result is not a failure. Scaled to this machine's speed." default:"40s"`
 	SQLiteAlone  bool          `help:"Run the sweep on SQLite even if database servers are given." name:"sqlite-alone"`
 }
 
