@@ -87,7 +87,9 @@ func (w *world) quietControl(ctx context.Context, c *Control, wanted int) error 
 	end := began.Add(time.Minute + w.scaled(time.Duration(float64(wanted)/quietRate*1e9)))
 	windows, stopped := map[string]int{}, false
 	var lastCut time.Time
-	for c.Reconciled < before+wanted && time.Now().Before(end) {
+	// A fast machine decides the wanted transactions before the first cut. The load continues until a scan has run under lag.
+	needsLag := func() bool { return c.Lagging == 0 && len(c.Findings) == 0 }
+	for (c.Reconciled < before+wanted || needsLag()) && time.Now().Before(end) {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -99,7 +101,7 @@ func (w *world) quietControl(ctx context.Context, c *Control, wanted int) error 
 			}
 			lastCut, c.Cuts, cuts = time.Now(), c.Cuts+1, cuts+1
 		}
-		if !stopped && w.decided() > wanted+wanted/20+100 {
+		if !stopped && !needsLag() && w.decided() > wanted+wanted/20+100 {
 			load.Stop()
 			stopped = true
 		}
