@@ -41,6 +41,9 @@ type Reconciler struct {
 	// Moving is how long the records of a slot that moves may be in no region's store: the old owner has removed them, and the new one
 	// still reads them in. What nobody drives is asked for again after it. Defaults to 2 s.
 	Moving time.Duration
+	// Concurrent compares the regions' participants at the same time. Ask and HTTP must then be safe for concurrent use.
+	// Leave it off in a Watch, which limits its load by the time that a scan takes.
+	Concurrent bool
 	// Audit is told of a finding that ends by itself, before it is closed; nil for nobody.
 	Audit func(ctx context.Context, text, id string) error
 
@@ -156,10 +159,10 @@ func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass) (*Rep
 	if how != secondPass {
 		r.outboxes(ctx, rep, from, to)
 	}
-	for _, region := range r.Regions {
+	r.perRegion(rep, func(r *Reconciler, rep *Report, region string) {
 		r.unread(rep, region)
 		r.tier3(ctx, rep, region, from, to, how)
-	}
+	})
 	if how.first() { // it is of no window
 		r.forgotten(ctx, rep)
 	}

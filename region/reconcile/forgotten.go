@@ -84,11 +84,11 @@ func (f *Finding) ofUndriven() bool {
 
 // forgotten asks each region for what nobody drives in its slots.
 func (r *Reconciler) forgotten(ctx context.Context, rep *Report) {
-	for _, region := range r.Regions {
+	r.perRegion(rep, func(r *Reconciler, rep *Report, region string) {
 		if err := r.forgottenIn(ctx, rep, region); err != nil {
 			rep.skip("decided transactions of %s: %v", region, err)
 		}
-	}
+	})
 }
 
 // undrivenIn asks a region for what nobody drives in its slots, a few of them at a time.

@@ -42,7 +42,7 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	switch f.Class {
 	case AmountAltered, Compensating, PhantomEntry, CancelTwice:
 		faulty, checked := r.looked.faulty[at]
-		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()]
+		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()] && r.barrierRowsAreRight(ctx, f)
 	case PhantomHold, TxMissing:
 		return f.Participant == "" && r.recordsAgree(ctx, f)
 	case LostConfirm, LostCancel, ConfirmTwice, BothApplied, LegAltered, WrongAccount, RowMissing, EffectMissing, NeverTried, AppliedTwice, UnitSwapped, StatusFlipped, SetBack:

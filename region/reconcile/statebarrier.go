@@ -3,7 +3,9 @@ package reconcile
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
@@ -132,4 +134,29 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 		}
 	}
 	return nil
+}
+
+// barrierRowsAreRight rechecks a finding about a branch's barrier rows, and is true for other findings. An audit lists a branch
+// with a single row only while that row is recent, so its absence there proves nothing. If the rows cannot be read, the finding stays open.
+func (r *Reconciler) barrierRowsAreRight(ctx context.Context, f *Finding) bool {
+	if f.Class != AmountAltered || f.Branch == "" || f.Account != "" {
+		return true
+	}
+	question, err := json.Marshal([]branchKey{{f.Gid, f.Branch}})
+	if err != nil {
+		return false
+	}
+	var got []inspected
+	raw, _, err := r.call(ctx, &Report{}, http.MethodPost, r.participants(f.Region)[f.Participant]+"/lockstep/inspect", question, nil)
+	if err != nil || json.Unmarshal(raw, &got) != nil || len(got) != 1 {
+		return false
+	}
+	switch ops := got[0].Ops; {
+	case len(ops) != 1:
+		return true
+	case ops["cancel"] != "":
+		return false
+	}
+	known, err := r.known(ctx, &Report{}, []string{f.Gid}, "")
+	return err == nil && known[f.Gid] != ""
 }

@@ -114,6 +114,7 @@ func (s *Service) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, er
 	if err != nil {
 		return nil, err
 	}
+	r.Concurrent = true
 	now := time.Now()
 	out := &Scan{from: now.UnixMilli() - req.SinceMillis, to: now.UnixMilli() - req.SettleMillis}
 	if out.Report, err = r.Detect(ctx, out.from, out.to); err != nil {

@@ -1,0 +1,47 @@
+package reconcile
+
+import (
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+func TestAConcurrentScanReportsWhatASequentialOneDoes(t *testing.T) {
+	p := newPair(t, 40, 5)
+	p.west.behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(p.rows[3].Gid))
+	answers := map[string]string{"holds": unknownHold, "check": `[{"account":"bob","currency":"CNY","have":[0,5,0,9],"fold":[0,5,0,8],"transfers":[0,5,0,8]}]`}
+	scan := func(concurrent bool) (*Report, looked) {
+		var checks sync.WaitGroup
+		checks.Add(2)
+		endpoint := mockParticipant(t, func(route string) string {
+			if route == "check" && concurrent { // Neither region's ledger answers until both are being checked.
+				checks.Done()
+				checks.Wait()
+			}
+			return answers[route]
+		})
+		r := p.reconciler()
+		r.Ask, r.Moving, r.Concurrent = strangers{p}, time.Millisecond, concurrent
+		endpoints := map[string]string{"east": endpoint, "west": endpoint}
+		r.Table = registry.NewTable([]registry.Participant{{Name: "ledger", Endpoints: endpoints, Can: &registry.Capabilities{Apply: true}}, {Name: "unprobed", Endpoints: endpoints}})
+		rep, err := r.Detect(t.Context(), base, base+1_000_000)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return rep, r.looked
+	}
+	want, wantLooked := scan(false)
+	if len(want.Findings) < 5 || want.Open == 0 || len(want.Unread) != 2 {
+		t.Fatalf("the sequential scan reports too little for a comparison: %+v", want)
+	}
+	got, gotLooked := scan(true)
+	exported := cmp.AllowUnexported(Report{}, Finding{}, looked{}, together{})
+	if diff := cmp.Diff(want, got, exported, cmpopts.IgnoreFields(Report{}, "waited", "now")) + cmp.Diff(wantLooked, gotLooked, exported, cmpopts.IgnoreFields(looked{}, "begun")); diff != "" {
+		t.Error(diff)
+	}
+}

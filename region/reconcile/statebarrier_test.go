@@ -1,0 +1,74 @@
+package reconcile
+
+import (
+	"cmp"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+)
+
+// mockParticipant serves answer's JSON, or an empty list. The answer for "holds" is the first page of open holds.
+func mockParticipant(t *testing.T, answer func(route string) string) string {
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		route := r.URL.Path[len("/lockstep/"):]
+		body := answer(route)
+		if route == "cleaned" {
+			body = "false"
+		} else if route == "holds" && (r.FormValue("after") != "" || r.FormValue("posted_from") != "") {
+			body = ""
+		}
+		if _, err := fmt.Fprint(w, cmp.Or(body, "[]")); err != nil {
+			t.Error(err)
+		}
+	}))
+	t.Cleanup(srv.Close)
+	return srv.URL
+}
+
+var unknownHold = fmt.Sprintf(`[{"id":"unknown:01","gid":"unknown","branch":"01","account":"ann","amount":5,"currency":"CNY","tried":true,"since":%d}]`, base)
+
+func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
+	const (
+		unassigned = `{"fences":[],"unassigned":[{"gid":"unknown","branch":"01"}]}`
+		malformed  = `{"fences":[],"malformed":[{"gid":"unknown","branch":"01"}]}`
+		clean      = `{"fences":[]}`
+	)
+	rows := func(ops string) string { return `[{"gid":"unknown","branch":"01","ops":{` + ops + `}}]` }
+	for name, c := range map[string]struct {
+		found  string
+		later  map[string]string
+		closed int
+	}{
+		"a hold's finding explains the row":     {unassigned, map[string]string{"audit": unassigned, "holds": unknownHold, "inspect": rows(`"try":"try"`)}, 0},
+		"a hold's finding explains invalid row": {malformed, map[string]string{"audit": malformed, "holds": unknownHold, "inspect": rows(`"try":"x","confirm":"confirm"`)}, 0},
+		"the try is older than the scan":        {unassigned, map[string]string{"audit": clean, "inspect": rows(`"try":"try"`)}, 0},
+		"the cancel is older than the scan":     {malformed, map[string]string{"audit": clean, "inspect": rows(`"cancel":"cancel"`)}, 0},
+		"the rows cannot be read":               {unassigned, map[string]string{"audit": clean, "inspect": "busy"}, 0},
+		"the try was cancelled":                 {unassigned, map[string]string{"audit": clean, "inspect": rows(`"try":"try","cancel":"cancel"`)}, 1},
+		"the row was deleted":                   {malformed, map[string]string{"audit": clean, "inspect": rows("")}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, _ := arbitertest.Start(t)
+			answers := map[string]string{"audit": c.found}
+			p := newPair(t, 1, 0)
+			r := p.reconciler()
+			r.Ask, r.Moving = strangers{p}, time.Millisecond
+			r.Table = ledgerAt(mockParticipant(t, func(route string) string { return answers[route] }))
+			rep, err := r.Detect(t.Context(), base, base+1_000_000)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if saved, err := Save(t.Context(), a, rep.Findings, time.UnixMilli(base)); err != nil || len(saved) != 1 || saved[0].Class != AmountAltered {
+				t.Fatalf("found %+v, %v; want one %s", saved, err, AmountAltered)
+			}
+			answers = c.later
+			if closed := laterLook(t, r, a); closed != c.closed {
+				t.Errorf("%d findings were closed, want %d", closed, c.closed)
+			}
+		})
+	}
+}
