@@ -67,7 +67,7 @@ func (s *Service) Preflight(ctx context.Context, req MoveRequest) ([]Check, erro
 			return nil, invalid("waive", "%q; %s can be waived", name, strings.Join(waivable, ", "))
 		}
 	}
-	regions, owners, err := s.settledRegions(ctx, req.Waive)
+	regions, owners, err := s.settledRegions(ctx, s.servingRegion, req.Waive)
 	if err != nil {
 		return nil, err
 	}

@@ -102,6 +102,13 @@ func (s *Service) Status(ctx context.Context) (*Status, error) {
 
 // regions asks the arbiter and every coordinator.
 func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
+	return s.readRegions(ctx, s.region)
+}
+
+// regionReader is region or servingRegion.
+type regionReader func(ctx context.Context, name string) Region
+
+func (s *Service) readRegions(ctx context.Context, read regionReader) ([]Region, *slot.Map, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	dep, err := s.Arbiter.Deployment(ctx)
@@ -116,7 +123,7 @@ func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
 	var all sync.WaitGroup
 	for i, name := range dep.Members() {
 		all.Go(func() {
-			r := s.region(ctx, name)
+			r := read(ctx, name)
 			for _, owner := range owners {
 				if owner.Region == name {
 					r.Slots[owner.Status]++
@@ -135,12 +142,12 @@ func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
 	return out, owners, nil
 }
 
-// settledRegions repeats regions for up to Timeout while a dependency fails whose check is not waived.
+// settledRegions repeats readRegions for up to Timeout while a dependency fails whose check is not waived.
 // A probe's result can be some seconds old, so a service that has just recovered may still be reported.
-func (s *Service) settledRegions(ctx context.Context, waived []string) ([]Region, *slot.Map, error) {
+func (s *Service) settledRegions(ctx context.Context, read regionReader, waived []string) ([]Region, *slot.Map, error) {
 	counts := func(failed Check) bool { return !slices.Contains(waived, strings.Fields(failed.Name)[0]) }
 	for deadline := time.Now().Add(s.Timeout); ; {
-		regions, owners, err := s.regions(ctx)
+		regions, owners, err := s.readRegions(ctx, read)
 		up := func(name string) bool {
 			return slices.ContainsFunc(regions, func(r Region) bool { return r.Region == name && r.Status != nil })
 		}
@@ -156,8 +163,11 @@ func (s *Service) settledRegions(ctx context.Context, waived []string) ([]Region
 
 // region asks all of a region's coordinators, because each knows only its own transactions and partitions. It counts no slots.
 func (s *Service) region(ctx context.Context, name string) Region {
+	return mergeStatuses(name, s.Regions.Statuses(ctx, name))
+}
+
+func mergeStatuses(name string, results []adminclient.CoordinatorStatus) Region {
 	r := Region{Region: name, State: "unreachable", Slots: map[slot.Status]int{}}
-	results := s.Regions.Statuses(ctx, name)
 	var errs []error
 	for i := range results {
 		if err := results[i].Err; err != nil {

@@ -19,7 +19,7 @@ func (s *Service) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Ch
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
-	regions, owners, err := s.settledRegions(ctx, nil)
+	regions, owners, err := s.settledRegions(ctx, s.region, nil)
 	if err != nil {
 		return nil, err
 	}
