@@ -15,6 +15,7 @@ func TestAConcurrentScanReportsWhatASequentialOneDoes(t *testing.T) {
 	p := newPair(t, 40, 5)
 	p.west.behind("DELETE FROM lockstep_journal WHERE gid = ?", []byte(p.rows[3].Gid))
 	answers := map[string]string{"holds": unknownHold, "check": `[{"account":"bob","currency":"CNY","have":[0,5,0,9],"fold":[0,5,0,8],"transfers":[0,5,0,8]}]`}
+	answers["audit"] = `{"fences":[],"malformed":[{"gid":"other","branch":"01"}]}`
 	scan := func(concurrent bool) (*Report, looked) {
 		var checks sync.WaitGroup
 		checks.Add(2)
@@ -36,7 +37,7 @@ func TestAConcurrentScanReportsWhatASequentialOneDoes(t *testing.T) {
 		return rep, r.looked
 	}
 	want, wantLooked := scan(false)
-	if len(want.Findings) < 5 || want.Open == 0 || len(want.Unread) != 2 {
+	if len(want.Findings) < 7 || want.Open == 0 || len(want.Unread) != 2 {
 		t.Fatalf("the sequential scan reports too little for a comparison: %+v", want)
 	}
 	got, gotLooked := scan(true)

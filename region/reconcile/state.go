@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -123,10 +124,8 @@ func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, re
 			}
 		}
 	}
-	for _, region := range r.Regions {
-		if err := s.read(ctx, region, slices.Contains(regions, region)); err != nil {
-			return nil, err
-		}
+	if err := s.readAll(ctx, regions); err != nil {
+		return nil, err
 	}
 	for _, region := range regions {
 		if s.audits[region] == nil {
@@ -142,6 +141,20 @@ func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, re
 		s.found[i].identify()
 	}
 	return s, nil
+}
+
+// readAll fetches every region's audit. checked lists the regions whose ledgers this scan has checked.
+func (s *stateScan) readAll(ctx context.Context, checked []string) error {
+	scans, errs := make([]stateScan, len(s.Regions)), make([]error, len(s.Regions))
+	s.perRegion(s.rep, func(_ *Reconciler, rep *Report, region string) {
+		i := slices.Index(s.Regions, region)
+		scans[i] = stateScan{Reconciler: s.Reconciler, rep: rep, name: s.name, since: s.since, audits: map[string]*audit{}}
+		errs[i] = scans[i].read(ctx, region, slices.Contains(checked, region))
+	})
+	for i := range scans {
+		maps.Copy(s.audits, scans[i].audits)
+	}
+	return errors.Join(errs...)
 }
 
 // read fetches a region's audit. The region's own check reports it if the participant is unreachable.
