@@ -38,5 +38,8 @@ func TestAFailoverWarnsIfAParticipantDoesNotListItsTries(t *testing.T) {
 	if err := registry.Set(t.Context(), w.arbiter, silent); err != nil {
 		t.Fatal(err)
 	}
-	w.expect(failOverEast, exitOK, "# the list may be incomplete: open tries could not be read from credits in west")
+	const warning = "may be incomplete: open tries could not be read from credits in west"
+	w.expect(failOverEast+" --slots 0", exitOK, "# the list "+warning)
+	srv.Close()
+	w.expect(failOverEast+" --slots 2", exitFailure, "participant credits does not answer in west", "the list of transactions in doubt "+warning)
 }

@@ -107,13 +107,16 @@ func (s *Service) Conclude(ctx context.Context, r *failover.Run, accountsWait ti
 	case failover.Paused:
 		next = Action{Kind: Resume}
 	case failover.Done:
-		if err := s.checkMovedAccounts(ctx, r, cmp.Or(accountsWait, defaultAccountsWait)); err != nil {
-			return next, fail(Incomplete, Action{Kind: VerifyRegions, Note: "after fixing the cause; Lockstep retries automatically"}, "the slots have moved, but %w", err)
-		}
+		unusable := s.checkMovedAccounts(ctx, r, cmp.Or(accountsWait, defaultAccountsWait))
 		if next.Kind == ListInDoubt {
-			if err := s.awaitDoubts(ctx, &r.Plan); err != nil {
+			if err := s.awaitDoubts(ctx, &r.Plan); err != nil && unusable != nil {
+				unusable = fmt.Errorf("%w\nthe list of transactions in doubt may be incomplete: %s", unusable, text.Escape(err.Error()))
+			} else if err != nil {
 				next.Note = "the list may be incomplete: " + text.Escape(err.Error())
 			}
+		}
+		if unusable != nil {
+			return next, fail(Incomplete, Action{Kind: VerifyRegions, Note: "after fixing the cause; Lockstep retries automatically"}, "the slots have moved, but %w", unusable)
 		}
 	case failover.Running, failover.Aborting:
 	}
