@@ -2,9 +2,11 @@ package reconcile
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -29,6 +31,19 @@ func mockParticipant(t *testing.T, answer func(route string) string) string {
 	return srv.URL
 }
 
+// knowingRegions gives a fixed answer to the question of which transactions a region knows.
+type knowingRegions struct {
+	*pair
+	answer string
+}
+
+func (k knowingRegions) Post(ctx context.Context, region, path string, body []byte) ([]byte, error) {
+	if strings.HasPrefix(path, "/v1/drift/known") {
+		return []byte(k.answer), nil
+	}
+	return k.pair.Post(ctx, region, path, body)
+}
+
 var unknownHold = fmt.Sprintf(`[{"id":"unknown:01","gid":"unknown","branch":"01","account":"ann","amount":5,"currency":"CNY","tried":true,"since":%d}]`, base)
 
 func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
@@ -37,6 +52,7 @@ func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
 		malformed  = `{"fences":[],"malformed":[{"gid":"unknown","branch":"01"}]}`
 		clean      = `{"fences":[]}`
 	)
+	known := fmt.Sprintf(`{"unknown":%q}`, knownOpen)
 	rows := func(ops string) string { return `[{"gid":"unknown","branch":"01","ops":{` + ops + `}}]` }
 	for name, c := range map[string]struct {
 		found  string
@@ -49,6 +65,9 @@ func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
 		"the cancel is older than the scan":     {malformed, map[string]string{"audit": clean, "inspect": rows(`"cancel":"cancel"`)}, 0},
 		"the rows cannot be read":               {unassigned, map[string]string{"audit": clean, "inspect": "busy"}, 0},
 		"the try was cancelled":                 {unassigned, map[string]string{"audit": clean, "inspect": rows(`"try":"try","cancel":"cancel"`)}, 1},
+		"the try's transaction is known now":    {unassigned, map[string]string{"audit": clean, "inspect": rows(`"try":"try"`), "known": known}, 1},
+		"a known cancel still lacks its try":    {malformed, map[string]string{"audit": clean, "inspect": rows(`"cancel":"cancel"`), "known": known}, 0},
+		"the audit cannot be read":              {malformed, map[string]string{"audit": "{", "inspect": rows(`"try":"x","confirm":"confirm"`)}, 0},
 		"the row was deleted":                   {malformed, map[string]string{"audit": clean, "inspect": rows("")}, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -65,7 +84,7 @@ func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
 			if saved, err := Save(t.Context(), a, rep.Findings, time.UnixMilli(base)); err != nil || len(saved) != 1 || saved[0].Class != AmountAltered {
 				t.Fatalf("found %+v, %v; want one %s", saved, err, AmountAltered)
 			}
-			answers = c.later
+			answers, r.Ask = c.later, knowingRegions{p, cmp.Or(c.later["known"], "{}")}
 			if closed := laterLook(t, r, a); closed != c.closed {
 				t.Errorf("%d findings were closed, want %d", closed, c.closed)
 			}
