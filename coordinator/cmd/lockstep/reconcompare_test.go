@@ -86,7 +86,8 @@ func TestASymbolOfAnotherCurrencyIsRefused(t *testing.T) {
 
 func TestAnUnfinishedDayIsComparedOnlyOnRequest(t *testing.T) {
 	w := newReconWorld(t)
-	at := time.Now().Add(time.Hour).In(time.FixedZone("Asia/Shanghai", 8*60*60))
+	// Noon tomorrow belongs to tomorrow's statement at any time of day: the mapping ends a day at 22:00 UTC.
+	at := time.Now().UTC().Truncate(24 * time.Hour).Add(36 * time.Hour)
 	name := "acme_" + at.Format("20060102") + ".csv"
 	w.write(name, "m,A-1,3650,OK,"+at.Format(time.RFC3339)+"\nT,1,3650\n")
 	w.write("orders.csv", "order_no,amount_minor,status,paid_at\nA-1,3650,paid,"+at.Format(time.RFC3339)+"\n")
