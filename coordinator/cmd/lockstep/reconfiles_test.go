@@ -138,7 +138,8 @@ func TestWhatAFileMayHaveThatCannotBeFetchedIsNotReversed(t *testing.T) {
 // A day that has not ended has no file: that a source refuses its name holds nothing.
 func TestADayThatHasNotEndedHoldsNothing(t *testing.T) {
 	w := newReconWorld(t)
-	cut := time.Now().UTC().Add(-time.Hour).Truncate(time.Minute)
+	// Avoid a cut of 00:00, which ends a day at the following midnight.
+	cut := time.Now().UTC().Truncate(time.Hour).Add(-61 * time.Minute)
 	w.over(func(rw http.ResponseWriter, r *http.Request) {
 		if !strings.HasSuffix(r.URL.Path, cut.Format("_20060102.csv")) {
 			rw.WriteHeader(http.StatusForbidden)
