@@ -52,7 +52,7 @@ func (c *regionFailoverCmd) run(e *env, o *opened) error {
 		c.print(e, p)
 		fmt.Fprintln(e.out, "nothing was written")
 		if c.FencedBy == "" && !c.MaySpend {
-			next(e.out, c.consented(p.Hash)+"  # or --may-spend in place of --fenced-by")
+			next(e.out, c.consented(p.Hash)+c.fencingCaution()+", or use --may-spend in its place")
 		} else {
 			next(e.out, c.consented(p.Hash))
 		}
@@ -86,7 +86,7 @@ func (c *regionFailoverCmd) advise(err error, hash string) error {
 	case control.RecoveryIncomplete:
 		return &failure{err, c.again("--although-unsettled --dry-run")}
 	case control.NoWitness, control.FencingRequired:
-		return &failure{err, c.again("--fenced-by power")}
+		return &failure{err, c.again("--fenced-by power") + c.fencingCaution()}
 	case control.PlanChanged:
 		return &failure{err, c.again("--dry-run")}
 	case control.ConsentRequired:
@@ -97,6 +97,11 @@ func (c *regionFailoverCmd) advise(err error, hash string) error {
 		return &failure{err, c.consented(hash) + " --break-glass REASON  # only if you cannot sign in to the console"}
 	}
 	return err
+}
+
+// fencingCaution follows a suggested command whose --fenced-by value the operator did not choose.
+func (c *regionFailoverCmd) fencingCaution() string {
+	return "  # only if " + c.From + " is powered off; otherwise change --fenced-by"
 }
 
 // consented is the command with the consent to a plan.
