@@ -142,10 +142,22 @@ func (c *driftRunCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *driftRunCmd) run(e *env, o *opened) error {
 	rep, err := c.found(e, o)
-	if err != nil {
+	if err != nil || c.Output != "table" {
 		return err
 	}
-	if len(rep.Findings) > 0 && c.Output == "table" {
+	unresolved, err := o.Findings(e.ctx, false)
+	if err != nil {
+		return fmt.Errorf("list the unresolved findings: %w", err)
+	}
+	reported := map[string]bool{}
+	for _, f := range rep.Findings {
+		reported[f.ID] = true
+	}
+	earlier := slices.DeleteFunc(unresolved, func(f reconcile.Finding) bool { return reported[f.ID] })
+	if len(earlier) > 0 {
+		fmt.Fprintf(e.out, "unresolved findings from other scans: %d\n", len(earlier))
+	}
+	if len(rep.Findings)+len(earlier) > 0 {
 		fmt.Fprintln(e.out, "next: lockstep drift plan", c.here())
 	}
 	return nil
