@@ -218,7 +218,7 @@ java-chaos-with-servers: test-programs
 	  --scenario $(JAVA_SCENARIOS) --out $(CHAOS_OUT) --budget 30m --strict $(CHAOS_ARGS)
 
 .PHONY: chaos-recall
-chaos-recall: devctl build lockstep-chaos ## the drift sweep with 60 samples per class and a control of 100,000 transactions (about 2.5 hours); reports in CHAOS_OUT
+chaos-recall: devctl build lockstep-chaos ## the drift sweep with 60 samples per class and a control of 100,000 transactions (about 2 hours); reports in CHAOS_OUT
 	@bin/devctl run -- bin/lockstep-chaos run --scenario R --drift-seeds 60 --quiet-control 100000 --out $(CHAOS_OUT) --budget 4h --strict $(CHAOS_ARGS)
 
 .PHONY: chaos-mutants
