@@ -21,6 +21,8 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
 
 // The errors a caller branches on. Whatever is none of these is Unknown: the call may have happened, repeat it.
@@ -95,6 +97,8 @@ type Barrier struct {
 	// says under the lock decides.
 	seen [SlotCount]atomic.Int64
 
+	fences, touched, blocked *bulk.Table
+
 	contact contact
 	// hasBlocks is set once the table of blocks is known to be readable.
 	hasBlocks atomic.Bool
@@ -106,7 +110,11 @@ func New(db *sql.DB, d Dialect, o Options) (*Barrier, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Barrier{db: db, dialect: dialect, kind: d, options: o}, nil
+	b := &Barrier{db: db, dialect: dialect, kind: d, options: o}
+	b.fences = b.bulkTable("fence", "")
+	b.touched = b.bulkTable("touched", "slot gid branch_id durability")
+	b.blocked = b.bulkTable("blocked", "")
+	return b, nil
 }
 
 // Dialect returns the kind of the guarded database.

@@ -29,6 +29,7 @@ type Work struct {
 	// nil is -1 for all.
 	Set func(i int) int
 	// All runs members of one set, or fails for all of them: then they run again one by one, and each gets its own answer.
+	// It may instead return MemberErrors.
 	All func(set []int, tx *sql.Tx) error
 }
 
@@ -174,11 +175,21 @@ func (w *batchWork) all(ctx context.Context, run []int, work Work, results []Res
 	}
 	for _, n := range order {
 		if len(sets[n]) > 1 {
-			failed, err := w.run(ctx, func() error { return work.All(sets[n], w.tx) })
+			var answers MemberErrors
+			failed, err := w.run(ctx, func() error {
+				err := work.All(sets[n], w.tx)
+				if errors.As(err, &answers) && len(answers) == len(sets[n]) {
+					return nil
+				}
+				return err
+			})
 			if err != nil {
 				return err
 			}
 			if failed == nil {
+				for k, answer := range answers {
+					results[sets[n][k]].Err = answer
+				}
 				continue
 			}
 		}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -85,25 +86,61 @@ func (b *Barrier) Isolate(ctx context.Context, tx *sql.Tx, account string, work 
 
 // Blocks returns one active block for each blocked account, with only the gid of its branch.
 func (b *Barrier) Blocks(ctx context.Context) ([]Block, error) {
-	blocks, err := scanBlocks(Reading(b.db).QueryContext(ctx, b.blocksQuery("")))
+	var blocks []Block
+	err := bulk.EachRow(ctx, Reading(b.db), b.blocksQuery(""), nil, func(rows *sql.Rows) error {
+		block, err := scanBlock(rows)
+		blocks = append(blocks, block)
+		return err
+	})
 	return blocks, unlessUnavailable(err)
 }
 
 // BlocksFor is Blocks for the slot of a call's account. Use it in the call's transaction.
 func (b *Barrier) BlocksFor(ctx context.Context, tx *sql.Tx, call *Call) ([]Block, error) {
-	if !call.moved {
-		return nil, nil // Only an adoption creates blocks.
+	all, err := b.BlocksForAll(ctx, tx, []*Call{call})
+	return all[0], err
+}
+
+// BlocksForAll is BlocksFor for each of some calls, with one query.
+func (b *Barrier) BlocksForAll(ctx context.Context, tx *sql.Tx, calls []*Call) ([][]Block, error) {
+	var slots []int
+	for _, call := range calls {
+		if call.moved { // Only an adoption creates blocks.
+			slots = append(slots, call.account())
+		}
 	}
-	return b.blocksOfSlot(ctx, tx, call.account())
+	bySlot, err := b.blocksOfSlots(ctx, tx, slots)
+	all := make([][]Block, len(calls))
+	for i, call := range calls {
+		all[i] = bySlot[call.account()]
+	}
+	return all, err
 }
 
 // IsBlocked reports whether an account, or its whole slot, has an active block.
 func (b *Barrier) IsBlocked(ctx context.Context, tx *sql.Tx, account string) (bool, error) {
-	blocks, err := b.blocksOfSlot(ctx, tx, SlotOf(account))
-	return slices.ContainsFunc(blocks, func(block Block) bool { return block.Account == account || block.Account == "" }), err
+	blocked, err := b.AreBlocked(ctx, tx, []string{account})
+	return blocked[account], err
 }
 
-func (b *Barrier) blocksOfSlot(ctx context.Context, tx *sql.Tx, slot int) ([]Block, error) {
+// AreBlocked is IsBlocked for each of some accounts, with one query.
+func (b *Barrier) AreBlocked(ctx context.Context, tx *sql.Tx, accounts []string) (map[string]bool, error) {
+	slots := make([]int, len(accounts))
+	for i, account := range accounts {
+		slots[i] = SlotOf(account)
+	}
+	bySlot, err := b.blocksOfSlots(ctx, tx, slots)
+	blocked := map[string]bool{}
+	for i, account := range accounts {
+		blocked[account] = slices.ContainsFunc(bySlot[slots[i]], func(block Block) bool { return block.Account == account || block.Account == "" })
+	}
+	return blocked, err
+}
+
+func (b *Barrier) blocksOfSlots(ctx context.Context, tx *sql.Tx, slots []int) (map[int][]Block, error) {
+	if len(slots) == 0 {
+		return nil, nil
+	}
 	if b.kind == PostgreSQL && !b.hasBlocks.Load() { // A failed statement would abort the transaction.
 		var readable bool
 		err := tx.QueryRowContext(ctx, "SELECT coalesce(has_table_privilege(to_regclass($1), 'SELECT'), false)", b.beside("blocked")).Scan(&readable)
@@ -112,8 +149,13 @@ func (b *Barrier) blocksOfSlot(ctx context.Context, tx *sql.Tx, slot int) ([]Blo
 		}
 		b.hasBlocks.Store(true)
 	}
-	blocks, err := scanBlocks(tx.QueryContext(ctx, b.blocksQuery(" AND slot = "+b.dialect.arg(1)), slot))
-	return blocks, unlessUnavailable(err)
+	bySlot := map[int][]Block{}
+	err := bulk.Select(ctx, tx, b.blocked, b.blocksQuery(" AND slot "+bulk.Keys), nil, distinctSlots(slots), func(rows *sql.Rows) error {
+		block, err := scanBlock(rows)
+		bySlot[block.Slot] = append(bySlot[block.Slot], block)
+		return err
+	})
+	return bySlot, unlessUnavailable(err)
 }
 
 // deleteEndedBlocks must run before barrier rows are cleaned, because those rows are what ends a block.
@@ -130,19 +172,9 @@ func (b *Barrier) blocksQuery(and string) string {
 	return "SELECT slot, account, min(gid), min(cause) FROM " + b.beside("blocked") + " WHERE NOT " + b.blockEnded() + and + " GROUP BY slot, account ORDER BY account, slot"
 }
 
-func scanBlocks(rows *sql.Rows, failed error) (blocks []Block, err error) {
-	if failed != nil {
-		return nil, failed
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		var block Block
-		if err := rows.Scan(&block.Slot, &block.Account, &block.Gid, &block.Cause); err != nil {
-			return nil, err
-		}
-		blocks = append(blocks, block)
-	}
-	return blocks, rows.Err()
+func scanBlock(rows *sql.Rows) (block Block, err error) {
+	err = rows.Scan(&block.Slot, &block.Account, &block.Gid, &block.Cause)
+	return block, err
 }
 
 // unlessUnavailable ignores a missing or inaccessible table, in which this program cannot have stored a block.

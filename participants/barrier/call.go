@@ -118,6 +118,8 @@ type Call struct {
 	tried  bool   // the barrier holds the row of a try that ran; known for confirms and cancels
 	calls  int    // the barrier_id last given out
 	policy Policy // of the account's slot, as the fence row says it under this call's lock
+
+	fence *fenceRow // of the account's slot, under this call's lock; nil outside a barrier's function
 }
 
 // Policy is what the slot of the call's account is allowed after a forced failover. The fence row is locked for as long as
@@ -126,6 +128,7 @@ func (c *Call) Policy() Policy { return c.policy }
 
 // rule notes the policy that the call is under. What is rebuilt was judged at the home that is lost.
 func (c *Call) rule(f *facts) {
+	c.fence = new(f.fences[c.account()])
 	c.policy = Policy{}
 	if !c.Apply || c.Op != OpTry {
 		c.policy = f.fences[c.account()].policy

@@ -8,6 +8,8 @@ import (
 	"regexp"
 	"slices"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
 
 // Dialect names a kind of database.
@@ -84,7 +86,7 @@ func newDialect(d Dialect, schema string) (dialect, error) {
 		}
 		return sqliteDialect{generic{schema + "_barrier", fence, "", ""}}, nil
 	case PostgreSQL:
-		return postgres{schema}, nil
+		return postgres{schema, new(bulk.Plan)}, nil
 	case MySQL:
 		return mysqlDialect{generic{schema + ".barrier", schema + ".lockstep_fence", " LOCK IN SHARE MODE", " FOR UPDATE"}, schema}, nil
 	}

@@ -82,21 +82,15 @@ func homeTables(d dialect, kind Dialect) []string {
 // touch writes down which accounts' slots the calls have touched, and the durability of each try. Those of a deployment
 // without regions are left out.
 func (b *Barrier) touch(ctx context.Context, tx *sql.Tx, f *facts, calls []*Call, outcome func(i int) Outcome) error {
-	var values []string
-	var args []any
+	var rows [][]any
 	for i, c := range calls {
 		o := outcome(i)
 		n := c.account()
 		if c.inRegions(f.fences[n].epoch) && (o == Empty || o == Done && (c.Apply || undoes(c.Op) == "" && rivalOf(c.Op) == "")) {
-			k := len(args)
-			values = append(values, "("+b.dialect.arg(k+1)+", "+b.dialect.arg(k+2)+", "+b.dialect.arg(k+3)+", "+b.dialect.arg(k+4)+")")
-			args = append(args, n, c.Gid, c.BranchID, c.durability())
+			rows = append(rows, []any{int64(n), c.Gid, c.BranchID, c.durability()})
 		}
 	}
-	if len(args) == 0 {
-		return nil
-	}
-	if _, err := tx.ExecContext(ctx, b.insertNew("touched (slot, gid, branch_id, durability)", strings.Join(values, ", ")), args...); err != nil {
+	if _, err := b.touched.InsertNew(ctx, tx, rows); err != nil {
 		return fmt.Errorf("write down the accounts' slots: %w", err)
 	}
 	return nil

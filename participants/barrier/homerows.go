@@ -99,7 +99,7 @@ func (b *Barrier) insertMissing(ctx context.Context, tx *sql.Tx, rows []Row) ([]
 		members[i] = member{key: key{r.Gid, r.BranchID, r.BarrierID}, transType: r.TransType, op: r.Op, reason: r.Reason}
 		isNew[i] = true
 	}
-	if err := d.each(ctx, tx, members, func(i int) string { return members[i].op }, "", func(i int, _, _ string) { isNew[i] = false }); err != nil {
+	if err := d.each(ctx, tx, members, func(i int) string { return members[i].op }, "", func(i int, _, _ string, _ int64) { isNew[i] = false }); err != nil {
 		return nil, err
 	}
 	var missing []member

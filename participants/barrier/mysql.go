@@ -70,10 +70,7 @@ func (d mysqlDialect) enter(ctx context.Context, tx *sql.Tx, locks []lock, membe
 		return d.lockExclusively(ctx, tx, locks)
 	}
 	if together(locks, members) {
-		if f, err := d.enterTogether(ctx, tx, locks, members); f != nil || err != nil {
-			return f, err
-		}
-		// The fences are read again, under the locks that are held.
+		return d.enterTogether(ctx, tx, locks, members)
 	}
 	return d.enterWith(ctx, tx, locks, members, "INSERT IGNORE", "", func(m *member) (bool, error) {
 		var id int64

@@ -8,50 +8,61 @@ import (
 	"strings"
 )
 
-// together says whether members can be entered as sets: nothing is raised, and none writes another op's row, which a cancel
-// may find there or not.
+// together says whether members can be entered as sets: nothing is raised.
 func together(locks []lock, members []member) bool {
-	return len(members) > 1 && !slices.ContainsFunc(locks, func(l lock) bool { return l.exclusive }) &&
-		!slices.ContainsFunc(members, func(m member) bool { return m.undone != "" })
+	return len(members) > 1 && !slices.ContainsFunc(locks, func(l lock) bool { return l.exclusive })
 }
 
-// enterTogether is enter with a statement for all fences, one for all rows, and for confirms one that claims and one that
-// reads. nil if not all rows are new: then nothing was written. Rows are taken in the members' order, and rivals after them:
+// enterTogether is enter with a statement for all fences, one for all rows, one that claims the rivals, and two that read.
+// Rows are taken in the members' order, and rivals after them:
 // two batches that have calls of the same branches can deadlock, which InnoDB ends and the caller does again one by one.
 func (d mysqlDialect) enterTogether(ctx context.Context, tx *sql.Tx, locks []lock, members []member) (*facts, error) {
 	f := &facts{fences: map[int]fenceRow{}, members: make([]found, len(members))}
 	if err := d.readFences(ctx, tx, locks, d.share, f); err != nil {
 		return nil, err
 	}
-	if new, err := d.insertAll(ctx, tx, members); err != nil || !new {
+	var wanted []member
+	for _, m := range members {
+		for _, m.op = range slices.Sorted(slices.Values(m.wanted())) {
+			wanted = append(wanted, m)
+		}
+	}
+	inserted, firstID, err := d.insertIgnoring(ctx, tx, wanted)
+	if err != nil {
 		return nil, err
 	}
 	rival := func(i int) string { return members[i].rival }
 	claimed := make([]bool, len(members))
-	if err := d.each(ctx, tx, members, rival, " FOR UPDATE", func(i int, _, _ string) { claimed[i] = true }); err != nil {
+	if err := d.each(ctx, tx, members, rival, " FOR UPDATE", func(i int, _, _ string, _ int64) { claimed[i] = true }); err != nil {
 		return nil, err
 	}
-	reads := func(i int) string {
-		f.members[i].first = true
-		if m := &members[i]; m.needRows && (m.rival == "" || claimed[i]) {
-			f.members[i].rows = map[string]string{}
+	// MySQL does not say which rows it inserted. They all have ids from firstID on. If as many wanted rows have such an id as were
+	// inserted, no other transaction's row is among them.
+	recognized := int64(0)
+	err = d.each(ctx, tx, members, func(int) string { return allOps }, "", func(i int, op, reason string, id int64) {
+		isNew := inserted > 0 && id >= firstID && slices.Contains(members[i].wanted(), op)
+		if isNew {
+			recognized++
+		}
+		f.members[i].add(&members[i], op, reason, isNew)
+	})
+	if err != nil {
+		return nil, err
+	}
+	if recognized != inserted {
+		return nil, fmt.Errorf("%d barrier rows were inserted, but %d are new: another transaction has calls of the same branches", inserted, recognized)
+	}
+	// Without a row that both opposites would lock, they see each other by locking what they read.
+	unguarded := func(i int) string {
+		if f.members[i].tombstone || members[i].rival != "" && !claimed[i] {
 			return allOps
 		}
 		return ""
 	}
-	if err := d.each(ctx, tx, members, reads, "", func(i int, op, reason string) { f.members[i].rows[op] = reason }); err != nil {
+	if err := d.each(ctx, tx, members, unguarded, d.share, func(i int, op, reason string, _ int64) { f.members[i].add(&members[i], op, reason, false) }); err != nil {
 		return nil, err
 	}
-	for i := range members {
-		if own := &f.members[i]; members[i].needRows && own.rows == nil {
-			// There is no row that both opposites would lock: they see each other by locking what they read.
-			var err error
-			if own.rows, err = d.rows(ctx, tx, &members[i], d.share); err != nil {
-				return nil, err
-			}
-		}
-	}
-	return f, nil
+	return f, f.complete(locks, members)
 }
 
 // allOps stands for whatever op a row has; no op is written so.
@@ -63,18 +74,7 @@ func (d mysqlDialect) lockExclusively(ctx context.Context, tx *sql.Tx, locks []l
 	if err := d.readFences(ctx, tx, locks, d.exclusive, f); err != nil {
 		return nil, err
 	}
-	raised := map[int64][]int{} // by epoch
-	for _, l := range locks {
-		if l.epoch > f.fences[l.slot].epoch {
-			raised[l.epoch] = append(raised[l.epoch], l.slot)
-		}
-	}
-	for epoch, slots := range raised {
-		if err := updateFences(ctx, tx, d, "epoch = ?", slots, epoch); err != nil {
-			return nil, fmt.Errorf("raise %d slots: %w", len(slots), err)
-		}
-	}
-	return f, nil
+	return f, raiseFences(ctx, tx, d, locks, f)
 }
 
 // readFences reads fence rows in slot order, with the locking clause how.
@@ -113,6 +113,16 @@ func (d mysqlDialect) insertAll(ctx context.Context, tx *sql.Tx, members []membe
 	if _, err := tx.ExecContext(ctx, "SAVEPOINT entered"); err != nil {
 		return false, err
 	}
+	n, _, err := d.insertIgnoring(ctx, tx, members)
+	if err != nil || n == int64(len(members)) {
+		return err == nil, err
+	}
+	_, err = tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT entered")
+	return false, err
+}
+
+// insertIgnoring writes the members' own rows that do not exist. It returns their number and the lowest of their ids.
+func (d mysqlDialect) insertIgnoring(ctx context.Context, tx *sql.Tx, members []member) (n, firstID int64, err error) {
 	args := make([]any, 0, 6*len(members))
 	for i := range members {
 		m := &members[i]
@@ -121,20 +131,19 @@ func (d mysqlDialect) insertAll(ctx context.Context, tx *sql.Tx, members []membe
 	r, err := tx.ExecContext(ctx, "INSERT IGNORE INTO "+d.tableName+" (trans_type, gid, branch_id, op, barrier_id, reason) VALUES (?, ?, ?, ?, ?, ?)"+
 		strings.Repeat(", (?, ?, ?, ?, ?, ?)", len(members)-1), args...)
 	if err != nil {
-		return false, err
+		return 0, 0, err
 	}
-	n, err := r.RowsAffected()
-	if err != nil || n == int64(len(members)) {
-		return err == nil, err
+	if n, err = r.RowsAffected(); err != nil {
+		return 0, 0, err
 	}
-	_, err = tx.ExecContext(ctx, "ROLLBACK TO SAVEPOINT entered")
-	return false, err
+	firstID, err = r.LastInsertId()
+	return n, firstID, err
 }
 
 // each gives the rows of those members' branches for which which gives an op, or allOps, under the members' barrier_ids.
 // What is looked for is a table that is joined with, and comes first, so that every row is found by the unique index and
 // nothing beside it is locked.
-func (d mysqlDialect) each(ctx context.Context, tx *sql.Tx, members []member, which func(i int) string, how string, f func(i int, op, reason string)) error {
+func (d mysqlDialect) each(ctx context.Context, tx *sql.Tx, members []member, which func(i int) string, how string, f func(i int, op, reason string, id int64)) error {
 	var args []any
 	n, on := 0, ""
 	for i := range members {
@@ -151,7 +160,7 @@ func (d mysqlDialect) each(ctx context.Context, tx *sql.Tx, members []member, wh
 	if n == 0 {
 		return nil
 	}
-	rows, err := tx.QueryContext(ctx, "SELECT m.n, b.op, b.reason FROM (SELECT ? AS n, ? AS gid, ? AS branch_id, ? AS op, ? AS barrier_id"+
+	rows, err := tx.QueryContext(ctx, "SELECT m.n, b.op, b.reason, b.id FROM (SELECT ? AS n, ? AS gid, ? AS branch_id, ? AS op, ? AS barrier_id"+
 		strings.Repeat(" UNION ALL SELECT ?, ?, ?, ?, ?", n-1)+") m STRAIGHT_JOIN "+d.tableName+
 		" b ON b.gid = m.gid COLLATE utf8mb4_bin AND b.branch_id = m.branch_id COLLATE utf8mb4_bin AND b.barrier_id = m.barrier_id COLLATE utf8mb4_bin"+on+how, args...)
 	if err != nil {
@@ -161,10 +170,11 @@ func (d mysqlDialect) each(ctx context.Context, tx *sql.Tx, members []member, wh
 	for rows.Next() {
 		var i int
 		var op, reason string
-		if err := rows.Scan(&i, &op, &reason); err != nil {
+		var id int64
+		if err := rows.Scan(&i, &op, &reason, &id); err != nil {
 			return err
 		}
-		f(i, op, reason)
+		f(i, op, reason, id)
 	}
 	return rows.Err()
 }

@@ -11,6 +11,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	_ "github.com/jackc/pgx/v5/stdlib" // the driver "pgx"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
 
 // postgres does all of enter in one statement: a function of the schema that Migrate makes. A lock and a read of what
@@ -19,7 +21,10 @@ import (
 //
 // The locks are advisory, which cost no write: (class, slot) shared for a call at the stored epoch and exclusive to
 // raise it or the floor, and one per branch, by the hash of its key, for those that exclude each other.
-type postgres struct{ schema string }
+type postgres struct {
+	schema string
+	plan   *bulk.Plan
+}
 
 // lockClass is the first key of the slots' advisory locks ("Lock" in ASCII).
 const lockClass = 0x4c6f636b
@@ -140,6 +145,9 @@ BEGIN
 END $body$`
 
 func (p postgres) enter(ctx context.Context, tx *sql.Tx, locks []lock, members []member) (*facts, error) {
+	if len(members) > 1 {
+		return p.enterTogether(ctx, tx, locks, members)
+	}
 	slots, epochs, raises := make([]int32, len(locks)), make([]int64, len(locks)), make([]bool, len(locks))
 	for i, l := range locks {
 		slots[i], epochs[i], raises[i] = int32(l.slot), l.epoch, l.exclusive

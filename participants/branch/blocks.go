@@ -43,12 +43,23 @@ func (p *Participant) legsOf(name string, payload []byte) []Held {
 // checkBlocks defers a try or action that debits a blocked account. A refusal could abort the retry of a committed payment.
 // Credits pass, because the missing effect may be a debit that needs them.
 func (p *Participant) checkBlocks(ctx context.Context, tx *sql.Tx, name string, call *barrier.Call, payload []byte) error {
-	if p.movable == nil || call.Apply || call.Op != barrier.OpTry && call.Op != barrier.OpAction {
+	if !p.canBeBlocked(call) {
 		return nil
 	}
 	blocks, err := p.barrier.BlocksFor(ctx, tx, call)
-	if err != nil || len(blocks) == 0 {
+	if err != nil {
 		return err
+	}
+	return p.blockedBy(blocks, name, payload)
+}
+
+func (p *Participant) canBeBlocked(call *barrier.Call) bool {
+	return p.movable != nil && !call.Apply && (call.Op == barrier.OpTry || call.Op == barrier.OpAction)
+}
+
+func (p *Participant) blockedBy(blocks []barrier.Block, name string, payload []byte) error {
+	if len(blocks) == 0 {
+		return nil
 	}
 	for _, leg := range p.legsOf(name, payload) {
 		for _, block := range blocks {

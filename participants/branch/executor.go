@@ -42,6 +42,9 @@ type job struct {
 	overGRPC bool
 	cut      bool // its function was cut off: it does not run again for this call
 	done     func(error)
+
+	aloneSince time.Time // when it arrived; zero for a member of a batch request
+	conflicts  int       // runs that ended with wholebatch.ErrChanged
 }
 
 func newExecutor(b *barrier.Barrier, o Options) *executor {
@@ -131,6 +134,7 @@ func (x *executor) work() {
 func (x *executor) together(jobs []*job, r *runner) {
 	live := jobs[:0:0]
 	calls := make([]*barrier.Call, 0, len(jobs))
+	unrun := make([]barrier.Call, 0, len(jobs))
 	for _, j := range jobs {
 		if j.ctx.Err() != nil {
 			j.done(context.Cause(j.ctx)) // its caller has left already, and will call again
@@ -138,6 +142,7 @@ func (x *executor) together(jobs []*job, r *runner) {
 		}
 		live = append(live, j)
 		calls = append(calls, j.call)
+		unrun = append(unrun, *j.call)
 	}
 	if len(live) == 0 {
 		return
@@ -147,7 +152,7 @@ func (x *executor) together(jobs []*job, r *runner) {
 	results := x.barrier.DoWork(ctx, 2*x.o.Timeout, calls, barrier.Work{
 		One: func(i int, tx *sql.Tx) error { return x.business(live[i], tx, r) },
 		Set: func(i int) int {
-			if live[i].op.all == nil || live[i].cut {
+			if j := live[i]; j.op.all == nil || j.cut || j.op.apart != nil && j.op.apart(j.payload) {
 				return -1
 			}
 			return live[i].op.set
@@ -161,7 +166,7 @@ func (x *executor) together(jobs []*job, r *runner) {
 		},
 	})
 	for i, res := range results {
-		live[i].done(res.Err)
+		x.finish(live[i], unrun[i], res.Err)
 	}
 }
 

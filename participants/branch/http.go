@@ -17,6 +17,7 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
 // PayloadBytesMax is the largest body a branch call may have.
@@ -94,7 +95,8 @@ func Status(err error) int {
 		return http.StatusUnprocessableEntity
 	case errors.Is(err, errNoSettler):
 		return http.StatusNotImplemented
-	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable):
+	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable),
+		errors.Is(err, wholebatch.ErrLocked), errors.Is(err, wholebatch.ErrChanged):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusInternalServerError

@@ -129,7 +129,7 @@ func (o *Outside) run(j *job) error {
 // doOne runs one call on a host and waits for it.
 func doOne(ctx context.Context, h host, op operation, call *barrier.Call, payload []byte, overGRPC bool) error {
 	ch := make(chan error, 1)
-	h.hand([]*job{{ctx: ctx, op: op, call: call, payload: payload, overGRPC: overGRPC, done: func(err error) { ch <- err }}})
+	h.hand([]*job{{ctx: ctx, op: op, call: call, payload: payload, overGRPC: overGRPC, aloneSince: time.Now(), done: func(err error) { ch <- err }}})
 	select {
 	case err := <-ch:
 		return err

@@ -101,6 +101,9 @@ type Participant struct {
 	exec     *executor
 
 	reservations *barrier.Reservations
+
+	format     int // the newest data format that it can read; 0 if it offers none
+	markFormat func(ctx context.Context, version int) error
 }
 
 // operation is one registered function.
@@ -111,6 +114,10 @@ type operation struct {
 	run   func(ctx context.Context, tx *sql.Tx, call *barrier.Call, payload []byte, overGRPC bool) error
 	all   func(ctx context.Context, tx *sql.Tx, jobs []*job) error // nil where calls run one by one
 	set   int
+	// These are set if the operation is in wholeBatchSet. apart reports whether a call must run by itself now.
+	branch string
+	decode func(raw []byte, overGRPC bool) (any, error)
+	apart  func(payload []byte) bool
 	// outside takes the place of run and all in an Outside.
 	outside OutsideFunc
 }
@@ -177,8 +184,8 @@ func handle[P any](p *Participant, name, op string, alone bool, f Op[P], all OpA
 		return f(ctx, tx, call, payload)
 	}}
 	if all != nil {
-		o.set = p.sets
 		p.sets++
+		o.set = wholeBatchSet + p.sets
 		o.all = func(ctx context.Context, tx *sql.Tx, jobs []*job) error {
 			calls, payloads := make([]*barrier.Call, len(jobs)), make([]P, len(jobs))
 			for i, j := range jobs {
@@ -194,6 +201,7 @@ func handle[P any](p *Participant, name, op string, alone bool, f Op[P], all OpA
 			return all(ctx, tx, calls, payloads)
 		}
 	}
+	joinWholeBatch[P](p, name, &o)
 	register(p.branches, name, o, f != nil)
 }
 

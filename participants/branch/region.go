@@ -59,6 +59,8 @@ type Probe struct {
 	Hold bool `json:"hold"`
 	// Databases is the number of databases of a participant that has several; see Shards.
 	Databases int `json:"databases,omitempty"`
+	// Format is the newest version of its own data that the participant can read; see OfferFormat.
+	Format int `json:"format,omitempty"`
 }
 
 // snapshotBytesMax bounds what an adoption may bring.
@@ -66,7 +68,7 @@ const snapshotBytesMax = 256 << 20
 
 // RegionPaths are what RegionHandler serves.
 var RegionPaths = []string{
-	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath,
+	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath,
 	"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
 	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
 	"/lockstep/restore", "/lockstep/holds"}
@@ -104,6 +106,7 @@ func (p *Participant) RegionHandler() http.Handler {
 		p.answer(w, "release", struct{}{}, err)
 	})
 	mux.HandleFunc("POST "+reopenPath, p.serveReopen)
+	mux.HandleFunc("POST "+formatPath, p.serveFormat)
 	mux.HandleFunc("GET /lockstep/released", p.serveReleased)
 	mux.HandleFunc("POST /lockstep/adopt", p.serveAdopt)
 	p.mountDefinitions(mux)
@@ -130,7 +133,7 @@ func (p *Participant) RegionHandler() http.Handler {
 }
 
 func (p *Participant) probe() Probe {
-	out := Probe{Fenced: true, Batch: true, Movable: p.movable != nil, Tries: true}
+	out := Probe{Fenced: true, Batch: true, Movable: p.movable != nil, Tries: true, Format: p.format}
 	_, out.Settle = p.movable.(Settler)
 	for _, o := range p.branches {
 		out.Apply = out.Apply || o.op == OpApply

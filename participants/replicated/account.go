@@ -3,69 +3,46 @@ package replicated
 import (
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
 
-// account is a locked account within one local transaction.
+// account is a locked account within a batch.
 type account struct {
 	record
-	store *store
-	tx    *sql.Tx
-	id    string
+	*batch
+	id string
 	// row is the state in the author's table, or "" if the row is missing. It equals Current unless it has drifted.
 	// Calls change both, so a difference remains until a drift scan reports it.
 	row string
+	// storedRow is row as the batch read it.
+	storedRow string
+	// isNew means that lockstep_account has no record of the account yet. changed means that the batch must write it.
+	isNew, changed bool
+}
+
+// detached returns an account for reading its entries and computing with its record. Changes to it are not stored.
+func (s *store) detached(tx *sql.Tx, id string, r record) *account {
+	return &account{record: r, batch: s.newBatch(tx), id: id}
 }
 
 // update locks an account, runs change, and saves the result.
 func (s *store) update(ctx context.Context, tx *sql.Tx, id string, change func(*account) error) error {
-	r, err := s.lockRecord(ctx, tx, id)
-	if err != nil {
+	b := s.newBatch(tx)
+	if err := b.load(ctx, []string{id}, false); err != nil {
 		return err
 	}
-	row, err := s.table.read(ctx, tx, id)
-	if err != nil {
+	if err := b.failures[id]; err != nil {
 		return err
 	}
-	a := &account{record: r, store: s, tx: tx, id: id, row: row}
-	if err := change(a); err != nil {
+	if err := s.table.normalize(&b.accounts[id].Opening, &b.accounts[id].Settled); err != nil {
 		return err
 	}
-	if a.row != row {
-		if err := s.table.write(ctx, tx, id, a.row, row != ""); err != nil {
-			return err
-		}
-	}
-	return s.updateRecord(ctx, tx, id, a.record)
-}
-
-// use is update for a branch call, which opens the account under OpenOnUse.
-func (s *store) use(ctx context.Context, tx *sql.Tx, id string, change func(*account) error) error {
-	err := s.update(ctx, tx, id, change)
-	if s.initial == "" || !errors.Is(err, errNotOpen) {
+	if err := b.change(id, change); err != nil {
 		return err
 	}
-	created, err := s.insertRecord(ctx, tx, id, newRecord(s.initial))
-	if err != nil {
-		return err
-	}
-	return s.update(ctx, tx, id, func(a *account) error {
-		if !created {
-			return change(a)
-		}
-		// A used account whose record was deleted must not start over.
-		if a.row != "" && a.row != s.initial {
-			return fmt.Errorf("the record of account %q %w", id, errDamaged)
-		}
-		if err := a.verifyEntries(ctx, posted, pending); err != nil {
-			return err
-		}
-		a.row = s.initial
-		return change(a)
-	})
+	return b.write(ctx)
 }
 
 func (s *store) open(ctx context.Context, tx *sql.Tx, id, opening string) error {
@@ -74,7 +51,7 @@ func (s *store) open(ctx context.Context, tx *sql.Tx, id, opening string) error 
 		return err
 	}
 	if !created {
-		r, err := s.readRecord(ctx, tx, id, "")
+		r, err := s.readRecord(ctx, tx, id)
 		if err == nil && r.Opening != opening {
 			err = fmt.Errorf("%w: account %q was already opened with %s", barrier.ErrRefused, id, r.Opening)
 		}
@@ -93,9 +70,15 @@ func (s *store) open(ctx context.Context, tx *sql.Tx, id, opening string) error 
 	return s.verifyRow(ctx, tx, id, opening)
 }
 
+// readRow returns "" if the author's row is missing.
+func (s *store) readRow(ctx context.Context, tx *sql.Tx, id string) (string, error) {
+	rows, err := s.table.readAll(ctx, tx, nil, []string{id})
+	return rows[id], err
+}
+
 // verifyRow reads a row back after a write.
 func (s *store) verifyRow(ctx context.Context, tx *sql.Tx, id, want string) error {
-	got, err := s.table.read(ctx, tx, id)
+	got, err := s.readRow(ctx, tx, id)
 	if err == nil && got != want {
 		err = fmt.Errorf("account %q was written as %s but reads as %s: Read, Insert and Update must cover every field", id, want, got)
 	}
@@ -103,11 +86,12 @@ func (s *store) verifyRow(ctx context.Context, tx *sql.Tx, id, want string) erro
 }
 
 // move takes an entry from its present state to another, and changes the account accordingly.
-func (a *account) move(ctx context.Context, e entry, to string) error {
+func (a *account) move(e entry, to string) error {
 	if err := a.transition(e, e.State, to); err != nil {
 		return err
 	}
-	return a.store.putEntry(ctx, a.tx, e, to)
+	a.putEntry(e, to)
+	return nil
 }
 
 // transition changes the account in memory. from is absent or pending.
@@ -129,29 +113,51 @@ func (a *account) transition(e entry, from, to string) error {
 		ops = append(ops, barrier.OpConfirm)
 		a.Posted += e.fingerprint()
 		a.Postings++
-		if a.Settled, err = h.run(a.Settled, e.Payload, barrier.OpTry, barrier.OpConfirm); err != nil {
-			return err
-		}
 	default:
 		ops = append(ops, barrier.OpCancel)
 	}
 	if to == voided && e.RiskEpoch != 0 && e.RiskEpoch == a.RiskEpoch {
 		a.RiskUsed -= e.Amount
 	}
-	if a.Current, err = h.run(a.Current, e.Payload, ops...); err != nil || a.row == "" {
+
+	// The functions are pure, so equal states have equal results.
+	before := a.Current
+	if a.Current, err = h.run(a.values, before, e.Payload, ops...); err != nil {
 		return err
 	}
-	a.row, err = h.run(a.row, e.Payload, ops...)
+	switch {
+	case to != posted:
+	case from == absent && a.Settled == before:
+		a.Settled = a.Current
+	default:
+		if a.Settled, err = h.run(a.values, a.Settled, e.Payload, barrier.OpTry, barrier.OpConfirm); err != nil {
+			return err
+		}
+	}
+	switch a.row {
+	case "":
+	case before:
+		a.row = a.Current
+	default:
+		a.row, err = h.run(a.values, a.row, e.Payload, ops...)
+	}
 	return err
 }
 
 // eachEntry visits the account's undamaged entries in a state.
 func (a *account) eachEntry(ctx context.Context, state string, visit func(entry)) error {
-	return a.store.eachEntry(ctx, a.tx, "AND account = ? AND state = ?", []any{a.id, state}, func(e entry) {
-		if !e.damaged {
-			visit(e)
-		}
-	})
+	err := a.writeEntries(ctx)
+	if err == nil {
+		err = a.store.eachEntry(ctx, a.tx, "AND account = ? AND state = ?", []any{a.id, state}, func(e entry) {
+			if !e.damaged {
+				visit(e)
+			}
+		})
+	}
+	if err != nil {
+		return databaseError{fmt.Errorf("read the %s entries of account %q: %w", state, a.id, err)}
+	}
+	return nil
 }
 
 // gap sums the fingerprints of the posted or pending entries that the record includes but lockstep_entry has lost.

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
@@ -10,10 +11,7 @@ import (
 
 // try serves a try, and a hold that is recreated after a failover.
 func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
-	stored, err := a.store.entry(ctx, a.tx, e.key(), "")
-	switch {
-	case err != nil:
-		return err
+	switch stored := a.entries[e.key()]; {
 	case stored.damaged, a.row == "":
 		return fmt.Errorf("account %q %w", a.id, errDamaged)
 	case stored.State == voided:
@@ -27,7 +25,7 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.checkRouting(ctx, call); err != nil {
 		return err
 	}
-	if err := a.checkComplete(ctx, call); err != nil {
+	if err := a.checkComplete(call); err != nil {
 		return err
 	}
 	if err := a.checkPolicy(call.Policy(), &e); err != nil {
@@ -36,7 +34,7 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.checkBranch(e); err != nil {
 		return err
 	}
-	return a.move(ctx, e, pending)
+	return a.move(e, pending)
 }
 
 // checkRouting stops a try that reached a replica because the coordinator routed it by another slot than the account's.
@@ -45,7 +43,7 @@ func (a *account) checkRouting(ctx context.Context, call *barrier.Call) error {
 	if call.Apply {
 		return nil
 	}
-	home, confirmed, err := a.store.barrier.IsHome(ctx, a.tx, barrier.SlotOf(a.id))
+	home, confirmed, err := a.isHome(ctx, call)
 	if err == nil && !confirmed {
 		err = fmt.Errorf("%w: no coordinator has confirmed the home of account %q since this process started; repeat the call", barrier.ErrMoved, a.id)
 	}
@@ -55,16 +53,20 @@ func (a *account) checkRouting(ctx context.Context, call *barrier.Call) error {
 	return err
 }
 
+// isHome is barrier.IsHome for this account.
+func (a *account) isHome(ctx context.Context, call *barrier.Call) (home, confirmed bool, err error) {
+	if home, confirmed, err = a.store.barrier.IsHomeFor(ctx, a.tx, call, barrier.SlotOf(a.id)); err != nil {
+		return false, false, databaseError{err}
+	}
+	return home, confirmed, nil
+}
+
 // checkComplete defers a try under Table.RequireComplete. A refusal could abort the retry of a committed transaction.
-func (a *account) checkComplete(ctx context.Context, call *barrier.Call) error {
-	if call.Apply {
-		return nil
+func (a *account) checkComplete(call *barrier.Call) error {
+	if !call.Apply && a.incomplete[a.id] {
+		return fmt.Errorf("%w: account_blocked: account %q is incomplete in this region; see lockstep region status", barrier.ErrOngoing, a.id)
 	}
-	incomplete, err := a.store.isIncomplete(ctx, a.tx, a.id)
-	if err == nil && incomplete {
-		err = fmt.Errorf("%w: account_blocked: account %q is incomplete in this region; see lockstep region status", barrier.ErrOngoing, a.id)
-	}
-	return err
+	return nil
 }
 
 // checkPolicy enforces the at-risk policy and counts a debit against its cap.
@@ -91,12 +93,15 @@ func (a *account) checkBranch(e entry) error {
 	if err != nil {
 		return err
 	}
-	for _, state := range []string{a.Current, a.row} {
-		if err := h.check(state, e.Payload); err != nil {
+	if a.row != a.Current {
+		if err := cmp.Or(h.check(a.Current, e.Payload), h.check(a.row, e.Payload)); err != nil {
 			return err
 		}
 	}
-	undone, err := h.run(a.Current, e.Payload, barrier.OpTry, barrier.OpCancel)
+	undone, err := h.rehearse(a.values, a.Current, e.Payload)
+	if err == nil && undone != a.Current { // Check may have changed the state that it was given.
+		undone, err = h.run(nil, a.Current, e.Payload, barrier.OpTry, barrier.OpCancel)
+	}
 	if err == nil && undone != a.Current {
 		err = fmt.Errorf("branch %q: Cancel does not undo Try", e.Handler)
 	}
@@ -104,11 +109,11 @@ func (a *account) checkBranch(e entry) error {
 }
 
 // find returns the stored entry for the call e. If the row is missing or damaged it returns e, which is pending if the
-// record proves that its hold exists, and absent otherwise.
+// record proves that its hold exists, and absent otherwise. The batch must have loaded the entry.
 func (a *account) find(ctx context.Context, e entry) (entry, error) {
-	stored, err := a.store.entry(ctx, a.tx, e.key(), "")
-	if err != nil || stored.State != absent && !stored.damaged {
-		return stored, err
+	stored := a.entries[e.key()]
+	if stored.State != absent && !stored.damaged {
+		return stored, nil
 	}
 	e.State, e.damaged = absent, stored.damaged
 	if a.Pending == 0 {
@@ -130,24 +135,25 @@ func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) e
 	case e.fingerprint() != want.fingerprint():
 		return fmt.Errorf("%w: the confirm differs from its try, which was %s %s", barrier.ErrInvalid, e.Handler, e.Payload)
 	case e.State != absent, !call.Apply:
-		return a.end(ctx, e, posted)
+		return a.end(e, posted)
 	}
-	included, err := a.includes(ctx, e, call.Restore || e.damaged)
+	included, err := a.includes(ctx, call, e)
 	if err != nil {
 		return err
 	}
 	if included {
-		return a.store.putEntry(ctx, a.tx, e, posted)
+		a.putEntry(e, posted)
+		return nil
 	}
-	return a.move(ctx, e, posted)
+	return a.move(e, posted)
 }
 
 // includes reports whether the account's state already includes a posting whose row is lost, so that a repair does not
-// post it twice. ranBefore means that a barrier row or a damaged entry shows an earlier call.
-func (a *account) includes(ctx context.Context, e entry, ranBefore bool) (bool, error) {
-	if !ranBefore {
+// post it twice.
+func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
+	if ranBefore := call.Restore || e.damaged; !ranBefore {
 		// This is the normal path at a replica, which must not read the account's history. Its home can repair it.
-		if home, err := a.store.isHome(ctx, a.tx, a.id); err != nil || !home {
+		if home, _, err := a.isHome(ctx, call); err != nil || !home {
 			return false, err
 		}
 	}
@@ -163,7 +169,7 @@ func (a *account) includes(ctx context.Context, e entry, ranBefore bool) (bool, 
 	return true, nil
 }
 
-func (a *account) cancel(ctx context.Context, _ *barrier.Call, want entry) error {
+func (a *account) cancel(ctx context.Context, want entry) error {
 	e, err := a.find(ctx, want)
 	switch {
 	case err != nil:
@@ -171,18 +177,19 @@ func (a *account) cancel(ctx context.Context, _ *barrier.Call, want entry) error
 	case e.Account != a.id:
 		return fmt.Errorf("%w: the cancel names account %q, but its try named %q", barrier.ErrInvalid, a.id, e.Account)
 	case e.State == absent: // For example, the hold was released when the slot left this region.
-		return a.store.putEntry(ctx, a.tx, e, voided)
+		a.putEntry(e, voided)
+		return nil
 	}
-	return a.end(ctx, e, voided)
+	return a.end(e, voided)
 }
 
 // end posts or voids a hold. A repeat changes nothing.
-func (a *account) end(ctx context.Context, e entry, to string) error {
+func (a *account) end(e entry, to string) error {
 	switch e.State {
 	case to:
 		return nil
 	case pending:
-		return a.move(ctx, e, to)
+		return a.move(e, to)
 	case absent:
 		return fmt.Errorf("%w: branch %s of %s has no hold", barrier.ErrNotTried, e.Branch, e.Gid)
 	}
@@ -204,5 +211,5 @@ func (s *store) Settle(ctx context.Context, tx *sql.Tx, gid, branchID, op string
 	if op == barrier.OpConfirm {
 		to = posted
 	}
-	return s.update(ctx, tx, e.Account, func(a *account) error { return a.end(ctx, e, to) })
+	return s.update(ctx, tx, e.Account, func(a *account) error { return a.end(e, to) })
 }

@@ -84,7 +84,7 @@ func (sum *summary) add(e entry) {
 
 // compare completes a summary of an account's entries with its record and row.
 func (s *store) compare(ctx context.Context, tx *sql.Tx, id string, sum *summary) error {
-	r, err := s.readRecord(ctx, tx, id, "")
+	r, err := s.readRecord(ctx, tx, id)
 	if sum.Unrecorded = unusable(err); sum.Unrecorded {
 		return nil
 	}
@@ -94,7 +94,7 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, id string, sum *summary
 	sum.OpenOnUse = s.initial != ""
 	sum.Opening, sum.Settled = digest(r.Opening), digest(r.Settled)
 	sum.EntriesDiffer = sum.Posted != r.Posted || sum.pending != r.Pending
-	row, err := s.table.read(ctx, tx, id)
+	row, err := s.readRow(ctx, tx, id)
 	if row != r.Current {
 		sum.Row, sum.Want = row, r.Current
 	}

@@ -15,17 +15,21 @@ import (
 // This file adapts the author's typed functions to JSON text, which the rest of the package stores and compares.
 
 type table interface {
-	// read returns "" if the row is missing.
-	read(ctx context.Context, tx *sql.Tx, id string) (string, error)
-	write(ctx context.Context, tx *sql.Tx, id, state string, exists bool) error
+	// readAll leaves out missing rows.
+	readAll(ctx context.Context, tx *sql.Tx, cache values, ids []string) (map[string]string, error)
+	writeAll(ctx context.Context, tx *sql.Tx, cache values, rows []Row[string]) error
 	// normalize re-encodes states, so that those stored before the author added a field remain comparable.
 	normalize(states ...*string) error
 }
 
 type handler interface {
 	accountOf(payload []byte) string
+	// describe returns the effect and the text of a decoded payload.
+	describe(cache values, payload any) (branch.Held, string, error)
 	check(state, payload string) error
-	run(state, payload string, ops ...string) (string, error)
+	// rehearse runs Check, Try and Cancel.
+	rehearse(cache values, state, payload string) (string, error)
+	run(cache values, state, payload string, ops ...string) (string, error)
 }
 
 type namedHandler struct {
@@ -58,28 +62,63 @@ func checkFields[S any]() error {
 	return nil
 }
 
-func (t Table[S]) read(ctx context.Context, tx *sql.Tx, id string) (string, error) {
-	state, err := t.Read(ctx, tx, id)
-	if errors.Is(err, sql.ErrNoRows) {
-		return "", nil
-	}
+func (t Table[S]) readAll(ctx context.Context, tx *sql.Tx, cache values, ids []string) (map[string]string, error) {
+	states, err := t.readStates(ctx, tx, ids)
 	if err != nil {
-		return "", fmt.Errorf("read account %q: %w", id, err)
+		return nil, err
 	}
-	return encode(state)
+	rows := make(map[string]string, len(states))
+	for id, state := range states {
+		if rows[id], err = give(cache, &state); err != nil {
+			return nil, fmt.Errorf("encode account %q: %w", id, err)
+		}
+	}
+	return rows, nil
 }
 
-func (t Table[S]) write(ctx context.Context, tx *sql.Tx, id, text string, exists bool) error {
-	write := t.Insert
-	if exists {
-		write = t.Update
+func (t Table[S]) readStates(ctx context.Context, tx *sql.Tx, ids []string) (map[string]S, error) {
+	if t.ReadAll != nil && len(ids) > 0 {
+		states, err := t.ReadAll(ctx, tx, ids)
+		if err != nil {
+			return nil, fmt.Errorf("read %d accounts, the first being %q: %w", len(ids), ids[0], err)
+		}
+		return states, nil
 	}
-	state, err := decode[S](text)
-	if err == nil {
-		err = write(ctx, tx, id, state)
+	states := make(map[string]S, len(ids))
+	for _, id := range ids {
+		switch state, err := t.Read(ctx, tx, id); {
+		case err == nil:
+			states[id] = state
+		case !errors.Is(err, sql.ErrNoRows):
+			return nil, fmt.Errorf("read account %q: %w", id, err)
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("write account %q: %w", id, err)
+	return states, nil
+}
+
+func (t Table[S]) writeAll(ctx context.Context, tx *sql.Tx, cache values, texts []Row[string]) error {
+	rows := make([]Row[S], len(texts))
+	for i, text := range texts {
+		state, err := take[S](cache, text.State)
+		if err != nil {
+			return fmt.Errorf("decode account %q: %w", text.ID, err)
+		}
+		rows[i] = Row[S]{ID: text.ID, State: *state, New: text.New}
+	}
+	if t.WriteAll != nil && len(rows) > 0 {
+		if err := t.WriteAll(ctx, tx, rows); err != nil {
+			return fmt.Errorf("write %d accounts, the first being %q: %w", len(rows), rows[0].ID, err)
+		}
+		return nil
+	}
+	for _, row := range rows {
+		write := t.Update
+		if row.New {
+			write = t.Insert
+		}
+		if err := write(ctx, tx, row.ID, row.State); err != nil {
+			return fmt.Errorf("write account %q: %w", row.ID, err)
+		}
 	}
 	return nil
 }
@@ -126,33 +165,72 @@ func (b Branch[S, P]) accountOf(raw []byte) (id string) {
 	return b.Effect(payload).Account
 }
 
-func (Branch[S, P]) arguments(state, payload string) (S, P, error) {
-	s, stateErr := decode[S](state)
-	p, payloadErr := decode[P](payload)
+func (b Branch[S, P]) describe(cache values, decoded any) (branch.Held, string, error) {
+	payload, _ := decoded.(P) // It is nil, and so the zero P, if P is an interface and the call has no payload.
+	effect, err := b.effect(payload)
+	if err != nil {
+		return effect, "", err
+	}
+	text, err := give(cache, &payload)
+	return effect, text, err
+}
+
+func (Branch[S, P]) arguments(cache values, state, payload string) (*S, *P, error) {
+	s, stateErr := take[S](cache, state)
+	p, payloadErr := take[P](cache, payload)
 	return s, p, errors.Join(stateErr, payloadErr)
 }
 
 func (b Branch[S, P]) check(state, payload string) error {
-	s, p, err := b.arguments(state, payload)
-	if err != nil || b.Check == nil {
+	s, p, err := b.arguments(nil, state, payload)
+	if err != nil {
 		return err
 	}
-	if err := b.Check(s, p); err != nil {
+	return b.checkValues(*s, *p)
+}
+
+func (b Branch[S, P]) checkValues(state S, payload P) error {
+	if b.Check == nil {
+		return nil
+	}
+	if err := b.Check(state, payload); err != nil {
 		return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
 	}
 	return nil
 }
 
-func (b Branch[S, P]) run(state, payload string, ops ...string) (string, error) {
-	s, p, err := b.arguments(state, payload)
+func (b Branch[S, P]) rehearse(cache values, state, payload string) (string, error) {
+	s, p, err := b.arguments(cache, state, payload)
 	if err != nil {
 		return "", err
 	}
-	functions := map[string]func(*S, P){barrier.OpTry: b.Try, barrier.OpConfirm: b.Confirm, barrier.OpCancel: b.Cancel}
+	if err := b.checkValues(*s, *p); err != nil {
+		return "", err
+	}
+	b.apply(s, *p, barrier.OpTry, barrier.OpCancel)
+	return give(cache, s)
+}
+
+func (b Branch[S, P]) run(cache values, state, payload string, ops ...string) (string, error) {
+	s, p, err := b.arguments(cache, state, payload)
+	if err != nil {
+		return "", err
+	}
+	b.apply(s, *p, ops...)
+	return give(cache, s)
+}
+
+func (b Branch[S, P]) apply(state *S, payload P, ops ...string) {
 	for _, op := range ops {
-		if f := functions[op]; f != nil {
-			f(&s, p)
+		f := b.Cancel
+		switch op {
+		case barrier.OpTry:
+			f = b.Try
+		case barrier.OpConfirm:
+			f = b.Confirm
+		}
+		if f != nil {
+			f(state, payload)
 		}
 	}
-	return encode(s)
 }

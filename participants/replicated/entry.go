@@ -1,14 +1,17 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
+	"fmt"
+	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
 
 // The states of an entry, as the drift protocol names them.
@@ -48,9 +51,15 @@ func (e entry) checksum() int64 {
 
 const entryColumns = "gid, branch_id, account, amount, currency, debit, handler, payload, state, risk_epoch, changed_ms, checksum"
 
+// selectEntries is completed by further conditions.
+const selectEntries = "SELECT " + entryColumns + " FROM lockstep_entry WHERE participant = ? "
+
 func (s *store) eachEntry(ctx context.Context, q querier, clause string, args []any, visit func(entry)) error {
-	query := s.dialect.Q("SELECT " + entryColumns + " FROM lockstep_entry WHERE participant = ? " + clause)
-	return eachRow(ctx, q, query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
+	return bulk.EachRow(ctx, q, s.dialect.Q(selectEntries+clause), append([]any{s.name}, args...), scanEntries(visit))
+}
+
+func scanEntries(visit func(entry)) func(*sql.Rows) error {
+	return func(rows *sql.Rows) error {
 		var e entry
 		var checksum int64
 		if err := rows.Scan(&e.Gid, &e.Branch, &e.Account, &e.Amount, &e.Currency, &e.Debit, &e.Handler, &e.Payload, &e.State,
@@ -60,7 +69,7 @@ func (s *store) eachEntry(ctx context.Context, q querier, clause string, args []
 		e.damaged = checksum != e.checksum()
 		visit(e)
 		return nil
-	})
+	}
 }
 
 // entry returns an absent entry if there is no row. lock is "" or s.forUpdate().
@@ -71,30 +80,57 @@ func (s *store) entry(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, lock
 
 // entries returns the entries of the keys' transactions.
 func (s *store) entries(ctx context.Context, q querier, keys []barrier.BranchKey) (map[barrier.BranchKey]entry, error) {
-	const keysPerQuery = 50
-	found := map[barrier.BranchKey]entry{}
-	for chunk := range slices.Chunk(keys, keysPerQuery) {
-		var gids []any
-		for _, k := range chunk {
-			gids = append(gids, k.Gid)
-		}
-		if err := s.eachEntry(ctx, q, "AND gid IN (?"+strings.Repeat(", ?", len(gids)-1)+")", gids, func(e entry) { found[e.key()] = e }); err != nil {
-			return nil, err
-		}
+	gids := make([]string, len(keys))
+	for i, k := range keys {
+		gids[i] = k.Gid
 	}
-	return found, nil
+	slices.Sort(gids)
+	found := map[barrier.BranchKey]entry{}
+	scan := scanEntries(func(e entry) { found[e.key()] = e })
+	return found, bulk.Select(ctx, q, s.entryTable, selectEntries+"AND gid "+bulk.Keys, []any{s.name}, slices.Compact(gids), scan)
 }
 
-// putEntry replaces e's row with one in the given state, or deletes it if that state is absent.
-func (s *store) putEntry(ctx context.Context, tx *sql.Tx, e entry, state string) error {
-	if e.State != absent || e.damaged {
-		_, err := tx.ExecContext(ctx, s.dialect.Q("DELETE FROM lockstep_entry WHERE participant = ? AND gid = ? AND branch_id = ?"), s.name, e.Gid, e.Branch)
-		if err != nil || state == absent {
-			return err
+// putEntry replaces e with an entry in the given state, or deletes it if that state is absent. writeEntries stores the change.
+func (b *batch) putEntry(e entry, state string) {
+	if _, again := b.unwritten[e.key()]; !again {
+		b.unwritten[e.key()] = e.State != absent || e.damaged
+	}
+	e.State = state
+	e.changedMillis = time.Now().UnixMilli()
+	e.damaged = false
+	b.entries[e.key()] = e
+}
+
+func (b *batch) writeEntries(ctx context.Context) error {
+	var added, replaced [][]any
+	byKey := func(x, y barrier.BranchKey) int {
+		return cmp.Or(cmp.Compare(x.Gid, y.Gid), cmp.Compare(x.Branch, y.Branch))
+	}
+	for _, k := range slices.SortedFunc(maps.Keys(b.unwritten), byKey) {
+		e := b.entries[k]
+		row := []any{b.store.name, e.Gid, e.Branch, e.Account, e.Amount, e.Currency, e.Debit, e.Handler, e.Payload, e.State, e.RiskEpoch, e.changedMillis, e.checksum()}
+		switch {
+		case e.State == absent:
+			if err := b.store.deleteEntry(ctx, b.tx, k); err != nil {
+				return err
+			}
+		case b.unwritten[k]:
+			replaced = append(replaced, row)
+		default:
+			added = append(added, row)
 		}
 	}
-	e.State, e.changedMillis = state, time.Now().UnixMilli()
-	_, err := tx.ExecContext(ctx, s.dialect.Q("INSERT INTO lockstep_entry (participant, "+entryColumns+") VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"),
-		s.name, e.Gid, e.Branch, e.Account, e.Amount, e.Currency, e.Debit, e.Handler, e.Payload, e.State, e.RiskEpoch, e.changedMillis, e.checksum())
-	return err
+	clear(b.unwritten)
+	if err := b.store.entryTable.Insert(ctx, b.tx, added); err != nil {
+		return err
+	}
+	return b.store.entryTable.Upsert(ctx, b.tx, replaced)
+}
+
+func (s *store) deleteEntry(ctx context.Context, tx *sql.Tx, k barrier.BranchKey) error {
+	_, err := tx.ExecContext(ctx, s.dialect.Q("DELETE FROM lockstep_entry WHERE participant = ? AND gid = ? AND branch_id = ?"), s.name, k.Gid, k.Branch)
+	if err != nil {
+		return fmt.Errorf("delete the entry of branch %s of %s: %w", k.Branch, k.Gid, err)
+	}
+	return nil
 }

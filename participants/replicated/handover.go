@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -51,7 +52,7 @@ func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.R
 				if e.State != pending {
 					continue
 				}
-				if err := a.move(ctx, e, absent); err != nil {
+				if err := a.move(e, absent); err != nil {
 					return err
 				}
 			}
@@ -68,7 +69,7 @@ func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.R
 func (s *store) idleRecords(ctx context.Context, tx *sql.Tx, slot int) (map[string]record, error) {
 	idle := map[string]record{}
 	query := s.dialect.Q("SELECT id, record, checksum FROM lockstep_account WHERE participant = ? AND slot = ?" + s.forUpdate())
-	err := eachRow(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
+	err := bulk.EachRow(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
 		var id, text string
 		var checksum int64
 		if err := rows.Scan(&id, &text, &checksum); err != nil || checksum != digest(id, slot, text) {
@@ -92,7 +93,7 @@ func (s *store) caughtUp(ctx context.Context, tx *sql.Tx, local record, m movedA
 	if local != m.Record || slices.ContainsFunc(m.Entries, func(e entry) bool { return e.State != posted || unseen[e.key()] }) {
 		return false, nil
 	}
-	row, err := s.table.read(ctx, tx, m.ID)
+	row, err := s.readRow(ctx, tx, m.ID)
 	return row == local.Current, err
 }
 
@@ -168,18 +169,27 @@ func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMes
 
 // adopt catches up with the previous home, recreates its holds, and takes over its state.
 func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.BranchKey]bool) error {
-	source := account{record: m.Record, store: a.store}
+	source := a.store.detached(a.tx, a.id, m.Record)
+	var news []entry
+	var keys []barrier.BranchKey
 	for _, e := range m.Entries {
-		if e.State == posted && !unseen[e.key()] {
-			continue
+		if e.State != posted || unseen[e.key()] {
+			news = append(news, e)
+			keys = append(keys, e.key())
 		}
+	}
+	var err error
+	if a.entries, err = a.store.entries(ctx, a.tx, keys); err != nil {
+		return fmt.Errorf("read the entries of account %q: %w", a.id, err)
+	}
+	for _, e := range news {
 		local, err := a.find(ctx, e)
 		switch {
 		case err != nil:
 		case local.State == absent:
-			err = a.move(ctx, local, e.State)
+			err = a.move(local, e.State)
 		case e.State == posted:
-			err = a.end(ctx, local, posted)
+			err = a.end(local, posted)
 		case local.State != pending: // The hold ended here after the release.
 			err = source.transition(e, pending, local.State)
 		}

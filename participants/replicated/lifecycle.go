@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 )
 
@@ -57,7 +58,7 @@ func (s *store) AccountProblems(ctx context.Context, db *sql.DB) (_ map[string]s
 	}
 	slices.Sort(ids)
 	problems := map[string]string{}
-	return problems, eachRow(ctx, tx, s.dialect.Q("SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ?"), []any{s.name}, func(rows *sql.Rows) error {
+	return problems, bulk.EachRow(ctx, tx, s.dialect.Q("SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ?"), []any{s.name}, func(rows *sql.Rows) error {
 		var id, text string
 		var n, checksum int64
 		err := rows.Scan(&id, &n, &text, &checksum)

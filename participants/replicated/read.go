@@ -5,34 +5,76 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
 
 // Read returns an account's verified state in this region, including its holds, and whether this region is its home.
 // A replica may lag behind its home. If the account is not open, Read returns sql.ErrNoRows, or the zero state under OpenOnUse.
 func (a *Accounts[S]) Read(ctx context.Context, id string) (state S, home bool, err error) {
+	found, err := a.ReadAll(ctx, []string{id})
+	if err != nil {
+		return state, false, err
+	}
+	return found[id].State, found[id].Home, found[id].Err
+}
+
+// Reading is what Read returns for one account.
+type Reading[S any] struct {
+	State S
+	Home  bool
+	Err   error
+}
+
+// ReadAll is Read for many accounts, by id. It reads them from one snapshot with a fixed number of statements.
+func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (_ map[string]Reading[S], err error) {
 	s := a.store
 	tx, err := s.dialect.BeginRead(ctx, s.barrier.DB())
 	if err != nil {
-		return state, false, err
+		return nil, fmt.Errorf("begin to read %d accounts: %w", len(ids), err)
 	}
 	defer func() { err = errors.Join(err, tx.Rollback()) }()
-	if home, err = s.isHome(ctx, tx, id); err != nil {
-		return state, false, err
+	slots := make([]int, len(ids))
+	for i, id := range ids {
+		slots[i] = barrier.SlotOf(id)
 	}
-	incomplete, err := s.isIncomplete(ctx, tx, id)
+	homes, err := s.barrier.AreHome(ctx, tx, slots)
 	if err != nil {
-		return state, false, err
+		return nil, err
 	}
-	home = home && !incomplete
-	r, err := s.readRecord(ctx, tx, id, "")
-	switch {
-	case err == nil:
-		state, err = decode[S](r.Current)
-	case !errors.Is(err, errNotOpen):
-	case s.initial == "":
-		err = fmt.Errorf("%w: %w", err, sql.ErrNoRows)
-	default:
-		err = (&account{store: s, tx: tx, id: id}).verifyEntries(ctx, posted) // A deleted record is not an unused account.
+	incomplete, err := s.incomplete(ctx, tx, ids)
+	if err != nil {
+		return nil, err
 	}
-	return state, home, err
+	records, err := s.readRecords(ctx, tx, ids, "")
+	if err != nil {
+		return nil, err
+	}
+	var unopened []string
+	for id, stored := range records {
+		if s.initial != "" && errors.Is(stored.err, errNotOpen) {
+			unopened = append(unopened, id)
+		}
+	}
+	used, err := s.haveEntries(ctx, tx, unopened)
+	if err != nil {
+		return nil, err
+	}
+
+	found := make(map[string]Reading[S], len(records))
+	for id, stored := range records {
+		r := Reading[S]{Home: homes[barrier.SlotOf(id)] && !incomplete[id]}
+		switch {
+		case stored.err == nil:
+			r.State, r.Err = decode[S](stored.Current)
+		case !errors.Is(stored.err, errNotOpen):
+			r.Err = stored.err
+		case s.initial == "":
+			r.Err = fmt.Errorf("%w: %w", stored.err, sql.ErrNoRows)
+		case used[id]: // A deleted record is not an unused account.
+			r.Err = s.detached(tx, id, record{}).verifyEntries(ctx, posted)
+		}
+		found[id] = r
+	}
+	return found, nil
 }

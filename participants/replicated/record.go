@@ -1,12 +1,16 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
 var (
@@ -41,59 +45,112 @@ func newRecord(opening string) record {
 // unusable reports whether err means that a record is missing or damaged.
 func unusable(err error) bool { return errors.Is(err, errNotOpen) || errors.Is(err, errDamaged) }
 
-// readRecord reads and verifies a record. lock is "" or s.forUpdate().
-func (s *store) readRecord(ctx context.Context, tx *sql.Tx, id, lock string) (record, error) {
-	var text string
-	var slot int
-	var checksum int64
-	err := tx.QueryRowContext(ctx, s.dialect.Q("SELECT slot, record, checksum FROM lockstep_account WHERE participant = ? AND id = ?"+lock), s.name, id).
-		Scan(&slot, &text, &checksum)
-	switch {
-	case errors.Is(err, sql.ErrNoRows):
-		return record{}, fmt.Errorf("account %q %w", id, errNotOpen)
-	case err != nil:
-		return record{}, err
-	case checksum != digest(id, slot, text):
-		return record{}, fmt.Errorf("the record of account %q %w", id, errDamaged)
-	}
-	r, err := decode[record](text)
-	if err == nil {
-		err = s.table.normalize(&r.Opening, &r.Settled, &r.Current)
-	}
-	return r, err
+// storedRecord is a record as it was read. Its states are not normalized.
+type storedRecord struct {
+	record
+	// err says why there is no usable record.
+	err error
 }
 
-// lockRecord locks an account. After it succeeds, plain reads of the account's row and entries are current.
-func (s *store) lockRecord(ctx context.Context, tx *sql.Tx, id string) (record, error) {
-	r, err := s.readRecord(ctx, tx, id, s.forUpdate())
+// readRecords reads and verifies records. The result has every id. lock is "", or s.forUpdate() for sorted ids.
+func (s *store) readRecords(ctx context.Context, tx *sql.Tx, ids []string, lock string) (map[string]storedRecord, error) {
+	query := "SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ? AND id " + bulk.Keys
+	if lock != "" {
+		query += " ORDER BY id" + lock // All processes lock in one order.
+	}
+	if s.dialect.Dialect == barrier.MySQL { // A scan of another index would lock other accounts.
+		query = strings.Replace(query, " WHERE", " FORCE INDEX (PRIMARY) WHERE", 1)
+	}
+	found := make(map[string]storedRecord, len(ids))
+	err := bulk.Select(ctx, tx, s.records, query, []any{s.name}, ids, func(rows *sql.Rows) error {
+		var id, text string
+		var slot int
+		var checksum int64
+		if err := rows.Scan(&id, &slot, &text, &checksum); err != nil {
+			return err
+		}
+		var stored storedRecord
+		if checksum == digest(id, slot, text) {
+			stored.record, stored.err = decode[record](text)
+		} else {
+			stored.err = fmt.Errorf("the record of account %q %w", id, errDamaged)
+		}
+		found[id] = stored
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the records of %d accounts: %w", len(ids), err)
+	}
+	for _, id := range ids {
+		if _, ok := found[id]; !ok {
+			found[id] = storedRecord{err: fmt.Errorf("account %q %w", id, errNotOpen)}
+		}
+	}
+	return found, nil
+}
+
+// lockRecords locks accounts. Plain reads of the row and entries are then current for each account that has a usable record.
+func (s *store) lockRecords(ctx context.Context, tx *sql.Tx, ids []string) (map[string]storedRecord, error) {
+	locked, err := s.readRecords(ctx, tx, ids, s.forUpdate())
 	if err != nil || s.dialect.Dialect != barrier.MySQL {
-		return r, err
+		return locked, err
 	}
 	// Under REPEATABLE READ, plain reads may use a snapshot from before the lock.
-	visible, err := s.readRecord(ctx, tx, id, "")
-	if unusable(err) || err == nil && visible != r {
-		err = fmt.Errorf("account %q was changed concurrently; repeat the call", id)
+	visible, err := s.readRecords(ctx, tx, ids, "")
+	for id, old := range visible {
+		if locked[id].err == nil && (old.err != nil || old.record != locked[id].record) {
+			locked[id] = storedRecord{err: fmt.Errorf("account %q %w", id, wholebatch.ErrChanged)}
+		}
 	}
-	return r, err
+	return locked, err
+}
+
+// readRecord returns a verified record with normalized states.
+func (s *store) readRecord(ctx context.Context, tx *sql.Tx, id string) (record, error) {
+	found, err := s.readRecords(ctx, tx, []string{id}, "")
+	return s.normalized(found[id], err)
+}
+
+// lockRecord is readRecord under the account's lock.
+func (s *store) lockRecord(ctx context.Context, tx *sql.Tx, id string) (record, error) {
+	found, err := s.lockRecords(ctx, tx, []string{id})
+	return s.normalized(found[id], err)
+}
+
+func (s *store) normalized(stored storedRecord, readErr error) (record, error) {
+	if err := cmp.Or(readErr, stored.err); err != nil {
+		return record{}, err
+	}
+	err := s.table.normalize(&stored.Opening, &stored.Settled, &stored.Current)
+	return stored.record, err
 }
 
 // insertRecord reports false if the account already has a record.
 func (s *store) insertRecord(ctx context.Context, tx *sql.Tx, id string, r record) (bool, error) {
-	return s.writeRecord(ctx, tx, s.dialect.InsertNew("INTO lockstep_account (slot, record, checksum, participant, id) VALUES (?, ?, ?, ?, ?)"), id, r)
+	columns, err := s.recordColumns(id, r)
+	if err != nil {
+		return false, err
+	}
+	n, err := s.records.InsertNew(ctx, tx, [][]any{columns})
+	return n == 1, err
 }
 
 // updateRecord replaces a locked record.
 func (s *store) updateRecord(ctx context.Context, tx *sql.Tx, id string, r record) error {
-	_, err := s.writeRecord(ctx, tx, "UPDATE lockstep_account SET slot = ?, record = ?, checksum = ? WHERE participant = ? AND id = ?", id, r)
-	return err
+	columns, err := s.recordColumns(id, r)
+	if err != nil {
+		return err
+	}
+	return s.records.Upsert(ctx, tx, [][]any{columns})
 }
 
-func (s *store) writeRecord(ctx context.Context, tx *sql.Tx, statement, id string, r record) (bool, error) {
+// recordColumns returns the row of lockstep_account for the next revision of a record.
+func (s *store) recordColumns(id string, r record) ([]any, error) {
 	r.Revision++
 	text, err := encode(r)
 	if err != nil {
-		return false, err
+		return nil, fmt.Errorf("encode the record of account %q: %w", id, err)
 	}
 	slot := barrier.SlotOf(id)
-	return s.dialect.Change(ctx, tx, statement, slot, text, digest(id, slot, text), s.name, id)
+	return []any{s.name, id, int64(slot), text, digest(id, slot, text)}, nil
 }

@@ -19,5 +19,5 @@ func (s *store) Reopen(ctx context.Context, tx *sql.Tx, k barrier.BranchKey) err
 	case e.State != voided:
 		return nil
 	}
-	return s.putEntry(ctx, tx, e, absent)
+	return s.deleteEntry(ctx, tx, k)
 }

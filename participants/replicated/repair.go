@@ -73,8 +73,7 @@ func (s *store) export(ctx context.Context, tx *sql.Tx, id string) (exported, er
 	if err != nil {
 		return exported{}, err
 	}
-	a := account{record: r, store: s, tx: tx, id: id}
-	if err := a.verifyEntries(ctx, posted); err != nil {
+	if err := s.detached(tx, id, r).verifyEntries(ctx, posted); err != nil {
 		return exported{}, err
 	}
 	home, err := s.isHome(ctx, tx, id)
@@ -128,7 +127,7 @@ func (s *store) ensureRecord(ctx context.Context, tx *sql.Tx, id, opening string
 	if !unusable(cause) {
 		return cause
 	}
-	a := account{store: s, tx: tx, id: id}
+	a := s.detached(tx, id, record{})
 	if err := a.rebuild(ctx, opening); err != nil {
 		return err
 	}

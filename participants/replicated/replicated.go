@@ -6,6 +6,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -13,11 +14,13 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
 // Table connects the package to the author's storage. S is the state of one account and must survive a round trip through
-// encoding/json. All fields except OpenOnUse are required. The functions use only tx and take no locks: the package serializes each account.
+// encoding/json. Name, ListQuery and a way to read and to write are required.
+// The functions use only tx and take no locks: the package serializes each account.
 type Table[S any] struct {
 	// Name separates participants that share a database. It is stored, so it must never change.
 	Name string
@@ -25,6 +28,10 @@ type Table[S any] struct {
 	Read func(ctx context.Context, tx *sql.Tx, id string) (S, error)
 	// Insert stores a new account. Update replaces the state of an existing account.
 	Insert, Update func(ctx context.Context, tx *sql.Tx, id string, state S) error
+	// ReadAll and WriteAll are optional, and replace the functions above. They let a batch of calls read and write all of its
+	// accounts with one statement each. The ids are distinct and sorted. ReadAll leaves out the accounts that have no row.
+	ReadAll  func(ctx context.Context, tx *sql.Tx, ids []string) (map[string]S, error)
+	WriteAll func(ctx context.Context, tx *sql.Tx, rows []Row[S]) error
 	// ListQuery is a SQL query that selects the id of every account.
 	ListQuery string
 	// OpenOnUse opens an account with the zero state when a branch first names it. Use it instead of Open, not with it.
@@ -32,6 +39,14 @@ type Table[S any] struct {
 	// RequireComplete is for accounts that must never be judged by an outdated state, such as versioned documents.
 	// While an account is blocked because it lacks a committed change, every try waits, not only debits, and Read reports no home.
 	RequireComplete bool
+}
+
+// Row is an account that Table.WriteAll must store.
+type Row[S any] struct {
+	ID    string
+	State S
+	// New means that the table has no row for the account yet.
+	New bool
 }
 
 // Branch is a TCC branch that changes one account. P is its JSON payload.
@@ -58,8 +73,8 @@ type Accounts[S any] struct {
 // New creates the package's tables if they are missing and makes p a replicated participant.
 // Call it once per participant, before serving. Do not call p.Move.
 func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accounts[S], error) {
-	if t.Read == nil || t.Insert == nil || t.Update == nil || t.ListQuery == "" {
-		return nil, errors.New("replicated: Table requires Read, Insert, Update and ListQuery")
+	if t.ReadAll == nil && t.Read == nil || t.WriteAll == nil && (t.Insert == nil || t.Update == nil) || t.ListQuery == "" {
+		return nil, errors.New("replicated: Table requires Read or ReadAll, Insert and Update or WriteAll, and ListQuery")
 	}
 	if err := errors.Join(barrier.CheckID("Table.Name", t.Name, maxNameBytes), checkFields[S]()); err != nil {
 		return nil, fmt.Errorf("replicated: %w", err)
@@ -87,31 +102,18 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 	if b.Effect == nil || b.Confirm == nil || (b.Try == nil) != (b.Cancel == nil) {
 		panic(fmt.Sprintf("replicated: branch %q requires Effect, Confirm, and both or neither of Try and Cancel", name))
 	}
-	serve := func(op func(*account, context.Context, *barrier.Call, entry) error) branch.Op[P] {
-		return func(ctx context.Context, tx *sql.Tx, call *barrier.Call, payload P) error {
-			e := entry{Gid: call.Gid, Branch: call.BranchID, Handler: name}
-			var err error
-			if e.Held, err = b.effect(payload); err != nil {
-				return err
-			}
-			if e.Payload, err = encode(payload); err != nil {
-				return err
-			}
-			err = a.store.use(ctx, tx, e.Account, func(acct *account) error { return op(acct, ctx, call, e) })
-			if errors.Is(err, errNotOpen) && call.Op == barrier.OpTry {
-				return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
-			}
-			return err
-		}
+	a.store.handlers = append(a.store.handlers, namedHandler{name, b})
+	serve := func(ctx context.Context, tx *sql.Tx, call *barrier.Call, payload P) error {
+		results, err := a.store.RunBatch(ctx, tx, []wholebatch.Call{{Call: call, Branch: name, Payload: payload}})
+		return cmp.Or(err, results[0])
 	}
 	branch.HandleTCC(a.participant, name, branch.TCC[P]{
-		Try: serve((*account).try), Confirm: serve((*account).confirm), Apply: serve((*account).confirm), Cancel: serve((*account).cancel),
+		Try: serve, Confirm: serve, Apply: serve, Cancel: serve,
 		Effect: func(payload P) ([]branch.Held, error) {
 			effect, err := b.effect(payload)
 			return []branch.Held{effect}, err
 		},
 	})
-	a.store.handlers = append(a.store.handlers, namedHandler{name, b})
 }
 
 // Open opens an account and replicates the opening. A repeat with the same state, in any region, changes nothing, even after

@@ -5,12 +5,15 @@ import (
 	"crypto/sha256"
 	"database/sql"
 	"encoding/binary"
-	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -33,6 +36,9 @@ type store struct {
 
 	requireComplete bool
 
+	records, entryTable *bulk.Table
+	locked              lockedAccounts
+
 	definitions *lifecycle.Store
 }
 
@@ -43,9 +49,13 @@ var _ interface {
 	branch.Holder
 	branch.Inspectable
 	branch.Restorable
+	wholebatch.Runner
 } = (*store)(nil)
 
 func (s *store) migrate(ctx context.Context) error {
+	dialect := bulk.Dialect{PostgreSQL: s.dialect.Dialect == barrier.PostgreSQL, MySQL: s.dialect.Dialect == barrier.MySQL}
+	s.records = &bulk.Table{Dialect: dialect, Name: "lockstep_account", Columns: []string{"participant", "id", "slot", "record", "checksum"}, KeyColumns: 2}
+	s.entryTable = &bulk.Table{Dialect: dialect, Name: "lockstep_entry", Columns: strings.Split("participant, "+entryColumns, ", "), KeyColumns: 3}
 	text := "text"
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
@@ -86,12 +96,16 @@ func (s *store) isHome(ctx context.Context, tx *sql.Tx, id string) (bool, error)
 	return home, err
 }
 
-// isIncomplete reports whether Table.RequireComplete forbids using an account now.
-func (s *store) isIncomplete(ctx context.Context, tx *sql.Tx, id string) (bool, error) {
+// incomplete marks the accounts that Table.RequireComplete forbids using now.
+func (s *store) incomplete(ctx context.Context, tx *sql.Tx, ids []string) (map[string]bool, error) {
 	if !s.requireComplete {
-		return false, nil
+		return nil, nil
 	}
-	return s.barrier.IsBlocked(ctx, tx, id)
+	blocked, err := s.barrier.AreBlocked(ctx, tx, ids)
+	if err != nil {
+		return nil, fmt.Errorf("read the blocks of %d accounts: %w", len(ids), err)
+	}
+	return blocked, nil
 }
 
 func (s *store) forUpdate() string {
@@ -101,26 +115,10 @@ func (s *store) forUpdate() string {
 	return " FOR UPDATE"
 }
 
-type querier interface {
-	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
-}
-
-func eachRow(ctx context.Context, q querier, query string, args []any, scan func(*sql.Rows) error) (err error) {
-	rows, err := q.QueryContext(ctx, query, args...)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
-		if err := scan(rows); err != nil {
-			return err
-		}
-	}
-	return rows.Err()
-}
+type querier = bulk.Querier
 
 func selectIDs(ctx context.Context, q querier, query string, args ...any) (ids []string, err error) {
-	err = eachRow(ctx, q, query, args, func(rows *sql.Rows) error {
+	err = bulk.EachRow(ctx, q, query, args, func(rows *sql.Rows) error {
 		ids = append(ids, "")
 		return rows.Scan(&ids[len(ids)-1])
 	})
@@ -129,10 +127,24 @@ func selectIDs(ctx context.Context, q querier, query string, args ...any) (ids [
 
 // digest hashes strings, integers and booleans. It is part of the stored format.
 func digest(values ...any) int64 {
-	var input []byte
+	input := make([]byte, 0, 1024)
 	for _, v := range values {
-		text := fmt.Sprint(v)
-		input = fmt.Appendf(input, "%d:%s", len(text), text)
+		var text string
+		switch v := v.(type) {
+		case string:
+			text = v
+		case int64:
+			text = strconv.FormatInt(v, 10)
+		case int:
+			text = strconv.Itoa(v)
+		case bool:
+			text = strconv.FormatBool(v)
+		default:
+			panic("replicated: digest of an unsupported type")
+		}
+		input = strconv.AppendInt(input, int64(len(text)), 10)
+		input = append(input, ':')
+		input = append(input, text...)
 	}
 	sum := sha256.Sum256(input)
 	return int64(binary.BigEndian.Uint64(sum[:]))

@@ -15,11 +15,13 @@ const (
 	pgSerializationFailure  = "40001"
 	pgInsufficientPrivilege = "42501"
 	pgUndefinedTable        = "42P01"
+	pgLockNotAvailable      = "55P03"
 
 	mysqlDatabaseDenied      = 1044
 	mysqlUnknownDatabase     = 1049
 	mysqlTableDenied         = 1142
 	mysqlNoSuchTable         = 1146
+	mysqlLockWaitTimeout     = 1205
 	mysqlReadOnlyServer      = 1290
 	mysqlReadOnlyTransaction = 1792
 )
@@ -36,6 +38,11 @@ func IsDenied(err error) bool {
 	return isPostgres(err, pgInsufficientPrivilege, pgReadOnlyTransaction) ||
 		isMySQL(err, mysqlDatabaseDenied, mysqlTableDenied, mysqlReadOnlyServer, mysqlReadOnlyTransaction) ||
 		errors.As(err, &lite) && lite.Code()&0xff == sqlite3.SQLITE_READONLY
+}
+
+// IsLockTimeout reports whether a statement gave up waiting for a lock.
+func IsLockTimeout(err error) bool {
+	return isPostgres(err, pgLockNotAvailable) || isMySQL(err, mysqlLockWaitTimeout)
 }
 
 func isSerializationFailure(err error) bool { return isPostgres(err, pgSerializationFailure) }

@@ -1,0 +1,193 @@
+// Package bulk reads and writes many rows of a table with one statement, on PostgreSQL, MySQL and SQLite.
+//
+// PostgreSQL gets one array for each column, so the text of a statement does not depend on the number of rows.
+// The others get lists of placeholders, in as many statements as their limits require.
+package bulk
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Dialect selects the database. The zero value is SQLite.
+type Dialect struct{ PostgreSQL, MySQL bool }
+
+const (
+	// sqliteArguments is small because the driver binds n arguments in n² steps.
+	sqliteArguments = 100
+	mysqlArguments  = 10_000
+	// statementBytes keeps a statement below MySQL's usual max_allowed_packet, even if every byte is escaped.
+	statementBytes = 4 << 20
+)
+
+// Querier is a database or a transaction.
+type Querier interface {
+	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
+}
+
+// Table describes a table. It is safe for concurrent use, and must not be copied.
+type Table struct {
+	Dialect
+	Name string
+	// Columns are those of a written row. The first KeyColumns of them are the primary key.
+	Columns    []string
+	KeyColumns int
+
+	plan Plan
+}
+
+// Keys marks where a query of Select compares a column with the keys, as in "WHERE id " + Keys.
+const Keys = "IN (keys)"
+
+// Select runs a query for some keys and calls scan for each row. args fill the query's placeholders, which are written as ? and
+// must all come before Keys. An ORDER BY covers the whole result only if the keys are in that order too.
+func Select[K string | int64](ctx context.Context, q Querier, t *Table, query string, args []any, keys []K, scan func(*sql.Rows) error) error {
+	if len(keys) == 0 {
+		return nil
+	}
+	if t.PostgreSQL {
+		query = numbered(strings.Replace(query, Keys, "= ANY (?)", 1)) + t.plan.Tag(len(keys))
+		return EachRow(ctx, q, query, append(slices.Clip(args), keys), scan)
+	}
+	for chunk := range slices.Chunk(keys, t.maxArguments()) {
+		all := slices.Clip(args)
+		for _, key := range chunk {
+			all = append(all, key)
+		}
+		if err := EachRow(ctx, q, strings.Replace(query, Keys, "IN "+tuple(len(chunk)), 1), all, scan); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// EachRow runs a query and calls scan for each row.
+func EachRow(ctx context.Context, q Querier, query string, args []any, scan func(*sql.Rows) error) (err error) {
+	rows, err := q.QueryContext(ctx, query, args...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		if err := scan(rows); err != nil {
+			return err
+		}
+	}
+	return rows.Err()
+}
+
+// Insert adds rows in the given order, and fails if a key exists. Values are of type string, int64 or bool.
+func (t *Table) Insert(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+	_, err := t.write(ctx, tx, "INSERT", "", rows)
+	return err
+}
+
+// InsertNew adds the rows whose keys do not exist, and returns their number.
+func (t *Table) InsertNew(ctx context.Context, tx *sql.Tx, rows [][]any) (int, error) {
+	if t.MySQL {
+		return t.write(ctx, tx, "INSERT IGNORE", "", rows)
+	}
+	return t.write(ctx, tx, "INSERT", " ON CONFLICT DO NOTHING", rows)
+}
+
+// Upsert adds or replaces rows. Their keys must be distinct.
+func (t *Table) Upsert(ctx context.Context, tx *sql.Tx, rows [][]any) error {
+	clause, assignment := " ON CONFLICT ("+strings.Join(t.Columns[:t.KeyColumns], ", ")+") DO UPDATE SET ", "%[1]s = excluded.%[1]s"
+	if t.MySQL {
+		clause, assignment = " ON DUPLICATE KEY UPDATE ", "%[1]s = VALUES(%[1]s)"
+	}
+	var assignments []string
+	for _, column := range t.Columns[t.KeyColumns:] {
+		assignments = append(assignments, fmt.Sprintf(assignment, column))
+	}
+	_, err := t.write(ctx, tx, "INSERT", clause+strings.Join(assignments, ", "), rows)
+	return err
+}
+
+func (t *Table) write(ctx context.Context, tx *sql.Tx, verb, suffix string, rows [][]any) (affected int, _ error) {
+	for len(rows) > 0 {
+		n := t.fit(rows)
+		source, args := t.source(rows[:n])
+		result, err := tx.ExecContext(ctx, verb+" INTO "+t.Name+" ("+strings.Join(t.Columns, ", ")+") "+source+suffix, args...)
+		if err != nil {
+			return 0, fmt.Errorf("write %d rows to %s: %w", n, t.Name, err)
+		}
+		count, err := result.RowsAffected()
+		if err != nil {
+			return 0, fmt.Errorf("count the rows written to %s: %w", t.Name, err)
+		}
+		affected += int(count)
+		rows = rows[n:]
+	}
+	return affected, nil
+}
+
+// fit returns how many of the rows one statement takes, at least 1.
+func (t *Table) fit(rows [][]any) int {
+	size := 0
+	for i, row := range rows {
+		for _, value := range row {
+			if text, ok := value.(string); ok {
+				size += len(text)
+			}
+		}
+		if i > 0 && (size > statementBytes || !t.PostgreSQL && (i+1)*len(row) > t.maxArguments()) {
+			return i
+		}
+	}
+	return len(rows)
+}
+
+// source returns the part of an INSERT that supplies the rows, and its arguments.
+func (t *Table) source(rows [][]any) (string, []any) {
+	if !t.PostgreSQL {
+		one := tuple(len(t.Columns))
+		return "VALUES " + one + strings.Repeat(", "+one, len(rows)-1), slices.Concat(rows...)
+	}
+	arrays, args := make([]string, len(t.Columns)), make([]any, len(t.Columns))
+	for i := range t.Columns {
+		switch rows[0][i].(type) {
+		case int64:
+			arrays[i], args[i] = "?::bigint[]", column[int64](rows, i)
+		case bool:
+			arrays[i], args[i] = "?::boolean[]", column[bool](rows, i)
+		default:
+			arrays[i], args[i] = "?::text[]", column[string](rows, i)
+		}
+	}
+	return numbered("SELECT * FROM unnest(" + strings.Join(arrays, ", ") + ")"), args
+}
+
+func column[T any](rows [][]any, i int) []T {
+	values := make([]T, len(rows))
+	for n, row := range rows {
+		values[n] = row[i].(T)
+	}
+	return values
+}
+
+func (d Dialect) maxArguments() int {
+	if d.MySQL {
+		return mysqlArguments
+	}
+	return sqliteArguments
+}
+
+func tuple(n int) string { return "(?" + strings.Repeat(", ?", n-1) + ")" }
+
+// numbered replaces each ? with PostgreSQL's placeholder.
+func numbered(statement string) string {
+	var out strings.Builder
+	for i, part := range strings.Split(statement, "?") {
+		if i > 0 {
+			out.WriteString("$" + strconv.Itoa(i))
+		}
+		out.WriteString(part)
+	}
+	return out.String()
+}

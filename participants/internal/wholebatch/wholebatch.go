@@ -1,0 +1,36 @@
+// Package wholebatch is the contract by which package branch hands all calls of a local transaction to package replicated.
+package wholebatch
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+)
+
+// After either error, the call has changed nothing and may be repeated.
+var (
+	// ErrLocked means that another database transaction keeps a row of the call's account locked.
+	ErrLocked = errors.New("is locked by another database transaction; repeat the call")
+	// ErrChanged means that another process changed the account after this transaction first looked at the database.
+	ErrChanged = errors.New("was changed concurrently; repeat the call")
+)
+
+// Call is a branch call that has passed the barrier.
+type Call struct {
+	*barrier.Call
+	// Branch is the name under which the branch is served. Payload has that branch's payload type.
+	Branch  string
+	Payload any
+}
+
+// Runner runs calls of different branches and operations together.
+type Runner interface {
+	// Runs reports whether the branch's calls belong to this Runner.
+	Runs(branch string) bool
+	// RunBatch returns each call's result. A call that fails has written nothing. After an error, the caller must roll back.
+	RunBatch(ctx context.Context, tx *sql.Tx, calls []Call) ([]error, error)
+	// MayBeLocked reports whether a payload's account was locked recently. Its calls should run one by one.
+	MayBeLocked(payload []byte) bool
+}

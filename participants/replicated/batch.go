@@ -1,0 +1,257 @@
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
+)
+
+// batch is the work on some accounts within one local transaction. It locks and reads them once, changes them in memory, and
+// writes each table once. A single call is a batch of one.
+//
+// The result equals that of running the calls one by one, because:
+//  1. An existing account's record is locked before its row and entries are read, and every writer takes that lock first.
+//  2. A new account has no record to lock. If another transaction creates it meanwhile, the insert of its record fails,
+//     and nothing of the batch is committed.
+//  3. A call works on a copy of its account, and puts its entry last. A call that fails has therefore changed nothing.
+//  4. A read of an account's entries first writes those that the batch has put.
+type batch struct {
+	store *store
+	tx    *sql.Tx
+	// accounts are the loaded accounts. failures has the cause for each account that could not be loaded.
+	accounts map[string]*account
+	failures map[string]error
+	// entries has the entries that were loaded or put. unwritten has the keys of those that are not in the table yet, and
+	// whether each replaces a row.
+	entries   map[barrier.BranchKey]entry
+	unwritten map[barrier.BranchKey]bool
+	// incomplete marks the accounts that Table.RequireComplete forbids using.
+	incomplete map[string]bool
+	values     values
+}
+
+func (s *store) newBatch(tx *sql.Tx) *batch {
+	return &batch{store: s, tx: tx, accounts: map[string]*account{}, failures: map[string]error{},
+		entries: map[barrier.BranchKey]entry{}, unwritten: map[barrier.BranchKey]bool{}, values: values{}}
+}
+
+// Runs implements wholebatch.Runner.
+func (s *store) Runs(branch string) bool {
+	_, err := s.handler(branch)
+	return err == nil
+}
+
+// RunBatch implements wholebatch.Runner.
+func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) ([]error, error) {
+	b := s.newBatch(tx)
+	results, wanted := make([]error, len(calls)), make([]entry, len(calls))
+	var ids []string
+	var keys []barrier.BranchKey
+	for i, call := range calls {
+		if wanted[i], results[i] = b.entryOf(call); results[i] == nil {
+			ids = append(ids, wanted[i].Account)
+			keys = append(keys, wanted[i].key())
+		}
+	}
+	if len(ids) == 0 {
+		return results, nil
+	}
+	slices.Sort(ids)
+	ids = slices.Compact(ids)
+
+	err := s.limitLockWaits(ctx, tx, ids, calls[0].Restore, func() (err error) {
+		if err := b.load(ctx, ids, s.initial != ""); err != nil {
+			return err
+		}
+		if b.entries, err = s.entries(ctx, tx, keys); err != nil {
+			return fmt.Errorf("read the entries of %d calls: %w", len(keys), err)
+		}
+		if b.incomplete, err = s.incomplete(ctx, tx, ids); err != nil {
+			return err
+		}
+		// Tries run last, so that they see the holds that the batch releases and the postings that end a block.
+		for _, tries := range []bool{false, true} {
+			for i, call := range calls {
+				if results[i] == nil && (call.Op == barrier.OpTry) == tries {
+					results[i] = b.run(ctx, call.Call, wanted[i])
+				}
+				if failure, ok := errors.AsType[databaseError](results[i]); ok {
+					return failure
+				}
+			}
+		}
+		return b.write(ctx)
+	})
+	return results, err
+}
+
+// databaseError is a failed statement. It ends the batch, because the transaction may have been rolled back.
+type databaseError struct{ error }
+
+func (e databaseError) Unwrap() error { return e.error }
+
+// entryOf returns the entry that a call describes.
+func (b *batch) entryOf(call wholebatch.Call) (entry, error) {
+	h, err := b.store.handler(call.Branch)
+	if err != nil {
+		return entry{}, err
+	}
+	e := entry{Gid: call.Gid, Branch: call.BranchID, Handler: call.Branch}
+	e.Held, e.Payload, err = h.describe(b.values, call.Payload)
+	return e, err
+}
+
+// run serves one call in memory.
+func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
+	if err := b.failures[e.Account]; errors.Is(err, errNotOpen) && call.Op == barrier.OpTry {
+		return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
+	} else if err != nil {
+		return err
+	}
+	return b.change(e.Account, func(a *account) error {
+		switch call.Op {
+		case barrier.OpTry:
+			return a.try(ctx, call, e)
+		case barrier.OpConfirm:
+			return a.confirm(ctx, call, e)
+		}
+		return a.cancel(ctx, e)
+	})
+}
+
+// change runs f on a copy of a loaded account, and keeps the copy if f succeeds.
+func (b *batch) change(id string, f func(*account) error) error {
+	changed := *b.accounts[id]
+	if err := f(&changed); err != nil {
+		return err
+	}
+	changed.changed = true
+	b.accounts[id] = &changed
+	return nil
+}
+
+// load locks and reads accounts. ids must be sorted and distinct. With openOnUse, an account without a record starts as new.
+func (b *batch) load(ctx context.Context, ids []string, openOnUse bool) error {
+	records, err := b.store.lockRecords(ctx, b.tx, ids)
+	if err != nil {
+		return err
+	}
+	var usable, missing []string
+	for _, id := range ids {
+		switch stored := records[id]; {
+		case stored.err == nil:
+			b.accounts[id] = &account{batch: b, id: id, record: stored.record}
+		case openOnUse && errors.Is(stored.err, errNotOpen):
+			b.accounts[id] = &account{batch: b, id: id, record: newRecord(b.store.initial), isNew: true}
+			missing = append(missing, id)
+		default:
+			b.failures[id] = stored.err
+			continue
+		}
+		usable = append(usable, id)
+	}
+	rows, err := b.store.table.readAll(ctx, b.tx, b.values, usable)
+	if err != nil {
+		return err
+	}
+	for _, id := range usable {
+		a := b.accounts[id]
+		a.row = rows[id]
+		a.storedRow = rows[id]
+		if a.row != a.Current { // It may differ only because the state's type has changed.
+			b.failures[id] = b.store.table.normalize(&a.Current)
+		}
+	}
+	return b.checkNew(ctx, missing)
+}
+
+// checkNew fails the accounts that have no record but were used before. They must not start over.
+func (b *batch) checkNew(ctx context.Context, ids []string) error {
+	used, err := b.store.haveEntries(ctx, b.tx, ids)
+	if err != nil {
+		return err
+	}
+	var failed []string
+	for _, id := range ids {
+		a := b.accounts[id]
+		if a.row != "" && a.row != a.Opening {
+			b.failures[id] = fmt.Errorf("the record of account %q %w", id, errDamaged)
+		} else if used[id] {
+			b.failures[id] = a.verifyEntries(ctx, posted, pending)
+		}
+		if failure, ok := errors.AsType[databaseError](b.failures[id]); ok {
+			return failure
+		}
+		if b.failures[id] != nil {
+			failed = append(failed, id)
+		}
+		a.row = a.Opening
+	}
+	// Another process may have created the account since its record was looked up.
+	records, err := b.store.readRecords(ctx, b.tx, failed, "")
+	for id, stored := range records {
+		if !errors.Is(stored.err, errNotOpen) {
+			b.failures[id] = fmt.Errorf("account %q %w", id, wholebatch.ErrChanged)
+		}
+	}
+	return err
+}
+
+// write stores the changed accounts and entries.
+func (b *batch) write(ctx context.Context) error {
+	var created, updated [][]any
+	var rows []Row[string]
+	for _, id := range slices.Sorted(maps.Keys(b.accounts)) {
+		a := b.accounts[id]
+		if !a.changed {
+			continue
+		}
+		columns, err := b.store.recordColumns(id, a.record)
+		if err != nil {
+			return err
+		}
+		if a.isNew {
+			created = append(created, columns)
+		} else {
+			updated = append(updated, columns)
+		}
+		if a.row != a.storedRow {
+			rows = append(rows, Row[string]{ID: id, State: a.row, New: a.storedRow == ""})
+		}
+	}
+	if n, err := b.store.records.InsertNew(ctx, b.tx, created); err != nil {
+		return err
+	} else if n != len(created) {
+		return fmt.Errorf("a new account %w", wholebatch.ErrChanged)
+	}
+	if err := b.store.records.Upsert(ctx, b.tx, updated); err != nil {
+		return err
+	}
+	if err := b.store.table.writeAll(ctx, b.tx, b.values, rows); err != nil {
+		return err
+	}
+	return b.writeEntries(ctx)
+}
+
+// haveEntries returns which of some accounts have an entry.
+func (s *store) haveEntries(ctx context.Context, tx *sql.Tx, ids []string) (map[string]bool, error) {
+	found := map[string]bool{}
+	query := "SELECT account FROM lockstep_entry WHERE participant = ? AND account " + bulk.Keys
+	err := bulk.Select(ctx, tx, s.entryTable, query, []any{s.name}, ids, func(rows *sql.Rows) error {
+		var id string
+		err := rows.Scan(&id)
+		found[id] = true
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("look for entries of %d accounts: %w", len(ids), err)
+	}
+	return found, nil
+}
