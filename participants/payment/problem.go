@@ -73,6 +73,7 @@ var kinds = map[string]kind{
 	"key_reused":             {"The idempotency key belongs to another request", http.StatusConflict, "Idempotency-Key"},
 	"order_taken":            {"The order is being paid or was paid", http.StatusConflict, ""},
 	"region_unavailable":     {"A region is unavailable; repeat the same request later", http.StatusServiceUnavailable, ""},
+	"overloaded":             {"The service is overloaded and did not start this request; repeat it later", http.StatusServiceUnavailable, ""},
 	"in_doubt":               {"The outcome is not known yet; repeat the same request later", http.StatusServiceUnavailable, ""},
 }
 

@@ -44,7 +44,7 @@ var (
 	Inventory    = Format{"inventory", "the inventory schema", 1}
 	Points       = Format{"points", "the points schema", 1}
 	Replicated   = Format{"replicated", "the replicated accounts schema", 1}
-	Shop         = Format{"shop", "the replicated payment schema", 1}
+	Shop         = Format{"shop", "the replicated payment schema", 2}
 	Gateway      = Format{"gateway", "the gateway schema", 1}
 	Definitions  = Format{"definitions", "the account definitions", 1}
 	Blocks       = Format{"blocks", "the blocked accounts table", 1}

@@ -42,6 +42,8 @@ type Participant struct {
 	Pins map[string][]int `json:"pins,omitempty"`
 	// Can is what the participant answered when it was last probed; nil before.
 	Can *Capabilities `json:"can,omitempty"`
+	// Format is the version of its own data that the participant may write. 0 means 1.
+	Format int `json:"format,omitempty"`
 	// Rev is the row's revision in the arbiter; not stored.
 	Rev int64 `json:"-"`
 }
@@ -63,6 +65,8 @@ type Capabilities struct {
 	Hold bool `json:"hold,omitempty"`
 	// Databases is the number of databases over which it spreads its accounts, or 0 for one.
 	Databases int `json:"databases,omitempty"`
+	// Format is the newest version of its own data that it can read, or 0 if it knows only one.
+	Format int `json:"format,omitempty"`
 }
 
 var (

@@ -28,13 +28,15 @@ type participantSetCmd struct {
 	Force        bool              `help:"Also where it cannot do any more what it could (its copies are no longer kept, or nothing is fenced), an endpoint was another participant's, or the new placement may serve stale data."`
 	AccountField string            `help:"JSON payload field that holds the account, for branches that do not name one." placeholder:"FIELD"`
 	Placement    string            `help:"Where its data is: shared (all endpoints use one database), pinned (each account is in one region) or replicated (Lockstep keeps replicas). Inferred until you declare it." placeholder:"KIND"`
+
+	UpgradeFormat bool `help:"Let the participant write the newest data format that all its endpoints can read. Upgrade all its processes first: older releases then refuse its databases, and this cannot be undone."`
 }
 
 // Run registers a participant.
 func (c *participantSetCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *participantSetCmd) run(e *env, o *opened) error {
-	result, err := o.SetParticipant(e.ctx, actor(c.Who), control.ParticipantRequest{Name: c.Name, Endpoints: c.Endpoint, AccountField: c.AccountField, Placement: c.Placement, Force: c.Force, DryRun: c.DryRun})
+	result, err := o.SetParticipant(e.ctx, actor(c.Who), control.ParticipantRequest{Name: c.Name, Endpoints: c.Endpoint, AccountField: c.AccountField, Placement: c.Placement, Force: c.Force, UpgradeFormat: c.UpgradeFormat, DryRun: c.DryRun})
 	if refusal, ok := errors.AsType[*control.Error](err); ok && refusal.Action.Kind == control.Force {
 		force := "--force"
 		if c.Placement != "" {
@@ -55,6 +57,11 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 		fmt.Fprint(e.out, "would write ")
 	}
 	fmt.Fprintf(e.out, "%s: %s\n", p.Name, control.Capabilities(p.Can))
+	if p.Can.Format > p.Format {
+		fmt.Fprintf(e.out, "data format: %d. Its endpoints can read format %d; switch with --upgrade-format once you will not roll back.\n", max(p.Format, 1), p.Can.Format)
+	} else if p.Format > 0 {
+		fmt.Fprintf(e.out, "data format: %d\n", p.Format)
+	}
 	if missing := result.MissingEndpoints; len(missing) > 0 {
 		fmt.Fprintf(e.out, "NO ENDPOINT in region %s: branches for accounts homed there will wait\n", missing[0])
 		next(e.out, c.command(o, control.Action{Kind: control.SetEndpoint, Participant: p.Name, Region: missing[0]}))

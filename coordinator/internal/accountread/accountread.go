@@ -35,6 +35,8 @@ type Server struct {
 	Participants func() *registry.Table
 	RegionName   func(index int) string
 	HTTP         *http.Client
+
+	mergers sync.Map // endpoint to *merger
 }
 
 // Read implements apipb.AccountsServer.
@@ -56,6 +58,7 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	reply := &apipb.ReadReply{Values: s.route(in, owners)}
 	byRegion := map[string][]*apipb.AccountValue{}
 	for _, v := range reply.Values {
+		v.Format = uint32(participant.Format)
 		byRegion[v.Region] = append(byRegion[v.Region], v)
 	}
 	var wg sync.WaitGroup
@@ -104,16 +107,15 @@ func (s *Server) fetch(ctx context.Context, endpoint string, values []*apipb.Acc
 	for i, v := range values {
 		accounts[i] = v.Account
 	}
-	body, err := json.Marshal(accounts)
+	m, known := s.mergers.Load(endpoint)
+	if !known {
+		m, _ = s.mergers.LoadOrStore(endpoint, &merger{fetch: func(ctx context.Context, accounts []string) (map[string]json.RawMessage, error) {
+			return s.ask(ctx, endpoint, accounts)
+		}})
+	}
+	found, err := m.(*merger).read(ctx, accounts)
 	if err != nil {
 		return err
-	}
-	if body, err = s.post(ctx, strings.TrimSuffix(endpoint, "/")+"/lockstep/read", body); err != nil {
-		return err
-	}
-	var found map[string]json.RawMessage
-	if err := json.Unmarshal(body, &found); err != nil {
-		return fmt.Errorf("decode the answer of /lockstep/read: %w", err)
 	}
 	for _, v := range values {
 		v.Value = found[v.Account]
@@ -121,9 +123,21 @@ func (s *Server) fetch(ctx context.Context, endpoint string, values []*apipb.Acc
 	return nil
 }
 
+func (s *Server) ask(ctx context.Context, endpoint string, accounts []string) (found map[string]json.RawMessage, _ error) {
+	body, err := json.Marshal(accounts)
+	if err != nil {
+		return nil, err
+	}
+	if body, err = s.post(ctx, strings.TrimSuffix(endpoint, "/")+"/lockstep/read", body); err != nil {
+		return nil, err
+	}
+	if err := json.Unmarshal(body, &found); err != nil {
+		return nil, fmt.Errorf("decode the answer of /lockstep/read: %w", err)
+	}
+	return found, nil
+}
+
 func (s *Server) post(ctx context.Context, url string, body []byte) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
-	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
 	if err != nil {
 		return nil, err

@@ -72,6 +72,9 @@ func (s *Service) AddRegion(ctx context.Context, a Actor, req AddRegionRequest, 
 			}
 		}
 		for _, p := range changed {
+			if err := s.markFormat(ctx, &p); err != nil {
+				return err
+			}
 			if err := registry.Set(ctx, s.Arbiter, p); err != nil {
 				return err
 			}
@@ -121,6 +124,12 @@ func (s *Service) planEndpoints(ctx context.Context, req AddRegionRequest, regio
 		can, err := s.probe(ctx, &p)
 		if err != nil {
 			return nil, fail(Unavailable, Action{Kind: CheckParticipant, Endpoint: endpoint}, "participant %s: %w; nothing was changed", p.Name, err)
+		}
+		if err := planFormat(&p, can.Format, false, false); err != nil {
+			return nil, err
+		}
+		if p.Can != nil {
+			can.Format = p.Can.Format // Only the format in use matters.
 		}
 		if p.Can != nil && can != *p.Can {
 			return nil, fail(Conflict, Action{Kind: CheckParticipant, Endpoint: endpoint}, "participant %s is registered as %s, but with the new endpoint it is %s; nothing was changed", p.Name, Capabilities(p.Can), Capabilities(&can))

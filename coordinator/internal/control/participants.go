@@ -46,6 +46,8 @@ type ParticipantRequest struct {
 	// Force accepts lost capabilities, another participant's former endpoint, or a placement that may serve stale data.
 	Force  bool `json:"force,omitempty"`
 	DryRun bool `json:"dry_run,omitempty"`
+	// UpgradeFormat lets the participant write the newest data format that all of its endpoints can read. A new one starts with it.
+	UpgradeFormat bool `json:"upgrade_format,omitempty"`
 }
 
 // Registration is the result of SetParticipant.
@@ -79,7 +81,14 @@ func (s *Service) SetParticipant(ctx context.Context, a Actor, req ParticipantRe
 	if req.DryRun {
 		return out, nil
 	}
-	err = s.audited(ctx, a, "participant set", fmt.Sprintf("%s: %v, account field %q, %s, placement %s", p.Name, p.Endpoints, p.AccountField, Capabilities(p.Can), Placement(&p)), func() error {
+	description := fmt.Sprintf("%s: %v, account field %q, %s, placement %s", p.Name, p.Endpoints, p.AccountField, Capabilities(p.Can), Placement(&p))
+	if p.Format > 0 {
+		description += fmt.Sprintf(", data format %d", p.Format)
+	}
+	err = s.audited(ctx, a, "participant set", description, func() error {
+		if err := s.markFormat(ctx, &p); err != nil {
+			return err
+		}
 		return registry.Set(ctx, s.Arbiter, p)
 	})
 	if errors.Is(err, arbiter.ErrChanged) {
@@ -126,6 +135,9 @@ func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	}
 	if err := checkDatabases(&p, &can); err != nil {
 		return p, &Error{Code: Invalid, Err: fmt.Errorf("nothing was changed: %w", err)}
+	}
+	if err := planFormat(&p, can.Format, before == nil, req.UpgradeFormat); err != nil {
+		return p, err
 	}
 	p.Can = &can
 	owners, err := s.Arbiter.Owners(ctx)
@@ -180,6 +192,9 @@ func (s *Service) probe(ctx context.Context, p *registry.Participant) (registry.
 			return all, fmt.Errorf("the endpoint in region %s has %d databases, and another has %d; every region needs the same number", region, max(can.Databases, 1), max(all.Databases, 1))
 		}
 		all.Databases = can.Databases
+		if i == 0 || can.Format < all.Format {
+			all.Format = can.Format
+		}
 		all.Fenced, all.Batch = all.Fenced && can.Fenced, all.Batch && can.Batch
 		all.Apply, all.Movable = all.Apply && can.Apply, all.Movable && can.Movable
 		all.Tries, all.Settle = all.Tries && can.Tries, all.Settle && can.Settle

@@ -65,6 +65,7 @@ type serveCmd struct {
 	Replicated    bool          `help:"Run the payment service active-active, with one database in each region. See docs/payments.md."`
 	Participant   string        `help:"With --replicated: the name under which the service is registered. It must never change." default:"payments"`
 	Schema        string        `help:"With --replicated: schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
+	TargetLatency time.Duration `help:"With --replicated: under overload, refuse with 503 the requests that would take longer than about this. 0 admits all." default:"1.5s"`
 
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`

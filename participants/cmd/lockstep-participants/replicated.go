@@ -33,6 +33,8 @@ func (c *serveCmd) validateReplicated() error {
 		return errors.New("--replicated requires --db and --coordinator")
 	case c.DBBuyer != "" || c.DBMerchant != "" || c.BaseURL != "" || c.AllowUnfenced:
 		return errors.New("--db-buyer, --db-merchant, --base-url and --allow-unfenced do not apply with --replicated")
+	case c.TargetLatency < 0:
+		return errors.New("--target-latency must not be negative")
 	case !participantName.MatchString(c.Participant):
 		return fmt.Errorf("--participant %q must be 1 to 32 lower-case letters, digits and hyphens", c.Participant)
 	}
@@ -69,7 +71,7 @@ func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.
 	if err != nil {
 		return err
 	}
-	kit := branch.New(b, branch.Options{Log: log})
+	kit := branch.New(b, branch.Options{Log: log, BatchMax: 256})
 	defer func() { kit.Close(); err = errors.Join(err, b.DB().Close()) }()
 	coordinator, err := c.Upstream.dial(c.Coordinator)
 	if err != nil {
@@ -80,6 +82,7 @@ func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.
 	if err != nil {
 		return err
 	}
+	service.TargetLatency = c.TargetLatency
 	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)

@@ -22,7 +22,10 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 	for first := e.Attempt; ; e.Attempt++ {
 		var state client.State
 		var err error
-		started := false
+		started, asSent := false, false
+		if e.Attempt > first && r.view[e.payer()].failedRegion != "" {
+			e.Stamp = nil
+		}
 		if e.Attempt > first || obstacle != nil {
 			state, err = r.coordinator.Get(ctx, e.gid(r.name, e.Attempt))
 			started = status.Code(err) == codes.NotFound
@@ -34,11 +37,12 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 			}
 		}
 		if !state.Ended() && !retryable(obstacle) {
-			if state, err = r.execute(ctx, e); err != nil {
+			if state, asSent, err = r.execute(ctx, e); err != nil {
 				return receipt{}, err
 			}
 		}
 		result := receiptOf(e.operation, state)
+		result.stamped = asSent && e.Stamp != nil
 		_, business := abortReason(state.GetReason())
 		switch {
 		case state.Committed(), e.movesMoney() && (!state.Aborted() || business || e.Attempt+1 >= maxAttempts):
@@ -54,20 +58,36 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 }
 
 // execute starts or joins an attempt. It returns when all branches have ended, or with the current state when the wait is over.
-func (r *request) execute(ctx context.Context, e event) (client.State, error) {
-	tx := e.transaction(r.name, e.Attempt)
+// asSent is false if the attempt exists with another stamp than e's.
+func (r *request) execute(ctx context.Context, e event) (state client.State, asSent bool, err error) {
+	tx := e.transaction(r.name)
 	wait, cancel := context.WithDeadline(ctx, r.waitUntil)
 	defer cancel()
-	state, err := r.coordinator.Execute(wait, tx, client.Settled)
+	state, err = r.coordinator.Execute(wait, tx, client.Settled)
 	if err != nil && (status.Code(err) == codes.DeadlineExceeded || !time.Now().Before(r.waitUntil)) {
 		ctx, cancel := context.WithTimeout(ctx, grace/2)
 		defer cancel()
 		state, err = r.coordinator.Execute(ctx, tx, client.Accepted)
 	}
-	if err != nil {
-		return state, coordinatorProblem(r.view[e.payer()].region, err)
+	asSent = err == nil
+	if status.Code(err) == codes.AlreadyExists && e.Pay != nil {
+		state, err = r.follow(ctx, tx.Gid)
 	}
-	return state, nil
+	if err != nil {
+		return state, false, coordinatorProblem(r.view[e.payer()].region, err)
+	}
+	return state, asSent, nil
+}
+
+// follow waits for an attempt that another request has submitted. The gid is a digest of the operation, so only the stamp differs.
+func (r *request) follow(ctx context.Context, gid string) (client.State, error) {
+	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
+		state, err := r.coordinator.Get(ctx, gid)
+		if err != nil || state.Ended() || time.Until(r.waitUntil) < pause {
+			return state, err
+		}
+		time.Sleep(pause)
+	}
 }
 
 func receiptOf(op operation, state client.State) receipt {

@@ -47,6 +47,7 @@ var branches = map[string]tcc{
 		Cancel: func(a *account, p posting) { a.Pending = a.Pending.without(p.Event.Gid) },
 		Confirm: func(a *account, p posting) {
 			a.Pending, a.Events = a.Pending.without(p.Event.Gid), a.Events.with(*p.Event)
+			a.Events.eraseStamps()
 		},
 	},
 	branchBuyerPay: debit("insufficient_funds", func(a *account, n int64) {

@@ -26,12 +26,26 @@ type outcome struct {
 	state                payment.State
 	reason               string
 	createdMS, decidedMS int64
-	keys                 []string
-	// acknowledged means that the operation has a receipt. complete means that it has one with its decision.
+	// keys are those of its receipts. See also hasKey.
+	keys []string
+	// acknowledged means that the operation has a receipt. complete means that it has one with its decision,
+	// or a committed stamp instead of any.
 	acknowledged, complete bool
 }
 
 func (o *outcome) decided() bool { return o.state == payment.Paid || o.state == payment.Refused }
+
+// hasKey reports whether a key's account is permanently bound to the operation.
+func (o *outcome) hasKey(key string) bool {
+	return slices.Contains(o.keys, key) || key != "" && o.state == payment.Paid && key == o.stampedKey()
+}
+
+// completeByStamp makes o a commit that needs no receipt.
+func (o *outcome) completeByStamp() {
+	o.state = payment.Paid
+	o.complete = true
+	o.createdMS, o.decidedMS = o.Stamp.AtMS, o.Stamp.AtMS
+}
 
 func (o *outcome) add(r *receipt) {
 	o.acknowledged = true
@@ -70,6 +84,11 @@ func (a account) outcomes() (all []*outcome) {
 	for _, e := range a.Events {
 		if e.Receipt != nil {
 			of(e.Receipt.Of).add(e.Receipt)
+		}
+	}
+	for _, o := range all {
+		if o.state == payment.Paid && o.Stamp != nil && !o.acknowledged && o.Gid == a.indexedStamp().Gid {
+			o.completeByStamp()
 		}
 	}
 	const last = 1 << 62

@@ -59,6 +59,9 @@ type receipt struct {
 	CreatedMS int64         `json:"created_ms,omitempty"`
 	DecidedMS int64         `json:"decided_ms,omitempty"`
 	Key       string        `json:"key,omitempty"` // the key's account
+
+	// stamped means that the transaction has the stamp that this request submitted. It is not stored.
+	stamped bool
 }
 
 // event is an attempt of an operation in an account's log.
@@ -66,6 +69,7 @@ type event struct {
 	operation
 	Gid     string `json:"gid"`
 	Attempt int    `json:"attempt,omitempty"`
+	Stamp   *stamp `json:"stamp,omitempty"`
 }
 
 // posting is the payload of every branch.
@@ -155,9 +159,10 @@ func (op operation) accounts() (ids []string) {
 	return ids
 }
 
-func (op operation) transaction(participant string, attempt int) client.Tx {
-	tx := client.Tx{Gid: op.gid(participant, attempt)}
-	for i, s := range (event{op, tx.Gid, attempt}).steps() {
+func (e event) transaction(participant string) client.Tx {
+	e.Gid = e.gid(participant, e.Attempt)
+	tx := client.Tx{Gid: e.Gid}
+	for i, s := range e.steps() {
 		url := "lockstep://" + participant + "/" + s.branch
 		tx.Branches = append(tx.Branches, client.Branch{ID: strconv.Itoa(i + 1), Account: s.Account, Payload: encode(s.posting),
 			Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"})

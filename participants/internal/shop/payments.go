@@ -2,7 +2,6 @@ package shop
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -44,7 +43,7 @@ func (a account) paymentFor(op operation, key string) operation {
 	for _, o := range a.outcomes() {
 		switch {
 		case o.requestDigest() != op.requestDigest():
-		case slices.Contains(o.keys, key):
+		case o.hasKey(key):
 			return o.operation
 		case latest == nil || o.Sequence > latest.Sequence:
 			latest = o
@@ -99,7 +98,7 @@ func (s *Service) Get(ctx context.Context, id string) (*payment.Payment, error) 
 func (s *Service) Ask(ctx context.Context, id string) (*payment.Payment, error) {
 	return withPayment(ctx, s, id, func(ctx context.Context, r *request, order snapshot) (*payment.Payment, error) {
 		o := order.current()
-		if o == nil || !o.acknowledged { // A query must not restart a payment that no client was promised.
+		if o == nil || !o.acknowledged && !o.complete { // A query must not restart a payment that no client was promised.
 			return order.payment(), nil
 		}
 		o, err := r.submit(ctx, o.operation, "")

@@ -44,7 +44,7 @@ func (s *Service) replay(ctx context.Context, in replayRequest) (any, error) {
 			if err := r.canReplay(ctx, o); err != nil {
 				return nil, err
 			}
-			if state, err = r.execute(ctx, o.event); err != nil {
+			if state, _, err = r.execute(ctx, o.event); err != nil {
 				return nil, err
 			}
 		}

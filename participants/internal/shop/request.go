@@ -14,7 +14,7 @@ const (
 	defaultWait = 10 * time.Second
 	// grace is the time for reads and receipts after the wait is over.
 	grace = 5 * time.Second
-	// maxEvents bounds an order's log. A payment or refund usually takes two events.
+	// maxEvents bounds an order's log. A payment usually takes one event, and a refund two.
 	maxEvents = 400
 )
 
@@ -63,7 +63,7 @@ func (r *request) submit(ctx context.Context, op operation, key string) (*outcom
 	if err != nil {
 		return nil, err
 	}
-	if bound := r.view[key].Events; len(bound) > 0 && !bound.any(func(e event) bool { return e.Bind == op.requestDigest() }) {
+	if bound := slices.Concat(r.view[key].Events, r.view[key].Pending); len(bound) > 0 && !bound.any(func(e event) bool { return e.Bind == op.requestDigest() }) {
 		return nil, payment.NewProblem("key_reused", "", "it was used with another body")
 	}
 	o := home.outcome(op)
@@ -87,17 +87,35 @@ func (r *request) submit(ctx context.Context, op operation, key string) (*outcom
 			return nil, err
 		}
 	}
+	if o.state == "" {
+		o.Stamp = r.newStamp(op, key)
+	}
 	result, err := r.run(ctx, o.event, obstacle)
 	result.Key = key
 	switch {
 	case err != nil:
 		return nil, err
 	case result.State == payment.Paid:
-		return r.committed(o, r.record(ctx, o, result))
+		return r.committed(o, r.recordCommit(ctx, o, result))
 	case result.State == payment.Refused && home.blocked: // The failed region may have committed a later attempt.
 		return nil, home.missing(nil)
 	}
 	return o, r.record(ctx, o, result)
+}
+
+// recordCommit is record for a commit that the order had not logged when the request read it.
+func (r *request) recordCommit(ctx context.Context, o *outcome, result receipt) error {
+	switch {
+	case result.stamped && !o.acknowledged:
+		o.Gid = result.Gid
+		o.completeByStamp()
+	case !result.stamped && o.Pay != nil && (o.Stamp != nil || r.view[o.payer()].format >= stampFormat):
+		if err := r.learnStamp(ctx, o); err != nil {
+			o.add(&result)
+			return err
+		}
+	}
+	return r.record(ctx, o, result)
 }
 
 // committed returns a commit even if its receipt failed. Settle writes the receipt later.
@@ -119,7 +137,7 @@ func (r *request) completeCommit(ctx context.Context, o *outcome, key string) er
 	}
 	result := receipt{Of: o.operation, Gid: o.Gid, State: o.state, CreatedMS: o.createdMS, DecidedMS: o.decidedMS}
 	if r.unconfirmed(o) {
-		state, err := r.execute(ctx, o.event)
+		state, _, err := r.execute(ctx, o.event)
 		if payer := r.view[o.payer()]; err != nil && payer.blocked {
 			return inDoubt("the payment is not posted to %s yet, and the at-risk policy blocks that until region %s has recovered", o.payer(), payer.failedRegion)
 		}
@@ -144,14 +162,26 @@ func (op operation) hasReceipts() bool { return op.movesMoney() || op.Reserve !=
 // record adds a receipt to o, and stores it unless the log already says the same.
 func (r *request) record(ctx context.Context, o *outcome, result receipt) error {
 	stored := o.complete || o.acknowledged && result.State == payment.Processing
-	stored = stored && (result.Key == "" || slices.Contains(o.keys, result.Key))
-	o.add(&result)
-	if stored || !o.hasReceipts() {
-		return nil
+	stored = stored && (result.Key == "" || o.hasKey(result.Key))
+	if o.state == payment.Paid && o.Stamp != nil {
+		stored = stored && r.view[o.payer()].failedRegion == "" // Another region may have this gid with another stamp.
+		if stored {
+			return nil
+		}
 	}
+	err := r.keepStamp(ctx, o, &result)
+	o.add(&result)
+	if err != nil || stored || !o.hasReceipts() {
+		return err
+	}
+	return r.write(ctx, result)
+}
+
+// write stores a receipt in its order's log.
+func (r *request) write(ctx context.Context, result receipt) error {
 	writer := *r
 	writer.waitUntil = time.Now().Add(grace / 2)
-	_, err := writer.run(ctx, event{operation: operation{Account: o.Account, Receipt: &result}}, nil)
+	_, err := writer.run(ctx, event{operation: operation{Account: result.Of.Account, Receipt: &result}}, nil)
 	return err
 }
 

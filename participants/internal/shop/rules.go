@@ -29,6 +29,9 @@ func (op operation) waitsFor(e event) bool {
 
 // contradicts reports whether e binds the receipt's key to another operation.
 func (r *receipt) contradicts(e event) bool {
+	if r.Key != "" && r.Key == e.stampedKey() {
+		return digest(e.operation) != digest(r.Of)
+	}
 	return r.Key != "" && e.Receipt != nil && e.Receipt.Key == r.Key && digest(e.Receipt.Of) != digest(r.Of)
 }
 
@@ -49,6 +52,8 @@ func (a account) conflict(op operation) error {
 		return refusal("order_taken")
 	case op.Receipt != nil && a.Events.any(op.Receipt.contradicts):
 		return errBusy // The request starts over and finds the key's operation.
+	case op.Receipt != nil && a.unbindsKey(op.Receipt):
+		return errBusy
 	case op.Open != nil && a.opening() != nil:
 		return errAccountExists
 	case op.Deposit != nil && len(a.Events) > 0:

@@ -9,12 +9,15 @@ import (
 	"database/sql"
 	"log/slog"
 	"net/http"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Coordinator is the part of client.Client that the service uses.
@@ -26,11 +29,15 @@ type Coordinator interface {
 
 // Service is one region's payment service. It is safe for concurrent use.
 type Service struct {
+	// TargetLatency is how long an admitted request should take under overload; 0 admits every request. Set it before Handler.
+	TargetLatency time.Duration
+
 	name        string // in the participant registry
 	coordinator Coordinator
 	participant *branch.Participant
 	accounts    *replicated.Accounts[account]
 	db          *sql.DB
+	rows        *bulk.Table
 	dialect     sqldb.Dialect
 	log         *slog.Logger
 }
@@ -48,6 +55,7 @@ func New(ctx context.Context, name string, p *branch.Participant, c Coordinator,
 	for name, b := range branches {
 		replicated.Handle(s.accounts, name, b)
 	}
+	p.OfferFormat(format.Shop.Version, s.markFormat)
 	return s, nil
 }
 
@@ -55,7 +63,8 @@ func New(ctx context.Context, name string, p *branch.Participant, c Coordinator,
 func (s *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", s.participant.Handler())
-	mux.Handle("/v1/", payment.NewHandler(s, s.log))
+	overloaded := s.route(func(*http.Request) (any, error) { return nil, payment.NewProblem("overloaded", "", "") })
+	mux.Handle("/v1/", newAdmission(s.TargetLatency).guard(payment.NewHandler(s, s.log), overloaded))
 	mux.Handle("GET /v1/openapi.json", s.route(func(*http.Request) (any, error) { return openAPI() }))
 	mux.Handle("POST /lockstep/read", post(s, s.readAtHome))
 	mux.Handle("POST /accounts", post(s, s.open))

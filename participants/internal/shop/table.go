@@ -6,8 +6,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -15,7 +18,11 @@ import (
 // Table is the service's table. A database that has it belongs to a replicated payment service.
 const Table = "shop_account"
 
+const columns = "id, state, kind, ref, owner, payment_state, due_ms, key_hash"
+
 func (s *Service) migrate(ctx context.Context) error {
+	dialect := bulk.Dialect{PostgreSQL: s.dialect.Dialect == barrier.PostgreSQL, MySQL: s.dialect.Dialect == barrier.MySQL}
+	s.rows = &bulk.Table{Dialect: dialect, Name: Table, Columns: strings.Split(columns, ", "), KeyColumns: 1}
 	text := "text"
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
@@ -25,7 +32,14 @@ func (s *Service) migrate(ctx context.Context) error {
 			ref varchar(128) NOT NULL, owner varchar(128) NOT NULL, payment_state varchar(16) NOT NULL, due_ms bigint NOT NULL)`,
 		`CREATE INDEX IF NOT EXISTS shop_account_ref ON shop_account (kind, ref)`,
 		`CREATE INDEX IF NOT EXISTS shop_account_owner ON shop_account (kind, owner, ref)`,
-		`CREATE INDEX IF NOT EXISTS shop_account_due ON shop_account (due_ms, id)`)
+		`CREATE INDEX IF NOT EXISTS shop_account_due ON shop_account (due_ms, id)`,
+		`ALTER TABLE shop_account ADD COLUMN key_hash bigint NOT NULL DEFAULT 0`,
+		`CREATE INDEX IF NOT EXISTS shop_account_key ON shop_account (key_hash)`)
+}
+
+// markFormat makes the releases that cannot read stamps refuse this database.
+func (s *Service) markFormat(ctx context.Context, _ int) error {
+	return sqlformat.Table{DB: s.db, Name: "lockstep_format", PostgreSQL: s.rows.PostgreSQL, MySQL: s.rows.MySQL}.Raise(ctx, format.Shop)
 }
 
 // index has the columns that are derived from an account's id and state.
@@ -33,12 +47,15 @@ type index struct {
 	kind, ref, owner, paymentState string
 	// dueMS is when the order's next follow-up is due, or 0 if it has none.
 	dueMS int64
+	// keyHash finds the order from the key in its stamp.
+	keyHash int64
 }
 
 func indexOf(id string, a account) (x index) {
 	if x.kind, x.ref, x.owner = splitID(id); x.kind != kindOrder {
 		return x
 	}
+	x.keyHash = keyHash(a.indexedStamp().stampedKey())
 	if p := a.payment(); p != nil {
 		x.paymentState = string(p.State)
 	}
@@ -49,34 +66,55 @@ func indexOf(id string, a account) (x index) {
 }
 
 func (s *Service) table() replicated.Table[account] {
-	write := func(statement string) func(context.Context, *sql.Tx, string, account) error {
-		statement = s.dialect.Q(statement)
-		return func(ctx context.Context, tx *sql.Tx, id string, a account) error {
-			x := indexOf(id, a)
-			_, err := tx.ExecContext(ctx, statement, string(encode(a)), x.kind, x.ref, x.owner, x.paymentState, x.dueMS, id)
-			return err
-		}
-	}
-	return replicated.Table[account]{
-		Name: "shop", ListQuery: "SELECT id FROM shop_account", OpenOnUse: true, Read: s.readRow,
-		Insert: write("INSERT INTO shop_account (state, kind, ref, owner, payment_state, due_ms, id) VALUES (?, ?, ?, ?, ?, ?, ?)"),
-		Update: write("UPDATE shop_account SET state = ?, kind = ?, ref = ?, owner = ?, payment_state = ?, due_ms = ? WHERE id = ?"),
-	}
+	return replicated.Table[account]{Name: "shop", ListQuery: "SELECT id FROM shop_account", OpenOnUse: true, ReadAll: s.readRows, WriteAll: s.writeRows}
 }
 
-func (s *Service) readRow(ctx context.Context, tx *sql.Tx, id string) (account, error) {
-	var state []byte
-	var x index
-	err := tx.QueryRowContext(ctx, s.dialect.Q("SELECT state, kind, ref, owner, payment_state, due_ms FROM shop_account WHERE id = ?"), id).
-		Scan(&state, &x.kind, &x.ref, &x.owner, &x.paymentState, &x.dueMS)
+func (s *Service) writeRows(ctx context.Context, tx *sql.Tx, accounts []replicated.Row[account]) error {
+	rows := make([][]any, len(accounts))
+	for i, a := range accounts {
+		x := indexOf(a.ID, a.State)
+		rows[i] = []any{a.ID, string(encode(a.State)), x.kind, x.ref, x.owner, x.paymentState, x.dueMS, x.keyHash}
+	}
+	return s.rows.Upsert(ctx, tx, rows)
+}
+
+func (s *Service) readRows(ctx context.Context, tx *sql.Tx, ids []string) (map[string]account, error) {
+	found := make(map[string]account, len(ids))
+	err := bulk.Select(ctx, tx, s.rows, "SELECT "+columns+" FROM shop_account WHERE id "+bulk.Keys, nil, ids, func(rows *sql.Rows) error {
+		var id string
+		var state sql.RawBytes
+		var x index
+		if err := rows.Scan(&id, &state, &x.kind, &x.ref, &x.owner, &x.paymentState, &x.dueMS, &x.keyHash); err != nil {
+			return err
+		}
+		var a account
+		if json.Unmarshal(state, &a) != nil || x != indexOf(id, a) {
+			a.Altered = true
+		}
+		found[id] = a
+		return nil
+	})
+	return found, err
+}
+
+// ordersOfKeys returns the orders whose stamps may have one of the keys among some accounts.
+func (s *Service) ordersOfKeys(ctx context.Context, ids []string) (orders []string, _ error) {
+	var hashes []int64
+	for _, id := range ids {
+		if kind, _, _ := splitID(id); kind == kindKey {
+			hashes = append(hashes, keyHash(id))
+		}
+	}
+	err := bulk.Select(ctx, barrier.Reading(s.db), s.rows, "SELECT id FROM shop_account WHERE key_hash "+bulk.Keys, nil, hashes, func(rows *sql.Rows) error {
+		var id string
+		err := rows.Scan(&id)
+		orders = append(orders, id)
+		return err
+	})
 	if err != nil {
-		return account{}, err
+		return nil, fmt.Errorf("look up %d idempotency keys: %w", len(hashes), err)
 	}
-	var a account
-	if json.Unmarshal(state, &a) != nil || x != indexOf(id, a) {
-		a.Altered = true
-	}
-	return a, nil
+	return orders, nil
 }
 
 // scan visits this region's rows that match a SQL clause.

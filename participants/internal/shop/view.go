@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
 )
 
 // snapshot is an account as its home reported it. It guides a request; the try checks every rule again under a lock.
@@ -22,6 +23,8 @@ type snapshot struct {
 	// failedRegion may have unreplicated changes to the account.
 	failedRegion string
 	blocked      bool
+	// format is the data format that the deployment has chosen, or 0 if it has not chosen one.
+	format int
 }
 
 // view has the accounts that one request has read, by id.
@@ -43,9 +46,11 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 			return fmt.Errorf("decode account %q: %w", id, err)
 		}
 		if snap.stale != nil {
-			if snap.account, _, err = s.accounts.Read(ctx, id); err != nil {
+			local, err := s.readLocally(ctx, []string{id})
+			if err != nil {
 				return errors.Join(snap.stale, err)
 			}
+			snap.account = local[id].State
 		}
 		v[id] = snap
 	}
@@ -54,6 +59,7 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 
 func snapshotOf(value *client.AccountValue) (snap snapshot, err error) {
 	snap.region, snap.failedRegion, snap.blocked = value.GetRegion(), value.GetFailedRegion(), value.GetBlocked()
+	snap.format = int(value.GetFormat())
 	switch {
 	case value.GetError() != "":
 		kind, _, owner := splitID(value.GetAccount())
@@ -90,21 +96,56 @@ var refPattern = regexp.MustCompile(`^[0-9a-f]{28}$`)
 
 // readAtHome serves /lockstep/read. It returns the accounts whose home is here. For an order's ref it returns the account's id.
 func (s *Service) readAtHome(ctx context.Context, ids []string) (any, error) {
-	found := map[string]any{}
+	found := make(map[string]any, len(ids))
+	var accounts []string
 	for _, id := range ids {
-		var value any
-		var err error
-		answer := true
-		if refPattern.MatchString(id) {
-			value, err = s.findLocally(ctx, id)
-		} else {
-			value, answer, err = s.accounts.Read(ctx, id)
+		if !refPattern.MatchString(id) {
+			accounts = append(accounts, id)
+			continue
 		}
-		if err != nil {
+		var err error
+		if found[id], err = s.findLocally(ctx, id); err != nil {
 			return nil, err
 		}
-		if answer {
-			found[id] = value
+	}
+	local, err := s.readLocally(ctx, accounts)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range accounts {
+		if local[id].Home {
+			found[id] = local[id].State
+		}
+	}
+	return found, nil
+}
+
+// readLocally returns this region's state of accounts. A key's account includes the bindings that orders have in their stamps.
+//
+// The orders are looked up before the accounts are read. A receipt holds the key's own account before it erases the stamp, so the
+// result has a binding in one place or the other.
+func (s *Service) readLocally(ctx context.Context, ids []string) (map[string]replicated.Reading[account], error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	orders, err := s.ordersOfKeys(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	found, err := s.accounts.ReadAll(ctx, slices.Concat(ids, orders))
+	if err != nil {
+		return nil, err
+	}
+	for _, reading := range found {
+		if reading.Err != nil {
+			return nil, reading.Err
+		}
+	}
+	for _, order := range orders {
+		e := found[order].State.indexedStamp()
+		if key, wanted := found[e.stampedKey()]; wanted {
+			key.State.Events = append(key.State.Events, event{operation: operation{Account: e.stampedKey(), Bind: e.requestDigest()}, Gid: e.Gid})
+			found[e.stampedKey()] = key
 		}
 	}
 	return found, nil

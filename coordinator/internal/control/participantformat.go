@@ -1,0 +1,47 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// This file decides which version of its own data format a participant may write.
+//
+// The version is part of the registration, so all regions get it from one place. It rises only if every endpoint reports that it
+// can read the new version, and only after each has marked its database so that older releases refuse it. It never falls.
+
+// planFormat sets p.Format. readable is the newest version that all of its endpoints can read.
+func planFormat(p *registry.Participant, readable int, isNew, upgrade bool) error {
+	switch {
+	case p.Format > readable:
+		return fail(Conflict, Action{Kind: ListParticipants},
+			"nothing was changed: %s writes data format %d, which one of its endpoints cannot read; upgrade that endpoint", p.Name, p.Format)
+	case upgrade && readable == 0:
+		return fail(Conflict, Action{Kind: ListParticipants},
+			"nothing was changed: not every endpoint of %s offers a newer data format; upgrade it in every region first", p.Name)
+	case isNew, upgrade:
+		p.Format = readable
+	}
+	return nil
+}
+
+// markFormat has every endpoint record p.Format in its database. It must succeed before p is stored.
+func (s *Service) markFormat(ctx context.Context, p *registry.Participant) error {
+	if p.Format == 0 {
+		return nil
+	}
+	for _, database := range p.Databases() {
+		for _, region := range slices.Sorted(maps.Keys(database.Endpoints)) {
+			body := fmt.Appendf(nil, `{"version":%d}`, p.Format)
+			if _, err := s.callParticipant(ctx, http.MethodPost, database.Endpoints[region], "/lockstep/format", body); err != nil {
+				return fmt.Errorf("the registration was not changed: %s in %s could not record data format %d: %w", database.Name, region, p.Format, err)
+			}
+		}
+	}
+	return nil
+}
