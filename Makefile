@@ -11,8 +11,11 @@ GO ?= go
 # Every target compiles with the release's settings, so all targets and all clones share one build cache.
 export CGO_ENABLED := 0
 export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
-# The released commit that lint, the compatibility checks and the upgrade test compare with.
+# Lint checks the files added after this commit.
 BASELINE ?= 554ac7a0f76b1dfd44f7148daac582fb24cd720a
+# The released commits that the compatibility checks and the upgrade test compare with. Add one line for each release.
+RELEASES := 554ac7a0f76b1dfd44f7148daac582fb24cd720a
+RELEASES += 56daffe1f809802798e6d85c1252460a2e395218
 GATES := $(GO) run ./deploy/dev/internal/gates
 FUZZTIME ?= 20s
 DIR ?= .dev
@@ -71,8 +74,8 @@ lint: ## gofmt and go vet on all Go files, golangci-lint on those added after BA
 	$(GATES) lint --baseline $(BASELINE)
 
 .PHONY: compat
-compat: test-programs ## fail on changes to the Go API, protobuf, commands or flags that break users of BASELINE
-	$(GATES) compat --baseline $(BASELINE) --bin $(TEST_BIN)
+compat: test-programs ## fail on changes to the Go or Java API, protobuf, commands or flags that break users of RELEASES
+	$(GATES) compat --bin $(TEST_BIN) $(RELEASES)
 
 ## Testing
 
@@ -96,7 +99,7 @@ except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(
 
 .PHONY: test-programs
 test-programs:
-	$(GO) build -ldflags '-s -w' -o $(TEST_BIN)/ ./coordinator/cmd/lockstep ./participants/cmd/lockstep-participants ./chaos/cmd/lockstep-chaos
+	$(GO) build -ldflags '-s -w' -o $(TEST_BIN)/ ./coordinator/cmd/lockstep ./participants/cmd/lockstep-participants ./chaos/cmd/lockstep-chaos ./participants/replicated/example
 
 # Built before the tests, which would otherwise compile it several times at once while others wait on deadlines.
 .PHONY: dtm-server
@@ -118,7 +121,7 @@ test test-full: devctl
 # These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
 # The deployments of coordinator/e2e run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
 .PHONY: with-servers with-servers-full
-with-servers with-servers-full: export LOCKSTEP_TEST_BASELINE_BIN = $(shell $(GATES) baseline --baseline $(BASELINE))
+with-servers with-servers-full: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
 with-servers: test-programs dtm-server
 	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$' $(RACE)
 	@$(GOTEST) -tags servers -short -run '^($(NORACE))$$' $(NORACE_PACKAGES)

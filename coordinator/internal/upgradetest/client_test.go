@@ -115,21 +115,26 @@ func request(ctx context.Context, method, target, body string, result any) error
 	if err != nil {
 		return err
 	}
-	req.Close = true // servers restart between requests
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := (&http.Client{Timeout: hangLimit}).Do(req)
+	status, raw, err := exchange(req)
 	if err != nil {
 		return err
 	}
-	raw, err := io.ReadAll(resp.Body)
-	if err := errors.Join(err, resp.Body.Close()); err != nil {
-		return err
-	}
-	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("%s %s: %s: %s", method, target, resp.Status, raw)
+	if status/100 != 2 {
+		return fmt.Errorf("%s %s: %d: %s", method, target, status, raw)
 	}
 	if result == nil {
 		return nil
 	}
 	return json.Unmarshal(raw, result)
+}
+
+func exchange(req *http.Request) (status int, body []byte, err error) {
+	req.Close = true // servers restart between requests
+	req.Header.Set("Content-Type", "application/json")
+	resp, err := (&http.Client{Timeout: hangLimit}).Do(req)
+	if err != nil {
+		return 0, nil, err
+	}
+	body, err = io.ReadAll(resp.Body)
+	return resp.StatusCode, body, errors.Join(err, resp.Body.Close())
 }

@@ -1,6 +1,7 @@
-// Package upgradetest checks that the current binaries finish work that the baseline release (commit 554ac7a) started,
-// that the baseline still runs afterwards, and that the binaries refuse data of a newer format.
+// Package upgradetest checks that the current binaries finish work that each past release started, that the past release
+// still runs afterwards, and that the binaries refuse data of a newer format.
 //
-// The tests need the build tag "servers". LOCKSTEP_TEST_BASELINE_BIN and LOCKSTEP_TEST_BIN name the directories that hold
-// lockstep and lockstep-participants of the baseline and of the current source.
+// The tests need the build tag "servers". LOCKSTEP_TEST_BIN names the directory with the current binaries (make test-programs).
+// LOCKSTEP_TEST_RELEASE_BINS lists the directories of the past releases, as printed by the releases command of
+// deploy/dev/internal/gates.
 package upgradetest

@@ -83,7 +83,10 @@ func (l *load) awaitProgress(t *testing.T, d deployment) {
 // The steps are those of docs/upgrading.md. Every old process is killed, so that payments are interrupted in flight.
 func TestRollingUpgradeUnderLoad(t *testing.T) {
 	t.Parallel()
-	baseline, current := releases(t)
+	upgradeFrom(t, pastReleases(t), upgradeUnderLoad)
+}
+
+func upgradeUnderLoad(t *testing.T, baseline, current release) {
 	d := newDeployment(t)
 	east, west := d.east, d.west
 	baseline.start(t, d.arbiter, east.broker, east.wallet, west.broker, west.wallet)

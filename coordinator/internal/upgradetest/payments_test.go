@@ -38,13 +38,12 @@ func TestUpgradeFinishesPayments(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			upgradePayments(t, create(t))
+			upgradeFrom(t, pastReleases(t), func(t *testing.T, old, current release) { upgradePayments(t, old, current, create(t)) })
 		})
 	}
 }
 
-func upgradePayments(t *testing.T, db databases) {
-	baseline, current := releases(t)
+func upgradePayments(t *testing.T, baseline, current release, db databases) {
 	coord := newCoordinator(t, "--journal-url", db.journal)
 	s := newShop(t, db, coord)
 	book := newReconBook(t, db, s)

@@ -4,6 +4,7 @@ package upgradetest
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,9 +21,36 @@ const hangLimit = 2 * time.Minute
 // release is a directory of binaries.
 type release string
 
-func releases(t *testing.T) (baseline, current release) {
+func currentRelease(t *testing.T) release {
 	t.Helper()
-	return release(requireEnv(t, "LOCKSTEP_TEST_BASELINE_BIN")), release(requireEnv(t, "LOCKSTEP_TEST_BIN"))
+	return release(requireEnv(t, "LOCKSTEP_TEST_BIN"))
+}
+
+func pastReleases(t *testing.T) (all []release) {
+	t.Helper()
+	for _, dir := range filepath.SplitList(requireEnv(t, "LOCKSTEP_TEST_RELEASE_BINS")) {
+		all = append(all, release(dir))
+	}
+	return all
+}
+
+// commit returns the short hash of a past release, whose directory is release-HASH/bin.
+func (r release) commit() string {
+	return fmt.Sprintf("%.7s", strings.TrimPrefix(filepath.Base(filepath.Dir(string(r))), "release-"))
+}
+
+// upgradeFrom runs test in a parallel subtest for each release.
+func upgradeFrom(t *testing.T, releases []release, test func(t *testing.T, old, current release)) {
+	t.Helper()
+	if len(releases) == 0 {
+		t.Fatal("LOCKSTEP_TEST_RELEASE_BINS has no release that this test applies to")
+	}
+	for _, old := range releases {
+		t.Run(old.commit(), func(t *testing.T) {
+			t.Parallel()
+			test(t, old, currentRelease(t))
+		})
+	}
 }
 
 func requireEnv(t *testing.T, name string) string {
@@ -77,8 +105,10 @@ func wantText(t *testing.T, text string, parts ...string) {
 type service struct {
 	argv []string
 	// ready is a URL that answers 200, or an address that accepts connections, once the server is up.
-	ready   string
-	process *proc.Process
+	ready string
+	// readyText replaces ready for a server that chooses its own addresses. The server prints it once it is up.
+	readyText string
+	process   *proc.Process
 }
 
 // start runs the services from this release and waits for them. It first kills any that are running.
@@ -99,9 +129,19 @@ func (r release) start(t *testing.T, services ...*service) {
 		})
 	}
 	for _, s := range services {
-		if strings.HasPrefix(s.ready, "http://") {
+		switch {
+		case s.readyText != "":
+			eventually(t, func(context.Context) error {
+				log, err := os.ReadFile(s.process.Log)
+				must(t, err)
+				if !strings.Contains(string(log), s.readyText) {
+					return fmt.Errorf("%v has not printed %q", s.argv[:2], s.readyText)
+				}
+				return nil
+			})
+		case strings.HasPrefix(s.ready, "http://"):
 			must(t, s.process.AwaitHTTP(t.Context(), s.ready, hangLimit))
-		} else {
+		default:
 			must(t, s.process.AwaitTCP(t.Context(), s.ready, hangLimit))
 		}
 	}

@@ -17,7 +17,7 @@ import (
 
 func TestNewerEtcdLayoutsAreRefused(t *testing.T) {
 	t.Parallel()
-	_, current := releases(t)
+	current := currentRelease(t)
 	d := newDeployment(t)
 	current.start(t, d.arbiter) // also serves as a region's external etcd
 	endpoint := strings.TrimSuffix(d.arbiter.ready, "/health")
@@ -47,7 +47,7 @@ func TestNewerEtcdLayoutsAreRefused(t *testing.T) {
 
 func TestNewerDirectoriesAreRefused(t *testing.T) {
 	t.Parallel()
-	_, current := releases(t)
+	current := currentRelease(t)
 	a, b, c := freeAddr(t), freeAddr(t), freeAddr(t)
 	for f, argv := range map[format.Format][]string{
 		format.EtcdDir:    {"lockstep", "serve", "--embedded", "--grpc-addr", a, "--admin-addr", b, "--http-addr", c, "--data-dir"},
@@ -69,7 +69,7 @@ func TestNewerDirectoriesAreRefused(t *testing.T) {
 // The payment tables are migrated last, so this fails unless all formats are checked before the first migration.
 func TestRefusalLeavesBothParticipantDatabasesUnchanged(t *testing.T) {
 	t.Parallel()
-	_, current := releases(t)
+	current := currentRelease(t)
 	buyer, merchant := "sqlite:"+filepath.Join(t.TempDir(), "buyer.db"), "sqlite:"+filepath.Join(t.TempDir(), "merchant.db")
 	execSQL(t, merchant, "CREATE TABLE lockstep_format AS SELECT 'payment' AS name, 99 AS version")
 	current.refuses(t, "payment schema", "lockstep-participants", "serve", "--db-buyer", buyer, "--db-merchant", merchant)

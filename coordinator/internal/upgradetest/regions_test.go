@@ -71,7 +71,10 @@ func walletTransfer(base string, amount int, durability client.Durability) clien
 
 func TestRollingUpgradeOfTwoRegions(t *testing.T) {
 	t.Parallel()
-	baseline, current := releases(t)
+	upgradeFrom(t, pastReleases(t), upgradeTwoRegions)
+}
+
+func upgradeTwoRegions(t *testing.T, baseline, current release) {
 	d := newDeployment(t)
 	east, west := d.east, d.west
 	const registered = "lockstep://wallet"

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log"
 	"os"
 	"path/filepath"
@@ -12,14 +14,21 @@ import (
 // programs are the packages of the commands that users run.
 var programs = []string{"./coordinator/cmd/lockstep", "./participants/cmd/lockstep-participants", "./chaos/cmd/lockstep-chaos"}
 
-type baselineCmd struct{ baselineFlag }
+// replicatedExample is built for the upgrade test, from the releases that have it.
+const replicatedExample = "./participants/replicated/example"
 
-func (c *baselineCmd) Run(ctx context.Context) error {
-	base, err := buildBaseline(ctx, c.Baseline)
-	if err != nil {
-		return err
+type releasesCmd struct{ releaseArgs }
+
+func (c *releasesCmd) Run(ctx context.Context) error {
+	var dirs []string
+	for _, commit := range c.Commits {
+		base, err := buildBaseline(ctx, commit)
+		if err != nil {
+			return err
+		}
+		dirs = append(dirs, base.bin())
 	}
-	_, err = fmt.Println(base.bin())
+	_, err := fmt.Println(strings.Join(dirs, string(filepath.ListSeparator)))
 	return err
 }
 
@@ -29,6 +38,15 @@ type baseline string
 func (b baseline) source() string { return filepath.Join(string(b), "src") }
 func (b baseline) bin() string    { return filepath.Join(string(b), "bin") }
 func (b baseline) api() string    { return filepath.Join(string(b), "api") }
+
+// has reports whether the commit has a file or directory.
+func (b baseline) has(path string) (bool, error) {
+	_, err := os.Stat(filepath.Join(b.source(), path))
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	return err == nil, err
+}
 
 // resolveCommit returns the full hash of a commit. It fetches the commit if the clone is too shallow to have it.
 func resolveCommit(ctx context.Context, repo, commit string) (string, error) {
@@ -47,8 +65,8 @@ func buildBaseline(ctx context.Context, commit string) (baseline, error) {
 	if err != nil {
 		return "", err
 	}
-	dir, err := cached("baseline-"+hash, func(dir string) error {
-		log.Printf("building baseline %.7s (first use only)", hash)
+	dir, err := cached("release-"+hash, func(dir string) error {
+		log.Printf("building release %.7s (first use only)", hash)
 		base, archive := baseline(dir), filepath.Join(dir, "src.tar")
 		if _, err := output(ctx, ".", "git", "archive", "--prefix=src/", "--output", archive, hash); err != nil {
 			return err
@@ -59,7 +77,15 @@ func buildBaseline(ctx context.Context, commit string) (baseline, error) {
 		if err := os.Remove(archive); err != nil {
 			return err
 		}
-		if _, err := output(ctx, base.source(), "go", append([]string{"build", "-buildvcs=false", "-o", base.bin() + "/"}, programs...)...); err != nil {
+		build := append([]string{"build", "-buildvcs=false", "-o", base.bin() + "/"}, programs...)
+		hasExample, err := base.has(replicatedExample)
+		if err != nil {
+			return err
+		}
+		if hasExample {
+			build = append(build, replicatedExample)
+		}
+		if _, err := output(ctx, base.source(), "go", build...); err != nil {
 			return err
 		}
 		return writeAPI(ctx, base)

@@ -13,12 +13,20 @@ import (
 )
 
 type compatCmd struct {
-	baselineFlag
+	releaseArgs
 	Bin string `required:"" type:"existingdir" help:"Directory with the current programs."`
 }
 
 func (c *compatCmd) Run(ctx context.Context) error {
-	base, err := buildBaseline(ctx, c.Baseline)
+	var errs []error
+	for _, commit := range c.Commits {
+		errs = append(errs, c.check(ctx, commit))
+	}
+	return errors.Join(errs...)
+}
+
+func (c *compatCmd) check(ctx context.Context, commit string) error {
+	base, err := buildBaseline(ctx, commit)
 	if err != nil {
 		return err
 	}
@@ -31,6 +39,10 @@ func (c *compatCmd) Run(ctx context.Context) error {
 		return err
 	}
 	broken = append(broken, changes...)
+	if changes, err = starterChanges(ctx, base, "."); err != nil {
+		return err
+	}
+	broken = append(broken, changes...)
 	for _, pkg := range programs {
 		name := path.Base(pkg)
 		changes, err := commandChanges(name, programHelp(ctx, filepath.Join(base.bin(), name)), programHelp(ctx, filepath.Join(c.Bin, name)))
@@ -40,9 +52,9 @@ func (c *compatCmd) Run(ctx context.Context) error {
 		broken = append(broken, changes...)
 	}
 	if len(broken) > 0 {
-		return fmt.Errorf("changes that break users of %.7s:\n%s\nnext: keep the old form as an alias or deprecate it (docs/testing.md)", c.Baseline, strings.Join(broken, "\n"))
+		return fmt.Errorf("changes that break users of %.7s:\n%s\nnext: keep the old form as an alias or deprecate it (docs/testing.md)", commit, strings.Join(broken, "\n"))
 	}
-	log.Printf("compat: the Go API, protobuf definitions, commands and flags are compatible with %.7s", c.Baseline)
+	log.Printf("compat: the Go and Java APIs, protobuf definitions, commands and flags are compatible with %.7s", commit)
 	return nil
 }
 

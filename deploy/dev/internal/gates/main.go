@@ -1,5 +1,5 @@
 // Command gates runs the lint and compatibility checks of `make lint` and `make compat`.
-// Both compare the working tree with a released commit, the baseline. Run it from the repository root.
+// Both compare the working tree with released commits. Run it from the repository root.
 package main
 
 import (
@@ -18,12 +18,16 @@ import (
 
 type cli struct {
 	Lint     lintCmd     `cmd:"" help:"Lint the source files added after the baseline."`
-	Compat   compatCmd   `cmd:"" help:"Check the Go API, protobuf definitions, commands and flags against the baseline."`
-	Baseline baselineCmd `cmd:"" help:"Build the baseline's programs and print their directory."`
+	Compat   compatCmd   `cmd:"" help:"Check the Go and Java APIs, protobuf definitions, commands and flags against each release."`
+	Releases releasesCmd `cmd:"" help:"Build each release's programs and print their directories as a path list."`
 }
 
 type baselineFlag struct {
 	Baseline string `required:"" placeholder:"COMMIT" help:"Released commit to compare with."`
+}
+
+type releaseArgs struct {
+	Commits []string `arg:"" help:"Released commits."`
 }
 
 func main() {
