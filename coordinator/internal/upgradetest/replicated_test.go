@@ -1,0 +1,133 @@
+//go:build servers
+
+package upgradetest
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// exampleProgram is the binary of participants/replicated/example.
+const exampleProgram = "example"
+
+// Arrays of two are indexed by region.
+const (
+	inEast = iota
+	inWest
+)
+
+// owners names the accounts whose home is each region. East's accounts are in the slot that handOver moves.
+var owners = [2]string{inEast: "a", inWest: "d"}
+
+// participant is a replicated participant in both regions, with the results that its clients expect.
+type participant interface {
+	// setUp registers the participant and writes the data that the upgrade must preserve.
+	setUp(t *testing.T, old release)
+	// work makes new payments in both regions. Each stage has its own name.
+	work(t *testing.T, stage string)
+	// check repeats earlier requests in both regions, then checks the balances.
+	check(t *testing.T)
+	// finish completes the work that the old release left open.
+	finish(t *testing.T)
+}
+
+// databaseFlags returns a participant's flags for a new database in a region.
+type databaseFlags func(t *testing.T, region int) []string
+
+func onSQLite(t *testing.T, _ int) []string {
+	return []string{"--db", "sqlite:" + filepath.Join(t.TempDir(), "data")}
+}
+
+// Each region has homes and replicas, so one deployment tests both servers in both roles.
+func onPostgreSQLAndMariaDB(t *testing.T, region int) []string {
+	if region == inEast {
+		return []string{"--db", serverDatabases(t, "LOCKSTEP_TEST_POSTGRES_URL").participants}
+	}
+	address := serverDatabases(t, "LOCKSTEP_TEST_MYSQL_URL").participants
+	name, _, _ := strings.Cut(path.Base(address), "?")
+	return []string{"--db", address, "--barrier-schema", name}
+}
+
+func TestUpgradeOfReplicatedParticipants(t *testing.T) {
+	t.Parallel()
+	// The replicated SDK, the replicated payment service and the gateway were first released together.
+	releases := slices.DeleteFunc(pastReleases(t), func(r release) bool {
+		_, err := os.Stat(filepath.Join(string(r), exampleProgram))
+		if !errors.Is(err, fs.ErrNotExist) {
+			must(t, err)
+		}
+		return err != nil
+	})
+	for name, database := range map[string]databaseFlags{"SQLite": onSQLite, "PostgreSQL+MariaDB": onPostgreSQLAndMariaDB} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			upgradeFrom(t, releases, func(t *testing.T, old, current release) { upgradeReplicated(t, old, current, database) })
+		})
+	}
+}
+
+func upgradeReplicated(t *testing.T, old, current release, database databaseFlags) {
+	d := newDeployment(t)
+	payments, gateway, credits := newPaymentService(t, d, database), newGateway(t, old, d, database), newCredits(t, d, database)
+	participants := []participant{payments, gateway, credits}
+	var servers [2][]*service
+	for i, r := range d.regions() {
+		servers[i] = []*service{r.service, payments.services[i], gateway.services[i], credits.services[i]}
+	}
+	work := func(stage string) {
+		for _, p := range participants {
+			p.work(t, stage)
+			p.check(t)
+		}
+	}
+	check := func() {
+		for _, p := range participants {
+			p.check(t)
+		}
+	}
+
+	t.Log("old release: finish some work and leave the rest open")
+	old.start(t, d.arbiter, d.east.broker, d.west.broker)
+	old.run(t, 0, d.command("region", "init", "--regions", "east,west")...)
+	old.start(t, slices.Concat(servers[:]...)...)
+	for _, p := range participants {
+		p.setUp(t, old)
+	}
+	check()
+
+	t.Log("mixed releases: west is upgraded")
+	current.start(t, d.arbiter, d.east.broker, d.west.broker)
+	current.start(t, servers[inWest]...)
+	work("mixed")
+
+	t.Log("mixed releases: east's accounts move to the current release and back")
+	d.handOver(t, current, "east", "west")
+	check()
+	d.handOver(t, old, "west", "east")
+
+	t.Log("current release: east is upgraded during a payment, and the open work finishes")
+	resume := payments.stallPayment(t)
+	kill(servers[inEast]...)
+	resume()
+	current.start(t, servers[inEast]...)
+	for _, p := range participants {
+		p.finish(t)
+	}
+	work("upgraded")
+	current.run(t, 0, d.command("drift", "verify")...)
+}
+
+func (d deployment) regions() [2]region { return [2]region{inEast: d.east, inWest: d.west} }
+
+func (d deployment) register(t *testing.T, r release, name, accountField string, endpoints [2]string) {
+	t.Helper()
+	r.run(t, 0, d.command("participant", "set", name, "--placement", "replicated", "--account-field", accountField,
+		"--endpoint", fmt.Sprintf("east=%s,west=%s", endpoints[inEast], endpoints[inWest]))...)
+}
