@@ -74,6 +74,8 @@ type Config struct {
 	Currencies bool
 	// Production, if set, selects the topology that users run.
 	Production *Production
+	// Compact, if set, selects the benchmarks' topology on one PostgreSQL server.
+	Compact *Compact
 	// Now is the run's clock.
 	Now func() int64
 }
@@ -108,7 +110,7 @@ type Region struct {
 	Etcd []*Node
 	// Disks are the volumes that Config asks for.
 	Disks []Disk
-	// Database and Secured are set with Config.Production.
+	// Database and Secured are set with Config.Production. Config.Compact also sets Database.
 	Database *Server
 	Secured  *Secured
 }
@@ -167,6 +169,9 @@ func New(ctx context.Context, cfg Config) (*Deployment, error) {
 	}
 	if cfg.Production != nil {
 		return d, d.openProduction(ctx)
+	}
+	if cfg.Compact != nil {
+		return d, d.openCompact(ctx)
 	}
 	return d, d.open(ctx)
 }

@@ -1,0 +1,76 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// withDeployment runs f on a new deployment of the programs in bin.
+func (b *benchmark) withDeployment(ctx context.Context, bin string, service proc.Service, f func(*proc.Deployment) error) (err error) {
+	dir, err := os.MkdirTemp(b.Dir, "bench-regions-payments-")
+	if err != nil {
+		return err
+	}
+	d, err := proc.New(ctx, proc.Config{Dir: dir, Bin: bin, Compact: &proc.Compact{Postgres: b.postgres, Service: service}})
+	defer func() {
+		if err = errors.Join(err, d.Close()); err != nil || b.Keep {
+			fmt.Println("the logs are in", dir)
+		} else {
+			err = os.RemoveAll(dir)
+		}
+	}()
+	if err == nil && b.Details {
+		err = printProcesses(d, dir)
+	}
+	if err != nil {
+		return err
+	}
+	return f(d)
+}
+
+func printProcesses(d *proc.Deployment, dir string) error {
+	pid, err := d.Regions[0].Database.PID()
+	if err != nil {
+		return err
+	}
+	fmt.Printf("\nlogs: %s\nPostgreSQL: pid %d\narbiter: pid %d, %s\n", dir, pid, d.Arbiter[0].PID(), d.Arbiter[0].Addr)
+	for _, r := range d.Regions {
+		for _, n := range []*proc.Node{r.Coordinators[0], r.Broker, r.Wallet} {
+			fmt.Printf("%s: pid %d, %s\n", n.Name, n.PID(), n.Addr)
+		}
+		fmt.Printf("%[1]s admin: http://%[2]s\n%[1]s journal: %[3]s\n%[1]s participant database: %[4]s\n", r.Name, r.Admin[0], r.Journal, r.DB)
+	}
+	return nil
+}
+
+func participantURLs(d *proc.Deployment) []string {
+	return []string{"http://" + d.Regions[0].Wallet.Addr, "http://" + d.Regions[1].Wallet.Addr}
+}
+
+// shop is a deployment of the payment service with open accounts.
+type shop struct {
+	*proc.Deployment
+	client *checkout.Client
+}
+
+// withShop warms up a new payment service with some clients, runs f, and counts the money.
+func (b *benchmark) withShop(ctx context.Context, bin string, clients int, f func(*shop) error) error {
+	return b.withDeployment(ctx, bin, proc.PaymentService, func(d *proc.Deployment) error {
+		client, err := checkout.Open(ctx, participantURLs(d), nil, b.Buyers)
+		if err != nil {
+			return err
+		}
+		if _, err := client.Workload(checkout.Merchants).Run(ctx, clients, b.WarmUp); err != nil {
+			return fmt.Errorf("warm-up: %w", err)
+		}
+		if err := f(&shop{d, client}); err != nil {
+			return err
+		}
+		return client.Verify(ctx)
+	})
+}

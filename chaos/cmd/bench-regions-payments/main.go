@@ -1,0 +1,115 @@
+// Command bench-regions-payments measures the payment API in two regions (coordinator/bench/README.md).
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/signal"
+	"runtime"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+type options struct {
+	Only     []string      `help:"Phases to run: ${enum}." enum:"${phases}" default:"${phases}"`
+	Duration time.Duration `help:"Length of each measurement." default:"30s"`
+	WarmUp   time.Duration `help:"Load before the first measurement on a deployment, and rest before the idle measurement." default:"5s"`
+	Clients  int           `help:"Concurrent clients, over both regions." default:"128"`
+	Buyers   int           `help:"Funded buyers, and accounts in the transfers phase." default:"1000"`
+	Bin      string        `help:"Directory of lockstep, lockstep-participants and credits (participants/replicated/example)." default:"bin" type:"path"`
+	Baseline string        `help:"Directory of the same programs at the baseline commit. The latency and transfers phases require it." type:"path" placeholder:"DIR"`
+	Devctl   string        `help:"Path of devctl, which starts PostgreSQL under TMPDIR." default:"bin/devctl" type:"path"`
+	Dir      string        `help:"Where the run's other files go. It must be on a disk." default:"/var/tmp" type:"path"`
+	Details  bool          `help:"Print the processes, the costliest statements, and the growth of each table and index."`
+	Profile  string        `help:"Write a CPU profile of east's coordinator in the throughput phase to this directory." type:"path" placeholder:"DIR"`
+	Keep     bool          `help:"Keep the logs. They are always kept after a failure."`
+	Check    bool          `help:"Exit with 1 if a target is missed."`
+}
+
+// Validate rejects options that would fail after minutes of measuring.
+func (o *options) Validate() error {
+	if o.Clients < 1 || o.Buyers < 2 || o.Duration < time.Second || o.WarmUp <= 0 {
+		return errors.New("the minimums are 1 for --clients, 2 for --buyers and 1s for --duration; --warm-up must be positive")
+	}
+	if o.Baseline == "" && o.selected("latency", "transfers") {
+		return errors.New("the latency and transfers phases require --baseline; give it, or select other phases with --only")
+	}
+	return nil
+}
+
+func (o *options) selected(phases ...string) bool {
+	return slices.ContainsFunc(phases, func(phase string) bool { return slices.Contains(o.Only, phase) })
+}
+
+// benchmark is one run.
+type benchmark struct {
+	options
+	targets  bench.Targets
+	postgres *proc.Server
+	// pgbench and peak are rates per second. They are 0 until measured.
+	pgbench, peak float64
+}
+
+func (b *benchmark) run(ctx context.Context) (err error) {
+	fmt.Printf("%s\n%s; %d cores, no added network delay\n", time.Now().Format(time.DateTime), proc.CompactTopology, runtime.NumCPU())
+	if b.postgres, err = proc.OpenServer(ctx, b.Devctl, "postgres", false); b.postgres != nil {
+		defer func() { err = errors.Join(err, b.postgres.Close()) }()
+	}
+	if err != nil {
+		return err
+	}
+	if err := configurePostgres(ctx, b.postgres); err != nil {
+		return err
+	}
+	if b.selected("pgbench") { // No deployment is running yet, so pgbench has the whole machine.
+		heading("pgbench")
+		if b.pgbench, err = bench.Pgbench(ctx, b.postgres, b.Duration); err != nil {
+			return err
+		}
+	}
+	if b.selected("throughput", "hot", "idle", "overload") {
+		if err := b.withShop(ctx, b.Bin, b.Clients, func(s *shop) error { return b.loadPhases(ctx, s) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// loadPhases runs the phases that share a deployment.
+func (b *benchmark) loadPhases(ctx context.Context, s *shop) error {
+	for _, phase := range []struct {
+		name string
+		run  func(context.Context, *shop) error
+	}{{"throughput", b.throughput}} {
+		if !b.selected(phase.name) {
+			continue
+		}
+		heading(phase.name)
+		if err := phase.run(ctx, s); err != nil {
+			return fmt.Errorf("%s: %w", phase.name, err)
+		}
+	}
+	return nil
+}
+
+func heading(phase string) { fmt.Printf("\n== %s\n", phase) }
+
+func main() {
+	var b benchmark
+	command := kong.Parse(&b.options, kong.Vars{"phases": "pgbench,throughput"})
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	err := b.run(ctx)
+	stop()
+	if b.Check {
+		err = errors.Join(err, b.targets.Err())
+	}
+	command.FatalIfErrorf(err)
+}

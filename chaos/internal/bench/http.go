@@ -1,0 +1,80 @@
+package bench
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strings"
+	"time"
+)
+
+// HTTP is a client that keeps its connections open. It uses no proxy.
+type HTTP struct{ *http.Client }
+
+// NewHTTP returns a client. config is nil without TLS.
+func NewHTTP(config *tls.Config) HTTP {
+	return HTTP{&http.Client{Transport: &http.Transport{TLSClientConfig: config, MaxIdleConnsPerHost: 4096, IdleConnTimeout: time.Minute, DisableCompression: true}}}
+}
+
+// Response is a completely read HTTP response.
+type Response struct {
+	Status int
+	Header http.Header
+	Body   []byte
+}
+
+func (r Response) String() string { return fmt.Sprintf("status %d: %.300s", r.Status, r.Body) }
+
+// Send makes one request. key is the idempotency key, or "".
+func (h HTTP) Send(ctx context.Context, method, url, key, body string) (Response, error) {
+	request, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+	if err != nil {
+		return Response{}, err
+	}
+	if body != "" {
+		request.Header.Set("Content-Type", "application/json")
+	}
+	if key != "" {
+		request.Header.Set("Idempotency-Key", key)
+	}
+	response, err := h.Do(request)
+	if err != nil {
+		return Response{}, err
+	}
+	content, err := io.ReadAll(response.Body)
+	return Response{response.StatusCode, response.Header, content}, errors.Join(err, response.Body.Close())
+}
+
+// Fetch returns the body of a GET request that answers 200.
+func (h HTTP) Fetch(ctx context.Context, url string) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, 30*time.Minute)
+	defer cancel()
+	response, err := h.Send(ctx, http.MethodGet, url, "", "")
+	if err == nil && response.Status != http.StatusOK {
+		err = fmt.Errorf("GET %s: %s", url, response)
+	}
+	return response.Body, err
+}
+
+// FetchJSON decodes the body of a GET request.
+func (h HTTP) FetchJSON(ctx context.Context, url string, into any) error {
+	body, err := h.Fetch(ctx, url)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(body, into)
+}
+
+// SaveProfile writes a CPU profile of the coordinator with the given admin URL.
+func (h HTTP) SaveProfile(ctx context.Context, admin string, d time.Duration, file string) error {
+	profile, err := h.Fetch(ctx, fmt.Sprintf("%s/debug/pprof/profile?seconds=%.0f", admin, max(d.Seconds(), 1)))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(file, profile, 0o600)
+}

@@ -1,0 +1,31 @@
+package bench
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+// Query runs a query on a connection of its own. It scans each row into dest and then calls visit, which may be nil.
+func Query(ctx context.Context, url, query string, dest []any, visit func(), args ...any) (err error) {
+	db, _, err := sqldb.Open(ctx, url)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	rows, err := db.QueryContext(ctx, query, args...)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		if err := rows.Scan(dest...); err != nil {
+			return err
+		}
+		if visit != nil {
+			visit()
+		}
+	}
+	return rows.Err()
+}

@@ -1,0 +1,108 @@
+package proc
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+)
+
+// CompactTopology describes a deployment with Config.Compact, for reports.
+const CompactTopology = "in each region one coordinator with embedded etcd, the embedded broker and one participant; one arbiter; one PostgreSQL server"
+
+// Compact selects the smallest two-region topology, with default settings and no links or taps. It opens no accounts.
+// Of Config's other fields only Dir, Bin and Env apply.
+type Compact struct {
+	// Postgres gets a journal and a participant database for each region. Close drops them.
+	Postgres *Server
+	Service  Service
+}
+
+// Service is a replicated participant. Region.Wallet is its process.
+type Service struct {
+	// Name and AccountField are its registration.
+	Name, AccountField string
+	// Program is a file in Config.Bin. Ready is a path that answers 200 once it is up.
+	Program, Ready string
+	// Args returns its arguments.
+	Args func(listen, db, coordinator string) []string
+}
+
+// PaymentService is the active-active payment API.
+var PaymentService = Service{
+	Name: "payments", AccountField: "account", Program: "lockstep-participants", Ready: "/healthz",
+	Args: func(listen, db, coordinator string) []string {
+		return []string{"serve", "--replicated", "--listen", listen, "--db", db, "--coordinator", coordinator}
+	},
+}
+
+func (d *Deployment) register(ctx context.Context, s Service, endpoints []string) error {
+	return d.persist(ctx, "participant", "set", s.Name, "--context", d.Regions[0].File,
+		"--placement", "replicated", "--account-field", s.AccountField, "--endpoint", strings.Join(endpoints, ","))
+}
+
+func (d *Deployment) openCompact(ctx context.Context) error {
+	free, err := proc.FreeAddrs(12)
+	if err != nil {
+		return err
+	}
+	next := func() string { address := free[0]; free = free[1:]; return address }
+	if d.Arbiter, err = d.cluster(ctx, "arbiter", next); err != nil {
+		return err
+	}
+	file := filepath.Join(d.cfg.Dir, "regions.yaml")
+	text := fmt.Sprintf("arbiter: [%q]\nregions:\n", d.Arbiter[0].Addr)
+	for i, name := range []string{"east", "west"} {
+		r := &Region{Name: name, File: file, GRPC: []string{next()}, Admin: []string{next()}, HTTP: []string{next()}, BrokerAddr: next(), Database: d.cfg.Compact.Postgres}
+		d.Regions[i] = r
+		text += fmt.Sprintf("  %s: {grpc: [%q], admin: [%q], kafka: [%q]}\n", name, r.GRPC[0], "http://"+r.Admin[0], r.BrokerAddr)
+		if err := d.startCompactStores(ctx, r); err != nil {
+			return err
+		}
+	}
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		return err
+	}
+	if err := d.persist(ctx, "region", "init", "--context", file); err != nil {
+		return err
+	}
+	var endpoints []string
+	for _, r := range d.Regions {
+		if err := d.startCompactRegion(ctx, r, next()); err != nil {
+			return err
+		}
+		endpoints = append(endpoints, r.Name+"=http://"+r.Wallet.Addr)
+	}
+	return d.register(ctx, d.cfg.Compact.Service, endpoints)
+}
+
+func (d *Deployment) startCompactStores(ctx context.Context, r *Region) (err error) {
+	suffix := "_" + r.Name + "_" + strings.ToLower(rand.Text()[:4])
+	for name, address := range map[string]*string{"journal" + suffix: &r.Journal, d.cfg.Compact.Service.Name + suffix: &r.DB} {
+		if *address, err = r.Database.CreateDatabase(ctx, name); err != nil {
+			return err
+		}
+		d.defers(func() error { return r.Database.DropDatabase(context.WithoutCancel(ctx), name) })
+	}
+	r.BrokerDir = filepath.Join(d.cfg.Dir, "broker-"+r.Name)
+	r.Broker, err = d.node(ctx, "broker-"+r.Name, r.BrokerAddr, "", "lockstep", "broker", "--data-dir", r.BrokerDir, "--listen", r.BrokerAddr)
+	return err
+}
+
+func (d *Deployment) startCompactRegion(ctx context.Context, r *Region, listen string) error {
+	name := "coordinator-" + r.Name
+	coordinator, err := d.node(ctx, name, r.GRPC[0], "http://"+r.Admin[0]+"/readyz", "lockstep",
+		"serve", "--embedded", "--data-dir", filepath.Join(d.cfg.Dir, name), "--journal-url", r.Journal, "--region", r.Name, "--regions-file", r.File,
+		"--grpc-addr", r.GRPC[0], "--admin-addr", r.Admin[0], "--http-addr", r.HTTP[0])
+	if err != nil {
+		return err
+	}
+	r.Coordinators = []*Node{coordinator}
+	s := d.cfg.Compact.Service
+	r.Wallet, err = d.node(ctx, s.Name+"-"+r.Name, listen, "http://"+listen+s.Ready, s.Program, s.Args(listen, r.DB, r.GRPC[0])...)
+	return err
+}
