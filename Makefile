@@ -262,6 +262,23 @@ bench-production: devctl build ## payments on the production topology; BENCH_ARG
 	@bin/devctl run --only kafka -- true
 	@bin/bench-production --check $(BENCH_ARGS)
 
+# The commit that bench-regions-payments compares with. Its programs are built once.
+BENCH_BASELINE := 56daffe1
+BENCH_BASELINE_DIR := bin/bench-$(BENCH_BASELINE)
+
+$(BENCH_BASELINE_DIR):
+	@rm -rf $@.part && mkdir -p $@.part
+	@src=$$(mktemp -d); trap 'rm -rf "$$src"' EXIT; git archive $(BENCH_BASELINE) | tar -x -C "$$src"; \
+	$(GO) -C "$$src" build -o "$(CURDIR)/$@.part/" ./coordinator/cmd/lockstep ./participants/cmd/lockstep-participants; \
+	$(GO) -C "$$src" build -o "$(CURDIR)/$@.part/credits" ./participants/replicated/example
+	@mv $@.part $@
+
+.PHONY: bench-regions-payments
+bench-regions-payments: devctl build $(BENCH_BASELINE_DIR) ## the payment API in two regions: throughput, cost, latency, idle CPU and overload (flags: BENCH_ARGS)
+	@$(GO) build -o bin/ ./chaos/cmd/bench-regions-payments
+	@$(GO) build -o bin/credits ./participants/replicated/example
+	@bin/bench-regions-payments --check --baseline $(BENCH_BASELINE_DIR) $(BENCH_ARGS)
+
 RESTATE := $(CURDIR)/bin/restate/node_modules/@restatedev/restate-server-linux-x64/bin/restate-server
 
 .PHONY: bench-durable

@@ -69,18 +69,20 @@ func (b *benchmark) run(ctx context.Context) (err error) {
 	if err := configurePostgres(ctx, b.postgres); err != nil {
 		return err
 	}
-	if b.selected("pgbench") { // No deployment is running yet, so pgbench has the whole machine.
-		heading("pgbench")
-		if b.pgbench, err = bench.Pgbench(ctx, b.postgres, b.Duration); err != nil {
-			return err
-		}
+	// No deployment is running yet, so pgbench has the whole machine.
+	err = b.phase("pgbench", func() (err error) { b.pgbench, err = bench.Pgbench(ctx, b.postgres, b.Duration); return err })
+	if err != nil {
+		return err
 	}
 	if b.selected("throughput", "hot", "idle", "overload") {
 		if err := b.withShop(ctx, b.Bin, b.Clients, func(s *shop) error { return b.loadPhases(ctx, s) }); err != nil {
 			return err
 		}
 	}
-	return nil
+	if err := b.phase("latency", func() error { return b.latency(ctx) }); err != nil {
+		return err
+	}
+	return b.phase("transfers", func() error { return b.transfers(ctx) })
 }
 
 // loadPhases runs the phases that share a deployment.
@@ -88,23 +90,29 @@ func (b *benchmark) loadPhases(ctx context.Context, s *shop) error {
 	for _, phase := range []struct {
 		name string
 		run  func(context.Context, *shop) error
-	}{{"throughput", b.throughput}} {
-		if !b.selected(phase.name) {
-			continue
-		}
-		heading(phase.name)
-		if err := phase.run(ctx, s); err != nil {
-			return fmt.Errorf("%s: %w", phase.name, err)
+	}{{"throughput", b.throughput}, {"hot", b.hot}, {"idle", b.idle}, {"overload", b.overload}} {
+		if err := b.phase(phase.name, func() error { return phase.run(ctx, s) }); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func heading(phase string) { fmt.Printf("\n== %s\n", phase) }
+// phase runs f if the phase is selected.
+func (b *benchmark) phase(name string, f func() error) error {
+	if !b.selected(name) {
+		return nil
+	}
+	fmt.Printf("\n== %s\n", name)
+	if err := f(); err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return nil
+}
 
 func main() {
 	var b benchmark
-	command := kong.Parse(&b.options, kong.Vars{"phases": "pgbench,throughput"})
+	command := kong.Parse(&b.options, kong.Vars{"phases": "pgbench,throughput,hot,idle,overload,latency,transfers"})
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := b.run(ctx)
 	stop()

@@ -14,8 +14,8 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
 )
 
-// operationLimit bounds one operation with all of its retries.
-const operationLimit = 5 * time.Minute
+// OperationLimit bounds one operation with all of its retries.
+const OperationLimit = 5 * time.Minute
 
 // Operation runs one transaction for a numbered client until it is decided.
 type Operation func(ctx context.Context, client int) (committed bool, err error)
@@ -55,7 +55,7 @@ func StartLoad(ctx context.Context, clients int, perSecond rate.Limit, op Operat
 }
 
 func (l *Load) run(ctx context.Context, client int, op Operation) {
-	ctx, cancel := context.WithTimeout(ctx, operationLimit)
+	ctx, cancel := context.WithTimeout(ctx, OperationLimit)
 	defer cancel()
 	began := time.Now()
 	committed, err := op(ctx, client)

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"strconv"
+	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// creditsService is participants/replicated/example.
+var creditsService = proc.Service{
+	Name: "credits", AccountField: "user", Program: "credits", Ready: "/lockstep/probe",
+	Args: func(listen, db, _ string) []string { return []string{"--listen", listen, "--db", db} },
+}
+
+// credits is a client of creditsService that records every committed transfer.
+type credits struct {
+	http bench.HTTP
+	// regions and coordinators are in the deployment's order.
+	regions      []string
+	coordinators []*client.Client
+
+	spent, earned      []atomic.Int64
+	committed, aborted atomic.Int64
+}
+
+func newCredits(regions []string, users int) *credits {
+	return &credits{http: bench.NewHTTP(nil), regions: regions, spent: make([]atomic.Int64, users), earned: make([]atomic.Int64, users)}
+}
+
+func userID(n int) string { return "user" + strconv.Itoa(n) }
+
+// open opens every account in every region, as the example requires.
+func (c *credits) open(ctx context.Context) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(8)
+	for n := range c.spent {
+		for _, region := range c.regions {
+			group.Go(func() error {
+				response, err := c.http.Send(ctx, http.MethodPost, region+"/accounts", "", fmt.Sprintf(`{"user":%q,"amount":%d}`, userID(n), proc.Deposit))
+				if err == nil && response.Status != http.StatusOK {
+					err = fmt.Errorf("open %s at %s: %s", userID(n), region, response)
+				}
+				return err
+			})
+		}
+	}
+	return group.Wait()
+}
+
+// transfer moves one credit between two random users, through the payer's home region.
+func (c *credits) transfer(ctx context.Context, _ int) (bool, error) {
+	users := len(c.spent)
+	from := rand.IntN(users)
+	to := (from + 1 + rand.IntN(users-1)) % users
+	branch := func(op, user string) client.Branch {
+		url := "lockstep://" + creditsService.Name + "/" + op
+		return client.Branch{ID: op, Account: user, Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel", Payload: fmt.Appendf(nil, `{"user":%q,"amount":1}`, user)}
+	}
+	payer := userID(from)
+	tx := client.Tx{Gid: fmt.Sprintf("{%s}%016x", payer, rand.Uint64()), Branches: []client.Branch{branch("spend", payer), branch("earn", userID(to))}}
+	// A new deployment deals the slots to its regions in turn.
+	committed, err := bench.Execute(ctx, c.coordinators[slot.Of(payer)%len(c.coordinators)], tx)
+	if committed {
+		c.spent[from].Add(1)
+		c.earned[to].Add(1)
+		c.committed.Add(1)
+	} else {
+		c.aborted.Add(1)
+	}
+	return committed, err
+}
+
+// replicated waits until every account in every region matches the committed transfers.
+func (c *credits) replicated(ctx context.Context) error {
+	want := map[string]int64{}
+	for n := range c.spent {
+		id, spent := userID(n), c.spent[n].Load()
+		want[id], want[id+":held"], want[id+":spent"] = proc.Deposit-spent+c.earned[n].Load(), 0, spent
+	}
+	return c.http.AwaitBalances(ctx, c.regions, want)
+}
