@@ -16,7 +16,7 @@ import (
 )
 
 // identities are the certificates of a production deployment, by name, with their roles.
-var identities = map[string]string{"lockstep": "operator", "etcd": "operator", "wallet": "application", "server": "viewer", "suite": "admin"}
+var identities = map[string]string{"lockstep": "operator", "etcd": "operator", "wallet": "application", "payments": "operator", "server": "viewer", "suite": "admin"}
 
 // pki is a directory with ca.crt, and NAME.crt and NAME.key for each identity. Every certificate is valid for 127.0.0.1.
 type pki struct {

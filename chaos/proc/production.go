@@ -34,6 +34,8 @@ type Production struct {
 	Direct bool
 	// OneRegion starts only east. It requires Direct.
 	OneRegion bool
+	// Payments runs PaymentService in place of the wallets. It requires Direct.
+	Payments bool
 	// Flags are added to each coordinator's.
 	Flags []string
 }
@@ -117,6 +119,9 @@ func (d *Deployment) openProduction(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if p.Payments {
+		return d.register(ctx, PaymentService, endpoints)
+	}
 	err = d.persist(ctx, "participant", "set", "wallet", "--context", d.Regions[0].File, "--endpoint", strings.Join(endpoints, ","), "--account-field", d.Participant.Account)
 	if err != nil || p.Direct {
 		return err
@@ -174,7 +179,11 @@ func (p *production) startWallet(ctx context.Context, r *Region) (endpoint strin
 	if err != nil {
 		return "", err
 	}
-	args := slices.Concat([]string{"wallet", "--db", r.DB, "--listen", real, "--allow-coordinator", "lockstep,OU=admin"}, p.pki.flags("--tls", "--tls-client-ca", "wallet"))
+	args := []string{"wallet", "--db", r.DB, "--listen", real}
+	if p.Payments {
+		args = slices.Concat(PaymentService.Args(real, r.DB, r.Secured.GRPC[0]), []string{"--allow-client", "suite"}, p.pki.flags("--coordinator", "--coordinator-ca", "payments"))
+	}
+	args = slices.Concat(args, []string{"--allow-coordinator", "lockstep,OU=admin"}, p.pki.flags("--tls", "--tls-client-ca", "wallet"))
 	if r.Wallet, err = p.node(ctx, "wallet-"+r.Name, real, "http://"+inner+"/healthz", "lockstep-participants", args...); err != nil || p.Direct {
 		return "https://" + real, err
 	}

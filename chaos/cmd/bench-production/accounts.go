@@ -5,11 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
-	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
@@ -34,12 +33,12 @@ INSERT INTO ledger_buffer (account, day, debit, credit) SELECT debit, 0, amount 
 ANALYZE ledger_account, ledger_transfer, ledger_entry`
 
 func (e *environment) fund(ctx context.Context, r *proc.Region, accounts int) (err error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+r.Secured.Wallet+"/accounts", strings.NewReader(fmt.Sprintf(`{"id":"acct0","balance":%d}`, deposit)))
+	response, err := e.https.Send(ctx, http.MethodPost, "https://"+r.Secured.Wallet+"/accounts", "", fmt.Sprintf(`{"id":"acct0","balance":%d}`, deposit))
 	if err != nil {
 		return err
 	}
-	if _, err := e.fetch(request); err != nil {
-		return err
+	if response.Status != http.StatusOK {
+		return fmt.Errorf("open acct0: %s", response)
 	}
 	db, _, err := sqldb.Open(ctx, r.DB)
 	if err != nil {
@@ -59,33 +58,13 @@ func (e *environment) fund(ctx context.Context, r *proc.Region, accounts int) (e
 
 // audit fails if the drift scanner would report a transfer as damaged.
 func (e *environment) audit(ctx context.Context, r *proc.Region) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+r.Secured.Wallet+"/lockstep/audit?since=0", nil)
-	if err != nil {
-		return err
-	}
-	body, err := e.fetch(request)
-	if err != nil {
-		return err
-	}
 	var audit struct {
 		Ledger struct{ Damaged []json.RawMessage }
 	}
-	if err := json.Unmarshal(body, &audit); err != nil || len(audit.Ledger.Damaged) == 0 {
+	if err := e.https.FetchJSON(ctx, "https://"+r.Secured.Wallet+"/lockstep/audit?since=0", &audit); err != nil || len(audit.Ledger.Damaged) == 0 {
 		return err
 	}
 	return fmt.Errorf("the ledger reports a copied deposit as damaged: %s", audit.Ledger.Damaged[0])
-}
-
-func (e *environment) fetch(request *http.Request) ([]byte, error) {
-	response, err := e.https.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	body, err := io.ReadAll(response.Body)
-	if err = errors.Join(err, response.Body.Close()); err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %s: %.300s", request.URL.Path, response.Status, body)
-	}
-	return body, err
 }
 
 // ledgerTotals are what every region must agree on once it has caught up.
@@ -125,7 +104,7 @@ func (e *environment) verify(ctx context.Context, payments int64) error {
 		if wrong == nil || time.Now().After(deadline) {
 			return wrong
 		}
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := bench.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}

@@ -5,34 +5,33 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
 	"os"
 	"strconv"
 	"strings"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// environment is a running deployment with funded accounts.
+// environment is a running deployment.
 type environment struct {
 	*proc.Deployment
 	regions []*proc.Region
-	// accounts and clients are by region. There is one client for each coordinator.
+	// accounts and clients are by region, and only for wallets. There is one client for each coordinator.
 	accounts [][]string
 	clients  [][]*client.Client
-	https    *http.Client
+	https    bench.HTTP
 }
 
-// with runs f on a new deployment.
-func (o *options) with(ctx context.Context, regions, accounts int, f func(*environment) error) (err error) {
-	production := &proc.Production{Devctl: o.Devctl, KafkaLibs: cmp.Or(o.KafkaLibs, proc.KafkaLibs()), Direct: true, OneRegion: regions == 1, Flags: o.Flag}
+// deploy runs f on a new deployment of the payment service or of the wallets.
+func (o *options) deploy(ctx context.Context, regions int, payments bool, f func(*environment) error) (err error) {
+	production := &proc.Production{Devctl: o.Devctl, KafkaLibs: cmp.Or(o.KafkaLibs, proc.KafkaLibs()), Direct: true, OneRegion: regions == 1, Payments: payments, Flags: o.Flag}
 	if err := production.Check(); err != nil {
 		return err
 	}
@@ -51,8 +50,17 @@ func (o *options) with(ctx context.Context, regions, accounts int, f func(*envir
 	if err != nil {
 		return err
 	}
-	e := &environment{Deployment: d, regions: d.Regions[:regions], accounts: make([][]string, regions), clients: make([][]*client.Client, regions),
-		https: &http.Client{Timeout: 10 * time.Minute, Transport: &http.Transport{TLSClientConfig: d.ClientTLS()}}}
+	return f(&environment{Deployment: d, regions: d.Regions[:regions], https: bench.NewHTTP(d.ClientTLS())})
+}
+
+// withWallets runs f on a new deployment of two regions with funded wallets.
+func (o *options) withWallets(ctx context.Context, accounts int, f func(*environment) error) error {
+	return o.deploy(ctx, 2, false, func(e *environment) error { return e.withAccounts(ctx, accounts, f) })
+}
+
+func (e *environment) withAccounts(ctx context.Context, accounts int, f func(*environment) error) (err error) {
+	regions := len(e.regions)
+	e.accounts, e.clients = make([][]string, regions), make([][]*client.Client, regions)
 	for i := range accounts { // A new deployment deals the slots to its regions in turn.
 		id := accountPrefix + strconv.Itoa(i)
 		home := slot.Of(id) % regions
@@ -67,7 +75,7 @@ func (o *options) with(ctx context.Context, regions, accounts int, f func(*envir
 	}
 	for i, r := range e.regions {
 		for _, address := range r.Secured.GRPC {
-			c, dialErr := client.Dial(address, client.WithDialOptions(grpc.WithTransportCredentials(credentials.NewTLS(d.ClientTLS()))))
+			c, dialErr := client.Dial(address, client.WithDialOptions(grpc.WithTransportCredentials(credentials.NewTLS(e.ClientTLS()))))
 			if dialErr != nil {
 				return dialErr
 			}
@@ -85,13 +93,4 @@ func (e *environment) lockstep(ctx context.Context, args ...string) (string, err
 		err = fmt.Errorf("lockstep %s: %w: %s", strings.Join(args, " "), err, out)
 	}
 	return out, err
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	select {
-	case <-time.After(d):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/alecthomas/kong"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -24,19 +25,11 @@ type options struct {
 	Keep      bool     `help:"Keep the logs. They are always kept after a failure."`
 	Check     bool     `help:"Exit with 1 if a target is missed."`
 
-	Speed    speedCmd    `cmd:"" default:"withargs" help:"Throughput, latency, lag and cost in one and two regions, and the draining of a backlog."`
+	Speed    speedCmd    `cmd:"" default:"withargs" help:"The payment API against pgbench: throughput, latency, lag and cost in one and two regions, and the draining of a backlog."`
 	Recovery recoveryCmd `cmd:"" help:"Handover and automatic failover with many funded accounts."`
 	Soak     soakCmd     `cmd:"" help:"The coordinators' memory under a steady load."`
 
-	missed int
-}
-
-// target prints a figure beside its target.
-func (o *options) target(what, got, want string, met bool) {
-	if !met {
-		o.missed, want = o.missed+1, want+"  MISSED"
-	}
-	fmt.Printf("%-62s %-10s target: %s\n", what, got, want)
+	targets bench.Targets
 }
 
 func main() {
@@ -46,8 +39,8 @@ func main() {
 	fmt.Printf("%s\n%s; one machine, no added network delay\n\n", time.Now().Format(time.DateTime), proc.ProductionTopology)
 	err := command.Run()
 	stop()
-	if o.Check && o.missed > 0 {
-		err = errors.Join(err, fmt.Errorf("targets missed: %d", o.missed))
+	if o.Check {
+		err = errors.Join(err, o.targets.Err())
 	}
 	command.FatalIfErrorf(err)
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -14,17 +13,13 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
 
 // metrics returns a server's samples, summed over their labels.
 func (e *environment) metrics(ctx context.Context, url string) (map[string]float64, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return nil, err
-	}
-	text, err := e.fetch(request)
+	text, err := e.https.Fetch(ctx, url)
 	sums := map[string]float64{}
 	for line := range strings.Lines(string(text)) {
 		if end := strings.IndexAny(line, "{ "); end > 0 && line[0] != '#' {
@@ -55,27 +50,8 @@ func (e *environment) backlog(ctx context.Context) (events float64, _ error) {
 	return events, nil
 }
 
-// processes returns the pids of each component, over all regions.
-func (e *environment) processes() (map[string][]int, error) {
-	pids := map[string][]int{"clients": {os.Getpid()}}
-	add := func(name string, nodes ...*proc.Node) {
-		for _, n := range nodes {
-			pids[name] = append(pids[name], n.PID())
-		}
-	}
-	add("arbiter", e.Arbiter...)
-	for _, r := range e.regions {
-		add("coordinators", r.Coordinators...)
-		add("etcd", r.Etcd...)
-		add("Kafka", r.Broker)
-		add("wallets", r.Wallet)
-		pid, err := r.Database.PID()
-		if err != nil {
-			return nil, err
-		}
-		pids["PostgreSQL"] = append(pids["PostgreSQL"], pid)
-	}
-	return pids, nil
+func (e *environment) processes() (bench.Processes, error) {
+	return bench.ProcessesOf(e.Arbiter, e.regions)
 }
 
 // usage is what the components have consumed so far.
@@ -88,17 +64,10 @@ type usage struct {
 
 func (e *environment) usage(ctx context.Context) (u usage, _ error) {
 	pids, err := e.processes()
-	u.by = map[string]process.Usage{}
-	for name, list := range pids {
-		read := process.ReadUsage
-		if name == "PostgreSQL" {
-			read = process.ReadTreeUsage
-		}
-		for _, pid := range list {
-			one, readErr := read(pid)
-			u.by[name], err = u.by[name].Add(one), errors.Join(err, readErr)
-		}
+	if err != nil {
+		return u, err
 	}
+	u.by, err = pids.Usage()
 	for _, r := range e.regions {
 		err = errors.Join(err, u.add(ctx, r))
 		for _, admin := range r.Secured.Admin {
@@ -133,9 +102,9 @@ func memoryMB(pattern *regexp.Regexp, pids []int) (largest float64, _ error) {
 }
 
 // printCost prints the consumption per payment since before.
-func (e *environment) printCost(before, after usage, w window) error {
+func (e *environment) printCost(before, after usage, logged walTotals, w bench.Window) error {
 	pids, err := e.processes()
-	n, table := float64(len(w.latencies)), tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
+	n, table := w.Count(), tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', tabwriter.AlignRight)
 	rows := "component\tprocesses\tCPU µs/payment\tbytes written/payment\tlargest process, MB\t\n"
 	for _, name := range slices.Sorted(maps.Keys(pids)) {
 		used := after.by[name].Sub(before.by[name])
@@ -145,9 +114,9 @@ func (e *environment) printCost(before, after usage, w window) error {
 	}
 	_, writeErr := fmt.Fprint(table, rows)
 	err = errors.Join(err, writeErr, table.Flush())
-	fmt.Printf("writes per payment: %.2f etcd revisions, %.2f PostgreSQL transactions\n", (after.revisions-before.revisions)/n, (after.transactions-before.transactions)/n)
-	fmt.Printf("PostgreSQL per payment: %.0f bytes of WAL, %.0f bytes of journal tables, %.0f bytes of ledger tables\n",
-		(after.walBytes-before.walBytes)/n, (after.journalBytes-before.journalBytes)/n, (after.ledgerBytes-before.ledgerBytes)/n)
+	fmt.Printf("writes per payment: %.2f etcd revisions, %.2f PostgreSQL commits\n", (after.revisions-before.revisions)/n, logged.commits/n)
+	fmt.Printf("PostgreSQL per payment: %.0f bytes of WAL, %.0f bytes of journal tables, %.0f bytes of participant tables\n",
+		logged.bytes/n, (after.journalBytes-before.journalBytes)/n, (after.participantBytes-before.participantBytes)/n)
 	if replicated := after.replicated - before.replicated; replicated > 0 {
 		fmt.Printf("mean time from a decision to the other region's journal: %.0f ms\n", 1000*(after.delay-before.delay)/replicated)
 	}

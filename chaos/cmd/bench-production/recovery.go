@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/time/rate"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
 )
@@ -31,18 +32,18 @@ type recoveryCmd struct {
 func (c *recoveryCmd) Run(ctx context.Context, o *options) error {
 	var failovers []float64
 	for _, accounts := range c.Accounts {
-		err := o.with(ctx, 2, accounts, func(e *environment) error {
+		err := o.withWallets(ctx, accounts, func(e *environment) error {
 			fmt.Printf("%d funded accounts, %.0f payments/s\n", accounts, c.Rate)
 			l := e.startLoad(ctx, 32, rate.Limit(c.Rate))
 			if err := errors.Join(c.handover(ctx, o, e, l), e.finish(ctx, l)); err != nil {
 				return err
 			}
 			pids, err := e.processes()
-			peak, memoryErr := memoryMB(peakPattern, pids["coordinators"])
+			peak, memoryErr := memoryMB(peakPattern, pids[bench.Coordinators])
 			if err := errors.Join(err, memoryErr); err != nil {
 				return err
 			}
-			o.target("peak memory of a coordinator", fmt.Sprintf("%.0f MB", peak), "under 1000 MB", peak < 1000)
+			o.targets.Report("peak memory of a coordinator", fmt.Sprintf("%.0f MB", peak), "under 1000 MB", peak < 1000)
 			took, err := c.failover(ctx, e)
 			failovers = append(failovers, took.Seconds())
 			return err
@@ -53,15 +54,15 @@ func (c *recoveryCmd) Run(ctx context.Context, o *options) error {
 	}
 	if n := len(failovers); n > 1 {
 		ratio := failovers[n-1] / failovers[0]
-		o.target("failover after detection, largest size against smallest", fmt.Sprintf("%.2f", ratio), "at most 2", ratio <= 2)
+		o.targets.Report("failover after detection, largest size against smallest", fmt.Sprintf("%.2f", ratio), "at most 2", ratio <= 2)
 	}
 	return nil
 }
 
 var batchLine = regexp.MustCompile(`(?m)^batch \d+: \d+ slots; switched after \d+ ms, first success after (\d+) ms$`)
 
-func (c *recoveryCmd) handover(ctx context.Context, o *options, e *environment, l *load) error {
-	if err := sleep(ctx, 10*time.Second); err != nil {
+func (c *recoveryCmd) handover(ctx context.Context, o *options, e *environment, l *bench.Load) error {
+	if err := bench.Sleep(ctx, 10*time.Second); err != nil {
 		return err
 	}
 	var slots []string
@@ -69,7 +70,7 @@ func (c *recoveryCmd) handover(ctx context.Context, o *options, e *environment, 
 		slots = append(slots, strconv.Itoa(2*n))
 	}
 	var pauses []int
-	w, err := l.during(func() error {
+	w, err := l.During(func() error {
 		for _, move := range [][3]string{{"handover", "east", "west"}, {"failback", "west", "east"}} {
 			out, err := e.lockstep(ctx, "region", move[0], "--from", move[1], "--to", move[2], "--slots", strings.Join(slots, ","), "--batch", strconv.Itoa(c.Batch),
 				"--max-lag", "1m", "--deadline", "2m", "--accounts-wait", "10m")
@@ -87,9 +88,9 @@ func (c *recoveryCmd) handover(ctx context.Context, o *options, e *environment, 
 		return errors.Join(errors.New("the handover did not finish"), err)
 	}
 	// The command's own figure ends with a transaction that touches no account. A payment also waits until its account has moved.
-	slowest := slices.Max(append(w.latencies, 0))
+	slowest := slices.Max(append(w.Latencies, 0))
 	fmt.Printf("handover and failback: %s; %d batches, whose slots paused for p50 %d ms, p99 %d ms\n", w, len(pauses), stats.Percentile(pauses, 50), stats.Percentile(pauses, 99))
-	o.target(fmt.Sprintf("slowest payment during batches of %d slots", c.Batch), fmt.Sprintf("%.1f s", slowest.Seconds()), "at most 2 s", slowest <= 2*time.Second)
+	o.targets.Report(fmt.Sprintf("slowest payment during batches of %d slots", c.Batch), fmt.Sprintf("%.1f s", slowest.Seconds()), "at most 2 s", slowest <= 2*time.Second)
 	return nil
 }
 
@@ -105,7 +106,7 @@ func (c *recoveryCmd) failover(ctx context.Context, e *environment) (time.Durati
 		return e.Follow(ctx, func(line string) { said.WriteString(line + "\n") }, "region", "watch", "--context", west.File, "--from", "east", "--to", "west", "--auto",
 			"--dead-for", c.DeadFor.String(), "--at-risk", "allow", "--fence-cmd", "touch "+shellWord(fenced))
 	})
-	err := sleep(ctx, 5*time.Second)
+	err := bench.Sleep(ctx, 5*time.Second)
 	died := time.Now()
 	for _, n := range slices.Concat(east.Coordinators, east.Etcd, []*proc.Node{east.Broker, east.Wallet}) {
 		n.Kill()
@@ -136,7 +137,7 @@ func (e *environment) payFromEast(ctx context.Context, since time.Time) (first, 
 	for i := range took {
 		payers.Go(func() error {
 			for from := e.accounts[0][rand.IntN(len(e.accounts[0]))]; ; {
-				committed, err := pay(ctx, e.clients[1][i%2], transfer(from, e.accounts[1][i]))
+				committed, err := bench.Execute(ctx, e.clients[1][i%2], transfer(from, e.accounts[1][i]))
 				if took[i] = time.Since(since); committed || err != nil {
 					return err
 				}

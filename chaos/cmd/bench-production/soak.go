@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
 )
 
@@ -19,16 +20,16 @@ type soakCmd struct {
 
 // Run samples the largest coordinator's resident memory 90 times. It is flat if the last third's median is within 10% of the second's.
 func (c *soakCmd) Run(ctx context.Context, o *options) error {
-	return o.with(ctx, 2, 20_000, func(e *environment) error {
+	return o.withWallets(ctx, 20_000, func(e *environment) error {
 		pids, err := e.processes()
 		if err != nil {
 			return err
 		}
 		l, samples := e.startLoad(ctx, 64, rate.Limit(c.Rate)), make([]float64, 90)
-		w, err := l.during(func() (err error) {
+		w, err := l.During(func() (err error) {
 			for i := 0; i < len(samples) && err == nil; i++ {
-				if err = sleep(ctx, c.Duration/time.Duration(len(samples))); err == nil {
-					samples[i], err = memoryMB(residentPattern, pids["coordinators"])
+				if err = bench.Sleep(ctx, c.Duration/time.Duration(len(samples))); err == nil {
+					samples[i], err = memoryMB(residentPattern, pids[bench.Coordinators])
 				}
 			}
 			return err
@@ -36,8 +37,8 @@ func (c *soakCmd) Run(ctx context.Context, o *options) error {
 		if err == nil {
 			first, second, last, peak := stats.Median(samples[:30]), stats.Median(samples[30:60]), stats.Median(samples[60:]), slices.Max(samples)
 			fmt.Printf("%s\nmedian memory of the largest coordinator, by thirds: %.0f, %.0f, %.0f MB\n", w, first, second, last)
-			o.target("peak memory of a coordinator", fmt.Sprintf("%.0f MB", peak), "under 1000 MB", peak < 1000)
-			o.target("last third against the second", fmt.Sprintf("%.2f", last/second), "at most 1.1", last/second <= 1.1)
+			o.targets.Report("peak memory of a coordinator", fmt.Sprintf("%.0f MB", peak), "under 1000 MB", peak < 1000)
+			o.targets.Report("last third against the second", fmt.Sprintf("%.2f", last/second), "at most 1.1", last/second <= 1.1)
 		}
 		return errors.Join(err, e.finish(ctx, l))
 	})

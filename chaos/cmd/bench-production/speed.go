@@ -4,21 +4,20 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"os"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/time/rate"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/bench/stats"
 )
 
 type speedCmd struct {
 	Clients    int           `help:"Concurrent clients, over all regions." default:"128"`
-	Accounts   int           `help:"Funded accounts." default:"20000"`
+	Accounts   int           `help:"Funded buyers." default:"1000"`
 	WarmUp     time.Duration `help:"Load before each measurement." default:"15s"`
 	Duration   time.Duration `help:"Length of each measurement, and of the Kafka outage." default:"60s"`
 	MaxBacklog float64       `help:"Pause the clients while more events than this wait for the replicas." default:"5000"`
@@ -27,113 +26,118 @@ type speedCmd struct {
 
 const pollEvery = time.Second
 
-// Run measures one region, then two.
-func (c *speedCmd) Run(ctx context.Context, o *options) error {
-	var rates [3]float64
-	for _, regions := range []int{1, 2} {
-		err := o.with(ctx, regions, c.Accounts, func(e *environment) error {
-			l := e.startLoad(ctx, c.Clients, rate.Inf)
-			w, err := c.measure(ctx, e, l)
-			if rates[regions] = w.perSecond(); err == nil && regions == 2 {
-				o.target("two regions with replicas, against one region", fmt.Sprintf("%.2f", rates[2]/rates[1]), "0.6", rates[2]/rates[1] >= 0.6)
-				err = c.drain(ctx, o, e, l, rates[2]/2)
-			}
-			return errors.Join(err, e.finish(ctx, l))
-		})
-		if err != nil {
-			return err
-		}
+// Validate rejects options that leave nothing to measure.
+func (c *speedCmd) Validate() error {
+	if c.Clients < 1 || c.Accounts < 1 || c.Duration < time.Second {
+		return errors.New("the minimums are 1 for --clients and --accounts, and 1s for --duration")
 	}
 	return nil
 }
 
-// keepUp holds the clients back whenever the replicas are too far behind. It returns the backlogs that it saw.
-func (c *speedCmd) keepUp(ctx context.Context, e *environment, l *load, d time.Duration) (backlogs []float64, _ error) {
-	defer l.held.Store(false)
-	for end := time.Now().Add(d); time.Now().Before(end); {
-		events, err := e.backlog(ctx)
-		l.held.Store(events > c.MaxBacklog)
-		if backlogs, err = append(backlogs, events), errors.Join(err, sleep(ctx, pollEvery)); err != nil {
-			return nil, err
-		}
+// Run measures pgbench, one region, then two.
+func (c *speedCmd) Run(ctx context.Context, o *options) error {
+	pgbench, err := c.pgbench(ctx, o)
+	if err != nil {
+		return err
 	}
-	return backlogs, nil
+	var one bench.Window
+	err = c.withShop(ctx, o, 1, func(e *environment, shop *checkout.Client) (err error) {
+		one, err = c.measure(ctx, e, shop)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return c.withShop(ctx, o, 2, func(e *environment, shop *checkout.Client) error {
+		two, err := c.measure(ctx, e, shop)
+		if err != nil {
+			return err
+		}
+		o.targets.AtLeast("payments in two regions, against pgbench", "%.3f", two.PerSecond()/pgbench, 0.07)
+		o.targets.AtLeast("two regions with replicas, against one region", "%.2f", two.PerSecond()/one.PerSecond(), 0.6)
+		return c.drain(ctx, o, e, shop, two.PerSecond()/2)
+	})
 }
 
-func (c *speedCmd) measure(ctx context.Context, e *environment, l *load) (w window, err error) {
-	if _, err := c.keepUp(ctx, e, l, c.WarmUp); err != nil {
-		return w, err
+// pgbench uses a server of its own, because even an idle deployment would slow it down and so raise the ratio.
+func (c *speedCmd) pgbench(ctx context.Context, o *options) (tps float64, err error) {
+	server, err := proc.OpenServer(ctx, o.Devctl, "postgres", false)
+	if server != nil {
+		defer func() { err = errors.Join(err, server.Close()) }()
 	}
-	before, err := e.usage(ctx)
+	if err != nil {
+		return 0, err
+	}
+	return bench.Pgbench(ctx, server, c.Duration)
+}
+
+// withShop runs f on a new deployment of the payment service, and then counts the money.
+func (c *speedCmd) withShop(ctx context.Context, o *options, regions int, f func(*environment, *checkout.Client) error) error {
+	fmt.Println()
+	return o.deploy(ctx, regions, true, func(e *environment) error {
+		var urls []string
+		for _, r := range e.regions {
+			urls = append(urls, "https://"+r.Secured.Wallet)
+		}
+		shop, err := checkout.Open(ctx, urls, e.ClientTLS(), c.Accounts)
+		if err != nil {
+			return err
+		}
+		if err := f(e, shop); err != nil {
+			return err
+		}
+		return shop.Verify(ctx)
+	})
+}
+
+// pay runs the clients for d, and pauses them whenever the replicas are too far behind. It returns the backlogs that it saw.
+func (c *speedCmd) pay(ctx context.Context, e *environment, shop *checkout.Client, d time.Duration) (w bench.Window, backlogs []float64, err error) {
+	w, err = shop.Workload(checkout.Merchants).RunWhile(ctx, c.Clients, func(l *bench.Load) error {
+		for end := time.Now().Add(d); time.Now().Before(end); {
+			events, err := e.backlog(ctx)
+			l.Held.Store(events > c.MaxBacklog)
+			if backlogs, err = append(backlogs, events), errors.Join(err, bench.Sleep(ctx, pollEvery)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	return w, backlogs, err
+}
+
+func (c *speedCmd) measure(ctx context.Context, e *environment, shop *checkout.Client) (w bench.Window, err error) {
+	if c.WarmUp > 0 {
+		if _, _, err := c.pay(ctx, e, shop, c.WarmUp); err != nil {
+			return w, fmt.Errorf("warm-up: %w", err)
+		}
+	}
+	var before, after usage
+	var backlogs []float64
+	logged, err := e.loggedDuring(ctx, func() (err error) {
+		if before, err = e.usage(ctx); err != nil {
+			return err
+		}
+		var profile errgroup.Group
+		profile.Go(func() error { return c.profile(ctx, e) })
+		w, backlogs, err = c.pay(ctx, e, shop, c.Duration)
+		if err = errors.Join(err, profile.Wait()); err == nil {
+			after, err = e.usage(ctx)
+		}
+		return err
+	})
 	if err != nil {
 		return w, err
 	}
-	var backlogs []float64
-	var profile errgroup.Group
-	profile.Go(func() error { return c.profile(ctx, e) })
-	w, err = l.during(func() (err error) { backlogs, err = c.keepUp(ctx, e, l, c.Duration); return err })
-	after, usageErr := e.usage(ctx)
-	if err = errors.Join(err, usageErr, profile.Wait()); err != nil {
-		return w, err
-	}
-	if len(w.latencies) == 0 {
-		return w, errors.New("no payment was committed")
-	}
-	fmt.Printf("%d region(s), %d clients: %s\n", len(e.regions), c.Clients, w)
+	fmt.Printf("payments in %d region(s) with %d clients: %s\n", len(e.regions), c.Clients, w)
 	if len(e.regions) > 1 {
 		fmt.Printf("events waiting for the replicas: first %.0f, p50 %.0f, p99 %.0f, last %.0f\n", backlogs[0], stats.Percentile(backlogs, 50), stats.Percentile(backlogs, 99), backlogs[len(backlogs)-1])
 	}
-	return w, e.printCost(before, after, w)
+	return w, e.printCost(before, after, logged, w)
 }
 
 func (c *speedCmd) profile(ctx context.Context, e *environment) error {
 	if c.Profile == "" {
 		return nil
 	}
-	url := fmt.Sprintf("https://%s/debug/pprof/profile?seconds=%.0f", e.regions[0].Secured.Admin[0], c.Duration.Seconds()/2)
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
-	if err != nil {
-		return err
-	}
-	profile, err := e.fetch(request)
-	if err != nil {
-		return err
-	}
-	return os.WriteFile(filepath.Join(c.Profile, fmt.Sprintf("coordinator-%d-regions.pprof", len(e.regions))), profile, 0o600)
-}
-
-// drain pauses both brokers under a steady load, and measures that load until the replicas have caught up.
-func (c *speedCmd) drain(ctx context.Context, o *options, e *environment, l *load, perSecond float64) error {
-	l.limit.SetLimit(rate.Limit(perSecond))
-	if err := sleep(ctx, c.WarmUp); err != nil {
-		return err
-	}
-	signal := func(s syscall.Signal) error {
-		return errors.Join(e.regions[0].Broker.Signal(s), e.regions[1].Broker.Signal(s))
-	}
-	outage, err := l.during(func() error {
-		return errors.Join(signal(syscall.SIGSTOP), sleep(ctx, c.Duration), signal(syscall.SIGCONT))
-	})
-	if err != nil {
-		return err
-	}
-	// The ledgers show the real backlog. The lag metrics learn of it only after the brokers answer again.
-	draining, err := l.during(func() error {
-		for deadline := time.Now().Add(10 * c.Duration); time.Now().Before(deadline); {
-			committed := l.committed.Load()
-			east, eastErr := totalsOf(ctx, e.regions[0])
-			west, westErr := totalsOf(ctx, e.regions[1])
-			if err := errors.Join(eastErr, westErr, sleep(ctx, pollEvery)); err != nil || float64(committed-min(east.debits, west.debits)) < 2*perSecond {
-				return err
-			}
-		}
-		return errors.New("the backlog did not drain")
-	})
-	if err != nil {
-		return err
-	}
-	fmt.Printf("without Kafka, at half load: %s\nuntil the replicas were within 2 s of load: %s\n", outage, draining)
-	ratio := draining.perSecond() / perSecond
-	o.target("live throughput while the backlog drains, against half load", fmt.Sprintf("%.2f", ratio), "0.8", ratio >= 0.8)
-	return nil
+	return e.https.SaveProfile(ctx, "https://"+e.regions[0].Secured.Admin[0], c.Duration/2, filepath.Join(c.Profile, fmt.Sprintf("coordinator-%d-regions.pprof", len(e.regions))))
 }

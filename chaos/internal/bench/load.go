@@ -22,8 +22,7 @@ type Operation func(ctx context.Context, client int) (committed bool, err error)
 
 // Load is a closed loop: each client starts an operation when its previous one has ended.
 type Load struct {
-	// Limit is the rate of all clients together.
-	Limit *rate.Limiter
+
 	// Held pauses the clients.
 	Held               atomic.Bool
 	Committed, Aborted atomic.Int64
@@ -36,13 +35,14 @@ type Load struct {
 	failure   error
 }
 
-// StartLoad starts the clients. The first error stops them all, and Stop returns it.
+// StartLoad starts the clients. perSecond limits them all together. The first error stops them all, and Stop returns it.
 func StartLoad(ctx context.Context, clients int, perSecond rate.Limit, op Operation) *Load {
 	running, cancel := context.WithCancel(ctx)
-	l := &Load{Limit: rate.NewLimiter(perSecond, clients), cancel: cancel}
+	l, limit := &Load{cancel: cancel}, rate.NewLimiter(perSecond, clients)
+	limit.AllowN(time.Now(), clients) // Start without a burst.
 	for client := range clients {
 		l.clients.Go(func() {
-			for l.Limit.Wait(running) == nil {
+			for limit.Wait(running) == nil {
 				if l.Held.Load() {
 					time.Sleep(20 * time.Millisecond)
 				} else {
