@@ -52,7 +52,8 @@ func (p postgres) enterTogether(ctx context.Context, tx *sql.Tx, locks []lock, m
 			}
 		}
 	}
-	if _, err := tx.ExecContext(ctx, lockAll, slots, exclusive, branchLocks); err != nil {
+	// The comment shows an operator which barrier a waiting statement belongs to.
+	if _, err := tx.ExecContext(ctx, lockAll+" /* "+p.fence()+" */", slots, exclusive, branchLocks); err != nil {
 		return nil, fmt.Errorf("lock %d slots and %d branches: %w", len(slots), len(branchLocks), err)
 	}
 

@@ -38,8 +38,12 @@ type batch struct {
 }
 
 func (s *store) newBatch(tx *sql.Tx) *batch {
-	return &batch{store: s, tx: tx, accounts: map[string]*account{}, failures: map[string]error{},
-		entries: map[barrier.BranchKey]entry{}, unwritten: map[barrier.BranchKey]bool{}, values: values{}}
+	b := &batch{store: s, tx: tx, accounts: map[string]*account{}, failures: map[string]error{},
+		entries: map[barrier.BranchKey]entry{}, unwritten: map[barrier.BranchKey]bool{}}
+	if s.reuseValues {
+		b.values = values{}
+	}
+	return b
 }
 
 // Runs implements wholebatch.Runner.

@@ -11,6 +11,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
@@ -30,6 +31,7 @@ type Table[S any] struct {
 	Insert, Update func(ctx context.Context, tx *sql.Tx, id string, state S) error
 	// ReadAll and WriteAll are optional, and replace the functions above. They let a batch of calls read and write all of its
 	// accounts with one statement each. The ids are distinct and sorted. ReadAll leaves out the accounts that have no row.
+	// With WriteAll, a batch also keeps each state decoded between calls, so no two parts of a state may share a map, slice or pointer.
 	ReadAll  func(ctx context.Context, tx *sql.Tx, ids []string) (map[string]S, error)
 	WriteAll func(ctx context.Context, tx *sql.Tx, rows []Row[S]) error
 	// ListQuery is a SQL query that selects the id of every account.
@@ -80,6 +82,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
 	s := &store{name: t.Name, barrier: p.Barrier(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, table: t, listQuery: t.ListQuery, requireComplete: t.RequireComplete}
+	s.reuseValues = t.WriteAll != nil || !hasReferences(reflect.TypeFor[S]())
 	if t.OpenOnUse {
 		var err error
 		if s.initial, err = encode(new(S)); err != nil {

@@ -35,6 +35,8 @@ type store struct {
 	initial string
 
 	requireComplete bool
+	// reuseValues lets the calls of a batch work on one decoded state.
+	reuseValues bool
 
 	records, entryTable *bulk.Table
 	locked              lockedAccounts

@@ -72,3 +72,20 @@ func hasOnlyPlainParts(t reflect.Type, seen map[reflect.Type]bool) bool {
 	}
 	return true
 }
+
+// hasReferences reports whether two parts of a value can share memory, which decoding would separate.
+func hasReferences(t reflect.Type) bool {
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Map, reflect.Interface:
+		return true
+	case reflect.Array:
+		return hasReferences(t.Elem())
+	case reflect.Struct:
+		for field := range t.Fields() {
+			if hasReferences(field.Type) {
+				return true
+			}
+		}
+	}
+	return false
+}

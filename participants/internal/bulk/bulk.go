@@ -46,12 +46,20 @@ const Keys = "IN (keys)"
 
 // Select runs a query for some keys and calls scan for each row. args fill the query's placeholders, which are written as ? and
 // must all come before Keys. An ORDER BY covers the whole result only if the keys are in that order too.
+// A repeated key may repeat its rows.
 func Select[K string | int64](ctx context.Context, q Querier, t *Table, query string, args []any, keys []K, scan func(*sql.Rows) error) error {
 	if len(keys) == 0 {
 		return nil
 	}
 	if t.PostgreSQL {
-		query = numbered(strings.Replace(query, Keys, "= ANY (?)", 1)) + t.plan.Tag(len(keys))
+		array := "$" + strconv.Itoa(len(args)+1) + "::text[]"
+		if _, numeric := any(keys).([]int64); numeric {
+			array = strings.Replace(array, "text", "bigint", 1)
+		}
+		// Each key gets its own lookup, in the keys' order. With = ANY and no statistics, the planner prefers to scan any index
+		// that starts with another column of the query. OFFSET keeps it from flattening the subquery into such a join.
+		query = numbered(strings.Replace(query, Keys, "= wanted.key", 1))
+		query = "SELECT found.* FROM unnest(" + array + ") AS wanted (key), LATERAL (" + query + " OFFSET 0) AS found" + t.plan.Tag(len(keys))
 		return EachRow(ctx, q, query, append(slices.Clip(args), keys), scan)
 	}
 	for chunk := range slices.Chunk(keys, t.maxArguments()) {
