@@ -93,7 +93,7 @@ func New(cfg Config) *Applier {
 }
 
 const (
-	roundsAtOnce = 64
+	roundsAtOnce = 256
 	windowEvents = 1000
 	windowMax    = 20_000
 	// retriesAtOnce bounds the calls of a round that are made again; backOffMax is how long one waits for its next turn.
