@@ -18,7 +18,7 @@ import (
 func transactionOf(st *txn.State) *apipb.Transaction {
 	out := &apipb.Transaction{
 		Gid: string(st.Gid), Mode: st.Mode.String(), Phase: apipb.Phase(st.Phase), Stopped: st.Stopped, Reason: st.Reason,
-		BegunAt: st.BegunAt, DecidedAt: st.DecidedAt, FinishedAt: st.FinishedAt,
+		BegunAt: st.BegunAt, DecidedAt: st.DecidedAt, FinishedAt: st.FinishedAt, Epoch: int64(st.Epoch),
 	}
 	for i := range st.Branches {
 		b := &st.Branches[i]

@@ -134,6 +134,7 @@ type AccountValue struct {
 	FailedRegion  string                 `protobuf:"bytes,5,opt,name=failed_region,json=failedRegion,proto3" json:"failed_region,omitempty"` // a region that was failed over and may have unreplicated changes to the account
 	Blocked       bool                   `protobuf:"varint,6,opt,name=blocked,proto3" json:"blocked,omitempty"`                              // the at-risk policy blocks the account's debits
 	Format        uint32                 `protobuf:"varint,7,opt,name=format,proto3" json:"format,omitempty"`                                // the version of its own data that the participant may write; 0 means 1
+	Epoch         int64                  `protobuf:"varint,8,opt,name=epoch,proto3" json:"epoch,omitempty"`                                  // of the account's slot; 0 with every_region
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -217,6 +218,13 @@ func (x *AccountValue) GetFormat() uint32 {
 	return 0
 }
 
+func (x *AccountValue) GetEpoch() int64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
+}
+
 var File_coordinator_api_apipb_accounts_proto protoreflect.FileDescriptor
 
 const file_coordinator_api_apipb_accounts_proto_rawDesc = "" +
@@ -227,7 +235,7 @@ const file_coordinator_api_apipb_accounts_proto_rawDesc = "" +
 	"\baccounts\x18\x02 \x03(\tR\baccounts\x12!\n" +
 	"\fevery_region\x18\x03 \x01(\bR\veveryRegion\">\n" +
 	"\tReadReply\x121\n" +
-	"\x06values\x18\x01 \x03(\v2\x19.lockstep.v1.AccountValueR\x06values\"\xc3\x01\n" +
+	"\x06values\x18\x01 \x03(\v2\x19.lockstep.v1.AccountValueR\x06values\"\xd9\x01\n" +
 	"\fAccountValue\x12\x18\n" +
 	"\aaccount\x18\x01 \x01(\tR\aaccount\x12\x16\n" +
 	"\x06region\x18\x02 \x01(\tR\x06region\x12\x14\n" +
@@ -235,7 +243,8 @@ const file_coordinator_api_apipb_accounts_proto_rawDesc = "" +
 	"\x05error\x18\x04 \x01(\tR\x05error\x12#\n" +
 	"\rfailed_region\x18\x05 \x01(\tR\ffailedRegion\x12\x18\n" +
 	"\ablocked\x18\x06 \x01(\bR\ablocked\x12\x16\n" +
-	"\x06format\x18\a \x01(\rR\x06format2D\n" +
+	"\x06format\x18\a \x01(\rR\x06format\x12\x14\n" +
+	"\x05epoch\x18\b \x01(\x03R\x05epoch2D\n" +
 	"\bAccounts\x128\n" +
 	"\x04Read\x12\x18.lockstep.v1.ReadRequest\x1a\x16.lockstep.v1.ReadReplyB7Z5github.com/lockstep-tx/lockstep/coordinator/api/apipbb\x06proto3"
 

@@ -860,6 +860,7 @@ type Transaction struct {
 	DecidedAt     int64                  `protobuf:"varint,7,opt,name=decided_at,json=decidedAt,proto3" json:"decided_at,omitempty"`
 	FinishedAt    int64                  `protobuf:"varint,8,opt,name=finished_at,json=finishedAt,proto3" json:"finished_at,omitempty"`
 	Branches      []*BranchState         `protobuf:"bytes,9,rep,name=branches,proto3" json:"branches,omitempty"`
+	Epoch         int64                  `protobuf:"varint,10,opt,name=epoch,proto3" json:"epoch,omitempty"` // of its slot, under which it began or was taken over
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -955,6 +956,13 @@ func (x *Transaction) GetBranches() []*BranchState {
 		return x.Branches
 	}
 	return nil
+}
+
+func (x *Transaction) GetEpoch() int64 {
+	if x != nil {
+		return x.Epoch
+	}
+	return 0
 }
 
 type BranchState struct {
@@ -1255,7 +1263,7 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\"\x0f\n" +
 	"\rNewGidRequest\"\x1f\n" +
 	"\vNewGidReply\x12\x10\n" +
-	"\x03gid\x18\x01 \x01(\tR\x03gid\"\xa0\x02\n" +
+	"\x03gid\x18\x01 \x01(\tR\x03gid\"\xb6\x02\n" +
 	"\vTransaction\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12(\n" +
@@ -1267,7 +1275,9 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"decided_at\x18\a \x01(\x03R\tdecidedAt\x12\x1f\n" +
 	"\vfinished_at\x18\b \x01(\x03R\n" +
 	"finishedAt\x124\n" +
-	"\bbranches\x18\t \x03(\v2\x18.lockstep.v1.BranchStateR\bbranches\"\xce\x01\n" +
+	"\bbranches\x18\t \x03(\v2\x18.lockstep.v1.BranchStateR\bbranches\x12\x14\n" +
+	"\x05epoch\x18\n" +
+	" \x01(\x03R\x05epoch\"\xce\x01\n" +
 	"\vBranchState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +

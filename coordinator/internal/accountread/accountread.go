@@ -89,6 +89,9 @@ func (s *Server) route(in *apipb.ReadRequest, owners *slot.Map) (values []*apipb
 				v = &apipb.AccountValue{Account: account, Region: owner.Region}
 				byRegion[owner.Region], values = v, append(values, v)
 			}
+			if !in.GetEveryRegion() {
+				v.Epoch = int64(owner.Epoch)
+			}
 			if owner.Lost != 0 {
 				v.FailedRegion = s.RegionName(owner.Lost.Region())
 				v.Blocked = v.Blocked || owner.Risk.Policy == slot.Block

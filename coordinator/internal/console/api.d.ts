@@ -351,6 +351,7 @@ interface ApiParticipant {
   placement?: string;
   pins?: Record<string, Array<number> | null> | null;
   can?: RegistryCapabilities;
+  format?: number;
   effective_placement: string;
 }
 
@@ -361,6 +362,7 @@ interface ApiParticipantRequest {
   placement?: string;
   force?: boolean;
   dry_run?: boolean;
+  upgrade_format?: boolean;
 }
 
 interface ApiPolicy {
@@ -712,6 +714,7 @@ interface RegistryCapabilities {
   settle?: boolean;
   hold?: boolean;
   databases?: number;
+  format?: number;
 }
 
 interface RegistryParticipant {
@@ -722,6 +725,7 @@ interface RegistryParticipant {
   placement?: string;
   pins?: Record<string, Array<number> | null> | null;
   can?: RegistryCapabilities;
+  format?: number;
 }
 
 interface ReplicaOriginStatus {

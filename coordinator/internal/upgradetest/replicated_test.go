@@ -106,6 +106,8 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 	current.start(t, d.arbiter, d.east.broker, d.west.broker)
 	current.start(t, servers[inWest]...)
 	work("mixed")
+	upgradeFormat := d.command("participant", "set", "payments", "--upgrade-format")
+	wantText(t, current.run(t, 1, upgradeFormat...), "nothing was changed", "upgrade it in every region")
 
 	t.Log("mixed releases: east's accounts move to the current release and back")
 	d.handOver(t, current, "east", "west")
@@ -121,7 +123,17 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 		p.finish(t)
 	}
 	work("upgraded")
+
+	t.Log("current release: the payment service switches to data format 2, which the old release refuses")
+	wantText(t, current.run(t, 0, d.command("participant", "probe", "payments")...), "data format: 1")
+	wantText(t, current.run(t, 0, upgradeFormat...), "data format: 2")
+	payments.work(t, "switched")
+	payments.check(t)
 	current.run(t, 0, d.command("drift", "verify")...)
+	for _, s := range payments.services {
+		kill(s)
+		wantText(t, old.run(t, 1, s.argv...), "found format version 2")
+	}
 }
 
 func (d deployment) regions() [2]region { return [2]region{inEast: d.east, inWest: d.west} }

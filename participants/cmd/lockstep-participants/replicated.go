@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
 	"regexp"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -66,6 +68,10 @@ func (c *serveCmd) checkMode(ctx context.Context, address string) (err error) {
 func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.Logger) (err error) {
 	if err := checkFormats(ctx, c.Schema, address); err != nil {
 		return err
+	}
+	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetGCPercent(400) // The live heap is small, so the default would collect several times for each batch.
+		debug.SetMemoryLimit(512 << 20)
 	}
 	b, _, err := database(ctx, address, barrier.Options{Schema: c.Schema})
 	if err != nil {

@@ -50,6 +50,11 @@ type fixture struct {
 	edit  func(*client.AccountValue)
 	skew  time.Duration
 	epoch int64
+	// format is the deployment's data format. bodies has each transaction as it was first submitted.
+	format uint32
+	bodies map[string]string
+	// slotEpoch is the epoch that reads and transactions report.
+	slotEpoch int64
 }
 
 func must(t testing.TB, err error) {
@@ -68,7 +73,10 @@ func emptyFixture(t testing.TB) *fixture {
 	must(t, err)
 	p := branch.New(b, branch.Options{Timeout: time.Minute})
 	t.Cleanup(p.Close)
-	f := &fixture{t: t, epoch: 1, states: map[string]client.State{}}
+	f := &fixture{t: t, epoch: 1, states: map[string]client.State{}, bodies: map[string]string{}}
+	if strings.HasPrefix(t.Name(), "TestStamp") {
+		f.format = stampFormat
+	}
 	f.service, err = New(t.Context(), "payments", p, f, slog.New(slog.DiscardHandler))
 	must(t, err)
 	f.handler = f.service.Handler()
@@ -101,6 +109,11 @@ func (f *fixture) call(tx client.Tx, op string) error {
 func (f *fixture) Execute(_ context.Context, tx client.Tx, _ client.Until) (client.State, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if _, known := f.states[tx.Gid]; !known {
+		f.bodies[tx.Gid] = digest(tx.Branches)
+	} else if f.bodies[tx.Gid] != digest(tx.Branches) {
+		return client.State{}, status.Error(codes.AlreadyExists, "the gid was used with another body")
+	}
 	if f.states[tx.Gid].Ended() {
 		return f.states[tx.Gid], nil
 	}
@@ -116,6 +129,7 @@ func (f *fixture) Execute(_ context.Context, tx client.Tx, _ client.Until) (clie
 	const running, committed, aborted = 2, 5, 6
 	var state client.State
 	must(f.t, json.Unmarshal(fmt.Appendf(nil, `{"gid":%q,"phase":%d}`, tx.Gid, running), &state))
+	state.Epoch = f.slotEpoch
 	state.BegunAt = time.Now().Add(f.skew).UnixMilli()
 	switch {
 	case injected == stall:
@@ -145,7 +159,7 @@ func (f *fixture) Read(_ context.Context, in *client.ReadRequest) (values []*cli
 	var found map[string]json.RawMessage
 	err = json.Unmarshal(f.send("POST /lockstep/read", string(encode(in.Accounts))).Body.Bytes(), &found)
 	for _, id := range in.Accounts {
-		values = append(values, &client.AccountValue{Account: id, Region: "east", Value: found[id]})
+		values = append(values, &client.AccountValue{Account: id, Region: "east", Value: found[id], Format: f.format, Epoch: f.slotEpoch})
 		if f.edit != nil {
 			f.edit(values[len(values)-1])
 		}

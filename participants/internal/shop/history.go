@@ -3,6 +3,7 @@ package shop
 import (
 	"cmp"
 	"slices"
+	"sync"
 
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -68,7 +69,10 @@ func earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 func (a account) outcomes() (all []*outcome) {
 	byDigest := map[string]*outcome{}
 	of := func(op operation) *outcome {
-		id := digest(op)
+		id := ""
+		if len(a.Pending)+len(a.Events) > 1 { // Most orders have one event, which needs no digest.
+			id = digest(op)
+		}
 		if byDigest[id] == nil {
 			byDigest[id] = &outcome{event: event{operation: op}}
 			all = append(all, byDigest[id])
@@ -97,9 +101,9 @@ func (a account) outcomes() (all []*outcome) {
 }
 
 func (a account) outcome(op operation) *outcome {
-	id := digest(op)
+	id := sync.OnceValue(func() string { return digest(op) })
 	for _, o := range a.outcomes() {
-		if digest(o.operation) == id {
+		if digest(o.operation) == id() {
 			return o
 		}
 	}

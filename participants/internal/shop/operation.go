@@ -60,7 +60,7 @@ type receipt struct {
 	DecidedMS int64         `json:"decided_ms,omitempty"`
 	Key       string        `json:"key,omitempty"` // the key's account
 
-	// stamped means that the transaction has the stamp that this request submitted. It is not stored.
+	// stamped means that the transaction has ended with the stamp that this request submitted. It is not stored.
 	stamped bool
 }
 

@@ -47,6 +47,20 @@ func (a account) payment() *payment.Payment {
 	return nil
 }
 
+// paymentState is the State of payment, or "" if that is nil. It is cheap for a paid order.
+func (a account) paymentState() payment.State {
+	if a.charge().Pay != nil {
+		return payment.Paid
+	}
+	if o := a.current(); o != nil {
+		return o.state
+	}
+	if a.reversal() != nil {
+		return payment.Refused
+	}
+	return ""
+}
+
 func (o *outcome) asRefund() *payment.Refund {
 	_, ref, _ := splitID(o.Account)
 	return &payment.Refund{Payment: paymentPrefix + ref, RefundRequest: o.Refund.RefundRequest, State: o.state, Reason: o.reason,

@@ -24,6 +24,8 @@ type request struct {
 	view view
 	// waitUntil is when the caller stops waiting for an outcome.
 	waitUntil time.Time
+	// moved means that the last transaction ran under another epoch than the view's. A failover may have happened in between.
+	moved bool
 }
 
 // handle runs f until it ends without errBusy or the caller's deadline passes. id is the account that the call is about.
@@ -37,7 +39,7 @@ func handle[T any](ctx context.Context, s *Service, id string, f func(context.Co
 	ctx, cancel := context.WithDeadline(ctx, waitUntil.Add(grace))
 	defer cancel()
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
-		result, err := f(ctx, &request{s, view{}, waitUntil})
+		result, err := f(ctx, &request{Service: s, view: view{}, waitUntil: waitUntil})
 		if !errors.Is(err, errBusy) || time.Until(waitUntil) < pause {
 			return result, asProblem(err, id)
 		}
@@ -164,7 +166,7 @@ func (r *request) record(ctx context.Context, o *outcome, result receipt) error 
 	stored := o.complete || o.acknowledged && result.State == payment.Processing
 	stored = stored && (result.Key == "" || o.hasKey(result.Key))
 	if o.state == payment.Paid && o.Stamp != nil {
-		stored = stored && r.view[o.payer()].failedRegion == "" // Another region may have this gid with another stamp.
+		stored = stored && r.view[o.payer()].failedRegion == "" && !r.moved // Another region may have this gid with another stamp.
 		if stored {
 			return nil
 		}

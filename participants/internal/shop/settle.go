@@ -101,7 +101,7 @@ func (s *Service) settleOrder(ctx context.Context, id string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultWait)
 	defer cancel()
-	r := &request{s, view{}, time.Now().Add(defaultWait - grace)}
+	r := &request{Service: s, view: view{}, waitUntil: time.Now().Add(defaultWait - grace)}
 	order, err := r.read(ctx, id)
 	for _, f := range order.followUps() {
 		if f.due(time.Now()) && (!f.needsFullHistory() || order.failedRegion == "") {

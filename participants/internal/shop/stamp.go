@@ -19,9 +19,10 @@ import (
 // Two requests can submit one gid with different stamps, or one without. All regions still reach the same state, because:
 //  1. A coordinator accepts one body for a gid. A request whose body it rejects only follows the transaction.
 //  2. A gid commits a second time only in a region that took over the payer's slot. Until the failed region has recovered, such a
-//     region creates no stamp and writes a receipt for every payment that it commits or confirms.
+//     region creates no stamp and writes a receipt for every payment that it commits or confirms. So does a request that
+//     read the accounts before the takeover: it finds that its transaction has another epoch.
 //  3. The receipt of a commit erases that commit's stamp, whichever arrives first.
-//  4. The order's home accepts such a receipt only if it keeps the stamp's key bound.
+//  4. The order's home accepts such a receipt only if it keeps the stamp's key bound. It cannot do so for an unreplicated stamp.
 
 // stampFormat is the first data format that has stamps.
 const stampFormat = 2

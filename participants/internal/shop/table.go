@@ -56,9 +56,7 @@ func indexOf(id string, a account) (x index) {
 		return x
 	}
 	x.keyHash = keyHash(a.indexedStamp().stampedKey())
-	if p := a.payment(); p != nil {
-		x.paymentState = string(p.State)
-	}
+	x.paymentState = string(a.paymentState())
 	for _, f := range a.followUps() {
 		x.dueMS = earliest(x.dueMS, f.dueMS)
 	}

@@ -25,6 +25,8 @@ type snapshot struct {
 	blocked      bool
 	// format is the data format that the deployment has chosen, or 0 if it has not chosen one.
 	format int
+	// epoch is that of the account's slot.
+	epoch int64
 }
 
 // view has the accounts that one request has read, by id.
@@ -59,7 +61,7 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 
 func snapshotOf(value *client.AccountValue) (snap snapshot, err error) {
 	snap.region, snap.failedRegion, snap.blocked = value.GetRegion(), value.GetFailedRegion(), value.GetBlocked()
-	snap.format = int(value.GetFormat())
+	snap.format, snap.epoch = int(value.GetFormat()), value.GetEpoch()
 	switch {
 	case value.GetError() != "":
 		kind, _, owner := splitID(value.GetAccount())
