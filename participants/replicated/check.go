@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
@@ -31,7 +33,10 @@ type summary struct {
 	pending int64
 }
 
-const maxDamagedListed = 20
+const (
+	maxDamagedListed = 20
+	accountsPerRead  = 500
+)
 
 // Check implements branch.Inspectable. It summarizes, from one snapshot, every account that any table mentions.
 func (s *store) Check(ctx context.Context, _ *sql.DB) (_ json.RawMessage, err error) {
@@ -61,8 +66,8 @@ func (s *store) Check(ctx context.Context, _ *sql.DB) (_ json.RawMessage, err er
 	if err != nil {
 		return nil, err
 	}
-	for id, sum := range accounts {
-		if err := s.compare(ctx, tx, id, sum); err != nil {
+	for page := range slices.Chunk(slices.Sorted(maps.Keys(accounts)), accountsPerRead) {
+		if err := s.compare(ctx, tx, page, accounts); err != nil {
 			return nil, err
 		}
 	}
@@ -82,21 +87,41 @@ func (sum *summary) add(e entry) {
 	}
 }
 
-// compare completes a summary of an account's entries with its record and row.
-func (s *store) compare(ctx context.Context, tx *sql.Tx, id string, sum *summary) error {
-	r, err := s.readRecord(ctx, tx, id)
-	if sum.Unrecorded = unusable(err); sum.Unrecorded {
-		return nil
-	}
+// compare completes the summaries of some accounts' entries with their records and rows.
+func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, sums map[string]*summary) error {
+	records, err := s.readRecords(ctx, tx, ids, "")
 	if err != nil {
 		return err
 	}
-	sum.OpenOnUse = s.initial != ""
-	sum.Opening, sum.Settled = digest(r.Opening), digest(r.Settled)
-	sum.EntriesDiffer = sum.Posted != r.Posted || sum.pending != r.Pending
-	row, err := s.readRow(ctx, tx, id)
-	if row != r.Current {
-		sum.Row, sum.Want = row, r.Current
+	var recorded []string
+	for _, id := range ids {
+		if sums[id].Unrecorded = unusable(records[id].err); !sums[id].Unrecorded {
+			recorded = append(recorded, id)
+		}
 	}
-	return err
+	rows, err := s.table.readAll(ctx, tx, nil, recorded)
+	if err != nil {
+		return err
+	}
+	for _, id := range recorded {
+		r, sum := records[id], sums[id]
+		if r.err != nil {
+			return fmt.Errorf("the record of account %q: %w", id, r.err)
+		}
+		for _, state := range []*string{&r.Opening, &r.Settled, &r.Current} {
+			if *state == rows[id] || *state == s.initial { // These two were encoded by this program.
+				continue
+			}
+			if err := s.table.normalize(state); err != nil {
+				return fmt.Errorf("the record of account %q: %w", id, err)
+			}
+		}
+		sum.OpenOnUse = s.initial != ""
+		sum.Opening, sum.Settled = digest(r.Opening), digest(r.Settled)
+		sum.EntriesDiffer = sum.Posted != r.Posted || sum.pending != r.Pending
+		if rows[id] != r.Current {
+			sum.Row, sum.Want = rows[id], r.Current
+		}
+	}
+	return nil
 }
