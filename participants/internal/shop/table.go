@@ -39,7 +39,13 @@ func (s *Service) migrate(ctx context.Context) error {
 
 // markFormat makes the releases that cannot read stamps refuse this database.
 func (s *Service) markFormat(ctx context.Context, _ int) error {
-	return sqlformat.Table{DB: s.db, Name: "lockstep_format", PostgreSQL: s.rows.PostgreSQL, MySQL: s.rows.MySQL}.Raise(ctx, format.Shop)
+	marker := sqlformat.Table{DB: s.db, Name: "lockstep_format", PostgreSQL: s.rows.PostgreSQL, MySQL: s.rows.MySQL}
+	err := marker.Raise(ctx, format.Shop)
+	if sqlformat.IsDenied(err) || sqlformat.IsMissingTable(err) || errors.Is(err, sql.ErrNoRows) { // The user has only data privileges.
+		s.log.Warn("older releases will not refuse this database; grant SELECT and UPDATE on lockstep_format, then run lockstep participant probe", "err", err)
+		return nil
+	}
+	return err
 }
 
 // index has the columns that are derived from an account's id and state.
