@@ -140,7 +140,7 @@ func testGuard(t *testing.T, ca *testca.Identity) *branch.Guard {
 // requiredLevels lists every fixed route. A route is its pattern, with ":" after the method.
 var requiredLevels = map[int]string{
 	levelAnonymous: "GET:/healthz",
-	levelClient: `/v1/ GET:/v1/openapi.json POST:/v1/payments GET:/v1/payments GET:/v1/payments/{id} POST:/v1/payments/{id}/refunds GET:/v1/payments/{id}/refunds
+	levelClient: `/v1/ POST:/v1/ GET:/v1/openapi.json POST:/v1/payments GET:/v1/payments GET:/v1/payments/{id} POST:/v1/payments/{id}/refunds GET:/v1/payments/{id}/refunds
 		POST:/v1/payments/{id}/ask POST:/v1/reversals POST:/v1/orders GET:/v1/orders/{id} POST:/v1/orders/{id}/cancel
 		POST:/accounts POST:/accounts/state POST:/accounts/status POST:/accounts/deposits POST:/accounts/replays GET:/state GET:/balances GET:/merchants/{id}/days`,
 	levelCoordinator: `/ /query-prepared /buyer/query-prepared /merchant/query-prepared POST:` + branch.BatchPath + ` POST:/lockstep/read
@@ -148,7 +148,7 @@ var requiredLevels = map[int]string{
 		GET:/lockstep/unheld GET:/lockstep/blocks GET:/lockstep/unusable GET:/lockstep/audit GET:/lockstep/definitions GET:/lockstep/definitions/all
 		POST:/lockstep/homes POST:/lockstep/release POST:/lockstep/reopen POST:/lockstep/adopt POST:/lockstep/refuse POST:/lockstep/mend POST:/lockstep/restore
 		POST:/lockstep/tries POST:/lockstep/fence POST:/lockstep/risk POST:/lockstep/settle POST:/lockstep/inspect POST:/lockstep/blocks POST:/lockstep/repair
-		POST:/lockstep/effects POST:/lockstep/definitions POST:/lockstep/delivered ` + strings.Join(branch.RegionPaths, " "),
+		POST:/lockstep/format POST:/lockstep/effects POST:/lockstep/definitions POST:/lockstep/delivered ` + strings.Join(branch.RegionPaths, " "),
 }
 
 // muxPatterns returns the patterns registered in a ServeMux and in those mounted on it. net/http has no API for that.

@@ -36,13 +36,12 @@ func newAdmission(target time.Duration) *admission {
 	return &admission{target: target, now: time.Now, limit: burstLimit}
 }
 
-// guard sends each POST request to next or to refuse. Without a target it admits all.
+// guard sends each request to next or to refuse. Without a target it admits all.
 func (a *admission) guard(next, refuse http.Handler) http.Handler {
+	if a.target <= 0 {
+		return next
+	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method != http.MethodPost || a.target <= 0 {
-			next.ServeHTTP(w, r)
-			return
-		}
 		ticket := a.enter()
 		if ticket == nil {
 			w.Header().Set("Retry-After", "1")

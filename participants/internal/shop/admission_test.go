@@ -53,19 +53,18 @@ func TestStuckRequestsDoNotKeepOthersOut(t *testing.T) {
 	}
 }
 
-func TestARefusalSaysWhenToRetryAndSparesQueries(t *testing.T) {
-	a := newAdmission(admissionTarget)
-	for a.enter() != nil { // Fill it.
-		continue
-	}
+func TestARefusalSaysWhenToRetry(t *testing.T) {
 	answer := func(status int) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) })
 	}
-	for method, want := range map[string]int{"POST": 503, "GET": 200} {
-		w := httptest.NewRecorder()
-		a.guard(answer(200), answer(503)).ServeHTTP(w, httptest.NewRequest(method, "/v1/payments", nil))
+	for target, want := range map[time.Duration]int{admissionTarget: 503, 0: 200} {
+		a, w := newAdmission(target), httptest.NewRecorder()
+		for range burstLimit {
+			a.enter()
+		}
+		a.guard(answer(200), answer(503)).ServeHTTP(w, httptest.NewRequest("POST", "/v1/payments", nil))
 		if w.Code != want || (w.Header().Get("Retry-After") != "") != (want == 503) {
-			t.Errorf("%s: %d %v", method, w.Code, w.Header())
+			t.Errorf("target %v: %d %v", target, w.Code, w.Header())
 		}
 	}
 }
