@@ -18,6 +18,21 @@ import (
 // moveTick is how often the ownership is compared with what is held, beside every change.
 const moveTick = 250 * time.Millisecond
 
+// settledTick replaces moveTick once no slot has moved or needed work for settledAfter.
+const (
+	settledTick  = 2 * time.Second
+	settledAfter = 3 * time.Second
+)
+
+func (r *Runner) noteUnsettled() { r.unsettledAt.Store(time.Now().UnixMilli()) }
+
+func (r *Runner) ownershipTick() time.Duration {
+	if time.Since(time.UnixMilli(r.unsettledAt.Load())) < settledAfter {
+		return moveTick
+	}
+	return settledTick
+}
+
 // movesAtOnce bounds the slots that leave together: their accounts are released in one local transaction.
 const movesAtOnce = 32
 
@@ -64,6 +79,9 @@ func (r *Runner) between(ctx context.Context, v *View, ids []string, take []int)
 	var leave, arrive []Move
 	for n := range slot.Count {
 		o, known := r.owner(n)
+		if o.Status != slot.Active || o.Lost != 0 || r.working.busy(n) {
+			r.noteUnsettled()
+		}
 		if !known || !r.inShard(n) || slot.Prefer(n, ids) != r.cfg.Self.ID || r.working.busy(n) {
 			continue
 		}
@@ -137,6 +155,7 @@ func (q *queue) add(moves []Move, work func([]Move)) {
 
 // start runs work for a slot that nothing is under way for.
 func (r *Runner) start(n int, work func()) {
+	r.noteUnsettled()
 	if r.working.begin(n) {
 		go func() { defer r.working.end(n); work() }()
 	}
@@ -297,8 +316,6 @@ func (r *Runner) adoptions(ctx context.Context) {
 		lost  bool // a loss of the region it came from by force is not worked off; else its accounts may spend freely
 	}
 	var done [slot.Count]at
-	tick := time.NewTicker(moveTick)
-	defer tick.Stop()
 	for {
 		var moves []Move
 		losses := r.losses()
@@ -312,6 +329,9 @@ func (r *Runner) adoptions(ctx context.Context) {
 				continue
 			}
 			moves = append(moves, Move{n, o})
+		}
+		if len(moves) > 0 {
+			r.noteUnsettled()
 		}
 		r.reportRunning(moves)
 		status := AdoptionStatus{Adopted: make(map[int]slot.Epoch, len(r.AdoptionStatus().Adopted)), Failed: map[int]string{}}
@@ -341,7 +361,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 		r.adoption.Store(&status)
 		changed := r.changedChan()
 		select {
-		case <-tick.C:
+		case <-time.After(r.ownershipTick()):
 		case <-changed:
 		case <-ctx.Done():
 			return

@@ -25,13 +25,11 @@ func (r *Runner) own(ctx, inner context.Context) error {
 	}
 	go r.announce(ctx)
 	moved := r.movedChan()
-	var tick <-chan time.Time
-	if r.regions != nil {
-		t := time.NewTicker(moveTick)
-		defer t.Stop()
-		tick = t.C
-	}
 	for {
+		var tick <-chan time.Time
+		if r.regions != nil {
+			tick = time.After(r.ownershipTick())
+		}
 		select {
 		case v, ok := <-views:
 			if !ok {
@@ -40,11 +38,13 @@ func (r *Runner) own(ctx, inner context.Context) error {
 				}
 				return errors.New("the watch of the region's coordinators ended")
 			}
+			r.noteUnsettled()
 			r.consider(ctx, inner, &v)
 		case again := <-r.claims:
 			r.claim(inner, gather(again, r.claims))
 		case <-moved:
 			moved = r.movedChan()
+			r.noteUnsettled()
 			r.broadcast()
 			if v := r.view.Load(); v != nil {
 				r.consider(ctx, inner, v)
@@ -124,6 +124,9 @@ func (r *Runner) consider(ctx, inner context.Context, v *View) {
 		if live[holder] || !ours {
 			covered++
 		}
+	}
+	if len(take)+len(lost)+len(give) > 0 {
+		r.noteUnsettled()
 	}
 	if r.regions != nil {
 		take = r.between(inner, v, ids, take)

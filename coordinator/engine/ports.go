@@ -90,6 +90,10 @@ type Member struct {
 	Admin string `json:"admin"`
 	// Shard is the store whose slots the member serves; see Shards. The store sets it in views.
 	Shard int `json:"shard,omitempty"`
+	// PublishesHeldSlots means that the member can publish the slots that it holds, instead of whole partitions.
+	PublishesHeldSlots bool `json:"publishes_held_slots,omitempty"`
+	// RecordFormat is the newest record format that the member reads. Releases before format 3 leave it out.
+	RecordFormat int `json:"record_format,omitempty"`
 }
 
 // View is what is known of the region's coordinators. It may be old: it prompts, it never proves.

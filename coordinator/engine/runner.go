@@ -140,6 +140,7 @@ type Runner struct {
 	ready             atomic.Bool
 	stopping          atomic.Bool
 	saidEmpty         atomic.Int64 // unix seconds
+	unsettledAt       atomic.Int64 // when a slot last moved or needed work, in Unix milliseconds
 	journalAway       atomic.Int64 // unix milliseconds: until then no takeover asks the journal again
 	adoption          atomic.Pointer[AdoptionStatus]
 	wanted            [slot.Count]atomic.Int32 // requests that wait for a slot to have a holder

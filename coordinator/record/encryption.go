@@ -51,13 +51,16 @@ type part interface {
 // decodePart reads the stored form of a part.
 func decodePart(purpose string, stored []byte, into part) error {
 	plain, err := Decrypt(purpose, stored)
+	if err == nil {
+		plain, err = expand(plain)
+	}
 	if err != nil {
 		return err
 	}
 	if err := proto.Unmarshal(plain, into); err != nil {
 		return fmt.Errorf("%w: %s part: %w", ErrCorrupt, purpose, err)
 	}
-	// An encrypted part with a damaged header would otherwise read as an empty one.
+	// An encrypted or compressed part with a damaged header would otherwise read as an empty one.
 	if into.GetPhase() == 0 && len(into.ProtoReflect().GetUnknown()) > 0 {
 		return fmt.Errorf("%w: %s part: it has unknown fields and no phase", ErrCorrupt, purpose)
 	}

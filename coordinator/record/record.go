@@ -4,7 +4,7 @@
 // The law it keeps: the bytes of an event never change once they are numbered. The closed part of a record is encoded
 // when the transaction is decided and the progress part when it is finished; each is kept as it was written, so that
 // the chain over them can be checked for ever. Like txn it is pure, except that both parts are encrypted
-// if the process has a keyset.
+// if the process has a keyset, or compressed after SetFormat.
 //
 // It is tested by round trips over random states and by fuzzing the decoder.
 package record
@@ -208,12 +208,12 @@ func (t *Tx) Encode() ([]byte, error) {
 func (t *Tx) Close() error {
 	var err error
 	if t.State.Phase.Decided() && t.Closed == nil {
-		if t.Closed, err = encodeClosed(&t.State); err != nil {
+		if t.Closed, err = compress(encodeClosed(&t.State)); err != nil {
 			return err
 		}
 	}
 	if t.State.Phase.Finished() && t.Progress == nil {
-		t.Progress, err = encodeProgress(&t.State, &t.Timeline)
+		t.Progress, err = compress(encodeProgress(&t.State, &t.Timeline))
 	}
 	return err
 }

@@ -48,7 +48,7 @@ func (s *Server) checkJournal(ctx context.Context, before map[int]uint64) (map[i
 	if err != nil {
 		return nil, err
 	}
-	marks, err := s.journal.Published(ctx, s.regions.place.Index())
+	marks, err := s.journal.PollPublished(ctx, s.regions.place.Index())
 	if err != nil {
 		return nil, err
 	}

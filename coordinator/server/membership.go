@@ -9,8 +9,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/topology"
@@ -58,6 +60,7 @@ func (s *Server) updateMembership(ctx context.Context) error {
 	case dep.WasRemoved(s.cfg.Region):
 		return fmt.Errorf("region %s: %w", s.cfg.Region, arbiter.ErrRemoved)
 	}
+	record.SetFormat(dep.RecordFormat)
 	file := withoutRemoved(current, &dep)
 	unlisted := s.addAddresses(file, &dep)
 	if slices.Equal(dep.Regions, known.Regions) && slices.Equal(dep.Removed, known.Removed) && slices.Equal(file.Names(), current.Names()) {
@@ -75,6 +78,14 @@ func (s *Server) updateMembership(ctx context.Context) error {
 	r.place.SetRegions(dep, file)
 	s.log.Info("the deployment's regions changed", "regions", dep.Members())
 	return unlisted
+}
+
+// commonRecordFormat returns the newest record format that all members of a view read, or 0 if that is unknown.
+func commonRecordFormat(view *engine.View) int {
+	if view == nil || len(view.Members) == 0 {
+		return 0
+	}
+	return slices.MinFunc(view.Members, func(a, b engine.Member) int { return a.RecordFormat - b.RecordFormat }).RecordFormat
 }
 
 // addAddresses copies the entries of new regions from the regions file. Any other edit of that file requires a restart.

@@ -10,6 +10,7 @@ import (
 	"os"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -22,6 +23,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/floors"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
@@ -44,6 +46,7 @@ type regions struct {
 
 	takeover *takeover.Service
 	floors   *floors.Service
+	work     atomic.Pointer[replicationWork]
 
 	client   *clientv3.Client // the arbiter's
 	identity arbiter.Identity
@@ -147,6 +150,7 @@ func (s *Server) buildRegions() error {
 		return nil
 	}
 	r, dep := s.regions, s.regions.place.Deployment()
+	record.SetFormat(dep.RecordFormat)
 	own := r.file.Regions[s.cfg.Region]
 	ours, err := services.Kafka(r.file, s.cfg.Region, r.identity)
 	if err != nil {
@@ -158,18 +162,18 @@ func (s *Server) buildRegions() error {
 			open, backlog := s.runner.Counts()
 			return eventlog.Live{Member: s.member.ID, Open: open, Unpublished: backlog}
 		},
-		Mine: func(part int) bool { return s.mine(part) }, Shared: !s.cfg.Embedded, Registerer: s.metrics.Registry(), Log: s.log,
+		Mine: s.mine, Publishes: s.publishes, OwnersChanged: r.place.Changed, Shared: !s.cfg.Embedded, Registerer: s.metrics.Registry(), Log: s.log,
 	}
 	if cfg.Peers, err = s.replicationPeers(&dep, r.file); err != nil {
 		return err
 	}
 	r.place.SetRegions(dep, withoutRemoved(r.file, &dep))
 	r.applier = applier.New(applier.Config{
-		Self: s.cfg.Region, Journal: s.journal, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
-		Ends: func(each func(origin, slot int, seq uint64)) { r.replica.Ends(each) },
-		Mine: func(n int) bool { return s.mine(n % r.file.Partitions) }, Log: s.log,
+		Self: s.cfg.Region, Journal: polledJournal{s.journal}, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
+		Ends:    func(each func(origin, slot int, seq uint64)) { r.replica.Ends(each) },
+		Applies: s.applies, Log: s.log,
 	})
-	cfg.Durable, cfg.Cut = r.applier.Told, r.applier.Back
+	cfg.Durable, cfg.Cut, cfg.Advanced = r.applier.Told, r.applier.Back, r.applier.Wake
 	r.replica, err = replica.New(cfg)
 	if err != nil {
 		return err
@@ -191,19 +195,6 @@ func (s *Server) gaugeArbiter() error {
 		gauge("lockstep_arbiter_used_bytes", "Bytes in use in the arbiter's fullest member.", func(u engine.Usage) int64 { return u.UsedBytes }),
 		gauge("lockstep_arbiter_quota_bytes", "Bytes at which the arbiter refuses writes; 0 where there is no limit.", func(u engine.Usage) int64 { return u.QuotaBytes }),
 	)
-}
-
-// mine spreads partitions over the region's coordinators. Two may think the same one theirs for a while: that is harmless.
-func (s *Server) mine(part int) bool {
-	v := s.runner.View()
-	if v == nil {
-		return false
-	}
-	ids := make([]string, len(v.Members))
-	for i, m := range v.Members {
-		ids[i] = m.ID
-	}
-	return slot.Prefer(part, ids) == s.member.ID
 }
 
 func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
@@ -268,6 +259,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		// Another coordinator may have completed a slot's recovery.
 		st.Diverged = slices.DeleteFunc(r.place.Diverged(), func(d place.Diverged) bool { return !s.runner.Recovering(d.Slot) })
 		st.Deployment, st.Failing = r.identity.ID, s.failing()
+		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())
 		s.addJournalDamage(&st)
 		st.Incomplete = s.regions.takeover.IncompleteAccounts()
 		st.Unadopted = s.runner.Unadopted()

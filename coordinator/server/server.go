@@ -41,6 +41,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/coordinator/telemetry"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/journal"
 )
 
@@ -225,6 +226,8 @@ func (s *Server) build(ctx context.Context) error {
 	s.peers.Log = s.log
 	s.onClose(func() error { s.peers.Close(); return nil })
 	s.member = engine.Member{ID: c.Region + "-" + uuid.NewString()[:8], HTTP: s.listen.http.Addr().String(), GRPC: s.listen.grpc.Addr().String(), Admin: s.listen.admin.Addr().String()}
+	s.member.PublishesHeldSlots = true
+	s.member.RecordFormat = format.Record.Version
 	if c.AdvertiseGrpc != "" {
 		s.member.GRPC = c.AdvertiseGrpc
 	} else if problem := c.CheckAdvertised(); problem != nil {

@@ -35,6 +35,8 @@ type batch struct {
 	// incomplete marks the accounts that Table.RequireComplete forbids using.
 	incomplete map[string]bool
 	values     values
+	// nowMillis is when the first entry was put. All entries get that time, because equal times take little space in an index.
+	nowMillis int64
 }
 
 func (s *store) newBatch(tx *sql.Tx) *batch {

@@ -95,8 +95,11 @@ func (b *batch) putEntry(e entry, state string) {
 	if _, again := b.unwritten[e.key()]; !again {
 		b.unwritten[e.key()] = e.State != absent || e.damaged
 	}
+	if b.nowMillis == 0 {
+		b.nowMillis = time.Now().UnixMilli()
+	}
 	e.State = state
-	e.changedMillis = time.Now().UnixMilli()
+	e.changedMillis = b.nowMillis
 	e.damaged = false
 	b.entries[e.key()] = e
 }

@@ -71,7 +71,8 @@ func (s *store) migrate(ctx context.Context) error {
 			handler text NOT NULL, payload `+text+` NOT NULL, state varchar(16) NOT NULL, risk_epoch bigint NOT NULL,
 			changed_ms bigint NOT NULL, checksum bigint NOT NULL, PRIMARY KEY (participant, gid, branch_id))`,
 		`CREATE INDEX IF NOT EXISTS lockstep_entry_account ON lockstep_entry (participant, account, state)`,
-		`CREATE INDEX IF NOT EXISTS lockstep_entry_changed ON lockstep_entry (participant, state, changed_ms, gid, branch_id)`)
+		// Older releases created this index with the gid and the branch too. Either form serves the queries.
+		`CREATE INDEX IF NOT EXISTS lockstep_entry_changed ON lockstep_entry (participant, state, changed_ms)`)
 }
 
 func (s *store) handler(name string) (handler, error) {

@@ -54,20 +54,25 @@ type Config struct {
 	Ends func(each func(origin, slot int, seq uint64))
 	// Mine says whether this process applies a slot's chains, where several share the journal; nil: all.
 	Mine func(slot int) bool
-	// Every is how often the chains are looked at. Defaults to 100 ms.
+	// Applies replaces Mine if a slot's chains are applied by different processes.
+	Applies func(origin, slot int) bool
+	// Every is how often the chains are checked while any is behind. Otherwise they are checked after Told or Wake, and at
+	// ten times this interval. Defaults to 100 ms.
 	Every time.Duration
 	Log   *slog.Logger
 }
 
 // Applier applies. Make it with New, then Run it.
 type Applier struct {
-	cfg     Config
-	told    *told
-	pacer   *pacer
-	busy    sync.Map // [2]int -> bool
-	room    chan struct{}
-	total   atomic.Uint64
-	waiting atomic.Int64
+	cfg   Config
+	told  *told
+	pacer *pacer
+	busy  sync.Map // [2]int -> bool
+	room  chan struct{}
+	// woken signals that a chain may have grown, and progressed that a position is unsaved.
+	woken, progressed chan struct{}
+	total             atomic.Uint64
+	waiting           atomic.Int64
 
 	failures sync.Map // [2]int -> []Failure
 
@@ -86,10 +91,13 @@ func New(cfg Config) *Applier {
 	if cfg.Mine == nil {
 		cfg.Mine = func(int) bool { return true }
 	}
+	if cfg.Applies == nil {
+		cfg.Applies = func(_, n int) bool { return cfg.Mine(n) }
+	}
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Applier{cfg: cfg, told: newTold(), pacer: &pacer{invoker: cfg.Invoker, lanes: map[laneKey]*lane{}}, room: make(chan struct{}, roundsAtOnce), applied: map[[2]int]uint64{}, unnoted: map[[2]int]uint64{}, cuts: map[[2]int]int{}, stuck: map[[2]int]string{}}
+	return &Applier{cfg: cfg, woken: make(chan struct{}, 1), progressed: make(chan struct{}, 1), told: newTold(), pacer: &pacer{invoker: cfg.Invoker, lanes: map[laneKey]*lane{}}, room: make(chan struct{}, roundsAtOnce), applied: map[[2]int]uint64{}, unnoted: map[[2]int]uint64{}, cuts: map[[2]int]int{}, stuck: map[[2]int]string{}}
 }
 
 const (
@@ -161,6 +169,7 @@ func (a *Applier) note(at [2]int, seq uint64) {
 	defer a.mu.Unlock()
 	a.applied[at] = max(a.applied[at], seq)
 	a.unnoted[at] = max(a.unnoted[at], seq)
+	signal(a.progressed)
 }
 
 // noteOf is note for a chain that is worked at; false where the chain was taken back since.
@@ -172,6 +181,7 @@ func (a *Applier) noteOf(w *work, seq uint64) bool {
 	}
 	a.applied[w.at] = max(a.applied[w.at], seq)
 	a.unnoted[w.at] = max(a.unnoted[w.at], seq)
+	signal(a.progressed)
 	return true
 }
 
@@ -187,6 +197,7 @@ func (a *Applier) Back(origin, n int, seq uint64) {
 func (a *Applier) back(at [2]int, seq uint64) {
 	a.told.drop(at, math.MaxUint64)
 	a.cuts[at]++
+	a.Wake()
 	a.applied[at] = min(a.applied[at], seq)
 	if have, ok := a.unnoted[at]; ok {
 		a.unnoted[at] = min(have, seq)
@@ -228,12 +239,14 @@ func (a *Applier) Run(ctx context.Context) {
 	defer noter.Wait()
 	defer func() { wg.Wait(); close(chains) }()
 	for ctx.Err() == nil {
-		if a.cfg.Owners() != nil && a.cfg.Table() != nil {
+		idle := a.cfg.Owners() != nil && a.cfg.Table() != nil
+		if idle {
 			a.cfg.Ends(func(origin, n int, seq uint64) {
 				at := [2]int{origin, n}
-				if seq <= a.have(at) || !a.cfg.Mine(n) {
+				if seq <= a.have(at) || !a.cfg.Applies(origin, n) {
 					return
 				}
+				idle = false
 				if _, busy := a.busy.LoadOrStore(at, true); busy {
 					return
 				}
@@ -244,22 +257,39 @@ func (a *Applier) Run(ctx context.Context) {
 			})
 		}
 		a.rest(ctx, a.cfg.Every)
+		if idle {
+			select {
+			case <-a.woken:
+			case <-time.After(9 * a.cfg.Every):
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+// Wake says that Config.Ends may have changed. It does not wait.
+func (a *Applier) Wake() { signal(a.woken) }
+
+func signal(c chan<- struct{}) {
+	select {
+	case c <- struct{}{}:
+	default:
 	}
 }
 
 // notes notes what is applied, and reads what others have, until ctx has ended and no chain is worked at any more.
 func (a *Applier) notes(ctx context.Context, ended <-chan struct{}) {
-	tick := time.NewTicker(noteEvery)
-	defer tick.Stop()
 	looked := time.Now()
 	for last := false; !last; {
 		select {
-		case <-tick.C:
+		case <-a.progressed:
+			a.rest(ctx, noteEvery)
+		case <-time.After(time.Until(looked.Add(lookEvery))):
 		case <-ended:
 			last = true
 		}
 		a.write(ctx)
-		if !last && time.Since(looked) > lookEvery {
+		if !last && time.Since(looked) >= lookEvery {
 			looked = time.Now()
 			if err := a.look(ctx); err != nil && ctx.Err() == nil {
 				a.cfg.Log.Warn("could not read other coordinators' replica positions; retrying", "err", err)
@@ -480,7 +510,7 @@ func (a *Applier) call(ctx context.Context, w *work) {
 // effectsOf gives the calls that an event owes here.
 func (a *Applier) effectsOf(ctx context.Context, at [2]int, ev *toldEvent) (*pending, error) {
 	p := &pending{seq: ev.seq}
-	if !ev.finish || ev.closed != nil && !record.Encrypted(ev.closed) && !a.cfg.Table().Mentions(ev.closed) {
+	if !ev.finish || ev.closed != nil && record.Searchable(ev.closed) && !a.cfg.Table().Mentions(ev.closed) {
 		return p, nil
 	}
 	tx, err := a.transaction(ctx, ev)

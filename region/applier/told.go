@@ -39,12 +39,13 @@ func newTold() *told {
 // Told tells of events that are durable in the journal, a transaction's decision before its finish. It does not wait, and
 // keeps the bodies. What was not told, the applier reads.
 func (a *Applier) Told(events []record.Event) {
+	defer a.Wake()
 	t := a.told
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range events {
 		e := &events[i]
-		if !a.cfg.Mine(e.Slot) {
+		if !a.cfg.Applies(e.Origin(), e.Slot) {
 			continue
 		}
 		if t.events >= toldEvents || t.bytes >= toldBytes {

@@ -66,6 +66,8 @@ type Deployment struct {
 	RestoredEpoch slot.Epoch `json:"restored_epoch,omitempty"`
 	// Removed lists the regions that have left. They stay in Regions, because epochs contain their indexes.
 	Removed []string `json:"removed,omitempty"`
+	// RecordFormat is the newest record format that coordinators may write. 0 means that they do not compress records.
+	RecordFormat int `json:"record_format,omitempty"`
 }
 
 // Index of a region, from 1 on; 0 when the deployment has none of that name.
@@ -197,6 +199,7 @@ func (a *Arbiter) initDeployment(ctx context.Context, want Deployment) (Deployme
 				return got, nil
 			}
 			want.BegunMillis, want.RestoredEpoch, want.Removed = got.BegunMillis, got.RestoredEpoch, got.Removed
+			want.RecordFormat = got.RecordFormat
 		}
 		puts := []clientv3.Op{clientv3.OpPut(deploymentKey, mustJSON(want))}
 		if rev == 0 {

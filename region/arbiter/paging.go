@@ -29,6 +29,13 @@ const readsPerTxn = 100
 // CountDecisions returns the number of decisions in each of the given slots, without reading them.
 func (a *Arbiter) CountDecisions(ctx context.Context, slots []int) (*[slot.Count]int, error) {
 	var counts [slot.Count]int
+	all, err := a.cli.Get(ctx, decPrefix, clientv3.WithPrefix(), clientv3.WithCountOnly())
+	if err != nil {
+		return nil, fmt.Errorf("count the decisions: %w", err)
+	}
+	if all.Count == 0 { // Most deployments have no global transactions.
+		return &counts, nil
+	}
 	group, ctx := errgroup.WithContext(ctx)
 	for chunk := range slices.Chunk(slots, readsPerTxn) {
 		group.Go(func() error {

@@ -30,10 +30,10 @@ func (p *Publisher) Back(b Bound) {
 		return
 	}
 	t.bounds[n] = b
-	if !t.active {
-		return // begin applies it
-	}
 	t.rewind(b)
+	if !t.active[n] {
+		t.release(n) // begin applies the cut again if this process gains the slot
+	}
 }
 
 // rewind drops what is known past a cut. The caller has the lock.

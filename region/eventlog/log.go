@@ -90,11 +90,20 @@ type link struct {
 	end   context.CancelFunc
 }
 
-func connect(k Kafka) *link {
+// connect returns a link for a short task, which may wait for the topic's metadata to change.
+func connect(k Kafka) *link { return connectWith(k, time.Second) }
+
+// connectLasting returns a link that rarely polls for metadata. Its user must call forgetBrokers after a failure.
+func connectLasting(k Kafka) *link { return connectWith(k, 30*time.Second) }
+
+// forgetBrokers makes the next request connect again and look up the partitions' leaders.
+func (l *link) forgetBrokers() { l.Transport.(*kafka.Transport).CloseIdleConnections() }
+
+func connectWith(k Kafka, metadataTTL time.Duration) *link {
 	ctx, end := context.WithCancel(context.Background())
 	topic := cmp.Or(k.Options.Topic, Topic(k.Region))
 	transport := &kafka.Transport{
-		DialTimeout: dialTimeout, IdleTimeout: 30 * time.Second, MetadataTTL: time.Second, MetadataTopics: []string{topic},
+		DialTimeout: dialTimeout, IdleTimeout: 30 * time.Second, MetadataTTL: metadataTTL, MetadataTopics: []string{topic},
 		ClientID: "lockstep", TLS: k.TLS, SASL: k.Options.SASL, Context: ctx,
 	}
 	if k.Options.LoadTLS != nil {
@@ -112,7 +121,7 @@ func connect(k Kafka) *link {
 
 func (l *link) close() {
 	l.end()
-	l.Transport.(*kafka.Transport).CloseIdleConnections()
+	l.forgetBrokers()
 }
 
 func logger(l *slog.Logger) *slog.Logger {

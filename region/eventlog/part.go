@@ -16,7 +16,7 @@ type part struct {
 	signal chan struct{}
 
 	mu      sync.Mutex
-	active  bool
+	active  map[int]bool                    // the slots that this process publishes
 	heads   map[int]record.Head             // published
 	known   map[int]uint64                  // the highest number seen in the journal
 	pending map[int]map[uint64]record.Event // told by Appended
@@ -30,10 +30,22 @@ type part struct {
 	writeErr error // result of the last write to Kafka
 }
 
-func (t *part) forget() {
-	t.heads, t.known = map[int]record.Head{}, map[int]uint64{}
-	t.pending, t.queued = map[int]map[uint64]record.Event{}, 0
-	t.read, t.dirty, t.moved, t.broken = map[int]bool{}, map[int]bool{}, map[int]bool{}, map[int]string{}
+func newPart(n int) *part {
+	return &part{
+		n: n, signal: make(chan struct{}, 1), active: map[int]bool{}, heads: map[int]record.Head{}, known: map[int]uint64{},
+		pending: map[int]map[uint64]record.Event{}, read: map[int]bool{}, dirty: map[int]bool{}, moved: map[int]bool{},
+		broken: map[int]string{}, bounds: map[int]Bound{},
+	}
+}
+
+// release stops publishing a slot. Its position is still saved. The caller has the lock.
+func (t *part) release(n int) {
+	t.queued -= len(t.pending[n])
+	delete(t.pending, n)
+	delete(t.active, n)
+	delete(t.read, n)
+	delete(t.moved, n)
+	delete(t.broken, n)
 }
 
 func (t *part) wake() {
@@ -52,7 +64,7 @@ func (t *part) add(events []record.Event) {
 			continue
 		}
 		t.known[n] = max(t.known[n], seq) // also while begin looks how far the journal is
-		if !t.active {
+		if !t.active[n] {
 			continue // whoever publishes it finds them in the journal
 		}
 		if seq <= t.heads[n].Seq || t.read[n] {
@@ -103,12 +115,11 @@ func (t *part) sound(head record.Head, events []record.Event) []record.Event {
 	return events
 }
 
-// begin reads how far a partition is published and how far it is to go, when this process has just got it.
+// begin releases the slots that another process now publishes. For those that this one has gained, it reads how far they are
+// published and how far the journal has them.
 func (p *Publisher) begin(ctx context.Context, t *part) error {
-	t.mu.Lock()
-	active := t.active
-	t.mu.Unlock()
-	if active {
+	gained := p.reassign(t)
+	if len(gained) == 0 {
 		return nil
 	}
 	bounds, err := p.bounds(ctx)
@@ -124,14 +135,17 @@ func (p *Publisher) begin(ctx context.Context, t *part) error {
 		published[h.Slot] = h.Head
 	}
 	t.mu.Lock()
-	t.forget()
+	for _, n := range gained {
+		delete(t.known, n)
+		delete(t.dirty, n)
+	}
 	for _, b := range bounds {
-		if b.Slot%len(p.parts) == t.n && t.bounds[b.Slot].Epoch < b.Epoch {
+		if slices.Contains(gained, b.Slot) && t.bounds[b.Slot].Epoch < b.Epoch {
 			t.bounds[b.Slot] = b
 		}
 	}
 	t.mu.Unlock()
-	for n := t.n; n < slot.Count; n += len(p.parts) {
+	for _, n := range gained {
 		tail, err := p.tail(ctx, t, n, published[n].Seq)
 		if err != nil {
 			return err
@@ -141,14 +155,33 @@ func (p *Publisher) begin(ctx context.Context, t *part) error {
 		t.mu.Unlock()
 	}
 	t.mu.Lock()
-	for _, b := range t.bounds {
-		if !slices.Contains(bounds, b) { // It was cut while the journal was read.
+	for _, n := range gained {
+		if b, cut := t.bounds[n]; cut && !slices.Contains(bounds, b) { // It was cut while the journal was read.
 			t.rewind(b)
 		}
+		t.active[n] = true
 	}
-	t.active = true
 	t.mu.Unlock()
+	p.searchOften() // The previous holder may still be appending.
 	return nil
+}
+
+// reassign releases a partition's slots that are no longer this process's, and returns those that it has yet to start.
+func (p *Publisher) reassign(t *part) (gained []int) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for n := t.n; n < slot.Count; n += len(p.parts) {
+		switch mine := p.cfg.Publishes(n); {
+		case mine && !t.active[n]:
+			gained = append(gained, n)
+		case !mine && t.active[n]:
+			t.release(n)
+		}
+	}
+	if len(t.active) == 0 {
+		t.writeErr = nil
+	}
+	return gained
 }
 
 // tail finds the last event of a slot in the journal by a few looks, however many there are after from: the chain has no

@@ -20,6 +20,7 @@ func (p *Publisher) produce(ctx context.Context, partition int, batch []outgoing
 	t.writeErr = err
 	t.mu.Unlock()
 	if err != nil {
+		p.link.forgetBrokers()
 		select {
 		case p.failed <- struct{}{}: // The topic may have been deleted.
 		default:
@@ -82,7 +83,7 @@ func (p *Publisher) Check(ctx context.Context) error {
 	publishing := false
 	for _, t := range p.parts {
 		t.mu.Lock()
-		active, err := t.active, t.writeErr
+		active, err := len(t.active) > 0, t.writeErr
 		t.mu.Unlock()
 		if active && err != nil {
 			return fmt.Errorf("write to %s/%d: %w", p.link.topic, t.n, err)

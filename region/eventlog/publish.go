@@ -37,6 +37,9 @@ type PublisherConfig struct {
 	Live func() Live
 	// Mine says which partitions this process publishes. nil: all.
 	Mine func(partition int) bool
+	// Publishes replaces Mine if the process that appends a slot's events also publishes them. Unread is then asked rarely,
+	// except after this process gains slots or finds events that it has not appended.
+	Publishes func(slot int) bool
 	// Poll is how often Unread is asked; 0 means 500 ms. A slow journal is asked less often, down to once a second.
 	Poll time.Duration
 	// Retention of the topic, where it has to be made; 0 means 7 days.
@@ -57,6 +60,11 @@ type Publisher struct {
 	batchLimit atomic.Int64
 	// topicErr is the last result of Ensure; nil before the first.
 	topicErr atomic.Pointer[error]
+	// searchLimit is the longest time between two searches for other processes' events, or 0 for a search at every poll.
+	searchLimit time.Duration
+	// searchUntil is the end of the frequent search, in Unix milliseconds. searchBegun signals its start.
+	searchUntil atomic.Int64
+	searchBegun chan struct{}
 }
 
 // Bounds of what waits in memory and of a batch. What finds no room is read from the journal.
@@ -83,12 +91,14 @@ func NewPublisher(cfg PublisherConfig) *Publisher {
 		cfg.Sent = func(int, time.Duration) {}
 	}
 	cfg.Log = logger(cfg.Log)
-	p := &Publisher{cfg: cfg, link: connect(cfg.Kafka), failed: make(chan struct{}, 1)}
+	p := &Publisher{cfg: cfg, link: connectLasting(cfg.Kafka), failed: make(chan struct{}, 1), searchBegun: make(chan struct{}, 1), searchLimit: rareSearch}
+	if cfg.Publishes == nil {
+		p.cfg.Publishes = func(n int) bool { return cfg.Mine(n % cfg.Partitions) }
+		p.searchLimit = 0
+	}
 	p.batchLimit.Store(batchBytes)
 	for n := range cfg.Partitions {
-		t := &part{n: n, signal: make(chan struct{}, 1), bounds: map[int]Bound{}}
-		t.forget()
-		p.parts = append(p.parts, t)
+		p.parts = append(p.parts, newPart(n))
 	}
 	return p
 }
@@ -115,7 +125,7 @@ func (p *Publisher) Unpublished() int {
 	for _, t := range p.parts {
 		t.mu.Lock()
 		for n, seq := range t.known {
-			if have := t.heads[n].Seq; t.active && seq > have {
+			if have := t.heads[n].Seq; t.active[n] && seq > have {
 				sum += int(seq - have)
 			}
 		}
@@ -145,7 +155,7 @@ func (p *Publisher) Behind() []Head {
 	for _, t := range p.parts {
 		t.mu.Lock()
 		for n, seq := range t.known {
-			if h := t.heads[n]; t.active && seq > h.Seq {
+			if h := t.heads[n]; t.active[n] && seq > h.Seq {
 				out = append(out, Head{n, h})
 			}
 		}
@@ -176,58 +186,6 @@ func (p *Publisher) Run(ctx context.Context) error {
 	all.Go(func() { p.poll(ctx) })
 	all.Wait()
 	return nil
-}
-
-// poll notes how far events are published, and looks for what other processes have appended.
-func (p *Publisher) poll(ctx context.Context) {
-	tick := time.NewTicker(p.cfg.Poll)
-	defer tick.Stop()
-	var looked time.Time
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		if err := p.store(ctx); err != nil {
-			p.cfg.Log.Warn("how far events are published could not be noted", "err", err)
-			continue
-		}
-		if time.Since(looked) > boundsEvery {
-			looked = time.Now()
-			bounds, err := p.bounds(ctx)
-			if err != nil {
-				p.cfg.Log.Warn("the journal could not be asked for the chains that were cut", "err", err)
-			}
-			for _, b := range bounds {
-				p.Back(b)
-			}
-		}
-		if p.cfg.Unread == nil {
-			continue
-		}
-		began := time.Now()
-		slots, err := p.cfg.Unread(ctx)
-		tick.Reset(pollInterval(p.cfg.Poll, time.Since(began)))
-		if err != nil {
-			p.cfg.Log.Warn("the journal could not be asked for unpublished events", "err", err)
-			continue
-		}
-		for _, n := range slots {
-			t := p.parts[n%len(p.parts)]
-			t.mu.Lock()
-			if _, waits := t.pending[n][t.heads[n].Seq+1]; !waits {
-				t.read[n] = true
-			}
-			t.mu.Unlock()
-			t.wake()
-		}
-	}
-}
-
-// pollInterval keeps the search for unpublished events to a fiftieth of the time. Its cost does not depend on what it finds.
-func pollInterval(configured, took time.Duration) time.Duration {
-	return max(configured, min(50*took, time.Second))
 }
 
 // store notes how far all partitions are published.
@@ -332,12 +290,6 @@ func (p *Publisher) keep(ctx context.Context) {
 
 // step publishes one batch, the same until it is acknowledged. It says whether there was one.
 func (p *Publisher) step(ctx context.Context, t *part) (bool, error) {
-	if !p.cfg.Mine(t.n) {
-		t.mu.Lock()
-		t.active, t.writeErr = false, nil
-		t.mu.Unlock()
-		return false, nil
-	}
 	if err := p.begin(ctx, t); err != nil {
 		return false, err
 	}
@@ -388,6 +340,7 @@ func (p *Publisher) collect(ctx context.Context, t *part) ([]record.Event, error
 	for n := range t.read {
 		todo[n] = true
 	}
+	maps.DeleteFunc(todo, func(n int, _ bool) bool { return !t.active[n] })
 	t.mu.Unlock()
 	var out []record.Event
 	size := 0
@@ -442,7 +395,10 @@ func (p *Publisher) next(ctx context.Context, t *part, n, limit int) ([]record.E
 		out = slices.DeleteFunc(out, func(e record.Event) bool { t.mu.Lock(); defer t.mu.Unlock(); return t.past(&e) })
 		if len(out) > 0 {
 			t.mu.Lock()
-			t.known[n] = max(t.known[n], out[len(out)-1].Head.Seq)
+			if last := out[len(out)-1].Head.Seq; last > t.known[n] { // Another process appended it, and may append more.
+				t.known[n] = last
+				p.searchOften()
+			}
 			t.mu.Unlock()
 		}
 	}
@@ -456,11 +412,11 @@ func (p *Publisher) next(ctx context.Context, t *part, n, limit int) ([]record.E
 // beat publishes a partition's heartbeat.
 func (p *Publisher) beat(ctx context.Context, t *part, full bool) error {
 	t.mu.Lock()
-	active := t.active
+	active := len(t.active) > 0
 	b := Beat{At: time.Now().UnixMilli()}
 	var told []int
 	for n, h := range t.heads {
-		if h.Seq > 0 && (full || t.moved[n]) {
+		if t.active[n] && h.Seq > 0 && (full || t.moved[n]) {
 			b.Heads = append(b.Heads, Head{n, h})
 			told = append(told, n)
 		}

@@ -1,6 +1,7 @@
 package eventlog
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,8 @@ type ReaderConfig struct {
 	Partition, Partitions int
 	// Offset to begin at. It is a hint: what is missing before it is seen by whoever applies.
 	Offset int64
+	// Wait is how long Read waits for a message. It must be under 3 s; 0 means 250 ms.
+	Wait time.Duration
 }
 
 // Notice says that reading did not simply go on.
@@ -61,22 +64,30 @@ const stallLimit = 5 * time.Second
 
 // NewReader makes one; nothing is connected before Read.
 func NewReader(cfg ReaderConfig) *Reader {
-	return &Reader{cfg: cfg, link: connect(cfg.Kafka), next: max(0, cfg.Offset)}
+	return &Reader{cfg: cfg, link: connectLasting(cfg.Kafka), next: max(0, cfg.Offset)}
 }
 
 // Close frees its connections.
 func (r *Reader) Close() { r.link.close() }
 
-// Read waits at most 250 ms for messages and gives those that there are, in the order of offsets; none is no error. After
+// Read waits at most ReaderConfig.Wait for messages and gives those that there are, in the order of offsets; none is no error. After
 // an error, the topic missing included, it may be called again.
 //
 // Read never moves past an event of a newer format: it returns the messages before it, then format.ErrNewer on every call.
 // The same holds for an event whose key is missing, with format.ErrNoKey.
 func (r *Reader) Read(ctx context.Context) (Chunk, error) {
+	c, err := r.fetch(ctx)
+	if err != nil && !format.MustKeep(err) {
+		r.link.forgetBrokers()
+	}
+	return c, err
+}
+
+func (r *Reader) fetch(ctx context.Context) (Chunk, error) {
 	cctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	res, err := r.link.Fetch(cctx, &kafka.FetchRequest{
-		Topic: r.link.topic, Partition: r.cfg.Partition, Offset: r.next, MinBytes: 1, MaxBytes: fetchBytes, MaxWait: fetchWait,
+		Topic: r.link.topic, Partition: r.cfg.Partition, Offset: r.next, MinBytes: 1, MaxBytes: fetchBytes, MaxWait: cmp.Or(r.cfg.Wait, fetchWait),
 	})
 	if err != nil {
 		return Chunk{}, fmt.Errorf("read %s/%d: %w", r.link.topic, r.cfg.Partition, err)
@@ -150,7 +161,7 @@ func (r *Reader) watch(c *Chunk, from int64) {
 	case time.Since(r.idle) > stallLimit:
 		r.idle = time.Time{}
 		r.link.close()
-		r.link = connect(r.cfg.Kafka)
+		r.link = connectLasting(r.cfg.Kafka)
 		c.Notice = NoticeStalled
 	}
 }

@@ -34,7 +34,7 @@ var (
 	BrokerDir    = Format{"broker", "the embedded broker directory", 1}
 	Identity     = Format{"identity", "the store identity", 1}
 	Archive      = Format{"archive", "the audit archive marker", 1}
-	Record       = Format{"record", "the transaction record", 2}
+	Record       = Format{"record", "the transaction record", 3}
 	Event        = Format{"event", "the event", 1}
 	Barrier      = Format{"barrier", "the barrier schema", 1}
 	RedisBarrier = Format{"redis-barrier", "the Redis barrier", 1}

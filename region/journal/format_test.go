@@ -16,7 +16,7 @@ import (
 func TestRowOfNewerFormatIsNeitherSkippedNorRepaired(t *testing.T) {
 	onEach(t, func(t *testing.T, url string) {
 		j, row := open(t, url), payments("p", 1)[0]
-		marker, err := proto.Marshal(&recordpb.Closed{FormatVersion: 3})
+		marker, err := proto.Marshal(&recordpb.Closed{FormatVersion: 4})
 		if err != nil {
 			t.Fatal(err)
 		}

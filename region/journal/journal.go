@@ -46,6 +46,7 @@ type Journal struct {
 	// own is the index of the journal's region, as an Applier was told; 0 before.
 	own      atomic.Int64
 	appended atomic.Pointer[func([]engine.Row, []record.Event)]
+	polled   polledTables
 }
 
 var _ engine.Journal = (*Journal)(nil)

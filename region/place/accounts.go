@@ -190,9 +190,10 @@ func (p *Place) releasedBelow(ctx context.Context, endpoint string, m engine.Mov
 // minute: one whose database is new learns that it holds copies.
 func (p *Place) introduce(ctx context.Context) {
 	told := map[string]time.Time{}
-	tick := time.NewTicker(200 * time.Millisecond)
+	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	for {
+		registered, moved := p.registry.Changed(), p.Changed()
 		m := p.owners.Load()
 		parts, _ := p.movable() // soon again
 		for _, part := range parts {
@@ -210,12 +211,14 @@ func (p *Place) introduce(ctx context.Context) {
 				if ctx.Err() == nil {
 					p.cfg.Log.Warn("could not notify a participant of its home slots; retrying", "participant", part.Name, "err", err)
 				}
-				told[endpoint] = time.Now().Add(-59 * time.Second)
+				told[endpoint] = time.Now().Add(-59500 * time.Millisecond)
 				continue
 			}
 			told[endpoint] = time.Now()
 		}
 		select {
+		case <-registered:
+		case <-moved:
 		case <-tick.C:
 		case <-ctx.Done():
 			return

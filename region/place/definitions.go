@@ -36,18 +36,23 @@ func (p *Place) RelayDefinitions(ctx context.Context, active func() bool) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	started := map[relay]bool{}
-	for ; ctx.Err() == nil; pause(ctx, 100*time.Millisecond) {
-		table := p.registry.Table()
-		if table == nil {
-			continue
+	for ctx.Err() == nil {
+		changed := p.registry.Changed()
+		var databases []registry.Participant
+		if table := p.registry.Table(); table != nil {
+			databases = table.Databases()
 		}
-		for _, part := range table.Databases() {
+		for _, part := range databases {
 			for region := range part.Endpoints {
 				if r := (relay{part.Name, region}); region != p.cfg.Self && !started[r] {
 					started[r] = true
 					wg.Go(func() { p.runRelay(ctx, r, active) })
 				}
 			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
 		}
 	}
 }

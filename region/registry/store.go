@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,6 +52,9 @@ type Registry struct {
 	a   *arbiter.Arbiter
 	log *slog.Logger
 	now atomic.Pointer[Table]
+
+	mu      sync.Mutex
+	changed chan struct{}
 }
 
 // New makes a Registry. log may be nil.
@@ -58,11 +62,26 @@ func New(a *arbiter.Arbiter, log *slog.Logger) *Registry {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	return &Registry{a: a, log: log}
+	return &Registry{a: a, log: log, changed: make(chan struct{})}
 }
 
 // Table is what is known now; nil until the arbiter was heard for the first time: that is not the same as no participants.
 func (r *Registry) Table() *Table { return r.now.Load() }
+
+// Changed returns a channel that is closed when Table is next replaced.
+func (r *Registry) Changed() <-chan struct{} {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.changed
+}
+
+func (r *Registry) replace(t *Table) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.now.Store(t)
+	close(r.changed)
+	r.changed = make(chan struct{})
+}
 
 // Run follows the arbiter until ctx ends. What was known stays while the arbiter does not answer.
 func (r *Registry) Run(ctx context.Context) {
@@ -72,7 +91,7 @@ func (r *Registry) Run(ctx context.Context) {
 			t, err := Load(lctx, r.a)
 			cancel()
 			if err == nil {
-				r.now.Store(t)
+				r.replace(t)
 				return
 			}
 			r.log.Warn("could not read the participants; using the last known list", "err", err)

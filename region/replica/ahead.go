@@ -2,6 +2,8 @@ package replica
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 )
@@ -38,9 +40,14 @@ func readAhead(ctx context.Context, r *eventlog.Reader) *ahead {
 	return a
 }
 
-// next gives the next answer, in the order of the reads; an error of ctx when that has ended.
-func (a *ahead) next(ctx context.Context) (eventlog.Chunk, error) {
+// errNoAnswerYet means that a read is still waiting for messages.
+var errNoAnswerYet = errors.New("the read has not ended")
+
+// next gives the next answer, in the order of the reads; an error of ctx when that has ended. giveUp may be nil.
+func (a *ahead) next(ctx context.Context, giveUp <-chan time.Time) (eventlog.Chunk, error) {
 	select {
+	case <-giveUp:
+		return eventlog.Chunk{}, errNoAnswerYet
 	case x := <-a.out:
 		return x.chunk, x.err
 	case <-ctx.Done():

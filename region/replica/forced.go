@@ -166,7 +166,11 @@ func (s *Service) reach(ctx context.Context, o *origin) {
 	if !s.again(ctx, "read the watermarks", read) {
 		return
 	}
-	for ; ctx.Err() == nil; rest(ctx, reachEvery) {
+	var unchanged <-chan struct{} // set while no slot has a forced seal of the origin
+	for ; ctx.Err() == nil; awaitOwners(ctx, unchanged) {
+		if s.cfg.OwnersChanged != nil {
+			unchanged = s.cfg.OwnersChanged()
+		}
 		owners := s.cfg.Owners()
 		if owners == nil {
 			continue
@@ -182,6 +186,7 @@ func (s *Service) reach(ctx context.Context, o *origin) {
 			}
 			seal := own.Seal
 			if seal != nil && seal.Forced && seal.Epoch.Region() == o.peer.Index {
+				unchanged = nil
 				o.sealed(n, seal) // Also in other coordinators' partitions, or their divergent events would count as lag forever.
 			}
 			mu.Lock()
@@ -202,6 +207,18 @@ func (s *Service) reach(ctx context.Context, o *origin) {
 			})
 		}
 		all.Wait()
+	}
+}
+
+// awaitOwners waits until changed is closed, or for reachEvery if it is nil.
+func awaitOwners(ctx context.Context, changed <-chan struct{}) {
+	if changed == nil {
+		rest(ctx, reachEvery)
+		return
+	}
+	select {
+	case <-changed:
+	case <-ctx.Done():
 	}
 }
 

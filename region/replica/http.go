@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -143,16 +144,16 @@ func decodeAnswer(b []byte) (*answer, error) {
 func (s *Service) serveHeads(w http.ResponseWriter, req *http.Request) {
 	a := &answer{live: s.cfg.Live(), heads: map[int][]eventlog.Head{}}
 	a.live.Unpublished += s.pub.Unpublished()
-	published, err := s.cfg.Journal.Published(req.Context(), s.cfg.Index)
+	published, err := s.cfg.Journal.PollPublished(req.Context(), s.cfg.Index)
 	var marks []journal.Mark
 	if err == nil {
-		marks, err = s.cfg.Journal.Marks(req.Context())
+		marks, err = s.cfg.Journal.PollMarks(req.Context())
 	}
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
-	for _, m := range append(published, marks...) {
+	for _, m := range slices.Concat(published, marks) {
 		if m.Head.Seq > 0 {
 			a.heads[m.Origin] = append(a.heads[m.Origin], eventlog.Head{Slot: m.Slot, Head: m.Head})
 		}

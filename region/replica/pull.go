@@ -30,6 +30,11 @@ const (
 	// idleWait: what the origin has told of for so long and what is not among all that Kafka has, Kafka lost; and after so
 	// long without Kafka, its answers are not waited for.
 	idleWait = 3 * time.Second
+	// readWait is how long a read waits for messages. Lanes that lack an event or a seal are retried every retryEvery meanwhile.
+	readWait   = 2 * time.Second
+	retryEvery = 250 * time.Millisecond
+	// heartbeatOffsetEvery is how often an offset is saved that has only passed heartbeats. They are harmless to read again.
+	heartbeatOffsetEvery = 30 * time.Second
 )
 
 // puller reads one partition of one origin into the journal. One goroutine.
@@ -42,12 +47,14 @@ type puller struct {
 	held   int
 	// offset is where reading is to go on after what is in memory was applied; -1: it is noted already.
 	offset int64
-	repeat []record.Event // come again; they are compared with what is here
-	poison []journal.Poison
-	atEnd  bool      // all that Kafka has was read
-	away   int       // reads in a row that failed
-	since  time.Time // when the first of them began to fail
-	unsure time.Time // when it was last said that the arbiter does not answer
+	// offsetDue is when the offset must be saved even if there are no events to save it with.
+	offsetDue time.Time
+	repeat    []record.Event // come again; they are compared with what is here
+	poison    []journal.Poison
+	atEnd     bool      // all that Kafka has was read
+	away      int       // reads in a row that failed
+	since     time.Time // when the first of them began to fail
+	unsure    time.Time // when it was last said that the arbiter does not answer
 }
 
 // lane is one slot's chain on its way.
@@ -69,7 +76,7 @@ func (s *Service) pull(ctx context.Context, o *origin, part int) {
 	for ctx.Err() == nil {
 		if !s.cfg.Mine(part) {
 			o.noteRead(part, nil)
-			rest(ctx, 200*time.Millisecond)
+			rest(ctx, 500*time.Millisecond)
 			continue
 		}
 		p := &puller{s: s, o: o, part: part, lanes: map[int]*lane{}, offset: -1}
@@ -111,7 +118,7 @@ func (p *puller) begin(ctx context.Context) error {
 	p.o.settled(mine)
 	p.reader = readAhead(ctx, eventlog.NewReader(eventlog.ReaderConfig{
 		Kafka: eventlog.Kafka{Brokers: p.o.peer.Brokers, TLS: p.o.peer.TLS, Region: p.o.peer.Name, Options: p.o.peer.Kafka},
-		Index: p.o.peer.Index, Partition: p.part, Partitions: p.s.cfg.Partitions, Offset: offsets[p.part],
+		Index: p.o.peer.Index, Partition: p.part, Partitions: p.s.cfg.Partitions, Offset: offsets[p.part], Wait: readWait,
 	}))
 	return nil
 }
@@ -127,9 +134,16 @@ func (p *puller) lane(n int) *lane {
 
 // step reads once and applies what can be applied. An error is of the journal: what is held in memory is given up.
 func (p *puller) step(ctx context.Context) error {
-	c, err := p.reader.next(ctx)
-	p.o.noteRead(p.part, err)
+	var retry <-chan time.Time
+	if p.waiting() {
+		retry = time.After(retryEvery)
+	}
+	c, err := p.reader.next(ctx, retry)
+	if !errors.Is(err, errNoAnswerYet) {
+		p.o.noteRead(p.part, err)
+	}
 	switch {
+	case errors.Is(err, errNoAnswerYet):
 	case err == nil:
 		p.away = 0
 		p.took(&c)
@@ -149,6 +163,16 @@ func (p *puller) step(ctx context.Context) error {
 		return err
 	}
 	return p.fillAll(ctx)
+}
+
+// waiting reports whether a lane has or expects events that are not applied.
+func (p *puller) waiting() bool {
+	for _, l := range p.lanes {
+		if len(l.events)+len(l.aside) > 0 || l.promise > l.applied || !l.gap.IsZero() {
+			return true
+		}
+	}
+	return false
 }
 
 // missed waits after Kafka did not answer: 100 ms, 200 ms … 1 s.
@@ -175,9 +199,11 @@ func (p *puller) took(c *eventlog.Chunk) {
 		p.s.log.Warn("another region's event stream was interrupted; fetching the missing events from it", "origin", name,
 			"partition", p.part, "what", string(c.Notice), "next", c.Next, "end", c.High)
 		p.offset = c.Next
+		p.offsetDue = time.Time{}
 	}
 	if c.Foreign > 0 {
 		p.s.noteForeign(p.o, c.Foreign)
+		p.offsetDue = time.Time{}
 		if len(c.Messages) == 0 {
 			p.offset = c.Next
 		}
@@ -208,6 +234,9 @@ func (p *puller) take(messages []eventlog.Message) {
 			p.poison = append(p.poison, journal.Poison{Slot: m.Poison.Slot, Seq: m.Poison.Seq, Reason: m.Poison.Reason, Bytes: m.Poison.Bytes})
 		}
 		p.offset = m.Offset + 1
+		if m.Beat == nil {
+			p.offsetDue = time.Time{}
+		}
 	}
 }
 
@@ -279,7 +308,7 @@ func (p *puller) applyAll(ctx context.Context) error {
 		if !more {
 			b.Offset = p.offset
 		}
-		if len(b.Events) == 0 && len(b.Poison) == 0 && b.Offset < 0 {
+		if len(b.Events) == 0 && len(b.Poison) == 0 && (b.Offset < 0 || now.Before(p.offsetDue)) {
 			return nil
 		}
 		progress, err := p.apply(ctx, b)
@@ -289,6 +318,7 @@ func (p *puller) applyAll(ctx context.Context) error {
 		p.repeat, p.poison = nil, nil
 		if !more {
 			p.offset = -1
+			p.offsetDue = now.Add(heartbeatOffsetEvery)
 		}
 		if !more || !progress {
 			return nil

@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -71,6 +72,8 @@ type Config struct {
 	// another region, what is missing up to it is asked of all regions at once, and the chain is cut to it here (ADR 9). nil:
 	// a forced seal is heard of by an event that follows it.
 	Owners func() *slot.Map
+	// OwnersChanged returns a channel that is closed at the next change of Owners. If it is nil, Owners is polled.
+	OwnersChanged func() <-chan struct{}
 	// Cut, where set, is told that this process found a chain past a forced seal in the journal, and that it ends at seq now:
 	// what the copies are believed to have of it goes back. It must not wait.
 	Cut func(origin, slot int, seq uint64)
@@ -80,11 +83,15 @@ type Config struct {
 	// Mine says which partitions this process publishes and pulls, where several share the journal; it may change at any
 	// time, and two may think the same one theirs. nil: all.
 	Mine func(partition int) bool
+	// Publishes replaces Mine for publishing; see eventlog.PublisherConfig.
+	Publishes func(slot int) bool
 	// Shared: other processes append to the journal too, so that it is asked for their events often (100 ms, else 1 s).
 	Shared bool
 	// Durable, where set, is told of all events that this process has made durable in the journal, a transaction's decision
 	// before its finish: the region's own as they are appended, and the others' as they are applied. It must not wait.
 	Durable func(events []record.Event)
+	// Advanced is called when Ends may have changed without a call of Durable. It must not wait, and may be nil.
+	Advanced func()
 	// Registerer takes the metrics. nil: none.
 	Registerer prometheus.Registerer
 	Log        *slog.Logger
@@ -119,6 +126,9 @@ func New(cfg Config) (*Service, error) {
 	}
 	if cfg.Live == nil {
 		cfg.Live = func() eventlog.Live { return eventlog.Live{} }
+	}
+	if cfg.Advanced == nil {
+		cfg.Advanced = func() {}
 	}
 	if cfg.HTTP == nil {
 		cfg.HTTP = &http.Client{}
@@ -179,7 +189,7 @@ func (s *Service) publisher() eventlog.PublisherConfig {
 	}
 	return eventlog.PublisherConfig{
 		Kafka: eventlog.Kafka{Brokers: s.cfg.Brokers, TLS: s.cfg.TLS, Region: s.cfg.Region, Options: s.cfg.Kafka},
-		Index: own, Partitions: s.cfg.Partitions, Source: j, Live: s.cfg.Live, Mine: s.cfg.Mine, Poll: poll, Retention: s.cfg.Retention, Log: s.log,
+		Index: own, Partitions: s.cfg.Partitions, Source: j, Live: s.cfg.Live, Mine: s.cfg.Mine, Publishes: s.cfg.Publishes, Poll: poll, Retention: s.cfg.Retention, Log: s.log,
 		Load: func(ctx context.Context) ([]eventlog.Head, error) {
 			marks, err := j.Published(ctx, own)
 			heads := make([]eventlog.Head, len(marks))
@@ -198,15 +208,26 @@ func (s *Service) publisher() eventlog.PublisherConfig {
 		Bounds: s.bounds,
 		Unread: func(ctx context.Context) ([]int, error) {
 			var mine []int
-			for partition := range s.cfg.Partitions {
-				if s.cfg.Mine(partition) {
+			for n := range slot.Count {
+				if partition := n % s.cfg.Partitions; s.publishes(n) && !slices.Contains(mine, partition) {
 					mine = append(mine, partition)
 				}
 			}
 			return j.UnreadIn(ctx, own, s.cfg.Partitions, mine)
 		},
-		Sent: func(events int, took time.Duration) { s.m.published.Add(float64(events)) },
+		Sent: func(events int, _ time.Duration) {
+			s.m.published.Add(float64(events))
+			s.cfg.Advanced()
+		},
 	}
+}
+
+// publishes reports whether this process publishes a slot.
+func (s *Service) publishes(n int) bool {
+	if s.cfg.Publishes != nil {
+		return s.cfg.Publishes(n)
+	}
+	return s.cfg.Mine(n % s.cfg.Partitions)
 }
 
 // Run replicates until ctx ends. What is not reachable (Kafka, a peer, the journal) is tried again; nothing of it ends Run.

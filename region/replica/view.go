@@ -220,7 +220,7 @@ func (o *origin) appliedOf(n int) uint64 {
 // refresh reads the watermarks every second: other processes move them, and an operator lets stopped slots go on.
 func (s *Service) refresh(ctx context.Context) {
 	for ctx.Err() == nil {
-		marks, err := s.cfg.Journal.Marks(ctx)
+		marks, err := s.cfg.Journal.PollMarks(ctx)
 		if err != nil && ctx.Err() == nil {
 			s.log.Warn("the watermarks could not be read", "err", err)
 		}
@@ -311,7 +311,7 @@ func (s *Service) Status() Status {
 	for index, o := range s.peers() {
 		sum := uint64(0)
 		for _, h := range heads {
-			if !s.cfg.Mine(h.Slot % s.cfg.Partitions) {
+			if !s.publishes(h.Slot) {
 				continue // whoever publishes it now counts it
 			}
 			if have := s.acks[index][h.Slot]; h.Head.Seq > have {
@@ -374,12 +374,22 @@ func (s *Service) Ends(each func(origin, slot int, seq uint64)) {
 		each(s.cfg.Index, h.Slot, h.Head.Seq)
 	}
 	for index, o := range s.allOrigins() {
-		for _, sl := range o.status().Slots {
-			if sl.Applied > 0 {
-				each(index, sl.Slot, sl.Applied)
+		for n, seq := range o.positions() {
+			if seq > 0 {
+				each(index, n, seq)
 			}
 		}
 	}
+}
+
+// positions returns how far the journal has each of the origin's chains.
+func (o *origin) positions() (applied [slot.Count]uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for n := range o.slots {
+		applied[n] = o.slots[n].applied
+	}
+	return applied
 }
 
 // Behind gives how far the own region's chains are published of which its journal has more: what follows is told to nobody yet, the

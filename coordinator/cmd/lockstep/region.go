@@ -36,6 +36,8 @@ type regionCmd struct {
 	History    regionHistoryCmd    `cmd:"" help:"Print all operations and the audit log, and verify its hash chain."`
 	Policy     regionPolicyCmd     `cmd:"" help:"Show or set the requirements for a forced failover: a second admin, or a recent multi-factor login."`
 	Archive    regionArchiveCmd    `cmd:"" help:"Move old operations and audit lines from the arbiter to a file."`
+
+	UpgradeFormat regionUpgradeFormatCmd `cmd:"" help:"Switch an upgraded deployment to compressed transaction records. Older releases cannot read them."`
 }
 
 type regionInitCmd struct {

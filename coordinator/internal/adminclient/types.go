@@ -17,6 +17,8 @@ type RegionStatus struct {
 	// Version is the program's version. NowMillis is the coordinator's clock in Unix milliseconds.
 	Version   string `json:"version"`
 	NowMillis int64  `json:"now_ms"`
+	// ReadsRecordFormat is the newest record format that all of the region's coordinators read, or 0 if that is unknown.
+	ReadsRecordFormat int `json:"reads_record_format,omitempty"`
 	// Slots counts the region's slots by status. Held counts those that this coordinator holds.
 	Slots map[slot.Status]int `json:"slots"`
 	Held  int                 `json:"held"`

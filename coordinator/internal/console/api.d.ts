@@ -31,6 +31,8 @@ interface AdminMemberStatus {
   http: string;
   admin: string;
   shard?: number;
+  publishes_held_slots?: boolean;
+  record_format?: number;
   slots: number;
 }
 
@@ -93,6 +95,7 @@ interface AdminclientRegionStatus {
   failing?: Record<string, string> | null;
   version: string;
   now_ms: number;
+  reads_record_format?: number;
   slots: Record<string, number> | null;
   held: number;
   arbiter_ms: number;

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // PlanInit checks the regions for Init and returns those of the existing deployment, or nil if there is none.
@@ -37,7 +38,15 @@ func (s *Service) Init(ctx context.Context, a Actor, regions []string) error {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	return s.audited(ctx, a, "init", "regions "+strings.Join(regions, ", "), func() error {
-		return s.Arbiter.Init(ctx, regions, time.Now(), func(n int) string { return regions[n%len(regions)] })
+		_, err := s.Arbiter.Deployment(ctx)
+		isNew := errors.Is(err, arbiter.ErrNoDeployment)
+		if err != nil && !isNew {
+			return err
+		}
+		if err := s.Arbiter.Init(ctx, regions, time.Now(), func(n int) string { return regions[n%len(regions)] }); err != nil || !isNew {
+			return err
+		}
+		return s.Arbiter.RaiseRecordFormat(ctx, format.Record.Version)
 	})
 }
 

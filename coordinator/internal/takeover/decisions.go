@@ -40,6 +40,9 @@ func (s *Service) ForgetDecisions(ctx context.Context) {
 			}
 			continue
 		}
+		if *counts == [slot.Count]int{} {
+			continue
+		}
 		acks, err := s.Journal.Acknowledged(ctx, s.Place.Index())
 		if err != nil {
 			s.Log.Warn("what the peers have could not be read; decisions are removed later", "err", err)

@@ -45,7 +45,7 @@ func StartEmbedded(ctx context.Context, dir string) (*Embedded, error) {
 	cfg.LogLevel, cfg.LogOutputs = "fatal", []string{"stderr"}
 	cfg.QuotaBackendBytes = EmbeddedQuotaBytes
 	cfg.BackendBatchInterval, cfg.BackendBatchLimit = time.Second, 50_000
-	cfg.TickMs, cfg.ElectionMs = 50, 500 // one member: nobody else's link is measured by it
+	cfg.TickMs, cfg.ElectionMs = 100, 500 // one member: nobody else's link is measured by it
 	cfg.UnsafeNoFsync = mutant.On(mutant.AckBeforeFsync)
 	e, err := startEtcd(ctx, cfg)
 	if err != nil {

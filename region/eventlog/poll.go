@@ -1,0 +1,115 @@
+package eventlog
+
+import (
+	"context"
+	"fmt"
+	"time"
+)
+
+// This file has the publisher's periodic work on the journal.
+//
+// A slot's holder publishes it, and so has its events in memory. The journal has other events only around a change of holder, or
+// after a repair. The search for them is frequent then, and rare otherwise.
+
+const (
+	// saveEvery is how often the published positions are saved outside a frequent search.
+	saveEvery = time.Second
+	// rareSearch is the longest time between two searches.
+	rareSearch = 5 * time.Second
+	// searchFor is how long the search stays frequent after a reason for it.
+	searchFor = 3 * time.Second
+)
+
+// searchOften makes the search run at the interval PublisherConfig.Poll for a while.
+func (p *Publisher) searchOften() {
+	p.searchUntil.Store(time.Now().Add(searchFor).UnixMilli())
+	select {
+	case p.searchBegun <- struct{}{}:
+	default:
+	}
+}
+
+func (p *Publisher) searchesOften() bool { return time.Now().UnixMilli() < p.searchUntil.Load() }
+
+// poll saves the published positions, and searches for events and cuts that other processes have written.
+func (p *Publisher) poll(ctx context.Context) {
+	var cutsRead, searched time.Time
+	var behind map[int]uint64
+	var took time.Duration
+	for p.awaitPoll(ctx, took) {
+		if err := p.store(ctx); err != nil {
+			p.cfg.Log.Warn("could not save the published positions; retrying", "err", err)
+			continue
+		}
+		if time.Since(cutsRead) > boundsEvery {
+			cutsRead = time.Now()
+			bounds, err := p.bounds(ctx)
+			if err != nil {
+				p.cfg.Log.Warn("could not read the journal's cuts; retrying", "err", err)
+			}
+			for _, b := range bounds {
+				p.Back(b)
+			}
+		}
+		var stalled bool
+		behind, stalled = p.stalledSince(behind)
+		if p.cfg.Unread == nil || !stalled && !p.searchesOften() && time.Since(searched) < p.searchLimit {
+			continue
+		}
+		searched = time.Now()
+		if err := p.search(ctx); err != nil {
+			p.cfg.Log.Warn("could not search the journal for unpublished events; retrying", "err", err)
+			p.searchOften()
+		}
+		took = time.Since(searched)
+	}
+}
+
+// awaitPoll waits for the next round, and returns false if ctx has ended. took is the duration of the last search.
+func (p *Publisher) awaitPoll(ctx context.Context, took time.Duration) bool {
+	interval := pollInterval(p.cfg.Poll, took)
+	pause(ctx, interval)
+	if rest := saveEvery - interval; rest > 0 && p.searchLimit > 0 && !p.searchesOften() {
+		select {
+		case <-time.After(rest):
+		case <-p.searchBegun:
+		case <-ctx.Done():
+		}
+	}
+	return ctx.Err() == nil
+}
+
+// pollInterval keeps the search for unpublished events to a fiftieth of the time. Its cost does not depend on what it finds.
+func pollInterval(configured, took time.Duration) time.Duration {
+	return max(configured, min(50*took, time.Second))
+}
+
+// stalledSince returns the positions of the slots that are behind, and whether one of them was at the same position before.
+func (p *Publisher) stalledSince(before map[int]uint64) (behind map[int]uint64, stalled bool) {
+	behind = map[int]uint64{}
+	for _, h := range p.Behind() {
+		behind[h.Slot] = h.Head.Seq
+		if seq, ok := before[h.Slot]; ok && seq == h.Head.Seq {
+			stalled = true
+		}
+	}
+	return behind, stalled
+}
+
+// search has the slots read from the journal whose next event is there and not in memory.
+func (p *Publisher) search(ctx context.Context) error {
+	slots, err := p.cfg.Unread(ctx)
+	if err != nil {
+		return fmt.Errorf("list the slots with unpublished events: %w", err)
+	}
+	for _, n := range slots {
+		t := p.parts[n%len(p.parts)]
+		t.mu.Lock()
+		if _, inMemory := t.pending[n][t.heads[n].Seq+1]; t.active[n] && !inMemory {
+			t.read[n] = true
+		}
+		t.mu.Unlock()
+		t.wake()
+	}
+	return nil
+}
