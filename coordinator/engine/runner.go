@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -127,7 +128,8 @@ type Runner struct {
 	core              *Core // owned by loop
 	inbox             inbox
 	batches           chan *Writing
-	writing           int // owned by loop
+	writing           int         // owned by loop
+	pacing            writePacing // owned by loop
 	rows              *rowQueue
 	view              atomic.Pointer[View]
 	changed           chan struct{} // closed and replaced when the view or what we hold changes
@@ -216,6 +218,7 @@ func (m replied) deliver(r *Runner, at int64) {
 		owner, _ := r.owner(m.res.Call.AccountSlot)
 		m.res = AfterLoss(m.res, owner)
 	}
+	r.pacing.observe(&m.res)
 	r.core.Replied(at, m.res)
 }
 
@@ -290,7 +293,10 @@ func (r *Runner) loop(ctx context.Context) error {
 		r.core.Expire(at)
 		r.core.Flush(at)
 		r.perform(at)
-		r.feed(ctx)
+		held := r.pacing.wait(r.core)
+		if held == 0 {
+			r.feed(ctx)
+		}
 		r.perform(at) // what was left out of a batch is for the arbiter, now and not when something else comes
 		if busy {
 			select {
@@ -299,7 +305,7 @@ func (r *Runner) loop(ctx context.Context) error {
 			default:
 			}
 		}
-		wait := time.Hour
+		wait := cmp.Or(held, time.Hour)
 		if next := r.core.NextWake(); next != 0 {
 			wait = min(wait, max(0, time.Duration(next-at)*time.Millisecond))
 		}
@@ -390,6 +396,7 @@ func (r *Runner) feed(ctx context.Context) {
 			return
 		}
 		r.writing++
+		r.pacing.began(r.core, w)
 		select {
 		case r.batches <- w:
 		case <-ctx.Done():

@@ -208,7 +208,7 @@ func (s server) ListLive(ctx context.Context, in *peerpb.ListRequest) (*peerpb.L
 
 func encodeState(rep engine.Reply) ([]byte, error) {
 	tx := record.Tx{State: rep.State, Timeline: rep.Timeline, Decision: rep.Decision, Finish: rep.Finish}
-	return tx.Encode()
+	return tx.EncodeReply()
 }
 
 func decodeReply(out *peerpb.DoReply, gid txn.Gid) (engine.Reply, error) {

@@ -184,6 +184,11 @@ func (t *Tx) Encode() ([]byte, error) {
 	if err := t.Close(); err != nil {
 		return nil, err
 	}
+	return t.EncodeReply()
+}
+
+// EncodeReply is Encode for bytes that are only decoded, never stored or numbered. It fills and compresses nothing.
+func (t *Tx) EncodeReply() ([]byte, error) {
 	closed, progress := t.Closed, t.Progress
 	var err error
 	if closed == nil {

@@ -86,7 +86,7 @@ func newDialect(d Dialect, schema string) (dialect, error) {
 		}
 		return sqliteDialect{generic{schema + "_barrier", fence, "", ""}}, nil
 	case PostgreSQL:
-		return postgres{schema, new(bulk.Plan)}, nil
+		return postgres{schema, rowTable(bulk.Dialect{PostgreSQL: true}, schema+".barrier")}, nil
 	case MySQL:
 		return mysqlDialect{generic{schema + ".barrier", schema + ".lockstep_fence", " LOCK IN SHARE MODE", " FOR UPDATE"}, schema}, nil
 	}

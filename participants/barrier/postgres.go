@@ -23,7 +23,7 @@ import (
 // raise it or the floor, and one per branch, by the hash of its key, for those that exclude each other.
 type postgres struct {
 	schema string
-	plan   *bulk.Plan
+	rows   *bulk.Table
 }
 
 // lockClass is the first key of the slots' advisory locks ("Lock" in ASCII).

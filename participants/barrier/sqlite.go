@@ -12,6 +12,8 @@ import (
 
 	"modernc.org/sqlite" // and the driver "sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
 
 // sqliteDialect needs no lock of its own: the transaction begins immediate (see OpenSQLite), or else fails as busy at its
@@ -42,6 +44,9 @@ func (d sqliteDialect) migrate() []string {
 }
 
 func (d sqliteDialect) enter(ctx context.Context, tx *sql.Tx, locks []lock, members []member) (*facts, error) {
+	if len(members) > 1 {
+		return enterLocked(ctx, tx, d, rowTable(bulk.Dialect{}, d.tableName), locks, members)
+	}
 	return d.enterWith(ctx, tx, locks, members, "INSERT", " ON CONFLICT (gid, branch_id, op, barrier_id) DO NOTHING", func(*member) (bool, error) { return true, nil })
 }
 

@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -27,7 +28,7 @@ type Options struct {
 	Workers int
 	// AloneMax bounds the calls of Alone branches under way. Defaults to 64.
 	AloneMax int
-	// BatchMax bounds the calls that share a transaction. Defaults to 64.
+	// BatchMax bounds the calls that share a transaction. Defaults to 64, and to 512 with package replicated.
 	BatchMax int
 	// QueueMax bounds the calls that wait; more are answered as unknown (503) at once. Defaults to 4,096.
 	QueueMax int
@@ -92,6 +93,8 @@ type Saga[P any] struct {
 // Participant serves branches over HTTP, gRPC and the batch protocol, all behind one barrier. Register its branches
 // first, then serve it. Safe for concurrent use once it serves.
 type Participant struct {
+	wholeBatchMax int // replaces Options.BatchMax if the accounts run whole batches
+
 	barrier  *barrier.Barrier
 	options  Options
 	branches map[string]operation                            // by HTTP path and by gRPC method
@@ -124,8 +127,9 @@ type operation struct {
 
 // New returns a participant without branches. Close ends it.
 func New(b *barrier.Barrier, o Options) *Participant {
+	wholeBatchMax := cmp.Or(max(o.BatchMax, 0), defaultWholeBatchMax)
 	o = o.withDefaults()
-	return &Participant{barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o), reservations: barrier.NewReservations(b)}
+	return &Participant{wholeBatchMax: wholeBatchMax, barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o), reservations: barrier.NewReservations(b)}
 }
 
 // Close waits for the calls under way; later ones are answered as unknown.

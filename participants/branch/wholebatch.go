@@ -16,6 +16,8 @@ import (
 const (
 	// wholeBatchSet is the barrier.Work set that those calls share. The sets of OpAll functions follow it.
 	wholeBatchSet = 0
+	// defaultWholeBatchMax is large because a batch reads and writes an account once, however many calls it has.
+	defaultWholeBatchMax = 512
 	// maxConflicts bounds how often a call runs again because another process changed its account.
 	maxConflicts = 5
 	// lockedPause is the time after which a call for a locked account runs again.
@@ -28,6 +30,7 @@ func joinWholeBatch[P any](p *Participant, name string, o *operation) {
 	if !ok || !runner.Runs(name) {
 		return
 	}
+	p.exec.o.BatchMax = p.wholeBatchMax
 	o.set, o.branch, o.apart = wholeBatchSet, name, runner.MayBeLocked
 	o.decode = func(raw []byte, overGRPC bool) (any, error) { return Decode[P](raw, overGRPC) }
 	o.all = func(ctx context.Context, tx *sql.Tx, jobs []*job) error {

@@ -31,7 +31,7 @@ type Table[S any] struct {
 	Insert, Update func(ctx context.Context, tx *sql.Tx, id string, state S) error
 	// ReadAll and WriteAll are optional, and replace the functions above. They let a batch of calls read and write all of its
 	// accounts with one statement each. The ids are distinct and sorted. ReadAll leaves out the accounts that have no row.
-	// With WriteAll, a batch also keeps each state decoded between calls, so no two parts of a state may share a map, slice or pointer.
+	// With WriteAll, a batch also keeps each state decoded between calls, so the functions must treat a nil map or slice like an empty one.
 	ReadAll  func(ctx context.Context, tx *sql.Tx, ids []string) (map[string]S, error)
 	WriteAll func(ctx context.Context, tx *sql.Tx, rows []Row[S]) error
 	// ListQuery is a SQL query that selects the id of every account.

@@ -8,27 +8,81 @@ import (
 	"sync"
 )
 
-// values saves a batch from decoding the JSON that it has just encoded. It maps a text to a pointer to its decoded value.
-// Taking a value removes it, so no two users ever share one.
+// values saves a batch from decoding the same JSON again. It maps a text to a pointer to its decoded value.
+// It hands out only deep copies, so no two users, and no two parts of a value, ever share memory.
 type values map[string]any
 
 // take returns the value of a text, which the caller may change.
 func take[T any](cache values, text string) (*T, error) {
-	if value, ok := cache[text].(*T); ok {
-		delete(cache, text)
-		return value, nil
+	value, ok := cache[text].(*T)
+	if !ok {
+		value = new(T)
+		if err := json.Unmarshal([]byte(text), value); err != nil || !keep(cache, text, value) {
+			return value, err
+		}
 	}
-	value := new(T)
-	return value, json.Unmarshal([]byte(text), value)
+	copied := *value
+	separate(reflect.ValueOf(&copied).Elem())
+	return &copied, nil
 }
 
-// give returns the text of a value, which the caller must no longer use.
+// give returns the text of a value, which the caller must no longer change.
 func give[T any](cache values, value *T) (string, error) {
 	text, err := encode(*value)
-	if err == nil && cache != nil && isPlain(reflect.TypeFor[T]()) {
-		cache[text] = value
+	if err == nil {
+		keep(cache, text, value)
 	}
 	return text, err
+}
+
+func keep[T any](cache values, text string, value *T) bool {
+	if cache == nil || !isPlain(reflect.TypeFor[T]()) {
+		return false
+	}
+	cache[text] = value
+	return true
+}
+
+// separate replaces everything that an addressable value of a plain type refers to with a copy.
+func separate(v reflect.Value) {
+	switch v.Kind() {
+	case reflect.Pointer:
+		if !v.IsNil() {
+			v.Set(separateCopy(v.Elem()).Addr())
+		}
+	case reflect.Slice:
+		if v.IsNil() {
+			return
+		}
+		copied := reflect.MakeSlice(v.Type(), v.Len(), v.Len())
+		reflect.Copy(copied, v)
+		v.Set(copied)
+		fallthrough
+	case reflect.Array:
+		for i := range v.Len() {
+			separate(v.Index(i))
+		}
+	case reflect.Map:
+		if v.IsNil() {
+			return
+		}
+		copied := reflect.MakeMapWithSize(v.Type(), v.Len())
+		for key, element := range v.Seq2() {
+			copied.SetMapIndex(key, separateCopy(element))
+		}
+		v.Set(copied)
+	case reflect.Struct:
+		for i := range v.NumField() {
+			separate(v.Field(i))
+		}
+	}
+}
+
+func separateCopy(v reflect.Value) reflect.Value {
+	copied := reflect.New(v.Type()).Elem()
+	copied.Set(v)
+	separate(copied)
+	return copied
 }
 
 var plainTypes sync.Map // reflect.Type to bool
@@ -73,7 +127,7 @@ func hasOnlyPlainParts(t reflect.Type, seen map[reflect.Type]bool) bool {
 	return true
 }
 
-// hasReferences reports whether two parts of a value can share memory, which decoding would separate.
+// hasReferences reports whether a type has parts that can be nil, which decoding may exchange with empty ones.
 func hasReferences(t reflect.Type) bool {
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Map, reflect.Interface:

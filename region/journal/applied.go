@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"errors"
 	"fmt"
 	"slices"
 )
@@ -45,24 +44,14 @@ func (j *Journal) SetApplied(ctx context.Context, seqs map[[2]int]uint64) error 
 
 // mendApplied bounds what a process that did not know of a cut has noted after it: by the last event that the journal has.
 func (j *Journal) mendApplied(ctx context.Context, tx *sql.Tx, seqs map[[2]int]uint64) error {
-	rows, err := tx.QueryContext(ctx, "SELECT DISTINCT origin, slot FROM lockstep_cut")
+	doubtful, err := doubtfulPositions(ctx, tx, "lockstep_applied", false)
 	if err != nil {
 		return err
 	}
-	var cut [][2]int
-	for rows.Next() {
-		var at [2]int
-		if err := rows.Scan(&at[0], &at[1]); err != nil {
-			return errors.Join(err, rows.Close())
+	for _, at := range doubtful {
+		if _, noted := seqs[at]; !noted {
+			continue
 		}
-		if _, ok := seqs[at]; ok {
-			cut = append(cut, at)
-		}
-	}
-	if err := errors.Join(rows.Err(), rows.Close()); err != nil {
-		return err
-	}
-	for _, at := range cut {
 		last, err := j.lastOf(ctx, tx, at[0], at[1])
 		if err != nil {
 			return err

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -307,65 +306,6 @@ func (w *applying) reset(unknown map[int]bool) {
 	w.events = maps.Clone(w.sorted) // diverge takes some out
 }
 
-func (w *applying) run(ctx context.Context, tx *sql.Tx) error {
-	var err error
-	if w.marks, err = w.a.j.lockMarks(ctx, tx, w.b.Origin, w.slots); err != nil {
-		return err
-	}
-	if err := w.bind(ctx, tx); err != nil {
-		return err
-	}
-	for _, n := range w.slots {
-		if err := w.diverge(ctx, tx, n); err != nil {
-			return err
-		}
-	}
-	if err := w.readRows(ctx, tx); err != nil {
-		return err
-	}
-	for _, n := range w.slots {
-		if err := w.chain(ctx, tx, n); err != nil {
-			return err
-		}
-	}
-	return w.write(ctx, tx)
-}
-
-// readRows reads what the journal has of the transactions that the batch names.
-func (w *applying) readRows(ctx context.Context, tx *sql.Tx) error {
-	var gids []any
-	seen := map[txn.Gid]bool{}
-	for n, list := range w.events {
-		for _, e := range list {
-			if e.Head.Seq > w.marks[n].Head.Seq && (e.Kind == record.KindDecision || e.Kind == record.KindFinish) && !seen[e.Gid] {
-				seen[e.Gid] = true
-				gids = append(gids, []byte(e.Gid))
-			}
-		}
-	}
-	most := 500
-	if w.a.j.d.single {
-		most = 32 // the driver finds n parameters in n² steps
-	}
-	for part := range slices.Chunk(gids, most) {
-		rows, err := tx.QueryContext(ctx, w.a.j.d.bind(selectRow+"WHERE gid IN (?"+strings.Repeat(", ?", len(part)-1)+")"), part...)
-		if err != nil {
-			return err
-		}
-		for rows.Next() {
-			var s stored
-			if err := s.scan(rows.Scan); err != nil {
-				return errors.Join(err, rows.Close())
-			}
-			w.rows[s.row.Gid] = &known{row: s.row, trimmed: s.body == 0}
-		}
-		if err := errors.Join(rows.Err(), rows.Close()); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // chain goes on with one slot as far as it can.
 func (w *applying) chain(ctx context.Context, tx *sql.Tx, n int) error {
 	m := w.marks[n]
@@ -456,38 +396,4 @@ func (w *applying) stop(m *Mark, seq uint64, reason string, event []byte) {
 	m.Stopped = reason
 	w.parked = append(w.parked, Divergence{Origin: m.Origin, Slot: m.Slot, Seq: seq, At: time.Now().UnixMilli(), Reason: reason, Event: nonNil(event)})
 	w.res.Stopped = append(w.res.Stopped, Stop{m.Slot, seq, reason})
-}
-
-// write takes everything to the database.
-func (w *applying) write(ctx context.Context, tx *sql.Tx) error {
-	j := w.a.j
-	if rows := w.rowsNow(); len(rows) > 0 {
-		if err := j.d.insertIn(ctx, j, tx, rows); err != nil {
-			return err
-		}
-	}
-	if err := j.putEvents(ctx, tx, w.moved); err != nil {
-		return err
-	}
-	now := time.Now().UnixMilli()
-	var marks [][]any
-	for _, n := range w.slots {
-		m := w.marks[n]
-		w.res.Marks = append(w.res.Marks, *m)
-		marks = append(marks, m.values(now))
-	}
-	if w.res.Applied > 0 || len(w.parked) > 0 {
-		if err := j.put(ctx, tx, markTable, "origin, slot",
-			"epoch = new(epoch), seq = new(seq), chain = new(chain), stopped = new(stopped), updated_at = new(updated_at)", marks); err != nil {
-			return err
-		}
-	}
-	if err := j.park(ctx, tx, w.parked); err != nil {
-		return err
-	}
-	if w.b.Offset < 0 {
-		return nil
-	}
-	return j.put(ctx, tx, "lockstep_offset (origin, part, next_offset)", "origin, part", "next_offset = new(next_offset)",
-		[][]any{{w.b.Origin, w.b.Part, w.b.Offset}})
 }

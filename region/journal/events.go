@@ -60,12 +60,8 @@ func (j *Journal) put(ctx context.Context, q querier, table, key, update string,
 	}
 	for len(rows) > 0 {
 		n := min(most, len(rows))
-		one := "(?" + strings.Repeat(", ?", len(rows[0])-1) + ")"
-		args := make([]any, 0, n*len(rows[0]))
-		for _, r := range rows[:n] {
-			args = append(args, r...)
-		}
-		stmt := "INSERT INTO " + table + " VALUES " + one + strings.Repeat(", "+one, n-1) + end
+		values, args := j.valuesOf(rows[:n])
+		stmt := "INSERT INTO " + table + " " + values + end
 		if _, err := q.ExecContext(ctx, j.d.bind(stmt), args...); err != nil {
 			return err
 		}

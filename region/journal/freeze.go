@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -90,18 +88,15 @@ func (j *Journal) lockMarks(ctx context.Context, tx *sql.Tx, origin int, slots [
 	if len(slots) == 0 {
 		return out, nil
 	}
-	in := make([]string, len(slots))
-	for i, n := range slots {
-		in[i] = strconv.Itoa(n)
-	}
+	in, args := j.inSlots(slots)
 	stmt := `SELECT w.origin, w.slot, w.epoch, w.seq, w.chain, w.stopped, w.updated_at, w.frozen, w.bounded,
 		CASE WHEN EXISTS (SELECT 1 FROM lockstep_event e WHERE e.origin = w.origin AND e.slot = w.slot AND e.seq = w.seq AND e.kind = 4) THEN 1 ELSE 0 END
-		FROM lockstep_watermark w WHERE w.origin = ? AND w.slot IN (` + strings.Join(in, ", ") + `) ORDER BY w.slot`
+		FROM lockstep_watermark w WHERE w.origin = ? AND w.slot ` + in + ` ORDER BY w.slot`
 	if !j.d.single {
 		stmt += " FOR UPDATE"
 	}
 	for range 2 {
-		list, err := j.marks(ctx, tx, stmt, origin)
+		list, err := j.marks(ctx, tx, stmt, append([]any{origin}, args...)...)
 		if err != nil {
 			return nil, err
 		}

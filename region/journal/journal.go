@@ -47,6 +47,7 @@ type Journal struct {
 	own      atomic.Int64
 	appended atomic.Pointer[func([]engine.Row, []record.Event)]
 	polled   polledTables
+	lookups  atomic.Uint64 // gids that selectByGid was asked for
 }
 
 var _ engine.Journal = (*Journal)(nil)

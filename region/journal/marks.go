@@ -67,9 +67,16 @@ func (j *Journal) SetPublished(ctx context.Context, marks []Mark) error {
 // mendPublished looks for positions of what Cut took out, which a process that did not know of the cut has noted after it.
 // The rows are locked by then, so that a cut is seen or comes later, and mends them itself.
 func (j *Journal) mendPublished(ctx context.Context, tx *sql.Tx, marks []Mark) error {
+	doubtful, err := doubtfulPositions(ctx, tx, "lockstep_published", true)
+	if err != nil {
+		return err
+	}
 	cuts := map[int]map[int]slot.Seal{}
 	for i := range marks {
 		m := &marks[i]
+		if !slices.Contains(doubtful, [2]int{m.Origin, m.Slot}) {
+			continue
+		}
 		if cuts[m.Origin] == nil {
 			var err error
 			if cuts[m.Origin], err = j.cutsIn(ctx, tx, m.Origin); err != nil {

@@ -147,7 +147,9 @@ func write(ctx context.Context, some []*turn) error {
 		return j.inTx(ctx, func(tx *sql.Tx) error {
 			for _, one := range some {
 				one.w.reset(one.unknown)
-				if err := one.w.run(ctx, tx); err != nil {
+			}
+			for _, group := range groupBatches(some) {
+				if err := group.run(ctx, j, tx); err != nil {
 					return err
 				}
 			}

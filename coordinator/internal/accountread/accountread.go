@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -17,12 +18,13 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/batching"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 const (
-	maxAccounts    = 256
+	maxAccounts    = batching.MaxKeys
 	maxAnswerBytes = 3 << 20 // below gRPC's default message limit
 	regionTimeout  = 2 * time.Second
 )
@@ -36,7 +38,7 @@ type Server struct {
 	RegionName   func(index int) string
 	HTTP         *http.Client
 
-	mergers sync.Map // endpoint to *merger
+	mergers sync.Map // endpoint to *batching.Merger
 }
 
 // Read implements apipb.AccountsServer.
@@ -110,13 +112,7 @@ func (s *Server) fetch(ctx context.Context, endpoint string, values []*apipb.Acc
 	for i, v := range values {
 		accounts[i] = v.Account
 	}
-	m, known := s.mergers.Load(endpoint)
-	if !known {
-		m, _ = s.mergers.LoadOrStore(endpoint, &merger{fetch: func(ctx context.Context, accounts []string) (map[string]json.RawMessage, error) {
-			return s.ask(ctx, endpoint, accounts)
-		}})
-	}
-	found, err := m.(*merger).read(ctx, accounts)
+	found, err := s.readMerged(ctx, endpoint, accounts)
 	if err != nil {
 		return err
 	}
@@ -124,6 +120,21 @@ func (s *Server) fetch(ctx context.Context, endpoint string, values []*apipb.Acc
 		v.Value = found[v.Account]
 	}
 	return nil
+}
+
+// readMerged is ask in a request that concurrent reads share.
+func (s *Server) readMerged(ctx context.Context, endpoint string, accounts []string) (map[string]json.RawMessage, error) {
+	ask := func(ctx context.Context, accounts []string) (map[string]json.RawMessage, error) {
+		return s.ask(ctx, endpoint, accounts)
+	}
+	merger, _ := s.mergers.LoadOrStore(endpoint, &batching.Merger[json.RawMessage]{Fetch: ask, Timeout: regionTimeout})
+	ctx, cancel := context.WithTimeout(ctx, regionTimeout)
+	defer cancel()
+	found, shared, err := merger.(*batching.Merger[json.RawMessage]).Read(ctx, accounts)
+	if _, unreachable := errors.AsType[*url.Error](err); err != nil && shared && !unreachable {
+		return ask(ctx, accounts) // The cause may be another read's account, or the size of the merged answer.
+	}
+	return found, err
 }
 
 func (s *Server) ask(ctx context.Context, endpoint string, accounts []string) (found map[string]json.RawMessage, _ error) {
@@ -140,8 +151,8 @@ func (s *Server) ask(ctx context.Context, endpoint string, accounts []string) (f
 	return found, nil
 }
 
-func (s *Server) post(ctx context.Context, url string, body []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+func (s *Server) post(ctx context.Context, address string, body []byte) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}

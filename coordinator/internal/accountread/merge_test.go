@@ -1,9 +1,9 @@
 package accountread
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strconv"
 	"sync"
@@ -13,27 +13,39 @@ import (
 	"time"
 )
 
+type handlerTransport http.HandlerFunc
+
+func (h handlerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	recorder := httptest.NewRecorder()
+	h(recorder, r)
+	return recorder.Result(), nil
+}
+
 func TestConcurrentReadsShareARequestButNotAFailure(t *testing.T) {
 	for _, damaged := range []string{"", "7"} {
 		synctest.Test(t, func(t *testing.T) {
 			var requests atomic.Int64
-			m := &merger{fetch: func(_ context.Context, accounts []string) (map[string]json.RawMessage, error) {
-				version := strconv.FormatInt(requests.Add(1), 10)
+			s := &Server{HTTP: &http.Client{Transport: handlerTransport(func(w http.ResponseWriter, r *http.Request) {
+				version := requests.Add(1)
 				time.Sleep(time.Millisecond)
-				if slices.Contains(accounts, damaged) {
-					return nil, errors.New("damaged")
+				var accounts []string
+				if err := json.NewDecoder(r.Body).Decode(&accounts); err != nil || slices.Contains(accounts, damaged) {
+					http.Error(w, "damaged", http.StatusInternalServerError)
+					return
 				}
-				found := map[string]json.RawMessage{}
+				found := map[string]int64{}
 				for _, id := range accounts {
-					found[id] = json.RawMessage(version)
+					found[id] = version
 				}
-				return found, nil
-			}}
+				if err := json.NewEncoder(w).Encode(found); err != nil {
+					t.Error(err)
+				}
+			})}}
 			var wg sync.WaitGroup
 			for i := range 20 {
 				wg.Go(func() {
 					id := strconv.Itoa(i)
-					found, err := m.read(t.Context(), []string{id, "hot"})
+					found, err := s.readMerged(t.Context(), "http://participant", []string{id, "hot"})
 					if (err != nil) != (id == damaged) || err == nil && found[id] == nil {
 						t.Errorf("read %s: %v, %v", id, found, err)
 					}

@@ -77,14 +77,14 @@ func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.
 	if err != nil {
 		return err
 	}
-	kit := branch.New(b, branch.Options{Log: log, BatchMax: 256})
+	kit := branch.New(b, branch.Options{Log: log})
 	defer func() { kit.Close(); err = errors.Join(err, b.DB().Close()) }()
 	coordinator, err := c.Upstream.dial(c.Coordinator)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, coordinator.Close()) }()
-	service, err := shop.New(ctx, c.Participant, kit, coordinator, log)
+	service, err := shop.New(ctx, c.Participant, kit, coordinator.MergeReads(c.Participant), log)
 	if err != nil {
 		return err
 	}

@@ -37,7 +37,11 @@ func check(raw []byte) error {
 	if !utf8.Valid(raw) {
 		return errors.New("the body's encoding is not UTF-8")
 	}
-	for _, match := range escapes.FindAllSubmatch(raw, -1) {
+	escaped := raw[len(raw):]
+	if i := bytes.IndexByte(raw, '\\'); i >= 0 {
+		escaped = raw[i:]
+	}
+	for _, match := range escapes.FindAllSubmatch(escaped, -1) {
 		if match[1] != nil {
 			return fmt.Errorf("the body has the unpaired surrogate %s, which has no UTF-8 encoding", match[1])
 		}

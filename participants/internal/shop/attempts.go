@@ -43,7 +43,7 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 		}
 		result := receiptOf(e.operation, state)
 		r.moved = state.GetEpoch() != r.view[e.payer()].epoch
-		result.stamped = asSent && e.Stamp != nil && state.Ended()
+		r.stamped = asSent && e.Stamp != nil && state.Ended()
 		_, business := abortReason(state.GetReason())
 		switch {
 		case state.Committed(), e.movesMoney() && (!state.Aborted() || business || e.Attempt+1 >= maxAttempts):

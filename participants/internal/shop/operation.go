@@ -59,9 +59,6 @@ type receipt struct {
 	CreatedMS int64         `json:"created_ms,omitempty"`
 	DecidedMS int64         `json:"decided_ms,omitempty"`
 	Key       string        `json:"key,omitempty"` // the key's account
-
-	// stamped means that the transaction has ended with the stamp that this request submitted. It is not stored.
-	stamped bool
 }
 
 // event is an attempt of an operation in an account's log.

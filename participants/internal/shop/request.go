@@ -26,6 +26,8 @@ type request struct {
 	waitUntil time.Time
 	// moved means that the last transaction ran under another epoch than the view's. A failover may have happened in between.
 	moved bool
+	// stamped means that the last transaction has ended with the stamp that this request submitted.
+	stamped bool
 }
 
 // handle runs f until it ends without errBusy or the caller's deadline passes. id is the account that the call is about.
@@ -108,10 +110,10 @@ func (r *request) submit(ctx context.Context, op operation, key string) (*outcom
 // recordCommit is record for a commit that the order had not logged when the request read it.
 func (r *request) recordCommit(ctx context.Context, o *outcome, result receipt) error {
 	switch {
-	case result.stamped && !o.acknowledged:
+	case r.stamped && !o.acknowledged:
 		o.Gid = result.Gid
 		o.completeByStamp()
-	case !result.stamped && o.Pay != nil && (o.Stamp != nil || r.view[o.payer()].format >= stampFormat):
+	case !r.stamped && o.Pay != nil && (o.Stamp != nil || r.view[o.payer()].format >= stampFormat):
 		if err := r.learnStamp(ctx, o); err != nil {
 			o.add(&result)
 			return err

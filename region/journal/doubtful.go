@@ -1,0 +1,37 @@
+package journal
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+)
+
+// doubtfulPositions returns the chains, by origin and slot, whose position in a table is past a cut and is not that of a
+// decision or finish in the journal. With hashed, the chain's hash must match too.
+//
+// A cut is kept permanently. Checking only these chains keeps a past failover from adding statements to every later payment.
+func doubtfulPositions(ctx context.Context, tx *sql.Tx, table string, hashed bool) (chains [][2]int, err error) {
+	// PostgreSQL may answer EXISTS by hashing the whole journal. A scalar subquery probes the index.
+	missing := func(event string) string {
+		match := "j.slot = c.slot AND j." + event + "_seq = p.seq AND j." + event + "_epoch % 100 = c.origin"
+		if hashed {
+			match += " AND j." + event + "_chain = p.chain"
+		}
+		return " AND (SELECT 1 FROM lockstep_journal j WHERE " + match + " LIMIT 1) IS NULL"
+	}
+	rows, err := tx.QueryContext(ctx, "SELECT DISTINCT c.origin, c.slot FROM lockstep_cut c JOIN "+table+
+		" p ON p.origin = c.origin AND p.slot = c.slot WHERE p.seq > c.seq"+missing("finish")+missing("decision"))
+	if err != nil {
+		return nil, fmt.Errorf("compare %s with the cuts: %w", table, err)
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		var chain [2]int
+		if err := rows.Scan(&chain[0], &chain[1]); err != nil {
+			return nil, fmt.Errorf("read a position in %s: %w", table, err)
+		}
+		chains = append(chains, chain)
+	}
+	return chains, rows.Err()
+}
