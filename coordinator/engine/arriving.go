@@ -10,6 +10,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -30,7 +31,7 @@ func (r *Runner) ownershipTick() time.Duration {
 	if time.Since(time.UnixMilli(r.unsettledAt.Load())) < settledAfter {
 		return moveTick
 	}
-	return settledTick
+	return clock.UntilTick(settledTick)
 }
 
 // movesAtOnce bounds the slots that leave together: their accounts are released in one local transaction.

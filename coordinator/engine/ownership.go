@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -471,11 +472,9 @@ func (r *Runner) saved(ctx context.Context) bool {
 
 // sample reports gauges and sheds load when the store fills up.
 func (r *Runner) sample(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-time.After(clock.UntilTick(time.Second)):
 		case <-ctx.Done():
 			return
 		}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
@@ -75,14 +76,12 @@ func (c *Core) releaseAborts(at int64) {
 
 // releaseAborts follows the recovery of slots until ctx ends. The ticker covers slots that are loaded after their recovery.
 func (r *Runner) releaseAborts(ctx context.Context) {
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
 		changed := r.regions.Changed()
 		r.inbox.put(do((*Core).releaseAborts))
 		select {
 		case <-changed:
-		case <-tick.C:
+		case <-time.After(clock.UntilTick(time.Second)):
 		case <-ctx.Done():
 			return
 		}

@@ -85,6 +85,7 @@ func (c *Client) peer(addr string) (peerpb.PeerClient, error) {
 	if conn == nil {
 		var err error
 		if conn, err = grpc.NewClient("passthrough:///"+addr, grpc.WithTransportCredentials(c.creds), grpc.WithDisableServiceConfig(), grpc.WithConnectParams(connecting),
+			grpc.WithStaticStreamWindowSize(1<<20), grpc.WithStaticConnWindowSize(16<<20),
 			grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(64<<20)), grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: silence, Timeout: answer})); err != nil {
 			return nil, fmt.Errorf("connect to coordinator at %s: %w", addr, err)
 		}

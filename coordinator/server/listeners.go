@@ -173,7 +173,8 @@ func (w *statusWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 func (s *Server) grpcServer() *grpc.Server {
 	unary, stream := s.guard.GRPC(needOf)
 	opts := []grpc.ServerOption{
-		grpc.NumStreamWorkers(64), // handlers keep their grown stacks; with 256 the caches are colder (4 % more CPU)
+		grpc.NumStreamWorkers(64),                                                 // handlers keep their grown stacks; with 256 the caches are colder (4 % more CPU)
+		grpc.StaticStreamWindowSize(1 << 20), grpc.StaticConnWindowSize(16 << 20), // Estimating them takes a ping for nearly every request.
 		grpc.MaxRecvMsgSize(int(s.cfg.BodyBytesMax) + 64<<10),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(s.countUnary, s.peersOnly(), unary),

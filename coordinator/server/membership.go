@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
@@ -29,7 +30,7 @@ func (r *regions) addresses() map[string]topology.Region { return r.place.Topolo
 func (s *Server) followMembership(ctx context.Context) error {
 	for reported := ""; ; {
 		select {
-		case <-time.After(membershipEvery):
+		case <-time.After(clock.UntilTick(membershipEvery)):
 		case <-ctx.Done():
 			return nil
 		}
@@ -60,7 +61,8 @@ func (s *Server) updateMembership(ctx context.Context) error {
 	case dep.WasRemoved(s.cfg.Region):
 		return fmt.Errorf("region %s: %w", s.cfg.Region, arbiter.ErrRemoved)
 	}
-	record.SetFormat(dep.RecordFormat)
+	// A newer CLI may have initialized a deployment of older coordinators.
+	record.SetFormat(min(dep.RecordFormat, r.replica.CommonRecordFormat()))
 	file := withoutRemoved(current, &dep)
 	unlisted := s.addAddresses(file, &dep)
 	if slices.Equal(dep.Regions, known.Regions) && slices.Equal(dep.Removed, known.Removed) && slices.Equal(file.Names(), current.Names()) {

@@ -23,7 +23,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/floors"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
-	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
@@ -150,7 +149,6 @@ func (s *Server) buildRegions() error {
 		return nil
 	}
 	r, dep := s.regions, s.regions.place.Deployment()
-	record.SetFormat(dep.RecordFormat)
 	own := r.file.Regions[s.cfg.Region]
 	ours, err := services.Kafka(r.file, s.cfg.Region, r.identity)
 	if err != nil {
@@ -174,6 +172,7 @@ func (s *Server) buildRegions() error {
 		Applies: s.applies, Log: s.log,
 	})
 	cfg.Durable, cfg.Cut, cfg.Advanced = r.applier.Told, r.applier.Back, r.applier.Wake
+	cfg.RecordFormat = func() int { return commonRecordFormat(s.runner.View()) }
 	r.replica, err = replica.New(cfg)
 	if err != nil {
 		return err

@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -256,14 +257,15 @@ func (a *Applier) Run(ctx context.Context) {
 				})
 			})
 		}
-		a.rest(ctx, a.cfg.Every)
+		checked := time.Now()
 		if idle {
 			select {
 			case <-a.woken:
-			case <-time.After(9 * a.cfg.Every):
+			case <-time.After(clock.UntilTick(10 * a.cfg.Every)):
 			case <-ctx.Done():
 			}
 		}
+		a.rest(ctx, a.cfg.Every-time.Since(checked))
 	}
 }
 
@@ -284,13 +286,13 @@ func (a *Applier) notes(ctx context.Context, ended <-chan struct{}) {
 		select {
 		case <-a.progressed:
 			a.rest(ctx, noteEvery)
-		case <-time.After(time.Until(looked.Add(lookEvery))):
+		case <-time.After(clock.UntilTick(lookEvery)):
 		case <-ended:
 			last = true
 		}
 		a.write(ctx)
-		if !last && time.Since(looked) >= lookEvery {
-			looked = time.Now()
+		if now := time.Now().Truncate(lookEvery); !last && !now.Equal(looked) {
+			looked = now
 			if err := a.look(ctx); err != nil && ctx.Err() == nil {
 				a.cfg.Log.Warn("could not read other coordinators' replica positions; retrying", "err", err)
 			}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"time"
 
 	"go.etcd.io/etcd/server/v3/embed"
 
@@ -79,6 +80,7 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 	cfg.QuotaBackendBytes = cmp.Or(m.QuotaBytes, MemberQuotaBytes)
 	cfg.LogLevel, cfg.LogOutputs = "fatal", []string{"stderr"}
 	cfg.AutoCompactionMode, cfg.AutoCompactionRetention = "periodic", "5m"
+	cfg.BackendBatchInterval = time.Second // Durability comes from the write-ahead log.
 	if m.TickMillis == 0 {
 		m.TickMillis = 100
 	}

@@ -12,6 +12,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -221,8 +222,6 @@ func (a *Arbiter) follow(ctx context.Context, each func(*slot.Map), heard func()
 	changes := a.cli.Watch(wctx, ownPrefix, clientv3.WithPrefix(), clientv3.WithRev(rev+1))
 	tell := func() { c := *m; each(&c) }
 	tell()
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
 		select {
 		case resp, ok := <-changes:
@@ -243,7 +242,7 @@ func (a *Arbiter) follow(ctx context.Context, each func(*slot.Map), heard func()
 				tell()
 			}
 			rev = max(rev, resp.Header.Revision)
-		case <-tick.C:
+		case <-time.After(clock.UntilTick(time.Second)):
 			// A watch that is cut off says nothing for long; a read finds out.
 			rctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 			got, err := a.cli.Get(rctx, deploymentKey)

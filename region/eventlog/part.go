@@ -166,6 +166,20 @@ func (p *Publisher) begin(ctx context.Context, t *part) error {
 	return nil
 }
 
+// Starting returns the slots that this process has gained and whose positions it has not read yet. Heads and Behind do not cover them.
+func (p *Publisher) Starting() (slots []int) {
+	for _, t := range p.parts {
+		t.mu.Lock()
+		for n := t.n; n < slot.Count; n += len(p.parts) {
+			if p.cfg.Publishes(n) && !t.active[n] {
+				slots = append(slots, n)
+			}
+		}
+		t.mu.Unlock()
+	}
+	return slots
+}
+
 // reassign releases a partition's slots that are no longer this process's, and returns those that it has yet to start.
 func (p *Publisher) reassign(t *part) (gained []int) {
 	t.mu.Lock()

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 // This file has the publisher's periodic work on the journal.
@@ -41,8 +43,8 @@ func (p *Publisher) poll(ctx context.Context) {
 			p.cfg.Log.Warn("could not save the published positions; retrying", "err", err)
 			continue
 		}
-		if time.Since(cutsRead) > boundsEvery {
-			cutsRead = time.Now()
+		if now := time.Now().Truncate(boundsEvery); !now.Equal(cutsRead) {
+			cutsRead = now
 			bounds, err := p.bounds(ctx)
 			if err != nil {
 				p.cfg.Log.Warn("could not read the journal's cuts; retrying", "err", err)
@@ -67,14 +69,14 @@ func (p *Publisher) poll(ctx context.Context) {
 
 // awaitPoll waits for the next round, and returns false if ctx has ended. took is the duration of the last search.
 func (p *Publisher) awaitPoll(ctx context.Context, took time.Duration) bool {
-	interval := pollInterval(p.cfg.Poll, took)
-	pause(ctx, interval)
-	if rest := saveEvery - interval; rest > 0 && p.searchLimit > 0 && !p.searchesOften() {
-		select {
-		case <-time.After(rest):
-		case <-p.searchBegun:
-		case <-ctx.Done():
-		}
+	if p.searchLimit == 0 || p.searchesOften() {
+		pause(ctx, pollInterval(p.cfg.Poll, took))
+		return ctx.Err() == nil
+	}
+	select {
+	case <-time.After(clock.UntilTick(saveEvery)):
+	case <-p.searchBegun:
+	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
 }
@@ -101,6 +103,19 @@ func (p *Publisher) search(ctx context.Context) error {
 	slots, err := p.cfg.Unread(ctx)
 	if err != nil {
 		return fmt.Errorf("list the slots with unpublished events: %w", err)
+	}
+	// A slot's previous holder may have published past this process. Those events must still reach this region's replicas.
+	saved, err := p.cfg.Load(ctx)
+	if err != nil {
+		return fmt.Errorf("read the published positions: %w", err)
+	}
+	for _, h := range saved {
+		t := p.parts[h.Slot%len(p.parts)]
+		t.mu.Lock()
+		if t.active[h.Slot] && h.Head.Seq > t.heads[h.Slot].Seq {
+			slots = append(slots, h.Slot)
+		}
+		t.mu.Unlock()
 	}
 	for _, n := range slots {
 		t := p.parts[n%len(p.parts)]

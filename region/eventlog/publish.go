@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 )
 
@@ -217,7 +218,7 @@ func (p *Publisher) store(ctx context.Context) error {
 
 // publish is a partition's loop.
 func (p *Publisher) publish(ctx context.Context, t *part) {
-	beat := time.NewTicker(beatEvery)
+	beat := time.NewTimer(clock.UntilTick(beatEvery))
 	defer beat.Stop()
 	beats, fails := 0, 0
 	for ctx.Err() == nil {
@@ -249,6 +250,7 @@ func (p *Publisher) publish(ctx context.Context, t *part) {
 			}
 		}
 		if due {
+			beat.Reset(clock.UntilTick(beatEvery))
 			if err := p.beat(ctx, t, beats%beatsFull == 0); err != nil && ctx.Err() == nil {
 				p.cfg.Log.Debug("a heartbeat could not be published", "partition", t.n, "err", err)
 			} else {

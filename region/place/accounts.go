@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -190,8 +191,6 @@ func (p *Place) releasedBelow(ctx context.Context, endpoint string, m engine.Mov
 // minute: one whose database is new learns that it holds copies.
 func (p *Place) introduce(ctx context.Context) {
 	told := map[string]time.Time{}
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
 		registered, moved := p.registry.Changed(), p.Changed()
 		m := p.owners.Load()
@@ -219,7 +218,7 @@ func (p *Place) introduce(ctx context.Context) {
 		select {
 		case <-registered:
 		case <-moved:
-		case <-tick.C:
+		case <-time.After(clock.UntilTick(time.Second)):
 		case <-ctx.Done():
 			return
 		}

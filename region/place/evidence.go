@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -27,11 +28,9 @@ type branchKey struct {
 // FindDoubts misses these, because they have no open try. It runs until ctx ends.
 func (p *Place) ProveCommits(ctx context.Context, runner *engine.Runner) {
 	inspected := map[branchKey]bool{}
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	for {
 		select {
-		case <-tick.C:
+		case <-time.After(clock.UntilTick(time.Second)):
 		case <-ctx.Done():
 			return
 		}

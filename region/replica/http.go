@@ -9,8 +9,10 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/journal"
@@ -159,6 +161,7 @@ func (s *Service) serveHeads(w http.ResponseWriter, req *http.Request) {
 		}
 	}
 	w.Header().Set("Content-Type", "application/octet-stream")
+	w.Header().Set(recordFormatHeader, strconv.Itoa(s.cfg.RecordFormat()))
 	_, _ = w.Write(a.encode())
 }
 
@@ -173,7 +176,7 @@ func (s *Service) get(ctx context.Context, o *origin, path string) ([]byte, erro
 	var errs []error
 	for i := range o.peer.AdminURLs {
 		at := (first + i) % len(o.peer.AdminURLs)
-		b, err := s.getFrom(ctx, o.peer.AdminURLs[at]+path)
+		b, err := s.getFrom(ctx, o, o.peer.AdminURLs[at]+path)
 		if err == nil {
 			o.mu.Lock()
 			o.trust = at
@@ -191,7 +194,7 @@ func (s *Service) get(ctx context.Context, o *origin, path string) ([]byte, erro
 	return nil, fmt.Errorf("ask region %s: %w", o.peer.Name, errors.Join(errs...))
 }
 
-func (s *Service) getFrom(ctx context.Context, address string) ([]byte, error) {
+func (s *Service) getFrom(ctx context.Context, o *origin, address string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
@@ -212,13 +215,15 @@ func (s *Service) getFrom(ctx context.Context, address string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %.200s", errGone, b)
 	case res.StatusCode != http.StatusOK:
 		return nil, fmt.Errorf("%s: %.200s", res.Status, b)
+	case strings.HasSuffix(req.URL.Path, "/heads"):
+		o.noteRecordFormat(res.Header)
 	}
 	return b, nil
 }
 
 // ask learns every second how far a peer is: its own heads, and what it has of ours.
 func (s *Service) ask(ctx context.Context, o *origin) {
-	for ; ctx.Err() == nil; rest(ctx, time.Second) {
+	for ; ctx.Err() == nil; rest(ctx, clock.UntilTick(time.Second)) {
 		b, err := s.get(ctx, o, "/v1/region/heads")
 		var a *answer
 		if err == nil {

@@ -92,6 +92,8 @@ type Config struct {
 	Durable func(events []record.Event)
 	// Advanced is called when Ends may have changed without a call of Durable. It must not wait, and may be nil.
 	Advanced func()
+	// RecordFormat returns the newest record format that all of this region's coordinators read. It may be nil.
+	RecordFormat func() int
 	// Registerer takes the metrics. nil: none.
 	Registerer prometheus.Registerer
 	Log        *slog.Logger
@@ -126,6 +128,9 @@ func New(cfg Config) (*Service, error) {
 	}
 	if cfg.Live == nil {
 		cfg.Live = func() eventlog.Live { return eventlog.Live{} }
+	}
+	if cfg.RecordFormat == nil {
+		cfg.RecordFormat = func() int { return 0 }
 	}
 	if cfg.Advanced == nil {
 		cfg.Advanced = func() {}
@@ -191,7 +196,7 @@ func (s *Service) publisher() eventlog.PublisherConfig {
 		Kafka: eventlog.Kafka{Brokers: s.cfg.Brokers, TLS: s.cfg.TLS, Region: s.cfg.Region, Options: s.cfg.Kafka},
 		Index: own, Partitions: s.cfg.Partitions, Source: j, Live: s.cfg.Live, Mine: s.cfg.Mine, Publishes: s.cfg.Publishes, Poll: poll, Retention: s.cfg.Retention, Log: s.log,
 		Load: func(ctx context.Context) ([]eventlog.Head, error) {
-			marks, err := j.Published(ctx, own)
+			marks, err := j.PollPublished(ctx, own)
 			heads := make([]eventlog.Head, len(marks))
 			for i, m := range marks {
 				heads[i] = eventlog.Head{Slot: m.Slot, Head: m.Head}

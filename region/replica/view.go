@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -18,6 +19,8 @@ type origin struct {
 	peer    Peer
 	started time.Time
 	removed atomic.Bool
+	// recordFormat is the newest record format that all of the peer's coordinators read.
+	recordFormat atomic.Int64
 
 	mu    sync.Mutex
 	slots [slot.Count]view
@@ -233,7 +236,7 @@ func (s *Service) refresh(ctx context.Context) {
 				o.settled(list)
 			}
 		}
-		rest(ctx, time.Second)
+		rest(ctx, clock.UntilTick(time.Second))
 	}
 }
 
@@ -395,3 +398,6 @@ func (o *origin) positions() (applied [slot.Count]uint64) {
 // Behind gives how far the own region's chains are published of which its journal has more: what follows is told to nobody yet, the
 // copies here included.
 func (s *Service) Behind() []eventlog.Head { return s.pub.Behind() }
+
+// Starting returns the slots whose local chains Ends and Behind do not cover yet.
+func (s *Service) Starting() []int { return s.pub.Starting() }

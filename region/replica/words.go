@@ -52,7 +52,7 @@ func (s *Service) askEach(ctx context.Context, o *origin) {
 	}
 	for ; ctx.Err() == nil; rest(ctx, eachEvery) {
 		for _, address := range o.peer.AdminURLs {
-			b, err := s.getFrom(ctx, address+"/v1/region/heads")
+			b, err := s.getFrom(ctx, o, address+"/v1/region/heads")
 			var a *answer
 			if err == nil {
 				a, err = decodeAnswer(b)

@@ -185,7 +185,9 @@ func Dial(addr string, opts ...Option) (*Client, error) {
 	if o.token != "" {
 		dial = append(dial, grpc.WithPerRPCCredentials(bearer(o.token)))
 	}
-	conn, err := grpc.NewClient(addr, dial...)
+	// Estimating the windows takes a ping for nearly every answer.
+	windows := []grpc.DialOption{grpc.WithStaticStreamWindowSize(1 << 20), grpc.WithStaticConnWindowSize(16 << 20)}
+	conn, err := grpc.NewClient(addr, append(windows, dial...)...)
 	if err != nil {
 		return nil, fmt.Errorf("dial coordinator %s: %w", addr, err)
 	}

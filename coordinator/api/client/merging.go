@@ -18,7 +18,7 @@ const (
 )
 
 // Merging is a Client for a service that reads a participant's accounts before each transaction.
-// While many transactions are in progress, its reads share requests, and each may wait up to 40 ms for others.
+// While many transactions are in progress, its reads share requests, and each may wait up to 100 ms for others.
 // A shared request carries no value of its callers' contexts, such as metadata.
 type Merging struct {
 	*Client

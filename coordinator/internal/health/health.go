@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"sync"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
 )
 
 const (
@@ -55,7 +57,7 @@ func (m *Monitor) Run(ctx context.Context, grace time.Duration, log *slog.Logger
 			log.Info("a dependency has recovered", "dependency", m.Name)
 			reported = false
 		}
-		pause := interval
+		pause := clock.UntilTick(interval)
 		if err != nil {
 			pause = retryInterval
 		}

@@ -102,12 +102,19 @@ func (s *Service) holdsHere(ctx context.Context, lost int) (*holdsAnswer, error)
 		}
 	}
 	own := s.Place.Index()
+	starting := s.Replica.Starting() // Read first, so that a slot that starts meanwhile is covered either way.
 	s.Replica.Ends(func(origin, n int, seq uint64) {
 		if origin == own {
 			out.Heads[n] = seq
 		}
 	})
-	for n, have := range s.unapplied(own, out.Heads) {
+	chains := s.unapplied(own, out.Heads)
+	for _, n := range starting {
+		if slices.Contains(out.Held, n) {
+			chains[n] = s.Applier.Have(own, n)
+		}
+	}
+	for n, have := range chains {
 		events, err := s.Journal.EventsAfter(ctx, own, n, have, holdsEvents)
 		if err != nil {
 			return nil, err
