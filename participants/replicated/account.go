@@ -51,9 +51,9 @@ func (s *store) open(ctx context.Context, tx *sql.Tx, id, opening string) error 
 		return err
 	}
 	if !created {
-		r, err := s.readRecord(ctx, tx, id)
-		if err == nil && r.Opening != opening {
-			err = fmt.Errorf("%w: account %q was already opened with %s", barrier.ErrRefused, id, r.Opening)
+		first, err := s.readOpening(ctx, tx, id)
+		if err == nil && first != opening {
+			err = fmt.Errorf("%w: account %q was already opened with %s", barrier.ErrRefused, id, first)
 		}
 		return err
 	}

@@ -149,26 +149,26 @@ func (b *batch) load(ctx context.Context, ids []string, openOnUse bool) error {
 	if err != nil {
 		return err
 	}
-	var usable, missing []string
-	for _, id := range ids {
-		switch stored := records[id]; {
-		case stored.err == nil:
-			b.accounts[id] = &account{batch: b, id: id, record: stored.record}
-		case openOnUse && errors.Is(stored.err, errNotOpen):
-			b.accounts[id] = &account{batch: b, id: id, record: newRecord(b.store.initial), isNew: true}
-			missing = append(missing, id)
-		default:
-			b.failures[id] = stored.err
-			continue
-		}
-		usable = append(usable, id)
-	}
+	isNew := func(id string) bool { return openOnUse && errors.Is(records[id].err, errNotOpen) }
+	usable := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return records[id].err != nil && !isNew(id) })
 	rows, err := b.store.table.readAll(ctx, b.tx, b.values, usable)
 	if err != nil {
 		return err
 	}
-	for _, id := range usable {
-		a := b.accounts[id]
+	if err := b.store.resolveFrom(ctx, b.tx, records, rows); err != nil {
+		return err
+	}
+	var missing []string
+	for _, id := range ids {
+		a := &account{batch: b, id: id, record: records[id].record, isNew: isNew(id)}
+		if a.isNew {
+			a.record = newRecord(b.store.initial)
+			missing = append(missing, id)
+		} else if err := records[id].err; err != nil {
+			b.failures[id] = err
+			continue
+		}
+		b.accounts[id] = a
 		a.row = rows[id]
 		a.storedRow = rows[id]
 		if a.row != a.Current { // It may differ only because the state's type has changed.
@@ -219,7 +219,7 @@ func (b *batch) write(ctx context.Context) error {
 		if !a.changed {
 			continue
 		}
-		columns, err := b.store.recordColumns(id, a.record)
+		columns, err := b.store.recordColumns(id, a.record, a.row)
 		if err != nil {
 			return err
 		}

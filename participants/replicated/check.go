@@ -93,18 +93,19 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, sums map[
 	if err != nil {
 		return err
 	}
-	var recorded []string
-	for _, id := range ids {
-		if sums[id].Unrecorded = unusable(records[id].err); !sums[id].Unrecorded {
-			recorded = append(recorded, id)
-		}
-	}
+	recorded := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return unusable(records[id].err) })
 	rows, err := s.table.readAll(ctx, tx, nil, recorded)
 	if err != nil {
 		return err
 	}
-	for _, id := range recorded {
+	if err := s.resolveFrom(ctx, tx, records, rows); err != nil {
+		return err
+	}
+	for _, id := range ids {
 		r, sum := records[id], sums[id]
+		if sum.Unrecorded = unusable(r.err); sum.Unrecorded {
+			continue
+		}
 		if r.err != nil {
 			return fmt.Errorf("the record of account %q: %w", id, r.err)
 		}

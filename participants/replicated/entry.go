@@ -66,6 +66,7 @@ func scanEntries(visit func(entry)) func(*sql.Rows) error {
 			&e.RiskEpoch, &e.changedMillis, &checksum); err != nil {
 			return err
 		}
+		e.expandPayload()
 		e.damaged = checksum != e.checksum()
 		visit(e)
 		return nil
@@ -111,7 +112,7 @@ func (b *batch) writeEntries(ctx context.Context) error {
 	}
 	for _, k := range slices.SortedFunc(maps.Keys(b.unwritten), byKey) {
 		e := b.entries[k]
-		row := []any{b.store.name, e.Gid, e.Branch, e.Account, e.Amount, e.Currency, e.Debit, e.Handler, e.Payload, e.State, e.RiskEpoch, e.changedMillis, e.checksum()}
+		row := []any{b.store.name, e.Gid, e.Branch, e.Account, e.Amount, e.Currency, e.Debit, e.Handler, b.store.storedPayload(e), e.State, e.RiskEpoch, e.changedMillis, e.checksum()}
 		switch {
 		case e.State == absent:
 			if err := b.store.deleteEntry(ctx, b.tx, k); err != nil {

@@ -40,7 +40,7 @@ func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.R
 	out := snapshot{Version: format.Replicated.Version, Accounts: []movedAccount{}}
 	for _, id := range slices.Sorted(maps.Keys(byAccount)) {
 		if r, ok := idle[id]; ok {
-			out.Accounts = append(out.Accounts, movedAccount{id, r, byAccount[id]})
+			out.Accounts = append(out.Accounts, movedAccount{id, r.record, byAccount[id]})
 			continue
 		}
 		err := s.update(ctx, tx, id, func(a *account) error {
@@ -66,8 +66,8 @@ func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.R
 }
 
 // idleRecords returns a slot's intact records that have no holds. A handover need not rewrite them one by one.
-func (s *store) idleRecords(ctx context.Context, tx *sql.Tx, slot int) (map[string]record, error) {
-	idle := map[string]record{}
+func (s *store) idleRecords(ctx context.Context, tx *sql.Tx, slot int) (map[string]storedRecord, error) {
+	idle := map[string]storedRecord{}
 	query := s.dialect.Q("SELECT id, record, checksum FROM lockstep_account WHERE participant = ? AND slot = ?" + s.forUpdate())
 	err := bulk.EachRow(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
 		var id, text string
@@ -75,15 +75,19 @@ func (s *store) idleRecords(ctx context.Context, tx *sql.Tx, slot int) (map[stri
 		if err := rows.Scan(&id, &text, &checksum); err != nil || checksum != digest(id, slot, text) {
 			return err
 		}
-		r, err := decode[record](text)
+		r, err := s.decodeRecord(text)
 		if r.Pending == 0 && !r.Unverified {
-			idle[id] = r
+			idle[id] = storedRecord{record: r}
 		}
 		return err
 	})
 	if err != nil || len(idle) == 0 {
 		return nil, err
 	}
+	if err := s.resolve(ctx, tx, idle); err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(idle, func(_ string, stored storedRecord) bool { return stored.err != nil })
 	return idle, s.eachEntry(ctx, tx, "AND state = ?", []any{pending}, func(e entry) { delete(idle, e.Account) })
 }
 
@@ -149,7 +153,7 @@ func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMes
 		return err
 	}
 	for _, m := range in.Accounts {
-		if done, err := s.caughtUp(ctx, tx, idle[m.ID], m, unseen); err != nil {
+		if done, err := s.caughtUp(ctx, tx, idle[m.ID].record, m, unseen); err != nil {
 			return err
 		} else if done {
 			continue

@@ -50,6 +50,9 @@ func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (_ map[string]R
 	if err != nil {
 		return nil, err
 	}
+	if err := s.resolve(ctx, tx, records); err != nil {
+		return nil, err
+	}
 	var unopened []string
 	for id, stored := range records {
 		if s.initial != "" && errors.Is(stored.err, errNotOpen) {

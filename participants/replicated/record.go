@@ -45,7 +45,7 @@ func newRecord(opening string) record {
 // unusable reports whether err means that a record is missing or damaged.
 func unusable(err error) bool { return errors.Is(err, errNotOpen) || errors.Is(err, errDamaged) }
 
-// storedRecord is a record as it was read. Its states are not normalized.
+// storedRecord is a record as it was read. Its states are not normalized, and may be references; see resolve.
 type storedRecord struct {
 	record
 	// err says why there is no usable record.
@@ -71,7 +71,7 @@ func (s *store) readRecords(ctx context.Context, tx *sql.Tx, ids []string, lock 
 		}
 		var stored storedRecord
 		if checksum == digest(id, slot, text) {
-			stored.record, stored.err = decode[record](text)
+			stored.record, stored.err = s.decodeRecord(text)
 		} else {
 			stored.err = fmt.Errorf("the record of account %q %w", id, errDamaged)
 		}
@@ -105,29 +105,34 @@ func (s *store) lockRecords(ctx context.Context, tx *sql.Tx, ids []string) (map[
 	return locked, err
 }
 
-// readRecord returns a verified record with normalized states.
-func (s *store) readRecord(ctx context.Context, tx *sql.Tx, id string) (record, error) {
+// readOpening returns the normalized state with which an account was opened.
+func (s *store) readOpening(ctx context.Context, tx *sql.Tx, id string) (string, error) {
 	found, err := s.readRecords(ctx, tx, []string{id}, "")
-	return s.normalized(found[id], err)
+	if err := cmp.Or(err, found[id].err); err != nil {
+		return "", err
+	}
+	opening := found[id].Opening
+	err = s.table.normalize(&opening)
+	return opening, err
 }
 
-// lockRecord is readRecord under the account's lock.
+// lockRecord locks an account, and returns its verified record with normalized states.
 func (s *store) lockRecord(ctx context.Context, tx *sql.Tx, id string) (record, error) {
 	found, err := s.lockRecords(ctx, tx, []string{id})
-	return s.normalized(found[id], err)
-}
-
-func (s *store) normalized(stored storedRecord, readErr error) (record, error) {
-	if err := cmp.Or(readErr, stored.err); err != nil {
+	if err == nil {
+		err = s.resolve(ctx, tx, found)
+	}
+	stored := found[id]
+	if err := cmp.Or(err, stored.err); err != nil {
 		return record{}, err
 	}
-	err := s.table.normalize(&stored.Opening, &stored.Settled, &stored.Current)
+	err = s.table.normalize(&stored.Opening, &stored.Settled, &stored.Current)
 	return stored.record, err
 }
 
 // insertRecord reports false if the account already has a record.
 func (s *store) insertRecord(ctx context.Context, tx *sql.Tx, id string, r record) (bool, error) {
-	columns, err := s.recordColumns(id, r)
+	columns, err := s.recordColumns(id, r, "")
 	if err != nil {
 		return false, err
 	}
@@ -137,17 +142,17 @@ func (s *store) insertRecord(ctx context.Context, tx *sql.Tx, id string, r recor
 
 // updateRecord replaces a locked record.
 func (s *store) updateRecord(ctx context.Context, tx *sql.Tx, id string, r record) error {
-	columns, err := s.recordColumns(id, r)
+	columns, err := s.recordColumns(id, r, "")
 	if err != nil {
 		return err
 	}
 	return s.records.Upsert(ctx, tx, [][]any{columns})
 }
 
-// recordColumns returns the row of lockstep_account for the next revision of a record.
-func (s *store) recordColumns(id string, r record) ([]any, error) {
+// recordColumns returns the row of lockstep_account for the next revision of a record. row is as in encodeRecord.
+func (s *store) recordColumns(id string, r record, row string) ([]any, error) {
 	r.Revision++
-	text, err := encode(r)
+	text, err := s.encodeRecord(r, row)
 	if err != nil {
 		return nil, fmt.Errorf("encode the record of account %q: %w", id, err)
 	}

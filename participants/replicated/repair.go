@@ -100,6 +100,13 @@ func (s *store) importRecord(ctx context.Context, tx *sql.Tx, id string, source 
 	if err != nil && !replaced {
 		return nil, err
 	}
+	if replaced {
+		if restored, err := s.restoreReferred(ctx, tx, id, from.Settled); err != nil {
+			return nil, err
+		} else if restored {
+			return s.rewrite(ctx, tx, id, func(*account) error { return nil })
+		}
+	}
 	if !replaced && !authoritative {
 		return nil, fmt.Errorf("%w: the record of account %q is intact, and only its home may overwrite it", barrier.ErrRefused, id)
 	}

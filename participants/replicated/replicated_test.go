@@ -225,7 +225,7 @@ func TestMistakesAreNamed(t *testing.T) {
 
 	_, err := replicated.New(t.Context(), s.p, replicated.Table[credits]{})
 	wantError(t, err, 500, "requires Read")
-	s.exec("UPDATE lockstep_format SET version = 2 WHERE name = 'replicated'")
+	s.exec("UPDATE lockstep_format SET version = 3 WHERE name = 'replicated'")
 	if _, err := replicated.New(t.Context(), s.p, s.table()); !errors.Is(err, format.ErrNewer) {
 		t.Fatalf("a newer schema gives %v", err)
 	}

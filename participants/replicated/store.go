@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
@@ -37,6 +38,8 @@ type store struct {
 	requireComplete bool
 	// reuseValues lets the calls of a batch work on one decoded state.
 	reuseValues bool
+	// compact means that rows are written in format 2; see compact.go.
+	compact atomic.Bool
 
 	records, entryTable *bulk.Table
 	locked              lockedAccounts
@@ -62,10 +65,10 @@ func (s *store) migrate(ctx context.Context) error {
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
 	}
-	return s.dialect.MigrateFormat(ctx, s.barrier.DB(), format.Replicated,
+	return s.dialect.MigrateFormat(ctx, s.barrier.DB(), format.CompactReplicated,
 		`CREATE TABLE IF NOT EXISTS lockstep_account (participant varchar(64) NOT NULL, id varchar(128) NOT NULL, slot int NOT NULL,
 			record `+text+` NOT NULL, checksum bigint NOT NULL, PRIMARY KEY (participant, id))`,
-		`CREATE INDEX IF NOT EXISTS lockstep_account_slot ON lockstep_account (participant, slot, id)`,
+		`CREATE INDEX IF NOT EXISTS lockstep_account_slot ON lockstep_account (participant, slot)`,
 		`CREATE TABLE IF NOT EXISTS lockstep_entry (participant varchar(64) NOT NULL, gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL,
 			account varchar(128) NOT NULL, amount bigint NOT NULL, currency varchar(64) NOT NULL, debit boolean NOT NULL,
 			handler text NOT NULL, payload `+text+` NOT NULL, state varchar(16) NOT NULL, risk_epoch bigint NOT NULL,

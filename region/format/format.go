@@ -44,7 +44,7 @@ var (
 	Inventory    = Format{"inventory", "the inventory schema", 1}
 	Points       = Format{"points", "the points schema", 1}
 	Replicated   = Format{"replicated", "the replicated accounts schema", 1}
-	Shop         = Format{"shop", "the replicated payment schema", 2}
+	Shop         = Format{"shop", "the replicated payment schema", 3}
 	Gateway      = Format{"gateway", "the gateway schema", 1}
 	Definitions  = Format{"definitions", "the account definitions", 1}
 	Blocks       = Format{"blocks", "the blocked accounts table", 1}
@@ -56,6 +56,8 @@ var (
 	ShardIdentity = Format{"identity", "the store identity", 2}
 	// ShardBarrier replaces Barrier in each database of a participant that has several, for the same reason.
 	ShardBarrier = Format{"barrier", "the barrier schema", 2}
+	// CompactReplicated replaces Replicated in a database with compact rows. Snapshots and repairs keep version 1.
+	CompactReplicated = Format{"replicated", "the replicated accounts schema", 2}
 )
 
 var (

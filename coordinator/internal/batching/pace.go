@@ -10,9 +10,9 @@ const (
 	// minBusy is the number of requests in progress below which nothing waits.
 	minBusy = 16
 	// latencyShare is the inverse of the largest share of a request's latency that one interval may add.
-	latencyShare = 8
-	minInterval  = 2 * time.Millisecond
-	maxInterval  = 40 * time.Millisecond
+	latencyShare = 4
+	minInterval  = 5 * time.Millisecond
+	maxInterval  = 100 * time.Millisecond
 )
 
 // Pacer spaces the batches of a fast step whose requests will queue at a slower step anyway. Without it, the fast step serves

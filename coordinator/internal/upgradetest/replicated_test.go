@@ -109,6 +109,8 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 	upgradeFormat := d.command("participant", "set", "payments", "--upgrade-format")
 	wantText(t, current.run(t, 1, upgradeFormat...), "nothing was changed", "upgrade it in every region")
 
+	wantText(t, current.run(t, 1, d.command("region", "upgrade-format")...), "not every coordinator of east")
+
 	t.Log("mixed releases: east's accounts move to the current release and back")
 	d.handOver(t, current, "east", "west")
 	check()
@@ -124,9 +126,10 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 	}
 	work("upgraded")
 
-	t.Log("current release: the payment service switches to data format 2, which the old release refuses")
+	t.Log("current release: the payment service switches to data format 3, which the old release refuses")
 	wantText(t, current.run(t, 0, d.command("participant", "probe", "payments")...), "data format: 1")
-	wantText(t, current.run(t, 0, upgradeFormat...), "data format: 2")
+	wantText(t, current.run(t, 0, upgradeFormat...), "data format: 3")
+	wantText(t, current.run(t, 0, d.command("region", "upgrade-format")...), "now uses record format 3")
 	payments.work(t, "switched")
 	payments.check(t)
 	current.run(t, 0, d.command("drift", "verify")...)

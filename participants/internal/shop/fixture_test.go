@@ -75,10 +75,13 @@ func emptyFixture(t testing.TB) *fixture {
 	t.Cleanup(p.Close)
 	f := &fixture{t: t, epoch: 1, states: map[string]client.State{}, bodies: map[string]string{}}
 	if strings.HasPrefix(t.Name(), "TestStamp") {
-		f.format = stampFormat
+		f.format = compactFormat
 	}
 	f.service, err = New(t.Context(), "payments", p, f, slog.New(slog.DiscardHandler))
 	must(t, err)
+	if f.format != 0 {
+		must(t, f.service.markFormat(t.Context(), compactFormat))
+	}
 	f.handler = f.service.Handler()
 	f.document, err = apitest.Parse(f.send("GET /v1/openapi.json", "").Body.Bytes())
 	must(t, err)

@@ -96,12 +96,21 @@ func (s *Service) settleOnce(ctx context.Context, before map[string]bool) (map[s
 }
 
 func (s *Service) settleOrder(ctx context.Context, id string) error {
-	if _, home, err := s.accounts.Read(ctx, id); err != nil || !home {
+	local, home, err := s.accounts.Read(ctx, id)
+	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultWait)
 	defer cancel()
 	r := &request{Service: s, view: view{}, waitUntil: time.Now().Add(defaultWait - grace)}
+	for _, missing := range local.missingReceipts() { // Only this region may know their keys.
+		if err := r.write(ctx, missing); err != nil {
+			return fmt.Errorf("%s: bind the key of a recovered payment: %w", id, err)
+		}
+	}
+	if !home {
+		return nil
+	}
 	order, err := r.read(ctx, id)
 	for _, f := range order.followUps() {
 		if f.due(time.Now()) && (!f.needsFullHistory() || order.failedRegion == "") {

@@ -55,6 +55,9 @@ func New(ctx context.Context, name string, p *branch.Participant, c Coordinator,
 	for name, b := range branches {
 		replicated.Handle(s.accounts, name, b)
 	}
+	if err := s.resumeFormat(ctx); err != nil {
+		return nil, err
+	}
 	p.OfferFormat(format.Shop.Version, s.markFormat)
 	return s, nil
 }

@@ -21,8 +21,10 @@ import (
 //  2. A gid commits a second time only in a region that took over the payer's slot. Until the failed region has recovered, such a
 //     region creates no stamp and writes a receipt for every payment that it commits or confirms. So does a request that
 //     read the accounts before the takeover: it finds that its transaction has another epoch.
-//  3. The receipt of a commit erases that commit's stamp, whichever arrives first.
+//  3. A log erases a stamp when it has the receipt of that commit and, from data format 3 on, a receipt with the stamp's key.
+//     The order of their arrival does not matter.
 //  4. The order's home accepts such a receipt only if it keeps the stamp's key bound. It cannot do so for an unreplicated stamp.
+//  5. Any region that is left with such a stamp writes the receipt for its key. That binds the key everywhere, and erases the stamp.
 
 // stampFormat is the first data format that has stamps.
 const stampFormat = 2
@@ -32,6 +34,8 @@ type stamp struct {
 	Key string `json:"key,omitempty"`
 	// AtMS is when the service submitted the payment.
 	AtMS int64 `json:"at_ms"`
+	// Keep means that the stamp stays until a receipt has its key.
+	Keep bool `json:"keep,omitempty"`
 }
 
 // newStamp returns the stamp for an operation that its order does not know yet, or nil if it needs a receipt instead.
@@ -41,7 +45,7 @@ func (r *request) newStamp(op operation, key string) *stamp {
 		return nil
 	}
 	_, ref, _ := splitID(key)
-	return &stamp{Key: ref, AtMS: time.Now().UnixMilli()}
+	return &stamp{Key: ref, AtMS: time.Now().UnixMilli(), Keep: key != "" && payer.format >= compactFormat}
 }
 
 // stampedKey returns the account of the key in the event's stamp, or "".
@@ -76,10 +80,33 @@ func keyHash(key string) int64 {
 // eraseStamps applies rule 3.
 func (all events) eraseStamps() {
 	for i, e := range all {
-		if e.Stamp != nil && all.any(func(other event) bool { return other.Receipt.commits(e.Gid) }) {
+		if e.Stamp != nil && all.commitReceipt(e.Gid) != nil && (!e.Stamp.Keep || all.haveReceiptWith(e.stampedKey())) {
 			all[i].Stamp = nil
 		}
 	}
+}
+
+func (all events) commitReceipt(gid string) *receipt {
+	return all.first(func(e event) bool { return e.Receipt.commits(gid) }).Receipt
+}
+
+func (all events) haveReceiptWith(key string) bool {
+	return all.any(func(e event) bool { return e.Receipt != nil && e.Receipt.Key == key })
+}
+
+// missingReceipts returns the receipts that rule 5 requires.
+func (a account) missingReceipts() (missing []receipt) {
+	for _, e := range a.Events {
+		if e.Stamp == nil {
+			continue
+		}
+		if known := a.Events.commitReceipt(e.Gid); known != nil {
+			keyed := *known
+			keyed.Key = e.stampedKey()
+			missing = append(missing, keyed)
+		}
+	}
+	return missing
 }
 
 func (r *receipt) commits(gid string) bool {
@@ -93,7 +120,7 @@ func (a account) unbindsKey(r *receipt) bool {
 		if key == "" || key == r.Key || !r.commits(e.Gid) {
 			return false
 		}
-		return !a.Events.any(func(other event) bool { return other.Receipt != nil && other.Receipt.Key == key })
+		return !a.Events.haveReceiptWith(key)
 	})
 }
 

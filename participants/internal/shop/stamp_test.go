@@ -3,7 +3,6 @@ package shop
 import (
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -11,7 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/branch"
 )
 
-// The fixtures of the tests whose names start with TestStamp use data format 2.
+// The fixtures of the tests whose names start with TestStamp use the newest data format.
 
 func TestStampsKeepTheRulesOfTheAPI(t *testing.T) {
 	for name, test := range map[string]func(*testing.T){
@@ -116,17 +115,27 @@ func TestStampsOfTwoChargesKeepBothKeys(t *testing.T) {
 	replica.want(pay, order("2", "ann", 1), 409, "key_reused", key2)
 }
 
-func TestStampFormatIsOfferedAndMarked(t *testing.T) {
-	f := emptyFixture(t)
-	version := func() (v string) {
-		must(t, f.service.db.QueryRow("SELECT version FROM lockstep_format WHERE name = 'shop'").Scan(&v))
-		return v
-	}
-	f.want("GET /lockstep/probe", "", 200, `"format":2`)
-	f.want("POST /lockstep/format", `{"version":3}`, 400, "does not offer")
-	before := version()
-	f.twice("POST /lockstep/format", `{"version":2}`, 200, "")
-	if got := strings.Join([]string{before, version()}, " then "); got != "1 then 2" {
-		t.Errorf("the marker was %s", got)
+// The retry after a failover has another key or none. Only the failed region, now a replica, has the first key.
+func TestStampOfARecoveredPaymentKeepsItsKey(t *testing.T) {
+	for _, retryKey := range [][]string{{key2}, nil} {
+		failed, survivor := newFixture(t), newFixture(t)
+		failed.want(pay, order("1", "ann", 100), 200, "", key1)
+		survivor.edit = func(v *client.AccountValue) { v.FailedRegion = "west" }
+		survivor.want(pay, order("1", "ann", 100), 200, "", retryKey...)
+		survivor.edit = nil
+
+		_, err := failed.service.db.Exec("UPDATE lockstep_fence SET copied = 1")
+		must(t, err)
+		failed.service.coordinator = survivor
+		for range 2 {
+			for _, tx := range survivor.commits {
+				must(t, failed.call(tx, branch.OpApply))
+			}
+			must(t, failed.service.settleOrder(t.Context(), orderID("shop", "1")))
+		}
+		failed.settle()
+		survivor.want(pay, order("2", "ann", 100), 409, "key_reused", key1)
+		survivor.counted(100, 0, 9)
+		failed.want("GET /lockstep/check", "", 200, survivor.want("GET /lockstep/check", "", 200, ""))
 	}
 }

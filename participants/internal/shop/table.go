@@ -10,7 +10,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
-	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -32,20 +31,9 @@ func (s *Service) migrate(ctx context.Context) error {
 			ref varchar(128) NOT NULL, owner varchar(128) NOT NULL, payment_state varchar(16) NOT NULL, due_ms bigint NOT NULL)`,
 		`CREATE INDEX IF NOT EXISTS shop_account_ref ON shop_account (kind, ref)`,
 		`CREATE INDEX IF NOT EXISTS shop_account_owner ON shop_account (kind, owner, ref)`,
-		`CREATE INDEX IF NOT EXISTS shop_account_due ON shop_account (due_ms, id)`,
+		`CREATE INDEX IF NOT EXISTS shop_account_due ON shop_account (due_ms)`,
 		`ALTER TABLE shop_account ADD COLUMN key_hash bigint NOT NULL DEFAULT 0`,
 		`CREATE INDEX IF NOT EXISTS shop_account_key ON shop_account (key_hash)`)
-}
-
-// markFormat makes the releases that cannot read stamps refuse this database.
-func (s *Service) markFormat(ctx context.Context, _ int) error {
-	marker := sqlformat.Table{DB: s.db, Name: "lockstep_format", PostgreSQL: s.rows.PostgreSQL, MySQL: s.rows.MySQL}
-	err := marker.Raise(ctx, format.Shop)
-	if sqlformat.IsDenied(err) || sqlformat.IsMissingTable(err) || errors.Is(err, sql.ErrNoRows) { // The user has only data privileges.
-		s.log.Warn("older releases will not refuse this database; grant SELECT and UPDATE on lockstep_format, then run lockstep participant probe", "err", err)
-		return nil
-	}
-	return err
 }
 
 // index has the columns that are derived from an account's id and state.
@@ -65,6 +53,9 @@ func indexOf(id string, a account) (x index) {
 	x.paymentState = string(a.paymentState())
 	for _, f := range a.followUps() {
 		x.dueMS = earliest(x.dueMS, f.dueMS)
+	}
+	if len(a.missingReceipts()) > 0 {
+		x.dueMS = immediately
 	}
 	return x
 }
