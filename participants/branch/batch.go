@@ -63,20 +63,23 @@ func runBatch(ctx context.Context, all []host, raw []byte, overGRPC bool) ([]byt
 	reply := &batchpb.BatchReply{Answers: make([]*batchpb.BranchAnswer, len(req.Calls))}
 	var wg sync.WaitGroup
 	jobs := make([][]*job, len(all))
+	byTimeout := map[time.Duration]context.Context{0: ctx} // The calls of a batch usually have one timeout.
 	for i, c := range req.Calls {
-		jctx, cancel := ctx, context.CancelFunc(func() {})
-		if c.GetTimeoutMs() > 0 {
-			jctx, cancel = context.WithTimeout(ctx, time.Duration(c.GetTimeoutMs())*time.Millisecond)
+		timeout := max(0, time.Duration(c.GetTimeoutMs())*time.Millisecond)
+		jctx, known := byTimeout[timeout]
+		if !known {
+			var cancel context.CancelFunc
+			jctx, cancel = context.WithTimeout(ctx, timeout)
+			defer cancel()
+			byTimeout[timeout] = jctx
 		}
 		j, n, err := jobOf(jctx, all, c, overGRPC)
 		if err != nil {
-			cancel()
 			reply.Answers[i] = answerOf(err)
 			continue
 		}
 		wg.Add(1)
 		j.done = func(err error) {
-			cancel()
 			reply.Answers[i] = answerOf(err)
 			wg.Done()
 		}

@@ -101,17 +101,18 @@ func (a *account) transition(e entry, from, to string) error {
 		return err
 	}
 	var ops []string
+	fingerprint := e.fingerprint()
 	if from == absent {
 		ops = append(ops, barrier.OpTry)
 	} else {
-		a.Pending -= e.fingerprint()
+		a.Pending -= fingerprint
 	}
 	switch to {
 	case pending:
-		a.Pending += e.fingerprint()
+		a.Pending += fingerprint
 	case posted:
 		ops = append(ops, barrier.OpConfirm)
-		a.Posted += e.fingerprint()
+		a.Posted += fingerprint
 		a.Postings++
 	default:
 		ops = append(ops, barrier.OpCancel)

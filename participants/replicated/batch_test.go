@@ -92,6 +92,7 @@ func TestRandomBatchesEqualSingleCalls(t *testing.T) {
 	for name, create := range databases {
 		t.Run(name, func(t *testing.T) {
 			together, single := newBatchSite(t, create, users[:3]...), newBatchSite(t, sqlite, users[:3]...)
+			must(t, together.accounts.Compact(t.Context())) // The two formats must agree too.
 			random, seen := rand.New(rand.NewPCG(36, 0)), map[uint32]bool{}
 			for round := range 16 {
 				var ends, tries []*batchpb.BranchCall

@@ -132,7 +132,7 @@ func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) e
 	switch {
 	case err != nil:
 		return err
-	case e.fingerprint() != want.fingerprint():
+	case e.Held != want.Held, e.Handler != want.Handler:
 		return fmt.Errorf("%w: the confirm differs from its try, which was %s %s", barrier.ErrInvalid, e.Handler, e.Payload)
 	case e.State != absent, !call.Apply:
 		return a.end(e, posted)

@@ -110,6 +110,9 @@ const (
 	backOffMax    = 2 * time.Second
 	// noteEvery is how often what is applied is noted. What was applied and not noted is applied again after a crash: a repeat.
 	noteEvery = 250 * time.Millisecond
+	// noteManyEvery replaces noteEvery while more than manyChains advance within it.
+	noteManyEvery = time.Second
+	manyChains    = 64
 	// lookEvery is how often it is read what other processes have applied: their chains may become this one's.
 	lookEvery = time.Second
 )
@@ -286,6 +289,9 @@ func (a *Applier) notes(ctx context.Context, ended <-chan struct{}) {
 		select {
 		case <-a.progressed:
 			a.rest(ctx, noteEvery)
+			if a.manyUnnoted() {
+				a.rest(ctx, noteManyEvery-noteEvery)
+			}
 		case <-time.After(clock.UntilTick(lookEvery)):
 		case <-ended:
 			last = true
@@ -298,6 +304,12 @@ func (a *Applier) notes(ctx context.Context, ended <-chan struct{}) {
 			}
 		}
 	}
+}
+
+func (a *Applier) manyUnnoted() bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return len(a.unnoted) > manyChains
 }
 
 func (a *Applier) write(ctx context.Context) {

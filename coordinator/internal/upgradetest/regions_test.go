@@ -71,17 +71,23 @@ func walletTransfer(base string, amount int, durability client.Durability) clien
 
 func TestRollingUpgradeOfTwoRegions(t *testing.T) {
 	t.Parallel()
-	upgradeFrom(t, pastReleases(t), upgradeTwoRegions)
+	upgradeFrom(t, pastReleases(t), func(t *testing.T, old, current release) { upgradeTwoRegions(t, old, old, current) })
 }
 
-func upgradeTwoRegions(t *testing.T, baseline, current release) {
+// The current CLI chooses compressed records, which the old coordinators must never receive.
+func TestRollingUpgradeAfterInitByTheCurrentCLI(t *testing.T) {
+	t.Parallel()
+	upgradeFrom(t, pastReleases(t)[1:], func(t *testing.T, old, current release) { upgradeTwoRegions(t, current, old, current) })
+}
+
+func upgradeTwoRegions(t *testing.T, initializer, baseline, current release) {
 	d := newDeployment(t)
 	east, west := d.east, d.west
 	const registered = "lockstep://wallet"
 
 	t.Log("baseline: one replicated transfer, one open transfer, and one that west has not consumed")
 	baseline.start(t, d.arbiter, east.broker, east.wallet, west.broker, west.wallet)
-	baseline.run(t, 0, d.command("region", "init", "--regions", "east,west")...)
+	initializer.run(t, 0, d.command("region", "init", "--regions", "east,west")...)
 	baseline.run(t, 0, d.command("participant", "set", "wallet", "--account-field", "account", "--endpoint", "east="+east.walletURL+",west="+west.walletURL)...)
 	for _, r := range []region{east, west} {
 		post(t, r.walletURL+"/accounts", fmt.Sprintf(`{"id":%q,"balance":%d}`, payer, deposit))
