@@ -196,6 +196,10 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		r.res.Unstarted = true
 		return nil, fmt.Errorf("the deployment did not start: %w", err)
 	}
+	endTurn := func() {}
+	if r.o.Turn != nil {
+		endTurn = r.o.Turn()
+	}
 	if r.s.retries != nil {
 		return nil, r.playRetries(ctx)
 	}
@@ -207,6 +211,7 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		e, serr := r.soFar(ctx)
 		return e, errors.Join(err, serr)
 	}
+	endTurn()
 	r.quiet(ctx)
 	return r.read(ctx)
 }

@@ -157,6 +157,8 @@ type Options struct {
 	Seed     uint64
 	Env      []string
 	Lanes    int
+	// Turn, if set, is called when the deployment is ready, and may wait. The function that it returns is called when the load has ended.
+	Turn func() (end func())
 	// Slow is how much slower this machine is than the reference; see Calibrate.
 	Slow float64
 	// Rate is how many decisions a second there must be before the fault on the reference machine; 0 means 40.

@@ -1,6 +1,7 @@
 package sweep
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -151,17 +152,20 @@ func (w *world) decide(ctx context.Context) error {
 		if s.class.id != d21 {
 			continue
 		}
-		at := w.index(s.Region)
+		at, first := w.index(s.Region), ""
 		for _, f := range found {
 			own := w.home[f.Account] == at
 			switch {
 			case f.Class == "D21" && own != (f.Repair == ""):
 				s.Wrong = fmt.Sprintf("%s of the region's own account (%v) has the repair %q", f.Gid, own, f.Repair)
 			case f.Class == "D21" && own && f.Status == "quarantined":
-				if out, err := w.d.Tool(ctx, "drift", "decide", f.ID, "--context", w.d.Regions[0].File, "--repair", "confirm", "--reason", "the restored wallets have the money"); err != nil {
-					w.o.Say("drift decide %s: %v: %s", f.ID, err, out)
-				}
+				first = cmp.Or(first, f.ID)
 				s.Decided++
+			}
+		}
+		if first != "" {
+			if out, err := w.d.Tool(ctx, "drift", "decide", first, "--alike", "--context", w.d.Regions[0].File, "--repair", "confirm", "--reason", "the restored wallets have the money"); err != nil {
+				w.o.Say("drift decide %s: %v: %s", first, err, out)
 			}
 		}
 		s.applied = true

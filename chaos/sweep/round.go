@@ -17,6 +17,9 @@ func (w *world) round(ctx context.Context, queue []*class, cut bool) ([]*class, 
 	if err := w.judge(ctx, r); err != nil {
 		return queue, err
 	}
+	if len(queue) == 0 && !w.awaited() {
+		return nil, nil
+	}
 	if time.Since(r.at) > settleAge { // transactions that are young enough are chosen by it
 		if r, err = w.read(ctx); err != nil {
 			return queue, err

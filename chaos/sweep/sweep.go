@@ -69,7 +69,7 @@ const (
 	// So many clients, that rest so long at most between two requests: some twenty-five transactions a second.
 	lanes    = 6
 	think    = 400 * time.Millisecond
-	perRound = 12
+	perRound = 28
 	// staleAfter is how long an event may be on its way in the product's eyes; cutFor is shorter.
 	staleAfter = 12 * time.Second
 	cutFor     = 3 * time.Second

@@ -60,7 +60,7 @@ const lanesDefault = 24
 const scenarioEstimate = 75 * time.Second
 
 // sweepEstimate is what the drift sweep takes.
-const sweepEstimate = 4 * time.Minute
+const sweepEstimate = 3 * time.Minute
 
 // Run runs the scenarios.
 func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
@@ -113,28 +113,10 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 		slow = max(1, slow) * scenario.ProductionSlowdown
 	}
 	end := time.Now().Add(c.budget())
-	for i, s := range list {
-		if ctx.Err() != nil || i > 0 && time.Until(end) < scenarioEstimate {
-			run.Unrun = append(run.Unrun, s.ID)
-			continue
-		}
-		sctx, cancel := context.WithDeadline(ctx, end)
-		res := scenario.Run(sctx, s, scenario.Options{Dir: filepath.Join(c.Out, s.ID), Bin: c.Bin, Seed: c.Seed, Lanes: c.Lanes, Slow: slow, Disabled: c.NoFault, Quiet: c.Quiet, Brief: c.Brief, Shared: c.Shared, Env: c.Env,
-			Journal: c.Journal, MySQL: c.MySQL, DB: c.DB, Devctl: c.Devctl, Previous: c.Previous, Participant: own, Production: c.production(), Say: func(f string, args ...any) { fmt.Fprintf(out, f+"\n", args...) }})
-		if errors.Is(sctx.Err(), context.DeadlineExceeded) && res.Verdict != check.Failed {
-			res.Harness, res.Verdict = "", check.Inconclusive
-			res.Reasons = append(res.Reasons, "inconclusive: the budget ended in the middle of it")
-		}
-		cancel()
-		res.Again = c.again(&res)
-		report.One(out, &res)
-		if own != nil && res.Unstarted && i == 0 { // nor will it for the others
-			return usageError{fmt.Errorf("--topology %s: its participant, or what is around it, did not start: %s", c.Topology, res.Harness)}
-		}
-		run.Scenarios = append(run.Scenarios, res)
-		if res.Verdict == check.Failed && !c.KeepGoing {
-			break
-		}
+	options := scenario.Options{Bin: c.Bin, Seed: c.Seed, Lanes: c.Lanes, Slow: slow, Disabled: c.NoFault, Quiet: c.Quiet, Brief: c.Brief, Shared: c.Shared, Env: c.Env,
+		Journal: c.Journal, MySQL: c.MySQL, DB: c.DB, Devctl: c.Devctl, Previous: c.Previous, Participant: own, Production: c.production(), Say: func(f string, args ...any) { fmt.Fprintf(out, f+"\n", args...) }}
+	if err := c.runScenarios(ctx, out, run, list, options, end); err != nil {
+		return err
 	}
 	if sweeps && len(list) > 0 && time.Until(end) < sweepEstimate {
 		run.Unrun, sweeps = append(run.Unrun, sweepID), false
