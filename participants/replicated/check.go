@@ -103,6 +103,9 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, sums map[
 	}
 	for _, id := range ids {
 		r, sum := records[id], sums[id]
+		if r.refers() { // The state is lost. The record still proves which postings a region must have to supply it.
+			sum.Posted = r.Posted
+		}
 		if sum.Unrecorded = unusable(r.err); sum.Unrecorded {
 			continue
 		}

@@ -75,7 +75,7 @@ func (s *store) resolveFrom(ctx context.Context, tx *sql.Tx, records map[string]
 				return failure
 			}
 			if err != nil || !stored.resolveWith(replayed.Current) {
-				stored = storedRecord{err: errors.Join(fmt.Errorf("the state of account %q %w", id, errDamaged), err)}
+				stored.err = errors.Join(fmt.Errorf("the state of account %q %w", id, errDamaged), err)
 			}
 		}
 		records[id] = stored

@@ -152,7 +152,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	}
 	switch {
 	case local.Unrecorded:
-		return importing("has no valid record in lockstep_account: it was never opened, or the record was altered")
+		return importing("has no valid record in lockstep_account: it was never opened, or the record, or both the row and the entries that it refers to, were altered")
 	case source != nil && local.Opening != source.Opening:
 		return importing("was opened with a different state than in its home, " + from)
 	case source != nil && local.Posted == source.Posted && (local.Settled != source.Settled || local.EntriesDiffer):

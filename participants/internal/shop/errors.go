@@ -86,7 +86,7 @@ func retryable(err error) bool {
 }
 
 // addressPattern matches internal addresses, which are not shown to API clients.
-var addressPattern = regexp.MustCompile(`\S*://\S+|\S+:[0-9]{2,5}\b`)
+var addressPattern = regexp.MustCompile(`\S*://\S+|[^\s"]+:[0-9]{2,5}\b`)
 
 func withoutAddresses(text string) string { return addressPattern.ReplaceAllString(text, "(address)") }
 
