@@ -23,8 +23,8 @@ var (
 )
 
 // runGuide executes a page's sh blocks in one bash session in an empty directory, and returns their output.
-// Only the port numbers are changed. Any failing command fails the test.
-func runGuide(t *testing.T, page string) string {
+// Only the port numbers are changed. Any failing command fails the test. The scripts in more run afterwards.
+func runGuide(t *testing.T, page string, more ...string) string {
 	t.Helper()
 	bin, err := build.Programs("")
 	if err != nil {
@@ -34,6 +34,7 @@ func runGuide(t *testing.T, page string) string {
 	for _, block := range shellBlock.FindAllStringSubmatch(read(t, page), -1) {
 		script += block[1]
 	}
+	script += strings.Join(more, "\n")
 	written := slices.Compact(slices.Sorted(slices.Values(guidePort.FindAllString(script, -1))))
 	free, err := proc.FreePorts(len(written))
 	if err != nil {
@@ -120,7 +121,7 @@ func TestTheJavaGuideQuotesTheExample(t *testing.T) {
 }
 
 func TestTheTwoRegionGuideRunsAsWritten(t *testing.T) {
-	wantInOrder(t, runGuide(t, "two-regions.md"), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`, `verified`)
+	wantInOrder(t, runGuide(t, "two-regions.md", read(t, "testdata/privileges.sh")), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`, `verified`, `privileges checked`)
 }
 
 func TestTheChannelGuideRunsAsWritten(t *testing.T) {

@@ -14,7 +14,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode/utf8"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -52,6 +51,12 @@ type Config struct {
 	Tenant func(ctx context.Context) string
 	// UsedScopes returns the tenant names under which the caller's idempotency keys may exist already. It may be nil.
 	UsedScopes func(ctx context.Context) []string
+	// UnquoteKeys begins the transaction of the idempotency key "k" under k.
+	UnquoteKeys bool
+	// Recovering reports whether a failed region may have run a gid that is unknown here. It may be nil.
+	Recovering func(gid string) bool
+	// NeedsTry reports whether the participant at a confirm URL must be tried first. It may be nil.
+	NeedsTry func(confirmURL string) bool
 	// Global: there is an arbiter, so that a decision can be durable there. GlobalDefault: it is where the client does not
 	// say.
 	Global, GlobalDefault bool
@@ -97,31 +102,12 @@ func invalid(field, format string, args ...any) error {
 // identify gives the gid of a request and the digest of its body. With an idempotency key the gid is made of the hash
 // tag, the tenant and the key alone, so that a repeat finds the first one wherever it arrives.
 func (s *Server) identify(ctx context.Context, in begun) (txn.Gid, string, string, error) {
-	tenant, key, tag := s.cfg.Tenant(ctx), in.GetIdempotencyKey(), in.GetHashTag()
-	gid := in.GetGid()
-	switch {
-	case key != "" && gid != "":
-		return "", "", "", invalid("idempotency_key", "give a gid or an idempotency key, not both")
-	case tag != "" && key == "":
-		return "", "", "", invalid("hash_tag", "only valid with an idempotency key; with a gid, put {tag} in the gid")
-	case len(key) > 256 || !utf8.ValidString(key):
-		return "", "", "", invalid("idempotency_key", "must be text of at most 256 bytes")
-	case len(tag) > 64 || strings.ContainsAny(tag, "{}"):
-		return "", "", "", invalid("hash_tag", "must have at most 64 bytes and no braces")
-	case key != "":
-		gid = keyGid(tenant, key, tag)
-	case gid == "":
-		gid = s.cfg.NewGid()
-	}
-	if err := s.cfg.CheckGid(gid); err != nil {
-		return "", "", "", status.Error(codes.InvalidArgument, err.Error())
-	}
-	gid, err := s.usedGid(ctx, key, tag, gid)
+	gid, err := s.gidOf(ctx, in, s.cfg.NewGid)
 	if err != nil {
 		return "", "", "", err
 	}
 	digest, err := digestOf(in)
-	return txn.Gid(gid), digest, tenant, err
+	return txn.Gid(gid), digest, s.cfg.Tenant(ctx), err
 }
 
 // digestOf is a hash of what the request asks for: not of its id, nor of how long its sender waits.
@@ -307,6 +293,8 @@ func codeOf(c txn.Code) codes.Code {
 	switch c {
 	case txn.CodeInvalid:
 		return codes.InvalidArgument
+	case txn.CodeForbidden:
+		return codes.PermissionDenied
 	case txn.CodeNotFound:
 		return codes.NotFound
 	case txn.CodePhase, txn.CodeStaleEpoch, txn.CodeIncomplete:
@@ -345,6 +333,9 @@ func (s *Server) Execute(ctx context.Context, in *apipb.ExecuteRequest) (*apipb.
 	}
 	sp, err := s.spec(gid, in, true)
 	if err != nil {
+		return nil, err
+	}
+	if err := s.checkTries(ctx, gid, in.GetBranches()); err != nil {
 		return nil, err
 	}
 	sp.Digest, sp.Tenant = digest, tenant

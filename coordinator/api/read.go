@@ -1,6 +1,7 @@
 package api
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -19,11 +20,12 @@ func transactionOf(st *txn.State) *apipb.Transaction {
 	out := &apipb.Transaction{
 		Gid: string(st.Gid), Mode: st.Mode.String(), Phase: apipb.Phase(st.Phase), Stopped: st.Stopped, Reason: st.Reason,
 		BegunAt: st.BegunAt, DecidedAt: st.DecidedAt, FinishedAt: st.FinishedAt, Epoch: int64(st.Epoch),
+		Caller: cmp.Or(st.Caller, st.Tenant), Tenant: st.Tenant,
 	}
 	for i := range st.Branches {
 		b := &st.Branches[i]
 		bs := &apipb.BranchState{
-			Id: string(b.ID), TryStatus: b.One.Status.String(), SecondStatus: b.Two.Status.String(),
+			Id: string(b.ID), TryStatus: b.TryStatus().String(), SecondStatus: b.Two.Status.String(),
 			Attempts: uint32(b.One.Attempts + b.Two.Attempts), LastError: b.One.LastError, Result: b.Result, Message: b.Message,
 		}
 		if b.Two.LastError != "" {
@@ -36,18 +38,19 @@ func transactionOf(st *txn.State) *apipb.Transaction {
 
 // Get is apipb.CoordinatorServer's.
 func (s *Server) Get(ctx context.Context, in *apipb.GetRequest) (*apipb.Transaction, error) {
-	if err := s.cfg.CheckGid(in.GetGid()); err != nil {
-		return nil, status.Error(codes.InvalidArgument, err.Error())
+	gid, err := s.gidOf(ctx, in, nil)
+	if err != nil {
+		return nil, err
 	}
-	rep, err := s.cfg.Engine.Do(ctx, engine.Request{Gid: txn.Gid(in.GetGid()), Want: engine.WantAccepted})
+	rep, err := s.cfg.Engine.Do(ctx, engine.Request{Gid: txn.Gid(gid), Want: engine.WantAccepted})
 	if err != nil {
 		return nil, Status(ctx, err)
 	}
 	if rep.State.Phase == txn.PhaseNone {
-		return nil, status.Errorf(codes.NotFound, "transaction %q is unknown: it never began here, or its outcome has expired", in.GetGid())
+		return nil, status.Errorf(codes.NotFound, "transaction %q is unknown: it never began here, or its outcome has expired", gid)
 	}
 	if rep.State.InDoubt {
-		return nil, inDoubt(in.GetGid())
+		return nil, inDoubt(gid)
 	}
 	out := transactionOf(&rep.State)
 	if mutant.On(mutant.StaleRead) && time.Since(time.UnixMilli(out.DecidedAt)) < mutant.ReadDelay {

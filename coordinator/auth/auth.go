@@ -81,6 +81,8 @@ type Identity struct {
 	NoCommonName bool
 	// MFAAt is the time of a multi-factor OIDC login in Unix seconds, as the provider reported it. It is 0 for any other login.
 	MFAAt int64
+	// Subject is the issuer and subject of an OIDC login. Unlike Name, it never changes.
+	Subject string
 }
 
 // Tenant is the scope of the caller's idempotency keys. Certificates without a CommonName share the empty tenant:

@@ -34,3 +34,6 @@ func (g *Guard) IdentifyTokenHash(hash [sha256.Size]byte) (Identity, error) {
 func (g *Guard) AuditRefusal(r *http.Request, id Identity, err error) {
 	g.refused(r.Method+" "+r.URL.Path, id, r.RemoteAddr, err)
 }
+
+// AuditDenial is AuditRefusal for an action that was refused after its route had admitted the caller.
+func (g *Guard) AuditDenial(action string, id Identity, err error) { g.refused(action, id, "", err) }

@@ -11,11 +11,13 @@ func TestAccessWarnings(t *testing.T) {
 		want   []string
 	}{
 		"open":         {Config{}, nil},
-		"tokens":       {Config{Tokens: "t"}, []string{"viewers can read", "encryption at rest is off"}},
-		"OIDC":         {Config{OidcIssuer: "i", Keyset: "k"}, []string{"viewers can read"}},
-		"certificates": {Config{TlsClientCa: "c", Keyset: "k"}, []string{"viewers can read", "is an operator"}},
-		"read-only":    {Config{Tokens: "t", StrictAccess: true, Keyset: "k", KeysetReadOnly: true}, []string{"encryption at rest is off"}},
-		"all on":       {Config{TlsClientCa: "c", StrictAccess: true, Keyset: "k"}, nil},
+		"tokens":       {Config{RegionsFile: "r", RegisteredOnly: true, Tokens: "t"}, []string{"viewers can read", "encryption at rest is off"}},
+		"OIDC":         {Config{RegionsFile: "r", RegisteredOnly: true, OidcIssuer: "i", Keyset: "k"}, []string{"viewers can read"}},
+		"certificates": {Config{RegionsFile: "r", RegisteredOnly: true, TlsClientCa: "c", Keyset: "k"}, []string{"viewers can read", "is an operator"}},
+		"read-only":    {Config{RegionsFile: "r", RegisteredOnly: true, Tokens: "t", StrictAccess: true, Keyset: "k", KeysetReadOnly: true}, []string{"encryption at rest is off"}},
+		"no tenants":   {Config{Tokens: "t", StrictAccess: true, Keyset: "k"}, []string{"participant-tenants is empty"}},
+		"regions":      {Config{Tokens: "t", StrictAccess: true, Keyset: "k", RegionsFile: "r", QuotedKeys: "auto"}, []string{"registered-only is off", "quoted-keys"}},
+		"all on":       {Config{RegionsFile: "r", RegisteredOnly: true, TlsClientCa: "c", StrictAccess: true, Keyset: "k"}, nil},
 	} {
 		got := c.config.AccessWarnings()
 		if len(got) != len(c.want) {

@@ -85,6 +85,9 @@ type Config struct {
 	Tenants      []string `help:"Credentials that share a tenant, with its transactions and idempotency keys. Use the same list on every coordinator." placeholder:"CREDENTIAL=TENANT" group:"Security"`
 	TenantKeys   string   `help:"Stage of moving idempotency keys from credentials to their tenant: prepare, migrate or shared. See docs/access.md." default:"migrate" placeholder:"STAGE" group:"Security"`
 
+	ParticipantTenants []string `help:"Without regions: a participant's base URL and a tenant that may use it. Repeat it for each tenant. With regions, use lockstep participant set --tenant." placeholder:"URL=TENANT" group:"Security"`
+	RegisteredOnly     bool     `help:"Let only admins use branch URLs of unknown participants, so that another host name cannot bypass a participant's tenants." group:"Security"`
+
 	Keyset         string `help:"Tink keyset that encrypts transactions in etcd, the journal, Kafka and the arbiter. Reloaded when the file changes. See docs/encryption.md." placeholder:"FILE" group:"Security"`
 	KeysetReadOnly bool   `help:"Decrypt with --keyset, but store new data unencrypted. Use it until every coordinator has the keyset." group:"Security"`
 
@@ -93,6 +96,7 @@ type Config struct {
 	OidcClientSecretFile string        `help:"File with the client secret. Omit it for a public client." placeholder:"FILE" group:"Sign-in"`
 	OidcRedirectUrl      string        `help:"URL of /auth/callback as browsers reach it. Without it, only ID tokens sent as bearer tokens are accepted." placeholder:"URL" group:"Sign-in"`
 	OidcCa               string        `help:"CA that signed the provider's certificate, instead of the system's." placeholder:"FILE" group:"Sign-in"`
+	OidcTrustedClients   []string      `help:"Other client IDs whose ID tokens for --oidc-client-id are accepted, such as a command-line login." placeholder:"ID" group:"Sign-in"`
 	OidcScopes           []string      `help:"Scopes to request in addition to openid, profile and email." placeholder:"SCOPE" group:"Sign-in"`
 	OidcNameClaim        string        `help:"ID token claim with the user's name for the audit. Users must not be able to change it." default:"email" placeholder:"CLAIM" group:"Sign-in"`
 	OidcGroupsClaim      string        `help:"ID token claim with the user's groups." default:"groups" placeholder:"CLAIM" group:"Sign-in"`
@@ -114,6 +118,10 @@ type Config struct {
 	TimeoutToFail  time.Duration `help:"Timeout of a TCC, XA or prepared message whose client sets none. 0 means 35s." default:"0s" group:"Transactions"`
 	RequestTimeout time.Duration `help:"Timeout of a branch call if the client sets none. 0 means 3s." default:"0s" group:"Transactions"`
 	RetryInterval  time.Duration `help:"First pause after a failed call, and the pause after ONGOING, if the client sets none. 0 means 500ms and 10s." default:"0s" group:"Transactions"`
+
+	DtmAnswers bool   `help:"Read the answers to native transactions by DTM's rules: a web page or an unknown dtm_result is a success, and an invalid try is retried." group:"Transactions"`
+	MissingTry string `help:"What Execute does with a branch that has neither try_url nor no_try: refuse, allow, or fenced to refuse it for participants known to use Lockstep's protocol." default:"fenced" placeholder:"RULE" group:"Transactions"`
+	QuotedKeys string `help:"How a new idempotency key in double quotes is stored: unquote, literal, or auto to unquote only in a new --embedded data directory without regions. See docs/http-api.md." default:"auto" placeholder:"RULE" group:"Transactions"`
 
 	Registry     string `help:"Service registry for discovery:/// targets and --register-as: etcd://HOST:PORT[,HOST:PORT] or consul://HOST:PORT." placeholder:"URL" secret:"true" group:"Discovery"`
 	RegistryFile string `help:"Read --registry from this file." placeholder:"FILE" group:"Discovery"`
@@ -302,6 +310,7 @@ func (c *Config) Check() error {
 			bad("journal-url", "SQLite cannot be shared by coordinators: give postgres://… or mysql://…")
 		}
 	}
+	c.checkRequestRules(bad)
 	if _, err := access.ParseTenants(c.Tenants, c.TenantKeys); err != nil {
 		bad("tenants", "%v", err)
 	}

@@ -7,7 +7,7 @@ func (c *Config) SignIn() signin.Settings {
 	return signin.Settings{
 		Issuer: c.OidcIssuer, ClientID: c.OidcClientId, ClientSecretFile: c.OidcClientSecretFile, RedirectURL: c.OidcRedirectUrl, CAFile: c.OidcCa,
 		Scopes: c.OidcScopes, NameClaim: c.OidcNameClaim, GroupsClaim: c.OidcGroupsClaim, Roles: c.OidcRoles, MFAMethods: c.OidcMfaAmr, MFAClasses: c.OidcMfaAcr,
-		SessionKeyFile: c.SessionKeyFile, SessionLifetime: c.SessionLifetime,
+		SessionKeyFile: c.SessionKeyFile, SessionLifetime: c.SessionLifetime, TrustedClients: c.OidcTrustedClients,
 	}
 }
 

@@ -160,7 +160,7 @@ func refusal(e *txn.Error, v verb) error {
 	if e.Code == txn.CodeInDoubt {
 		return &Fault{Kind: FaultUnavailable, Text: e.Error(), RetryAfter: time.Second}
 	}
-	if e.Code == txn.CodeInvalid {
+	if e.Code == txn.CodeInvalid || e.Code == txn.CodeForbidden {
 		if e.Gid == "" {
 			return &Fault{Kind: FaultInvalid, Text: e.Text}
 		}

@@ -1,6 +1,7 @@
 package dtmwire
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"net/http"
@@ -391,6 +392,9 @@ func (s *Server) httpScanKV(w http.ResponseWriter, r *http.Request) error {
 
 func (s *Server) httpQueryKV(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
+	if q.Get("key") == "" {
+		return s.listKV(w, r, cmp.Or(q.Get("cat"), "topics"))
+	}
 	p, ok, err := s.topics.Row(r.Context(), q.Get("cat"), q.Get("key"))
 	if err != nil {
 		return s.fault(err, verbQuery)
@@ -400,4 +404,22 @@ func (s *Server) httpQueryKV(w http.ResponseWriter, r *http.Request) error {
 		rows = append(rows, kvRowOf(p))
 	}
 	return writeJSON(w, map[string]any{"kv": rows})
+}
+
+// listKV answers with every row of a category.
+func (s *Server) listKV(w http.ResponseWriter, r *http.Request, cat string) error {
+	rows := []kvRow{}
+	for after := ""; ; {
+		page, err := s.topics.Rows(r.Context(), cat, after, pageMax)
+		if err != nil {
+			return s.fault(err, verbQuery)
+		}
+		for _, p := range page {
+			rows = append(rows, kvRowOf(p))
+			after = p.Key
+		}
+		if len(page) < pageMax {
+			return writeJSON(w, map[string]any{"kv": rows})
+		}
+	}
 }

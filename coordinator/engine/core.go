@@ -365,8 +365,12 @@ func (c *Core) Found(at int64, p *pending, tx *record.Tx) {
 		return
 	}
 	state := tx.State
-	if tx.Trimmed {
-		state.Digest = digestOf(p.req.Event) // the original is gone; a repeat must still get the outcome
+	if spec := specOf(p.req.Event); tx.Trimmed && spec.Digest != "" {
+		if tx.Request != nil && !tx.Request.Matches(&spec) {
+			p.finish(answer{reply: rep, err: state.MismatchError()})
+			return
+		}
+		state.Digest = spec.Digest // the original is gone; a repeat must still get the outcome
 	}
 	_, _, err := txn.Step(state, stamp(p.req.Event, at, hs.epoch))
 	if p.req.Resent && answered(p.req.Event, &tx.State) {

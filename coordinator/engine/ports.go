@@ -214,6 +214,8 @@ type Call struct {
 	Promoted bool
 	// Fenced: the registry says that the participant checks epochs. Whoever resolves the call's address sets it.
 	Fenced bool
+	// Native: the transaction came through the native API, so DTM's rules for answers do not apply.
+	Native bool
 	// Global: the transaction's commit point is the arbiter.
 	Global bool
 	// Results of earlier branches that this one asked for, by branch id.
@@ -237,6 +239,7 @@ type CallResult struct {
 	StartedAt  time.Time
 	Took       time.Duration
 	RetryAfter time.Duration // of a Deferred call
+	Rejected   bool          // see txn.Reply.Rejected
 }
 
 // Invoker calls branches. Start returns at once; done is called exactly once per call, from any goroutine, also when

@@ -199,15 +199,15 @@ func stamp(ev txn.Event, at int64, epoch uint64) txn.Event {
 	return ev
 }
 
-// digestOf returns the digest of the request body that an event carries, if any.
-func digestOf(ev txn.Event) string {
+// specOf returns the request of a Prepare or an Execute, and the zero Spec for other events.
+func specOf(ev txn.Event) txn.Spec {
 	switch e := ev.(type) {
 	case txn.Prepare:
-		return e.Spec.Digest
+		return e.Spec
 	case txn.Execute:
-		return e.Spec.Digest
+		return e.Spec
 	}
-	return ""
+	return txn.Spec{}
 }
 
 // Begins says that an event creates the transaction where it is absent: limits on begins count these.

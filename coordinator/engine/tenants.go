@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -20,6 +21,14 @@ func (p *pending) refusedByTenant(s *txn.State) bool {
 			return false
 		}
 	}
-	p.finish(answer{err: &txn.Error{Code: txn.CodeInvalid, Gid: p.req.Gid, Text: "it belongs to another tenant"}})
+	p.finish(answer{err: &txn.Error{Code: txn.CodeInvalid, Gid: p.req.Gid, Text: anotherTenant}})
 	return true
+}
+
+const anotherTenant = "it belongs to another tenant"
+
+// RefusedByTenant reports whether err refuses a request for another tenant's transaction.
+func RefusedByTenant(err error) bool {
+	refusal, ok := errors.AsType[*txn.Error](err)
+	return ok && refusal.Text == anotherTenant
 }

@@ -242,9 +242,9 @@ func (v *Invoker) sendBatch(d *destination, offer string, jobs []job) (again []j
 			again = append(again, j)
 			continue
 		}
-		failed = failed && res.Outcome == txn.Unknown
+		failed = failed && res.Outcome == txn.Unknown && !res.Rejected
 		d.backOff(&res, time.Now())
-		j.done(res)
+		v.finish(j, res)
 	}
 	d.mu.Lock()
 	d.book(v, failed && len(again) == 0, cause)
@@ -283,6 +283,7 @@ func (v *Invoker) judgeMember(d *destination, res *engine.CallResult, a *batchpb
 		return false
 	default:
 		res.Outcome, res.Text = txn.Unknown, fmt.Sprintf("status %d in a batch: %s", a.GetStatus(), message)
+		res.Rejected = v.rejectsTry(res.Call, int(a.GetStatus()))
 	}
 	return true
 }

@@ -48,7 +48,12 @@ func (v *Invoker) callHTTP(ctx context.Context, c *engine.Call, res *engine.Call
 	if err != nil {
 		return err
 	}
-	res.Outcome, res.Text = judge(a.status, a.body)
+	if v.native(c) && a.status == http.StatusOK {
+		res.Outcome, res.Text = judgeNative(c.Op, a)
+	} else {
+		res.Outcome, res.Text = judge(a.status, a.body)
+	}
+	res.Rejected = v.rejectsTry(c, a.status)
 	requireFencing(res, a.code, a.fromLockstep)
 	if res.Outcome == txn.Done && c.WantResult {
 		keep(res, a.body, v.cfg.ResultBytesMax)

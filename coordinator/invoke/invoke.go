@@ -54,6 +54,10 @@ type Config struct {
 	// Resolve gives a call the address and the epoch of its account's home, on a copy of the call; nil leaves calls as they
 	// are. An error makes the call Unknown.
 	Resolve func(c *engine.Call) (*engine.Call, error)
+	// DTMAnswers applies DTM's rules for answers to native transactions too.
+	DTMAnswers bool
+	// SingleRegion says that there is no arbiter, so calls may pass the fences that a conformance check has raised.
+	SingleRegion bool
 	// Around runs each call, or each batch by its first member, and must call f; nil calls it. It labels profiles.
 	Around func(c *engine.Call, f func())
 	// Log gets Debug for each call; nil discards.
@@ -340,9 +344,9 @@ func (v *Invoker) work(d *destination, j job) {
 	for {
 		res, err := v.call(j.call)
 		d.backOff(&res, time.Now())
-		j.done(res)
+		v.finish(j, res)
 		d.mu.Lock()
-		d.book(v, res.Outcome == txn.Unknown, err)
+		d.book(v, res.Outcome == txn.Unknown && !res.Rejected, err)
 		deferred := d.shed(v, &d.queue)
 		if len(d.queue) == 0 {
 			d.running--

@@ -83,7 +83,7 @@ func (e *encoder) shut(at int) {
 
 // sizeHint is near the encoded size of a state, so that the bytes are allocated once.
 func sizeHint(s *txn.State) int {
-	n := 160 + len(s.Gid) + len(s.QueryURL) + len(s.Custom) + len(s.Reason) + len(s.Result) + len(s.Digest) + len(s.Tenant)
+	n := 160 + len(s.Gid) + len(s.QueryURL) + len(s.Custom) + len(s.Reason) + len(s.Result) + len(s.Digest) + len(s.Tenant) + len(s.Caller)
 	for i := range s.Branches {
 		b := &s.Branches[i]
 		n += 24 + len(b.ID) + len(b.Try) + len(b.Confirm) + len(b.Cancel) + len(b.Payload) + len(b.Account)
@@ -134,6 +134,7 @@ func encodeClosed(s *txn.State) ([]byte, error) {
 	e.text(13, s.Result)
 	e.data(14, []byte(s.Digest))
 	e.text(15, s.Tenant)
+	e.text(16, s.Caller)
 	return e.encrypted(purposeClosed)
 }
 

@@ -26,7 +26,7 @@ func generatedClosed(s *txn.State) ([]byte, error) {
 	c := &recordpb.Closed{
 		Gid: string(s.Gid), Mode: uint32(s.Mode), Phase: uint32(phase), Epoch: s.Epoch, BegunAt: s.BegunAt,
 		DecidedAt: s.DecidedAt, QueryUrl: s.QueryURL, Custom: s.Custom, Reason: s.Reason, Result: s.Result,
-		Digest: []byte(s.Digest), Tenant: s.Tenant, Options: OptionsToPB(&s.Opt),
+		Digest: []byte(s.Digest), Tenant: s.Tenant, Caller: s.Caller, Options: OptionsToPB(&s.Opt),
 	}
 	if len(s.Branches) > 0 {
 		store := make([]recordpb.Branch, len(s.Branches))

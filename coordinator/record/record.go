@@ -176,6 +176,8 @@ type Tx struct {
 	DecisionEpoch, FinishEpoch uint64
 	// Trimmed: the journal keeps the outcome alone, and of State only what its row says. No record is stored so.
 	Trimmed bool
+	// Request identifies the request of a trimmed transaction; nil if it was not kept.
+	Request *txn.RequestSum
 }
 
 // Encode gives the record's bytes. It fills Closed where the state is decided and Progress where it is finished, if

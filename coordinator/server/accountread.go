@@ -1,11 +1,24 @@
 package server
 
-import "github.com/lockstep-tx/lockstep/coordinator/internal/accountread"
+import (
+	"context"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/accountread"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
 
 func (s *Server) accountReader() *accountread.Server {
 	if s.regions == nil {
 		return &accountread.Server{}
 	}
 	p := s.regions.place
-	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: p.RegionName, HTTP: s.regions.http}
+	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: p.RegionName, HTTP: s.regions.http, MayRead: s.mayReadAccounts}
+}
+
+// mayReadAccounts admits an application only if the participant lists its tenant by name.
+func (s *Server) mayReadAccounts(ctx context.Context, p *registry.Participant) bool {
+	id := auth.From(ctx)
+	return id.Role != auth.RoleApplication || slices.Contains(p.Tenants, s.tenants.Of(id))
 }

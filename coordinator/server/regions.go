@@ -81,6 +81,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 		return err
 	}
 	s.regions = &regions{file: f, client: cli, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 16}}}
+	s.signIn.StoreSignOuts(cli, arbiter.Prefix+"table/signed-out/")
 	s.regions.admin = &http.Client{Timeout: 10 * time.Second, Transport: s.peerTransport(),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{

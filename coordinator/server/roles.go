@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
@@ -16,9 +17,9 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 )
 
-// applicationRoutes returns the HTTP paths and gRPC methods of the application role. All of them go through access.Engine.
+// applicationRoutes returns the HTTP paths and gRPC methods of the application role. Each checks the caller's tenant.
 func applicationRoutes() map[string]bool {
-	routes := map[string]bool{"/api/json-rpc": true, nativehttp.OpenAPIPath: true}
+	routes := map[string]bool{"/api/json-rpc": true, nativehttp.OpenAPIPath: true, apipb.Accounts_Read_FullMethodName: true}
 	for prefix, names := range map[string]string{
 		dtmwire.Prefix + "/": "newGid version prepare submit abort registerBranch registerTccBranch registerXaBranch prepareWorkflow query all",
 		dtmService:           "NewGid Prepare Submit Abort RegisterBranch PrepareWorkflow",

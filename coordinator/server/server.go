@@ -70,6 +70,7 @@ type Server struct {
 	alerts   *telemetry.Alerts
 	tracer   *tracing.Tracer
 	guard    *auth.Guard
+	tenants  *access.Tenants
 	signIn   *signin.Service
 	certs    *auth.Certificates
 	wire     *dtmwire.Server
@@ -82,6 +83,8 @@ type Server struct {
 	monitors []*health.Monitor
 	stops    []func() error
 	stopping atomic.Bool
+
+	unquoteKeys bool
 }
 
 // startTimeout bounds the start of the embedded member and the first answer of an external cluster.
@@ -99,7 +102,7 @@ func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logg
 	}
 	s := &Server{TrimEvery: trimEvery, cfg: cfg, version: version, log: log, clock: clock.New()}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors, s.registerGauges, s.registerShardGauges,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -172,6 +175,7 @@ func (s *Server) openStore(ctx context.Context) error {
 		s.onClose(cli.Close)
 	}
 	s.store = etcdstore.New(s.etcd, s.log)
+	s.signIn.StoreSignOuts(s.etcd, etcdstore.Prefix+"signed-out/") // with regions, the arbiter takes its place
 	if err := s.store.CheckFormat(ctx); err != nil {
 		return err
 	}
@@ -216,7 +220,7 @@ func (s *Server) build(ctx context.Context) error {
 		return err
 	}
 	s.invoker = invoke.New(invoke.Config{InFlightMax: c.BranchInflightMax, BreakerFails: c.BreakerFails, BreakerPause: c.BreakerPause, Allow: allow, TLS: secure, Resolve: s.resolver(), Around: s.aroundCall(), Log: s.log,
-		Proxy: s.branchProxy(), Registry: c.Registry, ConnectionAge: c.BranchConnectionAge})
+		Proxy: s.branchProxy(), Registry: c.Registry, ConnectionAge: c.BranchConnectionAge, SingleRegion: s.regions == nil, DTMAnswers: c.DtmAnswers})
 	s.onClose(func() error { s.invoker.Close(); return nil })
 	var creds credentials.TransportCredentials
 	if s.certs != nil {
@@ -258,7 +262,12 @@ func (s *Server) build(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("tenants: %w", err)
 	}
-	scoped := access.Engine{Runner: s.runner, Tenants: tenants}
+	participants, err := s.participantAccess()
+	if err != nil {
+		return err
+	}
+	s.tenants = tenants
+	scoped := access.Engine{Runner: s.runner, Tenants: tenants, Participants: participants, Refused: s.guard.AuditDenial}
 	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log})
 	s.wire = dtmwire.New(guarded, s.regionStore().KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
@@ -268,7 +277,7 @@ func (s *Server) build(ctx context.Context) error {
 	}
 	s.native = api.New(api.Config{
 		Engine: guarded, Rules: s.wire, CheckGid: dtmwire.CheckGid, NewGid: s.wire.NewGid, WaitMax: c.WaitMax,
-		Global: s.regions != nil, GlobalDefault: c.Durability == "global",
+		Global: s.regions != nil, GlobalDefault: c.Durability == "global", UnquoteKeys: s.unquoteKeys, Recovering: s.recovering, NeedsTry: s.tryRule(),
 		Tenant:     func(ctx context.Context) string { return tenants.KeyScope(auth.From(ctx)) },
 		UsedScopes: func(ctx context.Context) []string { return tenants.UsedScopes(auth.From(ctx)) },
 	})

@@ -215,3 +215,27 @@ func TestSignInSettingsAreChecked(t *testing.T) {
 		t.Errorf("off loopback, OIDC should need TLS but no other credentials: %v", err)
 	}
 }
+
+func TestSigningOutEndsCopiesOfTheSessionInEveryRegion(t *testing.T) {
+	t.Parallel()
+	token, line := auth.NewToken(auth.RoleAdmin, "ann")
+	tokens, key := filepath.Join(t.TempDir(), "tokens"), filepath.Join(t.TempDir(), "key")
+	put(t, tokens, line)
+	put(t, key, strings.Repeat("k", 32))
+	flags, ca, _ := securedFlags(t)
+	regions, _ := regionPair(t, append(flags, "--tokens", tokens, "--session-key-file", key)...)
+	send := func(b browser, region, path string) int {
+		b.Transport = web(t, ca.client()).Transport
+		code, _, _ := ask(t, b.Client, http.MethodPost, "https://"+regions[region].addr.Admin+path, "", `{"token":"`+token+`"}`)
+		return code
+	}
+	original, copied, other, site := newBrowser(t), newBrowser(t), newBrowser(t), &url.URL{Scheme: "https", Host: "127.0.0.1"}
+	send(original, "east", "/auth/token")
+	send(other, "east", "/auth/token")
+	copied.Jar.SetCookies(site, original.Jar.Cookies(site))
+	got := [4]int{send(copied, "west", "/v1/authorize"), send(original, "east", "/auth/logout"), send(copied, "east", "/v1/authorize"), send(other, "east", "/v1/authorize")}
+	if got != [4]int{200, 200, 401, 200} {
+		t.Fatalf("the copy, the sign-out, the copy again and another session get %v", got)
+	}
+	eventually(t, "west refuses the copy", func() bool { return send(copied, "west", "/v1/authorize") == http.StatusUnauthorized })
+}

@@ -347,6 +347,11 @@ func (w *work) forwardReply(i int, one *OpState, e Reply) {
 		return
 	}
 	if w.s.Phase == PhaseRunning && !w.s.halted() {
+		if e.Rejected {
+			// Unlike a refusal, this says nothing about earlier attempts or other regions, so it ends like a timeout.
+			w.giveUp(fmt.Sprintf("branch %s rejected its try: %s", b.ID, Clip(e.Text)))
+			return
+		}
 		if n := w.s.Opt.RetryLimit; n > 0 && w.s.Retries > n && one.Status == OpPending && e.Outcome != Deferred && e.Outcome != Stale {
 			w.giveUp(fmt.Sprintf("RetryCount is greater than RetryLimit, RetryLimit: %d%s", n, w.pendingTry()))
 			return

@@ -22,6 +22,8 @@ const (
 	CodeIncomplete
 	// CodeInDoubt: a failed region may have decided the transaction. The client repeats the same request later.
 	CodeInDoubt
+	// CodeForbidden: the caller's tenant may not use a participant.
+	CodeForbidden
 )
 
 func (c Code) String() string {
@@ -42,6 +44,8 @@ func (c Code) String() string {
 		return "incomplete"
 	case CodeInDoubt:
 		return "in_doubt"
+	case CodeForbidden:
+		return "forbidden"
 	}
 	return fmt.Sprintf("code(%d)", uint8(c))
 }

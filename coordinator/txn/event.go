@@ -13,6 +13,7 @@ type Spec struct {
 	Custom   string
 	Digest   string
 	Tenant   string
+	Caller   string
 }
 
 // Prepare begins a transaction whose client drives phase one, or whose submit comes later. A repeat while prepared
@@ -116,6 +117,8 @@ type Reply struct {
 	Recovering bool
 	// Promoted: the answer came from a replica that a failover promoted, which may not know an earlier try.
 	Promoted bool
+	// Rejected: the outcome is Unknown, and the participant found the call invalid, so a repeat cannot succeed.
+	Rejected bool
 }
 
 // Tick says what time it is. Timeouts and retries come due by it alone.

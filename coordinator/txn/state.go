@@ -36,10 +36,12 @@ type State struct {
 	Reason string
 	// Result is a workflow's result, as its client sent it (base64 text).
 	Result string
-	// Digest of the request's body, for idempotency keys; empty without one.
+	// Digest of a native request's body; empty for DTM's protocols.
 	Digest string
 	// Tenant whose request began it; empty without tenants.
 	Tenant string
+	// Caller names the credential that began it; empty if that name is Tenant.
+	Caller string
 	// Retries counts failed phase-one calls, for RetryLimit; shared by all branches as in DTM.
 	Retries int
 }
@@ -130,6 +132,14 @@ type Branch struct {
 	// One is the forward call of phase one, Two the call after the decision.
 	One OpState
 	Two OpState
+}
+
+// TryStatus is the status to show for the forward call. A call without an address is stored as done, but was never sent.
+func (b *Branch) TryStatus() OpStatus {
+	if b.Try == "" && b.One.Status == OpDone {
+		return OpSkipped
+	}
+	return b.One.Status
 }
 
 // OpStatus is how far one call of a branch is. The numbers are on the wire of the record: append only.

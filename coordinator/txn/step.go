@@ -88,7 +88,7 @@ func (w *work) begin(sp Spec, phase Phase) {
 	w.s = State{
 		Gid: w.s.Gid, Mode: sp.Mode, Phase: phase, Epoch: w.epoch, BegunAt: w.at, UpdatedAt: w.at,
 		Opt: sp.Opt, Branches: slices.Clone(sp.Branches), QueryURL: sp.QueryURL, Custom: sp.Custom,
-		Digest: sp.Digest, Tenant: sp.Tenant,
+		Digest: sp.Digest, Tenant: sp.Tenant, Caller: sp.Caller,
 	}
 	w.owned = true
 	for i := range w.s.Branches {
@@ -121,14 +121,14 @@ func (w *work) prepare(e Prepare) error {
 		w.wake()
 		return nil
 	case w.s.Mode != e.Spec.Mode:
-		return w.s.refuse(CodeMismatch, "it was begun as %s, not as %s: use another gid", w.s.Mode, e.Spec.Mode)
+		return w.s.refuse(CodeMismatch, "it was begun as %s, not as %s, and is %s", w.s.Mode, e.Spec.Mode, w.s.Phase)
 	case w.s.InDoubt:
 		return w.s.refuseDoubt("prepared again")
 	case e.Spec.Digest != "" && w.s.reconstructed():
 		w.emit(Answer{Accepted})
 		return nil
-	case e.Spec.Digest != w.s.Digest:
-		return w.s.refuse(CodeMismatch, "its idempotency key was used with another body: use another key")
+	case e.Spec.Digest != w.s.Digest && !w.s.repeatedBy(&e.Spec):
+		return w.s.MismatchError()
 	case w.s.Mode == ModeWorkflow:
 		// prepareWorkflow returns the existing one in whatever status.
 		w.emit(Answer{Accepted})
@@ -140,7 +140,7 @@ func (w *work) prepare(e Prepare) error {
 		w.emit(Answer{Accepted})
 		return nil
 	}
-	return w.s.refuse(CodePhase, "it is %s and cannot be prepared again: use another gid", w.s.Phase)
+	return w.s.refuse(CodePhase, "it is %s and cannot be prepared again", w.s.Phase)
 }
 
 func (w *work) register(e Register) error {
@@ -334,9 +334,9 @@ func (w *work) execute(e Execute) error {
 		return w.s.refuseDoubt("executed")
 	}
 	if w.s.Phase != PhaseNone {
-		repeat := w.s.Digest != "" && w.s.Digest == e.Spec.Digest || w.s.reconstructed()
+		repeat := w.s.repeatedBy(&e.Spec) || w.s.reconstructed()
 		if w.s.Mode != e.Spec.Mode || !repeat {
-			return w.s.refuse(CodeMismatch, "the gid or idempotency key was used with another body: use another")
+			return w.s.MismatchError()
 		}
 		w.emit(Answer{Accepted})
 		w.answerStanding()

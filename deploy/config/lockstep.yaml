@@ -39,6 +39,11 @@ insecure: false
 strict-access: false
 tenants: []
 tenant-keys: "migrate"
+participant-tenants: []
+registered-only: false
+dtm-answers: false
+missing-try: fenced
+quoted-keys: auto
 keyset: ""
 keyset-read-only: false
 oidc-issuer: ""
@@ -46,6 +51,7 @@ oidc-client-id: ""
 oidc-client-secret-file: ""
 oidc-redirect-url: ""
 oidc-ca: ""
+oidc-trusted-clients: []
 oidc-scopes: []
 oidc-name-claim: "email"
 oidc-groups-claim: "groups"

@@ -19,4 +19,8 @@ branch-cert: "/etc/lockstep/tls.crt"
 branch-key: "/etc/lockstep/tls.key"
 tokens: "/etc/lockstep/tokens"
 strict-access: true
+registered-only: true
+tenants: ["payments-east=payments", "payments-west=payments"]
+tenant-keys: "shared"
+quoted-keys: "unquote"
 keyset: "/etc/lockstep/keyset.json"

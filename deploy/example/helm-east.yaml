@@ -9,11 +9,19 @@ etcd:
 journal: {existingSecret: journal, migrationSecret: journal-owner}
 certManager:
   enabled: true
-  issuerRef: {kind: ClusterIssuer, name: lockstep-ca}
+  # Whoever may use the issuer can request OU=admin, so it must not be a ClusterIssuer.
+  issuerRef: {kind: Issuer, name: lockstep-ca}
 coordinator:
   replicas: 2
+  config:
+    # Register each participant with its callers: lockstep participant set payments --tenant payments
+    registered-only: true
+    tenants: [payments-east=payments, payments-west=payments]
+    tenant-keys: shared
+    quoted-keys: unquote
 arbiter:
   enabled: true
+  extraArgs: [--tls-coordinator-names=lockstep]
   otherMembers:
     - west-lockstep-arbiter-0=lockstep-arbiter-0.lockstep-arbiter.west.svc.cluster.local:36781
     - witness-lockstep-arbiter-0=lockstep-arbiter-0.lockstep-arbiter.witness.svc.cluster.local:36781

@@ -31,6 +31,9 @@ func (p *Participant) mountAudit(mux *http.ServeMux) {
 }
 
 func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
+	if p.invariants != nil && q.Has("invariants") {
+		return p.readInvariants(ctx)
+	}
 	since, err := strconv.ParseInt(q.Get("since"), 10, 64)
 	if err != nil {
 		return nil, fmt.Errorf("%w: since: %w", barrier.ErrInvalid, err)
@@ -41,10 +44,12 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 	}
 	var out struct {
 		barrier.Audit
-		Blocks    []barrier.Block `json:"blocks,omitempty"`
-		Untracked []OpenHold      `json:"untracked,omitempty"`
-		Ledger    any             `json:"ledger,omitempty"`
+		Blocks     []barrier.Block `json:"blocks,omitempty"`
+		Untracked  []OpenHold      `json:"untracked,omitempty"`
+		Ledger     any             `json:"ledger,omitempty"`
+		Invariants bool            `json:"invariants,omitempty"`
 	}
+	out.Invariants = p.invariants != nil
 	if out.Audit, err = p.barrier.Audit(ctx, time.UnixMilli(since)); err != nil {
 		return nil, err
 	}
@@ -87,6 +92,7 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 		Do, Account string
 		barrier.BranchKey
 		Was, Want barrier.FenceState
+		Slots     []int
 	}
 	if err := readJSON(w, r, &in); err != nil {
 		return err
@@ -94,6 +100,8 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 	switch in.Do {
 	case "fence":
 		return p.barrier.RepairFence(r.Context(), in.Was, in.Want)
+	case "reset":
+		return p.barrier.ResetFences(r.Context(), in.Slots)
 	case "unblock":
 		return p.fenced(r, nil, func(ctx context.Context, tx *sql.Tx) error { return p.barrier.Unblock(ctx, tx, in.Account) })
 	case "track":
@@ -101,5 +109,5 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 			return p.barrier.TrackHold(ctx, tx, in.BranchKey, in.Account)
 		})
 	}
-	return fmt.Errorf("%w: do: %q is not fence, unblock or track", barrier.ErrInvalid, in.Do)
+	return fmt.Errorf("%w: do: %q is not fence, reset, unblock or track", barrier.ErrInvalid, in.Do)
 }

@@ -104,6 +104,7 @@ type Participant struct {
 	exec     *executor
 
 	reservations *barrier.Reservations
+	invariants   InvariantsFunc
 
 	format     int // the newest data format that it can read; 0 if it offers none
 	markFormat func(ctx context.Context, version int) error

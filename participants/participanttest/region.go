@@ -10,11 +10,12 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/checkfence"
 )
 
 // The epochs of a slot that is handed over: begun at, released at, and adopted at again.
 const (
-	before, released, after = 202, 300, 302
+	before, released, after = checkfence.Before, checkfence.Released, checkfence.After
 )
 
 // region makes a request of the kind that a region's coordinators make.

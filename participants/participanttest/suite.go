@@ -67,7 +67,11 @@ type Finding struct {
 }
 
 // Report of a run, in the order of the checks.
-type Report struct{ Findings []Finding }
+type Report struct {
+	Findings []Finding
+	// Warning describes fences that still refuse coordinators after the run.
+	Warning string
+}
 
 // Count counts the findings with that verdict.
 func (r *Report) Count(v Verdict) (n int) {
@@ -87,6 +91,9 @@ func (r *Report) Write(w io.Writer) {
 			fmt.Fprintf(w, "             %s\n", strings.ReplaceAll(f.Why, "\n", "\n             "))
 		}
 	}
+	if r.Warning != "" {
+		fmt.Fprintf(w, "\nWARNING: %s\n", r.Warning)
+	}
 	fmt.Fprintf(w, "\n%d passed, %d failed, %d not checked\n", r.Count(Pass), r.Count(Fail), r.Count(NotChecked))
 }
 
@@ -96,6 +103,9 @@ func Run(t *testing.T, target Target) {
 	r, err := Check(t.Context(), target)
 	if err != nil {
 		t.Fatal(err)
+	}
+	if r.Warning != "" {
+		t.Log(r.Warning)
 	}
 	for _, f := range r.Findings {
 		t.Run(f.Check, func(t *testing.T) {
@@ -119,6 +129,13 @@ func Check(ctx context.Context, target Target) (*Report, error) {
 		return nil, err
 	}
 	defer r.close()
+	if target.RegionURL != "" {
+		restore, err := r.protectFences()
+		if err != nil {
+			return nil, err
+		}
+		defer restore()
+	}
 	if err := r.probe(); err != nil {
 		return nil, err
 	}

@@ -39,6 +39,8 @@ type Member struct {
 	StrictAccess bool
 	// MemberNames, if set, are the only CommonNames that may connect to Peer.
 	MemberNames []string
+	// CoordinatorNames are the CommonNames of the coordinators. If set, only they and admins may administer the deployment.
+	CoordinatorNames []string
 }
 
 // Running is a member in this process.

@@ -52,6 +52,10 @@ func (m *Member) authorize(ctx context.Context, method string, request any) erro
 		return status.Errorf(codes.PermissionDenied, "the certificate %q is a viewer's and may not change the arbiter", subject.CommonName)
 	case m.StrictAccess && !viewer && !slices.Contains(units, "operator") && !slices.Contains(units, "admin"):
 		return status.Errorf(codes.PermissionDenied, "the certificate %q needs OU=viewer, operator or admin to use the arbiter", subject.CommonName)
+	case len(m.CoordinatorNames) > 0 && !slices.Contains(units, "admin"):
+		if action := reservedAction(method, request, slices.Contains(m.CoordinatorNames, subject.CommonName)); action != "" {
+			return status.Errorf(codes.PermissionDenied, "the certificate %q needs OU=admin to %s", subject.CommonName, action)
+		}
 	}
 	return nil
 }

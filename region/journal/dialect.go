@@ -35,8 +35,8 @@ type dialect struct {
 	locked func(ctx context.Context, db *sql.DB, migrate func(querier) error) error
 	// deleteRows takes body, a time and a limit: whole rows of that body finished before the time, the oldest first.
 	deleteRows string
-	// empty drops the bodies of such rows.
-	empty func(ctx context.Context, j *Journal, body int, before int64, limit int) (int64, error)
+	// empty drops the bodies of the rows that where selects, and sets progress to the expression summary.
+	empty func(ctx context.Context, j *Journal, summary, where string, args []any) (int64, error)
 	// byFinish follows the table's name in a query that shall use the index on finished_at.
 	byFinish string
 	// byID follows the table's name in a query that shall go by id, with a space behind it: SQLite takes any index that
@@ -49,11 +49,9 @@ type dialect struct {
 	already func(error) bool
 }
 
-// emptyBy is dialect.empty where a statement does it.
-func emptyBy(stmt string) func(context.Context, *Journal, int, int64, int) (int64, error) {
-	return func(ctx context.Context, j *Journal, body int, before int64, limit int) (int64, error) {
-		return affected(j.write.ExecContext(ctx, stmt, body, before, limit))
-	}
+// emptyInPlace is dialect.empty for the servers.
+func emptyInPlace(ctx context.Context, j *Journal, summary, where string, args []any) (int64, error) {
+	return affected(j.write.ExecContext(ctx, j.d.bind("UPDATE lockstep_journal SET body = 0, closed = NULL, progress = "+summary+" WHERE "+where), args...))
 }
 
 func affected(res sql.Result, err error) (int64, error) {

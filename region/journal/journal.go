@@ -268,13 +268,17 @@ func (s *stored) tx() (*record.Tx, error) {
 		if !r.Phase.Finished() || r.Mode < txn.ModeTCC || r.Mode > txn.ModeWorkflow {
 			return nil, fmt.Errorf("transaction %q: %w: its bodies were trimmed in phase %s, mode %s", string(r.Gid), record.ErrCorrupt, r.Phase, r.Mode)
 		}
-		return &record.Tx{
+		tx := &record.Tx{
 			State: txn.State{
 				Gid: r.Gid, Mode: r.Mode, Phase: r.Phase, BegunAt: r.BegunAt, DecidedAt: r.DecidedAt,
 				FinishedAt: r.FinishedAt, UpdatedAt: r.FinishedAt,
 			},
 			Decision: r.Decision, Finish: r.Finish, DecisionEpoch: r.DecisionEpoch, FinishEpoch: r.FinishEpoch, Trimmed: true,
-		}, nil
+		}
+		if err := tx.ReadSummary(s.summary); err != nil {
+			return nil, fmt.Errorf("transaction %q: %w", string(r.Gid), err)
+		}
+		return tx, nil
 	}
 	tx, err := record.FromParts(r.Closed, r.Progress, r.Decision, r.Finish, r.DecisionEpoch, r.FinishEpoch)
 	switch {
@@ -342,7 +346,7 @@ func (j *Journal) Trim(ctx context.Context, bodies, rows int64, limit int) (int,
 	}
 	emptied := 0
 	if err == nil {
-		emptied, err = j.trim(ctx, limit, func(chunk int) (int64, error) { return j.d.empty(ctx, j, 1, bodies, chunk) })
+		emptied, err = j.trim(ctx, limit, func(chunk int) (int64, error) { return j.summarize(ctx, bodies, chunk) })
 	}
 	if err != nil {
 		err = fmt.Errorf("trim the journal at %s: %w", j.where, err)

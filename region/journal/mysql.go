@@ -35,12 +35,11 @@ var mysqlDialect = &dialect{
 	},
 	locked:     lockedMySQL,
 	deleteRows: `DELETE FROM lockstep_journal WHERE body = ? AND finished_at < ?` + keepUnread + keepCarried + ` ORDER BY finished_at LIMIT ?`,
-	empty: emptyBy(`UPDATE lockstep_journal SET body = 0, closed = NULL, progress = NULL
-		WHERE body = ? AND finished_at < ?` + keepUnread + ` ORDER BY finished_at LIMIT ?`),
-	byFinish: " FORCE INDEX (lockstep_journal_finished)",
-	byID:     "FORCE INDEX (PRIMARY) ",
-	byKind:   " FORCE INDEX (lockstep_journal_kind)",
-	already:  func(err error) bool { return mysqlCode(err) == 1061 || mysqlCode(err) == 1060 }, // duplicate key name, column name
+	empty:      emptyInPlace,
+	byFinish:   " FORCE INDEX (lockstep_journal_finished)",
+	byID:       "FORCE INDEX (PRIMARY) ",
+	byKind:     " FORCE INDEX (lockstep_journal_kind)",
+	already:    func(err error) bool { return mysqlCode(err) == 1061 || mysqlCode(err) == 1060 }, // duplicate key name, column name
 }
 
 func mysqlCode(err error) uint16 {

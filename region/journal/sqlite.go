@@ -147,7 +147,7 @@ func sqliteRows(ctx context.Context, j *Journal, tx *sql.Tx, rows []*engine.Row)
 
 // emptySQLite deletes rows and inserts them again without bodies. A row that an UPDATE makes shorter (or a REPLACE, which
 // does the same) leaves a hole in its page, which no later row can use as ids ascend; a DELETE lets SQLite free the page.
-func emptySQLite(ctx context.Context, j *Journal, body int, before int64, limit int) (int64, error) {
+func emptySQLite(ctx context.Context, j *Journal, summary, where string, args []any) (int64, error) {
 	tx, err := j.write.BeginTx(ctx, nil)
 	if err != nil {
 		return 0, err
@@ -160,10 +160,10 @@ func emptySQLite(ctx context.Context, j *Journal, body int, before int64, limit 
 		stmt string
 		args []any
 	}{
-		{"CREATE TEMP TABLE IF NOT EXISTS emptied AS SELECT " + header + " FROM lockstep_journal WHERE 0", nil},
-		{"INSERT INTO temp.emptied SELECT " + header + " FROM main.lockstep_journal WHERE body = ? AND finished_at < ?" + keepUnread + " ORDER BY finished_at LIMIT ?", []any{body, before, limit}},
+		{"CREATE TEMP TABLE IF NOT EXISTS emptied AS SELECT " + header + ", progress FROM lockstep_journal WHERE 0", nil},
+		{"INSERT INTO temp.emptied SELECT " + header + ", " + summary + " FROM main.lockstep_journal NOT INDEXED WHERE " + where, args},
 		{"DELETE FROM main.lockstep_journal WHERE id IN (SELECT id FROM temp.emptied)", nil},
-		{"INSERT INTO main.lockstep_journal (body, " + header + ") SELECT 0, " + header + " FROM temp.emptied ORDER BY id", nil},
+		{"INSERT INTO main.lockstep_journal (body, progress, " + header + ") SELECT 0, progress, " + header + " FROM temp.emptied ORDER BY id", nil},
 		{"DELETE FROM temp.emptied", nil},
 	} {
 		res, err := tx.ExecContext(ctx, step.stmt, step.args...)

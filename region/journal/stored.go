@@ -17,6 +17,8 @@ type stored struct {
 	row  engine.Row
 	body int
 	bad  string // what cannot be read; tx says it
+	// summary is the progress column of a trimmed row; see record.Tx.Summary.
+	summary []byte
 }
 
 // noByte is a mode or a phase that is none.
@@ -48,6 +50,9 @@ func (s *stored) scan(scan func(...any) error) error {
 	}
 	if s.body != 1 && len(r.Closed) > 0 {
 		s.bad, r.Mode = "it has bodies, and is marked as if it had none", noByte
+	} else if s.body == 0 {
+		s.summary = r.Progress
+		r.Progress = nil
 	}
 	return nil
 }

@@ -80,6 +80,8 @@ const (
 	UnitSwapped Class = "D24"
 	// ChainsDiffer: two journals have different chains at one number.
 	ChainsDiffer Class = "CHAIN"
+	// Invariant: a participant's own invariant is violated. Account has the invariant's name.
+	Invariant Class = "INVARIANT"
 )
 
 // Status of a finding.
@@ -237,6 +239,9 @@ func (f *Finding) facts() string { return cmp.Or(f.Facts, f.Text) }
 
 // goesOn takes over what was made of a finding, as long as its facts are the same: others are to be decided anew.
 func (f *Finding) goesOn(was *Finding) {
+	if f.withinAccepted(was) {
+		f.Facts = was.Facts
+	}
 	if was.facts() != f.facts() && (was.Facts != "" || was.Text != f.Text) { // one of an earlier version has its text alone
 		return
 	}

@@ -43,6 +43,9 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	case AmountAltered, Compensating, PhantomEntry, CancelTwice:
 		faulty, checked := r.looked.faulty[at]
 		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()] && r.barrierRowsAreRight(ctx, f)
+	case Invariant:
+		violated, checked := r.looked.faulty[everywhere(f.Participant)]
+		return checked && f.FoundMillis < r.looked.begun && !violated[f.Account]
 	case PhantomHold, TxMissing:
 		return f.Participant == "" && r.recordsAgree(ctx, f)
 	case LostConfirm, LostCancel, ConfirmTwice, BothApplied, LegAltered, WrongAccount, RowMissing, EffectMissing, NeverTried, AppliedTwice, UnitSwapped, StatusFlipped, SetBack:

@@ -136,7 +136,7 @@ func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
 		if mutant.On(mutant.GuessesAmbiguous) {
 			return r.end(ctx, f, Cancel)
 		}
-	case BothApplied, PhantomEntry, NeverTried, ChainsDiffer:
+	case BothApplied, PhantomEntry, NeverTried, ChainsDiffer, Invariant:
 	}
 	return "", fmt.Errorf("a finding of class %s has no automatic repair and needs manual review", f.Class)
 }

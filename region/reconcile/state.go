@@ -19,6 +19,7 @@ import (
 
 // audit is a participant's answer to GET /lockstep/audit.
 type audit struct {
+	Invariants            bool
 	Fences                []fenceRow
 	Malformed, Unassigned []branchKey
 	Untracked             []struct{ Gid, Branch, Account string }
@@ -105,6 +106,7 @@ func (r *Reconciler) compareState(ctx context.Context, rep *Report, name string,
 	}
 	// An account's definition must be repaired before its counters, which have the same finding id. The first one is kept.
 	rep.Findings = append(confirmed, rep.Findings...)
+	second.invariants(ctx, regions)
 }
 
 // subject is the key of a finding in looked.faulty.

@@ -44,6 +44,8 @@ type Participant struct {
 	Can *Capabilities `json:"can,omitempty"`
 	// Format is the version of its own data that the participant may write. 0 means 1.
 	Format int `json:"format,omitempty"`
+	// Tenants may use the participant in their transactions. Empty or AnyTenant admits all.
+	Tenants []string `json:"tenants,omitempty"`
 	// Rev is the row's revision in the arbiter; not stored.
 	Rev int64 `json:"-"`
 }
@@ -99,7 +101,7 @@ func (p *Participant) Check(regions []string) error {
 	if !slices.Contains([]Placement{"", Shared, Pinned, Replicated}, p.Placement) {
 		errs = append(errs, fmt.Errorf("placement: %q is not shared, pinned or replicated", p.Placement))
 	}
-	return errors.Join(errs...)
+	return errors.Join(append(errs, p.checkTenants())...)
 }
 
 // At is the participant at other endpoints. Those that it leaves are among its former ones.
@@ -140,6 +142,9 @@ type Table struct {
 	// bases by length, the longest first: an absolute URL belongs to the longest one that begins it. Of equal ones a present
 	// endpoint comes before a former one.
 	bases []base
+	// sites are the bases in normal form, and restricted is set if a participant limits its tenants.
+	sites      []site
+	restricted bool
 }
 
 type base struct {
@@ -170,6 +175,7 @@ func NewTable(list []Participant) *Table {
 		}
 	}
 	sort.SliceStable(t.bases, func(i, j int) bool { return len(t.bases[i].prefix) > len(t.bases[j].prefix) })
+	t.indexSites()
 	return t
 }
 

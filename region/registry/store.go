@@ -28,6 +28,9 @@ func Load(ctx context.Context, a *arbiter.Arbiter) (*Table, error) {
 		}
 		list[i].Rev = row.Rev
 	}
+	if err := restoreTenants(ctx, a, list); err != nil {
+		return nil, err
+	}
 	return NewTable(list), nil
 }
 
@@ -37,7 +40,11 @@ func Set(ctx context.Context, a *arbiter.Arbiter, p Participant) error {
 	if err != nil {
 		return err
 	}
-	_, err = a.Put(ctx, table, arbiter.Row{Key: p.Name, Value: value, Rev: p.Rev})
+	rows, err := tenantRows(ctx, a, &p)
+	if err != nil {
+		return err
+	}
+	_, err = a.PutAll(ctx, append(rows, arbiter.In{Table: table, Row: arbiter.Row{Key: p.Name, Value: value, Rev: p.Rev}})...)
 	return err
 }
 

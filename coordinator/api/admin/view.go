@@ -5,6 +5,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"sort"
 	"strings"
@@ -35,6 +36,9 @@ type Transaction struct {
 	Next       string   `json:"next,omitempty"` // a command to paste, where an act is called for
 	// Bodies: false where only the outcome is still kept.
 	Bodies bool `json:"bodies"`
+	// Caller names the credential that began it, and Tenant that credential's tenant. Both are empty if they were not recorded.
+	Caller string `json:"caller,omitempty"`
+	Tenant string `json:"tenant,omitempty"`
 }
 
 // Decided is commit or abort; "" before either.
@@ -81,6 +85,7 @@ func ViewOf(rep *engine.Reply, full bool) Transaction {
 	t := Transaction{
 		Gid: string(s.Gid), Mode: s.Mode.String(), Status: s.Phase.String(), Phase: s.Phase.String(), Slot: slot.Of(string(s.Gid)), Epoch: s.Epoch,
 		BegunAt: s.BegunAt, UpdatedAt: s.UpdatedAt, DecidedAt: s.DecidedAt, FinishedAt: s.FinishedAt, Reason: s.Reason, Fails: s.MaxFails(), Bodies: !rep.Trimmed,
+		Caller: cmp.Or(s.Caller, s.Tenant), Tenant: s.Tenant,
 	}
 	if next := txn.NextWake(s); next > 1 {
 		t.NextAt = next
@@ -165,6 +170,9 @@ func branchOf(s *txn.State, i int) Branch {
 		}
 	}
 	out.Status, out.Attempts, out.Fails, out.NextAt, out.LastError = op.Status.String(), op.Attempts, op.Fails, op.NextAt, op.LastError
+	if op == &b.One {
+		out.Status = b.TryStatus().String()
+	}
 	if op.InFlight {
 		out.Status = "calling"
 	}

@@ -195,13 +195,14 @@ func (Phase) EnumDescriptor() ([]byte, []int) {
 type Branch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`                       // unique in the transaction
-	TryUrl        string                 `protobuf:"bytes,2,opt,name=try_url,json=tryUrl,proto3" json:"try_url,omitempty"` // Execute only; empty where there is nothing to try
+	TryUrl        string                 `protobuf:"bytes,2,opt,name=try_url,json=tryUrl,proto3" json:"try_url,omitempty"` // Execute only; set no_try instead where there is nothing to try
 	ConfirmUrl    string                 `protobuf:"bytes,3,opt,name=confirm_url,json=confirmUrl,proto3" json:"confirm_url,omitempty"`
 	CancelUrl     string                 `protobuf:"bytes,4,opt,name=cancel_url,json=cancelUrl,proto3" json:"cancel_url,omitempty"`
 	Payload       []byte                 `protobuf:"bytes,5,opt,name=payload,proto3" json:"payload,omitempty"`                          // the body of every call of the branch
 	After         []string               `protobuf:"bytes,6,rep,name=after,proto3" json:"after,omitempty"`                              // Execute only: ids of the branches whose tries come first
 	UseResults    bool                   `protobuf:"varint,7,opt,name=use_results,json=useResults,proto3" json:"use_results,omitempty"` // Execute only: the try carries what the tries in after answered
 	Account       string                 `protobuf:"bytes,8,opt,name=account,proto3" json:"account,omitempty"`                          // the account that the branch works on: it is called in that account's home. Empty: the transaction's own slot stands for it
+	NoTry         bool                   `protobuf:"varint,9,opt,name=no_try,json=noTry,proto3" json:"no_try,omitempty"`                // Execute only: try_url is empty on purpose, because the confirm needs no reservation
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -290,6 +291,13 @@ func (x *Branch) GetAccount() string {
 		return x.Account
 	}
 	return ""
+}
+
+func (x *Branch) GetNoTry() bool {
+	if x != nil {
+		return x.NoTry
+	}
+	return false
 }
 
 // Message is delivered at least once if and only if the transaction commits.
@@ -726,10 +734,12 @@ func (x *DecideRequest) GetReason() string {
 }
 
 type GetRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Gid           string                 `protobuf:"bytes,1,opt,name=gid,proto3" json:"gid,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Gid            string                 `protobuf:"bytes,1,opt,name=gid,proto3" json:"gid,omitempty"`
+	IdempotencyKey string                 `protobuf:"bytes,2,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"` // instead of gid: the key that the caller's tenant used. Nothing is executed
+	HashTag        string                 `protobuf:"bytes,3,opt,name=hash_tag,json=hashTag,proto3" json:"hash_tag,omitempty"`                      // with an idempotency key: the hash tag that was sent with it
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *GetRequest) Reset() {
@@ -765,6 +775,20 @@ func (*GetRequest) Descriptor() ([]byte, []int) {
 func (x *GetRequest) GetGid() string {
 	if x != nil {
 		return x.Gid
+	}
+	return ""
+}
+
+func (x *GetRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
+}
+
+func (x *GetRequest) GetHashTag() string {
+	if x != nil {
+		return x.HashTag
 	}
 	return ""
 }
@@ -860,7 +884,9 @@ type Transaction struct {
 	DecidedAt     int64                  `protobuf:"varint,7,opt,name=decided_at,json=decidedAt,proto3" json:"decided_at,omitempty"`
 	FinishedAt    int64                  `protobuf:"varint,8,opt,name=finished_at,json=finishedAt,proto3" json:"finished_at,omitempty"`
 	Branches      []*BranchState         `protobuf:"bytes,9,rep,name=branches,proto3" json:"branches,omitempty"`
-	Epoch         int64                  `protobuf:"varint,10,opt,name=epoch,proto3" json:"epoch,omitempty"` // of its slot, under which it began or was taken over
+	Epoch         int64                  `protobuf:"varint,10,opt,name=epoch,proto3" json:"epoch,omitempty"`  // of its slot, under which it began or was taken over
+	Tenant        string                 `protobuf:"bytes,11,opt,name=tenant,proto3" json:"tenant,omitempty"` // empty if it was not recorded
+	Caller        string                 `protobuf:"bytes,12,opt,name=caller,proto3" json:"caller,omitempty"` // name of the credential that began it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -963,6 +989,20 @@ func (x *Transaction) GetEpoch() int64 {
 		return x.Epoch
 	}
 	return 0
+}
+
+func (x *Transaction) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Transaction) GetCaller() string {
+	if x != nil {
+		return x.Caller
+	}
+	return ""
 }
 
 type BranchState struct {
@@ -1205,7 +1245,7 @@ var File_coordinator_api_apipb_lockstep_proto protoreflect.FileDescriptor
 
 const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\n" +
-	"$coordinator/api/apipb/lockstep.proto\x12\vlockstep.v1\"\xdc\x01\n" +
+	"$coordinator/api/apipb/lockstep.proto\x12\vlockstep.v1\"\xf3\x01\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
 	"\atry_url\x18\x02 \x01(\tR\x06tryUrl\x12\x1f\n" +
@@ -1217,7 +1257,8 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\x05after\x18\x06 \x03(\tR\x05after\x12\x1f\n" +
 	"\vuse_results\x18\a \x01(\bR\n" +
 	"useResults\x12\x18\n" +
-	"\aaccount\x18\b \x01(\tR\aaccount\"E\n" +
+	"\aaccount\x18\b \x01(\tR\aaccount\x12\x15\n" +
+	"\x06no_try\x18\t \x01(\bR\x05noTry\"E\n" +
 	"\aMessage\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x18\n" +
@@ -1257,13 +1298,15 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\rDecideRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12%\n" +
 	"\x04wait\x18\x02 \x01(\x0e2\x11.lockstep.v1.WaitR\x04wait\x12\x16\n" +
-	"\x06reason\x18\x03 \x01(\tR\x06reason\"\x1e\n" +
+	"\x06reason\x18\x03 \x01(\tR\x06reason\"b\n" +
 	"\n" +
 	"GetRequest\x12\x10\n" +
-	"\x03gid\x18\x01 \x01(\tR\x03gid\"\x0f\n" +
+	"\x03gid\x18\x01 \x01(\tR\x03gid\x12'\n" +
+	"\x0fidempotency_key\x18\x02 \x01(\tR\x0eidempotencyKey\x12\x19\n" +
+	"\bhash_tag\x18\x03 \x01(\tR\ahashTag\"\x0f\n" +
 	"\rNewGidRequest\"\x1f\n" +
 	"\vNewGidReply\x12\x10\n" +
-	"\x03gid\x18\x01 \x01(\tR\x03gid\"\xb6\x02\n" +
+	"\x03gid\x18\x01 \x01(\tR\x03gid\"\xe6\x02\n" +
 	"\vTransaction\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12(\n" +
@@ -1277,7 +1320,9 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"finishedAt\x124\n" +
 	"\bbranches\x18\t \x03(\v2\x18.lockstep.v1.BranchStateR\bbranches\x12\x14\n" +
 	"\x05epoch\x18\n" +
-	" \x01(\x03R\x05epoch\"\xce\x01\n" +
+	" \x01(\x03R\x05epoch\x12\x16\n" +
+	"\x06tenant\x18\v \x01(\tR\x06tenant\x12\x16\n" +
+	"\x06caller\x18\f \x01(\tR\x06caller\"\xce\x01\n" +
 	"\vBranchState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +

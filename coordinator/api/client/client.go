@@ -70,6 +70,8 @@ type Branch struct {
 	// Account that the branch works on: it is called in that account's home, which may be another region than the
 	// transaction's. Empty: the transaction's own slot stands for it.
 	Account string
+	// NoTry says that Try is empty on purpose, because the confirm needs no reservation (Execute only).
+	NoTry bool
 }
 
 // Message is delivered at least once if and only if the transaction commits.
@@ -274,7 +276,7 @@ func (t *Tx) wire() ([]*apipb.Branch, []*apipb.Message, *apipb.Options) {
 
 func (b *Branch) wire() *apipb.Branch {
 	return &apipb.Branch{
-		Id: b.ID, TryUrl: b.Try, ConfirmUrl: b.Confirm, CancelUrl: b.Cancel, Payload: b.Payload, After: b.After, UseResults: b.UseResults, Account: b.Account,
+		Id: b.ID, TryUrl: b.Try, ConfirmUrl: b.Confirm, CancelUrl: b.Cancel, Payload: b.Payload, After: b.After, UseResults: b.UseResults, Account: b.Account, NoTry: b.NoTry,
 	}
 }
 
@@ -314,6 +316,12 @@ func (c *Client) Abort(ctx context.Context, gid, reason string, until Until) (St
 // Get reads a transaction, live or finished.
 func (c *Client) Get(ctx context.Context, gid string) (State, error) {
 	return answer(c.api.Get(ctx, &apipb.GetRequest{Gid: gid}))
+}
+
+// Lookup reads the transaction of an idempotency key and the hash tag that was sent with it. It executes nothing.
+// NotFound does not exclude that a request is still in flight.
+func (c *Client) Lookup(ctx context.Context, key, hashTag string) (State, error) {
+	return answer(c.api.Get(ctx, &apipb.GetRequest{IdempotencyKey: key, HashTag: hashTag}))
 }
 
 // NewGid makes a gid whose transaction lives at this coordinator.

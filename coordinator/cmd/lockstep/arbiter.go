@@ -29,6 +29,8 @@ type arbiterCmd struct {
 
 	MemberNames []string `name:"tls-member-names" help:"CommonNames of the members' certificates. No other certificate may connect to --peer." placeholder:"NAME"`
 	ListenHost  string   `help:"IP address to listen on, such as 0.0.0.0. --client and --peer may then be host names." placeholder:"IP"`
+
+	CoordinatorNames []string `name:"tls-coordinator-names" help:"CommonNames of the coordinators' certificates. With it, any other certificate needs OU=admin to force a failover or to change participants, regions or policies." placeholder:"NAME"`
 	exposureFlags
 }
 
@@ -47,7 +49,7 @@ func (c *arbiterCmd) Run(e *env) error {
 	switch {
 	case c.TlsCa != "" && c.TlsCert == "":
 		return usageError{errors.New("--tls-ca requires --tls-cert and --tls-key; without them the member would serve plain text")}
-	case c.TlsCa == "" && (c.TlsCert != "" && !c.Insecure || len(c.MemberNames) > 0):
+	case c.TlsCa == "" && (c.TlsCert != "" && !c.Insecure || len(c.MemberNames)+len(c.CoordinatorNames) > 0):
 		return usageError{errors.New("--tls-ca is missing, so the member would admit every caller; add it, or add --insecure")}
 	case c.TlsCa == "":
 		if err := c.checkUnauthenticated(log, c.Client, c.Peer, net.JoinHostPort(cmp.Or(c.ListenHost, "127.0.0.1"), "0")); err != nil {
@@ -56,6 +58,9 @@ func (c *arbiterCmd) Run(e *env) error {
 	case len(c.MemberNames) == 0:
 		log.Warn("any certificate of the CA may connect to --peer; set --tls-member-names")
 	}
+	if c.TlsCa != "" && len(c.CoordinatorNames) == 0 {
+		log.Warn("an operator's certificate may change policies, force failovers and remove participants; set --tls-coordinator-names")
+	}
 	if err := os.MkdirAll(c.DataDir, 0o700); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
@@ -63,7 +68,7 @@ func (c *arbiterCmd) Run(e *env) error {
 	defer cancel()
 	m, err := arbiter.Start(sctx, arbiter.Member{
 		Name: c.Name, Dir: c.DataDir, Client: c.Client, Peer: c.Peer, Cluster: c.Cluster, Join: c.Join, TickMillis: c.Tick, QuotaBytes: int64(c.Quota) << 30, Cert: c.TlsCert, Key: c.TlsKey, CA: c.TlsCa,
-		StrictAccess: c.StrictAccess, MemberNames: c.MemberNames, ListenHost: c.ListenHost,
+		StrictAccess: c.StrictAccess, MemberNames: c.MemberNames, CoordinatorNames: c.CoordinatorNames, ListenHost: c.ListenHost,
 	})
 	if err != nil {
 		return err

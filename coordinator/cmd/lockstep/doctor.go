@@ -5,10 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/doctor"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/encryption"
 )
 
 type doctorCmd struct {
@@ -21,6 +23,11 @@ type doctorCmd struct {
 func (c *doctorCmd) Run(e *env) error {
 	if err := errors.Join(e.faults, c.Check()); err != nil {
 		return &failure{fmt.Errorf("the configuration is invalid:\n%w", err), "lockstep doctor --help"}
+	}
+	if c.Keyset != "" { // The Kafka check reads events.
+		if err := encryption.Use(c.Keyset, true, slog.New(slog.DiscardHandler)); err != nil {
+			return fmt.Errorf("keyset: %w", err)
+		}
 	}
 	results, err := doctor.Run(e.ctx, &c.Config)
 	if err != nil {

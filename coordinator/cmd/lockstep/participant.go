@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,6 +30,8 @@ type participantSetCmd struct {
 	AccountField string            `help:"JSON payload field that holds the account, for branches that do not name one." placeholder:"FIELD"`
 	Placement    string            `help:"Where its data is: shared (all endpoints use one database), pinned (each account is in one region) or replicated (Lockstep keeps replicas). Inferred until you declare it." placeholder:"KIND"`
 
+	Tenant []string `help:"Tenants that may use the participant, or * for all. It replaces the stored list. Without a list, every caller may use it." placeholder:"NAME"`
+
 	UpgradeFormat bool `help:"Let the participant write the newest data format that all its endpoints can read. Upgrade all its processes first: older releases then refuse its databases, and this cannot be undone."`
 }
 
@@ -36,11 +39,14 @@ type participantSetCmd struct {
 func (c *participantSetCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *participantSetCmd) run(e *env, o *opened) error {
-	result, err := o.SetParticipant(e.ctx, actor(c.Who), control.ParticipantRequest{Name: c.Name, Endpoints: c.Endpoint, AccountField: c.AccountField, Placement: c.Placement, Force: c.Force, UpgradeFormat: c.UpgradeFormat, DryRun: c.DryRun})
+	result, err := o.SetParticipant(e.ctx, actor(c.Who), control.ParticipantRequest{Name: c.Name, Endpoints: c.Endpoint, AccountField: c.AccountField, Placement: c.Placement, Tenants: c.Tenant, Force: c.Force, UpgradeFormat: c.UpgradeFormat, DryRun: c.DryRun})
 	if refusal, ok := errors.AsType[*control.Error](err); ok && refusal.Action.Kind == control.Force {
 		force := "--force"
 		if c.Placement != "" {
 			force = "--placement " + c.Placement + " --force"
+		}
+		for _, tenant := range c.Tenant {
+			force += " --tenant " + shellQuote(tenant)
 		}
 		return &failure{err, fmt.Sprintf("lockstep participant set %s %s%s %s  # %s", c.Name, force, whoFlag(c.Who), c.here(), refusal.Action.Note)}
 	}
@@ -53,6 +59,9 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 		placement += ". After a failover, its accounts in the failed region are unavailable. If all endpoints use one database, add --placement shared."
 	}
 	fmt.Fprintln(e.out, placement)
+	if len(p.Tenants) > 0 {
+		fmt.Fprintln(e.out, "tenants:", strings.Join(p.Tenants, ", "))
+	}
 	if c.DryRun {
 		fmt.Fprint(e.out, "would write ")
 	}
@@ -86,14 +95,14 @@ func (c *participantListCmd) run(e *env, o *opened) error {
 		return json.NewEncoder(e.out).Encode(all)
 	}
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "NAME\tENDPOINTS\tCAN\tPLACEMENT")
+	fmt.Fprintln(w, "NAME\tENDPOINTS\tCAN\tPLACEMENT\tTENANTS")
 	unfenced := ""
 	for _, p := range all {
 		var ends []string
 		for _, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 			ends = append(ends, region+"="+p.Endpoints[region])
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", p.Name, strings.Join(ends, " "), control.Capabilities(p.Can), control.Placement(&p))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\n", p.Name, strings.Join(ends, " "), control.Capabilities(p.Can), control.Placement(&p), cmp.Or(strings.Join(p.Tenants, ","), "not restricted"))
 		if p.Can == nil || !p.Can.Fenced {
 			unfenced = p.Name
 		}

@@ -180,6 +180,10 @@ func (c *target) show(e *env, t *admin.Transaction) error {
 			row(w, moment.name, stamp(moment.at))
 		}
 	}
+	if t.Caller != "" {
+		row(w, "caller", t.Caller)
+		row(w, "tenant", t.Tenant)
+	}
 	if t.Reason != "" {
 		row(w, "reason", t.Reason)
 	}

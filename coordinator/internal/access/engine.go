@@ -13,19 +13,31 @@ import (
 // Engine is the runner as the caller in the context may use it. Every API goes through it.
 type Engine struct {
 	*engine.Runner
-	Tenants *Tenants
+	Tenants      *Tenants
+	Participants Participants
+	// Refused audits a request that the caller's tenant may not make.
+	Refused func(action string, id auth.Identity, err error)
 }
 
 // Do runs a request for the caller.
 func (e Engine) Do(ctx context.Context, req engine.Request) (engine.Reply, error) {
 	id := auth.From(ctx)
 	if id.Authenticated() {
-		req.Event = withTenant(req.Event, e.Tenants.Of(id))
+		req.Event = withCaller(req.Event, e.Tenants.Of(id), id.Name)
+	}
+	if id.Role != auth.RoleAdmin {
+		if err := e.Participants.admit(e.Tenants.Of(id), req); err != nil {
+			e.Refused("use a participant", id, err)
+			return engine.Reply{}, err
+		}
 	}
 	if id.Role == auth.RoleApplication {
 		req.Tenants = strings.Join(e.Tenants.owners(id), engine.TenantSeparator)
 	}
 	reply, err := e.Runner.Do(ctx, req)
+	if engine.RefusedByTenant(err) {
+		e.Refused("use a transaction", id, err)
+	}
 	if id.Role == auth.RoleViewer {
 		reply = masked(reply)
 	}
@@ -47,16 +59,22 @@ func (e Engine) List(ctx context.Context, f engine.Filter, cursor string, limit 
 	return page, next, err
 }
 
-func withTenant(event txn.Event, tenant string) txn.Event {
+func withCaller(event txn.Event, tenant, caller string) txn.Event {
+	if caller == tenant {
+		caller = ""
+	}
 	switch e := event.(type) {
 	case txn.Prepare:
 		e.Spec.Tenant = tenant
+		e.Spec.Caller = caller
 		return e
 	case txn.Submit:
 		e.Spec.Tenant = tenant
+		e.Spec.Caller = caller
 		return e
 	case txn.Execute:
 		e.Spec.Tenant = tenant
+		e.Spec.Caller = caller
 		return e
 	}
 	return event

@@ -32,6 +32,8 @@ const (
 // Server implements apipb.AccountsServer. The zero value serves a coordinator without regions.
 type Server struct {
 	apipb.UnimplementedAccountsServer
+	// MayRead reports whether the caller may read a participant's accounts. Nil admits all.
+	MayRead func(context.Context, *registry.Participant) bool
 	// Owners and Participants return nil until the arbiter has answered.
 	Owners       func() *slot.Map
 	Participants func() *registry.Table
@@ -56,6 +58,9 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	participant := table.Named(in.GetParticipant())
 	if participant == nil || participant.EffectivePlacement() != registry.Replicated {
 		return nil, status.Errorf(codes.NotFound, "%.64q is not a replicated participant; register it with lockstep participant set", in.GetParticipant())
+	}
+	if s.MayRead != nil && !s.MayRead(ctx, participant) {
+		return nil, status.Errorf(codes.PermissionDenied, "the caller's tenant may not read these accounts; list it with lockstep participant set %s --tenant", participant.Name)
 	}
 	reply := &apipb.ReadReply{Values: s.route(in, owners)}
 	byRegion := map[string][]*apipb.AccountValue{}

@@ -73,6 +73,8 @@ interface AdminTransaction {
   timeline?: Array<AdminMoment> | null;
   next?: string;
   bodies: boolean;
+  caller?: string;
+  tenant?: string;
 }
 
 interface AdminclientCoordinator {
@@ -145,6 +147,7 @@ interface ApiApproval {
   plan: string;
   evidence: string;
   at: number;
+  subject?: string;
 }
 
 interface ApiBulkItem {
@@ -355,6 +358,7 @@ interface ApiParticipant {
   pins?: Record<string, Array<number> | null> | null;
   can?: RegistryCapabilities;
   format?: number;
+  tenants?: Array<string> | null;
   effective_placement: string;
 }
 
@@ -363,6 +367,7 @@ interface ApiParticipantRequest {
   endpoints?: Record<string, string> | null;
   account_field?: string;
   placement?: string;
+  tenants?: Array<string> | null;
   force?: boolean;
   dry_run?: boolean;
   upgrade_format?: boolean;
@@ -729,6 +734,7 @@ interface RegistryParticipant {
   pins?: Record<string, Array<number> | null> | null;
   can?: RegistryCapabilities;
   format?: number;
+  tenants?: Array<string> | null;
 }
 
 interface ReplicaOriginStatus {

@@ -33,6 +33,8 @@ type Approval struct {
 	// Evidence is the statement about fencing, which the plan's hash leaves out.
 	Evidence failover.Evidence `json:"evidence"`
 	AtMillis int64             `json:"at"`
+	// Subject identifies an approver who signed in with OIDC, even after a change of name.
+	Subject string `json:"subject,omitempty"`
 }
 
 // Policy reads the policy.
@@ -86,7 +88,7 @@ func (s *Service) ApproveFailover(ctx context.Context, a Actor, req FailoverRequ
 	if err := p.checkMFA(a); err != nil {
 		return nil, err
 	}
-	approval := &Approval{Who: s.nameOf(a), Plan: p.Hash, Evidence: req.evidence(), AtMillis: time.Now().UnixMilli()}
+	approval := &Approval{Who: s.nameOf(a), Subject: a.Subject, Plan: p.Hash, Evidence: req.evidence(), AtMillis: time.Now().UnixMilli()}
 	return approval, s.audited(ctx, a, "approve", fmt.Sprintf("failover of %d slots from %s to %s, plan %s: %s", len(p.Plan.Slots), req.From, req.To, p.Hash, req.Why), func() error {
 		return s.writeRow(ctx, approvalTable, approval.Who, approval)
 	})
@@ -112,7 +114,9 @@ func (s *Service) checkPolicy(a Actor, p *FailoverPlan, breakGlass string) error
 	if err := p.checkMFA(a); err != nil || !p.Policy.RequireApproval {
 		return err
 	}
-	i := slices.IndexFunc(p.Approvals, func(approval Approval) bool { return approval.Who != s.nameOf(a) })
+	i := slices.IndexFunc(p.Approvals, func(approval Approval) bool {
+		return approval.Who != s.nameOf(a) && (a.Subject == "" || approval.Subject != a.Subject)
+	})
 	if i < 0 || !s.authenticated(a) {
 		return fail(ApprovalRequired, Action{}, "this deployment requires two authenticated admins for a failover, and no other admin has approved plan %s with this fencing; nothing was written", p.Hash)
 	}

@@ -61,6 +61,8 @@ func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time
 	for _, f := range scan.Findings {
 		switch {
 		case f.Region != region || !f.Stands():
+		case f.Class == reconcile.Invariant: // It concerns all regions alike.
+			progress("needs manual review: " + f.Text)
 		case f.Class == reconcile.Unpublished:
 			unpublished = true
 		default:

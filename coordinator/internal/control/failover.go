@@ -151,7 +151,7 @@ func (s *Service) planFailover(ctx context.Context, a Actor, req *FailoverReques
 		out.Unserved, out.Stranded = state.unserved(req, selected), state.stranded(req, selected)
 	}
 	out.Plan = failover.Plan{
-		ID: newOperationID(), Kind: failover.Forced, From: req.From, To: req.To, Batch: slot.Count, DeadlineMillis: 10_000, Who: a.Name, Why: req.Why,
+		ID: newOperationID(), Kind: failover.Forced, From: req.From, To: req.To, Batch: slot.Count, DeadlineMillis: 10_000, Who: s.nameOf(a), Why: req.Why,
 		Loss: &failover.Loss{Evidence: evidence, Risk: slot.Risk{Policy: req.AtRisk, Cap: req.Cap}, Exposure: out.Exposure.digest(), OnSwitch: req.OnSwitch},
 	}
 	p := &out.Plan

@@ -1,6 +1,8 @@
 package control
 
 import (
+	"regexp"
+
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
@@ -10,11 +12,20 @@ import (
 
 // Viewers must not see payloads, shell commands or the credentials in URLs. These functions change their arguments.
 
-// MaskFindings removes the evidence, which can hold payloads.
+var number = regexp.MustCompile(`\b[0-9]+\b`)
+
+// MaskFindings removes the parts that can hold payloads or balances.
 func MaskFindings(list []reconcile.Finding) {
 	for i := range list {
-		list[i].Evidence = nil
-		list[i].Text, list[i].Outcome = access.MaskURLs(list[i].Text), access.MaskURLs(list[i].Outcome)
+		f := &list[i]
+		f.Evidence = nil
+		f.Comparison = nil
+		for _, text := range []*string{&f.Text, &f.Facts, &f.Repair, &f.Outcome} {
+			*text = access.MaskURLs(*text)
+			if f.Participant != "" {
+				*text = number.ReplaceAllStringFunc(*text, access.Hide)
+			}
+		}
 	}
 }
 

@@ -67,7 +67,7 @@ func (s *Service) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*Move
 		return nil, err
 	}
 	p := failover.Plan{ID: newOperationID(), Kind: req.Kind, From: req.From, To: req.To, Slots: slots, Batch: req.Batch,
-		DeadlineMillis: req.DeadlineMillis, PauseMillis: req.PauseMillis, HoldMillis: req.HoldMillis, Who: a.Name}
+		DeadlineMillis: req.DeadlineMillis, PauseMillis: req.PauseMillis, HoldMillis: req.HoldMillis, Who: s.nameOf(a)}
 	if err := p.Check(); err != nil {
 		return nil, &Error{Code: Invalid, Err: err}
 	}

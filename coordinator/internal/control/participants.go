@@ -43,6 +43,8 @@ type ParticipantRequest struct {
 	Endpoints    map[string]string `json:"endpoints,omitempty"`
 	AccountField string            `json:"account_field,omitempty"`
 	Placement    string            `json:"placement,omitempty"`
+	// Tenants replaces the tenants that may use the participant. "*" admits all.
+	Tenants []string `json:"tenants,omitempty"`
 	// Force accepts lost capabilities, another participant's former endpoint, or a placement that may serve stale data.
 	Force  bool `json:"force,omitempty"`
 	DryRun bool `json:"dry_run,omitempty"`
@@ -82,6 +84,9 @@ func (s *Service) SetParticipant(ctx context.Context, a Actor, req ParticipantRe
 		return out, nil
 	}
 	description := fmt.Sprintf("%s: %v, account field %q, %s, placement %s", p.Name, p.Endpoints, p.AccountField, Capabilities(p.Can), Placement(&p))
+	if len(p.Tenants) > 0 {
+		description += fmt.Sprintf(", tenants %q", p.Tenants)
+	}
 	if p.Format > 0 {
 		description += fmt.Sprintf(", data format %d", p.Format)
 	}
@@ -112,6 +117,9 @@ func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	p = p.At(endpoints)
 	if req.AccountField != "" {
 		p.AccountField = req.AccountField
+	}
+	if len(req.Tenants) > 0 {
+		p.Tenants = slices.Compact(slices.Sorted(slices.Values(req.Tenants)))
 	}
 	if req.Placement != "" {
 		p.Placement = registry.Placement(req.Placement)

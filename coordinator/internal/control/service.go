@@ -45,6 +45,8 @@ type Actor struct {
 	Role auth.Role
 	// Authenticated means that credentials prove Name.
 	Authenticated bool
+	// Subject is auth.Identity.Subject.
+	Subject string
 	// MFAAt is the time of the caller's multi-factor login, if there was one.
 	MFAAt time.Time
 	// Direct means that the caller uses its own credentials for the arbiter and the regions, which then check its role.

@@ -119,7 +119,7 @@ func (api *API) serve(route route, r *http.Request) (any, error) {
 	if err := auth.Need(id, route.role); err != nil {
 		return nil, &control.Error{Code: control.Forbidden, Err: err}
 	}
-	c := &call{Service: api.Service(), api: api, ctx: r.Context(), id: r.PathValue("id"), actor: control.Actor{Name: id.Name, Role: id.Role, Authenticated: id.Authenticated()}}
+	c := &call{Service: api.Service(), api: api, ctx: r.Context(), id: r.PathValue("id"), actor: control.Actor{Name: id.Name, Subject: id.Subject, Role: id.Role, Authenticated: id.Authenticated()}}
 	if id.MFAAt != 0 {
 		c.actor.MFAAt = time.Unix(id.MFAAt, 0)
 	}

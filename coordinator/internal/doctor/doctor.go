@@ -125,7 +125,7 @@ func (r *report) regions(ctx context.Context, c *config.Config) arbiter.Identity
 		return arbiter.Identity{}
 	}
 	r.certificates("arbiter-cert", f.ArbiterCert, f.ArbiterKey, "arbiter-ca", f.ArbiterCa)
-	id := r.arbiter(ctx, f)
+	id := r.arbiter(ctx, f, c.Authenticates())
 	for _, name := range f.Names() {
 		region := f.Regions[name]
 		r.certificates(name+" kafka-cert", region.KafkaCert, region.KafkaKey, name+" kafka-ca", region.KafkaCa)

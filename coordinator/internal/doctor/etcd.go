@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-func (r *report) arbiter(ctx context.Context, f *topology.File) (id arbiter.Identity) {
+func (r *report) arbiter(ctx context.Context, f *topology.File, authenticates bool) (id arbiter.Identity) {
 	ctx, cancel := context.WithTimeout(ctx, serviceTimeout)
 	defer cancel()
 	cli, err := services.Arbiter(ctx, f)
@@ -41,6 +41,9 @@ func (r *report) arbiter(ctx context.Context, f *topology.File) (id arbiter.Iden
 		}
 	}
 	r.require(err, "deployment", id.ID, "Check arbiter and arbiter-prefix. For a new deployment or region, run lockstep region init.")
+	if err == nil && authenticates {
+		r.tenants(ctx, arb)
+	}
 	return id
 }
 

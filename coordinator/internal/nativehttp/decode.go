@@ -53,6 +53,10 @@ func decodeMessage(path string, raw json.RawMessage, into protoreflect.Message) 
 		name := fmt.Sprint(key)
 		at := strings.TrimPrefix(fmt.Sprintf("%s.%.64s", path, name), ".")
 		field := cmp.Or(fields.ByName(protoreflect.Name(name)), fields.ByJSONName(name))
+		inline := name == inlinePayload || name == "payloadJson"
+		if inline {
+			field = fields.ByName("payload")
+		}
 		if field == nil {
 			return fmt.Errorf("%s: unknown field; expected one of %s", at, names(fields.Len(), fields.Get))
 		}
@@ -60,7 +64,11 @@ func decodeMessage(path string, raw json.RawMessage, into protoreflect.Message) 
 			return fmt.Errorf("%s: duplicate field", at)
 		}
 		seen[field] = true
-		if err := decodeField(at, value, into, field); err != nil {
+		decode := decodeField
+		if inline {
+			decode = decodeInline
+		}
+		if err := decode(at, value, into, field); err != nil {
 			return err
 		}
 	}
@@ -85,19 +93,26 @@ func decodeField(path string, raw json.RawMessage, into protoreflect.Message, fi
 	case field.Message() != nil && !field.IsMap():
 		return decodeMessage(path, raw, into.Mutable(field).Message())
 	case field.Kind() == protoreflect.BytesKind && raw[0] != '"':
-		// Compact, so that a retry with other whitespace is the same request.
-		var compact bytes.Buffer
-		if err := json.Compact(&compact, raw); err != nil {
-			return fmt.Errorf("%s: %w", path, err)
-		}
-		into.Set(field, protoreflect.ValueOfBytes(compact.Bytes()))
-		return nil
+		return decodeInline(path, raw, into, field)
 	}
 	single := into.New().Interface()
 	if protojson.Unmarshal(fmt.Appendf(nil, `{"%s":%s}`, field.Name(), raw), single) != nil {
 		return fmt.Errorf("%s: expected %s", path, expectation(field))
 	}
 	proto.Merge(into.Interface(), single)
+	return nil
+}
+
+// inlinePayload is a second name for the field payload, under which a string is JSON instead of base64.
+const inlinePayload = "payload_json"
+
+// decodeInline stores JSON without its whitespace in a bytes field.
+func decodeInline(path string, raw json.RawMessage, into protoreflect.Message, field protoreflect.FieldDescriptor) error {
+	var compact bytes.Buffer
+	if err := json.Compact(&compact, raw); err != nil {
+		return fmt.Errorf("%s: %w", path, err)
+	}
+	into.Set(field, protoreflect.ValueOfBytes(compact.Bytes()))
 	return nil
 }
 

@@ -121,7 +121,7 @@ func unary[In, Out any](h *Handler, method string, call func(context.Context, *I
 	}, options)
 }
 
-// applyIdempotencyKey copies the header into a request that starts a transaction. Other methods are idempotent without it.
+// applyIdempotencyKey copies the header into a request that starts or looks up a transaction. Other methods are idempotent without it.
 func applyIdempotencyKey(header http.Header, request any) error {
 	var field *string
 	switch in := request.(type) {
@@ -129,6 +129,10 @@ func applyIdempotencyKey(header http.Header, request any) error {
 		field = &in.IdempotencyKey
 	case *apipb.ExecuteRequest:
 		field = &in.IdempotencyKey
+	case *apipb.GetRequest:
+		if in.GetGid() == "" {
+			field = &in.IdempotencyKey
+		}
 	}
 	switch keys := header.Values("Idempotency-Key"); {
 	case field == nil || len(keys) == 0:

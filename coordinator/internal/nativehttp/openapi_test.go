@@ -67,6 +67,9 @@ func (g generator) message(m protoreflect.MessageDescriptor) object {
 		}
 		properties[string(field.Name())] = schema
 	}
+	if properties["payload"] != nil {
+		properties[inlinePayload] = object{"description": "Instead of payload: any JSON value, including a string."}
+	}
 	g.schemas[name] = object{"type": "object", "properties": properties, "additionalProperties": false}
 	return reference(name)
 }
@@ -119,7 +122,7 @@ func (g generator) operation(m protoreflect.MethodDescriptor) object {
 			"default": object{"description": "An error. After 429, 503 or 504, repeat the same request.", "content": object{"application/json": object{"schema": reference("Error")}}},
 		},
 	}
-	if m.Input().Fields().ByName("idempotency_key") != nil {
+	if m.Input().Fields().ByName("idempotency_key") != nil && !m.IsStreamingServer() {
 		operation["parameters"] = []object{{"name": "Idempotency-Key", "in": "header", "description": "Sets idempotency_key.",
 			"schema": object{"type": "string", "minLength": 1, "maxLength": 256}}}
 	}

@@ -72,7 +72,7 @@ func (s *Service) callback(w http.ResponseWriter, r *http.Request) {
 		err = errors.New("the provider did not report a new multi-factor login; use a second factor, or check --oidc-mfa-amr and --oidc-mfa-acr")
 	}
 	if err == nil {
-		err = s.sessions.write(w, s.secure(r), session{User: &u})
+		err = s.startSession(w, s.secure(r), session{User: &u})
 	}
 	if err != nil {
 		s.refuseLogin(w, r, id, err)

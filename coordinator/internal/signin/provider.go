@@ -36,10 +36,11 @@ type provider struct {
 
 // user is the verified content of an ID token.
 type user struct {
-	Issuer string
-	Name   string
-	Groups []string // only those with a role, to keep the cookie small
-	MFAAt  int64
+	Issuer  string
+	Subject string
+	Name    string
+	Groups  []string // only those with a role, to keep the cookie small
+	MFAAt   int64
 }
 
 func newProvider(s Settings) (*provider, error) {
@@ -105,7 +106,27 @@ func (p *provider) verify(ctx context.Context, raw, nonce string) (user, error) 
 	return p.userOf(claims)
 }
 
+// checkRecipient refuses a token that was issued to another application and only lists Lockstep among its audiences.
+func (p *provider) checkRecipient(claims map[string]any) error {
+	if kind, _ := claims["typ"].(string); strings.EqualFold(kind, "Bearer") {
+		return errors.New("this is an access token; send an ID token")
+	}
+	recipients := slices.Concat(stringsOf(claims["azp"]), stringsOf(claims["client_id"]))
+	if len(recipients) == 0 {
+		recipients = stringsOf(claims["aud"])
+	}
+	for _, client := range recipients {
+		if client != p.ClientID && !slices.Contains(p.TrustedClients, client) {
+			return fmt.Errorf("the token was issued to the client %.100q, which is not in --oidc-trusted-clients", client)
+		}
+	}
+	return nil
+}
+
 func (p *provider) userOf(claims map[string]any) (user, error) {
+	if err := p.checkRecipient(claims); err != nil {
+		return user{}, err
+	}
 	// There is no fallback to another claim: a person with two names could approve their own request.
 	name, _ := claims[p.NameClaim].(string)
 	if err := auth.CheckName(name); err != nil {
@@ -114,7 +135,8 @@ func (p *provider) userOf(claims map[string]any) (user, error) {
 	if verified := claims["email_verified"]; p.NameClaim == "email" && (verified == false || verified == "false") {
 		return user{}, fmt.Errorf("the provider has not verified the address %s", name)
 	}
-	u := user{Issuer: p.Issuer, Name: name}
+	subject, _ := claims["sub"].(string)
+	u := user{Issuer: p.Issuer, Subject: subject, Name: name}
 	for _, group := range stringsOf(claims[p.GroupsClaim]) {
 		if p.roles[group] != auth.RoleNone {
 			u.Groups = append(u.Groups, group)
@@ -131,6 +153,9 @@ func (p *provider) userOf(claims map[string]any) (user, error) {
 // identity applies the current role mapping. Its error is auth.ErrForbidden if the user has no role.
 func (p *provider) identity(u user) (auth.Identity, error) {
 	id := auth.Identity{Name: u.Name, How: "oidc", MFAAt: u.MFAAt}
+	if u.Subject != "" {
+		id.Subject = u.Issuer + " " + u.Subject
+	}
 	for _, group := range u.Groups {
 		id.Role = max(id.Role, p.roles[group])
 	}

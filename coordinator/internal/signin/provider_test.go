@@ -10,7 +10,7 @@ import (
 )
 
 func TestClaims(t *testing.T) {
-	p, err := newProvider(Settings{NameClaim: "email", GroupsClaim: "groups", Roles: []string{"sre=admin"}})
+	p, err := newProvider(Settings{ClientID: "lockstep", TrustedClients: []string{"cli"}, NameClaim: "email", GroupsClaim: "groups", Roles: []string{"sre=admin"}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -19,12 +19,16 @@ func TestClaims(t *testing.T) {
 		mfaAt   int64
 		problem string
 	}{
-		"second factor":      {claims: map[string]any{"email": "a@b", "amr": []any{"pwd", "mfa"}, "auth_time": 100.0}, mfaAt: 100},
-		"password only":      {claims: map[string]any{"email": "a@b", "amr": []any{"pwd"}, "auth_time": 100.0}},
-		"no login time":      {claims: map[string]any{"email": "a@b", "amr": []any{"mfa"}}},
-		"future login time":  {claims: map[string]any{"email": "a@b", "amr": []any{"mfa"}, "auth_time": 1e12}},
-		"no name":            {claims: map[string]any{"sub": "1"}, problem: "--oidc-name-claim"},
-		"unverified address": {claims: map[string]any{"email": "a@b", "email_verified": false}, problem: "not verified"},
+		"second factor":       {claims: map[string]any{"email": "a@b", "amr": []any{"pwd", "mfa"}, "auth_time": 100.0}, mfaAt: 100},
+		"password only":       {claims: map[string]any{"email": "a@b", "amr": []any{"pwd"}, "auth_time": 100.0}},
+		"no login time":       {claims: map[string]any{"email": "a@b", "amr": []any{"mfa"}}},
+		"future login time":   {claims: map[string]any{"email": "a@b", "amr": []any{"mfa"}, "auth_time": 1e12}},
+		"another application": {claims: map[string]any{"email": "a@b", "aud": "lockstep", "azp": "wiki"}, problem: "wiki"},
+		"unknown recipient":   {claims: map[string]any{"email": "a@b", "aud": []any{"lockstep", "wiki"}}, problem: "wiki"},
+		"access token":        {claims: map[string]any{"email": "a@b", "azp": "lockstep", "typ": "Bearer"}, problem: "access token"},
+		"trusted client":      {claims: map[string]any{"email": "a@b", "aud": []any{"lockstep", "project"}, "azp": "cli"}},
+		"no name":             {claims: map[string]any{"sub": "1"}, problem: "--oidc-name-claim"},
+		"unverified address":  {claims: map[string]any{"email": "a@b", "email_verified": false}, problem: "not verified"},
 	} {
 		u, err := p.userOf(c.claims)
 		if u.MFAAt != c.mfaAt || (err != nil) != (c.problem != "") || err != nil && !strings.Contains(err.Error(), c.problem) {

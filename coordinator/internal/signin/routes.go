@@ -72,7 +72,7 @@ func (s *Service) exchangeToken(w http.ResponseWriter, r *http.Request) {
 		WriteError(w, http.StatusForbidden, "forbidden", err.Error())
 		return
 	}
-	if err := s.sessions.write(w, overHTTPS(r), session{TokenHash: hash[:]}); err != nil {
+	if err := s.startSession(w, overHTTPS(r), session{TokenHash: hash[:]}); err != nil {
 		WriteError(w, http.StatusInternalServerError, "internal", err.Error())
 		return
 	}
@@ -81,10 +81,16 @@ func (s *Service) exchangeToken(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Service) logout(w http.ResponseWriter, r *http.Request) {
-	if id, ok := s.fromSession(r); ok {
-		s.audit(r, "sign out", id)
-	}
 	s.sessions.clear(w, overHTTPS(r))
+	if current, valid := s.readSession(r); valid {
+		if err := s.signOuts.add(r.Context(), current); err != nil {
+			WriteError(w, http.StatusServiceUnavailable, "unavailable", "this browser is signed out, but a copy of its cookie may stay valid: "+err.Error())
+			return
+		}
+		if id, ok := s.identityOf(current); ok {
+			s.audit(r, "sign out", id)
+		}
+	}
 	s.writeStatus(w, auth.Identity{})
 }
 

@@ -18,6 +18,7 @@ type Settings struct {
 	Issuer, ClientID, ClientSecretFile, RedirectURL, CAFile string
 
 	Scopes                 []string
+	TrustedClients         []string
 	NameClaim, GroupsClaim string
 	Roles                  []string // GROUP=ROLE
 	MFAMethods, MFAClasses []string // amr and acr values

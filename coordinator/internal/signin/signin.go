@@ -1,11 +1,12 @@
 // Package signin authenticates people on the admin address, with OpenID Connect ID tokens and browser sessions.
 //
-// Sessions are stateless cookies. A role is never stored in them: every request looks it up in the current tokens file
+// Sessions are cookies, and only sign-outs are stored. A role is never stored in them: every request looks it up in the current tokens file
 // or group mapping.
 package signin
 
 import (
 	"cmp"
+	"crypto/rand"
 	"crypto/sha256"
 	"errors"
 	"log/slog"
@@ -26,10 +27,13 @@ type Service struct {
 	log              *slog.Logger
 	provider         *provider // nil without OIDC
 	sessions, logins *cookie
+	signOuts         signOuts
 }
 
-// session is the content of the session cookie. Exactly one field is set.
+// session is the content of the session cookie. Either TokenHash or User is set.
 type session struct {
+	ID        string
+	Expires   int64  // Unix seconds
 	TokenHash []byte `json:",omitempty"`
 	User      *user  `json:",omitempty"`
 }
@@ -74,12 +78,37 @@ func (s *Service) Identify(r *http.Request, c auth.Caller) (auth.Identity, error
 	return s.guard.Identify(c)
 }
 
-// fromSession treats a session whose token or role was removed like a missing one.
+func (s *Service) startSession(w http.ResponseWriter, secure bool, content session) error {
+	content.ID = rand.Text()
+	content.Expires = time.Now().Add(s.sessions.lifetime).Unix()
+	return s.sessions.write(w, secure, content)
+}
+
+func (s *Service) readSession(r *http.Request) (current session, valid bool) {
+	valid = s.sessions.read(r, &current) && time.Now().Unix() < current.Expires
+	return current, valid
+}
+
+// fromSession treats a session that was signed out, or whose token or role was removed, like a missing one.
 func (s *Service) fromSession(r *http.Request) (auth.Identity, bool) {
-	var current session
-	if !s.sessions.read(r, &current) {
+	current, valid := s.readSession(r)
+	if !valid {
 		return auth.Identity{}, false
 	}
+	ended, err := s.signOuts.contains(r.Context(), current.ID)
+	if ended {
+		return auth.Identity{}, false
+	}
+	id, ok := s.identityOf(current)
+	if err != nil && auth.Need(id, auth.RoleViewer) == nil {
+		// The console must be able to show this outage, but an unchecked session may change nothing.
+		s.log.Warn("the sign-outs cannot be read, so this session is limited to the viewer role", "who", id.Name, "err", err)
+		id.Role = auth.RoleViewer
+	}
+	return id, ok
+}
+
+func (s *Service) identityOf(current session) (auth.Identity, bool) {
 	if len(current.TokenHash) == sha256.Size {
 		id, err := s.guard.IdentifyTokenHash([sha256.Size]byte(current.TokenHash))
 		return id, err == nil

@@ -33,6 +33,7 @@ type Spec struct {
 	Custom        string                 `protobuf:"bytes,5,opt,name=custom,proto3" json:"custom,omitempty"`
 	Digest        []byte                 `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	Tenant        string                 `protobuf:"bytes,7,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Caller        string                 `protobuf:"bytes,8,opt,name=caller,proto3" json:"caller,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,6 +113,13 @@ func (x *Spec) GetDigest() []byte {
 func (x *Spec) GetTenant() string {
 	if x != nil {
 		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Spec) GetCaller() string {
+	if x != nil {
+		return x.Caller
 	}
 	return ""
 }
@@ -982,7 +990,7 @@ var File_coordinator_peer_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\"coordinator/peer/peerpb/peer.proto\x12\x10lockstep.peer.v1\x1a(coordinator/record/recordpb/record.proto\"\xee\x01\n" +
+	"\"coordinator/peer/peerpb/peer.proto\x12\x10lockstep.peer.v1\x1a(coordinator/record/recordpb/record.proto\"\x86\x02\n" +
 	"\x04Spec\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x125\n" +
 	"\aoptions\x18\x02 \x01(\v2\x1b.lockstep.record.v1.OptionsR\aoptions\x126\n" +
@@ -990,7 +998,8 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\tquery_url\x18\x04 \x01(\tR\bqueryUrl\x12\x16\n" +
 	"\x06custom\x18\x05 \x01(\tR\x06custom\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12\x16\n" +
-	"\x06tenant\x18\a \x01(\tR\x06tenant\"\xe3\x05\n" +
+	"\x06tenant\x18\a \x01(\tR\x06tenant\x12\x16\n" +
+	"\x06caller\x18\b \x01(\tR\x06caller\"\xe3\x05\n" +
 	"\tDoRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04want\x18\x02 \x01(\rR\x04want\x122\n" +

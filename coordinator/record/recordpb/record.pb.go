@@ -283,6 +283,7 @@ type Closed struct {
 	Result    string                 `protobuf:"bytes,13,opt,name=result,proto3" json:"result,omitempty"`
 	Digest    []byte                 `protobuf:"bytes,14,opt,name=digest,proto3" json:"digest,omitempty"`
 	Tenant    string                 `protobuf:"bytes,15,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Caller    string                 `protobuf:"bytes,16,opt,name=caller,proto3" json:"caller,omitempty"` // empty if it equals the tenant
 	// Absent means version 1, which never writes this field. Readers refuse a newer version.
 	FormatVersion uint32 `protobuf:"varint,1000,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -420,6 +421,13 @@ func (x *Closed) GetDigest() []byte {
 func (x *Closed) GetTenant() string {
 	if x != nil {
 		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Closed) GetCaller() string {
+	if x != nil {
+		return x.Caller
 	}
 	return ""
 }
@@ -1170,7 +1178,7 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x03seq\x18\x05 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05chain\x18\x06 \x01(\fR\x05chain\x12\x12\n" +
 	"\x04body\x18\a \x01(\fR\x04body\x12&\n" +
-	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\xf8\x03\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\x90\x04\n" +
 	"\x06Closed\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x14\n" +
@@ -1188,7 +1196,8 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x06reason\x18\f \x01(\tR\x06reason\x12\x16\n" +
 	"\x06result\x18\r \x01(\tR\x06result\x12\x16\n" +
 	"\x06digest\x18\x0e \x01(\fR\x06digest\x12\x16\n" +
-	"\x06tenant\x18\x0f \x01(\tR\x06tenant\x12&\n" +
+	"\x06tenant\x18\x0f \x01(\tR\x06tenant\x12\x16\n" +
+	"\x06caller\x18\x10 \x01(\tR\x06caller\x12&\n" +
 	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\xbb\x03\n" +
 	"\aOptions\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x1f\n" +

@@ -29,6 +29,7 @@ journal:
 # Use one CA for all regions.
 certManager:
   enabled: false
+  # Use a namespaced Issuer, or an approval policy: whoever may use the issuer can request OU=admin.
   issuerRef: {}
   # Names under which clients and other regions reach the pods.
   extraDnsNames: []
@@ -42,6 +43,7 @@ coordinator:
   # CommonName lockstep in all regions, OU=operator, for server and client authentication.
   tlsSecret: ""
   # Any keys of docs/reference/config.md. They override the chart's.
+  # Set tenants and registered-only, and participant-tenants for a single region (docs/access.md).
   config: {}
   env: []
   resources:
@@ -64,6 +66,7 @@ arbiter:
   domain: ""
   # CommonName arbiter, for server and client authentication.
   tlsSecret: ""
+  # In new deployments, add --tls-coordinator-names=lockstep, so that only admins administer the deployment.
   extraArgs: []
   storage:
     size: 10Gi

@@ -31,10 +31,18 @@ type checkCmd struct {
 	Key       string        `help:"Key of --cert." placeholder:"FILE" and:"pair"`
 	OtherCert string        `help:"A viewer's or an application's certificate from the same CA. It must not pass as a coordinator's." placeholder:"FILE" and:"other"`
 	OtherKey  string        `help:"Key of --other-cert." placeholder:"FILE" and:"other"`
+
+	ResetFences bool `help:"Check nothing, and reset the fences that an earlier check with --region-url has left. Only for a participant that no multi-region deployment has used."`
 }
 
 // Validate wants the addresses in one of their two forms.
 func (c *checkCmd) Validate() error {
+	if c.ResetFences {
+		if c.RegionURL == "" {
+			return errors.New("--reset-fences requires --region-url")
+		}
+		return nil
+	}
 	apart := c.Try != "" && c.Confirm != "" && c.Cancel != ""
 	if none := c.Try == "" && c.Confirm == "" && c.Cancel == ""; (c.URL != "") == apart || (!apart && !none) {
 		return errors.New("give --url http://HOST:PORT/BRANCH, or --try, --confirm and --cancel")
@@ -87,6 +95,13 @@ func (c *checkCmd) Run(ctx context.Context, out io.Writer, log *slog.Logger) err
 	}
 	if err := c.loadCertificates(&target, log); err != nil {
 		return errors.Join(err, exitError(2))
+	}
+	if c.ResetFences {
+		n, err := participanttest.ResetFences(ctx, target)
+		if err == nil {
+			fmt.Fprintf(out, "slots reset: %d\n", n)
+		}
+		return err
 	}
 	r, err := participanttest.Check(ctx, target)
 	if r != nil {

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 )
@@ -24,6 +25,7 @@ type report struct {
 	Faults []string `json:"faults"`
 
 	stored, posted map[string]books.Counters // by merchant
+	violations     map[string]string         // the faults, by their subject
 }
 
 const maxListed = 100
@@ -32,7 +34,7 @@ const maxListed = 100
 func (s *Service) audit(ctx context.Context) (*report, error) {
 	r := &report{
 		Payments: map[state]int{}, Refunds: map[state]int{}, Notifications: map[string]int{}, Unresolved: []string{}, Faults: []string{},
-		stored: map[string]books.Counters{}, posted: map[string]books.Counters{},
+		stored: map[string]books.Counters{}, posted: map[string]books.Counters{}, violations: map[string]string{},
 	}
 	if err := s.store.Scan(ctx, "kind IN (?, ?, ?) ORDER BY id", []any{kindPayment, kindBook, kindSettlement}, r.add); err != nil {
 		return nil, err
@@ -40,7 +42,7 @@ func (s *Service) audit(ctx context.Context) (*report, error) {
 	total := books.Counters{}
 	for _, merchant := range slices.Sorted(maps.Keys(r.posted)) {
 		if stored, posted := r.stored[merchant].Balances(), r.posted[merchant].Balances(); !reflect.DeepEqual(stored, posted) {
-			r.Faults = append(r.Faults, fmt.Sprintf("the book of %s has %v, but its postings sum to %v", merchant, stored, posted))
+			r.fault(merchant, fmt.Sprintf("the book of %s has %v, but its postings sum to %v", merchant, stored, posted))
 		}
 		for name, n := range r.stored[merchant] {
 			total[name] += n
@@ -50,9 +52,23 @@ func (s *Service) audit(ctx context.Context) (*report, error) {
 	return r, nil
 }
 
+// invariants reports the audit's faults to drift scans.
+func (s *Service) invariants(ctx context.Context, _ func(string) bool) (branch.Invariants, error) {
+	r, err := s.audit(ctx)
+	if err != nil {
+		return branch.Invariants{}, err
+	}
+	return branch.Invariants{Violations: r.violations}, nil
+}
+
+func (r *report) fault(subject, text string) {
+	r.Faults = append(r.Faults, text)
+	r.violations[subject] = text
+}
+
 func (r *report) add(id string, a store.Account) error {
 	if a.Writes != a.Version {
-		r.Faults = append(r.Faults, fmt.Sprintf("%s has %d committed writes but version %d", id, a.Writes, a.Version))
+		r.fault(id, fmt.Sprintf("%s has %d committed writes but version %d", id, a.Writes, a.Version))
 	}
 	switch kind, _, tag := store.Split(id); {
 	case kind == kindBook:

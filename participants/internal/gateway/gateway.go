@@ -46,6 +46,7 @@ func New(ctx context.Context, c Config) (s *Service, err error) {
 	s = &Service{Config: c, now: time.Now}
 	s.settings.parse, s.merchants.parse = parseSettings, parseMerchant
 	s.client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	c.Participant.ReportInvariants(s.invariants)
 	s.store, err = store.New(ctx, c.Name, c.Participant, c.Coordinator)
 	return s, err
 }

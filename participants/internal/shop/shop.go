@@ -58,6 +58,7 @@ func New(ctx context.Context, name string, p *branch.Participant, c Coordinator,
 	if err := s.resumeFormat(ctx); err != nil {
 		return nil, err
 	}
+	p.ReportInvariants(s.invariants)
 	p.OfferFormat(format.Shop.Version, s.markFormat)
 	return s, nil
 }

@@ -14,7 +14,7 @@ const classes = {
   D01: "Lost confirm", D02: "Lost cancel", D03: "Confirmed twice", D04: "Cancelled twice", D05: "Confirmed and cancelled", D06: "Account differs", D07: "Wrong amount",
   D08: "Wrong account", D09: "Entry without a transfer", D10: "Hold without a transaction", D11: "Missing barrier row", D12: "Missing effect", D13: "Committed without a try",
   D14: "Missing transaction", D15: "Conflicting decision", D16: "Missing event", D17: "Applied twice", D18: "Overwritten record", D19: "Stalled replication", D20: "Altered record",
-  D21: "Restored from an older backup", D22: "Missing in Kafka", D23: "Offsetting alterations", D24: "Wrong unit or currency", CHAIN: "Hash chains differ",
+  D21: "Restored from an older backup", D22: "Missing in Kafka", D23: "Offsetting alterations", D24: "Wrong unit or currency", INVARIANT: "Invariant violated", CHAIN: "Hash chains differ",
 };
 
 /** @type {Record<string, string>} */

@@ -32,6 +32,7 @@ export function transaction(context) {
     tx.status === "in-doubt" && notice("bad", h("span", {}, "A failed region may have decided this transaction. It keeps its holds until that region returns or you resolve it."), manual("runbooks/in-doubt.md")),
     card("", facts([
       ["Status", badge(tx.status)], ["Mode", tx.mode], ["Slot", tx.slot], ["Epoch", tx.epoch], ["Began", time(tx.begun_at)],
+      tx.caller !== undefined && ["Caller", tx.caller], tx.tenant !== undefined && ["Tenant", tx.tenant],
       tx.finished_at !== undefined && ["Duration", duration(elapsed(tx))], tx.reason !== undefined && ["Reason", tx.reason],
     ]), !tx.finished_at && h("div", { class: "actions" },
       change(context, "Retry now", { click: () => retry([gid], view.reload) }),

@@ -76,8 +76,21 @@ public final class LockstepClient {
 
     /** Reads a transaction. It is empty if the gid is unknown or its outcome has expired. */
     public Optional<Outcome> get(String gid) {
+        return read(JsonNodeFactory.instance.objectNode().put("gid", gid));
+    }
+
+    /**
+     * Reads the transaction of an idempotency key, and executes nothing. An empty result does not exclude a request that is still in flight.
+     *
+     * @param hashTag the hash tag that was sent with the key, or null
+     */
+    public Optional<Outcome> lookup(String idempotencyKey, String hashTag) {
+        return read(JsonNodeFactory.instance.objectNode().put("idempotency_key", idempotencyKey).put("hash_tag", hashTag));
+    }
+
+    private Optional<Outcome> read(JsonNode request) {
         try {
-            return Optional.of(call("Get", JsonNodeFactory.instance.objectNode().put("gid", gid), outcome -> true));
+            return Optional.of(call("Get", request, outcome -> true));
         } catch (RequestRejectedException e) {
             if (e.code().equals("not_found")) {
                 return Optional.empty();

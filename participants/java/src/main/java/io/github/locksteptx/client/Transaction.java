@@ -82,7 +82,7 @@ public final class Transaction {
     }
 
     ObjectNode toJson(ObjectMapper mapper) {
-        // The coordinator compares a retry's payloads byte by byte, and a map's order can differ between JVM runs.
+        // An older coordinator compares a retry's payloads byte by byte, and a map's order can differ between JVM runs.
         ObjectWriter writer = mapper.writer().with(SerializationFeature.ORDER_MAP_ENTRIES_BY_KEYS).without(SerializationFeature.INDENT_OUTPUT);
         ObjectNode request = fields.deepCopy();
         for (Part part : parts) {

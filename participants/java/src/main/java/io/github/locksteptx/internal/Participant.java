@@ -9,6 +9,9 @@ import io.micrometer.observation.transport.Kind;
 import io.micrometer.observation.transport.ReceiverContext;
 import java.lang.reflect.UndeclaredThrowableException;
 import java.util.Map;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.ExecutionException;
+import org.springframework.validation.method.MethodValidationException;
 
 /** Runs branch calls behind the barrier, each in a span that continues the coordinator's trace. */
 final class Participant {
@@ -54,17 +57,31 @@ final class Participant {
         });
     }
 
+    /** Unwraps a TCC method's exception, and keeps refusals and invalid input apart from other failures. */
+    private static RuntimeException classify(Call call, RuntimeException thrown) {
+        Throwable cause = thrown;
+        while (cause.getCause() != null
+                && (cause instanceof UndeclaredThrowableException || cause instanceof CompletionException || cause instanceof ExecutionException)) {
+            cause = cause.getCause();
+        }
+        if (cause instanceof RefusedException || cause instanceof OngoingException || cause instanceof ProtocolException) {
+            return (RuntimeException) cause;
+        }
+        // Bean Validation is optional, so its exception is compared by name.
+        if (cause instanceof MethodValidationException || cause.getClass().getName().equals("jakarta.validation.ConstraintViolationException")) {
+            return ProtocolException.invalid("payload", cause.getMessage());
+        }
+        return new IllegalStateException("the " + call + " failed: " + cause, cause);
+    }
+
     private void invoke(Route route, Call call, byte[] payload) {
         if (call.op().equals(Call.CONFIRM) && openTries.find(call).isEmpty()) {
             throw new ProtocolException(500, "the " + call + " has no try, so nothing was run; the transaction must set try_url");
         }
         try {
             route.method().invoke(call, payload);
-        } catch (RefusedException | OngoingException | ProtocolException e) {
-            throw e;
         } catch (RuntimeException e) {
-            Throwable cause = e instanceof UndeclaredThrowableException ? e.getCause() : e;
-            throw new IllegalStateException("the " + call + " failed: " + cause, cause);
+            throw classify(call, e);
         }
         if (call.op().equals(Call.TRY)) {
             openTries.add(call, route.name(), payload);

@@ -55,7 +55,11 @@ final class ParticipantFilter extends OncePerRequestFilter implements SmartIniti
         boolean branch = parts.participant().serves(path) || path.equals(SETTLE_PATH);
         String intended = request.getHeader("Lockstep-Call");
         if (!branch && !path.startsWith("/lockstep/") && intended == null) {
-            chain.doFilter(request, response);
+            if (isUnknownBranch(request, path)) {
+                writeJson(response, 400, new Reply(400, "no TCC method serves " + path + "; check the branch's URL").body());
+            } else {
+                chain.doFilter(request, response);
+            }
             return;
         }
         try {
@@ -72,6 +76,11 @@ final class ParticipantFilter extends OncePerRequestFilter implements SmartIniti
             Reply reply = Reply.of(e);
             writeJson(response, reply.status(), reply.body());
         }
+    }
+
+    /** Without this, the application's exception handler could answer a misspelled branch with status 200. */
+    private static boolean isUnknownBranch(HttpServletRequest request, String path) throws ServletException {
+        return request.getHeader("Lockstep-Epoch") != null && path.matches(".*/(try|confirm|cancel)") && !ApplicationRoutes.serves(request);
     }
 
     private void serve(HttpServletRequest request, HttpServletResponse response, String path, Map<String, String> query) throws IOException {

@@ -84,6 +84,14 @@ class LockstepClientTest {
     }
 
     @Test
+    void looksUpAKey() throws IOException {
+        LockstepClient client = client(LONG, LONG, server(error(404, "not_found"), COMMITTED));
+        assertThat(client.lookup("order-1", null)).isEmpty();
+        assertThat(client.lookup("order-1", "ann").orElseThrow().committed()).isTrue();
+        assertThat(bodies.get(1)).isEqualTo("{\"idempotency_key\":\"order-1\",\"hash_tag\":\"ann\"}");
+    }
+
+    @Test
     void repeatsTheSameRequestUntilThereIsADecision() throws IOException {
         URI east = server(DROP, error(503, "unavailable"), reply(404, "<html>"));
         URI west = server(error(429, "resource_exhausted"), reply(200, "{\"phase\":\"PHASE_RUNNING\"}"), COMMITTED);

@@ -9,6 +9,7 @@ import com.google.protobuf.UnknownFieldSet;
 import io.github.locksteptx.fixture.Endpoint;
 import io.github.locksteptx.fixture.Server;
 import io.github.locksteptx.participant.OngoingException;
+import io.github.locksteptx.participant.RefusedException;
 import io.micrometer.tracing.Tracer;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
@@ -18,6 +19,7 @@ import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
+import java.util.concurrent.CompletionException;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
@@ -29,6 +31,8 @@ import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.Timeout;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.validation.method.MethodValidationException;
+import org.springframework.validation.method.MethodValidationResult;
 
 /** Transactions, races and traces, which the vectors cannot express. A subclass runs them on each database. */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
@@ -100,6 +104,26 @@ abstract class ParticipantTest {
             proceed.countDown();
         }
         return List.of(a.get(), b.get());
+    }
+
+    @Test
+    void anUnknownBranchIsRejectedUnlessTheApplicationServesIt() throws Exception {
+        Map<String, String> headers = Map.of("Lockstep-Epoch", "1");
+        assertThat(endpoint.send("POST", "/shop/debt/try", Map.of(), headers, new byte[0]).statusCode()).isEqualTo(400);
+        assertThat(endpoint.send("POST", "/shop/own/try", Map.of(), headers, new byte[0]).statusCode()).isEqualTo(200);
+    }
+
+    @Test
+    void wrappedRefusalsAndInvalidInputAreDefinite() throws Exception {
+        String account = open("definite");
+        for (var thrown : Map.of(409, new CompletionException(new RefusedException("no")),
+                400, new MethodValidationException(MethodValidationResult.emptyResult())).entrySet()) {
+            endpoint.accounts().afterNextChange(account, branch -> {
+                throw thrown.getValue();
+            });
+            assertThat(call(account, "try", 1)).isEqualTo(thrown.getKey());
+        }
+        assertFunds(account, 100, 0);
     }
 
     @Test

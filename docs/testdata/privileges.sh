@@ -1,0 +1,40 @@
+# Continues two-regions.md: what each of its credentials may do at the arbiter, the coordinator and the payment service.
+says() { # pattern, command
+  local out
+  out=$("${@:2}" 2>&1) || true
+  grep -qE -- "$1" <<<"$out" || { echo "${*:2}: want $1, got: $out"; return 1; }
+}
+as() { curl -s -w ' status %{http_code}' --cacert ca.crt --cert "$1.crt" --key "$1.key" "${@:2}"; }
+credit() {
+  local at=lockstep://payments/merchant/income
+  as "$1" https://127.0.0.1:36789/lockstep.v1.Coordinator/Execute --json '{"gid":"credit","wait":"WAIT_FINISHED","branches":[{"id":"1",
+    "payload":{"account":"merchant:{shop}","amount":99999},"try_url":"'$at'/try","confirm_url":"'$at'/confirm","cancel_url":"'$at'/cancel"}]}'
+}
+
+started=$SECONDS
+certificate otto operator
+for name in payments checkout arbiter otto; do
+  sed "s/ann\./$name./" regions.yaml > $name.yaml
+  says 'needs OU=' lockstep region policy --no-require-approval --context $name.yaml
+  says 'needs OU=' lockstep participant rm payments --context $name.yaml
+  says 'needs OU=' lockstep region failover --from east --to west --at-risk block --fenced-by power --although-it-answers --confirm-region east --plan any --context $name.yaml
+  says 'status 403' as $name -X DELETE https://127.0.0.1:36788/v1/control/participants/payments
+  for route in lockstep/fence lockstep/repair merchant/income/confirm; do
+    says 'status 403' as $name -d '{}' $EAST/$route
+  done
+  [ $name = payments ] || says 'status 403' credit $name
+done
+says 'needs OU=admin' lockstep region policy --no-require-approval --context coordinator-regions.yaml
+lockstep region policy --require-approval
+says 'tenants of payments: payments' lockstep doctor --config coordinator.yaml --region east --data-dir east/coordinator
+
+# A permitted caller can still post one side. The transaction names it, and drift reports the money.
+says PHASE_COMMITTED credit payments
+says 'caller +payments' lockstep tx show credit --admin-addr 127.0.0.1:36788 --ca ca.crt --cert ann.crt --key ann.key
+says 'INVARIANT.*by at least 99999' lockstep drift verify
+
+# An operator can still move slots, but not under another name.
+sed '/^branch-/!s/ann\./otto./' regions.yaml > otto.yaml
+lockstep region handover --from east --to west --slots 0-3 --who someone-else --context otto.yaml
+says '"who":"otto"' as ann https://127.0.0.1:36788/v1/control/history
+echo "privileges checked in $((SECONDS - started)) s"

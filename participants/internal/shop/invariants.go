@@ -1,0 +1,53 @@
+package shop
+
+import (
+	"context"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/branch"
+)
+
+// invariants reports the faults of GET /state. Orders, buyers and merchants must agree on the sums paid and refunded.
+func (s *Service) invariants(ctx context.Context, isHome func(string) bool) (branch.Invariants, error) {
+	payments, refunds := totals{"orders": {}, "buyers": {}, "merchants": {}}, totals{"orders": {}, "buyers": {}, "merchants": {}}
+	violations := map[string]string{}
+	err := s.scan(ctx, "kind <> ?", []any{kindKey}, func(id string, a account) {
+		var r report
+		r.add(id, a)
+		if len(r.Faults) > 0 {
+			violations[id] = strings.Join(r.Faults, "; ")
+		}
+		switch kind, _, _ := splitID(id); {
+		case !isHome(id):
+		case kind == kindBuyer:
+			payments.add("buyers", a.Spent, a.Held)
+			refunds.add("buyers", a.Received, a.Incoming)
+		case kind == kindMerchant:
+			payments.add("merchants", a.Received, a.Incoming)
+			refunds.add("merchants", a.Spent, a.Held)
+		case kind == kindOrder:
+			paying, refunding := pendingAmounts(a)
+			payments.add("orders", r.charged, paying)
+			refunds.add("orders", r.refunded, refunding)
+		}
+	})
+	return branch.Invariants{Equations: map[string]map[string]branch.Total{"payments": payments, "refunds": refunds}, Violations: violations}, err
+}
+
+type totals map[string]branch.Total
+
+func (t totals) add(side string, posted, pending int64) {
+	t[side] = branch.Total{Posted: t[side].Posted + posted, Pending: t[side].Pending + pending}
+}
+
+func pendingAmounts(order account) (paying, refunding int64) {
+	for _, e := range order.Pending {
+		if e.Pay != nil {
+			paying += e.Pay.Amount
+		}
+		if e.Refund != nil {
+			refunding += e.Refund.Amount
+		}
+	}
+	return paying, refunding
+}
