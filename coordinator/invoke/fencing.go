@@ -41,18 +41,3 @@ func (d *destination) backOff(res *engine.CallResult, now time.Time) {
 	away.until = now.Add(res.RetryAfter + time.Second)
 	d.away[slot] = away
 }
-
-// Fenced reports whether a branch URL is known to belong to a participant that implements Lockstep's protocol.
-// The evidence is its registration, or an offer of batches in an earlier answer.
-func (v *Invoker) Fenced(url string) bool {
-	c := &engine.Call{URL: url, Op: txn.OpCancel}
-	if v.cfg.Resolve != nil {
-		if resolved, err := v.cfg.Resolve(c); err == nil && resolved.Fenced {
-			return true
-		}
-	}
-	d := v.destination(destinationOf(c))
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.lane(c) != nil
-}

@@ -160,6 +160,8 @@ func (v *Invoker) Close() {
 
 // destination is one participant's address: its calls under way, those that wait, and its breaker.
 type destination struct {
+	probed probed // guarded by mu
+
 	mu          sync.Mutex
 	running     int
 	queue       []job

@@ -29,6 +29,9 @@ func judgeNative(op txn.Op, a answer) (txn.Outcome, string) {
 		}
 		return txn.Done, ""
 	}
+	if bytes.HasPrefix(body, []byte("{")) && bytes.Contains(body, []byte(`"dtm_result"`)) && !json.Valid(body) {
+		return txn.Unknown, "the answer has dtm_result but is not valid JSON: " + text(body)
+	}
 	// A message may go to any webhook.
 	if op != txn.OpAction && isWebPage(a.header, body) {
 		return txn.Unknown, "the answer is a web page; check the branch's URL: " + text(body)

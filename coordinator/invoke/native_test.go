@@ -17,8 +17,9 @@ func TestNativeSuccessIsExplicit(t *testing.T) {
 		`{"dtm_result":"SUCCESS","message":"CARD_FAILURE"}`: {txn.Done, txn.Refused},
 		`{"dtm_result":"FAILURE","message":"ONGOING"}`:      {txn.Refused, txn.Ongoing},
 		"\n<!doctype html><title>Sign in</title>":           {txn.Unknown, txn.Done},
-		`ok`:      {txn.Done, txn.Done},
-		`FAILURE`: {txn.Refused, txn.Refused},
+		`{"dtm_result":"ERROR","m":"`:                       {txn.Unknown, txn.Done},
+		`ok`:                                                {txn.Done, txn.Done},
+		`FAILURE`:                                           {txn.Refused, txn.Refused},
 	} {
 		participant := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "text/html")

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,7 +33,11 @@ func executing(branch string) string { return `{"wait":"WAIT_FINISHED","branches
 
 func TestInvalidAndMissingTries(t *testing.T) {
 	t.Parallel()
+	var answersProbes atomic.Bool
 	participant := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/lockstep/probe" && !answersProbes.Load() {
+			return
+		}
 		w.Header().Set(batchpb.OfferHeader, "/batch")
 		if payload, err := io.ReadAll(r.Body); err != nil || r.URL.Path == "/batch" {
 			http.NotFound(w, r)
@@ -51,6 +56,9 @@ func TestInvalidAndMissingTries(t *testing.T) {
 	c.want("Execute", untried(""), 400, "has no try_url")
 	c.want("Execute", untried(`,"no_try":true`), 200, "PHASE_COMMITTED")
 	c.want("Execute", untried(`,"payload_json":"order123","try_url":"`+participant.URL+`/try"`), 200, `rejected its try: HTTP status 400: \"order123\"`)
+
+	answersProbes.Store(true) // A coordinator that has never called the participant must ask it.
+	serve(t).plainCaller().want("Execute", untried(""), 400, "has no try_url")
 }
 
 func TestAKeyMeansOneRequestWhileItsOutcomeIsKept(t *testing.T) {

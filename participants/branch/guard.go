@@ -33,6 +33,8 @@ type GuardOptions struct {
 	Clients []string
 	// AuthenticateTries limits tries to Clients and Coordinators. By default any caller may send a try without an epoch.
 	AuthenticateTries bool
+	// CoordinatorTries limits tries to Coordinators, so that no client can place a hold outside a transaction.
+	CoordinatorTries bool
 	// Log receives rejections and reloads. It defaults to slog.Default().
 	Log *slog.Logger
 }
@@ -133,7 +135,7 @@ func (g *Guard) callAudience(atTry bool, transType, op string, header func(strin
 	switch {
 	case transType == "workflow" && slices.Contains([]string{OpApply, OpHold, barrier.OpConfirm}, op):
 		return misdirected // The op of a workflow's callback is a name that the application chose.
-	case !atTry || op != barrier.OpTry || len(header(barrier.HeaderEpoch))+len(header(barrier.HeaderAccountEpoch)) > 0:
+	case g.options.CoordinatorTries, !atTry || op != barrier.OpTry || len(header(barrier.HeaderEpoch))+len(header(barrier.HeaderAccountEpoch)) > 0:
 		return coordinatorsOnly
 	case g.options.AuthenticateTries:
 		return clientsToo

@@ -226,11 +226,12 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 		args, branches []string
 		try            int
 	}{
-		"serve":           {[]string{"serve", "--db", "sqlite:" + dir, "--coordinator", coordinator, "--base-url", "https://127.0.0.1"}, branchPaths(single.buyerKit, single.sellKit), levelClient},
-		"replicated":      {[]string{"serve", "--replicated", "--db", "sqlite:" + dir + "/r", "--coordinator", coordinator}, branchPaths(replicated), levelClient},
-		"wallet":          {[]string{"wallet", "--db", "sqlite:" + dir + "/w1.db"}, walletPaths, levelClient},
-		"two databases":   {[]string{"wallet", "--db", "sqlite:" + dir + "/s0.db", "--db", "sqlite:" + dir + "/s1.db"}, walletPaths, levelClient},
-		"anonymous tries": {[]string{"wallet", "--db", "sqlite:" + dir + "/w2.db", "--anonymous-tries"}, walletPaths, levelAnonymous},
+		"serve":             {[]string{"serve", "--db", "sqlite:" + dir, "--coordinator", coordinator, "--base-url", "https://127.0.0.1"}, branchPaths(single.buyerKit, single.sellKit), levelClient},
+		"replicated":        {[]string{"serve", "--replicated", "--db", "sqlite:" + dir + "/r", "--coordinator", coordinator}, branchPaths(replicated), levelClient},
+		"wallet":            {[]string{"wallet", "--db", "sqlite:" + dir + "/w1.db"}, walletPaths, levelClient},
+		"two databases":     {[]string{"wallet", "--db", "sqlite:" + dir + "/s0.db", "--db", "sqlite:" + dir + "/s1.db"}, walletPaths, levelClient},
+		"coordinator tries": {[]string{"serve", "--replicated", "--db", "sqlite:" + dir + "/c", "--coordinator", coordinator, "--coordinator-tries"}, branchPaths(replicated), levelCoordinator},
+		"anonymous tries":   {[]string{"wallet", "--db", "sqlite:" + dir + "/w2.db", "--anonymous-tries"}, walletPaths, levelAnonymous},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -16,12 +16,13 @@ var apiPaths = []string{"/v1", "/accounts", "/merchants", "/state", "/balances",
 
 // listenerFlags configure TLS and authentication of a service's callers.
 type listenerFlags struct {
-	Cert           string   `name:"tls-cert" help:"Server certificate. Turns on HTTPS and authentication. Certificates, keys and CAs are reloaded when their files change." placeholder:"FILE"`
-	Key            string   `name:"tls-key" help:"Key of --tls-cert." placeholder:"FILE"`
-	CA             string   `name:"tls-client-ca" help:"CAs that sign the callers' certificates." placeholder:"FILE"`
-	Coordinators   []string `name:"allow-coordinator" help:"Certificates of the coordinators and of the operators' CLI: a CommonName, DNS name, URI or OU=UNIT." placeholder:"NAME"`
-	Clients        []string `name:"allow-client" help:"Certificates that may call the API and send tries, named in the same way." placeholder:"NAME"`
-	AnonymousTries bool     `help:"Accept tries without a certificate. Any caller can then place holds."`
+	Cert             string   `name:"tls-cert" help:"Server certificate. Turns on HTTPS and authentication. Certificates, keys and CAs are reloaded when their files change." placeholder:"FILE"`
+	Key              string   `name:"tls-key" help:"Key of --tls-cert." placeholder:"FILE"`
+	CA               string   `name:"tls-client-ca" help:"CAs that sign the callers' certificates." placeholder:"FILE"`
+	Coordinators     []string `name:"allow-coordinator" help:"Certificates of the coordinators and of the operators' CLI: a CommonName, DNS name, URI or OU=UNIT." placeholder:"NAME"`
+	Clients          []string `name:"allow-client" help:"Certificates that may call the API and send tries, named in the same way." placeholder:"NAME"`
+	AnonymousTries   bool     `help:"Accept tries without a certificate. Any caller can then place holds."`
+	CoordinatorTries bool     `help:"Accept tries only from coordinators. Set it unless your clients send their own tries."`
 
 	guard *branch.Guard
 }
@@ -31,8 +32,10 @@ func (f *listenerFlags) validate(listen string) error {
 	switch {
 	case err != nil:
 		return fmt.Errorf("--listen: %w", err)
+	case f.AnonymousTries && f.CoordinatorTries:
+		return errors.New("--anonymous-tries and --coordinator-tries exclude each other")
 	case f.Cert != "" && f.Key != "" && f.CA != "" && len(f.Coordinators) > 0:
-	case f.Cert+f.Key+f.CA != "" || len(f.Coordinators)+len(f.Clients) > 0 || f.AnonymousTries:
+	case f.Cert+f.Key+f.CA != "" || len(f.Coordinators)+len(f.Clients) > 0 || f.AnonymousTries || f.CoordinatorTries:
 		return errors.New("authentication requires all of --tls-cert, --tls-key, --tls-client-ca and --allow-coordinator")
 	case !isLoopback(host):
 		return fmt.Errorf("--listen %s: an address off loopback requires --tls-cert, --tls-key, --tls-client-ca and --allow-coordinator", listen)
@@ -48,8 +51,11 @@ func (f *listenerFlags) load(log *slog.Logger) (err error) {
 		log.Warn("authentication is off, so any local process can move money; see --tls-cert")
 		return nil
 	}
+	if !f.CoordinatorTries {
+		log.Warn("clients of any tenant can place holds by sending tries directly; set --coordinator-tries unless they must")
+	}
 	f.guard, err = branch.NewGuard(branch.GuardOptions{
-		Cert: f.Cert, Key: f.Key, CA: f.CA, Coordinators: f.Coordinators, Clients: f.Clients, AuthenticateTries: !f.AnonymousTries, Log: log,
+		Cert: f.Cert, Key: f.Key, CA: f.CA, Coordinators: f.Coordinators, Clients: f.Clients, AuthenticateTries: !f.AnonymousTries, CoordinatorTries: f.CoordinatorTries, Log: log,
 	})
 	return err
 }
