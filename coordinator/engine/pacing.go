@@ -3,8 +3,8 @@ package engine
 import (
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/internal/batching"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/batching"
 )
 
 // writePacing spaces the writes to the store while many transactions wait for slower participants.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/internal/batching"
+	"github.com/lockstep-tx/lockstep/region/batching"
 )
 
 const (

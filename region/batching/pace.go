@@ -1,4 +1,5 @@
 // Package batching lets concurrent requests share the fixed cost of a read or a write.
+// It is not internal because both the coordinator and its client, which participants import, use it.
 package batching
 
 import (
