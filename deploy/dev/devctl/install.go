@@ -23,6 +23,7 @@ type installed struct {
 	spin, cc                 string // for the model of the protocol, and for the race detector
 	nginx, node              string // participants in the comparison with DTM
 	npm, chromium            string // to lint and test the console
+	shellcheck               string
 	jars                     bool   // Kafka's, in the cache
 	docker                   string // where an engine answers: then nothing above is needed
 }
@@ -58,6 +59,7 @@ func find() installed {
 	have.spin, have.cc = program("spin", "/usr/bin"), program("cc", "/usr/bin")
 	have.nginx, have.node = program("nginx", "/usr/sbin"), program("node", "/usr/bin")
 	have.npm, have.chromium = program("npm", "/usr/bin"), program("chromium", "/usr/bin")
+	have.shellcheck = program("shellcheck", "/usr/bin")
 	have.jars = haveJars()
 	return have
 }
@@ -114,6 +116,9 @@ func (h installed) missing() []string {
 	}
 	if h.chromium == "" {
 		pkgs = append(pkgs, "chromium")
+	}
+	if h.shellcheck == "" {
+		pkgs = append(pkgs, "shellcheck")
 	}
 	return pkgs
 }

@@ -19,7 +19,7 @@ import (
 var tagSets = []string{"servers", "", "servers,chaos", "servers,race", "servers,infra", "no_k8s", "vendors"}
 
 // withoutLinter lists source languages that have no check yet. Adding such a file fails until its language gets one.
-var withoutLinter = []string{".bash", ".c", ".cc", ".cjs", ".cpp", ".cs", ".jsx", ".kt", ".mjs", ".php", ".rb", ".rs", ".sh", ".tsx", ".vue"}
+var withoutLinter = []string{".c", ".cc", ".cjs", ".cpp", ".cs", ".jsx", ".kt", ".mjs", ".php", ".rb", ".rs", ".tsx", ".vue"}
 
 type lintCmd struct{ baselineFlag }
 
@@ -63,7 +63,7 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 		return nil, err
 	}
 	var findings []string
-	var scripts, python, java, starter []string
+	var scripts, shell, python, java, starter []string
 	runs := map[lintRun][]string{}
 	for _, file := range files {
 		switch ext := filepath.Ext(file); {
@@ -71,6 +71,8 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 			findings = append(findings, fmt.Sprintf("%s: %s files have no linter; add a linter and a type check to deploy/dev/internal/gates", file, ext))
 		case ext == ".js", ext == ".ts":
 			scripts = append(scripts, file)
+		case ext == ".sh", ext == ".bash":
+			shell = append(shell, file)
 		case ext == ".py":
 			python = append(python, file)
 		case ext == ".java" && inStarter(file):
@@ -94,12 +96,13 @@ func lint(ctx context.Context, repo string, files []string) ([]string, error) {
 		findings = append(findings, found...)
 	}
 	found, err := lintScripts(ctx, repo, scripts)
+	inShell, shellErr := lintShell(ctx, repo, shell)
 	inPython, pythonErr := lintPython(ctx, repo, python)
 	inJava, javaErr := lintJava(ctx, repo, java)
 	starterFindings, starterErr := lintStarter(ctx, repo, starter)
-	findings = slices.Concat(findings, found, inPython, inJava, starterFindings)
+	findings = slices.Concat(findings, found, inShell, inPython, inJava, starterFindings)
 	slices.Sort(findings)
-	return findings, errors.Join(err, pythonErr, javaErr, starterErr)
+	return findings, errors.Join(err, shellErr, pythonErr, javaErr, starterErr)
 }
 
 func lintRunFor(path string) (lintRun, error) {
