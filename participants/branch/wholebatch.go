@@ -30,7 +30,9 @@ func joinWholeBatch[P any](p *Participant, name string, o *operation) {
 	if !ok || !runner.Runs(name) {
 		return
 	}
+	p.exec.mu.Lock()
 	p.exec.o.BatchMax = p.wholeBatchMax
+	p.exec.mu.Unlock()
 	o.set, o.branch, o.apart = wholeBatchSet, name, runner.MayBeLocked
 	o.decode = func(raw []byte, overGRPC bool) (any, error) { return Decode[P](raw, overGRPC) }
 	o.all = func(ctx context.Context, tx *sql.Tx, jobs []*job) error {
