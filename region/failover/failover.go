@@ -265,6 +265,9 @@ func Next(r Run, o Observed) Step {
 		return Step{Run: r, Act: Finish}
 	case len(r.Current()) == 0:
 		return endOf(r, o)
+	case len(moving)+len(sealed) > 0 && r.StartedMillis == 0: // Another driver read the owners just before the drain.
+		r.StartedMillis = o.AtMillis
+		return Step{Run: r, Act: Save, Why: "the batch is still in progress"}
 	case len(moving) > 0:
 		return Step{Run: r, Act: Wait, Why: "draining the slots"}
 	case len(sealed) > 0:
