@@ -118,7 +118,9 @@ func New(ctx context.Context, cfg Config) (*Place, error) {
 	if dep.WasRemoved(cfg.Self) {
 		return nil, fmt.Errorf("region %s: %w", cfg.Self, arbiter.ErrRemoved)
 	}
-	return &Place{cfg: cfg, index: index, dep: dep, registry: registry.New(cfg.Arbiter, cfg.Log), changed: make(chan struct{}), diverged: map[txn.Gid]Diverged{}}, nil
+	p := &Place{cfg: cfg, index: index, dep: dep, registry: registry.New(cfg.Arbiter, cfg.Log), changed: make(chan struct{}), diverged: map[txn.Gid]Diverged{}}
+	p.heard.Store(time.Now().UnixMilli())
+	return p, nil
 }
 
 // Run follows the arbiter until ctx ends.
