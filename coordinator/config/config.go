@@ -48,6 +48,7 @@ type Config struct {
 
 	KeepFinished time.Duration `help:"How long to keep the full records of finished transactions." default:"24h" group:"Store"`
 	KeepOutcomes time.Duration `help:"How long to keep the outcomes of finished transactions, so that a late retry gets the original result." default:"744h" group:"Store"`
+	KeepEntries  time.Duration `help:"How long replicated participants keep each branch's entry and barrier rows before compacting them; at least --keep-outcomes. 0 keeps them." default:"744h" group:"Store"`
 
 	Region           string   `help:"Name of this region." default:"local" group:"General"`
 	RegionsFile      string   `help:"YAML file with the addresses of the arbiter and all regions. Enables multi-region mode." placeholder:"FILE" group:"Regions"`
@@ -381,6 +382,9 @@ func (c *Config) Check() error {
 		if d <= 0 {
 			bad(key, "%v is not a positive duration", d)
 		}
+	}
+	if c.KeepEntries < 0 {
+		bad("keep-entries", "%v is negative", c.KeepEntries)
 	}
 	if c.KeepOutcomes < c.KeepFinished {
 		bad("keep-outcomes", "%v is shorter than keep-finished %v", c.KeepOutcomes, c.KeepFinished)

@@ -151,3 +151,8 @@ func (s *Server) serveApplied(w http.ResponseWriter, r *http.Request) {
 	}
 	respondJSON(w, r, positions, err)
 }
+
+// allAdoptLive reports whether every coordinator can adopt a live release, which came in the same version as compressed records.
+func (s *Server) allAdoptLive() bool {
+	return s.regions.replica.CommonRecordFormat() >= record.CompressedFormat
+}

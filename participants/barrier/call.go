@@ -126,6 +126,9 @@ type Call struct {
 // the call's local transaction, so that a change of the policy is before it or after it. Zero outside a barrier's function.
 func (c *Call) Policy() Policy { return c.policy }
 
+// Tried reports whether the branch's try ran in this database. It is known only in the function of a confirm, apply or cancel.
+func (c *Call) Tried() bool { return c.tried }
+
 // rule notes the policy that the call is under. What is rebuilt was judged at the home that is lost.
 func (c *Call) rule(f *facts) {
 	c.fence = new(f.fences[c.account()])

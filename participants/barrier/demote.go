@@ -19,6 +19,10 @@ type TakeFunc func(tx *sql.Tx, slot int, rows []Row) (json.RawMessage, error)
 // released the slot before, and is not disturbed. Durable on nil; after an error some slots may have been told, and a repeat
 // goes on.
 func (b *Barrier) Homes(ctx context.Context, homes []Home, take TakeFunc) error {
+	return b.homes(ctx, homes, b.everything(ctx, take))
+}
+
+func (b *Barrier) homes(ctx context.Context, homes []Home, take fillFunc) error {
 	news, err := b.unknownHomes(ctx, homes)
 	if err != nil {
 		return err
@@ -66,13 +70,13 @@ func (b *Barrier) ends(ctx context.Context, tx *sql.Tx, row fenceRow, h Home) (b
 	return since < h.Epoch, err
 }
 
-func (b *Barrier) demote(ctx context.Context, h Home, take TakeFunc) error {
+func (b *Barrier) demote(ctx context.Context, h Home, take fillFunc) error {
 	return b.change(ctx, []int{h.Slot}, func(tx *sql.Tx, f *facts) error {
 		ends, err := b.ends(ctx, tx, f.fences[h.Slot], h)
 		if err != nil || !ends {
 			return err // released or told meanwhile
 		}
-		err = b.keep(ctx, tx, h, true, func(tx *sql.Tx, rows []Row) (json.RawMessage, error) { return take(tx, h.Slot, rows) })
+		err = b.keep(ctx, tx, h, true, take)
 		if err != nil {
 			return err
 		}
@@ -84,17 +88,14 @@ func (b *Barrier) demote(ctx context.Context, h Home, take TakeFunc) error {
 }
 
 // keep writes down what a slot's accounts have when their home ends here.
-func (b *Barrier) keep(ctx context.Context, tx *sql.Tx, h Home, letGo bool, take func(*sql.Tx, []Row) (json.RawMessage, error)) error {
+func (b *Barrier) keep(ctx context.Context, tx *sql.Tx, h Home, letGo bool, take fillFunc) error {
 	s := snapshot{Slot: h.Slot, Epoch: h.Epoch, LetGo: letGo, Version: format.Snapshot.Version}
 	a := b.dialect.arg
 	err := tx.QueryRowContext(ctx, "SELECT risk, cap, risk_epoch FROM "+b.dialect.fence()+" WHERE slot = "+a(1), h.Slot).Scan(&s.Policy.Risk, &s.Policy.Cap, &s.Policy.Since)
 	if err != nil {
 		return err
 	}
-	if s.Rows, err = b.rowsOf(ctx, tx, h.Slot); err != nil {
-		return err
-	}
-	if s.Data, err = take(tx, s.Rows); err != nil {
+	if err := take(tx, &s); err != nil {
 		return err
 	}
 	raw, err := packed(s)

@@ -165,6 +165,10 @@ func (b *Barrier) State(ctx context.Context) ([]Home, error) {
 // take writes down what the slot's accounts have; rows are the barrier rows of the branches that touched them. What it
 // gave is kept, so that a repeat answers the same. Durable on nil. ErrStale when the slot has been at a higher epoch.
 func (b *Barrier) Release(ctx context.Context, slot int, epoch int64, take func(tx *sql.Tx, rows []Row) (json.RawMessage, error)) error {
+	return b.release(ctx, slot, epoch, b.everything(ctx, func(tx *sql.Tx, _ int, rows []Row) (json.RawMessage, error) { return take(tx, rows) }))
+}
+
+func (b *Barrier) release(ctx context.Context, slot int, epoch int64, take fillFunc) error {
 	return b.change(ctx, []int{slot}, func(tx *sql.Tx, f *facts) error {
 		row := f.fences[slot]
 		if row.copied || row.epoch >= epoch {
@@ -230,7 +234,7 @@ func (b *Barrier) Adopt(ctx context.Context, slot int, epoch int64, raw []byte, 
 	s := snapshot{Version: format.Unmarked}
 	if raw != nil {
 		err := json.Unmarshal(raw, &s) // sets Version even if another field has changed its type
-		if err := format.Snapshot.Check(fmt.Sprintf("slot %d", slot), s.Version); err != nil {
+		if err := format.LiveSnapshot.Check(fmt.Sprintf("slot %d", slot), s.Version); err != nil {
 			return fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
 		if err != nil || s.Slot != slot || s.Epoch >= epoch {

@@ -144,6 +144,9 @@ func (p *Participant) inspect(ctx context.Context, ask []barrier.BranchKey) ([]I
 	}
 	for i := range out {
 		out[i].Books = have[i]
+		if _, compacts := books.(historyKeeper); compacts && have[i] == nil {
+			out[i].Forgotten = true
+		}
 	}
 	return out, nil
 }

@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/history"
 )
 
 // OpApply is the op of a call that posts a committed effect of another home to the copy here. It shares its barrier row with
@@ -39,6 +40,9 @@ func (p *Participant) Move(m Movable) {
 	}
 }
 
+// Moves reports whether Move was called.
+func (p *Participant) Moves() bool { return p.movable != nil }
+
 // Named is a Movable that finds the account in a payload: DTM's clients make their tries themselves and know no homes.
 type Named interface {
 	// AccountOf gives the account that a payload names; "" where it names none.
@@ -61,6 +65,8 @@ type Probe struct {
 	Databases int `json:"databases,omitempty"`
 	// Format is the newest version of its own data that the participant can read; see OfferFormat.
 	Format int `json:"format,omitempty"`
+	// History means that it serves package region/history.
+	History bool `json:"history,omitempty"`
 }
 
 // snapshotBytesMax bounds what an adoption may bring.
@@ -68,7 +74,7 @@ const snapshotBytesMax = 256 << 20
 
 // RegionPaths are what RegionHandler serves.
 var RegionPaths = []string{
-	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath,
+	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath, history.Path,
 	"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
 	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
 	"/lockstep/restore", "/lockstep/holds"}
@@ -91,7 +97,7 @@ func (p *Participant) RegionHandler() http.Handler {
 		var homes []barrier.Home
 		err := readJSON(w, r, &homes)
 		if err == nil {
-			err = p.barrier.Homes(r.Context(), homes, p.take(r.Context()))
+			err = p.homes(r.Context(), homes)
 		}
 		p.answer(w, "homes", struct{}{}, err)
 	})
@@ -100,12 +106,13 @@ func (p *Participant) RegionHandler() http.Handler {
 		err := readJSON(w, r, &homes)
 		for _, h := range homes {
 			if err == nil {
-				err = p.release(r.Context(), h)
+				err = p.release(r.Context(), h, r.URL.Query().Get("live") == "true")
 			}
 		}
 		p.answer(w, "release", struct{}{}, err)
 	})
 	mux.HandleFunc("POST "+reopenPath, p.serveReopen)
+	mux.HandleFunc("POST "+history.Path, p.serveHistory)
 	mux.HandleFunc("POST "+formatPath, p.serveFormat)
 	mux.HandleFunc("GET /lockstep/released", p.serveReleased)
 	mux.HandleFunc("POST /lockstep/adopt", p.serveAdopt)
@@ -133,7 +140,7 @@ func (p *Participant) RegionHandler() http.Handler {
 }
 
 func (p *Participant) probe() Probe {
-	out := Probe{Fenced: true, Batch: true, Movable: p.movable != nil, Tries: true, Format: p.format}
+	out := Probe{Fenced: true, Batch: true, Movable: p.movable != nil, Tries: true, Format: p.format, History: p.historyKeeper() != nil}
 	_, out.Settle = p.movable.(Settler)
 	for _, o := range p.branches {
 		out.Apply = out.Apply || o.op == OpApply
@@ -142,7 +149,10 @@ func (p *Participant) probe() Probe {
 	return out
 }
 
-func (p *Participant) release(ctx context.Context, h barrier.Home) error {
+func (p *Participant) release(ctx context.Context, h barrier.Home, live bool) error {
+	if keeper := p.historyKeeper(); live && keeper != nil {
+		return keeper.ReleaseLive(ctx, h)
+	}
 	if p.movable == nil {
 		return fmt.Errorf("%w: this participant's accounts cannot be moved", barrier.ErrInvalid)
 	}

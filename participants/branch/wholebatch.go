@@ -35,6 +35,13 @@ func joinWholeBatch[P any](p *Participant, name string, o *operation) {
 	p.exec.mu.Unlock()
 	o.set, o.branch, o.apart = wholeBatchSet, name, runner.MayBeLocked
 	o.decode = func(raw []byte, overGRPC bool) (any, error) { return Decode[P](raw, overGRPC) }
+	run := o.run
+	o.run = func(ctx context.Context, tx *sql.Tx, call *barrier.Call, raw []byte, overGRPC bool) error {
+		if err := runner.CheckPayload(name, raw); err != nil {
+			return err
+		}
+		return run(ctx, tx, call, raw, overGRPC)
+	}
 	o.all = func(ctx context.Context, tx *sql.Tx, jobs []*job) error {
 		return p.runWholeBatch(ctx, tx, runner, jobs)
 	}
@@ -63,6 +70,9 @@ func (p *Participant) runWholeBatch(ctx context.Context, tx *sql.Tx, runner whol
 		payload, err := j.op.decode(j.payload, j.overGRPC)
 		if err != nil {
 			answers[i] = fmt.Errorf("%w: payload: %w", barrier.ErrInvalid, err)
+		}
+		if answers[i] == nil {
+			answers[i] = runner.CheckPayload(j.op.branch, j.payload)
 		}
 		if answers[i] == nil {
 			calls = append(calls, wholebatch.Call{Call: j.call, Branch: j.op.branch, Payload: payload})

@@ -16,10 +16,13 @@ type account struct {
 	// row is the state in the author's table, or "" if the row is missing. It equals Current unless it has drifted.
 	// Calls change both, so a difference remains until a drift scan reports it.
 	row string
-	// storedRow is row as the batch read it.
+	// stored and storedRow are the record and the row as the batch read them.
+	stored    record
 	storedRow string
 	// isNew means that lockstep_account has no record of the account yet. changed means that the batch must write it.
 	isNew, changed bool
+	// mayTry means that the batch has found no closing hold.
+	mayTry bool
 }
 
 // detached returns an account for reading its entries and computing with its record. Changes to it are not stored.
@@ -62,7 +65,7 @@ func (s *store) open(ctx context.Context, tx *sql.Tx, id, opening string) error 
 			return fmt.Errorf("%w: account %q already has a row with %s", barrier.ErrRefused, id, a.row)
 		}
 		a.row = opening
-		return a.verifyEntries(ctx, posted, pending) // A used account whose record was deleted must not start over.
+		return a.requireUnused(ctx)
 	})
 	if err != nil {
 		return err
@@ -114,6 +117,7 @@ func (a *account) transition(e entry, from, to string) error {
 		ops = append(ops, barrier.OpConfirm)
 		a.Posted += fingerprint
 		a.Postings++
+		a.Closed = a.Closed || h.closes()
 	default:
 		ops = append(ops, barrier.OpCancel)
 	}
@@ -140,9 +144,11 @@ func (a *account) transition(e entry, from, to string) error {
 	case before:
 		a.row = a.Current
 	default:
-		a.row, err = h.run(a.values, a.row, e.Payload, ops...)
+		if a.row, err = h.run(a.values, a.row, e.Payload, ops...); err != nil {
+			return err
+		}
 	}
-	return err
+	return a.eraseStates()
 }
 
 // eachEntry visits the account's undamaged entries in a state.
@@ -165,7 +171,7 @@ func (a *account) eachEntry(ctx context.Context, state string, visit func(entry)
 func (a *account) gap(ctx context.Context, state string) (int64, error) {
 	gap := a.Pending
 	if state == posted {
-		gap = a.Posted
+		gap = a.Posted - a.Folded
 	}
 	err := a.eachEntry(ctx, state, func(e entry) { gap -= e.fingerprint() })
 	return gap, err
@@ -182,6 +188,18 @@ func (a *account) verifyEntries(ctx context.Context, states ...string) error {
 		}
 	}
 	return nil
+}
+
+// requireUnused fails if an account without postings has left traces. One whose record was deleted must not start over.
+func (a *account) requireUnused(ctx context.Context) error {
+	checkpoints, err := a.store.readCheckpoints(ctx, a.tx, []string{a.id})
+	if err != nil {
+		return err
+	}
+	if len(checkpoints) > 0 {
+		return fmt.Errorf("the record of account %q %w", a.id, errDamaged)
+	}
+	return a.verifyEntries(ctx, posted, pending)
 }
 
 // requireVerified fails while the record is unverified. It checks again, because an operator may have restored the entries.

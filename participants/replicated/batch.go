@@ -32,6 +32,8 @@ type batch struct {
 	// whether each replaces a row.
 	entries   map[barrier.BranchKey]entry
 	unwritten map[barrier.BranchKey]bool
+	// folding has the entries that the batch compacts.
+	folding []entry
 	// incomplete marks the accounts that Table.RequireComplete forbids using.
 	incomplete map[string]bool
 	values     values
@@ -169,6 +171,7 @@ func (b *batch) load(ctx context.Context, ids []string, openOnUse bool) error {
 			continue
 		}
 		b.accounts[id] = a
+		a.stored = a.record
 		a.row = rows[id]
 		a.storedRow = rows[id]
 		if a.row != a.Current { // It may differ only because the state's type has changed.
@@ -190,7 +193,7 @@ func (b *batch) checkNew(ctx context.Context, ids []string) error {
 		if a.row != "" && a.row != a.Opening {
 			b.failures[id] = fmt.Errorf("the record of account %q %w", id, errDamaged)
 		} else if used[id] {
-			b.failures[id] = a.verifyEntries(ctx, posted, pending)
+			b.failures[id] = a.requireUnused(ctx)
 		}
 		if failure, ok := errors.AsType[databaseError](b.failures[id]); ok {
 			return failure
@@ -214,12 +217,26 @@ func (b *batch) checkNew(ctx context.Context, ids []string) error {
 func (b *batch) write(ctx context.Context) error {
 	var created, updated [][]any
 	var rows []Row[string]
+	digests, checkpoints := digestChanges{}, map[string]checkpoint{}
 	for _, id := range slices.Sorted(maps.Keys(b.accounts)) {
 		a := b.accounts[id]
 		if !a.changed {
 			continue
 		}
-		columns, err := b.store.recordColumns(id, a.record, a.row)
+		if a.Closed && (a.Posted != a.stored.Posted || a.Pending != a.stored.Pending) {
+			if err := a.eraseCopies(ctx); err != nil {
+				return err
+			}
+		}
+		r, err := a.withUnknownFields()
+		if err != nil {
+			return fmt.Errorf("account %q: %w", id, err)
+		}
+		a.noteChange(digests, r)
+		if r.checkpoint() != a.stored.checkpoint() {
+			checkpoints[id] = r.checkpoint()
+		}
+		columns, err := b.store.recordColumns(id, r, a.row)
 		if err != nil {
 			return err
 		}
@@ -243,10 +260,19 @@ func (b *batch) write(ctx context.Context) error {
 	if err := b.store.table.writeAll(ctx, b.tx, b.values, rows); err != nil {
 		return err
 	}
-	return b.writeEntries(ctx)
+	if err := b.writeEntries(ctx); err != nil {
+		return err
+	}
+	if err := b.writeFolded(ctx); err != nil {
+		return err
+	}
+	if err := b.store.writeCheckpoints(ctx, b.tx, checkpoints); err != nil {
+		return err
+	}
+	return b.store.changeDigests(ctx, b.tx, digests) // Other accounts share these rows, so they are locked last.
 }
 
-// haveEntries returns which of some accounts have an entry.
+// haveEntries returns which of some accounts have an entry, or had one that is folded.
 func (s *store) haveEntries(ctx context.Context, tx *sql.Tx, ids []string) (map[string]bool, error) {
 	found := map[string]bool{}
 	query := "SELECT account FROM lockstep_entry WHERE participant = ? AND account " + bulk.Keys
@@ -259,5 +285,9 @@ func (s *store) haveEntries(ctx context.Context, tx *sql.Tx, ids []string) (map[
 	if err != nil {
 		return nil, fmt.Errorf("look for entries of %d accounts: %w", len(ids), err)
 	}
-	return found, nil
+	checkpoints, err := s.readCheckpoints(ctx, tx, ids)
+	for id := range checkpoints {
+		found[id] = true
+	}
+	return found, err
 }

@@ -16,6 +16,8 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 		return fmt.Errorf("account %q %w", a.id, errDamaged)
 	case stored.State == voided:
 		return fmt.Errorf("%w: the branch was already cancelled", barrier.ErrRefused)
+	case stored.folded && !call.Apply:
+		return a.repeatFolded(ctx, e)
 	case stored.State != absent:
 		return nil
 	}
@@ -28,6 +30,9 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.checkComplete(call); err != nil {
 		return err
 	}
+	if err := a.checkOpen(ctx, call, e); err != nil {
+		return err
+	}
 	if err := a.checkPolicy(call.Policy(), &e); err != nil {
 		return err
 	}
@@ -35,6 +40,19 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 		return err
 	}
 	return a.move(e, pending)
+}
+
+// repeatFolded answers a try of a posted branch that is folded. While its barrier row exists, so does the coordinator's outcome,
+// and the try is a repeat. Later it may be another request under the same gid, whose other branches must not commit alone.
+func (a *account) repeatFolded(ctx context.Context, e entry) error {
+	ops, err := a.store.barrier.OpsIn(ctx, a.tx, e.key())
+	if err != nil {
+		return databaseError{fmt.Errorf("read the barrier rows of branch %s of %s: %w", e.Branch, e.Gid, err)}
+	}
+	if ops[barrier.OpConfirm] == "" {
+		return fmt.Errorf("%w: already_committed: this branch was confirmed before, and its details have expired; it was not run again", barrier.ErrRefused)
+	}
+	return nil
 }
 
 // checkRouting stops a try that reached a replica because the coordinator routed it by another slot than the account's.
@@ -112,7 +130,11 @@ func (a *account) checkBranch(e entry) error {
 // record proves that its hold exists, and absent otherwise. The batch must have loaded the entry.
 func (a *account) find(ctx context.Context, e entry) (entry, error) {
 	stored := a.entries[e.key()]
-	if stored.State != absent && !stored.damaged {
+	if stored.folded && stored.State == posted {
+		e.State = posted
+		return e, nil
+	}
+	if stored.State != absent && !stored.damaged && !stored.folded { // A settlement cannot reopen a folded cancel.
 		return stored, nil
 	}
 	e.State, e.damaged = absent, stored.damaged
@@ -148,6 +170,9 @@ func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) e
 	return a.move(e, posted)
 }
 
+// maxCheckedPostings bounds the entries that an ordinary apply reads.
+const maxCheckedPostings = 100
+
 // includes reports whether the account's state already includes a posting whose row is lost, so that a repair does not
 // post it twice.
 func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
@@ -156,8 +181,15 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 		if home, _, err := a.isHome(ctx, call); err != nil || !home {
 			return false, err
 		}
+		// It is also the normal path after a promotion. A drift repair sends a home an apply only if the branch's try ran there.
+		if !call.Tried() && a.Postings-a.Folds > maxCheckedPostings {
+			return false, nil
+		}
 	}
-	gap, lost := a.Posted, a.Postings
+	gap, lost := a.Posted-a.Folded, a.Postings-a.Folds
+	if lost == 0 && gap == 0 {
+		return false, nil
+	}
 	if err := a.eachEntry(ctx, posted, func(e entry) { gap, lost = gap-e.fingerprint(), lost-1 }); err != nil {
 		return false, err
 	}

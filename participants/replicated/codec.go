@@ -20,10 +20,12 @@ type table interface {
 	writeAll(ctx context.Context, tx *sql.Tx, cache values, rows []Row[string]) error
 	// normalize re-encodes states, so that those stored before the author added a field remain comparable.
 	normalize(states ...*string) error
+	erase(states ...*string) error
 }
 
 type handler interface {
 	accountOf(payload []byte) string
+	closes() bool
 	// describe returns the effect and the text of a decoded payload.
 	describe(cache values, payload any) (branch.Held, string, error)
 	check(state, payload string) error
@@ -35,6 +37,8 @@ type handler interface {
 type namedHandler struct {
 	name string
 	handler
+	// fields are those of the payload's type.
+	fields fields
 }
 
 func encode(v any) (string, error) {
@@ -123,11 +127,19 @@ func (t Table[S]) writeAll(ctx context.Context, tx *sql.Tx, cache values, texts 
 	return nil
 }
 
-func (Table[S]) normalize(states ...*string) error {
+func (Table[S]) normalize(states ...*string) error { return reencode[S](nil, states) }
+
+func (t Table[S]) erase(states ...*string) error { return reencode(t.Erase, states) }
+
+// reencode decodes and encodes states. change may be nil.
+func reencode[S any](change func(*S), states []*string) error {
 	for _, text := range states {
 		state, err := decode[S](*text)
 		if err != nil {
 			return fmt.Errorf("decode a stored account state: %w", err)
+		}
+		if change != nil {
+			change(&state)
 		}
 		if *text, err = encode(state); err != nil {
 			return err
@@ -135,6 +147,8 @@ func (Table[S]) normalize(states ...*string) error {
 	}
 	return nil
 }
+
+func (b Branch[S, P]) closes() bool { return b.Closes }
 
 func (b Branch[S, P]) effect(payload P) (branch.Held, error) {
 	effect := b.Effect(payload)

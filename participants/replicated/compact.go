@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -32,8 +31,7 @@ const (
 // omitzero, and remove, rename and reorder none.
 func (a *Accounts[S]) Compact(ctx context.Context) error {
 	s := a.store
-	marker := sqlformat.Table{DB: s.barrier.DB(), Name: "lockstep_format", PostgreSQL: s.records.PostgreSQL, MySQL: s.records.MySQL}
-	if err := marker.Raise(ctx, format.CompactReplicated); err != nil {
+	if err := s.marker().Raise(ctx, format.CompactReplicated); err != nil {
 		return fmt.Errorf("replicated: %w", err)
 	}
 	s.compact.Store(true)
@@ -66,6 +64,9 @@ func (s *store) encodeRecord(r record, row string) (string, error) {
 		head = append(head, ' ')
 	}
 	head = strconv.AppendBool(head, r.Unverified)
+	if r.Folds != 0 || r.Closed {
+		head = fmt.Appendf(head, " %d %d %t", r.Folded, r.Folds, r.Closed)
+	}
 	return string(head) + "\n" + r.Opening + "\n" + settled + "\n" + current, nil
 }
 
@@ -78,6 +79,17 @@ func (s *store) decodeRecord(text string) (r record, err error) {
 	s.compact.Store(true) // Its writer has marked the database.
 	lines := strings.Split(body, "\n")
 	head, numbers := strings.Split(lines[0], " "), r.numbers()
+	if len(head) == len(numbers)+4 { // Format 3 may add three fields.
+		var errs [3]error
+		added := head[len(numbers)+1:]
+		r.Folded, errs[0] = strconv.ParseInt(added[0], 10, 64)
+		r.Folds, errs[1] = strconv.ParseInt(added[1], 10, 64)
+		r.Closed, errs[2] = strconv.ParseBool(added[2])
+		if err := errors.Join(errs[:]...); err != nil {
+			return record{}, fmt.Errorf("decode a compact record: %w", err)
+		}
+		head = head[:len(numbers)+1]
+	}
 	if len(lines) != 4 || len(head) != len(numbers)+1 {
 		return record{}, errors.New("a compact record has the wrong number of fields")
 	}

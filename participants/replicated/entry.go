@@ -36,9 +36,29 @@ type entry struct {
 	changedMillis int64
 	// damaged means that the row does not match its checksum. Such a row never moves money.
 	damaged bool
+	// folded means that the row was compacted. Only its key and State are known.
+	folded bool
 }
 
 func (e entry) key() barrier.BranchKey { return barrier.BranchKey{Gid: e.Gid, Branch: e.Branch} }
+
+func keysOf(entries []entry) []barrier.BranchKey {
+	keys := make([]barrier.BranchKey, len(entries))
+	for i, e := range entries {
+		keys[i] = e.key()
+	}
+	return keys
+}
+
+// accountsOf returns the entries' accounts, sorted and distinct.
+func accountsOf(entries []entry) []string {
+	ids := make([]string, len(entries))
+	for i, e := range entries {
+		ids[i] = e.Account
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
 
 // fingerprint is the same in every region and state. A sum of fingerprints identifies a set of entries.
 func (e entry) fingerprint() int64 {
@@ -79,7 +99,7 @@ func (s *store) entry(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, lock
 	return found, err
 }
 
-// entries returns the entries of the keys' transactions.
+// entries returns the entries of the keys' transactions, including folded ones.
 func (s *store) entries(ctx context.Context, q querier, keys []barrier.BranchKey) (map[barrier.BranchKey]entry, error) {
 	gids := make([]string, len(keys))
 	for i, k := range keys {
@@ -88,7 +108,10 @@ func (s *store) entries(ctx context.Context, q querier, keys []barrier.BranchKey
 	slices.Sort(gids)
 	found := map[barrier.BranchKey]entry{}
 	scan := scanEntries(func(e entry) { found[e.key()] = e })
-	return found, bulk.Select(ctx, q, s.entryTable, selectEntries+"AND gid "+bulk.Keys, []any{s.name}, slices.Compact(gids), scan)
+	if err := bulk.Select(ctx, q, s.entryTable, selectEntries+"AND gid "+bulk.Keys, []any{s.name}, slices.Compact(gids), scan); err != nil {
+		return nil, err
+	}
+	return found, s.addOutcomes(ctx, q, keys, found)
 }
 
 // putEntry replaces e with an entry in the given state, or deletes it if that state is absent. writeEntries stores the change.

@@ -4,13 +4,13 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -18,6 +18,10 @@ import (
 type snapshot struct {
 	Version  int            `json:"version"`
 	Accounts []movedAccount `json:"replicated_accounts"`
+	// Fields are those of the source's state type.
+	Fields fields `json:"fields,omitempty"`
+	// Released is the epoch of a live release, which has only the accounts with holds or at-risk debits; see live.go.
+	Released int64 `json:"released,omitempty"`
 }
 
 type movedAccount struct {
@@ -27,7 +31,7 @@ type movedAccount struct {
 	Entries []entry `json:"entries"`
 }
 
-// Take implements branch.Movable. It releases the slot's holds, because a replica has none.
+// Take implements branch.Movable, for coordinators and peers that cannot use a live release. It lists every account of the slot.
 func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.Row) (json.RawMessage, error) {
 	idle, err := s.idleRecords(ctx, tx, slot)
 	if err != nil {
@@ -37,49 +41,46 @@ func (s *store) Take(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.R
 	if err != nil {
 		return nil, err
 	}
-	out := snapshot{Version: format.Replicated.Version, Accounts: []movedAccount{}}
+	out := snapshot{Version: format.Replicated.Version, Accounts: []movedAccount{}, Fields: s.fields}
 	for _, id := range slices.Sorted(maps.Keys(byAccount)) {
 		if r, ok := idle[id]; ok {
+			if err := s.table.normalize(&r.Opening, &r.Settled, &r.Current); err != nil {
+				return nil, err
+			}
 			out.Accounts = append(out.Accounts, movedAccount{id, r.record, byAccount[id]})
 			continue
 		}
-		err := s.update(ctx, tx, id, func(a *account) error {
-			if err := a.requireVerified(ctx); err != nil {
-				return err
-			}
-			out.Accounts = append(out.Accounts, movedAccount{id, a.record, byAccount[id]})
-			for _, e := range byAccount[id] {
-				if e.State != pending {
-					continue
-				}
-				if err := a.move(e, absent); err != nil {
-					return err
-				}
-			}
-			return a.verifyEntries(ctx, pending)
-		})
-		if err != nil {
+		if err := s.update(ctx, tx, id, func(a *account) error { return a.release(ctx, &out, byAccount[id]) }); err != nil {
 			return nil, err
 		}
 	}
 	return json.Marshal(out)
 }
 
+// release adds the account to a snapshot. It undoes the holds among its entries, because a replica has none.
+func (a *account) release(ctx context.Context, out *snapshot, entries []entry) error {
+	if err := a.requireVerified(ctx); err != nil {
+		return err
+	}
+	out.Accounts = append(out.Accounts, movedAccount{a.id, a.record, entries})
+	for _, e := range entries {
+		if e.State != pending || e.damaged {
+			continue
+		}
+		if err := a.move(e, absent); err != nil {
+			return err
+		}
+	}
+	return a.verifyEntries(ctx, pending)
+}
+
 // idleRecords returns a slot's intact records that have no holds. A handover need not rewrite them one by one.
 func (s *store) idleRecords(ctx context.Context, tx *sql.Tx, slot int) (map[string]storedRecord, error) {
 	idle := map[string]storedRecord{}
-	query := s.dialect.Q("SELECT id, record, checksum FROM lockstep_account WHERE participant = ? AND slot = ?" + s.forUpdate())
-	err := bulk.EachRow(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
-		var id, text string
-		var checksum int64
-		if err := rows.Scan(&id, &text, &checksum); err != nil || checksum != digest(id, slot, text) {
-			return err
+	err := s.eachRecord(ctx, tx, slot, s.forUpdate(), func(id string, stored storedRecord) {
+		if stored.err == nil && stored.Pending == 0 && !stored.Unverified {
+			idle[id] = stored
 		}
-		r, err := s.decodeRecord(text)
-		if r.Pending == 0 && !r.Unverified {
-			idle[id] = storedRecord{record: r}
-		}
-		return err
 	})
 	if err != nil || len(idle) == 0 {
 		return nil, err
@@ -94,6 +95,8 @@ func (s *store) idleRecords(ctx context.Context, tx *sql.Tx, slot int) (map[stri
 // caughtUp reports whether an idle replica and its row already equal the released account.
 func (s *store) caughtUp(ctx context.Context, tx *sql.Tx, local record, m movedAccount, unseen map[barrier.BranchKey]bool) (bool, error) {
 	local.Revision = m.Record.Revision
+	local.Folded = m.Record.Folded
+	local.Folds = m.Record.Folds
 	if local != m.Record || slices.ContainsFunc(m.Entries, func(e entry) bool { return e.State != posted || unseen[e.key()] }) {
 		return false, nil
 	}
@@ -123,6 +126,7 @@ func (s *store) slotEntries(ctx context.Context, tx *sql.Tx, slot int, rows []ba
 		switch e := found[k]; {
 		case e.damaged:
 			return nil, fmt.Errorf("the entry of branch %s of %s %w", e.Branch, e.Gid, errDamaged)
+		case e.folded:
 		case e.State == pending, e.State == posted:
 			byAccount[e.Account] = append(byAccount[e.Account], e)
 		}
@@ -148,7 +152,13 @@ func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMes
 			unseen[barrier.BranchKey{Gid: r.Gid, Branch: r.BranchID}] = true
 		}
 	}
-	idle, err := s.idleRecords(ctx, tx, slot)
+	var idle map[string]storedRecord
+	var err error
+	if in.Released != 0 {
+		err = s.requireReceipt(ctx, tx, slot, in.Released)
+	} else {
+		idle, err = s.idleRecords(ctx, tx, slot)
+	}
 	if err != nil {
 		return err
 	}
@@ -158,13 +168,10 @@ func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMes
 		} else if done {
 			continue
 		}
-		if err := s.table.normalize(&m.Record.Opening, &m.Record.Settled); err != nil {
+		if err := s.receiveRecord(ctx, tx, m.ID, &m.Record); err != nil {
 			return err
 		}
-		if err := s.ensureRecord(ctx, tx, m.ID, m.Record.Opening); err != nil {
-			return err
-		}
-		if err := s.update(ctx, tx, m.ID, func(a *account) error { return a.adopt(ctx, m, unseen) }); err != nil {
+		if err := s.update(ctx, tx, m.ID, func(a *account) error { return a.adopt(ctx, m, unseen, &in) }); err != nil {
 			return err
 		}
 	}
@@ -172,7 +179,7 @@ func (s *store) Give(ctx context.Context, tx *sql.Tx, slot int, data json.RawMes
 }
 
 // adopt catches up with the previous home, recreates its holds, and takes over its state.
-func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.BranchKey]bool) error {
+func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.BranchKey]bool, in *snapshot) error {
 	source := a.store.detached(a.tx, a.id, m.Record)
 	var news []entry
 	var keys []barrier.BranchKey
@@ -202,10 +209,12 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 		}
 	}
 	a.RiskEpoch, a.RiskUsed = source.RiskEpoch, source.RiskUsed
-	if a.Posted != source.Posted && a.Settled != source.Settled {
-		return branch.Isolate(ctx, a.tx, a.id, func() error {
-			return fmt.Errorf("account %q was released as %.200s but is %.200s here, with different postings; run `lockstep drift run`", a.id, source.Settled, a.Settled)
-		})
+	if in.Released != 0 && a.Postings > source.Postings { // The catch-up has compared a later state than the release's.
+		return nil
 	}
-	return a.reset(ctx, source.Opening, source.Settled)
+	err = a.follow(ctx, source.record, in.Fields)
+	if _, differs := errors.AsType[postingsDiffer](err); differs || errors.Is(err, errUnknownField) {
+		return branch.Isolate(ctx, a.tx, a.id, func() error { return err })
+	}
+	return err
 }

@@ -31,6 +31,9 @@ func (s *store) Inspect(ctx context.Context, db *sql.DB, keys []barrier.BranchKe
 	}
 	out := make([]json.RawMessage, len(keys))
 	for i, k := range keys {
+		if found[k].folded { // Package branch reports it as forgotten.
+			continue
+		}
 		if out[i], err = json.Marshal(found[k].inspection()); err != nil {
 			return nil, err
 		}

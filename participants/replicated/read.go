@@ -75,7 +75,7 @@ func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (_ map[string]R
 		case s.initial == "":
 			r.Err = fmt.Errorf("%w: %w", stored.err, sql.ErrNoRows)
 		case used[id]: // A deleted record is not an unused account.
-			r.Err = s.detached(tx, id, record{}).verifyEntries(ctx, posted)
+			r.Err = s.detached(tx, id, record{}).requireUnused(ctx)
 		}
 		found[id] = r
 	}

@@ -29,6 +29,11 @@ type record struct {
 	Pending int64 `json:"pending,string"`
 	// Postings counts the entries in Posted.
 	Postings int64 `json:"postings"`
+	// Folded and Folds are the shares of Posted and Postings whose entries were compacted in this region; see fold.go.
+	Folded int64 `json:"folded,omitempty,string"`
+	Folds  int64 `json:"folds,omitempty"`
+	// Closed means that a closing branch was posted; see close.go.
+	Closed bool `json:"closed,omitempty"`
 	// Unverified means that an entry was restored without proof that the states include it. Tries fail until there is proof.
 	Unverified bool `json:"unverified,omitempty"`
 	// RiskUsed is the amount debited under the at-risk cap that began at RiskEpoch.
@@ -63,20 +68,9 @@ func (s *store) readRecords(ctx context.Context, tx *sql.Tx, ids []string, lock 
 	}
 	found := make(map[string]storedRecord, len(ids))
 	err := bulk.Select(ctx, tx, s.records, query, []any{s.name}, ids, func(rows *sql.Rows) error {
-		var id, text string
-		var slot int
-		var checksum int64
-		if err := rows.Scan(&id, &slot, &text, &checksum); err != nil {
-			return err
-		}
-		var stored storedRecord
-		if checksum == digest(id, slot, text) {
-			stored.record, stored.err = s.decodeRecord(text)
-		} else {
-			stored.err = fmt.Errorf("the record of account %q %w", id, errDamaged)
-		}
+		id, stored, err := s.scanRecord(rows)
 		found[id] = stored
-		return nil
+		return err
 	})
 	if err != nil {
 		return nil, fmt.Errorf("read the records of %d accounts: %w", len(ids), err)
@@ -87,6 +81,38 @@ func (s *store) readRecords(ctx context.Context, tx *sql.Tx, ids []string, lock 
 		}
 	}
 	return found, nil
+}
+
+// scanRecord verifies a row with the columns id, slot, record and checksum.
+func (s *store) scanRecord(rows *sql.Rows) (id string, stored storedRecord, _ error) {
+	var text string
+	var slot int
+	var checksum int64
+	if err := rows.Scan(&id, &slot, &text, &checksum); err != nil {
+		return "", stored, err
+	}
+	if checksum == digest(id, slot, text) {
+		stored.record, stored.err = s.decodeRecord(text)
+	} else {
+		stored.err = fmt.Errorf("the record of account %q %w", id, errDamaged)
+	}
+	return id, stored, nil
+}
+
+// eachRecord visits a slot's records, without resolving references. lock is "" or s.forUpdate().
+func (s *store) eachRecord(ctx context.Context, tx *sql.Tx, slot int, lock string, visit func(id string, stored storedRecord)) error {
+	query := s.dialect.Q("SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ? AND slot = ?" + lock)
+	err := bulk.EachRow(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
+		id, stored, err := s.scanRecord(rows)
+		if err == nil {
+			visit(id, stored)
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("read the records of slot %d: %w", slot, err)
+	}
+	return nil
 }
 
 // lockRecords locks accounts. Plain reads of the row and entries are then current for each account that has a usable record.
@@ -110,6 +136,9 @@ func (s *store) readOpening(ctx context.Context, tx *sql.Tx, id string) (string,
 	found, err := s.readRecords(ctx, tx, []string{id}, "")
 	if err := cmp.Or(err, found[id].err); err != nil {
 		return "", err
+	}
+	if found[id].Closed {
+		return "", closedError(id)
 	}
 	opening := found[id].Opening
 	err = s.table.normalize(&opening)
@@ -137,10 +166,13 @@ func (s *store) insertRecord(ctx context.Context, tx *sql.Tx, id string, r recor
 		return false, err
 	}
 	n, err := s.records.InsertNew(ctx, tx, [][]any{columns})
-	return n == 1, err
+	if err != nil || n == 0 {
+		return false, err
+	}
+	return true, s.addToDigest(ctx, tx, id, r)
 }
 
-// updateRecord replaces a locked record.
+// updateRecord replaces a locked record. It does not change the slot's digest.
 func (s *store) updateRecord(ctx context.Context, tx *sql.Tx, id string, r record) error {
 	columns, err := s.recordColumns(id, r, "")
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 // The record remains the source of truth, because it has the state's digest, and only a text with that digest is used:
 //  1. Normally that text is the row.
 //  2. If the row was altered or deleted, the account's few entries are replayed. Drift then reports and repairs the row as usual.
-//  3. If that gives another digest too, the record counts as damaged. No call changes the account until a repair has fetched
+//  3. If that gives another digest too, as it does once they are folded, the record counts as damaged. No call changes the account until a repair has fetched
 //     the state from another region.
 
 const (

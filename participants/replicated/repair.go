@@ -17,10 +17,12 @@ type exported struct {
 	Account string `json:"account"`
 	Home    bool   `json:"home"`
 	Record  record `json:"record"`
+	// Fields are those of the source's state type.
+	Fields fields `json:"fields,omitempty"`
 }
 
 // Mend implements branch.Inspectable. Every action is safe to repeat:
-//   - "row" rewrites the author's row from the record.
+//   - "row" rewrites the author's row and the checkpoint from the record.
 //   - "export" returns the record.
 //   - "import" rebuilds the record and the row from another region's export.
 func (s *store) Mend(ctx context.Context, tx *sql.Tx, raw json.RawMessage) (json.RawMessage, error) {
@@ -44,7 +46,7 @@ func (s *store) Mend(ctx context.Context, tx *sql.Tx, raw json.RawMessage) (json
 	default:
 		err = fmt.Errorf("%w: replicated accounts do not support the repair %q", barrier.ErrRefused, order.Do)
 	}
-	if unusable(err) {
+	if unusable(err) || errors.Is(err, errUnknownField) {
 		err = fmt.Errorf("%w: %w", barrier.ErrRefused, err)
 	}
 	if err != nil {
@@ -58,9 +60,15 @@ func (s *store) rewrite(ctx context.Context, tx *sql.Tx, id string, change func(
 	var before, after string
 	err := s.update(ctx, tx, id, func(a *account) error {
 		before = a.row
-		err := change(a)
+		if err := change(a); err != nil {
+			return err
+		}
 		a.row, after = a.Current, a.Current
-		return err
+		stored, err := s.readCheckpoints(ctx, tx, []string{id})
+		if err != nil || stored[id] == a.checkpoint() {
+			return err
+		}
+		return s.writeCheckpoints(ctx, tx, map[string]checkpoint{id: a.checkpoint()})
 	})
 	if err != nil {
 		return nil, err
@@ -77,7 +85,7 @@ func (s *store) export(ctx context.Context, tx *sql.Tx, id string) (exported, er
 		return exported{}, err
 	}
 	home, err := s.isHome(ctx, tx, id)
-	return exported{format.Replicated.Version, id, home, r}, err
+	return exported{format.Replicated.Version, id, home, r, s.fields}, err
 }
 
 // importRecord repairs a replica from its home. It accepts a replica as the source only to replace an unusable record,
@@ -86,6 +94,9 @@ func (s *store) importRecord(ctx context.Context, tx *sql.Tx, id string, source 
 	from := source.Record
 	if source.Account != id {
 		return nil, fmt.Errorf("%w: the source is account %q, not %q", barrier.ErrInvalid, source.Account, id)
+	}
+	if err := s.requireKnownFields(id, from.Opening, from.Settled); err != nil {
+		return nil, err
 	}
 	if err := errors.Join(format.Replicated.Check("repair source", source.Version), s.table.normalize(&from.Opening, &from.Settled)); err != nil {
 		return nil, fmt.Errorf("%w: %w", barrier.ErrInvalid, err)
@@ -110,10 +121,13 @@ func (s *store) importRecord(ctx context.Context, tx *sql.Tx, id string, source 
 	if !replaced && !authoritative {
 		return nil, fmt.Errorf("%w: the record of account %q is intact, and only its home may overwrite it", barrier.ErrRefused, id)
 	}
-	if err := s.ensureRecord(ctx, tx, id, from.Opening); err != nil {
+	if err := s.ensureRecord(ctx, tx, id, from); err != nil {
 		return nil, err
 	}
 	return s.rewrite(ctx, tx, id, func(a *account) error {
+		if err := a.requireFieldsIn(source.Fields); err != nil {
+			return err
+		}
 		gap, err := a.gap(ctx, posted)
 		switch {
 		case err != nil:
@@ -121,31 +135,54 @@ func (s *store) importRecord(ctx context.Context, tx *sql.Tx, id string, source 
 		case a.Posted-gap == from.Posted:
 			a.Posted, a.Postings, a.Unverified = from.Posted, from.Postings, false
 			return a.reset(ctx, from.Opening, from.Settled)
-		case authoritative && gap == 0 && (a.Opening != from.Opening || replaced):
+		case authoritative && gap == 0 && a.Folds == 0 && (a.Opening != from.Opening || replaced):
 			return a.rebuild(ctx, from.Opening)
 		}
 		return fmt.Errorf("%w: the regions have different postings for account %q; repeat the repair when replication has caught up", barrier.ErrRefused, id)
 	})
 }
 
-// ensureRecord rebuilds a missing or damaged record from an opening state and the local entries.
-func (s *store) ensureRecord(ctx context.Context, tx *sql.Tx, id, opening string) error {
+// ensureRecord rebuilds a missing or damaged record from another region's opening and the local entries.
+func (s *store) ensureRecord(ctx context.Context, tx *sql.Tx, id string, source record) error {
 	_, cause := s.lockRecord(ctx, tx, id)
 	if !unusable(cause) {
 		return cause
 	}
 	a := s.detached(tx, id, record{})
-	if err := a.rebuild(ctx, opening); err != nil {
+	if err := a.rebuild(ctx, source.Opening); err != nil {
+		return err
+	}
+	if err := a.restoreFolded(ctx, source); err != nil {
 		return err
 	}
 	if errors.Is(cause, errDamaged) {
-		return s.updateRecord(ctx, tx, id, a.record)
+		// The digest keeps the lost record's term too, so it differs until it is counted again.
+		return errors.Join(s.updateRecord(ctx, tx, id, a.record), s.addToDigest(ctx, tx, id, a.record))
 	}
 	_, err := s.insertRecord(ctx, tx, id, a.record) // A concurrent Open may win; the caller locks and reads the record again.
 	return err
 }
 
-// rebuild recomputes the account from an opening state and all local entries.
+// restoreFolded adds the folded postings to a rebuilt account. Their payloads are gone, so it takes the state of a source that
+// has exactly the same postings.
+func (a *account) restoreFolded(ctx context.Context, source record) error {
+	checkpoints, err := a.store.readCheckpoints(ctx, a.tx, []string{a.id})
+	c, folded := checkpoints[a.id]
+	if err != nil || !folded {
+		return err
+	}
+	if c.damaged || a.Posted+c.folded != source.Posted {
+		return fmt.Errorf("account %q has compacted entries, and other postings than the source; its record %w", a.id, errDamaged)
+	}
+	a.Posted = source.Posted
+	a.Postings = source.Postings
+	a.Folded = c.folded
+	a.Folds = c.folds
+	a.Closed = source.Closed
+	return a.reset(ctx, source.Opening, source.Settled)
+}
+
+// rebuild recomputes the account from an opening state and the local entries that are not folded.
 func (a *account) rebuild(ctx context.Context, opening string) error {
 	fresh := newRecord(opening)
 	fresh.Revision = a.Revision
@@ -171,6 +208,9 @@ func (a *account) countRisk(e entry) {
 func (a *account) reset(ctx context.Context, opening, settled string) error {
 	a.Opening, a.Settled, a.Current, a.row = opening, settled, settled, settled
 	a.Pending = 0
+	if err := a.eraseStates(); err != nil {
+		return err
+	}
 	return a.replay(ctx, pending, func(entry) {})
 }
 

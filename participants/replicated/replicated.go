@@ -41,6 +41,12 @@ type Table[S any] struct {
 	// RequireComplete is for accounts that must never be judged by an outdated state, such as versioned documents.
 	// While an account is blocked because it lacks a committed change, every try waits, not only debits, and Read reports no home.
 	RequireComplete bool
+	// StrictPayloads makes a call wait while its payload has a value in a field that this program does not know.
+	// Otherwise the field is ignored, and regions diverge if another one's program uses it.
+	StrictPayloads bool
+	// Erase clears the personal data in a closed account's state; see Branch.Closes. It must assign constants, and only to fields
+	// on which no amount depends. Once it is set, older releases of this package refuse the database.
+	Erase func(state *S)
 }
 
 // Row is an account that Table.WriteAll must store.
@@ -64,12 +70,16 @@ type Branch[S, P any] struct {
 	// Try reserves, Confirm completes the reservation, and Cancel exactly undoes Try.
 	// Confirm is required. Try and Cancel may be nil if there is nothing to reserve.
 	Try, Confirm, Cancel func(state *S, payload P)
+	// Closes makes the branch close its account in every region. Later tries are refused, Table.Erase is applied to every copy of
+	// the state, and the other branches' payloads are deleted. This branch's payload should have no personal data.
+	Closes bool
 }
 
 // Accounts are the replicated accounts of one participant. They are safe for concurrent use after all Handle calls.
 type Accounts[S any] struct {
 	participant *branch.Participant
 	store       *store
+	erases      bool
 }
 
 // New creates the package's tables if they are missing and makes p a replicated participant.
@@ -78,11 +88,16 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	if t.ReadAll == nil && t.Read == nil || t.WriteAll == nil && (t.Insert == nil || t.Update == nil) || t.ListQuery == "" {
 		return nil, errors.New("replicated: Table requires Read or ReadAll, Insert and Update or WriteAll, and ListQuery")
 	}
+	if p.Moves() {
+		return nil, fmt.Errorf("replicated: table %q cannot be added, because the participant already has accounts; use one state type for both tables, or a second participant with its own database", t.Name)
+	}
 	if err := errors.Join(barrier.CheckID("Table.Name", t.Name, maxNameBytes), checkFields[S]()); err != nil {
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
 	s := &store{name: t.Name, barrier: p.Barrier(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, table: t, listQuery: t.ListQuery, requireComplete: t.RequireComplete}
 	s.reuseValues = t.WriteAll != nil || !hasReferences(reflect.TypeFor[S]())
+	s.fields = fieldsOf(reflect.TypeFor[S]())
+	s.strictPayloads = t.StrictPayloads
 	if t.OpenOnUse {
 		var err error
 		if s.initial, err = encode(new(S)); err != nil {
@@ -95,8 +110,17 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	if err := s.migrateDefinitions(ctx); err != nil {
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
+	if err := s.migrateHistory(ctx); err != nil {
+		return nil, fmt.Errorf("replicated: %w", err)
+	}
+	if t.Erase != nil {
+		_, err := s.definitions.Available(ctx, s.barrier.DB()) // A closing call cannot look for that table.
+		if err := errors.Join(err, s.markFolded(ctx)); err != nil {
+			return nil, fmt.Errorf("replicated: Table.Erase: %w", err)
+		}
+	}
 	p.Move(s)
-	return &Accounts[S]{participant: p, store: s}, nil
+	return &Accounts[S]{participant: p, store: s, erases: t.Erase != nil}, nil
 }
 
 // Handle serves b under name, as branch.HandleTCC does. The name is stored with each call, so it must never change.
@@ -105,7 +129,10 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 	if b.Effect == nil || b.Confirm == nil || (b.Try == nil) != (b.Cancel == nil) {
 		panic(fmt.Sprintf("replicated: branch %q requires Effect, Confirm, and both or neither of Try and Cancel", name))
 	}
-	a.store.handlers = append(a.store.handlers, namedHandler{name, b})
+	if b.Closes && !a.erases {
+		panic(fmt.Sprintf("replicated: branch %q closes accounts, which requires Table.Erase", name))
+	}
+	a.store.handlers = append(a.store.handlers, namedHandler{name, b, fieldsOf(reflect.TypeFor[P]())})
 	serve := func(ctx context.Context, tx *sql.Tx, call *barrier.Call, payload P) error {
 		results, err := a.store.RunBatch(ctx, tx, []wholebatch.Call{{Call: call, Branch: name, Payload: payload}})
 		return cmp.Or(err, results[0])

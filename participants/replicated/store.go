@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -45,6 +46,13 @@ type store struct {
 	locked              lockedAccounts
 
 	definitions *lifecycle.Store
+
+	// history is nil if the database user may not use its tables.
+	history *historyTables
+	// fields are those of the state's type. payloads counts the payloads, of which a sample is checked for unknown fields.
+	fields         fields
+	strictPayloads bool
+	payloads       atomic.Uint64
 }
 
 var _ interface {
@@ -65,7 +73,7 @@ func (s *store) migrate(ctx context.Context) error {
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
 	}
-	return s.dialect.MigrateFormat(ctx, s.barrier.DB(), format.CompactReplicated,
+	return s.dialect.MigrateFormat(ctx, s.barrier.DB(), format.FoldedReplicated,
 		`CREATE TABLE IF NOT EXISTS lockstep_account (participant varchar(64) NOT NULL, id varchar(128) NOT NULL, slot int NOT NULL,
 			record `+text+` NOT NULL, checksum bigint NOT NULL, PRIMARY KEY (participant, id))`,
 		`CREATE INDEX IF NOT EXISTS lockstep_account_slot ON lockstep_account (participant, slot)`,
@@ -76,6 +84,10 @@ func (s *store) migrate(ctx context.Context) error {
 		`CREATE INDEX IF NOT EXISTS lockstep_entry_account ON lockstep_entry (participant, account, state)`,
 		// Older releases created this index with the gid and the branch too. Either form serves the queries.
 		`CREATE INDEX IF NOT EXISTS lockstep_entry_changed ON lockstep_entry (participant, state, changed_ms)`)
+}
+
+func (s *store) marker() sqlformat.Table {
+	return sqlformat.Table{DB: s.barrier.DB(), Name: "lockstep_format", PostgreSQL: s.records.PostgreSQL, MySQL: s.records.MySQL}
 }
 
 func (s *store) handler(name string) (handler, error) {

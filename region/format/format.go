@@ -58,6 +58,10 @@ var (
 	ShardBarrier = Format{"barrier", "the barrier schema", 2}
 	// CompactReplicated replaces Replicated in a database with compact rows. Snapshots and repairs keep version 1.
 	CompactReplicated = Format{"replicated", "the replicated accounts schema", 2}
+	// FoldedReplicated replaces both in a database that keeps slot digests and may have compacted entries.
+	FoldedReplicated = Format{"replicated", "the replicated accounts schema", 3}
+	// LiveSnapshot replaces Snapshot for a release without history, which older releases must not adopt.
+	LiveSnapshot = Format{"snapshot", "the released slot snapshot", 2}
 )
 
 var (

@@ -64,7 +64,7 @@ func (p *Place) Release(ctx context.Context, moves []engine.Move) error {
 		return err
 	}
 	for _, part := range parts {
-		if err := p.move(ctx, part.Endpoints[p.cfg.Self], "/lockstep/release", body); err != nil {
+		if err := p.move(ctx, part.Endpoints[p.cfg.Self], p.releasePath(&part), body); err != nil {
 			return fmt.Errorf("participant %s: %w", part.Name, err)
 		}
 	}
@@ -88,21 +88,16 @@ func (p *Place) Adopt(ctx context.Context, moves []engine.Move) error {
 
 // adoptAll has one participant adopt; what fails is noted, and the others go on.
 func (p *Place) adoptAll(ctx context.Context, part *registry.Participant, moves []engine.Move, errs *adoptionErrors) {
-	var g errgroup.Group
-	g.SetLimit(adoptionsAtOnce)
-	var taken []engine.Move
+	var taken, planned []engine.Move
 	for _, m := range moves {
 		if m.Owner.Forced() {
 			taken = append(taken, m)
-			continue
+		} else {
+			planned = append(planned, m)
 		}
-		g.Go(func() error {
-			if err := p.adopt(ctx, part, m); err != nil {
-				errs.note(&engine.AdoptionError{Participant: part.Name, Slot: m.Slot, Err: err}, "handover")
-			}
-			return nil
-		})
 	}
+	var g errgroup.Group
+	g.Go(func() error { p.adoptReleased(ctx, part, planned, errs); return nil })
 	if len(taken) > 0 {
 		errs.note(p.adoptForced(ctx, part, taken), "participant %s, %d slots", part.Name, len(taken))
 	}
@@ -127,26 +122,24 @@ func (e *adoptionErrors) note(err error, format string, args ...any) {
 // adoptionsAtOnce bounds the adoptions under way at one participant.
 const adoptionsAtOnce = 8
 
-func (p *Place) adopt(ctx context.Context, part *registry.Participant, m engine.Move) error {
+// released returns the release that a move must adopt, and the region that made it.
+func (p *Place) released(ctx context.Context, part *registry.Participant, m engine.Move) ([]byte, string, error) {
 	from := p.cfg.Self
 	if s := m.Owner.Seal; s != nil && m.Owner.Status != slot.Sealed && s.Epoch.Released() == m.Owner.Epoch-m.Owner.Epoch%100 {
 		from = p.RegionName(s.Epoch.Region())
 	}
 	source, ok := part.Endpoints[from]
 	if !ok {
-		return fmt.Errorf("it has no endpoint in region %s, where its accounts were released", from)
+		return nil, "", fmt.Errorf("it has no endpoint in region %s, where its accounts were released", from)
 	}
 	// Every epoch that may follow E has the same hundreds, and so has the release between them.
 	released := m.Owner.Epoch - m.Owner.Epoch%100
 	raw, err := p.fetch(ctx, source, fmt.Sprintf("/lockstep/released?slot=%d&epoch=%d", m.Slot, released))
 	var gone *answerError
 	if errors.As(err, &gone) && gone.status == http.StatusNotFound {
-		raw, err = p.lastReleased(ctx, part, m)
+		return p.lastReleased(ctx, part, m)
 	}
-	if err != nil {
-		return err
-	}
-	return p.give(ctx, part, m, raw)
+	return raw, from, err
 }
 
 // give has a participant here adopt a slot with what was released of it.
@@ -158,19 +151,18 @@ func (p *Place) give(ctx context.Context, part *registry.Participant, m engine.M
 // where it was adopted without releasing it there, so that it is the last home's. It is needed where a move began before the
 // accounts of the one before were adopted, and was undone before it released anything. nil when there was never a release; a
 // participant that is a copy refuses to be home without it. A region that does not answer is an error: it may have the last.
-func (p *Place) lastReleased(ctx context.Context, part *registry.Participant, m engine.Move) ([]byte, error) {
-	var last []byte
+func (p *Place) lastReleased(ctx context.Context, part *registry.Participant, m engine.Move) (last []byte, from string, _ error) {
 	var at slot.Epoch
 	for region, source := range part.Endpoints {
 		raw, epoch, err := p.releasedBelow(ctx, source, m)
 		if err != nil {
-			return nil, fmt.Errorf("what was released in region %s: %w", region, err)
+			return nil, "", fmt.Errorf("what was released in region %s: %w", region, err)
 		}
 		if epoch > at {
-			last, at = raw, epoch
+			last, from, at = raw, region, epoch
 		}
 	}
-	return last, nil
+	return last, from, nil
 }
 
 // releasedBelow gives what an endpoint's last release of a slot before the move's owner gave, and its epoch; 0 where there was none.

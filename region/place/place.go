@@ -68,6 +68,8 @@ type Config struct {
 	Ended func(ctx context.Context, gid txn.Gid) (string, error)
 	// Close notes that the divergences of a slot's events of an epoch and before are worked off.
 	Close func(ctx context.Context, n int, epoch slot.Epoch) error
+	// AllAdoptLive reports whether every coordinator of the deployment can adopt a live release. nil means no.
+	AllAdoptLive func() bool
 	// HTTP calls participants; nil is a client with a timeout of 10 s.
 	HTTP *http.Client
 	// Log gets what changes; nil discards.

@@ -44,6 +44,8 @@ type Participant struct {
 	Can *Capabilities `json:"can,omitempty"`
 	// Format is the version of its own data that the participant may write. 0 means 1.
 	Format int `json:"format,omitempty"`
+	// Compacts means that its handovers carry only live state, and that its history is compacted; see package region/history.
+	Compacts bool `json:"compacts,omitempty"`
 	// Tenants may use the participant in their transactions. Empty or AnyTenant admits all.
 	Tenants []string `json:"tenants,omitempty"`
 	// Rev is the row's revision in the arbiter; not stored.
@@ -69,6 +71,8 @@ type Capabilities struct {
 	Databases int `json:"databases,omitempty"`
 	// Format is the newest version of its own data that it can read, or 0 if it knows only one.
 	Format int `json:"format,omitempty"`
+	// History means that it serves package region/history.
+	History bool `json:"history,omitempty"`
 }
 
 var (

@@ -71,6 +71,9 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 	} else if p.Format > 0 {
 		fmt.Fprintf(e.out, "data format: %d\n", p.Format)
 	}
+	if p.Can.History && !p.Compacts {
+		fmt.Fprintln(e.out, "history: kept in full and carried by every handover. Switch to compaction with --upgrade-format once you will not roll back.")
+	}
 	if missing := result.MissingEndpoints; len(missing) > 0 {
 		fmt.Fprintf(e.out, "NO ENDPOINT in region %s: branches for accounts homed there will wait\n", missing[0])
 		next(e.out, c.command(o, control.Action{Kind: control.SetEndpoint, Participant: p.Name, Region: missing[0]}))

@@ -130,6 +130,7 @@ func (c *regionStatusCmd) run(e *env, o *opened) error {
 		return err
 	}
 	printAccounts(e, status.Regions)
+	printRetention(e.out, status.Regions)
 	fmt.Fprintln(e.out, "last drift scan:", lastScan(status.Drift))
 	if len(status.Issues) > 0 {
 		issue := status.Issues[0]

@@ -22,6 +22,8 @@ type Operation struct {
 	service   *Service
 	conductor *conduct.Conductor
 	world     *testedWorld
+	// copiedTo is the region that has the cancelled branches of all remaining slots.
+	copiedTo string
 }
 
 // testedWorld remembers the slots in which a test transaction succeeded.
@@ -41,6 +43,7 @@ func (w *testedWorld) Canary(ctx context.Context, region string, n int) error {
 func (s *Service) operation(a Actor, id string) *Operation {
 	op := &Operation{ID: id, service: s, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions}}
 	op.conductor.World = op.world
+	op.conductor.CatchUp = op.prepareReplicas
 	return op
 }
 

@@ -7,6 +7,9 @@ import (
 	"net/http"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -21,7 +24,7 @@ func planFormat(p *registry.Participant, readable int, isNew, upgrade bool) erro
 	case p.Format > readable:
 		return fail(Conflict, Action{Kind: ListParticipants},
 			"nothing was changed: %s writes data format %d, which one of its endpoints cannot read; upgrade that endpoint", p.Name, p.Format)
-	case upgrade && readable == 0:
+	case upgrade && readable == 0 && !p.Compacts:
 		return fail(Conflict, Action{Kind: ListParticipants},
 			"nothing was changed: not every endpoint of %s offers a newer data format; upgrade it in every region first", p.Name)
 	case isNew, upgrade:
@@ -44,4 +47,29 @@ func (s *Service) markFormat(ctx context.Context, p *registry.Participant) error
 		}
 	}
 	return nil
+}
+
+// enableHistory has every endpoint mark its database for compaction. It must succeed before p is stored.
+// If a database user may not do that, the participant keeps its history, unless the operator has asked for the upgrade.
+func (s *Service) enableHistory(ctx context.Context, p *registry.Participant, required bool) error {
+	if !p.Compacts {
+		return nil
+	}
+	var all errgroup.Group
+	for _, database := range p.Databases() {
+		for region, endpoint := range database.Endpoints {
+			all.Go(func() error {
+				if _, err := history.Ask[history.Progress](ctx, s.historyAt(endpoint), history.DoEnable, nil); err != nil {
+					return fmt.Errorf("the registration was not changed: %s in %s could not enable compaction: %w", database.Name, region, err)
+				}
+				return nil
+			})
+		}
+	}
+	err := all.Wait()
+	if hasStatus(err, http.StatusConflict) && !required {
+		p.Compacts = false
+		return nil
+	}
+	return err
 }

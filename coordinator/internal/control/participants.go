@@ -90,7 +90,14 @@ func (s *Service) SetParticipant(ctx context.Context, a Actor, req ParticipantRe
 	if p.Format > 0 {
 		description += fmt.Sprintf(", data format %d", p.Format)
 	}
+	if p.Compacts {
+		description += ", compacts its history"
+	}
 	err = s.audited(ctx, a, "participant set", description, func() error {
+		if err := s.enableHistory(ctx, &p, req.UpgradeFormat); err != nil {
+			return err
+		}
+		out.Participant = p
 		if err := s.markFormat(ctx, &p); err != nil {
 			return err
 		}
@@ -144,6 +151,7 @@ func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	if err := checkDatabases(&p, &can); err != nil {
 		return p, &Error{Code: Invalid, Err: fmt.Errorf("nothing was changed: %w", err)}
 	}
+	p.Compacts = can.History && (p.Compacts || before == nil || req.UpgradeFormat)
 	if err := planFormat(&p, can.Format, before == nil, req.UpgradeFormat); err != nil {
 		return p, err
 	}
@@ -190,7 +198,7 @@ func lostCapabilities(had, can *registry.Capabilities) string {
 
 // probe returns the capabilities that all of a participant's endpoints have.
 func (s *Service) probe(ctx context.Context, p *registry.Participant) (registry.Capabilities, error) {
-	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true}
+	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true, History: true}
 	for i, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 		can, err := place.Probe(ctx, s.participants(0), p.Endpoints[region])
 		if err != nil {
@@ -207,6 +215,7 @@ func (s *Service) probe(ctx context.Context, p *registry.Participant) (registry.
 		all.Apply, all.Movable = all.Apply && can.Apply, all.Movable && can.Movable
 		all.Tries, all.Settle = all.Tries && can.Tries, all.Settle && can.Settle
 		all.Hold = all.Hold && can.Hold
+		all.History = all.History && can.History
 	}
 	return p.Placement.Restrict(all), nil
 }

@@ -48,6 +48,8 @@ type Region struct {
 	Blocked      []place.AccountProblem    `json:"blocked,omitempty"`
 	BlockedError string                    `json:"blocked_error,omitempty"`
 	Coordinators []adminclient.Coordinator `json:"coordinators,omitempty"`
+	// Retention is empty until its participants have first been asked to compact their history.
+	Retention RetentionStatus `json:"retention,omitzero"`
 	// Rejects means that a coordinator runs but refuses the caller's credentials.
 	Rejects bool `json:"rejects,omitempty"`
 }
@@ -86,6 +88,7 @@ func (s *Service) Status(ctx context.Context) (*Status, error) {
 		return nil, err
 	}
 	s.addBlocked(ctx, regions)
+	s.addRetention(ctx, regions)
 	out := &Status{Regions: regions}
 	for _, owner := range owners {
 		out.Owners = append(out.Owners, owner.Region)

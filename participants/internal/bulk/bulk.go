@@ -105,16 +105,47 @@ func (t *Table) InsertNew(ctx context.Context, tx *sql.Tx, rows [][]any) (int, e
 
 // Upsert adds or replaces rows. Their keys must be distinct.
 func (t *Table) Upsert(ctx context.Context, tx *sql.Tx, rows [][]any) error {
-	clause, assignment := " ON CONFLICT ("+strings.Join(t.Columns[:t.KeyColumns], ", ")+") DO UPDATE SET ", "%[1]s = excluded.%[1]s"
+	return t.Merge(ctx, tx, rows, func(_, given string) string { return given })
+}
+
+// Merge is Upsert with a SQL expression that combines each stored value with the given one.
+func (t *Table) Merge(ctx context.Context, tx *sql.Tx, rows [][]any, combine func(stored, given string) string) error {
+	clause, given := " ON CONFLICT ("+strings.Join(t.Columns[:t.KeyColumns], ", ")+") DO UPDATE SET ", "excluded.%s"
 	if t.MySQL {
-		clause, assignment = " ON DUPLICATE KEY UPDATE ", "%[1]s = VALUES(%[1]s)"
+		clause, given = " ON DUPLICATE KEY UPDATE ", "VALUES(%s)"
 	}
 	var assignments []string
 	for _, column := range t.Columns[t.KeyColumns:] {
-		assignments = append(assignments, fmt.Sprintf(assignment, column))
+		assignments = append(assignments, column+" = "+combine(t.Name+"."+column, fmt.Sprintf(given, column)))
 	}
 	_, err := t.write(ctx, tx, "INSERT", clause+strings.Join(assignments, ", "), rows)
 	return err
+}
+
+// Delete deletes and counts the rows whose columns have one of the keys' values. An index must begin with these columns.
+func (t *Table) Delete(ctx context.Context, tx *sql.Tx, columns []string, keys [][]any) (deleted int, _ error) {
+	for len(keys) > 0 {
+		n := t.fit(keys)
+		one := "(" + strings.Join(columns, " = ? AND ") + " = ?)"
+		condition, args := one+strings.Repeat(" OR "+one, n-1), slices.Concat(keys[:n]...)
+		if t.PostgreSQL { // Each key gets its own lookup, as in Select.
+			var source string
+			source, args = (&Table{Dialect: t.Dialect, Columns: columns}).source(keys[:n])
+			condition = fmt.Sprintf("ctid = ANY (ARRAY(SELECT found.ctid FROM (%s) AS wanted (%s), LATERAL (SELECT ctid FROM %s WHERE (%[2]s) = (wanted.%[4]s) OFFSET 0) AS found))",
+				source, strings.Join(columns, ", "), t.Name, strings.Join(columns, ", wanted."))
+		}
+		result, err := tx.ExecContext(ctx, "DELETE FROM "+t.Name+" WHERE "+condition, args...)
+		if err != nil {
+			return 0, fmt.Errorf("delete %d keys from %s: %w", n, t.Name, err)
+		}
+		count, err := result.RowsAffected()
+		if err != nil {
+			return 0, fmt.Errorf("count the rows deleted from %s: %w", t.Name, err)
+		}
+		deleted += int(count)
+		keys = keys[n:]
+	}
+	return deleted, nil
 }
 
 func (t *Table) write(ctx context.Context, tx *sql.Tx, verb, suffix string, rows [][]any) (affected int, _ error) {

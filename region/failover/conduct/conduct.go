@@ -61,6 +61,8 @@ type World interface {
 type Conductor struct {
 	Arbiter *arbiter.Arbiter
 	World   World
+	// CatchUp runs before each batch is drained, while its slots still serve. Its error aborts the operation. It may be nil.
+	CatchUp func(ctx context.Context, r *failover.Run, slots []int) error
 	// Who does it, for the audit.
 	Who string
 	// Tell is called with each step's words; nil for nobody.
@@ -235,7 +237,7 @@ func (c *Conductor) Drive(ctx context.Context, id string) (failover.Run, error) 
 		c.Every = 50 * time.Millisecond
 	}
 	c.served = map[int]bool{}
-	said := ""
+	said, caughtUp := "", false
 	var r failover.Run
 	if c.begun != nil && c.begun.Plan.ID == id {
 		r = *c.begun
@@ -254,6 +256,17 @@ func (c *Conductor) Drive(ctx context.Context, id string) (failover.Run, error) 
 		}
 		id = r.Plan.ID
 		s := failover.Next(r, c.observe(ctx, r))
+		if caughtUp = s.Act == failover.Drain && c.CatchUp != nil && !caughtUp; caughtUp {
+			if err := c.CatchUp(ctx, &r, s.Slots); ctx.Err() != nil {
+				return r, context.Cause(ctx)
+			} else if err != nil {
+				r.Status, r.Failure = failover.Aborting, err.Error()
+				s = failover.Step{Run: r, Act: failover.Save, Why: r.Failure}
+			} else {
+				c.owners = nil // Time has passed, so the step and its deadline are decided again.
+				continue
+			}
+		}
 		if s.Why != "" && s.Why != said && c.Tell != nil {
 			c.Tell("%s", s.Why)
 		}

@@ -1,0 +1,86 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// prepareReplicas lets the target's replicas catch up before a batch is paused. It retries for as long as the batch itself would.
+func (op *Operation) prepareReplicas(ctx context.Context, r *failover.Run, slots []int) error {
+	var firstFailure time.Time
+	for {
+		err := op.prepareOnce(ctx, r, slots)
+		if err == nil || errors.Is(err, history.ErrRefused) {
+			return err
+		}
+		if firstFailure.IsZero() {
+			firstFailure = time.Now()
+			op.tell("the replicas have not caught up; retrying: %v", err)
+		}
+		if adminclient.Rejected(err) { // The coordinators have the right credentials, and catch up during the pause.
+			op.tell("continuing without that, which lengthens the pause")
+			return nil
+		}
+		if time.Since(firstFailure).Milliseconds() > failover.AttemptsMax*r.Plan.DeadlineMillis || sleep(ctx, 250*time.Millisecond) != nil {
+			return err
+		}
+	}
+}
+
+func (op *Operation) tell(format string, args ...any) {
+	if op.conductor.Tell != nil {
+		op.conductor.Tell(format, args...)
+	}
+}
+
+func (op *Operation) prepareOnce(ctx context.Context, r *failover.Run, slots []int) error {
+	s := op.service
+	databases, err := s.compactingDatabases(ctx)
+	if err != nil {
+		return err
+	}
+	from, to := r.Direction()
+	for _, p := range databases {
+		if !p.Movable() || p.Endpoints[from] == "" || p.Endpoints[to] == "" {
+			continue
+		}
+		catchUp := history.CatchUp{SourceRegion: from, Source: s.historyAt(p.Endpoints[from]), Target: s.historyAt(p.Endpoints[to])}
+		if op.copiedTo != to {
+			op.tell("comparing the replicas of %s in %s; payments continue", p.Name, to)
+			err = catchUp.CopyCancels(ctx, r.Plan.Slots[r.Next:])
+		}
+		if err == nil {
+			err = catchUp.Prepare(ctx, slots)
+		}
+		if err != nil {
+			return fmt.Errorf("participant %s: %w", p.Name, err)
+		}
+	}
+	op.copiedTo = to
+	return nil
+}
+
+func (s *Service) compactingDatabases(ctx context.Context) ([]registry.Participant, error) {
+	all, err := s.databases(ctx)
+	return slices.DeleteFunc(all, func(p registry.Participant) bool { return !p.Compacts }), err
+}
+
+func (s *Service) historyAt(endpoint string) history.Endpoint {
+	return func(ctx context.Context, path string, body []byte) ([]byte, error) {
+		if !history.MayTakeLong(path) {
+			var cancel context.CancelFunc
+			ctx, cancel = s.within(ctx)
+			defer cancel()
+		}
+		return s.callParticipant(ctx, http.MethodPost, endpoint, path, body)
+	}
+}

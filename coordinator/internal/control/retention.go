@@ -1,0 +1,138 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+const (
+	retentionTable = "retention"
+	// retentionInterval is the longest time between compactions. A shorter retention period shortens it.
+	retentionInterval = 5 * time.Minute
+)
+
+// RetentionStatus describes the compaction of one region's participants.
+type RetentionStatus struct {
+	// BeforeMillis is the time before which entries and barrier rows are compacted, in Unix milliseconds.
+	BeforeMillis int64 `json:"before_ms,omitempty"`
+	// Paused says why the last run did not finish.
+	Paused string `json:"paused,omitempty"`
+}
+
+// Retention compacts the history of one region's participants. Several coordinators may run it at once.
+type Retention struct {
+	// Service returns a service for the current regions.
+	Service func() *Service
+	// Active reports whether this coordinator should do the work.
+	Active func() bool
+	// Keep is the retention period. With 0, participants only count their slot digests.
+	Keep time.Duration
+	Log  *slog.Logger
+}
+
+// Run works until ctx ends.
+func (r *Retention) Run(ctx context.Context) {
+	interval := retentionInterval
+	if r.Keep > 0 {
+		interval = min(interval, max(r.Keep/4, time.Second))
+	}
+	for sleep(ctx, interval) == nil {
+		if !r.Active() {
+			continue
+		}
+		if err := r.runOnce(ctx); err != nil && ctx.Err() == nil {
+			r.Log.Warn("the participants' history was not compacted; retrying later", "err", err)
+		}
+	}
+}
+
+func (r *Retention) runOnce(ctx context.Context) error {
+	s := r.Service()
+	databases, err := s.compactingDatabases(ctx)
+	if err != nil || len(databases) == 0 {
+		return err
+	}
+	var status RetentionStatus
+	if err := s.readRow(ctx, retentionTable, s.Region, &status); err != nil {
+		return err
+	}
+	var request history.Compaction
+	if r.Keep > 0 {
+		request.BeforeMillis = time.Now().Add(-r.Keep).UnixMilli()
+	}
+	for _, p := range databases {
+		if endpoint := p.Endpoints[s.Region]; endpoint != "" {
+			if failed := r.compact(ctx, s, p.Name, endpoint, request); failed != nil {
+				err = errors.Join(err, fmt.Errorf("participant %s: %w", p.Name, failed))
+			}
+		}
+	}
+	if err == nil {
+		status = RetentionStatus{BeforeMillis: max(status.BeforeMillis, request.BeforeMillis)}
+	} else {
+		status.Paused = text.Shorten(err.Error(), 300)
+	}
+	return errors.Join(err, s.writeRow(ctx, retentionTable, s.Region, status))
+}
+
+func (r *Retention) compact(ctx context.Context, s *Service, name, endpoint string, request history.Compaction) error {
+	for {
+		if err := s.checkCompactable(ctx); err != nil {
+			return err
+		}
+		done, err := history.Ask[history.Progress](ctx, s.historyAt(endpoint), history.DoCompact, request)
+		if done.Entries+done.BarrierRows > 0 {
+			r.Log.Info("history compacted", "participant", name, "entries", done.Entries, "barrier_rows", done.BarrierRows)
+		}
+		if err != nil || !done.More {
+			return err
+		}
+	}
+}
+
+// addRetention completes the regions whose participants compact their history.
+func (s *Service) addRetention(ctx context.Context, regions []Region) {
+	for i := range regions {
+		if err := s.readRow(ctx, retentionTable, regions[i].Region, &regions[i].Retention); err != nil {
+			regions[i].Retention.Paused = "its state could not be read: " + err.Error()
+		}
+	}
+}
+
+// checkCompactable fails while a recovery or a repair may need old entries. No posting is repeated even if it passes wrongly.
+func (s *Service) checkCompactable(ctx context.Context) error {
+	owners, err := s.owners(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost != 0 || o.Status != slot.Active }) {
+		return errors.New("slots are moving or have not recovered")
+	}
+	status, err := s.Status(ctx)
+	if err != nil {
+		return err
+	}
+	if len(status.Issues) > 0 { // These include silent regions, replication lag, unapplied effects, blocked accounts and drift.
+		return errors.New(status.Issues[0].Summary)
+	}
+	for _, r := range status.Regions {
+		var doubts admin.List
+		if err := s.Regions.Call(ctx, r.Region, http.MethodGet, "/v1/transactions?status=in-doubt&limit=1", &doubts); err != nil {
+			return fmt.Errorf("list the transactions in doubt in %s: %w", r.Region, err)
+		}
+		if len(doubts.Transactions) > 0 {
+			return fmt.Errorf("transactions are in doubt in %s", r.Region)
+		}
+	}
+	return nil
+}

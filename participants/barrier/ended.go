@@ -1,0 +1,197 @@
+package barrier
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/history"
+)
+
+// This file copies the rows of ended TCC branches to another region, in the order in which they were written.
+
+const (
+	// A page reads at most idsPerPage rows, and stops at endedPerPage ended branches.
+	idsPerPage   = 100_000
+	endedPerPage = 2000
+
+	rowColumns = "trans_type, gid, branch_id, op, barrier_id, reason"
+)
+
+// Key returns the row's branch.
+func (r Row) Key() BranchKey { return BranchKey{Gid: r.Gid, Branch: r.BranchID} }
+
+func (r *Row) fields() []any {
+	return []any{&r.TransType, &r.Gid, &r.BranchID, &r.Op, &r.BarrierID, &r.Reason}
+}
+
+// Mark waits for the running calls of some slots, and returns the id of the newest row.
+//
+// Ids are not committed in order. A call takes its slots' locks before it gets an id, however, so every row of these slots
+// that is committed later has a higher id than the mark.
+func (b *Barrier) Mark(ctx context.Context, slots []int) (mark int64, err error) {
+	err = (&cleaning{b: b, latest: true}).change(ctx, slots, func(tx *sql.Tx, _ *facts) error {
+		return tx.QueryRowContext(ctx, "SELECT coalesce(max(id), 0) FROM "+b.Table()).Scan(&mark)
+	})
+	if err != nil {
+		return 0, fmt.Errorf("mark the barrier rows of %d slots: %w", len(slots), err)
+	}
+	return mark, nil
+}
+
+// ReadEnded returns a page without its content, and the page's rows by account slot: all rows of each cancelled branch,
+// and the confirm of each posted one. tx must read one snapshot, which begins after Mark has returned mark for the slots.
+func (b *Barrier) ReadEnded(ctx context.Context, tx *sql.Tx, read history.Read, mark int64) (page history.Page, _ map[int][]Row, err error) {
+	if page.From, err = b.resumeAt(ctx, tx, read, mark); err != nil {
+		return page, nil, err
+	}
+	a, first := b.dialect.arg, int64(0)
+	if err := tx.QueryRowContext(ctx, "SELECT coalesce(min(id), 0) FROM "+b.Table()+" WHERE id > "+a(1), page.From).Scan(&first); err != nil {
+		return page, nil, fmt.Errorf("find the barrier row after %d: %w", page.From, err)
+	}
+	// The last page goes past the mark, so that it has every posting of the snapshot.
+	through := first + idsPerPage
+	var ended []Row
+	query := fmt.Sprintf("SELECT %s, id FROM %s WHERE id > %s AND id <= %s AND (op = 'cancel' OR op = 'confirm' AND id > %s) ORDER BY id LIMIT %d",
+		rowColumns, b.Table(), a(1), a(2), a(3), endedPerPage)
+	err = bulk.EachRow(ctx, tx, query, []any{page.From, through, mark - read.Window}, func(rows *sql.Rows) error {
+		var r Row
+		var id int64
+		err := rows.Scan(append(r.fields(), &id)...)
+		if ended = append(ended, r); len(ended) == endedPerPage {
+			through = id
+		}
+		return err
+	})
+	if err != nil {
+		return page, nil, fmt.Errorf("read the barrier rows after %d: %w", page.From, err)
+	}
+	page.Last = first == 0 || through >= mark
+	if page.Last {
+		through = mark
+	}
+	if page.Through, err = b.cursorAt(ctx, tx, through); err != nil {
+		return page, nil, err
+	}
+	bySlot, err := b.groupBySlot(ctx, tx, ended, read.Slots)
+	return page, bySlot, err
+}
+
+// resumeAt returns the id after which a read begins. It starts over if a cursor's row is not what it was.
+func (b *Barrier) resumeAt(ctx context.Context, tx *sql.Tx, read history.Read, mark int64) (int64, error) {
+	if len(read.After) == 0 || read.Window < 0 {
+		return 0, fmt.Errorf("%w: a read needs a cursor and a window of at least 0", ErrInvalid)
+	}
+	from := mark
+	if read.Rewind {
+		from = max(0, mark-read.Window)
+	}
+	for _, cursor := range read.After {
+		if now, err := b.cursorAt(ctx, tx, cursor.Row); err != nil || now != cursor {
+			return 0, err
+		}
+		from = min(from, cursor.Row)
+	}
+	return from, nil
+}
+
+// cursorAt names the newest row up to an id.
+func (b *Barrier) cursorAt(ctx context.Context, tx *sql.Tx, id int64) (cursor history.Cursor, _ error) {
+	var r Row
+	err := tx.QueryRowContext(ctx, "SELECT "+rowColumns+", id FROM "+b.Table()+" WHERE id <= "+b.dialect.arg(1)+" ORDER BY id DESC LIMIT 1", id).Scan(append(r.fields(), &cursor.Row)...)
+	if errors.Is(err, sql.ErrNoRows) {
+		return history.Cursor{}, nil
+	} else if err != nil {
+		return cursor, fmt.Errorf("read barrier row %d: %w", id, err)
+	}
+	cursor.Anchor = r.Op + " " + r.BranchID + " " + r.Gid
+	return cursor, nil
+}
+
+// groupBySlot keeps the rows whose accounts are in some slots, and adds the other rows of the cancelled branches.
+func (b *Barrier) groupBySlot(ctx context.Context, tx *sql.Tx, ended []Row, slots []int) (map[int][]Row, error) {
+	keys := make([]BranchKey, len(ended))
+	for i, r := range ended {
+		keys[i] = r.Key()
+	}
+	touched := map[BranchKey][]int{}
+	err := bulk.Select(ctx, tx, b.touched, "SELECT gid, branch_id, slot FROM "+b.touched.Name+" WHERE gid "+bulk.Keys, nil, distinctGids(keys), func(rows *sql.Rows) error {
+		var k BranchKey
+		var slot int
+		err := rows.Scan(&k.Gid, &k.Branch, &slot)
+		if slices.Contains(slots, slot) {
+			touched[k] = append(touched[k], slot)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the slots of %d branches: %w", len(keys), err)
+	}
+	var cancelled []BranchKey
+	for _, r := range ended {
+		if r.Op == OpCancel && touched[r.Key()] != nil {
+			cancelled = append(cancelled, r.Key())
+		}
+	}
+	others, err := b.rowsOfBranches(ctx, tx, cancelled)
+	bySlot := map[int][]Row{}
+	for _, r := range append(slices.DeleteFunc(others, func(r Row) bool { return r.Op != OpTry }), ended...) {
+		for _, slot := range touched[r.Key()] {
+			bySlot[slot] = append(bySlot[slot], r)
+		}
+	}
+	return bySlot, err
+}
+
+func (b *Barrier) rowsOfBranches(ctx context.Context, tx *sql.Tx, keys []BranchKey) (found []Row, _ error) {
+	wanted := make(map[BranchKey]bool, len(keys))
+	for _, k := range keys {
+		wanted[k] = true
+	}
+	err := bulk.Select(ctx, tx, b.touched, "SELECT "+rowColumns+" FROM "+b.Table()+" WHERE gid "+bulk.Keys, nil, distinctGids(keys), func(rows *sql.Rows) error {
+		var r Row
+		err := rows.Scan(r.fields()...)
+		if wanted[r.Key()] {
+			found = append(found, r)
+		}
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the barrier rows of %d branches: %w", len(keys), err)
+	}
+	return found, nil
+}
+
+func distinctGids(keys []BranchKey) []string {
+	gids := make([]string, len(keys))
+	for i, k := range keys {
+		gids[i] = k.Gid
+	}
+	slices.Sort(gids)
+	return slices.Compact(gids)
+}
+
+// AtReplica runs work in a local transaction under the exclusive locks of some slots. It returns ErrStale if this database is
+// the home of any of them. work may run again after a deadlock.
+func (b *Barrier) AtReplica(ctx context.Context, slots []int, work func(tx *sql.Tx) error) error {
+	return (&cleaning{b: b, latest: true}).change(ctx, slots, func(tx *sql.Tx, f *facts) error {
+		for _, slot := range slots {
+			if !f.fences[slot].copied {
+				return fmt.Errorf("%w: slot %d has its home here", ErrStale, slot)
+			}
+		}
+		return work(tx)
+	})
+}
+
+// WriteEnded inserts the missing rows of a slot's branches, and returns those. Call it in AtReplica.
+func (b *Barrier) WriteEnded(ctx context.Context, tx *sql.Tx, slot int, rows []Row) ([]Row, error) {
+	fresh, err := b.insertRows(ctx, tx, slot, rows)
+	if err != nil {
+		return nil, fmt.Errorf("write %d barrier rows of slot %d: %w", len(rows), slot, err)
+	}
+	return fresh, nil
+}

@@ -1,0 +1,50 @@
+package branch
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+)
+
+// historyKeeper is the part of package replicated that moves slots without their history.
+type historyKeeper interface {
+	// KeepsHistory reports whether the tables for ServeHistory and ReleaseLive can be used.
+	KeepsHistory() bool
+	ServeHistory(ctx context.Context, action string, request io.Reader) (any, error)
+	ReleaseLive(ctx context.Context, h barrier.Home) error
+	HomesLive(ctx context.Context, homes []barrier.Home) error
+}
+
+// historyKeeper returns nil if any branch is not the keeper's own, because only barrier rows remember that branch's calls.
+func (p *Participant) historyKeeper() historyKeeper {
+	keeper, ok := p.movable.(historyKeeper)
+	if !ok || !keeper.KeepsHistory() {
+		return nil
+	}
+	for _, o := range p.branches {
+		if o.branch == "" {
+			return nil
+		}
+	}
+	return keeper
+}
+
+func (p *Participant) homes(ctx context.Context, homes []barrier.Home) error {
+	if keeper, ok := p.movable.(historyKeeper); ok {
+		return keeper.HomesLive(ctx, homes)
+	}
+	return p.barrier.Homes(ctx, homes, p.take(ctx))
+}
+
+func (p *Participant) serveHistory(w http.ResponseWriter, r *http.Request) {
+	keeper := p.historyKeeper()
+	if keeper == nil {
+		p.answer(w, "history", nil, fmt.Errorf("%w: this participant does not compact its history; run lockstep participant probe", barrier.ErrInvalid))
+		return
+	}
+	out, err := keeper.ServeHistory(r.Context(), r.URL.Query().Get("do"), http.MaxBytesReader(w, r.Body, snapshotBytesMax))
+	p.answer(w, "history", out, err)
+}

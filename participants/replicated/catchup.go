@@ -1,0 +1,296 @@
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/history"
+)
+
+// This file copies ended branches from a slot's home to the replica that will take over.
+//
+// A live release has no history. Its target may adopt it only with a receipt, which it stores when it has written a last page
+// that the source read after that release. No money is then lost or doubled, because:
+//  1. The source accepts no try after the release, and its postings only grow. The page's digest therefore covers every posting
+//     of the release. The target's digest equals it, or each differing account is blocked.
+//  2. A copied posting writes the same barrier row and entry as its apply, so whichever comes second changes nothing.
+//  3. A late try of a posted branch finds that entry, or the outcome into which it was folded, and reserves nothing.
+//  4. Replication carries no cancels, so the pages carry all of them, without a gap. A late try finds the cancel's barrier rows.
+
+// pageContent is history.Page.Content.
+type pageContent struct {
+	Rows    map[int][]barrier.Row `json:"rows"`
+	Entries []entry               `json:"entries"`
+	// Openings has those entries' accounts, unless they open on use.
+	Openings map[string]string `json:"openings,omitempty"`
+	// Digests has the counted slots, and Released the epoch of each slot's last live release. Only a last page has them.
+	Digests  map[int]int64 `json:"digests,omitempty"`
+	Released map[int]int64 `json:"released,omitempty"`
+}
+
+// receipt is a row of lockstep_cursor.
+type receipt struct {
+	history.Cursor
+	// released is the epoch of the release that this database may adopt.
+	released int64
+}
+
+// ownRelease is the source of the receipt that a database stores for its own release, which it adopts if the move is undone.
+const ownRelease = ""
+
+func (s *store) readReceipts(ctx context.Context, tx *sql.Tx, source string, slots []int) (map[int]receipt, error) {
+	found := map[int]receipt{}
+	query := "SELECT slot, row_id, anchor, released FROM lockstep_cursor WHERE participant = ? AND source = ? AND slot " + bulk.Keys
+	err := bulk.Select(ctx, tx, s.history.cursors, query, []any{s.name, source}, slotKeys(slots), func(rows *sql.Rows) error {
+		var slot int
+		var r receipt
+		err := rows.Scan(&slot, &r.Row, &r.Anchor, &r.released)
+		found[slot] = r
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read the cursors of %d slots: %w", len(slots), err)
+	}
+	return found, nil
+}
+
+func (s *store) writeReceipts(ctx context.Context, tx *sql.Tx, source string, receipts map[int]receipt) error {
+	var rows [][]any
+	for _, slot := range slices.Sorted(maps.Keys(receipts)) {
+		r := receipts[slot]
+		rows = append(rows, []any{s.name, int64(slot), source, r.Row, r.Anchor, r.released})
+	}
+	return s.history.cursors.Upsert(ctx, tx, rows)
+}
+
+func (s *store) requireReceipt(ctx context.Context, tx *sql.Tx, slot int, released int64) error {
+	sources, err := selectIDs(ctx, tx, s.dialect.Q("SELECT source FROM lockstep_cursor WHERE participant = ? AND slot = ? AND released = ?"), s.name, slot, released)
+	if err != nil {
+		return fmt.Errorf("read the cursors of slot %d: %w", slot, err)
+	}
+	if len(sources) == 0 {
+		return fmt.Errorf("%w: slot %d has not caught up with its release at epoch %d", barrier.ErrOngoing, slot, released)
+	}
+	return nil
+}
+
+func (s *store) replicaCursors(ctx context.Context, in history.Selection) (map[int]history.Cursor, error) {
+	cursors := map[int]history.Cursor{}
+	return cursors, s.inSnapshot(ctx, func(tx *sql.Tx) error {
+		homes, err := s.barrier.AreHome(ctx, tx, in.Slots)
+		if err != nil {
+			return err
+		}
+		receipts, err := s.readReceipts(ctx, tx, in.Source, in.Slots)
+		for slot, home := range homes {
+			if !home {
+				cursors[slot] = receipts[slot].Cursor
+			}
+		}
+		return err
+	})
+}
+
+func (s *store) readPage(ctx context.Context, in history.Read) (page history.Page, err error) {
+	// The releases are read before the mark, so that the mark covers all of their rows.
+	var releases map[int]receipt
+	if err := s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {
+		releases, err = s.readReceipts(ctx, tx, ownRelease, in.Slots)
+		return err
+	}); err != nil {
+		return page, err
+	}
+	mark, err := s.barrier.Mark(ctx, in.Slots)
+	if err != nil {
+		return page, err
+	}
+	content := pageContent{Openings: map[string]string{}, Digests: map[int]int64{}, Released: map[int]int64{}}
+	err = s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {
+		if page, content.Rows, err = s.barrier.ReadEnded(ctx, tx, in, mark); err != nil {
+			return err
+		}
+		if err := s.addPostings(ctx, tx, &content); err != nil || !page.Last {
+			return err
+		}
+		for slot, own := range releases {
+			content.Released[slot] = own.released
+		}
+		digests, err := s.readDigests(ctx, tx, in.Slots)
+		for slot, d := range digests {
+			if d.counts > 0 {
+				content.Digests[slot] = d.settled
+			}
+		}
+		return err
+	})
+	if err != nil {
+		return page, err
+	}
+	page.Content, err = json.Marshal(content)
+	return page, err
+}
+
+// addPostings adds the intact entries of a page's confirms.
+func (s *store) addPostings(ctx context.Context, tx *sql.Tx, content *pageContent) error {
+	var keys []barrier.BranchKey
+	for _, rows := range content.Rows {
+		for _, r := range rows {
+			if r.Op == barrier.OpConfirm {
+				keys = append(keys, r.Key())
+			}
+		}
+	}
+	found, err := s.entries(ctx, tx, keys)
+	if err != nil {
+		return fmt.Errorf("read the entries of %d branches: %w", len(keys), err)
+	}
+	for _, k := range keys {
+		if e := found[k]; e.State == posted && !e.damaged && !e.folded {
+			content.Entries = append(content.Entries, e)
+		}
+	}
+	if s.initial != "" {
+		return nil
+	}
+	records, err := s.readRecords(ctx, tx, accountsOf(content.Entries), "")
+	for id, stored := range records {
+		if stored.err != nil {
+			continue
+		}
+		if err := s.table.normalize(&stored.Opening); err != nil {
+			return err
+		}
+		content.Openings[id] = stored.Opening
+	}
+	return err
+}
+
+// writePage returns the slots whose digests differ.
+func (s *store) writePage(ctx context.Context, in history.Write) (differing []int, err error) {
+	if err := barrier.CheckID("source", in.Source, maxNameBytes); err != nil {
+		return nil, err
+	}
+	var content pageContent
+	if err := json.Unmarshal(in.Page.Content, &content); err != nil {
+		return nil, fmt.Errorf("%w: page: %w", barrier.ErrInvalid, err)
+	}
+	err = s.barrier.AtReplica(ctx, in.Slots, func(tx *sql.Tx) error {
+		if err := s.writeEnded(ctx, tx, in.Slots, content); err != nil {
+			return err
+		}
+		receipts, err := s.readReceipts(ctx, tx, in.Source, in.Slots)
+		if err != nil {
+			return err
+		}
+		digests, err := s.readDigests(ctx, tx, in.Slots)
+		if err != nil {
+			return err
+		}
+		differing = nil
+		for _, slot := range in.Slots {
+			r := receipts[slot]
+			if r.Row < in.Page.From {
+				return fmt.Errorf("%w: slot %d has the rows up to %d, but the page starts after %d", barrier.ErrOngoing, slot, r.Row, in.Page.From)
+			}
+			if in.Page.From == 0 || in.Page.Through.Row > r.Row {
+				r.Cursor = in.Page.Through
+			}
+			want, counted := content.Digests[slot]
+			if in.Compared || counted && digests[slot].counts > 0 && digests[slot].settled == want {
+				r.released = max(r.released, content.Released[slot])
+			} else {
+				differing = append(differing, slot)
+			}
+			receipts[slot] = r
+		}
+		return s.writeReceipts(ctx, tx, in.Source, receipts)
+	})
+	return differing, err
+}
+
+// writeEnded writes a page's cancels, and the postings that are new here. A posting that its account cannot take is left out
+// with its barrier row, so the digests differ and the comparison names the account.
+func (s *store) writeEnded(ctx context.Context, tx *sql.Tx, slots []int, content pageContent) error {
+	b, missing, err := s.loadMissing(ctx, tx, content)
+	if err != nil {
+		return err
+	}
+	for _, slot := range slots {
+		rows := slices.DeleteFunc(slices.Clone(content.Rows[slot]), func(r barrier.Row) bool {
+			return r.Op == barrier.OpConfirm && missing[r.Key()].State == absent
+		})
+		fresh, err := s.barrier.WriteEnded(ctx, tx, slot, rows)
+		if err != nil {
+			return err
+		}
+		for _, r := range fresh {
+			if r.Op != barrier.OpConfirm {
+				continue
+			}
+			e := missing[r.Key()]
+			if err := s.CheckPayload(e.Handler, []byte(e.Payload)); err != nil {
+				return err
+			}
+			if err := b.change(e.Account, func(a *account) error { return a.postCopy(ctx, e) }); err != nil {
+				return fmt.Errorf("post branch %s of %s to account %q: %w", e.Branch, e.Gid, e.Account, err)
+			}
+		}
+	}
+	return b.write(ctx)
+}
+
+// loadMissing returns a page's postings that have not ended here and whose accounts are usable, and a batch with those accounts.
+func (s *store) loadMissing(ctx context.Context, tx *sql.Tx, content pageContent) (*batch, map[barrier.BranchKey]entry, error) {
+	local, err := s.entries(ctx, tx, keysOf(content.Entries))
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the entries of %d branches: %w", len(content.Entries), err)
+	}
+	news := slices.DeleteFunc(slices.Clone(content.Entries), func(e entry) bool {
+		here := local[e.key()]
+		return here.damaged || here.State == posted || here.State == voided && !here.folded
+	})
+	ids := accountsOf(news)
+	for _, id := range ids {
+		if opening, ok := content.Openings[id]; ok && s.requireKnownFields(id, opening) == nil {
+			if err := s.table.normalize(&opening); err != nil {
+				return nil, nil, err
+			}
+			if err := s.ensureRecord(ctx, tx, id, newRecord(opening)); err != nil && !unusable(err) {
+				return nil, nil, err
+			}
+		}
+	}
+	b := s.newBatch(tx)
+	b.entries = local
+	if err := b.load(ctx, ids, s.initial != ""); err != nil {
+		return nil, nil, err
+	}
+	missing := map[barrier.BranchKey]entry{}
+	for _, e := range news {
+		if b.failures[e.Account] == nil {
+			missing[e.key()] = e
+		}
+	}
+	return b, missing, nil
+}
+
+// postCopy posts an entry that the account's home has posted.
+func (a *account) postCopy(ctx context.Context, e entry) error {
+	if a.row == "" {
+		a.row = a.Current
+	}
+	local, err := a.find(ctx, e)
+	switch {
+	case err != nil:
+		return err
+	case local.State == absent:
+		return a.move(local, posted)
+	}
+	return a.end(local, posted)
+}

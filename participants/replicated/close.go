@@ -1,0 +1,102 @@
+package replicated
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+)
+
+// This file erases the personal data of a closed account.
+//
+// A region can receive an earlier posting after the closing one. It erases again after each, so all regions reach the same state.
+
+func closedError(id string) error {
+	return fmt.Errorf("%w: account_closed: account %q is closed", barrier.ErrRefused, id)
+}
+
+// eraseStates applies Table.Erase to a closed account in memory.
+func (a *account) eraseStates() error {
+	if !a.Closed {
+		return nil
+	}
+	states := []*string{&a.Opening, &a.Settled, &a.Current}
+	if a.row != "" {
+		states = append(states, &a.row)
+	}
+	return a.store.table.erase(states...)
+}
+
+// eraseCopies removes the other copies of a closed account's data: payloads, the replicated opening, and stored releases.
+func (a *account) eraseCopies(ctx context.Context) error {
+	s := a.store
+	for _, state := range []string{posted, voided} {
+		err := a.eachEntry(ctx, state, func(e entry) {
+			// The closing entry stays, because a handover may have to copy it.
+			h, err := s.handler(e.Handler)
+			if err != nil || !h.closes() {
+				a.fold(e)
+			}
+		})
+		if err != nil {
+			return err
+		}
+	}
+	definition, err := s.definitions.Get(ctx, a.tx, a.id)
+	if err == nil && definition.Account != "" && definition.Body != a.Opening {
+		definition.Body = a.Opening
+		err = s.definitions.Put(ctx, a.tx, definition.Definition, definition.Pending)
+	}
+	if err != nil {
+		return fmt.Errorf("erase the opening of account %q: %w", a.id, err)
+	}
+	return s.barrier.EditReleased(ctx, a.tx, barrier.SlotOf(a.id), a.eraseFromRelease)
+}
+
+// eraseFromRelease drops the account from a release that was made before it closed. The closing try required that it had no other
+// holds, so the release's holds have ended.
+func (a *account) eraseFromRelease(data json.RawMessage) (json.RawMessage, error) {
+	var release snapshot
+	if err := json.Unmarshal(data, &release); err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(release.Accounts, func(m movedAccount) bool { return m.ID == a.id && !m.Record.Closed })
+	if i < 0 {
+		return nil, nil
+	}
+	release.Accounts = slices.Delete(release.Accounts, i, i+1)
+	return json.Marshal(release)
+}
+
+// checkOpen refuses a try of a closed account. A closing try and any other hold exclude each other, so that Check sees the final state.
+func (a *account) checkOpen(ctx context.Context, call *barrier.Call, e entry) error {
+	switch {
+	case call.Apply:
+		return nil
+	case a.Closed:
+		return closedError(a.id)
+	case a.Pending == 0 || !slices.ContainsFunc(a.store.handlers, func(h namedHandler) bool { return h.closes() }):
+		return nil
+	}
+	closes := func(e entry) bool {
+		return slices.ContainsFunc(a.store.handlers, func(h namedHandler) bool { return h.name == e.Handler && h.closes() })
+	}
+	if closes(e) {
+		return fmt.Errorf("%w: account %q cannot be closed while it has open transactions", barrier.ErrOngoing, a.id)
+	}
+	// A closing hold is the only one, so there is none if this batch has added another.
+	if a.mayTry {
+		return nil
+	}
+	closing := false
+	if err := a.eachEntry(ctx, pending, func(hold entry) { closing = closing || closes(hold) }); err != nil {
+		return err
+	}
+	if closing {
+		return fmt.Errorf("%w: account %q is being closed", barrier.ErrOngoing, a.id)
+	}
+	a.mayTry = true
+	return nil
+}

@@ -1,0 +1,172 @@
+package history
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"time"
+)
+
+// The windows of postings, in barrier rows: a few seconds of traffic, about a minute, and everything.
+const (
+	narrowWindow = 2 << 10
+	wideWindow   = 64 << 10
+	wholeWindow  = math.MaxInt64
+)
+
+const (
+	// attempts bounds how often a comparison is repeated that a posting in transit may have spoiled.
+	attempts   = 4
+	retryPause = 50 * time.Millisecond
+
+	termsPerRequest   = 20_000
+	recordsPerRequest = 100
+)
+
+// CatchUp brings a target's replicas up to date with their home. It can be interrupted, repeated and run concurrently.
+//
+// Its work is proportional to the branches since its last run, unless a replica differs.
+type CatchUp struct {
+	SourceRegion   string
+	Source, Target Endpoint
+}
+
+// CopyCancels copies the cancelled branches of many slots in one pass, which shortens later runs.
+func (c CatchUp) CopyCancels(ctx context.Context, slots []int) error {
+	_, err := c.copy(ctx, Read{Slots: slots}, false)
+	return err
+}
+
+// Prepare runs while the source still serves. It returns ErrRefused if an account could not be used after the handover.
+func (c CatchUp) Prepare(ctx context.Context, slots []int) error { return c.run(ctx, slots, false) }
+
+// Complete runs after the source has released the slots, and lets the target adopt them. It blocks the accounts that differ.
+func (c CatchUp) Complete(ctx context.Context, slots []int) error { return c.run(ctx, slots, true) }
+
+func (c CatchUp) run(ctx context.Context, slots []int, released bool) (err error) {
+	for attempt := range 2 * attempts {
+		read := Read{Slots: slots, Window: narrowWindow, Rewind: attempt == 1}
+		if attempt == attempts {
+			read = Read{Slots: slots, Window: wideWindow, Rewind: true}
+		}
+		if slots, err = c.copy(ctx, read, false); err != nil || len(slots) == 0 {
+			return err
+		}
+	}
+	for _, slot := range slots {
+		if err := c.compare(ctx, slot, released); err != nil {
+			return fmt.Errorf("slot %d: %w", slot, err)
+		}
+	}
+	if released {
+		_, err = c.copy(ctx, Read{Slots: slots, Window: narrowWindow}, true)
+	}
+	return err
+}
+
+// copy relays pages until the last one, and returns the slots whose digests differ. It skips slots that the target has adopted.
+func (c CatchUp) copy(ctx context.Context, read Read, compared bool) ([]int, error) {
+	cursors, err := Ask[map[int]Cursor](ctx, c.Target, DoCursors, Selection{Source: c.SourceRegion, Slots: read.Slots})
+	if err != nil || len(cursors) == 0 {
+		return nil, err
+	}
+	read.Slots = slices.Sorted(maps.Keys(cursors))
+	for _, cursor := range cursors {
+		if !slices.Contains(read.After, cursor) {
+			read.After = append(read.After, cursor)
+		}
+	}
+	for {
+		page, err := Ask[Page](ctx, c.Source, DoRead, read)
+		if err != nil {
+			return nil, fmt.Errorf("in %s: %w", c.SourceRegion, err)
+		}
+		differing, err := Ask[[]int](ctx, c.Target, DoWrite, Write{Source: c.SourceRegion, Slots: read.Slots, Page: page, Compared: compared})
+		if err != nil || page.Last {
+			return differing, err
+		}
+		read.After = []Cursor{page.Through}
+		read.Rewind = false
+	}
+}
+
+// compare finds a slot's differing accounts by bucket, and reconciles them. It leaves alone those that only the target has.
+func (c CatchUp) compare(ctx context.Context, slot int, released bool) error {
+	r := reconciliation{CatchUp: c, slot: slot, released: released}
+	source, target, err := askBoth[map[int]Bucket](ctx, c, DoBuckets, Selection{Slots: []int{slot}})
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(source, func(n int, bucket Bucket) bool { return target[n] == bucket })
+	for differing := slices.Sorted(maps.Keys(source)); len(differing) > 0; {
+		n := 0
+		for accounts := 0; n < len(differing) && accounts < termsPerRequest; n++ {
+			accounts += source[differing[n]].Accounts
+		}
+		want, have, err := askBoth[map[string]int64](ctx, c, DoTerms, Selection{Slots: []int{slot}, Buckets: differing[:n]})
+		if err != nil {
+			return err
+		}
+		maps.DeleteFunc(want, func(id string, term int64) bool { return have[id] == term })
+		for ids := range slices.Chunk(slices.Sorted(maps.Keys(want)), recordsPerRequest) {
+			if err := r.reconcile(ctx, ids); err != nil {
+				return err
+			}
+		}
+		differing = differing[n:]
+	}
+	return nil
+}
+
+func askBoth[Answer any](ctx context.Context, c CatchUp, action string, request Selection) (source, target Answer, err error) {
+	if source, err = Ask[Answer](ctx, c.Source, action, request); err != nil {
+		return source, target, fmt.Errorf("in %s: %w", c.SourceRegion, err)
+	}
+	target, err = Ask[Answer](ctx, c.Target, action, request)
+	return source, target, err
+}
+
+// reconciliation is the comparison of one slot.
+type reconciliation struct {
+	CatchUp
+	slot     int
+	released bool
+	// replayed means that every posting that the source still has was copied.
+	replayed bool
+}
+
+func (r *reconciliation) reconcile(ctx context.Context, ids []string) error {
+	for attempt := 1; ; attempt++ {
+		records, err := Ask[json.RawMessage](ctx, r.Source, DoExport, Selection{Accounts: ids})
+		if err != nil {
+			return fmt.Errorf("in %s: %w", r.SourceRegion, err)
+		}
+		// The copy follows the export, so an account that is still behind lacks an older posting.
+		read := Read{Slots: []int{r.slot}, Window: wholeWindow, Rewind: attempt == attempts-1 && !r.replayed}
+		if _, err := r.copy(ctx, read, false); err != nil {
+			return err
+		}
+		r.replayed = r.replayed || read.Rewind
+
+		request := Import{Slot: r.slot, Records: records, Block: r.released && attempt == attempts}
+		differences, err := Ask[map[string]Difference](ctx, r.Target, DoImport, request)
+		if err != nil || request.Block {
+			return err
+		}
+		maps.DeleteFunc(differences, func(_ string, d Difference) bool { return d.Ahead && !r.released })
+		if ids = slices.Sorted(maps.Keys(differences)); len(ids) == 0 {
+			return nil
+		}
+		if attempt == attempts {
+			return fmt.Errorf("%w: %s", ErrRefused, differences[ids[0]].Cause)
+		}
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,133 @@
+// Package history is the protocol that keeps a participant's history out of handovers, and compacts it.
+//
+// Package participants/replicated serves it. Coordinators and the CLI relay its messages between regions.
+// docs/adr/0013-history-stays-behind.md has the design.
+package history
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Path takes every request, as a POST whose parameter "do" names the action.
+const Path = "/lockstep/history"
+
+// The actions, with their requests and answers. All are safe to repeat.
+const (
+	DoEnable  = "enable"  // nothing; Progress
+	DoCompact = "compact" // Compaction; Progress
+	DoCursors = "cursors" // Selection; a Cursor for each slot that is a replica there
+	DoRead    = "read"    // Read; Page
+	DoWrite   = "write"   // Write; the slots whose digests differ
+	DoBuckets = "buckets" // Selection of one slot; Bucket by number
+	DoTerms   = "terms"   // Selection of one slot and its buckets; each account's term of the digest
+	DoExport  = "export"  // Selection of accounts; their records
+	DoImport  = "import"  // Import; Difference by account
+)
+
+// ErrRefused means that the slots cannot move until an operator has acted.
+var ErrRefused = errors.New("the replica cannot take over")
+
+// Selection names what a request is about.
+type Selection struct {
+	// Source is the region that the branches come from.
+	Source   string   `json:"source,omitempty"`
+	Slots    []int    `json:"slots,omitempty"`
+	Buckets  []int    `json:"buckets,omitempty"`
+	Accounts []string `json:"accounts,omitempty"`
+}
+
+// Cursor is a position in a source's barrier table. The target has every cancelled branch of its slot up to there.
+type Cursor struct {
+	Row int64 `json:"row"`
+	// Anchor identifies that row's content. It exposes a source that was restored or replaced.
+	Anchor string `json:"anchor"`
+}
+
+// Read asks for the branches that ended after the earliest of some cursors.
+type Read struct {
+	Slots []int    `json:"slots"`
+	After []Cursor `json:"after"`
+	// Window limits postings to those of the newest barrier rows. Replication has normally delivered the others.
+	Window int64 `json:"window"`
+	// Rewind includes the whole window, even if the cursors are within it.
+	Rewind bool `json:"rewind,omitempty"`
+}
+
+// Page has the branches of the barrier rows after From, up to at least Through.
+type Page struct {
+	From    int64  `json:"from"`
+	Through Cursor `json:"through"`
+	// Last means that no row follows. Content then also has the slots' digests.
+	Last    bool            `json:"last"`
+	Content json.RawMessage `json:"content"`
+}
+
+// Write delivers a page to the target.
+type Write struct {
+	Source string `json:"source"`
+	Slots  []int  `json:"slots"`
+	Page   Page   `json:"page"`
+	// Compared lets a released slot be adopted although its digests differ: each account that differs has been blocked.
+	Compared bool `json:"compared,omitempty"`
+}
+
+// Bucket summarizes a share of a slot's accounts.
+type Bucket struct {
+	Accounts int   `json:"accounts"`
+	Digest   int64 `json:"digest"`
+}
+
+// Import delivers exported records. The target takes the state of each account that has the same postings.
+type Import struct {
+	Slot    int             `json:"slot"`
+	Records json.RawMessage `json:"records"`
+	// Block blocks the other accounts.
+	Block bool `json:"block,omitempty"`
+}
+
+// Difference says why an account was not imported.
+type Difference struct {
+	Cause string `json:"cause"`
+	// Ahead means that the target has more postings, which is normal while the source still serves.
+	Ahead bool `json:"ahead,omitempty"`
+}
+
+// Compaction asks to compact what ended before a time, in Unix milliseconds.
+type Compaction struct {
+	BeforeMillis int64 `json:"before_ms"`
+}
+
+// Progress reports a bounded piece of work. If More is set, the request should be repeated.
+type Progress struct {
+	Entries     int  `json:"entries,omitempty"`
+	BarrierRows int  `json:"barrier_rows,omitempty"`
+	More        bool `json:"more,omitempty"`
+}
+
+// Endpoint posts to one database of a participant in one region.
+type Endpoint func(ctx context.Context, path string, body []byte) ([]byte, error)
+
+// MayTakeLong reports whether the request with a path may read all accounts of a slot. The others do a bounded amount of work.
+func MayTakeLong(path string) bool {
+	return slices.Contains([]string{DoEnable, DoCompact, DoBuckets, DoTerms}, strings.TrimPrefix(path, Path+"?do="))
+}
+
+// Ask sends one request.
+func Ask[Answer any](ctx context.Context, at Endpoint, action string, request any) (answer Answer, err error) {
+	body, err := json.Marshal(request)
+	if err == nil {
+		body, err = at(ctx, Path+"?do="+action, body)
+	}
+	if err == nil {
+		err = json.Unmarshal(body, &answer)
+	}
+	if err != nil {
+		return answer, fmt.Errorf("%s %s: %w", Path, action, err)
+	}
+	return answer, nil
+}
