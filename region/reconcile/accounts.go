@@ -37,9 +37,9 @@ type accountFault struct {
 func (f *accountFault) balance() int64 { return (f.Have[3] - f.Have[1]) - (f.Fold[3] - f.Fold[1]) }
 
 // check asks a participant's books for accounts that are not what their entries say, and entries that are not what their
-// transfers say.
+// transfers say. Replicated accounts only become a source, because an accountScan compares all regions at once.
 func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpoint string) error {
-	raw, status, err := r.call(ctx, rep, http.MethodGet, endpoint+"/lockstep/check", nil, nil)
+	raw, status, err := r.call(ctx, rep, http.MethodGet, endpoint+checkPath, nil, nil)
 	if status == http.StatusBadRequest {
 		rep.notRead("books of %s in %s: its accounts cannot be asked for", name, region)
 		return nil
@@ -48,7 +48,7 @@ func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpo
 		return err
 	}
 	if bytes.HasPrefix(raw, []byte("{")) {
-		return r.checkDigests(ctx, rep, region, name, raw)
+		return r.addSource(rep, place{region, name}, endpoint, raw)
 	}
 	var faults []accountFault
 	if err := json.Unmarshal(raw, &faults); err != nil {

@@ -29,7 +29,7 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 	if len(parts) == 0 {
 		return
 	}
-	seen, begin, horizon := map[string]bool{}, from, to
+	seen, begin, horizon := gidSet{}, from, to
 	rep.branches = nil
 	for from < to {
 		var page FinishedAnswer
@@ -67,14 +67,14 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 }
 
 // decisions compares one page of a region's decisions with its participants; seen are those that were.
-func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, parts map[string]string, list []Finished, seen map[string]bool) {
+func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, parts map[string]string, list []Finished, seen gidSet) {
 	by := map[string][]asked{}
 	for i := range list {
 		tx := &list[i]
-		if seen[tx.Gid] {
+		if seen.has(tx.Gid) {
 			continue
 		}
-		seen[tx.Gid] = true
+		seen.add(tx.Gid)
 		if !tx.Applied && !arrived() {
 			r.notApplied(rep, region, tx)
 			continue

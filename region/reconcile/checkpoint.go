@@ -26,6 +26,8 @@ type Checkpoint struct {
 	Passed int64 `json:"passed,omitempty"`
 	// Books is since when the whole books of every participant were checked, unix ms.
 	Books int64 `json:"books,omitempty"`
+	// Passes has the progress over replicated accounts, by participant.
+	Passes map[string]AccountPass `json:"passes,omitempty"`
 
 	rev int64
 }

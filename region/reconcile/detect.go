@@ -44,6 +44,8 @@ type Reconciler struct {
 	// Concurrent compares the regions' participants at the same time. Ask and HTTP must then be safe for concurrent use.
 	// Leave it off in a Watch, which limits its load by the time that a scan takes.
 	Concurrent bool
+	// Incremental makes Detect compare only the replicated accounts with entries since its window began, and skip their invariants.
+	Incremental bool
 	// Audit is told of a finding that ends by itself, before it is closed; nil for nobody.
 	Audit func(ctx context.Context, text, id string) error
 
@@ -108,6 +110,8 @@ type Report struct {
 	Transactions uint64 `json:"transactions"`
 	Branches     int    `json:"branches"`
 	Books        int    `json:"books"`
+	// Accounts counts the replicated accounts that were compared.
+	Accounts int `json:"accounts,omitempty"`
 	// Published events were looked for in their region's topic.
 	Published int `json:"published"`
 	// Open are records and effects that are on their way, and were not judged.
@@ -171,6 +175,12 @@ func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass) (*Rep
 	}
 	rep.doubtful()
 	rep.distinct()
+	if how == onDemand && !r.Incremental {
+		r.looked.found = map[string]bool{}
+		for i := range rep.Findings {
+			r.looked.found[rep.Findings[i].ID] = true
+		}
+	}
 	return rep, nil
 }
 

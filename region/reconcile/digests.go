@@ -3,21 +3,18 @@ package reconcile
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
-
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// This file compares the accounts of participants built on participants/replicated. They answer /lockstep/check with an
-// object that has digests of every account, where a ledger answers with an array of faults.
+// This file judges and repairs the accounts of participants built on participants/replicated, by their digests in each region.
 
 // accountDigest mirrors the summary type of participants/replicated.
 type accountDigest struct {
 	Unrecorded    bool        `json:"unrecorded"`
+	Unopened      bool        `json:"unopened"`
+	Adopting      bool        `json:"adopting"`
 	OpenOnUse     bool        `json:"open_on_use"`
 	Opening       string      `json:"opening"`
 	Settled       string      `json:"settled"`
@@ -30,6 +27,9 @@ type accountDigest struct {
 
 // trusted reports whether the account's record can be the source of a repair.
 func (d *accountDigest) trusted() bool { return d != nil && !d.Unrecorded && !d.EntriesDiffer }
+
+// notOpen reports whether the account has neither a record nor entries.
+func (d *accountDigest) notOpen() bool { return d == nil || d.Unopened }
 
 // accountRepair is the evidence of a finding and the request to /lockstep/mend.
 type accountRepair struct {
@@ -44,77 +44,6 @@ type accountRepair struct {
 
 // regionDigests holds digests by region and account.
 type regionDigests map[string]map[string]*accountDigest
-
-func (all regionDigests) add(region string, raw []byte) error {
-	var answer struct{ Accounts map[string]*accountDigest }
-	if err := json.Unmarshal(raw, &answer); err != nil {
-		return err
-	}
-	if answer.Accounts == nil {
-		return errors.New(`the answer of /lockstep/check has no field "accounts"`)
-	}
-	all[region] = answer.Accounts
-	return nil
-}
-
-// checkDigests reports one region's accounts that are inconsistent or differ from their home. raw is that region's answer.
-func (r *Reconciler) checkDigests(ctx context.Context, rep *Report, region, name string, raw []byte) error {
-	all := regionDigests{}
-	if err := all.add(region, raw); err != nil {
-		return err
-	}
-	rep.Books++
-	complete := r.addPeers(ctx, rep, all, region, name)
-	faulty := map[string]bool{}
-	for _, accounts := range all {
-		for id := range accounts {
-			faulty[id] = false
-		}
-	}
-	// A branch's own finding explains its entry. The account's entries are judged again after that repair.
-	branches, explained := rep.branchesFound(region, name), map[string]bool{}
-	for i := range rep.Findings {
-		if f := &rep.Findings[i]; f.Region == region && f.Participant == name && f.Branch != "" {
-			explained[f.Account] = true
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(faulty)) {
-		f := Finding{Class: AmountAltered, Region: region, Participant: name, Account: id, Slot: slot.Of(id)}
-		local := all[region][id]
-		if local != nil {
-			faulty[id] = local.EntriesDiffer || len(local.Damaged) > 0
-			local.Damaged = slices.DeleteFunc(local.Damaged, func(k branchKey) bool { return branches[[2]string{k.Gid, k.Branch}] })
-		}
-		if problem := all.judge(&f, r.Owners[f.Slot].Region, explained[id]); problem != "" {
-			faulty[id], f.Text = true, fmt.Sprintf("account %s in %s %s", id, region, problem)
-			all.compareDigests(&f, r.Owners[f.Slot].Region)
-			rep.Findings = append(rep.Findings, f)
-		}
-	}
-	if complete {
-		r.looked.faulty[place{region, name}] = faulty
-	}
-	return nil
-}
-
-// addPeers reads the other regions' digests and reports whether all of them answered.
-func (r *Reconciler) addPeers(ctx context.Context, rep *Report, all regionDigests, region, name string) bool {
-	skipped := len(rep.Skipped)
-	for _, peer := range r.Regions {
-		endpoint := r.participants(peer)[name]
-		if peer == region || endpoint == "" || !r.answers(ctx, rep, peer, name, endpoint) {
-			continue
-		}
-		raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+"/lockstep/check", nil, nil)
-		if err == nil {
-			err = all.add(peer, raw)
-		}
-		if err != nil {
-			rep.skip("accounts of %s in %s against %s: %v", name, region, peer, err)
-		}
-	}
-	return len(rep.Skipped) == skipped
-}
 
 // source returns the region whose record may repair f's account, or "". For a replica this is the home. For a home with an
 // unusable record it is a replica with the same postings.

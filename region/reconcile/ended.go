@@ -35,14 +35,18 @@ func (r *Reconciler) Ended(ctx context.Context, a *arbiter.Arbiter, at time.Time
 	}
 	for i := range all {
 		f := &all[(begin+i)%len(all)]
-		if !f.Stands() || f.Rest != "" {
+		if !f.Stands() {
 			continue
 		}
 		over, outcome := false, cameOutcome
-		if f.Class == Stale {
+		if f.Rest != "" {
+			over, outcome = r.restIsOver(f, all), overOutcome
+		} else if f.Class == Stale {
 			if over, err = r.came(ctx, f); err != nil {
 				return ended, fmt.Errorf("finding %s of %s: %w", f.ID, f.Region, err)
 			}
+		} else if r.looked.found != nil || f.ofAccounts() && f.Branch == "" { // An account's recheck makes no request.
+			over, outcome = !r.looked.found[f.ID] && r.overNow(ctx, f), overOutcome
 		} else if asked < askedAgainMax {
 			asked++
 			over, outcome = r.overNow(ctx, f), overOutcome

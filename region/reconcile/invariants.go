@@ -34,11 +34,11 @@ var errMoving = errors.New("its accounts are moving between regions")
 func (s *stateScan) invariants(ctx context.Context, scanned []string) {
 	regions := slices.Sorted(maps.Keys(s.audits))
 	reporting := slices.DeleteFunc(slices.Clone(regions), func(region string) bool { return !s.audits[region].Invariants })
-	switch {
-	case len(reporting) == 0 || !slices.Contains(scanned, regions[0]):
+	switch covers := s.looked.scopes[s.name]; {
+	case covers.incremental() || len(reporting) == 0 || !slices.Contains(scanned, regions[0]):
 	case len(reporting) < len(s.Table.Named(s.name).Endpoints):
 		s.rep.partial("participant %s: not every region reports its invariants, so they were not checked", s.name)
-	case slices.ContainsFunc(s.rep.Findings, func(f Finding) bool { return f.Participant == s.name && f.Repair != "" }):
+	case s.rep.repairable(s.name) || covers != nil && covers.repairable:
 		s.rep.partial("participant %s: its invariants are checked after its findings are repaired", s.name)
 	case s.Owners != nil && slices.ContainsFunc(s.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 }):
 		s.rep.partial("participant %s: its invariants are checked after post-failover recovery", s.name)

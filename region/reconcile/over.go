@@ -13,7 +13,7 @@ import (
 // asked, has answered, and is right by now: no later window would find again what is closed wrongly.
 
 const (
-	// askedAgainMax bounds how many findings one call of Ended asks for.
+	// askedAgainMax bounds how many findings one call of Ended asks for, except after a full scan.
 	askedAgainMax = 200
 	overOutcome   = "a later scan found no difference"
 )
@@ -27,10 +27,16 @@ type looked struct {
 	unknown map[place]map[string]bool // ids of open holds of transactions that nobody knows
 	before  int64                     // holds that were made later were not asked for
 	begun   int64                     // unix ms: a check of a large book says nothing of what was found since
+
+	sources map[place]*accountSource
+	scopes  map[string]*scope // by participant
+	// found has the ids of the findings of a full scan on demand. It is nil after other scans.
+	found map[string]bool
 }
 
 func newLooked(before int64) looked {
-	return looked{faulty: map[place]map[string]bool{}, unknown: map[place]map[string]bool{}, before: before, begun: time.Now().UnixMilli()}
+	return looked{faulty: map[place]map[string]bool{}, unknown: map[place]map[string]bool{}, before: before, begun: time.Now().UnixMilli(),
+		sources: map[place]*accountSource{}, scopes: map[string]*scope{}}
 }
 
 // overNow says whether a finding's facts are gone. Classes that are not here, and all that does not answer, stay as they are.
@@ -42,7 +48,7 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	switch f.Class {
 	case AmountAltered, Compensating, PhantomEntry, CancelTwice:
 		faulty, checked := r.looked.faulty[at]
-		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()] && r.barrierRowsAreRight(ctx, f)
+		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()] && r.looked.scopes[f.Participant].covers(f) && r.barrierRowsAreRight(ctx, f)
 	case Invariant:
 		violated, checked := r.looked.faulty[everywhere(f.Participant)]
 		return checked && f.FoundMillis < r.looked.begun && !violated[f.Account]

@@ -22,6 +22,7 @@ func (r *Reconciler) perRegion(rep *Report, step func(r *Reconciler, rep *Report
 	for i, region := range r.Regions {
 		workers[i] = *r
 		workers[i].looked.faulty, workers[i].looked.unknown = map[place]map[string]bool{}, map[place]map[string]bool{}
+		workers[i].looked.sources = map[place]*accountSource{}
 		parts[i] = Report{Findings: slices.Clone(rep.Findings), LeftOut: rep.LeftOut, Behind: rep.Behind, Whole: rep.Whole, horizon: rep.horizon, now: rep.now}
 		wg.Go(func() { step(&workers[i], &parts[i], region) })
 	}
@@ -30,6 +31,7 @@ func (r *Reconciler) perRegion(rep *Report, step func(r *Reconciler, rep *Report
 	for i := range parts {
 		maps.Copy(r.looked.faulty, workers[i].looked.faulty)
 		maps.Copy(r.looked.unknown, workers[i].looked.unknown)
+		maps.Copy(r.looked.sources, workers[i].looked.sources)
 		parts[i].Findings = parts[i].Findings[earlier:]
 		rep.merge(&parts[i])
 	}

@@ -40,7 +40,11 @@ func (rep *Report) seen(participant string, a *asked, in *inspected, found bool)
 	if rep.branches == nil {
 		rep.branches = map[string][]branchSeen{}
 	}
-	rep.branches[participant] = append(rep.branches[participant], b)
+	list := rep.branches[participant]
+	if n := len(list); n > 0 && !b.absent && !list[n-1].absent {
+		return // Branches arrive in the order of their finish, and one that is present is enough to end a run of absent ones.
+	}
+	rep.branches[participant] = append(list, b)
 }
 
 // setBack names what a region's participants have lost of a time whole.

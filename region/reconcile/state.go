@@ -52,9 +52,10 @@ type stateScan struct {
 // watchedWindow is how far back a watch leaves postings to its comparison with the journal.
 const watchedWindow = time.Hour
 
-// compareStates runs compareState for every participant.
+// compareStates compares the accounts and the state of every participant.
 func (r *Reconciler) compareStates(ctx context.Context, rep *Report, since int64) {
 	for _, p := range r.Table.Databases() {
+		r.compareAccounts(ctx, rep, p.Name, since)
 		r.compareState(ctx, rep, p.Name, r.Regions, since)
 	}
 }
@@ -183,7 +184,11 @@ func (s *stateScan) read(ctx context.Context, region string, checked bool) error
 }
 
 func (s *stateScan) ask(ctx context.Context, region, query string, into any) (int, error) {
-	raw, status, err := s.call(ctx, s.rep, http.MethodGet, fmt.Sprintf("%s/lockstep/audit?since=%d%s", s.participants(region)[s.name], s.since, query), nil, nil)
+	address := fmt.Sprintf("%s/lockstep/audit?since=%d%s", s.participants(region)[s.name], s.since, query)
+	if covers := s.looked.scopes[s.name]; covers.incremental() {
+		address += fmt.Sprintf("&changed_since=%d", covers.changedSince)
+	}
+	raw, status, err := s.call(ctx, s.rep, http.MethodGet, address, nil, nil)
 	if err == nil && (query != "" || bytes.HasPrefix(raw, []byte("{"))) { // Some participants answer every path with 200.
 		err = json.Unmarshal(raw, into)
 	}

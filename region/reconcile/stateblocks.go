@@ -24,10 +24,11 @@ func (s *stateScan) refused(region, id string) bool {
 }
 
 func (s *stateScan) blocks(ctx context.Context, region string) error {
-	digests := regionDigests{}
-	if a := s.audits[region]; len(a.Blocks) > 0 && a.Ledger.Accounts == nil {
-		s.addPeers(ctx, &Report{}, digests, "", s.name) // A region that does not answer leaves the finding without a repair.
+	var blocked []string
+	for _, block := range s.audits[region].Blocks {
+		blocked = append(blocked, block.Account)
 	}
+	digests := s.newAccountScan(&Report{}, s.name).read(ctx, blocked, false, nil) // A region that does not answer leaves the finding without a repair.
 	for _, block := range s.audits[region].Blocks {
 		id := block.Account
 		repaired := block.Gid == "" && !s.reported[[2]string{"", id}]
@@ -36,7 +37,7 @@ func (s *stateScan) blocks(ctx context.Context, region string) error {
 				repaired = repaired && !other.Unsound && other.Problem == "" && other.Definition == local.Definition && other.Balance == local.Balance
 			} else if s.participants(peer)[s.name] != "" {
 				local, other := digests[region][id], digests[peer][id]
-				repaired = repaired && local.trusted() && other.trusted() && local.Settled == other.Settled
+				repaired = repaired && local.trusted() && other.trusted() && local.Settled == other.Settled && other.Want == ""
 			}
 		}
 		f := s.report(region, id, "account %s is blocked in %s until its other findings are repaired: %s", id, region, block.Cause)

@@ -184,8 +184,8 @@ func (w *Watch) detect(ctx context.Context, from, to int64, how pass) *Report {
 	return rep
 }
 
-// keep writes down what was found, and what has ended by itself.
-func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began time.Time) {
+// keep writes down what was found, and what has ended by itself. It reports whether the findings were stored.
+func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began time.Time) bool {
 	found, err := rep.Findings, error(nil)
 	if w.Interval > 0 {
 		found, err = withoutRepaired(ctx, w.Arbiter, found, began)
@@ -195,15 +195,16 @@ func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began ti
 	}
 	if err != nil {
 		rep.skip("what was found is not written down yet: %v", err)
-		return
+		return false
 	}
 	rep.Findings = found
 	if rep.Behind {
-		return
+		return true
 	}
 	if _, err := rec.Ended(ctx, w.Arbiter, time.Now()); err != nil {
 		rep.skip("what may have ended by itself: %v", err)
 	}
+	return true
 }
 
 // save goes on to a checkpoint. False: it was not written, as the report says.

@@ -64,6 +64,13 @@ type bookCheck struct {
 	rests, next time.Time
 	// answered is when the last one began in which the participant answered, unix ms.
 	answered int64
+
+	// One region's check compares the replicated accounts of several regions, and the checks of the others follow it.
+	regions int
+	follows bool
+	// pass is the progress of the participant's pass, if this check has made any.
+	participant string
+	pass        *AccountPass
 }
 
 // wholeFailed is how long after a check that failed the next one begins at the latest: whoever was away may be back.
@@ -84,12 +91,20 @@ func (w *Watch) begin(ctx context.Context, at place, c *bookCheck) {
 	rec, now := *w.Rec, time.Now()
 	rec.looked = newLooked(w.at.To)
 	c.rec, c.rep, c.begun, c.done = &rec, &Report{horizon: w.at.To, now: now.UnixMilli(), LeftOut: rec.leftOut(), Whole: true}, now, make(chan struct{})
+	c.participant = at.participant
+	c.regions = 1
+	c.follows = false
+	c.pass = nil
+	pass := w.at.Passes[at.participant]
+	pass.PeriodMillis = w.period().Milliseconds()
 	go func() {
 		defer close(c.done)
 		endpoint := rec.participants(at.region)[at.participant]
 		if rec.answers(ctx, c.rep, at.region, at.participant, endpoint) {
 			if err := rec.check(ctx, c.rep, at.region, at.participant, endpoint); err != nil {
 				c.rep.skip("books of %s in %s: %v", at.participant, at.region, err)
+			} else if rec.looked.sources[at] != nil {
+				c.stepAccounts(ctx, at, pass, max(wholeRest, w.Interval))
 			} else {
 				rec.compareState(ctx, c.rep, at.participant, []string{at.region}, c.rep.horizon-watchedWindow.Milliseconds())
 			}
@@ -148,21 +163,40 @@ func (w *Watch) due(places []place) (at place, due *bookCheck) {
 // checked writes down what a check has found. All checks together have half of the share, and the windows have the other half until it is made
 // up for.
 func (w *Watch) checked(ctx context.Context, c *bookCheck) {
-	cycle := time.Duration(float64(c.took) * 2 * float64(len(w.whole)) / w.Share)
+	cycle := time.Duration(float64(c.took) * 2 * float64(len(w.whole)) / float64(max(c.regions, 1)) / w.Share)
 	if len(c.rep.Skipped) > 0 {
 		cycle = min(cycle, c.took+wholeFailed)
 	}
 	c.done, c.rests, c.next = nil, c.begun.Add(cycle), c.begun.Add(max(cycle, wholeRest, w.Interval))
-	w.keep(ctx, c.rec, c.rep, c.begun)
-	if len(c.rep.Skipped) == 0 {
+	if c.follows {
 		c.answered = c.begun.UnixMilli()
-	}
-	if at := w.whole.answered(); at > w.at.Books {
-		next := w.at
-		next.Books = at
-		w.save(ctx, c.rep, next)
+		w.saveBooks(ctx, c, false)
+		if len(c.rep.Skipped) == 0 {
+			return
+		}
+	} else {
+		stored := w.keep(ctx, c.rec, c.rep, c.begun)
+		if len(c.rep.Skipped) == 0 {
+			c.answered = c.begun.UnixMilli()
+			if c.pass != nil {
+				c.answered = c.pass.Covered
+			}
+		}
+		w.saveBooks(ctx, c, stored && c.pass != nil)
 	}
 	w.tell(ctx, c.rep, c.begun.UnixMilli(), c.begun.Add(c.took).UnixMilli(), time.Until(c.next))
+}
+
+// saveBooks writes the checkpoint if a check has advanced it. A pass advances only after its findings are stored.
+func (w *Watch) saveBooks(ctx context.Context, c *bookCheck, advancePass bool) {
+	next := w.at
+	next.Books = max(next.Books, w.whole.answered())
+	if advancePass {
+		next.Passes = w.passesWith(c.participant, *c.pass)
+	}
+	if advancePass || next.Books > w.at.Books {
+		w.save(ctx, c.rep, next)
+	}
 }
 
 // answered is since when each participant's books were checked, unix ms; 0 where one's were not.

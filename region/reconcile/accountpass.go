@@ -1,0 +1,137 @@
+package reconcile
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+)
+
+// This file is a watch's comparison of replicated accounts. Each step compares the accounts that changed, and a few pages of a
+// pass over all accounts. Only the pass finds an idle row that was altered by SQL. Times here decide only when an account is
+// compared: the pass reaches every account, whatever the clocks say.
+
+const (
+	// passPeriod is the time in which a pass should finish, unless the journals keep payloads for less than twice as long.
+	passPeriod = 12 * time.Hour
+	// pagesPerStep is a step's least number of pages of the pass, and its greatest number of pages of changes.
+	pagesPerStep = 10
+	// changeOverlap covers the changes that were not committed yet when the previous step ran.
+	changeOverlap = 10 * time.Second
+)
+
+// AccountPass is the stored progress of the passes over one participant's accounts. Times are in Unix milliseconds.
+type AccountPass struct {
+	listing
+	// Began is the start of the latest pass, and Stepped that of its latest step.
+	Began   int64 `json:"began"`
+	Stepped int64 `json:"stepped"`
+	// Covered is the start of the last complete pass, or 0. TookMillis is the time from its first step to its last.
+	Covered      int64 `json:"covered,omitempty"`
+	TookMillis   int64 `json:"took_ms,omitempty"`
+	PeriodMillis int64 `json:"period_ms"`
+	// Repairable means that this pass has found drift that could also violate an invariant until it is repaired.
+	Repairable bool `json:"repairable,omitempty"`
+}
+
+// Running reports whether the latest pass has pages left.
+func (p *AccountPass) Running() bool { return len(p.Cursors) > 0 }
+
+// Expected estimates how long a pass takes. Early in a pass, the previous one is the better guide.
+func (p *AccountPass) Expected(now time.Time) time.Duration {
+	millis := p.TookMillis
+	if elapsed := now.UnixMilli() - p.Began; p.Running() && elapsed > p.PeriodMillis/20 {
+		millis = elapsed * int64(p.Total) / int64(max(p.Listed, 1))
+	}
+	return time.Duration(millis) * time.Millisecond
+}
+
+// pages returns how many pages a step needs to finish in half of the period. The other half is left for pauses and the budget.
+func (p *AccountPass) pages(interval time.Duration) int {
+	steps := max(p.PeriodMillis/2/interval.Milliseconds(), 1)
+	return max(pagesPerStep, p.Total/accountsPerPage/int(steps)+1)
+}
+
+// period is short enough for a repair to find its payloads in the journal.
+func (w *Watch) period() time.Duration {
+	if w.kept == 0 {
+		return passPeriod
+	}
+	return min(passPeriod, max(time.Since(time.UnixMilli(w.kept))/2, time.Minute).Round(time.Minute))
+}
+
+// stepAccounts runs one step for all regions of a participant, unless the check of an earlier region does so.
+func (c *bookCheck) stepAccounts(ctx context.Context, at place, pass AccountPass, interval time.Duration) {
+	r := c.rec
+	own := slices.Index(r.Regions, at.region)
+	for i, region := range r.Regions {
+		if i != own && r.openSource(ctx, c.rep, place{region, at.participant}) && i < own {
+			c.follows = true
+			return
+		}
+	}
+	s := r.newAccountScan(c.rep, at.participant)
+	c.regions = len(s.sources)
+	pass = s.step(ctx, pass, c.begun, interval)
+	if s.incomplete && s.rejected { // Start over, because the cursor may be the cause.
+		c.pass = &AccountPass{PeriodMillis: pass.PeriodMillis}
+	} else if !s.incomplete {
+		c.pass = &pass
+	}
+	var regions []string
+	for _, source := range s.sources {
+		regions = append(regions, source.region)
+	}
+	r.compareState(ctx, c.rep, at.participant, regions, c.rep.horizon-watchedWindow.Milliseconds())
+}
+
+// step returns the advanced pass. It is valid only if the scan is complete.
+func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time, interval time.Duration) AccountPass {
+	defer s.finish()
+	changedSince := pass.Stepped - changeOverlap.Milliseconds()
+	if pass.Stepped == 0 {
+		changedSince = now.Add(-interval - changeOverlap).UnixMilli()
+	}
+	pass.Stepped = now.UnixMilli()
+	first := !pass.Running()
+	if first {
+		pass.listing = s.start()
+		pass.Began = pass.Stepped
+		pass.Repairable = false
+	}
+	s.covered = map[string]bool{}
+	for n := 0; n < pass.pages(interval) && pass.Running(); n++ {
+		pass.listing = s.advance(ctx, pass.listing, 0)
+	}
+	if !pass.Running() {
+		pass.Covered = pass.Began
+		pass.TookMillis = pass.Stepped - pass.Began
+		if first {
+			return pass // This one step has compared everything.
+		}
+	}
+
+	changes := s.start()
+	for n := 0; n < pagesPerStep && len(changes.Cursors) > 0; n++ {
+		changes = s.advance(ctx, changes, changedSince)
+	}
+	if len(changes.Cursors) > 0 {
+		s.rep.partial("participant %s: some changed accounts are left to the pass over all accounts", s.name)
+	}
+	pass.Repairable = pass.Repairable || s.rep.repairable(s.name)
+	covers := &scope{accounts: s.covered, repairable: pass.Repairable}
+	if pass.Running() {
+		covers.changedSince = changedSince
+	}
+	s.looked.scopes[s.name] = covers
+	return pass
+}
+
+// passesWith returns the checkpoint's passes with one replaced, and without those of removed participants.
+func (w *Watch) passesWith(name string, pass AccountPass) map[string]AccountPass {
+	passes := map[string]AccountPass{}
+	maps.Copy(passes, w.at.Passes)
+	passes[name] = pass
+	maps.DeleteFunc(passes, func(name string, _ AccountPass) bool { return w.Rec.Table.Named(name) == nil })
+	return passes
+}

@@ -1,0 +1,123 @@
+package reconcile
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+)
+
+// This file reads account digests from participants built on participants/replicated.
+
+const (
+	// checkPath offers to read pages. Ledgers and older releases ignore the offer, and answer for all accounts.
+	checkPath = "/lockstep/check?paged=true"
+	// accountsPerPage is the most that a participant summarizes in one answer.
+	accountsPerPage = 1000
+)
+
+// errBadRequest means that a participant rejects a request, such as one with another release's cursor.
+var errBadRequest = errors.New("the participant rejects the request")
+
+// accountSource is a participant's database in one region.
+type accountSource struct {
+	region, endpoint string
+	// whole is the answer of a release that has no pages, and otherwise nil.
+	whole map[string]*accountDigest
+	// branches have findings from the comparison with the journal, and explained has their accounts.
+	// Such a finding explains its entry. The account's entries are judged again after that repair.
+	branches  map[[2]string]bool
+	explained map[string]bool
+}
+
+// idPage mirrors the type in participants/replicated.
+type idPage struct {
+	IDs   []string
+	Next  string
+	Total int
+}
+
+// addSource records a participant's answer to checkPath.
+func (r *Reconciler) addSource(rep *Report, at place, endpoint string, raw []byte) error {
+	var answer struct {
+		Paged    bool
+		Accounts map[string]*accountDigest
+	}
+	if err := json.Unmarshal(raw, &answer); err != nil {
+		return fmt.Errorf("decode the answer of /lockstep/check: %w", err)
+	}
+	if !answer.Paged && answer.Accounts == nil {
+		return errors.New(`the answer of /lockstep/check has no field "accounts"`)
+	}
+	source := &accountSource{region: at.region, endpoint: endpoint, whole: answer.Accounts,
+		branches: rep.branchesFound(at.region, at.participant), explained: map[string]bool{}}
+	for i := range rep.Findings {
+		if f := &rep.Findings[i]; f.Region == at.region && f.Participant == at.participant && f.Branch != "" {
+			source.explained[f.Account] = true
+		}
+	}
+	r.looked.sources[at] = source
+	return nil
+}
+
+// openSource adds a participant's source in a region, and reports whether it has one. It notes a failure in the report.
+func (r *Reconciler) openSource(ctx context.Context, rep *Report, at place) bool {
+	endpoint := r.participants(at.region)[at.participant]
+	if endpoint == "" || !r.answers(ctx, rep, at.region, at.participant, endpoint) {
+		return false
+	}
+	raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+checkPath, nil, nil)
+	if err == nil {
+		err = r.addSource(rep, at, endpoint, raw)
+	}
+	if err != nil {
+		rep.skip("accounts of %s in %s: %v", at.participant, at.region, err)
+	}
+	return err == nil
+}
+
+// listIDs returns a page of all ids, or of those that changed since a time.
+func (r *Reconciler) listIDs(ctx context.Context, rep *Report, source *accountSource, cursor string, changedSince int64) (page idPage, err error) {
+	if source.whole != nil {
+		return idPage{IDs: slices.Collect(maps.Keys(source.whole)), Total: len(source.whole)}, nil
+	}
+	err = r.askSource(ctx, rep, source, map[string]any{"cursor": cursor, "changed_since": changedSince}, &page)
+	return page, err
+}
+
+// readDigests adds the digests of the accounts that exist. With shallow, the participant need not read their entries.
+func (r *Reconciler) readDigests(ctx context.Context, rep *Report, source *accountSource, ids []string, shallow bool, into map[string]*accountDigest) error {
+	for page := range slices.Chunk(ids, accountsPerPage) {
+		answer := struct{ Accounts map[string]*accountDigest }{source.whole}
+		if source.whole == nil {
+			if err := r.askSource(ctx, rep, source, map[string]any{"accounts": page, "shallow": shallow}, &answer); err != nil {
+				return err
+			}
+		}
+		for _, id := range page {
+			into[id] = answer.Accounts[id]
+		}
+	}
+	return nil
+}
+
+func (r *Reconciler) askSource(ctx context.Context, rep *Report, source *accountSource, request, answer any) error {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return fmt.Errorf("encode a request to /lockstep/check: %w", err)
+	}
+	raw, status, err := r.call(ctx, rep, http.MethodPost, source.endpoint+"/lockstep/check", body, nil)
+	if status == http.StatusBadRequest {
+		return fmt.Errorf("%w: %w", errBadRequest, err)
+	}
+	if err != nil {
+		return err
+	}
+	if err := json.Unmarshal(raw, answer); err != nil {
+		return fmt.Errorf("decode the answer of /lockstep/check: %w", err)
+	}
+	return nil
+}
