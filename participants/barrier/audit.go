@@ -31,7 +31,35 @@ type Audit struct {
 }
 
 // Audit reads all fence rows, and up to 1,000 suspicious TCC branches of each kind. Rows written after since are recent.
-func (b *Barrier) Audit(ctx context.Context, since time.Time) (out Audit, err error) {
+func (b *Barrier) Audit(ctx context.Context, since time.Time) (Audit, error) {
+	return b.audit(ctx, since, "")
+}
+
+// AuditNewest is Audit for the end of the barrier table, back to the rows written at from. Its cost does not depend on older rows.
+func (b *Barrier) AuditNewest(ctx context.Context, since, from time.Time) (Audit, error) {
+	db := Reading(b.db)
+	var last int64
+	if err := db.QueryRowContext(ctx, "SELECT coalesce(max(id), 0) FROM "+b.Table()).Scan(&last); err != nil {
+		return Audit{}, fmt.Errorf("find the last barrier row: %w", err)
+	}
+	// create_time has no index, but it rises with the id. The range doubles until it starts at an older row.
+	query := "SELECT coalesce(create_time >= " + b.dialect.arg(1) + ", TRUE) FROM " + b.Table() + " WHERE id <= " + b.dialect.arg(2) + " ORDER BY id DESC LIMIT 1"
+	span := int64(1000)
+	for ; span < last; span += min(span, last-span) {
+		var newer bool
+		if err := db.QueryRowContext(ctx, query, b.dialect.timeArg(from), last-span).Scan(&newer); err != nil && !errors.Is(err, sql.ErrNoRows) {
+			return Audit{}, fmt.Errorf("find the newest barrier rows: %w", err)
+		}
+		if !newer {
+			break
+		}
+	}
+	// With literal bounds, the planner knows how few rows match.
+	return b.audit(ctx, since, fmt.Sprintf(" AND r.id BETWEEN %d AND %d", last-span, last))
+}
+
+// audit reads the barrier rows that match a further condition.
+func (b *Barrier) audit(ctx context.Context, since time.Time, within string) (out Audit, err error) {
 	reader := &Barrier{db: Reading(b.db)}
 	err = reader.each(ctx, "SELECT slot, epoch, home_epoch, copied, floor_ms, risk, cap, risk_epoch FROM "+b.dialect.fence(), nil, func(rows *sql.Rows) error {
 		var f FenceState
@@ -40,7 +68,7 @@ func (b *Barrier) Audit(ctx context.Context, since time.Time) (out Audit, err er
 		return err
 	})
 	branches := func(where string, args ...any) (keys []BranchKey) {
-		query := "SELECT DISTINCT gid, branch_id FROM " + b.Table() + " r WHERE op IN ('try', 'confirm', 'cancel') AND " + where + " ORDER BY gid, branch_id LIMIT 1000"
+		query := "SELECT DISTINCT gid, branch_id FROM " + b.Table() + " r WHERE op IN ('try', 'confirm', 'cancel') AND " + where + within + " ORDER BY gid, branch_id LIMIT 1000"
 		err = errors.Join(err, reader.each(ctx, query, args, func(rows *sql.Rows) error {
 			var k BranchKey
 			err := rows.Scan(&k.Gid, &k.Branch)

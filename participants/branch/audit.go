@@ -50,7 +50,7 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		Invariants bool            `json:"invariants,omitempty"`
 	}
 	out.Invariants = p.invariants != nil
-	if out.Audit, err = p.barrier.Audit(ctx, time.UnixMilli(since)); err != nil {
+	if out.Audit, err = p.auditBarrier(ctx, time.UnixMilli(since), q.Get("changed_since")); err != nil {
 		return nil, err
 	}
 	if out.Blocks, err = p.barrier.Blocks(ctx); err != nil {
@@ -60,6 +60,17 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		out.Ledger, err = books.Digests(ctx, p.barrier.DB(), since)
 	}
 	return out, err
+}
+
+func (p *Participant) auditBarrier(ctx context.Context, since time.Time, changedSince string) (barrier.Audit, error) {
+	if changedSince == "" {
+		return p.barrier.Audit(ctx, since)
+	}
+	millis, err := strconv.ParseInt(changedSince, 10, 64)
+	if err != nil {
+		return barrier.Audit{}, fmt.Errorf("%w: changed_since: %w", barrier.ErrInvalid, err)
+	}
+	return p.barrier.AuditNewest(ctx, since, time.UnixMilli(millis))
 }
 
 func (p *Participant) untrackedHolds(ctx context.Context) (untracked []OpenHold, err error) {

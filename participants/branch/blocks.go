@@ -78,7 +78,7 @@ func (p *Participant) mountBlocks(mux *http.ServeMux) {
 		p.answer(w, "blocks", map[string]any{"accounts": blocks}, err)
 	})
 	mux.HandleFunc("GET /lockstep/unusable", func(w http.ResponseWriter, r *http.Request) {
-		list, err := p.unusable(r.Context(), r.URL.Query()["slot"], r.URL.Query().Get("only"))
+		list, err := p.unusable(r.Context(), r.URL.Query()["slot"], r.URL.Query().Get("only"), r.URL.Query().Has("sample"))
 		p.answer(w, "unusable", map[string]any{"accounts": list}, err)
 	})
 	mux.HandleFunc("POST /lockstep/blocks", func(w http.ResponseWriter, r *http.Request) {
@@ -111,9 +111,12 @@ func (p *Participant) block(w http.ResponseWriter, r *http.Request) error {
 	})
 }
 
+// maxUnusableListed bounds the accounts that paged books add to an answer.
+const maxUnusableListed = 10_000
+
 // unusable lists the blocked and damaged accounts, and all accounts of the slots that the caller knows to be unadopted.
-// If only lists slots, separated by commas, the others may be left out.
-func (p *Participant) unusable(ctx context.Context, unadopted []string, only string) ([]barrier.Block, error) {
+// If only lists slots, separated by commas, the others may be left out. With sample, large books may check only some accounts.
+func (p *Participant) unusable(ctx context.Context, unadopted []string, only string, sample bool) ([]barrier.Block, error) {
 	list, err := p.barrier.Blocks(ctx)
 	if err != nil {
 		return nil, err
@@ -127,11 +130,21 @@ func (p *Participant) unusable(ctx context.Context, unadopted []string, only str
 		wanted[n] = true
 	}
 	var problems map[string]string
+	isWanted := func(slot int) bool { return only == "" || wanted[slot] }
 	switch books := p.movable.(type) {
+	case interface {
+		VisitProblems(ctx context.Context, wanted func(slot int) bool, sample bool, visit func(id, problem string)) error
+	}:
+		problems = map[string]string{}
+		err = books.VisitProblems(ctx, isWanted, sample, func(id, problem string) {
+			if len(problems) < maxUnusableListed && (problem != "" || slices.Contains(unadopted, strconv.Itoa(barrier.SlotOf(id)))) {
+				problems[id] = problem
+			}
+		})
 	case interface {
 		AccountProblemsIn(context.Context, *sql.DB, func(slot int) bool) (map[string]string, error)
 	}:
-		problems, err = books.AccountProblemsIn(ctx, p.barrier.DB(), func(slot int) bool { return only == "" || wanted[slot] })
+		problems, err = books.AccountProblemsIn(ctx, p.barrier.DB(), isWanted)
 	case interface {
 		AccountProblems(context.Context, *sql.DB) (map[string]string, error)
 	}:

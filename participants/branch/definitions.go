@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -82,29 +83,33 @@ func (p *Participant) mountDefinitions(mux *http.ServeMux) {
 		})
 	}
 	route("GET /lockstep/definitions", func(r *http.Request, store *lifecycle.Store) (any, error) {
-		return pageOf(store.Pending(r.Context(), p.barrier.DB(), r.URL.Query().Get("for"), r.URL.Query().Get("after")))
+		q := r.URL.Query()
+		if q.Has("refused") {
+			return pageOf(store.Refusals(r.Context(), p.barrier.DB(), q.Get("for"), q.Get("after")))
+		}
+		limit := lifecycle.DefaultPage
+		if q.Has("bulk") {
+			limit = lifecycle.MaxPage
+		}
+		return pageOf(store.Pending(r.Context(), p.barrier.DB(), q.Get("for"), q.Get("after"), limit))
 	})
 	route("GET /lockstep/definitions/all", func(r *http.Request, store *lifecycle.Store) (any, error) {
 		return pageOf(store.Page(r.Context(), p.barrier.DB(), r.URL.Query().Get("after")))
 	})
 	route("POST /lockstep/definitions", p.receiveDefinitions)
 	route("POST /lockstep/delivered", func(r *http.Request, store *lifecycle.Store) (any, error) {
-		var in struct {
-			Region    string
-			Peers     []string
-			Delivered []lifecycle.Definition
-		}
+		var in lifecycle.Delivery
 		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
 			return nil, fmt.Errorf("%w: body: %w", barrier.ErrInvalid, err)
 		}
 		if !slices.Contains(in.Peers, in.Region) {
 			return nil, fmt.Errorf("%w: peers must include region %q", barrier.ErrInvalid, in.Region)
 		}
-		return struct{}{}, store.Acknowledge(r.Context(), p.barrier.DB(), in.Region, in.Peers, in.Delivered)
+		return struct{}{}, store.Acknowledge(r.Context(), p.barrier.DB(), in)
 	})
 }
 
-// receiveDefinitions applies each definition in its own transaction, so that a failure affects only that account.
+// receiveDefinitions applies a page. A failure affects only its account. A conflict counts as delivered, and is left to drift repair.
 func (p *Participant) receiveDefinitions(r *http.Request, store *lifecycle.Store) (any, error) {
 	var page definitionPage
 	err := json.NewDecoder(r.Body).Decode(&page)
@@ -115,27 +120,57 @@ func (p *Participant) receiveDefinitions(r *http.Request, store *lifecycle.Store
 		return nil, fmt.Errorf("%w: body: %w", barrier.ErrInvalid, err)
 	}
 	var delivered []lifecycle.Definition
+	var refused []string
 	failed := map[string]string{}
-	for _, d := range page.Definitions {
-		// The slot's lock keeps its home from moving. A definition is valid in every epoch.
-		at := barrier.SlotEpoch{Slot: barrier.SlotOf(d.Account), Epoch: math.MaxInt64}
-		err := p.barrier.Fenced(r.Context(), []barrier.SlotEpoch{at}, nil, func(ctx context.Context, tx *sql.Tx) error {
-			home, confirmed, err := p.barrier.IsHome(ctx, tx, at.Slot)
-			if err != nil {
-				return err
-			}
-			if home && !confirmed && d.Revision > 1 {
-				return errors.New("no coordinator has confirmed the account's home since this process started")
-			}
-			return store.Receive(ctx, tx, d, home)
-		})
-		if errors.Is(err, barrier.ErrRefused) {
+	results := p.applyDefinitions(r.Context(), store, page.Definitions)
+	for i, d := range page.Definitions {
+		switch err := results[i]; {
+		case errors.Is(err, lifecycle.ErrHomeRefused):
+			refused = append(refused, d.Account)
+		case errors.Is(err, barrier.ErrRefused):
 			p.options.Log.Warn("another region opened this account differently; run lockstep drift run", "account", d.Account, "err", err)
-		} else if err != nil {
+		case err != nil:
 			failed[d.Account] = err.Error()
 			continue
 		}
 		delivered = append(delivered, d)
 	}
-	return map[string]any{"delivered": delivered, "failed": failed}, nil
+	if len(refused) > 0 {
+		p.options.Log.Warn("another region opened accounts differently from their home; run lockstep drift run", "count", len(refused), "account", refused[0])
+	}
+	return map[string]any{"delivered": delivered, "failed": failed, "refused": refused, "bulk": store.ReceiveAll != nil}, nil
+}
+
+// applyDefinitions returns each definition's result. If a bulk transaction fails, its halves are tried separately.
+func (p *Participant) applyDefinitions(ctx context.Context, store *lifecycle.Store, all []lifecycle.Definition) []error {
+	results := make([]error, len(all))
+	if store.ReceiveAll == nil {
+		for i, d := range all {
+			results[i] = p.applyDefinition(ctx, store, d)
+		}
+		return results
+	}
+	failures, err := store.ReceiveAll(ctx, all)
+	if half := len(all) / 2; err != nil && half > 0 && ctx.Err() == nil {
+		return append(p.applyDefinitions(ctx, store, all[:half]), p.applyDefinitions(ctx, store, all[half:])...)
+	}
+	for i, d := range all {
+		results[i] = cmp.Or(err, failures[d.Account])
+	}
+	return results
+}
+
+func (p *Participant) applyDefinition(ctx context.Context, store *lifecycle.Store, d lifecycle.Definition) error {
+	// The slot's lock keeps its home from moving. A definition is valid in every epoch.
+	at := barrier.SlotEpoch{Slot: barrier.SlotOf(d.Account), Epoch: math.MaxInt64}
+	return p.barrier.Fenced(ctx, []barrier.SlotEpoch{at}, nil, func(ctx context.Context, tx *sql.Tx) error {
+		home, confirmed, err := p.barrier.IsHome(ctx, tx, at.Slot)
+		if err != nil {
+			return err
+		}
+		if home && !confirmed && d.Revision > 1 {
+			return errors.New("no coordinator has confirmed the account's home since this process started")
+		}
+		return store.Receive(ctx, tx, d, home)
+	})
 }

@@ -74,14 +74,7 @@ func (p *Participant) mountInspection(mux *http.ServeMux) {
 		}
 		p.answer(w, "inspect", out, err)
 	})
-	mux.HandleFunc("GET /lockstep/check", func(w http.ResponseWriter, r *http.Request) {
-		books, err := p.books()
-		var out json.RawMessage
-		if err == nil {
-			out, err = books.Check(r.Context(), barrier.Reading(p.barrier.DB()))
-		}
-		p.answer(w, "check", out, err)
-	})
+	p.mountCheck(mux)
 	for what, list := range map[string]func(Posting, context.Context, *sql.DB, string, barrier.BranchKey) ([]barrier.BranchKey, error){
 		"unposted": Posting.Unposted, "unheld": Posting.Unheld,
 	} {

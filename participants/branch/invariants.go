@@ -29,7 +29,7 @@ type Total struct {
 // InvariantsFunc checks a participant's data. isHome reports whether this database is an account's home.
 type InvariantsFunc func(ctx context.Context, isHome func(account string) bool) (Invariants, error)
 
-// ReportInvariants makes every drift scan call check. Call it before serving requests.
+// ReportInvariants makes every full drift scan, and the end of each background pass, call check. Call it before serving requests.
 func (p *Participant) ReportInvariants(check InvariantsFunc) { p.invariants = check }
 
 func (p *Participant) readInvariants(ctx context.Context) (any, error) {

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"bytes"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -10,12 +11,16 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
 
-// summary is one account in the answer to GET /lockstep/check. The reconciler compares summaries across regions.
+// summary is one account in the answer of /lockstep/check. The reconciler compares summaries across regions.
 type summary struct {
 	// Unrecorded means that the record is missing or damaged. Opening and Settled are then unknown.
 	Unrecorded bool `json:"unrecorded,omitempty"`
+	// Unopened means that the account has only the author's row. Adopting means that AdoptRows has yet to open it in some region.
+	Unopened bool `json:"unopened,omitempty"`
+	Adopting bool `json:"adopting,omitempty"`
 	// OpenOnUse means that a region opens the account only when its first posting arrives.
 	OpenOnUse bool `json:"open_on_use,omitempty"`
 	// Opening and Settled are digests of those states. Posted identifies the undamaged posted entries.
@@ -30,51 +35,102 @@ type summary struct {
 	Row  string `json:"row,omitempty"`
 	Want string `json:"want,omitempty"`
 
-	pending int64
+	pending    int64
+	hasEntries bool
 }
 
 const (
 	maxDamagedListed = 20
-	accountsPerRead  = 500
+	// maxShownBytes shortens Row and Want, so that a page of altered documents fits into an answer.
+	maxShownBytes = 12 << 10
+	// maxAnswerBytes is the most that a reconciler reads. minSummaryBytes is the usual size of a summary without its id.
+	maxAnswerBytes  = 64 << 20
+	minSummaryBytes = 76
 )
 
-// Check implements branch.Inspectable. It summarizes, from one snapshot, every account that any table mentions.
-func (s *store) Check(ctx context.Context, _ *sql.DB) (_ json.RawMessage, err error) {
-	tx, err := s.dialect.BeginRead(ctx, s.barrier.DB())
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, tx.Rollback()) }()
-	rows, err := selectIDs(ctx, tx, s.listQuery)
-	if err != nil {
-		return nil, fmt.Errorf("run Table.ListQuery: %w", err)
-	}
-	records, err := selectIDs(ctx, tx, s.dialect.Q("SELECT id FROM lockstep_account WHERE participant = ?"), s.name)
-	if err != nil {
-		return nil, err
-	}
-	accounts := map[string]*summary{}
-	for _, id := range append(rows, records...) {
-		accounts[id] = &summary{}
-	}
-	err = s.eachEntry(ctx, tx, "", nil, func(e entry) {
-		if accounts[e.Account] == nil {
-			accounts[e.Account] = &summary{}
-		}
-		accounts[e.Account].add(e)
-	})
-	if err != nil {
-		return nil, err
-	}
-	for page := range slices.Chunk(slices.Sorted(maps.Keys(accounts)), accountsPerRead) {
-		if err := s.compare(ctx, tx, page, accounts); err != nil {
+// Check implements branch.Inspectable, for reconcilers that cannot ask for pages. It summarizes every account that any table mentions.
+func (s *store) Check(ctx context.Context, _ *sql.DB) (json.RawMessage, error) {
+	out := []byte(`{"accounts":{`)
+	for cursor := ""; ; {
+		page, err := s.listAll(ctx, cursor)
+		if err != nil {
 			return nil, err
 		}
+		if max(len(out), page.Total*minSummaryBytes) > maxAnswerBytes {
+			return nil, errors.New("the accounts do not fit into one answer; upgrade the coordinators and the CLI, which then read them in pages")
+		}
+		sums, err := s.summarize(ctx, page.IDs, false)
+		if err != nil {
+			return nil, err
+		}
+		object, err := json.Marshal(sums)
+		if err != nil {
+			return nil, fmt.Errorf("encode %d summaries: %w", len(sums), err)
+		}
+		if len(sums) > 0 {
+			out = append(append(out, object[1:len(object)-1]...), ',')
+		}
+		if page.Next == "" {
+			return append(bytes.TrimSuffix(out, []byte(",")), "}}"...), nil
+		}
+		cursor = page.Next
 	}
-	return json.Marshal(map[string]any{"accounts": accounts})
+}
+
+// Summarize serves package branch.
+func (s *store) Summarize(ctx context.Context, ids []string, shallow bool) (any, error) {
+	if len(ids) > accountsPerPage {
+		return nil, fmt.Errorf("%w: %d accounts; at most %d are answered", barrier.ErrInvalid, len(ids), accountsPerPage)
+	}
+	sums, err := s.summarize(ctx, ids, shallow)
+	return map[string]any{"accounts": sums}, err
+}
+
+// summarize reads accounts from one snapshot, and leaves out those that no table mentions. With shallow it trusts an intact
+// record's sums instead of reading the entries, so that the cost does not depend on an account's history.
+func (s *store) summarize(ctx context.Context, ids []string, shallow bool) (_ map[string]*summary, err error) {
+	tx, err := s.dialect.BeginRead(ctx, s.barrier.DB())
+	if err != nil {
+		return nil, fmt.Errorf("begin to read %d accounts: %w", len(ids), err)
+	}
+	defer func() { err = errors.Join(err, tx.Rollback()) }()
+	sums := make(map[string]*summary, len(ids))
+	for _, id := range ids {
+		sums[id] = &summary{}
+	}
+	ids = slices.Sorted(maps.Keys(sums))
+	records, err := s.readRecords(ctx, tx, ids, "")
+	if err != nil {
+		return nil, err
+	}
+	summed := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return shallow && records[id].err == nil })
+	err = bulk.Select(ctx, tx, s.entryTable, selectEntries+"AND account "+bulk.Keys, []any{s.name}, summed, scanEntries(func(e entry) {
+		if sum := sums[e.Account]; sum != nil { // MySQL also matches an altered id with trailing spaces.
+			sum.add(e)
+		}
+	}))
+	if err != nil {
+		return nil, fmt.Errorf("read the entries of %d accounts: %w", len(summed), err)
+	}
+	if err := s.compare(ctx, tx, ids, records, sums, shallow); err != nil {
+		return nil, err
+	}
+	unopened := slices.DeleteFunc(ids, func(id string) bool { return sums[id].hasEntries || !errors.Is(records[id].err, errNotOpen) })
+	hasRow, err := s.haveRows(ctx, tx, unopened)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range unopened {
+		sums[id].Unopened = true
+		if !hasRow[id] {
+			delete(sums, id)
+		}
+	}
+	return sums, s.markAdopting(ctx, tx, sums)
 }
 
 func (sum *summary) add(e entry) {
+	sum.hasEntries = true
 	switch {
 	case e.damaged:
 		if e.State != pending && len(sum.Damaged) < maxDamagedListed {
@@ -88,11 +144,7 @@ func (sum *summary) add(e entry) {
 }
 
 // compare completes the summaries of some accounts' entries with their records and rows.
-func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, sums map[string]*summary) error {
-	records, err := s.readRecords(ctx, tx, ids, "")
-	if err != nil {
-		return err
-	}
+func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records map[string]storedRecord, sums map[string]*summary, shallow bool) error {
 	recorded := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return unusable(records[id].err) })
 	rows, err := s.table.readAll(ctx, tx, nil, recorded)
 	if err != nil {
@@ -122,9 +174,14 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, sums map[
 		}
 		sum.OpenOnUse = s.initial != ""
 		sum.Opening, sum.Settled = digest(r.Opening), digest(r.Settled)
-		sum.EntriesDiffer = sum.Posted != r.Posted || sum.pending != r.Pending
+		if shallow {
+			sum.Posted = r.Posted
+		} else {
+			sum.EntriesDiffer = sum.Posted != r.Posted || sum.pending != r.Pending
+		}
 		if rows[id] != r.Current {
-			sum.Row, sum.Want = rows[id], r.Current
+			sum.Row = rows[id][:min(len(rows[id]), maxShownBytes)]
+			sum.Want = r.Current[:min(len(r.Current), maxShownBytes)]
 		}
 	}
 	return nil

@@ -5,16 +5,20 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
+
+// openAttempts limits the repeats after another transaction has opened one of the same accounts.
+const openAttempts = 5
 
 // migrateDefinitions sets up the replication of openings.
 func (s *store) migrateDefinitions(ctx context.Context) error {
-	s.definitions = &lifecycle.Store{Dialect: s.dialect, Prefix: "lockstep_", Participant: s.name, Receive: s.receiveOpening}
+	s.definitions = &lifecycle.Store{Dialect: s.dialect, Prefix: "lockstep_", Participant: s.name, ReceiveAll: s.receiveOpenings, Withdrawn: s.withdrawnOpenings}
 	return s.definitions.Migrate(ctx, s.barrier.DB())
 }
 
@@ -26,8 +30,9 @@ func (s *store) openEverywhere(ctx context.Context, id, opening string) error {
 	if _, err := s.definitions.Available(ctx, s.barrier.DB()); err != nil {
 		return err
 	}
-	err := s.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error {
-		if err := s.open(ctx, tx, id, opening); err != nil {
+	err := s.inOpeningTx(ctx, func(ctx context.Context, tx *sql.Tx) error {
+		failures, err := s.openAll(ctx, tx, map[string]string{id: opening})
+		if err := errors.Join(err, failures[id]); err != nil {
 			return err
 		}
 		return s.definitions.Put(ctx, tx, lifecycle.Definition{Account: id, Revision: 1, Body: opening}, true)
@@ -38,34 +43,140 @@ func (s *store) openEverywhere(ctx context.Context, id, opening string) error {
 	return s.definitions.Flush(ctx, s.barrier.DB(), id)
 }
 
-func (s *store) receiveOpening(ctx context.Context, tx *sql.Tx, d lifecycle.Definition, _ bool) error {
-	if err := errors.Join(barrier.CheckID("account", d.Account, maxAccountBytes), s.table.normalize(&d.Body)); err != nil {
-		return err
+// inOpeningTx runs a transaction that calls openAll. work may run several times.
+func (s *store) inOpeningTx(ctx context.Context, work func(context.Context, *sql.Tx) error) (err error) {
+	for range openAttempts {
+		if err = s.barrier.Fenced(ctx, nil, nil, work); !errors.Is(err, wholebatch.ErrChanged) {
+			break
+		}
 	}
-	return s.open(ctx, tx, d.Account, d.Body)
+	return err
 }
 
-// AccountProblems maps every account to the reason why its calls would fail, or to "". Package branch serves it.
-func (s *store) AccountProblems(ctx context.Context, db *sql.DB) (_ map[string]string, err error) {
-	tx, err := s.dialect.BeginRead(ctx, db)
-	if err != nil {
-		return nil, err
+// receiveOpenings is lifecycle.Store.ReceiveAll.
+func (s *store) receiveOpenings(ctx context.Context, definitions []lifecycle.Definition) (failures map[string]error, err error) {
+	openings := map[string]string{}
+	invalid := map[string]error{}
+	var slots []int
+	for _, d := range definitions {
+		if err := errors.Join(barrier.CheckID("account", d.Account, maxAccountBytes), s.table.normalize(&d.Body)); err != nil {
+			invalid[d.Account] = err
+			continue
+		}
+		openings[d.Account] = d.Body
+		slots = append(slots, barrier.SlotOf(d.Account))
 	}
-	defer func() { err = errors.Join(err, tx.Rollback()) }()
-	ids, err := selectIDs(ctx, tx, s.listQuery)
-	if err != nil {
-		return nil, fmt.Errorf("run Table.ListQuery: %w", err)
-	}
-	slices.Sort(ids)
-	problems := map[string]string{}
-	return problems, bulk.EachRow(ctx, tx, s.dialect.Q("SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ?"), []any{s.name}, func(rows *sql.Rows) error {
-		var id, text string
-		var n, checksum int64
-		err := rows.Scan(&id, &n, &text, &checksum)
-		problems[id] = ""
-		if _, hasRow := slices.BinarySearch(ids, id); !hasRow || checksum != digest(id, n, text) {
-			problems[id] = "it " + errDamaged.Error()
+	err = s.inOpeningTx(ctx, func(ctx context.Context, tx *sql.Tx) (err error) {
+		if failures, err = s.openAll(ctx, tx, openings); err != nil || len(failures) == 0 {
+			return err
+		}
+		homes, err := s.barrier.AreHome(ctx, tx, slots)
+		for id, failure := range failures {
+			if homes[barrier.SlotOf(id)] && errors.Is(failure, barrier.ErrRefused) {
+				failures[id] = fmt.Errorf("%w: %w", lifecycle.ErrHomeRefused, failure)
+			}
 		}
 		return err
 	})
+	maps.Copy(invalid, failures)
+	return invalid, err
+}
+
+// withdrawnOpenings is lifecycle.Store.Withdrawn. A drift repair withdraws an opening by replacing it with the home's.
+func (s *store) withdrawnOpenings(ctx context.Context, tx *sql.Tx, definitions []lifecycle.Definition) (map[string]bool, error) {
+	records, err := s.readRecords(ctx, tx, lifecycle.Accounts(definitions), "")
+	if err != nil {
+		return nil, err
+	}
+	withdrawn := map[string]bool{}
+	for _, d := range definitions {
+		stored := records[d.Account]
+		if stored.err != nil {
+			withdrawn[d.Account] = errors.Is(stored.err, errNotOpen)
+			continue
+		}
+		if err := s.table.normalize(&stored.Opening, &d.Body); err != nil {
+			return nil, fmt.Errorf("the opening of account %q: %w", d.Account, err)
+		}
+		withdrawn[d.Account] = stored.Opening != d.Body
+	}
+	return withdrawn, nil
+}
+
+// openAll opens accounts with normalized states, and adopts the rows that have those states. A repeat changes nothing.
+// It returns the cause for each account that it could not open. After an error the transaction must be rolled back.
+func (s *store) openAll(ctx context.Context, tx *sql.Tx, openings map[string]string) (map[string]error, error) {
+	ids := slices.Sorted(maps.Keys(openings))
+	// The rows are read first. A payment can change a row only after it has a record, which load then finds.
+	rows, err := s.table.readAll(ctx, tx, nil, ids)
+	if err != nil {
+		return nil, err
+	}
+	return s.openRows(ctx, tx, openings, rows)
+}
+
+// openRows is openAll for a caller that has read the author's rows.
+func (s *store) openRows(ctx context.Context, tx *sql.Tx, openings, rows map[string]string) (map[string]error, error) {
+	ids := slices.Sorted(maps.Keys(openings))
+	b := s.newBatch(tx)
+	if err := b.load(ctx, ids, false); err != nil {
+		return nil, err
+	}
+	var fresh []string
+	for _, id := range ids {
+		switch row := rows[id]; {
+		case b.failures[id] == nil:
+			b.failures[id] = b.accounts[id].checkOpening(openings[id])
+		case !errors.Is(b.failures[id], errNotOpen):
+		case row != "" && row != openings[id]:
+			b.failures[id] = fmt.Errorf("%w: account %q already has a row with %s", barrier.ErrRefused, id, row)
+		default:
+			delete(b.failures, id)
+			b.accounts[id] = &account{batch: b, id: id, record: newRecord(openings[id]), row: row, storedRow: row, isNew: true}
+			fresh = append(fresh, id)
+		}
+	}
+	if err := b.checkNew(ctx, fresh); err != nil {
+		return nil, err
+	}
+	maps.DeleteFunc(b.failures, func(_ string, failure error) bool { return failure == nil })
+	return b.failures, b.create(ctx, slices.DeleteFunc(fresh, func(id string) bool { return b.failures[id] != nil }))
+}
+
+// checkOpening refuses an opening that differs from the account's first.
+func (a *account) checkOpening(opening string) error {
+	first := a.Opening
+	if err := a.store.table.normalize(&first); err != nil {
+		return err
+	}
+	if first != opening {
+		return fmt.Errorf("%w: account %q was already opened with %s", barrier.ErrRefused, a.id, first)
+	}
+	return nil
+}
+
+// create writes new accounts, and reads back the rows that it has inserted.
+func (b *batch) create(ctx context.Context, ids []string) error {
+	var inserted []string
+	for _, id := range ids {
+		if b.accounts[id].storedRow == "" {
+			inserted = append(inserted, id)
+		}
+		if err := b.change(id, func(*account) error { return nil }); err != nil {
+			return err
+		}
+	}
+	if err := b.write(ctx); err != nil {
+		return err
+	}
+	rows, err := b.store.table.readAll(ctx, b.tx, nil, inserted)
+	if err != nil {
+		return err
+	}
+	for _, id := range inserted {
+		if want := b.accounts[id].row; rows[id] != want {
+			return fmt.Errorf("account %q was written as %s but reads as %s: Read, Insert and Update must cover every field", id, want, rows[id])
+		}
+	}
+	return nil
 }

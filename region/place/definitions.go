@@ -29,7 +29,20 @@ type AccountProblem struct {
 // relay identifies one participant's deliveries to one region.
 type relay struct{ participant, to string }
 
-const relayRetry = time.Second
+const (
+	relayRetry = time.Second
+	// refusalRetry is how often refused definitions are offered again, which shows whether they have been repaired.
+	refusalRetry = 5 * time.Second
+	// maxRelayProblems bounds the problems of one pass.
+	maxRelayProblems = 200
+)
+
+// relayPass is the result of one pass over a participant's definitions.
+type relayPass struct {
+	delivered int
+	// refused lists the accounts that their home refused, and failed those that could not be delivered.
+	failed, refused []AccountProblem
+}
 
 // RelayDefinitions delivers definitions until ctx ends, whenever active reports true. Several coordinators may do so at once.
 func (p *Place) RelayDefinitions(ctx context.Context, active func() bool) {
@@ -58,6 +71,8 @@ func (p *Place) RelayDefinitions(ctx context.Context, active func() bool) {
 }
 
 func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
+	var refused []AccountProblem
+	var refusalsDue time.Time
 	for failing := false; ctx.Err() == nil; {
 		part := p.registry.Table().Named(r.participant)
 		if part == nil || part.Can == nil || !part.Can.Apply || !isHTTP(part.Endpoints[p.cfg.Self]) || !isHTTP(part.Endpoints[r.to]) || !active() {
@@ -66,41 +81,59 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 			continue
 		}
 		began := time.Now()
-		delivered, problems, err := p.deliver(ctx, part, r.to)
-		p.undelivered.Store(r, problems)
+		pass, err := p.deliver(ctx, part, r.to, false)
+		if err == nil && (len(pass.refused) > 0 || began.After(refusalsDue)) {
+			var again relayPass
+			if again, err = p.deliver(ctx, part, r.to, true); err == nil {
+				refused = append(again.refused, again.failed...)
+			}
+			refusalsDue = time.Now().Add(refusalRetry)
+		}
+		p.undelivered.Store(r, slices.Concat(pass.failed, refused))
 		if err != nil && !failing && ctx.Err() == nil {
 			p.cfg.Log.Warn("account openings and state changes are not being replicated; retrying", "participant", part.Name, "to", r.to, "err", err)
 		}
 		if failing = err != nil; failing {
 			pause(ctx, relayRetry)
-		} else if delivered == 0 {
+		} else if pass.delivered == 0 {
 			pause(ctx, relayRetry/4-time.Since(began)) // An idle participant has already held the request for longer.
 		}
 	}
 }
 
-// deliver makes one pass over a participant's outbox.
-func (p *Place) deliver(ctx context.Context, part *registry.Participant, to string) (delivered int, problems []AccountProblem, err error) {
+// deliver makes one pass over a participant's outbox, or over the first of its refused definitions.
+func (p *Place) deliver(ctx context.Context, part *registry.Participant, to string, refusals bool) (pass relayPass, _ error) {
 	source := part.Endpoints[p.cfg.Self]
 	peers := slices.DeleteFunc(slices.Collect(maps.Keys(part.Endpoints)), func(region string) bool { return region == p.cfg.Self })
-	failed := func(account, cause string) {
-		problems = append(problems, AccountProblem{to, part.Name, account, slot.Of(account), "its opening or state has not arrived from " + p.cfg.Self + ": " + cause})
+	note := func(list *[]AccountProblem, account, cause string) {
+		if len(*list) < maxRelayProblems {
+			*list = append(*list, AccountProblem{to, part.Name, account, slot.Of(account), cause})
+		}
 	}
-	for after := ""; ; {
+	failed := func(account, cause string) {
+		note(&pass.failed, account, "its opening or state has not arrived from "+p.cfg.Self+": "+cause)
+	}
+	query := url.Values{"for": {to}}
+	if refusals {
+		query.Set("refused", "true")
+	}
+	for !refusals || len(pass.refused) < maxRelayProblems {
 		var page struct {
 			Definitions []struct{ Account string }
 			Next        string
 		}
-		raw, err := p.get(ctx, source, "/lockstep/definitions?"+url.Values{"for": {to}, "after": {after}}.Encode())
+		raw, err := p.get(ctx, source, "/lockstep/definitions?"+query.Encode())
 		if err == nil {
 			err = json.Unmarshal(raw, &page)
 		}
 		if err != nil || page.Next == "" {
-			return delivered, problems, err
+			return pass, err
 		}
 		var result struct {
 			Delivered []json.RawMessage
 			Failed    map[string]string
+			Refused   []string
+			Bulk      bool
 		}
 		if raw, err = p.postRaw(ctx, part.Endpoints[to], "/lockstep/definitions", raw); err == nil {
 			err = json.Unmarshal(raw, &result)
@@ -112,19 +145,27 @@ func (p *Place) deliver(ctx context.Context, part *registry.Participant, to stri
 					failed(d.Account, err.Error())
 				}
 			}
-			return delivered, problems, err
+			return pass, err
 		}
 		for account, cause := range result.Failed {
 			failed(account, cause)
 		}
-		if _, err := p.post(ctx, source, "/lockstep/delivered", map[string]any{"region": to, "peers": peers, "delivered": result.Delivered}); err != nil {
-			return delivered, problems, err
+		if _, err := p.post(ctx, source, "/lockstep/delivered", map[string]any{"region": to, "peers": peers, "delivered": result.Delivered, "refused": result.Refused}); err != nil {
+			return pass, err
 		}
-		after, delivered = page.Next, delivered+len(result.Delivered)
+		for _, account := range result.Refused {
+			note(&pass.refused, account, "its home refused the opening from "+p.cfg.Self+", because it has a different row or opening; run lockstep drift run")
+		}
+		pass.delivered += len(result.Delivered)
+		query.Set("after", page.Next)
+		if result.Bulk {
+			query.Set("bulk", "true")
+		}
 	}
+	return pass, nil
 }
 
-// Undelivered returns the accounts whose last delivery to another region failed.
+// Undelivered returns the accounts whose last delivery to another region failed or was refused.
 func (p *Place) Undelivered() (all []AccountProblem) {
 	for _, problems := range p.undelivered.Range {
 		all = append(all, problems.([]AccountProblem)...)

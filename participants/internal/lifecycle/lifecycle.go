@@ -8,15 +8,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"database/sql"
-	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -27,6 +25,25 @@ type Definition struct {
 	Account  string `json:"account"`
 	Revision int64  `json:"revision"`
 	Body     string `json:"body"`
+}
+
+// NoAccount is the key of a row in which the store's owner may keep its own state. No release lists or delivers that row.
+const NoAccount = ""
+
+// The values of the column pending. Older releases treat refused as settled.
+const (
+	settled int64 = iota
+	queued
+	refused
+)
+
+// Accounts returns the account of each definition.
+func Accounts(definitions []Definition) []string {
+	accounts := make([]string, len(definitions))
+	for i, d := range definitions {
+		accounts[i] = d.Account
+	}
+	return accounts
 }
 
 // Supersedes orders definitions identically in every region. Of concurrent revisions, the smaller body wins.
@@ -45,11 +62,26 @@ type Store struct {
 	Prefix, Participant string
 	// Receive applies another region's definition. barrier.ErrRefused means a conflict, which is left to drift repair.
 	Receive func(ctx context.Context, tx *sql.Tx, d Definition, home bool) error
+	// ReceiveAll, if set, replaces Receive. It applies many definitions in a transaction of its own, and returns the cause for
+	// each account that it left out. A cause may be ErrHomeRefused.
+	ReceiveAll func(ctx context.Context, definitions []Definition) (map[string]error, error)
+	// Withdrawn, if set, marks the accounts that no longer have the given definitions.
+	Withdrawn func(ctx context.Context, tx *sql.Tx, definitions []Definition) (map[string]bool, error)
 
 	written, delivered signal
 	polledMillis       atomic.Int64
 	stalled, available atomic.Bool
 	warning            sync.Once
+	describe           sync.Once
+	rows               *bulk.Table
+}
+
+func (s *Store) bulkTable() *bulk.Table {
+	s.describe.Do(func() {
+		s.rows = &bulk.Table{Dialect: bulk.Dialect{PostgreSQL: s.Dialect.Dialect == barrier.PostgreSQL, MySQL: s.Dialect.Dialect == barrier.MySQL},
+			Name: s.table(), Columns: []string{"participant", "account", "revision", "body", "checksum", "pending", "delivered"}, KeyColumns: 2}
+	})
+	return s.rows
 }
 
 func (s *Store) table() string { return s.Prefix + "definition" }
@@ -103,6 +135,10 @@ type Record struct {
 	Definition
 	// Pending means that a region has not received it. Damaged means that it fails its checksum.
 	Pending, Damaged bool
+
+	state int64
+	// delivered names the regions that have it, each as <region>.
+	delivered string
 }
 
 type querier interface {
@@ -113,34 +149,42 @@ func (s *Store) list(ctx context.Context, q querier, clause string, args ...any)
 	if !s.Enabled() {
 		return nil, nil
 	}
-	rows, err := q.QueryContext(ctx, s.Dialect.Q("SELECT account, revision, body, checksum, pending = 1 FROM "+s.table()+" WHERE participant = ? "+clause),
-		append([]any{s.Participant}, args...)...)
-	if err != nil {
-		return nil, err
-	}
-	defer func() { err = errors.Join(err, rows.Close()) }()
-	for rows.Next() {
+	err = bulk.EachRow(ctx, q, s.Dialect.Q(s.query(clause)), append([]any{s.Participant}, args...), collect(&out))
+	return out, err
+}
+
+func (s *Store) query(clause string) string {
+	return "SELECT account, revision, body, checksum, pending, delivered FROM " + s.table() + " WHERE participant = ? " + clause
+}
+
+func collect(into *[]Record) func(*sql.Rows) error {
+	return func(rows *sql.Rows) error {
 		var r Record
 		var checksum string
-		if err := rows.Scan(&r.Account, &r.Revision, &r.Body, &checksum, &r.Pending); err != nil {
-			return nil, err
+		if err := rows.Scan(&r.Account, &r.Revision, &r.Body, &checksum, &r.state, &r.delivered); err != nil {
+			return err
 		}
+		r.Pending = r.state == queued
 		r.Damaged = checksum != r.checksum()
-		out = append(out, r)
+		*into = append(*into, r)
+		return nil
 	}
-	return out, rows.Err()
 }
 
 // All returns every record.
 func (s *Store) All(ctx context.Context, q querier) ([]Record, error) { return s.list(ctx, q, "") }
 
-// Many returns the records of at least one account, including damaged ones.
+// Many returns the records of some accounts, including damaged ones.
 func (s *Store) Many(ctx context.Context, q querier, accounts []string) ([]Record, error) {
-	args := make([]any, len(accounts))
-	for i, account := range accounts {
-		args[i] = account
+	return s.many(ctx, q, accounts, "")
+}
+
+func (s *Store) many(ctx context.Context, q querier, accounts []string, lock string) (out []Record, err error) {
+	if !s.Enabled() {
+		return nil, nil
 	}
-	return s.list(ctx, q, "AND account IN (?"+strings.Repeat(", ?", len(args)-1)+")", args...)
+	err = bulk.Select(ctx, q, s.bulkTable(), s.query("AND account "+bulk.Keys+lock), []any{s.Participant}, accounts, collect(&out))
+	return out, err
 }
 
 // Get returns an account's record, or the zero Record if it is missing or damaged.
@@ -154,18 +198,28 @@ func (s *Store) Get(ctx context.Context, q querier, account string) (Record, err
 
 // Put stores a definition. If publish is set, it is queued for the other regions; call Flush after the commit.
 func (s *Store) Put(ctx context.Context, tx *sql.Tx, d Definition, publish bool) error {
+	return s.PutAll(ctx, tx, []Definition{d}, publish)
+}
+
+// PutAll is Put for the definitions of distinct accounts.
+func (s *Store) PutAll(ctx context.Context, tx *sql.Tx, definitions []Definition, publish bool) error {
+	records := make([]Record, len(definitions))
+	for i, d := range definitions {
+		records[i].Definition = d
+		if publish {
+			records[i].state = queued
+		}
+	}
+	return s.write(ctx, tx, records)
+}
+
+func (s *Store) write(ctx context.Context, tx *sql.Tx, records []Record) error {
 	if !s.Enabled() {
 		return nil
 	}
-	pending, upsert := 0, "ON CONFLICT (participant, account) DO UPDATE SET"
-	if publish {
-		pending = 1
+	rows := make([][]any, len(records))
+	for i, r := range records {
+		rows[i] = []any{s.Participant, r.Account, r.Revision, r.Body, r.checksum(), r.state, r.delivered}
 	}
-	if s.Dialect.Dialect == barrier.MySQL {
-		upsert = "ON DUPLICATE KEY UPDATE"
-	}
-	values := []any{d.Revision, d.Body, d.checksum(), pending}
-	_, err := tx.ExecContext(ctx, s.Dialect.Q("INSERT INTO "+s.table()+" (participant, account, revision, body, checksum, pending, delivered) VALUES (?, ?, ?, ?, ?, ?, '') "+
-		upsert+" revision = ?, body = ?, checksum = ?, pending = ?, delivered = ''"), slices.Concat([]any{s.Participant, d.Account}, values, values)...)
-	return err
+	return s.bulkTable().Upsert(ctx, tx, rows)
 }

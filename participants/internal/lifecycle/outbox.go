@@ -3,6 +3,9 @@ package lifecycle
 import (
 	"context"
 	"database/sql"
+	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -14,15 +17,20 @@ import (
 const (
 	pollWait  = 500 * time.Millisecond
 	flushWait = 2 * time.Second
+	// drainWait is how long Drain waits for the next delivery.
+	drainWait = 30 * time.Second
 )
+
+// DefaultPage is the size of a page for a receiver that applies definitions one by one. MaxPage is the largest size.
+const DefaultPage, MaxPage = 100, 1000
 
 // Pending returns a page of the records that a region has not received, ordered by account.
 // If the first page is empty, it waits briefly for a change.
-func (s *Store) Pending(ctx context.Context, db *sql.DB, region, after string) ([]Record, error) {
+func (s *Store) Pending(ctx context.Context, db *sql.DB, region, after string, limit int) ([]Record, error) {
 	s.polledMillis.Store(time.Now().UnixMilli())
 	for timeout := time.After(pollWait); ; {
 		written := s.written.next()
-		page, err := s.list(ctx, barrier.Reading(db), "AND pending = 1 AND account > ? AND delivered NOT LIKE ? ORDER BY account LIMIT 100", after, "%<"+region+">%")
+		page, err := s.undelivered(ctx, db, queued, region, after, limit)
 		if err != nil || len(page) > 0 || after != "" {
 			return page, err
 		}
@@ -36,42 +44,77 @@ func (s *Store) Pending(ctx context.Context, db *sql.DB, region, after string) (
 	}
 }
 
+func (s *Store) undelivered(ctx context.Context, db *sql.DB, state int64, region, after string, limit int) ([]Record, error) {
+	clause := fmt.Sprintf("AND pending = %d AND account > ? AND delivered NOT LIKE ? ORDER BY account LIMIT %d", state, limit)
+	return s.list(ctx, barrier.Reading(db), clause, after, "%<"+region+">%")
+}
+
 // Page returns a page of all records, ordered by account.
 func (s *Store) Page(ctx context.Context, db *sql.DB, after string) ([]Record, error) {
 	return s.list(ctx, barrier.Reading(db), "AND account > ? ORDER BY account LIMIT 100", after)
 }
 
-// Acknowledge records a delivery to a region. A definition leaves the outbox when all peers have it.
-func (s *Store) Acknowledge(ctx context.Context, db *sql.DB, region string, peers []string, delivered []Definition) error {
+// Delivery is a region's answer to a page of definitions.
+type Delivery struct {
+	Region string
+	// Peers are all regions that need the definitions.
+	Peers     []string
+	Delivered []Definition
+	// Refused names the accounts in Delivered that have their home in Region and conflict with it.
+	Refused []string
+}
+
+// Acknowledge records a delivery. A definition leaves the outbox when all peers have it, or when its home refuses it.
+func (s *Store) Acknowledge(ctx context.Context, db *sql.DB, d Delivery) error {
 	defer s.delivered.notify()
-	appended := "delivered || ?"
-	if s.Dialect.Dialect == barrier.MySQL {
-		appended = "concat(delivered, ?)"
+	lock := " FOR UPDATE"
+	if s.Dialect.Dialect == barrier.SQLite {
+		lock = ""
 	}
-	const where = " WHERE participant = ? AND account = ? AND checksum = ?"
+	sent := map[Definition]bool{}
+	for _, definition := range d.Delivered {
+		sent[definition] = true
+	}
+	accounts := slices.Compact(slices.Sorted(slices.Values(Accounts(d.Delivered))))
 	return sqldb.InTx(ctx, db, func(tx *sql.Tx) error {
-		for _, d := range delivered {
-			args := []any{"<" + region + ">", s.Participant, d.Account, d.checksum()}
-			if _, err := tx.ExecContext(ctx, s.Dialect.Q("UPDATE "+s.table()+" SET delivered = "+appended+where), args...); err != nil {
+		records, err := s.many(ctx, tx, accounts, lock)
+		if err != nil {
+			return fmt.Errorf("lock %d definitions: %w", len(accounts), err)
+		}
+		records = slices.DeleteFunc(records, func(r Record) bool { return r.Damaged || r.state == settled || !sent[r.Definition] })
+		var withdrawn map[string]bool
+		if len(d.Refused) > 0 && s.Withdrawn != nil {
+			if withdrawn, err = s.Withdrawn(ctx, tx, d.Delivered); err != nil {
 				return err
 			}
-			for _, peer := range peers {
-				args = append(args, "%<"+peer+">%")
-			}
-			complete, err := s.Dialect.Change(ctx, tx, "UPDATE "+s.table()+" SET pending = 0"+where+strings.Repeat(" AND delivered LIKE ?", len(peers)), args[1:]...)
-			if err != nil {
-				return err
-			}
-			if complete {
+		}
+		for i := range records {
+			records[i].acknowledge(&d, withdrawn[records[i].Account])
+			if records[i].state != queued {
 				s.stalled.Store(false)
 			}
 		}
-		return nil
+		return s.write(ctx, tx, records)
 	})
+}
+
+func (r *Record) acknowledge(d *Delivery, withdrawn bool) {
+	lacks := func(region string) bool { return !strings.Contains(r.delivered, "<"+region+">") }
+	if slices.Contains(d.Refused, r.Account) && !withdrawn {
+		r.state = refused
+		return
+	}
+	if lacks(d.Region) {
+		r.delivered += "<" + d.Region + ">"
+	}
+	if !slices.ContainsFunc(d.Peers, lacks) {
+		r.state = settled
+	}
 }
 
 // Flush waits briefly until all regions have an account's definition, so that the caller can use the account anywhere.
 // It does not wait if no coordinator polls this process, or if no delivery has completed since a wait timed out.
+// It returns barrier.ErrRefused if the account's home refuses the definition meanwhile.
 func (s *Store) Flush(ctx context.Context, db *sql.DB, account string) error {
 	s.written.notify()
 	if s.stalled.Load() || time.Since(time.UnixMilli(s.polledMillis.Load())) > flushWait {
@@ -79,7 +122,9 @@ func (s *Store) Flush(ctx context.Context, db *sql.DB, account string) error {
 	}
 	for timeout := time.After(flushWait); ; {
 		delivered := s.delivered.next()
-		if r, err := s.Get(ctx, db, account); err != nil || !r.Pending {
+		if r, err := s.Get(ctx, db, account); r.state == refused {
+			return refusalOf(account)
+		} else if err != nil || !r.Pending {
 			return err
 		}
 		select {
@@ -90,6 +135,36 @@ func (s *Store) Flush(ctx context.Context, db *sql.DB, account string) error {
 			return nil
 		case <-ctx.Done():
 			return nil // The change is committed and will be delivered.
+		}
+	}
+}
+
+// Drain is Flush for the whole outbox. It reports the counts at least once, and waits for as long as the outbox shrinks.
+func (s *Store) Drain(ctx context.Context, db *sql.DB, report func(undelivered, refused int)) error {
+	s.written.notify()
+	count := "(SELECT count(*) FROM " + s.table() + " WHERE pending = %d AND participant = ?)"
+	query := s.Dialect.Q(fmt.Sprintf("SELECT "+count+", "+count, queued, refused))
+	least := math.MaxInt
+	var shrank time.Time
+	for {
+		var left, refusals int
+		began := time.Now()
+		if err := barrier.Reading(db).QueryRowContext(ctx, query, s.Participant, s.Participant).Scan(&left, &refusals); err != nil {
+			return fmt.Errorf("count the undelivered definitions: %w", err)
+		}
+		pause := max(pollWait, 10*time.Since(began)) // Counting a long outbox must not slow its delivery.
+		report(left, refusals)
+		if left < least {
+			least = left
+			shrank = time.Now()
+		}
+		if left == 0 || time.Since(shrank) > drainWait || time.Since(time.UnixMilli(s.polledMillis.Load())) > drainWait {
+			return s.firstRefusal(ctx, db)
+		}
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return fmt.Errorf("wait for %d deliveries: %w", left, ctx.Err())
 		}
 	}
 }

@@ -1,0 +1,61 @@
+package branch
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+)
+
+// This file serves /lockstep/check.
+
+// pagedBooks are books whose accounts a drift scan lists and compares in pages.
+type pagedBooks interface {
+	ListAccounts(ctx context.Context, cursor string, changedSinceMillis int64) (any, error)
+	Summarize(ctx context.Context, ids []string, shallow bool) (any, error)
+}
+
+func (p *Participant) mountCheck(mux *http.ServeMux) {
+	mux.HandleFunc("GET /lockstep/check", func(w http.ResponseWriter, r *http.Request) {
+		out, err := p.checkWhole(r)
+		p.answer(w, "check", out, err)
+	})
+	mux.HandleFunc("POST /lockstep/check", func(w http.ResponseWriter, r *http.Request) {
+		books, ok := p.movable.(pagedBooks)
+		if !ok {
+			http.Error(w, "this participant does not check its accounts in pages", http.StatusMethodNotAllowed)
+			return
+		}
+		out, err := checkPage(w, r, books)
+		p.answer(w, "check", out, err)
+	})
+}
+
+// checkWhole checks all accounts, unless both the caller and the books can use pages.
+func (p *Participant) checkWhole(r *http.Request) (any, error) {
+	if _, ok := p.movable.(pagedBooks); ok && r.URL.Query().Has("paged") {
+		return map[string]bool{"paged": true}, nil
+	}
+	books, err := p.books()
+	if err != nil {
+		return nil, err
+	}
+	return books.Check(r.Context(), barrier.Reading(p.barrier.DB()))
+}
+
+// checkPage summarizes the accounts that the request names. If it names none, checkPage lists ids.
+func checkPage(w http.ResponseWriter, r *http.Request, books pagedBooks) (any, error) {
+	var in struct {
+		Accounts     []string `json:"accounts"`
+		Shallow      bool     `json:"shallow"`
+		Cursor       string   `json:"cursor"`
+		ChangedSince int64    `json:"changed_since"`
+	}
+	if err := readJSON(w, r, &in); err != nil {
+		return nil, err
+	}
+	if in.Accounts != nil {
+		return books.Summarize(r.Context(), in.Accounts, in.Shallow)
+	}
+	return books.ListAccounts(r.Context(), in.Cursor, in.ChangedSince)
+}
