@@ -45,31 +45,6 @@ func (s *store) update(ctx context.Context, tx *sql.Tx, id string, change func(*
 	return b.write(ctx)
 }
 
-func (s *store) open(ctx context.Context, tx *sql.Tx, id, opening string) error {
-	created, err := s.insertRecord(ctx, tx, id, newRecord(opening))
-	if err != nil {
-		return err
-	}
-	if !created {
-		first, err := s.readOpening(ctx, tx, id)
-		if err == nil && first != opening {
-			err = fmt.Errorf("%w: account %q was already opened with %s", barrier.ErrRefused, id, first)
-		}
-		return err
-	}
-	err = s.update(ctx, tx, id, func(a *account) error {
-		if a.row != "" && a.row != opening {
-			return fmt.Errorf("%w: account %q already has a row with %s", barrier.ErrRefused, id, a.row)
-		}
-		a.row = opening
-		return a.verifyEntries(ctx, posted, pending) // A used account whose record was deleted must not start over.
-	})
-	if err != nil {
-		return err
-	}
-	return s.verifyRow(ctx, tx, id, opening)
-}
-
 // readRow returns "" if the author's row is missing.
 func (s *store) readRow(ctx context.Context, tx *sql.Tx, id string) (string, error) {
 	rows, err := s.table.readAll(ctx, tx, nil, []string{id})

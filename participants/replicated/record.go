@@ -105,17 +105,6 @@ func (s *store) lockRecords(ctx context.Context, tx *sql.Tx, ids []string) (map[
 	return locked, err
 }
 
-// readOpening returns the normalized state with which an account was opened.
-func (s *store) readOpening(ctx context.Context, tx *sql.Tx, id string) (string, error) {
-	found, err := s.readRecords(ctx, tx, []string{id}, "")
-	if err := cmp.Or(err, found[id].err); err != nil {
-		return "", err
-	}
-	opening := found[id].Opening
-	err = s.table.normalize(&opening)
-	return opening, err
-}
-
 // lockRecord locks an account, and returns its verified record with normalized states.
 func (s *store) lockRecord(ctx context.Context, tx *sql.Tx, id string) (record, error) {
 	found, err := s.lockRecords(ctx, tx, []string{id})

@@ -34,7 +34,7 @@ type Table[S any] struct {
 	// With WriteAll, a batch also keeps each state decoded between calls, so the functions must treat a nil map or slice like an empty one.
 	ReadAll  func(ctx context.Context, tx *sql.Tx, ids []string) (map[string]S, error)
 	WriteAll func(ctx context.Context, tx *sql.Tx, rows []Row[S]) error
-	// ListQuery is a SQL query that selects the id of every account.
+	// ListQuery is a SQL query that selects the id of every account. It is read in pages by id, so the id needs an index.
 	ListQuery string
 	// OpenOnUse opens an account with the zero state when a branch first names it. Use it instead of Open, not with it.
 	OpenOnUse bool
@@ -122,6 +122,7 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 // Open opens an account and replicates the opening. A repeat with the same state, in any region, changes nothing, even after
 // payments. If the author's table already has the account with this state, Open adopts the row.
 // It returns barrier.ErrRefused if the account was opened with another state, or if the row to adopt differs.
+// That includes a refusal by the account's home, if it arrives while Open waits for replication.
 func (a *Accounts[S]) Open(ctx context.Context, id string, state S) error {
 	if err := barrier.CheckID("account", id, maxAccountBytes); err != nil {
 		return err
