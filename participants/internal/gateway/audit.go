@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 )
@@ -25,16 +26,17 @@ type report struct {
 	Faults []string `json:"faults"`
 
 	stored, posted map[string]books.Counters // by merchant
-	violations     map[string]string         // the faults, by their subject
+	faulty         *firstn.Set[string]       // the faults, by their subject
+	violations     map[string]string         // the listed faults, by their subject
 }
 
-const maxListed = 100
+const maxListed, maxFaults = 100, 5000
 
 // audit recomputes each merchant's balances from the legs of its payments, refunds and settlements.
 func (s *Service) audit(ctx context.Context) (*report, error) {
 	r := &report{
 		Payments: map[state]int{}, Refunds: map[state]int{}, Notifications: map[string]int{}, Unresolved: []string{}, Faults: []string{},
-		stored: map[string]books.Counters{}, posted: map[string]books.Counters{}, violations: map[string]string{},
+		stored: map[string]books.Counters{}, posted: map[string]books.Counters{}, faulty: firstn.New[string](maxFaults),
 	}
 	if err := s.store.Scan(ctx, "kind IN (?, ?, ?) ORDER BY id", []any{kindPayment, kindBook, kindSettlement}, r.add); err != nil {
 		return nil, err
@@ -42,13 +44,20 @@ func (s *Service) audit(ctx context.Context) (*report, error) {
 	total := books.Counters{}
 	for _, merchant := range slices.Sorted(maps.Keys(r.posted)) {
 		if stored, posted := r.stored[merchant].Balances(), r.posted[merchant].Balances(); !reflect.DeepEqual(stored, posted) {
-			r.fault(merchant, fmt.Sprintf("the book of %s has %v, but its postings sum to %v", merchant, stored, posted))
+			r.faulty.Add(merchant, fmt.Sprintf("the book of %s has %v, but its postings sum to %v", merchant, stored, posted))
 		}
 		for name, n := range r.stored[merchant] {
 			total[name] += n
 		}
 	}
 	r.Balances = total.Balances()
+	r.violations = map[string]string{}
+	for subject, text := range r.faulty.All() {
+		r.fault(subject, text)
+	}
+	if n := r.faulty.Omitted(); n > 0 {
+		r.fault("more faults", fmt.Sprintf("%d more faults are not listed", n))
+	}
 	return r, nil
 }
 
@@ -68,7 +77,7 @@ func (r *report) fault(subject, text string) {
 
 func (r *report) add(id string, a store.Account) error {
 	if a.Writes != a.Version {
-		r.fault(id, fmt.Sprintf("%s has %d committed writes but version %d", id, a.Writes, a.Version))
+		r.faulty.Add(id, fmt.Sprintf("%s has %d committed writes but version %d", id, a.Writes, a.Version))
 	}
 	switch kind, _, tag := store.Split(id); {
 	case kind == kindBook:

@@ -232,7 +232,7 @@ func (f *fixture) settle() {
 
 func (f *fixture) counted(spent, refunded, freeBooks int64) {
 	f.t.Helper()
-	r, err := f.service.state(f.t.Context())
+	r, err := f.service.state(f.t.Context(), nil)
 	must(f.t, err)
 	if !r.Settled || len(r.Faults) > 0 || r.Buyer.Spent != spent || r.Buyer.Refunded != refunded || r.Inventory.Articles[0].Free != freeBooks {
 		f.t.Fatalf("%s, want %d spent, %d refunded and %d free", encode(r), spent, refunded, freeBooks)

@@ -2,20 +2,23 @@ package shop
 
 import (
 	"context"
+	"fmt"
+	"maps"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
 )
 
 // invariants reports the faults of GET /state. Orders, buyers and merchants must agree on the sums paid and refunded.
 func (s *Service) invariants(ctx context.Context, isHome func(string) bool) (branch.Invariants, error) {
 	payments, refunds := totals{"orders": {}, "buyers": {}, "merchants": {}}, totals{"orders": {}, "buyers": {}, "merchants": {}}
-	violations := map[string]string{}
+	faulty := firstn.New[string](maxFaultyAccounts)
 	err := s.scan(ctx, "kind <> ?", []any{kindKey}, func(id string, a account) {
 		var r report
 		r.add(id, a)
 		if len(r.Faults) > 0 {
-			violations[id] = strings.Join(r.Faults, "; ")
+			faulty.Add(id, strings.Join(r.Faults, "; "))
 		}
 		switch kind, _, _ := splitID(id); {
 		case !isHome(id):
@@ -31,6 +34,10 @@ func (s *Service) invariants(ctx context.Context, isHome func(string) bool) (bra
 			refunds.add("orders", r.refunded, refunding)
 		}
 	})
+	violations := maps.Collect(faulty.All())
+	if n := faulty.Omitted(); n > 0 {
+		violations["more accounts"] = fmt.Sprintf("%d more accounts have faults", n)
+	}
 	return branch.Invariants{Equations: map[string]map[string]branch.Total{"payments": payments, "refunds": refunds}, Violations: violations}, err
 }
 

@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/merchant"
@@ -38,7 +40,10 @@ type report struct {
 	Settled   bool            `json:"settled"`
 	// Faults are meaningful only when nothing is open and replication has caught up.
 	Faults []string `json:"faults"`
+	// Next is the value of after for the next page of accounts. Totals and faults cover all pages.
+	Next string `json:"next,omitempty"`
 
+	page              *reportPage
 	charged, refunded int64 // according to the orders
 }
 
@@ -47,11 +52,30 @@ type buyer struct {
 	Status string `json:"status"`
 }
 
-func (s *Service) state(ctx context.Context) (*report, error) {
-	r := &report{Faults: []string{}}
-	r.Buyer.Accounts, r.Merchant.Accounts, r.Points.Accounts, r.Inventory.Articles = []buyer{}, []merchant.Account{}, []points.Account{}, []inventory.Article{}
-	if err := s.scan(ctx, "kind <> ? ORDER BY kind, owner, ref", []any{kindKey}, r.add); err != nil {
+func (s *Service) state(ctx context.Context, query url.Values) (*report, error) {
+	page, err := newReportPage(query)
+	if err != nil {
 		return nil, err
+	}
+	r := &report{Faults: []string{}, page: page}
+	r.Buyer.Accounts, r.Merchant.Accounts, r.Points.Accounts, r.Inventory.Articles = []buyer{}, []merchant.Account{}, []points.Account{}, []inventory.Article{}
+	faulty := firstn.New[[]string](maxFaultyAccounts)
+	err = s.scan(ctx, "kind <> ?", []any{kindKey}, func(id string, a account) {
+		r.add(id, a)
+		if len(r.Faults) > 0 {
+			faulty.Add(id, r.Faults)
+			r.Faults = []string{}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.Next = page.fill()
+	for _, faults := range faulty.All() {
+		r.Faults = append(r.Faults, faults...)
+	}
+	if n := faulty.Omitted(); n > 0 {
+		r.fault("%d more accounts have faults", n)
 	}
 	r.Settled = r.Open == 0
 	if r.Settled && (r.Buyer.Spent != r.charged || r.Merchant.Posted != r.charged) {
@@ -88,16 +112,22 @@ func (r *report) add(id string, a account) {
 			r.fault("buyer %s is closed with a balance of %d; set its status to open", owner, a.available())
 		}
 		b := &r.Buyer
-		b.Accounts = append(b.Accounts, buyer{ledger.Buyer{ID: owner, Currency: opened.Currency, Deposited: a.funds(), Balance: a.available(), Frozen: a.Held, Spent: a.Spent}, status})
+		listed := buyer{ledger.Buyer{ID: owner, Currency: opened.Currency, Deposited: a.funds(), Balance: a.available(), Frozen: a.Held, Spent: a.Spent}, status}
 		b.Balance, b.Frozen, b.Spent, b.Refunded = b.Balance+a.available(), b.Frozen+a.Held, b.Spent+a.Spent, b.Refunded+a.Received
-		r.Points.Accounts = append(r.Points.Accounts, points.Account{ID: owner, Points: a.Points})
+		earned := points.Account{ID: owner, Points: a.Points}
+		r.page.offer(kind, owner, func() {
+			b.Accounts = append(b.Accounts, listed)
+			r.Points.Accounts = append(r.Points.Accounts, earned)
+		})
 		r.Points.Points += a.Points
 	case kind == kindMerchant:
 		m := &r.Merchant
-		m.Accounts = append(m.Accounts, merchant.Account{ID: owner, Currency: opened.Currency, Pending: a.Incoming, Posted: a.Received, Refunded: a.Spent, Returns: a.Held})
+		listed := merchant.Account{ID: owner, Currency: opened.Currency, Pending: a.Incoming, Posted: a.Received, Refunded: a.Spent, Returns: a.Held}
+		r.page.offer(kind, owner, func() { m.Accounts = append(m.Accounts, listed) })
 		m.Pending, m.Posted, m.Refunded = m.Pending+a.Incoming, m.Posted+a.Received, m.Refunded+a.Spent
 	case kind == kindArticle:
-		r.Inventory.Articles = append(r.Inventory.Articles, inventory.Article{SKU: owner, Free: a.available(), Held: a.Held + a.Reserved, Sold: a.Spent})
+		listed := inventory.Article{SKU: owner, Free: a.available(), Held: a.Held + a.Reserved, Sold: a.Spent}
+		r.page.offer(kind, owner, func() { r.Inventory.Articles = append(r.Inventory.Articles, listed) })
 		r.Inventory.OpenHolds += a.Holds
 	}
 }
@@ -126,14 +156,27 @@ func (r *report) addOrder(paymentID string, order account) {
 }
 
 // balances is the answer of GET /balances, for `lockstep-participants check`. Only openings and deposits change its sum.
-func (s *Service) balances(ctx context.Context) (any, error) {
+func (s *Service) balances(ctx context.Context, query url.Values) (any, error) {
+	page, err := newReportPage(query)
+	if err != nil {
+		return nil, err
+	}
 	all := map[string]int64{}
-	err := s.scan(ctx, "kind IN (?, ?, ?)", []any{kindBuyer, kindMerchant, kindArticle}, func(id string, a account) {
+	err = s.scan(ctx, "kind IN (?, ?, ?)", []any{kindBuyer, kindMerchant, kindArticle}, func(id string, a account) {
 		kind, _, owner := splitID(id)
-		name := kind + " " + owner
-		all[name], all["held by "+name], all["paid by "+name] = a.available(), a.Held+a.Reserved, a.Spent-a.Received
+		available, held, paid := a.available(), a.Held+a.Reserved, a.Spent-a.Received
+		page.offer(kind, owner, func() {
+			name := kind + " " + owner
+			all[name] = available
+			all["held by "+name] = held
+			all["paid by "+name] = paid
+		})
 	})
-	return map[string]any{"balances": all}, err
+	answer := map[string]any{"balances": all}
+	if next := page.fill(); next != "" {
+		answer["next"] = next
+	}
+	return answer, err
 }
 
 // days sums a merchant's payments and refunds by UTC day, newest first.
