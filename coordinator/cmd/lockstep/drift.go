@@ -41,6 +41,8 @@ type driftFlags struct {
 	Reason     string        `help:"Reason for --without or --from, for the audit log." placeholder:"TEXT"`
 
 	ExcludeParticipant []string `help:"Do not compare these participants. Use it for those that expose no barrier rows, which otherwise fail drift verify." placeholder:"NAME"`
+
+	incremental bool
 }
 
 // Validate is kong's.
@@ -54,7 +56,7 @@ func (c *driftFlags) Validate() error {
 // request is the scan that the flags describe.
 func (c *driftFlags) request() control.ScanRequest {
 	return control.ScanRequest{SinceMillis: c.Since.Milliseconds(), SettleMillis: c.Settle.Milliseconds(), StaleAfterMillis: c.StaleAfter.Milliseconds(),
-		Without: c.Without, Reason: c.Reason, ExcludeParticipant: c.ExcludeParticipant}
+		Without: c.Without, Reason: c.Reason, ExcludeParticipant: c.ExcludeParticipant, Incremental: c.incremental}
 }
 
 // look detects and writes down what it found.
@@ -105,6 +107,9 @@ func (c *findingFlags) summary(e *env, rep *reconcile.Report) {
 	}
 	fmt.Fprintf(w, "compared %d chains (%d in flight), %d transactions, %d branches and %d participant ledgers; %d in flight; %d bytes exchanged; %d findings\n",
 		rep.Chains, rep.ChainsMoving, rep.Transactions, rep.Branches, rep.Books, rep.Open, rep.Bytes, len(rep.Findings))
+	if rep.Accounts > 0 {
+		fmt.Fprintf(w, "replicated accounts: %d\n", rep.Accounts)
+	}
 	for _, s := range rep.LeftOut {
 		fmt.Fprintf(w, "LEFT OUT: region %s, because of --without\n", shown(s))
 	}
@@ -135,12 +140,16 @@ func (c *driftFlags) found(e *env, o *opened) (*reconcile.Report, error) {
 	return rep.Report, nil
 }
 
-type driftRunCmd struct{ driftFlags }
+type driftRunCmd struct {
+	driftFlags
+	Incremental bool `help:"Compare only the replicated accounts that changed within --since, and skip their invariants."`
+}
 
 // Run looks for drift.
 func (c *driftRunCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *driftRunCmd) run(e *env, o *opened) error {
+	c.incremental = c.Incremental
 	rep, err := c.found(e, o)
 	if err != nil || c.Output != "table" {
 		return err

@@ -131,6 +131,9 @@ func (c *regionStatusCmd) run(e *env, o *opened) error {
 	}
 	printAccounts(e, status.Regions)
 	fmt.Fprintln(e.out, "last drift scan:", lastScan(status.Drift))
+	for _, pass := range status.Drift.Passes {
+		fmt.Fprintf(e.out, "drift pass over %s: %s\n", shown(pass.Participant), passProgress(pass))
+	}
 	if len(status.Issues) > 0 {
 		issue := status.Issues[0]
 		issue.Action.Note = "docs/" + issue.Runbook + "; " + issue.Summary
@@ -199,6 +202,17 @@ func (c *regionHistoryCmd) run(e *env, o *opened) error {
 		fmt.Fprintln(e.out, "head hash:", entries[len(entries)-1].Hash)
 	}
 	return nil
+}
+
+func passProgress(pass control.DriftPass) string {
+	line := fmt.Sprintf("%d of %d accounts, period %v", pass.Compared, pass.Total, time.Duration(pass.PeriodMillis)*time.Millisecond)
+	if pass.CoveredMillis != 0 {
+		line += "; all compared since " + instant(pass.CoveredMillis)
+	}
+	if pass.Overdue {
+		line += "; OVERDUE"
+	}
+	return line
 }
 
 func lastScan(drift control.DriftStatus) string {

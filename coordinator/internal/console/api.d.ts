@@ -209,6 +209,17 @@ interface ApiDivergent {
   action?: ApiAction;
 }
 
+interface ApiDriftPass {
+  participant: string;
+  running: boolean;
+  compared: number;
+  total: number;
+  covered_ms: number;
+  expected_ms: number;
+  period_ms: number;
+  overdue: boolean;
+}
+
 interface ApiDriftStatus {
   finished_ms: number;
   scanner?: string;
@@ -217,6 +228,7 @@ interface ApiDriftStatus {
   problem?: string;
   open: number;
   quarantined: number;
+  passes?: Array<ApiDriftPass> | null;
 }
 
 interface ApiExposure {
@@ -442,6 +454,7 @@ interface ApiScan {
   transactions: number;
   branches: number;
   books: number;
+  accounts?: number;
   published: number;
   open: number;
   bytes: number;
@@ -462,6 +475,7 @@ interface ApiScanRequest {
   without?: Array<string> | null;
   reason?: string;
   exclude_participant?: Array<string> | null;
+  incremental?: boolean;
 }
 
 interface ApiSettleCaseRequest {

@@ -35,6 +35,15 @@ const (
 	accountScanTimeout = time.Minute
 )
 
+// accountDepth says how many accounts a participant checks for damage. It always reports all blocked accounts.
+type accountDepth int
+
+const (
+	allAccounts accountDepth = iota
+	// sampleAccounts keeps the duration of a move independent of the number of accounts.
+	sampleAccounts
+)
+
 // checkMovedAccounts fails if a completed operation has left accounts unusable.
 func (s *Service) checkMovedAccounts(ctx context.Context, r *failover.Run, wait time.Duration) error {
 	owners, err := s.owners(ctx)
@@ -46,7 +55,7 @@ func (s *Service) checkMovedAccounts(ctx context.Context, r *failover.Run, wait 
 		byRegion[owners[n].Region] = append(byRegion[owners[n].Region], n)
 	}
 	for region, slots := range byRegion {
-		err = errors.Join(err, s.checkAccounts(ctx, region, owners, slots, wait))
+		err = errors.Join(err, s.checkAccounts(ctx, region, owners, slots, wait, sampleAccounts))
 		pinned, readErr := s.pinnedChecks(ctx, region, owners, slots)
 		err = errors.Join(err, readErr)
 		for _, check := range pinned {
@@ -68,7 +77,7 @@ func (s *Service) owners(ctx context.Context) (*slot.Map, error) {
 func (s *Service) accountChecks(ctx context.Context, r *Region, regions []Region, owners *slot.Map) ([]Check, error) {
 	slots := allSlots.ownedBy(owners, r.Region)
 	checks := []Check{{Name: "accounts in " + r.Region, OK: true, List: true, Text: fmt.Sprintf("adopted in all %d slots", len(slots))}}
-	if err := s.checkAccounts(ctx, r.Region, owners, slots, verifyAccountsWait); err != nil {
+	if err := s.checkAccounts(ctx, r.Region, owners, slots, verifyAccountsWait, allAccounts); err != nil {
 		checks[0].OK, checks[0].Text = false, err.Error()
 	}
 	if problems := IncompleteIn(r.Region, regions...); len(problems) > 0 {
@@ -85,7 +94,7 @@ func (s *Service) accountChecks(ctx context.Context, r *Region, regions []Region
 
 // checkAccounts waits until the accounts of a region's slots are usable. Its error names the others and the causes.
 // Frozen, closed and at-risk accounts pass, because an operator chose those restrictions.
-func (s *Service) checkAccounts(ctx context.Context, region string, owners *slot.Map, slots []int, wait time.Duration) error {
+func (s *Service) checkAccounts(ctx context.Context, region string, owners *slot.Map, slots []int, wait time.Duration, depth accountDepth) error {
 	if len(slots) == 0 {
 		return nil
 	}
@@ -103,6 +112,9 @@ func (s *Service) checkAccounts(ctx context.Context, region string, owners *slot
 	}
 	for n := range causes {
 		query.Add("slot", strconv.Itoa(n))
+	}
+	if depth == sampleAccounts {
+		query.Set("sample", "true")
 	}
 	only := make([]string, len(slots))
 	for i, n := range slots {

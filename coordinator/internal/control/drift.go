@@ -27,6 +27,8 @@ type ScanRequest struct {
 	Without            []string `json:"without,omitempty"`
 	Reason             string   `json:"reason,omitempty"`
 	ExcludeParticipant []string `json:"exclude_participant,omitempty"`
+	// Incremental compares only the replicated accounts that changed within SinceMillis.
+	Incremental bool `json:"incremental,omitempty"`
 }
 
 // DefaultScanRequest returns a scan of the last hour.
@@ -115,6 +117,7 @@ func (s *Service) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, er
 		return nil, err
 	}
 	r.Concurrent = true
+	r.Incremental = req.Incremental
 	now := time.Now()
 	out := &Scan{from: now.UnixMilli() - req.SinceMillis, to: now.UnixMilli() - req.SettleMillis}
 	if out.Report, err = r.Detect(ctx, out.from, out.to); err != nil {

@@ -36,6 +36,8 @@ type DriftStatus struct {
 	// Open findings have an automatic repair. Quarantined ones need manual review.
 	Open        int `json:"open"`
 	Quarantined int `json:"quarantined"`
+	// Passes has the progress of the background passes over all replicated accounts.
+	Passes []DriftPass `json:"passes,omitempty"`
 }
 
 type scannerState struct {
@@ -56,7 +58,10 @@ func (s *Service) DriftStatus(ctx context.Context) (out DriftStatus, err error) 
 		if err != nil {
 			return out, err
 		}
-		out.FinishedMillis = max(out.FinishedMillis, at.At)
+		if at.At > out.FinishedMillis || out.FinishedMillis == 0 && out.Passes == nil {
+			out.FinishedMillis = at.At
+			out.Passes = driftPasses(at.Passes, time.Now())
+		}
 	}
 	if err := s.readRow(ctx, scannerTable, scannerKey, &out.scannerState); err != nil {
 		return out, err

@@ -224,7 +224,7 @@ func (s *Service) recovered(ctx context.Context) (recovering int, err error) {
 	}
 	for region, slots := range taken {
 		if err == nil {
-			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.checkAccounts(ctx, region, owners, slots, 0))
+			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.checkAccounts(ctx, region, owners, slots, 0, sampleAccounts))
 		}
 	}
 	return recovering, err

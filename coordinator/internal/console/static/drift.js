@@ -1,6 +1,6 @@
 import { get, link, post, query } from "./api.js";
 import { h } from "./dom.js";
-import { amount, count, sentence, time } from "./format.js";
+import { amount, count, duration, number, sentence, time } from "./format.js";
 import { change, checkbox, dialog, field, reasonField, run, select } from "./forms.js";
 import { scanSummary } from "./overview.js";
 import { badge, card, empty, facts, gidLink, live, manual, notice, page, table } from "./widgets.js";
@@ -128,6 +128,10 @@ export function drift(context) {
   return page("Drift", ["Records that should agree and do not. ", manual("drift.md", "How it works")],
     card("Scanning", live(context.signal, () => get("status", context.signal), (/** @type {ApiStatus} */ { drift: status }) => [
       h("p", {}, scanSummary(status), status.scanner && ` Coordinator ${status.scanner} scans ${status.repairs ? "and repairs" : "without repairing"}.`),
+      ...(status.passes ?? []).map((pass) => {
+        const progress = `The pass over ${pass.participant} has compared ${number(pass.compared)} of ${count(pass.total, "account")}.`;
+        return pass.overdue ? notice("warn", `${progress} It takes about ${duration(pass.expected_ms)} instead of ${duration(pass.period_ms)}.`) : h("p", {}, progress);
+      }),
       status.problem && notice("warn", `The last scan was incomplete: ${status.problem}`)], 3000),
     output, h("div", { class: "actions" }, change(context, "Scan now", { click: scan }))),
     card("Findings", list));

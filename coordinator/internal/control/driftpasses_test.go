@@ -1,0 +1,26 @@
+package control
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/reconcile"
+)
+
+func TestAPassThatCannotFinishInItsPeriodIsAnIssue(t *testing.T) {
+	now := time.UnixMilli(1_800_000_000_000)
+	pass := reconcile.AccountPass{Began: now.Add(-2 * time.Hour).UnixMilli(), PeriodMillis: (12 * time.Hour).Milliseconds()}
+	pass.Cursors = map[string]string{"east": "next"}
+	pass.Total = 1000
+	after := func(listed int) []Issue {
+		pass.Listed = listed
+		return issues(nil, "", DriftStatus{Passes: driftPasses(map[string]reconcile.AccountPass{"cards": pass}, now)})
+	}
+	if got := after(500); len(got) != 0 {
+		t.Errorf("a pass on schedule: %+v", got)
+	}
+	if got := after(100); len(got) != 1 || !strings.Contains(got[0].Summary, "cards takes about 20h0m0s instead of 12h0m0s") {
+		t.Errorf("a slow pass: %+v", got)
+	}
+}
