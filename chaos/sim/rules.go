@@ -13,6 +13,11 @@ var shortcuts = []struct {
 	{"no-barrier", func(r *Rules) { r.Unbarriered = true }},
 	{"trust-silence", func(r *Rules) { r.TrustSilence = true }},
 	{"cut-nothing", func(r *Rules) { r.CutNothing = true }},
+	{"skip-digest", func(r *Rules) { r.SkipDigest = true }},
+	{"trust-state", func(r *Rules) { r.TrustState = true }},
+	{"forget-cancels", func(r *Rules) { r.ForgetCancels = true }},
+	{"adopt-at-mark", func(r *Rules) { r.AdoptAtMark = true }},
+	{"try-again", func(r *Rules) { r.TryAgain = true }},
 }
 
 // Shortcuts are the names of the rules that can be switched off.

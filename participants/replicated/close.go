@@ -3,6 +3,7 @@ package replicated
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -13,8 +14,10 @@ import (
 //
 // A region can receive an earlier posting after the closing one. It erases again after each, so all regions reach the same state.
 
+var errClosed = errors.New("account_closed")
+
 func closedError(id string) error {
-	return fmt.Errorf("%w: account_closed: account %q is closed", barrier.ErrRefused, id)
+	return fmt.Errorf("%w: %w: account %q is closed", barrier.ErrRefused, errClosed, id)
 }
 
 // eraseStates applies Table.Erase to a closed account in memory.
