@@ -26,7 +26,11 @@ type activeShops struct {
 
 func newActiveShops(t *testing.T, database func(region string) []string) *activeShops {
 	t.Helper()
-	d := newDeployment(t)
+	return activeShopsOn(t, newDeployment(t), database)
+}
+
+func activeShopsOn(t *testing.T, d *deployment, database func(region string) []string) *activeShops {
+	t.Helper()
 	start := func(region string) *shop {
 		addr := freeAddrs(t, 1)[0]
 		s := &shop{t: t, base: "http://" + addr, log: filepath.Join(t.TempDir(), "shop.log"),

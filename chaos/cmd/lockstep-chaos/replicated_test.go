@@ -52,7 +52,7 @@ func TestReplicatedExampleSurvivesChaos(t *testing.T) {
 	}
 	topology := exampleTopology(t, "[credits,", "["+example+",")
 	// O3-forced ends with a planned handover back to the failed region.
-	for _, scenarios := range []string{"O3-forced", "O5-allow", "R01,R06,R07,R09,R12"} {
+	for _, scenarios := range []string{"O3-forced", "O5-allow", "O6", "R01,R06,R07,R09,R12"} {
 		code, _ := suite(t, "--bin", bin, "--topology", topology, "--scenario", scenarios, "--drift-seeds", "1", "--quiet-control", "0", "--sqlite-alone")
 		if code != report.ExitHeld {
 			t.Errorf("%s: exit %d", scenarios, code)

@@ -26,6 +26,9 @@ func (r *run) incident(ctx context.Context) error {
 	if err := r.outcomes(ctx, "at the start", r.newOrders(), east, west); err != nil {
 		return err
 	}
+	if r.HandoverSteps {
+		return r.interruptHandovers(ctx)
+	}
 	if err := r.handOver(ctx); err != nil {
 		return err
 	}
@@ -60,19 +63,21 @@ func (r *run) handOver(ctx context.Context) error {
 	if r.Brief || r.DisksGone {
 		return nil
 	}
-	for _, way := range [][2]string{{"east", "west"}, {"west", "east"}} {
-		slots := "0"
-		for n := 2; n < proc.Moving; n += 2 {
-			slots += fmt.Sprint(",", n)
-		}
-		args := append([]string{"region", "handover", "--from", way[0], "--to", way[1], "--slots", slots}, moveFlags...)
-		if err := r.during(ctx, "the handover to "+way[1], func() error {
-			return eventually(ctx, func() error { return r.tool(ctx, args...) })
-		}); err != nil {
-			return err
-		}
+	if err := r.moveSlots(ctx, east, west); err != nil {
+		return err
 	}
-	return nil
+	return r.moveSlots(ctx, west, east)
+}
+
+func (r *run) moveSlots(ctx context.Context, from, to int) error {
+	slots := "0"
+	for n := 2; n < proc.Moving; n += 2 {
+		slots += fmt.Sprint(",", n)
+	}
+	args := append([]string{"region", "handover", "--from", r.d.Regions[from].Name, "--to", r.d.Regions[to].Name, "--slots", slots}, moveFlags...)
+	return r.during(ctx, "the handover to "+r.d.Regions[to].Name, func() error {
+		return eventually(ctx, func() error { return r.tool(ctx, args...) })
+	})
 }
 
 func (r *run) eastNodes() []*proc.Node {

@@ -33,7 +33,7 @@ func (o Options) protocols() []protocol {
 	return append(slices.Clone(transactionProtocols), payment)
 }
 
-func (o Options) payments() bool { return !o.Brief && !o.DisksGone }
+func (o Options) payments() bool { return o.HandoverSteps || !o.Brief && !o.DisksGone }
 
 func (r *run) shopURL(region int) string { return "http://" + r.shops[region].Addr }
 
@@ -55,7 +55,7 @@ func (r *run) startShops(ctx context.Context) error {
 		}
 	}
 	if err := r.tool(ctx, "participant", "set", "payments", "--placement", "replicated", "--account-field", "account",
-		"--endpoint", "east="+r.shopURL(east)+",west="+r.shopURL(west)); err != nil {
+		"--endpoint", "east="+r.shopEndpoint(ctx, east)+",west="+r.shopEndpoint(ctx, west)); err != nil {
 		return err
 	}
 	for i, region := range r.d.Regions {

@@ -37,6 +37,8 @@ type Options struct {
 	AtRisk string
 	// DisksGone erases the failed region's data.
 	DisksGone bool
+	// HandoverSteps replaces the failover with handovers of the payment service that are interrupted at each step.
+	HandoverSteps bool
 	// Brief leaves out the handover, the payment service and most of the requests.
 	Brief bool
 	Seed  uint64
@@ -60,6 +62,7 @@ type run struct {
 	points  *points
 	shops   [2]*proc.Node
 	closers []func() error
+	steps   interruptions
 
 	mu     sync.Mutex
 	orders []*order
@@ -123,7 +126,11 @@ func (r *Result) Unexercised(o Options) (missing []string) {
 	for _, p := range o.protocols() {
 		want = append(want, p.name+" committed")
 	}
-	if !o.DisksGone {
+	if o.HandoverSteps {
+		for _, step := range handoverSteps {
+			want = append(want, partition+" at "+step, kill+" at "+step)
+		}
+	} else if !o.DisksGone {
 		want = append(want, "in doubt", "settled", "cancelled branches posted")
 	}
 	for _, name := range want {
