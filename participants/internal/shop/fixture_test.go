@@ -194,7 +194,7 @@ func (f *fixture) send(route, body string, headers ...string) *httptest.Response
 		r.Header.Set(name, value)
 	}
 	f.handler.ServeHTTP(w, r)
-	if f.document != nil && !strings.HasPrefix(path, "/lockstep/") && path != "/balances" {
+	if f.document != nil && !strings.HasPrefix(path, "/lockstep/") && r.URL.Path != "/balances" {
 		_, err := f.document.Check(apitest.Exchange{Method: method, Path: path, RequestHeader: r.Header, RequestBody: []byte(body), Status: w.Code, Header: w.Header(), Body: w.Body.Bytes()})
 		must(f.t, err)
 	}
