@@ -26,6 +26,10 @@ type bank struct {
 	accounts map[string]*account
 	rows     map[string]*barrierRow
 	released map[parcelKey]map[string]barrierRow
+
+	// ended has the keys of the branches in the order in which they ended. copied is how far each region's list was copied here.
+	ended  []string
+	copied [regionsCount][slotsInPlay]int
 }
 
 type fenceRow struct {
@@ -65,6 +69,8 @@ type barrierRow struct {
 	amount  int64
 	global  bool
 	state   rowState
+	// applied means that the branch was posted here without a try.
+	applied bool
 }
 
 func newBank(r *region) *bank {
@@ -136,12 +142,12 @@ func (b *bank) try(c *engine.Call, row *barrierRow, amount int64) txn.Outcome {
 	switch {
 	case row != nil && row.state == rowTombstone, row != nil && row.state == rowCancelled:
 		return txn.Refused
-	case row != nil:
+	case row != nil && (!row.applied || !b.w.opt.Rules.TryAgain):
 		return txn.Done
 	case amount < 0 && b.fences[c.AccountSlot].blocked, amount < 0 && a.posted-a.held < -amount:
 		return txn.Refused
 	}
-	b.rows[rowKey(c.Gid, c.Branch)] = &barrierRow{c.Gid, c.Branch, c.Account, amount, c.Global, rowTried}
+	b.rows[rowKey(c.Gid, c.Branch)] = &barrierRow{c.Gid, c.Branch, c.Account, amount, c.Global, rowTried, false}
 	if amount < 0 {
 		a.held -= amount
 	}
@@ -158,7 +164,7 @@ func (b *bank) confirm(gid txn.Gid, id txn.BranchID, name string, amount int64) 
 		if f.home && !b.w.forced[at] {
 			b.w.fail("%s at %s: a confirm without its try, and the account came in good order (G5)", key, b.r.name)
 		}
-		row = &barrierRow{gid: gid, branch: id, account: name, amount: amount}
+		row = &barrierRow{gid: gid, branch: id, account: name, amount: amount, applied: true}
 		b.rows[key] = row
 		if f.home && b.w.lifted[at] && amount < 0 {
 			b.accounts[name].exposed -= amount
@@ -177,6 +183,7 @@ func (b *bank) confirm(gid txn.Gid, id txn.BranchID, name string, amount int64) 
 		}
 	}
 	row.state = rowConfirmed
+	b.ended = append(b.ended, key)
 	a.posted += row.amount
 }
 
@@ -186,12 +193,14 @@ func (b *bank) cancel(gid txn.Gid, id txn.BranchID, name string, amount int64) {
 	row := b.rows[key]
 	if row == nil {
 		b.rows[key] = &barrierRow{gid: gid, branch: id, account: name, amount: amount, state: rowTombstone}
+		b.ended = append(b.ended, key)
 		return
 	}
 	switch row.state {
 	case rowConfirmed:
 		b.w.fail("%s at %s: a cancel after its confirm (G5)", key, b.r.name)
 	case rowTried:
+		b.ended = append(b.ended, key)
 		if row.state = rowCancelled; row.amount < 0 {
 			b.accounts[row.account].held += row.amount
 		}
@@ -227,7 +236,7 @@ func (b *bank) copies(n int, epoch uint64) {
 	}
 }
 
-// release gives out the rows of a slot's accounts, and makes copies of them. nil twice: it was released already, or cannot be yet.
+// release gives out the holds of a slot's accounts, and makes copies of them. nil twice: it was released already, or cannot be yet.
 func (b *bank) release(n int, epoch slot.Epoch) bool {
 	key := parcelKey{n, epoch}
 	if b.released[key] != nil {
@@ -238,7 +247,7 @@ func (b *bank) release(n int, epoch slot.Epoch) bool {
 	}
 	parcel := map[string]barrierRow{}
 	for k, row := range b.rows {
-		if slot.Of(row.account) == n {
+		if slot.Of(row.account) == n && row.state == rowTried {
 			parcel[k] = *row
 		}
 	}
@@ -251,23 +260,9 @@ func (b *bank) release(n int, epoch slot.Epoch) bool {
 // adopt makes homes of a slot's accounts with what was released; nil: they came by force, and nothing came with them.
 func (b *bank) adopt(n int, epoch slot.Epoch, parcel map[string]barrierRow) {
 	for _, key := range slices.Sorted(maps.Keys(parcel)) {
-		came := parcel[key]
-		have := b.rows[key]
-		switch {
-		case have == nil:
-			row := came
-			b.rows[key] = &row
-			if a := b.accounts[row.account]; row.state == rowConfirmed {
-				a.posted += row.amount
-			} else if row.state == rowTried && row.amount < 0 {
-				a.held -= row.amount
-			}
-		case came.state == rowConfirmed:
-			b.confirm(came.gid, came.branch, came.account, came.amount)
-		case came.state == rowCancelled && have.state == rowTried:
-			b.cancel(came.gid, came.branch, came.account, came.amount)
-		case came.state == rowCancelled && have.state == rowConfirmed:
-			b.w.fail("%s at %s: cancelled in its old home and posted here (G5)", key, b.r.name)
+		if hold := parcel[key]; b.rows[key] == nil {
+			b.rows[key] = &hold
+			b.accounts[hold.account].held -= min(hold.amount, 0)
 		}
 	}
 	b.fences[n] = fenceRow{epoch: max(b.fences[n].epoch, uint64(epoch)), home: true, blocked: parcel == nil}

@@ -94,11 +94,11 @@ func (r *region) adopt(sl int, o slot.Owner) {
 	case f.home:
 		f.epoch = max(f.epoch, uint64(o.Epoch))
 	default:
-		parcel := r.parcel(sl, o)
+		parcel, from := r.parcel(sl, o)
 		if parcel == nil {
 			return // who has it does not answer
 		}
-		r.bank.adopt(sl, o.Epoch, parcel)
+		r.bank.takeOver(from.bank, sl, o.Epoch, parcel)
 	}
 	r.adopted[sl] = o.Epoch
 }
@@ -117,7 +117,7 @@ func (r *region) caughtUp(lost int) bool {
 }
 
 // parcel finds what was released last: here, where a move was undone, or where the slot came from.
-func (r *region) parcel(sl int, o slot.Owner) map[string]barrierRow {
+func (r *region) parcel(sl int, o slot.Owner) (map[string]barrierRow, *region) {
 	after := slot.Epoch(0)
 	if o.Seal != nil {
 		after = o.Seal.Epoch
@@ -129,16 +129,16 @@ func (r *region) parcel(sl int, o slot.Owner) map[string]barrierRow {
 		}
 	}
 	if own != 0 {
-		return r.bank.released[parcelKey{sl, own}]
+		return r.bank.released[parcelKey{sl, own}], r
 	}
 	if o.Seal == nil {
-		return nil
+		return nil, nil
 	}
 	from := r.w.regions[o.Seal.Epoch.Region()-1]
 	if !r.w.reach(r.at, from.at) {
-		return nil
+		return nil, nil
 	}
-	return from.bank.released[parcelKey{sl, o.Seal.Epoch}]
+	return from.bank.released[parcelKey{sl, o.Seal.Epoch}], from
 }
 
 // lossOf says that slots taken from a region are not worked off.

@@ -23,12 +23,15 @@ type summary struct {
 	Adopting bool `json:"adopting,omitempty"`
 	// OpenOnUse means that a region opens the account only when its first posting arrives.
 	OpenOnUse bool `json:"open_on_use,omitempty"`
-	// Opening and Settled are digests of those states. Posted identifies the undamaged posted entries.
+	// Opening and Settled are digests of those states. Posted identifies the undamaged and the folded postings.
 	Opening int64 `json:"opening,string"`
 	Settled int64 `json:"settled,string"`
 	Posted  int64 `json:"posted,string"`
 	// EntriesDiffer means that the undamaged entries are not the ones that the record includes.
 	EntriesDiffer bool `json:"entries_differ,omitempty"`
+	// CheckpointDiffers means that lockstep_checkpoint disagrees with the record. Closed is the record's.
+	CheckpointDiffers bool `json:"checkpoint_differs,omitempty"`
+	Closed            bool `json:"closed,omitempty"`
 	// Damaged lists ended entries that fail their checksum. The scan of open holds covers pending ones.
 	Damaged []barrier.BranchKey `json:"damaged,omitempty"`
 	// Row and Want are set if the author's row differs from the record. Row is "" if it is missing.
@@ -112,6 +115,13 @@ func (s *store) summarize(ctx context.Context, ids []string, shallow bool) (_ ma
 	if err != nil {
 		return nil, fmt.Errorf("read the entries of %d accounts: %w", len(summed), err)
 	}
+	checkpoints, err := s.readCheckpoints(ctx, tx, summed)
+	if err != nil {
+		return nil, err
+	}
+	for _, id := range summed {
+		sums[id].addFolded(records[id], checkpoints[id])
+	}
 	if err := s.compare(ctx, tx, ids, records, sums, shallow); err != nil {
 		return nil, err
 	}
@@ -143,6 +153,15 @@ func (sum *summary) add(e entry) {
 	}
 }
 
+func (sum *summary) addFolded(stored storedRecord, c checkpoint) {
+	sum.hasEntries = sum.hasEntries || c != checkpoint{}
+	if stored.err == nil {
+		sum.CheckpointDiffers = c != stored.checkpoint()
+		c = stored.checkpoint()
+	}
+	sum.Posted += c.folded
+}
+
 // compare completes the summaries of some accounts' entries with their records and rows.
 func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records map[string]storedRecord, sums map[string]*summary, shallow bool) error {
 	recorded := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return unusable(records[id].err) })
@@ -172,6 +191,7 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records m
 				return fmt.Errorf("the record of account %q: %w", id, err)
 			}
 		}
+		sum.Closed = r.Closed
 		sum.OpenOnUse = s.initial != ""
 		sum.Opening, sum.Settled = digest(r.Opening), digest(r.Settled)
 		if shallow {

@@ -59,7 +59,8 @@ func (s *store) receiveOpenings(ctx context.Context, definitions []lifecycle.Def
 	invalid := map[string]error{}
 	var slots []int
 	for _, d := range definitions {
-		if err := errors.Join(barrier.CheckID("account", d.Account, maxAccountBytes), s.table.normalize(&d.Body)); err != nil {
+		unknown := s.requireKnownFields(d.Account, d.Body)
+		if err := errors.Join(barrier.CheckID("account", d.Account, maxAccountBytes), unknown, s.table.normalize(&d.Body)); err != nil {
 			invalid[d.Account] = err
 			continue
 		}
@@ -70,6 +71,7 @@ func (s *store) receiveOpenings(ctx context.Context, definitions []lifecycle.Def
 		if failures, err = s.openAll(ctx, tx, openings); err != nil || len(failures) == 0 {
 			return err
 		}
+		maps.DeleteFunc(failures, func(_ string, failure error) bool { return errors.Is(failure, errClosed) }) // The sender will close it too.
 		homes, err := s.barrier.AreHome(ctx, tx, slots)
 		for id, failure := range failures {
 			if homes[barrier.SlotOf(id)] && errors.Is(failure, barrier.ErrRefused) {
@@ -145,6 +147,9 @@ func (s *store) openRows(ctx context.Context, tx *sql.Tx, openings, rows map[str
 
 // checkOpening refuses an opening that differs from the account's first.
 func (a *account) checkOpening(opening string) error {
+	if a.Closed {
+		return closedError(a.id)
+	}
 	first := a.Opening
 	if err := a.store.table.normalize(&first); err != nil {
 		return err

@@ -23,6 +23,9 @@ type accountDigest struct {
 	Damaged       []branchKey `json:"damaged"`
 	Row           string      `json:"row"`
 	Want          string      `json:"want"`
+
+	CheckpointDiffers bool `json:"checkpoint_differs"`
+	Closed            bool `json:"closed"`
 }
 
 // trusted reports whether the account's record can be the source of a repair.
@@ -82,7 +85,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	switch {
 	case local.Unrecorded:
 		return importing("has no valid record in lockstep_account: it was never opened, or the record, or both the row and the entries that it refers to, were altered")
-	case source != nil && local.Opening != source.Opening:
+	case source != nil && local.Opening != source.Opening && local.Closed == source.Closed: // Closing erases part of the opening.
 		return importing("was opened with a different state than in its home, " + from)
 	case source != nil && local.Posted == source.Posted && (local.Settled != source.Settled || local.EntriesDiffer):
 		return importing("has the same postings as its home, " + from + ", but a different state")
@@ -93,6 +96,9 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 			return fmt.Sprintf("has no row; it should be %.300s", local.Want)
 		}
 		return fmt.Sprintf("is %.300s; it should be %.300s", local.Row, local.Want)
+	case local.CheckpointDiffers:
+		f.proposes("rewrite the checkpoint from the account's record", accountRepair{Do: "row", Account: f.Account})
+		return "has a missing or altered row in lockstep_checkpoint"
 	case local.EntriesDiffer && !explained:
 		return "has missing or altered rows in lockstep_entry; scan with a longer --since to restore them from the journal"
 	case len(local.Damaged) > 0:

@@ -130,6 +130,7 @@ func (c *regionStatusCmd) run(e *env, o *opened) error {
 		return err
 	}
 	printAccounts(e, status.Regions)
+	printRetention(e.out, status.Regions)
 	fmt.Fprintln(e.out, "last drift scan:", lastScan(status.Drift))
 	for _, pass := range status.Drift.Passes {
 		fmt.Fprintf(e.out, "drift pass over %s: %s\n", shown(pass.Participant), passProgress(pass))
