@@ -234,6 +234,10 @@ func (c *cleaning) raise(ctx context.Context, slots []int) error {
 func (c *cleaning) untimed(ctx context.Context) error {
 	d := c.b.dialect
 	cutoff := d.timeArg(c.o.Now().Add(-c.o.KeepUntimed))
+	undatedAreOld, err := c.b.undatedBefore(ctx, c.o.Now().Add(-c.o.KeepUntimed))
+	if err != nil {
+		return err
+	}
 	after := int64(0)
 	for {
 		rows, err := c.b.db.QueryContext(ctx, "SELECT id, gid, create_time < "+d.arg(1)+" FROM "+d.table()+" WHERE id > "+d.arg(2)+" ORDER BY id LIMIT "+fmt.Sprint(c.o.Batch), cutoff, after)
@@ -250,7 +254,7 @@ func (c *cleaning) untimed(ctx context.Context) error {
 				return err
 			}
 			n++
-			if !isOld.Bool {
+			if !isOld.Bool && (isOld.Valid || !undatedAreOld) {
 				young = isOld.Valid
 				continue
 			}

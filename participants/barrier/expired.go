@@ -14,14 +14,18 @@ import (
 
 // RowsBefore returns up to limit rows after an id that were written before a time, and the id of the last one.
 func (b *Barrier) RowsBefore(ctx context.Context, before time.Time, after int64, limit int) (old []Row, last int64, _ error) {
+	undatedAreOld, err := b.undatedBefore(ctx, before)
+	if err != nil {
+		return nil, 0, err
+	}
 	a, young := b.dialect.arg, false
 	query := fmt.Sprintf("SELECT %s, id, create_time >= %s FROM %s WHERE id > %s ORDER BY id LIMIT %d", rowColumns, a(1), b.Table(), a(2), limit)
-	err := bulk.EachRow(ctx, Reading(b.db), query, []any{b.dialect.timeArg(before), after}, func(rows *sql.Rows) error {
+	err = bulk.EachRow(ctx, Reading(b.db), query, []any{b.dialect.timeArg(before), after}, func(rows *sql.Rows) error {
 		var r Row
 		var id int64
 		var isYoung sql.NullBool
 		err := rows.Scan(append(r.fields(), &id, &isYoung)...)
-		if young = young || isYoung.Bool; !young {
+		if young = young || isYoung.Bool || !isYoung.Valid && !undatedAreOld; !young {
 			old = append(old, r)
 			last = id
 		}

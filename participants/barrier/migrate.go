@@ -28,6 +28,9 @@ func MigrateSchema(ctx context.Context, db *sql.DB, d Dialect, schema string) er
 	if err := markerTable(db, dialect, d).Migrate(ctx, format.Barrier, func() error { return migrateTables(ctx, db, dialect, d) }); err != nil {
 		return sqlformat.ExplainDenied(explainShard(ctx, db, dialect, d, err))
 	}
+	if err := migrateCreateTime(ctx, db, dialect); err != nil {
+		return err
+	}
 	return migrateBlocks(ctx, db, dialect, d)
 }
 

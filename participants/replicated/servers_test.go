@@ -9,6 +9,7 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -47,4 +48,23 @@ func onServer(env string) database {
 		})
 		return u.String(), name
 	}
+}
+
+func TestBarrierRowsWithoutATimeExpireWithTheFirstThatHasOne(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, databases["PostgreSQL"], true)
+	table := s.p.Barrier().Table()
+	s.age(9)
+	s.exec("UPDATE " + table + " SET create_time = NULL")
+	s.age(5)
+	wantRows := func(want int) {
+		t.Helper()
+		must(t, s.compact(-time.Hour))
+		if got := s.count(table); got != want {
+			t.Fatalf("%d rows are left, want %d", got, want)
+		}
+	}
+	wantRows(14)
+	s.exec("UPDATE " + table + " SET create_time = '2020-01-01' WHERE gid = 'other-9'")
+	wantRows(4)
 }
