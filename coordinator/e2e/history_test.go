@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"path/filepath"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -44,6 +45,8 @@ func TestACompactedOrderMovesWithoutHistoryAndIsNotChargedAgain(t *testing.T) {
 		t.Errorf("the status omits the compaction: %v\n%s", err, out)
 	}
 
+	a.west.kill()
+	a.west.restart()
 	a.succeed("region", "handover", "--from", "east", "--to", "west", "--slots", strconv.Itoa(slot.Of(name)), "--max-lag", "5m")
 	if status, release := a.east.raw("GET", fmt.Sprintf("/lockstep/released?slot=%d&epoch=200", slot.Of(name)), ""); status != 200 || strings.Contains(release, "order/") {
 		t.Errorf("the release must not list orders: %d %s", status, release)
@@ -53,7 +56,10 @@ func TestACompactedOrderMovesWithoutHistoryAndIsNotChargedAgain(t *testing.T) {
 	}
 	a.west.final("POST", "/v1/payments", purchase("2", name, name, 100, 1), 409, "Idempotency-Key", "k")
 	a.west.final("POST", "/v1/payments/"+paid.ID+"/refunds", m{"refund_no": "a", "amount": 60}, 200)
-	a.counted(100, 60, 1, 1)
+	eventually(t, time.Minute, "both regions have one payment and one refund", func() bool {
+		east, west := a.east.money(), a.west.money()
+		return east.Buyer.Spent == 100 && east.Merchant.Refunded == 60 && len(east.Faults) == 0 && reflect.DeepEqual(east, west)
+	})
 
 	a.coord["west"].kill()
 	eventually(t, time.Minute, "east stops compacting while west is down", func() bool {

@@ -122,8 +122,15 @@ func (s *Service) checkCompactable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if len(status.Issues) > 0 { // These include silent regions, replication lag, unapplied effects, blocked accounts and drift.
-		return errors.New(status.Issues[0].Summary)
+	findings, err := s.Findings(ctx, false)
+	if err != nil {
+		return err
+	} else if len(findings) > 0 {
+		return fmt.Errorf("%d drift findings are unresolved", len(findings))
+	}
+	// These are silent regions, replication lag, unapplied effects and blocked accounts. A slow drift scan needs compaction, not a pause.
+	if problems := issues(status.Regions, "", DriftStatus{}); len(problems) > 0 {
+		return errors.New(problems[0].Summary)
 	}
 	for _, r := range status.Regions {
 		var doubts admin.List
