@@ -41,6 +41,9 @@ type Options struct {
 	Classes []string
 	// Beds of the deployments, one after the other, over again. Empty: SQLite alone.
 	Beds []Bed
+	// Apart, if set, is a further deployment that runs at the same time. It takes the classes that need a deployment to themselves.
+	// It requires that Each is at most PerDeployment and that Classes is empty.
+	Apart *Bed
 	// Quiet is how many transactions the quiet control is to reconcile; 0: there is none.
 	Quiet int
 	// Limit is how long a seed may stay unfound, and how long it may stay unrepaired after that, before it is scaled.
@@ -139,27 +142,21 @@ func Run(ctx context.Context, o Options) *Result {
 		beds[n] = o.Beds[n%len(o.Beds)]
 	}
 	quiet := shares(o.Quiet, beds)
+	shared, joinApart := startApart(ctx, o, runs)
 	for n := range runs {
 		each := min(PerDeployment, o.Each-n*PerDeployment)
 		if each < 1 || ctx.Err() != nil {
 			break
 		}
-		w := &world{o: o, bed: beds[n], dir: filepath.Join(o.Dir, fmt.Sprintf("sweep-%d", n+1)), log: history.New(), rnd: rand.New(rand.NewPCG(o.Seed, uint64(n))),
-			home: map[string]int{}, ops: map[string]history.Op{}, taken: map[string]bool{}, takenGids: map[string]bool{}, false: map[string]string{}, lagged: map[string]bool{}, spoiled: map[string]bool{}, truncated: map[string]bool{}}
-		err := w.run(ctx, each, quiet[n], res)
-		if err != nil { // it was broken off: what still had time is neither found nor missed
-			for _, s := range w.seeds {
-				if !s.over() && !w.given(s) {
-					s.SeenBy = nil
-				}
-			}
-		}
+		w := newWorld(shared, beds[n], n)
+		err := w.runToEnd(ctx, each, quiet[n], res)
 		res.add(w)
 		if err != nil {
 			res.Harness = err.Error()
 			break
 		}
 	}
+	joinApart(res)
 	res.settle(o.Classes)
 	return res
 }

@@ -101,6 +101,11 @@ func (c *runCmd) sweep(ctx context.Context, out io.Writer, run *report.Run, own 
 		}
 		bed.Name = fmt.Sprintf("wallets on %s and %s, journals on %s and SQLite", kindOf(bed.Wallets[0]), kindOf(bed.Wallets[1]), kindOf(bed.Journal))
 		o.Beds = append(o.Beds, bed)
+		if runs == 1 && len(classes) == 0 && own == nil {
+			o.Apart = &sweep.Bed{Name: bed.Name}
+			one(o.Apart, &o.Apart.Wallets[0], &o.Apart.Barrier[0], kinds[0], "east")
+			one(o.Apart, &o.Apart.Wallets[1], &o.Apart.Barrier[1], kinds[1], "west")
+		}
 	}
 	if err != nil {
 		return err
