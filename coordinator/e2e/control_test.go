@@ -122,6 +122,7 @@ func TestAHandoverStartedOverHTTPIsResumedFromTheCLI(t *testing.T) {
 	load.endUnsure(time.Minute, nil)
 	api.call("POST "+path+"/abort", "", http.StatusConflict, nil)
 	api.call("POST recovery/abandon", `{"from":"east","dry_run":true}`, http.StatusOK, nil)
+	api.call("POST recovery/waive-holds", `{"from":"west","confirm_region":"west"}`, http.StatusConflict, nil)
 	api.call("POST recovery/unstop", `{"region":"west","origin":"east","slot":0}`, http.StatusConflict, nil)
 	api.call("POST drift/decisions", `{"id":"none","decision":"accept","reason":"test"}`, http.StatusNotFound, nil)
 	api.call("GET policy", "", http.StatusOK, nil)

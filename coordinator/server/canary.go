@@ -26,16 +26,23 @@ func (s *Server) mountMoves(mux *http.ServeMux) {
 			http.Error(w, fmt.Sprintf("seals, by slot, are wanted: %v", err), http.StatusBadRequest)
 			return
 		}
-		reached := []int{}
 		for n, seal := range in.Seals {
 			if n < 0 || n >= slot.Count || seal == nil {
 				http.Error(w, fmt.Sprintf("seals: slot %d is not 0 to %d, or has none", n, slot.Count-1), http.StatusBadRequest)
 				return
 			}
-			there, err := s.journal.Reached(r.Context(), n, seal)
-			if err != nil {
-				s.log.Warn("whether the journal has everything up to a seal is not known", "slot", n, "err", err)
-			} else if there {
+		}
+		checks, err := s.journal.CheckSeals(r.Context(), in.Seals)
+		if err != nil {
+			s.log.Warn("could not compare the journal with the seals", "slots", len(in.Seals), "err", err)
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		reached := []int{}
+		for n, check := range checks {
+			if check.Err != nil {
+				s.log.Warn("whether the journal has everything up to a seal is not known", "slot", n, "err", check.Err)
+			} else if check.Reached {
 				reached = append(reached, n)
 			}
 		}

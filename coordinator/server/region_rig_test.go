@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -84,24 +85,35 @@ func (w *purse) refuses(yes bool) {
 }
 
 // survive starts west in a deployment whose slots are as owner says.
-func survive(t *testing.T, owner func(n int) string) *survivor {
+func survive(t *testing.T, owner func(n int) string, args ...string) *survivor {
 	t.Helper()
+	return surviveWith(t, "", owner, args...)
+}
+
+// surviveWith adds the region north if it has an admin URL.
+func surviveWith(t *testing.T, north string, owner func(n int) string, args ...string) *survivor {
+	t.Helper()
+	names := []string{"east", "west"}
+	if north != "" {
+		names = append(names, "north")
+		north = fmt.Sprintf("  north: {grpc: [\"127.0.0.1:1\"], admin: [%q], kafka: [\"127.0.0.1:1\"]}\n", north)
+	}
 	arb, at := arbitertest.Start(t)
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
-	if err := arb.Init(ctx, []string{"east", "west"}, time.Now(), owner); err != nil {
+	if err := arb.Init(ctx, names, time.Now(), owner); err != nil {
 		t.Fatal(err)
 	}
 	w := &purse{adopted: map[int]bool{}}
 	srv := httptest.NewServer(w)
 	t.Cleanup(srv.Close)
-	can := &registry.Capabilities{Fenced: true, Apply: true, Movable: true, Tries: true, Settle: true}
+	can := &registry.Capabilities{Fenced: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true}
 	if err := registry.Set(ctx, arb, registry.Participant{Name: "wallet", Endpoints: map[string]string{"east": "http://127.0.0.1:1", "west": srv.URL}, Can: can}); err != nil {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "regions.yaml")
-	put(t, file, fmt.Sprintf("arbiter: [%q]\nregions:\n  east: {grpc: [\"127.0.0.1:1\"], admin: [\"http://127.0.0.1:1\"], kafka: [\"127.0.0.1:1\"]}\n  west: {grpc: [\"127.0.0.1:1\"], admin: [\"http://127.0.0.1:1\"], kafka: [\"127.0.0.1:1\"]}\n", at))
-	return &survivor{process: serve(t, "--region=west", "--ready-without-kafka", "--regions-file="+file), arbiter: arb, wallet: w}
+	put(t, file, fmt.Sprintf("arbiter: [%q]\nregions:\n  east: {grpc: [\"127.0.0.1:1\"], admin: [\"http://127.0.0.1:1\"], kafka: [\"127.0.0.1:1\"]}\n  west: {grpc: [\"127.0.0.1:1\"], admin: [\"http://127.0.0.1:1\"], kafka: [\"127.0.0.1:1\"]}\n", at)+north)
+	return &survivor{process: serve(t, append(args, "--region=west", "--ready-without-kafka", "--regions-file="+file)...), arbiter: arb, wallet: w}
 }
 
 // eastEpoch is east's first, westEpoch what west has after it.
@@ -124,8 +136,10 @@ func (s *survivor) take(heads map[int]record.Head) {
 		to := slot.Owner{Region: "west", Epoch: westEpoch, Status: slot.Active, Lost: eastEpoch, Seal: seal, Risk: slot.Risk{Policy: slot.Allow}}
 		changes = append(changes, arbiter.Change{Slot: n, From: owners[n], To: to})
 	}
-	if err := s.arbiter.Change(s.t.Context(), changes...); err != nil {
-		s.t.Fatal(err)
+	for some := range slices.Chunk(changes, 20) {
+		if err := s.arbiter.Change(s.t.Context(), some...); err != nil {
+			s.t.Fatal(err)
+		}
 	}
 	eventually(s.t, "the slots were taken", func() bool {
 		m := s.regions.place.Owners()

@@ -168,7 +168,7 @@ func (s *Server) buildRegions() error {
 	}
 	r.place.SetRegions(dep, withoutRemoved(r.file, &dep))
 	r.applier = applier.New(applier.Config{
-		Self: s.cfg.Region, Journal: polledJournal{s.journal}, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
+		Self: s.cfg.Region, Journal: polledJournal{s.journal.Merged()}, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
 		Ends:    func(each func(origin, slot int, seq uint64)) { r.replica.Ends(each) },
 		Applies: s.applies, Log: s.log,
 	})
@@ -180,7 +180,7 @@ func (s *Server) buildRegions() error {
 	}
 	r.takeover.Dependencies = takeover.Dependencies{
 		Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Participants: r.http,
-		Arbiter: r.arbiter, Journal: s.journal, Store: s.regionStore(), Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier,
+		Arbiter: r.arbiter, Journal: s.journal.Merged(), Store: s.regionStore(), Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier,
 	}
 	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}
 	return s.gaugeArbiter()

@@ -72,7 +72,7 @@ func (s *Server) applies(origin, n int) bool {
 }
 
 // polledJournal lets the applier poll its positions cheaply.
-type polledJournal struct{ *journal.Journal }
+type polledJournal struct{ *journal.Merged }
 
 // Applied implements applier.Journal.
 func (j polledJournal) Applied(ctx context.Context) (map[[2]int]uint64, error) {

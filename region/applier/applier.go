@@ -528,18 +528,25 @@ func (a *Applier) effectsOf(ctx context.Context, at [2]int, ev *toldEvent) (*pen
 		return p, nil
 	}
 	tx, err := a.transaction(ctx, ev)
-	if err != nil || tx == nil || tx.State.Phase != txn.PhaseCommitted || tx.State.Mode != txn.ModeTCC {
-		return p, err
+	if err == nil && tx != nil {
+		p.effects, err = a.effects(tx, at[1])
+	}
+	return p, err
+}
+
+func (a *Applier) effects(tx *record.Tx, n int) (effects []*effect, _ error) {
+	if tx.State.Phase != txn.PhaseCommitted || tx.State.Mode != txn.ModeTCC {
+		return nil, nil
 	}
 	if tx.Trimmed {
-		return p, fmt.Errorf("transaction %q: its body was trimmed before its effects were applied", string(ev.gid))
+		return nil, fmt.Errorf("transaction %q: its body was trimmed before its effects were applied", string(tx.State.Gid))
 	}
 	for i := range tx.State.Branches {
-		if e := (&effect{tx: tx, branch: i}); a.effect(e, at[1]) {
-			p.effects = append(p.effects, e)
+		if e := (&effect{tx: tx, branch: i}); a.effect(e, n) {
+			effects = append(effects, e)
 		}
 	}
-	return p, nil
+	return effects, nil
 }
 
 func (a *Applier) transaction(ctx context.Context, ev *toldEvent) (*record.Tx, error) {

@@ -1,7 +1,6 @@
 package applier
 
 import (
-	"context"
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -39,30 +38,14 @@ func (a *Applier) noteFailures(w *work) {
 	a.failures.Store(w.at, list)
 }
 
-// Backlog returns the calls that a chain may still need, up to event end. It reads the journal, so it also covers chains
-// that another process applies. The calls are safe to repeat.
-func (a *Applier) Backlog(ctx context.Context, origin, n int, end uint64) (calls []*engine.Call, err error) {
-	for read := a.Have(origin, n); read < end; {
-		events, err := a.cfg.Journal.EventsAfter(ctx, origin, n, read, int(min(windowEvents, end-read)))
-		if err != nil {
-			return nil, err
+// Owed returns the calls that apply a finished transaction of slot n in this region. They are safe to repeat.
+func (a *Applier) Owed(tx *record.Tx, n int) (calls []*engine.Call, err error) {
+	effects, err := a.effects(tx, n)
+	for _, e := range effects {
+		if e.call == nil {
+			return nil, fmt.Errorf("a participant of %q is not registered", string(tx.State.Gid))
 		}
-		if len(events) == 0 {
-			return nil, fmt.Errorf("slot %d has events up to %d, and its seal is %d", n, read, end)
-		}
-		for _, ev := range events {
-			p, err := a.effectsOf(ctx, [2]int{origin, n}, &toldEvent{seq: ev.Head.Seq, gid: ev.Gid, finish: ev.Kind == record.KindFinish})
-			if err != nil {
-				return nil, err
-			}
-			for _, e := range p.effects {
-				if e.call == nil {
-					return nil, fmt.Errorf("a participant of %q is not registered", string(ev.Gid))
-				}
-				calls = append(calls, e.call)
-			}
-			read = ev.Head.Seq
-		}
+		calls = append(calls, e.call)
 	}
-	return calls, nil
+	return calls, err
 }

@@ -147,18 +147,7 @@ func (j *Journal) EventsAfter(ctx context.Context, origin, n int, after uint64, 
 	if err != nil {
 		return nil, fmt.Errorf("read events of slot %d in the journal at %s: %w", n, j.where, err)
 	}
-	for i := range out {
-		if out[i].Head.Seq != after+1+uint64(i) {
-			return out[:i], nil
-		}
-		if trimmed[i] {
-			if i == 0 {
-				return nil, fmt.Errorf("event %d of slot %d, origin %d, %q: %w", out[i].Head.Seq, n, origin, string(out[i].Gid), ErrTrimmed)
-			}
-			return out[:i], nil
-		}
-	}
-	return out, nil
+	return spanEvents{events: out, trimmed: trimmed}.contiguous(after)
 }
 
 // chain reads what there is of a chain from after+1 to last, in order.
@@ -194,25 +183,8 @@ func (j *Journal) chainIn(ctx context.Context, q querierRows, origin, n int, aft
 // Reached says whether this journal has the chain of the seal's origin up to the seal. A chain here that contradicts the
 // seal is ErrContradicts.
 func (j *Journal) Reached(ctx context.Context, n int, seal *slot.Seal) (bool, error) {
-	if seal == nil || seal.Forced && seal.Seq == 0 {
-		return true, nil
-	}
-	if seal.Seq == 0 {
-		return false, nil
-	}
-	events, _, err := j.chain(ctx, seal.Epoch.Region(), n, seal.Seq-1, seal.Seq)
-	if err != nil {
-		return false, fmt.Errorf("read the seal of slot %d in the journal at %s: %w", n, j.where, err)
-	}
-	if len(events) == 0 {
-		return false, nil
-	}
-	e := &events[0]
-	same := slot.SealOf(seal.Epoch, e.Head.Seq, e.Head.Chain[:]).Chain == seal.Chain
-	if !same || !seal.Forced && (e.Kind != record.KindSeal || e.Epoch != uint64(seal.Epoch)) {
-		return false, fmt.Errorf("the journal at %s has a %s of epoch %d where slot %d's seal of epoch %d is: %w", j.where, e.Kind, e.Epoch, n, seal.Epoch, ErrContradicts)
-	}
-	return true, nil
+	checks, err := j.CheckSeals(ctx, map[int]*slot.Seal{n: seal})
+	return checks[n].Reached, errors.Join(err, checks[n].Err)
 }
 
 // Carried gives the live records that left slot n with an epoch, as they were: of each transaction the latest, and none

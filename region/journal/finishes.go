@@ -16,7 +16,7 @@ type Finish struct{ Epoch, Seq uint64 }
 // Finishes returns the finish events of the given transactions. Unknown and unfinished transactions are left out.
 func (j *Journal) Finishes(ctx context.Context, gids []string) (map[string]Finish, error) {
 	out := make(map[string]Finish, len(gids))
-	for chunk := range slices.Chunk(gids, 100) {
+	for chunk := range slices.Chunk(gids, statementRows) {
 		if err := j.readFinishes(ctx, chunk, out); err != nil {
 			return nil, fmt.Errorf("read finished transactions in the journal at %s: %w", j.where, err)
 		}

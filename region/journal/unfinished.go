@@ -3,8 +3,10 @@ package journal
 import (
 	"cmp"
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -26,11 +28,8 @@ type Left struct {
 // The record of a decided transaction says what its decision says: nothing of the calls made since, unless it was carried
 // after its decision.
 func (j *Journal) Unfinished(ctx context.Context, n int) ([]Left, error) {
-	out, err := j.unfinished(ctx, n)
-	if err != nil {
-		return nil, fmt.Errorf("read what is unfinished in slot %d in the journal at %s: %w", n, j.where, err)
-	}
-	return out, nil
+	left, damaged, err := j.UnfinishedIn(ctx, []int{n})
+	return left[n], errors.Join(err, damaged[n])
 }
 
 // slotsAtOnce bounds the slots of one question to the database.
@@ -38,24 +37,14 @@ const slotsAtOnce = 256
 
 // AnyUnfinished gives those of the slots in which Unfinished may find something; a region that is lost has nothing open in most.
 func (j *Journal) AnyUnfinished(ctx context.Context, slots []int) (map[int]bool, error) {
+	left, damaged, err := j.UnfinishedIn(ctx, slots)
 	out := map[int]bool{}
-	for part := range slices.Chunk(slots, slotsAtOnce) {
-		args := make([]any, len(part))
-		for i, n := range part {
-			args[i] = n
-		}
-		in := "IN (?" + strings.Repeat(", ?", len(part)-1) + ")"
-		for _, query := range []string{
-			"SELECT DISTINCT slot FROM lockstep_journal WHERE slot " + in + " AND finish_seq IS NULL",
-			`SELECT e.slot FROM lockstep_event e WHERE e.slot ` + in + ` AND e.kind = 3
-				AND e.epoch >= (SELECT coalesce(max(s.epoch), 0) FROM lockstep_event s WHERE s.slot = e.slot AND s.kind = 4) GROUP BY e.slot`,
-		} {
-			if err := j.slotsOf(ctx, query, args, out); err != nil {
-				return nil, fmt.Errorf("read in which slots something is unfinished in the journal at %s: %w", j.where, err)
-			}
+	for _, n := range slots {
+		if len(left[n]) > 0 || damaged[n] != nil {
+			out[n] = true
 		}
 	}
-	return out, nil
+	return out, err
 }
 
 // DecidedBefore gives the transactions of slots that were decided before a time (unix ms) and are not finished here.
@@ -83,82 +72,73 @@ func (j *Journal) DecidedBefore(ctx context.Context, slots []int, before int64) 
 	return out, nil
 }
 
-func (j *Journal) slotsOf(ctx context.Context, query string, args []any, into map[int]bool) error {
-	rows, err := j.read.QueryContext(ctx, j.d.bind(query), args...)
-	if err != nil {
-		return err
+// UnfinishedIn is Unfinished for many slots, with two statements. A slot with an unreadable record is in damaged and not in left.
+func (j *Journal) UnfinishedIn(ctx context.Context, slots []int) (left map[int][]Left, damaged map[int]error, err error) {
+	if len(slots) == 0 {
+		return nil, nil, nil
 	}
-	defer rows.Close()
-	for rows.Next() {
-		var n int
-		if err := rows.Scan(&n); err != nil {
-			return err
+	u := unfinished{left: map[int]map[txn.Gid]Left{}, damaged: map[int]error{}}
+	for _, n := range slots {
+		u.left[n] = map[txn.Gid]Left{}
+	}
+	in, args := j.inSlots(slots)
+	if err := j.eachRow(ctx, selectRow+"WHERE slot "+in+" AND finish_seq IS NULL", args, u.addDecided); err != nil {
+		return nil, nil, fmt.Errorf("read the unfinished transactions in the journal at %s: %w", j.where, err)
+	}
+	// A record that was carried before the last seal was carried again with it, or had ended.
+	carried := `SELECT e.slot, e.gid, e.body FROM lockstep_event e WHERE e.slot ` + in + ` AND e.kind = 3
+		AND e.epoch >= (SELECT coalesce(max(s.epoch), 0) FROM lockstep_event s WHERE s.slot = e.slot AND s.kind = 4)
+		AND (SELECT t.finish_seq FROM lockstep_journal t WHERE t.gid = e.gid) IS NULL ORDER BY e.epoch, e.seq`
+	if err := j.eachRow(ctx, carried, args, u.addCarried); err != nil {
+		return nil, nil, fmt.Errorf("read the carried transactions in the journal at %s: %w", j.where, err)
+	}
+	left = map[int][]Left{}
+	for n, byGid := range u.left {
+		if u.damaged[n] == nil {
+			left[n] = slices.SortedFunc(maps.Values(byGid), func(a, b Left) int { return cmp.Compare(a.Gid, b.Gid) })
 		}
-		into[n] = true
 	}
-	return rows.Err()
+	return left, u.damaged, nil
 }
 
-func (j *Journal) unfinished(ctx context.Context, n int) ([]Left, error) {
-	left := map[txn.Gid]Left{}
-	rows, err := j.read.QueryContext(ctx, j.d.bind(selectRow+"WHERE slot = ? AND finish_seq IS NULL"), n)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	for rows.Next() {
-		var s stored
-		if err := s.scan(rows.Scan); err != nil {
-			return nil, err
-		}
-		tx, err := s.tx()
-		if err != nil {
-			return nil, err
-		}
-		b, err := tx.Encode()
-		if err != nil {
-			return nil, err
-		}
-		left[s.row.Gid] = Left{Gid: s.row.Gid, Record: b, Decided: true}
-	}
-	if err := rows.Err(); err != nil {
-		return nil, err
-	}
-	if err := j.carriedLive(ctx, n, left); err != nil {
-		return nil, err
-	}
-	out := make([]Left, 0, len(left))
-	for _, l := range left {
-		out = append(out, l)
-	}
-	slices.SortFunc(out, func(a, b Left) int { return cmp.Compare(a.Gid, b.Gid) })
-	return out, nil
+// unfinished collects the result of UnfinishedIn.
+type unfinished struct {
+	left    map[int]map[txn.Gid]Left
+	damaged map[int]error
 }
 
-// carriedLive adds the carried records that are live. What was carried before the last seal was carried again with it, or
-// had ended.
-func (j *Journal) carriedLive(ctx context.Context, n int, left map[txn.Gid]Left) error {
-	rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT e.gid, e.body FROM lockstep_event e WHERE e.slot = ? AND e.kind = 3
-		AND e.epoch >= (SELECT coalesce(max(s.epoch), 0) FROM lockstep_event s WHERE s.slot = ? AND s.kind = 4)
-		AND NOT EXISTS (SELECT 1 FROM lockstep_journal t WHERE t.gid = e.gid AND t.finish_seq IS NOT NULL) ORDER BY e.epoch, e.seq`), n, n)
-	if err != nil {
+func (u unfinished) addDecided(rows *sql.Rows) error {
+	var s stored
+	if err := s.scan(rows.Scan); err != nil {
 		return err
 	}
-	defer rows.Close()
-	for rows.Next() {
-		var gid, body []byte
-		if err := rows.Scan(&gid, &body); err != nil {
-			return err
-		}
-		tx, err := record.Decode(body)
-		if err != nil {
-			return fmt.Errorf("the carried record of %q: %w", string(gid), err)
-		}
-		decided := tx.State.Phase.Decided()
-		if have, ok := left[txn.Gid(gid)]; ok && have.Decided && !decided {
-			continue // its decision came later
-		}
-		left[txn.Gid(gid)] = Left{Gid: txn.Gid(gid), Record: body, Decided: decided}
+	left := Left{Gid: s.row.Gid, Decided: true}
+	tx, err := s.tx()
+	if err == nil {
+		left.Record, err = tx.Encode()
 	}
-	return rows.Err()
+	if err != nil {
+		u.damaged[s.row.Slot] = fmt.Errorf("the journal's record of %q: %w", string(left.Gid), err)
+		return nil
+	}
+	u.left[s.row.Slot][left.Gid] = left
+	return nil
+}
+
+func (u unfinished) addCarried(rows *sql.Rows) error {
+	var n int
+	var gid, body []byte
+	if err := rows.Scan(&n, &gid, &body); err != nil {
+		return err
+	}
+	tx, err := record.Decode(body)
+	if err != nil {
+		u.damaged[n] = fmt.Errorf("the carried record of %q: %w", string(gid), err)
+		return nil
+	}
+	// An undecided record is older than a decision.
+	if decided := tx.State.Phase.Decided(); decided || !u.left[n][txn.Gid(gid)].Decided {
+		u.left[n][txn.Gid(gid)] = Left{Gid: txn.Gid(gid), Record: body, Decided: decided}
+	}
+	return nil
 }

@@ -1,6 +1,7 @@
 package place
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -47,25 +49,18 @@ func (p *Place) Arrivals(ctx context.Context, moves []engine.Move) ([]engine.Arr
 // may have left no event, and then nothing has waited for what a third region did before it: its decisions, and what it carried
 // over. What was read before that was here is read again.
 func (p *Place) sinceEarlier(ctx context.Context, moves []engine.Move, seals map[int][]slot.Seal, out []engine.Arrival) error {
+	asked := make([]bool, len(moves))
+	var all sync.WaitGroup // The journal merges concurrent reads.
+	for i, m := range moves {
+		if out[i].Err == nil && m.Owner.Seal.Forced {
+			all.Go(func() { asked[i], out[i].Err = p.reachedEarlier(ctx, m, seals[m.Slot]) })
+		}
+	}
+	all.Wait()
 	var late []engine.Move
 	var at []int
 	for i, m := range moves {
-		if out[i].Err != nil || !m.Owner.Seal.Forced {
-			continue
-		}
-		asked := false
-		for _, s := range seals[m.Slot] {
-			if s.Epoch >= m.Owner.Seal.Epoch || s.Epoch.Region() == p.index || s.Epoch.Region() == m.Owner.Seal.Epoch.Region() || slot.Overtaken(seals[m.Slot], s) {
-				continue
-			}
-			asked = true
-			if reached, err := p.cfg.Reached(ctx, m.Slot, &s); err != nil {
-				out[i].Err = err
-			} else if !reached {
-				out[i].Err = engine.ErrNotYet
-			}
-		}
-		if asked && out[i].Err == nil {
+		if asked[i] && out[i].Err == nil {
 			late, at = append(late, m), append(at, i)
 		}
 	}
@@ -80,6 +75,20 @@ func (p *Place) sinceEarlier(ctx context.Context, moves []engine.Move, seals map
 		out[i] = again[k]
 	}
 	return nil
+}
+
+// reachedEarlier fails unless the journal has reached the seals that third regions wrote before a move. It reports whether there are any.
+func (p *Place) reachedEarlier(ctx context.Context, m engine.Move, seals []slot.Seal) (asked bool, _ error) {
+	for _, s := range seals {
+		if s.Epoch >= m.Owner.Seal.Epoch || s.Epoch.Region() == p.index || s.Epoch.Region() == m.Owner.Seal.Epoch.Region() || slot.Overtaken(seals, s) {
+			continue
+		}
+		if reached, err := p.cfg.Reached(ctx, m.Slot, &s); err != nil || !reached {
+			return true, cmp.Or(err, engine.ErrNotYet)
+		}
+		asked = true
+	}
+	return asked, nil
 }
 
 // ended gives where the last of this region's epochs of a slot before the move's owner ended, and whether by force.
@@ -336,10 +345,13 @@ func (p *Place) adoptForced(ctx context.Context, part *registry.Participant, mov
 	if len(lifted) == 0 {
 		return errors.Join(late...)
 	}
+	var closing errgroup.Group
+	closing.SetLimit(adoptionsAtOnce)
 	for _, m := range closed {
-		if err := p.cfg.Close(ctx, m.Slot, m.Owner.Seal.Epoch); err != nil {
-			return err
-		}
+		closing.Go(func() error { return p.cfg.Close(ctx, m.Slot, m.Owner.Seal.Epoch) })
+	}
+	if err := closing.Wait(); err != nil {
+		return err
 	}
 	_, err := p.post(ctx, endpoint, "/lockstep/risk", taken(lifted))
 	return errors.Join(append(late, err)...)

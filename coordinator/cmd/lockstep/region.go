@@ -28,6 +28,7 @@ type regionCmd struct {
 	Unstop     regionUnstopCmd     `cmd:"" help:"Resume replication of a stopped slot after you have repaired the cause. No event is skipped."`
 	Divergence regionDivergenceCmd `cmd:"" help:"What a lost region that is back says otherwise: a proposed settlement per transaction, and the note that it was done."`
 	Settle     regionSettleCmd     `cmd:"" help:"Declare a failed region's unreplicated transactions lost, when its disks cannot be recovered."`
+	WaiveHolds regionWaiveHoldsCmd `cmd:"" help:"Let failed-over accounts spend although a surviving coordinator has not reported its holds. They may then spend reserved money. Prefer to restore that coordinator, or to fail its region over too."`
 	Restored   regionRestoredCmd   `cmd:"" help:"After restoring the arbiter from a backup, raise every epoch above those used since the backup."`
 	Add        regionAddCmd        `cmd:"" help:"Add a region to a running deployment and copy the accounts to it."`
 	Remove     regionRemoveCmd     `cmd:"" help:"Permanently remove a region that owns no slots."`

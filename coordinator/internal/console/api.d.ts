@@ -543,6 +543,17 @@ interface ApiUnstopped {
   was_stopped: boolean;
 }
 
+interface ApiWaiveHoldsRequest {
+  from: string;
+  confirm_region: string;
+  why: string;
+  dry_run?: boolean;
+}
+
+interface ApiWaivedHolds {
+  slots: number;
+}
+
 interface ConductEntry {
   at: string;
   who: string;

@@ -129,6 +129,7 @@ func routes() []route {
 		define("GET divergences", viewer, "List the transactions whose outcome differs between a failed region and the new owner", none{}, (*call).divergences),
 		define("POST divergences/settle", admin, "Settle divergent transactions and wait for recovery", control.SettleRequest{WaitMillis: 60_000}, forward((*control.Service).Settle)),
 		define("POST recovery/abandon", admin, "Give up the unreplicated transactions of a permanently lost region", control.AbandonRequest{Why: control.NoReason}, forward((*control.Service).Abandon)),
+		define("POST recovery/waive-holds", admin, "Let failed-over accounts spend without unreported holds", control.WaiveHoldsRequest{Why: control.NoReason}, forward((*control.Service).WaiveHolds)),
 		define("POST recovery/unstop", admin, "Resume the replication of a stopped slot", control.UnstopRequest{Why: control.NoReason}, forward((*control.Service).Unstop)),
 
 		define("GET participants", viewer, "List the participants", none{}, (*call).participants),

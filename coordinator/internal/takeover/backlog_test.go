@@ -31,7 +31,7 @@ func TestRecoveryReadsOnlyNeededDecisionsOfABacklog(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = j.Close() }()
-	s, eastEpoch := &Service{Dependencies: Dependencies{Arbiter: arb, Journal: j}}, slot.Initial(1)
+	s, eastEpoch := &Service{Dependencies: Dependencies{Arbiter: arb, Journal: j.Merged()}}, slot.Initial(1)
 	const count = 2*decisionsPage + 50
 	n, maker := slot.Of("backlog"), sample.Maker{Epoch: uint64(eastEpoch)}
 	gid := func(i int) string { return fmt.Sprintf("{backlog}%03d", i) }

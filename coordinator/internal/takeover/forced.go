@@ -1,21 +1,18 @@
 package takeover
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -32,21 +29,23 @@ func (s *Service) arrivals(ctx context.Context, moves []engine.Move) ([]engine.A
 	if err != nil {
 		return nil, err
 	}
+	// A chain that does not end at its seal may be past it, or contradict it.
+	unsure := map[int]*slot.Seal{}
+	for _, m := range moves {
+		if seal := m.Owner.Seal; seal.Forced && marks[[2]int{seal.Epoch.Region(), m.Slot}] != (head{seal.Seq, seal.Chain}) {
+			unsure[m.Slot] = seal
+		}
+	}
+	checks, err := s.Journal.CheckSeals(ctx, unsure)
+	if err != nil {
+		return nil, err
+	}
 	for i, m := range moves {
-		seal := m.Owner.Seal
-		if !seal.Forced {
-			out[i].Live, out[i].Err = s.Replica.Carried(ctx, m.Slot, seal)
-			continue
-		}
-		reached, err := marks[[2]int{seal.Epoch.Region(), m.Slot}] == head{seal.Seq, seal.Chain}, error(nil)
-		if !reached { // it may be past the seal, or contradict it
-			reached, err = s.Journal.Reached(ctx, m.Slot, seal)
-		}
-		switch {
-		case err != nil:
-			out[i].Err = err
-		case !reached:
-			out[i].Err = engine.ErrNotYet
+		switch check, checked := checks[m.Slot]; {
+		case !m.Owner.Seal.Forced:
+			out[i].Live, out[i].Err = s.Replica.Carried(ctx, m.Slot, m.Owner.Seal)
+		case checked && !check.Reached:
+			out[i].Err = cmp.Or(check.Err, engine.ErrNotYet)
 		default:
 			forced, at = append(forced, m.Slot), append(at, i)
 		}
@@ -131,81 +130,6 @@ type left struct {
 	unposted error
 }
 
-// readsAtOnce bounds the slots whose decisions are read from the arbiter side by side: it may be far away.
-const readsAtOnce = 32
-
-// recovered gives what journal and arbiter know of slots that were taken. Nothing is decided any more in the epochs that were
-// lost, so that of many slots one look at the arbiter says in which there is anything to read.
-func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
-	if len(slots) == 0 {
-		return nil, nil
-	}
-	arb := s.Arbiter
-	var dep arbiter.Deployment
-	var decided *[slot.Count]int
-	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() (err error) { dep, err = arb.Deployment(gctx); return err }) // as it is now: it may have been restored since this process began
-	g.Go(func() (err error) { decided, err = arb.CountDecisions(gctx, slots); return err })
-	if err := g.Wait(); err != nil {
-		return nil, err
-	}
-	open, err := s.Journal.AnyUnfinished(ctx, slots)
-	if err != nil {
-		return nil, err
-	}
-	out := make([]left, len(slots))
-	g = &errgroup.Group{}
-	g.SetLimit(readsAtOnce)
-	for i, n := range slots {
-		if decided[n] == 0 && !open[n] {
-			continue
-		}
-		g.Go(func() error {
-			out[i].records, out[i].err = s.driven(ctx, n, decided[n], uint64(dep.RestoredEpoch))
-			return nil // the others are read all the same
-		})
-	}
-	return out, g.Wait()
-}
-
-// driven is recovered for one slot, which has count decisions in the arbiter.
-func (s *Service) driven(ctx context.Context, n, count int, restored uint64) ([][]byte, error) {
-	open, err := s.Journal.Unfinished(ctx, n)
-	if err != nil {
-		return nil, err
-	}
-	k := recovery.Known{Decisions: map[txn.Gid][]byte{}, RestoredEpoch: restored, AtMillis: time.Now().UnixMilli(),
-		Finished: func(gid txn.Gid) (bool, error) {
-			tx, err := s.Journal.Get(ctx, gid)
-			return tx != nil && tx.State.Phase.Finished(), err
-		}}
-	if k.Ended, err = s.ended(ctx, n); err != nil {
-		return nil, err
-	}
-	var gids []string
-	for _, l := range open {
-		k.Records, gids = append(k.Records, l.Record), append(gids, string(l.Gid))
-	}
-	decisions, err := s.neededDecisions(ctx, n, count, gids)
-	if err != nil {
-		return nil, err
-	}
-	for gid, body := range decisions {
-		k.Decisions[txn.Gid(gid)] = body
-	}
-	return recovery.Drive(k)
-}
-
-// ended says that the owner of a slot that was taken had written the end of its epoch: the forced seal is where it is.
-func (s *Service) ended(ctx context.Context, n int) (bool, error) {
-	seal := s.Place.Owners()[n].Seal
-	if seal == nil || seal.Seq == 0 {
-		return false, nil
-	}
-	events, err := s.Journal.EventsAfter(ctx, seal.Epoch.Region(), n, seal.Seq-1, 1)
-	return len(events) > 0 && events[0].Kind == record.KindSeal && events[0].Head.Seq == seal.Seq && events[0].Epoch == uint64(seal.Epoch), err
-}
-
 // posts are the effects of what was decided in slots that were taken, by the slot of their account: they are posted before
 // the accounts may spend.
 type posts struct {
@@ -214,7 +138,7 @@ type posts struct {
 	owed   map[int][]*post
 	read   map[int]readAt
 
-	backlogs [slot.Count]slot.Epoch // for which the unapplied events are noted in owed
+	backlogs map[chain]backlog
 }
 
 // readAt is what was read of a slot that was taken.
@@ -225,9 +149,12 @@ type readAt struct {
 
 type post struct {
 	call    *engine.Call
+	sent    bool
 	done    bool
 	refused bool
 	said    string // by the participant that does not take it
+	// applied reports whether the applier has made the call meanwhile. It may be nil.
+	applied func() bool
 }
 
 // ErrBehind: it is on its way.
@@ -251,46 +178,6 @@ func takenSlots(owners *slot.Map, lost int) (out []int) {
 		}
 	}
 	return out
-}
-
-// CaughtUp is place.Config.CaughtUp.
-func (s *Service) CaughtUp(ctx context.Context, m engine.Move) error {
-	owners := s.Place.Owners()
-	lost := m.Owner.Seal.Epoch.Region()
-	taken := takenSlots(owners, lost)
-	if err := s.oweBacklog(ctx, owners, lost, taken); err != nil {
-		return err
-	}
-	if err := s.posted(ctx, owners, taken, m.Slot); err != nil {
-		return err
-	}
-	return s.rebuilt(ctx, owners, lost, m.Slot)
-}
-
-// posted posts what was decided in slots that were taken, as far as accounts of slot n are concerned. Failed calls stay in owed.
-func (s *Service) posted(ctx context.Context, owners *slot.Map, taken []int, n int) error {
-	p := &s.posts
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	fresh := slices.DeleteFunc(taken, func(k int) bool { return p.epochs[k] == owners[k].Epoch })
-	found, err := s.readPosts(ctx, owners, fresh)
-	if err != nil {
-		return err
-	}
-	for _, l := range found {
-		if l.unposted != nil {
-			return l.unposted
-		}
-	}
-	// What another coordinator of this region took is not asked for here.
-	maps.DeleteFunc(p.read, func(k int, r readAt) bool { return owners[k].Lost == 0 || owners[k].Epoch != r.epoch })
-	// A debit can fail until a credit of the same pass is posted.
-	for left := 0; left != len(p.owed[n]); {
-		left = len(p.owed[n])
-		s.call(p.owed[n])
-		p.owed[n] = slices.DeleteFunc(p.owed[n], func(owed *post) bool { return owed.done })
-	}
-	return nil
 }
 
 // readPosts reads what is left in slots that were taken, and notes what is to be posted of it where that is not noted; posts.mu is
@@ -347,16 +234,23 @@ func (s *Service) post(owed []*post) error {
 	return nil
 }
 
-// call makes those of the calls that are not done, all at once, and waits for their answers.
+// callsAtOnce keeps a large backlog from queueing at a participant until its calls time out.
+const callsAtOnce = 1024
+
+// call makes those of the calls that are not done, and waits for their answers.
 func (s *Service) call(owed []*post) {
 	var all sync.WaitGroup
+	room := make(chan struct{}, callsAtOnce)
 	for _, p := range owed {
-		if p.done {
+		if p.done = p.done || p.applied != nil && p.applied(); p.done {
 			continue
 		}
+		room <- struct{}{}
 		all.Add(1)
+		p.sent = true
 		s.Invoker.Start(p.call, func(r engine.CallResult) {
 			p.done, p.refused, p.said = r.Outcome == txn.Done, r.Outcome == txn.Refused, r.Text
+			<-room
 			all.Done()
 		})
 	}

@@ -32,7 +32,7 @@ func TestADivergedEventOfANewerFormatIsNotSkipped(t *testing.T) {
 	check(err)
 	_, err = db.ExecContext(t.Context(), "INSERT INTO lockstep_divergence (origin, slot, seq, at, reason, event, epoch, gid, seal) VALUES (1, 7, 1, 1, '', ?, 101, ?, 101)", event, []byte("g"))
 	check(err)
-	s := &Service{Dependencies: Dependencies{Journal: j}}
+	s := &Service{Dependencies: Dependencies{Journal: j.Merged()}}
 	if _, err := s.DivergedDecision(t.Context(), 1, 7, "g"); !errors.Is(err, format.ErrNewer) {
 		t.Errorf("got %v, want ErrNewer", err)
 	}

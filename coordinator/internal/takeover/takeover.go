@@ -8,6 +8,7 @@ import (
 	"context"
 	"log/slog"
 	"net/http"
+	"sync"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
@@ -30,7 +31,7 @@ type Dependencies struct {
 	Participants *http.Client
 
 	Arbiter *arbiter.Arbiter
-	Journal *journal.Journal
+	Journal *journal.Merged
 	Store   engine.Store
 	Invoker engine.Invoker
 	Runner  *engine.Runner
@@ -45,11 +46,16 @@ type Service struct {
 	Dependencies
 	posts posts
 	holds holds
+	// setbacks has the last setback of each failed region, by index.
+	setbacks sync.Map
 }
 
 // New returns a Service without dependencies.
 func New() *Service {
-	return &Service{posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}}}
+	return &Service{
+		posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}, backlogs: map[chain]backlog{}},
+		holds: holds{owed: map[int][]*post{}, inquiries: map[int]*inquiry{}},
+	}
 }
 
 // WithCallbacks returns c with the callbacks that this service implements.

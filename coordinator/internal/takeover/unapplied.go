@@ -6,34 +6,72 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/applier"
+	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file tracks committed effects that this region's participants lack, so that each affects only its own account.
 
-// oweBacklog sorts the lost region's unapplied effects by the slot of their account. Adoption then need not wait for whole chains.
-func (s *Service) oweBacklog(ctx context.Context, owners *slot.Map, lost int, taken []int) error {
+type chain struct{ origin, slot int }
+
+// backlog says up to which event a chain's effects are applied or in posts.owed.
+type backlog struct {
+	epoch slot.Epoch
+	read  uint64
+}
+
+// readAt returns 0 if the slot's epoch has changed, because a cut may have reused the numbers.
+func (b backlog) readAt(epoch slot.Epoch) uint64 {
+	if b.epoch != epoch {
+		return 0
+	}
+	return b.read
+}
+
+// oweBacklog sorts the unapplied effects of some chains by the slot of their account. Adoption then need not wait for whole chains.
+// It continues where the last call stopped. source names the ends in errors. The caller holds posts.mu.
+func (s *Service) oweBacklog(ctx context.Context, owners *slot.Map, ends map[chain]uint64, source string) error {
 	p := &s.posts
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for _, n := range taken {
-		o := &owners[n]
-		if o.Seal == nil || o.Lost != 0 && o.Seal.Epoch != o.Lost {
-			return fmt.Errorf("%w: slot %d has no seal", ErrBehind, n)
+	var spans []journal.Span
+	for at, end := range ends {
+		o := &owners[at.slot]
+		if o.Seal != nil && o.Seal.Forced && o.Seal.Epoch.Region() == at.origin {
+			end = min(end, o.Seal.Seq) // The origin may have failed since it reported this end.
 		}
-		if p.backlogs[n] == o.Epoch {
-			continue
+		read := max(p.backlogs[at].readAt(o.Epoch), s.Applier.Have(at.origin, at.slot))
+		p.backlogs[at] = backlog{o.Epoch, read}
+		if read < end {
+			spans = append(spans, journal.Span{Origin: at.origin, Slot: at.slot, After: read, Last: end})
 		}
-		calls, err := s.Applier.Backlog(ctx, lost, n, o.Seal.Seq)
-		if err != nil {
-			return fmt.Errorf("%w: %w", ErrBehind, err)
+	}
+	err := s.Journal.EachFinished(ctx, spans, func(read journal.Span, finished []*record.Tx) error {
+		var owed []*post
+		for _, tx := range finished {
+			calls, err := s.Applier.Owed(tx, read.Slot)
+			if err != nil {
+				return err
+			}
+			seq := tx.Finish.Seq
+			for _, c := range calls {
+				owed = append(owed, &post{call: c, applied: func() bool { return s.Applier.Have(read.Origin, read.Slot) >= seq }})
+			}
 		}
-		for _, c := range calls {
-			p.owed[c.AccountSlot] = append(p.owed[c.AccountSlot], &post{call: c})
+		for _, one := range owed {
+			p.owed[one.call.AccountSlot] = append(p.owed[one.call.AccountSlot], one)
 		}
-		p.backlogs[n] = o.Epoch
+		p.backlogs[chain{read.Origin, read.Slot}] = backlog{owners[read.Slot].Epoch, read.Last}
+		return nil
+	})
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrBehind, err)
+	}
+	for _, span := range spans {
+		if read := p.backlogs[chain{span.Origin, span.Slot}].read; read < span.Last {
+			return fmt.Errorf("%w: slot %d has events up to %d, and %s %d", ErrBehind, span.Slot, read, source, span.Last)
+		}
 	}
 	return nil
 }
@@ -41,12 +79,12 @@ func (s *Service) oweBacklog(ctx context.Context, owners *slot.Map, lost int, ta
 // unappliedIn implements place.Config.Unapplied.
 func (s *Service) unappliedIn(n int) []applier.Failure {
 	failures := slices.DeleteFunc(s.Applier.Failures(), func(f applier.Failure) bool { return f.Call.AccountSlot != n })
-	p := &s.posts
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	h := &s.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	p := &s.posts
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for _, owed := range slices.Concat(p.owed[n], h.owed[n]) {
 		if !owed.done {
 			failures = append(failures, applier.Failure{Call: owed.call, Cause: owed.said})

@@ -1,0 +1,112 @@
+package takeover
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file prepares replicas for promotion. The first slot does the work for all slots of the failed region.
+
+// setback is a failure of that work. Other slots get the same error for retryPause, instead of each repeating the requests.
+type setback struct {
+	err error
+	at  time.Time
+}
+
+const retryPause = 100 * time.Millisecond
+
+// CaughtUp is place.Config.CaughtUp. A failed call keeps everything that it has read and posted.
+func (s *Service) CaughtUp(ctx context.Context, m engine.Move) error {
+	lost := m.Owner.Seal.Epoch.Region()
+	if last, ok := s.setbacks.Load(lost); ok && time.Since(last.(setback).at) < retryPause {
+		return last.(setback).err
+	}
+	owners := s.Place.Owners()
+	err := s.readDecided(ctx, owners, lost)
+	if err == nil {
+		err = s.recreateHolds(ctx, owners, lost)
+	}
+	if err != nil {
+		s.setbacks.Store(lost, setback{err, time.Now()})
+		return err
+	}
+	s.retryHolds(m.Slot, s.retryPosts(m.Slot))
+	return nil
+}
+
+// readDecided notes every effect that the failed region committed and that the replicas may lack.
+func (s *Service) readDecided(ctx context.Context, owners *slot.Map, lost int) error {
+	p := &s.posts
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	taken, ends := takenSlots(owners, lost), map[chain]uint64{}
+	for _, n := range taken {
+		o := &owners[n]
+		if o.Seal == nil || o.Lost != 0 && o.Seal.Epoch != o.Lost {
+			return fmt.Errorf("%w: slot %d has no seal", ErrBehind, n)
+		}
+		if at := (chain{lost, n}); p.backlogs[at].readAt(o.Epoch) < o.Seal.Seq {
+			ends[at] = o.Seal.Seq
+		}
+	}
+	if err := s.oweBacklog(ctx, owners, ends, "its seal is"); err != nil {
+		return err
+	}
+	found, err := s.readPosts(ctx, owners, slices.DeleteFunc(taken, func(n int) bool { return p.epochs[n] == owners[n].Epoch }))
+	if err != nil {
+		return err
+	}
+	for _, l := range found {
+		if l.unposted != nil {
+			return l.unposted
+		}
+	}
+	// Records of slots that another coordinator has taken are never collected.
+	maps.DeleteFunc(p.read, func(n int, r readAt) bool { return owners[n].Lost == 0 || owners[n].Epoch != r.epoch })
+	return nil
+}
+
+// postBacklog reads surviving chains up to ends, and then posts the new effects of all failed-over slots together.
+func (s *Service) postBacklog(ctx context.Context, owners *slot.Map, ends map[chain]uint64) error {
+	p := &s.posts
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	err := s.oweBacklog(ctx, owners, ends, "its region has published")
+	var unsent []*post
+	for n, owed := range p.owed {
+		for _, one := range owed {
+			if !one.sent && owners[n].Region == s.Region && owners[n].Forced() {
+				unsent = append(unsent, one)
+			}
+		}
+	}
+	s.postAll(unsent)
+	return err
+}
+
+// retryPosts repeats the failed effects of slot n, and reports whether none is left.
+func (s *Service) retryPosts(n int) bool {
+	p := &s.posts
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.owed[n] = s.postAll(p.owed[n])
+	return len(p.owed[n]) == 0
+}
+
+// postAll returns the calls that failed. It repeats them while any succeeds, because a debit can depend on a credit.
+func (s *Service) postAll(owed []*post) []*post {
+	done := func(p *post) bool { return p.done }
+	owed = slices.DeleteFunc(owed, done)
+	for before := 0; before != len(owed); {
+		before = len(owed)
+		s.call(owed)
+		owed = slices.DeleteFunc(owed, done)
+	}
+	return owed
+}
