@@ -16,6 +16,8 @@ const (
 	StateCancelled = "cancelled"
 )
 
+const triesAtOnce = 500
+
 // Try is a branch of a transaction that has a try here which nobody ended.
 type Try struct {
 	BranchKey
@@ -29,6 +31,11 @@ type Try struct {
 // its try included: it proves a decision. A tombstone that a fence wrote proves nothing and is left out. The barrier's table
 // is read once, whatever the number of slots. ErrInvalid names the field.
 func (b *Barrier) Tries(ctx context.Context, slots []int) ([]Try, error) {
+	return b.tries(ctx, slots, b.open)
+}
+
+// tries lists the branches of the transactions that find returns. Those must include every one with an open try.
+func (b *Barrier) tries(ctx context.Context, slots []int, find func(context.Context, map[int]bool) ([]any, error)) ([]Try, error) {
 	if len(slots) == 0 {
 		return nil, fmt.Errorf("%w: slots: none is named", ErrInvalid)
 	}
@@ -39,12 +46,12 @@ func (b *Barrier) Tries(ctx context.Context, slots []int) ([]Try, error) {
 		}
 		asked[n] = true
 	}
-	gids, err := b.open(ctx, asked)
+	gids, err := find(ctx, asked)
 	if err != nil {
 		return nil, fmt.Errorf("list the open tries: %w", err)
 	}
 	out := []Try{}
-	for part := range slices.Chunk(gids, opsAtOnce) {
+	for part := range slices.Chunk(gids, triesAtOnce) {
 		some, err := b.triesOf(ctx, part)
 		if err != nil {
 			return nil, fmt.Errorf("list the open tries: %w", err)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"net/http"
 	"strconv"
 
@@ -83,7 +84,7 @@ func (p *Participant) mountForced(mux *http.ServeMux) {
 }
 
 func (p *Participant) tries(ctx context.Context, slots []int) ([]Try, error) {
-	found, err := p.barrier.Tries(ctx, slots)
+	found, err := p.openTries(ctx, slots)
 	if err != nil {
 		return nil, err
 	}
@@ -109,6 +110,32 @@ func (p *Participant) tries(ctx context.Context, slots []int) ([]Try, error) {
 		}
 	}
 	return out, nil
+}
+
+// openTries starts from the open holds if package replicated serves every branch, because each of its tries leaves one.
+func (p *Participant) openTries(ctx context.Context, slots []int) ([]barrier.Try, error) {
+	accounts, complete := p.movable.(Restorable)
+	for _, o := range p.branches {
+		complete = complete && o.branch != ""
+	}
+	if !complete || len(p.branches) == 0 {
+		return p.barrier.Tries(ctx, slots)
+	}
+	const pageSize = 5000
+	var held []barrier.BranchKey
+	for after := ""; ; {
+		page, err := accounts.OpenHolds(ctx, p.barrier.DB(), math.MaxInt64, after, pageSize)
+		if err != nil {
+			return nil, fmt.Errorf("list the open holds: %w", err)
+		}
+		for _, hold := range page {
+			held = append(held, hold.BranchKey)
+			after = hold.ID
+		}
+		if len(page) < pageSize {
+			return p.barrier.HeldTries(ctx, slots, held)
+		}
+	}
 }
 
 // settle ends a branch's try by its name, among the ordinary calls.
