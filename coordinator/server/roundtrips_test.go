@@ -17,8 +17,12 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/applier"
+	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -43,8 +47,8 @@ func (c *requestCounter) relay(client net.Conn, address string) {
 	_, _ = io.Copy(io.MultiWriter(c, server), client)
 }
 
-// countedJournal returns the URL of an empty journal whose requests are counted.
-func countedJournal(t *testing.T) (string, *requestCounter) {
+// countedJournal returns the URL of an empty journal, and a further connection to it whose requests are counted.
+func countedJournal(t *testing.T) (string, *journal.Journal, *requestCounter) {
 	address, urlErr := url.Parse(os.Getenv("LOCKSTEP_TEST_POSTGRES_URL"))
 	db, openErr := sql.Open("pgx", os.Getenv("LOCKSTEP_TEST_POSTGRES_URL"))
 	listener, listenErr := net.Listen("tcp", "127.0.0.1:0")
@@ -67,15 +71,25 @@ func countedJournal(t *testing.T) (string, *requestCounter) {
 			go counter.relay(client, server)
 		}
 	}()
-	address.Host = listener.Addr().String()
 	address.RawQuery = "sslmode=disable&durability=server&search_path=" + schema
-	return address.String(), counter
+	direct := address.String()
+	address.Host = listener.Addr().String()
+	counted, err := journal.Open(t.Context(), address.String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := counted.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return direct, counted, counter
 }
 
-// The counts include background work, such as one query per slot for the gid filters, so the limits are far above a failover's share.
+// The limits allow for opening connections and preparing statements.
 func TestFailoverRoundTripsDoNotGrowWithSlotsOrBacklog(t *testing.T) {
-	const slots, perSlot = 256, 8
-	address, requests := countedJournal(t)
+	const slots, perSlot = 128, 4
+	address, counted, requests := countedJournal(t)
 	s := survive(t, func(int) string { return "east" }, "--journal-url="+address)
 	maker, heads := &sample.Maker{Epoch: uint64(eastEpoch)}, map[int]record.Head{}
 	var events []record.Event
@@ -89,19 +103,24 @@ func TestFailoverRoundTripsDoNotGrowWithSlotsOrBacklog(t *testing.T) {
 			heads[n] = row.Decision
 		}
 	}
-	before := requests.Load()
 	s.heard(events...)
-	eventually(t, "the coordinator knows the journal's positions", func() bool {
-		known := 0
-		s.regions.replica.Ends(func(_, _ int, seq uint64) { known += int(seq) })
-		return known == len(events)
-	})
 	s.take(heads)
+
+	// A second takeover, whose applier has applied nothing, keeps the coordinator's background work out of the count.
+	second, calls := takeover.New(), &callCounter{}
+	second.Dependencies = s.regions.takeover.Dependencies
+	second.Journal = counted.Merged()
+	second.Applier = applier.New(applier.Config{Self: "west", Table: s.regions.place.Registry().Table})
+	second.Invoker = calls
+	eventually(t, "the participants are known", func() bool { return s.regions.place.Registry().Table() != nil })
+	requests.Store(0)
 	for n := range heads {
-		eventually(t, "the accounts are adopted", func() bool { return s.wallet.has(n) })
+		if err := second.CaughtUp(t.Context(), s.move(n)); err != nil || calls.Load() != slots*perSlot {
+			t.Fatalf("%d postings, %v; want all %d with the first slot", calls.Load(), err, slots*perSlot)
+		}
 	}
-	if used := requests.Load() - before; used >= slots*perSlot/2 || s.wallet.posted() < slots*perSlot {
-		t.Errorf("%d round trips and %d postings for %d transactions", used, s.wallet.posted(), slots*perSlot)
+	if used := requests.Load(); used > 40 {
+		t.Errorf("%d round trips for %d transactions in %d slots", used, slots*perSlot, slots)
 	}
 
 	seals := map[int]*slot.Seal{}
@@ -112,18 +131,23 @@ func TestFailoverRoundTripsDoNotGrowWithSlotsOrBacklog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mux, fewest := http.NewServeMux(), int64(slots)
-	s.mountMoves(mux)
-	for attempt := 0; attempt < 100 && fewest > 1; attempt++ { // Background work only adds to a count.
-		before, response := requests.Load(), httptest.NewRecorder()
-		mux.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/v1/region/reached", bytes.NewReader(body)))
-		fewest = min(fewest, requests.Load()-before)
-		var answer struct{ Reached []int }
-		if err := json.Unmarshal(response.Body.Bytes(), &answer); err != nil || len(answer.Reached) != slots {
-			t.Fatal(response.Body, err)
-		}
+	mux, response := http.NewServeMux(), httptest.NewRecorder()
+	(&Server{journal: counted, log: s.Server.log}).mountMoves(mux)
+	requests.Store(0)
+	mux.ServeHTTP(response, httptest.NewRequest(http.MethodPost, "/v1/region/reached", bytes.NewReader(body)))
+	var answer struct{ Reached []int }
+	if err := json.Unmarshal(response.Body.Bytes(), &answer); err != nil || len(answer.Reached) != slots {
+		t.Fatal(response.Body, err)
 	}
-	if fewest > 1 {
-		t.Errorf("%d round trips to check %d seals", fewest, slots)
+	if used := requests.Load(); used > 5 {
+		t.Errorf("%d round trips to check %d seals", used, slots)
 	}
+}
+
+// callCounter is a participant that accepts every call.
+type callCounter struct{ atomic.Int64 }
+
+func (c *callCounter) Start(call *engine.Call, done func(engine.CallResult)) {
+	c.Add(1)
+	done(engine.CallResult{Call: call, Outcome: txn.Done})
 }
