@@ -53,7 +53,7 @@ func (c *payCmd) Run() error {
 
 type serveCmd struct {
 	Listen        string        `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
-	DB            string        `help:"Database of all participants: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR, which is created if necessary." name:"db"`
+	DB            []string      `help:"Database of all participants: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR, which is created if necessary. With --replicated, repeat it to spread the accounts over several databases, always in the same order." name:"db" sep:"none"`
 	DBBuyer       string        `help:"Separate database for the buyers. A path without a scheme is a SQLite file." name:"db-buyer"`
 	DBMerchant    string        `help:"Separate database for merchants, stock, points and payments." name:"db-merchant"`
 	Coordinator   string        `help:"gRPC address of a coordinator. Enables the payment API at /v1. Requires a fixed port in --listen, or --base-url."`
@@ -62,7 +62,7 @@ type serveCmd struct {
 	PortFile      string        `help:"Write the listening port to this file once it is served." type:"path"`
 	AllowUnfenced bool          `help:"Accept confirms and cancels without an epoch, as DTM's server sends them."`
 	DrainLimit    time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
-	Replicated    bool          `help:"Run the payment service active-active, with one database in each region. See docs/payments.md."`
+	Replicated    bool          `help:"Run the payment service active-active, with its own databases in each region. See docs/payments.md."`
 	Participant   string        `help:"With --replicated: the name under which the service is registered. It must never change." default:"payments"`
 	Schema        string        `help:"With --replicated: schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
 	TargetLatency time.Duration `help:"With --replicated: under overload, refuse with 503 the requests that would take longer than about this. 0 admits all." default:"1.5s"`
@@ -76,7 +76,7 @@ func (c *serveCmd) Validate() error {
 	if err := c.validateReplicated(); err != nil {
 		return err
 	}
-	if c.DB == "" && (c.DBBuyer == "" || c.DBMerchant == "") {
+	if c.lastDB() == "" && (c.DBBuyer == "" || c.DBMerchant == "") {
 		return errors.New("no database: give --db, or --db-buyer and --db-merchant")
 	}
 	host, port, err := net.SplitHostPort(c.Listen)
@@ -140,16 +140,18 @@ func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 		return err
 	}
 	set := settings{buyer: c.address(c.DBBuyer, "buyer"), merchant: c.address(c.DBMerchant, "merchant"), allowUnfenced: c.AllowUnfenced, log: log}
-	if dir, ok := strings.CutPrefix(c.DB, "sqlite:"); ok && dir != "" {
-		if err := os.MkdirAll(dir, 0o700); err != nil {
-			return fmt.Errorf("--db: %w", err)
+	for _, db := range c.DB {
+		if dir, ok := strings.CutPrefix(db, "sqlite:"); ok && dir != "" {
+			if err := os.MkdirAll(dir, 0o700); err != nil {
+				return fmt.Errorf("--db: %w", err)
+			}
 		}
+	}
+	if c.Replicated {
+		return c.runReplicated(ctx, log)
 	}
 	if err := c.checkMode(ctx, set.merchant); err != nil {
 		return err
-	}
-	if c.Replicated {
-		return c.runReplicated(ctx, set.merchant, log)
 	}
 	s, err := open(ctx, set)
 	if err != nil {
@@ -205,13 +207,27 @@ func (c *serveCmd) serve(ctx context.Context, l net.Listener, handler http.Handl
 	return nil
 }
 
+// lastDB is the --db that applies without --replicated.
+func (c *serveCmd) lastDB() string {
+	if len(c.DB) == 0 {
+		return ""
+	}
+	return c.DB[len(c.DB)-1]
+}
+
+// partOf returns the address of a named database in a value of --db, which for SQLite is a directory.
+func partOf(db, name string) string {
+	if dir, ok := strings.CutPrefix(db, "sqlite:"); ok {
+		return "sqlite:" + filepath.Join(dir, name+".db")
+	}
+	return db
+}
+
 // address completes a database's address: its own, or a part of --db; a path without a scheme is a SQLite file.
 func (c *serveCmd) address(own, name string) string {
 	switch {
-	case own == "" && strings.HasPrefix(c.DB, "sqlite:"):
-		return "sqlite:" + filepath.Join(strings.TrimPrefix(c.DB, "sqlite:"), name+".db")
 	case own == "":
-		return c.DB
+		return partOf(c.lastDB(), name)
 	case !strings.Contains(own, ":"):
 		return "sqlite:" + own
 	}

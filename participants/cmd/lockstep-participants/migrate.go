@@ -72,13 +72,16 @@ func migrateLedger(ctx context.Context, db *sql.DB, d sqldb.Dialect) error {
 
 // migrateShards creates or upgrades the tables in every database.
 func (c *migrateCmd) migrateShards(ctx context.Context, log *slog.Logger) (err error) {
-	if c.Tables != "wallet" && c.Tables != "barrier" {
-		return errors.New("only wallet and barrier support several databases; nothing was changed")
+	if c.Tables != "wallet" && c.Tables != "replicated" && c.Tables != "barrier" {
+		return errors.New("only wallet, replicated and barrier support several databases; nothing was changed")
 	}
 	shards, err := branch.OpenShards(ctx, branch.ShardOptions[struct{}]{
 		Databases: c.DB, Account: func([]byte) string { return "" }, Barrier: barrier.Options{Schema: c.Schema}, Options: branch.Options{Log: log},
 		Setup: func(ctx context.Context, p *branch.Participant) (none struct{}, err error) {
-			if c.Tables == "wallet" {
+			switch c.Tables {
+			case "replicated":
+				_, err = shop.New(ctx, "payments", p, nil, log)
+			case "wallet":
 				err = migrateLedger(ctx, p.Barrier().DB(), sqldb.Dialect{Dialect: p.Barrier().Dialect()})
 			}
 			return none, err

@@ -31,7 +31,7 @@ func (c *serveCmd) validateReplicated() error {
 	case !c.Replicated && c.Schema != "":
 		return errors.New("--barrier-schema requires --replicated")
 	case !c.Replicated:
-	case c.DB == "" || c.Coordinator == "":
+	case c.lastDB() == "" || c.Coordinator == "":
 		return errors.New("--replicated requires --db and --coordinator")
 	case c.DBBuyer != "" || c.DBMerchant != "" || c.BaseURL != "" || c.AllowUnfenced:
 		return errors.New("--db-buyer, --db-merchant, --base-url and --allow-unfenced do not apply with --replicated")
@@ -65,13 +65,29 @@ func (c *serveCmd) checkMode(ctx context.Context, address string) (err error) {
 }
 
 // runReplicated serves one region of the active-active payment service.
-func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.Logger) (err error) {
-	if err := checkFormats(ctx, c.Schema, address); err != nil {
-		return err
-	}
+func (c *serveCmd) runReplicated(ctx context.Context, log *slog.Logger) (err error) {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetGCPercent(400) // The live heap is small, so the default would collect several times for each batch.
 		debug.SetMemoryLimit(512 << 20)
+	}
+	coordinator, err := c.Upstream.dial(c.Coordinator)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, coordinator.Close()) }()
+	if len(c.DB) > 1 {
+		return c.runOnSeveral(ctx, coordinator.MergeReads(c.Participant), log)
+	}
+	return c.runOnOne(ctx, coordinator.MergeReads(c.Participant), log)
+}
+
+func (c *serveCmd) runOnOne(ctx context.Context, coordinator shop.Coordinator, log *slog.Logger) (err error) {
+	address := partOf(c.DB[0], "merchant")
+	if err := c.checkMode(ctx, address); err != nil {
+		return err
+	}
+	if err := checkFormats(ctx, c.Schema, address); err != nil {
+		return err
 	}
 	b, _, err := database(ctx, address, barrier.Options{Schema: c.Schema})
 	if err != nil {
@@ -79,22 +95,38 @@ func (c *serveCmd) runReplicated(ctx context.Context, address string, log *slog.
 	}
 	kit := branch.New(b, branch.Options{Log: log})
 	defer func() { kit.Close(); err = errors.Join(err, b.DB().Close()) }()
-	coordinator, err := c.Upstream.dial(c.Coordinator)
+	service, err := shop.New(ctx, c.Participant, kit, coordinator, log)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, coordinator.Close()) }()
-	service, err := shop.New(ctx, c.Participant, kit, coordinator.MergeReads(c.Participant), log)
+	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, b) })()
+	return c.serveShop(ctx, service, log)
+}
+
+// runOnSeveral needs no checkMode: the databases are refused unless they were empty when they were first listed together.
+func (c *serveCmd) runOnSeveral(ctx context.Context, coordinator shop.Coordinator, log *slog.Logger) (err error) {
+	options := branch.ShardOptions[*shop.Service]{Barrier: barrier.Options{Schema: c.Schema, GidTime: gidTime}, Options: branch.Options{Log: log}}
+	for _, db := range c.DB {
+		options.Databases = append(options.Databases, partOf(db, "merchant"))
+	}
+	service, shards, err := shop.OpenSharded(ctx, c.Participant, coordinator, options)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, shards.Close()) }()
+	defer runInBackground(ctx, func(ctx context.Context) {
+		withShards(ctx, shards, func(database *shop.Service) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, database.Barrier()) })
+	})()
+	return c.serveShop(ctx, service, log)
+}
+
+func (c *serveCmd) serveShop(ctx context.Context, service *shop.Service, log *slog.Logger) error {
 	service.TargetLatency = c.TargetLatency
 	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}
 	defer runInBackground(ctx, func(ctx context.Context) { service.Settle(ctx, time.Second) })()
-	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, b) })()
 	return c.serve(ctx, l, service.Handler(), log)
 }
 

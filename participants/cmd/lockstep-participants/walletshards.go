@@ -61,12 +61,17 @@ func openShardedWallets(ctx context.Context, addresses []string, schema string, 
 }
 
 func (s shardedWallets) withBarriers(ctx context.Context, work func(*barrier.Barrier)) {
+	withShards(ctx, s.Shards, func(w walletShard) { work(w.barrier) })
+}
+
+// withShards runs work for each database once it is available, and waits for all of it.
+func withShards[T any](ctx context.Context, s *branch.Shards[T], work func(T)) {
 	var all sync.WaitGroup
 	for i := range s.Count() {
 		all.Go(func() {
 			for {
 				if w, unavailable := s.At(i); unavailable == nil {
-					work(w.barrier)
+					work(w)
 					return
 				}
 				select {
@@ -84,7 +89,7 @@ func (s shardedWallets) handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", s.Handler())
 	mux.HandleFunc("GET /healthz", func(http.ResponseWriter, *http.Request) {})
-	mux.HandleFunc("GET /databases", s.serveDatabases)
+	mux.HandleFunc("GET /databases", s.ServeDatabases)
 	mux.HandleFunc("POST /accounts", s.serveAccount)
 	mux.HandleFunc("POST /accounts/state", s.serveAccount)
 	mux.HandleFunc("GET /state", s.serveTotals(func(state ledger.WalletsState) any { return state }))

@@ -2,6 +2,7 @@ package shop
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"time"
 
@@ -125,16 +126,21 @@ func (s *Service) Refusals(ctx context.Context, id string) ([]payment.Refusal, e
 // List implements payment.Backend. It reads this region's replicas.
 func (s *Service) List(ctx context.Context, f payment.Filter) (all []*payment.Payment, err error) {
 	clause, args := "kind = ? AND ref > ? AND payment_state <> ''", []any{kindOrder, strings.TrimPrefix(f.After, paymentPrefix)}
+	source := s
 	if f.Merchant != "" {
+		if source, err = s.databaseOf(accountID(kindMerchant, "", f.Merchant)); err != nil {
+			return nil, err
+		}
 		clause, args = clause+" AND owner = ?", append(args, f.Merchant)
 	}
 	if f.State != "" {
 		clause, args = clause+" AND payment_state = ?", append(args, string(f.State))
 	}
-	err = s.scan(ctx, clause+" ORDER BY ref LIMIT ?", append(args, f.Limit), func(_ string, order account) {
+	err = source.scan(ctx, clause+" ORDER BY ref LIMIT ?", append(args, f.Limit), func(_ string, order account) {
 		if p := order.payment(); p != nil {
 			all = append(all, p)
 		}
 	})
-	return all, err
+	slices.SortFunc(all, func(a, b *payment.Payment) int { return strings.Compare(a.ID, b.ID) })
+	return all[:min(len(all), f.Limit)], err
 }

@@ -78,11 +78,15 @@ func (s *Service) Settle(ctx context.Context, every time.Duration) {
 // settleOnce returns the orders that are due. It works only on those that were due before: a request may still be handling the others.
 func (s *Service) settleOnce(ctx context.Context, before map[string]bool) (map[string]bool, error) {
 	due := map[string]bool{}
+	return due, s.eachDatabase(func(database *Service) error { return s.settleIn(ctx, database, before, due) })
+}
+
+func (s *Service) settleIn(ctx context.Context, database *Service, before, due map[string]bool) error {
 	var workers errgroup.Group
 	workers.SetLimit(settleAtOnce)
 	for after := ""; ; {
 		var page []string
-		err := s.scan(ctx, "due_ms BETWEEN 1 AND ? AND id > ? ORDER BY id LIMIT ?", []any{time.Now().UnixMilli(), after, settlePage},
+		err := database.scan(ctx, "due_ms BETWEEN 1 AND ? AND id > ? ORDER BY id LIMIT ?", []any{time.Now().UnixMilli(), after, settlePage},
 			func(id string, _ account) { page, after = append(page, id), id })
 		for _, id := range page {
 			if due[id] = true; before[id] {
@@ -90,13 +94,17 @@ func (s *Service) settleOnce(ctx context.Context, before map[string]bool) (map[s
 			}
 		}
 		if err != nil || len(page) < settlePage {
-			return due, errors.Join(err, workers.Wait())
+			return errors.Join(err, workers.Wait())
 		}
 	}
 }
 
 func (s *Service) settleOrder(ctx context.Context, id string) error {
-	local, home, err := s.accounts.Read(ctx, id)
+	database, err := s.databaseOf(id)
+	if err != nil {
+		return err
+	}
+	local, home, err := database.accounts.Read(ctx, id)
 	if err != nil {
 		return err
 	}

@@ -34,12 +34,16 @@ type Service struct {
 
 	name        string // in the participant registry
 	coordinator Coordinator
+	log         *slog.Logger
+
+	// shards replaces the fields below if there are several databases; see databases.go.
+	shards *branch.Shards[*Service]
+
 	participant *branch.Participant
 	accounts    *replicated.Accounts[account]
 	db          *sql.DB
 	rows        *bulk.Table
 	dialect     sqldb.Dialect
-	log         *slog.Logger
 }
 
 // New creates the tables and registers the branches with p. name is the participant's name in the registry.
@@ -66,7 +70,12 @@ func New(ctx context.Context, name string, p *branch.Participant, c Coordinator,
 // Handler serves the payment API, the account routes and the participant protocol.
 func (s *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/", s.participant.Handler())
+	if s.shards != nil {
+		mux.Handle("/", s.shards.Handler())
+		mux.HandleFunc("GET /databases", s.shards.ServeDatabases)
+	} else {
+		mux.Handle("/", s.participant.Handler())
+	}
 	overloaded := s.route(func(*http.Request) (any, error) { return nil, payment.NewProblem("overloaded", "", "") })
 	api := payment.NewHandler(s, s.log)
 	mux.Handle("/v1/", api)

@@ -67,10 +67,14 @@ func (s *Service) table() replicated.Table[account] {
 func (s *Service) writeRows(ctx context.Context, tx *sql.Tx, accounts []replicated.Row[account]) error {
 	rows := make([][]any, len(accounts))
 	for i, a := range accounts {
-		x := indexOf(a.ID, a.State)
-		rows[i] = []any{a.ID, string(encode(a.State)), x.kind, x.ref, x.owner, x.paymentState, x.dueMS, x.keyHash}
+		rows[i] = rowOf(a.ID, a.State, string(encode(a.State)))
 	}
 	return s.rows.Upsert(ctx, tx, rows)
+}
+
+func rowOf(id string, a account, encoded string) []any {
+	x := indexOf(id, a)
+	return []any{id, encoded, x.kind, x.ref, x.owner, x.paymentState, x.dueMS, x.keyHash}
 }
 
 func (s *Service) readRows(ctx context.Context, tx *sql.Tx, ids []string) (map[string]account, error) {
@@ -112,8 +116,11 @@ func (s *Service) ordersOfKeys(ctx context.Context, ids []string) (orders []stri
 	return orders, nil
 }
 
-// scan visits this region's rows that match a SQL clause.
+// scan visits this region's rows that match a SQL clause. Its order and limit apply within each database.
 func (s *Service) scan(ctx context.Context, clause string, args []any, visit func(id string, a account)) (err error) {
+	if s.shards != nil {
+		return s.eachDatabase(func(database *Service) error { return database.scan(ctx, clause, args, visit) })
+	}
 	rows, err := barrier.Reading(s.db).QueryContext(ctx, s.dialect.Q("SELECT id, state FROM shop_account WHERE "+clause), args...)
 	if err != nil {
 		return err

@@ -130,6 +130,9 @@ func (s *Service) readLocally(ctx context.Context, ids []string) (map[string]rep
 	if len(ids) == 0 {
 		return nil, nil
 	}
+	if s.shards != nil {
+		return s.readFromAll(ctx, ids)
+	}
 	orders, err := s.ordersOfKeys(ctx, ids)
 	if err != nil {
 		return nil, err
@@ -159,7 +162,10 @@ func (s *Service) findLocally(ctx context.Context, ref string) (found string, er
 			found = id
 		}
 	})
-	return found, err
+	if found != "" { // Another database may be down, but cannot have the same order.
+		return found, nil
+	}
+	return "", err
 }
 
 // find returns the account of a payment or order id. The id does not name the merchant, so the search may involve every region.

@@ -1,7 +1,6 @@
-package main
+package branch
 
 import (
-	"encoding/json"
 	"fmt"
 	"net/http"
 
@@ -14,9 +13,9 @@ type databaseState struct {
 	State    string `json:"state"`
 }
 
-// serveDatabases reports the last probe of each database, with status 503 if any is down.
-// It is for alerts, not for load balancers: the wallet still serves the other databases' accounts.
-func (s shardedWallets) serveDatabases(rw http.ResponseWriter, _ *http.Request) {
+// ServeDatabases reports the last probe of each database, with status 503 if any is down.
+// It is for alerts, not for load balancers: the participant still serves the other databases' accounts.
+func (s *Shards[T]) ServeDatabases(rw http.ResponseWriter, _ *http.Request) {
 	status, states := http.StatusOK, make([]databaseState, s.Count())
 	for i := range states {
 		first, last := slot.ShardRange(i, s.Count())
@@ -25,7 +24,5 @@ func (s shardedWallets) serveDatabases(rw http.ResponseWriter, _ *http.Request) 
 			status, states[i].State = http.StatusServiceUnavailable, "down"
 		}
 	}
-	rw.Header().Set("Content-Type", "application/json")
-	rw.WriteHeader(status)
-	_ = json.NewEncoder(rw).Encode(map[string]any{"databases": states}) // fails only if the caller has disconnected
+	writeJSON(rw, status, map[string]any{"databases": states})
 }
