@@ -279,6 +279,11 @@ bench-regions-payments: devctl build $(BENCH_BASELINE_DIR) ## the payment API in
 	@$(GO) build -o bin/credits ./participants/replicated/example
 	@bin/bench-regions-payments --check --baseline $(BENCH_BASELINE_DIR) $(BENCH_ARGS)
 
+.PHONY: bench-history
+bench-history: devctl build ## handover, failover and drift after a million orders, against ten thousand (flags: BENCH_ARGS)
+	@$(GO) build -o bin/ ./chaos/cmd/bench-history ./participants/internal/cmd/fill-payments
+	@bin/bench-history --check $(BENCH_ARGS)
+
 RESTATE := $(CURDIR)/bin/restate/node_modules/@restatedev/restate-server-linux-x64/bin/restate-server
 
 .PHONY: bench-durable

@@ -77,6 +77,14 @@ func (n *Node) With(args ...string) {
 	n.spec.Args = append(slices.Clip(n.spec.Args), args...)
 }
 
+// Replace replaces an argument for its next starts.
+func (n *Node) Replace(old, replacement string) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.spec.Args = slices.Clone(n.spec.Args)
+	n.spec.Args[slices.Index(n.spec.Args, old)] = replacement
+}
+
 // Program is what its next starts run.
 func (n *Node) Program(path string) {
 	n.mu.Lock()

@@ -2,12 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
-
-	"golang.org/x/sys/unix"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
@@ -21,30 +15,7 @@ pg_stat_statements.max = 50000
 
 // configurePostgres requires normal durability, and restarts the server with pg_stat_statements.
 func configurePostgres(ctx context.Context, server *proc.Server) error {
-	var data, fsync, synchronous string
-	err := bench.Query(ctx, server.URL, "SELECT current_setting('data_directory'), current_setting('fsync'), current_setting('synchronous_commit')", []any{&data, &fsync, &synchronous}, nil)
-	if err != nil {
-		return err
-	}
-	if fsync != "on" || synchronous != "on" {
-		return fmt.Errorf("fsync is %s and synchronous_commit is %s in PostgreSQL; both must be on", fsync, synchronous)
-	}
-	var filesystem unix.Statfs_t
-	if err := unix.Statfs(data, &filesystem); err != nil {
-		return err
-	}
-	if filesystem.Type == unix.TMPFS_MAGIC {
-		return fmt.Errorf("the data directory %s is in memory; set TMPDIR to a directory on a disk", data)
-	}
-	file, err := os.OpenFile(filepath.Join(data, "postgresql.conf"), os.O_WRONLY|os.O_APPEND, 0)
-	if err != nil {
-		return err
-	}
-	_, err = file.WriteString(statementSettings)
-	if err := errors.Join(err, file.Close(), server.Kill()); err != nil {
-		return err
-	}
-	if err := server.Start(ctx); err != nil {
+	if err := bench.ConfigurePostgres(ctx, server, statementSettings); err != nil {
 		return err
 	}
 	return server.Exec(ctx, "CREATE EXTENSION pg_stat_statements")

@@ -30,6 +30,8 @@ type Client struct {
 	http    bench.HTTP
 	regions []string
 	orders  atomic.Int64
+	// only is the base URL that Pay uses while the other region is down.
+	only atomic.Pointer[string]
 
 	mu sync.Mutex
 	// paid has the times of each buyer's 200 answers. sold counts them by merchant.

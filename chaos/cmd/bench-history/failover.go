@@ -1,0 +1,95 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
+)
+
+const pollPause = 20 * time.Millisecond
+
+// outage has the times of one failure of east.
+type outage struct {
+	// failover runs from the start of the command until west has paid an order whose accounts were all in east.
+	failover time.Duration
+	// recovery runs from the start of east's processes until every slot has recovered.
+	recovery time.Duration
+}
+
+func (s *shop) failover(ctx context.Context) error {
+	_, err := s.underLoad(ctx, s.WarmUp, func() (err error) {
+		defer s.client.UseOnly(1)()
+		if err := s.kill(nodesOf(s.east)...); err != nil {
+			return err
+		}
+		if s.outage.failover, err = s.failOverEast(ctx); err != nil {
+			return err
+		}
+		fmt.Printf("failover to first payment: %.2f s\n", s.outage.failover.Seconds())
+		s.outage.recovery, err = s.recoverEast(ctx)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	fmt.Printf("east's return: %.2f s\n", s.outage.recovery.Seconds())
+	return s.failback(ctx, "west", "east")
+}
+
+// firstInEast returns the first account from a number on whose home is east.
+func firstInEast(from, count int, slotOf func(int) int) int {
+	for !inEast(slotOf(from % count)) {
+		from++
+	}
+	return from % count
+}
+
+// payInEast pays the nth order that involves only east's accounts.
+func (s *shop) payInEast(ctx context.Context, n int, pause time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, bench.OperationLimit)
+	defer cancel()
+	return s.client.Pay(ctx, firstInEast(7*n, s.orders, checkout.BuyerSlot), firstInEast(n, checkout.Merchants, checkout.MerchantSlot), pause)
+}
+
+func (s *shop) failOverEast(ctx context.Context) (took time.Duration, _ error) {
+	began := time.Now()
+	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error {
+		return s.lockstep(ctx, "region failover --from east --to west --at-risk allow --fenced-by power --plan any --confirm-region east")
+	})
+	group.Go(func() error {
+		err := s.payInEast(ctx, 0, pollPause)
+		took = time.Since(began)
+		return err
+	})
+	err := group.Wait()
+	return took, err
+}
+
+// recoverEast restarts east, and settles any divergence as the runbook says.
+func (s *shop) recoverEast(ctx context.Context) (time.Duration, error) {
+	began, client := time.Now(), bench.NewHTTP(nil)
+	if err := start(ctx, nodesOf(s.east)...); err != nil {
+		return 0, err
+	}
+	err := await(ctx, 5*pollPause, func() error {
+		var east struct{ Diverged []json.RawMessage }
+		var west struct{ Unsettled int }
+		err := errors.Join(client.FetchJSON(ctx, "http://"+s.east.Admin[0]+"/v1/region/status", &east), client.FetchJSON(ctx, "http://"+s.west.Admin[0]+"/v1/region/status", &west))
+		if err != nil || west.Unsettled == 0 {
+			return err
+		}
+		if len(east.Diverged) > 0 {
+			err = s.lockstep(ctx, "region divergence --settle --reason benchmark")
+		}
+		return errors.Join(fmt.Errorf("%d slots have not recovered", west.Unsettled), err)
+	})
+	return time.Since(began), err
+}

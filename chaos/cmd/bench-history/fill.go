@@ -1,0 +1,163 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net/http"
+	"os"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// fill stops the deployment, writes the history into east's databases, and clones them for west.
+func (s *shop) fill(ctx context.Context) error {
+	nodes := []*proc.Node{s.east.Wallet, s.west.Wallet, s.east.Coordinators[0], s.west.Coordinators[0]}
+	if err := s.kill(nodes...); err != nil {
+		return err
+	}
+	if err := s.generate(ctx); err != nil {
+		return err
+	}
+	if err := errors.Join(s.clone(ctx, s.east.DB, s.west.DB, "dtm_barrier.lockstep_fence"), s.clone(ctx, s.east.Journal, s.west.Journal, "lockstep_offset")); err != nil {
+		return err
+	}
+	for i, r := range s.deployment.Regions {
+		if err := continueChains(ctx, r, i+1); err != nil {
+			return fmt.Errorf("continue the chains of %s: %w", r.Name, err)
+		}
+	}
+	if err := shortenTopics(s.east.File); err != nil {
+		return err
+	}
+	if err := start(ctx, nodes...); err != nil {
+		return err
+	}
+	return errors.Join(countDigests(ctx, s.east), countDigests(ctx, s.west), s.awaitHealthy(ctx, "east", "west"))
+}
+
+// shortenTopics declares that Kafka has expired the history, which was never published. Drift would otherwise report its absence.
+func shortenTopics(regionsFile string) error {
+	text, err := os.ReadFile(regionsFile)
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(regionsFile, bytes.ReplaceAll(text, []byte("kafka: "), []byte("kafka-retention: 2h, kafka: ")), 0o600)
+}
+
+func connected(ctx context.Context, url string, f func(*pgx.Conn) error) error {
+	conn, err := pgx.Connect(ctx, url)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(conn), conn.Close(ctx))
+}
+
+func execute(ctx context.Context, url, statements string) error {
+	return connected(ctx, url, func(conn *pgx.Conn) error { _, err := conn.Exec(ctx, statements); return err })
+}
+
+// clone replaces a database with a copy of another, except for the table that identifies its region.
+func (s *shop) clone(ctx context.Context, from, to, keep string) error {
+	source, sourceErr := pgx.ParseConfig(from)
+	target, targetErr := pgx.ParseConfig(to)
+	var kept bytes.Buffer
+	readErr := connected(ctx, to, func(conn *pgx.Conn) error {
+		_, err := conn.PgConn().CopyTo(ctx, &kept, "COPY "+keep+" TO STDOUT")
+		return err
+	})
+	if err := errors.Join(sourceErr, targetErr, readErr); err != nil {
+		return fmt.Errorf("read %s: %w", keep, err)
+	}
+	if err := s.postgres.DropDatabase(ctx, target.Database); err != nil {
+		return fmt.Errorf("drop %s: %w", target.Database, err)
+	}
+	if err := execute(ctx, s.postgres.URL, "CREATE DATABASE "+target.Database+" TEMPLATE "+source.Database+" STRATEGY FILE_COPY"); err != nil {
+		return fmt.Errorf("clone %s: %w", source.Database, err)
+	}
+	return connected(ctx, to, func(conn *pgx.Conn) error {
+		_, err := conn.PgConn().CopyFrom(ctx, &kept, "TRUNCATE "+keep+"; COPY "+keep+" FROM STDIN")
+		return err
+	})
+}
+
+// markReplicated records every chain as published, received and applied. Its argument is the region's index.
+const markReplicated = `
+CREATE TEMPORARY TABLE head AS SELECT last.* FROM generate_series(0, 1023) AS n, LATERAL (
+	SELECT finish_epoch %% 100 AS origin, slot, finish_epoch AS epoch, finish_seq AS seq, finish_chain AS chain, finished_at
+	FROM lockstep_journal WHERE slot = n ORDER BY finish_seq DESC LIMIT 1) AS last;
+TRUNCATE lockstep_published, lockstep_watermark, lockstep_applied, lockstep_ack;
+INSERT INTO lockstep_applied SELECT origin, slot, seq FROM head;
+INSERT INTO lockstep_published SELECT origin, slot, seq, chain FROM head WHERE origin = %[1]d;
+INSERT INTO lockstep_ack SELECT n, %[1]d, 3 - %[1]d, coalesce(seq, 0) FROM generate_series(0, 1023) AS n LEFT JOIN head ON slot = n AND origin = %[1]d;
+INSERT INTO lockstep_watermark SELECT origin, slot, epoch, seq, chain, '', finished_at FROM head WHERE origin <> %[1]d`
+
+// continueChains makes a stopped region's next events follow the history.
+func continueChains(ctx context.Context, r *proc.Region, index int) (err error) {
+	if err := execute(ctx, r.Journal, fmt.Sprintf(markReplicated, index)); err != nil {
+		return err
+	}
+	var n int
+	var seq uint64
+	var chain []byte
+	heads := map[int]*record.Head{}
+	err = bench.Query(ctx, r.Journal, "SELECT slot, seq, chain FROM lockstep_published", []any{&n, &seq, &chain}, func() {
+		heads[n] = &record.Head{Seq: seq, Chain: record.Chain(chain)}
+	})
+	if err != nil {
+		return err
+	}
+	etcd, err := etcdstore.StartEmbedded(ctx, r.Coordinators[0].Data())
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, etcd.Close()) }()
+	store := etcdstore.New(etcd.Client(), slog.Default())
+	for slots := range slices.Chunk(slices.Sorted(maps.Keys(heads)), 32) {
+		claims, err := store.Claim(ctx, "fill", slots, func(int) uint64 { return uint64(slot.Initial(index)) })
+		if err != nil || len(claims) != len(slots) {
+			return errors.Join(fmt.Errorf("claimed %d of %d slots", len(claims), len(slots)), err)
+		}
+		batch := &engine.Batch{}
+		for _, claim := range claims {
+			batch.Guards = append(batch.Guards, engine.Guard{Slot: claim.Slot, Term: claim.Term, Head: heads[claim.Slot]})
+		}
+		if err := store.Commit(ctx, batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// countDigests has a participant recompute its slot digests, if it keeps any. The fill bypassed them.
+func countDigests(ctx context.Context, r *proc.Region) error {
+	var exists bool
+	if err := bench.Query(ctx, r.DB, "SELECT to_regclass('lockstep_slot') IS NOT NULL", []any{&exists}, nil); err != nil || !exists {
+		return err
+	}
+	if err := execute(ctx, r.DB, "DELETE FROM lockstep_slot"); err != nil {
+		return fmt.Errorf("delete the digests in %s: %w", r.Name, err)
+	}
+	for client := bench.NewHTTP(nil); ; {
+		response, err := client.Send(ctx, http.MethodPost, "http://"+r.Wallet.Addr+"/lockstep/history?do=enable", "", "null")
+		if err != nil || response.Status != http.StatusOK {
+			return errors.Join(fmt.Errorf("count the digests in %s: %s", r.Name, response), err)
+		}
+		var progress struct{ More bool }
+		if err := json.Unmarshal(response.Body, &progress); err != nil || !progress.More {
+			return err
+		}
+	}
+}

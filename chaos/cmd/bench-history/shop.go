@@ -1,0 +1,128 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+)
+
+// shop is the deployment of one case.
+type shop struct {
+	*benchmark
+	results
+	orders  int
+	isLarge bool
+
+	deployment *proc.Deployment
+	east, west *proc.Region
+	client     *checkout.Client
+}
+
+func (s *shop) measure(ctx context.Context) (err error) {
+	dir, err := os.MkdirTemp(s.Dir, "bench-history-")
+	if err != nil {
+		return err
+	}
+	s.deployment, err = proc.New(ctx, proc.Config{Dir: dir, Bin: s.Bin, Compact: &proc.Compact{Postgres: s.postgres, Service: proc.PaymentService}})
+	defer func() {
+		if err = errors.Join(err, s.deployment.Close()); err != nil || s.Keep {
+			fmt.Println("the logs are in", dir)
+		} else {
+			err = os.RemoveAll(dir)
+		}
+	}()
+	if err != nil {
+		return err
+	}
+	s.east, s.west = s.deployment.Regions[0], s.deployment.Regions[1]
+	s.client = checkout.Existing([]string{"http://" + s.east.Wallet.Addr, "http://" + s.west.Wallet.Addr}, s.orders)
+	for _, step := range []struct {
+		name   string
+		wanted bool
+		run    func(context.Context) error
+	}{
+		{"fill", true, s.fill},
+		{"throughput", true, s.throughput},
+		{"scan", s.selected("scan"), s.incrementalScan},
+		{"handover", s.selected("handover"), s.handovers},
+		{"failover", s.selected("failover"), s.failover},
+		{"backlog", s.selected("backlog") && s.isLarge, s.failoversWithBacklog},
+		{"count the money", true, s.countMoney},
+		{"verify", s.selected("verify"), s.verify},
+	} {
+		if !step.wanted {
+			continue
+		}
+		began := time.Now()
+		if err := step.run(ctx); err != nil {
+			return fmt.Errorf("%s: %w", step.name, err)
+		}
+		fmt.Printf("  (%s: done in %.0f s)\n", step.name, time.Since(began).Seconds())
+	}
+	return s.readMemory(slices.Concat(nodesOf(s.east), nodesOf(s.west), s.deployment.Arbiter)...)
+}
+
+// nodesOf lists a region's processes in the order in which they start.
+func nodesOf(r *proc.Region) []*proc.Node { return []*proc.Node{r.Broker, r.Wallet, r.Coordinators[0]} }
+
+func (s *shop) readMemory(nodes ...*proc.Node) error {
+	for _, n := range nodes {
+		bytes, err := process.PeakRSSBytes(n.PID())
+		if err != nil {
+			return fmt.Errorf("read the memory of %s: %w", n.Name, err)
+		}
+		s.noteMemory(n.Name, bytes)
+	}
+	return nil
+}
+
+func (s *shop) kill(nodes ...*proc.Node) error {
+	err := s.readMemory(nodes...)
+	for _, n := range slices.Backward(nodes) {
+		n.Kill()
+	}
+	return err
+}
+
+func start(ctx context.Context, nodes ...*proc.Node) error {
+	for _, n := range nodes {
+		if err := n.Start(ctx); err != nil {
+			return fmt.Errorf("start %s: %w", n.Name, err)
+		}
+	}
+	return nil
+}
+
+// lockstep runs a command of the CLI, whose memory counts too.
+func (s *shop) lockstep(ctx context.Context, format string, values ...any) error {
+	args := strings.Fields(fmt.Sprintf(format, values...))
+	name := "lockstep " + strings.Join(args[:2], " ")
+	command := exec.CommandContext(ctx, s.deployment.Program("lockstep"), append(args, "--context", s.west.File)...)
+	if out, err := command.CombinedOutput(); err != nil {
+		return fmt.Errorf("%s: %w\n%s", name, err, out[max(0, len(out)-4000):])
+	}
+	s.noteMemory(name, command.ProcessState.SysUsage().(*syscall.Rusage).Maxrss*1024)
+	return nil
+}
+
+// await repeats check until it succeeds, and returns its last error if that takes too long.
+func await(ctx context.Context, pause time.Duration, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, bench.OperationLimit)
+	defer cancel()
+	for {
+		if err := check(); err == nil || bench.Sleep(ctx, pause) != nil {
+			return err
+		}
+	}
+}

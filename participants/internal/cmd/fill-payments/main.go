@@ -1,0 +1,112 @@
+// Command fill-payments writes a history of paid orders into one region's empty PostgreSQL database, for bench-history.
+// It prints the transactions as a gob stream, from which the caller fills the journal.
+// The deployment has two regions and is stopped. Every buyer has one order, and every fifth order is at the first merchant.
+package main
+
+import (
+	"bufio"
+	"context"
+	"encoding/gob"
+	"errors"
+	"fmt"
+	"os"
+	"runtime/debug"
+	"strconv"
+	"time"
+
+	"github.com/alecthomas/kong"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/internal/pgload"
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/inventory"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// The history is too young for the journal to trim it, and too old for a default drift scan.
+const (
+	oldest   = 12 * time.Hour
+	youngest = 2 * time.Hour
+	balance  = 1_000_000_000
+)
+
+type options struct {
+	DB        string `help:"The payment service's database." name:"db" required:""`
+	Orders    int    `help:"Number of orders and of buyers." required:""`
+	Merchants int    `help:"Number of merchants." required:""`
+	Price     int64  `help:"Amount of each order." required:""`
+}
+
+type filler struct {
+	options
+	participant  *pgload.Loader
+	transactions *gob.Encoder
+	atMillis     int64
+}
+
+func (f *filler) run(ctx context.Context) error {
+	if f.Orders < 1 || f.Merchants < 2 {
+		return errors.New("the minimums are 1 for --orders and 2 for --merchants")
+	}
+	out := bufio.NewWriterSize(os.Stdout, 1<<16)
+	f.transactions = gob.NewEncoder(out)
+	f.participant = pgload.New(ctx, f.DB)
+	return errors.Join(f.generate(), out.Flush(), os.Stdout.Close(), f.participant.Close())
+}
+
+func merchantID(n int) string { return "merchant" + strconv.Itoa(n) }
+func articleID(n int) string  { return "{" + merchantID(n) + "}article" }
+
+func (f *filler) generate() error {
+	g, began := shop.NewGenerator("payments", f.participant.Add), time.Now().Add(-oldest).UnixMilli()
+	f.atMillis = began
+	for n := range f.Merchants {
+		if err := errors.Join(f.store(g.Open("merchant", merchantID(n), 0, began)), f.store(g.Open("article", articleID(n), balance, began))); err != nil {
+			return err
+		}
+	}
+	for n := range f.Orders {
+		f.atMillis = began + (oldest-youngest).Milliseconds()*int64(n)/int64(f.Orders)
+		merchant, number := 0, strconv.Itoa(n)
+		if n%5 != 0 {
+			merchant = 1 + n%(f.Merchants-1)
+		}
+		order := payment.Request{Merchant: merchantID(merchant), OrderNo: "old-" + number, Buyer: "buyer" + number, Amount: f.Price,
+			Items: []inventory.Item{{SKU: articleID(merchant), N: 1}}}
+		if err := errors.Join(f.store(g.Open("buyer", order.Buyer, balance, f.atMillis)), f.store(g.PayLast(order, order.OrderNo, f.atMillis))); err != nil {
+			return fmt.Errorf("order %d: %w", n, err)
+		}
+	}
+	return g.Close()
+}
+
+// store writes a transaction's barrier rows and prints it. Slots alternate between the regions, as after lockstep region init.
+func (f *filler) store(tx client.Tx, err error) error {
+	if err != nil {
+		return err
+	}
+	at := time.UnixMilli(f.atMillis)
+	for _, b := range tx.Branches {
+		n := slot.Of(b.Account)
+		if n%2 == 0 { // Only an account's home has the try.
+			f.participant.Add(barrierTable, []any{"tcc", tx.Gid, b.ID, barrier.OpTry, "01", barrier.OpTry, at})
+		}
+		f.participant.Add(barrierTable, []any{"tcc", tx.Gid, b.ID, barrier.OpConfirm, "01", barrier.OpConfirm, at})
+		f.participant.Add("dtm_barrier.lockstep_touched", []any{n, tx.Gid, b.ID})
+	}
+	return f.transactions.Encode(struct {
+		Gid      string
+		Branches []client.Branch
+		AtMillis int64
+	}{tx.Gid, tx.Branches, f.atMillis})
+}
+
+const barrierTable = "dtm_barrier.barrier"
+
+func main() {
+	debug.SetGCPercent(800)
+	var f filler
+	kong.Parse(&f.options).FatalIfErrorf(f.run(context.Background()))
+}
