@@ -139,6 +139,7 @@ func (w *World) perform(s failover.Step, target *region) {
 		var err error
 		switch s.Act {
 		case failover.Drain:
+			w.prepare(w.named(from.Region), target, n)
 			to, err = from.Drain(target.name, s.Run.Plan.ID, millis(s.DeadlineMillis))
 		case failover.Give:
 			to, err = from.Give(target.index())

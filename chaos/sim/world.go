@@ -32,6 +32,16 @@ type Rules struct {
 	TrustSilence bool
 	// CutNothing leaves what a returned region has past the seal in its journal.
 	CutNothing bool
+	// SkipDigest adopts after copying only the newest postings.
+	SkipDigest bool
+	// TrustState leaves balances out of the digest.
+	TrustState bool
+	// ForgetCancels copies no cancelled branches.
+	ForgetCancels bool
+	// AdoptAtMark adopts with what was copied before the release.
+	AdoptAtMark bool
+	// TryAgain lets a try reserve if its branch was posted here without one.
+	TryAgain bool
 }
 
 // Mode of a run.

@@ -34,8 +34,12 @@ func newBatchProxy(t *testing.T) *batchProxy {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == batchpb.Path {
 			raw, err := io.ReadAll(r.Body)
+			if err != nil { // The test has killed the sender.
+				http.Error(w, err.Error(), http.StatusBadGateway)
+				return
+			}
 			req := &batchpb.BatchRequest{}
-			if err != nil || proto.Unmarshal(raw, req) != nil {
+			if err := proto.Unmarshal(raw, req); err != nil {
 				t.Errorf("a batch that is none: %v", err)
 			}
 			p.batches.Add(1)

@@ -74,14 +74,7 @@ func (p *Participant) mountInspection(mux *http.ServeMux) {
 		}
 		p.answer(w, "inspect", out, err)
 	})
-	mux.HandleFunc("GET /lockstep/check", func(w http.ResponseWriter, r *http.Request) {
-		books, err := p.books()
-		var out json.RawMessage
-		if err == nil {
-			out, err = books.Check(r.Context(), barrier.Reading(p.barrier.DB()))
-		}
-		p.answer(w, "check", out, err)
-	})
+	p.mountCheck(mux)
 	for what, list := range map[string]func(Posting, context.Context, *sql.DB, string, barrier.BranchKey) ([]barrier.BranchKey, error){
 		"unposted": Posting.Unposted, "unheld": Posting.Unheld,
 	} {
@@ -144,6 +137,9 @@ func (p *Participant) inspect(ctx context.Context, ask []barrier.BranchKey) ([]I
 	}
 	for i := range out {
 		out[i].Books = have[i]
+		if _, compacts := books.(historyKeeper); compacts && have[i] == nil {
+			out[i].Forgotten = true
+		}
 	}
 	return out, nil
 }

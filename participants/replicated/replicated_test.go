@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/participanttest"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -225,8 +226,12 @@ func TestMistakesAreNamed(t *testing.T) {
 
 	_, err := replicated.New(t.Context(), s.p, replicated.Table[credits]{})
 	wantError(t, err, 500, "requires Read")
-	s.exec("UPDATE lockstep_format SET version = 3 WHERE name = 'replicated'")
-	if _, err := replicated.New(t.Context(), s.p, s.table()); !errors.Is(err, format.ErrNewer) {
+	_, err = replicated.New(t.Context(), s.p, s.table())
+	wantError(t, err, 500, "already has accounts")
+	s.exec("UPDATE lockstep_format SET version = 4 WHERE name = 'replicated'")
+	another := branch.New(s.p.Barrier(), branch.Options{})
+	defer another.Close()
+	if _, err := replicated.New(t.Context(), another, s.table()); !errors.Is(err, format.ErrNewer) {
 		t.Fatalf("a newer schema gives %v", err)
 	}
 }

@@ -194,7 +194,7 @@ func (f *fixture) send(route, body string, headers ...string) *httptest.Response
 		r.Header.Set(name, value)
 	}
 	f.handler.ServeHTTP(w, r)
-	if f.document != nil && !strings.HasPrefix(path, "/lockstep/") && path != "/balances" {
+	if f.document != nil && !strings.HasPrefix(path, "/lockstep/") && r.URL.Path != "/balances" {
 		_, err := f.document.Check(apitest.Exchange{Method: method, Path: path, RequestHeader: r.Header, RequestBody: []byte(body), Status: w.Code, Header: w.Header(), Body: w.Body.Bytes()})
 		must(f.t, err)
 	}
@@ -232,7 +232,7 @@ func (f *fixture) settle() {
 
 func (f *fixture) counted(spent, refunded, freeBooks int64) {
 	f.t.Helper()
-	r, err := f.service.state(f.t.Context())
+	r, err := f.service.state(f.t.Context(), nil)
 	must(f.t, err)
 	if !r.Settled || len(r.Faults) > 0 || r.Buyer.Spent != spent || r.Buyer.Refunded != refunded || r.Inventory.Articles[0].Free != freeBooks {
 		f.t.Fatalf("%s, want %d spent, %d refunded and %d free", encode(r), spent, refunded, freeBooks)
