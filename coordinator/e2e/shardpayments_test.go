@@ -85,7 +85,7 @@ func TestPaymentsOnTwoDatabases(t *testing.T) {
 	a.east.restart()
 	a.revive("east")
 	a.succeed("region", "settle", "--from", "east", "--confirm-region", "east", "--why", "test")
-	a.succeed("region", "catch-up", "east", "--wait", "1m")
+	a.region(0, "region east is current", "catch-up", "east", "--wait", "1m")
 	a.succeed("region", "failback", "--from", "west", "--to", "east", "--slots", fmt.Sprint(slot.Of(names[0]), ",", slot.Of(names[1])), "--max-lag", "5m")
 	payAll(a.east, 10)
 	a.counted(1000, 80, 10, 10)

@@ -99,14 +99,16 @@ func (s *Service) retryPosts(n int) bool {
 	return len(p.owed[n]) == 0
 }
 
-// postAll returns the calls that failed. It repeats them while any succeeds, because a debit can depend on a credit.
+// postAll returns the calls that failed. It repeats them while any succeeds, because a debit can depend on a credit,
+// and while smaller pages may help.
 func (s *Service) postAll(owed []*post) []*post {
 	done := func(p *post) bool { return p.done }
 	owed = slices.DeleteFunc(owed, done)
-	for before := 0; before != len(owed); {
-		before = len(owed)
+	for again := len(owed) > 0; again; {
+		before, pageSize := len(owed), s.nextPage()
 		s.call(owed)
 		owed = slices.DeleteFunc(owed, done)
+		again = len(owed) < before || len(owed) > smallestPage && s.nextPage() < pageSize
 	}
 	return owed
 }

@@ -234,29 +234,6 @@ func (s *Service) post(owed []*post) error {
 	return nil
 }
 
-// callsAtOnce keeps a large backlog from queueing at a participant until its calls time out.
-const callsAtOnce = 1024
-
-// call makes those of the calls that are not done, and waits for their answers.
-func (s *Service) call(owed []*post) {
-	var all sync.WaitGroup
-	room := make(chan struct{}, callsAtOnce)
-	for _, p := range owed {
-		if p.done = p.done || p.applied != nil && p.applied(); p.done {
-			continue
-		}
-		room <- struct{}{}
-		all.Add(1)
-		p.sent = true
-		s.Invoker.Start(p.call, func(r engine.CallResult) {
-			p.done, p.refused, p.said = r.Outcome == txn.Done, r.Outcome == txn.Refused, r.Text
-			<-room
-			all.Done()
-		})
-	}
-	all.Wait() // the invoker ends its calls with the process
-}
-
 // cut is place.Config.Cut.
 func (s *Service) cut(ctx context.Context, n int, seal slot.Seal, rows []engine.Row, events []record.Event) ([]record.Event, error) {
 	was, err := s.Journal.Cuts(ctx, s.Place.Index())

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"net/http"
 	"sync"
+	"sync/atomic"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
@@ -48,6 +49,8 @@ type Service struct {
 	holds holds
 	// setbacks has the last setback of each failed region, by index.
 	setbacks sync.Map
+	// pageSize limits the calls in flight. 0 means largestPage.
+	pageSize atomic.Int64
 }
 
 // New returns a Service without dependencies.

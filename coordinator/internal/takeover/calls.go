@@ -1,0 +1,59 @@
+package takeover
+
+import (
+	"cmp"
+	"sync"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+// The bounds of a page of calls. A page that a participant cannot answer in time would fail again, so the next one is smaller.
+const (
+	largestPage  = 1024
+	smallestPage = 64
+)
+
+func (s *Service) nextPage() int { return cmp.Or(int(s.pageSize.Load()), largestPage) }
+
+// call makes those of the calls that are not done, page by page, and waits for their answers.
+func (s *Service) call(owed []*post) {
+	for len(owed) > 0 {
+		var page []*post
+		size := s.nextPage()
+		for ; len(owed) > 0 && len(page) < size; owed = owed[1:] {
+			p := owed[0]
+			p.done = p.done || p.applied != nil && p.applied()
+			if !p.done {
+				page = append(page, p)
+			}
+		}
+		switch unanswered := s.callPage(page); {
+		case unanswered > len(page)/2:
+			s.pageSize.Store(int64(max(size/4, smallestPage)))
+		case unanswered == 0 && len(page) == size:
+			s.pageSize.Store(int64(min(size+size/4, largestPage)))
+		}
+	}
+}
+
+func (s *Service) callPage(page []*post) (unanswered int) {
+	var all sync.WaitGroup
+	for _, p := range page {
+		all.Add(1)
+		p.sent = true
+		s.Invoker.Start(p.call, func(r engine.CallResult) {
+			p.done = r.Outcome == txn.Done
+			p.refused = r.Outcome == txn.Refused
+			p.said = r.Text
+			all.Done()
+		})
+	}
+	all.Wait() // The invoker ends its calls with the process.
+	for _, p := range page {
+		if !p.done && !p.refused {
+			unanswered++
+		}
+	}
+	return unanswered
+}
