@@ -19,6 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -141,12 +142,8 @@ func continueChains(ctx context.Context, r *proc.Region, index int) (err error) 
 	return nil
 }
 
-// countDigests has a participant recompute its slot digests, if it keeps any. The fill bypassed them.
+// countDigests has a participant recompute its slot digests. The fill bypassed them.
 func countDigests(ctx context.Context, r *proc.Region) error {
-	var exists bool
-	if err := bench.Query(ctx, r.DB, "SELECT to_regclass('lockstep_slot') IS NOT NULL", []any{&exists}, nil); err != nil || !exists {
-		return err
-	}
 	if err := execute(ctx, r.DB, "DELETE FROM lockstep_slot"); err != nil {
 		return fmt.Errorf("delete the digests in %s: %w", r.Name, err)
 	}
@@ -155,7 +152,7 @@ func countDigests(ctx context.Context, r *proc.Region) error {
 		if err != nil || response.Status != http.StatusOK {
 			return errors.Join(fmt.Errorf("count the digests in %s: %s", r.Name, response), err)
 		}
-		var progress struct{ More bool }
+		var progress history.Progress
 		if err := json.Unmarshal(response.Body, &progress); err != nil || !progress.More {
 			return err
 		}

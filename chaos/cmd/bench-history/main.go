@@ -21,7 +21,7 @@ import (
 type options struct {
 	Small    int           `help:"Orders, and buyers, in the small case." default:"10000"`
 	Large    int           `help:"Orders, and buyers, in the large case." default:"1000000"`
-	Only     []string      `help:"Measures to take: ${enum}. Throughput and memory are always measured." enum:"${measures}" default:"${measures}"`
+	Only     []string      `help:"Measures to take: ${enum}. All but storage also measure throughput and memory." enum:"${measures}" default:"${measures}"`
 	Duration time.Duration `help:"Length of the throughput measurement, and window of the incremental scan." default:"30s"`
 	WarmUp   time.Duration `help:"Load before each measurement." default:"5s"`
 	Clients  int           `help:"Concurrent clients that find the peak rate." default:"128"`
@@ -70,10 +70,28 @@ func (b *benchmark) run(ctx context.Context) (err error) {
 	if err := bench.ConfigurePostgres(ctx, b.postgres, postgresSettings); err != nil {
 		return err
 	}
+	if slices.ContainsFunc(b.Only, func(measure string) bool { return measure != "storage" }) {
+		if err := b.compare(ctx); err != nil {
+			return err
+		}
+	}
+	if !b.selected("storage") {
+		return nil
+	}
+	fmt.Println("\n== storage")
+	s := &shop{benchmark: b, orders: storageBuyers}
+	if err := s.measure(ctx, []step{{"fill", true, s.fill}, {"storage", true, s.storage}, {"count the money", true, s.countMoney}}); err != nil {
+		return err
+	}
+	b.targets.AtMost("storage per payment after retention, both regions", "%.2f kB", s.bytesPerPayment/1000, 2.5)
+	return nil
+}
+
+func (b *benchmark) compare(ctx context.Context) error {
 	small, large := &shop{benchmark: b, orders: b.Small}, &shop{benchmark: b, orders: b.Large, isLarge: true}
 	for _, s := range []*shop{small, large} {
 		fmt.Printf("\n== %d orders and buyers\n", s.orders)
-		if err := s.measure(ctx); err != nil {
+		if err := s.measure(ctx, s.comparison()); err != nil {
 			return err
 		}
 	}
@@ -83,7 +101,7 @@ func (b *benchmark) run(ctx context.Context) (err error) {
 
 func main() {
 	var b benchmark
-	command := kong.Parse(&b.options, kong.Vars{"measures": "throughput,scan,handover,failover,backlog,verify"})
+	command := kong.Parse(&b.options, kong.Vars{"measures": "throughput,scan,handover,failover,backlog,verify,storage"})
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := b.run(ctx)
 	stop()

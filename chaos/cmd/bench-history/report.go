@@ -7,7 +7,7 @@ import (
 
 // results are the figures of one case.
 type results struct {
-	peak                       float64
+	peak, bytesPerPayment      float64
 	merchantPause, regionPause time.Duration
 	scan                       time.Duration
 	outage, near, far          outage

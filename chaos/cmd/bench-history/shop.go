@@ -29,7 +29,28 @@ type shop struct {
 	client     *checkout.Client
 }
 
-func (s *shop) measure(ctx context.Context) (err error) {
+type step struct {
+	name   string
+	wanted bool
+	run    func(context.Context) error
+}
+
+// comparison lists the steps of the small and the large case.
+func (s *shop) comparison() []step {
+	return []step{
+		{"fill", true, s.fill},
+		{"throughput", true, s.throughput},
+		{"scan", s.selected("scan"), s.incrementalScan},
+		{"handover", s.selected("handover"), s.handovers},
+		{"failover", s.selected("failover"), s.failover},
+		{"backlog", s.selected("backlog") && s.isLarge, s.failoversWithBacklog},
+		{"count the money", true, s.countMoney},
+		{"verify", s.selected("verify"), s.verify},
+	}
+}
+
+// measure runs steps on a new deployment.
+func (s *shop) measure(ctx context.Context, steps []step) (err error) {
 	dir, err := os.MkdirTemp(s.Dir, "bench-history-")
 	if err != nil {
 		return err
@@ -47,20 +68,7 @@ func (s *shop) measure(ctx context.Context) (err error) {
 	}
 	s.east, s.west = s.deployment.Regions[0], s.deployment.Regions[1]
 	s.client = checkout.Existing([]string{"http://" + s.east.Wallet.Addr, "http://" + s.west.Wallet.Addr}, s.orders)
-	for _, step := range []struct {
-		name   string
-		wanted bool
-		run    func(context.Context) error
-	}{
-		{"fill", true, s.fill},
-		{"throughput", true, s.throughput},
-		{"scan", s.selected("scan"), s.incrementalScan},
-		{"handover", s.selected("handover"), s.handovers},
-		{"failover", s.selected("failover"), s.failover},
-		{"backlog", s.selected("backlog") && s.isLarge, s.failoversWithBacklog},
-		{"count the money", true, s.countMoney},
-		{"verify", s.selected("verify"), s.verify},
-	} {
+	for _, step := range steps {
 		if !step.wanted {
 			continue
 		}
