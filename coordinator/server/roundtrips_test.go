@@ -103,6 +103,7 @@ func TestFailoverRoundTripsDoNotGrowWithSlotsOrBacklog(t *testing.T) {
 			heads[n] = row.Decision
 		}
 	}
+	s.wallet.refuses(true) // The coordinator itself finishes nothing.
 	s.heard(events...)
 	s.take(heads)
 
@@ -144,10 +145,12 @@ func TestFailoverRoundTripsDoNotGrowWithSlotsOrBacklog(t *testing.T) {
 	}
 }
 
-// callCounter is a participant that accepts every call.
+// callCounter is a participant that accepts every call, and counts the postings.
 type callCounter struct{ atomic.Int64 }
 
 func (c *callCounter) Start(call *engine.Call, done func(engine.CallResult)) {
-	c.Add(1)
+	if call.OpWord == applier.OpWord {
+		c.Add(1)
+	}
 	done(engine.CallResult{Call: call, Outcome: txn.Done})
 }

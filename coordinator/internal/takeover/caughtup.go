@@ -100,13 +100,16 @@ func (s *Service) retryPosts(n int) bool {
 }
 
 // postAll returns the calls that failed. It repeats them while any succeeds, because a debit can depend on a credit,
-// and while smaller pages may help.
+// and while smaller pages may help. The caller holds posts.mu.
 func (s *Service) postAll(owed []*post) []*post {
 	done := func(p *post) bool { return p.done }
 	owed = slices.DeleteFunc(owed, done)
 	for again := len(owed) > 0; again; {
 		before, pageSize := len(owed), s.nextPage()
 		s.call(owed)
+		for _, p := range owed {
+			s.posts.accepted[branchKey{p.call.Gid, p.call.Branch}] = p.done
+		}
 		owed = slices.DeleteFunc(owed, done)
 		again = len(owed) < before || len(owed) > smallestPage && s.nextPage() < pageSize
 	}

@@ -139,6 +139,8 @@ type posts struct {
 	read   map[int]readAt
 
 	backlogs map[chain]backlog
+	// accepted has the effects that the latest takeover has posted.
+	accepted map[branchKey]bool
 }
 
 // readAt is what was read of a slot that was taken.

@@ -46,6 +46,9 @@ func (s *Service) recreateHolds(ctx context.Context, owners *slot.Map, lost int)
 	if q == nil || !maps.Equal(q.slots, fresh) {
 		q = newInquiry(lost, fresh)
 		h.inquiries[lost] = q
+		s.posts.mu.Lock()
+		clear(s.posts.accepted)
+		s.posts.mu.Unlock()
 	}
 	s.ask(ctx, q)
 

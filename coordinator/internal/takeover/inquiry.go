@@ -63,8 +63,9 @@ func newInquiry(lost int, slots map[int]slot.Epoch) *inquiry {
 func (q *inquiry) uncovered(owners *slot.Map) map[string]int {
 	regions := map[string]int{}
 	for n, o := range owners {
-		// A slot that is still being taken runs no transactions. The open ones in q.slots come from the journal.
-		if origin := o.Epoch.Region(); o.Region != "" && origin != q.lost && o.Status != slot.Taken && q.slots[n] == 0 && !q.covered[chain{origin, n}] {
+		// The transactions of a slot that is being failed over come from the journal.
+		arriving := o.Status == slot.Taken || q.slots[n] != 0 && o.Lost != 0
+		if origin := o.Epoch.Region(); o.Region != "" && origin != q.lost && !arriving && !q.covered[chain{origin, n}] {
 			regions[o.Region] = n
 		}
 	}

@@ -56,7 +56,7 @@ type Service struct {
 // New returns a Service without dependencies.
 func New() *Service {
 	return &Service{
-		posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}, backlogs: map[chain]backlog{}},
+		posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}, backlogs: map[chain]backlog{}, accepted: map[branchKey]bool{}},
 		holds: holds{owed: map[int][]*post{}, inquiries: map[int]*inquiry{}},
 	}
 }

@@ -78,13 +78,16 @@ func (s *Service) oweBacklog(ctx context.Context, owners *slot.Map, ends map[cha
 
 // unappliedIn implements place.Config.Unapplied.
 func (s *Service) unappliedIn(n int) []applier.Failure {
-	failures := slices.DeleteFunc(s.Applier.Failures(), func(f applier.Failure) bool { return f.Call.AccountSlot != n })
 	h := &s.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	p := &s.posts
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// The applier lists a failure until its own next attempt. Each would cost a request to block an account that is complete.
+	failures := slices.DeleteFunc(s.Applier.Failures(), func(f applier.Failure) bool {
+		return f.Call.AccountSlot != n || p.accepted[branchKey{f.Call.Gid, f.Call.Branch}]
+	})
 	for _, owed := range slices.Concat(p.owed[n], h.owed[n]) {
 		if !owed.done {
 			failures = append(failures, applier.Failure{Call: owed.call, Cause: owed.said})
