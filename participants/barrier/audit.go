@@ -42,8 +42,8 @@ func (b *Barrier) AuditNewest(ctx context.Context, since, from time.Time) (Audit
 	if err := db.QueryRowContext(ctx, "SELECT coalesce(max(id), 0) FROM "+b.Table()).Scan(&last); err != nil {
 		return Audit{}, fmt.Errorf("find the last barrier row: %w", err)
 	}
-	// create_time has no index, but it rises with the id. The range doubles until it starts at an older row.
-	query := "SELECT coalesce(create_time >= " + b.dialect.arg(1) + ", TRUE) FROM " + b.Table() + " WHERE id <= " + b.dialect.arg(2) + " ORDER BY id DESC LIMIT 1"
+	// create_time has no index, but it rises with the id. The range doubles until it starts at an older or undated row.
+	query := "SELECT coalesce(create_time >= " + b.dialect.arg(1) + ", FALSE) FROM " + b.Table() + " WHERE id <= " + b.dialect.arg(2) + " ORDER BY id DESC LIMIT 1"
 	span := int64(1000)
 	for ; span < last; span += min(span, last-span) {
 		var newer bool

@@ -136,7 +136,11 @@ func TestIncrementalReadsSkipHistory(t *testing.T) {
 				return fmt.Sprintf("('tcc', '%s%d', '01', 'try', '01', 'fence')", age, i)
 			})
 		}
-		east.exec("UPDATE " + table + " SET create_time = '2020-01-01 00:00:00' WHERE gid NOT LIKE 'new%'")
+		written := "'2020-01-01 00:00:00'"
+		if east.dialect.Dialect == barrier.PostgreSQL {
+			written = "NULL" // As older releases left it.
+		}
+		east.exec("UPDATE " + table + " SET create_time = " + written + " WHERE gid NOT LIKE 'new%'")
 		east.exec("UPDATE " + table + " SET reason = 'wrong' WHERE gid IN ('old0', 'new0')")
 		got := east.ok("GET", fmt.Sprint("/lockstep/audit?since=0&changed_since=", time.Now().Add(-time.Hour).UnixMilli()), "")
 		if strings.Contains(got, "old0") || !strings.Contains(got, "new0") || !strings.Contains(east.ok("GET", "/lockstep/audit?since=0", ""), "old0") {
