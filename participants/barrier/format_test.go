@@ -40,8 +40,8 @@ func TestAdoptChecksTheSnapshotFormat(t *testing.T) {
 		snapshot string
 		want     error
 	}{
-		{`{"slot":7,"epoch":200,"version":2}`, format.ErrNewer},
-		{`{"slot":7,"epoch":200,"rows":"another type","version":2}`, format.ErrNewer},
+		{`{"slot":7,"epoch":200,"version":3}`, format.ErrNewer},
+		{`{"slot":7,"epoch":200,"rows":"another type","version":3}`, format.ErrNewer},
 		{`{"slot":7,"epoch":200,"version":"two"}`, barrier.ErrInvalid},
 		{`{"slot":7,"epoch":200}`, nil},
 	} {

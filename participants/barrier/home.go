@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/history"
 )
 
 // This file is what happens to a slot's accounts when their home changes (DESIGN section 7, ADR 8): released here, adopted
@@ -165,22 +165,15 @@ func (b *Barrier) State(ctx context.Context) ([]Home, error) {
 // take writes down what the slot's accounts have; rows are the barrier rows of the branches that touched them. What it
 // gave is kept, so that a repeat answers the same. Durable on nil. ErrStale when the slot has been at a higher epoch.
 func (b *Barrier) Release(ctx context.Context, slot int, epoch int64, take func(tx *sql.Tx, rows []Row) (json.RawMessage, error)) error {
-	return b.release(ctx, slot, epoch, b.everything(ctx, func(tx *sql.Tx, _ int, rows []Row) (json.RawMessage, error) { return take(tx, rows) }))
-}
-
-func (b *Barrier) release(ctx context.Context, slot int, epoch int64, take fillFunc) error {
 	return b.change(ctx, []int{slot}, func(tx *sql.Tx, f *facts) error {
 		row := f.fences[slot]
 		if row.copied || row.epoch >= epoch {
-			if has, err := b.hasReleased(ctx, tx, slot, epoch); err != nil || has {
-				return err
-			}
-			return fmt.Errorf("%w: slot %d is at epoch %d, copy %v, and has no release at %d", ErrStale, slot, row.epoch, row.copied, epoch)
+			return b.requireReleased(ctx, tx, row, slot, epoch)
 		}
 		if _, err := tx.ExecContext(ctx, "DELETE FROM "+b.beside("released")+" WHERE slot = "+b.dialect.arg(1)+" AND let_go = 0", slot); err != nil {
 			return err
 		}
-		if err := b.keep(ctx, tx, Home{Slot: slot, Epoch: epoch}, false, take); err != nil {
+		if err := b.keep(ctx, tx, Home{Slot: slot, Epoch: epoch}, false, b.everything(ctx, func(tx *sql.Tx, _ int, rows []Row) (json.RawMessage, error) { return take(tx, rows) })); err != nil {
 			return err
 		}
 		if err := b.setPolicy(ctx, tx, slot, Policy{}); err != nil {
@@ -188,6 +181,14 @@ func (b *Barrier) release(ctx context.Context, slot int, epoch int64, take fillF
 		}
 		return b.setFence(ctx, tx, Home{Slot: slot, Epoch: epoch})
 	})
+}
+
+// requireReleased answers a release that can only be a repeat.
+func (b *Barrier) requireReleased(ctx context.Context, tx *sql.Tx, row fenceRow, slot int, epoch int64) error {
+	if has, err := b.hasReleased(ctx, tx, slot, epoch); err != nil || has {
+		return err
+	}
+	return fmt.Errorf("%w: slot %d is at epoch %d, copy %v, and has no release at %d", ErrStale, slot, row.epoch, row.copied, epoch)
 }
 
 func (b *Barrier) hasReleased(ctx context.Context, q interface {
@@ -231,40 +232,8 @@ func (b *Barrier) LastReleased(ctx context.Context, slot int, below int64) ([]by
 // here. Durable on nil; a slot that has its home here at that epoch is left as it is. ErrStale when it has been at a higher
 // epoch.
 func (b *Barrier) Adopt(ctx context.Context, slot int, epoch int64, raw []byte, give func(tx *sql.Tx, data json.RawMessage, all, fresh []Row) error) error {
-	s := snapshot{Version: format.Unmarked}
-	if raw != nil {
-		err := json.Unmarshal(raw, &s) // sets Version even if another field has changed its type
-		if err := format.LiveSnapshot.Check(fmt.Sprintf("slot %d", slot), s.Version); err != nil {
-			return fmt.Errorf("%w: %w", ErrInvalid, err)
-		}
-		if err != nil || s.Slot != slot || s.Epoch >= epoch {
-			return fmt.Errorf("%w: what was released of slot %d at epoch %d is not for slot %d at epoch %d (%v)", ErrInvalid, s.Slot, s.Epoch, slot, epoch, err)
-		}
-		if s.LetGo {
-			return fmt.Errorf("%w: slot %d was not released at epoch %d: its home was taken, and what it held is kept as evidence", ErrInvalid, slot, s.Epoch)
-		}
-	}
-	return b.change(ctx, []int{slot}, func(tx *sql.Tx, f *facts) error {
-		row := f.fences[slot]
-		switch {
-		case row.epoch > epoch:
-			return fmt.Errorf("%w: slot %d is at epoch %d, not %d", ErrStale, slot, row.epoch, epoch)
-		case row.copied && raw == nil && row.epoch >= RegionsFrom:
-			return fmt.Errorf("%w: slot %d is a copy here, and nothing that was released came with its adoption", ErrInvalid, slot)
-		}
-		if row.copied && raw != nil {
-			fresh, err := b.insertRows(ctx, tx, slot, s.Rows)
-			if err != nil {
-				return err
-			}
-			if err := give(tx, s.Data, s.Rows, fresh); err != nil {
-				return err
-			}
-			if err := b.setPolicy(ctx, tx, slot, s.Policy); err != nil {
-				return err
-			}
-		}
-		return b.setFence(ctx, tx, Home{Slot: slot, Epoch: epoch, Here: true})
+	return b.AdoptAll(ctx, []history.Release{{Slot: slot, Epoch: epoch, Snapshot: raw}}, func(tx *sql.Tx, _ int, data json.RawMessage, all, fresh []Row) error {
+		return give(tx, data, all, fresh)
 	})
 }
 

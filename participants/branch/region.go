@@ -104,9 +104,13 @@ func (p *Participant) RegionHandler() http.Handler {
 	mux.HandleFunc("POST /lockstep/release", func(w http.ResponseWriter, r *http.Request) {
 		var homes []barrier.Home
 		err := readJSON(w, r, &homes)
+		if keeper := p.historyKeeper(); err == nil && keeper != nil && r.URL.Query().Get("live") == "true" {
+			p.answer(w, "release", struct{}{}, keeper.ReleaseLive(r.Context(), homes))
+			return
+		}
 		for _, h := range homes {
 			if err == nil {
-				err = p.release(r.Context(), h, r.URL.Query().Get("live") == "true")
+				err = p.release(r.Context(), h)
 			}
 		}
 		p.answer(w, "release", struct{}{}, err)
@@ -149,10 +153,7 @@ func (p *Participant) probe() Probe {
 	return out
 }
 
-func (p *Participant) release(ctx context.Context, h barrier.Home, live bool) error {
-	if keeper := p.historyKeeper(); live && keeper != nil {
-		return keeper.ReleaseLive(ctx, h)
-	}
+func (p *Participant) release(ctx context.Context, h barrier.Home) error {
 	if p.movable == nil {
 		return fmt.Errorf("%w: this participant's accounts cannot be moved", barrier.ErrInvalid)
 	}

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -214,7 +213,7 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 	}
 	err = a.follow(ctx, source.record, in.Fields)
 	if _, differs := errors.AsType[postingsDiffer](err); differs || errors.Is(err, errUnknownField) {
-		return branch.Isolate(ctx, a.tx, a.id, func() error { return err })
+		return a.store.barrier.Isolate(ctx, a.tx, a.id, func() error { return err })
 	}
 	return err
 }

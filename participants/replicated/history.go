@@ -93,6 +93,10 @@ func (s *store) ServeHistory(ctx context.Context, action string, body io.Reader)
 		return serve(ctx, body, s.terms)
 	case history.DoExport:
 		return serve(ctx, body, s.exportRecords)
+	case history.DoReleased:
+		return serve(ctx, body, s.liveReleases)
+	case history.DoAdopt:
+		return serve(ctx, body, s.adoptAll)
 	case history.DoImport:
 		return serve(ctx, body, s.importRecords)
 	}

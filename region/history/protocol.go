@@ -27,6 +27,9 @@ const (
 	DoTerms   = "terms"   // Selection of one slot and its buckets; each account's term of the digest
 	DoExport  = "export"  // Selection of accounts; their records
 	DoImport  = "import"  // Import; Difference by account
+
+	DoReleased = "released" // Selection; the last Release of each slot, if it is live
+	DoAdopt    = "adopt"    // a list of Release, with the epochs of the adoption; nothing. All slots are adopted, or none.
 )
 
 // ErrRefused means that the slots cannot move until an operator has acted.
@@ -76,6 +79,13 @@ type Write struct {
 	Compared bool `json:"compared,omitempty"`
 }
 
+// Release is what a participant has stored when it gave up a slot.
+type Release struct {
+	Slot     int             `json:"slot"`
+	Epoch    int64           `json:"epoch"`
+	Snapshot json.RawMessage `json:"snapshot"`
+}
+
 // Bucket summarizes a share of a slot's accounts.
 type Bucket struct {
 	Accounts int   `json:"accounts"`
@@ -112,9 +122,9 @@ type Progress struct {
 // Endpoint posts to one database of a participant in one region.
 type Endpoint func(ctx context.Context, path string, body []byte) ([]byte, error)
 
-// MayTakeLong reports whether the request with a path may read all accounts of a slot. The others do a bounded amount of work.
+// MayTakeLong reports whether the request with a path may read all accounts or holds of a slot. The others do a bounded amount of work.
 func MayTakeLong(path string) bool {
-	return slices.Contains([]string{DoEnable, DoCompact, DoBuckets, DoTerms}, strings.TrimPrefix(path, Path+"?do="))
+	return slices.Contains([]string{DoEnable, DoCompact, DoBuckets, DoTerms, DoAdopt}, strings.TrimPrefix(path, Path+"?do="))
 }
 
 // Ask sends one request.

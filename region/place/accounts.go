@@ -122,12 +122,17 @@ func (e *adoptionErrors) note(err error, format string, args ...any) {
 // adoptionsAtOnce bounds the adoptions under way at one participant.
 const adoptionsAtOnce = 8
 
+// releaser returns the region in which a move's release is expected.
+func (p *Place) releaser(m engine.Move) string {
+	if s := m.Owner.Seal; s != nil && m.Owner.Status != slot.Sealed && s.Epoch.Released() == m.Owner.Epoch-m.Owner.Epoch%100 {
+		return p.RegionName(s.Epoch.Region())
+	}
+	return p.cfg.Self
+}
+
 // released returns the release that a move must adopt, and the region that made it.
 func (p *Place) released(ctx context.Context, part *registry.Participant, m engine.Move) ([]byte, string, error) {
-	from := p.cfg.Self
-	if s := m.Owner.Seal; s != nil && m.Owner.Status != slot.Sealed && s.Epoch.Released() == m.Owner.Epoch-m.Owner.Epoch%100 {
-		from = p.RegionName(s.Epoch.Region())
-	}
+	from := p.releaser(m)
 	source, ok := part.Endpoints[from]
 	if !ok {
 		return nil, "", fmt.Errorf("it has no endpoint in region %s, where its accounts were released", from)

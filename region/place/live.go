@@ -3,8 +3,9 @@ package place
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
-	"sync"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -23,51 +24,81 @@ func (p *Place) releasePath(part *registry.Participant) string {
 	return "/lockstep/release"
 }
 
+// adoptReleased adopts live releases together. It takes any other slot alone, so that its failure affects only that slot.
 func (p *Place) adoptReleased(ctx context.Context, part *registry.Participant, moves []engine.Move, errs *adoptionErrors) {
-	each := func(moves []engine.Move, work func(engine.Move) error) {
-		var g errgroup.Group
-		g.SetLimit(adoptionsAtOnce)
-		for _, m := range moves {
+	bySource := map[string]map[int]engine.Move{}
+	for _, m := range moves {
+		from := p.releaser(m)
+		if bySource[from] == nil {
+			bySource[from] = map[int]engine.Move{}
+		}
+		bySource[from][m.Slot] = m
+	}
+	var g errgroup.Group
+	g.SetLimit(adoptionsAtOnce)
+	for from, left := range bySource {
+		if part.Compacts && part.Endpoints[from] != "" {
+			if err := p.adoptTogether(ctx, part, from, left); err != nil && ctx.Err() == nil {
+				p.cfg.Log.Warn("slots were not adopted together; trying them one by one", "participant", part.Name, "slots", len(left), "err", err)
+			}
+		}
+		for _, m := range left {
 			g.Go(func() error {
-				if err := work(m); err != nil {
+				if err := p.adopt(ctx, part, m); err != nil {
 					errs.note(&engine.AdoptionError{Participant: part.Name, Slot: m.Slot, Err: err}, "handover")
 				}
 				return nil
 			})
 		}
-		_ = g.Wait() // It has only nil errors.
 	}
-	var mu sync.Mutex
-	bySource, releases := map[string][]engine.Move{}, map[int][]byte{}
-	each(moves, func(m engine.Move) error {
-		raw, from, err := p.released(ctx, part, m)
-		if err != nil {
+	_ = g.Wait() // It has only nil errors.
+}
+
+// adoptTogether removes the moves that it has adopted.
+func (p *Place) adoptTogether(ctx context.Context, part *registry.Participant, from string, moves map[int]engine.Move) error {
+	c := p.catchUp(part, from)
+	last, err := history.Ask[[]history.Release](ctx, c.Source, history.DoReleased, history.Selection{Slots: slices.Sorted(maps.Keys(moves))})
+	var slots []int
+	var releases []history.Release
+	for _, r := range last {
+		if epoch := int64(moves[r.Slot].Owner.Epoch); r.Epoch == epoch-epoch%100 {
+			r.Epoch = epoch
+			slots = append(slots, r.Slot)
+			releases = append(releases, r)
+		}
+	}
+	if err != nil || len(slots) == 0 {
+		return err
+	}
+	if from != p.cfg.Self {
+		if err := c.Complete(ctx, slots); err != nil {
 			return err
 		}
-		if isLive := errors.Is(format.Snapshot.CheckJSON("", raw), format.ErrNewer); !isLive || from == p.cfg.Self {
-			return p.give(ctx, part, m, raw)
-		}
-		mu.Lock()
-		defer mu.Unlock()
-		bySource[from] = append(bySource[from], m)
-		releases[m.Slot] = raw
-		return nil
-	})
-	for from, moves := range bySource {
-		slots := make([]int, len(moves))
-		for i, m := range moves {
-			slots[i] = m.Slot
-		}
-		catchUp := history.CatchUp{SourceRegion: from, Source: p.historyAt(part.Endpoints[from]), Target: p.historyAt(part.Endpoints[p.cfg.Self])}
-		behind := catchUp.Complete(ctx, slots)
-		// The participant adopts only the slots that have caught up, so one slot's failure need not delay the others.
-		each(moves, func(m engine.Move) error {
-			if err := p.give(ctx, part, m, releases[m.Slot]); err != nil {
-				return errors.Join(behind, err)
-			}
-			return nil
-		})
 	}
+	if _, err := history.Ask[struct{}](ctx, c.Target, history.DoAdopt, releases); err != nil {
+		return err
+	}
+	for _, n := range slots {
+		delete(moves, n)
+	}
+	return nil
+}
+
+func (p *Place) adopt(ctx context.Context, part *registry.Participant, m engine.Move) error {
+	raw, from, err := p.released(ctx, part, m)
+	if err != nil {
+		return err
+	}
+	if from != p.cfg.Self && errors.Is(format.Snapshot.CheckJSON("", raw), format.ErrNewer) {
+		if err := p.catchUp(part, from).Complete(ctx, []int{m.Slot}); err != nil {
+			return err
+		}
+	}
+	return p.give(ctx, part, m, raw)
+}
+
+func (p *Place) catchUp(part *registry.Participant, from string) history.CatchUp {
+	return history.CatchUp{SourceRegion: from, Source: p.historyAt(part.Endpoints[from]), Target: p.historyAt(part.Endpoints[p.cfg.Self])}
 }
 
 func (p *Place) historyAt(endpoint string) history.Endpoint {

@@ -57,6 +57,7 @@ type benchmark struct {
 const postgresSettings = `
 wal_level = minimal
 max_wal_senders = 0
+shared_preload_libraries = 'pg_stat_statements'
 `
 
 func (b *benchmark) run(ctx context.Context) (err error) {

@@ -57,7 +57,7 @@ func (c *Client) awaitCleanState(ctx context.Context, region string) error {
 			Settled bool
 			Faults  []string
 		}
-		if err := c.http.FetchJSON(ctx, region+"/state", &state); err != nil || state.Settled && len(state.Faults) == 0 {
+		if err := c.http.FetchJSON(ctx, region+"/state?limit=50000", &state); err != nil || state.Settled && len(state.Faults) == 0 {
 			return err
 		}
 		if time.Now().After(deadline) {

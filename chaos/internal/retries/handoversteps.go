@@ -47,7 +47,7 @@ func (in *interruptions) next(req *http.Request) (step, fault string) {
 	defer in.mu.Unlock()
 	if step = req.URL.Query().Get("do"); step == "" {
 		step = path.Base(req.URL.Path)
-	} else if in.done["release"] {
+	} else if in.done["release"] && slices.Contains(handoverSteps, "last "+step) {
 		step = "last " + step
 	}
 	if in.fault == "" || in.done[step] || !slices.Contains(handoverSteps, step) {

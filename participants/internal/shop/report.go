@@ -58,7 +58,7 @@ func (s *Service) state(ctx context.Context, query url.Values) (*report, error) 
 		return nil, err
 	}
 	r := &report{Faults: []string{}, page: page}
-	r.Buyer.Accounts, r.Merchant.Accounts, r.Points.Accounts, r.Inventory.Articles = []buyer{}, []merchant.Account{}, []points.Account{}, []inventory.Article{}
+	r.clearLists()
 	faulty := firstn.New[[]string](maxFaultyAccounts)
 	err = s.scan(ctx, "kind <> ?", []any{kindKey}, func(id string, a account) {
 		r.add(id, a)
@@ -85,6 +85,10 @@ func (s *Service) state(ctx context.Context, query url.Values) (*report, error) 
 		r.fault("orders were refunded %d, buyers received %d, and merchants returned %d", r.refunded, r.Buyer.Refunded, r.Merchant.Refunded)
 	}
 	return r, nil
+}
+
+func (r *report) clearLists() {
+	r.Buyer.Accounts, r.Merchant.Accounts, r.Points.Accounts, r.Inventory.Articles = []buyer{}, []merchant.Account{}, []points.Account{}, []inventory.Article{}
 }
 
 func (r *report) fault(format string, args ...any) {
@@ -156,7 +160,7 @@ func (r *report) addOrder(paymentID string, order account) {
 }
 
 // balances is the answer of GET /balances, for `lockstep-participants check`. Only openings and deposits change its sum.
-func (s *Service) balances(ctx context.Context, query url.Values) (any, error) {
+func (s *Service) balances(ctx context.Context, query url.Values) (map[string]any, error) {
 	page, err := newReportPage(query)
 	if err != nil {
 		return nil, err
@@ -164,19 +168,20 @@ func (s *Service) balances(ctx context.Context, query url.Values) (any, error) {
 	all := map[string]int64{}
 	err = s.scan(ctx, "kind IN (?, ?, ?)", []any{kindBuyer, kindMerchant, kindArticle}, func(id string, a account) {
 		kind, _, owner := splitID(id)
-		available, held, paid := a.available(), a.Held+a.Reserved, a.Spent-a.Received
-		page.offer(kind, owner, func() {
-			name := kind + " " + owner
-			all[name] = available
-			all["held by "+name] = held
-			all["paid by "+name] = paid
-		})
+		own := balancesOf(id, a)
+		page.offer(kind, owner, func() { maps.Copy(all, own) })
 	})
 	answer := map[string]any{"balances": all}
 	if next := page.fill(); next != "" {
 		answer["next"] = next
 	}
 	return answer, err
+}
+
+func balancesOf(id string, a account) map[string]int64 {
+	kind, _, owner := splitID(id)
+	name := kind + " " + owner
+	return map[string]int64{name: a.available(), "held by " + name: a.Held + a.Reserved, "paid by " + name: a.Spent - a.Received}
 }
 
 // days sums a merchant's payments and refunds by UTC day, newest first.

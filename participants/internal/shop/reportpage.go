@@ -8,7 +8,7 @@ import (
 )
 
 const (
-	// maxReportedAccounts is the default and the largest page of GET /state and GET /balances.
+	// maxReportedAccounts is the largest page of GET /state and GET /balances.
 	maxReportedAccounts = 50_000
 	// maxFaultyAccounts bounds the accounts whose faults a report describes.
 	maxFaultyAccounts = 5000
@@ -28,8 +28,12 @@ func newReportPage(query url.Values) (*reportPage, error) {
 			return nil, invalid("limit", "it must be between 1 and %d", maxReportedAccounts)
 		}
 	}
-	return &reportPage{after: query.Get("after"), items: firstn.New[func()](limit)}, nil
+	page := pageOf(limit)
+	page.after = query.Get("after")
+	return page, nil
 }
+
+func pageOf(limit int) *reportPage { return &reportPage{items: firstn.New[func()](limit)} }
 
 // offer registers the function that adds an account to the report. A nil page lists nothing.
 func (p *reportPage) offer(kind, owner string, list func()) {

@@ -3,7 +3,10 @@ package shop
 import (
 	"encoding/json"
 	"maps"
+	"net/http"
+	"net/http/httptest"
 	"net/url"
+	"reflect"
 	"testing"
 )
 
@@ -37,4 +40,20 @@ func TestReportsListAccountsInPagesWithCompleteTotals(t *testing.T) {
 	}
 	f.want("GET /state?limit=2", "", 200, `"next":"buyer:ann"`)
 	f.want("GET /balances?limit=0", "", 400, "limit")
+}
+
+func TestAStreamedReportEqualsTheWholeOne(t *testing.T) {
+	f := newFixture(t)
+	first, err := f.service.state(t.Context(), url.Values{"limit": {"1"}})
+	must(t, err)
+	for path, stream := range map[string]streamFunc{"/state": f.service.streamState(t.Context(), first), "/balances": f.service.streamBalances(t.Context())} {
+		w := httptest.NewRecorder()
+		f.service.streaming(func(*http.Request) (any, error) { return stream, nil }).ServeHTTP(w, httptest.NewRequest("GET", path, nil))
+		var got, want any
+		must(t, json.Unmarshal(w.Body.Bytes(), &got))
+		must(t, json.Unmarshal([]byte(f.want("GET "+path, "", 200, "")), &want))
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("%s is streamed as %v, want %v", path, got, want)
+		}
+	}
 }

@@ -86,8 +86,8 @@ func (s *Service) Handler() http.Handler {
 	mux.Handle("POST /accounts/deposits", post(s, s.deposit))
 	mux.Handle("POST /accounts/status", post(s, s.setStatus))
 	mux.Handle("POST /accounts/replays", post(s, s.replay))
-	mux.Handle("GET /state", s.route(func(r *http.Request) (any, error) { return s.state(r.Context(), r.URL.Query()) }))
-	mux.Handle("GET /balances", s.route(func(r *http.Request) (any, error) { return s.balances(r.Context(), r.URL.Query()) }))
+	mux.Handle("GET /state", s.streaming(s.serveState))
+	mux.Handle("GET /balances", s.streaming(s.serveBalances))
 	mux.Handle("GET /merchants/{id}/days", s.route(func(r *http.Request) (any, error) { return s.days(r.Context(), r.PathValue("id")) }))
 	mux.Handle("GET /healthz", s.route(func(*http.Request) (any, error) { return "ok", nil }))
 	return mux
