@@ -370,6 +370,7 @@ interface ApiParticipant {
   pins?: Record<string, Array<number> | null> | null;
   can?: RegistryCapabilities;
   format?: number;
+  compacts?: boolean;
   tenants?: Array<string> | null;
   effective_placement: string;
 }
@@ -414,6 +415,7 @@ interface ApiRegion {
   blocked?: Array<PlaceAccountProblem> | null;
   blocked_error?: string;
   coordinators?: Array<AdminclientCoordinator> | null;
+  retention?: ApiRetentionStatus;
   rejects?: boolean;
 }
 
@@ -440,6 +442,11 @@ interface ApiResolveRequest {
   decision: string;
   reason: string;
   dry_run?: boolean;
+}
+
+interface ApiRetentionStatus {
+  before_ms?: number;
+  paused?: string;
 }
 
 interface ApiRetryRequest {
@@ -748,6 +755,7 @@ interface RegistryCapabilities {
   hold?: boolean;
   databases?: number;
   format?: number;
+  history?: boolean;
 }
 
 interface RegistryParticipant {
@@ -759,6 +767,7 @@ interface RegistryParticipant {
   pins?: Record<string, Array<number> | null> | null;
   can?: RegistryCapabilities;
   format?: number;
+  compacts?: boolean;
   tenants?: Array<string> | null;
 }
 
