@@ -17,6 +17,7 @@ etcd-compaction: "auto"
 rebind-stores: ""
 keep-finished: 24h0m0s
 keep-outcomes: 744h0m0s
+keep-entries: 744h0m0s
 region: "local"
 regions-file: ""
 arbiter-endpoints: []

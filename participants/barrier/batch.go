@@ -49,7 +49,7 @@ func (b *Barrier) DoAll(ctx context.Context, within time.Duration, calls []*Call
 // are done one after another. Source: DESIGN section 6; serves guarantee G5.
 func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Call, work Work) []Result {
 	results := make([]Result, len(calls))
-	var together, later []int
+	var together, later, again []int
 	type branchKey struct{ gid, branch string }
 	taken := make(map[branchKey]bool, len(calls))
 	for i, c := range calls {
@@ -58,7 +58,7 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 			continue
 		}
 		if k := (branchKey{c.Gid, c.BranchID}); taken[k] {
-			later = append(later, i)
+			again = append(again, i)
 		} else {
 			taken[k] = true
 			together = append(together, i)
@@ -90,6 +90,7 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 		results[i].Outcome, results[i].Err = b.Do(ctx, calls[i], func(tx *sql.Tx) error { return work.One(i, tx) })
 		cancel()
 	}
+	b.doAgain(ctx, within, calls, again, results, work)
 	return results
 }
 
@@ -129,13 +130,15 @@ func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, resu
 	if err := w.all(ctx, run, work, results); err != nil {
 		return err
 	}
+	var failed []int
 	for n, i := range together {
 		if results[i].Err != nil {
 			results[i].Outcome = Unknown
-			if err := b.forget(ctx, tx, &members[n], &f.members[n]); err != nil {
-				return err
-			}
+			failed = append(failed, n)
 		}
+	}
+	if err := b.forgetAll(ctx, tx, members, f, failed); err != nil {
+		return err
 	}
 	if err := b.touch(ctx, tx, f, own, func(n int) Outcome { return results[together[n]].Outcome }); err != nil {
 		return err

@@ -151,7 +151,7 @@ func (b *Barrier) rowsOfBranches(ctx context.Context, tx *sql.Tx, keys []BranchK
 	for _, k := range keys {
 		wanted[k] = true
 	}
-	err := bulk.Select(ctx, tx, b.touched, "SELECT "+rowColumns+" FROM "+b.Table()+" WHERE gid "+bulk.Keys, nil, distinctGids(keys), func(rows *sql.Rows) error {
+	err := bulk.Select(ctx, tx, b.rows(), "SELECT "+rowColumns+" FROM "+b.Table()+" WHERE gid "+bulk.Keys, nil, distinctGids(keys), func(rows *sql.Rows) error {
 		var r Row
 		err := rows.Scan(r.fields()...)
 		if wanted[r.Key()] {

@@ -58,7 +58,7 @@ func (b *Barrier) DeleteBranches(ctx context.Context, keys []BranchKey) (deleted
 	}
 	columns := []string{"gid", "branch_id"}
 	err := (&cleaning{b: b, latest: true}).inTx(ctx, func(tx *sql.Tx) (err error) {
-		if deleted, err = rowTable(b.touched.Dialect, b.Table()).Delete(ctx, tx, columns, pairs); err != nil {
+		if deleted, err = b.rows().Delete(ctx, tx, columns, pairs); err != nil {
 			return err
 		}
 		_, err = b.touched.Delete(ctx, tx, columns, pairs)

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
@@ -70,6 +71,65 @@ func raiseFences(ctx context.Context, tx *sql.Tx, d dialect, locks []lock, f *fa
 		}
 	}
 	return nil
+}
+
+// doAgain runs the calls whose branches were already in a batch as the next batch. After timeouts, many calls are such repeats.
+func (b *Barrier) doAgain(ctx context.Context, within time.Duration, calls []*Call, again []int, results []Result, work Work) {
+	if len(again) == 0 {
+		return
+	}
+	own := make([]*Call, len(again))
+	for n, i := range again {
+		calls[i].calls--
+		own[n] = calls[i]
+	}
+	rest := Work{One: func(n int, tx *sql.Tx) error { return work.One(again[n], tx) }}
+	if work.Set != nil {
+		rest.Set = func(n int) int { return work.Set(again[n]) }
+		rest.All = func(set []int, tx *sql.Tx) error {
+			original := make([]int, len(set))
+			for k, n := range set {
+				original[k] = again[n]
+			}
+			return work.All(original, tx)
+		}
+	}
+	for n, result := range b.DoWork(ctx, within, own, rest) {
+		results[again[n]] = result
+	}
+}
+
+// forgetAll takes back the rows of the failed members. Only PostgreSQL gets one statement: on MySQL, that could lock other rows.
+func (b *Barrier) forgetAll(ctx context.Context, tx *sql.Tx, members []member, f *facts, failed []int) error {
+	var keys [][]any
+	for _, n := range failed {
+		m, own := &members[n], &f.members[n]
+		if b.kind != PostgreSQL {
+			if err := b.forget(ctx, tx, m, own); err != nil {
+				return err
+			}
+			continue
+		}
+		if own.first {
+			keys = append(keys, []any{m.gid, m.branch, m.op, m.barrierID})
+		}
+		if own.tombstone {
+			keys = append(keys, []any{m.gid, m.branch, m.undone, m.barrierID})
+		}
+	}
+	n, err := b.rows().Delete(ctx, tx, []string{"gid", "branch_id", "op", "barrier_id"}, keys)
+	if err == nil && n != len(keys) {
+		err = fmt.Errorf("took back %d barrier rows instead of %d", n, len(keys))
+	}
+	return err
+}
+
+// rows describes the barrier's own table.
+func (b *Barrier) rows() *bulk.Table {
+	if p, ok := b.dialect.(postgres); ok {
+		return p.rows // It knows how the table has grown.
+	}
+	return rowTable(b.touched.Dialect, b.Table())
 }
 
 // bulkTable describes one of the tables beside the fence.

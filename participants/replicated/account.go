@@ -21,6 +21,8 @@ type account struct {
 	storedRow string
 	// isNew means that lockstep_account has no record of the account yet. changed means that the batch must write it.
 	isNew, changed bool
+	// holdsIntact and postingsIntact mean that the batch has found no such entry lost.
+	holdsIntact, postingsIntact bool
 	// mayTry means that the batch has found no closing hold.
 	mayTry bool
 }

@@ -84,6 +84,9 @@ func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Cal
 		if b.incomplete, err = s.incomplete(ctx, tx, ids); err != nil {
 			return err
 		}
+		if err := b.checkCalls(ctx, calls, wanted, results); err != nil {
+			return err
+		}
 		// Tries run last, so that they see the holds that the batch releases and the postings that end a block.
 		for _, tries := range []bool{false, true} {
 			for i, call := range calls {

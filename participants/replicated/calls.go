@@ -138,7 +138,7 @@ func (a *account) find(ctx context.Context, e entry) (entry, error) {
 		return stored, nil
 	}
 	e.State, e.damaged = absent, stored.damaged
-	if a.Pending == 0 {
+	if a.Pending == 0 || a.holdsIntact {
 		return e, nil
 	}
 	gap, err := a.gap(ctx, pending)
@@ -176,6 +176,9 @@ const maxCheckedPostings = 100
 // includes reports whether the account's state already includes a posting whose row is lost, so that a repair does not
 // post it twice.
 func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
+	if a.postingsIntact {
+		return false, nil
+	}
 	if ranBefore := call.Restore || e.damaged; !ranBefore {
 		// This is the normal path at a replica, which must not read the account's history. Its home can repair it.
 		if home, _, err := a.isHome(ctx, call); err != nil || !home {
@@ -187,9 +190,6 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 		}
 	}
 	gap, lost := a.Posted-a.Folded, a.Postings-a.Folds
-	if lost == 0 && gap == 0 {
-		return false, nil
-	}
 	if err := a.eachEntry(ctx, posted, func(e entry) { gap, lost = gap-e.fingerprint(), lost-1 }); err != nil {
 		return false, err
 	}

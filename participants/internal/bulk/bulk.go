@@ -132,7 +132,7 @@ func (t *Table) Delete(ctx context.Context, tx *sql.Tx, columns []string, keys [
 			var source string
 			source, args = (&Table{Dialect: t.Dialect, Columns: columns}).source(keys[:n])
 			condition = fmt.Sprintf("ctid = ANY (ARRAY(SELECT found.ctid FROM (%s) AS wanted (%s), LATERAL (SELECT ctid FROM %s WHERE (%[2]s) = (wanted.%[4]s) OFFSET 0) AS found))",
-				source, strings.Join(columns, ", "), t.Name, strings.Join(columns, ", wanted."))
+				source, strings.Join(columns, ", "), t.Name, strings.Join(columns, ", wanted.")) + t.plan.Tag(n)
 		}
 		result, err := tx.ExecContext(ctx, "DELETE FROM "+t.Name+" WHERE "+condition, args...)
 		if err != nil {

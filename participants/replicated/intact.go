@@ -1,0 +1,77 @@
+package replicated
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
+)
+
+// This file checks for a whole batch that its accounts have lost no entry. A call that finds no entry of its own must know that,
+// and after a failover nearly every call is such a one. Calls change a record and its entries together, so the result stays true.
+
+// checkCalls is markIntact for the calls that have not failed yet.
+func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted []entry, results []error) error {
+	var ending []entry
+	atHome := map[string]bool{}
+	for i, call := range calls {
+		id := wanted[i].Account
+		if results[i] != nil || call.Op == barrier.OpTry {
+			continue
+		}
+		ending = append(ending, wanted[i])
+		if _, known := atHome[id]; call.Apply && !known {
+			var err error
+			if atHome[id], _, err = b.store.barrier.IsHomeFor(ctx, b.tx, call.Call, barrier.SlotOf(id)); err != nil {
+				return err
+			}
+		}
+	}
+	return b.markIntact(ctx, ending, atHome)
+}
+
+// markIntact checks the accounts of calls that end a branch. atHome marks those whose postings an apply would check.
+func (b *batch) markIntact(ctx context.Context, ending []entry, atHome map[string]bool) error {
+	holds, postings := map[string]int64{}, map[string]int64{}
+	for _, e := range ending {
+		a := b.accounts[e.Account]
+		if _, found := b.entries[e.key()]; found || b.failures[e.Account] != nil {
+			continue
+		}
+		holds[a.id] = a.Pending
+		if atHome[a.id] && a.Postings-a.Folds <= maxCheckedPostings {
+			postings[a.id] = a.Posted - a.Folded
+		}
+	}
+	if err := b.subtractEntries(ctx, pending, holds); err != nil {
+		return err
+	}
+	if err := b.subtractEntries(ctx, posted, postings); err != nil {
+		return err
+	}
+	for id, gap := range holds {
+		b.accounts[id].holdsIntact = gap == 0
+	}
+	for id, gap := range postings {
+		b.accounts[id].postingsIntact = gap == 0
+	}
+	return nil
+}
+
+// subtractEntries subtracts the fingerprints of the undamaged entries in a state from each account's sum, unless that is 0.
+func (b *batch) subtractEntries(ctx context.Context, state string, sums map[string]int64) error {
+	ids := slices.DeleteFunc(slices.Collect(maps.Keys(sums)), func(id string) bool { return sums[id] == 0 })
+	err := bulk.Select(ctx, b.tx, b.store.entryTable, selectEntries+"AND state = ? AND account "+bulk.Keys, []any{b.store.name, state}, ids, scanEntries(func(e entry) {
+		if _, wanted := sums[e.Account]; wanted && !e.damaged {
+			sums[e.Account] -= e.fingerprint()
+		}
+	}))
+	if err != nil {
+		return fmt.Errorf("read the %s entries of %d accounts: %w", state, len(ids), err)
+	}
+	return nil
+}
