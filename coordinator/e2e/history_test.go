@@ -16,26 +16,29 @@ import (
 func TestACompactedOrderMovesWithoutHistoryAndIsNotChargedAgain(t *testing.T) {
 	t.Parallel()
 	dir, flags := t.TempDir(), map[string][]string{}
+	var journals []string
 	for _, region := range regionNames {
-		flags[region] = []string{"--embedded", "--data-dir", t.TempDir(), "--keep-finished", "2s", "--keep-outcomes", "2s", "--keep-entries", "2s", "--drift-scan", "off"}
+		data := t.TempDir()
+		journals = append(journals, filepath.Join(data, "journal.db"))
+		flags[region] = []string{"--embedded", "--data-dir", data, "--keep-finished", "2s", "--keep-outcomes", "2s", "--keep-entries", "2s", "--drift-scan", "off"}
 	}
 	address := func(region string) string { return "sqlite:" + filepath.Join(dir, region) }
 	a := activeShopsOn(t, deployOn(t, regionNames, nil, flags, nil, func(*deployment) {}), func(region string) []string { return []string{"--db", address(region)} })
-	name := a.accounts.moving[0]
-	a.openAll(1000, 10, name)
+	name, idle := a.accounts.moving[0], a.accounts.staying[1]
+	a.openAll(1000, 10, idle, name)
 	paid := a.east.final("POST", "/v1/payments", purchase("1", name, name, 100, 1), 200, "Idempotency-Key", "k")
 	for _, region := range regionNames {
 		db, _, err := sqldb.Open(t.Context(), filepath.Join(address(region), "merchant.db"))
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, time.Minute, region+" has compacted all four accounts", func() bool {
+		eventually(t, time.Minute, region+" has compacted all seven accounts", func() bool {
 			var left, checkpoints int
 			err := db.QueryRow("SELECT (SELECT count(*) FROM lockstep_entry) + (SELECT count(*) FROM lockstep_touched), (SELECT count(*) FROM lockstep_checkpoint)").Scan(&left, &checkpoints)
 			if err != nil {
 				t.Fatal(err)
 			}
-			return left == 0 && checkpoints == 4
+			return left == 0 && checkpoints == 7
 		})
 		if err := db.Close(); err != nil {
 			t.Fatal(err)
@@ -61,9 +64,32 @@ func TestACompactedOrderMovesWithoutHistoryAndIsNotChargedAgain(t *testing.T) {
 		return east.Buyer.Spent == 100 && east.Merchant.Refunded == 60 && len(east.Faults) == 0 && reflect.DeepEqual(east, west)
 	})
 
-	a.coord["west"].kill()
-	eventually(t, time.Minute, "east stops compacting while west is down", func() bool {
-		out, _ := a.lockstep("region", "status", "--context", a.file) // It also reports that west is down.
-		return strings.Contains(out, "history in east: compaction is paused: region west does not answer")
+	// The slot of the other accounts has been idle for so long that its last event is gone.
+	for _, journal := range journals {
+		db, _, err := sqldb.Open(t.Context(), "sqlite:"+journal)
+		if err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, time.Minute, "the journal has trimmed the idle slot", func() bool {
+			var rows int
+			return db.QueryRow("SELECT count(*) FROM lockstep_journal WHERE slot = ?", slot.Of(idle)).Scan(&rows) == nil && rows == 0
+		})
+		if err := db.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	a.coord["east"].kill()
+	eventually(t, time.Minute, "west stops compacting while east is down", func() bool {
+		out, _ := a.lockstep("region", "status", "--context", a.file) // It also reports that east is down.
+		return strings.Contains(out, "history in west: compaction is paused: region east does not answer")
 	})
+	a.failOverEast("allow", strconv.Itoa(slot.Of(idle)))
+	a.west.final("POST", "/v1/payments", purchase("3", idle, idle, 100, 1), 200)
+	a.coord["east"].restart()
+	eventually(t, time.Minute, "east takes its slot back", func() bool {
+		_, err := a.lockstep("region", "handover", "--from", "west", "--to", "east", "--slots", strconv.Itoa(slot.Of(idle)), "--max-lag", "5m", "--context", a.file)
+		return err == nil
+	})
+	a.east.final("POST", "/v1/payments", purchase("4", idle, idle, 100, 1), 200)
+	eventually(t, time.Minute, "both regions have all payments", func() bool { return a.east.money().Buyer.Spent == 300 && a.west.money().Buyer.Spent == 300 })
 }

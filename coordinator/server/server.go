@@ -47,7 +47,7 @@ import (
 
 // Server is one coordinator process. Make it with New, then Run it once.
 type Server struct {
-	// TrimEvery is how often the journal drops what it need not keep any more: a minute. Set it before Run.
+	// TrimEvery is how often the journal drops what it need not keep any more: a minute, or --keep-finished if that is less. Set it before Run.
 	TrimEvery time.Duration
 
 	cfg     *config.Config
@@ -100,7 +100,7 @@ func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logg
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{TrimEvery: trimEvery, cfg: cfg, version: version, log: log, clock: clock.New()}
+	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New()}
 	for _, step := range []func(context.Context) error{
 		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {

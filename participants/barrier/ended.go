@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -187,11 +188,20 @@ func (b *Barrier) AtReplica(ctx context.Context, slots []int, work func(tx *sql.
 	})
 }
 
-// WriteEnded inserts the missing rows of a slot's branches, and returns those. Call it in AtReplica.
-func (b *Barrier) WriteEnded(ctx context.Context, tx *sql.Tx, slot int, rows []Row) ([]Row, error) {
-	fresh, err := b.insertRows(ctx, tx, slot, rows)
-	if err != nil {
-		return nil, fmt.Errorf("write %d barrier rows of slot %d: %w", len(rows), slot, err)
+// WriteEnded inserts the missing rows, which are given by account slot, and returns those. Call it in AtReplica.
+func (b *Barrier) WriteEnded(ctx context.Context, tx *sql.Tx, bySlot map[int][]Row) ([]Row, error) {
+	var all []Row
+	var touched [][]any
+	for _, slot := range slices.Sorted(maps.Keys(bySlot)) {
+		for _, r := range bySlot[slot] {
+			all = append(all, r)
+			touched = append(touched, []any{int64(slot), r.Gid, r.BranchID, ""})
+		}
 	}
-	return fresh, nil
+	fresh, err := b.insertRows(ctx, tx, -1, all)
+	if err != nil {
+		return nil, fmt.Errorf("write %d barrier rows: %w", len(all), err)
+	}
+	_, err = b.touched.InsertNew(ctx, tx, touched)
+	return fresh, err
 }

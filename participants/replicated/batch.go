@@ -154,6 +154,11 @@ func (b *batch) load(ctx context.Context, ids []string, openOnUse bool) error {
 	if err != nil {
 		return err
 	}
+	return b.loadFrom(ctx, ids, records, openOnUse)
+}
+
+// loadFrom is load for records that are already locked, or were read from the batch's snapshot.
+func (b *batch) loadFrom(ctx context.Context, ids []string, records map[string]storedRecord, openOnUse bool) error {
 	isNew := func(id string) bool { return openOnUse && errors.Is(records[id].err, errNotOpen) }
 	usable := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return records[id].err != nil && !isNew(id) })
 	rows, err := b.store.table.readAll(ctx, b.tx, b.values, usable)

@@ -91,6 +91,8 @@ func TestALiveHandoverLeavesHistoryBehind(t *testing.T) {
 		east.do("old-cancelled", 1, "try", "cancel")
 		must(t, byDigest(east, west).Prepare(t.Context(), slots))
 		east.do("lagging", 20, "try", "confirm")
+		must(t, byDigest(east, west).Prepare(t.Context(), slots))
+		west.want(899, 0, 101) // Before the release, a posting in transit is left to replication.
 		east.do("untried", 1, "cancel")
 		east.do("open", 300, "try")
 

@@ -156,6 +156,6 @@ type postingsDiffer struct {
 }
 
 func (d postingsDiffer) Error() string {
-	return fmt.Sprintf("account %q has different postings in the two regions; run `lockstep drift run`. It is %.200s in the source and %.200s in the target",
-		d.id, d.source.Settled, d.local.Settled)
+	return fmt.Sprintf("account %q has different postings in the two regions, %d in the source and %d in the target; run `lockstep drift run`",
+		d.id, d.source.Postings, d.local.Postings)
 }

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// The windows of postings, in barrier rows: a few seconds of traffic, about a minute, and everything.
+// The windows of postings, in barrier rows: a few seconds of traffic, about a minute, and everything. The first fits into one page.
 const (
-	narrowWindow = 2 << 10
+	narrowWindow = 1536
 	wideWindow   = 64 << 10
 	wholeWindow  = math.MaxInt64
 )
@@ -36,8 +36,14 @@ type CatchUp struct {
 
 // CopyCancels copies the cancelled branches of many slots in one pass, which shortens later runs.
 func (c CatchUp) CopyCancels(ctx context.Context, slots []int) error {
-	_, err := c.copy(ctx, Read{Slots: slots}, false)
+	_, err := c.copy(ctx, Read{Slots: slots}, Write{Rehearse: true})
 	return err
+}
+
+// Adopted reports whether the target has adopted all of some slots.
+func (c CatchUp) Adopted(ctx context.Context, slots []int) (bool, error) {
+	replicas, err := Ask[map[int]Cursor](ctx, c.Target, DoCursors, Selection{Source: c.SourceRegion, Slots: slots})
+	return err == nil && len(replicas) == 0, err
 }
 
 // Prepare runs while the source still serves. It returns ErrRefused if an account could not be used after the handover.
@@ -48,11 +54,11 @@ func (c CatchUp) Complete(ctx context.Context, slots []int) error { return c.run
 
 func (c CatchUp) run(ctx context.Context, slots []int, released bool) (err error) {
 	for attempt := range 2 * attempts {
-		read := Read{Slots: slots, Window: narrowWindow, Rewind: attempt == 1}
+		read := Read{Slots: slots, Window: narrowWindow, Rewind: attempt <= attempts}
 		if attempt == attempts {
-			read = Read{Slots: slots, Window: wideWindow, Rewind: true}
+			read.Window = wideWindow
 		}
-		if slots, err = c.copy(ctx, read, false); err != nil || len(slots) == 0 {
+		if slots, err = c.copy(ctx, read, Write{Rehearse: !released && attempt < attempts}); err != nil || len(slots) == 0 {
 			return err
 		}
 	}
@@ -62,18 +68,20 @@ func (c CatchUp) run(ctx context.Context, slots []int, released bool) (err error
 		}
 	}
 	if released {
-		_, err = c.copy(ctx, Read{Slots: slots, Window: narrowWindow}, true)
+		_, err = c.copy(ctx, Read{Slots: slots, Window: narrowWindow}, Write{Compared: true})
 	}
 	return err
 }
 
 // copy relays pages until the last one, and returns the slots whose digests differ. It skips slots that the target has adopted.
-func (c CatchUp) copy(ctx context.Context, read Read, compared bool) ([]int, error) {
+func (c CatchUp) copy(ctx context.Context, read Read, write Write) ([]int, error) {
 	cursors, err := Ask[map[int]Cursor](ctx, c.Target, DoCursors, Selection{Source: c.SourceRegion, Slots: read.Slots})
 	if err != nil || len(cursors) == 0 {
 		return nil, err
 	}
 	read.Slots = slices.Sorted(maps.Keys(cursors))
+	write.Source = c.SourceRegion
+	write.Slots = read.Slots
 	for _, cursor := range cursors {
 		if !slices.Contains(read.After, cursor) {
 			read.After = append(read.After, cursor)
@@ -84,7 +92,8 @@ func (c CatchUp) copy(ctx context.Context, read Read, compared bool) ([]int, err
 		if err != nil {
 			return nil, fmt.Errorf("in %s: %w", c.SourceRegion, err)
 		}
-		differing, err := Ask[[]int](ctx, c.Target, DoWrite, Write{Source: c.SourceRegion, Slots: read.Slots, Page: page, Compared: compared})
+		write.Page = page
+		differing, err := Ask[[]int](ctx, c.Target, DoWrite, write)
 		if err != nil || page.Last {
 			return differing, err
 		}
@@ -146,7 +155,7 @@ func (r *reconciliation) reconcile(ctx context.Context, ids []string) error {
 		}
 		// The copy follows the export, so an account that is still behind lacks an older posting.
 		read := Read{Slots: []int{r.slot}, Window: wholeWindow, Rewind: attempt == attempts-1 && !r.replayed}
-		if _, err := r.copy(ctx, read, false); err != nil {
+		if _, err := r.copy(ctx, read, Write{}); err != nil {
 			return err
 		}
 		r.replayed = r.replayed || read.Rewind

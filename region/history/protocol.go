@@ -75,6 +75,8 @@ type Write struct {
 	Source string `json:"source"`
 	Slots  []int  `json:"slots"`
 	Page   Page   `json:"page"`
+	// Rehearse writes only the cancels. It compares the digests as they will be once replication has delivered the postings.
+	Rehearse bool `json:"rehearse,omitempty"`
 	// Compared lets a released slot be adopted although its digests differ: each account that differs has been blocked.
 	Compared bool `json:"compared,omitempty"`
 }

@@ -2,7 +2,10 @@ package journal
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -10,7 +13,7 @@ import (
 
 // SealCheck compares a journal with one seal.
 type SealCheck struct {
-	// Reached means that the journal has the event that the seal names, with the same chain hash.
+	// Reached means that the journal has, or has trimmed, the event that the seal names, with the same chain hash.
 	Reached bool
 	// Ended means that this event is the one with which the owner ended the seal's epoch.
 	Ended bool
@@ -18,7 +21,7 @@ type SealCheck struct {
 	Err error
 }
 
-// CheckSeals is Reached for many slots, with one statement on PostgreSQL and at most eight elsewhere.
+// CheckSeals is Reached for many slots, with at most two statements on PostgreSQL and nine elsewhere.
 func (j *Journal) CheckSeals(ctx context.Context, seals map[int]*slot.Seal) (map[int]SealCheck, error) {
 	checks := make(map[int]SealCheck, len(seals))
 	var spans []Span
@@ -33,10 +36,44 @@ func (j *Journal) CheckSeals(ctx context.Context, seals map[int]*slot.Seal) (map
 	if err != nil {
 		return nil, fmt.Errorf("check seals: %w", err)
 	}
+	absent := map[int]*slot.Seal{}
 	for i, span := range spans {
-		checks[span.Slot] = j.checkSeal(seals[span.Slot], found[i])
+		seal := seals[span.Slot]
+		checks[span.Slot] = j.checkSeal(seal, found[i])
+		if seal.Forced && checks[span.Slot] == (SealCheck{}) {
+			absent[span.Slot] = seal
+		}
 	}
-	return checks, nil
+	return checks, j.checkExpired(ctx, absent, checks)
+}
+
+// checkExpired checks forced seals against the chains' positions. Such a seal names a slot's last event, which Trim deletes if
+// the slot has been idle for long. A position advances only over events that this journal has had.
+func (j *Journal) checkExpired(ctx context.Context, seals map[int]*slot.Seal, checks map[int]SealCheck) (err error) {
+	if len(seals) == 0 {
+		return nil
+	}
+	slots := slices.Sorted(maps.Keys(seals))
+	first, last := slots[0], slots[len(slots)-1]
+	rows, err := j.read.QueryContext(ctx, j.d.bind(`SELECT origin, slot, seq, chain FROM lockstep_watermark WHERE slot BETWEEN ? AND ?
+		UNION ALL SELECT origin, slot, seq, chain FROM lockstep_published WHERE slot BETWEEN ? AND ?`), first, last, first, last)
+	if err != nil {
+		return fmt.Errorf("read the chains' positions: %w", err)
+	}
+	defer func() { err = errors.Join(err, rows.Close()) }()
+	for rows.Next() {
+		var origin, n int
+		var seq uint64
+		var chain []byte
+		if err := rows.Scan(&origin, &n, &seq, &chain); err != nil {
+			return fmt.Errorf("read a chain's position: %w", err)
+		}
+		seal := seals[n]
+		if seal != nil && seal.Epoch.Region() == origin && (seq > seal.Seq || seq == seal.Seq && slot.SealOf(seal.Epoch, seq, chain).Chain == seal.Chain) {
+			checks[n] = SealCheck{Reached: true}
+		}
+	}
+	return rows.Err()
 }
 
 func sealSpan(n int, seal *slot.Seal) Span {

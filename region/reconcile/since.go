@@ -116,7 +116,7 @@ func (s *Served) wholeFrom() int64 {
 // has says whether what finished from a time on can be compared here: rows without bodies are in no sum.
 func (s *Served) has(from int64) error {
 	if whole := s.wholeFrom(); from < whole {
-		return fmt.Errorf("from: of transactions that finished before %d only the outcome is kept here (--keep-finished %s): ask for less", whole, s.Bodies)
+		return fmt.Errorf("from: of transactions that finished before %d only the outcome is kept here (--keep-finished %s): ask for less with --since", whole, s.Bodies)
 	}
 	return nil
 }

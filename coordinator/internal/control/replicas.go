@@ -57,6 +57,8 @@ func (op *Operation) prepareOnce(ctx context.Context, r *failover.Run, slots []i
 		if op.copiedTo != to {
 			op.tell("comparing the replicas of %s in %s; payments continue", p.Name, to)
 			err = catchUp.CopyCancels(ctx, r.Plan.Slots[r.Next:])
+		} else {
+			err = awaitPreviousBatch(ctx, catchUp, r)
 		}
 		if err == nil {
 			err = catchUp.Prepare(ctx, slots)
@@ -66,6 +68,20 @@ func (op *Operation) prepareOnce(ctx context.Context, r *failover.Run, slots []i
 		}
 	}
 	op.copiedTo = to
+	return nil
+}
+
+// awaitPreviousBatch keeps the pauses of batches from piling up. It gives up after a batch's deadline; the final check reports the cause.
+func awaitPreviousBatch(ctx context.Context, catchUp history.CatchUp, r *failover.Run) error {
+	previous := r.Plan.Slots[max(0, r.Next-r.Plan.Batch):r.Next]
+	for began := time.Now(); time.Since(began).Milliseconds() < r.Plan.DeadlineMillis; {
+		if adopted, err := catchUp.Adopted(ctx, previous); adopted || err != nil {
+			return err
+		}
+		if err := sleep(ctx, 50*time.Millisecond); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -32,7 +34,7 @@ func (s *Service) arrivals(ctx context.Context, moves []engine.Move) ([]engine.A
 	// A chain that does not end at its seal may be past it, or contradict it.
 	unsure := map[int]*slot.Seal{}
 	for _, m := range moves {
-		if seal := m.Owner.Seal; seal.Forced && marks[[2]int{seal.Epoch.Region(), m.Slot}] != (head{seal.Seq, seal.Chain}) {
+		if seal := m.Owner.Seal; !seal.Forced || marks[[2]int{seal.Epoch.Region(), m.Slot}] != (head{seal.Seq, seal.Chain}) {
 			unsure[m.Slot] = seal
 		}
 	}
@@ -40,16 +42,22 @@ func (s *Service) arrivals(ctx context.Context, moves []engine.Move) ([]engine.A
 	if err != nil {
 		return nil, err
 	}
+	var carried errgroup.Group
+	carried.SetLimit(8)
 	for i, m := range moves {
 		switch check, checked := checks[m.Slot]; {
-		case !m.Owner.Seal.Forced:
-			out[i].Live, out[i].Err = s.Replica.Carried(ctx, m.Slot, m.Owner.Seal)
 		case checked && !check.Reached:
 			out[i].Err = cmp.Or(check.Err, engine.ErrNotYet)
+		case !m.Owner.Seal.Forced:
+			carried.Go(func() error {
+				out[i].Live, out[i].Err = s.Journal.Carried(ctx, m.Slot, m.Owner.Seal.Epoch)
+				return nil
+			})
 		default:
 			forced, at = append(forced, m.Slot), append(at, i)
 		}
 	}
+	_ = carried.Wait() // Each arrival has its own error.
 	found, err := s.readLost(ctx, forced, marks)
 	if err != nil {
 		return nil, err
