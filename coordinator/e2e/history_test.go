@@ -81,7 +81,7 @@ func TestACompactedOrderMovesWithoutHistoryAndIsNotChargedAgain(t *testing.T) {
 	a.coord["east"].kill()
 	eventually(t, time.Minute, "west stops compacting while east is down", func() bool {
 		out, _ := a.lockstep("region", "status", "--context", a.file) // It also reports that east is down.
-		return strings.Contains(out, "history in west: compaction is paused: region east does not answer")
+		return strings.Contains(out, "history in west: compaction is paused: participant payments: region east does not answer")
 	})
 	a.failOverEast("allow", strconv.Itoa(slot.Of(idle)))
 	a.west.final("POST", "/v1/payments", purchase("3", idle, idle, 100, 1), 200)

@@ -32,6 +32,10 @@ type summary struct {
 	// CheckpointDiffers means that lockstep_checkpoint disagrees with the record. Closed is the record's.
 	CheckpointDiffers bool `json:"checkpoint_differs,omitempty"`
 	Closed            bool `json:"closed,omitempty"`
+	// Postings and Folds are the record's. Type identifies the fields of this program's state.
+	Postings int64  `json:"postings,omitempty"`
+	Folds    int64  `json:"folds,omitempty"`
+	Type     uint32 `json:"type,omitempty"`
 	// Damaged lists ended entries that fail their checksum. The scan of open holds covers pending ones.
 	Damaged []barrier.BranchKey `json:"damaged,omitempty"`
 	// Row and Want are set if the author's row differs from the record. Row is "" if it is missing.
@@ -65,6 +69,9 @@ func (s *store) Check(ctx context.Context, _ *sql.DB) (json.RawMessage, error) {
 		sums, err := s.summarize(ctx, page.IDs, false)
 		if err != nil {
 			return nil, err
+		}
+		for _, sum := range sums { // Those reconcilers ignore these fields, and need the room.
+			sum.Postings, sum.Folds, sum.Type = 0, 0, 0
 		}
 		object, err := json.Marshal(sums)
 		if err != nil {
@@ -164,6 +171,7 @@ func (sum *summary) addFolded(stored storedRecord, c checkpoint) {
 
 // compare completes the summaries of some accounts' entries with their records and rows.
 func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records map[string]storedRecord, sums map[string]*summary, shallow bool) error {
+	stateType := uint32(digest(mustEncode(s.fields))) | 1
 	recorded := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return unusable(records[id].err) })
 	rows, err := s.table.readAll(ctx, tx, nil, recorded)
 	if err != nil {
@@ -192,6 +200,9 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records m
 			}
 		}
 		sum.Closed = r.Closed
+		sum.Postings = r.Postings
+		sum.Folds = r.Folds
+		sum.Type = stateType
 		sum.OpenOnUse = s.initial != ""
 		sum.Opening, sum.Settled = digest(r.Opening), digest(r.Settled)
 		if shallow {

@@ -60,11 +60,13 @@ func (s *store) terms(ctx context.Context, in history.Selection) (map[string]int
 type recordSet struct {
 	Fields  fields             `json:"fields"`
 	Records map[string]*record `json:"records"`
+	// PayloadFields has each account's payloadFields.
+	PayloadFields map[string]map[string]int `json:"payload_fields"`
 }
 
 // exportRecords also stores each record in the present encoding of the state, so that its term equals that of its import.
 func (s *store) exportRecords(ctx context.Context, in history.Selection) (recordSet, error) {
-	out := recordSet{Fields: s.fields, Records: map[string]*record{}}
+	out := recordSet{Fields: s.fields, Records: map[string]*record{}, PayloadFields: map[string]map[string]int{}}
 	ids := slices.Compact(slices.Sorted(slices.Values(in.Accounts)))
 	return out, s.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error {
 		b := s.newBatch(tx)
@@ -82,6 +84,10 @@ func (s *store) exportRecords(ctx context.Context, in history.Selection) (record
 			}
 			a.changed = a.record != a.stored
 			out.Records[id] = &a.record
+			var err error
+			if out.PayloadFields[id], err = a.payloadFields(ctx); err != nil {
+				return err
+			}
 		}
 		return b.write(ctx)
 	})
@@ -99,7 +105,7 @@ func (s *store) importRecords(ctx context.Context, in history.Import) (map[strin
 			if barrier.SlotOf(id) != in.Slot {
 				return fmt.Errorf("%w: account %q is not in slot %d", barrier.ErrInvalid, id, in.Slot)
 			}
-			cause := s.takeState(ctx, tx, id, source.Records[id], source.Fields)
+			cause := s.takeState(ctx, tx, id, source)
 			differs, ok := errors.AsType[postingsDiffer](cause)
 			if cause == nil {
 				continue
@@ -118,14 +124,20 @@ func (s *store) importRecords(ctx context.Context, in history.Import) (map[strin
 	})
 }
 
-func (s *store) takeState(ctx context.Context, tx *sql.Tx, id string, source *record, known fields) error {
+func (s *store) takeState(ctx context.Context, tx *sql.Tx, id string, set recordSet) error {
+	source := set.Records[id]
 	if source == nil {
 		return fmt.Errorf("in its home, account %q %w", id, errDamaged)
 	}
 	if err := s.receiveRecord(ctx, tx, id, source); err != nil {
 		return err
 	}
-	return s.update(ctx, tx, id, func(a *account) error { return a.follow(ctx, *source, known) })
+	return s.update(ctx, tx, id, func(a *account) error {
+		if err := a.requirePayloadFieldsIn(ctx, *source, set.PayloadFields[id]); err != nil {
+			return err
+		}
+		return a.follow(ctx, *source, set.Fields)
+	})
 }
 
 // receiveRecord normalizes another region's record, and makes sure that the account has a record here.

@@ -188,3 +188,32 @@ func TestClosingErasesAStoredRelease(t *testing.T) {
 		t.Fatal(release)
 	}
 }
+
+func TestARepairKeepsAPayloadFieldThatTheHomeIgnored(t *testing.T) {
+	t.Parallel()
+	arbiter, _ := arbitertest.Start(t)
+	east, west := newSite(t, sqlite, true), newSite(t, sqlite, false)
+	east.open(1000)
+	west.open(1000)
+	replicated.Handle(east.accounts, "owner", replicated.Branch[credits, request]{
+		Effect: func(r request) branch.Held { return branch.Held{Account: r.User} }, Confirm: func(*credits, request) {}})
+	inWest := west.upgrade()
+	east.do("paid", 100, "try", "confirm")
+	west.do("paid", 100, "apply")
+	s := newScanner(t, arbiter, east, west)
+	s.wantNone(s.scan()) // An empty new field is no drift.
+
+	const early = `,"Owner":{"value":"first","version":1}`
+	must(t, errors.Join(east.send("owner", "lagging", early, "try", "confirm"), west.send("owner", "lagging", early, "apply")))
+	inEast := east.upgrade()
+	home := east.ok("POST", "/lockstep/mend", fmt.Sprintf(`{"do":"export","account":%q}`, ann))
+	west.fails("/lockstep/mend", fmt.Sprintf(`{"do":"import","account":%q,"source":%s}`, ann, home), "ignored")
+	if err := catchUp(east, west).Prepare(t.Context(), []int{annSlot}); !errors.Is(err, history.ErrRefused) {
+		t.Fatalf("a handover gives %v", err)
+	}
+	east.exec("DELETE FROM lockstep_account")
+	s = newScanner(t, arbiter, east, west)
+	s.wantNone(s.repair())
+	wantOwner(t, inEast, "first")
+	wantOwner(t, inWest, "first")
+}

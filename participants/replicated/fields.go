@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +21,7 @@ import (
 //  1. A state from another region is not accepted while this program would drop a value of it.
 //  2. A local state is not replaced by one from a program that would have dropped a value of it.
 //  3. A local record keeps the values that another process has written to it.
+//  4. A local state is not replaced by one whose region has ignored a field of the same postings.
 
 var errUnknownField = errors.New("run the same version of the participant in every region")
 
@@ -129,6 +131,36 @@ func (a *account) requireFieldsIn(source fields) error {
 	name, err := source.unknownIn(a.Opening, a.Settled)
 	if name != "" {
 		return fmt.Errorf("account %q has the field %.80q, which the sending region's program does not know; %w", a.id, name, errUnknownField)
+	}
+	return err
+}
+
+// payloadFields counts the values in each top-level field of an account's posted payloads. It returns nil if there are too many to read.
+func (a *account) payloadFields(ctx context.Context) (map[string]int, error) {
+	const maxPostings = 10_000
+	if a.Postings-a.Folds > maxPostings {
+		return nil, nil
+	}
+	counts := map[string]int{}
+	var invalid error
+	err := a.eachEntry(ctx, posted, func(e entry) {
+		value, err := decodeAny(e.Payload)
+		invalid = cmp.Or(invalid, err)
+		fields{}.eachUnknown(value, nil, func(path []string, _ any) { counts[path[0]]++ })
+	})
+	return counts, errors.Join(err, invalid)
+}
+
+// requirePayloadFieldsIn applies rule 4. counts are the source's payloadFields.
+func (a *account) requirePayloadFieldsIn(ctx context.Context, source record, counts map[string]int) error {
+	if counts == nil || a.Posted != source.Posted || a.Folded != source.Folded || a.Settled == source.Settled {
+		return nil
+	}
+	own, err := a.payloadFields(ctx)
+	for _, name := range slices.Sorted(maps.Keys(own)) {
+		if own[name] > counts[name] {
+			return fmt.Errorf("account %q has applied the payload field %.80q, which the sending region ignored; %w, and see docs/replicated-accounts.md#add-a-field", a.id, name, errUnknownField)
+		}
 	}
 	return err
 }

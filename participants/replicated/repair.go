@@ -19,6 +19,8 @@ type exported struct {
 	Record  record `json:"record"`
 	// Fields are those of the source's state type.
 	Fields fields `json:"fields,omitempty"`
+	// PayloadFields is the result of account.payloadFields.
+	PayloadFields map[string]int `json:"payload_fields,omitempty"`
 }
 
 // Mend implements branch.Inspectable. Every action is safe to repeat:
@@ -84,8 +86,12 @@ func (s *store) export(ctx context.Context, tx *sql.Tx, id string) (exported, er
 	if err := s.detached(tx, id, r).verifyEntries(ctx, posted); err != nil {
 		return exported{}, err
 	}
+	counts, err := s.detached(tx, id, r).payloadFields(ctx)
+	if err != nil {
+		return exported{}, err
+	}
 	home, err := s.isHome(ctx, tx, id)
-	return exported{format.Replicated.Version, id, home, r, s.fields}, err
+	return exported{format.Replicated.Version, id, home, r, s.fields, counts}, err
 }
 
 // importRecord repairs a replica from its home. It accepts a replica as the source only to replace an unusable record,
@@ -127,6 +133,11 @@ func (s *store) importRecord(ctx context.Context, tx *sql.Tx, id string, source 
 	return s.rewrite(ctx, tx, id, func(a *account) error {
 		if err := a.requireFieldsIn(source.Fields); err != nil {
 			return err
+		}
+		if !replaced { // Deleting the record is how an operator chooses the other region's state.
+			if err := a.requirePayloadFieldsIn(ctx, from, source.PayloadFields); err != nil {
+				return err
+			}
 		}
 		gap, err := a.gap(ctx, posted)
 		switch {

@@ -87,3 +87,18 @@ func TestACompactedAccountIsRepairedWithItsPostings(t *testing.T) {
 		wantError(t, east.accounts.Open(t.Context(), ann, credits{Free: 1000}), 500, "altered")
 	})
 }
+
+func TestAReplicaThatLacksACompactedPostingIsDrift(t *testing.T) {
+	t.Parallel()
+	arbiter, _ := arbitertest.Start(t)
+	east, west := newSite(t, sqlite, true), newSite(t, sqlite, false)
+	east.open(1000)
+	west.open(1000)
+	east.do("paid", 100, "try", "confirm")
+	west.do("paid", 100, "apply")
+	east.do("expired", 7, "try", "confirm")
+	must(t, east.compact(time.Minute))
+	if found := newScanner(t, arbiter, east, west).scan(); len(found) != 1 || found[0].Region != "west" || !strings.Contains(found[0].Text, "already compacted") {
+		t.Fatalf("the findings are %+v", found)
+	}
+}

@@ -38,6 +38,8 @@ type accountScan struct {
 	found   map[kin]int
 	// omitted counts the findings beyond maxAccountFindings, and adopting the accounts that a bulk adoption has yet to open.
 	omitted, adopting int
+	// mixedTypes means that the regions run programs with different state fields.
+	mixedTypes bool
 }
 
 // listing is the progress of a walk over a participant's ids.
@@ -216,6 +218,7 @@ func (s *accountScan) judgeAccount(all regionDigests, source *accountSource, id 
 	}
 	f := Finding{Class: AmountAltered, Region: source.region, Participant: s.name, Account: id, Slot: slot.Of(id)}
 	home := s.Owners[f.Slot].Region
+	s.mixedTypes = s.mixedTypes || all[source.region][id].otherType(all[home][id])
 	problem := all.judge(&f, home, source.explained[id])
 	if problem == "" {
 		return nil
@@ -258,12 +261,15 @@ func (s *accountScan) finish() {
 		if s.rep.Whole {
 			note = s.rep.partial // The next pass compares them, so no operator is needed.
 		}
-		note("accounts of %s: %d rows are waiting for a bulk adoption; if it was interrupted, run it again", s.name, s.adopting)
+		note("accounts of %s: %d rows are waiting for a bulk adoption or for the delivery of their opening; see lockstep region status, and run an interrupted adoption again", s.name, s.adopting)
+	}
+	if s.mixedTypes {
+		s.rep.partial("accounts of %s: the regions' programs have different fields; their states are compared after the rollout", s.name)
 	}
 	if s.omitted > 0 {
 		s.rep.skip("accounts of %s: %d more findings were left out; resolve the others and scan again", s.name, s.omitted)
 	}
-	if s.incomplete || s.omitted > 0 {
+	if s.incomplete || s.mixedTypes || s.omitted > 0 {
 		return
 	}
 	for region, faulty := range s.faulty {

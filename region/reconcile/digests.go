@@ -26,6 +26,29 @@ type accountDigest struct {
 
 	CheckpointDiffers bool `json:"checkpoint_differs"`
 	Closed            bool `json:"closed"`
+
+	Postings int64 `json:"postings"`
+	Folds    int64 `json:"folds"`
+	// Type is 0 for an older release, which reports no Postings either.
+	Type uint32 `json:"type"`
+}
+
+// otherType reports whether two regions' programs have different fields, so that the digests of equal states may differ.
+func (d *accountDigest) otherType(peer *accountDigest) bool {
+	return d != nil && peer != nil && d.Type != 0 && peer.Type != 0 && d.Type != peer.Type
+}
+
+// lacksCompacted names a region that has compacted more of an account's postings than f's region has at all, or returns "".
+// Replication cannot deliver those any more. Closing compacts at once, so it proves nothing.
+func (all regionDigests) lacksCompacted(f *Finding) string {
+	local := all[f.Region][f.Account]
+	for _, region := range slices.Sorted(maps.Keys(all)) {
+		peer := all[region][f.Account]
+		if peer.trusted() && !peer.Closed && peer.Folds > 0 && (local == nil || local.Type != 0 && local.Postings < peer.Folds) {
+			return region
+		}
+	}
+	return ""
 }
 
 // trusted reports whether the account's record can be the source of a repair.
@@ -73,6 +96,12 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 			f.proposes("rebuild the account from its record in "+from, accountRepair{Do: "import", Account: f.Account, From: from})
 		}
 		return problem
+	}
+	if region := all.lacksCompacted(f); region != "" {
+		return "lacks postings that " + region + " has already compacted; restore this database from a current backup of " + region + " (docs/backup.md)"
+	}
+	if local.otherType(source) {
+		source = nil
 	}
 	if local == nil {
 		for _, region := range slices.Sorted(maps.Keys(all)) {
