@@ -1,11 +1,9 @@
-// Command fill-payments writes a history of paid orders into one region's empty PostgreSQL database, for bench-history.
-// It prints the transactions as a gob stream, from which the caller fills the journal.
+// Command fill-payments generates one region's history of paid orders, for bench-history. It prints a gob stream of items.
 // The deployment has two regions and is stopped. Every buyer has one order, and every fifth order is at the first merchant.
 package main
 
 import (
 	"bufio"
-	"context"
 	"encoding/gob"
 	"errors"
 	"fmt"
@@ -17,7 +15,6 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/internal/pgload"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/shop"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
@@ -33,34 +30,60 @@ const (
 )
 
 type options struct {
-	DB        string `help:"The payment service's database." name:"db" required:""`
-	Orders    int    `help:"Number of orders and of buyers." required:""`
-	Merchants int    `help:"Number of merchants." required:""`
-	Price     int64  `help:"Amount of each order." required:""`
+	Orders    int   `help:"Number of orders and of buyers." required:""`
+	Merchants int   `help:"Number of merchants." required:""`
+	Price     int64 `help:"Amount of each order." required:""`
+}
+
+// item is a row of one of the payment service's tables, or else a transaction for the journal.
+type item struct {
+	Table string
+	Row   []string
+
+	Gid      string
+	Branches []client.Branch
+	AtMillis int64
 }
 
 type filler struct {
 	options
-	participant  *pgload.Loader
-	transactions *gob.Encoder
-	atMillis     int64
+	out *gob.Encoder
+	// failed is the first error of out.
+	failed   error
+	atMillis int64
 }
 
-func (f *filler) run(ctx context.Context) error {
+func (f *filler) run() error {
 	if f.Orders < 1 || f.Merchants < 2 {
 		return errors.New("the minimums are 1 for --orders and 2 for --merchants")
 	}
 	out := bufio.NewWriterSize(os.Stdout, 1<<16)
-	f.transactions = gob.NewEncoder(out)
-	f.participant = pgload.New(ctx, f.DB)
-	return errors.Join(f.generate(), out.Flush(), os.Stdout.Close(), f.participant.Close())
+	f.out = gob.NewEncoder(out)
+	if err := f.generate(); err != nil {
+		return err
+	}
+	return errors.Join(f.failed, out.Flush())
+}
+
+func (f *filler) print(i item) {
+	if f.failed == nil {
+		f.failed = f.out.Encode(i)
+	}
+}
+
+func (f *filler) printRow(table string, values []any) {
+	row := make([]string, len(values))
+	for i, value := range values {
+		row[i] = fmt.Sprint(value)
+	}
+	f.print(item{Table: table, Row: row})
 }
 
 func merchantID(n int) string { return "merchant" + strconv.Itoa(n) }
 func articleID(n int) string  { return "{" + merchantID(n) + "}article" }
 
 func (f *filler) generate() error {
-	g, began := shop.NewGenerator("payments", f.participant.Add), time.Now().Add(-oldest).UnixMilli()
+	g, began := shop.NewGenerator("payments", f.printRow), time.Now().Add(-oldest).UnixMilli()
 	f.atMillis = began
 	for n := range f.Merchants {
 		if err := errors.Join(f.store(g.Open("merchant", merchantID(n), 0, began)), f.store(g.Open("article", articleID(n), balance, began))); err != nil {
@@ -82,25 +105,22 @@ func (f *filler) generate() error {
 	return g.Close()
 }
 
-// store writes a transaction's barrier rows and prints it. Slots alternate between the regions, as after lockstep region init.
+// store prints a transaction and its barrier rows. Slots alternate between the regions, as after lockstep region init.
 func (f *filler) store(tx client.Tx, err error) error {
 	if err != nil {
 		return err
 	}
-	at := time.UnixMilli(f.atMillis)
+	at := time.UnixMilli(f.atMillis).Format(time.RFC3339)
 	for _, b := range tx.Branches {
 		n := slot.Of(b.Account)
 		if n%2 == 0 { // Only an account's home has the try.
-			f.participant.Add(barrierTable, []any{"tcc", tx.Gid, b.ID, barrier.OpTry, "01", barrier.OpTry, at})
+			f.printRow(barrierTable, []any{"tcc", tx.Gid, b.ID, barrier.OpTry, "01", barrier.OpTry, at})
 		}
-		f.participant.Add(barrierTable, []any{"tcc", tx.Gid, b.ID, barrier.OpConfirm, "01", barrier.OpConfirm, at})
-		f.participant.Add("dtm_barrier.lockstep_touched", []any{n, tx.Gid, b.ID})
+		f.printRow(barrierTable, []any{"tcc", tx.Gid, b.ID, barrier.OpConfirm, "01", barrier.OpConfirm, at})
+		f.printRow("dtm_barrier.lockstep_touched", []any{n, tx.Gid, b.ID})
 	}
-	return f.transactions.Encode(struct {
-		Gid      string
-		Branches []client.Branch
-		AtMillis int64
-	}{tx.Gid, tx.Branches, f.atMillis})
+	f.print(item{Gid: tx.Gid, Branches: tx.Branches, AtMillis: f.atMillis})
+	return f.failed
 }
 
 const barrierTable = "dtm_barrier.barrier"
@@ -108,5 +128,5 @@ const barrierTable = "dtm_barrier.barrier"
 func main() {
 	debug.SetGCPercent(800)
 	var f filler
-	kong.Parse(&f.options).FatalIfErrorf(f.run(context.Background()))
+	kong.Parse(&f.options).FatalIfErrorf(f.run())
 }

@@ -10,7 +10,6 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/jackc/pgx/v5"
 	"golang.org/x/sync/errgroup"
@@ -64,8 +63,6 @@ func (l *Loader) Add(table string, row []any) {
 			line = strconv.AppendInt(line, v, 10)
 		case []byte:
 			line = hex.AppendEncode(append(line, `\\x`...), v)
-		case time.Time:
-			line = v.AppendFormat(line, time.RFC3339)
 		default:
 			line = fmt.Append(line, v)
 		}
