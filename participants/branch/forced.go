@@ -114,11 +114,8 @@ func (p *Participant) tries(ctx context.Context, slots []int) ([]Try, error) {
 
 // openTries starts from the open holds if package replicated serves every branch, because each of its tries leaves one.
 func (p *Participant) openTries(ctx context.Context, slots []int) ([]barrier.Try, error) {
-	accounts, complete := p.movable.(Restorable)
-	for _, o := range p.branches {
-		complete = complete && o.branch != ""
-	}
-	if !complete || len(p.branches) == 0 {
+	accounts, ok := p.movable.(Restorable)
+	if !ok || !p.allReplicated() {
 		return p.barrier.Tries(ctx, slots)
 	}
 	const pageSize = 5000

@@ -21,15 +21,20 @@ type historyKeeper interface {
 // historyKeeper returns nil if any branch is not the keeper's own, because only barrier rows remember that branch's calls.
 func (p *Participant) historyKeeper() historyKeeper {
 	keeper, ok := p.movable.(historyKeeper)
-	if !ok || !keeper.KeepsHistory() {
+	if !ok || !keeper.KeepsHistory() || !p.allReplicated() {
 		return nil
 	}
+	return keeper
+}
+
+// allReplicated reports whether the participant has branches, and package replicated serves all of them.
+func (p *Participant) allReplicated() bool {
 	for _, o := range p.branches {
 		if o.branch == "" {
-			return nil
+			return false
 		}
 	}
-	return keeper
+	return len(p.branches) > 0
 }
 
 func (p *Participant) homes(ctx context.Context, homes []barrier.Home) error {
