@@ -1,6 +1,7 @@
 // Package history is the protocol that keeps a participant's history out of handovers, and compacts it.
 //
 // Package participants/replicated serves it. Coordinators and the CLI relay its messages between regions.
+// It is importable because all three share it; a participant's author does not need it.
 // docs/adr/0013-history-stays-behind.md has the design.
 package history
 
