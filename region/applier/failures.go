@@ -1,6 +1,7 @@
 package applier
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -48,4 +49,34 @@ func (a *Applier) Owed(tx *record.Tx, n int) (calls []*engine.Call, err error) {
 		calls = append(calls, e.call)
 	}
 	return calls, err
+}
+
+// Backlog returns the calls that a chain may still need, up to event end. It reads the journal, so it also covers chains
+// that another process applies. The calls are safe to repeat.
+//
+// Deprecated: It reads one transaction at a time. Use Journal.EachFinished with Owed.
+func (a *Applier) Backlog(ctx context.Context, origin, n int, end uint64) (calls []*engine.Call, err error) {
+	for read := a.Have(origin, n); read < end; {
+		events, err := a.cfg.Journal.EventsAfter(ctx, origin, n, read, int(min(windowEvents, end-read)))
+		if err != nil {
+			return nil, err
+		}
+		if len(events) == 0 {
+			return nil, fmt.Errorf("slot %d has events up to %d, and its seal is %d", n, read, end)
+		}
+		for _, ev := range events {
+			p, err := a.effectsOf(ctx, [2]int{origin, n}, &toldEvent{seq: ev.Head.Seq, gid: ev.Gid, finish: ev.Kind == record.KindFinish})
+			if err != nil {
+				return nil, err
+			}
+			for _, e := range p.effects {
+				if e.call == nil {
+					return nil, fmt.Errorf("a participant of %q is not registered", string(ev.Gid))
+				}
+				calls = append(calls, e.call)
+			}
+			read = ev.Head.Seq
+		}
+	}
+	return calls, nil
 }

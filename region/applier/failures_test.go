@@ -29,6 +29,9 @@ func TestAFailingEffectDelaysNoOtherAndIsListed(t *testing.T) {
 	if failures := a.Failures(); len(failures) != 1 || failures[0].Account != "ann" {
 		t.Fatalf("%+v", failures)
 	}
+	if calls, err := a.Backlog(t.Context(), 1, n, 4); err != nil || len(calls) != 2 || calls[0].Gid != "{s}1" {
+		t.Fatal(calls, err)
+	}
 	if calls, err := a.Owed(w.window[0].effects[0].tx, n); err != nil || len(calls) != 2 || calls[0].Gid != "{s}1" {
 		t.Fatal(calls, err)
 	}
