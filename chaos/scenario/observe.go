@@ -56,8 +56,13 @@ func (r *running) snapshots(ctx context.Context) (stop func()) {
 		})
 		wg.Go(func() {
 			seen := map[[2]int64]check.Reach{}
-			for sleep(ctx, reachEvery) {
+			for rest := reachEvery; sleep(ctx, rest); {
+				began := time.Now()
 				now, err := check.ReadReaches(ctx, region.Name, region.Journal, r.log.Now)
+				rest = reachEvery
+				if r.recovering.Load() { // This read grows with the journal. It must not take the CPU time of the load that is being measured.
+					rest = max(reachEvery, glimpseShare*time.Since(began))
+				}
 				if err != nil {
 					continue
 				}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
@@ -46,6 +47,8 @@ type running struct {
 	d   *proc.Deployment
 	own *proc.Server // that the scenario may kill; nil: it has none
 	log *history.Log
+	// recovering is set from the healing until the load is back.
+	recovering atomic.Bool
 	// clients are the load; nil of another system.
 	clients *workload.Load
 	env     fault.Env
@@ -340,6 +343,8 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 		return err
 	}
 	r.stormed()
+	r.recovering.Store(true)
+	defer r.recovering.Store(false)
 	for {
 		now := r.log.Now()
 		r.res.Back = float64(now-r.win.Healed) / 1e9

@@ -191,3 +191,12 @@ func TestEachDeploymentHasItsPartOfTheControl(t *testing.T) {
 		}
 	}
 }
+
+func TestALostCancelIsNotPlantedNextToAMissingEvent(t *testing.T) {
+	missing := &Seed{class: find(seed.D16), Seqs: []int64{97, 98}}
+	for seq, want := range map[int64]bool{96: true, 99: true, 100: false} {
+		if lost := (&Seed{class: find(seed.D02), Seqs: []int64{seq}}); lost.adjoins(missing) != want || missing.adjoins(lost) != want {
+			t.Errorf("event %d: want %t", seq, want)
+		}
+	}
+}

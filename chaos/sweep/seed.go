@@ -191,7 +191,19 @@ func (w *world) place(r *reading, c *class, t *candidate) *Seed {
 			return nil
 		}
 	}
+	if slices.ContainsFunc(w.seeds, s.adjoins) {
+		return nil
+	}
 	return s
+}
+
+// adjoins reports whether one seed alters a journal next to the other's events. A record is proven by its neighbours in the chain,
+// and without that proof the product must not repair automatically.
+func (s *Seed) adjoins(other *Seed) bool {
+	if s.Region != other.Region || s.Origin != other.Origin || s.Slot != other.Slot || !s.class.journal && !other.class.journal {
+		return false
+	}
+	return slices.ContainsFunc(s.Seqs, func(seq int64) bool { return slices.Contains(other.Seqs, seq-1) || slices.Contains(other.Seqs, seq+1) })
 }
 
 // free is an account that nothing is planted in, of a region's book.

@@ -318,6 +318,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 	}
 	var done [slot.Count]at
 	for {
+		changed := r.changedChan() // Slots that arrive during an adoption must not wait for the next tick.
 		var moves []Move
 		losses := r.losses()
 		for n := range slot.Count {
@@ -360,7 +361,6 @@ func (r *Runner) adoptions(ctx context.Context) {
 			}
 		}
 		r.adoption.Store(&status)
-		changed := r.changedChan()
 		select {
 		case <-time.After(r.ownershipTick()):
 		case <-changed:
@@ -377,7 +377,7 @@ func (r *Runner) Unadopted() []int {
 }
 
 // forcedAtOnce bounds the slots that are adopted by force together: nothing is brought with them.
-const forcedAtOnce = 128
+const forcedAtOnce = slot.Count / 2
 
 // adoptionParts sorts moves into those that are adopted in one local transaction.
 func adoptionParts(moves []Move) [][]Move {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/bits-and-blooms/bloom/v3"
@@ -20,6 +21,8 @@ type Known struct {
 	slots       *[slot.Count]slotFilter
 	// wake tells the runner that a filter needs rebuilding.
 	wake chan struct{}
+	// additions counts the calls of Add.
+	additions atomic.Uint64
 }
 
 type slotFilter struct {
@@ -47,6 +50,7 @@ func newKnown(gids uint) *Known {
 
 // Add records that the journal has a gid.
 func (k *Known) Add(gid txn.Gid) {
+	k.additions.Add(1)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	f := &k.slots[slot.Of(string(gid))]
@@ -200,11 +204,15 @@ func (r *Runner) rebuildFilters(ctx context.Context) error {
 
 // readGids reads the gids of a slot in the background. It pauses after large pages to leave the database to transactions.
 func (r *Runner) readGids(ctx context.Context, j slotJournal, n int) (gids []txn.Gid, err error) {
-	const smallPage, pausePerRead = 100, 4
+	const smallPage, pausePerRead, extraWhenBusy = 100, 4, 30
 	started := time.Now()
 	err = j.SlotGids(ctx, n, func(page []txn.Gid) {
 		if gids = append(gids, page...); len(page) > smallPage {
-			pauseFor(ctx, pausePerRead*time.Since(started))
+			took, before := time.Since(started), r.known.additions.Load()
+			pauseFor(ctx, pausePerRead*took)
+			if r.known.additions.Load() != before { // The lookups that a filter saves cost less than this read.
+				pauseFor(ctx, extraWhenBusy*took)
+			}
 		}
 		started = time.Now()
 	})

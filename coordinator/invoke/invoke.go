@@ -414,7 +414,7 @@ func awayFrom(res *engine.CallResult) {
 	case res.Outcome == txn.Deferred && res.RetryAfter == 0:
 		res.RetryAfter = movedPause
 	case res.Outcome == txn.Stale && res.Call.AccountEpoch != 0 && res.Call.AccountSlot != res.Call.Slot:
-		res.Outcome, res.RetryAfter = txn.Deferred, 4*movedPause
+		res.Outcome, res.RetryAfter = txn.Deferred, movedPause
 	}
 }
 

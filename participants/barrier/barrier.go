@@ -96,6 +96,8 @@ type Barrier struct {
 	// seen are epochs that the fence rows certainly have. They say which lock to ask for, and nothing else: what the row
 	// says under the lock decides.
 	seen [SlotCount]atomic.Int64
+	// awaited marks the slots for which a call has come before their adoption; see Premature.
+	awaited [SlotCount]atomic.Bool
 
 	fences, touched, blocked *bulk.Table
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -19,10 +20,11 @@ type TakeFunc func(tx *sql.Tx, slot int, rows []Row) (json.RawMessage, error)
 // released the slot before, and is not disturbed. Durable on nil; after an error some slots may have been told, and a repeat
 // goes on.
 func (b *Barrier) Homes(ctx context.Context, homes []Home, take TakeFunc) error {
-	return b.homes(ctx, homes, b.everything(ctx, take))
+	return b.homes(ctx, homes, 1, b.everything(ctx, take))
 }
 
-func (b *Barrier) homes(ctx context.Context, homes []Home, take fillFunc) error {
+// homes demotes up to atOnce slots in each local transaction.
+func (b *Barrier) homes(ctx context.Context, homes []Home, atOnce int, take fillFunc) error {
 	news, err := b.unknownHomes(ctx, homes)
 	if err != nil {
 		return err
@@ -46,9 +48,9 @@ func (b *Barrier) homes(ctx context.Context, homes []Home, take fillFunc) error 
 		}
 		return b.setFences(ctx, tx, changed)
 	})
-	for _, h := range demoted {
+	for some := range slices.Chunk(demoted, atOnce) {
 		if err == nil {
-			err = b.demote(ctx, h, take)
+			err = b.demote(ctx, some, take)
 		}
 	}
 	if err == nil {
@@ -70,20 +72,26 @@ func (b *Barrier) ends(ctx context.Context, tx *sql.Tx, row fenceRow, h Home) (b
 	return since < h.Epoch, err
 }
 
-func (b *Barrier) demote(ctx context.Context, h Home, take fillFunc) error {
-	return b.change(ctx, []int{h.Slot}, func(tx *sql.Tx, f *facts) error {
-		ends, err := b.ends(ctx, tx, f.fences[h.Slot], h)
-		if err != nil || !ends {
-			return err // released or told meanwhile
+func (b *Barrier) demote(ctx context.Context, homes []Home, take fillFunc) error {
+	return b.change(ctx, slotsOf(homes), func(tx *sql.Tx, f *facts) error {
+		var ended []Home
+		for _, h := range homes {
+			ends, err := b.ends(ctx, tx, f.fences[h.Slot], h)
+			if err != nil {
+				return err
+			}
+			if !ends || slices.Contains(slotsOf(ended), h.Slot) { // It was released or demoted meanwhile.
+				continue
+			}
+			if err := b.keep(ctx, tx, h, true, take); err != nil {
+				return err
+			}
+			ended = append(ended, h)
 		}
-		err = b.keep(ctx, tx, h, true, take)
-		if err != nil {
+		if err := b.setPolicies(ctx, tx, slotsOf(ended), Policy{}); err != nil {
 			return err
 		}
-		if err := b.setPolicy(ctx, tx, h.Slot, Policy{}); err != nil {
-			return err
-		}
-		return b.setFence(ctx, tx, h)
+		return b.setFences(ctx, tx, ended)
 	})
 }
 

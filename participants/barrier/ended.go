@@ -49,28 +49,24 @@ func (b *Barrier) ReadEnded(ctx context.Context, tx *sql.Tx, read history.Read, 
 	if page.From, err = b.resumeAt(ctx, tx, read, mark); err != nil {
 		return page, nil, err
 	}
-	a, first := b.dialect.arg, int64(0)
-	if err := tx.QueryRowContext(ctx, "SELECT coalesce(min(id), 0) FROM "+b.Table()+" WHERE id > "+a(1), page.From).Scan(&first); err != nil {
-		return page, nil, fmt.Errorf("find the barrier row after %d: %w", page.From, err)
-	}
-	// The last page goes past the mark, so that it has every posting of the snapshot.
-	through := first + idsPerPage
-	var ended []Row
-	query := fmt.Sprintf("SELECT %s, id FROM %s WHERE id > %s AND id <= %s AND (op = 'cancel' OR op = 'confirm' AND id > %s) ORDER BY id LIMIT %d",
-		rowColumns, b.Table(), a(1), a(2), a(3), endedPerPage)
-	err = bulk.EachRow(ctx, tx, query, []any{page.From, through, mark - read.Window}, func(rows *sql.Rows) error {
-		var r Row
-		var id int64
-		err := rows.Scan(append(r.fields(), &id)...)
-		if ended = append(ended, r); len(ended) == endedPerPage {
-			through = id
-		}
-		return err
-	})
+	ended, through, err := b.indexedCancels(ctx, tx, page.From, mark-read.Window)
 	if err != nil {
-		return page, nil, fmt.Errorf("read the barrier rows after %d: %w", page.From, err)
+		return page, nil, err
 	}
-	page.Last = first == 0 || through >= mark
+	if len(ended) < endedPerPage {
+		var first int64
+		if err := tx.QueryRowContext(ctx, "SELECT coalesce(min(id), 0) FROM "+b.Table()+" WHERE id > "+b.dialect.arg(1), through).Scan(&first); err != nil {
+			return page, nil, fmt.Errorf("find the barrier row after %d: %w", through, err)
+		}
+		// The last page goes past the mark, so that it has every posting of the snapshot.
+		var newer []Row
+		newer, through, err = b.rowsBetween(ctx, tx, through, first+idsPerPage, "(op = 'cancel' OR op = 'confirm' AND id > "+b.dialect.arg(3)+")", mark-read.Window)
+		if err != nil {
+			return page, nil, err
+		}
+		ended = append(ended, newer...)
+		page.Last = first == 0 || through >= mark
+	}
 	if page.Last {
 		through = mark
 	}
@@ -79,6 +75,26 @@ func (b *Barrier) ReadEnded(ctx context.Context, tx *sql.Tx, read history.Read, 
 	}
 	bySlot, err := b.groupBySlot(ctx, tx, ended, read.Slots)
 	return page, bySlot, err
+}
+
+// rowsBetween returns up to endedPerPage rows that match a condition, and the id up to which they are complete.
+func (b *Barrier) rowsBetween(ctx context.Context, tx *sql.Tx, after, through int64, condition string, args ...any) (found []Row, _ int64, _ error) {
+	query := fmt.Sprintf("SELECT %s, id FROM %s WHERE id > %s AND id <= %s AND %s ORDER BY id LIMIT %d",
+		rowColumns, b.Table(), b.dialect.arg(1), b.dialect.arg(2), condition, endedPerPage)
+	err := bulk.EachRow(ctx, tx, query, append([]any{after, through}, args...), func(rows *sql.Rows) error {
+		var r Row
+		var id int64
+		err := rows.Scan(append(r.fields(), &id)...)
+		found = append(found, r)
+		if len(found) == endedPerPage {
+			through = id
+		}
+		return err
+	})
+	if err != nil {
+		return nil, 0, fmt.Errorf("read the barrier rows after %d: %w", after, err)
+	}
+	return found, through, nil
 }
 
 // resumeAt returns the id after which a read begins. It starts over if a cursor's row is not what it was.

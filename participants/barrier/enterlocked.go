@@ -47,7 +47,7 @@ func enterLocked(ctx context.Context, tx *sql.Tx, d dialect, table *bulk.Table, 
 	return f, raiseFences(ctx, tx, d, locks, f)
 }
 
-func (f *facts) readFences(ctx context.Context, tx *sql.Tx, d dialect, table *bulk.Table, locks []lock) error {
+func (f *facts) readFences(ctx context.Context, tx bulk.Querier, d dialect, table *bulk.Table, locks []lock) error {
 	slots := make([]int64, len(locks))
 	for i, l := range locks {
 		slots[i] = int64(l.slot)

@@ -152,7 +152,8 @@ func (b *Barrier) judgeFences(call *Call, m *member, f *facts, own *found) error
 		case fence.given() && fence.Epoch < row.epoch && !mutant.On(mutant.NoFencing):
 			return fmt.Errorf("%w: barrier %s: slot %d is at epoch %d, the call has %d", ErrStale, call, fence.Slot, row.epoch, fence.Epoch)
 		case row.copied && fence.Slot == call.account():
-			return fmt.Errorf("%w: barrier %s: slot %d at epoch %d", ErrMoved, call, fence.Slot, row.epoch)
+			b.awaited[fence.Slot].Store(true)
+			return call.errMoved(row)
 		case fence.Epoch > row.epoch && fence.Epoch <= max(1, b.seen[fence.Slot].Load()):
 			// The row was set back, as by a restored backup: the lock that was asked for is not the one that raises it.
 			b.seen[fence.Slot].Store(row.epoch)

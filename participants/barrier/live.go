@@ -104,7 +104,8 @@ func (b *Barrier) LastReleases(ctx context.Context, slots []int) (found []histor
 
 // HomesLive is Homes for evidence without the rows of ended branches. They remain in the barrier's table.
 func (b *Barrier) HomesLive(ctx context.Context, homes []Home, take TakeLiveFunc) error {
-	return b.homes(ctx, homes, b.onlyLive(ctx, take))
+	const atOnce = 32 // Each transaction waits for the running batch of calls.
+	return b.homes(ctx, homes, atOnce, b.onlyLive(ctx, take))
 }
 
 func (b *Barrier) everything(ctx context.Context, take TakeFunc) fillFunc {

@@ -107,7 +107,7 @@ func (s *Shards[T]) hand(jobs []*job) {
 			}
 		}
 		if len(ready) > 0 {
-			p.hand(ready)
+			go p.hand(ready) // It may read its database, which must not delay the others.
 		}
 	}
 }

@@ -227,3 +227,25 @@ func TestDamageStopsAReleaseButNotAReturn(t *testing.T) {
 		}
 	})
 }
+
+func TestOldCancelsAreCopiedWithoutReadingTheRowsBetweenThem(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		const cancels = 2100 // more than a page
+		table, slot := east.p.Barrier().Table(), barrier.SlotOf(ann)
+		east.insertMany(table+" (id, trans_type, gid, branch_id, op, barrier_id, reason)", cancels, func(i int) string {
+			return fmt.Sprintf("(%d, 'tcc', 'old%d', '01', 'cancel', '01', 'cancel')", 1000*(i+1), i)
+		})
+		east.insertMany(strings.TrimSuffix(table, "barrier")+"lockstep_touched (slot, gid, branch_id, durability)", cancels, func(i int) string {
+			return fmt.Sprintf("(%d, 'old%d', '01', '')", slot, i)
+		})
+		c, pages := catchUp(east, west), 0
+		c.Source = func(ctx context.Context, path string, body []byte) ([]byte, error) {
+			pages++
+			return east.history(ctx, path, body)
+		}
+		must(t, c.CopyCancels(t.Context(), []int{slot}))
+		if copied := west.count(west.p.Barrier().Table() + " WHERE op = 'cancel'"); copied != cancels || pages != 2 && east.p.Barrier().Dialect() != barrier.MySQL {
+			t.Errorf("%d cancels were copied in %d pages", copied, pages)
+		}
+	})
+}

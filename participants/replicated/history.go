@@ -49,6 +49,7 @@ func (s *store) migrateHistory(ctx context.Context) error {
 	switch {
 	case err == nil:
 		s.history = tables
+		return s.barrier.IndexCancels(ctx)
 	case sqlformat.IsDenied(err) && s.marker().Check(ctx, format.CompactReplicated) == nil:
 		slog.Warn("history is not compacted, and handovers carry all of it; run the migration and grant access to "+historyTableNames, "err", err)
 	default:

@@ -78,23 +78,39 @@ func (s *store) listAll(ctx context.Context, cursor string) (page idPage, err er
 	return page, err
 }
 
-// nextIDs returns the next page of a column's distinct values, and advances the cursor.
+// entriesPerPage bounds the entries of a page's accounts, apart from its last one.
+const entriesPerPage = 10_000
+
+// nextIDs returns the next page of a column's distinct account ids, and advances the cursor.
 func (s *store) nextIDs(ctx context.Context, q querier, table, column string, at *idCursor) ([]string, error) {
 	if at.Done {
 		return nil, nil
 	}
-	comparison := ">"
+	condition, args := "> ?", []any{s.name, string(at.After)}
 	if at.After == nil {
-		comparison = ">=" // An altered row may have an empty id.
+		condition = ">= ?" // An altered row may have an empty id.
 	}
-	query := fmt.Sprintf("SELECT DISTINCT %[2]s FROM %[1]s WHERE participant = ? AND %[2]s %[3]s ? ORDER BY %[2]s LIMIT %[4]d", table, column, comparison, accountsPerPage)
-	ids, err := selectIDs(ctx, q, s.dialect.Q(query), s.name, string(at.After))
+	query := fmt.Sprintf("SELECT account FROM lockstep_entry WHERE participant = ? AND account %s ORDER BY account LIMIT 1 OFFSET %d", condition, entriesPerPage)
+	last, err := selectIDs(ctx, q, s.dialect.Q(query), args...)
 	if err != nil {
-		return nil, fmt.Errorf("list the accounts in %s: %w", table, err)
+		return nil, fmt.Errorf("find the end of a page of accounts: %w", err)
 	}
-	at.Done = len(ids) < accountsPerPage
-	if !at.Done {
+	bounded := len(last) > 0 && last[0] != "" // A cursor cannot point past the empty id.
+	if bounded {
+		condition += " AND " + column + " <= ?"
+		args = append(args, last[0])
+	}
+	query = fmt.Sprintf("SELECT DISTINCT %[2]s FROM %[1]s WHERE participant = ? AND %[2]s %[3]s ORDER BY %[2]s LIMIT %[4]d", table, column, condition, accountsPerPage)
+	ids, err := selectIDs(ctx, q, s.dialect.Q(query), args...)
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("list the accounts in %s: %w", table, err)
+	case len(ids) == accountsPerPage:
 		at.After = []byte(ids[len(ids)-1])
+	case bounded:
+		at.After = []byte(last[0])
+	default:
+		at.Done = true
 	}
 	return ids, nil
 }

@@ -166,3 +166,28 @@ func TestAListQueryWithNumericIDsIsPaged(t *testing.T) {
 		}
 	})
 }
+
+func TestABusyAccountEndsItsPage(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, func(t *testing.T, east, _ *site) {
+		east.insertMany("credits", 3, func(i int) string { return fmt.Sprintf("('card%d', 5, 0, 0, '')", i) })
+		_, err := east.accounts.AdoptRows(t.Context(), nil)
+		must(t, err)
+		east.insertMany("lockstep_entry", 10_001, func(i int) string {
+			return fmt.Sprintf("('credits', 'g%d', '1', 'card1', 1, '', false, '', '', 'posted', 0, 0, 0)", i)
+		})
+		var pages []string
+		for cursor := ""; len(pages) == 0 || cursor != ""; {
+			var page struct {
+				IDs  []string
+				Next string
+			}
+			must(t, json.Unmarshal([]byte(east.ok("POST", "/lockstep/check", fmt.Sprintf(`{"cursor":%q}`, cursor))), &page))
+			pages = append(pages, strings.Join(page.IDs, " "))
+			cursor = page.Next
+		}
+		if !slices.Equal(pages, []string{"card0 card1", "card2"}) {
+			t.Errorf("the pages are %q", pages)
+		}
+	})
+}

@@ -22,7 +22,7 @@ type Change struct {
 	From, To slot.Owner
 }
 
-// Change writes new owners, all of them or none: at most 20 slots at once. A change of epoch writes the epoch's key and the
+// Change writes new owners, all of them or none: at most MaxChanges slots at once. A change of epoch writes the epoch's key and the
 // seal of the epoch before in the same transaction. Durable on nil. ErrChanged when a slot stands otherwise; what stands
 // as To already counts as changed by this call, so that a call whose answer was lost can be repeated.
 func (a *Arbiter) Change(ctx context.Context, changes ...Change) error {
@@ -35,9 +35,13 @@ func (a *Arbiter) ChangeUnder(ctx context.Context, row In, changes ...Change) er
 	return a.change(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(tablePrefix+row.Table+"/"+row.Key), "=", row.Rev)}, changes)
 }
 
+// MaxChanges is the most changes in one call. Each takes up to three of the 128 operations that etcd allows in a transaction.
+// A handover's default batch fits, so its slots are released and adopted together.
+const MaxChanges = 32
+
 func (a *Arbiter) change(ctx context.Context, cmps []clientv3.Cmp, changes []Change) error {
-	if len(changes) == 0 || len(changes) > 20 {
-		return fmt.Errorf("%d changes at once; 1 to 20 are possible", len(changes))
+	if len(changes) == 0 || len(changes) > MaxChanges {
+		return fmt.Errorf("%d changes at once; 1 to %d are possible", len(changes), MaxChanges)
 	}
 	changes = reused(changes)
 	var ops, reads []clientv3.Op

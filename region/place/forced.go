@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -173,12 +172,8 @@ func (p *Place) Cut(ctx context.Context, m engine.Move, seal *slot.Seal, rows []
 	if err != nil {
 		return nil, err
 	}
-	body, err := json.Marshal([]home{{Slot: m.Slot, Epoch: m.Owner.Epoch}})
-	if err != nil {
-		return nil, err
-	}
 	for _, part := range parts {
-		if err := p.move(ctx, part.Endpoints[p.cfg.Self], "/lockstep/homes", body); err != nil {
+		if err := p.demote(ctx, &part, home{Slot: m.Slot, Epoch: m.Owner.Epoch}); err != nil {
 			return nil, fmt.Errorf("participant %s: %w", part.Name, err)
 		}
 	}

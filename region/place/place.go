@@ -96,6 +96,7 @@ type Place struct {
 
 	healthChecks singleflight.Group // by endpoint
 	moving       sync.Map           // endpoint -> chan struct{}, a semaphore
+	demotions    sync.Map           // endpoint -> *batching.Merger
 	undelivered  sync.Map           // relay -> []AccountProblem
 }
 

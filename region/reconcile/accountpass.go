@@ -16,6 +16,8 @@ const (
 	passPeriod = 12 * time.Hour
 	// pagesPerStep is a step's least number of pages of the pass, and its greatest number of pages of changes.
 	pagesPerStep = 10
+	// entriesPerStep ends a step early, so that busy accounts are not all read at once. A pass that is late ignores it.
+	entriesPerStep = 100_000
 	// changeOverlap covers the changes that were not committed yet when the previous step ran.
 	changeOverlap = 10 * time.Second
 )
@@ -100,8 +102,12 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 		pass.Repairable = false
 	}
 	s.covered = map[string]bool{}
-	for n := 0; n < pass.pages(interval) && pass.Running(); n++ {
+	late := pass.Stepped-pass.Began > pass.PeriodMillis/4
+	for listed := pass.Listed; pass.Running() && pass.Listed-listed < pass.pages(interval)*accountsPerPage; {
 		pass.listing = s.advance(ctx, pass.listing, 0)
+		if s.entries >= entriesPerStep && !late {
+			break
+		}
 	}
 	if !pass.Running() {
 		pass.Covered = pass.Began

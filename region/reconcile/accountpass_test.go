@@ -16,8 +16,9 @@ import (
 
 // numberedAccounts is a participant with the accounts 0 to total-1. The rows from alteredFrom on differ from their records.
 type numberedAccounts struct {
-	t     *testing.T
-	total int
+	postings int
+	t        *testing.T
+	total    int
 	// reversed stands for another collation, and unpaged for an older release.
 	reversed, unpaged       bool
 	alteredFrom, summarized atomic.Int64
@@ -90,7 +91,7 @@ func (p *numberedAccounts) digests(ids []string) any {
 	p.summarized.Add(int64(len(ids)))
 	all := map[string]json.RawMessage{}
 	for _, id := range ids {
-		all[id] = json.RawMessage(`{}`)
+		all[id] = json.RawMessage(`{"postings":` + strconv.Itoa(p.postings) + `}`)
 		if int64(p.number(id)) >= p.alteredFrom.Load() {
 			all[id] = json.RawMessage(`{"row":"1","want":"2"}`)
 		}
@@ -155,6 +156,13 @@ func TestAStepCostsTheSameAtAnySize(t *testing.T) {
 	if costs[0] != costs[1] || costs[0] > 20_010 {
 		t.Fatalf("the steps read %v accounts", costs)
 	}
+}
+
+func TestAStepEndsEarlyAtBusyAccounts(t *testing.T) {
+	w, east, west := watchNumbered(t, 20_000)
+	east.postings, west.postings = 50, 50
+	wantStep(t, w, 2000, 0)
+	wantStep(t, w, 4000, 0)
 }
 
 func TestAPassResumesAndClosesOnlyWhatItHasRead(t *testing.T) {

@@ -38,6 +38,8 @@ type accountScan struct {
 	found   map[kin]int
 	// omitted counts the findings beyond maxAccountFindings, and adopting the accounts that a bulk adoption has yet to open.
 	omitted, adopting int
+	// entries counts the postings that were read, in the region that has most.
+	entries int64
 	// mixedTypes means that the regions run programs with different state fields.
 	mixedTypes bool
 }
@@ -190,12 +192,23 @@ func (s *accountScan) comparePage(ctx context.Context, ids []string, listedBy ma
 		s.recent[id] = true
 		if s.covered != nil && !shallow {
 			s.covered[id] = true
+			s.entries += all.unfolded(id)
 		}
 		for _, source := range s.sources {
 			s.record(all, source, id)
 		}
 	}
 	s.rep.Accounts += len(ids)
+}
+
+// unfolded returns the most entries that any region keeps for an account's postings.
+func (all regionDigests) unfolded(id string) (most int64) {
+	for _, digests := range all {
+		if d := digests[id]; d != nil {
+			most = max(most, d.Postings-d.Folds)
+		}
+	}
+	return most
 }
 
 // awaitsAdoption reports whether a bulk adoption has yet to open an account in a region.

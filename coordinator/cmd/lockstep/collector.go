@@ -1,22 +1,46 @@
 package main
 
 import (
+	"context"
 	"os"
+	"runtime"
 	"runtime/debug"
+	"runtime/metrics"
 )
 
-// The garbage collector trades memory for CPU time until the process nears the limit, which leaves room for its code within 1 GB.
+// The garbage collector trades memory for CPU time while the heap is small. The limit leaves room for the program's code within 1 GB.
 const (
-	gcPercent     = 300
+	maxGCPercent  = 300
+	minGCPercent  = 100
+	gcTargetBytes = 300 << 20
 	gcMemoryBytes = 850 << 20
 )
 
 // tuneCollector applies the coordinator's defaults for the runtime settings that the operator has not set.
-func tuneCollector() {
+func tuneCollector(ctx context.Context) {
 	if os.Getenv("GOGC") == "" {
-		debug.SetGCPercent(gcPercent)
+		debug.SetGCPercent(maxGCPercent)
+		followLiveHeap(ctx)
 	}
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(gcMemoryBytes)
 	}
+}
+
+// followLiveHeap sets GOGC after every collection, until ctx ends.
+func followLiveHeap(ctx context.Context) {
+	runtime.AddCleanup(new(*byte), func(ctx context.Context) {
+		if ctx.Err() != nil {
+			return
+		}
+		live := []metrics.Sample{{Name: "/gc/heap/live:bytes"}}
+		metrics.Read(live)
+		debug.SetGCPercent(gcPercentFor(live[0].Value.Uint64()))
+		followLiveHeap(ctx)
+	}, ctx)
+}
+
+// gcPercentFor lets the heap grow to gcTargetBytes.
+func gcPercentFor(liveBytes uint64) int {
+	return int(min(max(100*gcTargetBytes/max(liveBytes, 1), 100+minGCPercent), 100+maxGCPercent)) - 100
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"runtime/debug"
 	"testing"
 )
@@ -9,20 +10,30 @@ func TestTheOperatorsCollectorSettingsStay(t *testing.T) {
 	const ownPercent, ownLimit = 150, 4 << 30 // as the runtime sets them from the environment
 	defer debug.SetGCPercent(debug.SetGCPercent(ownPercent))
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(ownLimit))
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
 	for _, c := range []struct {
 		gogc, gomemlimit string
 		percent          int
 		limit            int64
 	}{
-		{"", "", gcPercent, gcMemoryBytes},
+		{"", "", maxGCPercent, gcMemoryBytes},
 		{"150", "", ownPercent, gcMemoryBytes},
-		{"", "4GiB", gcPercent, ownLimit},
+		{"", "4GiB", maxGCPercent, ownLimit},
 	} {
 		t.Setenv("GOGC", c.gogc)
 		t.Setenv("GOMEMLIMIT", c.gomemlimit)
-		tuneCollector()
+		tuneCollector(ended)
 		if percent, limit := debug.SetGCPercent(ownPercent), debug.SetMemoryLimit(ownLimit); percent != c.percent || limit != c.limit {
 			t.Errorf("%+v: got %d%% and %d bytes", c, percent, limit)
+		}
+	}
+}
+
+func TestALargerHeapGetsLessHeadroom(t *testing.T) {
+	for liveMiB, want := range map[uint64]int{0: 300, 50: 300, 100: 200, 150: 100, 700: 100} {
+		if got := gcPercentFor(liveMiB << 20); got != want {
+			t.Errorf("%d MiB: GOGC is %d, want %d", liveMiB, got, want)
 		}
 	}
 }

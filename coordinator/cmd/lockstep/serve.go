@@ -26,7 +26,9 @@ func (c *serveCmd) Run(e *env) error {
 		return &failure{usageError{fmt.Errorf("the configuration is invalid:\n%w", err)}, "lockstep config check  # with the same flags"}
 	}
 	log := newLog(e.err, &c.Config)
-	tuneCollector()
+	tuning, stopTuning := context.WithCancel(e.ctx)
+	defer stopTuning()
+	tuneCollector(tuning)
 	s, err := server.New(e.ctx, &c.Config, version, log)
 	if err != nil {
 		if e.ctx.Err() != nil && errors.Is(err, context.Canceled) {

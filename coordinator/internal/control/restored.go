@@ -83,7 +83,7 @@ func (s *Service) RaiseEpochs(ctx context.Context, a Actor, without []string, dr
 
 // changeOwners writes in chunks that stay under etcd's limit of operations per transaction.
 func (s *Service) changeOwners(ctx context.Context, changes []arbiter.Change) error {
-	for chunk := range slices.Chunk(changes, 20) {
+	for chunk := range slices.Chunk(changes, arbiter.MaxChanges) {
 		if err := s.Arbiter.Change(ctx, chunk...); err != nil {
 			return err
 		}

@@ -10,15 +10,21 @@ import (
 
 // The bounds of a page of calls. A page that a participant cannot answer in time would fail again, so the next one is smaller.
 const (
-	largestPage  = 1024
-	smallestPage = 64
+	largestPage  = 512
+	smallestPage = 32
 )
+
+// pagesInFlight lets one page queue at the participant while it works on another.
+const pagesInFlight = 2
 
 func (s *Service) nextPage() int { return cmp.Or(int(s.pageSize.Load()), largestPage) }
 
 // call makes those of the calls that are not done, page by page, and waits for their answers.
 func (s *Service) call(owed []*post) {
+	var all sync.WaitGroup
+	room := make(chan struct{}, pagesInFlight)
 	for len(owed) > 0 {
+		room <- struct{}{}
 		var page []*post
 		size := s.nextPage()
 		for ; len(owed) > 0 && len(page) < size; owed = owed[1:] {
@@ -28,13 +34,17 @@ func (s *Service) call(owed []*post) {
 				page = append(page, p)
 			}
 		}
-		switch unanswered := s.callPage(page); {
-		case unanswered > len(page)/2:
-			s.pageSize.Store(int64(max(size/4, smallestPage)))
-		case unanswered == 0 && len(page) == size:
-			s.pageSize.Store(int64(min(size+size/4, largestPage)))
-		}
+		all.Go(func() {
+			switch unanswered := s.callPage(page); {
+			case unanswered > len(page)/2:
+				s.pageSize.Store(int64(max(size/2, smallestPage)))
+			case unanswered == 0 && len(page) == size:
+				s.pageSize.CompareAndSwap(int64(size), int64(min(size+size/4, largestPage)))
+			}
+			<-room
+		})
 	}
+	all.Wait()
 }
 
 func (s *Service) callPage(page []*post) (unanswered int) {

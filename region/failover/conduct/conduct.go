@@ -388,9 +388,6 @@ func (c *Conductor) serves(ctx context.Context, region string, n int) bool {
 	return yes
 }
 
-// changesAtOnce keeps a change under etcd's 128 operations.
-const changesAtOnce = 20
-
 // perform writes the run, and then what it asks for. On nil c.owners are what it has made of them.
 func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run, error) {
 	owners := c.owners
@@ -453,7 +450,7 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 	// A tool that slept between the two writes is not to do what was aborted meanwhile.
 	under := arbiter.In{Table: opTable, Row: arbiter.Row{Key: runKey(s.Run.Plan.ID), Rev: c.rev}}
 	var g errgroup.Group
-	for part := range slices.Chunk(changes, changesAtOnce) {
+	for part := range slices.Chunk(changes, arbiter.MaxChanges) {
 		g.Go(func() error { return c.Arbiter.ChangeUnder(ctx, under, part...) })
 	}
 	if err := g.Wait(); err != nil {
