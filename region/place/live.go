@@ -2,6 +2,7 @@ package place
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
@@ -27,7 +28,7 @@ func (p *Place) releasePath(part *registry.Participant) string {
 // adoptReleased adopts live releases together. It takes any other slot alone, so that its failure affects only that slot.
 func (p *Place) adoptReleased(ctx context.Context, part *registry.Participant, moves []engine.Move, errs *adoptionErrors) {
 	bySource := map[string]map[int]engine.Move{}
-	for _, m := range moves {
+	for _, m := range p.withoutAdopted(ctx, part, moves) {
 		from := p.releaser(m)
 		if bySource[from] == nil {
 			bySource[from] = map[int]engine.Move{}
@@ -52,6 +53,24 @@ func (p *Place) adoptReleased(ctx context.Context, part *registry.Participant, m
 		}
 	}
 	_ = g.Wait() // It has only nil errors.
+}
+
+// withoutAdopted leaves out the slots from other regions that the participant has adopted. A restarted coordinator checks all its
+// slots again, and their previous region may be down by then.
+//
+// Such a slot was a replica here, and only an adoption makes a replica a home.
+func (p *Place) withoutAdopted(ctx context.Context, part *registry.Participant, moves []engine.Move) []engine.Move {
+	if len(moves) == 0 {
+		return nil
+	}
+	var fences []home
+	raw, err := p.get(ctx, part.Endpoints[p.cfg.Self], "/lockstep/state")
+	if err != nil || json.Unmarshal(raw, &fences) != nil {
+		return moves // Their adoption reports the cause.
+	}
+	return slices.DeleteFunc(slices.Clone(moves), func(m engine.Move) bool {
+		return p.releaser(m) != p.cfg.Self && slices.Contains(fences, home{Slot: m.Slot, Epoch: m.Owner.Epoch, Here: true})
+	})
 }
 
 // adoptTogether removes the moves that it has adopted.

@@ -246,14 +246,12 @@ func (s *Service) ask(ctx context.Context, o *origin) {
 // acknowledged notes what a peer has of our chains.
 func (s *Service) acknowledged(ctx context.Context, peer int, heads []eventlog.Head) error {
 	news := map[int]uint64{}
-	heads = s.ofOurs(ctx, heads)
 	s.mu.Lock()
-	for _, h := range heads {
-		if h.Head.Seq > s.acks[peer][h.Slot] {
-			news[h.Slot] = h.Head.Seq
-		}
-	}
+	heads = slices.DeleteFunc(slices.Clone(heads), func(h eventlog.Head) bool { return h.Head.Seq <= s.acks[peer][h.Slot] })
 	s.mu.Unlock()
+	for _, h := range s.ofOurs(ctx, heads) { // It reads the journal for each slot that was ever failed over.
+		news[h.Slot] = h.Head.Seq
+	}
 	if len(news) == 0 {
 		return nil
 	}

@@ -140,16 +140,34 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 		}
 	}
 	for {
-		paused := sc.unsettled()
-		if report(paused, ""); !paused {
+		if !sc.unsettled() {
+			report(false, "")
 			if err := sc.scanWhileSettled(ctx, report); err != nil {
 				return err
 			}
 		}
-		if err := sleep(ctx, time.Second); err != nil {
+		if err := sc.awaitCalm(ctx, func() { report(true, "") }); err != nil {
 			return err
 		}
 	}
+}
+
+// awaitCalm returns once no slot has moved for a while. Between the batches of a handover, each scan would start from the
+// beginning, take CPU time from the paused payments, and be cancelled.
+func (sc *Scanner) awaitCalm(ctx context.Context, paused func()) error {
+	const longestCalm = 15 * time.Second
+	last := sc.Owners()
+	for since := time.Now(); time.Since(since) < min(sc.Interval, longestCalm); {
+		if now := sc.Owners(); sc.unsettled() || now == nil || last == nil || !slices.EqualFunc(now[:], last[:], slot.Owner.Equal) {
+			paused()
+			last = now
+			since = time.Now()
+		}
+		if err := sleep(ctx, 250*time.Millisecond); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // unsettled reports whether slots are moving or recovering. Regions are expected to differ then.

@@ -1,6 +1,7 @@
 package takeover
 
 import (
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -39,4 +40,32 @@ func TestABacklogIsPostedToAParticipantThatCannotAnswerALargePage(t *testing.T) 
 			}
 		})
 	}
+}
+
+// distantParticipant needs 4 seconds for any call, and its breaker is open at first.
+type distantParticipant struct{ closes time.Time }
+
+func (p distantParticipant) Start(call *engine.Call, done func(engine.CallResult)) {
+	switch {
+	case time.Now().Before(p.closes):
+		done(engine.CallResult{Call: call, Outcome: txn.Deferred})
+	case call.Timeout < 4*time.Second:
+		time.AfterFunc(call.Timeout, func() { done(engine.CallResult{Call: call, Outcome: txn.Unknown}) })
+	default:
+		time.AfterFunc(4*time.Second, func() { done(engine.CallResult{Call: call, Outcome: txn.Done}) })
+	}
+}
+
+func TestLatencyAndAnOpenBreakerDoNotShrinkThePagesOfABacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, owed, began := New(), make([]*post, 4000), time.Now()
+		s.Invoker = distantParticipant{began.Add(time.Second)}
+		for i := range owed {
+			owed[i] = &post{call: &engine.Call{Timeout: 3 * time.Second}}
+		}
+		s.postPatiently(slices.Clone(owed))
+		if failed := slices.ContainsFunc(owed, func(p *post) bool { return !p.done }); failed || time.Since(began) != 17*time.Second {
+			t.Errorf("after %v, some calls have failed: %t; want four rounds", time.Since(began), failed)
+		}
+	})
 }

@@ -86,8 +86,21 @@ func (s *Service) postBacklog(ctx context.Context, owners *slot.Map, ends map[ch
 			}
 		}
 	}
-	s.postAll(unsent)
+	s.postPatiently(unsent)
 	return err
+}
+
+// postPatiently is postAll that waits a little for a circuit breaker to close. A backlog usually follows an outage of its
+// participant, and whatever is left here costs one request for each slot and each blocked account.
+func (s *Service) postPatiently(owed []*post) {
+	const waits, pause = 12, 250 * time.Millisecond
+	for range waits {
+		owed = slices.DeleteFunc(s.postAll(owed), func(p *post) bool { return !p.deferred })
+		if len(owed) <= smallestPage {
+			return
+		}
+		time.Sleep(pause)
+	}
 }
 
 // retryPosts repeats the failed effects of slot n, and reports whether none is left.

@@ -162,7 +162,9 @@ type post struct {
 	sent    bool
 	done    bool
 	refused bool
-	said    string // by the participant that does not take it
+	// deferred means that the last attempt was held back, such as by an open circuit breaker.
+	deferred bool
+	said     string // by the participant that does not take it
 	// applied reports whether the applier has made the call meanwhile. It may be nil.
 	applied func() bool
 }
