@@ -21,6 +21,7 @@ type simulateCmd struct {
 	Service []string `help:"Loopback URL of the payment service in each region. It receives the callbacks." required:"" placeholder:"URL"`
 	Lose    float64  `help:"Probability that a request, response or callback is lost." default:"0"`
 	Repeat  float64  `help:"Probability that a message is repeated." default:"0"`
+	Answer  []string `help:"Answer an operation (start, capture, close or refund) for an amount in minor units with a provider's code, as in card:refund:1300=85." placeholder:"ACCOUNT:OPERATION:AMOUNT=CODE"`
 	Seed    uint64   `help:"Seed for the faults." default:"1"`
 }
 
@@ -41,6 +42,11 @@ func (c *simulateCmd) Run(ctx context.Context, out io.Writer) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, sim.Close()) }()
+	for _, rule := range c.Answer {
+		if err := sim.Answer(rule); err != nil {
+			return fmt.Errorf("--answer: %w", err)
+		}
+	}
 	var report strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(simulatedAccounts)) {
 		sim.SetFaults(name, simulator.Faults{LoseRequests: c.Lose, LoseResponses: c.Lose, LoseCallbacks: c.Lose, Repeat: c.Repeat})

@@ -83,12 +83,17 @@ func TestCardResponseCodes(t *testing.T) {
 			m.Amount = "000000000001"
 			return []iso8583.Message{m.Reply(m.OrderID)}
 		}))
-		for _, code := range []string{"96", "68", "10", "00"} { // 00 approves another amount
+		for _, code := range []string{"96", "68", "94"} {
 			f.unknown(card.Start(f.Context(), f.order(code)))
 		}
-		for _, code := range []string{"25", "21", "12"} {
-			f.unknown(card.Close(f.Context(), f.order(code)))
+		for _, code := range []string{"10", "00"} { // 00 approves another amount
+			f.want(channel.PartlyAuthorized)(card.Start(f.Context(), f.order(code)))
+			f.want(channel.Undetermined)(card.Capture(f.Context(), f.order(code)))
 		}
+		for _, code := range []string{"25", "21", "12"} {
+			f.want(channel.Undetermined)(card.Close(f.Context(), f.order(code)))
+		}
+		f.want(channel.Closed)(card.Close(f.Context(), f.abandoned("25")))
 	})
 }
 

@@ -13,11 +13,12 @@ import (
 // Channel is one merchant account at an external channel. It is safe for concurrent use.
 //
 // An error means that the outcome is unknown, unless it wraps ErrNotSent. A refusal is a Result, never an error.
-// Every method except Start can be repeated, also concurrently, and takes effect once.
+// Every method except Start can be repeated, also concurrently, and takes effect once. Capture, Close and Refund may return Undetermined.
 type Channel interface {
 	// Kind returns the payment method that the channel serves.
 	Kind() Kind
-	// Start authorizes a card, or creates a pre-order for a wallet. It returns Authorized, AwaitingPayer, Declined or Unavailable.
+	// Start authorizes a card, or creates a pre-order for a wallet.
+	// It returns Authorized, PartlyAuthorized, AwaitingPayer, Declined or Unavailable.
 	Start(ctx context.Context, o Order) (Result, error)
 	// Query returns the order's state. A refunded order is Paid. A protocol without queries returns errors.ErrUnsupported.
 	Query(ctx context.Context, o Order) (Result, error)
@@ -27,7 +28,8 @@ type Channel interface {
 	// It returns Closed only if the order can no longer be paid. If the payer was first, it returns Paid, or Closed with
 	// CodeRefundedByClose. Once Close may have been called, only its own result is final, not a query's or a callback's.
 	Close(ctx context.Context, o Order) (Result, error)
-	// Refund returns Refunded, Processing or Declined. Repeat the call to learn the outcome of a Processing refund.
+	// Refund returns Refunded, Processing or Declined. After Processing, wait for Result.Wait, and repeat the call with
+	// that result's Reference and Code.
 	Refund(ctx context.Context, r Refund) (Result, error)
 	// Callback verifies a notification's signature and merchant account, and decodes it.
 	Callback(header http.Header, body []byte) (Notice, error)
@@ -39,6 +41,15 @@ type Channel interface {
 
 // ErrNotSent marks a failure before any part of the request left this process.
 var ErrNotSent = errors.New("the request was not sent")
+
+// CodeError is an answer of the channel that leaves the outcome unknown.
+type CodeError interface {
+	error
+	ChannelCode() string
+}
+
+// CodeLifetime is how long a wallet's QR code can be paid.
+const CodeLifetime = 2 * time.Hour
 
 // CodeRefundedByClose marks a Closed order that was paid and that Close refunded, under the order's own ID.
 const CodeRefundedByClose = "refunded_by_cancel"
@@ -65,6 +76,9 @@ type Order struct {
 	Created, Expires time.Time
 	// Reference is the Result.Reference of Start or Capture. It is empty if their responses were lost.
 	Reference string
+	Approval  string // the Result.Approval of Start
+	// Abandoned means that the caller has never captured the order or shown its PayURL, and never will. It cannot be paid.
+	Abandoned bool
 }
 
 // Refund returns part or all of a paid order.
@@ -73,6 +87,8 @@ type Refund struct {
 	ID      string // like Order.ID
 	Amount  int64
 	Created time.Time
+	// Reference and Code are those of an earlier Processing result. With either, the refund is queried and not sent again.
+	Reference, Code string
 }
 
 // State is what a channel says about an order or refund.
@@ -92,6 +108,10 @@ const (
 	// Unavailable is a final refusal that is the channel's fault. Nothing was charged, and another channel may succeed.
 	Unavailable State = "unavailable"
 	Closed      State = "closed"
+	// PartlyAuthorized is a refusal that may have held some money. The order must be closed.
+	PartlyAuthorized State = "partly_authorized"
+	// Undetermined is a definite answer that does not say whether money moved. A repeat would not help; an operator must ask the channel.
+	Undetermined State = "undetermined"
 )
 
 // Result is a verified answer of a channel.
@@ -99,7 +119,14 @@ type Result struct {
 	State     State
 	Reference string // the channel's id of the order or refund
 	PayURL    string // for AwaitingPayer from Start
-	Code      string // the channel's reason for Declined or Unavailable
+	Code      string // the channel's reason for a refusal, or for Undetermined
+	Approval  string // a card's approval code, for Authorized
+	// OrderSpecific marks an Unavailable that says nothing about other orders.
+	OrderSpecific bool
+	// Wait is the least time before a Processing refund is asked about again.
+	Wait time.Duration
+	// Accepted is when the channel accepted a refund, if its statement lists the refund at that time.
+	Accepted time.Time
 	// Amount and Currency are what the channel collected. They are set for Paid.
 	Amount   int64
 	Currency string

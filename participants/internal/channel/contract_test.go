@@ -58,6 +58,7 @@ func TestContractWithLostAndRepeatedMessages(t *testing.T) {
 func (f *fixture) collect(o channel.Order, pay bool) bool {
 	started, err := f.attempt(func(ctx context.Context) (channel.Result, error) { return f.east.Start(ctx, o) })
 	o.Reference = started.Reference
+	o.Abandoned = err != nil
 	resolve, want := f.west.Close, channel.Closed
 	if err == nil && pay {
 		if resolve, want = f.west.Capture, channel.Paid; f.kind != channel.Card {
@@ -84,7 +85,7 @@ func TestAPaidOrderStaysPaid(t *testing.T) {
 				f.Errorf("the refund was booked at %v", r.Time)
 			}
 		}
-		f.unknown(f.east.Refund(f.Context(), channel.Refund{Order: o, ID: "r3", Amount: 1}))
+		f.want(channel.Undetermined)(f.east.Refund(f.Context(), channel.Refund{Order: o, ID: "r3", Amount: 1}))
 		if got := f.want(channel.Paid)(f.east.Close(f.Context(), o)); got != paid {
 			f.Errorf("Close after a full refund = %+v, want %+v", got, paid)
 		}
@@ -97,7 +98,7 @@ func TestAPaidOrderStaysPaid(t *testing.T) {
 
 func TestAClosedOrderCannotBePaid(t *testing.T) {
 	forKinds(t, kinds, func(f *fixture) {
-		f.want(channel.Closed)(f.west.Close(f.Context(), f.order("unknown")))
+		f.want(channel.Closed)(f.west.Close(f.Context(), f.abandoned("unknown")))
 		o := f.order("closed")
 		started := f.start(o)
 		o.Reference = started.Reference
@@ -166,7 +167,7 @@ func TestErrNotSent(t *testing.T) {
 		if entries := f.sim.Entries(); len(entries) != 0 {
 			f.Errorf("the channel received %v", entries)
 		}
-		unsendable := f.order("invalid")
+		unsendable := f.abandoned("invalid")
 		unsendable.Currency = "ZZZ"
 		f.want(channel.Closed)(f.east.Close(f.Context(), unsendable))
 	})

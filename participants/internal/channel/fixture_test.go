@@ -118,6 +118,12 @@ func (f *fixture) order(id string) channel.Order {
 	return channel.Order{ID: id, Amount: 1999, Currency: "CNY", Description: "茶杯", CardToken: "4000000000000001", Created: f.now(), Expires: f.now().Add(time.Hour)}
 }
 
+func (f *fixture) abandoned(id string) channel.Order {
+	o := f.order(id)
+	o.Abandoned = true
+	return o
+}
+
 // want returns a check for a call's result.
 func (f *fixture) want(state channel.State) func(channel.Result, error) channel.Result {
 	return func(r channel.Result, err error) channel.Result {
@@ -178,8 +184,13 @@ func (f *fixture) persist(call func(context.Context) (channel.Result, error)) (r
 }
 
 func (f *fixture) refund(o channel.Order, id string, amount int64) (channel.Result, error) {
+	refund := channel.Refund{Order: o, ID: id, Amount: amount, Created: o.Created}
 	return f.persist(func(ctx context.Context) (channel.Result, error) {
-		return f.west.Refund(ctx, channel.Refund{Order: o, ID: id, Amount: amount, Created: o.Created})
+		result, err := f.west.Refund(ctx, refund)
+		if err == nil {
+			refund.Reference, refund.Code = result.Reference, result.Code
+		}
+		return result, err
 	})
 }
 

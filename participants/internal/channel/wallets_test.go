@@ -59,10 +59,6 @@ func TestAnUnverifiedRefusalIsAnUnknownOutcome(t *testing.T) {
 		}
 		f.want(channel.Unavailable)(through(func(*wire.Response) {}))
 		f.unknown(through(func(r *wire.Response) { r.Body = bytes.Replace(r.Body, []byte("refused"), []byte("changed"), 1) }))
-		f.unknown(through(func(r *wire.Response) {
-			r.Header.Del("Wechatpay-Signature")
-			r.Body = bytes.Replace(r.Body, []byte(`"sign"`), []byte(`"note"`), 1)
-		}))
 		f.unknown(through(func(r *wire.Response) { r.Status = http.StatusInternalServerError }))
 		f.unknown(through(func(r *wire.Response) { r.Body = append(r.Body, bytes.Repeat([]byte(" "), wire.MessageMax)...) }))
 	})
@@ -101,7 +97,7 @@ func TestTheSimulatorVerifiesRequests(t *testing.T) {
 			r.URL.RawQuery += "&added=1"
 			return forward()
 		})).Start(f.Context(), f.order("o1"))
-		if f.state("o1") != channel.Absent || r.Code != "isv.invalid-signature" && (err == nil || !strings.Contains(err.Error(), "does not match")) {
+		if f.state("o1") != channel.Absent || r.Code != "isv.invalid-signature" && r.Code != "SIGN_ERROR" {
 			f.Errorf("got %+v, %v", r, err)
 		}
 	})
@@ -182,5 +178,53 @@ func TestAnUnreachableGatewayIsErrNotSent(t *testing.T) {
 		if _, err := f.with("address", untrusted.URL).Start(f.Context(), f.order("o1")); !errors.Is(err, channel.ErrNotSent) {
 			f.Errorf("got %v", err)
 		}
+	})
+}
+
+func TestAnUnsignedRefusalEndsOnlyAnOrderWhoseCodeWasNeverShown(t *testing.T) {
+	forKinds(t, wallets, func(f *fixture) {
+		o := f.order("shown")
+		f.pay(o)
+		stranger := f.with("app_id", "42", "merchant_id", "42")
+		f.want(channel.Unavailable)(stranger.Start(f.Context(), f.order("new")))
+		f.want(channel.Closed)(stranger.Close(f.Context(), f.abandoned("lost")))
+		f.unknown(stranger.Close(f.Context(), o))
+		f.unknown(stranger.Refund(f.Context(), channel.Refund{Order: o, ID: "r1", Amount: 1}))
+	})
+}
+
+func TestWeChatPayIsAskedAboutAnAcceptedRefundByQuery(t *testing.T) {
+	forKinds(t, []channel.Kind{channel.WeChat}, func(f *fixture) {
+		o, methods := f.order("o1"), make(chan string, 10)
+		f.pay(o)
+		f.west = f.with("address", f.proxy(func(r *http.Request, _ []byte, forward func() wire.Response) wire.Response {
+			methods <- r.Method
+			return forward()
+		}))
+		r := f.want(channel.Refunded)(f.refund(o, "r1", 5))
+		if got := <-methods + " " + <-methods; got != "POST GET" || !r.Accepted.Equal(morning) {
+			f.Errorf("requests %s; result %+v", got, r)
+		}
+	})
+}
+
+func TestWeChatPayMaySignWithEitherKey(t *testing.T) {
+	forKinds(t, []channel.Kind{channel.WeChat}, func(f *fixture) {
+		s := f.settings()
+		f.unknown(f.with("public_key_id", "NEXT").Start(f.Context(), f.order("o1")))
+		both := f.with("public_key_id", "NEXT", "second_public_key_id", s["public_key_id"], "second_public_key_file", s["public_key_file"])
+		f.want(channel.AwaitingPayer)(both.Start(f.Context(), f.order("o2")))
+	})
+}
+
+func TestAlipayGetsTheProductCode(t *testing.T) {
+	forKinds(t, []channel.Kind{channel.Alipay}, func(f *fixture) {
+		address := f.proxy(func(_ *http.Request, body []byte, forward func() wire.Response) wire.Response {
+			if !strings.Contains(string(body), url.QueryEscape(`"product_code":"QR_CODE_OFFLINE"`)) {
+				f.Errorf("the request is %s", body)
+			}
+			return forward()
+		})
+		f.want(channel.AwaitingPayer)(f.with("address", address, "product_code", "QR_CODE_OFFLINE").Start(f.Context(), f.order("o1")))
 	})
 }

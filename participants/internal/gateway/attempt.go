@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -55,30 +56,39 @@ func (s *Service) attempt(ctx context.Context, c *settings, seen *payment) (*pay
 		return p, changed, err
 	}
 	if !changed {
-		done(routing.ErrNotCalled)
+		done(routing.ErrNotCounted)
 		return p, false, err
 	}
 	result, err := s.call(ctx, c, p, channel.Channel.Start)
 	if errors.Is(err, channel.ErrNotSent) {
 		result = channel.Result{State: channel.Unavailable, Code: codeNotSent}
+	} else if answer, ok := errors.AsType[channel.CodeError](err); ok {
+		result.Code = fmt.Sprintf("%.64s", answer.ChannelCode())
 	} else if result.State == channel.Unavailable {
 		err = errors.New("the channel is unavailable: " + result.Code)
 	}
-	if done(err); err != nil {
+	if err != nil {
 		s.Log.Warn("a channel did not start a payment", "payment", p.ID, "channel", name, "err", err)
 	}
+	// One payment must not stop the channel for all merchants.
+	repeated := slices.ContainsFunc(seen.Attempts, func(a *attempt) bool { return a.Channel == name })
+	if err != nil && (repeated || result.OrderSpecific) {
+		err = routing.ErrNotCounted
+	}
+	done(err)
 	return s.recordStart(ctx, c, p, result)
 }
 
-// recordStart commits the result of Start, which is empty if the response was lost.
+// recordStart commits the result of Start, whose State is empty if the outcome is unknown.
 func (s *Service) recordStart(ctx context.Context, c *settings, seen *payment, result channel.Result) (*payment, bool, error) {
 	p, changed, err := s.onAttempt(ctx, seen, func(p *payment) (books.Counters, error) {
 		p.started(result, result.State == "", s.clock())
 		return nil, nil
 	})
-	if err == nil && !changed && result.State == channel.Authorized {
+	if err == nil && !changed && (result.State == channel.Authorized || result.State == channel.PartlyAuthorized) {
 		// Another process took over, and its reversal may have preceded this authorization. Nothing will capture it.
 		seen.last().Reference = result.Reference
+		seen.last().Approval = result.Approval
 		_, err = s.call(ctx, c, seen, channel.Channel.Close)
 	}
 	return p, changed, err

@@ -20,6 +20,8 @@ type report struct {
 	Notifications map[string]int `json:"notifications"`
 	// Unresolved lists up to maxListed payments that are waiting for a channel's answer.
 	Unresolved []string `json:"unresolved"`
+	// Review lists up to maxListed order and refund numbers that an operator must resolve.
+	Review []string `json:"review"`
 	// Balances sum the merchants' books, by account and currency.
 	Balances map[string]map[string]int64 `json:"balances"`
 	// Faults are meaningful only when no payment is changing and replication has caught up.
@@ -35,7 +37,7 @@ const maxListed, maxFaults = 100, 5000
 // audit recomputes each merchant's balances from the legs of its payments, refunds and settlements.
 func (s *Service) audit(ctx context.Context) (*report, error) {
 	r := &report{
-		Payments: map[state]int{}, Refunds: map[state]int{}, Notifications: map[string]int{}, Unresolved: []string{}, Faults: []string{},
+		Payments: map[state]int{}, Refunds: map[state]int{}, Notifications: map[string]int{}, Unresolved: []string{}, Review: []string{}, Faults: []string{},
 		stored: map[string]books.Counters{}, posted: map[string]books.Counters{}, faulty: firstn.New[string](maxFaults),
 	}
 	if err := s.store.Scan(ctx, "kind IN (?, ?, ?) ORDER BY id", []any{kindPayment, kindBook, kindSettlement}, r.add); err != nil {
@@ -96,6 +98,8 @@ func (r *report) add(id string, a store.Account) error {
 			return err
 		}
 		r.Payments[p.state()]++
+		waiting := p.inReview()
+		r.Review = append(r.Review, waiting[:min(len(waiting), maxListed-len(r.Review))]...)
 		r.post(p.Merchant, p.Legs, p.Notices)
 		for _, refund := range p.Refunds {
 			r.Refunds[refund.State]++

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/rules"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
@@ -69,6 +70,9 @@ func (s *Service) draft(c *settings, from caller, id string, in paymentRequest) 
 	}
 	now := s.clock()
 	p := &payment{ID: id, Merchant: from.id, Request: in, Created: now, Expires: now.Add(time.Duration(in.ExpiresIn) * time.Second), Capture: !in.ManualCapture}
+	if in.Method != channel.Card {
+		p.Expires = earliest(p.Expires, now.Add(channel.CodeLifetime))
+	}
 	p.Channels = slices.DeleteFunc(slices.Sorted(maps.Keys(c.Channels)), func(name string) bool { return !s.serves(c, name, in) })
 	if len(p.Channels) == 0 {
 		return nil, refused("no_channel", "method", "no enabled channel takes %s payments in %s", in.Method, in.Currency)

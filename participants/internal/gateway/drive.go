@@ -23,7 +23,7 @@ func (s *Service) drive(ctx context.Context, p *payment, poll bool) error {
 			return s.driveRefunds(ctx, c, p)
 		case p.Stop == "" && !now.Before(p.Expires):
 			p, changed, err = s.updatePayment(ctx, p.ID, func(p *payment) (books.Counters, error) { p.stop(reasonExpired, now); return nil, nil })
-		case p.state() == challenged:
+		case p.state() == challenged, a.Review != "":
 			return nil
 		case !a.open():
 			p, changed, err = s.attempt(ctx, c, p)
@@ -81,11 +81,11 @@ func (s *Service) resolve(ctx context.Context, c *settings, p *payment) (*paymen
 
 func (s *Service) driveRefunds(ctx context.Context, c *settings, p *payment) (all error) {
 	for _, r := range p.Refunds {
-		if r.State != processing {
+		if !r.active() || s.now().Before(r.CheckAt) {
 			continue
 		}
 		result, err := s.call(ctx, c, p, func(adapter channel.Channel, ctx context.Context, o channel.Order) (channel.Result, error) {
-			return adapter.Refund(ctx, channel.Refund{Order: o, ID: r.ID, Amount: r.Amount, Created: r.Created})
+			return adapter.Refund(ctx, channel.Refund{Order: o, ID: r.ID, Amount: r.Amount, Created: r.Created, Reference: r.Reference, Code: r.Refusal})
 		})
 		if err == nil {
 			_, _, err = s.updatePayment(ctx, p.ID, func(p *payment) (books.Counters, error) {

@@ -65,7 +65,11 @@ func (p *payment) rows(channelName string) (rows [][]string) {
 		}
 	}
 	for _, r := range p.Refunds {
-		if p.last().Channel == channelName {
+		switch {
+		case p.last().Channel != channelName:
+		case !r.AcceptedAt.IsZero() && r.State != failed: // The statement lists it once, on the day of its acceptance.
+			add(p.last().OrderID, r.ID, r.Amount, refunded, r.Created, r.AcceptedAt)
+		default:
 			add(p.last().OrderID, r.ID, r.Amount, r.State, r.Created, r.RefundedAt)
 		}
 	}

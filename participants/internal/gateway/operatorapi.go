@@ -58,8 +58,9 @@ func (s *Service) Handler() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		return p.view(), nil
+		return operatorView{p.view(), p.Resolutions}, nil
 	})
+	route("POST /payments/{id}/resolve", s.postResolution)
 	route("POST /settlements", func(r *http.Request) (any, error) {
 		in, err := jsonapi.Decode[settlementRequest](r.Body)
 		if err != nil {

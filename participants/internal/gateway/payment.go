@@ -61,6 +61,8 @@ type payment struct {
 	Legs     []books.Leg `json:"legs,omitempty"`
 	Refunds  []*refund   `json:"refunds,omitempty"`
 	Notices  notices     `json:"notices,omitempty"`
+	// Resolutions is the audit of operators' decisions.
+	Resolutions []resolution `json:"resolutions,omitempty"`
 }
 
 // risk records the risk check.
@@ -88,6 +90,11 @@ type attempt struct {
 	Code string `json:"code,omitempty"`
 	// Returned is when the channel gave back a payment that arrived during the close.
 	Returned time.Time `json:"returned,omitzero"`
+	Approval string    `json:"approval,omitempty"`
+	// Abandoned means that the attempt began closing before any capture was permitted or any pay URL was shown.
+	Abandoned bool `json:"abandoned,omitempty"`
+	// Review says why the channel is no longer called. An operator must resolve the attempt.
+	Review string `json:"review,omitempty"`
 }
 
 type refund struct {
@@ -99,7 +106,18 @@ type refund struct {
 	Created    time.Time   `json:"created"`
 	RefundedAt time.Time   `json:"refunded_at,omitzero"`
 	Legs       []books.Leg `json:"legs,omitempty"`
+	// Reference and AcceptedAt are set once the channel has accepted the refund.
+	Reference  string    `json:"reference,omitempty"`
+	AcceptedAt time.Time `json:"accepted_at,omitzero"`
+	// Refusal is a code that becomes final if the channel knows no refund at CheckAt.
+	Refusal string    `json:"refusal,omitempty"`
+	CheckAt time.Time `json:"check_at,omitzero"`
+	// Review is like an attempt's.
+	Review string `json:"review,omitempty"`
 }
+
+// active reports whether the channel is to be called.
+func (r *refund) active() bool { return r.State == processing && r.Review == "" }
 
 // last returns the latest attempt, or an empty one.
 func (p *payment) last() *attempt {
@@ -131,7 +149,8 @@ func (p *payment) order() channel.Order {
 	a, r := p.last(), p.Request
 	return channel.Order{
 		ID: a.OrderID, Amount: r.Amount, Currency: r.Currency, Description: r.Description, CardToken: r.CardToken,
-		Created: a.Created, Expires: p.Expires, Reference: a.Reference,
+		Created: a.Created, Expires: p.Expires, Reference: a.Reference, Approval: a.Approval,
+		Abandoned: a.Abandoned || a.Code == codeLostResponse, // Older releases recorded only the code.
 	}
 }
 
@@ -164,9 +183,9 @@ const resumeAfter = time.Second
 func (p *payment) due(updated time.Time) time.Time {
 	var next time.Time
 	switch last := p.last(); {
-	case p.refundTotal(processing) > 0:
+	case slices.ContainsFunc(p.Refunds, (*refund).active):
 		next = updated.Add(resumeAfter)
-	case p.Outcome != "":
+	case p.Outcome != "", last.Review != "":
 	case last.State == starting:
 		next = last.Takeover
 	case p.state() == challenged, p.state() == authorized:

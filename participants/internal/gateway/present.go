@@ -37,6 +37,7 @@ type attemptView struct {
 	State     state  `json:"state"`
 	Reference string `json:"reference,omitempty"`
 	Code      string `json:"code,omitempty"`
+	Review    string `json:"review,omitempty"`
 }
 
 func (p *payment) view() paymentView {
@@ -49,7 +50,13 @@ func (p *payment) view() paymentView {
 		v.PayURL = p.last().PayURL
 	}
 	for _, a := range p.Attempts {
-		v.Attempts = append(v.Attempts, attemptView{a.Channel, a.OrderID, a.State, a.Reference, a.Code})
+		v.Attempts = append(v.Attempts, attemptView{a.Channel, a.OrderID, a.State, a.Reference, a.Code, a.Review})
 	}
 	return v
+}
+
+// operatorView adds what a merchant does not see.
+type operatorView struct {
+	paymentView
+	Resolutions []resolution `json:"resolutions,omitempty"`
 }

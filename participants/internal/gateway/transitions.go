@@ -19,6 +19,7 @@ const (
 	reasonNoChannel       = "channel_unavailable"
 	reasonExpired         = "expired"
 	reasonMerchant        = "closed_by_merchant"
+	reasonOperator        = "failed_by_operator"
 	reasonChannelClosed   = "closed_by_channel"
 )
 
@@ -48,6 +49,7 @@ func (p *payment) stop(reason string, now time.Time) {
 	switch a := p.last(); {
 	case a.State == authorized:
 		a.State, a.Code = closing, p.Stop
+		a.Abandoned = true
 	case a.open():
 	case p.Stop == reasonExpired, p.Stop == reasonMerchant, p.Stop == reasonChannelClosed:
 		p.finish(closed, p.Stop, now)
@@ -69,6 +71,7 @@ func (p *payment) proceed(now time.Time) {
 func (p *payment) started(result channel.Result, unknown bool, now time.Time) {
 	a := p.last()
 	a.Takeover, a.Reference, a.Code = time.Time{}, result.Reference, result.Code
+	a.Approval = result.Approval
 	switch {
 	case !unknown && result.State == channel.Authorized:
 		a.State = authorized
@@ -79,7 +82,12 @@ func (p *payment) started(result channel.Result, unknown bool, now time.Time) {
 	case !unknown && result.State == channel.Declined:
 		a.State, p.Stop = failed, cmp.Or(p.Stop, reasonDeclined)
 	default:
-		a.State, a.Code = closing, codeLostResponse
+		a.State = closing
+		a.Code = cmp.Or(result.Code, codeLostResponse)
+		a.Abandoned = true
+		if result.State == channel.PartlyAuthorized {
+			p.Stop = cmp.Or(p.Stop, reasonDeclined)
+		}
 	}
 	p.proceed(now)
 }
@@ -87,6 +95,11 @@ func (p *payment) started(result channel.Result, unknown bool, now time.Time) {
 // answered records a channel's later answer about an open attempt. It ignores an answer that decides nothing.
 func (p *payment) answered(result channel.Result, now moment) (books.Counters, error) {
 	a := p.last()
+	defer func(was state) {
+		if a.State != was { // A call that was still running has answered the question.
+			a.Review = ""
+		}
+	}(a.State)
 	switch ended := result.State == channel.Closed || result.State == channel.Declined; {
 	case result.State == channel.Paid:
 		if result.Amount != p.Request.Amount || result.Currency != p.Request.Currency {
@@ -99,6 +112,8 @@ func (p *payment) answered(result channel.Result, now moment) (books.Counters, e
 		p.Legs, posting = p.sale().Paid(now.day)
 		p.finish(paid, "", now.Time)
 		return posting, nil
+	case result.State == channel.Undetermined:
+		a.Review = result.Code
 	case ended && a.State == capturing: // The authorization must still be voided.
 		a.State, a.Code, p.Stop = closing, result.Code, cmp.Or(p.Stop, reasonDeclined)
 	case a.State == awaitingPayer && (ended || p.Stop != ""): // Only Close ensures that the payer cannot try again.
@@ -115,15 +130,27 @@ func (p *payment) answered(result channel.Result, now moment) (books.Counters, e
 
 // refundAnswered records a channel's answer about a refund that is processing.
 func (p *payment) refundAnswered(r *refund, result channel.Result, now moment) (posting books.Counters, err error) {
+	r.AcceptedAt = cmp.Or(r.AcceptedAt, result.Accepted)
 	switch result.State {
 	case channel.Refunded:
 		r.Legs, posting, err = p.sale().Refunded(now.day, p.refundTotal(refunded), r.Amount)
 		r.State, r.RefundedAt = refunded, cmp.Or(result.Time, now.Time).UTC()
 	case channel.Declined:
 		r.State, r.Code = failed, result.Code
+	case channel.Undetermined:
+		r.Review = result.Code
+		return nil, nil
 	default:
+		r.Reference = cmp.Or(r.Reference, result.Reference)
+		if result.Code != "" {
+			r.Refusal = result.Code
+			r.CheckAt = now.Add(result.Wait)
+		}
 		return nil, nil
 	}
+	r.Review = ""
+	r.Refusal = ""
+	r.CheckAt = time.Time{}
 	e := p.event("refund."+string(r.State), r.ID)
 	e.RefundNo, e.Amount, e.Reason = r.RefundNo, r.Amount, r.Code
 	p.Notices.add(e, now.Time)

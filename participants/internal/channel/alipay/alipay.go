@@ -7,7 +7,7 @@ import (
 	"crypto/rsa"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
@@ -24,12 +24,11 @@ const (
 	subjectMax  = 256
 )
 
-var (
-	// outageCodes refuse a pre-order, as does every rejection by the gateway itself (a code other than 40004).
-	outageCodes = strings.Fields("ACQ.ACCESS_FORBIDDEN ACQ.INVALID_PARAMETER ACQ.PARTNER_ERROR ACQ.SELLER_BEEN_BLOCKED ACQ.TOTAL_FEE_EXCEED")
-	// refundDeclines omits ACQ.SELLER_BALANCE_NOT_ENOUGH: the same request succeeds once the merchant's balance allows it.
-	refundDeclines = strings.Fields(`ACQ.REASON_TRADE_REFUND_FEE_ERR ACQ.REFUND_AMT_NOT_EQUAL_TOTAL ACQ.TRADE_HAS_CLOSE ACQ.TRADE_HAS_FINISHED
-		ACQ.TRADE_NOT_ALLOW_REFUND ACQ.TRADE_NOT_EXIST ACQ.TRADE_STATUS_ERROR`)
+const (
+	// refundDelay is the time after which Alipay's refund query is reliable.
+	refundDelay = 10 * time.Second
+	// expiryMargin allows for a difference between this machine's clock and Alipay's.
+	expiryMargin = 30 * time.Second
 )
 
 // Config describes a merchant account.
@@ -37,6 +36,7 @@ type Config struct {
 	Address         string // the gateway's URL, with its path
 	SellerID, AppID string
 	NotifyURL       string
+	ProductCode     string // optional; Alipay's default is face-to-face payment
 	PrivateKey      *rsa.PrivateKey
 	PublicKey       *rsa.PublicKey // Alipay's
 }
@@ -66,15 +66,17 @@ func (a *Adapter) Start(ctx context.Context, o channel.Order) (channel.Result, e
 	if !o.Expires.IsZero() {
 		content["time_expire"] = o.Expires.In(wire.China).Format(time.DateTime)
 	}
+	if a.config.ProductCode != "" {
+		content["product_code"] = a.config.ProductCode
+	}
 	out, err := a.call(ctx, precreate, content)
-	if code, ok := rejectedWith(err, outageCodes...); ok {
-		return channel.Result{State: channel.Unavailable, Code: code}, nil
+	if r, ok := errors.AsType[*wire.UnsignedRefusal](err); ok {
+		return channel.Result{State: channel.Unavailable, Code: r.Code}, nil
 	}
-	if r, ok := errors.AsType[*rejection](err); ok && r.code != "40004" && strings.HasPrefix(r.subCode, "isv.") {
+	if r, ok := errors.AsType[*rejection](err); ok && r.code != businessFailure {
 		return channel.Result{State: channel.Unavailable, Code: r.subCode}, nil
-	}
-	if code, ok := rejectedWith(err, "ACQ.TRADE_HAS_CLOSE"); ok {
-		return channel.Result{State: channel.Declined, Code: code}, nil
+	} else if ok {
+		return preOrderCodes.Result(r)
 	}
 	if err != nil {
 		return channel.Result{}, err
@@ -150,16 +152,11 @@ func (a *Adapter) Close(ctx context.Context, o channel.Order) (channel.Result, e
 		return channel.Result{}, err
 	}
 	out, err := a.call(ctx, "alipay.trade.cancel", map[string]any{"out_trade_no": o.ID})
-	if _, final := rejectedWith(err, cancelRefusals...); final {
-		result, queryErr := a.Query(ctx, o)
-		if queryErr != nil {
-			return channel.Result{}, errors.Join(err, wire.FollowUp("querying the order", queryErr))
-		}
-		if result.State == channel.Paid || result.State == channel.Closed {
-			return result, nil
-		}
-	}
 	switch {
+	case o.Abandoned && (wire.IsUnsignedRefusal(err) || definiteRefusal(err) != ""):
+		return channel.Result{State: channel.Closed}, nil
+	case definiteRefusal(err) != "":
+		return a.withoutCancel(ctx, o, err)
 	case err != nil:
 		return channel.Result{}, fmt.Errorf("revoking the QR code: %w", err)
 	case out.RetryFlag != "N":
@@ -170,8 +167,23 @@ func (a *Adapter) Close(ctx context.Context, o channel.Order) (channel.Result, e
 	return channel.Result{State: channel.Closed}, nil
 }
 
-// cancelRefusals mean that the trade can never be cancelled.
-var cancelRefusals = []string{"ACQ.TRADE_HAS_FINISHED", "ACQ.TRADE_CANCEL_TIME_OUT", "ACQ.REASON_TRADE_REFUND_FEE_ERR"}
+// withoutCancel decides a trade that Alipay has refused to cancel. An unpaid one stays open until its QR code has expired.
+func (a *Adapter) withoutCancel(ctx context.Context, o channel.Order, refusal error) (channel.Result, error) {
+	expired := !o.Expires.IsZero() && time.Since(o.Expires) > expiryMargin // The query must begin after the expiry.
+	code := definiteRefusal(refusal)
+	result, err := a.Query(ctx, o)
+	switch {
+	case err != nil:
+		return channel.Result{}, errors.Join(refusal, wire.FollowUp("querying the order", err))
+	case result.State == channel.Closed, result.State == channel.Paid && slices.Contains(cancelRefusals, code):
+		return result, nil
+	case result.State == channel.Paid && code != notExist: // A concurrent cancellation could still return the money.
+		return channel.Result{State: channel.Undetermined, Code: code}, nil
+	case result.State == channel.Absent && expired:
+		return channel.Result{State: channel.Closed}, nil
+	}
+	return channel.Result{}, fmt.Errorf("revoking the QR code of an order that is %s: %w", result.State, refusal)
+}
 
 // Refund requests a refund, or returns the state of an earlier request with the same id.
 func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result, error) {
@@ -182,16 +194,21 @@ func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result,
 		return channel.Result{}, wire.NotSent(errors.New("the refund id must differ from the order id, which Alipay uses for a cancellation"))
 	}
 	amount := wire.FormatYuan(r.Amount)
-	out, err := a.call(ctx, "alipay.trade.refund", map[string]any{"out_trade_no": r.Order.ID, "out_request_no": r.ID, "refund_amount": amount})
-	code, declined := rejectedWith(err, refundDeclines...)
-	if err != nil && !declined {
-		return channel.Result{}, err
-	}
-	if out.FundChange == "Y" {
-		return booked(channel.Refunded, out.Reference, amount, out.RefundedAt)
+	var refusal string
+	if r.Code == "" {
+		out, err := a.call(ctx, "alipay.trade.refund", map[string]any{"out_trade_no": r.Order.ID, "out_request_no": r.ID, "refund_amount": amount})
+		refusal = definiteRefusal(err)
+		switch {
+		case refusal == "ACQ.DISCORDANT_REPEAT_REQUEST":
+			return channel.Result{State: channel.Undetermined, Code: refusal}, nil
+		case err != nil && refusal == "":
+			return channel.Result{}, err
+		case out.FundChange == "Y":
+			return booked(channel.Refunded, out.Reference, amount, out.RefundedAt)
+		}
 	}
 	// This request moved no money, but an earlier one may have.
-	out, err = a.queryRefund(ctx, r.Order.ID, r.ID)
+	out, err := a.queryRefund(ctx, r.Order.ID, r.ID)
 	switch {
 	case err != nil:
 		return channel.Result{}, err
@@ -200,8 +217,10 @@ func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result,
 			return channel.Result{}, fmt.Errorf("the response is for another refund: id %.64q, amount %.40q", out.RefundID, out.RefundAmount)
 		}
 		return booked(channel.Refunded, out.Reference, amount, out.RefundedAt)
-	case declined:
-		return channel.Result{State: channel.Declined, Code: code}, nil
+	case r.Code != "":
+		return channel.Result{State: channel.Declined, Code: r.Code}, nil
+	case refusal != "": // An earlier request may still be running.
+		return channel.Result{State: channel.Processing, Code: refusal, Wait: refundDelay}, nil
 	}
 	return channel.Result{State: channel.Processing}, nil
 }

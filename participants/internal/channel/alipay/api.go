@@ -40,12 +40,18 @@ type response struct {
 	BillURL string `json:"bill_download_url"`
 }
 
-// rejection is a verified response whose code is in the 40000 range.
+// refuses reports whether the code is a refusal. 20001 refuses the application's authorization.
+func (r response) refuses() bool { return strings.HasPrefix(r.Code, "4") || r.Code == "20001" }
+
+// rejection is a verified response with an error code.
 type rejection struct{ code, subCode, message string }
 
 func (r *rejection) Error() string {
 	return fmt.Sprintf("Alipay answered %.8q, %.64q: %.200q", r.code, r.subCode, r.message)
 }
+
+// ChannelCode implements channel.CodeError.
+func (r *rejection) ChannelCode() string { return r.subCode }
 
 // rejectedWith returns the sub-code of a verified rejection, if it is one of subCodes.
 func rejectedWith(err error, subCodes ...string) (string, bool) {
@@ -87,7 +93,7 @@ func (a *Adapter) call(ctx context.Context, method string, content map[string]an
 	switch {
 	case err != nil:
 		return response{}, fmt.Errorf("unverified Alipay response %.200q: %w", resp.Body, err)
-	case strings.HasPrefix(out.Code, "4"):
+	case out.refuses():
 		return response{}, &rejection{code: out.Code, subCode: out.SubCode, message: out.SubMessage}
 	case out.Code != "10000":
 		return response{}, fmt.Errorf("the outcome is unknown: Alipay answered %.8q, %.64q: %.200q", out.Code, out.SubCode, out.SubMessage)
@@ -116,7 +122,10 @@ func (a *Adapter) decode(method string, body []byte) (out response, err error) {
 		}
 	}
 	if err := wire.Verify(a.config.PublicKey, string(inner), signature); err != nil {
-		return out, err
+		if signature == "" && json.Unmarshal(inner, &out) == nil && out.refuses() {
+			err = &wire.UnsignedRefusal{Code: fmt.Sprintf("%.64s", out.SubCode), Err: err}
+		}
+		return response{}, err
 	}
 	err = json.Unmarshal(inner, &out)
 	return out, err

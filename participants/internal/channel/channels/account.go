@@ -32,8 +32,8 @@ var protocols = map[string]struct {
 	open               func(account) (adapter, error)
 }{
 	"iso8583": {"terminal_id", "tls tls_ca_file tls_cert_file tls_key_file statement_url statement_token_file", openCard},
-	"wechat":  {"app_id notify_url private_key_file certificate_serial public_key_file public_key_id api_key_file", "", openWeChat},
-	"alipay":  {"app_id notify_url private_key_file public_key_file", "", openAlipay},
+	"wechat":  {"app_id notify_url private_key_file certificate_serial public_key_file public_key_id api_key_file", "second_public_key_file second_public_key_id", openWeChat},
+	"alipay":  {"app_id notify_url private_key_file public_key_file", "product_code", openAlipay},
 }
 
 var idPattern = regexp.MustCompile(`^[A-Za-z0-9_-]+$`)
@@ -153,9 +153,14 @@ func openWeChat(a account) (adapter, error) {
 	if len(apiKey) != 32 {
 		return nil, fmt.Errorf("api_key_file has %d bytes; an API v3 key has 32", len(apiKey))
 	}
+	second, err := a.secondKey(private)
+	if err != nil {
+		return nil, err
+	}
 	return wechat.New(wechat.Config{
 		Address: s["address"], MerchantID: s["merchant_id"], AppID: s["app_id"], NotifyURL: s["notify_url"],
 		PrivateKey: private, CertificateSerial: s["certificate_serial"], PublicKey: public, PublicKeyID: s["public_key_id"], APIKey: []byte(apiKey),
+		SecondKey: second, SecondKeyID: s["second_public_key_id"],
 	}), nil
 }
 
@@ -170,5 +175,6 @@ func openAlipay(a account) (adapter, error) {
 	}
 	return alipay.New(alipay.Config{
 		Address: s["address"], SellerID: s["merchant_id"], AppID: s["app_id"], NotifyURL: s["notify_url"], PrivateKey: private, PublicKey: public,
+		ProductCode: s["product_code"],
 	}), nil
 }

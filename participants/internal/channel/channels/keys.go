@@ -51,17 +51,40 @@ func (a account) keys() (*rsa.PrivateKey, *rsa.PublicKey, error) {
 	if private == nil || private.N.BitLen() < keyBitsMin {
 		return nil, nil, fmt.Errorf("private_key_file: %s is not an unencrypted RSA private key of at least %d bits", a.path("private_key_file"), keyBitsMin)
 	}
-	if der, err = a.der("public_key_file"); err != nil {
-		return nil, nil, err
+	public, err := a.publicKey("public_key_file", private)
+	return private, public, err
+}
+
+// publicKey reads one of the channel's keys.
+func (a account) publicKey(setting string, own *rsa.PrivateKey) (*rsa.PublicKey, error) {
+	der, err := a.der(setting)
+	if err != nil {
+		return nil, err
 	}
 	public := parsePublic(der)
 	if public == nil || public.N.BitLen() < keyBitsMin {
-		return nil, nil, fmt.Errorf("public_key_file: %s is not an RSA public key or certificate of at least %d bits", a.path("public_key_file"), keyBitsMin)
+		return nil, fmt.Errorf("%s: %s is not an RSA public key or certificate of at least %d bits", setting, a.path(setting), keyBitsMin)
 	}
-	if public.Equal(&private.PublicKey) {
-		return nil, nil, errors.New("public_key_file holds the merchant's own public key; use the channel's public key")
+	if public.Equal(&own.PublicKey) {
+		return nil, fmt.Errorf("%s holds the merchant's own public key; use the channel's public key", setting)
 	}
-	return private, public, nil
+	return public, nil
+}
+
+// secondKey returns nil if the account has only one key of the channel.
+func (a account) secondKey(own *rsa.PrivateKey) (*rsa.PublicKey, error) {
+	switch file, id := a.settings["second_public_key_file"], a.settings["second_public_key_id"]; {
+	case file == "" && id == "":
+		return nil, nil
+	case file == "" || id == "":
+		return nil, errors.New("second_public_key_file and second_public_key_id require each other")
+	case id == a.settings["public_key_id"]:
+		return nil, errors.New("second_public_key_id must differ from public_key_id")
+	}
+	if err := a.checkIDs(64, "second_public_key_id"); err != nil {
+		return nil, err
+	}
+	return a.publicKey("second_public_key_file", own)
 }
 
 // parsePrivate returns nil unless der is an RSA key in PKCS #8 or PKCS #1 form.

@@ -12,10 +12,7 @@ import (
 	"net"
 	"net/http"
 	"regexp"
-	"slices"
-	"strconv"
 	"strings"
-	"time"
 
 	"github.com/bojanz/currency"
 
@@ -24,20 +21,11 @@ import (
 )
 
 const (
-	approved        = "00"
-	alreadyCaptured = "21"
-	amountMax       = 999_999_999_999
-	transmitLayout  = "0102150405"
+	amountMax      = 999_999_999_999
+	transmitLayout = "0102150405"
 )
 
-var (
-	// declines are final refusals. A code in neither list leaves the outcome unknown.
-	declines = strings.Fields("01 02 04 05 07 12 13 14 15 25 33 34 36 41 43 51 54 55 57 59 61 62 63 64 65 75")
-	// outages refuse an authorization for a reason that another acquirer may not have.
-	outages = strings.Fields("03 30 31 40 58 90 91 92")
-
-	tokenPattern = regexp.MustCompile(`^\d{12,19}$`)
-)
+var tokenPattern = regexp.MustCompile(`^\d{12,19}$`)
 
 // Config describes a merchant account at an acquirer.
 type Config struct {
@@ -85,17 +73,10 @@ func (a *Adapter) Start(ctx context.Context, o channel.Order) (channel.Result, e
 		return channel.Result{}, wire.NotSent(errors.New("the card token must have 12 to 19 digits"))
 	}
 	reply, err := a.link.exchange(ctx, m)
-	switch {
-	case err != nil:
+	if err != nil {
 		return channel.Result{}, err
-	case reply.Code == approved && (reply.Amount != m.Amount || reply.Currency != m.Currency):
-		return channel.Result{}, fmt.Errorf("the acquirer approved amount %q in currency %q, not %s in %s", reply.Amount, reply.Currency, m.Amount, m.Currency)
-	case reply.Code == approved:
-		return channel.Result{State: channel.Authorized, Reference: reply.Reference}, nil
-	case slices.Contains(outages, reply.Code):
-		return channel.Result{State: channel.Unavailable, Code: reply.Code}, nil
 	}
-	return refusal(reply)
+	return authorizationResult(m, reply)
 }
 
 // Query returns errors.ErrUnsupported. Close resolves an unknown authorization.
@@ -113,10 +94,7 @@ func (a *Adapter) Capture(ctx context.Context, o channel.Order) (channel.Result,
 	if err != nil {
 		return channel.Result{}, err
 	}
-	if reply.Code != approved {
-		return refusal(reply)
-	}
-	return booked(channel.Paid, reply, o.Currency)
+	return financialResult(channel.Paid, m, reply, o.Amount, o.Currency)
 }
 
 // Close voids an authorization whose reference is known, and otherwise sends a reversal advice.
@@ -135,18 +113,16 @@ func (a *Adapter) Close(ctx context.Context, o channel.Order) (channel.Result, e
 	switch {
 	case err != nil:
 		return channel.Result{}, err
-	case reply.Code == approved:
-		return channel.Result{State: channel.Closed, Reference: reply.Reference}, nil
 	case reply.Code == alreadyCaptured && reply.Booked != "" && amountErr == nil:
-		return booked(channel.Paid, reply, o.Currency)
+		return booked(channel.Paid, m, reply, o.Amount, o.Currency), nil
 	}
-	// This includes 25 (original not found): a host that does not store the reversal could still approve a delayed authorization.
-	return channel.Result{}, unknownOutcome(reply)
+	return reversalResult(reply, o.Abandoned)
 }
 
 // Refund returns money to the card.
 func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result, error) {
 	m := a.request(Financial, r.Order)
+	m.Approval = "" // A refund gets its own.
 	m.Processing, m.RefundID = ProcessRefund, r.ID
 	m.Trace, m.Transmitted = trace(ProcessRefund, r.ID), r.Created.UTC().Format(transmitLayout)
 	if err := cmp.Or(wire.CheckID(r.Order.ID, r.ID), m.setAmount(r.Amount, r.Order.Currency)); err != nil {
@@ -156,10 +132,7 @@ func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result,
 	if err != nil {
 		return channel.Result{}, err
 	}
-	if reply.Code != approved {
-		return refusal(reply)
-	}
-	return booked(channel.Refunded, reply, r.Order.Currency)
+	return financialResult(channel.Refunded, m, reply, r.Amount, r.Order.Currency)
 }
 
 // Callback returns errors.ErrUnsupported.
@@ -203,6 +176,7 @@ func (a *Adapter) request(kind string, o channel.Order) Message {
 	}
 	if kind != Authorization {
 		m.Reference = o.Reference
+		m.Approval = o.Approval
 		m.Original = Authorization + trace(Authorization, o.ID) + m.Transmitted + strings.Repeat("0", 22)
 	}
 	return m
@@ -224,32 +198,4 @@ func (m *Message) setAmount(amount int64, code string) error {
 func trace(operation, id string) string {
 	sum := sha256.Sum256([]byte(operation + id))
 	return fmt.Sprintf("%06d", binary.BigEndian.Uint64(sum[:])%999_999+1)
-}
-
-func booked(state channel.State, reply Message, code string) (channel.Result, error) {
-	if numeric, _ := currency.GetNumericCode(code); reply.Currency != numeric {
-		return channel.Result{}, fmt.Errorf("the %s response has currency %q, not %s (%s)", reply.Type, reply.Currency, numeric, code)
-	}
-	amount, err := strconv.ParseUint(reply.Amount, 10, 63)
-	if err != nil {
-		return channel.Result{}, fmt.Errorf("the amount in the %s response: %w", reply.Type, err)
-	}
-	result := channel.Result{State: state, Reference: reply.Reference, Amount: int64(amount), Currency: code}
-	if reply.Booked != "" {
-		if result.Time, err = time.Parse(BookedLayout, reply.Booked); err != nil {
-			return channel.Result{}, fmt.Errorf("the booking time in the %s response: %w", reply.Type, err)
-		}
-	}
-	return result, nil
-}
-
-func refusal(reply Message) (channel.Result, error) {
-	if slices.Contains(declines, reply.Code) {
-		return channel.Result{State: channel.Declined, Code: reply.Code}, nil
-	}
-	return channel.Result{}, unknownOutcome(reply)
-}
-
-func unknownOutcome(reply Message) error {
-	return fmt.Errorf("the %s response has code %q, which leaves the outcome unknown", reply.Type, reply.Code)
 }

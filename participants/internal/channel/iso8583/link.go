@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"sync"
 	"time"
@@ -122,6 +123,10 @@ func (s *session) read() {
 	r := bufio.NewReader(s.conn)
 	for {
 		m, err := ReadMessage(r)
+		if errors.Is(err, errUnreadable) { // Its request times out. The others on this connection are unaffected.
+			slog.Warn("discarded a message from the acquirer", "address", s.conn.RemoteAddr().String(), "err", err)
+			continue
+		}
 		if err == nil && m.Type == Network {
 			err = s.echo(m)
 		}

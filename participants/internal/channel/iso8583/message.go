@@ -2,13 +2,11 @@ package iso8583
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 
 	moov "github.com/moov-io/iso8583"
-	"github.com/moov-io/iso8583/encoding"
-	"github.com/moov-io/iso8583/field"
-	"github.com/moov-io/iso8583/prefix"
 )
 
 // Request types, processing codes and the layout of Message.Booked.
@@ -46,34 +44,6 @@ type Message struct {
 	Original    string `iso8583:"90"`
 }
 
-var spec = &moov.MessageSpec{
-	Name: "Lockstep ISO 8583:1987 ASCII",
-	Fields: map[int]field.Field{
-		0:  text("Message type", 4, prefix.ASCII.Fixed),
-		1:  field.NewBitmap(&field.Spec{Description: "Bitmap", Length: 8, Enc: encoding.BytesToASCIIHex, Pref: prefix.Hex.Fixed}),
-		2:  text("Card token", 19, prefix.ASCII.LL),
-		3:  text("Processing code", 6, prefix.ASCII.Fixed),
-		4:  text("Amount", 12, prefix.ASCII.Fixed),
-		7:  text("Transmission time", 10, prefix.ASCII.Fixed),
-		11: text("Trace number", 6, prefix.ASCII.Fixed),
-		37: text("Retrieval reference", 12, prefix.ASCII.Fixed),
-		38: text("Approval code", 6, prefix.ASCII.Fixed),
-		39: text("Response code", 2, prefix.ASCII.Fixed),
-		41: text("Terminal id", 8, prefix.ASCII.Fixed),
-		42: text("Merchant id", 15, prefix.ASCII.Fixed),
-		48: text("Order id", 999, prefix.ASCII.LLL),
-		49: text("Currency", 3, prefix.ASCII.Fixed),
-		62: text("Refund id", 999, prefix.ASCII.LLL),
-		63: text("Booking time", 999, prefix.ASCII.LLL),
-		70: text("Network management code", 3, prefix.ASCII.Fixed),
-		90: text("Original data elements", 42, prefix.ASCII.Fixed),
-	},
-}
-
-func text(description string, length int, p prefix.Prefixer) field.Field {
-	return field.NewString(&field.Spec{Description: description, Length: length, Enc: encoding.ASCII, Pref: p})
-}
-
 // Frame returns the packed message after its two-byte, big-endian length.
 func (m Message) Frame() ([]byte, error) {
 	packer := moov.NewMessage(spec)
@@ -87,6 +57,9 @@ func (m Message) Frame() ([]byte, error) {
 	return append(binary.BigEndian.AppendUint16(nil, uint16(len(packed))), packed...), nil
 }
 
+// errUnreadable marks a frame that was read completely, so the connection can continue.
+var errUnreadable = errors.New("unreadable message")
+
 // ReadMessage reads one frame.
 func ReadMessage(r io.Reader) (Message, error) {
 	var m Message
@@ -99,11 +72,14 @@ func ReadMessage(r io.Reader) (Message, error) {
 		return m, err
 	}
 	unpacker := moov.NewMessage(spec)
-	if err := unpacker.Unpack(packed); err != nil {
-		return m, fmt.Errorf("unpacking a message: %w", err)
+	err := unpacker.Unpack(packed)
+	if err == nil {
+		err = unpacker.Unmarshal(&m)
 	}
-	err := unpacker.Unmarshal(&m)
-	return m, err
+	if err != nil {
+		return Message{}, fmt.Errorf("%w of %d bytes: %w", errUnreadable, length, err)
+	}
+	return m, nil
 }
 
 // Reply returns the response to request m with the given code.

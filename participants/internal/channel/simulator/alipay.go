@@ -38,6 +38,9 @@ func (a *account) alipayGateway(r *http.Request, body []byte) wire.Response {
 	if err != nil {
 		return a.internalError(err)
 	}
+	if out["sub_code"] == "isv.invalid-app-id" { // Without the application, Alipay has no key to sign with.
+		return wire.Response{Status: http.StatusOK, Body: fmt.Appendf(nil, `{"error_response":%s}`, inner)}
+	}
 	signature, err := wire.Sign(a.keys.platform, string(inner))
 	if err != nil {
 		return a.internalError(err)
@@ -77,6 +80,10 @@ func (a *account) alipayRun(params url.Values) object {
 	case json.Unmarshal([]byte(params.Get("biz_content")), &in) != nil:
 		return businessError("INVALID_PARAMETER")
 	}
+	return a.alipayAnswer(params.Get("method"), in, func() object { return a.alipayDispatch(params, in) })
+}
+
+func (a *account) alipayDispatch(params url.Values, in alipayRequest) object {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	var operation func(*order, alipayRequest) object

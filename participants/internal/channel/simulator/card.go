@@ -81,7 +81,7 @@ func (a *account) answerCard(conn net.Conn, m iso8583.Message) error {
 	if len(m.Type) != 4 {
 		return errors.New("the message has no type")
 	}
-	frame, err := a.decideCard(m, a.inject(RefusedWhileDown)).Frame()
+	frame, err := a.cardAnswer(m, func() iso8583.Message { return a.decideCard(m, a.inject(RefusedWhileDown)) }).Frame()
 	if err != nil || a.inject(LostResponse) {
 		return err
 	}

@@ -62,6 +62,7 @@ type account struct {
 	cardAddress       string
 
 	faults  Faults
+	answers map[trigger]string
 	orders  map[string]*order
 	refunds map[string]*refund
 	bills   map[string][]byte // WeChat Pay bills by download token
@@ -90,7 +91,7 @@ func Start(c Config) (*Simulator, error) {
 	for i, name := range slices.Sorted(maps.Keys(c.Accounts)) {
 		a := &account{
 			Simulator: s, name: name, kind: c.Accounts[name], secret: (rand.Text() + rand.Text())[:32],
-			orders: map[string]*order{}, refunds: map[string]*refund{}, bills: map[string][]byte{},
+			orders: map[string]*order{}, refunds: map[string]*refund{}, bills: map[string][]byte{}, answers: map[trigger]string{},
 		}
 		s.accounts[name] = a
 		if err := a.start(i + 1); err != nil {

@@ -54,7 +54,7 @@ func (a *account) routeWeChat(mux *http.ServeMux) {
 	} {
 		mux.HandleFunc(pattern, a.lossy(func(r *http.Request, body []byte) wire.Response {
 			if err := a.wechatAuthenticate(r, body); err != nil {
-				return plain(http.StatusUnauthorized, err.Error()) // WeChat Pay does not sign this response
+				return a.wechatSign(http.StatusUnauthorized, object{"code": "SIGN_ERROR", "message": err.Error()})
 			}
 			return a.wechatSign(a.wechatRun(operation, r, body))
 		}))
@@ -83,9 +83,11 @@ func (a *account) wechatRun(operation func(wechatRequest) (int, object), r *http
 	if r.Method == http.MethodPost && json.Unmarshal(body, &in) != nil {
 		return wechatError(http.StatusBadRequest, "PARAM_ERROR")
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return operation(in)
+	return a.wechatAnswer(in, func() (int, object) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		return operation(in)
+	})
 }
 
 func (a *account) wechatSign(status int, content object) wire.Response {
@@ -95,6 +97,9 @@ func (a *account) wechatSign(status int, content object) wire.Response {
 		if body, err = json.Marshal(content); err != nil {
 			return a.internalError(err)
 		}
+	}
+	if status == http.StatusUnauthorized { // WeChat Pay does not sign this response.
+		return wire.Response{Status: status, Body: body}
 	}
 	timestamp, nonce := strconv.FormatInt(time.Now().Unix(), 10), rand.Text()
 	signature, err := wire.Sign(a.keys.platform, timestamp+"\n"+nonce+"\n"+string(body)+"\n")
@@ -201,7 +206,7 @@ func (a *account) wechatRefundQuery(in wechatRequest) (int, object) {
 func wechatRefundObject(r *refund, processing bool) object {
 	out := object{
 		"refund_id": r.reference, "out_refund_no": r.id, "transaction_id": r.order.reference, "out_trade_no": r.order.id,
-		"status": "PROCESSING", "amount": object{"total": r.order.amount, "refund": r.amount, "currency": "CNY"},
+		"create_time": r.time.In(wire.China), "status": "PROCESSING", "amount": object{"total": r.order.amount, "refund": r.amount, "currency": "CNY"},
 	}
 	if !processing {
 		out["status"], out["success_time"] = "SUCCESS", r.time.In(wire.China)

@@ -27,6 +27,9 @@ func (r *rejection) Error() string {
 	return fmt.Sprintf("WeChat Pay answered %.64q: %.200q", r.Code, r.Message)
 }
 
+// ChannelCode implements channel.CodeError.
+func (r *rejection) ChannelCode() string { return r.Code }
+
 // rejectedWith returns the code of a verified rejection, if it is one of codes.
 func rejectedWith(err error, codes ...string) (string, bool) {
 	if r, ok := errors.AsType[*rejection](err); ok && slices.Contains(codes, r.Code) {
@@ -53,7 +56,15 @@ func (a *Adapter) call(ctx context.Context, method, path string, in, out any) er
 		return err
 	}
 	if err := a.verify(resp.Header, resp.Body); err != nil {
-		return fmt.Errorf("unverified WeChat Pay response (HTTP %d, %.200q): %w", resp.Status, resp.Body, err)
+		err = fmt.Errorf("unverified WeChat Pay response (HTTP %d, %.200q): %w", resp.Status, resp.Body, err)
+		if resp.Status/100 != 4 || resp.Header.Get("Wechatpay-Signature") != "" {
+			return err
+		}
+		var r rejection
+		if json.Unmarshal(resp.Body, &r) != nil || r.Code == "" {
+			r.Code = "HTTP_" + strconv.Itoa(resp.Status)
+		}
+		return &wire.UnsignedRefusal{Code: fmt.Sprintf("%.64s", r.Code), Err: err}
 	}
 	switch {
 	case resp.Status == http.StatusNoContent && out == nil:
@@ -93,10 +104,13 @@ func (a *Adapter) sign(method, path, body string) (http.Header, error) {
 // verify checks the signature of a response or callback.
 func (a *Adapter) verify(header http.Header, body []byte) error {
 	timestamp, signature := header.Get("Wechatpay-Timestamp"), header.Get("Wechatpay-Signature")
-	if id := header.Get("Wechatpay-Serial"); signature != "" && id != a.config.PublicKeyID {
+	key := a.config.PublicKey
+	if id := header.Get("Wechatpay-Serial"); a.config.SecondKey != nil && id == a.config.SecondKeyID {
+		key = a.config.SecondKey
+	} else if signature != "" && id != a.config.PublicKeyID {
 		return fmt.Errorf("the signature uses key %.64q, but public_key_id is %q", id, a.config.PublicKeyID)
 	}
-	if err := wire.Verify(a.config.PublicKey, timestamp+"\n"+header.Get("Wechatpay-Nonce")+"\n"+string(body)+"\n", signature); err != nil {
+	if err := wire.Verify(key, timestamp+"\n"+header.Get("Wechatpay-Nonce")+"\n"+string(body)+"\n", signature); err != nil {
 		return err
 	}
 	seconds, err := strconv.ParseInt(timestamp, 10, 64)

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,11 +25,27 @@ const (
 
 var (
 	absentCodes = []string{"ORDER_NOT_EXIST", "ORDERNOTEXIST"}
-	// outageCodes refuse a pre-order.
-	outageCodes = strings.Fields("ACCOUNT_ERROR APPID_MCHID_NOT_MATCH FREQUENCY_LIMITED INVALID_REQUEST MCH_NOT_EXISTS NO_AUTH PARAM_ERROR RULE_LIMIT SIGN_ERROR")
-	// refundDeclines omits NOT_ENOUGH: the same request succeeds once the merchant's balance allows it.
-	refundDeclines = strings.Fields("INVALID_REQUEST PARAM_ERROR RESOURCE_NOT_EXISTS USER_ACCOUNT_ABNORMAL")
+	// malfunctions leave the outcome unknown.
+	malfunctions  = strings.Fields("BANK_ERROR BANKERROR SYSTEM_ERROR SYSTEMERROR")
+	preOrderCodes = wire.PreOrderCodes{
+		Unknown: append(strings.Fields("ORDERPAID OUT_TRADE_NO_USED"), malfunctions...),
+		Outages: strings.Fields("ACCOUNT_ERROR APPID_MCHID_NOT_MATCH FREQUENCY_LIMITED MCH_NOT_EXISTS NO_AUTH RATELIMIT_EXCEEDED SIGN_ERROR"),
+		Limits:  strings.Fields("INVALID_REQUEST PARAM_ERROR RULE_LIMIT"),
+	}
+	// temporary codes refuse a request that can succeed later, such as when the merchant's balance allows it.
+	temporary = append(strings.Fields("FREQUENCY_LIMITED NOT_ENOUGH RATELIMIT_EXCEEDED SIGN_ERROR USERPAYING"), malfunctions...)
 )
+
+// closeDelay is how long after its creation WeChat Pay may refuse to close an order.
+const closeDelay = 5 * time.Minute
+
+// definiteRefusal returns the code of a verified rejection that a repeat would get too, or "".
+func definiteRefusal(err error) string {
+	if r, ok := errors.AsType[*rejection](err); ok && !slices.Contains(temporary, r.Code) {
+		return r.Code
+	}
+	return ""
+}
 
 // Config describes a merchant account.
 type Config struct {
@@ -39,6 +56,8 @@ type Config struct {
 	CertificateSerial string         // of the merchant's certificate
 	PublicKey         *rsa.PublicKey // WeChat Pay's
 	PublicKeyID       string
+	SecondKey         *rsa.PublicKey // optional; also accepted, while WeChat Pay changes its key
+	SecondKeyID       string
 	APIKey            []byte // the 32-byte API v3 key, which decrypts callbacks
 }
 
@@ -83,11 +102,11 @@ func (a *Adapter) Start(ctx context.Context, o channel.Order) (channel.Result, e
 		CodeURL string `json:"code_url"`
 	}
 	err := a.call(ctx, http.MethodPost, "/v3/pay/transactions/native", in, &out)
-	if code, ok := rejectedWith(err, outageCodes...); ok {
-		return channel.Result{State: channel.Unavailable, Code: code}, nil
+	if r, ok := errors.AsType[*wire.UnsignedRefusal](err); ok {
+		return channel.Result{State: channel.Unavailable, Code: r.Code}, nil
 	}
-	if code, ok := rejectedWith(err, "ORDER_CLOSED"); ok {
-		return channel.Result{State: channel.Declined, Code: code}, nil
+	if r, ok := errors.AsType[*rejection](err); ok {
+		return preOrderCodes.Result(r)
 	}
 	if err != nil {
 		return channel.Result{}, err
@@ -155,14 +174,13 @@ func (a *Adapter) Capture(context.Context, channel.Order) (channel.Result, error
 	return channel.Result{}, fmt.Errorf("WeChat Pay has no capture: %w", errors.ErrUnsupported)
 }
 
-// Close closes the order. An unknown order is Closed, because no payer has its code URL.
-// The caller must therefore discard a PayURL that Start returns after Close was called.
+// Close closes the order. If a payer may have its code URL, "not found" proves nothing: WeChat Pay can say so of a young order.
 func (a *Adapter) Close(ctx context.Context, o channel.Order) (channel.Result, error) {
 	if err := wire.CheckID(o.ID); err != nil {
 		return channel.Result{}, err
 	}
 	err := a.call(ctx, http.MethodPost, orderPath+o.ID+"/close", map[string]string{"mchid": a.config.MerchantID}, nil)
-	if _, absent := rejectedWith(err, absentCodes...); err == nil || absent {
+	if _, absent := rejectedWith(err, absentCodes...); err == nil || o.Abandoned && (absent || wire.IsUnsignedRefusal(err)) {
 		return channel.Result{State: channel.Closed}, nil
 	}
 	if _, ok := errors.AsType[*rejection](err); !ok {
@@ -172,10 +190,13 @@ func (a *Adapter) Close(ctx context.Context, o channel.Order) (channel.Result, e
 	if queryErr != nil {
 		return channel.Result{}, errors.Join(err, wire.FollowUp("querying the order", queryErr))
 	}
-	if result.State != channel.Paid && result.State != channel.Closed {
-		return channel.Result{}, fmt.Errorf("the order is still %s: %w", result.State, err)
+	switch code := definiteRefusal(err); {
+	case result.State == channel.Paid, result.State == channel.Closed:
+		return result, nil
+	case code != "" && !o.Expires.IsZero() && time.Since(o.Expires) > closeDelay:
+		return channel.Result{State: channel.Undetermined, Code: code}, nil
 	}
-	return result, nil
+	return channel.Result{}, fmt.Errorf("the order is still %s: %w", result.State, err)
 }
 
 // Refund requests a refund, or returns the state of an earlier request with the same id.
@@ -189,11 +210,17 @@ func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result,
 		OrderID   string `json:"out_trade_no"`
 		Status    string `json:"status"`
 		Time      string `json:"success_time"`
+		Created   string `json:"create_time"`
 		Amount    amount `json:"amount"`
 	}
 	in := map[string]any{"out_trade_no": r.Order.ID, "out_refund_no": r.ID, "amount": amount{Refund: r.Amount, Total: r.Order.Amount, Currency: r.Order.Currency}}
-	err := a.call(ctx, http.MethodPost, refundPath, in, &out)
-	if code, ok := rejectedWith(err, refundDeclines...); ok {
+	var err error
+	if r.Reference == "" {
+		err = a.call(ctx, http.MethodPost, refundPath, in, &out)
+	} else {
+		err = a.call(ctx, http.MethodGet, refundPath+"/"+r.ID, nil, &out)
+	}
+	if code := definiteRefusal(err); code != "" && r.Reference == "" {
 		// The rejection applies to this request. An earlier one may have succeeded.
 		err = a.call(ctx, http.MethodGet, refundPath+"/"+r.ID, nil, &out)
 		if _, absent := rejectedWith(err, "RESOURCE_NOT_EXISTS"); absent {
@@ -205,8 +232,15 @@ func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result,
 	if err != nil {
 		return channel.Result{}, err
 	}
-	if out.RefundID != r.ID || out.OrderID != r.Order.ID || out.Amount.Refund != r.Amount {
-		return channel.Result{}, fmt.Errorf("the response is for another refund: id %.64q, order %.40q, amount %d", out.RefundID, out.OrderID, out.Amount.Refund)
+	if out.RefundID != r.ID || out.OrderID != r.Order.ID {
+		return channel.Result{}, fmt.Errorf("the response is for another refund: id %.64q, order %.40q", out.RefundID, out.OrderID)
+	}
+	if out.Amount.Refund != r.Amount {
+		return channel.Result{State: channel.Undetermined, Code: "other_amount"}, nil
+	}
+	accepted, err := parseTime(out.Created)
+	if err != nil {
+		return channel.Result{}, err
 	}
 	switch out.Status {
 	case "SUCCESS":
@@ -214,9 +248,9 @@ func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result,
 		if err != nil {
 			return channel.Result{}, err
 		}
-		return channel.Result{State: channel.Refunded, Reference: out.Reference, Amount: r.Amount, Currency: r.Order.Currency, Time: at}, nil
+		return channel.Result{State: channel.Refunded, Reference: out.Reference, Amount: r.Amount, Currency: r.Order.Currency, Time: at, Accepted: accepted}, nil
 	case "PROCESSING":
-		return channel.Result{State: channel.Processing, Reference: out.Reference}, nil
+		return channel.Result{State: channel.Processing, Reference: out.Reference, Accepted: accepted}, nil
 	case "CLOSED":
 		return channel.Result{State: channel.Declined, Reference: out.Reference, Code: out.Status}, nil
 	}
@@ -229,7 +263,7 @@ func parseTime(text string) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339, text)
 	if err != nil {
-		return t, fmt.Errorf("success_time: %w", err)
+		return t, fmt.Errorf("a time in the WeChat Pay response: %w", err)
 	}
 	return t.UTC(), nil
 }

@@ -53,8 +53,8 @@ type Health struct {
 	SuccessRate float64 `json:"success_rate"`
 }
 
-// ErrNotCalled reports that a chosen channel was not used. It does not affect the channel's health.
-var ErrNotCalled = errors.New("the channel was not called")
+// ErrNotCounted reports that a chosen channel was not used, or that the result says nothing about its health.
+var ErrNotCounted = errors.New("the call is not counted")
 
 // Router is safe for concurrent use. Its zero value is ready.
 type Router struct {
@@ -73,7 +73,7 @@ func (r *Router) breaker(p Policy, name string) *gobreaker.TwoStepCircuitBreaker
 		r.breakers[name] = gobreaker.NewTwoStepCircuitBreaker[struct{}](gobreaker.Settings{
 			Name: name, Interval: window, BucketPeriod: window / 12, Timeout: time.Duration(p.BreakerSeconds) * time.Second,
 			ReadyToTrip: func(c gobreaker.Counts) bool { return c.ConsecutiveFailures >= p.BreakerFailures },
-			IsExcluded:  func(err error) bool { return errors.Is(err, ErrNotCalled) },
+			IsExcluded:  func(err error) bool { return errors.Is(err, ErrNotCounted) },
 		})
 	}
 	return r.breakers[name]

@@ -19,7 +19,7 @@ func TestChoiceByCostSuccessRateAndBreaker(t *testing.T) {
 			done(result)
 		}
 	}
-	for _, result := range []error{failure, ErrNotCalled, ErrNotCalled, ErrNotCalled, nil, failure, nil, nil} {
+	for _, result := range []error{failure, ErrNotCounted, ErrNotCounted, ErrNotCounted, nil, failure, nil, nil} {
 		choose("z", result, cheap, dear)
 	}
 	choose("a", nil, cheap, dear) // z succeeded in 3 of 5 calls.
