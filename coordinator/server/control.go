@@ -96,7 +96,7 @@ func (s *Server) gaugeDrift(ctx context.Context) error {
 		return err
 	}
 	for {
-		if status, err := s.controlService().DriftStatus(ctx); err == nil {
+		if status, err := s.controlService().Drift().DriftStatus(ctx); err == nil {
 			findings.WithLabelValues("open").Set(float64(status.Open))
 			findings.WithLabelValues("quarantined").Set(float64(status.Quarantined))
 			finished.Set(float64(status.FinishedMillis / 1000))

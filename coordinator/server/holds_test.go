@@ -83,7 +83,7 @@ func TestOnlyAnAdminsAuditedWaiverOfThisFailoverEndsTheWait(t *testing.T) {
 	}
 	service := &control.Service{Arbiter: s.arbiter, Timeout: time.Minute}
 	waive := func(role auth.Role, confirm string) error {
-		_, err := service.WaiveHolds(t.Context(), control.Actor{Name: "ann", Role: role}, control.WaiveHoldsRequest{From: "east", ConfirmRegion: confirm, Why: "T-1"})
+		_, err := service.Failovers().WaiveHolds(t.Context(), control.Actor{Name: "ann", Role: role}, control.WaiveHoldsRequest{From: "east", ConfirmRegion: confirm, Why: "T-1"})
 		return err
 	}
 	if waive(auth.RoleOperator, "east") == nil || waive(auth.RoleAdmin, "") == nil {

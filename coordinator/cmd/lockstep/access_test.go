@@ -51,7 +51,7 @@ func TestAHungRegionLeavesTimeToAskItsPeers(t *testing.T) {
 func (w *world) watchEast() (seen control.Health) {
 	c := regionWatchCmd{contextFile: contextFile{Context: w.file, Timeout: time.Minute}, From: "east", To: "west"}
 	e := &env{ctx: w.t.Context(), out: io.Discard, err: io.Discard, getenv: func(string) string { return "" }}
-	if err := c.with(e, func(e *env, o *opened) error { seen = o.Health(e.ctx, c.From); return nil }); err != nil {
+	if err := c.with(e, func(e *env, o *opened) error { seen = o.Monitor().Health(e.ctx, c.From); return nil }); err != nil {
 		w.t.Fatal(err)
 	}
 	return seen

@@ -138,7 +138,7 @@ func (c *backupRegionCmd) Run(e *env) (err error) {
 	out := &linePrinter{e: e}
 	if cfg.RegionsFile != "" {
 		err := c.regions().with(e, func(e *env, o *opened) error {
-			index, participants, err := o.BackupScope(e.ctx, cfg.Region)
+			index, participants, err := o.Membership().BackupScope(e.ctx, cfg.Region)
 			source.RegionIndex = index
 			for _, name := range participants {
 				if c.ParticipantDB[name] == "" {

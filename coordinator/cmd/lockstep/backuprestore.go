@@ -79,10 +79,10 @@ func (c *restoreRegionCmd) mode(e *env, m *backup.Manifest, target *backup.Targe
 		if err != nil {
 			return 0, err
 		}
-		return backup.Standalone, c.regions().explain(o, o.CheckNoSurvivors(e.ctx))
+		return backup.Standalone, c.regions().explain(o, o.Membership().CheckNoSurvivors(e.ctx))
 	}
 	err := c.regions().with(e, func(e *env, o *opened) (err error) {
-		target.RegionIndex, err = o.CheckRestore(e.ctx, c.Region, m.Deployment, m.Positions)
+		target.RegionIndex, err = o.Membership().CheckRestore(e.ctx, c.Region, m.Deployment, m.Positions)
 		return err
 	})
 	if c.Seed {

@@ -10,7 +10,7 @@ import (
 )
 
 func (c *divergenceListCmd) settle(e *env, o *opened) error {
-	done, failed := o.Settle(e.ctx, actor(c.Who), control.SettleRequest{Reason: c.Reason, Gids: c.Gid, DryRun: c.DryRun, WaitMillis: c.Wait.Milliseconds()})
+	done, failed := o.Recovery().Settle(e.ctx, actor(c.Who), control.SettleRequest{Reason: c.Reason, Gids: c.Gid, DryRun: c.DryRun, WaitMillis: c.Wait.Milliseconds()})
 	if done == nil {
 		return failed
 	}

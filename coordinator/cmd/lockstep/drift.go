@@ -61,7 +61,7 @@ func (c *driftFlags) request() control.ScanRequest {
 
 // look detects and writes down what it found.
 func (c *driftFlags) look(e *env, o *opened) (*control.Scan, error) {
-	scan, err := o.Scan(e.ctx, actor(""), c.request())
+	scan, err := o.Drift().Scan(e.ctx, actor(""), c.request())
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +154,7 @@ func (c *driftRunCmd) run(e *env, o *opened) error {
 	if err != nil || c.Output != "table" {
 		return err
 	}
-	unresolved, err := o.Findings(e.ctx, false)
+	unresolved, err := o.Drift().Findings(e.ctx, false)
 	if err != nil {
 		return fmt.Errorf("list the unresolved findings: %w", err)
 	}
@@ -255,7 +255,7 @@ type driftApplyCmd struct {
 func (c *driftApplyCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *driftApplyCmd) run(e *env, o *opened) error {
-	done, failed := o.Repair(e.ctx, actor(c.Who), control.RepairRequest{PauseMillis: c.Pause.Milliseconds()})
+	done, failed := o.Drift().Repair(e.ctx, actor(c.Who), control.RepairRequest{PauseMillis: c.Pause.Milliseconds()})
 	if err := c.print(e, done); err != nil {
 		return errors.Join(failed, err)
 	}
@@ -283,7 +283,7 @@ func (c *driftVerifyCmd) run(e *env, o *opened) error {
 	if err != nil {
 		return err
 	}
-	list, err := o.Findings(e.ctx, false)
+	list, err := o.Drift().Findings(e.ctx, false)
 	if err != nil {
 		return err
 	}
@@ -294,5 +294,5 @@ func (c *driftVerifyCmd) run(e *env, o *opened) error {
 	if err := scan.Verdict(list); err != nil || c.RegisteredOnly {
 		return err
 	}
-	return o.CheckRegistered(e.ctx, scan)
+	return o.Drift().CheckRegistered(e.ctx, scan)
 }

@@ -62,7 +62,7 @@ func (c *driftWatchCmd) run(e *env, o *opened) error {
 		req.From = time.UnixMilli(from)
 	}
 	var failed error
-	err := o.WatchDrift(e.ctx, actor(c.Who), req, func(scan control.WatchEvent) {
+	err := o.Drift().WatchDrift(e.ctx, actor(c.Who), req, func(scan control.WatchEvent) {
 		c.say(e, scan.Report, scan.From.UnixMilli(), scan.To.UnixMilli(), scan.Rest)
 		failed = errors.Join(failed, c.print(e, scan.New))
 		for _, f := range scan.Repairs {
@@ -166,7 +166,7 @@ func (c *driftDecideCmd) run(e *env, o *opened) error {
 	if c.Accept {
 		req.Decision = reconcile.Accept
 	}
-	result, err := o.Decide(e.ctx, actor(c.Who), req)
+	result, err := o.Drift().Decide(e.ctx, actor(c.Who), req)
 	switch {
 	case result == nil:
 		return err

@@ -39,7 +39,7 @@ func (m *moveFlags) onSwitch(e *env, o *opened, p *failover.Plan) error {
 
 // switchOn is resume where no operation is under way.
 func (m *moveFlags) switchOn(e *env, o *opened, none error) error {
-	r, err := o.Unswitched(e.ctx)
+	r, err := o.Moves().Unswitched(e.ctx)
 	switch {
 	case err != nil:
 		return err

@@ -39,7 +39,7 @@ type participantSetCmd struct {
 func (c *participantSetCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *participantSetCmd) run(e *env, o *opened) error {
-	result, err := o.SetParticipant(e.ctx, actor(c.Who), control.ParticipantRequest{Name: c.Name, Endpoints: c.Endpoint, AccountField: c.AccountField, Placement: c.Placement, Tenants: c.Tenant, Force: c.Force, UpgradeFormat: c.UpgradeFormat, DryRun: c.DryRun})
+	result, err := o.Registry().SetParticipant(e.ctx, actor(c.Who), control.ParticipantRequest{Name: c.Name, Endpoints: c.Endpoint, AccountField: c.AccountField, Placement: c.Placement, Tenants: c.Tenant, Force: c.Force, UpgradeFormat: c.UpgradeFormat, DryRun: c.DryRun})
 	if refusal, ok := errors.AsType[*control.Error](err); ok && refusal.Action.Kind == control.Force {
 		force := "--force"
 		if c.Placement != "" {
@@ -129,7 +129,7 @@ type participantProbeCmd struct {
 func (c *participantProbeCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *participantProbeCmd) run(e *env, o *opened) error {
-	if _, err := o.Participant(e.ctx, c.Name); err != nil {
+	if _, err := o.Registry().Participant(e.ctx, c.Name); err != nil {
 		return err
 	}
 	return (&participantSetCmd{contextFile: c.contextFile, dryRun: c.dryRun, Name: c.Name}).run(e, o)
@@ -145,13 +145,13 @@ type participantRmCmd struct {
 func (c *participantRmCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *participantRmCmd) run(e *env, o *opened) error {
-	p, err := o.Participant(e.ctx, c.Name)
+	p, err := o.Registry().Participant(e.ctx, c.Name)
 	if err != nil {
 		return err
 	}
 	if c.DryRun {
 		fmt.Fprintf(e.out, "would remove %s\n", p.Name)
-	} else if p, err = o.RemoveParticipant(e.ctx, actor(c.Who), c.Name); err != nil {
+	} else if p, err = o.Registry().RemoveParticipant(e.ctx, actor(c.Who), c.Name); err != nil {
 		return err
 	} else {
 		fmt.Fprintf(e.out, "%s is removed\n", p.Name)

@@ -22,6 +22,18 @@ type reader interface {
 	PlanMove(context.Context, control.Actor, control.MoveRequest) (*control.MovePlan, error)
 }
 
+// readDirectly returns the reader that uses the arbiter.
+func readDirectly(s *control.Service) reader {
+	return struct {
+		*control.Service
+		control.Monitor
+		control.Drift
+		control.Recovery
+		control.Failovers
+		control.Moves
+	}{s, s.Monitor(), s.Drift(), s.Recovery(), s.Failovers(), s.Moves()}
+}
+
 // reading runs a read-only command. With a token and no credentials for the arbiter, a coordinator answers it.
 // The command uses the arbiter itself if no coordinator serves the control API.
 func (c *contextFile) reading(e *env, work func(*env, *opened) error) error {
@@ -40,6 +52,6 @@ func (c *contextFile) reading(e *env, work func(*env, *opened) error) error {
 		return errors.Join(refused, err)
 	}
 	defer disconnect()
-	o.read = o.Service
+	o.read = readDirectly(o.Service)
 	return c.explain(o, work(e, o))
 }

@@ -56,13 +56,13 @@ func (c *regionInitCmd) run(e *env, o *opened) error {
 		names = o.File.Names()
 	}
 	if !c.DryRun {
-		if err := o.Init(e.ctx, actor(c.Who), names); err != nil {
+		if err := o.Membership().Init(e.ctx, actor(c.Who), names); err != nil {
 			return err
 		}
 		fmt.Fprintf(e.out, "the deployment has the regions %s and %d slots\n", strings.Join(names, ", "), slot.Count)
 		return nil
 	}
-	existing, err := o.PlanInit(e.ctx, names)
+	existing, err := o.Membership().PlanInit(e.ctx, names)
 	if err != nil {
 		return err
 	}

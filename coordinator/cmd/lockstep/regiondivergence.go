@@ -97,7 +97,7 @@ type divergenceSettleCmd struct {
 func (c *divergenceSettleCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *divergenceSettleCmd) run(e *env, o *opened) error {
-	regions, err := o.MarkSettled(e.ctx, actor(c.Who), c.Gid, c.Text, c.DryRun)
+	regions, err := o.Recovery().MarkSettled(e.ctx, actor(c.Who), c.Gid, c.Text, c.DryRun)
 	if err != nil {
 		return err
 	}

@@ -17,7 +17,7 @@ func (c *regionDrillCmd) rehearse(e *env, o *opened) error {
 		}
 	}
 	if c.DryRun {
-		p, err := o.PlanForcedDrill(e.ctx, actor(c.Who), req)
+		p, err := o.Failovers().PlanForcedDrill(e.ctx, actor(c.Who), req)
 		if err != nil {
 			return err
 		}
@@ -28,7 +28,7 @@ func (c *regionDrillCmd) rehearse(e *env, o *opened) error {
 		next(e.out, c.again("drill --forced", c.From, c.To))
 		return nil
 	}
-	op, err := o.StartForcedDrill(e.ctx, actor(c.Who), req, print)
+	op, err := o.Failovers().StartForcedDrill(e.ctx, actor(c.Who), req, print)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (c *regionDrillCmd) rehearse(e *env, o *opened) error {
 	if err != nil {
 		return err
 	}
-	loss, err := o.MeasureDrill(e.ctx, actor(c.Who), &r.Plan)
+	loss, err := o.Failovers().MeasureDrill(e.ctx, actor(c.Who), &r.Plan)
 	if err != nil {
 		return err
 	}

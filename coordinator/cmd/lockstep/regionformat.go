@@ -14,7 +14,7 @@ type regionUpgradeFormatCmd struct {
 // Run switches the deployment to the newest record format.
 func (c *regionUpgradeFormatCmd) Run(e *env) error {
 	return c.with(e, func(e *env, o *opened) error {
-		changed, err := o.UpgradeRecordFormat(e.ctx, actor(c.Who), c.DryRun)
+		changed, err := o.Membership().UpgradeRecordFormat(e.ctx, actor(c.Who), c.DryRun)
 		if err != nil {
 			return err
 		}

@@ -45,7 +45,7 @@ func (c *regionFailoverCmd) request() control.FailoverRequest {
 
 func (c *regionFailoverCmd) run(e *env, o *opened) error {
 	if c.DryRun {
-		p, err := o.PlanFailover(e.ctx, actor(c.Who), c.request())
+		p, err := o.Failovers().PlanFailover(e.ctx, actor(c.Who), c.request())
 		if err != nil {
 			return c.advise(err, "")
 		}
@@ -64,7 +64,7 @@ func (c *regionFailoverCmd) run(e *env, o *opened) error {
 		c.print(e, p)
 	}
 	if c.Approve {
-		approval, err := o.ApproveFailover(e.ctx, actor(c.Who), c.request(), consent, planned)
+		approval, err := o.Failovers().ApproveFailover(e.ctx, actor(c.Who), c.request(), consent, planned)
 		if err != nil {
 			return c.advise(err, hash)
 		}
@@ -73,7 +73,7 @@ func (c *regionFailoverCmd) run(e *env, o *opened) error {
 		next(e.out, c.consented(hash))
 		return nil
 	}
-	op, err := o.StartFailover(e.ctx, actor(c.Who), c.request(), consent, planned)
+	op, err := o.Failovers().StartFailover(e.ctx, actor(c.Who), c.request(), consent, planned)
 	if err != nil {
 		return c.advise(err, hash)
 	}

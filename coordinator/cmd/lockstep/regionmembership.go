@@ -50,7 +50,7 @@ type regionAddCmd struct {
 func (c *regionAddCmd) Run(e *env) error {
 	return c.with(e, func(e *env, o *opened) error {
 		out := &linePrinter{e: e}
-		err := o.AddRegion(e.ctx, actor(c.Who), control.AddRegionRequest{Region: c.Region, Endpoints: c.Endpoint, Seeded: c.Seeded, Wait: c.Wait, DryRun: c.DryRun}, out.line)
+		err := o.Membership().AddRegion(e.ctx, actor(c.Who), control.AddRegionRequest{Region: c.Region, Endpoints: c.Endpoint, Seeded: c.Seeded, Wait: c.Wait, DryRun: c.DryRun}, out.line)
 		if c.DryRun {
 			return out.finish(err, dryRunPassed, "")
 		}
@@ -68,7 +68,7 @@ type regionRemoveCmd struct {
 func (c *regionRemoveCmd) Run(e *env) error {
 	return c.with(e, func(e *env, o *opened) error {
 		out := &linePrinter{e: e}
-		err := o.RemoveRegion(e.ctx, actor(c.Who), control.RemoveRegionRequest{Region: c.Region, ConfirmRegion: c.ConfirmRegion, Wait: c.Wait, DryRun: c.DryRun}, out.line)
+		err := o.Membership().RemoveRegion(e.ctx, actor(c.Who), control.RemoveRegionRequest{Region: c.Region, ConfirmRegion: c.ConfirmRegion, Wait: c.Wait, DryRun: c.DryRun}, out.line)
 		if c.DryRun {
 			return out.finish(err, dryRunPassed, "")
 		}
@@ -85,7 +85,7 @@ type regionCatchUpCmd struct {
 func (c *regionCatchUpCmd) Run(e *env) error {
 	return c.with(e, func(e *env, o *opened) error {
 		out := &linePrinter{e: e}
-		err := o.CatchUp(e.ctx, actor(c.Who), c.Region, c.Wait, out.line)
+		err := o.Membership().CatchUp(e.ctx, actor(c.Who), c.Region, c.Wait, out.line)
 		return out.finish(err, "region "+c.Region+" is current", "lockstep region failback --from REGION --to "+c.Region+" "+c.here())
 	})
 }

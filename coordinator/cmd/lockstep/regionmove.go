@@ -108,7 +108,7 @@ func (m *moveFlags) move(e *env, kind failover.Kind, from, to string, hold time.
 }
 
 func (m *moveFlags) start(e *env, o *opened, req control.MoveRequest) error {
-	op, err := o.StartMove(e.ctx, actor(m.Who), req, "", func(p *control.MovePlan) { m.printPlan(e, o, p) })
+	op, err := o.Moves().StartMove(e.ctx, actor(m.Who), req, "", func(p *control.MovePlan) { m.printPlan(e, o, p) })
 	if err != nil {
 		return err
 	}
@@ -166,7 +166,7 @@ func (m *moveFlags) drive(e *env, o *opened, op *control.Operation) (*failover.R
 
 // ended says what is to be done after an operation.
 func (m *moveFlags) ended(e *env, o *opened, r *failover.Run) error {
-	then, err := o.Conclude(e.ctx, r, m.AccountsWait)
+	then, err := o.Moves().Conclude(e.ctx, r, m.AccountsWait)
 	if err == nil {
 		next(e.out, m.command(o, then))
 	}
@@ -215,7 +215,7 @@ func (c *regionAbortCmd) Run(e *env) error {
 // set changes the status of the operation that is under way, and goes on with it where it can.
 func (m *moveFlags) set(e *env, to failover.Status, leave bool) error {
 	return m.with(e, func(e *env, o *opened) error {
-		r, err := o.LoadOperation(e.ctx, "")
+		r, err := o.Moves().LoadOperation(e.ctx, "")
 		if control.CodeOf(err) == control.NotFound && to == failover.Running {
 			return m.switchOn(e, o, err)
 		}
@@ -231,7 +231,7 @@ func (m *moveFlags) set(e *env, to failover.Status, leave bool) error {
 			next(e.out, m.again(command, "", ""))
 			return nil
 		}
-		op, err := o.ChangeStatus(e.ctx, actor(m.Who), control.StatusChange{ID: r.Plan.ID, To: to, Leave: leave, Why: m.Why})
+		op, err := o.Moves().ChangeStatus(e.ctx, actor(m.Who), control.StatusChange{ID: r.Plan.ID, To: to, Leave: leave, Why: m.Why})
 		switch {
 		case err != nil && op != nil:
 			_, released := m.drive(e, o, op)

@@ -18,7 +18,7 @@ func (c *regionPolicyCmd) Run(e *env) error {
 		return c.reading(e, func(e *env, o *opened) error { return printPolicy(e, o.read) })
 	}
 	return c.with(e, func(e *env, o *opened) error {
-		policy, err := o.Policy(e.ctx)
+		policy, err := o.Failovers().Policy(e.ctx)
 		if err != nil {
 			return err
 		}
@@ -28,10 +28,10 @@ func (c *regionPolicyCmd) Run(e *env) error {
 		if c.MfaWithin != nil {
 			policy.MFAWithinMillis = c.MfaWithin.Milliseconds()
 		}
-		if err := o.SetPolicy(e.ctx, actor(c.Who), policy); err != nil {
+		if err := o.Failovers().SetPolicy(e.ctx, actor(c.Who), policy); err != nil {
 			return err
 		}
-		return printPolicy(e, o.Service)
+		return printPolicy(e, readDirectly(o.Service))
 	})
 }
 

@@ -20,7 +20,7 @@ type regionRestoredCmd struct {
 func (c *regionRestoredCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionRestoredCmd) run(e *env, o *opened) error {
-	raised, err := o.RaiseEpochs(e.ctx, actor(c.Who), c.Without, c.DryRun)
+	raised, err := o.Recovery().RaiseEpochs(e.ctx, actor(c.Who), c.Without, c.DryRun)
 	if raised != nil {
 		fmt.Fprintf(e.out, "the highest epoch seen is %d; every slot gets an epoch of at least %d; %d slots had moved since the backup\n", raised.Highest, raised.Floor, raised.Moved)
 	}

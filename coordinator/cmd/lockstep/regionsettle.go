@@ -19,7 +19,7 @@ type regionSettleCmd struct {
 func (c *regionSettleCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionSettleCmd) run(e *env, o *opened) error {
-	result, err := o.Abandon(e.ctx, actor(c.Who), control.AbandonRequest{From: c.From, ConfirmRegion: c.ConfirmRegion, Why: c.Why, DryRun: c.DryRun})
+	result, err := o.Recovery().Abandon(e.ctx, actor(c.Who), control.AbandonRequest{From: c.From, ConfirmRegion: c.ConfirmRegion, Why: c.Why, DryRun: c.DryRun})
 	if result == nil {
 		return err
 	}

@@ -19,7 +19,7 @@ type regionUnstopCmd struct {
 func (c *regionUnstopCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionUnstopCmd) run(e *env, o *opened) error {
-	result, err := o.Unstop(e.ctx, actor(c.Who), control.UnstopRequest{Region: c.Region, Origin: c.Origin, Slot: c.Slot, Why: c.Why, DryRun: c.DryRun})
+	result, err := o.Recovery().Unstop(e.ctx, actor(c.Who), control.UnstopRequest{Region: c.Region, Origin: c.Origin, Slot: c.Slot, Why: c.Why, DryRun: c.DryRun})
 	switch {
 	case err != nil:
 		return err

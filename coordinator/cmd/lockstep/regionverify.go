@@ -15,7 +15,7 @@ type regionVerifyCmd struct {
 func (c *regionVerifyCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionVerifyCmd) run(e *env, o *opened) error {
-	checks, err := o.Verify(e.ctx, actor(""), c.Slots)
+	checks, err := o.Monitor().Verify(e.ctx, actor(""), c.Slots)
 	if err != nil {
 		return err
 	}

@@ -18,7 +18,7 @@ type regionWaiveHoldsCmd struct {
 func (c *regionWaiveHoldsCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionWaiveHoldsCmd) run(e *env, o *opened) error {
-	result, err := o.WaiveHolds(e.ctx, actor(c.Who), control.WaiveHoldsRequest{From: c.From, ConfirmRegion: c.ConfirmRegion, Why: c.Why, DryRun: c.DryRun})
+	result, err := o.Failovers().WaiveHolds(e.ctx, actor(c.Who), control.WaiveHoldsRequest{From: c.From, ConfirmRegion: c.ConfirmRegion, Why: c.Why, DryRun: c.DryRun})
 	if err != nil {
 		return err
 	}

@@ -37,13 +37,13 @@ func (c *regionWatchCmd) Run(e *env) error {
 }
 
 func (c *regionWatchCmd) run(e *env, o *opened) error {
-	if err := o.CheckWatch(e.ctx, c.failover().request()); err != nil {
+	if err := o.Monitor().CheckWatch(e.ctx, c.failover().request()); err != nil {
 		return err
 	}
 	said := ""
 	var hereSince time.Time
 	for {
-		s := o.Health(e.ctx, c.From)
+		s := o.Monitor().Health(e.ctx, c.From)
 		if !s.Unreachable {
 			hereSince = time.Time{}
 		} else if hereSince.IsZero() {
@@ -90,7 +90,7 @@ func (c *regionWatchCmd) found(e *env, o *opened) error {
 		next(e.out, by)
 		return nil
 	}
-	if err := o.CheckAutomatic(e.ctx, actor(""), f.request(), c.CoolDown); control.CodeOf(err) == control.Forbidden {
+	if err := o.Monitor().CheckAutomatic(e.ctx, actor(""), f.request(), c.CoolDown); control.CodeOf(err) == control.Forbidden {
 		return err
 	} else if err != nil {
 		return &failure{err, by}

@@ -3,7 +3,6 @@ package control
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -45,7 +44,7 @@ const (
 )
 
 // checkMovedAccounts fails if a completed operation has left accounts unusable.
-func (s *Service) checkMovedAccounts(ctx context.Context, r *failover.Run, wait time.Duration) error {
+func (s Accounts) checkMovedAccounts(ctx context.Context, r *failover.Run, wait time.Duration) error {
 	owners, err := s.owners(ctx)
 	if err != nil {
 		return fmt.Errorf("their accounts could not be checked: %w", err)
@@ -67,14 +66,8 @@ func (s *Service) checkMovedAccounts(ctx context.Context, r *failover.Run, wait 
 	return err
 }
 
-func (s *Service) owners(ctx context.Context) (*slot.Map, error) {
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	return s.Arbiter.Owners(ctx)
-}
-
 // accountChecks checks the accounts, replicas and participants of one reachable region.
-func (s *Service) accountChecks(ctx context.Context, r *Region, regions []Region, owners *slot.Map) ([]Check, error) {
+func (s Accounts) accountChecks(ctx context.Context, r *Region, regions []Region, owners *slot.Map) ([]Check, error) {
 	slots := allSlots.ownedBy(owners, r.Region)
 	checks := []Check{{Name: "accounts in " + r.Region, OK: true, List: true, Text: fmt.Sprintf("adopted in all %d slots", len(slots))}}
 	if err := s.checkAccounts(ctx, r.Region, owners, slots, verifyAccountsWait, allAccounts); err != nil {
@@ -94,7 +87,7 @@ func (s *Service) accountChecks(ctx context.Context, r *Region, regions []Region
 
 // checkAccounts waits until the accounts of a region's slots are usable. Its error names the others and the causes.
 // Frozen, closed and at-risk accounts pass, because an operator chose those restrictions.
-func (s *Service) checkAccounts(ctx context.Context, region string, owners *slot.Map, slots []int, wait time.Duration, depth accountDepth) error {
+func (s Accounts) checkAccounts(ctx context.Context, region string, owners *slot.Map, slots []int, wait time.Duration, depth accountDepth) error {
 	if len(slots) == 0 {
 		return nil
 	}
@@ -138,7 +131,7 @@ func (s *Service) checkAccounts(ctx context.Context, region string, owners *slot
 }
 
 // unadopted returns the cause for each of a region's slots whose accounts are not known to be adopted.
-func (s *Service) unadopted(ctx context.Context, region string, owners *slot.Map, slots []int) map[int]string {
+func (s Accounts) unadopted(ctx context.Context, region string, owners *slot.Map, slots []int) map[int]string {
 	adopted, failed, running := map[int]bool{}, map[int]string{}, map[int]string{}
 	unknown := "no coordinator reports them as adopted"
 	for _, base := range s.Regions.Addresses(region) {
@@ -165,7 +158,7 @@ func (s *Service) unadopted(ctx context.Context, region string, owners *slot.Map
 }
 
 // adoptionAt asks one coordinator for its adoptions. An older version reports only the failed ones.
-func (s *Service) adoptionAt(ctx context.Context, base string, owners *slot.Map) (status engine.AdoptionStatus, err error) {
+func (s Accounts) adoptionAt(ctx context.Context, base string, owners *slot.Map) (status engine.AdoptionStatus, err error) {
 	err = s.Regions.CallAt(ctx, base, http.MethodGet, "/v1/region/accounts", &status)
 	if !adminclient.HasStatus(err, http.StatusNotFound) {
 		return status, err
@@ -195,7 +188,7 @@ func causeList(causes map[int]string) string {
 }
 
 // pinnedChecks has a check for each participant whose accounts in a region's slots are pinned to a failed region.
-func (s *Service) pinnedChecks(ctx context.Context, region string, owners *slot.Map, slots []int) (checks []Check, err error) {
+func (s Accounts) pinnedChecks(ctx context.Context, region string, owners *slot.Map, slots []int) (checks []Check, err error) {
 	recovering := slices.DeleteFunc(slices.Clone(slots), func(n int) bool { return owners[n].Lost == 0 })
 	ctx, cancel := s.within(ctx)
 	defer cancel()
@@ -215,7 +208,7 @@ func (s *Service) pinnedChecks(ctx context.Context, region string, owners *slot.
 }
 
 // checkEndpoints names the participants whose endpoint in a region does not answer. Adoption does not contact shared or pinned ones.
-func (s *Service) checkEndpoints(ctx context.Context, region string) error {
+func (s Accounts) checkEndpoints(ctx context.Context, region string) error {
 	all, err := s.databases(ctx)
 	for _, p := range all {
 		switch _, failed := place.Probe(ctx, s.participants(s.Timeout), p.Endpoints[region]); {
@@ -229,7 +222,7 @@ func (s *Service) checkEndpoints(ctx context.Context, region string) error {
 }
 
 // listAccounts collects the accounts that a region's movable participants list at a path. A participant may lack the route.
-func (s *Service) listAccounts(ctx context.Context, region, path string, timeout time.Duration) (problems []place.AccountProblem, err error) {
+func (s Accounts) listAccounts(ctx context.Context, region, path string, timeout time.Duration) (problems []place.AccountProblem, err error) {
 	all, err := s.databases(ctx)
 	for _, p := range all {
 		if !p.Movable() || !strings.HasPrefix(p.Endpoints[region], "http") {
@@ -247,16 +240,8 @@ func (s *Service) listAccounts(ctx context.Context, region, path string, timeout
 	return problems, err
 }
 
-func (s *Service) getFromParticipant(ctx context.Context, endpoint, path string, timeout time.Duration, out any) error {
-	raw, err := adminclient.Send(ctx, s.participants(timeout), "", http.MethodGet, strings.TrimSuffix(endpoint, "/")+path, nil, adminclient.MaxScanBytes)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(raw, out)
-}
-
 // addBlocked completes the reachable regions with their blocked accounts.
-func (s *Service) addBlocked(ctx context.Context, regions []Region) {
+func (s Accounts) addBlocked(ctx context.Context, regions []Region) {
 	var wg sync.WaitGroup
 	for i := range regions {
 		if r := &regions[i]; r.Status != nil {

@@ -22,7 +22,7 @@ type Activity struct {
 
 // Activity adds up the traffic of a region's coordinators, or of every region's if region is empty.
 // Without a regions file it covers only the local coordinator.
-func (s *Service) Activity(ctx context.Context, region string) (*Activity, error) {
+func (s Monitor) Activity(ctx context.Context, region string) (*Activity, error) {
 	out := &Activity{}
 	var buckets []activity.Bucket
 	if s.File == nil {

@@ -38,13 +38,13 @@ type Approval struct {
 }
 
 // Policy reads the policy.
-func (s *Service) Policy(ctx context.Context) (p Policy, err error) {
+func (s Failovers) Policy(ctx context.Context) (p Policy, err error) {
 	err = s.readRow(ctx, policyTable, policyKey, &p)
 	return p, err
 }
 
 // SetPolicy requires direct access to the arbiter. Otherwise one admin could lift the requirement of a second.
-func (s *Service) SetPolicy(ctx context.Context, a Actor, p Policy) error {
+func (s Failovers) SetPolicy(ctx context.Context, a Actor, p Policy) error {
 	if !a.Direct {
 		return fail(Forbidden, Action{}, "the failover policy can only be changed with credentials for the arbiter")
 	}
@@ -57,7 +57,7 @@ func (s *Service) SetPolicy(ctx context.Context, a Actor, p Policy) error {
 }
 
 // approvals returns the unexpired approvals of a plan.
-func (s *Service) approvals(ctx context.Context, hash string, evidence failover.Evidence) (out []Approval, err error) {
+func (s Failovers) approvals(ctx context.Context, hash string, evidence failover.Evidence) (out []Approval, err error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	rows, err := s.Arbiter.List(ctx, approvalTable, "")
@@ -74,7 +74,7 @@ func (s *Service) approvals(ctx context.Context, hash string, evidence failover.
 }
 
 // ApproveFailover evaluates every guard and records the actor's approval of the plan. It starts nothing.
-func (s *Service) ApproveFailover(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*Approval, error) {
+func (s Failovers) ApproveFailover(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*Approval, error) {
 	if consent.Plan == AnyPlan {
 		return nil, invalid("plan", "an approval must name the plan's hash")
 	}
@@ -94,7 +94,7 @@ func (s *Service) ApproveFailover(ctx context.Context, a Actor, req FailoverRequ
 	})
 }
 
-func (s *Service) authenticated(a Actor) bool {
+func (s Failovers) authenticated(a Actor) bool {
 	return a.Authenticated || a.Direct && s.Arbiter.Caller != ""
 }
 
@@ -106,7 +106,7 @@ func (p *FailoverPlan) checkMFA(a Actor) error {
 }
 
 // checkPolicy enforces the policy, and adds the approver or the override to the plan's reason.
-func (s *Service) checkPolicy(a Actor, p *FailoverPlan, breakGlass string) error {
+func (s Failovers) checkPolicy(a Actor, p *FailoverPlan, breakGlass string) error {
 	if breakGlass != "" && a.Direct {
 		p.Plan.Why += " (POLICY OVERRIDDEN: " + breakGlass + ")"
 		return nil

@@ -15,7 +15,7 @@ import (
 )
 
 // BackupScope returns a region's index and the participants that keep their own data there.
-func (s *Service) BackupScope(ctx context.Context, region string) (index int, participants []string, err error) {
+func (s Membership) BackupScope(ctx context.Context, region string) (index int, participants []string, err error) {
 	dep, _, err := s.membership(ctx)
 	if err != nil {
 		return 0, nil, err
@@ -37,7 +37,7 @@ type Positions map[int]map[int]uint64
 
 // CheckRestore fails unless a region can be rebuilt from stores at the given positions, without serving from them.
 // It returns the region's index, or 0 if the region has not been added yet.
-func (s *Service) CheckRestore(ctx context.Context, region, deployment string, from Positions) (int, error) {
+func (s Membership) CheckRestore(ctx context.Context, region, deployment string, from Positions) (int, error) {
 	dep, owners, err := s.membership(ctx)
 	if err != nil {
 		return 0, err
@@ -72,7 +72,7 @@ func (s *Service) CheckRestore(ctx context.Context, region, deployment string, f
 }
 
 // lastSeals returns the seal of a region's latest epoch in each slot that it has left.
-func (s *Service) lastSeals(ctx context.Context, index int) (map[int]*slot.Seal, error) {
+func (s Membership) lastSeals(ctx context.Context, index int) (map[int]*slot.Seal, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	seals, err := s.Arbiter.AllSeals(ctx)
@@ -88,7 +88,7 @@ func (s *Service) lastSeals(ctx context.Context, index int) (map[int]*slot.Seal,
 }
 
 // CheckNoSurvivors fails if a coordinator of any region answers. It does not need the arbiter.
-func (s *Service) CheckNoSurvivors(ctx context.Context) error {
+func (s Membership) CheckNoSurvivors(ctx context.Context) error {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	for _, name := range s.File.Names() {
@@ -100,7 +100,7 @@ func (s *Service) CheckNoSurvivors(ctx context.Context) error {
 }
 
 // CheckHistory fails unless the other regions still have the events that follow the given positions.
-func (s *Service) CheckHistory(ctx context.Context, region string, from Positions) error {
+func (s Membership) CheckHistory(ctx context.Context, region string, from Positions) error {
 	dep, _, err := s.membership(ctx)
 	if err != nil {
 		return err
@@ -124,7 +124,7 @@ func (s *Service) CheckHistory(ctx context.Context, region string, from Position
 	return g.Wait()
 }
 
-func (s *Service) checkChain(ctx context.Context, dep *arbiter.Deployment, sources []string, origin string, n int, after uint64) error {
+func (s Membership) checkChain(ctx context.Context, dep *arbiter.Deployment, sources []string, origin string, n int, after uint64) error {
 	path := fmt.Sprintf("/v1/region/events?origin=%d&slot=%d&after=%d&limit=1", dep.Index(origin), n, after)
 	for _, source := range sources {
 		events, err := s.Regions.Get(ctx, source, path)

@@ -20,7 +20,7 @@ import (
 
 // CatchUp copies the account definitions to a new or restored region, waits until it has applied the other regions' history,
 // and compares its accounts with theirs. wait limits how long a step may make no progress.
-func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
+func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
 	if err := s.authorize(a); err != nil {
 		return err
 	}
@@ -50,7 +50,7 @@ func (s *Service) CatchUp(ctx context.Context, a Actor, region string, wait time
 	progress("comparing the accounts of " + region + " with the other regions")
 	req := DefaultScanRequest()
 	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.
-	scan, err := s.Scan(ctx, a, req)
+	scan, err := s.Drift().Scan(ctx, a, req)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func notLost(f reconcile.Finding) bool {
 
 // checkLostTransactions fails if participants have postings of transactions that no region knows. Such postings are in the
 // surviving regions and date from before the failover, so a comparison of the restored region may not find them.
-func (s *Service) checkLostTransactions(ctx context.Context, a Actor, region string, progress func(string)) error {
+func (s Membership) checkLostTransactions(ctx context.Context, a Actor, region string, progress func(string)) error {
 	history, err := s.History(ctx, "")
 	if err != nil {
 		return err
@@ -101,7 +101,7 @@ func (s *Service) checkLostTransactions(ctx context.Context, a Actor, region str
 	}
 	if failedAt > 0 {
 		progress("searching for transactions that were lost with " + region)
-		r, err := s.reconciler(ctx, a)
+		r, err := s.Drift().reconciler(ctx, a)
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (s *Service) checkLostTransactions(ctx context.Context, a Actor, region str
 			progress("not fully searched: " + note)
 		}
 	}
-	findings, err := s.Findings(ctx, false)
+	findings, err := s.Drift().Findings(ctx, false)
 	if err != nil {
 		return err
 	}
@@ -130,7 +130,7 @@ func (s *Service) checkLostTransactions(ctx context.Context, a Actor, region str
 }
 
 // awaitHistory waits until a region has every event that the other regions know of now, and has applied it to its accounts.
-func (s *Service) awaitHistory(ctx context.Context, region string, others []string, wait time.Duration, progress func(string)) error {
+func (s Membership) awaitHistory(ctx context.Context, region string, others []string, wait time.Duration, progress func(string)) error {
 	var goal map[string]map[int]uint64
 	return s.await(ctx, wait, progress, func(ctx context.Context) (string, error) {
 		r := s.region(ctx, region)
@@ -186,7 +186,7 @@ func (s *Service) awaitHistory(ctx context.Context, region string, others []stri
 }
 
 // await repeats step until it returns "". It reports each new state, and fails if the state stays the same for longer than wait.
-func (s *Service) await(ctx context.Context, wait time.Duration, progress func(string), step func(context.Context) (string, error)) error {
+func (s Membership) await(ctx context.Context, wait time.Duration, progress func(string), step func(context.Context) (string, error)) error {
 	for last, since := "", time.Now(); ; {
 		sctx, cancel := s.within(ctx)
 		state, err := step(sctx)
@@ -207,7 +207,7 @@ func (s *Service) await(ctx context.Context, wait time.Duration, progress func(s
 }
 
 // copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.
-func (s *Service) copyAccounts(ctx context.Context, region string, others []string, owners *slot.Map, progress func(string)) error {
+func (s Membership) copyAccounts(ctx context.Context, region string, others []string, owners *slot.Map, progress func(string)) error {
 	all, err := s.databases(ctx)
 	if err != nil {
 		return err
@@ -239,7 +239,7 @@ func (s *Service) copyAccounts(ctx context.Context, region string, others []stri
 var errSource = errors.New("the source did not list its accounts")
 
 // copyDefinitions is safe to repeat. It copies nothing for a participant that keeps no definitions.
-func (s *Service) copyDefinitions(ctx context.Context, p *registry.Participant, from, to string) (count int, err error) {
+func (s Membership) copyDefinitions(ctx context.Context, p *registry.Participant, from, to string) (count int, err error) {
 	if p.EffectivePlacement() != registry.Replicated {
 		return 0, nil
 	}
@@ -273,10 +273,6 @@ func (s *Service) copyDefinitions(ctx context.Context, p *registry.Participant, 
 		}
 		after, count = page.Next, count+len(result.Delivered)
 	}
-}
-
-func (s *Service) callParticipant(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
-	return adminclient.Send(ctx, s.participants(5*time.Minute), "", method, strings.TrimSuffix(endpoint, "/")+path, body, adminclient.MaxBytes)
 }
 
 func hasStatus(err error, code int) bool {

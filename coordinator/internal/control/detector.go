@@ -44,7 +44,7 @@ func (h *Health) Dead(unreachableFor, limit time.Duration) (bool, string) {
 }
 
 // CheckWatch validates the failover that a watcher would suggest or start.
-func (s *Service) CheckWatch(ctx context.Context, req FailoverRequest) error {
+func (s Monitor) CheckWatch(ctx context.Context, req FailoverRequest) error {
 	dep, err := s.Arbiter.Deployment(ctx)
 	if err != nil {
 		return err
@@ -59,7 +59,7 @@ func (s *Service) CheckWatch(ctx context.Context, req FailoverRequest) error {
 }
 
 // Health asks a region and, if it does not answer, its peers. Each query has its own deadline, because a hung region uses up the first.
-func (s *Service) Health(ctx context.Context, region string) Health {
+func (s Monitor) Health(ctx context.Context, region string) Health {
 	limit := min(s.Timeout, 3*time.Second)
 	directCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
@@ -108,7 +108,7 @@ func (g *autoGuards) objections(coolDown time.Duration) (out []string) {
 }
 
 // CheckAutomatic fails unless a failover may start without an operator. Call it before fencing the region.
-func (s *Service) CheckAutomatic(ctx context.Context, a Actor, req FailoverRequest, coolDown time.Duration) error {
+func (s Monitor) CheckAutomatic(ctx context.Context, a Actor, req FailoverRequest, coolDown time.Duration) error {
 	g, err := s.autoGuards(ctx, req.From, req.To)
 	if err != nil {
 		return err
@@ -119,7 +119,7 @@ func (s *Service) CheckAutomatic(ctx context.Context, a Actor, req FailoverReque
 	return s.authorizeIn(ctx, a, req.To)
 }
 
-func (s *Service) autoGuards(ctx context.Context, from, to string) (*autoGuards, error) {
+func (s Monitor) autoGuards(ctx context.Context, from, to string) (*autoGuards, error) {
 	regions, owners, err := s.regions(ctx)
 	if err != nil {
 		return nil, err
@@ -147,7 +147,7 @@ func (s *Service) autoGuards(ctx context.Context, from, to string) (*autoGuards,
 	if g.Operation, err = s.inProgress(ctx, owners); err != nil {
 		return nil, err
 	}
-	if g.Policy, err = s.Policy(ctx); err != nil {
+	if g.Policy, err = s.Failovers().Policy(ctx); err != nil {
 		return nil, err
 	}
 	findings, err := reconcile.List(ctx, s.Arbiter)

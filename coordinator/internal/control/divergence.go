@@ -63,7 +63,7 @@ type Divergences struct {
 const divergencePage = 1000
 
 // Divergences asks every region for its divergence records, and each transaction's owner for its outcome.
-func (s *Service) Divergences(ctx context.Context) (*Divergences, error) {
+func (s Recovery) Divergences(ctx context.Context) (*Divergences, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	owners, err := s.Arbiter.Owners(ctx)
@@ -105,7 +105,7 @@ func (d *Divergent) agrees() bool {
 	return d.Waits == "" && (d.Theirs == d.Ours || d.Theirs == "abort" && d.Ours == "unknown")
 }
 
-func (s *Service) divergenceRecords(ctx context.Context) (byGid map[string]*Divergent, unheard []string) {
+func (s Recovery) divergenceRecords(ctx context.Context) (byGid map[string]*Divergent, unheard []string) {
 	byGid = map[string]*Divergent{}
 	var mu sync.Mutex
 	var all sync.WaitGroup
@@ -129,7 +129,7 @@ func (s *Service) divergenceRecords(ctx context.Context) (byGid map[string]*Dive
 }
 
 // eachDivergence visits all of a region's divergence records, including the settled ones if asked.
-func (s *Service) eachDivergence(ctx context.Context, region string, settled bool, visit func(*replica.DivergenceInfo)) error {
+func (s Recovery) eachDivergence(ctx context.Context, region string, settled bool, visit func(*replica.DivergenceInfo)) error {
 	for before := ""; ; {
 		raw, err := s.Regions.Any(ctx, region, fmt.Sprintf("/v1/region/divergence?limit=%d&settled=%t%s", divergencePage, settled, before), nil)
 		if err != nil {
@@ -170,7 +170,7 @@ func gather(byGid map[string]*Divergent, region string, info *replica.Divergence
 }
 
 // waitingReasons returns, by gid, why returned regions have not completed the recovery of their transactions.
-func (s *Service) waitingReasons(ctx context.Context) (reasons map[string]string, unheard []string) {
+func (s Recovery) waitingReasons(ctx context.Context) (reasons map[string]string, unheard []string) {
 	reasons = map[string]string{}
 	names := s.File.Names()
 	regions := make([]Region, len(names))
@@ -193,12 +193,12 @@ func (s *Service) waitingReasons(ctx context.Context) (reasons map[string]string
 
 func withGid(path, gid string) string { return path + "?" + url.Values{"gid": {gid}}.Encode() }
 
-func (s *Service) atOwner(ctx context.Context, d *Divergent) (tx admin.Transaction, err error) {
+func (s Recovery) atOwner(ctx context.Context, d *Divergent) (tx admin.Transaction, err error) {
 	err = s.Regions.Call(ctx, d.Owner, http.MethodGet, withGid("/v1/transaction", d.Gid), &tx)
 	return tx, err
 }
 
-func (s *Service) outcomeAtOwner(ctx context.Context, d *Divergent) (string, error) {
+func (s Recovery) outcomeAtOwner(ctx context.Context, d *Divergent) (string, error) {
 	switch tx, err := s.atOwner(ctx, d); {
 	case adminclient.HasStatus(err, http.StatusNotFound):
 		return "unknown", nil
@@ -212,7 +212,7 @@ func (s *Service) outcomeAtOwner(ctx context.Context, d *Divergent) (string, err
 }
 
 // divergentByGid also finds a transaction that is not listed, because it is settled or the failed region's record is gone.
-func (s *Service) divergentByGid(ctx context.Context, listed *Divergences, gid string) (*Divergent, error) {
+func (s Recovery) divergentByGid(ctx context.Context, listed *Divergences, gid string) (*Divergent, error) {
 	if i := slices.IndexFunc(listed.Transactions, func(d *Divergent) bool { return d.Gid == gid }); i >= 0 {
 		return listed.Transactions[i], nil
 	}
@@ -235,7 +235,7 @@ func (s *Service) divergentByGid(ctx context.Context, listed *Divergences, gid s
 }
 
 // addEffects asks each branch's participant, in any region that answers, what its confirm does.
-func (s *Service) addEffects(ctx context.Context, table *registry.Table, d *Divergent) {
+func (s Recovery) addEffects(ctx context.Context, table *registry.Table, d *Divergent) {
 	client := s.participants(s.Regions.Timeout())
 	for _, b := range d.branches {
 		part, path := table.Split(b.Confirm)

@@ -24,7 +24,7 @@ func TestEveryCoordinatorSaysWhyRecoveryWaits(t *testing.T) {
 	}
 	file := &topology.File{Regions: map[string]topology.Region{"east": east}}
 	s := &Service{File: file, Regions: adminclient.New(file, http.DefaultTransport, "", time.Minute), Timeout: time.Minute}
-	if reasons, unheard := s.waitingReasons(t.Context()); reasons["first"] == "" || reasons["second"] == "" || len(unheard) > 0 {
+	if reasons, unheard := s.Recovery().waitingReasons(t.Context()); reasons["first"] == "" || reasons["second"] == "" || len(unheard) > 0 {
 		t.Errorf("%v, unheard: %v", reasons, unheard)
 	}
 }

@@ -26,7 +26,7 @@ const doubtsWait = 30 * time.Second
 
 // awaitDoubts waits until the failover's target has a record of every open try in the moved slots.
 // Its error explains why the list may be incomplete.
-func (s *Service) awaitDoubts(ctx context.Context, plan *failover.Plan) error {
+func (s Moves) awaitDoubts(ctx context.Context, plan *failover.Plan) error {
 	owners, err := s.owners(ctx)
 	if err != nil {
 		return err
@@ -47,7 +47,7 @@ func (s *Service) awaitDoubts(ctx context.Context, plan *failover.Plan) error {
 	}
 	return s.awaitRecords(ctx, plan.To, doubtsWait, func() ([]txn.Gid, error) {
 		open := &Exposure{Tries: map[txn.Gid][]OpenBranch{}}
-		if s.addTries(ctx, open, plan.From, participants, recovering, limit); len(open.Unasked) > 0 {
+		if s.Failovers().addTries(ctx, open, plan.From, participants, recovering, limit); len(open.Unasked) > 0 {
 			return nil, fmt.Errorf("open tries could not be read from %s", strings.Join(open.Unasked, ", "))
 		}
 		return slices.Sorted(maps.Keys(open.Tries)), nil
@@ -55,7 +55,7 @@ func (s *Service) awaitDoubts(ctx context.Context, plan *failover.Plan) error {
 }
 
 // awaitRecords waits until a region has a record of every open transaction. It repeats openGids, because a try can end without a record.
-func (s *Service) awaitRecords(ctx context.Context, region string, wait time.Duration, openGids func() ([]txn.Gid, error)) error {
+func (s Moves) awaitRecords(ctx context.Context, region string, wait time.Duration, openGids func() ([]txn.Gid, error)) error {
 	for deadline := time.Now().Add(wait); ; {
 		gids, err := openGids()
 		if err != nil {
@@ -71,7 +71,7 @@ func (s *Service) awaitRecords(ctx context.Context, region string, wait time.Dur
 }
 
 // checkRecords fails at the first transaction that a region does not show.
-func (s *Service) checkRecords(ctx context.Context, region string, gids []txn.Gid) error {
+func (s Moves) checkRecords(ctx context.Context, region string, gids []txn.Gid) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
 	for _, gid := range gids {

@@ -33,7 +33,7 @@ func TestWaitingForRecords(t *testing.T) {
 		"the region does not answer":  {0, [][]txn.Gid{{"busy"}}, `"busy" could not be read in west`},
 	} {
 		round := 0
-		err := s.awaitRecords(t.Context(), "west", c.wait, func() ([]txn.Gid, error) {
+		err := s.Moves().awaitRecords(t.Context(), "west", c.wait, func() ([]txn.Gid, error) {
 			round++
 			return c.rounds[round-1], nil
 		})

@@ -45,7 +45,7 @@ type Scan struct {
 	from, to int64
 }
 
-func (s *Service) reconciler(ctx context.Context, a Actor) (*reconcile.Reconciler, error) {
+func (s Drift) reconciler(ctx context.Context, a Actor) (*reconcile.Reconciler, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	dep, err := s.Arbiter.Deployment(ctx)
@@ -72,7 +72,7 @@ func (s *Service) reconciler(ctx context.Context, a Actor) (*reconcile.Reconcile
 }
 
 // scanner returns a reconciler with the request's settings.
-func (s *Service) scanner(ctx context.Context, a Actor, req ScanRequest) (*reconcile.Reconciler, error) {
+func (s Drift) scanner(ctx context.Context, a Actor, req ScanRequest) (*reconcile.Reconciler, error) {
 	r, err := s.reconciler(ctx, a)
 	if err != nil {
 		return nil, err
@@ -96,7 +96,7 @@ func (s *Service) scanner(ctx context.Context, a Actor, req ScanRequest) (*recon
 }
 
 // beginScan authorizes a scan and audits the regions that it leaves out.
-func (s *Service) beginScan(ctx context.Context, a Actor, req ScanRequest, act string) (*reconcile.Reconciler, error) {
+func (s Drift) beginScan(ctx context.Context, a Actor, req ScanRequest, act string) (*reconcile.Reconciler, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -111,7 +111,7 @@ func (s *Service) beginScan(ctx context.Context, a Actor, req ScanRequest, act s
 }
 
 // Scan compares the regions and the participants once, and stores the findings.
-func (s *Service) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, error) {
+func (s Drift) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, error) {
 	r, err := s.beginScan(ctx, a, req, "drift look")
 	if err != nil {
 		return nil, err
@@ -133,7 +133,7 @@ func (s *Service) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, er
 }
 
 // Findings lists the unresolved findings, or all of them.
-func (s *Service) Findings(ctx context.Context, all bool) ([]reconcile.Finding, error) {
+func (s Drift) Findings(ctx context.Context, all bool) ([]reconcile.Finding, error) {
 	list, err := reconcile.List(ctx, s.Arbiter)
 	return append([]reconcile.Finding{}, slices.DeleteFunc(list, func(f reconcile.Finding) bool { return !all && !f.Stands() })...), err
 }
@@ -174,7 +174,7 @@ func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 }
 
 // CheckRegistered fails if TCC branches in a scan's period ran at unregistered participants. No scan compares those.
-func (s *Service) CheckRegistered(ctx context.Context, scan *Scan) error {
+func (s Drift) CheckRegistered(ctx context.Context, scan *Scan) error {
 	r, err := s.reconciler(ctx, Actor{})
 	if err != nil {
 		return err

@@ -42,7 +42,7 @@ type WatchEvent struct {
 const repairWaitMin, repairWaitMax = 5 * time.Second, time.Hour
 
 // WatchDrift scans from the last checkpoint until ctx ends.
-func (s *Service) WatchDrift(ctx context.Context, a Actor, req WatchRequest, scanned func(WatchEvent)) error {
+func (s Drift) WatchDrift(ctx context.Context, a Actor, req WatchRequest, scanned func(WatchEvent)) error {
 	r, err := s.beginScan(ctx, a, req.ScanRequest, "drift watch")
 	if err != nil {
 		return err

@@ -24,11 +24,11 @@ type DrillPlan struct {
 }
 
 // PlanForcedDrill changes nothing.
-func (s *Service) PlanForcedDrill(ctx context.Context, a Actor, move MoveRequest) (*DrillPlan, error) {
+func (s Failovers) PlanForcedDrill(ctx context.Context, a Actor, move MoveRequest) (*DrillPlan, error) {
 	if move.Slots == "" {
 		return nil, invalid("slots", "a forced drill wants the slots named: payments in them are put off, and what was not replicated is handed back after it")
 	}
-	checks, err := s.Preflight(ctx, move)
+	checks, err := s.Monitor().Preflight(ctx, move)
 	if err != nil {
 		return nil, err
 	}
@@ -46,7 +46,7 @@ func (s *Service) PlanForcedDrill(ctx context.Context, a Actor, move MoveRequest
 }
 
 // StartForcedDrill plans a drill again and records it. planned receives the plan even if its preflight fails.
-func (s *Service) StartForcedDrill(ctx context.Context, a Actor, move MoveRequest, planned func(*DrillPlan)) (*Operation, error) {
+func (s Failovers) StartForcedDrill(ctx context.Context, a Actor, move MoveRequest, planned func(*DrillPlan)) (*Operation, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -61,7 +61,7 @@ func (s *Service) StartForcedDrill(ctx context.Context, a Actor, move MoveReques
 	if err := s.authorizeIn(ctx, a, move.To); err != nil {
 		return nil, err
 	}
-	op := s.operation(a, p.Failover.Plan.ID)
+	op := s.Moves().operation(a, p.Failover.Plan.ID)
 	return op, op.start(ctx, p.Failover.Plan)
 }
 
@@ -77,7 +77,7 @@ type DrillLoss struct {
 const drillRecoveryMax = 2 * time.Minute
 
 // MeasureDrill completes the recovery of a drill's slots and reports the loss. The slots stay in the target.
-func (s *Service) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) (*DrillLoss, error) {
+func (s Failovers) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) (*DrillLoss, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -112,7 +112,7 @@ func (s *Service) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) (
 		}
 	}
 	loss := &DrillLoss{TakenOver: len(taken)}
-	return loss, s.eachDivergence(ctx, p.From, true, func(d *replica.DivergenceInfo) {
+	return loss, s.Recovery().eachDivergence(ctx, p.From, true, func(d *replica.DivergenceInfo) {
 		if i := slices.Index(p.Slots, d.Slot); i >= 0 && d.Origin == p.From && d.Epoch == p.Loss.Epochs[i] && d.Decided != "" && d.Kind == "decision" {
 			loss.DecidedAt = append(loss.DecidedAt, d.DecidedAt)
 		}

@@ -61,7 +61,7 @@ func exposurePath(region string) string {
 }
 
 // askSurvivors waits for the target as long as for a scan, and only briefly for the other regions.
-func (s *Service) askSurvivors(ctx context.Context, req *FailoverRequest) map[string]RegionExposure {
+func (s Failovers) askSurvivors(ctx context.Context, req *FailoverRequest) map[string]RegionExposure {
 	scan, out := millis(req.ScanMillis), map[string]RegionExposure{}
 	for region, response := range s.Regions.WithLimits(scan, adminclient.MaxBytes).All(ctx, req.From, exposurePath(req.From), nil, func(region string) time.Duration {
 		if region == req.To {
@@ -78,7 +78,7 @@ func (s *Service) askSurvivors(ctx context.Context, req *FailoverRequest) map[st
 	return out
 }
 
-func (s *Service) exposure(ctx context.Context, req *FailoverRequest, state *failoverState, slots []int) (*Exposure, error) {
+func (s Failovers) exposure(ctx context.Context, req *FailoverRequest, state *failoverState, slots []int) (*Exposure, error) {
 	x := &Exposure{Views: state.survivors, Tries: map[txn.Gid][]OpenBranch{}, Slots: len(slots)}
 	if len(slots) == 0 {
 		return x, nil
@@ -109,7 +109,7 @@ func (s *Service) exposure(ctx context.Context, req *FailoverRequest, state *fai
 }
 
 // addTries asks the participants outside the failed region. limit returns the timeout for a region's participants.
-func (s *Service) addTries(ctx context.Context, x *Exposure, failed string, participants []registry.Participant, slots []int, limit func(region string) time.Duration) {
+func (s Failovers) addTries(ctx context.Context, x *Exposure, failed string, participants []registry.Participant, slots []int, limit func(region string) time.Duration) {
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	for _, part := range participants {

@@ -113,7 +113,7 @@ type Consent struct {
 }
 
 // PlanFailover evaluates every guard and computes the exposure. It changes nothing, and needs no statement about fencing.
-func (s *Service) PlanFailover(ctx context.Context, a Actor, req FailoverRequest) (*FailoverPlan, error) {
+func (s Failovers) PlanFailover(ctx context.Context, a Actor, req FailoverRequest) (*FailoverPlan, error) {
 	if err := req.Check(); err != nil {
 		return nil, err
 	}
@@ -138,7 +138,7 @@ func (s *Service) PlanFailover(ctx context.Context, a Actor, req FailoverRequest
 	return p, err
 }
 
-func (s *Service) planFailover(ctx context.Context, a Actor, req *FailoverRequest, state *failoverState, evidence failover.Evidence) (*FailoverPlan, error) {
+func (s Failovers) planFailover(ctx context.Context, a Actor, req *FailoverRequest, state *failoverState, evidence failover.Evidence) (*FailoverPlan, error) {
 	selected, err := parseSlots(req.Slots)
 	if err != nil {
 		return nil, err
@@ -169,7 +169,7 @@ func (s *Service) planFailover(ctx context.Context, a Actor, req *FailoverReques
 
 // StartFailover evaluates every guard again, checks the consent and records the operation. Nothing moves before Drive.
 // planned, if not nil, receives the plan before the consent is checked.
-func (s *Service) StartFailover(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*Operation, error) {
+func (s Failovers) StartFailover(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*Operation, error) {
 	p, err := s.consentedPlan(ctx, a, req, consent, planned)
 	if err != nil {
 		return nil, err
@@ -177,7 +177,7 @@ func (s *Service) StartFailover(ctx context.Context, a Actor, req FailoverReques
 	if err := s.checkPolicy(a, p, consent.BreakGlass); err != nil {
 		return nil, err
 	}
-	op := s.operation(a, p.Plan.ID)
+	op := s.Moves().operation(a, p.Plan.ID)
 	prepareCtx, cancel := s.within(ctx)
 	defer cancel()
 	if err := op.conductor.Prepare(prepareCtx, p.owners); err != nil {
@@ -186,7 +186,7 @@ func (s *Service) StartFailover(ctx context.Context, a Actor, req FailoverReques
 	return op, op.start(ctx, p.Plan)
 }
 
-func (s *Service) consentedPlan(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*FailoverPlan, error) {
+func (s Failovers) consentedPlan(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*FailoverPlan, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -229,7 +229,7 @@ type failoverState struct {
 }
 
 // readState asks everybody concurrently, each with its own deadline, so that a silent region delays nothing else.
-func (s *Service) readState(ctx context.Context, req *FailoverRequest) *failoverState {
+func (s Failovers) readState(ctx context.Context, req *FailoverRequest) *failoverState {
 	state := &failoverState{}
 	var all sync.WaitGroup
 	all.Go(func() {

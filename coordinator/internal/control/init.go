@@ -11,7 +11,7 @@ import (
 )
 
 // PlanInit checks the regions for Init and returns those of the existing deployment, or nil if there is none.
-func (s *Service) PlanInit(ctx context.Context, regions []string) ([]string, error) {
+func (s Membership) PlanInit(ctx context.Context, regions []string) ([]string, error) {
 	if err := s.inFile("regions", regions...); err != nil {
 		return nil, err
 	}
@@ -31,7 +31,7 @@ func (s *Service) PlanInit(ctx context.Context, regions []string) ([]string, err
 }
 
 // Init creates the deployment and spreads the slots evenly over its regions. For an existing deployment it appends regions.
-func (s *Service) Init(ctx context.Context, a Actor, regions []string) error {
+func (s Membership) Init(ctx context.Context, a Actor, regions []string) error {
 	if err := s.inFile("regions", regions...); err != nil {
 		return err
 	}
@@ -48,13 +48,4 @@ func (s *Service) Init(ctx context.Context, a Actor, regions []string) error {
 		}
 		return s.Arbiter.RaiseRecordFormat(ctx, format.Record.Version)
 	})
-}
-
-func (s *Service) inFile(field string, regions ...string) error {
-	for _, name := range regions {
-		if _, ok := s.File.Regions[name]; !ok {
-			return invalid(field, "%q is not in the regions file, which has %s", name, strings.Join(s.File.Names(), ", "))
-		}
-	}
-	return nil
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // servingRegion is region, but treats an isolated coordinator as one that does not answer. Neither takes part in a handover.
-func (s *Service) servingRegion(ctx context.Context, name string) Region {
+func (s Monitor) servingRegion(ctx context.Context, name string) Region {
 	results := s.Regions.Statuses(ctx, name)
 	markIsolated(results)
 	return mergeStatuses(name, results)

@@ -51,7 +51,7 @@ func TestThePreflightIgnoresAnIsolatedCoordinatorOnceItsSlotsHaveMoved(t *testin
 			t.Parallel()
 			file := &topology.File{Regions: map[string]topology.Region{"east": {Admin: c.east}, "west": {Admin: []string{holdsAll}}}}
 			s := &Service{File: file, Arbiter: a, Regions: adminclient.New(file, nil, "", 0), Timeout: 5 * time.Second}
-			checks, err := s.Preflight(t.Context(), MoveRequest{From: "east", To: "west"})
+			checks, err := s.Monitor().Preflight(t.Context(), MoveRequest{From: "east", To: "west"})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -29,7 +29,7 @@ type AddRegionRequest struct {
 }
 
 // AddRegion adds a region and waits until it has every account. It is safe to repeat.
-func (s *Service) AddRegion(ctx context.Context, a Actor, req AddRegionRequest, progress func(string)) error {
+func (s Membership) AddRegion(ctx context.Context, a Actor, req AddRegionRequest, progress func(string)) error {
 	if err := s.authorize(a); err != nil {
 		return err
 	}
@@ -72,7 +72,7 @@ func (s *Service) AddRegion(ctx context.Context, a Actor, req AddRegionRequest, 
 			}
 		}
 		for _, p := range changed {
-			if err := s.markFormat(ctx, &p); err != nil {
+			if err := s.Registry().markFormat(ctx, &p); err != nil {
 				return err
 			}
 			if err := registry.Set(ctx, s.Arbiter, p); err != nil {
@@ -89,7 +89,7 @@ func (s *Service) AddRegion(ctx context.Context, a Actor, req AddRegionRequest, 
 }
 
 // planEndpoints probes the new endpoints and returns the registrations to write.
-func (s *Service) planEndpoints(ctx context.Context, req AddRegionRequest, regions []string) (changed []registry.Participant, err error) {
+func (s Membership) planEndpoints(ctx context.Context, req AddRegionRequest, regions []string) (changed []registry.Participant, err error) {
 	all, err := s.Participants(ctx)
 	if err != nil {
 		return nil, err
@@ -121,7 +121,7 @@ func (s *Service) planEndpoints(ctx context.Context, req AddRegionRequest, regio
 		if p.EffectivePlacement() != placement {
 			return nil, fail(Conflict, Action{Kind: SetPlacement, Participant: p.Name}, "the new endpoint would change %s from %s to %s; declare its placement first", p.Name, placement, p.EffectivePlacement())
 		}
-		can, err := s.probe(ctx, &p)
+		can, err := s.Registry().probe(ctx, &p)
 		if err != nil {
 			return nil, fail(Unavailable, Action{Kind: CheckParticipant, Endpoint: endpoint}, "participant %s: %w; nothing was changed", p.Name, err)
 		}
@@ -140,7 +140,7 @@ func (s *Service) planEndpoints(ctx context.Context, req AddRegionRequest, regio
 }
 
 // makeReplica tells a participant's new endpoint that it is the home of no slot, and checks that it agrees.
-func (s *Service) makeReplica(ctx context.Context, p *registry.Participant, region string, owners *slot.Map) error {
+func (s Membership) makeReplica(ctx context.Context, p *registry.Participant, region string, owners *slot.Map) error {
 	if !p.Movable() {
 		return nil
 	}
@@ -180,7 +180,7 @@ type RemoveRegionRequest struct {
 }
 
 // RemoveRegion removes a region once the others no longer need anything from it. It is safe to repeat.
-func (s *Service) RemoveRegion(ctx context.Context, a Actor, req RemoveRegionRequest, progress func(string)) error {
+func (s Membership) RemoveRegion(ctx context.Context, a Actor, req RemoveRegionRequest, progress func(string)) error {
 	if err := s.authorize(a); err != nil {
 		return err
 	}
@@ -209,7 +209,7 @@ func (s *Service) RemoveRegion(ctx context.Context, a Actor, req RemoveRegionReq
 	return s.await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) { return s.awaitPeer(ctx, others, req.Region, false), nil })
 }
 
-func (s *Service) checkRemovable(ctx context.Context, req RemoveRegionRequest, dep *arbiter.Deployment, owners *slot.Map, progress func(string)) error {
+func (s Membership) checkRemovable(ctx context.Context, req RemoveRegionRequest, dep *arbiter.Deployment, owners *slot.Map, progress func(string)) error {
 	others := otherMembers(dep, req.Region)
 	if len(others) == 0 {
 		return invalid("", "%s is the only region", req.Region)
@@ -257,7 +257,7 @@ func (s *Service) checkRemovable(ctx context.Context, req RemoveRegionRequest, d
 }
 
 // unregister saves the accounts that were opened in a region, marks it as removed, and deletes its endpoints.
-func (s *Service) unregister(ctx context.Context, region string, progress func(string)) error {
+func (s Membership) unregister(ctx context.Context, region string, progress func(string)) error {
 	all, err := s.Participants(ctx)
 	if err != nil {
 		return err
@@ -295,7 +295,7 @@ func (s *Service) unregister(ctx context.Context, region string, progress func(s
 }
 
 // awaitPeer names a coordinator that does not yet replicate from peer or, if want is false, still does. It returns "" if there is none.
-func (s *Service) awaitPeer(ctx context.Context, regions []string, peer string, want bool) string {
+func (s Membership) awaitPeer(ctx context.Context, regions []string, peer string, want bool) string {
 	for _, name := range regions {
 		statuses := s.Regions.Statuses(ctx, name)
 		if len(statuses) == 0 {
@@ -315,7 +315,7 @@ func (s *Service) awaitPeer(ctx context.Context, regions []string, peer string, 
 	return ""
 }
 
-func (s *Service) membership(ctx context.Context) (*arbiter.Deployment, *slot.Map, error) {
+func (s Membership) membership(ctx context.Context) (*arbiter.Deployment, *slot.Map, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	dep, err := s.Arbiter.Deployment(ctx)
@@ -326,7 +326,7 @@ func (s *Service) membership(ctx context.Context) (*arbiter.Deployment, *slot.Ma
 	return &dep, owners, err
 }
 
-func (s *Service) requireIdle(ctx context.Context, owners *slot.Map) error {
+func (s Membership) requireIdle(ctx context.Context, owners *slot.Map) error {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	operation, err := s.inProgress(ctx, owners)

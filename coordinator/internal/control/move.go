@@ -58,7 +58,7 @@ func shortHash(p *failover.Plan) string { return p.Hash()[:16] }
 func newOperationID() string { return uuid.NewString()[:13] }
 
 // PlanMove plans a move and runs its preflight. It changes nothing.
-func (s *Service) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*MovePlan, error) {
+func (s Moves) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*MovePlan, error) {
 	if !slices.Contains([]failover.Kind{failover.Handover, failover.Failback, failover.Drill}, req.Kind) {
 		return nil, invalid("kind", "%q is not handover, failback or drill", req.Kind)
 	}
@@ -72,7 +72,7 @@ func (s *Service) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*Move
 		return nil, &Error{Code: Invalid, Err: err}
 	}
 	req.Slots = SlotList(slots)
-	checks, err := s.Preflight(ctx, req)
+	checks, err := s.Monitor().Preflight(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -80,7 +80,7 @@ func (s *Service) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*Move
 	return &MovePlan{Plan: p, Hash: shortHash(&p), Checks: checks, Passed: Passed(checks)}, nil
 }
 
-func (s *Service) slotsToMove(ctx context.Context, req MoveRequest) ([]int, error) {
+func (s Moves) slotsToMove(ctx context.Context, req MoveRequest) ([]int, error) {
 	selected, err := parseSlots(req.Slots)
 	if err != nil {
 		return nil, err
@@ -118,7 +118,7 @@ func (s *Service) slotsToMove(ctx context.Context, req MoveRequest) ([]int, erro
 
 // StartMove plans a move again and records it. Nothing moves before Drive. planned, if not nil, receives the plan even if its preflight fails.
 // If hash is not empty, the plan must have that hash.
-func (s *Service) StartMove(ctx context.Context, a Actor, req MoveRequest, hash string, planned func(*MovePlan)) (*Operation, error) {
+func (s Moves) StartMove(ctx context.Context, a Actor, req MoveRequest, hash string, planned func(*MovePlan)) (*Operation, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}

@@ -40,8 +40,8 @@ func (w *testedWorld) Canary(ctx context.Context, region string, n int) error {
 	return err
 }
 
-func (s *Service) operation(a Actor, id string) *Operation {
-	op := &Operation{ID: id, service: s, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions}}
+func (s Moves) operation(a Actor, id string) *Operation {
+	op := &Operation{ID: id, service: s.Service, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions}}
 	op.conductor.World = op.world
 	op.conductor.CatchUp = op.prepareReplicas
 	return op
@@ -97,7 +97,7 @@ func (op *Operation) Drive(ctx context.Context, progress func(string)) (*Result,
 
 // Conclude returns the next step after an operation. It fails if the operation was aborted, or if moved accounts are still unusable
 // after accountsWait (0 means 30 seconds). After a failover it also waits until the transactions in doubt are listed.
-func (s *Service) Conclude(ctx context.Context, r *failover.Run, accountsWait time.Duration) (Action, error) {
+func (s Moves) Conclude(ctx context.Context, r *failover.Run, accountsWait time.Duration) (Action, error) {
 	next := Action{Kind: VerifyRegions}
 	if r.Plan.Kind == failover.Forced && len(r.Batches) > 0 {
 		next = Action{Kind: ListInDoubt, Region: r.Plan.To}
@@ -110,7 +110,7 @@ func (s *Service) Conclude(ctx context.Context, r *failover.Run, accountsWait ti
 	case failover.Paused:
 		next = Action{Kind: Resume}
 	case failover.Done:
-		unusable := s.checkMovedAccounts(ctx, r, cmp.Or(accountsWait, defaultAccountsWait))
+		unusable := s.Accounts().checkMovedAccounts(ctx, r, cmp.Or(accountsWait, defaultAccountsWait))
 		if next.Kind == ListInDoubt {
 			if err := s.awaitDoubts(ctx, &r.Plan); err != nil && unusable != nil {
 				unusable = fmt.Errorf("%w\nthe list of transactions in doubt may be incomplete: %s", unusable, text.Escape(err.Error()))
@@ -127,7 +127,7 @@ func (s *Service) Conclude(ctx context.Context, r *failover.Run, accountsWait ti
 }
 
 // LoadOperation reads an operation. The empty id means the one in progress.
-func (s *Service) LoadOperation(ctx context.Context, id string) (*failover.Run, error) {
+func (s Moves) LoadOperation(ctx context.Context, id string) (*failover.Run, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	run, err := s.conductor(Actor{}).Load(ctx, id)
@@ -153,7 +153,7 @@ type StatusChange struct {
 
 // ChangeStatus records a change of status. Drive the returned operation unless it is nil. There can be one even with an error,
 // because an operation that has ended may still hold the lock.
-func (s *Service) ChangeStatus(ctx context.Context, a Actor, change StatusChange) (*Operation, error) {
+func (s Moves) ChangeStatus(ctx context.Context, a Actor, change StatusChange) (*Operation, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -188,7 +188,7 @@ const Switch, Switched = "switch", "switched"
 
 // Unswitched returns the latest operation if it is a completed failover whose traffic switch is not in the audit, or else nil.
 // The switch runs after the lock is released, so that payments do not wait for it.
-func (s *Service) Unswitched(ctx context.Context) (*failover.Run, error) {
+func (s Moves) Unswitched(ctx context.Context) (*failover.Run, error) {
 	c := s.conductor(Actor{})
 	runs, err := c.Runs(ctx)
 	if err != nil || len(runs) == 0 {
@@ -215,7 +215,7 @@ type Progress struct {
 }
 
 // Progress reads an operation and its audit lines.
-func (s *Service) Progress(ctx context.Context, id string) (*Progress, error) {
+func (s Moves) Progress(ctx context.Context, id string) (*Progress, error) {
 	run, err := s.LoadOperation(ctx, id)
 	if err != nil {
 		return nil, err

@@ -21,7 +21,7 @@ func TestTheLoserOfARaceLearnsWhoHoldsTheLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.ID = "late"
-	err := s.operation(Actor{Name: "late"}, p.ID).start(t.Context(), p)
+	err := s.Moves().operation(Actor{Name: "late"}, p.ID).start(t.Context(), p)
 	want := conduct.ErrBusy.Error() + ": handover held by test since " + at.UTC().Format(time.RFC3339) + ", of 1 slots from east to west"
 	if CodeOf(err) != Busy || !errors.Is(err, conduct.ErrBusy) || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)

@@ -34,7 +34,7 @@ func planFormat(p *registry.Participant, readable int, isNew, upgrade bool) erro
 }
 
 // markFormat has every endpoint record p.Format in its database. It must succeed before p is stored.
-func (s *Service) markFormat(ctx context.Context, p *registry.Participant) error {
+func (s Registry) markFormat(ctx context.Context, p *registry.Participant) error {
 	if p.Format == 0 {
 		return nil
 	}
@@ -51,7 +51,7 @@ func (s *Service) markFormat(ctx context.Context, p *registry.Participant) error
 
 // enableHistory has every endpoint mark its database for compaction. It must succeed before p is stored.
 // If a database user may not do that, the participant keeps its history, unless the operator has asked for the upgrade.
-func (s *Service) enableHistory(ctx context.Context, p *registry.Participant, required bool) error {
+func (s Registry) enableHistory(ctx context.Context, p *registry.Participant, required bool) error {
 	if !p.Compacts {
 		return nil
 	}

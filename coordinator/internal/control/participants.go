@@ -13,19 +13,8 @@ import (
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
-// Participants lists the registered participants.
-func (s *Service) Participants(ctx context.Context) ([]registry.Participant, error) {
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	table, err := registry.Load(ctx, s.Arbiter)
-	if err != nil {
-		return nil, err
-	}
-	return append([]registry.Participant{}, table.All()...), nil
-}
-
 // Participant returns one registered participant.
-func (s *Service) Participant(ctx context.Context, name string) (*registry.Participant, error) {
+func (s Registry) Participant(ctx context.Context, name string) (*registry.Participant, error) {
 	all, err := s.Participants(ctx)
 	if err != nil {
 		return nil, err
@@ -60,7 +49,7 @@ type Registration struct {
 }
 
 // SetParticipant probes a participant's endpoints and registers it.
-func (s *Service) SetParticipant(ctx context.Context, a Actor, req ParticipantRequest) (*Registration, error) {
+func (s Registry) SetParticipant(ctx context.Context, a Actor, req ParticipantRequest) (*Registration, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -109,7 +98,7 @@ func (s *Service) SetParticipant(ctx context.Context, a Actor, req ParticipantRe
 	return out, err
 }
 
-func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, req ParticipantRequest) (registry.Participant, error) {
+func (s Registry) planParticipant(ctx context.Context, dep *arbiter.Deployment, req ParticipantRequest) (registry.Participant, error) {
 	p, endpoints := registry.Participant{Name: req.Name}, map[string]string{}
 	table, err := registry.Load(ctx, s.Arbiter)
 	if err != nil {
@@ -168,7 +157,7 @@ func (s *Service) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 }
 
 // RemoveParticipant deletes a registration and returns it.
-func (s *Service) RemoveParticipant(ctx context.Context, a Actor, name string) (*registry.Participant, error) {
+func (s Registry) RemoveParticipant(ctx context.Context, a Actor, name string) (*registry.Participant, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -197,7 +186,7 @@ func lostCapabilities(had, can *registry.Capabilities) string {
 }
 
 // probe returns the capabilities that all of a participant's endpoints have.
-func (s *Service) probe(ctx context.Context, p *registry.Participant) (registry.Capabilities, error) {
+func (s Registry) probe(ctx context.Context, p *registry.Participant) (registry.Capabilities, error) {
 	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true, History: true}
 	for i, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 		can, err := place.Probe(ctx, s.participants(0), p.Endpoints[region])

@@ -52,7 +52,7 @@ func (p *preflight) add(name string, ok bool, format string, args ...any) *Check
 }
 
 // Preflight checks whether the requested slots can move. It changes nothing.
-func (s *Service) Preflight(ctx context.Context, req MoveRequest) ([]Check, error) {
+func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error) {
 	selected, err := parseSlots(req.Slots)
 	if err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (s *Service) Preflight(ctx context.Context, req MoveRequest) ([]Check, erro
 		return nil, err
 	}
 	for _, part := range table.All() {
-		can, err := s.probe(ctx, &part)
+		can, err := s.Registry().probe(ctx, &part)
 		effect, ok, action := handoverEffect(&part, &dep, owners, slots, req.To)
 		problem := ""
 		switch {

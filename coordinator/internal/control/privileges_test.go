@@ -11,7 +11,7 @@ import (
 func TestARenamedAdminCannotUseTheirOwnApproval(t *testing.T) {
 	for subject, allowed := range map[string]bool{"issuer 1": false, "issuer 2": true} {
 		plan := &FailoverPlan{Policy: Policy{RequireApproval: true}, Approvals: []Approval{{Who: "ann@old", Subject: "issuer 1"}}}
-		if err := new(Service).checkPolicy(Actor{Name: "ann@new", Subject: subject, Authenticated: true}, plan, ""); (err == nil) != allowed {
+		if err := new(Service).Failovers().checkPolicy(Actor{Name: "ann@new", Subject: subject, Authenticated: true}, plan, ""); (err == nil) != allowed {
 			t.Errorf("%s: %v", subject, err)
 		}
 	}

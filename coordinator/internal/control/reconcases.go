@@ -36,7 +36,7 @@ type SettleCaseRequest struct {
 }
 
 // withCases opens the reconciliation database for one request. It neither creates nor migrates it; lockstep recon does.
-func (s *Service) withCases(ctx context.Context, work func(context.Context, *dayend.Book) error) error {
+func (s Support) withCases(ctx context.Context, work func(context.Context, *dayend.Book) error) error {
 	if s.ReconState == "" {
 		return &Error{Code: NotConfigured, Err: errors.New("this coordinator runs without --recon-state, so it cannot show reconciliation cases")}
 	}
@@ -58,7 +58,7 @@ func (s *Service) withCases(ctx context.Context, work func(context.Context, *day
 }
 
 // Cases lists reconciliation cases.
-func (s *Service) Cases(ctx context.Context, filter CaseFilter) (*CaseList, error) {
+func (s Support) Cases(ctx context.Context, filter CaseFilter) (*CaseList, error) {
 	list, full := &CaseList{Cases: []dayend.Finding{}}, errors.New("the list is full")
 	err := s.withCases(ctx, func(ctx context.Context, b *dayend.Book) error {
 		err := b.Each(ctx, dayend.Filter{Channel: filter.Channel, Day: strings.ReplaceAll(filter.Day, "-", ""), Standing: !filter.All}, func(f dayend.Finding) error {
@@ -80,7 +80,7 @@ func (s *Service) Cases(ctx context.Context, filter CaseFilter) (*CaseList, erro
 }
 
 // Case reads one reconciliation case.
-func (s *Service) Case(ctx context.Context, id string) (f *dayend.Finding, err error) {
+func (s Support) Case(ctx context.Context, id string) (f *dayend.Finding, err error) {
 	err = s.withCases(ctx, func(ctx context.Context, b *dayend.Book) (err error) {
 		f, err = b.Finding(ctx, id)
 		return err
@@ -89,7 +89,7 @@ func (s *Service) Case(ctx context.Context, id string) (f *dayend.Finding, err e
 }
 
 // SettleCase records the decision in the reconciliation's own audit log. It refuses a case whose refund has started.
-func (s *Service) SettleCase(ctx context.Context, a Actor, req SettleCaseRequest) (f *dayend.Finding, err error) {
+func (s Support) SettleCase(ctx context.Context, a Actor, req SettleCaseRequest) (f *dayend.Finding, err error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}

@@ -9,7 +9,7 @@ import (
 
 // UpgradeRecordFormat lets all coordinators write this program's newest record format, and reports whether that is a change.
 // It fails unless every coordinator of every region can read that format.
-func (s *Service) UpgradeRecordFormat(ctx context.Context, a Actor, dryRun bool) (changed bool, err error) {
+func (s Membership) UpgradeRecordFormat(ctx context.Context, a Actor, dryRun bool) (changed bool, err error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	dep, err := s.Arbiter.Deployment(ctx)
@@ -33,7 +33,7 @@ func (s *Service) UpgradeRecordFormat(ctx context.Context, a Actor, dryRun bool)
 }
 
 // checkReadsRecords asks every address of a region. Each answer also covers the coordinators that the regions file does not list.
-func (s *Service) checkReadsRecords(ctx context.Context, region string) error {
+func (s Membership) checkReadsRecords(ctx context.Context, region string) error {
 	statuses := s.Regions.Statuses(ctx, region)
 	if len(statuses) == 0 {
 		return fail(Conflict, Action{}, "nothing was changed: the regions file has no admin address for %s", region)

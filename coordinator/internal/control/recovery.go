@@ -28,7 +28,7 @@ type Abandoned struct {
 }
 
 // Abandon ends the recovery of every slot that was taken from a region. With ConsentRequired and Incomplete it also returns the count.
-func (s *Service) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Abandoned, error) {
+func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Abandoned, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ type Unstopped struct {
 }
 
 // Unstop resumes a stopped slot.
-func (s *Service) Unstop(ctx context.Context, a Actor, req UnstopRequest) (*Unstopped, error) {
+func (s Recovery) Unstop(ctx context.Context, a Actor, req UnstopRequest) (*Unstopped, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -110,7 +110,7 @@ func (s *Service) Unstop(ctx context.Context, a Actor, req UnstopRequest) (*Unst
 	})
 }
 
-func (s *Service) findStop(ctx context.Context, req UnstopRequest) (*replica.SlotStop, error) {
+func (s Recovery) findStop(ctx context.Context, req UnstopRequest) (*replica.SlotStop, error) {
 	if err := s.inFile("region", req.Region); err != nil {
 		return nil, err
 	}

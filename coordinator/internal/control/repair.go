@@ -23,7 +23,7 @@ type RepairRequest struct {
 }
 
 // Repair returns the findings that it tried, also after a failure. Only an audit that cannot be written stops the other repairs.
-func (s *Service) Repair(ctx context.Context, a Actor, req RepairRequest) ([]reconcile.Finding, error) {
+func (s Drift) Repair(ctx context.Context, a Actor, req RepairRequest) ([]reconcile.Finding, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -41,7 +41,7 @@ func (s *Service) Repair(ctx context.Context, a Actor, req RepairRequest) ([]rec
 	return tried, nil
 }
 
-func (s *Service) checkRepairable(ctx context.Context, ids []string) error {
+func (s Drift) checkRepairable(ctx context.Context, ids []string) error {
 	if len(ids) == 0 {
 		return nil
 	}
@@ -62,7 +62,7 @@ func (s *Service) checkRepairable(ctx context.Context, ids []string) error {
 }
 
 // repair continues while it makes progress, because a finding can stand for others that were too many to list.
-func (s *Service) repair(ctx context.Context, a Actor, r *reconcile.Reconciler, req RepairRequest) (tried []reconcile.Finding, failed error) {
+func (s Drift) repair(ctx context.Context, a Actor, r *reconcile.Reconciler, req RepairRequest) (tried []reconcile.Finding, failed error) {
 	seen := map[string]bool{}
 	for progress := true; progress; {
 		all, err := reconcile.List(ctx, s.Arbiter)
@@ -102,7 +102,7 @@ func groupSize(plan []reconcile.Finding) int {
 }
 
 // repairGroup writes one audit line before its repairs and one after. fatal means that ctx has ended or the audit cannot be written.
-func (s *Service) repairGroup(ctx context.Context, a Actor, r *reconcile.Reconciler, group []reconcile.Finding, pause time.Duration) (tried []reconcile.Finding, failed, fatal error) {
+func (s Drift) repairGroup(ctx context.Context, a Actor, r *reconcile.Reconciler, group []reconcile.Finding, pause time.Duration) (tried []reconcile.Finding, failed, fatal error) {
 	if ctx.Err() != nil {
 		return nil, nil, ctx.Err()
 	}
@@ -161,7 +161,7 @@ type Decided struct {
 }
 
 // Decide carries out a decision. With Incomplete it also returns the partial result.
-func (s *Service) Decide(ctx context.Context, a Actor, req DecideRequest) (*Decided, error) {
+func (s Drift) Decide(ctx context.Context, a Actor, req DecideRequest) (*Decided, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -208,7 +208,7 @@ func (s *Service) Decide(ctx context.Context, a Actor, req DecideRequest) (*Deci
 }
 
 // decideAlike continues after a failure. The findings that fail stay quarantined.
-func (s *Service) decideAlike(ctx context.Context, r *reconcile.Reconciler, list []*reconcile.Finding, d reconcile.Decision, out *Decided) (failed error) {
+func (s Drift) decideAlike(ctx context.Context, r *reconcile.Reconciler, list []*reconcile.Finding, d reconcile.Decision, out *Decided) (failed error) {
 	first, tried := list[0], map[string]bool{}
 	for len(list) > 0 {
 		for _, f := range list {

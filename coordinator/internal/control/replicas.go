@@ -4,14 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net/http"
-	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/history"
-	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // prepareReplicas lets the target's replicas catch up before a batch is paused. It retries for as long as the batch itself would.
@@ -83,20 +80,4 @@ func awaitPreviousBatch(ctx context.Context, catchUp history.CatchUp, r *failove
 		}
 	}
 	return nil
-}
-
-func (s *Service) compactingDatabases(ctx context.Context) ([]registry.Participant, error) {
-	all, err := s.databases(ctx)
-	return slices.DeleteFunc(all, func(p registry.Participant) bool { return !p.Compacts }), err
-}
-
-func (s *Service) historyAt(endpoint string) history.Endpoint {
-	return func(ctx context.Context, path string, body []byte) ([]byte, error) {
-		if !history.MayTakeLong(path) {
-			var cancel context.CancelFunc
-			ctx, cancel = s.within(ctx)
-			defer cancel()
-		}
-		return s.callParticipant(ctx, http.MethodPost, endpoint, path, body)
-	}
 }

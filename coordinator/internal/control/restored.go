@@ -21,7 +21,7 @@ type Raised struct {
 
 // RaiseEpochs makes an arbiter safe to use after it was restored from a backup. It raises every epoch above any that a coordinator or
 // participant has seen, and gives each slot to its latest owner. The regions in without are not asked. It is safe to repeat.
-func (s *Service) RaiseEpochs(ctx context.Context, a Actor, without []string, dryRun bool) (*Raised, error) {
+func (s Recovery) RaiseEpochs(ctx context.Context, a Actor, without []string, dryRun bool) (*Raised, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -82,7 +82,7 @@ func (s *Service) RaiseEpochs(ctx context.Context, a Actor, without []string, dr
 }
 
 // changeOwners writes in chunks that stay under etcd's limit of operations per transaction.
-func (s *Service) changeOwners(ctx context.Context, changes []arbiter.Change) error {
+func (s Recovery) changeOwners(ctx context.Context, changes []arbiter.Change) error {
 	for chunk := range slices.Chunk(changes, 20) {
 		if err := s.Arbiter.Change(ctx, chunk...); err != nil {
 			return err
@@ -161,7 +161,7 @@ func raise(dep *arbiter.Deployment, owners *slot.Map, s *seenEpochs) (floor slot
 }
 
 // collectEpochs asks every coordinator and every fenced participant.
-func (s *Service) collectEpochs(ctx context.Context, regions, without []string, seen *seenEpochs) error {
+func (s Recovery) collectEpochs(ctx context.Context, regions, without []string, seen *seenEpochs) error {
 	for _, region := range regions {
 		if slices.Contains(without, region) {
 			continue

@@ -101,7 +101,7 @@ func (r *Retention) compact(ctx context.Context, s *Service, name, endpoint stri
 }
 
 // addRetention completes the regions whose participants compact their history.
-func (s *Service) addRetention(ctx context.Context, regions []Region) {
+func (s Monitor) addRetention(ctx context.Context, regions []Region) {
 	for i := range regions {
 		if err := s.readRow(ctx, retentionTable, regions[i].Region, &regions[i].Retention); err != nil {
 			regions[i].Retention.Paused = "its state could not be read: " + err.Error()
@@ -118,11 +118,11 @@ func (s *Service) checkCompactable(ctx context.Context) error {
 	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost != 0 || o.Status != slot.Active }) {
 		return errors.New("slots are moving or have not recovered")
 	}
-	status, err := s.Status(ctx)
+	status, err := s.Monitor().Status(ctx)
 	if err != nil {
 		return err
 	}
-	findings, err := s.Findings(ctx, false)
+	findings, err := s.Drift().Findings(ctx, false)
 	if err != nil {
 		return err
 	} else if len(findings) > 0 {

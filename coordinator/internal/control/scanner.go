@@ -50,7 +50,7 @@ type scannerState struct {
 }
 
 // DriftStatus reads the scanner's state and counts the findings.
-func (s *Service) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
+func (s Drift) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	for _, name := range []string{scannerName, ""} {
@@ -170,7 +170,7 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(paused bool
 	req := WatchRequest{ScanRequest: DefaultScanRequest(), Share: sc.Share, Window: max(time.Minute, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interval: sc.Interval}
 	req.SinceMillis = req.Window.Milliseconds() // The second pass covers older transactions.
 	problems := map[[2]bool]string{}            // by kind of scan
-	return s.WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, req, func(scan WatchEvent) {
+	return s.Drift().WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, req, func(scan WatchEvent) {
 		if ctx.Err() != nil {
 			return
 		}

@@ -21,7 +21,8 @@ import (
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
-// Service is safe for concurrent use. Without an Arbiter, only Overview, Activity and the transaction methods work.
+// Service has the connections, the authorization and the audit that the tasks in tasks.go share. It is safe for concurrent use.
+// Without an Arbiter, only Support and Monitor.Activity work.
 type Service struct {
 	File    *topology.File
 	Arbiter *arbiter.Arbiter

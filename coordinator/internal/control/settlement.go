@@ -39,7 +39,7 @@ type Settlement struct {
 }
 
 type settleRun struct {
-	*Service
+	Recovery
 	SettleRequest
 	actor   Actor
 	pending map[string]*Divergent
@@ -51,7 +51,7 @@ type settleRun struct {
 
 // Settle posts the missing branches in every region and verifies them. It is safe to repeat. After a failure it also returns the partial results.
 // It works in rounds: a returning region reports its decisions slot by slot, and one settlement may fund another.
-func (s *Service) Settle(ctx context.Context, a Actor, req SettleRequest) (*Settlement, error) {
+func (s Recovery) Settle(ctx context.Context, a Actor, req SettleRequest) (*Settlement, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -189,7 +189,7 @@ func (r *settleRun) settleOne(ctx context.Context, d *Divergent) error {
 }
 
 // recovered fails while a slot is recovering, a replica is stalled, an account is unusable, or an at-risk policy is still in force.
-func (s *Service) recovered(ctx context.Context) (recovering int, err error) {
+func (s Recovery) recovered(ctx context.Context) (recovering int, err error) {
 	owners, err := s.owners(ctx)
 	if err != nil {
 		return slot.Count, err
@@ -224,14 +224,14 @@ func (s *Service) recovered(ctx context.Context) (recovering int, err error) {
 	}
 	for region, slots := range taken {
 		if err == nil {
-			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.checkAccounts(ctx, region, owners, slots, 0, sampleAccounts))
+			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.Accounts().checkAccounts(ctx, region, owners, slots, 0, sampleAccounts))
 		}
 	}
 	return recovering, err
 }
 
 // MarkSettled records that an operator settled a transaction by hand. It posts nothing, and returns the regions that have its records.
-func (s *Service) MarkSettled(ctx context.Context, a Actor, gid, note string, dryRun bool) ([]string, error) {
+func (s Recovery) MarkSettled(ctx context.Context, a Actor, gid, note string, dryRun bool) ([]string, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -260,7 +260,7 @@ func (s *Service) MarkSettled(ctx context.Context, a Actor, gid, note string, dr
 	return slices.Sorted(maps.Keys(d.ids)), nil
 }
 
-func (s *Service) settledByHand(ctx context.Context, gid string) (*Divergent, error) {
+func (s Recovery) settledByHand(ctx context.Context, gid string) (*Divergent, error) {
 	all, err := s.Divergences(ctx)
 	if err != nil {
 		return nil, err

@@ -18,7 +18,7 @@ import (
 
 // This file has the requests that settle one divergence. Each is safe to repeat.
 
-func (s *Service) settlementStep(ctx context.Context, region, method, path, gid string, body []byte) (result settlement.Result, err error) {
+func (s Recovery) settlementStep(ctx context.Context, region, method, path, gid string, body []byte) (result settlement.Result, err error) {
 	raw, err := s.Regions.InTurn(ctx, region, method, withGid(path, gid), body)
 	if err == nil {
 		err = json.Unmarshal(raw, &result)
@@ -30,7 +30,7 @@ func (s *Service) settlementStep(ctx context.Context, region, method, path, gid 
 }
 
 // overrule records the commit in every region. The owner is last, because its answer ends the divergence.
-func (s *Service) overrule(ctx context.Context, d *Divergent, committed []byte) error {
+func (s Recovery) overrule(ctx context.Context, d *Divergent, committed []byte) error {
 	if err := s.finishAbort(ctx, d); err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (s *Service) overrule(ctx context.Context, d *Divergent, committed []byte) 
 }
 
 // finishAbort ends the cancels of confirmed branches. It asks every coordinator of the owner, since only one drives the transaction.
-func (s *Service) finishAbort(ctx context.Context, d *Divergent) error {
+func (s Recovery) finishAbort(ctx context.Context, d *Divergent) error {
 	for {
 		tx, err := s.atOwner(ctx, d)
 		if err != nil || tx.Phase != "aborting" {
@@ -63,7 +63,7 @@ func (s *Service) finishAbort(ctx context.Context, d *Divergent) error {
 
 // checkOutcome fails until the owner reports the settled outcome and has no confirm or cancel pending.
 // Messages may wait for the end of the recovery.
-func (s *Service) checkOutcome(ctx context.Context, d *Divergent, overruled bool) error {
+func (s Recovery) checkOutcome(ctx context.Context, d *Divergent, overruled bool) error {
 	tx, err := s.atOwner(ctx, d)
 	if err != nil {
 		return err
@@ -82,7 +82,7 @@ func (s *Service) checkOutcome(ctx context.Context, d *Divergent, overruled bool
 }
 
 // closeRecords closes a transaction's divergence records, which lets its slot recover.
-func (s *Service) closeRecords(ctx context.Context, d *Divergent, text string) error {
+func (s Recovery) closeRecords(ctx context.Context, d *Divergent, text string) error {
 	for _, region := range slices.Sorted(maps.Keys(d.ids)) {
 		for _, id := range d.ids[region] {
 			body, err := json.Marshal(replica.SettleRequest{ID: id, Text: text})
@@ -98,7 +98,7 @@ func (s *Service) closeRecords(ctx context.Context, d *Divergent, text string) e
 }
 
 // checkUnrestricted fails until a region has lifted the at-risk policy of slots.
-func (s *Service) checkUnrestricted(ctx context.Context, region string, slots []int) (err error) {
+func (s Recovery) checkUnrestricted(ctx context.Context, region string, slots []int) (err error) {
 	slots = slices.Clone(slots)
 	for _, base := range s.Regions.Addresses(region) {
 		var status engine.AdoptionStatus

@@ -14,7 +14,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/failover"
-	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -82,12 +81,12 @@ func (r *Region) Exposed() uint64 {
 }
 
 // Status asks the arbiter, every coordinator and every participant.
-func (s *Service) Status(ctx context.Context) (*Status, error) {
+func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	regions, owners, err := s.regions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	s.addBlocked(ctx, regions)
+	s.Accounts().addBlocked(ctx, regions)
 	s.addRetention(ctx, regions)
 	out := &Status{Regions: regions}
 	for _, owner := range owners {
@@ -96,7 +95,7 @@ func (s *Service) Status(ctx context.Context) (*Status, error) {
 	if out.Operation, err = s.current(ctx); err != nil {
 		return nil, err
 	}
-	if out.Drift, err = s.DriftStatus(ctx); err != nil { // The other results must survive unreadable findings.
+	if out.Drift, err = s.Drift().DriftStatus(ctx); err != nil { // The other results must survive unreadable findings.
 		out.Drift.Problem = err.Error()
 	}
 	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift)
@@ -104,14 +103,14 @@ func (s *Service) Status(ctx context.Context) (*Status, error) {
 }
 
 // regions asks the arbiter and every coordinator.
-func (s *Service) regions(ctx context.Context) ([]Region, *slot.Map, error) {
+func (s Monitor) regions(ctx context.Context) ([]Region, *slot.Map, error) {
 	return s.readRegions(ctx, s.region)
 }
 
 // regionReader is region or servingRegion.
 type regionReader func(ctx context.Context, name string) Region
 
-func (s *Service) readRegions(ctx context.Context, read regionReader) ([]Region, *slot.Map, error) {
+func (s Monitor) readRegions(ctx context.Context, read regionReader) ([]Region, *slot.Map, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	dep, err := s.Arbiter.Deployment(ctx)
@@ -147,7 +146,7 @@ func (s *Service) readRegions(ctx context.Context, read regionReader) ([]Region,
 
 // settledRegions repeats readRegions for up to Timeout while a dependency fails whose check is not waived.
 // A probe's result can be some seconds old, so a service that has just recovered may still be reported.
-func (s *Service) settledRegions(ctx context.Context, read regionReader, waived []string) ([]Region, *slot.Map, error) {
+func (s Monitor) settledRegions(ctx context.Context, read regionReader, waived []string) ([]Region, *slot.Map, error) {
 	counts := func(failed Check) bool { return !slices.Contains(waived, strings.Fields(failed.Name)[0]) }
 	for deadline := time.Now().Add(s.Timeout); ; {
 		regions, owners, err := s.readRegions(ctx, read)
@@ -162,11 +161,6 @@ func (s *Service) settledRegions(ctx context.Context, read regionReader, waived 
 			return nil, nil, err
 		}
 	}
-}
-
-// region asks all of a region's coordinators, because each knows only its own transactions and partitions. It counts no slots.
-func (s *Service) region(ctx context.Context, name string) Region {
-	return mergeStatuses(name, s.Regions.Statuses(ctx, name))
 }
 
 func mergeStatuses(name string, results []adminclient.CoordinatorStatus) Region {
@@ -256,26 +250,6 @@ func (r *Region) failures(needed func(origin string) bool) []Check {
 		}
 	}
 	return out
-}
-
-// current returns the operation that holds the lock, or nil.
-func (s *Service) current(ctx context.Context) (*failover.Run, error) {
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	run, err := s.conductor(Actor{}).Load(ctx, "")
-	if errors.Is(err, conduct.ErrNone) {
-		return nil, nil
-	}
-	return &run, err
-}
-
-// inProgress describes the operation that holds the lock or has slots in transit. It returns "" if there is none.
-func (s *Service) inProgress(ctx context.Context, owners *slot.Map) (string, error) {
-	run, err := s.current(ctx)
-	if err != nil {
-		return "", err
-	}
-	return progressText(run, owners), nil
 }
 
 func progressText(run *failover.Run, owners *slot.Map) string {

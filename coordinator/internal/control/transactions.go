@@ -34,13 +34,13 @@ func fromAdmin(err error) error {
 }
 
 // Coordinators describes the coordinators of the local region.
-func (s *Service) Coordinators(ctx context.Context) (*admin.Status, error) {
+func (s Support) Coordinators(ctx context.Context) (*admin.Status, error) {
 	out := &admin.Status{}
 	return out, fromAdmin(s.Local.Do(ctx, http.MethodGet, "/v1/status", nil, nil, out))
 }
 
 // Transactions returns one page of a region's transactions. filter holds the parameters of GET /v1/transactions.
-func (s *Service) Transactions(ctx context.Context, a Actor, region string, filter url.Values) (*admin.List, error) {
+func (s Support) Transactions(ctx context.Context, a Actor, region string, filter url.Values) (*admin.List, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	out := &admin.List{}
@@ -69,7 +69,7 @@ func (s *Service) Transactions(ctx context.Context, a Actor, region string, filt
 }
 
 // Transaction returns a transaction of any region, with its branches and its timeline.
-func (s *Service) Transaction(ctx context.Context, gid string) (*admin.Transaction, error) {
+func (s Support) Transaction(ctx context.Context, gid string) (*admin.Transaction, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	out := &admin.Transaction{}
@@ -104,12 +104,12 @@ type BulkItem struct {
 }
 
 // Retry retries transactions.
-func (s *Service) Retry(ctx context.Context, a Actor, req RetryRequest) (*BulkResult, error) {
+func (s Support) Retry(ctx context.Context, a Actor, req RetryRequest) (*BulkResult, error) {
 	return s.bulk(ctx, a, req.Gids, http.MethodPost, "/v1/transaction/retry", url.Values{})
 }
 
 // Resolve resolves transactions.
-func (s *Service) Resolve(ctx context.Context, a Actor, req ResolveRequest) (*BulkResult, error) {
+func (s Support) Resolve(ctx context.Context, a Actor, req ResolveRequest) (*BulkResult, error) {
 	query := url.Values{"decision": {req.Decision}, "reason": {req.Reason}}
 	switch {
 	case req.Decision != "commit" && req.Decision != "abort":
@@ -123,7 +123,7 @@ func (s *Service) Resolve(ctx context.Context, a Actor, req ResolveRequest) (*Bu
 }
 
 // bulk calls the local coordinator, which logs each change under the caller's name. That works without the arbiter.
-func (s *Service) bulk(ctx context.Context, a Actor, gids []string, method, path string, query url.Values) (*BulkResult, error) {
+func (s Support) bulk(ctx context.Context, a Actor, gids []string, method, path string, query url.Values) (*BulkResult, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}

@@ -15,7 +15,7 @@ import (
 )
 
 // Verify runs a test transaction in some slots of every region, and checks replication and the accounts.
-func (s *Service) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Check, error) {
+func (s Monitor) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Check, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
@@ -42,7 +42,7 @@ func (s *Service) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Ch
 				checks = append(checks, s.awaitReplication(ctx, written, r.Region, to.Region))
 			}
 		}
-		accounts, err := s.accountChecks(ctx, &r, regions, owners)
+		accounts, err := s.Accounts().accountChecks(ctx, &r, regions, owners)
 		if err != nil {
 			return nil, err
 		}
@@ -55,7 +55,7 @@ func (s *Service) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Ch
 }
 
 // testWrites returns the event number of the test transaction in each slot. Older coordinators report 0.
-func (s *Service) testWrites(ctx context.Context, r *Region, owners *slot.Map, most int) (map[int]uint64, Check) {
+func (s Monitor) testWrites(ctx context.Context, r *Region, owners *slot.Map, most int) (map[int]uint64, Check) {
 	check := Check{Name: "writes in " + r.Region, OK: true}
 	if r.failedOver() {
 		check.Text = fmt.Sprintf("none: the region failed, %d slots were taken from it and it owns none", r.Lost)
@@ -80,7 +80,7 @@ func (s *Service) testWrites(ctx context.Context, r *Region, owners *slot.Map, m
 }
 
 // awaitReplication waits until the journal of region to has the test transactions of region from.
-func (s *Service) awaitReplication(ctx context.Context, written map[int]uint64, from, to string) Check {
+func (s Monitor) awaitReplication(ctx context.Context, written map[int]uint64, from, to string) Check {
 	check := Check{Name: fmt.Sprintf("replication from %s to %s", from, to)}
 	if slices.Contains(slices.Collect(maps.Values(written)), 0) {
 		check.Waived, check.Text = true, "not checked, because "+from+" runs an older release"

@@ -22,12 +22,12 @@ func (c *call) info(none) (Info, error) {
 	return info, nil
 }
 
-func (c *call) coordinators(none) (*admin.Status, error) { return c.Coordinators(c.ctx) }
+func (c *call) coordinators(none) (*admin.Status, error) { return c.Support().Coordinators(c.ctx) }
 
-func (c *call) activity(q regionQuery) (*control.Activity, error) { return c.Activity(c.ctx, q.Region) }
+func (c *call) activity(q regionQuery) (*control.Activity, error) { return c.Monitor().Activity(c.ctx, q.Region) }
 
 func (c *call) transaction(q gidQuery) (*admin.Transaction, error) {
-	return c.Transaction(c.ctx, q.Gid)
+	return c.Support().Transaction(c.ctx, q.Gid)
 }
 
 func (c *call) transactions(q transactionsQuery) (*admin.List, error) {
@@ -38,11 +38,11 @@ func (c *call) transactions(q transactionsQuery) (*admin.List, error) {
 	if q.Stuck {
 		filter.Set("stuck", strconv.Itoa(engine.StuckFails))
 	}
-	return c.Transactions(c.ctx, c.actor, q.Region, filter)
+	return c.Support().Transactions(c.ctx, c.actor, q.Region, filter)
 }
 
 func (c *call) status(none) (*control.Status, error) {
-	status, err := c.Status(c.ctx)
+	status, err := c.Monitor().Status(c.ctx)
 	if err == nil && c.viewer() {
 		control.MaskStatus(status)
 	}
@@ -69,13 +69,13 @@ func (c *call) maskChecks(checks []control.Check) {
 }
 
 func (c *call) preflight(req control.MoveRequest) ([]control.Check, error) {
-	checks, err := c.Preflight(c.ctx, req)
+	checks, err := c.Monitor().Preflight(c.ctx, req)
 	c.maskChecks(checks)
 	return checks, err
 }
 
 func (c *call) planMove(req control.MoveRequest) (*control.MovePlan, error) {
-	plan, err := c.PlanMove(c.ctx, c.actor, req)
+	plan, err := c.Moves().PlanMove(c.ctx, c.actor, req)
 	if err == nil {
 		c.maskChecks(plan.Checks)
 	}
@@ -91,15 +91,15 @@ func (c *call) started(op *control.Operation, err error) (Started, error) {
 }
 
 func (c *call) startMove(req startMove) (Started, error) {
-	return c.started(c.StartMove(c.ctx, c.actor, req.MoveRequest, req.Plan, nil))
+	return c.started(c.Moves().StartMove(c.ctx, c.actor, req.MoveRequest, req.Plan, nil))
 }
 
 func (c *call) startFailover(req startFailover) (Started, error) {
-	return c.started(c.StartFailover(c.ctx, c.actor, req.FailoverRequest, req.Consent, nil))
+	return c.started(c.Failovers().StartFailover(c.ctx, c.actor, req.FailoverRequest, req.Consent, nil))
 }
 
 func (c *call) approveFailover(req startFailover) (*control.Approval, error) {
-	return c.ApproveFailover(c.ctx, c.actor, req.FailoverRequest, req.Consent, nil)
+	return c.Failovers().ApproveFailover(c.ctx, c.actor, req.FailoverRequest, req.Consent, nil)
 }
 
 func changeStatus(to failover.Status) func(*call, statusChange) (Started, error) {
@@ -107,7 +107,7 @@ func changeStatus(to failover.Status) func(*call, statusChange) (Started, error)
 		if req.Leave && to != failover.Aborting {
 			return Started{}, badRequest("leave", "only an abort takes this field")
 		}
-		op, err := c.ChangeStatus(c.ctx, c.actor, control.StatusChange{ID: c.id, To: to, Leave: req.Leave, Why: req.Why})
+		op, err := c.Moves().ChangeStatus(c.ctx, c.actor, control.StatusChange{ID: c.id, To: to, Leave: req.Leave, Why: req.Why})
 		if op != nil {
 			c.drive(op)
 		}
@@ -116,7 +116,7 @@ func changeStatus(to failover.Status) func(*call, statusChange) (Started, error)
 }
 
 func (c *call) progress(none) (*control.Progress, error) {
-	progress, err := c.Progress(c.ctx, c.id)
+	progress, err := c.Moves().Progress(c.ctx, c.id)
 	if err == nil && c.viewer() {
 		control.MaskRun(progress.Run)
 		control.MaskAudit(progress.Steps)
@@ -125,21 +125,21 @@ func (c *call) progress(none) (*control.Progress, error) {
 }
 
 func (c *call) outcome(none) (Outcome, error) {
-	run, err := c.LoadOperation(c.ctx, c.id)
+	run, err := c.Moves().LoadOperation(c.ctx, c.id)
 	if err != nil {
 		return Outcome{}, err
 	}
 	if !run.Status.Ended() {
 		return Outcome{}, &control.Error{Code: control.Busy, Err: fmt.Errorf("operation %s is still %s", c.id, run.Status)}
 	}
-	next, err := c.Conclude(c.ctx, run, 5*time.Second)
+	next, err := c.Moves().Conclude(c.ctx, run, 5*time.Second)
 	if err != nil {
 		return Outcome{Problem: access.MaskURLs(err.Error()), Next: problemOf(err).Action}, nil
 	}
 	return Outcome{OK: true, Next: next}, nil
 }
 
-func (c *call) divergences(none) (*control.Divergences, error) { return c.Divergences(c.ctx) }
+func (c *call) divergences(none) (*control.Divergences, error) { return c.Recovery().Divergences(c.ctx) }
 
 func (c *call) participants(none) ([]Participant, error) {
 	list, err := c.Participants(c.ctx)
@@ -154,7 +154,7 @@ func (c *call) participants(none) ([]Participant, error) {
 }
 
 func (c *call) findings(q findingsQuery) ([]Finding, error) {
-	list, err := c.Findings(c.ctx, q.All)
+	list, err := c.Drift().Findings(c.ctx, q.All)
 	out := make([]Finding, len(list))
 	for i := range list {
 		out[i].Options = list[i].Options() // It reads the evidence.

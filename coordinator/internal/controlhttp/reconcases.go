@@ -6,7 +6,7 @@ import (
 )
 
 func (c *call) reconCases(filter control.CaseFilter) (*control.CaseList, error) {
-	list, err := c.Cases(c.ctx, filter)
+	list, err := c.Support().Cases(c.ctx, filter)
 	if err == nil && c.viewer() {
 		for i := range list.Cases {
 			control.MaskCase(&list.Cases[i])
@@ -16,7 +16,7 @@ func (c *call) reconCases(filter control.CaseFilter) (*control.CaseList, error) 
 }
 
 func (c *call) reconCase(none) (*dayend.Finding, error) {
-	f, err := c.Case(c.ctx, c.id)
+	f, err := c.Support().Case(c.ctx, c.id)
 	if err == nil && c.viewer() {
 		control.MaskCase(f)
 	}
