@@ -14,8 +14,23 @@ fields:
   currency: {title: Gross Currency}
   zone: {title: TimeZone}
   time: {title: Creation Date}
-# Other types, such as Chargeback, open a case.
-states: {Settled: paid, Refunded: refund, Fee: ignore, MerchantPayout: ignore, InvoiceDeduction: ignore, DepositCorrection: ignore, Balancetransfer: ignore}
+  net_currency: {title: Net Currency, optional: true} # for lines without a gross amount
+  net_credit: {title: Net Credit (NC), optional: true}
+  net_debit: {title: Net Debit (NC), optional: true}
+states:
+  Settled: paid
+  Refunded: refund
+  RefundedReversed: refund_failed
+  "Chargeback*": dispute
+  SecondChargeback: dispute
+  MiscCosts: fee
+  PaymentCost: fee
+  Fee: ignore # change to fee to open a case for each
+  MerchantPayout: ignore
+  InvoiceDeduction: ignore
+  DepositCorrection: ignore
+  Balancetransfer: ignore
+  "*": other
 amount: major
 time: "2006-01-02 15:04:05"
 zone: Europe/Amsterdam # the time zone of your merchant account

@@ -17,7 +17,7 @@ fields:
   amount: {title: 订单金额（元）, column: 12}
   total: {title: 商家实收（元）, column: 13} # the footer adds up amounts after merchant discounts
   time: {title: 完成时间, column: 6}
-states: {交易: paid, 退款: paid}
+states: {交易: paid, 退款: refund}
 amount: decimal
 currency: CNY
 time: "2006-01-02 15:04:05"
@@ -27,3 +27,5 @@ name: '^\d+_(?P<day>\d{8})(_业务明细\.csv|\.csv\.zip)$'
 member: '_业务明细\.csv$'
 signature: {type: none}
 source: {url: /var/spool/alipay}
+# Set this, so that Lockstep asks the channel before it refunds a payment that the bill lacks.
+# query: {channels_file: /etc/lockstep/channels.yaml}

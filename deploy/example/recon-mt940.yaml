@@ -1,5 +1,5 @@
 # A SWIFT MT940 bank statement, compared with one ledger account. See docs/reference/mapping-files.md.
-# An entry's account owner's reference must equal the ledger's transfer id.
+# An entry's end-to-end id, or else its account owner's reference, must equal the ledger's transfer id.
 channel: bank
 kind: bill
 format: mt940

@@ -10,9 +10,21 @@ fields:
   state: {title: reporting_category}
   amount: {title: gross}
   currency: {title: currency}
+  order_amount: {title: customer_facing_amount, optional: true} # before conversion
+  order_currency: {title: customer_facing_currency, optional: true}
   time: {title: created}
-# Other categories, such as dispute, open a case.
-states: {charge: paid, refund: refund, refund_failure: failed, charge_failure: failed, fee: ignore, tax: ignore, payout: ignore, payout_reversal: ignore}
+states:
+  charge: paid
+  charge_failure: failed
+  refund: refund
+  refund_failure: refund_failed
+  "dispute*": dispute
+  network_cost: fee
+  fee: ignore # change to fee to open a case for each
+  tax: ignore
+  payout: ignore
+  payout_reversal: ignore
+  "*": other
 amount: major
 time: "2006-01-02 15:04:05"
 zone: UTC

@@ -10,7 +10,7 @@ fields:
   time: {from: 36, width: 10}
   amount: {from: 67, width: 12}
   payment: {from: 113, width: 32}
-states: {S22: paid} # purchases; refunds and other transaction codes open a case
+states: {S22: paid, S30: refund, "*": other} # purchases; refunds and other transaction codes open a case
 amount: minor
 currency: CNY
 time: "0102150405" # the year comes from the file's name

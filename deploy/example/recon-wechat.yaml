@@ -19,7 +19,7 @@ fields:
   refund_amount: {title: 申请退款金额, column: 26}
   currency: {title: 货币种类, column: 12}
   time: {title: 交易时间, column: 1}
-states: {SUCCESS: paid, REFUND: paid} # REVOKED is omitted, so that it opens a case
+states: {SUCCESS: paid, REFUND: refund, REVOKED: other}
 # A refund is listed once, when it is accepted.
 refund_states: {SUCCESS: paid, PROCESSING: paid, FAIL: failed, CHANGE: failed}
 amount: decimal
@@ -29,3 +29,5 @@ day_cut: "00:00"
 name: '^wechat_(?P<day>\d{8})\.csv$'
 signature: {type: none}
 source: {url: /var/spool/wechat}
+# Set this, so that Lockstep asks the channel before it refunds a payment that the bill lacks.
+# query: {channels_file: /etc/lockstep/channels.yaml}

@@ -20,3 +20,12 @@ func tuneCollector() {
 		debug.SetMemoryLimit(gcMemoryBytes)
 	}
 }
+
+// reconMemoryBytes keeps garbage from taking a recon command over 512 MB. The statement limits bound its live data.
+const reconMemoryBytes = 400 << 20
+
+func limitReconMemory(args []string) {
+	if len(args) > 0 && args[0] == "recon" && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(reconMemoryBytes)
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control/ordercheck"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
@@ -14,7 +15,7 @@ import (
 
 type reconCompareCmd struct {
 	mappingFlag
-	Statement      []string          `arg:"" help:"The channel's statement for one day. List every part if it has several." type:"path"`
+	Statement      []string          `arg:"" help:"The channel's or bank's statement for one day. List every part if it has several." type:"path"`
 	Orders         string            `help:"Your orders as CSV or xlsx, with the columns order_no, amount or amount_minor, currency, status and paid_at. merchant and refund_no are optional." type:"path" placeholder:"FILE"`
 	OrdersDB       string            `name:"orders-db" help:"Database that holds your orders: postgres://…, mysql://… or sqlite:FILE." placeholder:"URL" env:"LOCKSTEP_RECON_ORDERS_DB"`
 	Query          string            `help:"SELECT statement that returns the columns listed under --orders. It runs in a read-only transaction." placeholder:"SQL"`
@@ -23,6 +24,8 @@ type reconCompareCmd struct {
 	OrdersZone     string            `help:"Time zone of order times that have no offset." default:"UTC" placeholder:"ZONE"`
 	OrdersTime     string            `help:"Go layout of order times that do not start with the year, such as '02.01.2006 15:04'." placeholder:"LAYOUT"`
 	OrdersEncoding string            `help:"Encoding of the orders file, if it is not Unicode." placeholder:"NAME"`
+	OrdersSheet    string            `help:"Worksheet with the orders, if the workbook has several." placeholder:"NAME"`
+	TimeTolerance  time.Duration     `help:"Let an order's time differ from the statement's by this much, if that is more than the mapping's straddle." placeholder:"2h"`
 	Day            string            `help:"The statement's day. Defaults to the day in its name." placeholder:"DAY"`
 	Partial        bool              `help:"Accept the statement of a day that has not ended."`
 	HTML           string            `name:"html" help:"Write the HTML report to this file." default:"report.html" type:"path" placeholder:"FILE"`
@@ -31,8 +34,11 @@ type reconCompareCmd struct {
 
 // Run compares a statement with the user's own orders and writes a report.
 func (c *reconCompareCmd) Run(e *env) error {
-	source := ordercheck.Source{File: c.Orders, Columns: c.Column, Statuses: c.Status, Zone: c.OrdersZone, TimeLayout: c.OrdersTime, Encoding: c.OrdersEncoding}
+	source := ordercheck.Source{File: c.Orders, Columns: c.Column, Statuses: c.Status, Zone: c.OrdersZone, TimeLayout: c.OrdersTime, Encoding: c.OrdersEncoding,
+		Sheet: c.OrdersSheet, Tolerance: c.TimeTolerance}
 	switch {
+	case c.TimeTolerance < 0:
+		return usageError{errors.New("--time-tolerance: it must not be negative")}
 	case c.Orders != "" && c.Query == "":
 	case c.Orders == "" && c.Query != "" && c.OrdersDB != "":
 		source.Database, source.Query = c.OrdersDB, c.Query

@@ -112,7 +112,7 @@ func TestOwnOrdersAreComparedFromCSV(t *testing.T) {
 	w.says(compare(exitFailure, fmt.Sprintf(orders, "A-1"), flags...), `line 4: order "m A-1" is listed as paid twice`)
 	w.says(compare(exitFailure, fmt.Sprintf(orders, "a3"), flags...), "; download.csv line 3 (case", "it may be our order m a3", "m <A-3>")
 	w.says(compare(exitFailure, clean+"m;late;1;done;2024-11-20 21:59\n", flags...), "m late", "next day's statement")
-	w.says(compare(exitOK, clean, append(flags, "--orders-zone", "Europe/Berlin")...), "warning: 3 of 3 matched lines")
+	w.says(compare(exitFailure, clean, append(flags, "--orders-zone", "Europe/Berlin")...), "warning: 3 of 3 matched lines")
 	w.says(compare(exitUsage, clean, "--csv", "orders.csv"), "would overwrite")
 }
 

@@ -111,6 +111,9 @@ func (c *reconRunCmd) tell(e *env, b *dayend.Book, m *channelfile.Mapping, r *da
 	}); err != nil {
 		return err
 	}
+	if m.Kind == channelfile.Business && m.Query == nil && m.Refunds == "" && len(m.Warnings()) == 0 && c.Output == "table" {
+		fmt.Fprintln(e.err, "warning: the mapping has no query, so a payment that a statement omits is refunded without asking the channel; set query or refunds")
+	}
 	if err := c.print(e, r, list); err != nil {
 		return err
 	}
@@ -252,6 +255,13 @@ func (c *reconReportCmd) write(e *env, b *dayend.Book, r *dayend.Run) error {
 	held, err := b.Held(e.ctx, r.Channel, r.Kind)
 	if err != nil {
 		return err
+	}
+	files, err := b.Files(e.ctx, r.Channel, r.Kind, r.Day)
+	if err != nil {
+		return err
+	}
+	for _, f := range files {
+		r.Files = append(r.Files, f.Name)
 	}
 	if c.HTML != "" {
 		if err := writeWhole(c.HTML, func(w io.Writer) error { return dayreport.HTML(w, r, held, all) }); err != nil {

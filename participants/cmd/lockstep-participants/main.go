@@ -38,7 +38,7 @@ type cli struct {
 	Version versionCmd `cmd:"" help:"Print the version."`
 
 	SimulateChannels simulateCmd  `cmd:"" help:"Simulate two card acquirers, WeChat Pay and Alipay on loopback."`
-	Statement        statementCmd `cmd:"" help:"Download a payment channel's statement for one day."`
+	Statement        statementCmd `cmd:"" help:"Download a payment channel's statement for one day. Exits with 3 if the day had no transactions, and with 4 if the statement is not ready."`
 }
 
 type payCmd struct {

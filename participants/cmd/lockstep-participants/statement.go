@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel/channels"
 )
 
@@ -34,7 +35,7 @@ func (c *statementCmd) Run(ctx context.Context, out io.Writer) (err error) {
 	}
 	file, err := account.Statement(ctx, c.Day)
 	if err != nil {
-		return fmt.Errorf("no statement of %s was saved: %w", c.Channel, err)
+		return withStatementExit(fmt.Errorf("no statement of %s was saved: %w", c.Channel, err))
 	}
 	if err := os.MkdirAll(c.Out, 0o700); err != nil {
 		return fmt.Errorf("--out: %w", err)
@@ -44,5 +45,16 @@ func (c *statementCmd) Run(ctx context.Context, out io.Writer) (err error) {
 		return fmt.Errorf("--out: %w", err)
 	}
 	_, err = fmt.Fprintln(out, path)
+	return err
+}
+
+// withStatementExit adds the exit code that tells a scheduler whether to retry.
+func withStatementExit(err error) error {
+	switch {
+	case errors.Is(err, channel.ErrEmptyDay):
+		return errors.Join(err, exitError(3))
+	case errors.Is(err, channel.ErrStatementNotReady):
+		return errors.Join(err, exitError(4))
+	}
 	return err
 }

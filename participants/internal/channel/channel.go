@@ -40,6 +40,12 @@ type Channel interface {
 // ErrNotSent marks a failure before any part of the request left this process.
 var ErrNotSent = errors.New("the request was not sent")
 
+// Statement wraps these errors if the channel says why it has no file.
+var (
+	ErrEmptyDay          = errors.New("the channel has no statement because the day had no transactions")
+	ErrStatementNotReady = errors.New("the channel has not produced the statement yet")
+)
+
 // CodeRefundedByClose marks a Closed order that was paid and that Close refunded, under the order's own ID.
 const CodeRefundedByClose = "refunded_by_cancel"
 

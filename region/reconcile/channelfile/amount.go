@@ -2,8 +2,10 @@ package channelfile
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 	"unicode"
 )
@@ -21,6 +23,40 @@ func exponent(currency string) int {
 	return 2
 }
 
+// Decimal writes minor units with the currency's decimal places, such as 36.50.
+func Decimal(minor int64, currency string) string { return withDecimals(minor, exponent(currency)) }
+
+// Money is Decimal followed by the currency.
+func Money(minor int64, currency string) string { return Decimal(minor, currency) + " " + currency }
+
+func withDecimals(n int64, places int) string {
+	digits, negative := strings.CutPrefix(strconv.FormatInt(n, 10), "-")
+	if places > 0 {
+		digits = strings.Repeat("0", max(0, places+1-len(digits))) + digits
+		digits = digits[:len(digits)-places] + "." + digits[len(digits)-places:]
+	}
+	if negative {
+		return "-" + digits
+	}
+	return digits
+}
+
+var ungrouped = regexp.MustCompile(`^\+?(-?)0*(\d*)(?:[.,](\d*?)0*)?$`)
+
+// plainDecimal reads an amount from a format that never groups digits, so that 45.500 is not ambiguous.
+func plainDecimal(text, currency string) (int64, error) {
+	parts := ungrouped.FindStringSubmatch(strings.TrimSpace(text))
+	if parts == nil || !strings.ContainsAny(text, "0123456789") {
+		return 0, fmt.Errorf("%.40q is not a number", text)
+	}
+	if len(parts[3]) > exponent(currency) {
+		return 0, fmt.Errorf("%.40q has more than %d decimal places", text, exponent(currency))
+	}
+	return scaled([]byte(parts[1]+cmp.Or(parts[2], "0")+"."+parts[3]), exponent(currency))
+}
+
+func (m *Mapping) wholeAmounts() bool { return m.Amount == "minor" || m.Amount == "hundredths" }
+
 // minor reads an amount in minor units.
 func (r *reader) minor(v []byte, currency string) (int64, error) {
 	places := 0
@@ -33,7 +69,7 @@ func (r *reader) minor(v []byte, currency string) (int64, error) {
 	if r.in.sheet != nil {
 		v = sheetNumber(v)
 	}
-	if r.m.Amount == "minor" && bytes.ContainsAny(v, ".,") {
+	if r.m.wholeAmounts() && bytes.ContainsAny(v, ".,") {
 		return 0, fmt.Errorf("%q is not a whole number of minor units; check the mapping's amount", v)
 	}
 	if contradicts(v, currency) {

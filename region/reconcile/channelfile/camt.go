@@ -5,15 +5,15 @@ import (
 	"encoding/xml"
 	"errors"
 	"fmt"
-	"io"
 	"strings"
 	"time"
-
-	"golang.org/x/text/encoding/htmlindex"
 )
 
-// maxCamtElement bounds the memory that one entry, with its batch details, can take.
-const maxCamtElement = 16 << 20
+// These limits bound the memory that one entry, with its batch details, can take.
+const (
+	maxCamtElement = 16 << 20
+	maxCamtDetails = 200_000
+)
 
 type camtAmount struct {
 	Value    string `xml:",chardata"`
@@ -33,6 +33,7 @@ func (d camtDate) day() string {
 
 type camtBalance struct {
 	Type      string     `xml:"Tp>CdOrPrtry>Cd"`
+	Subtype   string     `xml:"Tp>SubTp>Cd"`
 	Amount    camtAmount `xml:"Amt"`
 	Direction string     `xml:"CdtDbtInd"`
 	Date      camtDate   `xml:"Dt"`
@@ -46,91 +47,111 @@ type camtEntry struct {
 		Text string `xml:",chardata"` // up to version 6
 		Code string `xml:"Cd"`
 	} `xml:"Sts"`
-	Booked        camtDate `xml:"BookgDt"`
-	BankReference string   `xml:"AcctSvcrRef"`
-	Details       []struct {
-		EndToEnd      string     `xml:"Refs>EndToEndId"`
-		BankReference string     `xml:"Refs>AcctSvcrRef"`
-		Amount        camtAmount `xml:"Amt"`
-		OldAmount     camtAmount `xml:"AmtDtls>TxAmt>Amt"`
-	} `xml:"NtryDtls>TxDtls"`
+	Booked        camtDate    `xml:"BookgDt"`
+	BankReference string      `xml:"AcctSvcrRef"`
+	ValueDate     camtDate    `xml:"ValDt"`
+	Information   string      `xml:"AddtlNtryInf"`
+	Details       camtDetails `xml:"NtryDtls>TxDtls"`
+}
+
+type camtDetail struct {
+	EndToEnd      string     `xml:"Refs>EndToEndId"`
+	BankReference string     `xml:"Refs>AcctSvcrRef"`
+	Amount        camtAmount `xml:"Amt"`
+	OldAmount     camtAmount `xml:"AmtDtls>TxAmt>Amt"`
+	Direction     string     `xml:"CdtDbtInd"`
+	Information   string     `xml:"RmtInf>Ustrd"`
+}
+
+type camtDetails []*camtDetail
+
+func (list *camtDetails) UnmarshalXML(d *xml.Decoder, start xml.StartElement) error {
+	if len(*list) == maxCamtDetails {
+		return fmt.Errorf("a batch exceeds the limit of %d transactions", maxCamtDetails)
+	}
+	detail := &camtDetail{}
+	*list = append(*list, detail)
+	return d.DecodeElement(detail, &start)
 }
 
 // readCamt streams an ISO 20022 camt.053 document.
 func (r *reader) readCamt() error {
-	in := &limited{r: r.in, check: func(n int64) error {
-		if n > maxCamtElement {
-			return fmt.Errorf("an element has more than %d bytes", maxCamtElement)
+	x := newBoundedXML(r.in, r.in.transcoded)
+	var message pagination
+	err := x.walk(func(start xml.StartElement) error {
+		switch start.Name.Local {
+		case "MsgPgntn":
+			if err := x.decode(&message, start, maxCamtElement); err != nil {
+				return err
+			}
+			return r.bank.messages.add(message)
+		case "Stmt":
+			s := &bankStatement{page: pagination{Number: message.Number}}
+			if err := x.walk(func(child xml.StartElement) error { return r.camtElement(x, child, s) }); err != nil {
+				return err
+			}
+			return r.endStatement(s)
 		}
 		return nil
-	}}
-	d := xml.NewDecoder(in)
-	d.CharsetReader = func(label string, input io.Reader) (io.Reader, error) {
-		if r.in.transcoded {
-			return input, nil
-		}
-		charset, err := htmlindex.Get(label)
-		if err != nil {
-			return nil, err
-		}
-		return charset.NewDecoder().Reader(input), nil
+	})
+	if err != nil {
+		return fmt.Errorf("camt.053: %w", err)
 	}
-	var s *bankStatement
-	for {
-		token, err := d.Token()
-		if errors.Is(err, io.EOF) {
-			return nil
-		}
-		switch t := token.(type) {
-		case xml.StartElement:
-			if t.Name.Local == "Stmt" {
-				s = &bankStatement{}
-			} else if s != nil {
-				in.n = 0
-				err = r.camtElement(d, t, s)
-			}
-		case xml.EndElement:
-			if t.Name.Local == "Stmt" && s != nil {
-				err, s = r.endStatement(s), nil
-			}
-		}
-		if err != nil {
-			return fmt.Errorf("camt.053: %w", err)
-		}
-	}
+	return nil
 }
 
 // camtElement consumes one child of a statement.
-func (r *reader) camtElement(d *xml.Decoder, start xml.StartElement, s *bankStatement) error {
+func (r *reader) camtElement(x *boundedXML, start xml.StartElement, s *bankStatement) error {
+	decode := func(into any) error { return x.decode(into, start, maxCamtElement) }
 	switch start.Name.Local {
+	case "Stmt":
+		return errors.New("a statement is nested in another one")
+	case "StmtPgntn":
+		return decode(&s.page)
+	case "ElctrncSeqNb":
+		var number string
+		err := decode(&number)
+		s.sequence = ordinal(number)
+		return err
 	case "Acct":
 		var account struct {
 			IBAN  string `xml:"Id>IBAN"`
 			Other string `xml:"Id>Othr>Id"`
 		}
-		err := d.DecodeElement(&account, &start)
+		err := decode(&account)
 		s.account = strings.TrimSpace(cmp.Or(account.IBAN, account.Other))
 		return err
 	case "Bal":
 		var b camtBalance
-		err := d.DecodeElement(&b, &start)
-		balance := &bankBalance{strings.TrimSpace(b.Amount.Value), b.Amount.Currency, b.Date.day(), strings.TrimSpace(b.Direction) == "DBIT"}
-		switch strings.TrimSpace(b.Type) {
-		case "OPBD", "PRCD":
-			s.opening = balance
-		case "CLBD":
-			s.closing = balance
-		}
+		err := decode(&b)
+		s.camtBalance(b)
 		return err
 	case "Ntry":
-		line, _ := d.InputPos()
+		line, _ := x.tokens.source.InputPos()
 		var e camtEntry
-		if err := d.DecodeElement(&e, &start); err != nil {
+		if err := decode(&e); err != nil {
 			return err
 		}
 		return r.camtEntry(s, &e, int64(line))
 	}
-	return d.Skip()
+	return x.Skip()
+}
+
+func (s *bankStatement) camtBalance(b camtBalance) {
+	kind := strings.TrimSpace(b.Type)
+	balance := &bankBalance{
+		amount: b.Amount.Value, currency: b.Amount.Currency, date: b.Date.day(),
+		debit: strings.TrimSpace(b.Direction) == "DBIT", interim: kind == "ITBD" || strings.TrimSpace(b.Subtype) == "INTM",
+	}
+	switch {
+	case kind == "OPBD", kind == "PRCD", kind == "ITBD" && s.opening == nil:
+		s.opening = balance
+	case kind == "CLBD", kind == "ITBD" && s.closing == nil:
+		s.closing = balance
+	default:
+		return
+	}
+	s.currency = cmp.Or(s.currency, balance.currency)
 }
 
 // camtEntry delivers an entry, or each transaction of a batch whose details add up to it.
@@ -138,43 +159,60 @@ func (r *reader) camtEntry(s *bankStatement, e *camtEntry, line int64) error {
 	if strings.TrimSpace(cmp.Or(e.Status.Code, e.Status.Text)) != "BOOK" {
 		return nil
 	}
-	date, err := time.ParseInLocation(dayLayout, e.Booked.day(), r.m.zone)
+	day := cmp.Or(e.Booked.day(), e.ValueDate.day())
+	date, err := time.ParseInLocation(dayLayout, day, r.m.zone)
 	direction := strings.TrimSpace(e.Direction)
 	if err != nil || direction != "CRDT" && direction != "DBIT" {
 		return fmt.Errorf("line %d: the entry has no valid BookgDt or CdtDbtInd", line)
 	}
-	part := func(amount camtAmount, references ...string) bankEntry {
-		value, ref := strings.TrimSpace(amount.Value), reference(references...)
-		return bankEntry{line, ref, value, amount.Currency, direction == "DBIT", date, strings.Join([]string{e.Booked.day(), direction, value, amount.Currency, ref}, " ")}
-	}
-	parts := []bankEntry{part(e.Amount, e.BankReference, e.Reference)}
-	if len(e.Details) == 1 {
-		parts[0] = part(e.Amount, e.Details[0].EndToEnd, e.Details[0].BankReference, e.BankReference, e.Reference)
-	} else {
-		var batch []bankEntry
-		for _, detail := range e.Details {
-			batch = append(batch, part(cmp.Or(detail.Amount, detail.OldAmount), detail.EndToEnd, detail.BankReference))
+	details, fallback := e.Details, reference(e.BankReference, e.Reference)
+	if !e.splits() {
+		whole := &camtDetail{}
+		if len(details) == 1 {
+			whole = details[0]
 		}
-		if addsUp(batch, parts[0]) {
-			parts = batch
-		}
+		whole.Amount = e.Amount
+		whole.Direction = direction
+		details = camtDetails{whole}
 	}
-	for _, p := range parts {
-		if err := r.entry(s, p); err != nil {
+	for _, d := range details {
+		part := bankEntry{
+			line: line, endToEnd: reference(d.EndToEnd), fallback: reference(d.BankReference, fallback),
+			amount: strings.TrimSpace(d.Amount.Value), currency: d.Amount.Currency, debit: d.Direction == "DBIT", date: date,
+		}
+		part.raw = strings.TrimSpace(fmt.Sprintf("%s %s %s %s %s %.500s", day, d.Direction, part.amount, part.currency, cmp.Or(part.endToEnd, part.fallback), cmp.Or(d.Information, e.Information)))
+		if err := r.entry(s, part); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func addsUp(parts []bankEntry, total bankEntry) bool {
-	left, err := scaled([]byte(total.amount), exponent(total.currency))
-	for _, p := range parts {
-		n, err := scaled([]byte(p.amount), exponent(p.currency))
-		if err != nil || p.currency != total.currency {
+// splits completes the amount and direction of each detail, and reports whether they add up to the entry.
+func (e *camtEntry) splits() bool {
+	direction := strings.TrimSpace(e.Direction)
+	total, err := signedAmount(e.Amount.Value, e.Amount.Currency, direction == "DBIT")
+	if err != nil || len(e.Details) < 2 {
+		return false
+	}
+	var net, gross int64
+	for _, d := range e.Details {
+		if d.Amount.Currency != e.Amount.Currency {
+			d.Amount = d.OldAmount
+		}
+		d.Direction = cmp.Or(strings.TrimSpace(d.Direction), direction)
+		n, err := signedAmount(d.Amount.Value, d.Amount.Currency, d.Direction == "DBIT")
+		if err != nil || d.Amount.Currency != e.Amount.Currency {
 			return false
 		}
-		left -= n
+		net += n
+		gross += max(n, -n)
 	}
-	return err == nil && left == 0 && len(parts) > 0
+	if gross == max(total, -total) { // the details of a reversal may keep their original direction
+		for _, d := range e.Details {
+			d.Direction = direction
+		}
+		return true
+	}
+	return net == total
 }

@@ -68,14 +68,14 @@ func TestABadLineIsReportedWithItsNumberAndField(t *testing.T) {
 	m := mapping(t, "business")
 	for line, field := range map[string]string{
 		"m,1,,1.505,CNY,SUCCESS,2026-11-20 12:00:00":  "amount",
-		"m,1,,-1.50,CNY,SUCCESS,2026-11-20 12:00:00":  "amount",
+		"m,1,,-0.00,CNY,SUCCESS,2026-11-20 12:00:00":  "amount",
 		"m,1,,1.50,CN¥,SUCCESS,2026-11-20 12:00:00":   "currency",
 		"m,1,,1.50,CNY,Succeeded,2026-11-20 12:00:00": "state",
 		"m,1,,1.50,CNY,SUCCESS,20.11.2026":            "time",
 		"m,1,,1.50,CNY,SUCCESS,":                      "time",
 		"m,1,,,CNY,SUCCESS,2026-11-20 12:00:00":       "amount",
 		"m,1,,1.50,CNY,FAIL,20.11.2026":               "time",
-		"m,,,1.50,CNY,SUCCESS,2026-11-20 12:00:00":    "order_no",
+		"m,,,1.50,CNY,PENDING,2026-11-20 12:00:00":    "order_no",
 		"m,1": "refund",
 		`m,"1,,1.50,CNY,SUCCESS,2026-11-20 12:00:00`:                "quotes",
 		"m,\x01,,1.50,CNY,SUCCESS,2026-11-20 12:00:00":              "order_no",

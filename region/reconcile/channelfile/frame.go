@@ -251,10 +251,10 @@ func (r *reader) says(fr *Frame, field string, v []byte) (err error) {
 		n, err = scaled(v, 0)
 		r.said[field] = before + n
 	default:
-		if r.m.Amount == "minor" {
+		if r.m.wholeAmounts() {
 			n, err = scaled(v, 0)
 		} else {
-			n, err = r.minor(v, cmp.Or(r.m.Currency, r.moneyText))
+			n, err = r.minor(v, cmp.Or(r.m.Currency, r.totalsCurrency, r.moneyText))
 		}
 		r.said[field] = before + n
 	}

@@ -14,12 +14,16 @@ import (
 
 // rowFacts is what the last line said beyond its Line.
 type rowFacts struct {
-	negative     bool // a refund's amount was written with a minus sign
 	ignored      bool
 	hasTotal     bool
 	total        int64 // the amount that counts towards the control totals
 	zone         *time.Location
 	otherAccount string
+	// inRefundColumn marks a line that the control totals count as a refund.
+	inRefundColumn bool
+	// The order's own amount, if the channel converted it.
+	orderAmount   int64
+	orderCurrency string
 }
 
 // line reads a line's fields. The error begins with the field's name.
@@ -48,33 +52,44 @@ func (r *reader) line(text []byte, l *Line) error {
 			break
 		}
 	}
+	r.totalsCurrency = l.Currency
+	if !r.row.hasTotal {
+		r.row.total = l.Amount
+		if r.m.Kind == Bill && l.Debit {
+			r.row.total = -l.Amount
+		}
+	}
 	if r.row.ignored {
 		return nil
 	}
 	return r.complete(l)
 }
 
-// complete refuses a line that names nothing. A refund's amount may be written as what it takes away.
+// complete checks that a line has the values that its type requires.
 func (r *reader) complete(l *Line) error {
-	if l.Refund != "" && l.Amount < 0 {
-		l.Amount, r.row.negative = -l.Amount, true
+	if err := r.classify(l); err != nil {
+		return err
 	}
 	moved := l.State == Paid || r.m.Kind == Bill // what failed or is open may have neither amount nor time
+	if r.m.OwnOrders && l.Amount == 0 {
+		moved = false
+	}
 	switch {
-	case r.m.Kind == Business && l.Payment == "" && (l.Merchant == "" || l.OrderNo == ""):
-		return errors.New("order_no: the line names no order")
 	case moved && l.Amount <= 0:
 		return fmt.Errorf("amount: %d is not positive, and the line is not a refund", l.Amount)
-	case moved && r.m.Kind == Business && l.Debit && l.Refund == "":
-		return errors.New("direction: the line is a debit but names no refund")
 	case l.Currency == "":
 		return errors.New("currency: neither the line nor the mapping names it")
 	case moved && l.TimeMS == 0:
 		return fmt.Errorf("time: it is empty; the layout is %s", r.m.Time)
-	case r.m.Kind == Bill && (l.Account == "" || l.Transfer == ""):
-		return errors.New("transfer: the line names no entry")
+	case r.m.Kind == Bill && l.Account == "":
+		return errors.New("account: the line names no account")
 	}
-	return nil
+	return r.convert(l)
+}
+
+// amountElsewhere reports whether another column may hold the line's amount.
+func (r *reader) amountElsewhere(l *Line) bool {
+	return l.Type != Ordinary || l.Refund != "" && r.m.Has("refund_amount") || r.m.Has("debit_amount")
 }
 
 const textMax = 128
@@ -97,15 +112,21 @@ func (r *reader) value(name string, v []byte, l *Line) (err error) {
 	case "transfer":
 		l.Transfer, err = text(v)
 	case "currency":
-		l.Currency, err = r.currency(v)
+		if len(v) > 0 || l.Type == Ordinary || !r.m.Has("net_currency") {
+			l.Currency, err = r.currency(v)
+		}
 	case "amount":
-		if len(v) > 0 || l.Refund == "" || !r.m.Has("refund_amount") {
+		if len(v) > 0 || !r.amountElsewhere(l) {
 			l.Amount, err = r.minor(v, l.Currency)
 		}
 	case "refund_amount":
-		if l.Refund != "" {
+		if l.isRefund() && (len(v) > 0 || l.State != Failed) {
 			l.Amount, err = r.minor(v, l.Currency)
+		} else {
+			err = r.secondAmount(name, v, l)
 		}
+	case "debit_amount", "net_currency", "net_credit", "net_debit", "order_currency", "order_amount":
+		err = r.secondAmount(name, v, l)
 	case "total":
 		r.row.total, err = r.minor(v, l.Currency)
 		r.row.hasTotal = true
@@ -178,14 +199,36 @@ func integer(v []byte) (n int64, err error) {
 
 // state reads the line's type. If the mapping has a word for refunds, only such lines keep their refund number.
 func (r *reader) state(v []byte, l *Line) error {
-	switch meaning := translate(r.m.States, v); meaning {
+	meaning := translate(r.m.States, v)
+	switch {
+	case r.m.OwnOrders:
+	case meaning == "":
+		meaning = translate(defaultStates, v)
+	case meaning == "other" && len(v) == 0: // the wildcard does not cover a missing value
+		meaning = ""
+	case meaning == "failed" && bytes.HasPrefix(bytes.ToLower(v), []byte("refund")): // the payment itself has not failed
+		meaning = "refund_failed"
+	}
+	switch meaning {
 	case "":
 		return fmt.Errorf("%q is not listed in the mapping's states", v)
 	case "ignore":
 		r.row.ignored, l.Refund = true, ""
-	case "refund":
-		if l.State = Paid; l.Refund == "" {
+	case "dispute", "fee", "other":
+		l.State = Paid
+		l.Type = typesByMeaning[meaning]
+		l.Refund = ""
+	case "refund", "refund_failed":
+		l.State = Paid
+		switch {
+		case l.Refund == "" && r.m.OwnOrders:
 			return fmt.Errorf("%q marks a refund, but the line has no refund number", v)
+		case l.Refund == "":
+			l.Type = typesByMeaning[meaning]
+		case meaning == "refund_failed" && l.Payment == "" && l.OrderNo == "":
+			l.Type = FailedRefund
+		case meaning == "refund_failed":
+			l.State = Failed
 		}
 	default:
 		if l.State = stateNamed(meaning); l.State == Paid && l.Refund != "" && slices.Contains(slices.Collect(maps.Values(r.m.States)), "refund") {

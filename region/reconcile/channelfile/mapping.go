@@ -108,6 +108,13 @@ type Mapping struct {
 	Sheet  string `yaml:"sheet"`
 	// MaxFileBytes limits downloads and unpacked files. Defaults to 4 GiB.
 	MaxFileBytes int64 `yaml:"max_file_bytes"`
+	// MT940Reference is owner to ignore the end-to-end id in :86:. Defaults to end_to_end.
+	MT940Reference string `yaml:"mt940_reference"`
+	// Query makes reconciliation ask the channel before each refund. Refunds is manual to open cases instead of refunding.
+	Query   *Query `yaml:"query"`
+	Refunds string `yaml:"refunds"`
+	// OwnOrders marks an export of our orders. Each row must then be an order or refund, but may be free of charge or have only a date.
+	OwnOrders bool `yaml:"-"`
 
 	decoder    encoding.Encoding // nil is UTF-8
 	memberName *regexp.Regexp
@@ -156,9 +163,9 @@ type Source struct {
 
 // fieldsOf are the fields that a kind has; those with a ! must be mapped.
 var fieldsOf = map[Kind][]string{
-	Business: {"payment", "merchant", "order_no", "refund", "state!", "refund_state", "statement_account", "currency", "amount!", "refund_amount", "total", "direction", "zone", "time!"},
+	Business: {"payment", "merchant", "order_no", "refund", "state!", "refund_state", "statement_account", "currency", "amount!", "refund_amount", "net_currency", "net_credit", "net_debit", "order_currency", "order_amount", "total", "direction", "zone", "time!"},
 	Funds:    {"merchant", "statement_account", "currency", "amount!", "count"},
-	Bill:     {"account", "transfer!", "direction!", "statement_account", "currency", "amount!", "zone", "time!"},
+	Bill:     {"account", "transfer!", "direction", "statement_account", "currency", "amount!", "debit_amount", "zone", "time!"},
 }
 
 // LoadMapping reads a mapping file. An error names the field and what belongs there.
@@ -208,8 +215,8 @@ func (m *Mapping) Check() error {
 	if len(m.Comma) > 4 || strings.ContainsAny(m.Comma, "\"\r\n") {
 		fault("comma", "%q: use one to four bytes without quotes or line breaks", m.Comma)
 	}
-	if m.Amount != "minor" && m.Amount != "decimal" && m.Amount != "major" {
-		fault("amount", "%q: use minor, decimal or major", m.Amount)
+	if !m.wholeAmounts() && m.Amount != "decimal" && m.Amount != "major" {
+		fault("amount", "%q: use minor, hundredths, decimal or major", m.Amount)
 	}
 	if *m.Decimals < 0 || *m.Decimals > 4 {
 		fault("decimals", "%d: 0 to 4 are possible", *m.Decimals)
@@ -242,6 +249,7 @@ func (m *Mapping) Check() error {
 	}
 	m.NoFile.check(fault)
 	m.checkOptions(fault)
+	m.checkQuery(fault)
 	if !m.isBank() {
 		m.checkFields(fault)
 	}
@@ -322,8 +330,8 @@ func (m *Mapping) checkFields(fault func(field, format string, args ...any)) {
 		fault("currency", "set currency or map fields.currency")
 	}
 	for word, state := range m.States {
-		if stateNamed(state) == None && state != "refund" && state != "ignore" {
-			fault("states."+word, "%q: use paid, failed, open, refund or ignore", state)
+		if stateNamed(state) == None && typesByMeaning[state] == Ordinary && state != "ignore" {
+			fault("states."+word, "%q: use paid, failed, open, refund, refund_failed, dispute, fee, other or ignore", state)
 		}
 	}
 	if m.Kind == Business && len(m.States) == 0 {

@@ -27,6 +27,18 @@ func (m *Mapping) checkOptions(fault func(field, format string, args ...any)) {
 	if m.Totals != "" && m.Totals != "none" {
 		fault("totals", "%q: use none, or omit the setting", m.Totals)
 	}
+	if m.Refunds != "" && m.Refunds != "manual" && m.Refunds != "automatic" {
+		fault("refunds", "%q: use automatic or manual", m.Refunds)
+	}
+	if m.MT940Reference != "" && m.MT940Reference != "owner" && m.MT940Reference != "end_to_end" {
+		fault("mt940_reference", "%q: use end_to_end or owner", m.MT940Reference)
+	}
+	if m.Has("order_amount") != m.Has("order_currency") {
+		fault("fields.order_amount", "map it together with fields.order_currency")
+	}
+	if m.Kind == Bill && m.Fields["direction"].Optional {
+		fault("fields.direction", "it cannot be optional; omit it if amounts are signed")
+	}
 	if m.MaxFileBytes < 0 {
 		fault("max_file_bytes", "it must be positive")
 	}
@@ -61,6 +73,9 @@ func (m *Mapping) DayOfCopy(name string) (day string, part int, err error) {
 	names := []string{name, stem + extension}
 	if extension == ".gz" || extension == ".zip" || extension == ".xlsx" {
 		names = append(names, stem, stem+".csv", stem+".CSV")
+		for _, inner := range bankExtensions[m.Format] {
+			names = append(names, stem+inner)
+		}
 	}
 	for _, n := range names {
 		if m.name.MatchString(n) {

@@ -36,6 +36,7 @@ type Line struct {
 	State                              State
 	TimeMS                             int64
 	Count                              int64
+	Type                               LineType
 }
 
 // Bad is a line that cannot be read.
@@ -53,6 +54,8 @@ type Totals struct {
 	Day              string
 	CutMS            int64
 	Opening, Closing *int64 // minor units
+	// A bank statement may say that it has pages outside this file; see CheckPages.
+	LacksEarlierPage, LacksLaterPage bool
 }
 
 const lineMax = 64 << 10
@@ -124,15 +127,16 @@ type reader struct {
 	said    map[string]int64 // by frame fields
 	fields  [][]byte
 	layout
-	in           *content
-	day          string
-	unterminated bool   // the last record has no line ending
-	extraLines   int64  // of the last record, beyond its first
-	joint        string // the mapping's separator for the last record
-	raw          string // the last entry of a bank statement
-	account      string // of a bank statement
-	zones        map[string]*time.Location
-	row          rowFacts
+	in             *content
+	day            string
+	unterminated   bool   // the last record has no line ending
+	extraLines     int64  // of the last record, beyond its first
+	joint          string // the mapping's separator for the last record
+	raw            string // the last entry of a bank statement
+	bank           bankFile
+	totalsCurrency string // of the last line, before conversion
+	zones          map[string]*time.Location
+	row            rowFacts
 	// leading are the unreadable lines before the first good one; see dropTitles.
 	leading                  []Bad
 	started                  bool
@@ -184,20 +188,14 @@ func (r *reader) order(text []byte, n, at int64) error {
 		return r.refuse(text, n, err)
 	}
 	r.started = true
-	amount := l.Amount // as it was written
-	if r.row.negative || m.Kind == Bill && l.Debit {
-		amount = -amount
-	}
-	if r.row.hasTotal {
-		amount = r.row.total
-	}
+	amount := r.row.total
 	r.totals.Sum += amount
 	if l.Debit {
 		r.debits += max(amount, -amount)
 	} else {
 		r.credits += amount
 	}
-	if l.Refund != "" {
+	if l.isRefund() || r.row.inRefundColumn {
 		r.refunds.count++
 		r.refunds.sum += amount
 	}

@@ -1,43 +1,37 @@
 package channelfile
 
 import (
+	"archive/zip"
 	"encoding/csv"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/xuri/excelize/v2"
 )
 
-// maxWorkbookBytes limits an unpacked workbook, because parts of it are held in memory.
+// maxWorkbookBytes limits the unpacked sheets and strings of a workbook.
 const maxWorkbookBytes = 128 << 20
 
 // sheetInfo marks content that came from a workbook, where amounts and times are floating-point numbers.
 type sheetInfo struct{ date1904 bool }
 
 // readSheet converts a worksheet to CSV with one line per row.
-func (m *Mapping) readSheet(c *content, file *io.SectionReader) (_ io.Reader, err error) {
+func (m *Mapping) readSheet(c *content, archive *zip.Reader, packed int64) (io.Reader, error) {
 	if m.Format != "csv" {
 		return nil, fmt.Errorf("the file is an xlsx workbook, but the mapping's format is %s", m.Format)
 	}
-	limit := min(maxWorkbookBytes, m.maxFileBytes(), max(freeExpansion, file.Size()*maxExpansion))
-	if file.Size() > limit {
-		return nil, fmt.Errorf("the xlsx workbook exceeds the limit of %d bytes; export it as CSV", limit)
-	}
-	book, err := excelize.OpenReader(file, excelize.Options{RawCellValue: true, UnzipSizeLimit: limit, UnzipXMLSizeLimit: min(limit, freeExpansion)})
+	limit := min(maxWorkbookBytes, m.maxFileBytes(), max(freeExpansion, packed*maxExpansion))
+	shared, err := c.spool()
 	if err != nil {
+		return nil, err
+	}
+	book := &xlsxFile{archive: archive, left: limit, shared: shared}
+	if err := book.readIndex(); err != nil {
 		return nil, fmt.Errorf("the xlsx workbook cannot be read: %w", err)
 	}
-	defer func() { err = errors.Join(err, book.Close()) }()
-	properties, err := book.GetWorkbookProps()
-	if err != nil {
-		return nil, fmt.Errorf("the xlsx workbook cannot be read: %w", err)
-	}
-	c.sheet, c.transcoded = &sheetInfo{properties.Date1904 != nil && *properties.Date1904}, true
-	sheets := book.GetSheetList()
+	c.sheet, c.transcoded = &sheetInfo{book.date1904}, true
+	sheets := book.sheets
 	if m.Sheet != "" {
 		if !slices.Contains(sheets, m.Sheet) {
 			return nil, fmt.Errorf("sheet: the workbook has no sheet %q, only %q", m.Sheet, sheets)
@@ -66,40 +60,26 @@ func (m *Mapping) readSheet(c *content, file *io.SectionReader) (_ io.Reader, er
 }
 
 // writeSheet returns the number of bytes written, which is 0 for an empty sheet.
-func writeSheet(book *excelize.File, name string, out io.Writer, limit int64) (size int64, err error) {
-	rows, err := book.Rows(name)
-	if err != nil {
-		return 0, err
-	}
-	defer func() { err = errors.Join(err, rows.Error(), rows.Close()) }()
+func writeSheet(book *xlsxFile, name string, out io.Writer, limit int64) (size int64, err error) {
 	var text strings.Builder
 	w := csv.NewWriter(&text)
-	blank, width := 0, 0
-	for rows.Next() {
-		cells, err := rows.Columns(excelize.Options{RawCellValue: true})
-		if err != nil {
-			return 0, err
-		}
-		if len(cells) == 0 {
-			if blank++; blank > excelize.TotalRows {
-				return 0, excelize.ErrMaxRows
-			}
-			continue
-		}
+	previous, width := 0, 0
+	err = book.rows(name, func(number int, cells []string) error {
 		width = max(width, len(cells)) // a workbook omits a row's trailing empty cells
 		text.Reset()
-		text.WriteString(strings.Repeat("\n", blank))
+		text.WriteString(strings.Repeat("\n", number-previous-1))
+		previous = number
 		if err := w.WriteAll([][]string{append(cells, make([]string, width-len(cells))...)}); err != nil {
-			return 0, err
+			return err
 		}
-		if blank, size = 0, size+int64(text.Len()); size > limit {
-			return 0, fmt.Errorf("it exceeds the limit of %d bytes; export it as CSV", limit)
+		size += int64(text.Len())
+		if size > limit {
+			return fmt.Errorf("it exceeds the limit of %d bytes; export it as CSV", limit)
 		}
-		if _, err := io.WriteString(out, text.String()); err != nil {
-			return 0, err
-		}
-	}
-	return size, nil
+		_, err := io.WriteString(out, text.String())
+		return err
+	})
+	return size, err
 }
 
 // sheetNumber rounds a stored number such as 8.9900000000000002 to the 15 digits that a spreadsheet keeps.

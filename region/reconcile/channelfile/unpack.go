@@ -35,6 +35,7 @@ type content struct {
 	transcoded bool // it is UTF-8, whatever the mapping says
 	sheet      *sheetInfo
 	spooled    []*os.File
+	more       []*zip.File // further bank statements in the same archive
 }
 
 func (c *content) close() (err error) {
@@ -213,24 +214,81 @@ func (m *Mapping) unzip(c *content, day string) (io.Reader, error) {
 	}
 	source.left = 2*size + maxZipIndex
 	if slices.ContainsFunc(archive.File, func(f *zip.File) bool { return f.Name == "xl/workbook.xml" }) {
-		return m.readSheet(c, io.NewSectionReader(f, 0, size))
+		return m.readSheet(c, archive, size)
 	}
-	member, err := m.member(archive, day)
+	members, err := m.members(archive, day)
 	if err != nil {
 		return nil, err
 	}
+	var unpacked int64
+	for _, member := range members {
+		unpacked += int64(min(member.UncompressedSize64, 1<<62)) // archive/zip fails a member that is larger than it declares
+		if err := checkExpansion(unpacked, size, m.maxFileBytes()); err != nil {
+			return nil, err
+		}
+	}
+	if len(c.more) > 0 {
+		return nil, errors.New("the zip archive contains another archive besides other statements; unpack it first")
+	}
+	c.more = members[1:]
+	return openMember(members[0])
+}
+
+// nextMember continues with the archive's next bank statement.
+func (m *Mapping) nextMember(c *content) error {
+	member, err := openMember(c.more[0])
+	if err != nil {
+		return err
+	}
+	c.more = c.more[1:]
+	c.transcoded = false
+	c.Reset(member)
+	head, err := c.peek(64)
+	if err != nil {
+		return err
+	}
+	if bytes.HasPrefix(head, []byte("\x1f\x8b")) || bytes.HasPrefix(head, []byte("PK\x03\x04")) {
+		return errors.New("the zip archive contains several compressed files; unpack them first")
+	}
+	return m.recognise(c, head)
+}
+
+func openMember(member *zip.File) (io.Reader, error) {
 	if member.Flags&1 != 0 {
 		return nil, errors.New("the zip archive is password-protected; unpack it first")
-	}
-	// archive/zip fails a member that is larger than it declares.
-	if err := checkExpansion(int64(min(member.UncompressedSize64, 1<<62)), size, m.maxFileBytes()); err != nil {
-		return nil, err
 	}
 	r, err := member.Open()
 	if err != nil {
 		return nil, fmt.Errorf("the zip archive cannot be read: %w", err)
 	}
 	return named{r, "zip"}, nil
+}
+
+var bankExtensions = map[string][]string{formatCamt: {".xml", ".053", ".c53"}, formatMT940: {".sta", ".940", ".mt940", ".swi", ".txt"}}
+
+// members picks the files to read. Only a bank's archive may have several: one for each page, account or currency.
+func (m *Mapping) members(archive *zip.Reader, day string) ([]*zip.File, error) {
+	var files []*zip.File
+	for _, f := range archive.File {
+		name := path.Base(f.Name)
+		inner, _, err := m.DayOf(name)
+		wanted := err == nil || slices.Contains(bankExtensions[m.Format], strings.ToLower(path.Ext(name)))
+		if m.memberName != nil {
+			wanted = m.memberName.MatchString(name)
+		}
+		otherDay := err == nil && day != "" && inner != day
+		if m.isBank() && wanted && !otherDay && !f.FileInfo().IsDir() && !strings.HasPrefix(name, ".") {
+			files = append(files, f)
+		}
+	}
+	if len(files) == 0 {
+		only, err := m.member(archive, day)
+		return []*zip.File{only}, err
+	}
+	slices.SortStableFunc(files, func(x, y *zip.File) int { // page2 precedes page10
+		return cmp.Or(cmp.Compare(len(x.Name), len(y.Name)), cmp.Compare(x.Name, y.Name))
+	})
+	return files, nil
 }
 
 // member picks the only file in an archive, or the one that matches the mapping's member or name.

@@ -16,6 +16,9 @@ func (m *Mapping) Warnings() []string {
 	if m.Totals == "none" && m.Kind != Funds {
 		warnings = append(warnings, "the mapping waives control totals, so an incomplete file cannot be detected")
 	}
+	if m.Refunds == "manual" {
+		warnings = append(warnings, "the mapping sets refunds: manual")
+	}
 	if m.isBank() {
 		warnings = append(warnings, "a bank may book an entry days later or under another reference")
 	}

@@ -172,7 +172,7 @@ func (b *Book) recover(ctx context.Context, ours Ours, f *Finding) error {
 	case k.State == channelfile.Failed:
 		return b.moved(ctx, f, StatusOpen, machine, "refused in our records but paid in the statement; book the order or ask the channel to refund it", nil)
 	case k.Amount != f.Theirs.Amount || k.Currency != f.Theirs.Currency:
-		return b.moved(ctx, f, StatusOpen, machine, fmt.Sprintf("it is paid, with %d %s; theirs is %d %s", k.Amount, k.Currency, f.Theirs.Amount, f.Theirs.Currency), b.ahead(ctx, f))
+		return b.moved(ctx, f, StatusOpen, machine, fmt.Sprintf("it is paid, with %s; theirs is %s", channelfile.Money(k.Amount, k.Currency), channelfile.Money(f.Theirs.Amount, f.Theirs.Currency)), b.ahead(ctx, f))
 	}
 	return b.moved(ctx, f, StatusEnded, machine, "recovered: it is paid", b.ahead(ctx, f))
 }
@@ -200,6 +200,9 @@ func (b *Book) reverse(ctx context.Context, ours Ours, m *channelfile.Mapping, f
 		return err
 	}
 	if err := b.recheck(ctx, ours, m, f, lines); err != nil || f.Status != StatusDue {
+		return err
+	}
+	if err := b.askChannel(ctx, ours, m, f); err != nil || f.Status != StatusDue {
 		return err
 	}
 	id := ReversalID(f)

@@ -104,8 +104,9 @@ func (b *Book) differ(ctx context.Context, was, f *File) (out []Finding, err err
 			return nil, err
 		}
 	}
-	c := comparer{max: amendMost, res: &Result{}}
+	c := comparer{of: of{f.Channel, f.Kind, f.Day}, max: amendMost, res: &Result{}}
 	err = c.pairUp(ctx, sides[0], sides[1], func() {
+		c.amendUnmatchable(f.Digest)
 		now, before := c.t.paid(), c.o.paid()
 		if alike(now, before) {
 			return
@@ -151,9 +152,9 @@ func told(lines []*record) string {
 	text := "no paid line"
 	for i, r := range lines {
 		if i == 0 {
-			text = fmt.Sprintf("%d %s", r.amount, r.currency[:])
+			text = channelfile.Money(r.amount, string(r.currency[:]))
 		} else {
-			text += fmt.Sprintf(", and %d %s", r.amount, r.currency[:])
+			text += ", and " + channelfile.Money(r.amount, string(r.currency[:]))
 		}
 	}
 	return text

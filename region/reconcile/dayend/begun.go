@@ -74,7 +74,7 @@ func (b *Book) lost(ctx context.Context, ours Ours, m *channelfile.Mapping, f *F
 }
 
 // balances finds where a statement does not begin with what the last one ended with: an entry stands in neither.
-func (b *Book) balances(ctx context.Context, at of, p *period, res *Result) error {
+func (b *Book) balances(ctx context.Context, at of, p *period, res *Result, totals []Total) error {
 	if p.first || at.kind != channelfile.Bill {
 		return nil
 	}
@@ -82,13 +82,19 @@ func (b *Book) balances(ctx context.Context, at of, p *period, res *Result) erro
 	if err != nil {
 		return err
 	}
+	money := func(n int64) string {
+		if len(totals) != 1 { // a balance is stored without its currency
+			return fmt.Sprintf("%d minor units", n)
+		}
+		return channelfile.Money(n, totals[0].Currency)
+	}
 	for _, now := range p.files {
 		for _, was := range before {
 			if was.Part != now.Part || was.Closing == nil || now.Opening == nil || *was.Closing == *now.Opening {
 				continue
 			}
 			f := Finding{Class: AmountDiffers, Status: StatusOpen, Key: "balance", File: now.Name, Part: now.Part,
-				Text: fmt.Sprintf("it opens with %d minor units, and %s closed with %d; neither statement explains the difference", *now.Opening, was.Name, *was.Closing)}
+				Text: fmt.Sprintf("it opens with %s, and %s closed with %s; neither statement explains the difference", money(*now.Opening), was.Name, money(*was.Closing))}
 			f.identify(at, fmt.Sprint("opening ", now.Part))
 			res.Findings = append(res.Findings, f)
 		}

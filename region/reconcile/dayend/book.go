@@ -37,6 +37,8 @@ type Book struct {
 	Dir     string
 	// Now is time.Now but in tests.
 	Now func() time.Time
+	// OpaqueReferences applies EscapeReference to the payments of loaded statements, for order numbers that may contain a slash.
+	OpaqueReferences bool
 }
 
 // Open opens the database that address names, makes its tables, and the directory. The caller closes the database.
@@ -111,6 +113,14 @@ func (b *Book) migrate(ctx context.Context) error {
 			to_pool bigint NOT NULL,
 			compared_ms bigint NOT NULL,
 			PRIMARY KEY (channel, kind, day))`,
+		"ALTER TABLE recon_run ADD COLUMN zone_name varchar(100) NOT NULL DEFAULT ''",
+		`CREATE TABLE IF NOT EXISTS recon_total (
+			channel varchar(32) NOT NULL,
+			kind varchar(10) NOT NULL,
+			day varchar(8) NOT NULL,
+			currency varchar(3) NOT NULL,
+			body text NOT NULL,
+			PRIMARY KEY (channel, kind, day, currency))`,
 		`CREATE TABLE IF NOT EXISTS recon_finding (
 			id varchar(40) PRIMARY KEY,
 			channel varchar(32) NOT NULL,

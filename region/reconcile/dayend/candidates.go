@@ -58,7 +58,7 @@ type money struct {
 	currency string
 }
 
-// unmatched indexes the lines that no payment accounts for. Each list is in time order.
+// unmatched indexes the lines that no payment accounts for, under the amounts of the missing payments. Each list is in time order.
 type unmatched map[money][]Candidate
 
 func (u unmatched) add(line *Row, f *Finding) {
@@ -66,6 +66,9 @@ func (u unmatched) add(line *Row, f *Finding) {
 		return
 	}
 	key := money{line.Amount, line.Currency}
+	if _, wanted := u[key]; !wanted {
+		return
+	}
 	u[key] = append(u[key], Candidate{f.ID, line.Key, line.Amount, line.Currency, line.AtMS, f.File, line.Line, clip(f.Raw, 500)})
 }
 
@@ -86,9 +89,11 @@ func (u unmatched) near(ours *Row) []Candidate {
 // not nil, a comparison that is not stored yet. A settled case still counts, because it may have been settled as this payment.
 func (b *Book) unmatchedLines(ctx context.Context, at of, list []Finding, fresh *comparer) (unmatched, error) {
 	var times []int64
+	u := unmatched{}
 	for i := range list {
 		if list[i].Class == Long && list[i].Ours != nil {
 			times = append(times, list[i].Ours.AtMS)
+			u[money{list[i].Ours.Amount, list[i].Ours.Currency}] = nil
 		}
 	}
 	if len(times) == 0 {
@@ -104,19 +109,22 @@ func (b *Book) unmatchedLines(ctx context.Context, at of, list []Finding, fresh 
 		cases, waiting = append(cases, fresh.res.Findings...), fresh.undecided
 		for _, p := range fresh.res.enter {
 			if p.side == "theirs" && !p.ahead {
-				waiting = append(waiting, p.Row)
+				u.add(&p.Row, &Finding{})
 			}
 		}
 	} else if waiting, err = b.waitingLines(ctx, at); err != nil {
 		return nil, err
 	}
-	u, missing := unmatched{}, map[string]bool{}
+	missing := map[string]bool{}
 	for i := range cases {
 		if cases[i].Class == Long {
 			missing[cases[i].Key] = true
 		}
 	}
 	for i := range cases {
+		if cases[i].Class == Fee || cases[i].Class == Dispute && cases[i].Key != noReference {
+			continue // it is not another order's payment
+		}
 		if cases[i].Class != LostAnswer && cases[i].Class != TakenBack && !missing[cases[i].Key] { // otherwise the line is void or has a payment of its own
 			u.add(cases[i].Theirs, &cases[i])
 		}

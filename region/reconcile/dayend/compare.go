@@ -15,7 +15,7 @@ type Result struct {
 	Ours, Theirs, Matched int64 // rows, lines, pairs
 	FromPool, ToPool      int64
 	Findings              []Finding
-	enter                 []pooled // into the suspense pool
+	enter                 []*pooled // into the suspense pool
 	leave                 []leaving
 	crossed               []pooled // the day's end, between posting and decision
 	warning               string   // of a preview
@@ -59,11 +59,17 @@ type comparer struct {
 	bank      bool  // the file is a camt.053 statement
 	statesCut bool  // the file names the end of its day
 	undecided []Row // lines that the channel has not decided and that match no payment
+
+	totals    totals
+	preview   bool
+	tolerance int64 // between the two times of a pair, in a preview
+	heldBytes int   // estimated memory of res.enter and undecided
 }
 
 // pending is a line that has to be looked for.
 type pending struct {
 	theirs Row
+	share  int64
 	pooled *pooled
 }
 
@@ -85,9 +91,12 @@ func (g *group) push(r *record) {
 }
 
 // collect takes all records of the smallest key that equal key.
-func (g *group) collect(m *merge, key []byte) error {
+func (g *group) collect(m *merge, key []byte, limit int) error {
 	g.n = 0
 	for r := m.peek(); r != nil && bytes.Equal(r.key, key); r = m.peek() {
+		if g.n == limit {
+			return fmt.Errorf("more than %d lines have the reference %q, so the statement or the mapping is probably wrong; nothing was refunded or recorded", limit, ShownKey(string(key)))
+		}
 		g.push(r)
 		if err := m.take(); err != nil {
 			return err
@@ -98,7 +107,14 @@ func (g *group) collect(m *merge, key []byte) error {
 
 // join compares both sides.
 func (c *comparer) join(ctx context.Context, theirs, ours *merge) error {
-	return c.pairUp(ctx, theirs, ours, func() { c.count(); c.observe(); c.judge() })
+	return c.pairUp(ctx, theirs, ours, func() {
+		c.count()
+		for _, r := range c.t.takeUnmatchable() {
+			c.findUnmatchable(&r, "the statement lists")
+		}
+		c.observe()
+		c.judge()
+	})
 }
 
 // pairUp goes through both sides once, key by key: each finds the records in c.t and c.o.
@@ -117,15 +133,15 @@ func (c *comparer) pairUp(ctx context.Context, theirs, ours *merge, each func())
 			return errRecord // what is not in order is not sorted
 		}
 		key = append(key[:0], least.key...)
-		if err := c.t.collect(theirs, key); err != nil {
+		if err := c.t.collect(theirs, key, max(c.max, groupMax)); err != nil {
 			return err
 		}
-		if err := c.o.collect(ours, key); err != nil {
+		if err := c.o.collect(ours, key, max(c.max, groupMax)); err != nil {
 			return err
 		}
 		each()
-		if len(c.unpaid) >= lookAtOnce {
-			if err := c.lookBack(ctx); err != nil {
+		if max(len(c.unpaid), len(c.missing)) >= lookAtOnce {
+			if err := c.settle(ctx); err != nil {
 				return err
 			}
 		}
@@ -135,20 +151,34 @@ func (c *comparer) pairUp(ctx context.Context, theirs, ours *merge, each func())
 		if len(c.missing)+len(c.res.enter) > poolMax+c.max {
 			return poolFull(c.max)
 		}
+		if limit := heldBytesMax + c.max*rowBytes; c.heldBytes > limit {
+			return fmt.Errorf("the pending lines and those near the cutoff exceed the limit of %d MB; nothing was refunded or recorded. Check the mapping's references and day_cut", limit>>20)
+		}
 		if n%65536 == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
 	}
 }
 
+// orient sets the direction of a record that has it in its key.
+func (c *comparer) orient(r *record) {
+	if r.lineType.Matchable() {
+		r.outgoing = OutgoingKey(c.of.kind, string(r.key))
+	}
+}
+
 func (c *comparer) count() {
 	for i := range c.t.n {
+		c.orient(&c.t.rows[i])
 		if c.t.rows[i].pooled == nil {
+			c.totals.add(&c.t.rows[i], true)
 			c.res.Theirs++
 		}
 	}
 	for i := range c.o.n {
+		c.orient(&c.o.rows[i])
 		if c.o.rows[i].pooled == nil {
+			c.totals.add(&c.o.rows[i], false)
 			c.res.Ours++
 		}
 	}
@@ -179,16 +209,25 @@ func takenBack(paid, failed *record) bool {
 	return paid != nil && failed != nil && (failed.at > paid.at || failed.at == 0 && paid.pooled != nil)
 }
 
+const sharedReference = "in the statement but missing from our records; another entry has the same reference"
+
 // judge says what the records of one key come to.
 func (c *comparer) judge() {
 	paid, failed, open, again := c.t.standing()
-	for _, r := range again {
-		c.find(Duplicate, StatusOpen, nil, r, "the statement lists it twice")
-		c.left(r)
-	}
 	var ours *record
 	if c.o.n > 0 {
 		ours = &c.o.rows[0]
+	}
+	for _, r := range again {
+		if c.of.kind == channelfile.Bill && ours != nil && r.amount == ours.amount && paid.amount != ours.amount {
+			r, paid = paid, r
+		}
+		if r.lineType == channelfile.SharedReference || paid.lineType == channelfile.SharedReference {
+			c.find(Short, StatusOpen, nil, r, sharedReference)
+		} else {
+			c.find(Duplicate, StatusOpen, nil, r, "the statement lists it twice")
+		}
+		c.left(r)
 	}
 	if takenBack(paid, failed) {
 		c.find(TakenBack, StatusOpen, ours, paid, "the statement lists it as paid and later as failed; ask the channel who has the money")
@@ -202,7 +241,7 @@ func (c *comparer) judge() {
 	case paid != nil && ours != nil:
 		c.pair(ours, paid)
 	case paid != nil:
-		c.missing = append(c.missing, pending{paid.row(), paid.pooled})
+		c.missing = append(c.missing, pending{paid.row(), paid.share, paid.pooled})
 	case ours != nil:
 		c.ours(ours, failed, open != nil)
 	case failed != nil:
@@ -225,6 +264,13 @@ func (c *comparer) pair(ours, theirs *record) {
 		same = c.explained(string(theirs.key), ours.amount-theirs.amount, ours.count-theirs.count)
 	}
 	if same && ours.currency == theirs.currency {
+		if c.preview && c.farApart(ours, theirs) {
+			c.findFarApart(ours, theirs)
+			return
+		}
+		if ours.share+theirs.share != 0 {
+			c.totals.explain(OtherDay, ours, theirs)
+		}
 		if !ahead {
 			c.res.Matched++
 		}
@@ -243,7 +289,7 @@ func (c *comparer) explained(key string, amount, count int64) bool {
 }
 
 func (c *comparer) said(r *record) string {
-	text := fmt.Sprintf("%d %s", r.amount, r.currency[:])
+	text := channelfile.Money(r.amount, string(r.currency[:]))
 	if c.counted {
 		text += fmt.Sprintf(" of %d orders", r.count)
 	}
@@ -254,24 +300,25 @@ func (c *comparer) said(r *record) string {
 func (c *comparer) ours(o, failed *record, open bool) {
 	switch {
 	case c.of.kind == channelfile.Funds && c.explained(string(o.key), o.amount, o.count): // all of it is in the channel's next day
+		c.totals.explain(OtherDay, o)
 	case c.of.kind == channelfile.Funds:
 		c.find(AmountDiffers, StatusOpen, o, nil, "ours "+c.said(o)+"; the statement has no such total")
 	case failed != nil && o.pooled == nil && o.at >= c.to-c.straddle && failed.at < o.at: // an attempt before ours, which may be in the next file
 		row := o.row()
 		row.State = channelfile.Failed // where it is not there, it is no long
-		c.wait(row, "ours", false)
+		c.carry(o, row, "ours")
 	case failed != nil:
 		c.left(o)
 		c.find(StateDiffers, StatusOpen, o, nil, "paid in our records but failed in the statement")
 	case o.pooled == nil && open:
 		row := o.row()
 		row.State = channelfile.Open // whatever the next file says, or does not say, it is known there
-		c.wait(row, "ours", false)
+		c.carry(o, row, "ours")
 	case o.pooled == nil && c.refund(o): // many channels have refunds in a later file
-		c.wait(o.row(), "ours", false)
+		c.carry(o, o.row(), "ours")
 	case o.pooled != nil && c.refund(o) && o.at >= c.to-c.refundWithin:
 	case o.pooled == nil && o.at >= c.to-c.straddle:
-		c.wait(o.row(), "ours", false)
+		c.carry(o, o.row(), "ours")
 	case open || o.state == channelfile.Open: // still, a day later: what the channel may yet pay is not taken for missing
 		c.left(o)
 		c.find(StateDiffers, StatusOpen, o, nil, "paid in our records but still pending at the channel a day later")
@@ -347,7 +394,8 @@ func (c *comparer) lookBack(ctx context.Context) error {
 		if line.State == channelfile.Open {
 			if k.State == channelfile.Open || k.State == channelfile.Paid && k.AtMS >= c.to { // on the day on which it is paid here, the channel knows of it
 				c.wait(line, "theirs", false)
-			} else if k.Key == "" && len(c.undecided) < poolMax {
+			} else if k.Key == "" {
+				c.heldBytes += 2*rowBytes + len(line.Key) // it is copied into a candidate later
 				c.undecided = append(c.undecided, line)
 			}
 			continue
@@ -373,17 +421,19 @@ func (c *comparer) theirs(p pending, k Known, known bool) {
 	var t, o record
 	t.of(p.theirs)
 	t.pooled = p.pooled
+	t.share = p.share
 	o.of(k.Row)
 	ahead := p.pooled != nil && p.pooled.ahead
 	switch {
 	case c.of.kind == channelfile.Funds && c.explained(p.theirs.Key, -t.amount, -t.count): // all of it was in our day before
+		c.totals.explain(OtherDay, &t)
 	case c.of.kind == channelfile.Funds:
 		c.find(AmountDiffers, StatusOpen, nil, &t, "theirs "+c.said(&t)+"; our records have no such total")
 	case !known && ahead: // it was there when this was matched ahead: it cannot be gone
 		c.left(&t)
 		c.find(Short, StatusOpen, nil, &t, "our record matched earlier and has since disappeared")
 	case !known && p.pooled == nil && t.at >= c.to-c.straddle:
-		c.wait(p.theirs, "theirs", false)
+		c.carry(&t, p.theirs, "theirs")
 	case !known:
 		c.left(&t)
 		c.find(Short, StatusOpen, nil, &t, "paid in the statement but missing from our records")
@@ -401,16 +451,24 @@ func (c *comparer) theirs(p pending, k Known, known bool) {
 		c.find(StateDiffers, StatusOpen, &o, &t, "refused in our records but paid in the statement")
 	case o.amount != t.amount || o.currency != t.currency:
 		c.left(&t)
-		c.find(AmountDiffers, StatusOpen, &o, &t, fmt.Sprintf("ours %d %s, theirs %d %s", o.amount, o.currency[:], t.amount, t.currency[:]))
+		c.find(AmountDiffers, StatusOpen, &o, &t, "ours "+c.said(&o)+", theirs "+c.said(&t))
+	case (c.preview || c.first && k.AtMS < c.from) && c.farApart(&o, &t):
+		c.left(&t)
+		c.findFarApart(&o, &t)
 	case k.AtMS >= c.to: // it is ours of a later day, on which it must not be taken for long
+		c.totals.explain(OtherDay, &t)
 		if !ahead {
 			c.left(&t)
 			c.wait(p.theirs, "theirs", true)
 			c.res.Matched++
 		}
 	case k.AtMS >= c.from || c.first:
+		c.totals.explain(OtherDay, &t)
 		c.left(&t)
 		c.res.Matched++
+	case t.lineType == channelfile.SharedReference:
+		c.left(&t)
+		c.find(Short, StatusOpen, nil, &t, sharedReference)
 	default:
 		c.left(&t)
 		c.find(Duplicate, StatusOpen, &o, &t, "our payment is from an earlier day, which is already compared")
@@ -420,12 +478,15 @@ func (c *comparer) theirs(p pending, k Known, known bool) {
 // find makes a finding.
 func (c *comparer) find(class Class, status Status, ours, theirs *record, text string) {
 	f := Finding{Class: class, Status: status, Text: text}
+	c.totals.explain(string(class), ours, theirs)
 	fact := ""
 	if ours != nil {
+		c.orient(ours)
 		row := ours.row()
 		f.Ours, f.Key = &row, row.Key
 	}
 	if theirs != nil {
+		c.orient(theirs)
 		row := theirs.row()
 		f.Theirs, f.Key = &row, row.Key
 		fact = fmt.Sprint(row.Part, ":", row.Line)
@@ -449,9 +510,26 @@ func (c *comparer) left(r *record) {
 	}
 }
 
+// carry lets an unmatched record wait for the next statement, as row. A preview has no next statement, so it opens a case.
+func (c *comparer) carry(r *record, row Row, side string) {
+	switch {
+	case !c.preview:
+		c.totals.explain(CarriedForward, r)
+		c.wait(row, side, false)
+	case side == "ours":
+		c.find(Long, StatusOpen, r, nil, "paid in our records but not in this statement; check the next day's statement")
+	default:
+		c.find(Short, StatusOpen, nil, r, "paid in the statement, near the cutoff, but missing from our records")
+	}
+}
+
 // wait puts a row into the suspense pool.
 func (c *comparer) wait(row Row, side string, ahead bool) {
-	c.res.enter = append(c.res.enter, pooled{Row: row, id: idOf(c.of.channel, string(c.of.kind), c.of.day, row.Key, side, fmt.Sprint(ahead)), side: side, ahead: ahead})
+	if c.preview {
+		return
+	}
+	c.heldBytes += rowBytes + len(row.Key)
+	c.res.enter = append(c.res.enter, &pooled{Row: row, id: idOf(c.of.channel, string(c.of.kind), c.of.day, row.Key, side, fmt.Sprint(ahead)), side: side, ahead: ahead})
 	if !ahead {
 		c.res.ToPool++
 	}

@@ -18,9 +18,12 @@ const FieldLong = "long"
 const longsUnseen = 10
 
 // doubt says all that speaks against a day's file: whoever overrides one of it overrides the other too.
-func (b *Book) doubt(ctx context.Context, c *comparer) error {
+func (b *Book) doubt(ctx context.Context, c *comparer, m *channelfile.Mapping) error {
 	if err := c.wrongDay(); err != nil {
 		return err
+	}
+	if m.Kind == channelfile.Bill && len(m.Warnings()) > 0 { // holdUnproven turns all its missing entries into cases
+		return c.misread()
 	}
 	return errors.Join(c.misread(), b.doubtLongs(ctx, c))
 }

@@ -56,7 +56,7 @@ func (c *comparer) observe() {
 		}
 		if ours != nil && !expected && ours.amount == line.amount {
 			e.matched++
-			if c.of.kind == channelfile.Business && max(ours.at-line.at, line.at-ours.at) > tolerance { // a bank books when it likes
+			if c.of.kind == channelfile.Business && max(ours.at-line.at, line.at-ours.at) > max(tolerance, c.tolerance) { // a bank books when it likes
 				e.shifted++
 			}
 		}
@@ -100,7 +100,7 @@ func (c *comparer) unproven(m *channelfile.Mapping, confirmed bool) string {
 	var unknown, before, within, after int64
 	for i := range c.res.Findings {
 		switch f := &c.res.Findings[i]; {
-		case f.Class == Short && f.Theirs.Day == "":
+		case f.Class == Short && f.Theirs.Day == "", f.Class == Unreferenced, f.Class == Adjustment:
 			unknown++
 		case f.Class != Long || f.Status != StatusDue || f.Ours.AtMS < c.from || e.inside == 0:
 		case f.Ours.AtMS < e.earliest-time.Minute.Milliseconds():

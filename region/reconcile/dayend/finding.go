@@ -42,6 +42,14 @@ const (
 	Corrected Class = "corrected"
 	// Uncompared: payments name a channel that nobody compares. Its key is that channel.
 	Uncompared Class = "uncompared"
+	// TimeDiffers has the same reference and amount on both sides, but times that are far apart.
+	TimeDiffers Class = "time"
+	// Dispute, Fee and Adjustment are movements of money that are neither payments nor refunds.
+	Dispute    Class = "dispute"
+	Fee        Class = "fee"
+	Adjustment Class = "adjustment"
+	// Unreferenced is a payment, refund or entry that lacks our reference.
+	Unreferenced Class = "unreferenced"
 )
 
 // Status of a finding.
@@ -246,14 +254,17 @@ func (b *Book) locate(ctx context.Context, m *channelfile.Mapping, at of, files 
 		}
 	}
 	for file, byOffset := range wanted {
-		if err := b.locateIn(m, file, byOffset); err != nil { // the sorted lines are enough to go on
+		if err := b.locateIn(m, file, byOffset, min(2000, max(80, quotedMax/len(list)))); err != nil { // the sorted lines are enough to go on
 			slog.Warn("cases are shown without the statement's text", "file", file.Name, "err", err)
 		}
 	}
 	return nil
 }
 
-func (b *Book) locateIn(m *channelfile.Mapping, file *File, byOffset map[int64][]*Finding) error {
+// quotedMax bounds the characters of statement text in one comparison's cases.
+const quotedMax = 10_000_000
+
+func (b *Book) locateIn(m *channelfile.Mapping, file *File, byOffset map[int64][]*Finding, length int) error {
 	in, err := os.Open(b.filePath(file.Digest))
 	if err != nil {
 		return err
@@ -261,7 +272,7 @@ func (b *Book) locateIn(m *channelfile.Mapping, file *File, byOffset map[int64][
 	defer in.Close()
 	return m.LinesAt(in, file.Day, slices.Collect(maps.Keys(byOffset)), func(l channelfile.Line, raw string) {
 		for _, f := range byOffset[l.Offset] {
-			f.Raw, f.Merchant, f.OrderNo = clip(raw, 2000), l.Merchant, l.OrderNo
+			f.Raw, f.Merchant, f.OrderNo = clip(raw, length), l.Merchant, l.OrderNo
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package dayend
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"database/sql"
@@ -175,6 +176,9 @@ func (b *Book) sorted(ctx context.Context, m *channelfile.Mapping, path string, 
 		if l.Number%65536 == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}
+		if b.OpaqueReferences {
+			l.Payment = EscapeReference(l.Payment)
+		}
 		rowOf(m.Kind, l, &row)
 		return s.add(&row)
 	}, func(x channelfile.Bad) error {
@@ -188,6 +192,9 @@ func (b *Book) sorted(ctx context.Context, m *channelfile.Mapping, path string, 
 	}
 	if err == nil && totals.Day != "" && totals.Day != f.Day {
 		err = fmt.Errorf("day: the file says %s and its name %s", totals.Day, f.Day)
+	}
+	if err == nil {
+		err = totals.CheckPages(f.Part, m.Parts)
 	}
 	cut, cerr := m.CutOf(f.Day)
 	if err = errors.Join(err, cerr); err != nil {
@@ -222,10 +229,16 @@ func (b *Book) sorted(ctx context.Context, m *channelfile.Mapping, path string, 
 // rowOf is a line as it is compared.
 func rowOf(kind channelfile.Kind, l *channelfile.Line, r *Row) {
 	r.Amount, r.Currency, r.State, r.AtMS, r.Line, r.Offset = l.Amount, l.Currency, l.State, l.TimeMS, l.Number, l.Offset
+	r.lineType, r.Outgoing = l.Type, l.Debit
 	switch kind {
 	case channelfile.Business:
-		if r.Key = l.Payment; r.Key == "" {
+		switch {
+		case l.Payment != "":
+			r.Key = l.Payment
+		case l.Merchant != "" && l.OrderNo != "":
 			r.Key = payment.PaymentID(l.Merchant, l.OrderNo)
+		default:
+			r.Key = noReference
 		}
 		if l.Refund != "" {
 			r.Key += "/" + l.Refund
@@ -233,7 +246,7 @@ func rowOf(kind channelfile.Kind, l *channelfile.Line, r *Row) {
 	case channelfile.Funds:
 		r.Key, r.State, r.Count = SumKey(l.Currency, l.Merchant), channelfile.Paid, l.Count
 	case channelfile.Bill:
-		r.Key, r.State = EntryKey(l.Account, l.Transfer, l.Debit), channelfile.Paid
+		r.Key, r.State = EntryKey(l.Account, cmp.Or(l.Transfer, noReference), l.Debit), channelfile.Paid
 	}
 }
 

@@ -82,7 +82,12 @@ func (b *Book) waiting(ctx context.Context, at of, keys []string) (map[string]*F
 }
 
 func hasIt(line *Finding) string {
-	return fmt.Sprintf("not reversed: %s has it as paid on day %s, with %d %s; see case %s", line.Channel, line.Day, line.Theirs.Amount, line.Theirs.Currency, line.ID)
+	as := "paid"
+	switch line.Class {
+	case Dispute, Fee, Adjustment, Unreferenced:
+		as = string(line.Class)
+	}
+	return fmt.Sprintf("not reversed: %s has it as %s on day %s, with %s; see case %s", line.Channel, as, line.Day, channelfile.Money(line.Theirs.Amount, line.Theirs.Currency), line.ID)
 }
 
 func hadIt(line *Finding) string {

@@ -81,7 +81,17 @@ func SumKey(currency, merchant string) string {
 }
 
 // ShownKey is a key for people.
-func ShownKey(key string) string { return strings.ReplaceAll(key, keySeparator, " ") }
+func ShownKey(key string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(key, keySeparator, " "), escapedSlash, "/")
+}
+
+// escapedSlash is a control character, which no reference contains.
+const escapedSlash = "\x1e"
+
+// EscapeReference keeps an order number such as 2026/17 from being taken for a refund's key. ShownKey reverses it.
+func EscapeReference(reference string) string {
+	return strings.ReplaceAll(reference, "/", escapedSlash)
+}
 
 // reversible says whether what only we have is undone by itself: payments and entries are. That a refund of ours is not at the
 // channel cannot be undone without the buyer, and a sum is no order.

@@ -68,7 +68,7 @@ func (b *Book) missed(ctx context.Context, at of, payment string, today *Finding
 func (c *comparer) leaveOut(keys map[string]bool) {
 	c.res.Findings = slices.DeleteFunc(c.res.Findings, func(f Finding) bool { return f.Class == Long && keys[f.Key] })
 	waiting := len(c.res.enter)
-	c.res.enter = slices.DeleteFunc(c.res.enter, func(p pooled) bool { return p.side == "ours" && keys[p.Key] })
+	c.res.enter = slices.DeleteFunc(c.res.enter, func(p *pooled) bool { return p.side == "ours" && keys[p.Key] })
 	c.res.ToPool -= int64(waiting - len(c.res.enter))
 	for i := range c.res.leave {
 		if x := &c.res.leave[i]; keys[x.key] {

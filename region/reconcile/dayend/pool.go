@@ -13,6 +13,13 @@ import (
 // poolMax is how many rows may wait, beyond as many as may differ. They are no differences: it bounds the memory that they take.
 const poolMax = 1_000_000
 
+// These limits bound a comparison's memory whatever the statement holds.
+const (
+	groupMax     = 100_000 // lines with one reference
+	rowBytes     = 200     // of a waiting row, without its key
+	heldBytesMax = poolMax * (rowBytes + 40)
+)
+
 func poolFull(differences int) error {
 	return fmt.Errorf("more than %d rows have their other side on no day or on another, which is more than the suspense pool takes; nothing was reversed and nothing written: "+
 		"see whether the file and the mapping's day cut are right", poolMax+differences)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 )
@@ -21,8 +22,13 @@ type Preview struct {
 // Preview compares a loaded day without storing the result or calling anything on ours but Each and Look.
 // Nothing waits for the next day, so records near the cutoff are listed as differences too.
 func (b *Book) Preview(ctx context.Context, m *channelfile.Mapping, ours Ours, day string) (*Preview, error) {
+	return b.PreviewWithin(ctx, m, ours, day, 0)
+}
+
+// PreviewWithin is Preview with a wider tolerance between the two times of a pair than the mapping's straddle.
+func (b *Book) PreviewWithin(ctx context.Context, m *channelfile.Mapping, ours Ours, day string, tolerance time.Duration) (*Preview, error) {
 	at := of{m.Channel, m.Kind, day}
-	r, res, err := b.compare(ctx, m, ours, at, Options{Max: 100_000, preview: true})
+	r, res, err := b.compare(ctx, m, ours, at, Options{Max: 100_000, preview: true, tolerance: tolerance})
 	if err != nil {
 		return nil, err
 	}
@@ -39,22 +45,12 @@ func (b *Book) Preview(ctx context.Context, m *channelfile.Mapping, ours Ours, d
 	return p, nil
 }
 
-// finishPreview turns the rows that would wait in the suspense pool into findings.
+// finishPreview checks that the statement covers the day.
 func (c *comparer) finishPreview(m *channelfile.Mapping) error {
 	if err := c.wrongDay(); err != nil {
 		return err
 	}
-	for _, p := range c.res.enter {
-		var r record
-		r.of(p.Row)
-		switch {
-		case p.side == "ours":
-			c.find(Long, StatusOpen, &r, nil, "paid in our records but not in this statement; check the next day's statement")
-		case !p.ahead && p.State == channelfile.Paid:
-			c.find(Short, StatusOpen, nil, &r, "paid in the statement, near the cutoff, but missing from our records")
-		}
-	}
-	c.res.enter, c.res.ToPool, c.res.warning = nil, 0, c.misplaced()
+	c.res.warning = c.misplaced()
 	if c.res.warning == "" {
 		c.res.warning = strings.Join(m.Warnings(), "; ")
 	}

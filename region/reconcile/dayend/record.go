@@ -13,6 +13,9 @@ type Row struct {
 	Amount   int64 // minor units
 	Currency string
 	State    channelfile.State
+	// Outgoing marks money paid out: a refund or another debit.
+	Outgoing bool `json:",omitempty"`
+	lineType channelfile.LineType
 	AtMS     int64
 	// Line, Offset and Part say where it stands in the channel's files; 0 of our own rows.
 	Line, Offset int64
@@ -36,8 +39,15 @@ func (r *Row) append(buf []byte) []byte {
 	buf = binary.AppendVarint(buf, r.AtMS)
 	buf = binary.AppendUvarint(buf, uint64(r.Line))
 	buf = binary.AppendUvarint(buf, uint64(r.Offset))
-	if r.Count != 0 { // only sums pay for it
+	if r.Count != 0 || r.lineType != channelfile.Ordinary { // ordinary rows do not pay for it
 		buf = binary.AppendUvarint(buf, uint64(r.Count))
+	}
+	if r.lineType != channelfile.Ordinary { // an ordinary row's direction is in its key
+		direction := byte(0)
+		if r.Outgoing {
+			direction = 1
+		}
+		buf = append(buf, byte(r.lineType), direction)
 	}
 	return buf
 }
@@ -48,6 +58,9 @@ type record struct {
 	amount   int64
 	currency [3]byte
 	state    channelfile.State
+	outgoing bool
+	lineType channelfile.LineType
+	share    int64 // of the difference between the totals, until it is explained
 	part     int
 	day      string // of a row from the suspense pool
 	at       int64
@@ -77,6 +90,11 @@ func (r *record) decode(b []byte) error {
 	if len(d.b) > 0 {
 		r.count = int64(d.uvarint())
 	}
+	r.lineType, r.outgoing = channelfile.Ordinary, false
+	if len(d.b) == 2 {
+		tail = d.bytes(2)
+		r.lineType, r.outgoing = channelfile.LineType(tail[0]), tail[1] == 1
+	}
 	if d.bad || len(d.b) != 0 {
 		return errRecord
 	}
@@ -85,11 +103,11 @@ func (r *record) decode(b []byte) error {
 
 // row copies a record out.
 func (r *record) row() Row {
-	return Row{Key: string(r.key), Amount: r.amount, Currency: string(r.currency[:]), State: r.state, AtMS: r.at, Line: r.line, Offset: r.offset, Part: r.part, Day: r.day, Count: r.count}
+	return Row{Key: string(r.key), Amount: r.amount, Currency: string(r.currency[:]), State: r.state, AtMS: r.at, Line: r.line, Offset: r.offset, Part: r.part, Day: r.day, Count: r.count, Outgoing: r.outgoing, lineType: r.lineType}
 }
 
 func (r *record) of(row Row) {
-	*r = record{key: []byte(row.Key), amount: row.Amount, state: row.State, part: row.Part, day: row.Day, at: row.AtMS, line: row.Line, offset: row.Offset, count: row.Count}
+	*r = record{key: []byte(row.Key), amount: row.Amount, state: row.State, part: row.Part, day: row.Day, at: row.AtMS, line: row.Line, offset: row.Offset, count: row.Count, outgoing: row.Outgoing, lineType: row.lineType}
 	copy(r.currency[:], row.Currency)
 }
 

@@ -34,6 +34,18 @@ type Run struct {
 	// Standing are the findings that are not ended, by class.
 	Standing map[Class]int `json:"standing"`
 	Ended    map[Class]int `json:"ended"`
+	// Zone is the channel's time zone. It and Totals are empty if an earlier release compared the day.
+	Zone   string  `json:"zone,omitempty"`
+	Totals []Total `json:"totals,omitempty"`
+	// Files and Orders name the sources in a report. Its caller sets them.
+	Files  []string    `json:"-"`
+	Orders *OrderScope `json:"-"`
+}
+
+// OrderScope describes an export of orders, and counts those that the statement need not list.
+type OrderScope struct {
+	Source, Zone            string
+	OtherDays, Unpaid, Free int64
 }
 
 // Differences is how many findings stand.
@@ -66,9 +78,10 @@ type Options struct {
 	// Held says why nothing is reversed now, beside what the book knows of; "" if nothing is in the way.
 	Held string
 	// acted is called before each act; tests end the run there.
-	acted   func() error
-	doubt   bool
-	preview bool
+	acted     func() error
+	doubt     bool
+	preview   bool
+	tolerance time.Duration // see PreviewWithin
 }
 
 // Run compares a day and does what follows from it: lost answers are asked for, what is long is reversed. A run that was killed
@@ -150,12 +163,15 @@ func (b *Book) lastDay(ctx context.Context, channel string, kind channelfile.Kin
 
 func (b *Book) run(ctx context.Context, at of) (*Run, error) {
 	r := &Run{Channel: at.channel, Kind: at.kind, Day: at.day}
-	err := b.DB.QueryRowContext(ctx, b.Dialect.Q("SELECT from_ms, to_ms, ours, theirs, matched, from_pool, to_pool FROM recon_run WHERE channel = ? AND kind = ? AND day = ?"), at.channel, string(at.kind), at.day).
-		Scan(&r.FromMS, &r.ToMS, &r.Ours, &r.Theirs, &r.Matched, &r.FromPool, &r.ToPool)
+	err := b.DB.QueryRowContext(ctx, b.Dialect.Q("SELECT from_ms, to_ms, ours, theirs, matched, from_pool, to_pool, zone_name FROM recon_run WHERE channel = ? AND kind = ? AND day = ?"), at.channel, string(at.kind), at.day).
+		Scan(&r.FromMS, &r.ToMS, &r.Ours, &r.Theirs, &r.Matched, &r.FromPool, &r.ToPool, &r.Zone)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil, nil
 	}
-	return r, err
+	if err != nil {
+		return nil, err
+	}
+	return r, b.readTotals(ctx, r)
 }
 
 // period is what a day is compared with.
@@ -179,7 +195,7 @@ func (b *Book) period(ctx context.Context, m *channelfile.Mapping, at of) (r *Ru
 	if err := b.strays(ctx, m, at); err != nil {
 		return nil, p, err
 	}
-	r = &Run{Channel: at.channel, Kind: at.kind, Day: at.day, ToMS: files[0].CutMS}
+	r = &Run{Channel: at.channel, Kind: at.kind, Day: at.day, ToMS: files[0].CutMS, Zone: m.Zone}
 	for _, f := range files {
 		if f.CutMS != r.ToMS {
 			return nil, p, &NotReadyError{Field: "cut", Text: fmt.Sprintf("the files of %s do not agree when the day ends", at), Stuck: true}
@@ -302,7 +318,8 @@ func (b *Book) compare(ctx context.Context, m *channelfile.Mapping, ours Ours, a
 		return nil, nil, err
 	}
 	res := &Result{digests: digests}
-	c := comparer{of: at, from: r.FromMS, to: r.ToMS, straddle: cmp.Or(o.Straddle, m.Straddle).Milliseconds(), refundWithin: m.RefundWithin.Milliseconds(), first: p.first, max: o.Max, res: res, side: ours, book: b, unseen: int64(m.LongsMax), statesCut: m.Says("cut"), bank: m.Format == "camt053"}
+	c := comparer{of: at, from: r.FromMS, to: r.ToMS, straddle: cmp.Or(o.Straddle, m.Straddle).Milliseconds(), refundWithin: m.RefundWithin.Milliseconds(), first: p.first, max: o.Max, res: res, side: ours, book: b, unseen: int64(m.LongsMax), statesCut: m.Says("cut"), bank: m.Format == "camt053",
+		preview: o.preview, tolerance: o.tolerance.Milliseconds()}
 	switch at.kind {
 	case channelfile.Funds:
 		c.counted = m.Has("count")
@@ -331,7 +348,7 @@ func (b *Book) compare(ctx context.Context, m *channelfile.Mapping, ours Ours, a
 		return nil, nil, err
 	}
 	if o.doubt {
-		if err := b.doubt(ctx, &c); err != nil {
+		if err := b.doubt(ctx, &c, m); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -349,10 +366,11 @@ func (b *Book) compare(ctx context.Context, m *channelfile.Mapping, ours Ours, a
 		return nil, nil, err
 	}
 	res.Findings = append(res.Findings, nobodys...)
-	if err := b.balances(ctx, at, &p, res); err != nil {
+	if err := b.balances(ctx, at, &p, res, c.totals.list()); err != nil {
 		return nil, nil, err
 	}
 	r.Ours, r.Theirs, r.Matched, r.FromPool, r.ToPool = res.Ours, res.Theirs, res.Matched, res.FromPool, res.ToPool
+	r.Totals = c.totals.list()
 	return r, res, nil
 }
 
@@ -377,12 +395,15 @@ func (b *Book) commit(ctx context.Context, r *Run, res *Result) error {
 	}
 	return sqldb.InTx(ctx, b.DB, func(tx *sql.Tx) error {
 		now := b.Now().UnixMilli()
-		fresh, err := b.inserted(ctx, tx, "INTO recon_run (channel, kind, day, from_ms, to_ms, ours, theirs, matched, from_pool, to_pool, compared_ms) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-			r.Channel, string(r.Kind), r.Day, r.FromMS, r.ToMS, r.Ours, r.Theirs, r.Matched, r.FromPool, r.ToPool, now)
+		fresh, err := b.inserted(ctx, tx, "INTO recon_run (channel, kind, day, from_ms, to_ms, ours, theirs, matched, from_pool, to_pool, compared_ms, zone_name) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+			r.Channel, string(r.Kind), r.Day, r.FromMS, r.ToMS, r.Ours, r.Theirs, r.Matched, r.FromPool, r.ToPool, now, r.Zone)
 		if err != nil || !fresh {
 			return err // another process has compared it meanwhile
 		}
 		if err := b.still(ctx, tx, at, res.digests); err != nil {
+			return err
+		}
+		if err := b.putTotals(ctx, tx, r); err != nil {
 			return err
 		}
 		for i := range res.Findings {
@@ -398,11 +419,14 @@ func (b *Book) commit(ctx context.Context, r *Run, res *Result) error {
 				return err
 			}
 		}
-		for _, list := range [][]pooled{res.enter, res.crossed} {
-			for i := range list {
-				if err := b.suspend(ctx, tx, at, &list[i]); err != nil {
-					return err
-				}
+		for _, p := range res.enter {
+			if err := b.suspend(ctx, tx, at, p); err != nil {
+				return err
+			}
+		}
+		for i := range res.crossed {
+			if err := b.suspend(ctx, tx, at, &res.crossed[i]); err != nil {
+				return err
 			}
 		}
 		return b.audit(ctx, tx, "lockstep recon", "compare", fmt.Sprintf("%s: %d ours, %d theirs, %d matched, %d findings", at, r.Ours, r.Theirs, r.Matched, len(res.Findings)))

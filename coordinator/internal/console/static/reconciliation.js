@@ -10,6 +10,7 @@ import { badge, card, empty, facts, live, manual, notice, page, table } from "./
 const classes = {
   long: "Only in our records", short: "Only in the statement", "lost-answer": "Missed payment result", amount: "Amounts differ", state: "States differ", duplicate: "Duplicate",
   "late-original": "Listed after our refund", "bad-line": "Unreadable line", "taken-back": "Taken back", corrected: "Corrected", uncompared: "Channel not reconciled",
+  time: "Times differ", dispute: "Dispute or chargeback", fee: "Fee", adjustment: "Adjustment", unreferenced: "Without our reference",
 };
 
 /** @param {DayendFinding} f */
@@ -17,7 +18,7 @@ const title = (f) => classes[f.class] ?? f.class;
 /** @param {string | undefined} text */
 const mono = (text) => h("span", { class: "mono" }, (text ?? "").replaceAll("\u001f", " "));
 /** @param {DayendRow | undefined} row */
-const money = (row) => (row ? amount(row.Amount, row.Currency) : "–");
+const money = (row) => (row ? amount(row.Amount, row.Currency) + (row.Outgoing ? " out" : "") : "–");
 /** @param {string} day */
 const date = (day) => `${day.slice(0, 4)}-${day.slice(4, 6)}-${day.slice(6)}`;
 

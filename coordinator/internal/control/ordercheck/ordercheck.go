@@ -3,6 +3,7 @@
 package ordercheck
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -26,8 +27,11 @@ type Result struct {
 // Compare reads one day's statement, which may have several parts. day (yyyymmdd) may be empty if the files' names say it.
 // partial accepts a day that has not ended.
 func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []string, day string, partial bool, source Source) (_ *Result, err error) {
-	if mapping.Kind != channelfile.Business {
-		return nil, fmt.Errorf("orders are compared with a mapping of the kind business, but this one is %s", mapping.Kind)
+	if mapping.Kind == channelfile.Funds {
+		return nil, errors.New("a statement of the kind funds has only totals; compare orders with a business or bill statement")
+	}
+	if mapping.Kind == channelfile.Bill && len(mapping.Accounts) != 1 {
+		return nil, errors.New("orders are compared with one account, but the mapping lists several")
 	}
 	dir, err := os.MkdirTemp("", "lockstep-compare-*")
 	if err != nil {
@@ -42,14 +46,19 @@ func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []str
 	if partial { // Today has ended in every zone two days from now.
 		book.Now = func() time.Time { return time.Now().AddDate(0, 0, 2) }
 	}
-	ours := &orders{db: book.DB, byMerchant: !mapping.Has("payment")}
-	if err := ours.load(ctx, source, mapping.Currency, dir); err != nil {
-		return nil, fmt.Errorf("orders: %w", err)
-	}
+	book.OpaqueReferences = true
 	m := *mapping
-	if !ours.byMerchant && !m.Has("payment") { // the orders name no merchant, so the order number alone is the key
-		m.Fields = maps.Clone(m.Fields)
-		m.Fields["payment"] = m.Fields["order_no"]
+	// The orders decide the keys of a channel's statement, whereas a bank's statement decides those of the orders.
+	ours := &orders{db: book.DB}
+	if m.Kind == channelfile.Business {
+		ours.byMerchant = !m.Has("payment")
+		if err := ours.load(ctx, source, m.Currency, dir); err != nil {
+			return nil, fmt.Errorf("orders: %w", err)
+		}
+		if !ours.byMerchant && !m.Has("payment") { // the orders name no merchant, so the order number alone is the key
+			m.Fields = maps.Clone(m.Fields)
+			m.Fields["payment"] = m.Fields["order_no"]
+		}
 	}
 	names := map[string]string{}
 	if day != "" {
@@ -71,18 +80,49 @@ func Compare(ctx context.Context, mapping *channelfile.Mapping, statements []str
 		}
 		day, end = f.Day, time.UnixMilli(f.CutMS)
 	}
-	preview, err := book.Preview(ctx, &m, ours, day)
+	if m.Kind == channelfile.Bill {
+		ours.bank = &bank{mapping: &m, statements: statements, day: day}
+		if err := ours.load(ctx, source, m.Currency, dir); err != nil {
+			return nil, fmt.Errorf("orders: %w", err)
+		}
+	}
+	if !ours.timed || m.Time != "unix" && !strings.Contains(m.Time, "4") { // one side has only dates: 4 is a layout's minute
+		source.Tolerance = max(source.Tolerance, 25*time.Hour)
+	}
+	preview, err := book.PreviewWithin(ctx, &m, ours, day, source.Tolerance)
+	if errors.As(err, new(*dayend.TooManyError)) {
+		err = fmt.Errorf("%w; also check --orders-zone", err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	if time.Now().Before(end) {
 		preview.Warning = strings.TrimSuffix("the day ends at "+end.UTC().Format(time.RFC3339)+", so compare it again after that; "+preview.Warning, "; ")
 	}
-	var paid int64
-	if err := book.DB.QueryRowContext(ctx, "SELECT count(*) FROM own_order WHERE state = ?", int(channelfile.Paid)).Scan(&paid); err != nil {
+	for _, path := range statements {
+		preview.Run.Files = append(preview.Run.Files, cmp.Or(names[filepath.Base(path)], filepath.Base(path)))
+	}
+	if err := ours.describe(ctx, source, preview); err != nil {
 		return nil, err
 	}
-	return &Result{preview, paid - int64(preview.Run.Ours)}, ours.label(ctx, preview.Findings, names)
+	return &Result{preview, preview.Run.Orders.OtherDays}, ours.label(ctx, preview.Findings, names)
+}
+
+// describe adds the excluded orders to the result, and warns if a wrong time zone may have excluded them.
+func (o *orders) describe(ctx context.Context, source Source, p *dayend.Preview) error {
+	scope := &dayend.OrderScope{Source: filepath.Base(cmp.Or(source.File, "database query")), Zone: cmp.Or(source.Zone, "UTC")}
+	var all int64
+	err := o.db.QueryRowContext(ctx, "SELECT count(*), count(*) FILTER (WHERE state <> ?1), count(*) FILTER (WHERE state = ?1 AND amount = 0) FROM own_order",
+		int(channelfile.Paid)).Scan(&all, &scope.Unpaid, &scope.Free)
+	if err != nil {
+		return fmt.Errorf("counting the orders: %w", err)
+	}
+	scope.OtherDays = all - scope.Unpaid - scope.Free - p.Run.Ours
+	p.Run.Orders = scope
+	if int64(p.Run.Standing[dayend.TimeDiffers]) > p.Run.Matched || p.Run.Ours == 0 && scope.OtherDays > 0 {
+		p.Warning = strings.TrimPrefix(p.Warning+"; order times were read as "+scope.Zone+", and a wrong zone hides missing payments: check --orders-zone and --time-tolerance", "; ")
+	}
+	return nil
 }
 
 // nameFor links the statements under names that say their day, and has m expect those. names maps them back.
@@ -118,7 +158,7 @@ func (o *orders) label(ctx context.Context, findings []dayend.Finding, names map
 				return err
 			}
 			if label != "" && c.Line == 0 {
-				renames = append(renames, "payment "+c.Key, "order "+label)
+				renames = append(renames, "payment "+dayend.ShownKey(c.Key), "order "+label)
 			}
 		}
 		rename := strings.NewReplacer(renames...)
@@ -132,6 +172,10 @@ func (o *orders) label(ctx context.Context, findings []dayend.Finding, names map
 		}
 		if _, refund, _ := strings.Cut(f.Key, "/"); label == "" && o.byMerchant && f.OrderNo != "" {
 			label = labelFor(f.Merchant, f.OrderNo, refund)
+		}
+		if label == "" && o.bank != nil { // the mapping's ledger account means nothing here
+			label = strings.TrimPrefix(dayend.ShownKey(f.Key), o.bank.mapping.Accounts[0]+" ")
+			label = label[:max(0, strings.LastIndexByte(label, ' '))]
 		}
 		if label != "" {
 			f.Key = label

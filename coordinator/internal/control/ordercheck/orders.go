@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -18,6 +19,10 @@ type orders struct {
 	db *sql.DB
 	// byMerchant means that both sides name a merchant, which is then part of the key.
 	byMerchant bool
+	// bank is set if the statement lists account entries.
+	bank *bank
+	// timed means that some order has a time of day, and not only a date.
+	timed bool
 }
 
 func labelFor(merchant, order, refund string) string {
@@ -28,6 +33,10 @@ func labelFor(merchant, order, refund string) string {
 }
 
 func (o *orders) load(ctx context.Context, source Source, currency, dir string) error {
+	zone, err := time.LoadLocation(source.Zone)
+	if err != nil {
+		return fmt.Errorf("--orders-zone: %w", err)
+	}
 	return sqldb.InTx(ctx, o.db, func(tx *sql.Tx) error {
 		if _, err := tx.ExecContext(ctx, "CREATE TABLE own_order (id text PRIMARY KEY, label text, amount bigint, currency text, state int, at_ms bigint) WITHOUT ROWID"); err != nil {
 			return err
@@ -37,10 +46,16 @@ func (o *orders) load(ctx context.Context, source Source, currency, dir string) 
 			if first {
 				first, o.byMerchant = false, o.byMerchant && l.Merchant != ""
 			}
-			key, label := labelFor("", l.Payment, l.Refund), labelFor("", l.Payment, l.Refund)
+			key, label := labelFor("", dayend.EscapeReference(l.Payment), l.Refund), labelFor("", l.Payment, l.Refund)
 			if o.byMerchant {
 				key, label = labelFor("", payment.PaymentID(l.Merchant, l.Payment), l.Refund), labelFor(l.Merchant, l.Payment, l.Refund)
 			}
+			if o.bank != nil {
+				if key, err = o.bank.key(ctx, tx, l); err != nil {
+					return err
+				}
+			}
+			o.timed = o.timed || l.TimeMS != 0 && time.UnixMilli(l.TimeMS).In(zone).Format(time.TimeOnly) != "00:00:00"
 			// An order may have several attempts. The paid one counts.
 			result, err := tx.ExecContext(ctx, `INSERT INTO own_order VALUES (?, ?, ?, ?, ?, ?) ON CONFLICT (id) DO UPDATE
 				SET amount = excluded.amount, currency = excluded.currency, state = excluded.state, at_ms = excluded.at_ms WHERE own_order.state <> ?`,
@@ -81,7 +96,7 @@ func (o *orders) query(ctx context.Context, each func(*dayend.Row) error, where 
 }
 
 func (o *orders) Each(ctx context.Context, from, to int64, each func(*dayend.Row) error) error {
-	return o.query(ctx, each, "state = ? AND at_ms >= ? AND at_ms < ?", int(channelfile.Paid), from, to)
+	return o.query(ctx, each, "state = ? AND amount <> 0 AND at_ms >= ? AND at_ms < ?", int(channelfile.Paid), from, to)
 }
 
 func (o *orders) Look(ctx context.Context, keys []string) (map[string]dayend.Known, error) {

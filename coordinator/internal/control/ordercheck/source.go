@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 )
@@ -25,6 +26,10 @@ type Source struct {
 	Zone, TimeLayout string
 	// Encoding of the file. Empty means UTF-8.
 	Encoding string
+	// Sheet selects a worksheet.
+	Sheet string
+	// Tolerance is how far an order's time may be from the statement's, if that is more than the mapping's straddle.
+	Tolerance time.Duration
 }
 
 var standardColumns = []string{"order_no", "merchant", "refund_no", "amount", "amount_minor", "currency", "status", "paid_at"}
@@ -47,6 +52,7 @@ func (s Source) mapping(amount, currency string) (*channelfile.Mapping, error) {
 	}
 	m := &channelfile.Mapping{
 		Channel: "orders", Kind: channelfile.Business, Format: "csv", Totals: "none", Encoding: s.Encoding, Amount: "major", Currency: currency,
+		OwnOrders: true, Sheet: s.Sheet,
 		Zone: s.Zone, Time: s.TimeLayout, States: maps.Clone(standardStatuses), Name: `^(?P<day>\d{8})$`, Signature: channelfile.Signature{Type: "none"},
 		Fields: map[string]channelfile.Field{
 			"payment": column("order_no", false), "merchant": column("merchant", true), "refund": column("refund_no", true), "state": column("status", false),
@@ -57,6 +63,9 @@ func (s Source) mapping(amount, currency string) (*channelfile.Mapping, error) {
 		m.Amount = "minor"
 	}
 	for word, meaning := range s.Statuses {
+		if !slices.Contains([]string{"paid", "failed", "open", "refund", "ignore"}, meaning) {
+			return nil, fmt.Errorf("--status: %q is not paid, failed, open, refund or ignore", meaning)
+		}
 		m.States[strings.ToLower(word)] = meaning
 	}
 	return m, m.Check()
@@ -109,4 +118,5 @@ func (s Source) read(amount, currency string, each func(*channelfile.Line) error
 }
 
 // ordersWording corrects the reader's messages: the orders have flags instead of a mapping.
-var ordersWording = strings.NewReplacer("check the mapping's encoding", "set --orders-encoding, such as windows-1252", "the mapping's time layout", "the layout")
+var ordersWording = strings.NewReplacer("check the mapping's encoding", "set --orders-encoding, such as windows-1252", "the mapping's time layout", "the layout",
+	"name one in the mapping", "name one with --orders-sheet", "the mapping's states", "the known statuses")

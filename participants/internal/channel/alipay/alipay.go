@@ -87,7 +87,7 @@ func (a *Adapter) Start(ctx context.Context, o channel.Order) (channel.Result, e
 
 // Query returns the order's state. A pre-order is Absent until a payer scans it, although it can be paid.
 func (a *Adapter) Query(ctx context.Context, o channel.Order) (channel.Result, error) {
-	if err := wire.CheckID(o.ID); err != nil {
+	if err := wire.CheckQueryID(o.ID); err != nil {
 		return channel.Result{}, err
 	}
 	out, err := a.call(ctx, "alipay.trade.query", map[string]any{"out_trade_no": o.ID})

@@ -18,6 +18,11 @@ func (a *Adapter) Statement(ctx context.Context, day string) (channel.File, erro
 		return channel.File{}, err
 	}
 	out, err := a.call(ctx, "alipay.data.dataservice.bill.downloadurl.query", map[string]any{"bill_type": "trade", "bill_date": day})
+	if _, ok := rejectedWith(err, "NO_BILL_DATA"); ok {
+		err = fmt.Errorf("%w: %w", channel.ErrEmptyDay, err)
+	} else if _, ok := rejectedWith(err, "BILL_NOT_EXIST", "isp.bill_not_exist"); ok { // these do not prove an empty day
+		err = fmt.Errorf("%w: %w", channel.ErrStatementNotReady, err)
+	}
 	if err != nil {
 		return channel.File{}, err
 	}

@@ -24,6 +24,11 @@ func (a *Adapter) Statement(ctx context.Context, day string) (channel.File, erro
 		URL      string `json:"download_url"`
 	}
 	if err := a.call(ctx, http.MethodGet, "/v3/bill/tradebill?bill_date="+day+"&bill_type=ALL", nil, &bill); err != nil {
+		if _, ok := rejectedWith(err, "NO_STATEMENT_EXIST"); ok {
+			err = fmt.Errorf("%w: %w", channel.ErrEmptyDay, err)
+		} else if _, ok := rejectedWith(err, "STATEMENT_CREATING"); ok {
+			err = fmt.Errorf("%w: %w", channel.ErrStatementNotReady, err)
+		}
 		return channel.File{}, err
 	}
 	if bill.HashType != "SHA1" {

@@ -133,7 +133,7 @@ func (a *Adapter) result(t transaction) (channel.Result, error) {
 
 // Query returns the order's state.
 func (a *Adapter) Query(ctx context.Context, o channel.Order) (channel.Result, error) {
-	if err := wire.CheckID(o.ID); err != nil {
+	if err := wire.CheckQueryID(o.ID); err != nil {
 		return channel.Result{}, err
 	}
 	var t transaction

@@ -43,6 +43,8 @@ func TestSignedResponsesThatAreErrors(t *testing.T) {
 		{refund, 403, 0, `{"code":"NOT_ENOUGH"}`, "NOT_ENOUGH"},
 		{refund, 400, 0, `{"code":"INVALID_REQUEST"}`, "querying the refund"},
 		{refund, 200, 0, `{"out_trade_no":"o1","out_refund_no":"r1","amount":{"refund":1},"status":"ABNORMAL"}`, "ABNORMAL"},
+		{statement, 400, 0, `{"code":"NO_STATEMENT_EXIST"}`, channel.ErrEmptyDay.Error()},
+		{statement, 400, 0, `{"code":"STATEMENT_CREATING"}`, channel.ErrStatementNotReady.Error()},
 		{statement, 200, 0, `{"hash_type":"SHA1","hash_value":"00","download_url":"http://HOST/bill"}`, "damaged"},
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -189,6 +189,15 @@ func (w *world) run(day int) *dayend.Run {
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	for _, total := range r.Totals {
+		left := total.Theirs.Net() - total.Ours.Net()
+		for _, amount := range total.Explained {
+			left -= amount
+		}
+		if left != 0 {
+			w.t.Errorf("day %d: the totals leave %d unexplained: %+v", day, left, total)
+		}
+	}
 	return r
 }
 
@@ -250,6 +259,9 @@ func theDays(w *world) {
 	}
 	if p, err := w.s.Get(t.Context(), payment.PaymentID("m", "6")); err != nil || p.State != payment.Paid {
 		t.Errorf("the lost answer was not recovered: %+v, %v", p, err)
+	}
+	if got := fmt.Sprint(r.Totals); got != "[{CNY {5 1800 0} {5 2101 0} map[amount:1 carried-forward:-400 long:-300 lost-answer:600 other-day:500 short:700 state:-800]}]" {
+		t.Errorf("the totals are %s", got)
 	}
 	began := w.c.began
 	if again := w.run(20); fmt.Sprint(again) != fmt.Sprint(r) || w.c.began != began {

@@ -169,7 +169,14 @@ func (p *Payments) Reverse(ctx context.Context, id, key string) (string, bool, e
 	if err != nil || r.State != payment.ReversalDone {
 		return "", false, conflict(err)
 	}
-	return fmt.Sprintf("reversed as %s: %d %s refunded", req.ReversalNo, r.Amount, has.Currency), true, nil
+	return fmt.Sprintf("reversed as %s: %s refunded", req.ReversalNo, channelfile.Money(r.Amount, has.Currency)), true, nil
+}
+
+// OrderOf implements dayend.ByOrder.
+func (p *Payments) OrderOf(ctx context.Context, key string) (merchant, orderNo string, err error) {
+	var has payment.Payment
+	err = p.call(ctx, http.MethodGet, "/v1/payments/"+key, "", nil, &has)
+	return has.Merchant, has.OrderNo, err
 }
 
 // Withdraw is dayend.Withdrawing's.

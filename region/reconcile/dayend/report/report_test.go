@@ -33,7 +33,7 @@ func TestAReportHoldsEveryFindingAsText(t *testing.T) {
 		t.Fatal(err)
 	}
 	rows, err := csv.NewReader(&sheet).ReadAll()
-	if err != nil || len(rows) != 3 || rows[2][len(rows[2])-1] != `'=HYPERLINK("x")` || rows[1][5] != "a b" {
+	if err != nil || len(rows) != 3 || rows[2][16] != `'=HYPERLINK("x")` || rows[1][5] != "a b" {
 		t.Errorf("%q, %v", rows, err)
 	}
 }

@@ -40,6 +40,16 @@ func CheckID(ids ...string) error {
 	return nil
 }
 
+var queryIDPattern = regexp.MustCompile(`^[A-Za-z0-9_-]{1,64}$`)
+
+// CheckQueryID validates the id in a query. Reconciliation also asks about orders that other systems created.
+func CheckQueryID(id string) error {
+	if !queryIDPattern.MatchString(id) {
+		return NotSent(fmt.Errorf("id %.80q must have 1 to 64 letters, digits, hyphens and underscores", id))
+	}
+	return nil
+}
+
 // CheckYuan validates an amount for a wallet.
 func CheckYuan(amount int64, currency string) error {
 	if currency != "CNY" {

@@ -14,7 +14,7 @@ fields:
   amount: {title: 订单金额（元）, column: 12}
   total: {title: 商家实收（元）, column: 13}
   time: {title: 完成时间, column: 6}
-states: {交易: paid, 退款: paid}
+states: {交易: paid, 退款: refund}
 amount: decimal
 currency: CNY
 time: "2006-01-02 15:04:05"

@@ -16,7 +16,7 @@ fields:
   refund_amount: {title: 申请退款金额, column: 26}
   currency: {title: 货币种类, column: 12}
   time: {title: 交易时间, column: 1}
-states: {SUCCESS: paid, REFUND: paid}
+states: {SUCCESS: paid, REFUND: refund}
 refund_states: {SUCCESS: paid, PROCESSING: paid, FAIL: failed, CHANGE: failed}
 amount: decimal
 time: "2006-01-02 15:04:05"
