@@ -292,7 +292,7 @@ func TestACorrectionOfAComparedDayIsNoticedAndTaken(t *testing.T) {
 	w.says(w.do(exitOK, append(amend, "--dry-run")...), "corrected", "1 changed orders or unreadable lines would be cases")
 	w.says(w.do(exitOK, "cases"), "no case is open")
 	w.says(w.do(exitOK, amend...), "corrected", "next: lockstep recon cases")
-	w.says(w.do(exitOK, "cases"), "the original statement had no paid line; the corrected one has 250 CNY")
+	w.says(w.do(exitOK, "cases"), "the original statement had no paid line; the corrected one has 2.50 CNY")
 	w.says(w.do(exitFailure, amend...), "nothing is to be done")
 	w.do(exitOK, "watch", "--once")
 }

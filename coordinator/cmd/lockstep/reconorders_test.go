@@ -4,7 +4,10 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
-	"testing"
+	"errors"
+"testing"
+
+"github.com/xuri/excelize/v2"
 )
 
 const orderTitles = "order_no,amount,currency,status,paid_at,refund_no\n"
@@ -46,4 +49,25 @@ func TestOrdersAreComparedWithABankStatement(t *testing.T) {
 		t.Errorf("%s is outside the evidence", technical)
 	}
 	w.says(string(w.contents("cases.csv")), ",,490,EUR,", ",EUR,4.90,2024-11-19T23:00:00Z,out")
+}
+
+func TestTheSheetWithTheOrdersIsFound(t *testing.T) {
+w := newReconWorld(t)
+w.write("acme_20241120.csv", "m,A-1,3650,OK,2024-11-20T01:15:00Z\nT,1,3650\n")
+book := excelize.NewFile()
+add := func(sheet string) {
+_, err := book.NewSheet(sheet)
+err = errors.Join(err, book.SetCellStr("Sheet1", "A1", "Notes"),
+book.SetSheetRow(sheet, "A1", &[]any{"order_no", "amount", "status", "paid_at"}),
+book.SetSheetRow(sheet, "A2", &[]any{"A-1", 36.5, "paid", 1732065300}), book.SaveAs(filepath.Join(w.dir, "orders.xlsx")))
+if err != nil {
+t.Fatal(err)
+}
+}
+args := []string{"acme_20241120.csv", "--orders", "orders.xlsx"}
+add("Orders")
+w.says(w.compare(exitOK, args...), "1 matched")
+add("Copy")
+w.says(w.compare(exitFailure, args...), "--orders-sheet")
+w.says(w.compare(exitOK, append(args, "--orders-sheet", "Copy")...), "1 matched")
 }

@@ -626,6 +626,7 @@ interface DayendRow {
   Amount: number;
   Currency: string;
   State: number;
+  Outgoing?: boolean;
   AtMS: number;
   Line: number;
   Offset: number;

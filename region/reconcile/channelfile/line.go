@@ -15,6 +15,7 @@ import (
 // rowFacts is what the last line said beyond its Line.
 type rowFacts struct {
 	ignored      bool
+	hasAmount    bool
 	hasTotal     bool
 	total        int64 // the amount that counts towards the control totals
 	zone         *time.Location
@@ -71,7 +72,7 @@ func (r *reader) complete(l *Line) error {
 		return err
 	}
 	moved := l.State == Paid || r.m.Kind == Bill // what failed or is open may have neither amount nor time
-	if r.m.OwnOrders && l.Amount == 0 {
+	if l.Amount == 0 && r.row.hasAmount && (r.m.OwnOrders || l.Type == Dispute || l.Type == Fee || l.Type == Adjustment) {
 		moved = false
 	}
 	switch {
@@ -117,6 +118,7 @@ func (r *reader) value(name string, v []byte, l *Line) (err error) {
 		}
 	case "amount":
 		if len(v) > 0 || !r.amountElsewhere(l) {
+			r.row.hasAmount = true
 			l.Amount, err = r.minor(v, l.Currency)
 		}
 	case "refund_amount":
@@ -206,7 +208,7 @@ func (r *reader) state(v []byte, l *Line) error {
 		meaning = translate(defaultStates, v)
 	case meaning == "other" && len(v) == 0: // the wildcard does not cover a missing value
 		meaning = ""
-	case meaning == "failed" && bytes.HasPrefix(bytes.ToLower(v), []byte("refund")): // the payment itself has not failed
+	case meaning == "failed" && bytes.EqualFold(v, []byte("refund_failure")): // older Stripe mappings; the payment itself has not failed
 		meaning = "refund_failed"
 	}
 	switch meaning {

@@ -10,7 +10,8 @@ func TestReadableMoneyIsNotABadLine(t *testing.T) {
 		"charge,9.10,1500,jpy,p": "p=1500 JPY", "charge,9.10,,,p": "p=9.10 EUR", "charge,9.10,,,": "=9.10 EUR unreferenced",
 		"refund,-2,,,p": "p=-2.00 EUR refund", "refund_failure,2,,,p": "p=2.00 EUR failed refund", "network_cost,-2,,,": "=-2.00 EUR fee",
 		"dispute,-2,3,usd,p": "p=-3.00 USD dispute", "dispute_reversal,2,,,p": "p=2.00 EUR dispute", "topup,2,,,": "=2.00 EUR adjustment",
-		"charge,-2,,,p": "p=-2.00 EUR adjustment", ",2,,,p": "error: state", "dispute,x,,,p": "error: amount", "charge,2,3,,p": "error: order_currency",
+		"charge,-2,,,p": "p=-2.00 EUR adjustment", ",2,,,p": "error: state", "dispute,0,,,p": "p=0.00 EUR dispute", "dispute,,,,p": "error: amount",
+		"dispute,x,,,p": "error: amount", "charge,2,3,,p": "error: order_currency",
 	} {
 		wantOutline(t, mapping(t, "stripe"), "created,currency,reporting_category,gross,customer_facing_amount,customer_facing_currency,payment_metadata[payment]\n2026-03-01 10:00:00,eur,"+row, want)
 	}

@@ -77,7 +77,7 @@ func (p *mt940) collect(tag, text string) error {
 func (p *mt940) startField(tag, value string) (err error) {
 	s := p.statement
 	switch number := tag[:2]; {
-	case number == "25" && s == nil:
+	case number == "25" && (s == nil || s.opening == nil):
 		p.statement = &bankStatement{account: value}
 	case number == "61":
 		if s == nil || s.opening == nil {

@@ -26,7 +26,7 @@ func endToEndID(lines []string) string {
 		joined.WriteString(line)
 	}
 	text := joined.String()
-	if start := subfieldStart.FindStringSubmatch(text); start != nil {
+	if start := subfieldStart.FindStringSubmatch(text); start != nil && !strings.Contains(text, "/EREF/") {
 		return idInSubfields(strings.Split(text, start[1])[1:])
 	}
 	if _, rest, ok := strings.Cut(text, "/EREF/"); ok {

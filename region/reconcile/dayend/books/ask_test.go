@@ -68,3 +68,12 @@ func TestDisputedAndUnreferencedPaymentsAreNotRefunded(t *testing.T) {
 		t.Errorf("an added chargeback gave %+v, %v", cases, err)
 	}
 }
+
+func TestManualRefundsOpenACase(t *testing.T) {
+w := onSQLite(t)
+w.m.Refunds = "manual"
+w.pay(noon, "1", 300)
+w.day(20, w.known())
+w.want(20, map[string]string{"1": "long/open"})
+w.wantRefunded("1", 0)
+}

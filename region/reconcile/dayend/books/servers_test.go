@@ -75,7 +75,7 @@ func TestAnEntrysReversalAndItsWithdrawalAtOnceOnServers(t *testing.T) {
 // empty takes away what the test before has left.
 func (w *world) empty() {
 	w.t.Helper()
-	for _, table := range []string{"recon_file", "recon_run", "recon_finding", "recon_pool", "recon_reversal", "recon_rejected", "recon_audit",
+	for _, table := range []string{"recon_file", "recon_run", "recon_total", "recon_finding", "recon_pool", "recon_reversal", "recon_rejected", "recon_audit",
 		"payment", "payment_refund", "payment_refused", "payment_reversal", "payment_reversal_withdrawn", "payment_key", "payment_key_attempt", "merchant_booking", "merchant_account"} {
 		if _, err := w.b.DB.Exec("DELETE FROM " + table); err != nil {
 			w.t.Fatal(err)
