@@ -1,13 +1,13 @@
 package main
 
 import (
+	"errors"
 	"path/filepath"
 	"regexp"
 	"strings"
-	"errors"
-"testing"
+	"testing"
 
-"github.com/xuri/excelize/v2"
+	"github.com/xuri/excelize/v2"
 )
 
 const orderTitles = "order_no,amount,currency,status,paid_at,refund_no\n"
@@ -52,22 +52,22 @@ func TestOrdersAreComparedWithABankStatement(t *testing.T) {
 }
 
 func TestTheSheetWithTheOrdersIsFound(t *testing.T) {
-w := newReconWorld(t)
-w.write("acme_20241120.csv", "m,A-1,3650,OK,2024-11-20T01:15:00Z\nT,1,3650\n")
-book := excelize.NewFile()
-add := func(sheet string) {
-_, err := book.NewSheet(sheet)
-err = errors.Join(err, book.SetCellStr("Sheet1", "A1", "Notes"),
-book.SetSheetRow(sheet, "A1", &[]any{"order_no", "amount", "status", "paid_at"}),
-book.SetSheetRow(sheet, "A2", &[]any{"A-1", 36.5, "paid", 1732065300}), book.SaveAs(filepath.Join(w.dir, "orders.xlsx")))
-if err != nil {
-t.Fatal(err)
-}
-}
-args := []string{"acme_20241120.csv", "--orders", "orders.xlsx"}
-add("Orders")
-w.says(w.compare(exitOK, args...), "1 matched")
-add("Copy")
-w.says(w.compare(exitFailure, args...), "--orders-sheet")
-w.says(w.compare(exitOK, append(args, "--orders-sheet", "Copy")...), "1 matched")
+	w := newReconWorld(t)
+	w.write("acme_20241120.csv", "m,A-1,3650,OK,2024-11-20T01:15:00Z\nT,1,3650\n")
+	book := excelize.NewFile()
+	add := func(sheet string) {
+		_, err := book.NewSheet(sheet)
+		err = errors.Join(err, book.SetCellStr("Sheet1", "A1", "Notes"),
+			book.SetSheetRow(sheet, "A1", &[]any{"order_no", "amount", "status", "paid_at"}),
+			book.SetSheetRow(sheet, "A2", &[]any{"A-1", 36.5, "paid", 1732065300}), book.SaveAs(filepath.Join(w.dir, "orders.xlsx")))
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	args := []string{"acme_20241120.csv", "--orders", "orders.xlsx"}
+	add("Orders")
+	w.says(w.compare(exitOK, args...), "1 matched")
+	add("Copy")
+	w.says(w.compare(exitFailure, args...), "--orders-sheet")
+	w.says(w.compare(exitOK, append(args, "--orders-sheet", "Copy")...), "1 matched")
 }

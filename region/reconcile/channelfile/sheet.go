@@ -2,10 +2,10 @@ package channelfile
 
 import (
 	"archive/zip"
-	"encoding/csv"
 	"cmp"
-"errors"
-"fmt"
+	"encoding/csv"
+	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strconv"
@@ -44,36 +44,36 @@ func (m *Mapping) readSheet(c *content, archive *zip.Reader, packed int64) (io.R
 	if err != nil {
 		return nil, err
 	}
-var used []string
-var start, size, end int64
-var untitled error
-for _, name := range sheets {
-n, err := writeSheet(book, name, out, limit-end)
-if err != nil {
-return nil, fmt.Errorf("xlsx sheet %q: %w", name, err)
-}
-end += n
-if n == 0 {
-continue
-}
-if m.OwnOrders { // a statement's other sheets are never skipped, because they may continue it
-probe := &reader{m: m, in: &content{sheet: c.sheet, transcoded: true}}
-probe.in.from(io.NewSectionReader(out, end-n, n))
-if err := probe.detect(); errors.As(err, new(*MissingTitlesError)) { // reading the sheet repeats other errors
-untitled = cmp.Or(untitled, fmt.Errorf("xlsx sheet %q: %w", name, err))
-continue
-}
-}
-used = append(used, name)
-start, size = end-n, n
-if len(used) > 1 {
-return nil, fmt.Errorf("sheet: the workbook has data in the sheets %q; name one in the mapping", used)
-}
-}
-if len(used) == 0 && untitled != nil {
-return nil, untitled
-}
-return io.NewSectionReader(out, start, size), nil
+	var used []string
+	var start, size, end int64
+	var untitled error
+	for _, name := range sheets {
+		n, err := writeSheet(book, name, out, limit-end)
+		if err != nil {
+			return nil, fmt.Errorf("xlsx sheet %q: %w", name, err)
+		}
+		end += n
+		if n == 0 {
+			continue
+		}
+		if m.OwnOrders { // a statement's other sheets are never skipped, because they may continue it
+			probe := &reader{m: m, in: &content{sheet: c.sheet, transcoded: true}}
+			probe.in.from(io.NewSectionReader(out, end-n, n))
+			if err := probe.detect(); errors.As(err, new(*MissingTitlesError)) { // reading the sheet repeats other errors
+				untitled = cmp.Or(untitled, fmt.Errorf("xlsx sheet %q: %w", name, err))
+				continue
+			}
+		}
+		used = append(used, name)
+		start, size = end-n, n
+		if len(used) > 1 {
+			return nil, fmt.Errorf("sheet: the workbook has data in the sheets %q; name one in the mapping", used)
+		}
+	}
+	if len(used) == 0 && untitled != nil {
+		return nil, untitled
+	}
+	return io.NewSectionReader(out, start, size), nil
 }
 
 // writeSheet returns the number of bytes written, which is 0 for an empty sheet.

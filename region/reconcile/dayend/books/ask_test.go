@@ -70,10 +70,10 @@ func TestDisputedAndUnreferencedPaymentsAreNotRefunded(t *testing.T) {
 }
 
 func TestManualRefundsOpenACase(t *testing.T) {
-w := onSQLite(t)
-w.m.Refunds = "manual"
-w.pay(noon, "1", 300)
-w.day(20, w.known())
-w.want(20, map[string]string{"1": "long/open"})
-w.wantRefunded("1", 0)
+	w := onSQLite(t)
+	w.m.Refunds = "manual"
+	w.pay(noon, "1", 300)
+	w.day(20, w.known())
+	w.want(20, map[string]string{"1": "long/open"})
+	w.wantRefunded("1", 0)
 }
