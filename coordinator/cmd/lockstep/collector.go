@@ -44,3 +44,12 @@ func followLiveHeap(ctx context.Context) {
 func gcPercentFor(liveBytes uint64) int {
 	return int(min(max(100*gcTargetBytes/max(liveBytes, 1), 100+minGCPercent), 100+maxGCPercent)) - 100
 }
+
+// reconMemoryBytes keeps garbage from taking a recon command over 512 MB. The statement limits bound its live data.
+const reconMemoryBytes = 400 << 20
+
+func limitReconMemory(args []string) {
+	if len(args) > 0 && args[0] == "recon" && os.Getenv("GOMEMLIMIT") == "" {
+		debug.SetMemoryLimit(reconMemoryBytes)
+	}
+}

@@ -51,6 +51,12 @@ type CodeError interface {
 // CodeLifetime is how long a wallet's QR code can be paid.
 const CodeLifetime = 2 * time.Hour
 
+// Statement wraps these errors if the channel says why it has no file.
+var (
+	ErrEmptyDay          = errors.New("the channel has no statement because the day had no transactions")
+	ErrStatementNotReady = errors.New("the channel has not produced the statement yet")
+)
+
 // CodeRefundedByClose marks a Closed order that was paid and that Close refunded, under the order's own ID.
 const CodeRefundedByClose = "refunded_by_cancel"
 
