@@ -21,6 +21,8 @@ type pacer struct {
 	invoker engine.Invoker
 	mu      sync.Mutex
 	lanes   map[laneKey]*lane
+	// posted has the calls that a takeover has just made; see Applier.Yield.
+	posted map[callKey]bool
 }
 
 // laneKey separates retries from first attempts, so that an account that hangs does not delay the others.
@@ -35,6 +37,8 @@ type lane struct {
 	// reduced is when limit was last halved. Calls that started earlier say nothing about the new limit.
 	reduced     time.Time
 	dispatching bool
+	// yielding counts the takeovers that the lane waits for.
+	yielding int
 }
 
 type waitingCall struct {
@@ -44,17 +48,21 @@ type waitingCall struct {
 
 // start is Invoker.Start, once the lane has room.
 func (p *pacer) start(call *engine.Call, retry bool, done func(engine.CallResult)) {
-	_, address, _ := strings.Cut(call.URL, "//")
-	host, _, _ := strings.Cut(address, "/")
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	l := p.lanes[laneKey{host, retry}]
-	if l == nil {
-		l = &lane{limit: minInFlight}
-		p.lanes[laneKey{host, retry}] = l
-	}
+	l := p.laneOf(call, retry)
 	l.waiting = append(l.waiting, waitingCall{call, done})
 	p.dispatch(l)
+}
+
+func (p *pacer) laneOf(call *engine.Call, retry bool) *lane {
+	_, address, _ := strings.Cut(call.URL, "//")
+	host, _, _ := strings.Cut(address, "/")
+	key := laneKey{host, retry}
+	if p.lanes[key] == nil {
+		p.lanes[key] = &lane{limit: minInFlight}
+	}
+	return p.lanes[key]
 }
 
 // dispatch needs p.mu, and releases it around each call, because an invoker may answer at once.
@@ -63,9 +71,14 @@ func (p *pacer) dispatch(l *lane) {
 		return
 	}
 	l.dispatching = true
-	for len(l.waiting) > 0 && l.inFlight < l.limit {
+	for len(l.waiting) > 0 && l.inFlight < l.limit && l.yielding == 0 {
 		next, began := l.waiting[0], time.Now()
 		l.waiting[0], l.waiting = waitingCall{}, l.waiting[1:]
+		if key := keyOf(next.call); p.posted[key] {
+			delete(p.posted, key)
+			next.done(engine.CallResult{Call: next.call, Outcome: txn.Done})
+			continue
+		}
 		l.inFlight++
 		p.mu.Unlock()
 		p.invoker.Start(next.call, func(result engine.CallResult) {

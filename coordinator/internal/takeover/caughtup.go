@@ -86,8 +86,21 @@ func (s *Service) postBacklog(ctx context.Context, owners *slot.Map, ends map[ch
 			}
 		}
 	}
-	s.postPatiently(unsent)
+	if len(unsent) > 0 {
+		s.Applier.Yield(callsOf(unsent), func() []*engine.Call {
+			s.postPatiently(slices.Clone(unsent))
+			return callsOf(slices.DeleteFunc(unsent, func(p *post) bool { return !p.sent || !p.done }))
+		})
+	}
 	return err
+}
+
+func callsOf(posts []*post) []*engine.Call {
+	calls := make([]*engine.Call, len(posts))
+	for i, p := range posts {
+		calls[i] = p.call
+	}
+	return calls
 }
 
 // postPatiently is postAll that waits a little for a circuit breaker to close. A backlog usually follows an outage of its
