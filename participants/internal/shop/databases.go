@@ -26,6 +26,7 @@ import (
 // OpenSharded is New for several databases. It sets o.Account and o.Setup. The caller closes the shards.
 func OpenSharded(ctx context.Context, name string, c Coordinator, o branch.ShardOptions[*Service]) (_ *Service, _ *branch.Shards[*Service], err error) {
 	front := &Service{name: name, coordinator: c, log: o.Options.Log}
+	front.mergeReplicaReads()
 	o.Account = accountOf
 	o.Setup = func(ctx context.Context, p *branch.Participant) (*Service, error) {
 		position, err := p.Barrier().Shard(ctx)

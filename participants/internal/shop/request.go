@@ -40,7 +40,7 @@ func handle[T any](ctx context.Context, s *Service, id string, f func(context.Co
 	}
 	ctx, cancel := context.WithDeadline(ctx, waitUntil.Add(grace))
 	defer cancel()
-	for pause := 10 * time.Millisecond; ; pause = min(pause+pause/4, 250*time.Millisecond) {
+	for pause := 10 * time.Millisecond; ; pause = min(pause+pause/2, 250*time.Millisecond) {
 		result, err := f(ctx, &request{Service: s, view: view{}, waitUntil: waitUntil})
 		if !errors.Is(err, errBusy) || time.Until(waitUntil) < pause {
 			return result, asProblem(err, id)

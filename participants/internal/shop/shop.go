@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -35,6 +36,8 @@ type Service struct {
 	name        string // in the participant registry
 	coordinator Coordinator
 	log         *slog.Logger
+	// replicaReads serves readReplicas. Its results are shared, and must not be changed.
+	replicaReads *batching.Merger[replicated.Reading[account]]
 
 	// shards replaces the fields below if there are several databases; see databases.go.
 	shards *branch.Shards[*Service]
@@ -49,6 +52,7 @@ type Service struct {
 // New creates the tables and registers the branches with p. name is the participant's name in the registry.
 func New(ctx context.Context, name string, p *branch.Participant, c Coordinator, log *slog.Logger) (*Service, error) {
 	s := &Service{name: name, coordinator: c, participant: p, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, log: log}
+	s.mergeReplicaReads()
 	err := s.migrate(ctx)
 	if err != nil {
 		return nil, err

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/region/batching"
 )
 
 // snapshot is an account as its home reported it. It guides a request; the try checks every rule again under a lock.
@@ -39,6 +40,8 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 		return nil
 	}
 	values, readErr := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: ids})
+	var stale []string
+	loaded := view{}
 	for _, id := range ids {
 		var snap snapshot
 		var err error
@@ -48,15 +51,38 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 			return fmt.Errorf("decode account %q: %w", id, err)
 		}
 		if snap.stale != nil {
-			local, err := s.readLocally(ctx, []string{id})
-			if err != nil {
-				return errors.Join(snap.stale, err)
-			}
-			snap.account = local[id].State
+			stale = append(stale, id)
+		}
+		loaded[id] = snap
+	}
+	replicas, err := s.readReplicas(ctx, stale)
+	if err != nil {
+		return errors.Join(loaded[stale[0]].stale, err)
+	}
+	for id, snap := range loaded {
+		if snap.stale != nil {
+			snap.account = replicas[id].State
 		}
 		v[id] = snap
 	}
 	return nil
+}
+
+// readReplicas is readLocally in a query that concurrent requests share. During a handover or failover, hundreds of them poll
+// their accounts, and would take every connection from the batches that they wait for.
+func (s *Service) readReplicas(ctx context.Context, ids []string) (map[string]replicated.Reading[account], error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	found, shared, err := s.replicaReads.Read(ctx, ids)
+	if err != nil && shared { // The cause may be another request's account.
+		return s.readLocally(ctx, ids)
+	}
+	return found, err
+}
+
+func (s *Service) mergeReplicaReads() {
+	s.replicaReads = &batching.Merger[replicated.Reading[account]]{Fetch: s.readLocally, Timeout: grace}
 }
 
 func snapshotOf(value *client.AccountValue) (snap snapshot, err error) {
