@@ -39,10 +39,11 @@ lockstep-chaos: ## bin/lockstep-chaos, which makes faults and runs the chaos sui
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/lockstep-chaos ./chaos/cmd/lockstep-chaos
 
 DIST_ARCH ?= $(shell $(GO) env GOARCH)
+DIST_JAVA ?= true
 
 .PHONY: dist
-dist: ## archives, Debian packages and OCI images in dist/, for DIST_ARCH (such as amd64,arm64)
-	$(GO) -C deploy/internal/dist run . -root $(CURDIR) -version $(VERSION) -arch $(DIST_ARCH)
+dist: ## archives, Debian packages and OCI images in dist/, for DIST_ARCH (such as amd64,arm64), and the starter as a Maven repository
+	$(GO) -C deploy/internal/dist run . -root $(CURDIR) -version $(VERSION) -arch $(DIST_ARCH) -java=$(DIST_JAVA)
 
 DEMO_DB := $(if $(DB), --db "$$LOCKSTEP_TEST_$(if $(filter postgres,$(DB)),POSTGRES,MYSQL)_URL")
 DEMO_KAFKA := $(if $(filter real,$(KAFKA)), --kafka "$$LOCKSTEP_TEST_KAFKA_URL")

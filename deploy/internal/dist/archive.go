@@ -20,7 +20,11 @@ func (r release) archive() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	plain, err := r.tar(append(files, r.binaries(r.name()+"/bin", programs)...))
+	return r.tarGzip(append(files, r.binaries(r.name()+"/bin", programs)...))
+}
+
+func (r release) tarGzip(files []file) ([]byte, error) {
+	plain, err := r.tar(files)
 	if err != nil {
 		return nil, err
 	}

@@ -1,4 +1,4 @@
-// Command dist builds the release files: an archive, a Debian package and an OCI image for each architecture.
+// Command dist builds the release files: an archive, a Debian package and an OCI image for each architecture, and a Maven repository.
 // It is a separate module to keep the packaging libraries out of Lockstep's dependencies.
 package main
 
@@ -26,6 +26,7 @@ type release struct {
 	committed     time.Time // the time of every file
 	bin           string    // directory of the built programs
 	caBundle      string
+	java          bool // include the Spring Boot starter
 }
 
 func main() {
@@ -35,8 +36,9 @@ func main() {
 	version := flag.String("version", "", "version of the programs, such as v1.2.0")
 	arches := flag.String("arch", "amd64", "comma-separated Go architectures")
 	caBundle := flag.String("ca-bundle", "/etc/ssl/certs/ca-certificates.crt", "CA certificates for the image")
+	java := flag.Bool("java", true, "include the Spring Boot starter, which needs a JDK and Maven")
 	flag.Parse()
-	if err := run(*root, *out, strings.Split(*arches, ","), release{version: *version, caBundle: *caBundle}); err != nil {
+	if err := run(*root, *out, strings.Split(*arches, ","), release{version: *version, caBundle: *caBundle, java: *java}); err != nil {
 		log.Fatal("dist: ", err)
 	}
 }
@@ -64,7 +66,29 @@ func run(root, out string, arches []string, r release) (err error) {
 	if err := os.MkdirAll(out, 0o755); err != nil {
 		return err
 	}
+	return r.writeAll(out, arches)
+}
+
+// writeAll writes the release files and their checksums to the directory out.
+func (r release) writeAll(out string, arches []string) error {
 	var sums []byte
+	write := func(name string, build func() ([]byte, error)) error {
+		data, err := build()
+		if err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+		if err := os.WriteFile(filepath.Join(out, name), data, 0o644); err != nil {
+			return err
+		}
+		sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(data), name)
+		log.Print(filepath.Join(out, name))
+		return nil
+	}
+	if r.java {
+		if err := write(r.mavenName()+".tar.gz", r.maven); err != nil {
+			return err
+		}
+	}
 	for _, r.arch = range arches {
 		if err := r.compile(); err != nil {
 			return err
@@ -73,16 +97,9 @@ func run(root, out string, arches []string, r release) (err error) {
 			suffix string
 			build  func() ([]byte, error)
 		}{{".tar.gz", r.archive}, {".deb", r.deb}, {".oci.tar", r.image}} {
-			name := r.name() + format.suffix
-			data, err := format.build()
-			if err != nil {
-				return fmt.Errorf("%s: %w", name, err)
-			}
-			if err := os.WriteFile(filepath.Join(out, name), data, 0o644); err != nil {
+			if err := write(r.name()+format.suffix, format.build); err != nil {
 				return err
 			}
-			sums = fmt.Appendf(sums, "%x  %s\n", sha256.Sum256(data), name)
-			log.Print(filepath.Join(out, name))
 		}
 	}
 	return os.WriteFile(filepath.Join(out, "SHA256SUMS"), sums, 0o644)
