@@ -119,6 +119,12 @@ func TestExample(t *testing.T) {
 		if !strings.Contains(out, "first:300 COMMITTED\nfirst:300 COMMITTED\nfirst:301 already_exists\nsecond:5000 ABORTED\n") {
 			t.Error(out)
 		}
+		for _, want := range []string{"Refusal[branchId=debit, code=, message=invalid amount, unknown account or insufficient funds] refused",
+			"Refusal[branchId=invalid, code=invalid_argument, message=payload.amount: ", `result={"dtm_result":"SUCCESS"}`} {
+			if !strings.Contains(out, want) {
+				t.Errorf("%s lacks %s", out, want)
+			}
+		}
 		balances := request(t, ca.client(), service+"/balances", "") + request(t, http.DefaultClient, wallet+"/balances", "")
 		for _, want := range []string{`"alice":700`, `"total:held":0`, `"shop":300`} {
 			if !strings.Contains(strings.ReplaceAll(balances, " ", ""), want) {

@@ -34,5 +34,11 @@ CREATE TABLE IF NOT EXISTS dtm_barrier.lockstep_open_try (
   name varchar(128) NOT NULL,
   payload mediumblob NOT NULL,
   PRIMARY KEY (gid, branch_id)) ENGINE = InnoDB DEFAULT CHARSET = utf8mb4 COLLATE = utf8mb4_bin;
+-- Required only with a routing data source.
+CREATE TABLE IF NOT EXISTS dtm_barrier.lockstep_routed_try (
+  gid varchar(128) NOT NULL,
+  branch_id varchar(128) NOT NULL,
+  data_name varchar(64) NOT NULL,
+  PRIMARY KEY (gid, branch_id)) ENGINE = InnoDB DEFAULT CHARSET = utf8mb4 COLLATE = utf8mb4_bin;
 CREATE TABLE IF NOT EXISTS dtm_barrier.lockstep_format (name varchar(64) PRIMARY KEY, version int NOT NULL);
 INSERT IGNORE INTO dtm_barrier.lockstep_format (name, version) VALUES ('barrier', 1), ('open-tries', 1);

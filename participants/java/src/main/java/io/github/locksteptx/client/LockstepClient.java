@@ -9,18 +9,23 @@ import io.micrometer.observation.transport.Kind;
 import io.micrometer.observation.transport.SenderContext;
 import java.net.URI;
 import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
 import java.time.Duration;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Optional;
+import java.util.TreeMap;
 import java.util.function.Predicate;
 
 /** Runs transactions through the native HTTP API, with retries and fallback to other regions. It is thread-safe. */
 public final class LockstepClient {
+    private static final String RESULT = "lockstep.result";
+
     private final Transport transport;
     private final ObjectMapper mapper;
     private final ObservationRegistry observations;
+    private final Map<String, String> ownHeaders = new TreeMap<>(String.CASE_INSENSITIVE_ORDER);
 
     /**
      * How to reach the coordinators.
@@ -41,7 +46,7 @@ public final class LockstepClient {
                 boolean https = "https".equals(url.getScheme());
                 require((https || "http".equals(url.getScheme())) && url.getHost() != null, "urls must begin with http://HOST or https://HOST");
                 require(token == null || https || url.getHost().matches("localhost|127(\\.[0-9]+){3}|\\[::1]"),
-                        "token would be sent to " + url.getHost() + " unencrypted; use https://");
+                        "token would be sent to " + url.getHost() + " unencrypted; use https://, or set lockstep.client.mesh if a sidecar adds TLS");
             }
         }
 
@@ -59,9 +64,22 @@ public final class LockstepClient {
 
     /** The mapper serializes payloads. */
     public LockstepClient(Settings settings, HttpClient http, ObjectMapper mapper, ObservationRegistry observations) {
-        transport = new Transport(settings, http);
+        this(new Transport(settings, http), mapper, observations);
+    }
+
+    private LockstepClient(Transport transport, ObjectMapper mapper, ObservationRegistry observations) {
+        this.transport = transport;
         this.mapper = mapper;
         this.observations = observations;
+    }
+
+    /** Returns a client that also sends a header to the coordinators, for example for a gateway. {@link Transaction#header} reaches the branches. */
+    public LockstepClient withHeader(String name, String value) {
+        HttpRequest.newBuilder().header(name, value); // throws for an invalid header
+        LockstepClient copy = new LockstepClient(transport, mapper, observations);
+        copy.ownHeaders.putAll(ownHeaders);
+        copy.ownHeaders.put(name, value);
+        return copy;
     }
 
     /**
@@ -71,12 +89,18 @@ public final class LockstepClient {
      * @throws RequestRejectedException if the request is invalid or not authorized
      */
     public Outcome execute(Transaction transaction) {
-        return call("Execute", transaction.toJson(mapper), outcome -> outcome.committed() || outcome.aborted());
+        return call("Execute", transaction.toJson(mapper), outcome -> outcome.committed() || outcome.aborted()).outcome();
     }
 
     /** Reads a transaction. It is empty if the gid is unknown or its outcome has expired. */
     public Optional<Outcome> get(String gid) {
-        return read(JsonNodeFactory.instance.objectNode().put("gid", gid));
+        return read(JsonNodeFactory.instance.objectNode().put("gid", gid)).map(Transport.Answer::outcome);
+    }
+
+    /** Reads a transaction's branches and messages. The list is empty if the gid is unknown, or if only its outcome is still kept. */
+    public List<BranchResult> branches(String gid) {
+        return read(JsonNodeFactory.instance.objectNode().put("gid", gid)).stream().flatMap(answer -> answer.branches().valueStream())
+                .map(BranchResult::of).toList();
     }
 
     /**
@@ -85,10 +109,10 @@ public final class LockstepClient {
      * @param hashTag the hash tag that was sent with the key, or null
      */
     public Optional<Outcome> lookup(String idempotencyKey, String hashTag) {
-        return read(JsonNodeFactory.instance.objectNode().put("idempotency_key", idempotencyKey).put("hash_tag", hashTag));
+        return read(JsonNodeFactory.instance.objectNode().put("idempotency_key", idempotencyKey).put("hash_tag", hashTag)).map(Transport.Answer::outcome);
     }
 
-    private Optional<Outcome> read(JsonNode request) {
+    private Optional<Transport.Answer> read(JsonNode request) {
         try {
             return Optional.of(call("Get", request, outcome -> true));
         } catch (RequestRejectedException e) {
@@ -99,11 +123,22 @@ public final class LockstepClient {
         }
     }
 
-    private Outcome call(String method, JsonNode request, Predicate<Outcome> isFinal) {
-        Map<String, String> headers = new HashMap<>();
+    private Transport.Answer call(String method, JsonNode request, Predicate<Outcome> isFinal) {
+        Map<String, String> headers = new HashMap<>(ownHeaders);
         SenderContext<Map<String, String>> context = new SenderContext<>(Map::put, Kind.CLIENT);
         context.setCarrier(headers);
-        return Observation.createNotStarted("lockstep.client", () -> context, observations).contextualName("lockstep " + method)
-                .lowCardinalityKeyValue("lockstep.method", method).observe(() -> transport.call(method, request, headers, isFinal));
+        Observation observation = Observation.createNotStarted("lockstep.client", () -> context, observations).contextualName("lockstep " + method)
+                .lowCardinalityKeyValue("lockstep.method", method).lowCardinalityKeyValue(RESULT, "unknown");
+        return observation.observe(() -> {
+            try {
+                Transport.Answer answer = transport.call(method, request, headers, isFinal);
+                String notCommitted = answer.outcome().aborted() ? "aborted" : "undecided";
+                observation.lowCardinalityKeyValue(RESULT, answer.outcome().committed() ? "committed" : notCommitted);
+                return answer;
+            } catch (RequestRejectedException e) {
+                observation.lowCardinalityKeyValue(RESULT, e.code());
+                throw e;
+            }
+        });
     }
 }

@@ -1,5 +1,7 @@
 package io.github.locksteptx.client;
 
+import java.util.Optional;
+
 /**
  * A transaction's state.
  *
@@ -17,5 +19,10 @@ public record Outcome(String gid, Phase phase, String reason) {
     /** The decision is abort. It is durable and final, even if cancels are still running. */
     public boolean aborted() {
         return phase == Phase.ABORTING || phase == Phase.ABORTED;
+    }
+
+    /** The refusal that aborted the transaction. It is empty after a commit, a timeout or an operator's abort. */
+    public Optional<Refusal> refusal() {
+        return aborted() ? Refusal.parse(reason) : Optional.empty();
     }
 }

@@ -71,6 +71,29 @@ public final class Transaction {
         return this;
     }
 
+    /** Limits each call of a branch. */
+    public Transaction requestTimeout(Duration timeout) {
+        if (timeout.toMillis() < 1) {
+            throw new IllegalArgumentException("The request timeout must be at least 1 ms");
+        }
+        fields.withObjectProperty("options").put("request_timeout_ms", timeout.toMillis());
+        return this;
+    }
+
+    /** Sends a header with every branch call and message. A retry of the transaction must repeat it. */
+    public Transaction header(String name, String value) {
+        fields.withObjectProperty("options").withObjectProperty("headers").put(Objects.requireNonNull(name, "name"), Objects.requireNonNull(value, "value"));
+        return this;
+    }
+
+    /** Adds the responses of the tries that a branch follows to its own try's payload, in the field {@code results}. */
+    public Transaction useResults(String branchId) {
+        parts.stream().map(Part::fields).filter(part -> part.path("id").asText().equals(branchId) && !part.path("after").isEmpty()).findFirst()
+                .orElseThrow(() -> new IllegalArgumentException("Add the branch " + branchId + " first, and name the branches that it follows"))
+                .put("use_results", true);
+        return this;
+    }
+
     public Transaction durability(Durability durability) {
         fields.withObjectProperty("options").put("durability", "DURABILITY_" + durability.name());
         return this;

@@ -1,7 +1,9 @@
 package io.github.locksteptx.client;
 
+import com.fasterxml.jackson.databind.DeserializationFeature;
 import com.fasterxml.jackson.databind.JsonNode;
 import com.fasterxml.jackson.databind.ObjectMapper;
+import com.fasterxml.jackson.databind.cfg.JsonNodeFeature;
 import java.io.IOException;
 import java.net.ConnectException;
 import java.net.URI;
@@ -22,7 +24,8 @@ import java.util.function.Predicate;
 
 /** Sends the same bytes to one coordinator after another until one gives a final answer. */
 final class Transport {
-    private static final ObjectMapper JSON = new ObjectMapper();
+    private static final ObjectMapper JSON = new ObjectMapper().enable(DeserializationFeature.USE_BIG_DECIMAL_FOR_FLOATS)
+            .configure(JsonNodeFeature.STRIP_TRAILING_BIGDECIMAL_ZEROES, false);
     private static final Set<String> REJECTIONS =
             Set.of("invalid_argument", "already_exists", "failed_precondition", "not_found", "unauthenticated", "permission_denied");
     private static final Duration FALLBACK_PERIOD = Duration.ofSeconds(30);
@@ -34,12 +37,14 @@ final class Transport {
 
     private record Fallback(int index, long untilNanos) { }
 
+    record Answer(Outcome outcome, JsonNode branches) { }
+
     Transport(LockstepClient.Settings settings, HttpClient http) {
         this.settings = settings;
         this.http = http;
     }
 
-    Outcome call(String method, JsonNode request, Map<String, String> headers, Predicate<Outcome> isFinal) {
+    Answer call(String method, JsonNode request, Map<String, String> headers, Predicate<Outcome> isFinal) {
         try {
             return retry(method, request.toString(), headers, isFinal);
         } catch (InterruptedException e) {
@@ -48,7 +53,7 @@ final class Transport {
         }
     }
 
-    private Outcome retry(String method, String body, Map<String, String> headers, Predicate<Outcome> isFinal) throws InterruptedException {
+    private Answer retry(String method, String body, Map<String, String> headers, Predicate<Outcome> isFinal) throws InterruptedException {
         long deadline = System.nanoTime() + settings.timeout().toNanos();
         Fallback known = fallback;
         int first = known.untilNanos() - System.nanoTime() > 0 ? known.index() : 0;
@@ -64,11 +69,11 @@ final class Transport {
                 if (retryAfter.matches("[0-9]{1,6}")) {
                     pauseMillis = Math.max(pauseMillis, 1000 * Long.parseLong(retryAfter));
                 }
-                Outcome outcome = read(response, isFinal);
+                Answer answer = read(response, isFinal);
                 if (index != first) {
                     fallback = new Fallback(index, System.nanoTime() + FALLBACK_PERIOD.toNanos());
                 }
-                return outcome;
+                return answer;
             } catch (RequestRejectedException e) {
                 // A rejection says nothing about an earlier attempt whose response was lost.
                 throw mayHaveRun ? new OutcomeUnknownException(e) : e;
@@ -88,7 +93,7 @@ final class Transport {
                 .header("Content-Type", "application/json").POST(HttpRequest.BodyPublishers.ofString(body));
         headers.forEach(request::header);
         if (settings.token() != null) {
-            request.header("Authorization", "Bearer " + settings.token());
+            request.setHeader("Authorization", "Bearer " + settings.token());
         }
         // HttpRequest.timeout would not cover a stalled response body.
         Future<HttpResponse<byte[]>> response = http.sendAsync(request.build(), HttpResponse.BodyHandlers.ofByteArray());
@@ -104,7 +109,7 @@ final class Transport {
     }
 
     /** Throws IOException for every response that is neither a final state nor one of the coordinator's rejections. */
-    private static Outcome read(HttpResponse<byte[]> response, Predicate<Outcome> isFinal) throws IOException {
+    private static Answer read(HttpResponse<byte[]> response, Predicate<Outcome> isFinal) throws IOException {
         String source = response.uri().getAuthority() + " answered " + response.statusCode();
         if (!response.headers().firstValue("Content-Type").orElse("").startsWith("application/json")) {
             throw new IOException(source + " without JSON");
@@ -119,6 +124,6 @@ final class Transport {
         }
         return Arrays.stream(Outcome.Phase.values()).filter(phase -> body.path("phase").asText().equals("PHASE_" + phase))
                 .map(phase -> new Outcome(body.path("gid").asText(), phase, body.path("reason").asText())).filter(isFinal)
-                .findFirst().orElseThrow(() -> new IOException(source + " without a decision"));
+                .map(outcome -> new Answer(outcome, body.path("branches"))).findFirst().orElseThrow(() -> new IOException(source + " without a decision"));
     }
 }

@@ -2,6 +2,7 @@ package io.github.locksteptx.internal;
 
 import jakarta.servlet.ServletException;
 import jakarta.servlet.http.HttpServletRequest;
+import org.apache.commons.logging.LogFactory;
 import org.springframework.web.context.support.WebApplicationContextUtils;
 import org.springframework.web.servlet.HandlerExecutionChain;
 import org.springframework.web.servlet.HandlerMapping;
@@ -25,6 +26,9 @@ final class ApplicationRoutes {
                     return true;
                 }
             }
+            return false;
+        } catch (ServletException e) {
+            LogFactory.getLog(ApplicationRoutes.class).warn("The handler at a branch's path does not accept the call: " + e.getMessage());
             return false;
         } catch (Exception e) {
             throw new ServletException("The application has no usable handler for this branch call", e);

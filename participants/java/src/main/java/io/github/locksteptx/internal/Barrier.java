@@ -7,6 +7,7 @@ import static io.github.locksteptx.internal.Call.TRY;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.function.Consumer;
 import org.springframework.jdbc.core.RowCallbackHandler;
 
 /** Runs each branch operation at most once. The fence check, the barrier rows and the business change are one transaction. */
@@ -17,30 +18,47 @@ final class Barrier {
 
     private final Database db;
     private final Fences fences;
+    private final OpenTries openTries;
+
+    /** What a call found: whether its method must run, whether a try has run in this database, and whether this call ends a stored try. */
+    record Entry(boolean runs, boolean tried, boolean endsOpenTry) { }
 
     Barrier(Database db, Fences fences) {
         this.db = db;
         this.fences = fences;
+        openTries = new OpenTries(db);
     }
 
-    void run(Call call, Runnable business) {
+    OpenTries openTries() {
+        return openTries;
+    }
+
+    /** Requires a transaction, which the caller must roll back after an exception. */
+    Entry run(Call call, Consumer<Entry> business) {
         if (call.own().epoch() == 0 && !call.op().equals(TRY)) {
             throw new ProtocolException(500, "a " + call.op() + " must come from a Lockstep coordinator, with Lockstep-Slot and Lockstep-Epoch");
         }
-        db.inTransaction(() -> {
-            if (enter(call)) {
-                business.run();
-                // After a swallowed SQL error the server may have ended the transaction, and the commit would still succeed.
-                if (!rows(call.gid(), call.branchId(), "").containsKey(call.op())) {
-                    throw new IllegalStateException("the database rolled back the " + call + ", but the method continued");
-                }
+        Entry entry = enter(call);
+        if (entry.runs()) {
+            business.accept(entry);
+            // After a swallowed SQL error the server may have ended the transaction, and the commit would still succeed.
+            if (!hasRun(call, call.op())) {
+                throw new IllegalStateException("the database rolled back the " + call + ", but the method continued");
             }
-            return null;
-        });
+        }
+        return entry;
     }
 
-    /** Writes the call's rows, and reports whether its business method must run. */
-    private boolean enter(Call call) {
+    boolean hasRun(Call call, String op) {
+        return db.jdbc().queryForList("SELECT reason FROM " + db.table("barrier") + BRANCH + " AND op = ?", String.class, call.gid(), call.branchId(), op)
+                .contains(op);
+    }
+
+    /**
+     * Writes the call's rows. With an old snapshot, conflicting calls still meet at a row that both write:
+     * a try and a cancel insert the try's row, and a confirm and a cancel delete the open try. PostgreSQL then fails the later one with 40001.
+     */
+    private Entry enter(Call call) {
         Map<Integer, Fences.Row> locked = fences.lock(List.of(call.own(), call.account()), false);
         Fences.Row own = locked.get(call.own().slot());
         Fences.Row account = locked.get(call.account().slot());
@@ -59,7 +77,15 @@ final class Barrier {
         boolean emptyCancel = call.op().equals(CANCEL) && insert(call, TRY);
         // On MySQL, a confirm and a cancel exclude each other on the try's row. Without one, they lock the rows that they read.
         boolean lockRows = !db.postgres() && (emptyCancel || call.op().equals(CONFIRM) && !lockTry(call));
-        Map<String, String> rows = rows(call.gid(), call.branchId(), lockRows ? " LOCK IN SHARE MODE" : "");
+        boolean endsOpenTry = first && !isTry && !emptyCancel && openTries.remove(call);
+        Map<String, String> rows;
+        if (!db.postgres() && !lockRows && (first && isTry || endsOpenTry)) {
+            // On MySQL a read would fix the snapshot before the method takes its own locks. The writes already prove
+            // that the branch has not ended: a cancel leaves a try row, and both outcomes delete the open try.
+            rows = isTry ? Map.of(TRY, TRY) : Map.of(TRY, TRY, call.op(), call.op());
+        } else {
+            rows = rows(call.gid(), call.branchId(), lockRows ? " LOCK IN SHARE MODE" : "");
+        }
 
         if (first && rows.size() == (emptyCancel ? 2 : 1) && own.mayHaveCleaned(call.gid())) {
             throw new ProtocolException(isTry ? 409 : 500, "the " + call + " is older than the barrier rows that are kept");
@@ -74,7 +100,8 @@ final class Barrier {
             db.insertIfAbsent("lockstep_touched", "slot, gid, branch_id, durability",
                     call.account().slot(), call.gid(), call.branchId(), isTry && call.global() ? "global" : "");
         }
-        return first && (!call.op().equals(CANCEL) || TRY.equals(rows.get(TRY)));
+        boolean tried = !emptyCancel && TRY.equals(rows.get(TRY));
+        return new Entry(first && (tried || !call.op().equals(CANCEL)), tried, endsOpenTry);
     }
 
     private boolean insert(Call call, String op) {

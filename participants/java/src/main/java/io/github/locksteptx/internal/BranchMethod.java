@@ -6,29 +6,40 @@ import io.github.locksteptx.participant.BranchContext;
 import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.util.Arrays;
-import java.util.EnumSet;
+import java.util.List;
+import java.util.Set;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
 import java.util.function.Supplier;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.aop.interceptor.AsyncExecutionInterceptor;
 import org.springframework.aop.support.AopUtils;
+import org.springframework.beans.BeansException;
+import org.springframework.beans.factory.BeanFactory;
+import org.springframework.cache.annotation.Cacheable;
 import org.springframework.core.GenericTypeResolver;
 import org.springframework.core.annotation.MergedAnnotations;
 import org.springframework.core.annotation.MergedAnnotations.SearchStrategy;
 import org.springframework.scheduling.annotation.Async;
-import org.springframework.transaction.annotation.Propagation;
-import org.springframework.transaction.annotation.Transactional;
-import org.springframework.util.ReflectionUtils;
+import org.springframework.util.ClassUtils;
 
 /** An annotated try, confirm or cancel method. */
 final class BranchMethod {
-    private static final EnumSet<Propagation> DETACHED = EnumSet.of(Propagation.REQUIRES_NEW, Propagation.NOT_SUPPORTED, Propagation.NEVER);
-
     private final Supplier<Object> bean;
+    private final String name;
+    private final Checks checks;
+    private final DeclaredTransaction transaction;
+    private final Consumer<Object[]> constraints;
+    private final Set<String> warnings = ConcurrentHashMap.newKeySet();
     private final Method method;
     private final ObjectMapper mapper;
     /** Null if the method takes no payload. */
     private final JavaType payloadType;
 
-    BranchMethod(Supplier<Object> bean, Class<?> type, Method method, ObjectMapper mapper) {
-        this.bean = bean;
+    BranchMethod(BeanFactory beans, String beanName, Class<?> type, Method method, ObjectMapper mapper, ParticipantProperties settings) {
+        bean = () -> beans.getBean(beanName);
+        name = ClassUtils.getQualifiedMethodName(method, type);
+        checks = settings.checks();
         this.method = method;
         this.mapper = mapper;
         int modifiers = method.getModifiers();
@@ -41,9 +52,21 @@ final class BranchMethod {
         MergedAnnotations onMethod = MergedAnnotations.from(method, SearchStrategy.TYPE_HIERARCHY);
         MergedAnnotations onType = MergedAnnotations.from(type, SearchStrategy.TYPE_HIERARCHY);
         require(!onMethod.isPresent(Async.class) && !onType.isPresent(Async.class), "must not be @Async; it would leave the barrier's transaction");
-        var transactional = (onMethod.isPresent(Transactional.class) ? onMethod : onType).get(Transactional.class);
-        require(!transactional.isPresent() || !DETACHED.contains(transactional.getEnum("propagation", Propagation.class)),
-                "must join the barrier's transaction; remove its @Transactional propagation");
+        require(!onMethod.isPresent(Cacheable.class) && !onType.isPresent(Cacheable.class), "must not be @Cacheable; a cache hit would skip it");
+
+        List<Object> advice;
+        Object target;
+        try {
+            Object instance = bean.get();
+            advice = ProxyChain.advice(instance, method, type);
+            target = ProxyChain.target(instance);
+        } catch (BeansException | IllegalStateException e) {
+            throw new IllegalStateException("The TCC method " + this + " cannot be called: " + e.getMessage(), e);
+        }
+        require(!AopUtils.isAopProxy(target), "must not be behind an opaque proxy or one without a target, which hides its transaction settings");
+        require(advice.stream().noneMatch(AsyncExecutionInterceptor.class::isInstance), "must not be asynchronous; it would leave the barrier's transaction");
+        transaction = new DeclaredTransaction(beans, type, method, advice, settings);
+        constraints = ClassUtils.isPresent("jakarta.validation.Validator", getClass().getClassLoader()) ? Constraints.of(beans, target, method) : none -> { };
     }
 
     private void require(boolean condition, String problem) {
@@ -52,19 +75,45 @@ final class BranchMethod {
         }
     }
 
-    void invoke(Call call, byte[] payload) {
-        Object[] arguments = Arrays.stream(method.getParameterTypes())
+    Object[] arguments(Call call, byte[] payload) {
+        return Arrays.stream(method.getParameterTypes())
                 .map(type -> type == BranchContext.class ? new BranchContext(call.gid(), call.branchId())
                         : Json.<Object>read(mapper, "payload", payload, payloadType))
                 .toArray();
-        Object target = bean.get();
-        Method invocable = AopUtils.selectInvocableMethod(method, target.getClass());
-        ReflectionUtils.makeAccessible(invocable);
-        ReflectionUtils.invokeMethod(invocable, target, arguments);
+    }
+
+    void validate(Object[] arguments) {
+        constraints.accept(arguments);
+    }
+
+    Object bean() {
+        return bean.get();
+    }
+
+    Method method() {
+        return method;
+    }
+
+    Checks checks() {
+        return checks;
+    }
+
+    DeclaredTransaction transaction() {
+        return transaction;
+    }
+
+    ProtocolException violation(String problem) {
+        return new ProtocolException(500, "the TCC method " + this + " " + problem);
+    }
+
+    void warnOnce(String problem) {
+        if (warnings.add(problem)) {
+            LogFactory.getLog(BranchMethod.class).warn("The TCC method " + this + " " + problem);
+        }
     }
 
     @Override
     public String toString() {
-        return method.getDeclaringClass().getName() + "." + method.getName();
+        return name;
     }
 }

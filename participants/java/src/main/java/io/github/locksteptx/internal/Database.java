@@ -4,18 +4,21 @@ import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.time.Duration;
 import java.util.Set;
+import java.util.concurrent.ThreadLocalRandom;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.locks.LockSupport;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.springframework.jdbc.core.ConnectionCallback;
 import org.springframework.jdbc.core.JdbcTemplate;
+import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
-import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
-/** The application's database: its dialect, the barrier's schema in it, and its Spring transactions. */
+/** A database: its dialect, the barrier's schema in it, and transactions for the starter's own work. */
 final class Database {
-    private static final int ATTEMPTS = 3;
+    private static final int ATTEMPTS = 8;
     private static final Set<String> DEADLOCK_STATES = Set.of("40001", "40P01");
 
     private final JdbcTemplate jdbc;
@@ -24,7 +27,7 @@ final class Database {
     private final String schema;
     private final boolean postgres;
 
-    Database(DataSource dataSource, PlatformTransactionManager manager, String schema, Duration timeout) {
+    Database(DataSource dataSource, String schema, Duration timeout) {
         if (!schema.matches("[a-z_][a-z0-9_]{0,47}")) {
             throw new IllegalArgumentException("lockstep.participant.schema must be at most 48 lower-case letters, digits and underscores");
         }
@@ -34,6 +37,7 @@ final class Database {
         this.schema = schema;
         jdbc = new JdbcTemplate(dataSource);
         postgres = Boolean.TRUE.equals(jdbc.execute((ConnectionCallback<Boolean>) connection -> isPostgres(connection.getMetaData())));
+        PlatformTransactionManager manager = new JdbcTransactionManager(dataSource);
         transactions = new TransactionTemplate(manager);
         // A response must follow the commit, so the barrier never joins a transaction that a servlet filter has opened.
         transactions.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
@@ -44,12 +48,23 @@ final class Database {
         }
         withoutTimeout = new TransactionTemplate(manager, transactions);
         withoutTimeout.setTimeout(TransactionDefinition.TIMEOUT_DEFAULT);
-        withoutTimeout.executeWithoutResult(status -> {
-            if (!TransactionSynchronizationManager.hasResource(dataSource)) {
-                throw new IllegalStateException("The primary transaction manager does not manage the primary DataSource, "
-                        + "so Lockstep's barrier would not commit together with your data");
-            }
-        });
+    }
+
+    private Database(Database direct, DataSource router) {
+        jdbc = new JdbcTemplate(router);
+        transactions = direct.transactions;
+        withoutTimeout = direct.withoutTimeout;
+        schema = direct.schema;
+        postgres = direct.postgres;
+    }
+
+    /** Returns a view whose statements join the application's transaction on a router. Do not start transactions with it. */
+    Database through(DataSource router) {
+        return new Database(this, router);
+    }
+
+    boolean readOnly() {
+        return !jdbc.queryForObject(postgres ? "SHOW transaction_read_only" : "SELECT @@read_only", String.class).matches("(?i)0|off");
     }
 
     private static boolean isPostgres(DatabaseMetaData metadata) throws SQLException {
@@ -84,27 +99,29 @@ final class Database {
 
     /** Runs work in a new transaction, and again if the database rolled it back to resolve a deadlock. */
     <T> T inTransaction(Supplier<T> work) {
-        return retryDeadlocks(transactions, work);
+        return retryConflicts(() -> transactions.execute(status -> work.get()));
     }
 
     /** The same for migrations and failovers, which may take longer than a branch call. */
     <T> T inLongTransaction(Supplier<T> work) {
-        return retryDeadlocks(withoutTimeout, work);
+        return retryConflicts(() -> withoutTimeout.execute(status -> work.get()));
     }
 
-    private static <T> T retryDeadlocks(TransactionTemplate template, Supplier<T> work) {
+    /** Repeats a transaction after a deadlock or a serialization failure. */
+    static <T> T retryConflicts(Supplier<T> transaction) {
         for (int attempt = 1;; attempt++) {
             try {
-                return template.execute(status -> work.get());
+                return transaction.get();
             } catch (RuntimeException e) {
-                if (attempt == ATTEMPTS || !isDeadlock(e)) {
+                if (attempt == ATTEMPTS || Failures.causes(e).stream().noneMatch(Database::isConflict)) {
                     throw e;
                 }
+                LockSupport.parkNanos(ThreadLocalRandom.current().nextLong(TimeUnit.MILLISECONDS.toNanos(1L << attempt)));
             }
         }
     }
 
-    private static boolean isDeadlock(Throwable e) {
-        return e != null && (e instanceof SQLException sql && DEADLOCK_STATES.contains(String.valueOf(sql.getSQLState())) || isDeadlock(e.getCause()));
+    private static boolean isConflict(Throwable e) {
+        return e instanceof TransactionWatch.IsolationRaised || e instanceof SQLException sql && DEADLOCK_STATES.contains(String.valueOf(sql.getSQLState()));
     }
 }

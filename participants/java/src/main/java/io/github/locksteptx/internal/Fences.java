@@ -18,18 +18,11 @@ final class Fences {
     /** The epochs last read. They only choose between a shared and an exclusive lock; the locked row decides. */
     private final AtomicLongArray seen = new AtomicLongArray(Slots.COUNT);
 
-    /** A fence row. The Go SDK's cleaner sets the floor, and its replication marks replicas. */
+    /** A fence row. Cleanup sets the floor, and the Go SDK's replication marks replicas. */
     record Row(int slot, long epoch, long floorMillis, boolean replica) {
         /** Reports whether the barrier rows of a gid from NewGid may have been deleted. */
         boolean mayHaveCleaned(String gid) {
-            if (floorMillis == 0 || !gid.matches("ls1[0-9a-hjkmnp-tv-z]{10}.{12}")) {
-                return false;
-            }
-            long millis = 0;
-            for (char digit : gid.substring(3, 13).toCharArray()) {
-                millis = millis << 5 | "0123456789abcdefghjkmnpqrstvwxyz".indexOf(digit);
-            }
-            return millis <= floorMillis;
+            return floorMillis > 0 && GidTime.of(gid).filter(millis -> millis <= floorMillis).isPresent();
         }
     }
 
@@ -69,6 +62,14 @@ final class Fences {
         });
     }
 
+    /** Commits a higher floor. It waits for the calls that have passed the previous one. */
+    void raiseFloor(int slot, long millis) {
+        db.inTransaction(() -> {
+            lockRow(slot, true);
+            return db.jdbc().update("UPDATE " + table + " SET floor_ms = ? WHERE slot = ? AND floor_ms < ?", millis, slot, millis);
+        });
+    }
+
     /** Locking in slot order avoids deadlocks. */
     private static SortedMap<Integer, Long> inLockOrder(List<Fence> fences) {
         SortedMap<Integer, Long> epochs = new TreeMap<>();
@@ -79,8 +80,10 @@ final class Fences {
     private Row lockRow(int slot, boolean exclusive) {
         String lockClause = exclusive ? " FOR UPDATE" : " LOCK IN SHARE MODE";
         if (db.postgres()) {
-            db.jdbc().queryForList("SELECT pg_advisory_xact_lock" + (exclusive ? "" : "_shared") + "(?, ?)", LOCK_CLASS, slot);
-            lockClause = "";
+            String isolation = db.jdbc().queryForObject("SELECT current_setting('transaction_isolation'), pg_advisory_xact_lock"
+                    + (exclusive ? "" : "_shared") + "(?, ?)", (row, n) -> row.getString(1), LOCK_CLASS, slot);
+            // Above READ COMMITTED the snapshot predates the lock. FOR SHARE fails with 40001 if the row has changed since.
+            lockClause = isolation.startsWith("read ") ? "" : " FOR SHARE";
         }
         return db.jdbc().queryForObject("SELECT slot, epoch, floor_ms, copied FROM " + table + " WHERE slot = ?" + lockClause, ROW, slot);
     }

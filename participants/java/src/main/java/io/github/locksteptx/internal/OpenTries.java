@@ -1,5 +1,6 @@
 package io.github.locksteptx.internal;
 
+import java.util.List;
 import java.util.Optional;
 
 /** Keeps each try's payload until its branch ends, so that it can be settled after its transaction record is lost with a region. */
@@ -18,8 +19,13 @@ final class OpenTries {
         db.jdbc().update("INSERT INTO " + table + " (gid, branch_id, name, payload) VALUES (?, ?, ?, ?)", call.gid(), call.branchId(), name, payload);
     }
 
-    void remove(Call call) {
-        db.jdbc().update("DELETE FROM " + table + " WHERE gid = ? AND branch_id = ?", call.gid(), call.branchId());
+    /** Reports whether the try was open. */
+    boolean remove(Call call) {
+        return db.jdbc().update("DELETE FROM " + table + " WHERE gid = ? AND branch_id = ?", call.gid(), call.branchId()) > 0;
+    }
+
+    List<List<String>> keys() {
+        return db.jdbc().query("SELECT gid, branch_id FROM " + table, (row, n) -> List.of(row.getString(1), row.getString(2)));
     }
 
     Optional<Stored> find(Call call) {

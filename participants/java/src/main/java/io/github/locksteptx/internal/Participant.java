@@ -1,29 +1,28 @@
 package io.github.locksteptx.internal;
 
 import io.github.locksteptx.internal.Branches.Route;
-import io.github.locksteptx.participant.OngoingException;
-import io.github.locksteptx.participant.RefusedException;
 import io.micrometer.observation.Observation;
 import io.micrometer.observation.ObservationRegistry;
 import io.micrometer.observation.transport.Kind;
 import io.micrometer.observation.transport.ReceiverContext;
-import java.lang.reflect.UndeclaredThrowableException;
+import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CompletionException;
-import java.util.concurrent.ExecutionException;
-import org.springframework.validation.method.MethodValidationException;
+import java.util.Optional;
+import java.util.function.Function;
+import java.util.function.Supplier;
 
 /** Runs branch calls behind the barrier, each in a span that continues the coordinator's trace. */
 final class Participant {
+    private static final String RESULT = "lockstep.result";
+    private static final Map<Integer, String> RESULTS = Map.of(400, "invalid", 409, "refused", 412, "stale", 421, "moved", 425, "ongoing");
+
     private final Map<String, Route> routes;
-    private final Barrier barrier;
-    private final OpenTries openTries;
+    private final Shards shards;
     private final ObservationRegistry observations;
 
-    Participant(Map<String, Route> routes, Barrier barrier, OpenTries openTries, ObservationRegistry observations) {
+    Participant(Map<String, Route> routes, Shards shards, ObservationRegistry observations) {
         this.routes = routes;
-        this.barrier = barrier;
-        this.openTries = openTries;
+        this.shards = shards;
         this.observations = observations;
     }
 
@@ -32,6 +31,11 @@ final class Participant {
     }
 
     void call(String path, Call call, byte[] payload) {
+        call(path, call, payload, () -> { });
+    }
+
+    /** The test kit fails a call in {@code beforeCommit}, which runs after the method. */
+    void call(String path, Call call, byte[] payload, Runnable beforeCommit) {
         Route route = routes.get(path);
         if (route == null) {
             throw new ProtocolException(404, "no branch is served at this path");
@@ -42,7 +46,7 @@ final class Participant {
         if (payload.length > Call.PAYLOAD_BYTES_MAX) {
             throw ProtocolException.invalid("payload", "exceeds " + Call.PAYLOAD_BYTES_MAX + " bytes");
         }
-        observe(route.name(), call, () -> invoke(route, call, payload));
+        observe(route.name(), call, () -> invoke(route, call, payload, beforeCommit));
     }
 
     /** Confirms or cancels a branch with the payload of its try. */
@@ -51,51 +55,65 @@ final class Participant {
             throw ProtocolException.invalid("op", "must be confirm or cancel");
         }
         observe("lockstep/settle", call, () -> {
-            OpenTries.Stored stored = openTries.find(call).filter(found -> serves(Branches.path(found.name(), call.op())))
-                    .orElseThrow(() -> new ProtocolException(422, "this participant has no open try for the " + call));
-            invoke(routes.get(Branches.path(stored.name(), call.op())), call, stored.payload());
+            Optional<OpenTries.Stored> stored = shards.all().stream().flatMap(shard -> shard.barrier().openTries().find(call).stream()).findFirst();
+            Route route = stored.map(found -> routes.get(Branches.path(found.name(), call.op()))).orElse(null);
+            if (route != null) {
+                return invoke(route, call, stored.get().payload(), () -> { });
+            }
+            return withoutMethod(call, entry -> entry.endsOpenTry() && stored.isEmpty()
+                    ? new ProtocolException(503, "the try committed during the " + call + "; repeat the call")
+                    : new ProtocolException(422, "this participant has no open try for the " + call));
         });
     }
 
-    /** Unwraps a TCC method's exception, and keeps refusals and invalid input apart from other failures. */
-    private static RuntimeException classify(Call call, RuntimeException thrown) {
-        Throwable cause = thrown;
-        while (cause.getCause() != null
-                && (cause instanceof UndeclaredThrowableException || cause instanceof CompletionException || cause instanceof ExecutionException)) {
-            cause = cause.getCause();
+    private Barrier.Entry invoke(Route route, Call call, byte[] payload, Runnable beforeCommit) {
+        Barrier.Entry entry = Database.retryConflicts(() -> {
+            Attempt attempt = new Attempt(shards, route, call, payload, beforeCommit);
+            try {
+                return attempt.run();
+            } catch (RuntimeException e) {
+                if (attempt.reachedDatabase()) {
+                    throw e;
+                }
+                // The call cannot be routed, for example because its payload is invalid. A repeat or an empty cancel must still succeed.
+                return withoutMethod(call, found -> e);
+            }
+        });
+        if (!entry.tried() && shards.all().size() > 1) {
+            // A cancel is empty only if no database has its try, and it must block a late try in all of them.
+            return withoutMethod(call, found -> route.method().violation("was routed to another database than its try, which is still open"));
         }
-        if (cause instanceof RefusedException || cause instanceof OngoingException || cause instanceof ProtocolException) {
-            return (RuntimeException) cause;
-        }
-        // Bean Validation is optional, so its exception is compared by name.
-        if (cause instanceof MethodValidationException || cause.getClass().getName().equals("jakarta.validation.ConstraintViolationException")) {
-            return ProtocolException.invalid("payload", cause.getMessage());
-        }
-        return new IllegalStateException("the " + call + " failed: " + cause, cause);
+        return entry;
     }
 
-    private void invoke(Route route, Call call, byte[] payload) {
-        if (call.op().equals(Call.CONFIRM) && openTries.find(call).isEmpty()) {
-            throw new ProtocolException(500, "the " + call + " has no try, so nothing was run; the transaction must set try_url");
+    /** Passes the barrier of the try's database, or of all if there is no try. It throws the given error if the method would have to run. */
+    private Barrier.Entry withoutMethod(Call call, Function<Barrier.Entry, RuntimeException> error) {
+        List<Shards.Shard> tried = shards.all().stream().filter(shard -> shard.barrier().hasRun(call, Call.TRY)).toList();
+        Barrier.Entry last = null;
+        for (Shards.Shard shard : tried.isEmpty() ? shards.all() : tried) {
+            last = shard.db().inTransaction(() -> shard.barrier().run(call, entry -> {
+                throw error.apply(entry);
+            }));
         }
-        try {
-            route.method().invoke(call, payload);
-        } catch (RuntimeException e) {
-            throw classify(call, e);
-        }
-        if (call.op().equals(Call.TRY)) {
-            openTries.add(call, route.name(), payload);
-        } else {
-            openTries.remove(call);
-        }
+        return last;
     }
 
-    private void observe(String name, Call call, Runnable business) {
+    private void observe(String name, Call call, Supplier<Barrier.Entry> work) {
         ReceiverContext<Map<String, String>> context = new ReceiverContext<>(Map::get, Kind.SERVER);
         context.setCarrier(call.headers());
-        Observation.createNotStarted("lockstep.branch", () -> context, observations).contextualName(name + " " + call.op())
+        Observation observation = Observation.createNotStarted("lockstep.branch", () -> context, observations).contextualName(name + " " + call.op())
                 .lowCardinalityKeyValue("lockstep.name", name).lowCardinalityKeyValue("lockstep.op", call.op())
                 .highCardinalityKeyValue("lockstep.gid", call.gid()).highCardinalityKeyValue("lockstep.branch", call.branchId())
-                .observe(() -> barrier.run(call, business));
+                .lowCardinalityKeyValue(RESULT, "error");
+        observation.observe(() -> {
+            try {
+                Barrier.Entry entry = work.get();
+                String skipped = entry.tried() ? "repeat" : "empty_cancel";
+                observation.lowCardinalityKeyValue(RESULT, entry.runs() ? "done" : skipped);
+            } catch (RuntimeException e) {
+                observation.lowCardinalityKeyValue(RESULT, RESULTS.getOrDefault(Reply.status(e), "error"));
+                throw e;
+            }
+        });
     }
 }

@@ -3,6 +3,8 @@ package io.github.locksteptx.internal;
 import com.fasterxml.jackson.databind.ObjectMapper;
 import io.micrometer.observation.ObservationRegistry;
 import java.util.Map;
+import java.util.TreeMap;
+import java.util.stream.Collectors;
 import javax.sql.DataSource;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
@@ -11,8 +13,7 @@ import org.springframework.boot.autoconfigure.web.ServerProperties;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
 import org.springframework.boot.ssl.SslBundles;
 import org.springframework.context.annotation.Bean;
-import org.springframework.transaction.PlatformTransactionManager;
-import org.springframework.util.ClassUtils;
+import org.springframework.core.env.Environment;
 
 /** Serves the application's TCC methods. An application without them needs no database and no settings. */
 @AutoConfiguration
@@ -25,23 +26,23 @@ public class ParticipantAutoConfiguration {
     }
 
     private static ParticipantFilter.Parts assemble(ConfigurableListableBeanFactory beans, ParticipantProperties settings) {
-        Map<String, Branches.Route> routes = Branches.scan(beans, beans.getBeanProvider(ObjectMapper.class).getIfAvailable(ObjectMapper::new));
+        Map<String, Branches.Route> routes = Branches.scan(beans, beans.getBeanProvider(ObjectMapper.class).getIfAvailable(ObjectMapper::new), settings);
         if (routes.isEmpty()) {
             return null;
         }
-        if (!ClassUtils.isPresent("org.springframework.jdbc.core.JdbcTemplate", beans.getBeanClassLoader())) {
-            throw new IllegalStateException("TCC methods require a database; add spring-boot-starter-jdbc or spring-boot-starter-data-jpa");
-        }
         Guard guard = new Guard(settings);
-        if (!settings.insecure()) {
-            Guard.requireMutualTls(beans.getBean(ServerProperties.class).getSsl(), beans.getBeanProvider(SslBundles.class).getIfAvailable());
+        SslBundles bundles = beans.getBeanProvider(SslBundles.class).getIfAvailable();
+        if (settings.mesh().enabled()) {
+            MeshIdentity.requirePeerAddresses(beans.getBean(ServerProperties.class), beans.getBean(Environment.class));
+        } else if (!settings.insecure()) {
+            Guard.requireMutualTls(beans.getBean(ServerProperties.class).getSsl(), bundles);
         }
-        Database db = new Database(beans.getBean(DataSource.class), beans.getBean(PlatformTransactionManager.class), settings.schema(), settings.timeout());
-        Schema.prepare(db);
-        Fences fences = new Fences(db);
-        Barrier barrier = new Barrier(db, fences);
-        Participant participant = new Participant(routes, barrier, new OpenTries(db),
+        String methods = routes.values().stream().map(route -> route.method().toString()).sorted().collect(Collectors.joining(", "));
+        Shards shards = new Shards(beans.getBean(DataSource.class), settings, methods);
+        new TreeMap<>(routes).values().forEach(route -> route.method().transaction().bind(beans, shards));
+        Participant participant = new Participant(routes, shards,
                 beans.getBeanProvider(ObservationRegistry.class).getIfAvailable(() -> ObservationRegistry.NOOP));
-        return new ParticipantFilter.Parts(guard, participant, new RegionRoutes(db, fences, barrier), new Batches(participant, settings.batchThreads()));
+        return new ParticipantFilter.Parts(guard, shards, participant, new RegionRoutes(shards), new Batches(participant, settings),
+                new CleanupJob(shards, settings, bundles));
     }
 }

@@ -4,22 +4,25 @@ import static io.github.locksteptx.internal.Call.CANCEL;
 import static io.github.locksteptx.internal.Call.CONFIRM;
 import static io.github.locksteptx.internal.Call.TRY;
 
+import java.util.ArrayList;
 import java.util.Arrays;
+import java.util.Comparator;
 import java.util.HashMap;
-import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.TreeMap;
 import java.util.stream.Collectors;
+import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.springframework.jdbc.core.RowCallbackHandler;
 
 /** The JSON routes that coordinators use for failover and drift checks of a shared or pinned participant. */
 final class RegionRoutes {
     private static final int INSPECT_MAX = 1000;
+    private static final Map<String, String> STATES = Map.of(TRY, "tried", CONFIRM, "confirmed", CANCEL, "cancelled");
 
-    private final Database db;
-    private final Fences fences;
-    private final Barrier barrier;
+    private final List<Shards.Shard> shards;
 
     record SlotEpoch(Integer slot, long epoch) { }
 
@@ -27,18 +30,23 @@ final class RegionRoutes {
 
     record Key(String gid, String branch) { }
 
-    record Reopening(String gid, String branch, long epoch) { }
-
-    RegionRoutes(Database db, Fences fences, Barrier barrier) {
-        this.db = db;
-        this.fences = fences;
-        this.barrier = barrier;
+    private record Branch(String transType, boolean global, Map<String, String> ops) {
+        boolean ran(String op) {
+            return op.equals(ops.get(op));
+        }
     }
 
-    Object serve(String method, String path, byte[] body) {
+    record Reopening(String gid, String branch, long epoch) { }
+
+    RegionRoutes(Shards shards) {
+        this.shards = shards.all();
+    }
+
+    Object serve(String method, String path, byte[] body, boolean batch) {
         return switch (method + " " + path) {
-            case "GET /lockstep/probe" -> Map.of("fenced", true, "batch", true, "tries", true, "settle", true, "apply", false, "movable", false, "hold", false);
-            case "GET /lockstep/state" -> fences.all().stream().map(row -> Map.of("slot", row.slot(), "epoch", row.epoch(), "here", !row.replica())).toList();
+            case "GET /lockstep/probe" -> Map.of("fenced", true, "batch", batch, "tries", true, "settle", true,
+                    "apply", false, "movable", false, "hold", false);
+            case "GET /lockstep/state" -> state().stream().map(row -> Map.of("slot", row.slot(), "epoch", row.epoch(), "here", !row.replica())).toList();
             case "POST /lockstep/fence" -> raise(read(body, SlotEpoch[].class));
             case "POST /lockstep/tries" -> Map.of("tries", tries(read(body, SlotList.class).slots()));
             case "POST /lockstep/inspect" -> inspect(read(body, Key[].class));
@@ -62,44 +70,71 @@ final class RegionRoutes {
         return epoch;
     }
 
+    /** Returns each slot's highest fence. A call raises it in one database only, so the others catch up before it is reported. */
+    private List<Fences.Row> state() {
+        List<List<Fences.Row>> tables = shards.stream().map(shard -> shard.fences().all()).toList();
+        List<Fences.Row> highest = IntStream.range(0, Slots.COUNT)
+                .mapToObj(slot -> tables.stream().map(rows -> rows.get(slot)).max(Comparator.comparingLong(Fences.Row::epoch)).orElseThrow()).toList();
+        List<Call.Fence> uneven = highest.stream().filter(row -> tables.stream().anyMatch(rows -> rows.get(row.slot()).epoch() < row.epoch()))
+                .map(row -> new Call.Fence(row.slot(), row.epoch())).toList();
+        if (!uneven.isEmpty()) {
+            shards.forEach(shard -> shard.fences().raise(uneven));
+        }
+        return highest;
+    }
+
     private Object raise(SlotEpoch[] slots) {
         if (slots.length == 0) {
             throw ProtocolException.invalid("slots", "must not be empty");
         }
-        fences.raise(Arrays.stream(slots).map(at -> new Call.Fence(Slots.check("slot", at.slot()), checkEpoch(at.epoch()))).toList());
+        List<Call.Fence> fences = Arrays.stream(slots).map(at -> new Call.Fence(Slots.check("slot", at.slot()), checkEpoch(at.epoch()))).toList();
+        shards.forEach(shard -> shard.fences().raise(fences));
         return Map.of();
     }
 
     private Object reopen(Reopening in) {
-        barrier.reopen(Call.id("gid", in.gid(), 128), Call.id("branch", in.branch(), 128), checkEpoch(in.epoch()));
+        shards.forEach(shard -> shard.barrier().reopen(Call.id("gid", in.gid(), 128), Call.id("branch", in.branch(), 128), checkEpoch(in.epoch())));
         return Map.of();
     }
 
-    /** Lists every branch of the slots' transactions that have an open try. One statement reads a consistent snapshot. */
+    /** Lists every branch of the slots' transactions that have an open try. An ended branch in any database proves the decision. */
     private Object tries(List<Integer> slots) {
         if (slots == null || slots.isEmpty()) {
             throw ProtocolException.invalid("slots", "must not be empty");
         }
         Set<Integer> asked = slots.stream().map(slot -> Slots.check("slots", slot)).collect(Collectors.toSet());
-        Map<Key, Map<String, String>> branches = new LinkedHashMap<>();
-        RowCallbackHandler add = row -> {
-            Key key = new Key(row.getString(1), row.getString(2));
-            String state = Map.of(TRY, "tried", CONFIRM, "confirmed", CANCEL, "cancelled").get(row.getString(4));
-            if (asked.contains(Slots.of(key.gid()))) {
-                // A branch's confirm or cancel sorts before its try.
-                branches.putIfAbsent(key, Map.of("gid", key.gid(), "branch", key.branch(), "trans_type", row.getString(3),
-                        "durability", row.getBoolean(5) ? "global" : "regional", "state", state));
+        List<String> gids = shards.stream().flatMap(shard -> shard.db().jdbc().queryForList("""
+                SELECT t.gid FROM %1$s t WHERE t.barrier_id = '01' AND t.op = 'try' AND t.reason = 'try' AND NOT EXISTS (
+                  SELECT 1 FROM %1$s e WHERE e.gid = t.gid AND e.branch_id = t.branch_id AND e.barrier_id = '01' AND e.op IN ('confirm', 'cancel'))
+                """.formatted(shard.db().table("barrier")), String.class).stream()).filter(gid -> asked.contains(Slots.of(gid))).distinct().toList();
+        List<Map<String, String>> listed = new ArrayList<>();
+        branches(gids).forEach((key, branch) -> Stream.of(CANCEL, CONFIRM, TRY).filter(branch::ran).findFirst().ifPresent(op ->
+                listed.add(Map.of("gid", key.gid(), "branch", key.branch(), "trans_type", branch.transType(),
+                        "durability", branch.global() ? "global" : "regional", "state", STATES.get(op)))));
+        return listed;
+    }
+
+    /** Reads the transactions' branches. If several databases have rows of a branch, those beside its try count. */
+    private Map<Key, Branch> branches(List<String> gids) {
+        Map<Key, Branch> merged = new TreeMap<>(Comparator.comparing(Key::gid).thenComparing(Key::branch));
+        for (Shards.Shard shard : shards) {
+            Map<Key, Branch> found = new HashMap<>();
+            RowCallbackHandler add = row -> {
+                Branch empty = new Branch(row.getString(3), row.getBoolean(6), new HashMap<>());
+                found.computeIfAbsent(new Key(row.getString(1), row.getString(2)), key -> empty).ops().put(row.getString(4), row.getString(5));
+            };
+            Database db = shard.db();
+            for (int from = 0; from < gids.size(); from += INSPECT_MAX) {
+                Object[] page = gids.subList(from, Math.min(from + INSPECT_MAX, gids.size())).toArray();
+                db.jdbc().query("""
+                        SELECT b.gid, b.branch_id, b.trans_type, b.op, b.reason,
+                          EXISTS (SELECT 1 FROM %s d WHERE d.gid = b.gid AND d.branch_id = b.branch_id AND d.durability = 'global')
+                        FROM %s b WHERE b.barrier_id = '01' AND b.gid IN (?%s)
+                        """.formatted(db.table("lockstep_touched"), db.table("barrier"), ", ?".repeat(page.length - 1)), add, page);
             }
-        };
-        db.jdbc().query("""
-                SELECT b.gid, b.branch_id, b.trans_type, b.op,
-                  EXISTS (SELECT 1 FROM %2$s d WHERE d.gid = b.gid AND d.branch_id = b.branch_id AND d.durability = 'global')
-                FROM %1$s b
-                WHERE b.barrier_id = '01' AND b.op = b.reason AND b.op IN ('try', 'confirm', 'cancel') AND b.gid IN (
-                  SELECT t.gid FROM %1$s t WHERE t.barrier_id = '01' AND t.op = 'try' AND t.reason = 'try' AND NOT EXISTS (
-                    SELECT 1 FROM %1$s e WHERE e.gid = t.gid AND e.branch_id = t.branch_id AND e.barrier_id = '01' AND e.op IN ('confirm', 'cancel')))
-                ORDER BY b.gid, b.branch_id, b.op""".formatted(db.table("barrier"), db.table("lockstep_touched")), add);
-        return branches.values();
+            found.forEach((key, branch) -> merged.merge(key, branch, (first, second) -> first.ran(TRY) ? first : second));
+        }
+        return merged;
     }
 
     private Object inspect(Key[] keys) {
@@ -109,13 +144,11 @@ final class RegionRoutes {
         if (keys.length == 0) {
             return List.of();
         }
-        Map<Key, Map<String, String>> found = new HashMap<>();
-        RowCallbackHandler add = row -> found.computeIfAbsent(new Key(row.getString(1), row.getString(2)), key -> new HashMap<>())
-                .put(row.getString(3), row.getString(4));
-        db.jdbc().query("SELECT gid, branch_id, op, reason FROM " + db.table("barrier") + " WHERE barrier_id = '01' AND gid IN (?"
-                + ", ?".repeat(keys.length - 1) + ")", add, Arrays.stream(keys).map(key -> Call.id("gid", key.gid(), 128)).toArray());
-        List<Fences.Row> floors = fences.all(); // A cleaner raises a floor before it deletes, so read them second.
-        return Arrays.stream(keys).map(key -> Map.of("gid", key.gid(), "branch", Call.id("branch", key.branch(), 128), "ops", found.getOrDefault(key, Map.of()),
-                "forgotten", !found.containsKey(key) && floors.get(Slots.of(key.gid())).mayHaveCleaned(key.gid()))).toList();
+        Arrays.stream(keys).forEach(key -> Call.id("branch", key.branch(), 128));
+        Map<Key, Branch> found = branches(Arrays.stream(keys).map(key -> Call.id("gid", key.gid(), 128)).toList());
+        // A cleaner raises a floor before it deletes, so read them second.
+        List<List<Fences.Row>> floors = shards.stream().map(shard -> shard.fences().all()).toList();
+        return Arrays.stream(keys).map(key -> Map.of("gid", key.gid(), "branch", key.branch(), "ops", found.containsKey(key) ? found.get(key).ops() : Map.of(),
+                "forgotten", !found.containsKey(key) && floors.stream().anyMatch(rows -> rows.get(Slots.of(key.gid())).mayHaveCleaned(key.gid())))).toList();
     }
 }

@@ -17,8 +17,8 @@ final class Schema {
     private Schema() { }
 
     /** Runs no DDL if the tables are current, so a user with only data privileges can start. */
-    static void prepare(Database db) {
-        if (!checkVersions(db)) {
+    static void prepare(Database db, boolean sharded) {
+        if (!checkVersions(db) || sharded && !db.postgres() && !hasTable(db, "lockstep_routed_try")) {
             create(db);
         }
         new Fences(db).all(); // throws if a row is missing
@@ -31,7 +31,7 @@ final class Schema {
 
     /** Reports whether every format has its marker. It throws if one is newer than this starter. */
     private static boolean checkVersions(Database db) {
-        if (count(db, "SELECT count(*) FROM information_schema.tables WHERE table_schema = ? AND table_name = 'lockstep_format'", db.schema()) == 0) {
+        if (!hasTable(db, "lockstep_format")) {
             return false;
         }
         boolean marked = true;
@@ -57,6 +57,10 @@ final class Schema {
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
+    }
+
+    private static boolean hasTable(Database db, String name) {
+        return count(db, "SELECT count(*) FROM information_schema.tables WHERE table_schema = ? AND table_name = ?", db.schema(), name) > 0;
     }
 
     private static long count(Database db, String sql, Object... args) {

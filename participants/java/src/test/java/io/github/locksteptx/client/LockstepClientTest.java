@@ -8,6 +8,7 @@ import com.sun.net.httpserver.Headers;
 import com.sun.net.httpserver.HttpExchange;
 import com.sun.net.httpserver.HttpHandler;
 import com.sun.net.httpserver.HttpServer;
+import io.github.locksteptx.internal.ClientAutoConfiguration;
 import io.micrometer.observation.ObservationRegistry;
 import io.micrometer.tracing.Span;
 import io.micrometer.tracing.Tracer;
@@ -28,9 +29,13 @@ import java.util.concurrent.atomic.AtomicInteger;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.WebApplicationType;
+import org.springframework.boot.actuate.health.HealthIndicator;
+import org.springframework.boot.actuate.health.Status;
+import org.springframework.boot.autoconfigure.AutoConfigurations;
 import org.springframework.boot.autoconfigure.EnableAutoConfiguration;
 import org.springframework.boot.autoconfigure.jdbc.DataSourceAutoConfiguration;
 import org.springframework.boot.builder.SpringApplicationBuilder;
+import org.springframework.boot.test.context.runner.WebApplicationContextRunner;
 
 /** The retry rules, against scripted servers. participants/internal/javatest runs the client against real coordinators. */
 class LockstepClientTest {
@@ -81,6 +86,40 @@ class LockstepClientTest {
     private static LockstepClient client(Duration attemptTimeout, Duration timeout, URI... urls) {
         return new LockstepClient(new LockstepClient.Settings(List.of(urls), null, attemptTimeout, timeout),
                 HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build(), new ObjectMapper(), ObservationRegistry.NOOP);
+    }
+
+    @Test
+    void readsBranchResultsExactly() throws IOException {
+        LockstepClient client = client(LONG, LONG, server(reply(200, """
+                {"phase":"PHASE_COMMITTED","branches":[{"id":"a","result":{"fee":0.10}},{"id":"b","result":"b2s="},{"id":"c"}]}""")));
+        assertThat(client.branches("g")).extracting(BranchResult::result).containsExactly("{\"fee\":0.10}", "ok", "");
+    }
+
+    @Test
+    void readsRefusals() {
+        String refused = "url:http://a/try return failed: ";
+        for (String end : List.of("\"}", "\"", "", "\\u00")) {
+            assertThat(Refusal.parse(refused + "{\"code\":\"c\",\"branch\":\"a\",\"message\":\"no" + end)).contains(new Refusal("a", "c", "no"));
+        }
+        assertThat(Refusal.parse(refused + "no funds")).contains(new Refusal("", "", "no funds"));
+        for (String status : List.of("HTTP status 400", "status 400 in a batch")) {
+            assertThat(Refusal.parse("branch a rejected its try: " + status + ": {\"message\":\"no\"}")).contains(new Refusal("a", Refusal.INVALID, "no"));
+        }
+        assertThat(Refusal.parse("Timeout after 35 seconds")).isEmpty();
+    }
+
+    @Test
+    void theBeanSendsHeadersAndReportsHealth() throws IOException {
+        new WebApplicationContextRunner().withConfiguration(AutoConfigurations.of(ClientAutoConfiguration.class)).withPropertyValues(
+                "lockstep.client.urls=" + server(COMMITTED, error(404, "not_found"), error(401, "unauthenticated")), "lockstep.client.connect-timeout=1m",
+                "lockstep.client.mesh=true", "lockstep.client.token=t", "lockstep.client.headers.x-gateway=g", "management.health.lockstep-client.enabled=true")
+                .run(context -> {
+                    context.getBean(LockstepClient.class).execute(payment.header("X-Tenant", "eu").requestTimeout(Duration.ofSeconds(7)));
+                    assertThat(bodies.get(0)).contains("{\"headers\":{\"X-Tenant\":\"eu\"},\"request_timeout_ms\":7000}");
+                    assertThat(List.of(headers.get(0).getFirst("Authorization"), headers.get(0).getFirst("X-Gateway"))).containsExactly("Bearer t", "g");
+                    assertThat(context.getBean(HealthIndicator.class).health().getStatus()).isEqualTo(Status.UP);
+                    assertThat(context.getBean(HealthIndicator.class).health().getStatus()).isEqualTo(Status.DOWN);
+                });
     }
 
     @Test

@@ -8,9 +8,12 @@ import com.google.protobuf.ByteString;
 import com.google.protobuf.UnknownFieldSet;
 import io.github.locksteptx.fixture.Endpoint;
 import io.github.locksteptx.fixture.Server;
+import io.github.locksteptx.participant.BranchContext;
 import io.github.locksteptx.participant.OngoingException;
 import io.github.locksteptx.participant.RefusedException;
+import io.micrometer.core.instrument.MeterRegistry;
 import io.micrometer.tracing.Tracer;
+import jakarta.servlet.http.HttpServletRequest;
 import java.io.IOException;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
@@ -29,10 +32,13 @@ import org.junit.jupiter.api.BeforeAll;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.TestInstance;
 import org.junit.jupiter.api.Timeout;
+import org.junit.jupiter.api.function.ThrowingConsumer;
 import org.springframework.dao.DataAccessException;
 import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.validation.method.MethodValidationException;
 import org.springframework.validation.method.MethodValidationResult;
+import org.springframework.web.context.request.RequestContextHolder;
+import org.springframework.web.context.request.ServletRequestAttributes;
 
 /** Transactions, races and traces, which the vectors cannot express. A subclass runs them on each database. */
 @TestInstance(TestInstance.Lifecycle.PER_CLASS)
@@ -52,9 +58,14 @@ abstract class ParticipantTest {
     /** Makes the server end the current transaction without Spring's knowledge. */
     abstract String loseTransaction();
 
+    String isolation() {
+        return server() == Server.POSTGRES ? "TRANSACTION_READ_COMMITTED" : "TRANSACTION_REPEATABLE_READ";
+    }
+
     @BeforeAll
     void start() {
-        endpoint = new Endpoint(server(), Endpoint.newSchema(), "server.servlet.context-path=/shop");
+        endpoint = new Endpoint(server(), Endpoint.newSchema(), "server.servlet.context-path=/shop",
+                "spring.datasource.hikari.transaction-isolation=" + isolation());
         db = endpoint.bean(JdbcTemplate.class);
     }
 
@@ -110,6 +121,9 @@ abstract class ParticipantTest {
     void anUnknownBranchIsRejectedUnlessTheApplicationServesIt() throws Exception {
         Map<String, String> headers = Map.of("Lockstep-Epoch", "1");
         assertThat(endpoint.send("POST", "/shop/debt/try", Map.of(), headers, new byte[0]).statusCode()).isEqualTo(400);
+        assertThat(endpoint.send("POST", "/shop/debit/tyr", Map.of(), headers, new byte[0]).statusCode()).isEqualTo(400);
+        assertThat(endpoint.send("GET", "/shop/own/try", Map.of(), headers, new byte[0]).statusCode()).isEqualTo(400);
+        assertThat(endpoint.send("POST", "/shop/debt/try", Map.of("trans_type", "tcc", "branch_id", "01"), Map.of(), new byte[0]).statusCode()).isEqualTo(400);
         assertThat(endpoint.send("POST", "/shop/own/try", Map.of(), headers, new byte[0]).statusCode()).isEqualTo(200);
     }
 
@@ -213,6 +227,45 @@ abstract class ParticipantTest {
         assertThat(traces).containsExactly(TRACE);
         byte[] slots = ("{\"slots\":[" + Slots.of(account) + "]}").getBytes(StandardCharsets.UTF_8);
         assertThat(endpoint.send("POST", "/shop/lockstep/tries", Map.of(), Map.of(), slots).body()).asString(StandardCharsets.UTF_8).contains("global");
+    }
+
+    @Test
+    void aCallThatWaitedSeesTheRaisedFence() throws Exception {
+        String account = open("{overtaken}1");
+        assertThat(race(account, () -> call(account, "try", 202), () -> call(open("{overtaken}2"), "try", 1))).containsExactly(200, 412);
+    }
+
+    @Test
+    void aCallIsTheSameAloneAndInABatch() throws Exception {
+        String account = open("alike");
+        ThrowingConsumer<BranchContext> refuse = branch -> {
+            HttpServletRequest request = ((ServletRequestAttributes) RequestContextHolder.currentRequestAttributes()).getRequest();
+            throw new RefusedException("closed", request.getHeader("x-tenant") + request.getRequestURI() + request.getParameter("gid"));
+        };
+        String payload = "{\"account\":\"alike\",\"amount\":30}";
+        endpoint.accounts().afterNextChange(account, refuse);
+        var alone = endpoint.send("POST", "/shop/debit/try", Map.of("gid", account, "branch_id", "01", "op", "try", "trans_type", "tcc"),
+                Map.of("X-Tenant", "eu"), payload.getBytes(StandardCharsets.UTF_8));
+        endpoint.accounts().afterNextChange(account, refuse);
+        ByteString member = strings("/shop/debit/try", account, "tcc", "01", "try", payload)
+                .mergeLengthDelimitedField(11, strings("X-Tenant", "eu").build().toByteString()).build().toByteString();
+        var batch = endpoint.send("POST", "/shop" + Batches.PATH, Map.of(), Map.of(), strings().mergeLengthDelimitedField(1, member).build().toByteArray());
+        assertThat(List.of(alone, batch)).allSatisfy(response -> assertThat(response.body()).asString(StandardCharsets.UTF_8)
+                .endsWith("{\"dtm_result\":\"FAILURE\",\"code\":\"closed\",\"branch\":\"01\",\"message\":\"eu/shop/debit/tryalike\"}"));
+    }
+
+    @Test
+    void reportsHealthAndMetrics() throws Exception {
+        MeterRegistry meters = endpoint.bean(MeterRegistry.class);
+        double before = meters.get("lockstep.tries.open").gauge().value();
+        call(open("metered"), "try", 1);
+        call("metered", "try", 1);
+        assertThat(meters.get("lockstep.tries.open").gauge().value()).isEqualTo(before + 1);
+        assertThat(meters.get("lockstep.branch").tags("lockstep.op", "try", "lockstep.result", "repeat").timer().count()).isPositive();
+        db.update("DELETE FROM " + endpoint.schema() + ".lockstep_fence WHERE slot = 0");
+        int damaged = endpoint.send("GET", "/shop/actuator/health", Map.of(), Map.of(), new byte[0]).statusCode();
+        db.update("INSERT INTO " + endpoint.schema() + ".lockstep_fence (slot) VALUES (0)");
+        assertThat(damaged).isEqualTo(503);
     }
 
     /** Builds a protobuf message with string fields 1, 2 and so on. */

@@ -3,10 +3,12 @@ package io.github.locksteptx.internal;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import io.github.locksteptx.client.LockstepClient;
+import io.github.locksteptx.fixture.Endpoint;
 import io.github.locksteptx.fixture.Server;
 import io.github.locksteptx.participant.TccCancel;
 import io.github.locksteptx.participant.TccConfirm;
 import io.github.locksteptx.participant.TccTry;
+import java.util.Map;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.Test;
 import org.springframework.boot.autoconfigure.AutoConfigurations;
@@ -83,11 +85,21 @@ class StartupTest {
     }
 
     @Test
+    void aServletFilterTurnsBatchesOff() throws Exception {
+        try (Endpoint endpoint = new Endpoint(Server.POSTGRES, Endpoint.newSchema(), "spring.mvc.hiddenmethod.filter.enabled=true")) {
+            assertThat(endpoint.send("POST", "/debit/try", Map.of(), Map.of(), new byte[0]).headers().firstValue("Lockstep-Batch")).isEmpty();
+            assertThat(endpoint.send("POST", Batches.PATH, Map.of(), Map.of(), new byte[0]).statusCode()).isEqualTo(404);
+        }
+    }
+
+    @Test
     void aClientNeedsOnlyItsUrls() {
         application.run(context -> assertThat(context).hasNotFailed().doesNotHaveBean(LockstepClient.class));
         application.withClassLoader(new FilteredClassLoader("org.springframework.jdbc")).withPropertyValues("lockstep.client.urls[0]=http://127.0.0.1:1")
                 .run(context -> assertThat(context).hasSingleBean(LockstepClient.class));
         assertFails(application.withPropertyValues("lockstep.client.urls=http://east.invalid", "lockstep.client.token=t"), "unencrypted");
+        application.withPropertyValues("lockstep.client.urls=http://east.invalid", "lockstep.client.token=t", "lockstep.client.mesh=true")
+                .run(context -> assertThat(context).hasSingleBean(LockstepClient.class));
         assertFails(application.withPropertyValues("lockstep.client.urls=east.invalid:1"), "urls must begin with");
     }
 }

@@ -1,0 +1,27 @@
+package io.github.locksteptx.internal;
+
+import java.util.List;
+
+/** Records the database of each open try on MySQL. The databases of one server share the barrier, so it cannot tell them apart. */
+final class RoutedTries {
+    private final Database db;
+    private final String table;
+
+    RoutedTries(Database db) {
+        this.db = db;
+        table = db.table("lockstep_routed_try");
+    }
+
+    /** Runs in the call's transaction, and reports whether that is in the database of the try. */
+    boolean enter(Call call) {
+        String here = db.jdbc().queryForObject("SELECT coalesce(DATABASE(), '')", String.class);
+        if (call.op().equals(Call.TRY)) {
+            db.jdbc().update("REPLACE INTO " + table + " (gid, branch_id, data_name) VALUES (?, ?, ?)", call.gid(), call.branchId(), here);
+            return true;
+        }
+        String row = " FROM " + table + " WHERE gid = ? AND branch_id = ?";
+        List<String> recorded = db.jdbc().queryForList("SELECT data_name" + row + " FOR UPDATE", String.class, call.gid(), call.branchId());
+        db.jdbc().update("DELETE" + row, call.gid(), call.branchId());
+        return recorded.stream().allMatch(here::equals);
+    }
+}
