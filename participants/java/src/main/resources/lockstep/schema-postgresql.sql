@@ -31,5 +31,11 @@ CREATE TABLE IF NOT EXISTS dtm_barrier.lockstep_open_try (
   name varchar(128) NOT NULL,
   payload bytea NOT NULL,
   PRIMARY KEY (gid, branch_id));
+-- Required only with a routing data source.
+CREATE TABLE IF NOT EXISTS dtm_barrier.lockstep_routed_try (
+  gid varchar(128) NOT NULL,
+  branch_id varchar(128) NOT NULL,
+  data_name varchar(64) NOT NULL,
+  PRIMARY KEY (gid, branch_id));
 CREATE TABLE IF NOT EXISTS dtm_barrier.lockstep_format (name varchar(64) PRIMARY KEY, version int NOT NULL);
 INSERT INTO dtm_barrier.lockstep_format (name, version) VALUES ('barrier', 1), ('open-tries', 1) ON CONFLICT DO NOTHING;

@@ -115,6 +115,10 @@ final class DeclaredTransaction {
         isolation.accumulateAndGet(Math.max(level, TransactionDefinition.ISOLATION_READ_COMMITTED), Math::max);
     }
 
+    boolean declaresIsolation() {
+        return declarations.values().stream().anyMatch(declared -> declared.getIsolationLevel() != TransactionDefinition.ISOLATION_DEFAULT);
+    }
+
     PlatformTransactionManager manager() {
         return manager;
     }

@@ -2,7 +2,7 @@ package io.github.locksteptx.internal;
 
 import java.util.List;
 
-/** Records the database of each open try on MySQL. The databases of one server share the barrier, so it cannot tell them apart. */
+/** Records where each open try ran. The databases of a MySQL server, and the schemas of a PostgreSQL database, share one barrier. */
 final class RoutedTries {
     private final Database db;
     private final String table;
@@ -14,9 +14,9 @@ final class RoutedTries {
 
     /** Runs in the call's transaction, and reports whether that is in the database of the try. */
     boolean enter(Call call) {
-        String here = db.jdbc().queryForObject("SELECT coalesce(DATABASE(), '')", String.class);
+        String here = db.jdbc().queryForObject("SELECT coalesce(" + (db.postgres() ? "current_schema()" : "DATABASE()") + ", '')", String.class);
         if (call.op().equals(Call.TRY)) {
-            db.jdbc().update("REPLACE INTO " + table + " (gid, branch_id, data_name) VALUES (?, ?, ?)", call.gid(), call.branchId(), here);
+            db.insertIfAbsent("lockstep_routed_try", "gid, branch_id, data_name", call.gid(), call.branchId(), here);
             return true;
         }
         String row = " FROM " + table + " WHERE gid = ? AND branch_id = ?";

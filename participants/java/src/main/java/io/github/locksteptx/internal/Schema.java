@@ -18,7 +18,7 @@ final class Schema {
 
     /** Runs no DDL if the tables are current, so a user with only data privileges can start. */
     static void prepare(Database db, boolean sharded) {
-        if (!checkVersions(db) || sharded && !db.postgres() && !hasTable(db, "lockstep_routed_try")) {
+        if (!checkVersions(db) || sharded && !hasTable(db, "lockstep_routed_try")) {
             create(db);
         }
         new Fences(db).all(); // throws if a row is missing

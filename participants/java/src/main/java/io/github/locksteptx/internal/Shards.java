@@ -92,7 +92,7 @@ final class Shards {
 
     /** Runs in a call's transaction. Reports false if the call would end a try of another database that shares the barrier. */
     boolean keepsDatabase(Shard shard, Call call) {
-        return served.size() == 1 || shard.db().postgres() || new RoutedTries(shard.db().through(primary)).enter(call);
+        return served.size() == 1 || new RoutedTries(shard.db().through(primary)).enter(call);
     }
 
     /** Reports whether the thread asks for another shard. Reads that ask for a replica stay in the transaction, as usual in Spring. */

@@ -26,12 +26,15 @@ import org.springframework.transaction.support.TransactionSynchronizationManager
 final class TransactionWatch extends TransactionAspectSupport implements TransactionSynchronization {
     /** What JdbcTemplate, JPA and MyBatis ask a holder before a statement. */
     private static final Set<String> USES = Set.of("getConnection", "getEntityManager", "getSession", "hasTimeout");
+    private static final int FRAMES = 16;
 
     private final BranchMethod method;
     private final Shards shards;
     private final Shards.Shard shard;
     private boolean watching;
     private boolean rerouted;
+    private boolean programmatic;
+    private boolean suspended;
     private ProtocolException separateTransaction;
     private int isolation = TransactionDefinition.ISOLATION_DEFAULT;
 
@@ -56,9 +59,9 @@ final class TransactionWatch extends TransactionAspectSupport implements Transac
         }
         try {
             holders.forEach((key, holder) -> rebind(key, observed(holder)));
-            watching = true;
             // This joins the transaction, so that currentTransactionStatus works in the method.
             invokeWithinTransaction(method.method(), null, () -> {
+                watching = true;
                 body.run();
                 return null;
             });
@@ -90,10 +93,18 @@ final class TransactionWatch extends TransactionAspectSupport implements Transac
 
     private void observe(String use) {
         rerouted |= USES.contains(use) && shards.selectsOtherThan(shard);
+        programmatic |= use.equals("isTransactionActive") && joinsProgrammatically();
         TransactionInfo caller = currentTransactionInfo();
         if (caller != null && caller.hasTransaction() && !caller.getTransactionStatus().isNewTransaction()) {
             isolation = Math.max(isolation, caller.getTransactionAttribute().getIsolationLevel());
         }
+    }
+
+    /** Reports whether the manager's getTransaction was called by other code than the interceptor of @Transactional. */
+    private static boolean joinsProgrammatically() {
+        return StackWalker.getInstance().walk(frames -> frames.limit(FRAMES).map(StackWalker.StackFrame::getMethodName)
+                .dropWhile(name -> !name.equals("getTransaction")).dropWhile(name -> name.equals("getTransaction"))
+                .findFirst().filter(caller -> !caller.equals("createTransactionIfNecessary")).isPresent());
     }
 
     /** Spring calls this before REQUIRES_NEW, NOT_SUPPORTED and another manager's transaction. */
@@ -102,6 +113,7 @@ final class TransactionWatch extends TransactionAspectSupport implements Transac
         if (!watching) {
             return;
         }
+        suspended = true;
         String problem = "calls code that leaves its transaction. The barrier does not protect that work, so a repeated call repeats it";
         if (method.checks() == Checks.STRICT) {
             separateTransaction = method.violation(problem);
@@ -124,6 +136,12 @@ final class TransactionWatch extends TransactionAspectSupport implements Transac
         }
         if (separateTransaction != null) {
             throw separateTransaction;
+        }
+        // Spring does not reveal the level that a TransactionTemplate asks for. Only the highest is certain to satisfy it.
+        // A repeat would also repeat a separate transaction, which is the usual purpose of a template, so that case is left alone.
+        if (programmatic && !suspended && !method.transaction().declaresIsolation()) {
+            method.warnOnce("starts a transaction programmatically, so it runs as SERIALIZABLE. To choose a level, declare it with @Transactional");
+            isolation = TransactionDefinition.ISOLATION_SERIALIZABLE;
         }
         if (returned && isolation != TransactionDefinition.ISOLATION_DEFAULT
                 && isolation > new JdbcTemplate(shards.primary()).execute((ConnectionCallback<Integer>) Connection::getTransactionIsolation)) {

@@ -40,6 +40,7 @@ import org.springframework.orm.jpa.SharedEntityManagerCreator;
 import org.springframework.orm.jpa.persistenceunit.PersistenceManagedTypes;
 import org.springframework.orm.jpa.vendor.HibernateJpaVendorAdapter;
 import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.annotation.Isolation;
 import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.TransactionManagementConfigurer;
@@ -110,6 +111,11 @@ class TransactionsTest extends Applications {
     }
 
     static class Helper {
+        @Transactional
+        public void joining(Runnable work) {
+            work.run();
+        }
+
         @Strict
         public void serializable(Runnable work) {
             work.run();
@@ -229,6 +235,31 @@ class TransactionsTest extends Applications {
             assertOnlyOnePays(context);
         });
         assertThat(bank(server).funds("home")).isEqualTo("20/80");
+    }
+
+    @Test
+    void theIsolationOfATransactionTemplateApplies() {
+        DataSource source = bank.source("home");
+        for (var application : List.of(application(bank, source), withJpa(application(bank, source), source, Map.of()))) {
+            bank.reset();
+            application.withBean(Wallet.class).run(context -> {
+                TransactionTemplate template = new TransactionTemplate(context.getBean(PlatformTransactionManager.class));
+                template.setIsolationLevel(TransactionDefinition.ISOLATION_SERIALIZABLE);
+                Runnable meet = meeting();
+                context.getBean(Wallet.class).duringTry(() -> template.executeWithoutResult(status -> meet.run()));
+                assertOnlyOnePays(context);
+            });
+        }
+    }
+
+    @Test
+    void aCalledBeanWithDefaultSettingsRunsOnce() {
+        application(bank).withBean(Wallet.class).withBean(Helper.class).run(context -> {
+            AtomicInteger runs = new AtomicInteger();
+            context.getBean(Wallet.class).duringTry(() -> context.getBean(Helper.class).joining(runs::incrementAndGet));
+            assertDone(hold(context, 30));
+            assertThat(runs).hasValue(1);
+        });
     }
 
     @Test
