@@ -32,9 +32,9 @@ final class Pay {
         }
         Outcome refused = client.lookup("second", "alice").orElseThrow();
         System.out.println(refused.refusal().orElseThrow() + " " + client.branches(refused.gid()).get(0).tryStatus());
-        Outcome invalid = client.execute(Transaction.withKey("third").waitUntil(Transaction.Wait.FINISHED)
+        var invalid = client.executeWithBranches(Transaction.withKey("third").waitUntil(Transaction.Wait.FINISHED)
                 .header("X-Tenant", "eu").requestTimeout(Duration.ofMinutes(1)).branch("valid", args[2], Map.of("account", "alice", "amount", 1))
                 .branch("invalid", args[2], Map.of("amount", "many"), "valid").useResults("invalid"));
-        System.out.println(invalid.refusal().orElseThrow() + "\n" + client.branches(invalid.gid()).get(0));
+        System.out.println(invalid.outcome().refusal().orElseThrow() + "\n" + invalid.branches().get(0));
     }
 }

@@ -89,7 +89,17 @@ public final class LockstepClient {
      * @throws RequestRejectedException if the request is invalid or not authorized
      */
     public Outcome execute(Transaction transaction) {
-        return call("Execute", transaction.toJson(mapper), outcome -> outcome.committed() || outcome.aborted()).outcome();
+        return decide(transaction).outcome();
+    }
+
+    /** Like {@link #execute}, and also returns the branches with their results. */
+    public Execution executeWithBranches(Transaction transaction) {
+        Transport.Answer answer = decide(transaction);
+        return new Execution(answer.outcome(), answer.results());
+    }
+
+    private Transport.Answer decide(Transaction transaction) {
+        return call("Execute", transaction.toJson(mapper), outcome -> outcome.committed() || outcome.aborted());
     }
 
     /** Reads a transaction. It is empty if the gid is unknown or its outcome has expired. */
@@ -99,8 +109,7 @@ public final class LockstepClient {
 
     /** Reads a transaction's branches and messages. The list is empty if the gid is unknown, or if only its outcome is still kept. */
     public List<BranchResult> branches(String gid) {
-        return read(JsonNodeFactory.instance.objectNode().put("gid", gid)).stream().flatMap(answer -> answer.branches().valueStream())
-                .map(BranchResult::of).toList();
+        return read(JsonNodeFactory.instance.objectNode().put("gid", gid)).map(Transport.Answer::results).orElse(List.of());
     }
 
     /**

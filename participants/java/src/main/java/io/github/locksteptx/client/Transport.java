@@ -13,6 +13,7 @@ import java.net.http.HttpRequest;
 import java.net.http.HttpResponse;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.concurrent.ExecutionException;
@@ -37,7 +38,11 @@ final class Transport {
 
     private record Fallback(int index, long untilNanos) { }
 
-    record Answer(Outcome outcome, JsonNode branches) { }
+    record Answer(Outcome outcome, JsonNode branches) {
+        List<BranchResult> results() {
+            return branches.valueStream().map(BranchResult::of).toList();
+        }
+    }
 
     Transport(LockstepClient.Settings settings, HttpClient http) {
         this.settings = settings;

@@ -42,9 +42,11 @@ final class Barrier {
         if (entry.runs()) {
             business.accept(entry);
             // After a swallowed SQL error the server may have ended the transaction, and the commit would still succeed.
-            if (!hasRun(call, call.op())) {
+            Map<String, String> rows = rows(call.gid(), call.branchId(), "");
+            if (!rows.containsKey(call.op())) {
                 throw new IllegalStateException("the database rolled back the " + call + ", but the method continued");
             }
+            requireConsistent(call, rows); // If the tables are damaged, the rows differ from those that enter inferred.
         }
         return entry;
     }
@@ -79,7 +81,7 @@ final class Barrier {
         boolean lockRows = !db.postgres() && (emptyCancel || call.op().equals(CONFIRM) && !lockTry(call));
         boolean endsOpenTry = first && !isTry && !emptyCancel && openTries.remove(call);
         Map<String, String> rows;
-        if (!db.postgres() && !lockRows && (first && isTry || endsOpenTry)) {
+        if (first && isTry || endsOpenTry && !db.postgres() && !lockRows) {
             // On MySQL a read would fix the snapshot before the method takes its own locks. The writes already prove
             // that the branch has not ended: a cancel leaves a try row, and both outcomes delete the open try.
             rows = isTry ? Map.of(TRY, TRY) : Map.of(TRY, TRY, call.op(), call.op());
@@ -90,18 +92,22 @@ final class Barrier {
         if (first && rows.size() == (emptyCancel ? 2 : 1) && own.mayHaveCleaned(call.gid())) {
             throw new ProtocolException(isTry ? 409 : 500, "the " + call + " is older than the barrier rows that are kept");
         }
-        if (isTry && (rows.containsKey(CANCEL) || !TRY.equals(rows.get(TRY)))) {
-            throw new ProtocolException(409, "the " + call + " arrived after its cancel");
-        }
-        if (rows.containsKey(CONFIRM) && rows.containsKey(CANCEL)) {
-            throw new ProtocolException(500, "the " + call + " contradicts the branch's earlier outcome; this needs manual review");
-        }
+        requireConsistent(call, rows);
         if ((first && isTry || emptyCancel) && (call.global() || Math.max(call.account().epoch(), account.epoch()) >= REGIONS_FROM)) {
             db.insertIfAbsent("lockstep_touched", "slot, gid, branch_id, durability",
                     call.account().slot(), call.gid(), call.branchId(), isTry && call.global() ? "global" : "");
         }
         boolean tried = !emptyCancel && TRY.equals(rows.get(TRY));
         return new Entry(first && (tried || !call.op().equals(CANCEL)), tried, endsOpenTry);
+    }
+
+    private static void requireConsistent(Call call, Map<String, String> rows) {
+        if (call.op().equals(TRY) && (rows.containsKey(CANCEL) || !TRY.equals(rows.get(TRY)))) {
+            throw new ProtocolException(409, "the " + call + " arrived after its cancel");
+        }
+        if (rows.containsKey(CONFIRM) && rows.containsKey(CANCEL)) {
+            throw new ProtocolException(500, "the " + call + " contradicts the branch's earlier outcome; this needs manual review");
+        }
     }
 
     private boolean insert(Call call, String op) {

@@ -1,6 +1,7 @@
 package io.github.locksteptx.internal;
 
 import io.github.locksteptx.internal.Call.Fence;
+import java.sql.PreparedStatement;
 import java.util.List;
 import java.util.Map;
 import java.util.SortedMap;
@@ -78,14 +79,23 @@ final class Fences {
     }
 
     private Row lockRow(int slot, boolean exclusive) {
-        String lockClause = exclusive ? " FOR UPDATE" : " LOCK IN SHARE MODE";
-        if (db.postgres()) {
-            String isolation = db.jdbc().queryForObject("SELECT current_setting('transaction_isolation'), pg_advisory_xact_lock"
-                    + (exclusive ? "" : "_shared") + "(?, ?)", (row, n) -> row.getString(1), LOCK_CLASS, slot);
-            // Above READ COMMITTED the snapshot predates the lock. FOR SHARE fails with 40001 if the row has changed since.
-            lockClause = isolation.startsWith("read ") ? "" : " FOR SHARE";
+        String select = "SELECT slot, epoch, floor_ms, copied FROM " + table + " WHERE slot = ?";
+        if (!db.postgres()) {
+            return db.jdbc().queryForObject(select + (exclusive ? " FOR UPDATE" : " LOCK IN SHARE MODE"), ROW, slot);
         }
-        return db.jdbc().queryForObject("SELECT slot, epoch, floor_ms, copied FROM " + table + " WHERE slot = ?" + lockClause, ROW, slot);
+        // Two statements in one round trip. At READ COMMITTED, the second takes its snapshot after the first has the lock.
+        Row row = db.jdbc().execute("SELECT pg_advisory_xact_lock" + (exclusive ? "" : "_shared") + "(" + LOCK_CLASS + ", ?); "
+                + select + " AND current_setting('transaction_isolation') = 'read committed'", (PreparedStatement statement) -> {
+                    statement.setInt(1, slot);
+                    statement.setInt(2, slot);
+                    statement.execute();
+                    statement.getMoreResults();
+                    try (var rows = statement.getResultSet()) {
+                        return rows.next() ? ROW.mapRow(rows, 0) : null;
+                    }
+                });
+        // At a higher level the snapshot predates the lock. FOR SHARE fails with 40001 if the row has changed since.
+        return row != null ? row : db.jdbc().queryForObject(select + " FOR SHARE", ROW, slot);
     }
 
     /** Returns every row, indexed by slot. */

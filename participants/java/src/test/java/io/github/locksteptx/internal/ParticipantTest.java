@@ -230,6 +230,15 @@ abstract class ParticipantTest {
     }
 
     @Test
+    void aCancelRowAloneBlocksALateTry() throws Exception {
+        String account = open("damaged");
+        call(account, "cancel", 1);
+        db.update("DELETE FROM " + endpoint.schema() + ".barrier WHERE gid = ? AND op = 'try'", account);
+        assertThat(call(account, "try", 1)).isEqualTo(409);
+        assertFunds(account, 100, 0);
+    }
+
+    @Test
     void aCallThatWaitedSeesTheRaisedFence() throws Exception {
         String account = open("{overtaken}1");
         assertThat(race(account, () -> call(account, "try", 202), () -> call(open("{overtaken}2"), "try", 1))).containsExactly(200, 412);
