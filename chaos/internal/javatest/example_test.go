@@ -120,7 +120,7 @@ func TestExample(t *testing.T) {
 			t.Error(out)
 		}
 		for _, want := range []string{"Refusal[branchId=debit, code=, message=invalid amount, unknown account or insufficient funds] refused",
-			"Refusal[branchId=invalid, code=invalid_argument, message=payload.amount: ", `result={"dtm_result":"SUCCESS"}`} {
+			"Refusal[branchId=invalid, code=invalid_argument, message=payload.amount: ", "true BranchResult[id=valid", `result={"dtm_result":"SUCCESS"}`} {
 			if !strings.Contains(out, want) {
 				t.Errorf("%s lacks %s", out, want)
 			}

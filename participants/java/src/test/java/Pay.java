@@ -35,6 +35,7 @@ final class Pay {
         var invalid = client.executeWithBranches(Transaction.withKey("third").waitUntil(Transaction.Wait.FINISHED)
                 .header("X-Tenant", "eu").requestTimeout(Duration.ofMinutes(1)).branch("valid", args[2], Map.of("account", "alice", "amount", 1))
                 .branch("invalid", args[2], Map.of("amount", "many"), "valid").useResults("invalid"));
-        System.out.println(invalid.outcome().refusal().orElseThrow() + "\n" + invalid.branches().get(0));
+        System.out.println(invalid.outcome().refusal().orElseThrow() + "\n" + client.branches(invalid.outcome().gid()).equals(invalid.branches()) + " "
+                + invalid.branches().get(0));
     }
 }

@@ -9,7 +9,7 @@ import java.util.Base64;
  *
  * @param secondStatus the status of the confirm, cancel or message
  * @param lastError the last unsuccessful response, or empty
- * @param result the try's response as text. It is kept until the transaction finishes, and only if a later branch {@linkplain Transaction#useResults uses it}
+ * @param result the try's response as text. It is kept only if a later branch {@linkplain Transaction#useResults uses it}
  */
 public record BranchResult(String id, String tryStatus, String secondStatus, int attempts, String lastError, String result) {
     static BranchResult of(JsonNode branch) {

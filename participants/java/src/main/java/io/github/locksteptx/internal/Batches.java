@@ -38,6 +38,8 @@ final class Batches implements AutoCloseable {
     private static final int ACCOUNT_EPOCH = 10;
     private static final int HEADERS = 11;
     private static final int TIMEOUT_MS = 12;
+    private static final int ANSWER_MESSAGE = 2;
+    private static final int ANSWER_RESULT = 3;
     /** Filters that have the same effect on a batch member as on a single call. */
     private static final Set<String> NEUTRAL_FILTERS = Set.of(ParticipantFilter.class.getName(), "org.apache.tomcat.websocket.server.WsFilter",
             "org.springframework.boot.web.servlet.filter.OrderedCharacterEncodingFilter", "org.springframework.web.filter.ServerHttpObservationFilter",
@@ -84,7 +86,8 @@ final class Batches implements AutoCloseable {
         Field.Builder answers = Field.newBuilder();
         replies.stream().map(CompletableFuture::join).forEach(reply -> answers.addLengthDelimited(UnknownFieldSet.newBuilder()
                 .mergeVarintField(1, reply.status())
-                .mergeLengthDelimitedField(2, ByteString.copyFromUtf8(reply.status() == 200 ? "" : reply.body().toString())).build().toByteString()));
+                .mergeLengthDelimitedField(reply.status() == 200 ? ANSWER_RESULT : ANSWER_MESSAGE, ByteString.copyFromUtf8(reply.body().toString()))
+                .build().toByteString()));
         return UnknownFieldSet.newBuilder().addField(1, answers.build()).build().toByteArray();
     }
 
