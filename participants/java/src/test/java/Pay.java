@@ -30,5 +30,12 @@ final class Pay {
                 System.out.println(order + " " + e.code());
             }
         }
+        Outcome refused = client.lookup("second", "alice").orElseThrow();
+        System.out.println(refused.refusal().orElseThrow() + " " + client.branches(refused.gid()).get(0).tryStatus());
+        var invalid = client.executeWithBranches(Transaction.withKey("third").waitUntil(Transaction.Wait.FINISHED)
+                .header("X-Tenant", "eu").requestTimeout(Duration.ofMinutes(1)).branch("valid", args[2], Map.of("account", "alice", "amount", 1))
+                .branch("invalid", args[2], Map.of("amount", "many"), "valid").useResults("invalid"));
+        System.out.println(invalid.outcome().refusal().orElseThrow() + "\n" + client.branches(invalid.outcome().gid()).equals(invalid.branches()) + " "
+                + invalid.branches().get(0));
     }
 }

@@ -1,6 +1,7 @@
 package io.github.locksteptx.internal;
 
 import io.github.locksteptx.internal.Call.Fence;
+import java.sql.PreparedStatement;
 import java.util.List;
 import java.util.Map;
 import java.util.SortedMap;
@@ -18,18 +19,11 @@ final class Fences {
     /** The epochs last read. They only choose between a shared and an exclusive lock; the locked row decides. */
     private final AtomicLongArray seen = new AtomicLongArray(Slots.COUNT);
 
-    /** A fence row. The Go SDK's cleaner sets the floor, and its replication marks replicas. */
+    /** A fence row. Cleanup sets the floor, and the Go SDK's replication marks replicas. */
     record Row(int slot, long epoch, long floorMillis, boolean replica) {
         /** Reports whether the barrier rows of a gid from NewGid may have been deleted. */
         boolean mayHaveCleaned(String gid) {
-            if (floorMillis == 0 || !gid.matches("ls1[0-9a-hjkmnp-tv-z]{10}.{12}")) {
-                return false;
-            }
-            long millis = 0;
-            for (char digit : gid.substring(3, 13).toCharArray()) {
-                millis = millis << 5 | "0123456789abcdefghjkmnpqrstvwxyz".indexOf(digit);
-            }
-            return millis <= floorMillis;
+            return floorMillis > 0 && GidTime.of(gid).filter(millis -> millis <= floorMillis).isPresent();
         }
     }
 
@@ -69,6 +63,14 @@ final class Fences {
         });
     }
 
+    /** Commits a higher floor. It waits for the calls that have passed the previous one. */
+    void raiseFloor(int slot, long millis) {
+        db.inTransaction(() -> {
+            lockRow(slot, true);
+            return db.jdbc().update("UPDATE " + table + " SET floor_ms = ? WHERE slot = ? AND floor_ms < ?", millis, slot, millis);
+        });
+    }
+
     /** Locking in slot order avoids deadlocks. */
     private static SortedMap<Integer, Long> inLockOrder(List<Fence> fences) {
         SortedMap<Integer, Long> epochs = new TreeMap<>();
@@ -77,12 +79,23 @@ final class Fences {
     }
 
     private Row lockRow(int slot, boolean exclusive) {
-        String lockClause = exclusive ? " FOR UPDATE" : " LOCK IN SHARE MODE";
-        if (db.postgres()) {
-            db.jdbc().queryForList("SELECT pg_advisory_xact_lock" + (exclusive ? "" : "_shared") + "(?, ?)", LOCK_CLASS, slot);
-            lockClause = "";
+        String select = "SELECT slot, epoch, floor_ms, copied FROM " + table + " WHERE slot = ?";
+        if (!db.postgres()) {
+            return db.jdbc().queryForObject(select + (exclusive ? " FOR UPDATE" : " LOCK IN SHARE MODE"), ROW, slot);
         }
-        return db.jdbc().queryForObject("SELECT slot, epoch, floor_ms, copied FROM " + table + " WHERE slot = ?" + lockClause, ROW, slot);
+        // Two statements in one round trip. At READ COMMITTED, the second takes its snapshot after the first has the lock.
+        Row row = db.jdbc().execute("SELECT pg_advisory_xact_lock" + (exclusive ? "" : "_shared") + "(" + LOCK_CLASS + ", ?); "
+                + select + " AND current_setting('transaction_isolation') = 'read committed'", (PreparedStatement statement) -> {
+                    statement.setInt(1, slot);
+                    statement.setInt(2, slot);
+                    statement.execute();
+                    statement.getMoreResults();
+                    try (var rows = statement.getResultSet()) {
+                        return rows.next() ? ROW.mapRow(rows, 0) : null;
+                    }
+                });
+        // At a higher level the snapshot predates the lock. FOR SHARE fails with 40001 if the row has changed since.
+        return row != null ? row : db.jdbc().queryForObject(select + " FOR SHARE", ROW, slot);
     }
 
     /** Returns every row, indexed by slot. */
