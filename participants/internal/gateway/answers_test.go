@@ -174,7 +174,7 @@ func TestAnOperatorResolvesADuplicateAnswer(t *testing.T) {
 	f.want(on("1", "refunds"), `{"refund_no":"b","amount":5}`, 202, `"review":"94"`)
 	must(t, f.sim.Answer("card:refund:5=00"))
 	f.decide(v.ID+"r1", actionRetry, 200, "")
-	f.after(2 * time.Second)
+	f.after(time.Minute)
 	f.decide(v.ID+"r2", actionSucceeded, 200, `"refunded":10`)
 	f.agrees()
 }
@@ -187,8 +187,25 @@ func TestAnOperatorMustStopTheCallsBeforeFailingAPayment(t *testing.T) {
 	f.decide(number, actionHold, 200, heldByOperator)
 	f.losing(nil)
 	f.after(time.Minute)
+	f.decide(number, actionFailed, 409, "may be running")
+	f.after(time.Minute)
 	f.decide(number, actionFailed, 200, `"state":"failed"`)
 	f.after(time.Minute)
 	equal(t, "captures", f.count("cheap capture")+f.count("dear capture"), 1)
 	f.balanced()
+}
+
+func TestARefusedRepeatDoesNotFailARefundThatWasPaid(t *testing.T) {
+	f := newSimulated(t, 0, "card:refund:5=68", "wechat:refund:5=NOT_ENOUGH")
+	for method, refusal := range map[string]string{"card": "58", "wechat": "USER_ACCOUNT_ABNORMAL"} {
+		f.collect(method)
+		f.want(on(method, "refunds"), `{"refund_no":"a","amount":5}`, 202, "")
+		must(t, f.sim.Answer(method+":refund:5="+refusal))
+		f.after(time.Minute)
+		f.want(on(method, "refunds"), `{"refund_no":"a","amount":5}`, 202, `"`+refusal)
+	}
+	f.after(time.Minute)
+	equal(t, "the wallet's refund after its query", f.get("wechat").Refunds[0].State, failed)
+	f.decide(f.get("card").Refunds[0].ID, actionSucceeded, 200, "")
+	f.agrees()
 }

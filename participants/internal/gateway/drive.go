@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -76,28 +75,11 @@ func (s *Service) resolve(ctx context.Context, c *settings, p *payment) (*paymen
 	if err != nil {
 		return p, false, err
 	}
-	return s.onAttempt(ctx, p, func(p *payment) (books.Counters, error) { return p.answered(result, s.moment(c)) })
-}
-
-func (s *Service) driveRefunds(ctx context.Context, c *settings, p *payment) (all error) {
-	for _, r := range p.Refunds {
-		if !r.active() || s.now().Before(r.CheckAt) {
-			continue
-		}
-		result, err := s.call(ctx, c, p, func(adapter channel.Channel, ctx context.Context, o channel.Order) (channel.Result, error) {
-			return adapter.Refund(ctx, channel.Refund{Order: o, ID: r.ID, Amount: r.Amount, Created: r.Created, Reference: r.Reference, Code: r.Refusal})
-		})
-		if err == nil {
-			_, _, err = s.updatePayment(ctx, p.ID, func(p *payment) (books.Counters, error) {
-				if current := p.refundNumbered(r.RefundNo); current != nil && current.State == processing {
-					return p.refundAnswered(current, result, s.moment(c))
-				}
-				return nil, nil
-			})
-		}
-		all = errors.Join(all, err)
+	now, changed, err := s.onAttempt(ctx, p, func(p *payment) (books.Counters, error) { return p.answered(result, s.moment(c)) })
+	if err == nil && result.State == channel.Paid && now.Outcome != "" && now.Outcome != paid && now.last().Returned.IsZero() {
+		s.Log.Error("a channel has collected an order that is recorded as unpaid; reconciliation will list it", "order", p.last().OrderID)
 	}
-	return all
+	return now, changed, err
 }
 
 func (s *Service) moment(c *settings) moment {

@@ -109,9 +109,11 @@ type refund struct {
 	// Reference and AcceptedAt are set once the channel has accepted the refund.
 	Reference  string    `json:"reference,omitempty"`
 	AcceptedAt time.Time `json:"accepted_at,omitzero"`
-	// Refusal is a code that becomes final if the channel knows no refund at CheckAt.
-	Refusal string    `json:"refusal,omitempty"`
-	CheckAt time.Time `json:"check_at,omitzero"`
+	// Requests counts the requests that may have reached the channel. CheckAt is the earliest time for the next call.
+	Requests int       `json:"requests,omitempty"`
+	CheckAt  time.Time `json:"check_at,omitzero"`
+	// Refusal is a code that becomes final if the channel then knows no such refund.
+	Refusal string `json:"refusal,omitempty"`
 	// Review is like an attempt's.
 	Review string `json:"review,omitempty"`
 }

@@ -109,6 +109,16 @@ func (p *payment) undecided(number string) (review *string, r *refund) {
 	return nil, nil
 }
 
+// callsEnd returns when the tasks end that began before an operator's last hold.
+func (p *payment) callsEnd(number string) (end time.Time) {
+	for _, old := range p.Resolutions {
+		if old.Number == number && old.Action == actionHold {
+			end = old.At.Add(taskTimeout)
+		}
+	}
+	return end
+}
+
 // resolve applies an operator's action. A repeat changes nothing.
 func (p *payment) resolve(act resolution, now moment) (books.Counters, error) {
 	review, r := p.undecided(act.Number)
@@ -121,6 +131,8 @@ func (p *payment) resolve(act resolution, now moment) (books.Counters, error) {
 		return nil, conflict("wrong_state", "", "%s is not waiting for its channel; see GET /payments/%s", act.Number, p.ID)
 	case *review == "" && decides:
 		return nil, conflict("wrong_state", "action", "the gateway is still calling the channel; send the action hold, and then ask the channel for the result")
+	case decides && now.Before(p.callsEnd(act.Number)):
+		return nil, conflict("wrong_state", "action", "a call may be running until %s; ask the channel after that", p.callsEnd(act.Number).Format(time.RFC3339))
 	case *review == "" && act.Action == actionRetry, *review != "" && act.Action == actionHold:
 		return nil, nil
 	case act.Action == actionRetry && len(p.Resolutions) >= maxResolutions:

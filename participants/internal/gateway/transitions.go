@@ -95,11 +95,11 @@ func (p *payment) started(result channel.Result, unknown bool, now time.Time) {
 // answered records a channel's later answer about an open attempt. It ignores an answer that decides nothing.
 func (p *payment) answered(result channel.Result, now moment) (books.Counters, error) {
 	a := p.last()
-	defer func(was state) {
-		if a.State != was { // A call that was still running has answered the question.
+	defer func() {
+		if !a.open() { // A call that was still running has answered the question.
 			a.Review = ""
 		}
-	}(a.State)
+	}()
 	switch ended := result.State == channel.Closed || result.State == channel.Declined; {
 	case result.State == channel.Paid:
 		if result.Amount != p.Request.Amount || result.Currency != p.Request.Currency {
@@ -113,7 +113,7 @@ func (p *payment) answered(result channel.Result, now moment) (books.Counters, e
 		p.finish(paid, "", now.Time)
 		return posting, nil
 	case result.State == channel.Undetermined:
-		a.Review = result.Code
+		a.Review = cmp.Or(a.Review, result.Code)
 	case ended && a.State == capturing: // The authorization must still be voided.
 		a.State, a.Code, p.Stop = closing, result.Code, cmp.Or(p.Stop, reasonDeclined)
 	case a.State == awaitingPayer && (ended || p.Stop != ""): // Only Close ensures that the payer cannot try again.
@@ -138,11 +138,13 @@ func (p *payment) refundAnswered(r *refund, result channel.Result, now moment) (
 	case channel.Declined:
 		r.State, r.Code = failed, result.Code
 	case channel.Undetermined:
-		r.Review = result.Code
+		r.Review = cmp.Or(r.Review, result.Code)
 		return nil, nil
 	default:
 		r.Reference = cmp.Or(r.Reference, result.Reference)
-		if result.Code != "" {
+		if r.Reference != "" {
+			r.CheckAt = time.Time{}
+		} else if result.Code != "" {
 			r.Refusal = result.Code
 			r.CheckAt = now.Add(result.Wait)
 		}

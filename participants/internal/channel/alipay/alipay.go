@@ -27,6 +27,8 @@ const (
 const (
 	// refundDelay is the time after which Alipay's refund query is reliable.
 	refundDelay = 10 * time.Second
+	// closeDelay is the time that Alipay gets to close an expired trade itself.
+	closeDelay = 10 * time.Minute
 	// expiryMargin allows for a difference between this machine's clock and Alipay's.
 	expiryMargin = 30 * time.Second
 )
@@ -178,6 +180,8 @@ func (a *Adapter) withoutCancel(ctx context.Context, o channel.Order, refusal er
 	case result.State == channel.Closed, result.State == channel.Paid && slices.Contains(cancelRefusals, code):
 		return result, nil
 	case result.State == channel.Paid && code != notExist: // A concurrent cancellation could still return the money.
+		return channel.Result{State: channel.Undetermined, Code: code}, nil
+	case result.State == channel.AwaitingPayer && expired && time.Since(o.Expires) > closeDelay:
 		return channel.Result{State: channel.Undetermined, Code: code}, nil
 	case result.State == channel.Absent && expired:
 		return channel.Result{State: channel.Closed}, nil

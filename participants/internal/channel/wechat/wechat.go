@@ -215,18 +215,17 @@ func (a *Adapter) Refund(ctx context.Context, r channel.Refund) (channel.Result,
 	}
 	in := map[string]any{"out_trade_no": r.Order.ID, "out_refund_no": r.ID, "amount": amount{Refund: r.Amount, Total: r.Order.Amount, Currency: r.Order.Currency}}
 	var err error
-	if r.Reference == "" {
+	refusal := r.Code
+	if r.Reference == "" && refusal == "" {
 		err = a.call(ctx, http.MethodPost, refundPath, in, &out)
-	} else {
-		err = a.call(ctx, http.MethodGet, refundPath+"/"+r.ID, nil, &out)
+		refusal = definiteRefusal(err)
 	}
-	if code := definiteRefusal(err); code != "" && r.Reference == "" {
-		// The rejection applies to this request. An earlier one may have succeeded.
+	if r.Reference != "" || refusal != "" { // A refusal applies to one request. An earlier one may have succeeded.
 		err = a.call(ctx, http.MethodGet, refundPath+"/"+r.ID, nil, &out)
-		if _, absent := rejectedWith(err, "RESOURCE_NOT_EXISTS"); absent {
-			return channel.Result{State: channel.Declined, Code: code}, nil
+		if _, absent := rejectedWith(err, "RESOURCE_NOT_EXISTS"); absent && r.Reference == "" {
+			return channel.Result{State: channel.Declined, Code: refusal}, nil
 		} else if err != nil {
-			err = wire.FollowUp("querying the refund after "+code, err)
+			err = wire.FollowUp("querying the refund", err)
 		}
 	}
 	if err != nil {
