@@ -14,6 +14,9 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/holdwaiver"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/journal/sample"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -21,9 +24,19 @@ var accountSlot, northSlot = slot.Of("{a}"), slot.Of("{n}")
 
 // loseEastBesideNorth fails an account over to west. A transaction of north has a hold on it, which north reports if answers allows.
 func loseEastBesideNorth(t *testing.T, answers func() bool) *survivor {
-	open := record.Tx{State: txn.State{Gid: "{n}1", Mode: txn.ModeTCC, Phase: txn.PhaseRunning, Epoch: 103, Branches: []txn.Branch{{
-		ID: "01", Confirm: "lockstep://wallet/pay/confirm", Cancel: "lockstep://wallet/pay/cancel", Account: "{a}", One: txn.OpState{Status: txn.OpDone},
-	}}}}
+	s := besideNorth(t, txn.State{Gid: "{n}1", Mode: txn.ModeTCC, Phase: txn.PhaseRunning, Epoch: 103, Branches: debitOfA(txn.OpState{})}, answers)
+	s.take(map[int]record.Head{accountSlot: {}})
+	return s
+}
+
+func debitOfA(confirm txn.OpState) []txn.Branch {
+	return []txn.Branch{{
+		ID: "01", Confirm: "lockstep://wallet/pay/confirm", Cancel: "lockstep://wallet/pay/cancel", Account: "{a}", One: txn.OpState{Status: txn.OpDone}, Two: confirm,
+	}}
+}
+
+func besideNorth(t *testing.T, reported txn.State, answers func() bool) *survivor {
+	open := record.Tx{State: reported}
 	raw, err := open.Encode()
 	if err != nil {
 		t.Fatal(err)
@@ -34,20 +47,18 @@ func loseEastBesideNorth(t *testing.T, answers func() bool) *survivor {
 			return
 		}
 		if err := json.NewEncoder(w).Encode(map[string]any{
-			"slots": map[int]slot.Epoch{accountSlot: westEpoch}, "held": []int{northSlot}, "records": []map[string]any{{"slot": northSlot, "record": raw}},
+			"slots": map[int]slot.Epoch{accountSlot: westEpoch, northSlot: westEpoch + 100}, "held": []int{northSlot}, "records": []map[string]any{{"slot": northSlot, "record": raw}},
 		}); err != nil {
 			t.Log("west has stopped waiting:", err)
 		}
 	}))
 	t.Cleanup(north.Close)
-	s := surviveWith(t, north.URL, func(n int) string {
+	return surviveWith(t, north.URL, func(n int) string {
 		if n == northSlot {
 			return "north"
 		}
 		return "east"
 	})
-	s.take(map[int]record.Head{accountSlot: {}})
-	return s
 }
 
 func (s *survivor) wantAdoptionWithHold() {
@@ -99,4 +110,66 @@ func TestOnlyAnAdminsAuditedWaiverOfThisFailoverEndsTheWait(t *testing.T) {
 	if line, err := s.arbiter.Last(t.Context(), "audit"); err != nil || !strings.Contains(string(line.Value), "waive-holds") {
 		t.Errorf("the audit ends with %s, %v", line.Value, err)
 	}
+}
+
+// northEnds gives north's slot to west, as to says. North's last event is a commit that debits the account; deliver brings it here.
+func (s *survivor) northEnds(to func(*slot.Seal) []slot.Owner) (deliver func()) {
+	row := (&sample.Maker{Epoch: 103}).Row(sample.Payment{Gid: "{n}2", BegunAt: time.Now().UnixMilli(), Decided: true, Branches: debitOfA(txn.OpState{})})
+	from := s.regions.place.Owners()[northSlot]
+	for _, owner := range to(slot.SealOf(103, row.Decision.Seq, row.Decision.Chain[:])) {
+		if err := s.arbiter.Change(s.t.Context(), arbiter.Change{Slot: northSlot, From: from, To: owner}); err != nil {
+			s.t.Fatal(err)
+		}
+		from = owner
+	}
+	return func() {
+		event := record.Event{Slot: northSlot, Kind: record.KindDecision, Gid: row.Gid, Epoch: 103, Head: row.Decision, Body: row.Closed}
+		batch := journal.Batch{Origin: 3, Offset: -1, Part: northSlot % s.regions.file.Partitions, Events: []record.Event{event}}
+		if res, err := s.journal.Applier(journal.ApplyConfig{Own: 2, Seals: s.arbiter.Seals}).Apply(s.t.Context(), batch); err != nil || res.Applied != 1 {
+			s.t.Fatal(res, err)
+		}
+	}
+}
+
+func TestAnAccountWaitsForTheCommitsOfAThirdRegion(t *testing.T) {
+	t.Parallel()
+	for name, to := range map[string]func(*slot.Seal) []slot.Owner{
+		"that has failed too": func(seal *slot.Seal) []slot.Owner {
+			seal.Forced = true
+			return []slot.Owner{{Region: "west", Epoch: 202, Status: slot.Taken, Lost: 103, Seal: seal}}
+		},
+		"whose slot the failed region had taken": func(seal *slot.Seal) []slot.Owner {
+			seal.Forced = true
+			idle := slot.SealOf(201, 0, new(record.Chain)[:])
+			idle.Forced = true
+			return []slot.Owner{{Region: "east", Epoch: 201, Status: slot.Active, Seal: seal}, {Region: "west", Epoch: 302, Status: slot.Taken, Lost: 201, Seal: idle}}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := besideNorth(t, txn.State{Gid: "{n}1", Mode: txn.ModeTCC, Phase: txn.PhaseRunning}, func() bool { return false })
+			deliver := s.northEnds(to)
+			s.take(map[int]record.Head{accountSlot: {}})
+			if err := s.regions.takeover.CaughtUp(t.Context(), s.move(accountSlot)); err == nil {
+				t.Fatal("the account may spend, although north's last event is missing")
+			}
+			deliver()
+			s.wantAdoptionWithHold()
+		})
+	}
+}
+
+func TestARefusedHoldOfAConfirmedBranchIsNotDropped(t *testing.T) {
+	t.Parallel()
+	confirmed := txn.State{Gid: "{n}1", Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, DecidedAt: 1, Epoch: 103, Branches: debitOfA(txn.OpState{Status: txn.OpDone, Attempts: 1})}
+	s := besideNorth(t, confirmed, func() bool { return true })
+	s.wallet.refuses(true)
+	s.take(map[int]record.Head{accountSlot: {}})
+	eventually(t, "the adoption is tried", func() bool {
+		return s.wallet.has(accountSlot) || strings.Contains(s.runner.AdoptionStatus().Failed[accountSlot], "committed but not applied")
+	})
+	if s.wallet.has(accountSlot) {
+		t.Fatal("the account was adopted with neither the hold nor its posting")
+	}
+	s.wallet.refuses(false)
+	s.wantAdoptionWithHold()
 }

@@ -76,6 +76,27 @@ func (p *Place) sinceEarlier(ctx context.Context, moves []engine.Move, seals map
 	return nil
 }
 
+// ReachedEarlier fails unless the journal has everything that third regions did in some failed-over slots.
+func (p *Place) ReachedEarlier(ctx context.Context, owners *slot.Map, slots []int) error {
+	seals, err := p.cfg.Arbiter.AllSeals(ctx)
+	if err != nil {
+		return fmt.Errorf("read the seals: %w", err)
+	}
+	var reads errgroup.Group // The journal merges concurrent reads.
+	for _, n := range slots {
+		reads.Go(func() (err error) {
+			if owners[n].Seal == nil {
+				return fmt.Errorf("slot %d has no seal", n)
+			}
+			if _, err := p.reachedEarlier(ctx, engine.Move{Slot: n, Owner: owners[n]}, seals[n]); err != nil {
+				return fmt.Errorf("slot %d: %w", n, err)
+			}
+			return nil
+		})
+	}
+	return reads.Wait()
+}
+
 // reachedEarlier fails unless the journal has reached the seals that third regions wrote before a move. It reports whether there are any.
 func (p *Place) reachedEarlier(ctx context.Context, m engine.Move, seals []slot.Seal) (asked bool, _ error) {
 	for _, s := range seals {

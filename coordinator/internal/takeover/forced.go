@@ -229,10 +229,15 @@ func (s *Service) owe(n int, records [][]byte) error {
 		}
 		all = append(all, calls...)
 	}
-	for _, c := range all {
-		s.posts.owed[c.AccountSlot] = append(s.posts.owed[c.AccountSlot], &post{call: c})
-	}
+	s.posts.add(all)
 	return nil
+}
+
+// add needs p.mu.
+func (p *posts) add(calls []*engine.Call) {
+	for _, c := range calls {
+		p.owed[c.AccountSlot] = append(p.owed[c.AccountSlot], &post{call: c})
+	}
 }
 
 // post posts what is owed to accounts of a slot; nil when all of it is.

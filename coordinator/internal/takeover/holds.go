@@ -55,14 +55,19 @@ func (s *Service) recreateHolds(ctx context.Context, owners *slot.Map, lost int)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// Effects come first, because a hold may depend on a credit.
-	missing := errors.Join(q.incomplete(s.Place.Owners()), s.postBacklog(ctx, owners, q.otherEnds))
+	owners = s.Place.Owners()
+	missing := errors.Join(q.incomplete(owners), s.readThirdRegions(ctx, owners, q), s.postBacklog(ctx, owners, q.otherEnds))
 	if err := s.unlessWaived(ctx, q, missing); err != nil {
 		return err
 	}
 	calls := slices.Collect(maps.Values(q.holds))
 	s.call(calls)
-	// This region's unapplied transactions are among the holds. Their credits matter only after a refusal.
+	// Unfinished commits and this region's unapplied ones are among the holds. Their credits matter only after a refusal.
 	if slices.ContainsFunc(calls, func(p *post) bool { return !p.done }) {
+		s.posts.mu.Lock()
+		s.posts.add(q.confirming)
+		s.posts.mu.Unlock()
+		q.confirming = nil
 		if err := s.unlessWaived(ctx, q, s.postBacklog(ctx, owners, q.ownEnds)); err != nil {
 			return err
 		}

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -34,6 +36,10 @@ type inquiry struct {
 	// covered has the slots whose transactions are reported.
 	covered map[chain]bool
 	holds   map[branchKey]*post
+	// confirming has the effects of reported transactions that may have been posted at the failed region.
+	confirming []*engine.Call
+	// reread marks the failed regions whose slots were read after their earlier events had arrived.
+	reread map[int]bool
 	// ownEnds and otherEnds say how far this region and the others have published their chains.
 	ownEnds, otherEnds map[chain]uint64
 }
@@ -55,7 +61,7 @@ type branchKey struct {
 func newInquiry(lost int, slots map[int]slot.Epoch) *inquiry {
 	return &inquiry{
 		lost: lost, slots: slots, sources: map[source]*progress{}, covered: map[chain]bool{},
-		holds: map[branchKey]*post{}, ownEnds: map[chain]uint64{}, otherEnds: map[chain]uint64{},
+		holds: map[branchKey]*post{}, ownEnds: map[chain]uint64{}, otherEnds: map[chain]uint64{}, reread: map[int]bool{},
 	}
 }
 
@@ -63,7 +69,7 @@ func newInquiry(lost int, slots map[int]slot.Epoch) *inquiry {
 func (q *inquiry) uncovered(owners *slot.Map) map[string]int {
 	regions := map[string]int{}
 	for n, o := range owners {
-		// The transactions of a slot that is being failed over come from the journal.
+		// The transactions of a slot that is being failed over come from the journal; see readThirdRegions.
 		arriving := o.Status == slot.Taken || q.slots[n] != 0 && o.Lost != 0
 		if origin := o.Epoch.Region(); o.Region != "" && origin != q.lost && !arriving && !q.covered[chain{origin, n}] {
 			regions[o.Region] = n
@@ -187,6 +193,10 @@ func (s *Service) noteAnswer(q *inquiry, region string, a *holdsAnswer) error {
 		if err != nil {
 			return fmt.Errorf("a record of slot %d: %w", r.Slot, err)
 		}
+		if tx.State.Phase.Commit() && slices.ContainsFunc(tx.State.Branches, provesDecision) {
+			calls, _ := s.Applier.Posts(tx, r.Slot, s.Region) // An unregistered participant has no holds either.
+			q.confirming = append(q.confirming, slices.DeleteFunc(calls, func(c *engine.Call) bool { return q.slots[c.AccountSlot] == 0 })...)
+		}
 		for _, c := range s.Applier.Holds(tx, r.Slot, func(n int) bool { return q.slots[n] != 0 }) {
 			if key := (branchKey{c.Gid, c.Branch}); q.holds[key] == nil {
 				q.holds[key] = &post{call: c}
@@ -208,4 +218,10 @@ func (s *Service) noteAnswer(q *inquiry, region string, a *holdsAnswer) error {
 		q.covered[chain{origin, n}] = true
 	}
 	return nil
+}
+
+// provesDecision reports whether a branch's confirm was answered or repeated. Both follow a durable decision, whereas the first
+// attempt is counted before it.
+func provesDecision(b txn.Branch) bool {
+	return b.Two.Attempts > 1 || b.Two.Attempts == 1 && b.Two.Status == txn.OpDone
 }
