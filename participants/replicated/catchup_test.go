@@ -235,7 +235,7 @@ func TestOldCancelsAreCopiedWithoutReadingTheRowsBetweenThem(t *testing.T) {
 		east.insertMany(table+" (id, trans_type, gid, branch_id, op, barrier_id, reason)", cancels, func(i int) string {
 			return fmt.Sprintf("(%d, 'tcc', 'old%d', '01', 'cancel', '01', 'cancel')", 1000*(i+1), i)
 		})
-		east.insertMany(strings.TrimSuffix(table, "barrier")+"lockstep_touched (slot, gid, branch_id, durability)", cancels, func(i int) string {
+		east.insertMany(table[:strings.Index(table, ".")+1]+"lockstep_touched (slot, gid, branch_id, durability)", cancels, func(i int) string {
 			return fmt.Sprintf("(%d, 'old%d', '01', '')", slot, i)
 		})
 		c, pages := catchUp(east, west), 0

@@ -186,7 +186,7 @@ func TestABusyAccountEndsItsPage(t *testing.T) {
 			pages = append(pages, strings.Join(page.IDs, " "))
 			cursor = page.Next
 		}
-		if !slices.Equal(pages, []string{"card0 card1", "card2"}) {
+		if !slices.Equal(pages, []string{ann + " card0 card1", "card2"}) {
 			t.Errorf("the pages are %q", pages)
 		}
 	})
