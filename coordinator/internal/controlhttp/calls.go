@@ -24,7 +24,9 @@ func (c *call) info(none) (Info, error) {
 
 func (c *call) coordinators(none) (*admin.Status, error) { return c.Support().Coordinators(c.ctx) }
 
-func (c *call) activity(q regionQuery) (*control.Activity, error) { return c.Monitor().Activity(c.ctx, q.Region) }
+func (c *call) activity(q regionQuery) (*control.Activity, error) {
+	return c.Monitor().Activity(c.ctx, q.Region)
+}
 
 func (c *call) transaction(q gidQuery) (*admin.Transaction, error) {
 	return c.Support().Transaction(c.ctx, q.Gid)
@@ -139,7 +141,9 @@ func (c *call) outcome(none) (Outcome, error) {
 	return Outcome{OK: true, Next: next}, nil
 }
 
-func (c *call) divergences(none) (*control.Divergences, error) { return c.Recovery().Divergences(c.ctx) }
+func (c *call) divergences(none) (*control.Divergences, error) {
+	return c.Recovery().Divergences(c.ctx)
+}
 
 func (c *call) participants(none) ([]Participant, error) {
 	list, err := c.Participants(c.ctx)

@@ -134,7 +134,9 @@ func routes() []route {
 
 		define("GET participants", viewer, "List the participants", none{}, (*call).participants),
 		define("POST participants", admin, "Probe a participant, and register or change it", control.ParticipantRequest{}, forward(control.Registry.SetParticipant)),
-		define("DELETE participants/{id}", admin, "Remove a participant", none{}, func(c *call, _ none) (*registry.Participant, error) { return c.Registry().RemoveParticipant(c.ctx, c.actor, c.id) }),
+		define("DELETE participants/{id}", admin, "Remove a participant", none{}, func(c *call, _ none) (*registry.Participant, error) {
+			return c.Registry().RemoveParticipant(c.ctx, c.actor, c.id)
+		}),
 
 		define("GET recon/cases", viewer, "List up to 500 reconciliation cases", control.CaseFilter{}, (*call).reconCases).withoutArbiter(),
 		define("GET recon/cases/{id}", viewer, "Get a reconciliation case with its candidates", none{}, (*call).reconCase).withoutArbiter(),
