@@ -242,5 +242,5 @@ func (s *Service) postRefund(r *http.Request, from caller) (any, error) {
 	if result == nil {
 		return nil, unavailable("the refund is not visible yet")
 	}
-	return withStatus(map[state]int{refunded: http.StatusOK, processing: http.StatusAccepted, failed: http.StatusUnprocessableEntity}[result.State], result), nil
+	return withStatus(map[state]int{refunded: http.StatusOK, processing: http.StatusAccepted, failed: http.StatusUnprocessableEntity}[result.State], result.view()), nil
 }

@@ -27,7 +27,7 @@ type paymentView struct {
 	Terms         books.Terms   `json:"settlement"`
 	Attempts      []attemptView `json:"attempts"`
 	Legs          []books.Leg   `json:"legs,omitempty"`
-	Refunds       []*refund     `json:"refunds,omitempty"`
+	Refunds       []refundView  `json:"refunds,omitempty"`
 	Notifications notices       `json:"notifications,omitempty"`
 }
 
@@ -40,17 +40,36 @@ type attemptView struct {
 	Review    string `json:"review,omitempty"`
 }
 
+// refundView omits the record of calls to the channel.
+type refundView struct {
+	refundRequest
+	ID         string      `json:"id"`
+	State      state       `json:"state"`
+	Code       string      `json:"code,omitempty"`
+	Created    time.Time   `json:"created"`
+	RefundedAt time.Time   `json:"refunded_at,omitzero"`
+	Legs       []books.Leg `json:"legs,omitempty"`
+	Review     string      `json:"review,omitempty"`
+}
+
+func (r *refund) view() refundView {
+	return refundView{r.refundRequest, r.ID, r.State, r.Code, r.Created, r.RefundedAt, r.Legs, r.Review}
+}
+
 func (p *payment) view() paymentView {
 	v := paymentView{
 		ID: p.ID, Merchant: p.Merchant, OrderNo: p.Request.OrderNo, State: p.state(), Reason: p.Reason, Method: p.Request.Method,
 		Amount: p.Request.Amount, Currency: p.Request.Currency, Refunded: p.refundTotal(refunded), Created: p.Created, Expires: p.Expires, PaidAt: p.PaidAt,
-		Risk: p.Risk, Route: p.Route, Terms: p.Terms, Attempts: []attemptView{}, Legs: p.Legs, Refunds: p.Refunds, Notifications: p.Notices,
+		Risk: p.Risk, Route: p.Route, Terms: p.Terms, Attempts: []attemptView{}, Legs: p.Legs, Notifications: p.Notices,
 	}
 	if v.State == awaitingPayer {
 		v.PayURL = p.last().PayURL
 	}
 	for _, a := range p.Attempts {
 		v.Attempts = append(v.Attempts, attemptView{a.Channel, a.OrderID, a.State, a.Reference, a.Code, a.Review})
+	}
+	for _, r := range p.Refunds {
+		v.Refunds = append(v.Refunds, r.view())
 	}
 	return v
 }
