@@ -19,6 +19,7 @@ var (
 	// scanAll makes a drift scan include the latest transactions.
 	scanAll       = []string{"--settle", "0s"}
 	outageFinding = regexp.MustCompile(`(?m)^(\S+) +D14 .*left out and not asked`)
+	refillFinding = regexp.MustCompile(`(?m)^(\S+) +D21 +quarantined +east .*that journal was set back`)
 	planHash      = regexp.MustCompile(`--plan (\w+)`)
 )
 
@@ -135,7 +136,11 @@ func (r *run) regionReturned(ctx context.Context, symptom string, settle func() 
 	}
 	drain("after the recovery")
 	b.until(ctx, "drift run", "; 0 findings", scanAll...)
-	findings := outageFinding.FindAllStringSubmatch(b.once(ctx, "drift list", 0), -1)
+	listed := b.once(ctx, "drift list", 0)
+	findings := outageFinding.FindAllStringSubmatch(listed, -1)
+	if r.DisksGone { // east's journal was erased, and the scan above has shown that it is complete again
+		findings = append(findings, refillFinding.FindAllStringSubmatch(listed, -1)...)
+	}
 	b.step("drift decide FINDING", func(args []string) error {
 		for _, finding := range findings {
 			args[2] = finding[1]
