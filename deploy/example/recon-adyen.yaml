@@ -25,9 +25,9 @@ states:
   SecondChargeback: dispute
   MiscCosts: fee
   PaymentCost: fee
-  Fee: ignore # change to fee to open a case for each
+  Fee: fee # change to ignore if you check fees against the invoice
   MerchantPayout: ignore
-  InvoiceDeduction: ignore
+  InvoiceDeduction: fee
   DepositCorrection: ignore
   Balancetransfer: ignore
   "*": other

@@ -13,8 +13,8 @@ fields:
   amount: {title: Gross Transaction Amount}
   currency: {title: Gross Transaction Currency}
   time: {title: Transaction Completion Date}
-# Fees, currency conversions, deposits and withdrawals are not orders. Other codes, such as chargebacks, open a case.
-states: {"T00*": paid, T1107: refund, "T01*": ignore, "T02*": ignore, "T03*": ignore, "T04*": ignore, T1106: dispute, T1201: dispute, T1202: dispute, "*": other}
+# Currency conversions, deposits and withdrawals are not orders. Other codes, such as fees and chargebacks, open a case.
+states: {"T00*": paid, T1107: refund, "T01*": fee, "T02*": ignore, "T03*": ignore, "T04*": ignore, T1106: dispute, T1201: dispute, T1202: dispute, "*": other}
 amount: hundredths # also for currencies without decimals, such as JPY
 time: "2006/01/02 15:04:05 -0700"
 zone: UTC # the time zone of your report

@@ -20,8 +20,8 @@ states:
   refund_failure: refund_failed
   "dispute*": dispute
   network_cost: fee
-  fee: ignore # change to fee to open a case for each
-  tax: ignore
+  fee: fee # change to ignore if you check fees against the invoice
+  tax: fee
   payout: ignore
   payout_reversal: ignore
   "*": other

@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -70,4 +71,47 @@ func TestTheSheetWithTheOrdersIsFound(t *testing.T) {
 	add("Copy")
 	w.says(w.compare(exitFailure, args...), "--orders-sheet")
 	w.says(w.compare(exitOK, append(args, "--orders-sheet", "Copy")...), "1 matched")
+}
+
+// shippedMapping starts a test with one of the example mappings, followed by extra settings.
+func shippedMapping(t *testing.T, name, extra string) *reconWorld {
+	t.Helper()
+	mapping, err := os.ReadFile("../../../deploy/example/recon-" + name + ".yaml")
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := newReconWorld(t)
+	w.write("mapping.yaml", string(mapping)+extra)
+	return w
+}
+
+func (w *reconWorld) reportText() string {
+	w.t.Helper()
+	visible := regexp.MustCompile(`(?s)<details>.*?</details>|<[^>]*>`).ReplaceAllString(string(w.contents("report.html")), " ")
+	return strings.Join(strings.Fields(visible), " ")
+}
+
+func TestReversalsAndFeesAreCasesAndCountInTheTotals(t *testing.T) {
+	w := shippedMapping(t, "stripe", "")
+	w.write("stripe_20241120.csv", "payment_metadata[payment],refund_metadata[refund_no],reporting_category,gross,customer_facing_amount,customer_facing_currency,currency,created\n"+
+		strings.ReplaceAll("A,,charge,100,,@B,r,refund_failure,40,,@C,,charge_failure,-70,-70,usd@,,fee,-2.5,,@", "@", ",usd,2024-11-20 10:00:00\n"))
+	for _, earlier := range []string{"", "B,40,USD,paid,2024-11-12 10:00,r\nC,70,USD,paid,2024-11-19 10:00,\n"} {
+		w.write("orders.csv", orderTitles+"A,100,USD,paid,2024-11-20 10:00,\n"+earlier)
+		w.says(w.compare(exitFailure, "stripe_20241120.csv", "--orders", "orders.csv", "--csv", "cases.csv"), "differences: 3")
+		w.says(w.reportText(), "Statement 4 140.00 72.50 67.50", "100.00 Fee -2.50 Taken back by the channel -30.00 Statement 67.50", " 40.00 USD reversed")
+		w.says(string(w.contents("cases.csv")), ",4000,USD,")
+	}
+}
+
+func TestABankComparisonKeepsCurrenciesAndDirectionsApart(t *testing.T) {
+	w := shippedMapping(t, "mt940", "currency: EUR\n")
+	w.write("statement_20241120.sta", ":20:1\n:25:X\n:60F:C241120EUR0,\n:61:241120C9,NTRFA\n:61:241120D5,NTRFrent\n:62F:C241120EUR4,\n"+
+		":20:2\n:25:X\n:60F:C241120USD0,\n:61:241120C7,NTRFC\n:62F:C241120USD7,\n")
+	w.write("orders.csv", orderTitles+strings.ReplaceAll("A,9,EUR@B,5,EUR@C,7,USD@", "@", ",paid,2024-11-20 10:00,\n"))
+	w.says(w.compare(exitFailure, "statement_20241120.sta", "--orders", "orders.csv"), "differences: 2", "only EUR was compared")
+	text := w.reportText()
+	w.says(text, "orders in other currencies 1", "-5.00 EUR 2024-11-20 Only in the statement Debited")
+	if strings.Contains(text, "may be") {
+		t.Errorf("a debit is offered as an incoming payment: %s", text)
+	}
 }

@@ -231,6 +231,7 @@ func (r *reader) state(v []byte, l *Line) error {
 			l.Type = FailedRefund
 		case meaning == "refund_failed":
 			l.State = Failed
+			l.Returned = true
 		}
 	default:
 		if l.State = stateNamed(meaning); l.State == Paid && l.Refund != "" && slices.Contains(slices.Collect(maps.Values(r.m.States)), "refund") {

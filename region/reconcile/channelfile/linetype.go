@@ -113,7 +113,11 @@ func (r *reader) secondAmount(name string, v []byte, l *Line) (err error) {
 // convert turns the amount as written into minor units of the order's currency.
 func (r *reader) convert(l *Line) (err error) {
 	if n := r.row.orderAmount; n != 0 {
-		l.Amount = max(n, -n)
+		n = max(n, -n)
+		if l.Amount < 0 { // a failed payment that the channel has taken back
+			n = -n
+		}
+		l.Amount = n
 		l.Currency = r.row.orderCurrency
 	}
 	if r.m.Amount == "hundredths" {

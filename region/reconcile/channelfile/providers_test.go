@@ -60,7 +60,7 @@ func TestShippedMappingsReadTheirFormats(t *testing.T) {
 			"charge,1500,jpy,2026-12-31 10:00:00,,p1\nrefund,-0.5,usd,2026-12-31 11:00:00,r1,p2\npayout,-9,usd,2026-12-31 12:00:00,,\n"),
 			[]string{"p1/ +1500 JPY paid 2026-12-31T10", "p2/r1 +50 USD paid 2026-12-31T11"}},
 		{"adyen", "adyen_20261231.csv", "Merchant Reference,Creation Date,TimeZone,Type,Gross Currency,Gross Debit (GC),Gross Credit (GC),Modification Merchant Reference\n" +
-			"p1,2026-12-31 11:00:00,CET,Settled,EUR,,7.00,capture\np1,2026-12-31 06:00:00,EST,Refunded,EUR,2.00,,r1\n,2026-12-31 12:00:00,CET,Fee,,,,\n",
+			"p1,2026-12-31 11:00:00,CET,Settled,EUR,,7.00,capture\np1,2026-12-31 06:00:00,EST,Refunded,EUR,2.00,,r1\n,2026-12-31 12:00:00,CET,MerchantPayout,,,,\n",
 			[]string{"p1/ +700 EUR paid 2026-12-31T10", "p1/r1 +200 EUR paid 2026-12-31T11"}},
 		{"unionpay", "INN27010188ZM_123456789012345", fmt.Sprintf("%-35s%-31s%-46s%-33s\n", "S22", "1231233000", "000000000700", "p1"), []string{"p1/ +700 CNY paid 2026-12-31T15"}},
 		{"wechat-funds", "wechat_funds_20261231.csv", gbk("记账时间,收支类型,收支金额（元）,业务凭证号\n`2026-12-31 18:00:00,`收入,`7.00,`t1\n`2026-12-31 19:00:00,`支出,`2.00,`t2\n资金流水总笔数,\n`2.0,`1,`7.00,`1,`2.00\n"),

@@ -37,6 +37,8 @@ type Line struct {
 	TimeMS                             int64
 	Count                              int64
 	Type                               LineType
+	// Returned marks a failed refund whose money has come back.
+	Returned bool
 }
 
 // Bad is a line that cannot be read.

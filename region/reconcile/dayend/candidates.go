@@ -178,6 +178,9 @@ func (b *Book) linkCandidates(ctx context.Context, c *comparer) error {
 			continue
 		}
 		candidates := lines.near(f.Ours)
+		if c.preview && c.of.kind == channelfile.Bill { // where a refund is possible, even a line in the other direction holds it
+			candidates = slices.DeleteFunc(candidates, func(line Candidate) bool { return OutgoingKey(c.of.kind, line.Key) != f.Ours.Outgoing })
+		}
 		if len(candidates) == 0 {
 			continue
 		}

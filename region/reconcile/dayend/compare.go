@@ -173,6 +173,9 @@ func (c *comparer) count() {
 		if c.t.rows[i].pooled == nil {
 			c.totals.add(&c.t.rows[i], true)
 			c.res.Theirs++
+			if c.t.rows[i].undoes() {
+				c.totals.explain(string(TakenBack), &c.t.rows[i])
+			}
 		}
 	}
 	for i := range c.o.n {
@@ -296,6 +299,13 @@ func (c *comparer) said(r *record) string {
 	return text
 }
 
+func (c *comparer) paid(r *record) string {
+	if c.of.kind == channelfile.Bill && OutgoingKey(c.of.kind, string(r.key)) {
+		return "debited"
+	}
+	return "paid"
+}
+
 // ours judges what only we have as paid.
 func (c *comparer) ours(o, failed *record, open bool) {
 	switch {
@@ -412,6 +422,11 @@ func (c *comparer) lookBack(ctx context.Context) error {
 			o.of(k.Row)
 			c.find(TakenBack, StatusOpen, &o, &t, "paid in our records, but the channel now lists it as failed")
 		}
+		if k.Key == "" && line.Amount < 0 {
+			var t record
+			t.of(line)
+			c.find(TakenBack, StatusOpen, nil, &t, "the channel has reversed a payment or refund that is missing from our records")
+		}
 	}
 	c.unpaid = c.unpaid[:0]
 	return nil
@@ -436,7 +451,7 @@ func (c *comparer) theirs(p pending, k Known, known bool) {
 		c.carry(&t, p.theirs, "theirs")
 	case !known:
 		c.left(&t)
-		c.find(Short, StatusOpen, nil, &t, "paid in the statement but missing from our records")
+		c.find(Short, StatusOpen, nil, &t, c.paid(&t)+" in the statement but missing from our records")
 	case k.Elsewhere != "" && k.State != channelfile.Failed && !k.Reversed: // never matched: it is compared with the other channel's file
 		c.left(&t)
 		c.find(Duplicate, StatusOpen, &o, &t, "paid in this statement, but our payment names the channel "+k.Elsewhere+"; if both charged the buyer, one must refund")
@@ -519,7 +534,7 @@ func (c *comparer) carry(r *record, row Row, side string) {
 	case side == "ours":
 		c.find(Long, StatusOpen, r, nil, "paid in our records but not in this statement; check the next day's statement")
 	default:
-		c.find(Short, StatusOpen, nil, r, "paid in the statement, near the cutoff, but missing from our records")
+		c.find(Short, StatusOpen, nil, r, c.paid(r)+" in the statement, near the cutoff, but missing from our records")
 	}
 }
 

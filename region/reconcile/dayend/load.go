@@ -243,6 +243,9 @@ func rowOf(kind channelfile.Kind, l *channelfile.Line, r *Row) {
 		if l.Refund != "" {
 			r.Key += "/" + l.Refund
 		}
+		if l.Returned {
+			r.Amount = -l.Amount
+		}
 	case channelfile.Funds:
 		r.Key, r.State, r.Count = SumKey(l.Currency, l.Merchant), channelfile.Paid, l.Count
 	case channelfile.Bill:

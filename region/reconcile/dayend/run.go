@@ -46,6 +46,8 @@ type Run struct {
 type OrderScope struct {
 	Source, Zone            string
 	OtherDays, Unpaid, Free int64
+	// OtherCurrency counts the orders that are not in the currency of the selected bank statement.
+	OtherCurrency int64
 }
 
 // Differences is how many findings stand.

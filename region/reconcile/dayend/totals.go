@@ -53,6 +53,9 @@ func OutgoingKey(kind channelfile.Kind, key string) bool {
 	return kind == channelfile.Business && isRefund(key) || kind == channelfile.Bill && strings.HasSuffix(key, keySeparator+"debit")
 }
 
+// undoes reports whether a failed line moves an earlier payment's or refund's money back. A failed attempt moves none.
+func (r *record) undoes() bool { return r.state == channelfile.Failed && r.amount < 0 }
+
 // maxFlow keeps every sum and difference of flows within int64.
 const maxFlow = 1 << 61
 
@@ -64,7 +67,7 @@ type totals struct {
 }
 
 func (t *totals) add(r *record, theirs bool) {
-	if r.state != channelfile.Paid {
+	if r.state != channelfile.Paid && !r.undoes() {
 		return
 	}
 	total := t.byCurrency[r.currency]

@@ -19,6 +19,11 @@ type bank struct {
 	indexed    bool
 }
 
+// oneCurrency reports whether the mapping limits a bank's statement to its currency.
+func (b *bank) oneCurrency() bool {
+	return b != nil && b.mapping.Currency != "" && !b.mapping.Has("currency")
+}
+
 // key returns the entry that an order should match. A payment is a credit under its order number.
 // A refund is a debit under its refund number or its order number, whichever the statement uses.
 func (b *bank) key(ctx context.Context, tx *sql.Tx, l *channelfile.Line) (string, error) {

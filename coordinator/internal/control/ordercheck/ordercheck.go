@@ -118,7 +118,11 @@ func (o *orders) describe(ctx context.Context, source Source, p *dayend.Preview)
 		return fmt.Errorf("counting the orders: %w", err)
 	}
 	scope.OtherDays = all - scope.Unpaid - scope.Free - p.Run.Ours
+	scope.OtherCurrency = o.otherCurrency
 	p.Run.Orders = scope
+	if o.bank.oneCurrency() {
+		p.Warning = strings.TrimSuffix(fmt.Sprintf("only %s was compared: statements and %d orders in other currencies were left out; %s", o.bank.mapping.Currency, o.otherCurrency, p.Warning), "; ")
+	}
 	if int64(p.Run.Standing[dayend.TimeDiffers]) > p.Run.Matched || p.Run.Ours == 0 && scope.OtherDays > 0 {
 		p.Warning = strings.TrimPrefix(p.Warning+"; order times were read as "+scope.Zone+", and a wrong zone hides missing payments: check --orders-zone and --time-tolerance", "; ")
 	}

@@ -23,6 +23,8 @@ type orders struct {
 	bank *bank
 	// timed means that some order has a time of day, and not only a date.
 	timed bool
+	// otherCurrency counts the orders that belong to the bank's statement of another currency.
+	otherCurrency int64
 }
 
 func labelFor(merchant, order, refund string) string {
@@ -43,6 +45,10 @@ func (o *orders) load(ctx context.Context, source Source, currency, dir string) 
 		}
 		first := true
 		return source.each(ctx, currency, dir, func(l *channelfile.Line) error {
+			if o.bank.oneCurrency() && !strings.EqualFold(l.Currency, currency) {
+				o.otherCurrency++
+				return nil
+			}
 			if first {
 				first, o.byMerchant = false, o.byMerchant && l.Merchant != ""
 			}

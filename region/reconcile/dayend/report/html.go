@@ -85,6 +85,9 @@ func HTML(w io.Writer, r *dayend.Run, held string, findings Findings) error {
 		"minus":  func(a, b int64) int64 { return a - b },
 		"status": func(s dayend.Status) string { return statuses[s] },
 		"date":   func(ms int64) string { return time.UnixMilli(ms).In(zone).Format(time.DateOnly) },
+		"timed": func(ms int64) bool { // a bank's booking date is stored as its midnight
+			return r.Kind != channelfile.Bill || time.UnixMilli(ms).In(zone).Format(time.TimeOnly) != "00:00:00"
+		},
 		"clock": func(ms int64) string {
 			return strings.TrimSuffix(time.UnixMilli(ms).In(zone).Format("15:04:05 UTC-07:00"), "+00:00")
 		},

@@ -73,6 +73,9 @@ func viewOf(f dayend.Finding) view {
 	}
 	if f.Theirs != nil {
 		v.TheirsAmount, v.Currency = strconv.FormatInt(f.Theirs.Amount, 10), f.Theirs.Currency
+		if f.Theirs.Outgoing { // this column gives a refund without a sign, even one that has come back
+			v.TheirsAmount = strings.TrimPrefix(v.TheirsAmount, "-")
+		}
 	}
 	if f.Line > 0 {
 		v.LineNo = strconv.FormatInt(f.Line, 10)
