@@ -50,10 +50,11 @@ type refundView struct {
 	RefundedAt time.Time   `json:"refunded_at,omitzero"`
 	Legs       []books.Leg `json:"legs,omitempty"`
 	Review     string      `json:"review,omitempty"`
+	Refusal    string      `json:"refusal,omitempty"`
 }
 
 func (r *refund) view() refundView {
-	return refundView{r.refundRequest, r.ID, r.State, r.Code, r.Created, r.RefundedAt, r.Legs, r.Review}
+	return refundView{r.refundRequest, r.ID, r.State, r.Code, r.Created, r.RefundedAt, r.Legs, r.Review, r.Refusal}
 }
 
 func (p *payment) view() paymentView {
