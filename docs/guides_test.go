@@ -104,7 +104,11 @@ func TestTheReadmesTransactionRunsAsWritten(t *testing.T) {
 }
 
 func TestTheQuickStartRunsAsWritten(t *testing.T) {
-	wantInOrder(t, runGuide(t, "quickstart.md"), `first`, `committed`, `confirm`, `"state":"paid"`)
+	wantInOrder(t, runGuide(t, "quickstart.md"), `"state":"paid"`, `committed`, `confirm`, `"settled":true`, `payout,+CNY,+1\.98`)
+}
+
+func TestTheOlderServicesGuideRunsAsWritten(t *testing.T) {
+	wantInOrder(t, runGuide(t, "older-services.md"), `first`, `committed`, `confirm`, `"state":"paid"`)
 }
 
 func TestTheHTTPGuideRunsAsWritten(t *testing.T) {
@@ -129,5 +133,5 @@ func TestTheChannelGuideRunsAsWritten(t *testing.T) {
 	if left := time.Until(time.Now().Add(8 * time.Hour).Truncate(24 * time.Hour).Add(16 * time.Hour)); left < 2*time.Minute {
 		time.Sleep(left)
 	}
-	wantInOrder(t, runGuide(t, "channels.md"), `"state":"challenged"`, `"rule":"abroad"`, `"state":"refunded"`, `2 matched`, `1 matched`, `"payouts":\{"CNY":53161\}`)
+	wantInOrder(t, runGuide(t, "channels.md"), `"state":"challenged"`, `"rule":"abroad"`, `"state":"refunded"`, `"buyer alice":5000`, `"card":\{"matched":3,"resolved":0,"cases":0`, `"wechat":\{"matched":1,"resolved":0,"cases":0`, `"payouts":\{"CNY":53161\}`)
 }

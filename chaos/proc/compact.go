@@ -30,6 +30,22 @@ type Service struct {
 	Program, Ready string
 	// Args returns its arguments.
 	Args func(listen, db, coordinator string) []string
+	// Gateway means that it also serves the participant gateway, at an address that is passed as --gateway-listen.
+	Gateway bool
+}
+
+// JoinedPayments returns lockstep-participants payments. more returns further arguments for each region in turn, and may be nil.
+func JoinedPayments(more func() []string) Service {
+	s := PaymentService
+	s.Gateway = true
+	s.Args = func(listen, db, coordinator string) []string {
+		args := []string{"payments", "--listen", listen, "--db", db, "--coordinator", coordinator}
+		if more != nil {
+			args = append(args, more()...)
+		}
+		return args
+	}
+	return s
 }
 
 // PaymentService is the active-active payment API.
@@ -46,7 +62,7 @@ func (d *Deployment) register(ctx context.Context, s Service, endpoints []string
 }
 
 func (d *Deployment) openCompact(ctx context.Context) error {
-	free, err := proc.FreeAddrs(12)
+	free, err := proc.FreeAddrs(14)
 	if err != nil {
 		return err
 	}
@@ -70,12 +86,19 @@ func (d *Deployment) openCompact(ctx context.Context) error {
 	if err := d.persist(ctx, "region", "init", "--context", file); err != nil {
 		return err
 	}
-	var endpoints []string
+	var endpoints, gateways []string
 	for _, r := range d.Regions {
-		if err := d.startCompactRegion(ctx, r, next()); err != nil {
+		gateway := next()
+		gateways = append(gateways, r.Name+"=http://"+gateway)
+		if err := d.startCompactRegion(ctx, r, next(), gateway); err != nil {
 			return err
 		}
 		endpoints = append(endpoints, r.Name+"=http://"+r.Wallet.Addr)
+	}
+	if d.cfg.Compact.Service.Gateway {
+		if err := d.register(ctx, Service{Name: "gateway", AccountField: "account"}, gateways); err != nil {
+			return err
+		}
 	}
 	return d.register(ctx, d.cfg.Compact.Service, endpoints)
 }
@@ -93,7 +116,7 @@ func (d *Deployment) startCompactStores(ctx context.Context, r *Region) (err err
 	return err
 }
 
-func (d *Deployment) startCompactRegion(ctx context.Context, r *Region, listen string) error {
+func (d *Deployment) startCompactRegion(ctx context.Context, r *Region, listen, gateway string) error {
 	name := "coordinator-" + r.Name
 	coordinator, err := d.node(ctx, name, r.GRPC[0], "http://"+r.Admin[0]+"/readyz", "lockstep",
 		"serve", "--embedded", "--data-dir", filepath.Join(d.cfg.Dir, name), "--journal-url", r.Journal, "--region", r.Name, "--regions-file", r.File,
@@ -103,6 +126,10 @@ func (d *Deployment) startCompactRegion(ctx context.Context, r *Region, listen s
 	}
 	r.Coordinators = []*Node{coordinator}
 	s := d.cfg.Compact.Service
-	r.Wallet, err = d.node(ctx, s.Name+"-"+r.Name, listen, "http://"+listen+s.Ready, s.Program, s.Args(listen, r.DB, r.GRPC[0])...)
+	args := s.Args(listen, r.DB, r.GRPC[0])
+	if s.Gateway {
+		args = append(args, "--gateway-listen", gateway)
+	}
+	r.Wallet, err = d.node(ctx, s.Name+"-"+r.Name, listen, "http://"+listen+s.Ready, s.Program, args...)
 	return err
 }

@@ -23,21 +23,19 @@ import (
 
 const channelMerchant = "teahouse"
 
-// gateways are the channel gateways of all regions, with a merchant's key.
+// gateways are the payment service's addresses for channel payments, with a merchant's key.
 type gateways struct {
 	dir             string
-	private, public []string // URLs, in the order of the regions
+	private, public []string // in the order of the regions
 	key             ed25519.PrivateKey
+	publicKey       string
 }
 
 func (g *gateways) path(name string) string { return filepath.Join(g.dir, name) }
 
-// payThroughChannel makes one WeChat Pay payment at the simulator, and compares its statement with the gateway's orders.
+// payThroughChannel makes one WeChat Pay payment at the simulator, and ends the business day.
 func (d *demo) payThroughChannel(ctx context.Context) error {
-	g, err := d.startGateways(ctx)
-	if err != nil {
-		return fmt.Errorf("start the channel gateways: %w", err)
-	}
+	g := d.world.gateways
 	const amount = 3650
 	var payment struct {
 		State  string
@@ -47,7 +45,7 @@ func (d *demo) payThroughChannel(ctx context.Context) error {
 	order := object{"order_no": "tea-1", "method": "wechat", "amount": amount, "currency": "CNY"}
 	for deadline, i := time.Now().Add(startLimit), 0; payment.State != "paid"; i++ {
 		payment.PayURL = ""
-		answer, err := g.call(ctx, http.MethodPost, g.public[i%len(g.public)]+"/v1/payments", order)
+		answer, err := g.call(ctx, http.MethodPost, "http://"+g.public[i%len(g.public)]+"/v1/payments", order)
 		if err == nil {
 			err = json.Unmarshal(answer, &payment)
 		}
@@ -59,75 +57,57 @@ func (d *demo) payThroughChannel(ctx context.Context) error {
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
-	d.act("Paid %s through a simulated WeChat Pay, with a signed request that was repeated in every region (merchant API: %s)", yuan(amount), g.public[0])
+	d.act("Paid %s through a simulated WeChat Pay, with a signed request that was repeated in every region (merchant API: http://%s)", yuan(amount), g.public[0])
 	day := payment.PaidAt.In(time.FixedZone("Asia/Shanghai", 8*60*60)).Format(time.DateOnly)
-	if err := d.reconcileChannel(ctx, g, day); err != nil {
-		return fmt.Errorf("reconcile the channel payment: %w", err)
+	answer, err := g.call(ctx, http.MethodPost, d.home().shop+"/day-end", object{"day": day, "early": true})
+	if err != nil {
+		return fmt.Errorf("end the day: %w", err)
 	}
-	d.act("Downloaded WeChat Pay's statement for %s and ran lockstep recon compare: 1 line, 1 matched, no difference", day)
+	var report struct {
+		Channels map[string]struct{ Matched, Cases int }
+		Settled  bool
+	}
+	err = json.Unmarshal(answer, &report)
+	if wechat := report.Channels["wechat"]; err != nil || wechat.Matched != 1 || wechat.Cases != 0 || !report.Settled {
+		return errors.Join(fmt.Errorf("expected one matched line and a settlement: %s", answer), err)
+	}
+	d.act("Ended the day %s: WeChat Pay's statement has 1 matched line and no difference, and the merchants are settled", day)
 	return nil
 }
 
-func (d *demo) reconcileChannel(ctx context.Context, g *gateways, day string) error {
-	statement, err := output(ctx, d.cfg.Participants, "statement", "--channels", g.path("channels.yaml"), "--channel", "wechat", "--day", day, "--out", g.path("statements"))
-	if err != nil {
-		return err
-	}
-	var orders []byte
-	for deadline := time.Now().Add(startLimit); !bytes.Contains(orders, []byte(",paid,")) && time.Now().Before(deadline); time.Sleep(100 * time.Millisecond) {
-		if orders, err = g.call(ctx, http.MethodGet, g.private[0]+"/channels/wechat/orders?day="+day, nil); err != nil { // It may be a replica.
-			return err
-		}
-	}
-	if err := os.WriteFile(g.path("orders.csv"), orders, 0o600); err != nil {
-		return err
-	}
-	out, err := d.lockstep(ctx, "recon", "compare", "--partial", strings.TrimSpace(statement), "--mapping", g.path("recon-wechat.yaml"), "--orders", g.path("orders.csv"), "--html", g.path("report.html"))
-	if err == nil && !strings.Contains(out, " 1 statement lines, 1 matched") {
-		err = fmt.Errorf("expected one matched line: %s", out)
-	}
-	return err
-}
-
-func (d *demo) startGateways(ctx context.Context) (*gateways, error) {
-	g, w := &gateways{dir: filepath.Join(d.dir, "channels")}, d.world
+func (d *demo) startChannels(ctx context.Context) error {
+	w := d.world
 	addrs, err := proc.FreeAddrs(2 * len(w.regions))
 	if err != nil {
-		return nil, err
+		return err
 	}
-	for i := range w.regions {
-		g.private, g.public = append(g.private, "http://"+addrs[2*i]), append(g.public, "http://"+addrs[2*i+1])
+	g := &gateways{dir: filepath.Join(d.dir, "channels"), private: addrs[:len(w.regions)], public: addrs[len(w.regions):]}
+	w.gateways = g
+	if g.publicKey, err = g.createKeys(); err != nil {
+		return err
 	}
-	merchantKey, err := g.createKeys()
+	p, err := start(d.cfg.Participants, g.path("simulator.log"), "simulate-channels", "--dir", g.dir, "--service", "http://"+g.public[0])
 	if err != nil {
-		return nil, err
+		return err
 	}
-	begin := func(name string, ready func(*process) bool, args ...string) error {
-		p, err := start(d.cfg.Participants, g.path(name+".log"), args...)
-		if err != nil {
-			return err
-		}
-		w.procs = append(w.procs, p)
-		return p.await(ctx, name, func() bool { return ready(p) })
-	}
-	err = begin("simulator", func(p *process) bool { return strings.Contains(p.tail(), "ready") }, "simulate-channels", "--dir", g.dir, "--service", g.public[0])
+	w.procs = append(w.procs, p)
+	return p.await(ctx, "simulator", func() bool { return strings.Contains(p.tail(), "ready") })
+}
+
+func (d *demo) setUpChannels(ctx context.Context) error {
+	g, w := d.world.gateways, d.world
 	var endpoints []string
 	for i, r := range w.regions {
-		if endpoints = append(endpoints, r.name+"="+g.private[i]); err == nil {
-			err = begin("gateway-"+r.name, func(*process) bool { return ok(ctx, g.private[i]+"/healthz") }, "gateway", "--db", "sqlite:"+g.path(r.name+".db"),
-				"--coordinator", r.addr.GRPC, "--channels", g.path("channels.yaml"), "--signing-key", g.path("gateway.pem"), "--listen", addrs[2*i], "--public-listen", addrs[2*i+1])
-		}
+		endpoints = append(endpoints, r.name+"=http://"+g.private[i])
+	}
+	_, err := d.lockstep(ctx, "participant", "set", "gateway", "--context", w.context, "--placement", "replicated", "--account-field", "account", "--endpoint", strings.Join(endpoints, ","))
+	if err == nil {
+		_, err = g.call(ctx, http.MethodPut, d.home().shop+"/settings", object{"zone": "Asia/Shanghai", "channels": object{"wechat": object{"currencies": []string{"CNY"}}}})
 	}
 	if err == nil {
-		_, err = d.lockstep(ctx, "participant", "set", "gateway", "--context", w.context, "--placement", "replicated", "--account-field", "account", "--endpoint", strings.Join(endpoints, ","))
+		_, err = g.call(ctx, http.MethodPut, d.home().shop+"/merchants/"+channelMerchant, object{"currency": "CNY", "public_keys": []string{g.publicKey}, "fee": object{"basis_points": 60}})
 	}
-	if err == nil {
-		_, err = g.call(ctx, http.MethodPut, g.private[0]+"/settings", object{"zone": "Asia/Shanghai", "channels": object{"wechat": object{"currencies": []string{"CNY"}}}})
-	}
-	if err == nil {
-		_, err = g.call(ctx, http.MethodPut, g.private[0]+"/merchants/"+channelMerchant, object{"currency": "CNY", "public_keys": []string{merchantKey}, "fee": object{"basis_points": 60}})
-	}
-	return g, err
+	return err
 }
 
 // createKeys writes the private keys of the gateway and the merchant, and returns the merchant's public key.

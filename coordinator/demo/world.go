@@ -45,11 +45,12 @@ func (r *region) journal() string {
 
 // world is the whole deployment.
 type world struct {
-	regions []*region
-	context string // the operator's regions file: every address as it is
-	arbiter []string
-	procs   []*process // arbiter and links
-	chaos   *chaos
+	regions  []*region
+	context  string // the operator's regions file: every address as it is
+	arbiter  []string
+	procs    []*process // arbiter and links
+	chaos    *chaos
+	gateways *gateways
 }
 
 func (w *world) named(name string) *region {
@@ -134,7 +135,7 @@ func (d *demo) bringUp(ctx context.Context) error {
 		return err
 	}
 	w := d.world
-	if err := d.startBase(); err != nil {
+	if err := d.startBase(ctx); err != nil {
 		return err
 	}
 	if out, err := d.lockstep(ctx, "region", "init", "--context", w.context, "--timeout", startLimit.String(), "--regions", strings.Join(w.names(), ",")); err != nil {
@@ -165,11 +166,14 @@ func (d *demo) bringUp(ctx context.Context) error {
 	if _, err := d.lockstep(ctx, "participant", "set", "payments", "--context", w.context, "--placement", "replicated", "--account-field", "account", "--endpoint", strings.Join(ends, ",")); err != nil {
 		return err
 	}
+	if err := d.setUpChannels(ctx); err != nil {
+		return fmt.Errorf("set up the channels: %w", err)
+	}
 	return d.openShopAccounts(ctx)
 }
 
 // startBase starts what needs nothing: arbiter, links, brokers, payment services.
-func (d *demo) startBase() error {
+func (d *demo) startBase(ctx context.Context) error {
 	w := d.world
 	var cluster []string
 	for i, peer := range w.arbiter[arbiterMembers:] {
@@ -192,13 +196,18 @@ func (d *demo) startBase() error {
 	if err := begin(&w.procs, d.cfg.Chaos, "links", w.chaos.proxyArgs()...); err != nil {
 		return err
 	}
-	for _, r := range w.regions {
+	if err := d.startChannels(ctx); err != nil {
+		return fmt.Errorf("start the channel simulator: %w", err)
+	}
+	for i, r := range w.regions {
 		if d.cfg.Kafka == "" {
 			if err := begin(&r.procs, d.cfg.Lockstep, r.name+"-broker", "broker", "--data-dir", filepath.Join(r.dir, "broker"), "--listen", r.kafka); err != nil {
 				return err
 			}
 		}
-		if err := begin(&r.procs, d.cfg.Participants, r.name+"-payments", "serve", "--replicated", "--coordinator", r.addr.GRPC,
+		if err := begin(&r.procs, d.cfg.Participants, r.name+"-payments", "payments", "--coordinator", r.addr.GRPC,
+			"--gateway-listen", w.gateways.private[i], "--public-listen", w.gateways.public[i],
+			"--channels", w.gateways.path("channels.yaml"), "--signing-key", w.gateways.path("gateway.pem"),
 			"--db", strings.TrimSuffix(r.db, shopFile), "--listen", strings.TrimPrefix(r.shop, "http://")); err != nil {
 			return err
 		}

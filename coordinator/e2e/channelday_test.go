@@ -31,19 +31,22 @@ var (
 	shanghai       = time.FixedZone("Asia/Shanghai", 8*60*60)
 )
 
-// channelDay is a deployment with the gateway in both regions and simulated channels that lose and repeat messages.
+// channelDay is a deployment with the payment service in both regions and simulated channels that lose and repeat messages.
 type channelDay struct {
 	*activeShops
-	bin       string
-	gateways  map[string]*child
-	operator  map[string]string // the private URLs
-	merchants []*merchantClient // the first is at home in east, the second in west
+	bin        string
+	gateways   map[string]*child
+	operator   map[string]string // the private URLs
+	subscriber *merchantClient
+	merchants  []*merchantClient // the first is at home in east, the second in west
 
 	mu                     sync.Mutex
 	finished               int
 	lost                   map[string]int   // lost responses by method
 	net                    map[string]int64 // what each merchant's answers add up to, in fen
 	paid, refunds, dollars int
+	balances               int64    // what the buyers should have
+	balanceEvents          []string // "TYPE PAYMENT"
 	events                 map[*merchantClient][]string
 }
 
@@ -54,7 +57,7 @@ func newChannelDay(t *testing.T, database map[string][]string) *channelDay {
 	}
 	d := &channelDay{activeShops: &activeShops{deployment: newDeployment(t)}, bin: bin, gateways: map[string]*child{}, operator: map[string]string{},
 		lost: map[string]int{}, net: map[string]int64{}, events: map[*merchantClient][]string{}}
-	addrs := freeAddrs(t, 4)
+	addrs := freeAddrs(t, 6)
 	public := []string{"http://" + addrs[0], "http://" + addrs[1]}
 	simulator := startChild(t, d.path("simulator.log"), bin, "simulate-channels", "--dir", d.dir, "--service", strings.Join(public, ","), "--lose", "0.12", "--repeat", "0.2")
 	eventually(t, time.Minute, "the simulator is ready", func() bool { return strings.Contains(simulator.text(), "ready") })
@@ -68,7 +71,7 @@ func newChannelDay(t *testing.T, database map[string][]string) *channelDay {
 	}
 	for i, region := range regionNames {
 		d.operator[region] = "http://" + addrs[2+i]
-		d.gateways[region] = startChild(t, d.path("gateway-"+region+".log"), bin, append([]string{"gateway", "--listen", addrs[2+i], "--public-listen", addrs[i], "--coordinator", d.coord[region].addr.GRPC,
+		d.gateways[region] = startChild(t, d.path("gateway-"+region+".log"), bin, append([]string{"payments", "--listen", addrs[2+i], "--gateway-listen", addrs[4+i], "--public-listen", addrs[i], "--coordinator", d.coord[region].addr.GRPC,
 			"--channels", d.path([]string{"channels.yaml", "channels-2.yaml"}[i]), "--signing-key", d.path("signing.pem")}, database[region]...)...)
 		d.operate(region, "GET", "/healthz", nil)
 		t.Cleanup(func() {
@@ -77,17 +80,23 @@ func newChannelDay(t *testing.T, database map[string][]string) *channelDay {
 			}
 		})
 	}
-	d.succeed("participant", "set", "gateway", "--placement", "replicated", "--account-field", "account", "--endpoint", "east="+d.operator["east"]+",west="+d.operator["west"])
+	d.succeed("participant", "set", "gateway", "--placement", "replicated", "--account-field", "account", "--endpoint", "east=http://"+addrs[4]+",west=http://"+addrs[5])
+	d.succeed("participant", "set", "payments", "--placement", "replicated", "--account-field", "account", "--endpoint", "east="+d.operator["east"]+",west="+d.operator["west"])
+	d.subscriber = newMerchantClient(t, "", key.Public().(ed25519.PublicKey), nil)
 	cny := []string{"CNY"}
 	d.operate("east", "PUT", "/settings", m{
 		"zone": "Asia/Shanghai", "rates": m{"USD/CNY": "7.25"}, "channel_timeout_ms": 1000, "notify_retry_seconds": []int{1, 1, 2, 2, 4, 4}, "routing": m{"breaker_seconds": 1},
-		"channels": m{"card": m{"currencies": []string{"CNY", "USD"}}, "card-backup": m{"currencies": []string{"CNY", "USD"}, "cost": m{"basis_points": 50}}, "wechat": m{"currencies": cny}, "alipay": m{"currencies": cny}},
-		"risk":     []m{{"name": "blocked", "when": "payer == 'mallory'", "action": "deny"}, {"name": "abroad", "when": "country == 'FR'", "action": "challenge"}},
+		"channels":    m{"card": m{"currencies": []string{"CNY", "USD"}}, "card-backup": m{"currencies": []string{"CNY", "USD"}, "cost": m{"basis_points": 50}}, "wechat": m{"currencies": cny}, "alipay": m{"currencies": cny}},
+		"subscribers": m{"points": m{"url": d.subscriber.receiver.URL}},
+		"risk":        []m{{"name": "blocked", "when": "payer == 'mallory'", "action": "deny"}, {"name": "abroad", "when": "country == 'FR'", "action": "challenge"}},
 	})
 	for _, id := range []string{d.accounts.staying[1], d.accounts.west[1]} {
 		c := newMerchantClient(t, id, key.Public().(ed25519.PublicKey), public)
 		d.merchants = append(d.merchants, c)
 		d.operate("west", "PUT", "/merchants/"+id, c.settings())
+		d.operate("west", "POST", "/accounts", m{"kind": "buyer", "id": id, "balance": 1_000_000})
+		d.operate("west", "POST", "/accounts", m{"kind": "article", "id": id, "balance": 1_000_000})
+		d.balances += 1_000_000
 	}
 	return d
 }
@@ -104,7 +113,7 @@ func (d *channelDay) operate(region, method, path string, request any) (text []b
 			break
 		}
 		status, text, failure := exchange(r)
-		if status == http.StatusOK && failure == nil {
+		if (status == http.StatusOK || status == http.StatusNoContent) && failure == nil {
 			return text
 		}
 		if status/100 == 4 || time.Now().After(deadline) {
@@ -117,6 +126,9 @@ func (d *channelDay) operate(region, method, path string, request any) (text []b
 
 // purchase makes the merchant's nth order. Some are declined, denied, challenged, abandoned, in dollars or refunded.
 func (d *channelDay) purchase(c *merchantClient, method string, n int) error {
+	if method == "balance" {
+		return d.payFromBalance(c, n)
+	}
 	amount, toFen := int64(400*(1+n)), func(minor int64) int64 { return minor }
 	order, want := m{"order_no": method + strconv.Itoa(n), "method": method, "amount": amount, "currency": "CNY", "description": `茶, "green" & co`}, "paid"
 	if method == "card" {
@@ -125,6 +137,8 @@ func (d *channelDay) purchase(c *merchantClient, method string, n int) error {
 	switch {
 	case n%7 == 1 && method == "card":
 		order["currency"], toFen = "USD", func(minor int64) int64 { return minor * 725 / 100 }
+	case n%14 == 0:
+		order["top_up"], toFen = d.merchants[1].id, func(int64) int64 { return 0 }
 	case n%7 == 2:
 		order["country"] = "FR"
 	case n%7 == 4 && method == "card":
@@ -167,6 +181,9 @@ func (d *channelDay) purchase(c *merchantClient, method string, n int) error {
 	}
 	if p.State == "paid" {
 		d.paid, d.net[c.id] = d.paid+1, d.net[c.id]+toFen(amount)*99/100
+		if order["top_up"] != nil {
+			d.balances += amount
+		}
 		if order["currency"] == "USD" {
 			d.dollars++
 		}
@@ -174,6 +191,28 @@ func (d *channelDay) purchase(c *merchantClient, method string, n int) error {
 	if refund.ID != "" {
 		d.refunds, d.net[c.id], d.events[c] = d.refunds+1, d.net[c.id]-toFen(200), append(d.events[c], "refund.refunded "+refund.ID)
 	}
+	return nil
+}
+
+// payFromBalance alternates between the buyers of both regions.
+func (d *channelDay) payFromBalance(c *merchantClient, n int) error {
+	checkout := &merchantClient{t: d.t, key: c.key, regions: []string{d.operator["east"], d.operator["west"]}}
+	p, err := checkout.post("/v1/payments", purchase("balance"+strconv.Itoa(n), d.merchants[n%2].id, c.id, 300, 1))
+	if err != nil || p.State != "paid" {
+		return fmt.Errorf("balance order %d of %s: %+v (%v)", n, c.id, p, err)
+	}
+	spent, events := int64(300), []string{"payment.paid " + p.ID}
+	if n%3 == 0 {
+		if refund, err := c.post("/v1/payments/"+p.ID+"/refunds", m{"refund_no": "r", "amount": 50}); err != nil || refund.State != "refunded" {
+			return fmt.Errorf("the refund of %s: %+v (%v)", p.ID, refund, err)
+		}
+		spent, events = 250, append(events, "refund.refunded "+p.ID)
+	}
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.net[c.id] += spent - 3
+	d.balances -= spent
+	d.balanceEvents = append(d.balanceEvents, events...)
 	return nil
 }
 
@@ -193,7 +232,7 @@ func (d *channelDay) startLoad() (stop func()) {
 	var clients sync.WaitGroup
 	closing := make(chan bool)
 	for _, c := range d.merchants {
-		for _, method := range channelMethods {
+		for _, method := range append([]string{"balance"}, channelMethods...) {
 			clients.Go(func() {
 				for n := 0; ; n++ {
 					if err := d.purchase(c, method, n); err != nil {
@@ -241,7 +280,7 @@ func (d *channelDay) moreOrders(c *merchantClient, n int) {
 
 var matchedPattern = regexp.MustCompile(`(\d+) matched`)
 
-// reconcile compares a channel's statement with the gateway's orders, as docs/channels.md does.
+// reconcile compares a channel's statement with the gateway's orders through the command line.
 func (d *channelDay) reconcile(name, day string, edit func(orders []byte) []byte) (matched int, err error) {
 	d.t.Helper()
 	var file []byte
@@ -261,9 +300,10 @@ func (d *channelDay) reconcile(name, day string, edit func(orders []byte) []byte
 }
 
 // Not parallel: a call takes about 15 round trips to MariaDB, and on a busy machine west cannot carry the load.
-func TestABusinessDayThroughThreeChannelsWithAFailover(t *testing.T) {
+func TestABusinessDayWithFourMethodsAndAFailover(t *testing.T) {
 	postgres, mariadb := freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL"), freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL")
-	database := map[string][]string{"east": {"--db", postgres}, "west": {"--db", mariadb, "--barrier-schema", filepath.Base(mariadb)}}
+	database := map[string][]string{"east": {"--db", postgres}, "west": {"--db", mariadb, "--barrier-schema", filepath.Base(mariadb),
+		"--gateway-barrier-schema", filepath.Base(freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL"))}}
 	today := func() string { return time.Now().In(shanghai).Format(time.DateOnly) }
 	d, firstDay := newChannelDay(t, database), today()
 	stop, eastern := d.startLoad(), d.merchants[0]
@@ -272,11 +312,11 @@ func TestABusinessDayThroughThreeChannelsWithAFailover(t *testing.T) {
 	d.moreOrders(eastern, 6)
 	d.killRegion("east")
 	d.gateways["east"].kill()
-	slots := []string{strconv.Itoa(slot.Of(eastern.id))}
-	if n := slot.Of("settings"); n%2 == 0 {
+	var slots []string
+	for n := 0; n < slot.Count; n += 2 {
 		slots = append(slots, strconv.Itoa(n))
 	}
-	d.failOverEast("block", strings.Join(slots, ","))
+	d.failOverEast("allow", strings.Join(slots, ","))
 	d.moreOrders(eastern, 12)
 	d.await("every method has lost a response", func() bool { return len(d.lost) == len(channelMethods) && d.dollars > 0 && d.refunds > 0 })
 	stop()
@@ -302,12 +342,36 @@ func TestABusinessDayThroughThreeChannelsWithAFailover(t *testing.T) {
 	}
 
 	cycle := m{"cycle": today(), "early": true}
-	d.settled("west", cycle)
 	d.gateways["east"] = startChild(t, d.gateways["east"].log, d.bin, d.gateways["east"].cmd.Args[1:]...)
 	d.revive("east")
+	eventually(t, 3*time.Minute, "east's unreplicated payments are recovered and booked", func() bool {
+		_, err := d.lockstep("region", "divergence", "--settle", "--reason", "test", "--context", d.file)
+		return err == nil && !slices.ContainsFunc(d.merchants, func(c *merchantClient) bool {
+			return !bytes.Contains(d.operate("west", "GET", "/merchants/"+c.id+"/balances", nil), fmt.Appendf(nil, `"merchant":{"CNY":%d}`, d.net[c.id]))
+		})
+	})
+	d.dayEnded(today(), len(days) == 1)
+	d.settled("west", cycle)
 	d.settled("east", cycle)
 	d.consistent()
 	t.Logf("%d orders, %d paid, %d refunds; lost responses %v", d.finished, d.paid, d.refunds, d.lost)
+}
+
+// dayEnded has the service reconcile and settle a day. whole means that the day has all of the test's payments.
+func (d *channelDay) dayEnded(day string, whole bool) {
+	d.t.Helper()
+	var report struct {
+		Channels map[string]struct{ Matched, Cases int }
+		Settled  bool
+	}
+	noError(d.t, json.Unmarshal(d.operate("west", "POST", "/day-end", m{"day": day, "early": true}), &report))
+	matched, cases := 0, 0
+	for _, c := range report.Channels {
+		matched, cases = matched+c.Matched, cases+c.Cases
+	}
+	if !report.Settled || cases > 0 || whole && matched != d.paid+d.refunds {
+		d.t.Errorf("the day ended with %+v, after %d payments and %d refunds", report, d.paid, d.refunds)
+	}
 }
 
 // settled requires payouts that equal the merchants' own records.
@@ -336,8 +400,8 @@ func (d *channelDay) consistent() {
 	var east, west []byte
 	defer func() { d.t.Logf("east: %swest: %s", east, west) }()
 	eventually(d.t, 3*time.Minute, "the regions agree and nothing is pending", func() bool {
-		east, west = d.operate("east", "GET", "/state", nil), d.operate("west", "GET", "/state", nil)
-		return bytes.Equal(east, west) && !bytes.Contains(west, []byte("pending"))
+		east, west = d.operate("east", "GET", "/gateway/state", nil), d.operate("west", "GET", "/gateway/state", nil)
+		return bytes.Equal(east, west) && !bytes.Contains(west, []byte("pending")) && !bytes.Contains(west, []byte("unbooked"))
 	})
 	var state struct {
 		Unresolved, Faults []string
@@ -347,12 +411,33 @@ func (d *channelDay) consistent() {
 	if total := d.net[d.merchants[0].id] + d.net[d.merchants[1].id]; err != nil || len(state.Unresolved)+len(state.Faults) > 0 || state.Balances["merchant"] != nil || state.Balances["payouts"]["CNY"] != total {
 		d.t.Errorf("the books are not settled at %d (%v)", total, err)
 	}
+	want := slices.Clone(d.balanceEvents)
 	for c, events := range d.events {
 		for _, event := range events {
+			if strings.HasPrefix(event, "payment.paid") || strings.HasPrefix(event, "refund.refunded") {
+				want = append(want, event)
+			}
 			if _, received := c.events.Load(event); !received {
 				d.t.Errorf("%s was not notified of %s", c.id, event)
 			}
 		}
+	}
+	var got []string
+	for event := range d.subscriber.events.Range {
+		got = append(got, strings.Split(event.(string), "-")[0])
+	}
+	if slices.Sort(got); !slices.Equal(got, slices.Sorted(slices.Values(want))) {
+		d.t.Errorf("the subscriber received %v, want %v", got, want)
+	}
+	for _, region := range regionNames {
+		var money struct {
+			Buyer  struct{ Balance int64 }
+			Faults []string
+		}
+		eventually(d.t, time.Minute, region+"'s buyers have what they were told", func() bool {
+			noError(d.t, json.Unmarshal(d.operate(region, "GET", "/state", nil), &money))
+			return money.Buyer.Balance == d.balances && len(money.Faults) == 0
+		})
 	}
 	d.succeed("drift", "verify")
 }

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
 	"crypto/x509"
 	"encoding/base64"
@@ -41,7 +42,7 @@ func signedText(merchant, timestamp, method, target string, body []byte) []byte 
 	return fmt.Appendf(nil, "%s\n%s\n%s\n%s\n%s", merchant, timestamp, method, target, body)
 }
 
-// newMerchantClient rejects the first delivery of every notification.
+// newMerchantClient rejects the first delivery of every notification. Without an id it is a subscriber.
 func newMerchantClient(t *testing.T, id string, gateway ed25519.PublicKey, regions []string) *merchantClient {
 	c := &merchantClient{t: t, id: id, key: ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32s", id)), regions: regions}
 	var seen sync.Map
@@ -50,9 +51,9 @@ func newMerchantClient(t *testing.T, id string, gateway ed25519.PublicKey, regio
 		if err != nil { // Its sender was killed.
 			return
 		}
-		var event struct{ ID, Type string }
+		var event struct{ ID, Type, Merchant string }
 		signature, err := base64.StdEncoding.DecodeString(r.Header.Get("Lockstep-Signature"))
-		if err = errors.Join(err, json.Unmarshal(body, &event)); err != nil || !ed25519.Verify(gateway, signedText(id, r.Header.Get("Lockstep-Timestamp"), r.Method, r.RequestURI, body), signature) {
+		if err = errors.Join(err, json.Unmarshal(body, &event)); err != nil || !ed25519.Verify(gateway, signedText(cmp.Or(id, event.Merchant), r.Header.Get("Lockstep-Timestamp"), r.Method, r.RequestURI, body), signature) {
 			t.Errorf("notification %s is not correctly signed (%v)", body, err)
 		}
 		if _, again := seen.LoadOrStore(event.ID, true); again {
@@ -70,7 +71,7 @@ func (c *merchantClient) settings() m {
 	if err != nil {
 		c.t.Fatal(err)
 	}
-	return m{"public_keys": []string{base64.StdEncoding.EncodeToString(der)}, "currency": "CNY", "fee": m{"basis_points": 100}, "notify_url": c.receiver.URL + "/events"}
+	return m{"public_keys": []string{base64.StdEncoding.EncodeToString(der)}, "currency": "CNY", "top_ups": true, "fee": m{"basis_points": 100}, "notify_url": c.receiver.URL + "/events"}
 }
 
 func exchange(r *http.Request) (int, []byte, error) {

@@ -186,7 +186,12 @@ type Page struct {
 
 func (s *server) serveList(w http.ResponseWriter, r *http.Request) error {
 	q := r.URL.Query()
-	f := Filter{Merchant: q.Get("merchant"), State: State(q.Get("state")), After: q.Get("after"), Limit: pageDefault}
+	f := Filter{Merchant: q.Get("merchant"), State: State(q.Get("state")), After: q.Get("after"), Limit: pageDefault, OrderNo: q.Get("order_no")}
+	if q.Has("order_no") {
+		if err := checkID("order_no", f.OrderNo, textMax); err != nil {
+			return err
+		}
+	}
 	switch f.State {
 	case "", Processing, Paid, Refused:
 	default:

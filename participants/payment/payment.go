@@ -105,6 +105,8 @@ type Request struct {
 	// Items are reserved with the payment, unless Order names an order that has reserved them.
 	Items []inventory.Item `json:"items,omitempty"`
 	Order string           `json:"order,omitempty"`
+	// Risk has inputs for the risk rules of lockstep-participants payments.
+	Risk *Risk `json:"risk,omitempty"`
 }
 
 // State of a payment or refund.
@@ -173,6 +175,9 @@ func (r *Request) check() error {
 	}
 	if err := money.CheckCurrency(r.Currency); err != nil {
 		return invalid("currency", money.CurrencyWanted)
+	}
+	if err := r.Risk.normalize(); err != nil {
+		return err
 	}
 	if r.Channel != "" && !channelName.MatchString(r.Channel) {
 		return invalid("channel", "up to 32 small letters, digits, - and _ are possible, as in the channel's mapping file")

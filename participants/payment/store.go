@@ -137,6 +137,7 @@ type Filter struct {
 	State    State
 	After    string // the id of the last one before
 	Limit    int
+	OrderNo  string
 }
 
 // List gives payments in the order of their ids.
@@ -144,6 +145,9 @@ func (s *Service) List(ctx context.Context, f Filter) ([]*Payment, error) {
 	where, args := "id > ?", []any{f.After}
 	if f.Merchant != "" {
 		where, args = where+" AND merchant = ?", append(args, f.Merchant)
+	}
+	if f.OrderNo != "" {
+		where, args = where+" AND order_no = ?", append(args, f.OrderNo)
 	}
 	if f.State != "" {
 		where, args = where+" AND state = ?", append(args, string(f.State))

@@ -81,3 +81,17 @@ func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (_ map[string]R
 	}
 	return found, nil
 }
+
+// Posted reports which of some branches this region has confirmed or applied, including compacted ones.
+// Only replication brings a branch to a second region, so one that two regions report survives the loss of either.
+func (a *Accounts[S]) Posted(ctx context.Context, branches []barrier.BranchKey) (map[barrier.BranchKey]bool, error) {
+	entries, err := a.store.entries(ctx, barrier.Reading(a.store.barrier.DB()), branches)
+	if err != nil {
+		return nil, fmt.Errorf("read the entries of %d branches: %w", len(branches), err)
+	}
+	found := make(map[barrier.BranchKey]bool, len(branches))
+	for _, k := range branches {
+		found[k] = entries[k].State == posted && !entries[k].damaged
+	}
+	return found, nil
+}

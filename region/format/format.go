@@ -60,6 +60,9 @@ var (
 	CompactReplicated = Format{"replicated", "the replicated accounts schema", 2}
 	// FoldedReplicated replaces both in a database that keeps slot digests and may have compacted entries.
 	FoldedReplicated = Format{"replicated", "the replicated accounts schema", 3}
+	// JoinedShop and JoinedGateway replace Shop and Gateway in the databases of lockstep-participants payments.
+	JoinedShop    = Format{"shop", "the replicated payment schema", 4}
+	JoinedGateway = Format{"gateway", "the gateway schema", 2}
 	// LiveSnapshot replaces Snapshot for a release without history, which older releases must not adopt.
 	LiveSnapshot = Format{"snapshot", "the released slot snapshot", 2}
 )

@@ -60,7 +60,15 @@ type shop struct {
 
 // withShop warms up a new payment service with some clients, runs f, and counts the money.
 func (b *benchmark) withShop(ctx context.Context, bin string, clients int, f func(*shop) error) error {
-	return b.withDeployment(ctx, bin, proc.PaymentService, func(d *proc.Deployment) error {
+	service := proc.JoinedPayments(nil)
+	if bin == b.Baseline {
+		service = proc.PaymentService
+	}
+	return b.withService(ctx, bin, service, clients, f)
+}
+
+func (b *benchmark) withService(ctx context.Context, bin string, service proc.Service, clients int, f func(*shop) error) error {
+	return b.withDeployment(ctx, bin, service, func(d *proc.Deployment) error {
 		client, err := checkout.Open(ctx, participantURLs(d), nil, b.Buyers)
 		if err != nil {
 			return err

@@ -79,6 +79,9 @@ func (b *benchmark) run(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	if err := b.phase("features", func() error { return b.features(ctx) }); err != nil {
+		return err
+	}
 	if err := b.phase("latency", func() error { return b.latency(ctx) }); err != nil {
 		return err
 	}
@@ -112,7 +115,7 @@ func (b *benchmark) phase(name string, f func() error) error {
 
 func main() {
 	var b benchmark
-	command := kong.Parse(&b.options, kong.Vars{"phases": "pgbench,throughput,hot,idle,overload,latency,transfers"})
+	command := kong.Parse(&b.options, kong.Vars{"phases": "pgbench,throughput,hot,idle,overload,features,latency,transfers"})
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := b.run(ctx)
 	stop()

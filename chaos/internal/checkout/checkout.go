@@ -40,11 +40,13 @@ type Client struct {
 	declined, repeats int
 }
 
-func buyerID(n int) string    { return "buyer" + strconv.Itoa(n) }
-func merchantID(n int) string { return "merchant" + strconv.Itoa(n) }
+func buyerID(n int) string { return "buyer" + strconv.Itoa(n) }
+
+// MerchantID names one of the Merchants.
+func MerchantID(n int) string { return "merchant" + strconv.Itoa(n) }
 
 // articleID has a hash tag that keeps the article in its merchant's slot.
-func articleID(merchant int) string { return "{" + merchantID(merchant) + "}article" }
+func articleID(merchant int) string { return "{" + MerchantID(merchant) + "}article" }
 
 // Open opens the accounts through the API and waits until every region has them. regions are the services' base URLs.
 func Open(ctx context.Context, regions []string, config *tls.Config, buyers int) (*Client, error) {
@@ -63,7 +65,7 @@ func Open(ctx context.Context, regions []string, config *tls.Config, buyers int)
 		})
 	}
 	for n := range Merchants {
-		open(n, "merchant", merchantID(n), 0)
+		open(n, "merchant", MerchantID(n), 0)
 		open(n, "article", articleID(n), stock)
 	}
 	for n := range buyers {

@@ -24,7 +24,7 @@ func Existing(regions []string, buyers int) *Client {
 func BuyerSlot(n int) int { return slot.Of(buyerID(n)) }
 
 // MerchantSlot returns the slot of a merchant, its article and its orders.
-func MerchantSlot(n int) int { return slot.Of(merchantID(n)) }
+func MerchantSlot(n int) int { return slot.Of(MerchantID(n)) }
 
 // UseOnly sends all requests of Pay to one region, until restore is called. Call it before stopping the other.
 func (c *Client) UseOnly(region int) (restore func()) {

@@ -20,7 +20,7 @@ func (c *Client) expected() (balances map[string]int64, payments int64) {
 		set("buyer "+buyerID(n), deposit, price*int64(len(times)))
 	}
 	for n, sold := range c.sold {
-		set("merchant "+merchantID(n), 0, -price*sold)
+		set("merchant "+MerchantID(n), 0, -price*sold)
 		set("article "+articleID(n), stock, sold)
 		payments += sold
 	}

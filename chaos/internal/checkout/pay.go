@@ -27,7 +27,7 @@ func (c *Client) orderOf(buyer, merchant int) order {
 	n := c.orders.Add(1)
 	o := order{buyer: buyer, merchant: merchant, url: c.regions[n%int64(len(c.regions))] + "/v1/payments", key: "key-" + strconv.FormatInt(n, 10)}
 	o.body = fmt.Sprintf(`{"merchant":%q,"order_no":"order-%d","buyer":%q,"amount":%d,"items":[{"sku":%q,"n":1}]}`,
-		merchantID(o.merchant), n, buyerID(o.buyer), price, articleID(o.merchant))
+		MerchantID(o.merchant), n, buyerID(o.buyer), price, articleID(o.merchant))
 	return o
 }
 

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/internal/control/ordercheck"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
+	"github.com/lockstep-tx/lockstep/region/reconcile/dayend/ordercheck"
 	dayreport "github.com/lockstep-tx/lockstep/region/reconcile/dayend/report"
 )
 

@@ -164,6 +164,7 @@ interface ApiBulkResult {
 interface ApiCaseList {
   cases: Array<DayendFinding> | null;
   more: boolean;
+  warning?: string;
 }
 
 interface ApiCheck {
@@ -488,6 +489,7 @@ interface ApiScanRequest {
 interface ApiSettleCaseRequest {
   id: string;
   reason: string;
+  action?: string;
 }
 
 interface ApiSettleRequest {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 	"time"
 
@@ -19,6 +20,8 @@ type CaseList struct {
 	Cases []dayend.Finding `json:"cases"`
 	// More means that the list was cut off.
 	More bool `json:"more"`
+	// Warning says why the payment service's cases are missing.
+	Warning string `json:"warning,omitempty"`
 }
 
 // CaseFilter selects reconciliation cases.
@@ -29,16 +32,18 @@ type CaseFilter struct {
 	All bool `json:"all,omitempty"`
 }
 
-// SettleCaseRequest closes a reconciliation case without moving money.
+// SettleCaseRequest ends a reconciliation case.
 type SettleCaseRequest struct {
 	ID     string `json:"id"`
 	Reason string `json:"reason"`
+	// Action is close, which is the default and moves no money. A case of the payment service also takes book and reverse.
+	Action string `json:"action,omitempty"`
 }
 
 // withCases opens the reconciliation database for one request. It neither creates nor migrates it; lockstep recon does.
 func (s Support) withCases(ctx context.Context, work func(context.Context, *dayend.Book) error) error {
 	if s.ReconState == "" {
-		return &Error{Code: NotConfigured, Err: errors.New("this coordinator runs without --recon-state, so it cannot show reconciliation cases")}
+		return &Error{Code: NotConfigured, Err: errors.New("this coordinator runs without --recon-state and knows no payment service, so it cannot show reconciliation cases")}
 	}
 	ctx, cancel := s.within(ctx)
 	defer cancel()
@@ -60,6 +65,12 @@ func (s Support) withCases(ctx context.Context, work func(context.Context, *daye
 // Cases lists reconciliation cases.
 func (s Support) Cases(ctx context.Context, filter CaseFilter) (*CaseList, error) {
 	list, full := &CaseList{Cases: []dayend.Finding{}}, errors.New("the list is full")
+	switch found, err := s.addServiceCases(ctx, filter, list); {
+	case s.ReconState == "" && (found || err != nil):
+		return list, err
+	case err != nil:
+		list.Warning = err.Error()
+	}
 	err := s.withCases(ctx, func(ctx context.Context, b *dayend.Book) error {
 		err := b.Each(ctx, dayend.Filter{Channel: filter.Channel, Day: strings.ReplaceAll(filter.Day, "-", ""), Standing: !filter.All}, func(f dayend.Finding) error {
 			if len(list.Cases) == maxListedCases {
@@ -68,7 +79,8 @@ func (s Support) Cases(ctx context.Context, filter CaseFilter) (*CaseList, error
 			list.Cases = append(list.Cases, f)
 			return nil
 		})
-		if list.More = errors.Is(err, full); list.More {
+		if errors.Is(err, full) {
+			list.More = true
 			return nil
 		}
 		return err
@@ -81,6 +93,9 @@ func (s Support) Cases(ctx context.Context, filter CaseFilter) (*CaseList, error
 
 // Case reads one reconciliation case.
 func (s Support) Case(ctx context.Context, id string) (f *dayend.Finding, err error) {
+	if serviceCaseID.MatchString(id) {
+		return s.serviceCase(ctx, http.MethodGet, id, nil)
+	}
 	err = s.withCases(ctx, func(ctx context.Context, b *dayend.Book) (err error) {
 		f, err = b.Finding(ctx, id)
 		return err
@@ -92,6 +107,12 @@ func (s Support) Case(ctx context.Context, id string) (f *dayend.Finding, err er
 func (s Support) SettleCase(ctx context.Context, a Actor, req SettleCaseRequest) (f *dayend.Finding, err error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
+	}
+	if serviceCaseID.MatchString(req.ID) && s.Arbiter != nil {
+		return s.resolveServiceCase(ctx, a, req)
+	}
+	if req.Action != "" && req.Action != "close" {
+		return nil, invalid("action", "this case can only be closed here; see lockstep recon --help")
 	}
 	err = s.withCases(ctx, func(ctx context.Context, b *dayend.Book) (err error) {
 		if strings.TrimSpace(req.Reason) == "" {

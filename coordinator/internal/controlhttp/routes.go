@@ -140,7 +140,7 @@ func routes() []route {
 
 		define("GET recon/cases", viewer, "List up to 500 reconciliation cases", control.CaseFilter{}, (*call).reconCases).withoutArbiter(),
 		define("GET recon/cases/{id}", viewer, "Get a reconciliation case with its candidates", none{}, (*call).reconCase).withoutArbiter(),
-		define("POST recon/settlements", admin, "Close a reconciliation case without moving money", control.SettleCaseRequest{}, forward(control.Support.SettleCase)).withoutArbiter(),
+		define("POST recon/settlements", admin, "Close a reconciliation case, or book or reverse one of the payment service's", control.SettleCaseRequest{}, forward(control.Support.SettleCase)).withoutArbiter(),
 
 		define("GET drift/findings", viewer, "List the unresolved findings, or all of them", findingsQuery{}, (*call).findings),
 		define("POST drift/scans", admin, "Scan for drift now", control.DefaultScanRequest(), forward(control.Drift.Scan)),

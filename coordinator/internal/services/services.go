@@ -7,9 +7,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/segmentio/kafka-go/sasl"
-	"github.com/segmentio/kafka-go/sasl/plain"
-	"github.com/segmentio/kafka-go/sasl/scram"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc/codes"
@@ -61,47 +58,11 @@ func Kafka(f *topology.File, region string, id arbiter.Identity) (eventlog.Kafka
 	if secure != nil {
 		k.Options.LoadTLS = r.KafkaTLS
 	}
-	if err == nil && r.KafkaSASL != "" {
-		login := kafkaLogin{strings.ToUpper(r.KafkaSASL), r.KafkaUser, r.KafkaPasswordFile}
-		k.Options.SASL = login
-		_, err = login.load()
+	if err == nil {
+		k.Options.SASL, err = r.KafkaLogin(secret.Read)
 	}
 	if err != nil {
 		return k, fmt.Errorf("regions-file: regions.%s: %w", region, err)
 	}
 	return k, nil
-}
-
-// kafkaLogin is a SASL mechanism whose password is in a file.
-type kafkaLogin struct{ mechanism, user, passwordFile string }
-
-// Name implements sasl.Mechanism.
-func (l kafkaLogin) Name() string { return l.mechanism }
-
-// Start implements sasl.Mechanism.
-func (l kafkaLogin) Start(ctx context.Context) (sasl.StateMachine, []byte, error) {
-	mechanism, err := l.load()
-	if err != nil {
-		return nil, nil, err
-	}
-	return mechanism.Start(ctx)
-}
-
-func (l kafkaLogin) load() (sasl.Mechanism, error) {
-	password, err := secret.Read(l.passwordFile)
-	if err != nil {
-		return nil, fmt.Errorf("kafka-password-file: %w", err)
-	}
-	algorithm := scram.SHA512
-	switch l.mechanism {
-	case "PLAIN":
-		return plain.Mechanism{Username: l.user, Password: password}, nil
-	case "SCRAM-SHA-256":
-		algorithm = scram.SHA256
-	}
-	mechanism, err := scram.Mechanism(algorithm, l.user, password)
-	if err != nil { // The library's error quotes the password.
-		return nil, errors.New("kafka-user or the password contains characters that SCRAM does not allow")
-	}
-	return mechanism, nil
 }

@@ -137,6 +137,7 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 		kill(s)
 		wantText(t, old.run(t, 1, s.argv...), "found format version 3")
 	}
+	adoptJoinedService(t, current, payments, gateway)
 }
 
 func (d deployment) regions() [2]region { return [2]region{inEast: d.east, inWest: d.west} }

@@ -215,7 +215,7 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 	single, err := open(t.Context(), settings{buyer: "sqlite:" + dir + "/b.db", merchant: "sqlite:" + dir + "/m.db", log: noLog})
 	noError(t, err)
 	replicated := branch.New(single.buyer, branch.Options{})
-	payments, err := shop.New(t.Context(), "payments", replicated, nil, noLog)
+	payments, err := shop.New(t.Context(), shop.Alone, "payments", replicated, nil, noLog)
 	replicated.Close()
 	noError(t, errors.Join(err, single.Close()))
 	wallet := testWallets(t)

@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
@@ -21,11 +22,19 @@ func checkFormats(ctx context.Context, barrierSchema string, addresses ...string
 		if err := errors.Join(
 			barrier.CheckFormat(ctx, db, d.Dialect, barrierSchema),
 			ledger.CheckFormat(ctx, db, d.Dialect, ledger.Options{}),
-			d.CheckFormat(ctx, db, format.Payment, format.Merchant, format.Inventory, format.Points, format.FoldedReplicated, format.Shop, format.Gateway),
+			d.CheckFormat(ctx, db, format.Payment, format.Merchant, format.Inventory, format.Points, format.FoldedReplicated, format.JoinedShop, format.JoinedGateway),
 			db.Close(),
 		); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// explainJoined adds the remedy to an older service's refusal of a database that checkFormats has accepted.
+func explainJoined(err error) error {
+	if errors.Is(err, format.ErrNewer) {
+		return fmt.Errorf("%w; if the database belongs to lockstep-participants payments, use that command", err)
+	}
+	return err
 }

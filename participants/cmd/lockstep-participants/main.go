@@ -29,6 +29,9 @@ import (
 func main() { os.Exit(run(context.Background(), os.Args[1:], os.Stdout, os.Stderr)) }
 
 type cli struct {
+	Payments paymentsCmd `cmd:"" help:"Serve balance, card, WeChat Pay and Alipay payments, with messages, day end and settlement."`
+	Import   importCmd   `cmd:"" help:"Copy a stopped single-region service's accounts and orders into the payment service."`
+
 	Serve   serveCmd   `cmd:"" help:"Serve the buyer, merchant and points participants."`
 	Wallet  walletCmd  `cmd:"" help:"Serve one region's replicated wallets."`
 	Gateway gatewayCmd `cmd:"" help:"Take merchants' payments through card, WeChat Pay and Alipay channels, and settle them."`
@@ -140,17 +143,13 @@ func (c *serveCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 		return err
 	}
 	set := settings{buyer: c.address(c.DBBuyer, "buyer"), merchant: c.address(c.DBMerchant, "merchant"), allowUnfenced: c.AllowUnfenced, log: log}
-	for _, db := range c.DB {
-		if dir, ok := strings.CutPrefix(db, "sqlite:"); ok && dir != "" {
-			if err := os.MkdirAll(dir, 0o700); err != nil {
-				return fmt.Errorf("--db: %w", err)
-			}
-		}
+	if err := makeDirectories(c.DB); err != nil {
+		return err
 	}
 	if c.Replicated {
 		return c.runReplicated(ctx, log)
 	}
-	if err := c.checkMode(ctx, set.merchant); err != nil {
+	if err := checkMode(ctx, false, set.merchant); err != nil {
 		return err
 	}
 	s, err := open(ctx, set)
@@ -242,7 +241,7 @@ func writeFile(file, content string) error {
 	}
 	defer os.Remove(tmp.Name())
 	_, err = tmp.WriteString(content)
-	if err := errors.Join(err, tmp.Close()); err != nil {
+	if err := errors.Join(err, tmp.Sync(), tmp.Close()); err != nil {
 		return err
 	}
 	return os.Rename(tmp.Name(), file)

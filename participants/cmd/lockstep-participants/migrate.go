@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/shop"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
@@ -21,15 +22,20 @@ import (
 )
 
 type migrateCmd struct {
-	Tables string   `arg:"" enum:"barrier,wallet,serve,replicated,gateway" help:"Whose tables: barrier (for your own participant), wallet, gateway, serve, or replicated (for serve --replicated)."`
+	Tables string   `arg:"" enum:"barrier,wallet,serve,replicated,gateway,payments" help:"Whose tables: payments, barrier (for your own participant), wallet, gateway, serve, or replicated (for serve --replicated)."`
 	DB     []string `name:"db" sep:"none" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE. Repeat it for a participant with several databases."`
 	Schema string   `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables, as the service is given it."`
+
+	GatewayDB     string `name:"gateway-db" env:"LOCKSTEP_GATEWAY_DB" placeholder:"URL" help:"For payments: as the service is given it."`
+	GatewaySchema string `name:"gateway-barrier-schema" placeholder:"NAME" help:"For payments: as the service is given it."`
 }
 
 // Run creates or upgrades the tables.
 func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) error {
 	migrate := c.migrateOne
-	if len(c.DB) != 1 {
+	if c.Tables == "payments" {
+		migrate = c.migratePayments
+	} else if len(c.DB) != 1 {
 		migrate = c.migrateShards
 	}
 	if err := migrate(ctx, log); err != nil {
@@ -37,6 +43,16 @@ func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) e
 	}
 	_, err := fmt.Fprintln(out, "the tables are up to date")
 	return err
+}
+
+func (c *migrateCmd) migratePayments(ctx context.Context, log *slog.Logger) error {
+	flags := &paymentsCmd{DB: c.DB, Schema: c.Schema, GatewayDB: c.GatewayDB, GatewaySchema: c.GatewaySchema}
+	set := &assembly{log: log}
+	service, err := flags.open(ctx, set, gateway.Config{Log: log})
+	if err == nil { // This fails for a database that could not be opened.
+		err = service.Balances.EachOutbox(func(*outbox.Outbox) error { return nil })
+	}
+	return errors.Join(err, set.close())
 }
 
 func (c *migrateCmd) migrateOne(ctx context.Context, log *slog.Logger) (err error) {
@@ -56,7 +72,7 @@ func (c *migrateCmd) migrateOne(ctx context.Context, log *slog.Logger) (err erro
 	defer kit.Close()
 	switch c.Tables {
 	case "replicated":
-		_, err = shop.New(ctx, "payments", kit, nil, log)
+		_, err = shop.New(ctx, shop.Alone, "payments", kit, nil, log)
 	case "gateway":
 		_, err = gateway.New(ctx, gateway.Config{Participant: kit, Log: log})
 	}
@@ -80,7 +96,7 @@ func (c *migrateCmd) migrateShards(ctx context.Context, log *slog.Logger) (err e
 		Setup: func(ctx context.Context, p *branch.Participant) (none struct{}, err error) {
 			switch c.Tables {
 			case "replicated":
-				_, err = shop.New(ctx, "payments", p, nil, log)
+				_, err = shop.New(ctx, shop.Alone, "payments", p, nil, log)
 			case "wallet":
 				err = migrateLedger(ctx, p.Barrier().DB(), sqldb.Dialect{Dialect: p.Barrier().Dialect()})
 			}

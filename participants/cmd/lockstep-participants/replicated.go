@@ -7,9 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"regexp"
-	"runtime/debug"
 	"sync"
 	"time"
 
@@ -17,8 +15,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/shop"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -44,10 +40,10 @@ func (c *serveCmd) validateReplicated() error {
 }
 
 // checkMode refuses a database of the other mode. Its paid orders would be unknown, and could be charged again.
-func (c *serveCmd) checkMode(ctx context.Context, address string) (err error) {
+func checkMode(ctx context.Context, replicated bool, address string) (err error) {
 	table, problem := shop.Table, "the database belongs to a replicated payment service; add --replicated"
-	if c.Replicated {
-		table, problem = "payment", "the database belongs to a single-region payment service; --replicated requires a new database"
+	if replicated {
+		table, problem = "payment", "the database belongs to a single-region payment service; --replicated requires a new database, and so does payments; see lockstep-participants import"
 	}
 	db, _, err := sqldb.Open(ctx, address)
 	if err != nil {
@@ -66,67 +62,21 @@ func (c *serveCmd) checkMode(ctx context.Context, address string) (err error) {
 
 // runReplicated serves one region of the active-active payment service.
 func (c *serveCmd) runReplicated(ctx context.Context, log *slog.Logger) (err error) {
-	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetGCPercent(400) // The live heap is small, so the default would collect several times for each batch.
-		debug.SetMemoryLimit(512 << 20)
+	set := &assembly{upstream: &c.Upstream, clean: c.Clean, log: log}
+	defer func() { err = errors.Join(err, set.close()) }()
+	if err := set.dial(c.Coordinator); err != nil {
+		return err
 	}
-	coordinator, err := c.Upstream.dial(c.Coordinator)
+	service, err := set.openBalances(ctx, shop.Alone, c.Participant, c.Schema, c.DB)
 	if err != nil {
-		return err
+		return explainJoined(err)
 	}
-	defer func() { err = errors.Join(err, coordinator.Close()) }()
-	if len(c.DB) > 1 {
-		return c.runOnSeveral(ctx, coordinator.MergeReads(c.Participant), log)
-	}
-	return c.runOnOne(ctx, coordinator.MergeReads(c.Participant), log)
-}
-
-func (c *serveCmd) runOnOne(ctx context.Context, coordinator shop.Coordinator, log *slog.Logger) (err error) {
-	address := partOf(c.DB[0], "merchant")
-	if err := c.checkMode(ctx, address); err != nil {
-		return err
-	}
-	if err := checkFormats(ctx, c.Schema, address); err != nil {
-		return err
-	}
-	b, _, err := database(ctx, address, barrier.Options{Schema: c.Schema})
-	if err != nil {
-		return err
-	}
-	kit := branch.New(b, branch.Options{Log: log})
-	defer func() { kit.Close(); err = errors.Join(err, b.DB().Close()) }()
-	service, err := shop.New(ctx, c.Participant, kit, coordinator, log)
-	if err != nil {
-		return err
-	}
-	defer runInBackground(ctx, func(ctx context.Context) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, b) })()
-	return c.serveShop(ctx, service, log)
-}
-
-// runOnSeveral needs no checkMode: the databases are refused unless they were empty when they were first listed together.
-func (c *serveCmd) runOnSeveral(ctx context.Context, coordinator shop.Coordinator, log *slog.Logger) (err error) {
-	options := branch.ShardOptions[*shop.Service]{Barrier: barrier.Options{Schema: c.Schema, GidTime: gidTime}, Options: branch.Options{Log: log}}
-	for _, db := range c.DB {
-		options.Databases = append(options.Databases, partOf(db, "merchant"))
-	}
-	service, shards, err := shop.OpenSharded(ctx, c.Participant, coordinator, options)
-	if err != nil {
-		return err
-	}
-	defer func() { err = errors.Join(err, shards.Close()) }()
-	defer runInBackground(ctx, func(ctx context.Context) {
-		withShards(ctx, shards, func(database *shop.Service) { cleanBarriers(ctx, &c.Upstream, c.Clean, log, database.Barrier()) })
-	})()
-	return c.serveShop(ctx, service, log)
-}
-
-func (c *serveCmd) serveShop(ctx context.Context, service *shop.Service, log *slog.Logger) error {
 	service.TargetLatency = c.TargetLatency
 	l, err := net.Listen("tcp", c.Listen)
 	if err != nil {
 		return fmt.Errorf("--listen: %w", err)
 	}
-	defer runInBackground(ctx, func(ctx context.Context) { service.Settle(ctx, time.Second) })()
+	set.run(ctx, func(ctx context.Context) { service.Settle(ctx, time.Second) })
 	return c.serve(ctx, l, service.Handler(), log)
 }
 

@@ -53,6 +53,8 @@ func (p *payment) requestRefund(in refundRequest, now time.Time) error {
 	case earlier != nil:
 	case p.Outcome != paid:
 		return p.wrongState("refunded")
+	case len(p.Adjustments) > 0:
+		return conflict("wrong_state", "", "reconciliation has corrected the payment, so it takes no further refund")
 	case in.Amount > left:
 		return refused("refund_exceeds_payment", "amount", "%d of the payment can still be refunded", left)
 	case len(p.Refunds) >= maxRefunds:

@@ -151,9 +151,9 @@ func TestASlowRefundIsExportedOnTheDayOfItsAcceptance(t *testing.T) {
 	p := &payment{Attempts: []*attempt{{Channel: "wechat"}}, Refunds: []*refund{r}}
 	_, err := p.refundAnswered(r, channel.Result{State: channel.Processing, Accepted: accepted}, moment{})
 	must(t, err)
-	equal(t, "while processing", p.rows("wechat")[1][4:], []string{"paid", "2026-03-14T02:00:00Z"})
+	equal(t, "while processing", p.orderRows("wechat")[1].record()[4:], []string{"paid", "2026-03-14T02:00:00Z"})
 	r.State, r.RefundedAt = refunded, accepted.AddDate(0, 0, 3)
-	equal(t, "after its success", p.rows("wechat")[1][4:], []string{"paid", "2026-03-14T02:00:00Z"})
+	equal(t, "after its success", p.orderRows("wechat")[1].record()[4:], []string{"paid", "2026-03-14T02:00:00Z"})
 }
 
 func TestAnOperatorResolvesADuplicateAnswer(t *testing.T) {

@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 )
 
 // report is the answer of GET /state. It covers this region's homes and replicas.
@@ -18,6 +19,9 @@ type report struct {
 	Payments      map[state]int  `json:"payments"`
 	Refunds       map[state]int  `json:"refunds"`
 	Notifications map[string]int `json:"notifications"`
+	// Messages counts the deliveries of batched messages by state. Unbooked counts the payments and refunds that may be in no batch yet.
+	Messages map[string]int `json:"messages,omitempty"`
+	Unbooked int            `json:"unbooked,omitempty"`
 	// Unresolved lists up to maxListed payments that are waiting for a channel's answer.
 	Unresolved []string `json:"unresolved"`
 	// Review lists up to maxListed order and refund numbers that an operator must resolve.
@@ -38,9 +42,17 @@ const maxListed, maxFaults = 100, 5000
 func (s *Service) audit(ctx context.Context) (*report, error) {
 	r := &report{
 		Payments: map[state]int{}, Refunds: map[state]int{}, Notifications: map[string]int{}, Unresolved: []string{}, Review: []string{}, Faults: []string{},
-		stored: map[string]books.Counters{}, posted: map[string]books.Counters{}, faulty: firstn.New[string](maxFaults),
+		Messages: map[string]int{}, stored: map[string]books.Counters{}, posted: map[string]books.Counters{}, faulty: firstn.New[string](maxFaults),
 	}
-	if err := s.store.Scan(ctx, "kind IN (?, ?, ?) ORDER BY id", []any{kindPayment, kindBook, kindSettlement}, r.add); err != nil {
+	err := s.eachOutbox(func(list *outbox.Outbox) error {
+		n, err := list.Count(ctx)
+		r.Unbooked += n
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("count the unbooked payments: %w", err)
+	}
+	if err := s.store.Scan(ctx, "kind IN (?, ?, ?, ?, ?) ORDER BY id", []any{kindPayment, kindBook, kindSettlement, kindBatch, kindDelivery}, r.add); err != nil {
 		return nil, err
 	}
 	total := books.Counters{}
@@ -86,6 +98,15 @@ func (r *report) add(id string, a store.Account) error {
 		r.stored[tag] = a.Counters
 		r.post(tag, nil, nil)
 	case a.Version == 0:
+	case kind == kindBatch:
+		b, err := decode[batch](a)
+		r.post(tag, b.Legs, nil)
+		return err
+	case kind == kindDelivery:
+		d, err := decode[delivery](a)
+		r.Messages[deliveryDone] += d.Messages - len(d.Left)
+		r.Messages[d.State] += len(d.Left)
+		return err
 	case kind == kindSettlement:
 		st, err := decode[*settlement](a)
 		if err != nil {
@@ -101,6 +122,9 @@ func (r *report) add(id string, a store.Account) error {
 		waiting := p.inReview()
 		r.Review = append(r.Review, waiting[:min(len(waiting), maxListed-len(r.Review))]...)
 		r.post(p.Merchant, p.Legs, p.Notices)
+		for _, adjusted := range p.Adjustments {
+			r.post(p.Merchant, adjusted.Legs, nil)
+		}
 		for _, refund := range p.Refunds {
 			r.Refunds[refund.State]++
 			r.post(p.Merchant, refund.Legs, nil)

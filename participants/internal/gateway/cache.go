@@ -114,6 +114,9 @@ func (c *cache[T]) put(ctx context.Context, s *Service, id string, value T) (T, 
 
 // currentSettings returns the cached settings, which must exist.
 func (s *Service) currentSettings(ctx context.Context) (*settings, error) {
+	if _, err := s.joined(ctx); err != nil { // It stores the default settings.
+		return nil, err
+	}
 	c, err := s.settings.get(ctx, s, settingsAccount)
 	if err == nil && c == nil {
 		err = unavailable("the gateway has no settings yet; an operator must send PUT /settings")

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -10,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/rules"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/shop"
 )
 
 // create stores a new payment with its risk verdict and terms, or returns the order's existing payment.
@@ -40,27 +42,47 @@ func (s *Service) create(ctx context.Context, from caller, in paymentRequest) (p
 		if p, err = s.draft(c, from, id, in); err != nil {
 			return err
 		}
+		if err := s.checkTopUp(ctx, from, p); err != nil {
+			return err
+		}
 		if c.Scoring != nil && score == nil {
 			if score, err = s.score(ctx, c.Scoring, p); err != nil {
 				return err
 			}
 		}
-		var changes []store.Change
-		var histories [2]rules.History
-		for i, subject := range []string{in.Payer, in.CardToken} {
-			if histories[i], err = decode[rules.History](accounts[i+1]); err != nil {
-				return err
-			}
-			if histories[i] = histories[i].With(p.Created, in.Amount, in.Currency); subject != "" {
-				changes = append(changes, s.write(ids[i+1], accounts[i+1], histories[i]))
-			}
+		changes, histories, err := s.addToHistories(ctx, c, p, ids[1:], accounts[1:])
+		if err != nil {
+			return err
 		}
 		if err := p.assess(c, score, histories[0], histories[1]); err != nil {
 			return err
 		}
-		return s.store.Commit(ctx, append(changes, s.write(ids[0], accounts[0], p))...)
+		return s.commitPayment(ctx, shop.Stake{}, p, append(changes, s.write(ids[0], accounts[0], p)))
 	})
 	return p, err
+}
+
+// addToHistories adds a new payment to the histories of its payer and its card.
+func (s *Service) addToHistories(ctx context.Context, c *settings, p *payment, ids []string, stored []store.Account) (changes []store.Change, histories [2]rules.History, err error) {
+	in := p.Request
+	for i, subject := range []string{in.Payer, in.CardToken} {
+		if histories[i], err = decode[rules.History](stored[i]); err != nil {
+			return nil, histories, err
+		}
+		if i == 0 && subject != "" && p.Claimant != "" { // The stored history ends where the services were joined.
+			shared, err := s.countPayer(ctx, c, p, hash("use", string(encode(in))))
+			if err != nil {
+				return nil, histories, err
+			}
+			histories[i] = append(histories[i], shared...)
+			continue
+		}
+		histories[i] = histories[i].With(p.Created, in.Amount, in.Currency)
+		if subject != "" {
+			changes = append(changes, s.write(ids[i], stored[i], histories[i]))
+		}
+	}
+	return changes, histories, nil
 }
 
 // draft returns a payment with its terms and possible channels.
@@ -77,22 +99,34 @@ func (s *Service) draft(c *settings, from caller, id string, in paymentRequest) 
 	if len(p.Channels) == 0 {
 		return nil, refused("no_channel", "method", "no enabled channel takes %s payments in %s", in.Method, in.Currency)
 	}
+	if s.joining.Load() != nil {
+		p.Claimant = from.balanceID(from.id)
+	}
+	if in.TopUp != "" {
+		p.Terms = books.AtPar(in.Amount, in.Currency, books.Price{})
+		return p, nil
+	}
 	if p.Terms, err = books.Quote(in.Amount, in.Currency, from.Currency, c.Rates, from.fee(in.Method)); err != nil {
 		return nil, refused("no_rate", "currency", "%v", err)
 	}
 	return p, nil
 }
 
-// assess applies the risk rules and the routes.
-func (p *payment) assess(c *settings, score *float64, payer, card rules.History) error {
+func (p *payment) facts(score *float64, payer, card rules.History) rules.Facts {
 	in := p.Request
 	facts := rules.Facts{
-		Merchant: p.Merchant, Method: string(in.Method), Amount: in.Amount, Currency: in.Currency, Payer: in.Payer, Card: in.CardToken,
+		Merchant: cmp.Or(p.Claimant, p.Merchant), Method: string(in.Method), Amount: in.Amount, Currency: in.Currency, Payer: in.Payer, Card: in.CardToken,
 		Country: in.Country, IP: in.ClientIP, Now: p.Created, PayerHistory: payer, CardHistory: card,
 	}
 	if score != nil {
 		facts.Score = *score
 	}
+	return facts
+}
+
+// assess applies the risk rules and the routes.
+func (p *payment) assess(c *settings, score *float64, payer, card rules.History) error {
+	in, facts := p.Request, p.facts(score, payer, card)
 	switch p.Risk = (risk{Verdict: c.rules.Assess(facts), SettingsVersion: c.Version, Score: score}); p.Risk.Action {
 	case rules.Deny:
 		p.finish(denied, reasonRisk, p.Created)

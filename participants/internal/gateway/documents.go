@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -17,6 +18,18 @@ type scheduled interface {
 	// due returns when the next work is due, or the zero time.
 	due(updated time.Time) time.Time
 }
+
+// flagged is a document that may wait for an operator.
+type flagged interface {
+	// flag returns a negative DueMS, or 0.
+	flag() int64
+}
+
+// The flags.
+const (
+	flagAbandoned = -1
+	flagOpenCase  = -2
+)
 
 // decode returns the zero value for a document that does not exist.
 func decode[T any](a store.Account) (document T, err error) {
@@ -44,6 +57,9 @@ func (s *Service) write(id string, previous store.Account, document any) store.C
 	r := &store.Record{Version: previous.Version + 1, Data: string(encode(document)), CreatedMS: previous.CreatedMS, UpdatedMS: now.UnixMilli()}
 	if previous.Version == 0 {
 		r.CreatedMS = r.UpdatedMS
+	}
+	if d, ok := document.(flagged); ok {
+		r.DueMS = d.flag()
 	}
 	if d, ok := document.(scheduled); ok && !d.due(now).IsZero() {
 		r.DueMS = d.due(now).UnixMilli()
@@ -77,7 +93,11 @@ func (s *Service) updatePayment(ctx context.Context, id string, edit func(*payme
 		} else if p == nil {
 			return notFound("payment", id)
 		}
+		before := p.stake()
 		posting, err := edit(p)
+		if err == nil {
+			err = s.skipNoticesWithoutURL(ctx, p)
+		}
 		changes := []store.Change{s.write(account, a, p)}
 		if err != nil || changes[0].Write.Data == a.Data {
 			return err
@@ -85,11 +105,29 @@ func (s *Service) updatePayment(ctx context.Context, id string, edit func(*payme
 		if posting != nil {
 			changes = append(changes, store.Change{Account: bookAccount(p.Merchant), Add: posting})
 		}
-		err = s.store.Commit(ctx, changes...)
+		err = s.commitPayment(ctx, before, p, changes)
 		changed = err == nil
 		return err
 	})
 	return p, changed, err
+}
+
+// update applies edit to a document, which is the zero T if it does not exist. edit can run several times.
+func update[T any](ctx context.Context, s *Service, id string, edit func(*T) error) (*T, error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	var document T
+	return &document, retry(ctx, func() (err error) {
+		var a store.Account
+		if document, a, err = load[T](ctx, s, id); err != nil {
+			return err
+		}
+		before := encode(&document)
+		if err := edit(&document); err != nil || bytes.Equal(before, encode(&document)) {
+			return err
+		}
+		return s.store.Commit(ctx, s.write(id, a, &document))
+	})
 }
 
 // encode marshals this package's types. Their only floats come from JSON, so it cannot fail.

@@ -97,6 +97,8 @@ type world struct {
 	lose func(name, method string) loss
 	// twoOpen lists the orders that were started while an earlier attempt could still be collected.
 	twoOpen []string
+	// bill serves every channel's statement, if it is set.
+	bill func(name, day string) (channel.File, error)
 }
 
 type fakeOrder struct {
@@ -232,6 +234,9 @@ func (c fakeChannel) Acknowledge(w http.ResponseWriter, handled bool) {
 	}
 }
 
-func (c fakeChannel) Statement(context.Context, string) (channel.File, error) {
+func (c fakeChannel) Statement(_ context.Context, day string) (channel.File, error) {
+	if c.bill != nil {
+		return c.bill(c.name, day)
+	}
 	return channel.File{}, fmt.Errorf("statement: %w", errors.ErrUnsupported)
 }

@@ -59,9 +59,7 @@ func keyOf(seed string) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32s", seed))
 }
 
-// newService returns a service with an empty database.
-func (f *fixture) newService() *Service {
-	t := f.t
+func newKit(t *testing.T) *branch.Participant {
 	db, d, err := sqldb.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "db"))
 	must(t, err)
 	t.Cleanup(func() { must(t, db.Close()) })
@@ -70,6 +68,12 @@ func (f *fixture) newService() *Service {
 	must(t, err)
 	p := branch.New(b, branch.Options{Timeout: time.Minute})
 	t.Cleanup(p.Close)
+	return p
+}
+
+// newService returns a service with an empty database.
+func (f *fixture) newService() *Service {
+	t, p := f.t, newKit(f.t)
 	channels := map[string]channel.Channel{}
 	for name, kind := range map[string]channel.Kind{"cheap": channel.Card, "dear": channel.Card, "wechat": channel.WeChat} {
 		channels[name] = fakeChannel{f.world, name, kind}

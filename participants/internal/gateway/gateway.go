@@ -9,12 +9,16 @@ import (
 	"crypto/ed25519"
 	"log/slog"
 	"net/http"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/routing"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 )
 
 // Config has a service's dependencies.
@@ -24,9 +28,16 @@ type Config struct {
 	Participant *branch.Participant
 	Coordinator store.Coordinator
 	Channels    map[string]channel.Channel
-	// SigningKey returns the key for notifications and for calls of the scoring hook.
+	// SigningKey returns the key for notifications and for calls of the scoring hook. PublicHandler requires it.
 	SigningKey func() ed25519.PrivateKey
 	Log        *slog.Logger
+
+	// Balances makes this the joined payment service (docs/payments.md). The fields below apply only with it.
+	Balances *shop.Service
+	// Mappings has the layout of each channel's statements.
+	Mappings map[string]*channelfile.Mapping
+	// Publish writes messages to a Kafka topic, and returns once it has all of them. It may be nil.
+	Publish func(ctx context.Context, topic string, keys []string, values [][]byte) error
 }
 
 // Service is one process of the gateway. It is safe for concurrent use.
@@ -37,6 +48,8 @@ type Service struct {
 	merchants cache[*merchant]
 	router    routing.Router
 	tasks     tasks
+	joining   atomic.Pointer[joining]
+	booking   sync.Mutex // held during a round of booking
 	client    *http.Client
 	now       func() time.Time
 }
@@ -45,8 +58,15 @@ type Service struct {
 func New(ctx context.Context, c Config) (s *Service, err error) {
 	s = &Service{Config: c, now: time.Now}
 	s.settings.parse, s.merchants.parse = parseSettings, parseMerchant
-	s.client = &http.Client{CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	transport := http.DefaultTransport.(*http.Transport).Clone()
+	transport.MaxIdleConnsPerHost = maxTasks
+	s.client = &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	c.Participant.ReportInvariants(s.invariants)
-	s.store, err = store.New(ctx, c.Name, c.Participant, c.Coordinator)
+	var index store.Index
+	if c.Balances != nil {
+		index = bookingIndex{}
+		c.Balances.Screen = s.screen
+	}
+	s.store, err = store.New(ctx, c.Name, c.Participant, c.Coordinator, index)
 	return s, err
 }

@@ -22,12 +22,41 @@ const (
 	kindHistory    = "history"
 	kindBook       = "book"
 	kindSettlement = "settlement"
+
+	// These exist from data format 2 on.
+	kindJoining  = "joining"
+	kindBatch    = "batch"
+	kindDelivery = "delivery"
+	kindAdoption = "adoption"
+	kindDay      = "day"
+	kindCase     = "case"
 )
 
 var settingsAccount = store.ID(kindSettings, "all", "settings")
 
 func merchantAccount(merchant string) string { return store.ID(kindMerchant, "", merchant) }
 func bookAccount(merchant string) string     { return store.ID(kindBook, "", merchant) }
+
+// sharedAccount names a document of the whole deployment.
+func sharedAccount(kind, name string) string { return store.ID(kind, name, "settings") }
+
+func batchAccount(merchant string, n int64) string {
+	return store.ID(kindBatch, strconv.FormatInt(n, 10), merchant)
+}
+
+// merchantID returns the id under which a merchant of the balance API is kept here. That API allows more characters,
+// so some get a substitute in the same slot.
+func merchantID(name string) string {
+	if merchantPattern.MatchString(name) {
+		return name
+	}
+	prefix, want := "m-"+hash("merchant", name)+"-", slot.Of(name)
+	for n := 0; ; n++ {
+		if id := prefix + strconv.Itoa(n); slot.Of(id) == want {
+			return id
+		}
+	}
+}
 
 func settlementAccount(merchant, cycle string) string {
 	return store.ID(kindSettlement, cycle, merchant)

@@ -21,8 +21,24 @@ type merchant struct {
 	NotifyURL  string                       `json:"notify_url,omitempty"`
 	// Disabled refuses new payments. Queries and refunds still work.
 	Disabled bool `json:"disabled,omitempty"`
+	// TopUps lets the merchant's channel payments credit buyers' balances.
+	TopUps bool `json:"top_ups,omitempty"`
+	// Alias is set by the service if the merchant's id in the balance API is not valid here.
+	Alias *alias `json:"alias,omitempty"`
 
 	keys []ed25519.PublicKey
+}
+
+type alias struct {
+	Balance string `json:"balance_api"`
+	Public  string `json:"public_api"`
+}
+
+func aliasOf(name string) *alias {
+	if id := merchantID(name); id != name {
+		return &alias{name, id}
+	}
+	return nil
 }
 
 const maxMerchantKeys = 4
@@ -32,7 +48,7 @@ func parseMerchant(text string) (*merchant, error) {
 	if err != nil {
 		return nil, err
 	}
-	if len(m.PublicKeys) == 0 || len(m.PublicKeys) > maxMerchantKeys {
+	if len(m.PublicKeys) > maxMerchantKeys {
 		return nil, invalid("public_keys", "it must have 1 to %d keys", maxMerchantKeys)
 	}
 	for i, text := range m.PublicKeys {
@@ -48,8 +64,8 @@ func parseMerchant(text string) (*merchant, error) {
 		return nil, invalid("fee", "%v", err)
 	}
 	for method, fee := range m.MethodFees {
-		if !isMethod(method) {
-			return nil, invalid("method_fees", "%.20q is not card, wechat or alipay", method)
+		if !isMethod(method) && method != books.Balance {
+			return nil, invalid("method_fees", "%.20q is not card, wechat or alipay, or balance", method)
 		}
 		if err := fee.Check(m.Currency); err != nil {
 			return nil, invalid("method_fees."+string(method), "%v", err)
@@ -70,4 +86,12 @@ func (m *merchant) fee(method channel.Kind) books.Price {
 
 func isMethod(k channel.Kind) bool {
 	return k == channel.Card || k == channel.WeChat || k == channel.Alipay
+}
+
+// balanceID returns the merchant's id in the balance API. m may be nil.
+func (m *merchant) balanceID(id string) string {
+	if m != nil && m.Alias != nil {
+		return m.Alias.Balance
+	}
+	return id
 }

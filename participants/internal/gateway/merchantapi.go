@@ -37,7 +37,7 @@ func (s *Service) PublicHandler() http.Handler {
 	mux.Handle("POST /v1/payments/{id}/close", s.signed(s.postClose))
 	mux.Handle("POST /v1/payments/{id}/refunds", s.signed(s.postRefund))
 	mux.Handle("GET /v1/settlements/{cycle}", s.signed(func(r *http.Request, from caller) (any, error) {
-		return s.getSettlement(r.Context(), from.id, r.PathValue("cycle"))
+		return s.getSettlement(r, from.id)
 	}))
 	mux.Handle("GET /v1/signing-key", jsonapi.Route(s.Log, 0, func(*http.Request) (any, error) {
 		text, err := signing.PublicKeyText(s.SigningKey())
@@ -177,6 +177,11 @@ func (s *Service) getPayment(r *http.Request, from caller) (any, error) {
 		id = paymentID(from.id, orderNo)
 	}
 	p, err := s.ownPayment(r.Context(), from.id, id)
+	if isNotFound(err) || err == nil && r.PathValue("id") == "" && !p.stake().Claimed && p.Claimant != "" {
+		if other, err := s.balancePayment(r, from); !isNotFound(err) {
+			return other, err
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -234,7 +239,21 @@ func (s *Service) postRefund(r *http.Request, from caller) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	p, err := s.act(r, from, func(p *payment) error { return p.requestRefund(in, s.clock()) })
+	if paymentAccount(r.PathValue("id")) == "" {
+		return s.refundBalance(r, from, in)
+	}
+	p, err := s.act(r, from, func(p *payment) error {
+		if p.Request.TopUp != "" {
+			return refused("top_up", "", "a merchant's signature cannot debit a buyer; refund a top-up at the private address")
+		}
+		return p.requestRefund(in, s.clock())
+	})
+	return answerRefund(p, in, err)
+}
+
+var refundStatus = map[state]int{refunded: http.StatusOK, processing: http.StatusAccepted, failed: http.StatusUnprocessableEntity}
+
+func answerRefund(p *payment, in refundRequest, err error) (any, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -242,5 +261,5 @@ func (s *Service) postRefund(r *http.Request, from caller) (any, error) {
 	if result == nil {
 		return nil, unavailable("the refund is not visible yet")
 	}
-	return withStatus(map[state]int{refunded: http.StatusOK, processing: http.StatusAccepted, failed: http.StatusUnprocessableEntity}[result.State], result.view()), nil
+	return withStatus(refundStatus[result.State], result.view()), nil
 }

@@ -92,8 +92,34 @@ func (s *Service) deliver(ctx context.Context, all notices) (sent notices, _ err
 	return sent, nil
 }
 
+// skipNoticesWithoutURL saves the transaction that would record that the merchant takes no notifications.
+func (s *Service) skipNoticesWithoutURL(ctx context.Context, p *payment) error {
+	if p.Claimant == "" || p.Notices.due().IsZero() {
+		return nil
+	}
+	m, err := s.merchants.get(ctx, s, merchantAccount(p.Merchant))
+	if err != nil || m == nil || m.NotifyURL != "" {
+		return err
+	}
+	for _, n := range p.Notices {
+		if !n.Next.IsZero() {
+			n.State = "no_url"
+			n.Next = time.Time{}
+		}
+	}
+	return nil
+}
+
+var errNoSigningKey = errors.New("calls to a URL are signed, so the service must run with --signing-key")
+
+// errStatus marks an answer that is not 2xx.
+var errStatus = errors.New("the answer was")
+
 // post sends a signed request and returns the start of a 2xx answer.
 func (s *Service) post(ctx context.Context, timeout time.Duration, merchant, url string, body any) (_ []byte, err error) {
+	if s.SigningKey == nil {
+		return nil, errNoSigningKey
+	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	request, err := signing.NewRequest(ctx, s.SigningKey(), merchant, http.MethodPost, url, encode(body))
@@ -106,7 +132,7 @@ func (s *Service) post(ctx context.Context, timeout time.Duration, merchant, url
 	}
 	defer func() { err = errors.Join(err, response.Body.Close()) }()
 	if response.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("the answer was %s", response.Status)
+		return nil, fmt.Errorf("%w %s", errStatus, response.Status)
 	}
 	return io.ReadAll(io.LimitReader(response.Body, 4<<10))
 }

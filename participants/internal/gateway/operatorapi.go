@@ -16,7 +16,7 @@ import (
 const maxOperatorBody = 256 << 10
 
 // OperatorPaths are the routes of Handler that are not part of the participant protocol.
-var OperatorPaths = []string{"/settings", "/merchants", "/payments", "/channels", "/settlements", "/state"}
+var OperatorPaths = []string{"/settings", "/merchants", "/payments", "/channels", "/settlements", "/messages", "/day-end", "/state"}
 
 // Handler serves operators and the participant protocol. It does no authentication: serve it through a guard.
 func (s *Service) Handler() http.Handler {
@@ -40,14 +40,14 @@ func (s *Service) Handler() http.Handler {
 	route("GET /settings", s.getSettings)
 	route("PUT /settings", s.putSettings)
 	route("GET /channels", s.getChannels)
-	route("GET /merchants/{id}", func(r *http.Request) (any, error) { return s.getMerchant(r.Context(), r.PathValue("id")) })
+	route("GET /merchants/{id}", func(r *http.Request) (any, error) { return s.getMerchant(r.Context(), s.merchantIn(r)) })
 	route("PUT /merchants/{id}", s.putMerchant)
 	route("GET /merchants/{id}/balances", s.getBalances)
 	route("GET /merchants/{id}/settlements/{cycle}", func(r *http.Request) (any, error) {
-		if _, err := s.getMerchant(r.Context(), r.PathValue("id")); err != nil {
+		if _, err := s.getMerchant(r.Context(), s.merchantIn(r)); err != nil {
 			return nil, err
 		}
-		return s.getSettlement(r.Context(), r.PathValue("id"), r.PathValue("cycle"))
+		return s.getSettlement(r, s.merchantIn(r))
 	})
 	route("GET /payments/{id}", func(r *http.Request) (any, error) {
 		id := r.PathValue("id")
@@ -58,7 +58,7 @@ func (s *Service) Handler() http.Handler {
 		if err != nil {
 			return nil, err
 		}
-		return operatorView{p.view(), p.Resolutions}, nil
+		return operatorView{p.view(), p.Resolutions, p.Adjustments}, nil
 	})
 	route("POST /payments/{id}/resolve", s.postResolution)
 	route("POST /settlements", func(r *http.Request) (any, error) {
@@ -69,7 +69,34 @@ func (s *Service) Handler() http.Handler {
 		return s.settleAll(r.Context(), in)
 	})
 	route("GET /state", func(r *http.Request) (any, error) { return s.audit(r.Context()) })
+	route("GET /messages", s.getAbandoned)
+	route("POST /messages/resend", s.postResend)
+	if s.Balances != nil {
+		route("POST /payments/{id}/refunds", s.whenJoined(s.postOperatorRefund))
+		route("POST /merchants/{id}/earlier-income", s.whenJoined(s.postAdoption))
+		route("POST /day-end", s.whenJoined(s.postDayEnd))
+		route("GET /day-end/days/{day}", s.whenJoined(s.getDay))
+		route("GET /day-end/cases", s.getCases)
+		route("GET /day-end/cases/{id}", s.getCase)
+		route("POST /day-end/cases/{id}", s.whenJoined(s.postCase))
+	}
 	return mux
+}
+
+// merchantIn returns the merchant in a request's path.
+func (s *Service) merchantIn(r *http.Request) string {
+	if s.Balances == nil {
+		return r.PathValue("id")
+	}
+	return merchantID(r.PathValue("id"))
+}
+
+// operatorOf names a request's sender. The guard has verified its certificate.
+func operatorOf(r *http.Request) string {
+	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 {
+		return r.TLS.PeerCertificates[0].Subject.String()
+	}
+	return "unauthenticated"
 }
 
 func (s *Service) getSettings(r *http.Request) (any, error) {
@@ -100,6 +127,25 @@ func replace[T editable](r *http.Request, s *Service, c *cache[T], account strin
 
 func (s *Service) putSettings(r *http.Request) (any, error) {
 	return replace(r, s, &s.settings, settingsAccount, func(c *settings) error {
+		switch joined, err := s.joined(r.Context()); {
+		case err != nil:
+			return err
+		case joined == nil && len(c.Channels) == 0:
+			return invalid("channels", "it must name at least one channel")
+		case joined == nil && c.needsJoining():
+			return notJoined("subscribers, manual_day_end and the method balance")
+		}
+		if c.Scoring != nil && s.SigningKey == nil {
+			return invalid("scoring", "%v", errNoSigningKey)
+		}
+		for name, to := range c.Subscribers {
+			if to.URL != "" && s.SigningKey == nil {
+				return invalid("subscribers."+name, "%v", errNoSigningKey)
+			}
+			if to.Topic != "" && s.Publish == nil {
+				return invalid("subscribers."+name, "a topic requires that the service runs with --regions-file and --region")
+			}
+		}
 		for name, set := range c.Channels {
 			if s.Channels[name] == nil {
 				return invalid("channels", "channel %.64q is not in the channels file, which has %v", name, slices.Sorted(maps.Keys(s.Channels)))
@@ -113,11 +159,27 @@ func (s *Service) putSettings(r *http.Request) (any, error) {
 }
 
 func (s *Service) putMerchant(r *http.Request) (any, error) {
-	id := r.PathValue("id")
+	name, id := r.PathValue("id"), s.merchantIn(r)
 	if !merchantPattern.MatchString(id) {
 		return nil, invalid("id", "a merchant's id must have 1 to 48 letters, digits, hyphens and underscores, and start with a letter or digit")
 	}
-	return replace(r, s, &s.merchants, merchantAccount(id), func(*merchant) error { return nil })
+	return replace(r, s, &s.merchants, merchantAccount(id), func(m *merchant) error {
+		m.Alias = aliasOf(name)
+		_, balanceFee := m.MethodFees[books.Balance]
+		switch joined, err := s.joined(r.Context()); {
+		case err != nil:
+			return err
+		case m.NotifyURL != "" && s.SigningKey == nil:
+			return invalid("notify_url", "%v", errNoSigningKey)
+		case joined != nil:
+			return s.Balances.OpenMerchant(r.Context(), name, m.Currency)
+		case len(m.PublicKeys) == 0:
+			return invalid("public_keys", "it must have 1 to %d keys", maxMerchantKeys)
+		case m.TopUps || balanceFee || m.Alias != nil:
+			return notJoined("top_ups, the method balance and ids with other characters")
+		}
+		return nil
+	})
 }
 
 func (s *Service) getMerchant(ctx context.Context, id string) (m *merchant, err error) {
@@ -131,11 +193,22 @@ func (s *Service) getMerchant(ctx context.Context, id string) (m *merchant, err 
 }
 
 func (s *Service) getBalances(r *http.Request) (any, error) {
-	if _, err := s.getMerchant(r.Context(), r.PathValue("id")); err != nil {
-		return nil, err
+	id := s.merchantIn(r)
+	m, missing := s.getMerchant(r.Context(), id)
+	if missing != nil && s.joining.Load() == nil {
+		return nil, missing
 	}
-	head, a, err := load[book](r.Context(), s, bookAccount(r.PathValue("id")))
-	return map[string]any{"last_cycle": head.LastCycle, "balances": books.Counters(a.Counters).Balances()}, err
+	head, a, err := load[book](r.Context(), s, bookAccount(id))
+	result := map[string]any{"last_cycle": head.LastCycle, "balances": books.Counters(a.Counters).Balances()}
+	if err != nil || s.joining.Load() == nil {
+		return result, err
+	}
+	currency, income, err := s.Balances.Income(r.Context(), m.balanceID(r.PathValue("id")))
+	if err == nil && currency == "" {
+		err = missing
+	}
+	result["unbooked"] = income - head.Income
+	return result, err
 }
 
 func (s *Service) getChannels(r *http.Request) (any, error) {

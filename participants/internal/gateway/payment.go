@@ -63,6 +63,10 @@ type payment struct {
 	Notices  notices     `json:"notices,omitempty"`
 	// Resolutions is the audit of operators' decisions.
 	Resolutions []resolution `json:"resolutions,omitempty"`
+
+	// Claimant is the merchant's id in the balance API. It is empty for a payment from before the services were joined.
+	Claimant    string       `json:"claimant,omitempty"`
+	Adjustments []adjustment `json:"adjustments,omitempty"`
 }
 
 // risk records the risk check.
@@ -157,7 +161,7 @@ func (p *payment) order() channel.Order {
 }
 
 func (p *payment) sale() books.Sale {
-	return books.Sale{Channel: p.last().Channel, Currency: p.Request.Currency, Amount: p.Request.Amount, Terms: p.Terms}
+	return books.Sale{Channel: p.last().Channel, Currency: p.Request.Currency, Amount: p.Request.Amount, Terms: p.Terms, TopUp: p.Request.TopUp != ""}
 }
 
 // refundTotal sums the refunds in the given states.

@@ -29,6 +29,9 @@ type paymentView struct {
 	Legs          []books.Leg   `json:"legs,omitempty"`
 	Refunds       []refundView  `json:"refunds,omitempty"`
 	Notifications notices       `json:"notifications,omitempty"`
+	TopUp         string        `json:"top_up,omitempty"`
+	// Corrected is what reconciliation has added to the amount that the channel collected.
+	Corrected int64 `json:"corrected,omitempty"`
 }
 
 type attemptView struct {
@@ -62,6 +65,7 @@ func (p *payment) view() paymentView {
 		ID: p.ID, Merchant: p.Merchant, OrderNo: p.Request.OrderNo, State: p.state(), Reason: p.Reason, Method: p.Request.Method,
 		Amount: p.Request.Amount, Currency: p.Request.Currency, Refunded: p.refundTotal(refunded), Created: p.Created, Expires: p.Expires, PaidAt: p.PaidAt,
 		Risk: p.Risk, Route: p.Route, Terms: p.Terms, Attempts: []attemptView{}, Legs: p.Legs, Notifications: p.Notices,
+		TopUp: p.Request.TopUp, Corrected: p.corrected(),
 	}
 	if v.State == awaitingPayer {
 		v.PayURL = p.last().PayURL
@@ -79,4 +83,5 @@ func (p *payment) view() paymentView {
 type operatorView struct {
 	paymentView
 	Resolutions []resolution `json:"resolutions,omitempty"`
+	Adjustments []adjustment `json:"adjustments,omitempty"`
 }

@@ -21,6 +21,11 @@ func notFound(kind, id string) error {
 	return problem(http.StatusNotFound, "not_found", "Not found", "", "%s %.100q does not exist", kind, id)
 }
 
+func isNotFound(err error) bool {
+	found, ok := errors.AsType[*api.Problem](err)
+	return ok && found.Status == http.StatusNotFound
+}
+
 func conflict(kind, field, format string, args ...any) error {
 	return problem(http.StatusConflict, kind, "The request conflicts with an earlier one; nothing was changed", field, format, args...)
 }

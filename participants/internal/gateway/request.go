@@ -24,6 +24,8 @@ type paymentRequest struct {
 	Payer         string       `json:"payer,omitempty"`
 	Country       string       `json:"country,omitempty"`
 	ClientIP      string       `json:"client_ip,omitempty"`
+	// TopUp is the buyer whose balance receives the amount, instead of the merchant.
+	TopUp string `json:"top_up,omitempty"`
 }
 
 type refundRequest struct {
@@ -58,7 +60,10 @@ func (r *paymentRequest) normalize() error {
 		}
 		r.ClientIP = address.Unmap().WithZone("").String()
 	}
+	r.Payer = cmp.Or(r.Payer, r.TopUp)
 	switch {
+	case r.Method == books.Balance:
+		return invalid("method", "it must be card, wechat or alipay; a merchant's signature cannot debit a buyer, so the checkout sends balance payments to the private address")
 	case !isMethod(r.Method):
 		return invalid("method", "it must be card, wechat or alipay")
 	case r.Method == channel.Card && !cardTokenPattern.MatchString(r.CardToken):

@@ -69,10 +69,7 @@ func (s *Service) postResolution(r *http.Request) (any, error) {
 		return nil, err
 	}
 	now := s.moment(c)
-	act := resolution{Number: match[0], resolutionRequest: in, By: "unauthenticated", At: now.Time}
-	if r.TLS != nil && len(r.TLS.PeerCertificates) > 0 { // The guard has verified it.
-		act.By = r.TLS.PeerCertificates[0].Subject.String()
-	}
+	act := resolution{Number: match[0], resolutionRequest: in, By: operatorOf(r), At: now.Time}
 	p, changed, err := s.updatePayment(ctx, match[1], func(p *payment) (books.Counters, error) { return p.resolve(act, now) })
 	if err != nil {
 		return nil, err
@@ -80,7 +77,7 @@ func (s *Service) postResolution(r *http.Request) (any, error) {
 	if changed {
 		s.Log.Warn("an operator resolved a channel operation", "number", act.Number, "action", act.Action, "by", act.By, "reason", act.Reason)
 	}
-	return operatorView{p.view(), p.Resolutions}, nil
+	return operatorView{p.view(), p.Resolutions, p.Adjustments}, nil
 }
 
 // inReview returns the numbers that wait for an operator.

@@ -35,6 +35,10 @@ type settings struct {
 	ChannelTimeoutMS int64    `json:"channel_timeout_ms"`
 	NotifySeconds    []int64  `json:"notify_retry_seconds"`
 
+	Subscribers map[string]subscriber `json:"subscribers,omitempty"`
+	// ManualDayEnd leaves reconciliation and settlement to an operator's requests.
+	ManualDayEnd bool `json:"manual_day_end,omitempty"`
+
 	zone  *time.Location
 	rules *rules.Set
 }
@@ -52,6 +56,11 @@ func (c *settings) channelTimeout() time.Duration {
 // day returns the business day of a time.
 func (c *settings) day(t time.Time) string { return t.In(c.zone).Format(time.DateOnly) }
 
+// needsJoining reports whether a gateway without balances could not use the settings.
+func (c *settings) needsJoining() bool {
+	return len(c.Subscribers) > 0 || c.ManualDayEnd || c.Mentions("method") && c.Mentions("'balance'", `"balance"`)
+}
+
 func parseSettings(text string) (*settings, error) {
 	c := &settings{Routing: routing.DefaultPolicy, ChannelTimeoutMS: 5000, NotifySeconds: []int64{5, 15, 60, 300, 900, 3600, 10800, 21600, 43200, 86400}}
 	err := jsonapi.DecodeInto(strings.NewReader(text), c)
@@ -61,8 +70,8 @@ func parseSettings(text string) (*settings, error) {
 	if c.zone, err = time.LoadLocation(c.Zone); err != nil || c.Zone == "" || c.Zone == "Local" {
 		return nil, invalid("zone", "it must name the time zone of the business day, such as Asia/Shanghai or UTC")
 	}
-	if len(c.Channels) == 0 {
-		return nil, invalid("channels", "it must name at least one channel")
+	if err := checkSubscribers(c.Subscribers); err != nil {
+		return nil, err
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Channels)) {
 		if err := c.Channels[name].check(); err != nil {

@@ -8,11 +8,15 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 )
 
 // book is the document beside a merchant's counters. Each settlement replaces it, so two cannot close the same postings.
 type book struct {
 	LastCycle string `json:"last_cycle"`
+	// Batches counts the merchant's batches. Income is their balance payments less refunds.
+	Batches int64 `json:"batches,omitempty"`
+	Income  int64 `json:"income,omitempty"`
 }
 
 // settlement is a merchant's result of one cycle. A cycle is named by its last business day.
@@ -43,16 +47,22 @@ func checkDay(field, day string) error {
 }
 
 // settleAll settles one merchant or all. One merchant's failure does not stop the others.
-func (s *Service) settleAll(ctx context.Context, in settlementRequest) (any, error) {
+func (s *Service) settleAll(ctx context.Context, in settlementRequest) (none jsonapi.WithStatus, err error) {
 	if err := checkDay("cycle", in.Cycle); err != nil {
-		return nil, err
+		return none, err
 	}
 	c, err := s.currentSettings(ctx)
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	if today := c.day(s.now()); in.Cycle > today || in.Cycle == today && !in.Early {
-		return nil, refused("cycle_open", "cycle", "it is %s in %s, so the day has not ended; early: true settles today so far", today, c.Zone)
+		return none, refused("cycle_open", "cycle", "it is %s in %s, so the day has not ended; early: true settles today so far", today, c.Zone)
+	}
+	if _, err := s.bookOnce(ctx); err != nil {
+		s.Log.Warn("some payments could not be booked, and fall into the next cycle", "err", err)
+	}
+	if in.Merchant != "" && s.Balances != nil {
+		in.Merchant = merchantID(in.Merchant)
 	}
 	merchants := []string{in.Merchant}
 	if in.Merchant == "" {
@@ -61,7 +71,7 @@ func (s *Service) settleAll(ctx context.Context, in settlementRequest) (any, err
 		_, err = s.getMerchant(ctx, in.Merchant)
 	}
 	if err != nil {
-		return nil, err
+		return none, err
 	}
 	result := struct {
 		Settlements []*settlement     `json:"settlements"`
@@ -116,22 +126,12 @@ func (s *Service) settle(ctx context.Context, merchant, cycle string) (st *settl
 			return errLaterCycle
 		}
 		st = &settlement{ID: merchant + ":" + cycle, Merchant: merchant, Cycle: cycle, Previous: head.LastCycle, Created: s.clock()}
-		closing := s.write(ids[0], accounts[0], book{cycle})
+		head.LastCycle = cycle
+		closing := s.write(ids[0], accounts[0], head)
 		st.Statement, closing.Add = books.Settle(accounts[0].Counters, cycle)
 		st.Notices.add(event{ID: st.ID, Type: "settlement.completed", Merchant: merchant, Cycle: cycle}, st.Created)
 		return s.store.Commit(ctx, closing, s.write(ids[1], accounts[1], st))
 	})
-	return st, err
-}
-
-func (s *Service) getSettlement(ctx context.Context, merchant, cycle string) (any, error) {
-	if err := checkDay("cycle", cycle); err != nil {
-		return nil, err
-	}
-	st, _, err := load[*settlement](ctx, s, settlementAccount(merchant, cycle))
-	if err == nil && st == nil {
-		err = notFound("settlement", cycle)
-	}
 	return st, err
 }
 

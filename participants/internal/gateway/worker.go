@@ -3,6 +3,8 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"sync"
 	"time"
 
@@ -12,7 +14,7 @@ import (
 
 const (
 	workerTick = 250 * time.Millisecond
-	// maxTasks limits the background work. Tasks that requests start count towards it, but are never refused.
+	// maxTasks limits the background work of each lane. Tasks that requests start count towards it, but are never refused.
 	maxTasks    = 64
 	taskTimeout = 2 * time.Minute
 	maxBackoff  = 30 * time.Second
@@ -21,7 +23,8 @@ const (
 // tasks are the documents that this process is working on.
 type tasks struct {
 	mu      sync.Mutex
-	running map[string]int
+	running map[string]int // by account
+	lanes   map[string]int // running tasks by lane
 	all     sync.WaitGroup
 }
 
@@ -45,8 +48,9 @@ func (t *tasks) count(account string, n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.running == nil {
-		t.running = map[string]int{}
+		t.running, t.lanes = map[string]int{}, map[string]int{}
 	}
+	t.lanes[laneOf(account)] += n
 	if t.running[account] += n; t.running[account] == 0 {
 		delete(t.running, account)
 	}
@@ -55,7 +59,19 @@ func (t *tasks) count(account string, n int) {
 func (t *tasks) admits(account string) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.running[account] == 0 && len(t.running) < maxTasks
+	return t.running[account] == 0 && t.lanes[laneOf(account)] < maxTasks
+}
+
+// laneOf separates the tasks of each receiver of messages from the others and from payments, so a failing one delays only itself.
+func laneOf(account string) string {
+	kind, name, merchant := store.Split(account)
+	if kind != kindDelivery {
+		return ""
+	}
+	if _, to, _ := strings.Cut(name, "."); to != toMerchant {
+		return to
+	}
+	return toMerchant + " " + merchant
 }
 
 // Wait returns when the running tasks have ended, or when ctx does. Call it after Run and the handlers have returned.
@@ -78,6 +94,12 @@ type backoff struct {
 
 // Run continues the open payments and notifications whose home is this region, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
+	if s.Balances != nil {
+		var loops sync.WaitGroup
+		defer loops.Wait()
+		loops.Go(func() { s.repeat(ctx, "booking", s.bookOnce) })
+		loops.Go(func() { s.repeat(ctx, "day end", s.endDueDay) })
+	}
 	var waits map[string]backoff
 	for ticks := time.Tick(workerTick); ; {
 		select {
@@ -88,6 +110,22 @@ func (s *Service) Run(ctx context.Context) {
 		var err error
 		if waits, err = s.startDue(ctx, waits); err != nil && ctx.Err() == nil {
 			s.Log.Warn("could not list the open payments; retrying", "err", err)
+		}
+	}
+}
+
+// repeat runs a step, which returns the pause before the next, until ctx ends.
+func (s *Service) repeat(ctx context.Context, name string, step func(context.Context) (time.Duration, error)) {
+	for reported := ""; ; {
+		pause, err := step(ctx)
+		if err != nil && err.Error() != reported && ctx.Err() == nil {
+			s.Log.Warn(name+" did not complete; retrying", "err", err)
+		}
+		reported = fmt.Sprint(err)
+		select {
+		case <-time.After(pause):
+		case <-ctx.Done():
+			return
 		}
 	}
 }
@@ -116,11 +154,16 @@ func (s *Service) startDue(ctx context.Context, before map[string]backoff) (map[
 // visit does the work that is due on one document.
 func (s *Service) visit(ctx context.Context, account string) error {
 	a, home, err := s.store.Local(ctx, account)
-	if err != nil || !home || a.DueMS == 0 {
+	if err != nil || !home || a.DueMS <= 0 {
 		return err
 	}
-	if kind, _, _ := store.Split(account); kind == kindSettlement {
+	switch kind, _, _ := store.Split(account); kind {
+	case kindSettlement:
 		return s.notifySettlement(ctx, account, a)
+	case kindDelivery:
+		return s.deliverBatch(ctx, account, a)
+	case kindAdoption:
+		return s.continueAdoption(ctx, account, a)
 	}
 	p, err := decode[*payment](a)
 	if err != nil {

@@ -2,6 +2,7 @@
 package jsonapi
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"log/slog"
 	"net/http"
 	"reflect"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -18,6 +20,12 @@ import (
 type WithStatus struct {
 	Status int
 	Body   any
+}
+
+// Document is a result that is not JSON.
+type Document struct {
+	ContentType string
+	Body        []byte
 }
 
 // Route answers with f's result as JSON, with 204 if it is nil, or with a problem.
@@ -38,6 +46,12 @@ func Route(log *slog.Logger, maxBodyBytes int64, f func(*http.Request) (any, err
 			status, contentType, result = problem.Status, "application/problem+json", problem
 		case result == nil:
 			w.WriteHeader(http.StatusNoContent)
+			return
+		}
+		if document, ok := result.(Document); ok {
+			w.Header().Set("Content-Type", document.ContentType)
+			w.Header().Set("Content-Security-Policy", "default-src 'none'; style-src 'unsafe-inline'")
+			http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(document.Body))
 			return
 		}
 		w.Header().Set("Content-Type", contentType)

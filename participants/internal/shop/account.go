@@ -29,6 +29,12 @@ type account struct {
 	Holds  int64 `json:"holds,omitempty"` // the number of open debits and credits
 	Points int64 `json:"points,omitempty"`
 
+	// Claims counts the channel payments that hold an order, and Collected those that have paid it; see channelsteps.go.
+	Claims    int64 `json:"claims,omitempty"`
+	Collected int64 `json:"collected,omitempty"`
+	// Uses is a payer's recent history at one merchant; see velocity.go.
+	Uses *uses `json:"uses,omitempty"`
+
 	// Altered marks a row that was changed outside the service. It makes the row differ from its record, so drift reports it.
 	Altered bool `json:"altered,omitempty"`
 }

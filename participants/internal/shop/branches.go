@@ -42,7 +42,12 @@ var branches = map[string]tcc{
 			// These depend on the order's full history, so the at-risk policy applies to them.
 			return branch.Held{Account: p.Account, Debit: p.Event.movesMoney() || p.Event.Release}
 		},
-		Check:  func(a account, p posting) error { return a.admit(p.Event.operation) },
+		Check: func(a account, p posting) error {
+			if err := a.admit(p.Event.operation); err != nil || p.Event.Denied == "" {
+				return err
+			}
+			return p.Event.Denied
+		},
 		Try:    func(a *account, p posting) { a.Pending = a.Pending.with(*p.Event) },
 		Cancel: func(a *account, p posting) { a.Pending = a.Pending.without(p.Event.Gid) },
 		Confirm: func(a *account, p posting) {

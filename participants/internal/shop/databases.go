@@ -24,8 +24,8 @@ import (
 // An order and its keys are in their merchant's slot, so they are always read from one database.
 
 // OpenSharded is New for several databases. It sets o.Account and o.Setup. The caller closes the shards.
-func OpenSharded(ctx context.Context, name string, c Coordinator, o branch.ShardOptions[*Service]) (_ *Service, _ *branch.Shards[*Service], err error) {
-	front := &Service{name: name, coordinator: c, log: o.Options.Log}
+func OpenSharded(ctx context.Context, mode Mode, name string, c Coordinator, o branch.ShardOptions[*Service]) (_ *Service, _ *branch.Shards[*Service], err error) {
+	front := &Service{mode: mode, name: name, coordinator: c, log: o.Options.Log}
 	front.mergeReplicaReads()
 	o.Account = accountOf
 	o.Setup = func(ctx context.Context, p *branch.Participant) (*Service, error) {
@@ -33,7 +33,7 @@ func OpenSharded(ctx context.Context, name string, c Coordinator, o branch.Shard
 		if err != nil {
 			return nil, err
 		}
-		database, err := New(ctx, name, p, c, front.log)
+		database, err := New(ctx, mode, name, p, c, front.log)
 		// A payment's accounts are in different databases, so only their sum balances. The first reports it.
 		p.ReportInvariants(nil)
 		if position.Index == 0 {

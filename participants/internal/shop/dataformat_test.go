@@ -20,7 +20,7 @@ func (f *fixture) restart() {
 	p := branch.New(f.service.participant.Barrier(), branch.Options{})
 	f.t.Cleanup(p.Close)
 	var err error
-	f.service, err = New(f.t.Context(), "payments", p, f, slog.New(slog.DiscardHandler))
+	f.service, err = New(f.t.Context(), Alone, "payments", p, f, slog.New(slog.DiscardHandler))
 	must(f.t, err)
 	f.handler = f.service.Handler()
 }

@@ -77,7 +77,7 @@ func emptyFixture(t testing.TB) *fixture {
 	if strings.HasPrefix(t.Name(), "TestStamp") {
 		f.format = compactFormat
 	}
-	f.service, err = New(t.Context(), "payments", p, f, slog.New(slog.DiscardHandler))
+	f.service, err = New(t.Context(), Alone, "payments", p, f, slog.New(slog.DiscardHandler))
 	must(t, err)
 	if f.format != 0 {
 		must(t, f.service.markFormat(t.Context(), compactFormat))

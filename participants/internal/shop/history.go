@@ -115,8 +115,11 @@ func isPay(e event) bool           { return e.Pay != nil }
 func paysReservation(e event) bool { return e.Pay != nil && e.Pay.Order != "" }
 
 // charge returns the committed payment, or the zero event. If a failover left several, it prefers one with ordinary refunds.
-// The others are duplicates.
+// The others are duplicates, and so are all if a channel has collected the order.
 func (a account) charge() (best event) {
+	if a.Collected > 0 {
+		return event{}
+	}
 	for _, e := range a.Events.where(isPay) {
 		refunds := a.refundsOf(e)
 		switch {

@@ -22,6 +22,7 @@ const (
 	kindOrder    = "order"
 	kindKey      = "key"
 	kindDeposit  = "deposit"
+	kindUses     = "uses"
 )
 
 const (

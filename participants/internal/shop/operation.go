@@ -1,11 +1,14 @@
 package shop
 
 import (
+	"crypto/rand"
 	"strconv"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/internal/slottag"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // operation is one requested change. Its JSON determines the gids, so a new field must be omitted when it is empty.
@@ -67,6 +70,10 @@ type event struct {
 	Gid     string `json:"gid"`
 	Attempt int    `json:"attempt,omitempty"`
 	Stamp   *stamp `json:"stamp,omitempty"`
+	// Denied makes the order refuse the try, so it never appears in a log; see screen.
+	Denied refusal `json:"denied,omitempty"`
+	// Imported marks a transaction of the single-region service. No coordinator knows it, and it must never be executed.
+	Imported bool `json:"imported,omitempty"`
 }
 
 // posting is the payload of every branch.
@@ -76,6 +83,9 @@ type posting struct {
 	Currency string `json:"currency,omitempty"`
 	Event    *event `json:"event,omitempty"`
 	Points   int64  `json:"points,omitempty"` // to take back
+	Uses     *uses  `json:"uses,omitempty"`
+	// State is the content of an imported account.
+	State *account `json:"state,omitempty"`
 }
 
 // step is one branch of an operation's transaction.
@@ -160,9 +170,21 @@ func (e event) transaction(participant string) client.Tx {
 	e.Gid = e.gid(participant, e.Attempt)
 	tx := client.Tx{Gid: e.Gid}
 	for i, s := range e.steps() {
-		url := "lockstep://" + participant + "/" + s.branch
-		tx.Branches = append(tx.Branches, client.Branch{ID: strconv.Itoa(i + 1), Account: s.Account, Payload: encode(s.posting),
-			Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"})
+		tx.Branches = append(tx.Branches, s.asBranch(participant, strconv.Itoa(i+1)))
+	}
+	return tx
+}
+
+func (s step) asBranch(participant, id string) client.Branch {
+	url := "lockstep://" + participant + "/" + s.branch
+	return client.Branch{ID: id, Account: s.Account, Payload: encode(s.posting), Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}
+}
+
+// newTransaction returns steps under a random gid in the slot of the first.
+func newTransaction(participant string, steps ...step) client.Tx {
+	tx := client.Tx{Gid: "{" + slottag.Of(slot.Of(steps[0].Account)) + "}" + participant + "-" + rand.Text()}
+	for i, s := range steps {
+		tx.Branches = append(tx.Branches, s.asBranch(participant, strconv.Itoa(i+1)))
 	}
 	return tx
 }

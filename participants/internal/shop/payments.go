@@ -1,7 +1,9 @@
 package shop
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -20,6 +22,9 @@ func (s *Service) Pay(ctx context.Context, in payment.Request, idempotencyKey st
 		order, err := r.read(ctx, id, append(first.accounts()[1:], key)...)
 		if err != nil {
 			return nil, err
+		}
+		if in.Risk != nil && order.format < joinedFormat {
+			return nil, cmp.Or(order.stale, invalid("risk", "it requires lockstep-participants payments with data format %d", joinedFormat))
 		}
 		if release := order.expiry(); in.Order != "" && release.due(time.Now()) {
 			if order, err = r.apply(ctx, release.operation); err != nil {
@@ -125,6 +130,9 @@ func (s *Service) Refusals(ctx context.Context, id string) ([]payment.Refusal, e
 
 // List implements payment.Backend. It reads this region's replicas.
 func (s *Service) List(ctx context.Context, f payment.Filter) (all []*payment.Payment, err error) {
+	if f.OrderNo != "" {
+		return s.listByOrderNo(ctx, f)
+	}
 	clause, args := "kind = ? AND ref > ? AND payment_state <> ''", []any{kindOrder, strings.TrimPrefix(f.After, paymentPrefix)}
 	source := s
 	if f.Merchant != "" {
@@ -143,4 +151,33 @@ func (s *Service) List(ctx context.Context, f payment.Filter) (all []*payment.Pa
 	})
 	slices.SortFunc(all, func(a, b *payment.Payment) int { return strings.Compare(a.ID, b.ID) })
 	return all[:min(len(all), f.Limit)], err
+}
+
+// listByOrderNo looks an order number up at one merchant, or at each.
+func (s *Service) listByOrderNo(ctx context.Context, f payment.Filter) (all []*payment.Payment, err error) {
+	var orders []string
+	if f.Merchant != "" {
+		orders = []string{orderID(f.Merchant, f.OrderNo)}
+	} else {
+		err = s.scan(ctx, "kind = ?", []any{kindMerchant}, func(id string, _ account) {
+			_, _, merchant := splitID(id)
+			orders = append(orders, orderID(merchant, f.OrderNo))
+		})
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the merchants: %w", err)
+	}
+	for page := range slices.Chunk(orders, 1000) {
+		found, err := s.readLocally(ctx, page)
+		if err != nil {
+			return nil, fmt.Errorf("look up the order number: %w", err)
+		}
+		for _, order := range found {
+			if p := order.State.payment(); p != nil && p.ID > f.After && (f.State == "" || p.State == f.State) {
+				all = append(all, p)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b *payment.Payment) int { return strings.Compare(a.ID, b.ID) })
+	return all[:min(len(all), f.Limit)], nil
 }

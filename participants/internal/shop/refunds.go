@@ -20,6 +20,8 @@ func (s *Service) Refund(ctx context.Context, id string, in payment.RefundReques
 		charge := order.charge()
 		switch {
 		case charge.Pay != nil:
+		case order.Collected > 0:
+			return nil, errDuplicateOrder
 		case order.payment().State != payment.Refused: // Its confirm may be in flight.
 			return nil, errBusy
 		default:

@@ -34,7 +34,7 @@ func (s *Service) replay(ctx context.Context, in replayRequest) (any, error) {
 			return nil, err
 		}
 		all := order.outcomes()
-		i := slices.IndexFunc(all, func(o *outcome) bool { return o.Gid == in.Gid && o.state == payment.Paid })
+		i := slices.IndexFunc(all, func(o *outcome) bool { return o.Gid == in.Gid && o.state == payment.Paid && !o.Imported })
 		if i < 0 {
 			return nil, payment.NewProblem("not_found", "gid", "the order has not logged a commit of this transaction; repeat the original request instead")
 		}

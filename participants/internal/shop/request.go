@@ -85,6 +85,9 @@ func (r *request) submit(ctx context.Context, op operation, key string) (*outcom
 		return nil, err
 	}
 	obstacle := r.obstacle(o)
+	if obstacle == nil {
+		obstacle = r.screen(ctx, o)
+	}
 	if op.Pay != nil && op.Sequence > 0 && obstacle == nil {
 		// Bind the key first, so that a concurrent copy of this request cannot report the previous refusal.
 		if err := r.record(ctx, o, receipt{Of: op, Gid: op.gid(r.name, o.Attempt), State: payment.Processing, Key: key}); err != nil {
@@ -158,7 +161,7 @@ func (r *request) completeCommit(ctx context.Context, o *outcome, key string) er
 
 // unconfirmed reports whether the coordinator must be asked about a commit that the order has logged.
 func (r *request) unconfirmed(o *outcome) bool {
-	return !o.complete || r.view[o.payer()].failedRegion != ""
+	return !o.Imported && (!o.complete || r.view[o.payer()].failedRegion != "")
 }
 
 func (op operation) hasReceipts() bool { return op.movesMoney() || op.Reserve != nil }

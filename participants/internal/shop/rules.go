@@ -8,7 +8,7 @@ func (a account) admit(op operation) error {
 	if err := a.conflict(op); err != nil {
 		return err
 	}
-	if a.Pending.any(op.waitsFor) {
+	if a.Pending.any(op.waitsFor) || a.Holds > 0 && op.competesWithChannels() {
 		return errBusy
 	}
 	return nil
@@ -38,6 +38,8 @@ func (r *receipt) contradicts(e event) bool {
 // conflict checks an operation against the committed events.
 func (a account) conflict(op operation) error {
 	switch {
+	case op.competesWithChannels() && a.Claims > 0 && a.Holds == 0:
+		return errDuplicateOrder
 	case op.Pay != nil:
 		return a.payConflict(op)
 	case op.Refund != nil:

@@ -14,11 +14,11 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/batching"
-	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Coordinator is the part of client.Client that the service uses.
@@ -32,8 +32,13 @@ type Coordinator interface {
 type Service struct {
 	// TargetLatency is how long an admitted request should take under overload; 0 admits every request. Set it before Handler.
 	TargetLatency time.Duration
+	// Screen returns the problem with which a new payment must be refused, or "". A repeat has the same id.
+	// It is required in the mode Joined. Set it before Handler.
+	Screen func(ctx context.Context, in payment.Request, id string) (refusal string, _ error)
 
 	name        string // in the participant registry
+	mode        Mode
+	useWrites   useWrites
 	coordinator Coordinator
 	log         *slog.Logger
 	// replicaReads serves readReplicas. Its results are shared, and must not be changed.
@@ -46,12 +51,13 @@ type Service struct {
 	accounts    *replicated.Accounts[account]
 	db          *sql.DB
 	rows        *bulk.Table
+	outbox      *outbox.Outbox // in the mode Joined
 	dialect     sqldb.Dialect
 }
 
 // New creates the tables and registers the branches with p. name is the participant's name in the registry.
-func New(ctx context.Context, name string, p *branch.Participant, c Coordinator, log *slog.Logger) (*Service, error) {
-	s := &Service{name: name, coordinator: c, participant: p, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, log: log}
+func New(ctx context.Context, mode Mode, name string, p *branch.Participant, c Coordinator, log *slog.Logger) (*Service, error) {
+	s := &Service{mode: mode, name: name, coordinator: c, participant: p, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, log: log}
 	s.mergeReplicaReads()
 	err := s.migrate(ctx)
 	if err != nil {
@@ -63,11 +69,14 @@ func New(ctx context.Context, name string, p *branch.Participant, c Coordinator,
 	for name, b := range branches {
 		replicated.Handle(s.accounts, name, b)
 	}
+	if err := s.join(ctx); err != nil {
+		return nil, err
+	}
 	if err := s.resumeFormat(ctx); err != nil {
 		return nil, err
 	}
 	p.ReportInvariants(s.invariants)
-	p.OfferFormat(format.Shop.Version, s.markFormat)
+	p.OfferFormat(mode.format().Version, s.markFormat)
 	return s, nil
 }
 

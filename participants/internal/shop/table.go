@@ -11,7 +11,6 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
-	"github.com/lockstep-tx/lockstep/region/format"
 )
 
 // Table is the service's table. A database that has it belongs to a replicated payment service.
@@ -26,7 +25,7 @@ func (s *Service) migrate(ctx context.Context) error {
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
 	}
-	return s.dialect.MigrateFormat(ctx, s.db, format.Shop,
+	return s.dialect.MigrateFormat(ctx, s.db, s.mode.format(),
 		`CREATE TABLE IF NOT EXISTS shop_account (id varchar(128) PRIMARY KEY, state `+text+` NOT NULL, kind varchar(128) NOT NULL,
 			ref varchar(128) NOT NULL, owner varchar(128) NOT NULL, payment_state varchar(16) NOT NULL, due_ms bigint NOT NULL)`,
 		`CREATE INDEX IF NOT EXISTS shop_account_ref ON shop_account (kind, ref)`,
@@ -68,6 +67,9 @@ func (s *Service) writeRows(ctx context.Context, tx *sql.Tx, accounts []replicat
 	rows := make([][]any, len(accounts))
 	for i, a := range accounts {
 		rows[i] = rowOf(a.ID, a.State, string(encode(a.State)))
+	}
+	if err := s.listEntries(ctx, tx, accounts); err != nil {
+		return err
 	}
 	return s.rows.Upsert(ctx, tx, rows)
 }

@@ -125,6 +125,10 @@ var refPattern = regexp.MustCompile(`^[0-9a-f]{28}$`)
 // readAtHome serves /lockstep/read. It returns the accounts whose home is here. For an order's ref it returns the account's id.
 func (s *Service) readAtHome(ctx context.Context, ids []string) (any, error) {
 	found := make(map[string]any, len(ids))
+	ids, err := s.answerPosted(ctx, ids, found)
+	if err != nil {
+		return nil, err
+	}
 	var accounts []string
 	for _, id := range ids {
 		if !refPattern.MatchString(id) {

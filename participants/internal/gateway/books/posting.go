@@ -1,6 +1,11 @@
 package books
 
-import "strings"
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+)
 
 // The ledger accounts. Each merchant has its own book, with one more account for each channel.
 const (
@@ -8,7 +13,11 @@ const (
 	Fees     = "fees"
 	Exchange = "exchange"
 	Payouts  = "payouts"
+	Buyers   = "buyers" // top-ups less balance payments
 )
+
+// Balance names the payments from buyers' balances in a statement.
+const Balance = "balance"
 
 // Leg is one side of a posting. A positive amount is a credit. A posting's legs sum to zero in each currency.
 type Leg struct {
@@ -47,11 +56,13 @@ func (c Counters) Balances() map[string]map[string]int64 {
 	return all
 }
 
-// Sale is a payment that a channel has collected.
+// Sale is a payment that a channel has collected. Without a Channel it was paid from a buyer's balance.
 type Sale struct {
 	Channel, Currency string
 	Amount            int64
 	Terms             Terms
+	// TopUp credits a buyer instead of the merchant, so it is not settled.
+	TopUp bool
 }
 
 // Paid returns the posting of the payment on a business day.
@@ -77,6 +88,12 @@ func (s Sale) Refunded(day string, earlier, amount int64) ([]Leg, Counters, erro
 
 func (s Sale) legs(amount, gross, fee int64) []Leg {
 	legs := []Leg{{"channel:" + s.Channel, s.Currency, -amount}}
+	switch {
+	case s.TopUp:
+		return append(legs, Leg{Buyers, s.Currency, amount})
+	case s.Channel == "":
+		legs[0].Account = Buyers
+	}
 	if s.Currency != s.Terms.Currency {
 		legs = append(legs, Leg{Exchange, s.Currency, amount}, Leg{Exchange, s.Terms.Currency, -gross})
 	}
@@ -90,8 +107,33 @@ func (s Sale) legs(amount, gross, fee int64) []Leg {
 func (s Sale) counters(day string, legs []Leg, columns map[string]int64) Counters {
 	c := Counters{}
 	c.Post(legs)
+	if s.TopUp {
+		return c
+	}
 	for column, n := range columns {
-		c[key("open", day, s.Channel, s.Currency, s.Terms.Currency, column)] = n
+		c[key("open", day, cmp.Or(s.Channel, Balance), s.Currency, s.Terms.Currency, column)] = n
 	}
 	return c
+}
+
+// FeeReturned returns the posting that gives the payment's fee back.
+func (s Sale) FeeReturned(day string) Counters {
+	return s.counters(day, s.legs(0, 0, -s.Terms.Fee), map[string]int64{"fees": -s.Terms.Fee})
+}
+
+// Add adds a multiple of another change.
+func (c Counters) Add(other Counters, times int64) {
+	for name, n := range other {
+		c[name] += n * times
+	}
+}
+
+// Legs returns one leg for each balance.
+func (c Counters) Legs() (legs []Leg) {
+	for _, name := range slices.Sorted(maps.Keys(c)) {
+		if parts := strings.Split(name, "|"); parts[0] == "balance" && c[name] != 0 {
+			legs = append(legs, Leg{parts[1], parts[2], c[name]})
+		}
+	}
+	return legs
 }

@@ -45,7 +45,7 @@ func (p Price) Check(currencies ...string) error {
 
 // Of returns the price of an amount, rounded half up.
 func (p Price) Of(amount int64, code string) int64 {
-	return (amount*p.BasisPoints+5_000)/10_000 + p.Fixed[code]
+	return amount/10_000*p.BasisPoints + (amount%10_000*p.BasisPoints+5_000)/10_000 + p.Fixed[code]
 }
 
 // Rates maps a pair such as USD/CNY to the price of one USD in CNY, as decimal text.
@@ -89,8 +89,16 @@ func Quote(amount int64, from, to string, rates Rates, fee Price) (t Terms, err 
 	return t, nil
 }
 
+// AtPar returns the terms of an amount that is settled in its own currency.
+func AtPar(amount int64, code string, fee Price) Terms {
+	return Terms{Currency: code, Rate: "1", Gross: amount, Fee: min(fee.Of(amount, code), amount)}
+}
+
 // convert rounds half up to the settlement currency's minor unit.
 func (t Terms) convert(amount int64, from string) (int64, error) {
+	if from == t.Currency {
+		return amount, nil
+	}
 	a, err := currency.NewAmountFromInt64(amount, from)
 	if err != nil {
 		return 0, err

@@ -18,7 +18,7 @@ var forms = map[string]struct {
 }{
 	"country":  {"two capital letters", regexp.MustCompile(`^([A-Z]{2})?$`).MatchString},
 	"currency": {"three capital letters", regexp.MustCompile(`^[A-Z]{3}$`).MatchString},
-	"method":   {"card, wechat or alipay", regexp.MustCompile(`^(card|wechat|alipay)$`).MatchString},
+	"method":   {"card, wechat or alipay, or balance", regexp.MustCompile(`^(balance|card|wechat|alipay)$`).MatchString},
 	"card":     {"12 to 19 digits", regexp.MustCompile(`^([0-9]{12,19})?$`).MatchString},
 	"client_ip": {"one address in its shortest lower-case form", func(text string) bool {
 		address, err := netip.ParseAddr(text)

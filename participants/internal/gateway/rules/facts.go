@@ -39,6 +39,8 @@ type Use struct {
 	Currency string `json:"currency"`
 	Count    int64  `json:"count"`
 	Amount   int64  `json:"amount"`
+	// ID lets a repeat of the payment find its entry.
+	ID string `json:"id,omitempty"`
 }
 
 // maxUses bounds a stored history.
@@ -54,7 +56,7 @@ func (h History) With(now time.Time, amount int64, currency string) History {
 			h = slices.Delete(h, i, i+1)
 		}
 	}
-	return append(h, Use{now.UnixMilli(), currency, 1, amount})
+	return append(h, Use{AtMS: now.UnixMilli(), Currency: currency, Count: 1, Amount: amount})
 }
 
 // since counts payments in all currencies and sums those in one.

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"regexp"
 	"slices"
+	"strings"
 
 	"cel.dev/cel-go/cel"
 	"cel.dev/cel-go/ext"
@@ -177,4 +178,13 @@ func (s *Set) Route(f Facts) (Route, error) {
 		return s.config.Routes[i], nil
 	}
 	return Route{}, nil
+}
+
+// Mentions reports whether a rule's text has one of some words.
+func (c Config) Mentions(words ...string) bool {
+	has := func(rule Condition) bool {
+		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(rule.When, word) })
+	}
+	return slices.ContainsFunc(c.Risk, func(r RiskRule) bool { return has(r.Condition) }) ||
+		slices.ContainsFunc(c.Routes, func(r Route) bool { return has(r.Condition) })
 }

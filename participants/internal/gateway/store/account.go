@@ -11,7 +11,7 @@ import (
 type Record struct {
 	Version int64  `json:"version,omitempty"`
 	Data    string `json:"data,omitempty"`
-	// DueMS is when the document needs background work, or 0.
+	// DueMS is when the document needs background work, or 0. A negative value lists it for operators.
 	DueMS     int64 `json:"due_ms,omitempty"`
 	CreatedMS int64 `json:"created_ms,omitempty"`
 	UpdatedMS int64 `json:"updated_ms,omitempty"`

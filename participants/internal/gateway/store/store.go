@@ -20,6 +20,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
@@ -44,11 +46,17 @@ type Store struct {
 	accounts    *replicated.Accounts[Account]
 	db          *sql.DB
 	dialect     sqldb.Dialect
+	rows        *bulk.Table
+
+	// These are nil without an Index.
+	index            Index
+	booked, verified *bulk.Table
+	Outbox           *outbox.Outbox
 }
 
-// New creates the tables and registers the branch with p.
-func New(ctx context.Context, name string, p *branch.Participant, c Coordinator) (*Store, error) {
-	s := &Store{name: name, coordinator: c, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}}
+// New creates the tables and registers the branch with p. index is nil for a gateway without balances.
+func New(ctx context.Context, name string, p *branch.Participant, c Coordinator, index Index) (*Store, error) {
+	s := &Store{name: name, index: index, coordinator: c, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}}
 	err := s.migrate(ctx)
 	if err != nil {
 		return nil, err
@@ -57,7 +65,7 @@ func New(ctx context.Context, name string, p *branch.Participant, c Coordinator)
 		return nil, err
 	}
 	replicated.Handle(s.accounts, branchName, change)
-	return s, nil
+	return s, s.openIndex(ctx, p)
 }
 
 // ID names an account. It lives in the slot of tag, which may contain only characters that are valid in a gid.
@@ -75,19 +83,31 @@ func (s *Store) Local(ctx context.Context, id string) (Account, bool, error) {
 	return s.accounts.Read(ctx, id)
 }
 
+// LocalAll is Local for many accounts, from one snapshot.
+func (s *Store) LocalAll(ctx context.Context, ids []string) (map[string]replicated.Reading[Account], error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	return s.accounts.ReadAll(ctx, ids)
+}
+
 // ReadAtHome serves /lockstep/read.
-func (s *Store) ReadAtHome(ctx context.Context, ids []string) (map[string]Account, error) {
-	found := map[string]Account{}
-	for _, id := range ids {
-		a, home, err := s.Local(ctx, id)
-		if err != nil {
-			return nil, err
+func (s *Store) ReadAtHome(ctx context.Context, keys []string) (map[string]any, error) {
+	found := map[string]any{}
+	ids, err := s.answerChanged(ctx, keys, found)
+	if err != nil {
+		return nil, err
+	}
+	local, err := s.LocalAll(ctx, ids)
+	for id, reading := range local {
+		if reading.Err != nil {
+			return nil, reading.Err
 		}
-		if home {
-			found[id] = a
+		if reading.Home {
+			found[id] = reading.State
 		}
 	}
-	return found, nil
+	return found, err
 }
 
 // Read returns accounts from their home regions, in the order of ids.
@@ -114,6 +134,11 @@ func (s *Store) Read(ctx context.Context, ids ...string) ([]Account, error) {
 
 // Commit applies all changes or none. Each call is a new transaction, so of two equal writes only one returns nil.
 func (s *Store) Commit(ctx context.Context, changes ...Change) error {
+	return s.CommitWith(ctx, nil, changes...)
+}
+
+// CommitWith is Commit with further branches at other participants. They are tried once the changes are accepted.
+func (s *Store) CommitWith(ctx context.Context, others []client.Branch, changes ...Change) error {
 	_, _, tag := Split(changes[0].Account)
 	tx := client.Tx{Gid: "{" + tag + "}" + s.name + "-" + rand.Text(), Options: client.Options{Durability: client.Global, Timeout: 15 * time.Second}}
 	url := "lockstep://" + s.name + "/" + branchName
@@ -122,6 +147,13 @@ func (s *Store) Commit(ctx context.Context, changes ...Change) error {
 		if i > 0 && c.Write != nil { // Writers that lock in order do not abort each other.
 			b.After = []string{strconv.Itoa(i)}
 		}
+		tx.Branches = append(tx.Branches, b)
+	}
+	for _, b := range others {
+		for _, own := range tx.Branches[:len(changes)] {
+			b.After = append(b.After, own.ID)
+		}
+		b.ID = strconv.Itoa(len(tx.Branches) + 1)
 		tx.Branches = append(tx.Branches, b)
 	}
 	for {

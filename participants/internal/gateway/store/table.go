@@ -8,6 +8,7 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -17,43 +18,63 @@ func (s *Store) migrate(ctx context.Context) error {
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
 	}
-	return s.dialect.MigrateFormat(ctx, s.db, format.Gateway,
+	s.rows = s.bulkTable("gateway_record", "id", "state", "kind", "due_ms", "created_ms", "updated_ms")
+	newest := format.Gateway
+	if s.index != nil {
+		newest = format.JoinedGateway
+	}
+	return s.dialect.MigrateFormat(ctx, s.db, newest,
 		`CREATE TABLE IF NOT EXISTS gateway_record (id varchar(128) PRIMARY KEY, state `+text+` NOT NULL, kind varchar(128) NOT NULL,
 			due_ms bigint NOT NULL, created_ms bigint NOT NULL, updated_ms bigint NOT NULL)`,
 		`CREATE INDEX IF NOT EXISTS gateway_record_kind ON gateway_record (kind, updated_ms)`,
 		`CREATE INDEX IF NOT EXISTS gateway_record_due ON gateway_record (due_ms)`)
 }
 
+func (s *Store) bulkTable(name string, columns ...string) *bulk.Table {
+	dialect := bulk.Dialect{PostgreSQL: s.dialect.Dialect == barrier.PostgreSQL, MySQL: s.dialect.Dialect == barrier.MySQL}
+	return &bulk.Table{Dialect: dialect, Name: name, Columns: columns, KeyColumns: 1}
+}
+
 func (s *Store) table() replicated.Table[Account] {
-	write := func(statement string) func(context.Context, *sql.Tx, string, Account) error {
-		statement = s.dialect.Q(statement)
-		return func(ctx context.Context, tx *sql.Tx, id string, a Account) error {
-			kind, _, _ := Split(id)
-			_, err := tx.ExecContext(ctx, statement, encode(a), kind, a.DueMS, a.CreatedMS, a.UpdatedMS, id)
-			return err
-		}
-	}
 	return replicated.Table[Account]{
-		Name: "gateway", ListQuery: "SELECT id FROM gateway_record", OpenOnUse: true, RequireComplete: true, Read: s.readRow,
-		Insert: write("INSERT INTO gateway_record (state, kind, due_ms, created_ms, updated_ms, id) VALUES (?, ?, ?, ?, ?, ?)"),
-		Update: write("UPDATE gateway_record SET state = ?, kind = ?, due_ms = ?, created_ms = ?, updated_ms = ? WHERE id = ?"),
+		Name: "gateway", ListQuery: "SELECT id FROM gateway_record", OpenOnUse: true, RequireComplete: true, ReadAll: s.readRows, WriteAll: s.writeRows,
 	}
 }
 
-func (s *Store) readRow(ctx context.Context, tx *sql.Tx, id string) (a Account, err error) {
-	var state []byte
-	var storedKind string
-	var due, created, updated int64
-	err = tx.QueryRowContext(ctx, s.dialect.Q("SELECT state, kind, due_ms, created_ms, updated_ms FROM gateway_record WHERE id = ?"), id).
-		Scan(&state, &storedKind, &due, &created, &updated)
+func (s *Store) writeRows(ctx context.Context, tx *sql.Tx, accounts []replicated.Row[Account]) error {
+	rows := make([][]any, len(accounts))
+	for i, a := range accounts {
+		kind, _, _ := Split(a.ID)
+		rows[i] = []any{a.ID, encode(a.State), kind, a.State.DueMS, a.State.CreatedMS, a.State.UpdatedMS}
+	}
+	if err := s.writeIndex(ctx, tx, accounts); err != nil {
+		return err
+	}
+	return s.rows.Upsert(ctx, tx, rows)
+}
+
+func (s *Store) readRows(ctx context.Context, tx *sql.Tx, ids []string) (map[string]Account, error) {
+	found := make(map[string]Account, len(ids))
+	query := "SELECT id, state, kind, due_ms, created_ms, updated_ms FROM gateway_record WHERE id " + bulk.Keys
+	err := bulk.Select(ctx, tx, s.rows, query, nil, ids, func(rows *sql.Rows) error {
+		var id, storedKind string
+		var state sql.RawBytes
+		var due, created, updated int64
+		if err := rows.Scan(&id, &state, &storedKind, &due, &created, &updated); err != nil {
+			return err
+		}
+		var a Account
+		kind, _, _ := Split(id)
+		if json.Unmarshal(state, &a) != nil || storedKind != kind || due != a.DueMS || created != a.CreatedMS || updated != a.UpdatedMS {
+			a.Altered = true
+		}
+		found[id] = a
+		return nil
+	})
 	if err != nil {
-		return a, err
+		return nil, err
 	}
-	kind, _, _ := Split(id)
-	if json.Unmarshal(state, &a) != nil || storedKind != kind || due != a.DueMS || created != a.CreatedMS || updated != a.UpdatedMS {
-		a.Altered = true
-	}
-	return a, nil
+	return found, s.checkIndex(ctx, tx, found)
 }
 
 // Scan visits this region's rows that match a SQL clause, homes and replicas alike. visit must not use the store.

@@ -1,0 +1,166 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+)
+
+type paymentsCmd struct {
+	Coordinator   string   `help:"gRPC address of a coordinator in this region. Without it, the service runs its own under --data-dir." placeholder:"ADDRESS"`
+	DB            []string `help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:DIR. Repeat it to spread the balances over several, always in the same order." name:"db" sep:"none" env:"LOCKSTEP_PARTICIPANTS_DB"`
+	Listen        string   `help:"Private address: the balance API, the operator routes and --participant. An address off loopback requires --tls-cert." default:"127.0.0.1:36800"`
+	GatewayListen string   `help:"Private address of --gateway-participant. Required with --coordinator." placeholder:"ADDRESS"`
+	PublicListen  string   `help:"Address for merchants and channel callbacks. An address off loopback requires --public-cert." placeholder:"ADDRESS"`
+	Channels      string   `help:"File with the channel accounts and their keys." placeholder:"FILE"`
+	Mappings      string   `help:"Directory with each channel's statement mapping, recon-NAME.yaml. Defaults to that of --channels." placeholder:"DIR"`
+	SigningKey    string   `help:"Ed25519 private key in PEM that signs messages and notifications. Use the same key in every region." placeholder:"FILE"`
+	RegionsFile   string   `help:"Regions file. Subscribers' topics are in the Kafka of its --region." placeholder:"FILE"`
+	Region        string   `help:"This region's name. The embedded coordinator's defaults to east." placeholder:"NAME"`
+
+	Participant        string `help:"The name under which the balances are registered. It must never change." default:"payments"`
+	GatewayParticipant string `help:"The name under which the channel payments and books are registered. It must never change." default:"gateway"`
+	Schema             string `help:"Schema of the balances' barrier. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
+	GatewayDB          string `help:"The --db of an existing gateway. Defaults to the first --db." name:"gateway-db" env:"LOCKSTEP_GATEWAY_DB" placeholder:"URL"`
+	GatewaySchema      string `help:"The --barrier-schema of an existing gateway." name:"gateway-barrier-schema" placeholder:"NAME"`
+
+	Clean         []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`
+	TargetLatency time.Duration `help:"Under overload, refuse with 503 the balance requests that would take longer than about this. 0 admits all." default:"1.5s"`
+	DrainLimit    time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
+
+	Embedded embeddedFlags    `embed:"" group:"Without --coordinator"`
+	Public   publicFlags      `embed:""`
+	Listener listenerFlags    `embed:""`
+	Upstream coordinatorFlags `embed:""`
+}
+
+// Validate requires TLS off loopback.
+func (c *paymentsCmd) Validate() error {
+	switch embedded := c.Coordinator == ""; {
+	case embedded && (c.Listener.Cert != "" || c.Upstream.usesTLS() || c.RegionsFile != ""):
+		return errors.New("--tls-cert, --regions-file and TLS to a coordinator require --coordinator; the embedded one serves only loopback")
+	case !embedded && (len(c.DB) == 0 || c.GatewayListen == ""):
+		return errors.New("--coordinator requires --db and --gateway-listen")
+	case !embedded && (c.RegionsFile == "") != (c.Region == ""):
+		return errors.New("give --regions-file and --region together")
+	case !embedded && c.PublicListen != "" && c.SigningKey == "":
+		return errors.New("--public-listen requires --signing-key")
+	case c.Channels != "" && c.PublicListen == "":
+		return errors.New("--channels requires --public-listen")
+	case strings.HasSuffix(c.Listen, ":0") || strings.HasSuffix(c.GatewayListen, ":0"):
+		return errors.New("--listen and --gateway-listen need fixed ports, because coordinators call them")
+	case c.Listener.AnonymousTries:
+		return errors.New("--anonymous-tries does not apply: only coordinators send this service's tries")
+	case c.Participant == c.GatewayParticipant:
+		return errors.New("--participant and --gateway-participant must differ")
+	case c.TargetLatency < 0:
+		return errors.New("--target-latency must not be negative")
+	case len(c.DB) > 0 && c.sharesBarrier():
+		return errors.New("--gateway-db and --db would share one barrier; omit --gateway-db, or give each its own barrier schema")
+	}
+	return cmp.Or(
+		checkName("--participant", c.Participant), checkName("--gateway-participant", c.GatewayParticipant), c.Public.validate(c.PublicListen),
+		c.Listener.validate(c.Listen), c.Listener.validate(cmp.Or(c.GatewayListen, c.Listen)), c.Upstream.validate(c.Coordinator, c.Clean),
+	)
+}
+
+// gatewayDatabase returns where the gateway's tables are. Two participants in one database need a barrier each.
+func (c *paymentsCmd) gatewayDatabase() (address, schema string) {
+	if c.GatewayDB != "" || strings.HasPrefix(c.DB[0], "sqlite:") {
+		return cmp.Or(c.GatewayDB, partOf(c.DB[0], "gateway")), c.GatewaySchema
+	}
+	return c.DB[0], cmp.Or(c.GatewaySchema, cmp.Or(c.Schema, barrier.DefaultSchema)+"_gateway")
+}
+
+func (c *paymentsCmd) sharesBarrier() bool {
+	address, schema := c.gatewayDatabase()
+	same := func(db string) bool { return partOf(db, "merchant") == address }
+	return cmp.Or(schema, barrier.DefaultSchema) == cmp.Or(c.Schema, barrier.DefaultSchema) && slices.ContainsFunc(c.DB, same)
+}
+
+// Run serves until ctx ends.
+func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
+	c.Listener.CoordinatorTries = c.Listener.Cert != ""
+	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
+		return err
+	}
+	set := &assembly{upstream: &c.Upstream, clean: c.Clean, log: log}
+	defer func() { err = errors.Join(err, set.close()) }()
+	var own *embedded
+	if c.Coordinator == "" {
+		if own, err = prepareEmbedded(c, set); err != nil {
+			return fmt.Errorf("--data-dir %s: %w", c.Embedded.DataDir, err)
+		}
+	}
+	config, err := c.readFiles(set)
+	if err := errors.Join(err, set.dial(c.Coordinator)); err != nil {
+		return err
+	}
+	service, err := c.open(ctx, set, config)
+	if err != nil {
+		return err
+	}
+	all := newServers(service, log)
+	set.onClose(all.close)
+	err = errors.Join(
+		all.startPublic(&c.Public, c.PublicListen, ""),
+		all.startPrivate(&c.Listener, "--gateway-listen", c.GatewayListen, "", service.Handler(), gateway.OperatorPaths),
+		all.startPrivate(&c.Listener, "--listen", c.Listen, "", service.JoinedHandler(), slices.Concat(apiPaths, gateway.JoinedPaths)),
+	)
+	if err == nil && own != nil {
+		err = own.start(ctx, all.fail)
+	}
+	if err != nil {
+		return err
+	}
+	set.run(ctx, func(ctx context.Context) { service.Balances.Settle(ctx, time.Second) })
+	return all.wait(ctx, c.DrainLimit)
+}
+
+func (c *paymentsCmd) readFiles(set *assembly) (gateway.Config, error) {
+	config, err := set.gatewayConfig(c.GatewayParticipant, c.Channels, c.SigningKey)
+	if err != nil {
+		return config, err
+	}
+	config.Mappings = map[string]*channelfile.Mapping{}
+	for _, name := range slices.Sorted(maps.Keys(config.Channels)) {
+		config.Mappings[name], err = channelfile.LoadMapping(filepath.Join(cmp.Or(c.Mappings, filepath.Dir(c.Channels)), "recon-"+name+".yaml"))
+		if err != nil {
+			return config, fmt.Errorf("--mappings: day end needs the layout of channel %s's statements: %w", name, err)
+		}
+	}
+	if c.RegionsFile == "" {
+		return config, nil
+	}
+	writer, err := newPublisher(c.RegionsFile, c.Region, set.log)
+	if err == nil {
+		set.onClose(writer.Close)
+		config.Publish = writer.publish
+	}
+	return config, err
+}
+
+// open migrates the databases.
+func (c *paymentsCmd) open(ctx context.Context, set *assembly, config gateway.Config) (_ *gateway.Service, err error) {
+	if err := makeDirectories(c.DB); err != nil {
+		return nil, err
+	}
+	if config.Balances, err = set.openBalances(ctx, shop.Joined, c.Participant, c.Schema, c.DB); err != nil {
+		return nil, err
+	}
+	config.Balances.TargetLatency = c.TargetLatency
+	address, schema := c.gatewayDatabase()
+	return set.openGateway(ctx, config, address, schema)
+}

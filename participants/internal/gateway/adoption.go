@@ -1,0 +1,71 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+)
+
+// adoption is an operator's confirmation that a merchant's earlier balance income is still owed. While it is not done,
+// the merchant's home lists all of its orders again. Booking skips those that it has.
+type adoption struct {
+	Merchant string    `json:"merchant"`
+	By       string    `json:"by"`
+	Reason   string    `json:"reason"`
+	At       time.Time `json:"at"`
+	After    string    `json:"after,omitempty"`
+	Done     bool      `json:"done"`
+}
+
+func (a *adoption) due(updated time.Time) time.Time {
+	if a.Done {
+		return time.Time{}
+	}
+	return updated
+}
+
+func (s *Service) postAdoption(r *http.Request) (any, error) {
+	in, err := jsonapi.Decode[struct {
+		Reason string `json:"reason"`
+	}](r.Body)
+	if err := cmp.Or(err, checkText("reason", strings.TrimSpace(in.Reason), 1, 200)); err != nil {
+		return nil, err
+	}
+	name := r.PathValue("id")
+	if err := checkText("id", name, 1, 64); err != nil {
+		return nil, err
+	}
+	if currency, _, err := s.Balances.Income(r.Context(), name); currency == "" || err != nil {
+		return nil, cmp.Or(err, notFound("the balance account of merchant", name))
+	}
+	confirmed, err := update(r.Context(), s, store.ID(kindAdoption, "", merchantID(name)), func(a *adoption) error {
+		if a.Merchant == "" { // The first confirmation is the audit.
+			*a = adoption{Merchant: name, By: operatorOf(r), Reason: in.Reason, At: s.clock()}
+		}
+		a.After = ""
+		a.Done = false
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	s.Log.Warn("an operator confirmed a merchant's earlier income", "merchant", name, "by", operatorOf(r), "reason", in.Reason)
+	return withStatus(http.StatusAccepted, confirmed), nil
+}
+
+func (s *Service) continueAdoption(ctx context.Context, account string, stored store.Account) error {
+	a, err := decode[*adoption](stored)
+	if err != nil {
+		return err
+	}
+	if a.After, err = s.Balances.Relist(ctx, a.Merchant, a.After); err != nil {
+		return err
+	}
+	a.Done = a.After == ""
+	return s.store.Commit(ctx, s.write(account, stored, a))
+}

@@ -1,0 +1,257 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
+	"github.com/lockstep-tx/lockstep/participants/money"
+)
+
+// This file moves durable payments and refunds from the outboxes into batches. One global transaction writes a merchant's next batch,
+// adds its postings to the book, and creates its deliveries. A balance payment's fee is therefore decided once, whichever
+// regions have committed the payment.
+//
+// No entry is booked twice:
+//  1. The book counts the merchant's batches, and a batch commits only by replacing the version of the book that was read first.
+//  2. After reading the book, this region checks that it has every one of those batches.
+//  3. A batch and its rows in gateway_booked are written together. They are looked up after that check, so an entry that is not found
+//     is in none of those batches. A later batch has changed the book, and makes the commit fail.
+//
+// No entry is lost: every region lists it when it writes the order, and removes it only when it finds it booked.
+// Whichever region is the merchant's home books it.
+
+const (
+	bookingPage   = 4000
+	bookingAtOnce = 16
+	// maxBatchBytes keeps a batch within a transaction's default payload limit, also when it is quoted.
+	maxBatchBytes = 150 << 10
+	// A round is followed by a pause for each merchant that it has booked, so that batches grow with the load.
+	pausePerMerchant                 = 300 * time.Millisecond
+	minBookingPause, maxBookingPause = time.Second, 15 * time.Second
+)
+
+// ledger is one merchant's part of a round.
+type ledger struct {
+	id, name string // here and in the outbox
+	account  store.Account
+	head     book
+	// ready means that this region is the book's home and has all of its batches.
+	ready   bool
+	entries []entry
+}
+
+// entry is a message with the change to the book that it still needs.
+type entry struct {
+	message
+	posting books.Counters
+	income  int64
+}
+
+func (s *Service) eachOutbox(visit func(*outbox.Outbox) error) error {
+	if s.Balances == nil {
+		return nil
+	}
+	return errors.Join(s.Balances.EachOutbox(visit), visit(s.store.Outbox))
+}
+
+// bookOnce goes through the outboxes, and returns the pause before the next round.
+func (s *Service) bookOnce(ctx context.Context) (time.Duration, error) {
+	j, err := s.joined(ctx)
+	if j == nil {
+		return minBookingPause, err
+	}
+	s.booking.Lock()
+	defer s.booking.Unlock()
+	var pause time.Duration
+	err = s.eachOutbox(func(list *outbox.Outbox) (failures error) {
+		for after := (outbox.Item{}); ; {
+			page, err := list.Page(ctx, after, bookingPage)
+			if err != nil || len(page) == 0 {
+				return errors.Join(failures, err)
+			}
+			merchants, err := s.bookPage(ctx, j, list, page)
+			failures = cmp.Or(failures, err)
+			pause += time.Duration(merchants) * pausePerMerchant
+			if len(page) < bookingPage {
+				return failures
+			}
+			after = page[len(page)-1]
+		}
+	})
+	return min(max(pause, minBookingPause), maxBookingPause), err
+}
+
+// bookPage returns the number of merchants that had something to book.
+func (s *Service) bookPage(ctx context.Context, j *joining, list *outbox.Outbox, page []outbox.Item) (merchants int, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, taskTimeout)
+	defer cancel()
+	ledgers, err := s.openLedgers(ctx, page)
+	if err != nil {
+		return 0, err
+	}
+	open, err := s.dropBooked(ctx, j, list, page)
+	open = slices.DeleteFunc(open, func(item outbox.Item) bool { return !ledgers[item.Merchant].ready })
+	if err != nil || len(open) == 0 {
+		return 0, err
+	}
+	c, err := s.currentSettings(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if list == s.store.Outbox {
+		err = s.addChannelEntries(ctx, ledgers, open)
+	} else {
+		err = s.addBalanceEntries(ctx, j, c, ledgers, open)
+	}
+	var commits errgroup.Group
+	commits.SetLimit(bookingAtOnce)
+	for _, l := range ledgers {
+		if len(l.entries) > 0 {
+			merchants++
+			commits.Go(func() error { return s.commitBatches(ctx, c, l) })
+		}
+	}
+	return merchants, errors.Join(err, commits.Wait())
+}
+
+// openLedgers takes steps 1 and 2. Replicas do so too, so that a new home has little left to check.
+func (s *Service) openLedgers(ctx context.Context, page []outbox.Item) (map[string]*ledger, error) {
+	ledgers := map[string]*ledger{}
+	var ids, accounts []string
+	for _, item := range page {
+		if ledgers[item.Merchant] == nil {
+			l := &ledger{id: merchantID(item.Merchant), name: item.Merchant}
+			ledgers[l.name] = l
+			ids = append(ids, l.id)
+			accounts = append(accounts, bookAccount(l.id))
+		}
+	}
+	found, err := s.store.LocalAll(ctx, accounts)
+	if err != nil {
+		return nil, fmt.Errorf("read %d books: %w", len(accounts), err)
+	}
+	want := map[string]int64{}
+	for _, l := range ledgers {
+		reading := found[bookAccount(l.id)]
+		l.account = reading.State
+		l.head, err = decode[book](l.account)
+		if err = errors.Join(err, reading.Err); err != nil {
+			s.Log.Warn("a merchant's book cannot be read; run lockstep drift run", "merchant", l.name, "err", err)
+			continue
+		}
+		l.ready = reading.Home && l.account.Pending == 0
+		want[l.id] = l.head.Batches
+	}
+	have, err := s.verifyBatches(ctx, ids, want)
+	for _, l := range ledgers {
+		l.ready = l.ready && have[l.id] >= l.head.Batches
+	}
+	return ledgers, err
+}
+
+// verifyBatches returns how many of each merchant's first batches this region has. It consumes want.
+func (s *Service) verifyBatches(ctx context.Context, merchants []string, want map[string]int64) (map[string]int64, error) {
+	have, err := s.store.Verified(ctx, merchants)
+	for err == nil {
+		next := map[string]string{}
+		for id, n := range want {
+			if have[id] < n && len(next) < 100 {
+				next[batchAccount(id, have[id]+1)] = id
+			}
+		}
+		if len(next) == 0 {
+			break
+		}
+		found, readErr := s.store.LocalAll(ctx, slices.Collect(maps.Keys(next)))
+		if readErr != nil {
+			return nil, fmt.Errorf("read %d batches: %w", len(next), readErr)
+		}
+		reached := map[string]int64{}
+		for account, id := range next {
+			if found[account].Err != nil || found[account].State.Version == 0 { // Replication or drift repair will bring it.
+				delete(want, id)
+				continue
+			}
+			have[id]++
+			reached[id] = have[id]
+		}
+		err = s.store.SetVerified(ctx, reached)
+	}
+	return have, err
+}
+
+// dropBooked takes step 3, and returns the items that are left.
+func (s *Service) dropBooked(ctx context.Context, j *joining, list *outbox.Outbox, page []outbox.Item) (open []outbox.Item, _ error) {
+	ids := make([]string, len(page))
+	for i, item := range page {
+		ids[i] = item.ID
+	}
+	found, err := s.store.Booked(ctx, ids)
+	if err != nil {
+		return nil, err
+	}
+	var booked []outbox.Item
+	for _, item := range page {
+		if found[item.ID] != "" {
+			booked = append(booked, item)
+		} else if item.AtMS >= j.BookFromMS {
+			open = append(open, item)
+		}
+	}
+	if len(booked)+len(open) < len(page) {
+		err = list.DropBefore(ctx, j.BookFromMS)
+	}
+	return open, errors.Join(err, list.Remove(ctx, booked))
+}
+
+// commitBatches leaves a conflict to the next round.
+func (s *Service) commitBatches(ctx context.Context, c *settings, l *ledger) error {
+	m, err := s.merchants.get(ctx, s, merchantAccount(l.id))
+	slices.SortStableFunc(l.entries, func(a, b entry) int { return cmp.Compare(a.AtMS, b.AtMS) })
+	for err == nil && len(l.entries) > 0 {
+		b, posting := l.nextBatch()
+		head := s.write(bookAccount(l.id), l.account, l.head)
+		head.Add = posting
+		changes := []store.Change{head, s.write(batchAccount(l.id, l.head.Batches), store.Account{}, b)}
+		err = s.store.Commit(ctx, append(changes, s.newDeliveries(c, m, l, b)...)...)
+		l.account.Record = *head.Write
+	}
+	if err != nil && !errors.Is(err, store.ErrConflict) {
+		return fmt.Errorf("merchant %q: %w", l.name, err)
+	}
+	return nil
+}
+
+// nextBatch takes entries off the ledger, and counts them in its head.
+func (l *ledger) nextBatch() (b batch, posting books.Counters) {
+	posting = books.Counters{}
+	for size := 0; len(l.entries) > 0 && size < maxBatchBytes; l.entries = l.entries[1:] {
+		e := l.entries[0]
+		size += len(encode(e.message))
+		b.Messages = append(b.Messages, e.message)
+		posting.Add(e.posting, 1)
+		l.head.Income += e.income
+	}
+	l.head.Batches++
+	b.Legs = posting.Legs()
+	return b, posting
+}
+
+// addDefaultMerchant gives a merchant that has only a balance account a record without fees or keys, so that it is settled.
+func (s *Service) addDefaultMerchant(ctx context.Context, name, currency string) (*merchant, error) {
+	if books.CheckCurrency(currency) != nil { // Balance payments are settled in their own currency anyway.
+		currency = money.DefaultCurrency
+	}
+	m := &merchant{versioned: versioned{1}, PublicKeys: []string{}, Currency: currency, Alias: aliasOf(name)}
+	return m, s.store.Commit(ctx, s.write(merchantAccount(merchantID(name)), store.Account{}, m))
+}

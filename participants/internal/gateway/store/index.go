@@ -1,0 +1,147 @@
+package store
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc/status"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// Index derives lookup tables from documents. Every region writes them in the transaction that writes the document.
+type Index interface {
+	// Booked returns the ids of the entries that a document has booked. They never change.
+	Booked(account string, r Record) []string
+	// Unbooked returns the entries that a document wants booked.
+	Unbooked(account string, r Record) []outbox.Item
+}
+
+func (s *Store) openIndex(ctx context.Context, p *branch.Participant) error {
+	if s.index == nil {
+		return nil
+	}
+	s.booked = s.bulkTable("gateway_booked", "id", "account")
+	s.verified = s.bulkTable("gateway_verified", "merchant", "batches")
+	err := s.dialect.Migrate(ctx, s.db,
+		"CREATE TABLE IF NOT EXISTS gateway_booked (id varchar(64) PRIMARY KEY, account varchar(128) NOT NULL)",
+		"CREATE TABLE IF NOT EXISTS gateway_verified (merchant varchar(64) PRIMARY KEY, batches bigint NOT NULL)")
+	if err != nil {
+		return fmt.Errorf("create the booking tables: %w", err)
+	}
+	if s.Outbox, err = outbox.Open(ctx, s.db, s.dialect, "gateway_outbox"); err != nil {
+		return err
+	}
+	marker := sqlformat.Table{DB: s.db, Name: "lockstep_format", PostgreSQL: s.rows.PostgreSQL, MySQL: s.rows.MySQL}
+	p.OfferFormat(format.JoinedGateway.Version, func(ctx context.Context, _ int) error {
+		if err := marker.Raise(ctx, format.JoinedGateway); err != nil {
+			return err
+		}
+		return s.accounts.Compact(ctx)
+	})
+	if err := marker.Check(ctx, format.Gateway); !errors.Is(err, format.ErrNewer) {
+		return err
+	}
+	return s.accounts.Compact(ctx)
+}
+
+// IsJoined reports whether the deployment has switched to the data format in which every process has an Index.
+func (s *Store) IsJoined(ctx context.Context, anyAccount string) (bool, error) {
+	values, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: []string{anyAccount}})
+	if err != nil {
+		return false, fmt.Errorf("%w: %s", ErrUnavailable, status.Convert(err).Message())
+	}
+	return len(values) > 0 && int(values[0].GetFormat()) >= format.JoinedGateway.Version, nil
+}
+
+func (s *Store) writeIndex(ctx context.Context, tx *sql.Tx, accounts []replicated.Row[Account]) error {
+	if s.index == nil {
+		return nil
+	}
+	var booked [][]any
+	var unbooked []outbox.Item
+	for _, a := range accounts {
+		for _, id := range s.index.Booked(a.ID, a.State.Record) {
+			booked = append(booked, []any{id, a.ID})
+		}
+		unbooked = append(unbooked, s.index.Unbooked(a.ID, a.State.Record)...)
+	}
+	if _, err := s.booked.InsertNew(ctx, tx, booked); err != nil {
+		return err
+	}
+	return s.Outbox.Add(ctx, tx, unbooked)
+}
+
+// checkIndex marks the documents that have lost a row of gateway_booked, so that drift reports and rewrites them.
+func (s *Store) checkIndex(ctx context.Context, tx *sql.Tx, accounts map[string]Account) error {
+	if s.index == nil {
+		return nil
+	}
+	want := map[string]string{}
+	for account, a := range accounts {
+		for _, id := range s.index.Booked(account, a.Record) {
+			want[id] = account
+		}
+	}
+	found, err := s.lookUp(ctx, tx, slices.Collect(maps.Keys(want)))
+	for id, account := range want {
+		if found[id] == "" {
+			a := accounts[account]
+			a.Altered = true
+			accounts[account] = a
+		}
+	}
+	return err
+}
+
+// Booked returns the document in this region that has booked each id. It omits the other ids.
+func (s *Store) Booked(ctx context.Context, ids []string) (map[string]string, error) {
+	return s.lookUp(ctx, barrier.Reading(s.db), ids)
+}
+
+func (s *Store) lookUp(ctx context.Context, q bulk.Querier, ids []string) (map[string]string, error) {
+	return selectPairs[string](ctx, q, s.booked, ids)
+}
+
+// Verified returns how many of each merchant's first batches this region is known to have.
+func (s *Store) Verified(ctx context.Context, merchants []string) (map[string]int64, error) {
+	return selectPairs[int64](ctx, barrier.Reading(s.db), s.verified, merchants)
+}
+
+// SetVerified stores those numbers. One that is too low only repeats a check.
+func (s *Store) SetVerified(ctx context.Context, batches map[string]int64) error {
+	var rows [][]any
+	for _, merchant := range slices.Sorted(maps.Keys(batches)) {
+		rows = append(rows, []any{merchant, batches[merchant]})
+	}
+	return sqldb.InTx(ctx, s.db, func(tx *sql.Tx) error { return s.verified.Upsert(ctx, tx, rows) })
+}
+
+func selectPairs[V any](ctx context.Context, q bulk.Querier, t *bulk.Table, keys []string) (map[string]V, error) {
+	found := map[string]V{}
+	query := "SELECT " + strings.Join(t.Columns, ", ") + " FROM " + t.Name + " WHERE " + t.Columns[0] + " " + bulk.Keys
+	err := bulk.Select(ctx, q, t, query, nil, keys, func(rows *sql.Rows) error {
+		var key string
+		var value V
+		err := rows.Scan(&key, &value)
+		found[key] = value
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", t.Name, err)
+	}
+	return found, nil
+}

@@ -1,0 +1,105 @@
+// Package outbox lists the payments and refunds that may still need booking (docs/adr/0014-one-payment-service.md).
+//
+// Each region derives its own list from the accounts that it writes, as home or replica. A row is only a hint:
+// amounts come from the account, and adding a row again books nothing twice.
+package outbox
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"math"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+)
+
+// Item names one payment or refund, and the account that records it.
+type Item struct {
+	Merchant, ID, Account string
+	AtMS                  int64
+}
+
+// Always is an AtMS that DropBefore never reaches.
+const Always = math.MaxInt64
+
+// Outbox is one table. It is safe for concurrent use.
+type Outbox struct {
+	db      *sql.DB
+	dialect sqldb.Dialect
+	table   *bulk.Table
+}
+
+// Open creates the table if it is missing.
+func Open(ctx context.Context, db *sql.DB, d sqldb.Dialect, table string) (*Outbox, error) {
+	err := d.Migrate(ctx, db, "CREATE TABLE IF NOT EXISTS "+table+` (merchant varchar(64) NOT NULL, id varchar(64) NOT NULL,
+		account varchar(128) NOT NULL, at_ms bigint NOT NULL, PRIMARY KEY (merchant, id))`)
+	if err != nil {
+		return nil, fmt.Errorf("create table %s: %w", table, err)
+	}
+	dialect := bulk.Dialect{PostgreSQL: d.Dialect == barrier.PostgreSQL, MySQL: d.Dialect == barrier.MySQL}
+	return &Outbox{db, d, &bulk.Table{Dialect: dialect, Name: table, Columns: []string{"merchant", "id", "account", "at_ms"}, KeyColumns: 2}}, nil
+}
+
+func rowsOf(items []Item) (rows [][]any) {
+	for _, item := range items {
+		rows = append(rows, []any{item.Merchant, item.ID, item.Account, item.AtMS})
+	}
+	return rows
+}
+
+// Add lists items in the transaction that writes their accounts.
+func (o *Outbox) Add(ctx context.Context, tx *sql.Tx, items []Item) error {
+	_, err := o.table.InsertNew(ctx, tx, rowsOf(items))
+	return err
+}
+
+// Replace is Add in a transaction of its own. It also changes the times of listed items.
+func (o *Outbox) Replace(ctx context.Context, items []Item) error {
+	return sqldb.InTx(ctx, o.db, func(tx *sql.Tx) error { return o.table.Upsert(ctx, tx, rowsOf(items)) })
+}
+
+// Remove takes items off the list.
+func (o *Outbox) Remove(ctx context.Context, items []Item) error {
+	if len(items) == 0 {
+		return nil
+	}
+	keys := make([][]any, len(items))
+	for i, item := range items {
+		keys[i] = []any{item.Merchant, item.ID}
+	}
+	return sqldb.InTx(ctx, o.db, func(tx *sql.Tx) error {
+		_, err := o.table.Delete(ctx, tx, o.table.Columns[:2], keys)
+		return err
+	})
+}
+
+// DropBefore removes the items from before a time.
+func (o *Outbox) DropBefore(ctx context.Context, atMS int64) error {
+	if _, err := o.db.ExecContext(ctx, o.dialect.Q("DELETE FROM "+o.table.Name+" WHERE at_ms < ?"), atMS); err != nil {
+		return fmt.Errorf("delete from %s: %w", o.table.Name, err)
+	}
+	return nil
+}
+
+// Count returns the number of items.
+func (o *Outbox) Count(ctx context.Context) (n int, err error) {
+	err = barrier.Reading(o.db).QueryRowContext(ctx, "SELECT count(*) FROM "+o.table.Name).Scan(&n)
+	return n, err
+}
+
+// Page returns up to limit items after the given one, ordered by merchant and id.
+func (o *Outbox) Page(ctx context.Context, after Item, limit int) (items []Item, _ error) {
+	query := o.dialect.Q("SELECT merchant, id, account, at_ms FROM " + o.table.Name + " WHERE (merchant, id) > (?, ?) ORDER BY merchant, id LIMIT ?")
+	err := bulk.EachRow(ctx, barrier.Reading(o.db), query, []any{after.Merchant, after.ID, limit}, func(rows *sql.Rows) error {
+		var item Item
+		err := rows.Scan(&item.Merchant, &item.ID, &item.Account, &item.AtMS)
+		items = append(items, item)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", o.table.Name, err)
+	}
+	return items, nil
+}
