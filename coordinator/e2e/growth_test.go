@@ -11,6 +11,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -18,6 +19,8 @@ import (
 	"github.com/segmentio/kafka-go"
 
 	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/payment/apitest"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -37,7 +40,10 @@ func startPayments(t *testing.T, address, ready string, args ...string) (*child,
 		response, err := http.Get("http://" + address + ready)
 		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
 	})
-	return c, &shop{t: t, base: "http://" + address, log: c.log}
+	s := &shop{t: t, base: "http://" + address, log: c.log}
+	_, document := s.raw("GET", "/v1/openapi.json", "")
+	s.document = sync.OnceValues(func() (*apitest.Document, error) { return apitest.Parse([]byte(document)) })
+	return c, s
 }
 
 // answers repeats a request until its answer has a text.
@@ -141,5 +147,16 @@ func TestASingleRegionServiceIsImportedAndGrowsIntoTwoRegions(t *testing.T) {
 	west.answers("POST", "/merchants/shop/earlier-income", `{"reason":"never paid out"}`, "202")
 	east.answers("GET", "/merchants/shop/balances", "", `"merchant":{"CNY":350}},"last_cycle":"","unbooked":0`)
 	runCLI(t, 0, "", "drift", "verify", "--context", file)
+
+	db, _, err := sqldb.Open(t.Context(), "sqlite:"+filepath.Join(dir, "west", "gateway.db"))
+	noError(t, err)
+	_, err = db.Exec("DELETE FROM gateway_booked")
+	noError(t, err)
+	runCLI(t, 1, "batch/1", "drift", "verify", "--context", file)
+	runCLI(t, 0, "", "drift", "apply", "--context", file)
+	var booked int
+	if err := errors.Join(db.QueryRow("SELECT count(*) FROM gateway_booked").Scan(&booked), db.Close()); err != nil || booked != 4 {
+		t.Errorf("the repair restored %d of 4 index rows (%v)", booked, err)
+	}
 	process.stop()
 }

@@ -173,12 +173,6 @@ func TestANewHomeThatLacksABatchBooksNothingTwice(t *testing.T) {
 	must(t, err)
 	f.replay(isFirst)
 	f.booked(sums{"buyers": -300, "fees": 3, "merchant": 297})
-
-	_, err = f.Participant.Barrier().DB().Exec("DELETE FROM gateway_booked")
-	must(t, err)
-	if _, err := f.localBatch(t.Context(), batchAccount("shop", 1)); err == nil {
-		t.Error("a batch without its index rows passes for intact")
-	}
 }
 
 func TestEarlierIncomeWaitsForAnOperator(t *testing.T) {
