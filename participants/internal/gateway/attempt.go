@@ -48,7 +48,7 @@ func (s *Service) attempt(ctx context.Context, c *settings, seen *payment) (*pay
 		if now := s.clock(); name == "" {
 			p.stop(reasonNoChannel, now)
 		} else {
-			p.Attempts = append(p.Attempts, &attempt{Channel: name, OrderID: p.nextOrderID(), State: starting, Created: now, Takeover: now.Add(c.channelTimeout() + takeoverMargin)})
+			p.addAttempt(c, name, now)
 		}
 		return nil, nil
 	})
@@ -59,6 +59,34 @@ func (s *Service) attempt(ctx context.Context, c *settings, seen *payment) (*pay
 		done(routing.ErrNotCounted)
 		return p, false, err
 	}
+	return s.begin(ctx, c, p, done)
+}
+
+func (p *payment) addAttempt(c *settings, name string, now time.Time) {
+	p.Attempts = append(p.Attempts, &attempt{Channel: name, OrderID: p.nextOrderID(), State: starting, Created: now, Takeover: now.Add(c.channelTimeout() + takeoverMargin)})
+}
+
+// chooseFirst gives a new payment its first attempt, so that one commit creates it and permits Start.
+func (s *Service) chooseFirst(c *settings, p *payment) {
+	if p.state() != processing {
+		return
+	}
+	if name, done := s.router.Choose(c.Routing, s.candidates(c, p)); name != "" {
+		p.addAttempt(c, name, s.clock())
+		p.chosen = done
+	}
+}
+
+// unchoose tells the router that Start will not be called.
+func (p *payment) unchoose() {
+	if p.chosen != nil {
+		p.chosen(routing.ErrNotCounted)
+	}
+}
+
+// begin calls Start for the attempt that this process has committed.
+func (s *Service) begin(ctx context.Context, c *settings, p *payment, done func(error)) (*payment, bool, error) {
+	name := p.last().Channel
 	result, err := s.call(ctx, c, p, channel.Channel.Start)
 	if errors.Is(err, channel.ErrNotSent) {
 		result = channel.Result{State: channel.Unavailable, Code: codeNotSent}
@@ -71,7 +99,7 @@ func (s *Service) attempt(ctx context.Context, c *settings, seen *payment) (*pay
 		s.Log.Warn("a channel did not start a payment", "payment", p.ID, "channel", name, "err", err)
 	}
 	// One payment must not stop the channel for all merchants.
-	repeated := slices.ContainsFunc(seen.Attempts, func(a *attempt) bool { return a.Channel == name })
+	repeated := slices.ContainsFunc(p.Attempts[:len(p.Attempts)-1], func(a *attempt) bool { return a.Channel == name })
 	if err != nil && (repeated || result.OrderSpecific) {
 		err = routing.ErrNotCounted
 	}

@@ -10,11 +10,12 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/rules"
+	"github.com/lockstep-tx/lockstep/participants/internal/shop"
 	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 // screen implements shop.Service.Screen. It commits nothing globally, so balance payments continue while the arbiter is down.
-func (s *Service) screen(ctx context.Context, in api.Request, id string) (refusal string, _ error) {
+func (s *Service) screen(ctx context.Context, in api.Request, id string, uses shop.Uses) (refusal string, _ error) {
 	if j, err := s.joined(ctx); j == nil {
 		return "", err
 	}
@@ -41,7 +42,7 @@ func (s *Service) screen(ctx context.Context, in api.Request, id string) (refusa
 			return "", err
 		}
 	}
-	history, err := s.countPayer(ctx, c, p, id)
+	history, err := countPayer(ctx, c, p, id, uses)
 	if err != nil {
 		return "", err
 	}
@@ -58,12 +59,12 @@ func (s *Service) screen(ctx context.Context, in api.Request, id string) (refusa
 
 // countPayer adds a payment to the history that all methods share, and returns that history up to the payment.
 // A repeat with the same id counts once. Nothing is counted while no rule reads the history.
-func (s *Service) countPayer(ctx context.Context, c *settings, p *payment, id string) (history rules.History, _ error) {
+func countPayer(ctx context.Context, c *settings, p *payment, id string, uses shop.Uses) (history rules.History, _ error) {
 	if !c.Mentions("payer_count_", "payer_amount_") {
 		return nil, nil
 	}
 	id = id[:16]
-	err := s.Balances.UpdateUses(ctx, p.Claimant, p.Request.Payer, func(stored string) (string, error) {
+	err := uses.Update(ctx, func(stored string) (string, error) {
 		history = nil
 		if err := json.Unmarshal([]byte(cmp.Or(stored, "[]")), &history); err != nil {
 			return "", fmt.Errorf("decode a payer's history: %w", err)

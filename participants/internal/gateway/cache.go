@@ -1,8 +1,11 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -11,6 +14,9 @@ import (
 
 // cacheAge is how long a process uses settings before it checks its region's database again.
 const cacheAge = time.Second
+
+// maxRefreshed bounds the documents that one query checks.
+const maxRefreshed = 200
 
 // maxStoredBytes keeps a document within a transaction's default payload limit.
 const maxStoredBytes = 400 << 10
@@ -26,6 +32,9 @@ type cache[T editable] struct {
 	parse   func(text string) (T, error)
 	mu      sync.Mutex
 	entries map[string]cached[T]
+	// used has the documents that were asked for since the last refresh. One caller refreshes them for all.
+	used       map[string]bool
+	refreshing sync.Mutex
 }
 
 type cached[T editable] struct {
@@ -35,22 +44,55 @@ type cached[T editable] struct {
 
 // get returns nil if the document does not exist.
 func (c *cache[T]) get(ctx context.Context, s *Service, id string) (none T, err error) {
+	if value, fresh := c.lookUp(id, s.now()); fresh {
+		return value, nil
+	}
+	value, err := c.refresh(ctx, s, id)
+	if err != nil || value != none {
+		return value, err
+	}
+	return c.fetch(ctx, s, id) // It may not have been replicated yet. A new database cannot tell whether it is the home.
+}
+
+func (c *cache[T]) lookUp(id string, now time.Time) (value T, fresh bool) {
 	c.mu.Lock()
+	defer c.mu.Unlock()
 	entry, known := c.entries[id]
+	if known && len(c.used) < maxRefreshed {
+		c.used[id] = true
+	}
+	return entry.value, known && now.Sub(entry.checked).Abs() < cacheAge
+}
+
+// refresh reads a document locally. The same query renews the others in use that have not changed.
+func (c *cache[T]) refresh(ctx context.Context, s *Service, id string) (none T, _ error) {
+	c.refreshing.Lock()
+	defer c.refreshing.Unlock()
+	now := s.now()
+	old, fresh := c.lookUp(id, now)
+	if fresh {
+		return old, nil
+	}
+	c.mu.Lock()
+	delete(c.used, id)
+	ids := slices.AppendSeq([]string{id}, maps.Keys(c.used))
+	clear(c.used)
 	c.mu.Unlock()
-	if known && s.now().Sub(entry.checked).Abs() < cacheAge {
-		return entry.value, nil
-	}
-	a, _, err := s.store.Local(ctx, id)
-	switch {
-	case err != nil:
+	found, err := s.store.LocalAll(ctx, ids)
+	if err := cmp.Or(err, found[id].Err); err != nil {
 		return none, err
-	case known && a.Version <= *entry.value.version():
-		return c.keep(id, entry.value, s.now()), nil
-	case a.Version == 0: // It may not have been replicated yet. A new database cannot tell whether it is the home.
-		return c.fetch(ctx, s, id)
 	}
-	return c.adopt(s, id, a)
+	c.mu.Lock()
+	for id, reading := range found {
+		if entry, known := c.entries[id]; known && reading.Err == nil && reading.State.Version <= *entry.value.version() {
+			c.entries[id] = cached[T]{entry.value, now}
+		}
+	}
+	c.mu.Unlock()
+	if old != none && found[id].State.Version <= *old.version() {
+		return old, nil
+	}
+	return c.adopt(s, id, found[id].State)
 }
 
 // fetch reads the document from its home.
@@ -81,7 +123,7 @@ func (c *cache[T]) keep(id string, value T, now time.Time) T {
 		value = entry.value
 	}
 	if c.entries == nil {
-		c.entries = map[string]cached[T]{}
+		c.entries, c.used = map[string]cached[T]{}, map[string]bool{}
 	}
 	c.entries[id] = cached[T]{value, now}
 	return value

@@ -57,7 +57,14 @@ func (s *Service) create(ctx context.Context, from caller, in paymentRequest) (p
 		if err := p.assess(c, score, histories[0], histories[1]); err != nil {
 			return err
 		}
-		return s.commitPayment(ctx, shop.Stake{}, p, append(changes, s.write(ids[0], accounts[0], p)))
+		s.chooseFirst(c, p)
+		created := s.write(ids[0], accounts[0], p)
+		if err := s.commitPayment(ctx, shop.Stake{}, p, append(changes, created)); err != nil {
+			p.unchoose()
+			return err
+		}
+		p.written = *created.Write
+		return nil
 	})
 	return p, err
 }
@@ -70,7 +77,7 @@ func (s *Service) addToHistories(ctx context.Context, c *settings, p *payment, i
 			return nil, histories, err
 		}
 		if i == 0 && subject != "" && p.Claimant != "" { // The stored history ends where the services were joined.
-			shared, err := s.countPayer(ctx, c, p, hash("use", string(encode(in))))
+			shared, err := countPayer(ctx, c, p, hash("use", string(encode(in))), s.Balances.Uses(p.Claimant, subject))
 			if err != nil {
 				return nil, histories, err
 			}
@@ -78,7 +85,7 @@ func (s *Service) addToHistories(ctx context.Context, c *settings, p *payment, i
 			continue
 		}
 		histories[i] = histories[i].With(p.Created, in.Amount, in.Currency)
-		if subject != "" {
+		if subject != "" && (p.Claimant == "" || c.Mentions("card_count_", "card_amount_")) {
 			changes = append(changes, s.write(ids[i], stored[i], histories[i]))
 		}
 	}

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -85,31 +86,40 @@ func retry(ctx context.Context, f func() error) error {
 // updatePayment applies edit to the current payment, and commits the result together with the posting that edit returns.
 // edit can run several times. If it changes nothing, nothing is written. changed is true only if this call's commit succeeded.
 func (s *Service) updatePayment(ctx context.Context, id string, edit func(*payment) (books.Counters, error)) (p *payment, changed bool, err error) {
-	account := paymentAccount(id)
-	err = retry(ctx, func() (err error) {
-		var a store.Account
-		if p, a, err = load[*payment](ctx, s, account); err != nil {
-			return err
-		} else if p == nil {
-			return notFound("payment", id)
-		}
-		before := p.stake()
-		posting, err := edit(p)
-		if err == nil {
-			err = s.skipNoticesWithoutURL(ctx, p)
-		}
-		changes := []store.Change{s.write(account, a, p)}
-		if err != nil || changes[0].Write.Data == a.Data {
+	err = retry(ctx, func() error {
+		accounts, err := s.store.Read(ctx, paymentAccount(id))
+		if err != nil {
 			return err
 		}
-		if posting != nil {
-			changes = append(changes, store.Change{Account: bookAccount(p.Merchant), Add: posting})
-		}
-		err = s.commitPayment(ctx, before, p, changes)
-		changed = err == nil
+		p, changed, err = s.editPayment(ctx, id, accounts[0], edit)
 		return err
 	})
 	return p, changed, err
+}
+
+// editPayment is one try of updatePayment, on a given version.
+func (s *Service) editPayment(ctx context.Context, id string, a store.Account, edit func(*payment) (books.Counters, error)) (*payment, bool, error) {
+	p, err := decode[*payment](a)
+	if err != nil || p == nil {
+		return nil, false, cmp.Or(err, notFound("payment", id))
+	}
+	before, notices := p.stake(), len(p.Notices)
+	posting, err := edit(p)
+	if err == nil && len(p.Notices) > notices {
+		err = s.skipNoticesWithoutURL(ctx, p)
+	}
+	changes := []store.Change{s.write(paymentAccount(id), a, p)}
+	if err != nil || changes[0].Write.Data == a.Data {
+		return p, false, err
+	}
+	if posting != nil {
+		changes = append(changes, store.Change{Account: bookAccount(p.Merchant), Add: posting})
+	}
+	if err := s.commitPayment(ctx, before, p, changes); err != nil {
+		return p, false, err
+	}
+	p.written = *changes[0].Write
+	return p, true, nil
 }
 
 // update applies edit to a document, which is the zero T if it does not exist. edit can run several times.

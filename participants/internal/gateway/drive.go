@@ -2,11 +2,13 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 )
 
 // drive advances a payment until it must wait. poll also queries an order that waits for its payer.
@@ -15,9 +17,12 @@ func (s *Service) drive(ctx context.Context, p *payment, poll bool) error {
 	for changed := true; changed; {
 		c, err := s.currentSettings(ctx)
 		if err != nil {
+			p.unchoose()
 			return err
 		}
 		switch a, now := p.last(), s.now(); {
+		case p.chosen != nil:
+			p, changed, err = s.begin(ctx, c, p, p.chosen)
 		case p.Outcome != "":
 			return s.driveRefunds(ctx, c, p)
 		case p.Stop == "" && !now.Before(p.Expires):
@@ -42,12 +47,19 @@ func (s *Service) drive(ctx context.Context, p *payment, poll bool) error {
 
 // onAttempt applies edit only if the latest attempt is still as the caller saw it.
 func (s *Service) onAttempt(ctx context.Context, seen *payment, edit func(*payment) (books.Counters, error)) (*payment, bool, error) {
-	return s.updatePayment(ctx, seen.ID, func(p *payment) (books.Counters, error) {
+	ifUnchanged := func(p *payment) (books.Counters, error) {
 		if p.Outcome != "" || p.last().OrderID != seen.last().OrderID || p.last().State != seen.last().State {
 			return nil, nil
 		}
 		return edit(p)
-	})
+	}
+	if seen.written.Version > 0 { // The commit fails if that version is outdated. Without a commit, only a read tells.
+		p, changed, err := s.editPayment(ctx, seen.ID, store.Account{Record: seen.written}, ifUnchanged)
+		if changed || errors.Is(err, store.ErrUnavailable) {
+			return p, changed, err
+		}
+	}
+	return s.updatePayment(ctx, seen.ID, ifUnchanged)
 }
 
 type channelCall func(channel.Channel, context.Context, channel.Order) (channel.Result, error)

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"crypto/ed25519"
 	"encoding/json"
 	"fmt"
@@ -180,6 +181,13 @@ func (f *fixture) after(d time.Duration) {
 	_, err := f.startDue(f.t.Context(), nil)
 	must(f.t, err)
 	f.tasks.all.Wait()
+}
+
+// visitNow is the background work of another process on one document.
+func (f *fixture) visitNow(ctx context.Context, account string) error {
+	a, _, err := f.store.Local(ctx, account)
+	must(f.t, err)
+	return f.visit(ctx, account, a)
 }
 
 // losing applies a loss to the calls named "channel method".

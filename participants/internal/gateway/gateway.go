@@ -43,15 +43,16 @@ type Config struct {
 // Service is one process of the gateway. It is safe for concurrent use.
 type Service struct {
 	Config
-	store     *store.Store
-	settings  cache[*settings]
-	merchants cache[*merchant]
-	router    routing.Router
-	tasks     tasks
-	joining   atomic.Pointer[joining]
-	booking   sync.Mutex // held during a round of booking
-	client    *http.Client
-	now       func() time.Time
+	store      *store.Store
+	settings   cache[*settings]
+	merchants  cache[*merchant]
+	router     routing.Router
+	tasks      tasks
+	commitTime atomic.Int64 // the duration of a payment's latest commit
+	joining    atomic.Pointer[joining]
+	booking    sync.Mutex // held during a round of booking
+	client     *http.Client
+	now        func() time.Time
 }
 
 // New creates the tables and registers the branch. Call Run to complete payments in the background.

@@ -8,6 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/rules"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 )
 
 // state is the state of a payment, an attempt or a refund.
@@ -67,6 +68,11 @@ type payment struct {
 	// Claimant is the merchant's id in the balance API. It is empty for a payment from before the services were joined.
 	Claimant    string       `json:"claimant,omitempty"`
 	Adjustments []adjustment `json:"adjustments,omitempty"`
+
+	// written is the version that this process has just committed, if any. The next step can start from it without a read.
+	written store.Record
+	// chosen reports the result of Start to the router. It is set only in the copy whose commit permits that call.
+	chosen func(error)
 }
 
 // risk records the risk check.

@@ -76,7 +76,7 @@ func TestAnAuthorizationThatArrivesAfterItsReversalIsVoided(t *testing.T) {
 	<-sent
 	f.want(pay, card("1", 1000, ""), 202, "starting")
 	f.clockMS.Add(time.Minute.Milliseconds())
-	must(t, f.visit(t.Context(), paymentAccount(paymentID("shop", "1"))))
+	must(t, f.visitNow(t.Context(), paymentAccount(paymentID("shop", "1"))))
 	close(release)
 	<-answered
 	f.tasks.all.Wait()

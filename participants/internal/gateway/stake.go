@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
@@ -31,13 +32,18 @@ func (p *payment) stake() shop.Stake {
 
 // commitPayment commits a payment's changes together with the change of its stake.
 func (s *Service) commitPayment(ctx context.Context, before shop.Stake, p *payment, changes []store.Change) error {
+	defer func(began time.Time) { s.commitTime.Store(int64(s.now().Sub(began))) }(s.now())
 	if p.stake() == before {
 		return s.store.Commit(ctx, changes...)
 	}
 	if s.Balances == nil {
 		return notJoined("changes to this payment")
 	}
-	err := s.store.CommitWith(ctx, s.Balances.Branches(before, p.stake()), changes...)
+	branches := s.Balances.Branches(before, p.stake())
+	if p.stake().Credit < before.Credit { // A copy of the request may have taken the money, so the payment's version is checked first.
+		branches[len(branches)-1].After = []string{"1"}
+	}
+	err := s.store.CommitWith(ctx, branches, changes...)
 	if errors.Is(err, store.ErrConflict) {
 		return cmp.Or(shop.Refusal(err), err)
 	}

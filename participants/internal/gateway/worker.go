@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ const (
 	workerTick = 250 * time.Millisecond
 	// maxTasks limits the background work of each lane. Tasks that requests start count towards it, but are never refused.
 	maxTasks    = 64
+	maxVisits   = 4 * maxTasks // in one tick
 	taskTimeout = 2 * time.Minute
 	maxBackoff  = 30 * time.Second
 )
@@ -136,27 +138,38 @@ func (s *Service) startDue(ctx context.Context, before map[string]backoff) (map[
 	if err != nil {
 		return before, err
 	}
+	// Under load a step takes longer than resumeAfter. Joining in would only make it conflict.
+	busyUntil := now.Add(-min(4*time.Duration(s.commitTime.Load()), takeoverMargin)).UnixMilli()
 	waits := map[string]backoff{}
+	var ready []string
 	for account, updatedMS := range due {
 		wait := before[account]
 		if wait.updatedMS != updatedMS {
 			wait = backoff{updatedMS: updatedMS, pause: time.Second}
 		}
-		if !now.Before(wait.next) && s.tasks.admits(account) {
-			wait.next, wait.pause = now.Add(wait.pause), min(wait.pause*3/2, maxBackoff)
-			s.start(ctx, account, func(ctx context.Context) error { return s.visit(ctx, account) })
+		if !now.Before(wait.next) && (updatedMS <= busyUntil || laneOf(account) != "") && len(ready) < maxVisits && s.tasks.admits(account) {
+			ready = append(ready, account)
 		}
 		waits[account] = wait
 	}
-	return waits, nil
+	found, err := s.store.LocalAll(ctx, ready)
+	for account, local := range found {
+		if !s.tasks.admits(account) {
+			continue
+		}
+		wait := waits[account]
+		wait.next, wait.pause = now.Add(wait.pause), min(wait.pause*3/2, maxBackoff)
+		waits[account] = wait
+		err = cmp.Or(err, local.Err)
+		if local.Home && local.State.DueMS > 0 {
+			s.start(ctx, account, func(ctx context.Context) error { return s.visit(ctx, account, local.State) })
+		}
+	}
+	return waits, err
 }
 
 // visit does the work that is due on one document.
-func (s *Service) visit(ctx context.Context, account string) error {
-	a, home, err := s.store.Local(ctx, account)
-	if err != nil || !home || a.DueMS <= 0 {
-		return err
-	}
+func (s *Service) visit(ctx context.Context, account string, a store.Account) error {
 	switch kind, _, _ := store.Split(account); kind {
 	case kindSettlement:
 		return s.notifySettlement(ctx, account, a)

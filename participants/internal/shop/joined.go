@@ -52,7 +52,9 @@ func (r *request) screen(ctx context.Context, o *outcome) error {
 	if o.Pay == nil || r.Screen == nil || order.format < joinedFormat || order.Pending.any(func(e event) bool { return e.Gid == o.Gid }) {
 		return nil
 	}
-	reason, err := r.Screen(ctx, *o.Pay, digest(o.operation))
+	history := r.Uses(o.Pay.Merchant, o.Pay.Buyer)
+	history.read = r.view
+	reason, err := r.Screen(ctx, *o.Pay, digest(o.operation), history)
 	if err != nil {
 		return inDoubt("the risk check is unavailable: %s", withoutAddresses(err.Error()))
 	}

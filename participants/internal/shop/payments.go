@@ -19,7 +19,7 @@ func (s *Service) Pay(ctx context.Context, in payment.Request, idempotencyKey st
 	id := orderID(in.Merchant, in.OrderNo)
 	key, first := keyID(id, idempotencyKey), operation{Account: id, Pay: &in}
 	return handle(ctx, s, id, func(ctx context.Context, r *request) (*payment.Payment, error) {
-		order, err := r.read(ctx, id, append(first.accounts()[1:], key)...)
+		order, err := r.read(ctx, id, append(first.accounts()[1:], key, s.usesToRead(in))...)
 		if err != nil {
 			return nil, err
 		}

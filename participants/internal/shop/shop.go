@@ -34,7 +34,7 @@ type Service struct {
 	TargetLatency time.Duration
 	// Screen returns the problem with which a new payment must be refused, or "". A repeat has the same id.
 	// It is required in the mode Joined. Set it before Handler.
-	Screen func(ctx context.Context, in payment.Request, id string) (refusal string, _ error)
+	Screen func(ctx context.Context, in payment.Request, id string, uses Uses) (refusal string, _ error)
 
 	name        string // in the participant registry
 	mode        Mode

@@ -6,9 +6,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 // This file keeps each payer's recent payments at a merchant, for the risk rules of all methods. A write replaces the version that
@@ -19,7 +21,7 @@ const (
 	// maxUsesPerWrite keeps a transaction within the default payload limit.
 	maxUsesPerWrite = 64
 	// maxUseDelay is how long a write waits for others while an earlier one is running.
-	maxUseDelay = 50 * time.Millisecond
+	maxUseDelay = 100 * time.Millisecond
 )
 
 type uses struct {
@@ -41,13 +43,36 @@ var writeUses = locking(func(a account, p posting) error {
 	}
 })
 
-// UpdateUses replaces a payer's history at a merchant. edit can run several times, and gets "" for a new payer.
-func (s *Service) UpdateUses(ctx context.Context, merchant, payer string, edit func(string) (string, error)) error {
-	id := accountID(kindUses, digest(payer), merchant)
+// Uses is a payer's history at a merchant.
+type Uses struct {
+	service *Service
+	id      string
+	read    view // may have it already
+}
+
+// Uses reads nothing yet.
+func (s *Service) Uses(merchant, payer string) Uses {
+	return Uses{s, accountID(kindUses, digest(payer), merchant), view{}}
+}
+
+// usesToRead returns the history that a payment should read with its other accounts, or "" if the rules have not needed one lately.
+func (s *Service) usesToRead(in payment.Request) string {
+	if time.Now().Unix() > s.useWrites.lastSecond.Load()+1 {
+		return ""
+	}
+	return s.Uses(in.Merchant, in.Buyer).id
+}
+
+// Update replaces the history. edit can run several times, and gets "" for a new payer.
+func (u Uses) Update(ctx context.Context, edit func(string) (string, error)) error {
+	s, id := u.service, u.id
+	s.useWrites.lastSecond.Store(time.Now().Unix())
 	for attempt := 0; ; attempt++ {
-		found, err := s.readAtItsHome(ctx, id)
-		if err != nil {
-			return err
+		err := s.load(ctx, u.read, id)
+		found := u.read[id]
+		delete(u.read, id)
+		if err := cmp.Or(err, found.stale); err != nil {
+			return asProblem(err, id)
 		}
 		data, err := edit(found.uses().Data)
 		if err != nil || data == found.uses().Data {
@@ -73,6 +98,8 @@ func (s *Service) UpdateUses(ctx context.Context, merchant, payer string, edit f
 
 // useWrites merges concurrent writes into shared transactions.
 type useWrites struct {
+	lastSecond atomic.Int64 // of an Update
+
 	mu      sync.Mutex
 	running int
 	filling map[string]*useWrite // by group

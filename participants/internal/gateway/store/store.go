@@ -137,7 +137,7 @@ func (s *Store) Commit(ctx context.Context, changes ...Change) error {
 	return s.CommitWith(ctx, nil, changes...)
 }
 
-// CommitWith is Commit with further branches at other participants. They are tried once the changes are accepted.
+// CommitWith is Commit with further branches at other participants. In their After, "1" is the first change.
 func (s *Store) CommitWith(ctx context.Context, others []client.Branch, changes ...Change) error {
 	_, _, tag := Split(changes[0].Account)
 	tx := client.Tx{Gid: "{" + tag + "}" + s.name + "-" + rand.Text(), Options: client.Options{Durability: client.Global, Timeout: 15 * time.Second}}
@@ -150,9 +150,6 @@ func (s *Store) CommitWith(ctx context.Context, others []client.Branch, changes 
 		tx.Branches = append(tx.Branches, b)
 	}
 	for _, b := range others {
-		for _, own := range tx.Branches[:len(changes)] {
-			b.After = append(b.After, own.ID)
-		}
 		b.ID = strconv.Itoa(len(tx.Branches) + 1)
 		tx.Branches = append(tx.Branches, b)
 	}
