@@ -122,7 +122,7 @@ test test-full: devctl
 # These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
 # The deployments of coordinator/e2e run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
 .PHONY: with-servers with-servers-full
-with-servers with-servers-full: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
+with-servers with-servers-full changed-with-servers: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
 with-servers: test-programs dtm-server
 	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$' $(RACE)
 	@$(GOTEST) -tags servers -short -run '^($(NORACE))$$' $(NORACE_PACKAGES)
@@ -133,6 +133,16 @@ with-servers-full: test-programs dtm-server
 	@$(RACETEST) -tags servers $(RACE)
 	@$(GOTEST) -tags servers ./coordinator/e2e
 	@$(GOTEST) -tags servers $(call except,./coordinator/e2e,-tags servers)
+
+SINCE ?= HEAD
+.PHONY: test-changed changed-with-servers
+test-changed: devctl ## the Go tests that the changes since SINCE (default: the last commit) can affect
+	@changed=$$($(GATES) changed $(SINCE)) && if [ -z "$$changed" ]; then echo "nothing has changed since $(SINCE)"; \
+	else bin/devctl run -- $(MAKE) --no-print-directory changed-with-servers CHANGED="$$(echo $$changed)"; fi
+
+changed-with-servers: test-programs dtm-server
+	@$(if $(filter-out ./coordinator/e2e,$(CHANGED)),$(GOTEST) -tags servers -short $(filter-out ./coordinator/e2e,$(CHANGED)))
+	@$(if $(filter ./coordinator/e2e,$(CHANGED)),$(GOTEST) -tags servers -short ./coordinator/e2e)
 
 # A short-lived JVM is faster without its optimizing compiler.
 MVN = MAVEN_OPTS="$${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -B -q
