@@ -36,7 +36,7 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.checkPolicy(call.Policy(), &e); err != nil {
 		return err
 	}
-	if err := a.checkBranch(e); err != nil {
+	if err := a.checkBranch(call, e); err != nil {
 		return err
 	}
 	return a.move(e, pending)
@@ -106,10 +106,13 @@ func (a *account) checkPolicy(p barrier.Policy, e *entry) error {
 }
 
 // checkBranch runs the author's Check on both the record and the row, so that an altered balance cannot be spent.
-func (a *account) checkBranch(e entry) error {
+func (a *account) checkBranch(call *barrier.Call, e entry) error {
 	h, err := a.store.handler(e.Handler)
 	if err != nil {
 		return err
+	}
+	if h.requiresGlobal() && !call.Global && !call.Apply {
+		return fmt.Errorf("%w: branch %q requires a transaction with global durability", barrier.ErrRefused, e.Handler)
 	}
 	if a.row != a.Current {
 		if err := cmp.Or(h.check(a.Current, e.Payload), h.check(a.row, e.Payload)); err != nil {

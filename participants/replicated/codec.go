@@ -26,6 +26,7 @@ type table interface {
 type handler interface {
 	accountOf(payload []byte) string
 	closes() bool
+	requiresGlobal() bool
 	// describe returns the effect and the text of a decoded payload.
 	describe(cache values, payload any) (branch.Held, string, error)
 	check(state, payload string) error
@@ -149,6 +150,8 @@ func reencode[S any](change func(*S), states []*string) error {
 }
 
 func (b Branch[S, P]) closes() bool { return b.Closes }
+
+func (b Branch[S, P]) requiresGlobal() bool { return b.RequireGlobal }
 
 func (b Branch[S, P]) effect(payload P) (branch.Held, error) {
 	effect := b.Effect(payload)

@@ -73,6 +73,8 @@ type Branch[S, P any] struct {
 	// Closes makes the branch close its account in every region. Later tries are refused, Table.Erase is applied to every copy of
 	// the state, and the other branches' payloads are deleted. This branch's payload should have no personal data.
 	Closes bool
+	// RequireGlobal refuses a try unless its transaction has global durability.
+	RequireGlobal bool
 }
 
 // Accounts are the replicated accounts of one participant. They are safe for concurrent use after all Handle calls.

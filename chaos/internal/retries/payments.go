@@ -3,6 +3,7 @@ package retries
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -18,10 +19,10 @@ import (
 // In the payment service, each wallet's id names a buyer, a merchant and that merchant's article.
 var (
 	payment = protocol{"payment", false, (*run).payOrder, func(o *order) map[string]int64 {
-		return map[string]int64{"buyer " + o.from: -o.amount, "merchant " + o.to: o.amount, "article " + o.to: -1}
+		return map[string]int64{"buyer " + o.from: -o.amount, "merchant " + o.to: o.amount, "article " + o.to: -1, booked + o.to: o.amount, announced + o.to: o.amount}
 	}}
 	refund = protocol{"refund", false, (*run).refundOrder, func(o *order) map[string]int64 {
-		return map[string]int64{"buyer " + o.from: o.amount, "merchant " + o.to: -o.amount}
+		return map[string]int64{"buyer " + o.from: o.amount, "merchant " + o.to: -o.amount, booked + o.to: -o.amount, announced + o.to: -o.amount}
 	}}
 )
 
@@ -38,17 +39,20 @@ func (o Options) payments() bool { return o.HandoverSteps || !o.Brief && !o.Disk
 func (r *run) shopURL(region int) string { return "http://" + r.shops[region].Addr }
 
 func (r *run) startShops(ctx context.Context) error {
-	addrs, err := process.FreeAddrs(len(r.shops))
-	if err != nil {
+	addrs, err := process.FreeAddrs(2 * len(r.shops))
+	keyFile := filepath.Join(r.Dir, "signing.pem")
+	if err := errors.Join(err, writeSigningKey(keyFile)); err != nil {
 		return err
 	}
+	gateways := addrs[len(r.shops):]
 	for i, region := range r.d.Regions {
 		name := "payments-" + region.Name
 		if err := os.Mkdir(filepath.Join(r.Dir, name), 0o700); err != nil {
 			return err
 		}
 		r.shops[i] = proc.NewNode(addrs[i], "http://"+addrs[i]+"/healthz", process.Spec{Name: name, Dir: r.Dir, Path: r.d.Program("lockstep-participants"),
-			Args: []string{"serve", "--replicated", "--listen", addrs[i], "--db", "sqlite:" + filepath.Join(r.Dir, name), "--coordinator", region.GRPC[0]}})
+			Args: []string{"payments", "--listen", addrs[i], "--gateway-listen", gateways[i], "--signing-key", keyFile,
+				"--db", "sqlite:" + filepath.Join(r.Dir, name), "--coordinator", region.GRPC[0]}})
 		r.closers = append(r.closers, r.shops[i].Close)
 		if err := r.shops[i].Start(ctx); err != nil {
 			return err
@@ -56,6 +60,13 @@ func (r *run) startShops(ctx context.Context) error {
 	}
 	if err := r.tool(ctx, "participant", "set", "payments", "--placement", "replicated", "--account-field", "account",
 		"--endpoint", "east="+r.shopEndpoint(ctx, east)+",west="+r.shopEndpoint(ctx, west)); err != nil {
+		return err
+	}
+	if err := r.tool(ctx, "participant", "set", "gateway", "--placement", "replicated", "--account-field", "account",
+		"--endpoint", "east=http://"+gateways[east]+",west=http://"+gateways[west]); err != nil {
+		return err
+	}
+	if err := r.subscribe(ctx); err != nil {
 		return err
 	}
 	for i, region := range r.d.Regions {

@@ -56,13 +56,14 @@ type Result struct {
 
 type run struct {
 	Options
-	d       *proc.Deployment
-	native  [2]*client.Client
-	http    *http.Client
-	points  *points
-	shops   [2]*proc.Node
-	closers []func() error
-	steps   interruptions
+	d        *proc.Deployment
+	native   [2]*client.Client
+	http     *http.Client
+	points   *points
+	shops    [2]*proc.Node
+	closers  []func() error
+	steps    interruptions
+	messages sync.Map // those of the payment service, by id
 
 	mu     sync.Mutex
 	orders []*order
@@ -85,7 +86,7 @@ func Run(ctx context.Context, d *proc.Deployment, o Options) (result Result, err
 	if err := r.connect(ctx); err != nil {
 		return result, err
 	}
-	if result.Opening, err = r.balances(ctx, west); err != nil {
+	if result.Opening, err = r.balancesAndBooks(ctx, west); err != nil {
 		return result, err
 	}
 	if err := r.incident(ctx); err != nil {
@@ -94,7 +95,7 @@ func Run(ctx context.Context, d *proc.Deployment, o Options) (result Result, err
 	balances := map[string]map[string]int64{}
 	for i, region := range d.Regions {
 		r.counts["batches"] += int64(region.Tap.Batches())
-		if balances[region.Name], err = r.balances(ctx, i); err != nil {
+		if balances[region.Name], err = r.balancesAndBooks(ctx, i); err != nil {
 			return result, err
 		}
 	}

@@ -66,7 +66,10 @@ func TestABalancePaymentThatAChannelDuplicatedIsRefundedWithItsFee(t *testing.T)
 	f.booked(sums{"buyers": -1000, "fees": 10, "merchant": 990})
 	collected := f.Balances.Branches(shop.Stake{Claimed: true}, shop.Stake{Merchant: "shop", OrderNo: "1", Claimed: true, Collected: true})
 	collected[0].ID = "1"
-	_, err := f.Execute(t.Context(), client.Tx{Gid: "{shop}from-the-other-region", Branches: collected}, client.Settled)
+	regional, err := f.Execute(t.Context(), client.Tx{Gid: "{shop}regional", Branches: collected}, client.Settled)
+	must(t, err)
+	equal(t, "a regional channel step is refused", regional.Aborted(), true)
+	_, err = f.Execute(t.Context(), client.Tx{Gid: "{shop}from-the-other-region", Branches: collected, Options: client.Options{Durability: client.Global}}, client.Settled)
 	must(t, err)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	var settler sync.WaitGroup

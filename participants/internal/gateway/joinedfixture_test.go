@@ -92,11 +92,11 @@ func (f *joinedFixture) moveToEmptyRegion() {
 	f.now = func() time.Time { return time.UnixMilli(f.clockMS.Load()) }
 }
 
-func (f *joinedFixture) callBranches(gid, op string, branches ...client.Branch) error {
+func (f *joinedFixture) callBranches(tx client.Tx, op string, branches ...client.Branch) error {
 	for _, b := range branches {
 		name, path, _ := strings.Cut(strings.TrimPrefix(b.Try, "lockstep://"), "/")
-		call := &barrier.Call{TransType: "tcc", Gid: gid, BranchID: b.ID, Op: op,
-			Fence: barrier.Fence{Slot: barrier.SlotOf(gid), Epoch: 1}, Account: barrier.Fence{Slot: barrier.SlotOf(b.Account), Epoch: 1}}
+		call := &barrier.Call{TransType: "tcc", Gid: tx.Gid, BranchID: b.ID, Op: op, Global: tx.Options.Durability == client.Global,
+			Fence: barrier.Fence{Slot: barrier.SlotOf(tx.Gid), Epoch: 1}, Account: barrier.Fence{Slot: barrier.SlotOf(b.Account), Epoch: 1}}
 		if err := f.kits[name].Call(context.Background(), "/"+strings.TrimSuffix(path, "try")+op, call, b.Payload); err != nil {
 			return err
 		}
@@ -109,7 +109,7 @@ func (f *joinedFixture) replay(match func(client.Branch) bool) {
 	for _, tx := range f.commits {
 		for _, b := range tx.Branches {
 			if match(b) {
-				must(f.t, errors.Join(f.callBranches(tx.Gid, barrier.OpTry, b), f.callBranches(tx.Gid, barrier.OpConfirm, b)))
+				must(f.t, errors.Join(f.callBranches(tx, barrier.OpTry, b), f.callBranches(tx, barrier.OpConfirm, b)))
 			}
 		}
 	}
@@ -128,13 +128,13 @@ func (f *joinedFixture) Execute(_ context.Context, tx client.Tx, _ client.Until)
 		return client.State{}, status.Error(codes.PermissionDenied, "no arbiter")
 	}
 	end, state := barrier.OpConfirm, &apipb.Transaction{Gid: tx.Gid, Phase: apipb.Phase_PHASE_COMMITTED, BegunAt: time.Now().UnixMilli(), DecidedAt: time.Now().UnixMilli()}
-	if err := f.callBranches(tx.Gid, barrier.OpTry, tx.Branches...); err != nil {
+	if err := f.callBranches(tx, barrier.OpTry, tx.Branches...); err != nil {
 		end, state.Phase, state.Reason = barrier.OpCancel, apipb.Phase_PHASE_ABORTED, err.Error()
 	} else {
 		f.commits = append(f.commits, tx)
 	}
 	f.states[tx.Gid], f.bodies[tx.Gid] = client.State{Transaction: state}, body
-	return f.states[tx.Gid], f.callBranches(tx.Gid, end, tx.Branches...)
+	return f.states[tx.Gid], f.callBranches(tx, end, tx.Branches...)
 }
 
 func (f *joinedFixture) Get(_ context.Context, gid string) (client.State, error) {

@@ -35,6 +35,7 @@ func (s *Service) join(ctx context.Context) (err error) {
 		return nil
 	}
 	for name, b := range channelBranches {
+		b.RequireGlobal = true
 		replicated.Handle(s.accounts, name, b)
 	}
 	replicated.Handle(s.accounts, branchUses, writeUses)

@@ -64,7 +64,9 @@ func New(ctx context.Context, name string, p *branch.Participant, c Coordinator,
 	if s.accounts, err = replicated.New(ctx, p, s.table()); err != nil {
 		return nil, err
 	}
-	replicated.Handle(s.accounts, branchName, change)
+	served := change
+	served.RequireGlobal = index != nil
+	replicated.Handle(s.accounts, branchName, served)
 	return s, s.openIndex(ctx, p)
 }
 

@@ -1,0 +1,91 @@
+package retries
+
+import (
+	"context"
+	"crypto/ed25519"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+)
+
+// These prefixes name a merchant's net income in its book, and in the messages that a subscriber has received.
+const (
+	booked    = "booked for "
+	announced = "announced for "
+)
+
+type paymentMessage struct {
+	ID, Type, Merchant string
+	Amount             int64
+}
+
+func writeSigningKey(path string) error {
+	der, err := x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}), 0o600)
+}
+
+// subscribe tells each region, so that neither books a payment with cached settings.
+func (r *run) subscribe(ctx context.Context) error {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		var m paymentMessage
+		if err := json.NewDecoder(req.Body).Decode(&m); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		r.messages.Store(m.ID, m)
+	}))
+	r.closers = append(r.closers, func() error { server.Close(); return nil })
+	settings := fmt.Sprintf(`{"zone":"UTC","subscribers":{"suite":{"url":%q}}}`, server.URL)
+	return eventually(ctx, func() error {
+		for region := range r.shops {
+			response, err := bench.NewHTTP(nil).Send(ctx, http.MethodPut, r.shopURL(region)+"/settings", "", settings)
+			if err != nil || response.Status != http.StatusOK {
+				return errors.Join(fmt.Errorf("PUT /settings: %s", response), err)
+			}
+		}
+		return nil
+	})
+}
+
+// balancesAndBooks adds to balances, once the region has nothing left to book or deliver.
+func (r *run) balancesAndBooks(ctx context.Context, region int) (map[string]int64, error) {
+	all, err := r.balances(ctx, region)
+	if err != nil || !r.payments() {
+		return all, err
+	}
+	return all, eventually(ctx, func() error {
+		var state struct {
+			Unbooked int
+			Messages map[string]int
+			Faults   []string
+		}
+		if err := r.call(ctx, r.shopURL(region)+"/gateway/state", nil, nil, &state); err != nil || state.Unbooked+state.Messages["pending"]+len(state.Faults) > 0 {
+			return errors.Join(fmt.Errorf("the payment service's books are not complete: %+v", state), err)
+		}
+		for _, id := range slices.Concat(r.d.Regions[east].Accounts, r.d.Regions[west].Accounts) {
+			var book struct{ Balances map[string]map[string]int64 }
+			if err := r.call(ctx, r.shopURL(region)+"/merchants/"+url.PathEscape(id)+"/balances", nil, nil, &book); err != nil {
+				return err
+			}
+			all[booked+id] = book.Balances["merchant"]["CNY"] + book.Balances["payouts"]["CNY"]
+			all[announced+id] = 0
+		}
+		for _, value := range r.messages.Range {
+			m := value.(paymentMessage)
+			all[announced+m.Merchant] += m.Amount * map[string]int64{"payment.paid": 1, "refund.refunded": -1}[m.Type]
+		}
+		return nil
+	})
+}
