@@ -70,7 +70,7 @@ function detail(context, id) {
       table(["Case", "Amount", "Time", "Record"], f.candidates.map((c) => [c.case ? h("a", { href: link("reconciliation", { id: c.case }) }, c.case) : "–",
         amount(c.amount, c.currency), time(c.at_ms), mono(c.raw ?? c.key)]))),
     card("Resolution", f.outcome && notice(f.status === "ended" ? "good" : "warn", `${sentence(f.outcome)} (${f.who})`),
-      h("div", { class: "actions" }, f.status !== "ended" && correctionButton(context, f, view.reload),
+      h("div", { class: "actions" }, f.status !== "ended" && correctionButton(context, f, () => void view.reload()),
         f.status !== "ended" && change(context, "Settle…", { click: () => settle(f, view.reload) }), manual("runbooks/day-end-differences.md"))),
   ], 10000);
   return page("Reconciliation case", [mono(id), " · ", h("a", { href: link("reconciliation") }, "All cases")], view);
