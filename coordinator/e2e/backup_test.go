@@ -136,6 +136,7 @@ func backupDrill(t *testing.T, handOver bool) {
 	location := filepath.Join(t.TempDir(), "east")
 	before := d.pay(2)
 	before.payMore(40)
+	runCLI(t, 1, "is not region east's", d.backupArgs("create", location, "east", "--participant-db", "wallet=sqlite:"+filepath.Join(d.dir, "west.db"))...)
 	runCLI(t, 0, "participant-wallet.dump", d.backupArgs("create", location, "east")...)
 	paid := d.openAndCredit("acct-after-backup")
 	if handOver {

@@ -60,6 +60,8 @@ var (
 	CompactReplicated = Format{"replicated", "the replicated accounts schema", 2}
 	// FoldedReplicated replaces both in a database that keeps slot digests and may have compacted entries.
 	FoldedReplicated = Format{"replicated", "the replicated accounts schema", 3}
+	// EncryptedBackup replaces Backup for a backup whose files are encrypted.
+	EncryptedBackup = Format{"backup", "the backup", 2}
 	// LiveSnapshot replaces Snapshot for a release without history, which older releases must not adopt.
 	LiveSnapshot = Format{"snapshot", "the released slot snapshot", 2}
 )

@@ -10,13 +10,16 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/encryption"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 type backupCmd struct {
@@ -34,6 +37,8 @@ type backupCmd struct {
 type backupLocation struct {
 	Location   string `arg:"" help:"A directory, or s3://BUCKET/PREFIX."`
 	S3Endpoint string `name:"s3-endpoint" help:"URL of the S3 service. The credentials are AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY." placeholder:"URL" env:"AWS_ENDPOINT_URL_S3"`
+
+	BackupKeyset string `help:"Encrypt or decrypt the backup with this file from lockstep keyset create." placeholder:"FILE"`
 }
 
 func (c *backupLocation) store(e *env) (backup.Store, error) {
@@ -42,7 +47,12 @@ func (c *backupLocation) store(e *env) (backup.Store, error) {
 		AccessKey: e.getenv("AWS_ACCESS_KEY_ID"), SecretKey: e.getenv("AWS_SECRET_ACCESS_KEY"), SessionToken: e.getenv("AWS_SESSION_TOKEN"),
 	})
 	if err != nil {
-		return nil, usageError{err}
+		return store, usageError{err}
+	}
+	if c.BackupKeyset != "" {
+		if store.Keys, err = encryption.Cipher(c.BackupKeyset); err != nil {
+			return store, usageError{fmt.Errorf("--backup-keyset: %w", err)}
+		}
 	}
 	return store, nil
 }
@@ -73,6 +83,12 @@ func printManifest(e *env, m *backup.Manifest) error {
 	out.line(fmt.Sprintf("backup of %s, taken from %s to %s", subject, m.Started.Format(time.RFC3339), m.Finished.Format(time.RFC3339)))
 	for _, f := range m.Files {
 		out.line(fmt.Sprintf("  %-32s %-8s %12d bytes  verified", f.Name, f.Engine, f.Bytes))
+		if f.Server != "" {
+			out.line("    from server version " + f.Server)
+		}
+		if len(f.Extensions) > 0 {
+			out.line("    a restore needs the extensions " + strings.Join(f.Extensions, ", "))
+		}
 	}
 	return out.err
 }
@@ -89,6 +105,7 @@ type regionStores struct {
 	backupLocation
 	ParticipantDB   map[string]string `name:"participant-db" help:"A participant's database in this region. Repeat it for each one." placeholder:"NAME=URL" mapsep:" " env:"LOCKSTEP_PARTICIPANT_DB"`
 	TokenInTheClear bool              `help:"Send LOCKSTEP_TOKEN to http:// admin addresses on other machines." env:"LOCKSTEP_TOKEN_IN_THE_CLEAR"`
+	SessionPooler   bool              `help:"Accept PostgreSQL URLs that lead to a pooler. It must be in session mode."`
 	config.Config
 }
 
@@ -106,7 +123,23 @@ func (c *regionStores) regions() *contextFile {
 	return &contextFile{Context: c.RegionsFile, ArbiterEndpoints: c.ArbiterEndpoints, Timeout: 10 * time.Second, TokenInTheClear: c.TokenInTheClear}
 }
 
+// timestamp lets a scheduler repeat one command.
+type timestamp struct {
+	Timestamp bool `help:"Create the backup under the location, named by the time in UTC."`
+}
+
+func (t timestamp) newStore(e *env, at backupLocation) (backup.Store, error) {
+	if t.Timestamp && at.Location != "" {
+		at.Location = strings.TrimRight(at.Location, "/") + "/" + time.Now().UTC().Format("20060102T150405Z")
+		if _, err := fmt.Fprintln(e.out, "location:", at.Location); err != nil {
+			return backup.Store{}, err
+		}
+	}
+	return at.store(e)
+}
+
 type backupRegionCmd struct {
+	timestamp
 	BarrierSchema map[string]string `help:"A participant's barrier schema, if it is not dtm_barrier." placeholder:"NAME=SCHEMA"`
 	AdminURL      string            `name:"admin-url" help:"With --embedded: the coordinator's admin URL. Defaults to --admin-addr. It requires the admin role." placeholder:"URL"`
 	AdminCa       string            `name:"admin-ca" help:"CA of the coordinator's certificate." placeholder:"FILE"`
@@ -121,11 +154,12 @@ func (c *backupRegionCmd) Run(e *env) (err error) {
 	if err != nil {
 		return err
 	}
-	store, err := c.store(e)
+	store, err := c.newStore(e, c.backupLocation)
 	if err != nil {
 		return err
 	}
-	source := backup.Source{Region: cfg.Region, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB, BarrierSchemas: c.BarrierSchema}
+	source := backup.Source{Region: cfg.Region, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB, BarrierSchemas: c.BarrierSchema,
+		Replicated: map[string]bool{}, SessionPooler: c.SessionPooler}
 	source.Etcd = func(ctx context.Context) (io.ReadCloser, error) { return c.embeddedSnapshot(ctx, e) }
 	if !cfg.Embedded {
 		etcd, dialErr := services.Etcd(e.ctx, cfg)
@@ -140,9 +174,10 @@ func (c *backupRegionCmd) Run(e *env) (err error) {
 		err := c.regions().with(e, func(e *env, o *opened) error {
 			index, participants, err := o.Membership().BackupScope(e.ctx, cfg.Region)
 			source.RegionIndex = index
-			for _, name := range participants {
-				if c.ParticipantDB[name] == "" {
-					out.line("warning: participant " + name + " is not included; add --participant-db, or back it up after this command")
+			for _, p := range participants {
+				source.Replicated[p.Name] = p.EffectivePlacement() == registry.Replicated
+				if c.ParticipantDB[p.Name] == "" {
+					out.line("warning: participant " + p.Name + " is not included; add --participant-db, or back it up after this command")
 				}
 			}
 			return err
@@ -197,12 +232,13 @@ func (c *backupRegionCmd) embeddedSnapshot(ctx context.Context, e *env) (io.Read
 
 type backupArbiterCmd struct {
 	backupLocation
+	timestamp
 	contextFile
 }
 
 // Run backs up the arbiter.
 func (c *backupArbiterCmd) Run(e *env) error {
-	store, err := c.store(e)
+	store, err := c.newStore(e, c.backupLocation)
 	if err != nil {
 		return err
 	}

@@ -31,7 +31,7 @@ func (c *restoreRegionCmd) Run(e *env) error {
 		}
 	}
 	return c.fetch(e, backup.OfRegion, func(l *backup.Local) (err error) {
-		target := backup.Target{DataDir: cfg.DataDir, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB}
+		target := backup.Target{DataDir: cfg.DataDir, JournalURL: cfg.JournalAddress(), Participants: c.ParticipantDB, SessionPooler: c.SessionPooler}
 		mode, err := c.mode(e, &l.Manifest, &target)
 		if err != nil {
 			return fmt.Errorf("%w; nothing was changed", err)

@@ -25,6 +25,10 @@ type Source struct {
 	JournalURL  string
 	// Participants maps names to database URLs. BarrierSchemas has the schemas that are not the default.
 	Participants, BarrierSchemas map[string]string
+	// Replicated marks the participants that have a database in each region.
+	Replicated map[string]bool
+	// SessionPooler permits URLs of a PostgreSQL pooler.
+	SessionPooler bool
 }
 
 // CreateRegion backs up a running region, and verifies the stored backup.
@@ -36,6 +40,7 @@ func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, e
 	if err != nil {
 		return nil, fmt.Errorf("journal: %w", err)
 	}
+	journalDB.sessionPooler = source.SessionPooler
 	participants := map[string]*database{}
 	for name, address := range source.Participants {
 		if !fileName.MatchString(name) {
@@ -43,6 +48,12 @@ func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, e
 		}
 		if participants[name], err = parseDatabase(address, cmp.Or(source.BarrierSchemas[name], DefaultBarrierSchema)); err != nil {
 			return nil, fmt.Errorf("participant %s: %w", name, err)
+		}
+		participants[name].sessionPooler = source.SessionPooler
+		if source.Replicated[name] {
+			if err := participants[name].checkRegion(ctx, source.Region, source.RegionIndex); err != nil {
+				return nil, fmt.Errorf("participant %s: %w; no backup was written", name, err)
+			}
 		}
 	}
 	for name := range source.BarrierSchemas {
@@ -123,7 +134,7 @@ func create(ctx context.Context, store Store, collect func(*Local) error) (_ *Ma
 func (l *Local) addDump(ctx context.Context, db *database, f File) error {
 	f.Engine = db.engine
 	l.Files = append(l.Files, f)
-	return db.dump(ctx, l.path(f.Name))
+	return db.dump(ctx, l.path(f.Name), &l.Files[len(l.Files)-1])
 }
 
 func readPositions(ctx context.Context, journalDB *database) (map[int]map[int]uint64, error) {

@@ -9,13 +9,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 
 	_ "modernc.org/sqlite" // the driver
@@ -43,6 +41,8 @@ type database struct {
 	barrier string
 	url     *url.URL
 	server  *sqlconn.URL
+	// sessionPooler permits a PostgreSQL pooler.
+	sessionPooler bool
 }
 
 func parseDatabase(address, barrier string) (*database, error) {
@@ -99,12 +99,19 @@ func (d *database) exec(ctx context.Context, statement string, args ...any) erro
 	})
 }
 
-// dump writes a consistent snapshot while the database is in use.
-func (d *database) dump(ctx context.Context, path string) error {
+func (d *database) queryRow(ctx context.Context, query string, into ...any) error {
+	return d.with(func(db *sql.DB) error { return db.QueryRowContext(ctx, query).Scan(into...) })
+}
+
+// dump writes a consistent snapshot while the database is in use. It records in f what a restore needs.
+func (d *database) dump(ctx context.Context, path string, f *File) error {
 	switch d.engine {
 	case postgres:
-		return d.runPostgres(ctx, "pg_dump", "--format=custom", "--file="+path)
+		return d.dumpPostgres(ctx, path, f)
 	case mysql:
+		if err := d.queryRow(ctx, "SELECT version()", &f.Server); err != nil {
+			return fmt.Errorf("read the server's version: %w", err)
+		}
 		args := []string{"--single-transaction", "--hex-blob", "--no-tablespaces", "--skip-add-drop-table", "--skip-add-locks", "--result-file=" + path}
 		if d.barrier != "" {
 			args = append(args, "--databases")
@@ -122,7 +129,7 @@ func (d *database) schemas() []string {
 }
 
 // checkTarget fails unless the database is empty and can take the dump.
-func (d *database) checkTarget(ctx context.Context, dump File) error {
+func (d *database) checkTarget(ctx context.Context, dump File, path string) error {
 	if dump.Engine != d.engine {
 		return fmt.Errorf("the backup is of %s, but the target is %s", dump.Engine, d.engine)
 	}
@@ -139,93 +146,34 @@ func (d *database) checkTarget(ctx context.Context, dump File) error {
 		if d.barrier != "" && d.name != dump.Database {
 			return fmt.Errorf("a MySQL participant must be restored under its original database name, %s", dump.Database)
 		}
-		if _, err := findTool("mysql", "mariadb"); err != nil {
-			return err
-		}
 		query, args = "SELECT count(*) FROM information_schema.tables WHERE table_schema IN (?, ?)", []any{d.name, cmp.Or(d.barrier, d.name)}
 	}
-	return d.with(func(db *sql.DB) error {
+	err := d.with(func(db *sql.DB) error {
 		var tables int
 		if err := db.QueryRowContext(ctx, query, args...).Scan(&tables); err != nil || tables == 0 {
 			return err
 		}
 		return fmt.Errorf("database %s has %d tables; restore into an empty one", strings.Join(d.schemas(), " or "), tables)
 	})
+	switch {
+	case err != nil:
+		return err
+	case d.engine == postgres:
+		return d.rehearsePostgres(ctx, dump, path)
+	}
+	return d.checkMySQL(ctx, path)
 }
 
-func (d *database) load(ctx context.Context, path string) error {
+func (d *database) load(ctx context.Context, f File, path string) error {
 	if d.engine == postgres {
-		return d.runPostgres(ctx, "pg_restore", "--single-transaction", "--no-owner", "--no-privileges", path)
+		return d.loadPostgres(ctx, f, path)
 	}
 	return withFile(path, func(dump *os.File) error {
 		if d.engine == mysql {
-			return d.runMySQL(ctx, dump, []string{"mysql", "mariadb"}, d.name)
+			return d.loadMySQL(ctx, dump)
 		}
 		return createFile(d.name, copyFrom(dump))
 	})
-}
-
-// runPostgres passes the password in the environment, so that it does not appear in the process list.
-func (d *database) runPostgres(ctx context.Context, tool string, args ...string) error {
-	public := *d.url
-	public.User = url.User(d.server.Postgres.User)
-	public.RawQuery = strings.Join(slices.DeleteFunc(strings.Split(public.RawQuery, "&"), func(option string) bool {
-		return strings.HasPrefix(option, "password=") || strings.HasPrefix(option, "durability=")
-	}), "&")
-	args = append([]string{"--no-password", "--dbname=" + public.String()}, args...)
-	return runTool(ctx, []string{tool}, args, nil, "PGPASSWORD="+d.server.Postgres.Password)
-}
-
-func (d *database) runMySQL(ctx context.Context, stdin io.Reader, tools []string, args ...string) error {
-	tool, err := findTool(tools...)
-	if err != nil {
-		return err
-	}
-	version, err := exec.CommandContext(ctx, tool, "--version").Output()
-	if err != nil {
-		return fmt.Errorf("%s --version: %w", tool, err)
-	}
-	options, err := d.mysqlOptions(bytes.Contains(version, []byte("MariaDB")))
-	if err != nil {
-		return err
-	}
-	if strings.HasSuffix(tool, "dump") && !bytes.Contains(version, []byte("MariaDB")) {
-		options = append(options, "--set-gtid-purged=OFF")
-	}
-	return runTool(ctx, tools, append(options, args...), stdin, "MYSQL_PWD="+d.server.MySQL.Passwd)
-}
-
-// mysqlOptions translates the URL. The MySQL and MariaDB clients name their TLS options differently.
-func (d *database) mysqlOptions(mariaDB bool) ([]string, error) {
-	config, query := d.server.MySQL, d.url.Query()
-	if query.Has("tls") {
-		return nil, errors.New("the MySQL tools cannot use the URL option tls; use sslmode")
-	}
-	options := []string{"--no-defaults", "--user=" + config.User, "--default-character-set=utf8mb4", "--max-allowed-packet=1G"}
-	if config.Net == "unix" {
-		return append(options, "--socket="+config.Addr), nil
-	}
-	host, port, err := net.SplitHostPort(config.Addr)
-	if err != nil {
-		return nil, err
-	}
-	options = append(options, "--protocol=tcp", "--host="+host, "--port="+port)
-	for option, flag := range map[string]string{"sslrootcert": "--ssl-ca=", "sslcert": "--ssl-cert=", "sslkey": "--ssl-key="} {
-		if file := query.Get(option); file != "" {
-			options = append(options, flag+file)
-		}
-	}
-	switch mode := query.Get("sslmode"); {
-	case mode == "" || mode == "prefer":
-		return options, nil
-	case !mariaDB:
-		modes := map[string]string{"disable": "DISABLED", "require": "REQUIRED", "verify-ca": "VERIFY_CA", "verify-full": "VERIFY_IDENTITY"}
-		return append(options, "--ssl-mode="+modes[mode]), nil
-	case mode == "disable":
-		return append(options, "--skip-ssl"), nil
-	}
-	// Without verification, MariaDB's client falls back to plain text.
-	return append(options, "--ssl", "--ssl-verify-server-cert"), nil
 }
 
 func findTool(names ...string) (string, error) {
@@ -252,12 +200,16 @@ func runTool(ctx context.Context, names, args []string, stdin io.Reader, env ...
 }
 
 // checkStructure reads a file as its engine would. That finds a dump that was already incomplete when it got its checksum.
-func checkStructure(ctx context.Context, engine, path string) error {
-	switch engine {
+func checkStructure(ctx context.Context, dump File, path string) error {
+	switch dump.Engine {
 	case etcdEngine:
 		return checkSnapshot(path)
 	case postgres:
-		return runTool(ctx, []string{"pg_restore"}, []string{"--file=" + os.DevNull, path}, nil)
+		tool, err := findPostgresTool(ctx, "pg_restore", dump.ClientMajor, func(major int) bool { return major >= dump.ClientMajor })
+		if err != nil {
+			return err
+		}
+		return runTool(ctx, []string{tool.path}, []string{"--file=" + os.DevNull, path}, nil)
 	case mysql:
 		return withFile(path, func(f *os.File) error {
 			end, err := readTail(f, 100)
@@ -275,7 +227,7 @@ func checkStructure(ctx context.Context, engine, path string) error {
 			return fmt.Errorf("%w: %s", ErrDamaged, result)
 		})
 	}
-	return fmt.Errorf("%w: unknown engine %q", ErrDamaged, engine)
+	return fmt.Errorf("%w: unknown engine %q", ErrDamaged, dump.Engine)
 }
 
 // readTail returns up to the last n bytes of a file.

@@ -64,7 +64,7 @@ func checkSnapshot(path string) error {
 
 // withSnapshot runs a private etcd on the snapshot, to read the region's keys.
 func (l *Local) withSnapshot(ctx context.Context, use func(clientv3.KV) error) error {
-	const peer = "http://127.0.0.1:2380" // only recorded; the member listens on a free port
+	const peer = "http://127.0.0.1:2380" // only recorded; the member does not listen
 	dir, err := os.MkdirTemp(l.dir, "etcd-")
 	if err != nil {
 		return err

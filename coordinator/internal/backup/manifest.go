@@ -7,6 +7,7 @@ package backup
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
@@ -71,6 +72,10 @@ type File struct {
 	Participant   string `json:"participant,omitempty"`
 	Database      string `json:"database,omitempty"`
 	BarrierSchema string `json:"barrier_schema,omitempty"`
+	// Server is the database server's version. ClientMajor is pg_dump's, and Extensions are PostgreSQL's. Older releases omit them.
+	Server      string   `json:"server,omitempty"`
+	ClientMajor int      `json:"client_major,omitempty"`
+	Extensions  []string `json:"extensions,omitempty"`
 }
 
 // envelope is the stored form of a manifest.
@@ -78,12 +83,15 @@ type envelope struct {
 	Version  int             `json:"version"`
 	SHA256   string          `json:"sha256"`
 	Manifest json.RawMessage `json:"manifest"`
+	// DataKey is the encrypted key of an encrypted backup.
+	DataKey []byte `json:"data_key,omitempty"`
 }
 
 // Local is a backup in a temporary directory. Close deletes the directory.
 type Local struct {
 	Manifest
-	dir string
+	dir     string
+	dataKey []byte
 }
 
 func newLocal() (*Local, error) {
@@ -98,8 +106,15 @@ func (l *Local) path(name string) string { return filepath.Join(l.dir, name) }
 
 // upload stores the files and then the manifest.
 func (l *Local) upload(ctx context.Context, store Store) error {
+	if store.Keys != nil {
+		l.dataKey = make([]byte, dataKeyBytes)
+		rand.Read(l.dataKey)
+	}
 	for i := range l.Files {
 		f := &l.Files[i]
+		if err := l.encrypt(f.Name); err != nil {
+			return fmt.Errorf("encrypt %s: %w", f.Name, err)
+		}
 		err := withFile(l.path(f.Name), func(in *os.File) (err error) {
 			if f.Bytes, f.SHA256, err = copyHashed(io.Discard, in); err != nil {
 				return err
@@ -114,7 +129,14 @@ func (l *Local) upload(ctx context.Context, store Store) error {
 	if err != nil {
 		return err
 	}
-	stored, err := json.Marshal(envelope{format.Backup.Version, checksum(manifest), manifest})
+	wrapped := envelope{Version: format.Backup.Version, SHA256: checksum(manifest), Manifest: manifest}
+	if store.Keys != nil {
+		wrapped.Version = format.EncryptedBackup.Version
+		if wrapped.DataKey, err = store.Keys.EncryptDeterministically(l.dataKey, manifest); err != nil {
+			return fmt.Errorf("encrypt the data key: %w", err)
+		}
+	}
+	stored, err := json.Marshal(wrapped)
 	if err != nil {
 		return err
 	}
@@ -132,21 +154,25 @@ func Fetch(ctx context.Context, store Store) (_ *Local, err error) {
 			err = errors.Join(err, l.Close())
 		}
 	}()
-	if l.Manifest, err = readManifest(ctx, store); err != nil {
+	if l.Manifest, err = l.readManifest(ctx, store); err != nil {
 		return nil, err
 	}
 	for _, f := range l.Files {
 		if err := l.download(ctx, store, f); err != nil {
 			return nil, err
 		}
-		if err := checkStructure(ctx, f.Engine, l.path(f.Name)); err != nil {
+		if err := l.decrypt(f.Name); err != nil {
+			return nil, fmt.Errorf("decrypt %s: %w", f.Name, err)
+		}
+		if err := checkStructure(ctx, f, l.path(f.Name)); err != nil {
 			return nil, fmt.Errorf("check %s: %w", f.Name, err)
 		}
 	}
 	return l, nil
 }
 
-func readManifest(ctx context.Context, store Store) (m Manifest, err error) {
+// readManifest also sets the data key.
+func (l *Local) readManifest(ctx context.Context, store Store) (m Manifest, err error) {
 	in, err := store.Open(ctx, manifestName)
 	if errors.Is(err, fs.ErrNotExist) {
 		return m, fmt.Errorf("there is no %s: this is not a backup, or its creation did not finish", manifestName)
@@ -162,7 +188,7 @@ func readManifest(ctx context.Context, store Store) (m Manifest, err error) {
 	if err := json.Unmarshal(raw, &stored); err != nil {
 		return m, fmt.Errorf("%w: %s: %w", ErrDamaged, manifestName, err)
 	}
-	if err := format.Backup.Check(manifestName, stored.Version); err != nil {
+	if err := format.EncryptedBackup.Check(manifestName, stored.Version); err != nil {
 		return m, err
 	}
 	if checksum(stored.Manifest) != stored.SHA256 {
@@ -174,7 +200,8 @@ func readManifest(ctx context.Context, store Store) (m Manifest, err error) {
 	if slices.ContainsFunc(m.Files, func(f File) bool { return !fileName.MatchString(f.Name) }) {
 		return m, fmt.Errorf("%w: %s lists an invalid file name", ErrDamaged, manifestName)
 	}
-	return m, nil
+	l.dataKey, err = stored.openDataKey(store.Keys)
+	return m, err
 }
 
 func (l *Local) download(ctx context.Context, store Store, f File) (err error) {

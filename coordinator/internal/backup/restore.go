@@ -41,6 +41,8 @@ type Target struct {
 	Participants map[string]string
 	// RegionIndex is the region's index in the deployment, or 0 if it has none yet.
 	RegionIndex int
+	// SessionPooler permits URLs of a PostgreSQL pooler.
+	SessionPooler bool
 }
 
 // Restored is the result of RestoreRegion.
@@ -80,7 +82,8 @@ func (l *Local) plan(ctx context.Context, target Target) (loads []load, err erro
 		}
 		into, err := parseDatabase(address, f.BarrierSchema)
 		if err == nil {
-			err = into.checkTarget(ctx, f)
+			into.sessionPooler = target.SessionPooler
+			err = into.checkTarget(ctx, f, l.path(f.Name))
 		}
 		if err == nil && slices.ContainsFunc(loads, func(other load) bool { return other.into.sameAs(into) }) {
 			err = errors.New("another dump has the same target database")
@@ -193,7 +196,7 @@ func restoreKeys(ctx context.Context, snapshot clientv3.KV, target Target, mode 
 }
 
 func (l *Local) restoreDatabase(ctx context.Context, next load, target Target, mode Mode) error {
-	err := next.into.load(ctx, l.path(next.Name))
+	err := next.into.load(ctx, next.File, l.path(next.Name))
 	switch {
 	case err != nil || mode != Seed:
 	case next.Name == journalName:
@@ -218,12 +221,5 @@ func seedJournal(ctx context.Context, url string, source, own int) error {
 // seedParticipant puts the source's home slots below every owner's epoch. The participant then treats them as slots that it
 // lost in a failover: when it is told the owners, it releases its holds and becomes a replica.
 func seedParticipant(ctx context.Context, db *database) error {
-	fence := db.barrier + ".lockstep_fence"
-	switch {
-	case db.engine == sqlite && db.barrier == DefaultBarrierSchema:
-		fence = "lockstep_fence"
-	case db.engine == sqlite:
-		fence = db.barrier + "_lockstep_fence"
-	}
-	return db.exec(ctx, "UPDATE "+fence+" SET epoch = 100, home_epoch = 100 WHERE NOT copied")
+	return db.exec(ctx, "UPDATE "+db.fenceTable()+" SET epoch = 100, home_epoch = 100 WHERE NOT copied")
 }

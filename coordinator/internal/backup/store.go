@@ -13,10 +13,17 @@ import (
 
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/tink-crypto/tink-go/v2/tink"
 )
 
 // Store holds the files of one backup.
-type Store interface {
+type Store struct {
+	files
+	// Keys encrypts the backup. It is nil for an unencrypted one.
+	Keys tink.DeterministicAEAD
+}
+
+type files interface {
 	Empty(ctx context.Context) (bool, error)
 	Put(ctx context.Context, name string, content io.Reader, size int64) error
 	// Open returns fs.ErrNotExist for a missing file.
@@ -31,6 +38,11 @@ type S3 struct {
 
 // OpenStore returns the store at a directory or at s3://BUCKET/PREFIX.
 func OpenStore(location string, s3 S3) (Store, error) {
+	opened, err := openFiles(location, s3)
+	return Store{files: opened}, err
+}
+
+func openFiles(location string, s3 S3) (files, error) {
 	rest, isS3 := strings.CutPrefix(location, "s3://")
 	if !isS3 {
 		if location == "" || strings.Contains(location, "://") {
@@ -83,7 +95,8 @@ func (b bucket) Empty(ctx context.Context) (bool, error) {
 }
 
 func (b bucket) Put(ctx context.Context, name string, content io.Reader, size int64) error {
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, content, size, minio.PutObjectOptions{})
+	// Buckets with Object Lock refuse uploads without a checksum.
+	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, content, size, minio.PutObjectOptions{SendContentMd5: true})
 	return b.explain(err)
 }
 

@@ -15,7 +15,7 @@ import (
 )
 
 // BackupScope returns a region's index and the participants that keep their own data there.
-func (s Membership) BackupScope(ctx context.Context, region string) (index int, participants []string, err error) {
+func (s Membership) BackupScope(ctx context.Context, region string) (index int, participants []registry.Participant, err error) {
 	dep, _, err := s.membership(ctx)
 	if err != nil {
 		return 0, nil, err
@@ -26,7 +26,7 @@ func (s Membership) BackupScope(ctx context.Context, region string) (index int, 
 	all, err := s.databases(ctx)
 	for _, p := range all {
 		if p.Endpoints[region] != "" && p.EffectivePlacement() != registry.Shared {
-			participants = append(participants, p.Name)
+			participants = append(participants, p)
 		}
 	}
 	return dep.Index(region), participants, err

@@ -62,6 +62,15 @@ func Keys(path string) (ids []uint32, primary uint32, err error) {
 	return keys.ids, keys.primary, nil
 }
 
+// Cipher returns the cipher of a keyset file other than the process's own.
+func Cipher(path string) (tink.DeterministicAEAD, error) {
+	keys, err := load(path)
+	if err != nil {
+		return nil, err
+	}
+	return keys.cipher, nil
+}
+
 // Create writes a new keyset file with one key. It never replaces a file.
 func Create(path string) (id uint32, err error) {
 	manager := keyset.NewManager()
