@@ -35,6 +35,14 @@ func runGuide(t *testing.T, page string, more ...string) string {
 		script += block[1]
 	}
 	script += strings.Join(more, "\n")
+	// The files of lockstep init get the same ports. The brackets keep each pattern from being replaced below.
+	if command := regexp.MustCompile(`(?m)^lockstep init.*`).FindString(script); command != "" {
+		edit := "\nsed -i"
+		for port := range strings.FieldsSeq("36780 36788 36789 36790 36792 37788 37789 37790 37792") {
+			edit += " -e 's/:[3]" + port[1:] + "/:" + port + "/'"
+		}
+		script = strings.Replace(script, command, command+edit+" *.yaml", 1)
+	}
 	written := slices.Compact(slices.Sorted(slices.Values(guidePort.FindAllString(script, -1))))
 	free, err := proc.FreePorts(len(written))
 	if err != nil {

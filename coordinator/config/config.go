@@ -37,7 +37,7 @@ type Config struct {
 	EtcdKey       string   `help:"Key of --etcd-cert." placeholder:"FILE" group:"Store"`
 	JournalUrl    string   `name:"journal-url" help:"SQL journal shared by the region's coordinators: postgres://… or mysql://…. With --embedded it defaults to SQLite in the data directory." placeholder:"URL" secret:"true" group:"Store"`
 
-	JournalUrlFile   string   `help:"Read --journal-url from this file." placeholder:"FILE" group:"Store"`
+	JournalUrlFile   string   `help:"Read --journal-url from this file. Each new connection uses its current user and password." placeholder:"FILE" group:"Store"`
 	EtcdUser         string   `help:"User name for etcd authentication." placeholder:"NAME" group:"Store"`
 	EtcdPasswordFile string   `help:"File with the password of --etcd-user." placeholder:"FILE" group:"Store"`
 	EtcdPrefix       string   `help:"Put this before every etcd key, such as /staging, to share a cluster. Do not change it after the first start." placeholder:"PREFIX" group:"Store"`
@@ -51,7 +51,7 @@ type Config struct {
 	KeepEntries  time.Duration `help:"How long replicated participants keep each branch's entry and barrier rows before compacting them; at least --keep-outcomes. 0 keeps them." default:"744h" group:"Store"`
 
 	Region           string   `help:"Name of this region." default:"local" group:"General"`
-	RegionsFile      string   `help:"YAML file with the addresses of the arbiter and all regions. Enables multi-region mode." placeholder:"FILE" group:"Regions"`
+	RegionsFile      string   `help:"YAML file with the addresses of the arbiter and all regions. Enables multi-region mode. --context is an alias." aliases:"context" placeholder:"FILE" group:"Regions"`
 	ArbiterEndpoints []string `help:"Client addresses of the arbiter's members. Overrides the regions file." placeholder:"HOST:PORT" group:"Regions"`
 	Durability       string   `help:"Default durability of decisions: regional, or global (survives the loss of the region; requires --regions-file)." default:"regional" group:"Regions"`
 	LogLevel         string   `help:"Log level: debug, info, warn or error." default:"info" group:"General"`
@@ -139,6 +139,7 @@ type Config struct {
 	BreakerPause      time.Duration `help:"Time between probe calls while a circuit breaker is open." default:"1s" group:"Branches"`
 	WaitMax           time.Duration `help:"Maximum time that a request waits for a transaction's result." default:"60s" group:"Limits"`
 	MemberTtl         time.Duration `name:"member-ttl" help:"Time after which a dead coordinator's slots are taken over." default:"3s" group:"General"`
+	ShutdownDelay     time.Duration `help:"How long to keep serving after SIGTERM while /readyz fails, so that load balancers stop sending first." default:"0s" group:"General"`
 	DrainTimeout      time.Duration `help:"How long a shutdown waits for requests in progress." default:"10s" group:"General"`
 
 	AlertWebhook string `help:"URL that receives a POST when a branch call keeps failing." placeholder:"URL" secret:"true" group:"Observability"`
@@ -230,11 +231,11 @@ func ReadFile(path string) (map[string]string, error) {
 		case yaml.SequenceNode:
 			var items []string
 			for _, it := range v.Content {
-				if it.Kind != yaml.ScalarNode || scalar(it) == "" || strings.Contains(it.Value, ",") {
+				if it.Kind != yaml.ScalarNode || scalar(it) == "" || strings.Contains(it.Value, ",") && k.Value != "oidc-roles" {
 					errs = append(errs, fmt.Errorf("%s: each list item must be a single value (%s line %d)", k.Value, path, it.Line))
 					continue
 				}
-				items = append(items, it.Value)
+				items = append(items, strings.ReplaceAll(it.Value, ",", `\,`)) // LDAP group names have commas
 			}
 			out[k.Value] = strings.Join(items, ",")
 		case yaml.DocumentNode, yaml.MappingNode, yaml.AliasNode:
@@ -382,6 +383,9 @@ func (c *Config) Check() error {
 		if d <= 0 {
 			bad(key, "%v is not a positive duration", d)
 		}
+	}
+	if c.ShutdownDelay < 0 {
+		bad("shutdown-delay", "%v is negative", c.ShutdownDelay)
 	}
 	if c.KeepEntries < 0 {
 		bad("keep-entries", "%v is negative", c.KeepEntries)

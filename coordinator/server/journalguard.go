@@ -55,7 +55,7 @@ func (s *Server) mountJournalLoss(mux *http.ServeMux) {
 	})
 	mux.HandleFunc("POST "+journalguard.Path, func(w http.ResponseWriter, r *http.Request) {
 		loss, err := s.receipts.AcceptInRegion(r.Context())
-		admin.AuditOf(r.Context(), s.log, "accept journal loss", err, "slots", loss.Slots)
+		admin.AuditRequest(r, s.log, "accept journal loss", err, "slots", loss.Slots)
 		respondJSON(w, r, loss, err)
 	})
 }

@@ -15,9 +15,11 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/dtm-labs/dtm/client/dtmgrpc/dtmgpb"
+	pyroscope "github.com/grafana/pyroscope-go/http/pprof"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"google.golang.org/grpc"
@@ -45,6 +47,9 @@ func (s *Server) openListeners(context.Context) error {
 	var errs []error
 	open := func(key, addr string) net.Listener {
 		l, err := net.Listen("tcp", addr)
+		if errors.Is(err, syscall.EADDRINUSE) {
+			err = fmt.Errorf("%w; if no server listens there, an outgoing connection has the port: reserve it with the sysctl net.ipv4.ip_local_reserved_ports", err)
+		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", key, err))
 			return nil
@@ -282,7 +287,7 @@ func (s *Server) adminRoutes() *http.ServeMux {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = io.WriteString(w, strings.Join(config.RedactArgs(os.Args), "\x00")) // fails only if the caller has disconnected
 	})
-	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("/debug/pprof/profile", pyroscope.Profile) // It shares the profiler with --pyroscope-url.
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	s.signIn.Mount(mux)

@@ -104,6 +104,10 @@ func (s *Server) Run(ctx context.Context) error {
 		case <-gctx.Done():
 		}
 		s.stopping.Store(true)
+		select {
+		case <-time.After(s.cfg.ShutdownDelay):
+		case <-gctx.Done():
+		}
 		s.log.Info("stopping: refusing new requests and finishing those in progress")
 		dctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), s.cfg.DrainTimeout)
 		defer cancel()

@@ -84,7 +84,8 @@ type Server struct {
 	stops    []func() error
 	stopping atomic.Bool
 
-	unquoteKeys bool
+	unquoteKeys    bool
+	journalURLFile string
 }
 
 // startTimeout bounds the start of the embedded member and the first answer of an external cluster.
@@ -96,11 +97,12 @@ func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logg
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
+	journalURLFile := cfg.JournalUrlFile
 	cfg, err := cfg.WithSecrets()
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New()}
+	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalURLFile: journalURLFile}
 	for _, step := range []func(context.Context) error{
 		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
@@ -187,7 +189,7 @@ func (s *Server) openStore(ctx context.Context) error {
 
 func (s *Server) openJournal(ctx context.Context) error {
 	s.front.say("the journal is opened")
-	j, err := journal.Open(ctx, s.cfg.JournalAddress())
+	j, err := journal.OpenFollowing(ctx, s.cfg.JournalAddress(), s.journalURLFile)
 	if err != nil {
 		return fmt.Errorf("journal-url: %w", err)
 	}

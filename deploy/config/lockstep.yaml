@@ -84,6 +84,7 @@ breaker-fails: 20
 breaker-pause: 1s
 wait-max: 1m0s
 member-ttl: 3s
+shutdown-delay: 0s
 drain-timeout: 10s
 alert-webhook: ""
 alert-fails: 3

@@ -12,7 +12,6 @@ credit() {
 }
 
 started=$SECONDS
-certificate otto operator
 for name in payments checkout arbiter otto; do
   sed "s/ann\./$name./" regions.yaml > $name.yaml
   says 'needs OU=' lockstep region policy --no-require-approval --context $name.yaml
@@ -26,11 +25,13 @@ for name in payments checkout arbiter otto; do
 done
 says 'needs OU=admin' lockstep region policy --no-require-approval --context coordinator-regions.yaml
 lockstep region policy --require-approval
-says 'tenants of payments: payments' lockstep doctor --config coordinator.yaml --region east --data-dir east/coordinator
+says 'tenants of payments: payments' lockstep doctor --config east.yaml
 
 # A permitted caller can still post one side. The transaction names it, and drift reports the money.
 says PHASE_COMMITTED credit payments
 says 'caller +payments' lockstep tx show credit --admin-addr 127.0.0.1:36788 --ca ca.crt --cert ann.crt --key ann.key
+says 'merchant:\{shop\} 99999' lockstep tx list --search redi
+says 'region +(east|west)' lockstep tx show credit
 says 'INVARIANT.*by at least 99999' lockstep drift verify
 
 # An operator can still move slots, but not under another name.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"net/url"
 	"path/filepath"
@@ -11,7 +12,9 @@ import (
 	"sync"
 	"time"
 
+	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/embed"
+	"go.uber.org/zap"
 
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -41,12 +44,16 @@ type Member struct {
 	MemberNames []string
 	// CoordinatorNames are the CommonNames of the coordinators. If set, only they and admins may administer the deployment.
 	CoordinatorNames []string
+	// Log receives etcd's warnings, such as a rejected peer certificate. It may be nil.
+	Log *slog.Logger
 }
 
 // Running is a member in this process.
 type Running struct {
 	etcd *embed.Etcd
 	once sync.Once
+	// logLevel is raised before a stop, which etcd reports as errors.
+	logLevel zap.AtomicLevel
 }
 
 // Start starts a member and waits until it serves, which takes a majority of the cluster; ctx bounds the wait. The caller
@@ -100,21 +107,30 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 	if err := format.ArbiterDir.PrepareDir(m.Dir); err != nil {
 		return nil, err
 	}
+	logLevel := zap.NewAtomicLevelAt(zap.WarnLevel)
+	if m.Log != nil {
+		cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(etcdLogger(m.Log, logLevel))
+	}
 	e, err := embed.StartEtcd(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("start arbiter member %s in %s: %w", m.Name, cfg.Dir, err)
 	}
+	abandon := func() {
+		logLevel.SetLevel(zap.FatalLevel)
+		e.Server.HardStop() // Close alone would wait until the server is ready.
+		e.Close()
+	}
 	select {
 	case <-e.Server.ReadyNotify():
-		return &Running{etcd: e}, nil
+		return &Running{etcd: e, logLevel: logLevel}, nil
 	case err := <-e.Err():
-		e.Close()
+		abandon()
 		return nil, fmt.Errorf("arbiter member %s: %w", m.Name, err)
 	case <-e.Server.StopNotify():
-		e.Close()
+		abandon()
 		return nil, fmt.Errorf("arbiter member %s stopped while starting", m.Name)
 	case <-ctx.Done():
-		e.Close()
+		abandon()
 		return nil, fmt.Errorf("arbiter member %s: no majority of %v answered: %w", m.Name, m.Cluster, context.Cause(ctx))
 	}
 }
@@ -122,5 +138,14 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 // Err tells when the member fails by itself.
 func (r *Running) Err() <-chan error { return r.etcd.Err() }
 
+// CheckMajority fails unless a linearizable read succeeds, which takes a leader with a majority.
+func (r *Running) CheckMajority(ctx context.Context) error {
+	_, err := r.etcd.Server.MemberList(ctx, &etcdserverpb.MemberListRequest{Linearizable: true})
+	return err
+}
+
 // Close stops the member. Idempotent.
-func (r *Running) Close() { r.once.Do(r.etcd.Close) }
+func (r *Running) Close() {
+	r.logLevel.SetLevel(zap.FatalLevel)
+	r.once.Do(r.etcd.Close)
+}

@@ -20,6 +20,7 @@ type address struct {
 	mysql    *mysql.Config
 	// asServer: the server's own durability is accepted, whatever it is.
 	asServer bool
+	urlFile  string
 }
 
 // parseAddress reads a journal's URL. Its errors show no more of it than the scheme and the names of options: a URL that

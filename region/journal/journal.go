@@ -29,6 +29,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 // Journal is an engine.Journal in an SQL database. Make one with Open. Safe for concurrent use.
@@ -67,10 +68,19 @@ var _ engine.Journal = (*Journal)(nil)
 // synchronous_commit=off is switched on for the journal's own connections.
 //
 // No error shows the password.
-func Open(ctx context.Context, url string) (*Journal, error) {
+func Open(ctx context.Context, url string) (*Journal, error) { return OpenFollowing(ctx, url, "") }
+
+// OpenFollowing is Open for a URL that was read from urlFile. New connections use the file's current credentials.
+func OpenFollowing(ctx context.Context, url, urlFile string) (*Journal, error) {
 	a, err := parseAddress(url)
 	if err != nil {
 		return nil, err
+	}
+	a.urlFile = urlFile
+	if a.mysql != nil && urlFile != "" {
+		if err := sqlconn.FollowMySQLURLFile(a.mysql, url, urlFile); err != nil {
+			return nil, err
+		}
 	}
 	j := &Journal{where: a.where}
 	err = j.connect(ctx, a)

@@ -62,7 +62,7 @@ func postgresCode(err error) string {
 
 func (j *Journal) openPostgres(ctx context.Context, a *address) error {
 	j.d = postgresDialect
-	db := sqlconn.OpenPostgres(a.postgres, sqlconn.PostgresOptions{SynchronousCommit: !a.asServer})
+	db := sqlconn.OpenPostgres(a.postgres, sqlconn.PostgresOptions{SynchronousCommit: !a.asServer, URLFile: a.urlFile})
 	usual(db)
 	j.write, j.read = db, db
 	var fsync string

@@ -16,6 +16,8 @@ import (
 type PostgresOptions struct {
 	// SynchronousCommit overrides synchronous_commit=off for transactions and Exec calls.
 	SynchronousCommit bool
+	// URLFile, if set, holds a URL whose user and password each new connection uses.
+	URLFile string
 }
 
 // OpenPostgres returns a pool without connecting. Behind a pooler such as PgBouncer it keeps no state in server sessions.
@@ -52,6 +54,9 @@ func (c *postgresConnector) configure(_ context.Context, config *pgx.ConnConfig)
 		return err
 	}
 	config.TLSConfig, config.Fallbacks, config.Password = current.TLSConfig, current.Fallbacks, current.Password
+	if c.options.URLFile != "" {
+		return reloadPostgresUser(config, c.options.URLFile)
+	}
 	return nil
 }
 

@@ -275,7 +275,7 @@ func (s *Server) act(name string, ev txn.Event) http.HandlerFunc {
 			return
 		}
 		rep, err := s.Engine.Do(r.Context(), engine.Request{Gid: txn.Gid(gid), Event: ev, Want: engine.WantAccepted})
-		Audit(r.Context(), s.Log, name, gid, err)
+		AuditRequest(r, s.Log, name, err, "gid", gid)
 		if err != nil {
 			refused(w, gid, err)
 			return
@@ -287,6 +287,14 @@ func (s *Server) act(name string, ev txn.Event) http.HandlerFunc {
 // Audit logs an act on one transaction with who did it.
 func Audit(ctx context.Context, log *slog.Logger, act, gid string, err error) {
 	AuditOf(ctx, log, act, err, "gid", gid)
+}
+
+// AuditRequest is AuditOf with the request's optional parameter "reason".
+func AuditRequest(r *http.Request, log *slog.Logger, act string, err error, on ...any) {
+	if reason := r.URL.Query().Get("reason"); reason != "" {
+		on = append(on, "reason", fmt.Sprintf("%.500s", reason))
+	}
+	AuditOf(r.Context(), log, act, err, on...)
 }
 
 // AuditOf logs an administrative act with who did it; on names what it was done to, as pairs of key and value.
@@ -340,7 +348,7 @@ func (s *Server) adopt(w http.ResponseWriter, r *http.Request) {
 	}
 	gid := tx.State.Gid
 	rep, err := s.Engine.Do(r.Context(), engine.Request{Gid: gid, Event: engine.Adopt{Tx: *tx}, Want: engine.WantAccepted})
-	Audit(r.Context(), s.Log, "adopt", string(gid), err)
+	AuditRequest(r, s.Log, "adopt", err, "gid", string(gid))
 	if err != nil {
 		refused(w, string(gid), err)
 		return

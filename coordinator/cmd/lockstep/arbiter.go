@@ -2,13 +2,11 @@ package main
 
 import (
 	"cmp"
-	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"os"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
@@ -29,6 +27,7 @@ type arbiterCmd struct {
 
 	MemberNames []string `name:"tls-member-names" help:"CommonNames of the members' certificates. No other certificate may connect to --peer." placeholder:"NAME"`
 	ListenHost  string   `help:"IP address to listen on, such as 0.0.0.0. --client and --peer may then be host names." placeholder:"IP"`
+	HealthAddr  string   `help:"Serve /healthz and /readyz here, over plain HTTP. /readyz needs a majority of the members." placeholder:"HOST:PORT"`
 
 	CoordinatorNames []string `name:"tls-coordinator-names" help:"CommonNames of the coordinators' certificates. With it, any other certificate needs OU=admin to force a failover or to change participants, regions or policies." placeholder:"NAME"`
 	exposureFlags
@@ -64,16 +63,25 @@ func (c *arbiterCmd) Run(e *env) error {
 	if err := os.MkdirAll(c.DataDir, 0o700); err != nil {
 		return fmt.Errorf("--data-dir: %w", err)
 	}
-	sctx, cancel := context.WithTimeoutCause(e.ctx, time.Minute, errors.New("it did not start within a minute"))
-	defer cancel()
-	m, err := arbiter.Start(sctx, arbiter.Member{
+	probes := &arbiterProbes{log: log}
+	stopProbes, err := probes.listen(c.HealthAddr)
+	if err != nil {
+		return err
+	}
+	defer stopProbes()
+	log.Info("waiting for a majority of the members", "cluster", c.Cluster)
+	m, err := arbiter.Start(e.ctx, arbiter.Member{
 		Name: c.Name, Dir: c.DataDir, Client: c.Client, Peer: c.Peer, Cluster: c.Cluster, Join: c.Join, TickMillis: c.Tick, QuotaBytes: int64(c.Quota) << 30, Cert: c.TlsCert, Key: c.TlsKey, CA: c.TlsCa,
-		StrictAccess: c.StrictAccess, MemberNames: c.MemberNames, CoordinatorNames: c.CoordinatorNames, ListenHost: c.ListenHost,
+		StrictAccess: c.StrictAccess, MemberNames: c.MemberNames, CoordinatorNames: c.CoordinatorNames, ListenHost: c.ListenHost, Log: log,
 	})
+	if err != nil && e.ctx.Err() != nil {
+		return nil
+	}
 	if err != nil {
 		return err
 	}
 	defer m.Close()
+	probes.member.Store(m)
 	log.Info("arbiter member serves", "name", c.Name, "client", c.Client)
 	select {
 	case err := <-m.Err():

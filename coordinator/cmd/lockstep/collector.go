@@ -6,6 +6,7 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"strconv"
 )
 
 // The garbage collector trades memory for CPU time while the heap is small. The limit leaves room for the program's code within 1 GB.
@@ -23,8 +24,16 @@ func tuneCollector(ctx context.Context) {
 		followLiveHeap(ctx)
 	}
 	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(gcMemoryBytes)
+		debug.SetMemoryLimit(memoryLimitFor(os.Getenv("LOCKSTEP_CONTAINER_MEMORY")))
 	}
+}
+
+// memoryLimitFor scales gcMemoryBytes from 1 GiB to the container's limit in bytes, which the Helm chart supplies.
+func memoryLimitFor(container string) int64 {
+	if bytes, err := strconv.ParseInt(container, 10, 64); err == nil && bytes >= 1<<20 {
+		return (bytes >> 20) * (gcMemoryBytes >> 10)
+	}
+	return gcMemoryBytes
 }
 
 // followLiveHeap sets GOGC after every collection, until ctx ends.

@@ -38,6 +38,7 @@ const (
 
 // cli is every command.
 type cli struct {
+	Init        initCmd        `cmd:"" help:"Write the certificates, tokens and configuration of two secured regions for evaluation."`
 	Serve       serveCmd       `cmd:"" help:"Run a coordinator."`
 	Tx          txCmd          `cmd:"" help:"List, inspect, retry, stop and resolve transactions."`
 	Status      statusCmd      `cmd:"" help:"Show the region's coordinators and their slots."`
@@ -67,6 +68,8 @@ type env struct {
 	// faults are what was wrong with the configuration file and the environment; a command that needs the
 	// configuration reports them with its own.
 	faults error
+	// audit has the --reason of a command that does not declare its own.
+	audit reasonFlag
 }
 
 // usageError is a mistake of the caller's: exit code 2.
@@ -92,7 +95,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer, getenv fu
 		kong.Name("lockstep"), kong.Description("A distributed TCC transaction coordinator for money. DTM's clients work against it unchanged."),
 		kong.Writers(stdout, stderr), kong.Exit(func(n int) { code, exited = n, true; panic(exitNow{}) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.UsageOnError(), kong.Resolvers(resolver(values)),
-		kong.Vars{"version": version},
+		kong.Vars{"version": version}, kong.PostBuild(e.addReasonFlags),
 	)
 	if err != nil {
 		fmt.Fprintln(stderr, "lockstep:", err)
@@ -111,7 +114,10 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer, getenv fu
 		fmt.Fprintln(stdout, version)
 		return exitOK
 	}
-	return report(stderr, kctx.Run(e), commandOf(kctx.Command()))
+	if err = errors.Join(e.audit.check(), applyContext(kctx, e)); err == nil {
+		err = kctx.Run(e)
+	}
+	return report(stderr, err, commandOf(kctx.Command()))
 }
 
 // commandOf is a command as kong names it, without its arguments.

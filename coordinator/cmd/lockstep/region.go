@@ -45,12 +45,16 @@ type regionInitCmd struct {
 	contextFile
 	dryRun
 	Regions []string `help:"Regions in index order, which is permanent. Defaults to the regions in the file, sorted by name." placeholder:"NAME"`
+	Once    string   `help:"For automation: leave an existing deployment unchanged, and refuse to create one if the etcd in this coordinator configuration already belongs to one." placeholder:"FILE"`
 }
 
 // Run creates the deployment: the slots are spread evenly over the regions.
 func (c *regionInitCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionInitCmd) run(e *env, o *opened) error {
+	if done, err := c.alreadyInitialised(e, o); done || err != nil {
+		return err
+	}
 	names := c.Regions
 	if len(names) == 0 {
 		names = o.File.Names()

@@ -99,7 +99,7 @@ func (c *contextFile) load(e *env) (*opened, error) {
 		return nil, usageError{fmt.Errorf("regions file %s: %w", c.Context, err)}
 	}
 	regions := adminclient.New(f, admin, e.getenv("LOCKSTEP_TOKEN"), min(c.Timeout, requestLimit))
-	return &opened{Service: &control.Service{File: f, Regions: regions, Branch: branch, Timeout: c.Timeout}}, nil
+	return &opened{Service: &control.Service{File: f, Regions: regions, Branch: branch, Timeout: c.Timeout, AuditReason: e.audit.Reason}}, nil
 }
 
 // connect gives the service its arbiter.

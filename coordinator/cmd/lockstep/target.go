@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -17,6 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/config"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
 // defaultAdmin is where a coordinator's admin API listens by default.
@@ -24,6 +27,13 @@ const defaultAdmin = "127.0.0.1:36788"
 
 // target is a coordinator that a command asks, and how it prints the answer.
 type target struct {
+	Context string `help:"The regions file, instead of --admin-addr and the TLS flags. Without those, it defaults to LOCKSTEP_REGIONS_FILE." placeholder:"FILE"`
+	Region  string `help:"With --context: the region to ask." placeholder:"NAME"`
+	// file is the loaded Context, or nil.
+	file *topology.File
+	// dialTimeout is set where there are other coordinators to try.
+	dialTimeout time.Duration
+
 	AdminAddr string        `help:"Admin address of any coordinator of the region. An https:// prefix enables TLS." default:"127.0.0.1:36788" placeholder:"HOST:PORT"`
 	TLS       bool          `name:"tls" help:"Use TLS with the system's CAs. --ca and --cert also enable TLS."`
 	Ca        string        `name:"ca" help:"CA of the coordinators' certificates. Defaults to the system's CAs." placeholder:"FILE"`
@@ -38,6 +48,12 @@ type target struct {
 // flags are those that name the target as it was named.
 func (t *target) flags() []string {
 	var out []string
+	if t.file != nil {
+		out = append(out, flagOf("context", t.Context))
+		if t.Region != "" {
+			out = append(out, flagOf("region", t.Region))
+		}
+	}
 	if t.AdminAddr != defaultAdmin {
 		out = append(out, flagOf("admin-addr", t.AdminAddr))
 	}
@@ -94,7 +110,7 @@ func (t *target) client() (*http.Client, string, error) {
 	if t.secure() {
 		scheme = "https"
 	}
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: secure}, CheckRedirect: adminclient.NoRedirect}, scheme + "://" + t.AdminAddr, nil
+	return &http.Client{Transport: &http.Transport{TLSClientConfig: secure, DialContext: (&net.Dialer{Timeout: t.dialTimeout}).DialContext}, CheckRedirect: adminclient.NoRedirect}, scheme + "://" + t.AdminAddr, nil
 }
 
 // secure says that the target is spoken to over TLS.
@@ -131,10 +147,18 @@ func (t *target) get(e *env, path string, q url.Values, out any) error {
 }
 
 func (t *target) post(e *env, path string, q url.Values, body, out any) error {
+	if e.audit.Reason != "" {
+		with := url.Values{"reason": {e.audit.Reason}}
+		maps.Copy(with, q)
+		q = with
+	}
 	return t.do(e, http.MethodPost, path, q, body, out)
 }
 
 func (t *target) do(e *env, method, path string, q url.Values, body, out any) error {
+	if t.file != nil {
+		return t.doInContext(e, method, path, q, body, out)
+	}
 	cli, base, err := t.client()
 	if err != nil {
 		return err

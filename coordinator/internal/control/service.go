@@ -32,6 +32,8 @@ type Service struct {
 	Branch http.RoundTripper
 	// Timeout limits one round of requests.
 	Timeout time.Duration
+	// AuditReason is added to the audit lines of a CLI command whose request has no reason of its own.
+	AuditReason string
 
 	// Local calls the coordinator that runs the service, with the identity in the context. Region names its region. The CLI sets neither.
 	Local  *adminclient.Single
@@ -108,6 +110,9 @@ func (s *Service) Audit(ctx context.Context, a Actor, act, description, operatio
 	}
 	ctx, cancel := s.within(ctx)
 	defer cancel()
+	if s.AuditReason != "" {
+		description += " (reason: " + s.AuditReason + ")"
+	}
 	return s.conductor(a).Audit(ctx, act, description, operation, time.Now())
 }
 

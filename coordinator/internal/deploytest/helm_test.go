@@ -75,6 +75,7 @@ func TestKubernetesAcceptsTheChart(t *testing.T) {
 		"example":     {nil, []string{"statefulset.apps/lockstep ", "statefulset.apps/lockstep-arbiter", "job.batch/", "poddisruptionbudget", "networkpolicy", "servicemonitor", "certificate.cert-manager.io/lockstep-arbiter"}},
 		"witness":     {[]string{"region=witness", "coordinator.enabled=false", "initRegions=null"}, []string{"statefulset.apps/lockstep-arbiter"}},
 		"autoscaling": {[]string{"regions=null", "initRegions=null", "arbiter.enabled=false", "autoscaling.enabled=true"}, []string{"horizontalpodautoscaler"}},
+		"backup":      {[]string{"backup.enabled=true", "backup.repository=tools", "backup.existingClaim=disk", "backup.keysetSecret=keys", "backup.envSecret=env", "serviceAccountName=pay", "podLabels.team=pay"}, []string{"cronjob.batch/lockstep-backup-region", "cronjob.batch/lockstep-backup-arbiter"}},
 		"own secrets": {[]string{"certManager.enabled=false", "coordinator.tlsSecret=a", "arbiter.tlsSecret=b", "serviceMonitor.tlsSecret=c", "secretMounts={keys}"}, []string{"statefulset.apps/lockstep "}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -95,8 +96,16 @@ func TestKubernetesAcceptsTheChart(t *testing.T) {
 	}
 }
 
+func TestTheChartDerivesNamesAndGracePeriods(t *testing.T) {
+	manifests, err := render(t, "east", "coordinator.config.drain-timeout=1m30s", "sidecars[0].name=proxy")
+	must(t, err)
+	contains(t, manifests, "terminationGracePeriodSeconds: 115", `dnsNames: ["lockstep-arbiter-0.lockstep-arbiter.east.svc.cluster.local"]`,
+		`{"name":"proxy","restartPolicy":"Always"}`, "init, --once,")
+}
+
 func TestTheChartNamesInvalidValues(t *testing.T) {
 	for value, want := range map[string]string{
+		"backup.enabled=true":   "either backup.location",
 		"coordinator.replcas=2": "replcas", "region=East": "region", "region=north": "no region north", "image.tag=": "set image.tag",
 		"coordinator.replicas=3": "must list all 3", "arbiter.replicas=2": "4 members", "certManager.enabled=false": "tlsSecret or certManager.enabled",
 	} {

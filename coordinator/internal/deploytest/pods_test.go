@@ -47,8 +47,8 @@ type containerSpec struct {
 	Name string
 	Args []string
 	Env  []struct {
-		Name string
-		From struct {
+		Name, Value string
+		From        struct {
 			Field  map[string]string          `yaml:"fieldRef"`
 			Secret struct{ Name, Key string } `yaml:"secretKeyRef"`
 		} `yaml:"valueFrom"`
@@ -73,7 +73,7 @@ func (p pod) container(t *testing.T, spec containerSpec) container {
 	c := container{mounts: map[string]string{"/etc/hosts": p.hosts}}
 	pairs := []string{"0.0.0.0", p.ip}
 	for _, v := range spec.Env {
-		value := p.files[v.From.Secret.Name][v.From.Secret.Key] + map[string]string{"status.podIP": p.ip, "metadata.name": p.name}[v.From.Field["fieldPath"]]
+		value := v.Value + p.files[v.From.Secret.Name][v.From.Secret.Key] + map[string]string{"status.podIP": p.ip, "metadata.name": p.name}[v.From.Field["fieldPath"]]
 		c.env, pairs = append(c.env, v.Name+"="+value), append(pairs, "$("+v.Name+")", value)
 	}
 	expand := strings.NewReplacer(pairs...).Replace

@@ -39,6 +39,9 @@ type registry interface {
 }
 
 func openRegistry(at Target, dial Dial) registry {
+	if at.registryTLS {
+		dial = at.dialTLS
+	}
 	if at.Kind == Consul {
 		return newConsul(at, dial)
 	}

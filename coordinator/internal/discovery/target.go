@@ -33,6 +33,9 @@ type Target struct {
 	Balanced bool
 
 	user, password, token, tag, datacenter string
+	// registryTLS and registryCA are set only for the operator's registry. A branch address must not name a file.
+	registryTLS bool
+	registryCA  string
 }
 
 // Parse splits a gRPC branch address into its target and method. Its errors do not quote credentials.
@@ -66,6 +69,9 @@ func ParseRegistry(address string) (Target, error) {
 	t, err := parseTarget(scheme, rest)
 	if t.Kind != Etcd && t.Kind != Consul || t.Name != "" {
 		err = errors.New("write etcd://HOST:PORT[,HOST:PORT] or consul://HOST:PORT")
+	}
+	if err == nil {
+		err = t.parseRegistryTLS(rest)
 	}
 	return t, err
 }

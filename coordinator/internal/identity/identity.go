@@ -183,3 +183,14 @@ func Match(ctx context.Context, etcd clientv3.KV, region string, id journal.Iden
 	}
 	return found.etcd.Deployment, nil
 }
+
+// Deployment returns the ID of the deployment that a region's etcd has joined, or "".
+func Deployment(ctx context.Context, etcd clientv3.KV) (string, error) {
+	got, err := etcd.Get(ctx, key)
+	if err != nil || len(got.Kvs) == 0 {
+		return "", err
+	}
+	var found owner
+	err = json.Unmarshal(got.Kvs[0].Value, &found)
+	return found.Deployment, err
+}

@@ -41,6 +41,8 @@ type user struct {
 	Name    string
 	Groups  []string // only those with a role, to keep the cookie small
 	MFAAt   int64
+
+	noGroupsClaim bool
 }
 
 func newProvider(s Settings) (*provider, error) {
@@ -136,7 +138,7 @@ func (p *provider) userOf(claims map[string]any) (user, error) {
 		return user{}, fmt.Errorf("the provider has not verified the address %s", name)
 	}
 	subject, _ := claims["sub"].(string)
-	u := user{Issuer: p.Issuer, Subject: subject, Name: name}
+	u := user{Issuer: p.Issuer, Subject: subject, Name: name, noGroupsClaim: claims[p.GroupsClaim] == nil}
 	for _, group := range stringsOf(claims[p.GroupsClaim]) {
 		if p.roles[group] != auth.RoleNone {
 			u.Groups = append(u.Groups, group)
@@ -160,14 +162,20 @@ func (p *provider) identity(u user) (auth.Identity, error) {
 		id.Role = max(id.Role, p.roles[group])
 	}
 	if id.Role == auth.RoleNone {
-		return id, noRoleError{u.Name, p.GroupsClaim}
+		return id, noRoleError{u.Name, p.GroupsClaim, u.noGroupsClaim}
 	}
 	return id, nil
 }
 
-type noRoleError struct{ name, claim string }
+type noRoleError struct {
+	name, claim string
+	absent      bool
+}
 
 func (e noRoleError) Error() string {
+	if e.absent {
+		return fmt.Sprintf("%s has no role: the ID token has no %q claim; have the provider send it, or change --oidc-scopes or --oidc-groups-claim (docs/sign-in.md)", e.name, e.claim)
+	}
 	return fmt.Sprintf("%s has no role: the ID token's %q claim has no group that is listed in --oidc-roles; ask an administrator for access", e.name, e.claim)
 }
 

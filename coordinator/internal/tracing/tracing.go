@@ -5,10 +5,12 @@
 package tracing
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
 	"maps"
+	"os"
 	"strings"
 	"time"
 
@@ -42,7 +44,10 @@ type Tracer struct {
 
 // New returns nil if there is no endpoint. It does not wait for the collector.
 func New(ctx context.Context, c Config) (*Tracer, error) {
-	if c.Endpoint == "" {
+	if protocol := exporterVariable("PROTOCOL"); protocol == "" || protocol == "grpc" {
+		c.Endpoint = cmp.Or(c.Endpoint, exporterVariable("ENDPOINT"))
+	}
+	if c.Endpoint == "" || strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true") {
 		return nil, nil
 	}
 	exporter, err := otlptracegrpc.New(ctx, otlptracegrpc.WithEndpointURL(c.Endpoint))
@@ -50,9 +55,20 @@ func New(ctx context.Context, c Config) (*Tracer, error) {
 		return nil, fmt.Errorf("otlp-endpoint: %w", err)
 	}
 	otel.SetErrorHandler(otel.ErrorHandlerFunc(func(err error) { c.Log.Warn("could not export spans", "err", err) }))
-	return newTracer(sdktrace.WithBatcher(exporter), sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(c.Ratio))),
-		sdktrace.WithResource(resource.NewSchemaless(attribute.String("service.name", "lockstep"), attribute.String("service.version", c.Version),
-			attribute.String("service.instance.id", c.Member), attribute.String("lockstep.region", c.Region)))), nil
+	process, err := resource.Merge(resource.NewSchemaless(attribute.String("service.name", "lockstep"), attribute.String("service.version", c.Version),
+		attribute.String("service.instance.id", c.Member), attribute.String("lockstep.region", c.Region)), resource.Environment())
+	if err != nil {
+		return nil, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w", err)
+	}
+	options := []sdktrace.TracerProviderOption{sdktrace.WithBatcher(exporter), sdktrace.WithResource(process)}
+	if c.Ratio != 1 { // Otherwise the SDK reads OTEL_TRACES_SAMPLER, and its default is the same as a ratio of 1.
+		options = append(options, sdktrace.WithSampler(sdktrace.ParentBased(sdktrace.TraceIDRatioBased(c.Ratio))))
+	}
+	return newTracer(options...), nil
+}
+
+func exporterVariable(name string) string {
+	return cmp.Or(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_"+name), os.Getenv("OTEL_EXPORTER_OTLP_"+name))
 }
 
 func newTracer(options ...sdktrace.TracerProviderOption) *Tracer {

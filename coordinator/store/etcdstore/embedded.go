@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"net/url"
 	"path/filepath"
 	"time"
@@ -32,13 +31,10 @@ func StartEmbedded(ctx context.Context, dir string) (*Embedded, error) {
 	if err := format.EtcdDir.PrepareDir(dir); err != nil {
 		return nil, err
 	}
-	peer, err := freeURL()
-	if err != nil {
-		return nil, err
-	}
+	peer := &url.URL{Scheme: "http", Host: "127.0.0.1:2380"} // only recorded: the member has no listener and no peers
 	cfg := embed.NewConfig()
 	cfg.Name, cfg.Dir = "embedded", filepath.Join(dir, "etcd")
-	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{*peer}, []url.URL{*peer}
+	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = nil, []url.URL{*peer}
 	// The process talks to its member directly; nobody else is let in.
 	cfg.ListenClientUrls, cfg.AdvertiseClientUrls = nil, []url.URL{*peer}
 	cfg.InitialCluster = cfg.InitialClusterFromName(cfg.Name)
@@ -105,16 +101,6 @@ func (e *Embedded) Close() error {
 		err = nil
 	}
 	return err
-}
-
-// freeURL finds a loopback port for the member's peer listener, which nobody uses.
-func freeURL() (*url.URL, error) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return nil, fmt.Errorf("find a free loopback port: %w", err)
-	}
-	defer l.Close()
-	return &url.URL{Scheme: "http", Host: l.Addr().String()}, nil
 }
 
 // DialTimeout bounds the first real request to an external cluster.

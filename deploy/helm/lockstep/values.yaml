@@ -12,7 +12,7 @@ clusterDomain: cluster.local
 # The regions file, the same in every release. Leave it empty for a single region.
 # The chart adds the paths of its certificates. List every coordinator under grpc and admin.
 regions: {}
-# In one release, list the regions to run lockstep region init as a Job. Never change their order.
+# In one release, list the regions to run lockstep region init as a Job. It never changes an existing deployment.
 initRegions: []
 
 etcd:
@@ -36,6 +36,33 @@ certManager:
 
 # Secrets to mount in coordinators and the Job at /etc/lockstep/secrets/NAME: tokens, keysets, passwords and CAs.
 secretMounts: []
+
+# For every pod, such as for workload identity. The chart does not create the account.
+serviceAccountName: ""
+podLabels: {}
+# Containers beside coordinators and backups, such as a database proxy. They need Kubernetes 1.29.
+sidecars: []
+
+# CronJobs that back up the region and the arbiter. See docs/backup.md.
+backup:
+  enabled: false
+  # Required: the image from deploy/Dockerfile's target "backup", pushed with image.tag.
+  repository: ""
+  schedule: "17 */6 * * *"
+  timeout: 5h
+  # Either s3://BUCKET/PREFIX, or a PersistentVolumeClaim.
+  location: ""
+  existingClaim: ""
+  # A Secret of variables: LOCKSTEP_PARTICIPANT_DB, AWS_ENDPOINT_URL_S3, AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  envSecret: ""
+  # A Secret whose keyset.json encrypts the backups.
+  keysetSecret: ""
+  # A Secret with a direct url, if journal.existingSecret leads to a pooler.
+  journalSecret: ""
+  # For lockstep backup create region.
+  extraArgs: []
+  resources:
+    requests: {cpu: 250m, memory: 1Gi}
 
 coordinator:
   enabled: true
@@ -64,7 +91,7 @@ arbiter:
   otherMembers: []
   # A member's address is POD.DOMAIN. The default is the headless Service's domain.
   domain: ""
-  # CommonName arbiter, for server and client authentication.
+  # CommonName arbiter, with each member's exact DNS name, for server and client authentication.
   tlsSecret: ""
   # In new deployments, add --tls-coordinator-names=lockstep, so that only admins administer the deployment.
   extraArgs: []

@@ -10,9 +10,13 @@
 {{ .Values.arbiter.domain | default (printf "%s-arbiter.%s" (include "lockstep.name" .) (include "lockstep.domain" .)) }}
 {{- end }}
 
-{{/* The next three take (list $ COMPONENT). */}}
+{{/* The next four take (list $ COMPONENT). */}}
 {{- define "lockstep.labels" -}}
 {{ dict "app.kubernetes.io/name" "lockstep" "app.kubernetes.io/instance" (first .).Release.Name "app.kubernetes.io/component" (last .) | toJson }}
+{{- end }}
+
+{{- define "lockstep.podLabels" -}}
+{{ merge (include "lockstep.labels" . | fromJson) ((first .).Values.podLabels | default dict) | toJson }}
 {{- end }}
 
 {{- define "lockstep.tlsSecret" -}}
@@ -40,6 +44,9 @@ topologySpreadConstraints:
 {{- end }}
 
 {{- define "lockstep.pod" -}}
+{{- with .Values.serviceAccountName -}}
+serviceAccountName: {{ quote . }}
+{{ end -}}
 automountServiceAccountToken: false
 {{- /* Service links would add LOCKSTEP_* variables, which are settings. */}}
 enableServiceLinks: false
@@ -80,4 +87,16 @@ volumes:
   {{- range $i, $name := .Values.secretMounts }}
   - {name: secret-{{ $i }}, secret: {secretName: {{ $name }}}}
   {{- end }}
+{{- end }}
+
+{{/* Containers that run beside one that uses the journal. They start before it and do not keep a Job from finishing. */}}
+{{- define "lockstep.sidecars" -}}
+{{- range .Values.sidecars }}
+- {{ merge (dict "restartPolicy" "Always") . | toJson }}
+{{- end }}
+{{- end }}
+
+{{/* The whole seconds in a Go duration. */}}
+{{- define "lockstep.seconds" -}}
+{{ toDate "2006-01-02T15:04:05Z07:00" "1970-01-01T00:00:00Z" | mustDateModify (toString .) | unixEpoch }}
 {{- end }}

@@ -24,7 +24,7 @@ spec:
     matchLabels: {{ $labels }}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels: {{ include "lockstep.podLabels" (list . "arbiter") }}
       annotations: {{ toJson .Values.arbiter.podAnnotations }}
     spec:
       {{- include "lockstep.pod" . | nindent 6 }}
@@ -39,6 +39,7 @@ spec:
             - --name={{ .Values.region }}-$(POD_NAME)
             - --data-dir=/data/member
             - --listen-host=0.0.0.0
+            - --health-addr=0.0.0.0:36782
             - --client=$(POD_NAME).{{ $domain }}:36780
             - --peer=$(POD_NAME).{{ $domain }}:36781
             - --cluster={{ sortAlpha $members | join "," }}
@@ -55,14 +56,14 @@ spec:
           ports:
             - {name: client, containerPort: 36780}
             - {name: peer, containerPort: 36781}
-          # The member requires a client certificate, which the kubelet does not have.
-          startupProbe:
-            tcpSocket: {port: client}
-            failureThreshold: 30
+            - {name: health, containerPort: 36782}
           livenessProbe:
-            tcpSocket: {port: client}
+            httpGet: {path: /healthz, port: health}
+            timeoutSeconds: 5
+            failureThreshold: 6
           readinessProbe:
-            tcpSocket: {port: client}
+            httpGet: {path: /readyz, port: health}
+            timeoutSeconds: 3
           resources: {{ toJson .Values.arbiter.resources }}
           volumeMounts:
             - {name: data, mountPath: /data}

@@ -3,9 +3,14 @@
 {{- $name := include "lockstep.name" . }}
 {{- $domain := include "lockstep.domain" . }}
 {{- $extra := .Values.certManager.extraDnsNames }}
+{{- /* etcd matches a wildcard only by reverse DNS, which other clusters' pods do not have. */}}
+{{- $members := list }}
+{{- range until (int .Values.arbiter.replicas) }}
+{{- $members = append $members (printf "%s-arbiter-%d.%s" $name . (include "lockstep.arbiterDomain" $)) }}
+{{- end }}
 {{- $certificates := dict
   "coordinator" (dict "name" "lockstep" "role" "operator" "dns" (concat (list $name (printf "%s.%s" $name $domain) (printf "*.%s-pods.%s" $name $domain)) $extra))
-  "arbiter" (dict "name" "arbiter" "dns" (concat (list (printf "*.%s" (include "lockstep.arbiterDomain" .))) $extra))
+  "arbiter" (dict "name" "arbiter" "dns" (concat $members $extra))
   "serviceMonitor" (dict "name" "prometheus" "role" "viewer") }}
 {{- range $component, $c := $certificates }}
 {{- if and (get $.Values $component).enabled (not (get $.Values $component).tlsSecret) }}

@@ -1,6 +1,6 @@
 {{- if .Values.coordinator.enabled }}
 {{- if not .Values.etcd.endpoints }}{{ fail "set etcd.endpoints" }}{{ end }}
-{{- $config := dict "region" .Values.region "etcd-endpoints" .Values.etcd.endpoints "log-json" true "strict-access" true
+{{- $config := dict "region" .Values.region "etcd-endpoints" .Values.etcd.endpoints "log-json" true "strict-access" true "shutdown-delay" "5s"
   "admin-addr" "0.0.0.0:36788" "http-addr" "0.0.0.0:36789" "grpc-addr" "0.0.0.0:36790"
   "tls-cert" "/etc/lockstep/tls/tls.crt" "tls-key" "/etc/lockstep/tls/tls.key" "tls-client-ca" "/etc/lockstep/tls/ca.crt"
   "branch-cert" "/etc/lockstep/tls/tls.crt" "branch-key" "/etc/lockstep/tls/tls.key" "branch-ca" "/etc/lockstep/tls/ca.crt" }}

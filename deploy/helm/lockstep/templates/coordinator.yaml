@@ -18,14 +18,19 @@ spec:
     matchLabels: {{ $labels }}
   template:
     metadata:
-      labels: {{ $labels }}
+      labels: {{ include "lockstep.podLabels" (list . "coordinator") }}
       annotations: {{ merge (dict "checksum/config" (include (print .Template.BasePath "/config.yaml") . | sha256sum)) .Values.coordinator.podAnnotations | toJson }}
     spec:
       {{- include "lockstep.pod" . | nindent 6 }}
       {{- include "lockstep.scheduling" (list . "coordinator") | nindent 6 }}
       {{- include "lockstep.volumes" . | nindent 6 }}
-      {{- with .Values.journal.migrationSecret }}
+        - {name: journal, secret: {secretName: {{ required "set journal.existingSecret" .Values.journal.existingSecret }}}}
+      {{- $delay := include "lockstep.seconds" (dig "shutdown-delay" "5s" .Values.coordinator.config) }}
+      {{- $drain := include "lockstep.seconds" (dig "drain-timeout" "10s" .Values.coordinator.config) }}
+      terminationGracePeriodSeconds: {{ add $delay $drain 20 }}
       initContainers:
+        {{- include "lockstep.sidecars" . | nindent 8 }}
+      {{- with .Values.journal.migrationSecret }}
         - name: migrate
           {{- include "lockstep.container" $ | nindent 10 }}
           {{- include "lockstep.mounts" $ | nindent 10 }}
@@ -38,10 +43,14 @@ spec:
         - name: coordinator
           {{- include "lockstep.container" . | nindent 10 }}
           {{- include "lockstep.mounts" . | nindent 10 }}
+            - {name: journal, mountPath: /etc/lockstep/journal, readOnly: true}
           args: [serve, --config, /etc/lockstep/config/lockstep.yaml, --advertise-grpc, "$(POD_IP):36790"]
           env:
             - {name: POD_IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}
-            - {name: LOCKSTEP_JOURNAL_URL, valueFrom: {secretKeyRef: {name: {{ required "set journal.existingSecret" .Values.journal.existingSecret }}, key: url}}}
+            - {name: LOCKSTEP_JOURNAL_URL_FILE, value: /etc/lockstep/journal/url}
+            {{- if ((.Values.coordinator.resources).limits).memory }}
+            - {name: LOCKSTEP_CONTAINER_MEMORY, valueFrom: {resourceFieldRef: {resource: limits.memory}}}
+            {{- end }}
             {{- range .Values.coordinator.env }}
             - {{ toJson . }}
             {{- end }}
