@@ -93,6 +93,7 @@ type begun interface {
 	GetBranches() []*apipb.Branch
 	GetMessages() []*apipb.Message
 	GetOptions() *apipb.Options
+	GetLabels() map[string]string
 }
 
 func invalid(field, format string, args ...any) error {
@@ -110,7 +111,7 @@ func (s *Server) identify(ctx context.Context, in begun) (txn.Gid, string, strin
 	return txn.Gid(gid), digest, s.cfg.Tenant(ctx), err
 }
 
-// digestOf is a hash of what the request asks for: not of its id, nor of how long its sender waits.
+// digestOf is a hash of what the request asks for: not of its id or labels, nor of how long its sender waits.
 func digestOf(in begun) (string, error) {
 	body := &apipb.ExecuteRequest{Branches: in.GetBranches(), Messages: in.GetMessages(), Options: in.GetOptions()}
 	raw, err := proto.MarshalOptions{Deterministic: true}.Marshal(body)
@@ -123,8 +124,11 @@ func digestOf(in begun) (string, error) {
 
 // spec checks a request and turns it into what the core takes.
 func (s *Server) spec(gid txn.Gid, in begun, driven bool) (txn.Spec, error) {
-	sp := txn.Spec{Mode: txn.ModeTCC}
-	var err error
+	sp := txn.Spec{Mode: txn.ModeTCC, Labels: in.GetLabels()}
+	err := txn.CheckLabels(sp.Labels)
+	if err != nil {
+		return sp, invalid("labels", "%v", err)
+	}
 	if sp.Opt, err = optionsOf(in.GetOptions()); err != nil {
 		return sp, err
 	}

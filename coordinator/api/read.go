@@ -20,7 +20,7 @@ func transactionOf(st *txn.State) *apipb.Transaction {
 	out := &apipb.Transaction{
 		Gid: string(st.Gid), Mode: st.Mode.String(), Phase: apipb.Phase(st.Phase), Stopped: st.Stopped, Reason: st.Reason,
 		BegunAt: st.BegunAt, DecidedAt: st.DecidedAt, FinishedAt: st.FinishedAt, Epoch: int64(st.Epoch),
-		Caller: cmp.Or(st.Caller, st.Tenant), Tenant: st.Tenant,
+		Caller: cmp.Or(st.Caller, st.Tenant), Tenant: st.Tenant, Labels: st.Labels,
 	}
 	for i := range st.Branches {
 		b := &st.Branches[i]
@@ -98,6 +98,10 @@ const pageSizeMax = 1000
 // List is apipb.CoordinatorServer's.
 func (s *Server) List(ctx context.Context, in *apipb.ListRequest) (*apipb.ListReply, error) {
 	f := engine.Filter{Slot: -1, GidPrefix: in.GetGidPrefix(), BegunAfter: in.GetBegunAfter(), BegunBefore: in.GetBegunBefore()}
+	f.Search.Labels = in.GetLabels()
+	if err := txn.CheckLabels(f.Search.Labels); err != nil {
+		return nil, invalid("labels", "%v", err)
+	}
 	if m := in.GetMode(); m != "" {
 		mode, ok := txn.ParseMode(m)
 		if !ok {

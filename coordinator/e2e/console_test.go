@@ -169,7 +169,7 @@ func TestTheConsoleShowsTransactionsByRole(t *testing.T) {
 	b.see("eve (viewer)", "1 transaction in local is stuck")
 	b.click("List them")
 	b.click("broken-<b>")
-	b.see("masked for viewers", "Action of branch 01, attempt 2")
+	b.see("masked for viewers", "Next retry", "Action of branch 01, attempt 2")
 	b.until(`!scope.innerText.includes("onerror") && [...scope.querySelectorAll("main button")].every((button) => button.disabled)`)
 
 	b.click("Sign out")
@@ -185,7 +185,7 @@ func TestTheConsoleShowsTransactionsByRole(t *testing.T) {
 	b.set("gid", "nothing")
 	b.click("Search")
 	b.see("No transaction matches")
-	b.set("gid", "order-01")
+	b.set("gid", "der-01")
 	b.click("Search")
 	b.see("10 transactions on this page")
 	b.click("Gid")

@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -12,6 +13,9 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
+
+// TestWriteMark is in the gid of every XA transaction with which Lockstep tests a slot.
+const TestWriteMark = "}canary-"
 
 // Matches says whether a transaction passes the filter.
 func (f *Filter) Matches(s *txn.State) bool {
@@ -35,7 +39,21 @@ func (f *Filter) Matches(s *txn.State) bool {
 		f.InDoubt && !s.InDoubt:
 		return false
 	}
-	return true
+	return f.matchesContent(s)
+}
+
+// matchesContent applies the parts of the filter that older coordinators ignore.
+func (f *Filter) matchesContent(s *txn.State) bool {
+	hidden := f.HideTestWrites && s.Mode == txn.ModeXA && !s.InDoubt && !s.Phase.Commit() && strings.Contains(string(s.Gid), TestWriteMark)
+	return !hidden && f.Search.Matches(s)
+}
+
+// OwnerRegion names the region that owns a slot. It is empty for a single region or an unknown owner.
+func (r *Runner) OwnerRegion(n int) string {
+	if o, known := r.owner(n); known && r.regions != nil {
+		return o.Region
+	}
+	return ""
 }
 
 // liveLess is the order of a listing: newest first, then by gid.
@@ -135,10 +153,13 @@ func (r *Runner) List(ctx context.Context, f Filter, cursor string, limit int) (
 		}
 	}
 	list = newest(list, limit)
+	unwanted := func(rep Reply) bool { return !f.matchesContent(&rep.State) }
 	if len(list) == limit {
 		last := &list[limit-1].State
-		return list, LiveCursor{BegunAt: last.BegunAt, Gid: last.Gid}.String(), nil
+		next := LiveCursor{BegunAt: last.BegunAt, Gid: last.Gid}.String()
+		return slices.DeleteFunc(list, unwanted), next, nil
 	}
+	list = slices.DeleteFunc(list, unwanted)
 	rest, next, err := r.listJournal(ctx, f, "", limit-len(list))
 	return append(list, rest...), next, err
 }

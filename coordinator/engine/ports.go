@@ -275,6 +275,10 @@ type Filter struct {
 	Stopped bool
 	// InDoubt: only those of a lost region that nobody knows the decision of.
 	InDoubt bool
+	// Search selects by labels and accounts. With it, a page may be short or empty although more follow.
+	Search txn.Search
+	// HideTestWrites leaves out the transactions with which Lockstep tests a slot, unless they are in doubt.
+	HideTestWrites bool
 }
 
 // Journal is the region's SQL record of every decided and finished transaction. Safe for concurrent use.

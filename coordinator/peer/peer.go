@@ -8,6 +8,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -132,6 +133,7 @@ func (c *Client) ListLive(ctx context.Context, from engine.Member, f engine.Filt
 	in := &peerpb.ListRequest{
 		Mode: uint32(f.Mode), Slot: int32(f.Slot), GidPrefix: f.GidPrefix, BegunAfter: f.BegunAfter, BegunBefore: f.BegunBefore,
 		StuckFails: uint32(f.StuckFails), Stopped: f.Stopped, InDoubt: f.InDoubt, CursorBegunAt: after.BegunAt, CursorGid: string(after.Gid), Limit: uint32(limit),
+		Labels: f.Search.Labels, Account: f.Search.Account, Text: f.Search.Text, HideTestWrites: f.HideTestWrites,
 	}
 	for _, ph := range f.Phases {
 		in.Phases = append(in.Phases, uint32(ph))
@@ -143,10 +145,13 @@ func (c *Client) ListLive(ctx context.Context, from engine.Member, f engine.Filt
 		return nil, err
 	}
 	var list []engine.Reply
-	for _, raw := range out.Records {
+	for i, raw := range out.Records {
 		tx, err := record.Decode(raw)
 		if err != nil {
 			return nil, err
+		}
+		if i < len(out.Retries) {
+			applyRetries(&tx.State, out.Retries[i])
 		}
 		list = append(list, engine.Reply{State: tx.State, Timeline: tx.Timeline, Decision: tx.Decision, Finish: tx.Finish})
 	}
@@ -174,7 +179,7 @@ func (s server) Do(ctx context.Context, in *peerpb.DoRequest) (*peerpb.DoReply, 
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	rep, err := s.e.Do(ctx, req)
-	out := &peerpb.DoReply{Error: encodeError(err), Trimmed: rep.Trimmed}
+	out := &peerpb.DoReply{Error: encodeError(err), Trimmed: rep.Trimmed, Retries: retriesToPB(&rep.State)}
 	if rep.State.Phase != txn.PhaseNone {
 		if out.Record, err = encodeState(rep); err != nil {
 			return nil, status.Error(codes.Internal, err.Error())
@@ -188,6 +193,7 @@ func (s server) ListLive(ctx context.Context, in *peerpb.ListRequest) (*peerpb.L
 	f := engine.Filter{
 		Mode: txn.Mode(in.Mode), Slot: int(in.Slot), GidPrefix: in.GidPrefix, BegunAfter: in.BegunAfter, BegunBefore: in.BegunBefore,
 		StuckFails: int(in.StuckFails), Stopped: in.Stopped, InDoubt: in.InDoubt,
+		Search: txn.Search{Labels: in.Labels, Account: in.Account, Text: in.Text}, HideTestWrites: in.HideTestWrites,
 	}
 	for _, p := range in.Phases {
 		f.Phases = append(f.Phases, txn.Phase(p))
@@ -203,6 +209,7 @@ func (s server) ListLive(ctx context.Context, in *peerpb.ListRequest) (*peerpb.L
 			return nil, status.Error(codes.Internal, err.Error())
 		}
 		out.Records = append(out.Records, raw)
+		out.Retries = append(out.Retries, cmp.Or(retriesToPB(&rep.State), &peerpb.Retries{}))
 	}
 	return out, nil
 }
@@ -222,6 +229,7 @@ func decodeReply(out *peerpb.DoReply, gid txn.Gid) (engine.Reply, error) {
 		if tx.State.Gid != gid {
 			return rep, fmt.Errorf("answer for %q: it holds transaction %q", string(gid), string(tx.State.Gid))
 		}
+		applyRetries(&tx.State, out.Retries)
 		rep = engine.Reply{State: tx.State, Timeline: tx.Timeline, Decision: tx.Decision, Finish: tx.Finish, Trimmed: out.Trimmed}
 	}
 	return rep, decodeError(out.Error, gid)

@@ -112,7 +112,7 @@ func decodeState(c *recordpb.Closed, p *recordpb.Progress, s *txn.State) error {
 		Gid: txn.Gid(c.Gid), Mode: mode, Phase: phase, Stopped: p.Stopped, InDoubt: p.InDoubt, Epoch: c.Epoch, BegunAt: c.BegunAt,
 		UpdatedAt: p.UpdatedAt, DecidedAt: c.DecidedAt, FinishedAt: p.FinishedAt, Opt: OptionsFromPB(c.Options),
 		QueryURL: c.QueryUrl, Custom: c.Custom, Reason: c.Reason, Result: c.Result, Digest: string(c.Digest),
-		Tenant: c.Tenant, Caller: c.Caller, Retries: int(p.Retries),
+		Tenant: c.Tenant, Caller: c.Caller, Labels: c.Labels, Retries: int(p.Retries),
 	}
 	var err error
 	if s.Query, err = opFromPB(p.Query); err != nil {

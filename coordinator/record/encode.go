@@ -83,7 +83,7 @@ func (e *encoder) shut(at int) {
 
 // sizeHint is near the encoded size of a state, so that the bytes are allocated once.
 func sizeHint(s *txn.State) int {
-	n := 160 + len(s.Gid) + len(s.QueryURL) + len(s.Custom) + len(s.Reason) + len(s.Result) + len(s.Digest) + len(s.Tenant) + len(s.Caller)
+	n := 160 + len(s.Gid) + len(s.QueryURL) + len(s.Custom) + len(s.Reason) + len(s.Result) + len(s.Digest) + len(s.Tenant) + len(s.Caller) + 64*len(s.Labels)
 	for i := range s.Branches {
 		b := &s.Branches[i]
 		n += 24 + len(b.ID) + len(b.Try) + len(b.Confirm) + len(b.Cancel) + len(b.Payload) + len(b.Account)
@@ -135,6 +135,7 @@ func encodeClosed(s *txn.State) ([]byte, error) {
 	e.data(14, []byte(s.Digest))
 	e.text(15, s.Tenant)
 	e.text(16, s.Caller)
+	e.textMap(17, s.Labels)
 	return e.encrypted(purposeClosed)
 }
 
@@ -148,14 +149,18 @@ func (e *encoder) options(o *txn.Options) {
 	e.uint(7, uint64(int64(int32(o.RetryLimit)))) // an int32 below zero is ten bytes, as protobuf has it
 	e.uint(8, uint64(o.Delay.Milliseconds()))
 	defer e.uint(10, uint64(o.Durability))
-	if len(o.Headers) == 0 {
+	e.textMap(9, o.Headers)
+}
+
+func (e *encoder) textMap(field protowire.Number, entries map[string]string) {
+	if len(entries) == 0 {
 		return
 	}
-	for _, k := range slices.Sorted(maps.Keys(o.Headers)) {
-		at := e.open(9)
+	for _, k := range slices.Sorted(maps.Keys(entries)) {
+		at := e.open(field)
 		// A map's entry has both fields, empty ones too.
 		e.string(1, k)
-		e.string(2, o.Headers[k])
+		e.string(2, entries[k])
 		e.shut(at)
 	}
 }

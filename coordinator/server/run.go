@@ -62,6 +62,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer context.AfterFunc(ctx, unlist)() // Leave the registry before requests drain.
 	g.Go(func() error { return s.register(listed) })
 	g.Go(func() error { s.trim(gctx); return nil })
+	g.Go(func() error { s.indexJournal(gctx); return nil })
 	g.Go(func() error { s.maintainReceipts(gctx); return nil })
 	if s.alerts != nil {
 		g.Go(func() error { s.alerts.Run(gctx); return nil })

@@ -285,6 +285,7 @@ func (s *Server) build(ctx context.Context) error {
 	})
 	s.admin = &admin.Server{Engine: scoped, Log: s.log, CheckGid: dtmwire.CheckGid, Foreign: s.runner.Foreign, Warnings: s.warnings}
 	if s.regions != nil {
+		s.admin.Owner = s.runner.OwnerRegion
 		s.admin.Late = s.regions.takeover
 		s.admin.Engine = s.regions.floors.Wrap(scoped)
 	}

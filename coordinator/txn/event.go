@@ -14,6 +14,7 @@ type Spec struct {
 	Digest   string
 	Tenant   string
 	Caller   string
+	Labels   map[string]string
 }
 
 // Prepare begins a transaction whose client drives phase one, or whose submit comes later. A repeat while prepared

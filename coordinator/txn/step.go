@@ -88,7 +88,7 @@ func (w *work) begin(sp Spec, phase Phase) {
 	w.s = State{
 		Gid: w.s.Gid, Mode: sp.Mode, Phase: phase, Epoch: w.epoch, BegunAt: w.at, UpdatedAt: w.at,
 		Opt: sp.Opt, Branches: slices.Clone(sp.Branches), QueryURL: sp.QueryURL, Custom: sp.Custom,
-		Digest: sp.Digest, Tenant: sp.Tenant, Caller: sp.Caller,
+		Digest: sp.Digest, Tenant: sp.Tenant, Caller: sp.Caller, Labels: sp.Labels,
 	}
 	w.owned = true
 	for i := range w.s.Branches {

@@ -30,7 +30,10 @@ says 'tenants of payments: payments' lockstep doctor --config east.yaml
 # A permitted caller can still post one side. The transaction names it, and drift reports the money.
 says PHASE_COMMITTED credit payments
 says 'caller +payments' lockstep tx show credit --admin-addr 127.0.0.1:36788 --ca ca.crt --cert ann.crt --key ann.key
-says 'merchant:\{shop\} 99999' lockstep tx list --search redi
+says 'buyer:\{alice\} 300' lockstep tx list --account alice
+says '"gid":"credit"' as ann 'https://127.0.0.1:36788/v1/control/transactions?region=*&search=redi'
+says canary lockstep tx list --test-writes
+[[ $(lockstep tx list --all) != *canary* ]]
 says 'region +(east|west)' lockstep tx show credit
 says 'INVARIANT.*by at least 99999' lockstep drift verify
 

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"time"
 
-	"go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 
@@ -140,8 +139,7 @@ func (r *Running) Err() <-chan error { return r.etcd.Err() }
 
 // CheckMajority fails unless a linearizable read succeeds, which takes a leader with a majority.
 func (r *Running) CheckMajority(ctx context.Context) error {
-	_, err := r.etcd.Server.MemberList(ctx, &etcdserverpb.MemberListRequest{Linearizable: true})
-	return err
+	return r.etcd.Server.LinearizableReadNotify(ctx)
 }
 
 // Close stops the member. Idempotent.

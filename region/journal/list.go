@@ -59,6 +59,9 @@ func (j *Journal) List(ctx context.Context, f engine.Filter, cursor string, limi
 	if !possible || limit <= 0 {
 		return nil, "", nil
 	}
+	if f.HideTestWrites {
+		match.and("NOT (mode = ? AND phase = ? AND "+j.d.gidContains()+")", int64(txn.ModeXA), int64(txn.PhaseAborted), []byte(engine.TestWriteMark))
+	}
 	l := &listing{j: j, match: match, below: below, want: limit + 1, prefix: f.GidPrefix}
 	l.finishedSince = visibleSince
 	if f.Mode != 0 || len(f.Phases) > 0 {
@@ -66,6 +69,9 @@ func (j *Journal) List(ctx context.Context, f engine.Filter, cursor string, limi
 	}
 	if f.BegunAfter > 0 {
 		l.finishedSince = max(l.finishedSince, f.BegunAfter-skewMax.Milliseconds())
+	}
+	if !f.Search.Empty() {
+		return j.search(ctx, *l, &f, limit)
 	}
 	if err := l.run(ctx); err != nil {
 		return nil, "", fmt.Errorf("list the journal at %s: %w", j.where, err)

@@ -39,6 +39,8 @@ type Server struct {
 	Advance func(ctx context.Context, by time.Duration) ([]txn.Gid, error)
 	// Foreign reports whether another region owns slot n. If it is nil, every slot is this region's.
 	Foreign func(n int) bool
+	// Owner names the region that owns slot n. It is nil where there is one region.
+	Owner func(n int) string
 	// Warnings supplies Status.Warnings. It may be nil.
 	Warnings func() []string
 }
@@ -56,6 +58,10 @@ func (e *Error) Error() string { return e.Text }
 type List struct {
 	Transactions []Transaction `json:"transactions"`
 	NextCursor   string        `json:"next_cursor"`
+	// Searched confirms that the search parameters were applied. Older releases ignore them.
+	Searched bool `json:"searched,omitempty"`
+	// Warnings name the regions that a list of all regions could not include.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Status is what the coordinators of the region are doing.
@@ -194,6 +200,13 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 		}
 		f.Mode = mode
 	}
+	search, field, err := searchOf(q)
+	if err != nil {
+		bad(field, err.Error())
+		return
+	}
+	f.Search = search
+	f.HideTestWrites = q.Get("hide_test_writes") == "true"
 	limit := 50
 	for field, into := range map[string]*int{"slot": &f.Slot, "limit": &limit, "stuck": &f.StuckFails} {
 		if v := q.Get(field); v != "" {
@@ -224,9 +237,9 @@ func (s *Server) list(w http.ResponseWriter, r *http.Request) {
 		refused(w, "", err)
 		return
 	}
-	out := List{Transactions: []Transaction{}, NextCursor: next}
+	out := List{Transactions: []Transaction{}, NextCursor: next, Searched: !search.Empty()}
 	for i := range list {
-		out.Transactions = append(out.Transactions, ViewOf(&list[i], false))
+		out.Transactions = append(out.Transactions, s.viewOf(&list[i], false))
 	}
 	write(w, http.StatusOK, out)
 }
@@ -264,7 +277,7 @@ func (s *Server) show(w http.ResponseWriter, r *http.Request) {
 		refused(w, gid, err)
 		return
 	}
-	write(w, http.StatusOK, ViewOf(&rep, true))
+	write(w, http.StatusOK, s.viewOf(&rep, true))
 }
 
 // act makes a handler that does something to one transaction and logs who did it.
@@ -280,7 +293,7 @@ func (s *Server) act(name string, ev txn.Event) http.HandlerFunc {
 			refused(w, gid, err)
 			return
 		}
-		write(w, http.StatusOK, ViewOf(&rep, true))
+		write(w, http.StatusOK, s.viewOf(&rep, true))
 	}
 }
 
@@ -353,7 +366,7 @@ func (s *Server) adopt(w http.ResponseWriter, r *http.Request) {
 		refused(w, string(gid), err)
 		return
 	}
-	write(w, http.StatusOK, ViewOf(&rep, true))
+	write(w, http.StatusOK, s.viewOf(&rep, true))
 }
 
 // Floors is what GET /v1/floors answers: by slot that this process holds, the time in milliseconds since 1970 of its

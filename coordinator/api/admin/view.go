@@ -39,6 +39,10 @@ type Transaction struct {
 	// Caller names the credential that began it, and Tenant that credential's tenant. Both are empty if they were not recorded.
 	Caller string `json:"caller,omitempty"`
 	Tenant string `json:"tenant,omitempty"`
+	// Region owns its slot. It is empty where there is one region.
+	Region   string            `json:"region,omitempty"`
+	Labels   map[string]string `json:"labels,omitempty"`
+	Accounts []Account         `json:"accounts,omitempty"`
 }
 
 // Decided is commit or abort; "" before either.
@@ -85,7 +89,7 @@ func ViewOf(rep *engine.Reply, full bool) Transaction {
 	t := Transaction{
 		Gid: string(s.Gid), Mode: s.Mode.String(), Status: s.Phase.String(), Phase: s.Phase.String(), Slot: slot.Of(string(s.Gid)), Epoch: s.Epoch,
 		BegunAt: s.BegunAt, UpdatedAt: s.UpdatedAt, DecidedAt: s.DecidedAt, FinishedAt: s.FinishedAt, Reason: s.Reason, Fails: s.MaxFails(), Bodies: !rep.Trimmed,
-		Caller: cmp.Or(s.Caller, s.Tenant), Tenant: s.Tenant,
+		Caller: cmp.Or(s.Caller, s.Tenant), Tenant: s.Tenant, Labels: s.Labels, Accounts: accountsOf(s),
 	}
 	if next := txn.NextWake(s); next > 1 {
 		t.NextAt = next

@@ -453,6 +453,7 @@ type BeginRequest struct {
 	Branches       []*Branch              `protobuf:"bytes,4,rep,name=branches,proto3" json:"branches,omitempty"`
 	Messages       []*Message             `protobuf:"bytes,5,rep,name=messages,proto3" json:"messages,omitempty"`
 	Options        *Options               `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
+	Labels         map[string]string      `protobuf:"bytes,7,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // for searches; a repeat may have other labels, and the first request's stay
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -529,6 +530,13 @@ func (x *BeginRequest) GetOptions() *Options {
 	return nil
 }
 
+func (x *BeginRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 type ExecuteRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Gid            string                 `protobuf:"bytes,1,opt,name=gid,proto3" json:"gid,omitempty"`
@@ -538,6 +546,7 @@ type ExecuteRequest struct {
 	Messages       []*Message             `protobuf:"bytes,5,rep,name=messages,proto3" json:"messages,omitempty"`
 	Options        *Options               `protobuf:"bytes,6,opt,name=options,proto3" json:"options,omitempty"`
 	Wait           Wait                   `protobuf:"varint,7,opt,name=wait,proto3,enum=lockstep.v1.Wait" json:"wait,omitempty"`
+	Labels         map[string]string      `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // as in BeginRequest
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -619,6 +628,13 @@ func (x *ExecuteRequest) GetWait() Wait {
 		return x.Wait
 	}
 	return Wait_WAIT_UNSPECIFIED
+}
+
+func (x *ExecuteRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
 }
 
 type RegisterRequest struct {
@@ -887,6 +903,7 @@ type Transaction struct {
 	Epoch         int64                  `protobuf:"varint,10,opt,name=epoch,proto3" json:"epoch,omitempty"`  // of its slot, under which it began or was taken over
 	Tenant        string                 `protobuf:"bytes,11,opt,name=tenant,proto3" json:"tenant,omitempty"` // empty if it was not recorded
 	Caller        string                 `protobuf:"bytes,12,opt,name=caller,proto3" json:"caller,omitempty"` // name of the credential that began it
+	Labels        map[string]string      `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1005,6 +1022,13 @@ func (x *Transaction) GetCaller() string {
 	return ""
 }
 
+func (x *Transaction) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
 type BranchState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -1106,6 +1130,7 @@ type ListRequest struct {
 	PageSize      uint32                 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	BegunAfter    int64                  `protobuf:"varint,6,opt,name=begun_after,json=begunAfter,proto3" json:"begun_after,omitempty"`
 	BegunBefore   int64                  `protobuf:"varint,7,opt,name=begun_before,json=begunBefore,proto3" json:"begun_before,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,8,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // all must match. A page may be empty although more follow
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1187,6 +1212,13 @@ func (x *ListRequest) GetBegunBefore() int64 {
 		return x.BegunBefore
 	}
 	return 0
+}
+
+func (x *ListRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
 }
 
 type ListReply struct {
@@ -1276,14 +1308,18 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"durability\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf7\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf1\x02\n" +
 	"\fBeginRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12'\n" +
 	"\x0fidempotency_key\x18\x02 \x01(\tR\x0eidempotencyKey\x12\x19\n" +
 	"\bhash_tag\x18\x03 \x01(\tR\ahashTag\x12/\n" +
 	"\bbranches\x18\x04 \x03(\v2\x13.lockstep.v1.BranchR\bbranches\x120\n" +
 	"\bmessages\x18\x05 \x03(\v2\x14.lockstep.v1.MessageR\bmessages\x12.\n" +
-	"\aoptions\x18\x06 \x01(\v2\x14.lockstep.v1.OptionsR\aoptions\"\xa0\x02\n" +
+	"\aoptions\x18\x06 \x01(\v2\x14.lockstep.v1.OptionsR\aoptions\x12=\n" +
+	"\x06labels\x18\a \x03(\v2%.lockstep.v1.BeginRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9c\x03\n" +
 	"\x0eExecuteRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12'\n" +
 	"\x0fidempotency_key\x18\x02 \x01(\tR\x0eidempotencyKey\x12\x19\n" +
@@ -1291,7 +1327,11 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\bbranches\x18\x04 \x03(\v2\x13.lockstep.v1.BranchR\bbranches\x120\n" +
 	"\bmessages\x18\x05 \x03(\v2\x14.lockstep.v1.MessageR\bmessages\x12.\n" +
 	"\aoptions\x18\x06 \x01(\v2\x14.lockstep.v1.OptionsR\aoptions\x12%\n" +
-	"\x04wait\x18\a \x01(\x0e2\x11.lockstep.v1.WaitR\x04wait\"P\n" +
+	"\x04wait\x18\a \x01(\x0e2\x11.lockstep.v1.WaitR\x04wait\x12?\n" +
+	"\x06labels\x18\b \x03(\v2'.lockstep.v1.ExecuteRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"P\n" +
 	"\x0fRegisterRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12+\n" +
 	"\x06branch\x18\x02 \x01(\v2\x13.lockstep.v1.BranchR\x06branch\"`\n" +
@@ -1306,7 +1346,7 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\bhash_tag\x18\x03 \x01(\tR\ahashTag\"\x0f\n" +
 	"\rNewGidRequest\"\x1f\n" +
 	"\vNewGidReply\x12\x10\n" +
-	"\x03gid\x18\x01 \x01(\tR\x03gid\"\xe6\x02\n" +
+	"\x03gid\x18\x01 \x01(\tR\x03gid\"\xdf\x03\n" +
 	"\vTransaction\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12(\n" +
@@ -1322,7 +1362,11 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\x05epoch\x18\n" +
 	" \x01(\x03R\x05epoch\x12\x16\n" +
 	"\x06tenant\x18\v \x01(\tR\x06tenant\x12\x16\n" +
-	"\x06caller\x18\f \x01(\tR\x06caller\"\xce\x01\n" +
+	"\x06caller\x18\f \x01(\tR\x06caller\x12<\n" +
+	"\x06labels\x18\r \x03(\v2$.lockstep.v1.Transaction.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xce\x01\n" +
 	"\vBranchState\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
@@ -1332,7 +1376,7 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\n" +
 	"last_error\x18\x05 \x01(\tR\tlastError\x12\x16\n" +
 	"\x06result\x18\x06 \x01(\fR\x06result\x12\x18\n" +
-	"\amessage\x18\a \x01(\bR\amessage\"\xec\x01\n" +
+	"\amessage\x18\a \x01(\bR\amessage\"\xe5\x02\n" +
 	"\vListRequest\x12*\n" +
 	"\x06phases\x18\x01 \x03(\x0e2\x12.lockstep.v1.PhaseR\x06phases\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\tR\x04mode\x12\x1d\n" +
@@ -1343,7 +1387,11 @@ const file_coordinator_api_apipb_lockstep_proto_rawDesc = "" +
 	"\tpage_size\x18\x05 \x01(\rR\bpageSize\x12\x1f\n" +
 	"\vbegun_after\x18\x06 \x01(\x03R\n" +
 	"begunAfter\x12!\n" +
-	"\fbegun_before\x18\a \x01(\x03R\vbegunBefore\"q\n" +
+	"\fbegun_before\x18\a \x01(\x03R\vbegunBefore\x12<\n" +
+	"\x06labels\x18\b \x03(\v2$.lockstep.v1.ListRequest.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"q\n" +
 	"\tListReply\x12<\n" +
 	"\ftransactions\x18\x01 \x03(\v2\x18.lockstep.v1.TransactionR\ftransactions\x12&\n" +
 	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken*f\n" +
@@ -1390,7 +1438,7 @@ func file_coordinator_api_apipb_lockstep_proto_rawDescGZIP() []byte {
 }
 
 var file_coordinator_api_apipb_lockstep_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_coordinator_api_apipb_lockstep_proto_msgTypes = make([]protoimpl.MessageInfo, 15)
+var file_coordinator_api_apipb_lockstep_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_coordinator_api_apipb_lockstep_proto_goTypes = []any{
 	(Wait)(0),               // 0: lockstep.v1.Wait
 	(Durability)(0),         // 1: lockstep.v1.Durability
@@ -1410,6 +1458,10 @@ var file_coordinator_api_apipb_lockstep_proto_goTypes = []any{
 	(*ListRequest)(nil),     // 15: lockstep.v1.ListRequest
 	(*ListReply)(nil),       // 16: lockstep.v1.ListReply
 	nil,                     // 17: lockstep.v1.Options.HeadersEntry
+	nil,                     // 18: lockstep.v1.BeginRequest.LabelsEntry
+	nil,                     // 19: lockstep.v1.ExecuteRequest.LabelsEntry
+	nil,                     // 20: lockstep.v1.Transaction.LabelsEntry
+	nil,                     // 21: lockstep.v1.ListRequest.LabelsEntry
 }
 var file_coordinator_api_apipb_lockstep_proto_depIdxs = []int32{
 	17, // 0: lockstep.v1.Options.headers:type_name -> lockstep.v1.Options.HeadersEntry
@@ -1417,39 +1469,43 @@ var file_coordinator_api_apipb_lockstep_proto_depIdxs = []int32{
 	3,  // 2: lockstep.v1.BeginRequest.branches:type_name -> lockstep.v1.Branch
 	4,  // 3: lockstep.v1.BeginRequest.messages:type_name -> lockstep.v1.Message
 	5,  // 4: lockstep.v1.BeginRequest.options:type_name -> lockstep.v1.Options
-	3,  // 5: lockstep.v1.ExecuteRequest.branches:type_name -> lockstep.v1.Branch
-	4,  // 6: lockstep.v1.ExecuteRequest.messages:type_name -> lockstep.v1.Message
-	5,  // 7: lockstep.v1.ExecuteRequest.options:type_name -> lockstep.v1.Options
-	0,  // 8: lockstep.v1.ExecuteRequest.wait:type_name -> lockstep.v1.Wait
-	3,  // 9: lockstep.v1.RegisterRequest.branch:type_name -> lockstep.v1.Branch
-	0,  // 10: lockstep.v1.DecideRequest.wait:type_name -> lockstep.v1.Wait
-	2,  // 11: lockstep.v1.Transaction.phase:type_name -> lockstep.v1.Phase
-	14, // 12: lockstep.v1.Transaction.branches:type_name -> lockstep.v1.BranchState
-	2,  // 13: lockstep.v1.ListRequest.phases:type_name -> lockstep.v1.Phase
-	13, // 14: lockstep.v1.ListReply.transactions:type_name -> lockstep.v1.Transaction
-	6,  // 15: lockstep.v1.Coordinator.Begin:input_type -> lockstep.v1.BeginRequest
-	8,  // 16: lockstep.v1.Coordinator.Register:input_type -> lockstep.v1.RegisterRequest
-	9,  // 17: lockstep.v1.Coordinator.Commit:input_type -> lockstep.v1.DecideRequest
-	9,  // 18: lockstep.v1.Coordinator.Abort:input_type -> lockstep.v1.DecideRequest
-	7,  // 19: lockstep.v1.Coordinator.Execute:input_type -> lockstep.v1.ExecuteRequest
-	10, // 20: lockstep.v1.Coordinator.Get:input_type -> lockstep.v1.GetRequest
-	10, // 21: lockstep.v1.Coordinator.Watch:input_type -> lockstep.v1.GetRequest
-	15, // 22: lockstep.v1.Coordinator.List:input_type -> lockstep.v1.ListRequest
-	11, // 23: lockstep.v1.Coordinator.NewGid:input_type -> lockstep.v1.NewGidRequest
-	13, // 24: lockstep.v1.Coordinator.Begin:output_type -> lockstep.v1.Transaction
-	13, // 25: lockstep.v1.Coordinator.Register:output_type -> lockstep.v1.Transaction
-	13, // 26: lockstep.v1.Coordinator.Commit:output_type -> lockstep.v1.Transaction
-	13, // 27: lockstep.v1.Coordinator.Abort:output_type -> lockstep.v1.Transaction
-	13, // 28: lockstep.v1.Coordinator.Execute:output_type -> lockstep.v1.Transaction
-	13, // 29: lockstep.v1.Coordinator.Get:output_type -> lockstep.v1.Transaction
-	13, // 30: lockstep.v1.Coordinator.Watch:output_type -> lockstep.v1.Transaction
-	16, // 31: lockstep.v1.Coordinator.List:output_type -> lockstep.v1.ListReply
-	12, // 32: lockstep.v1.Coordinator.NewGid:output_type -> lockstep.v1.NewGidReply
-	24, // [24:33] is the sub-list for method output_type
-	15, // [15:24] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	18, // 5: lockstep.v1.BeginRequest.labels:type_name -> lockstep.v1.BeginRequest.LabelsEntry
+	3,  // 6: lockstep.v1.ExecuteRequest.branches:type_name -> lockstep.v1.Branch
+	4,  // 7: lockstep.v1.ExecuteRequest.messages:type_name -> lockstep.v1.Message
+	5,  // 8: lockstep.v1.ExecuteRequest.options:type_name -> lockstep.v1.Options
+	0,  // 9: lockstep.v1.ExecuteRequest.wait:type_name -> lockstep.v1.Wait
+	19, // 10: lockstep.v1.ExecuteRequest.labels:type_name -> lockstep.v1.ExecuteRequest.LabelsEntry
+	3,  // 11: lockstep.v1.RegisterRequest.branch:type_name -> lockstep.v1.Branch
+	0,  // 12: lockstep.v1.DecideRequest.wait:type_name -> lockstep.v1.Wait
+	2,  // 13: lockstep.v1.Transaction.phase:type_name -> lockstep.v1.Phase
+	14, // 14: lockstep.v1.Transaction.branches:type_name -> lockstep.v1.BranchState
+	20, // 15: lockstep.v1.Transaction.labels:type_name -> lockstep.v1.Transaction.LabelsEntry
+	2,  // 16: lockstep.v1.ListRequest.phases:type_name -> lockstep.v1.Phase
+	21, // 17: lockstep.v1.ListRequest.labels:type_name -> lockstep.v1.ListRequest.LabelsEntry
+	13, // 18: lockstep.v1.ListReply.transactions:type_name -> lockstep.v1.Transaction
+	6,  // 19: lockstep.v1.Coordinator.Begin:input_type -> lockstep.v1.BeginRequest
+	8,  // 20: lockstep.v1.Coordinator.Register:input_type -> lockstep.v1.RegisterRequest
+	9,  // 21: lockstep.v1.Coordinator.Commit:input_type -> lockstep.v1.DecideRequest
+	9,  // 22: lockstep.v1.Coordinator.Abort:input_type -> lockstep.v1.DecideRequest
+	7,  // 23: lockstep.v1.Coordinator.Execute:input_type -> lockstep.v1.ExecuteRequest
+	10, // 24: lockstep.v1.Coordinator.Get:input_type -> lockstep.v1.GetRequest
+	10, // 25: lockstep.v1.Coordinator.Watch:input_type -> lockstep.v1.GetRequest
+	15, // 26: lockstep.v1.Coordinator.List:input_type -> lockstep.v1.ListRequest
+	11, // 27: lockstep.v1.Coordinator.NewGid:input_type -> lockstep.v1.NewGidRequest
+	13, // 28: lockstep.v1.Coordinator.Begin:output_type -> lockstep.v1.Transaction
+	13, // 29: lockstep.v1.Coordinator.Register:output_type -> lockstep.v1.Transaction
+	13, // 30: lockstep.v1.Coordinator.Commit:output_type -> lockstep.v1.Transaction
+	13, // 31: lockstep.v1.Coordinator.Abort:output_type -> lockstep.v1.Transaction
+	13, // 32: lockstep.v1.Coordinator.Execute:output_type -> lockstep.v1.Transaction
+	13, // 33: lockstep.v1.Coordinator.Get:output_type -> lockstep.v1.Transaction
+	13, // 34: lockstep.v1.Coordinator.Watch:output_type -> lockstep.v1.Transaction
+	16, // 35: lockstep.v1.Coordinator.List:output_type -> lockstep.v1.ListReply
+	12, // 36: lockstep.v1.Coordinator.NewGid:output_type -> lockstep.v1.NewGidReply
+	28, // [28:37] is the sub-list for method output_type
+	19, // [19:28] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_coordinator_api_apipb_lockstep_proto_init() }
@@ -1463,7 +1519,7 @@ func file_coordinator_api_apipb_lockstep_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordinator_api_apipb_lockstep_proto_rawDesc), len(file_coordinator_api_apipb_lockstep_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   15,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -108,6 +108,8 @@ type Tx struct {
 	Branches []Branch
 	Messages []Message
 	Options  Options
+	// Labels, such as an order number, are for searches. A repeat may have other labels; the first request's stay.
+	Labels map[string]string
 }
 
 // Phase is where a transaction stands.
@@ -285,7 +287,7 @@ func (b *Branch) wire() *apipb.Branch {
 func (c *Client) Execute(ctx context.Context, t Tx, until Until) (State, error) {
 	bs, ms, o := t.wire()
 	return answer(c.api.Execute(ctx, &apipb.ExecuteRequest{
-		Gid: t.Gid, IdempotencyKey: t.IdempotencyKey, HashTag: t.HashTag, Branches: bs, Messages: ms, Options: o, Wait: until,
+		Gid: t.Gid, IdempotencyKey: t.IdempotencyKey, HashTag: t.HashTag, Branches: bs, Messages: ms, Options: o, Wait: until, Labels: t.Labels,
 	}))
 }
 
@@ -294,7 +296,7 @@ func (c *Client) Execute(ctx context.Context, t Tx, until Until) (State, error) 
 func (c *Client) Begin(ctx context.Context, t Tx) (State, error) {
 	bs, ms, o := t.wire()
 	return answer(c.api.Begin(ctx, &apipb.BeginRequest{
-		Gid: t.Gid, IdempotencyKey: t.IdempotencyKey, HashTag: t.HashTag, Branches: bs, Messages: ms, Options: o,
+		Gid: t.Gid, IdempotencyKey: t.IdempotencyKey, HashTag: t.HashTag, Branches: bs, Messages: ms, Options: o, Labels: t.Labels,
 	}))
 }
 

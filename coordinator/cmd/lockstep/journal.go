@@ -23,7 +23,7 @@ func (c *migrateCmd) Run(e *env) error {
 	if err != nil {
 		return &failure{err, "lockstep migrate --help"}
 	}
-	if err := j.Close(); err != nil {
+	if err := errors.Join(j.CreateSearchIndex(e.ctx), j.Close()); err != nil {
 		return err
 	}
 	_, err = fmt.Fprintln(e.out, "The journal's tables are up to date. The coordinator's user needs SELECT, INSERT, UPDATE and DELETE on them.")

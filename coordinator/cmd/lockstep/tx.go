@@ -31,14 +31,19 @@ type txListCmd struct {
 	Slot      int           `help:"Only this slot." default:"-1"`
 	Prefix    string        `help:"Only gids with this prefix."`
 	Stuck     bool          `help:"Only transactions with a call that keeps failing."`
-	Limit     int           `help:"Rows per page." default:"50"`
+	Limit     int           `help:"Rows per page, from each region." default:"50"`
 	Cursor    string        `help:"Continue from the cursor of the previous page."`
 	All       bool          `help:"Print all pages."`
+
+	Search     string   `help:"A label's value, such as an order number or a payment id; an account; or a part of a gid." placeholder:"TEXT"`
+	Label      []string `help:"Only transactions with this label." placeholder:"NAME=VALUE" sep:"none"`
+	Account    string   `help:"Only transactions with a branch on this account, or on an account with this hash tag."`
+	TestWrites bool     `help:"Include the transactions with which Lockstep tests a slot."`
 }
 
 // Run lists transactions.
 func (c *txListCmd) Run(e *env) error {
-	q := url.Values{"limit": {strconv.Itoa(c.Limit)}}
+	q := url.Values{"limit": {strconv.Itoa(c.Limit)}, "label": c.Label}
 	for _, s := range c.Status {
 		q.Add("status", s)
 	}
@@ -57,21 +62,24 @@ func (c *txListCmd) Run(e *env) error {
 	set("slot", strconv.Itoa(c.Slot), c.Slot >= 0)
 	set("gid_prefix", c.Prefix, c.Prefix != "")
 	set("stuck", strconv.Itoa(engine.StuckFails), c.Stuck)
+	set("search", c.Search, c.Search != "")
+	set("account", c.Account, c.Account != "")
+	set("hide_test_writes", "true", !c.TestWrites)
 	set("cursor", c.Cursor, c.Cursor != "")
 	p := c.printer(e)
 	w := tabwriter.NewWriter(e.out, 0, 0, 2, ' ', 0)
 	if !p.json {
-		fmt.Fprintln(w, "GID\tMODE\tSTATUS\tSLOT\tBEGUN\tAGE\tFAILS\tREASON")
+		fmt.Fprintln(w, "GID\tMODE\tSTATUS\tSLOT\tBEGUN\tAGE\tFAILS\tREASON\tDETAILS")
 	}
 	act := "" // what the first transaction that needs an act needs
 	for {
-		var page admin.List
-		if err := c.get(e, "/v1/transactions", q, &page); err != nil {
+		page, err := c.page(e, q)
+		if err != nil {
 			return err
 		}
 		for i := range page.Transactions {
 			t := &page.Transactions[i]
-			t.Next = c.pasteable(t.Next)
+			t.Next = c.in(t.Region).pasteable(t.Next)
 			if act == "" {
 				act = t.Next
 			}
@@ -84,7 +92,7 @@ func (c *txListCmd) Run(e *env) error {
 				}
 				continue
 			}
-			row(w, t.Gid, t.Mode, t.Status, t.Slot, stamp(t.BegunAt), age(t.BegunAt), t.Fails, cut(t.Reason, 60))
+			row(w, t.Gid, t.Mode, t.Status, t.Slot, stamp(t.BegunAt), age(t.BegunAt), t.Fails, cut(t.Reason, 60), details(t))
 		}
 		if p.json && !c.All {
 			return p.object(page)
@@ -125,6 +133,14 @@ func (c *txListCmd) flags() []string {
 	}
 	add("mode", c.Mode)
 	add("prefix", c.Prefix)
+	add("search", c.Search)
+	add("account", c.Account)
+	for _, label := range c.Label {
+		add("label", label)
+	}
+	if c.TestWrites {
+		out = append(out, "--test-writes")
+	}
 	if c.OlderThan > 0 {
 		add("older-than", c.OlderThan.String())
 	}
@@ -161,7 +177,7 @@ func (c *txShowCmd) Run(e *env) error {
 }
 
 func (c *target) show(e *env, t *admin.Transaction) error {
-	t.Next = c.pasteable(t.Next)
+	t.Next = c.in(t.Region).pasteable(t.Next)
 	p := c.printer(e)
 	if p.json {
 		return p.object(t)
@@ -171,6 +187,15 @@ func (c *target) show(e *env, t *admin.Transaction) error {
 	row(w, "mode", t.Mode)
 	row(w, "status", t.Status)
 	row(w, "slot", fmt.Sprintf("%d, epoch %d", t.Slot, t.Epoch))
+	if t.Region != "" {
+		row(w, "region", t.Region)
+	}
+	for _, label := range labelTexts(t) {
+		row(w, "label", label)
+	}
+	for _, account := range t.Accounts {
+		row(w, "account", accountText(account))
+	}
 	row(w, "begun", stamp(t.BegunAt))
 	for _, moment := range []struct {
 		name string

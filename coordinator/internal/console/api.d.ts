@@ -8,6 +8,12 @@ interface ActivityPoint {
   p99_ms: number;
 }
 
+interface AdminAccount {
+  id: string;
+  amount?: string;
+  currency?: string;
+}
+
 interface AdminBranch {
   id: string;
   op: string;
@@ -23,6 +29,8 @@ interface AdminBranch {
 interface AdminList {
   transactions: Array<AdminTransaction> | null;
   next_cursor: string;
+  searched?: boolean;
+  warnings?: Array<string> | null;
 }
 
 interface AdminMemberStatus {
@@ -75,6 +83,9 @@ interface AdminTransaction {
   bodies: boolean;
   caller?: string;
   tenant?: string;
+  region?: string;
+  labels?: Record<string, string> | null;
+  accounts?: Array<AdminAccount> | null;
 }
 
 interface AdminclientCoordinator {

@@ -39,12 +39,18 @@ func (s Support) Coordinators(ctx context.Context) (*admin.Status, error) {
 	return out, fromAdmin(s.Local.Do(ctx, http.MethodGet, "/v1/status", nil, nil, out))
 }
 
-// Transactions returns one page of a region's transactions. filter holds the parameters of GET /v1/transactions.
+// Transactions returns one page of a region's transactions, or every region's for "*". filter holds the parameters of GET /v1/transactions.
 func (s Support) Transactions(ctx context.Context, a Actor, region string, filter url.Values) (*admin.List, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
+	if region == "*" && s.Arbiter != nil {
+		all, err := adminclient.ListRegions(s.File.Names(), filter, func(region string, filter url.Values) (*admin.List, error) {
+			return s.Transactions(ctx, a, region, filter)
+		})
+		return all, fromAdmin(err)
+	}
 	out := &admin.List{}
-	if region == "" || region == s.Region {
+	if region == "" || region == "*" || region == s.Region {
 		return out, fromAdmin(s.Local.Do(ctx, http.MethodGet, "/v1/transactions", filter, nil, out))
 	}
 	if err := s.RequireRegions(); err != nil {
@@ -63,9 +69,12 @@ func (s Support) Transactions(ctx context.Context, a Actor, region string, filte
 	for i := range out.Transactions {
 		if a.Role == auth.RoleViewer { // The other region saw this coordinator's role.
 			out.Transactions[i].Reason = access.Hide(out.Transactions[i].Reason)
+			for n, account := range out.Transactions[i].Accounts {
+				out.Transactions[i].Accounts[n] = admin.Account{ID: account.ID}
+			}
 		}
 	}
-	return out, nil
+	return out, adminclient.CheckSearched(filter, out)
 }
 
 // Transaction returns a transaction of any region, with its branches and its timeline.

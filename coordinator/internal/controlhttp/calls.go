@@ -37,6 +37,12 @@ func (c *call) transactions(q transactionsQuery) (*admin.List, error) {
 	if q.Status != "" {
 		filter["status"] = strings.Split(q.Status, ",")
 	}
+	filter.Set("search", q.Search)
+	filter.Set("account", q.Account)
+	filter.Set("hide_test_writes", strconv.FormatBool(q.HideTestWrites))
+	if q.Label != "" {
+		filter.Set("label", q.Label)
+	}
 	if q.Stuck {
 		filter.Set("stuck", strconv.Itoa(engine.StuckFails))
 	}

@@ -43,6 +43,11 @@ type transactionsQuery struct {
 	BegunBefore string `json:"begun_before,omitempty"`
 	Cursor      string `json:"cursor,omitempty"`
 	Limit       string `json:"limit,omitempty"`
+
+	Search         string `json:"search,omitempty"`
+	Label          string `json:"label,omitempty"`
+	Account        string `json:"account,omitempty"`
+	HideTestWrites bool   `json:"hide_test_writes,omitempty"`
 }
 
 type historyQuery struct {

@@ -78,3 +78,11 @@ func TestJournalCommitsSynchronouslyBehindPgBouncer(t *testing.T) {
 	must(t, j.Close())
 	wantText(t, d.sql("SELECT string_agg(written_with, ',') FROM lockstep_journal"), "on,on")
 }
+
+func TestABackupRefusesPgBouncer(t *testing.T) {
+	t.Parallel()
+	lockstep, _ := programs(t)
+	journalURL, dir := startPgBouncer(t).url("owner"), t.TempDir()
+	c := startCoordinator(t, dir, journalURL)
+	wantText(t, run(t, 1, lockstep, "backup", "create", "region", t.TempDir(), "--embedded", "--data-dir", dir, "--journal-url", journalURL, "--admin-addr", c.admin), "leads to a pooler")
+}

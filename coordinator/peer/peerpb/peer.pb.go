@@ -34,6 +34,7 @@ type Spec struct {
 	Digest        []byte                 `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	Tenant        string                 `protobuf:"bytes,7,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Caller        string                 `protobuf:"bytes,8,opt,name=caller,proto3" json:"caller,omitempty"`
+	Labels        map[string]string      `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -122,6 +123,13 @@ func (x *Spec) GetCaller() string {
 		return x.Caller
 	}
 	return ""
+}
+
+func (x *Spec) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
 }
 
 type DoRequest struct {
@@ -663,6 +671,7 @@ type DoReply struct {
 	Record        []byte                 `protobuf:"bytes,1,opt,name=record,proto3" json:"record,omitempty"` // empty where the transaction is unknown
 	Error         *Error                 `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
 	Trimmed       bool                   `protobuf:"varint,3,opt,name=trimmed,proto3" json:"trimmed,omitempty"` // only the outcome is still kept
+	Retries       *Retries               `protobuf:"bytes,4,opt,name=retries,proto3" json:"retries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -716,6 +725,13 @@ func (x *DoReply) GetTrimmed() bool {
 		return x.Trimmed
 	}
 	return false
+}
+
+func (x *DoReply) GetRetries() *Retries {
+	if x != nil {
+		return x.Retries
+	}
+	return nil
 }
 
 type Error struct {
@@ -824,8 +840,13 @@ type ListRequest struct {
 	CursorGid     string                 `protobuf:"bytes,10,opt,name=cursor_gid,json=cursorGid,proto3" json:"cursor_gid,omitempty"`
 	Limit         uint32                 `protobuf:"varint,11,opt,name=limit,proto3" json:"limit,omitempty"`
 	InDoubt       bool                   `protobuf:"varint,12,opt,name=in_doubt,json=inDoubt,proto3" json:"in_doubt,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// Older releases ignore the following, so the caller filters again.
+	Labels         map[string]string `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Account        string            `protobuf:"bytes,14,opt,name=account,proto3" json:"account,omitempty"`
+	Text           string            `protobuf:"bytes,15,opt,name=text,proto3" json:"text,omitempty"`
+	HideTestWrites bool              `protobuf:"varint,16,opt,name=hide_test_writes,json=hideTestWrites,proto3" json:"hide_test_writes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ListRequest) Reset() {
@@ -942,9 +963,38 @@ func (x *ListRequest) GetInDoubt() bool {
 	return false
 }
 
+func (x *ListRequest) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
+}
+
+func (x *ListRequest) GetAccount() string {
+	if x != nil {
+		return x.Account
+	}
+	return ""
+}
+
+func (x *ListRequest) GetText() string {
+	if x != nil {
+		return x.Text
+	}
+	return ""
+}
+
+func (x *ListRequest) GetHideTestWrites() bool {
+	if x != nil {
+		return x.HideTestWrites
+	}
+	return false
+}
+
 type ListReply struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Records       [][]byte               `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	Retries       []*Retries             `protobuf:"bytes,2,rep,name=retries,proto3" json:"retries,omitempty"` // by index of records
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -986,11 +1036,63 @@ func (x *ListReply) GetRecords() [][]byte {
 	return nil
 }
 
+func (x *ListReply) GetRetries() []*Retries {
+	if x != nil {
+		return x.Retries
+	}
+	return nil
+}
+
+// Retries has the times of the next calls, which a record does not store. They are only displayed.
+type Retries struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NextAt        []int64                `protobuf:"varint,1,rep,packed,name=next_at,json=nextAt,proto3" json:"next_at,omitempty"` // of the query, then of each branch's first and second call
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Retries) Reset() {
+	*x = Retries{}
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Retries) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Retries) ProtoMessage() {}
+
+func (x *Retries) ProtoReflect() protoreflect.Message {
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Retries.ProtoReflect.Descriptor instead.
+func (*Retries) Descriptor() ([]byte, []int) {
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Retries) GetNextAt() []int64 {
+	if x != nil {
+		return x.NextAt
+	}
+	return nil
+}
+
 var File_coordinator_peer_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\"coordinator/peer/peerpb/peer.proto\x12\x10lockstep.peer.v1\x1a(coordinator/record/recordpb/record.proto\"\x86\x02\n" +
+	"\"coordinator/peer/peerpb/peer.proto\x12\x10lockstep.peer.v1\x1a(coordinator/record/recordpb/record.proto\"\xfd\x02\n" +
 	"\x04Spec\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x125\n" +
 	"\aoptions\x18\x02 \x01(\v2\x1b.lockstep.record.v1.OptionsR\aoptions\x126\n" +
@@ -999,7 +1101,11 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x06custom\x18\x05 \x01(\tR\x06custom\x12\x16\n" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12\x16\n" +
 	"\x06tenant\x18\a \x01(\tR\x06tenant\x12\x16\n" +
-	"\x06caller\x18\b \x01(\tR\x06caller\"\xe3\x05\n" +
+	"\x06caller\x18\b \x01(\tR\x06caller\x12:\n" +
+	"\x06labels\x18\t \x03(\v2\".lockstep.peer.v1.Spec.LabelsEntryR\x06labels\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x05\n" +
 	"\tDoRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04want\x18\x02 \x01(\rR\x04want\x122\n" +
@@ -1033,11 +1139,12 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x06result\x18\x03 \x01(\tR\x06result\"3\n" +
 	"\x05Abort\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"j\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x9f\x01\n" +
 	"\aDoReply\x12\x16\n" +
 	"\x06record\x18\x01 \x01(\fR\x06record\x12-\n" +
 	"\x05error\x18\x02 \x01(\v2\x17.lockstep.peer.v1.ErrorR\x05error\x12\x18\n" +
-	"\atrimmed\x18\x03 \x01(\bR\atrimmed\"\xad\x01\n" +
+	"\atrimmed\x18\x03 \x01(\bR\atrimmed\x123\n" +
+	"\aretries\x18\x04 \x01(\v2\x19.lockstep.peer.v1.RetriesR\aretries\"\xad\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\rR\x04kind\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\rR\x04code\x12\x12\n" +
@@ -1045,7 +1152,7 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x05phase\x18\x04 \x01(\rR\x05phase\x12\x18\n" +
 	"\astopped\x18\x05 \x01(\bR\astopped\x12\x12\n" +
 	"\x04text\x18\x06 \x01(\tR\x04text\x12$\n" +
-	"\x0eretry_after_ms\x18\a \x01(\x03R\fretryAfterMs\"\xe3\x02\n" +
+	"\x0eretry_after_ms\x18\a \x01(\x03R\fretryAfterMs\"\xb9\x04\n" +
 	"\vListRequest\x12\x16\n" +
 	"\x06phases\x18\x01 \x03(\rR\x06phases\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x12\n" +
@@ -1063,9 +1170,19 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"cursor_gid\x18\n" +
 	" \x01(\tR\tcursorGid\x12\x14\n" +
 	"\x05limit\x18\v \x01(\rR\x05limit\x12\x19\n" +
-	"\bin_doubt\x18\f \x01(\bR\ainDoubt\"%\n" +
+	"\bin_doubt\x18\f \x01(\bR\ainDoubt\x12A\n" +
+	"\x06labels\x18\r \x03(\v2).lockstep.peer.v1.ListRequest.LabelsEntryR\x06labels\x12\x18\n" +
+	"\aaccount\x18\x0e \x01(\tR\aaccount\x12\x12\n" +
+	"\x04text\x18\x0f \x01(\tR\x04text\x12(\n" +
+	"\x10hide_test_writes\x18\x10 \x01(\bR\x0ehideTestWrites\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"Z\n" +
 	"\tListReply\x12\x18\n" +
-	"\arecords\x18\x01 \x03(\fR\arecords2\x8c\x01\n" +
+	"\arecords\x18\x01 \x03(\fR\arecords\x123\n" +
+	"\aretries\x18\x02 \x03(\v2\x19.lockstep.peer.v1.RetriesR\aretries\"\"\n" +
+	"\aRetries\x12\x17\n" +
+	"\anext_at\x18\x01 \x03(\x03R\x06nextAt2\x8c\x01\n" +
 	"\x04Peer\x12<\n" +
 	"\x02Do\x12\x1b.lockstep.peer.v1.DoRequest\x1a\x19.lockstep.peer.v1.DoReply\x12F\n" +
 	"\bListLive\x12\x1d.lockstep.peer.v1.ListRequest\x1a\x1b.lockstep.peer.v1.ListReplyB9Z7github.com/lockstep-tx/lockstep/coordinator/peer/peerpbb\x06proto3"
@@ -1082,7 +1199,7 @@ func file_coordinator_peer_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_coordinator_peer_peerpb_peer_proto_rawDescData
 }
 
-var file_coordinator_peer_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_coordinator_peer_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_coordinator_peer_peerpb_peer_proto_goTypes = []any{
 	(*Spec)(nil),                  // 0: lockstep.peer.v1.Spec
 	(*DoRequest)(nil),             // 1: lockstep.peer.v1.DoRequest
@@ -1095,34 +1212,41 @@ var file_coordinator_peer_peerpb_peer_proto_goTypes = []any{
 	(*Error)(nil),                 // 8: lockstep.peer.v1.Error
 	(*ListRequest)(nil),           // 9: lockstep.peer.v1.ListRequest
 	(*ListReply)(nil),             // 10: lockstep.peer.v1.ListReply
-	(*recordpb.Options)(nil),      // 11: lockstep.record.v1.Options
-	(*recordpb.Branch)(nil),       // 12: lockstep.record.v1.Branch
-	(*recordpb.WorkflowStep)(nil), // 13: lockstep.record.v1.WorkflowStep
+	(*Retries)(nil),               // 11: lockstep.peer.v1.Retries
+	nil,                           // 12: lockstep.peer.v1.Spec.LabelsEntry
+	nil,                           // 13: lockstep.peer.v1.ListRequest.LabelsEntry
+	(*recordpb.Options)(nil),      // 14: lockstep.record.v1.Options
+	(*recordpb.Branch)(nil),       // 15: lockstep.record.v1.Branch
+	(*recordpb.WorkflowStep)(nil), // 16: lockstep.record.v1.WorkflowStep
 }
 var file_coordinator_peer_peerpb_peer_proto_depIdxs = []int32{
-	11, // 0: lockstep.peer.v1.Spec.options:type_name -> lockstep.record.v1.Options
-	12, // 1: lockstep.peer.v1.Spec.branches:type_name -> lockstep.record.v1.Branch
-	0,  // 2: lockstep.peer.v1.DoRequest.prepare:type_name -> lockstep.peer.v1.Spec
-	4,  // 3: lockstep.peer.v1.DoRequest.register:type_name -> lockstep.peer.v1.Register
-	13, // 4: lockstep.peer.v1.DoRequest.register_step:type_name -> lockstep.record.v1.WorkflowStep
-	0,  // 5: lockstep.peer.v1.DoRequest.submit:type_name -> lockstep.peer.v1.Spec
-	0,  // 6: lockstep.peer.v1.DoRequest.execute:type_name -> lockstep.peer.v1.Spec
-	5,  // 7: lockstep.peer.v1.DoRequest.end_workflow:type_name -> lockstep.peer.v1.EndWorkflow
-	6,  // 8: lockstep.peer.v1.DoRequest.abort:type_name -> lockstep.peer.v1.Abort
-	2,  // 9: lockstep.peer.v1.DoRequest.stop:type_name -> lockstep.peer.v1.Empty
-	2,  // 10: lockstep.peer.v1.DoRequest.retry:type_name -> lockstep.peer.v1.Empty
-	3,  // 11: lockstep.peer.v1.DoRequest.resolve:type_name -> lockstep.peer.v1.Resolve
-	12, // 12: lockstep.peer.v1.Register.branch:type_name -> lockstep.record.v1.Branch
-	8,  // 13: lockstep.peer.v1.DoReply.error:type_name -> lockstep.peer.v1.Error
-	1,  // 14: lockstep.peer.v1.Peer.Do:input_type -> lockstep.peer.v1.DoRequest
-	9,  // 15: lockstep.peer.v1.Peer.ListLive:input_type -> lockstep.peer.v1.ListRequest
-	7,  // 16: lockstep.peer.v1.Peer.Do:output_type -> lockstep.peer.v1.DoReply
-	10, // 17: lockstep.peer.v1.Peer.ListLive:output_type -> lockstep.peer.v1.ListReply
-	16, // [16:18] is the sub-list for method output_type
-	14, // [14:16] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	14, // 0: lockstep.peer.v1.Spec.options:type_name -> lockstep.record.v1.Options
+	15, // 1: lockstep.peer.v1.Spec.branches:type_name -> lockstep.record.v1.Branch
+	12, // 2: lockstep.peer.v1.Spec.labels:type_name -> lockstep.peer.v1.Spec.LabelsEntry
+	0,  // 3: lockstep.peer.v1.DoRequest.prepare:type_name -> lockstep.peer.v1.Spec
+	4,  // 4: lockstep.peer.v1.DoRequest.register:type_name -> lockstep.peer.v1.Register
+	16, // 5: lockstep.peer.v1.DoRequest.register_step:type_name -> lockstep.record.v1.WorkflowStep
+	0,  // 6: lockstep.peer.v1.DoRequest.submit:type_name -> lockstep.peer.v1.Spec
+	0,  // 7: lockstep.peer.v1.DoRequest.execute:type_name -> lockstep.peer.v1.Spec
+	5,  // 8: lockstep.peer.v1.DoRequest.end_workflow:type_name -> lockstep.peer.v1.EndWorkflow
+	6,  // 9: lockstep.peer.v1.DoRequest.abort:type_name -> lockstep.peer.v1.Abort
+	2,  // 10: lockstep.peer.v1.DoRequest.stop:type_name -> lockstep.peer.v1.Empty
+	2,  // 11: lockstep.peer.v1.DoRequest.retry:type_name -> lockstep.peer.v1.Empty
+	3,  // 12: lockstep.peer.v1.DoRequest.resolve:type_name -> lockstep.peer.v1.Resolve
+	15, // 13: lockstep.peer.v1.Register.branch:type_name -> lockstep.record.v1.Branch
+	8,  // 14: lockstep.peer.v1.DoReply.error:type_name -> lockstep.peer.v1.Error
+	11, // 15: lockstep.peer.v1.DoReply.retries:type_name -> lockstep.peer.v1.Retries
+	13, // 16: lockstep.peer.v1.ListRequest.labels:type_name -> lockstep.peer.v1.ListRequest.LabelsEntry
+	11, // 17: lockstep.peer.v1.ListReply.retries:type_name -> lockstep.peer.v1.Retries
+	1,  // 18: lockstep.peer.v1.Peer.Do:input_type -> lockstep.peer.v1.DoRequest
+	9,  // 19: lockstep.peer.v1.Peer.ListLive:input_type -> lockstep.peer.v1.ListRequest
+	7,  // 20: lockstep.peer.v1.Peer.Do:output_type -> lockstep.peer.v1.DoReply
+	10, // 21: lockstep.peer.v1.Peer.ListLive:output_type -> lockstep.peer.v1.ListReply
+	20, // [20:22] is the sub-list for method output_type
+	18, // [18:20] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_coordinator_peer_peerpb_peer_proto_init() }
@@ -1150,7 +1274,7 @@ func file_coordinator_peer_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordinator_peer_peerpb_peer_proto_rawDesc), len(file_coordinator_peer_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   11,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

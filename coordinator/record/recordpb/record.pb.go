@@ -283,7 +283,8 @@ type Closed struct {
 	Result    string                 `protobuf:"bytes,13,opt,name=result,proto3" json:"result,omitempty"`
 	Digest    []byte                 `protobuf:"bytes,14,opt,name=digest,proto3" json:"digest,omitempty"`
 	Tenant    string                 `protobuf:"bytes,15,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Caller    string                 `protobuf:"bytes,16,opt,name=caller,proto3" json:"caller,omitempty"` // empty if it equals the tenant
+	Caller    string                 `protobuf:"bytes,16,opt,name=caller,proto3" json:"caller,omitempty"`                                                                           // empty if it equals the tenant
+	Labels    map[string]string      `protobuf:"bytes,17,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // older releases ignore them
 	// Absent means version 1, which never writes this field. Readers refuse a newer version.
 	FormatVersion uint32 `protobuf:"varint,1000,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -430,6 +431,13 @@ func (x *Closed) GetCaller() string {
 		return x.Caller
 	}
 	return ""
+}
+
+func (x *Closed) GetLabels() map[string]string {
+	if x != nil {
+		return x.Labels
+	}
+	return nil
 }
 
 func (x *Closed) GetFormatVersion() uint32 {
@@ -1178,7 +1186,7 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x03seq\x18\x05 \x01(\x04R\x03seq\x12\x14\n" +
 	"\x05chain\x18\x06 \x01(\fR\x05chain\x12\x12\n" +
 	"\x04body\x18\a \x01(\fR\x04body\x12&\n" +
-	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\x90\x04\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\x8b\x05\n" +
 	"\x06Closed\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04mode\x18\x02 \x01(\rR\x04mode\x12\x14\n" +
@@ -1197,8 +1205,12 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\x06result\x18\r \x01(\tR\x06result\x12\x16\n" +
 	"\x06digest\x18\x0e \x01(\fR\x06digest\x12\x16\n" +
 	"\x06tenant\x18\x0f \x01(\tR\x06tenant\x12\x16\n" +
-	"\x06caller\x18\x10 \x01(\tR\x06caller\x12&\n" +
-	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\xbb\x03\n" +
+	"\x06caller\x18\x10 \x01(\tR\x06caller\x12>\n" +
+	"\x06labels\x18\x11 \x03(\v2&.lockstep.record.v1.Closed.LabelsEntryR\x06labels\x12&\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\x1a9\n" +
+	"\vLabelsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xbb\x03\n" +
 	"\aOptions\x12\x1a\n" +
 	"\bprotocol\x18\x01 \x01(\rR\bprotocol\x12\x1f\n" +
 	"\vwait_result\x18\x02 \x01(\bR\n" +
@@ -1291,7 +1303,7 @@ func file_coordinator_record_recordpb_record_proto_rawDescGZIP() []byte {
 	return file_coordinator_record_recordpb_record_proto_rawDescData
 }
 
-var file_coordinator_record_recordpb_record_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_coordinator_record_recordpb_record_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_coordinator_record_recordpb_record_proto_goTypes = []any{
 	(*Record)(nil),         // 0: lockstep.record.v1.Record
 	(*EventHeader)(nil),    // 1: lockstep.record.v1.EventHeader
@@ -1305,7 +1317,8 @@ var file_coordinator_record_recordpb_record_proto_goTypes = []any{
 	(*OpState)(nil),        // 9: lockstep.record.v1.OpState
 	(*Attempt)(nil),        // 10: lockstep.record.v1.Attempt
 	(*Takeover)(nil),       // 11: lockstep.record.v1.Takeover
-	nil,                    // 12: lockstep.record.v1.Options.HeadersEntry
+	nil,                    // 12: lockstep.record.v1.Closed.LabelsEntry
+	nil,                    // 13: lockstep.record.v1.Options.HeadersEntry
 }
 var file_coordinator_record_recordpb_record_proto_depIdxs = []int32{
 	1,  // 0: lockstep.record.v1.Record.decision:type_name -> lockstep.record.v1.EventHeader
@@ -1313,18 +1326,19 @@ var file_coordinator_record_recordpb_record_proto_depIdxs = []int32{
 	4,  // 2: lockstep.record.v1.Closed.options:type_name -> lockstep.record.v1.Options
 	5,  // 3: lockstep.record.v1.Closed.branches:type_name -> lockstep.record.v1.Branch
 	6,  // 4: lockstep.record.v1.Closed.steps:type_name -> lockstep.record.v1.WorkflowStep
-	12, // 5: lockstep.record.v1.Options.headers:type_name -> lockstep.record.v1.Options.HeadersEntry
-	9,  // 6: lockstep.record.v1.Progress.query:type_name -> lockstep.record.v1.OpState
-	8,  // 7: lockstep.record.v1.Progress.branches:type_name -> lockstep.record.v1.BranchProgress
-	10, // 8: lockstep.record.v1.Progress.attempts:type_name -> lockstep.record.v1.Attempt
-	11, // 9: lockstep.record.v1.Progress.takeovers:type_name -> lockstep.record.v1.Takeover
-	9,  // 10: lockstep.record.v1.BranchProgress.one:type_name -> lockstep.record.v1.OpState
-	9,  // 11: lockstep.record.v1.BranchProgress.two:type_name -> lockstep.record.v1.OpState
-	12, // [12:12] is the sub-list for method output_type
-	12, // [12:12] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	12, // 5: lockstep.record.v1.Closed.labels:type_name -> lockstep.record.v1.Closed.LabelsEntry
+	13, // 6: lockstep.record.v1.Options.headers:type_name -> lockstep.record.v1.Options.HeadersEntry
+	9,  // 7: lockstep.record.v1.Progress.query:type_name -> lockstep.record.v1.OpState
+	8,  // 8: lockstep.record.v1.Progress.branches:type_name -> lockstep.record.v1.BranchProgress
+	10, // 9: lockstep.record.v1.Progress.attempts:type_name -> lockstep.record.v1.Attempt
+	11, // 10: lockstep.record.v1.Progress.takeovers:type_name -> lockstep.record.v1.Takeover
+	9,  // 11: lockstep.record.v1.BranchProgress.one:type_name -> lockstep.record.v1.OpState
+	9,  // 12: lockstep.record.v1.BranchProgress.two:type_name -> lockstep.record.v1.OpState
+	13, // [13:13] is the sub-list for method output_type
+	13, // [13:13] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_coordinator_record_recordpb_record_proto_init() }
@@ -1338,7 +1352,7 @@ func file_coordinator_record_recordpb_record_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordinator_record_recordpb_record_proto_rawDesc), len(file_coordinator_record_recordpb_record_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -30,6 +30,7 @@ type Payment struct {
 	Decided bool
 	// Branches in the place of the two that are made up.
 	Branches []txn.Branch
+	Labels   map[string]string
 }
 
 // Row makes the row of a payment that took 20 ms.
@@ -68,7 +69,7 @@ func (m *Maker) decide(p Payment) engine.Row {
 	}
 	tx := record.Tx{State: txn.State{
 		Gid: p.Gid, Mode: p.Mode, Phase: phase, Epoch: epoch, BegunAt: p.BegunAt, DecidedAt: p.BegunAt + 8, UpdatedAt: p.BegunAt + 20,
-		FinishedAt: p.BegunAt + 20,
+		FinishedAt: p.BegunAt + 20, Labels: p.Labels,
 	}}
 	tx.State.Branches = p.Branches
 	for i, name := range []string{"ledger", "merchant"} {

@@ -3,7 +3,7 @@ import { h } from "./dom.js";
 import { duration, number, sentence, time } from "./format.js";
 import { change } from "./forms.js";
 import { resolve, retry } from "./transactionactions.js";
-import { elapsed } from "./transactions.js";
+import { accountText, elapsed, labels, nextRetry } from "./transactions.js";
 import { badge, card, empty, facts, live, manual, notice, page, table } from "./widgets.js";
 
 /** @import { Context } from "./api.js" */
@@ -32,6 +32,8 @@ export function transaction(context) {
     tx.status === "in-doubt" && notice("bad", h("span", {}, "A failed region may have decided this transaction. It keeps its holds until that region returns or you resolve it."), manual("runbooks/in-doubt.md")),
     card("", facts([
       ["Status", badge(tx.status)], ["Mode", tx.mode], ["Slot", tx.slot], ["Epoch", tx.epoch], ["Began", time(tx.begun_at)],
+      tx.region !== undefined && ["Region", tx.region], tx.fails > 0 && !tx.finished_at && ["Next retry", nextRetry(tx)],
+      tx.labels !== undefined && ["Labels", labels(tx).join(", ")], tx.accounts !== undefined && ["Accounts", tx.accounts?.map(accountText).join(", ")],
       tx.caller !== undefined && ["Caller", tx.caller], tx.tenant !== undefined && ["Tenant", tx.tenant],
       tx.finished_at !== undefined && ["Duration", duration(elapsed(tx))], tx.reason !== undefined && ["Reason", tx.reason],
     ]), !tx.finished_at && h("div", { class: "actions" },
