@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"github.com/dtm-labs/dtm/client/dtmgrpc/dtmgpb"
-	pyroscope "github.com/grafana/pyroscope-go/http/pprof"
+	sharedpprof "github.com/grafana/pyroscope-go/http/pprof"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"google.golang.org/grpc"
@@ -287,7 +287,7 @@ func (s *Server) adminRoutes() *http.ServeMux {
 		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
 		_, _ = io.WriteString(w, strings.Join(config.RedactArgs(os.Args), "\x00")) // fails only if the caller has disconnected
 	})
-	mux.HandleFunc("/debug/pprof/profile", pyroscope.Profile) // It shares the profiler with --pyroscope-url.
+	mux.HandleFunc("/debug/pprof/profile", sharedpprof.Profile) // It shares the profiler with --pyroscope-url.
 	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
 	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
 	s.signIn.Mount(mux)

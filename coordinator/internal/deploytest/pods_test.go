@@ -28,6 +28,7 @@ type manifest struct {
 		Replicas    int
 		ServiceName string `yaml:"serviceName"`
 		Template    struct{ Spec podSpec }
+		Job         *manifest `yaml:"jobTemplate"`
 	}
 }
 
@@ -119,6 +120,8 @@ func newJournal(t *testing.T) (owner, user string) {
 // Three releases form two regions with mutual TLS. Each container runs in the image as it is rendered.
 func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 	im, ca, etcd, hostsFile := unpackImage(t), newIssuer(t), startEtcd(t), filepath.Join(t.TempDir(), "hosts")
+	keyset := filepath.Join(t.TempDir(), "keyset")
+	run(t, program(t, "lockstep"), "keyset", "create", keyset)
 	var hosts string
 	var shared []string
 	for _, region := range []string{"east", "west"} {
@@ -138,11 +141,13 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 			"coordinator.config.etcd-prefix=/"+namespace, fmt.Sprint("coordinator.enabled=", namespace != "witness"))
 		if namespace != "east" {
 			values = append(values, "initRegions=null")
+		} else {
+			values = append(values, "backup.enabled=true", "backup.repository=tools", "backup.existingClaim=disk", "backup.keysetSecret=keys", "backup.journalSecret=journal-owner")
 		}
 		text, err := render(t, namespace, values...)
 		must(t, err)
 		owner, user := newJournal(t)
-		files := map[string]map[string]string{"journal": {"url": user}, "journal-owner": {"url": owner}}
+		files := map[string]map[string]string{"journal": {"url": user}, "journal-owner": {"url": owner}, "keys": {"keyset.json": read(t, keyset)}}
 		for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
 			var m manifest
 			if err = decoder.Decode(&m); errors.Is(err, io.EOF) {
@@ -154,6 +159,8 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 				files[m.Metadata.Name] = m.Data
 			case "Certificate":
 				files[m.Spec.Certificate.SecretName] = ca.issue(t, m.Spec.Certificate)
+			case "CronJob":
+				pods["backup"] = append(pods["backup"], pod{m.Metadata.Name, loopback(), hostsFile, m.Spec.Job.Spec.Template.Spec, files})
 			case "StatefulSet", "Job":
 				for i := range max(1, m.Spec.Replicas) {
 					p := pod{fmt.Sprint(m.Metadata.Name, "-", i), loopback(), hostsFile, spec, files}
@@ -164,7 +171,7 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 		}
 	}
 	write(t, hostsFile, hosts)
-	if len(pods["arbiter"]) != 3 || len(pods["init"]) != 1 || len(pods["coordinator"]) != 4 {
+	if len(pods["arbiter"]) != 3 || len(pods["init"]) != 1 || len(pods["coordinator"]) != 4 || len(pods["backup"]) != 2 {
 		t.Fatalf("unexpected pods:\n%s", hosts)
 	}
 	for _, p := range pods["arbiter"] {
@@ -184,6 +191,17 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 	}
 	cli.args = []string{"region", "verify", "--context", "/etc/lockstep/config/regions.yaml"}
 	succeeds(t, im.runc, im.command(t, cli)...)
+
+	for _, p := range pods["backup"] {
+		c := p.container(t, p.spec.Containers[0])
+		// The host's PostgreSQL tools stand in for those of the backup image.
+		libraries, err := filepath.Glob("/lib*")
+		must(t, err)
+		for _, dir := range append(libraries, "/usr/lib") {
+			c.mounts[dir] = dir
+		}
+		contains(t, run(t, im.runc, im.command(t, c)...), "location: /backups/east/", "verified")
+	}
 
 	east := pods["coordinator"][0]
 	metrics, err := send(ca.client(t, "lockstep.east.svc.cluster.local", east.files["lockstep-servicemonitor-tls"]), "https://"+east.ip+":36788/metrics", "")
