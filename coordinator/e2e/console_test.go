@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 )
 
@@ -204,6 +205,15 @@ func TestTheConsoleShowsTransactionsByRole(t *testing.T) {
 	b.keys("\r")
 	b.see("of 1 transaction retried")
 	b.click("Close")
+	_, err := c.client().Execute(client.WithAuth(t.Context(), admin), client.Tx{Gid: "labelled", Labels: map[string]string{"order_no": "A-17", "note": markup}, Branches: []client.Branch{
+		{ID: "1", Try: participant.URL, Confirm: participant.URL, Cancel: participant.URL, Account: "buyer:{alice}", Payload: []byte(`{"amount":300}`)},
+	}}, client.Finished)
+	noError(t, err)
+	b.set("gid", "A-17")
+	b.set("view", "")
+	b.click("Search")
+	b.see("order_no=A-17", markup, "buyer:{alice} 300")
+	b.screenshot("search")
 	b.click("Overview")
 	b.see("Nothing needs action")
 	if !strings.Contains(c.log(), "act=retry gid=broken-<b> who=ann") {

@@ -54,14 +54,14 @@ var (
 
 	// ShardIdentity replaces Identity in a region with several etcd clusters, so that older releases refuse them.
 	ShardIdentity = Format{"identity", "the store identity", 2}
+	// EncryptedBackup replaces Backup for a backup whose files are encrypted.
+	EncryptedBackup = Format{"backup", "the backup", 2}
 	// ShardBarrier replaces Barrier in each database of a participant that has several, for the same reason.
 	ShardBarrier = Format{"barrier", "the barrier schema", 2}
 	// CompactReplicated replaces Replicated in a database with compact rows. Snapshots and repairs keep version 1.
 	CompactReplicated = Format{"replicated", "the replicated accounts schema", 2}
 	// FoldedReplicated replaces both in a database that keeps slot digests and may have compacted entries.
 	FoldedReplicated = Format{"replicated", "the replicated accounts schema", 3}
-	// EncryptedBackup replaces Backup for a backup whose files are encrypted.
-	EncryptedBackup = Format{"backup", "the backup", 2}
 	// LiveSnapshot replaces Snapshot for a release without history, which older releases must not adopt.
 	LiveSnapshot = Format{"snapshot", "the released slot snapshot", 2}
 )

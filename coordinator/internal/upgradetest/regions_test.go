@@ -64,7 +64,7 @@ const (
 )
 
 func walletTransfer(base string, amount int, durability client.Durability) client.Tx {
-	return client.Tx{Gid: fmt.Sprint(hashTag, amount), Options: client.Options{Durability: durability}, Branches: []client.Branch{
+	return client.Tx{Gid: fmt.Sprint(hashTag, amount), Labels: map[string]string{"source": "upgrade"}, Options: client.Options{Durability: durability}, Branches: []client.Branch{
 		branch("pay", base+"/wallet/pay", payer, amount), branch("receive", base+"/wallet/receive", payee, amount),
 	}}
 }

@@ -51,7 +51,7 @@ const sortKeys = { Gid: (tx) => tx.gid, Status: (tx) => tx.status, Mode: (tx) =>
 function searchForm(context, params) {
   return form((data, button) => (location.hash = button === "open" && data.gid ? link("transaction", { gid: data.gid }) : link("transactions", data)),
     h("div", { class: "fields" },
-      field("Order number, payment id, account or part of a gid", input("gid", { type: "search", value: params.gid })),
+      field("Find", input("gid", { type: "search", value: params.gid }), "Order number, payment id, account or part of a gid"),
       context.regions.length > 0 && field("Region", select("region", [["*", "All"], ...context.regions], params.region ?? "*")),
       field("Show", select("view", Object.entries(views).map(([name, view]) => [name, view.label]), params.view)),
       field("Mode", select("mode", [["", "Any"], "tcc", "saga", "msg", "xa", "workflow"], params.mode)),
