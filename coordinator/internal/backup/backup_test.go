@@ -95,6 +95,7 @@ func TestFencesIdentifyTheRegion(t *testing.T) {
 		"(101, 101, 0), (201, 0, 1)":   true,  // adopting
 		"(100, 100, 0), (203, 102, 1)": true,  // seeded from west
 		"(1, 0, 0)":                    true,
+		"(202, 202, 0), (102, 102, 0)": false, // west with every slot
 	} {
 		db := newSQLite(t, "CREATE TABLE lockstep_fence (epoch, home_epoch, copied)", "INSERT INTO lockstep_fence VALUES "+rows)
 		db.barrier = DefaultBarrierSchema
