@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 )
 
@@ -169,7 +170,7 @@ func TestTheConsoleShowsTransactionsByRole(t *testing.T) {
 	b.see("eve (viewer)", "1 transaction in local is stuck")
 	b.click("List them")
 	b.click("broken-<b>")
-	b.see("masked for viewers", "Action of branch 01, attempt 2")
+	b.see("masked for viewers", "Next retry", "Action of branch 01, attempt 2")
 	b.until(`!scope.innerText.includes("onerror") && [...scope.querySelectorAll("main button")].every((button) => button.disabled)`)
 
 	b.click("Sign out")
@@ -185,7 +186,7 @@ func TestTheConsoleShowsTransactionsByRole(t *testing.T) {
 	b.set("gid", "nothing")
 	b.click("Search")
 	b.see("No transaction matches")
-	b.set("gid", "order-01")
+	b.set("gid", "der-01")
 	b.click("Search")
 	b.see("10 transactions on this page")
 	b.click("Gid")
@@ -204,6 +205,15 @@ func TestTheConsoleShowsTransactionsByRole(t *testing.T) {
 	b.keys("\r")
 	b.see("of 1 transaction retried")
 	b.click("Close")
+	_, err := c.client().Execute(client.WithAuth(t.Context(), admin), client.Tx{Gid: "labelled", Labels: map[string]string{"order_no": "A-17", "note": markup}, Branches: []client.Branch{
+		{ID: "1", Try: participant.URL, Confirm: participant.URL, Cancel: participant.URL, Account: "buyer:{alice}", Payload: []byte(`{"amount":300}`)},
+	}}, client.Finished)
+	noError(t, err)
+	b.set("gid", "A-17")
+	b.set("view", "")
+	b.click("Search")
+	b.see("order_no=A-17", markup, "buyer:{alice} 300")
+	b.screenshot("search")
 	b.click("Overview")
 	b.see("Nothing needs action")
 	if !strings.Contains(c.log(), "act=retry gid=broken-<b> who=ann") {
