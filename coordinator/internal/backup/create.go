@@ -61,6 +61,9 @@ func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, e
 			return nil, fmt.Errorf("participant %s has a barrier schema but no database", name)
 		}
 	}
+	if err := mergeShared(ctx, participants); err != nil {
+		return nil, err
+	}
 	return create(ctx, store, func(l *Local) (err error) {
 		l.Kind, l.Region, l.RegionIndex, l.EtcdPrefix = OfRegion, source.Region, source.RegionIndex, source.EtcdPrefix
 		if l.Positions, err = readPositions(ctx, journalDB); err != nil {
@@ -74,7 +77,7 @@ func CreateRegion(ctx context.Context, store Store, source Source) (*Manifest, e
 		}
 		for _, name := range slices.Sorted(maps.Keys(participants)) {
 			db := participants[name]
-			if err := l.addDump(ctx, db, File{Name: participantPrefix + name + ".dump", Participant: name, Database: db.name, BarrierSchema: db.barrier}); err != nil {
+			if err := l.addDump(ctx, db, File{Name: participantPrefix + name + ".dump", Participant: name, Database: db.name, BarrierSchema: db.barrier, Shared: db.shared}); err != nil {
 				return fmt.Errorf("dump participant %s: %w", name, err)
 			}
 		}

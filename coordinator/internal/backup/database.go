@@ -14,6 +14,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 
 	_ "modernc.org/sqlite" // the driver
@@ -39,8 +40,10 @@ type database struct {
 	name string
 	// barrier is the schema of a participant's barrier. In MySQL that is a second database.
 	barrier string
-	url     *url.URL
-	server  *sqlconn.URL
+	// shared has the barrier schemas of further participants in this database, by their names.
+	shared map[string]string
+	url    *url.URL
+	server *sqlconn.URL
 	// sessionPooler permits a PostgreSQL pooler.
 	sessionPooler bool
 }
@@ -122,10 +125,7 @@ func (d *database) dump(ctx context.Context, path string, f *File) error {
 }
 
 func (d *database) schemas() []string {
-	if d.barrier == "" || d.barrier == d.name {
-		return []string{d.name}
-	}
-	return []string{d.name, d.barrier}
+	return append([]string{d.name}, slices.DeleteFunc(d.barriers(), func(schema string) bool { return schema == "" || schema == d.name })...)
 }
 
 // checkTarget fails unless the database is empty and can take the dump.
@@ -146,7 +146,10 @@ func (d *database) checkTarget(ctx context.Context, dump File, path string) erro
 		if d.barrier != "" && d.name != dump.Database {
 			return fmt.Errorf("a MySQL participant must be restored under its original database name, %s", dump.Database)
 		}
-		query, args = "SELECT count(*) FROM information_schema.tables WHERE table_schema IN (?, ?)", []any{d.name, cmp.Or(d.barrier, d.name)}
+		for _, schema := range d.schemas() {
+			args = append(args, schema)
+		}
+		query = "SELECT count(*) FROM information_schema.tables WHERE table_schema IN (?" + strings.Repeat(", ?", len(args)-1) + ")"
 	}
 	err := d.with(func(db *sql.DB) error {
 		var tables int

@@ -72,6 +72,8 @@ type File struct {
 	Participant   string `json:"participant,omitempty"`
 	Database      string `json:"database,omitempty"`
 	BarrierSchema string `json:"barrier_schema,omitempty"`
+	// Shared has the barrier schemas of further participants in the dump, by their names.
+	Shared map[string]string `json:"shared,omitempty"`
 	// Server is the database server's version. ClientMajor is pg_dump's, and Extensions are PostgreSQL's. Older releases omit them.
 	Server      string   `json:"server,omitempty"`
 	ClientMajor int      `json:"client_major,omitempty"`

@@ -66,7 +66,7 @@ func (l *Local) CheckTarget(ctx context.Context, target Target) error {
 // plan returns the dumps to load. The journal is last, so that it never claims effects that a participant lacks.
 func (l *Local) plan(ctx context.Context, target Target) (loads []load, err error) {
 	for name := range target.Participants {
-		if !slices.ContainsFunc(l.Files, func(f File) bool { return f.Participant == name }) {
+		if !slices.ContainsFunc(l.Files, func(f File) bool { return f.Participant == name || f.Shared[name] != "" }) {
 			return nil, fmt.Errorf("the backup has no participant %q", name)
 		}
 	}
@@ -80,8 +80,14 @@ func (l *Local) plan(ctx context.Context, target Target) (loads []load, err erro
 		case address == "":
 			return nil, fmt.Errorf("the backup includes %s; give --participant-db %s=URL", title, f.Participant)
 		}
+		for name := range f.Shared {
+			if target.Participants[name] != address {
+				return nil, fmt.Errorf("%s shares its database with %s; give both the same --participant-db", title, name)
+			}
+		}
 		into, err := parseDatabase(address, f.BarrierSchema)
 		if err == nil {
+			into.shared = f.Shared
 			into.sessionPooler = target.SessionPooler
 			err = into.checkTarget(ctx, f, l.path(f.Name))
 		}
@@ -221,5 +227,12 @@ func seedJournal(ctx context.Context, url string, source, own int) error {
 // seedParticipant puts the source's home slots below every owner's epoch. The participant then treats them as slots that it
 // lost in a failover: when it is told the owners, it releases its holds and becomes a replica.
 func seedParticipant(ctx context.Context, db *database) error {
-	return db.exec(ctx, "UPDATE "+db.fenceTable()+" SET epoch = 100, home_epoch = 100 WHERE NOT copied")
+	for _, schema := range db.barriers() {
+		one := *db
+		one.barrier = schema
+		if err := db.exec(ctx, "UPDATE "+one.fenceTable()+" SET epoch = 100, home_epoch = 100 WHERE NOT copied"); err != nil {
+			return err
+		}
+	}
+	return nil
 }

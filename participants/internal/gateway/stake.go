@@ -33,8 +33,9 @@ func (p *payment) stake() shop.Stake {
 // commitPayment commits a payment's changes together with the change of its stake.
 func (s *Service) commitPayment(ctx context.Context, before shop.Stake, p *payment, changes []store.Change) error {
 	defer func(began time.Time) { s.commitTime.Store(int64(s.now().Sub(began))) }(s.now())
+	labels := map[string]string{"payment_id": p.ID, "order_no": p.Request.OrderNo}
 	if p.stake() == before {
-		return s.store.Commit(ctx, changes...)
+		return s.store.CommitWith(ctx, labels, nil, changes...)
 	}
 	if s.Balances == nil {
 		return notJoined("changes to this payment")
@@ -43,7 +44,7 @@ func (s *Service) commitPayment(ctx context.Context, before shop.Stake, p *payme
 	if p.stake().Credit < before.Credit { // A copy of the request may have taken the money, so the payment's version is checked first.
 		branches[len(branches)-1].After = []string{"1"}
 	}
-	err := s.store.CommitWith(ctx, branches, changes...)
+	err := s.store.CommitWith(ctx, labels, branches, changes...)
 	if errors.Is(err, store.ErrConflict) {
 		return cmp.Or(shop.Refusal(err), err)
 	}

@@ -168,11 +168,23 @@ func (op operation) accounts() (ids []string) {
 
 func (e event) transaction(participant string) client.Tx {
 	e.Gid = e.gid(participant, e.Attempt)
-	tx := client.Tx{Gid: e.Gid}
+	tx := client.Tx{Gid: e.Gid, Labels: e.labels()}
 	for i, s := range e.steps() {
 		tx.Branches = append(tx.Branches, s.asBranch(participant, strconv.Itoa(i+1)))
 	}
 	return tx
+}
+
+// labels let support find a payment's transactions.
+func (op operation) labels() map[string]string {
+	_, ref, _ := splitID(op.Account)
+	switch {
+	case op.Pay != nil:
+		return map[string]string{"payment_id": paymentPrefix + ref, "order_no": op.Pay.OrderNo}
+	case op.Refund != nil:
+		return map[string]string{"payment_id": paymentPrefix + ref, "refund_no": op.Refund.RefundNo}
+	}
+	return nil
 }
 
 func (s step) asBranch(participant, id string) client.Branch {

@@ -136,13 +136,13 @@ func (s *Store) Read(ctx context.Context, ids ...string) ([]Account, error) {
 
 // Commit applies all changes or none. Each call is a new transaction, so of two equal writes only one returns nil.
 func (s *Store) Commit(ctx context.Context, changes ...Change) error {
-	return s.CommitWith(ctx, nil, changes...)
+	return s.CommitWith(ctx, nil, nil, changes...)
 }
 
-// CommitWith is Commit with further branches at other participants. In their After, "1" is the first change.
-func (s *Store) CommitWith(ctx context.Context, others []client.Branch, changes ...Change) error {
+// CommitWith is Commit with labels, and further branches at other participants. In their After, "1" is the first change.
+func (s *Store) CommitWith(ctx context.Context, labels map[string]string, others []client.Branch, changes ...Change) error {
 	_, _, tag := Split(changes[0].Account)
-	tx := client.Tx{Gid: "{" + tag + "}" + s.name + "-" + rand.Text(), Options: client.Options{Durability: client.Global, Timeout: 15 * time.Second}}
+	tx := client.Tx{Gid: "{" + tag + "}" + s.name + "-" + rand.Text(), Labels: labels, Options: client.Options{Durability: client.Global, Timeout: 15 * time.Second}}
 	url := "lockstep://" + s.name + "/" + branchName
 	for i, c := range changes {
 		b := client.Branch{ID: strconv.Itoa(i + 1), Account: c.Account, Payload: []byte(encode(c)), Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}
