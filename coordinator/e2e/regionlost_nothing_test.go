@@ -116,7 +116,9 @@ func TestARegionIsRebuiltFromNothing(t *testing.T) {
 		}
 		return len(gids) == 0
 	})
-	back := d.tool(d.move("failback", "west", "east", "--max-lag", "60s", "--pause", "100ms")...)
+	d.region(1, "FAIL catch-up", d.move("failback", "west", "east")...)
+	// The lost postings stay unrepaired, so that fromNothing can count them.
+	back := d.tool(d.move("failback", "west", "east", "--waive", "catch-up", "--max-lag", "60s", "--pause", "100ms")...)
 	if code := back.ended(120 * time.Second); code != 0 {
 		t.Fatalf("the failback ended with %d:\n%s", code, back.text())
 	}

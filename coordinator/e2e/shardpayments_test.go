@@ -87,11 +87,7 @@ func TestPaymentsOnTwoDatabases(t *testing.T) {
 	a.succeed("region", "settle", "--from", "east", "--confirm-region", "east", "--why", "test")
 	a.region(0, "region east is current", "catch-up", "east", "--wait", "1m")
 	a.succeed("region", "failback", "--from", "west", "--to", "east", "--slots", fmt.Sprint(slot.Of(names[0]), ",", slot.Of(names[1])), "--max-lag", "5m")
-	// East's Kafka was wiped too. Its events are published again.
-	if out := runCLI(t, 1, "D22", "drift", "verify", "--context", a.file); strings.Contains(out, "payments.") {
-		t.Fatal(out)
-	}
-	a.succeed("drift", "apply")
+	a.succeed("drift", "verify") // East's Kafka was wiped too, and the catch-up has published its events again.
 	payAll(a.east, 10)
 	a.counted(1000, 80, 10, 10)
 

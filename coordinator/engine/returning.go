@@ -32,6 +32,20 @@ func (r *Runner) Recovering(n int) bool {
 	return !known || view == nil || r.regions != nil && r.lostIt(n, owner, view.Closed[n]) != nil
 }
 
+// Returning counts the failed-over slots that this region has not finished handing back.
+// empty means that its store has no record of some of them, so their recovery waits for an operator.
+func (r *Runner) Returning() (slots int, empty bool) {
+	view := r.view.Load()
+	for n := range slot.Count {
+		if !r.inShard(n) || r.ours(n) || !r.Recovering(n) {
+			continue
+		}
+		slots++
+		empty = empty || view != nil && view.Terms[n] == 0 && r.recovering(n)
+	}
+	return slots, empty
+}
+
 // emptied says, now and then, that slots that were taken from this region have never been in its store.
 func (r *Runner) emptied() {
 	now := time.Now().Unix()

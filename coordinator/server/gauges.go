@@ -4,14 +4,10 @@ import (
 	"context"
 	"errors"
 	"math"
-	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 )
-
-// blockedTimeout limits a scrape's requests to the participants.
-const blockedTimeout = 2 * time.Second
 
 // registerGauges exports certificate expiry and the state of the region's accounts.
 func (s *Server) registerGauges(context.Context) error {
@@ -31,7 +27,7 @@ func (s *Server) registerGauges(context.Context) error {
 	}
 	return errors.Join(
 		s.metrics.WatchCertificates(files, s.log),
-		s.metrics.Registry().Register(blockedAccounts{s}),
+		s.metrics.Registry().Register(componentGauges{s}),
 		gauge("lockstep_replica_lag_events", "Events that the journal has and this region's participants have not applied.",
 			func() float64 { return float64(r.applier.Lag()) }),
 		gauge("lockstep_replica_failing_accounts", "Accounts whose replication keeps failing, up to 200.",
@@ -45,39 +41,4 @@ func (s *Server) registerGauges(context.Context) error {
 			return math.Inf(1)
 		}),
 	)
-}
-
-var (
-	blockedDesc       = prometheus.NewDesc("lockstep_accounts_blocked", "Accounts that a participant in this region has blocked.", []string{"participant"}, nil)
-	participantUpDesc = prometheus.NewDesc("lockstep_participant_up", "1 if the participant answered the request for its blocked accounts.", []string{"participant"}, nil)
-)
-
-// blockedAccounts asks the region's movable participants at each scrape. Only a move can block an account.
-type blockedAccounts struct{ s *Server }
-
-func (blockedAccounts) Describe(to chan<- *prometheus.Desc) {
-	to <- blockedDesc
-	to <- participantUpDesc
-}
-
-func (b blockedAccounts) Collect(to chan<- prometheus.Metric) {
-	ctx, cancel := context.WithTimeout(context.Background(), blockedTimeout)
-	defer cancel()
-	var requests sync.WaitGroup
-	for _, part := range b.s.regions.place.Registry().Table().Databases() {
-		if !part.Movable() || part.Endpoints[b.s.cfg.Region] == "" {
-			continue
-		}
-		requests.Go(func() {
-			up := 0.0
-			if accounts, err := b.s.regions.place.BlockedAccounts(ctx, &part); err != nil {
-				b.s.log.Warn("could not count blocked accounts", "participant", part.Name, "err", err)
-			} else {
-				up = 1
-				to <- prometheus.MustNewConstMetric(blockedDesc, prometheus.GaugeValue, float64(len(accounts)), part.Name)
-			}
-			to <- prometheus.MustNewConstMetric(participantUpDesc, prometheus.GaugeValue, up, part.Name)
-		})
-	}
-	requests.Wait()
 }

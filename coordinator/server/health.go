@@ -41,7 +41,8 @@ func (s *Server) buildMonitors(context.Context) error {
 			return err
 		}
 	}
-	return nil
+	ready := prometheus.GaugeOpts{Name: "lockstep_ready", Help: "1 if /readyz succeeds."}
+	return s.metrics.Registry().Register(prometheus.NewGaugeFunc(ready, func() float64 { return oneIf(s.ready()) }))
 }
 
 // unready returns why the coordinator should get no requests, or "". The text is shown without authentication.

@@ -21,6 +21,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/floors"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
 	"github.com/lockstep-tx/lockstep/region/applier"
@@ -225,6 +226,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, Topic: r.replica, Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
 		admin.AuditOf(ctx, s.log, act, err, args...)
 	}}).Mount(mux)
+	mux.HandleFunc("GET "+health.Path, s.serveComponents)
 	mux.HandleFunc("GET /v1/region/holds", s.regions.takeover.ServeHolds)
 	mux.HandleFunc("GET "+adminclient.AppliedPath, s.serveApplied)
 	mux.HandleFunc("GET "+floors.HeldPath, func(w http.ResponseWriter, req *http.Request) {
@@ -263,6 +265,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())
 		s.addJournalDamage(&st)
 		st.Incomplete = s.regions.takeover.IncompleteAccounts()
+		st.Returning, st.StoreEmpty = s.runner.Returning()
 		st.Unadopted = s.runner.Unadopted()
 		st.ArbiterPercent, st.ArbiterFull = r.place.Usage().Percent(), r.place.Usage().Full()
 		if at := r.place.Heard(); at != 0 {

@@ -109,8 +109,8 @@ groups:
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/in-doubt.md
       - alert: LockstepParticipantDown
         expr: min by (region, participant) (lockstep_participant_up) == 0
-        for: 2m
-        labels: {severity: warning}
+        for: 1m
+        labels: {severity: critical}
         annotations:
           summary: A participant does not answer.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#participant-down
@@ -156,3 +156,52 @@ groups:
         annotations:
           summary: A certificate expires within 14 days, or cannot be read.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#certificate-expiring
+      - alert: LockstepRegionDown
+        expr: max by (region) (up{job="lockstep"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No coordinator of a region can be scraped.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/region-lost.md
+      - alert: LockstepRegionUnready
+        expr: max by (region) (lockstep_ready) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No coordinator of a region is ready.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#requests-failing
+      - alert: LockstepRequestsFailing
+        expr: sum by (region) (rate(lockstep_requests_total{status=~"5..|Unavailable|Internal|Unknown|DeadlineExceeded"}[5m])) / sum by (region) (rate(lockstep_requests_total[5m])) > 0.25
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: More than a quarter of the requests fail.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#requests-failing
+      - alert: LockstepEtcdClusterDown
+        expr: max by (region, etcd_cluster) (lockstep_etcd_cluster_up) == 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: One of a region's etcd clusters is unavailable.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#store-down
+      - alert: LockstepArbiterMemberDown
+        expr: max by (member) (lockstep_arbiter_member_up) == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: No coordinator can use an arbiter member.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#arbiter-member-down
+      - alert: LockstepArbiterCertificateExpiring
+        expr: max by (member) (lockstep_arbiter_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: An arbiter member's certificate expires within 14 days, or cannot be read.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#certificate-expiring
+      - alert: LockstepSpendingBlocked
+        expr: max by (region) (lockstep_slots_at_risk{policy="block"}) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The at-risk policy refuses debits of failed-over accounts.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/region-lost.md#the-at-risk-policy

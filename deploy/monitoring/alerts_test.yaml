@@ -191,7 +191,7 @@ tests:
       - alertname: LockstepParticipantDown
         eval_time: 50m
         exp_alerts:
-          - exp_labels: {severity: warning, participant: wallet}
+          - exp_labels: {severity: critical, participant: wallet}
             exp_annotations:
               summary: A participant does not answer.
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#participant-down
@@ -267,3 +267,87 @@ tests:
             exp_annotations:
               summary: A certificate expires within 14 days, or cannot be read.
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#certificate-expiring
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="lockstep", region="east"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepRegionDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepRegionDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, region: east}
+            exp_annotations:
+              summary: No coordinator of a region can be scraped.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/region-lost.md
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_ready', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepRegionUnready, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepRegionUnready
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: No coordinator of a region is ready.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#requests-failing
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_requests_total{protocol="grpc", status="Unavailable"}', values: 0+0x30 60+60x30}
+    alert_rule_test:
+      - {alertname: LockstepRequestsFailing, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepRequestsFailing
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: More than a quarter of the requests fail.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#requests-failing
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_etcd_cluster_up{etcd_cluster="1"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepEtcdClusterDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepEtcdClusterDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, etcd_cluster: "1"}
+            exp_annotations:
+              summary: One of a region's etcd clusters is unavailable.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#store-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_arbiter_member_up{member="witness"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepArbiterMemberDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepArbiterMemberDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, member: witness}
+            exp_annotations:
+              summary: No coordinator can use an arbiter member.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#arbiter-member-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_arbiter_certificate_expiry_timestamp_seconds{member="witness"}', values: 9000000+0x30 90000+0x30}
+    alert_rule_test:
+      - {alertname: LockstepArbiterCertificateExpiring, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepArbiterCertificateExpiring
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, member: witness}
+            exp_annotations:
+              summary: An arbiter member's certificate expires within 14 days, or cannot be read.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#certificate-expiring
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_slots_at_risk{policy="block"}', values: 0+0x30 512+0x30}
+    alert_rule_test:
+      - {alertname: LockstepSpendingBlocked, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepSpendingBlocked
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: The at-risk policy refuses debits of failed-over accounts.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/region-lost.md#the-at-risk-policy

@@ -61,12 +61,7 @@ func (b *Barrier) AuditNewest(ctx context.Context, since, from time.Time) (Audit
 // audit reads the barrier rows that match a further condition.
 func (b *Barrier) audit(ctx context.Context, since time.Time, within string) (out Audit, err error) {
 	reader := &Barrier{db: Reading(b.db)}
-	err = reader.each(ctx, "SELECT slot, epoch, home_epoch, copied, floor_ms, risk, cap, risk_epoch FROM "+b.dialect.fence(), nil, func(rows *sql.Rows) error {
-		var f FenceState
-		err := rows.Scan(&f.Slot, &f.Epoch, &f.HomeEpoch, &f.Replica, &f.FloorMillis, &f.Policy.Risk, &f.Policy.Cap, &f.Policy.Since)
-		out.Fences = append(out.Fences, f)
-		return err
-	})
+	out.Fences, err = b.Fences(ctx)
 	branches := func(where string, args ...any) (keys []BranchKey) {
 		query := "SELECT DISTINCT gid, branch_id FROM " + b.Table() + " r WHERE op IN ('try', 'confirm', 'cancel') AND " + where + within + " ORDER BY gid, branch_id LIMIT 1000"
 		err = errors.Join(err, reader.each(ctx, query, args, func(rows *sql.Rows) error {

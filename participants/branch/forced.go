@@ -78,6 +78,22 @@ func (p *Participant) mountForced(mux *http.ServeMux) {
 		}
 		p.answer(w, "risk", struct{}{}, err)
 	})
+	mux.HandleFunc("GET /lockstep/policy", func(w http.ResponseWriter, r *http.Request) {
+		fences, err := p.barrier.Fences(r.Context())
+		p.answer(w, "policy", fences, err)
+	})
+	mux.HandleFunc("POST /lockstep/policy", func(w http.ResponseWriter, r *http.Request) {
+		var in struct {
+			Slots []barrier.SlotEpoch `json:"slots"`
+			Risk  barrier.Risk        `json:"risk"`
+			Cap   int64               `json:"cap"`
+		}
+		err := readJSON(w, r, &in)
+		if err == nil {
+			err = p.barrier.ChangePolicy(r.Context(), barrier.Policy{Risk: in.Risk, Cap: in.Cap}, in.Slots)
+		}
+		p.answer(w, "policy", struct{}{}, err)
+	})
 	mux.Handle("POST /lockstep/settle", handler(p.options.Log, func(ctx context.Context, call *barrier.Call, _ []byte) error {
 		return p.settle(ctx, call)
 	}))

@@ -77,7 +77,7 @@ var RegionPaths = []string{
 	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath, history.Path,
 	"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
 	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
-	"/lockstep/restore", "/lockstep/holds"}
+	"/lockstep/restore", "/lockstep/holds", "/lockstep/policy"}
 
 // RegionHandler serves what the coordinators of a deployment with several regions ask (docs/regions.md): GET
 // /lockstep/probe and /lockstep/state, POST /lockstep/homes, /lockstep/release, GET /lockstep/released, POST

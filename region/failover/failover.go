@@ -89,6 +89,7 @@ func (p *Plan) Hash() string {
 	if p.Loss != nil {
 		loss := *p.Loss
 		loss.Evidence = ""
+		loss.ReplicatedMillis = 0
 		same.Loss = &loss
 	}
 	raw, err := json.Marshal(&same)

@@ -33,6 +33,8 @@ type Loss struct {
 	Epochs []slot.Epoch `json:"epochs"`
 	// OnSwitch is the shell command that moves outside traffic once the slots are served; "" for none.
 	OnSwitch string `json:"on_switch,omitempty"`
+	// ReplicatedMillis estimates until when the target has the failed region's transactions. It is 0 if unknown, and not part of the hash.
+	ReplicatedMillis int64 `json:"replicated_ms,omitempty"`
 	// Exposure is the digest of what was shown as exposed.
 	Exposure string `json:"exposure"`
 }

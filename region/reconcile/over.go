@@ -42,6 +42,12 @@ func newLooked(before int64) looked {
 // overNow says whether a finding's facts are gone. Classes that are not here, and all that does not answer, stay as they are.
 func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	at := place{f.Region, f.Participant}
+	if f.Class == TxMissing && f.wasPosted() {
+		return r.postingHasItsRecord(ctx, f)
+	}
+	if f.Class == SetBack && f.Participant == "" {
+		return r.journalIsRefilled(ctx, f)
+	}
 	if f.ofHold() {
 		return r.holdIsOver(f, at)
 	}

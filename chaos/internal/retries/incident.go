@@ -7,6 +7,7 @@ import (
 	"os"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
@@ -17,10 +18,8 @@ var (
 	// moveFlags keep a busy machine from failing a move's preflight or deadline.
 	moveFlags = []string{"--batch", "256", "--deadline", "1m", "--max-lag", "5m"}
 	// scanAll makes a drift scan include the latest transactions.
-	scanAll       = []string{"--settle", "0s"}
-	outageFinding = regexp.MustCompile(`(?m)^(\S+) +D14 .*left out and not asked`)
-	refillFinding = regexp.MustCompile(`(?m)^(\S+) +D21 +quarantined +east .*that journal was set back`)
-	planHash      = regexp.MustCompile(`--plan (\w+)`)
+	scanAll  = []string{"--settle", "0s"}
+	planHash = regexp.MustCompile(`--plan (\w+)`)
 )
 
 func (r *run) incident(ctx context.Context) error {
@@ -56,7 +55,7 @@ func (r *run) incident(ctx context.Context) error {
 	if err := r.during(ctx, "the return", func() error { return r.startEast(ctx) }); err != nil {
 		return err
 	}
-	return r.regionReturned(ctx, "next: lockstep region divergence", func() error { return conflicts.settle(ctx) })
+	return r.regionReturned(ctx, func() error { return conflicts.settle(ctx) })
 }
 
 // handOver moves half of east's accounts to west and back.
@@ -114,54 +113,39 @@ func (r *run) regionLost(ctx context.Context) error {
 		b.values["HASH"] = hash[1:]
 	}
 	b.once(ctx, "region failover", 0)
-	b.once(ctx, "region resume", 1) // nothing to resume; O3-forced interrupts the failover
-	b.once(ctx, "tx list", 0)
-	b.until(ctx, "region verify", "")
-	b.until(ctx, "region history", "failover")
-	b.until(ctx, "drift run", "LEFT OUT: region east")
+	b.until(ctx, "region status", "the at-risk policy of")
+	b.do(func() error { return r.toolPasses(ctx, "region", "verify") })
+	// This scan reports the unreplicated commits. The recovery must close those findings.
+	b.do(func() error { return r.toolPasses(ctx, "drift", "run", "--without", "east", "--reason", "the outage") })
 	return b.end()
 }
 
-// regionReturned waits until the status shows symptom, calls settle, and fails back.
-func (r *run) regionReturned(ctx context.Context, symptom string, settle func() error) error {
+// regionReturned calls settle and recovers east. No finding is accepted.
+func (r *run) regionReturned(ctx context.Context, settle func() error) error {
 	b := r.openRunbook("region-returned", "What to do")
 	drain := func(stage string) {
 		b.do(func() error { return r.outcomes(ctx, stage, r.orders, east, west) })
 		b.do(func() error { return r.drained(ctx) })
 	}
-	b.until(ctx, "region status", symptom)
 	b.do(settle)
 	for _, o := range r.orders {
 		o.scripted = false
 	}
 	drain("after the recovery")
-	b.until(ctx, "drift run", "; 0 findings", scanAll...)
-	listed := b.once(ctx, "drift list", 0)
-	findings := outageFinding.FindAllStringSubmatch(listed, -1)
-	if r.DisksGone { // east's journal was erased, and the scan above has shown that it is complete again
-		findings = append(findings, refillFinding.FindAllStringSubmatch(listed, -1)...)
-	}
-	b.step("drift decide FINDING", func(args []string) error {
-		for _, finding := range findings {
-			args[2] = finding[1]
-			if _, err := r.lockstep(ctx, 0, args...); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
-	b.step("region failback", func(args []string) error {
+	b.step("region recover", func(args []string) error {
 		return r.during(ctx, "the failback", func() error {
-			return eventually(ctx, func() error {
-				_, err := r.lockstep(ctx, 0, append(args, moveFlags...)...)
-				return err
-			})
+			_, err := r.lockstep(ctx, 0, append(args, moveFlags...)...)
+			return err
 		})
 	})
 	drain("at the end")
-	b.until(ctx, "region verify", "")
-	b.until(ctx, "drift verify", "", scanAll...)
+	b.do(func() error { return r.toolPasses(ctx, "region", "verify") })
+	b.do(func() error { return r.toolPasses(ctx, append([]string{"drift", "verify"}, scanAll...)...) })
 	return b.end()
+}
+
+func (r *run) toolPasses(ctx context.Context, args ...string) error {
+	return eventually(ctx, func() error { return r.tool(ctx, args...) })
 }
 
 // loseDisks fails an idle east and rebuilds it. One client does not retry until a drift scan has found half of its payment.
@@ -177,25 +161,18 @@ func (r *run) loseDisks(ctx context.Context) error {
 	}
 	b := r.openRunbook("region-returned", "When its disks are gone")
 	b.do(func() error { return r.rebuildEast(ctx) })
-	b.once(ctx, "region settle", 0)
-	b.step("drift run", func(args []string) error {
-		finding := regexp.MustCompile(`(?m)^(\S+) .*D14.*` + regexp.QuoteMeta(orphan.Key))
-		return eventually(ctx, func() error {
-			out, err := r.d.Tool(ctx, append(args, scanAll...)...)
-			match := finding.FindStringSubmatch(out)
-			if match == nil {
-				return errors.Join(err, fmt.Errorf("no D14 finding for %s:\n%s", orphan.Key, out))
-			}
-			b.values["FINDING"] = match[1:]
-			return nil
-		})
+	b.step("region recover", func(args []string) error {
+		out, err := r.lockstep(ctx, 1, args...)
+		if err == nil && (!strings.Contains(out, "LOST WINDOW") || !strings.Contains(out, orphan.Key)) {
+			err = fmt.Errorf("the recovery does not name the lost window and %s:\n%s", orphan.Key, out)
+		}
+		return err
 	})
 	b.do(func() error { return r.expect(ctx, "after the rebuild", orphan, west, orphan.send, history.Committed) })
-	b.once(ctx, "drift decide", 0)
 	if err := b.end(); err != nil {
 		return err
 	}
-	return r.regionReturned(ctx, "", func() error { return nil })
+	return r.regionReturned(ctx, func() error { return nil })
 }
 
 func (r *run) rebuildEast(ctx context.Context) error {

@@ -42,6 +42,10 @@ func (c *contextFile) command(o *opened, a control.Action) string {
 		line = own("region status") + " --output json"
 	case control.WatchRegion:
 		line = own("region watch --from %s --to %s", a.From, a.To)
+	case control.RecoverRegion:
+		line = own("region recover %s --reason REASON", a.Region)
+	case control.ChangeAtRisk:
+		line = own("region at-risk %s", a.Region)
 	case control.HandOver:
 		if line = own("region handover --from %s --to %s", a.From, a.To); a.Slots != "" {
 			line = own("region handover --from %s --to %s --slots %s", a.From, a.To, a.Slots)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -20,6 +21,8 @@ type regionCmd struct {
 	Handover   regionHandoverCmd   `cmd:"" help:"Move slots to another region while both are running. No transaction is lost."`
 	Failover   regionFailoverCmd   `cmd:"" help:"Force a failed region's slots over to another region. Only the arbiter and the target must be reachable. Unreplicated regional transactions may be lost or left in doubt."`
 	Watch      regionWatchCmd      `cmd:"" help:"Check whether a region has failed, from here and from the other regions. With --auto, fence it and fail over if every safety check passes."`
+	AtRisk     regionAtRiskCmd     `cmd:"" help:"Show or change what a failed region's accounts may spend until it has recovered."`
+	Recover    regionRecoverCmd    `cmd:"" help:"Take a failed region back to normal: settle, catch up, compare and fail back. Repeat the command to resume."`
 	Failback   regionFailbackCmd   `cmd:"" help:"Move slots back to their original region."`
 	Drill      regionDrillCmd      `cmd:"" help:"Rehearse a move: hand slots over and back again."`
 	Pause      regionPauseCmd      `cmd:"" help:"Pause the current operation before its next batch."`
@@ -85,22 +88,17 @@ type regionStatusCmd struct {
 	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 }
 
-// Run shows the regions.
-func (c *regionStatusCmd) Run(e *env) error { return c.reading(e, c.run) }
-
-func (c *regionStatusCmd) run(e *env, o *opened) error {
-	status, err := o.read.Status(e.ctx)
-	if err != nil {
-		return err
-	}
+func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error {
 	if c.Output == "json" {
 		type withDrift struct {
 			control.Region
-			Drift control.DriftStatus `json:"drift"`
+			Drift   control.DriftStatus `json:"drift"`
+			Arbiter []health.Component  `json:"arbiter,omitempty"`
+			Issues  []control.Issue     `json:"issues"`
 		}
 		var out []withDrift
 		for _, r := range status.Regions {
-			out = append(out, withDrift{r, status.Drift})
+			out = append(out, withDrift{r, status.Drift, status.Arbiter, status.Issues})
 		}
 		return json.NewEncoder(e.out).Encode(out)
 	}
@@ -128,6 +126,9 @@ func (c *regionStatusCmd) run(e *env, o *opened) error {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%d\t%d\t%s\t%s\t%d\t%s\n", v.Region, v.State, slots, v.Status.Open, v.Exposed(), strings.TrimSpace(lag), strings.TrimSpace(heard), v.Status.ApplyLag, control.Age(v.Status.ArbiterMillis))
 	}
 	if err := w.Flush(); err != nil {
+		return err
+	}
+	if err := printHealth(e, status); err != nil || arbiterFailure(status) != nil {
 		return err
 	}
 	printAccounts(e, status.Regions)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/failover"
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // regionFailoverCmd takes the slots of a region that is lost. It asks the arbiter and the regions that are left, and nobody else.
@@ -21,7 +20,7 @@ type regionFailoverCmd struct {
 	MaySpend      bool          `help:"Instead of --fenced-by: accept that the failed region may still spend money."`
 	ConfirmRegion string        `help:"Repeat the failed region's name to confirm." placeholder:"NAME"`
 	Plan          string        `help:"The plan hash that --dry-run printed. Nothing happens if the plan has changed. Scripts can pass any to accept every plan." placeholder:"HASH"`
-	AtRisk        string        `help:"What the failed region's accounts may spend until recovery is complete: block, limit or allow." enum:"block,limit,allow" default:"limit"`
+	AtRisk        string        `help:"What the failed region's accounts may spend until recovery is complete: block, limit or allow. Defaults to block, or to limit with --cap." placeholder:"POLICY"`
 	Cap           int64         `help:"With --at-risk limit: the most each account may spend, in minor units." placeholder:"AMOUNT"`
 	Slots         string        `help:"Slots to take, such as 0-31,40. Defaults to all slots of the failed region." placeholder:"LIST"`
 	OnSwitch      string        `help:"Shell command that moves client traffic once the slots are served. It gets LOCKSTEP_FROM and LOCKSTEP_TO. If it fails or is interrupted, region resume runs it again." placeholder:"CMD"`
@@ -39,7 +38,7 @@ type regionFailoverCmd struct {
 func (c *regionFailoverCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionFailoverCmd) request() control.FailoverRequest {
-	return control.FailoverRequest{From: c.From, To: c.To, Slots: c.Slots, FencedBy: c.FencedBy, MaySpend: c.MaySpend, AtRisk: slot.Policy(c.AtRisk), Cap: c.Cap,
+	return control.FailoverRequest{From: c.From, To: c.To, Slots: c.Slots, FencedBy: c.FencedBy, MaySpend: c.MaySpend, AtRisk: atRiskOr(c.AtRisk, c.Cap), Cap: c.Cap,
 		AlthoughItAnswers: c.Answers, AlthoughUnsettled: c.Unsettled, ScanMillis: c.Scan.Milliseconds(), Why: c.Why, OnSwitch: c.OnSwitch}
 }
 
@@ -129,7 +128,8 @@ func (c *regionFailoverCmd) print(e *env, p *control.FailoverPlan) {
 	if c.MaySpend {
 		evidence = string(failover.MaySpend)
 	}
-	fmt.Fprintf(e.out, "plan %s: %d slots from %s to %s, accounts at risk: %s, fenced by: %s\n", p.Hash, len(p.Plan.Slots), c.From, c.To, riskText(p.Plan.Loss.Risk), evidence)
+	fmt.Fprintf(e.out, "plan %s: %d slots from %s to %s, accounts at risk: %s, fenced by: %s\n", p.Hash, len(p.Plan.Slots), c.From, c.To, control.RiskText(p.Plan.Loss.Risk), evidence)
+	fmt.Fprintln(e.out, " ", p.Refuses)
 }
 
 func (c *regionFailoverCmd) moves() *moveFlags {
@@ -138,7 +138,7 @@ func (c *regionFailoverCmd) moves() *moveFlags {
 
 // again is the command with other flags for the consent.
 func (c *regionFailoverCmd) again(flags string) string {
-	out := fmt.Sprintf("lockstep region failover --from %s --to %s --at-risk %s", c.From, c.To, c.AtRisk)
+	out := fmt.Sprintf("lockstep region failover --from %s --to %s --at-risk %s", c.From, c.To, atRiskOr(c.AtRisk, c.Cap))
 	if c.Cap != 0 {
 		out += fmt.Sprintf(" --cap %d", c.Cap)
 	}
@@ -169,11 +169,4 @@ func (c *regionFailoverCmd) again(flags string) string {
 		out += " --scan " + c.Scan.String()
 	}
 	return out + " " + c.here() + " " + flags
-}
-
-func riskText(r slot.Risk) string {
-	if r.Policy == slot.Limit {
-		return fmt.Sprintf("limit, %d per account", r.Cap)
-	}
-	return string(r.Policy)
 }

@@ -28,6 +28,8 @@ func (c *contextFile) printChecks(e *env, o *opened, checks []control.Check) {
 		switch {
 		case check.Waived:
 			word = "waived"
+		case check.Warning:
+			word = "warn"
 		case !check.OK:
 			word = "FAIL"
 		}

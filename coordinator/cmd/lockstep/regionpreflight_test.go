@@ -90,7 +90,7 @@ func TestNothingMovesByPlanBeforeItsLossIsWorkedOff(t *testing.T) {
 		t.Error(out)
 	}
 	w.must("region", "settle", "--from", "east", "--why", "T-1", "--confirm-region", "east")
-	if out := w.must("region", "preflight", "--from", "west", "--to", "east"); !strings.Contains(out, "ok   loss: no slot is recovering") {
+	if out := w.must("region", "preflight", "--from", "west", "--to", "east", "--waive", "catch-up"); !strings.Contains(out, "ok   loss: no slot is recovering") || !strings.Contains(out, "waived catch-up") {
 		t.Error(out)
 	}
 }

@@ -23,6 +23,9 @@ func (c *regionSettleCmd) run(e *env, o *opened) error {
 	if result == nil {
 		return err
 	}
+	if result.Loss != nil {
+		fmt.Fprintln(e.out, result.Loss)
+	}
 	if err != nil || c.DryRun {
 		fmt.Fprintf(e.out, "%d slots were taken from %s and their recovery is incomplete; its unreplicated transactions would be declared lost\n", result.Slots, c.From)
 	}
@@ -36,7 +39,7 @@ func (c *regionSettleCmd) run(e *env, o *opened) error {
 		next(e.out, c.again("--confirm-region "+c.From))
 	default:
 		fmt.Fprintf(e.out, "%d slots were taken from %s; its unreplicated transactions are now declared lost\n", result.Slots, c.From)
-		next(e.out, "lockstep drift run "+c.here()+"  # if you restored "+c.From+" from a backup, run lockstep region catch-up first")
+		next(e.out, "lockstep region recover "+c.From+" "+flagOf("reason", c.Why)+" "+c.here()+"  # once it runs again")
 	}
 	return nil
 }

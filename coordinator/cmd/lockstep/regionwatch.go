@@ -19,9 +19,10 @@ type regionWatchCmd struct {
 	DeadFor  time.Duration `help:"Declare the region failed after it has been unreachable this long, from here and from every other region." default:"60s"`
 	Every    time.Duration `help:"Time between health checks." default:"1s"`
 	Auto     bool          `help:"Fail over automatically if the region has failed and every safety check passes. Requires --fence-cmd."`
+	Recover  bool          `help:"With --auto: after the failover, wait for the region to return and run region recover. It never gives up transactions."`
 	FenceCmd string        `help:"Shell command that powers off or isolates the failed region. It gets LOCKSTEP_REGION and must exit with 0 only on success." placeholder:"CMD"`
 	FencedBy string        `help:"How --fence-cmd fences the region: power, network or quorum (also spelled quota)." enum:"power,network,quorum,quota" default:"power"`
-	AtRisk   string        `help:"What the failed region's accounts may spend: block, limit or allow." enum:"block,limit,allow" default:"block"`
+	AtRisk   string        `help:"What the failed region's accounts may spend: block, limit or allow. Defaults to block, or to limit with --cap." placeholder:"POLICY"`
 	Cap      int64         `help:"With --at-risk limit: the most each account may spend, in minor units." placeholder:"AMOUNT"`
 	CoolDown time.Duration `help:"Minimum time between a forced failover and an automatic one." default:"30m"`
 	OnSwitch string        `help:"Same as for region failover." placeholder:"CMD"`
@@ -33,12 +34,22 @@ func (c *regionWatchCmd) Run(e *env) error {
 	if c.Auto && c.FenceCmd == "" {
 		return usageError{errors.New("--fence-cmd: required with --auto, because an unfenced region may still spend money")}
 	}
+	if c.Recover && (!c.Auto || c.Once) {
+		return usageError{errors.New("--recover: requires --auto, and excludes --once")}
+	}
 	return c.with(e, c.run)
 }
 
 func (c *regionWatchCmd) run(e *env, o *opened) error {
 	if err := o.Monitor().CheckWatch(e.ctx, c.failover().request()); err != nil {
 		return err
+	}
+	if c.Recover {
+		if waiting, err := c.failedOver(e, o); err != nil {
+			return err
+		} else if waiting {
+			return c.recoverOnReturn(e, o)
+		}
 	}
 	said := ""
 	var hereSince time.Time
@@ -101,5 +112,8 @@ func (c *regionWatchCmd) found(e *env, o *opened) error {
 	if err := cmd.Run(); err != nil {
 		return &failure{fmt.Errorf("--fence-cmd: %w: %s may still spend money, so no failover was started", err, c.From), by}
 	}
-	return c.failover().run(e, o)
+	if err := c.failover().run(e, o); err != nil || !c.Recover {
+		return err
+	}
+	return c.recoverOnReturn(e, o)
 }

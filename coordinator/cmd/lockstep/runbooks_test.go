@@ -28,32 +28,24 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 		w.busy.Store(true)
 		r.expect("region failover", exitFailure, "next: lockstep region resume")
 		w.busy.Store(false)
-		r.expect("region resume", exitOK, "512 slots")
-		r.expect("tx list", exitOK)
-		r.expect("region verify", exitOK)
-		r.expect("region history", exitOK, "failover")
-		r.expect("drift run", exitOK, "LEFT OUT: region east")
+		w.expect("region resume", exitOK, "512 slots")
+		r.expect("region status", exitOK, "CRITICAL: the at-risk policy of 512 slots from east is block")
+		w.expect("region verify", exitOK)
+		w.expect("drift run --without east --reason TICKET", exitOK, "LEFT OUT: region east")
 	},
+	// The chaos scenarios O5 run both commands to their end against real processes.
 	"region-returned": func(w *world, r *runbook) {
-		w.give("west", 2, 0, 2)
-		w.healthy()
-		r.expect("region status", exitOK)
-		r.expect("drift run", exitOK, "0 findings")
-		r.values["FINDING"] = w.finding(reconcile.TxMissing, "order-1")
-		r.expect("drift list", exitOK, "order-1")
-		r.expect("drift decide", exitOK, "accepted")
-		r.expect("region failback", exitOK, "2 slots moved")
-		r.expect("region verify", exitOK)
-		r.expect("drift verify", exitOK)
-
-		w = left(w.t) // the second incident: east has lost its disks
-		r.values = w.placeholders()
 		w.must(taking("--slots", "0-9")...)
-		w.looked("east", "west")
-		r.expect("region settle", exitOK)
-		r.expect("drift run", exitOK)
-		r.values["FINDING"] = w.finding(reconcile.TxMissing, "order-1")
-		r.expect("drift decide", exitOK, "accepted")
+		w.expect("region recover east --reason TICKET --wait 1ms", exitFailure, "does not answer and still owns 507 slots")
+		w.status("east", `{"arbiter_ms": 5, "store_empty": true}`)
+		r.expect("region recover", exitFailure, "LOST WINDOW", "nothing was given up", "--disks-lost --confirm-region east")
+		w.expect("region recover east --reason TICKET --disks-lost --confirm-region west", exitFailure, "--confirm-region: repeat")
+		w.expect("region recover north --reason TICKET", exitUsage, "north")
+		w.expect("region status", exitOK, "5 by force")
+		r.commands[0] += " --wait 1ms"
+		r.expect("region recover", exitFailure, "Slots: 0,2,4,6,8", "no progress")
+		w.expect("region history", exitOK, "east: LOST WINDOW")
+		w.expect("region failback --from west --to east", exitFailure, "ok   loss", "FAIL catch-up")
 	},
 	"arbiter-lost": func(w *world, r *runbook) {
 		w.healthy()

@@ -4,6 +4,7 @@ package activity
 
 import (
 	"maps"
+	"regexp"
 	"slices"
 	"sync"
 	"time"
@@ -26,6 +27,9 @@ const (
 
 // bounds are the upper limits of the latency histogram, in milliseconds. Slower samples count towards the last.
 var bounds = [...]float64{1, 2, 5, 10, 20, 50, 100, 200, 500, 1000, 2000, 5000, 10000, 30000, 60000}
+
+// testWrite matches the gids with which a move or a verification tests a slot.
+var testWrite = regexp.MustCompile(`^\{c\d+\}canary-[0-9a-f-]{36}$`)
 
 // Counts describes the transactions or calls in one bucket.
 type Counts struct {
@@ -69,8 +73,11 @@ func (r *Recorder) current() *Bucket {
 	return b
 }
 
-// Changed counts a finished transaction.
+// Changed counts a finished transaction. Lockstep's test writes are not traffic, so the metrics do not get them either.
 func (r *Recorder) Changed(c engine.Change) {
+	if c.Mode == txn.ModeXA && testWrite.MatchString(string(c.Gid)) {
+		return
+	}
 	r.Observer.Changed(c)
 	if !c.Phase.Finished() {
 		return

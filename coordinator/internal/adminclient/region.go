@@ -16,6 +16,7 @@ import (
 
 // CoordinatorStatus is one coordinator's result of Statuses.
 type CoordinatorStatus struct {
+	Address     string
 	Coordinator Coordinator
 	Status      RegionStatus
 	Err         error
@@ -32,6 +33,7 @@ func (c *Client) Statuses(ctx context.Context, region string) []CoordinatorStatu
 	for i, base := range bases {
 		all.Go(func() {
 			result, began := &out[i], time.Now()
+			result.Address = base
 			if result.Err = c.CallAt(ctx, base, http.MethodGet, "/v1/region/status", &result.Status); result.Err != nil {
 				return
 			}

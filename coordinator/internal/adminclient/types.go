@@ -38,6 +38,9 @@ type RegionStatus struct {
 	Unsettled int `json:"unsettled,omitempty"`
 	// Unadopted lists the slots that arrived without their accounts. Payments from those accounts wait.
 	Unadopted []int `json:"unadopted,omitempty"`
+	// Returning counts the failed-over slots that it has not handed back. StoreEmpty means that its etcd has no record of some.
+	Returning  int  `json:"returning,omitempty"`
+	StoreEmpty bool `json:"store_empty,omitempty"`
 	// Diverged lists the transactions that this region had when it failed, and that the new owners have not taken over.
 	Diverged []place.Diverged `json:"diverged,omitempty"`
 }

@@ -109,6 +109,8 @@ interface AdminclientRegionStatus {
   incomplete?: Array<PlaceAccountProblem> | null;
   unsettled?: number;
   unadopted?: Array<number> | null;
+  returning?: number;
+  store_empty?: boolean;
   diverged?: Array<PlaceDiverged> | null;
 }
 
@@ -121,6 +123,7 @@ interface ApiAbandonRequest {
 
 interface ApiAbandoned {
   slots: number;
+  loss?: ApiLoss;
 }
 
 interface ApiAction {
@@ -150,6 +153,24 @@ interface ApiApproval {
   subject?: string;
 }
 
+interface ApiAtRisk {
+  policy: string;
+  cap?: number;
+  slots: number;
+  refuses: string;
+  differing?: Array<string> | null;
+}
+
+interface ApiAtRiskRequest {
+  from: string;
+  at_risk: string;
+  cap?: number;
+  reason: string;
+  confirm_region?: string;
+  approve?: boolean;
+  dry_run?: boolean;
+}
+
 interface ApiBulkItem {
   gid: string;
   status?: string;
@@ -171,6 +192,7 @@ interface ApiCheck {
   ok: boolean;
   waived?: boolean;
   text: string;
+  warning?: boolean;
   list?: boolean;
   action?: ApiAction;
 }
@@ -245,6 +267,7 @@ interface ApiFailoverPlan {
   plan: FailoverPlan;
   hash: string;
   exposure: ApiExposure;
+  refuses?: string;
   unserved?: Array<number> | null;
   stranded?: Array<number> | null;
   will_block?: Array<PlaceAccountProblem> | null;
@@ -309,6 +332,7 @@ interface ApiInfo {
 
 interface ApiIssue {
   summary: string;
+  effect?: string;
   runbook: string;
   action: ApiAction;
   critical: boolean;
@@ -320,6 +344,13 @@ interface ApiLeg {
   amount: number;
   currency: string;
   debit: boolean;
+}
+
+interface ApiLoss {
+  from_ms: number;
+  until_ms: number;
+  slots: string;
+  caught_up?: boolean;
 }
 
 interface ApiMovePlan {
@@ -404,6 +435,29 @@ interface ApiProgress {
   steps: Array<ConductEntry> | null;
 }
 
+interface ApiRecoverRequest {
+  region: string;
+  reason: string;
+  disks_lost?: boolean;
+  confirm_region?: string;
+  no_failback?: boolean;
+  exclude_participant?: Array<string> | null;
+  wait_ms?: number;
+}
+
+interface ApiRecoveryReport {
+  region: string;
+  who: string;
+  status: string;
+  step: number;
+  steps: number;
+  updated_ms: number;
+  lines: Array<string> | null;
+  loss?: string;
+  problem?: string;
+  next?: ApiAction;
+}
+
 interface ApiRegion {
   region: string;
   state: string;
@@ -416,6 +470,9 @@ interface ApiRegion {
   blocked_error?: string;
   coordinators?: Array<AdminclientCoordinator> | null;
   retention?: ApiRetentionStatus;
+  components?: Array<HealthComponent> | null;
+  at_risk?: Array<ApiAtRisk> | null;
+  away?: number;
   rejects?: boolean;
 }
 
@@ -427,6 +484,10 @@ interface ApiRegionExposure {
   unapplied: number;
 }
 
+interface ApiRegionQuery {
+  region?: string;
+}
+
 interface ApiRegistration {
   participant: RegistryParticipant;
   missing_endpoints?: Array<string> | null;
@@ -435,6 +496,7 @@ interface ApiRegistration {
 interface ApiRepairRequest {
   ids?: Array<string> | null;
   pause_ms?: number;
+  reason?: string;
 }
 
 interface ApiResolveRequest {
@@ -542,6 +604,7 @@ interface ApiStatus {
   owners: Array<string> | null;
   operation?: FailoverRun;
   drift: ApiDriftStatus;
+  arbiter?: Array<HealthComponent> | null;
   issues: Array<ApiIssue> | null;
 }
 
@@ -647,6 +710,7 @@ interface FailoverLoss {
   risk: SlotRisk;
   epochs: Array<number> | null;
   on_switch?: string;
+  replicated_ms?: number;
   exposure: string;
 }
 
@@ -679,6 +743,18 @@ interface FailoverRun {
   rest_until?: number;
   started?: number;
   given?: number;
+}
+
+interface HealthComponent {
+  kind: string;
+  region?: string;
+  name?: string;
+  up: boolean;
+  cause?: string;
+  effect?: string;
+  runbook?: string;
+  alert?: string;
+  critical?: boolean;
 }
 
 interface PlaceAccountProblem {

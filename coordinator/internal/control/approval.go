@@ -82,14 +82,18 @@ func (s Failovers) ApproveFailover(ctx context.Context, a Actor, req FailoverReq
 	if err != nil {
 		return nil, err
 	}
+	return s.approve(ctx, a, p, req.evidence(), fmt.Sprintf("failover of %d slots from %s to %s, plan %s: %s", len(p.Plan.Slots), req.From, req.To, p.Hash, req.Why))
+}
+
+func (s Failovers) approve(ctx context.Context, a Actor, p *FailoverPlan, evidence failover.Evidence, description string) (*Approval, error) {
 	if !s.authenticated(a) {
 		return nil, fail(Forbidden, Action{}, "an approval requires an authenticated name; nothing was written")
 	}
 	if err := p.checkMFA(a); err != nil {
 		return nil, err
 	}
-	approval := &Approval{Who: s.nameOf(a), Subject: a.Subject, Plan: p.Hash, Evidence: req.evidence(), AtMillis: time.Now().UnixMilli()}
-	return approval, s.audited(ctx, a, "approve", fmt.Sprintf("failover of %d slots from %s to %s, plan %s: %s", len(p.Plan.Slots), req.From, req.To, p.Hash, req.Why), func() error {
+	approval := &Approval{Who: s.nameOf(a), Subject: a.Subject, Plan: p.Hash, Evidence: evidence, AtMillis: time.Now().UnixMilli()}
+	return approval, s.audited(ctx, a, "approve", description, func() error {
 		return s.writeRow(ctx, approvalTable, approval.Who, approval)
 	})
 }

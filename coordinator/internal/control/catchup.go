@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,6 +25,50 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	if err := s.authorize(a); err != nil {
 		return err
 	}
+	if err := s.refill(ctx, a, region, wait, progress); err != nil {
+		return err
+	}
+	if err := s.checkLostTransactions(ctx, a, region, progress); err != nil {
+		return err
+	}
+	progress("comparing the accounts of " + region + " with the other regions")
+	req := DefaultScanRequest()
+	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.
+	scan, err := s.Drift().Scan(ctx, a, req)
+	if err != nil {
+		return err
+	}
+	if len(scan.Skipped) > 0 {
+		return fail(Incomplete, Action{Kind: ScanDrift}, "region %s has caught up, but the comparison is incomplete: %s", region, strings.Join(scan.Skipped, "; "))
+	}
+	var unpublished []string
+	for _, f := range scan.Findings {
+		switch {
+		case f.Region != region || !f.Stands():
+		case f.Class == reconcile.Invariant: // It concerns all regions alike.
+			progress("needs manual review: " + f.Text)
+		case f.Class == reconcile.Unpublished:
+			if f.Status == reconcile.Open {
+				unpublished = append(unpublished, f.ID)
+			}
+		default:
+			return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but differs from the others: %s %s", region, f.Class, f.Text)
+		}
+	}
+	if len(unpublished) > 0 {
+		progress("publishing the events that the Kafka topic of " + region + " lacks")
+		if _, err := s.Drift().Repair(ctx, a, RepairRequest{IDs: unpublished}); err != nil { // The journals have them.
+			progress("not all were published; run lockstep drift apply" + because(err))
+		}
+	}
+	for _, note := range slices.Concat(scan.Unread, scan.Partial) {
+		progress("not fully compared: " + note)
+	}
+	return s.Recovery().markCaughtUp(ctx, region)
+}
+
+// refill gives a region the accounts and the history of the others.
+func (s Membership) refill(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
 	dep, owners, err := s.membership(ctx)
 	if err != nil {
 		return err
@@ -41,41 +86,7 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	if err := s.await(ctx, wait, progress, func(ctx context.Context) (string, error) { return s.awaitPeer(ctx, others, region, true), nil }); err != nil {
 		return err
 	}
-	if err := s.awaitHistory(ctx, region, others, wait, progress); err != nil {
-		return err
-	}
-	if err := s.checkLostTransactions(ctx, a, region, progress); err != nil {
-		return err
-	}
-	progress("comparing the accounts of " + region + " with the other regions")
-	req := DefaultScanRequest()
-	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.
-	scan, err := s.Drift().Scan(ctx, a, req)
-	if err != nil {
-		return err
-	}
-	if len(scan.Skipped) > 0 {
-		return fail(Incomplete, Action{Kind: ScanDrift}, "region %s has caught up, but the comparison is incomplete: %s", region, strings.Join(scan.Skipped, "; "))
-	}
-	unpublished := false
-	for _, f := range scan.Findings {
-		switch {
-		case f.Region != region || !f.Stands():
-		case f.Class == reconcile.Invariant: // It concerns all regions alike.
-			progress("needs manual review: " + f.Text)
-		case f.Class == reconcile.Unpublished:
-			unpublished = true
-		default:
-			return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but differs from the others: %s %s", region, f.Class, f.Text)
-		}
-	}
-	if unpublished {
-		progress("the Kafka topic of " + region + " lacks older events, which the journals have; lockstep drift apply publishes them again")
-	}
-	for _, note := range slices.Concat(scan.Unread, scan.Partial) {
-		progress("not fully compared: " + note)
-	}
-	return nil
+	return s.awaitHistory(ctx, region, others, wait, progress)
 }
 
 // lossMargin is how far before a failover the search for lost transactions begins.
@@ -89,44 +100,50 @@ func notLost(f reconcile.Finding) bool {
 // checkLostTransactions fails if participants have postings of transactions that no region knows. Such postings are in the
 // surviving regions and date from before the failover, so a comparison of the restored region may not find them.
 func (s Membership) checkLostTransactions(ctx context.Context, a Actor, region string, progress func(string)) error {
-	history, err := s.History(ctx, "")
-	if err != nil {
+	lost, err := s.lostPostings(ctx, a, region, progress)
+	if err != nil || len(lost) == 0 {
 		return err
 	}
-	var failedAt int64
+	return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but %d D14 findings show transactions that were lost and may be only partly posted; "+
+		"repair them (docs/runbooks/region-returned.md) and repeat the command", region, len(lost))
+}
+
+// lostPostings searches the time before a region's last failover, and returns the unresolved findings of lost transactions.
+func (s Membership) lostPostings(ctx context.Context, a Actor, region string, progress func(string)) ([]reconcile.Finding, error) {
+	history, err := s.History(ctx, "")
+	if err != nil {
+		return nil, err
+	}
+	var failedAt, from int64
 	for _, run := range history.Runs {
-		if run.Plan.Loss != nil && run.Plan.From == region {
-			failedAt = max(failedAt, run.BegunMillis)
+		if run.Plan.Loss != nil && run.Plan.From == region && run.BegunMillis > failedAt {
+			failedAt = run.BegunMillis
+			from = cmp.Or(run.Plan.Loss.ReplicatedMillis, failedAt) - lossMargin.Milliseconds()
 		}
 	}
 	if failedAt > 0 {
 		progress("searching for transactions that were lost with " + region)
 		r, err := s.Drift().reconciler(ctx, a)
 		if err != nil {
-			return err
+			return nil, err
 		}
-		report, err := r.Detect(ctx, failedAt-lossMargin.Milliseconds(), failedAt+time.Second.Milliseconds())
+		report, err := r.Detect(ctx, from, failedAt+time.Second.Milliseconds())
 		if err != nil {
-			return err
+			return nil, err
 		}
 		lost := slices.DeleteFunc(report.Findings, notLost)
 		if _, err := reconcile.Save(ctx, s.Arbiter, lost, time.Now()); err != nil {
-			return err
+			return nil, err
+		}
+		if _, err := r.Ended(ctx, s.Arbiter, time.Now()); err != nil {
+			return nil, fmt.Errorf("recheck earlier findings: %w", err)
 		}
 		for _, note := range report.Skipped {
 			progress("not fully searched: " + note)
 		}
 	}
 	findings, err := s.Drift().Findings(ctx, false)
-	if err != nil {
-		return err
-	}
-	lost := slices.DeleteFunc(findings, notLost)
-	if len(lost) > 0 {
-		return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but %d D14 findings show transactions that were lost and may be only partly posted; "+
-			"repair them (docs/runbooks/region-returned.md) and repeat the command", region, len(lost))
-	}
-	return nil
+	return slices.DeleteFunc(findings, notLost), err
 }
 
 // awaitHistory waits until a region has every event that the other regions know of now, and has applied it to its accounts.
@@ -136,6 +153,9 @@ func (s Membership) awaitHistory(ctx context.Context, region string, others []st
 		r := s.region(ctx, region)
 		if r.State != "up" {
 			return fmt.Sprintf("waiting for the coordinators of %s: %s", region, r.Error), nil
+		}
+		if r.Status.Returning > 0 {
+			return fmt.Sprintf("%s is restoring its own history in %d slots", region, r.Status.Returning), nil
 		}
 		heads := map[string]map[int]uint64{}
 		var total, received uint64

@@ -104,6 +104,8 @@ const (
 	ListAllFindings  ActionKind = "all_findings"
 	ShowFinding      ActionKind = "finding"
 	PlanRepairs      ActionKind = "plan_repairs"
+	RecoverRegion    ActionKind = "recover"
+	ChangeAtRisk     ActionKind = "at_risk"
 	// Force means to repeat the request with its force option.
 	Force ActionKind = "force"
 	// Repeat means to send the same request again.

@@ -50,12 +50,9 @@ func (r *FailoverRequest) Check() error {
 		return invalid("may_spend", "it goes without --fenced-by")
 	case r.FencedBy != "" && !slices.Contains([]failover.Evidence{failover.Power, failover.Network, failover.Quota}, r.evidence()):
 		return invalid("fenced_by", "%q is none of power, network, quota", r.FencedBy)
-	case r.AtRisk != slot.Block && r.AtRisk != slot.Limit && r.AtRisk != slot.Allow:
-		return invalid("at_risk", "%q is not block, limit or allow", r.AtRisk)
-	case r.AtRisk == slot.Limit && r.Cap <= 0:
-		return invalid("cap", "--at-risk=limit wants the amount that an account may spend, in minor units; or say --at-risk=block")
-	case r.AtRisk != slot.Limit && r.Cap != 0:
-		return invalid("cap", "it goes with --at-risk=limit, not with %s", r.AtRisk)
+	}
+	if err := checkRisk(slot.Risk{Policy: r.AtRisk, Cap: r.Cap}); err != nil {
+		return err
 	}
 	_, err := parseSlots(r.Slots)
 	return err
@@ -85,6 +82,8 @@ type FailoverPlan struct {
 	// Hash identifies the slots and the exposure. Consent refers to it.
 	Hash     string    `json:"hash"`
 	Exposure *Exposure `json:"exposure"`
+	// Refuses says which payments the at-risk policy refuses.
+	Refuses string `json:"refuses,omitempty"`
 	// Unserved lists slots that an aborted failover took for the target and never served.
 	Unserved []int `json:"unserved,omitempty"`
 	// Stranded lists slots that a handover moved to the target without their accounts.
@@ -155,6 +154,8 @@ func (s Failovers) planFailover(ctx context.Context, a Actor, req *FailoverReque
 		Loss: &failover.Loss{Evidence: evidence, Risk: slot.Risk{Policy: req.AtRisk, Cap: req.Cap}, Exposure: out.Exposure.digest(), OnSwitch: req.OnSwitch},
 	}
 	p := &out.Plan
+	p.Loss.ReplicatedMillis = replicatedUntil(&state.to, req.From)
+	out.Refuses = Refusals(req.From, p.Loss.Risk)
 	for n, owner := range state.owners {
 		if owner.Region == req.From && selected.has(n) || slices.Contains(out.Unserved, n) || slices.Contains(out.Stranded, n) {
 			p.Slots, p.Loss.Epochs = append(p.Slots, n), append(p.Loss.Epochs, owner.Epoch)

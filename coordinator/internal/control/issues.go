@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/replica"
 )
@@ -14,6 +15,8 @@ import (
 // Issue is a condition that needs an operator.
 type Issue struct {
 	Summary string `json:"summary"`
+	// Effect says what happens to payments, unless Summary does.
+	Effect string `json:"effect,omitempty"`
 	// Runbook is a page of the manual, such as runbooks/link-down.md.
 	Runbook string `json:"runbook"`
 	Action  Action `json:"action"`
@@ -32,6 +35,7 @@ const (
 	rankLink
 	rankReplicas
 	rankRecovery
+	rankRedundancy
 	rankDrift
 	rankCount
 )
@@ -42,8 +46,18 @@ func (l *issueList) add(rank int, runbook string, action Action, format string, 
 	l[rank] = append(l[rank], Issue{Summary: fmt.Sprintf(format, args...), Runbook: runbook, Action: action, Critical: rank == rankStopped || rank == rankAccounts})
 }
 
-// issues lists what needs an operator. operation describes the operation in progress, if any.
-func issues(regions []Region, operation string, drift DriftStatus) []Issue {
+func (l *issueList) addImpact(rank int, impact health.Impact, action Action, format string, args ...any) {
+	l[rank] = append(l[rank], Issue{Summary: fmt.Sprintf(format, args...), Effect: impact.Effect, Runbook: impact.Runbook, Action: action, Critical: impact.Critical})
+}
+
+func (l *issueList) addFailing(rank int, c health.Component, action Action) {
+	if !c.Up {
+		l.addImpact(rank, c.Impact, action, "%s is failing: %s", c, text.Shorten(c.Cause, 200))
+	}
+}
+
+// issues lists what needs an operator. operation describes the operation in progress, if any. more adds further issues.
+func issues(regions []Region, operation string, drift DriftStatus, more ...func(*issueList)) []Issue {
 	var list issueList
 	lost := failedOverRegions(regions)
 	for i := range regions {
@@ -57,6 +71,9 @@ func issues(regions []Region, operation string, drift DriftStatus) []Issue {
 		}
 	}
 	slices.Reverse(list[rankStopped]) // A region's later conditions are the more specific ones.
+	for _, add := range more {
+		add(&list)
+	}
 	if operation != "" {
 		list.add(rankOperation, "runbooks/handover-stuck.md", Action{Kind: Resume}, "%s", operation)
 	}
@@ -73,15 +90,15 @@ func issues(regions []Region, operation string, drift DriftStatus) []Issue {
 func (l *issueList) addUnreachable(r *Region, regions []Region) {
 	survivor := slices.IndexFunc(regions, func(other Region) bool { return other.Status != nil })
 	if r.owned() > 0 && survivor >= 0 {
-		l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 120))
+		l.addImpact(rankStopped, health.Impacts[health.Region], Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 120))
 		return
 	}
-	l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: CheckRegion, Region: r.Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 200))
+	l.addImpact(rankStopped, health.Impacts[health.Region], Action{Kind: CheckRegion, Region: r.Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 200))
 }
 
 func (l *issueList) addRegion(r *Region, lost map[string]int) {
 	if r.Error != "" {
-		l.add(rankStopped, "runbooks/region-lost.md", Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, text.Shorten(r.Error, 200))
+		l.addImpact(rankStopped, health.Impacts[health.Coordinator], Action{Kind: ShowDetails}, "some coordinators in %s do not answer (%s): %s", r.Region, r.State, text.Shorten(r.Error, 200))
 	}
 	if diverged := r.Status.Diverged; len(diverged) > 0 {
 		l.add(rankStopped, "runbooks/divergence.md", Action{Kind: ListDivergence}, "%d transactions of %s must be settled: %s", len(diverged), r.Region, text.Shorten(diverged[0].Why, 200))
@@ -114,8 +131,8 @@ func firstStop(origin *replica.OriginStatus, failedOver bool) *replica.SlotStop 
 }
 
 func (l *issueList) addAccounts(r *Region) {
-	for _, failed := range r.FailedDependencies() {
-		l.add(rankAccounts, "infrastructure.md", Action{Kind: VerifyRegions}, "%s is failing: %s", failed.Name, text.Shorten(failed.Text, 200))
+	for _, c := range health.Dependencies(r.Region, r.Status.Failing) {
+		l.addFailing(rankAccounts, c, Action{Kind: VerifyRegions})
 	}
 	if reason := r.Status.ApplyStuck; reason != "" {
 		l.add(rankReplicas, "runbooks/handover-stuck.md", Action{Kind: ListParticipants}, "replicas in %s wait for a participant: %s", r.Region, text.Shorten(reason, 500))

@@ -62,6 +62,9 @@ func MaskStatus(status *Status) {
 	MaskRun(status.Operation)
 	status.Drift.Problem = access.MaskURLs(status.Drift.Problem)
 	for i, r := range status.Regions {
+		for k := range r.Components {
+			r.Components[k].Cause = access.MaskURLs(r.Components[k].Cause)
+		}
 		if status.Regions[i].BlockedError = access.MaskURLs(r.BlockedError); r.Status != nil {
 			r.Status.ApplyStuck = access.MaskURLs(r.Status.ApplyStuck)
 		}

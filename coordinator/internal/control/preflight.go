@@ -20,6 +20,8 @@ type Check struct {
 	OK     bool   `json:"ok"`
 	Waived bool   `json:"waived,omitempty"`
 	Text   string `json:"text"`
+	// Warning marks a check that is OK and still needs attention.
+	Warning bool `json:"warning,omitempty"`
 	// List means that Text has one item per line, each already escaped.
 	List   bool   `json:"list,omitempty"`
 	Action Action `json:"action,omitzero"`
@@ -31,7 +33,7 @@ func Passed(checks []Check) bool {
 }
 
 // waivable holds the first words of the checks that an operator may waive. Any other failure would also fail the move.
-var waivable = []string{"lag", "version", "clock", "kafka"}
+var waivable = []string{"lag", "version", "clock", "kafka", "catch-up"}
 
 // A batch rolls back at a deadline that one process writes and others read, so their clocks must roughly agree.
 const (
@@ -72,6 +74,7 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		return nil, err
 	}
 	p, slots := &preflight{MoveRequest: req}, selected.ownedBy(owners, req.From)
+	p.checks = s.memberWarnings(ctx)
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	began := time.Now()
@@ -93,6 +96,13 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		p.add("operation", false, "%s; resume or abort it", operation)
 	}
 	p.checkRecovery(&dep, owners, slots)
+	loss, err := s.Recovery().declaredLoss(ctx, req.To)
+	if err != nil {
+		return nil, err
+	}
+	if loss != nil && !loss.CaughtUp {
+		p.add("catch-up", false, "%s lost its disks, and its accounts have not passed a comparison since", req.To).Action = Action{Kind: RecoverRegion, Region: req.To}
+	}
 	versions := map[string]bool{}
 	for _, r := range regions {
 		if r.Region == req.From || r.Region == req.To {

@@ -25,6 +25,8 @@ type AbandonRequest struct {
 // Abandoned counts the slots whose recovery ends.
 type Abandoned struct {
 	Slots int `json:"slots"`
+	// Loss is nil if there are no such slots.
+	Loss *Loss `json:"loss,omitempty"`
 }
 
 // Abandon ends the recovery of every slot that was taken from a region. With ConsentRequired and Incomplete it also returns the count.
@@ -57,14 +59,24 @@ func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Ab
 		}
 		changes = append(changes, arbiter.Change{Slot: n, From: owner, To: settled})
 	}
-	out := &Abandoned{len(changes)}
+	out := &Abandoned{Slots: len(changes)}
+	if len(changes) > 0 {
+		if out.Loss, err = s.lossOf(ctx, changes); err != nil {
+			return nil, err
+		}
+	}
 	switch {
 	case req.DryRun:
 		return out, nil
 	case req.ConfirmRegion != req.From:
 		return out, fail(ConsentRequired, Action{}, "type the region's name to give up what it alone had; nothing was written").in("confirm_region")
 	}
-	if err := s.audited(ctx, a, "settle", fmt.Sprintf("%s: the unreplicated transactions of %d slots of %s are declared lost", req.Why, len(changes), req.From), func() error { return s.changeOwners(ctx, changes) }); err != nil {
+	if err := s.audited(ctx, a, "settle", fmt.Sprintf("%s: the unreplicated transactions of %d slots of %s are declared lost", req.Why, len(changes), req.From), func() error {
+		if err := s.recordLoss(ctx, a, req.From, out.Loss); err != nil {
+			return err
+		}
+		return s.changeOwners(ctx, changes)
+	}); err != nil {
 		return out, fail(Incomplete, Action{}, "%w", err)
 	}
 	return out, nil

@@ -20,6 +20,8 @@ type RepairRequest struct {
 	// IDs limits the repair to these findings.
 	IDs         []string `json:"ids,omitempty"`
 	PauseMillis int64    `json:"pause_ms,omitempty"`
+	// Reason is optional, and is written to the audit.
+	Reason string `json:"reason,omitempty"`
 }
 
 // Repair returns the findings that it tried, also after a failure. Only an audit that cannot be written stops the other repairs.
@@ -33,6 +35,11 @@ func (s Drift) Repair(ctx context.Context, a Actor, req RepairRequest) ([]reconc
 	r, err := s.reconciler(ctx, a)
 	if err != nil {
 		return nil, err
+	}
+	if req.Reason != "" {
+		if err := s.Audit(ctx, a, "drift repair", text.Shorten(req.Reason, 500), ""); err != nil {
+			return nil, err
+		}
 	}
 	tried, err := s.repair(ctx, a, r, req)
 	if err != nil {

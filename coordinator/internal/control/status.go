@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
@@ -27,6 +28,8 @@ type Status struct {
 	// Operation is the handover or failover in progress.
 	Operation *failover.Run `json:"operation,omitempty"`
 	Drift     DriftStatus   `json:"drift"`
+	// Arbiter has the arbiter and its members. If the first is down, only Regions and Issues are also set.
+	Arbiter []health.Component `json:"arbiter,omitempty"`
 	// Issues lists the conditions that need an operator, most urgent first.
 	Issues []Issue `json:"issues"`
 }
@@ -49,6 +52,12 @@ type Region struct {
 	Coordinators []adminclient.Coordinator `json:"coordinators,omitempty"`
 	// Retention is empty until its participants have first been asked to compact their history.
 	Retention RetentionStatus `json:"retention,omitzero"`
+	// Components has its coordinators and, if one answers, its stores and participants.
+	Components []health.Component `json:"components,omitempty"`
+	// AtRisk has the policies of the accounts that were failed over from it.
+	AtRisk []AtRisk `json:"at_risk,omitempty"`
+	// Away counts the slots that a failover took from it and that have not moved back.
+	Away int `json:"away,omitempty"`
 	// Rejects means that a coordinator runs but refuses the caller's credentials.
 	Rejects bool `json:"rejects,omitempty"`
 }
@@ -84,11 +93,17 @@ func (r *Region) Exposed() uint64 {
 func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	regions, owners, err := s.regions(ctx)
 	if err != nil {
+		return s.StatusWithoutArbiter(ctx, err)
+	}
+	out := &Status{Regions: regions}
+	var probes sync.WaitGroup
+	probes.Go(func() { s.addComponents(ctx, out, nil) })
+	s.Accounts().addBlocked(ctx, regions)
+	probes.Wait()
+	s.addRetention(ctx, regions)
+	if err := s.addFailovers(ctx, regions, owners); err != nil {
 		return nil, err
 	}
-	s.Accounts().addBlocked(ctx, regions)
-	s.addRetention(ctx, regions)
-	out := &Status{Regions: regions}
 	for _, owner := range owners {
 		out.Owners = append(out.Owners, owner.Region)
 	}
@@ -98,7 +113,7 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	if out.Drift, err = s.Drift().DriftStatus(ctx); err != nil { // The other results must survive unreadable findings.
 		out.Drift.Problem = err.Error()
 	}
-	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift)
+	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift, out.addIssues)
 	return out, nil
 }
 
@@ -167,6 +182,7 @@ func mergeStatuses(name string, results []adminclient.CoordinatorStatus) Region 
 	r := Region{Region: name, State: "unreachable", Slots: map[slot.Status]int{}}
 	var errs []error
 	for i := range results {
+		r.Components = append(r.Components, health.Observed(health.Coordinator, name, text.Host(results[i].Address), results[i].Err))
 		if err := results[i].Err; err != nil {
 			errs = append(errs, err)
 			continue
@@ -197,6 +213,8 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	sum := r.Status
 	sum.Open += st.Open
 	sum.Unpublished += st.Unpublished
+	sum.Returning = max(sum.Returning, st.Returning)
+	sum.StoreEmpty = sum.StoreEmpty || st.StoreEmpty
 	sum.Held += st.Held
 	sum.ApplyStuck = cmp.Or(sum.ApplyStuck, st.ApplyStuck)
 	sum.Diverged = append(sum.Diverged, st.Diverged...)

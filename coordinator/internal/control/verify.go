@@ -23,7 +23,7 @@ func (s Monitor) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Che
 	if err != nil {
 		return nil, err
 	}
-	var checks []Check
+	checks := s.memberWarnings(ctx)
 	lost := failedOverRegions(regions)
 	for _, r := range regions {
 		written, check := s.testWrites(ctx, &r, owners, slotsPerRegion)

@@ -128,6 +128,9 @@ func routes() []route {
 
 		define("GET divergences", viewer, "List the transactions whose outcome differs between a failed region and the new owner", none{}, (*call).divergences),
 		define("POST divergences/settle", admin, "Settle divergent transactions and wait for recovery", control.SettleRequest{WaitMillis: 60_000}, forward(control.Recovery.Settle)),
+		define("GET recoveries", viewer, "Get the progress of each region's latest recovery", none{}, (*call).recoveries),
+		define("POST recoveries", admin, "Start or resume the recovery of a failed region", control.DefaultRecovery(), (*call).startRecovery).asynchronous(),
+		define("POST recovery/at-risk", admin, "Change what a failed region's accounts may spend", control.AtRiskRequest{}, forward(control.Failovers.ChangeAtRisk)),
 		define("POST recovery/abandon", admin, "Give up the unreplicated transactions of a permanently lost region", control.AbandonRequest{Why: control.NoReason}, forward(control.Recovery.Abandon)),
 		define("POST recovery/waive-holds", admin, "Let failed-over accounts spend without unreported holds", control.WaiveHoldsRequest{Why: control.NoReason}, forward(control.Failovers.WaiveHolds)),
 		define("POST recovery/unstop", admin, "Resume the replication of a stopped slot", control.UnstopRequest{Why: control.NoReason}, forward(control.Recovery.Unstop)),

@@ -129,7 +129,7 @@ func checkQueries(t *testing.T, p prometheus) {
 		t.Error("the dashboards have no queries")
 	}
 	for _, query := range append(queries, regexp.MustCompile(`lockstep_\w+`).FindAllString(read(t, source(t, "deploy/monitoring/alerts.yaml")), -1)...) {
-		if len(p.query(query)) == 0 {
+		if len(p.query(query)) == 0 && query != "lockstep_etcd_cluster_up" { // It needs several etcd clusters; e2e tests it.
 			t.Errorf("%s has no data", query)
 		}
 	}

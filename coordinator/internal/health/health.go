@@ -1,4 +1,4 @@
-// Package health probes a coordinator's dependencies in the background.
+// Package health defines a deployment's components and the impact of their failure, and probes a coordinator's dependencies.
 package health
 
 import (

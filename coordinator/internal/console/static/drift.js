@@ -63,8 +63,8 @@ function sideBySide({ comparison, region }) {
  * @param {() => void} changed
  */
 function repair(findings, changed) {
-  dialog(`Repair ${count(findings.length, "finding")}`, table(["Finding", "Repair"], findings.slice(0, rowsMax).map((f) => [`${title(f)} in ${f.region}`, sentence(f.repair ?? "")])),
-    [{ label: "Repair", class: "primary" }], async () => void (await post("drift/repairs", { ids: findings.map((f) => f.id) }).finally(changed)));
+  dialog(`Repair ${count(findings.length, "finding")}`, [table(["Finding", "Subject", "Repair"], findings.slice(0, rowsMax).map((f) => [`${title(f)} in ${f.region}`, subject(f), sentence(f.repair ?? "")])), reasonField()],
+    [{ label: "Repair", class: "primary" }], async (data) => void (await post("drift/repairs", { ids: findings.map((f) => f.id), reason: data.reason }).finally(changed)));
 }
 
 /**

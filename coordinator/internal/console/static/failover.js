@@ -1,4 +1,5 @@
 import { link, post } from "./api.js";
+import { policies } from "./atrisk.js";
 import { fill, h } from "./dom.js";
 import { amount, count, duration, number, posting, sentence, slotList } from "./format.js";
 import { change, checkbox, field, form, input, reasonField, run, select, typedConfirmation } from "./forms.js";
@@ -9,11 +10,8 @@ import { card, facts, manual, notice, page, table } from "./widgets.js";
 /** @type {Array<[string, string]>} */
 const fencing = [["", "Choose…"], ["power", "Its machines are off"], ["network", "Its network is isolated"], ["quorum", "Its etcd has lost quorum permanently"], ["may_spend", "Not fenced: it may still spend"]];
 
-/** @type {Array<[string, string]>} */
-const policies = [["block", "Block spending"], ["limit", "Limit spending"], ["allow", "Allow spending"]];
-
 /** @param {ApiFailoverPlan} planned */
-function exposure({ plan, exposure: x, will_block: blocked, unserved, stranded }) {
+function exposure({ plan, exposure: x, will_block: blocked, unserved, stranded, refuses }) {
   const open = Object.entries(x.tries ?? {});
   /** @type {Map<string, number>} */
   const held = new Map();
@@ -21,6 +19,7 @@ function exposure({ plan, exposure: x, will_block: blocked, unserved, stranded }
     if (branch.debit && branch.state === "tried") held.set(branch.currency, (held.get(branch.currency) ?? 0) + branch.amount);
   }
   const warnings = [
+    refuses && `${refuses} You can change this policy after the failover.`,
     x.unasked && `These participants did not answer: ${x.unasked.join(", ")}.`,
     x.unfenced && `These participants cannot list their open transactions: ${x.unfenced.join(", ")}.`,
     blocked && `${count(blocked.length, "account")} will stay blocked until repaired: ${blocked.slice(0, 10).map((p) => p.account).join(", ")}.`,

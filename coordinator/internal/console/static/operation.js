@@ -1,4 +1,5 @@
 import { get, link, post } from "./api.js";
+import { atRiskNotices } from "./atrisk.js";
 import { h } from "./dom.js";
 import { count, duration, number, sentence, time } from "./format.js";
 import { change, checkbox, dialog, reasonField } from "./forms.js";
@@ -32,9 +33,12 @@ export const auditTable = (steps) => table(["Time", "Who", "Action", "Details"],
  * @param {FailoverRun} run
  */
 function outcome(context, { plan }) {
+  const policy = plan.loss && live(context.signal, () => get("status", context.signal),
+    (/** @type {ApiStatus} */ status) => (status.regions ?? []).filter((r) => r.region === plan.from).flatMap((r) => atRiskNotices(context, r)), 3000);
   return live(context.signal, () => get(`operations/${encodeURIComponent(plan.id)}/outcome`, context.signal), (/** @type {ApiOutcome} */ result) => [
-    result.ok ? notice("good", h("span", {}, `The ${plan.kind} is complete, and the moved accounts are usable.`), actionLink(result.next), plan.loss && h("a", { href: link("recovery") }, "Open recovery"))
+    result.ok ? notice("good", h("span", {}, plan.loss ? "The failover is complete." : `The ${plan.kind} is complete, and the moved accounts are usable.`), actionLink(result.next), plan.loss && h("a", { href: link("recovery") }, "Open recovery"))
       : notice("bad", h("span", { class: "lines" }, sentence(result.problem ?? "")), actionLink(result.next), manual("runbooks/handover-stuck.md")),
+    policy,
     result.next?.kind === "in_doubt" && result.next.note && notice("warn", `Transactions in doubt: ${result.next.note}.`),
     plan.loss?.on_switch && notice("warn", "This failover has a traffic switch command, which only the CLI runs. If the steps do not include “switched”, run lockstep region resume."),
   ], (result) => (result.ok ? 0 : 3000));

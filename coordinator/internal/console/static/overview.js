@@ -3,6 +3,7 @@ import { activityCharts } from "./chart.js";
 import { h } from "./dom.js";
 import { ago, count, duration, number, sentence } from "./format.js";
 import { field, select } from "./forms.js";
+import { componentTable, regionHealth } from "./health.js";
 import { diagram, exposed, owned, slotMap } from "./topology.js";
 import { actionLink, badge, card, empty, live, manual, notice, page, table } from "./widgets.js";
 
@@ -57,7 +58,8 @@ function summary(text) {
 function attention(issues, troubled, allClear) {
   if (!issues.length && !troubled.length) return notice("good", h("span", {}, h("strong", {}, "Nothing needs action. "), allClear));
   return h("section", { class: "stack tight", "aria-label": "Needs action" },
-    issues.map((issue) => notice(issue.critical ? "bad" : "warn", summary(sentence(issue.summary)), actionLink(issue.action), manual(issue.runbook))),
+    issues.map((issue) => notice(issue.critical ? "bad" : "warn", h("span", {}, summary(sentence(issue.summary)), issue.effect && h("strong", { class: "effect" }, issue.effect)),
+      actionLink(issue.action), manual(issue.runbook))),
     troubled.map((item) => notice("warn", h("span", {}, item.text), h("a", { href: item.href }, "List them"), manual(item.runbook))));
 }
 
@@ -65,20 +67,28 @@ function attention(issues, troubled, allClear) {
 function regionTable(regions) {
   return table(["Region", "State", "Slots", "Open transactions", "Exposed events", "Replica lag", "Arbiter last heard", "Version"], regions.map((region) => {
     const s = region.status;
-    return [h("strong", {}, region.region), badge(region.state, s && region.state !== "up" ? "warn" : undefined), number(owned(region)),
+    const { label, tone } = regionHealth(region);
+    return [h("strong", {}, region.region), badge(label, tone), number(owned(region)),
       ...(s ? [number(s.open), number(exposed(s)), count(s.apply_lag, "event"), s.arbiter_ms < 0 ? "never" : `${duration(s.arbiter_ms)} ago`, s.version] : ["–", "–", "–", "–", "–"])];
   }));
 }
+
+/**
+ * Listing transactions without etcd or the journal would only delay the page.
+ * @param {ApiRegion} region
+ */
+const canList = ({ status }) => status && !status.failing?.etcd && !status.failing?.journal;
 
 /** @param {Context} context */
 function deployment(context) {
   return live(context.signal, async () => {
     /** @type {ApiStatus} */
     const status = await get("status", context.signal);
-    return { status, troubled: await troubledTransactions(context, (status.regions ?? []).filter((r) => r.status).map((r) => r.region)) };
+    return { status, troubled: await troubledTransactions(context, (status.regions ?? []).filter(canList).map((r) => r.region)) };
   }, ({ status, troubled }) => [
     attention(status.issues ?? [], troubled, scanSummary(status.drift)),
-    card("Regions", h("div", { class: "scroll" }, diagram(status.regions ?? [])), regionTable(status.regions ?? []), h("h3", {}, "Slot ownership"), slotMap(status)),
+    card("Regions", h("div", { class: "scroll" }, diagram(status.regions ?? [])), regionTable(status.regions ?? []), componentTable(status),
+      status.owners && [h("h3", {}, "Slot ownership"), slotMap(status)]),
   ], 2000);
 }
 
@@ -89,7 +99,8 @@ function singleRegion(context) {
     const status = await get("coordinators", context.signal);
     return { status, troubled: await troubledTransactions(context, [context.info.region]) };
   }, ({ status, troubled }) => [
-    attention(status.slots_without_holder ? [{ summary: `${count(status.slots_without_holder, "slot")} have no coordinator.`, runbook: "infrastructure.md", action: { kind: "" }, critical: true }] : [], troubled, ""),
+    attention([...(status.warnings ?? []), ...(status.slots_without_holder ? [`${count(status.slots_without_holder, "slot")} have no coordinator.`] : [])]
+      .map((text) => ({ summary: text, runbook: "infrastructure.md", action: { kind: "" }, critical: true })), troubled, ""),
     card("Coordinators", table(["Coordinator", "Slots", "gRPC", "HTTP", "Admin"], (status.members ?? []).map((m) => [m.id, number(m.slots), m.grpc, m.http, m.admin]))),
   ], 2000);
 }

@@ -1,6 +1,7 @@
 import { get, post } from "./api.js";
 import { h } from "./dom.js";
 import { change, checkbox, dialog, field, input, select } from "./forms.js";
+import { componentBadge } from "./health.js";
 import { badge, card, empty, live, manual, page, table } from "./widgets.js";
 
 /** @import { Context } from "./api.js" */
@@ -33,6 +34,11 @@ function edit(context, p, changed) {
   });
 }
 
+/** @param {ApiStatus} status */
+const health = (status) => table(["Region", "As its coordinators see them"], (status.regions ?? []).map((region) => [region.region, region.status
+  ? (region.components ?? []).filter((c) => c.kind === "participant").map((c) => h("div", {}, componentBadge(c), " ", c.cause, " ", c.runbook && manual(c.runbook)))
+  : badge("unknown")]));
+
 /** @param {Context} context */
 export function participants(context) {
   const list = live(context.signal, () => get("participants", context.signal), (/** @type {ApiParticipant[]} */ all) => (all.length
@@ -43,5 +49,6 @@ export function participants(context) {
       change(context, "Change…", { "aria-label": `Change ${p.name}`, click: () => edit(context, p, list.reload) })]))
     : empty("No participant is registered. Branches with absolute URLs still run, but their effects are not replicated.")), 10_000);
   return page("Participants", ["The services that transactions call, with an endpoint in each region. ", manual("regions.md#placements", "Placements")],
+    card("Health", live(context.signal, () => get("status", context.signal), health, 3000)),
     card("", list, h("div", { class: "actions" }, change(context, "Register a participant…", { click: () => edit(context, undefined, list.reload) }))));
 }

@@ -1,7 +1,8 @@
 import { ApiError, get, link, post } from "./api.js";
 import { h } from "./dom.js";
-import { count, number, posting, sentence } from "./format.js";
+import { count, number, posting, sentence, time } from "./format.js";
 import { change, dialog, reasonField, run, typedConfirmation } from "./forms.js";
+import { recoveryCard } from "./recover.js";
 import { badge, card, checkTable, empty, failure, gidLink, live, manual, notice, page, table } from "./widgets.js";
 
 /** @import { Context } from "./api.js" */
@@ -31,30 +32,30 @@ function settle() {
 function abandon(region) {
   dialog(`Give up ${region}'s unreplicated transactions`, [
     notice("warn", `Do this only if the disks of ${region} are gone. Transactions that only ${region} has are lost permanently.`), reasonField(), typedConfirmation(region),
-  ], [{ label: "Give up", class: "danger" }], async (data) => void (await post("recovery/abandon", { from: region, why: data.reason, confirm_region: data.confirm_region })));
+  ], [{ label: "Give up", class: "danger" }], async (data) => {
+    /** @type {ApiAbandoned} */
+    const { loss } = await post("recovery/abandon", { from: region, why: data.reason, confirm_region: data.confirm_region });
+    return loss && notice("warn", h("span", {}, "Transactions from ", loss.from_ms ? ["about ", time(loss.from_ms)] : "an unknown time", " until ", time(loss.until_ms),
+      " may be lost. Compare that window with the records of your clients and payment channels."));
+  });
 }
 
 /**
  * @param {Context} context
  * @param {ApiRegion[]} regions
+ * @param {ApiRecoveryReport[]} reports
  */
-function failedRegions(context, regions) {
-  const failed = regions.filter((region) => region.lost);
+function failedRegions(context, regions, reports) {
   const targets = regions.filter((region) => region.forced).map((region) => region.region);
-  if (!failed.length) {
-    const idle = regions.filter((region) => !region.slots?.active);
-    const from = regions.find((region) => region.slots?.active)?.region;
-    return card("Failed regions", empty("No slot is waiting for recovery."), idle.map((region) =>
-      notice("info", h("span", {}, `${region.region} owns no slots.`), h("a", { href: link("handover", { kind: "failback", from, to: region.region }) }, "Plan a failback"))));
-  }
-  return failed.map((region) => card(`Recovery of ${region.region}`,
-    h("p", {}, badge(region.state), ` ${count(region.lost ?? 0, "slot")} were taken from ${region.region} and have not recovered. The spending policy applies to their accounts until they do.`),
-    h("ol", {},
-      h("li", {}, "Review the transactions in doubt in ", targets.map((target, i) => [i > 0 && ", ", h("a", { href: link("transactions", { region: target, view: "in-doubt" }) }, target)]), "."),
-      h("li", {}, `Start ${region.region} from its disks. It then hands back its transactions automatically. `, manual("runbooks/region-returned.md")),
-      h("li", {}, "Settle the divergent transactions below."),
-      h("li", {}, h("a", { href: link("handover", { kind: "failback", from: targets[0], to: region.region }) }, "Fail back"), ".")),
-    h("div", { class: "actions" }, change(context, "Its disks are gone…", { click: () => abandon(region.region) }))));
+  const from = regions.find((region) => region.slots?.active)?.region;
+  const cards = regions.flatMap((region) => {
+    const report = reports.find((candidate) => candidate.region === region.region);
+    if (region.lost || region.away || report) {
+      return [recoveryCard(context, region, targets, report, Boolean(region.lost) && change(context, "Its disks are gone…", { click: () => abandon(region.region) }))];
+    }
+    return region.slots?.active ? [] : [notice("info", h("span", {}, `${region.region} owns no slots.`), h("a", { href: link("handover", { kind: "failback", from, to: region.region }) }, "Plan a failback"))];
+  });
+  return cards.length ? cards : card("Failed regions", empty("No slot is waiting for recovery."));
 }
 
 /**
@@ -93,7 +94,8 @@ export function recovery(context) {
     return [failed ? notice("bad", `${count(failed, "check")} failed.`) : notice("good", "Every check passed."), checkTable(results)];
   });
   return page("Recovery", "Bring the regions back into agreement after a failover.",
-    live(context.signal, () => get("status", context.signal), (/** @type {ApiStatus} */ status) => [failedRegions(context, status.regions ?? []), problems(context, status.regions ?? [])], 3000),
+    live(context.signal, () => Promise.all([get("status", context.signal), get("recoveries", context.signal)]),
+      (/** @type {[ApiStatus, ApiRecoveryReport[]]} */ [status, reports]) => [failedRegions(context, status.regions ?? [], reports), problems(context, status.regions ?? [])], 3000),
     card("Divergent transactions", live(context.signal, () => get("divergences", context.signal), divergences, 5000),
       h("div", { class: "actions" }, change(context, "Settle…", { click: settle }), manual("runbooks/divergence.md"))),
     card("Verify", h("p", { class: "muted" }, "Run test transactions in every region, and check replication and the accounts. No money moves."), checks,

@@ -1,6 +1,7 @@
 // The diagram of regions and replication links, and the map of slot ownership.
 import { h, svg } from "./dom.js";
 import { count, duration, number } from "./format.js";
+import { regionHealth } from "./health.js";
 
 const [boxWidth, boxHeight, width] = [220, 104, 800];
 
@@ -48,9 +49,9 @@ export function diagram(regions) {
       svg("path", { d: `M${margin} -10H${length - margin}`, class: "shaft" }), svg("path", { d: `M${length - margin - 9} -15l9 5-9 5` }),
       svg("text", { transform: `translate(${length / 2} ${flipped ? -30 : -20}) rotate(${flipped ? 180 : 0})`, "text-anchor": "middle" }, text));
   }));
-  const boxes = placed.map(({ region, i, x, y }) => svg("g", { class: `region ${region.state === "up" ? "good" : region.status ? "warn" : "bad"}`, transform: `translate(${x - boxWidth / 2} ${y - boxHeight / 2})` },
+  const boxes = placed.map(({ region, i, x, y }) => svg("g", { class: `region ${regionHealth(region).tone}`, transform: `translate(${x - boxWidth / 2} ${y - boxHeight / 2})` },
     svg("rect", { width: boxWidth, height: boxHeight, rx: 10, class: "box" }), svg("rect", { x: 16, y: 19, width: 12, height: 12, rx: 3, class: `owner${i % 6}` }),
-    svg("text", { x: 36, y: 31, class: "name" }, region.region), svg("text", { x: boxWidth - 16, y: 30, "text-anchor": "end", class: "health" }, region.state),
+    svg("text", { x: 36, y: 31, class: "name" }, region.region), svg("text", { x: boxWidth - 16, y: 30, "text-anchor": "end", class: "health" }, regionHealth(region).label),
     svg("text", { x: 16, y: 60 }, count(owned(region), "slot") + (region.forced ? ` · ${number(region.forced)} recovering` : "")),
     svg("text", { x: 16, y: 83 }, region.status ? `${number(region.status.open)} open · ${number(exposed(region.status))} exposed` : region.lost ? "failed over" : "no coordinator answers")));
   return svg("svg", { class: "diagram", viewBox: `0 0 ${width} ${height}`, role: "group", "aria-label": "Regions and replication links" }, links, boxes);

@@ -10,7 +10,7 @@ import { sentence } from "./format.js";
 const tones = {
   up: "good", committed: "good", done: "good", repaired: "good", ok: "good", commit: "good",
   running: "info", prepared: "info", committing: "info", calling: "info",
-  aborting: "warn", paused: "warn", stopped: "warn", open: "warn", waived: "warn", refused: "warn", unknown: "warn",
+  aborting: "warn", paused: "warn", stopped: "warn", open: "warn", waived: "warn", warning: "warn", refused: "warn", unknown: "warn",
   unreachable: "bad", "in-doubt": "bad", "in doubt": "bad", quarantined: "bad", failed: "bad",
 };
 
@@ -81,6 +81,8 @@ export function actionLink(action) {
     ["handover", "Plan a handover", link("handover", { from, to, slots })],
     ["resume abort", "Open the operation", link("operation")],
     ["verify unstop divergence settle_divergence", "Open recovery", link("recovery")],
+    ["recover", "Recover and fail back", link("recovery")],
+    ["at_risk", "Change the policy", link("recovery")],
     ["in_doubt", "List transactions in doubt", link("transactions", { region, view: "in-doubt" })],
     ["resolve", "Open the transaction", link("transaction", { gid: id })],
     ["participants set_endpoint set_placement probe_participant check_participant", "Open participants", link("participants")],
@@ -146,6 +148,6 @@ export function live(signal, load, render, every = 0) {
 
 /** @param {ApiCheck[]} checks Failures come first. */
 export function checkTable(checks) {
-  const row = (/** @type {ApiCheck} */ c) => [badge(c.ok ? "ok" : c.waived ? "waived" : "failed"), sentence(c.name), [h("span", { class: "lines" }, sentence(c.text)), " ", actionLink(c.action)]];
+  const row = (/** @type {ApiCheck} */ c) => [badge(c.warning ? "warning" : c.ok ? "ok" : c.waived ? "waived" : "failed"), sentence(c.name), [h("span", { class: "lines" }, sentence(c.text)), " ", actionLink(c.action)]];
   return table(["Result", "Check", "Details"], [...checks.filter((c) => !c.ok), ...checks.filter((c) => c.ok)].map(row));
 }

@@ -1,0 +1,75 @@
+package main
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+)
+
+// Run shows the regions. Without the arbiter it shows what the coordinators know, and fails.
+func (c *regionStatusCmd) Run(e *env) error {
+	connected := false
+	cause := c.reading(e, func(e *env, o *opened) error {
+		connected = true
+		status, err := o.read.Status(e.ctx)
+		if err != nil {
+			return err
+		}
+		return cmp.Or(c.print(e, o, status), arbiterFailure(status))
+	})
+	if connected || !services.Unavailable(cause) {
+		return cause
+	}
+	o, err := c.load(e)
+	if err != nil {
+		return err
+	}
+	status, err := o.Monitor().StatusWithoutArbiter(e.ctx, cause)
+	if err != nil {
+		return err
+	}
+	return cmp.Or(c.print(e, o, status), cause)
+}
+
+func arbiterFailure(status *control.Status) error {
+	if len(status.Arbiter) == 0 || status.Arbiter[0].Up {
+		return nil
+	}
+	return fmt.Errorf("arbiter: %s", status.Arbiter[0].Cause)
+}
+
+// printHealth prints the components of each region and of the arbiter, and then every issue.
+func printHealth(e *env, status *control.Status) error {
+	out := &linePrinter{e: e}
+	list := func(title string, components []health.Component) {
+		var states []string
+		for _, c := range components {
+			state := " DOWN"
+			if c.Up {
+				state = " up"
+			}
+			c.Region = ""
+			states = append(states, c.String()+state)
+		}
+		if len(states) > 0 {
+			out.line(title + strings.Join(states, ", "))
+		}
+	}
+	for _, r := range status.Regions {
+		list(r.Region+": ", r.Components)
+	}
+	list("", status.Arbiter)
+	for _, issue := range status.Issues {
+		severity := "WARNING: "
+		if issue.Critical {
+			severity = "CRITICAL: "
+		}
+		out.line(severity + issue.Summary)
+		out.line("  " + strings.TrimSpace(issue.Effect+" See docs/"+issue.Runbook))
+	}
+	return out.err
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+type regionRecoverCmd struct {
+	contextFile
+	Region             string        `arg:"" name:"name" help:"The failed region."`
+	Reason             string        `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
+	DisksLost          bool          `help:"If the region has started on empty or restored disks, give up its unreplicated transactions. Requires --confirm-region."`
+	ConfirmRegion      string        `help:"Repeat the region's name to confirm --disks-lost." placeholder:"NAME"`
+	NoFailback         bool          `help:"Leave the slots where they are. Repeat the command without this flag to move them back."`
+	ExcludeParticipant []string      `help:"Do not compare these participants. Audited." placeholder:"NAME"`
+	Wait               time.Duration `help:"Stop if a step makes no progress for this long." default:"2m"`
+	Batch              int           `help:"Number of slots per batch of the failback." default:"32"`
+	Deadline           time.Duration `help:"Roll a batch back if it takes longer than this." default:"10s"`
+	MaxLag             time.Duration `help:"Do not fail back while the region lags by more than this." default:"5s"`
+}
+
+// Run recovers the region.
+func (c *regionRecoverCmd) Run(e *env) error {
+	move := control.DefaultMove()
+	move.Batch = c.Batch
+	move.DeadlineMillis = c.Deadline.Milliseconds()
+	move.MaxLagMillis = c.MaxLag.Milliseconds()
+	return c.with(e, func(e *env, o *opened) error {
+		return c.recoverRegion(e, o, control.RecoverRequest{Region: c.Region, Reason: c.Reason, DisksLost: c.DisksLost, ConfirmRegion: c.ConfirmRegion,
+			NoFailback: c.NoFailback, ExcludeParticipant: c.ExcludeParticipant, WaitMillis: c.Wait.Milliseconds(), Move: move})
+	})
+}
+
+func (c *contextFile) recoverRegion(e *env, o *opened, req control.RecoverRequest) error {
+	out := &linePrinter{e: e}
+	run, err := o.Recovery().StartRecovery(e.ctx, actor(""), req)
+	if err == nil {
+		err = run.Run(e.ctx, out.line)
+	}
+	again := "lockstep region recover " + req.Region + " " + flagOf("reason", req.Reason) + " " + c.here()
+	for _, name := range req.ExcludeParticipant {
+		again += " " + flagOf("exclude-participant", name)
+	}
+	if control.CodeOf(err) == control.ConsentRequired {
+		if req.NoFailback {
+			again += " --no-failback"
+		}
+		return &failure{err, again + " --disks-lost --confirm-region " + req.Region + "  # only if its disks cannot be recovered"}
+	}
+	if req.NoFailback {
+		return out.finish(err, "region "+req.Region+" is current; no slot was moved", again)
+	}
+	return out.finish(err, "region "+req.Region+" has recovered", "")
+}
+
+// recoverOnReturn waits until the region has answered for --dead-for without a break, so that a flapping region gets no slots.
+func (c *regionWatchCmd) recoverOnReturn(e *env, o *opened) error {
+	if _, err := fmt.Fprintf(e.out, "waiting until %s has answered for %v\n", c.From, c.DeadFor); err != nil {
+		return err
+	}
+	for lastDown := time.Now(); ; {
+		if o.Monitor().Health(e.ctx, c.From).Unreachable {
+			lastDown = time.Now()
+		} else if time.Since(lastDown) >= c.DeadFor {
+			break
+		}
+		select {
+		case <-time.After(c.Every):
+		case <-e.ctx.Done():
+			return context.Cause(e.ctx)
+		}
+	}
+	req := control.DefaultRecovery()
+	req.Region = c.From
+	req.Reason = "watch: the region has returned"
+	return c.recoverRegion(e, o, req)
+}
+
+// failedOver reports whether the watched region already waits for its recovery, as after a restart of the watcher.
+func (c *regionWatchCmd) failedOver(e *env, o *opened) (bool, error) {
+	status, err := o.Monitor().Status(e.ctx)
+	if err != nil {
+		return false, err
+	}
+	return slices.ContainsFunc(status.Regions, func(r control.Region) bool {
+		return r.Region == c.From && r.Away+r.Lost > 0 && (r.Status != nil || r.Slots[slot.Active] == 0)
+	}), nil
+}

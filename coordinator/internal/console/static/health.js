@@ -1,0 +1,24 @@
+// The state of each region's components and of the arbiter.
+import { h } from "./dom.js";
+import { badge, table } from "./widgets.js";
+
+/** @param {HealthComponent} c */
+export const componentBadge = (c) => badge(`${[c.kind, c.name].filter(Boolean).join(" ")}: ${c.up ? "up" : "down"}`, c.up ? "good" : c.critical ? "bad" : "warn");
+
+/**
+ * A region is up only if all of its components are.
+ * @param {ApiRegion} region
+ * @returns {{label: string, tone: "good" | "warn" | "bad"}}
+ */
+export function regionHealth({ state, status, components }) {
+  if (!status) return { label: state, tone: "bad" };
+  const down = (components ?? []).filter((c) => !c.up);
+  if (down.some((c) => c.critical)) return { label: "failing", tone: "bad" };
+  return { label: state, tone: down.length ? "warn" : "good" };
+}
+
+/** @param {ApiStatus} status */
+export function componentTable(status) {
+  const groups = [...(status.regions ?? []), { region: "Arbiter", components: status.arbiter }];
+  return table(["Where", "Components"], groups.map(({ region, components }) => [h("strong", {}, region), h("span", { class: "badges" }, (components ?? []).map(componentBadge))]));
+}

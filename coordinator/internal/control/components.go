@@ -1,0 +1,149 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"sync"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// StatusWithoutArbiter returns what the coordinators know, after reading the arbiter has failed with cause.
+// It returns cause if that is not an outage, or if no coordinator answers.
+func (s Monitor) StatusWithoutArbiter(ctx context.Context, cause error) (*Status, error) {
+	if !services.Unavailable(cause) {
+		return nil, cause
+	}
+	names := s.File.Names()
+	out := &Status{Regions: make([]Region, len(names))}
+	var all sync.WaitGroup
+	for i, name := range names {
+		all.Go(func() {
+			r := s.region(ctx, name)
+			if r.Status != nil {
+				maps.Copy(r.Slots, r.Status.Slots)
+				r.Forced = r.Status.Unsettled
+			}
+			out.Regions[i] = r
+		})
+	}
+	all.Wait()
+	if !slices.ContainsFunc(out.Regions, func(r Region) bool { return r.Status != nil }) {
+		return nil, cause
+	}
+	s.addComponents(ctx, out, fmt.Errorf("no majority answers from here: %w", cause))
+	out.Issues = issues(out.Regions, "", DriftStatus{}, out.addIssues)
+	return out, nil
+}
+
+// addComponents asks each reachable region for its probes. An arbiter member is up if any region reaches it.
+func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr error) {
+	probed := make([][]health.Component, len(out.Regions))
+	var all sync.WaitGroup
+	for i := range out.Regions {
+		r := &out.Regions[i]
+		if r.Status == nil {
+			for k := range r.Components {
+				r.Components[k].Impact = health.Impacts[health.Region]
+			}
+			continue
+		}
+		r.Components = append(r.Components, health.Dependencies(r.Region, r.Status.Failing)...)
+		all.Go(func() {
+			err := s.Regions.Call(ctx, r.Region, http.MethodGet, health.Path, &probed[i])
+			if err != nil && !adminclient.HasStatus(err, http.StatusNotFound) { // Older releases lack the route.
+				unknown := health.Observed(health.Participant, r.Region, "monitoring", err)
+				unknown.Effect = "The state of this region's participants is unknown."
+				unknown.Critical = false
+				probed[i] = []health.Component{unknown}
+			}
+		})
+	}
+	all.Wait()
+	members := map[string]health.Component{}
+	for i, components := range probed {
+		for _, c := range components {
+			if c.Kind != health.ArbiterMember {
+				out.Regions[i].Components = append(out.Regions[i].Components, c)
+			} else if !members[c.Name].Up {
+				members[c.Name] = c
+			}
+		}
+	}
+	out.Arbiter = []health.Component{health.Observed(health.Arbiter, "", "", arbiterErr)}
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		out.Arbiter = append(out.Arbiter, members[name])
+	}
+}
+
+// addIssues adds the issues of the arbiter, the participants and unfinished failovers.
+func (status *Status) addIssues(l *issueList) {
+	majority := status.Arbiter[0]
+	l.addFailing(rankStopped, majority, Action{Kind: CheckArbiter})
+	if majority.Up {
+		for _, member := range status.Arbiter[1:] {
+			l.addFailing(rankRedundancy, member, Action{Kind: CheckArbiter})
+		}
+	}
+	for _, r := range status.Regions {
+		for _, c := range r.Components {
+			if c.Kind == health.Participant {
+				l.addFailing(rankAccounts, c, Action{Kind: ListParticipants})
+			}
+		}
+		if r.Status != nil && r.Away+r.Lost > 0 {
+			rank := rankRecovery
+			if r.Lost > 0 { // Recovery ends the at-risk policy, so it comes first.
+				rank = rankOperation
+			}
+			l.add(rank, "runbooks/region-returned.md", Action{Kind: RecoverRegion, Region: r.Region}, "region %s has returned, and %d of its slots are still failed over", r.Region, max(r.Away, r.Lost))
+		}
+		for _, risk := range r.AtRisk {
+			l.addAtRisk(r.Region, risk)
+		}
+	}
+}
+
+// memberWarnings returns a warning for each arbiter member that this process cannot use.
+func (s Monitor) memberWarnings(ctx context.Context) (checks []Check) {
+	members := s.Arbiter.CheckMembers(ctx)
+	for _, name := range slices.Sorted(maps.Keys(members)) {
+		if c := health.Observed(health.ArbiterMember, "", name, members[name]); !c.Up {
+			checks = append(checks, Check{Name: c.String(), OK: true, Warning: true, Text: c.Cause + ". " + c.Effect})
+		}
+	}
+	return checks
+}
+
+// addFailovers completes the regions with their at-risk policies and the slots that have not failed back.
+func (s Monitor) addFailovers(ctx context.Context, regions []Region, owners *slot.Map) error {
+	if !slices.ContainsFunc(owners[:], slot.Owner.Forced) {
+		return nil
+	}
+	readCtx, cancel := s.within(ctx)
+	defer cancel()
+	dep, err := s.Arbiter.Deployment(readCtx)
+	if err != nil {
+		return err
+	}
+	for i := range regions {
+		r := &regions[i]
+		if r.AtRisk, err = s.Failovers().atRisk(ctx, r.Region, owners, owners.AtRisk()[dep.Index(r.Region)]); err != nil {
+			return err
+		}
+		away, err := s.Recovery().slotsAway(ctx, r.Region)
+		if err != nil {
+			return err
+		}
+		for _, slots := range away {
+			r.Away += len(slots)
+		}
+	}
+	return nil
+}

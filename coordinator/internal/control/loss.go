@@ -1,0 +1,102 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+)
+
+// lossTable has the latest declared loss of each region.
+const lossTable = "loss"
+
+// Loss describes the transactions that may have been lost with a region's disks.
+type Loss struct {
+	// FromMillis is an estimate, or 0 if it is unknown. UntilMillis is the start of the failover.
+	FromMillis  int64  `json:"from_ms"`
+	UntilMillis int64  `json:"until_ms"`
+	Slots       string `json:"slots"`
+	// CaughtUp means that the rebuilt region has passed a comparison with the others.
+	CaughtUp bool `json:"caught_up,omitempty"`
+}
+
+// String describes the loss and what the operator must check.
+func (l *Loss) String() string {
+	from := "an unknown time"
+	if l.FromMillis != 0 {
+		from = "about " + time.UnixMilli(l.FromMillis).UTC().Format(time.RFC3339)
+	}
+	return fmt.Sprintf("LOST WINDOW: from %s until %s. Regional transactions in it may be missing, although their messages and payouts were sent. "+
+		"Compare it with the records of your clients and payment channels. Slots: %s", from, time.UnixMilli(l.UntilMillis+999).UTC().Format(time.RFC3339), l.Slots)
+}
+
+// replicatedUntil estimates until when a region has an origin's transactions, in Unix milliseconds. It returns 0 if it cannot.
+// The margin covers the time until a heartbeat reports a backlog.
+func replicatedUntil(r *Region, failed string) int64 {
+	if r.Status == nil || r.Status.NowMillis == 0 {
+		return 0
+	}
+	origin := originOf(r.Status, failed)
+	if origin == nil || origin.HeardMillis < 0 {
+		return 0
+	}
+	return r.Status.NowMillis - max(origin.HeardMillis, origin.LagMillis) - heartbeatMax.Milliseconds()
+}
+
+// lossOf joins the windows of the failovers that took some unrecovered slots.
+func (s Recovery) lossOf(ctx context.Context, changes []arbiter.Change) (*Loss, error) {
+	runs, err := s.conductor(Actor{}).Runs(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("read the failovers: %w", err)
+	}
+	windows := map[slotEpoch]Loss{}
+	for _, run := range runs {
+		if loss := run.Plan.Loss; loss != nil {
+			for i, n := range run.Plan.Slots {
+				at := slotEpoch{n, loss.Epochs[i]}
+				if run.BegunMillis > windows[at].UntilMillis {
+					windows[at] = Loss{FromMillis: loss.ReplicatedMillis, UntilMillis: run.BegunMillis}
+				}
+			}
+		}
+	}
+	now := time.Now().UnixMilli()
+	out := &Loss{FromMillis: now}
+	var slots []int
+	for _, change := range changes {
+		window := windows[slotEpoch{change.Slot, change.From.Lost}]
+		out.FromMillis = min(out.FromMillis, window.FromMillis)
+		out.UntilMillis = max(out.UntilMillis, cmp.Or(window.UntilMillis, now))
+		slots = append(slots, change.Slot)
+	}
+	out.Slots = SlotList(slots)
+	return out, nil
+}
+
+// declaredLoss returns a region's latest loss, or nil.
+func (s Recovery) declaredLoss(ctx context.Context, region string) (loss *Loss, err error) {
+	err = s.readRow(ctx, lossTable, region, &loss)
+	return loss, err
+}
+
+// recordLoss audits a loss, and keeps slots from moving to the region until it has caught up. loss may be nil.
+func (s Recovery) recordLoss(ctx context.Context, a Actor, region string, loss *Loss) error {
+	if loss == nil {
+		return nil
+	}
+	if err := s.Audit(ctx, a, "lost window", region+": "+loss.String(), ""); err != nil {
+		return err
+	}
+	return s.writeRow(ctx, lossTable, region, loss)
+}
+
+func (s Recovery) markCaughtUp(ctx context.Context, region string) error {
+	loss, err := s.declaredLoss(ctx, region)
+	if err != nil || loss == nil || loss.CaughtUp {
+		return err
+	}
+	loss.CaughtUp = true
+	return s.writeRow(ctx, lossTable, region, loss)
+}

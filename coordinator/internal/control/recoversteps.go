@@ -1,0 +1,262 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file has the steps of a recovery that concern slots and transactions. recoverdrift.go has those that compare data.
+
+// decisionWait is how long a recovery waits for a condition that usually needs an operator.
+const decisionWait = 15 * time.Second
+
+func (r *RecoveryRun) wait() time.Duration { return millis(r.req.WaitMillis) }
+
+// awaitRegion completes an interrupted failover or failback, and waits for the region's components.
+func (r *RecoveryRun) awaitRegion(ctx context.Context) error {
+	if err := r.resumeOperation(ctx); err != nil {
+		return err
+	}
+	return r.retry(ctx, r.wait(), func() error {
+		status, err := r.s.Monitor().Status(ctx)
+		if err != nil {
+			return err
+		}
+		for _, region := range status.Regions {
+			switch {
+			case region.Region != r.req.Region:
+				continue
+			case region.Rejects:
+				return fail(Forbidden, Action{Kind: Authenticate}, "region %s rejects your credentials", region.Region)
+			case region.Status == nil && region.owned() > 0:
+				return fail(Unavailable, Action{Kind: ShowStatus}, "region %s does not answer and still owns %d slots; start it, or fence it and fail over", region.Region, region.owned())
+			}
+			for _, c := range region.Components {
+				if !c.Up {
+					return fail(Unavailable, Action{Kind: ShowStatus}, "start or repair %s: %s", c, c.Cause)
+				}
+			}
+		}
+		return r.s.authorizeIn(ctx, r.actor, r.req.Region)
+	})
+}
+
+func (r *RecoveryRun) resumeOperation(ctx context.Context) error {
+	run, err := r.s.current(ctx)
+	if err != nil || run == nil {
+		return err
+	}
+	p := &run.Plan
+	// Only region resume runs a failover's traffic switch.
+	ours := p.Kind == failover.Forced && p.From == r.req.Region && p.Loss.OnSwitch == "" || p.Kind != failover.Forced && p.To == r.req.Region && !r.req.NoFailback
+	if !ours || run.Status == failover.Paused {
+		return fail(Busy, resumeOrAbort, "%s is %s", Describe(run), run.Status)
+	}
+	r.progress("resuming " + Describe(run))
+	op, err := r.s.Moves().ChangeStatus(ctx, r.actor, StatusChange{ID: p.ID, To: failover.Running, Why: r.req.Reason})
+	if err != nil {
+		return err
+	}
+	return r.drive(ctx, op)
+}
+
+func (r *RecoveryRun) drive(ctx context.Context, op *Operation) error {
+	result, err := op.Drive(ctx, r.progress)
+	if err != nil {
+		return err
+	}
+	if result.Status == failover.Paused {
+		return fail(Busy, resumeOrAbort, "%s was paused", Describe(&result.Run))
+	}
+	r.progress(fmt.Sprintf("%s %s: %s, %d slots moved", result.Plan.Kind, result.Plan.ID, result.Status, result.Moved))
+	_, err = r.s.Moves().Conclude(ctx, &result.Run, r.wait())
+	return err
+}
+
+// settle gives transactions up only if the operator has consented and the region itself reports an empty store.
+func (r *RecoveryRun) settle(ctx context.Context) error {
+	var empty, diverged bool
+	if err := r.s.Membership().await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
+		dep, owners, err := r.s.Membership().membership(ctx)
+		if err != nil {
+			return "", err
+		}
+		left := len(allSlots.where(owners, func(o slot.Owner) bool { return o.Lost.Region() == dep.Index(r.req.Region) }))
+		if status := r.s.region(ctx, r.req.Region).Status; status != nil {
+			empty = status.StoreEmpty && left > 0
+			diverged = len(status.Diverged) > 0
+		}
+		if left == 0 || empty || diverged {
+			return "", nil
+		}
+		return fmt.Sprintf("%s has %d slots left to hand back", r.req.Region, left), nil
+	}); err != nil {
+		return err
+	}
+	switch {
+	case diverged:
+		return r.settleDivergences(ctx)
+	case !empty:
+		return nil
+	}
+	result, err := r.s.Recovery().Abandon(ctx, r.actor, AbandonRequest{From: r.req.Region, ConfirmRegion: r.req.ConfirmRegion, Why: r.req.Reason, DryRun: !r.req.DisksLost})
+	if err != nil || r.req.DisksLost {
+		return err
+	}
+	r.showLoss(result.Loss)
+	return fail(ConsentRequired, Action{}, "%s has started without its transaction records; start it on its own disks, or confirm that they are lost; nothing was given up", r.req.Region)
+}
+
+func (r *RecoveryRun) settleDivergences(ctx context.Context) error {
+	result, err := r.s.Recovery().Settle(ctx, r.actor, SettleRequest{Reason: r.req.Reason, WaitMillis: r.req.WaitMillis})
+	if result == nil {
+		return err
+	}
+	settled := 0
+	for _, tx := range result.Transactions {
+		if tx.Error == "" {
+			settled++
+		} else {
+			r.progress(tx.Gid + ": NOT SETTLED: " + tx.Error)
+		}
+	}
+	r.progress(fmt.Sprintf("settled %d divergent transactions", settled))
+	return err
+}
+
+func (r *RecoveryRun) showLoss(loss *Loss) {
+	if loss != nil && !loss.CaughtUp {
+		r.report.Loss = loss.String()
+		r.progress(r.report.Loss)
+	}
+}
+
+func (r *RecoveryRun) catchUp(ctx context.Context) error {
+	loss, err := r.s.Recovery().declaredLoss(ctx, r.req.Region)
+	if err != nil {
+		return err
+	}
+	r.showLoss(loss)
+	if err := r.s.Membership().refill(ctx, r.actor, r.req.Region, r.wait(), r.progress); err != nil {
+		return err
+	}
+	return r.retry(ctx, r.wait(), func() error {
+		_, err := r.s.Recovery().recovered(ctx)
+		return err
+	})
+}
+
+func (r *RecoveryRun) checkDoubts(ctx context.Context) error {
+	return r.retry(ctx, min(r.wait(), decisionWait), func() error {
+		for _, region := range r.s.File.Names() {
+			var doubts admin.List
+			if err := r.s.Regions.Call(ctx, region, http.MethodGet, "/v1/transactions?status=in-doubt&limit=1", &doubts); err != nil {
+				return fmt.Errorf("list the transactions in doubt in %s: %w", region, err)
+			}
+			if len(doubts.Transactions) > 0 {
+				return fail(Conflict, Action{Kind: ListInDoubt, Region: region}, "transactions are in doubt in %s; resolve them from your clients' records (docs/runbooks/in-doubt.md), and repeat the recovery", region)
+			}
+		}
+		return nil
+	})
+}
+
+// slotsAway returns, by their current owner, the slots that a failover took from a region and that no planned move has placed since.
+func (s Recovery) slotsAway(ctx context.Context, region string) (map[string][]int, error) {
+	dep, owners, err := s.Membership().membership(ctx)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	seals, err := s.Arbiter.AllSeals(ctx)
+	if err != nil {
+		return nil, err
+	}
+	away := map[string][]int{}
+	for n, owner := range owners {
+		if owner.Region != region && displacedFrom(seals[n], owner.Epoch.Region()) == dep.Index(region) {
+			away[owner.Region] = append(away[owner.Region], n)
+		}
+	}
+	return away, nil
+}
+
+// displacedFrom returns the index of the region that had a slot before its latest series of failovers, or 0.
+func displacedFrom(seals []slot.Seal, owner int) (region int) {
+	for _, seal := range slices.Backward(seals) {
+		switch {
+		case seal.Forced:
+			region = seal.Epoch.Region()
+			owner = region
+		case seal.Epoch.Region() != owner: // Otherwise the move was rolled back.
+			return region
+		}
+	}
+	return region
+}
+
+func (r *RecoveryRun) failBack(ctx context.Context) error {
+	if r.req.NoFailback {
+		r.progress("skipped on request")
+		return nil
+	}
+	away, err := r.s.Recovery().slotsAway(ctx, r.req.Region)
+	if err != nil {
+		return err
+	}
+	readCtx, cancel := r.s.within(ctx)
+	defer cancel()
+	first, err := r.s.Arbiter.FirstOwners(readCtx)
+	if err != nil {
+		return err
+	}
+	for _, from := range slices.Sorted(maps.Keys(away)) {
+		move := r.req.Move
+		move.Kind = failover.Failback
+		if slices.ContainsFunc(away[from], func(n int) bool { return first[n] != r.req.Region }) {
+			move.Kind = failover.Handover // A failback takes slots only to their first owner.
+		}
+		move.From = from
+		move.To = r.req.Region
+		move.Slots = SlotList(away[from])
+		move.Why = r.req.Reason
+		var op *Operation
+		if err := r.retry(ctx, r.wait(), func() (err error) {
+			var preflight error
+			op, err = r.s.Moves().StartMove(ctx, r.actor, move, "", func(p *MovePlan) { preflight = firstFailure(p.Checks) })
+			return cmp.Or(preflight, err)
+		}); err != nil {
+			return err
+		}
+		if err := r.drive(ctx, op); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *RecoveryRun) verify(ctx context.Context) error {
+	return r.retry(ctx, r.wait(), func() error {
+		checks, err := r.s.Monitor().Verify(ctx, r.actor, 8)
+		return cmp.Or(err, firstFailure(checks))
+	})
+}
+
+func firstFailure(checks []Check) error {
+	for _, c := range checks {
+		if !c.OK && !c.Waived {
+			return fail(Incomplete, cmp.Or(c.Action, Action{Kind: ShowStatus}), "the check %q failed: %s", c.Name, c.Text)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,92 @@
+package health
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+)
+
+// Path is the admin route at which a coordinator probes its region's participants and the arbiter's members.
+const Path = "/v1/region/health"
+
+// Kind is a type of component. The values are part of the HTTP API.
+type Kind string
+
+// The kinds. Region stands for all coordinators of a region, and Arbiter for a majority of its members.
+const (
+	Region        Kind = "region"
+	Coordinator   Kind = "coordinator"
+	Etcd          Kind = "etcd"
+	Journal       Kind = "journal"
+	Kafka         Kind = "kafka"
+	Participant   Kind = "participant"
+	Arbiter       Kind = "arbiter"
+	ArbiterMember Kind = "arbiter member"
+)
+
+// Impact describes the failure of a component.
+type Impact struct {
+	// Effect says what happens to payments.
+	Effect string `json:"effect,omitempty"`
+	// Runbook is a page of the manual. Alert is the rule in deploy/monitoring/alerts.yaml.
+	Runbook  string `json:"runbook,omitempty"`
+	Alert    string `json:"alert,omitempty"`
+	Critical bool   `json:"critical,omitempty"`
+}
+
+// Impacts has the impact of each kind. A test compares it with the alert rules.
+var Impacts = map[Kind]Impact{
+	Region:        {"Payments that need this region's slots or accounts fail.", "runbooks/region-lost.md", "LockstepRegionDown", true},
+	Coordinator:   {"Payments continue once the region's other coordinators have taken its slots.", "runbooks/alerts.md#coordinator-down", "LockstepCoordinatorDown", false},
+	Etcd:          {"Payments in this region's slots cannot proceed.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
+	Journal:       {"Payments in this region's slots cannot proceed.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
+	Kafka:         {"This region's payments are not replicated, so a failover could lose them. By default its coordinators are unready.", "runbooks/alerts.md#kafka-down", "LockstepKafkaDown", true},
+	Participant:   {"Payments that need its accounts in this region fail, and its replicas fall behind.", "runbooks/alerts.md#participant-down", "LockstepParticipantDown", true},
+	Arbiter:       {"Regional payments continue. Global payments, handovers and failovers stop, and coordinators cannot start.", "runbooks/arbiter-lost.md", "LockstepArbiterUnreachable", true},
+	ArbiterMember: {"Payments continue while a majority runs. Losing another member or a region may make a failover impossible.", "runbooks/alerts.md#arbiter-member-down", "LockstepArbiterMemberDown", false},
+}
+
+// Component is the state of one part of a deployment. Cause and Impact are empty while it is up.
+type Component struct {
+	Kind Kind `json:"kind"`
+	// Region is empty for the arbiter and its members. Name distinguishes components of one kind.
+	Region string `json:"region,omitempty"`
+	Name   string `json:"name,omitempty"`
+	Up     bool   `json:"up"`
+	Cause  string `json:"cause,omitempty"`
+	Impact
+}
+
+// Observed returns a component that is up if err is nil.
+func Observed(kind Kind, region, name string, err error) Component {
+	if err == nil {
+		return Component{Kind: kind, Region: region, Name: name, Up: true}
+	}
+	return Component{Kind: kind, Region: region, Name: name, Cause: err.Error(), Impact: Impacts[kind]}
+}
+
+// Dependencies returns a region's etcd, journal and Kafka. The keys of failing begin with a kind, as in "etcd cluster 1".
+func Dependencies(region string, failing map[string]string) (out []Component) {
+	for _, kind := range []Kind{Etcd, Journal, Kafka} {
+		before := len(out)
+		for _, key := range slices.Sorted(maps.Keys(failing)) {
+			if first, name, _ := strings.Cut(key, " "); first == string(kind) {
+				out = append(out, Observed(kind, region, name, errors.New(failing[key])))
+			}
+		}
+		if len(out) == before {
+			out = append(out, Observed(kind, region, "", nil))
+		}
+	}
+	return out
+}
+
+// String names the component, as in "participant wallet in east".
+func (c Component) String() string {
+	name := strings.TrimSpace(string(c.Kind) + " " + c.Name)
+	if c.Region == "" {
+		return name
+	}
+	return name + " in " + c.Region
+}

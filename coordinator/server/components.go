@@ -1,0 +1,151 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"math"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// probeTimeout limits the probes of one scrape or status request.
+const probeTimeout = 2 * time.Second
+
+// probeComponents checks the region's HTTP participants and the arbiter's members. It also counts blocked accounts by participant.
+func (s *Server) probeComponents(ctx context.Context) (components []health.Component, blocked map[string]int) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	blocked = map[string]int{}
+	var mu sync.Mutex
+	var probes sync.WaitGroup
+	for _, part := range s.regions.place.Registry().Table().Databases() {
+		if endpoint := part.Endpoints[s.cfg.Region]; !strings.HasPrefix(endpoint, "http://") && !strings.HasPrefix(endpoint, "https://") {
+			continue
+		}
+		probes.Go(func() {
+			n, err := s.regions.place.CheckParticipant(ctx, &part)
+			component := health.Observed(health.Participant, s.cfg.Region, part.Name, err)
+			component.Cause = access.MaskURLs(component.Cause) // Viewers can read it.
+			mu.Lock()
+			defer mu.Unlock()
+			components = append(components, component)
+			if err == nil && part.Movable() {
+				blocked[part.Name] = n
+			}
+		})
+	}
+	members := s.regions.arbiter.CheckMembers(ctx)
+	probes.Wait()
+	for endpoint, err := range members {
+		components = append(components, health.Observed(health.ArbiterMember, "", endpoint, err))
+	}
+	slices.SortFunc(components, func(a, b health.Component) int { return cmp.Compare(a.String(), b.String()) })
+	return components, blocked
+}
+
+func (s *Server) serveComponents(w http.ResponseWriter, r *http.Request) {
+	components, _ := s.probeComponents(r.Context())
+	respondJSON(w, r, components, nil)
+}
+
+var (
+	blockedDesc       = prometheus.NewDesc("lockstep_accounts_blocked", "Accounts that a participant in this region has blocked.", []string{"participant"}, nil)
+	participantUpDesc = prometheus.NewDesc("lockstep_participant_up", "1 if the participant answered its probe.", []string{"participant"}, nil)
+	memberUpDesc      = prometheus.NewDesc("lockstep_arbiter_member_up", "1 if the member answers, has a leader and has no alarm.", []string{"member"}, nil)
+	memberExpiryDesc  = prometheus.NewDesc("lockstep_arbiter_certificate_expiry_timestamp_seconds", "When the member's certificate expires; +Inf without TLS.", []string{"member"}, nil)
+	atRiskDesc        = prometheus.NewDesc("lockstep_slots_at_risk", "This region's slots under each at-risk policy.", []string{"policy"}, nil)
+)
+
+// componentGauges probes the components at each scrape.
+type componentGauges struct{ s *Server }
+
+func (componentGauges) Describe(to chan<- *prometheus.Desc) {
+	for _, desc := range []*prometheus.Desc{blockedDesc, participantUpDesc, memberUpDesc, memberExpiryDesc, atRiskDesc} {
+		to <- desc
+	}
+}
+
+func (g componentGauges) Collect(to chan<- prometheus.Metric) {
+	gauge := func(desc *prometheus.Desc, value float64, label string) {
+		to <- prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, value, label)
+	}
+	components, blocked := g.s.probeComponents(context.Background())
+	var handshakes sync.WaitGroup
+	for _, c := range components {
+		if c.Kind == health.Participant {
+			gauge(participantUpDesc, oneIf(c.Up), c.Name)
+			continue
+		}
+		gauge(memberUpDesc, oneIf(c.Up), c.Name)
+		if c.Up {
+			handshakes.Go(func() {
+				expiry, err := g.s.memberCertificateExpiry(c.Name)
+				if err != nil {
+					g.s.log.Warn("could not read an arbiter member's certificate", "member", c.Name, "err", err)
+				}
+				gauge(memberExpiryDesc, expiry, c.Name)
+			})
+		}
+	}
+	for name, n := range blocked {
+		gauge(blockedDesc, float64(n), name)
+	}
+	for policy, n := range g.s.slotsAtRisk() {
+		gauge(atRiskDesc, float64(n), string(policy))
+	}
+	handshakes.Wait()
+}
+
+func (s *Server) slotsAtRisk() map[slot.Policy]int {
+	owners := s.regions.place.Owners()
+	if owners == nil {
+		return nil
+	}
+	counts := map[slot.Policy]int{slot.Block: 0, slot.Limit: 0, slot.Allow: 0}
+	for _, slots := range owners.AtRisk() {
+		for _, n := range slots {
+			if owners[n].Region == s.cfg.Region {
+				counts[owners[n].Risk.Policy]++
+			}
+		}
+	}
+	return counts
+}
+
+// memberCertificateExpiry returns Unix seconds. It connects anew, because an open connection would not show a renewal.
+func (s *Server) memberCertificateExpiry(endpoint string) (float64, error) {
+	f := s.regions.file
+	address, https := strings.CutPrefix(endpoint, "https://")
+	if strings.HasPrefix(endpoint, "http://") || !https && f.ArbiterCa == "" && f.ArbiterCert == "" {
+		return math.Inf(1), nil
+	}
+	config, err := auth.Client("", f.ArbiterCa, f.ArbiterCert, f.ArbiterKey, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return 0, err
+	}
+	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: probeTimeout}, "tcp", address, config)
+	if err != nil {
+		return 0, err
+	}
+	return float64(conn.ConnectionState().PeerCertificates[0].NotAfter.Unix()), conn.Close()
+}
+
+func oneIf(condition bool) float64 {
+	if condition {
+		return 1
+	}
+	return 0
+}

@@ -1,0 +1,23 @@
+package place
+
+import (
+	"context"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// CheckParticipant probes a participant's HTTP endpoint in this region, with a request that reads its database if it has one.
+// It also counts the blocked accounts of a movable participant.
+func (p *Place) CheckParticipant(ctx context.Context, part *registry.Participant) (blocked int, err error) {
+	switch endpoint := part.Endpoints[p.cfg.Self]; {
+	case part.Movable():
+		accounts, err := p.BlockedAccounts(ctx, part)
+		return len(accounts), err
+	case part.Can != nil && part.Can.Fenced:
+		_, err = p.roundTrip(ctx, http.MethodGet, endpoint, "/lockstep/state", nil)
+	default:
+		_, err = Probe(ctx, p.cfg.HTTP, endpoint)
+	}
+	return 0, err
+}
