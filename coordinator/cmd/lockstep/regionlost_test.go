@@ -96,6 +96,14 @@ func leftOf(t *testing.T, members int) *world {
 	return w
 }
 
+func (w *world) revision(table, key string) int64 {
+	row, err := w.arbiter.Get(w.t.Context(), table, key)
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	return row.Rev
+}
+
 // masked takes out what differs from run to run.
 func (w *world) masked(out string) string {
 	out = strings.ReplaceAll(out, w.file, "regions.yaml")
@@ -120,7 +128,7 @@ func TestTheTranscriptOfALostRegion(t *testing.T) {
 	failover := func(more ...string) []string {
 		return append([]string{"region", "failover", "--from", "east", "--to", "west"}, more...)
 	}
-	step("a limit without its amount", failover()...)
+	step("a limit without its amount", failover("--at-risk", "limit")...)
 	step("to the lost region itself", "region", "failover", "--from", "east", "--to", "east", "--at-risk", "block")
 	step("what is exposed, and what would be done", failover("--at-risk", "limit", "--cap", "5000", "--dry-run")...)
 	step("without a word of how it is fenced", failover("--at-risk", "block")...)
@@ -223,6 +231,9 @@ func TestTheTranscriptOfAnAbortAndADrill(t *testing.T) {
 	w.busy.Store(false)
 	tr.step("it is aborted", "region", "abort", "--why", "second thoughts")
 	w.must("region", "settle", "--from", "east", "--why", "done", "--confirm-region", "east")
+	if err := w.arbiter.Delete(t.Context(), "loss", "east", w.revision("loss", "east")); err != nil { // The mocks cannot pass a catch-up.
+		t.Fatal(err)
+	}
 	w.must("participant", "rm", "points") // it cannot be moved
 	w.lives(t)
 	tr.step("east lives: a handover, looked at", "region", "handover", "--from", "west", "--to", "east", "--slots", "0,2", "--pause", "0s", "--why", "it's time", "--dry-run")

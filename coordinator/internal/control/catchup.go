@@ -100,7 +100,7 @@ func notLost(f reconcile.Finding) bool {
 // checkLostTransactions fails if participants have postings of transactions that no region knows. Such postings are in the
 // surviving regions and date from before the failover, so a comparison of the restored region may not find them.
 func (s Membership) checkLostTransactions(ctx context.Context, a Actor, region string, progress func(string)) error {
-	lost, err := s.lostPostings(ctx, a, region, progress)
+	lost, _, err := s.lostPostings(ctx, a, region, progress)
 	if err != nil || len(lost) == 0 {
 		return err
 	}
@@ -109,10 +109,10 @@ func (s Membership) checkLostTransactions(ctx context.Context, a Actor, region s
 }
 
 // lostPostings searches the time before a region's last failover, and returns the unresolved findings of lost transactions.
-func (s Membership) lostPostings(ctx context.Context, a Actor, region string, progress func(string)) ([]reconcile.Finding, error) {
+func (s Membership) lostPostings(ctx context.Context, a Actor, region string, progress func(string)) (_ []reconcile.Finding, complete bool, _ error) {
 	history, err := s.History(ctx, "")
 	if err != nil {
-		return nil, err
+		return nil, false, err
 	}
 	var failedAt, from int64
 	for _, run := range history.Runs {
@@ -121,29 +121,31 @@ func (s Membership) lostPostings(ctx context.Context, a Actor, region string, pr
 			from = cmp.Or(run.Plan.Loss.ReplicatedMillis, failedAt) - lossMargin.Milliseconds()
 		}
 	}
+	complete = true
 	if failedAt > 0 {
 		progress("searching for transactions that were lost with " + region)
 		r, err := s.Drift().reconciler(ctx, a)
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
 		report, err := r.Detect(ctx, from, failedAt+time.Second.Milliseconds())
 		if err != nil {
-			return nil, err
+			return nil, false, err
 		}
 		lost := slices.DeleteFunc(report.Findings, notLost)
 		if _, err := reconcile.Save(ctx, s.Arbiter, lost, time.Now()); err != nil {
-			return nil, err
+			return nil, false, err
 		}
 		if _, err := r.Ended(ctx, s.Arbiter, time.Now()); err != nil {
-			return nil, fmt.Errorf("recheck earlier findings: %w", err)
+			return nil, false, fmt.Errorf("recheck earlier findings: %w", err)
 		}
 		for _, note := range report.Skipped {
+			complete = false
 			progress("not fully searched: " + note)
 		}
 	}
 	findings, err := s.Drift().Findings(ctx, false)
-	return slices.DeleteFunc(findings, notLost), err
+	return slices.DeleteFunc(findings, notLost), complete, err
 }
 
 // awaitHistory waits until a region has every event that the other regions know of now, and has applied it to its accounts.

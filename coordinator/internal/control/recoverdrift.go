@@ -22,7 +22,10 @@ func (r *RecoveryRun) replayLost(ctx context.Context) error {
 	if r.report.Loss == "" {
 		return nil
 	}
-	lost, err := r.s.Membership().lostPostings(ctx, r.actor, r.req.Region, r.progress)
+	lost, complete, err := r.s.Membership().lostPostings(ctx, r.actor, r.req.Region, r.progress)
+	if err == nil && !complete {
+		return fail(Incomplete, Action{Kind: ShowStatus}, "the search for lost transactions is incomplete; fix the listed cause and repeat the recovery, or accept the gap with lockstep region catch-up")
+	}
 	if err != nil || len(lost) == 0 {
 		return err
 	}
