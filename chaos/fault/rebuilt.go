@@ -33,7 +33,7 @@ func (Rebuilt) Available(e Env) error {
 func (r Rebuilt) disabled() Fault { r.off = true; return r }
 
 // emptyStore is what a coordinator says that knows from the arbiter of slots that its store never had.
-const emptyStore = "was it started with empty disks?"
+const emptyStore = "its etcd has no record of them"
 
 // Inject kills, takes the slots, and erases.
 func (r Rebuilt) Inject(ctx context.Context, e Env) (Active, error) {

@@ -125,7 +125,7 @@ func TestTheConsoleRepairsDriftAndFailsOver(t *testing.T) {
 	b.click("Waive checks")
 	b.until(`[...scope.querySelectorAll("[name=lag]")].map((box) => (box.checked = true)).length`)
 	b.click("Run preflight")
-	b.see("Move 2 slots from west to east")
+	b.see("Move slots 0, 2 from west to east")
 	b.set("reason", "INC-1")
 	b.set("confirm_region", "west")
 	b.screenshot("failback")

@@ -105,3 +105,32 @@ func TestRecoveryWithoutDisksNamesTheWindowAndReplaysPayments(t *testing.T) {
 	a.level(time.Minute)
 	a.awaitOutput("region history", true, "LOST WINDOW", "lost transaction", "recovered")
 }
+
+func TestRecoveryFromABackupStopsForALostPaymentAndResumes(t *testing.T) {
+	if testing.Short() {
+		t.Skip("long")
+	}
+	t.Parallel()
+	a := &activeShops{deployment: newDeployment(t)}
+	location := filepath.Join(t.TempDir(), "east")
+	runCLI(t, 0, "", a.backupArgs("create", location, "east")...)
+	load := a.pay(1)
+	load.payMore(20)
+	load.end(time.Minute, nil)
+	paid := map[string]int64{}
+	lost := a.postWithoutRecord(paid)
+	a.killRegion("east")
+	a.wipe("east")
+	a.failOverEast("block", "0-1023")
+	runCLI(t, 0, "", a.backupArgs("restore", location, "east")...)
+	a.revive("east")
+
+	command := []string{"recover", "east", "--reason", "INC-3", "--batch", "256", "--deadline", "1m"}
+	a.region(1, "nothing was given up", command...)
+	a.region(1, "lost transaction "+lost.Gid, append(command, "--disks-lost", "--confirm-region", "east")...)
+	a.wantOutcome("west", lost, true)
+	a.level(time.Minute)
+	a.region(0, "512 slots moved", command...)
+	load.exact(load.ok, paid, time.Minute)
+	a.succeed("drift", "verify")
+}
