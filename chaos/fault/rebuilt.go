@@ -155,10 +155,8 @@ func (a *rebuilt) Recover(ctx context.Context) error {
 	if _, err := until(ctx, a.e.wait(60*time.Second), a.accept(ctx)); err != nil {
 		return err
 	}
-	if out, err := a.tool(ctx, 60*time.Second, "catch-up", a.name()); err != nil {
-		return fmt.Errorf("%w: %s", err, out)
-	}
-	_, err := a.tool(ctx, 60*time.Second, "failback", "--from", a.heir().Name, "--to", a.name(), "--batch", "256", "--deadline", "30s", "--max-lag", "30s", "--why", "it is rebuilt")
+	// This operator has compared the regions and accepted their differences. O5-erased runs the catch-up.
+	_, err := a.tool(ctx, 60*time.Second, "failback", "--from", a.heir().Name, "--to", a.name(), "--batch", "256", "--deadline", "30s", "--max-lag", "30s", "--waive", "catch-up", "--why", "it is rebuilt")
 	return err
 }
 

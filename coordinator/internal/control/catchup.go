@@ -41,30 +41,39 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	if len(scan.Skipped) > 0 {
 		return fail(Incomplete, Action{Kind: ScanDrift}, "region %s has caught up, but the comparison is incomplete: %s", region, strings.Join(scan.Skipped, "; "))
 	}
-	var unpublished []string
 	for _, f := range scan.Findings {
 		switch {
 		case f.Region != region || !f.Stands():
 		case f.Class == reconcile.Invariant: // It concerns all regions alike.
 			progress("needs manual review: " + f.Text)
 		case f.Class == reconcile.Unpublished:
-			if f.Status == reconcile.Open {
-				unpublished = append(unpublished, f.ID)
-			}
 		default:
 			return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but differs from the others: %s %s", region, f.Class, f.Text)
 		}
 	}
-	if len(unpublished) > 0 {
-		progress("publishing the events that the Kafka topic of " + region + " lacks")
-		if _, err := s.Drift().Repair(ctx, a, RepairRequest{IDs: unpublished}); err != nil { // The journals have them.
-			progress("not all were published; run lockstep drift apply" + because(err))
-		}
-	}
+	s.republish(ctx, a, region, progress)
 	for _, note := range slices.Concat(scan.Unread, scan.Partial) {
 		progress("not fully compared: " + note)
 	}
 	return s.Recovery().markCaughtUp(ctx, region)
+}
+
+// republish repairs the findings about events that a region's Kafka topic lacks. A failure is only reported, because the journals have them.
+func (s Membership) republish(ctx context.Context, a Actor, region string, progress func(string)) {
+	findings, err := s.Drift().Findings(ctx, false)
+	var ids []string
+	for _, f := range findings {
+		if f.Class == reconcile.Unpublished && f.Region == region && f.Status == reconcile.Open {
+			ids = append(ids, f.ID)
+		}
+	}
+	if len(ids) > 0 {
+		progress("publishing the events that the Kafka topic of " + region + " lacks")
+		_, err = s.Drift().Repair(ctx, a, RepairRequest{IDs: ids})
+	}
+	if err != nil {
+		progress("the Kafka topic of " + region + " may lack older events; run lockstep drift apply" + because(err))
+	}
 }
 
 // refill gives a region the accounts and the history of the others.
@@ -132,7 +141,9 @@ func (s Membership) lostPostings(ctx context.Context, a Actor, region string, pr
 		if err != nil {
 			return nil, false, err
 		}
-		lost := slices.DeleteFunc(report.Findings, notLost)
+		lost := slices.DeleteFunc(report.Findings, func(f reconcile.Finding) bool { // Its Kafka topic may be lost too.
+			return notLost(f) && (f.Class != reconcile.Unpublished || f.Region != region)
+		})
 		if _, err := reconcile.Save(ctx, s.Arbiter, lost, time.Now()); err != nil {
 			return nil, false, err
 		}
