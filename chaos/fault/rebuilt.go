@@ -33,7 +33,7 @@ func (Rebuilt) Available(e Env) error {
 func (r Rebuilt) disabled() Fault { r.off = true; return r }
 
 // emptyStore is what a coordinator says that knows from the arbiter of slots that its store never had.
-const emptyStore = "was it started with empty disks?"
+const emptyStore = "its etcd has no record of them"
 
 // Inject kills, takes the slots, and erases.
 func (r Rebuilt) Inject(ctx context.Context, e Env) (Active, error) {
@@ -155,7 +155,8 @@ func (a *rebuilt) Recover(ctx context.Context) error {
 	if _, err := until(ctx, a.e.wait(60*time.Second), a.accept(ctx)); err != nil {
 		return err
 	}
-	_, err := a.tool(ctx, 60*time.Second, "failback", "--from", a.heir().Name, "--to", a.name(), "--batch", "256", "--deadline", "30s", "--max-lag", "30s", "--why", "it is rebuilt")
+	// This operator has compared the regions and accepted their differences. O5-erased runs the catch-up.
+	_, err := a.tool(ctx, 60*time.Second, "failback", "--from", a.heir().Name, "--to", a.name(), "--batch", "256", "--deadline", "30s", "--max-lag", "30s", "--waive", "catch-up", "--why", "it is rebuilt")
 	return err
 }
 
