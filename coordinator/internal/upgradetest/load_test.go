@@ -37,7 +37,7 @@ func (l *load) pay(ctx, stop context.Context, conn *client.Client, via string, w
 	for n := 0; stop.Err() == nil; n++ {
 		first, amount := rand.IntN(loadAccounts), 1+rand.IntN(9)
 		from, to := loadAccount(first), loadAccount((first+1+rand.IntN(loadAccounts-1))%loadAccounts)
-		tx := client.Tx{Gid: fmt.Sprintf("{%s}%d-%d", from, worker, n), Labels: map[string]string{"source": "upgrade"}, Options: client.Options{Timeout: hangLimit}, Branches: []client.Branch{
+		tx := client.Tx{Gid: fmt.Sprintf("{%s}%d-%d", from, worker, n), Options: client.Options{Timeout: hangLimit}, Branches: []client.Branch{
 			branch("pay", "lockstep://wallet/wallet/pay", from, amount), branch("receive", "lockstep://wallet/wallet/receive", to, amount),
 		}}
 		if n%4 == 0 {
