@@ -12,23 +12,25 @@ import (
 )
 
 // drive advances a payment until it must wait. poll also queries an order that waits for its payer.
-// Several processes may drive one payment at once.
-func (s *Service) drive(ctx context.Context, p *payment, poll bool) error {
+// Several processes may drive one payment at once. ended is set only if this process has committed the outcome.
+func (s *Service) drive(ctx context.Context, p *payment, poll bool) (ended *payment, _ error) {
 	for changed := true; changed; {
 		c, err := s.currentSettings(ctx)
 		if err != nil {
 			p.unchoose()
-			return err
+			return nil, err
 		}
 		switch a, now := p.last(), s.now(); {
 		case p.chosen != nil:
 			p, changed, err = s.begin(ctx, c, p, p.chosen)
+		case p.Outcome != "" && p.written.Version > 0 && len(p.Refunds) == 0:
+			return p, nil
 		case p.Outcome != "":
-			return s.driveRefunds(ctx, c, p)
+			return nil, s.driveRefunds(ctx, c, p)
 		case p.Stop == "" && !now.Before(p.Expires):
 			p, changed, err = s.updatePayment(ctx, p.ID, func(p *payment) (books.Counters, error) { p.stop(reasonExpired, now); return nil, nil })
 		case p.state() == challenged, a.Review != "":
-			return nil
+			return nil, nil
 		case !a.open():
 			p, changed, err = s.attempt(ctx, c, p)
 		case a.State == starting && !now.Before(a.Takeover):
@@ -36,13 +38,13 @@ func (s *Service) drive(ctx context.Context, p *payment, poll bool) error {
 		case a.State == capturing, a.State == closing, a.State == awaitingPayer && (poll || p.Stop != ""):
 			p, changed, err = s.resolve(ctx, c, p)
 		default:
-			return nil
+			return nil, nil
 		}
 		if err != nil {
-			return err
+			return nil, err
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 // onAttempt applies edit only if the latest attempt is still as the caller saw it.

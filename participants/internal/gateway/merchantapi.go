@@ -99,9 +99,16 @@ func (s *Service) advance(ctx context.Context, p *payment) (*payment, error) {
 	if p.Outcome != "" && p.refundTotal(processing) == 0 {
 		return p, nil
 	}
-	account := paymentAccount(p.ID)
+	var ended *payment
+	done := s.start(ctx, paymentAccount(p.ID), func(ctx context.Context) (err error) {
+		ended, err = s.drive(ctx, p, false)
+		return err
+	})
 	select {
-	case <-s.start(ctx, account, func(ctx context.Context) error { return s.drive(ctx, p, false) }):
+	case <-done:
+		if ended != nil {
+			return ended, nil
+		}
 	case <-time.After(requestWait):
 	}
 	return s.ownPayment(ctx, p.Merchant, p.ID)

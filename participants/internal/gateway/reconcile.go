@@ -139,7 +139,7 @@ func (s *Service) investigate(ctx context.Context, c *settings, found *dayCase, 
 	}
 	f.Merchant, f.OrderNo = cmp.Or(p.Claimant, p.Merchant), p.Request.OrderNo
 	if p.rowOf(f).state == channelfile.Open {
-		if err := s.drive(ctx, p, true); err != nil {
+		if _, err := s.drive(ctx, p, true); err != nil {
 			f.Text += fmt.Sprintf("; asking the channel failed: %.200s", err)
 		}
 		if p, err = s.ownPayment(ctx, "", p.ID); err != nil {

@@ -187,5 +187,6 @@ func (s *Service) visit(ctx context.Context, account string, a store.Account) er
 		_, _, updateErr := s.updatePayment(ctx, p.ID, func(p *payment) (books.Counters, error) { p.Notices.merge(sent); return nil, nil })
 		err = errors.Join(err, updateErr)
 	}
-	return errors.Join(err, s.drive(ctx, p, true))
+	_, driveErr := s.drive(ctx, p, true)
+	return errors.Join(err, driveErr)
 }
