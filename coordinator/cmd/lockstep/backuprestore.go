@@ -101,8 +101,8 @@ func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, newRe
 		return "restored as a replica. Start Kafka and the participants, but no coordinator until the region is added",
 			"lockstep region add " + cfg.Region + " --seeded --endpoint PARTICIPANT=URL " + here
 	}
-	return "restored. Start Kafka, the participants and the coordinators, settle the failover, then run lockstep region catch-up " + cfg.Region,
-		"lockstep region settle --from " + cfg.Region + " --confirm-region " + cfg.Region + " --why REASON " + here
+	return "restored. Start Kafka, the participants and the coordinators, then recover the region",
+		"lockstep region recover " + cfg.Region + " --disks-lost --confirm-region " + cfg.Region + " --reason TICKET " + here
 }
 
 type restoreArbiterCmd struct {

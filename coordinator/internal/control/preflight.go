@@ -140,6 +140,14 @@ func (p *preflight) checkRecovery(dep *arbiter.Deployment, owners *slot.Map, slo
 			lost[dep.Name(epoch.Region())]++
 		}
 	}
+	// A recovered slot keeps its at-risk policy until the others have recovered. After a move, that could no longer be changed.
+	for failed, atRisk := range owners.AtRisk() {
+		for _, n := range atRisk {
+			if owners[n].Lost == 0 && slices.Contains(slots, n) {
+				lost[dep.Name(failed)]++
+			}
+		}
+	}
 	if len(lost) == 0 {
 		p.add("loss", true, "no slot is recovering from a failover")
 		return

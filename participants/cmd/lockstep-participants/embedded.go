@@ -2,14 +2,17 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"runtime"
+	"syscall"
 	"time"
-
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
 
 const embeddedStartLimit = 2 * time.Minute
@@ -21,6 +24,7 @@ type embedded struct {
 	set     *assembly
 	program string
 	state   embeddedState
+	ended   func(error) // called when a child has ended
 }
 
 func findCoordinator() (string, error) {
@@ -38,27 +42,24 @@ func findCoordinator() (string, error) {
 
 // start returns when the service is registered. It calls failed if a child ends.
 func (e *embedded) start(ctx context.Context, failed func(error)) error {
-	arbiter, err := e.spawn(failed, "arbiter", "arbiter", "--name", "a", "--client", e.state.Arbiter, "--peer", e.state.Peer, "--cluster", "a="+e.state.Peer)
-	if err != nil {
-		return err
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	ctx, cancel := context.WithTimeout(ctx, embeddedStartLimit)
+	defer cancel()
+	e.ended = func(err error) {
+		abort(err)
+		failed(err)
 	}
-	if _, err := e.spawn(failed, "broker", "broker", "--listen", e.state.Broker); err != nil {
-		return err
-	}
-	if err := arbiter.AwaitTCP(ctx, e.state.Arbiter, embeddedStartLimit); err != nil {
-		return err
-	}
+	e.spawn("arbiter", "arbiter", "--name", "a", "--client", e.state.Arbiter, "--peer", e.state.Peer, "--cluster", "a="+e.state.Peer)
+	e.spawn("broker", "broker", "--listen", e.state.Broker)
 	if !e.state.Registered {
 		if err := e.lockstep(ctx, "region", "init", "--timeout", embeddedStartLimit.String()); err != nil {
 			return err
 		}
 	}
-	coordinator, err := e.spawn(failed, "coordinator", "serve", "--embedded", "--region", e.Region, "--regions-file", e.RegionsFile,
+	e.spawn("coordinator", "serve", "--embedded", "--region", e.Region, "--regions-file", e.RegionsFile,
 		"--admin-addr", e.Embedded.AdminAddr, "--http-addr", e.Embedded.HTTPAddr, "--grpc-addr", e.Embedded.GRPCAddr)
-	if err != nil {
-		return err
-	}
-	if err := coordinator.AwaitHTTP(ctx, "http://"+e.Embedded.AdminAddr+"/readyz", embeddedStartLimit); err != nil {
+	if err := e.awaitCoordinator(ctx); err != nil {
 		return err
 	}
 	e.set.log.Info("the embedded coordinator is ready", "console", "http://"+e.Embedded.AdminAddr+"/console/", "context", e.RegionsFile)
@@ -74,23 +75,43 @@ func (e *embedded) start(ctx context.Context, failed func(error)) error {
 	return e.saveState()
 }
 
-func (e *embedded) spawn(failed func(error), name string, args ...string) (*proc.Process, error) {
-	child, err := proc.Start(proc.Spec{Name: name, Path: e.program, Args: append(args, "--data-dir", e.path(name)), Dir: e.Embedded.DataDir})
-	if err != nil {
-		return nil, err
+// spawn runs a child until the assembly closes.
+func (e *embedded) spawn(name string, args ...string) {
+	e.set.run(context.Background(), func(ctx context.Context) {
+		runtime.LockOSThread() // The kernel kills the child when the thread that started it ends.
+		defer runtime.UnlockOSThread()
+		path := e.path(name + ".log")
+		log, err := os.OpenFile(path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+		if err == nil {
+			child := exec.CommandContext(ctx, e.program, append(args, "--data-dir", e.path(name))...)
+			child.Stdout, child.Stderr = log, log
+			child.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
+			child.Cancel = func() error { return child.Process.Signal(syscall.SIGTERM) }
+			child.WaitDelay = 15 * time.Second
+			err = errors.Join(child.Run(), log.Close())
+		}
+		e.ended(errors.Join(fmt.Errorf("the embedded %s has stopped; %s says why", name, path), err))
+	})
+}
+
+func (e *embedded) awaitCoordinator(ctx context.Context) error {
+	for client := (http.Client{Timeout: 5 * time.Second}); ; {
+		response, err := client.Get("http://" + e.Embedded.AdminAddr + "/readyz")
+		if err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK {
+			return nil
+		}
+		select {
+		case <-time.After(100 * time.Millisecond):
+		case <-ctx.Done():
+			return fmt.Errorf("wait for the embedded coordinator, which logs to %s: %w", e.path("coordinator.log"), context.Cause(ctx))
+		}
 	}
-	e.set.onClose(child.Stop)
-	go func() {
-		<-child.Done()
-		failed(fmt.Errorf("the embedded %s has stopped; see %s", name, child.Log))
-	}()
-	return child, nil
 }
 
 func (e *embedded) lockstep(ctx context.Context, args ...string) error {
 	out, err := exec.CommandContext(ctx, e.program, append(args, "--context", e.RegionsFile)...).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("lockstep %s %s: %w: %s", args[0], args[1], err, bytes.TrimSpace(out))
+		return fmt.Errorf("lockstep %s %s: %w: %s", args[0], args[1], cmp.Or(context.Cause(ctx), err), bytes.TrimSpace(out))
 	}
 	return nil
 }

@@ -10,12 +10,12 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
+	"math/rand/v2"
+	"net"
 	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
-
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
 
 type embeddedFlags struct {
@@ -48,6 +48,12 @@ func prepareEmbedded(c *paymentsCmd, set *assembly) (e *embedded, err error) {
 	}
 	if err := e.lock(); err != nil {
 		return nil, err
+	}
+	// Another coordinator at one of these would otherwise be taken for this one.
+	for flag, address := range map[string]string{"--admin-addr": c.Embedded.AdminAddr, "--http-addr": c.Embedded.HTTPAddr, "--grpc-addr": c.Embedded.GRPCAddr} {
+		if err := checkFree(address); err != nil {
+			return nil, fmt.Errorf("%s: %w", flag, err)
+		}
 	}
 	c.Region = cmp.Or(c.Region, "east")
 	c.RegionsFile = e.path("regions.yaml")
@@ -124,11 +130,26 @@ func (e *embedded) newState() error {
 			return fmt.Errorf("it has %s but no %s; choose an empty directory", name, embeddedFile)
 		}
 	}
-	free, err := proc.FreeAddrs(4)
-	if err == nil {
-		e.state = embeddedState{Arbiter: free[0], Peer: free[1], Broker: free[2], Gateway: free[3]}
+	// The ports are kept, so they are chosen above the range that Linux gives to outgoing connections.
+	var free []string
+	for _, offset := range rand.Perm(4000) {
+		if address := fmt.Sprint("127.0.0.1:", 61000+offset); checkFree(address) == nil {
+			free = append(free, address)
+		}
+		if len(free) == 4 {
+			e.state = embeddedState{Arbiter: free[0], Peer: free[1], Broker: free[2], Gateway: free[3]}
+			return nil
+		}
 	}
-	return err
+	return errors.New("no loopback port from 61000 to 64999 is free")
+}
+
+func checkFree(address string) error {
+	l, err := net.Listen("tcp", address)
+	if err != nil {
+		return err
+	}
+	return l.Close()
 }
 
 func (e *embedded) saveState() error {

@@ -63,9 +63,15 @@ func (s *Service) continueAdoption(ctx context.Context, account string, stored s
 	if err != nil {
 		return err
 	}
-	if a.After, err = s.Balances.Relist(ctx, a.Merchant, a.After); err != nil {
+	ids, next, err := s.Balances.Relist(ctx, a.Merchant, a.After)
+	if err != nil {
 		return err
 	}
+	// Only this region's outbox has the page, so a new home must list it again unless all of it is booked.
+	if booked, err := s.store.Booked(ctx, ids); err != nil || len(booked) < len(ids) {
+		return err
+	}
+	a.After = next
 	a.Done = a.After == ""
 	return s.store.Commit(ctx, s.write(account, stored, a))
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -18,6 +19,8 @@ import (
 func (s *Service) screen(ctx context.Context, in api.Request, id string, uses shop.Uses) (refusal string, _ error) {
 	if j, err := s.joined(ctx); j == nil {
 		return "", err
+	} else if s.now().UnixMilli() < j.BookFromMS { // The payment would count as earlier income.
+		return "", errors.New("this process's clock is behind the time at which the services were joined")
 	}
 	c, err := s.currentSettings(ctx)
 	if err != nil {

@@ -40,11 +40,18 @@ const (
 	minBookingPause, maxBookingPause = time.Second, 15 * time.Second
 )
 
+// A book has these counters beside its balances. No release's settlement changes them.
+const (
+	counterBatches = "batches"
+	counterIncome  = "income" // the batches' balance payments less refunds
+)
+
 // ledger is one merchant's part of a round.
 type ledger struct {
 	id, name string // here and in the outbox
 	account  store.Account
 	head     book
+	batches  int64
 	// ready means that this region is the book's home and has all of its batches.
 	ready   bool
 	entries []entry
@@ -149,12 +156,13 @@ func (s *Service) openLedgers(ctx context.Context, page []outbox.Item) (map[stri
 			s.Log.Warn("a merchant's book cannot be read; run lockstep drift run", "merchant", l.name, "err", err)
 			continue
 		}
-		l.ready = reading.Home && l.account.Pending == 0
-		want[l.id] = l.head.Batches
+		l.batches = l.account.Counters[counterBatches]
+		l.ready = reading.Home && l.account.Pending == 0 && l.account.Writes >= l.account.Version
+		want[l.id] = l.batches
 	}
 	have, err := s.verifyBatches(ctx, ids, want)
 	for _, l := range ledgers {
-		l.ready = l.ready && have[l.id] >= l.head.Batches
+		l.ready = l.ready && have[l.id] >= l.batches
 	}
 	return ledgers, err
 }
@@ -222,7 +230,7 @@ func (s *Service) commitBatches(ctx context.Context, c *settings, l *ledger) err
 		b, posting := l.nextBatch()
 		head := s.write(bookAccount(l.id), l.account, l.head)
 		head.Add = posting
-		changes := []store.Change{head, s.write(batchAccount(l.id, l.head.Batches), store.Account{}, b)}
+		changes := []store.Change{head, s.write(batchAccount(l.id, l.batches), store.Account{}, b)}
 		err = s.store.Commit(ctx, append(changes, s.newDeliveries(c, m, l, b)...)...)
 		l.account.Record = *head.Write
 	}
@@ -232,7 +240,7 @@ func (s *Service) commitBatches(ctx context.Context, c *settings, l *ledger) err
 	return nil
 }
 
-// nextBatch takes entries off the ledger, and counts them in its head.
+// nextBatch takes entries off the ledger.
 func (l *ledger) nextBatch() (b batch, posting books.Counters) {
 	posting = books.Counters{}
 	for size := 0; len(l.entries) > 0 && size < maxBatchBytes; l.entries = l.entries[1:] {
@@ -240,9 +248,10 @@ func (l *ledger) nextBatch() (b batch, posting books.Counters) {
 		size += len(encode(e.message))
 		b.Messages = append(b.Messages, e.message)
 		posting.Add(e.posting, 1)
-		l.head.Income += e.income
+		posting[counterIncome] += e.income
 	}
-	l.head.Batches++
+	l.batches++
+	posting[counterBatches] = 1
 	b.Legs = posting.Legs()
 	return b, posting
 }

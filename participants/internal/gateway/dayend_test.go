@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 // newBusinessDay starts on 2026-11-20. Each channel's statement lists the orders that listed has for it, with 500 each.
@@ -87,6 +88,9 @@ func TestDayEndResolvesWhatTheChannelConfirmsAndOpensCases(t *testing.T) {
 	f.private("GET /payments/"+paymentID("shop", "unlisted"), "", 200, "never captured")
 	f.booked(sums{"channel:cheap": -1000, "channel:wechat": -1000, "fees": 20, "payouts": 1485, "merchant": 495})
 	points.has(t, "declined payment.booked 500", "unlisted payment.reversed 500")
+	for orderNo, want := range map[string]string{"declined": `{"claims":1,"collected":1}`, "unlisted": `:{}`} {
+		f.private("POST /lockstep/read", `["order/`+strings.TrimPrefix(api.PaymentID("shop", orderNo), "pay_")+`:{shop}"]`, 200, want)
+	}
 	equal(t, "refunds at the channels", len(f.refunds), 0)
 }
 

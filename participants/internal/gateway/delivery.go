@@ -80,7 +80,7 @@ func (s *Service) newDeliveries(c *settings, m *merchant, l *ledger, b batch) (c
 		receivers = append(receivers, toMerchant)
 	}
 	for _, to := range receivers {
-		d := &delivery{Batch: l.head.Batches, To: to, State: deliveryPending, Next: s.clock()}
+		d := &delivery{Batch: l.batches, To: to, State: deliveryPending, Next: s.clock()}
 		for i, message := range b.Messages {
 			if !message.Earlier && (to != toMerchant || message.Method == books.Balance) {
 				d.Left = append(d.Left, i)

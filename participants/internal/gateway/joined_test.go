@@ -189,8 +189,13 @@ func TestEarlierIncomeWaitsForAnOperator(t *testing.T) {
 	f.private(refundBalance("old"), `{"refund_no":"r","amount":100}`, 200, "paid")
 	f.booked(sums{"buyers": 100, "merchant": -100})
 	f.private("GET /merchants/shop/balances", "", 200, `"unbooked":1000`)
+	f.clockMS.Add(-1)
+	f.private(pay, fromBalance("slow clock", 1, ""), 503, "clock is behind")
 	for range 2 {
 		f.private("POST /merchants/shop/earlier-income", `{"reason":"never paid out"}`, 202, "never paid out")
+		f.after(0)
+		f.moveToEmptyRegion() // before the listed orders are booked
+		f.replay(func(client.Branch) bool { return true })
 		f.booked(sums{"buyers": -900, "merchant": 900})
 	}
 	points.has(t, "old refund.refunded 100")

@@ -44,6 +44,12 @@ func (s *Service) joined(ctx context.Context) (*joining, error) {
 func (s *Service) join(ctx context.Context) (j *joining, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	// A gateway that has not switched must not depend on the settings' home. An empty database says nothing about the deployment.
+	local, _, readErr := s.store.Local(ctx, settingsAccount)
+	marked, err := s.store.IsMarked(ctx)
+	if err := cmp.Or(readErr, err); err != nil || local.Version > 0 && !marked {
+		return nil, err
+	}
 	if ready, err := s.store.IsJoined(ctx, joiningAccount); !ready {
 		return nil, err
 	}

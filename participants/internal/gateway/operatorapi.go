@@ -207,7 +207,7 @@ func (s *Service) getBalances(r *http.Request) (any, error) {
 	if err == nil && currency == "" {
 		err = missing
 	}
-	result["unbooked"] = income - head.Income
+	result["unbooked"] = income - a.Counters[counterIncome]
 	return result, err
 }
 

@@ -14,9 +14,6 @@ import (
 // book is the document beside a merchant's counters. Each settlement replaces it, so two cannot close the same postings.
 type book struct {
 	LastCycle string `json:"last_cycle"`
-	// Batches counts the merchant's batches. Income is their balance payments less refunds.
-	Batches int64 `json:"batches,omitempty"`
-	Income  int64 `json:"income,omitempty"`
 }
 
 // settlement is a merchant's result of one cycle. A cycle is named by its last business day.

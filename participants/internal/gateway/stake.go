@@ -19,7 +19,12 @@ func (p *payment) stake() shop.Stake {
 		return shop.Stake{}
 	}
 	st := shop.Stake{Merchant: p.Claimant, OrderNo: p.Request.OrderNo, Buyer: p.Request.TopUp, Currency: p.Request.Currency, Collected: p.Outcome == paid}
-	st.Claimed = p.Outcome == "" || p.Outcome == paid || len(p.Adjustments) > 0
+	for _, a := range p.Adjustments {
+		if orderIDPattern.MatchString(a.Number) {
+			st.Collected = a.Action == actionBook
+		}
+	}
+	st.Claimed = p.Outcome == "" || st.Collected
 	if st.Buyer == "" {
 		return st
 	}

@@ -17,6 +17,7 @@ const (
 	branchOrderClaim    = "order/claim"
 	branchOrderRelease  = "order/release"
 	branchOrderCollect  = "order/collect"
+	branchOrderReverse  = "order/reverse"
 	branchBuyerTopUp    = "buyer/top-up"
 	branchBuyerWithdraw = "buyer/withdraw"
 )
@@ -25,6 +26,7 @@ var channelBranches = map[string]tcc{
 	branchOrderClaim:    locking(account.admitClaim, func(a *account, _ posting) { a.Claims++ }),
 	branchOrderRelease:  locking(nil, func(a *account, _ posting) { a.Claims-- }),
 	branchOrderCollect:  locking(nil, func(a *account, _ posting) { a.Collected++ }),
+	branchOrderReverse:  locking(nil, func(a *account, _ posting) { a.Collected-- }),
 	branchBuyerWithdraw: debit("insufficient_funds", func(a *account, n int64) { a.Deposited -= n }),
 	// The channel has the money, so this is never refused. GET /state lists a buyer who was closed meanwhile.
 	branchBuyerTopUp: unchecked(credit(func(a *account, n int64) { a.Deposited += n })),
@@ -75,14 +77,13 @@ type Stake struct {
 // Branches returns the branches that change a payment's stake. They have no ids yet.
 func (s *Service) Branches(before, after Stake) (all []client.Branch) {
 	add := func(name string, p posting) { all = append(all, step{name, p}.asBranch(s.name, "")) }
-	switch order := (posting{Account: orderID(after.Merchant, after.OrderNo)}); {
-	case after.Claimed && !before.Claimed:
-		add(branchOrderClaim, order)
-	case before.Claimed && !after.Claimed:
-		add(branchOrderRelease, order)
-	case after.Collected && !before.Collected:
-		add(branchOrderCollect, order)
+	toggle := func(was, is bool, on, off string) {
+		if was != is {
+			add(map[bool]string{true: on, false: off}[is], posting{Account: orderID(after.Merchant, after.OrderNo)})
+		}
 	}
+	toggle(before.Claimed, after.Claimed, branchOrderClaim, branchOrderRelease)
+	toggle(before.Collected, after.Collected, branchOrderCollect, branchOrderReverse)
 	switch buyer, change := accountID(kindBuyer, "", after.Buyer), after.Credit-before.Credit; {
 	case change > 0:
 		add(branchBuyerTopUp, posting{Account: buyer, Amount: change, Currency: after.Currency})

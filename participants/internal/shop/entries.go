@@ -86,23 +86,24 @@ func (s *Service) EachOutbox(visit func(*outbox.Outbox) error) error {
 	return s.eachDatabase(func(database *Service) error { return visit(database.outbox) })
 }
 
-// Relist adds the entries of a page of a merchant's orders to this region's outbox. next is "" after the last page.
-func (s *Service) Relist(ctx context.Context, merchant, after string) (next string, _ error) {
+// Relist adds the entries of a page of a merchant's orders to this region's outbox, and returns their ids. next is "" after the last page.
+func (s *Service) Relist(ctx context.Context, merchant, after string) (ids []string, next string, _ error) {
 	database, err := s.databaseOf(accountID(kindMerchant, "", merchant))
 	if err != nil {
-		return "", err
+		return nil, "", err
 	}
 	var items []outbox.Item
 	err = database.scan(ctx, "kind = ? AND owner = ? AND ref > ? ORDER BY ref LIMIT 5000", []any{kindOrder, merchant, after}, func(id string, order account) {
 		_, next, _ = splitID(id)
 		for _, e := range order.entries() {
+			ids = append(ids, e.ID)
 			items = append(items, outbox.Item{Merchant: merchant, ID: e.ID, Account: id, AtMS: outbox.Always})
 		}
 	})
 	if err != nil {
-		return "", fmt.Errorf("list the orders of %q: %w", merchant, err)
+		return nil, "", fmt.Errorf("list the orders of %q: %w", merchant, err)
 	}
-	return next, database.outbox.Replace(ctx, items)
+	return ids, next, database.outbox.Replace(ctx, items)
 }
 
 // DurableEntries returns the entries of those items that survive the loss of a region. The items must be from one outbox.

@@ -45,17 +45,28 @@ func (s *Store) openIndex(ctx context.Context, p *branch.Participant) error {
 	if s.Outbox, err = outbox.Open(ctx, s.db, s.dialect, "gateway_outbox"); err != nil {
 		return err
 	}
-	marker := sqlformat.Table{DB: s.db, Name: "lockstep_format", PostgreSQL: s.rows.PostgreSQL, MySQL: s.rows.MySQL}
 	p.OfferFormat(format.JoinedGateway.Version, func(ctx context.Context, _ int) error {
-		if err := marker.Raise(ctx, format.JoinedGateway); err != nil {
+		if err := s.marker().Raise(ctx, format.JoinedGateway); err != nil {
 			return err
 		}
 		return s.accounts.Compact(ctx)
 	})
-	if err := marker.Check(ctx, format.Gateway); !errors.Is(err, format.ErrNewer) {
+	if marked, err := s.IsMarked(ctx); !marked {
 		return err
 	}
 	return s.accounts.Compact(ctx)
+}
+
+func (s *Store) marker() sqlformat.Table {
+	return sqlformat.Table{DB: s.db, Name: "lockstep_format", PostgreSQL: s.rows.PostgreSQL, MySQL: s.rows.MySQL}
+}
+
+// IsMarked reports whether this database is marked for the joined data format. Every one is, before the deployment switches.
+func (s *Store) IsMarked(ctx context.Context) (bool, error) {
+	if err := s.marker().Check(ctx, format.Gateway); !errors.Is(err, format.ErrNewer) {
+		return false, err
+	}
+	return true, nil
 }
 
 // IsJoined reports whether the deployment has switched to the data format in which every process has an Index.
@@ -98,7 +109,7 @@ func (s *Store) checkIndex(ctx context.Context, tx *sql.Tx, accounts map[string]
 	}
 	found, err := s.lookUp(ctx, tx, slices.Collect(maps.Keys(want)))
 	for id, account := range want {
-		if found[id] == "" {
+		if found[id] != account {
 			a := accounts[account]
 			a.Altered = true
 			accounts[account] = a
