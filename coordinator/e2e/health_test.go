@@ -105,6 +105,13 @@ func TestEachStoppedComponentIsNamedInStatusConsoleMetricsAndAlerts(t *testing.T
 		if row.kind == health.ArbiterMember {
 			d.awaitOutput("region preflight --from east --to west", true, "warn arbiter member "+d.at[2])
 		}
+		if row.kind == health.Region {
+			b.see("Only its coordinators seem down")
+			broker, wallet := kill(d.broker["east"])(), kill(d.purse["east"])()
+			b.see("The whole region seems down")
+			broker()
+			wallet()
+		}
 		restart()
 	}
 	b.see("Nothing needs action")

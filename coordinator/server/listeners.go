@@ -48,7 +48,7 @@ func (s *Server) openListeners(context.Context) error {
 	open := func(key, addr string) net.Listener {
 		l, err := net.Listen("tcp", addr)
 		if errors.Is(err, syscall.EADDRINUSE) {
-			err = fmt.Errorf("%w; if no server listens there, an outgoing connection has the port: reserve it with the sysctl net.ipv4.ip_local_reserved_ports", err)
+			err = fmt.Errorf("%w; if no server listens there, an outgoing connection has the port, or had it in the last minute: wait, and reserve it with the sysctl net.ipv4.ip_local_reserved_ports", err)
 		}
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", key, err))

@@ -35,7 +35,7 @@ type Search struct {
 	Labels map[string]string
 	// Account is a branch's account, or that account's hash tag.
 	Account string
-	// Text is a label's value, an account as above, or a part of the gid.
+	// Text is a label's value or NAME=VALUE, an account as above, or a part of the gid.
 	Text string
 }
 
@@ -51,6 +51,9 @@ func (q *Search) Matches(s *State) bool {
 	}
 	if q.Account != "" && !slices.Contains(s.accountTerms(), q.Account) {
 		return false
+	}
+	if name, value, _ := strings.Cut(q.Text, "="); value != "" && s.Labels[name] == value {
+		return true
 	}
 	return strings.Contains(string(s.Gid), q.Text) || slices.Contains(s.SearchTerms(), q.Text)
 }

@@ -32,6 +32,7 @@ says PHASE_COMMITTED credit payments
 says 'caller +payments' lockstep tx show credit --admin-addr 127.0.0.1:36788 --ca ca.crt --cert ann.crt --key ann.key
 says 'buyer:\{alice\} 300' lockstep tx list --account alice
 says '"gid":"credit"' as ann 'https://127.0.0.1:36788/v1/control/transactions?region=*&search=redi'
+says 'buyer:\{alice\} 300' lockstep tx list --search order_no=1
 says canary lockstep tx list --test-writes
 [[ $(lockstep tx list --all) != *canary* ]]
 says 'region +(east|west)' lockstep tx show credit

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"reflect"
 	"strconv"
 	"strings"
 	"time"
@@ -99,6 +100,9 @@ func decode(w http.ResponseWriter, r *http.Request, into any) error {
 	d := jsonbody.NewDecoder(http.MaxBytesReader(w, r.Body, bodyBytesMax))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
+		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Type.Kind() == reflect.Int64 {
+			return invalid(wrong.Field, fmt.Sprintf("expected a whole number, not the JSON %.60s", wrong.Value))
+		}
 		return invalid(fieldOf(err), err.Error())
 	}
 	if d.More() {

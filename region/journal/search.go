@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -81,7 +82,7 @@ func (p *searchPage) step(ctx context.Context, blocks []indexedBlock) error {
 		return p.collect(nil, block.first)
 	}
 	rows := condition{"id >= ? AND id < ?", []any{block.first, batch.below}}
-	if block.terms.lacks(p.query.Text) {
+	if _, value, _ := strings.Cut(p.query.Text, "="); block.terms.lacks(p.query.Text) && (value == "" || block.terms.lacks(value)) {
 		rows.and(batch.j.d.gidContains(), []byte(p.query.Text))
 	}
 	if err := batch.read(ctx, rows); err != nil {

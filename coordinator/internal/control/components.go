@@ -52,6 +52,9 @@ func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr erro
 			for k := range r.Components {
 				r.Components[k].Impact = health.Impacts[health.Region]
 			}
+			if arbiterErr == nil {
+				all.Go(func() { r.remnants = s.remnants(ctx, r.Region) })
+			}
 			continue
 		}
 		r.Components = append(r.Components, health.Dependencies(r.Region, r.Status.Failing)...)

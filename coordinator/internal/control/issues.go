@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
@@ -88,12 +89,14 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 }
 
 func (l *issueList) addUnreachable(r *Region, regions []Region) {
+	impact := health.Impacts[health.Region]
+	impact.Effect = strings.TrimSpace(impact.Effect + " " + r.remnants)
 	survivor := slices.IndexFunc(regions, func(other Region) bool { return other.Status != nil })
 	if r.owned() > 0 && survivor >= 0 {
-		l.addImpact(rankStopped, health.Impacts[health.Region], Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 120))
+		l.addImpact(rankStopped, impact, Action{Kind: WatchRegion, From: r.Region, To: regions[survivor].Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 120))
 		return
 	}
-	l.addImpact(rankStopped, health.Impacts[health.Region], Action{Kind: CheckRegion, Region: r.Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 200))
+	l.addImpact(rankStopped, impact, Action{Kind: CheckRegion, Region: r.Region}, "region %s does not answer: %s", r.Region, text.Shorten(r.Error, 200))
 }
 
 func (l *issueList) addRegion(r *Region, lost map[string]int) {

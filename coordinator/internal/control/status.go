@@ -52,6 +52,8 @@ type Region struct {
 	Coordinators []adminclient.Coordinator `json:"coordinators,omitempty"`
 	// Retention is empty until its participants have first been asked to compact their history.
 	Retention RetentionStatus `json:"retention,omitzero"`
+	// remnants says what else is reachable if no coordinator answers.
+	remnants string
 	// Components has its coordinators and, if one answers, its stores and participants.
 	Components []health.Component `json:"components,omitempty"`
 	// AtRisk has the policies of the accounts that were failed over from it.

@@ -37,7 +37,7 @@ type Impact struct {
 
 // Impacts has the impact of each kind. A test compares it with the alert rules.
 var Impacts = map[Kind]Impact{
-	Region:        {"Payments that need this region's slots or accounts fail.", "runbooks/region-lost.md", "LockstepRegionDown", true},
+	Region:        {"Payments in this region's slots fail. So do those that need its accounts, unless its participants still run.", "runbooks/region-lost.md", "LockstepRegionDown", true},
 	Coordinator:   {"Payments continue once the region's other coordinators have taken its slots.", "runbooks/alerts.md#coordinator-down", "LockstepCoordinatorDown", false},
 	Etcd:          {"Payments in this region's slots cannot proceed.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
 	Journal:       {"Payments in this region's slots cannot proceed.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},

@@ -25,7 +25,11 @@ type embeddedFlags struct {
 	GRPCAddr  string `name:"grpc-addr" help:"Address of the coordinator's gRPC protocols." default:"127.0.0.1:36790"`
 }
 
-const embeddedFile = "embedded.json"
+const (
+	embeddedFile = "embedded.json"
+	spareSuffix  = ".spare"
+	restoreHint  = "the payments are intact: copy " + embeddedFile + spareSuffix + " to that name"
+)
 
 // embeddedState is what a data directory remembers.
 type embeddedState struct {
@@ -52,7 +56,7 @@ func prepareEmbedded(c *paymentsCmd, set *assembly) (e *embedded, err error) {
 	// Another coordinator at one of these would otherwise be taken for this one.
 	for flag, address := range map[string]string{"--admin-addr": c.Embedded.AdminAddr, "--http-addr": c.Embedded.HTTPAddr, "--grpc-addr": c.Embedded.GRPCAddr} {
 		if err := checkFree(address); err != nil {
-			return nil, fmt.Errorf("%s: %w", flag, err)
+			return nil, fmt.Errorf("%s: %w; if no server listens there, an outgoing connection has the port, and may free it within a minute", flag, err)
 		}
 	}
 	c.Region = cmp.Or(c.Region, "east")
@@ -100,8 +104,8 @@ func (e *embedded) loadState() error {
 	text, err := os.ReadFile(e.path(embeddedFile))
 	if errors.Is(err, fs.ErrNotExist) {
 		err = e.newState()
-	} else if err == nil && (json.Unmarshal(text, &e.state) != nil || e.state.Arbiter == "") {
-		err = fmt.Errorf("%s is damaged; restore it from a backup", embeddedFile)
+	} else if err == nil && (json.Unmarshal(text, &e.state) != nil || slices.Contains([]string{e.state.Arbiter, e.state.Peer, e.state.Broker, e.state.Gateway}, "")) {
+		err = fmt.Errorf("%s is damaged; %s", embeddedFile, restoreHint)
 	}
 	if err != nil {
 		return err
@@ -127,7 +131,7 @@ func (e *embedded) loadState() error {
 func (e *embedded) newState() error {
 	for _, name := range []string{"regions.yaml", "arbiter", "coordinator", "payments"} {
 		if _, err := os.Stat(e.path(name)); !errors.Is(err, fs.ErrNotExist) {
-			return fmt.Errorf("it has %s but no %s; choose an empty directory", name, embeddedFile)
+			return fmt.Errorf("it has %s but no %s; if this command has not created the directory, choose an empty one; otherwise %s", name, embeddedFile, restoreHint)
 		}
 	}
 	// The ports are kept, so they are chosen above the range that Linux gives to outgoing connections.
@@ -157,7 +161,7 @@ func (e *embedded) saveState() error {
 	if err != nil {
 		return err
 	}
-	return writeFile(e.path(embeddedFile), string(text)+"\n")
+	return errors.Join(writeFile(e.path(embeddedFile+spareSuffix), string(text)), writeFile(e.path(embeddedFile), string(text)))
 }
 
 func createSigningKey(path string) error {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -122,6 +123,9 @@ func (s *Service) postResend(r *http.Request) (any, error) {
 		if err := commits.Wait(); err != nil {
 			return nil, err
 		}
+	}
+	if events == 0 && in.ID+in.To+in.Merchant != "" {
+		return nil, notFound("an abandoned message for", strings.TrimSpace(in.ID+" "+in.To+" "+in.Merchant))
 	}
 	s.Log.Info("an operator resent abandoned messages", "by", operatorOf(r), "events", events)
 	return map[string]int{"queued": events}, nil

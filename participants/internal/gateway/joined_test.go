@@ -38,6 +38,7 @@ func TestAllMethodsShareOneBookAndOneStatement(t *testing.T) {
 	f.private("POST /settlements", `{"cycle":"`+day+`","early":true}`, 200, `"amount":1175`)
 	f.private("GET /merchants/shop/settlements/"+day+"?format=csv", "", 200, "sales,balance,CNY,1,10.00,1,3.00,CNY,10.00,0.20,3.00,6.80\n")
 	f.private("GET /merchants/shop/settlements/"+day+"?format=html", "", 200, "<b>11.75 CNY</b>")
+	f.private("GET /merchants/shop/settlements/"+day+"?format=html", "", 200, "in Asia/Shanghai.\nThe last day was closed early")
 	f.private(pay, fromBalance("4", 100, ""), 200, "paid")
 	f.booked(sums{"buyers": -800, "channel:cheap": -500, "fees": 27, "merchant": 98, "payouts": 1175})
 	f.private("GET /merchants/shop/balances", "", 200, `"unbooked":0`)
@@ -57,6 +58,10 @@ func TestAnOrderIsPaidOnceAcrossMethods(t *testing.T) {
 	equal(t, "the order's state", f.get("3").State, paid)
 	f.want(pay, `{"order_no":"4","method":"balance","payer":"ann","amount":1,"currency":"CNY"}`, 400, "cannot debit a buyer")
 	f.annHas(9400)
+	f.private("POST /v1/reversals", `{"merchant":"shop","order_no":"2","reversal_no":"v"}`, 409, "a channel payment holds the order")
+	f.private("GET /payments?merchant=shop&order_no=2", "", 200, `"method":"card"`)
+	f.private("GET /payments?merchant=shop&order_no=3", "", 200, `"buyer":"ann"`)
+	f.private("GET /payments/"+api.PaymentID("shop", "1"), "", 200, `"buyer":"ann"`)
 	equal(t, "authorizations", f.count("cheap start"), 1)
 }
 
@@ -85,7 +90,7 @@ func TestABalancePaymentThatAChannelDuplicatedIsRefundedWithItsFee(t *testing.T)
 
 func TestATopUpsRefundFirstTakesTheBalance(t *testing.T) {
 	f := newJoined(t)
-	f.want(pay, card("0", 500, `,"top_up":"nobody"`), 422, "no_account")
+	f.want(pay, card("0", 500, `,"top_up":"nobody"`), 422, `"field":"top_up"`)
 	for range 2 {
 		f.want(pay, card("1", 500, `,"top_up":"ann"`), 200, "paid")
 	}
@@ -223,6 +228,7 @@ func TestAbandonedMessagesAreListedAndResent(t *testing.T) {
 	f.after(time.Second)
 	points.has(t, "2 payment.paid 100", "3 payment.paid 100")
 	f.private("GET /messages", "", 200, `"to":"points","merchant":"shop","events":["`+api.PaymentID("shop", "1"))
+	f.private("POST /messages/resend", `{"to":"typo"}`, 404, "typo")
 	points.refuse("")
 	notified.refuse("")
 	f.private("POST /messages/resend", `{"to":"points"}`, 200, `"queued":1`)

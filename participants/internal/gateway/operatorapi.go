@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"maps"
@@ -49,17 +50,8 @@ func (s *Service) Handler() http.Handler {
 		}
 		return s.getSettlement(r, s.merchantIn(r))
 	})
-	route("GET /payments/{id}", func(r *http.Request) (any, error) {
-		id := r.PathValue("id")
-		if match := statementIDPattern.FindStringSubmatch(id); match != nil {
-			id = match[1]
-		}
-		p, err := s.ownPayment(r.Context(), "", id)
-		if err != nil {
-			return nil, err
-		}
-		return operatorView{p.view(), p.Resolutions, p.Adjustments}, nil
-	})
+	route("GET /payments", s.getAnyPayment)
+	route("GET /payments/{id}", s.getAnyPayment)
 	route("POST /payments/{id}/resolve", s.postResolution)
 	route("POST /settlements", func(r *http.Request) (any, error) {
 		in, err := jsonapi.Decode[settlementRequest](r.Body)
@@ -81,6 +73,33 @@ func (s *Service) Handler() http.Handler {
 		route("POST /day-end/cases/{id}", s.whenJoined(s.postCase))
 	}
 	return mux
+}
+
+// getAnyPayment finds a payment by its id, by a number at its channel, or by its merchant and order number.
+func (s *Service) getAnyPayment(r *http.Request) (any, error) {
+	id, merchant, orderNo := r.PathValue("id"), r.URL.Query().Get("merchant"), r.URL.Query().Get("order_no")
+	byOrder := id == ""
+	switch match := statementIDPattern.FindStringSubmatch(id); {
+	case match != nil:
+		id = match[1]
+	case byOrder:
+		if err := cmp.Or(checkText("merchant", merchant, 1, 64), checkText("order_no", orderNo, 1, 64)); err != nil {
+			return nil, err
+		}
+		id = paymentID(merchantID(merchant), orderNo)
+	case s.Balances != nil && paymentAccount(id) == "":
+		return s.Balances.Get(r.Context(), id)
+	}
+	p, err := s.ownPayment(r.Context(), "", id)
+	if byOrder && s.Balances != nil && (isNotFound(err) || err == nil && p.Claimant != "" && !p.stake().Claimed) {
+		if other, err := s.Balances.GetByOrderNo(r.Context(), merchant, orderNo); !isNotFound(err) {
+			return other, err
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return operatorView{p.view(), p.Resolutions, p.Adjustments}, nil
 }
 
 // merchantIn returns the merchant in a request's path.

@@ -36,7 +36,12 @@ func (s *Service) getSettlement(r *http.Request, merchant string) (any, error) {
 		err := csv.NewWriter(&out).WriteAll(st.records())
 		return jsonapi.Document{ContentType: "text/csv; charset=utf-8", Body: out.Bytes()}, err
 	case "html":
-		err := statementPage.Execute(&out, st)
+		c, err := s.currentSettings(r.Context())
+		if err != nil {
+			return nil, err
+		}
+		st.Created = st.Created.In(c.zone)
+		err = statementPage.Execute(&out, st)
 		return jsonapi.Document{ContentType: "text/html; charset=utf-8", Body: out.Bytes()}, err
 	}
 	return nil, invalid("format", "it must be json, csv or html")

@@ -2,9 +2,11 @@ package shop
 
 import (
 	"context"
+	"errors"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 // This file has the branches that a channel payment adds to its own transactions, so that both commit or neither does.
@@ -111,5 +113,9 @@ func (s *Service) CheckTopUp(ctx context.Context, buyer, currency string, amount
 	if err != nil {
 		return err
 	}
-	return asProblem(branches[branchDeposit].Check(found.account, p), p.Account)
+	err = asProblem(branches[branchDeposit].Check(found.account, p), p.Account)
+	if problem, ok := errors.AsType[*payment.Problem](err); ok && problem.Field == "buyer" {
+		problem.Field = "top_up"
+	}
+	return err
 }

@@ -90,11 +90,16 @@ var addressPattern = regexp.MustCompile(`\S*://\S+|[^\s"]+:[0-9]{2,5}\b`)
 
 func withoutAddresses(text string) string { return addressPattern.ReplaceAllString(text, "(address)") }
 
+var capPattern = regexp.MustCompile(`account_at_risk: .* has used \d+ of its cap of \d+`)
+
 // coordinatorProblem converts an error of the coordinator. region is the one that was asked for a transaction, if any.
 func coordinatorProblem(region string, err error) error {
 	text := withoutAddresses(status.Convert(err).Message())
 	if status.Code(err) == codes.InvalidArgument {
 		return invalid("", "the coordinator rejected the transaction: %s", text)
+	}
+	if match := capPattern.FindString(text); match != "" {
+		return inDoubt("the at-risk policy limits an account until its failed region has recovered (%s)", match)
 	}
 	if region != "" {
 		return inDoubt("region %s coordinates the transaction and gave no outcome: %s", region, text)

@@ -216,6 +216,8 @@ func (r *request) obstacle(o *outcome) error {
 		reason, refused := errors.AsType[refusal](b.Check(snap.account, s.posting))
 		permanent := reason == errDuplicateOrder || reason == errDuplicateRefund || reason == errReversed
 		switch {
+		case reason == errDuplicateOrder && snap.Claims > 0 && !o.acknowledged:
+			return payment.NewProblem(string(reason), "", "a channel payment holds the order; GET /payments?merchant=ID&order_no=NO shows it")
 		case permanent && !o.acknowledged, reason == errBusy, refused && !o.movesMoney():
 			return reason
 		case snap.blocked && b.Effect(s.posting).Debit:

@@ -201,6 +201,9 @@ func (s *Service) findLocally(ctx context.Context, ref string) (found string, er
 // find returns the account of a payment or order id. The id does not name the merchant, so the search may involve every region.
 func (s *Service) find(ctx context.Context, prefix, publicID string) (string, error) {
 	ref, ok := strings.CutPrefix(publicID, prefix)
+	if s.mode == Joined && refPattern.MatchString(publicID) {
+		return "", payment.NewProblem("not_found", "id", "this is the id of a channel payment; use /payments/"+publicID)
+	}
 	if !ok || !refPattern.MatchString(ref) {
 		return "", notFound(publicID)
 	}

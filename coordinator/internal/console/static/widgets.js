@@ -121,8 +121,13 @@ export function live(signal, load, render, every = 0) {
     clearTimeout(timer);
     const turn = ++latest;
     let wait = every ? 3000 : 0;
+    const slow = setTimeout(() => {
+      if (!shown || !every || turn !== latest || problem.hasChildNodes()) return;
+      content.classList.add("stale");
+      fill(problem, notice("warn", "The refresh is slow, so the data below may be out of date."));
+    }, 4000);
     try {
-      const data = await load();
+      const data = await load().finally(() => clearTimeout(slow));
       if (turn !== latest) return;
       const json = JSON.stringify(data);
       const selecting = getSelection()?.isCollapsed === false && content.contains(getSelection()?.anchorNode ?? null);

@@ -1,0 +1,59 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+const remnantTimeout = time.Second
+
+// remnants describes what still accepts connections in a region whose coordinators do not answer. That tells a stopped
+// coordinator from a lost region. It is only advice: a proxy can accept for a dead server, and a partition hides a live one.
+func (s Monitor) remnants(ctx context.Context, region string) string {
+	addresses := map[string][]string{"Kafka": s.File.Regions[region].Kafka}
+	listing, cancel := context.WithTimeout(ctx, remnantTimeout)
+	defer cancel()
+	participants, listErr := s.Participants(listing)
+	for _, p := range participants {
+		if u, err := url.Parse(p.Endpoints[region]); err == nil && u.Host != "" && p.EffectivePlacement() == registry.Replicated {
+			addresses["participant "+p.Name] = []string{net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme))}
+		}
+	}
+	names := slices.Sorted(maps.Keys(addresses))
+	accepts := make([]atomic.Bool, len(names))
+	var dials sync.WaitGroup
+	for i, name := range names {
+		for _, address := range addresses[name] {
+			dials.Go(func() {
+				if conn, err := (&net.Dialer{Timeout: remnantTimeout}).DialContext(ctx, "tcp", address); err == nil && conn.Close() == nil {
+					accepts[i].Store(true)
+				}
+			})
+		}
+	}
+	dials.Wait()
+	found := map[bool][]string{}
+	for i, name := range names {
+		found[accepts[i].Load()] = append(found[accepts[i].Load()], name)
+	}
+	up, down := strings.Join(found[true], ", "), strings.Join(found[false], ", ")
+	switch {
+	case listErr != nil:
+		return "The state of its other components is unknown."
+	case up == "":
+		return "The whole region seems down or cut off: its " + down + " accept no connection either."
+	case down == "":
+		return "Only its coordinators seem down: its " + up + " accept connections. Try restarting them before a failover."
+	}
+	return "Also unreachable there: " + down + ". Still accepting connections: " + up + "."
+}
