@@ -161,7 +161,7 @@ func backupDrill(t *testing.T, handOver bool) {
 		runCLI(t, 0, "", d.backupArgs("create", location, "west")...)
 		restore = d.backupArgs("restore", location, "east", "--seed")
 	}
-	runCLI(t, 0, "region settle", restore...)
+	runCLI(t, 0, "region recover", restore...)
 	d.revive("east")
 	after := d.payAs("after-", 2)
 	d.region(1, "region settle", "catch-up", "east")
@@ -208,7 +208,7 @@ func TestEveryRegionIsLostAndRestoredFromOneBackup(t *testing.T) {
 	runCLI(t, 0, "accept unknown gids", "journal", "accept-loss", "--admin-addr", d.coord["east"].addr.Admin)
 	d.region(0, "", "failover", "--from", "west", "--to", "east", "--confirm-region", "west", "--plan", "any", "--fenced-by", "power", "--at-risk", "allow")
 	runCLI(t, 0, "", d.backupArgs("create", second, "east")...)
-	runCLI(t, 0, "region settle", d.backupArgs("restore", second, "west", "--seed")...)
+	runCLI(t, 0, "region recover", d.backupArgs("restore", second, "west", "--seed")...)
 	d.revive("west")
 	d.region(0, "", "settle", "--from", "west", "--confirm-region", "west", "--why", "drill")
 	d.region(0, "region west is current", "catch-up", "west", "--wait", "1m")

@@ -129,7 +129,9 @@ func TestASingleRegionServiceIsImportedAndGrowsIntoTwoRegions(t *testing.T) {
 	imports("nothing was imported")
 	process.stop()
 	process, east = startPayments(t, a[0], "/readyz", args...)
-	east.answers("GET", "/merchants/shop", "", "200")
+	if status, answer := east.raw("GET", "/merchants/shop", ""); status != http.StatusOK {
+		t.Errorf("the restarted service is ready, but answers %d %s", status, answer)
+	}
 
 	text, err := os.ReadFile(file)
 	noError(t, errors.Join(err, os.WriteFile(file, fmt.Appendf(text, "  west: {grpc: [%q], admin: [%q], kafka: [%q]}\n", a[5], "http://"+a[6], a[7]), 0o600)))

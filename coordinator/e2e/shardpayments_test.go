@@ -81,7 +81,7 @@ func TestPaymentsOnTwoDatabases(t *testing.T) {
 		noError(t, os.RemoveAll(dir("east", database)))
 		noError(t, os.Mkdir(dir("east", database), 0o700))
 	}
-	runCLI(t, 0, "region settle", a.backupArgs("restore", location, "east", databases...)...)
+	runCLI(t, 0, "region recover", a.backupArgs("restore", location, "east", databases...)...)
 	a.east.restart()
 	a.revive("east")
 	a.succeed("region", "settle", "--from", "east", "--confirm-region", "east", "--why", "test")

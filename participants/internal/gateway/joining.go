@@ -109,7 +109,7 @@ func (s *Service) JoinedHandler() http.Handler {
 	mux.Handle("/gateway/state", http.StripPrefix("/gateway", operator))
 	mux.Handle("GET /readyz", jsonapi.Route(s.Log, 0, func(r *http.Request) (any, error) {
 		_, err := s.currentSettings(r.Context())
-		return "ok", forOperator(err)
+		return "ok", forOperator(cmp.Or(err, s.store.Ping(r.Context())))
 	}))
 	for _, path := range OperatorPaths {
 		if path != "/state" {

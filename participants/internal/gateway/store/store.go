@@ -112,6 +112,14 @@ func (s *Store) ReadAtHome(ctx context.Context, keys []string) (map[string]any, 
 	return found, err
 }
 
+// Ping returns an error unless this region's coordinator answers and knows the participant. It asks no other region.
+func (s *Store) Ping(ctx context.Context) error {
+	if _, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, EveryRegion: true}); err != nil {
+		return fmt.Errorf("%w: %s", ErrUnavailable, status.Convert(err).Message())
+	}
+	return nil
+}
+
 // Read returns accounts from their home regions, in the order of ids.
 func (s *Store) Read(ctx context.Context, ids ...string) ([]Account, error) {
 	values, err := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: ids})
