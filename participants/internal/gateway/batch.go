@@ -19,6 +19,8 @@ import (
 // batch is a numbered part of a merchant's history. It never changes. Its Legs are the postings of its balance payments and refunds;
 // a channel payment has its own.
 type batch struct {
+	// Before counts the messages of the earlier batches.
+	Before   int64       `json:"before,omitempty"`
 	Messages []message   `json:"messages"`
 	Legs     []books.Leg `json:"legs,omitempty"`
 }
@@ -70,15 +72,18 @@ func (p *payment) messages() (all []message) {
 // bookingIndex implements store.Index. It derives nothing from a damaged document, whose checksum makes drift report it.
 type bookingIndex struct{}
 
-func (bookingIndex) Booked(account string, r store.Record) (ids []string) {
-	var b struct{ Messages []struct{ ID string } }
+func (bookingIndex) Booked(account string, r store.Record) (ids []string, before int64) {
+	var b struct {
+		Before   int64
+		Messages []struct{ ID string }
+	}
 	if kind, _, _ := store.Split(account); kind != kindBatch || json.Unmarshal([]byte(r.Data), &b) != nil {
-		return nil
+		return nil, 0
 	}
 	for _, m := range b.Messages {
 		ids = append(ids, m.ID)
 	}
-	return ids
+	return ids, b.Before
 }
 
 func (bookingIndex) Unbooked(account string, r store.Record) (items []outbox.Item) {

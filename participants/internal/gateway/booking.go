@@ -43,6 +43,7 @@ const (
 // A book has these counters beside its balances. No release's settlement changes them.
 const (
 	counterBatches = "batches"
+	counterEntries = "entries"
 	counterIncome  = "income" // the batches' balance payments less refunds
 )
 
@@ -51,7 +52,8 @@ type ledger struct {
 	id, name string // here and in the outbox
 	account  store.Account
 	head     book
-	batches  int64
+	// batches and booked count the merchant's batches and their entries.
+	batches, booked int64
 	// ready means that this region is the book's home and has all of its batches.
 	ready   bool
 	entries []entry
@@ -156,6 +158,7 @@ func (s *Service) openLedgers(ctx context.Context, page []outbox.Item) (map[stri
 			s.Log.Warn("a merchant's book cannot be read; run lockstep drift run", "merchant", l.name, "err", err)
 			continue
 		}
+		l.booked = l.account.Counters[counterEntries]
 		l.batches = l.account.Counters[counterBatches]
 		l.ready = reading.Home && l.account.Pending == 0 && l.account.Writes >= l.account.Version
 		want[l.id] = l.batches
@@ -226,6 +229,7 @@ func (s *Service) dropBooked(ctx context.Context, j *joining, list *outbox.Outbo
 func (s *Service) commitBatches(ctx context.Context, c *settings, l *ledger) error {
 	m, err := s.merchants.get(ctx, s, merchantAccount(l.id))
 	slices.SortStableFunc(l.entries, func(a, b entry) int { return cmp.Compare(a.AtMS, b.AtMS) })
+	err = cmp.Or(err, s.checkUnbooked(ctx, l))
 	for err == nil && len(l.entries) > 0 {
 		b, posting := l.nextBatch()
 		head := s.write(bookAccount(l.id), l.account, l.head)
@@ -240,6 +244,22 @@ func (s *Service) commitBatches(ctx context.Context, c *settings, l *ledger) err
 	return nil
 }
 
+// checkUnbooked guards step 3 against rows that were deleted outside the service. An entry is not booked before it exists,
+// so only the rows since the oldest entry are counted, with a minute for clocks that differ.
+// The entries are then looked up again, because a repair may have restored the rows after the first lookup.
+func (s *Service) checkUnbooked(ctx context.Context, l *ledger) error {
+	if err := s.store.CheckBooked(ctx, l.id, l.booked, l.entries[0].AtMS-time.Minute.Milliseconds()); err != nil {
+		return err
+	}
+	ids := make([]string, len(l.entries))
+	for i, e := range l.entries {
+		ids[i] = e.ID
+	}
+	found, err := s.store.Booked(ctx, ids)
+	l.entries = slices.DeleteFunc(l.entries, func(e entry) bool { return found[e.ID] != "" })
+	return err
+}
+
 // nextBatch takes entries off the ledger.
 func (l *ledger) nextBatch() (b batch, posting books.Counters) {
 	posting = books.Counters{}
@@ -250,6 +270,9 @@ func (l *ledger) nextBatch() (b batch, posting books.Counters) {
 		posting.Add(e.posting, 1)
 		posting[counterIncome] += e.income
 	}
+	b.Before = l.booked
+	posting[counterEntries] = int64(len(b.Messages))
+	l.booked += posting[counterEntries]
 	l.batches++
 	posting[counterBatches] = 1
 	b.Legs = posting.Legs()

@@ -249,3 +249,18 @@ func TestAStuckSubscriberTakesNoTaskFromOthers(t *testing.T) {
 	admitted := []bool{running.admits("delivery/99.stuck:{other}"), running.admits("delivery/1.points:{shop}"), running.admits(paymentAccount(paymentID("shop", "1")))}
 	equal(t, "admitted", admitted, []bool{false, true, true})
 }
+
+func TestADeletedIndexRowStopsBookingInsteadOfRepeatingIt(t *testing.T) {
+	f := newJoined(t)
+	for n := int64(1); n <= 2; n++ {
+		f.private(pay, fromBalance(fmt.Sprint(n), 100, ""), 200, "paid")
+		f.booked(sums{"buyers": -100 * n, "fees": n, "merchant": 99 * n})
+	}
+	_, err := f.Participant.Barrier().DB().Exec("DELETE FROM gateway_booked WHERE seq = 1")
+	must(t, err)
+	f.private(refundBalance("1"), `{"refund_no":"r","amount":10}`, 200, "paid") // This lists the payment again.
+	if _, err := f.bookOnce(t.Context()); !strings.Contains(fmt.Sprint(err), "has lost 1 rows") {
+		t.Errorf("booking returned %v", err)
+	}
+	f.private("GET /merchants/shop/balances", "", 200, `"merchant":{"CNY":198}`)
+}

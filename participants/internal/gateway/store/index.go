@@ -24,8 +24,9 @@ import (
 
 // Index derives lookup tables from documents. Every region writes them in the transaction that writes the document.
 type Index interface {
-	// Booked returns the ids of the entries that a document has booked. They never change.
-	Booked(account string, r Record) []string
+	// Booked returns the ids of the entries that a document has booked, and the number of its merchant's entries before them.
+	// They never change.
+	Booked(account string, r Record) (ids []string, before int64)
 	// Unbooked returns the entries that a document wants booked.
 	Unbooked(account string, r Record) []outbox.Item
 }
@@ -34,10 +35,12 @@ func (s *Store) openIndex(ctx context.Context, p *branch.Participant) error {
 	if s.index == nil {
 		return nil
 	}
-	s.booked = s.bulkTable("gateway_booked", "id", "account")
+	s.booked = s.bulkTable("gateway_booked", "id", "account", "merchant", "seq", "booked_ms")
 	s.verified = s.bulkTable("gateway_verified", "merchant", "batches")
 	err := s.dialect.Migrate(ctx, s.db,
-		"CREATE TABLE IF NOT EXISTS gateway_booked (id varchar(64) PRIMARY KEY, account varchar(128) NOT NULL)",
+		`CREATE TABLE IF NOT EXISTS gateway_booked (id varchar(64) PRIMARY KEY, account varchar(128) NOT NULL,
+			merchant varchar(64) NOT NULL, seq bigint NOT NULL, booked_ms bigint NOT NULL)`,
+		"CREATE INDEX IF NOT EXISTS gateway_booked_seq ON gateway_booked (merchant, seq)",
 		"CREATE TABLE IF NOT EXISTS gateway_verified (merchant varchar(64) PRIMARY KEY, batches bigint NOT NULL)")
 	if err != nil {
 		return fmt.Errorf("create the booking tables: %w", err)
@@ -85,8 +88,10 @@ func (s *Store) writeIndex(ctx context.Context, tx *sql.Tx, accounts []replicate
 	var booked [][]any
 	var unbooked []outbox.Item
 	for _, a := range accounts {
-		for _, id := range s.index.Booked(a.ID, a.State.Record) {
-			booked = append(booked, []any{id, a.ID})
+		_, _, merchant := Split(a.ID)
+		ids, before := s.index.Booked(a.ID, a.State.Record)
+		for i, id := range ids {
+			booked = append(booked, []any{id, a.ID, merchant, before + int64(i) + 1, a.State.CreatedMS})
 		}
 		unbooked = append(unbooked, s.index.Unbooked(a.ID, a.State.Record)...)
 	}
@@ -103,7 +108,8 @@ func (s *Store) checkIndex(ctx context.Context, tx *sql.Tx, accounts map[string]
 	}
 	want := map[string]string{}
 	for account, a := range accounts {
-		for _, id := range s.index.Booked(account, a.Record) {
+		ids, _ := s.index.Booked(account, a.Record)
+		for _, id := range ids {
 			want[id] = account
 		}
 	}
@@ -121,6 +127,20 @@ func (s *Store) checkIndex(ctx context.Context, tx *sql.Tx, accounts map[string]
 // Booked returns the document in this region that has booked each id. It omits the other ids.
 func (s *Store) Booked(ctx context.Context, ids []string) (map[string]string, error) {
 	return s.lookUp(ctx, barrier.Reading(s.db), ids)
+}
+
+// CheckBooked returns an error if gateway_booked lacks one of a merchant's first entries that was booked from a time on.
+func (s *Store) CheckBooked(ctx context.Context, merchant string, entries, fromMS int64) error {
+	const query = `SELECT older.seq + (SELECT count(DISTINCT seq) FROM gateway_booked WHERE merchant = ? AND seq > older.seq AND seq <= ?)
+		FROM (SELECT coalesce((SELECT seq FROM gateway_booked WHERE merchant = ? AND booked_ms < ? ORDER BY seq DESC LIMIT 1), 0) AS seq) AS older`
+	var found int64
+	if err := barrier.Reading(s.db).QueryRowContext(ctx, s.dialect.Q(query), merchant, entries, merchant, fromMS).Scan(&found); err != nil {
+		return fmt.Errorf("count the rows of gateway_booked: %w", err)
+	}
+	if found < entries {
+		return fmt.Errorf("table gateway_booked has lost %d rows; run lockstep drift verify and lockstep drift apply", entries-found)
+	}
+	return nil
 }
 
 func (s *Store) lookUp(ctx context.Context, q bulk.Querier, ids []string) (map[string]string, error) {
@@ -143,7 +163,7 @@ func (s *Store) SetVerified(ctx context.Context, batches map[string]int64) error
 
 func selectPairs[V any](ctx context.Context, q bulk.Querier, t *bulk.Table, keys []string) (map[string]V, error) {
 	found := map[string]V{}
-	query := "SELECT " + strings.Join(t.Columns, ", ") + " FROM " + t.Name + " WHERE " + t.Columns[0] + " " + bulk.Keys
+	query := "SELECT " + strings.Join(t.Columns[:2], ", ") + " FROM " + t.Name + " WHERE " + t.Columns[0] + " " + bulk.Keys
 	err := bulk.Select(ctx, q, t, query, nil, keys, func(rows *sql.Rows) error {
 		var key string
 		var value V
