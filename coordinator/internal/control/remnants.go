@@ -51,9 +51,9 @@ func (s Monitor) remnants(ctx context.Context, region string) string {
 	case listErr != nil:
 		return "The state of its other components is unknown."
 	case up == "":
-		return "The whole region seems down or cut off: its " + down + " accept no connection either."
+		return "The whole region seems down or cut off. Also unreachable there: " + down + "."
 	case down == "":
-		return "Only its coordinators seem down: its " + up + " accept connections. Try restarting them before a failover."
+		return "Only its coordinators seem down, so try restarting them before a failover. Still accepting connections: " + up + "."
 	}
 	return "Also unreachable there: " + down + ". Still accepting connections: " + up + "."
 }
