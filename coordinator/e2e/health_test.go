@@ -66,20 +66,21 @@ func TestEachStoppedComponentIsNamedInStatusConsoleMetricsAndAlerts(t *testing.T
 				c.kill()
 			}
 			return func() {
-				for _, c := range children {
-					startChild(t, c.log, c.cmd.Path, c.cmd.Args[1:]...)
+				for i, c := range children {
+					children[i] = startChild(t, c.log, c.cmd.Path, c.cmd.Args[1:]...)
 				}
 			}
 		}
 	}
+	killBroker, killWallet := kill(d.broker["east"]), kill(d.purse["east"])
 	for _, row := range []struct {
 		kind health.Kind
 		// named is in the status and the console. gauge is east's, and falls from 1 to 0.
 		named, gauge string
 		stop         func() (restart func())
 	}{
-		{health.Participant, "wallet in east is failing", `lockstep_participant_up{participant="wallet"}`, kill(d.purse["east"])},
-		{health.Kafka, "afka in east is failing", `lockstep_dependency_up{dependency="kafka"}`, kill(d.broker["east"])},
+		{health.Participant, "wallet in east is failing", `lockstep_participant_up{participant="wallet"}`, killWallet},
+		{health.Kafka, "afka in east is failing", `lockstep_dependency_up{dependency="kafka"}`, killBroker},
 		{health.Journal, "ournal in east is failing", `lockstep_dependency_up{dependency="journal"}`, func() func() { noError(t, link.Cut(netproxy.Refuse)); return link.Heal }},
 		{health.Etcd, "tcd in east is failing", `lockstep_dependency_up{dependency="etcd"}`, kill(stores.etcd.members...)},
 		{health.ArbiterMember, "member " + d.at[2] + " is failing", fmt.Sprintf(`lockstep_arbiter_member_up{member=%q}`, d.at[2]), kill(d.members[2])},
@@ -107,7 +108,7 @@ func TestEachStoppedComponentIsNamedInStatusConsoleMetricsAndAlerts(t *testing.T
 		}
 		if row.kind == health.Region {
 			b.see("Only its coordinators seem down")
-			broker, wallet := kill(d.broker["east"])(), kill(d.purse["east"])()
+			broker, wallet := killBroker(), killWallet()
 			b.see("The whole region seems down")
 			broker()
 			wallet()
