@@ -438,9 +438,10 @@ func TestBatchesThatComeAtOnceShareATransaction(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := j.put(ctx, hold, "lockstep_offset (origin, part, next_offset)", "origin, part", "next_offset = new(next_offset)", [][]any{{2, 0, 1}}); err != nil {
+		if err := j.put(ctx, hold, "lockstep_offset (origin, part, next_offset)", "origin, part", "next_offset = new(next_offset)", [][]any{{2, 0, 1}, {2, 4, 1}}); err != nil {
 			t.Fatal(err)
 		}
+		returned := make(chan struct{})
 		left, leave := context.WithCancel(ctx)
 		var all sync.WaitGroup
 		parts := make([][]engine.Row, 8)
@@ -454,6 +455,7 @@ func TestBatchesThatComeAtOnceShareATransaction(t *testing.T) {
 					b.Events, b.Poison = nil, []Poison{{Slot: 5, Reason: "\x00"}} // a text that PostgreSQL does not take
 				case 4:
 					actx = left
+					defer close(returned)
 				}
 				res, err := a.Apply(actx, b)
 				switch {
@@ -468,7 +470,7 @@ func TestBatchesThatComeAtOnceShareATransaction(t *testing.T) {
 		}
 		time.Sleep(100 * time.Millisecond) // they wait; nothing fails if they do not yet
 		leave()
-		time.Sleep(20 * time.Millisecond)
+		<-returned
 		if err := hold.Commit(); err != nil {
 			t.Fatal(err)
 		}
