@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"strconv"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 )
 
 // This file has the changes that a merchant can request for an existing payment. A repeat changes nothing.
@@ -59,8 +61,24 @@ func (p *payment) requestRefund(in refundRequest, now time.Time) error {
 		return refused("refund_exceeds_payment", "amount", "%d of the payment can still be refunded", left)
 	case len(p.Refunds) >= maxRefunds:
 		return refused("too_many_refunds", "", "a payment takes at most %d refunds", maxRefunds)
+	case p.isFull():
+		return refused("too_many_refunds", "", "the payment's record has no room for another refund")
 	default:
 		p.Refunds = append(p.Refunds, &refund{refundRequest: in, ID: p.ID + "r" + strconv.Itoa(len(p.Refunds)+1), State: processing, Created: now})
 	}
 	return nil
+}
+
+// isFull reports whether the payment takes no further request. A channel's answer that did not fit in one transaction could
+// never be recorded, so this leaves room for the open refunds to finish, and a reserve for one more and for decisions.
+func (p *payment) isFull() bool {
+	const outcomeBytes, reserveBytes = 400, 6 << 10
+	stored := func(v any) int { return len(encode(string(encode(v)))) }
+	size := stored(p)
+	for _, r := range p.Refunds {
+		if r.State == processing {
+			size += stored(p.event(typeRefunded, r.ID)) + stored(r.RefundNo) + outcomeBytes
+		}
+	}
+	return size > store.MaxBytes-reserveBytes
 }

@@ -32,6 +32,8 @@ type message struct {
 	Buyer  string           `json:"buyer,omitempty"`
 	TopUp  string           `json:"top_up,omitempty"`
 	Items  []inventory.Item `json:"items,omitempty"`
+	// ItemsOmitted means that the articles were too large for a batch. The payment has them.
+	ItemsOmitted bool `json:"items_omitted,omitempty"`
 	// Fee is in the settlement currency. It is negative if a refund returns it.
 	Fee  int64 `json:"fee,omitempty"`
 	AtMS int64 `json:"at_ms"`

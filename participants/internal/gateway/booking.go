@@ -33,8 +33,8 @@ import (
 const (
 	bookingPage   = 4000
 	bookingAtOnce = 16
-	// maxBatchBytes keeps a batch within a transaction's default payload limit, also when it is quoted.
-	maxBatchBytes = 150 << 10
+	// batchEntries is about as many short entries as fit in one transaction.
+	batchEntries = 140
 	// A round is followed by a pause for each merchant that it has booked, so that batches grow with the load.
 	pausePerMerchant                 = 300 * time.Millisecond
 	minBookingPause, maxBookingPause = time.Second, 15 * time.Second
@@ -231,12 +231,7 @@ func (s *Service) commitBatches(ctx context.Context, c *settings, l *ledger) err
 	slices.SortStableFunc(l.entries, func(a, b entry) int { return cmp.Compare(a.AtMS, b.AtMS) })
 	err = cmp.Or(err, s.checkUnbooked(ctx, l))
 	for err == nil && len(l.entries) > 0 {
-		b, posting := l.nextBatch()
-		head := s.write(bookAccount(l.id), l.account, l.head)
-		head.Add = posting
-		changes := []store.Change{head, s.write(batchAccount(l.id, l.batches), store.Account{}, b)}
-		err = s.store.Commit(ctx, append(changes, s.newDeliveries(c, m, l, b)...)...)
-		l.account.Record = *head.Write
+		err = s.store.Commit(ctx, s.nextBatch(c, m, l)...)
 	}
 	if err != nil && !errors.Is(err, store.ErrConflict) {
 		return fmt.Errorf("merchant %q: %w", l.name, err)
@@ -260,23 +255,40 @@ func (s *Service) checkUnbooked(ctx context.Context, l *ledger) error {
 	return err
 }
 
-// nextBatch takes entries off the ledger.
-func (l *ledger) nextBatch() (b batch, posting books.Counters) {
-	posting = books.Counters{}
-	for size := 0; len(l.entries) > 0 && size < maxBatchBytes; l.entries = l.entries[1:] {
-		e := l.entries[0]
-		size += len(encode(e.message))
+// nextBatch takes as many entries off the ledger as fit in one transaction, and returns its changes.
+func (s *Service) nextBatch(c *settings, m *merchant, l *ledger) []store.Change {
+	l.batches++
+	n := min(len(l.entries), batchEntries)
+	changes := s.batchChanges(c, m, l, n)
+	for size := s.store.Size(changes...); size > store.MaxBytes; size = s.store.Size(changes...) {
+		if n == 1 { // Only the articles can make one message this large.
+			l.entries[0].Items = nil
+			l.entries[0].ItemsOmitted = true
+			changes = s.batchChanges(c, m, l, n)
+			break
+		}
+		n = max(1, n*store.MaxBytes/size)
+		changes = s.batchChanges(c, m, l, n)
+	}
+	l.entries = l.entries[n:]
+	l.booked += int64(n)
+	l.account.Record = *changes[0].Write
+	return changes
+}
+
+// batchChanges writes the book, a batch of the ledger's first n entries, and its deliveries.
+func (s *Service) batchChanges(c *settings, m *merchant, l *ledger, n int) []store.Change {
+	b := batch{Before: l.booked}
+	head := s.write(bookAccount(l.id), l.account, l.head)
+	posting := books.Counters{counterBatches: 1, counterEntries: int64(n)}
+	for _, e := range l.entries[:n] {
 		b.Messages = append(b.Messages, e.message)
 		posting.Add(e.posting, 1)
 		posting[counterIncome] += e.income
 	}
-	b.Before = l.booked
-	posting[counterEntries] = int64(len(b.Messages))
-	l.booked += posting[counterEntries]
-	l.batches++
-	posting[counterBatches] = 1
 	b.Legs = posting.Legs()
-	return b, posting
+	head.Add = posting
+	return append([]store.Change{head, s.write(batchAccount(l.id, l.batches), store.Account{}, b)}, s.newDeliveries(c, m, l, b)...)
 }
 
 // addDefaultMerchant gives a merchant that has only a balance account a record without fees or keys, so that it is settled.

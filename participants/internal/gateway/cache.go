@@ -18,9 +18,6 @@ const cacheAge = time.Second
 // maxRefreshed bounds the documents that one query checks.
 const maxRefreshed = 200
 
-// maxStoredBytes keeps a document within a transaction's default payload limit.
-const maxStoredBytes = 400 << 10
-
 // editable is a document that operators replace at run time.
 type editable interface {
 	comparable
@@ -143,8 +140,8 @@ func (c *cache[T]) put(ctx context.Context, s *Service, id string, value T) (T, 
 		}
 		*value.version() = current.Version + 1
 		change := s.write(id, current, value)
-		if n := len(encode(change)); n > maxStoredBytes {
-			return invalid("", "the document takes %d bytes when it is stored; the limit is %d", n, maxStoredBytes)
+		if n := s.store.Size(change); n > store.MaxBytes {
+			return invalid("", "the document takes %d bytes when it is stored; the limit is %d", n, store.MaxBytes)
 		}
 		return s.store.Commit(ctx, change)
 	})

@@ -41,6 +41,9 @@ func (c *fakeCoordinator) call(tx client.Tx, op string) error {
 }
 
 func (c *fakeCoordinator) Execute(_ context.Context, tx client.Tx, _ client.Until) (client.State, error) {
+	if err := checkSize(tx); err != nil {
+		return client.State{}, err
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, b := range tx.Branches {

@@ -116,6 +116,9 @@ func (f *joinedFixture) replay(match func(client.Branch) bool) {
 }
 
 func (f *joinedFixture) Execute(_ context.Context, tx client.Tx, _ client.Until) (client.State, error) {
+	if err := checkSize(tx); err != nil {
+		return client.State{}, err
+	}
 	f.txMu.Lock()
 	defer f.txMu.Unlock()
 	body := string(encode(tx.Branches))

@@ -132,8 +132,8 @@ func (p *payment) resolve(act resolution, now moment) (books.Counters, error) {
 		return nil, conflict("wrong_state", "action", "a call may be running until %s; ask the channel after that", p.callsEnd(act.Number).Format(time.RFC3339))
 	case *review == "" && act.Action == actionRetry, *review != "" && act.Action == actionHold:
 		return nil, nil
-	case act.Action == actionRetry && len(p.Resolutions) >= maxResolutions:
-		return nil, conflict("wrong_state", "action", "the payment has had %d operator actions; only a decision is accepted", maxResolutions)
+	case act.Action == actionRetry && (len(p.Resolutions) >= maxResolutions || p.isFull()):
+		return nil, conflict("wrong_state", "action", "the payment has had %d operator actions; only a decision is accepted", len(p.Resolutions))
 	}
 	p.Resolutions = append(p.Resolutions, act)
 	*review = ""

@@ -151,14 +151,7 @@ func (s *Store) Commit(ctx context.Context, changes ...Change) error {
 func (s *Store) CommitWith(ctx context.Context, labels map[string]string, others []client.Branch, changes ...Change) error {
 	_, _, tag := Split(changes[0].Account)
 	tx := client.Tx{Gid: "{" + tag + "}" + s.name + "-" + rand.Text(), Labels: labels, Options: client.Options{Durability: client.Global, Timeout: 15 * time.Second}}
-	url := "lockstep://" + s.name + "/" + branchName
-	for i, c := range changes {
-		b := client.Branch{ID: strconv.Itoa(i + 1), Account: c.Account, Payload: []byte(encode(c)), Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}
-		if i > 0 && c.Write != nil { // Writers that lock in order do not abort each other.
-			b.After = []string{strconv.Itoa(i)}
-		}
-		tx.Branches = append(tx.Branches, b)
-	}
+	tx.Branches = s.branches(changes)
 	for _, b := range others {
 		b.ID = strconv.Itoa(len(tx.Branches) + 1)
 		tx.Branches = append(tx.Branches, b)
@@ -179,6 +172,29 @@ func (s *Store) CommitWith(ctx context.Context, labels map[string]string, others
 			return fmt.Errorf("%w: transaction %s has no outcome yet: %s", ErrUnavailable, tx.Gid, status.Convert(err).Message())
 		}
 	}
+}
+
+func (s *Store) branches(changes []Change) (all []client.Branch) {
+	url := "lockstep://" + s.name + "/" + branchName
+	for i, c := range changes {
+		b := client.Branch{ID: strconv.Itoa(i + 1), Account: c.Account, Payload: []byte(encode(c)), Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}
+		if i > 0 && c.Write != nil { // Writers that lock in order do not abort each other.
+			b.After = []string{strconv.Itoa(i)}
+		}
+		all = append(all, b)
+	}
+	return all
+}
+
+// MaxBytes is the coordinator's limit on a transaction of global durability.
+const MaxBytes = 48 << 10
+
+// Size returns how much of MaxBytes a commit of these changes takes.
+func (s *Store) Size(changes ...Change) (n int) {
+	for _, b := range s.branches(changes) {
+		n += len(b.ID) + len(b.Account) + len(b.Payload) + len(b.Try) + len(b.Confirm) + len(b.Cancel)
+	}
+	return n
 }
 
 // encode marshals this package's types, which contain only strings, integers and booleans.
