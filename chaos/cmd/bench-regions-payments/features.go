@@ -122,27 +122,3 @@ func (p *platform) configure(ctx context.Context, featured bool) error {
 	}
 	return nil
 }
-
-type books struct {
-	Payments map[string]int64
-	Balances map[string]map[string]int64
-	Unbooked int
-	Faults   []string
-}
-
-func (p *platform) await(ctx context.Context, done func(books) bool) error {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
-	defer cancel()
-	for regions := participantURLs(p.Deployment); len(regions) > 0; {
-		var state books
-		if err := p.http.FetchJSON(ctx, regions[0]+"/gateway/state", &state); err != nil {
-			return err
-		}
-		if done(state) {
-			regions = regions[1:]
-		} else if err := bench.Sleep(ctx, 250*time.Millisecond); err != nil {
-			return fmt.Errorf("the books do not match the answers: %+v: %w", state, err)
-		}
-	}
-	return nil
-}

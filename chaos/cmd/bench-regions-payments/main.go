@@ -98,7 +98,7 @@ func (b *benchmark) loadPhases(ctx context.Context, s *shop) error {
 			return err
 		}
 	}
-	return nil
+	return s.awaitBooked(ctx)
 }
 
 // phase runs f if the phase is selected.
