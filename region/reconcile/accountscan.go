@@ -98,6 +98,7 @@ func (s *accountScan) start() listing {
 
 // advance compares the accounts on each region's next page. changedSince is 0 for a listing of all accounts.
 func (s *accountScan) advance(ctx context.Context, at listing, changedSince int64) listing {
+	s.rep.pace(ctx)
 	pages := askSources(s, func(rep *Report, source *accountSource) (idPage, error) {
 		cursor, more := at.Cursors[source.region]
 		if !more {

@@ -177,7 +177,7 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 		next.later(d.Left)
 	}
 	w.save(ctx, rep, next)
-	rest := w.rest(begun.Add(rep.waited), used)
+	rest := w.restAfter(rep, begun, used)
 	w.tell(ctx, rep, from, to, rest)
 	return rest
 }
@@ -198,7 +198,7 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 	}
 	from, to := max(end, next.Second-w.stride.Milliseconds()), next.Second
 	rep := w.detect(ctx, from, to, secondPass)
-	if took := time.Since(begun); took > secondLook {
+	if took := time.Since(begun) - rep.pacer.slept; took > secondLook {
 		w.stride = max(w.stride/2, strideMin)
 	} else if took < secondLook/2 {
 		w.stride = max(w.stride, min(2*w.stride, strideMax))
@@ -210,7 +210,7 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 		next.later(rep.unjudged)
 		w.save(ctx, rep, next)
 	}
-	rest := w.rest(begun.Add(rep.waited), used)
+	rest := w.restAfter(rep, begun, used)
 	w.tell(ctx, rep, from, to, rest)
 	return rest
 }

@@ -32,6 +32,7 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 	seen, begin, horizon := gidSet{}, from, to
 	rep.branches = nil
 	for from < to {
+		rep.pace(ctx)
 		var page FinishedAnswer
 		if err := r.get(ctx, rep, region, fmt.Sprintf("/v1/drift/finished?from=%d&to=%d", from, to), &page); err != nil {
 			rep.skip("decisions of %s: %v", region, err)
@@ -88,6 +89,7 @@ func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, 
 	}
 	for name, endpoint := range parts {
 		for part := range slices.Chunk(by[name], inspectAtOnce) {
+			rep.pace(ctx)
 			if err := r.inspect(ctx, rep, region, name, endpoint, part); err != nil {
 				rep.skip("participant %s in %s: %v", name, region, err)
 				break

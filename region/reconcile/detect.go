@@ -134,6 +134,7 @@ type Report struct {
 
 	horizon int64 // the end of the window
 	waited  time.Duration
+	pacer   pacer
 	now     int64 // unix ms, to tell what has been on its way for long; 0: nothing has
 	// unjudged is when those finished that were not judged: they are to be looked at again.
 	unjudged Span
@@ -143,12 +144,12 @@ type Report struct {
 // Detect looks for drift among transactions that finished in [from, to) (unix ms). What is not reachable is skipped and
 // said so.
 func (r *Reconciler) Detect(ctx context.Context, from, to int64) (*Report, error) {
-	return r.detect(ctx, from, to, onDemand)
+	return r.detect(ctx, from, to, onDemand, pacer{})
 }
 
-func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass) (*Report, error) {
+func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass, paced pacer) (*Report, error) {
 	to = closed(from, to)
-	rep := &Report{horizon: to, LeftOut: r.leftOut(), Behind: !how.first()}
+	rep := &Report{horizon: to, LeftOut: r.leftOut(), Behind: !how.first(), pacer: paced}
 	if how.first() || how == againPass { // else it may have come late just now
 		rep.now = time.Now().UnixMilli()
 	}

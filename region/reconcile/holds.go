@@ -46,6 +46,7 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 	after := ""
 	found := len(rep.Findings)
 	for {
+		rep.pace(ctx)
 		raw, status, err := r.call(ctx, rep, http.MethodGet, fmt.Sprintf("%s/lockstep/holds?%s&after=%s", endpoint, which, escape(after)), nil, nil)
 		if status == http.StatusBadRequest || status == http.StatusNotFound {
 			rep.notRead("books of %s in %s: its holds cannot be asked for", name, region)

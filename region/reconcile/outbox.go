@@ -164,6 +164,7 @@ func (s *Served) mountOutbox(mux *http.ServeMux) {
 // outboxes compares each region's outbox with its topic.
 func (r *Reconciler) outboxes(ctx context.Context, rep *Report, from, to int64) {
 	for _, region := range r.Regions {
+		rep.pace(ctx)
 		var a OutboxAnswer
 		if err := r.get(ctx, rep, region, fmt.Sprintf("/v1/drift/outbox?from=%d&to=%d", from, to), &a); err != nil {
 			rep.skip("outbox of %s: %v", region, err)

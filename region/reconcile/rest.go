@@ -217,7 +217,7 @@ func (r *Reconciler) Next(ctx context.Context, a *arbiter.Arbiter, f *Finding, a
 	}
 	for done.To < f.Of.To {
 		to := min(done.To+restStep.Milliseconds(), f.Of.To)
-		rep, err := r.detect(ctx, done.To, to, secondPass)
+		rep, err := r.detect(ctx, done.To, to, secondPass, pacer{})
 		if err == nil && len(rep.Skipped) > 0 {
 			err = fmt.Errorf("not everything could be scanned: %s", rep.Skipped[0])
 		}

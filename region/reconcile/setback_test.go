@@ -65,7 +65,7 @@ func TestTheRestOfADatabaseThatWasSetBackStaysThat(t *testing.T) {
 				}
 			}
 			for at := base; at < base+100; at += 5 { // fewer than tell a database that was set back
-				rep, err := r.detect(t.Context(), at, at+5, secondPass)
+				rep, err := r.detect(t.Context(), at, at+5, secondPass, pacer{})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -138,7 +138,7 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 		next.later(rep.unjudged)
 		done = w.save(ctx, rep, next)
 	}
-	rest = w.rest(begun.Add(rep.waited), used)
+	rest = w.restAfter(rep, begun, used)
 	if !done {
 		rest = max(rest, idle)
 	}
@@ -176,7 +176,7 @@ func (w *Watch) tell(ctx context.Context, rep *Report, from, to int64, rest time
 // is looked at again: a watch that ended at the arbiter's first hiccup would be no watch.
 func (w *Watch) detect(ctx context.Context, from, to int64, how pass) *Report {
 	began := time.Now()
-	rep, err := w.Rec.detect(ctx, from, to, how)
+	rep, err := w.Rec.detect(ctx, from, to, how, w.pacer())
 	if err != nil {
 		rep.skip("%v", err)
 	}

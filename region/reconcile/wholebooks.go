@@ -90,7 +90,7 @@ func (r *Reconciler) places() (out []place) {
 func (w *Watch) begin(ctx context.Context, at place, c *bookCheck) {
 	rec, now := *w.Rec, time.Now()
 	rec.looked = newLooked(w.at.To)
-	c.rec, c.rep, c.begun, c.done = &rec, &Report{horizon: w.at.To, now: now.UnixMilli(), LeftOut: rec.leftOut(), Whole: true}, now, make(chan struct{})
+	c.rec, c.rep, c.begun, c.done = &rec, &Report{horizon: w.at.To, now: now.UnixMilli(), LeftOut: rec.leftOut(), Whole: true, pacer: w.pacer()}, now, make(chan struct{})
 	c.participant = at.participant
 	c.regions = 1
 	c.follows = false

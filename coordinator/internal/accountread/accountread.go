@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -84,8 +85,12 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 
 // route returns an empty value for each account and region to ask.
 func (s *Server) route(in *apipb.ReadRequest, owners *slot.Map) (values []*apipb.AccountValue) {
+	var distinct []slot.Owner
+	if in.GetEveryRegion() {
+		distinct = distinctOwners(owners)
+	}
 	for _, account := range in.GetAccounts() {
-		candidates := owners[:]
+		candidates := distinct
 		if !in.GetEveryRegion() {
 			candidates = owners[slot.Of(account):][:1]
 		}
@@ -106,6 +111,18 @@ func (s *Server) route(in *apipb.ReadRequest, owners *slot.Map) (values []*apipb
 		}
 	}
 	return values
+}
+
+// distinctOwners returns one owner for each combination of the fields that route reports for a whole region.
+func distinctOwners(owners *slot.Map) (distinct []slot.Owner) {
+	for _, o := range owners {
+		if !slices.ContainsFunc(distinct, func(d slot.Owner) bool {
+			return d.Region == o.Region && d.Lost == o.Lost && d.Risk.Policy == o.Risk.Policy
+		}) {
+			distinct = append(distinct, o)
+		}
+	}
+	return distinct
 }
 
 // fetch fills in values from one endpoint.

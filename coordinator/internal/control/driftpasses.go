@@ -43,3 +43,10 @@ func (l *issueList) addOverduePasses(passes []DriftPass) {
 		}
 	}
 }
+
+func (l *issueList) addScanBacklog(drift DriftStatus) {
+	if behind := millis(drift.BehindMillis); behind > time.Hour && !drift.Paused {
+		l.add(rankDrift, "drift.md", Action{Kind: ScanDrift},
+			"the drift scan is %v behind, so newer transactions have not been compared; raise drift-scan-share if that grows", behind.Round(time.Minute))
+	}
+}

@@ -32,6 +32,8 @@ const (
 type DriftStatus struct {
 	// FinishedMillis is when the last complete scan finished, in Unix milliseconds. It is 0 if none has.
 	FinishedMillis int64 `json:"finished_ms"`
+	// BehindMillis is the age that the newest compared transaction had then.
+	BehindMillis int64 `json:"behind_ms,omitempty"`
 	scannerState
 	// Open findings have an automatic repair. Quarantined ones need manual review.
 	Open        int `json:"open"`
@@ -60,6 +62,7 @@ func (s Drift) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
 		}
 		if at.At > out.FinishedMillis || out.FinishedMillis == 0 && out.Passes == nil {
 			out.FinishedMillis = at.At
+			out.BehindMillis = max(0, at.At-at.To)
 			out.Passes = driftPasses(at.Passes, time.Now())
 		}
 	}
