@@ -24,7 +24,7 @@ import (
 // probeTimeout limits the probes of one scrape or status request.
 const probeTimeout = 2 * time.Second
 
-// probeComponents checks the region's HTTP participants and the arbiter's members. It also counts blocked accounts by participant.
+// probeComponents checks the region's participants and the arbiter's members. It also counts blocked accounts by participant.
 func (s *Server) probeComponents(ctx context.Context) (components []health.Component, blocked map[string]int) {
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
@@ -32,7 +32,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 	var mu sync.Mutex
 	var probes sync.WaitGroup
 	for _, part := range s.regions.place.Registry().Table().Databases() {
-		if endpoint := part.Endpoints[s.cfg.Region]; !strings.HasPrefix(endpoint, "http://") && !strings.HasPrefix(endpoint, "https://") {
+		if !hasAddress(part.Endpoints[s.cfg.Region]) {
 			continue
 		}
 		probes.Go(func() {
@@ -54,6 +54,13 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 	}
 	slices.SortFunc(components, func(a, b health.Component) int { return cmp.Compare(a.String(), b.String()) })
 	return components, blocked
+}
+
+// hasAddress is false for a missing endpoint, and for a name that service discovery resolves.
+func hasAddress(endpoint string) bool {
+	address, _, _ := strings.Cut(endpoint, "/")
+	_, port, err := net.SplitHostPort(address)
+	return address == "http:" || address == "https:" || err == nil && port != ""
 }
 
 func (s *Server) serveComponents(w http.ResponseWriter, r *http.Request) {
