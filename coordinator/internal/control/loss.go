@@ -28,7 +28,8 @@ func (l *Loss) String() string {
 	if l.FromMillis != 0 {
 		from = "about " + time.UnixMilli(l.FromMillis).UTC().Format(time.RFC3339)
 	}
-	return fmt.Sprintf("LOST WINDOW: from %s until %s. Regional transactions in it may be missing, although their messages and payouts were sent. "+
+	return fmt.Sprintf("LOST WINDOW: from %s until %s. Regional transactions in it may be missing. "+
+		"The payment service has sent no message or payout for those, if a second region was live; other participants may have. "+
 		"Compare it with the records of your clients and payment channels. Slots: %s", from, time.UnixMilli(l.UntilMillis+999).UTC().Format(time.RFC3339), l.Slots)
 }
 
