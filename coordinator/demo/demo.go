@@ -176,6 +176,10 @@ func (d *demo) introduce() {
 		brokers = "Kafka at " + d.cfg.Kafka
 	}
 	d.act("Started regions %s on %s and %s, with a %d-member arbiter", strings.Join(d.world.names(), ", "), database, brokers, arbiterMembers)
+	d.listConsoles()
+}
+
+func (d *demo) listConsoles() {
 	for _, r := range d.world.regions {
 		d.tell("    Console of %s: http://%s/console/", r.name, r.addr.Admin)
 	}

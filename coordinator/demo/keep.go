@@ -21,6 +21,7 @@ func (d *demo) keep(ctx context.Context) error {
 	r, account := d.world.regions[len(d.world.regions)-1], d.load.buyers[3]
 	d.tell("everything stays up until Ctrl-C; the operator's file is %s. Break something, from another shell:\n\n  %s poke --db '%s' --sql \"%s\"\n",
 		d.world.context, d.cfg.Chaos, r.db, raiseBalance(account, 77_700))
+	d.listConsoles()
 	told := map[string]bool{}
 	for {
 		if err := d.lookOnce(ctx, told); err != nil && ctx.Err() == nil {

@@ -17,7 +17,7 @@ import (
 const (
 	// loadAccounts is the number of buyers, and of merchants.
 	loadAccounts     = 24
-	clientsPerRegion = 24
+	clientsPerRegion = 64
 )
 
 // purchase is an order and what its client was told.

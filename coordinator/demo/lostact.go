@@ -23,8 +23,8 @@ const (
 	// atRiskCap is what an account of the lost region may spend until its return is worked off, in fen.
 	atRiskCap = 200_000
 	// aloneFor is how long the others go on without it, once its accounts pay again.
-	aloneFor      = 6 * time.Second
-	failbackBatch = 64
+	aloneFor      = 3 * time.Second
+	failbackBatch = 256
 	// refundsInSurvivor is the number of orders that are refunded while the region is lost.
 	refundsInSurvivor = 10
 )

@@ -12,11 +12,11 @@ import (
 
 type demoCmd struct {
 	Regions  int           `help:"Number of regions." default:"2"`
-	Duration time.Duration `help:"Approximate duration. The demo needs at least 30s." default:"90s"`
+	Duration time.Duration `help:"Time over which the faults are spread. The demo ends when all are recovered." default:"35s"`
 	Keep     bool          `help:"Keep everything running until Ctrl-C, and keep the databases and logs."`
 	DB       string        `help:"An empty database for the participants: postgres://… or mysql://…. Defaults to SQLite files." name:"db"`
 	Kafka    string        `help:"A Kafka broker for all regions. Defaults to one embedded broker per region." placeholder:"HOST:PORT"`
-	Rate     int           `help:"Maximum payments per second in each region." default:"15"`
+	Rate     int           `help:"Maximum payments per second in each region." default:"45"`
 	Timeline string        `help:"File for the HTML timeline. Defaults to lockstep-demo.html in the temporary directory." placeholder:"FILE"`
 }
 
