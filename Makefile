@@ -92,6 +92,8 @@ RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
 RACE := ./coordinator/engine/... ./participants/... ./coordinator/txn/... ./coordinator/store/... ./coordinator/invoke/... ./coordinator/dtmwire/...
 # Long tests in those packages that make test runs without the race detector, which would only slow them down.
 NORACE := TestNothingIsDecidedTwiceOrLost|TestALostRegionLeavesNothingHalfCommitted|TestEachRuleBites|TestSameAsDTM|TestEveryInterleavingKeepsTheMoney|TestManyAtOnceAreAsInSequence|TestStoreOnACluster
+NORACE := $(NORACE)|TestEveryHTTPRouteWithEveryCredential|TestCheckTestsAuthentication|TestEveryAlterationIsFound|TestAHandoverSurvivesAFailureAtEachStep
+NORACE := $(NORACE)|TestScansReadLargeTablesInPages|TestACompactedAccountIsRepairedWithItsPostings|TestEveryAcceptedRefundCanFinish|TestABacklogIsBookedInSeveralBatches
 NORACE_PACKAGES = $(sort $(dir $(shell grep -rlwE 'func ($(NORACE))' $(RACE:/...=))))
 # make unit leaves out whole deployments, the chaos suite and the benchmarks.
 SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/... ./chaos/...
