@@ -13,7 +13,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-var update = flag.Bool("update", false, "write testdata/transitions.golden and docs/state-machine.md anew")
+var update = flag.Bool("update", false, "write testdata/transitions.golden and docs/reference/state-machine.md anew")
 
 // matrixState is one representative of every mode and phase that can occur.
 type matrixState struct {
@@ -224,7 +224,7 @@ func matrix() string {
 
 const (
 	goldenFile = "testdata/transitions.golden"
-	docFile    = "../../docs/state-machine.md"
+	docFile    = "../../docs/reference/state-machine.md"
 )
 
 const docHead = `# The state machine
