@@ -173,6 +173,8 @@ type Evidence struct {
 	Deposit  int64
 	// Bound are those accounts whose whole balance could not be held then, with what was answered.
 	Bound map[string]string
+	// Members has every participant of a topology. Balances and Bound repeat the first one's.
+Members []Member
 	// Owned is what was written of slots' owners, in the order in which it was.
 	Owned []Owned
 	// Stores is the last look at the etcds.

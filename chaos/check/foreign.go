@@ -2,6 +2,7 @@ package check
 
 import (
 	"net/http"
+"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
@@ -9,9 +10,9 @@ import (
 
 // balances (I1, of tables that nobody here knows): each account has what it was opened with, less what committed transactions
 // took from it, and more what they brought, once each; so the sum is what was opened.
-func (v *view) balances(r *Result) {
+func (v *view) balances(m Member, r *Result) {
 	want := map[string]int64{}
-	for id := range v.Balances {
+	for id := range m.Balances {
 		want[id] = v.Deposit
 	}
 	moved := 0
@@ -26,11 +27,11 @@ func (v *view) balances(r *Result) {
 		moved++
 	}
 	sum := int64(0)
-	for _, id := range sorted(v.Balances) {
+	for _, id := range sorted(m.Balances) {
 		r.Examined++
-		sum += v.Balances[id]
-		if v.Balances[id] != want[id] {
-			r.bad("%s has %d: with what the committed transactions moved it is %d", id, v.Balances[id], want[id])
+		sum += m.Balances[id]
+		if m.Balances[id] != want[id] {
+			r.bad("%s: account %s, field balance: %d, but the committed transactions give %d; %s", m.Name, id, m.Balances[id], want[id], strings.Join(v.lastAnswers(m.Prefix, id), "; "))
 		}
 	}
 	opened := int64(0) // each account has been held against its own: in which currency it is, its participant knows
@@ -38,17 +39,19 @@ func (v *view) balances(r *Result) {
 		opened += n
 	}
 	if sum != opened {
-		r.bad("all accounts have %d, %d was opened", sum, opened)
+		r.bad("%s: all accounts have %d, %d was opened", m.Name, sum, opened)
 	}
 	r.arm(moved, outcomesNeeded, "committed transactions")
 }
 
 // limits (I2 of somebody else's accounts): none is below zero, and what is more than an account ever has is refused.
 func limits(v *view, r *Result) {
-	for _, id := range sorted(v.Balances) {
+for _, m := range v.members() {
+	for _, id := range sorted(m.Balances) {
 		r.Examined++
-		if v.Balances[id] < 0 {
-			r.bad("%s has %d", id, v.Balances[id])
+		if m.Balances[id] < 0 {
+			r.bad("%s: %s has %d", m.Name, id, m.Balances[id])
+}
 		}
 	}
 	over := map[string]bool{}
@@ -61,19 +64,13 @@ func limits(v *view, r *Result) {
 			r.bad("%s took %d from %s and was committed: the try is to be refused with 409", op.Gid, op.Amount, op.From)
 		}
 	}
-	r.arm(v.refused(over), 1, "overdrafts refused")
-}
-
-// bound (I7 of somebody else's accounts): when nothing is under way any more, all that an account has can be held.
-func bound(v *view, r *Result) {
-	for _, id := range sorted(v.Balances) {
-		r.Examined++
-		if why, ok := v.Bound[id]; ok {
-			r.bad("%s has %d, and not all of it can be held though every transaction has ended: %s", id, v.Balances[id], why)
+	for _, c := range v.Calls { // One participant's refusal aborts the transaction, and would hide that another accepted.
+		pays := c.Branch == "pay" || strings.HasSuffix(c.Branch, "_pay")
+		if len(v.Members) > 1 && pays && over[c.Gid] && c.Op == "try" && c.Status == http.StatusOK {
+			r.bad("an overdraft must be refused with 409, but %s", describe(c))
 		}
 	}
-	cancelled := v.count(func(c *tap.Call) bool { return c.Op == "cancel" && c.Status == http.StatusOK })
-	r.arm(cancelled, 1, "cancels answered")
+	r.arm(v.refused(over), 1, "overdrafts refused")
 }
 
 // lateTries (I5 of somebody else's books, which nobody here reads): a try that comes after its cancel was answered is refused; one

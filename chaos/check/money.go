@@ -17,7 +17,9 @@ const snapshotsNeeded = 20
 // region's disks is not counted.
 func conservation(v *view, r *Result) {
 	if v.Foreign {
-		v.balances(r)
+		for _, m := range v.members() {
+v.balances(m, r)
+}
 		return
 	}
 	judged := 0

@@ -31,6 +31,7 @@ type rest struct {
 	Deposit  int64            `json:"deposit,omitempty"`
 
 	Bound map[string]string `json:"bound,omitempty"`
+Members []Member `json:"members,omitempty"`
 
 	Lacks      map[string]string `json:"lacks,omitempty"`
 	LateAnswer int               `json:"late_answer,omitempty"`
@@ -41,7 +42,7 @@ type rest struct {
 
 // Save writes the evidence into a directory, from which Load and any other program can read it.
 func (e *Evidence) Save(dir string) error {
-	raw, err := json.Marshal(rest{e.Opened, e.Windows, e.Lagged, e.Books, e.Stores, e.GivenUp, e.Owned, e.Plants, e.Repairs, e.Driven, e.Silent, e.Foreign, e.Balances, e.Deposit, e.Bound, e.Lacks, e.LateAnswer, e.Part, evidenceVersion})
+	raw, err := json.Marshal(rest{e.Opened, e.Windows, e.Lagged, e.Books, e.Stores, e.GivenUp, e.Owned, e.Plants, e.Repairs, e.Driven, e.Silent, e.Foreign, e.Balances, e.Deposit, e.Bound, e.Members, e.Lacks, e.LateAnswer, e.Part, evidenceVersion})
 	if err != nil {
 		return err
 	}
@@ -70,7 +71,7 @@ func Load(dir string) (*Evidence, error) {
 	if err := json.Unmarshal(raw, &r); err != nil {
 		return nil, err
 	}
-	e := &Evidence{Opened: r.Opened, Windows: r.Windows, Lagged: r.Lagged, Books: r.Books, Stores: r.Stores, GivenUp: r.GivenUp, Owned: r.Owned, Plants: r.Plants, Repairs: r.Repairs, Driven: r.Driven, Silent: r.Silent, Foreign: r.Foreign, Balances: r.Balances, Deposit: r.Deposit, Bound: r.Bound, Lacks: r.Lacks, LateAnswer: r.LateAnswer, Part: r.Part}
+	e := &Evidence{Opened: r.Opened, Windows: r.Windows, Lagged: r.Lagged, Books: r.Books, Stores: r.Stores, GivenUp: r.GivenUp, Owned: r.Owned, Plants: r.Plants, Repairs: r.Repairs, Driven: r.Driven, Silent: r.Silent, Foreign: r.Foreign, Balances: r.Balances, Deposit: r.Deposit, Bound: r.Bound, Members: r.Members, Lacks: r.Lacks, LateAnswer: r.LateAnswer, Part: r.Part}
 	var errs [7]error
 	e.Ops, errs[0] = history.Load[history.Op](filepath.Join(dir, "history.jsonl"))
 	e.Calls, errs[1] = history.Load[tap.Call](filepath.Join(dir, "calls.jsonl"))

@@ -35,13 +35,15 @@ type Nodes struct {
 func Region() Fault {
 	return Nodes{Title: "kill-region", Pick: func(d *proc.Deployment) []*proc.Node {
 		r := d.Regions[0]
-		return slices.Concat([]*proc.Node{r.Broker, r.Wallet}, r.Etcd, r.Coordinators)
+		return slices.Concat([]*proc.Node{r.Broker, r.Wallet}, r.Others, r.Etcd, r.Coordinators)
 	}}
 }
 
 // Participant kills the first region's wallet between its commit and its reply (P5).
 func Participant() Fault {
-	return Nodes{Title: "kill-participant-before-reply", AtReply: true, Pick: func(d *proc.Deployment) []*proc.Node { return []*proc.Node{d.Regions[0].Wallet} }}
+	return Nodes{Title: "kill-participant-before-reply", AtReply: true, Pick: func(d *proc.Deployment) []*proc.Node {
+return append([]*proc.Node{d.Regions[0].Wallet}, d.Regions[0].Others...)
+}}
 }
 
 // Broker kills the first region's broker, or pauses it (P8).

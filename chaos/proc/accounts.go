@@ -1,7 +1,6 @@
 package proc
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -63,6 +62,11 @@ func (d *Deployment) reserve(ctx context.Context) (err error) {
 
 func (d *Deployment) openEverywhere(ctx context.Context, id string) error {
 	d.Opened[d.currency[id]] += Deposit
+	for _, m := range d.others {
+		if err := d.OpenAt(ctx, m, id, Deposit); err != nil {
+			return fmt.Errorf("%s: %w", m.Name, err)
+		}
+	}
 	for _, r := range d.Regions {
 		if err := d.openAccount(ctx, r, id); err != nil || d.Participant.Shared() {
 			return err
@@ -97,18 +101,23 @@ func (d *Deployment) OpenAccounts(ctx context.Context, r *Region) error {
 }
 
 func (d *Deployment) openAccount(ctx context.Context, r *Region, id string) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, r.Tap.URL()+d.Participant.OpenPath, bytes.NewReader(fill(d.Participant.Open, id, d.currency[id], Deposit)))
-	if err != nil {
-		return err
-	}
-	req.Header.Set("Content-Type", "application/json")
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode/100 != 2 {
-		return fmt.Errorf("open %s in %s: %s", id, r.Name, resp.Status)
+	return d.postOpening(ctx, d.Participant, r.Name, r.Tap.URL(), id, Deposit)
+}
+
+// OpenAt opens an account at one participant, in every region.
+func (d *Deployment) OpenAt(ctx context.Context, m *Member, id string, balance int64) error {
+	for i, r := range d.Regions {
+		if err := d.postOpening(ctx, m.Participant, r.Name, m.URLs[i], id, balance); err != nil || m.Shared() {
+			return err
+		}
 	}
 	return nil
+}
+
+func (d *Deployment) postOpening(ctx context.Context, p *Participant, region, base, id string, balance int64) error {
+	status, answer, err := Send(ctx, http.MethodPost, base+p.OpenPath, nil, d.Payload(p.Open, id, balance, 0))
+	if err == nil && status/100 != 2 {
+		err = fmt.Errorf("open %s in %s: POST %s answered %d %.400s", id, region, p.OpenPath, status, answer)
+	}
+	return err
 }

@@ -5,15 +5,19 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 )
 
 // Balances asks each region's participant what the accounts that have their home there have, in minor units.
 func (d *Deployment) Balances(ctx context.Context) (map[string]int64, error) {
+	return d.HomeBalances(ctx, d.Members()[0])
+}
+
+// HomeBalances is Balances for any participant.
+func (d *Deployment) HomeBalances(ctx context.Context, m *Member) (map[string]int64, error) {
 	out := map[string]int64{}
-	for _, r := range d.Regions {
-		all, err := balances(ctx, r.Tap.URL()+d.Participant.Balances)
+	for i, r := range d.Regions {
+		all, err := m.BalancesIn(ctx, i)
 		if err != nil {
 			return nil, fmt.Errorf("balances in %s: %w", r.Name, err)
 		}
@@ -28,22 +32,14 @@ func (d *Deployment) Balances(ctx context.Context) (map[string]int64, error) {
 	return out, nil
 }
 
-func balances(ctx context.Context, url string) (map[string]int64, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+// BalancesIn returns every value of the balances route in one region.
+func (m *Member) BalancesIn(ctx context.Context, region int) (map[string]int64, error) {
+	status, raw, err := Send(ctx, http.MethodGet, m.URLs[region]+m.Balances, nil, nil)
 	if err != nil {
 		return nil, err
 	}
-	resp, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(resp.Body)
-	if err == nil && resp.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %.200s", resp.Status, raw)
-	}
-	if err != nil {
-		return nil, err
+	if status != http.StatusOK {
+		return nil, fmt.Errorf("GET %s answered %d %.200s", m.Balances, status, raw)
 	}
 	var nested struct{ Balances map[string]int64 }
 	if err := json.Unmarshal(raw, &nested); err == nil && len(nested.Balances) > 0 {

@@ -68,6 +68,8 @@ type Config struct {
 	Clocks bool
 	// Participant is started in place of our wallets; nil: ours.
 	Participant *Participant
+	// Others has the regions' databases for each of Participant.Others. Without it, those are not started.
+	Others [][2]Database
 	// Accounts have their home in each region; 0 means AccountsPer.
 	Accounts int
 	// Currencies has the accounts in both of Currencies, one after the other; else all are in the first.
@@ -108,6 +110,8 @@ type Region struct {
 	BrokerLink *netproxy.Link
 	// Etcd are the members of the region's etcd, where it is no coordinator's own.
 	Etcd []*Node
+	// Others are the processes of Participant.Others.
+	Others []*Node
 	// Disks are the volumes that Config asks for.
 	Disks []Disk
 	// Database and Secured are set with Config.Production. Config.Compact also sets Database.
@@ -150,6 +154,7 @@ type Deployment struct {
 	Foreign     bool
 
 	currency map[string]string // of each account
+	others []*Member
 
 	cfg   Config
 	pki   *pki
@@ -285,6 +290,9 @@ func (d *Deployment) open(ctx context.Context) error {
 	if err := d.persist(ctx, append([]string{"participant", "set", "wallet", "--context", d.Regions[0].File, "--endpoint", at}, d.Participant.registration()...)...); err != nil {
 		return err
 	}
+	if err := d.startOthers(ctx); err != nil {
+return err
+}
 	if err := d.accounts(ctx); err != nil {
 		return err
 	}

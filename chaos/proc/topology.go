@@ -1,15 +1,9 @@
 package proc
 
 import (
-	"bytes"
-	"errors"
-	"fmt"
-	"net/url"
-	"os"
-	"path/filepath"
-	"strings"
-
-	"gopkg.in/yaml.v3"
+"errors"
+"fmt"
+"strings"
 )
 
 // Participant is a program that keeps accounts and is called as a branch: ours, or a user's own, as a topology file says.
@@ -34,6 +28,12 @@ type Participant struct {
 	Replicated *AccountTable `yaml:"replicated" json:"replicated,omitempty"`
 	// Placement is declared at registration. If it is shared, both regions get the same database. Empty lets Lockstep infer it.
 	Placement string `yaml:"placement" json:"placement,omitempty"`
+	// Name identifies it in reports. It is required if there are several participants.
+	Name string `yaml:"name" json:"name,omitempty"`
+	// Branches are called besides Pay and Receive.
+	Branches []ExtraBranch `yaml:"branches" json:"branches,omitempty"`
+	// Others are the topology's further participants. Only the first participant has them.
+	Others []Participant `yaml:"-" json:"others,omitempty"`
 }
 
 // Branch is the paths of one kind of branch.
@@ -51,44 +51,13 @@ var ours = Participant{
 	OpenPath: "/accounts", Open: `{"id":"{account}","balance":{amount},"currency":"{currency}"}`, Balances: "/balances",
 }
 
-// Load reads a topology file. A key that is not known, or one that is missing, is an error that names it.
-func Load(file string) (*Participant, error) {
-	raw, err := os.ReadFile(file)
-	if err != nil {
-		return nil, err
-	}
-	var t struct {
-		Participant Participant `yaml:"participant"`
-	}
-	dec := yaml.NewDecoder(bytes.NewReader(raw))
-	dec.KnownFields(true)
-	if err := dec.Decode(&t); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	p := &t.Participant
-	dir, err := filepath.Abs(filepath.Dir(file))
-	if err != nil {
-		return nil, err
-	}
-	for i := range p.Command {
-		p.Command[i] = strings.ReplaceAll(p.Command[i], "{topology_dir}", dir)
-	}
-	if err := p.Valid(); err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	return p, nil
-}
-
-// Valid names every key that is missing or cannot be.
-func (p *Participant) Valid() error {
+func (p *Participant) validKeys() error {
 	err := errors.Join(p.validReplicated(), p.validPlacement())
 	for _, k := range []struct{ key, value string }{
 		{"ready", p.Ready}, {"pay.try", p.Pay.Try}, {"pay.confirm", p.Pay.Confirm}, {"pay.cancel", p.Pay.Cancel},
 		{"receive.try", p.Receive.Try}, {"receive.confirm", p.Receive.Confirm}, {"receive.cancel", p.Receive.Cancel}, {"open_path", p.OpenPath}, {"balances", p.Balances},
 	} {
-		if u, uerr := url.Parse(k.value); uerr != nil || !strings.HasPrefix(k.value, "/") || u.Host != "" {
-			err = errors.Join(err, fmt.Errorf("participant.%s: %q is no path", k.key, k.value))
-		}
+		err = errors.Join(err, validPath("participant."+k.key, k.value))
 	}
 	if !p.uses("{listen}") && !p.uses("{port}") {
 		err = errors.Join(err, errors.New("participant.command: a program is to be named, and told {listen} or {port}"))

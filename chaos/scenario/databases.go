@@ -134,6 +134,15 @@ func (r *running) databases(ctx context.Context, cfg *proc.Config) (drop func() 
 	}
 	one(&cfg.Wallets[0], &cfg.Barriers[0], r.wallets(), "east")
 	one(&cfg.Wallets[1], &cfg.Barriers[1], r.wallets(), "west")
+	if p := cfg.Participant; p != nil && r.s.retries == nil {
+		cfg.Others = make([][2]proc.Database, len(p.Others))
+		for i := range cfg.Others {
+			for region := range cfg.Others[i] {
+				db := &cfg.Others[i][region]
+				one(&db.Address, &db.Barrier, r.wallets(), "other")
+			}
+		}
+	}
 	if err != nil {
 		return drop, errors.Join(err, drop())
 	}

@@ -7,8 +7,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/history"
-	"github.com/lockstep-tx/lockstep/chaos/proc"
-	"github.com/lockstep-tx/lockstep/chaos/workload"
 )
 
 // journals reads both.
@@ -171,6 +169,9 @@ func (r *running) soFar(ctx context.Context) (*check.Evidence, error) {
 	}
 	var err error
 	e.Owned, err = check.ReadOwners(context.WithoutCancel(ctx), r.clusters()["arbiter"]) // also where its time is over: it has a limit of its own
+if r.d.Foreign && ctx.Err() == nil {
+err = errors.Join(err, r.readMembers(ctx, e))
+}
 	return e, err
 }
 
@@ -192,13 +193,8 @@ func (r *running) read(ctx context.Context) (*check.Evidence, error) {
 		e.Calls, e.Repairs = append(e.Calls, region.Tap.Calls()...), append(e.Repairs, region.Tap.Repairs()...)
 	}
 	if r.d.Foreign {
-		var berr error
-		e.Foreign, e.Deposit = true, proc.Deposit
-		if e.Balances, berr = r.d.Balances(ctx); berr == nil {
-			e.Bound, berr = workload.Bound(ctx, r.d, e.Balances)
-		}
-		err = errors.Join(err, berr)
-	}
+err = errors.Join(err, r.readMembers(ctx, e))
+}
 	r.driven(ctx, e)
 	var oerr, serr error
 	e.Owned, oerr = check.ReadOwners(ctx, r.clusters()["arbiter"])

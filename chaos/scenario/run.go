@@ -83,8 +83,8 @@ func (r *running) scaled(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * max(1, r.o.Slow))
 }
 
-// Run runs a scenario to its verdict. What it has left behind is in o.Dir.
-func Run(ctx context.Context, s Scenario, o Options) (res Result) {
+// runOnce makes one attempt at a scenario.
+func runOnce(ctx context.Context, s Scenario, o Options) (res Result) {
 	began := time.Now()
 	r := &running{s: s, o: o, log: history.New(), res: Result{ID: s.ID, Title: s.Title, Seed: o.Seed}}
 	defer func() {
@@ -204,7 +204,10 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		endTurn = r.o.Turn()
 	}
 	if r.s.retries != nil {
-		return nil, r.playRetries(ctx)
+if err := r.playRetries(ctx); err != nil {
+return nil, err
+}
+return nil, r.compareAfterRetries(ctx)
 	}
 	r.env = fault.Env{Deployment: r.d, Log: r.log, Server: r.own, Slow: r.o.Slow, Seed: r.o.Seed, Draws: r.draws(), Dir: r.o.Dir}
 	if err := r.s.Fault.Available(r.env); err != nil {
@@ -239,6 +242,10 @@ func (r *running) underLoad(ctx context.Context) error {
 	if o.TryLimit == 0 {
 		o.TryLimit = time.Second
 	}
+	o.Extras = r.o.Participant != nil
+	o.TryLimit <<= r.o.stretch
+	o.Timeout <<= r.o.stretch
+	o.Patience = workload.AnswerLimit << r.o.stretch
 	load, leave, err := r.load(ctx, o)
 	defer leave()
 	if err != nil {
@@ -269,7 +276,10 @@ func (r *running) underLoad(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return r.faulty(ctx, active)
+if err := r.faulty(ctx, active); err != nil || !r.o.patient() {
+return err
+}
+return r.exercise(ctx)
 }
 
 // usualLags of before are no lag that a fault has made: the journals always differ by what is on its way.
@@ -353,6 +363,9 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 			r.res.second(history.Rate(r.log.Ops(), now-1e9, now), r.host.slowdown(r.costBefore, now-1e9, now))
 		}
 		want := r.res.rateWanted()
+if r.o.patient() {
+want = r.wanted(want)
+}
 		back := whole && r.res.RateAfter >= want
 		if r.res.Back > afterMin.Seconds() && (r.o.Brief || back && r.enough()) {
 			return nil

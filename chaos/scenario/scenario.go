@@ -190,6 +190,9 @@ type Options struct {
 	System System
 	// Say tells what goes on.
 	Say func(format string, args ...any)
+
+// stretch is how often the load's timeouts are doubled.
+stretch int
 }
 
 // Result of a scenario.

@@ -5,7 +5,6 @@ import (
 	"hash/fnv"
 	"net/http"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 )
@@ -45,7 +44,7 @@ func (t *Tap) branch(w http.ResponseWriter, r *http.Request, req *request) {
 		drop(w)
 		return
 	}
-	if rules.Keep && settles && strings.HasSuffix(strings.SplitN(req.path, "?", 2)[0], "/"+c.Op) {
+	if rules.Keep && settles && r.URL.Path != settlePath {
 		t.mu.Lock()
 		if len(t.kept) < keptMax {
 			t.kept = append(t.kept, req)

@@ -7,6 +7,8 @@ package tap
 
 import (
 	"bytes"
+	"cmp"
+"errors"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -54,6 +56,9 @@ type Call struct {
 	Start        int64  `json:"start"`
 	End          int64  `json:"end"`
 	Status       int    `json:"status"` // 0: nothing was answered
+	// Participant is the name given to Tap.Add, if any. Answer is the beginning of the body, unless Status is 200.
+	Participant string `json:"participant,omitempty"`
+	Answer string `json:"answer,omitempty"`
 }
 
 // Repair is a repair that a participant was asked for.
@@ -112,11 +117,13 @@ type Tap struct {
 	// dawdled counts the answers that were kept back, by branch and op.
 	dawdled map[string]int
 	batches int
+added []*http.Server
 }
 
 // request is what is needed to send a call.
 type request struct {
 	call   Call
+to string // empty for the first participant
 	method string
 	path   string
 	header http.Header
@@ -142,7 +149,15 @@ func Open(region, address, to string, now func() int64) (*Tap, error) {
 func (t *Tap) URL() string { return "http://" + t.listener.Addr().String() }
 
 // Close ends it.
-func (t *Tap) Close() error { return t.server.Close() }
+func (t *Tap) Close() error {
+err := t.server.Close()
+t.mu.Lock()
+defer t.mu.Unlock()
+for _, server := range t.added {
+err = errors.Join(err, server.Close())
+}
+return err
+}
 
 // Set changes what is done to calls from now on.
 func (t *Tap) Set(r Rules) {
@@ -190,14 +205,16 @@ func (t *Tap) write(c Call) {
 }
 
 // ServeHTTP carries one request.
-func (t *Tap) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (t *Tap) ServeHTTP(w http.ResponseWriter, r *http.Request) { t.serve(w, r, "", "") }
+
+func (t *Tap) serve(w http.ResponseWriter, r *http.Request, participant, to string) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return // the caller has left
 	}
-	req := &request{method: r.Method, path: r.URL.RequestURI(), header: r.Header.Clone(), body: body}
+	req := &request{to: to, method: r.Method, path: r.URL.RequestURI(), header: r.Header.Clone(), body: body}
 	q := r.URL.Query()
-	req.call = Call{Region: t.Region, Kind: Plain, Gid: q.Get("gid"), Branch: q.Get("branch_id"), Op: q.Get("op")}
+	req.call = Call{Region: t.Region, Participant: participant, Kind: Plain, Gid: q.Get("gid"), Branch: q.Get("branch_id"), Op: q.Get("op")}
 	if req.call.Gid == "" || strings.HasPrefix(r.URL.Path, "/lockstep/") && r.URL.Path != settlePath {
 		t.relay(w, r, req)
 		return
@@ -285,7 +302,7 @@ func drop(w http.ResponseWriter) {
 }
 
 func (t *Tap) send(ctx context.Context, req *request) (*http.Response, []byte, error) {
-	out, err := http.NewRequestWithContext(ctx, req.method, t.to+req.path, bytes.NewReader(req.body))
+	out, err := http.NewRequestWithContext(ctx, req.method, cmp.Or(req.to, t.to)+req.path, bytes.NewReader(req.body))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -307,6 +324,9 @@ func (t *Tap) deliver(req *request, k Kind) (*http.Response, []byte, error) {
 	c.End = t.now()
 	if err == nil {
 		c.Status = resp.StatusCode
+	}
+	if c.Status != http.StatusOK {
+		c.Answer = fmt.Sprintf("%.600s", bytes.TrimSpace(raw))
 	}
 	t.write(c)
 	return resp, raw, err

@@ -2,6 +2,8 @@ package workload
 
 import (
 	"context"
+	"crypto/rand"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -10,52 +12,120 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// Bound finds the accounts whose whole balance cannot be held, with why, once nothing is under way any more: somebody has kept a hold that
-// was to go. Each is held as a client does it, and let go again. An error is of a coordinator that does not answer.
+// probeLimit bounds one call that is made after the load.
+const probeLimit = time.Minute
+
+// Bound is Unreleased for the first participant, with nothing spent.
 func Bound(ctx context.Context, d *proc.Deployment, balances map[string]int64) (map[string]string, error) {
-	s := &lane{Load: &Load{o: Options{Timeout: 20 * time.Second, TryLimit: AnswerLimit, RetryLimit: 2}, d: d, http: http.Client{Timeout: AnswerLimit}}}
-	defer s.http.CloseIdleConnections()
-	out := map[string]string{}
-	for _, account := range slices.Sorted(maps.Keys(balances)) {
-		if balances[account] <= 0 {
-			continue
-		}
-		p := Operation{Gid: fmt.Sprintf("{%s}whole", account), From: account, Amount: balances[account]}
-		said, err := s.whole(ctx, &p)
-		if err != nil {
-			return out, fmt.Errorf("hold all that %s has: %w", account, err)
-		}
-		if said != "" {
-			out[account] = said
-		}
-	}
-	return out, nil
+	return Unreleased(ctx, d, d.Members()[0], balances, nil)
 }
 
-// whole begins a transaction, makes its one try and aborts it; it gives what a try was answered that was not taken.
-func (s *lane) whole(ctx context.Context, p *Operation) (said string, err error) {
-	c, err := client.Dial(s.d.Regions[s.home(p.From)].GRPC[0])
+// Unreleased finds the accounts that still have funds on hold after every transaction has ended, with the participant's answers.
+// It holds each whole balance and releases it. spent is each account's committed debits.
+//
+// A refusal may be due to a spending limit instead. The limit is then measured on a new account, and each account must be able
+// to hold its unspent part.
+func Unreleased(ctx context.Context, d *proc.Deployment, m *proc.Member, balances, spent map[string]int64) (map[string]string, error) {
+	h := &holder{lane: lane{Load: &Load{d: d}}, member: m}
+	refused, most := map[string]string{}, int64(0)
+	for _, account := range slices.Sorted(maps.Keys(balances)) {
+		if answer := h.hold(ctx, account, balances[account]); answer != "" {
+			refused[account] = answer
+			most = max(most, balances[account]+spent[account])
+		}
+	}
+	if len(refused) == 0 || h.err != nil {
+		return refused, h.err
+	}
+	limit := h.limit(ctx, most)
+	if limit == 0 {
+		return refused, h.err
+	}
+	for account := range refused {
+		refused[account] = h.hold(ctx, account, min(balances[account], limit-spent[account]))
+	}
+	maps.DeleteFunc(refused, func(_, answer string) bool { return answer == "" })
+	return refused, h.err
+}
+
+// holder holds and releases funds. It does nothing after its first error.
+type holder struct {
+	lane
+	member *proc.Member
+	err    error
+}
+
+// limit returns the largest amount below balance that a new account can hold repeatedly, or 0 if there is no such limit.
+func (h *holder) limit(ctx context.Context, balance int64) int64 {
+	account := "control"
+	for i := 0; slot.Of(account)%2 != 0; i++ { // Its home must be the first region.
+		account = fmt.Sprint("control", i)
+	}
+	h.err = h.d.OpenAt(ctx, h.member, account, balance)
+	if h.hold(ctx, account, balance) == "" {
+		return 0
+	}
+	accepted, refused := int64(0), balance
+	for refused-accepted > 1 {
+		if amount := (accepted + refused) / 2; h.hold(ctx, account, amount) == "" {
+			accepted = amount
+		} else {
+			refused = amount
+		}
+	}
+	if h.hold(ctx, account, accepted) != "" { // Its cancels do not restore the limit.
+		return 0
+	}
+	return accepted
+}
+
+// hold makes a try and cancels it. It returns the participant's answer if the try was not accepted.
+func (h *holder) hold(ctx context.Context, account string, amount int64) (refusal string) {
+	if amount <= 0 || h.err != nil {
+		return ""
+	}
+	status, body, err := h.tryAndCancel(ctx, moneyLeg(h.d, h.member, "pay", account, amount))
 	if err != nil {
-		return "", err
+		h.err = fmt.Errorf("hold %d of %s: %w", amount, account, err)
+	}
+	if err != nil || status == http.StatusOK {
+		return ""
+	}
+	return fmt.Sprintf("a try of %d was answered %d %s", amount, status, body)
+}
+
+func (h *holder) tryAndCancel(ctx context.Context, l leg) (status int, body string, err error) {
+	c, err := client.Dial(h.d.Regions[h.home(l.account)].GRPC[0])
+	if err != nil {
+		return 0, "", err
 	}
 	defer c.Close()
-	ctx, cancel := context.WithTimeout(ctx, 4*AnswerLimit)
+	ctx, cancel := context.WithTimeout(ctx, 2*probeLimit)
 	defer cancel()
-	tx := s.tx(p)
-	tx.Branches = tx.Branches[:1]
+	tx := client.Tx{Gid: "{" + l.account + "}whole-" + rand.Text(), Branches: []client.Branch{l.branch()},
+		Options: client.Options{Timeout: 2 * probeLimit, RetryInterval: 100 * time.Millisecond}}
 	tx.Branches[0].Try = ""
 	if _, err := c.Begin(ctx, tx); err != nil {
-		return "", err
+		return 0, "", err
 	}
-	free := false
-	for n := 0; n < 3 && !free; n++ { // an answer may get lost
-		free = s.try(ctx, p, "pay", p.From)
+	untilAnswered(ctx, func() int {
+		status, body = h.answer(ctx, tx.Gid, l)
+		return status
+	})
+	_, err = c.Abort(ctx, tx.Gid, "the suite only checked that the funds are free", client.Finished)
+	if status == 0 {
+		err = errors.Join(err, errors.New("the try got no answer: "+body))
 	}
-	if !free {
-		said = "its try was not taken"
+	return status, body, err
+}
+
+// untilAnswered repeats a call, for at most probeLimit, while it gets no answer or is told to come again.
+func untilAnswered(ctx context.Context, call func() (status int)) {
+	again := []int{0, http.StatusMisdirectedRequest, http.StatusServiceUnavailable}
+	for end := time.Now().Add(probeLimit); slices.Contains(again, call()) && ctx.Err() == nil && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
 	}
-	_, err = c.Abort(ctx, p.Gid, "it was only to be seen whether all of it is free", client.Finished)
-	return said, err
 }

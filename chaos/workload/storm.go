@@ -20,7 +20,7 @@ func (l *Load) Rage(s *Storm) { l.storm.Store(s) }
 
 // asked bounds an operation; it is not broken off when the load ends, so that its answer is known.
 func (l *Load) asked() (context.Context, context.CancelFunc) {
-	limit := AnswerLimit
+	limit := max(AnswerLimit, l.o.Patience)
 	if s := l.storm.Load(); s != nil {
 		limit = max(limit, time.Duration(s.Times)*s.Patience)
 	}
@@ -37,14 +37,18 @@ func (l *Load) call(ctx context.Context, op *history.Op, ask func(context.Contex
 	return st, err
 }
 
-// tries makes a branch's try, and says whether it was taken.
+// tries makes a branch's try at every participant, and says whether all were taken.
 func (s *lane) tries(ctx context.Context, op *history.Op, p *Operation, branch, account string) bool {
-	status := 0
-	s.insist(ctx, op, func(ctx context.Context) bool {
-		status = s.answer(ctx, p, branch, account)
-		return status != 0 && status < http.StatusInternalServerError
-	})
-	return status == http.StatusOK
+	taken := true
+	for _, m := range s.d.Members() {
+		status := 0
+		s.insist(ctx, op, func(ctx context.Context) bool {
+			status, _ = s.answer(ctx, p.Gid, moneyLeg(s.d, m, branch, account, p.Amount))
+			return status != 0 && status < http.StatusInternalServerError
+		})
+		taken = taken && status == http.StatusOK
+	}
+	return taken
 }
 
 // insist asks. What got no answer is asked again at once in a storm, and again, until there is one or the bound is reached: it

@@ -12,6 +12,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+"io"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -58,6 +59,10 @@ type Options struct {
 	Global int
 	// Made is a load that was made before: it is made again, operation by operation, and nothing is drawn. nil: all is drawn.
 	Made []Operation
+// Extras adds the topology's extra branches to some transactions.
+Extras bool
+// Patience is how long a client waits, if that is longer than AnswerLimit.
+Patience time.Duration
 }
 
 // Load is running clients.
@@ -72,6 +77,7 @@ type Load struct {
 	began   int64 // on the history's clock
 
 	storm atomic.Pointer[Storm] // nil: there is none
+sequence atomic.Int64
 
 	mu   sync.Mutex
 	made []Operation
@@ -79,7 +85,7 @@ type Load struct {
 
 // Start starts the clients. Stop ends them.
 func Start(ctx context.Context, d *proc.Deployment, log *history.Log, o Options) (*Load, error) {
-	l := &Load{o: o, d: d, log: log, http: http.Client{Timeout: AnswerLimit, Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
+	l := &Load{o: o, d: d, log: log, http: http.Client{Timeout: max(AnswerLimit, o.Patience), Transport: &http.Transport{MaxIdleConnsPerHost: 64}}}
 	for i, r := range d.Regions {
 		for _, addr := range r.GRPC {
 			c, err := client.Dial(addr, client.WithDialOptions(grpc.WithConnectParams(grpc.ConnectParams{
@@ -184,6 +190,7 @@ func (s *lane) repeats(p *Operation) bool {
 	}
 	of := from[int(p.Via)%len(from)]
 	p.Gid, p.From, p.To, p.Amount, p.Global = of.Gid, of.From, of.To, of.Amount, of.Global
+p.Sequence = of.Sequence
 	if p.Kind == history.Other {
 		p.Amount++
 	}
@@ -230,6 +237,9 @@ func (s *lane) plan(k int) Operation {
 		return p
 	case kind < 50:
 		p.Kind = history.Execute
+if s.o.Extras && k%extraEvery == 0 {
+p.Sequence = s.sequence.Add(1)
+}
 	case kind < 60:
 		p.Kind, amount = history.Execute, overdraft
 	case kind < 72:
@@ -259,19 +269,9 @@ func (s *lane) tx(p *Operation) client.Tx {
 	if p.Global {
 		durability = client.Global
 	}
-	return client.Tx{Gid: p.Gid, Branches: Branches(s.d, p.From, p.To, p.Amount), Options: client.Options{
+	return client.Tx{Gid: p.Gid, Branches: s.branches(p), Options: client.Options{
 		Timeout: s.o.Timeout, RequestTimeout: s.o.TryLimit, RetryInterval: 100 * time.Millisecond, RetryLimit: s.o.RetryLimit, Durability: durability,
 	}}
-}
-
-// Branches are the two of a payment, pay and receive; amount is in minor units.
-func Branches(d *proc.Deployment, from, to string, amount int64) []client.Branch {
-	branch := func(op, account string) client.Branch {
-		const at = "lockstep://wallet"
-		p := d.Participant.Of(op)
-		return client.Branch{ID: op, Account: account, Try: at + p.Try, Confirm: at + p.Confirm, Cancel: at + p.Cancel, Payload: d.Body(account, amount)}
-	}
-	return []client.Branch{branch("pay", from), branch("receive", to)}
 }
 
 func (s *lane) client(p *Operation) *client.Client {
@@ -386,34 +386,36 @@ func (s *lane) late(p *Operation) {
 	ctx, cancel := s.asked()
 	defer cancel()
 	if st, err := s.client(p).Abort(ctx, p.Gid, "the client slept", client.Finished); err == nil && st.Ended() {
-		s.try(ctx, p, "receive", p.To) // what came of it is in the calls
+for _, m := range s.d.Members() {
+s.answer(ctx, p.Gid, moneyLeg(s.d, m, "receive", p.To, p.Amount)) // what came of it is in the calls
+}
 	}
 }
 
-// try makes a branch's try as a client does, and says whether it was taken.
-func (s *lane) try(ctx context.Context, p *Operation, branch, account string) bool {
-	return s.answer(ctx, p, branch, account) == http.StatusOK
-}
-
-// answer is what a try is answered, which has no fence; 0 is no answer.
-func (s *lane) answer(ctx context.Context, p *Operation, branch, account string) (status int) {
-	q := url.Values{"gid": {p.Gid}, "trans_type": {"tcc"}, "branch_id": {branch}, "op": {"try"}}
+// answer makes a try as a client does, without a fence. Status 0 means no answer.
+func (s *lane) answer(ctx context.Context, gid string, l leg) (status int, body string) {
+	q := url.Values{"gid": {gid}, "trans_type": {"tcc"}, "branch_id": {l.id()}, "op": {"try"}}
 	for i := range s.d.Regions {
-		r := s.d.Regions[(s.home(account)+i)%2]
-		req, err := http.NewRequestWithContext(ctx, http.MethodPost, r.Tap.URL()+s.d.Participant.Of(branch).Try+"?"+q.Encode(), bytes.NewReader(s.d.Body(account, p.Amount)))
+		base := l.member.URLs[(s.home(l.account)+i)%2]
+		req, err := http.NewRequestWithContext(ctx, http.MethodPost, base+l.paths.Try+"?"+q.Encode(), bytes.NewReader(l.payload))
 		if err != nil {
-			return 0
+			return 0, err.Error()
 		}
 		resp, err := s.http.Do(req)
 		if err != nil {
-			return 0
+			return 0, err.Error()
 		}
+		raw, err := io.ReadAll(io.LimitReader(resp.Body, 600))
 		resp.Body.Close()
-		if status = resp.StatusCode; status != http.StatusPreconditionFailed && status != http.StatusMisdirectedRequest {
-			return status
+		if err != nil {
+			return 0, err.Error()
+		}
+		status, body = resp.StatusCode, string(bytes.TrimSpace(raw))
+		if status != http.StatusPreconditionFailed && status != http.StatusMisdirectedRequest {
+			break
 		}
 	}
-	return status
+	return status, body
 }
 
 func (s *lane) home(account string) int {

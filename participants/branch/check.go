@@ -15,6 +15,11 @@ type pagedBooks interface {
 	Summarize(ctx context.Context, ids []string, shallow bool) (any, error)
 }
 
+// rehearser can run a branch's functions without storing the result.
+type rehearser interface {
+	Rehearse(ctx context.Context, k barrier.BranchKey) (any, error)
+}
+
 func (p *Participant) mountCheck(mux *http.ServeMux) {
 	mux.HandleFunc("GET /lockstep/check", func(w http.ResponseWriter, r *http.Request) {
 		out, err := p.checkWhole(r)
@@ -50,9 +55,14 @@ func checkPage(w http.ResponseWriter, r *http.Request, books pagedBooks) (any, e
 		Shallow      bool     `json:"shallow"`
 		Cursor       string   `json:"cursor"`
 		ChangedSince int64    `json:"changed_since"`
+
+		Rehearse *barrier.BranchKey `json:"rehearse"`
 	}
 	if err := readJSON(w, r, &in); err != nil {
 		return nil, err
+	}
+	if books, ok := books.(rehearser); ok && in.Rehearse != nil {
+		return books.Rehearse(r.Context(), *in.Rehearse)
 	}
 	if in.Accounts != nil {
 		return books.Summarize(r.Context(), in.Accounts, in.Shallow)

@@ -16,15 +16,6 @@ const (
 	inParallel           = 8
 )
 
-// probe makes the first try, and cleans up after it.
-func (r *run) probe() error {
-	g := r.gid()
-	if a := r.do(g, try); a.status != http.StatusOK {
-		return fmt.Errorf("the first try is answered %s: nothing can be checked", a)
-	}
-	return r.want(g, cancel, http.StatusOK)
-}
-
 // want makes a call and compares its answer.
 func (r *run) want(gid, op string, status int) error {
 	if a := r.do(gid, op); a.status != status {
@@ -230,7 +221,7 @@ func (r *run) once() (map[string]int64, error) {
 		return errors.Join(r.want(g, try, http.StatusOK), r.want(g, confirm, http.StatusOK))
 	})
 	if err == nil && len(d) == 0 {
-		err = errors.New("a try and its confirm move no balance that the state URL shows: nothing can be concluded")
+		err = errMovesNothing
 	}
 	return d, err
 }
@@ -252,10 +243,11 @@ func (r *run) conserved() error {
 	for _, s := range []struct{ gid, op string }{{g, try}, {g, confirm}, {h, try}, {h, cancel}} {
 		at(s.op, func() error { return r.want(s.gid, s.op, http.StatusOK) })
 	}
-	if _, err := r.once(); err != nil {
-		errs = append(errs, err)
+	if err := errors.Join(errs...); err != nil {
+		return err
 	}
-	return errors.Join(errs...)
+	_, err := r.once()
+	return err
 }
 
 func (r *run) cancelRestores() error { return r.movesNothing(r.repeatedCancel) }

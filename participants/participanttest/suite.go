@@ -136,9 +136,14 @@ func Check(ctx context.Context, target Target) (*Report, error) {
 		}
 		defer restore()
 	}
-	if err := r.probe(); err != nil {
+	first := r.gid()
+	if err := r.probe(first); errors.Is(err, errBrokenCancel) {
+		r.report.Findings = []Finding{{Check: "a cancel undoes its try", Verdict: Fail, Why: err.Error()}}
+		return &r.report, nil
+	} else if err != nil {
 		return nil, err
 	}
+	finishPurityCheck := r.beginPurityCheck(first)
 	for _, c := range []struct {
 		check string
 		needs need
@@ -187,7 +192,7 @@ func Check(ctx context.Context, target Target) (*Report, error) {
 		f := Finding{Check: c.check, Verdict: Pass}
 		if why := r.lacks(c.needs); why != "" {
 			f.Verdict, f.Why = NotChecked, why
-		} else if err := c.run(r); errors.Is(err, errMayBeCredit) {
+		} else if err := c.run(r); errors.Is(err, errMayBeCredit) || errors.Is(err, errMovesNothing) {
 			f.Verdict, f.Why = NotChecked, err.Error()
 		} else if err != nil {
 			f.Verdict, f.Why = Fail, err.Error()
@@ -197,6 +202,7 @@ func Check(ctx context.Context, target Target) (*Report, error) {
 			return &r.report, ctx.Err()
 		}
 	}
+	finishPurityCheck()
 	return &r.report, r.checkAuthentication()
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/statediff"
 )
 
 // try serves a try, and a hold that is recreated after a failover.
@@ -124,7 +125,7 @@ func (a *account) checkBranch(call *barrier.Call, e entry) error {
 		undone, err = h.run(nil, a.Current, e.Payload, barrier.OpTry, barrier.OpCancel)
 	}
 	if err == nil && undone != a.Current {
-		err = fmt.Errorf("branch %q: Cancel does not undo Try", e.Handler)
+		err = fmt.Errorf("branch %q: Cancel does not undo Try: account %q, %s", e.Handler, a.id, statediff.Describe(a.Current, "before Try", undone, "after Cancel"))
 	}
 	return err
 }

@@ -68,36 +68,37 @@ func (j *ciJob) history() bool {
 	return j.Variables["GIT_DEPTH"] == "0"
 }
 
-// ciJobs reads the jobs out of docs/ci.md.
+// ciJobs reads the jobs out of deploy/example.
 func ciJobs(t *testing.T) map[string]*ciJob {
 	t.Helper()
-	raw, err := os.ReadFile(filepath.Join(root, "docs", "ci.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
 	all := map[string]*ciJob{}
-	for i, block := range regexp.MustCompile("(?ms)^```yaml\n(.*?)^```").FindAllSubmatch(raw, -1) {
-		if host := regexp.MustCompile(`\b[a-z0-9-]+\.(io|com|org|net|dev)\b`).Find(block[1]); host != nil {
-			t.Errorf("block %d names the host %s", i, host)
+	for system := range jobFiles {
+		file := filepath.Join(root, "deploy", "example", "chaos-"+system+".yml")
+		if host := regexp.MustCompile(`\b[a-z0-9-]+\.(io|com|org|net|dev)\b`).FindString(readText(t, file)); host != "" {
+			t.Errorf("%s names the host %s", file, host)
 		}
-		var github struct{ Jobs map[string]*ciJob }
-		if err := yaml.Unmarshal(block[1], &github); err != nil {
-			t.Fatalf("block %d: %v", i, err)
-		}
-		jobs := github.Jobs
-		if jobs == nil {
-			if err := yaml.Unmarshal(block[1], &jobs); err != nil {
-				t.Fatalf("block %d: %v", i, err)
-			}
-		}
-		for name, j := range jobs {
-			all[[]string{"github", "gitlab"}[min(i, 1)]+" "+name] = j
+		for name, j := range jobsIn(t, file) {
+			all[system+" "+name] = j
 		}
 	}
 	return all
 }
 
-// TestTheJobsInThePagesRun runs every command of the jobs in docs/ci.md: make says what it would do, and the suite has a
+func jobsIn(t *testing.T, file string) map[string]*ciJob {
+	t.Helper()
+	raw := []byte(readText(t, file))
+	var workflow struct{ Jobs map[string]*ciJob }
+	err := yaml.Unmarshal(raw, &workflow)
+	if err == nil && workflow.Jobs == nil { // GitLab's jobs are at the top level.
+		err = yaml.Unmarshal(raw, &workflow.Jobs)
+	}
+	if err != nil {
+		t.Fatalf("%s: %v", file, err)
+	}
+	return workflow.Jobs
+}
+
+// TestTheJobsInThePagesRun runs every command of the jobs in deploy/example: make says what it would do, and the suite has a
 // budget that is used up at once. What the suite leaves is what the job keeps.
 func TestTheJobsInThePagesRun(t *testing.T) {
 	jobs := ciJobs(t)

@@ -40,7 +40,7 @@ type runCmd struct {
 	MySQL     string         `help:"MySQL or MariaDB server for wallets. Scenarios that need it are skipped without it." name:"mysql" env:"LOCKSTEP_TEST_MYSQL_URL" placeholder:"mysql://…"`
 	Devctl    string         `help:"Path of devctl, which starts private database servers. Scenarios that kill one or change its clock are skipped without it." env:"LOCKSTEP_TEST_DEVCTL" placeholder:"FILE"`
 	Previous  string         `help:"Directory of the previous lockstep release. Mixed-version scenarios are skipped without it." env:"LOCKSTEP_TEST_PREVIOUS" type:"path" placeholder:"DIR"`
-	Topology  string         `help:"YAML file that describes your own participant, which replaces the reference wallets. See docs/chaos.md." type:"existingfile" placeholder:"FILE"`
+	Topology  string         `help:"YAML file that describes your own participant, which replaces the reference wallets. See docs/reference/topology-file.md." type:"existingfile" placeholder:"FILE"`
 	Lanes     int            `help:"Number of concurrent clients." default:"24"`
 	Quiet     time.Duration  `help:"How long to wait for open transactions to finish after the load. Scaled to this machine's speed." default:"30s"`
 	Brief     bool           `help:"End each load soon after the fault heals. This finds violations, but does not exercise every checker."`
@@ -245,7 +245,7 @@ func (listCmd) Run(out io.Writer) error {
 	}
 	fmt.Fprintf(out, "%-14s drift of each class, seeded and measured: %s\n", sweepID, strings.Join(sweep.IDs(), " "))
 	fmt.Fprintf(out, "--profile production: %s %s\n", strings.Join(productionIDs(), " "), sweepID)
-	_, err := fmt.Fprintf(out, "checkers: %s %s\n", strings.Join(check.IDs(), " "), check.RetriesID)
+	_, err := fmt.Fprintf(out, "checkers: %s %s %s\n", strings.Join(check.IDs(), " "), check.RetriesID, check.RegionsID)
 	return err
 }
 

@@ -53,7 +53,7 @@ func ownParticipant(t *testing.T, bin, text string, args ...string) (int, *repor
 	code, r := suite(t, append([]string{"--bin", bin, "--topology", file, "--scenario", "P1"}, args...)...)
 	for i := range r.Scenarios[0].Checks {
 		c := &r.Scenarios[0].Checks[i]
-		if ours := slices.Contains([]string{"I6", "I13"}, c.ID); ours != (c.Verdict() == check.Skipped) {
+		if ours := slices.Contains([]string{"I6", "I13"}, c.ID) || c.ID == check.RegionsID && text != walletFile; ours != (c.Verdict() == check.Skipped) {
 			t.Errorf("%s is %s: %s", c.ID, c.Verdict(), c.Arming)
 		}
 	}

@@ -1,0 +1,95 @@
+package check
+
+import (
+	"context"
+	"database/sql"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+)
+
+// State is an account in one region.
+type State struct {
+	// Fields are its values by name.
+	Fields map[string]string `json:"fields"`
+	// Postings identifies the postings and holds that Fields include. It is empty if they are unknown.
+	Postings string `json:"postings,omitempty"`
+}
+
+// States are accounts by id.
+type States map[string]State
+
+// Set stores one field of an account.
+func (s States) Set(account, field, value string) {
+	if s[account].Fields == nil {
+		s[account] = State{Fields: map[string]string{}}
+	}
+	s[account].Fields[field] = value
+}
+
+// flatten stores a JSON text, with one field for each member of its objects.
+func (s State) flatten(path string, text []byte) {
+	var members map[string]json.RawMessage
+	if json.Unmarshal(text, &members) != nil || len(members) == 0 {
+		s.Fields[strings.TrimPrefix(path, "state.")] = string(text)
+		return
+	}
+	for name, value := range members {
+		s.flatten(path+"."+name, value)
+	}
+}
+
+// ReadStates reads the records of a participant built on replicated accounts. They have exactly the replicated fields, whereas its
+// own table may also have local columns, such as the time of the last write.
+// The given columns are read from the same snapshot, as the fields TABLE.NAME.
+func ReadStates(ctx context.Context, address string, columns ...Column) (States, error) {
+	states := States{}
+	err := reading(ctx, address, func(tx *sql.Tx, _ string) error {
+		records, err := Column{"lockstep_account", "id", "record"}.read(tx)
+		if err != nil {
+			return err
+		}
+		for _, row := range records {
+			if states[row.id], err = parseRecord(row.value); err != nil {
+				return fmt.Errorf("read the record of %s: %w", row.id, err)
+			}
+		}
+		for _, c := range columns {
+			rows, err := c.read(tx)
+			if err != nil {
+				return err
+			}
+			for _, row := range rows {
+				states.Set(row.id, c.Table+"."+c.Name, row.value)
+			}
+		}
+		return nil
+	})
+	return states, err
+}
+
+// Column names a column of a table of accounts, and that table's key. All must be plain SQL identifiers.
+type Column struct{ Table, ID, Name string }
+
+type cell struct{ id, value string }
+
+func (c Column) read(tx *sql.Tx) ([]cell, error) {
+	return all(tx, "SELECT "+c.ID+", "+c.Name+" FROM "+c.Table, func(r *sql.Rows, row *cell) error { return r.Scan(&row.id, &row.value) })
+}
+
+// parseRecord reads JSON, or the compact form: "2 POSTED PENDING ..." and three lines of states, of which the last is current.
+func parseRecord(text string) (State, error) {
+	var record struct{ Posted, Pending, Current string }
+	if lines := strings.Split(text, "\n"); len(lines) == 4 {
+		record.Current = lines[3]
+		if _, err := fmt.Sscanf(lines[0], "2 %s %s", &record.Posted, &record.Pending); err != nil {
+			return State{}, err
+		}
+	} else if err := json.Unmarshal([]byte(text), &record); err != nil || record.Current == "" {
+		return State{}, errors.Join(errors.New("its format is unknown"), err)
+	}
+	state := State{Fields: map[string]string{}, Postings: record.Posted + "/" + record.Pending}
+	state.flatten("state", []byte(record.Current))
+	return state, nil
+}

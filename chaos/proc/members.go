@@ -1,0 +1,111 @@
+package proc
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
+)
+
+// Database is a participant's database and the schema of its barrier. An empty address means a new SQLite file.
+type Database struct{ Address, Barrier string }
+
+// Member is a running participant. Its arrays are indexed like Deployment.Regions.
+type Member struct {
+	*Participant
+	// Registered is its name in Lockstep. Prefix begins the ids of its branches, and is empty for the first participant.
+	Registered, Prefix string
+	// URLs reach it through each region's tap.
+	URLs      [2]string
+	Databases [2]Database
+}
+
+// Members returns the running participants, beginning with Deployment.Participant.
+func (d *Deployment) Members() []*Member {
+	first := &Member{Participant: d.Participant, Registered: Wallet}
+	for i, r := range d.Regions {
+		if r != nil && r.Tap != nil {
+			first.URLs[i] = r.Tap.URL()
+			first.Databases[i] = Database{r.DB, r.Barrier}
+		}
+	}
+	return append([]*Member{first}, d.others...)
+}
+
+// Payload fills in a payload's template.
+func (d *Deployment) Payload(template, account string, amount, sequence int64) []byte {
+	template = strings.ReplaceAll(template, "{sequence}", strconv.FormatInt(sequence, 10))
+	return fill(template, account, cmp.Or(d.currency[account], Currencies[0]), amount)
+}
+
+// startOthers starts and registers the further participants that Config.Others has databases for.
+func (d *Deployment) startOthers(ctx context.Context) error {
+	for n, databases := range d.cfg.Others {
+		p := &d.Participant.Others[n]
+		m := &Member{Participant: p, Registered: "other-" + p.Name, Prefix: p.Name + "_", Databases: databases}
+		for i, r := range d.Regions {
+			if err := d.startMember(ctx, m, i); err != nil {
+				return fmt.Errorf("start %s in %s: %w", p.Name, r.Name, err)
+			}
+		}
+		args := []string{"participant", "set", m.Registered, "--context", d.Regions[0].File, "--endpoint", "east=" + m.URLs[0] + ",west=" + m.URLs[1]}
+		if err := d.persist(ctx, append(args, p.registration()...)...); err != nil {
+			return err
+		}
+		d.others = append(d.others, m)
+	}
+	return nil
+}
+
+func (d *Deployment) startMember(ctx context.Context, m *Member, region int) error {
+	r, db := d.Regions[region], &m.Databases[region]
+	name := m.Registered + "-" + r.Name
+	dir := filepath.Join(d.cfg.Dir, name)
+	if m.Shared() {
+		*db = m.Databases[0]
+	}
+	db.Address = cmp.Or(db.Address, "sqlite:"+dir+".db")
+	addrs, err := proc.FreeAddrs(1)
+	if err := errors.Join(err, os.MkdirAll(dir, 0o700)); err != nil {
+		return err
+	}
+	args, err := m.command(addrs[0], &Region{DB: db.Address, Barrier: db.Barrier}, dir)
+	if err != nil {
+		return err
+	}
+	node, err := d.node(ctx, name, addrs[0], "http://"+addrs[0]+m.Ready, args[0], args[1:]...)
+	if err != nil {
+		return err
+	}
+	r.Others = append(r.Others, node)
+	m.URLs[region], err = r.Tap.Add(m.Name, "http://"+addrs[0])
+	return err
+}
+
+// Replication reports whether Lockstep keeps replicas of the accounts, and whether Databases have the replicated SDK's records.
+func (m *Member) Replication(ctx context.Context) (replicas, records bool, err error) {
+	if m.Replicated != nil {
+		return true, true, nil
+	}
+	if m.Shared() || m.Placement == "pinned" {
+		return false, false, nil
+	}
+	status, body, err := Send(ctx, http.MethodGet, m.URLs[0]+"/lockstep/probe", nil, nil)
+	if err != nil {
+		return false, false, err
+	}
+	if status >= http.StatusInternalServerError {
+		return false, false, fmt.Errorf("/lockstep/probe answered %d %.200s", status, body)
+	}
+	var probe struct{ Apply, History bool }
+	served := status == http.StatusOK && json.Unmarshal(body, &probe) == nil // The probe is optional.
+	return m.Placement == "replicated" || served && probe.Apply, served && probe.History && m.uses("{db}"), nil
+}

@@ -1,0 +1,132 @@
+package proc
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"gopkg.in/yaml.v3"
+)
+
+// ExtraBranch is a branch that moves no money, such as a setting. The load adds it to some transactions.
+type ExtraBranch struct {
+	Name   string `yaml:"name" json:"name"`
+	Branch `yaml:",inline"`
+	// Payload may use {sequence}, which rises with each use, besides the placeholders of Participant.Payload.
+	Payload string `yaml:"payload" json:"payload"`
+}
+
+type topologyFile struct {
+	Participant  *Participant  `yaml:"participant"`
+	Participants []Participant `yaml:"participants"`
+}
+
+// Load reads a topology file and returns its first participant. The error names every unknown or missing key.
+func Load(file string) (*Participant, error) {
+	raw, err := os.ReadFile(file)
+	if err != nil {
+		return nil, err
+	}
+	dir, err := filepath.Abs(filepath.Dir(file))
+	if err != nil {
+		return nil, err
+	}
+	p, err := ParseTopology(raw, dir)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	return p, nil
+}
+
+// ParseTopology is Load for the text of a file in dir.
+func ParseTopology(text []byte, dir string) (*Participant, error) {
+	var t topologyFile
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	decoder.KnownFields(true)
+	if err := decoder.Decode(&t); err != nil && !errors.Is(err, io.EOF) {
+		return nil, err
+	}
+	var more any
+	if err := decoder.Decode(&more); more != nil || err != nil && !errors.Is(err, io.EOF) {
+		return nil, errors.Join(errors.New("text follows the first YAML document; list several participants under participants"), err)
+	}
+	if (t.Participant == nil) == (len(t.Participants) == 0) {
+		return nil, errors.New("exactly one of participant and participants is required")
+	}
+	first := t.Participant
+	if first == nil {
+		first = &t.Participants[0]
+		first.Others = t.Participants[1:]
+	}
+	for _, p := range first.all() {
+		for i, arg := range p.Command {
+			p.Command[i] = strings.ReplaceAll(arg, "{topology_dir}", dir)
+		}
+	}
+	return first, first.Valid()
+}
+
+func (p *Participant) all() []*Participant {
+	all := []*Participant{p}
+	for i := range p.Others {
+		all = append(all, &p.Others[i])
+	}
+	return all
+}
+
+// plainName is safe in file names, URLs and branch ids.
+var plainName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,23}$`)
+
+func claimName(key, name string, taken map[string]bool) error {
+	if !plainName.MatchString(name) {
+		return fmt.Errorf("%s: %q must be a lowercase letter and up to 23 lowercase letters, digits or hyphens", key, name)
+	}
+	if taken[name] {
+		return fmt.Errorf("%s: %q is already in use", key, name)
+	}
+	taken[name] = true
+	return nil
+}
+
+// Valid names every key that is missing or invalid, in p and in p.Others.
+func (p *Participant) Valid() error {
+	var errs []error
+	names := map[string]bool{}
+	for i, one := range p.all() {
+		err := errors.Join(one.validKeys(), one.validBranches())
+		if one.Name != "" || len(p.Others) > 0 {
+			err = errors.Join(err, claimName("participant.name", one.Name, names))
+		}
+		if err != nil && len(p.Others) > 0 {
+			err = fmt.Errorf("entry %d of participants: %w", i+1, err)
+		}
+		errs = append(errs, err)
+	}
+	return errors.Join(errs...)
+}
+
+func (p *Participant) validBranches() error {
+	var errs []error
+	names := map[string]bool{"pay": true, "receive": true}
+	for i, b := range p.Branches {
+		key := fmt.Sprintf("participant.branches[%d].", i)
+		errs = append(errs, claimName(key+"name", b.Name, names), validPath(key+"try", b.Try), validPath(key+"confirm", b.Confirm), validPath(key+"cancel", b.Cancel))
+		if !strings.Contains(b.Payload, "{account}") {
+			errs = append(errs, fmt.Errorf("%spayload: {account} is required", key))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func validPath(key, path string) error {
+	if u, err := url.Parse(path); err != nil || !strings.HasPrefix(path, "/") || u.Host != "" {
+		return fmt.Errorf("%s: %q is not a path", key, path)
+	}
+	return nil
+}

@@ -1,0 +1,176 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/chaos/workload"
+)
+
+// inspection reads the final state of one participant of a topology.
+type inspection struct {
+	*running
+	member *proc.Member
+	// replicas and records are the results of Member.Replication.
+	replicas, records bool
+	found             check.Member
+}
+
+// readMembers inspects every participant of a topology, and adds the results to e.
+func (r *running) readMembers(ctx context.Context, e *check.Evidence) error {
+	e.Foreign = true
+	e.Deposit = proc.Deposit
+	var errs []error
+	for _, m := range r.d.Members() {
+		in := inspection{running: r, member: m, found: check.Member{Name: cmp.Or(m.Name, "participant"), Prefix: m.Prefix}}
+		if err := in.run(ctx, e); err != nil {
+			errs = append(errs, fmt.Errorf("inspect %s: %w", in.found.Name, err))
+		}
+		e.Members = append(e.Members, in.found)
+	}
+	e.Balances = e.Members[0].Balances
+	e.Bound = e.Members[0].Bound
+	return errors.Join(errs...)
+}
+
+// compareAfterRetries adds I16 to a scenario that has its own load and checker.
+func (r *running) compareAfterRetries(ctx context.Context) error {
+	if !r.d.Foreign {
+		return nil
+	}
+	e := &check.Evidence{}
+	err := r.readMembers(ctx, e)
+	e.Part = err != nil
+	r.res.Checks = append(r.res.Checks, check.Regions(e))
+	return err
+}
+
+func (in *inspection) run(ctx context.Context, e *check.Evidence) (err error) {
+	if in.replicas, in.records, err = in.member.Replication(ctx); err != nil {
+		return err
+	}
+	in.found.Pinned = !in.replicas && !in.member.Shared()
+	if !in.found.Pinned {
+		in.found.Regions, err = in.converged(ctx, e.Part)
+	}
+	if err != nil || e.Part {
+		return err
+	}
+	if in.s.retries == nil {
+		for _, b := range in.member.Branches {
+			in.found.Extras = append(in.found.Extras, b.Name)
+		}
+		if err := in.funds(ctx, check.Spent(e)); err != nil {
+			return err
+		}
+	}
+	// An open transaction or an incomplete cancel would change one region only, and be taken for the effect of reordering.
+	if !in.replicas || !in.found.Regions.Equal() || !in.found.Cancelled.Equal() {
+		return nil
+	}
+	if in.found.Applied, err = workload.Reorder(ctx, in.d, in.member); err != nil {
+		return err
+	}
+	in.found.Reordered, err = in.converged(ctx, false)
+	return err
+}
+
+// funds reads the balances, and looks for funds that are still on hold.
+func (in *inspection) funds(ctx context.Context, spent map[string]int64) (err error) {
+	if in.found.Balances, err = in.d.HomeBalances(ctx, in.member); err != nil {
+		return err
+	}
+	if table := in.member.Replicated; table != nil {
+		in.found.Held = table.Table + "." + table.Held
+		return nil
+	}
+	if !in.found.Regions.Equal() { // A handover may have blocked the accounts, which says nothing about holds.
+		return nil
+	}
+	before, err := in.homes(ctx)
+	if err != nil {
+		return err
+	}
+	if in.found.Bound, err = workload.Unreleased(ctx, in.d, in.member, in.found.Balances, spent); err != nil {
+		return err
+	}
+	after, err := in.homes(ctx)
+	in.found.Cancelled = check.Comparison{before, after}
+	return err
+}
+
+// converged reads both regions until replication has caught up or has stopped making progress. With once, it does not wait.
+func (in *inspection) converged(ctx context.Context, once bool) (check.Comparison, error) {
+	patience := in.scaled(cmp.Or(in.o.Quiet, quietLimit))
+	var last check.Comparison
+	for began, changed := time.Now(), time.Now(); ; {
+		now, err := in.regions(ctx)
+		if err != nil || once || now.Final() {
+			return now, err
+		}
+		if !reflect.DeepEqual(now, last) {
+			last = now
+			changed = time.Now()
+		}
+		if time.Since(changed) > patience || time.Since(began) > slowRunnerLimit {
+			return now, nil
+		}
+		if !sleep(ctx, 200*time.Millisecond) {
+			return now, ctx.Err()
+		}
+	}
+}
+
+func (in *inspection) homes(ctx context.Context) (check.States, error) {
+	both, err := in.regions(ctx)
+	homes := check.States{}
+	for i, region := range in.d.Regions {
+		for _, id := range region.Accounts {
+			homes[id] = both[i][id]
+		}
+	}
+	return homes, err
+}
+
+func (in *inspection) regions(ctx context.Context) (both check.Comparison, err error) {
+	read := in.fromAPI
+	if in.records {
+		read = in.fromDatabase
+	}
+	for i, region := range in.d.Regions {
+		if both[i], err = read(ctx, i); err != nil {
+			return check.Comparison{}, fmt.Errorf("read the accounts in %s: %w", region.Name, err)
+		}
+	}
+	return both, nil
+}
+
+func (in *inspection) fromDatabase(ctx context.Context, region int) (check.States, error) {
+	address, t := in.member.Databases[region].Address, in.member.Replicated
+	if t == nil {
+		return check.ReadStates(ctx, address)
+	}
+	return check.ReadStates(ctx, address, check.Column{Table: t.Table, ID: t.ID, Name: t.Available}, check.Column{Table: t.Table, ID: t.ID, Name: t.Held})
+}
+
+// fromAPI reads the balances route. Its key ACCOUNT is the field "balance", and ACCOUNT:NAME is the field NAME.
+func (in *inspection) fromAPI(ctx context.Context, region int) (check.States, error) {
+	values, err := in.member.BalancesIn(ctx, region)
+	accounts := slices.Concat(in.d.Regions[0].Accounts, in.d.Regions[1].Accounts)
+	states := check.States{}
+	for key, value := range values {
+		if id, field, _ := strings.Cut(key, ":"); slices.Contains(accounts, id) {
+			states.Set(id, cmp.Or(field, "balance"), strconv.FormatInt(value, 10))
+		}
+	}
+	return states, err
+}
