@@ -174,7 +174,7 @@ type Evidence struct {
 	// Bound are those accounts whose whole balance could not be held then, with what was answered.
 	Bound map[string]string
 	// Members has every participant of a topology. Balances and Bound repeat the first one's.
-Members []Member
+	Members []Participant
 	// Owned is what was written of slots' owners, in the order in which it was.
 	Owned []Owned
 	// Stores is the last look at the etcds.

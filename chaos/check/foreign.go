@@ -2,15 +2,14 @@ package check
 
 import (
 	"net/http"
-"strings"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
-	"github.com/lockstep-tx/lockstep/chaos/tap"
 )
 
 // balances (I1, of tables that nobody here knows): each account has what it was opened with, less what committed transactions
 // took from it, and more what they brought, once each; so the sum is what was opened.
-func (v *view) balances(m Member, r *Result) {
+func (v *view) balances(m Participant, r *Result) {
 	want := map[string]int64{}
 	for id := range m.Balances {
 		want[id] = v.Deposit
@@ -46,12 +45,12 @@ func (v *view) balances(m Member, r *Result) {
 
 // limits (I2 of somebody else's accounts): none is below zero, and what is more than an account ever has is refused.
 func limits(v *view, r *Result) {
-for _, m := range v.members() {
-	for _, id := range sorted(m.Balances) {
-		r.Examined++
-		if m.Balances[id] < 0 {
-			r.bad("%s: %s has %d", m.Name, id, m.Balances[id])
-}
+	for _, m := range v.members() {
+		for _, id := range sorted(m.Balances) {
+			r.Examined++
+			if m.Balances[id] < 0 {
+				r.bad("%s: %s has %d", m.Name, id, m.Balances[id])
+			}
 		}
 	}
 	over := map[string]bool{}

@@ -15,8 +15,8 @@ import (
 // RegionsID is the checker that compares the regions of a topology's participants. I1 does that for the reference wallet.
 const RegionsID = "I16"
 
-// Member is the final state of one participant of a topology.
-type Member struct {
+// Participant is the final state of one participant of a topology.
+type Participant struct {
 	Name string `json:"name"`
 	// Prefix begins the ids of its branches. Extras are the names of those besides pay and receive.
 	Prefix string   `json:"prefix,omitempty"`
@@ -81,9 +81,9 @@ func keysOfBoth[V any](a, b map[string]V) []string {
 }
 
 // members also covers the evidence of earlier releases, which has no Members.
-func (v *view) members() []Member {
+func (v *view) members() []Participant {
 	if len(v.Members) == 0 {
-		return []Member{{Name: "participant", Balances: v.Balances, Bound: v.Bound}}
+		return []Participant{{Name: "participant", Balances: v.Balances, Bound: v.Bound}}
 	}
 	return v.Members
 }

@@ -18,8 +18,8 @@ const snapshotsNeeded = 20
 func conservation(v *view, r *Result) {
 	if v.Foreign {
 		for _, m := range v.members() {
-v.balances(m, r)
-}
+			v.balances(m, r)
+		}
 		return
 	}
 	judged := 0

@@ -161,7 +161,7 @@ func fencing(v *view, r *Result) {
 			slot  int
 			epoch int64
 		}{{"", c.Slot, c.Epoch}, {" its account's", c.AccountSlot, c.AccountEpoch}} {
-			if was := high[where{c.Region+c.Participant, f.slot}]; c.Status == http.StatusOK && f.epoch > 0 && f.epoch < was {
+			if was := high[where{c.Region + c.Participant, f.slot}]; c.Status == http.StatusOK && f.epoch > 0 && f.epoch < was {
 				r.bad("%s: a %s of %s at%s epoch %d was taken, and slot %d had been at %d", c.Region, c.Op, c.Key(), f.of, f.epoch, f.slot, was)
 			}
 		}

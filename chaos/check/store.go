@@ -30,8 +30,8 @@ type rest struct {
 	Balances map[string]int64 `json:"balances,omitempty"`
 	Deposit  int64            `json:"deposit,omitempty"`
 
-	Bound map[string]string `json:"bound,omitempty"`
-Members []Member `json:"members,omitempty"`
+	Bound   map[string]string `json:"bound,omitempty"`
+	Members []Participant     `json:"members,omitempty"`
 
 	Lacks      map[string]string `json:"lacks,omitempty"`
 	LateAnswer int               `json:"late_answer,omitempty"`

@@ -42,8 +42,8 @@ func Region() Fault {
 // Participant kills the first region's wallet between its commit and its reply (P5).
 func Participant() Fault {
 	return Nodes{Title: "kill-participant-before-reply", AtReply: true, Pick: func(d *proc.Deployment) []*proc.Node {
-return append([]*proc.Node{d.Regions[0].Wallet}, d.Regions[0].Others...)
-}}
+		return append([]*proc.Node{d.Regions[0].Wallet}, d.Regions[0].Others...)
+	}}
 }
 
 // Broker kills the first region's broker, or pauses it (P8).

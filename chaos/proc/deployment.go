@@ -154,7 +154,7 @@ type Deployment struct {
 	Foreign     bool
 
 	currency map[string]string // of each account
-	others []*Member
+	others   []*Member
 
 	cfg   Config
 	pki   *pki
@@ -291,8 +291,8 @@ func (d *Deployment) open(ctx context.Context) error {
 		return err
 	}
 	if err := d.startOthers(ctx); err != nil {
-return err
-}
+		return err
+	}
 	if err := d.accounts(ctx); err != nil {
 		return err
 	}

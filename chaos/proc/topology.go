@@ -1,9 +1,9 @@
 package proc
 
 import (
-"errors"
-"fmt"
-"strings"
+	"errors"
+	"fmt"
+	"strings"
 )
 
 // Participant is a program that keeps accounts and is called as a branch: ours, or a user's own, as a topology file says.

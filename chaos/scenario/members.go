@@ -22,7 +22,7 @@ type inspection struct {
 	member *proc.Member
 	// replicas and records are the results of Member.Replication.
 	replicas, records bool
-	found             check.Member
+	found             check.Participant
 }
 
 // readMembers inspects every participant of a topology, and adds the results to e.
@@ -31,7 +31,7 @@ func (r *running) readMembers(ctx context.Context, e *check.Evidence) error {
 	e.Deposit = proc.Deposit
 	var errs []error
 	for _, m := range r.d.Members() {
-		in := inspection{running: r, member: m, found: check.Member{Name: cmp.Or(m.Name, "participant"), Prefix: m.Prefix}}
+		in := inspection{running: r, member: m, found: check.Participant{Name: cmp.Or(m.Name, "participant"), Prefix: m.Prefix}}
 		if err := in.run(ctx, e); err != nil {
 			errs = append(errs, fmt.Errorf("inspect %s: %w", in.found.Name, err))
 		}

@@ -169,9 +169,9 @@ func (r *running) soFar(ctx context.Context) (*check.Evidence, error) {
 	}
 	var err error
 	e.Owned, err = check.ReadOwners(context.WithoutCancel(ctx), r.clusters()["arbiter"]) // also where its time is over: it has a limit of its own
-if r.d.Foreign && ctx.Err() == nil {
-err = errors.Join(err, r.readMembers(ctx, e))
-}
+	if r.d.Foreign && ctx.Err() == nil {
+		err = errors.Join(err, r.readMembers(ctx, e))
+	}
 	return e, err
 }
 
@@ -193,8 +193,8 @@ func (r *running) read(ctx context.Context) (*check.Evidence, error) {
 		e.Calls, e.Repairs = append(e.Calls, region.Tap.Calls()...), append(e.Repairs, region.Tap.Repairs()...)
 	}
 	if r.d.Foreign {
-err = errors.Join(err, r.readMembers(ctx, e))
-}
+		err = errors.Join(err, r.readMembers(ctx, e))
+	}
 	r.driven(ctx, e)
 	var oerr, serr error
 	e.Owned, oerr = check.ReadOwners(ctx, r.clusters()["arbiter"])

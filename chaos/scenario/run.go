@@ -204,10 +204,10 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 		endTurn = r.o.Turn()
 	}
 	if r.s.retries != nil {
-if err := r.playRetries(ctx); err != nil {
-return nil, err
-}
-return nil, r.compareAfterRetries(ctx)
+		if err := r.playRetries(ctx); err != nil {
+			return nil, err
+		}
+		return nil, r.compareAfterRetries(ctx)
 	}
 	r.env = fault.Env{Deployment: r.d, Log: r.log, Server: r.own, Slow: r.o.Slow, Seed: r.o.Seed, Draws: r.draws(), Dir: r.o.Dir}
 	if err := r.s.Fault.Available(r.env); err != nil {
@@ -276,10 +276,10 @@ func (r *running) underLoad(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-if err := r.faulty(ctx, active); err != nil || !r.o.patient() {
-return err
-}
-return r.exercise(ctx)
+	if err := r.faulty(ctx, active); err != nil || !r.o.patient() {
+		return err
+	}
+	return r.exercise(ctx)
 }
 
 // usualLags of before are no lag that a fault has made: the journals always differ by what is on its way.
@@ -363,9 +363,9 @@ func (r *running) faulty(ctx context.Context, active fault.Active) (err error) {
 			r.res.second(history.Rate(r.log.Ops(), now-1e9, now), r.host.slowdown(r.costBefore, now-1e9, now))
 		}
 		want := r.res.rateWanted()
-if r.o.patient() {
-want = r.wanted(want)
-}
+		if r.o.patient() {
+			want = r.wanted(want)
+		}
 		back := whole && r.res.RateAfter >= want
 		if r.res.Back > afterMin.Seconds() && (r.o.Brief || back && r.enough()) {
 			return nil

@@ -191,8 +191,8 @@ type Options struct {
 	// Say tells what goes on.
 	Say func(format string, args ...any)
 
-// stretch is how often the load's timeouts are doubled.
-stretch int
+	// stretch is how often the load's timeouts are doubled.
+	stretch int
 }
 
 // Result of a scenario.

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
-"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/chaos/history"
 )
 
 const (

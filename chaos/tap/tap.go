@@ -8,9 +8,9 @@ package tap
 import (
 	"bytes"
 	"cmp"
-"errors"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -58,7 +58,7 @@ type Call struct {
 	Status       int    `json:"status"` // 0: nothing was answered
 	// Participant is the name given to Tap.Add, if any. Answer is the beginning of the body, unless Status is 200.
 	Participant string `json:"participant,omitempty"`
-	Answer string `json:"answer,omitempty"`
+	Answer      string `json:"answer,omitempty"`
 }
 
 // Repair is a repair that a participant was asked for.
@@ -117,13 +117,13 @@ type Tap struct {
 	// dawdled counts the answers that were kept back, by branch and op.
 	dawdled map[string]int
 	batches int
-added []*http.Server
+	added   []*http.Server
 }
 
 // request is what is needed to send a call.
 type request struct {
 	call   Call
-to string // empty for the first participant
+	to     string // empty for the first participant
 	method string
 	path   string
 	header http.Header
@@ -150,13 +150,13 @@ func (t *Tap) URL() string { return "http://" + t.listener.Addr().String() }
 
 // Close ends it.
 func (t *Tap) Close() error {
-err := t.server.Close()
-t.mu.Lock()
-defer t.mu.Unlock()
-for _, server := range t.added {
-err = errors.Join(err, server.Close())
-}
-return err
+	err := t.server.Close()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, server := range t.added {
+		err = errors.Join(err, server.Close())
+	}
+	return err
 }
 
 // Set changes what is done to calls from now on.

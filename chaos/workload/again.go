@@ -21,8 +21,8 @@ type Operation struct {
 	Via    uint32        `json:"via"` // which of its region's coordinators is asked
 	// Global asks for a decision that survives the loss of its region.
 	Global bool `json:"global,omitempty"`
-// Sequence, unless it is 0, selects an extra branch and is its {sequence}.
-Sequence int64 `json:"sequence,omitempty"`
+	// Sequence, unless it is 0, selects an extra branch and is its {sequence}.
+	Sequence int64 `json:"sequence,omitempty"`
 
 	think time.Duration
 }

@@ -12,7 +12,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-"io"
+	"io"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
@@ -59,10 +59,10 @@ type Options struct {
 	Global int
 	// Made is a load that was made before: it is made again, operation by operation, and nothing is drawn. nil: all is drawn.
 	Made []Operation
-// Extras adds the topology's extra branches to some transactions.
-Extras bool
-// Patience is how long a client waits, if that is longer than AnswerLimit.
-Patience time.Duration
+	// Extras adds the topology's extra branches to some transactions.
+	Extras bool
+	// Patience is how long a client waits, if that is longer than AnswerLimit.
+	Patience time.Duration
 }
 
 // Load is running clients.
@@ -76,8 +76,8 @@ type Load struct {
 	wg      sync.WaitGroup
 	began   int64 // on the history's clock
 
-	storm atomic.Pointer[Storm] // nil: there is none
-sequence atomic.Int64
+	storm    atomic.Pointer[Storm] // nil: there is none
+	sequence atomic.Int64
 
 	mu   sync.Mutex
 	made []Operation
@@ -190,7 +190,7 @@ func (s *lane) repeats(p *Operation) bool {
 	}
 	of := from[int(p.Via)%len(from)]
 	p.Gid, p.From, p.To, p.Amount, p.Global = of.Gid, of.From, of.To, of.Amount, of.Global
-p.Sequence = of.Sequence
+	p.Sequence = of.Sequence
 	if p.Kind == history.Other {
 		p.Amount++
 	}
@@ -237,9 +237,9 @@ func (s *lane) plan(k int) Operation {
 		return p
 	case kind < 50:
 		p.Kind = history.Execute
-if s.o.Extras && k%extraEvery == 0 {
-p.Sequence = s.sequence.Add(1)
-}
+		if s.o.Extras && k%extraEvery == 0 {
+			p.Sequence = s.sequence.Add(1)
+		}
 	case kind < 60:
 		p.Kind, amount = history.Execute, overdraft
 	case kind < 72:
@@ -386,9 +386,9 @@ func (s *lane) late(p *Operation) {
 	ctx, cancel := s.asked()
 	defer cancel()
 	if st, err := s.client(p).Abort(ctx, p.Gid, "the client slept", client.Finished); err == nil && st.Ended() {
-for _, m := range s.d.Members() {
-s.answer(ctx, p.Gid, moneyLeg(s.d, m, "receive", p.To, p.Amount)) // what came of it is in the calls
-}
+		for _, m := range s.d.Members() {
+			s.answer(ctx, p.Gid, moneyLeg(s.d, m, "receive", p.To, p.Amount)) // what came of it is in the calls
+		}
 	}
 }
 

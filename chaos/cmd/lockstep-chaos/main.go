@@ -47,8 +47,8 @@ type cli struct {
 	Status    linksCmd   `cmd:"" help:"Show a running proxy's links and their traffic."`
 	SeedDrift seedCmd    `cmd:"" help:"Inject drift directly into a participant's database."`
 	Poke      pokeCmd    `cmd:"" help:"Run one SQL statement on a participant's database."`
-	Init initCmd `cmd:"" help:"Write a topology file and a CI job for your own participant. Never overwrites a file."`
-	CI ciCmd `cmd:"" name:"ci" help:"Run the five-minute set on the participants of a topology file. Exit codes are those of run."`
+	Init      initCmd    `cmd:"" help:"Write a topology file and a CI job for your own participant. Never overwrites a file."`
+	CI        ciCmd      `cmd:"" name:"ci" help:"Run the five-minute set on the participants of a topology file. Exit codes are those of run."`
 	Version   versionCmd `cmd:"" help:"Print the version."`
 	simCommands
 }
