@@ -326,7 +326,7 @@ func (b *Barrier) Ops(ctx context.Context, branches []BranchKey) (map[BranchKey]
 }
 
 func (b *Barrier) ops(ctx context.Context, query string, gids []any, into map[BranchKey]map[string]string) error {
-	rows, err := b.db.QueryContext(ctx, query, gids...)
+	rows, err := Reading(b.db).QueryContext(ctx, query, gids...)
 	if err != nil {
 		return err
 	}
