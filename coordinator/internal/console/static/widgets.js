@@ -131,7 +131,7 @@ export function live(signal, load, render, every = 0) {
       if (turn !== latest) return;
       const json = JSON.stringify(data);
       const selecting = getSelection()?.isCollapsed === false && content.contains(getSelection()?.anchorNode ?? null);
-      const clicking = every > 0 && content.matches(":active"); // Replacing a pressed link would lose the click.
+      const clicking = every !== 0 && content.matches(":active"); // Replacing a pressed link would lose the click.
       if ((json !== shown && !selecting && !clicking) || !shown) {
         refill(content, render(data));
         shown = json;
