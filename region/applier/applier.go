@@ -105,6 +105,9 @@ const (
 	roundsAtOnce = 256
 	windowEvents = 1000
 	windowMax    = 20_000
+	// smallWindow is the most events that wait for their answers without room. Under load, every chain has a few, and
+	// taking turns would multiply the lag. The pacer still bounds their calls.
+	smallWindow = 64
 	// retriesAtOnce bounds the calls of a round that are made again; backOffMax is how long one waits for its next turn.
 	retriesAtOnce = 200
 	backOffMax    = 2 * time.Second
@@ -444,10 +447,11 @@ func (a *Applier) complain(w *work) {
 func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error) {
 	select {
 	case a.room <- struct{}{}:
-		defer func() { <-a.room }()
 	case <-ctx.Done():
 		return false, ctx.Err()
 	}
+	release := sync.OnceFunc(func() { <-a.room })
+	defer release()
 	if len(w.window) < windowMax {
 		events, err := a.next(ctx, w.at, w.read)
 		if err != nil {
@@ -463,6 +467,9 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 	}
 	if mutant.On(mutant.WatermarkTooEarly) && a.noteOf(w, w.read) {
 		a.rest(ctx, mutant.ApplyDelay)
+	}
+	if len(w.window) <= smallWindow {
+		release()
 	}
 	a.call(ctx, w)
 	progress = len(w.window) > 0 && w.window[0].done()
