@@ -150,3 +150,9 @@ func (s Monitor) addFailovers(ctx context.Context, regions []Region, owners *slo
 	}
 	return nil
 }
+
+// participantsAnswer reports whether the region's participants were probed and are all up.
+func (r *Region) participantsAnswer() bool {
+	probed := slices.DeleteFunc(slices.Clone(r.Components), func(c health.Component) bool { return c.Kind != health.Participant })
+	return len(probed) > 0 && !slices.ContainsFunc(probed, func(c health.Component) bool { return !c.Up })
+}

@@ -136,10 +136,19 @@ func firstStop(origin *replica.OriginStatus, failedOver bool) *replica.SlotStop 
 
 func (l *issueList) addAccounts(r *Region) {
 	for _, c := range health.Dependencies(r.Region, r.Status.Failing) {
+		if r.Away+r.Lost > 0 && r.owned() == 0 {
+			c.Effect = "The region has no slots, so only its recovery waits."
+			c.Critical = false
+		}
 		l.addFailing(rankAccounts, c, Action{Kind: VerifyRegions})
 	}
 	if reason := r.Status.ApplyStuck; reason != "" {
-		l.add(rankReplicas, "runbooks/handover-stuck.md", Action{Kind: ListParticipants}, "replicas in %s wait for a participant: %s", r.Region, text.Shorten(reason, 500))
+		impact, action := health.Impact{Runbook: "runbooks/handover-stuck.md"}, Action{Kind: ListParticipants}
+		if r.participantsAnswer() {
+			impact.Effect = "The participants answer their probes, so the account may have been altered."
+			action.Kind = ScanDrift
+		}
+		l.addImpact(rankReplicas, impact, action, "replicas in %s wait for a participant: %s", r.Region, text.Shorten(reason, 500))
 	}
 	if r.Forced > 0 { // After a failover, accounts are adopted once their known effects are posted.
 		return
@@ -167,6 +176,8 @@ func (l *issueList) addLinks(r *Region, regions []Region, lost map[string]int) {
 		case !up || lost[origin.Region] > 0:
 		case silent(origin.HeardMillis):
 			l.add(rankLink, runbook, verify, "%s receives no heartbeats from %s (last one: %s), although both are up", r.Region, origin.Region, Age(origin.HeardMillis))
+		case origin.LagMillis >= lagMax.Milliseconds() && r.Away+r.Lost > 0:
+			l.add(rankLink, runbook, verify, "%s is %d ms behind %s after its outage; act only if that does not fall", r.Region, origin.LagMillis, origin.Region)
 		case origin.LagMillis >= lagMax.Milliseconds():
 			l.add(rankLink, runbook, verify, "%s is %d ms behind %s; check that both can reach the Kafka of %s", r.Region, origin.LagMillis, origin.Region, origin.Region)
 		}

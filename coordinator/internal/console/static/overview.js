@@ -11,7 +11,7 @@ import { actionLink, badge, card, empty, live, manual, notice, page, table } fro
 
 /** @param {ApiDriftStatus} drift */
 export function scanSummary(drift) {
-  const last = drift.finished_ms ? `The last drift scan finished ${ago(drift.finished_ms)}.` : "No drift scan has finished yet.";
+  const last = drift.finished_ms ? `The last background drift scan finished ${ago(drift.finished_ms)}.` : "No drift scan has finished yet.";
   return drift.paused ? `${last} Scanning is paused while slots move or recover.` : last;
 }
 
