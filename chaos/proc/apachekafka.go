@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
@@ -50,18 +51,74 @@ func (p *production) startKafka(ctx context.Context, r *Region, client string) (
 	r.BrokerAddr, r.BrokerDir = p.next(), filepath.Join(p.cfg.Dir, name)
 	key, keyErr := os.ReadFile(p.pki.file("server.key"))
 	certificate, certErr := os.ReadFile(p.pki.file("server.crt"))
-	java, javaErr := exec.LookPath("java")
-	keystore, settings := r.BrokerDir+".pem", r.BrokerDir+".properties"
-	if err := errors.Join(keyErr, certErr, javaErr, os.WriteFile(keystore, append(key, certificate...), 0o600),
-		os.WriteFile(settings, fmt.Appendf(nil, kafkaSettings, client, r.BrokerAddr, p.next(), r.BrokerDir, keystore), 0o600)); err != nil {
+	keystore := r.BrokerDir + ".pem"
+	if err := errors.Join(keyErr, certErr, os.WriteFile(keystore, append(key, certificate...), 0o600)); err != nil {
 		return err
 	}
-	jvm := []string{"-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(p.KafkaLibs, "*")}
-	format := exec.CommandContext(ctx, java, append(slices.Clone(jvm), "kafka.tools.StorageTool", "format", "-t", "bG9ja3N0ZXAtY2hhb3MtMQ", "-c", settings,
-		"--add-scram", "SCRAM-SHA-512=[name=lockstep,password="+p.kafkaPassword+"]")...)
-	if out, err := format.CombinedOutput(); err != nil {
-		return fmt.Errorf("format Kafka's storage: %w: %s", err, out)
-	}
-	r.Broker, err = p.start(ctx, &Node{Name: name, Addr: client, spec: proc.Spec{Name: name, Path: java, Args: append(jvm, "kafka.Kafka", settings), Dir: p.cfg.Dir}})
+	r.Broker, err = p.startBroker(ctx, p.KafkaLibs, name, client, fmt.Sprintf(kafkaSettings, client, r.BrokerAddr, p.next(), r.BrokerDir, keystore),
+		"--add-scram", "SCRAM-SHA-512=[name=lockstep,password="+p.kafkaPassword+"]")
 	return err
+}
+
+// startBroker formats a broker's storage and starts it.
+func (d *Deployment) startBroker(ctx context.Context, libs, name, address, settings string, formatFlags ...string) (*Node, error) {
+	java, err := exec.LookPath("java")
+	file := filepath.Join(d.cfg.Dir, name+".properties")
+	if err := errors.Join(err, os.WriteFile(file, []byte(settings), 0o600)); err != nil {
+		return nil, err
+	}
+	jvm := []string{"-Xmx512m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", filepath.Join(libs, "*")}
+	format := exec.CommandContext(ctx, java, slices.Concat(jvm, []string{"kafka.tools.StorageTool", "format", "-t", "bG9ja3N0ZXAtY2hhb3MtMQ", "-c", file}, formatFlags)...)
+	if out, err := format.CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("format Kafka's storage: %w: %s", err, out)
+	}
+	return d.start(ctx, &Node{Name: name, Addr: address, spec: proc.Spec{Name: name, Path: java, Args: append(jvm, "kafka.Kafka", file), Dir: d.cfg.Dir}})
+}
+
+// linkedKafkaSettings moves leadership back to a restarted broker within seconds.
+const linkedKafkaSettings = `node.id=%d
+process.roles=%s
+controller.quorum.voters=1@%s
+listeners=%s
+advertised.listeners=%s
+log.dirs=%s
+listener.security.protocol.map=EAST:PLAINTEXT,WEST:PLAINTEXT,NORTH:PLAINTEXT,CONTROLLER:PLAINTEXT
+controller.listener.names=CONTROLLER
+inter.broker.listener.name=%s
+auto.create.topics.enable=false
+offsets.topic.replication.factor=1
+log.cleaner.dedupe.buffer.size=2097152
+num.network.threads=1
+leader.imbalance.check.interval.seconds=2
+initial.broker.registration.timeout.ms=600000
+`
+
+// planBroker adds a broker to the regions' views and returns the function that starts it. Broker 1 is also the controller.
+// Each other region has its own listener, which advertises that region's link, so no client bypasses a partition.
+func (l *linked) planBroker(ctx context.Context, r *Region, id int, controller string) func() error {
+	name, own := fmt.Sprintf("broker-%s-%d", r.Name, id), l.next()
+	var listeners, advertised []string
+	for _, from := range l.All() {
+		listen := own
+		if from != r {
+			listen = l.next()
+		}
+		address, scheme := l.between(from, r, "broker", listen), strings.ToUpper(from.Name)+"://"
+		listeners = append(listeners, scheme+listen)
+		advertised = append(advertised, scheme+address)
+		view := l.views[from].Regions[r.Name]
+		view.Kafka = append(view.Kafka, address)
+		l.views[from].Regions[r.Name] = view
+	}
+	node, roles := &r.SecondBroker, "broker"
+	if id == 1 {
+		node, roles = &r.Broker, "broker,controller"
+		listeners = append(listeners, "CONTROLLER://"+controller)
+		r.BrokerAddr = own
+	}
+	return func() (err error) {
+		*node, err = l.startBroker(ctx, l.KafkaLibs, name, own, fmt.Sprintf(linkedKafkaSettings, id, roles, controller,
+			strings.Join(listeners, ","), strings.Join(advertised, ","), filepath.Join(l.cfg.Dir, name), strings.ToUpper(r.Name)))
+		return err
+	}
 }

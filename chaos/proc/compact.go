@@ -90,7 +90,7 @@ func (d *Deployment) openCompact(ctx context.Context) error {
 	for _, r := range d.Regions {
 		gateway := next()
 		gateways = append(gateways, r.Name+"=http://"+gateway)
-		if err := d.startCompactRegion(ctx, r, next(), gateway); err != nil {
+		if err := d.startCompactRegion(ctx, r, d.cfg.Compact.Service, next(), gateway); err != nil {
 			return err
 		}
 		endpoints = append(endpoints, r.Name+"=http://"+r.Wallet.Addr)
@@ -116,16 +116,15 @@ func (d *Deployment) startCompactStores(ctx context.Context, r *Region) (err err
 	return err
 }
 
-func (d *Deployment) startCompactRegion(ctx context.Context, r *Region, listen, gateway string) error {
+func (d *Deployment) startCompactRegion(ctx context.Context, r *Region, s Service, listen, gateway string, flags ...string) error {
 	name := "coordinator-" + r.Name
-	coordinator, err := d.node(ctx, name, r.GRPC[0], "http://"+r.Admin[0]+"/readyz", "lockstep",
+	coordinator, err := d.node(ctx, name, r.GRPC[0], "http://"+r.Admin[0]+"/readyz", "lockstep", append([]string{
 		"serve", "--embedded", "--data-dir", filepath.Join(d.cfg.Dir, name), "--journal-url", r.Journal, "--region", r.Name, "--regions-file", r.File,
-		"--grpc-addr", r.GRPC[0], "--admin-addr", r.Admin[0], "--http-addr", r.HTTP[0])
+		"--grpc-addr", r.GRPC[0], "--admin-addr", r.Admin[0], "--http-addr", r.HTTP[0]}, flags...)...)
 	if err != nil {
 		return err
 	}
 	r.Coordinators = []*Node{coordinator}
-	s := d.cfg.Compact.Service
 	args := s.Args(listen, r.DB, r.GRPC[0])
 	if s.Gateway {
 		args = append(args, "--gateway-listen", gateway)

@@ -76,6 +76,8 @@ type Config struct {
 	Production *Production
 	// Compact, if set, selects the benchmarks' topology on one PostgreSQL server.
 	Compact *Compact
+	// Linked, if set, selects the topology of the payment scenarios.
+	Linked *Linked
 	// Now is the run's clock.
 	Now func() int64
 }
@@ -113,6 +115,10 @@ type Region struct {
 	// Database and Secured are set with Config.Production. Config.Compact also sets Database.
 	Database *Server
 	Secured  *Secured
+	// DatabaseLink, DatabaseVolume and SecondBroker are set with Config.Linked, the last two only on request.
+	DatabaseLink   *netproxy.Link
+	DatabaseVolume *volume.Volume
+	SecondBroker   *Node
 }
 
 // Disk is a volume and the process whose data are on it.
@@ -151,6 +157,8 @@ type Deployment struct {
 
 	currency map[string]string // of each account
 
+	further []*Region // those after east and west
+
 	cfg   Config
 	pki   *pki
 	mu    sync.Mutex
@@ -169,6 +177,9 @@ func New(ctx context.Context, cfg Config) (*Deployment, error) {
 	}
 	if cfg.Production != nil {
 		return d, d.openProduction(ctx)
+	}
+	if cfg.Linked != nil {
+		return d, d.openLinked(ctx)
 	}
 	if cfg.Compact != nil {
 		return d, d.openCompact(ctx)
@@ -212,6 +223,9 @@ func (d *Deployment) start(ctx context.Context, n *Node) (*Node, error) {
 	d.nodes = append(d.nodes, n)
 	d.mu.Unlock()
 	d.defers(n.stop)
+	if d.cfg.Linked != nil {
+		n.limit = d.cfg.Linked.StartLimit
+	}
 	return n, n.Start(ctx)
 }
 

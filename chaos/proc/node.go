@@ -31,7 +31,8 @@ type Node struct {
 	listens string
 
 	spec  proc.Spec
-	ready string // URL that answers 200 when it is up; "" for one that only listens
+	ready string        // URL that answers 200 when it is up; "" for one that only listens
+	limit time.Duration // replaces readyLimit
 
 	mu  sync.Mutex
 	cur *proc.Process
@@ -46,8 +47,8 @@ func NewNode(addr, ready string, s proc.Spec) *Node {
 // Close ends it for good, whatever state it is in. It may be called twice.
 func (n *Node) Close() error { return n.stop() }
 
-// Start starts it, and waits until it is ready.
-func (n *Node) Start(ctx context.Context) error {
+// Launch starts it without waiting.
+func (n *Node) Launch() error {
 	n.mu.Lock()
 	spec := n.spec
 	n.mu.Unlock()
@@ -58,10 +59,19 @@ func (n *Node) Start(ctx context.Context) error {
 	n.mu.Lock()
 	n.cur = p
 	n.mu.Unlock()
-	if n.ready != "" {
-		return p.AwaitHTTP(ctx, n.ready, readyLimit)
+	return nil
+}
+
+// Start starts it, and waits until it is ready.
+func (n *Node) Start(ctx context.Context) error {
+	if err := n.Launch(); err != nil {
+		return err
 	}
-	return p.AwaitTCP(ctx, cmp.Or(n.listens, n.Addr), readyLimit)
+	p := n.process()
+	if n.ready != "" {
+		return p.AwaitHTTP(ctx, n.ready, cmp.Or(n.limit, readyLimit))
+	}
+	return p.AwaitTCP(ctx, cmp.Or(n.listens, n.Addr), cmp.Or(n.limit, readyLimit))
 }
 
 func (n *Node) process() *proc.Process {

@@ -95,6 +95,9 @@ func (s *Server) Start(ctx context.Context) error {
 	return s.call(ctx, "up", "--dir", s.dir, "--only", s.Kind)
 }
 
+// Log returns the path of the server's log.
+func (s *Server) Log() string { return filepath.Join(s.dir, s.Kind+".log") }
+
 // PID is the server's, as it was started last; of PostgreSQL its postmaster's.
 func (s *Server) PID() (int, error) {
 	var r struct {

@@ -176,7 +176,7 @@ func (w *world) run(ctx context.Context, each, quiet int, res *Result) (err erro
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(cfg.Dir)) }()
 	w.d, err = proc.New(ctx, cfg)
-	defer func() { err = errors.Join(err, w.d.Close(), keepLogs(cfg.Dir, w.dir)) }()
+	defer func() { err = errors.Join(err, w.d.Close(), proc.KeepLogs(cfg.Dir, w.dir)) }()
 	if err != nil {
 		return fmt.Errorf("the deployment did not start: %w", err)
 	}

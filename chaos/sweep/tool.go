@@ -4,9 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -217,23 +214,4 @@ func (w *world) unanswered(ctx context.Context, what, said string, err error) er
 	}
 	w.o.Say("drift %s: %v: %s", what, err, strings.TrimSpace(said))
 	return ctx.Err()
-}
-
-// keepLogs copies the processes' output.
-func keepLogs(from, to string) error {
-	logs, err := filepath.Glob(filepath.Join(from, "*.log"))
-	for _, l := range logs {
-		in, oerr := os.Open(l)
-		if oerr != nil {
-			return oerr
-		}
-		raw, rerr := io.ReadAll(io.LimitReader(in, 4<<20))
-		if cerr := in.Close(); rerr != nil || cerr != nil {
-			return fmt.Errorf("%s: %w, %w", l, rerr, cerr)
-		}
-		if err := os.WriteFile(filepath.Join(to, filepath.Base(l)), raw, 0o600); err != nil {
-			return err
-		}
-	}
-	return err
 }

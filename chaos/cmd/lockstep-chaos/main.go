@@ -49,6 +49,7 @@ type cli struct {
 	Poke      pokeCmd    `cmd:"" help:"Run one SQL statement on a participant's database."`
 	Version   versionCmd `cmd:"" help:"Print the version."`
 	simCommands
+	paymentCommands
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {

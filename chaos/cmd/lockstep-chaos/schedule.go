@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
 	"github.com/lockstep-tx/lockstep/chaos/report"
 	"github.com/lockstep-tx/lockstep/chaos/scenario"
 )
@@ -25,6 +26,7 @@ type realFlags struct {
 	Previous string        `help:"Directory of the previous lockstep release, as for run." env:"LOCKSTEP_TEST_PREVIOUS" type:"path" placeholder:"DIR"`
 	Wait     time.Duration `help:"How long to wait for open transactions to finish after the load. Scaled to this machine's speed." default:"15s"`
 	Env      []string      `help:"Extra environment variables for the tested programs." placeholder:"NAME=VALUE" hidden:""`
+	scheduleFlags
 }
 
 // replayer makes schedules again.
@@ -84,6 +86,9 @@ func (r *replayer) once(s *scenario.Schedule) (scenario.Result, error) {
 
 // real makes a run again, some times, and says in how many of them a checker was red.
 func (c *replayCmd) real(ctx context.Context, out io.Writer) error {
+	if retries.IsSchedule(c.Dir) {
+		return c.payments(ctx, out)
+	}
 	r, s, err := c.replayer(ctx, out, c.Dir, "replay")
 	if err != nil {
 		return err
@@ -119,6 +124,9 @@ func (c *replayCmd) real(ctx context.Context, out io.Writer) error {
 
 // real makes a run smaller, and writes the schedule of what is left.
 func (c *shrinkCmd) real(ctx context.Context, out io.Writer) error {
+	if retries.IsSchedule(c.Dir) {
+		return c.payments(ctx, out)
+	}
 	r, s, err := c.replayer(ctx, out, c.Dir, "shrink")
 	if err != nil {
 		return err

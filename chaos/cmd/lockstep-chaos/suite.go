@@ -32,7 +32,7 @@ type runCmd struct {
 	Seed      uint64         `help:"Random seed of the load. Defaults to one derived from the clock."`
 	Budget    *time.Duration `help:"Time limit. Scenarios that would exceed it are not started, which makes the run inconclusive. Defaults to 12m, or 40m with --profile production." placeholder:"DURATION"`
 	Scenario  []string       `help:"Run only these scenarios. See the list command." placeholder:"ID"`
-	Nightly   bool           `help:"Run the nightly set instead of the pull-request set."`
+	Nightly   bool           `help:"Run the nightly set instead of the default set."`
 	Without   []string       `help:"Exclude these scenarios, for hosts that cannot run them. --strict still applies to the rest." placeholder:"ID"`
 	Bin       string         `help:"Directory of lockstep and lockstep-participants. Defaults to this program's directory." type:"path"`
 	DB        string         `help:"PostgreSQL, MySQL or MariaDB server for wallets that would otherwise use SQLite." name:"db" placeholder:"postgres://…|mysql://…"`

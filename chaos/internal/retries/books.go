@@ -12,7 +12,6 @@ import (
 	"net/http/httptest"
 	"net/url"
 	"os"
-	"slices"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 )
@@ -65,27 +64,37 @@ func (r *run) balancesAndBooks(ctx context.Context, region int) (map[string]int6
 	if err != nil || !r.payments() {
 		return all, err
 	}
-	return all, eventually(ctx, func() error {
-		var state struct {
-			Unbooked int
-			Messages map[string]int
-			Faults   []string
+	return all, eventually(ctx, func() error { return r.addBooks(ctx, region, all) })
+}
+
+// addBooks adds each merchant's booked and announced income. It fails while the region has something to book or deliver.
+func (r *run) addBooks(ctx context.Context, region int, all map[string]int64) error {
+	var state struct {
+		Unbooked int
+		Messages map[string]int
+		Faults   []string
+	}
+	if err := r.call(ctx, r.shopURL(region)+"/gateway/state", nil, nil, &state); err != nil || state.Unbooked+state.Messages["pending"]+len(state.Faults) > 0 {
+		return errors.Join(fmt.Errorf("the payment service's books are not complete: %+v", state), err)
+	}
+	for _, id := range r.accounts() {
+		var book struct{ Balances map[string]map[string]int64 }
+		if err := r.call(ctx, r.shopURL(region)+"/merchants/"+url.PathEscape(id)+"/balances", nil, nil, &book); err != nil {
+			return err
 		}
-		if err := r.call(ctx, r.shopURL(region)+"/gateway/state", nil, nil, &state); err != nil || state.Unbooked+state.Messages["pending"]+len(state.Faults) > 0 {
-			return errors.Join(fmt.Errorf("the payment service's books are not complete: %+v", state), err)
-		}
-		for _, id := range slices.Concat(r.d.Regions[east].Accounts, r.d.Regions[west].Accounts) {
-			var book struct{ Balances map[string]map[string]int64 }
-			if err := r.call(ctx, r.shopURL(region)+"/merchants/"+url.PathEscape(id)+"/balances", nil, nil, &book); err != nil {
-				return err
-			}
-			all[booked+id] = book.Balances["merchant"]["CNY"] + book.Balances["payouts"]["CNY"]
-			all[announced+id] = 0
-		}
-		for _, value := range r.messages.Range {
-			m := value.(paymentMessage)
-			all[announced+m.Merchant] += m.Amount * map[string]int64{"payment.paid": 1, "refund.refunded": -1}[m.Type]
-		}
-		return nil
-	})
+		all[booked+id] = book.Balances["merchant"]["CNY"] + book.Balances["payouts"]["CNY"]
+		all[announced+id] = 0
+	}
+	for _, value := range r.messages.Range {
+		m := value.(paymentMessage)
+		all[announced+m.Merchant] += m.Amount * map[string]int64{"payment.paid": 1, "refund.refunded": -1}[m.Type]
+	}
+	return nil
+}
+
+func (r *run) accounts() (ids []string) {
+	for _, region := range r.d.All() {
+		ids = append(ids, region.Accounts...)
+	}
+	return ids
 }

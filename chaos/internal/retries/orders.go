@@ -79,7 +79,7 @@ func (r *run) attempt(ctx context.Context, stage string, o *order, region int, s
 	ctx, cancel := context.WithTimeout(ctx, answerLimit)
 	defer cancel()
 	value, err := send(r, ctx, o, region)
-	answer := check.Answer{Stage: stage, Region: r.d.Regions[region].Name, Value: value, Rejected: errors.Is(err, errRejected)}
+	answer := check.Answer{Stage: stage, Region: r.d.All()[region].Name, Value: value, Rejected: errors.Is(err, errRejected)}
 	if err == nil {
 		r.count(o.name + " " + string(value))
 	} else if answer.Error = err.Error(); inDoubt(err) {
@@ -161,7 +161,7 @@ func (r *run) expect(ctx context.Context, stage string, o *order, region int, se
 		err = fmt.Errorf("it is %s, want %s", got, want)
 	}
 	if err != nil {
-		return fmt.Errorf("%s in %s (%s): %w", o.Key, r.d.Regions[region].Name, stage, err)
+		return fmt.Errorf("%s in %s (%s): %w", o.Key, r.d.All()[region].Name, stage, err)
 	}
 	return nil
 }

@@ -39,6 +39,7 @@ func (o Options) payments() bool { return o.HandoverSteps || !o.Brief && !o.Disk
 func (r *run) shopURL(region int) string { return "http://" + r.shops[region].Addr }
 
 func (r *run) startShops(ctx context.Context) error {
+	r.shops = make([]*proc.Node, len(r.d.Regions))
 	addrs, err := process.FreeAddrs(2 * len(r.shops))
 	keyFile := filepath.Join(r.Dir, "signing.pem")
 	if err := errors.Join(err, writeSigningKey(keyFile)); err != nil {
@@ -66,10 +67,18 @@ func (r *run) startShops(ctx context.Context) error {
 		"--endpoint", "east=http://"+gateways[east]+",west=http://"+gateways[west]); err != nil {
 		return err
 	}
+	if err := r.openShops(ctx); err != nil {
+		return err
+	}
+	return r.drained(ctx)
+}
+
+// openShops subscribes to the messages and opens the accounts.
+func (r *run) openShops(ctx context.Context) error {
 	if err := r.subscribe(ctx); err != nil {
 		return err
 	}
-	for i, region := range r.d.Regions {
+	for i, region := range r.d.All() {
 		for _, id := range region.Accounts {
 			for kind, balance := range map[string]int64{"buyer": proc.Deposit, "merchant": 0, "article": proc.Deposit} {
 				account := map[string]any{"kind": kind, "id": id, "balance": balance}
@@ -79,7 +88,7 @@ func (r *run) startShops(ctx context.Context) error {
 			}
 		}
 	}
-	return r.drained(ctx)
+	return nil
 }
 
 // newRefunds makes a partial refund of each paid order that has none yet.

@@ -1,5 +1,5 @@
-// Package retries takes a real deployment through a handover, a failover and a failback while clients repeat every request
-// in both regions. The operator's commands come from the runbooks. check.Retries judges the result.
+// Package retries injects faults into a real deployment while clients repeat every request in several regions.
+// Run executes the failover runbooks, and Play a Schedule of faults against the payment service. check.Retries judges both.
 package retries
 
 import (
@@ -60,7 +60,7 @@ type run struct {
 	native   [2]*client.Client
 	http     *http.Client
 	points   *points
-	shops    [2]*proc.Node
+	shops    []*proc.Node
 	closers  []func() error
 	steps    interruptions
 	messages sync.Map // those of the payment service, by id
@@ -70,14 +70,23 @@ type run struct {
 	counts map[string]int64
 }
 
+func newRun(d *proc.Deployment, o Options) *run {
+	return &run{Options: o, d: d, counts: map[string]int64{}, http: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}
+}
+
+func (r *run) close() (err error) {
+	r.http.CloseIdleConnections()
+	for _, closer := range r.closers {
+		err = errors.Join(err, closer())
+	}
+	return err
+}
+
 // Run plays the incident on a deployment that has reserved accounts. After an error the result has no balances.
 func Run(ctx context.Context, d *proc.Deployment, o Options) (result Result, err error) {
-	r := &run{Options: o, d: d, counts: map[string]int64{}, http: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}
+	r := newRun(d, o)
 	defer func() {
-		r.http.CloseIdleConnections()
-		for _, closer := range r.closers {
-			err = errors.Join(err, closer())
-		}
+		err = errors.Join(err, r.close())
 		for _, o := range r.orders {
 			result.Requests = append(result.Requests, o.Request)
 		}
@@ -149,8 +158,10 @@ func (r *run) count(name string) {
 }
 
 // eventually repeats try until it succeeds, and otherwise returns its last error.
-func eventually(ctx context.Context, try func() error) error {
-	for deadline := time.Now().Add(patience); ; {
+func eventually(ctx context.Context, try func() error) error { return within(ctx, patience, try) }
+
+func within(ctx context.Context, limit time.Duration, try func() error) error {
+	for deadline := time.Now().Add(limit); ; {
 		err := try()
 		if err == nil || time.Now().After(deadline) {
 			return err

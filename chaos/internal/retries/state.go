@@ -36,13 +36,13 @@ func (r *run) balances(ctx context.Context, region int) (map[string]int64, error
 }
 
 func (r *run) adminURL(region int, path string) string {
-	return "http://" + r.d.Regions[region].Admin[0] + path
+	return "http://" + r.d.All()[region].Admin[0] + path
 }
 
 // finished waits until no region has an unfinished transaction.
 func (r *run) finished(ctx context.Context) error {
 	return eventually(ctx, func() error {
-		for i, region := range r.d.Regions {
+		for i, region := range r.d.All() {
 			var list struct{ Transactions []json.RawMessage }
 			if err := r.call(ctx, r.adminURL(i, "/v1/transactions?status=prepared&status=running&status=committing&status=aborting"), nil, nil, &list); err != nil {
 				return err

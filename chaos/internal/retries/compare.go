@@ -1,0 +1,90 @@
+package retries
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strconv"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// expectAccount records the opening balances of an id's buyer, merchant and article.
+func (p *player) expectAccount(id string) {
+	for kind, balance := range map[string]int64{"buyer ": proc.Deposit, "merchant ": 0, "article ": proc.Deposit} {
+		p.opening[kind+id] = balance
+		p.opening["held by "+kind+id] = 0
+	}
+	p.opening[booked+id] = 0
+	p.opening[announced+id] = 0
+}
+
+func (p *player) evidence() check.Retries {
+	e := check.Retries{Opening: p.opening, Balances: map[string]map[string]int64{}}
+	for _, o := range p.orders {
+		e.Requests = append(e.Requests, o.Request)
+	}
+	return e
+}
+
+// compare waits until every region has the money that follows from all answers so far. It then runs the product's own comparisons.
+func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
+	p.say("comparing the regions")
+	e := p.evidence()
+	if money = e.Check(); money.Count > 0 { // Waiting cannot resolve contradictory answers.
+		return money, &Violation{"each request has one outcome", errors.New(money.Violations[0])}
+	}
+	if err := p.await(ctx, "balances, books and messages match the clients' answers", func() (err error) {
+		for i, region := range p.d.All() {
+			all := map[string]int64{}
+			e.Balances[region.Name] = all
+			err = errors.Join(err, p.addShopBalances(ctx, i, all), p.addBooks(ctx, i, all), p.audit(ctx, i))
+		}
+		money = e.Check()
+		return errors.Join(err, need(money.Count == 0, "%d amounts differ", money.Count))
+	}); err != nil {
+		return money, err
+	}
+	if err := p.await(ctx, "every transaction finishes", func() error { return p.finished(ctx) }); err != nil {
+		return money, err
+	}
+	return money, p.await(ctx, "the regions are equal", func() error {
+		return errors.Join(p.command(ctx, "region", "verify"), p.verifyDrift(ctx))
+	})
+}
+
+func (p *player) verifyDrift(ctx context.Context) error {
+	return p.command(ctx, append([]string{"drift", "verify"}, scanAll...)...)
+}
+
+// audit reads the service's own comparison of its orders with its balances.
+func (p *player) audit(ctx context.Context, region int) error {
+	var state struct {
+		Settled bool
+		Faults  []string
+	}
+	if err := p.call(ctx, p.shopURL(region)+"/state", nil, nil, &state); err != nil {
+		return err
+	}
+	return need(state.Settled && len(state.Faults) == 0, "GET /state in %s: %+v", regionNames[region], state)
+}
+
+var scanFinished = regexp.MustCompile(`(?m)^lockstep_drift_scan_finished_timestamp_seconds\S* (\S+)`)
+
+func (p *player) scannedSince(ctx context.Context, since time.Time) error {
+	for region := range p.shops {
+		_, metrics, err := p.roundTrip(ctx, p.adminURL(region, "/metrics"), nil, nil)
+		if err != nil {
+			return err
+		}
+		if match := scanFinished.FindSubmatch(metrics); match != nil {
+			if at, err := strconv.ParseFloat(string(match[1]), 64); err != nil || at > float64(since.Unix()) {
+				return err
+			}
+		}
+	}
+	return fmt.Errorf("no coordinator reports a scan after %s", since.Format(time.TimeOnly))
+}

@@ -1,0 +1,195 @@
+package retries
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/lockstep-tx/lockstep/chaos/netproxy"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+const (
+	// faultAttempts is the least number of requests that clients make while a fault lasts.
+	faultAttempts = 60
+	databaseDelay = 40 * time.Millisecond
+)
+
+// ErrNoEffect means that a fault could not be shown to have taken effect.
+var ErrNoEffect = errors.New("no proven effect")
+
+// inject starts a fault, waits for its effect, plays the faults that it contains, and heals it. After an error nothing is healed.
+func (p *player) inject(ctx context.Context, f Fault) error {
+	region := p.region(f.Region)
+	switch f.Kind {
+	case partition:
+		return p.cut(ctx, f, slices.Concat(p.links(f.Region, f.To), p.links(f.To, f.Region)))
+	case oneWay:
+		return p.cut(ctx, f, p.links(f.Region, f.To))
+	case noArbiter:
+		return p.cut(ctx, f, region.ArbiterLinks)
+	case kill:
+		return p.killNode(ctx, f, region.Coordinators[0])
+	case killService:
+		return p.killNode(ctx, f, region.Wallet)
+	case killDatabase:
+		return p.killDatabase(ctx, f, region)
+	case slowDatabase:
+		return p.slowDatabase(ctx, f, region)
+	case fullDisk:
+		return p.fillDisk(ctx, f, region)
+	case kafkaLeader:
+		return p.changeLeaders(ctx, f, region)
+	case handover:
+		return p.handOverAndBack(ctx, f)
+	case regionLoss:
+		return p.loseRegion(ctx, f)
+	}
+	return fmt.Errorf("%s cannot be injected under load", f)
+}
+
+func (p *player) injectAll(ctx context.Context, faults []Fault) error {
+	for _, f := range faults {
+		if err := p.inject(ctx, f); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// hold waits until measure is positive, plays the overlapping faults and calls heal. unit says what measure counts.
+func (p *player) hold(ctx context.Context, f Fault, unit string, measure func() (int64, error), heal func() error) error {
+	var n int64
+	if err := within(ctx, p.setup.HangAfter, func() (err error) {
+		n, err = measure()
+		return errors.Join(err, need(n > 0, "no %s", unit))
+	}); err != nil {
+		return fmt.Errorf("%s: %w: %w", f, ErrNoEffect, err)
+	}
+	p.effect("%s %s: %d %s", f.Kind, f.Region, n, unit)
+	if err := p.injectAll(ctx, f.During); err != nil {
+		return err
+	}
+	if err := p.more(ctx, "clients keep sending", faultAttempts, Attempts); err != nil {
+		return err
+	}
+	p.say("healing %s %s", f.Kind, f.Region)
+	return heal()
+}
+
+// links returns the links over which one region connects to another.
+func (p *player) links(from, to string) []*netproxy.Link {
+	return slices.DeleteFunc(slices.Clone(p.d.Links), func(k *netproxy.Link) bool { return !strings.HasPrefix(k.Counters().Route, from+"-"+to+"/") })
+}
+
+func (p *player) cut(ctx context.Context, f Fault, links []*netproxy.Link) error {
+	dropped := func() (n int64) {
+		for _, k := range links {
+			n += int64(k.Counters().RefusedBytes)
+		}
+		return n
+	}
+	before := dropped()
+	for _, k := range links {
+		if err := k.Cut(netproxy.Drop); err != nil {
+			return err
+		}
+	}
+	return p.hold(ctx, f, "bytes dropped", func() (int64, error) { return dropped() - before, nil }, func() error {
+		for _, k := range links {
+			k.Heal()
+		}
+		return nil
+	})
+}
+
+func (p *player) killNode(ctx context.Context, f Fault, node *proc.Node) error {
+	before := p.counted(Unanswered)
+	node.Kill()
+	return p.hold(ctx, f, "requests unanswered while "+node.Name+" refused connections", func() (int64, error) {
+		return p.counted(Unanswered) - before, need(node.Refuses(), "%s still listens", node.Name)
+	}, node.Launch) // An enclosing fault may keep it from becoming ready.
+}
+
+func (p *player) killDatabase(ctx context.Context, f Fault, region *proc.Region) error {
+	before := region.DatabaseLink.Counters().DialFailed
+	if err := region.Database.Kill(); err != nil {
+		return err
+	}
+	return p.hold(ctx, f, "connections refused by PostgreSQL", func() (int64, error) {
+		return int64(region.DatabaseLink.Counters().DialFailed - before), nil
+	}, func() error { return p.startDatabase(ctx, region) })
+}
+
+// startDatabase retries, because PostgreSQL does not start until the killed server's sessions have ended.
+func (p *player) startDatabase(ctx context.Context, region *proc.Region) error {
+	return within(ctx, p.setup.HangAfter, func() error { return region.Database.Start(ctx) })
+}
+
+func (p *player) slowDatabase(ctx context.Context, f Fault, region *proc.Region) error {
+	link := region.DatabaseLink
+	if err := link.Shape(netproxy.Back, netproxy.Shape{Delay: databaseDelay, Jitter: databaseDelay}); err != nil {
+		return err
+	}
+	return p.hold(ctx, f, "bytes of PostgreSQL's answers delayed", func() (int64, error) { return int64(link.Waiting()), nil },
+		func() error { return link.Shape(netproxy.Back, netproxy.Shape{}) })
+}
+
+func (p *player) fillDisk(ctx context.Context, f Fault, region *proc.Region) error {
+	failures := func() (int64, error) {
+		log, err := os.ReadFile(region.Database.Log())
+		return int64(bytes.Count(log, []byte("No space left on device"))), err
+	}
+	before, err := failures()
+	if err := errors.Join(err, region.DatabaseVolume.Sync(), region.DatabaseVolume.Fill()); err != nil {
+		return err
+	}
+	return p.hold(ctx, f, "writes that PostgreSQL failed for lack of space", func() (int64, error) {
+		n, err := failures()
+		return n - before, err
+	}, region.DatabaseVolume.Empty)
+}
+
+// changeLeaders kills a region's second broker while it leads partitions.
+func (p *player) changeLeaders(ctx context.Context, f Fault, region *proc.Region) error {
+	var before map[int32]int64
+	if err := within(ctx, p.setup.HangAfter, func() (err error) {
+		before, err = leaders(ctx, region)
+		return errors.Join(err, need(before[2] > 0, "the second broker leads no partition"))
+	}); err != nil {
+		return fmt.Errorf("%s: %w: %w", f, ErrNoEffect, err)
+	}
+	region.SecondBroker.Kill()
+	return p.hold(ctx, f, "partitions with a new leader", func() (int64, error) {
+		now, err := leaders(ctx, region)
+		return now[1] - before[1], err
+	}, func() error { return region.SecondBroker.Start(ctx) })
+}
+
+// leaders counts a region's partitions by the id of their leader.
+func leaders(ctx context.Context, region *proc.Region) (map[int32]int64, error) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(region.BrokerAddr))
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, client)
+	if err != nil {
+		return nil, err
+	}
+	counts := map[int32]int64{}
+	for _, topic := range metadata.Topics {
+		for _, part := range topic.Partitions {
+			counts[part.Leader]++
+		}
+	}
+	return counts, nil
+}

@@ -1,0 +1,148 @@
+package retries
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// progress matches the lines that Fault.Step counts.
+var progress = map[string]*regexp.Regexp{handover: regexp.MustCompile(`^  \S`), regionLoss: regexp.MustCompile(`^\S`)}
+
+// slots returns the number of slots that a region owns.
+func (p *player) slots(ctx context.Context, name string) (n int, _ error) {
+	out, err := p.operate(ctx, nil, "region", "status", "-o", "json")
+	if err != nil {
+		return 0, err
+	}
+	var regions []struct {
+		Region string
+		Slots  map[string]int
+	}
+	if err := json.NewDecoder(strings.NewReader(out)).Decode(&regions); err != nil {
+		return 0, fmt.Errorf("region status: %w", err)
+	}
+	for _, region := range regions {
+		for _, count := range region.Slots {
+			if region.Region == name {
+				n += count
+			}
+		}
+	}
+	return n, nil
+}
+
+// initialSlots is the number of slots that region init gives a region.
+func (p *player) initialSlots(name string) int {
+	return (1023-slices.Index(regionNames, name))/len(p.shops) + 1
+}
+
+// move runs a command that leaves f.Region with want slots, and injects f.During while it runs.
+// As the runbooks say, a command that stops is resumed and repeated.
+func (p *player) move(ctx context.Context, f Fault, want int, args ...string) error {
+	name, injected := strings.Join(args[:2], " "), len(f.During) == 0
+	var faultErr error
+	try := func() error {
+		var faults errgroup.Group
+		seen := 0
+		_, err := p.operate(ctx, func(line string) {
+			if injected || !progress[f.Kind].MatchString(line) {
+				return
+			}
+			if seen++; seen > f.Step {
+				injected = true
+				p.effect("%s had printed %q", name, strings.TrimSpace(line))
+				faults.Go(func() error { return p.injectAll(ctx, f.During) })
+			}
+		}, args...)
+		faultErr = faults.Wait()
+		return err
+	}
+	arrived := func() error {
+		got, err := p.slots(ctx, f.Region)
+		return errors.Join(err, need(got == want, "%s has %d slots instead of %d", f.Region, got, want))
+	}
+	stopped := try()
+	err := p.await(ctx, name+" completes", func() error {
+		if stopped != nil && faultErr == nil {
+			p.count("commands repeated")
+			resumeErr := p.command(ctx, "region", "resume") // It also fails if there is nothing to resume.
+			if args[1] != "recover" && arrived() == nil {   // Only a recovery can be repeated after its slots have moved.
+				return p.command(ctx, "region", "verify")
+			}
+			if stopped = try(); stopped != nil {
+				return errors.Join(stopped, resumeErr)
+			}
+		}
+		if faultErr != nil {
+			return nil // It is returned below.
+		}
+		return arrived()
+	})
+	if err := errors.Join(faultErr, err); err != nil {
+		return err
+	}
+	p.effect("%s left %s with %d slots", name, f.Region, want)
+	return need(injected, "%w: %s ended before step %d", ErrNoEffect, name, f.Step)
+}
+
+func (p *player) handOverAndBack(ctx context.Context, f Fault) error {
+	if err := p.move(ctx, f, 0, append([]string{"region", "handover", "--from", f.Region, "--to", f.To}, moveFlags...)...); err != nil {
+		return err
+	}
+	if err := p.everyRoutePays(ctx); err != nil {
+		return err
+	}
+	return p.move(ctx, Fault{Region: f.Region}, p.initialSlots(f.Region), append([]string{"region", "failback", "--from", f.To, "--to", f.Region}, moveFlags...)...)
+}
+
+// loseRegion kills a region that has unreplicated payments, fails it over, restarts it and recovers it.
+func (p *player) loseRegion(ctx context.Context, f Fault) error {
+	region := p.region(f.Region)
+	brokers := slices.DeleteFunc([]*proc.Node{region.Broker, region.SecondBroker}, func(n *proc.Node) bool { return n == nil })
+	for _, broker := range brokers {
+		broker.Kill()
+	}
+	local := route(f.Region, f.Region)
+	before := p.counted(local)
+	if err := p.more(ctx, "a region takes payments without Kafka", 5, local); err != nil {
+		return err
+	}
+	region.Coordinators[0].Kill()
+	region.Wallet.Kill()
+	if err := region.Database.Kill(); err != nil {
+		return err
+	}
+	p.effect("%s was killed after %d local payments without Kafka", f.Region, p.counted(local)-before)
+	policy := "block"
+	if f.Allow {
+		policy = "allow"
+	}
+	if err := p.move(ctx, Fault{Region: f.Region}, 0, "region", "failover", "--from", f.Region, "--to", f.To,
+		"--at-risk", policy, "--fenced-by", "power", "--plan", "any", "--confirm-region", f.Region); err != nil {
+		return err
+	}
+	if err := p.more(ctx, "the failover target takes payments", 5, route(f.To, f.To)); err != nil {
+		return err
+	}
+	var stores errgroup.Group
+	stores.Go(func() error { return p.startDatabase(ctx, region) })
+	for _, broker := range brokers {
+		stores.Go(func() error { return broker.Start(ctx) })
+	}
+	if err := stores.Wait(); err != nil {
+		return err
+	}
+	if err := errors.Join(region.Wallet.Start(ctx), region.Coordinators[0].Start(ctx)); err != nil {
+		return &Violation{"the failed region starts again", err}
+	}
+	return p.move(ctx, f, p.initialSlots(f.Region), append([]string{"region", "recover", f.Region, "--reason", "chaos"}, moveFlags...)...)
+}

@@ -1,0 +1,235 @@
+package retries
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// Setup says where a schedule runs.
+type Setup struct {
+	// Out gets the schedule, the clients' answers and the logs.
+	Out                    string
+	Bin, Devctl, KafkaLibs string
+	Env                    []string
+	// HangAfter bounds each single wait. There is no limit on the whole run.
+	HangAfter time.Duration
+	Say       func(format string, args ...any)
+}
+
+// Outcome is the result of one scenario.
+type Outcome struct {
+	Fault Fault
+	// Effects is the evidence that each fault took effect, and Compared says what was checked afterwards.
+	Effects  []string
+	Compared string
+	Checks   []check.Result
+	// Counts has the clients' Attempts, the Unanswered ones among them, and the situations that occurred.
+	Counts   map[string]int64
+	InFlight int
+	Seconds  float64
+	// Err is a *Violation, or else a failure of the suite.
+	Err error
+}
+
+// Violation is an expectation that the product did not meet.
+type Violation struct {
+	Expected string
+	Err      error
+}
+
+func (v *Violation) Error() string { return fmt.Sprintf("expected that %s: %v", v.Expected, v.Err) }
+
+// player runs a schedule.
+type player struct {
+	*run
+	setup    Setup
+	began    time.Time
+	log      *os.File
+	opening  map[string]int64
+	inFlight atomic.Int64
+	outcome  Outcome // of the current scenario
+}
+
+// Play runs a schedule on a new deployment and reports each scenario. It stops after the first that fails,
+// because later ones would inherit the damage. Its error concerns the deployment's start or removal.
+func Play(ctx context.Context, s Schedule, setup Setup, report func(Outcome)) (err error) {
+	if err := errors.Join(s.validate(), s.Save(setup.Out)); err != nil {
+		return err
+	}
+	dir, err := os.MkdirTemp("", "lockstep-chaos-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, proc.KeepLogs(dir, setup.Out), os.RemoveAll(dir)) }()
+	p := &player{run: newRun(nil, Options{Seed: s.Seed, Dir: dir}), setup: setup, began: time.Now()}
+	defer func() { err = errors.Join(err, p.close()) }()
+	if err := p.deploy(ctx, s); err != nil {
+		return fmt.Errorf("the deployment did not start: %w", err)
+	}
+	for _, f := range s.Scenarios {
+		began := time.Now()
+		p.counts = map[string]int64{}
+		p.outcome = Outcome{Fault: f, Counts: p.counts}
+		if p.outcome.Err = p.scenario(ctx, f); ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		p.outcome.Seconds = time.Since(began).Seconds()
+		report(p.outcome)
+		if p.outcome.Err != nil {
+			p.diagnose(ctx)
+			break
+		}
+	}
+	return writeJSON(filepath.Join(setup.Out, "retries.json"), p.evidence())
+}
+
+func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
+	if p.log, err = os.Create(filepath.Join(p.setup.Out, "operator.log")); err != nil {
+		return err
+	}
+	p.closers = append(p.closers, p.log.Close)
+	key := filepath.Join(p.Dir, "signing.pem")
+	if err := writeSigningKey(key); err != nil {
+		return err
+	}
+	p.d, err = proc.New(ctx, proc.Config{Dir: p.Dir, Bin: p.setup.Bin, Env: p.setup.Env, Now: func() int64 { return int64(time.Since(p.began)) },
+		Linked: &proc.Linked{
+			Devctl: p.setup.Devctl, KafkaLibs: p.setup.KafkaLibs, StartLimit: p.setup.HangAfter, Regions: regionNames[:s.Regions],
+			TwoBrokers: regionsWith(kafkaLeader, s.Scenarios), Volumes: regionsWith(fullDisk, s.Scenarios),
+			Service: proc.JoinedPayments(func() []string { return []string{"--signing-key", key} }),
+			Flags:   []string{"--drift-scan-interval", "5s", "--drift-scan-share", "0.25"},
+		}})
+	p.closers = append(p.closers, p.d.Close)
+	if err != nil {
+		return err
+	}
+	p.opening = map[string]int64{}
+	for i, region := range p.d.All() {
+		p.shops = append(p.shops, region.Wallet)
+		for n := 0; len(region.Accounts) < 4; n++ {
+			if id := fmt.Sprint(region.Name, n); slot.Of(id)%s.Regions == i {
+				region.Accounts = append(region.Accounts, id)
+				p.expectAccount(id)
+			}
+		}
+	}
+	return p.openShops(ctx)
+}
+
+func (p *player) scenario(ctx context.Context, f Fault) error {
+	p.say("%s", f)
+	first, batches, began := len(p.orders), p.batches(), time.Now()
+	if err := p.underLoad(ctx, f, batches); err != nil {
+		return err
+	}
+	if err := p.finalAnswers(ctx, p.orders[first:]); err != nil {
+		return err
+	}
+	if f.Kind == drift {
+		if err := p.sweep(ctx, f); err != nil {
+			return err
+		}
+	}
+	money, err := p.compare(ctx)
+	p.outcome.Checks = append(p.outcome.Checks, money)
+	if err != nil {
+		return err
+	}
+	p.outcome.Compared = fmt.Sprintf("%d payments and %d refunds, %d batches; balances, books and messages match the answers, and the %d regions are equal",
+		p.counted(paid), p.counted(refunded), p.batches()-batches, len(p.shops))
+	return p.await(ctx, "the background scanner finishes a scan", func() error { return p.scannedSince(ctx, began) })
+}
+
+func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
+	defer p.startClients(ctx)()
+	if err := p.everyRoutePays(ctx); err != nil {
+		return err
+	}
+	if err := p.await(ctx, "the load has refunds, batches and requests in flight", func() error {
+		p.outcome.InFlight = int(p.inFlight.Load())
+		return need(p.counted(refunded) > 0 && p.batches() > batches && p.outcome.InFlight > 0,
+			"%d refunds, %d batches, %d in flight", p.counted(refunded), p.batches()-batches, p.outcome.InFlight)
+	}); err != nil || f.Kind == drift {
+		return err
+	}
+	if err := p.inject(ctx, f); err != nil {
+		return err
+	}
+	return p.everyRoutePays(ctx)
+}
+
+func (p *player) region(name string) *proc.Region { return p.d.All()[slices.Index(regionNames, name)] }
+
+func (p *player) batches() (n int) {
+	for _, region := range p.d.All() {
+		n += region.Tap.Batches()
+	}
+	return n
+}
+
+func (p *player) say(format string, args ...any) {
+	p.setup.Say("%4.0f s  %s", time.Since(p.began).Seconds(), fmt.Sprintf(format, args...))
+}
+
+// effect records evidence of a fault.
+func (p *player) effect(format string, args ...any) {
+	p.say(format, args...)
+	p.outcome.Effects = append(p.outcome.Effects, fmt.Sprintf(format, args...))
+}
+
+// await repeats try until it succeeds. Reaching the limit is a violation.
+func (p *player) await(ctx context.Context, expected string, try func() error) error {
+	if err := within(ctx, p.setup.HangAfter, try); err != nil {
+		return &Violation{expected, fmt.Errorf("not within %s (--hang-after): %w", p.setup.HangAfter, err)}
+	}
+	return nil
+}
+
+func need(condition bool, format string, args ...any) error {
+	if condition {
+		return nil
+	}
+	return fmt.Errorf(format, args...)
+}
+
+// operate runs the CLI and logs its output. follow, if not nil, gets each line as it is printed.
+func (p *player) operate(ctx context.Context, follow func(string), args ...string) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, p.setup.HangAfter)
+	defer cancel()
+	var out strings.Builder
+	began, command := time.Now(), "lockstep "+strings.Join(args, " ")
+	err := p.d.Follow(ctx, func(line string) {
+		out.WriteString(line + "\n")
+		if follow != nil {
+			follow(line)
+		}
+	}, slices.Concat(args, []string{"--context", p.d.OperatorFile()})...)
+	_, logErr := fmt.Fprintf(p.log, "$ %s  # at %s, %.1f s\n%s", command, began.Format(time.TimeOnly), time.Since(began).Seconds(), &out)
+	if err := errors.Join(err, ctx.Err(), logErr); err != nil {
+		return out.String(), fmt.Errorf("%s: %w:\n%s", command, err, out.String()[max(0, out.Len()-2000):])
+	}
+	return out.String(), nil
+}
+
+func (p *player) command(ctx context.Context, args ...string) error {
+	_, err := p.operate(ctx, nil, args...)
+	return err
+}
+
+// diagnose adds the deployment's state to operator.log.
+func (p *player) diagnose(ctx context.Context) {
+	if err := errors.Join(p.command(ctx, "region", "status"), p.command(ctx, "drift", "list")); err != nil {
+		p.say("%v", err)
+	}
+}

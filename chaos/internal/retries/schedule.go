@@ -1,0 +1,183 @@
+package retries
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// The kinds of Fault, besides partition and kill. docs/reference/chaos-scenarios.md describes them.
+const (
+	oneWay       = "one-way-partition"
+	noArbiter    = "arbiter-partition"
+	killService  = "kill-service"
+	killDatabase = "kill-database"
+	slowDatabase = "slow-database"
+	fullDisk     = "full-disk"
+	kafkaLeader  = "kafka-leader"
+	handover     = "handover"
+	regionLoss   = "region-loss"
+	drift        = "drift"
+)
+
+var (
+	regionNames = []string{"east", "west", "north"}
+	// degradations leave all of Lockstep's processes working, so a further fault can still show its effect.
+	degradations = []string{partition, oneWay, noArbiter, slowDatabase, kafkaLeader}
+	outages      = []string{kill, killService, killDatabase, fullDisk}
+	operations   = []string{handover, regionLoss}
+	withTarget   = []string{partition, oneWay, handover, regionLoss}
+)
+
+const paymentsWorkload = "payments"
+
+// Schedule is a sequence of scenarios on one deployment. Each scenario is one fault with those that it contains, and ends with all checks.
+type Schedule struct {
+	// Workload distinguishes the file from a schedule of the wallet.
+	Workload  string  `json:"workload"`
+	Seed      uint64  `json:"seed"`
+	Regions   int     `json:"regions"`
+	Scenarios []Fault `json:"scenarios"`
+}
+
+// Fault is a failure or an operator's action in one region.
+type Fault struct {
+	Kind   string `json:"kind"`
+	Region string `json:"region"`
+	// To is the other side of a partition, or the region that takes the slots.
+	To string `json:"to,omitempty"`
+	// During are injected and healed in turn while this fault lasts. In a region loss they hit the recovery.
+	During []Fault `json:"during,omitempty"`
+	// Step is the number of progress lines of a handover or recovery to skip before During starts.
+	Step int `json:"step,omitempty"`
+	// Allow fails over with --at-risk allow instead of block.
+	Allow bool `json:"allow,omitempty"`
+	// EveryColumn makes drift try all alterations of each table instead of one.
+	EveryColumn bool `json:"every_column,omitempty"`
+}
+
+func (f Fault) String() string {
+	text := f.Kind + " " + f.Region
+	if f.To != "" {
+		text += " to " + f.To
+	}
+	var during []string
+	for _, inner := range f.During {
+		during = append(during, inner.String())
+	}
+	if len(during) > 0 {
+		text += " (meanwhile " + strings.Join(during, ", then ") + ")"
+	}
+	return text
+}
+
+// PullRequest returns the schedule of make chaos. Drift follows the handover, which fills further tables.
+func PullRequest(seed uint64, everyColumn bool) Schedule {
+	return Schedule{Workload: paymentsWorkload, Seed: seed, Regions: 2, Scenarios: []Fault{
+		{Kind: handover, Region: "east", To: "west"},
+		{Kind: drift, Region: regionNames[seed%2], EveryColumn: everyColumn},
+		{Kind: partition, Region: "east", To: "west"},
+		{Kind: kill, Region: "east", During: []Fault{{Kind: killService, Region: "west"}}},
+		{Kind: regionLoss, Region: "east", To: "west"},
+	}}
+}
+
+// regionsWith returns the regions that have a fault of a kind.
+func regionsWith(kind string, faults []Fault) (names []string) {
+	for _, f := range faults {
+		if f.Kind == kind {
+			names = append(names, f.Region)
+		}
+		names = append(names, regionsWith(kind, f.During)...)
+	}
+	return names
+}
+
+func (s Schedule) validate() error {
+	if s.Workload != paymentsWorkload || s.Regions < 2 || s.Regions > len(regionNames) || len(s.Scenarios) == 0 {
+		return errors.New(`a schedule needs the workload "payments", 2 or 3 regions and at least one scenario`)
+	}
+	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, []string{drift}))
+}
+
+func validateFaults(faults []Fault, regions, kinds []string) error {
+	for _, f := range faults {
+		switch {
+		case !slices.Contains(kinds, f.Kind):
+			return fmt.Errorf("%s: the kind must be one of %q here", f, kinds)
+		case !slices.Contains(regions, f.Region):
+			return fmt.Errorf("%s: the region must be one of %q", f, regions)
+		case slices.Contains(withTarget, f.Kind) && (f.To == f.Region || !slices.Contains(regions, f.To)):
+			return fmt.Errorf(`%s: "to" must be another of %q`, f, regions)
+		case f.Step < 0:
+			return fmt.Errorf("%s: the step is negative", f)
+		case f.Kind == drift && len(f.During) > 0:
+			return fmt.Errorf("%s: drift cannot contain other faults", f)
+		}
+		if err := validateFaults(f.During, regions, kindsDuring(f.Kind, kinds)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// kindsDuring returns those of kinds that may overlap a fault. It omits the kinds whose healing could end that fault early.
+func kindsDuring(outer string, kinds []string) []string {
+	cutsRegions := func(kind string) bool { return kind == partition || kind == oneWay }
+	return slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool {
+		return kind == outer || kind == drift || slices.Contains(operations, kind) || cutsRegions(kind) && cutsRegions(outer)
+	})
+}
+
+// ScheduleFile returns path, or the schedule in it if it is a directory.
+func ScheduleFile(path string) string {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
+		return filepath.Join(path, "schedule.json")
+	}
+	return path
+}
+
+// IsSchedule reports whether path has a schedule that names its workload. Those of the wallet do not.
+func IsSchedule(path string) bool {
+	var s struct{ Workload string }
+	raw, err := os.ReadFile(ScheduleFile(path))
+	return err == nil && json.Unmarshal(raw, &s) == nil && s.Workload != ""
+}
+
+// LoadSchedule reads and validates a schedule.
+func LoadSchedule(path string) (s Schedule, _ error) {
+	raw, err := os.ReadFile(ScheduleFile(path))
+	if err != nil {
+		return s, err
+	}
+	decoder := json.NewDecoder(bytes.NewReader(raw))
+	decoder.DisallowUnknownFields()
+	if err = decoder.Decode(&s); err == nil {
+		err = s.validate()
+	}
+	if err != nil {
+		return s, fmt.Errorf("%s: %w", path, err)
+	}
+	return s, nil
+}
+
+// Save writes the schedule into a directory, which it creates.
+func (s Schedule) Save(dir string) error {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return err
+	}
+	return writeJSON(ScheduleFile(dir), s)
+}
+
+func writeJSON(path string, value any) error {
+	raw, err := json.MarshalIndent(value, "", "  ")
+	if err != nil {
+		return err
+	}
+	return os.WriteFile(path, append(raw, '\n'), 0o644)
+}

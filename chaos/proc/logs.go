@@ -1,0 +1,27 @@
+package proc
+
+import (
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+)
+
+// KeepLogs copies the processes' output.
+func KeepLogs(from, to string) error {
+	logs, err := filepath.Glob(filepath.Join(from, "*.log"))
+	for _, l := range logs {
+		in, oerr := os.Open(l)
+		if oerr != nil {
+			return oerr
+		}
+		raw, rerr := io.ReadAll(io.LimitReader(in, 4<<20))
+		if cerr := in.Close(); rerr != nil || cerr != nil {
+			return fmt.Errorf("%s: %w, %w", l, rerr, cerr)
+		}
+		if err := os.WriteFile(filepath.Join(to, filepath.Base(l)), raw, 0o600); err != nil {
+			return err
+		}
+	}
+	return err
+}
