@@ -51,6 +51,7 @@ type cli struct {
 	CI        ciCmd      `cmd:"" name:"ci" help:"Run the five-minute set on the participants of a topology file. Exit codes are those of run."`
 	Version   versionCmd `cmd:"" help:"Print the version."`
 	simCommands
+	paymentCommands
 }
 
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
