@@ -206,24 +206,20 @@ CHAOS_OUT ?= chaos-out
 CHAOS_ARGS ?=
 
 .PHONY: chaos
-chaos: devctl build lockstep-chaos ## for pull requests: the payment service through a handover, drift, a partition, kills and a region loss; reports in CHAOS_OUT (docs/chaos.md)
-	@bin/devctl run --only kafka -- true
-	@bin/lockstep-chaos payments --out $(CHAOS_OUT) $(CHAOS_ARGS)
-
-.PHONY: chaos-explore
-chaos-explore: devctl build lockstep-chaos ## random overlapping faults on three regions for 30 minutes; reports in CHAOS_OUT
-	@bin/devctl run --only kafka -- true
-	@bin/lockstep-chaos explore --out $(CHAOS_OUT) $(CHAOS_ARGS)
-
-.PHONY: chaos-payments
-chaos-payments: devctl build lockstep-chaos ## drift in every column of the payment service, the saved schedules and a mutant; reports in CHAOS_OUT
-	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run --only kafka -- $(GO) test -tags servers -count 1 -timeout 2h -run 'TestSavedSchedules|TestPaymentScenarios' ./chaos/cmd/lockstep-chaos
-	@bin/lockstep-chaos payments --scenario handover,drift --every-column --out $(CHAOS_OUT) $(CHAOS_ARGS)
-
-.PHONY: chaos-wallet
-chaos-wallet: devctl build lockstep-chaos ## the wallet's default set, then nine mutants that it must find; reports in CHAOS_OUT
+chaos: devctl build lockstep-chaos ## the chaos suite's pull-request set on real processes, at most 12 minutes, then nine mutants that it must find; reports in CHAOS_OUT (docs/chaos.md)
 	@bin/devctl run -- bin/lockstep-chaos run --out $(CHAOS_OUT) --budget 11m40s --strict $(CHAOS_ARGS)
 	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run -- $(GO) test -tags servers -count 1 -timeout 10m -run 'TestItProvesItself|TestFurtherMutants/look-ends-too-early' ./chaos/cmd/lockstep-chaos
+
+.PHONY: chaos-payments chaos-explore
+chaos-payments: ## the payment service through a handover, drift, a partition, kills and a region loss; reports in CHAOS_OUT
+chaos-explore: ## random overlapping faults on three regions for 30 minutes; reports in CHAOS_OUT
+chaos-payments chaos-explore: devctl build lockstep-chaos
+	@bin/devctl run --only kafka -- true
+	@bin/lockstep-chaos $(@:chaos-%=%) --out $(CHAOS_OUT) $(CHAOS_ARGS)
+
+.PHONY: chaos-schedules
+chaos-schedules: devctl ## the payment service's saved fault schedules, and a mutant that they must find
+	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run --only kafka -- $(GO) test -tags servers -count 1 -timeout 2h -run 'TestSavedSchedules|TestPaymentScenarios' ./chaos/cmd/lockstep-chaos
 
 .PHONY: chaos-production
 chaos-production: devctl build lockstep-chaos ## kills, partitions, handover, region loss and the drift sweep on the production topology; reports in CHAOS_OUT
@@ -231,15 +227,7 @@ chaos-production: devctl build lockstep-chaos ## kills, partitions, handover, re
 	@bin/lockstep-chaos run --profile production --devctl bin/devctl --out $(CHAOS_OUT) --budget 40m --strict $(CHAOS_ARGS)
 
 .PHONY: chaos-nightly
-chaos-nightly: ## chaos-payments, chaos-dtm, chaos-wallet and chaos-wallet-long, even if one fails; CHAOS_ARGS applies to the last two
-	@status=0; \
-	for set in payments dtm; do $(MAKE) chaos-$$set CHAOS_OUT=$(CHAOS_OUT)/$$set CHAOS_ARGS= || status=1; done; \
-	$(MAKE) chaos-wallet CHAOS_OUT=$(CHAOS_OUT)/wallet || status=1; \
-	$(MAKE) chaos-wallet-long || status=1; \
-	exit $$status
-
-.PHONY: chaos-wallet-long
-chaos-wallet-long: devctl build lockstep-chaos ## the wallet's longer scenarios; reports in CHAOS_OUT
+chaos-nightly: devctl build lockstep-chaos ## the chaos suite's nightly set, beyond the pull-request set; reports in CHAOS_OUT
 	@deploy/dev/previous.sh bin/previous
 	@bin/devctl run --faketime -- bin/lockstep-chaos run --nightly --previous bin/previous --out $(CHAOS_OUT) --budget 45m --strict $(CHAOS_ARGS)
 

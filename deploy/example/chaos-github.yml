@@ -49,7 +49,7 @@ jobs:
     if: github.event_name == 'schedule'
     runs-on: ubuntu-latest
     container: {image: "golang:1.26-bookworm", options: --privileged}
-    timeout-minutes: 300
+    timeout-minutes: 75
     steps:
       - uses: actions/checkout@v4
         with: {fetch-depth: 0}

@@ -39,7 +39,7 @@ chaos-mutants:
 
 chaos-nightly:
   image: golang:1.26-bookworm
-  timeout: 5 hours
+  timeout: 75 minutes
   tags: [privileged]
   variables:
     GIT_DEPTH: "0"

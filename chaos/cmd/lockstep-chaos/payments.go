@@ -143,7 +143,7 @@ type paymentsCmd struct {
 	EveryColumn bool     `help:"In the drift scenario, alter every column and delete a row of every table. The default is one random change per table."`
 }
 
-// Run plays the pull-request set.
+// Run plays the fixed scenarios.
 func (c *paymentsCmd) Run(ctx context.Context, out io.Writer) error {
 	r, err := c.runner(out)
 	if err != nil {

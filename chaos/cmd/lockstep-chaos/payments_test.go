@@ -15,7 +15,7 @@ import (
 func playSchedule(t *testing.T, tags string, args ...string) (code int, output string) {
 	t.Helper()
 	if testing.Short() || os.Getenv("LOCKSTEP_FURTHER_MUTANTS") == "" {
-		t.Skip("make chaos-payments runs this test")
+		t.Skip("make chaos-schedules runs this test")
 	}
 	var out bytes.Buffer
 	code = run(t.Context(), append(args, "--out", t.TempDir(), "--bin", programs(t, tags)), &out, &out)

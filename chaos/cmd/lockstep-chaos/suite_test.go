@@ -103,7 +103,7 @@ func TestTheSuite(t *testing.T) {
 }
 
 // TestItProvesItself: a fault that does nothing is inconclusive, and each way in which the product can be broken here is found
-// by the checker that is there for it. make chaos-wallet ends with it.
+// by the checker that is there for it. make chaos ends with it.
 func TestItProvesItself(t *testing.T) {
 	if testing.Short() {
 		t.Skip("mutants: make test-full runs this test")
@@ -218,7 +218,7 @@ type mutation struct {
 }
 
 // run is how its scenario is run, but for the mutant. Correct code needs some seconds until nothing is open any more, after a crash and where
-// clients have walked away. The eight of make chaos-wallet wait less: none of them is found by what is still open.
+// clients have walked away. The eight of make chaos wait less: none of them is found by what is still open.
 func (m mutation) run(bin string) []string {
 	quiet := "6s"
 	if m.scenario != "P1" && slices.ContainsFunc(mutants, func(o mutation) bool { return o.name == m.name && slices.Equal(o.checkers, m.checkers) }) {

@@ -12,9 +12,6 @@ var localData = map[string]string{
 	`\.barrier/id$`:               "a local sequence number",
 }
 
-// knownGaps are changes that scans can miss. The sweep makes them, and counts each miss against the recall.
-var knownGaps = map[string]string{}
-
 func reason(rules map[string]string, change string) string {
 	for pattern, why := range rules {
 		if regexp.MustCompile(pattern).MatchString(change) {

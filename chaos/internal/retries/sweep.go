@@ -107,7 +107,7 @@ func (p *player) detect(ctx context.Context, s *sample, undo func() error) error
 	return p.await(ctx, "the scan is clean after "+s.Change+" is restored", repair)
 }
 
-// judgeRecall counts every miss against the recall. A miss outside knownGaps is also a violation.
+// judgeRecall counts every miss as a violation.
 func judgeRecall(samples []sample) (check.Result, error) {
 	result := check.Result{ID: "E1", Title: "a drift scan finds each altered row", Required: true, Examined: len(samples)}
 	var missed []string
@@ -120,10 +120,8 @@ func judgeRecall(samples []sample) (check.Result, error) {
 			continue
 		}
 		missed = append(missed, s.Change)
-		if reason(knownGaps, s.Change) == "" {
-			result.Count++
-			result.Violations = append(result.Violations, fmt.Sprintf("%s was missed: %.300s became %.300q", s.Change, s.Before, s.After))
-		}
+		result.Count++
+		result.Violations = append(result.Violations, fmt.Sprintf("%s was missed: %.300s became %.300q", s.Change, s.Before, s.After))
 	}
 	bound, err := recall.Lower(len(samples), len(missed), 0.05)
 	result.Armed = len(missed) < len(samples)
