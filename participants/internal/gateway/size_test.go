@@ -11,7 +11,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
@@ -22,13 +21,12 @@ func checkSize(tx client.Tx) error {
 	if tx.Options.Durability != client.Global {
 		return nil
 	}
-	spec := &txn.Spec{Opt: txn.Options{Durability: txn.Global}}
-	spec.Branches = slices.Grow(spec.Branches, len(tx.Branches))[:len(tx.Branches)]
-	for i, b := range tx.Branches {
-		spec.Branches[i].Payload = append([]byte(b.ID+b.Account+b.Try+b.Confirm+b.Cancel), b.Payload...)
+	size := 0
+	for _, b := range tx.Branches {
+		size += len(b.ID+b.Account+b.Try+b.Confirm+b.Cancel) + len(b.Payload)
 	}
-	if err := txn.FitsGlobal(spec); err != nil {
-		return status.Error(codes.InvalidArgument, err.Error())
+	if size > 48<<10 { // txn.GlobalBytesMax
+		return status.Errorf(codes.InvalidArgument, "the branches have %d bytes", size)
 	}
 	return nil
 }
