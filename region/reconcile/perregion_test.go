@@ -41,7 +41,7 @@ func TestAConcurrentScanReportsWhatASequentialOneDoes(t *testing.T) {
 		t.Fatalf("the sequential scan reports too little for a comparison: %+v", want)
 	}
 	got, gotLooked := scan(true)
-	exported := cmp.AllowUnexported(Report{}, Finding{}, looked{}, together{})
+	exported := cmp.AllowUnexported(Report{}, Finding{}, looked{}, together{}, pacer{})
 	if diff := cmp.Diff(want, got, exported, cmpopts.IgnoreFields(Report{}, "waited", "now")) + cmp.Diff(wantLooked, gotLooked, exported, cmpopts.IgnoreFields(looked{}, "begun")); diff != "" {
 		t.Error(diff)
 	}

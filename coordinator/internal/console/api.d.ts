@@ -256,6 +256,7 @@ interface ApiDriftPass {
 
 interface ApiDriftStatus {
   finished_ms: number;
+  behind_ms?: number;
   scanner?: string;
   repairs?: boolean;
   paused?: boolean;
