@@ -16,7 +16,7 @@ type demoCmd struct {
 	Keep     bool          `help:"Keep everything running until Ctrl-C, and keep the databases and logs."`
 	DB       string        `help:"An empty database for the participants: postgres://… or mysql://…. Defaults to SQLite files." name:"db"`
 	Kafka    string        `help:"A Kafka broker for all regions. Defaults to one embedded broker per region." placeholder:"HOST:PORT"`
-	Rate     int           `help:"Maximum payments per second in each region." default:"45"`
+	Rate     int           `help:"Maximum payments per second in each region." default:"15"`
 	Timeline string        `help:"File for the HTML timeline. Defaults to lockstep-demo.html in the temporary directory." placeholder:"FILE"`
 }
 
