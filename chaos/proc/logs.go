@@ -1,7 +1,7 @@
 package proc
 
 import (
-	"fmt"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -16,12 +16,7 @@ func KeepLogs(from, to string) error {
 			return oerr
 		}
 		raw, rerr := io.ReadAll(io.LimitReader(in, 4<<20))
-		if cerr := in.Close(); rerr != nil || cerr != nil {
-			return fmt.Errorf("%s: %w, %w", l, rerr, cerr)
-		}
-		if err := os.WriteFile(filepath.Join(to, filepath.Base(l)), raw, 0o600); err != nil {
-			return err
-		}
+		err = errors.Join(err, rerr, in.Close(), os.WriteFile(filepath.Join(to, filepath.Base(l)), raw, 0o600))
 	}
 	return err
 }

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -193,7 +192,7 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	r.d, err = proc.New(ctx, cfg)
 	defer func() {
 		err = errors.Join(err, r.d.Close())
-		err = errors.Join(err, keepLogs(cfg.Dir, r.o.Dir))
+		err = errors.Join(err, proc.KeepLogs(cfg.Dir, r.o.Dir))
 	}()
 	if err != nil {
 		r.res.Unstarted = true
@@ -220,20 +219,6 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	endTurn()
 	r.quiet(ctx)
 	return r.read(ctx)
-}
-
-// keepLogs copies the processes' output.
-func keepLogs(from, to string) error {
-	logs, err := filepath.Glob(filepath.Join(from, "*.log"))
-	for _, l := range logs {
-		in, oerr := os.Open(l)
-		if oerr != nil {
-			return oerr
-		}
-		raw, rerr := io.ReadAll(io.LimitReader(in, 4<<20))
-		err = errors.Join(err, rerr, in.Close(), os.WriteFile(filepath.Join(to, filepath.Base(l)), raw, 0o600))
-	}
-	return err
 }
 
 // underLoad runs the load and, in it, the fault.

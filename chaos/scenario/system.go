@@ -45,7 +45,7 @@ func (r *running) playOther(ctx context.Context) (e *check.Evidence, err error) 
 	}
 	r.d, err = r.o.System.Start(ctx, dir, r.log)
 	defer func() {
-		err = errors.Join(err, r.o.System.Close(), keepLogs(dir, r.o.Dir))
+		err = errors.Join(err, r.o.System.Close(), proc.KeepLogs(dir, r.o.Dir))
 	}()
 	if err != nil {
 		return nil, fmt.Errorf("the deployment did not start: %w", err)
