@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -157,7 +158,12 @@ func (j *Journal) chain(ctx context.Context, origin, n int, after, last uint64) 
 
 func (j *Journal) chainIn(ctx context.Context, q querierRows, origin, n int, after, last uint64) (out []record.Event, trimmed []bool, err error) {
 	at := []any{n, int64(after), int64(last), origin}
-	rows, err := q.QueryContext(ctx, j.d.bind(selectChain), append(append(append([]any{}, at...), at...), at...)...)
+	var rows *sql.Rows
+	if j.readChain != nil && q == j.read {
+		rows, err = j.readChain.QueryContext(ctx, slices.Repeat(at, 3)...)
+	} else {
+		rows, err = q.QueryContext(ctx, j.d.bind(selectChain), slices.Repeat(at, 3)...)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

@@ -40,6 +40,7 @@ type Journal struct {
 	// queue in order instead of polling the file's lock.
 	write, read *sql.DB
 	insert      *sql.Stmt // SQLite's
+	readChain   *sql.Stmt // selectChain on SQLite, whose driver does not cache statements
 	// idle ends what goes on in the background, and waits for it.
 	idle func()
 	// sortUntil is the time (unix ms) until which Append goes through its rows by gid.
@@ -91,7 +92,7 @@ func OpenFollowing(ctx context.Context, url, urlFile string) (*Journal, error) {
 		err = j.probe(ctx)
 	}
 	if err == nil && a.file != "" {
-		if j.insert, err = j.write.PrepareContext(ctx, sqliteInsert); err != nil {
+		if err = j.prepareSQLite(ctx); err != nil {
 			err = fmt.Errorf("journal at %s: %w", j.where, err)
 		}
 	}
@@ -126,6 +127,9 @@ func (j *Journal) Close() error {
 	var errs []error
 	if j.insert != nil {
 		errs = append(errs, j.insert.Close())
+	}
+	if j.readChain != nil {
+		errs = append(errs, j.readChain.Close())
 	}
 	if j.read != nil && j.read != j.write {
 		errs = append(errs, j.read.Close())

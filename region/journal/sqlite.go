@@ -117,6 +117,14 @@ func (j *Journal) openSQLite(ctx context.Context, a *address) error {
 	return nil
 }
 
+func (j *Journal) prepareSQLite(ctx context.Context) (err error) {
+	if j.insert, err = j.write.PrepareContext(ctx, sqliteInsert); err != nil {
+		return err
+	}
+	j.readChain, err = j.read.PrepareContext(ctx, selectChain)
+	return err
+}
+
 func insertSQLite(ctx context.Context, j *Journal, rows []*engine.Row) error {
 	tx, err := j.write.BeginTx(ctx, nil)
 	if err != nil {
