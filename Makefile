@@ -205,13 +205,17 @@ sim: lockstep-chaos ## SIM_SEEDS seeds of the deterministic simulator from SIM_F
 CHAOS_OUT ?= chaos-out
 CHAOS_ARGS ?=
 
+# Existing jobs pass the wallet's flags and scenarios to make chaos. Those still select the wallet's set.
+comma := ,
+CHAOS_WORDS = $(subst =, ,$(subst $(comma), ,$(CHAOS_ARGS)))
+PAYMENT_FLAGS = --seed --verbose --out --bin --every-column --hang-after --kafka-libs
+PAYMENT_FLAGS += $(if $(filter handover drift partition kill region-loss,$(CHAOS_WORDS)),--scenario)
+
 .PHONY: chaos
-chaos: devctl build lockstep-chaos ## the chaos suite's pull-request set on real processes, at most 12 minutes, then nine mutants that it must find; reports in CHAOS_OUT (docs/chaos.md)
-	@bin/devctl run -- bin/lockstep-chaos run --out $(CHAOS_OUT) --budget 11m40s --strict $(CHAOS_ARGS)
-	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run -- $(GO) test -tags servers -count 1 -timeout 10m -run 'TestItProvesItself|TestFurtherMutants/look-ends-too-early' ./chaos/cmd/lockstep-chaos
+chaos: ## for pull requests: the payment service through a handover, drift, a partition, kills and a region loss; reports in CHAOS_OUT (docs/chaos.md)
+chaos: $(if $(filter-out $(PAYMENT_FLAGS),$(filter --%,$(CHAOS_WORDS))),chaos-wallet,chaos-payments)
 
 .PHONY: chaos-payments chaos-explore
-chaos-payments: ## the payment service through a handover, drift, a partition, kills and a region loss; reports in CHAOS_OUT
 chaos-explore: ## random overlapping faults on three regions for 30 minutes; reports in CHAOS_OUT
 chaos-payments chaos-explore: devctl build lockstep-chaos
 	@bin/devctl run --only kafka -- true
@@ -227,7 +231,19 @@ chaos-production: devctl build lockstep-chaos ## kills, partitions, handover, re
 	@bin/lockstep-chaos run --profile production --devctl bin/devctl --out $(CHAOS_OUT) --budget 40m --strict $(CHAOS_ARGS)
 
 .PHONY: chaos-nightly
-chaos-nightly: devctl build lockstep-chaos ## the chaos suite's nightly set, beyond the pull-request set; reports in CHAOS_OUT
+chaos-nightly: ## chaos-schedules, chaos-dtm, chaos-wallet and chaos-wallet-long, even if one fails; with CHAOS_ARGS, only the last
+	@status=0; \
+	for set in $(if $(CHAOS_ARGS),,schedules dtm wallet); do $(MAKE) chaos-$$set CHAOS_OUT=$(CHAOS_OUT)/$$set || status=1; done; \
+	$(MAKE) chaos-wallet-long || status=1; \
+	exit $$status
+
+.PHONY: chaos-wallet
+chaos-wallet: devctl build lockstep-chaos ## the wallet's default set, then nine mutants that it must find; reports in CHAOS_OUT
+	@bin/devctl run -- bin/lockstep-chaos run --out $(CHAOS_OUT) --budget 11m40s --strict $(CHAOS_ARGS)
+	@LOCKSTEP_FURTHER_MUTANTS=1 bin/devctl run -- $(GO) test -tags servers -count 1 -timeout 10m -run 'TestItProvesItself|TestFurtherMutants/look-ends-too-early' ./chaos/cmd/lockstep-chaos
+
+.PHONY: chaos-wallet-long
+chaos-wallet-long: devctl build lockstep-chaos ## the wallet's longer scenarios; reports in CHAOS_OUT
 	@deploy/dev/previous.sh bin/previous
 	@bin/devctl run --faketime -- bin/lockstep-chaos run --nightly --previous bin/previous --out $(CHAOS_OUT) --budget 45m --strict $(CHAOS_ARGS)
 
