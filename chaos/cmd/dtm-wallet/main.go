@@ -1,5 +1,5 @@
 // Command dtm-wallet is a participant as DTM's users write it: accounts in one database of PostgreSQL or MariaDB, and DTM's
-// own SDK with its own barrier around each call. The chaos suite runs it when DTM is what is tested (docs/dtm-under-test.md).
+// own SDK with its own barrier around each call. The chaos suite runs it when DTM is what is tested (docs/reference/dtm-under-test.md).
 //
 // Its law: it uses nothing of Lockstep, and the business trusts the barrier: it does not look whether it was there before. With
 // --no-barrier there is none, which the suite's checkers must notice. Its tables are named as those of our wallets, so that

@@ -21,7 +21,7 @@ type dtmCmd struct {
 	Out       string        `help:"Directory for reports, histories and process logs." default:"chaos-dtm" type:"path"`
 	Seed      uint64        `help:"Random seed of the load. Defaults to one derived from the clock."`
 	Budget    time.Duration `help:"Time limit. Scenarios that would exceed it are not started, which makes the run inconclusive." default:"60m"`
-	Scenario  []string      `help:"Run only these scenarios. See docs/dtm-under-test.md." placeholder:"ID"`
+	Scenario  []string      `help:"Run only these scenarios. See docs/reference/dtm-under-test.md." placeholder:"ID"`
 	Store     []string      `help:"DTM stores to test: boltdb, postgres, mysql, redis, redis-aof. Defaults to all." placeholder:"STORE"`
 	Bin       string        `help:"Directory of dtmpeer and dtm-wallet. Defaults to this program's directory." type:"path"`
 	Postgres  string        `help:"PostgreSQL server." env:"LOCKSTEP_TEST_POSTGRES_URL" placeholder:"postgres://…"`
@@ -94,7 +94,7 @@ func (c *dtmCmd) Run(ctx context.Context, out io.Writer) error {
 	return c.exit(out, run, differ)
 }
 
-// exit says where the run and docs/dtm-under-test.md differ; the code is of that, or of the verdicts.
+// exit says where the run and docs/reference/dtm-under-test.md differ; the code is of that, or of the verdicts.
 func (c *dtmCmd) exit(out io.Writer, run *report.Run, differ []string) error {
 	code := run.Exit()
 	if !c.Verdicts && !c.NoFault && !c.NoBarrier {
@@ -105,11 +105,11 @@ func (c *dtmCmd) exit(out io.Writer, run *report.Run, differ []string) error {
 		}
 		if len(differ) > 0 {
 			code = report.ExitViolation
-			fmt.Fprintf(out, "other than docs/dtm-under-test.md says:\n  %s\n", strings.Join(differ, "\n  "))
+			fmt.Fprintf(out, "other than docs/reference/dtm-under-test.md says:\n  %s\n", strings.Join(differ, "\n  "))
 		} else if code == report.ExitHeld {
-			fmt.Fprintln(out, "all as docs/dtm-under-test.md says")
+			fmt.Fprintln(out, "all as docs/reference/dtm-under-test.md says")
 		} else {
-			fmt.Fprintln(out, "what was run is as docs/dtm-under-test.md says, and not all of it was")
+			fmt.Fprintln(out, "what was run is as docs/reference/dtm-under-test.md says, and not all of it was")
 		}
 	}
 	if code != report.ExitHeld {

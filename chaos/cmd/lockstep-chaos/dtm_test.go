@@ -51,7 +51,7 @@ func overDTM(t *testing.T, args ...string) (int, string, *report.Run) {
 	return code, out.String(), r
 }
 
-// TestDTMUnderTest: what docs/dtm-under-test.md says of a submit that comes twice shows on DTM's own server, and exits 0 as
+// TestDTMUnderTest: what docs/reference/dtm-under-test.md says of a submit that comes twice shows on DTM's own server, and exits 0 as
 // what is written down; without DTM's barrier in the participants the checkers of the barrier and of the entries are red.
 func TestDTMUnderTest(t *testing.T) {
 	if testing.Short() {

@@ -39,7 +39,7 @@ type cli struct {
 	List      listCmd    `cmd:"" help:"List the scenarios and the checkers that each one exercises."`
 	Check     checkCmd   `cmd:"" help:"Run the checkers again on a run's stored evidence."`
 	Conform   conformCmd `cmd:"" help:"Replay a chaos build's recorded state transitions through the state machine. Exits with 1 at the first difference."`
-	DTM       dtmCmd     `cmd:"" name:"dtm" help:"Run the suite against DTM's servers. Exits with 1 if the results differ from docs/dtm-under-test.md."`
+	DTM       dtmCmd     `cmd:"" name:"dtm" help:"Run the suite against DTM's servers. Exits with 1 if the results differ from docs/reference/dtm-under-test.md."`
 	Doctor    doctorCmd  `cmd:"" help:"Check which of the suite's requirements this machine meets."`
 	Proxy     proxyCmd   `cmd:"" help:"Run a TCP proxy whose links can be partitioned."`
 	Cut       cutCmd     `cmd:"" help:"Partition links of a running proxy."`

@@ -81,12 +81,12 @@ func compare(t *testing.T, name string, row int, dtm, lockstep any) {
 		}
 		return
 	}
-	guide, err := os.ReadFile("../../../docs/adopt-from-dtm.md")
+	guide, err := os.ReadFile("../../../docs/reference/dtm-differences.md")
 	must(t, err)
 	if diff == "" {
 		t.Errorf("%s: difference %d no longer exists", name, row)
 	} else if !strings.Contains(string(guide), fmt.Sprintf("\n| %d |", row)) {
-		t.Errorf("%s: the migration guide does not list difference %d", name, row)
+		t.Errorf("%s: dtm-differences.md does not list difference %d", name, row)
 	}
 }
 
