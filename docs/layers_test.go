@@ -11,7 +11,7 @@ import (
 
 func TestImportsFollowTheLayers(t *testing.T) {
 	const module = "github.com/lockstep-tx/lockstep/"
-	page, err := os.ReadFile("architecture.md")
+	page, err := os.ReadFile("reference/source-layout.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ type testCase struct {
 	name, transport, mode, url, payload string
 	headers                             map[string]string
 	replies                             []reply
-	// difference is the migration guide's row that explains why Lockstep differs. want is then the status that it must reach.
+	// difference is the row of dtm-differences.md that explains why Lockstep differs. want is then the status that it must reach.
 	difference int
 	want       string
 }

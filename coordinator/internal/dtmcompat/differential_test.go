@@ -71,7 +71,7 @@ func observe(t *testing.T, at coordinator, p *participant, cases []*testCase) (a
 	return all
 }
 
-// compare requires equal results, or a difference that the migration guide lists.
+// compare requires equal results, or a difference that dtm-differences.md lists.
 func compare(t *testing.T, name string, row int, dtm, lockstep any) {
 	t.Helper()
 	diff := cmp.Diff(dtm, lockstep)

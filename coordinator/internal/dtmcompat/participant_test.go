@@ -66,7 +66,7 @@ func (p *participant) script(replies ...reply) (calls []string) {
 	return calls
 }
 
-// record leaves out what difference 20 of the migration guide describes.
+// record leaves out what difference 20 of dtm-differences.md describes.
 func (p *participant) record(target string, header map[string][]string, body []byte) (next reply) {
 	maps.DeleteFunc(header, func(name string, values []string) bool {
 		name = strings.ToLower(name)
