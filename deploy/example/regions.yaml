@@ -1,6 +1,6 @@
 # Where everything is: for the coordinators (--regions-file) and for the operators' command line (--context). The two
 # regions' machines reach one another by these names. The arbiter has its third member in a place of its own.
-# Each machine, the operators' too, has the CA and a certificate of its own under the same names: docs/regions.md says which.
+# Each machine, the operators' too, has the CA and a certificate of its own under the same names: docs/infrastructure.md says which.
 arbiter: [arbiter-1.east.example:36780, arbiter-2.west.example:36780, arbiter-3.witness.example:36780]
 arbiter-ca: /etc/lockstep/ca.crt
 arbiter-cert: /etc/lockstep/tls.crt
