@@ -274,7 +274,7 @@ dtm-programs: lockstep-chaos dtm-server
 	CGO_ENABLED=0 $(GO) build -trimpath -o bin/dtm-wallet ./chaos/cmd/dtm-wallet
 
 .PHONY: chaos-dtm
-chaos-dtm: devctl dtm-programs ## the chaos suite against DTM's own servers on its stores; red where it finds something else than docs/dtm-under-test.md says (half an hour)
+chaos-dtm: devctl dtm-programs ## the chaos suite against DTM's own servers on its stores; red where it finds something else than docs/reference/dtm-under-test.md says (half an hour)
 	@bin/devctl run -- bin/lockstep-chaos dtm --out $(CHAOS_OUT) $(CHAOS_ARGS)
 
 .PHONY: fuzz

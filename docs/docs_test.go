@@ -181,7 +181,7 @@ func TestGuaranteesNameTestsThatExist(t *testing.T) {
 		exist[l] = true
 	}
 	page := read(t, "guarantees.md")
-	for _, p := range []string{page, read(t, "testing.md"), read(t, "reference/dtm.md")} {
+	for _, p := range []string{page, read(t, "testing.md"), read(t, "reference/testing.md"), read(t, "reference/dtm.md")} {
 		for _, m := range testName.FindAllStringSubmatch(p, -1) {
 			if !exist[m[1]] {
 				t.Errorf("%s is named and does not exist", m[1])

@@ -141,6 +141,9 @@ func command(t *testing.T, j *ciJob, line string) {
 			if _, args, ok := strings.Cut(recipe, "bin/lockstep-chaos run "); ok {
 				spends(t, append([]string{"run"}, strings.Fields(args)...))
 			}
+			if strings.HasPrefix(recipe, "bin/lockstep-chaos payments ") {
+				keepsReports(t, j, strings.Fields(recipe))
+			}
 			if strings.Contains(recipe, " -run ") {
 				areTests(t, recipe)
 			}
@@ -197,6 +200,12 @@ func areTests(t *testing.T, recipe string) {
 // suiteRuns runs the suite as a job does, which keeps what it leaves.
 func suiteRuns(t *testing.T, j *ciJob, words []string) {
 	t.Helper()
+	keepsReports(t, j, words)
+	spends(t, words)
+}
+
+func keepsReports(t *testing.T, j *ciJob, words []string) {
+	t.Helper()
 	out := valueOf(t, words, "--out")
 	if !slices.Contains(j.keeps(), words[out]) {
 		t.Errorf("the job writes to %s, and keeps %v whatever becomes of it", words[out], j.keeps())
@@ -204,7 +213,6 @@ func suiteRuns(t *testing.T, j *ciJob, words []string) {
 	if junit := j.Artifacts.Reports.JUnit; j.Script != nil && junit != words[out]+"/junit.xml" {
 		t.Errorf("the job's JUnit report is %s", junit)
 	}
-	spends(t, words)
 }
 
 // valueOf is where a flag's value stands.
