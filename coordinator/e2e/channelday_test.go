@@ -19,6 +19,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -227,13 +228,21 @@ func scanCode(url string) error {
 	return nil
 }
 
-// startLoad runs one client for each merchant and method. stop lets each finish its order.
-func (d *channelDay) startLoad() (stop func()) {
-	var clients sync.WaitGroup
+// startLoad runs one client for each merchant and method. stop lets each finish its order, and waits for the channel clients.
+// It cannot wait for the balance clients: the refund of an unreplicated payment is in doubt until its region has recovered.
+func (d *channelDay) startLoad() (stop func(), finished func() bool) {
+	var channelClients, balanceClients sync.WaitGroup
+	var running atomic.Int32
 	closing := make(chan bool)
 	for _, c := range d.merchants {
 		for _, method := range append([]string{"balance"}, channelMethods...) {
+			clients := &channelClients
+			if method == "balance" {
+				clients = &balanceClients
+			}
+			running.Add(1)
 			clients.Go(func() {
+				defer running.Add(-1)
 				for n := 0; ; n++ {
 					if err := d.purchase(c, method, n); err != nil {
 						d.t.Error(err)
@@ -248,9 +257,10 @@ func (d *channelDay) startLoad() (stop func()) {
 			})
 		}
 	}
-	stop = sync.OnceFunc(func() { close(closing); clients.Wait() })
+	stop = sync.OnceFunc(func() { close(closing); channelClients.Wait() })
+	d.t.Cleanup(balanceClients.Wait)
 	d.t.Cleanup(stop)
-	return stop
+	return stop, func() bool { return running.Load() == 0 }
 }
 
 // await waits until a condition on the clients' records holds.
@@ -306,7 +316,8 @@ func TestABusinessDayWithFourMethodsAndAFailover(t *testing.T) {
 		"--gateway-barrier-schema", filepath.Base(freshDatabase(t, "LOCKSTEP_TEST_MYSQL_URL"))}}
 	today := func() string { return time.Now().In(shanghai).Format(time.DateOnly) }
 	d, firstDay := newChannelDay(t, database), today()
-	stop, eastern := d.startLoad(), d.merchants[0]
+	stop, finished := d.startLoad()
+	eastern := d.merchants[0]
 	d.moreOrders(eastern, 12)
 	d.broker["east"].kill() // From here on, east's changes reach only the arbiter.
 	d.moreOrders(eastern, 6)
@@ -346,7 +357,7 @@ func TestABusinessDayWithFourMethodsAndAFailover(t *testing.T) {
 	d.revive("east")
 	eventually(t, 3*time.Minute, "east's unreplicated payments are recovered and booked", func() bool {
 		_, err := d.lockstep("region", "divergence", "--settle", "--reason", "test", "--context", d.file)
-		return err == nil && !slices.ContainsFunc(d.merchants, func(c *merchantClient) bool {
+		return err == nil && finished() && !slices.ContainsFunc(d.merchants, func(c *merchantClient) bool {
 			return !bytes.Contains(d.operate("west", "GET", "/merchants/"+c.id+"/balances", nil), fmt.Appendf(nil, `"merchant":{"CNY":%d}`, d.net[c.id]))
 		})
 	})
