@@ -90,15 +90,21 @@ GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 
 RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
 # The packages whose concurrency matters most.
 RACE := ./coordinator/engine/... ./participants/... ./coordinator/txn/... ./coordinator/store/... ./coordinator/invoke/... ./coordinator/dtmwire/...
-# Long tests in those packages that make test runs without the race detector, which would only slow them down.
-NORACE := TestNothingIsDecidedTwiceOrLost|TestALostRegionLeavesNothingHalfCommitted|TestEachRuleBites|TestSameAsDTM|TestEveryInterleavingKeepsTheMoney|TestManyAtOnceAreAsInSequence|TestStoreOnACluster
-NORACE := $(NORACE)|TestEveryHTTPRouteWithEveryCredential|TestCheckTestsAuthentication|TestEveryAlterationIsFound|TestAHandoverSurvivesAFailureAtEachStep
-NORACE := $(NORACE)|TestScansReadLargeTablesInPages|TestACompactedAccountIsRepairedWithItsPostings|TestEveryAcceptedRefundCanFinish|TestABacklogIsBookedInSeveralBatches
-NORACE_PACKAGES = $(sort $(dir $(shell grep -rlwE 'func ($(NORACE))' $(RACE:/...=))))
+# Those of them that share memory between goroutines on the payment path. make test uses the race detector only for these.
+QUICK_RACE := ./coordinator/engine ./participants/internal/shop ./participants/branch ./coordinator/invoke
+# Their long sequential tests, which the race detector would only slow down.
+NORACE := TestNothingIsDecidedTwiceOrLost|TestALostRegionLeavesNothingHalfCommitted|TestEachRuleBites
+NORACE_PACKAGES = $(sort $(dir $(shell grep -rlwE 'func ($(NORACE))' $(QUICK_RACE))))
+# The tests that only make test-full runs, as a pattern for -skip.
+LONG = $(shell sed -nE '/^Test/{s,/,$$/^,g;s,.*,^&$$,p;}' deploy/dev/long-tests.txt | paste -sd '|')
+QUICK = -tags servers -short -skip '$(LONG)'
+# The tests create and drop hundreds of databases, which is much faster in memory. That needs 8 GB that may hold programs.
+IN_MEMORY = $(shell findmnt -nbo AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '$$1 > 8e9 && !/noexec/ {print "/dev/shm"; exit}')
+test test-full test-changed: export TMPDIR ?= $(or $(IN_MEMORY),/tmp)
 # make unit leaves out whole deployments, the chaos suite and the benchmarks.
 SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/... ./chaos/...
 # All packages except those given. The slowest come first, so that no long package runs alone at the end.
-except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(2) ./coordinator/e2e ./region/journal ./coordinator/cmd/lockstep ./region/replica ./coordinator/dtmimport ./...))
+except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(2) ./coordinator/e2e ./chaos/cmd/lockstep-chaos ./region/replica ./chaos/drift ./region/journal ./coordinator/cmd/lockstep ./coordinator/server ./...))
 
 .PHONY: test-programs
 test-programs:
@@ -111,7 +117,7 @@ dtm-server:
 
 .PHONY: unit
 unit: test-programs ## the quick tests; they need only Go
-	@$(GOTEST) -short $(call except,$(SYSTEM))
+	@$(GOTEST) -short -skip '$(LONG)' $(call except,$(SYSTEM))
 
 .PHONY: test test-full
 test: ## what CI runs: lint, compat, and the tests on real servers; first lists what it installs and starts
@@ -126,10 +132,10 @@ test test-full: devctl
 .PHONY: with-servers with-servers-full
 with-servers with-servers-full changed-with-servers: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
 with-servers: test-programs dtm-server
-	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$' $(RACE)
-	@$(GOTEST) -tags servers -short -run '^($(NORACE))$$' $(NORACE_PACKAGES)
-	@$(GOTEST) -tags servers -short ./coordinator/e2e
-	@$(GOTEST) -tags servers -short $(call except,$(RACE) ./coordinator/e2e,-tags servers)
+	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$|$(LONG)' $(QUICK_RACE)
+	@$(GOTEST) $(QUICK) -run '^($(NORACE))$$' $(NORACE_PACKAGES)
+	@$(GOTEST) $(QUICK) ./coordinator/e2e
+	@$(GOTEST) $(QUICK) $(call except,$(QUICK_RACE) ./coordinator/e2e,-tags servers)
 
 with-servers-full: test-programs dtm-server
 	@$(RACETEST) -tags servers $(RACE)
@@ -143,8 +149,8 @@ test-changed: devctl ## the Go tests that the changes since SINCE (default: the 
 	else bin/devctl run -- $(MAKE) --no-print-directory changed-with-servers CHANGED="$$(echo $$changed)"; fi
 
 changed-with-servers: test-programs dtm-server
-	@$(if $(filter-out ./coordinator/e2e,$(CHANGED)),$(GOTEST) -tags servers -short $(filter-out ./coordinator/e2e,$(CHANGED)))
-	@$(if $(filter ./coordinator/e2e,$(CHANGED)),$(GOTEST) -tags servers -short ./coordinator/e2e)
+	@$(if $(filter-out ./coordinator/e2e,$(CHANGED)),$(GOTEST) $(QUICK) $(filter-out ./coordinator/e2e,$(CHANGED)))
+	@$(if $(filter ./coordinator/e2e,$(CHANGED)),$(GOTEST) $(QUICK) ./coordinator/e2e)
 
 # A short-lived JVM is faster without its optimizing compiler.
 MVN = MAVEN_OPTS="$${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -B -q
