@@ -145,6 +145,10 @@ func (s *Service) openLedgers(ctx context.Context, page []outbox.Item) (map[stri
 			accounts = append(accounts, bookAccount(l.id))
 		}
 	}
+	have, err := s.store.Verified(ctx, ids) // It is read first, so that no intact count exceeds its book's.
+	if err != nil {
+		return nil, err
+	}
 	found, err := s.store.LocalAll(ctx, accounts)
 	if err != nil {
 		return nil, fmt.Errorf("read %d books: %w", len(accounts), err)
@@ -163,16 +167,22 @@ func (s *Service) openLedgers(ctx context.Context, page []outbox.Item) (map[stri
 		l.ready = reading.Home && l.account.Pending == 0 && l.account.Writes >= l.account.Version
 		want[l.id] = l.batches
 	}
-	have, err := s.verifyBatches(ctx, ids, want)
+	err = s.verifyBatches(ctx, have, want)
 	for _, l := range ledgers {
 		l.ready = l.ready && have[l.id] >= l.batches
 	}
 	return ledgers, err
 }
 
-// verifyBatches returns how many of each merchant's first batches this region has. It consumes want.
-func (s *Service) verifyBatches(ctx context.Context, merchants []string, want map[string]int64) (map[string]int64, error) {
-	have, err := s.store.Verified(ctx, merchants)
+// verifyBatches updates have to the number of each merchant's first batches that this region has. It consumes want.
+func (s *Service) verifyBatches(ctx context.Context, have, want map[string]int64) (err error) {
+	for id, n := range want {
+		if have[id] < 0 || have[id] > n {
+			s.Log.Warn("gateway_verified disagrees with a merchant's book; checking all of its batches again", "merchant", id, "verified", have[id], "batches", n)
+			have[id] = 0
+			err = errors.Join(err, s.store.SetVerified(ctx, map[string]int64{id: 0}))
+		}
+	}
 	for err == nil {
 		next := map[string]string{}
 		for id, n := range want {
@@ -185,7 +195,7 @@ func (s *Service) verifyBatches(ctx context.Context, merchants []string, want ma
 		}
 		found, readErr := s.store.LocalAll(ctx, slices.Collect(maps.Keys(next)))
 		if readErr != nil {
-			return nil, fmt.Errorf("read %d batches: %w", len(next), readErr)
+			return fmt.Errorf("read %d batches: %w", len(next), readErr)
 		}
 		reached := map[string]int64{}
 		for account, id := range next {
@@ -198,7 +208,7 @@ func (s *Service) verifyBatches(ctx context.Context, merchants []string, want ma
 		}
 		err = s.store.SetVerified(ctx, reached)
 	}
-	return have, err
+	return err
 }
 
 // dropBooked takes step 3, and returns the items that are left.

@@ -81,52 +81,78 @@ func (s *Store) IsJoined(ctx context.Context, anyAccount string) (bool, error) {
 	return len(values) > 0 && int(values[0].GetFormat()) >= format.JoinedGateway.Version, nil
 }
 
+// bookedRow is a row of gateway_booked.
+type bookedRow struct {
+	id, account, merchant string
+	seq, bookedMS         int64
+}
+
+// bookedRows derives a document's rows. An entry is booked by one document only, so rewriting them replaces only altered values.
+func (s *Store) bookedRows(account string, r Record) (rows []bookedRow) {
+	_, _, merchant := Split(account)
+	ids, before := s.index.Booked(account, r)
+	for i, id := range ids {
+		rows = append(rows, bookedRow{id, account, merchant, before + int64(i) + 1, r.CreatedMS})
+	}
+	return rows
+}
+
 func (s *Store) writeIndex(ctx context.Context, tx *sql.Tx, accounts []replicated.Row[Account]) error {
 	if s.index == nil {
 		return nil
 	}
 	var booked [][]any
+	listed := map[string]bool{} // An altered document may repeat an id, which would fail the statement.
 	var unbooked []outbox.Item
 	for _, a := range accounts {
-		_, _, merchant := Split(a.ID)
-		ids, before := s.index.Booked(a.ID, a.State.Record)
-		for i, id := range ids {
-			booked = append(booked, []any{id, a.ID, merchant, before + int64(i) + 1, a.State.CreatedMS})
+		for _, row := range s.bookedRows(a.ID, a.State.Record) {
+			if !listed[row.id] {
+				booked = append(booked, []any{row.id, row.account, row.merchant, row.seq, row.bookedMS})
+			}
+			listed[row.id] = true
 		}
 		unbooked = append(unbooked, s.index.Unbooked(a.ID, a.State.Record)...)
 	}
-	if _, err := s.booked.InsertNew(ctx, tx, booked); err != nil {
+	if err := s.booked.Upsert(ctx, tx, booked); err != nil {
 		return err
 	}
 	return s.Outbox.Add(ctx, tx, unbooked)
 }
 
-// checkIndex marks the documents that have lost a row of gateway_booked, so that drift reports and rewrites them.
+// checkIndex marks the documents with a lost or altered row of gateway_booked, so that drift reports and rewrites them.
 func (s *Store) checkIndex(ctx context.Context, tx *sql.Tx, accounts map[string]Account) error {
 	if s.index == nil {
 		return nil
 	}
-	want := map[string]string{}
+	var ids []string
+	missing := map[bookedRow]bool{}
 	for account, a := range accounts {
-		ids, _ := s.index.Booked(account, a.Record)
-		for _, id := range ids {
-			want[id] = account
+		for _, row := range s.bookedRows(account, a.Record) {
+			ids = append(ids, row.id)
+			missing[row] = true
 		}
 	}
-	found, err := s.lookUp(ctx, tx, slices.Collect(maps.Keys(want)))
-	for id, account := range want {
-		if found[id] != account {
-			a := accounts[account]
-			a.Altered = true
-			accounts[account] = a
-		}
+	query := "SELECT id, account, merchant, seq, booked_ms FROM gateway_booked WHERE id " + bulk.Keys
+	err := bulk.Select(ctx, tx, s.booked, query, nil, ids, func(rows *sql.Rows) error {
+		var row bookedRow
+		err := rows.Scan(&row.id, &row.account, &row.merchant, &row.seq, &row.bookedMS)
+		delete(missing, row)
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("read gateway_booked: %w", err)
 	}
-	return err
+	for row := range missing {
+		a := accounts[row.account]
+		a.Altered = true
+		accounts[row.account] = a
+	}
+	return nil
 }
 
 // Booked returns the document in this region that has booked each id. It omits the other ids.
 func (s *Store) Booked(ctx context.Context, ids []string) (map[string]string, error) {
-	return s.lookUp(ctx, barrier.Reading(s.db), ids)
+	return selectPairs[string](ctx, barrier.Reading(s.db), s.booked, ids)
 }
 
 // CheckBooked returns an error if gateway_booked lacks one of a merchant's first entries that was booked from a time on.
@@ -141,10 +167,6 @@ func (s *Store) CheckBooked(ctx context.Context, merchant string, entries, fromM
 		return fmt.Errorf("table gateway_booked has lost %d rows; run lockstep drift verify and lockstep drift apply", entries-found)
 	}
 	return nil
-}
-
-func (s *Store) lookUp(ctx context.Context, q bulk.Querier, ids []string) (map[string]string, error) {
-	return selectPairs[string](ctx, q, s.booked, ids)
 }
 
 // Verified returns how many of each merchant's first batches this region is known to have.
