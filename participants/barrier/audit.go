@@ -76,10 +76,20 @@ func (b *Barrier) audit(ctx context.Context, since time.Time, within string) (ou
 	without := func(table, and string) string {
 		return " AND NOT EXISTS (SELECT 1 FROM " + table + " t WHERE t.gid = r.gid AND t.branch_id = r.branch_id" + and + ")"
 	}
-	out.Malformed = branches("(trans_type NOT IN ('tcc', 'workflow') OR reason <> op AND NOT (op = 'try' AND reason IN ('cancel', 'fence')) OR op = 'cancel'"+
-		recent+without(b.Table(), " AND t.barrier_id = r.barrier_id AND t.op = 'try'")+")", b.dialect.timeArg(since))
+	out.Malformed = branches("("+b.unissuedID()+" OR trans_type NOT IN ('tcc', 'workflow') OR reason <> op AND NOT (op = 'try' AND reason IN ('cancel', 'fence')) OR reason = 'cancel'"+
+		recent+without(b.Table(), " AND t.barrier_id = r.barrier_id AND t.op IN ('try', 'cancel') AND t.op <> r.op")+")", b.dialect.timeArg(since))
 	out.Unassigned = branches("reason IN ('try', 'confirm')"+recent+without(b.beside("touched"), "")+without(b.Table(), " AND t.op <> r.op"), b.dialect.timeArg(since))
 	return out, err
+}
+
+// unissuedID is the condition for a row whose id is ahead of PostgreSQL's sequence. A handover's cursor would move to that row,
+// and skip the cancels that are written later.
+func (b *Barrier) unissuedID() string {
+	p, ok := b.dialect.(postgres)
+	if !ok {
+		return "FALSE"
+	}
+	return "r.id > (SELECT last_value FROM pg_sequences WHERE schemaname = '" + p.schema + "' AND sequencename = 'barrier_seq')"
 }
 
 // RepairFence corrects a fence row that is missing or still has was's epochs and role. It never lowers the epoch, and keeps the floor.

@@ -48,10 +48,17 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		Untracked  []OpenHold      `json:"untracked,omitempty"`
 		Ledger     any             `json:"ledger,omitempty"`
 		Invariants bool            `json:"invariants,omitempty"`
+
+		DamagedReleases []barrier.SlotEpoch `json:"damaged_releases,omitempty"`
 	}
 	out.Invariants = p.invariants != nil
 	if out.Audit, err = p.auditBarrier(ctx, time.UnixMilli(since), q.Get("changed_since")); err != nil {
 		return nil, err
+	}
+	if p.allReplicated() && q.Get("changed_since") == "" {
+		if out.DamagedReleases, err = p.barrier.DamagedReleases(ctx); err != nil {
+			return nil, err
+		}
 	}
 	if out.Blocks, err = p.barrier.Blocks(ctx); err != nil {
 		return nil, err

@@ -56,6 +56,8 @@ type Inspected struct {
 	Forgotten bool `json:"forgotten,omitempty"`
 	// Books is what Inspectable says; absent where the participant's books cannot be asked.
 	Books json.RawMessage `json:"books,omitempty"`
+	// Slots are those under which an ended branch of replicated accounts is recorded. It is nil for any other branch.
+	Slots []int `json:"slots,omitzero"`
 }
 
 // inspectMax bounds the branches of one question.
@@ -120,9 +122,15 @@ func (p *Participant) inspect(ctx context.Context, ask []barrier.BranchKey) ([]I
 	if err != nil {
 		return nil, err
 	}
+	var slots map[barrier.BranchKey][]int
+	if p.allReplicated() {
+		if slots, err = p.barrier.SlotsOfEnded(ctx, ask); err != nil {
+			return nil, err
+		}
+	}
 	out := make([]Inspected, len(ask))
 	for i, k := range ask {
-		out[i] = Inspected{BranchKey: k, Ops: ops[k], Forgotten: forgotten[k]}
+		out[i] = Inspected{BranchKey: k, Ops: ops[k], Forgotten: forgotten[k], Slots: slots[k]}
 	}
 	books, ok := p.movable.(Inspectable)
 	if !ok {

@@ -40,6 +40,7 @@ type OpenHold struct {
 const (
 	RestoreRow    = "row"
 	RestoreEffect = "effect"
+	restoreSlot   = "slot"
 )
 
 // Restore is the question to POST /lockstep/restore.
@@ -50,6 +51,8 @@ type Restore struct {
 	// Path of a call behind the participant's base, and the payload, for an effect; without a path the hold is ended by its name.
 	Path    string `json:"path,omitempty"`
 	Payload []byte `json:"payload,omitempty"`
+	// Account goes with "what":"slot", which records an ended branch under that account's slot, and needs no Op.
+	Account string `json:"account,omitempty"`
 }
 
 // Restored says what came of it.
@@ -169,6 +172,12 @@ func (p *Participant) restore(ctx context.Context, tx *sql.Tx, books Restorable,
 	no := func(format string, args ...any) (Restored, error) {
 		return Restored{}, fmt.Errorf("%w: branch %s of %s: %s", barrier.ErrRefused, in.Branch, in.Gid, fmt.Sprintf(format, args...))
 	}
+	if in.What == restoreSlot {
+		if in.Account == "" {
+			return Restored{}, fmt.Errorf("%w: account: required to restore a slot", barrier.ErrInvalid)
+		}
+		return Restored{Restored: true}, p.barrier.RestoreSlot(ctx, tx, in.BranchKey, barrier.SlotOf(in.Account))
+	}
 	again := in.Op == barrier.OpTry && in.What == RestoreEffect
 	if !again && in.Op != barrier.OpConfirm && in.Op != barrier.OpCancel {
 		return Restored{}, fmt.Errorf("%w: op: %q; confirm and cancel are possible, and try for an effect", barrier.ErrInvalid, in.Op)
@@ -202,7 +211,7 @@ func (p *Participant) restore(ctx context.Context, tx *sql.Tx, books Restorable,
 		fresh, err := p.barrier.RestoreRow(ctx, tx, in.BranchKey, in.Op)
 		return Restored{Restored: fresh}, err
 	case in.What != RestoreEffect:
-		return Restored{}, fmt.Errorf("%w: what: %q; row and effect are possible", barrier.ErrInvalid, in.What)
+		return Restored{}, fmt.Errorf("%w: what: %q; row, effect and slot are possible", barrier.ErrInvalid, in.What)
 	case ended == in.Op:
 		return Restored{Why: "the effect is there"}, nil
 	case !stands:

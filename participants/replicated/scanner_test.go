@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"math"
 	"net/http/httptest"
 	"strings"
@@ -18,15 +19,15 @@ import (
 )
 
 // paidJournal stands in for the coordinators. It knows one committed transaction, "paid", in which ann spends 100.
-type paidJournal struct{}
+type paidJournal struct{ decidedAt slot.Epoch }
 
-func (paidJournal) Get(_ context.Context, _, path string) ([]byte, error) {
+func (j paidJournal) Get(_ context.Context, _, path string) ([]byte, error) {
 	switch path, _, _ = strings.Cut(path, "?"); path {
 	case "/v1/drift/finished":
 		return json.Marshal(reconcile.FinishedAnswer{List: []reconcile.Finished{{Gid: "paid", Slot: slot.Of("paid"), Commit: true, Applied: true, At: 1,
 			Branches: []reconcile.FinishedBranch{{ID: "01", URL: "lockstep://credits/spend/confirm", Account: ann, Payload: payload(100)}}}}})
 	case "/v1/drift/row":
-		return []byte(`{"sound":true,"row":{"Phase":5}}`), nil // Phase 5 is committed.
+		return fmt.Appendf(nil, `{"sound":true,"row":{"Phase":5,"DecisionEpoch":%d}}`, j.decidedAt), nil // Phase 5 is committed.
 	case "/v1/drift/sums":
 		return make([]byte, slot.Count*journal.SumBytes), nil
 	}
@@ -51,7 +52,7 @@ func newScanner(t *testing.T, a *arbiter.Arbiter, east, west *site) scanner {
 		t.Cleanup(server.Close)
 		endpoints[name] = server.URL
 	}
-	r := &reconcile.Reconciler{Ask: paidJournal{}, Regions: []string{"east", "west"}, Owners: &slot.Map{}, Moving: time.Nanosecond,
+	r := &reconcile.Reconciler{Ask: paidJournal{101}, Regions: []string{"east", "west"}, Owners: &slot.Map{}, Moving: time.Nanosecond,
 		Table: registry.NewTable([]registry.Participant{{Name: "credits", AccountField: "User", Endpoints: endpoints, Can: &registry.Capabilities{Apply: true, Movable: true}}})}
 	for n := range r.Owners {
 		r.Owners[n] = slot.Owner{Region: "east", Epoch: 101}

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -73,7 +74,8 @@ func (s *store) acknowledge(ctx context.Context, tx *sql.Tx, in history.Write, c
 		}
 		want, counted := content.Digests[slot]
 		if in.Compared || counted && digests[slot].counts > 0 && reduce(digests[slot].settled) == want {
-			r.released = max(r.released, content.Released[slot])
+			// An altered, higher epoch must not survive, or the slot could never be adopted.
+			r.released = cmp.Or(content.Released[slot], r.released)
 		} else {
 			differing = append(differing, slot)
 		}

@@ -129,6 +129,10 @@ func (r *Reconciler) inspect(ctx context.Context, rep *Report, region, name, end
 			}
 			f.at = part[i].tx.At
 			rep.Findings = append(rep.Findings, *f)
+		} else if lost, err := r.lostSlot(ctx, rep, region, name, &part[i], &got[i]); err != nil {
+			return err
+		} else if lost != nil {
+			rep.Findings = append(rep.Findings, *lost)
 		}
 		rep.seen(name, &part[i], &got[i], f != nil)
 	}

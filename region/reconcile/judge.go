@@ -13,6 +13,8 @@ type inspected struct {
 	Books  *booked           `json:"books,omitempty"`
 	// Forgotten: the barrier may have cleaned its rows, so that their absence says nothing.
 	Forgotten bool `json:"forgotten,omitempty"`
+	// Slots are those under which an ended branch is recorded. It is nil if the participant does not report them.
+	Slots []int `json:"slots,omitzero"`
 }
 
 // absent says whether there is nothing of a branch, in the books or the barrier.

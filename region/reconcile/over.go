@@ -131,6 +131,11 @@ func (r *Reconciler) branchIsRight(ctx context.Context, f *Finding) bool {
 		if err != nil || !proves(f, tx, &in[0], &want[0]) || r.judge(f.Region, f.Participant, &part[0], &in[0], &want[0]) != nil {
 			return false
 		}
+		if f.Class == RowMissing {
+			if lost, err := r.lostSlot(ctx, &Report{}, f.Region, f.Participant, &part[0], &in[0]); err != nil || lost != nil {
+				return false
+			}
+		}
 		altered, _, err := r.altered(ctx, &Report{}, f.Region, f.Gid)
 		return err == nil && !altered
 	}

@@ -22,6 +22,7 @@ type audit struct {
 	Invariants            bool
 	Fences                []fenceRow
 	Malformed, Unassigned []branchKey
+	DamagedReleases       []struct{ Slot, Epoch int64 } `json:"damaged_releases"`
 	Untracked             []struct{ Gid, Branch, Account string }
 	Blocks                []struct{ Account, Gid, Cause string }
 	Ledger                struct {
@@ -134,7 +135,7 @@ func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, re
 		if s.audits[region] == nil {
 			continue
 		}
-		for _, compare := range []func(context.Context, string) error{s.fences, s.barrierRows, s.transfers, s.accounts, s.blocks} {
+		for _, compare := range []func(context.Context, string) error{s.fences, s.releases, s.barrierRows, s.transfers, s.accounts, s.blocks} {
 			if err := compare(ctx, region); err != nil {
 				return nil, fmt.Errorf("in %s: %w", region, err)
 			}

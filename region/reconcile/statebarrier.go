@@ -40,6 +40,8 @@ func (f fenceRow) String() string {
 // expected returns the row that the slot's owner implies. It allows for adoptions and announcements that are still to come.
 func (f fenceRow) expected(region string, owner slot.Owner, recovering bool) fenceRow {
 	home, want := owner.Region == region, f
+	// Only a release sets an epoch without a region, and it leaves a replica.
+	left := f.Epoch == owner.Epoch || f.Epoch.Region() == 0 && f.Epoch+slot.Epoch(owner.Epoch.Region()) == owner.Epoch
 	switch {
 	case owner.Status != slot.Active || owner.Epoch == 0:
 		return f
@@ -48,7 +50,7 @@ func (f fenceRow) expected(region string, owner slot.Owner, recovering bool) fen
 		return fenceRow{Slot: f.Slot, Epoch: owner.Epoch, Replica: true}
 	case home && (f.Epoch == 0 || f.HomeEpoch == owner.Epoch || f.HomeEpoch > owner.Epoch && !f.Replica):
 		want.Epoch, want.HomeEpoch, want.Replica = owner.Epoch, owner.Epoch, false
-	case f.Epoch == 0, f.HomeEpoch > owner.Epoch, !home && f.Epoch == owner.Epoch && !f.Replica && owner.Lost == 0:
+	case f.Epoch == 0, f.HomeEpoch > owner.Epoch, !home && left && !f.Replica && owner.Lost == 0:
 		want.Epoch, want.HomeEpoch, want.Replica = owner.Epoch, 0, true
 	}
 	want.Epoch = min(want.Epoch, owner.Epoch)
@@ -94,6 +96,17 @@ func (s *stateScan) fences(ctx context.Context, region string) error {
 	return nil
 }
 
+// releases proposes no repair: a snapshot has no second copy, and it may be the only record of a hold.
+func (s *stateScan) releases(_ context.Context, region string) error {
+	for _, row := range s.audits[region].DamagedReleases {
+		f := s.report(region, "", "the row of slot %d at epoch %d in lockstep_released in %s was altered, which can stop a handover or a failover; restore it from a backup",
+			row.Slot, row.Epoch, region)
+		f.Gid = fmt.Sprintf("release %d/%d", row.Slot, row.Epoch)
+		f.Slot = int(min(max(row.Slot, 0), slot.Count-1))
+	}
+	return nil
+}
+
 func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 	a := s.audits[region]
 	report := func(k branchKey, account, problem string) *Finding {
@@ -106,7 +119,7 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 		return f
 	}
 	for _, k := range a.Malformed {
-		report(k, "", "has a barrier row with an invalid trans_type or reason, or a cancel without its try row")
+		report(k, "", "has a barrier row with an invalid id, trans_type or reason, or only one of a cancel's two rows")
 	}
 	var gids []string
 	for _, k := range a.Unassigned {
@@ -154,7 +167,7 @@ func (r *Reconciler) barrierRowsAreRight(ctx context.Context, f *Finding) bool {
 	switch ops := got[0].Ops; {
 	case len(ops) != 1:
 		return true
-	case ops["cancel"] != "":
+	case ops["cancel"] != "", ops["try"] == "cancel":
 		return false
 	}
 	known, err := r.known(ctx, &Report{}, []string{f.Gid}, "")

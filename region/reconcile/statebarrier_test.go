@@ -67,6 +67,7 @@ func TestAFindingAboutBarrierRowsIsClosedOnlyWhenTheyAreRight(t *testing.T) {
 		"the try was cancelled":                 {unassigned, map[string]string{"audit": clean, "inspect": rows(`"try":"try","cancel":"cancel"`)}, 1},
 		"the try's transaction is known now":    {unassigned, map[string]string{"audit": clean, "inspect": rows(`"try":"try"`), "known": known}, 1},
 		"a known cancel still lacks its try":    {malformed, map[string]string{"audit": clean, "inspect": rows(`"cancel":"cancel"`), "known": known}, 0},
+		"a tombstone still lacks its cancel":    {malformed, map[string]string{"audit": clean, "inspect": rows(`"try":"cancel"`), "known": known}, 0},
 		"the audit cannot be read":              {malformed, map[string]string{"audit": "{", "inspect": rows(`"try":"x","confirm":"confirm"`)}, 0},
 		"the row was deleted":                   {malformed, map[string]string{"audit": clean, "inspect": rows("")}, 1},
 	} {

@@ -1,0 +1,34 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// lostSlot returns a finding if an ended branch is not recorded under its account's slot, and otherwise nil.
+// A handover would leave that branch behind, and the new home would accept a late try in spite of its cancel.
+func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name string, a *asked, in *inspected) (*Finding, error) {
+	// A failover's tombstone names no account, and a settlement has only the transaction's slot.
+	if in.Slots == nil || in.Forgotten || in.Ops["try"] == "fence" || slices.Contains(in.Slots, a.tx.Slot) {
+		return nil, nil
+	}
+	account := r.Table.Account(a.b.URL, a.b.Account, a.b.Payload)
+	if account == "" || slices.Contains(in.Slots, slot.Of(account)) {
+		return nil, nil
+	}
+	var record RowAnswer
+	if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(a.tx.Gid), &record); err != nil {
+		return nil, fmt.Errorf("the record of %q in %s: %w", a.tx.Gid, region, err)
+	}
+	// Participants record no slots before the deployment has an arbiter. An altered record proves no account.
+	if record.Row == nil || !record.Sound || slot.Epoch(record.Row.DecisionEpoch) <= slot.FirstEpoch {
+		return nil, nil
+	}
+	f := &Finding{Class: RowMissing, Region: region, Participant: name, Gid: a.tx.Gid, Branch: a.b.ID, Account: account, Slot: a.tx.Slot, at: a.tx.At,
+		Text: fmt.Sprintf("lockstep_touched does not list the branch under slot %d, so a handover would leave it behind", slot.Of(account))}
+	f.proposes("record the branch's slot again", map[string]string{"what": "slot", "gid": f.Gid, "branch": f.Branch, "account": account})
+	return f, nil
+}
