@@ -6,126 +6,158 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
-	"github.com/lockstep-tx/lockstep/chaos/internal/alter"
 	"github.com/lockstep-tx/lockstep/chaos/recall"
 )
 
-// sample is one altered row.
-type sample struct {
-	Change string `json:"change"`
-	alter.Row
-	// Classes are those of the findings. There are none if the scan missed the change.
-	Classes []string `json:"classes"`
-	// Repaired means that drift apply led to a clean scan. Otherwise the suite restored the row.
-	Repaired bool `json:"repaired"`
-}
-
-// sweep alters one row at a time between clean scans, with the clients stopped. Any finding is therefore caused by that row.
+// sweep alters rows after a clean scan, with the clients stopped. Each must be found, and then repaired or left for review.
 func (p *player) sweep(ctx context.Context, f Fault) (err error) {
 	if _, err := p.compare(ctx); err != nil {
 		return err
 	}
-	db := p.region(f.Region).DB
-	changes, err := alter.Changes(ctx, db)
-	if err != nil {
-		return fmt.Errorf("read the schema: %w", err)
+	d := &damage{region: f.Region, db: p.region(f.Region).DB, skipped: map[string][]string{}}
+	defer func() { err = errors.Join(err, writeJSON(filepath.Join(p.setup.Out, "drift.json"), d.samples)) }()
+	if err := d.alterRows(ctx, p.Seed, f.EveryColumn); err != nil {
+		return err
 	}
-	random := rand.New(rand.NewPCG(p.Seed, 0))
-	random.Shuffle(len(changes), func(i, j int) { changes[i], changes[j] = changes[j], changes[i] })
+	p.effect("altered %d rows in %s", len(d.samples), f.Region)
+	if err := p.detect(ctx, d); err != nil {
+		return err
+	}
+	unresolved := p.resolve(ctx, d)
 	var samples []sample
-	defer func() { err = errors.Join(err, writeJSON(filepath.Join(p.setup.Out, "drift.json"), samples)) }()
-	altered, empty := map[string]bool{}, map[string]bool{}
-	for _, change := range changes {
-		if reason(localData, change.String()) != "" || empty[change.Table] || altered[change.Table] && !f.EveryColumn {
-			continue
-		}
-		row, err := change.Apply(ctx, db, random.Uint64())
-		if err != nil {
-			return err
-		}
-		if row.Before == "" {
-			empty[change.Table] = true
-			continue
-		}
-		altered[change.Table] = true
-		s := sample{Change: change.String(), Row: row}
-		err = p.detect(ctx, &s, func() error { return change.Undo(ctx, db, row) })
-		samples = append(samples, s)
-		if err != nil {
-			return err
-		}
-		p.say("%s: findings %v, repaired: %t; row %.100s", change, s.Classes, s.Repaired, row.Before)
+	for _, s := range d.samples {
+		samples = append(samples, *s)
+		p.say("%s: findings %v, repaired: %t, reviewed: %t; %s", s.Change, s.Classes, s.Repaired, s.Reviewed, s.subjects[0])
 	}
-	p.effect("altered %d rows in %d tables of %s; empty tables: %v", len(samples), len(altered), f.Region, slices.Sorted(maps.Keys(empty)))
+	for _, reason := range slices.Sorted(maps.Keys(d.skipped)) {
+		p.effect("left out %d changes %s", len(d.skipped[reason]), reason)
+		p.say("%v", slices.Sorted(slices.Values(d.skipped[reason])))
+	}
 	result, err := judgeRecall(samples)
 	p.outcome.Checks = append(p.outcome.Checks, result)
-	return err
+	return errors.Join(unresolved, err)
 }
 
-// scan returns the classes of a scan's findings, and whether any of them has an automatic repair.
-func (p *player) scan(ctx context.Context) (classes []string, repairable bool, _ error) {
-	var out string
-	err := p.await(ctx, "a drift scan completes", func() (err error) {
-		out, err = p.operate(ctx, nil, append([]string{"drift", "run", "-o", "json"}, scanAll...)...)
-		return err
-	})
+// scan runs drift run or drift verify. It returns the printed findings even if the command fails.
+func (p *player) scan(ctx context.Context, command string) (found []finding, _ error) {
+	out, err := p.operate(ctx, nil, append([]string{"drift", command, "-o", "json"}, scanAll...)...)
 	for line := range strings.Lines(out) {
-		var finding struct{ Class, Repair, Status string }
 		if strings.HasPrefix(line, "{") {
-			err = errors.Join(err, json.Unmarshal([]byte(line), &finding))
-			classes = append(classes, finding.Class)
-			repairable = repairable || finding.Repair != "" && finding.Status == "open"
+			found = append(found, finding{})
+			err = errors.Join(err, json.Unmarshal([]byte(line), &found[len(found)-1]))
 		}
 	}
-	slices.Sort(classes)
-	return slices.Compact(classes), repairable, err
+	return found, err
 }
 
-// repairRounds allows for repairs that depend on each other.
-const repairRounds = 3
+func (s *sample) missed() bool { return len(s.Classes) == 0 }
 
-func (p *player) detect(ctx context.Context, s *sample, undo func() error) error {
-	classes, repairable, err := p.scan(ctx)
-	if s.Classes = classes; err != nil || len(classes) == 0 {
-		return errors.Join(err, undo())
+// detect records each sample's findings, and restores the rows that have none.
+func (p *player) detect(ctx context.Context, d *damage) error {
+	// A scan leaves a fence to the next one if a coordinator's announcement changes it meanwhile.
+	for scans := 0; scans < 2 && slices.ContainsFunc(d.samples, (*sample).missed); scans++ {
+		var found []finding
+		if err := p.await(ctx, "a drift scan completes", func() (err error) {
+			found, err = p.scan(ctx, "run")
+			return err
+		}); err != nil {
+			return err
+		}
+		for _, s := range d.samples {
+			for _, f := range d.findingsOf(s, found) {
+				if !slices.Contains(s.Classes, f.Class) {
+					s.Classes = append(s.Classes, f.Class)
+				}
+			}
+		}
 	}
-	repair := func() error { return errors.Join(p.command(ctx, "drift", "apply"), p.verifyDrift(ctx)) }
-	for round := 0; repairable && round < repairRounds; round++ {
-		if s.Repaired = repair() == nil; s.Repaired {
+	var counted []*sample
+	for _, s := range d.samples {
+		if s.missed() {
+			if persists, err := s.change.Persists(ctx, d.db, s.before, s.after); err != nil {
+				return err
+			} else if !persists {
+				d.skip(skipOverwritten, s.change)
+				continue
+			}
+			if err := d.restore(ctx, s); err != nil {
+				return err
+			}
+		}
+		counted = append(counted, s)
+	}
+	d.samples = counted
+	return nil
+}
+
+// repairRounds allows for repairs that depend on each other or on a review.
+const repairRounds = 6
+
+// resolve repeats drift apply, drift verify and the review of quarantined findings until verify passes.
+func (p *player) resolve(ctx context.Context, d *damage) error {
+	var failure error
+	for range repairRounds {
+		refused := p.command(ctx, "drift", "apply")
+		left, err := p.scan(ctx, "verify")
+		if err == nil {
+			for _, s := range d.samples {
+				s.Repaired = !s.missed() && !s.Reviewed
+			}
 			return nil
 		}
+		failure = errors.Join(refused, err)
+		for _, s := range d.samples {
+			if err := p.review(ctx, d, s, d.findingsOf(s, left)); err != nil {
+				return err
+			}
+		}
 	}
-	if err := undo(); err != nil || p.verifyDrift(ctx) == nil {
-		return err
+	return &Violation{"drift apply and the runbook resolve every finding", failure}
+}
+
+// review follows docs/runbooks/drift-quarantined.md for a row that has only quarantined findings left.
+func (p *player) review(ctx context.Context, d *damage, s *sample, left []finding) error {
+	if !s.mayNeedReview || len(left) == 0 || slices.ContainsFunc(left, func(f finding) bool { return f.Status != "quarantined" }) {
+		return nil
 	}
-	return p.await(ctx, "the scan is clean after "+s.Change+" is restored", repair)
+	if !s.Reviewed {
+		s.Reviewed = true
+		if err := d.restore(ctx, s); err != nil {
+			return err
+		}
+	}
+	for _, f := range left {
+		// No scan closes the finding about a posting of an unknown transaction.
+		if (f.Class == "D10" || f.Class == "D14") && s.Change == "lockstep_entry/gid" {
+			return p.command(ctx, "drift", "decide", f.ID, "--accept", "--reason", "the altered row was deleted")
+		}
+	}
+	return nil
 }
 
 // judgeRecall counts every miss as a violation.
 func judgeRecall(samples []sample) (check.Result, error) {
 	result := check.Result{ID: "E1", Title: "a drift scan finds each altered row", Required: true, Examined: len(samples)}
-	var missed []string
-	repaired := 0
+	var repaired, byOperator int
 	for _, s := range samples {
-		if s.Repaired {
+		switch {
+		case s.missed():
+			result.Count++
+			result.Violations = append(result.Violations, fmt.Sprintf("%s was missed: %.300s became %.300q", s.Change, s.Before, s.After))
+		case s.Repaired:
 			repaired++
+		case s.Reviewed:
+			byOperator++
 		}
-		if len(s.Classes) > 0 {
-			continue
-		}
-		missed = append(missed, s.Change)
-		result.Count++
-		result.Violations = append(result.Violations, fmt.Sprintf("%s was missed: %.300s became %.300q", s.Change, s.Before, s.After))
 	}
-	bound, err := recall.Lower(len(samples), len(missed), 0.05)
-	result.Armed = len(missed) < len(samples)
-	result.Arming = fmt.Sprintf("recall %d of %d (at least %.1f%% at 95%% confidence), %d repaired automatically; missed: %v",
-		len(samples)-len(missed), len(samples), 100*bound, repaired, missed)
+	bound, err := recall.Lower(len(samples), result.Count, 0.05)
+	result.Armed = result.Count < len(samples)
+	result.Arming = fmt.Sprintf("recall %d of %d (at least %.1f%% at 95%% confidence), %d repaired automatically, %d after review",
+		len(samples)-result.Count, len(samples), 100*bound, repaired, byOperator)
 	return result, err
 }
