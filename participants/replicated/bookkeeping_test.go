@@ -58,7 +58,7 @@ func TestARestoredCancelIsCopiedAlthoughTheCursorHasPassedIt(t *testing.T) {
 	})
 }
 
-func TestAlteredReleasesAndLostCancelsNeedReview(t *testing.T) {
+func TestDriftAfterAHandoverIsFound(t *testing.T) {
 	arbiter, _ := arbitertest.Start(t)
 	withHistory(t, func(t *testing.T, east, west *site) {
 		s := newScanner(t, arbiter, east, west)
@@ -73,12 +73,19 @@ func TestAlteredReleasesAndLostCancelsNeedReview(t *testing.T) {
 		east.do("untried", 1, "cancel")
 		east.do("open", 10, "try")
 		handOver(t, east, west, 200, func() {})
-		s.r.Owners[annSlot] = slot.Owner{Region: "west", Epoch: 201, Status: slot.Active}
+		s.r.Owners[annSlot] = slot.Owner{Region: "west", Epoch: 201, Status: slot.Active, Seal: &slot.Seal{Epoch: 101}}
 		s.wantNone(s.scan())
 
 		// The new owner has not been announced to east yet.
 		east.exec("UPDATE "+east.barrierTable("lockstep_fence")+" SET copied = ? WHERE slot = ?", false, annSlot)
 		s.wantNone(s.repair())
+
+		fence := west.barrierTable("lockstep_fence")
+		ofAnn := fmt.Sprint(fence, " WHERE slot = ", annSlot)
+		_, backup := west.onlyRow(ofAnn)
+		west.exec("DELETE FROM " + ofAnn)
+		wantReview("delete the new home's fence", "restart")
+		west.exec("INSERT INTO "+fence+" VALUES (?"+strings.Repeat(", ?", len(backup)-1)+")", backup...)
 
 		released := east.barrierTable("lockstep_released")
 		_, original := east.onlyRow(released)

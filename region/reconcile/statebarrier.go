@@ -89,7 +89,10 @@ func (s *stateScan) fences(ctx context.Context, region string) error {
 			continue
 		}
 		f := s.report(region, "", "the fence of slot %d in %s has %v; expected %v", n, region, row, want)
-		if f.Slot = n; want.Epoch >= row.Epoch && want.Floor == row.Floor { // Lowering either could admit a stale call.
+		f.Slot = n
+		if row.Epoch == 0 && want.Replica && owner.Region == region { // That row alone would leave the accounts unusable.
+			f.Text += "; restore the row from a backup made after the slot arrived, or insert the expected row and restart the region's coordinators, which then adopt the slot again"
+		} else if want.Epoch >= row.Epoch && want.Floor == row.Floor { // Lowering either could admit a stale call.
 			f.proposes("rewrite the fence row from the arbiter's record", map[string]any{"do": "fence", "was": row, "want": want})
 		}
 	}

@@ -68,6 +68,8 @@ var undetected = []rule{
 var reviewed = []rule{
 	// Lowering either could admit a stale call.
 	{`\.lockstep_fence/(epoch|floor_ms)$`, allRows},
+	// Only that row proved that the slot's accounts had arrived.
+	{`\.lockstep_fence/DELETE$`, "NOT t.copied AND t.epoch >= 200"},
 	// A snapshot has no second copy.
 	{`\.lockstep_released/`, allRows},
 	// Lockstep deletes no row with an unknown key, because it may be the only trace of a payment.

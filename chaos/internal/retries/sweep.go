@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/recall"
 )
 
@@ -20,6 +21,13 @@ func (p *player) sweep(ctx context.Context, f Fault) (err error) {
 		return err
 	}
 	d := &damage{region: f.Region, db: p.region(f.Region).DB, skipped: map[string][]string{}}
+	if err := p.await(ctx, "booking empties the outboxes", func() error {
+		var listed int
+		err := bench.Query(ctx, d.db, "SELECT (SELECT count(*) FROM shop_outbox) + (SELECT count(*) FROM gateway_outbox)", []any{&listed}, nil)
+		return errors.Join(err, need(listed == 0, "%d rows are left", listed))
+	}); err != nil {
+		return err
+	}
 	defer func() { err = errors.Join(err, writeJSON(filepath.Join(p.setup.Out, "drift.json"), d.samples)) }()
 	if err := d.alterRows(ctx, p.Seed, f.EveryColumn); err != nil {
 		return err
