@@ -56,5 +56,10 @@ func (b *Barrier) RestoreSlot(ctx context.Context, tx *sql.Tx, k BranchKey, slot
 	if _, err := tx.ExecContext(ctx, "DELETE FROM "+b.Table()+" WHERE op = 'replaced'"+ofBranch, k.Gid, k.Branch); err != nil {
 		return fmt.Errorf("delete the old cancel of branch %s of %s: %w", k.Branch, k.Gid, err)
 	}
+	// A row under a third slot would put this branch's account into that slot's snapshot.
+	ofOtherSlots := fmt.Sprintf(" WHERE slot NOT IN (%d, %d)", slot, SlotOf(k.Gid))
+	if _, err := tx.ExecContext(ctx, "DELETE FROM "+b.touched.Name+ofOtherSlots+ofBranch, k.Gid, k.Branch); err != nil {
+		return fmt.Errorf("delete the wrong slots of branch %s of %s: %w", k.Branch, k.Gid, err)
+	}
 	return nil
 }

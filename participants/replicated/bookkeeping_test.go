@@ -1,6 +1,8 @@
 package replicated_test
 
 import (
+	"bytes"
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -34,6 +36,9 @@ func TestABranchThatLostItsSlotIsRepaired(t *testing.T) {
 				if at.count(fmt.Sprintf("%s WHERE gid = 'paid' AND branch_id = '01' AND slot = %d", touched, annSlot)) != 1 {
 					t.Fatalf("%s: the row was not restored", change)
 				}
+				if at.count(touched+" WHERE gid = 'paid' AND branch_id = '01'") != 1 {
+					t.Fatalf("%s: the altered row is still there", change)
+				}
 			}
 		}
 
@@ -55,6 +60,31 @@ func TestARestoredCancelIsCopiedAlthoughTheCursorHasPassedIt(t *testing.T) {
 			east.age(1600) // This is more than a catch-up rewinds.
 		})
 		wantError(t, west.call("untried", 1, "try"), 409, "too late")
+	})
+}
+
+// abortedJournal reports the transaction of paidJournal as aborted.
+type abortedJournal struct{ paidJournal }
+
+func (j abortedJournal) Get(ctx context.Context, region, path string) ([]byte, error) {
+	answer, err := j.paidJournal.Get(ctx, region, path)
+	return bytes.ReplaceAll(answer, []byte(`"commit":true`), []byte(`"commit":false`)), err
+}
+
+func TestACancelThatAHandoverLeftBehindIsReportedUntilTheHomeHasIt(t *testing.T) {
+	arbiter, _ := arbitertest.Start(t)
+	withHistory(t, func(t *testing.T, east, west *site) {
+		s := newScanner(t, arbiter, east, west)
+		s.r.Ask = abortedJournal{paidJournal{101}}
+		east.do("paid", 100, "cancel")
+		east.exec("DELETE FROM " + east.barrierTable("lockstep_touched"))
+		handOver(t, east, west, 200, func() {})
+		s.r.Owners[annSlot] = slot.Owner{Region: "west", Epoch: 201, Status: slot.Active, Seal: &slot.Seal{Epoch: 101}}
+		if found := s.repair(); len(found) != 1 || !strings.Contains(found[0].Text, "west lacks the cancel") {
+			t.Fatalf("left for review: %+v", found)
+		}
+		west.do("paid", 100, "cancel")
+		s.wantNone(s.repair())
 	})
 }
 
@@ -84,7 +114,7 @@ func TestDriftAfterAHandoverIsFound(t *testing.T) {
 		ofAnn := fmt.Sprint(fence, " WHERE slot = ", annSlot)
 		_, backup := west.onlyRow(ofAnn)
 		west.exec("DELETE FROM " + ofAnn)
-		wantReview("delete the new home's fence", "restart")
+		wantReview("delete the new home's fence", "do not adopt it again")
 		west.exec("INSERT INTO "+fence+" VALUES (?"+strings.Repeat(", ?", len(backup)-1)+")", backup...)
 
 		released := east.barrierTable("lockstep_released")

@@ -29,6 +29,17 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 	}
 	f := &Finding{Class: RowMissing, Region: region, Participant: name, Gid: a.tx.Gid, Branch: a.b.ID, Account: account, Slot: a.tx.Slot, at: a.tx.At,
 		Text: fmt.Sprintf("lockstep_touched does not list the branch under slot %d, so a handover would leave it behind", slot.Of(account))}
+	// If the slot has moved without the cancel, a repair in this region would hide that from later scans.
+	if home := r.Owners[slot.Of(account)].Region; home != region && in.Ops["cancel"] != "" {
+		there, _, err := r.facts(ctx, rep, r.Table.Named(name).Endpoints[home], []asked{*a})
+		if err != nil {
+			return nil, fmt.Errorf("branch %s of %q in %s: %w", a.b.ID, a.tx.Gid, home, err)
+		}
+		if there[0].Ops["cancel"] == "" && !there[0].Forgotten {
+			f.Text += "; its home " + home + " lacks the cancel, so send the cancel there and scan again"
+			return f, nil
+		}
+	}
 	f.proposes("record the branch's slot again", map[string]string{"what": "slot", "gid": f.Gid, "branch": f.Branch, "account": account})
 	return f, nil
 }

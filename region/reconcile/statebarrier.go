@@ -91,7 +91,9 @@ func (s *stateScan) fences(ctx context.Context, region string) error {
 		f := s.report(region, "", "the fence of slot %d in %s has %v; expected %v", n, region, row, want)
 		f.Slot = n
 		if row.Epoch == 0 && want.Replica && owner.Region == region { // That row alone would leave the accounts unusable.
-			f.Text += "; restore the row from a backup made after the slot arrived, or insert the expected row and restart the region's coordinators, which then adopt the slot again"
+			// A second adoption would replay the handover's snapshot over newer balances.
+			f.Text += fmt.Sprintf("; if the slot's handover had completed, do not adopt it again: insert its row with epoch and home_epoch %d and copied false. "+
+				"Otherwise insert the expected row and restart the region's coordinators", owner.Epoch)
 		} else if want.Epoch >= row.Epoch && want.Floor == row.Floor { // Lowering either could admit a stale call.
 			f.proposes("rewrite the fence row from the arbiter's record", map[string]any{"do": "fence", "was": row, "want": want})
 		}

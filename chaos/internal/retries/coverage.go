@@ -29,10 +29,8 @@ const (
 // harmless changes need no finding. The sweep runs when all transactions and handovers have finished, and the arguments assume that.
 // TestHarmlessAlterations in participants/replicated checks those about calls and handovers.
 var harmless = []rule{
-	// Format markers are checked at startup, and differ between regions during an upgrade.
-	{`_format/`, allRows},
-	// These times only schedule audits and compaction, which stores a branch's outcome before it deletes the rows.
-	{`\.barrier/(create_time|update_time)$`, allRows},
+	// Nothing reads it.
+	{`\.barrier/update_time$`, allRows},
 	// Without its try row, a confirmed branch looks as it does in a replica, and its entry answers a late try.
 	// A try that has not ended here has left with its slot, and the region that ended it hands over the result.
 	{rowIsLost, "t.op = 'try' AND t.reason = 'try' AND NOT " + hasRow + " AND o.op = 'cancel')"},
@@ -54,6 +52,10 @@ var harmless = []rule{
 
 // undetected changes can do harm, and no scan finds them. The sweep leaves them out, and counts them in its result.
 var undetected = []rule{
+	// Without a format marker, compaction and some handovers stop until the participant restarts.
+	{`_format/`, allRows},
+	// A time in the future delays the compaction of all later rows.
+	{`\.barrier/create_time$`, allRows},
 	// A payment whose row is lost in the merchant's home is not booked until its order is written again.
 	{`_outbox/`, allRows},
 	// A compacted branch can run again. The table has no checksum.
