@@ -85,6 +85,7 @@ TESTFLAGS ?=
 TEST_BIN := $(CURDIR)/bin/test
 # The tests spend much of their time waiting, so more of them run at once than two cores could keep busy.
 # GOGC trades memory for less time spent on garbage collection in the many small processes.
+lint compat test-programs: export GOGC = 300
 GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 2 -parallel 3 -timeout 30m $(TESTFLAGS)
 # SQLite is C translated to Go. Instrumenting it makes it many times slower and checks none of our code.
 RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
@@ -153,7 +154,8 @@ changed-with-servers: test-programs dtm-server
 	@$(if $(filter ./coordinator/e2e,$(CHANGED)),$(GOTEST) $(QUICK) ./coordinator/e2e)
 
 # A short-lived JVM is faster without its optimizing compiler.
-MVN = MAVEN_OPTS="$${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1" mvn -B -q
+export MAVEN_OPTS += -XX:TieredStopAtLevel=1
+MVN = mvn -B -q
 
 .PHONY: test-java java-with-servers
 test-java: devctl ## the Spring Boot starter and its example on PostgreSQL and MariaDB; installs the starter in the local Maven repository

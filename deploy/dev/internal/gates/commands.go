@@ -7,8 +7,11 @@ import (
 	"maps"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"slices"
 	"strings"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // errRejected means that a program does not accept a command line.
@@ -95,17 +98,22 @@ func commandChanges(name string, old, current helpFunc) ([]string, error) {
 	if len(root.subcommands) == 0 {
 		return nil, fmt.Errorf("the baseline's %s lists no commands", name)
 	}
-	var all []string
-	for _, path := range root.subcommands {
-		changes, err := compareCommand(strings.Fields(path), old, current)
-		if err != nil {
-			return nil, err
-		}
-		for _, change := range changes {
-			all = append(all, fmt.Sprintf("%s %s: %s", name, path, change))
-		}
+	found := make([][]string, len(root.subcommands))
+	var group errgroup.Group
+	group.SetLimit(runtime.NumCPU())
+	for i, path := range root.subcommands {
+		group.Go(func() error {
+			changes, err := compareCommand(strings.Fields(path), old, current)
+			for _, change := range changes {
+				found[i] = append(found[i], fmt.Sprintf("%s %s: %s", name, path, change))
+			}
+			return err
+		})
 	}
-	return all, nil
+	if err := group.Wait(); err != nil {
+		return nil, err
+	}
+	return slices.Concat(found...), nil
 }
 
 func compareCommand(path []string, old, current helpFunc) ([]string, error) {

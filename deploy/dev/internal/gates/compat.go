@@ -52,7 +52,7 @@ func (c *compatCmd) check(ctx context.Context, commit string) error {
 		broken = append(broken, changes...)
 	}
 	if len(broken) > 0 {
-		return fmt.Errorf("changes that break users of %.7s:\n%s\nnext: keep the old form as an alias or deprecate it (docs/testing.md)", commit, strings.Join(broken, "\n"))
+		return fmt.Errorf("changes that break users of %.7s:\n%s\nnext: keep the old form as an alias or deprecate it (docs/reference/testing.md)", commit, strings.Join(broken, "\n"))
 	}
 	log.Printf("compat: the Go and Java APIs, protobuf definitions, commands and flags are compatible with %.7s", commit)
 	return nil
