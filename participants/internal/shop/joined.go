@@ -106,9 +106,10 @@ func (s *Service) Income(ctx context.Context, id string) (currency string, net i
 
 // GetByOrderNo is Get for a known merchant, which needs only that merchant's home.
 func (s *Service) GetByOrderNo(ctx context.Context, merchant, orderNo string) (*payment.Payment, error) {
-	order, err := s.readAtItsHome(ctx, orderID(merchant, orderNo))
+	id := orderID(merchant, orderNo)
+	order, err := s.readAtItsHome(ctx, id)
 	if err == nil && order.payment() == nil {
-		err = order.missing(notFound(payment.PaymentID(merchant, orderNo)))
+		err = asProblem(s.unpaid(ctx, id, order, notFound(payment.PaymentID(merchant, orderNo))), id)
 	}
 	return order.payment(), err
 }

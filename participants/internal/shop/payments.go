@@ -79,12 +79,16 @@ func (a account) hasRoom(op operation) error {
 func withPayment[T any](ctx context.Context, s *Service, paymentID string, f func(context.Context, *request, snapshot) (T, error)) (T, error) {
 	subject := accountID(kindOrder, strings.TrimPrefix(paymentID, paymentPrefix), "")
 	return handle(ctx, s, subject, func(ctx context.Context, r *request) (none T, err error) {
-		order, err := r.readOrder(ctx, paymentPrefix, paymentID)
+		id, err := r.find(ctx, paymentPrefix, paymentID)
+		if err != nil {
+			return none, err
+		}
+		order, err := r.read(ctx, id)
 		switch {
 		case err != nil:
 			return none, err
 		case order.payment() == nil:
-			return none, order.missing(notFound(paymentID))
+			return none, s.unpaid(ctx, id, order, notFound(paymentID))
 		}
 		return f(ctx, r, order)
 	})

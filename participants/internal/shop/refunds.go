@@ -25,7 +25,8 @@ func (s *Service) Refund(ctx context.Context, id string, in payment.RefundReques
 		case order.payment().State != payment.Refused: // Its confirm may be in flight.
 			return nil, errBusy
 		default:
-			return nil, order.missing(refusal("not_paid"))
+			refused := order.payment()
+			return nil, s.unpaid(ctx, orderID(refused.Merchant, refused.OrderNo), order, refusal("not_paid"))
 		}
 		op := refundOf(charge, in)
 		if earlier := order.refundNumbered(in.RefundNo); earlier != nil && earlier.Refund.Amount == in.Amount {

@@ -1,0 +1,38 @@
+package shop
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+)
+
+// A payment is coordinated in its buyer's slot, which may recover later than the merchant's.
+func TestNoOrderIsUnpaidWhileAnotherSlotRecovers(t *testing.T) {
+	f := newFixture(t)
+	f.want(pay, order("lost", "ann", 100), 200, "")
+	f.want(pay, order("refused", "ann", 5000), 422, "")
+	var homeLacksIt, recovering bool
+	f.edit = func(v *client.AccountValue) {
+		switch {
+		case v.Account == orderID("shop", "lost") && homeLacksIt:
+			v.Value = encode(account{})
+		case refPattern.MatchString(v.Account) && recovering:
+			v.FailedRegion = "west"
+		case refPattern.MatchString(v.Account): // The recovery has ended since the order was read.
+			homeLacksIt = false
+		}
+	}
+	homeLacksIt, recovering = true, true
+	f.want(get("lost"), "", 503, "in_doubt")
+	f.want(refunds("lost"), refundBody("r", 30), 503, "in_doubt")
+	f.want(refunds("refused"), refundBody("r", 30), 503, "in_doubt")
+	if _, err := f.service.GetByOrderNo(t.Context(), "shop", "lost"); err == nil || !strings.Contains(err.Error(), "has not recovered") {
+		t.Errorf("the query by order number: %v", err)
+	}
+
+	recovering = false
+	f.want(refunds("lost"), refundBody("r", 30), 200, "")
+	f.want(refunds("refused"), refundBody("r", 30), 409, "not_paid")
+	f.want(get("unknown"), "", 404, "")
+}
