@@ -72,7 +72,7 @@ func (c *divergenceListCmd) run(e *env, o *opened) error {
 			fmt.Fprintf(e.out, "    %s\n", shown(line))
 		}
 		if len(d.Unsaid) > 0 {
-			fmt.Fprintf(e.out, "    the participants do not report the effects of branches %s: check their ledgers\n", shown(strings.Join(d.Unsaid, ", ")))
+			fmt.Fprintf(e.out, "    the participants did not report the effects of branches %s: check their ledgers\n", shown(strings.Join(d.Unsaid, ", ")))
 		}
 	}
 	for _, text := range all.Unheard {

@@ -64,13 +64,31 @@ const divergencePage = 1000
 
 // Divergences asks every region for its divergence records, and each transaction's owner for its outcome.
 func (s Recovery) Divergences(ctx context.Context) (*Divergences, error) {
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	owners, err := s.Arbiter.Owners(ctx)
+	all, err := s.divergentOutcomes(ctx)
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
 	table, err := registry.Load(ctx, s.Arbiter)
+	if err != nil {
+		return nil, err
+	}
+	var g errgroup.Group
+	g.SetLimit(conduct.AsksAtOnce)
+	for _, d := range all.Transactions {
+		g.Go(func() error {
+			s.addEffects(ctx, table, d)
+			d.propose()
+			return nil
+		})
+	}
+	return all, g.Wait()
+}
+
+// divergentOutcomes is Divergences without effects and proposals. Only each request has a time limit, because the list may be long.
+func (s Recovery) divergentOutcomes(ctx context.Context) (*Divergences, error) {
+	owners, err := s.owners(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -82,9 +100,7 @@ func (s Recovery) Divergences(ctx context.Context) (*Divergences, error) {
 	for gid, d := range byGid {
 		d.Owner, d.Waits = owners[d.Slot].Region, waits[gid]
 		g.Go(func() (err error) {
-			if d.Ours, err = s.outcomeAtOwner(ctx, d); err == nil && !d.agrees() {
-				s.addEffects(ctx, table, d)
-			}
+			d.Ours, err = s.outcomeAtOwner(ctx, d)
 			return err
 		})
 	}
@@ -93,7 +109,6 @@ func (s Recovery) Divergences(ctx context.Context) (*Divergences, error) {
 	}
 	for _, gid := range slices.Sorted(maps.Keys(byGid)) {
 		if d := byGid[gid]; !d.agrees() {
-			d.propose()
 			all.Transactions = append(all.Transactions, d)
 		}
 	}
@@ -216,7 +231,7 @@ func (s Recovery) divergentByGid(ctx context.Context, listed *Divergences, gid s
 	if i := slices.IndexFunc(listed.Transactions, func(d *Divergent) bool { return d.Gid == gid }); i >= 0 {
 		return listed.Transactions[i], nil
 	}
-	owners, err := s.Arbiter.Owners(ctx)
+	owners, err := s.owners(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
@@ -17,7 +18,8 @@ import (
 )
 
 const (
-	settlePause = 250 * time.Millisecond
+	settlePause  = 250 * time.Millisecond
+	settleAtOnce = 8
 	// recoveryNote is the stored note on divergence records that a coordinator closed itself.
 	recoveryNote = "recovery after the failover is complete"
 )
@@ -98,8 +100,8 @@ func (r *settleRun) round(ctx context.Context) (progress bool, err error) {
 		return false, err
 	}
 	manual := 0
-	for _, gid := range slices.Sorted(maps.Keys(r.pending)) {
-		if err := r.settleOne(ctx, r.pending[gid]); err == nil {
+	for gid, err := range r.settlePending(ctx) {
+		if err == nil {
 			delete(r.pending, gid)
 			progress = progress || !r.settled[gid]
 			r.settled[gid] = true
@@ -116,11 +118,33 @@ func (r *settleRun) round(ctx context.Context) (progress bool, err error) {
 	return progress, fmt.Errorf("%d transactions are not settled and may be partly posted; fix the listed causes, such as insufficient funds, and repeat the command", len(r.pending))
 }
 
+// settlePending returns the result of each transaction that it tried. They need no order: the barrier posts each branch once,
+// and a transaction that lacks the funds of another is tried again in the next round.
+func (r *settleRun) settlePending(ctx context.Context) map[string]error {
+	results := map[string]error{}
+	turns := make(chan struct{}, settleAtOnce)
+	var mu sync.Mutex
+	var group sync.WaitGroup
+	for _, gid := range slices.Sorted(maps.Keys(r.pending)) {
+		turns <- struct{}{}
+		group.Go(func() {
+			defer func() { <-turns }()
+			if ctx.Err() != nil && r.results[gid].Error != "" { // The earlier cause says more than the interruption.
+				return
+			}
+			err := r.settleOne(ctx, r.pending[gid])
+			mu.Lock()
+			defer mu.Unlock()
+			results[gid] = err
+		})
+	}
+	group.Wait()
+	return results
+}
+
 // discover adds the listed transactions to pending. Each is written to the audit before anything is posted.
 func (r *settleRun) discover(ctx context.Context) error {
-	ctx, cancel := r.within(ctx)
-	defer cancel()
-	all, err := r.Divergences(ctx)
+	all, err := r.divergentOutcomes(ctx)
 	if err != nil {
 		return err
 	}
@@ -235,10 +259,10 @@ func (s Recovery) MarkSettled(ctx context.Context, a Actor, gid, note string, dr
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}
-	ctx, cancel := s.within(ctx)
-	defer cancel()
 	list := Action{Kind: ListDivergence}
 	d, err := s.settledByHand(ctx, gid)
+	ctx, cancel := s.within(ctx)
+	defer cancel()
 	switch {
 	case err != nil:
 		return nil, fail(CodeOf(err), list, "%w", err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/region/replica"
 )
@@ -19,7 +20,9 @@ import (
 // This file has the requests that settle one divergence. Each is safe to repeat.
 
 func (s Recovery) settlementStep(ctx context.Context, region, method, path, gid string, body []byte) (result settlement.Result, err error) {
-	raw, err := s.Regions.InTurn(ctx, region, method, withGid(path, gid), body)
+	// A step calls participants in every region, so the operator's timeout may extend it. Half is left for the other steps.
+	regions := s.Regions.WithLimits(max(s.Regions.Timeout(), s.Timeout/2), adminclient.MaxBytes)
+	raw, err := regions.InTurn(ctx, region, method, withGid(path, gid), body)
 	if err == nil {
 		err = json.Unmarshal(raw, &result)
 	}

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -63,21 +65,19 @@ func (s *Settler) plan(ctx context.Context, state *txn.State, conflict bool) ([]
 	if conflict && (state.Mode == txn.ModeXA || state.Mode == txn.ModeWorkflow) {
 		return nil, fmt.Errorf("%w: only its client can run the branches of mode %s again", ErrManual, state.Mode)
 	}
-	var all []Posting
+	located := make([][]Posting, len(state.Branches))
+	var group errgroup.Group
+	group.SetLimit(requestsAtOnce)
 	for i := range state.Branches {
-		postings, err := s.locate(ctx, state, &state.Branches[i], conflict)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, postings...)
+		group.Go(func() (err error) {
+			located[i], err = s.locate(ctx, state, &state.Branches[i], conflict)
+			return err
+		})
 	}
-	for i := range all {
-		var err error
-		if all[i].Found, err = s.inspect(ctx, state, &all[i]); err != nil {
-			return nil, fmt.Errorf("%s: %w", &all[i], err)
-		}
+	if err := group.Wait(); err != nil {
+		return nil, err
 	}
-	return all, nil
+	return s.inspect(ctx, state, slices.Concat(located...))
 }
 
 // locate lists the databases that must have a branch.
@@ -125,42 +125,4 @@ func sibling(confirm, op string) string {
 		return ""
 	}
 	return base + "/" + op + confirm[len(path):]
-}
-
-func (s *Settler) inspect(ctx context.Context, state *txn.State, p *Posting) (string, error) {
-	var answers []struct {
-		Ops       map[string]string
-		Forgotten bool
-		Books     *struct{ State string }
-	}
-	if err := s.request(ctx, p.endpoint+"/lockstep/inspect", []map[string]any{{"gid": state.Gid, "branch": p.Branch}}, &answers); err != nil {
-		return "", err
-	}
-	if len(answers) != 1 {
-		return "", fmt.Errorf("/lockstep/inspect returned %d results for one branch", len(answers))
-	}
-	switch a := answers[0]; {
-	case a.Forgotten && a.Books != nil && a.Books.State == Posted:
-		return Posted, nil
-	case a.Forgotten:
-		return "", fmt.Errorf("%w: its barrier rows have been cleaned", ErrManual)
-	case a.Ops["cancel"] != "", a.Ops["compensate"] != "":
-		return cancelled, nil
-	case a.Ops["action"] == "action", a.Ops["confirm"] != "" && (a.Books == nil || a.Books.State == Posted):
-		return Posted, nil
-	}
-	return missing, nil
-}
-
-func (s *Settler) verify(ctx context.Context, state *txn.State, postings []Posting) error {
-	for i := range postings {
-		found, err := s.inspect(ctx, state, &postings[i])
-		if err != nil {
-			return fmt.Errorf("verify %s: %w", &postings[i], err)
-		}
-		if found != Posted {
-			return fmt.Errorf("%s is still %s", &postings[i], found)
-		}
-	}
-	return nil
 }

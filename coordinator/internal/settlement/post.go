@@ -30,7 +30,11 @@ func (s *Settler) post(ctx context.Context, state *txn.State, postings []Posting
 			return fmt.Errorf("%s: %w", &todo[i], err)
 		}
 	}
-	return s.verify(ctx, state, postings)
+	now, err := s.inspect(ctx, state, postings)
+	if err != nil {
+		return fmt.Errorf("verify %w", err)
+	}
+	return requirePosted(now)
 }
 
 // prepare removes a branch's cancellation. A branch without replicas has no apply, so its try or action runs again.

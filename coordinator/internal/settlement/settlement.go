@@ -101,7 +101,7 @@ func (s *Settler) Verify(ctx context.Context, state *txn.State) error {
 	if err != nil {
 		return err
 	}
-	return s.verify(ctx, state, postings)
+	return requirePosted(postings)
 }
 
 // ownerState returns the owner's state. An owner without a decision first gets that of the failed region.

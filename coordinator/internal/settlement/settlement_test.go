@@ -9,6 +9,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -47,8 +49,12 @@ func (p *participant) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch r.URL.Path {
 	case "/lockstep/inspect":
 		err = json.NewDecoder(r.Body).Decode(&keys)
-		op := p.lastOp[keys[0].Branch]
-		err = errors.Join(err, json.NewEncoder(w).Encode([]any{map[string]any{"ops": map[string]string{op: op}}}))
+		var answers []any
+		for _, key := range keys {
+			op := p.lastOp[key.Branch]
+			answers = append(answers, map[string]any{"ops": map[string]string{op: op}})
+		}
+		err = errors.Join(err, json.NewEncoder(w).Encode(answers))
 	case "/lockstep/reopen":
 		err = errors.Join(json.NewDecoder(r.Body).Decode(&keys[0]), json.NewEncoder(w).Encode(struct{}{}))
 		p.record("reopen", keys[0].Branch)
@@ -104,4 +110,39 @@ func TestSettleAnAbortedTransactionAtASharedParticipant(t *testing.T) {
 			t.Errorf("%s: the committed record is %v, %v", name, tx, err)
 		}
 	}
+}
+
+// distant answers each request after a delay.
+type distant struct {
+	http.Handler
+	delay time.Duration
+}
+
+func (d distant) RoundTrip(r *http.Request) (*http.Response, error) {
+	time.Sleep(d.delay)
+	w := httptest.NewRecorder()
+	d.ServeHTTP(w, r)
+	return w.Result(), nil
+}
+
+func TestInspectionsTakeThreeRoundTripsForAnyNumberOfRegions(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &participant{lastOp: map[string]string{}}
+		owner := txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted}
+		for _, id := range "abcdefghij" {
+			p.lastOp[string(id)] = "confirm"
+			owner.Branches = append(owner.Branches, txn.Branch{ID: txn.BranchID(id), Try: "lockstep://seats/book/try", Confirm: "lockstep://seats/book/confirm"})
+		}
+		seats := registry.Participant{Name: "seats", Placement: registry.Replicated, Can: &registry.Capabilities{Tries: true},
+			Endpoints: map[string]string{"east": "http://east", "west": "http://west", "north": "http://north"}}
+		s := &Settler{Owners: &slot.Map{}, Regions: []string{"east", "west", "north"}, HTTP: &http.Client{Transport: distant{p, time.Second}}, Invoker: p,
+			Table: registry.NewTable([]registry.Participant{seats}),
+			Do:    func(context.Context, engine.Request) (engine.Reply, error) { return engine.Reply{State: owner}, nil }}
+		s.Owners[slot.Of("g")] = slot.Owner{Region: "west", Epoch: 202}
+		began := time.Now()
+		result, err := s.Settle(t.Context(), "g", nil, false)
+		if trips := time.Since(began) / time.Second; err != nil || len(result.Postings) != 30 || trips > 3 {
+			t.Errorf("%d postings after %d round trips, error %v", len(result.Postings), trips, err)
+		}
+	})
 }
