@@ -20,6 +20,8 @@ type Compact struct {
 	// Postgres gets a journal and a participant database for each region. Close drops them.
 	Postgres *Server
 	Service  Service
+	// LateGateway leaves RegisterGateway to the caller. Until then the service starts no transactions of its own.
+	LateGateway bool
 }
 
 // Service is a replicated participant. Region.Wallet is its process.
@@ -61,6 +63,11 @@ func (d *Deployment) register(ctx context.Context, s Service, endpoints []string
 		"--placement", "replicated", "--account-field", s.AccountField, "--endpoint", strings.Join(endpoints, ","))
 }
 
+// RegisterGateway registers the second participant of JoinedPayments.
+func (d *Deployment) RegisterGateway(ctx context.Context) error {
+	return d.register(ctx, Service{Name: "gateway", AccountField: "account"}, d.gateways)
+}
+
 func (d *Deployment) openCompact(ctx context.Context) error {
 	free, err := proc.FreeAddrs(14)
 	if err != nil {
@@ -86,17 +93,17 @@ func (d *Deployment) openCompact(ctx context.Context) error {
 	if err := d.persist(ctx, "region", "init", "--context", file); err != nil {
 		return err
 	}
-	var endpoints, gateways []string
+	var endpoints []string
 	for _, r := range d.Regions {
 		gateway := next()
-		gateways = append(gateways, r.Name+"=http://"+gateway)
+		d.gateways = append(d.gateways, r.Name+"=http://"+gateway)
 		if err := d.startCompactRegion(ctx, r, d.cfg.Compact.Service, next(), gateway); err != nil {
 			return err
 		}
 		endpoints = append(endpoints, r.Name+"=http://"+r.Wallet.Addr)
 	}
-	if d.cfg.Compact.Service.Gateway {
-		if err := d.register(ctx, Service{Name: "gateway", AccountField: "account"}, gateways); err != nil {
+	if d.cfg.Compact.Service.Gateway && !d.cfg.Compact.LateGateway {
+		if err := d.RegisterGateway(ctx); err != nil {
 			return err
 		}
 	}

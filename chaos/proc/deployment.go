@@ -162,7 +162,8 @@ type Deployment struct {
 	currency map[string]string // of each account
 	others   []*Member
 
-	further []*Region // those after east and west
+	further  []*Region // those after east and west
+	gateways []string  // REGION=URL of each gateway
 
 	cfg   Config
 	pki   *pki

@@ -42,6 +42,14 @@ type Linked struct {
 	StartLimit time.Duration
 }
 
+// startLimit bounds each step of the deployment's start.
+func (d *Deployment) startLimit() time.Duration {
+	if d.cfg.Linked != nil && d.cfg.Linked.StartLimit > 0 {
+		return d.cfg.Linked.StartLimit
+	}
+	return readyLimit
+}
+
 // All returns Regions and any further region.
 func (d *Deployment) All() []*Region { return slices.Concat(d.Regions[:], d.further) }
 
@@ -155,7 +163,7 @@ func (l *linked) startDatabases(ctx context.Context, r *Region) (err error) {
 			return err
 		}
 	}
-	if r.Database, err = OpenServer(ctx, l.Devctl, "postgres", false); r.Database != nil {
+	if r.Database, err = openServer(ctx, l.Devctl, "postgres", false, l.startLimit()); r.Database != nil {
 		l.defers(r.Database.Close)
 	}
 	if err != nil {
@@ -199,7 +207,7 @@ func (l *linked) tablespace(ctx context.Context, r *Region) (string, error) {
 
 func (l *linked) startServices(ctx context.Context) (err error) {
 	var g errgroup.Group
-	var endpoints, gateways []string
+	var endpoints []string
 	for _, r := range l.All() {
 		listen, gateway := l.next(), l.next()
 		if r.Tap, err = tap.Open(r.Name, "127.0.0.1:0", "http://"+listen, l.cfg.Now); err != nil {
@@ -208,11 +216,11 @@ func (l *linked) startServices(ctx context.Context) (err error) {
 		l.defers(r.Tap.Close)
 		r.Tap.Set(tap.Rules{Batch: true})
 		endpoints = append(endpoints, r.Name+"="+r.Tap.URL())
-		gateways = append(gateways, r.Name+"=http://"+gateway)
+		l.gateways = append(l.gateways, r.Name+"=http://"+gateway)
 		g.Go(func() error { return l.startCompactRegion(ctx, r, l.Service, listen, gateway, l.Flags...) })
 	}
 	if err := errors.Join(err, g.Wait()); err != nil {
 		return err
 	}
-	return errors.Join(l.register(ctx, Service{Name: "gateway", AccountField: "account"}, gateways), l.register(ctx, l.Service, endpoints))
+	return errors.Join(l.RegisterGateway(ctx), l.register(ctx, l.Service, endpoints))
 }

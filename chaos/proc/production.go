@@ -34,7 +34,7 @@ type Production struct {
 	Direct bool
 	// OneRegion starts only east. It requires Direct.
 	OneRegion bool
-	// Payments runs PaymentService in place of the wallets. It requires Direct.
+	// Payments runs JoinedPayments in place of the wallets. It requires Direct.
 	Payments bool
 	// Flags are added to each coordinator's.
 	Flags []string
@@ -87,7 +87,7 @@ func (d *Deployment) openProduction(ctx context.Context) (err error) {
 	if p.pki, err = newPKI(d.cfg.Dir); err != nil {
 		return err
 	}
-	if p.free, err = proc.FreeAddrs(38); err != nil {
+	if p.free, err = proc.FreeAddrs(40); err != nil {
 		return err
 	}
 	d.Regions = [2]*Region{{Name: "east"}, {Name: "west"}}
@@ -120,7 +120,7 @@ func (d *Deployment) openProduction(ctx context.Context) (err error) {
 		}
 	}
 	if p.Payments {
-		return d.register(ctx, PaymentService, endpoints)
+		return errors.Join(d.RegisterGateway(ctx), d.register(ctx, PaymentService, endpoints))
 	}
 	err = d.persist(ctx, "participant", "set", "wallet", "--context", d.Regions[0].File, "--endpoint", strings.Join(endpoints, ","), "--account-field", d.Participant.Account)
 	if err != nil || p.Direct {
@@ -181,7 +181,10 @@ func (p *production) startWallet(ctx context.Context, r *Region) (endpoint strin
 	}
 	args := []string{"wallet", "--db", r.DB, "--listen", real}
 	if p.Payments {
-		args = slices.Concat(PaymentService.Args(real, r.DB, r.Secured.GRPC[0]), []string{"--allow-client", "suite"}, p.pki.flags("--coordinator", "--coordinator-ca", "payments"))
+		gateway := p.next()
+		p.gateways = append(p.gateways, r.Name+"=https://"+gateway)
+		args = slices.Concat(JoinedPayments(nil).Args(real, r.DB, r.Secured.GRPC[0]), []string{"--gateway-listen", gateway, "--allow-client", "suite"},
+			p.pki.flags("--coordinator", "--coordinator-ca", "payments"))
 	}
 	args = slices.Concat(args, []string{"--allow-coordinator", "lockstep,OU=admin"}, p.pki.flags("--tls", "--tls-client-ca", "wallet"))
 	if r.Wallet, err = p.node(ctx, "wallet-"+r.Name, real, "http://"+inner+"/healthz", "lockstep-participants", args...); err != nil || p.Direct {

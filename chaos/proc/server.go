@@ -2,6 +2,7 @@ package proc
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -23,6 +24,8 @@ type Server struct {
 
 	devctl, dir string
 	env         []string // added to the environment of what starts it
+
+	limit time.Duration // replaces readyLimit
 }
 
 // serverDirs is what the directories of such servers begin with; the pid of the suite follows.
@@ -30,6 +33,10 @@ const serverDirs = "lockstep-chaos-server-"
 
 // OpenServer starts a server of a kind, with a clock that can be moved where that is asked for, and takes down those that a suite that was killed has left. The caller closes it.
 func OpenServer(ctx context.Context, devctl, kind string, clock bool) (*Server, error) {
+	return openServer(ctx, devctl, kind, clock, readyLimit)
+}
+
+func openServer(ctx context.Context, devctl, kind string, clock bool, limit time.Duration) (*Server, error) {
 	if err := sweepServers(devctl); err != nil {
 		return nil, err
 	}
@@ -37,7 +44,7 @@ func OpenServer(ctx context.Context, devctl, kind string, clock bool) (*Server, 
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{Kind: kind, devctl: devctl, dir: dir}
+	s := &Server{Kind: kind, devctl: devctl, dir: dir, limit: limit}
 	if err := os.Chmod(dir, 0o711); err != nil { // PostgreSQL runs as somebody else
 		return s, err
 	}
@@ -83,14 +90,14 @@ func (s *Server) call(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, s.devctl, args...)
 	cmd.Env = append(os.Environ(), s.env...)
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("devctl %s: %w: %s", args[0], err, bytes.TrimSpace(out))
+		return fmt.Errorf("devctl %s: %w: %s", args[0], cmp.Or(ctx.Err(), err), bytes.TrimSpace(out))
 	}
 	return nil
 }
 
 // Start starts it, on the data that it has, and waits until it answers.
 func (s *Server) Start(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, readyLimit)
+	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.limit, readyLimit))
 	defer cancel()
 	return s.call(ctx, "up", "--dir", s.dir, "--only", s.Kind)
 }
@@ -155,7 +162,7 @@ func (s *Server) alive(pid int) bool {
 
 // Close ends it and removes what it wrote.
 func (s *Server) Close() error {
-	ctx, cancel := context.WithTimeout(context.Background(), readyLimit)
+	ctx, cancel := context.WithTimeout(context.Background(), max(s.limit, readyLimit))
 	defer cancel()
 	if err := s.call(ctx, "down", "--dir", s.dir); err != nil {
 		return err

@@ -56,7 +56,7 @@ func (d *Deployment) Follow(ctx context.Context, line func(string), args ...stri
 
 // persist runs lockstep until it succeeds: what it asks may just be starting.
 func (d *Deployment) persist(ctx context.Context, args ...string) error {
-	until := time.Now().Add(readyLimit)
+	until := time.Now().Add(d.startLimit())
 	for {
 		out, err := d.Tool(ctx, args...)
 		if err == nil {

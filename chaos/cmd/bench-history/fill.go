@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 
@@ -46,7 +47,27 @@ func (s *shop) fill(ctx context.Context) error {
 	if err := start(ctx, nodes...); err != nil {
 		return err
 	}
-	return errors.Join(countDigests(ctx, s.east), countDigests(ctx, s.west), s.awaitHealthy(ctx, "east", "west"))
+	if err := errors.Join(countDigests(ctx, s.east), countDigests(ctx, s.west), s.awaitHealthy(ctx, "east", "west")); err != nil {
+		return err
+	}
+	return s.startBooking(ctx)
+}
+
+// startBooking follows the fill, because the history must be at the start of every slot's chain.
+func (s *shop) startBooking(ctx context.Context) error {
+	if err := s.deployment.RegisterGateway(ctx); err != nil {
+		return err
+	}
+	client := bench.NewHTTP(nil)
+	return await(ctx, time.Second, func() error {
+		for _, r := range s.deployment.Regions {
+			response, err := client.Send(ctx, http.MethodGet, "http://"+r.Wallet.Addr+"/readyz", "", "")
+			if err != nil || response.Status != http.StatusOK {
+				return errors.Join(fmt.Errorf("the payment service in %s is not ready: %s", r.Name, response), err)
+			}
+		}
+		return nil
+	})
 }
 
 // shortenTopics declares that Kafka has expired the history, which was never published. Drift would otherwise report its absence.

@@ -55,7 +55,7 @@ func (s *shop) measure(ctx context.Context, steps []step) (err error) {
 	if err != nil {
 		return err
 	}
-	s.deployment, err = proc.New(ctx, proc.Config{Dir: dir, Bin: s.Bin, Compact: &proc.Compact{Postgres: s.postgres, Service: proc.PaymentService}})
+	s.deployment, err = proc.New(ctx, proc.Config{Dir: dir, Bin: s.Bin, Compact: &proc.Compact{Postgres: s.postgres, Service: proc.JoinedPayments(nil), LateGateway: true}})
 	defer func() {
 		if err = errors.Join(err, s.deployment.Close()); err != nil || s.Keep {
 			fmt.Println("the logs are in", dir)

@@ -41,7 +41,7 @@ func (s *shop) storage(ctx context.Context) error {
 func (s *shop) compactedBytes(ctx context.Context) (total float64, _ error) {
 	for _, r := range s.deployment.Regions {
 		for url, count := range map[string]string{
-			r.DB:      "SELECT (SELECT count(*) FROM lockstep_entry) + (SELECT count(*) FROM dtm_barrier.lockstep_touched)",
+			r.DB:      "SELECT (SELECT count(*) FROM shop_outbox) + (SELECT count(*) FROM lockstep_entry) + (SELECT count(*) FROM dtm_barrier.lockstep_touched)",
 			r.Journal: "SELECT count(*) FROM lockstep_journal",
 		} {
 			err := await(ctx, time.Second, func() error {

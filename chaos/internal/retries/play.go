@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -203,20 +204,28 @@ func need(condition bool, format string, args ...any) error {
 	return fmt.Errorf(format, args...)
 }
 
+// nextStep matches the start of each step of region recover.
+var nextStep = regexp.MustCompile(`^step \d+ of \d+:`)
+
 // operate runs the CLI and logs its output. follow, if not nil, gets each line as it is printed.
 func (p *player) operate(ctx context.Context, follow func(string), args ...string) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.setup.HangAfter)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	hang := time.AfterFunc(p.setup.HangAfter, func() { cancel(fmt.Errorf("a step took longer than %s (--hang-after)", p.setup.HangAfter)) })
+	defer hang.Stop()
 	var out strings.Builder
 	began, command := time.Now(), "lockstep "+strings.Join(args, " ")
 	err := p.d.Follow(ctx, func(line string) {
 		out.WriteString(line + "\n")
+		if nextStep.MatchString(line) {
+			hang.Reset(p.setup.HangAfter)
+		}
 		if follow != nil {
 			follow(line)
 		}
 	}, slices.Concat(args, []string{"--context", p.d.OperatorFile()})...)
 	_, logErr := fmt.Fprintf(p.log, "$ %s  # at %s, %.1f s\n%s", command, began.Format(time.TimeOnly), time.Since(began).Seconds(), &out)
-	if err := errors.Join(err, ctx.Err(), logErr); err != nil {
+	if err := errors.Join(err, context.Cause(ctx), logErr); err != nil {
 		return out.String(), fmt.Errorf("%s: %w:\n%s", command, err, out.String()[max(0, out.Len()-2000):])
 	}
 	return out.String(), nil
