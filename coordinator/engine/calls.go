@@ -66,6 +66,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 			}
 		}
 		call.WantResult = feeds(s, i)
+		call.useOriginal(e.original, b)
 		return call
 	}
 	return nil

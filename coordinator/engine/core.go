@@ -130,6 +130,8 @@ type entry struct {
 	gates             []gate
 	waiting           []*pending
 	timer             timer
+	// original is the failed region's record of a transaction that was rebuilt from its participants. It is not stored.
+	original *txn.State
 }
 
 // gate holds what waits for a version to be durable.

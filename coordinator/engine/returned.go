@@ -45,6 +45,7 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 		return
 	}
 	p.finish(answer{reply: e.reply(), err: differs(s, &theirs.State)})
+	c.readdress(at, e, theirs.State)
 }
 
 // learnt ends a doubt by the record of the region that was lost: it has every branch.

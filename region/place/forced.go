@@ -222,7 +222,7 @@ func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) erro
 	switch {
 	case errors.As(err, &refused) && refused.Code == txn.CodeIncomplete:
 		// The same decision, and here is the whole record: what only the lost region knew of is posted from it.
-		return p.worked(m, tx, p.cfg.Post(cctx, tx))
+		return p.worked(m, tx, errors.Join(p.cfg.Post(cctx, tx), p.awaitRebuilt(ctx, m, tx)))
 	case errors.As(err, &refused):
 		if noted, nerr := p.cfg.Noted(cctx, m.Slot, tx.State.Gid); nerr != nil || noted {
 			p.noteDiverged(m.Slot, tx.State.Gid, "")
@@ -235,13 +235,13 @@ func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) erro
 	}
 	switch here := &rep.State; {
 	case !here.Phase.Decided() || !knowsMore(&tx.State, here):
-		err = nil
+		return p.worked(m, tx, nil)
 	case here.Phase.Commit():
 		err = p.cfg.Post(ctx, tx)
 	default:
 		err = p.cfg.Cancel(ctx, m, tx) // a participant may hold a try that only this record names
 	}
-	return p.worked(m, tx, err)
+	return p.worked(m, tx, errors.Join(err, p.awaitRebuilt(ctx, m, tx)))
 }
 
 // worked notes whether a transaction is worked off. What a participant does not take, such as a debit of an account that has

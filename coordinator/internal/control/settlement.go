@@ -118,8 +118,8 @@ func (r *settleRun) round(ctx context.Context) (progress bool, err error) {
 	return progress, fmt.Errorf("%d transactions are not settled and may be partly posted; fix the listed causes, such as insufficient funds, and repeat the command", len(r.pending))
 }
 
-// settlePending returns the result of each transaction that it tried. They need no order: the barrier posts each branch once,
-// and a transaction that lacks the funds of another is tried again in the next round.
+// settlePending returns the result of each transaction that it tried. The barrier posts each branch once, in any order.
+// The order only decides which debit waits, for the next round or for a top-up, when an account cannot cover them all.
 func (r *settleRun) settlePending(ctx context.Context) map[string]error {
 	results := map[string]error{}
 	turns := make(chan struct{}, settleAtOnce)

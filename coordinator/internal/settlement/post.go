@@ -86,6 +86,7 @@ func (s *Settler) call(state *txn.State, b *txn.Branch, op, url string) *engine.
 	call := &engine.Call{
 		Gid: state.Gid, Slot: n, Epoch: epoch, Mode: state.Mode, Branch: b.ID, Op: txn.OpConfirm, OpWord: op, URL: url, Protocol: state.Opt.Protocol,
 		Payload: b.Payload, Headers: state.Opt.Headers, Timeout: state.RequestTimeout(), Account: b.Account, AccountSlot: n, AccountEpoch: epoch,
+		Native: state.Digest != "",
 	}
 	if b.UseResults && op != "apply" {
 		for _, i := range b.After {
@@ -95,10 +96,14 @@ func (s *Settler) call(state *txn.State, b *txn.Branch, op, url string) *engine.
 	return call
 }
 
-func (s *Settler) invoke(call *engine.Call) error {
+func (s *Settler) send(call *engine.Call) engine.CallResult {
 	done := make(chan engine.CallResult, 1)
 	s.Invoker.Start(call, func(r engine.CallResult) { done <- r })
-	if r := <-done; r.Outcome != txn.Done {
+	return <-done
+}
+
+func (s *Settler) invoke(call *engine.Call) error {
+	if r := s.send(call); r.Outcome != txn.Done {
 		return fmt.Errorf("%s failed: %s", call.OpWord, r.Text)
 	}
 	return nil

@@ -146,3 +146,36 @@ func TestInspectionsTakeThreeRoundTripsForAnyNumberOfRegions(t *testing.T) {
 		}
 	})
 }
+
+func TestARebuiltCommitGetsItsUnknownBranchesConfirmed(t *testing.T) {
+	for name, c := range map[string]struct {
+		original, owner txn.Phase
+		address, calls  string
+		manual          int
+	}{
+		"both committed":       {txn.PhaseCommitting, txn.PhaseCommitted, txn.SettlePath, "confirm pinned, confirm unregistered", 1},
+		"an operator's commit": {txn.PhasePrepared, txn.PhaseCommitted, txn.SettlePath, "try pinned, confirm pinned", 2},
+		"the owner aborted":    {txn.PhaseCommitting, txn.PhaseAborted, txn.SettlePath, "", 0},
+		"a client's repeat":    {txn.PhaseCommitting, txn.PhaseCommitted, "/confirm", "", 0},
+	} {
+		p := &participant{lastOp: map[string]string{}}
+		s := &Settler{Owners: &slot.Map{}, Invoker: p,
+			Table: registry.NewTable([]registry.Participant{{Name: "seats", Can: &registry.Capabilities{Tries: true}},
+				{Name: "credits", Can: &registry.Capabilities{Apply: true}}, {Name: "rooms", Can: &registry.Capabilities{Movable: true}}}),
+			Do: func(context.Context, engine.Request) (engine.Reply, error) {
+				return engine.Reply{State: txn.State{Phase: c.owner, Branches: []txn.Branch{{ID: "known", Confirm: "lockstep://seats" + c.address}}}}, nil
+			}}
+		manual, err := s.ConfirmUnknown(t.Context(), &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: c.original, Branches: []txn.Branch{
+			{ID: "known", Confirm: "lockstep://seats/book/confirm"},
+			{ID: "pinned", Confirm: "lockstep://seats/book/confirm"},
+			{ID: "done", Confirm: "lockstep://seats/book/confirm", Two: txn.OpState{Status: txn.OpDone}},
+			{ID: "replicated", Confirm: "lockstep://credits/spend/confirm"},
+			{ID: "movable", Confirm: "lockstep://rooms/book/confirm"},
+			{ID: "message", Confirm: "lockstep://seats/mail", Message: true},
+			{ID: "unregistered", Confirm: "http://hotel/confirm"},
+		}})
+		if got := strings.Join(p.calls, ", "); got != c.calls || len(manual) != c.manual || err != nil {
+			t.Errorf("%s: calls %q, manual %v, error %v", name, got, manual, err)
+		}
+	}
+}

@@ -350,7 +350,9 @@ func (s *Service) cancelFrom(_ context.Context, m engine.Move, tx *record.Tx) er
 		if b.Message || b.Cancel == "" || st.Mode != txn.ModeTCC {
 			continue
 		}
-		owed = append(owed, &post{call: ending(m, st.Gid, b, txn.OpCancel, st.Opt.Protocol, st.RequestTimeout())})
+		call := ending(m, st.Gid, b, txn.OpCancel, st.Opt.Protocol, st.RequestTimeout())
+		call.Headers = st.Opt.Headers
+		owed = append(owed, &post{call: call})
 	}
 	return s.post(owed)
 }

@@ -75,9 +75,16 @@ func (s *Service) Settler() *settlement.Settler {
 	return &settlement.Settler{Table: p.Registry().Table(), Owners: p.Owners(), Regions: p.Deployment().Regions, HTTP: s.Participants, Invoker: s.Invoker, Do: s.Runner.Do}
 }
 
-// completeCommit is place.Config.Post. The owner has committed the transaction without its record, so it knows none of its messages.
+// completeCommit is place.Config.Post. The owner has committed the transaction without its record, so it may know only some of its branches, and none of its messages.
 func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
 	if err := s.Post(ctx, tx); err != nil {
+		return err
+	}
+	manual, err := s.Settler().ConfirmUnknown(ctx, &tx.State)
+	for _, cause := range manual {
+		s.Log.Error("a committed transaction may be partly posted; see docs/runbooks/divergence.md", "gid", tx.State.Gid, "err", cause)
+	}
+	if err != nil {
 		return err
 	}
 	return s.Settler().DeliverMessages(&tx.State)
