@@ -141,7 +141,7 @@ func run(e *Evidence, required []string, whole bool) (out []Result) {
 		} else if f := elsewhere[c.id]; e.Foreign && f != nil {
 			f(v, &r)
 		} else if e.Foreign && slices.Contains(ourBooks, c.id) {
-			r.Skipped, r.Arming = "not our books", "skipped: not our books"
+			r.Skipped, r.Arming = "it reads the reference wallet's tables", "skipped: it reads the reference wallet's tables"
 		} else {
 			c.run(v, &r)
 		}

@@ -175,7 +175,7 @@ func (e *Evidence) lastAnswers(prefix, account string) (answers []string) {
 		}
 	}
 	for _, region := range sorted(last) {
-		answers = append(answers, describe(last[region]))
+		answers = append(answers, "its last transfer: "+describe(last[region]))
 	}
 	return answers
 }

@@ -179,19 +179,21 @@ func (m Moved) Inject(ctx context.Context, e Env) (Active, error) {
 	if m.Kill {
 		killed := make(chan error, 1)
 		a.killed = killed
-		go func() { killed <- a.killOnTheWay(ctx) }()
+		moving, ended := context.WithCancel(ctx)
+		defer ended()
+		go func() { killed <- a.killOnTheWay(ctx, moving) }()
 	}
 	return a, a.handover(ctx, "east", "west")
 }
 
 // killOnTheWay kills the coordinator of the slots that move, while the arbiter has them as moving, and starts it again.
-func (a *moved) killOnTheWay(ctx context.Context) error {
+func (a *moved) killOnTheWay(ctx, moving context.Context) error {
 	var arbiter []string
 	for _, n := range a.e.Deployment.Arbiter {
 		arbiter = append(arbiter, n.Addr)
 	}
 	c := a.e.Deployment.Regions[0].Coordinators[0]
-	for end := time.Now().Add(a.e.wait(10 * time.Second)); time.Now().Before(end); {
+	for moving.Err() == nil {
 		n, err := check.ReadMoving(ctx, arbiter)
 		if err != nil {
 			return err

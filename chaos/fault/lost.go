@@ -132,10 +132,10 @@ func (a *lost) Recover(ctx context.Context) error {
 	if err := a.gone.Recover(ctx); err != nil {
 		return err
 	}
-	if _, err := until(ctx, a.e.wait(60*time.Second), func() (Evidence, bool, error) {
+	if err := awaitRecovery(ctx, a.e.wait(60*time.Second), func() (int, error) {
 		serr := a.settle(ctx)
 		n, err := a.forced(ctx)
-		return Evidence{What: fmt.Sprintf("%d slots were taken by force and are not worked off", n)}, n == 0, errors.Join(serr, err)
+		return n, errors.Join(serr, err)
 	}); err != nil {
 		return err
 	}

@@ -140,10 +140,7 @@ func (a *rebuilt) Recover(ctx context.Context) error {
 	if out, err := a.tool(ctx, 30*time.Second, "settle", "--from", a.name(), "--confirm-region", a.name(), "--why", "its disks are gone"); err != nil {
 		return fmt.Errorf("%w: %s", err, out)
 	}
-	if _, err := until(ctx, a.e.wait(60*time.Second), func() (Evidence, bool, error) {
-		n, err := a.forced(ctx)
-		return Evidence{What: fmt.Sprintf("%d slots were taken by force and are not worked off", n)}, n == 0, err
-	}); err != nil {
+	if err := awaitRecovery(ctx, a.e.wait(60*time.Second), func() (int, error) { return a.forced(ctx) }); err != nil {
 		return err
 	}
 	if _, err := until(ctx, a.e.wait(60*time.Second), func() (Evidence, bool, error) {

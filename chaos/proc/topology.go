@@ -60,15 +60,15 @@ func (p *Participant) validKeys() error {
 		err = errors.Join(err, validPath("participant."+k.key, k.value))
 	}
 	if !p.uses("{listen}") && !p.uses("{port}") {
-		err = errors.Join(err, errors.New("participant.command: a program is to be named, and told {listen} or {port}"))
+		err = errors.Join(err, errors.New("participant.command: it must name a program and use {listen} or {port}"))
 	}
 	for key, text := range map[string]string{"payload": p.Payload, "open": p.Open} {
 		if !strings.Contains(text, "{account}") || !strings.Contains(text, "{amount}") {
-			err = errors.Join(err, fmt.Errorf("participant.%s: {account} and {amount} are to be in it", key))
+			err = errors.Join(err, fmt.Errorf("participant.%s: it must contain {account} and {amount}", key))
 		}
 	}
 	if p.Account == "" {
-		err = errors.Join(err, errors.New("participant.account_field: the payload's field with the account is to be named"))
+		err = errors.Join(err, errors.New("participant.account_field: it must name the payload's field with the account"))
 	}
 	return err
 }

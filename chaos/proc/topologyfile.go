@@ -2,6 +2,8 @@ package proc
 
 import (
 	"bytes"
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -12,6 +14,8 @@ import (
 	"strings"
 
 	"gopkg.in/yaml.v3"
+
+	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // ExtraBranch is a branch that moves no money, such as a setting. The load adds it to some transactions.
@@ -99,7 +103,7 @@ func (p *Participant) Valid() error {
 	var errs []error
 	names := map[string]bool{}
 	for i, one := range p.all() {
-		err := errors.Join(one.validKeys(), one.validBranches())
+		err := errors.Join(one.validKeys(), one.validBranches(), validBody("participant.payload", one.Payload), validBody("participant.open", one.Open))
 		if one.Name != "" || len(p.Others) > 0 {
 			err = errors.Join(err, claimName("participant.name", one.Name, names))
 		}
@@ -117,6 +121,7 @@ func (p *Participant) validBranches() error {
 	for i, b := range p.Branches {
 		key := fmt.Sprintf("participant.branches[%d].", i)
 		errs = append(errs, claimName(key+"name", b.Name, names), validPath(key+"try", b.Try), validPath(key+"confirm", b.Confirm), validPath(key+"cancel", b.Cancel))
+		errs = append(errs, validBody(key+"payload", b.Payload))
 		if !strings.Contains(b.Payload, "{account}") {
 			errs = append(errs, fmt.Errorf("%spayload: {account} is required", key))
 		}
@@ -124,7 +129,37 @@ func (p *Participant) validBranches() error {
 	return errors.Join(errs...)
 }
 
+const sampleAccount = "acct0"
+
+func sampleBody(template string) []byte {
+	return fill(strings.ReplaceAll(template, "{sequence}", "1"), sampleAccount, Currencies[0], 1)
+}
+
+// validBody checks only a body that starts like a JSON object, because a participant may use another encoding.
+func validBody(key, template string) error {
+	body := bytes.TrimSpace(sampleBody(template))
+	if err := json.Unmarshal(body, new(any)); err != nil && bytes.HasPrefix(body, []byte("{")) {
+		return fmt.Errorf("%s: %s is not valid JSON: %w", key, body, err)
+	}
+	return nil
+}
+
+// Warnings lists likely mistakes that do not stop the scenarios.
+func (p *Participant) Warnings() (all []string) {
+	for _, one := range p.all() {
+		table := registry.NewTable([]registry.Participant{{Name: "sample", AccountField: one.Account}})
+		if table.Account(registry.Scheme+"sample", "", sampleBody(one.Payload)) != sampleAccount {
+			all = append(all, fmt.Sprintf("%s: the payload has no {account} in its account_field %q; clients that name no account would reach the wrong region",
+				cmp.Or(one.Name, "participant"), one.Account))
+		}
+	}
+	return all
+}
+
 func validPath(key, path string) error {
+	if path == "" {
+		return fmt.Errorf("%s: a path is required", key)
+	}
 	if u, err := url.Parse(path); err != nil || !strings.HasPrefix(path, "/") || u.Host != "" {
 		return fmt.Errorf("%s: %q is not a path", key, path)
 	}

@@ -32,3 +32,19 @@ func TestTopologyWithSeveralParticipants(t *testing.T) {
 		}
 	}
 }
+
+func TestMistakesInAPayloadAreNamed(t *testing.T) {
+	p := ours
+	p.Command = []string{"wallet", "{listen}"}
+	if err := p.Valid(); err != nil || len(p.Warnings()) > 0 {
+		t.Fatalf("a correct topology: %v, %q", err, p.Warnings())
+	}
+	p.Account = "user"
+	if got := p.Warnings(); len(got) != 1 || !strings.Contains(got[0], `account_field "user"`) {
+		t.Errorf("a wrong account_field: %q", got)
+	}
+	p.Payload = `{"user":{account},"amount":{amount}}`
+	if err := p.Valid(); err == nil || !strings.Contains(err.Error(), "participant.payload") {
+		t.Errorf("an unquoted account: %v", err)
+	}
+}

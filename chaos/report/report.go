@@ -117,7 +117,7 @@ func (r *Run) Sometimes(w io.Writer) {
 	if len(seen) == 0 {
 		return
 	}
-	fmt.Fprintf(w, "%d of %d things that are to happen sometimes did:\n", len(seen)-len(never), len(seen))
+	fmt.Fprintf(w, "%d of %d rare situations occurred:\n", len(seen)-len(never), len(seen))
 	for _, x := range seen {
 		fmt.Fprintf(w, "  %7d %s\n", x.N, x.What)
 	}

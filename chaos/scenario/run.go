@@ -212,7 +212,9 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	if err := r.s.Fault.Available(r.env); err != nil {
 		return nil, err
 	}
-	if err := r.underLoad(ctx); err != nil {
+	if err := r.underCheckedLoad(ctx); r.res.Unstarted {
+		return nil, err
+	} else if err != nil {
 		e, serr := r.soFar(ctx)
 		return e, errors.Join(err, serr)
 	}

@@ -2,6 +2,7 @@ package scenario
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -27,11 +28,14 @@ func Run(ctx context.Context, s Scenario, o Options) Result {
 }
 
 func repeatInconclusive(ctx context.Context, o Options, run func(Options) Result) Result {
+	var earlier []string
 	for attempt := 1; ; attempt++ {
 		res := run(o)
 		if !o.patient() || res.Verdict != check.Inconclusive || res.Harness != "" || attempt == attemptsMax || ctx.Err() != nil {
+			res.Reasons = append(res.Reasons, earlier...)
 			return res
 		}
+		earlier = append(earlier, fmt.Sprintf("attempt %d was repeated; %s", attempt, strings.Join(res.Reasons, "; ")))
 		o.Say("%s: repeating with longer waits; %s", res.ID, strings.Join(res.Reasons, "; "))
 		o.Slow = 2 * max(1, o.Slow)
 		o.stretch = attempt

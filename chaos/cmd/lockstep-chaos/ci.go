@@ -11,10 +11,11 @@ import (
 var participantSet = []string{"P1", "P5", "M1", "M23", "N14", "N8", "O3", "O3-forced"}
 
 type ciCmd struct {
-	Topology string        `help:"Topology file, as init writes it." default:"lockstep-chaos.yaml" placeholder:"FILE"`
+	Topology string        `help:"Topology file, as init writes it. Defaults to ${default}." default:"lockstep-chaos.yaml" placeholder:"FILE"`
 	Out      string        `help:"Directory for reports, histories and process logs." default:"chaos-out" type:"path"`
 	Seed     uint64        `help:"Random seed of the load. Defaults to one derived from the clock."`
 	Budget   time.Duration `help:"Time limit, after which the run is inconclusive." default:"50m"`
+	Scenario []string      `help:"Run these scenarios instead of the set." placeholder:"ID"`
 	Without  []string      `help:"Exclude these scenarios." placeholder:"ID"`
 	Bin      string        `help:"Directory of lockstep. Defaults to this program's directory." type:"path"`
 	DB       string        `help:"Server on which the participants' databases are created. Defaults to SQLite files." name:"db" placeholder:"postgres://…|mysql://…"`
@@ -27,5 +28,8 @@ func (c *ciCmd) Run(ctx context.Context, out io.Writer) error {
 	}
 	run := runCmd{Topology: c.Topology, Out: c.Out, Seed: c.Seed, Budget: &c.Budget, Without: c.Without, Bin: c.Bin, DB: c.DB,
 		Scenario: participantSet, Lanes: 16, Shared: true, Strict: true}
+	if len(c.Scenario) > 0 {
+		run.Scenario = c.Scenario
+	}
 	return run.Run(ctx, out)
 }

@@ -35,12 +35,18 @@ type initCmd struct {
 	AmountField  string `help:"Payload field with the amount." default:"amount"`
 }
 
-// Validate refuses empty names.
+// Validate refuses empty and repeated names.
 func (c *initCmd) Validate() error {
 	for _, flag := range [][2]string{{"program", c.Program}, {"pay", c.Pay}, {"receive", c.Receive}, {"account-field", c.AccountField}, {"amount-field", c.AmountField}} {
 		if strings.Trim(flag[1], "/ ") == "" {
 			return fmt.Errorf("--%s must not be empty", flag[0])
 		}
+	}
+	if c.AccountField == c.AmountField {
+		return errors.New("--account-field and --amount-field must differ")
+	}
+	if strings.Trim(c.Pay, "/") == strings.Trim(c.Receive, "/") {
+		return errors.New("--pay and --receive must differ")
 	}
 	return nil
 }

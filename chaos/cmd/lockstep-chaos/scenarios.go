@@ -51,7 +51,7 @@ func (c *runCmd) runScenarios(ctx context.Context, out io.Writer, run *report.Ru
 		case <-reported:
 		}
 		if o.Participant != nil && res.Unstarted && i == 0 { // It will not start for the others either.
-			return usageError{fmt.Errorf("--topology %s: its participant, or what is around it, did not start: %s", c.Topology, res.Harness)}
+			return usageError{fmt.Errorf("--topology %s: %s", c.Topology, res.Harness)}
 		}
 		if res.Verdict == check.Failed && !c.KeepGoing {
 			break
@@ -66,6 +66,7 @@ func (c *runCmd) runScenario(ctx context.Context, s scenario.Scenario, o scenari
 	res := scenario.Run(ctx, s, o)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) && res.Verdict != check.Failed {
 		res.Harness = ""
+		res.Unstarted = false
 		res.Verdict = check.Inconclusive
 		res.Reasons = append(res.Reasons, "inconclusive: the budget ended in the middle of it")
 	}

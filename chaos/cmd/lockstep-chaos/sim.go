@@ -24,7 +24,7 @@ type simFlags struct {
 	Mode    string `help:"safety: all faults heal and every transaction must end. liveness: faults persist and the rest must continue." enum:"safety,liveness" default:"safety"`
 	Clients int    `help:"Number of transactions." default:"120"`
 	journalsFlag
-	Without string `help:"Disable one safety rule: cancel-tried, spend-early, seal-at-target, serve-early, last-seal-alone, no-barrier, trust-silence or cut-nothing."`
+	Without string `help:"Disable one safety rule, such as cancel-tried. An unknown name lists them all."`
 }
 
 // journalsFlag says by what journal a run is made.

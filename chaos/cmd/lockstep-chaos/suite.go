@@ -76,6 +76,12 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 		if own, err = proc.Load(c.Topology); err != nil {
 			return usageError{err}
 		}
+		for _, warning := range own.Warnings() {
+			fmt.Fprintf(out, "WARNING: %s: %s\n", c.Topology, warning)
+		}
+	}
+	if strings.HasPrefix(c.DB, "sqlite:") {
+		return usageError{errors.New("--db names a server, as postgres://… or mysql://…; omit it to use SQLite files")}
 	}
 	_, unsupported := sweep.ClassesFor(own, classes)
 	if sweeps && len(c.Scenario) > 0 && unsupported != nil {
@@ -134,7 +140,9 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	run.Recovery(out)
-	run.Sometimes(out)
+	if run.Exit() != report.ExitViolation { // Keep a violation near the end of the log.
+		run.Sometimes(out)
+	}
 	fmt.Fprintln(out, run.Summary())
 	if code := run.Exit(); code != report.ExitHeld {
 		return exitError(code)
@@ -160,7 +168,10 @@ func (c *runCmd) again(res *scenario.Result) string {
 	if also == "" {
 		return ""
 	}
-	return fmt.Sprintf("bin/lockstep-chaos run --scenario %s --seed %d%s --out DIR", res.ID, res.Seed, also)
+	if c.Shared {
+		also += " --shared"
+	}
+	return fmt.Sprintf("%s run --scenario %s --seed %d%s --out chaos-again", os.Args[0], res.ID, res.Seed, also)
 }
 
 // summarize adds the run to the page that a CI system shows beside its job; "" for none.
@@ -308,7 +319,9 @@ func (c *checkCmd) Run(out io.Writer) error {
 		s.Recheck(append(again(e, required), seen...))
 		report.One(out, s)
 	}
-	run.Sometimes(out)
+	if run.Exit() != report.ExitViolation { // Keep a violation near the end of the log.
+		run.Sometimes(out)
+	}
 	fmt.Fprintln(out, run.Summary())
 	if code := run.Exit(); code != report.ExitHeld {
 		return exitError(code)

@@ -1,0 +1,77 @@
+package scenario
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/tap"
+)
+
+// This file finds mistakes in a topology file early, so that they are not reported as a fault's result.
+
+// missingAfter is the number of 404 answers, with no success or refusal, after which a route counts as missing.
+const missingAfter = 20
+
+// checkReads makes the reads that the checkers will need.
+func (r *running) checkReads(ctx context.Context) error {
+	for _, m := range r.d.Members() {
+		name := cmp.Or(m.Name, "participant")
+		if _, err := m.BalancesIn(ctx, 0); err != nil {
+			return fmt.Errorf("%s: balances: %w", name, err)
+		}
+		if m.Replicated == nil {
+			continue
+		}
+		if _, err := (&inspection{running: r, member: m}).fromDatabase(ctx, 0); err != nil {
+			return fmt.Errorf("%s: replicated: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// underCheckedLoad is underLoad, but ends at a mistake in the topology. It then sets Result.Unstarted.
+func (r *running) underCheckedLoad(ctx context.Context) error {
+	if r.o.Participant == nil {
+		return r.underLoad(ctx)
+	}
+	mistake := r.checkReads(ctx)
+	if mistake == nil {
+		ctx, cancel := context.WithCancel(ctx)
+		var watcher sync.WaitGroup
+		watcher.Go(func() {
+			defer cancel()
+			for mistake == nil && sleep(ctx, 2*time.Second) {
+				mistake = missingRoute(r.d.Regions[0].Tap.Calls())
+			}
+		})
+		err := r.underLoad(ctx)
+		cancel()
+		if watcher.Wait(); mistake == nil {
+			return err
+		}
+	}
+	r.res.Unstarted = true
+	return mistake
+}
+
+func missingRoute(calls []tap.Call) error {
+	type route struct{ branch, op string }
+	notFound, served := map[route]int{}, map[route]bool{}
+	for _, c := range calls {
+		if at := (route{c.Branch, c.Op}); c.Status == http.StatusNotFound {
+			notFound[at]++
+		} else if c.Status == http.StatusOK || c.Status == http.StatusConflict {
+			served[at] = true
+		}
+	}
+	for at, n := range notFound {
+		if n >= missingAfter && !served[at] {
+			return fmt.Errorf("the %s of branch %s got 404 %d times and never succeeded; check its path", at.op, at.branch, n)
+		}
+	}
+	return nil
+}
