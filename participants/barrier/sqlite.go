@@ -14,6 +14,7 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/stmtcache"
 )
 
 // sqliteDialect needs no lock of its own: the transaction begins immediate (see OpenSQLite), or else fails as busy at its
@@ -87,7 +88,8 @@ func OpenSQLite(ctx context.Context, file string) (*sql.DB, error) {
 		return &sqliteFile{driver: plain.Driver(), dsn: dsn.String()}, plain.Close() // it had no connection yet
 	}
 	// A long read keeps the log from being used anew: it is cut after it.
-	f, err := open(url.Values{"_txlock": {"immediate"}}, "journal_mode(WAL)", "synchronous("+synced()+")", "foreign_keys(ON)", "journal_size_limit(67108864)")
+	f, err := open(url.Values{"_txlock": {"immediate"}}, "journal_mode(WAL)", "synchronous("+synced()+")", "foreign_keys(ON)", "journal_size_limit(67108864)",
+		"cache_size(-32768)")
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +124,13 @@ type sqliteFile struct {
 }
 
 // Connect is driver.Connector's.
-func (f *sqliteFile) Connect(context.Context) (driver.Conn, error) { return f.driver.Open(f.dsn) }
+func (f *sqliteFile) Connect(context.Context) (driver.Conn, error) {
+	conn, err := f.driver.Open(f.dsn)
+	if err != nil {
+		return nil, err
+	}
+	return stmtcache.Wrap(conn)
+}
 
 // Driver is driver.Connector's.
 func (f *sqliteFile) Driver() driver.Driver { return f }

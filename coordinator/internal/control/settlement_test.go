@@ -3,7 +3,6 @@ package control
 import (
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -11,8 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
-	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
-	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -67,16 +65,7 @@ func TestListingDivergencesHasNoLimitThatALongListWouldExceed(t *testing.T) {
 		}
 		return map[string]string{"region": "east"}
 	})
-	etcd, err := etcdstore.StartEmbedded(t.Context(), t.TempDir())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := etcd.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	r.Arbiter = arbiter.New(etcd.Client(), slog.Default())
+	r.Arbiter, _ = arbitertest.Start(t)
 	if err := r.Arbiter.Init(t.Context(), []string{"east"}, time.Now(), func(int) string { return "east" }); err != nil {
 		t.Fatal(err)
 	}
