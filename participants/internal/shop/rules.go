@@ -88,7 +88,9 @@ func (a account) refundConflict(r *refund) error {
 	charge := a.Events.first(func(e event) bool { return e.Gid == r.Charge })
 	reversal := a.reversal()
 	switch {
-	case charge.Pay == nil, charge.Pay.Buyer != r.Buyer, r.Duplicate == (r.Charge == a.charge().Gid):
+	case charge.Pay == nil: // A refund names only a committed charge, so a failed region has yet to return it.
+		return errBusy
+	case charge.Pay.Buyer != r.Buyer, r.Duplicate == (r.Charge == a.charge().Gid):
 		return refusal("no_payment")
 	case r.Amount > a.refundable(charge),
 		reversal != nil && !r.Duplicate && r.RefundNo != reversal.ReversalNo: // The reversal returns all that is left.

@@ -36,3 +36,23 @@ func TestNoOrderIsUnpaidWhileAnotherSlotRecovers(t *testing.T) {
 	f.want(refunds("refused"), refundBody("r", 30), 409, "not_paid")
 	f.want(get("unknown"), "", 404, "")
 }
+
+// A returning region can start a refund before its payment has reached the order's new home.
+func TestARefundThatOvertakesItsPaymentIsNotRefused(t *testing.T) {
+	returning, home := newFixture(t), newFixture(t)
+	returning.want(pay, order("lost", "ann", 100), 200, "")
+	home.want(pay, order("other", "ann", 100), 200, "")
+	returning.want(refunds("lost"), refundBody("r", 30), 200, "")
+	for _, tx := range returning.commits {
+		if tx.Labels["refund_no"] == "r" {
+			state, err := home.Execute(t.Context(), tx, client.Settled)
+			if err != nil || !state.Aborted() {
+				t.Fatalf("the early attempt is %v: %v", state.GetPhase(), err)
+			}
+			home.want(pay, order("lost", "ann", 100), 200, "")
+			home.want(refunds("lost"), refundBody("r", 30), 200, "")
+			return
+		}
+	}
+	t.Fatal("the refund has no transaction")
+}
