@@ -71,7 +71,10 @@ type answers struct {
 	err   error
 }
 
-func (a answers) Forward(context.Context, engine.Member, engine.Request) (engine.Reply, error) {
+func (a answers) Forward(_ context.Context, _ engine.Member, req engine.Request) (engine.Reply, error) {
+	if req.Event == nil { // An owner refuses events, not reads.
+		return a.reply, nil
+	}
 	return a.reply, a.err
 }
 
