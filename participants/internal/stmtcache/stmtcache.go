@@ -8,8 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-
-	"modernc.org/sqlite"
+	"sync/atomic"
 )
 
 const (
@@ -26,17 +25,6 @@ type driverConn interface {
 	driver.Pinger
 	driver.SessionResetter
 	driver.Validator
-
-	// Applications reach the following through sql.Conn.Raw.
-	sqlite.FileControl
-	sqlite.HookRegisterer
-	NewBackup(uri string) (*sqlite.Backup, error)
-	NewRestore(uri string) (*sqlite.Backup, error)
-	Serialize() ([]byte, error)
-	Deserialize(image []byte) error
-	IsReadOnly(schema string) (bool, error)
-	ColumnInfo(query string) ([]sqlite.ColumnInfo, error)
-	Status(op sqlite.DBStatusOp, reset bool) (current, high int, err error)
 }
 
 type statement interface {
@@ -60,8 +48,16 @@ type conn struct {
 	idle map[string]statement
 }
 
-// Wrap adds the cache to a connection of modernc.org/sqlite.
+var enabled atomic.Bool
+
+// Enable turns the cache on for new connections. It is off in users' programs, which may need the driver's own connection type.
+func Enable() { enabled.Store(true) }
+
+// Wrap adds the cache to a connection of modernc.org/sqlite, if it is enabled.
 func Wrap(c driver.Conn) (driver.Conn, error) {
+	if !enabled.Load() {
+		return c, nil
+	}
 	full, ok := c.(driverConn)
 	if !ok {
 		return nil, errors.Join(fmt.Errorf("cannot cache the statements of %T", c), c.Close())

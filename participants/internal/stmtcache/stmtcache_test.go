@@ -29,6 +29,7 @@ func TestStatementsAreReusedWithoutSharingState(t *testing.T) {
 	raw, err := (&sqlite.Driver{}).Open(":memory:")
 	must(err)
 	counter := &counting{driverConn: raw.(driverConn)}
+	Enable()
 	wrapped, err := Wrap(counter)
 	must(err)
 	c := wrapped.(*conn)
