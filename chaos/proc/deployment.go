@@ -229,9 +229,7 @@ func (d *Deployment) start(ctx context.Context, n *Node) (*Node, error) {
 	d.nodes = append(d.nodes, n)
 	d.mu.Unlock()
 	d.defers(n.stop)
-	if d.cfg.Linked != nil {
-		n.limit = d.cfg.Linked.StartLimit
-	}
+	n.limit = d.startLimit()
 	return n, n.Start(ctx)
 }
 
