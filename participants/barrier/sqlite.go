@@ -88,8 +88,7 @@ func OpenSQLite(ctx context.Context, file string) (*sql.DB, error) {
 		return &sqliteFile{driver: plain.Driver(), dsn: dsn.String()}, plain.Close() // it had no connection yet
 	}
 	// A long read keeps the log from being used anew: it is cut after it.
-	f, err := open(url.Values{"_txlock": {"immediate"}}, "journal_mode(WAL)", "synchronous("+synced()+")", "foreign_keys(ON)", "journal_size_limit(67108864)",
-		"cache_size(-32768)")
+	f, err := open(url.Values{"_txlock": {"immediate"}}, "journal_mode(WAL)", "synchronous("+synced()+")", "foreign_keys(ON)", "journal_size_limit(67108864)")
 	if err != nil {
 		return nil, err
 	}
