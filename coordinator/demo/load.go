@@ -39,6 +39,23 @@ func (p *purchase) request() shopRequest {
 		"items": []object{{"sku": articleOf(p.merchant), "n": 1}}}}
 }
 
+// repeatAndRefund checks that a repeat of a paid order returns the original payment, and refunds it.
+func (p *purchase) repeatAndRefund(ctx context.Context, in *region) error {
+	again, err := p.request().succeed(ctx, in)
+	if err != nil {
+		return fmt.Errorf("repeat %s: %w", p.no, err)
+	}
+	if again.Gid != p.answer.Gid {
+		return fmt.Errorf("%s was paid by transaction %s, and its repeat by %s", p.no, p.answer.Gid, again.Gid)
+	}
+	refund := shopRequest{path: "/v1/payments/" + p.answer.ID + "/refunds", body: object{"refund_no": "1", "amount": p.amount}}
+	if _, err := refund.succeed(ctx, in); err != nil {
+		return fmt.Errorf("refund %s: %w", p.no, err)
+	}
+	p.refunded = p.amount
+	return nil
+}
+
 // load pays orders in every region. A client retries its order with the same key, in any region, until it has a final answer.
 type load struct {
 	buyers, merchants []string

@@ -155,23 +155,16 @@ func (d *demo) takeOver(ctx context.Context) error {
 func (d *demo) refundInSurvivor(ctx context.Context) error {
 	l := d.loss
 	merchants, refunded := d.load.atHome(l.region.name, d.load.merchants), 0
+	var refunds errgroup.Group
 	for _, p := range d.load.paidBefore(l.killed) {
 		if p.region != l.region.name || !slices.Contains(merchants, p.merchant) || refunded == refundsInSurvivor {
 			continue
 		}
-		again, err := p.request().succeed(ctx, l.heir)
-		if err != nil {
-			return err
-		}
-		if again.Gid != p.answer.Gid {
-			return fmt.Errorf("%s was paid by transaction %s, and its repeat by %s", p.no, p.answer.Gid, again.Gid)
-		}
-		refund := shopRequest{path: "/v1/payments/" + p.answer.ID + "/refunds", body: object{"refund_no": "1", "amount": p.amount}}
-		if _, err := refund.succeed(ctx, l.heir); err != nil {
-			return err
-		}
-		p.refunded = p.amount
+		refunds.Go(func() error { return p.repeatAndRefund(ctx, l.heir) })
 		refunded++
+	}
+	if err := refunds.Wait(); err != nil {
+		return err
 	}
 	if refunded == 0 {
 		return fmt.Errorf("%s paid no order that could be refunded", l.region.name)

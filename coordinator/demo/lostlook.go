@@ -59,13 +59,9 @@ func (d *demo) lastRun(ctx context.Context, kind failover.Kind) (last failover.R
 
 // inDoubt lists what the heir knows to be in doubt.
 func (d *demo) inDoubt(ctx context.Context) ([]string, error) {
-	out, err := d.lockstep(ctx, "tx", "list", "--in-doubt", "--limit", "500", "-o", "json", "--admin-addr", d.loss.heir.addr.Admin)
-	if err != nil {
-		return nil, err
-	}
 	var page admin.List
-	if err := json.Unmarshal([]byte(out), &page); err != nil {
-		return nil, fmt.Errorf("what lockstep tx list printed: %w: %.200s", err, out)
+	if err := d.loss.heir.readAdmin(ctx, "/v1/transactions?status=in-doubt&limit=500", startLimit, &page); err != nil {
+		return nil, fmt.Errorf("list the transactions in doubt: %w", err)
 	}
 	var gids []string
 	for _, t := range page.Transactions {

@@ -106,20 +106,25 @@ func worst(st *server.RegionStatus) int64 {
 
 // regionStatus asks a region's coordinator.
 func regionStatus(ctx context.Context, r *region) (*server.RegionStatus, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	st := &server.RegionStatus{}
+	return st, r.readAdmin(ctx, "/v1/region/status", 2*time.Second, st)
+}
+
+// readAdmin decodes the answer of a route of the coordinator's admin API.
+func (r *region) readAdmin(ctx context.Context, path string, limit time.Duration, answer any) error {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.addr.Admin+"/v1/region/status", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+r.addr.Admin+path, nil)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("region %s: %s", r.name, resp.Status)
+		return fmt.Errorf("region %s: %s", r.name, resp.Status)
 	}
-	st := &server.RegionStatus{}
-	return st, json.NewDecoder(resp.Body).Decode(st)
+	return json.NewDecoder(resp.Body).Decode(answer)
 }
