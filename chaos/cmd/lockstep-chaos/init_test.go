@@ -57,6 +57,8 @@ func TestInitNeverOverwrites(t *testing.T) {
 	t.Chdir(t.TempDir())
 	runInit(t, exitUsage, "--pay", "%zz")
 	runInit(t, exitUsage, "--pay", "")
+	runInit(t, exitUsage, "--pay", "move", "--receive", "/move/")
+	runInit(t, exitUsage, "--account-field", "id", "--amount-field", "id")
 	if files, err := filepath.Glob("*"); err != nil || len(files) > 0 {
 		t.Fatalf("invalid flags left %v: %v", files, err)
 	}
@@ -65,5 +67,16 @@ func TestInitNeverOverwrites(t *testing.T) {
 	out := runInit(t, 0, "--program", "other")
 	if strings.Count(out, "kept ") != 2 || readText(t, topologyName)+readText(t, jobFiles["github"]) != before {
 		t.Errorf("existing files must be kept and named: %s", out)
+	}
+}
+
+func TestCIRefusesAnUnknownScenarioAndADatabaseFile(t *testing.T) {
+	t.Chdir(t.TempDir())
+	runInit(t, 0)
+	for flag, cause := range map[string]string{"--scenario=X99": "X99", "--db=sqlite:a.db": "--db names a server"} {
+		var out bytes.Buffer
+		if code := run(t.Context(), []string{"ci", "--budget=1ns", flag}, &out, &out); code != exitUsage || !strings.Contains(out.String(), cause) {
+			t.Errorf("ci %s: exit %d: %s", flag, code, &out)
+		}
 	}
 }

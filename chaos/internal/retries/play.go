@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -204,22 +203,15 @@ func need(condition bool, format string, args ...any) error {
 	return fmt.Errorf(format, args...)
 }
 
-// nextStep matches the start of each step of region recover.
-var nextStep = regexp.MustCompile(`^step \d+ of \d+:`)
-
 // operate runs the CLI and logs its output. follow, if not nil, gets each line as it is printed.
 func (p *player) operate(ctx context.Context, follow func(string), args ...string) (string, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	hang := time.AfterFunc(p.setup.HangAfter, func() { cancel(fmt.Errorf("a step took longer than %s (--hang-after)", p.setup.HangAfter)) })
-	defer hang.Stop()
+	ctx, observe, stop := limitSteps(ctx, p.setup.HangAfter)
+	defer stop()
 	var out strings.Builder
 	began, command := time.Now(), "lockstep "+strings.Join(args, " ")
 	err := p.d.Follow(ctx, func(line string) {
 		out.WriteString(line + "\n")
-		if nextStep.MatchString(line) {
-			hang.Reset(p.setup.HangAfter)
-		}
+		observe(line)
 		if follow != nil {
 			follow(line)
 		}

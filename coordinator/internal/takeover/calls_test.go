@@ -1,6 +1,7 @@
 package takeover
 
 import (
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
@@ -68,4 +70,24 @@ func TestLatencyAndAnOpenBreakerDoNotShrinkThePagesOfABacklog(t *testing.T) {
 			t.Errorf("after %v, some calls have failed: %t; want four rounds", time.Since(began), failed)
 		}
 	})
+}
+
+type recordingParticipant chan *engine.Call
+
+func (p recordingParticipant) Start(call *engine.Call, done func(engine.CallResult)) {
+	p <- call
+	done(engine.CallResult{Call: call, Outcome: txn.Done})
+}
+
+func TestAReturnedRegionCancelsWithTheTransactionsHeaders(t *testing.T) {
+	s, calls := New(), make(recordingParticipant, 1)
+	s.Invoker = calls
+	tx := &record.Tx{State: txn.State{Mode: txn.ModeTCC, Branches: []txn.Branch{{ID: "1", Cancel: "http://seats/cancel"}}}}
+	tx.State.Opt.Headers = map[string]string{"Authorization": "Bearer 7"}
+	if err := s.cancelFrom(t.Context(), engine.Move{}, tx); err != nil || len(calls) != 1 {
+		t.Fatalf("%d calls: %v", len(calls), err)
+	}
+	if call := <-calls; !reflect.DeepEqual(call.Headers, tx.State.Opt.Headers) {
+		t.Errorf("the cancel has the headers %v", call.Headers)
+	}
 }
