@@ -126,17 +126,22 @@ test-full: ## make test, plus mutants, DTM under chaos, Spin and the long server
 test test-full: devctl
 	@echo "make $@: lint and compatibility checks, then the tests with these servers:"
 	@bin/devctl plan
-	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat java-with-servers with-servers$(@:test%=%)
+	@bin/devctl run -- $(MAKE) --no-print-directory -j1 lint compat $(if $(filter test,$@),with-servers,java-with-servers with-servers-full)
 
 # These two need the servers' LOCKSTEP_TEST_* variables. In with-servers each test runs once.
 # The deployments of coordinator/e2e run alone. Beside another package they get too little CPU time to keep their leases and deadlines.
 .PHONY: with-servers with-servers-full
 with-servers with-servers-full changed-with-servers: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
 with-servers: test-programs dtm-server
-	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$|$(LONG)' $(QUICK_RACE)
-	@$(GOTEST) $(QUICK) -run '^($(NORACE))$$' $(NORACE_PACKAGES)
+	@$(MAKE) --no-print-directory -j2 --output-sync=line -o test-programs java-with-servers race-with-servers
 	@$(GOTEST) $(QUICK) ./coordinator/e2e
 	@$(GOTEST) $(QUICK) $(call except,$(QUICK_RACE) ./coordinator/e2e,-tags servers)
+
+# This runs beside the Java tests, which use only one core.
+.PHONY: race-with-servers
+race-with-servers: test-programs
+	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$|$(LONG)' $(QUICK_RACE)
+	@$(GOTEST) $(QUICK) -run '^($(NORACE))$$' $(NORACE_PACKAGES)
 
 with-servers-full: test-programs dtm-server
 	@$(RACETEST) -tags servers $(RACE)
