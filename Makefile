@@ -16,6 +16,7 @@ BASELINE ?= 554ac7a0f76b1dfd44f7148daac582fb24cd720a
 # The released commits that the compatibility checks and the upgrade test compare with. Add one line for each release.
 RELEASES := 554ac7a0f76b1dfd44f7148daac582fb24cd720a
 RELEASES += 56daffe1f809802798e6d85c1252460a2e395218
+RELEASES += c314f9d29c85ba758b023ebbf35f957e75b4b32b
 GATES := $(GO) run ./deploy/dev/internal/gates
 FUZZTIME ?= 20s
 DIR ?= .dev

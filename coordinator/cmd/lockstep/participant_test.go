@@ -36,12 +36,13 @@ func TestWhatIsSaidOfAParticipant(t *testing.T) {
 		t.Error(out)
 	}
 	upgraded.Store(true)
-	if out, code := w.command("region", "preflight", "--from", "east", "--to", "west"); code != exitFailure || !strings.Contains(out, "it is registered as fenced, batch, apply, movable, NO TRIES") || !strings.Contains(out, ": lockstep participant probe bank"+here) {
-		t.Error(code, out)
+	if out, _ := w.command("region", "preflight", "--from", "east", "--to", "west"); !strings.Contains(out, "ok   participant bank: ") {
+		t.Error("a new capability stops the handover:", out)
 	}
 	w.must("participant", "probe", "bank")
-	if out, _ := w.command("region", "preflight", "--from", "east", "--to", "west"); !strings.Contains(out, "ok   participant bank: ") {
-		t.Error(out)
+	upgraded.Store(false)
+	if out, code := w.command("region", "preflight", "--from", "east", "--to", "west"); code != exitFailure || !strings.Contains(out, "but it has lost a capability: lockstep participant probe bank"+here) {
+		t.Error(code, out)
 	}
 	old.Store(true)
 	says("bank could keep copies (apply), and now reports that it cannot\nnext: lockstep participant set bank --force"+here, exitFailure, "probe", "bank")

@@ -128,11 +128,8 @@ func (s Membership) planEndpoints(ctx context.Context, req AddRegionRequest, reg
 		if err := planFormat(&p, can.Format, false, false); err != nil {
 			return nil, err
 		}
-		if p.Can != nil {
-			can.Format = p.Can.Format // Only the format in use matters.
-		}
-		if p.Can != nil && can != *p.Can {
-			return nil, fail(Conflict, Action{Kind: CheckParticipant, Endpoint: endpoint}, "participant %s is registered as %s, but with the new endpoint it is %s; nothing was changed", p.Name, Capabilities(p.Can), Capabilities(&can))
+		if p.Can != nil && outdated(&p, can) != "" {
+			return nil, fail(Conflict, Action{Kind: CheckParticipant, Endpoint: endpoint}, "participant %s is registered as %s, but with the new endpoint it is %s: %s; nothing was changed", p.Name, Capabilities(p.Can), Capabilities(&can), outdated(&p, can))
 		}
 		changed = append(changed, p)
 	}

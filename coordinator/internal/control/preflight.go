@@ -123,9 +123,9 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		switch {
 		case part.Endpoints[req.To] == "" && part.Placement != registry.Pinned:
 			problem, action = "; it has no endpoint in region "+req.To, Action{Kind: SetEndpoint, Participant: part.Name, Region: req.To}
-		case err == nil && (part.Can == nil || *part.Can != can):
-			// Coordinators use the registered capabilities. They would move a slot and leave its accounts behind.
-			problem, action = "; it is registered as "+Capabilities(part.Can), Action{Kind: ProbeParticipant, Participant: part.Name}
+		case err == nil && outdated(&part, can) != "":
+			problem = fmt.Sprintf("; it is registered as %s, but %s", Capabilities(part.Can), outdated(&part, can))
+			action = Action{Kind: ProbeParticipant, Participant: part.Name}
 		}
 		p.add("participant "+part.Name, err == nil && ok && problem == "", "%s%s; %s%s", Capabilities(&can), because(err), effect, problem).Action = action
 	}

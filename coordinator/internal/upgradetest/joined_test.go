@@ -7,9 +7,8 @@ import (
 	"testing"
 )
 
-// adoptJoinedService follows docs/older-services.md with the data of both older services.
-func adoptJoinedService(t *testing.T, current release, payments *paymentService, g *gateway) {
-	var joined [2]*service
+// joinedServices returns each region's lockstep-participants payments, with the addresses and databases of the two older services.
+func joinedServices(payments *paymentService, g *gateway) (joined [2]*service) {
 	for i := range joined {
 		joined[i] = &service{ready: payments.services[i].ready, argv: append([]string{"lockstep-participants", "payments"}, payments.services[i].argv[3:]...)}
 		for _, arg := range g.services[i].argv[2:] {
@@ -19,6 +18,54 @@ func adoptJoinedService(t *testing.T, current release, payments *paymentService,
 			joined[i].argv = append(joined[i].argv, arg)
 		}
 	}
+	return joined
+}
+
+func TestUpgradeOfTheJoinedService(t *testing.T) {
+	t.Parallel()
+	releases := slices.DeleteFunc(pastReleases(t), func(r release) bool { return r.commit() == "554ac7a" || r.commit() == "56daffe" })
+	onEachDatabase(t, releases, upgradeJoined)
+}
+
+func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
+	d := newDeployment(t)
+	payments, g, credits := newPaymentService(t, d, database), newGateway(t, old, d, database), newCredits(t, d, database)
+	payments.books = g
+	all := participants{g, payments, credits}
+	var servers [2][]*service
+	for i, joined := range joinedServices(payments, g) {
+		servers[i] = []*service{d.regions()[i].service, joined, credits.services[i]}
+	}
+
+	t.Log("old release: finish some work and leave the rest open")
+	old.start(t, d.arbiter, d.east.broker, d.west.broker)
+	old.run(t, 0, d.command("region", "init", "--regions", "east,west")...)
+	old.start(t, slices.Concat(servers[:]...)...)
+	payments.register(t, old) // The gateway needs both participants to open a merchant.
+	all.setUp(t, old)
+
+	t.Log("mixed releases: west is upgraded")
+	current.start(t, d.arbiter, d.east.broker, d.west.broker)
+	current.start(t, servers[inWest]...)
+	all.work(t, "mixed")
+
+	t.Log("current release: east is upgraded during a payment, and its accounts move with their open holds")
+	resume := payments.stallPayment(t)
+	kill(servers[inEast]...)
+	resume()
+	current.start(t, servers[inEast]...)
+	d.handOver(t, current, "east", "west")
+	for _, p := range all {
+		p.finish(t)
+	}
+	d.handOver(t, current, "west", "east")
+	all.work(t, "upgraded")
+	current.run(t, 0, d.command("drift", "verify")...)
+}
+
+// adoptJoinedService follows docs/older-services.md with the data of both older services.
+func adoptJoinedService(t *testing.T, current release, payments *paymentService, g *gateway) {
+	joined := joinedServices(payments, g)
 	t.Log("current release: west runs the joined service beside east's older ones")
 	kill(g.services[inWest])
 	current.start(t, joined[inWest], payments.services[inEast])

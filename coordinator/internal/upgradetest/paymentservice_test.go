@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"sync/atomic"
 	"testing"
 )
@@ -24,6 +25,8 @@ type paymentService struct {
 
 	balances map[string]int // by their names in GET /balances
 	points   int
+	// books is set if a gateway books the payments, as in the joined service.
+	books *gateway
 	// The old release leaves these open, for each merchant.
 	refundable, reservedToPay, reservedToCancel [2]string
 }
@@ -96,6 +99,9 @@ func (s *paymentService) expectPaid(o order) {
 	s.balances["buyer "+o.buyer] -= o.amount
 	s.balances["merchant "+o.merchant] += o.amount
 	s.points += o.amount / 100
+	if s.books != nil {
+		s.books.expectPaid(slices.Index(owners[:], o.merchant), o.amount)
+	}
 	if o.reservation != "" {
 		s.balances["held by article "+o.article]--
 	} else {
@@ -112,6 +118,9 @@ func (s *paymentService) refund(t *testing.T, merchantRegion int, payment, numbe
 	s.record(t, merchantRegion, refundCall(payment, number, amount, http.StatusOK))
 	s.balances["buyer "+owners[1-merchantRegion]] += amount
 	s.balances["merchant "+owners[merchantRegion]] -= amount
+	if s.books != nil {
+		s.books.unsettled[merchantRegion] -= amount
+	}
 }
 
 func (s *paymentService) reserve(t *testing.T, region int, number string) string {
@@ -130,8 +139,12 @@ func depositCall(buyer string, amount, status int) apiCall {
 
 func problem(name string) object { return object{"type": "/problems/" + name} }
 
-func (s *paymentService) setUp(t *testing.T, old release) {
+func (s *paymentService) register(t *testing.T, old release) {
 	s.d.register(t, old, "payments", "account", [2]string{inEast: s.urls[inEast], inWest: s.westProxy.URL})
+}
+
+func (s *paymentService) setUp(t *testing.T, old release) {
+	s.register(t, old)
 	for i, owner := range owners {
 		for kind, balance := range map[string]int{"buyer": deposit, "merchant": 0, "article": stock} {
 			s.record(t, i, apiCall{path: "/accounts", body: object{"kind": kind, "id": owner, "balance": balance}, status: http.StatusNoContent})
@@ -162,7 +175,7 @@ func (s *paymentService) setUp(t *testing.T, old release) {
 		} {
 			s.record(t, i, c)
 		}
-		s.refundable[i] = s.pay(t, i, newOrder(i, "refundable", 400))
+		s.refundable[i] = s.pay(t, i, newOrder(i, "partly-refunded", 400))
 		s.refund(t, i, s.refundable[i], "first", 100)
 		s.reservedToPay[i], s.reservedToCancel[i] = s.reserve(t, i, "to-pay"), s.reserve(t, i, "to-cancel")
 	}
@@ -170,7 +183,7 @@ func (s *paymentService) setUp(t *testing.T, old release) {
 
 func (s *paymentService) work(t *testing.T, stage string) {
 	for i := range owners {
-		o := newOrder(i, stage, 800).withKey(stage)
+		o := newOrder(i, "balance-"+stage, 800).withKey(stage)
 		s.refund(t, i, s.pay(t, i, o), "r", refund)
 		s.record(t, i, o.paid())
 		// A key that the order has not seen must not charge it again either.

@@ -3,10 +3,7 @@
 package upgradetest
 
 import (
-	"errors"
 	"fmt"
-	"io/fs"
-	"os"
 	"path"
 	"path/filepath"
 	"slices"
@@ -38,6 +35,28 @@ type participant interface {
 	finish(t *testing.T)
 }
 
+type participants []participant
+
+func (all participants) setUp(t *testing.T, old release) {
+	for _, p := range all {
+		p.setUp(t, old)
+	}
+	all.check(t)
+}
+
+func (all participants) work(t *testing.T, stage string) {
+	for _, p := range all {
+		p.work(t, stage)
+		p.check(t)
+	}
+}
+
+func (all participants) check(t *testing.T) {
+	for _, p := range all {
+		p.check(t)
+	}
+}
+
 // databaseFlags returns a participant's flags for a new database in a region.
 type databaseFlags func(t *testing.T, region int) []string
 
@@ -57,18 +76,16 @@ func onPostgreSQLAndMariaDB(t *testing.T, region int) []string {
 
 func TestUpgradeOfReplicatedParticipants(t *testing.T) {
 	t.Parallel()
-	// The replicated SDK, the replicated payment service and the gateway were first released together.
-	releases := slices.DeleteFunc(pastReleases(t), func(r release) bool {
-		_, err := os.Stat(filepath.Join(string(r), exampleProgram))
-		if !errors.Is(err, fs.ErrNotExist) {
-			must(t, err)
-		}
-		return err != nil
-	})
+	// This release first had the replicated SDK, serve --replicated and the gateway. It is the only one with their data format 1.
+	releases := slices.DeleteFunc(pastReleases(t), func(r release) bool { return r.commit() != "56daffe" })
+	onEachDatabase(t, releases, upgradeReplicated)
+}
+
+func onEachDatabase(t *testing.T, releases []release, test func(t *testing.T, old, current release, database databaseFlags)) {
 	for name, database := range map[string]databaseFlags{"SQLite": onSQLite, "PostgreSQL+MariaDB": onPostgreSQLAndMariaDB} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			upgradeFrom(t, releases, func(t *testing.T, old, current release) { upgradeReplicated(t, old, current, database) })
+			upgradeFrom(t, releases, func(t *testing.T, old, current release) { test(t, old, current, database) })
 		})
 	}
 }
@@ -76,36 +93,22 @@ func TestUpgradeOfReplicatedParticipants(t *testing.T) {
 func upgradeReplicated(t *testing.T, old, current release, database databaseFlags) {
 	d := newDeployment(t)
 	payments, gateway, credits := newPaymentService(t, d, database), newGateway(t, old, d, database), newCredits(t, d, database)
-	participants := []participant{payments, gateway, credits}
+	all := participants{payments, gateway, credits}
 	var servers [2][]*service
 	for i, r := range d.regions() {
 		servers[i] = []*service{r.service, payments.services[i], gateway.services[i], credits.services[i]}
-	}
-	work := func(stage string) {
-		for _, p := range participants {
-			p.work(t, stage)
-			p.check(t)
-		}
-	}
-	check := func() {
-		for _, p := range participants {
-			p.check(t)
-		}
 	}
 
 	t.Log("old release: finish some work and leave the rest open")
 	old.start(t, d.arbiter, d.east.broker, d.west.broker)
 	old.run(t, 0, d.command("region", "init", "--regions", "east,west")...)
 	old.start(t, slices.Concat(servers[:]...)...)
-	for _, p := range participants {
-		p.setUp(t, old)
-	}
-	check()
+	all.setUp(t, old)
 
 	t.Log("mixed releases: west is upgraded")
 	current.start(t, d.arbiter, d.east.broker, d.west.broker)
 	current.start(t, servers[inWest]...)
-	work("mixed")
+	all.work(t, "mixed")
 	upgradeFormat := d.command("participant", "set", "payments", "--upgrade-format")
 	wantText(t, current.run(t, 1, upgradeFormat...), "nothing was changed", "upgrade it in every region")
 
@@ -113,7 +116,7 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 
 	t.Log("mixed releases: east's accounts move to the current release and back")
 	d.handOver(t, current, "east", "west")
-	check()
+	all.check(t)
 	d.handOver(t, old, "west", "east")
 
 	t.Log("current release: east is upgraded during a payment, and the open work finishes")
@@ -121,10 +124,14 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 	kill(servers[inEast]...)
 	resume()
 	current.start(t, servers[inEast]...)
-	for _, p := range participants {
+	for _, p := range all {
 		p.finish(t)
 	}
-	work("upgraded")
+	all.work(t, "upgraded")
+
+	t.Log("current release: a handover needs no further step")
+	d.handOver(t, current, "east", "west")
+	d.handOver(t, current, "west", "east")
 
 	t.Log("current release: the payment service switches to data format 3, which the old release refuses")
 	wantText(t, current.run(t, 0, d.command("participant", "probe", "payments")...), "data format: 1")
