@@ -43,7 +43,7 @@ func (b *Barrier) AuditNewest(ctx context.Context, since, from time.Time) (Audit
 		return Audit{}, fmt.Errorf("find the last barrier row: %w", err)
 	}
 	// create_time has no index, but it rises with the id. The range doubles until it starts at an older or undated row.
-	query := "SELECT coalesce(create_time >= " + b.dialect.arg(1) + ", FALSE) FROM " + b.Table() + " WHERE id <= " + b.dialect.arg(2) + " ORDER BY id DESC LIMIT 1"
+	query := "SELECT coalesce(create_time >= " + b.timeParam(1) + ", FALSE) FROM " + b.Table() + " WHERE id <= " + b.dialect.arg(2) + " ORDER BY id DESC LIMIT 1"
 	span := int64(1000)
 	for ; span < last; span += min(span, last-span) {
 		var newer bool
@@ -72,7 +72,7 @@ func (b *Barrier) audit(ctx context.Context, since time.Time, within string) (ou
 		}))
 		return keys
 	}
-	recent := " AND create_time >= " + b.dialect.arg(1)
+	recent := " AND create_time >= " + b.timeParam(1)
 	without := func(table, and string) string {
 		return " AND NOT EXISTS (SELECT 1 FROM " + table + " t WHERE t.gid = r.gid AND t.branch_id = r.branch_id" + and + ")"
 	}

@@ -21,6 +21,7 @@ import (
 	"errors"
 	"fmt"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
@@ -85,6 +86,10 @@ type Options struct {
 	// Schema is where the tables are: a schema of PostgreSQL, a database of MySQL, a prefix in SQLite. It is the same for
 	// everything that this barrier does. Defaults to DefaultSchema, where DTM's SDKs look.
 	Schema string
+
+	// IdleLimit is the longest pause between two statements of a local transaction. The server then rolls it back, which
+	// frees the locks of a host that has died. Defaults to a second past the context's deadline, and to 20 s without one.
+	IdleLimit time.Duration
 }
 
 // Barrier guards one database. It is safe for concurrent use.
@@ -102,6 +107,7 @@ type Barrier struct {
 	fences, touched, blocked *bulk.Table
 
 	contact contact
+	stuck   stuckCalls
 	// hasBlocks is set once the table of blocks is known to be readable.
 	hasBlocks atomic.Bool
 }
@@ -145,15 +151,21 @@ func (b *Barrier) DB() *sql.DB { return b.db }
 // other error, those of ctx included, the outcome is unknown and the call is to be repeated: a repeat is harmless.
 // Source: dtm-wire.md section 11, DESIGN section 6; serves guarantee G5.
 func (b *Barrier) Do(ctx context.Context, call *Call, business func(tx *sql.Tx) error) (Outcome, error) {
+	return b.do(ctx, call, 0, business)
+}
+
+// do is Do with a limit on each wait for a lock; see begin.
+func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, business func(tx *sql.Tx) error) (Outcome, error) {
 	call.calls++
 	if err := b.admit(call); err != nil {
 		return Unknown, err
 	}
-	tx, err := b.begin(ctx)
+	local, err := b.begin(ctx, lockWait)
 	if err != nil {
 		return Unknown, fmt.Errorf("barrier %s: begin: %w", call, err)
 	}
-	defer func() { _ = tx.Rollback() }() // after Commit it does nothing; it also runs when business panics
+	defer local.End() // it also runs when business panics
+	tx := local.Tx
 	locks, m := b.locks(call), b.member(call)
 	f, err := b.dialect.enter(ctx, tx, locks, []member{m})
 	if err != nil {
@@ -178,17 +190,11 @@ func (b *Barrier) Do(ctx context.Context, call *Call, business func(tx *sql.Tx) 
 	if err := b.touch(ctx, tx, f, []*Call{call}, func(int) Outcome { return outcome }); err != nil {
 		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
-	// Repeated wrote nothing but, perhaps, a higher epoch: that counts too.
-	if err := tx.Commit(); err != nil {
+	if err := b.commit(ctx, local, f.wrote()); err != nil {
 		return Unknown, fmt.Errorf("barrier %s: commit: %w", call, err)
 	}
 	b.saw(locks, f)
 	return outcome, nil
-}
-
-// begin begins a local transaction at the isolation level that the fence needs.
-func (b *Barrier) begin(ctx context.Context) (*sql.Tx, error) {
-	return b.db.BeginTx(ctx, b.dialect.isolation())
 }
 
 // QueryPrepared answers a message's check-back: nil if its local part is committed, ErrRefused if it is not and, from
@@ -198,21 +204,21 @@ func (b *Barrier) QueryPrepared(ctx context.Context, call *Call) error {
 	if err := b.admit(c); err != nil {
 		return err
 	}
-	tx, err := b.begin(ctx)
+	tx, err := b.begin(ctx, 0)
 	if err != nil {
 		return fmt.Errorf("barrier %s: begin: %w", c, err)
 	}
-	defer func() { _ = tx.Rollback() }()
+	defer tx.End()
 	locks, m := b.locks(c), b.member(c)
 	m.reason, m.needRows = OpRollback, true
-	f, err := b.dialect.enter(ctx, tx, locks, []member{m})
+	f, err := b.dialect.enter(ctx, tx.Tx, locks, []member{m})
 	if err != nil {
 		return fmt.Errorf("barrier %s: %w", c, err)
 	}
 	if err := b.judgeFences(c, &m, f, &f.members[0]); err != nil {
 		return err
 	}
-	if err := tx.Commit(); err != nil {
+	if err := b.commit(ctx, tx, f.wrote()); err != nil {
 		return fmt.Errorf("barrier %s: commit: %w", c, err)
 	}
 	b.saw(locks, f)

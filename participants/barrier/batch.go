@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 )
 
 // Result of one member of a batch: as Do returns it.
@@ -31,6 +33,8 @@ type Work struct {
 	// All runs members of one set, or fails for all of them: then they run again one by one, and each gets its own answer.
 	// It may instead return MemberErrors.
 	All func(set []int, tx *sql.Tx) error
+	// LockWait, if set, limits each wait for a lock. A member that exceeds it fails, and later batches do not wait for it.
+	LockWait time.Duration
 }
 
 // DoAll is DoWork where each member runs by itself.
@@ -59,6 +63,9 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 		}
 		if k := (branchKey{c.Gid, c.BranchID}); taken[k] {
 			again = append(again, i)
+		} else if work.LockWait > 0 && b.stuck.has(c) {
+			taken[k] = true
+			later = append(later, i)
 		} else {
 			taken[k] = true
 			together = append(together, i)
@@ -70,6 +77,7 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 		}
 		return context.WithTimeout(ctx, within)
 	}
+	blocked := false // by a lock that has already cost the full wait
 	if len(together) > 1 {
 		// In one order, so that batches that overlap wait for each other in turn.
 		slices.SortFunc(together, func(i, j int) int {
@@ -80,6 +88,7 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 		cancel()
 		if err != nil {
 			later = append(together, later...)
+			blocked = sqlformat.IsLockTimeout(err)
 		}
 	} else {
 		later = append(together, later...)
@@ -87,8 +96,15 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 	for _, i := range later {
 		calls[i].calls--
 		ctx, cancel := bounded()
-		results[i].Outcome, results[i].Err = b.Do(ctx, calls[i], func(tx *sql.Tx) error { return work.One(i, tx) })
+		wait := b.stuck.lockWait(calls[i], work.LockWait)
+		if blocked {
+			wait = min(wait, briefLockWait)
+		}
+		results[i].Outcome, results[i].Err = b.do(ctx, calls[i], wait, func(tx *sql.Tx) error { return work.One(i, tx) })
 		cancel()
+		if wait > 0 {
+			b.stuck.note(calls[i], wait, results[i].Err)
+		}
 	}
 	b.doAgain(ctx, within, calls, again, results, work)
 	return results
@@ -96,11 +112,12 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 
 // batch does the calls at the indexes in together; an error means that nothing of it stands, or nobody knows.
 func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, results []Result, work Work) error {
-	tx, err := b.begin(ctx)
+	local, err := b.begin(ctx, work.LockWait)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }()
+	defer local.End()
+	tx := local.Tx
 	own := make([]*Call, len(together))
 	members := make([]member, len(together))
 	for n, i := range together {
@@ -143,7 +160,7 @@ func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, resu
 	if err := b.touch(ctx, tx, f, own, func(n int) Outcome { return results[together[n]].Outcome }); err != nil {
 		return err
 	}
-	if err := tx.Commit(); err != nil {
+	if err := b.commit(ctx, local, f.wrote()); err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
 	b.saw(locks, f)

@@ -240,7 +240,7 @@ func (c *cleaning) untimed(ctx context.Context) error {
 	}
 	after := int64(0)
 	for {
-		rows, err := c.b.db.QueryContext(ctx, "SELECT id, gid, create_time < "+d.arg(1)+" FROM "+d.table()+" WHERE id > "+d.arg(2)+" ORDER BY id LIMIT "+fmt.Sprint(c.o.Batch), cutoff, after)
+		rows, err := c.b.db.QueryContext(ctx, "SELECT id, gid, create_time < "+c.b.timeParam(1)+" FROM "+d.table()+" WHERE id > "+d.arg(2)+" ORDER BY id LIMIT "+fmt.Sprint(c.o.Batch), cutoff, after)
 		if err != nil {
 			return err
 		}
@@ -302,26 +302,23 @@ func (c *cleaning) inTx(ctx context.Context, f func(tx *sql.Tx) error) error {
 }
 
 func (c *cleaning) once(ctx context.Context, f func(tx *sql.Tx) error) error {
-	begin := c.b.begin
-	if c.latest && c.b.kind == MySQL {
-		conn, err := c.b.db.Conn(ctx)
-		if err != nil {
-			return err
-		}
-		defer conn.Close()
-		begin = func(ctx context.Context) (*sql.Tx, error) { // the connection is nobody else's before f has ended: see letGo
-			return conn.BeginTx(context.WithoutCancel(ctx), &sql.TxOptions{Isolation: sql.LevelReadCommitted})
-		}
+	life, options := ctx, c.b.dialect.isolation()
+	if c.latest && c.b.kind == MySQL { // the connection is nobody else's before f has ended: see letGo
+		life, options = context.WithoutCancel(ctx), &sql.TxOptions{Isolation: sql.LevelReadCommitted}
 	}
-	tx, err := begin(ctx)
+	limits := c.b.limits(context.WithoutCancel(ctx), 0) // A caller's deadline can be far away, and calls wait for these locks.
+	if c.latest {                                       // A repair waits for other repairs.
+		limits.LockWait = repairLockWait
+	}
+	tx, err := c.b.kind.begin(life, c.b.db, options, limits)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = tx.Rollback() }()
-	if err := f(tx); err != nil {
+	defer tx.End()
+	if err := f(tx.Tx); err != nil {
 		return err
 	}
-	return tx.Commit()
+	return c.b.commit(ctx, tx, false)
 }
 
 func texts(ctx context.Context, db *sql.DB, query string, args ...any) ([]string, error) {

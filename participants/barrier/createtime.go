@@ -11,7 +11,15 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 )
 
-// This file gives barrier rows on PostgreSQL their age. DTM's table, and that of older releases, leaves create_time empty.
+// This file gives barrier rows their age. On PostgreSQL, DTM's table and that of older releases leave create_time empty.
+
+// timeParam is the placeholder of a dialect's timeArg. MySQL fills create_time in the session's time zone.
+func (b *Barrier) timeParam(n int) string {
+	if b.kind == MySQL {
+		return "CONVERT_TZ(?, '+00:00', @@SESSION.time_zone)"
+	}
+	return b.dialect.arg(n)
+}
 
 // migrateCreateTime sets the column's default. It does not rewrite the existing rows, which may be many.
 func migrateCreateTime(ctx context.Context, db *sql.DB, d dialect) error {

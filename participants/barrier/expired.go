@@ -19,7 +19,7 @@ func (b *Barrier) RowsBefore(ctx context.Context, before time.Time, after int64,
 		return nil, 0, err
 	}
 	a, young := b.dialect.arg, false
-	query := fmt.Sprintf("SELECT %s, id, create_time >= %s FROM %s WHERE id > %s ORDER BY id LIMIT %d", rowColumns, a(1), b.Table(), a(2), limit)
+	query := fmt.Sprintf("SELECT %s, id, create_time >= %s FROM %s WHERE id > %s ORDER BY id LIMIT %d", rowColumns, b.timeParam(1), b.Table(), a(2), limit)
 	err = bulk.EachRow(ctx, Reading(b.db), query, []any{b.dialect.timeArg(before), after}, func(rows *sql.Rows) error {
 		var r Row
 		var id int64

@@ -31,6 +31,7 @@ func MigrateSchema(ctx context.Context, db *sql.DB, d Dialect, schema string) er
 	if err := migrateCreateTime(ctx, db, dialect); err != nil {
 		return err
 	}
+	warnOfStandbys(ctx, db, d)
 	return migrateBlocks(ctx, db, dialect, d)
 }
 

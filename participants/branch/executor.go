@@ -104,8 +104,11 @@ func (x *executor) runAlone(j *job) {
 		j.done(context.Cause(j.ctx))
 		return
 	}
-	x.together([]*job{j}, &runner{})
+	x.together([]*job{j}, &runner{}, 0)
 }
+
+// workerLockWait limits how long a worker waits for a lock, because all queued calls wait with it.
+const workerLockWait = 500 * time.Millisecond
 
 // work runs what waits until nothing does.
 func (x *executor) work() {
@@ -126,12 +129,12 @@ func (x *executor) work() {
 		clear(x.queue[:n])
 		x.queue = x.queue[n:]
 		x.mu.Unlock()
-		x.together(jobs, r)
+		x.together(jobs, r, workerLockWait)
 	}
 }
 
 // together runs jobs in one local transaction and answers each.
-func (x *executor) together(jobs []*job, r *runner) {
+func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) {
 	live := jobs[:0:0]
 	calls := make([]*barrier.Call, 0, len(jobs))
 	unrun := make([]barrier.Call, 0, len(jobs))
@@ -150,7 +153,8 @@ func (x *executor) together(jobs []*job, r *runner) {
 	// The transaction belongs to all members: none of them ends it by leaving.
 	ctx := context.WithoutCancel(live[0].ctx)
 	results := x.barrier.DoWork(ctx, 2*x.o.Timeout, calls, barrier.Work{
-		One: func(i int, tx *sql.Tx) error { return x.business(live[i], tx, r) },
+		LockWait: lockWait,
+		One:      func(i int, tx *sql.Tx) error { return x.business(live[i], tx, r) },
 		Set: func(i int) int {
 			if j := live[i]; j.op.all == nil || j.cut || j.op.apart != nil && j.op.apart(j.payload) {
 				return -1

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
@@ -94,6 +95,9 @@ func (p *Participant) runWholeBatch(ctx context.Context, tx *sql.Tx, runner whol
 // A batch request is answered only when all of its calls are. Its call for a locked account therefore fails at once, and
 // the coordinator repeats it. A call that came alone delays no other, so it keeps trying for Options.Timeout.
 func (x *executor) finish(j *job, unrun barrier.Call, err error) {
+	if sqlformat.IsLockTimeout(err) {
+		err = fmt.Errorf("a row %w (%w)", wholebatch.ErrLocked, err)
+	}
 	var pause time.Duration
 	switch {
 	case errors.Is(err, wholebatch.ErrChanged) && j.conflicts < maxConflicts:

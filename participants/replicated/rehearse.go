@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
 // Rehearse serves package branch. It runs a stored branch's Try and Confirm on its account's opening state, and stores nothing.
@@ -14,7 +13,7 @@ import (
 func (s *store) Rehearse(ctx context.Context, k barrier.BranchKey) (any, error) {
 	var e entry
 	var r record
-	err := sqldb.InTx(ctx, s.barrier.DB(), func(tx *sql.Tx) (err error) {
+	err := s.dialect.InLimitedTx(ctx, s.barrier.DB(), func(tx *sql.Tx) (err error) {
 		if e, err = s.entry(ctx, tx, k, ""); err != nil {
 			return err
 		}

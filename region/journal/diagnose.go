@@ -7,6 +7,8 @@ import (
 	"io/fs"
 	"os"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
 
 // Diagnosis is the result of one check of the journal's database. One with a Fix that has not Failed is a warning.
@@ -89,7 +91,11 @@ func (j *Journal) DiagnoseStandbys(ctx context.Context) Diagnosis {
 		// Listing replicas needs a global privilege, so the binary log stands for them.
 		fix = "If a replica can be promoted, use Group Replication, Galera, or semi-synchronous replication that never times out."
 		if err = j.read.QueryRowContext(ctx, "SELECT @@log_bin").Scan(&replicated); err == nil {
-			synchronous, err = j.mysqlWaitsForReplicas(ctx)
+			var r sqlconn.MySQLReplication
+			if r, err = sqlconn.ReadMySQLReplication(ctx, j.read); len(r.Risks) > 0 {
+				return Diagnosis{Check: "standbys", Detail: "a database failover can lose finished transactions: " + strings.Join(r.Risks, "; "), Fix: "Change these server settings."}
+			}
+			synchronous = r.Synchronous
 		}
 	}
 	switch {
@@ -101,16 +107,6 @@ func (j *Journal) DiagnoseStandbys(ctx context.Context) Diagnosis {
 		return Diagnosis{Check: "standbys", Detail: "replication is asynchronous, so a database failover can lose finished transactions", Fix: fix}
 	}
 	return Diagnosis{Check: "standbys", Detail: "none found"}
-}
-
-func (j *Journal) mysqlWaitsForReplicas(ctx context.Context) (bool, error) {
-	rows, err := j.read.QueryContext(ctx, `SHOW GLOBAL VARIABLES WHERE Value NOT IN ('', 'OFF') AND Variable_name IN
-		('rpl_semi_sync_source_enabled', 'rpl_semi_sync_master_enabled', 'group_replication_group_name', 'wsrep_on')`)
-	if err != nil {
-		return false, err
-	}
-	enabled := rows.Next()
-	return enabled, errors.Join(rows.Err(), rows.Close())
 }
 
 const grantFix = "Connect to the primary, and grant the user SELECT, INSERT, UPDATE and DELETE on all lockstep_ tables."

@@ -79,21 +79,22 @@ func (j *Journal) SettleDivergence(ctx context.Context, id int64, text string) e
 	if text == "" || len(text) > reasonMax {
 		return fmt.Errorf("settle divergence %d: the text has %d bytes, not 1 to %d", id, len(text), reasonMax)
 	}
-	err := j.retry(ctx, func(int) error {
-		n, err := affected(j.write.ExecContext(ctx, j.d.bind("UPDATE lockstep_divergence SET settled = ?, settled_at = ? WHERE id = ? AND settled_at = 0"),
+	settle := func(tx *sql.Tx) error {
+		n, err := affected(tx.ExecContext(ctx, j.d.bind("UPDATE lockstep_divergence SET settled = ?, settled_at = ? WHERE id = ? AND settled_at = 0"),
 			text, time.Now().UnixMilli(), id))
 		if err != nil || n > 0 {
 			return err
 		}
 		var there int
-		if err := j.write.QueryRowContext(ctx, j.d.bind("SELECT count(*) FROM lockstep_divergence WHERE id = ?"), id).Scan(&there); err != nil {
+		if err := tx.QueryRowContext(ctx, j.d.bind("SELECT count(*) FROM lockstep_divergence WHERE id = ?"), id).Scan(&there); err != nil {
 			return err
 		}
 		if there == 0 {
 			return ErrNoDivergence
 		}
 		return nil
-	})
+	}
+	err := j.retry(ctx, func(int) error { return j.inTx(ctx, settle) })
 	if err != nil {
 		return fmt.Errorf("settle divergence %d in the journal at %s: %w", id, j.where, err)
 	}

@@ -114,18 +114,6 @@ func nonNil(b []byte) []byte {
 	return b
 }
 
-func (j *Journal) inTx(ctx context.Context, work func(*sql.Tx) error) error {
-	tx, err := j.write.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }() // after Commit it does nothing
-	if err := work(tx); err != nil {
-		return err
-	}
-	return tx.Commit()
-}
-
 // ErrTrimmed: an event's body is no longer kept.
 var ErrTrimmed = errors.New("the event's body was trimmed")
 

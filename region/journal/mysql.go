@@ -83,11 +83,12 @@ func (j *Journal) openMySQL(ctx context.Context, a *address) error {
 	// Fewer gaps are locked, so that batches of two coordinators seldom meet. Where a client gives up, the server goes on
 	// waiting for a lock, with all that the transaction has locked: not longer than the client.
 	db, err := sqlconn.OpenMySQL(a.mysql, "SET SESSION TRANSACTION ISOLATION LEVEL READ COMMITTED",
-		fmt.Sprintf("SET SESSION innodb_lock_wait_timeout = %d", int(turnShared.Seconds())))
+		fmt.Sprintf("SET SESSION innodb_lock_wait_timeout = %d, SESSION wait_timeout = %d", int(writeLimits.LockWait.Seconds()), int(writeLimits.Idle.Seconds())))
 	if err != nil {
 		return fmt.Errorf("journal at %s: %w", a.where, err)
 	}
 	usual(db)
+	db.SetConnMaxIdleTime(writeLimits.Idle / 2) // wait_timeout also applies between transactions
 	j.write, j.read = db, db
 	var flush int
 	if err := db.QueryRowContext(ctx, flushSetting).Scan(&flush); err != nil {
@@ -117,7 +118,7 @@ var mysqlUpdate = func() string {
 }()
 
 func insertMySQL(ctx context.Context, j *Journal, rows []*engine.Row) error {
-	return inChunks(ctx, j.write, rows, mysqlRows(ctx))
+	return j.inChunks(ctx, rows, mysqlRows(ctx))
 }
 
 func mysqlRows(ctx context.Context) func(querier, []*engine.Row) error {

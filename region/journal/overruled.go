@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"database/sql"
 	"fmt"
 	"slices"
 	"time"
@@ -25,12 +26,18 @@ func (j *Journal) Overrule(ctx context.Context, committed *record.Tx) error {
 		return err
 	}
 	return j.retry(ctx, func(int) error {
-		if known, err := j.overrulingOf(ctx, gid); err != nil || len(known) > 0 {
+		known, err := j.overrulingOf(ctx, gid)
+		if err != nil {
 			return err
 		}
-		now := time.Now().UnixMilli()
-		return j.put(ctx, j.write, "lockstep_divergence (origin, slot, seq, at, reason, event, epoch, gid, seal, settled, settled_at)", "id", "",
-			[][]any{{0, slot.Of(string(gid)), 0, now, "a commit overrules the abort", raw, int64(max(1, committed.State.Epoch)), []byte(gid), 0, "committed", now}})
+		return j.inTx(ctx, func(tx *sql.Tx) error {
+			if len(known) > 0 { // The commit still waits for the standby.
+				return nil
+			}
+			now := time.Now().UnixMilli()
+			return j.put(ctx, tx, "lockstep_divergence (origin, slot, seq, at, reason, event, epoch, gid, seal, settled, settled_at)", "id", "",
+				[][]any{{0, slot.Of(string(gid)), 0, now, "a commit overrules the abort", raw, int64(max(1, committed.State.Epoch)), []byte(gid), 0, "committed", now}})
+		})
 	})
 }
 

@@ -33,15 +33,15 @@ var postgresDialect = &dialect{
 		return c == "42501" || c == "25006" // insufficient privilege, read-only
 	},
 	locked: func(ctx context.Context, db *sql.DB, migrate func(querier) error) error {
-		tx, err := db.BeginTx(ctx, nil)
+		tx, err := sqlconn.BeginPostgres(ctx, db, nil, sqlconn.Limits{Idle: sqlconn.DefaultIdleLimit, LockWait: 24 * time.Hour}) // behind another's migration
 		if err != nil {
 			return err
 		}
-		defer func() { _ = tx.Rollback() }()
+		defer tx.End()
 		if _, err := tx.ExecContext(ctx, "SELECT pg_advisory_xact_lock($1)", int64(migrateLock)); err != nil {
 			return err
 		}
-		if err := migrate(tx); err != nil {
+		if err := migrate(tx.Tx); err != nil {
 			return err
 		}
 		return tx.Commit()
@@ -95,7 +95,7 @@ var postgresInsert = `INSERT INTO lockstep_journal (` + columns + `)
 	WHERE ` + completes
 
 func insertPostgres(ctx context.Context, j *Journal, rows []*engine.Row) error {
-	return inChunks(ctx, j.write, rows, postgresRows(ctx))
+	return j.inChunks(ctx, rows, postgresRows(ctx))
 }
 
 func postgresRows(ctx context.Context) func(querier, []*engine.Row) error {
@@ -137,19 +137,11 @@ const (
 )
 
 // inChunks hands the rows to insert in statements of bounded size: one alone, several in a transaction.
-func inChunks(ctx context.Context, db *sql.DB, rows []*engine.Row, insert func(querier, []*engine.Row) error) error {
-	if chunkOf(rows) == len(rows) {
-		return insert(db, rows)
+func (j *Journal) inChunks(ctx context.Context, rows []*engine.Row, insert func(querier, []*engine.Row) error) error {
+	if chunkOf(rows) == len(rows) { // A repeat locks the rows that it finds, so it also waits for the standby.
+		return sqlconn.Replicated(func() error { return insert(j.write, rows) })
 	}
-	tx, err := db.BeginTx(ctx, nil)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = tx.Rollback() }()
-	if err := eachChunk(tx, rows, insert); err != nil {
-		return err
-	}
-	return tx.Commit()
+	return j.inTx(ctx, func(tx *sql.Tx) error { return eachChunk(tx, rows, insert) })
 }
 
 func eachChunk(q querier, rows []*engine.Row, insert func(querier, []*engine.Row) error) error {

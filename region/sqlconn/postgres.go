@@ -24,7 +24,9 @@ type PostgresOptions struct {
 // The password, TLS settings and fallback hosts always come from the string that config was parsed from.
 func OpenPostgres(config *pgx.ConnConfig, options PostgresOptions) *sql.DB {
 	c := &postgresConnector{options: options}
-	c.Connector = stdlib.GetConnector(*config,
+	watched := *config
+	watched.OnNotice = countCancelledWait
+	c.Connector = stdlib.GetConnector(watched,
 		stdlib.OptionBeforeConnect(c.configure),
 		stdlib.OptionResetSession(checkPostgres),
 		stdlib.OptionShouldPing(func(context.Context, stdlib.ShouldPingParams) bool { return false }))
@@ -40,6 +42,8 @@ type postgresConnector struct {
 
 const (
 	healthKey = "lockstep.health"
+	// keepalives end the session of a host that died in the middle of a statement, to which Limits.Idle does not apply.
+	keepalives = "SELECT set_config('tcp_keepalives_idle', '10', false), set_config('tcp_keepalives_interval', '4', false), set_config('tcp_keepalives_count', '3', false)"
 	// synchronousCommit takes true to last for the transaction, or false to last for the session.
 	synchronousCommit = "SELECT set_config('synchronous_commit', 'on', $1) WHERE current_setting('synchronous_commit') = 'off'"
 )
@@ -82,12 +86,15 @@ func (c *postgresConnector) Connect(ctx context.Context) (driver.Conn, error) {
 			return nil, err
 		}
 		return c.Connect(ctx)
-	case !c.options.SynchronousCommit:
-		return opened, nil
-	case pooled:
+	case pooled && c.options.SynchronousCommit:
 		return synchronousConn{wrapper}, nil
+	case pooled:
+		return opened, nil
 	}
-	if _, err := conn.Exec(ctx, synchronousCommit, false); err != nil {
+	if _, err = conn.Exec(ctx, keepalives); err == nil && c.options.SynchronousCommit {
+		_, err = conn.Exec(ctx, synchronousCommit, false)
+	}
+	if err != nil {
 		return nil, errors.Join(err, opened.Close())
 	}
 	return opened, nil

@@ -85,3 +85,13 @@ func TestFailoverToASynchronousStandbyLosesNothing(t *testing.T) {
 	c.commit("after", standby)
 	run(t, 0, lockstep, "journal", "check", "--admin-addr", c.admin)
 }
+
+func TestPaymentsResumeAfterAHostDiesBehindPgBouncer(t *testing.T) {
+	t.Parallel()
+	hostDiesInATransaction(t, startPgBouncer(t).url("owner")+"?sslmode=disable")
+}
+
+func TestPaymentsResumeAfterAHostDiesOnMySQL(t *testing.T) {
+	t.Parallel()
+	hostDiesInATransaction(t, startMySQL(t).url("root")+"?sslmode=disable")
+}

@@ -1,4 +1,4 @@
-//go:build servers && infra
+//go:build servers
 
 package dbtest
 

@@ -1,8 +1,9 @@
-//go:build servers && infra
+//go:build servers
 
 package dbtest
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net"
@@ -98,18 +99,19 @@ func (d database) sql(statements ...string) string {
 
 func runSQL(t *testing.T, url string, statements ...string) (value string) {
 	t.Helper()
-	db, _, err := sqldb.Open(t.Context(), url)
+	ctx := context.WithoutCancel(t.Context()) // It also runs during cleanup.
+	db, _, err := sqldb.Open(ctx, url)
 	eventually(t, url+" accepts connections", func() bool {
 		if err != nil {
-			db, _, err = sqldb.Open(t.Context(), url)
+			db, _, err = sqldb.Open(ctx, url)
 		}
 		return err == nil
 	})
 	for _, statement := range statements {
 		if strings.HasPrefix(statement, "SELECT") {
-			err = db.QueryRowContext(t.Context(), statement).Scan(&value)
+			err = db.QueryRowContext(ctx, statement).Scan(&value)
 		} else {
-			_, err = db.ExecContext(t.Context(), statement)
+			_, err = db.ExecContext(ctx, statement)
 		}
 		must(t, err)
 	}
@@ -135,21 +137,37 @@ func (d database) makeReadOnly() {
 	}
 }
 
-func servePostgres(t *testing.T, create ...string) database {
-	bin, dir, addr := testtools.Conda(t, "postgresql=18"), filepath.Join(t.TempDir(), "data"), freeAddr(t)
+// installedPostgres returns the directory of the programs that make test uses.
+func installedPostgres(t *testing.T) string {
+	if path, err := exec.LookPath("initdb"); err == nil {
+		return filepath.Dir(path)
+	}
+	found, err := filepath.Glob("/usr/lib/postgresql/*/bin")
+	if err != nil || len(found) == 0 {
+		t.Fatal("PostgreSQL is not installed", err)
+	}
+	return found[len(found)-1]
+}
+
+func servePostgres(t *testing.T, bin string, create ...string) database {
+	dir, addr := filepath.Join(t.TempDir(), "data"), freeAddr(t)
 	run(t, 0, append(unprivileged(bin+"/"+create[0], "-D", dir, "-U", "postgres", "--no-sync"), create[1:]...)...)
 	start(t, addr, unprivileged(bin+"/postgres", "-D", dir, "-h", "127.0.0.1", "-p", portOf(addr), "-k", "")...)
 	return database{t, "postgres", addr, "postgres"}
 }
 
 func startPostgres(t *testing.T) database {
-	d := servePostgres(t, "initdb", "-A", "trust", "-E", "UTF8")
+	return startPostgresFrom(t, testtools.Conda(t, "postgresql=18"))
+}
+
+func startPostgresFrom(t *testing.T, bin string) database {
+	d := servePostgres(t, bin, "initdb", "-A", "trust", "-E", "UTF8")
 	runSQL(t, "postgres://postgres@"+d.addr+"/postgres", "CREATE USER owner", "CREATE USER app", "CREATE DATABASE pay OWNER owner")
 	return d
 }
 
 func startStandby(t *testing.T, primary database) database {
-	d := servePostgres(t, "pg_basebackup", "-R", "-c", "fast", "-h", "127.0.0.1", "-p", portOf(primary.addr))
+	d := servePostgres(t, testtools.Conda(t, "postgresql=18"), "pg_basebackup", "-R", "-c", "fast", "-h", "127.0.0.1", "-p", portOf(primary.addr))
 	eventually(t, "the standby streams", func() bool {
 		return d.sql("SELECT count(*) FROM pg_stat_wal_receiver WHERE status = 'streaming'") == "1"
 	})

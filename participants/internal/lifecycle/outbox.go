@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
 const (
@@ -76,7 +75,7 @@ func (s *Store) Acknowledge(ctx context.Context, db *sql.DB, d Delivery) error {
 		sent[definition] = true
 	}
 	accounts := slices.Compact(slices.Sorted(slices.Values(Accounts(d.Delivered))))
-	return sqldb.InTx(ctx, db, func(tx *sql.Tx) error {
+	return s.Dialect.InLimitedTx(ctx, db, func(tx *sql.Tx) error {
 		records, err := s.many(ctx, tx, accounts, lock)
 		if err != nil {
 			return fmt.Errorf("lock %d definitions: %w", len(accounts), err)

@@ -57,7 +57,7 @@ func (o *Outbox) Add(ctx context.Context, tx *sql.Tx, items []Item) error {
 
 // Replace is Add in a transaction of its own. It also changes the times of listed items.
 func (o *Outbox) Replace(ctx context.Context, items []Item) error {
-	return sqldb.InTx(ctx, o.db, func(tx *sql.Tx) error { return o.table.Upsert(ctx, tx, rowsOf(items)) })
+	return o.dialect.InLimitedTx(ctx, o.db, func(tx *sql.Tx) error { return o.table.Upsert(ctx, tx, rowsOf(items)) })
 }
 
 // Remove takes items off the list.
@@ -69,7 +69,7 @@ func (o *Outbox) Remove(ctx context.Context, items []Item) error {
 	for i, item := range items {
 		keys[i] = []any{item.Merchant, item.ID}
 	}
-	return sqldb.InTx(ctx, o.db, func(tx *sql.Tx) error {
+	return o.dialect.InLimitedTx(ctx, o.db, func(tx *sql.Tx) error {
 		_, err := o.table.Delete(ctx, tx, o.table.Columns[:2], keys)
 		return err
 	})

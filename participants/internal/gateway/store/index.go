@@ -18,7 +18,6 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
-	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -180,7 +179,7 @@ func (s *Store) SetVerified(ctx context.Context, batches map[string]int64) error
 	for _, merchant := range slices.Sorted(maps.Keys(batches)) {
 		rows = append(rows, []any{merchant, batches[merchant]})
 	}
-	return sqldb.InTx(ctx, s.db, func(tx *sql.Tx) error { return s.verified.Upsert(ctx, tx, rows) })
+	return s.dialect.InLimitedTx(ctx, s.db, func(tx *sql.Tx) error { return s.verified.Upsert(ctx, tx, rows) })
 }
 
 func selectPairs[V any](ctx context.Context, q bulk.Querier, t *bulk.Table, keys []string) (map[string]V, error) {

@@ -38,6 +38,7 @@ final class Barrier {
         if (call.own().epoch() == 0 && !call.op().equals(TRY)) {
             throw new ProtocolException(500, "a " + call.op() + " must come from a Lockstep coordinator, with Lockstep-Slot and Lockstep-Epoch");
         }
+        TransactionGuard.install(db);
         Entry entry = enter(call);
         if (entry.runs()) {
             business.accept(entry);
@@ -47,6 +48,8 @@ final class Barrier {
                 throw new IllegalStateException("the database rolled back the " + call + ", but the method continued");
             }
             requireConsistent(call, rows); // If the tables are damaged, the rows differ from those that enter inferred.
+        } else {
+            TransactionGuard.awaitStandby(db);
         }
         return entry;
     }
@@ -132,6 +135,7 @@ final class Barrier {
         Call.Fence fence = new Call.Fence(Slots.of(gid), epoch);
         db.inTransaction(() -> {
             Fences.requireCurrent(fence, fences.lock(List.of(fence), true).get(fence.slot()));
+            TransactionGuard.awaitStandby(db);
             Map<String, String> rows = rows(gid, branchId, "");
             if (rows.containsKey(CANCEL) && rows.containsKey(CONFIRM)) {
                 throw new ProtocolException(409, "branch " + branchId + " of " + gid + " is both confirmed and cancelled; run lockstep drift run");

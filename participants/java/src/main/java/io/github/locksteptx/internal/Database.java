@@ -99,12 +99,17 @@ final class Database {
 
     /** Runs work in a new transaction, and again if the database rolled it back to resolve a deadlock. */
     <T> T inTransaction(Supplier<T> work) {
-        return retryConflicts(() -> transactions.execute(status -> work.get()));
+        return retryConflicts(() -> transactions.execute(status -> guarded(work)));
     }
 
     /** The same for migrations and failovers, which may take longer than a branch call. */
     <T> T inLongTransaction(Supplier<T> work) {
-        return retryConflicts(() -> withoutTimeout.execute(status -> work.get()));
+        return retryConflicts(() -> withoutTimeout.execute(status -> guarded(work)));
+    }
+
+    private <T> T guarded(Supplier<T> work) {
+        TransactionGuard.install(this);
+        return work.get();
     }
 
     /** Repeats a transaction after a deadlock or a serialization failure. */

@@ -58,6 +58,7 @@ final class Fences {
                 db.jdbc().queryForList("SELECT pg_advisory_xact_lock(?, slot) FROM unnest(?) slot", LOCK_CLASS,
                         epochs.keySet().stream().mapToInt(Integer::intValue).toArray());
             }
+            TransactionGuard.awaitStandby(db);
             return db.jdbc().batchUpdate("UPDATE " + table + " SET epoch = greatest(epoch, ?) WHERE slot = ?",
                     epochs.entrySet().stream().map(at -> new Object[] {at.getValue(), at.getKey()}).toList());
         });
@@ -67,6 +68,7 @@ final class Fences {
     void raiseFloor(int slot, long millis) {
         db.inTransaction(() -> {
             lockRow(slot, true);
+            TransactionGuard.awaitStandby(db);
             return db.jdbc().update("UPDATE " + table + " SET floor_ms = ? WHERE slot = ? AND floor_ms < ?", millis, slot, millis);
         });
     }
