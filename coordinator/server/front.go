@@ -33,6 +33,11 @@ func (s *Server) openFront(context.Context) error {
 // say tells what the process is at while it starts.
 func (f *front) say(doing string) { f.doing.Store(&doing) }
 
+// refuse reports why the process will not finish starting until an operator acts.
+func (f *front) refuse(reason string) {
+	f.open(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { answerUnready(w, r, reason, reason) }))
+}
+
 func (f *front) open(h http.Handler) { f.handler.Store(&h) }
 
 // wait returns when the listener fails, or nil once it was shut down.
@@ -49,13 +54,18 @@ func (f *front) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		(*h).ServeHTTP(w, r)
 		return
 	}
+	doing := *f.doing.Load()
+	answerUnready(w, r, "starting: "+doing, "this coordinator is starting: "+doing)
+}
+
+func answerUnready(w http.ResponseWriter, r *http.Request, toProbes, toCallers string) {
 	switch r.URL.Path {
 	case "/healthz":
 		fmt.Fprintln(w, "alive")
 	case "/readyz":
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprintln(w, "not ready: starting:", *f.doing.Load())
+		fmt.Fprintln(w, "not ready:", toProbes)
 	default:
-		admin.Refuse(w, r, http.StatusServiceUnavailable, "this coordinator is starting: "+*f.doing.Load())
+		admin.Refuse(w, r, http.StatusServiceUnavailable, toCallers)
 	}
 }

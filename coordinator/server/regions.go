@@ -24,6 +24,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/eventlog"
@@ -46,6 +47,7 @@ type regions struct {
 
 	takeover *takeover.Service
 	floors   *floors.Service
+	witness  *witness.Guard
 	work     atomic.Pointer[replicationWork]
 
 	client   *clientv3.Client // the arbiter's
@@ -159,7 +161,7 @@ func (s *Server) buildRegions() error {
 	}
 	cfg := replica.Config{
 		Kafka: ours.Options, Retention: own.KafkaRetention, Region: s.cfg.Region, Index: r.place.Index(), Journal: s.journal, Brokers: own.Kafka, Partitions: r.file.Partitions, HTTP: r.admin,
-		Owners: r.place.Owners, Seals: r.arbiter.Seals, Live: func() eventlog.Live {
+		Owners: r.place.Owners, Seals: r.arbiter.Seals, AllSeals: r.arbiter.AllSeals, Live: func() eventlog.Live {
 			open, backlog := s.runner.Counts()
 			return eventlog.Live{Member: s.member.ID, Open: open, Unpublished: backlog}
 		},
@@ -226,6 +228,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, Topic: r.replica, Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
 		admin.AuditOf(ctx, s.log, act, err, args...)
 	}}).Mount(mux)
+	mux.HandleFunc("GET "+witness.Path, s.serveStores)
 	mux.HandleFunc("GET "+health.Path, s.serveComponents)
 	mux.HandleFunc("GET /v1/region/holds", s.regions.takeover.ServeHolds)
 	mux.HandleFunc("GET "+adminclient.AppliedPath, s.serveApplied)

@@ -21,7 +21,7 @@ const (
 	trimEvery    = time.Minute
 )
 
-// Run serves until ctx ends, then stops in order and returns nil. Any other end is an error.
+// Run serves until ctx ends, then stops in order and returns nil. Any other end is an error; see ErrStoresRefused.
 func (s *Server) Run(ctx context.Context) error {
 	defer func() {
 		if err := s.Close(); err != nil {
@@ -51,6 +51,7 @@ func (s *Server) Run(ctx context.Context) error {
 	})
 	if s.regions != nil {
 		s.runRegions(gctx, g)
+		g.Go(func() error { return s.keepStores(gctx, stopEngine) })
 		g.Go(func() error { s.watchJournal(gctx); return nil })
 	}
 	s.runControl(gctx, g)
@@ -115,6 +116,7 @@ func (s *Server) Run(ctx context.Context) error {
 		s.drain(dctx, dtmHTTP, rpc.GracefulStop, rpc.Stop)
 		stopEngine()
 		<-s.runner.Done()
+		s.takeLastTurn(gctx)
 		err := s.front.srv.Shutdown(dctx)
 		stopBack()
 		return err

@@ -92,8 +92,17 @@ type Server struct {
 const startTimeout = 20 * time.Second
 
 // New opens everything that a coordinator needs, and listens; the admin address answers probes from then on. On an error
-// everything is closed again. With several regions it waits for the arbiter until ctx ends.
+// everything is closed again. With several regions it waits for the arbiter until ctx ends. It also waits, and answers
+// every request with 503, while the region's witnesses refuse its stores.
 func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logger) (*Server, error) {
+	for {
+		if s, err := open(ctx, cfg, version, log); !errors.Is(err, errStoresChanged) {
+			return s, err
+		}
+	}
+}
+
+func open(ctx context.Context, cfg *config.Config, version string, log *slog.Logger) (*Server, error) {
 	if err := cfg.Check(); err != nil {
 		return nil, err
 	}
@@ -104,7 +113,7 @@ func New(ctx context.Context, cfg *config.Config, version string, log *slog.Logg
 	}
 	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalURLFile: journalURLFile}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.buildMonitors, s.registerGauges, s.registerShardGauges,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.admitStores, s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -256,7 +265,7 @@ func (s *Server) build(ctx context.Context) error {
 		Regions: s.beyond(), Log: s.log, Observer: s.observer(s.metrics),
 		JournalGuard: journalGuard, Shards: s.engineShards(),
 		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
-	}, s.regionStore(), s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
+	}, s.witnessedStore(), s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {
 		return err
 	}

@@ -51,6 +51,22 @@ func (t *part) rewind(b Bound) {
 	t.read[n] = true
 }
 
+// leaveFork moves a slot whose next event does not continue what was published to its bound, unless it is beyond that.
+// The published events were then on a fork that the cut has replaced. The other regions have everything up to the bound.
+func (t *part) leaveFork(n int) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	b, cut := t.bounds[n]
+	if !cut || t.heads[n].Seq > b.Head.Seq || t.heads[n] == b.Head {
+		return false
+	}
+	t.heads[n] = b.Head
+	t.moved[n] = true
+	t.dirty[n] = true
+	t.rewind(b)
+	return true
+}
+
 func (p *Publisher) bounds(ctx context.Context) ([]Bound, error) {
 	if p.cfg.Bounds == nil {
 		return nil, nil

@@ -405,7 +405,9 @@ func (p *Publisher) next(ctx context.Context, t *part, n, limit int) ([]record.E
 		}
 	}
 	sound := t.sound(head, out)
-	if len(sound) < len(out) {
+	if len(sound) == 0 && len(out) > 0 && t.leaveFork(n) {
+		t.wake()
+	} else if len(sound) < len(out) {
 		p.cfg.Log.Error("a slot is not published: an event in the journal does not continue its chain", "slot", n, "seq", out[len(sound)].Head.Seq)
 	}
 	return sound, nil

@@ -18,6 +18,7 @@ const (
 	partID      = 1
 	partPaired  = 2
 	partProbe   = 3
+	partTurn    = 4
 
 	offsetColumns = "lockstep_offset (origin, part, next_offset)"
 )
@@ -73,6 +74,18 @@ func (j *Journal) writeIdentity(ctx context.Context, id, paired int64, onConflic
 	return j.note(ctx, offsetColumns, "origin, part", onConflict, [][]any{
 		{identityOrigin, partVersion, int64(format.Identity.Version)}, {identityOrigin, partID, id}, {identityOrigin, partPaired, paired},
 	})
+}
+
+// Turn returns the highest number given to SetTurn, or 0.
+func (j *Journal) Turn(ctx context.Context) (int64, error) {
+	parts, err := j.Offsets(ctx, identityOrigin)
+	return parts[partTurn], err
+}
+
+// SetTurn stores the number of the stores' turn. An etcd with a higher number shows that the journal went back.
+func (j *Journal) SetTurn(ctx context.Context, number int64) error {
+	const higher = "next_offset = CASE WHEN lockstep_offset.next_offset < new(next_offset) THEN new(next_offset) ELSE lockstep_offset.next_offset END"
+	return j.note(ctx, offsetColumns, "origin, part", higher, [][]any{{identityOrigin, partTurn, number}})
 }
 
 // CheckWritable commits a small write, and checks that the transaction table can be written.

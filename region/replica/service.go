@@ -68,6 +68,8 @@ type Config struct {
 	HTTP *http.Client
 	// Seals gives all seals of a slot that the arbiter has, also those written just before. nil: there are none.
 	Seals func(ctx context.Context, n int) ([]slot.Seal, error)
+	// AllSeals is Seals for every slot. With it, a journal that lacks own events before a handover's seal fetches them. It may be nil.
+	AllSeals func(ctx context.Context) (map[int][]slot.Seal, error)
 	// Owners gives the slots' owners as they are known, nil before they are heard of: where an owner has a forced seal of
 	// another region, what is missing up to it is asked of all regions at once, and the chain is cut to it here (ADR 9). nil:
 	// a forced seal is heard of by an event that follows it.
@@ -246,6 +248,9 @@ func (s *Service) Run(ctx context.Context) error {
 	all.Go(func() { s.followPeers(ctx) })
 	all.Go(func() { s.refresh(ctx) })
 	all.Go(func() { s.keepCuts(ctx) })
+	if s.cfg.AllSeals != nil {
+		all.Go(func() { s.again(ctx, "fetch this region's events of slots that it handed over", s.regainHandedOver) })
+	}
 	return nil
 }
 

@@ -29,14 +29,18 @@ func (c *serveCmd) Run(e *env) error {
 	tuning, stopTuning := context.WithCancel(e.ctx)
 	defer stopTuning()
 	tuneCollector(tuning)
-	s, err := server.New(e.ctx, &c.Config, version, log)
-	if err != nil {
-		if e.ctx.Err() != nil && errors.Is(err, context.Canceled) {
-			return nil
+	for {
+		s, err := server.New(e.ctx, &c.Config, version, log)
+		if err != nil {
+			if e.ctx.Err() != nil && errors.Is(err, context.Canceled) {
+				return nil
+			}
+			return &failure{err, "lockstep config check  # with the same flags; lockstep doctor also checks the services"}
 		}
-		return &failure{err, "lockstep config check  # with the same flags; lockstep doctor also checks the services"}
+		if err := s.Run(e.ctx); !errors.Is(err, server.ErrStoresRefused) {
+			return err
+		}
 	}
-	return s.Run(e.ctx)
 }
 
 func newLog(w io.Writer, c *config.Config) *slog.Logger {

@@ -12,6 +12,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/journal"
@@ -129,7 +130,7 @@ func (l *Local) RestoreRegion(ctx context.Context, target Target, mode Mode) (re
 	written := false
 	err = l.withSnapshot(ctx, func(snapshot clientv3.KV) (err error) {
 		if mode == Standalone {
-			if result.InDoubt, err = markInDoubt(ctx, snapshot); err != nil {
+			if result.InDoubt, err = AcceptOlder(ctx, snapshot); err != nil {
 				return err
 			}
 		}
@@ -150,7 +151,19 @@ func (l *Local) RestoreRegion(ctx context.Context, target Target, mode Mode) (re
 	return result, fmt.Errorf("%w; nothing was changed", err)
 }
 
-// markInDoubt changes the private copy of the snapshot. Its undecided transactions may have been decided after it was taken.
+// AcceptOlder prepares an outdated etcd for serving when no newer data exists, and counts its undecided transactions.
+// Those are put in doubt, and unknown gids are refused until an operator accepts the loss. No coordinator may be serving on it.
+func AcceptOlder(ctx context.Context, etcd clientv3.KV) (inDoubt int, err error) {
+	if inDoubt, err = markInDoubt(ctx, etcd); err != nil {
+		return 0, err
+	}
+	if err := journalguard.RecordLoss(ctx, etcd); err != nil {
+		return 0, err
+	}
+	return inDoubt, witness.NoteRestored(ctx, etcd)
+}
+
+// markInDoubt changes the undecided transactions, which may have been decided after the snapshot was taken.
 func markInDoubt(ctx context.Context, snapshot clientv3.KV) (count int, err error) {
 	out := &keyWriter{kv: snapshot}
 	err = eachKey(ctx, snapshot, etcdstore.Prefix+"tx/", func(pair *mvccpb.KeyValue) error {
@@ -182,11 +195,6 @@ func restoreKeys(ctx context.Context, snapshot clientv3.KV, target Target, mode 
 		}
 		defer func() { err = errors.Join(err, member.Close()) }()
 		out.kv = member.Client()
-	}
-	if mode == Standalone {
-		if err := journalguard.RecordLoss(ctx, out.kv); err != nil {
-			return err
-		}
 	}
 	err = eachKey(ctx, snapshot, etcdstore.Prefix, func(pair *mvccpb.KeyValue) error {
 		name := pair.Key[len(etcdstore.Prefix):]

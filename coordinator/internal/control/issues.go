@@ -62,11 +62,13 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 	var list issueList
 	lost := failedOverRegions(regions)
 	for i := range regions {
+		list.addRefused(&regions[i])
 		switch r := &regions[i]; {
 		case r.Status != nil:
 			list.addRegion(r, lost)
 			list.addAccounts(r)
 			list.addLinks(r, regions, lost)
+		case len(r.Refused) > 0:
 		case !r.failedOver(): // Otherwise the next steps are in the region that took its slots.
 			list.addUnreachable(r, regions)
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -170,7 +171,7 @@ func (r *RecoveryRun) runSteps(ctx context.Context) error {
 func (r *RecoveryRun) retry(ctx context.Context, limit time.Duration, check func() error) error {
 	for deadline, last := time.Now().Add(limit), ""; ; {
 		err := check()
-		if err == nil || CodeOf(err) == Invalid || CodeOf(err) == Forbidden || time.Now().After(deadline) {
+		if err == nil || needsOperator(err) || time.Now().After(deadline) {
 			return err
 		}
 		if err.Error() != last {
@@ -181,4 +182,9 @@ func (r *RecoveryRun) retry(ctx context.Context, limit time.Duration, check func
 			return errors.Join(err, stopped)
 		}
 	}
+}
+
+// needsOperator reports whether waiting cannot end an error.
+func needsOperator(err error) bool {
+	return slices.Contains([]Code{Invalid, Forbidden, ConsentRequired, ApprovalRequired, MFARequired}, CodeOf(err))
 }

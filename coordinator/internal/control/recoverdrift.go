@@ -19,7 +19,7 @@ const compareRounds = 4
 // replayLost completes the lost transactions that a participant has logged, and stops for the others.
 // It runs before any repair, which could otherwise copy half of a payment to the replicas.
 func (r *RecoveryRun) replayLost(ctx context.Context) error {
-	if r.report.Loss == "" {
+	if r.report.Loss == "" && !r.req.DisksLost { // Forked stores are not empty, so no loss was declared for them.
 		return nil
 	}
 	lost, complete, err := r.s.Membership().lostPostings(ctx, r.actor, r.req.Region, r.progress)

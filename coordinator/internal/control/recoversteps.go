@@ -26,7 +26,13 @@ func (r *RecoveryRun) awaitRegion(ctx context.Context) error {
 	if err := r.resumeOperation(ctx); err != nil {
 		return err
 	}
+	if err := r.replaceStores(ctx); err != nil {
+		return err
+	}
 	return r.retry(ctx, r.wait(), func() error {
+		if err := r.replaceStores(ctx); err != nil { // A coordinator may only now have been refused.
+			return err
+		}
 		status, err := r.s.Monitor().Status(ctx)
 		if err != nil {
 			return err
@@ -146,6 +152,9 @@ func (r *RecoveryRun) catchUp(ctx context.Context) error {
 		return err
 	}
 	r.showLoss(loss)
+	if err := r.unstopSealed(ctx); err != nil {
+		return err
+	}
 	if err := r.s.Membership().refill(ctx, r.actor, r.req.Region, r.wait(), r.progress); err != nil {
 		return err
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -60,6 +61,8 @@ type Region struct {
 	AtRisk []AtRisk `json:"at_risk,omitempty"`
 	// Away counts the slots that a failover took from it and that have not moved back.
 	Away int `json:"away,omitempty"`
+	// Refused lists its coordinators that run but serve nothing, because their stores are not the region's current ones.
+	Refused []witness.Refused `json:"refused,omitempty"`
 	// Rejects means that a coordinator runs but refuses the caller's credentials.
 	Rejects bool `json:"rejects,omitempty"`
 }
@@ -96,6 +99,9 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	regions, owners, err := s.regions(ctx)
 	if err != nil {
 		return s.StatusWithoutArbiter(ctx, err)
+	}
+	if err := s.addRefused(ctx, regions); err != nil {
+		return nil, err
 	}
 	out := &Status{Regions: regions}
 	var probes sync.WaitGroup

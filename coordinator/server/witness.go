@@ -1,0 +1,157 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
+	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/replica"
+)
+
+// ErrStoresRefused is wrapped by the error of Run when the region's witnesses no longer accept the coordinator's stores.
+// Call New again: it reports the cause to callers and operators, and returns when the region has been recovered.
+var ErrStoresRefused = errors.New("the stores are refused")
+
+// errStoresChanged makes New start again.
+var errStoresChanged = errors.New("the stores have changed")
+
+// witnessedStore returns the engine's store. With several regions it also prepares the guard of the stores.
+func (s *Server) witnessedStore() engine.Store {
+	r := s.regions
+	if r == nil {
+		return s.regionStore()
+	}
+	r.witness = &witness.Guard{Region: s.cfg.Region, Index: r.place.Index(), Clusters: 1, Etcd: s.etcd, Journal: s.journal, Arbiter: r.arbiter, Log: s.log}
+	if s.shards != nil {
+		r.witness.Cluster, r.witness.Clusters = s.shards.Own(), s.shards.Count()
+	}
+	return r.witness.Watch(s.regionStore())
+}
+
+// admitStores returns nil once the witnesses have accepted the stores.
+func (s *Server) admitStores(ctx context.Context) error {
+	if s.regions == nil {
+		return nil
+	}
+	s.front.say("checking the stores with the arbiter and the other regions")
+	guard := s.regions.witness
+	guard.Others = otherWitnesses{s.regions.replica, s}
+	for {
+		err := guard.Admit(ctx)
+		if refusal, ok := errors.AsType[*witness.Refusal](err); ok {
+			return s.handleRefusal(ctx, refusal)
+		}
+		if err == nil || format.MustKeep(err) || errors.Is(err, format.ErrMarker) {
+			return err
+		}
+		s.log.Warn("the stores could not be checked; this coordinator is not ready", "err", err)
+		select {
+		case <-time.After(time.Second):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// handleRefusal returns errStoresChanged when an operator has accepted or reset the stores.
+func (s *Server) handleRefusal(ctx context.Context, refusal *witness.Refusal) error {
+	code, err := s.regions.witness.Code(ctx)
+	if err != nil {
+		return errors.Join(refusal, err)
+	}
+	if s.cfg.RebindStores == code {
+		inDoubt, err := backup.AcceptOlder(ctx, s.etcd)
+		if err != nil {
+			return fmt.Errorf("rebind-stores: %w", err)
+		}
+		s.log.Warn("accepting outdated stores; unknown gids are refused until lockstep journal accept-loss", "cause", refusal.Cause, "in_doubt", inDoubt)
+		return errStoresChanged
+	}
+	s.log.Error(refusal.Error(), "next", "start it on the region's own stores, or run lockstep region recover "+s.cfg.Region, "only_if_no_region_survives", "--rebind-stores="+code)
+	if err := s.refuseWhile(refusal.Error(), func() error { return s.regions.witness.Await(ctx, s.member.ID, s.hostAndAdminPort(), refusal) }); err != nil {
+		return err
+	}
+	return errStoresChanged
+}
+
+// keepStores stops the engine at once, without waiting for requests to drain, if the stores are refused.
+func (s *Server) keepStores(ctx context.Context, stopEngine func()) error {
+	refusal := s.regions.witness.Keep(ctx)
+	if refusal == nil {
+		return nil
+	}
+	stopEngine()
+	s.log.Error(refusal.Error())
+	return fmt.Errorf("%w: %w", ErrStoresRefused, refusal)
+}
+
+// takeLastTurn outdates the copies that were made before the engine's last writes.
+func (s *Server) takeLastTurn(ctx context.Context) {
+	if s.regions == nil || ctx.Err() != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if err := s.regions.witness.Renew(ctx); err != nil {
+		s.log.Warn("the arbiter lacks the stores' last turn", "err", err)
+	}
+}
+
+func (s *Server) serveStores(w http.ResponseWriter, r *http.Request) {
+	guard := s.regions.witness
+	found, err := guard.HasProbe(r.Context(), r.URL.Query().Get("probe"))
+	respondJSON(w, r, witness.Serving{Deployment: s.regions.identity.ID, Region: s.cfg.Region, Cluster: guard.Cluster, HasProbe: found}, err)
+}
+
+// otherWitnesses implements witness.Others.
+type otherWitnesses struct {
+	*replica.Service
+	server *Server
+}
+
+// Coordinators leaves out those that are down, starting, of an older release or of another region.
+func (o otherWitnesses) Coordinators(ctx context.Context, probe string) map[string]witness.Serving {
+	s := o.server
+	found := map[string]witness.Serving{}
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for _, base := range s.regions.addresses()[s.cfg.Region].Admin {
+		all.Go(func() {
+			serving, err := s.askServing(ctx, base+witness.Path+"?probe="+url.QueryEscape(probe))
+			if err != nil {
+				s.log.Debug("no coordinator serves at an address of this region", "address", base, "err", err)
+			} else if serving.Deployment == s.regions.identity.ID && serving.Region == s.cfg.Region {
+				mu.Lock()
+				defer mu.Unlock()
+				found[bare(base)] = serving
+			}
+		})
+	}
+	all.Wait()
+	return found
+}
+
+func (s *Server) askServing(ctx context.Context, address string) (serving witness.Serving, err error) {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return serving, err
+	}
+	response, err := s.regions.admin.Do(request)
+	if err != nil {
+		return serving, err
+	}
+	defer func() { err = errors.Join(err, response.Body.Close()) }()
+	if response.StatusCode != http.StatusOK {
+		return serving, errors.New(response.Status)
+	}
+	return serving, json.NewDecoder(response.Body).Decode(&serving)
+}

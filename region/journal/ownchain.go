@@ -1,0 +1,106 @@
+package journal
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// OwnChain is what the journal has of its region's chain of a slot, before it gets the rest from the other regions.
+type OwnChain struct {
+	// End is the last event before the first gap. Published events count even if they were trimmed.
+	End uint64
+
+	journal      *Journal
+	origin, slot int
+	published    record.Head
+}
+
+// OwnChain reads the chain of slot n in the seal's region.
+func (j *Journal) OwnChain(ctx context.Context, n int, seal *slot.Seal) (OwnChain, error) {
+	c := OwnChain{journal: j, origin: seal.Epoch.Region(), slot: n}
+	marks, err := j.marks(ctx, j.read, "SELECT origin, slot, 0, seq, chain, '', 0, 0, 0, 0 FROM lockstep_published WHERE origin = ? AND slot = ?", c.origin, n)
+	if len(marks) > 0 {
+		c.published = marks[0].Head
+	}
+	c.End = c.published.Seq
+	var events []record.Event
+	if err == nil {
+		events, _, err = j.chain(ctx, c.origin, n, c.End, seal.Seq)
+	}
+	if err != nil {
+		return c, fmt.Errorf("read the own chain of slot %d in the journal at %s: %w", n, j.where, err)
+	}
+	for _, e := range events {
+		if e.Head.Seq == c.End+1 {
+			c.End++
+		}
+	}
+	return c, nil
+}
+
+// At returns the head after event seq. known is false if the event was deleted.
+func (c OwnChain) At(ctx context.Context, seq uint64) (head record.Head, known bool, err error) {
+	events, _, err := c.journal.chain(ctx, c.origin, c.slot, seq-1, seq)
+	switch {
+	case err != nil:
+		return head, false, fmt.Errorf("read event %d of slot %d in the journal at %s: %w", seq, c.slot, c.journal.where, err)
+	case len(events) > 0:
+		return events[0].Head, true, nil
+	}
+	return c.published, seq == c.published.Seq, nil
+}
+
+// ResumeOwnChain lets an Applier continue the own chain of slot n after the event shared.
+//
+// forked means that the journal's later events are not those that the seal ends. They move to the divergence record as
+// events past the seal, so Cut returns them and their commits are settled. That requires a forced seal.
+func (j *Journal) ResumeOwnChain(ctx context.Context, n int, seal *slot.Seal, shared record.Head, forked bool) error {
+	if forked && !seal.Forced {
+		return fmt.Errorf("slot %d after event %d: %w", n, shared.Seq, ErrContradicts)
+	}
+	origin := seal.Epoch.Region()
+	err := j.retry(ctx, func(int) error {
+		return j.inTx(ctx, func(tx *sql.Tx) error {
+			marks, err := j.lockMarks(ctx, tx, origin, []int{n})
+			if err != nil {
+				return err
+			}
+			if forked {
+				if err := j.removeFork(ctx, tx, n, seal, shared); err != nil {
+					return err
+				}
+			}
+			m := marks[n]
+			m.Head, m.Epoch, m.Stopped = shared, 0, ""
+			return j.put(ctx, tx, markTable, "origin, slot", "epoch = new(epoch), seq = new(seq), chain = new(chain), stopped = new(stopped), updated_at = new(updated_at)",
+				[][]any{m.values(time.Now().UnixMilli())})
+		})
+	})
+	if err != nil {
+		return fmt.Errorf("resume the own chain of slot %d after event %d in the journal at %s: %w", n, shared.Seq, j.where, err)
+	}
+	return nil
+}
+
+func (j *Journal) removeFork(ctx context.Context, tx *sql.Tx, n int, seal *slot.Seal, shared record.Head) error {
+	origin := seal.Epoch.Region()
+	events, _, err := j.chainIn(ctx, tx, origin, n, shared.Seq, math.MaxInt64)
+	if err != nil {
+		return err
+	}
+	events = slices.DeleteFunc(events, func(e record.Event) bool { return slot.Epoch(e.Epoch) > seal.Epoch })
+	if err := j.parkPast(ctx, tx, origin, n, fmt.Sprintf("it is on a fork from event %d, and counts as", shared.Seq+1), seal, events); err != nil {
+		return err
+	}
+	if err := j.takeOut(ctx, tx, origin, n, &slot.Seal{Epoch: seal.Epoch, Seq: shared.Seq}); err != nil {
+		return err
+	}
+	return j.positionsBack(ctx, tx, origin, n, shared)
+}

@@ -1,0 +1,129 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file gives a journal its own region's events again, after its disks were lost, restored or forked.
+// The other regions have everything up to a seal.
+
+// regainHandedOver regains the chains that this region ended by a handover. Until then, the next owner's events wait for the seal.
+func (s *Service) regainHandedOver(ctx context.Context) error {
+	all, err := s.cfg.AllSeals(ctx)
+	if err != nil {
+		return err
+	}
+	last := map[int]*slot.Seal{}
+	for n, seals := range all {
+		for _, seal := range seals {
+			if seal.Epoch.Region() == s.cfg.Index {
+				last[n] = &seal
+			}
+		}
+	}
+	published, err := s.cfg.Journal.Published(ctx, s.cfg.Index)
+	if err != nil {
+		return err
+	}
+	for _, mark := range published {
+		if seal := last[mark.Slot]; seal != nil && (seal.Forced || mark.Head.Seq >= seal.Seq) { // Returned regains up to a forced seal.
+			delete(last, mark.Slot)
+		}
+	}
+	var failure error
+	for _, n := range slices.Sorted(maps.Keys(last)) { // A slot may wait for another region's events, so the others continue.
+		if err := s.regain(ctx, n, last[n]); err != nil {
+			failure = fmt.Errorf("slot %d: %w", n, err)
+		}
+	}
+	return failure
+}
+
+// regain makes the own chain of a slot the one that a seal ends. Under a forced seal, events of another branch move to the divergence record.
+func (s *Service) regain(ctx context.Context, n int, seal *slot.Seal) error {
+	reached, err := s.cfg.Journal.Reached(ctx, n, seal)
+	if reached || err != nil && !errors.Is(err, journal.ErrContradicts) {
+		return err
+	}
+	own, err := s.cfg.Journal.OwnChain(ctx, n, seal)
+	if err != nil {
+		return err
+	}
+	shared, err := s.lastShared(ctx, n, seal, own)
+	if err != nil {
+		return err
+	}
+	forked := shared.Seq < own.End
+	if err := s.cfg.Journal.ResumeOwnChain(ctx, n, seal, shared, forked); err != nil {
+		return err
+	}
+	if forked && s.cfg.Cut != nil {
+		s.log.Warn("this region's history of a slot had forked; its events were moved to the divergence record", "slot", n, "after", shared.Seq)
+		s.cfg.Cut(s.cfg.Index, n, shared.Seq)
+	}
+	for after := shared.Seq; after < seal.Seq; {
+		if after, err = s.regainPage(ctx, n, seal, after); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lastShared returns the last own event that the other regions' chain continues. Each hash covers all earlier events,
+// so a binary search finds it. An event that either side has trimmed is older than any fork that can be repaired.
+func (s *Service) lastShared(ctx context.Context, n int, seal *slot.Seal, own journal.OwnChain) (record.Head, error) {
+	var shared record.Head
+	low, high := uint64(1), min(own.End, seal.Seq-1)
+	for seq := high; low <= high; seq = low + (high-low)/2 { // The first probe is the last event, because forks are rare.
+		head, known, err := own.At(ctx, seq)
+		if err != nil {
+			return shared, err
+		}
+		if known {
+			next, err := s.fillFrom(ctx, s.cfg.Index, nil, n, seq)
+			switch {
+			case err == nil && !next[0].Follows(head):
+				high = seq - 1
+				continue
+			case err == nil:
+				shared = head
+			case !errors.Is(err, errGone):
+				return shared, err
+			}
+		}
+		low = seq + 1
+	}
+	if shared.Seq != high {
+		return shared, fmt.Errorf("event %d is no longer in the journals; restore a backup of another region with --seed (docs/backup.md)", high+1)
+	}
+	return shared, nil
+}
+
+// regainPage applies the next events of an own chain, and returns the number of the last.
+func (s *Service) regainPage(ctx context.Context, n int, seal *slot.Seal, after uint64) (uint64, error) {
+	events, err := s.fillFrom(ctx, s.cfg.Index, nil, n, after)
+	if err != nil {
+		return 0, err
+	}
+	events = slices.DeleteFunc(events, func(e record.Event) bool { return e.Head.Seq > seal.Seq })
+	res, err := s.apply.Apply(ctx, journal.Batch{Origin: s.cfg.Index, Part: n % s.cfg.Partitions, Offset: -1, Events: events})
+	switch {
+	case err != nil:
+		return 0, err
+	case len(res.Stopped) > 0:
+		return 0, errors.New(res.Stopped[0].Reason)
+	case len(res.Marks) > 0 && res.Marks[0].Head.Seq > after:
+		return res.Marks[0].Head.Seq, nil
+	case res.Unsure != nil:
+		return 0, res.Unsure
+	}
+	return 0, fmt.Errorf("event %d waits for the other regions' events before it", after+1)
+}
