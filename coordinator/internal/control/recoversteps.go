@@ -89,9 +89,29 @@ func (r *RecoveryRun) drive(ctx context.Context, op *Operation) error {
 }
 
 // settle gives transactions up only if the operator has consented and the region itself reports an empty store.
+// A journal that was restored or has forked may still hand commits back after that.
 func (r *RecoveryRun) settle(ctx context.Context) error {
-	var empty, diverged bool
-	if err := r.s.Membership().await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
+	for {
+		empty, diverged, err := r.awaitHandBack(ctx)
+		switch {
+		case err != nil:
+			return err
+		case diverged:
+			err = r.settleDivergences(ctx)
+		case empty:
+			err = r.abandon(ctx)
+		default:
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// awaitHandBack waits until the region has handed back all failed-over slots, or reports why it cannot.
+func (r *RecoveryRun) awaitHandBack(ctx context.Context) (empty, diverged bool, err error) {
+	err = r.s.Membership().await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
 		dep, owners, err := r.s.Membership().membership(ctx)
 		if err != nil {
 			return "", err
@@ -100,20 +120,17 @@ func (r *RecoveryRun) settle(ctx context.Context) error {
 		if status := r.s.region(ctx, r.req.Region).Status; status != nil {
 			empty = status.StoreEmpty && left > 0
 			diverged = len(status.Diverged) > 0
+			left = max(left, status.Returning)
 		}
 		if left == 0 || empty || diverged {
 			return "", nil
 		}
 		return fmt.Sprintf("%s has %d slots left to hand back", r.req.Region, left), nil
-	}); err != nil {
-		return err
-	}
-	switch {
-	case diverged:
-		return r.settleDivergences(ctx)
-	case !empty:
-		return nil
-	}
+	})
+	return empty, diverged, err
+}
+
+func (r *RecoveryRun) abandon(ctx context.Context) error {
 	result, err := r.s.Recovery().Abandon(ctx, r.actor, AbandonRequest{From: r.req.Region, ConfirmRegion: r.req.ConfirmRegion, Why: r.req.Reason, DryRun: !r.req.DisksLost})
 	if err != nil || r.req.DisksLost {
 		return err

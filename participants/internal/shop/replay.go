@@ -29,19 +29,13 @@ func (s *Service) replay(ctx context.Context, in replayRequest) (any, error) {
 		return nil, invalid("account", "it must be an order's account as the drift finding shows it, such as order/1f6f:{shop}")
 	}
 	return handle(ctx, s, in.Account, func(ctx context.Context, r *request) (any, error) {
-		order, err := r.read(ctx, in.Account)
-		if err = errors.Join(err, order.stale); err != nil {
+		o, atHome, err := r.loggedCommit(ctx, in)
+		if err != nil {
 			return nil, err
 		}
-		all := order.outcomes()
-		i := slices.IndexFunc(all, func(o *outcome) bool { return o.Gid == in.Gid && o.state == payment.Paid && !o.Imported })
-		if i < 0 {
-			return nil, payment.NewProblem("not_found", "gid", "the order has not logged a commit of this transaction; repeat the original request instead")
-		}
-		o := all[i]
 		state, err := r.coordinator.Get(ctx, o.Gid)
 		if status.Code(err) == codes.NotFound {
-			if err := r.canReplay(ctx, o); err != nil {
+			if err := r.canReplay(ctx, o, atHome); err != nil {
 				return nil, err
 			}
 			if state, _, err = r.execute(ctx, o.event); err != nil {
@@ -60,8 +54,30 @@ func (s *Service) replay(ctx context.Context, in replayRequest) (any, error) {
 	})
 }
 
+// loggedCommit finds the commit in the order's home, or else in this region's replica. Only that replica has it if the region
+// was the order's home, and lost its coordinators' stores but not this database.
+func (r *request) loggedCommit(ctx context.Context, in replayRequest) (_ *outcome, atHome bool, _ error) {
+	isCommit := func(o *outcome) bool { return o.Gid == in.Gid && o.state == payment.Paid && !o.Imported }
+	order, err := r.read(ctx, in.Account)
+	if err = errors.Join(err, order.stale); err != nil {
+		return nil, false, err
+	}
+	if all := order.outcomes(); slices.ContainsFunc(all, isCommit) {
+		return all[slices.IndexFunc(all, isCommit)], true, nil
+	}
+	local, err := r.readLocally(ctx, []string{in.Account})
+	if err != nil {
+		return nil, false, err
+	}
+	replica := local[in.Account].State
+	if all := replica.outcomes(); slices.ContainsFunc(all, isCommit) {
+		return all[slices.IndexFunc(all, isCommit)], false, nil
+	}
+	return nil, false, payment.NewProblem("not_found", "gid", "the order has not logged a commit of this transaction; repeat the original request instead")
+}
+
 // canReplay checks the tries in advance, because a refused one would abort a transaction that is partly posted.
-func (r *request) canReplay(ctx context.Context, o *outcome) error {
+func (r *request) canReplay(ctx context.Context, o *outcome, loggedAtHome bool) error {
 	if time.Since(time.UnixMilli(o.decidedMS)) > replayAgeMax {
 		return payment.NewProblem("refused", "", "only a transaction that was acknowledged in the last 7 days can be replayed; nothing was changed")
 	}
@@ -71,7 +87,11 @@ func (r *request) canReplay(ctx context.Context, o *outcome) error {
 	if err := r.stale(o.operation); err != nil {
 		return err
 	}
-	for _, step := range o.steps()[1:] {
+	steps := o.steps()
+	if loggedAtHome {
+		steps = steps[1:]
+	}
+	for _, step := range steps {
 		snap := r.view[step.Account]
 		if snap.failedRegion != "" {
 			return inDoubt("region %s has not recovered; bring it back, or run lockstep region settle", snap.failedRegion)
