@@ -100,5 +100,5 @@ func (p *paymentRegions) bringBack(region string) {
 // recoverRegion runs the recovery in few batches, and returns its output.
 func (d *deployment) recoverRegion(code int, want, region string, flags ...string) string {
 	d.t.Helper()
-	return runCLI(d.t, code, want, append([]string{"region", "recover", region, "--reason", "INC-1", "--batch", "512", "--deadline", "1m", "--max-lag", "1m", "--wait", "25s", "--context", d.file}, flags...)...)
+	return runCLI(d.t, code, want, append([]string{"region", "recover", region, "--reason", "INC-1", "--batch", "512", "--deadline", "1m", "--max-lag", "1m", "--context", d.file}, flags...)...)
 }

@@ -7,10 +7,13 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 func (c *coordinator) dataDir() string { return c.args[slices.Index(c.args, "--data-dir")+1] }
@@ -80,6 +83,9 @@ func TestOutdatedStoresServeNothingUntilTheRegionIsRecovered(t *testing.T) {
 		second.kill()
 	}
 	p.payIn("east", "beside the duplicates", 200)
+	// The snapshot lacks this slot's seal, and no failover will supply another.
+	p.succeed("region", "handover", "--from", "east", "--to", "west", "--slots", strconv.Itoa(slot.Of(p.accounts.staying[0])), "--max-lag", "1m")
+	p.wantOutcome("west", p.payment("after the handover", p.accounts.staying[0], p.accounts.west[0], p.accounts.west[1], 1), true)
 	p.awaitSpent(300)
 	p.awaitReplicated("east")
 
