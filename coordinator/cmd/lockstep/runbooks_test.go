@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
@@ -46,6 +47,17 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 		r.expect("region recover", exitFailure, "Slots: 0,2,4,6,8", "no progress")
 		w.expect("region history", exitOK, "east: LOST WINDOW")
 		w.expect("region failback --from west --to east", exitFailure, "ok   loss", "FAIL catch-up")
+	},
+	// e2e's TestOutdatedStoresServeNothingUntilTheRegionIsRecovered runs the command to its end.
+	"stores-refused": func(w *world, r *runbook) {
+		refused := arbiter.Row{Key: "east-1", Value: []byte(`{"region":"east","member":"east-1","address":"host:1","cause":"its etcd is empty","clusters":1}`)}
+		if _, err := w.arbiter.Put(w.t.Context(), "stores-refused", refused); err != nil {
+			w.t.Fatal(err)
+		}
+		w.expect("region status", exitOK, "east at host:1 serves nothing, because its etcd is empty", "stores-refused.md")
+		w.expect("region recover east --reason TICKET", exitFailure, "nothing was given up", "--disks-lost --confirm-region east")
+		w.expect("region policy --require-approval", exitOK)
+		r.expect("region recover", exitFailure, "failing 512 slots over to west", "two authenticated admins")
 	},
 	"arbiter-lost": func(w *world, r *runbook) {
 		w.healthy()
