@@ -57,6 +57,8 @@ type Config struct {
 	Recovering func(gid string) bool
 	// NeedsTry reports whether the participant at a confirm URL must be tried first. It may be nil.
 	NeedsTry func(confirmURL string) bool
+	// Complete posts the branches that a failover has left missing in the commit that an Execute found. It may be nil.
+	Complete func(ctx context.Context, stored *txn.State, repeat *txn.Spec) error
 	// Global: there is an arbiter, so that a decision can be durable there. GlobalDefault: it is where the client does not
 	// say.
 	Global, GlobalDefault bool
@@ -343,7 +345,20 @@ func (s *Server) Execute(ctx context.Context, in *apipb.ExecuteRequest) (*apipb.
 		return nil, err
 	}
 	sp.Digest, sp.Tenant = digest, tenant
-	return s.do(ctx, engine.Request{Gid: gid, Event: txn.Execute{Spec: sp}, Want: want})
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.WaitMax)
+	defer cancel()
+	rep, err := s.cfg.Engine.Do(ctx, engine.Request{Gid: gid, Event: txn.Execute{Spec: sp}, Want: want})
+	if err != nil {
+		return nil, Status(ctx, err)
+	}
+	if s.cfg.Complete != nil {
+		if err := s.cfg.Complete(ctx, &rep.State, &sp); errors.As(err, new(*txn.Error)) {
+			return nil, Status(ctx, err)
+		} else if err != nil {
+			return nil, status.Errorf(codes.Unavailable, "it is committed, but not fully posted since a failover; fix the cause and repeat the same request: %v", err)
+		}
+	}
+	return transactionOf(&rep.State), nil
 }
 
 // Register is apipb.CoordinatorServer's.

@@ -80,7 +80,7 @@ func (s *Server) strictRole(r *http.Request, role auth.Role) auth.Role {
 var unauditedPosts = []string{
 	"/v1/authorize", "/v1/region/reached", "/v1/drift/known", "/v1/drift/branches", "/v1/drift/forgotten", "/v1/drift/lost", "/v1/drift/since",
 	"/v1/transaction/retry", "/v1/transaction/stop", "/v1/transaction/resolve", "/v1/adopt", "/v1/region/canary", "/v1/region/unstop",
-	journalguard.Path, settlement.PostingsPath, settlement.OverrulePath, settlement.WaivePath,
+	journalguard.Path, settlement.PostingsPath, settlement.ReplicatedPath, settlement.OverrulePath, settlement.WaivePath,
 }
 
 // auditChanges logs every other POST with its caller, so that a new route is audited by default.

@@ -289,6 +289,7 @@ func (s *Server) build(ctx context.Context) error {
 	s.native = api.New(api.Config{
 		Engine: guarded, Rules: s.wire, CheckGid: dtmwire.CheckGid, NewGid: s.wire.NewGid, WaitMax: c.WaitMax,
 		Global: s.regions != nil, GlobalDefault: c.Durability == "global", UnquoteKeys: s.unquoteKeys, Recovering: s.recovering, NeedsTry: s.tryRule(),
+		Complete:   s.completeCommit,
 		Tenant:     func(ctx context.Context) string { return tenants.KeyScope(auth.From(ctx)) },
 		UsedScopes: func(ctx context.Context) []string { return tenants.UsedScopes(auth.From(ctx)) },
 	})

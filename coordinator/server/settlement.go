@@ -45,6 +45,13 @@ func (s *Server) mountSettlement(mux *http.ServeMux) {
 	}
 	handle("GET "+settlement.PostingsPath, "", s.settlePostings)
 	handle("POST "+settlement.PostingsPath, "post settlement", s.settlePostings)
+	handle("POST "+settlement.ReplicatedPath, "post replicated branches", func(r *http.Request, settler *settlement.Settler, gid txn.Gid) (settlement.Result, error) {
+		lost, err := s.lostDecision(r.Context(), settler, gid)
+		if err != nil {
+			return settlement.Result{}, err
+		}
+		return settler.PostReplicated(r.Context(), gid, lost)
+	})
 	handle("POST "+settlement.OverrulePath, "overrule abort", func(r *http.Request, settler *settlement.Settler, gid txn.Gid) (settlement.Result, error) {
 		return settlement.Result{}, s.overrule(r.Context(), settler, gid, r.Body)
 	})
@@ -54,17 +61,33 @@ func (s *Server) mountSettlement(mux *http.ServeMux) {
 }
 
 func (s *Server) settlePostings(r *http.Request, settler *settlement.Settler, gid txn.Gid) (settlement.Result, error) {
-	var lost *record.Tx
+	lost, err := s.lostDecision(r.Context(), settler, gid)
+	if err != nil {
+		return settlement.Result{}, err
+	}
+	return settler.Settle(r.Context(), gid, lost, r.Method != http.MethodPost)
+}
+
+// lostDecision returns a failed region's decision past its seal, or nil. It prefers a commit.
+func (s *Server) lostDecision(ctx context.Context, settler *settlement.Settler, gid txn.Gid) (lost *record.Tx, _ error) {
 	for i := range settler.Regions {
-		tx, err := s.regions.takeover.DivergedDecision(r.Context(), i+1, slot.Of(string(gid)), gid)
+		tx, err := s.regions.takeover.DivergedDecision(ctx, i+1, slot.Of(string(gid)), gid)
 		if err != nil {
-			return settlement.Result{}, err
+			return nil, err
 		}
 		if tx != nil && (lost == nil || tx.State.Phase.Commit()) {
 			lost = tx
 		}
 	}
-	return settler.Settle(r.Context(), gid, lost, r.Method != http.MethodPost)
+	return lost, nil
+}
+
+// completeCommit is api.Config.Complete.
+func (s *Server) completeCommit(ctx context.Context, stored *txn.State, repeat *txn.Spec) error {
+	if s.regions == nil || !settlement.MayBeIncomplete(stored, repeat) {
+		return nil
+	}
+	return s.regions.takeover.Settler().Complete(ctx, stored, repeat)
 }
 
 // overrule stores a committed record in place of an abort, but only if all of its branches are posted.

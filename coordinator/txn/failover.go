@@ -11,6 +11,12 @@ import (
 // SettlePath ends the address of a branch that is known only from a participant's barrier.
 const SettlePath = "/lockstep/settle"
 
+// RebuiltLabel marks a transaction that was rebuilt from its participants. Its value is "true".
+const RebuiltLabel = "lockstep.rebuilt"
+
+// ReplayLabel, with any value, makes an Execute answer "committed" only when every region has posted every replicated branch.
+const ReplayLabel = "lockstep.replay"
+
 // reconstructed reports whether the transaction was rebuilt from its participants. There is no request to compare a repeat with.
 func (s *State) reconstructed() bool {
 	return s.Digest == "" && slices.ContainsFunc(s.Branches, func(b Branch) bool { return strings.HasSuffix(b.Confirm, SettlePath) })

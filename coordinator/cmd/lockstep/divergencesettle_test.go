@@ -33,3 +33,17 @@ func TestSettleClosesARecordThatAppearsLater(t *testing.T) {
 		t.Errorf("%d records were closed, want those of both regions", closed.Load())
 	}
 }
+
+func TestASettlementByHandIsNotedOnlyAfterItsReplicatedBranches(t *testing.T) {
+	t.Parallel()
+	w := left(t)
+	w.must(taking()...)
+	w.status("east", calm)
+	w.answer("GET /v1/region/divergence", `[{"id":1,"origin":"east","gid":"g","kind":"decision","decided":"abort"}]`)
+	w.answer("GET /v1/transaction", `{"status":"committed","phase":"committed"}`)
+	w.answer("POST /v1/region/divergence/replicated", `{"error":"branch 1 at wallet in east is still missing"}`)
+	for _, region := range []string{"west", "east"} {
+		w.admin[region].HandleFunc("POST /v1/region/divergence/settle", func(http.ResponseWriter, *http.Request) { t.Error("it was noted in", region) })
+	}
+	w.expect("region divergence settle g --text T-1", exitFailure, "is still missing")
+}

@@ -23,6 +23,9 @@ func (r *RecoveryRun) replayLost(ctx context.Context) error {
 		return nil
 	}
 	lost, complete, err := r.s.Membership().lostPostings(ctx, r.actor, r.req.Region, r.progress)
+	if err == nil {
+		err = r.replayRebuilt(ctx)
+	}
 	if err == nil && !complete {
 		return fail(Incomplete, Action{Kind: ShowStatus}, "the search for lost transactions is incomplete; fix the listed cause and repeat the recovery, or accept the gap with lockstep region catch-up")
 	}

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -254,7 +255,8 @@ func (s Recovery) recovered(ctx context.Context) (recovering int, err error) {
 	return recovering, err
 }
 
-// MarkSettled records that an operator settled a transaction by hand. It posts nothing, and returns the regions that have its records.
+// MarkSettled records that an operator settled a transaction by hand, and returns the regions that have its records.
+// It first posts the replicated branches, which no operator can.
 func (s Recovery) MarkSettled(ctx context.Context, a Actor, gid, note string, dryRun bool) ([]string, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
@@ -273,6 +275,10 @@ func (s Recovery) MarkSettled(ctx context.Context, a Actor, gid, note string, dr
 	}
 	if !dryRun {
 		if err := s.audited(ctx, a, "divergence settled", gid+": "+note, func() error {
+			_, err := s.settlementStep(ctx, cmp.Or(d.recordIn, d.Owner), http.MethodPost, settlement.ReplicatedPath, gid, nil)
+			if err != nil && !hasStatus(err, http.StatusNotFound) { // An older coordinator lacks the route.
+				return fmt.Errorf("nothing was noted, because its replicated branches are not posted in every region: %w", err)
+			}
 			if err := s.closeRecords(ctx, d, note); err != nil {
 				return err
 			}

@@ -8,6 +8,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/place"
 )
 
 const (
@@ -48,7 +49,10 @@ func (s *Settler) inspectDatabase(ctx context.Context, gid txn.Gid, postings []*
 	var answers []struct {
 		Ops       map[string]string
 		Forgotten bool
-		Books     *struct{ State string }
+		Books     *struct {
+			State   string
+			Entries []place.Effect
+		}
 	}
 	if err := s.request(ctx, postings[0].endpoint+"/lockstep/inspect", keys, &answers); err != nil {
 		return fmt.Errorf("%s: %w", postings[0], err)
@@ -57,6 +61,9 @@ func (s *Settler) inspectDatabase(ctx context.Context, gid txn.Gid, postings []*
 		return fmt.Errorf("%s: /lockstep/inspect returned %d results for %d branches", postings[0], len(answers), len(keys))
 	}
 	for i, p := range postings {
+		if books := answers[i].Books; books != nil {
+			p.booked = books.Entries
+		}
 		switch a := answers[i]; {
 		case a.Forgotten && a.Books != nil && a.Books.State == Posted:
 			p.Found = Posted

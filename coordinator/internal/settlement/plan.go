@@ -35,6 +35,7 @@ type Posting struct {
 	applyURL    string // empty without replicas
 	accountSlot int
 	home        bool
+	booked      []place.Effect // the entries of a posted branch, if the participant reports them
 }
 
 func (p *Posting) String() string {
@@ -65,6 +66,14 @@ func (s *Settler) plan(ctx context.Context, state *txn.State, conflict bool) ([]
 	if conflict && (state.Mode == txn.ModeXA || state.Mode == txn.ModeWorkflow) {
 		return nil, fmt.Errorf("%w: only its client can run the branches of mode %s again", ErrManual, state.Mode)
 	}
+	postings, err := s.locateAll(ctx, state, conflict)
+	if err != nil {
+		return nil, err
+	}
+	return s.inspect(ctx, state, postings)
+}
+
+func (s *Settler) locateAll(ctx context.Context, state *txn.State, conflict bool) ([]Posting, error) {
 	located := make([][]Posting, len(state.Branches))
 	var group errgroup.Group
 	group.SetLimit(requestsAtOnce)
@@ -77,7 +86,7 @@ func (s *Settler) plan(ctx context.Context, state *txn.State, conflict bool) ([]
 	if err := group.Wait(); err != nil {
 		return nil, err
 	}
-	return s.inspect(ctx, state, slices.Concat(located...))
+	return slices.Concat(located...), nil
 }
 
 // locate lists the databases that must have a branch.

@@ -23,6 +23,8 @@ import (
 const (
 	// PostingsPath returns a Result. GET only plans, and POST also posts.
 	PostingsPath = "/v1/region/divergence/postings"
+	// ReplicatedPath takes a POST, and returns the Result of PostReplicated.
+	ReplicatedPath = "/v1/region/divergence/replicated"
 	// OverrulePath takes Result.Overrule and stores it in the region's journal.
 	OverrulePath = "/v1/region/divergence/overrule"
 	// WaivePath ends the cancels of confirmed branches at the coordinator that drives the transaction.

@@ -6,19 +6,25 @@ package takeover
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -81,11 +87,22 @@ func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
 		return err
 	}
 	manual, err := s.Settler().ConfirmUnknown(ctx, &tx.State)
-	for _, cause := range manual {
-		s.Log.Error("a committed transaction may be partly posted; see docs/runbooks/divergence.md", "gid", tx.State.Gid, "err", cause)
+	if err == nil && len(manual) > 0 {
+		err = s.listPartlyPosted(ctx, tx.State.Gid, errors.Join(manual...))
 	}
 	if err != nil {
 		return err
 	}
 	return s.Settler().DeliverMessages(&tx.State)
+}
+
+// listPartlyPosted stores a finding that needs manual review. The failed region's record is handed back only after that.
+func (s *Service) listPartlyPosted(ctx context.Context, gid txn.Gid, cause error) error {
+	s.Log.Error("a committed transaction may be partly posted; see docs/runbooks/divergence.md", "gid", gid, "err", cause)
+	f := reconcile.Finding{Class: reconcile.NeverTried, Region: s.Region, Gid: string(gid), Slot: slot.Of(string(gid)),
+		Text: "it was committed without its record, and may be partly posted; post the branch by hand and accept this finding: " + cause.Error()}
+	if _, err := reconcile.Save(ctx, s.Arbiter, []reconcile.Finding{f}, time.Now()); err != nil {
+		return fmt.Errorf("list it as partly posted: %w", err)
+	}
+	return nil
 }

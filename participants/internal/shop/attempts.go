@@ -2,6 +2,8 @@ package shop
 
 import (
 	"context"
+	"maps"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -14,8 +16,20 @@ import (
 // maxAttempts is the number of aborted transactions after which a payment or refund is refused, whatever their reasons.
 const maxAttempts = 20
 
+// These are part of the coordinator's API; see docs/reference/search.md.
+const (
+	rebuiltLabel    = "lockstep.rebuilt"
+	replayLabel     = "lockstep.replay"
+	operatorsReason = "operator: "
+)
+
 // run follows an operation's attempts, from e on. It moves to the next gid only when the previous one has aborted and released
 // its holds, so at most one attempt commits. If obstacle is set, run returns it instead of starting an attempt.
+//
+// A failover can hide an attempt from the new owner, which starts at the first again. Two attempts still never both commit:
+//  1. Every later attempt has global durability, so the new owner posts its commit before it serves. The log then refuses the others.
+//  2. The new owner aborts the first attempt only if the failed region cannot have committed it (ADR 9), or on an operator's word.
+//     That word is no proof, so no later attempt starts until the failed region has recovered.
 //
 // A payment or refund can end in any state. Other operations commit or return an error.
 func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, error) {
@@ -42,10 +56,12 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 			}
 		}
 		result := receiptOf(e.operation, state)
-		r.moved = state.GetEpoch() != r.view[e.payer()].epoch
+		r.moved = state.GetEpoch() != r.view[e.payer()].epoch || state.GetLabels()[rebuiltLabel] != ""
 		r.stamped = asSent && e.Stamp != nil && state.Ended()
 		_, business := abortReason(state.GetReason())
-		switch {
+		switch failed := r.view[e.payer()].failedRegion; {
+		case state.Aborted() && failed != "" && e.postsElsewhere() && strings.HasPrefix(state.GetReason(), operatorsReason):
+			return receipt{}, inDoubt("an operator has aborted transaction %s, but region %s may have committed it and has not recovered", state.GetGid(), failed)
 		case state.Committed(), e.movesMoney() && (!state.Aborted() || business || e.Attempt+1 >= maxAttempts):
 			return result, nil
 		case !state.Ended():
@@ -62,6 +78,10 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 // asSent is false if the attempt exists with another stamp than e's.
 func (r *request) execute(ctx context.Context, e event) (state client.State, asSent bool, err error) {
 	tx := e.transaction(r.name)
+	if r.replaying {
+		tx.Labels = map[string]string{replayLabel: "true"}
+		maps.Copy(tx.Labels, e.labels())
+	}
 	wait, cancel := context.WithDeadline(ctx, r.waitUntil)
 	defer cancel()
 	state, err = r.coordinator.Execute(wait, tx, client.Settled)
@@ -71,7 +91,7 @@ func (r *request) execute(ctx context.Context, e event) (state client.State, asS
 		state, err = r.coordinator.Execute(ctx, tx, client.Accepted)
 	}
 	asSent = err == nil
-	if status.Code(err) == codes.AlreadyExists && e.Pay != nil {
+	if status.Code(err) == codes.AlreadyExists {
 		state, err = r.follow(ctx, tx.Gid)
 	}
 	if err != nil {
@@ -80,7 +100,8 @@ func (r *request) execute(ctx context.Context, e event) (state client.State, asS
 	return state, asSent, nil
 }
 
-// follow waits for an attempt that another request has submitted. The gid is a digest of the operation, so only the stamp differs.
+// follow waits for an attempt that another request has submitted. The gid is a digest of the operation, so only the stamp
+// or, if an older release has submitted it, the durability differs.
 func (r *request) follow(ctx context.Context, gid string) (client.State, error) {
 	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
 		state, err := r.coordinator.Get(ctx, gid)

@@ -32,6 +32,7 @@ const (
 	stall
 	timeOut
 	loseAnswer
+	operatorAborts
 )
 
 // fixture is a service on SQLite with a fake coordinator that calls its branches directly.
@@ -128,6 +129,9 @@ func (f *fixture) Execute(_ context.Context, tx client.Tx, _ client.Until) (clie
 	}
 	if injected == timeOut {
 		refused = errors.New("Timeout after 35 seconds")
+	}
+	if injected == operatorAborts {
+		refused = errors.New("operator: ticket 1")
 	}
 	const running, committed, aborted = 2, 5, 6
 	var state client.State

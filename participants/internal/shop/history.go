@@ -32,6 +32,9 @@ type outcome struct {
 	// acknowledged means that the operation has a receipt. complete means that it has one with its decision,
 	// or a committed stamp instead of any.
 	acknowledged, complete bool
+	// lostGid is a commit that a receipt reports, although the order has logged none of this payment. In a replica it may be in flight.
+	// In the home, a failover has lost it or an operator has aborted it, and no money has moved.
+	lostGid string
 }
 
 func (o *outcome) decided() bool { return o.state == payment.Paid || o.state == payment.Refused }
@@ -86,8 +89,13 @@ func (a account) outcomes() (all []*outcome) {
 		*of(e.operation) = outcome{event: e, state: payment.Paid}
 	}
 	for _, e := range a.Events {
-		if e.Receipt != nil {
-			of(e.Receipt.Of).add(e.Receipt)
+		if r := e.Receipt; r != nil {
+			if o := of(r.Of); a.lacksCommit(r) {
+				o.lostGid, o.decidedMS = r.Gid, earliest(o.decidedMS, r.DecidedMS)
+				o.add(&receipt{Gid: r.Gid, State: payment.Processing, CreatedMS: r.CreatedMS, Key: r.Key})
+			} else {
+				o.add(r)
+			}
 		}
 	}
 	for _, o := range all {
@@ -98,6 +106,22 @@ func (a account) outcomes() (all []*outcome) {
 	const last = 1 << 62
 	slices.SortStableFunc(all, func(x, y *outcome) int { return cmp.Compare(cmp.Or(x.createdMS, last), cmp.Or(y.createdMS, last)) })
 	return all
+}
+
+// lacksCommit reports whether r says that a payment is paid, while the log has neither its open try nor a commit of any attempt.
+func (a account) lacksCommit(r *receipt) bool {
+	if r.Of.Pay == nil || r.State != payment.Paid || a.Pending.any(func(e event) bool { return e.Gid == r.Gid }) {
+		return false
+	}
+	return !a.Events.any(func(e event) bool { return e.Pay != nil && (e.Gid == r.Gid || digest(e.operation) == digest(r.Of)) })
+}
+
+// lostPayments returns the acknowledged payments that have moved no money, until the order is paid or reversed.
+func (a account) lostPayments() []*outcome {
+	if a.charge().Pay != nil || a.Collected > 0 || a.reversal() != nil || !a.Events.any(func(e event) bool { return e.Receipt != nil }) {
+		return nil
+	}
+	return slices.DeleteFunc(a.outcomes(), func(o *outcome) bool { return o.lostGid == "" })
 }
 
 func (a account) outcome(op operation) *outcome {

@@ -16,7 +16,9 @@ func (s *Service) invariants(ctx context.Context, isHome func(string) bool) (bra
 	faulty := firstn.New[string](maxFaultyAccounts)
 	err := s.scan(ctx, "kind <> ?", []any{kindKey}, func(id string, a account) {
 		var r report
-		r.add(id, a)
+		if r.add(id, a); isHome(id) { // A replica can get a receipt before its payment.
+			r.addLost(id, a)
+		}
 		if len(r.Faults) > 0 {
 			faulty.Add(id, strings.Join(r.Faults, "; "))
 		}

@@ -111,5 +111,9 @@ func (s *Service) GetByOrderNo(ctx context.Context, merchant, orderNo string) (*
 	if err == nil && order.payment() == nil {
 		err = asProblem(s.unpaid(ctx, id, order, notFound(payment.PaymentID(merchant, orderNo))), id)
 	}
-	return order.payment(), err
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.present(ctx, order)
+	return p, asProblem(err, id)
 }

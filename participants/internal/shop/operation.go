@@ -172,7 +172,25 @@ func (e event) transaction(participant string) client.Tx {
 	for i, s := range e.steps() {
 		tx.Branches = append(tx.Branches, s.asBranch(participant, strconv.Itoa(i+1)))
 	}
+	if e.Attempt > 0 && e.postsElsewhere() && fitsArbiter(tx) { // see run
+		tx.Options.Durability = client.Global
+	}
 	return tx
+}
+
+// postsElsewhere reports whether the operation changes a balance or a stock. Committing any other one twice is harmless.
+func (op operation) postsElsewhere() bool {
+	return op.movesMoney() || op.Deposit != nil || op.Reserve != nil || op.Release || op.Retake
+}
+
+// fitsArbiter is false only for about a hundred articles whose long names need JSON escapes.
+func fitsArbiter(tx client.Tx) bool {
+	const globalBytesMax = 47 << 10
+	size := 0
+	for _, b := range tx.Branches {
+		size += len(b.ID) + len(b.Try) + len(b.Confirm) + len(b.Cancel) + len(b.Payload) + len(b.Account)
+	}
+	return size <= globalBytesMax
 }
 
 // labels let support find a payment's transactions.

@@ -96,20 +96,41 @@ func withPayment[T any](ctx context.Context, s *Service, paymentID string, f fun
 
 // Get implements payment.Backend. If the home is unavailable, the replica answers only for a paid payment, which is final.
 func (s *Service) Get(ctx context.Context, id string) (*payment.Payment, error) {
-	return withPayment(ctx, s, id, func(_ context.Context, _ *request, order snapshot) (*payment.Payment, error) {
-		if p := order.payment(); p.State == payment.Paid || order.stale == nil {
-			return p, nil
+	return withPayment(ctx, s, id, func(ctx context.Context, _ *request, order snapshot) (*payment.Payment, error) {
+		if order.payment().State != payment.Paid && order.stale != nil {
+			return nil, order.stale
 		}
-		return nil, order.stale
+		return s.present(ctx, order)
 	})
+}
+
+// present returns an order's payment. A lost one is refused, once no failed region can return its commit.
+func (s *Service) present(ctx context.Context, order snapshot) (*payment.Payment, error) {
+	p := order.payment()
+	if p == nil || !order.isLost() {
+		return p, nil
+	}
+	if err := s.unpaid(ctx, orderID(p.Merchant, p.OrderNo), order, nil); err != nil {
+		return nil, err
+	}
+	p.State, p.Reason = payment.Refused, "aborted"
+	return p, nil
+}
+
+// isLost reports whether the order's payment was acknowledged, is not logged, and is not being repeated.
+func (a account) isLost() bool {
+	if a.paymentState() != payment.Paid || a.charge().Pay != nil || a.Pending.any(isPay) {
+		return false
+	}
+	return a.current().lostGid != "" && a.payment().State == payment.Processing
 }
 
 // Ask implements payment.Backend.
 func (s *Service) Ask(ctx context.Context, id string) (*payment.Payment, error) {
 	return withPayment(ctx, s, id, func(ctx context.Context, r *request, order snapshot) (*payment.Payment, error) {
 		o := order.current()
-		if o == nil || !o.acknowledged && !o.complete { // A query must not restart a payment that no client was promised.
-			return order.payment(), nil
+		if o == nil || o.lostGid != "" || !o.acknowledged && !o.complete { // A query must not restart a payment that is lost or was never promised.
+			return s.present(ctx, order)
 		}
 		o, err := r.submit(ctx, o.operation, "")
 		if err != nil {
@@ -149,7 +170,7 @@ func (s *Service) List(ctx context.Context, f payment.Filter) (all []*payment.Pa
 		clause, args = clause+" AND payment_state = ?", append(args, string(f.State))
 	}
 	err = source.scan(ctx, clause+" ORDER BY ref LIMIT ?", append(args, f.Limit), func(_ string, order account) {
-		if p := order.payment(); p != nil {
+		if p := order.payment(); p != nil && (f.State == "" || p.State == f.State) { // The index has a lost payment as paid.
 			all = append(all, p)
 		}
 	})

@@ -17,6 +17,9 @@ func (a account) asPayment(o *outcome) *payment.Payment {
 	if charge := a.charge(); digest(charge.operation) == digest(o.operation) {
 		p.Gid = charge.Gid
 	}
+	if o.lostGid != "" && o.state == payment.Processing && a.reversal() != nil && !a.Pending.any(isPay) {
+		p.State, p.Reason = payment.Refused, string(errReversed)
+	}
 	p.Refunded = p.Amount - a.refundable(event{operation: o.operation, Gid: p.Gid})
 	return p
 }
@@ -27,7 +30,7 @@ func (a account) current() (found *outcome) {
 		return a.outcome(charge.operation)
 	}
 	for _, o := range a.outcomes() {
-		if o.Pay != nil && (found == nil || found.state == payment.Refused || o.state == payment.Paid) {
+		if o.Pay != nil && (found == nil || found.state == payment.Refused || found.lostGid != "" && o.state != payment.Refused || o.state == payment.Paid) {
 			found = o
 		}
 	}
@@ -47,9 +50,10 @@ func (a account) payment() *payment.Payment {
 	return nil
 }
 
-// paymentState is the State of payment, or "" if that is nil. It is cheap for a paid order.
+// paymentState is the index column for the State of payment, or "" if that is nil. It is cheap for a paid order.
 func (a account) paymentState() payment.State {
-	if a.charge().Pay != nil {
+	// Older releases index a lost payment as paid. Another value would make their rows look altered.
+	if a.charge().Pay != nil || a.Events.any(func(e event) bool { return e.Receipt != nil && a.lacksCommit(e.Receipt) }) {
 		return payment.Paid
 	}
 	if o := a.current(); o != nil {

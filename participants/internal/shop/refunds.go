@@ -22,7 +22,7 @@ func (s *Service) Refund(ctx context.Context, id string, in payment.RefundReques
 		case charge.Pay != nil:
 		case order.Collected > 0:
 			return nil, errDuplicateOrder
-		case order.payment().State != payment.Refused: // Its confirm may be in flight.
+		case order.payment().State != payment.Refused && !order.isLost(): // Its confirm may be in flight.
 			return nil, errBusy
 		default:
 			refused := order.payment()
@@ -43,7 +43,7 @@ func (s *Service) Refund(ctx context.Context, id string, in payment.RefundReques
 	})
 }
 
-// refund submits a refund. A new one first makes sure that the buyer's current region has committed the payment.
+// refund submits a refund. A new one first makes sure that the buyer's current region has committed and posted the payment.
 func (r *request) refund(ctx context.Context, op operation, key string) (*outcome, error) {
 	order, err := r.read(ctx, op.Account, append(op.accounts(), key)...)
 	if err != nil {
@@ -58,6 +58,12 @@ func (r *request) refund(ctx context.Context, op operation, key string) (*outcom
 			return nil, err
 		}
 		clear(r.view)
+	}
+	if _, err := r.read(ctx, op.Account, append(op.accounts(), key)...); err != nil {
+		return nil, err
+	}
+	if err := r.requireDebit(ctx, charge); err != nil {
+		return nil, err
 	}
 	return r.submit(ctx, op, key)
 }
@@ -85,7 +91,7 @@ func (s *Service) Reverse(ctx context.Context, in payment.ReversalRequest) (*pay
 		if err != nil {
 			return nil, err
 		}
-		if op := order.reversalRefund(); op.Refund != nil {
+		if op := order.reversalRefund(); op.Refund != nil && order.failedRegion == "" { // see reversalRefund
 			if _, err := r.refund(ctx, op, ""); err != nil {
 				return nil, err
 			}
@@ -98,6 +104,7 @@ func (s *Service) Reverse(ctx context.Context, in payment.ReversalRequest) (*pay
 }
 
 // reversalRefund returns the refund that a reversal still needs, or the zero operation.
+// Its amount is part of its gid and depends on all earlier refunds, so it must wait while a failed region may have more of them.
 func (a account) reversalRefund() operation {
 	reversal, charge := a.reversal(), a.charge()
 	if reversal == nil || charge.Pay == nil || a.refundable(charge) <= 0 || a.Pending.any(isRequest) || a.refundNumbered(reversal.ReversalNo) != nil {

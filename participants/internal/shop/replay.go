@@ -23,6 +23,7 @@ type replayRequest struct {
 }
 
 // replay executes a transaction again that an order has logged and that the coordinators lost with a region's disks.
+// It returns when every region has posted every branch.
 // A client's repeat cannot do this: the order answers it, and a lost transaction looks like one that has expired.
 func (s *Service) replay(ctx context.Context, in replayRequest) (any, error) {
 	if kind, _, _ := splitID(in.Account); kind != kindOrder || len(in.Account) > 256 {
@@ -33,24 +34,24 @@ func (s *Service) replay(ctx context.Context, in replayRequest) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		state, err := r.coordinator.Get(ctx, o.Gid)
+		_, err = r.coordinator.Get(ctx, o.Gid)
 		if status.Code(err) == codes.NotFound {
 			if err := r.canReplay(ctx, o, atHome); err != nil {
 				return nil, err
 			}
-			if state, _, err = r.execute(ctx, o.event); err != nil {
-				return nil, err
-			}
-		}
-		switch {
-		case err != nil:
+		} else if err != nil {
 			return nil, coordinatorProblem("", err)
+		}
+		r.replaying = true // The coordinator may know the commit, and still lack its branches.
+		switch state, _, err := r.execute(ctx, o.event); {
+		case err != nil:
+			return nil, err
 		case state.Aborted():
 			return nil, payment.NewProblem("refused", "", "the coordinator has aborted the transaction; run lockstep drift run")
 		case !state.Committed() || !state.Ended():
 			return nil, inDoubt("transaction %s is still in progress", o.Gid)
 		}
-		return nil, nil
+		return nil, r.awaitPosted(ctx, o.event)
 	})
 }
 

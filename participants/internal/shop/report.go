@@ -62,6 +62,7 @@ func (s *Service) state(ctx context.Context, query url.Values) (*report, error) 
 	faulty := firstn.New[[]string](maxFaultyAccounts)
 	err = s.scan(ctx, "kind <> ?", []any{kindKey}, func(id string, a account) {
 		r.add(id, a)
+		r.addLost(id, a)
 		if len(r.Faults) > 0 {
 			faulty.Add(id, r.Faults)
 			r.Faults = []string{}
@@ -80,6 +81,13 @@ func (s *Service) state(ctx context.Context, query url.Values) (*report, error) 
 	r.Settled = r.Open == 0
 	if r.Settled && (r.Buyer.Spent != r.charged || r.Merchant.Posted != r.charged) {
 		r.fault("orders were charged %d, buyers spent %d, and merchants received %d", r.charged, r.Buyer.Spent, r.Merchant.Posted)
+	}
+	if r.charged > r.Buyer.Spent+r.Buyer.Frozen {
+		undebited, err := s.undebited(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("look for payments without a debit: %w", err)
+		}
+		r.Faults = append(r.Faults, undebited...)
 	}
 	if r.Settled && (r.Buyer.Refunded != r.refunded || r.Merchant.Refunded != r.refunded) {
 		r.fault("orders were refunded %d, buyers received %d, and merchants returned %d", r.refunded, r.Buyer.Refunded, r.Merchant.Refunded)
@@ -133,6 +141,14 @@ func (r *report) add(id string, a account) {
 		listed := inventory.Article{SKU: owner, Free: a.available(), Held: a.Held + a.Reserved, Sold: a.Spent}
 		r.page.offer(kind, owner, func() { r.Inventory.Articles = append(r.Inventory.Articles, listed) })
 		r.Inventory.OpenHolds += a.Holds
+	}
+}
+
+func (r *report) addLost(id string, a account) {
+	_, ref, _ := splitID(id)
+	for _, o := range a.lostPayments() {
+		r.fault("%s was acknowledged as paid, but its transaction %s was aborted or lost in a failover, and buyer %s was not charged %d; repeat the payment or reverse the order",
+			paymentPrefix+ref, o.lostGid, o.Pay.Buyer, o.Pay.Amount)
 	}
 }
 

@@ -28,6 +28,8 @@ type request struct {
 	moved bool
 	// stamped means that the last transaction has ended with the stamp that this request submitted.
 	stamped bool
+	// replaying makes the coordinator post a commit in every region before it answers.
+	replaying bool
 }
 
 // handle runs f until it ends without errBusy or the caller's deadline passes. id is the account that the call is about.

@@ -27,7 +27,7 @@ func (f followUp) due(now time.Time) bool { return f.dueMS != 0 && f.dueMS <= no
 
 func (a account) followUps() (all []followUp) {
 	for _, o := range a.outcomes() {
-		if o.hasReceipts() && !o.complete && (o.acknowledged || o.state == payment.Paid) {
+		if o.hasReceipts() && !o.complete && o.lostGid == "" && (o.acknowledged || o.state == payment.Paid) {
 			all = append(all, followUp{o.operation, immediately})
 		}
 	}
@@ -121,7 +121,7 @@ func (s *Service) settleOrder(ctx context.Context, id string) error {
 	}
 	order, err := r.read(ctx, id)
 	for _, f := range order.followUps() {
-		if f.due(time.Now()) && (!f.needsFullHistory() || order.failedRegion == "") {
+		if f.due(time.Now()) && (order.failedRegion == "" || !order.waitsForRecovery(f.operation)) {
 			err = errors.Join(err, r.followUp(ctx, order.outcome(f.operation)))
 		}
 	}
@@ -129,6 +129,10 @@ func (s *Service) settleOrder(ctx context.Context, id string) error {
 		return fmt.Errorf("%s: %w", id, err)
 	}
 	return nil
+}
+
+func (a account) waitsForRecovery(op operation) bool {
+	return op.needsFullHistory() || op.Refund != nil && digest(op) == digest(a.reversalRefund())
 }
 
 func (r *request) followUp(ctx context.Context, o *outcome) error {

@@ -29,7 +29,7 @@ func (s *Service) unpaid(ctx context.Context, id string, order snapshot, final e
 	if order, err = s.readAtItsHome(ctx, id); err != nil {
 		return err
 	}
-	if p := order.payment(); p != nil && p.State != payment.Refused {
+	if p := order.payment(); p != nil && p.State != payment.Refused && !order.isLost() {
 		return errBusy
 	}
 	return order.missing(final)

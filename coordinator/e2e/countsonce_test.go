@@ -1,0 +1,216 @@
+package e2e
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/payment/apitest"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// newJoinedShops runs lockstep-participants payments on SQLite in both regions. flags are added to east's coordinator.
+func newJoinedShops(t *testing.T, flags ...string) *activeShops {
+	stores := map[string][]string{"east": append([]string{"--embedded", "--data-dir", t.TempDir()}, flags...)}
+	a := &activeShops{deployment: deployOn(t, regionNames, nil, stores, nil, func(*deployment) {})}
+	addrs := freeAddrs(t, 4)
+	start := func(region, listen, gateway string) *shop {
+		s := &shop{t: t, base: "http://" + listen, log: filepath.Join(a.dir, "payments-"+region+".log"), args: []string{
+			"payments", "--listen", listen, "--gateway-listen", gateway, "--coordinator", a.coord[region].addr.GRPC, "--db", "sqlite:" + a.paymentsDir(region),
+		}}
+		t.Cleanup(s.kill)
+		s.restart()
+		_, document := s.raw("GET", "/v1/openapi.json", "")
+		s.document = sync.OnceValues(func() (*apitest.Document, error) { return apitest.Parse([]byte(document)) })
+		return s
+	}
+	a.east, a.west = start("east", addrs[0], addrs[2]), start("west", addrs[1], addrs[3])
+	for i, name := range []string{"payments", "gateway"} {
+		a.succeed("participant", "set", name, "--placement", "replicated", "--account-field", "account", "--endpoint", "east=http://"+addrs[2*i]+",west=http://"+addrs[2*i+1])
+	}
+	return a
+}
+
+func (a *activeShops) paymentsDir(region string) string {
+	return filepath.Join(a.dir, "payments-"+region)
+}
+
+// failCalls makes a region's database fail the branch calls whose barrier rows match a condition. "" ends that.
+func (a *activeShops) failCalls(region, condition string) {
+	a.t.Helper()
+	db, err := barrier.OpenSQLite(a.t.Context(), filepath.Join(a.paymentsDir(region), "merchant.db"))
+	noError(a.t, err)
+	statements := "DROP TRIGGER IF EXISTS fault;"
+	if condition != "" {
+		statements += "CREATE TRIGGER fault BEFORE INSERT ON dtm_barrier_barrier WHEN " + condition + " BEGIN SELECT RAISE(ABORT, 'injected'); END"
+	}
+	_, err = db.ExecContext(a.t.Context(), "BEGIN IMMEDIATE;"+statements+"; COMMIT")
+	noError(a.t, errors.Join(err, db.Close()))
+}
+
+// awaitBalances waits until both regions have the given entries of GET /balances.
+func (a *activeShops) awaitBalances(want map[string]int64) {
+	a.t.Helper()
+	var wrong []string
+	defer func() {
+		if len(wrong) > 0 {
+			a.t.Log(wrong)
+		}
+	}()
+	eventually(a.t, 30*time.Second, "the balances are right", func() bool {
+		wrong = nil
+		for region, s := range map[string]*shop{"east": a.east, "west": a.west} {
+			var got struct{ Balances map[string]int64 }
+			_, text := s.raw("GET", "/balances", "")
+			noError(a.t, json.Unmarshal([]byte(text), &got))
+			for name, amount := range want {
+				if got.Balances[name] != amount {
+					wrong = append(wrong, fmt.Sprintf("%s has %d in %s, want %d", name, got.Balances[name], region, amount))
+				}
+			}
+		}
+		return len(wrong) == 0
+	})
+}
+
+func (a *activeShops) awaitBook(merchant string, want int64) {
+	a.t.Helper()
+	eventually(a.t, time.Minute, fmt.Sprint("the book of ", merchant, " has ", want), func() bool {
+		_, text := a.west.raw("GET", "/gateway/state", "")
+		return strings.Contains(text, fmt.Sprintf(`"merchant":{"CNY":%d}`, want))
+	})
+}
+
+func paymentPath(merchant, orderNo string) string {
+	return "/v1/payments/" + payment.PaymentID(merchant, orderNo)
+}
+
+// Each request times out once in east and then succeeds, unreplicated. West knows neither attempt when it is repeated.
+func TestARetriedRequestCountsOnceAcrossAFailover(t *testing.T) {
+	t.Parallel()
+	a := newJoinedShops(t, "--timeout-to-fail", "4s")
+	e := a.accounts.staying[1]
+	a.openAll(10_000, 100, e)
+	for _, no := range []string{"refunded", "reversed"} {
+		a.east.final("POST", "/v1/payments", purchase(no, e, e, 1000, 1), 200)
+	}
+	a.counted(2000, 0, 2, 20)
+	requests := []struct {
+		path   string
+		body   m
+		status int
+	}{
+		{"/accounts/deposits", m{"kind": "buyer", "id": e, "deposit_no": "d", "amount": 500}, 204},
+		{paymentPath(e, "refunded") + "/refunds", m{"refund_no": "r", "amount": 400}, 200},
+		{"/v1/payments", purchase("paid", e, e, 100, 1), 200},
+		{"/v1/orders", m{"merchant": e, "order_no": "reserved", "items": []m{{"sku": e, "n": 5}}, "ttl_seconds": 3600}, 200},
+		{"/v1/reversals", m{"merchant": e, "order_no": "reversed", "reversal_no": "v"}, 200},
+	}
+	sendAll := func(s *shop) {
+		var all sync.WaitGroup
+		for _, r := range requests {
+			all.Go(func() {
+				if got := s.retry("POST", r.path, r.body); got.status != r.status {
+					t.Errorf("%s: %+v", r.path, got)
+				}
+			})
+		}
+		all.Wait()
+	}
+	a.broker["east"].kill()
+	a.failCalls("east", "NEW.gid LIKE '%-0' AND NEW.branch_id = '2' AND NEW.reason = 'try'")
+	sendAll(a.east)
+	a.failCalls("east", "")
+	a.killRegion("east")
+	a.east.kill()
+
+	a.failOverEast("block", strconv.Itoa(slot.Of(e)))
+	a.west.final("POST", requests[0].path, requests[0].body, 204)
+	a.region(0, "now enforces", "at-risk", "east", "--at-risk", "allow", "--confirm-region", "east", "--reason", "test")
+	sendAll(a.west)
+	want := map[string]int64{"buyer " + e: 10_000 - 2100 + 500 + 1400, "merchant " + e: 700, "article " + e: 92}
+
+	a.east.restart()
+	a.revive("east")
+	a.region(0, "east is current", "recover", "east", "--reason", "test", "--no-failback")
+	a.awaitBalances(want)
+	a.counted(2100, 1400, 3, 21)
+	a.awaitBook(e, 700)
+}
+
+// East acknowledges three payments and a reservation whose confirms have not all reached west, and then loses its disks.
+func TestARebuiltRequestIsPostedWhollyOrListed(t *testing.T) {
+	t.Parallel()
+	a := newJoinedShops(t)
+	e, w := a.accounts.staying[1], a.accounts.west[1]
+	a.openAll(10_000, 100, e, w)
+	tag, _, _ := strings.Cut(a.east.final("POST", "/v1/payments", purchase("kept", e, w, 100, 1), 200).Gid, "}")
+	a.counted(100, 0, 1, 1)
+	a.broker["east"].kill()
+	confirms := "NEW.gid LIKE '" + tag + "}%' AND NEW.op = 'confirm'"
+	pay := func(no string, amount int) string {
+		return a.east.final("POST", "/v1/payments", purchase(no, e, w, amount, 1), 200, "Prefer", "wait=1").Gid
+	}
+	a.failCalls("west", confirms+" AND NEW.branch_id <> '1'")
+	proven := pay("proven", 300)
+	eventually(t, time.Minute, "the order has logged the commit", func() bool {
+		_, text := a.west.raw("GET", "/state", "")
+		return strings.Contains(text, `"open":2`)
+	})
+	a.failCalls("west", confirms)
+	resolved, aborted := pay("resolved", 500), pay("aborted", 700)
+	reservation := m{"merchant": e, "order_no": "reserved", "items": []m{{"sku": w, "n": 5}}, "ttl_seconds": 3600}
+	a.east.final("POST", "/v1/orders", reservation, 200)
+	a.killRegion("east")
+	a.east.kill()
+	a.failCalls("west", "")
+
+	a.failOverEast("block", "0-1023")
+	var doubts []string
+	eventually(t, time.Minute, "three transactions are in doubt", func() bool {
+		doubts = a.inDoubt("west")
+		return len(doubts) == 3 && !slices.Contains(doubts, proven)
+	})
+	for _, gid := range doubts {
+		a.resolve(gid, map[bool]string{true: "abort", false: "commit"}[gid == aborted])
+	}
+	a.region(0, "now enforces", "at-risk", "east", "--at-risk", "allow", "--confirm-region", "east", "--reason", "test")
+	eventually(t, time.Minute, "the payments without a debit are listed", func() bool {
+		_, text := a.west.raw("GET", "/state", "")
+		return strings.Contains(text, "replay transaction "+proven) && strings.Contains(text, "replay transaction "+resolved) && strings.Contains(text, aborted+" was aborted")
+	})
+	a.west.must("POST", paymentPath(w, "proven")+"/refunds", m{"refund_no": "r", "amount": 300}, 503, "Prefer", "wait=1")
+	a.west.must("POST", "/v1/payments", purchase("aborted", e, w, 700, 1), 503)
+
+	a.wipe("east")
+	noError(t, os.RemoveAll(a.paymentsDir("east")))
+	a.east.restart()
+	a.revive("east")
+	recovery := []string{"region", "recover", "east", "--reason", "test", "--no-failback", "--disks-lost", "--confirm-region", "east", "--context", a.file}
+	out := runCLI(t, 1, "send its original request again", recovery...)
+	if !strings.Contains(out, "replayed "+proven) || !strings.Contains(out, "replayed "+resolved) {
+		t.Fatal(out)
+	}
+	a.awaitBalances(map[string]int64{"buyer " + e: 9100, "merchant " + w: 900})
+	if got := a.west.final("GET", paymentPath(w, "aborted"), nil, 200); got.State != "refused" {
+		t.Errorf("the aborted payment: %+v", got)
+	}
+
+	a.west.final("POST", "/v1/orders", reservation, 200)
+	a.west.final("POST", "/v1/payments", purchase("aborted", e, w, 700, 1), 200)
+	a.west.final("POST", paymentPath(w, "proven")+"/refunds", m{"refund_no": "r", "amount": 300}, 200)
+	a.awaitBalances(map[string]int64{"buyer " + e: 8700, "merchant " + w: 1300, "article " + w: 91})
+	runCLI(t, 0, "east is current", recovery...)
+	a.counted(1600, 300, 4, 16)
+	a.awaitBook(w, 1300)
+}

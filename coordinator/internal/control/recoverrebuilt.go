@@ -1,0 +1,142 @@
+package control
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// This file handles the commits that a slot's new owner rebuilt from surviving participants. Their records have no payloads,
+// so replication cannot post them, and the lost region's branches are missing everywhere.
+
+// logBranch is the branch in which the payment service logs a transaction at its order.
+const logBranch = "1"
+
+// replayRebuilt replays the rebuilt commits that an order has logged, and names the others. The comparison stops for those.
+func (r *RecoveryRun) replayRebuilt(ctx context.Context) error {
+	commits, err := r.rebuiltCommits(ctx)
+	if err != nil || len(commits) == 0 {
+		return err
+	}
+	participants, err := r.s.Participants(ctx)
+	if err != nil {
+		return err
+	}
+	for _, gid := range slices.Sorted(maps.Keys(commits)) {
+		for i := range participants {
+			if err := r.replayRebuiltAt(ctx, &participants[i], commits[gid]); err != nil {
+				return fmt.Errorf("rebuilt transaction %s at %s: %w", gid, participants[i].Name, err)
+			}
+		}
+	}
+	return nil
+}
+
+func (r *RecoveryRun) rebuiltCommits(ctx context.Context) (map[string]admin.Transaction, error) {
+	commits := map[string]admin.Transaction{}
+	for _, region := range r.s.File.Names() {
+		for query := (url.Values{"label": {txn.RebuiltLabel + "=true"}}); ; {
+			var page admin.List
+			if err := r.s.Regions.Call(ctx, region, http.MethodGet, "/v1/transactions?"+query.Encode(), &page); err != nil {
+				return nil, fmt.Errorf("list the rebuilt transactions in %s: %w", region, err)
+			}
+			for _, tx := range page.Transactions {
+				if tx.Decided() == "commit" && tx.Labels[txn.RebuiltLabel] != "" {
+					commits[tx.Gid] = tx
+				}
+			}
+			if query.Set("cursor", page.NextCursor); page.NextCursor == "" || !page.Searched {
+				break
+			}
+		}
+	}
+	for gid := range commits { // A list omits the branches.
+		var tx admin.Transaction
+		if err := r.s.Regions.Call(ctx, r.req.Region, http.MethodGet, withGid("/v1/transaction", gid), &tx); err != nil {
+			return nil, fmt.Errorf("read the rebuilt transaction %s: %w", gid, err)
+		}
+		commits[gid] = tx
+	}
+	return commits, nil
+}
+
+func (r *RecoveryRun) replayRebuiltAt(ctx context.Context, p *registry.Participant, tx admin.Transaction) error {
+	if p.EffectivePlacement() != registry.Replicated {
+		return nil
+	}
+	var missing []string
+	for _, b := range tx.Branches {
+		if name, _, _ := strings.Cut(strings.TrimPrefix(b.URL, registry.Scheme), "/"); name != p.Name && !strings.HasPrefix(name, p.Name+".") {
+			continue
+		}
+		if _, posted, err := r.postedAccount(ctx, p, r.req.Region, tx.Gid, b.ID); err != nil {
+			return err
+		} else if !posted {
+			missing = append(missing, b.ID)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	description := fmt.Sprintf("%s was committed without its record, and %s in %s lacks its branches %s", tx.Gid, p.Name, r.req.Region, strings.Join(missing, ", "))
+	r.progress("lost transaction " + description)
+	if err := r.s.Audit(ctx, r.actor, "lost transaction", description, ""); err != nil {
+		return err
+	}
+	outcome := tx.Gid + " was not replayed; send its original request again"
+	for _, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
+		account, _, err := r.postedAccount(ctx, p, region, tx.Gid, logBranch)
+		if err != nil {
+			return err
+		}
+		if !strings.HasPrefix(account, "order/") {
+			continue
+		}
+		f := &reconcile.Finding{Account: account, Gid: tx.Gid}
+		outcome = "replayed " + tx.Gid
+		if err := r.s.audited(ctx, r.actor, "replay", tx.Gid+": "+r.req.Reason, func() error { return r.replay(ctx, p.Endpoints[region], f) }); err != nil {
+			outcome = tx.Gid + " was not replayed" + because(err)
+		}
+		break
+	}
+	r.progress(outcome)
+	return nil
+}
+
+// postedAccount reports whether a participant has posted a branch in a region. account is "" if the participant does not say.
+func (r *RecoveryRun) postedAccount(ctx context.Context, p *registry.Participant, region, gid, branch string) (account string, posted bool, _ error) {
+	question, err := json.Marshal([]map[string]string{{"gid": gid, "branch": branch}})
+	if err != nil {
+		return "", false, err
+	}
+	for _, database := range p.Databases() {
+		var answers []struct {
+			Ops   map[string]string
+			Books struct{ Entries []struct{ Account string } }
+		}
+		raw, err := r.s.callParticipant(ctx, http.MethodPost, database.Endpoints[region], "/lockstep/inspect", question)
+		if err == nil {
+			err = json.Unmarshal(raw, &answers)
+		}
+		if err != nil {
+			return "", false, fmt.Errorf("inspect branch %s in %s: %w", branch, region, err)
+		}
+		if len(answers) == 1 && answers[0].Ops["confirm"] != "" {
+			if entries := answers[0].Books.Entries; len(entries) > 0 {
+				account = entries[0].Account
+			}
+			return account, true, nil
+		}
+	}
+	return "", false, nil
+}

@@ -1,0 +1,131 @@
+package settlement
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// replicas is a replicated participant in east and west, the home. A payload is its effect. Holds of more than 100 are refused.
+type replicas struct {
+	engine.Invoker
+	posted map[string]place.Effect // by region and branch
+	down   string
+	calls  []string
+}
+
+func (r *replicas) Start(c *engine.Call, done func(engine.CallResult)) {
+	key := strings.Split(c.URL, "/")[2] + " " + string(c.Branch)
+	r.calls = append(r.calls, c.OpWord+" "+key)
+	var e place.Effect
+	if err := json.Unmarshal(c.Payload, &e); err != nil || c.OpWord == "hold" && e.Amount > 100 {
+		done(engine.CallResult{Outcome: txn.Refused, Text: "insufficient funds"})
+		return
+	}
+	if c.OpWord == "apply" {
+		r.posted[key] = e
+	}
+	done(engine.CallResult{Outcome: txn.Done})
+}
+
+func (r *replicas) RoundTrip(req *http.Request) (*http.Response, error) {
+	var questions []struct {
+		Branch  string
+		Payload []byte
+	}
+	if err := json.NewDecoder(req.Body).Decode(&questions); err != nil || req.URL.Host == r.down {
+		return nil, http.ErrServerClosed
+	}
+	var answers []map[string]any
+	for _, q := range questions {
+		answer := map[string]any{}
+		if e, posted := r.posted[req.URL.Host+" "+q.Branch]; posted {
+			answer = map[string]any{"ops": map[string]string{"confirm": "confirm"}, "books": map[string]any{"state": Posted, "entries": []place.Effect{e}}}
+		} else if q.Payload != nil {
+			answer = map[string]any{"known": true, "legs": []json.RawMessage{q.Payload}}
+		}
+		answers = append(answers, answer)
+	}
+	w := httptest.NewRecorder()
+	err := json.NewEncoder(w).Encode(answers)
+	return w.Result(), err
+}
+
+func transferBranch(id txn.BranchID, payload string) txn.Branch {
+	return txn.Branch{ID: id, Try: "lockstep://bank/x/try", Confirm: "lockstep://bank/x/confirm", Payload: []byte(payload)}
+}
+
+var (
+	credit = transferBranch("credit", `{"account":"b","amount":7}`)
+	debit  = transferBranch("debit", `{"account":"a","amount":7,"debit":true}`)
+)
+
+// withCreditInWest returns a settler for a transaction g of which only the credit is posted, and only in its home.
+func withCreditInWest(owner *txn.State) (*Settler, *replicas) {
+	r := &replicas{posted: map[string]place.Effect{"west credit": {Account: "b", Amount: 7}}}
+	s := &Settler{Owners: &slot.Map{}, Regions: []string{"east", "west"}, HTTP: &http.Client{Transport: r}, Invoker: r,
+		Table: registry.NewTable([]registry.Participant{{Name: "bank", Endpoints: map[string]string{"east": "http://east", "west": "http://west"},
+			Can: &registry.Capabilities{Tries: true, Apply: true, Hold: true}}}),
+		Do: func(context.Context, engine.Request) (engine.Reply, error) { return engine.Reply{State: *owner}, nil }}
+	s.Owners[slot.Of("g")] = slot.Owner{Region: "west", Epoch: 202}
+	return s, r
+}
+
+func TestARepeatCompletesARebuiltCommit(t *testing.T) {
+	t.Parallel()
+	const home = "hold west debit, apply west debit"
+	whole := []txn.Branch{credit, debit}
+	for name, c := range map[string]struct {
+		branches             []txn.Branch
+		replay, lost         string
+		down, calls, failure string
+	}{
+		"a repeat":                {branches: whole, calls: home + ", apply east debit, apply east credit"},
+		"a replica is down":       {branches: whole, down: "east", calls: home},
+		"a replay needs it":       {branches: whole, down: "east", replay: "true", calls: home, failure: "in east"},
+		"the original may return": {branches: whole, lost: "east"},
+		"a replay waits for that": {branches: whole, lost: "east", replay: "true", failure: "has not recovered"},
+		"a known branch is gone":  {branches: []txn.Branch{debit}, failure: "another body"},
+		"another amount":          {branches: []txn.Branch{transferBranch("credit", `{"account":"b","amount":8}`), debit}, failure: "another body"},
+		"an extra overdraft": {
+			branches: []txn.Branch{credit, transferBranch("gift", `{"account":"c","amount":5}`), transferBranch("extra", `{"account":"a","amount":500,"debit":true}`)},
+			calls:    "hold west extra", failure: "insufficient funds",
+		},
+	} {
+		rebuilt := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: []txn.Branch{{ID: "credit", Confirm: "lockstep://bank" + txn.SettlePath}}}
+		s, r := withCreditInWest(rebuilt)
+		if r.down = c.down; c.lost != "" {
+			s.Owners[slot.Of("g")].Lost = 101
+		}
+		err := s.Complete(t.Context(), rebuilt, &txn.Spec{Branches: c.branches, Labels: map[string]string{txn.ReplayLabel: c.replay}})
+		if calls := strings.Join(r.calls, ", "); calls != c.calls || (err == nil) != (c.failure == "") || err != nil && !strings.Contains(err.Error(), c.failure) {
+			t.Errorf("%s: calls %q, error %v", name, calls, err)
+		}
+	}
+}
+
+func TestASettlementByHandPostsTheReplicatedBranches(t *testing.T) {
+	t.Parallel()
+	owner := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseAborted, Branches: []txn.Branch{credit, debit, {ID: "foreign", Confirm: "http://dtm/confirm"}}}
+	lost := &record.Tx{State: *owner}
+	lost.State.Phase = txn.PhaseCommitted
+	for posted, want := range map[bool]int{true: 4, false: 0} {
+		s, r := withCreditInWest(owner)
+		if !posted {
+			clear(r.posted)
+		}
+		if _, err := s.PostReplicated(t.Context(), "g", lost); err != nil || len(r.posted) != want {
+			t.Errorf("with a posted branch %v: %v, %v", posted, r.posted, err)
+		}
+	}
+}
