@@ -8,31 +8,14 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
-	"github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
 
 func programs(t *testing.T) (lockstep, participants string) {
 	dir, err := build.Programs("")
 	must(t, err)
 	return filepath.Join(dir, "lockstep"), filepath.Join(dir, "lockstep-participants")
-}
-
-type coordinator struct {
-	*proc.Process
-	t           *testing.T
-	http, admin string
-}
-
-func startCoordinator(t *testing.T, dataDir, journalURL string) coordinator {
-	lockstep, _ := programs(t)
-	c := coordinator{t: t, http: freeAddr(t), admin: freeAddr(t)}
-	c.Process = start(t, c.admin, lockstep, "serve", "--embedded", "--data-dir", dataDir, "--journal-url", journalURL,
-		"--http-addr", c.http, "--grpc-addr", freeAddr(t), "--admin-addr", c.admin)
-	must(t, c.AwaitHTTP(t.Context(), "http://"+c.admin+"/readyz", time.Minute))
-	return c
 }
 
 func post(t *testing.T, url, body string) (int, string) {
@@ -43,40 +26,4 @@ func post(t *testing.T, url, body string) (int, string) {
 	must(t, err)
 	must(t, response.Body.Close())
 	return response.StatusCode, string(text)
-}
-
-func (c coordinator) tcc(operation, gid string) (int, string) {
-	return post(c.t, "http://"+c.http+"/api/dtmsvr/"+operation, `{"trans_type":"tcc","gid":"`+gid+`"}`)
-}
-
-// commit finishes a transaction and waits until its row is in the given database.
-func (c coordinator) commit(gid string, in database) {
-	c.t.Helper()
-	for _, operation := range []string{"prepare", "submit"} {
-		if status, text := c.tcc(operation, gid); status != http.StatusOK {
-			c.t.Fatalf("%s %s: %d %s", operation, gid, status, text)
-		}
-	}
-	eventually(c.t, gid+" is in the journal", func() bool {
-		return in.sql("SELECT count(*) FROM lockstep_journal WHERE finish_seq IS NOT NULL AND gid = '"+gid+"'") == "1"
-	})
-}
-
-func startWallet(t *testing.T, url string) string {
-	_, participants := programs(t)
-	addr := freeAddr(t)
-	start(t, addr, participants, "wallet", "--listen", addr, "--db", url)
-	return "http://" + addr
-}
-
-func openAccount(t *testing.T, wallet, id string) bool {
-	status, _ := post(t, wallet+"/accounts", `{"id":"`+id+`","balance":100000}`)
-	return status == http.StatusOK
-}
-
-func wantText(t *testing.T, text, want string) {
-	t.Helper()
-	if !strings.Contains(text, want) {
-		t.Errorf("want %q in:\n%s", want, text)
-	}
 }
