@@ -57,6 +57,8 @@ type Config struct {
 	LogLevel         string   `help:"Log level: debug, info, warn or error." default:"info" group:"General"`
 	LogJson          bool     `name:"log-json" help:"Write logs as JSON instead of text." group:"General"`
 
+	MaxUnreplicatedAge time.Duration `help:"Bound for what a failover can lose. While a commit has reached no other live region for longer, new transactions use global durability or get 503. At least 5s; 0 means no bound." default:"0s" group:"Regions"`
+
 	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers." group:"Regions"`
 
 	DriftScan         string        `help:"Drift scanning by one elected coordinator: detect, repair (also apply automatic repairs) or off." default:"detect" placeholder:"MODE" group:"Regions"`
@@ -368,6 +370,9 @@ func (c *Config) Check() error {
 		bad("durability", "%q is neither regional nor global", c.Durability)
 	case c.Durability == "global" && c.RegionsFile == "":
 		bad("durability", "global needs an arbiter: give --regions-file")
+	}
+	if c.MaxUnreplicatedAge != 0 && c.MaxUnreplicatedAge < 5*time.Second {
+		bad("max-unreplicated-age", "%v is neither 0 nor at least 5s; healthy replication takes about 3s to confirm", c.MaxUnreplicatedAge)
 	}
 	switch c.LogLevel {
 	case "debug", "info", "warn", "error":

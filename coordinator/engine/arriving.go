@@ -105,7 +105,7 @@ func (r *Runner) between(ctx context.Context, v *View, ids []string, take []int)
 			if r.working.begin(n) {
 				arrive = append(arrive, m)
 			}
-		case seal != nil && v.Terms[n] == 0 && o.Lost != 0:
+		case seal != nil && v.Terms[n] == 0 && o.LostBy(r.regions.Index()) != 0:
 			r.emptied() // what it had is not here: only an operator can say that it is gone
 		case seal != nil:
 			r.start(n, func() { r.handBack(ctx, m, seal) })
@@ -393,16 +393,13 @@ func adoptionParts(moves []Move) [][]Move {
 }
 
 func atLoss(o slot.Owner, losses map[int]bool) bool {
-	return o.Forced() && o.Seal != nil && losses[o.Seal.Epoch.Region()]
+	return o.Seal != nil && o.AtRiskFrom(losses)
 }
 
 // losses are the regions, by index, that slots were taken from by force and that are not worked off.
 func (r *Runner) losses() map[int]bool {
-	out := map[int]bool{}
-	for n := range slot.Count {
-		if o, _ := r.owner(n); o.Lost != 0 {
-			out[o.Lost.Region()] = true
-		}
+	if owners := r.regions.Owners(); owners != nil {
+		return owners.Unrecovered()
 	}
-	return out
+	return nil
 }

@@ -79,6 +79,7 @@ type Core struct {
 	poison  map[txn.Gid]bool // records that cannot be read: nothing may begin under their gids
 	shed    string           // why begins are refused; "" while they are not
 	global  error            // why begins of global durability are refused; nil while they are not
+	lagging error            // why begins of regional durability are refused; nil while they are not
 	out     Output
 
 	// recovering reports whether a failed region may have unknown decisions in a slot. It is nil without regions.
@@ -274,9 +275,14 @@ func (c *Core) Apply(at int64, p *pending) {
 		c.read(e, p)
 		return
 	}
+	event := p.req.Event
 	if e == nil {
-		if mode, ok := begins(p.req.Event); ok {
-			if err := c.admit(mode, p.req.Event); err != nil {
+		if mode, ok := begins(event); ok {
+			err := c.admit(mode, event)
+			if err == nil {
+				event, err = c.boundLoss(hs.n, event)
+			}
+			if err != nil {
 				p.finish(answer{err: err})
 				return
 			}
@@ -292,7 +298,7 @@ func (c *Core) Apply(at int64, p *pending) {
 		c.returned(at, e, p, &ev.Tx)
 		return
 	}
-	c.step(at, e, stamp(p.req.Event, at, hs.epoch), p)
+	c.step(at, e, stamp(event, at, hs.epoch), p)
 }
 
 // read answers with what is there. What is not durable yet is not shown: the answer waits for it.

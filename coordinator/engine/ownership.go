@@ -485,7 +485,9 @@ func (r *Runner) sample(ctx context.Context) {
 			r.space.update(usage, err, r.cfg.Log)
 		}
 		var g Gauges
+		lagging := r.lagging()
 		if r.Ask(ctx, func(c *Core, _ int64) {
+			c.lagging = lagging
 			if err == nil {
 				c.Shed(shedReason(usage))
 				r.shedding.Store(shedReason(usage) != "")

@@ -233,7 +233,7 @@ func (p *place) Ended(context.Context, txn.Gid) (string, error) {
 }
 
 func (p *place) Settled(_ context.Context, m engine.Move) error {
-	to, err := m.Owner.Settled()
+	to, err := m.Owner.Recovered(p.Index())
 	if err != nil {
 		return err
 	}

@@ -19,7 +19,7 @@ import (
 // lostIt gives the seal under which the slot was taken from this region by force while what is here of it is not worked off: it
 // is not closed in the store, or the arbiter was not told. It may have gone on to others since, also by force. nil otherwise.
 func (r *Runner) lostIt(n int, o slot.Owner, closed uint64) *slot.Seal {
-	if s := r.regions.Lost(n); s != nil && o.Status == slot.Active && s.Epoch < o.Epoch && (closed < uint64(s.Epoch) || o.Lost == s.Epoch) {
+	if s := r.regions.Lost(n); s != nil && o.Status == slot.Active && s.Epoch < o.Epoch && (closed < uint64(s.Epoch) || o.LostBy(r.regions.Index()) == s.Epoch) {
 		return s
 	}
 	return nil
@@ -29,7 +29,7 @@ func (r *Runner) lostIt(n int, o slot.Owner, closed uint64) *slot.Seal {
 func (r *Runner) Recovering(n int) bool {
 	owner, known := r.owner(n)
 	view := r.view.Load()
-	return !known || view == nil || r.regions != nil && r.lostIt(n, owner, view.Closed[n]) != nil
+	return !known || view == nil || r.regions != nil && !r.ours(n) && r.lostIt(n, owner, view.Closed[n]) != nil
 }
 
 // Returning counts the failed-over slots that this region has not finished handing back.
@@ -41,7 +41,8 @@ func (r *Runner) Returning() (slots int, empty bool) {
 			continue
 		}
 		slots++
-		empty = empty || view != nil && view.Terms[n] == 0 && r.recovering(n)
+		owner, _ := r.owner(n)
+		empty = empty || view != nil && view.Terms[n] == 0 && r.regions != nil && owner.LostBy(r.regions.Index()) != 0
 	}
 	return slots, empty
 }
@@ -119,8 +120,8 @@ func (r *Runner) handBackOnce(ctx context.Context, m Move, seal *slot.Seal) erro
 			return err
 		}
 	}
-	if m.Owner.Lost != seal.Epoch {
-		return nil // it was lost again since, and that is another region's to work off
+	if m.Owner.LostBy(r.regions.Index()) != seal.Epoch {
+		return nil // an operator has given it up
 	}
 	return r.regions.Settled(ctx, m)
 }

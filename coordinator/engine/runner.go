@@ -52,6 +52,8 @@ type Config struct {
 	JournalGuard JournalGuard
 	// Shards is nil if one store keeps all slots.
 	Shards Shards
+	// Lagging, if not nil, is asked every second. While it returns an error, new transactions get global durability or are refused.
+	Lagging func() error
 }
 
 func (c Config) withDefaults() Config {
@@ -233,6 +235,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	inner, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancel()
 	r.lifetime = inner
+	r.core.lagging = r.lagging()
 	g, gctx := errgroup.WithContext(inner)
 	loopDone := make(chan struct{})
 	g.Go(func() error { defer close(loopDone); return r.loop(gctx) })

@@ -74,7 +74,7 @@ func (s *Server) canary(ctx context.Context, n int) (engine.Reply, error) {
 	defer cancel()
 	// One whose abort is lost on the way ends soon by itself.
 	// It is XA, because the abort of a TCC transaction is withheld after a failover.
-	spec := txn.Spec{Mode: txn.ModeXA, Opt: txn.Options{Timeout: 10 * time.Second}}
+	spec := txn.Spec{Mode: txn.ModeXA, Opt: txn.Options{Timeout: 10 * time.Second}, Labels: map[string]string{engine.CanaryLabel: "true"}}
 	if _, err := s.runner.Do(ctx, engine.Request{Gid: gid, Event: txn.Prepare{Spec: spec}, Want: engine.WantAccepted, Border: true}); err != nil {
 		return engine.Reply{}, err
 	}

@@ -24,6 +24,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/unreplicated"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -49,6 +50,8 @@ type regions struct {
 	floors   *floors.Service
 	witness  *witness.Guard
 	work     atomic.Pointer[replicationWork]
+
+	unreplicated *unreplicated.Tracker
 
 	client   *clientv3.Client // the arbiter's
 	identity arbiter.Identity
@@ -207,6 +210,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.place.RelayDefinitions(ctx, func() bool { return s.mine(0) }); return nil })
 	g.Go(func() error { return s.regions.replica.Run(ctx) })
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
+	g.Go(func() error { s.regions.unreplicated.Run(ctx); return nil })
 	g.Go(func() error { s.reportTopic(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.FindDoubts(ctx); return nil })
@@ -267,6 +271,9 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.Deployment, st.Failing = r.identity.ID, s.failing()
 		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())
 		s.addJournalDamage(&st)
+		if err := s.lagging(); err != nil {
+			st.Lagging = err.Error()
+		}
 		st.Incomplete = s.regions.takeover.IncompleteAccounts()
 		st.Returning, st.StoreEmpty = s.runner.Returning()
 		st.Unadopted = s.runner.Unadopted()

@@ -113,7 +113,7 @@ func open(ctx context.Context, cfg *config.Config, version string, log *slog.Log
 	}
 	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalURLFile: journalURLFile}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.admitStores, s.buildMonitors, s.registerGauges, s.registerShardGauges,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -263,7 +263,7 @@ func (s *Server) build(ctx context.Context) error {
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: s.observer(s.metrics),
-		JournalGuard: journalGuard, Shards: s.engineShards(),
+		JournalGuard: journalGuard, Shards: s.engineShards(), Lagging: s.lagging,
 		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
 	}, s.witnessedStore(), s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {

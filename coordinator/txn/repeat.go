@@ -32,11 +32,18 @@ func (s *State) RequestSum() *RequestSum {
 
 // Matches reports whether a native request is a repeat.
 func (r *RequestSum) Matches(sp *Spec) bool {
-	return r.Exact == digestStart(sp.Digest) || r.Meaning == meaningOf(sp.Branches, &sp.Opt)
+	return r.Exact == digestStart(sp.Digest) || sp.means(r.Meaning)
 }
 
 func (s *State) repeatedBy(sp *Spec) bool {
-	return s.Digest != "" && sp.Digest != "" && (s.Digest == sp.Digest || meaningOf(s.Branches, &s.Opt) == meaningOf(sp.Branches, &sp.Opt))
+	return s.Digest != "" && sp.Digest != "" && (s.Digest == sp.Digest || sp.means(meaningOf(s.Branches, &s.Opt)))
+}
+
+// means reports whether a request has a stored meaning. A regional request may have begun as a global one, while replication lagged.
+func (sp *Spec) means(stored [12]byte) bool {
+	global := sp.Opt
+	global.Durability = Global
+	return stored == meaningOf(sp.Branches, &sp.Opt) || stored == meaningOf(sp.Branches, &global)
 }
 
 // MismatchError refuses another request under the transaction's gid, and states the first request's outcome.

@@ -14,6 +14,7 @@ certManager:
 coordinator:
   replicas: 2
   config:
+    max-unreplicated-age: 30s
     # Register each participant with its callers: lockstep participant set payments --tenant payments
     registered-only: true
     tenants: [payments-east=payments, payments-west=payments]

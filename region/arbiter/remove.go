@@ -39,7 +39,7 @@ func (a *Arbiter) RemoveRegion(ctx context.Context, region string) error {
 			return err
 		}
 		for n, owner := range owners {
-			if owner.Region == region || owner.To == region || owner.Lost.Region() == d.Index(region) {
+			if owner.Region == region || owner.To == region || owner.LostBy(d.Index(region)) != 0 {
 				return fmt.Errorf("slot %d still involves region %s: %w", n, region, ErrChanged)
 			}
 		}

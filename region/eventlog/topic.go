@@ -12,7 +12,8 @@ import (
 	"github.com/segmentio/kafka-go"
 )
 
-// Ensure creates a region's topic if it is missing. An existing topic with another number of partitions is an error.
+// Ensure creates a region's topic if it is missing. An existing topic with fewer partitions is an error.
+// Further partitions stay unused, because writers and readers address partitions by the configured number.
 //
 // The replication factor is Options.Replicas, or else the larger of the brokers' default and the number of running brokers
 // (at most 3). Records expire after retention, where 0 means 7 days, and are never compacted.
@@ -29,8 +30,8 @@ func Ensure(ctx context.Context, k Kafka, partitions int, retention time.Duratio
 		if err := l.create(ctx, partitions, l.replicas(ctx, k, brokers), cmp.Or(retention, Retention), false); err != nil {
 			return fmt.Errorf("make topic %s: %w", l.topic, err)
 		}
-	case len(have) != partitions:
-		return fmt.Errorf("topic %s has %d partitions, not %d: their number is fixed for ever; configure %d, or delete the topic on all sides", l.topic, len(have), partitions, len(have))
+	case len(have) < partitions:
+		return fmt.Errorf("topic %s has %d partitions, but the regions file needs %d; add partitions to the topic", l.topic, len(have), partitions)
 	}
 	return nil
 }

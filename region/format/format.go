@@ -34,6 +34,7 @@ var (
 	BrokerDir    = Format{"broker", "the embedded broker directory", 1}
 	Identity     = Format{"identity", "the store identity", 1}
 	Witness      = Format{"witness", "the turn of the region's stores", 1}
+	Replication  = Format{"replication", "the progress of replication", 1}
 	Archive      = Format{"archive", "the audit archive marker", 1}
 	Record       = Format{"record", "the transaction record", 3}
 	Event        = Format{"event", "the event", 1}

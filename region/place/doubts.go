@@ -100,7 +100,11 @@ func (p *Place) tries(ctx context.Context, moves []engine.Move) (map[txn.Gid][]r
 	for _, m := range moves {
 		fences = append(fences, map[string]any{"slot": m.Slot, "epoch": m.Owner.Epoch})
 		slots = append(slots, m.Slot)
-		lost[p.RegionName(m.Owner.Lost.Region())] = true
+		for _, loss := range m.Owner.Failovers() {
+			if !loss.Recovered {
+				lost[p.RegionName(loss.Epoch.Region())] = true
+			}
+		}
 	}
 	out := map[txn.Gid][]recovery.Try{}
 	var errs []error

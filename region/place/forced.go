@@ -6,8 +6,8 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"maps"
 	"net/url"
-	"slices"
 	"sync"
 	"time"
 
@@ -177,7 +177,7 @@ func (p *Place) readLosses(ctx context.Context) error {
 	for n, list := range seals {
 		for _, s := range list { // oldest first
 			// What was taken after its seal was written is no less lost.
-			if s.Epoch.Region() == p.index && (s.Forced || owners[n].Lost == s.Epoch) {
+			if s.Epoch.Region() == p.index && (s.Forced || owners[n].LostBy(p.index) == s.Epoch) {
 				s.Forced = true
 				all[n] = &s
 			}
@@ -291,10 +291,13 @@ type Diverged struct {
 	Why  string `json:"why"`
 }
 
-// Diverged lists them, in no order.
+// Diverged lists them, in no order. A slot that a second failover has returned is not handed back any more; the journal's
+// divergence record keeps its unreplicated decisions.
 func (p *Place) Diverged() []Diverged {
+	owners := p.owners.Load()
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	maps.DeleteFunc(p.diverged, func(_ txn.Gid, d Diverged) bool { return owners != nil && owners[d.Slot].Region == p.cfg.Self })
 	out := make([]Diverged, 0, len(p.diverged))
 	for _, d := range p.diverged {
 		out = append(out, d)
@@ -304,11 +307,11 @@ func (p *Place) Diverged() []Diverged {
 
 // Settled is engine.Regions's.
 func (p *Place) Settled(ctx context.Context, m engine.Move) error {
-	to, err := m.Owner.Settled()
+	to, err := m.Owner.Recovered(p.index)
 	if err != nil {
 		return err
 	}
-	if err := p.cfg.Close(ctx, m.Slot, m.Owner.Lost); err != nil {
+	if err := p.cfg.Close(ctx, m.Slot, m.Owner.LostBy(p.index)); err != nil {
 		return err
 	}
 	return p.change(ctx, m, to)
@@ -321,6 +324,11 @@ func (p *Place) adoptForced(ctx context.Context, part *registry.Participant, mov
 	var lifted []home
 	var closed []engine.Move
 	var late []error // of slots that cannot be adopted yet; the others are
+	var unrecovered map[int]bool
+	owners := p.owners.Load()
+	if owners != nil {
+		unrecovered = owners.Unrecovered()
+	}
 	for _, m := range moves {
 		if m.Owner.Seal == nil {
 			late = append(late, fmt.Errorf("slot %d was taken by force and has no seal", m.Slot))
@@ -338,7 +346,7 @@ func (p *Place) adoptForced(ctx context.Context, part *registry.Participant, mov
 			continue
 		}
 		// An account is touched from slots of all kinds: it is free when nothing of the lost region is left anywhere.
-		if !p.lossOf(m.Owner.Seal.Epoch.Region()) {
+		if owners != nil && !m.Owner.AtRiskFrom(unrecovered) {
 			lifted, closed = append(lifted, at), append(closed, m)
 		}
 		if back {
@@ -364,7 +372,9 @@ func (p *Place) adoptForced(ctx context.Context, part *registry.Participant, mov
 	var closing errgroup.Group
 	closing.SetLimit(adoptionsAtOnce)
 	for _, m := range closed {
-		closing.Go(func() error { return p.cfg.Close(ctx, m.Slot, m.Owner.Seal.Epoch) })
+		for _, loss := range m.Owner.Failovers() {
+			closing.Go(func() error { return p.cfg.Close(ctx, m.Slot, loss.Epoch) })
+		}
 	}
 	if err := closing.Wait(); err != nil {
 		return err
@@ -384,12 +394,6 @@ func (p *Place) takeBack(ctx context.Context, part *registry.Participant, m engi
 		return false, err
 	}
 	return true, p.give(ctx, part, m, raw)
-}
-
-// lossOf says that slots that were taken from a region are not worked off.
-func (p *Place) lossOf(region int) bool {
-	m := p.owners.Load()
-	return m == nil || slices.ContainsFunc(m[:], func(o slot.Owner) bool { return o.Lost != 0 && o.Lost.Region() == region })
 }
 
 // taken is a list of slots with their epochs, as participants take it.

@@ -21,9 +21,14 @@ func (p *Place) route(table *registry.Table, c *engine.Call, owners *slot.Map) (
 		return t, err
 	}
 	owner := owners[t.Slot]
-	failed := t.Region != owner.Region && owner.Lost != 0 && p.RegionName(owner.Lost.Region()) == t.Region
+	failed := t.Region != owner.Region && owner.Lost != 0 && owner.LostBy(p.regionIndex(t.Region)) != 0
 	if failed && (c.Op == txn.OpTry || c.Op == txn.OpAction) {
 		return t, fmt.Errorf("participant %s keeps the accounts of slot %d only in region %s, which has not recovered from a failover", t.Participant.Name, t.Slot, t.Region)
 	}
 	return t, nil
+}
+
+func (p *Place) regionIndex(name string) int {
+	dep := p.Deployment()
+	return dep.Index(name)
 }

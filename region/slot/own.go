@@ -83,6 +83,9 @@ type Owner struct {
 	// Risk is what accounts may spend meanwhile (ADR 9).
 	Lost Epoch `json:"lost,omitempty"`
 	Risk Risk  `json:"risk,omitzero"`
+	// Losses is set if the slot was taken again while it was still at risk. Lost is then the latest unrecovered epoch, and
+	// Risk the strictest policy.
+	Losses *Losses `json:"losses,omitempty"`
 	// Seal: in Sealed the end of Epoch; in Active the end of the epoch before, nil for the first owner. Its epoch's region
 	// is where the slot came from.
 	Seal *Seal `json:"seal,omitempty"`
@@ -108,7 +111,10 @@ func (o Owner) Equal(p Owner) bool {
 	if (o.Seal == nil) != (p.Seal == nil) || o.Seal != nil && *o.Seal != *p.Seal {
 		return false
 	}
-	o.Seal, p.Seal = nil, nil
+	if (o.Losses == nil) != (p.Losses == nil) || o.Losses != nil && !slices.Equal(*o.Losses, *p.Losses) {
+		return false
+	}
+	o.Seal, p.Seal, o.Losses, p.Losses = nil, nil, nil, nil
 	return o == p
 }
 
@@ -153,19 +159,12 @@ func (o Owner) Give(index int) (Owner, error) {
 
 // Take is a slot in another region's hands by force, whatever its state; index is the region's. Error when it has it.
 func (o Owner) Take(to, op string, index int, risk Risk) (Owner, error) {
-	if o.Region == to {
-		return o, fmt.Errorf("%s owns it already", to)
-	}
-	lost := o.Epoch
-	if o.Status == Taken {
-		lost = o.Lost // who took it has begun nothing
-	}
-	t := Owner{Region: to, Epoch: o.Epoch.Next(index), Status: Taken, Op: op, Lost: lost, Risk: risk}
-	if o.Status == Taken && o.Seal != nil && o.Seal.Epoch == lost {
-		t.Seal = o.Seal // who took it before had found it. One that its owner had written may be nowhere to be reached
-	}
-	return t, nil
+	return o.TakeAmid(to, op, index, risk, nil)
 }
+
+func ownsAlready(region string) error { return fmt.Errorf("%s owns it already", region) }
+
+func notActive(o Owner) error { return fmt.Errorf("it is %s, not active", o.Status) }
 
 // Retake is a taken slot whose operation has ended before it was served, for another operation of the same region; index is the
 // region's. Error when it is not taken, or op has it already.
@@ -174,6 +173,11 @@ func (o Owner) Retake(op string, index int, risk Risk) (Owner, error) {
 		return o, fmt.Errorf("it is %s by operation %q", o.Status, o.Op)
 	}
 	o.Epoch, o.Op, o.Risk = o.Epoch.Next(index), op, risk
+	if o.Losses != nil {
+		losses := o.Failovers()
+		losses[len(losses)-1].Risk = risk
+		o = o.with(losses)
+	}
 	return o, nil
 }
 
@@ -211,11 +215,8 @@ func (o Owner) Serve() (Owner, error) {
 
 // Settled is a slot of whose lost epoch everything is worked off. Error when it is not active.
 func (o Owner) Settled() (Owner, error) {
-	if o.Status != Active {
-		return o, fmt.Errorf("it is %s, not active", o.Status)
-	}
-	o.Lost = 0 // Risk stays until nothing of the lost region is left anywhere: accounts are touched from slots of all kinds
-	return o, nil
+	// Risk stays until nothing of the lost region is left anywhere: accounts are touched from slots of all kinds.
+	return o.Recovered(o.Lost.Region())
 }
 
 // Forced says that the slot's accounts and transactions came without a release: it was taken by force, and has not moved

@@ -32,6 +32,8 @@ type RegionStatus struct {
 	ApplyLag uint64 `json:"apply_lag"`
 	// ApplyStuck names an effect that a replica has not accepted for at least ten seconds.
 	ApplyStuck string `json:"apply_stuck,omitempty"`
+	// Lagging says why new transactions cannot have regional durability. It is empty within --max-unreplicated-age.
+	Lagging string `json:"lagging,omitempty"`
 	// Incomplete lists up to 200 accounts whose replication keeps failing.
 	Incomplete []place.AccountProblem `json:"incomplete,omitempty"`
 	// Unsettled counts the slots that the region took in a failover and that have not recovered.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strings"
 	"time"
@@ -64,14 +63,6 @@ func RiskText(r slot.Risk) string {
 	return string(r.Policy)
 }
 
-// allowance is the most that a policy lets an account spend.
-func allowance(r slot.Risk) int64 {
-	if r.Policy == slot.Allow {
-		return math.MaxInt64
-	}
-	return r.Cap
-}
-
 // atRisk groups a failed region's slots by policy, strictest first.
 func (s Failovers) atRisk(ctx context.Context, failed string, owners *slot.Map, slots []int) (out []AtRisk, _ error) {
 	groups := map[slot.Risk][]int{}
@@ -92,7 +83,7 @@ func (s Failovers) atRisk(ctx context.Context, failed string, owners *slot.Map, 
 		}
 		out = append(out, entry)
 	}
-	slices.SortFunc(out, func(a, b AtRisk) int { return cmp.Compare(allowance(a.Risk), allowance(b.Risk)) })
+	slices.SortFunc(out, func(a, b AtRisk) int { return cmp.Compare(a.Allowance(), b.Allowance()) })
 	return out, nil
 }
 

@@ -50,10 +50,11 @@ func (s Failovers) ChangeAtRisk(ctx context.Context, a Actor, req AtRiskRequest)
 	if err := cmp.Or(s.authorize(a), checkRisk(risk), checkReason(req.Reason)); err != nil {
 		return nil, err
 	}
-	owners, slots, err := s.slotsAtRisk(ctx, req.From)
+	owners, failed, err := s.ownersAtRisk(ctx, req.From)
 	if err != nil {
 		return nil, err
 	}
+	slots := owners.AtRisk()[failed]
 	if len(slots) == 0 {
 		return nil, fail(Conflict, Action{Kind: ShowStatus}, "no account from %s is under an at-risk policy; nothing was changed", req.From)
 	}
@@ -66,18 +67,23 @@ func (s Failovers) ChangeAtRisk(ctx context.Context, a Actor, req AtRiskRequest)
 			return nil, fail(Unavailable, Action{Kind: ShowStatus}, "participant %s: %w; nothing was changed", home.name, err)
 		}
 	}
-	out := &AtRisk{Risk: risk, Slots: len(slots), Refuses: Refusals(req.From, risk)}
-	if req.DryRun {
-		return out, nil
-	}
 	var changes []arbiter.Change
-	before, loosens := map[string]bool{}, false
+	before, loosens, stricter, unrecovered := map[string]bool{}, false, 0, owners.Unrecovered()
 	for _, n := range slots {
-		changed := owners[n]
-		changed.Risk = risk
+		changed := owners[n].WithRisk(failed, risk, unrecovered)
 		changes = append(changes, arbiter.Change{Slot: n, From: owners[n], To: changed})
 		before[RiskText(owners[n].Risk)] = true
-		loosens = loosens || allowance(risk) > allowance(owners[n].Risk)
+		loosens = loosens || risk.Allowance() > owners[n].Risk.Allowance()
+		if changed.Risk != risk {
+			stricter++
+		}
+	}
+	out := &AtRisk{Risk: risk, Slots: len(slots), Refuses: Refusals(req.From, risk)}
+	if stricter > 0 {
+		out.Refuses += fmt.Sprintf(" However, %d of the slots keep the stricter policy of another unrecovered region.", stricter)
+	}
+	if req.DryRun {
+		return out, nil
 	}
 	description := fmt.Sprintf("%d slots from %s: %s (was %s): %s", len(slots), req.From, RiskText(risk), strings.Join(slices.Sorted(maps.Keys(before)), "; "), req.Reason)
 	if loosens || req.Approve {
@@ -88,7 +94,7 @@ func (s Failovers) ChangeAtRisk(ctx context.Context, a Actor, req AtRiskRequest)
 	if req.Approve {
 		return out, nil
 	}
-	if err := s.audited(ctx, a, "at-risk", description, func() error { return s.applyRisk(ctx, req.From, risk, changes, homes) }); err != nil {
+	if err := s.audited(ctx, a, "at-risk", description, func() error { return s.applyRisk(ctx, req.From, owners, changes) }); err != nil {
 		return nil, fail(Incomplete, Action{Kind: Repeat}, "the policy may be changed only in part; fix the cause and set it again: %w", err)
 	}
 	return out, nil
@@ -101,15 +107,16 @@ func checkReason(reason string) error {
 	return nil
 }
 
-func (s Failovers) slotsAtRisk(ctx context.Context, failed string) (*slot.Map, []int, error) {
+// ownersAtRisk returns the owners and the failed region's index.
+func (s Failovers) ownersAtRisk(ctx context.Context, failed string) (*slot.Map, int, error) {
 	dep, owners, err := s.Membership().membership(ctx)
 	if err != nil {
-		return nil, nil, err
+		return nil, 0, err
 	}
 	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Status == slot.Taken }) {
-		return nil, nil, fail(Busy, resumeOrAbort, "a failover is in progress")
+		return nil, 0, fail(Busy, resumeOrAbort, "a failover is in progress")
 	}
-	return owners, owners.AtRisk()[dep.Index(failed)], knownRegions(dep, failed)
+	return owners, dep.Index(failed), knownRegions(dep, failed)
 }
 
 // consentToRisk applies the failover policy to a change, or records an approval of it. It adds the approver to description.
@@ -117,7 +124,7 @@ func (s Failovers) consentToRisk(ctx context.Context, a Actor, req AtRiskRequest
 	if req.ConfirmRegion != req.From {
 		return "", fail(ConsentRequired, Action{}, "repeat the failed region's name to let its accounts spend more; nothing was changed").in("confirm_region")
 	}
-	p := &FailoverPlan{Plan: failover.Plan{Kind: "at-risk", From: req.From, Why: description, Loss: &failover.Loss{Risk: changes[0].To.Risk}}}
+	p := &FailoverPlan{Plan: failover.Plan{Kind: "at-risk", From: req.From, Why: description, Loss: &failover.Loss{Risk: slot.Risk{Policy: req.AtRisk, Cap: req.Cap}}}}
 	for _, change := range changes {
 		p.Plan.Slots = append(p.Plan.Slots, change.Slot)
 		p.Plan.Loss.Epochs = append(p.Plan.Loss.Epochs, change.To.Epoch)
@@ -140,20 +147,28 @@ func (s Failovers) consentToRisk(ctx context.Context, a Actor, req AtRiskRequest
 	return p.Plan.Why, err
 }
 
-func (s Failovers) applyRisk(ctx context.Context, failed string, risk slot.Risk, changes []arbiter.Change, homes []promotedHome) error {
+func (s Failovers) applyRisk(ctx context.Context, failed string, owners *slot.Map, changes []arbiter.Change) error {
 	writeCtx, cancel := s.within(ctx)
 	defer cancel()
 	if err := s.Recovery().changeOwners(writeCtx, changes); err != nil {
 		return err
 	}
+	byRisk := map[slot.Risk][]int{}
+	for _, change := range changes {
+		byRisk[change.To.Risk] = append(byRisk[change.To.Risk], change.Slot)
+	}
 	var failures error
-	for _, home := range homes {
-		if err := s.enforce(ctx, home, risk); err != nil {
-			failures = errors.Join(failures, fmt.Errorf("participant %s: %w", home.name, err))
+	for risk, slots := range byRisk {
+		homes, err := s.promotedHomes(ctx, owners, slots)
+		failures = errors.Join(failures, err)
+		for _, home := range homes {
+			if err := s.enforce(ctx, home, risk); err != nil {
+				failures = errors.Join(failures, fmt.Errorf("participant %s: %w", home.name, err))
+			}
 		}
 	}
-	owners, slots, err := s.slotsAtRisk(ctx, failed)
-	if slices.ContainsFunc(slots, func(n int) bool { return owners[n].Risk != risk }) {
+	now, index, err := s.ownersAtRisk(ctx, failed)
+	if err == nil && slices.ContainsFunc(now.AtRisk()[index], func(n int) bool { return !slices.Contains(byRisk[now[n].Risk], n) }) {
 		err = errors.New("another operator changed the policy at the same time")
 	}
 	return errors.Join(failures, err)

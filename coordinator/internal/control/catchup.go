@@ -85,7 +85,7 @@ func (s Membership) refill(ctx context.Context, a Actor, region string, wait tim
 	if err := errors.Join(knownRegions(dep, region), notRemoved(dep, region)); err != nil {
 		return err
 	}
-	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost.Region() == dep.Index(region) }) {
+	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.LostBy(dep.Index(region)) != 0 }) {
 		return fail(RecoveryIncomplete, Action{Kind: ShowStatus}, "recovery from the failover of %s is incomplete; if it was restored from a backup, run lockstep region settle first", region)
 	}
 	others := otherMembers(dep, region)

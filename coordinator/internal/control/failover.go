@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/unreplicated"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
@@ -124,7 +125,7 @@ func (s Failovers) PlanFailover(ctx context.Context, a Actor, req FailoverReques
 		return nil, err
 	}
 	if n := len(allSlots.where(state.owners, func(o slot.Owner) bool { return o.Region == req.From && o.Lost != 0 && o.Status != slot.Taken })); n > 0 && !req.AlthoughUnsettled {
-		return nil, fail(RecoveryIncomplete, Action{}, "%d slots of %s came from an earlier failover whose recovery is incomplete; another failover overwrites its recovery marker, so you must track it manually", n, req.From)
+		return nil, fail(RecoveryIncomplete, Action{}, "%d slots of %s came from an earlier failover whose recovery is incomplete; their accounts would keep the stricter at-risk policy until both regions have recovered", n, req.From)
 	}
 	evidence := req.evidence()
 	if evidence == "" {
@@ -154,7 +155,6 @@ func (s Failovers) planFailover(ctx context.Context, a Actor, req *FailoverReque
 		Loss: &failover.Loss{Evidence: evidence, Risk: slot.Risk{Policy: req.AtRisk, Cap: req.Cap}, Exposure: out.Exposure.digest(), OnSwitch: req.OnSwitch},
 	}
 	p := &out.Plan
-	p.Loss.ReplicatedMillis = replicatedUntil(&state.to, req.From)
 	out.Refuses = Refusals(req.From, p.Loss.Risk)
 	for n, owner := range state.owners {
 		if owner.Region == req.From && selected.has(n) || slices.Contains(out.Unserved, n) || slices.Contains(out.Stranded, n) {
@@ -163,6 +163,11 @@ func (s Failovers) planFailover(ctx context.Context, a Actor, req *FailoverReque
 	}
 	if err := p.Check(); err != nil {
 		return nil, &Error{Code: Invalid, Err: err}
+	}
+	readCtx, cancel := s.within(ctx)
+	defer cancel()
+	if p.Loss.ReplicatedMillis, err = unreplicated.Until(readCtx, s.Arbiter, req.From, req.To, p.Slots); err != nil {
+		return nil, fail(Unavailable, checkArbiter, "%w", err)
 	}
 	out.Hash, out.WillBlock = shortHash(p), inSlots(IncompleteIn(req.To, state.to), p.Slots)
 	return out, nil

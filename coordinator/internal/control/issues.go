@@ -169,6 +169,10 @@ func (l *issueList) addLinks(r *Region, regions []Region, lost map[string]int) {
 	if ms := r.Status.ArbiterMillis; silent(ms) {
 		l.add(rankLink, runbook, Action{Kind: CheckRegion, Region: r.Region}, "%s cannot reach the arbiter (last response: %s), so its global decisions wait", r.Region, Age(ms))
 	}
+	if r.Status.Lagging != "" {
+		impact := health.Impact{Effect: "New transactions there use global durability, or get 503 if they cannot.", Runbook: runbook}
+		l.addImpact(rankLink, impact, verify, "%s", text.Shorten(r.Status.Lagging, 200))
+	}
 	if r.Status.ArbiterFull {
 		l.add(rankLink, "runbooks/arbiter-full.md", verify, "the arbiter is %d%% full, so new transactions with global durability are refused", r.Status.ArbiterPercent)
 	}

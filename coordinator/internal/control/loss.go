@@ -14,7 +14,7 @@ const lossTable = "loss"
 
 // Loss describes the transactions that may have been lost with a region's disks.
 type Loss struct {
-	// FromMillis is an estimate, or 0 if it is unknown. UntilMillis is the start of the failover.
+	// FromMillis is a time before which everything was replicated, or 0 if none is known. UntilMillis is the start of the failover.
 	FromMillis  int64  `json:"from_ms"`
 	UntilMillis int64  `json:"until_ms"`
 	Slots       string `json:"slots"`
@@ -33,21 +33,8 @@ func (l *Loss) String() string {
 		"Compare it with the records of your clients and payment channels. Slots: %s", from, time.UnixMilli(l.UntilMillis+999).UTC().Format(time.RFC3339), l.Slots)
 }
 
-// replicatedUntil estimates until when a region has an origin's transactions, in Unix milliseconds. It returns 0 if it cannot.
-// The margin covers the time until a heartbeat reports a backlog.
-func replicatedUntil(r *Region, failed string) int64 {
-	if r.Status == nil || r.Status.NowMillis == 0 {
-		return 0
-	}
-	origin := originOf(r.Status, failed)
-	if origin == nil || origin.HeardMillis < 0 {
-		return 0
-	}
-	return r.Status.NowMillis - max(origin.HeardMillis, origin.LagMillis) - heartbeatMax.Milliseconds()
-}
-
 // lossOf joins the windows of the failovers that took some unrecovered slots.
-func (s Recovery) lossOf(ctx context.Context, changes []arbiter.Change) (*Loss, error) {
+func (s Recovery) lossOf(ctx context.Context, region int, changes []arbiter.Change) (*Loss, error) {
 	runs, err := s.conductor(Actor{}).Runs(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("read the failovers: %w", err)
@@ -67,7 +54,7 @@ func (s Recovery) lossOf(ctx context.Context, changes []arbiter.Change) (*Loss, 
 	out := &Loss{FromMillis: now}
 	var slots []int
 	for _, change := range changes {
-		window := windows[slotEpoch{change.Slot, change.From.Lost}]
+		window := windows[slotEpoch{change.Slot, change.From.LostBy(region)}]
 		out.FromMillis = min(out.FromMillis, window.FromMillis)
 		out.UntilMillis = max(out.UntilMillis, cmp.Or(window.UntilMillis, now))
 		slots = append(slots, change.Slot)

@@ -101,12 +101,22 @@ func (r *RecoveryRun) settle(ctx context.Context) error {
 		case empty:
 			err = r.abandon(ctx)
 		default:
-			return nil
+			return r.settleRecorded(ctx)
 		}
 		if err != nil {
 			return err
 		}
 	}
+}
+
+// settleRecorded settles the region's commits that are only in a divergence record. No hand-back reports those whose slot
+// a second failover has returned to the region.
+func (r *RecoveryRun) settleRecorded(ctx context.Context) error {
+	all, err := r.s.Recovery().divergentOutcomes(ctx)
+	if err != nil || !slices.ContainsFunc(all.Transactions, func(d *Divergent) bool { return d.Origin == r.req.Region }) {
+		return err
+	}
+	return r.settleDivergences(ctx)
 }
 
 // awaitHandBack waits until the region has handed back all failed-over slots, or reports why it cannot.
@@ -116,7 +126,7 @@ func (r *RecoveryRun) awaitHandBack(ctx context.Context) (empty, diverged bool, 
 		if err != nil {
 			return "", err
 		}
-		left := len(allSlots.where(owners, func(o slot.Owner) bool { return o.Lost.Region() == dep.Index(r.req.Region) }))
+		left := len(allSlots.where(owners, func(o slot.Owner) bool { return o.LostBy(dep.Index(r.req.Region)) != 0 }))
 		if status := r.s.region(ctx, r.req.Region).Status; status != nil {
 			empty = status.StoreEmpty && left > 0
 			diverged = len(status.Diverged) > 0

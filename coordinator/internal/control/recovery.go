@@ -50,10 +50,10 @@ func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Ab
 	}
 	var changes []arbiter.Change
 	for n, owner := range owners {
-		if owner.Lost == 0 || owner.Lost.Region() != index {
+		if owner.LostBy(index) == 0 {
 			continue
 		}
-		settled, err := owner.Settled()
+		settled, err := owner.Recovered(index)
 		if err != nil {
 			return nil, fail(Busy, Action{Kind: Resume}, "slot %d: %w", n, err)
 		}
@@ -61,7 +61,7 @@ func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Ab
 	}
 	out := &Abandoned{Slots: len(changes)}
 	if len(changes) > 0 {
-		if out.Loss, err = s.lossOf(ctx, changes); err != nil {
+		if out.Loss, err = s.lossOf(ctx, index, changes); err != nil {
 			return nil, err
 		}
 	}

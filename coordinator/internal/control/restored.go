@@ -149,11 +149,11 @@ func raise(dep *arbiter.Deployment, owners *slot.Map, s *seenEpochs) (floor slot
 		to := slot.Owner{Region: region, Epoch: floor + slot.Epoch(dep.Index(region)), Status: slot.Active, Seal: from.Seal}
 		switch known := s.owners[n]; {
 		case known.Epoch == s.owned[n] && known.Region == region && known.Status == slot.Active:
-			to.Seal, to.Lost, to.Risk = known.Seal, known.Lost, known.Risk
+			to.Seal, to.Lost, to.Risk, to.Losses = known.Seal, known.Lost, known.Risk, known.Losses
 		case region != from.Region:
 			to.Seal = nil // It was written after the backup, and no coordinator reports it.
 		default:
-			to.Lost, to.Risk = from.Lost, from.Risk
+			to.Lost, to.Risk, to.Losses = from.Lost, from.Risk, from.Losses
 		}
 		changes = append(changes, arbiter.Change{Slot: n, From: from, To: to})
 	}

@@ -156,7 +156,7 @@ func (s Monitor) readRegions(ctx context.Context, read regionReader) ([]Region, 
 				if owner.Lost != 0 && owner.Region == name {
 					r.Forced++
 				}
-				if owner.Lost != 0 && owner.Lost.Region() == dep.Index(name) {
+				if owner.LostBy(dep.Index(name)) != 0 {
 					r.Lost++
 				}
 			}
@@ -225,6 +225,7 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	sum.StoreEmpty = sum.StoreEmpty || st.StoreEmpty
 	sum.Held += st.Held
 	sum.ApplyStuck = cmp.Or(sum.ApplyStuck, st.ApplyStuck)
+	sum.Lagging = cmp.Or(sum.Lagging, st.Lagging)
 	sum.Diverged = append(sum.Diverged, st.Diverged...)
 	sum.Incomplete = append(sum.Incomplete, st.Incomplete...)
 	sum.Unadopted = append(sum.Unadopted, st.Unadopted...)

@@ -65,8 +65,12 @@ func (r *report) kafka(ctx context.Context, c *config.Config, f *topology.File, 
 
 func (r *report) topic(c *config.Config, f *topology.File, name string, topic eventlog.TopicInfo) {
 	check, region := "kafka "+name+" ", f.Regions[name]
-	r.expect(topic.Partitions == f.Partitions, Fail, check+"partitions", fmt.Sprintf("%s has %d, the regions file has %d", topic.Name, topic.Partitions, f.Partitions),
-		"Use the same number in the regions file and in every region's topic.")
+	partitions := fmt.Sprintf("%s has %d, the regions file has %d", topic.Name, topic.Partitions, f.Partitions)
+	if topic.Partitions > f.Partitions {
+		r.expect(false, Warn, check+"partitions", partitions, "The extra partitions stay unused. Do not change partitions in the regions file.")
+	} else {
+		r.expect(topic.Partitions == f.Partitions, Fail, check+"partitions", partitions, "Add partitions to the topic.")
+	}
 	r.expect(topic.Foreign == 0, Warn, check+"sharing", fmt.Sprintf("%d recent messages of other deployments", topic.Foreign), "Give each deployment its own kafka-topic.")
 	want := cmp.Or(region.KafkaReplicas, 3)
 	r.expect(topic.Replicas >= want, Warn, check+"replication factor", strconv.Itoa(topic.Replicas), fmt.Sprintf("Raise it to %d with kafka-reassign-partitions.sh.", want))

@@ -48,7 +48,7 @@ func (s *Service) readDecided(ctx context.Context, owners *slot.Map, lost int) e
 	taken, ends := takenSlots(owners, lost), map[chain]uint64{}
 	for _, n := range taken {
 		o := &owners[n]
-		if o.Seal == nil || o.Lost != 0 && o.Seal.Epoch != o.Lost {
+		if o.Seal == nil || o.Seal.Epoch < o.Lost {
 			return fmt.Errorf("%w: slot %d has no seal", ErrBehind, n)
 		}
 		if at := (chain{lost, n}); p.backlogs[at].readAt(o.Epoch) < o.Seal.Seq {

@@ -185,7 +185,7 @@ func takenFrom(owners *slot.Map, lost int) map[int]slot.Epoch {
 // takenSlots gives the slots of takenFrom, in order. It is asked for every slot that is adopted.
 func takenSlots(owners *slot.Map, lost int) (out []int) {
 	for n := range owners {
-		if o := &owners[n]; o.Lost != 0 && o.Lost.Region() == lost || o.Forced() && o.Seal != nil && o.Seal.Epoch.Region() == lost {
+		if o := &owners[n]; o.Seal == nil && o.Lost != 0 && o.Lost.Region() == lost || o.Forced() && o.Seal != nil && o.Seal.Epoch.Region() == lost {
 			out = append(out, n)
 		}
 	}

@@ -17,12 +17,9 @@ func (s *Service) readThirdRegions(ctx context.Context, owners *slot.Map, q *inq
 	if len(s.Place.Deployment().Regions) < 3 {
 		return nil
 	}
-	failed := map[int]bool{q.lost: true}
-	for _, o := range owners {
-		if o.Lost != 0 && o.Lost.Region() != s.Place.Index() {
-			failed[o.Lost.Region()] = true
-		}
-	}
+	failed := owners.Unrecovered()
+	delete(failed, s.Place.Index())
+	failed[q.lost] = true
 	var errs []error
 	for region := range failed {
 		if !q.reread[region] {

@@ -413,6 +413,7 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 		}
 	}
 	var changes []arbiter.Change
+	unrecovered := owners.Unrecovered()
 	for _, n := range s.Slots {
 		from := owners[n]
 		var next slot.Owner
@@ -433,7 +434,7 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 			} else if from.Region == to {
 				next, err = from.Readopt(c.dep.Index(to), s.Run.Plan.Loss.Risk)
 			} else {
-				next, err = from.Take(to, s.Run.Plan.ID, c.dep.Index(to), s.Run.Plan.Loss.Risk)
+				next, err = from.TakeAmid(to, s.Run.Plan.ID, c.dep.Index(to), s.Run.Plan.Loss.Risk, unrecovered)
 			}
 		case failover.Bind:
 			next, err = from.Bound(seals[n])

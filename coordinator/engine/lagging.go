@@ -1,0 +1,64 @@
+package engine
+
+import (
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+// This file bounds what a failover can lose. While replication lags, no transaction begins with regional durability.
+
+// boundLoss returns the event with which a new transaction may begin: ev itself, or ev with global durability.
+// The request's digest stays as it is, so a repeat still matches.
+func (c *Core) boundLoss(n int, ev txn.Event) (txn.Event, error) {
+	if c.lagging == nil || globally(ev) {
+		return ev, nil
+	}
+	var err error
+	switch e := ev.(type) {
+	case txn.Prepare:
+		if e.Spec.Mode == txn.ModeXA && e.Spec.Labels[CanaryLabel] != "" {
+			return ev, nil
+		}
+		err = c.makeGlobal(n, &e.Spec)
+		ev = e
+	case txn.Submit:
+		err = c.makeGlobal(n, &e.Spec)
+		ev = e
+	case txn.Execute:
+		err = c.makeGlobal(n, &e.Spec)
+		ev = e
+	}
+	return ev, err
+}
+
+// CanaryLabel marks the XA transactions with which a coordinator tests a slot. They never commit, so they may begin while
+// replication lags. XA is only available over DTM's protocols, which have no labels.
+const CanaryLabel = "canary"
+
+func (c *Core) makeGlobal(n int, spec *txn.Spec) error {
+	spec.Opt.Durability = txn.Global
+	var obstacle any
+	switch {
+	case spec.Mode != txn.ModeTCC && spec.Mode != txn.ModeMsg:
+		obstacle = "a " + spec.Mode.String() + " transaction does its work before the decision"
+	case txn.FitsGlobal(spec) != nil:
+		obstacle = "the transaction is too large"
+	case c.isRecovering(n):
+		// The abort of a global transaction is final at once, but the failed region may have committed this gid as a regional one.
+		obstacle = "the transaction's slot has not recovered from a failover"
+	case c.global != nil:
+		obstacle = c.global
+	default:
+		return nil
+	}
+	return fmt.Errorf("%w: %w. Global durability is not possible, because %v; repeat the request later", ErrUnavailable, c.lagging, obstacle)
+}
+
+// lagging returns Config.Lagging's result.
+func (r *Runner) lagging() error {
+	if r.cfg.Lagging == nil {
+		return nil
+	}
+	return r.cfg.Lagging()
+}

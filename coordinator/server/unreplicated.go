@@ -1,0 +1,39 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/unreplicated"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// trackReplication loads the age of the region's unreplicated commits.
+func (s *Server) trackReplication(ctx context.Context) error {
+	r := s.regions
+	if r == nil {
+		return nil
+	}
+	first, last := slot.ShardRange(r.witness.Cluster, r.witness.Clusters)
+	r.unreplicated = &unreplicated.Tracker{Region: s.cfg.Region, First: first, Last: last, Etcd: s.etcd, Journal: s.journal, Arbiter: r.arbiter, View: r.place, Log: s.log}
+	if err := r.unreplicated.Load(ctx); err != nil {
+		return fmt.Errorf("read how far the region is replicated: %w", err)
+	}
+	options := prometheus.GaugeOpts{Name: "lockstep_unreplicated_age_seconds", Help: "Upper bound for the age of the oldest event that no other live region has."}
+	return s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 { return r.unreplicated.Age(time.Now()).Seconds() }))
+}
+
+// lagging returns why new transactions may not have regional durability, or nil.
+func (s *Server) lagging() error {
+	limit := s.cfg.MaxUnreplicatedAge
+	if s.regions == nil || limit == 0 {
+		return nil
+	}
+	if age := s.regions.unreplicated.Age(time.Now()); age > limit {
+		return fmt.Errorf("region %s has commits that no other region has received for %v, and --max-unreplicated-age is %v", s.cfg.Region, age.Truncate(time.Second), limit)
+	}
+	return nil
+}
