@@ -84,6 +84,19 @@ func (p *paymentRegions) awaitReplicated(region string) {
 	})
 }
 
+// lose kills every process of a region, and bringBack starts them on their disks.
+func (p *paymentRegions) lose(region string) {
+	p.killRegion(region)
+	p.services[region].kill()
+}
+
+func (p *paymentRegions) bringBack(region string) {
+	p.t.Helper()
+	old := p.services[region]
+	p.services[region] = startChild(p.t, old.log, old.cmd.Path, old.cmd.Args[1:]...)
+	p.revive(region)
+}
+
 // recoverRegion runs the recovery in few batches, and returns its output.
 func (d *deployment) recoverRegion(code int, want, region string, flags ...string) string {
 	d.t.Helper()

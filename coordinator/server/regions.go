@@ -270,6 +270,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.Diverged = slices.DeleteFunc(r.place.Diverged(), func(d place.Diverged) bool { return !s.runner.Recovering(d.Slot) })
 		st.Deployment, st.Failing = r.identity.ID, s.failing()
 		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())
+		st.KeepFinishedMillis, st.KeepOutcomesMillis = s.cfg.KeepFinished.Milliseconds(), s.cfg.KeepOutcomes.Milliseconds()
 		s.addJournalDamage(&st)
 		if err := s.lagging(); err != nil {
 			st.Lagging = err.Error()

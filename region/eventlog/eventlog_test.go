@@ -359,6 +359,9 @@ func TestAReaderSaysWhatItSkipped(t *testing.T) {
 	slow := reader(5) // it had not read all of the old topic: its offset is within the new one
 	slow.high = 20
 	noticed(slow, NoticeRewound)
+	if err := Ensure(context.Background(), k, 1, time.Hour); err != nil {
+		t.Errorf("a topic with added partitions: %v", err)
+	}
 	if err := Ensure(context.Background(), k, 3, time.Hour); err == nil || !strings.Contains(err.Error(), "2 partitions") {
 		t.Fatal(err)
 	}

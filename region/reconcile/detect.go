@@ -38,6 +38,8 @@ type Reconciler struct {
 	Excluded []string
 	// StaleAfter is how long an event may be on its way to another region before that is a finding; 0 for ever.
 	StaleAfter time.Duration
+	// JournalsReach, if not 0, is how far back the journals have whole records. Detect compares them only that far, and says so.
+	JournalsReach time.Duration
 	// Moving is how long the records of a slot that moves may be in no region's store: the old owner has removed them, and the new one
 	// still reads them in. What nobody drives is asked for again after it. Defaults to 2 s.
 	Moving time.Duration
@@ -304,6 +306,12 @@ func (r *Reconciler) name(index int) string {
 
 // tier2 compares the journals: sums by slot, then the slot's fingerprints, then the record.
 func (r *Reconciler) tier2(ctx context.Context, rep *Report, heads map[string]map[chainKey]HeadAnswer, from, to int64) error {
+	if oldest := time.Now().Add(-r.JournalsReach).UnixMilli(); r.JournalsReach > 0 && from < oldest {
+		rep.Partial = append(rep.Partial, fmt.Sprintf("the journals' records older than %v, because of --keep-finished", r.JournalsReach))
+		if from = oldest; from >= to {
+			return nil
+		}
+	}
 	sums := map[string][]byte{}
 	var have []string
 	for _, region := range r.Regions {

@@ -19,6 +19,9 @@ type RegionStatus struct {
 	NowMillis int64  `json:"now_ms"`
 	// ReadsRecordFormat is the newest record format that all of the region's coordinators read, or 0 if that is unknown.
 	ReadsRecordFormat int `json:"reads_record_format,omitempty"`
+	// KeepFinishedMillis and KeepOutcomesMillis are its retention periods. Older releases omit them.
+	KeepFinishedMillis int64 `json:"keep_finished_ms,omitempty"`
+	KeepOutcomesMillis int64 `json:"keep_outcomes_ms,omitempty"`
 	// Slots counts the region's slots by status. Held counts those that this coordinator holds.
 	Slots map[slot.Status]int `json:"slots"`
 	Held  int                 `json:"held"`

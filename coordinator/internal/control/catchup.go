@@ -34,6 +34,7 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	progress("comparing the accounts of " + region + " with the other regions")
 	req := DefaultScanRequest()
 	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.
+	req.fitRetention = true
 	scan, err := s.Drift().Scan(ctx, a, req)
 	if err != nil {
 		return err
@@ -127,7 +128,7 @@ func (s Membership) lostPostings(ctx context.Context, a Actor, region string, pr
 	for _, run := range history.Runs {
 		if run.Plan.Loss != nil && run.Plan.From == region && run.BegunMillis > failedAt {
 			failedAt = run.BegunMillis
-			from = cmp.Or(run.Plan.Loss.ReplicatedMillis, failedAt) - lossMargin.Milliseconds()
+			from = cmp.Or(run.Plan.Loss.ReplicatedMillis, failedAt)
 		}
 	}
 	complete = true
@@ -137,6 +138,10 @@ func (s Membership) lostPostings(ctx context.Context, a Actor, region string, pr
 		if err != nil {
 			return nil, false, err
 		}
+		// Only the margin may be shortened. A lost window that is older than the outcomes makes the search incomplete.
+		kept, now := s.journalRetention(ctx), time.Now().UnixMilli()
+		r.JournalsReach = reach(kept.records)
+		from = min(from, now-kept.fit(now-from+lossMargin.Milliseconds()))
 		report, err := r.Detect(ctx, from, failedAt+time.Second.Milliseconds())
 		if err != nil {
 			return nil, false, err

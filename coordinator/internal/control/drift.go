@@ -29,6 +29,8 @@ type ScanRequest struct {
 	ExcludeParticipant []string `json:"exclude_participant,omitempty"`
 	// Incremental compares only the replicated accounts that changed within SinceMillis.
 	Incremental bool `json:"incremental,omitempty"`
+	// fitRetention shortens the window to what the journals keep. It is for callers whose user cannot choose one.
+	fitRetention bool
 }
 
 // DefaultScanRequest returns a scan of the last hour.
@@ -118,6 +120,10 @@ func (s Drift) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, error
 	}
 	r.Concurrent = true
 	r.Incremental = req.Incremental
+	if req.fitRetention {
+		kept := s.journalRetention(ctx)
+		r.JournalsReach, req.SinceMillis = reach(kept.records), kept.fit(req.SinceMillis)
+	}
 	now := time.Now()
 	out := &Scan{from: now.UnixMilli() - req.SinceMillis, to: now.UnixMilli() - req.SettleMillis}
 	if out.Report, err = r.Detect(ctx, out.from, out.to); err != nil {

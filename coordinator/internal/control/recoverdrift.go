@@ -83,7 +83,7 @@ func (r *RecoveryRun) replay(ctx context.Context, endpoint string, f *reconcile.
 // compare passes after a complete scan that leaves no finding. It repairs only the recovering region, and accepts nothing.
 func (r *RecoveryRun) compare(ctx context.Context) error {
 	req := DefaultScanRequest()
-	req.ExcludeParticipant = r.req.ExcludeParticipant
+	req.ExcludeParticipant, req.fitRetention = r.req.ExcludeParticipant, true
 	for round := 1; ; round++ {
 		scan, err := r.s.Drift().Scan(ctx, r.actor, req)
 		if err != nil {
