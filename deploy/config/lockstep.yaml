@@ -24,6 +24,7 @@ arbiter-endpoints: []
 durability: "regional"
 log-level: "info"
 log-json: false
+max-unreplicated-age: 0s
 ready-without-kafka: false
 http-addr: "127.0.0.1:36789"
 grpc-addr: "127.0.0.1:36790"
