@@ -265,7 +265,7 @@ func (r *region) cancelEverywhere(tx *record.Tx) error {
 
 // Settled is engine.Regions's.
 func (p places) Settled(_ context.Context, m engine.Move) error {
-	to, err := m.Owner.Recovered(p.Index())
+	to, err := m.Owner.Recovered(p.r.index())
 	if err != nil {
 		return err
 	}

@@ -120,7 +120,7 @@ func (r *Runner) handBackOnce(ctx context.Context, m Move, seal *slot.Seal) erro
 			return err
 		}
 	}
-	if m.Owner.LostBy(r.regions.Index()) != seal.Epoch {
+	if m.Owner.LostBy(seal.Epoch.Region()) != seal.Epoch {
 		return nil // an operator has given it up
 	}
 	return r.regions.Settled(ctx, m)

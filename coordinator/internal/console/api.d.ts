@@ -109,6 +109,8 @@ interface AdminclientRegionStatus {
   version: string;
   now_ms: number;
   reads_record_format?: number;
+  keep_finished_ms?: number;
+  keep_outcomes_ms?: number;
   slots: Record<string, number> | null;
   held: number;
   arbiter_ms: number;
@@ -117,6 +119,7 @@ interface AdminclientRegionStatus {
   applied: number;
   apply_lag: number;
   apply_stuck?: string;
+  lagging?: string;
   incomplete?: Array<PlaceAccountProblem> | null;
   unsettled?: number;
   unadopted?: Array<number> | null;
@@ -486,6 +489,7 @@ interface ApiRegion {
   components?: Array<HealthComponent> | null;
   at_risk?: Array<ApiAtRisk> | null;
   away?: number;
+  refused?: Array<WitnessRefused> | null;
   rejects?: boolean;
 }
 
@@ -911,4 +915,13 @@ interface SettlementResult {
 interface SlotRisk {
   policy: string;
   cap?: number;
+}
+
+interface WitnessRefused {
+  region: string;
+  member: string;
+  address: string;
+  cause: string;
+  cluster: number;
+  clusters: number;
 }
