@@ -96,6 +96,8 @@ type Link struct {
 
 // pair is one connection and its other side. doomed is set under the link's lock, once, and never taken back.
 type pair struct {
+	abandoned bool // guarded by the link's mu
+
 	in, out net.Conn // out is nil for one that came during a cut
 	doomed  atomic.Bool
 	mute    [2]atomic.Bool // directions in which nothing passes any more
@@ -257,7 +259,7 @@ func (k *Link) over(p *pair, from Direction) {
 		l.drain()
 	}
 	k.mu.Lock()
-	hold := p.touched() && k.way == Drop && !k.shut
+	hold := (p.abandoned || p.touched() && k.way == Drop) && !k.shut
 	k.mu.Unlock()
 	if hold {
 		return

@@ -48,6 +48,12 @@ func (p *player) inject(ctx context.Context, f Fault) error {
 		return p.fillDisk(ctx, f, region)
 	case kafkaLeader:
 		return p.changeLeaders(ctx, f, region)
+	case standbyLoss:
+		return p.loseStandby(ctx, f, region)
+	case deadHost:
+		return p.loseHost(ctx, f, region)
+	case stuckSession:
+		return p.holdSlot(ctx, f, region)
 	case handover:
 		return p.handOverAndBack(ctx, f)
 	case regionLoss:

@@ -108,8 +108,22 @@ func (p *player) handOverAndBack(ctx context.Context, f Fault) error {
 func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	region := p.region(f.Region)
 	brokers := slices.DeleteFunc([]*proc.Node{region.Broker, region.SecondBroker}, func(n *proc.Node) bool { return n == nil })
+	var paid *order
+	if f.Retried {
+		paid = p.scriptedPayment(region.Accounts[0])
+		if err := p.awaitCommit(ctx, "a payment succeeds", paid, f.Region); err != nil {
+			return err
+		}
+		if err := p.everyRoutePays(ctx); err != nil { // It is replicated meanwhile.
+			return err
+		}
+	}
 	for _, broker := range brokers {
 		broker.Kill()
+	}
+	retried, err := p.retryUnreplicated(ctx, region, paid)
+	if err != nil {
+		return err
 	}
 	local := route(f.Region, f.Region)
 	before := p.counted(local)
@@ -132,6 +146,11 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	}
 	if err := p.more(ctx, "the failover target takes payments", 5, route(f.To, f.To)); err != nil {
 		return err
+	}
+	for _, o := range retried {
+		if err := p.awaitCommit(ctx, "a retried request is answered after the failover", o, f.To); err != nil {
+			return err
+		}
 	}
 	var stores errgroup.Group
 	stores.Go(func() error { return p.startDatabase(ctx, region) })

@@ -169,7 +169,9 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 	return p.everyRoutePays(ctx)
 }
 
-func (p *player) region(name string) *proc.Region { return p.d.All()[slices.Index(regionNames, name)] }
+func (p *player) indexOf(region string) int { return slices.Index(regionNames, region) }
+
+func (p *player) region(name string) *proc.Region { return p.d.All()[p.indexOf(name)] }
 
 func (p *player) batches() (n int) {
 	for _, region := range p.d.All() {

@@ -23,6 +23,9 @@ const (
 	handover     = "handover"
 	regionLoss   = "region-loss"
 	drift        = "drift"
+	standbyLoss  = "standby-loss"
+	deadHost     = "dead-host"
+	stuckSession = "stuck-session"
 )
 
 var (
@@ -31,7 +34,9 @@ var (
 	degradations = []string{partition, oneWay, noArbiter, slowDatabase, kafkaLeader}
 	outages      = []string{kill, killService, killDatabase, fullDisk}
 	operations   = []string{handover, regionLoss}
-	withTarget   = []string{partition, oneWay, handover, regionLoss}
+	// scripted faults judge single requests, so they are not drawn and overlap no other fault.
+	scripted   = []string{standbyLoss, deadHost, stuckSession}
+	withTarget = []string{partition, oneWay, handover, regionLoss}
 )
 
 const paymentsWorkload = "payments"
@@ -57,6 +62,8 @@ type Fault struct {
 	Step int `json:"step,omitempty"`
 	// Allow fails over with --at-risk allow instead of block.
 	Allow bool `json:"allow,omitempty"`
+	// Retried makes requests succeed at their second attempt before a region loss, and repeats them after the failover.
+	Retried bool `json:"retried,omitempty"`
 	// EveryColumn makes drift try all alterations of each table instead of one.
 	EveryColumn bool `json:"every_column,omitempty"`
 }
@@ -102,7 +109,7 @@ func (s Schedule) validate() error {
 	if s.Workload != paymentsWorkload || s.Regions < 2 || s.Regions > len(regionNames) || len(s.Scenarios) == 0 {
 		return errors.New(`a schedule needs the workload "payments", 2 or 3 regions and at least one scenario`)
 	}
-	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, []string{drift}))
+	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, scripted, []string{drift}))
 }
 
 func validateFaults(faults []Fault, regions, kinds []string) error {
@@ -116,8 +123,10 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 			return fmt.Errorf(`%s: "to" must be another of %q`, f, regions)
 		case f.Step < 0:
 			return fmt.Errorf("%s: the step is negative", f)
-		case f.Kind == drift && len(f.During) > 0:
-			return fmt.Errorf("%s: drift cannot contain other faults", f)
+		case (f.Kind == drift || slices.Contains(scripted, f.Kind)) && len(f.During) > 0:
+			return fmt.Errorf("%s: %s cannot contain other faults", f, f.Kind)
+		case f.Retried && (f.Kind != regionLoss || !f.Allow):
+			return fmt.Errorf(`%s: "retried" requires a region loss with "allow"`, f)
 		}
 		if err := validateFaults(f.During, regions, kindsDuring(f.Kind, kinds)); err != nil {
 			return err
@@ -130,7 +139,7 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 func kindsDuring(outer string, kinds []string) []string {
 	cutsRegions := func(kind string) bool { return kind == partition || kind == oneWay }
 	return slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool {
-		return kind == outer || kind == drift || slices.Contains(operations, kind) || cutsRegions(kind) && cutsRegions(outer)
+		return kind == outer || kind == drift || slices.Contains(scripted, kind) || slices.Contains(operations, kind) || cutsRegions(kind) && cutsRegions(outer)
 	})
 }
 

@@ -1,0 +1,183 @@
+package retries
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/netproxy"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file has the faults in which a database keeps running, but some of its transactions cannot end.
+
+// resumeWithin is the time after a host's death by which docs/databases.md promises that payments continue.
+const resumeWithin = 30 * time.Second
+
+// scriptedPayment returns a payment that stays in the slot of one id. No client repeats it.
+func (p *player) scriptedPayment(id string) *order {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.newOrder(payment, id, id, 50)
+}
+
+// awaitCommit repeats an order in a region until it is acknowledged.
+func (p *player) awaitCommit(ctx context.Context, expected string, o *order, region string) error {
+	return p.await(ctx, expected, func() error {
+		value, err := p.attempt(ctx, p.outcome.Fault.Kind, o, p.indexOf(region), o.send)
+		return errors.Join(err, need(value == history.Committed, "%s is not committed", o.Key))
+	})
+}
+
+func countIn(ctx context.Context, region *proc.Region, query string) (n int64, _ error) {
+	err := bench.Query(ctx, region.Database.URL, query, []any{&n}, nil)
+	return n, err
+}
+
+// loseStandby requires a standby that does not exist. It cancels the waits, which makes the commits visible as a client's timeout does.
+func (p *player) loseStandby(ctx context.Context, f Fault, region *proc.Region) error {
+	require := func(name string) error {
+		return errors.Join(region.Database.Exec(ctx, "ALTER SYSTEM SET synchronous_standby_names = '"+name+"'"), region.Database.Exec(ctx, "SELECT pg_reload_conf()"))
+	}
+	var cancelled int64
+	cancelWaits := func() (int64, error) {
+		n, err := countIn(ctx, region, "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+		cancelled += n
+		return cancelled, err
+	}
+	if err := require("missing"); err != nil {
+		return err
+	}
+	return p.hold(ctx, f, "commits whose wait for the standby was cancelled", cancelWaits, func() error {
+		o, stop, stopped := p.scriptedPayment(region.Accounts[0]), make(chan struct{}), make(chan error, 1)
+		go func() {
+			for {
+				select {
+				case <-stop:
+					stopped <- nil
+					return
+				case <-time.After(50 * time.Millisecond):
+				}
+				if _, err := cancelWaits(); err != nil {
+					stopped <- err
+					return
+				}
+			}
+		}()
+		var violation error
+		for range 5 {
+			if value, err := p.attempt(ctx, f.Kind, o, p.indexOf(f.Region), o.send); err == nil && value == history.Committed {
+				violation = &Violation{"nothing is acknowledged without the synchronous standby", fmt.Errorf("%s was paid", o.Key)}
+			}
+		}
+		close(stop)
+		return errors.Join(violation, <-stopped, require(""))
+	})
+}
+
+// loseHost leaves the sessions of a region's service and coordinator open on the server while one of them has locks.
+// The processes reconnect, as their replacements would.
+func (p *player) loseHost(ctx context.Context, f Fault, region *proc.Region) error {
+	link := region.DatabaseLink
+	defer link.Heal()
+	if err := link.Shape(netproxy.Back, netproxy.Shape{Delay: databaseDelay}); err != nil { // Transactions last longer.
+		return err
+	}
+	const writers = "SELECT count(*) FROM pg_stat_activity WHERE datname = 'payments' AND state = 'idle in transaction' AND backend_xid IS NOT NULL"
+	var died time.Time
+	var orphans int64
+	if err := within(ctx, p.setup.HangAfter, func() error {
+		if n, err := countIn(ctx, region, writers); err != nil || n == 0 {
+			return errors.Join(err, errors.New("no transaction is open"))
+		}
+		link.Abandon()
+		died = time.Now()
+		err := bench.Sleep(ctx, time.Second)
+		if err == nil {
+			orphans, err = countIn(ctx, region, writers+" AND state_change < now() - interval '0.8 s'")
+		}
+		return errors.Join(err, need(orphans > 0, "no session was left in a transaction"))
+	}); err != nil {
+		return fmt.Errorf("%s: %w: %w", f, ErrNoEffect, err)
+	}
+	p.effect("%s %s: %d sessions were left in a transaction", f.Kind, f.Region, orphans)
+	region.Wallet.Kill()
+	region.Coordinators[0].Kill()
+	if err := errors.Join(link.Shape(netproxy.Back, netproxy.Shape{}), region.Wallet.Start(ctx), region.Coordinators[0].Start(ctx)); err != nil {
+		return err
+	}
+	for _, id := range region.Accounts {
+		if err := p.awaitCommit(ctx, "payments resume after a host has died", p.scriptedPayment(id), f.Region); err != nil {
+			return err
+		}
+	}
+	if took := time.Since(died); took > resumeWithin {
+		return &Violation{"payments resume within " + resumeWithin.String(), fmt.Errorf("they took %v", took)}
+	}
+	return nil
+}
+
+// holdSlot keeps a slot's lock in a session that no limit of the service ends.
+func (p *player) holdSlot(ctx context.Context, f Fault, region *proc.Region) (err error) {
+	db, _, err := sqldb.Open(ctx, region.DB)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, db.Close()) }()
+	session, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, session.Rollback()) }()
+	const slotLocks = 0x4c6f636b
+	stuck := p.scriptedPayment(region.Accounts[0])
+	if _, err := session.ExecContext(ctx, "SELECT pg_advisory_xact_lock($1, $2)", slotLocks, slot.Of(stuck.from)); err != nil {
+		return err
+	}
+	if value, err := p.attempt(ctx, f.Kind, stuck, p.indexOf(f.Region), stuck.send); err == nil {
+		return fmt.Errorf("%s: %w: %s is %s", f, ErrNoEffect, stuck.Key, value)
+	}
+	p.effect("%s %s: a payment of %s waits for the session", f.Kind, f.Region, stuck.from)
+	began := time.Now()
+	for n := range 12 {
+		if err := p.awaitCommit(ctx, "other accounts pay beside a stuck session", p.scriptedPayment(region.Accounts[1+n%3]), f.Region); err != nil {
+			return err
+		}
+	}
+	if took := time.Since(began); took > resumeWithin {
+		return &Violation{"a stuck session does not delay other accounts", fmt.Errorf("12 payments took %v", took)}
+	}
+	return nil
+}
+
+// retryUnreplicated returns a refund and a payment that a region has acknowledged at their second attempt. paid may be nil, for none.
+func (p *player) retryUnreplicated(ctx context.Context, region *proc.Region, paid *order) ([]*order, error) {
+	if paid == nil {
+		return nil, nil
+	}
+	run := func(statements ...string) error {
+		return bench.Query(ctx, region.DB, "DO $do$ BEGIN "+strings.Join(statements, "; ")+"; END $do$", nil, nil)
+	}
+	if err := run("CREATE FUNCTION fail_call() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'injected'; END$$",
+		"CREATE TRIGGER fault BEFORE INSERT ON lockstep_entry FOR EACH ROW WHEN (NEW.gid LIKE '%-0' AND NEW.state = 'pending'"+
+			" AND NEW.account = 'buyer:{"+paid.from+"}') EXECUTE FUNCTION fail_call()"); err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	retried := []*order{p.newOrder(refund, paid.from, paid.to, 20), p.newOrder(payment, paid.from, paid.to, 30)}
+	retried[0].paymentID = paid.paymentID
+	p.mu.Unlock()
+	for _, o := range retried {
+		if err := p.awaitCommit(ctx, "a request succeeds after its first attempt has timed out", o, region.Name); err != nil {
+			return nil, err
+		}
+	}
+	p.effect("%s acknowledged a refund and a payment after their first attempts had timed out", region.Name)
+	return retried, run("DROP FUNCTION fail_call CASCADE")
+}
