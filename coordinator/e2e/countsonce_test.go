@@ -15,64 +15,52 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/payment"
-	"github.com/lockstep-tx/lockstep/participants/payment/apitest"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// newJoinedShops runs lockstep-participants payments on SQLite in both regions. flags are added to east's coordinator.
-func newJoinedShops(t *testing.T, flags ...string) *activeShops {
-	stores := map[string][]string{"east": append([]string{"--embedded", "--data-dir", t.TempDir()}, flags...)}
-	a := &activeShops{deployment: deployOn(t, regionNames, nil, stores, nil, func(*deployment) {})}
-	addrs := freeAddrs(t, 4)
-	start := func(region, listen, gateway string) *shop {
-		s := &shop{t: t, base: "http://" + listen, log: filepath.Join(a.dir, "payments-"+region+".log"), args: []string{
-			"payments", "--listen", listen, "--gateway-listen", gateway, "--coordinator", a.coord[region].addr.GRPC, "--db", "sqlite:" + a.paymentsDir(region),
-		}}
-		t.Cleanup(s.kill)
-		s.restart()
-		_, document := s.raw("GET", "/v1/openapi.json", "")
-		s.document = sync.OnceValues(func() (*apitest.Document, error) { return apitest.Parse([]byte(document)) })
-		return s
-	}
-	a.east, a.west = start("east", addrs[0], addrs[2]), start("west", addrs[1], addrs[3])
-	for i, name := range []string{"payments", "gateway"} {
-		a.succeed("participant", "set", name, "--placement", "replicated", "--account-field", "account", "--endpoint", "east=http://"+addrs[2*i]+",west=http://"+addrs[2*i+1])
-	}
-	return a
+func (p *paymentRegions) paymentsDir(region string) string {
+	return filepath.Join(p.dir, "payments-"+region)
 }
 
-func (a *activeShops) paymentsDir(region string) string {
-	return filepath.Join(a.dir, "payments-"+region)
+func (p *paymentRegions) killEast() {
+	p.killRegion("east")
+	p.services["east"].kill()
+}
+
+func (p *paymentRegions) reviveEast() {
+	was := p.services["east"]
+	p.services["east"] = startChild(p.t, was.log, was.cmd.Path, was.cmd.Args[1:]...)
+	p.revive("east")
 }
 
 // failCalls makes a region's database fail the branch calls whose barrier rows match a condition. "" ends that.
-func (a *activeShops) failCalls(region, condition string) {
-	a.t.Helper()
-	db, err := barrier.OpenSQLite(a.t.Context(), filepath.Join(a.paymentsDir(region), "merchant.db"))
-	noError(a.t, err)
+func (p *paymentRegions) failCalls(region, condition string) {
+	p.t.Helper()
+	db, err := barrier.OpenSQLite(p.t.Context(), filepath.Join(p.paymentsDir(region), "merchant.db"))
+	noError(p.t, err)
 	statements := "DROP TRIGGER IF EXISTS fault;"
 	if condition != "" {
 		statements += "CREATE TRIGGER fault BEFORE INSERT ON dtm_barrier_barrier WHEN " + condition + " BEGIN SELECT RAISE(ABORT, 'injected'); END"
 	}
-	_, err = db.ExecContext(a.t.Context(), "BEGIN IMMEDIATE;"+statements+"; COMMIT")
-	noError(a.t, errors.Join(err, db.Close()))
+	_, err = db.ExecContext(p.t.Context(), "BEGIN IMMEDIATE;"+statements+"; COMMIT")
+	noError(p.t, errors.Join(err, db.Close()))
 }
 
 // awaitBalances waits until both regions have the given entries of GET /balances.
-func (a *activeShops) awaitBalances(want map[string]int64) {
-	a.t.Helper()
+func (p *paymentRegions) awaitBalances(want map[string]int64) {
+	p.t.Helper()
 	var wrong []string
 	defer func() {
 		if len(wrong) > 0 {
-			a.t.Log(wrong)
+			p.t.Log(wrong)
 		}
 	}()
-	eventually(a.t, 30*time.Second, "the balances are right", func() bool {
+	eventually(p.t, 30*time.Second, "the balances are right", func() bool {
 		wrong = nil
-		for region, s := range map[string]*shop{"east": a.east, "west": a.west} {
+		for region, s := range map[string]*shop{"east": p.east, "west": p.west} {
 			var got struct{ Balances map[string]int64 }
 			_, text := s.raw("GET", "/balances", "")
-			noError(a.t, json.Unmarshal([]byte(text), &got))
+			noError(p.t, json.Unmarshal([]byte(text), &got))
 			for name, amount := range want {
 				if got.Balances[name] != amount {
 					wrong = append(wrong, fmt.Sprintf("%s has %d in %s, want %d", name, got.Balances[name], region, amount))
@@ -83,10 +71,10 @@ func (a *activeShops) awaitBalances(want map[string]int64) {
 	})
 }
 
-func (a *activeShops) awaitBook(merchant string, want int64) {
-	a.t.Helper()
-	eventually(a.t, time.Minute, fmt.Sprint("the book of ", merchant, " has ", want), func() bool {
-		_, text := a.west.raw("GET", "/gateway/state", "")
+func (p *paymentRegions) awaitBook(merchant string, want int64) {
+	p.t.Helper()
+	eventually(p.t, time.Minute, fmt.Sprint("the book of ", merchant, " has ", want), func() bool {
+		_, text := p.west.raw("GET", "/gateway/state", "")
 		return strings.Contains(text, fmt.Sprintf(`"merchant":{"CNY":%d}`, want))
 	})
 }
@@ -98,7 +86,8 @@ func paymentPath(merchant, orderNo string) string {
 // Each request times out once in east and then succeeds, unreplicated. West knows neither attempt when it is repeated.
 func TestARetriedRequestCountsOnceAcrossAFailover(t *testing.T) {
 	t.Parallel()
-	a := newJoinedShops(t, "--timeout-to-fail", "4s")
+	stores := map[string][]string{"east": {"--embedded", "--data-dir", t.TempDir(), "--timeout-to-fail", "4s"}}
+	a := newPaymentRegions(t, deployOn(t, regionNames, nil, stores, nil, func(*deployment) {}))
 	e := a.accounts.staying[1]
 	a.openAll(10_000, 100, e)
 	for _, no := range []string{"refunded", "reversed"} {
@@ -131,8 +120,7 @@ func TestARetriedRequestCountsOnceAcrossAFailover(t *testing.T) {
 	a.failCalls("east", "NEW.gid LIKE '%-0' AND NEW.branch_id = '2' AND NEW.reason = 'try'")
 	sendAll(a.east)
 	a.failCalls("east", "")
-	a.killRegion("east")
-	a.east.kill()
+	a.killEast()
 
 	a.failOverEast("block", strconv.Itoa(slot.Of(e)))
 	a.west.final("POST", requests[0].path, requests[0].body, 204)
@@ -140,8 +128,7 @@ func TestARetriedRequestCountsOnceAcrossAFailover(t *testing.T) {
 	sendAll(a.west)
 	want := map[string]int64{"buyer " + e: 10_000 - 2100 + 500 + 1400, "merchant " + e: 700, "article " + e: 92}
 
-	a.east.restart()
-	a.revive("east")
+	a.reviveEast()
 	a.region(0, "east is current", "recover", "east", "--reason", "test", "--no-failback")
 	a.awaitBalances(want)
 	a.counted(2100, 1400, 3, 21)
@@ -151,7 +138,7 @@ func TestARetriedRequestCountsOnceAcrossAFailover(t *testing.T) {
 // East acknowledges three payments and a reservation whose confirms have not all reached west, and then loses its disks.
 func TestARebuiltRequestIsPostedWhollyOrListed(t *testing.T) {
 	t.Parallel()
-	a := newJoinedShops(t)
+	a := newPaymentRegions(t, newDeployment(t))
 	e, w := a.accounts.staying[1], a.accounts.west[1]
 	a.openAll(10_000, 100, e, w)
 	tag, _, _ := strings.Cut(a.east.final("POST", "/v1/payments", purchase("kept", e, w, 100, 1), 200).Gid, "}")
@@ -171,8 +158,7 @@ func TestARebuiltRequestIsPostedWhollyOrListed(t *testing.T) {
 	resolved, aborted := pay("resolved", 500), pay("aborted", 700)
 	reservation := m{"merchant": e, "order_no": "reserved", "items": []m{{"sku": w, "n": 5}}, "ttl_seconds": 3600}
 	a.east.final("POST", "/v1/orders", reservation, 200)
-	a.killRegion("east")
-	a.east.kill()
+	a.killEast()
 	a.failCalls("west", "")
 
 	a.failOverEast("block", "0-1023")
@@ -194,8 +180,7 @@ func TestARebuiltRequestIsPostedWhollyOrListed(t *testing.T) {
 
 	a.wipe("east")
 	noError(t, os.RemoveAll(a.paymentsDir("east")))
-	a.east.restart()
-	a.revive("east")
+	a.reviveEast()
 	recovery := []string{"region", "recover", "east", "--reason", "test", "--no-failback", "--disks-lost", "--confirm-region", "east", "--context", a.file}
 	out := runCLI(t, 1, "send its original request again", recovery...)
 	if !strings.Contains(out, "replayed "+proven) || !strings.Contains(out, "replayed "+resolved) {
