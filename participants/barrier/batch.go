@@ -9,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 )
 
 // Result of one member of a batch: as Do returns it.
@@ -53,7 +51,7 @@ func (b *Barrier) DoAll(ctx context.Context, within time.Duration, calls []*Call
 // are done one after another. Source: DESIGN section 6; serves guarantee G5.
 func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Call, work Work) []Result {
 	results := make([]Result, len(calls))
-	var together, later, again []int
+	var together, again []int
 	type branchKey struct{ gid, branch string }
 	taken := make(map[branchKey]bool, len(calls))
 	for i, c := range calls {
@@ -63,49 +61,16 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 		}
 		if k := (branchKey{c.Gid, c.BranchID}); taken[k] {
 			again = append(again, i)
-		} else if work.LockWait > 0 && b.stuck.has(c) {
-			taken[k] = true
-			later = append(later, i)
 		} else {
 			taken[k] = true
 			together = append(together, i)
 		}
 	}
-	bounded := func() (context.Context, context.CancelFunc) {
-		if within <= 0 {
-			return ctx, func() {}
-		}
-		return context.WithTimeout(ctx, within)
-	}
-	blocked := false // by a lock that has already cost the full wait
-	if len(together) > 1 {
-		// In one order, so that batches that overlap wait for each other in turn.
-		slices.SortFunc(together, func(i, j int) int {
-			return cmp.Or(strings.Compare(calls[i].Gid, calls[j].Gid), strings.Compare(calls[i].BranchID, calls[j].BranchID))
-		})
-		ctx, cancel := bounded()
-		err := b.batch(ctx, calls, together, results, work)
-		cancel()
-		if err != nil {
-			later = append(together, later...)
-			blocked = sqlformat.IsLockTimeout(err)
-		}
-	} else {
-		later = append(together, later...)
-	}
-	for _, i := range later {
-		calls[i].calls--
-		ctx, cancel := bounded()
-		wait := b.stuck.lockWait(calls[i], work.LockWait)
-		if blocked {
-			wait = min(wait, briefLockWait)
-		}
-		results[i].Outcome, results[i].Err = b.do(ctx, calls[i], wait, func(tx *sql.Tx) error { return work.One(i, tx) })
-		cancel()
-		if wait > 0 {
-			b.stuck.note(calls[i], wait, results[i].Err)
-		}
-	}
+	// In one order, so that batches that overlap wait for each other in turn.
+	slices.SortFunc(together, func(i, j int) int {
+		return cmp.Or(strings.Compare(calls[i].Gid, calls[j].Gid), strings.Compare(calls[i].BranchID, calls[j].BranchID))
+	})
+	(&workRun{b: b, within: within, calls: calls, results: results, work: work}).run(ctx, together)
 	b.doAgain(ctx, within, calls, again, results, work)
 	return results
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // writeLimits free the locks of a coordinator whose host has died. MySQL's pool sets them for each session.
-var writeLimits = sqlconn.Limits{Idle: sqlconn.DefaultIdleLimit, LockWait: turnShared}
+var writeLimits = sqlconn.Limits{Idle: 2 * turnShared, LockWait: turnShared}
 
 // awaitStandby logs a row lock if the transaction has written nothing. PostgreSQL then waits for the synchronous standby, which
 // may lack the rows that a repeat has found: their own commit stopped waiting when its client gave up.

@@ -1,0 +1,79 @@
+package barrier
+
+import (
+	"context"
+	"database/sql"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+)
+
+// workRun divides the calls of one DoWork among as few local transactions as their locks allow.
+type workRun struct {
+	b       *Barrier
+	within  time.Duration
+	calls   []*Call
+	results []Result
+	work    Work
+}
+
+func (r *workRun) bounded(ctx context.Context) (context.Context, context.CancelFunc) {
+	if r.within <= 0 {
+		return ctx, func() {}
+	}
+	return context.WithTimeout(ctx, r.within)
+}
+
+// run answers the calls at some indexes, which are of distinct branches.
+// A call that may be stuck runs alone. If it succeeds, its slot is free again, and the others of that slot share a batch.
+func (r *workRun) run(ctx context.Context, indexes []int) {
+	for len(indexes) > 0 {
+		var free, stuck []int
+		for _, i := range indexes {
+			if r.work.LockWait > 0 && r.b.stuck.has(r.calls[i]) {
+				stuck = append(stuck, i)
+			} else {
+				free = append(free, i)
+			}
+		}
+		r.together(ctx, free)
+		if len(stuck) == 0 {
+			return
+		}
+		r.alone(ctx, stuck[0])
+		indexes = stuck[1:]
+	}
+}
+
+// together halves a batch that has waited for a lock in vain, so that the calls which do not need that lock still share a commit.
+func (r *workRun) together(ctx context.Context, indexes []int) {
+	if len(indexes) > 1 {
+		bounded, cancel := r.bounded(ctx)
+		err := r.b.batch(bounded, r.calls, indexes, r.results, r.work)
+		cancel()
+		if err == nil {
+			return
+		}
+		if r.work.LockWait > 0 && sqlformat.IsLockTimeout(err) {
+			r.work.LockWait = briefLockWait // The full wait is spent.
+			r.run(ctx, indexes[:len(indexes)/2])
+			r.run(ctx, indexes[len(indexes)/2:])
+			return
+		}
+	}
+	for _, i := range indexes {
+		r.alone(ctx, i)
+	}
+}
+
+func (r *workRun) alone(ctx context.Context, i int) {
+	ctx, cancel := r.bounded(ctx)
+	defer cancel()
+	call, result := r.calls[i], &r.results[i]
+	call.calls--
+	wait := r.b.stuck.lockWait(call, r.work.LockWait)
+	result.Outcome, result.Err = r.b.do(ctx, call, wait, func(tx *sql.Tx) error { return r.work.One(i, tx) })
+	if wait > 0 {
+		r.b.stuck.note(call, wait, result.Err)
+	}
+}
