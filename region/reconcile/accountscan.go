@@ -42,6 +42,11 @@ type accountScan struct {
 	entries int64
 	// mixedTypes means that the regions run programs with different state fields.
 	mixedTypes bool
+	// differing has the replicas whose postings differ from their home's, and notFollowed counts those beyond maxFollowedUp.
+	differing   map[replicaOf]*difference
+	notFollowed int
+	// shown counts the findings that have both states.
+	shown int
 }
 
 // listing is the progress of a walk over a participant's ids.
@@ -55,7 +60,8 @@ type listing struct {
 
 // newAccountScan uses the sources that this scan has opened.
 func (r *Reconciler) newAccountScan(rep *Report, name string) *accountScan {
-	s := &accountScan{Reconciler: r, rep: rep, name: name, recent: map[string]bool{}, faulty: map[string]map[string]bool{}, found: map[kin]int{}}
+	s := &accountScan{Reconciler: r, rep: rep, name: name, recent: map[string]bool{}, faulty: map[string]map[string]bool{}, found: map[kin]int{},
+		differing: map[replicaOf]*difference{}}
 	for _, region := range r.Regions {
 		if source := r.looked.sources[place{region, name}]; source != nil {
 			s.sources = append(s.sources, source)
@@ -85,6 +91,7 @@ func (r *Reconciler) compareAccounts(ctx context.Context, rep *Report, name stri
 	for at := s.start(); len(at.Cursors) > 0; {
 		at = s.advance(ctx, at, changedSince)
 	}
+	s.followUp(ctx)
 	s.finish()
 }
 
@@ -196,7 +203,10 @@ func (s *accountScan) comparePage(ctx context.Context, ids []string, listedBy ma
 			s.entries += all.unfolded(id)
 		}
 		for _, source := range s.sources {
-			s.record(all, source, id)
+			s.record(ctx, all, source, id)
+		}
+		if s.AwaitReplicas > 0 {
+			s.notePostings(all, id, true)
 		}
 	}
 	s.rep.Accounts += len(ids)
@@ -243,7 +253,7 @@ func (s *accountScan) judgeAccount(all regionDigests, source *accountSource, id 
 }
 
 // record adds an account's finding to the report, and notes any fault that must keep an earlier finding open.
-func (s *accountScan) record(all regionDigests, source *accountSource, id string) {
+func (s *accountScan) record(ctx context.Context, all regionDigests, source *accountSource, id string) {
 	if s.awaitsAdoption(all, source.region, id) {
 		s.adopting++
 		return
@@ -259,6 +269,7 @@ func (s *accountScan) record(all regionDigests, source *accountSource, id string
 			return
 		}
 		s.found[f.kin()]++
+		s.showStates(ctx, all, f)
 		s.rep.Findings = append(s.rep.Findings, *f)
 		faulty = true
 	}

@@ -48,6 +48,8 @@ type Reconciler struct {
 	Concurrent bool
 	// Incremental makes Detect compare only the replicated accounts with entries since its window began, and skip their invariants.
 	Incremental bool
+	// AwaitReplicas is how long Detect waits for replicas whose postings differ from their home's, before it reports them. 0 ignores them.
+	AwaitReplicas time.Duration
 	// Audit is told of a finding that ends by itself, before it is closed; nil for nobody.
 	Audit func(ctx context.Context, text, id string) error
 

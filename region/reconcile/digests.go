@@ -98,7 +98,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 		return problem
 	}
 	if region := all.lacksCompacted(f); region != "" {
-		return "lacks postings that " + region + " has already compacted; restore this database from a current backup of " + region + " (docs/backup.md)"
+		return "lacks postings that " + region + " has already compacted; run lockstep participant recover " + f.Participant + " --region " + f.Region + " --force"
 	}
 	if local.otherType(source) {
 		source = nil

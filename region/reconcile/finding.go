@@ -210,6 +210,7 @@ func saveOnce(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.
 	for i := range found {
 		f := &found[i]
 		f.identify()
+		f.refuseWrongSource(known)
 		f.fit()
 		f.FoundMillis, f.Status = at.UnixMilli(), Open
 		if f.Repair == "" {

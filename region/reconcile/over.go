@@ -54,7 +54,7 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	switch f.Class {
 	case AmountAltered, Compensating, PhantomEntry, CancelTwice:
 		faulty, checked := r.looked.faulty[at]
-		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()] && r.looked.scopes[f.Participant].covers(f) && r.barrierRowsAreRight(ctx, f)
+		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()] && r.looked.scopes[f.Participant].covers(f) && r.sourceAgrees(f) && r.barrierRowsAreRight(ctx, f)
 	case Invariant:
 		violated, checked := r.looked.faulty[everywhere(f.Participant)]
 		return checked && f.FoundMillis < r.looked.begun && !violated[f.Account]

@@ -1,0 +1,89 @@
+package reconcile
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+)
+
+// This file keeps a copy that is known to be wrong from becoming the source of a repair.
+//
+// A replica that differs from its home gets a finding. A failover then makes it the home, and a scan finds the right copy to differ.
+// The first finding therefore stays until both agree, and while it does, the second has no automatic repair.
+
+// importsFrom returns the region from which a finding's repair would take the account's record, or "".
+func (f *Finding) importsFrom() string {
+	var order accountRepair
+	if f.Class != AmountAltered || json.Unmarshal(f.Evidence, &order) != nil || order.Do != "import" {
+		return ""
+	}
+	return order.From
+}
+
+// refuseWrongSource removes a repair whose source has an unresolved finding of its own about the account's record.
+func (f *Finding) refuseWrongSource(known []Finding) {
+	from := f.importsFrom()
+	if from == "" {
+		return
+	}
+	i := slices.IndexFunc(known, func(other Finding) bool {
+		return other.Stands() && other.Region == from && other.Participant == f.Participant && other.Account == f.Account && other.importsFrom() != ""
+	})
+	if i < 0 {
+		return
+	}
+	f.Text += fmt.Sprintf("; the copy in %s was already known to be wrong (finding %s), so a person must choose", from, known[i].ID)
+	f.Repair = ""
+	f.Evidence = nil
+}
+
+// sourceAgrees reports whether the last scan has found nothing wrong with the account in the region that a finding compares with.
+func (r *Reconciler) sourceAgrees(f *Finding) bool {
+	from := f.importsFrom()
+	if from == "" || r.Owners[f.Slot].Region != f.Region || slices.Contains(r.removed, from) {
+		return true
+	}
+	faulty, checked := r.looked.faulty[place{from, f.Participant}]
+	return checked && !faulty[f.Account]
+}
+
+// MakesUnusable reports whether a finding means that its account's balance in its region may be wrong, with no source there to tell.
+func (f *Finding) MakesUnusable() bool {
+	lacksPosting := f.Class == LostConfirm || f.Class == EffectMissing
+	hasWrongRecord := f.Class == AmountAltered && f.Gid == "" && (f.Repair == "" || f.importsFrom() != "")
+	return f.Stands() && f.Participant != "" && f.Account != "" && (lacksPosting || hasWrongRecord)
+}
+
+// maxShownStates bounds the findings of one scan for which both states are fetched.
+const maxShownStates = 100
+
+// showStates adds both states to a finding about a replica that has its home's postings.
+func (s *accountScan) showStates(ctx context.Context, all regionDigests, f *Finding) {
+	from := f.importsFrom()
+	local, source := all[f.Region][f.Account], all[from][f.Account]
+	if !local.trusted() || source == nil || local.Posted != source.Posted || local.Settled == source.Settled || s.shown == maxShownStates {
+		return
+	}
+	s.shown++
+	f.Facts = f.Text // The states change with every posting.
+	states := map[string]string{}
+	for _, region := range []string{f.Region, from} {
+		var export struct{ Record struct{ Settled string } }
+		order, err := json.Marshal(accountRepair{Do: "export", Account: f.Account})
+		if err == nil {
+			order, _, err = s.call(ctx, s.rep, http.MethodPost, s.participants(region)[s.name]+"/lockstep/mend", order, s.fences(f))
+		}
+		if err == nil {
+			err = json.Unmarshal(order, &export)
+		}
+		if err != nil {
+			f.Text += fmt.Sprintf(" (its state in %s could not be read: %.200s)", region, err)
+			return
+		}
+		states[region] = export.Record.Settled
+	}
+	f.Text += fmt.Sprintf(": it is %.300s, and %.300s in %s", states[f.Region], states[from], from)
+	f.compare(asJSON(states[f.Region]), asJSON(states[from]), "region "+from)
+}
