@@ -104,10 +104,11 @@ type Barrier struct {
 	// awaited marks the slots for which a call has come before their adoption; see Premature.
 	awaited [SlotCount]atomic.Bool
 
-	fences, touched, blocked *bulk.Table
+	fences, touched, blocked, storeTable *bulk.Table
 
 	contact contact
 	stuck   stuckCalls
+	store   storeMemory
 	// hasBlocks is set once the table of blocks is known to be readable.
 	hasBlocks atomic.Bool
 }
@@ -122,6 +123,7 @@ func New(db *sql.DB, d Dialect, o Options) (*Barrier, error) {
 	b.fences = b.bulkTable("fence", "")
 	b.touched = b.bulkTable("touched", "slot gid branch_id durability")
 	b.blocked = b.bulkTable("blocked", "")
+	b.storeTable = b.bulkTable("store", "name commits written_ms detail")
 	return b, nil
 }
 
@@ -160,6 +162,10 @@ func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, bu
 	if err := b.admit(call); err != nil {
 		return Unknown, err
 	}
+	guard, err := b.guardCalls(ctx)
+	if err != nil {
+		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
+	}
 	local, err := b.begin(ctx, lockWait)
 	if err != nil {
 		return Unknown, fmt.Errorf("barrier %s: begin: %w", call, err)
@@ -167,7 +173,10 @@ func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, bu
 	defer local.End() // it also runs when business panics
 	tx := local.Tx
 	locks, m := b.locks(call), b.member(call)
-	f, err := b.dialect.enter(ctx, tx, locks, []member{m})
+	f, err := guard.enter(ctx, tx, locks, []member{m})
+	if err == nil {
+		err = guard.admit(call, &f.members[0])
+	}
 	if err != nil {
 		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
@@ -190,7 +199,7 @@ func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, bu
 	if err := b.touch(ctx, tx, f, []*Call{call}, func(int) Outcome { return outcome }); err != nil {
 		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
-	if err := b.commit(ctx, local, f.wrote()); err != nil {
+	if err := guard.commitCalls(ctx, local, f.wrote()); err != nil {
 		return Unknown, fmt.Errorf("barrier %s: commit: %w", call, err)
 	}
 	b.saw(locks, f)
@@ -204,6 +213,10 @@ func (b *Barrier) QueryPrepared(ctx context.Context, call *Call) error {
 	if err := b.admit(c); err != nil {
 		return err
 	}
+	guard, err := b.guardCalls(ctx)
+	if err != nil {
+		return fmt.Errorf("barrier %s: %w", c, err)
+	}
 	tx, err := b.begin(ctx, 0)
 	if err != nil {
 		return fmt.Errorf("barrier %s: begin: %w", c, err)
@@ -211,14 +224,17 @@ func (b *Barrier) QueryPrepared(ctx context.Context, call *Call) error {
 	defer tx.End()
 	locks, m := b.locks(c), b.member(c)
 	m.reason, m.needRows = OpRollback, true
-	f, err := b.dialect.enter(ctx, tx.Tx, locks, []member{m})
+	f, err := guard.enter(ctx, tx.Tx, locks, []member{m})
+	if err == nil {
+		err = guard.admit(c, &f.members[0])
+	}
 	if err != nil {
 		return fmt.Errorf("barrier %s: %w", c, err)
 	}
 	if err := b.judgeFences(c, &m, f, &f.members[0]); err != nil {
 		return err
 	}
-	if err := b.commit(ctx, tx, f.wrote()); err != nil {
+	if err := guard.commitCalls(ctx, tx, f.wrote()); err != nil {
 		return fmt.Errorf("barrier %s: commit: %w", c, err)
 	}
 	b.saw(locks, f)

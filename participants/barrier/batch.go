@@ -77,6 +77,10 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 
 // batch does the calls at the indexes in together; an error means that nothing of it stands, or nobody knows.
 func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, results []Result, work Work) error {
+	guard, err := b.guardCalls(ctx)
+	if err != nil {
+		return err
+	}
 	local, err := b.begin(ctx, work.LockWait)
 	if err != nil {
 		return err
@@ -90,12 +94,15 @@ func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, resu
 		members[n] = b.member(calls[i])
 	}
 	locks := b.locks(own...)
-	f, err := b.dialect.enter(ctx, tx, locks, members)
+	f, err := guard.enter(ctx, tx, locks, members)
 	if err != nil {
 		return err
 	}
 	var run []int
 	for n, i := range together {
+		if err := guard.admit(own[n], &f.members[n]); err != nil { // It may have raised a fence, so nothing is committed.
+			return err
+		}
 		r := &results[i]
 		own[n].rule(f)
 		r.Outcome, r.Err = b.judge(own[n], &members[n], f, &f.members[n])
@@ -125,7 +132,7 @@ func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, resu
 	if err := b.touch(ctx, tx, f, own, func(n int) Outcome { return results[together[n]].Outcome }); err != nil {
 		return err
 	}
-	if err := b.commit(ctx, local, f.wrote()); err != nil {
+	if err := guard.commitCalls(ctx, local, f.wrote()); err != nil {
 		return fmt.Errorf("commit: %w", err)
 	}
 	b.saw(locks, f)

@@ -28,27 +28,8 @@ type Block struct {
 
 // migrateBlocks creates the table of blocks, unless the database user may not. Without it, adoptions fail for the whole slot.
 func migrateBlocks(ctx context.Context, db *sql.DB, d dialect, kind Dialect) error {
-	create := "CREATE TABLE IF NOT EXISTS " + strings.TrimSuffix(d.fence(), "fence") + `blocked (slot int NOT NULL, account varchar(255) NOT NULL,
-		gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, is_hold boolean NOT NULL, cause text NOT NULL, PRIMARY KEY (slot, account, gid, branch_id))`
-	switch kind {
-	case MySQL:
-		create += " ENGINE = InnoDB DEFAULT CHARSET = utf8mb4 COLLATE = utf8mb4_bin"
-	case PostgreSQL:
-		create = fmt.Sprintf("DO $$ BEGIN PERFORM pg_advisory_xact_lock(%d, -1); %s; END $$", lockClass, create)
-	}
-	err := markerTable(db, d, kind).Migrate(ctx, format.Blocks, func() error {
-		if kind != SQLite {
-			if exists, err := sqlformat.Exists(ctx, db, kind == PostgreSQL, strings.TrimSuffix(d.fence(), "fence")+"blocked"); exists || err != nil {
-				return err
-			}
-		}
-		_, err := db.ExecContext(ctx, create)
-		return err
-	})
-	if sqlformat.IsDenied(err) {
-		return nil
-	}
-	return err
+	return migrateOptional(ctx, db, d, kind, format.Blocks, "blocked", `slot int NOT NULL, account varchar(255) NOT NULL,
+		gid varchar(128) NOT NULL, branch_id varchar(128) NOT NULL, is_hold boolean NOT NULL, cause text NOT NULL, PRIMARY KEY (slot, account, gid, branch_id)`)
 }
 
 // Block stores a block. tx must hold the slot's exclusive lock, as in Fenced and Adopt.
@@ -105,7 +86,7 @@ func (b *Barrier) BlocksFor(ctx context.Context, tx *sql.Tx, call *Call) ([]Bloc
 func (b *Barrier) BlocksForAll(ctx context.Context, tx *sql.Tx, calls []*Call) ([][]Block, error) {
 	var slots []int
 	for _, call := range calls {
-		if call.moved { // Only an adoption creates blocks.
+		if call.moved || call.recovered { // Only an adoption or a recovery creates blocks.
 			slots = append(slots, call.account())
 		}
 	}

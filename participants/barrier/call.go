@@ -10,6 +10,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // SlotCount is how many slots a deployment has, for ever.
@@ -118,6 +119,9 @@ type Call struct {
 	tried  bool   // the barrier holds the row of a try that ran; known for confirms and cancels
 	calls  int    // the barrier_id last given out
 	policy Policy // of the account's slot, as the fence row says it under this call's lock
+
+	claim     *storecheck.Claim // what its coordinator knows of the database; nil if it has not said
+	recovered bool              // the database has been recovered before
 
 	fence *fenceRow // of the account's slot, under this call's lock; nil outside a barrier's function
 }

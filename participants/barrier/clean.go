@@ -310,6 +310,10 @@ func (c *cleaning) once(ctx context.Context, f func(tx *sql.Tx) error) error {
 	if c.latest {                                       // A repair waits for other repairs.
 		limits.LockWait = repairLockWait
 	}
+	guard, err := c.b.guardStore(ctx)
+	if err != nil {
+		return err
+	}
 	tx, err := c.b.kind.begin(life, c.b.db, options, limits)
 	if err != nil {
 		return err
@@ -318,7 +322,7 @@ func (c *cleaning) once(ctx context.Context, f func(tx *sql.Tx) error) error {
 	if err := f(tx.Tx); err != nil {
 		return err
 	}
-	return c.b.commit(ctx, tx, false)
+	return guard.commitChange(ctx, tx)
 }
 
 func texts(ctx context.Context, db *sql.DB, query string, args ...any) ([]string, error) {

@@ -192,12 +192,14 @@ func distinctGids(keys []BranchKey) []string {
 }
 
 // AtReplica runs work in a local transaction under the exclusive locks of some slots. It returns ErrStale if this database is
-// the home of any of them. work may run again after a deadlock.
+// the home of any of them, unless it is being recovered. work may run again after a deadlock.
 func (b *Barrier) AtReplica(ctx context.Context, slots []int, work func(tx *sql.Tx) error) error {
 	return (&cleaning{b: b, latest: true}).change(ctx, slots, func(tx *sql.Tx, f *facts) error {
-		for _, slot := range slots {
-			if !f.fences[slot].copied {
-				return fmt.Errorf("%w: slot %d has its home here", ErrStale, slot)
+		if i := slices.IndexFunc(slots, func(slot int) bool { return !f.fences[slot].copied }); i >= 0 {
+			if recovering, err := b.Recovering(ctx, tx); err != nil {
+				return err
+			} else if !recovering {
+				return fmt.Errorf("%w: slot %d has its home here", ErrStale, slots[i])
 			}
 		}
 		return work(tx)

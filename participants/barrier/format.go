@@ -20,7 +20,10 @@ func CheckFormat(ctx context.Context, db *sql.DB, d Dialect, schema string) erro
 	if err := marker.Check(ctx, format.Barrier); err != nil {
 		return explainShard(ctx, db, dialect, d, err)
 	}
-	return marker.Check(ctx, format.Blocks)
+	if err := marker.Check(ctx, format.Blocks); err != nil {
+		return err
+	}
+	return marker.Check(ctx, format.ParticipantStore)
 }
 
 // markerTable is lockstep_format in the schema of the fence table.

@@ -32,7 +32,7 @@ func MigrateSchema(ctx context.Context, db *sql.DB, d Dialect, schema string) er
 		return err
 	}
 	warnOfStandbys(ctx, db, d)
-	return migrateBlocks(ctx, db, dialect, d)
+	return migrateOptionalTables(ctx, db, dialect, d)
 }
 
 func migrateTables(ctx context.Context, db *sql.DB, dialect dialect, d Dialect) error {

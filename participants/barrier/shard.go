@@ -102,7 +102,7 @@ func (b *Barrier) MigrateShard(ctx context.Context) error {
 	if err := marker.Raise(ctx, format.ShardBarrier); err != nil {
 		return sqlformat.ExplainDenied(err)
 	}
-	return migrateBlocks(ctx, b.db, b.dialect, b.kind)
+	return migrateOptionalTables(ctx, b.db, b.dialect, b.kind)
 }
 
 // explainShard replaces the format error that one of several databases causes when it is opened on its own.

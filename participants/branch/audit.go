@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -107,7 +108,7 @@ func (p *Participant) untrackedHolds(ctx context.Context) (untracked []OpenHold,
 
 func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 	var in struct {
-		Do, Account string
+		Do, Account, Cause string
 		barrier.BranchKey
 		Was, Want barrier.FenceState
 		Slots     []int
@@ -120,6 +121,14 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 		return p.barrier.RepairFence(r.Context(), in.Was, in.Want)
 	case "reset":
 		return p.barrier.ResetFences(r.Context(), in.Slots)
+	case "block":
+		if err := barrier.CheckID("account", in.Account, 255); err != nil {
+			return err
+		}
+		at := barrier.SlotEpoch{Slot: barrier.SlotOf(in.Account), Epoch: math.MaxInt64} // A block is valid in every epoch.
+		return p.barrier.Fenced(r.Context(), []barrier.SlotEpoch{at}, nil, func(ctx context.Context, tx *sql.Tx) error {
+			return p.barrier.Block(ctx, tx, barrier.Block{Slot: at.Slot, Account: in.Account, BranchKey: in.BranchKey, Cause: in.Cause})
+		})
 	case "unblock":
 		return p.fenced(r, nil, func(ctx context.Context, tx *sql.Tx) error { return p.barrier.Unblock(ctx, tx, in.Account) })
 	case "track":
@@ -127,5 +136,5 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 			return p.barrier.TrackHold(ctx, tx, in.BranchKey, in.Account)
 		})
 	}
-	return fmt.Errorf("%w: do: %q is not fence, reset, unblock or track", barrier.ErrInvalid, in.Do)
+	return fmt.Errorf("%w: do: %q is not fence, reset, block, unblock or track", barrier.ErrInvalid, in.Do)
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 const (
@@ -61,6 +62,7 @@ func runBatch(ctx context.Context, all []host, raw []byte, overGRPC bool) ([]byt
 		return nil, fmt.Errorf("the batch has %d calls; %d are possible", n, BatchCallsMax)
 	}
 	reply := &batchpb.BatchReply{Answers: make([]*batchpb.BranchAnswer, len(req.Calls))}
+	untrusted := make([]bool, len(req.Calls)) // The coordinator logs that once, not for each call.
 	var wg sync.WaitGroup
 	jobs := make([][]*job, len(all))
 	byTimeout := map[time.Duration]context.Context{0: ctx} // The calls of a batch usually have one timeout.
@@ -81,6 +83,7 @@ func runBatch(ctx context.Context, all []host, raw []byte, overGRPC bool) ([]byt
 		wg.Add(1)
 		j.done = func(err error) {
 			reply.Answers[i] = answerOf(err)
+			untrusted[i] = errors.Is(err, barrier.ErrUntrusted)
 			wg.Done()
 		}
 		jobs[n] = append(jobs[n], j)
@@ -90,7 +93,7 @@ func runBatch(ctx context.Context, all []host, raw []byte, overGRPC bool) ([]byt
 	}
 	wg.Wait()
 	for i, a := range reply.Answers {
-		if a.Status >= http.StatusInternalServerError {
+		if a.Status >= http.StatusInternalServerError && !untrusted[i] {
 			all[0].log().Error("branch call", "gid", req.Calls[i].GetGid(), "branch", req.Calls[i].GetBranchId(), "op", req.Calls[i].GetOp(), "err", a.Message)
 		}
 	}
@@ -131,6 +134,8 @@ func readHeaders(call *barrier.Call, headers map[string]string) error {
 			errs = append(errs, call.ReadDurability(value))
 		case barrier.HeaderSuspense:
 			errs = append(errs, call.ReadSuspense(value))
+		case storecheck.Header:
+			errs = append(errs, call.ReadClaim(value))
 		}
 	}
 	return errors.Join(errs...)

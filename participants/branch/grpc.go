@@ -118,7 +118,7 @@ func Code(err error) codes.Code {
 		return codes.Aborted
 	case errors.Is(err, barrier.ErrInvalid):
 		return codes.InvalidArgument
-	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable):
+	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable), errors.Is(err, barrier.ErrUntrusted):
 		return codes.Unavailable
 	}
 	return codes.Unknown

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // historyKeeper is the part of package replicated that moves slots without their history.
@@ -16,6 +17,7 @@ type historyKeeper interface {
 	ServeHistory(ctx context.Context, action string, request io.Reader) (any, error)
 	ReleaseLive(ctx context.Context, homes []barrier.Home) error
 	HomesLive(ctx context.Context, homes []barrier.Home) error
+	ResetHomes(ctx context.Context, homes []storecheck.Home) error
 }
 
 // historyKeeper returns nil if any branch is not the keeper's own, because only barrier rows remember that branch's calls.

@@ -93,9 +93,9 @@ func Status(err error) int {
 		return http.StatusBadRequest
 	case errors.Is(err, barrier.ErrNotTried):
 		return http.StatusUnprocessableEntity
-	case errors.Is(err, errNoSettler):
+	case errors.Is(err, errNoSettler), errors.Is(err, barrier.ErrNoStoreTable):
 		return http.StatusNotImplemented
-	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable),
+	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable), errors.Is(err, barrier.ErrUntrusted),
 		errors.Is(err, wholebatch.ErrLocked), errors.Is(err, wholebatch.ErrChanged):
 		return http.StatusServiceUnavailable
 	}

@@ -31,7 +31,10 @@ func (p *Participant) branchAt(address string) (operation, bool) {
 }
 
 func (p *Participant) addresses() map[string]operation { return p.branches }
-func (p *Participant) hand(jobs []*job)                { p.exec.start(p.exec.withoutPremature(jobs)) }
+func (p *Participant) hand(jobs []*job) {
+	p.hearJobs(jobs)
+	p.exec.start(p.exec.withoutPremature(jobs))
+}
 func (p *Participant) checkBack(ctx context.Context, call *barrier.Call) error {
 	return p.barrier.QueryPrepared(ctx, call)
 }

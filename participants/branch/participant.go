@@ -102,6 +102,7 @@ type Participant struct {
 	effects  map[string]func(payload []byte) ([]Held, error) // by the branch's name
 	movable  Movable                                         // nil where accounts stay
 	exec     *executor
+	database int // its number in Shards
 
 	reservations *barrier.Reservations
 	invariants   InvariantsFunc
@@ -265,7 +266,7 @@ func (p *Participant) Call(ctx context.Context, path string, call *barrier.Call,
 func (p *Participant) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", Handler(p))
-	mux.Handle("/query-prepared", QueryPrepared(p.barrier, p.options.Log))
+	mux.Handle("/query-prepared", p.requireStore(QueryPrepared(p.barrier, p.options.Log)))
 	region := p.RegionHandler()
 	for _, path := range RegionPaths {
 		mux.Handle(path, region)
@@ -291,6 +292,9 @@ func handlerOf(all ...host) http.Handler {
 				continue // the gRPC method of the same function
 			}
 			mux.Handle(address, Serve(o.op, func(ctx context.Context, call *barrier.Call, payload []byte) error {
+				if err := readClaim(ctx, call); err != nil {
+					return err
+				}
 				return doOne(ctx, h, o, call, payload, false)
 			}, h.log()))
 		}
@@ -304,5 +308,5 @@ type batchOffer struct{ mux *http.ServeMux }
 
 func (o batchOffer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set(OfferHeader, BatchPath)
-	o.mux.ServeHTTP(w, r)
+	o.mux.ServeHTTP(exchangeClaims(w, r))
 }

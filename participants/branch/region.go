@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // OpApply is the op of a call that posts a committed effect of another home to the copy here. It shares its barrier row with
@@ -74,7 +75,7 @@ const snapshotBytesMax = 256 << 20
 
 // RegionPaths are what RegionHandler serves.
 var RegionPaths = []string{
-	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath, history.Path,
+	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath, history.Path, storecheck.Path,
 	"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
 	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
 	"/lockstep/restore", "/lockstep/holds", "/lockstep/policy"}
@@ -140,7 +141,7 @@ func (p *Participant) RegionHandler() http.Handler {
 		}
 		p.answer(w, "refuse", been, err)
 	})
-	return p.withDefinitions(mux)
+	return p.requireStore(p.withDefinitions(mux))
 }
 
 func (p *Participant) probe() Probe {

@@ -184,6 +184,7 @@ func (s *Shards[T]) activate(ctx context.Context, d *shard[T]) error {
 			return err
 		}
 		p = New(d.barrier, s.options.Options)
+		p.database = d.index
 		if value, err = s.options.Setup(ctx, p); err != nil {
 			p.Close()
 			return err

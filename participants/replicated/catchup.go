@@ -32,6 +32,15 @@ type pageContent struct {
 	// Digests has the counted slots, and Released the epoch of each slot's last live release. Only a last page has them.
 	Digests  map[int]int64 `json:"digests,omitempty"`
 	Released map[int]int64 `json:"released,omitempty"`
+	// Records has history.Read.Accounts. Only a last page has them.
+	Records map[string]*record `json:"records,omitempty"`
+}
+
+func decodePage(page history.Page) (content pageContent, _ error) {
+	if err := json.Unmarshal(page.Content, &content); err != nil {
+		return content, fmt.Errorf("%w: page: %w", barrier.ErrInvalid, err)
+	}
+	return content, nil
 }
 
 // receipt is a row of lockstep_cursor.
@@ -87,9 +96,13 @@ func (s *store) replicaCursors(ctx context.Context, in history.Selection) (map[i
 		if err != nil {
 			return err
 		}
+		recovering, err := s.barrier.Recovering(ctx, tx)
+		if err != nil {
+			return err
+		}
 		receipts, err := s.readReceipts(ctx, tx, in.Source, in.Slots)
 		for slot, home := range homes {
-			if !home {
+			if !home || recovering {
 				cursors[slot] = receipts[slot].Cursor
 			}
 		}
@@ -117,6 +130,12 @@ func (s *store) readPage(ctx context.Context, in history.Read) (page history.Pag
 		}
 		if err := s.addPostings(ctx, tx, &content); err != nil || !page.Last {
 			return err
+		}
+		if err := s.addRecords(ctx, tx, in.Accounts, &content); err != nil {
+			return err
+		}
+		for _, r := range content.Records {
+			page.Folded = page.Folded || r != nil && r.Folds > 0
 		}
 		for slot, own := range releases {
 			content.Released[slot] = own.released

@@ -80,6 +80,11 @@ func (s *store) writeOutcomes(ctx context.Context, tx *sql.Tx, ended []entry) er
 		}
 		lines[s.hashID(e.Gid)] += mark + e.Branch + "\n"
 	}
+	return s.appendOutcomes(ctx, tx, lines)
+}
+
+// appendOutcomes takes the lines by their gid's hashID.
+func (s *store) appendOutcomes(ctx context.Context, tx *sql.Tx, lines map[string]string) error {
 	var rows [][]any
 	for _, id := range slices.Sorted(maps.Keys(lines)) {
 		rows = append(rows, []any{id, lines[id]})

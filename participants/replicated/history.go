@@ -100,6 +100,12 @@ func (s *store) ServeHistory(ctx context.Context, action string, body io.Reader)
 		return serve(ctx, body, s.adoptAll)
 	case history.DoImport:
 		return serve(ctx, body, s.importRecords)
+	case history.DoReadOutcomes:
+		return serve(ctx, body, s.readOutcomes)
+	case history.DoWriteOutcomes:
+		return serve(ctx, body, s.mergeOutcomes)
+	case history.DoRestore:
+		return serve(ctx, body, s.restoreAccounts)
 	}
 	return nil, fmt.Errorf("%w: do: %.40q is not an action", barrier.ErrInvalid, action)
 }

@@ -33,9 +33,13 @@ func (s *store) ReleaseLive(ctx context.Context, homes []barrier.Home) error {
 
 // HomesLive announces homes. For a slot that was failed over, it gives up the holds and keeps them as evidence.
 func (s *store) HomesLive(ctx context.Context, homes []barrier.Home) error {
-	return s.barrier.HomesLive(ctx, homes, func(tx *sql.Tx, slots []*barrier.Leaving) error {
+	return s.barrier.HomesLive(ctx, homes, s.demoteLive(ctx))
+}
+
+func (s *store) demoteLive(ctx context.Context) barrier.TakeLiveFunc {
+	return func(tx *sql.Tx, slots []*barrier.Leaving) error {
 		return s.takeLive(ctx, tx, slots, func(out *snapshot, id string, holds []entry) error { return s.demote(ctx, tx, out, id, holds) })
-	})
+	}
 }
 
 // takeLive has take add each live account to its slot's snapshot.

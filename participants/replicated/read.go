@@ -7,10 +7,12 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // Read returns an account's verified state in this region, including its holds, and whether this region is its home.
 // A replica may lag behind its home. If the account is not open, Read returns sql.ErrNoRows, or the zero state under OpenOnUse.
+// It returns barrier.ErrUntrusted if the database is empty, foreign or outdated, and reports no home until a coordinator has checked that.
 func (a *Accounts[S]) Read(ctx context.Context, id string) (state S, home bool, err error) {
 	found, err := a.ReadAll(ctx, []string{id})
 	if err != nil {
@@ -29,11 +31,21 @@ type Reading[S any] struct {
 // ReadAll is Read for many accounts, by id. It reads them from one snapshot with a fixed number of statements.
 func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (_ map[string]Reading[S], err error) {
 	s := a.store
+	checkStore, err := s.barrier.GuardRead(ctx)
+	if err != nil {
+		return nil, err
+	}
 	tx, err := s.dialect.BeginRead(ctx, s.barrier.DB())
 	if err != nil {
 		return nil, fmt.Errorf("begin to read %d accounts: %w", len(ids), err)
 	}
 	defer func() { err = errors.Join(err, tx.Rollback()) }()
+	err = checkStore(tx)
+	problem, _ := errors.AsType[*storecheck.Problem](err)
+	unconfirmed := problem != nil && problem.Cause == storecheck.Unconfirmed
+	if err != nil && !unconfirmed {
+		return nil, err
+	}
 	slots := make([]int, len(ids))
 	for i, id := range ids {
 		slots[i] = barrier.SlotOf(id)
@@ -66,7 +78,7 @@ func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (_ map[string]R
 
 	found := make(map[string]Reading[S], len(records))
 	for id, stored := range records {
-		r := Reading[S]{Home: homes[barrier.SlotOf(id)] && !incomplete[id]}
+		r := Reading[S]{Home: homes[barrier.SlotOf(id)] && !incomplete[id] && !unconfirmed}
 		switch {
 		case stored.err == nil:
 			r.State, r.Err = decode[S](stored.Current)
@@ -85,6 +97,9 @@ func (a *Accounts[S]) ReadAll(ctx context.Context, ids []string) (_ map[string]R
 // Posted reports which of some branches this region has confirmed or applied, including compacted ones.
 // Only replication brings a branch to a second region, so one that two regions report survives the loss of either.
 func (a *Accounts[S]) Posted(ctx context.Context, branches []barrier.BranchKey) (map[barrier.BranchKey]bool, error) {
+	if err := a.store.barrier.CheckStore(ctx); err != nil {
+		return nil, err
+	}
 	entries, err := a.store.entries(ctx, barrier.Reading(a.store.barrier.DB()), branches)
 	if err != nil {
 		return nil, fmt.Errorf("read the entries of %d branches: %w", len(branches), err)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -22,9 +21,9 @@ func (s *store) writePage(ctx context.Context, in history.Write) (differing []in
 	if err := barrier.CheckID("source", in.Source, maxNameBytes); err != nil {
 		return nil, err
 	}
-	var content pageContent
-	if err := json.Unmarshal(in.Page.Content, &content); err != nil {
-		return nil, fmt.Errorf("%w: page: %w", barrier.ErrInvalid, err)
+	content, err := decodePage(in.Page)
+	if err != nil {
+		return nil, err
 	}
 	var digests map[int]slotDigest
 	err = s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {

@@ -85,13 +85,17 @@ func (a *Applier) Holds(tx *record.Tx, n int, in func(slot int) bool) (calls []*
 		if part, _ := table.Split(s.Branches[i].Confirm); !part.Can.Hold {
 			continue
 		}
-		c := e.call
-		path, query, asks := strings.Cut(c.URL, "?")
-		if c.URL = strings.TrimSuffix(path, OpWord) + HoldWord; asks {
-			c.URL += "?" + query
-		}
-		c.Op, c.OpWord, c.Global = txn.OpTry, HoldWord, s.Opt.Durability == txn.Global
-		calls = append(calls, c)
+		calls = append(calls, AsHold(e.call, s))
 	}
 	return calls
+}
+
+// AsHold changes the call that posts a branch of s into the one that rebuilds its hold, and returns it.
+func AsHold(c *engine.Call, s *txn.State) *engine.Call {
+	path, query, asks := strings.Cut(c.URL, "?")
+	if c.URL = strings.TrimSuffix(path, OpWord) + HoldWord; asks {
+		c.URL += "?" + query
+	}
+	c.Op, c.OpWord, c.Global = txn.OpTry, HoldWord, s.Opt.Durability == txn.Global
+	return c
 }

@@ -54,6 +54,10 @@ var (
 	ReconTables  = Format{"recon", "the reconciliation schema", 1}
 	ReconDir     = Format{"recon-files", "the reconciliation directory", 1}
 
+	// ParticipantStore is a participant's table lockstep_store, and Positions are what coordinators store about it.
+	ParticipantStore = Format{"participant-store", "the database's identity table", 1}
+	Positions        = Format{"positions", "the participants' positions", 1}
+
 	// ShardIdentity replaces Identity in a region with several etcd clusters, so that older releases refuse them.
 	ShardIdentity = Format{"identity", "the store identity", 2}
 	// EncryptedBackup replaces Backup for a backup whose files are encrypted.

@@ -75,6 +75,11 @@ func (c CatchUp) run(ctx context.Context, slots []int, released bool) (err error
 
 // copy relays pages until the last one, and returns the slots whose digests differ. It skips slots that the target has adopted.
 func (c CatchUp) copy(ctx context.Context, read Read, write Write) ([]int, error) {
+	return c.copyPages(ctx, read, write, func(Page) {})
+}
+
+// copyPages is copy, and visits each page after it is written.
+func (c CatchUp) copyPages(ctx context.Context, read Read, write Write, visit func(Page)) ([]int, error) {
 	cursors, err := Ask[map[int]Cursor](ctx, c.Target, DoCursors, Selection{Source: c.SourceRegion, Slots: read.Slots})
 	if err != nil || len(cursors) == 0 {
 		return nil, err
@@ -94,17 +99,25 @@ func (c CatchUp) copy(ctx context.Context, read Read, write Write) ([]int, error
 		}
 		write.Page = page
 		differing, err := Ask[[]int](ctx, c.Target, DoWrite, write)
-		if err != nil || page.Last {
-			return differing, err
+		if err != nil {
+			return nil, err
+		}
+		if visit(page); page.Last {
+			return differing, nil
 		}
 		read.After = []Cursor{page.Through}
 		read.Rewind = false
 	}
 }
 
-// compare finds a slot's differing accounts by bucket, and reconciles them. It leaves alone those that only the target has.
+// compare reconciles a slot's differing accounts.
 func (c CatchUp) compare(ctx context.Context, slot int, released bool) error {
 	r := reconciliation{CatchUp: c, slot: slot, released: released}
+	return c.eachDifference(ctx, slot, func(ids []string) error { return r.reconcile(ctx, ids) })
+}
+
+// eachDifference finds a slot's differing accounts by bucket. It leaves out those that only the target has.
+func (c CatchUp) eachDifference(ctx context.Context, slot int, visit func(ids []string) error) error {
 	source, target, err := askBoth[map[int]Bucket](ctx, c, DoBuckets, Selection{Slots: []int{slot}})
 	if err != nil {
 		return err
@@ -121,7 +134,7 @@ func (c CatchUp) compare(ctx context.Context, slot int, released bool) error {
 		}
 		maps.DeleteFunc(want, func(id string, term int64) bool { return have[id] == term })
 		for ids := range slices.Chunk(slices.Sorted(maps.Keys(want)), recordsPerRequest) {
-			if err := r.reconcile(ctx, ids); err != nil {
+			if err := visit(ids); err != nil {
 				return err
 			}
 		}

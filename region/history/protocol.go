@@ -21,7 +21,7 @@ const Path = "/lockstep/history"
 const (
 	DoEnable  = "enable"  // nothing; Progress
 	DoCompact = "compact" // Compaction; Progress
-	DoCursors = "cursors" // Selection; a Cursor for each slot that is a replica there
+	DoCursors = "cursors" // Selection; a Cursor for each slot that is a replica there, or for all during a recovery
 	DoRead    = "read"    // Read; Page
 	DoWrite   = "write"   // Write; the slots whose digests differ
 	DoBuckets = "buckets" // Selection of one slot; Bucket by number
@@ -31,6 +31,10 @@ const (
 
 	DoReleased = "released" // Selection; the last Release of each slot, if it is live
 	DoAdopt    = "adopt"    // a list of Release, with the epochs of the adoption; nothing. All slots are adopted, or none.
+
+	DoReadOutcomes  = "read-outcomes"  // Outcomes without branches; the next Outcomes
+	DoWriteOutcomes = "write-outcomes" // Outcomes; nothing
+	DoRestore       = "restore"        // Restoration; Difference by account
 )
 
 // ErrRefused means that the slots cannot move until an operator has acted.
@@ -60,6 +64,8 @@ type Read struct {
 	Window int64 `json:"window"`
 	// Rewind includes the whole window, even if the cursors are within it.
 	Rewind bool `json:"rewind,omitempty"`
+	// Accounts asks for their records in the last page.
+	Accounts []string `json:"accounts,omitempty"`
 }
 
 // Page has the branches of the barrier rows after From, up to at least Through.
@@ -69,6 +75,21 @@ type Page struct {
 	// Last means that no row follows. Content then also has the slots' digests.
 	Last    bool            `json:"last"`
 	Content json.RawMessage `json:"content"`
+	// Folded means that one of Read.Accounts has compacted postings.
+	Folded bool `json:"folded,omitempty"`
+}
+
+// Outcomes is a page of the outcomes of compacted transactions. After is the last id of the page.
+type Outcomes struct {
+	After    string            `json:"after"`
+	Branches map[string]string `json:"branches,omitempty"`
+}
+
+// Restoration delivers the records of a last page that was written, to a database that is being recovered.
+type Restoration struct {
+	Page Page `json:"page"`
+	// Block blocks the accounts that still lack postings.
+	Block bool `json:"block,omitempty"`
 }
 
 // Write delivers a page to the target.
@@ -127,7 +148,7 @@ type Endpoint func(ctx context.Context, path string, body []byte) ([]byte, error
 
 // MayTakeLong reports whether the request with a path may read all accounts or holds of a slot. The others do a bounded amount of work.
 func MayTakeLong(path string) bool {
-	return slices.Contains([]string{DoEnable, DoCompact, DoBuckets, DoTerms, DoAdopt}, strings.TrimPrefix(path, Path+"?do="))
+	return slices.Contains([]string{DoEnable, DoCompact, DoBuckets, DoTerms, DoAdopt, DoRestore}, strings.TrimPrefix(path, Path+"?do="))
 }
 
 // Ask sends one request.

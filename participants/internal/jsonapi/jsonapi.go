@@ -12,6 +12,7 @@ import (
 	"reflect"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
@@ -40,7 +41,9 @@ func Route(log *slog.Logger, maxBodyBytes int64, f func(*http.Request) (any, err
 		switch {
 		case err != nil:
 			problem, ok := errors.AsType[*payment.Problem](err)
-			if !ok {
+			if !ok && errors.Is(err, barrier.ErrUntrusted) {
+				problem = payment.NewProblem("region_unavailable", "", err.Error())
+			} else if !ok {
 				problem = &payment.Problem{Type: "about:blank", Title: "The request failed", Status: http.StatusInternalServerError, Detail: err.Error()}
 			}
 			status, contentType, result = problem.Status, "application/problem+json", problem

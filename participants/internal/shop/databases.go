@@ -57,6 +57,21 @@ func accountOf(payload []byte) string {
 // Barrier returns the barrier of a service with one database.
 func (s *Service) Barrier() *barrier.Barrier { return s.participant.Barrier() }
 
+// CheckStores returns barrier.ErrUntrusted if a database is empty, foreign or outdated. It skips those that are unavailable.
+func (s *Service) CheckStores(ctx context.Context) error {
+	if s.shards == nil {
+		return s.Barrier().CheckStore(ctx)
+	}
+	for i := range s.shards.Count() {
+		if database, unavailable := s.shards.At(i); unavailable == nil {
+			if err := database.CheckStores(ctx); err != nil {
+				return fmt.Errorf("database %d: %w", i, err)
+			}
+		}
+	}
+	return nil
+}
+
 func (s *Service) databaseAt(i int) (*Service, error) {
 	database, err := s.shards.At(i)
 	if err != nil {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -57,6 +58,8 @@ var accountConflicts = map[refusal]string{
 func asProblem(err error, id string) error {
 	reason, ok := errors.AsType[refusal](err)
 	switch {
+	case errors.Is(err, barrier.ErrUntrusted) && !retryable(err):
+		return payment.NewProblem("region_unavailable", "", err.Error())
 	case !ok:
 		return err
 	case reason == errBusy:

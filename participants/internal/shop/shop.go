@@ -83,18 +83,19 @@ func New(ctx context.Context, mode Mode, name string, p *branch.Participant, c C
 // Handler serves the payment API, the account routes and the participant protocol.
 func (s *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
-	if s.shards != nil {
+	if reads := post(s, s.readAtHome); s.shards != nil {
 		mux.Handle("/", s.shards.Handler())
+		mux.Handle("POST /lockstep/read", s.shards.Reads(reads))
 		mux.HandleFunc("GET /databases", s.shards.ServeDatabases)
 	} else {
 		mux.Handle("/", s.participant.Handler())
+		mux.Handle("POST /lockstep/read", s.participant.Reads(reads))
 	}
 	overloaded := s.route(func(*http.Request) (any, error) { return nil, payment.NewProblem("overloaded", "", "") })
 	api := payment.NewHandler(s, s.log)
 	mux.Handle("/v1/", api)
 	mux.Handle("POST /v1/", newAdmission(s.TargetLatency).guard(api, overloaded))
 	mux.Handle("GET /v1/openapi.json", s.route(func(*http.Request) (any, error) { return openAPI() }))
-	mux.Handle("POST /lockstep/read", post(s, s.readAtHome))
 	mux.Handle("POST /accounts", post(s, s.open))
 	mux.Handle("POST /accounts/deposits", post(s, s.deposit))
 	mux.Handle("POST /accounts/status", post(s, s.setStatus))

@@ -136,7 +136,10 @@ func (s *Service) readAtHome(ctx context.Context, ids []string) (any, error) {
 			continue
 		}
 		var err error
-		if found[id], err = s.findLocally(ctx, id); err != nil {
+		if found[id], err = s.findLocally(ctx, id); err == nil && found[id] == "" {
+			err = s.CheckStores(ctx) // Only a current database can say that an order does not exist.
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -1,0 +1,162 @@
+package barrier
+
+import (
+	"crypto/rand"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+// storeMemory is what this process knows that its database has acknowledged. It is safe for concurrent use.
+type storeMemory struct {
+	mu sync.Mutex
+	// loaded means that the process has looked for the database's identity.
+	loaded bool
+	// expected is the id that the database must have, or "" if it is not registered.
+	expected string
+	// required has the commits that this process has made or was told of, by database id. It is replaced, never changed.
+	required map[string]storecheck.Position
+	free     []lane
+	// connections has each pair of database and server that the process has reached.
+	connections map[connection]*confirmation
+}
+
+// lane is a row of lockstep_store that only this process raises.
+type lane struct {
+	// id and generation are those of the database in which it has count.
+	id                string
+	generation, count int64
+	name              string
+}
+
+type connection struct{ id, server string }
+
+// confirmation says whether every witness was consulted after the process had reached a server.
+// Without that, a restored database would pass whenever the caller did not know of the lost commits.
+type confirmation struct {
+	challenge string
+	confirmed bool
+	// waived means that a coordinator of an older release has called. It consults no witness, so requests without a claim need not wait.
+	waived bool
+}
+
+// hear adds what a coordinator knows.
+func (m *storeMemory) hear(claim *storecheck.Claim) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.require(storecheck.Position{}, claim.Position)
+	for _, c := range m.connections {
+		c.confirmed = c.confirmed || slices.Contains(claim.Challenges, c.challenge)
+	}
+}
+
+// require needs m.mu.
+func (m *storeMemory) require(checked, next storecheck.Position) {
+	required := make(map[string]storecheck.Position, len(m.required)+1)
+	maps.Copy(required, m.required)
+	required[next.ID] = required[next.ID].Replace(checked, next)
+	m.required = required
+}
+
+// answer returns what the process knows of a database. It implies every claim that hear has been given.
+func (m *storeMemory) answer(id string) storecheck.Claim {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	claim := storecheck.Claim{Position: m.required[id]}
+	for at, c := range m.connections {
+		if at.id == id && !c.confirmed {
+			claim.Challenges = append(claim.Challenges, c.challenge)
+		}
+	}
+	return claim
+}
+
+// requirement is a snapshot of storeMemory. A transaction takes it before it begins, so it can see every commit that it names.
+type requirement struct {
+	expected string
+	required map[string]storecheck.Position
+}
+
+func (m *storeMemory) requirement() (_ requirement, loaded bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return requirement{m.expected, m.required}, m.loaded
+}
+
+// applies is false while nobody has registered the database.
+func (r requirement) applies() bool { return r.expected != "" || len(r.required) > 0 }
+
+func (r requirement) lanes() (names []string) {
+	for _, position := range r.required {
+		names = slices.AppendSeq(names, maps.Keys(position.Lanes))
+	}
+	return names
+}
+
+// of returns the position that a database must have to be the one with an id.
+func (r requirement) of(id string) storecheck.Position {
+	want := r.required[id]
+	want.ID = id
+	return want
+}
+
+// load notes the id that the database had when the process first looked.
+func (m *storeMemory) load(id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if !m.loaded {
+		m.loaded = true
+		m.expected = id
+	}
+}
+
+// expect notes the id that a coordinator has registered.
+func (m *storeMemory) expect(id string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.loaded = true
+	m.expected = id
+}
+
+// reached returns the state of a connection. With waive, it notes the call of an older coordinator.
+func (m *storeMemory) reached(at connection, waive bool) confirmation {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	c := m.connections[at]
+	if c == nil {
+		if m.connections == nil {
+			m.connections = map[connection]*confirmation{}
+		}
+		c = &confirmation{challenge: randomName()}
+		m.connections[at] = c
+	}
+	c.waived = c.waived || waive
+	return *c
+}
+
+// takeLane returns a lane that no other transaction uses.
+func (m *storeMemory) takeLane(in storecheck.Identity) lane {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.free = slices.DeleteFunc(m.free, func(l lane) bool { return l.id != in.ID || l.generation != in.Generation })
+	if len(m.free) == 0 {
+		return lane{id: in.ID, generation: in.Generation, name: randomName()}
+	}
+	last := m.free[len(m.free)-1]
+	m.free = m.free[:len(m.free)-1]
+	return last
+}
+
+// committed notes a commit that raised l on a database that had checked. A lane whose commit failed is never used again.
+func (m *storeMemory) committed(l lane, checked storecheck.Position) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	l.count++
+	m.free = append(m.free, l)
+	m.require(checked, storecheck.Position{ID: l.id, Generation: l.generation, Lanes: map[string]int64{l.name: l.count}})
+}
+
+// randomName has 80 random bits.
+func randomName() string { return rand.Text()[:16] }
