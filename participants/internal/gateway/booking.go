@@ -79,6 +79,9 @@ func (s *Service) bookOnce(ctx context.Context) (time.Duration, error) {
 	if j == nil {
 		return minBookingPause, err
 	}
+	if err := s.checkStores(ctx); err != nil {
+		return minBookingPause, unlessUnconfirmed(err)
+	}
 	s.booking.Lock()
 	defer s.booking.Unlock()
 	var pause time.Duration

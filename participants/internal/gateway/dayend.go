@@ -36,6 +36,8 @@ type dayReport struct {
 	// Early means that the day had not ended. It is then reconciled again when it has.
 	Early bool   `json:"early,omitempty"`
 	Error string `json:"error,omitempty"`
+	// BooksInDoubt lists the merchants that were left out of the settlement.
+	BooksInDoubt []string `json:"books_in_doubt,omitempty"`
 }
 
 // calendar has the last day that has ended by itself.
@@ -84,6 +86,9 @@ func (s *Service) endDueDay(ctx context.Context) (time.Duration, error) {
 
 // endDay skips the channels that done has reconciled. It stores its report, also after a failure.
 func (s *Service) endDay(ctx context.Context, c *settings, day time.Time, done map[string]reconciled) (*dayReport, error) {
+	if err := s.checkStores(ctx); err != nil {
+		return nil, err
+	}
 	report := dayReport{Day: day.Format(time.DateOnly), Channels: map[string]reconciled{}}
 	report.Early = report.Day == c.day(s.now())
 	maps.Copy(report.Channels, done)
@@ -145,8 +150,11 @@ func (s *Service) settleDay(ctx context.Context, report *dayReport) error {
 		return err
 	}
 	result, err := s.settleAll(ctx, settlementRequest{Cycle: report.Day, Early: report.Early})
-	if err == nil && result.Status == http.StatusServiceUnavailable { // A conflict means that a later cycle includes the day.
+	if err == nil && result.Status == http.StatusServiceUnavailable { // After a conflict, a later cycle includes the day.
 		err = errors.New("some merchants could not be settled; POST /settlements names them")
+	}
+	if all, ok := result.Body.(settlements); ok {
+		report.BooksInDoubt = all.InDoubt
 	}
 	report.Settled = err == nil
 	return err

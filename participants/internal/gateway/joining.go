@@ -109,7 +109,8 @@ func (s *Service) JoinedHandler() http.Handler {
 	mux.Handle("/gateway/state", http.StripPrefix("/gateway", operator))
 	mux.Handle("GET /readyz", jsonapi.Route(s.Log, 0, func(r *http.Request) (any, error) {
 		_, err := s.currentSettings(r.Context())
-		return "ok", forOperator(cmp.Or(err, s.store.Ping(r.Context())))
+		// A load balancer may have to pass the coordinator's first check to this process.
+		return "ok", forOperator(cmp.Or(unlessUnconfirmed(s.checkStores(r.Context())), err, s.store.Ping(r.Context())))
 	}))
 	for _, path := range OperatorPaths {
 		if path != "/state" {

@@ -31,13 +31,13 @@ func (s *Service) Handler() http.Handler {
 	mux.Handle("/", s.Participant.Handler())
 	mux.Handle("GET /healthz", s.health())
 	mux.HandleFunc("GET /channels/{name}/orders", s.exportOrders)
-	route("POST /lockstep/read", func(r *http.Request) (any, error) {
+	mux.Handle("POST /lockstep/read", s.Participant.Reads(jsonapi.Route(s.Log, maxOperatorBody, func(r *http.Request) (any, error) {
 		ids, err := jsonapi.Decode[[]string](r.Body)
 		if err != nil {
 			return nil, err
 		}
 		return s.store.ReadAtHome(r.Context(), ids)
-	})
+	})))
 	route("GET /settings", s.getSettings)
 	route("PUT /settings", s.putSettings)
 	route("GET /channels", s.getChannels)

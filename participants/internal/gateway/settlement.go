@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -34,6 +35,16 @@ type settlementRequest struct {
 	Merchant string `json:"merchant"`
 	// Early permits today's cycle. The rest of the day is then settled with the next cycle.
 	Early bool `json:"early"`
+	// AcceptDoubt settles Merchant although its book is in doubt; see checkBook.
+	AcceptDoubt bool `json:"accept_doubt"`
+}
+
+// settlements is the answer to a settlementRequest.
+type settlements struct {
+	Settlements []*settlement     `json:"settlements"`
+	Failed      map[string]string `json:"failed,omitempty"`
+	// InDoubt lists the failed merchants whose books need an operator.
+	InDoubt []string `json:"in_doubt,omitempty"`
 }
 
 func checkDay(field, day string) error {
@@ -48,8 +59,11 @@ func (s *Service) settleAll(ctx context.Context, in settlementRequest) (none jso
 	if err := checkDay("cycle", in.Cycle); err != nil {
 		return none, err
 	}
+	if in.AcceptDoubt && in.Merchant == "" {
+		return none, invalid("accept_doubt", "it requires merchant")
+	}
 	c, err := s.currentSettings(ctx)
-	if err != nil {
+	if err := cmp.Or(err, s.checkStores(ctx)); err != nil {
 		return none, err
 	}
 	if today := c.day(s.now()); in.Cycle > today || in.Cycle == today && !in.Early {
@@ -70,19 +84,19 @@ func (s *Service) settleAll(ctx context.Context, in settlementRequest) (none jso
 	if err != nil {
 		return none, err
 	}
-	result := struct {
-		Settlements []*settlement     `json:"settlements"`
-		Failed      map[string]string `json:"failed,omitempty"`
-	}{[]*settlement{}, map[string]string{}}
+	result := settlements{Settlements: []*settlement{}, Failed: map[string]string{}}
 	status := http.StatusOK
 	for _, id := range merchants {
-		st, err := s.settle(ctx, id, in.Cycle)
+		st, err := s.settle(ctx, id, in.Cycle, in.AcceptDoubt)
 		if err == nil {
 			result.Settlements = append(result.Settlements, st)
 			continue
 		}
 		result.Failed[id] = err.Error()
-		if status = max(status, http.StatusConflict); !errors.Is(err, errLaterCycle) {
+		if errors.Is(err, errBookInDoubt) {
+			result.InDoubt = append(result.InDoubt, id)
+		}
+		if status = max(status, http.StatusConflict); !errors.Is(err, errLaterCycle) && !errors.Is(err, errBookInDoubt) {
 			status = http.StatusServiceUnavailable
 		}
 	}
@@ -101,7 +115,7 @@ func (s *Service) merchantIDs(ctx context.Context) (ids []string, err error) {
 var errLaterCycle = errors.New("a later cycle is already settled, and it includes this day")
 
 // settle pays a merchant for a cycle, or returns the existing settlement.
-func (s *Service) settle(ctx context.Context, merchant, cycle string) (st *settlement, err error) {
+func (s *Service) settle(ctx context.Context, merchant, cycle string, acceptDoubt bool) (st *settlement, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	ids := []string{bookAccount(merchant), settlementAccount(merchant, cycle)}
@@ -121,6 +135,9 @@ func (s *Service) settle(ctx context.Context, merchant, cycle string) (st *settl
 			return store.ErrConflict
 		case head.LastCycle > cycle:
 			return errLaterCycle
+		}
+		if err := checkBook(accounts[0], acceptDoubt); err != nil {
+			return err
 		}
 		st = &settlement{ID: merchant + ":" + cycle, Merchant: merchant, Cycle: cycle, Previous: head.LastCycle, Created: s.clock()}
 		head.LastCycle = cycle

@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 )
 
 func (f *fixture) statement(cycle string) (st settlement) {
@@ -69,4 +71,27 @@ func TestAPostingAfterAnEarlySettlementJoinsTheNextCycle(t *testing.T) {
 	_, err := f.Participant.Barrier().DB().ExecContext(t.Context(), `UPDATE gateway_record SET state = replace(state, '|CNY":30', '|CNY":31')`)
 	must(t, err)
 	f.operator("GET /state", "", 200, "the book of shop has")
+}
+
+func TestABookWithAVersionWrittenTwiceIsNotPaidOut(t *testing.T) {
+	f := newFixture(t)
+	f.want(pay, card("1", 1000, ""), 200, "")
+	f.after(24 * time.Hour)
+	f.statement("2026-11-20")
+	f.want(pay, card("2", 2000, ""), 200, "")
+	f.after(24 * time.Hour)
+
+	// A repair adds the original of a version that a restored database has written again.
+	book, _, err := f.store.Local(t.Context(), bookAccount("shop"))
+	must(t, err)
+	again, err := json.Marshal(store.Change{Account: bookAccount("shop"), Write: &book.Record})
+	must(t, err)
+	call := &barrier.Call{TransType: "tcc", Gid: "original", BranchID: "1", Op: "apply", Account: barrier.Fence{Slot: barrier.SlotOf("shop")}}
+	must(t, f.Participant.Call(t.Context(), "/change/apply", call, again))
+
+	f.operator("POST /settlements", `{"cycle":"2026-11-21"}`, 409, `"in_doubt":["shop"]`)
+	f.operator("GET /merchants/shop/settlements/2026-11-21", "", 404, "")
+	f.operator("GET /merchants/other/settlements/2026-11-21", "", 200, "")
+	f.operator("POST /settlements", `{"cycle":"2026-11-21","accept_doubt":true}`, 400, "requires merchant")
+	f.operator("POST /settlements", `{"cycle":"2026-11-21","merchant":"shop","accept_doubt":true}`, 200, `"amount":1980`)
 }

@@ -36,6 +36,9 @@ func (s *Store) answerChanged(ctx context.Context, keys []string, answers map[st
 			others = append(others, key)
 			continue
 		}
+		if err := s.barrier.CheckStore(ctx); err != nil {
+			return nil, err
+		}
 		page := changed{Versions: map[string]int64{}}
 		err := s.Scan(ctx, "kind = ? AND updated_ms >= ? ORDER BY updated_ms LIMIT ?", []any{kind, fromMS, changedPage}, func(id string, a Account) error {
 			page.Versions[id] = a.Version

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
@@ -44,6 +45,7 @@ type Store struct {
 	name        string // in the participant registry
 	coordinator Coordinator
 	accounts    *replicated.Accounts[Account]
+	barrier     *barrier.Barrier
 	db          *sql.DB
 	dialect     sqldb.Dialect
 	rows        *bulk.Table
@@ -56,7 +58,7 @@ type Store struct {
 
 // New creates the tables and registers the branch with p. index is nil for a gateway without balances.
 func New(ctx context.Context, name string, p *branch.Participant, c Coordinator, index Index) (*Store, error) {
-	s := &Store{name: name, index: index, coordinator: c, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}}
+	s := &Store{name: name, index: index, coordinator: c, barrier: p.Barrier(), db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}}
 	err := s.migrate(ctx)
 	if err != nil {
 		return nil, err
