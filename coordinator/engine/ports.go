@@ -39,7 +39,12 @@ type Batch struct {
 	Puts    []Put
 	Deletes []Delete
 	Events  []record.Event
+	// Beside, if not nil, is written in the same transaction. Only a wrapper of the Store sets it.
+	Beside *Rising
 }
+
+// Rising is a write that leaves a higher value in place, so concurrent batches may be applied in any order.
+type Rising struct{ Key, Value string }
 
 // Guard compares a slot's term; where Head is not nil the slot's outbox head is written with the batch.
 type Guard struct {
@@ -218,6 +223,8 @@ type Call struct {
 	Native bool
 	// Global: the transaction's commit point is the arbiter.
 	Global bool
+	// Recovery: the call is replayed to a participant's database that is being recovered.
+	Recovery bool
 	// Results of earlier branches that this one asked for, by branch id.
 	Results []BranchResult
 	// WantResult: the answer's body is kept for later branches.

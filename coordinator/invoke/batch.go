@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/discovery"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // A participant that offers the native batch protocol says so in its answers to single calls. From then on what waits
@@ -295,21 +296,11 @@ func (v *Invoker) callBatch(ctx context.Context, offer string, jobs []job) (repl
 			err = fmt.Errorf("panic while calling: %v", p)
 		}
 	}()
-	req := &batchpb.BatchRequest{Calls: make([]*batchpb.BranchCall, len(jobs))}
-	for i, j := range jobs {
-		if req.Calls[i], err = memberOf(j.call); err != nil {
-			return nil, err
-		}
-	}
-	raw, err := proto.Marshal(req)
-	if err != nil {
-		return nil, err
-	}
-	first := jobs[0].call
-	if kindOf(first) == kindGRPC {
+	var raw []byte
+	if first := jobs[0].call; kindOf(first) != kindGRPC {
+		raw, err = v.batchHTTP(ctx, offer, jobs)
+	} else if raw, err = encodeBatch(jobs, noClaim); err == nil {
 		raw, err = v.batchGRPC(ctx, first, offer, raw)
-	} else {
-		raw, err = v.batchHTTP(ctx, first, offer, raw)
 	}
 	if err != nil {
 		return nil, err
@@ -321,7 +312,17 @@ func (v *Invoker) callBatch(ctx context.Context, offer string, jobs []job) (repl
 	return reply, nil
 }
 
-func memberOf(c *engine.Call) (*batchpb.BranchCall, error) {
+func encodeBatch(jobs []job, claim func(*engine.Call) string) (_ []byte, err error) {
+	req := &batchpb.BatchRequest{Calls: make([]*batchpb.BranchCall, len(jobs))}
+	for i, j := range jobs {
+		if req.Calls[i], err = memberOf(j.call, claim(j.call)); err != nil {
+			return nil, err
+		}
+	}
+	return proto.Marshal(req)
+}
+
+func memberOf(c *engine.Call, claim string) (*batchpb.BranchCall, error) {
 	payload := c.Payload
 	if len(c.Results) > 0 {
 		var err error
@@ -332,14 +333,14 @@ func memberOf(c *engine.Call) (*batchpb.BranchCall, error) {
 	accountSlot, accountEpoch := account(c)
 	return &batchpb.BranchCall{
 		Target: targetOf(c), Gid: string(c.Gid), TransType: c.Mode.String(), BranchId: string(c.Branch), Op: c.OpWord, Payload: payload,
-		Slot: uint32(c.Slot), Epoch: c.Epoch, AccountSlot: uint32(accountSlot), AccountEpoch: accountEpoch, Headers: headersOf(c),
+		Slot: uint32(c.Slot), Epoch: c.Epoch, AccountSlot: uint32(accountSlot), AccountEpoch: accountEpoch, Headers: headersOf(c, claim),
 		TimeoutMs: uint32(min(c.Timeout.Milliseconds(), 1<<31)),
 	}, nil
 }
 
 // headersOf are a member's headers: the client's, and what a participant must know of the transaction.
-func headersOf(c *engine.Call) map[string]string {
-	clean := !c.Global
+func headersOf(c *engine.Call, claim string) map[string]string {
+	clean := !c.Global && claim == ""
 	for k := range c.Headers {
 		clean = clean && !ours(k)
 	}
@@ -353,6 +354,9 @@ func headersOf(c *engine.Call) map[string]string {
 		}
 	}
 	said(c, func(k, v string) { out[k] = v })
+	if claim != "" {
+		out[storecheck.Header] = claim
+	}
 	return out
 }
 
@@ -360,8 +364,8 @@ func headersOf(c *engine.Call) map[string]string {
 var batchRejections = []int{http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotAcceptable,
 	http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusNotImplemented}
 
-func (v *Invoker) batchHTTP(ctx context.Context, c *engine.Call, offer string, raw []byte) ([]byte, error) {
-	own, err := url.Parse(c.URL)
+func (v *Invoker) batchHTTP(ctx context.Context, offer string, jobs []job) ([]byte, error) {
+	own, err := url.Parse(jobs[0].call.URL)
 	if err != nil {
 		return nil, err
 	}
@@ -370,7 +374,14 @@ func (v *Invoker) batchHTTP(ctx context.Context, c *engine.Call, offer string, r
 		return nil, errNoOffer
 	}
 	u.User = own.User
-	a, err := v.send(ctx, http.MethodPost, u, http.Header{"Content-Type": {batchpb.ContentType}, "User-Agent": {userAgent}}, raw)
+	var a answer
+	err = v.cfg.Witness.Send(ctx, func(claim func(*engine.Call) string) ([]string, error) {
+		raw, err := encodeBatch(jobs, claim)
+		if err == nil {
+			a, err = v.send(ctx, http.MethodPost, u, http.Header{"Content-Type": {batchpb.ContentType}, "User-Agent": {userAgent}}, raw)
+		}
+		return a.header.Values(storecheck.Header), err
+	})
 	switch {
 	case err != nil, a.status == http.StatusOK:
 		return a.body, err

@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // Headers that carry the fence (design, section 6).
@@ -108,7 +109,7 @@ func said(c *engine.Call, set func(k, v string)) {
 
 // ours says that a header is the coordinator's to set: a client's never takes its place.
 func ours(name string) bool {
-	return strings.EqualFold(name, headerDurability) || strings.EqualFold(name, headerSuspense)
+	return strings.EqualFold(name, headerDurability) || strings.EqualFold(name, headerSuspense) || strings.EqualFold(name, storecheck.Header)
 }
 
 // account is the account's slot and its epoch; the transaction's own where nobody has resolved the call.

@@ -54,6 +54,8 @@ type Config struct {
 	// Resolve gives a call the address and the epoch of its account's home, on a copy of the call; nil leaves calls as they
 	// are. An error makes the call Unknown.
 	Resolve func(c *engine.Call) (*engine.Call, error)
+	// Witness checks the databases of registered participants; nil checks none.
+	Witness Witness
 	// DTMAnswers applies DTM's rules for answers to native transactions too.
 	DTMAnswers bool
 	// SingleRegion says that there is no arbiter, so calls may pass the fences that a conformance check has raised.
@@ -91,6 +93,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.ConnectionAge == 0 {
 		c.ConnectionAge = time.Minute
+	}
+	if c.Witness == nil {
+		c.Witness = noWitness{}
 	}
 	if c.Around == nil {
 		c.Around = func(_ *engine.Call, f func()) { f() }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file sends HTTP requests to participants (ADR 6).
@@ -72,7 +73,14 @@ func (v *Invoker) roundTrip(ctx context.Context, c *engine.Call, method, target 
 		if u.Scheme == "https" { // The request carries the coordinator's certificate to a URL that the application chose.
 			header.Set(batchpb.CallHeader, url.Values{"gid": {string(c.Gid)}, "branch_id": {string(c.Branch)}, "op": {c.OpWord}, "trans_type": {c.Mode.String()}}.Encode())
 		}
-		a, err := v.send(ctx, method, u, header, body)
+		var a answer
+		err := v.cfg.Witness.Send(ctx, func(claim func(*engine.Call) string) (_ []string, err error) {
+			if text := claim(c); text != "" && trusted {
+				header.Set(storecheck.Header, text)
+			}
+			a, err = v.send(ctx, method, u, header, body)
+			return a.header.Values(storecheck.Header), err
+		})
 		if unreachable, ok := errors.AsType[unreachableError](err); ok && n > 0 {
 			err = unreachable.error // The call's own destination did answer.
 		}

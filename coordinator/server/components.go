@@ -38,6 +38,9 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 		probes.Go(func() {
 			n, err := s.regions.place.CheckParticipant(ctx, &part)
 			component := health.Observed(health.Participant, s.cfg.Region, part.Name, err)
+			if store, failing := s.checkParticipantStore(ctx, &part); failing {
+				component = store
+			}
 			component.Cause = access.MaskURLs(component.Cause) // Viewers can read it.
 			mu.Lock()
 			defer mu.Unlock()

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -72,7 +73,10 @@ func (s *Server) applies(origin, n int) bool {
 }
 
 // polledJournal lets the applier poll its positions cheaply.
-type polledJournal struct{ *journal.Merged }
+type polledJournal struct {
+	*journal.Merged
+	witness *participantstore.Witness
+}
 
 // Applied implements applier.Journal.
 func (j polledJournal) Applied(ctx context.Context) (map[[2]int]uint64, error) {

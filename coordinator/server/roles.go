@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/nativehttp"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
 )
 
 // applicationRoutes returns the HTTP paths and gRPC methods of the application role. Each checks the caller's tenant.
@@ -34,7 +35,7 @@ func applicationRoutes() map[string]bool {
 
 // unmaskedRoutes return stored records or topic URLs. They cannot be masked, because their callers verify or use the bytes.
 var unmaskedRoutes = []string{
-	"/v1/drift/row", "/v1/drift/finished", "/v1/region/events", "/v1/region/divergence", settlement.PostingsPath,
+	"/v1/drift/row", "/v1/drift/finished", "/v1/region/events", "/v1/region/divergence", settlement.PostingsPath, storerecovery.OpenPath,
 	dtmwire.Prefix + "/scanKV", dtmwire.Prefix + "/queryKV",
 }
 
@@ -80,7 +81,7 @@ func (s *Server) strictRole(r *http.Request, role auth.Role) auth.Role {
 var unauditedPosts = []string{
 	"/v1/authorize", "/v1/region/reached", "/v1/drift/known", "/v1/drift/branches", "/v1/drift/forgotten", "/v1/drift/lost", "/v1/drift/since",
 	"/v1/transaction/retry", "/v1/transaction/stop", "/v1/transaction/resolve", "/v1/adopt", "/v1/region/canary", "/v1/region/unstop",
-	journalguard.Path, settlement.PostingsPath, settlement.ReplicatedPath, settlement.OverrulePath, settlement.WaivePath,
+	storerecovery.Path, journalguard.Path, settlement.PostingsPath, settlement.ReplicatedPath, settlement.OverrulePath, settlement.WaivePath,
 }
 
 // auditChanges logs every other POST with its caller, so that a new route is audited by default.

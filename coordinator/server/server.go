@@ -113,7 +113,7 @@ func open(ctx context.Context, cfg *config.Config, version string, log *slog.Log
 	}
 	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalURLFile: journalURLFile}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), s.build, s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), timed(s.openParticipantStores), s.build, s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -230,7 +230,7 @@ func (s *Server) build(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s.invoker = invoke.New(invoke.Config{InFlightMax: c.BranchInflightMax, BreakerFails: c.BreakerFails, BreakerPause: c.BreakerPause, Allow: allow, TLS: secure, Resolve: s.resolver(), Around: s.aroundCall(), Log: s.log,
+	s.invoker = invoke.New(invoke.Config{InFlightMax: c.BranchInflightMax, BreakerFails: c.BreakerFails, BreakerPause: c.BreakerPause, Allow: allow, TLS: secure, Resolve: s.resolver(), Witness: s.callWitness(), Around: s.aroundCall(), Log: s.log,
 		Proxy: s.branchProxy(), Registry: c.Registry, ConnectionAge: c.BranchConnectionAge, SingleRegion: s.regions == nil, DTMAnswers: c.DtmAnswers})
 	s.onClose(func() error { s.invoker.Close(); return nil })
 	var creds credentials.TransportCredentials

@@ -34,7 +34,7 @@ func (s *Server) witnessedStore() engine.Store {
 	if s.shards != nil {
 		r.witness.Cluster, r.witness.Clusters = s.shards.Own(), s.shards.Count()
 	}
-	return r.witness.Watch(s.regionStore())
+	return r.witness.Watch(r.databases.Beside(s.regionStore()))
 }
 
 // admitStores returns nil once the witnesses have accepted the stores.

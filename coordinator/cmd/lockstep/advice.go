@@ -44,6 +44,8 @@ func (c *contextFile) command(o *opened, a control.Action) string {
 		line = own("region watch --from %s --to %s", a.From, a.To)
 	case control.RecoverRegion:
 		line = own("region recover %s --reason REASON", a.Region)
+	case control.RecoverParticipant:
+		line = own("participant recover --region %s --reason REASON", a.Region)
 	case control.ChangeAtRisk:
 		line = own("region at-risk %s", a.Region)
 	case control.HandOver:

@@ -15,10 +15,11 @@ import (
 )
 
 type participantCmd struct {
-	Set   participantSetCmd   `cmd:"" help:"Register or change a participant, with one endpoint per region. Lockstep probes the endpoints first."`
-	List  participantListCmd  `cmd:"" help:"List the participants and their capabilities."`
-	Probe participantProbeCmd `cmd:"" help:"Probe a participant's endpoints again and store their capabilities."`
-	Rm    participantRmCmd    `cmd:"" help:"Remove a participant and its current and former endpoints. Branches that name it wait, and branches that use its URLs are no longer replicated. To change an endpoint, use set."`
+	Set     participantSetCmd     `cmd:"" help:"Register or change a participant, with one endpoint per region. Lockstep probes the endpoints first."`
+	List    participantListCmd    `cmd:"" help:"List the participants and their capabilities."`
+	Probe   participantProbeCmd   `cmd:"" help:"Probe a participant's endpoints again and store their capabilities."`
+	Recover participantRecoverCmd `cmd:"" help:"Bring back a participant's database that is empty or was restored, from the other regions and the journal. Repeat it to resume."`
+	Rm      participantRmCmd      `cmd:"" help:"Remove a participant and its current and former endpoints. Branches that name it wait, and branches that use its URLs are no longer replicated. To change an endpoint, use set."`
 }
 
 type participantSetCmd struct {

@@ -117,6 +117,9 @@ func (c *regionFailoverCmd) print(e *env, p *control.FailoverPlan) {
 	if len(p.WillBlock) > 0 {
 		fmt.Fprintf(e.out, "warning: accounts that will be blocked in %s until they are repaired: %s\n", c.To, control.AccountList(p.WillBlock))
 	}
+	if p.FindingsUnknown != "" {
+		fmt.Fprintf(e.out, "warning: accounts with drift findings will not be blocked, because the findings cannot be read: %s\n", p.FindingsUnknown)
+	}
 	if len(p.Unserved) > 0 {
 		fmt.Fprintf(e.out, "slots %s were assigned to %s by an operation that ended before serving them; this failover includes them\n", control.SlotList(p.Unserved), c.To)
 	}

@@ -3,17 +3,15 @@ package control
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/definitions"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -274,43 +272,12 @@ func (s Membership) copyAccounts(ctx context.Context, region string, others []st
 	return nil
 }
 
-var errSource = errors.New("the source did not list its accounts")
-
 // copyDefinitions is safe to repeat. It copies nothing for a participant that keeps no definitions.
 func (s Membership) copyDefinitions(ctx context.Context, p *registry.Participant, from, to string) (count int, err error) {
 	if p.EffectivePlacement() != registry.Replicated {
 		return 0, nil
 	}
-	for after := ""; ; {
-		var page struct{ Next string }
-		raw, err := s.callParticipant(ctx, http.MethodGet, p.Endpoints[from], "/lockstep/definitions/all?after="+url.QueryEscape(after), nil)
-		if hasStatus(err, http.StatusNotFound) {
-			return count, nil
-		}
-		if err == nil {
-			err = json.Unmarshal(raw, &page)
-		}
-		if err != nil {
-			return count, fmt.Errorf("%w: %w", errSource, err)
-		}
-		if page.Next == "" {
-			return count, nil
-		}
-		var result struct {
-			Delivered []json.RawMessage
-			Failed    map[string]string
-		}
-		if raw, err = s.callParticipant(ctx, http.MethodPost, p.Endpoints[to], "/lockstep/definitions", raw); err == nil {
-			err = json.Unmarshal(raw, &result)
-		}
-		if err != nil {
-			return count, err
-		}
-		if failed := slices.Sorted(maps.Keys(result.Failed)); len(failed) > 0 {
-			return count, fmt.Errorf("account %q: %s", failed[0], result.Failed[failed[0]])
-		}
-		after, count = page.Next, count+len(result.Delivered)
-	}
+	return definitions.Copy(ctx, s.callParticipant, p.Endpoints[from], p.Endpoints[to])
 }
 
 func hasStatus(err error, code int) bool {

@@ -97,7 +97,7 @@ func (status *Status) addIssues(l *issueList) {
 	for _, r := range status.Regions {
 		for _, c := range r.Components {
 			if c.Kind == health.Participant {
-				l.addFailing(rankAccounts, c, Action{Kind: ListParticipants})
+				l.addFailing(rankAccounts, c, participantAction(c))
 			}
 		}
 		if r.Status != nil && r.Away+r.Lost > 0 {

@@ -38,6 +38,9 @@ func DefaultScanRequest() ScanRequest {
 	return ScanRequest{SinceMillis: time.Hour.Milliseconds(), SettleMillis: time.Second.Milliseconds(), StaleAfterMillis: (10 * time.Minute).Milliseconds()}
 }
 
+// awaitReplicas is how long a scan waits for postings that are being replicated.
+const awaitReplicas = 5 * time.Second
+
 // Scan is the result of a drift scan.
 type Scan struct {
 	*reconcile.Report
@@ -124,6 +127,7 @@ func (s Drift) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, error
 		kept := s.journalRetention(ctx)
 		r.JournalsReach, req.SinceMillis = reach(kept.records), kept.fit(req.SinceMillis)
 	}
+	r.AwaitReplicas = awaitReplicas
 	now := time.Now()
 	out := &Scan{from: now.UnixMilli() - req.SinceMillis, to: now.UnixMilli() - req.SettleMillis}
 	if out.Report, err = r.Detect(ctx, out.from, out.to); err != nil {

@@ -106,6 +106,8 @@ const (
 	PlanRepairs      ActionKind = "plan_repairs"
 	RecoverRegion    ActionKind = "recover"
 	ChangeAtRisk     ActionKind = "at_risk"
+	// RecoverParticipant brings back a participant's database.
+	RecoverParticipant ActionKind = "recover_participant"
 	// Force means to repeat the request with its force option.
 	Force ActionKind = "force"
 	// Repeat means to send the same request again.

@@ -16,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -91,12 +92,15 @@ type FailoverPlan struct {
 	Stranded []int `json:"stranded,omitempty"`
 	// WillBlock lists the accounts that stay blocked in the target until they are repaired.
 	WillBlock []place.AccountProblem `json:"will_block,omitempty"`
+	// FindingsUnknown says why WillBlock lacks the accounts with drift findings.
+	FindingsUnknown string `json:"findings_unknown,omitempty"`
 
 	Policy Policy `json:"policy"`
 	// Approvals lists the valid approvals of this plan and this statement about fencing.
 	Approvals []Approval `json:"approvals,omitempty"`
 
-	owners *slot.Map
+	owners   *slot.Map
+	findings []reconcile.Finding
 }
 
 // AnyPlan consents to whatever the plan is.
@@ -170,6 +174,7 @@ func (s Failovers) planFailover(ctx context.Context, a Actor, req *FailoverReque
 		return nil, fail(Unavailable, checkArbiter, "%w", err)
 	}
 	out.Hash, out.WillBlock = shortHash(p), inSlots(IncompleteIn(req.To, state.to), p.Slots)
+	s.addFindings(ctx, out)
 	return out, nil
 }
 
@@ -181,6 +186,9 @@ func (s Failovers) StartFailover(ctx context.Context, a Actor, req FailoverReque
 		return nil, err
 	}
 	if err := s.checkPolicy(a, p, consent.BreakGlass); err != nil {
+		return nil, err
+	}
+	if err := s.blockFindings(ctx, a, p); err != nil {
 		return nil, err
 	}
 	op := s.Moves().operation(a, p.Plan.ID)

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/definitions"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -265,7 +266,7 @@ func (s Membership) unregister(ctx context.Context, region string, progress func
 			if to == region {
 				continue
 			}
-			if _, err := s.copyDefinitions(ctx, &p, region, to); errors.Is(err, errSource) {
+			if _, err := s.copyDefinitions(ctx, &p, region, to); errors.Is(err, definitions.ErrSource) {
 				progress(fmt.Sprintf("warning: accounts of %s that were opened in %s and not yet replicated to %s are lost: %v", p.Name, region, to, err))
 				break
 			} else if err != nil {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -167,7 +168,12 @@ func (s Registry) RemoveParticipant(ctx context.Context, a Actor, name string) (
 	}
 	ctx, cancel := s.within(ctx)
 	defer cancel()
-	return p, s.audited(ctx, a, "participant rm", p.Name, func() error { return registry.Remove(ctx, s.Arbiter, *p) })
+	return p, s.audited(ctx, a, "participant rm", p.Name, func() error {
+		if err := registry.Remove(ctx, s.Arbiter, *p); err != nil {
+			return err
+		}
+		return participantstore.Unbind(ctx, s.Arbiter, p)
+	})
 }
 
 // lostCapabilities names the safety-relevant capabilities that a participant no longer has. had may be nil.

@@ -42,6 +42,10 @@ func (s Monitor) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Che
 				checks = append(checks, s.awaitReplication(ctx, written, r.Region, to.Region))
 			}
 		}
+		if failed := s.storeChecks(ctx, r.Region); len(failed) > 0 { // Their accounts cannot be checked.
+			checks = append(checks, failed...)
+			continue
+		}
 		accounts, err := s.Accounts().accountChecks(ctx, &r, regions, owners)
 		if err != nil {
 			return nil, err

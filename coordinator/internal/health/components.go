@@ -55,6 +55,8 @@ type Component struct {
 	Name   string `json:"name,omitempty"`
 	Up     bool   `json:"up"`
 	Cause  string `json:"cause,omitempty"`
+	// Store is set for a participant that must not use its database: empty, foreign, behind or recovering.
+	Store string `json:"store,omitempty"`
 	Impact
 }
 

@@ -106,6 +106,9 @@ func (s *Store) Commit(ctx context.Context, b *engine.Batch) error {
 	for i := range b.Deletes {
 		ops = append(ops, clientv3.OpDelete(s.keys[b.Deletes[i].Slot].tx+string(b.Deletes[i].Gid)))
 	}
+	if b.Beside != nil {
+		ops = append(ops, RisingOp(b.Beside))
+	}
 	resp, err := s.cli.Txn(ctx).If(cmps...).Then(ops...).Else(orElse...).Commit()
 	if err != nil {
 		return classify(err)
@@ -121,6 +124,12 @@ func (s *Store) Commit(ctx context.Context, b *engine.Batch) error {
 		}
 	}
 	return fenced
+}
+
+// RisingOp is the operation for a write. A key that does not exist fails the comparison, and so is written.
+func RisingOp(w *engine.Rising) clientv3.Op {
+	higher := clientv3.Compare(clientv3.Value(w.Key), ">", w.Value)
+	return clientv3.OpTxn([]clientv3.Cmp{higher}, nil, []clientv3.Op{clientv3.OpPut(w.Key, w.Value)})
 }
 
 // closing writes the slot's record as closed; the batch compares that it is what was read here.

@@ -86,7 +86,7 @@ export function actionLink(action) {
     ["at_risk", "Change the policy", link("recovery")],
     ["in_doubt", "List transactions in doubt", link("transactions", { region, view: "in-doubt" })],
     ["resolve", "Open the transaction", link("transaction", { gid: id })],
-    ["participants set_endpoint set_placement probe_participant check_participant", "Open participants", link("participants")],
+    ["participants set_endpoint set_placement probe_participant check_participant recover_participant", "Open participants", link("participants")],
     ["scan_drift findings all_findings plan_repairs finding", "Open drift", link("drift", { id })],
   ];
   const target = targets.find(([kinds]) => kinds.split(" ").includes(action.kind));

@@ -1,0 +1,162 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
+)
+
+// ParticipantRecovery brings back a participant's databases in one region.
+type ParticipantRecovery struct {
+	// Name is a participant or one of its databases. Without it, all of the region's are checked.
+	Name           string
+	Region, Reason string
+	// AcceptLoss continues although some transactions cannot be restored.
+	AcceptLoss bool
+	// Force also recovers a database that counts as current.
+	Force bool
+	// Wait is how long a step may make no progress.
+	Wait time.Duration
+}
+
+// RecoverParticipant returns nil once a coordinator has found each database current, and no case is left. Without Force, it leaves a current database alone.
+func (s Registry) RecoverParticipant(ctx context.Context, a Actor, req ParticipantRecovery, progress func(string)) error {
+	if err := cmp.Or(s.authorize(a), s.inFile("region", req.Region), checkReason(req.Reason)); err != nil {
+		return err
+	}
+	if req.Wait <= 0 {
+		return invalid("wait", "it must be positive")
+	}
+	databases, err := s.databasesToRecover(ctx, req)
+	if err != nil {
+		return err
+	}
+	if err := s.authorizeIn(ctx, a, req.Region); err != nil {
+		return err
+	}
+	description := fmt.Sprintf("%s in %s: %s", strings.Join(databases, ", "), req.Region, req.Reason)
+	if req.AcceptLoss {
+		description += " (accepting lost transactions)"
+	}
+	return s.audited(ctx, a, "participant recover", description, func() error {
+		var cases []string
+		for _, database := range databases {
+			left, err := s.recoverDatabase(ctx, a, database, req, progress)
+			if err != nil {
+				return err
+			}
+			cases = append(cases, left...)
+		}
+		if len(cases) > 0 && !req.AcceptLoss {
+			return fail(Incomplete, Action{Kind: ScanDrift}, "the databases in %s serve again, but %d accounts could not be restored: %s", req.Region, len(cases), cases[0])
+		}
+		return nil
+	})
+}
+
+func (s Registry) databasesToRecover(ctx context.Context, req ParticipantRecovery) (names []string, _ error) {
+	if req.Name == "" && (req.Force || req.AcceptLoss) {
+		return nil, invalid("", "--force and --accept-loss require a participant's name")
+	}
+	all, err := s.Participants(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range all {
+		for _, database := range p.Databases() {
+			if database.Endpoints[req.Region] != "" && slices.Contains([]string{"", p.Name, database.Name}, req.Name) {
+				names = append(names, database.Name)
+			}
+		}
+	}
+	if len(names) == 0 {
+		return nil, fail(NotFound, Action{Kind: ListParticipants}, "no participant %.64q has an endpoint in %s", req.Name, req.Region)
+	}
+	return names, nil
+}
+
+// recoverDatabase returns the cases that the recovery has listed. The coordinator continues if this command stops.
+func (s Registry) recoverDatabase(ctx context.Context, a Actor, database string, req ParticipantRecovery, progress func(string)) (cases []string, _ error) {
+	request := storerecovery.Request{Database: database, AcceptLoss: req.AcceptLoss, Force: req.Force, Resume: true}
+	var state storerecovery.Progress
+	err := s.Membership().await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) {
+		body, err := json.Marshal(request)
+		if err == nil {
+			body, err = s.Regions.InTurn(ctx, req.Region, http.MethodPost, storerecovery.Path, body)
+		}
+		if err == nil {
+			state = storerecovery.Progress{}
+			err = json.Unmarshal(body, &state)
+		}
+		switch {
+		case adminclient.HasStatus(err, http.StatusNotFound):
+			return "", fail(Conflict, Action{Kind: ShowDetails}, "upgrade the coordinators of %s first: %w", req.Region, err)
+		case err != nil:
+			return fmt.Sprintf("%s: waiting for %s: %v", database, req.Region, err), nil
+		case state.Unchecked && req.Name == "":
+			progress(database + ": NOT CHECKED: " + state.Stopped)
+			return "", nil
+		case state.NeedsConsent:
+			return "", fail(ConsentRequired, Action{Participant: database}, "%s in %s is not recovered: %s", database, req.Region, state.Stopped)
+		case state.Stopped != "":
+			return "", fail(Conflict, Action{Kind: ShowStatus}, "%s in %s is not recovered: %s", database, req.Region, state.Stopped)
+		case state.Done:
+			progress(database + ": " + state.Step)
+			return "", nil
+		}
+		request.Resume = false
+		return database + ": " + state.Step, nil
+	})
+	for _, text := range state.Cases {
+		progress(database + ": " + text)
+		if err == nil {
+			err = s.Audit(ctx, a, "participant recover", database+" in "+req.Region+": "+text, "")
+		}
+	}
+	return state.Cases, err
+}
+
+// participantAction is the next step for a participant that is failing.
+func participantAction(c health.Component) Action {
+	if c.Store == "" {
+		return Action{Kind: ListParticipants}
+	}
+	return Action{Kind: RecoverParticipant, Region: c.Region, Note: "unless it only runs on the wrong database; then correct that and restart it"}
+}
+
+// storeChecks returns a failed check for each of a region's participants that must not use its database.
+func (s Monitor) storeChecks(ctx context.Context, region string) (failed []Check) {
+	var components []health.Component
+	if err := s.Regions.Call(ctx, region, http.MethodGet, health.Path, &components); err != nil && !adminclient.HasStatus(err, http.StatusNotFound) {
+		return []Check{{Name: "participants' databases in " + region, Text: err.Error()}}
+	}
+	for _, c := range components {
+		if c.Store != "" {
+			failed = append(failed, Check{Name: "database of " + c.String(), Text: c.Cause, Action: participantAction(c)})
+		}
+	}
+	return failed
+}
+
+// recoverParticipants brings back the region's databases if one needs it. It accepts no loss.
+func (r *RecoveryRun) recoverParticipants(ctx context.Context) error {
+	needsRecovery := func(c Check) bool { return c.Action.Kind == RecoverParticipant }
+	if !slices.ContainsFunc(r.s.Monitor().storeChecks(ctx, r.req.Region), needsRecovery) {
+		return nil
+	}
+	req := ParticipantRecovery{Region: r.req.Region, Reason: r.req.Reason, Wait: r.wait()}
+	err := r.s.Registry().RecoverParticipant(ctx, r.actor, req, r.progress)
+	if CodeOf(err) == ConsentRequired { // That is not the consent of --disks-lost.
+		return fail(Conflict, Action{Kind: RecoverParticipant, Region: req.Region}, "%v", err)
+	}
+	return err
+}

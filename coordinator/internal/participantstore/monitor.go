@@ -1,0 +1,219 @@
+package participantstore
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+// This file binds and checks the databases of this region's participants.
+
+const (
+	checkEvery   = time.Second
+	checkTimeout = 5 * time.Second
+	consultEvery = 2 * time.Second
+	// unsupportedEvery is how often a participant without the protocol is asked again. It may have been upgraded.
+	unsupportedEvery = 10 * time.Second
+	// challengeKept is how long a challenge that was met is repeated.
+	challengeKept = 10 * time.Second
+)
+
+// ErrUnsupported means that a participant does not serve package storecheck, or may not use its table.
+var ErrUnsupported = errors.New("the participant does not check its database")
+
+// Ask sends a request of package storecheck to a database's endpoint.
+func (w *Witness) Ask(ctx context.Context, endpoint string, request storecheck.Request) (report storecheck.Report, _ error) {
+	body, err := json.Marshal(request)
+	if err != nil {
+		return report, err
+	}
+	raw, err := adminclient.Send(ctx, w.Participants, "", http.MethodPost, strings.TrimSuffix(endpoint, "/")+storecheck.Path, body, answerBytesMax)
+	switch {
+	case adminclient.HasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented):
+		return report, fmt.Errorf("%w: %w", ErrUnsupported, err)
+	case err != nil:
+		return report, err
+	case json.Unmarshal(raw, &report) != nil:
+		return report, ErrUnsupported
+	}
+	return report, nil
+}
+
+// Checks reports whether a participant's database in this region can take part.
+func (w *Witness) Checks(database *registry.Participant) bool {
+	return database.Can != nil && database.Can.Tries && strings.HasPrefix(database.Endpoints[w.Region], "http")
+}
+
+// Check returns the state of a database in this region. It binds the database at the first contact.
+func (w *Witness) Check(ctx context.Context, database *registry.Participant) (storecheck.Report, error) {
+	site, endpoint := Site{w.Region, database.Name}, database.Endpoints[w.Region]
+	if b := w.Bindings()[site]; b.Generation == 0 {
+		if err := w.bind(ctx, site, database, b); err != nil {
+			return storecheck.Report{}, err
+		}
+	}
+	return w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoCheck})
+}
+
+// NewIdentity returns the identity that a participant's database in this region gets.
+func (w *Witness) NewIdentity(database *registry.Participant, id string, generation int64) storecheck.Identity {
+	identity := storecheck.Identity{ID: id, Generation: generation}
+	if database.EffectivePlacement() == registry.Replicated {
+		identity.Deployment, identity.Region = w.Deployment, w.Region
+	}
+	return identity
+}
+
+// bind adopts the database that it finds, unless that is a replica of another region or deployment.
+// It then reserves an id that no database has, so that all calls are refused until the participant has another database.
+func (w *Witness) bind(ctx context.Context, site Site, database *registry.Participant, b Binding) error {
+	offered := w.NewIdentity(database, rand.Text(), 1)
+	report, err := w.Ask(ctx, database.Endpoints[w.Region], storecheck.Request{Do: storecheck.DoBind, Identity: offered})
+	if err != nil {
+		return err
+	}
+	found := report.Identity
+	foreign := offered.Region != "" && found.Region != "" && (found.Region != offered.Region || found.Deployment != offered.Deployment)
+	switch {
+	case found.ID == "":
+		return ErrUnsupported
+	case !foreign:
+		b.ID, b.Generation = found.ID, found.Generation
+	case b.ID == "":
+		b.ID = offered.ID
+	default:
+		return nil
+	}
+	if err := w.store(ctx, site, b); err != nil {
+		// Another coordinator may have bound it meanwhile.
+		if unread := w.readBindings(ctx); unread != nil || w.Bindings()[site].ID == "" {
+			return err
+		}
+	}
+	return nil
+}
+
+// Problems returns the verdicts of the last checks in this region.
+func (w *Witness) Problems() map[Site]*storecheck.Problem {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return maps.Clone(w.problems)
+}
+
+// Run follows the bindings, checks this region's databases and exchanges positions, until ctx ends.
+// changed returns a channel that is closed when the registry changes.
+func (w *Witness) Run(ctx context.Context, changed func() <-chan struct{}) {
+	var all sync.WaitGroup
+	defer all.Wait()
+	all.Go(func() { w.followBindings(ctx) })
+	all.Go(func() { w.exchangePositions(ctx) })
+	var due sync.Map // Site to the time.Time of its next check. It is far away while one runs.
+	for {
+		registered := changed()
+		if table := w.Table(); table != nil {
+			for _, database := range table.Databases() {
+				site := Site{w.Region, database.Name}
+				if next, known := due.Load(site); !w.Checks(&database) || known && time.Now().Before(next.(time.Time)) {
+					continue
+				}
+				due.Store(site, time.Now().Add(time.Hour))
+				all.Go(func() { due.Store(site, time.Now().Add(w.checkOnce(ctx, site, &database))) })
+			}
+		}
+		select {
+		case <-registered:
+		case <-time.After(clock.UntilTick(checkEvery)):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// checkOnce logs a changed verdict, and returns the least pause before the next check.
+func (w *Witness) checkOnce(ctx context.Context, site Site, database *registry.Participant) time.Duration {
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	report, err := w.Check(ctx, database)
+	if errors.Is(err, ErrUnsupported) {
+		w.Log.Debug("a participant's database is not checked", "participant", site.Database, "err", err)
+		return unsupportedEvery
+	}
+	if err != nil || report.Problem != nil && report.Problem.Cause == storecheck.Unconfirmed { // Status reports a participant that does not answer.
+		return 0
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.problems == nil {
+		w.problems = map[Site]*storecheck.Problem{}
+	}
+	switch was, now := w.problems[site], report.Problem; {
+	case now == nil && was != nil:
+		w.Log.Info("a participant's database is current again", "participant", site.Database)
+		delete(w.problems, site)
+	case now != nil && (was == nil || *was != *now):
+		w.Log.Error("a participant cannot use its database", "participant", site.Database, "cause", now.Cause, "err", now, "runbook", "docs/"+Runbook)
+		w.problems[site] = now
+	}
+	return 0
+}
+
+// Runbook is the page of the manual for a database that must not be used.
+const Runbook = "runbooks/participant-database.md"
+
+func (w *Witness) followBindings(ctx context.Context) {
+	w.Arbiter.Watch(ctx, bindingTable, func() {
+		for ctx.Err() == nil {
+			read, cancel := context.WithTimeout(ctx, checkTimeout)
+			err := w.readBindings(read)
+			cancel()
+			if err == nil {
+				return
+			}
+			w.Log.Warn("could not read the participants' databases; using the last known ones", "err", err)
+			select {
+			case <-time.After(time.Second):
+			case <-ctx.Done():
+			}
+		}
+	})
+}
+
+// exchangePositions also covers what no transaction has stored, and regions that were unreachable during a challenge.
+func (w *Witness) exchangePositions(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(clock.UntilTick(consultEvery)):
+		case <-ctx.Done():
+			return
+		}
+		if len(w.Bindings()) == 0 {
+			continue
+		}
+		w.forgetChallenges()
+		save, cancel := context.WithTimeout(ctx, checkTimeout)
+		if err := errors.Join(w.Save(save), w.Consult(ctx)); err != nil {
+			w.Log.Debug("the participants' positions were not exchanged", "err", err) // Status reports an etcd that does not answer.
+		}
+		cancel()
+	}
+}
+
+func (w *Witness) forgetChallenges() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, d := range w.known {
+		maps.DeleteFunc(d.met, func(_ string, at time.Time) bool { return time.Since(at) > challengeKept })
+	}
+}

@@ -1,0 +1,121 @@
+package participantstore
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
+	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+// This file keeps the positions in the region's etcd. Each coordinator process has its own key, so no write needs a read.
+
+const keyPrefix = etcdstore.Prefix + "participant-stores/"
+
+// savedPositions is a key's value. Sequence has a fixed width and comes first, so a later value sorts higher.
+type savedPositions struct {
+	Sequence  string                `json:"sequence"`
+	Positions []storecheck.Position `json:"positions"`
+}
+
+// Open reads the bindings and the stored positions. It takes over the other processes' keys, so that those of past ones do not remain.
+func (w *Witness) Open(ctx context.Context) error {
+	w.key = keyPrefix + rand.Text()
+	if err := w.readBindings(ctx); err != nil {
+		return fmt.Errorf("read the participants' databases from the arbiter: %w", err)
+	}
+	keys, err := w.learnFrom(ctx, w.Etcd)
+	if err == nil {
+		err = w.Save(ctx)
+	}
+	for _, kv := range keys {
+		if err == nil {
+			unchanged := clientv3.Compare(clientv3.ModRevision(string(kv.Key)), "=", kv.ModRevision)
+			_, err = w.Etcd.Txn(ctx).If(unchanged).Then(clientv3.OpDelete(string(kv.Key))).Commit()
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("take over the participants' positions in etcd: %w", err)
+	}
+	return nil
+}
+
+// learnFrom returns the keys that it has read.
+func (w *Witness) learnFrom(ctx context.Context, cluster clientv3.KV) ([]*mvccpb.KeyValue, error) {
+	got, err := cluster.Get(ctx, keyPrefix, clientv3.WithPrefix())
+	if err != nil {
+		return nil, fmt.Errorf("read the participants' positions: %w", err)
+	}
+	for _, kv := range got.Kvs {
+		var saved savedPositions
+		if err := format.Positions.CheckJSON(string(kv.Key), kv.Value); err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(kv.Value, &saved); err != nil {
+			return nil, fmt.Errorf("decode %s: %w", kv.Key, err)
+		}
+		w.Learn(saved.Positions...)
+	}
+	return got.Kvs, nil
+}
+
+// unsaved returns the write that stores the positions, or nil if etcd has them. Call stored after it has succeeded.
+func (w *Witness) unsaved() (_ *engine.Rising, stored func(), _ error) {
+	w.mu.Lock()
+	version := w.version
+	if version == w.saved {
+		w.mu.Unlock()
+		return nil, func() {}, nil
+	}
+	saved := savedPositions{Sequence: fmt.Sprintf("%020d", version), Positions: w.positions()}
+	w.mu.Unlock()
+	value, err := json.Marshal(saved)
+	return &engine.Rising{Key: w.key, Value: string(value)}, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.saved = max(w.saved, version)
+	}, err
+}
+
+// Save stores the positions now.
+func (w *Witness) Save(ctx context.Context) error {
+	write, stored, err := w.unsaved()
+	if write == nil || err != nil {
+		return err
+	}
+	if _, err := w.Etcd.Do(ctx, etcdstore.RisingOp(write)); err != nil {
+		return fmt.Errorf("store the participants' positions: %w", err)
+	}
+	stored()
+	return nil
+}
+
+// Beside returns a store that writes the positions in the transaction of each batch.
+func (w *Witness) Beside(store engine.Store) engine.Store { return witnessedStore{store, w} }
+
+type witnessedStore struct {
+	engine.Store
+	w *Witness
+}
+
+// Commit implements engine.Store.
+func (s witnessedStore) Commit(ctx context.Context, b *engine.Batch) error {
+	write, stored, err := s.w.unsaved()
+	if err != nil {
+		return err
+	}
+	with := *b
+	with.Beside = write
+	if err := s.Store.Commit(ctx, &with); err != nil {
+		return err
+	}
+	stored()
+	return nil
+}

@@ -1,0 +1,125 @@
+// Package participantstore makes a coordinator a witness of its participants' databases; see package region/storecheck.
+//
+// It sends what it knows of a database with every request, and learns from every answer. It stores that with the next write
+// to etcd, so the knowledge is durable no later than any result that depends on the answer.
+package participantstore
+
+import (
+	"log/slog"
+	"net/http"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"golang.org/x/sync/singleflight"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+	"github.com/lockstep-tx/lockstep/region/topology"
+)
+
+// Dependencies are the parts of a coordinator that a Witness uses.
+type Dependencies struct {
+	Region, Deployment string
+	Regions            func() map[string]topology.Region
+	// Table returns nil until the arbiter has answered.
+	Table   func() *registry.Table
+	Arbiter *arbiter.Arbiter
+	Etcd    clientv3.KV
+	// OtherClusters returns the region's other etcd clusters. It is nil if there are none.
+	OtherClusters func() ([]clientv3.KV, error)
+	// Admin calls other coordinators. Participants must use Witness.Transport.
+	Admin, Participants *http.Client
+	Log                 *slog.Logger
+}
+
+// Witness is safe for concurrent use. Set Dependencies, call Open, and then Run.
+type Witness struct {
+	Dependencies
+	// key is this process's own in etcd.
+	key     string
+	reading sync.Mutex
+	// consulting runs one consultation for each challenge.
+	consulting singleflight.Group
+
+	mu sync.Mutex
+	// bindings is replaced, never changed.
+	bindings map[Site]Binding
+	routes   *routes
+	known    map[string]*database // by id
+	// version rises when a position changes, and saved is the highest version that etcd has.
+	version, saved uint64
+	problems       map[Site]*storecheck.Problem
+}
+
+// database is what this coordinator knows of one database.
+type database struct {
+	position storecheck.Position
+	// met has the challenges for which the witnesses were consulted, and when. They only need repeating until their process has heard them.
+	met map[string]time.Time
+}
+
+// Bindings returns the bindings that the arbiter last reported. The map is read-only.
+func (w *Witness) Bindings() map[Site]Binding {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.bindings
+}
+
+func (w *Witness) setBindings(bindings map[Site]Binding) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	known := make(map[string]*database, len(bindings))
+	for _, b := range bindings {
+		if known[b.ID] = w.known[b.ID]; known[b.ID] == nil {
+			known[b.ID] = &database{position: storecheck.Position{ID: b.ID}, met: map[string]time.Time{}}
+		}
+	}
+	w.bindings = bindings
+	w.known = known
+	w.routes = nil
+	for _, b := range bindings {
+		w.replace(storecheck.Position{}, storecheck.Position{ID: b.ID, Generation: b.Generation})
+	}
+}
+
+// Position returns what this coordinator knows that a database has acknowledged.
+func (w *Witness) Position(id string) storecheck.Position {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if d := w.known[id]; d != nil {
+		return d.position
+	}
+	return storecheck.Position{ID: id}
+}
+
+// Learn adds what other witnesses know. It ignores databases that are not bound.
+func (w *Witness) Learn(positions ...storecheck.Position) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range positions {
+		w.replace(storecheck.Position{}, p)
+	}
+}
+
+// replace needs w.mu.
+func (w *Witness) replace(checked, next storecheck.Position) {
+	d := w.known[next.ID]
+	if d == nil {
+		return
+	}
+	if now := d.position.Replace(checked, next); !now.Equal(d.position) {
+		d.position = now
+		w.version++
+	}
+}
+
+// positions needs w.mu.
+func (w *Witness) positions() []storecheck.Position {
+	all := make([]storecheck.Position, 0, len(w.known))
+	for _, d := range w.known {
+		all = append(all, d.position)
+	}
+	return all
+}

@@ -1,0 +1,137 @@
+package storerecovery
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/definitions"
+	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+// This file takes the finished transactions from another region's database.
+
+// restoreFinished prefers another region, because that also has the transactions whose payloads the journal has dropped.
+func (r *recovery) restoreFinished(ctx context.Context) error {
+	var noSource error
+	for _, database := range r.databases {
+		sources, unusable := r.sources(ctx, &database)
+		for _, source := range sources {
+			if _, err := definitions.Copy(ctx, r.send, database.Endpoints[source], database.Endpoints[r.Region]); err != nil {
+				return fmt.Errorf("copy the account definitions of %s from %s: %w", database.Name, source, err)
+			}
+		}
+		if len(sources) == 0 || !database.Can.History {
+			noSource = errors.Join(noSource, fmt.Errorf("no other region can supply the history of %s", database.Name), unusable)
+			continue
+		}
+		if err := r.copyFrom(ctx, &database, sources[0]); err != nil {
+			return fmt.Errorf("copy the postings of %s from %s: %w", database.Name, sources[0], err)
+		}
+	}
+	if noSource == nil {
+		return nil
+	}
+	return r.replayJournal(ctx, noSource)
+}
+
+// sources returns the regions whose replica of a database is current, and why the others are not.
+func (r *recovery) sources(ctx context.Context, database *registry.Participant) (regions []string, unusable error) {
+	deployment := r.Place.Deployment()
+	for _, region := range deployment.Members() {
+		failedOver := slices.ContainsFunc(r.owners[:], func(o slot.Owner) bool { return o.Lost.Region() == deployment.Index(region) })
+		if !database.Can.Apply || region == r.Region || database.Endpoints[region] == "" || failedOver {
+			continue
+		}
+		report, err := r.Witness.Ask(ctx, database.Endpoints[region], storecheck.Request{Do: storecheck.DoCheck})
+		if err == nil && report.Problem != nil {
+			err = report.Problem
+		}
+		if err != nil {
+			unusable = errors.Join(unusable, fmt.Errorf("in %s: %w", region, err))
+			continue
+		}
+		regions = append(regions, region)
+	}
+	// A region without slots may never have caught up.
+	slices.SortStableFunc(regions, func(a, b string) int { return r.slotsOf(b) - r.slotsOf(a) })
+	return regions, unusable
+}
+
+func (r *recovery) slotsOf(region string) (count int) {
+	for _, owner := range r.owners {
+		if owner.Region == region {
+			count++
+		}
+	}
+	return count
+}
+
+func (r *recovery) copyFrom(ctx context.Context, database *registry.Participant, source string) error {
+	if err := r.awaitApplied(ctx, source); err != nil {
+		return err
+	}
+	at := func(region string) history.Endpoint {
+		return func(ctx context.Context, path string, body []byte) ([]byte, error) {
+			return r.send(ctx, http.MethodPost, database.Endpoints[region], path, body)
+		}
+	}
+	c := history.CatchUp{SourceRegion: source, Source: at(source), Target: at(r.Region)}
+	for _, endpoint := range []history.Endpoint{c.Source, c.Target} {
+		for counted := (history.Progress{More: true}); counted.More; {
+			var err error
+			if counted, err = history.Ask[history.Progress](ctx, endpoint, history.DoEnable, nil); err != nil {
+				return err
+			}
+		}
+	}
+	blocked, err := c.Restore(ctx, allSlots(), r.report)
+	for _, account := range slices.Sorted(maps.Keys(blocked)) {
+		r.addCase(fmt.Sprintf("account %q is blocked: %s", account, blocked[account].Cause))
+	}
+	return err
+}
+
+// awaitApplied waits until a region's replicas have everything that this region's journal has now.
+// A failover can cut a chain meanwhile. The events after the cut then reach every region by their settlement.
+func (r *recovery) awaitApplied(ctx context.Context, region string) error {
+	goal := r.received()
+	return r.await(ctx, "the accounts in "+region, func() (_, _ map[chain]uint64, failures error) {
+		now := r.received()
+		for c := range goal {
+			goal[c] = min(goal[c], now[c])
+		}
+		for _, address := range r.Witness.Regions()[region].Admin {
+			var applied map[int]map[int]uint64
+			raw, err := adminclient.Send(ctx, r.Witness.Admin, "", http.MethodGet, address+adminclient.AppliedPath, nil, answerBytesMax)
+			if err == nil {
+				err = json.Unmarshal(raw, &applied)
+			}
+			if failures = errors.Join(failures, err); err != nil {
+				continue
+			}
+			reached := map[chain]uint64{}
+			for c := range goal {
+				reached[c] = applied[c.origin][c.slot]
+			}
+			return goal, reached, nil
+		}
+		return nil, nil, errors.Join(errors.New("no coordinator answers"), failures)
+	})
+}
+
+func allSlots() []int {
+	slots := make([]int, slot.Count)
+	for n := range slots {
+		slots[n] = n
+	}
+	return slots
+}

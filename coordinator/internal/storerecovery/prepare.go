@@ -1,0 +1,85 @@
+package storerecovery
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+// This file restores what a database knows of the deployment: its data format, its fences and its homes.
+
+const (
+	// requestTimeout allows for a request that reads all accounts of a slot.
+	requestTimeout = 5 * time.Minute
+	answerBytesMax = 256 << 20
+)
+
+// send calls a participant.
+func (r *recovery) send(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
+	client := *r.Witness.Participants
+	client.Timeout = requestTimeout
+	return adminclient.Send(ctx, &client, "", method, strings.TrimSuffix(endpoint, "/")+path, body, answerBytesMax)
+}
+
+// post decodes the answer into out, unless that is nil.
+func (r *recovery) post(ctx context.Context, endpoint, path string, in, out any) error {
+	raw, err := json.Marshal(in)
+	if err == nil {
+		raw, err = r.send(ctx, http.MethodPost, endpoint, path, raw)
+	}
+	if err != nil || out == nil {
+		return err
+	}
+	return json.Unmarshal(raw, out)
+}
+
+func (r *recovery) prepare(ctx context.Context) error {
+	for _, database := range r.databases {
+		endpoint := database.Endpoints[r.Region]
+		if database.Format > 0 {
+			if err := r.post(ctx, endpoint, "/lockstep/format", map[string]int{"version": database.Format}, nil); err != nil {
+				return fmt.Errorf("record data format %d: %w", database.Format, err)
+			}
+		}
+		if err := r.setFences(ctx, &database); err != nil {
+			return fmt.Errorf("set the fences of %s: %w", database.Name, err)
+		}
+	}
+	return nil
+}
+
+func (r *recovery) setFences(ctx context.Context, database *registry.Participant) error {
+	endpoint := database.Endpoints[r.Region]
+	if database.Movable() {
+		return r.post(ctx, endpoint, storecheck.Path, storecheck.Request{Do: storecheck.DoHomes, Homes: homesOf(r.owners, r.Region)}, nil)
+	}
+	fences := make([]map[string]int64, len(r.owners))
+	for n, owner := range r.owners {
+		fences[n] = map[string]int64{"slot": int64(n), "epoch": int64(owner.Epoch)}
+	}
+	return r.post(ctx, endpoint, "/lockstep/fence", fences, nil)
+}
+
+// homesOf turns the policy limit into block, because the database has lost how much of each cap is used.
+func homesOf(owners *slot.Map, region string) []storecheck.Home {
+	homes := make([]storecheck.Home, len(owners))
+	for n, owner := range owners {
+		homes[n] = storecheck.Home{Slot: n, Epoch: int64(owner.Epoch), Here: owner.Region == region}
+		switch {
+		case !homes[n].Here, owner.Risk.Policy == "":
+		case owner.Risk.Policy == slot.Allow:
+			homes[n].Risk = string(slot.Allow)
+		default:
+			homes[n].Risk = string(slot.Block)
+		}
+	}
+	return homes
+}

@@ -1,0 +1,153 @@
+// Package storerecovery brings back a participant's database that is empty, foreign or older than what it has acknowledged.
+//
+// It runs in a coordinator of the database's region. Its only durable state is the mark in the database, and every step is safe
+// to repeat, so any coordinator can resume it. recovery.go has the steps and the argument.
+package storerecovery
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
+	"github.com/lockstep-tx/lockstep/region/applier"
+	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+// Path is the admin route that takes a Request as a POST, and answers with a Progress.
+const Path = participantstore.PositionsPath + "/recover"
+
+// Request starts a recovery, or asks for its progress.
+type Request struct {
+	// Database is a name from registry.Participant.Databases.
+	Database string `json:"database"`
+	// AcceptLoss completes the recovery although some transactions cannot be restored.
+	AcceptLoss bool `json:"accept_loss,omitempty"`
+	// Force also recovers a database against which no witness knows anything.
+	Force bool `json:"force,omitempty"`
+	// Resume starts again after a recovery that has ended. Otherwise its result is reported.
+	Resume bool `json:"resume,omitempty"`
+}
+
+// Progress is the state of a recovery. It is running unless Done or Stopped is set.
+type Progress struct {
+	Step string `json:"step"`
+	// Done means that the database was checked and is current.
+	Done bool `json:"done,omitempty"`
+	// Stopped says what needs an operator. With NeedsConsent, Request.AcceptLoss would continue.
+	Stopped      string `json:"stopped,omitempty"`
+	NeedsConsent bool   `json:"needs_consent,omitempty"`
+	// Unchecked means that it has stopped because the participant does not check its database.
+	Unchecked bool `json:"unchecked,omitempty"`
+	// Cases lists the accounts that were blocked, and the losses that were accepted.
+	Cases []string `json:"cases,omitempty"`
+}
+
+// Service is one coordinator's recoveries. Set the exported fields, and then call Run.
+type Service struct {
+	Region  string
+	Log     *slog.Logger
+	Witness *participantstore.Witness
+	Journal *journal.Journal
+	Invoker engine.Invoker
+	Runner  *engine.Runner
+	Place   *place.Place
+	Replica *replica.Service
+	Applier *applier.Applier
+	// Leads reports whether this is the one coordinator of the region that starts recoveries by itself.
+	Leads func() bool
+
+	mu sync.Mutex
+	// life is the context of Run, or nil before that.
+	life       context.Context
+	running    sync.WaitGroup
+	recoveries map[string]*recovery // by database
+}
+
+// Recover starts a recovery unless one exists, and returns its progress.
+func (s *Service) Recover(in Request) (_ Progress, started bool, _ error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.life == nil || s.life.Err() != nil || s.Place.Registry().Table() == nil {
+		return Progress{}, false, errors.New("the coordinator is starting or stopping")
+	}
+	if _, err := s.database(in.Database); err != nil {
+		return Progress{Stopped: err.Error(), Unchecked: true}, false, nil
+	}
+	r := s.recoveries[in.Database]
+	if started = r == nil || in.Resume && r.ended(); started {
+		r = &recovery{Service: s, site: participantstore.Site{Region: s.Region, Database: in.Database}, token: rand.Text(), force: in.Force && in.Resume}
+		r.report("checking the database")
+		s.recoveries[in.Database] = r
+		r.acceptLoss.Store(in.AcceptLoss)
+		ctx := participantstore.ForRecovery(s.life)
+		s.running.Go(func() { r.run(ctx) })
+	} else if in.AcceptLoss && in.Resume {
+		r.acceptLoss.Store(true)
+	}
+	return r.progress(), started, nil
+}
+
+func (s *Service) database(name string) (*registry.Participant, error) {
+	all := s.Place.Registry().Table().Databases()
+	i := slices.IndexFunc(all, func(p registry.Participant) bool { return p.Name == name })
+	if i < 0 || !s.Witness.Checks(&all[i]) {
+		return nil, fmt.Errorf("%w, or %.64q has no HTTP endpoint in this region", participantstore.ErrUnsupported, name)
+	}
+	return &all[i], nil
+}
+
+// Run serves Recover until ctx ends. It also recovers the databases that hold only replicas, as after a failover, by itself:
+// those have no data of their own, so there is nothing for an operator to decide.
+func (s *Service) Run(ctx context.Context) {
+	s.mu.Lock()
+	s.life = ctx
+	s.recoveries = map[string]*recovery{}
+	s.mu.Unlock()
+	defer s.wait()
+	started := map[participantstore.Site]*storecheck.Problem{}
+	for sleep(ctx, time.Second) == nil {
+		for site, problem := range s.Witness.Problems() {
+			database, err := s.database(site.Database)
+			if err != nil || started[site] == problem || !s.Leads() || !s.onlyReplicas(database, s.Place.Owners()) {
+				continue
+			}
+			started[site] = problem
+			if _, _, err := s.Recover(Request{Database: site.Database, Resume: true}); err != nil {
+				s.Log.Warn("could not start the recovery of a participant's database", "participant", site.Database, "err", err)
+			}
+		}
+	}
+}
+
+// wait holds the lock, so that no recovery starts meanwhile.
+func (s *Service) wait() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.running.Wait()
+}
+
+// onlyReplicas reports whether a database is the home of no account.
+func (s *Service) onlyReplicas(database *registry.Participant, owners *slot.Map) bool {
+	return database.Can.Apply && owners != nil && !slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Region == s.Region || o.To == s.Region })
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}

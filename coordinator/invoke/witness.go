@@ -1,0 +1,25 @@
+package invoke
+
+import (
+	"context"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+)
+
+// Witness tells a participant what its database has acknowledged, and learns from its answers.
+type Witness interface {
+	// Send runs send, which makes one HTTP request and returns the response's values of storecheck.Header. It may run it twice.
+	// claim returns that header's value for a call, or "". After an error, the outcome of the request is unknown.
+	Send(ctx context.Context, send func(claim func(*engine.Call) string) (answers []string, _ error)) error
+}
+
+// noWitness is for a coordinator without a registry of participants.
+type noWitness struct{}
+
+func noClaim(*engine.Call) string { return "" }
+
+// Send implements Witness.
+func (noWitness) Send(_ context.Context, send func(func(*engine.Call) string) ([]string, error)) error {
+	_, err := send(noClaim)
+	return err
+}
