@@ -71,31 +71,22 @@ func (r *RecoveryRun) rebuiltCommits(ctx context.Context) (map[string]admin.Tran
 }
 
 func (r *RecoveryRun) replayRebuiltAt(ctx context.Context, p *registry.Participant, tx admin.Transaction) error {
-	if p.EffectivePlacement() != registry.Replicated {
+	atParticipant := func(b admin.Branch) bool {
+		name, _, _ := strings.Cut(strings.TrimPrefix(b.URL, registry.Scheme), "/")
+		return name == p.Name || strings.HasPrefix(name, p.Name+".")
+	}
+	// The record does not name the branches that only the lost region had, so no inspection can show that it is complete.
+	if p.EffectivePlacement() != registry.Replicated || !slices.ContainsFunc(tx.Branches, atParticipant) {
 		return nil
 	}
-	var missing []string
-	for _, b := range tx.Branches {
-		if name, _, _ := strings.Cut(strings.TrimPrefix(b.URL, registry.Scheme), "/"); name != p.Name && !strings.HasPrefix(name, p.Name+".") {
-			continue
-		}
-		if _, posted, err := r.postedAccount(ctx, p, r.req.Region, tx.Gid, b.ID); err != nil {
-			return err
-		} else if !posted {
-			missing = append(missing, b.ID)
-		}
-	}
-	if len(missing) == 0 {
-		return nil
-	}
-	description := fmt.Sprintf("%s was committed without its record, and %s in %s lacks its branches %s", tx.Gid, p.Name, r.req.Region, strings.Join(missing, ", "))
+	description := fmt.Sprintf("%s was committed without its record, so %s may lack the branches that only %s had", tx.Gid, p.Name, r.req.Region)
 	r.progress("lost transaction " + description)
 	if err := r.s.Audit(ctx, r.actor, "lost transaction", description, ""); err != nil {
 		return err
 	}
-	outcome := tx.Gid + " was not replayed; send its original request again"
+	outcome := tx.Gid + " was not replayed; send its original request again, unless you have done so"
 	for _, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
-		account, _, err := r.postedAccount(ctx, p, region, tx.Gid, logBranch)
+		account, err := r.postedAccount(ctx, p, region, tx.Gid, logBranch)
 		if err != nil {
 			return err
 		}
@@ -113,11 +104,11 @@ func (r *RecoveryRun) replayRebuiltAt(ctx context.Context, p *registry.Participa
 	return nil
 }
 
-// postedAccount reports whether a participant has posted a branch in a region. account is "" if the participant does not say.
-func (r *RecoveryRun) postedAccount(ctx context.Context, p *registry.Participant, region, gid, branch string) (account string, posted bool, _ error) {
+// postedAccount returns the account to which a participant has posted a branch in a region, or "".
+func (r *RecoveryRun) postedAccount(ctx context.Context, p *registry.Participant, region, gid, branch string) (string, error) {
 	question, err := json.Marshal([]map[string]string{{"gid": gid, "branch": branch}})
 	if err != nil {
-		return "", false, err
+		return "", err
 	}
 	for _, database := range p.Databases() {
 		var answers []struct {
@@ -129,14 +120,11 @@ func (r *RecoveryRun) postedAccount(ctx context.Context, p *registry.Participant
 			err = json.Unmarshal(raw, &answers)
 		}
 		if err != nil {
-			return "", false, fmt.Errorf("inspect branch %s in %s: %w", branch, region, err)
+			return "", fmt.Errorf("inspect branch %s in %s: %w", branch, region, err)
 		}
-		if len(answers) == 1 && answers[0].Ops["confirm"] != "" {
-			if entries := answers[0].Books.Entries; len(entries) > 0 {
-				account = entries[0].Account
-			}
-			return account, true, nil
+		if len(answers) == 1 && answers[0].Ops["confirm"] != "" && len(answers[0].Books.Entries) > 0 {
+			return answers[0].Books.Entries[0].Account, nil
 		}
 	}
-	return "", false, nil
+	return "", nil
 }
