@@ -64,7 +64,7 @@ func (d definitionsFirst) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		}
 	}
-	d.mux.ServeHTTP(w, r)
+	d.p.requireStore(d.mux).ServeHTTP(w, r)
 }
 
 func (p *Participant) mountDefinitions(mux *http.ServeMux) {

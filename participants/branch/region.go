@@ -141,7 +141,7 @@ func (p *Participant) RegionHandler() http.Handler {
 		}
 		p.answer(w, "refuse", been, err)
 	})
-	return p.requireStore(p.withDefinitions(mux))
+	return p.withDefinitions(mux)
 }
 
 func (p *Participant) probe() Probe {

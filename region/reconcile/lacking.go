@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -111,9 +110,12 @@ func (s *accountScan) followUp(ctx context.Context) {
 // caughtUp reports whether a region has received the other regions' events. A region that does not answer counts as current,
 // so that the scan fails.
 func (s *accountScan) caughtUp(ctx context.Context, region string) bool {
-	var status replica.Status
+	type origin struct {
+		LagMillis int64 `json:"lag_ms"`
+	}
+	var status struct{ Origins []origin }
 	if err := s.get(ctx, s.rep, region, "/v1/region/status", &status); err != nil {
 		return true
 	}
-	return !slices.ContainsFunc(status.Origins, func(o replica.OriginStatus) bool { return o.LagMillis > caughtUpMillis })
+	return !slices.ContainsFunc(status.Origins, func(o origin) bool { return o.LagMillis > caughtUpMillis })
 }
