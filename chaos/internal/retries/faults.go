@@ -58,6 +58,8 @@ func (p *player) inject(ctx context.Context, f Fault) error {
 		return p.handOverAndBack(ctx, f)
 	case regionLoss:
 		return p.loseRegion(ctx, f)
+	case outdatedStores:
+		return p.outdateStores(ctx, f)
 	}
 	return fmt.Errorf("%s cannot be injected under load", f)
 }

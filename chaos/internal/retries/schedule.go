@@ -109,7 +109,7 @@ func (s Schedule) validate() error {
 	if s.Workload != paymentsWorkload || s.Regions < 2 || s.Regions > len(regionNames) || len(s.Scenarios) == 0 {
 		return errors.New(`a schedule needs the workload "payments", 2 or 3 regions and at least one scenario`)
 	}
-	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, scripted, []string{drift}))
+	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, scripted, []string{drift, outdatedStores}))
 }
 
 func validateFaults(faults []Fault, regions, kinds []string) error {
@@ -139,7 +139,7 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 func kindsDuring(outer string, kinds []string) []string {
 	cutsRegions := func(kind string) bool { return kind == partition || kind == oneWay }
 	return slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool {
-		return kind == outer || kind == drift || slices.Contains(scripted, kind) || slices.Contains(operations, kind) || cutsRegions(kind) && cutsRegions(outer)
+		return kind == outer || kind == drift || kind == outdatedStores || slices.Contains(scripted, kind) || slices.Contains(operations, kind) || cutsRegions(kind) && cutsRegions(outer)
 	})
 }
 
