@@ -54,6 +54,10 @@ func (p *player) inject(ctx context.Context, f Fault) error {
 		return p.loseHost(ctx, f, region)
 	case stuckSession:
 		return p.holdSlot(ctx, f, region)
+	case restoredDatabase, emptyDatabase:
+		return p.replaceDatabase(ctx, f, region)
+	case emptyDirectory:
+		return p.loseDirectory(ctx, f, region)
 	case handover:
 		return p.handOverAndBack(ctx, f)
 	case regionLoss:

@@ -77,11 +77,14 @@ func Play(ctx context.Context, s Schedule, setup Setup, report func(Outcome)) (e
 	if err := p.deploy(ctx, s); err != nil {
 		return fmt.Errorf("the deployment did not start: %w", err)
 	}
-	for _, f := range s.Scenarios {
+	for i, f := range s.Scenarios {
 		began := time.Now()
 		p.counts = map[string]int64{}
 		p.outcome = Outcome{Fault: f, Counts: p.counts}
-		if p.outcome.Err = p.scenario(ctx, f); ctx.Err() != nil {
+		if p.outcome.Err = p.scenario(ctx, f); p.outcome.Err == nil && i == len(s.Scenarios)-1 {
+			p.outcome.Err = p.payOut(ctx)
+		}
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		p.outcome.Seconds = time.Since(began).Seconds()

@@ -26,6 +26,10 @@ const (
 	standbyLoss  = "standby-loss"
 	deadHost     = "dead-host"
 	stuckSession = "stuck-session"
+
+	restoredDatabase = "restored-database"
+	emptyDatabase    = "empty-database"
+	emptyDirectory   = "empty-directory"
 )
 
 var (
@@ -34,8 +38,8 @@ var (
 	degradations = []string{partition, oneWay, noArbiter, slowDatabase, kafkaLeader}
 	outages      = []string{kill, killService, killDatabase, fullDisk}
 	operations   = []string{handover, regionLoss}
-	// scripted faults judge single requests, so they are not drawn and overlap no other fault.
-	scripted   = []string{standbyLoss, deadHost, stuckSession}
+	// scripted faults judge single requests or need an operator, so they are not drawn and overlap no other fault.
+	scripted   = []string{standbyLoss, deadHost, stuckSession, restoredDatabase, emptyDatabase, emptyDirectory}
 	withTarget = []string{partition, oneWay, handover, regionLoss}
 )
 

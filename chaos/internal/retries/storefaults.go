@@ -1,0 +1,65 @@
+package retries
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// This file has the faults in which a store comes back with less than it has acknowledged.
+
+// replaceDatabase restarts a region's service on a backup of its database or on an empty one, and then recovers that.
+func (p *player) replaceDatabase(ctx context.Context, f Fault, region *proc.Region) error {
+	whileStopped := func(statements ...string) error {
+		region.Wallet.Kill()
+		for _, statement := range statements {
+			if err := within(ctx, p.setup.HangAfter, func() error { return region.Database.Exec(ctx, statement) }); err != nil {
+				return fmt.Errorf("%s: %w", statement, err)
+			}
+		}
+		return region.Wallet.Launch() // It is not ready on a database that it cannot use.
+	}
+	template := "payments"
+	if f.Kind == emptyDatabase {
+		template = "template0"
+	}
+	if err := whileStopped("CREATE DATABASE backup TEMPLATE " + template); err != nil {
+		return err
+	}
+	if err := p.more(ctx, "the region takes payments after the backup", 10, route(f.Region, f.Region)); err != nil {
+		return err
+	}
+	if err := whileStopped("DROP DATABASE payments WITH (FORCE)", "ALTER DATABASE backup RENAME TO payments"); err != nil {
+		return err
+	}
+	return p.holdUntilRecovered(ctx, f, "participant-database.md", func() error {
+		return p.await(ctx, "the database is recovered", func() error {
+			return p.command(ctx, "participant", "recover", "--region", f.Region, "--reason", "chaos")
+		})
+	})
+}
+
+// loseDirectory restarts a region's coordinator without its etcd, and then recovers the region.
+func (p *player) loseDirectory(ctx context.Context, f Fault, region *proc.Region) error {
+	coordinator := region.Coordinators[0]
+	coordinator.Kill()
+	if err := errors.Join(os.RemoveAll(coordinator.Data()), coordinator.Launch()); err != nil {
+		return err
+	}
+	return p.holdUntilRecovered(ctx, f, "stores-refused.md", func() error {
+		recovery := []string{"region", "recover", f.Region, "--disks-lost", "--confirm-region", f.Region, "--reason", "chaos"}
+		return p.move(ctx, f, p.initialSlots(f.Region), append(recovery, moveFlags...)...)
+	})
+}
+
+// holdUntilRecovered waits until the status names a runbook, lets the clients send, and then calls recovery.
+func (p *player) holdUntilRecovered(ctx context.Context, f Fault, runbook string, recovery func() error) error {
+	return p.hold(ctx, f, "problems in region status that name "+runbook, func() (int64, error) {
+		out, err := p.operate(ctx, nil, "region", "status")
+		return int64(strings.Count(out, runbook)), err
+	}, recovery)
+}
