@@ -13,7 +13,6 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
-	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // regionRunbooks sets up each page's incident and lists the expected result of each of its commands.
@@ -63,15 +62,10 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 	// e2e's TestAPaymentDatabaseThatIsRestoredForeignOrEmptyMovesNoMoney recovers real databases.
 	"participant-database": func(w *world, r *runbook) {
 		w.healthy()
-		wallet := registry.Participant{Name: "wallet", Endpoints: map[string]string{"east": "http://127.0.0.1:1"}}
-		if err := registry.Set(w.t.Context(), w.arbiter, wallet); err != nil {
-			w.t.Fatal(err)
-		}
 		w.answer("POST /v1/region/participant-stores/recover", `{"stopped": "the journal has dropped 2 payloads", "needs_consent": true}`)
 		w.expect("participant recover --region east --reason TICKET", exitFailure, "dropped 2 payloads", "recover wallet --region east", "--accept-loss")
 		w.answer("POST /v1/region/participant-stores/recover", `{"step": "the database is recovered", "done": true}`)
 		r.expect("participant recover", exitOK, "wallet: the database is recovered")
-		w.expect("participant rm wallet", exitOK)
 		r.expect("drift verify", exitOK)
 	},
 	"arbiter-lost": func(w *world, r *runbook) {

@@ -287,6 +287,7 @@ interface ApiFailoverPlan {
   unserved?: Array<number> | null;
   stranded?: Array<number> | null;
   will_block?: Array<PlaceAccountProblem> | null;
+  findings_unknown?: string;
   policy: ApiPolicy;
   approvals?: Array<ApiApproval> | null;
 }
@@ -769,6 +770,7 @@ interface HealthComponent {
   name?: string;
   up: boolean;
   cause?: string;
+  store?: string;
   effect?: string;
   runbook?: string;
   alert?: string;
