@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -107,6 +108,23 @@ func (a *Accounts[S]) Posted(ctx context.Context, branches []barrier.BranchKey) 
 	found := make(map[barrier.BranchKey]bool, len(branches))
 	for _, k := range branches {
 		found[k] = entries[k].State == posted && !entries[k].damaged
+	}
+	return found, nil
+}
+
+// Postings returns the branches with one of some names that this region has posted to an account. It omits compacted ones.
+func (a *Accounts[S]) Postings(ctx context.Context, id, name string, others ...string) (found []barrier.BranchKey, _ error) {
+	s := a.store
+	if err := s.barrier.CheckStore(ctx); err != nil {
+		return nil, err
+	}
+	args := []any{id, posted, name}
+	for _, other := range others {
+		args = append(args, other)
+	}
+	clause := "AND account = ? AND state = ? AND handler IN (?" + strings.Repeat(", ?", len(others)) + ")"
+	if err := s.eachEntry(ctx, barrier.Reading(s.barrier.DB()), clause, args, func(e entry) { found = append(found, e.key()) }); err != nil {
+		return nil, fmt.Errorf("read the postings of account %q: %w", id, err)
 	}
 	return found, nil
 }

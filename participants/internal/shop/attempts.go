@@ -28,6 +28,7 @@ const (
 //
 // A failover can hide an attempt from the new owner, which starts at the first again. Two attempts still never both commit:
 //  1. Every later attempt has global durability, so the new owner posts its commit before it serves. The log then refuses the others.
+//     If it is too large for that, a small global transaction first retires the earlier attempts in the log.
 //  2. The new owner aborts the first attempt only if the failed region cannot have committed it (ADR 9), or on an operator's word.
 //     That word is no proof, so no later attempt starts until the failed region has recovered.
 //
@@ -48,6 +49,11 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 				return receipt{}, obstacle
 			case err != nil && !started && !client.InDoubt(err): // A repeat can commit a transaction in doubt.
 				return receipt{}, coordinatorProblem(r.view[e.payer()].region, err)
+			}
+		}
+		if started && e.postsElsewhere() && !e.fitsArbiter(r.name) {
+			if err := r.retireBefore(ctx, e); err != nil {
+				return receipt{}, err
 			}
 		}
 		if !state.Ended() && !retryable(obstacle) {
@@ -72,6 +78,26 @@ func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, er
 			return receipt{}, errBusy
 		}
 	}
+}
+
+// retireBefore makes e's log refuse the attempts before e in every region, also after a failover. They must have aborted.
+func (r *request) retireBefore(ctx context.Context, e event) error {
+	retiring := *r
+	_, err := retiring.run(ctx, event{operation: operation{Account: e.Account, Bind: digest(e.operation), Sequence: e.Attempt}}, nil)
+	return err
+}
+
+// retires reports whether retireBefore made the operation. It uses fields that older releases store unchanged.
+func (op operation) retires() bool { return op.Bind != "" && op.Sequence > 0 }
+
+// firstAttempt returns the first attempt of op that is not retired.
+func (a account) firstAttempt(op operation) (first int) {
+	for _, e := range a.Events {
+		if e.retires() && e.Bind == digest(op) {
+			first = max(first, e.Sequence)
+		}
+	}
+	return first
 }
 
 // execute starts or joins an attempt. It returns when all branches have ended, or with the current state when the wait is over.

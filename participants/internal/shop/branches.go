@@ -43,6 +43,9 @@ var branches = map[string]tcc{
 			return branch.Held{Account: p.Account, Debit: p.Event.movesMoney() || p.Event.Release}
 		},
 		Check: func(a account, p posting) error {
+			if p.Event.Attempt < a.firstAttempt(p.Event.operation) {
+				return errBusy
+			}
 			if err := a.admit(p.Event.operation); err != nil || p.Event.Denied == "" {
 				return err
 			}

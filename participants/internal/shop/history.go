@@ -116,6 +116,12 @@ func (a account) lacksCommit(r *receipt) bool {
 	return !a.Events.any(func(e event) bool { return e.Pay != nil && (e.Gid == r.Gid || digest(e.operation) == digest(r.Of)) })
 }
 
+// hasOnlyReceiptOf reports whether a receipt says that o has committed, while the log has neither its commit nor its open try.
+func (a account) hasOnlyReceiptOf(o *outcome) bool {
+	isIt := func(e event) bool { return e.Gid == o.Gid }
+	return o.state == payment.Paid && o.acknowledged && !a.Events.any(isIt) && !a.Pending.any(isIt)
+}
+
 // lostPayments returns the acknowledged payments that have moved no money, until the order is paid or reversed.
 func (a account) lostPayments() []*outcome {
 	if a.charge().Pay != nil || a.Collected > 0 || a.reversal() != nil || !a.Events.any(func(e event) bool { return e.Receipt != nil }) {

@@ -1,11 +1,16 @@
 package shop
 
 import (
+	"encoding/json"
+	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/inventory"
+	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 const deposit500 = `{"kind":"buyer","id":"ann","deposit_no":"d","amount":500}`
@@ -129,4 +134,114 @@ func TestAReplayReadsItsPostingsBack(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "to buyer:{ann}") {
 		t.Errorf("got %v, want the missing debit", err)
 	}
+}
+
+// largeOrder opens articles whose names need JSON escapes, and returns their items. They do not fit a global transaction.
+func (f *fixture) largeOrder() string {
+	var items []inventory.Item
+	for i := range 60 {
+		sku := strconv.Itoa(i) + strings.Repeat("<", 60)
+		f.want("POST /accounts", `{"kind":"article","id":"`+sku+`","balance":10}`, 204, "")
+		items = append(items, inventory.Item{SKU: sku, N: 1})
+	}
+	return string(encode(items))
+}
+
+func TestALargeRequestCountsOnceAcrossAFailover(t *testing.T) {
+	failed, survivor := newFixture(t), newFixture(t)
+	items := failed.largeOrder()
+	survivor.largeOrder()
+	requests := [][2]string{
+		{pay, `{"merchant":"shop","order_no":"1","buyer":"ann","amount":100,"currency":"CNY","items":` + items + `}`},
+		{"POST /v1/orders", `{"merchant":"shop","order_no":"2","items":` + items + `}`},
+	}
+	failed.onFirstAttempts(timeOut)
+	for _, request := range requests {
+		before := len(failed.commits)
+		failed.want(request[0], request[1], 200, "")
+		commits := failed.commits[before:]
+		for _, tx := range commits {
+			if tx.Options.Durability == client.Global {
+				must(t, survivor.call(tx, branch.OpApply))
+			}
+		}
+		// A request that read the order before the failover still submits the first attempt.
+		var logged posting
+		must(t, json.Unmarshal(commits[slices.IndexFunc(commits, func(tx client.Tx) bool { return len(tx.Branches) > 60 })].Branches[0].Payload, &logged))
+		logged.Event.Attempt = 0
+		if state, err := survivor.Execute(t.Context(), logged.Event.transaction("payments"), client.Settled); err != nil || !state.Aborted() {
+			t.Fatalf("%s: the first attempt was not aborted: %v", request[0], err)
+		}
+		clear(survivor.states)
+
+		survivor.want(request[0], request[1], 200, "")
+		for _, tx := range commits {
+			must(t, survivor.call(tx, branch.OpApply))
+		}
+	}
+	survivor.counted(100, 0, 8)
+}
+
+// East had the order, and lost its disks after two refunds had reached only the buyer.
+func TestARefundThatReachedOnlyTheBuyerStopsTheOthers(t *testing.T) {
+	failed, f := newFixture(t), newFixture(t)
+	for _, region := range []*fixture{failed, f} {
+		region.want(pay, order("1", "ann", 300), 200, "")
+		region.want(pay, order("2", "bob", 300), 200, "")
+	}
+	for _, no := range []string{"a", "b"} {
+		before := len(failed.commits)
+		failed.want(refunds("1"), refundBody(no, 100), 200, "")
+		lost := failed.commits[before]
+		lost.Branches = lost.Branches[2:]
+		must(t, f.call(lost, branch.OpApply))
+	}
+	f.want(refunds("1"), refundBody("c", 300), 503, "repeat that refund")
+	f.want(reverse, reversal("1", "v"), 503, "repeat that refund")
+	f.want(refunds("2"), refundBody("c", 300), 200, "")
+	f.want(refunds("1"), refundBody("a", 100), 200, "")
+	f.want(reverse, reversal("1", "v"), 503, "repeat that refund")
+	f.want(refunds("1"), refundBody("b", 100), 200, "")
+	f.want(reverse, reversal("1", "v"), 200, `"amount":100`)
+	f.counted(600, 600, 8)
+}
+
+func TestARefundWhoseConfirmsAreInFlightStopsNoOtherOrder(t *testing.T) {
+	f := newFixture(t)
+	f.want(pay, order("1", "ann", 300), 200, "")
+	f.want(pay, order("2", "ann", 300), 200, "")
+	first, _, err := f.service.accounts.Read(t.Context(), orderID("shop", "1"))
+	must(t, err)
+	open := event{operation: refundOf(first.charge(), payment.RefundRequest{RefundNo: "a", Amount: 100})}.transaction("payments")
+	f.onPayments(stall, 1)
+	_, err = f.Execute(t.Context(), open, client.Settled)
+	must(t, err)
+	open.Branches = open.Branches[2:]
+	must(t, f.call(open, "confirm"))
+	f.want(refunds("2"), refundBody("b", 300), 200, "")
+}
+
+// Until recovery, the coordinator answers a repeat from the rebuilt commit and posts nothing. The order then has only a receipt.
+func TestARepeatAfterRecoveryCompletesARequestThatHasOnlyAReceipt(t *testing.T) {
+	failed, f := newFixture(t), newFixture(t)
+	for _, region := range []*fixture{failed, f} {
+		region.want(pay, order("1", "ann", 300), 200, "")
+	}
+	for _, request := range [][2]string{
+		{refunds("1"), refundBody("r", 100)},
+		{"POST /v1/orders", `{"merchant":"shop","order_no":"2","items":[{"sku":"book","n":2}]}`},
+	} {
+		before := len(failed.commits)
+		failed.want(request[0], request[1], 200, "")
+		lost := failed.commits[before]
+		lost.Branches = lost.Branches[len(lost.Branches)-1:]
+		must(t, f.call(lost, branch.OpApply))
+		f.states[lost.Gid], f.bodies[lost.Gid] = failed.states[lost.Gid], failed.bodies[lost.Gid]
+		f.want(request[0], request[1], 200, "")
+		delete(f.states, lost.Gid)
+		f.want(request[0], request[1], 200, "")
+	}
+	f.want(refunds("1"), refundBody("s", 200), 200, "")
+	f.want(cancel("2"), "", 200, "")
+	f.counted(300, 300, 9)
 }

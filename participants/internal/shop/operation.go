@@ -25,7 +25,7 @@ type operation struct {
 	Release bool                     `json:"release,omitempty"`
 	Retake  bool                     `json:"retake,omitempty"` // corrects the stock of a reservation that two regions have ended
 	Receipt *receipt                 `json:"receipt,omitempty"`
-	Bind    string                   `json:"bind,omitempty"` // the digest of the request that a key belongs to
+	Bind    string                   `json:"bind,omitempty"` // the digest of the request that a key belongs to; see also retireBefore
 	Open    *opening                 `json:"open,omitempty"`
 	Deposit *posting                 `json:"deposit,omitempty"`
 	Status  string                   `json:"status,omitempty"`
@@ -167,13 +167,18 @@ func (op operation) accounts() (ids []string) {
 }
 
 func (e event) transaction(participant string) client.Tx {
+	tx := e.regionalTransaction(participant)
+	if e.retires() || e.Attempt > 0 && e.postsElsewhere() && e.fitsArbiter(participant) { // see run
+		tx.Options.Durability = client.Global
+	}
+	return tx
+}
+
+func (e event) regionalTransaction(participant string) client.Tx {
 	e.Gid = e.gid(participant, e.Attempt)
 	tx := client.Tx{Gid: e.Gid, Labels: e.labels()}
 	for i, s := range e.steps() {
 		tx.Branches = append(tx.Branches, s.asBranch(participant, strconv.Itoa(i+1)))
-	}
-	if e.Attempt > 0 && e.postsElsewhere() && fitsArbiter(tx) { // see run
-		tx.Options.Durability = client.Global
 	}
 	return tx
 }
@@ -183,11 +188,13 @@ func (op operation) postsElsewhere() bool {
 	return op.movesMoney() || op.Deposit != nil || op.Reserve != nil || op.Release || op.Retake
 }
 
-// fitsArbiter is false only for about a hundred articles whose long names need JSON escapes.
-func fitsArbiter(tx client.Tx) bool {
+// fitsArbiter is false only for dozens of articles whose long names need JSON escapes.
+// All regions must agree on it, so it ignores the fields that can differ. The arbiter takes another KiB for them.
+func (e event) fitsArbiter(participant string) bool {
 	const globalBytesMax = 47 << 10
+	e.Stamp, e.Denied = nil, ""
 	size := 0
-	for _, b := range tx.Branches {
+	for _, b := range e.regionalTransaction(participant).Branches {
 		size += len(b.ID) + len(b.Try) + len(b.Confirm) + len(b.Cancel) + len(b.Payload) + len(b.Account)
 	}
 	return size <= globalBytesMax

@@ -65,6 +65,9 @@ func (r *request) refund(ctx context.Context, op operation, key string) (*outcom
 	if err := r.requireDebit(ctx, charge); err != nil {
 		return nil, err
 	}
+	if err := r.requireRefundsLogged(ctx, op); err != nil {
+		return nil, err
+	}
 	return r.submit(ctx, op, key)
 }
 
@@ -87,6 +90,9 @@ func (s *Service) Reverse(ctx context.Context, in payment.ReversalRequest) (*pay
 	}
 	id := orderID(in.Merchant, in.OrderNo)
 	return handle(ctx, s, id, func(ctx context.Context, r *request) (*payment.Reversal, error) {
+		if err := r.requireReversible(ctx, id, in); err != nil {
+			return nil, err
+		}
 		order, err := r.apply(ctx, operation{Account: id, Reverse: &in})
 		if err != nil {
 			return nil, err

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -86,6 +88,7 @@ func (r *request) submit(ctx context.Context, op operation, key string) (*outcom
 	if err := r.view[op.payer()].stale; err != nil {
 		return nil, err
 	}
+	o.Attempt = max(o.Attempt, home.firstAttempt(op))
 	obstacle := r.obstacle(o)
 	if obstacle == nil {
 		obstacle = r.screen(ctx, o)
@@ -145,7 +148,11 @@ func (r *request) completeCommit(ctx context.Context, o *outcome, key string) er
 		return err
 	}
 	result := receipt{Of: o.operation, Gid: o.Gid, State: o.state, CreatedMS: o.createdMS, DecidedMS: o.decidedMS}
-	if r.unconfirmed(o) {
+	attempt, unlogged := r.onlyInReceipt(o)
+	if unlogged {
+		o.Attempt = attempt
+	}
+	if unlogged || r.unconfirmed(o) {
 		state, _, err := r.execute(ctx, o.event)
 		if payer := r.view[o.payer()]; err != nil && payer.blocked {
 			return inDoubt("the payment is not posted to %s yet, and the at-risk policy blocks that until region %s has recovered", o.payer(), payer.failedRegion)
@@ -159,6 +166,16 @@ func (r *request) completeCommit(ctx context.Context, o *outcome, key string) er
 	}
 	result.Key = key
 	return r.record(ctx, o, result)
+}
+
+// onlyInReceipt returns the attempt whose commit the order has acknowledged, but not logged. A repeat during a recovery leaves that:
+// the coordinator knows the commit, and posts its lost branches only for a repeat afterwards.
+func (r *request) onlyInReceipt(o *outcome) (attempt int, found bool) {
+	if !r.view[o.Account].hasOnlyReceiptOf(o) {
+		return 0, false
+	}
+	attempt, err := strconv.Atoi(o.Gid[strings.LastIndexByte(o.Gid, '-')+1:])
+	return attempt, err == nil && o.gid(r.name, attempt) == o.Gid // An imported gid has another form.
 }
 
 // unconfirmed reports whether the coordinator must be asked about a commit that the order has logged.

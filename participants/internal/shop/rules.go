@@ -81,7 +81,10 @@ func (a account) payConflict(op operation) error {
 
 func (a account) refundConflict(r *refund) error {
 	for _, o := range a.outcomes() {
-		if o.Refund != nil && o.Refund.RefundNo == r.RefundNo && o.decided() {
+		if o.Refund == nil || o.Refund.RefundNo != r.RefundNo || !o.decided() {
+			continue
+		}
+		if completes := a.hasOnlyReceiptOf(o) && digest(o.Refund) == digest(r); !completes {
 			return errDuplicateRefund
 		}
 	}

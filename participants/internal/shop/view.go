@@ -126,6 +126,9 @@ var refPattern = regexp.MustCompile(`^[0-9a-f]{28}$`)
 func (s *Service) readAtHome(ctx context.Context, ids []string) (any, error) {
 	found := make(map[string]any, len(ids))
 	ids, err := s.answerPosted(ctx, ids, found)
+	if err == nil {
+		ids, err = s.answerUnlogged(ctx, ids, found)
+	}
 	if err != nil {
 		return nil, err
 	}
