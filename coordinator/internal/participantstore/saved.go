@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
+	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -34,6 +36,9 @@ func (w *Witness) Open(ctx context.Context) error {
 	keys, err := w.learnFrom(ctx, w.Etcd)
 	if err == nil {
 		err = w.Save(ctx)
+	}
+	if errors.Is(err, rpctypes.ErrNoSpace) { // A full etcd must not prevent a start. The other keys stay until the next one.
+		return nil
 	}
 	for _, kv := range keys {
 		if err == nil {
