@@ -103,12 +103,15 @@ func (r *recovery) replaysOf(tx *record.Tx) (all []*replay) {
 	return all
 }
 
-// callsOf returns nothing if an operation has no address, as in a transaction that was rebuilt from its barrier rows.
+// callsOf returns nothing if an operation has no address. The try of a rebuilt transaction has none, so its confirm is sent alone:
+// that posts a hold that the database still has, and otherwise fails, so that the loss is reported.
 func (r *recovery) callsOf(s *txn.State, i int, ops []txn.Op) (calls []*engine.Call) {
 	b := &s.Branches[i]
 	for _, op := range ops {
 		c := r.call(s, b, op)
 		switch {
+		case op == txn.OpTry && strings.HasSuffix(b.Confirm, txn.SettlePath):
+			continue
 		case op == txn.OpConfirm, b.Message, s.Mode == txn.ModeMsg:
 			c.URL = b.Confirm
 		case op == s.ForwardOp():

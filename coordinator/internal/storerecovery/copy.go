@@ -47,7 +47,7 @@ func (r *recovery) restoreFinished(ctx context.Context) error {
 func (r *recovery) sources(ctx context.Context, database *registry.Participant) (regions []string, unusable error) {
 	deployment := r.Place.Deployment()
 	for _, region := range deployment.Members() {
-		failedOver := slices.ContainsFunc(r.owners[:], func(o slot.Owner) bool { return o.Lost.Region() == deployment.Index(region) })
+		failedOver := r.owners.Unrecovered()[deployment.Index(region)]
 		if !database.Can.Apply || region == r.Region || database.Endpoints[region] == "" || failedOver {
 			continue
 		}

@@ -1,0 +1,20 @@
+package storerecovery
+
+import (
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// A backup can have the hold and lack its confirm. Without any call, the recovery would report a posting as restored that is not.
+func TestTheConfirmOfARebuiltCommitIsReplayedByName(t *testing.T) {
+	b := failover.BranchOf(failover.Try{Participant: "payments", Branch: "2"})
+	b.Two.Status = txn.OpDone
+	s := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: []txn.Branch{b}}
+	calls := (&recovery{owners: &slot.Map{}}).callsOf(s, 0, acknowledged(s, 0))
+	if len(calls) != 1 || calls[0].Op != txn.OpConfirm || calls[0].URL != b.Confirm {
+		t.Errorf("got %v, want only the confirm at %s", calls, b.Confirm)
+	}
+}
