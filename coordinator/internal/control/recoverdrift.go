@@ -23,15 +23,24 @@ func (r *RecoveryRun) replayLost(ctx context.Context) error {
 		return nil
 	}
 	lost, complete, err := r.s.Membership().lostPostings(ctx, r.actor, r.req.Region, r.progress)
+	var incomplete []string
 	if err == nil {
-		err = r.replayRebuilt(ctx)
+		incomplete, err = r.replayRebuilt(ctx)
 	}
 	if err == nil && !complete {
 		return fail(Incomplete, Action{Kind: ShowStatus}, "the search for lost transactions is incomplete; fix the listed cause and repeat the recovery, or accept the gap with lockstep region catch-up")
 	}
-	if err != nil || len(lost) == 0 {
-		return err
+	if err == nil && len(lost) > 0 {
+		err = r.replayFindings(ctx, lost)
 	}
+	if err == nil && len(incomplete) > 0 {
+		return fail(Incomplete, Action{}, "%d lost transactions are only partly posted, such as %s; send their original requests again and repeat the recovery, "+
+			"or accept them with lockstep region catch-up and repeat it without --disks-lost", len(incomplete), incomplete[0])
+	}
+	return err
+}
+
+func (r *RecoveryRun) replayFindings(ctx context.Context, lost []reconcile.Finding) error {
 	participants, err := r.s.Participants(ctx)
 	if err != nil {
 		return err

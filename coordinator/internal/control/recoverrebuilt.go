@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,24 +23,32 @@ import (
 // logBranch is the branch in which the payment service logs a transaction at its order.
 const logBranch = "1"
 
-// replayRebuilt replays the rebuilt commits that an order has logged, and names the others. The comparison stops for those.
-func (r *RecoveryRun) replayRebuilt(ctx context.Context) error {
+// paymentGid matches the gids of the payment service, and captures its name as a participant.
+var paymentGid = regexp.MustCompile(`^\{\d+\}(.+)-[0-9a-f]{32}-\d+$`)
+
+// replayRebuilt replays the rebuilt commits that an order has logged, and names the others. It returns those of the payment service
+// that are still incomplete. No comparison finds them: a recovered database is a copy of a region that lacks the same branches.
+func (r *RecoveryRun) replayRebuilt(ctx context.Context) (incomplete []string, _ error) {
 	commits, err := r.rebuiltCommits(ctx)
 	if err != nil || len(commits) == 0 {
-		return err
+		return nil, err
 	}
 	participants, err := r.s.Participants(ctx)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	for _, gid := range slices.Sorted(maps.Keys(commits)) {
 		for i := range participants {
-			if err := r.replayRebuiltAt(ctx, &participants[i], commits[gid]); err != nil {
-				return fmt.Errorf("rebuilt transaction %s at %s: %w", gid, participants[i].Name, err)
+			open, err := r.replayRebuiltAt(ctx, &participants[i], commits[gid])
+			if err != nil {
+				return nil, fmt.Errorf("rebuilt transaction %s at %s: %w", gid, participants[i].Name, err)
+			}
+			if match := paymentGid.FindStringSubmatch(gid); open && match != nil && match[1] == participants[i].Name {
+				incomplete = append(incomplete, gid)
 			}
 		}
 	}
-	return nil
+	return incomplete, nil
 }
 
 func (r *RecoveryRun) rebuiltCommits(ctx context.Context) (map[string]admin.Transaction, error) {
@@ -70,38 +79,40 @@ func (r *RecoveryRun) rebuiltCommits(ctx context.Context) (map[string]admin.Tran
 	return commits, nil
 }
 
-func (r *RecoveryRun) replayRebuiltAt(ctx context.Context, p *registry.Participant, tx admin.Transaction) error {
+// replayRebuiltAt reports whether the transaction's replay has failed, or no region has posted its logBranch.
+func (r *RecoveryRun) replayRebuiltAt(ctx context.Context, p *registry.Participant, tx admin.Transaction) (open bool, _ error) {
 	atParticipant := func(b admin.Branch) bool {
 		name, _, _ := strings.Cut(strings.TrimPrefix(b.URL, registry.Scheme), "/")
 		return name == p.Name || strings.HasPrefix(name, p.Name+".")
 	}
 	// The record does not name the branches that only the lost region had, so no inspection can show that it is complete.
 	if p.EffectivePlacement() != registry.Replicated || !slices.ContainsFunc(tx.Branches, atParticipant) {
-		return nil
+		return false, nil
 	}
 	description := fmt.Sprintf("%s was committed without its record, so %s may lack the branches that only %s had", tx.Gid, p.Name, r.req.Region)
 	r.progress("lost transaction " + description)
 	if err := r.s.Audit(ctx, r.actor, "lost transaction", description, ""); err != nil {
-		return err
+		return false, err
 	}
+	open = true
 	outcome := tx.Gid + " was not replayed; send its original request again, unless you have done so"
 	for _, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 		account, err := r.postedAccount(ctx, p, region, tx.Gid, logBranch)
 		if err != nil {
-			return err
+			return false, err
 		}
-		if !strings.HasPrefix(account, "order/") {
+		if open = open && account == ""; !strings.HasPrefix(account, "order/") {
 			continue
 		}
 		f := &reconcile.Finding{Account: account, Gid: tx.Gid}
 		outcome = "replayed " + tx.Gid
 		if err := r.s.audited(ctx, r.actor, "replay", tx.Gid+": "+r.req.Reason, func() error { return r.replay(ctx, p.Endpoints[region], f) }); err != nil {
-			outcome = tx.Gid + " was not replayed" + because(err)
+			outcome, open = tx.Gid+" was not replayed"+because(err), true
 		}
 		break
 	}
 	r.progress(outcome)
-	return nil
+	return open, nil
 }
 
 // postedAccount returns the account to which a participant has posted a branch in a region, or "".
