@@ -107,8 +107,9 @@ func TestAPaymentDatabaseThatIsRestoredForeignOrEmptyMovesNoMoney(t *testing.T) 
 		p.wantUnavailable(region, "POST", "/v1/payments", p.order("spent twice", 9000))
 		p.wantUnavailable(region, "POST", "/settlements", today())
 	}
-	p.wantUnavailable("east", "GET", "/v1/payments/"+paid.ID, nil)
-	p.wantUnavailable("east", "GET", "/readyz", nil)
+	for _, path := range []string{"/v1/payments/" + paid.ID, "/readyz", "/state", "/balances"} {
+		p.wantUnavailable("east", "GET", path, nil)
+	}
 	p.awaitOutput("region status", true, "participant payments in east is failing: its database lacks commits", "lockstep participant recover")
 	p.region(1, "its database lacks commits", "verify")
 	p.recoverParticipant(0, "the database is recovered", "east")

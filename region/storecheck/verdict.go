@@ -2,6 +2,7 @@ package storecheck
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -45,6 +46,15 @@ type Problem struct {
 }
 
 func (p *Problem) Error() string { return p.Detail }
+
+// UnlessUnconfirmed drops the error of a database that only waits for a coordinator's first check.
+// It is for reports and probes, which must also work without a coordinator.
+func UnlessUnconfirmed(err error) error {
+	if problem, ok := errors.AsType[*Problem](err); ok && problem.Cause == Unconfirmed {
+		return nil
+	}
+	return err
+}
 
 // Judge compares a database with what it has acknowledged. lanes has its stored counts of want's lanes. The result is nil if it is current.
 func Judge(found Identity, lanes map[string]int64, want Position) *Problem {

@@ -62,9 +62,12 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 	// e2e's TestAPaymentDatabaseThatIsRestoredForeignOrEmptyMovesNoMoney recovers real databases.
 	"participant-database": func(w *world, r *runbook) {
 		w.healthy()
-		w.answer("POST /v1/region/participant-stores/recover", `{"stopped": "the journal has dropped 2 payloads", "needs_consent": true}`)
+		answers := make(chan string, 2)
+		answers <- `{"stopped": "the journal has dropped 2 payloads", "needs_consent": true}`
+		answers <- `{"step": "the database is recovered", "done": true}`
+		close(answers)
+		w.admin["east"].HandleFunc("POST /v1/region/participant-stores/recover", func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, <-answers) })
 		w.expect("participant recover --region east --reason TICKET", exitFailure, "dropped 2 payloads", "recover wallet --region east", "--accept-loss")
-		w.answer("POST /v1/region/participant-stores/recover", `{"step": "the database is recovered", "done": true}`)
 		r.expect("participant recover", exitOK, "wallet: the database is recovered")
 		r.expect("drift verify", exitOK)
 	},

@@ -19,6 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/money"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 type walletCmd struct {
@@ -160,6 +161,10 @@ func (w *wallets) handler() http.Handler {
 	mux.HandleFunc("POST /accounts/state", w.serveState)
 	// What lockstep-participants check --state-url asks.
 	mux.HandleFunc("GET /balances", func(rw http.ResponseWriter, r *http.Request) {
+		if err := storecheck.UnlessUnconfirmed(w.barrier.CheckStore(r.Context())); err != nil {
+			http.Error(rw, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
 		s, err := w.book.State(r.Context(), w.barrier.DB())
 		if err != nil {
 			http.Error(rw, err.Error(), http.StatusInternalServerError)
@@ -173,6 +178,10 @@ func (w *wallets) handler() http.Handler {
 		_ = json.NewEncoder(rw).Encode(map[string]any{"balances": balances}) // the caller has left, then
 	})
 	mux.HandleFunc("GET /state", func(rw http.ResponseWriter, r *http.Request) {
+		if err := storecheck.UnlessUnconfirmed(w.barrier.CheckStore(r.Context())); err != nil {
+			http.Error(rw, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
 		s, err := w.book.State(r.Context(), w.barrier.DB())
 		if err != nil {
 			http.Error(rw, err.Error(), http.StatusInternalServerError)

@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/money"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file moves durable payments and refunds from the outboxes into batches. One global transaction writes a merchant's next batch,
@@ -80,7 +81,7 @@ func (s *Service) bookOnce(ctx context.Context) (time.Duration, error) {
 		return minBookingPause, err
 	}
 	if err := s.checkStores(ctx); err != nil {
-		return minBookingPause, unlessUnconfirmed(err)
+		return minBookingPause, storecheck.UnlessUnconfirmed(err)
 	}
 	s.booking.Lock()
 	defer s.booking.Unlock()

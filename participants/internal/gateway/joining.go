@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // joining records that every process serves balances and channels together (docs/adr/0014-one-payment-service.md). It never changes.
@@ -110,7 +111,7 @@ func (s *Service) JoinedHandler() http.Handler {
 	mux.Handle("GET /readyz", jsonapi.Route(s.Log, 0, func(r *http.Request) (any, error) {
 		_, err := s.currentSettings(r.Context())
 		// A load balancer may have to pass the coordinator's first check to this process.
-		return "ok", forOperator(cmp.Or(unlessUnconfirmed(s.checkStores(r.Context())), err, s.store.Ping(r.Context())))
+		return "ok", forOperator(cmp.Or(storecheck.UnlessUnconfirmed(s.checkStores(r.Context())), err, s.store.Ping(r.Context())))
 	}))
 	for _, path := range OperatorPaths {
 		if path != "/state" {

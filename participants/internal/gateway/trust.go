@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
-	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file keeps bookings and payouts away from data that may be wrong.
@@ -24,14 +23,6 @@ func (s *Service) checkStores(ctx context.Context) error {
 		return fmt.Errorf("%w: balances: %w", store.ErrUnavailable, err)
 	}
 	return nil
-}
-
-// unlessUnconfirmed drops the error of a database that only waits for a coordinator's first check.
-func unlessUnconfirmed(err error) error {
-	if problem, ok := errors.AsType[*storecheck.Problem](err); ok && problem.Cause == storecheck.Unconfirmed {
-		return nil
-	}
-	return err
 }
 
 var errBookInDoubt = errors.New("book_in_doubt")

@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // Table is the service's table. A database that has it belongs to a replicated payment service.
@@ -122,6 +123,9 @@ func (s *Service) ordersOfKeys(ctx context.Context, ids []string) (orders []stri
 func (s *Service) scan(ctx context.Context, clause string, args []any, visit func(id string, a account)) (err error) {
 	if s.shards != nil {
 		return s.eachDatabase(func(database *Service) error { return database.scan(ctx, clause, args, visit) })
+	}
+	if err := storecheck.UnlessUnconfirmed(s.CheckStores(ctx)); err != nil {
+		return err
 	}
 	rows, err := barrier.Reading(s.db).QueryContext(ctx, s.dialect.Q("SELECT id, state FROM shop_account WHERE "+clause), args...)
 	if err != nil {
