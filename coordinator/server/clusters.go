@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -10,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/etcdadmin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/identity"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/etcdread"
@@ -42,6 +44,14 @@ func (s *Server) bindStores(ctx context.Context) error {
 	stores := identity.Stores{Config: s.cfg, Etcd: s.etcd}
 	if s.regions != nil {
 		stores.Deployment = s.regions.identity.ID
+	}
+	refusal := stores.Bind(ctx, s.journal, s.log)
+	if refusal == nil || s.regions == nil {
+		return refusal
+	}
+	var err error
+	if stores.WitnessedJournal, err = witness.JournalOf(ctx, s.regions.arbiter, s.cfg.Region); err != nil {
+		return errors.Join(refusal, err)
 	}
 	return stores.Bind(ctx, s.journal, s.log)
 }

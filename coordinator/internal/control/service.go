@@ -79,7 +79,11 @@ func (s *Service) authorizeIn(ctx context.Context, a Actor, region string) error
 	if !a.Direct {
 		return &Error{Code: code, Err: fmt.Errorf("region %s did not confirm that this coordinator may change it; nothing was written. Coordinators need a certificate or LOCKSTEP_TOKEN with the operator role: %w", region, err)}
 	}
-	return fail(code, Action{Kind: Authenticate, Note: "an operator's or admin's"}, "region %s did not confirm that you may change it; nothing was written: %w", region, err)
+	next := Action{Kind: ShowStatus}
+	if code == Forbidden {
+		next = Action{Kind: Authenticate, Note: "an operator's or admin's"}
+	}
+	return fail(code, next, "region %s did not confirm that you may change it; nothing was written: %w", region, err)
 }
 
 // RequireRegions fails on a coordinator that is not part of a multi-region deployment.

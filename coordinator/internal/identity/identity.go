@@ -39,6 +39,9 @@ type Stores struct {
 	Etcd   clientv3.KV
 	// Deployment is the arbiter's deployment ID, or empty for a single region.
 	Deployment string
+	// WitnessedJournal is the ID of the region's journal according to the arbiter, or 0. An empty etcd may be paired with that
+	// journal, because package witness then refuses the etcd until the region is recovered.
+	WitnessedJournal int64
 }
 
 // state is the identity found in both stores.
@@ -155,6 +158,9 @@ func (s Stores) compare(found state) (accepted string, err error) {
 		mismatch = "etcd is paired with another journal"
 	case found.revision == 0 && found.journal.Paired:
 		mismatch = "the journal is paired with another etcd or --etcd-prefix"
+		if found.journal.ID == s.WitnessedJournal {
+			return mismatch, nil
+		}
 	default:
 		return "", nil
 	}

@@ -131,7 +131,13 @@ func (g *Guard) advance(ctx context.Context, s *state, how standing) (fresh bool
 
 // bind writes the pending turn to the arbiter.
 func (g *Guard) bind(ctx context.Context, s *state, how standing) error {
-	value, err := json.Marshal(s.nextBinding())
+	journal, err := g.Journal.Identity(ctx)
+	if err != nil {
+		return err
+	}
+	next := s.nextBinding()
+	next.Journal = journal.ID
+	value, err := json.Marshal(next)
 	if err != nil {
 		return err
 	}
@@ -145,6 +151,16 @@ func (g *Guard) bind(ctx context.Context, s *state, how standing) error {
 		return errRace
 	}
 	return err
+}
+
+// JournalOf returns the ID of the journal on which a region with one etcd cluster last served, or 0 if the arbiter does not know it.
+func JournalOf(ctx context.Context, a *arbiter.Arbiter, region string) (int64, error) {
+	var b binding
+	row, err := a.Get(ctx, bindingTable, (&Guard{Region: region}).bindingKey())
+	if err == nil && row.Rev != 0 {
+		err = decode("the arbiter's row "+bindingTable+"/"+row.Key, row.Value, &b)
+	}
+	return b.Journal, err
 }
 
 // idle reports whether the region neither owns nor is receiving any of the cluster's slots.

@@ -44,6 +44,8 @@ type binding struct {
 	Displaced turn `json:"displaced,omitzero"`
 	// Restored is the last accepted nonce. A copy of the restored stores cannot use it again.
 	Restored string `json:"restored,omitempty"`
+	// Journal is the ID of the journal that was used with Turn.
+	Journal int64 `json:"journal,string,omitempty"`
 }
 
 // state is a consistent view of the stores and the arbiter.
