@@ -34,8 +34,8 @@ func (r *RecoveryRun) replayLost(ctx context.Context) error {
 		err = r.replayFindings(ctx, lost)
 	}
 	if err == nil && len(incomplete) > 0 {
-		return fail(Incomplete, Action{}, "%d lost transactions are only partly posted, such as %s; send their original requests again and repeat the recovery, "+
-			"or accept them with lockstep region catch-up and repeat it without --disks-lost", len(incomplete), incomplete[0])
+		return fail(Incomplete, Action{}, "%d lost transactions may be only partly posted, such as %s; send their original requests again and repeat the recovery. "+
+			"Lockstep can verify only those of the payment service: accept the others with lockstep region catch-up, and repeat the recovery without --disks-lost", len(incomplete), incomplete[0])
 	}
 	return err
 }

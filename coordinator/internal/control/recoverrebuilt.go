@@ -26,8 +26,8 @@ const logBranch = "1"
 // paymentGid matches the gids of the payment service, and captures its name as a participant.
 var paymentGid = regexp.MustCompile(`^\{\d+\}(.+)-[0-9a-f]{32}-\d+$`)
 
-// replayRebuilt replays the rebuilt commits that an order has logged, and names the others. It returns those of the payment service
-// that are still incomplete. No comparison finds them: a recovered database is a copy of a region that lacks the same branches.
+// replayRebuilt replays the rebuilt commits that an order has logged, and names the others. It returns those
+// that may still be incomplete. No comparison finds them: a recovered database is a copy of a region that lacks the same branches.
 func (r *RecoveryRun) replayRebuilt(ctx context.Context) (incomplete []string, _ error) {
 	commits, err := r.rebuiltCommits(ctx)
 	if err != nil || len(commits) == 0 {
@@ -39,16 +39,33 @@ func (r *RecoveryRun) replayRebuilt(ctx context.Context) (incomplete []string, _
 	}
 	for _, gid := range slices.Sorted(maps.Keys(commits)) {
 		for i := range participants {
+			if !usesReplicated(commits[gid], &participants[i]) {
+				continue
+			}
 			open, err := r.replayRebuiltAt(ctx, &participants[i], commits[gid])
 			if err != nil {
 				return nil, fmt.Errorf("rebuilt transaction %s at %s: %w", gid, participants[i].Name, err)
 			}
-			if match := paymentGid.FindStringSubmatch(gid); open && match != nil && match[1] == participants[i].Name {
+			if mayBeIncomplete(gid, participants[i].Name, open) {
 				incomplete = append(incomplete, gid)
 			}
 		}
 	}
-	return incomplete, nil
+	return slices.Compact(incomplete), nil
+}
+
+func usesReplicated(tx admin.Transaction, p *registry.Participant) bool {
+	return p.EffectivePlacement() == registry.Replicated && slices.ContainsFunc(tx.Branches, func(b admin.Branch) bool {
+		name, _, _ := strings.Cut(strings.TrimPrefix(b.URL, registry.Scheme), "/")
+		return name == p.Name || strings.HasPrefix(name, p.Name+".")
+	})
+}
+
+// mayBeIncomplete judges a rebuilt commit at a replicated participant. open is the result of replayRebuiltAt.
+// The record does not name the branches that only the lost region had, so only the payment service's log can show that it is complete.
+func mayBeIncomplete(gid, participant string, open bool) bool {
+	match := paymentGid.FindStringSubmatch(gid)
+	return match == nil || open && match[1] == participant
 }
 
 func (r *RecoveryRun) rebuiltCommits(ctx context.Context) (map[string]admin.Transaction, error) {
@@ -81,14 +98,6 @@ func (r *RecoveryRun) rebuiltCommits(ctx context.Context) (map[string]admin.Tran
 
 // replayRebuiltAt reports whether the transaction's replay has failed, or no region has posted its logBranch.
 func (r *RecoveryRun) replayRebuiltAt(ctx context.Context, p *registry.Participant, tx admin.Transaction) (open bool, _ error) {
-	atParticipant := func(b admin.Branch) bool {
-		name, _, _ := strings.Cut(strings.TrimPrefix(b.URL, registry.Scheme), "/")
-		return name == p.Name || strings.HasPrefix(name, p.Name+".")
-	}
-	// The record does not name the branches that only the lost region had, so no inspection can show that it is complete.
-	if p.EffectivePlacement() != registry.Replicated || !slices.ContainsFunc(tx.Branches, atParticipant) {
-		return false, nil
-	}
 	description := fmt.Sprintf("%s was committed without its record, so %s may lack the branches that only %s had", tx.Gid, p.Name, r.req.Region)
 	r.progress("lost transaction " + description)
 	if err := r.s.Audit(ctx, r.actor, "lost transaction", description, ""); err != nil {
