@@ -55,10 +55,16 @@ func (c *Core) makeGlobal(n int, spec *txn.Spec) error {
 	return fmt.Errorf("%w: %w. Global durability is not possible, because %v; repeat the request later", ErrUnavailable, c.lagging, obstacle)
 }
 
-// lagging returns Config.Lagging's result.
+// LossBound limits the age of a region's unreplicated commits.
+type LossBound interface {
+	// Exceeded is asked every second. While it returns an error, new transactions get global durability or are refused.
+	Exceeded() error
+}
+
+// lagging returns the result of Config.LossBound.
 func (r *Runner) lagging() error {
-	if r.cfg.Lagging == nil {
+	if r.cfg.LossBound == nil {
 		return nil
 	}
-	return r.cfg.Lagging()
+	return r.cfg.LossBound.Exceeded()
 }

@@ -52,8 +52,8 @@ type Config struct {
 	JournalGuard JournalGuard
 	// Shards is nil if one store keeps all slots.
 	Shards Shards
-	// Lagging, if not nil, is asked every second. While it returns an error, new transactions get global durability or are refused.
-	Lagging func() error
+	// LossBound is nil if unreplicated commits may have any age.
+	LossBound LossBound
 }
 
 func (c Config) withDefaults() Config {

@@ -37,3 +37,9 @@ func (s *Server) lagging() error {
 	}
 	return nil
 }
+
+// lossBound implements engine.LossBound.
+type lossBound struct{ server *Server }
+
+// Exceeded implements engine.LossBound.
+func (b lossBound) Exceeded() error { return b.server.lagging() }
