@@ -389,6 +389,11 @@ func TestABatchThatCannotBeWrittenHoldsUpNoOther(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer func() { _ = hold.Rollback() }()
+		if strings.HasPrefix(url, "mysql") { // It stands for a session that is not the journal's, so the journal's idle limit must not end it.
+			if _, err := hold.ExecContext(ctx, "SET SESSION wait_timeout = DEFAULT"); err != nil {
+				t.Fatal(err)
+			}
+		}
 		if _, err := hold.ExecContext(ctx, j.d.bind("UPDATE lockstep_watermark SET updated_at = 1 WHERE origin = 2 AND slot = ?"), stuck.Events[0].Slot); err != nil {
 			t.Fatal(err)
 		}
