@@ -54,6 +54,8 @@ var harmless = []rule{
 var undetected = []rule{
 	// Without a format marker, compaction and some handovers stop until the participant restarts.
 	{`_format/`, allRows},
+	// Coordinators check this table instead. A lost identity or a lost commit stops the whole database until it is recovered.
+	{`\.lockstep_store/`, allRows},
 	// A time in the future delays the compaction of all later rows.
 	{`\.barrier/create_time$`, allRows},
 	// A payment whose row is lost in the merchant's home is not booked until its order is written again.
