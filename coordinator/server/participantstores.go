@@ -73,6 +73,15 @@ func (s *Server) mountParticipantStores(mux *http.ServeMux) {
 		positions, err := r.databases.RegionPositions(req.Context())
 		respondJSON(w, req, positions, err)
 	})
+	mux.HandleFunc("POST "+participantstore.PositionsPath, func(w http.ResponseWriter, req *http.Request) {
+		var entered storecheck.Position
+		if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 64<<10)).Decode(&entered); err != nil {
+			admin.Refuse(w, req, http.StatusBadRequest, fmt.Sprintf("body: %v", err))
+			return
+		}
+		r.databases.Entered(entered)
+		respondJSON(w, req, []storecheck.Position{r.databases.Position(entered.ID)}, nil)
+	})
 	mux.HandleFunc("GET "+storerecovery.OpenPath, func(w http.ResponseWriter, req *http.Request) {
 		generation, err := strconv.ParseInt(req.URL.Query().Get("generation"), 10, 64)
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/nativehttp"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
@@ -81,7 +82,7 @@ func (s *Server) strictRole(r *http.Request, role auth.Role) auth.Role {
 var unauditedPosts = []string{
 	"/v1/authorize", "/v1/region/reached", "/v1/drift/known", "/v1/drift/branches", "/v1/drift/forgotten", "/v1/drift/lost", "/v1/drift/since",
 	"/v1/transaction/retry", "/v1/transaction/stop", "/v1/transaction/resolve", "/v1/adopt", "/v1/region/canary", "/v1/region/unstop",
-	storerecovery.Path, journalguard.Path, settlement.PostingsPath, settlement.ReplicatedPath, settlement.OverrulePath, settlement.WaivePath,
+	participantstore.PositionsPath, storerecovery.Path, journalguard.Path, settlement.PostingsPath, settlement.ReplicatedPath, settlement.OverrulePath, settlement.WaivePath,
 }
 
 // auditChanges logs every other POST with its caller, so that a new route is audited by default.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
@@ -17,6 +18,7 @@ import (
 
 const (
 	// PositionsPath is the admin route at which a coordinator reports Witness.RegionPositions.
+	// A POST passes its body to Witness.Entered, and reports that database's position.
 	PositionsPath = "/v1/region/participant-stores"
 	// consultTimeout is how long a region may take before it counts as unreachable. Run then asks it again every few seconds.
 	consultTimeout = 3 * time.Second
@@ -49,60 +51,61 @@ func (w *Witness) consultRegion(ctx context.Context) error {
 	return nil
 }
 
-// Consult learns from this region's etcd, and from every coordinator of another region that answers.
+// Consult learns from this region's etcd, and from one coordinator of each other region that answers.
 func (w *Witness) Consult(ctx context.Context) error {
+	_, err := w.consult(ctx)
+	return err
+}
+
+// consult is Consult. It returns the admin addresses of this region and of those that answered.
+func (w *Witness) consult(ctx context.Context) (reachable []string, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, consultTimeout)
 	defer cancel()
+	var mu sync.Mutex
 	var all sync.WaitGroup
-	defer all.Wait()
 	for name, region := range w.Regions() {
-		if name != w.Region {
-			all.Go(func() { w.consultAny(ctx, region.Admin) })
-		}
+		all.Go(func() {
+			if name == w.Region || w.consultAny(ctx, region.Admin) {
+				mu.Lock()
+				defer mu.Unlock()
+				reachable = append(reachable, region.Admin...)
+			}
+		})
 	}
-	return w.consultRegion(ctx)
+	err := w.consultRegion(ctx)
+	all.Wait()
+	return reachable, err
 }
 
 // consultAny returns when one of a region's coordinators has answered, or none can.
-func (w *Witness) consultAny(ctx context.Context, addresses []string) {
-	ctx, answered := context.WithCancel(ctx)
-	defer answered()
+func (w *Witness) consultAny(ctx context.Context, addresses []string) bool {
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	var answered atomic.Bool
 	var all sync.WaitGroup
 	for _, address := range addresses {
 		all.Go(func() {
-			var positions []storecheck.Position
-			raw, err := adminclient.Send(ctx, w.Admin, "", http.MethodGet, address+PositionsPath, nil, answerBytesMax)
-			if err == nil {
-				err = json.Unmarshal(raw, &positions)
-			}
-			if err != nil {
+			if err := w.learnFromPeer(ctx, http.MethodGet, address, nil); err != nil {
 				w.Log.Debug("a coordinator did not report the participants' positions", "err", err)
 				return
 			}
-			w.Learn(positions...)
-			answered()
+			answered.Store(true)
+			stop()
 		})
 	}
 	all.Wait()
+	return answered.Load()
 }
 
-// meet consults the witnesses for a challenge. That begins after the challenge was made, and continues if the caller leaves.
-func (w *Witness) meet(ctx context.Context, id, challenge string) error {
-	met := w.consulting.DoChan(challenge, func() (any, error) {
-		if err := w.Consult(context.WithoutCancel(ctx)); err != nil {
-			return nil, fmt.Errorf("check the participant's database: %w", err)
-		}
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		if d := w.known[id]; d != nil {
-			d.met[challenge] = time.Now()
-		}
-		return nil, nil
-	})
-	select {
-	case result := <-met:
-		return result.Err
-	case <-ctx.Done():
-		return context.Cause(ctx)
+func (w *Witness) learnFromPeer(ctx context.Context, method, address string, body []byte) error {
+	raw, err := adminclient.Send(ctx, w.Admin, "", method, address+PositionsPath, body, answerBytesMax)
+	if err != nil {
+		return err
 	}
+	var positions []storecheck.Position
+	if err := json.Unmarshal(raw, &positions); err != nil {
+		return fmt.Errorf("decode the positions of %s: %w", address, err)
+	}
+	w.Learn(positions...)
+	return nil
 }

@@ -28,6 +28,8 @@ type routes struct {
 type route struct {
 	prefix string
 	ids    []string
+	// endpoints has the databases' own endpoints.
+	endpoints []string
 	// only is the number of the one database that the prefix names, or -1.
 	only int
 }
@@ -37,14 +39,15 @@ func newRoutes(table *registry.Table, bindings map[Site]Binding) *routes {
 	for _, p := range table.All() {
 		for region, endpoint := range p.Endpoints {
 			databases := p.Databases()
-			ids := make([]string, len(databases))
+			ids, endpoints := make([]string, len(databases)), make([]string, len(databases))
 			for i, d := range databases {
 				ids[i] = bindings[Site{region, d.Name}].ID
+				endpoints[i] = d.Endpoints[region]
 				if len(databases) > 1 {
-					r.list = append(r.list, route{d.Endpoints[region], ids, i})
+					r.list = append(r.list, route{endpoints[i], ids, endpoints, i})
 				}
 			}
-			r.list = append(r.list, route{strings.TrimSuffix(endpoint, "/"), ids, -1})
+			r.list = append(r.list, route{strings.TrimSuffix(endpoint, "/"), ids, endpoints, -1})
 		}
 	}
 	slices.SortStableFunc(r.list, func(a, b route) int { return len(b.prefix) - len(a.prefix) })
@@ -74,8 +77,15 @@ func (w *Witness) routeOf(url string) route {
 // exchange is one HTTP request. All of its claims about a database have the same position, so an answer to any of them implies all.
 type exchange struct {
 	w     *Witness
-	sent  map[string]storecheck.Claim // by id
+	sent  map[string]sentClaim // by id
 	texts map[claimKey]string
+}
+
+type sentClaim struct {
+	storecheck.Claim
+	endpoint string
+	// entries is the database's count when the claim was made.
+	entries uint64
 }
 
 type claimKey struct {
@@ -84,17 +94,19 @@ type claimKey struct {
 	recovery bool
 }
 
-// claim returns the value of storecheck.Header, or "" for a database that is not bound.
-func (x *exchange) claim(key claimKey) string {
+// claim returns the value of storecheck.Header for one of a route's databases, or "" if that is not bound.
+func (x *exchange) claim(r route, database int, recovery bool) string {
+	key := claimKey{r.ids[database], database, recovery}
 	if text, made := x.texts[key]; made || key.id == "" {
 		return text
 	}
 	if x.sent == nil {
-		x.sent, x.texts = map[string]storecheck.Claim{}, map[claimKey]string{}
+		x.sent, x.texts = map[string]sentClaim{}, map[claimKey]string{}
 	}
 	c, made := x.sent[key.id]
 	if !made {
 		c = x.w.claimOf(key.id)
+		c.endpoint = r.endpoints[database]
 		x.sent[key.id] = c
 	}
 	c.Database, c.Recovery = key.database, key.recovery
@@ -102,17 +114,36 @@ func (x *exchange) claim(key claimKey) string {
 	return x.texts[key]
 }
 
-func (w *Witness) claimOf(id string) storecheck.Claim {
+func (w *Witness) claimOf(id string) sentClaim {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	d := w.known[id]
 	if d == nil {
-		return storecheck.Claim{Position: storecheck.Position{ID: id}}
+		return sentClaim{Claim: storecheck.Claim{Position: storecheck.Position{ID: id}}}
 	}
-	return storecheck.Claim{Position: d.position, Challenges: slices.Collect(maps.Keys(d.met))}
+	return sentClaim{Claim: storecheck.Claim{Position: d.position, Challenges: slices.Collect(maps.Keys(d.met))}, entries: d.entries}
 }
 
-var errReplaced = errors.New("the participant answered from a database that a recovery has since replaced")
+var (
+	errReplaced   = errors.New("the participant answered from a database that a recovery has since replaced")
+	errSuperseded = errors.New("a process of the participant has connected to its database meanwhile, so the answer may be from another copy")
+)
+
+// accept learns from an answer, unless it must not be used.
+func (w *Witness) accept(sent sentClaim, answer storecheck.Position) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch d := w.known[answer.ID]; {
+	case d == nil:
+		return nil
+	case d.entries != sent.entries:
+		return errSuperseded
+	case answer.Generation < d.position.Generation:
+		return errReplaced
+	}
+	w.replace(sent.Position, answer)
+	return nil
+}
 
 // end learns from the answers. It reports whether it has met a challenge, so that a repeat of the request can succeed.
 func (x *exchange) end(ctx context.Context, answers []string) (again bool, _ error) {
@@ -125,23 +156,24 @@ func (x *exchange) end(ctx context.Context, answers []string) (again bool, _ err
 		if !asked {
 			continue
 		}
-		x.w.mu.Lock()
-		x.w.replace(sent.Position, answer.Position)
-		x.w.mu.Unlock()
-		if answer.Generation < x.w.Position(answer.ID).Generation {
-			return false, errReplaced
+		if err := x.w.accept(sent, answer.Position); err != nil {
+			return false, err
 		}
 		for _, challenge := range answer.Challenges {
-			if err := x.w.meet(ctx, answer.ID, challenge); err != nil {
+			met, err := x.w.meet(ctx, answer.ID, sent.endpoint, challenge)
+			if err != nil {
 				return false, err
 			}
-			again = true
+			again = again || met
 		}
 	}
 	return again, nil
 }
 
-// run sends a request, and repeats it once after a challenge.
+// attemptsMax allows for a challenge, and for several coordinators that meet it at the same time.
+const attemptsMax = 5
+
+// run sends a request, and repeats it after a challenge or a superseded answer.
 func (w *Witness) run(ctx context.Context, send func(*exchange) (answers []string, _ error)) error {
 	for attempt := 1; ; attempt++ {
 		x := &exchange{w: w}
@@ -149,7 +181,8 @@ func (w *Witness) run(ctx context.Context, send func(*exchange) (answers []strin
 		if err != nil {
 			return err
 		}
-		if again, err := x.end(ctx, answers); err != nil || !again || attempt == 2 {
+		again, err := x.end(ctx, answers)
+		if repeat := again || errors.Is(err, errSuperseded); !repeat || attempt == attemptsMax {
 			return err
 		}
 	}
@@ -163,8 +196,7 @@ func (w *Witness) Send(ctx context.Context, send func(claim func(*engine.Call) s
 			if len(r.ids) == 0 {
 				return ""
 			}
-			database := slot.ShardOf(c.AccountSlot, len(r.ids))
-			return x.claim(claimKey{r.ids[database], database, c.Recovery})
+			return x.claim(r, slot.ShardOf(c.AccountSlot, len(r.ids)), c.Recovery)
 		})
 	})
 }
@@ -199,7 +231,7 @@ func (t transport) RoundTrip(original *http.Request) (response *http.Response, _
 		}
 		for i, id := range r.ids {
 			if id != "" && (r.only < 0 || r.only == i) {
-				request.Header.Add(storecheck.Header, x.claim(claimKey{id, i, ctx.Value(recoveryKey{}) != nil}))
+				request.Header.Add(storecheck.Header, x.claim(r, i, ctx.Value(recoveryKey{}) != nil))
 			}
 		}
 		if response, err = t.next.RoundTrip(request); err != nil {

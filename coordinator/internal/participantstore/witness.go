@@ -56,6 +56,8 @@ type Witness struct {
 // database is what this coordinator knows of one database.
 type database struct {
 	position storecheck.Position
+	// entries counts the calls of Entered.
+	entries uint64
 	// met has the challenges for which the witnesses were consulted, and when. They only need repeating until their process has heard them.
 	met map[string]time.Time
 }
