@@ -16,6 +16,12 @@ func (c *Config) checkRequestRules(bad func(key, format string, args ...any)) {
 	if _, err := access.ParseParticipants(c.ParticipantTenants); err != nil {
 		bad("participant-tenants", "%v", err)
 	}
+	if _, err := access.ParseDatabases(c.Region, c.ParticipantDatabases); err != nil {
+		bad("participant-databases", "%v", err)
+	}
+	if len(c.ParticipantDatabases) > 0 && c.RegionsFile != "" {
+		bad("participant-databases", "with regions, use lockstep participant set instead; every registered participant is checked")
+	}
 	if len(c.ParticipantTenants) > 0 && c.RegionsFile != "" {
 		bad("participant-tenants", "with regions, use lockstep participant set --tenant instead")
 	}

@@ -241,3 +241,56 @@ func TestARestoredWalletRegainsItsHoldsAndHomes(t *testing.T) {
 	}
 	a.succeed("drift", "verify")
 }
+
+func TestWithoutAnArbiterARestoredWalletIsRefusedAndRecovered(t *testing.T) {
+	t.Parallel()
+	dir, address := t.TempDir(), freeAddrs(t, 1)[0]
+	url, database := "http://"+address, filepath.Join(dir, "current")
+	noError(t, os.Mkdir(database, 0o700))
+	c := embedded(t, "--participant-databases", "wallet="+url)
+	admin := []string{"--admin-addr", c.addr.Admin}
+	status := func() string { return runCLI(t, 0, "", append([]string{"status"}, admin...)...) }
+	shop, err := shopProgram()
+	noError(t, err)
+	startWallet := func(on string) *child {
+		return startChild(t, filepath.Join(dir, "log"), shop, "wallet", "--db", "sqlite:"+filepath.Join(on, "db"), "--listen", address)
+	}
+	spend := func(gid string, amount int) (client.State, error) {
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		payload := fmt.Appendf(nil, `{"account":"alice","amount":%d}`, amount)
+		pay := client.Branch{ID: "01", Try: url + "/wallet/pay/try", Confirm: url + "/wallet/pay/confirm", Cancel: url + "/wallet/pay/cancel", Payload: payload}
+		return c.client().Execute(ctx, client.Tx{Gid: gid, Branches: []client.Branch{pay}, Options: client.Options{Timeout: time.Hour}}, client.Settled)
+	}
+	outcome := func(gid string, amount int) client.State {
+		return persist(t, time.Minute, func(context.Context) (client.State, error) { return spend(gid, amount) })
+	}
+
+	wallet := startWallet(database)
+	eventually(t, time.Minute, "the database is bound", func() bool { return !strings.Contains(status(), "is not checked") })
+	opened, err := http.Post(url+"/accounts", "application/json", strings.NewReader(`{"id":"alice","balance":100}`))
+	noError(t, err)
+	noError(t, opened.Body.Close())
+	wallet.kill()
+	backup := filepath.Join(dir, "backup")
+	noError(t, os.CopyFS(backup, os.DirFS(database)))
+	wallet = startWallet(database)
+	if state := outcome("first", 90); !state.Committed() {
+		t.Fatalf("the first payment: %+v", state)
+	}
+
+	wallet.kill()
+	c.kill()
+	c.restart()
+	startWallet(backup)
+	eventually(t, time.Minute, "status names the cause", func() bool {
+		return strings.Contains(status(), "participant wallet cannot be used: its database lacks commits")
+	})
+	if state, err := spend("second", 90); err == nil && (state.Committed() || state.Aborted()) {
+		t.Fatalf("a payment was decided on the backup: %+v", state)
+	}
+	runCLI(t, 0, "wallet is current", append([]string{"participant", "recover", "wallet", "--reason", "INC-1"}, admin...)...)
+	if outcome("second", 90).Committed() || !outcome("the-rest", 10).Committed() {
+		t.Error("the recovered balance is not 10")
+	}
+}

@@ -80,6 +80,7 @@ func (s *Server) warnings() (out []string) {
 			out = append(out, m.Name+": "+err.Error())
 		}
 	}
+	out = append(out, s.participantStoreWarnings()...)
 	clusters := map[string]string{}
 	s.addFailingShards(clusters)
 	return append(out, slices.Sorted(maps.Values(clusters))...)

@@ -266,6 +266,7 @@ func (s *Server) adminRoutes() *http.ServeMux {
 	s.mountJournalLoss(mux)
 	mux.HandleFunc("GET "+backup.SnapshotPath, s.serveSnapshot)
 	s.mountRegions(mux)
+	s.mountParticipantStores(mux)
 	s.mountControl(mux)
 	mux.Handle("/debug/clock/", api)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "alive") })

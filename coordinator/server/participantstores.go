@@ -14,46 +14,67 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
+	"golang.org/x/sync/errgroup"
 )
 
 // This file connects the checks and the recovery of participants' databases.
 
 // openParticipantStores must precede the first request to a participant.
-func (s *Server) openParticipantStores(ctx context.Context) error {
-	r := s.regions
-	if r == nil {
+func (s *Server) openParticipantStores(ctx context.Context) (err error) {
+	var with participantstore.Dependencies
+	switch r := s.regions; {
+	case r != nil:
+		with = participantstore.Dependencies{
+			Deployment: r.identity.ID, Regions: r.addresses, Table: r.place.Registry().Table, Changed: r.place.Registry().Changed,
+			Arbiter: r.arbiter, Admin: r.admin, Participants: r.http,
+		}
+	case len(s.cfg.ParticipantDatabases) == 0:
 		return nil
+	default:
+		if with, err = s.witnessWithoutArbiter(); err != nil {
+			return err
+		}
 	}
-	r.databases = &participantstore.Witness{Dependencies: participantstore.Dependencies{
-		Region: s.cfg.Region, Deployment: r.identity.ID, Regions: r.addresses, Table: r.place.Registry().Table, Arbiter: r.arbiter,
-		Etcd: s.etcd, Admin: r.admin, Participants: r.http, Log: s.log,
-	}}
+	with.Region, with.Etcd, with.Log = s.cfg.Region, s.etcd, s.log
 	if s.shards != nil {
-		r.databases.OtherClusters = s.shards.Others
+		with.OtherClusters = s.shards.Others
 	}
-	r.http.Transport = r.databases.Transport(r.http.Transport)
-	return r.databases.Open(ctx)
+	s.databases = &participantstore.Witness{Dependencies: with}
+	with.Participants.Transport = s.databases.Transport(with.Participants.Transport)
+	return s.databases.Open(ctx)
 }
 
-// callWitness is nil in a deployment without regions.
+// callWitness is nil if no database is checked.
 func (s *Server) callWitness() invoke.Witness {
-	if s.regions == nil {
+	if s.databases == nil {
 		return nil
 	}
-	return s.regions.databases
+	return s.databases
 }
 
-func (s *Server) newStoreRecovery() *storerecovery.Service {
-	r := s.regions
-	return &storerecovery.Service{
-		Region: s.cfg.Region, Log: s.log, Witness: r.databases, Journal: s.journal, Invoker: s.invoker, Runner: s.runner,
-		Place: r.place, Replica: r.replica, Applier: r.applier, Leads: func() bool { return s.mine(0) },
+func (s *Server) buildStoreRecovery() {
+	if s.databases == nil {
+		return
+	}
+	s.storeRecovery = &storerecovery.Service{
+		Region: s.cfg.Region, Log: s.log, Witness: s.databases, Journal: s.journal, Invoker: s.invoker, Runner: s.runner,
+		Place: storerecovery.OneRegion(s.cfg.Region), Leads: func() bool { return s.regions != nil && s.mine(0) },
+	}
+	if r := s.regions; r != nil {
+		s.storeRecovery.Place, s.storeRecovery.Replica, s.storeRecovery.Applier = r.place, r.replica, r.applier
+	}
+}
+
+func (s *Server) runParticipantStores(ctx context.Context, g *errgroup.Group) {
+	if s.databases != nil {
+		g.Go(func() error { s.databases.Run(ctx); return nil })
+		g.Go(func() error { s.storeRecovery.Run(ctx); return nil })
 	}
 }
 
 // checkParticipantStore returns a failing component if a participant must not use its database. Other failures are left to its probe.
 func (s *Server) checkParticipantStore(ctx context.Context, database *registry.Participant) (_ health.Component, failing bool) {
-	w := s.regions.databases
+	w := s.databases
 	if !w.Checks(database) {
 		return health.Component{}, false
 	}
@@ -68,27 +89,17 @@ func (s *Server) checkParticipantStore(ctx context.Context, database *registry.P
 }
 
 func (s *Server) mountParticipantStores(mux *http.ServeMux) {
-	r := s.regions
-	mux.HandleFunc("GET "+participantstore.PositionsPath, func(w http.ResponseWriter, req *http.Request) {
-		positions, err := r.databases.RegionPositions(req.Context())
-		respondJSON(w, req, positions, err)
-	})
-	mux.HandleFunc("POST "+participantstore.PositionsPath, func(w http.ResponseWriter, req *http.Request) {
-		var entered storecheck.Position
-		if err := json.NewDecoder(http.MaxBytesReader(w, req.Body, 64<<10)).Decode(&entered); err != nil {
-			admin.Refuse(w, req, http.StatusBadRequest, fmt.Sprintf("body: %v", err))
-			return
-		}
-		r.databases.Entered(entered)
-		respondJSON(w, req, []storecheck.Position{r.databases.Position(entered.ID)}, nil)
-	})
+	if s.databases == nil {
+		return
+	}
+	s.databases.Mount(mux, respondJSON)
 	mux.HandleFunc("GET "+storerecovery.OpenPath, func(w http.ResponseWriter, req *http.Request) {
 		generation, err := strconv.ParseInt(req.URL.Query().Get("generation"), 10, 64)
 		if err != nil {
 			admin.Refuse(w, req, http.StatusBadRequest, "generation must be a number")
 			return
 		}
-		open, err := r.storeRecovery.Open(req.Context(), req.URL.Query().Get("id"), generation)
+		open, err := s.storeRecovery.Open(req.Context(), req.URL.Query().Get("id"), generation)
 		respondJSON(w, req, open, err)
 	})
 	mux.HandleFunc("POST "+storerecovery.Path, s.serveStoreRecovery)
@@ -100,7 +111,7 @@ func (s *Server) serveStoreRecovery(w http.ResponseWriter, req *http.Request) {
 		admin.Refuse(w, req, http.StatusBadRequest, fmt.Sprintf("body: %v", err))
 		return
 	}
-	progress, started, err := s.regions.storeRecovery.Recover(in)
+	progress, started, err := s.storeRecovery.Recover(in)
 	if started || in.Resume || err != nil {
 		admin.AuditRequest(req, s.log, "recover participant database", err, "participant", in.Database, "accept_loss", in.AcceptLoss, "force", in.Force)
 	}

@@ -22,9 +22,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/floors"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/unreplicated"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
@@ -53,9 +51,7 @@ type regions struct {
 	witness  *witness.Guard
 	work     atomic.Pointer[replicationWork]
 
-	unreplicated  *unreplicated.Tracker
-	databases     *participantstore.Witness
-	storeRecovery *storerecovery.Service
+	unreplicated *unreplicated.Tracker
 
 	client   *clientv3.Client // the arbiter's
 	identity arbiter.Identity
@@ -179,7 +175,7 @@ func (s *Server) buildRegions() error {
 	}
 	r.place.SetRegions(dep, withoutRemoved(r.file, &dep))
 	r.applier = applier.New(applier.Config{
-		Self: s.cfg.Region, Journal: polledJournal{s.journal.Merged(), r.databases}, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
+		Self: s.cfg.Region, Journal: polledJournal{s.journal.Merged(), s.databases}, Invoker: s.tracer.Calls(s.invoker), Table: r.place.Registry().Table, Owners: r.place.Owners,
 		Ends:    func(each func(origin, slot int, seq uint64)) { r.replica.Ends(each) },
 		Applies: s.applies, Log: s.log,
 	})
@@ -194,7 +190,6 @@ func (s *Server) buildRegions() error {
 		Arbiter: r.arbiter, Journal: s.journal.Merged(), Store: s.regionStore(), Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier,
 	}
 	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}
-	r.storeRecovery = s.newStoreRecovery()
 	return s.gaugeArbiter()
 }
 
@@ -212,8 +207,6 @@ func (s *Server) gaugeArbiter() error {
 func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.place.Run(ctx); return nil })
 	g.Go(func() error { return s.followMembership(ctx) })
-	g.Go(func() error { s.regions.databases.Run(ctx, s.regions.place.Registry().Changed); return nil })
-	g.Go(func() error { s.regions.storeRecovery.Run(ctx); return nil })
 	g.Go(func() error { s.regions.place.RelayDefinitions(ctx, func() bool { return s.mine(0) }); return nil })
 	g.Go(func() error { return s.regions.replica.Run(ctx) })
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
@@ -235,7 +228,6 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	r.replica.Mount(mux)
 	s.mountMoves(mux)
 	s.mountSettlement(mux)
-	s.mountParticipantStores(mux)
 	held := records{s.regionStore(), s.journal}
 	(&reconcile.Served{Journal: s.journal, Index: r.place.Index(), Keeps: s.cfg.KeepOutcomes, Bodies: s.cfg.KeepFinished, Topic: r.replica, Live: held.live, LiveIn: held.liveIn, Audited: func(ctx context.Context, act string, err error, args ...any) {
 		admin.AuditOf(ctx, s.log, act, err, args...)

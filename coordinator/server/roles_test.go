@@ -37,7 +37,7 @@ var admitted = map[string]string{
 		/debug/pprof/ /debug/pprof/profile /debug/pprof/symbol /debug/pprof/trace Health/List ServerReflection/ServerReflectionInfo`,
 	"operator admin": `POST:forceStop GET:resetCronTime POST:resetNextCronTime GET:subscribe GET:unsubscribe DELETE:topic/{name} GET:scanKV GET:queryKV
 		Dtm/Subscribe Dtm/Unsubscribe Dtm/DeleteTopic
-		GET:/v1/region/participant-stores/open POST:/v1/region/participant-stores/recover
+		POST:/v1/region/participant-stores GET:/v1/region/participant-stores/open POST:/v1/region/participant-stores/recover
 		GET:/v1/drift/row GET:/v1/drift/finished GET:/v1/region/events GET:/v1/region/divergence GET:/v1/region/divergence/postings
 		POST:/v1/authorize POST:/v1/journal/loss POST:/v1/transaction/retry POST:/v1/transaction/stop POST:/v1/transaction/resolve
 		POST:/v1/region/reached POST:/v1/region/canary POST:/v1/region/unstop POST:/v1/region/freeze POST:/v1/region/divergence/settle

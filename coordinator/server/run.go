@@ -54,6 +54,7 @@ func (s *Server) Run(ctx context.Context) error {
 		g.Go(func() error { return s.keepStores(gctx, stopEngine) })
 		g.Go(func() error { s.watchJournal(gctx); return nil })
 	}
+	s.runParticipantStores(gctx, g)
 	s.runControl(gctx, g)
 	s.maintainClusters(gctx, g)
 	for _, m := range s.monitors {

@@ -32,9 +32,11 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/shards"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/tracing"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/coordinator/peer"
@@ -83,6 +85,10 @@ type Server struct {
 	monitors []*health.Monitor
 	stops    []func() error
 	stopping atomic.Bool
+
+	// These are nil with neither regions nor --participant-databases.
+	databases     *participantstore.Witness
+	storeRecovery *storerecovery.Service
 
 	unquoteKeys    bool
 	journalURLFile string
@@ -269,6 +275,7 @@ func (s *Server) build(ctx context.Context) error {
 	if err := s.buildRegions(); err != nil {
 		return err
 	}
+	s.buildStoreRecovery()
 	tenants, err := access.ParseTenants(c.Tenants, c.TenantKeys)
 	if err != nil {
 		return fmt.Errorf("tenants: %w", err)

@@ -26,15 +26,18 @@ var errStoresChanged = errors.New("the stores have changed")
 
 // witnessedStore returns the engine's store. With several regions it also prepares the guard of the stores.
 func (s *Server) witnessedStore() engine.Store {
-	r := s.regions
+	r, store := s.regions, engine.Store(s.regionStore())
+	if s.databases != nil {
+		store = s.databases.Beside(store)
+	}
 	if r == nil {
-		return s.regionStore()
+		return store
 	}
 	r.witness = &witness.Guard{Region: s.cfg.Region, Index: r.place.Index(), Clusters: 1, Etcd: s.etcd, Journal: s.journal, Arbiter: r.arbiter, Log: s.log}
 	if s.shards != nil {
 		r.witness.Cluster, r.witness.Clusters = s.shards.Own(), s.shards.Count()
 	}
-	return r.witness.Watch(r.databases.Beside(s.regionStore()))
+	return r.witness.Watch(store)
 }
 
 // admitStores returns nil once the witnesses have accepted the stores.

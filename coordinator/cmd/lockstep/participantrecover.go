@@ -2,16 +2,21 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"errors"
+	"fmt"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
 )
 
 type participantRecoverCmd struct {
-	contextFile
-	Name       string        `arg:"" optional:"" help:"Name of the participant. Default: every participant of the region that needs it."`
-	Region     string        `help:"The region of the database." required:"" placeholder:"NAME"`
+	target
+	ArbiterEndpoints []string `help:"Client addresses of the arbiter's members. Overrides the regions file." placeholder:"HOST:PORT"`
+
+	Name       string        `arg:"" optional:"" help:"Name of the participant. With --context, the default is every participant of the region that needs it."`
 	Reason     string        `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
 	AcceptLoss bool          `help:"Let the database serve although some acknowledged transactions cannot be restored. Use it only after the command has stopped and named them."`
 	Force      bool          `help:"Also recover a database that counts as current, such as one in which a drift scan misses postings. Its accounts pause meanwhile."`
@@ -19,15 +24,38 @@ type participantRecoverCmd struct {
 }
 
 // Run recovers the database.
-func (c *participantRecoverCmd) Run(e *env) error { return c.with(e, c.run) }
-
-func (c *participantRecoverCmd) run(e *env, o *opened) error {
+func (c *participantRecoverCmd) Run(e *env) error {
+	if c.Output == "json" {
+		return usageError{errors.New("--output json is not supported: the command prints its progress, and its exit code is the result")}
+	}
 	out := &linePrinter{e: e}
-	request := control.ParticipantRecovery{Name: c.Name, Region: c.Region, Reason: c.Reason, AcceptLoss: c.AcceptLoss, Force: c.Force, Wait: c.Wait}
-	err := o.Registry().RecoverParticipant(e.ctx, actor(""), request, out.line)
+	request := control.ParticipantRecovery{Name: c.Name, Reason: c.Reason, AcceptLoss: c.AcceptLoss, Force: c.Force, Wait: c.Wait}
+	if c.file == nil {
+		e.audit.Reason = c.Reason
+		return c.finish(out, control.RecoverWithoutArbiter(e.ctx, request, c.Timeout, c.sender(e), out.line), "")
+	}
+	request.Region = cmp.Or(c.Region, c.file.Names()[0])
+	file := contextFile{Context: c.Context, ArbiterEndpoints: c.ArbiterEndpoints, Timeout: c.Timeout, TokenInTheClear: c.TokenInTheClear}
+	return file.with(e, func(e *env, o *opened) error {
+		return c.finish(out, o.Registry().RecoverParticipant(e.ctx, actor(""), request, out.line), " in "+request.Region)
+	})
+}
+
+// sender stops at an error that waiting cannot cure.
+func (c *participantRecoverCmd) sender(e *env) control.RecoverySender {
+	return func(_ context.Context, request storerecovery.Request) (state storerecovery.Progress, _ error) {
+		err := c.post(e, storerecovery.Path, nil, request, &state)
+		if refusal, ok := errors.AsType[*admin.Error](err); ok && refusal.Code != "unavailable" {
+			err = &control.Error{Code: control.Conflict, Err: fmt.Errorf("%w; without --context, the coordinator needs --participant-databases, and you need the operator role", refusal)}
+		}
+		return state, err
+	}
+}
+
+func (c *participantRecoverCmd) finish(out *linePrinter, err error, where string) error {
 	if refusal, ok := errors.AsType[*control.Error](err); ok && refusal.Code == control.ConsentRequired {
-		again := "lockstep participant recover " + refusal.Action.Participant + " --region " + c.Region + " " + flagOf("reason", c.Reason) + " --accept-loss " + c.here()
+		again := c.command("participant", "recover", refusal.Action.Participant) + " " + flagOf("reason", c.Reason) + " --accept-loss"
 		return &failure{err, again + "  # only if no better database exists"}
 	}
-	return out.finish(err, cmp.Or(c.Name, "every checked database")+" is current in "+c.Region, "")
+	return out.finish(err, cmp.Or(c.Name, "every checked database")+" is current"+where, "")
 }

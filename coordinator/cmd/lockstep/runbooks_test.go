@@ -67,7 +67,7 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 		answers <- `{"step": "the database is recovered", "done": true}`
 		close(answers)
 		w.admin["east"].HandleFunc("POST /v1/region/participant-stores/recover", func(rw http.ResponseWriter, _ *http.Request) { fmt.Fprint(rw, <-answers) })
-		w.expect("participant recover --region east --reason TICKET", exitFailure, "dropped 2 payloads", "recover wallet --region east", "--accept-loss")
+		w.expect("participant recover --region east --reason TICKET", exitFailure, "dropped 2 payloads", "recover wallet --context", "--region east", "--accept-loss")
 		r.expect("participant recover", exitOK, "wallet: the database is recovered")
 		r.expect("drift verify", exitOK)
 	},

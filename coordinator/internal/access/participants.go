@@ -81,3 +81,21 @@ func (p Participants) check(table *registry.Table, tenant string, spec *txn.Spec
 	}
 	return table.Admit(tenant, spec.QueryURL, p.RegisteredOnly)
 }
+
+// ParseDatabases reads entries of the form NAME=URL: the participants whose databases a region without an arbiter checks.
+func ParseDatabases(region string, entries []string) (*registry.Table, error) {
+	var list []registry.Participant
+	for _, entry := range entries {
+		name, url, _ := strings.Cut(entry, "=")
+		p := registry.Participant{Name: name, Endpoints: map[string]string{region: url}, Placement: registry.Shared}
+		p.Can = &registry.Capabilities{Fenced: true, Tries: true, Settle: true}
+		if err := p.Check([]string{region}); err != nil {
+			return nil, fmt.Errorf("%q is not NAME=URL: %w", MaskURLs(entry), err)
+		}
+		if slices.ContainsFunc(list, func(other registry.Participant) bool { return other.Name == name }) {
+			return nil, fmt.Errorf("the name %s is given twice; give each address of a participant its own name", name)
+		}
+		list = append(list, p)
+	}
+	return registry.NewTable(list), nil
+}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -56,11 +57,34 @@ func (s Registry) RecoverParticipant(ctx context.Context, a Actor, req Participa
 			}
 			cases = append(cases, left...)
 		}
-		if len(cases) > 0 && !req.AcceptLoss {
-			return fail(Incomplete, Action{Kind: ScanDrift}, "the databases in %s serve again, but %d accounts could not be restored: %s", req.Region, len(cases), cases[0])
-		}
-		return nil
+		return req.requireNone(cases)
 	})
+}
+
+// RecoverWithoutArbiter is RecoverParticipant for one database of --participant-databases. The coordinator that send reaches audits it.
+func RecoverWithoutArbiter(ctx context.Context, req ParticipantRecovery, timeout time.Duration, send RecoverySender, progress func(string)) error {
+	switch {
+	case req.Name == "":
+		return invalid("", "without --context, give the participant's name from --participant-databases")
+	case req.Wait <= 0:
+		return invalid("wait", "it must be positive")
+	}
+	if err := checkReason(req.Reason); err != nil {
+		return err
+	}
+	req.Region = "the region"
+	cases, err := (&Service{Timeout: timeout}).Registry().followRecovery(ctx, req.Name, req, send, progress)
+	return cmp.Or(err, req.requireNone(cases))
+}
+
+// RecoverySender posts a request to a coordinator's storerecovery.Path.
+type RecoverySender func(ctx context.Context, request storerecovery.Request) (storerecovery.Progress, error)
+
+func (req ParticipantRecovery) requireNone(cases []string) error {
+	if len(cases) > 0 && !req.AcceptLoss {
+		return fail(Incomplete, Action{Kind: ScanDrift}, "the databases in %s serve again, but %d accounts could not be restored: %s", req.Region, len(cases), cases[0])
+	}
+	return nil
 }
 
 func (s Registry) databasesToRecover(ctx context.Context, req ParticipantRecovery) (names []string, _ error) {
@@ -84,18 +108,36 @@ func (s Registry) databasesToRecover(ctx context.Context, req ParticipantRecover
 	return names, nil
 }
 
-// recoverDatabase returns the cases that the recovery has listed. The coordinator continues if this command stops.
+// recoverDatabase returns the cases that the recovery has listed, and writes them to the audit log.
 func (s Registry) recoverDatabase(ctx context.Context, a Actor, database string, req ParticipantRecovery, progress func(string)) (cases []string, _ error) {
-	request := storerecovery.Request{Database: database, AcceptLoss: req.AcceptLoss, Force: req.Force, Resume: true}
-	var state storerecovery.Progress
-	err := s.Membership().await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) {
+	cases, err := s.followRecovery(ctx, database, req, func(ctx context.Context, request storerecovery.Request) (state storerecovery.Progress, _ error) {
 		body, err := json.Marshal(request)
 		if err == nil {
 			body, err = s.Regions.InTurn(ctx, req.Region, http.MethodPost, storerecovery.Path, body)
 		}
 		if err == nil {
-			state = storerecovery.Progress{}
 			err = json.Unmarshal(body, &state)
+		}
+		return state, err
+	}, progress)
+	for _, text := range cases {
+		if err == nil {
+			err = s.Audit(ctx, a, "participant recover", database+" in "+req.Region+": "+text, "")
+		}
+	}
+	return cases, err
+}
+
+// followRecovery starts a recovery, and waits for its end. The coordinator continues if this command stops.
+func (s Registry) followRecovery(ctx context.Context, database string, req ParticipantRecovery, send RecoverySender, progress func(string)) (cases []string, _ error) {
+	request := storerecovery.Request{Database: database, AcceptLoss: req.AcceptLoss, Force: req.Force, Resume: true}
+	err := s.Membership().await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) {
+		state, err := send(ctx, request)
+		if err == nil {
+			cases = state.Cases
+		}
+		if refusal, ok := errors.AsType[*Error](err); ok {
+			return "", refusal
 		}
 		switch {
 		case adminclient.HasStatus(err, http.StatusNotFound):
@@ -116,13 +158,10 @@ func (s Registry) recoverDatabase(ctx context.Context, a Actor, database string,
 		request.Resume = false
 		return database + ": " + state.Step, nil
 	})
-	for _, text := range state.Cases {
+	for _, text := range cases {
 		progress(database + ": " + text)
-		if err == nil {
-			err = s.Audit(ctx, a, "participant recover", database+" in "+req.Region+": "+text, "")
-		}
 	}
-	return state.Cases, err
+	return cases, err
 }
 
 // participantAction is the next step for a participant that is failing.

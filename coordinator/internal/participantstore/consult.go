@@ -25,6 +25,23 @@ const (
 	answerBytesMax = 16 << 20
 )
 
+// Mount serves PositionsPath. respond writes a result or an error.
+func (w *Witness) Mount(mux *http.ServeMux, respond func(http.ResponseWriter, *http.Request, any, error)) {
+	mux.HandleFunc("GET "+PositionsPath, func(rw http.ResponseWriter, r *http.Request) {
+		positions, err := w.RegionPositions(r.Context())
+		respond(rw, r, positions, err)
+	})
+	mux.HandleFunc("POST "+PositionsPath, func(rw http.ResponseWriter, r *http.Request) {
+		var entered storecheck.Position
+		if err := json.NewDecoder(http.MaxBytesReader(rw, r.Body, 64<<10)).Decode(&entered); err != nil {
+			http.Error(rw, "body: "+err.Error(), http.StatusBadRequest)
+			return
+		}
+		w.Entered(entered)
+		respond(rw, r, []storecheck.Position{w.Position(entered.ID)}, nil)
+	})
+}
+
 // RegionPositions returns what the coordinators of this region know.
 func (w *Witness) RegionPositions(ctx context.Context) ([]storecheck.Position, error) {
 	if err := w.consultRegion(ctx); err != nil {

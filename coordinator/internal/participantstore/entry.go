@@ -77,6 +77,9 @@ func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered bool,
 		}
 	}
 	w.Entered(storecheck.Position{ID: id, Generation: report.Identity.Generation, Lanes: map[string]int64{token: 1}})
+	if err := w.Save(ctx); err != nil { // A coordinator that restarts must still require the token.
+		return false, err
+	}
 	return true, w.announce(ctx, reachable, w.Position(id))
 }
 
@@ -115,4 +118,16 @@ func (w *Witness) Entered(position storecheck.Position) {
 		d.entries++
 		w.replace(storecheck.Position{}, position)
 	}
+}
+
+// catchUp consults the witnesses before this coordinator's first request, because it has missed the announcements until then.
+func (w *Witness) catchUp(ctx context.Context) {
+	if len(w.Bindings()) == 0 {
+		return
+	}
+	w.caughtUp.Do(func() {
+		if err := w.Consult(context.WithoutCancel(ctx)); err != nil {
+			w.Log.Warn("could not read the participants' positions again; using those from the start", "err", err)
+		}
+	})
 }

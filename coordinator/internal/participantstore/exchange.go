@@ -175,6 +175,7 @@ const attemptsMax = 5
 
 // run sends a request, and repeats it after a challenge or a superseded answer.
 func (w *Witness) run(ctx context.Context, send func(*exchange) (answers []string, _ error)) error {
+	w.catchUp(ctx)
 	for attempt := 1; ; attempt++ {
 		x := &exchange{w: w}
 		answers, err := send(x)

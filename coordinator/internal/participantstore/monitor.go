@@ -113,15 +113,14 @@ func (w *Witness) Problems() map[Site]*storecheck.Problem {
 }
 
 // Run follows the bindings, checks this region's databases and exchanges positions, until ctx ends.
-// changed returns a channel that is closed when the registry changes.
-func (w *Witness) Run(ctx context.Context, changed func() <-chan struct{}) {
+func (w *Witness) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() { w.followBindings(ctx) })
 	all.Go(func() { w.exchangePositions(ctx) })
 	var due sync.Map // Site to the time.Time of its next check. It is far away while one runs.
 	for {
-		registered := changed()
+		registered := w.Changed()
 		if table := w.Table(); table != nil {
 			for _, database := range table.Databases() {
 				site := Site{w.Region, database.Name}

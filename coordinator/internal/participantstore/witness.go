@@ -24,7 +24,10 @@ type Dependencies struct {
 	Region, Deployment string
 	Regions            func() map[string]topology.Region
 	// Table returns nil until the arbiter has answered.
-	Table   func() *registry.Table
+	Table func() *registry.Table
+	// Changed returns a channel that is closed when Table changes.
+	Changed func() <-chan struct{}
+	// Arbiter holds the bindings. In a deployment without one, it is on the region's etcd.
 	Arbiter *arbiter.Arbiter
 	Etcd    clientv3.KV
 	// OtherClusters returns the region's other etcd clusters. It is nil if there are none.
@@ -42,6 +45,7 @@ type Witness struct {
 	reading sync.Mutex
 	// consulting runs one consultation for each challenge.
 	consulting singleflight.Group
+	caughtUp   sync.Once
 
 	mu sync.Mutex
 	// bindings is replaced, never changed.

@@ -73,7 +73,7 @@ func participantOf(table *registry.Table, b *txn.Branch, n int) *registry.Partic
 func (r *recovery) replaysOf(tx *record.Tx) (all []*replay) {
 	s, n := &tx.State, slot.Of(string(tx.State.Gid))
 	var applies []*engine.Call
-	if s.Mode == txn.ModeTCC {
+	if s.Mode == txn.ModeTCC && r.Applier != nil {
 		applies, _ = r.Applier.Posts(tx, n, r.Region) // A participant that is not registered does not use this database.
 	}
 	for i := range s.Branches {

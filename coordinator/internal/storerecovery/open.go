@@ -34,7 +34,7 @@ type Open struct {
 
 // Open requires that the arbiter has reported a database's new generation, so that no later answer of an earlier one counts.
 func (s *Service) Open(ctx context.Context, id string, generation int64) (out Open, _ error) {
-	table := s.Place.Registry().Table()
+	table := s.Witness.Table()
 	if table == nil || s.Witness.Position(id).Generation < generation {
 		return out, errors.New("the coordinator has not heard of the recovery from the arbiter yet")
 	}
@@ -137,6 +137,9 @@ func (r *recovery) received() map[chain]uint64 {
 
 // awaitJournal waits until this region's journal has some chain heads.
 func (r *recovery) awaitJournal(ctx context.Context, heads map[chain]uint64) error {
+	if r.Replica == nil { // A coordinator lists each of its transactions until its own journal has it.
+		return nil
+	}
 	return r.await(ctx, "the journal of "+r.Region, func() (goal, reached map[chain]uint64, _ error) { return heads, r.received(), nil })
 }
 

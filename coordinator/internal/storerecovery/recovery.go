@@ -193,7 +193,7 @@ func (r *recovery) begin(ctx context.Context, database *registry.Participant, fo
 	}
 	r.force = false
 	r.identity = found.Identity
-	r.table = r.Place.Registry().Table()
+	r.table = r.Witness.Table()
 	r.owners = r.Place.Owners()
 	r.databases = slices.DeleteFunc(r.table.Databases(), func(d registry.Participant) bool {
 		return r.Witness.Bindings()[participantstore.Site{Region: r.Region, Database: d.Name}].ID != id
@@ -214,7 +214,7 @@ func (r *recovery) requireUnused(ctx context.Context, database *registry.Partici
 	}
 	known := false
 	for site, b := range r.Witness.Bindings() {
-		owner := r.Place.Registry().Table().Named(site.Database)
+		owner := r.Witness.Table().Named(site.Database)
 		if b.ID != found.ID || owner == nil || owner.Endpoints[site.Region] == "" {
 			continue
 		}

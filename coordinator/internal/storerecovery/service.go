@@ -18,7 +18,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/journal"
-	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -62,7 +61,8 @@ type Service struct {
 	Journal *journal.Journal
 	Invoker engine.Invoker
 	Runner  *engine.Runner
-	Place   *place.Place
+	Place   Place
+	// Replica and Applier are nil in a deployment without an arbiter.
 	Replica *replica.Service
 	Applier *applier.Applier
 	// Leads reports whether this is the one coordinator of the region that starts recoveries by itself.
@@ -79,7 +79,7 @@ type Service struct {
 func (s *Service) Recover(in Request) (_ Progress, started bool, _ error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.life == nil || s.life.Err() != nil || s.Place.Registry().Table() == nil {
+	if s.life == nil || s.life.Err() != nil || s.Witness.Table() == nil {
 		return Progress{}, false, errors.New("the coordinator is starting or stopping")
 	}
 	if _, err := s.database(in.Database); err != nil {
@@ -100,7 +100,7 @@ func (s *Service) Recover(in Request) (_ Progress, started bool, _ error) {
 }
 
 func (s *Service) database(name string) (*registry.Participant, error) {
-	all := s.Place.Registry().Table().Databases()
+	all := s.Witness.Table().Databases()
 	i := slices.IndexFunc(all, func(p registry.Participant) bool { return p.Name == name })
 	if i < 0 || !s.Witness.Checks(&all[i]) {
 		return nil, fmt.Errorf("%w, or %.64q has no HTTP endpoint in this region", participantstore.ErrUnsupported, name)
