@@ -110,7 +110,7 @@ func (s *Server) addJournalDamage(status *RegionStatus) {
 		return
 	}
 	if len(damage.lost) > 0 {
-		status.Failing["journal rows"] = fmt.Sprintf("%d slots have lost finished transactions; run lockstep journal check", len(damage.lost))
+		status.Failing["journal rows"] = fmt.Sprintf("%d slots have lost finished transactions; run lockstep region recover %s", len(damage.lost), s.cfg.Region)
 	}
 	broken := map[int]string{}
 	for n, seq := range damage.gaps {

@@ -51,6 +51,9 @@ func (s *Server) maintainReceipts(ctx context.Context) {
 func (s *Server) mountJournalLoss(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+journalguard.Path, func(w http.ResponseWriter, r *http.Request) {
 		loss, err := s.receipts.FindInRegion(r.Context())
+		if err == nil && len(loss.Slots) > 0 {
+			loss.Heads, err = s.runner.LastEvents(r.Context())
+		}
 		respondJSON(w, r, loss, err)
 	})
 	mux.HandleFunc("POST "+journalguard.Path, func(w http.ResponseWriter, r *http.Request) {

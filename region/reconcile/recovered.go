@@ -6,6 +6,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
 // This file closes the findings that a region's outage causes. Each needs positive evidence: silence closes nothing.
@@ -46,4 +49,26 @@ func (r *Reconciler) journalIsRefilled(ctx context.Context, f *Finding) bool {
 	var missing ends
 	raw, err := r.Ask.Post(ctx, f.Region, "/v1/drift/lost", question)
 	return err == nil && json.Unmarshal(raw, &missing) == nil && len(missing) == 0
+}
+
+// CloseJournalSetBack closes the findings that a region's journal was restored from a backup (D21). A scan cannot tell whether
+// the journal has every event again, so the caller must have checked that against the region's etcd.
+func CloseJournalSetBack(ctx context.Context, a *arbiter.Arbiter, region string, at time.Time) error {
+	all, err := List(ctx, a)
+	if err != nil {
+		return err
+	}
+	for i := range all {
+		f := &all[i]
+		if f.Class != SetBack || f.Participant != "" || f.Region != region || !f.Stands() {
+			continue
+		}
+		f.Status = Repaired
+		f.Outcome = "the journal was restored by lockstep region recover"
+		f.RepairedMillis = at.UnixMilli()
+		if err := f.put(ctx, a); err != nil {
+			return fmt.Errorf("close finding %s: %w", f.ID, err)
+		}
+	}
+	return nil
 }

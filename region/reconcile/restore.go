@@ -27,6 +27,9 @@ func (f *Finding) ofRecord() bool {
 	return false
 }
 
+// RestoresRecord reports whether the finding's repair puts a record back into a journal.
+func (f *Finding) RestoresRecord() bool { return f.ofRecord() }
+
 // besides tells findings of records in list of all others that stand in their slot, also of those that were given up.
 func besides(all, list []Finding) {
 	type inSlot struct {

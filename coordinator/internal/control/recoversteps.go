@@ -33,6 +33,9 @@ func (r *RecoveryRun) awaitRegion(ctx context.Context) error {
 		if err := r.replaceStores(ctx); err != nil { // A coordinator may only now have been refused.
 			return err
 		}
+		if err := r.restoreJournal(ctx); err != nil {
+			return err
+		}
 		if err := r.recoverParticipants(ctx); err != nil {
 			return err
 		}

@@ -112,12 +112,17 @@ func (r *RecoveryRun) failOverRefused(ctx context.Context, refused []witness.Ref
 	if len(slots) == 0 {
 		return nil
 	}
+	return r.failOver(ctx, slots, refused[0].Clusters > 1, text.Escape(refused[0].Cause))
+}
+
+// failOver moves slots of the recovering region to one that answers, with the at-risk policy block.
+func (r *RecoveryRun) failOver(ctx context.Context, slots []int, althoughItAnswers bool, cause string) (err error) {
 	req := FailoverRequest{From: r.req.Region, Slots: SlotList(slots), FencedBy: "quorum", AtRisk: slot.Block, ScanMillis: DefaultScan.Milliseconds(), Why: r.req.Reason,
-		AlthoughItAnswers: refused[0].Clusters > 1, AlthoughUnsettled: true}
+		AlthoughItAnswers: althoughItAnswers, AlthoughUnsettled: true}
 	if req.To, err = r.survivor(ctx); err != nil {
 		return err
 	}
-	r.progress(fmt.Sprintf("failing %d slots over to %s, because %s", len(slots), req.To, text.Escape(refused[0].Cause)))
+	r.progress(fmt.Sprintf("failing %d slots over to %s, because %s", len(slots), req.To, cause))
 	op, err := r.s.Failovers().StartFailover(ctx, r.actor, req, Consent{Plan: AnyPlan, Region: r.req.ConfirmRegion}, nil)
 	if cause, ok := errors.AsType[*Error](err); ok && cause.Code == ApprovalRequired {
 		return fail(ApprovalRequired, Action{Kind: ShowStatus}, "%w; fail the region over as in docs/runbooks/region-lost.md, and repeat the recovery", err)

@@ -30,6 +30,17 @@ const Path = "/v1/journal/loss"
 // Loss is the response of both methods.
 type Loss struct {
 	Slots []int `json:"slots"`
+	// SinceMillis is a Unix time before the first lost write, or 0 without a loss.
+	SinceMillis int64 `json:"since_ms,omitempty"`
+	// Heads has the number of the last event of each slot that the coordinator holds. Only GET reports it, and only with a loss.
+	Heads map[int]uint64 `json:"heads,omitempty"`
+}
+
+// extendTo moves SinceMillis back to a time, unless that is 0.
+func (l *Loss) extendTo(millis int64) {
+	if l.SinceMillis == 0 || millis != 0 && millis < l.SinceMillis {
+		l.SinceMillis = millis
+	}
 }
 
 const (
@@ -205,6 +216,7 @@ func find(ctx context.Context, etcd clientv3.KV, batches func(context.Context) (
 	for _, r := range receipts {
 		if r.last > counters[r.writer] {
 			writers = append(writers, r.writer)
+			loss.extendTo(r.writer >> randomBits)
 		}
 	}
 	return loss, writers, nil

@@ -35,6 +35,7 @@ func (g *Guard) inRegion(ctx context.Context, do func(*Guard, context.Context) (
 	for _, etcd := range clusters {
 		loss, err := do(New(g.journal, etcd, g.log), ctx)
 		all.Slots = append(all.Slots, loss.Slots...)
+		all.extendTo(loss.SinceMillis)
 		if err != nil {
 			return all, err
 		}
