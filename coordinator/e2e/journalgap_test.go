@@ -15,7 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// The procedure is that of docs/databases.md for a row that no region has.
+// These are the steps of region recover for a row that no region has.
 func TestAGapInTheJournalIsReportedAndAFailoverEndsIt(t *testing.T) {
 	t.Parallel()
 	a := &activeShops{deployment: newDeployment(t)}

@@ -93,6 +93,10 @@ func TestOutdatedStoresServeNothingUntilTheRegionIsRecovered(t *testing.T) {
 	empty := east.on(t.TempDir())
 	empty.startRefused("its etcd is empty")
 	empty.kill()
+	p.coord["west"].kill()
+	<-east.on(p.coord["west"].dataDir()).launch(filepath.Join(t.TempDir(), "addr.json"))
+	p.coord["west"].restart()
+	p.awaitOutput("region status", true, "refused its stores", `etcd belongs to region "west"`)
 	east.restart() // The refused stores have not displaced the right ones.
 	p.broker["east"].kill()
 	p.payIn("east", "unreplicated", 400)

@@ -119,7 +119,7 @@ func open(ctx context.Context, cfg *config.Config, version string, log *slog.Log
 	}
 	s := &Server{TrimEvery: min(trimEvery, max(cfg.KeepFinished, time.Second)), cfg: cfg, version: version, log: log, clock: clock.New(), journalURLFile: journalURLFile}
 	for _, step := range []func(context.Context) error{
-		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindStores), timed(s.openParticipantStores), s.build, s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
+		s.openSecurity, s.openKeyset, s.openListeners, s.openFront, s.chooseKeyRule, timed(s.openStore), timed(s.openJournal), s.awaitRegions, timed(s.bindAndNoteStores), timed(s.openParticipantStores), s.build, s.admitStores, timed(s.trackReplication), s.buildMonitors, s.registerGauges, s.registerShardGauges,
 	} {
 		if err := step(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
@@ -338,6 +338,9 @@ func bare(address string) string {
 
 // warn says loudly what an operator should not overlook.
 func (s *Server) warn() {
+	if s.databases == nil {
+		s.log.Warn("participant-databases is empty: a participant on a restored or empty database is not detected (docs/runbooks/participant-database.md)")
+	}
 	for _, warning := range s.cfg.AccessWarnings() {
 		s.log.Warn(warning)
 	}

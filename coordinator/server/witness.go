@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/format"
@@ -38,6 +40,23 @@ func (s *Server) witnessedStore() engine.Store {
 		r.witness.Cluster, r.witness.Clusters = s.shards.Own(), s.shards.Count()
 	}
 	return r.witness.Watch(store)
+}
+
+// bindAndNoteStores is bindStores. It leaves the result in the arbiter, because a coordinator that exits cannot be asked.
+func (s *Server) bindAndNoteStores(ctx context.Context) error {
+	refusal := s.bindStores(ctx)
+	if s.regions == nil || ctx.Err() != nil {
+		return refusal
+	}
+	var failed *witness.Mismatch
+	if refusal != nil {
+		cause, _, _ := strings.Cut(refusal.Error(), ";") // The rest is advice for its own log.
+		failed = &witness.Mismatch{Address: s.hostAndAdminPort(), Cause: access.MaskURLs(cause), AtMillis: time.Now().UnixMilli()}
+	}
+	if err := witness.NoteStart(ctx, s.regions.arbiter, s.cfg.Region, failed); err != nil {
+		s.log.Warn("lockstep region status may not show the result of this start", "err", err)
+	}
+	return refusal
 }
 
 // admitStores returns nil once the witnesses have accepted the stores.

@@ -43,6 +43,8 @@ tenants: []
 tenant-keys: "migrate"
 participant-tenants: []
 registered-only: false
+# Without regions: NAME=URL of each SDK participant whose database must be the same one as before, and current.
+participant-databases: []
 dtm-answers: false
 missing-try: fenced
 quoted-keys: auto

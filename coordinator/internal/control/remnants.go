@@ -3,6 +3,7 @@ package control
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"net"
 	"net/url"
@@ -12,6 +13,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -24,6 +27,11 @@ func (s Monitor) remnants(ctx context.Context, region string) string {
 	listing, cancel := context.WithTimeout(ctx, remnantTimeout)
 	defer cancel()
 	participants, listErr := s.Participants(listing)
+	mismatch, err := witness.LastMismatch(listing, s.Arbiter, region)
+	if listErr = cmp.Or(listErr, err); mismatch != nil {
+		return fmt.Sprintf("Its coordinator at %s refused its stores at %s: %s. Start it on the region's own stores.",
+			text.Escape(mismatch.Address), time.UnixMilli(mismatch.AtMillis).UTC().Format(time.RFC3339), text.Shorten(mismatch.Cause, 200))
+	}
 	for _, p := range participants {
 		if u, err := url.Parse(p.Endpoints[region]); err == nil && u.Host != "" && p.EffectivePlacement() == registry.Replicated {
 			addresses["participant "+p.Name] = []string{net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), u.Scheme))}
