@@ -128,3 +128,21 @@ func (a *Accounts[S]) Postings(ctx context.Context, id, name string, others ...s
 	}
 	return found, nil
 }
+
+// PostingsOf returns the branches of a transaction that this region has posted. It omits compacted ones.
+func (a *Accounts[S]) PostingsOf(ctx context.Context, gid string) (found []Posting, _ error) {
+	s := a.store
+	if err := s.barrier.CheckStore(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.eachEntry(ctx, barrier.Reading(s.barrier.DB()), "AND gid = ?", []any{gid}, func(e entry) {
+		if e.State == posted && !e.damaged {
+			found = append(found, e.posting())
+		}
+	}); err != nil {
+		return nil, fmt.Errorf("read the postings of transaction %q: %w", gid, err)
+	}
+	return found, nil
+}
+
+func (e entry) posting() Posting { return Posting{BranchKey: e.key(), Held: e.Held, Name: e.Handler} }

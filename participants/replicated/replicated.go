@@ -47,6 +47,17 @@ type Table[S any] struct {
 	// Erase clears the personal data in a closed account's state; see Branch.Closes. It must assign constants, and only to fields
 	// on which no amount depends. Once it is set, older releases of this package refuse the database.
 	Erase func(state *S)
+	// Retain is optional. It gets postings that are old enough to be compacted, and returns those that must stay for now.
+	// It runs outside any transaction.
+	Retain func(ctx context.Context, old []Posting) ([]Posting, error)
+}
+
+// Posting is a branch that this region has confirmed or applied.
+type Posting struct {
+	barrier.BranchKey
+	branch.Held
+	// Name is the name under which Handle serves the branch.
+	Name string
 }
 
 // Row is an account that Table.WriteAll must store.
@@ -100,6 +111,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	s.reuseValues = t.WriteAll != nil || !hasReferences(reflect.TypeFor[S]())
 	s.fields = fieldsOf(reflect.TypeFor[S]())
 	s.strictPayloads = t.StrictPayloads
+	s.retain = t.Retain
 	if t.OpenOnUse {
 		var err error
 		if s.initial, err = encode(new(S)); err != nil {

@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -27,10 +28,17 @@ func (s *store) compactHistory(ctx context.Context, in history.Compaction) (hist
 	for _, state := range []string{posted, voided} {
 		from := int64(math.MinInt64)
 		err := inPages(ctx, &done, func() (bool, error) {
-			n, last, err := s.foldPage(ctx, state, from, in.BeforeMillis)
+			old, err := s.oldEntries(ctx, state, from, in.BeforeMillis)
+			if err != nil || len(old) == 0 {
+				return false, err
+			}
+			last, full := old[len(old)-1].changedMillis, len(old) == rowsPerCompaction
+			n, err := s.foldPage(ctx, old)
 			done.Entries += n
-			from = last
-			return n > 0, err
+			if from = last; n == 0 { // The whole page stays, so it must not be read again.
+				from++
+			}
+			return n > 0 || full, err
 		})
 		if err != nil {
 			return done, fmt.Errorf("compact the %s entries: %w", state, err)
@@ -67,14 +75,36 @@ func inPages(ctx context.Context, done *history.Progress, page func() (more bool
 	return nil
 }
 
-// foldPage folds the oldest entries that ended from one time and before another. It returns their number and the last one's time.
-// It stops at damage, because the account's repair may need them.
-func (s *store) foldPage(ctx context.Context, state string, from, before int64) (folded int, last int64, _ error) {
-	var old []entry
+// oldEntries returns the oldest entries that ended from one time and before another.
+func (s *store) oldEntries(ctx context.Context, state string, from, before int64) (old []entry, err error) {
 	clause := fmt.Sprint("AND state = ? AND changed_ms >= ? AND changed_ms < ? ORDER BY changed_ms LIMIT ", rowsPerCompaction)
-	err := s.eachEntry(ctx, barrier.Reading(s.barrier.DB()), clause, []any{state, from, before}, func(e entry) { old = append(old, e) })
+	err = s.eachEntry(ctx, barrier.Reading(s.barrier.DB()), clause, []any{state, from, before}, func(e entry) { old = append(old, e) })
+	return old, err
+}
+
+// withoutRetained removes the entries that Table.Retain keeps. All have the same state.
+func (s *store) withoutRetained(ctx context.Context, old []entry) ([]entry, error) {
+	if s.retain == nil || old[0].State != posted {
+		return old, nil
+	}
+	postings := make([]Posting, len(old))
+	for i, e := range old {
+		postings[i] = e.posting()
+	}
+	kept, err := s.retain(ctx, postings)
+	if err != nil {
+		return nil, fmt.Errorf("Table.Retain: %w", err)
+	}
+	return slices.DeleteFunc(old, func(e entry) bool {
+		return slices.ContainsFunc(kept, func(p Posting) bool { return p.BranchKey == e.key() })
+	}), nil
+}
+
+// foldPage returns the number of entries that it has folded. It stops at damage, because the account's repair may need them.
+func (s *store) foldPage(ctx context.Context, old []entry) (folded int, _ error) {
+	old, err := s.withoutRetained(ctx, old)
 	if err != nil || len(old) == 0 {
-		return 0, 0, err
+		return 0, err
 	}
 	err = s.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error {
 		b := s.newBatch(tx)
@@ -100,9 +130,9 @@ func (s *store) foldPage(ctx context.Context, state string, from, before int64) 
 		return b.write(ctx)
 	})
 	if err != nil {
-		return 0, 0, err
+		return 0, err
 	}
-	return folded, old[len(old)-1].changedMillis, nil
+	return folded, nil
 }
 
 // deleteBarrierRows deletes the branches of old rows that have an outcome. A cancel without an entry first gets one.

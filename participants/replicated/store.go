@@ -49,6 +49,7 @@ type store struct {
 
 	// history is nil if the database user may not use its tables.
 	history *historyTables
+	retain  func(context.Context, []Posting) ([]Posting, error)
 	// fields are those of the state's type. payloads counts the payloads, of which a sample is checked for unknown fields.
 	fields         fields
 	strictPayloads bool

@@ -46,6 +46,9 @@ var branches = map[string]tcc{
 			if p.Event.Attempt < a.firstAttempt(p.Event.operation) {
 				return errBusy
 			}
+			if p.Lost {
+				a = a.beforeReversal()
+			}
 			if err := a.admit(p.Event.operation); err != nil || p.Event.Denied == "" {
 				return err
 			}

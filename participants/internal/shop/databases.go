@@ -34,12 +34,16 @@ func OpenSharded(ctx context.Context, mode Mode, name string, c Coordinator, o b
 			return nil, err
 		}
 		database, err := New(ctx, mode, name, p, c, front.log)
+		if err != nil {
+			return nil, err
+		}
+		database.front = front
 		// A payment's accounts are in different databases, so only their sum balances. The first reports it.
 		p.ReportInvariants(nil)
 		if position.Index == 0 {
 			p.ReportInvariants(front.invariantsOfAll)
 		}
-		return database, err
+		return database, nil
 	}
 	front.shards, err = branch.OpenShards(ctx, o)
 	return front, front.shards, err

@@ -1,6 +1,7 @@
 package shop
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,9 +12,10 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
 	"github.com/lockstep-tx/lockstep/participants/internal/slottag"
 	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -21,6 +23,7 @@ import (
 //
 // Only the log limits an order's refunds, so another refund would return the same money again. The buyer's entry does not name
 // the order, but its gid names the merchant's slot. All new refunds from that slot to the buyer therefore wait.
+// That entry is not compacted until the order has logged the refund.
 
 // unloggedPrefix starts a key of /lockstep/read. The hash tags of the buyer's and the merchant's slots follow, and then the buyer's account.
 const unloggedPrefix = "unlogged "
@@ -49,7 +52,7 @@ func (s *Service) answerUnlogged(ctx context.Context, keys []string, answers map
 	return others, nil
 }
 
-// unloggedLocally returns the refunds from a slot that this region has posted to a buyer, but not to their orders.
+// unloggedLocally returns the refunds that this region has posted to a buyer, but not to their orders. A merchantTag limits them to one slot.
 func (s *Service) unloggedLocally(ctx context.Context, merchantTag, buyer string) (gids []string, _ error) {
 	buyers, err := s.databaseOf(buyer)
 	if err != nil {
@@ -59,23 +62,15 @@ func (s *Service) unloggedLocally(ctx context.Context, merchantTag, buyer string
 	if err != nil {
 		return nil, err
 	}
-	var logs []barrier.BranchKey
+	var questions []string
 	for _, k := range received {
 		if strings.HasPrefix(k.Gid, merchantTag) {
-			logs = append(logs, barrier.BranchKey{Gid: k.Gid, Branch: "1"})
+			gids, questions = append(gids, k.Gid), append(questions, loggedQuestion(k.Gid))
 		}
 	}
-	orders, err := s.databaseOf(merchantTag)
-	if err != nil {
-		return nil, err
-	}
-	logged, err := orders.accounts.Posted(ctx, logs)
-	for _, k := range logs {
-		if !logged[k] {
-			gids = append(gids, k.Gid)
-		}
-	}
-	return gids, err
+	logged := map[string]any{}
+	_, err = s.answerPosted(ctx, questions, logged)
+	return slices.DeleteFunc(gids, func(gid string) bool { return logged[loggedQuestion(gid)] == true }), err
 }
 
 // requireRefundsLogged fails if the buyer has a lost refund that may belong to op's order. A repeat of one passes, and completes it.
@@ -91,7 +86,10 @@ func (r *request) requireRefundsLogged(ctx context.Context, op operation) error 
 	attemptsOfOp := strings.TrimSuffix(op.gid(r.name, 0), "0")
 	if slices.ContainsFunc(unlogged.Gids, func(gid string) bool { return strings.HasPrefix(gid, attemptsOfOp) }) {
 		order := r.view[op.Account]
-		if err := order.conflict(op); err != nil && order.outcome(op).state == "" { // A refusal would be wrong: the buyer has the money.
+		if order.reversal() != nil {
+			r.lostRefund = digest(op)
+		}
+		if err := order.beforeReversal().conflict(op); err != nil && order.outcome(op).state == "" { // A refusal would be wrong: the buyer has the money.
 			reason, _ := abortReason(err.Error())
 			return inDoubt("%s has received this refund, but its order has lost it in a failover and cannot log it now (%s)", buyer, string(reason))
 		}
@@ -117,7 +115,97 @@ func (r *request) requireRefundsLogged(ctx context.Context, op operation) error 
 	return nil
 }
 
-// requireReversible delays a new reversal, because a reversed order would refuse the repeat of a lost refund.
+// beforeReversal returns the order as a lost refund found it. The refunds still cannot exceed the payment.
+func (a account) beforeReversal() account {
+	a.Events = a.Events.where(func(e event) bool { return e.Reverse == nil })
+	return a
+}
+
+// requireCurrentAmount follows requireRefundsLogged. A lost refund may have been logged since a reversal chose its refund's amount,
+// and the order would then refuse that refund for good. No other can be logged after that check.
+func (r *request) requireCurrentAmount(ctx context.Context, op operation) error {
+	if due := r.view[op.Account].reversalRefund(); due.Refund == nil || digest(due) != digest(op) || r.view[accountID(kindBuyer, "", op.Refund.Buyer)].Received == 0 {
+		return nil
+	}
+	order, err := r.reread(ctx, op.Account)
+	if err == nil && order.outcome(op).state == "" && digest(order.reversalRefund()) != digest(op) {
+		return errBusy
+	}
+	return err
+}
+
+// retainUnlogged is replicated.Table.Retain.
+func (s *Service) retainUnlogged(ctx context.Context, old []replicated.Posting) (kept []replicated.Posting, _ error) {
+	refunds := slices.DeleteFunc(slices.Clone(old), func(p replicated.Posting) bool { return !isReceivedRefund(p) })
+	var questions []string
+	for _, p := range refunds {
+		questions = append(questions, loggedQuestion(p.Gid))
+	}
+	logged := map[string]any{}
+	if _, err := cmp.Or(s.front, s).answerPosted(ctx, questions, logged); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(refunds, func(p replicated.Posting) bool { return logged[loggedQuestion(p.Gid)] == true }), nil
+}
+
+func isReceivedRefund(p replicated.Posting) bool {
+	return p.Name == branchBuyerRefund || p.Name == branchBuyerRevoke
+}
+
+// loggedQuestion asks for the first branch. A gid is in the slot of the account that logs a refund.
+func loggedQuestion(gid string) string { return postedPrefix + gid + " 1 " + gid }
+
+// describeUnlogged names a lost refund and the orders that it may belong to. It reads every order.
+func (s *Service) describeUnlogged(ctx context.Context, credit replicated.Posting) (string, error) {
+	const ordersMax = 3
+	_, _, buyer := splitID(credit.Account)
+	orders := firstn.New[string](ordersMax)
+	database, err := s.databaseOf(credit.Gid)
+	if err != nil {
+		return "", err
+	}
+	err = database.scan(ctx, "kind = ?", []any{kindOrder}, func(id string, order account) {
+		if charge := order.charge(); charge.Pay != nil && charge.Pay.Buyer == buyer && slot.Of(id) == slot.Of(credit.Gid) && charge.Pay.Amount >= credit.Amount {
+			orders.Add(id, fmt.Sprintf("order %s of merchant %s", charge.Pay.OrderNo, charge.Pay.Merchant))
+		}
+	})
+	var names []string
+	for _, name := range orders.All() {
+		names = append(names, name)
+	}
+	if n := orders.Omitted(); n > 0 {
+		names = append(names, fmt.Sprintf("one of %d more", n))
+	}
+	return fmt.Sprintf("buyer %s has received a refund of %d, which %s has lost", buyer, credit.Amount, cmp.Or(strings.Join(names, " or "), "its order")), err
+}
+
+// unlogged describes the first lost refunds that this region has posted. It reads every buyer.
+func (s *Service) unlogged(ctx context.Context) (faults []string, _ error) {
+	var refunded []string
+	if err := s.scan(ctx, "kind = ?", []any{kindBuyer}, func(id string, buyer account) {
+		if buyer.Received > 0 {
+			refunded = append(refunded, id)
+		}
+	}); err != nil {
+		return nil, err
+	}
+	for _, buyer := range refunded {
+		gids, err := s.unloggedLocally(ctx, "", buyer)
+		if err != nil {
+			return nil, err
+		}
+		for _, gid := range gids[:min(len(gids), maxFaultyAccounts-len(faults))] {
+			description, err := s.describeLost(ctx, gid)
+			if err != nil {
+				return nil, err
+			}
+			faults = append(faults, description+" in transaction "+gid+"; repeat that refund's original request")
+		}
+	}
+	return faults, nil
+}
+
+// requireReversible delays a new reversal, because an older release would then refuse the repeat of a lost refund.
 // It does not wait for the buyer's region: the reversal's refund does.
 func (r *request) requireReversible(ctx context.Context, id string, in payment.ReversalRequest) error {
 	order, err := r.read(ctx, id)

@@ -1,16 +1,20 @@
 package shop
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/region/history"
 )
 
 const deposit500 = `{"kind":"buyer","id":"ann","deposit_no":"d","amount":500}`
@@ -243,5 +247,68 @@ func TestARepeatAfterRecoveryCompletesARequestThatHasOnlyAReceipt(t *testing.T) 
 	}
 	f.want(refunds("1"), refundBody("s", 200), 200, "")
 	f.want(cancel("2"), "", 200, "")
+	f.counted(300, 300, 9)
+}
+
+// withALostRefund returns a region in which ann has received a refund of 100, which her order of 300 has lost.
+// before runs ahead of that refund.
+func withALostRefund(t *testing.T, before func(*fixture)) (f *fixture, gid string) {
+	failed, f := newFixture(t), newFixture(t)
+	for _, region := range []*fixture{failed, f} {
+		region.want(pay, order("1", "ann", 300), 200, "")
+	}
+	before(f)
+	commits := len(failed.commits)
+	failed.want(refunds("1"), refundBody("a", 100), 200, "")
+	lost := failed.commits[commits]
+	lost.Branches = lost.Branches[2:]
+	must(t, f.call(lost, branch.OpApply))
+	return f, lost.Gid
+}
+
+func TestALostRefundStopsTheOthersAfterCompactionToo(t *testing.T) {
+	f, gid := withALostRefund(t, func(*fixture) {})
+	compact := func() {
+		for more := true; more; {
+			done, err := history.Ask[history.Progress](t.Context(), func(_ context.Context, path string, body []byte) ([]byte, error) {
+				return []byte(f.want("POST "+path, string(body), 200, "")), nil
+			}, history.DoCompact, history.Compaction{BeforeMillis: time.Now().Add(time.Hour).UnixMilli()})
+			must(t, err)
+			more = done.More
+		}
+	}
+	compact()
+	f.want(refunds("1"), refundBody("b", 300), 503, "repeat that refund")
+	const listed = "buyer ann has received a refund of 100, which order 1 of merchant shop has lost"
+	f.want("GET /state", "", 200, listed)
+	f.want("POST /lockstep/replay", `{"gid":"`+gid+`"}`, 409, listed)
+	f.want(refunds("1"), refundBody("a", 100), 200, "")
+	f.want(refunds("1"), refundBody("b", 200), 200, "")
+	f.counted(300, 300, 9)
+	compact()
+	if left, err := f.service.accounts.PostingsOf(t.Context(), gid); err != nil || len(left) > 0 {
+		t.Errorf("the completed refund was not compacted: %v, %v", left, err)
+	}
+}
+
+func TestALostRefundCompletesAfterItsOrderWasReversed(t *testing.T) {
+	f, _ := withALostRefund(t, func(f *fixture) {
+		f.whileRecovering()
+		f.want(reverse, reversal("1", "v"), 202, "processing")
+		f.edit = nil
+	})
+	f.want(reverse, reversal("1", "v"), 503, "repeat that refund")
+	before, _, err := f.service.accounts.Read(t.Context(), orderID("shop", "1"))
+	must(t, err)
+	outdated := &request{Service: f.service, view: view{}}
+	_, err = outdated.read(t.Context(), orderID("shop", "1"), before.reversalRefund().accounts()...)
+	must(t, err)
+
+	f.twice(refunds("1"), refundBody("a", 100), 200, `"state":"paid"`)
+	if _, err := outdated.refund(t.Context(), before.reversalRefund(), ""); !errors.Is(err, errBusy) {
+		t.Errorf("the reversal's refund with its earlier amount: %v", err)
+	}
+	f.want(reverse, reversal("1", "v"), 200, `"amount":200`)
+	f.want(refunds("1"), refundBody("b", 1), 422, "")
 	f.counted(300, 300, 9)
 }

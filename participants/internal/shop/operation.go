@@ -74,6 +74,8 @@ type event struct {
 	Denied refusal `json:"denied,omitempty"`
 	// Imported marks a transaction of the single-region service. No coordinator knows it, and it must never be executed.
 	Imported bool `json:"imported,omitempty"`
+	// lost becomes posting.Lost. It is not logged.
+	lost bool
 }
 
 // posting is the payload of every branch.
@@ -84,6 +86,8 @@ type posting struct {
 	Event    *event `json:"event,omitempty"`
 	Points   int64  `json:"points,omitempty"` // to take back
 	Uses     *uses  `json:"uses,omitempty"`
+	// Lost marks a refund that the buyer received before its order lost it. A later reversal does not refuse it.
+	Lost bool `json:"lost,omitempty"`
 	// State is the content of an imported account.
 	State *account `json:"state,omitempty"`
 }
@@ -121,7 +125,7 @@ func (op operation) requestDigest() string {
 
 // steps returns the event's branches. The first one logs it.
 func (e event) steps() []step {
-	steps := []step{{branchLog, posting{Account: e.Account, Event: &e}}}
+	steps := []step{{branchLog, posting{Account: e.Account, Event: &e, Lost: e.lost}}}
 	add := func(branch, kind, owner string, amount int64, currency string) {
 		steps = append(steps, step{branch, posting{Account: accountID(kind, "", owner), Amount: amount, Currency: currency}})
 	}

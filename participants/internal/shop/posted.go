@@ -36,21 +36,29 @@ func (r *request) requireDebit(ctx context.Context, charge event) error {
 	return inDoubt("the payment's debit of %s is not posted since a failover, so it cannot be refunded before lockstep region recover has completed it", charge.payer())
 }
 
-// awaitPosted waits until every region that owns a slot has posted every branch of a commit.
+// postedQuestions names every branch of a transaction, in the order of its steps.
+func (e event) postedQuestions() (questions []string) {
+	for i, account := range e.accounts() {
+		questions = append(questions, postedPrefix+e.Gid+" "+strconv.Itoa(i+1)+" "+account)
+	}
+	return questions
+}
+
+// awaitPosted waits until every live region has posted every branch of a commit.
 func (r *request) awaitPosted(ctx context.Context, e event) error {
-	request := &client.ReadRequest{Participant: r.name, EveryRegion: true}
+	request := &client.ReadRequest{Participant: r.name, Accounts: e.postedQuestions(), EveryRegion: true}
 	accounts := map[string]string{}
-	for i, s := range e.steps() {
-		question := postedPrefix + e.Gid + " " + strconv.Itoa(i+1) + " " + s.Account
-		request.Accounts = append(request.Accounts, question)
-		accounts[question] = s.Account
+	for i, account := range e.accounts() {
+		accounts[request.Accounts[i]] = account
 	}
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
 		values, err := r.coordinator.Read(ctx, request)
 		if err != nil || len(values) == 0 {
 			return coordinatorProblem("", err)
 		}
-		i := slices.IndexFunc(values, func(v *client.AccountValue) bool { return string(v.GetValue()) != "true" })
+		i := slices.IndexFunc(values, func(v *client.AccountValue) bool {
+			return string(v.GetValue()) != "true" && !slices.ContainsFunc(values, func(other *client.AccountValue) bool { return other.GetFailedRegion() == v.GetRegion() })
+		})
 		if i < 0 {
 			return nil
 		}

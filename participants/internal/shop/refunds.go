@@ -68,6 +68,9 @@ func (r *request) refund(ctx context.Context, op operation, key string) (*outcom
 	if err := r.requireRefundsLogged(ctx, op); err != nil {
 		return nil, err
 	}
+	if err := r.requireCurrentAmount(ctx, op); err != nil {
+		return nil, err
+	}
 	return r.submit(ctx, op, key)
 }
 

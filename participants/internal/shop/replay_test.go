@@ -52,3 +52,15 @@ func TestOnlyARecentLoggedTransactionIsReplayed(t *testing.T) {
 	f.want("POST /accounts/replays", `{"account":"`+orderID("shop", "1")+`","gid":"g"}`, 404, "repeat the original request")
 	f.want("GET /state", "", 200, "buyers spent 0")
 }
+
+func TestAReplayByGidChecksOnlyTheMissingBranchesAndNeedsNoRecovery(t *testing.T) {
+	f, replay := partlyLost(t, time.Hour)
+	f.want(pay, `{"merchant":"shop","order_no":"2","buyer":"bob","amount":1,"currency":"CNY","items":[{"sku":"book","n":9}]}`, 200, "")
+	var lost replayRequest
+	must(t, json.Unmarshal([]byte(replay), &lost))
+	f.whileRecovering()
+	f.twice("POST /lockstep/replay", `{"gid":"`+lost.Gid+`"}`, 204, "")
+	f.want("POST /lockstep/replay", `{"gid":"other"}`, 409, "no log has it")
+	f.want("POST /lockstep/replay", `{}`, 400, "gid")
+	f.counted(301, 0, 0)
+}

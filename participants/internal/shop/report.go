@@ -43,8 +43,8 @@ type report struct {
 	// Next is the value of after for the next page of accounts. Totals and faults cover all pages.
 	Next string `json:"next,omitempty"`
 
-	page              *reportPage
-	charged, refunded int64 // according to the orders
+	page                         *reportPage
+	charged, refunded, refunding int64 // according to the orders
 }
 
 type buyer struct {
@@ -91,6 +91,13 @@ func (s *Service) state(ctx context.Context, query url.Values) (*report, error) 
 	}
 	if r.Settled && (r.Buyer.Refunded != r.refunded || r.Merchant.Refunded != r.refunded) {
 		r.fault("orders were refunded %d, buyers received %d, and merchants returned %d", r.refunded, r.Buyer.Refunded, r.Merchant.Refunded)
+	}
+	if r.Buyer.Refunded > r.refunded+r.refunding {
+		unlogged, err := s.unlogged(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("look for refunds that no order has logged: %w", err)
+		}
+		r.Faults = append(r.Faults, unlogged...)
 	}
 	return r, nil
 }
@@ -153,6 +160,8 @@ func (r *report) addLost(id string, a account) {
 }
 
 func (r *report) addOrder(paymentID string, order account) {
+	_, refunding := pendingAmounts(order)
+	r.refunding += refunding
 	paid := map[string]int64{}
 	for _, e := range order.Events.where(func(e event) bool { return e.Refund != nil }) {
 		if earlier, twice := paid[e.Refund.RefundNo]; twice {

@@ -32,6 +32,8 @@ type request struct {
 	stamped bool
 	// replaying makes the coordinator post a commit in every region before it answers.
 	replaying bool
+	// lostRefund is the digest of a refund that must pass its order's reversal; see posting.Lost.
+	lostRefund string
 }
 
 // handle runs f until it ends without errBusy or the caller's deadline passes. id is the account that the call is about.
@@ -89,6 +91,7 @@ func (r *request) submit(ctx context.Context, op operation, key string) (*outcom
 		return nil, err
 	}
 	o.Attempt = max(o.Attempt, home.firstAttempt(op))
+	o.lost = r.lostRefund != "" && r.lostRefund == digest(op)
 	obstacle := r.obstacle(o)
 	if obstacle == nil {
 		obstacle = r.screen(ctx, o)

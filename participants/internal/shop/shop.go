@@ -46,6 +46,8 @@ type Service struct {
 
 	// shards replaces the fields below if there are several databases; see databases.go.
 	shards *branch.Shards[*Service]
+	// front is the service that has this one among its shards, or nil.
+	front *Service
 
 	participant *branch.Participant
 	accounts    *replicated.Accounts[account]
@@ -100,6 +102,7 @@ func (s *Service) Handler() http.Handler {
 	mux.Handle("POST /accounts/deposits", post(s, s.deposit))
 	mux.Handle("POST /accounts/status", post(s, s.setStatus))
 	mux.Handle("POST /accounts/replays", post(s, s.replay))
+	mux.Handle("POST /lockstep/replay", post(s, s.replayByGid))
 	mux.Handle("GET /state", s.streaming(s.serveState))
 	mux.Handle("GET /balances", s.streaming(s.serveBalances))
 	mux.Handle("GET /merchants/{id}/days", s.route(func(r *http.Request) (any, error) { return s.days(r.Context(), r.PathValue("id")) }))

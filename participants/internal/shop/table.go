@@ -61,7 +61,7 @@ func indexOf(id string, a account) (x index) {
 }
 
 func (s *Service) table() replicated.Table[account] {
-	return replicated.Table[account]{Name: "shop", ListQuery: "SELECT id FROM shop_account", OpenOnUse: true, ReadAll: s.readRows, WriteAll: s.writeRows}
+	return replicated.Table[account]{Name: "shop", ListQuery: "SELECT id FROM shop_account", OpenOnUse: true, ReadAll: s.readRows, WriteAll: s.writeRows, Retain: s.retainUnlogged}
 }
 
 func (s *Service) writeRows(ctx context.Context, tx *sql.Tx, accounts []replicated.Row[account]) error {
