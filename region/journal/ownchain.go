@@ -45,6 +45,22 @@ func (j *Journal) OwnChain(ctx context.Context, n int, seal *slot.Seal) (OwnChai
 	return c, nil
 }
 
+// ReceivedChain is OwnChain for the chain of another region, which ends at its watermark.
+func (j *Journal) ReceivedChain(ctx context.Context, n int, seal *slot.Seal) (OwnChain, error) {
+	c := OwnChain{journal: j, origin: seal.Epoch.Region(), slot: n}
+	marks, err := j.marks(ctx, j.read, "SELECT origin, slot, epoch, seq, chain, '', 0, 0, 0, 0 FROM lockstep_watermark WHERE origin = ? AND slot = ?", c.origin, n)
+	switch {
+	case err != nil:
+		return c, fmt.Errorf("read the watermark of slot %d in the journal at %s: %w", n, j.where, err)
+	case len(marks) == 0:
+	case slot.Epoch(marks[0].Epoch) > seal.Epoch:
+		return c, fmt.Errorf("slot %d has events of epoch %d, which follows its seal: %w", n, marks[0].Epoch, ErrContradicts)
+	default:
+		c.published, c.End = marks[0].Head, marks[0].Head.Seq
+	}
+	return c, nil
+}
+
 // At returns the head after event seq. known is false if the event was deleted.
 func (c OwnChain) At(ctx context.Context, seq uint64) (head record.Head, known bool, err error) {
 	events, _, err := c.journal.chain(ctx, c.origin, c.slot, seq-1, seq)
@@ -57,7 +73,7 @@ func (c OwnChain) At(ctx context.Context, seq uint64) (head record.Head, known b
 	return c.published, seq == c.published.Seq, nil
 }
 
-// ResumeOwnChain lets an Applier continue the own chain of slot n after the event shared.
+// ResumeOwnChain lets an Applier continue an OwnChain or a ReceivedChain of slot n after the event shared.
 //
 // forked means that the journal's later events are not those that the seal ends. They move to the divergence record as
 // events past the seal, so Cut returns them and their commits are settled. That requires a forced seal.

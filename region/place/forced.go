@@ -40,6 +40,11 @@ func (p *Place) Arrivals(ctx context.Context, moves []engine.Move) ([]engine.Arr
 		if out[i].Err == nil {
 			out[i].Own, out[i].Cut, out[i].Err = p.ended(m, seals[m.Slot])
 		}
+		for _, s := range seals[m.Slot] { // oldest first
+			if out[i].Cut && s.Epoch.Region() == p.index && s.Epoch < m.Owner.Epoch {
+				out[i].Lost = &s
+			}
+		}
 	}
 	return out, nil
 }

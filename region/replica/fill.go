@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -17,17 +18,15 @@ const hedgeAfter = 500 * time.Millisecond
 // fill asks for the events of an origin's chain that follow a number: the origin, and if it says nothing for a while, does not
 // have them, or has not been heard of lately, all other regions side by side. The first that has any is taken.
 func (s *Service) fill(ctx context.Context, o *origin, n int, after uint64) ([]record.Event, error) {
-	return s.fillFrom(ctx, o.peer.Index, o, n, after)
+	events, err := s.fillFrom(ctx, o.peer.Index, o, n, after)
+	s.gaps.note(o.peer.Index, n, after, err)
+	return events, err
 }
 
 // fillFrom is fill of the chain of an index; first is asked first, nil: all other regions at once.
 func (s *Service) fillFrom(ctx context.Context, index int, first *origin, n int, after uint64) ([]record.Event, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	q := url.Values{
-		"origin": {strconv.Itoa(index)}, "slot": {strconv.Itoa(n)}, "after": {strconv.FormatUint(after, 10)}, "limit": {strconv.Itoa(fillEvents)},
-	}
-	path := "/v1/region/events?" + q.Encode()
 	type said struct {
 		events []record.Event
 		err    error
@@ -35,14 +34,8 @@ func (s *Service) fillFrom(ctx context.Context, index int, first *origin, n int,
 	origins := s.allOrigins()
 	answers := make(chan said, len(origins)+1)
 	ask := func(from *origin) {
-		b, err := s.get(ctx, from, path)
 		var a said
-		if a.err = err; err == nil {
-			a.events, a.err = decodeEvents(b)
-		}
-		if a.err == nil && len(a.events) == 0 {
-			a.err = fmt.Errorf("the journal of region %s does not have event %d", from.peer.Name, after+1)
-		}
+		a.events, a.err = s.eventsAt(ctx, from, index, n, after, fillEvents)
 		answers <- a
 	}
 	waiting, others := 0, false
@@ -81,7 +74,24 @@ func (s *Service) fillFrom(ctx context.Context, index int, first *origin, n int,
 			askOthers()
 		}
 	}
+	if len(errs) > 0 && !slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, errGone) && !errors.Is(err, errAbsent) }) {
+		errs = append(errs, errNotKept)
+	}
 	return nil, errors.Join(errs...)
+}
+
+// eventsAt returns at least one of the events that follow a number in one region's journal.
+func (s *Service) eventsAt(ctx context.Context, from *origin, index, n int, after uint64, limit int) ([]record.Event, error) {
+	q := url.Values{"origin": {strconv.Itoa(index)}, "slot": {strconv.Itoa(n)}, "after": {strconv.FormatUint(after, 10)}, "limit": {strconv.Itoa(limit)}}
+	body, err := s.get(ctx, from, "/v1/region/events?"+q.Encode())
+	if err != nil {
+		return nil, err
+	}
+	events, err := decodeEvents(body)
+	if err == nil && len(events) == 0 {
+		err = fmt.Errorf("the journal of region %s %w %d", from.peer.Name, errAbsent, after+1)
+	}
+	return events, err
 }
 
 // patience is how long a region is waited for before others are asked: not at all where it was not heard of lately.

@@ -160,7 +160,7 @@ func (s *Service) reach(ctx context.Context, o *origin) {
 			room <- struct{}{}
 			all.Go(func() {
 				defer func() { <-room }()
-				if err := s.reachSlot(ctx, o, n, seal); err != nil && ctx.Err() == nil {
+				if err := s.reachSealedBranch(ctx, o, n, seal); err != nil && ctx.Err() == nil {
 					s.log.Warn("a slot is not at its forced seal yet; trying again", "origin", o.peer.Name, "slot", n, "sealed at", seal.Seq, "applied", o.appliedOf(n), "err", err)
 					mu.Lock()
 					again[n] = time.Now().Add(reachPause)

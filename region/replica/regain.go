@@ -48,7 +48,8 @@ func (s *Service) regainHandedOver(ctx context.Context) error {
 }
 
 // regain makes the own chain of a slot the one that a seal ends. Under a forced seal, events of another branch move to the divergence record.
-func (s *Service) regain(ctx context.Context, n int, seal *slot.Seal) error {
+func (s *Service) regain(ctx context.Context, n int, seal *slot.Seal) (failure error) {
+	defer func() { s.gaps.note(s.cfg.Index, n, 0, failure) }()
 	reached, err := s.cfg.Journal.Reached(ctx, n, seal)
 	if reached || err != nil && !errors.Is(err, journal.ErrContradicts) {
 		return err
@@ -57,7 +58,7 @@ func (s *Service) regain(ctx context.Context, n int, seal *slot.Seal) error {
 	if err != nil {
 		return err
 	}
-	shared, err := s.lastShared(ctx, n, seal, own)
+	shared, err := lastShared(ctx, seal, own, func(after uint64) ([]record.Event, error) { return s.fillFrom(ctx, s.cfg.Index, nil, n, after) })
 	if err != nil {
 		return err
 	}
@@ -77,9 +78,9 @@ func (s *Service) regain(ctx context.Context, n int, seal *slot.Seal) error {
 	return nil
 }
 
-// lastShared returns the last own event that the other regions' chain continues. Each hash covers all earlier events,
+// lastShared returns the last event of a journal's chain that the fetched chain continues. Each hash covers all earlier events,
 // so a binary search finds it. An event that either side has trimmed is older than any fork that can be repaired.
-func (s *Service) lastShared(ctx context.Context, n int, seal *slot.Seal, own journal.OwnChain) (record.Head, error) {
+func lastShared(ctx context.Context, seal *slot.Seal, own journal.OwnChain, fetch func(after uint64) ([]record.Event, error)) (record.Head, error) {
 	var shared record.Head
 	low, high := uint64(1), min(own.End, seal.Seq-1)
 	for seq := high; low <= high; seq = low + (high-low)/2 { // The first probe is the last event, because forks are rare.
@@ -88,21 +89,21 @@ func (s *Service) lastShared(ctx context.Context, n int, seal *slot.Seal, own jo
 			return shared, err
 		}
 		if known {
-			next, err := s.fillFrom(ctx, s.cfg.Index, nil, n, seq)
+			next, err := fetch(seq)
 			switch {
 			case err == nil && !next[0].Follows(head):
 				high = seq - 1
 				continue
 			case err == nil:
 				shared = head
-			case !errors.Is(err, errGone):
+			case !errors.Is(err, errGone) && !errors.Is(err, errNotKept):
 				return shared, err
 			}
 		}
 		low = seq + 1
 	}
 	if shared.Seq != high {
-		return shared, fmt.Errorf("event %d is no longer in the journals; restore a backup of another region with --seed (docs/backup.md)", high+1)
+		return shared, fmt.Errorf("event %d is needed, but %w; restore a backup of another region with --seed (docs/backup.md)", high+1, errNotKept)
 	}
 	return shared, nil
 }
@@ -113,8 +114,13 @@ func (s *Service) regainPage(ctx context.Context, n int, seal *slot.Seal, after 
 	if err != nil {
 		return 0, err
 	}
+	return s.applyUpTo(ctx, n, seal, after, events)
+}
+
+// applyUpTo applies the events that follow a number up to a seal, and returns the number of the last.
+func (s *Service) applyUpTo(ctx context.Context, n int, seal *slot.Seal, after uint64, events []record.Event) (uint64, error) {
 	events = slices.DeleteFunc(events, func(e record.Event) bool { return e.Head.Seq > seal.Seq })
-	res, err := s.apply.Apply(ctx, journal.Batch{Origin: s.cfg.Index, Part: n % s.cfg.Partitions, Offset: -1, Events: events})
+	res, err := s.apply.Apply(ctx, journal.Batch{Origin: seal.Epoch.Region(), Part: n % s.cfg.Partitions, Offset: -1, Events: events})
 	switch {
 	case err != nil:
 		return 0, err

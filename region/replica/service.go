@@ -115,6 +115,7 @@ type Service struct {
 	cuts map[int]slot.Seal      // by slot: where our chains were cut last
 
 	appended appended
+	gaps     gaps
 
 	originsMu    sync.RWMutex
 	peersChanged chan struct{}

@@ -41,6 +41,7 @@ type view struct {
 	behind        time.Time // since when it is known that there is more than what is applied
 	stopped       string
 	missing       string
+	leavesFork    bool
 	waiting       bool
 	// epoch is the highest one of the origin that was heard of, bounded the one up to which the journal has bound the chain.
 	epoch, bounded uint64
@@ -255,6 +256,8 @@ type Status struct {
 	// Unpublishable slots, whose next event in the journal does not continue its chain.
 	Unpublishable map[int]string `json:"unpublishable,omitempty"`
 	Origins       []OriginStatus `json:"origins"`
+	// NotKept names events that this journal lacks and that no other region keeps any more.
+	NotKept string `json:"not_kept,omitempty"`
 }
 
 // OriginStatus is how the chains of another region stand here.
@@ -307,7 +310,7 @@ func (s *Service) Status() Status {
 	live := s.cfg.Live()
 	st := Status{
 		Region: s.cfg.Region, Index: s.cfg.Index, Open: live.Open, Unpublished: live.Unpublished + s.pub.Unpublished(),
-		Unpublishable: s.pub.Broken(), Unacknowledged: map[string]uint64{},
+		Unpublishable: s.pub.Broken(), Unacknowledged: map[string]uint64{}, NotKept: s.notKept(),
 	}
 	heads := s.pub.Heads()
 	s.mu.Lock()

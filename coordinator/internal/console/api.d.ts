@@ -103,6 +103,7 @@ interface AdminclientRegionStatus {
   unacknowledged: Record<string, number> | null;
   unpublishable?: Record<string, string> | null;
   origins: Array<ReplicaOriginStatus> | null;
+  not_kept?: string;
   member: string;
   deployment?: string;
   failing?: Record<string, string> | null;

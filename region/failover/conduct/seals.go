@@ -20,6 +20,12 @@ type Mark struct {
 // answer, or two journals have another chain at the same event: then one of them is not what it should be, and nobody may
 // choose.
 func Seals(epochs map[int]slot.Epoch, marks map[string][]Mark) (map[int]*slot.Seal, error) {
+	return SealsFor("", epochs, marks)
+}
+
+// SealsFor is Seals for a failover's target. Of two equally long branches of a fork it chooses the target's, or else the first region's.
+// The regions with the other branch move it to their divergence records.
+func SealsFor(target string, epochs map[int]slot.Epoch, marks map[string][]Mark) (map[int]*slot.Seal, error) {
 	out := map[int]*slot.Seal{}
 	from := map[int]string{}
 	for _, region := range slices.Sorted(maps.Keys(marks)) {
@@ -32,10 +38,11 @@ func Seals(epochs map[int]slot.Epoch, marks map[string][]Mark) (map[int]*slot.Se
 				return nil, fmt.Errorf("slot %d: the journal of region %s is at epoch %d already, the slot was taken from epoch %d", m.Slot, region, m.Epoch, epoch)
 			}
 			have := out[m.Slot]
-			if have != nil && have.Seq == m.Seq && have.Chain != m.Chain {
+			forked := have != nil && have.Seq == m.Seq && have.Chain != m.Chain
+			if forked && target == "" {
 				return nil, fmt.Errorf("slot %d: the journals of %s and %s have different chains at event %d; next: lockstep drift run", m.Slot, from[m.Slot], region, m.Seq)
 			}
-			if have == nil || m.Seq > have.Seq {
+			if have == nil || m.Seq > have.Seq || forked && region == target {
 				out[m.Slot], from[m.Slot] = &slot.Seal{Epoch: epoch, Seq: m.Seq, Chain: m.Chain, Forced: true}, region
 			}
 		}
