@@ -25,7 +25,7 @@ import (
 // OpenPath is the admin route at which a coordinator reports Service.Open. Its parameters are id and generation.
 const OpenPath = participantstore.PositionsPath + "/open"
 
-// Open is one coordinator's open transactions that use a registered participant.
+// Open is one coordinator's open transactions that use a registered participant, and its workflows, which may.
 type Open struct {
 	Records [][]byte `json:"records"`
 	// Heads has the number of the last event of each slot that the coordinator holds. It was read after the records.
@@ -48,7 +48,7 @@ func (s *Service) Open(ctx context.Context, id string, generation int64) (out Op
 		return out, err
 	}
 	for _, state := range states {
-		if !slices.ContainsFunc(state.Branches, registered) {
+		if state.Mode != txn.ModeWorkflow && !slices.ContainsFunc(state.Branches, registered) {
 			continue
 		}
 		raw, err := (&record.Tx{State: state}).Encode()

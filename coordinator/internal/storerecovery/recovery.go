@@ -245,6 +245,9 @@ func (r *recovery) restore(ctx context.Context) error {
 	if err := r.awaitJournal(ctx, open.heads); err != nil {
 		return err
 	}
+	if err := r.listClientDriven(ctx, open.records); err != nil {
+		return err
+	}
 	if err := r.cancelAborted(ctx); err != nil {
 		return err
 	}
