@@ -178,14 +178,15 @@ func TestARebuiltRequestIsPostedWhollyOrListed(t *testing.T) {
 	a.west.must("POST", paymentPath(w, "proven")+"/refunds", m{"refund_no": "r", "amount": 300}, 503, "Prefer", "wait=1")
 	a.west.must("POST", "/v1/payments", purchase("aborted", e, w, 700, 1), 503)
 
+	a.region(0, "now enforces", "at-risk", "east", "--at-risk", "block", "--reason", "test")
 	a.wipe("east")
 	noError(t, os.RemoveAll(a.paymentsDir("east")))
 	a.reviveEast()
 	recovery := []string{"region", "recover", "east", "--reason", "test", "--no-failback", "--disks-lost", "--confirm-region", "east", "--context", a.file}
 	out := runCLI(t, 1, "send its original request again", recovery...)
-	if !strings.Contains(out, "replayed "+proven) || !strings.Contains(out, "replayed "+resolved) {
-		t.Fatal(out)
-	}
+	wantInOrder(t, out, "replayed "+proven, "lifting the at-risk policy")
+	wantInOrder(t, out, "replayed "+resolved, "lifting the at-risk policy")
+	wantInOrder(t, out, "lifting the at-risk policy", "has its branch stock/reserve of 5")
 	a.awaitBalances(map[string]int64{"buyer " + e: 9100, "merchant " + w: 900})
 	if got := a.west.final("GET", paymentPath(w, "aborted"), nil, 200); got.State != "refused" {
 		t.Errorf("the aborted payment: %+v", got)
@@ -198,4 +199,22 @@ func TestARebuiltRequestIsPostedWhollyOrListed(t *testing.T) {
 	runCLI(t, 0, "east is current", recovery...)
 	a.counted(1600, 300, 4, 16)
 	a.awaitBook(w, 1300)
+}
+
+// East stays down. West has posted all of its branches of one payment, and only the order's of another.
+func TestSettlingReplaysTheLostPaymentsBeforeThePolicyEnds(t *testing.T) {
+	t.Parallel()
+	p := newPaymentRegions(t, newDeployment(t))
+	w := p.accounts.west[1]
+	p.openAll(0, 100, w)
+	p.awaitReplicated("east")
+	p.broker["east"].kill()
+	p.east.final("POST", "/v1/payments", purchase("confirmed", p.buyer, w, 100, 1), 200)
+	p.failCalls("west", "NEW.op = 'confirm' AND NEW.branch_id IN ('3', '4')")
+	p.east.final("POST", "/v1/payments", purchase("rebuilt", p.buyer, w, 300, 1), 200, "Prefer", "wait=1")
+	p.lose("east")
+	p.failCalls("west", "")
+	p.failOver("east", "west")
+	p.region(0, "replayed ", "settle", "--from", "east", "--confirm-region", "east", "--why", "test")
+	p.awaitSpent(400, "west")
 }

@@ -62,7 +62,7 @@ func TestOneCommandRestoresAnOlderJournalOnAServer(t *testing.T) {
 			if lost == "unreplicated" {
 				p.broker["east"] = startChild(t, p.broker["east"].log, program, p.broker["east"].cmd.Args[1:]...)
 				p.recoverRegion(1, "or confirm that they are lost", "east")
-				p.recoverRegion(0, "has recovered", "east", "--disks-lost", "--confirm-region", "east")
+				wantInOrder(t, p.recoverRegion(0, "has recovered", "east", "--disks-lost", "--confirm-region", "east"), "\nreplayed ", "lifting the at-risk policy")
 				p.payIn("west", "unreplicated", 1000)
 			} else {
 				p.recoverRegion(0, "has recovered", "east")

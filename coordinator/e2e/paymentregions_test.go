@@ -22,13 +22,19 @@ const openingBalance = 10_000
 
 func newPaymentRegions(t *testing.T, d *deployment) *paymentRegions {
 	t.Helper()
+	return newPaymentRegionsWith(t, d, nil)
+}
+
+// newPaymentRegionsWith adds flags to each region's service.
+func newPaymentRegionsWith(t *testing.T, d *deployment, flags map[string][]string) *paymentRegions {
+	t.Helper()
 	p := &paymentRegions{activeShops: &activeShops{deployment: d}, services: map[string]*child{}, api: map[string]*shop{},
 		buyer: d.accounts.staying[1], merchant: d.accounts.staying[2]}
 	endpoints := map[string][]string{}
 	for _, region := range d.names {
 		addrs := freeAddrs(t, 2)
-		p.services[region], p.api[region] = startPayments(t, addrs[0], "/healthz", "payments", "--gateway-listen", addrs[1],
-			"--coordinator", d.coord[region].addr.GRPC, "--db", "sqlite:"+filepath.Join(d.dir, "payments-"+region))
+		p.services[region], p.api[region] = startPayments(t, addrs[0], "/healthz", append([]string{"payments", "--gateway-listen", addrs[1],
+			"--coordinator", d.coord[region].addr.GRPC, "--db", "sqlite:" + filepath.Join(d.dir, "payments-"+region)}, flags[region]...)...)
 		endpoints["payments"] = append(endpoints["payments"], region+"=http://"+addrs[0])
 		endpoints["gateway"] = append(endpoints["gateway"], region+"=http://"+addrs[1])
 	}

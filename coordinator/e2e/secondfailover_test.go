@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -78,4 +79,43 @@ func TestRecoveryFinishesAfterAFailoverAndItsReverse(t *testing.T) {
 	}
 	p.payIn("west", "afterwards", 400)
 	p.awaitSpent(700)
+}
+
+// East's coordinator has returned, but cannot hand a slot back while its payment service is down.
+func TestAFailoverToARegionThatHasNotCutItsJournalKeepsItsPayments(t *testing.T) {
+	t.Parallel()
+	p := newPaymentRegions(t, newDeployment(t))
+	p.payIn("east", "replicated", 100)
+	p.awaitSpent(100)
+	p.broker["east"].kill()
+	p.payIn("east", "unreplicated", 200)
+	p.awaitSpent(300, "east")
+	p.lose("east")
+	p.failOver("east", "west", "--at-risk", "allow")
+	p.payIn("west", "in west", 400)
+	store := p.arbiter()
+	_, err := store.Put(t.Context(), "retention", arbiter.Row{Key: "east", Value: []byte(`{"paused":"an outdated reason"}`)})
+	noError(t, err)
+	p.revive("east")
+	p.lose("west")
+
+	slots := strconv.Itoa(slot.Of(p.buyer)) + "," + strconv.Itoa(slot.Of(p.merchant))
+	back := p.failover("west", "east", "--slots", slots, "--fenced-by", "power", "--although-unsettled", "--accounts-wait", "1m")
+	eventually(t, time.Minute, "east owns the slot", func() bool {
+		owners, err := store.Owners(t.Context())
+		noError(t, err)
+		owner := owners[slot.Of(p.buyer)]
+		return owner.Region == "east" && owner.Seal != nil
+	})
+	old := p.services["east"]
+	p.services["east"] = startChild(t, old.log, old.cmd.Path, old.cmd.Args[1:]...)
+	if code := back.ended(2 * time.Minute); code != 0 {
+		t.Fatalf("exit %d:\n%s", code, back.text())
+	}
+	p.bringBack("west")
+	p.recoverRegion(0, "west is current", "west", "--no-failback", "--wait", "30s")
+	p.payIn("east", "afterwards", 800)
+	p.awaitSpent(1500)
+	p.succeed("drift", "verify")
+	p.awaitOutput("region status", true, "history in east: compacted up to")
 }

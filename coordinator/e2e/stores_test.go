@@ -68,6 +68,14 @@ func (c *coordinator) awaitRefusal(cause string, neverReady bool) {
 	})
 }
 
+// wantInOrder requires that the last occurrence of first precedes second.
+func wantInOrder(t *testing.T, out, first, second string) {
+	t.Helper()
+	if i := strings.LastIndex(out, first); i < 0 || !strings.Contains(out[i:], second) {
+		t.Errorf("want %q and then %q in:\n%s", first, second, out)
+	}
+}
+
 func TestOutdatedStoresServeNothingUntilTheRegionIsRecovered(t *testing.T) {
 	t.Parallel()
 	p := newPaymentRegions(t, newDeployment(t))
@@ -99,7 +107,7 @@ func TestOutdatedStoresServeNothingUntilTheRegionIsRecovered(t *testing.T) {
 	p.awaitOutput("region status", true, "refused its stores", `etcd belongs to region "west"`)
 	east.restart() // The refused stores have not displaced the right ones.
 	p.broker["east"].kill()
-	p.payIn("east", "unreplicated", 400)
+	unreplicated := p.payIn("east", "unreplicated", 400)
 	p.awaitSpent(700, "east")
 	east.kill()
 	p.broker["east"] = startChild(t, p.broker["east"].log, program, p.broker["east"].cmd.Args[1:]...)
@@ -117,7 +125,22 @@ func TestOutdatedStoresServeNothingUntilTheRegionIsRecovered(t *testing.T) {
 	p.awaitOutput("region status", true, "older than what the region has acknowledged", "docs/runbooks/stores-refused.md", "region recover east")
 
 	p.recoverRegion(1, "nothing was given up", "east")
-	t.Log(p.recoverRegion(0, "LOST WINDOW", "east", "--disks-lost", "--confirm-region", "east"))
+	p.recoverRegion(1, "no transactions to give up", "west", "--disks-lost", "--confirm-region", "west")
+
+	// The recovery is interrupted before it has replayed the lost payment.
+	p.failCalls("west", "NEW.gid = '"+unreplicated.Gid+"'")
+	interrupted := p.tool("recover", "east", "--reason", "INC-1", "--disks-lost", "--confirm-region", "east")
+	defer func() { t.Log(interrupted.text()) }()
+	eventually(t, 2*time.Minute, "the recovery has found the lost payment, or has failed", func() bool {
+		return strings.Contains(interrupted.text(), "lost transaction "+unreplicated.Gid) || strings.Contains(interrupted.text(), "lockstep: ")
+	})
+	interrupted.kill()
+	p.west.must("POST", "/v1/payments", p.order("overdraft", openingBalance-300), 503)
+	p.failCalls("west", "")
+	out := p.recoverRegion(0, "Slots: 511 of 1024", "east", "--disks-lost", "--confirm-region", "east")
+	t.Log(out)
+	wantInOrder(t, out, "replayed "+unreplicated.Gid, "lifting the at-risk policy")
+	p.awaitSpent(700)
 	p.payIn("east", "unreplicated", 400)
 	p.payIn("east", "during the outage", 800)
 	p.awaitSpent(1500)
@@ -158,7 +181,9 @@ func TestAForkIsFoundAndOneCommandEndsIt(t *testing.T) {
 	d.coord["east"].awaitRefusal("has forked|older than", false)
 	d.awaitOutput("region status", true, "serves nothing")
 
-	t.Log(d.recoverRegion(0, "region east has recovered", "east", "--disks-lost", "--confirm-region", "east"))
+	out := d.recoverRegion(0, "region east has recovered", "east", "--disks-lost", "--confirm-region", "east")
+	t.Log(out)
+	wantInOrder(t, out, "divergent transactions", "lifting the at-risk policy")
 	for _, at := range slots {
 		pay("after", at, 100)
 	}

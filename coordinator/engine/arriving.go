@@ -93,6 +93,8 @@ func (r *Runner) between(ctx context.Context, v *View, ids []string, take []int)
 			seal = r.lostIt(n, o, v.Closed[n])
 		}
 		switch {
+		case ours && r.mustCutOwn(m, v):
+			r.start(n, func() { r.cutOwn(ctx, m) })
 		case ours && (draining || o.Status == slot.Sealed) && now > o.DeadlineMillis:
 			r.start(n, func() { r.undo(ctx, m) })
 		case ours && draining && r.holds(n) && r.heldEpoch[n].Load() == uint64(o.Epoch):
@@ -106,7 +108,8 @@ func (r *Runner) between(ctx context.Context, v *View, ids []string, take []int)
 				arrive = append(arrive, m)
 			}
 		case seal != nil && v.Terms[n] == 0 && o.LostBy(r.regions.Index()) != 0:
-			r.emptied() // what it had is not here: only an operator can say that it is gone
+			r.handBackGivenUp(ctx, m, seal)
+		case seal != nil && r.givenUpIsReturned(n, o, v): // The recovery removes its marker.
 		case seal != nil:
 			r.start(n, func() { r.handBack(ctx, m, seal) })
 			// While a loss is not worked off nothing is purged: it may be this region's, whose seal is heard of later than its owner.
@@ -274,6 +277,7 @@ func (r *Runner) takeArrived(ctx context.Context, moves []Move, came []Arrival, 
 	if len(slots) == 0 {
 		return nil, 0
 	}
+	before := r.view.Load()
 	cctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	claims, err := r.store.Claim(cctx, r.cfg.Self.ID, slots, func(n int) uint64 { return uint64(moves[at[n]].Owner.Epoch) })
 	cancel()
@@ -288,6 +292,7 @@ func (r *Runner) takeArrived(ctx context.Context, moves []Move, came []Arrival, 
 		case cl.Closed:
 		case cl.Imported >= uint64(m.Owner.Seal.Epoch):
 			read = append(read, cl)
+		case !r.cutBeforeImport(ctx, m, came[at[cl.Slot]].Lost, cl, before):
 		default:
 			list = append(list, &imported{cl: cl, owner: m.Owner, came: &came[at[cl.Slot]]})
 		}

@@ -94,6 +94,8 @@ type Arrival struct {
 	Own record.Head
 	// Cut says that this epoch ended by force. Own counts then though it is zero: nobody had heard any event of the chain.
 	Cut bool
+	// Lost is that epoch's forced seal, if Cut is set.
+	Lost *slot.Seal
 	// Err is ErrNotYet until this region's journal has reached the seal; then nothing else counts.
 	Err error
 }

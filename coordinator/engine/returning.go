@@ -33,16 +33,18 @@ func (r *Runner) Recovering(n int) bool {
 }
 
 // Returning counts the failed-over slots that this region has not finished handing back.
-// empty means that its store has no record of some of them, so their recovery waits for an operator.
+// empty means that its store has no record of some of them, or that their records are given up, so their recovery waits for an operator.
 func (r *Runner) Returning() (slots int, empty bool) {
 	view := r.view.Load()
 	for n := range slot.Count {
 		if !r.inShard(n) || r.ours(n) || !r.Recovering(n) {
 			continue
 		}
-		slots++
 		owner, _ := r.owner(n)
-		empty = empty || view != nil && view.Terms[n] == 0 && r.regions != nil && owner.LostBy(r.regions.Index()) != 0
+		if !r.givenUpIsReturned(n, owner, view) {
+			slots++
+		}
+		empty = empty || r.isGivenUp(n, owner) || view != nil && view.Terms[n] == 0 && r.regions != nil && owner.LostBy(r.regions.Index()) != 0
 	}
 	return slots, empty
 }
@@ -61,7 +63,11 @@ const handBackPause = time.Second
 // handBack works off what this region has of a slot that was taken from it. What diverges keeps the slot from being closed:
 // it is looked at again until an operator has settled it.
 func (r *Runner) handBack(ctx context.Context, m Move, seal *slot.Seal) {
-	err := r.handBackOnce(ctx, m, seal)
+	r.reportHandBack(ctx, m, seal, r.handBackOnce(ctx, m, seal))
+}
+
+// reportHandBack logs the result of an attempt, and pauses after a failure.
+func (r *Runner) reportHandBack(ctx context.Context, m Move, seal *slot.Seal, err error) {
 	switch {
 	case err == nil:
 		r.cfg.Log.Info("recovery of a failed-over slot is complete", "slot", m.Slot, "epoch", seal.Epoch, "owner", m.Owner.Region)
@@ -85,7 +91,31 @@ func (r *Runner) handBackOnce(ctx context.Context, m Move, seal *slot.Seal) erro
 	if len(claims) != 1 {
 		return fmt.Errorf("slot %d could not be claimed at epoch %d", n, lost)
 	}
-	left, rows, events, err := r.leftOf(ctx, n)
+	if r.losing.returned[n].Load() != lost { // Otherwise handBackGivenUp has done that.
+		if err := r.returnRecords(ctx, m, seal); err != nil {
+			return err
+		}
+	}
+	if !claims[0].Closed {
+		cctx, cancel := context.WithTimeout(ctx, r.cfg.CommitTimeout)
+		defer cancel()
+		if err := r.store.Commit(cctx, &Batch{Guards: []Guard{{Slot: n, Term: claims[0].Term, Close: true}}}); err != nil {
+			return err
+		}
+	}
+	if m.Owner.LostBy(seal.Epoch.Region()) != seal.Epoch {
+		return nil // an operator has given it up
+	}
+	if r.losing.givenUp[n].Load() == lost {
+		r.losing.returned[n].Store(lost)
+		return nil
+	}
+	return r.regions.Settled(ctx, m)
+}
+
+// returnRecords cuts the journal, and gives the owner every record of the store and every decision past the seal.
+func (r *Runner) returnRecords(ctx context.Context, m Move, seal *slot.Seal) error {
+	left, rows, events, err := r.leftOf(ctx, m.Slot)
 	if err != nil {
 		return err
 	}
@@ -110,20 +140,7 @@ func (r *Runner) handBackOnce(ctx context.Context, m Move, seal *slot.Seal) erro
 			return err
 		}
 	}
-	if diverged != nil {
-		return diverged
-	}
-	if !claims[0].Closed {
-		cctx, cancel := context.WithTimeout(ctx, r.cfg.CommitTimeout)
-		defer cancel()
-		if err := r.store.Commit(cctx, &Batch{Guards: []Guard{{Slot: n, Term: claims[0].Term, Close: true}}}); err != nil {
-			return err
-		}
-	}
-	if m.Owner.LostBy(seal.Epoch.Region()) != seal.Epoch {
-		return nil // an operator has given it up
-	}
-	return r.regions.Settled(ctx, m)
+	return diverged
 }
 
 // leftOf reads what the store has of a slot, with the rows and events of it that belong in the journal.

@@ -138,6 +138,7 @@ type Runner struct {
 	mu                sync.Mutex    // guards changed
 	claims            chan []int
 	heldEpoch, purged [slot.Count]atomic.Uint64
+	losing            ownLosses
 	working           works
 	arrivals          queue                    // slots that arrive
 	held              [slot.Count]atomic.Int64 // the term of what is held, 0 for nothing; for routing: the core is the truth

@@ -244,6 +244,19 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(s.runner.AdoptionStatus()) // fails only if the caller has disconnected
 	})
+	mux.HandleFunc("POST "+adminclient.GiveUpPath, func(w http.ResponseWriter, req *http.Request) {
+		var next []int
+		for _, text := range req.URL.Query()["slot"] {
+			n, err := strconv.Atoi(text)
+			if err != nil || n < 0 || n >= slot.Count {
+				http.Error(w, fmt.Sprintf("slot: %q is not 0 to %d", text, slot.Count-1), http.StatusBadRequest)
+				return
+			}
+			next = append(next, n)
+		}
+		s.runner.GiveUpRecords(next...)
+		respondJSON(w, req, struct{}{}, nil)
+	})
 	mux.HandleFunc("POST /v1/region/unstop", func(w http.ResponseWriter, req *http.Request) {
 		serveUnstop(r.place.Deployment(), r.replica.Unstop, s.log)(w, req)
 	})

@@ -19,7 +19,11 @@ type regionSettleCmd struct {
 func (c *regionSettleCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *regionSettleCmd) run(e *env, o *opened) error {
-	result, err := o.Recovery().Abandon(e.ctx, actor(c.Who), control.AbandonRequest{From: c.From, ConfirmRegion: c.ConfirmRegion, Why: c.Why, DryRun: c.DryRun})
+	req := control.AbandonRequest{From: c.From, ConfirmRegion: c.ConfirmRegion, Why: c.Why, DryRun: c.DryRun}
+	if err := o.Recovery().ReplayAtSurvivors(e.ctx, actor(c.Who), req, (&linePrinter{e: e}).line); err != nil {
+		return err
+	}
+	result, err := o.Recovery().Abandon(e.ctx, actor(c.Who), req)
 	if result == nil {
 		return err
 	}

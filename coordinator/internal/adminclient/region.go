@@ -126,5 +126,5 @@ func (c *Client) Freeze(ctx context.Context, lost, target string, epochs map[int
 			marks[region] = out.Marks
 		}
 	}
-	return conduct.Seals(epochs, marks)
+	return conduct.SealsFor(target, epochs, marks)
 }

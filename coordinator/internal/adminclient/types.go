@@ -61,3 +61,7 @@ type Coordinator struct {
 
 // AppliedPath serves the last event that the region's participants have applied, by origin index and slot.
 const AppliedPath = "/v1/region/applied"
+
+// GiveUpPath takes a POST. The coordinator then hands back the failed-over slots that its etcd does not know, and leaves their recovery markers.
+// Each parameter slot names another one, which is about to be failed over.
+const GiveUpPath = "/v1/region/give-up"

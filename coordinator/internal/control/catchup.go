@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/definitions"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -22,6 +23,13 @@ import (
 func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
 	if err := s.authorize(a); err != nil {
 		return err
+	}
+	dep, owners, err := s.membership(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.LostBy(dep.Index(region)) != 0 }) {
+		return fail(RecoveryIncomplete, Action{Kind: ShowStatus}, "recovery from the failover of %s is incomplete; if it was restored from a backup, run lockstep region settle first", region)
 	}
 	if err := s.refill(ctx, a, region, wait, progress); err != nil {
 		return err
@@ -75,7 +83,7 @@ func (s Membership) republish(ctx context.Context, a Actor, region string, progr
 	}
 }
 
-// refill gives a region the accounts and the history of the others.
+// refill gives a region the accounts and the history of the others. It must have handed back its slots.
 func (s Membership) refill(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
 	dep, owners, err := s.membership(ctx)
 	if err != nil {
@@ -83,9 +91,6 @@ func (s Membership) refill(ctx context.Context, a Actor, region string, wait tim
 	}
 	if err := errors.Join(knownRegions(dep, region), notRemoved(dep, region)); err != nil {
 		return err
-	}
-	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.LostBy(dep.Index(region)) != 0 }) {
-		return fail(RecoveryIncomplete, Action{Kind: ShowStatus}, "recovery from the failover of %s is incomplete; if it was restored from a backup, run lockstep region settle first", region)
 	}
 	others := otherMembers(dep, region)
 	if err := s.audited(ctx, a, "region catch-up", region, func() error { return s.copyAccounts(ctx, region, others, owners, progress) }); err != nil {
@@ -113,11 +118,11 @@ func (s Membership) checkLostTransactions(ctx context.Context, a Actor, region s
 		return err
 	}
 	return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but %d D14 findings show transactions that were lost and may be only partly posted; "+
-		"repair them (docs/runbooks/region-returned.md) and repeat the command", region, len(lost))
+		"the first is %s on account %s; send their original requests again (docs/runbooks/region-returned.md) and repeat the command", region, len(lost), lost[0].Gid, lost[0].Account)
 }
 
 // lostPostings searches the time before a region's last failover, and returns the unresolved findings of lost transactions.
-func (s Membership) lostPostings(ctx context.Context, a Actor, region string, progress func(string)) (_ []reconcile.Finding, complete bool, _ error) {
+func (s Membership) lostPostings(ctx context.Context, a Actor, region string, progress func(string), absent ...string) (_ []reconcile.Finding, complete bool, _ error) {
 	history, err := s.History(ctx, "")
 	if err != nil {
 		return nil, false, err
@@ -132,7 +137,7 @@ func (s Membership) lostPostings(ctx context.Context, a Actor, region string, pr
 	complete = true
 	if failedAt > 0 {
 		progress("searching for transactions that were lost with " + region)
-		r, err := s.Drift().reconciler(ctx, a)
+		r, err := s.Drift().scanner(ctx, a, ScanRequest{Without: absent})
 		if err != nil {
 			return nil, false, err
 		}
@@ -169,6 +174,9 @@ func (s Membership) awaitHistory(ctx context.Context, region string, others []st
 		r := s.region(ctx, region)
 		if r.State != "up" {
 			return fmt.Sprintf("waiting for the coordinators of %s: %s", region, r.Error), nil
+		}
+		if err := requireHistoryKept(region, r.Status); err != nil {
+			return "", err
 		}
 		if r.Status.Returning > 0 {
 			return fmt.Sprintf("%s is restoring its own history in %d slots", region, r.Status.Returning), nil
@@ -219,6 +227,18 @@ func (s Membership) awaitHistory(ctx context.Context, region string, others []st
 		progress(fmt.Sprintf("applied all %d events to the accounts", total))
 		return "", nil
 	})
+}
+
+// requireHistoryKept stops for a journal that the other regions cannot fill. A seed replaces its files, which needs its machines.
+func requireHistoryKept(region string, status *adminclient.RegionStatus) error {
+	if status.NotKept == "" {
+		return nil
+	}
+	return fail(Conflict, Action{}, "the journal of %[1]s lacks %[2]s, which no other region keeps any more (--keep-finished). Seed it: "+
+		"1. Run lockstep backup create region DIR with the serve flags of a surviving region. "+
+		"2. Stop the coordinators of %[1]s, and move its etcd and journal aside; keep its participants' databases. "+
+		"3. Run lockstep backup restore region DIR --seed with the serve flags of %[1]s. "+
+		"4. Start them, and repeat this command. See docs/backup.md", region, text.Escape(status.NotKept))
 }
 
 // await repeats step until it returns "". It reports each new state, and fails if the state stays the same for longer than wait.

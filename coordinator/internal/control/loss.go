@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // lossTable has the latest declared loss of each region.
@@ -30,7 +31,17 @@ func (l *Loss) String() string {
 	}
 	return fmt.Sprintf("LOST WINDOW: from %s until %s. Regional transactions in it may be missing. "+
 		"The payment service has sent no message or payout for those, if a second region was live; other participants may have. "+
-		"Compare it with the records of your clients and payment channels. Slots: %s", from, time.UnixMilli(l.UntilMillis+999).UTC().Format(time.RFC3339), l.Slots)
+		"Compare it with the records of your clients and payment channels. Slots: %s", from, time.UnixMilli(l.UntilMillis+999).UTC().Format(time.RFC3339), l.describeSlots())
+}
+
+// describeSlots replaces a long list with its count. The JSON has the whole list.
+func (l *Loss) describeSlots() string {
+	const listBytesMax = 80
+	slots, err := parseSlots(l.Slots)
+	if err != nil || len(l.Slots) <= listBytesMax {
+		return l.Slots
+	}
+	return fmt.Sprintf("%d of %d", len(slots), slot.Count)
 }
 
 // lossOf joins the windows of the failovers that took some unrecovered slots.

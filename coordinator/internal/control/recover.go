@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
 // RecoverRequest takes a failed region back to normal.
@@ -78,6 +79,10 @@ type RecoveryRun struct {
 	actor    Actor
 	report   RecoveryReport
 	progress func(string)
+	// givenUp has the slots whose records are declared lost, but whose recovery markers stay until the lost transactions are replayed.
+	givenUp []arbiter.Change
+	// absent lists the regions that are not asked.
+	absent []string
 }
 
 // StartRecovery validates and audits a recovery. Nothing else happens before Run.
@@ -96,6 +101,9 @@ func (s Recovery) StartRecovery(ctx context.Context, a Actor, req RecoverRequest
 		return nil, err
 	}
 	if err := cmp.Or(knownRegions(dep, req.Region), notRemoved(dep, req.Region)); err != nil {
+		return nil, err
+	}
+	if err := s.checkDisksLost(ctx, req); err != nil {
 		return nil, err
 	}
 	if _, err := s.Drift().scanner(ctx, a, ScanRequest{ExcludeParticipant: req.ExcludeParticipant}); err != nil {

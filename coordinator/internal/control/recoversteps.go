@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/url"
 	"slices"
 	"time"
 
@@ -105,8 +106,11 @@ func (r *RecoveryRun) settle(ctx context.Context) error {
 		case diverged:
 			err = r.settleDivergences(ctx)
 		case empty:
-			err = r.abandon(ctx)
+			err = r.giveUp(ctx)
 		default:
+			if err := r.awaitSurvivors(ctx); err != nil {
+				return err
+			}
 			return r.settleRecorded(ctx)
 		}
 		if err != nil {
@@ -115,11 +119,11 @@ func (r *RecoveryRun) settle(ctx context.Context) error {
 	}
 }
 
-// settleRecorded settles the region's commits that are only in a divergence record. No hand-back reports those whose slot
-// a second failover has returned to the region.
+// settleRecorded settles the commits that are only in a divergence record. No hand-back reports those of a survivor's fork,
+// or those whose slot a second failover has returned to their region. The latter may have their policy from this region's failover.
 func (r *RecoveryRun) settleRecorded(ctx context.Context) error {
 	all, err := r.s.Recovery().divergentOutcomes(ctx)
-	if err != nil || !slices.ContainsFunc(all.Transactions, func(d *Divergent) bool { return d.Origin == r.req.Region }) {
+	if err != nil || !slices.ContainsFunc(all.Transactions, func(d *Divergent) bool { return d.Origin == r.req.Region || d.Origin == d.Owner }) {
 		return err
 	}
 	return r.settleDivergences(ctx)
@@ -133,7 +137,18 @@ func (r *RecoveryRun) awaitHandBack(ctx context.Context) (empty, diverged bool, 
 			return "", err
 		}
 		left := len(allSlots.where(owners, func(o slot.Owner) bool { return o.LostBy(dep.Index(r.req.Region)) != 0 }))
+		if r.keepsPolicy() {
+			if err := r.sendGiveUp(ctx); err != nil { // A coordinator may have restarted.
+				return err.Error(), nil
+			}
+		}
 		if status := r.s.region(ctx, r.req.Region).Status; status != nil {
+			if err := requireHistoryKept(r.req.Region, status); err != nil {
+				return "", err
+			}
+			if r.keepsPolicy() {
+				left = 0
+			}
 			empty = status.StoreEmpty && left > 0
 			diverged = len(status.Diverged) > 0
 			left = max(left, status.Returning)
@@ -146,17 +161,8 @@ func (r *RecoveryRun) awaitHandBack(ctx context.Context) (empty, diverged bool, 
 	return empty, diverged, err
 }
 
-func (r *RecoveryRun) abandon(ctx context.Context) error {
-	result, err := r.s.Recovery().Abandon(ctx, r.actor, AbandonRequest{From: r.req.Region, ConfirmRegion: r.req.ConfirmRegion, Why: r.req.Reason, DryRun: !r.req.DisksLost})
-	if err != nil || r.req.DisksLost {
-		return err
-	}
-	r.showLoss(result.Loss)
-	return fail(ConsentRequired, Action{}, "%s has started without its transaction records; start it on its own disks, or confirm that they are lost; nothing was given up", r.req.Region)
-}
-
 func (r *RecoveryRun) settleDivergences(ctx context.Context) error {
-	result, err := r.s.Recovery().Settle(ctx, r.actor, SettleRequest{Reason: r.req.Reason, WaitMillis: r.req.WaitMillis})
+	result, err := r.s.Recovery().Settle(ctx, r.actor, SettleRequest{Reason: r.req.Reason, WaitMillis: r.req.WaitMillis, keepsPolicy: r.keepsPolicy()})
 	if result == nil {
 		return err
 	}
@@ -188,28 +194,51 @@ func (r *RecoveryRun) catchUp(ctx context.Context) error {
 	if err := r.unstopSealed(ctx); err != nil {
 		return err
 	}
-	if err := r.s.Membership().refill(ctx, r.actor, r.req.Region, r.wait(), r.progress); err != nil {
+	if err := r.s.Membership().refill(ctx, r.actor, r.req.Region, r.wait(), r.progress); err != nil || r.keepsPolicy() {
 		return err
 	}
+	return r.awaitRecovered(ctx)
+}
+
+func (r *RecoveryRun) awaitRecovered(ctx context.Context) error {
 	return r.retry(ctx, r.wait(), func() error {
 		_, err := r.s.Recovery().recovered(ctx)
 		return err
 	})
 }
 
+// checkDoubts passes a withheld abort while the policy is kept, because the end of the policy releases it.
 func (r *RecoveryRun) checkDoubts(ctx context.Context) error {
 	return r.retry(ctx, min(r.wait(), decisionWait), func() error {
 		for _, region := range r.s.File.Names() {
-			var doubts admin.List
-			if err := r.s.Regions.Call(ctx, region, http.MethodGet, "/v1/transactions?status=in-doubt&limit=1", &doubts); err != nil {
+			doubts, err := r.list(ctx, region, url.Values{"status": {"in-doubt"}})
+			if err != nil {
 				return fmt.Errorf("list the transactions in doubt in %s: %w", region, err)
 			}
-			if len(doubts.Transactions) > 0 {
+			if slices.ContainsFunc(doubts, func(tx admin.Transaction) bool { return !r.keepsPolicy() || !abortWithheld(tx) }) {
 				return fail(Conflict, Action{Kind: ListInDoubt, Region: region}, "transactions are in doubt in %s; resolve them from your clients' records (docs/runbooks/in-doubt.md), and repeat the recovery", region)
 			}
 		}
 		return nil
 	})
+}
+
+// abortWithheld is txn.State.AbortWithheld.
+func abortWithheld(tx admin.Transaction) bool { return tx.Status == "in-doubt" && tx.Reason != "" }
+
+// list returns all of a region's transactions that match a query, without their branches.
+func (r *RecoveryRun) list(ctx context.Context, region string, query url.Values) (all []admin.Transaction, _ error) {
+	for {
+		var page admin.List
+		if err := r.s.Regions.Call(ctx, region, http.MethodGet, "/v1/transactions?"+query.Encode(), &page); err != nil {
+			return nil, err
+		}
+		all = append(all, page.Transactions...)
+		if page.NextCursor == "" || query.Has("label") && !page.Searched { // An older coordinator ignores the label.
+			return all, nil
+		}
+		query.Set("cursor", page.NextCursor)
+	}
 }
 
 // slotsAway returns, by their current owner, the slots that a failover took from a region and that no planned move has placed since.

@@ -27,6 +27,8 @@ type Abandoned struct {
 	Slots int `json:"slots"`
 	// Loss is nil if there are no such slots.
 	Loss *Loss `json:"loss,omitempty"`
+
+	changes []arbiter.Change
 }
 
 // Abandon ends the recovery of every slot that was taken from a region. With ConsentRequired and Incomplete it also returns the count.
@@ -59,7 +61,7 @@ func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Ab
 		}
 		changes = append(changes, arbiter.Change{Slot: n, From: owner, To: settled})
 	}
-	out := &Abandoned{Slots: len(changes)}
+	out := &Abandoned{Slots: len(changes), changes: changes}
 	if len(changes) > 0 {
 		if out.Loss, err = s.lossOf(ctx, index, changes); err != nil {
 			return nil, err

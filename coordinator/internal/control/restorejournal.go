@@ -156,5 +156,8 @@ func (r *RecoveryRun) giveUpLostEvents(ctx context.Context, slots []int) error {
 		return fail(ConsentRequired, Action{}, "the journal of %s has lost transactions of slots %s that no other region has; restore a newer copy of it, or confirm that they are lost; nothing was given up",
 			r.req.Region, SlotList(slots))
 	}
+	if err := r.sendGiveUp(ctx, slots...); err != nil { // The hand-back would otherwise end the at-risk policy before the replay.
+		return err
+	}
 	return r.failOver(ctx, slots, true, "the journal has lost some of their events")
 }

@@ -19,6 +19,8 @@ const (
 	retentionTable = "retention"
 	// retentionInterval is the longest time between compactions. A shorter retention period shortens it.
 	retentionInterval = 5 * time.Minute
+	// pausedInterval replaces it after a run that did not finish, so that status shows the current reason.
+	pausedInterval = 5 * time.Second
 )
 
 // RetentionStatus describes the compaction of one region's participants.
@@ -46,14 +48,31 @@ func (r *Retention) Run(ctx context.Context) {
 	if r.Keep > 0 {
 		interval = min(interval, max(r.Keep/4, time.Second))
 	}
-	for sleep(ctx, interval) == nil {
-		if !r.Active() {
+	due, wasActive, paused := time.Now().Add(interval), false, ""
+	for sleep(ctx, min(interval, pausedInterval)) == nil {
+		active := r.Active()
+		if active && !wasActive {
+			paused = r.storedPause(ctx)
+		}
+		if wasActive = active; !active || paused == "" && time.Now().Before(due) {
 			continue
 		}
-		if err := r.runOnce(ctx); err != nil && ctx.Err() == nil {
-			r.Log.Warn("the participants' history was not compacted; retrying later", "err", err)
+		err := r.runOnce(ctx)
+		if err != nil && paused == "" && ctx.Err() == nil {
+			r.Log.Warn("the participants' history was not compacted; retrying", "err", err)
 		}
+		due, paused = time.Now().Add(interval), because(err)
 	}
+}
+
+// storedPause returns the reason that an earlier coordinator has left, or why it could not be read.
+func (r *Retention) storedPause(ctx context.Context) string {
+	s := r.Service()
+	var status RetentionStatus
+	if err := s.readRow(ctx, retentionTable, s.Region, &status); err != nil {
+		return err.Error()
+	}
+	return status.Paused
 }
 
 func (r *Retention) runOnce(ctx context.Context) error {
@@ -105,6 +124,8 @@ func (s Monitor) addRetention(ctx context.Context, regions []Region) {
 	for i := range regions {
 		if err := s.readRow(ctx, retentionTable, regions[i].Region, &regions[i].Retention); err != nil {
 			regions[i].Retention.Paused = "its state could not be read: " + err.Error()
+		} else if regions[i].Status == nil && regions[i].Retention.Paused != "" { // Only its own coordinators update the reason.
+			regions[i].Retention.Paused = "its coordinators do not answer"
 		}
 	}
 }

@@ -33,6 +33,8 @@ type SettleRequest struct {
 	DryRun bool     `json:"dry_run,omitempty"`
 	// WaitMillis is how long to keep trying without progress.
 	WaitMillis int64 `json:"wait_ms,omitempty"`
+	// keepsPolicy means that the caller removes the recovery markers later.
+	keepsPolicy bool
 }
 
 // Settlement holds the result for each transaction.
@@ -77,7 +79,9 @@ func (r *settleRun) run(ctx context.Context) error {
 	wait := millis(r.WaitMillis)
 	for deadline := time.Now().Add(wait); ; {
 		progress, err := r.round(ctx)
-		if err == nil && !r.DryRun && len(r.Gids) == 0 {
+		if err == nil && r.keepsPolicy {
+			err = r.checkUndiverged(ctx)
+		} else if err == nil && !r.DryRun && len(r.Gids) == 0 {
 			var recovering int
 			if recovering, err = r.recovered(ctx); recovering < r.recovering {
 				r.recovering, progress = recovering, true
@@ -231,10 +235,23 @@ func (s Recovery) recovered(ctx context.Context) (recovering int, err error) {
 	if recovering > 0 {
 		err = fmt.Errorf("%d slots have not recovered, so the at-risk policy still applies", recovering)
 	}
+	err = errors.Join(err, s.checkUndiverged(ctx))
 	statusCtx, cancel := s.within(ctx)
 	defer cancel()
+	for region, slots := range taken {
+		if err == nil {
+			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.Accounts().checkAccounts(ctx, region, owners, slots, 0, sampleAccounts))
+		}
+	}
+	return recovering, err
+}
+
+// checkUndiverged fails while a region is silent, reports a divergence, or has stalled replicas.
+func (s Recovery) checkUndiverged(ctx context.Context) (err error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
 	for _, region := range s.File.Names() {
-		all := s.region(statusCtx, region)
+		all := s.region(ctx, region)
 		status := all.Status
 		if status == nil {
 			err = errors.Join(err, errors.New(all.Error))
@@ -247,12 +264,7 @@ func (s Recovery) recovered(ctx context.Context) (recovering int, err error) {
 			err = errors.Join(err, fmt.Errorf("the replicas in %s are stalled: %s", region, text.Escape(status.ApplyStuck)))
 		}
 	}
-	for region, slots := range taken {
-		if err == nil {
-			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.Accounts().checkAccounts(ctx, region, owners, slots, 0, sampleAccounts))
-		}
-	}
-	return recovering, err
+	return err
 }
 
 // MarkSettled records that an operator settled a transaction by hand, and returns the regions that have its records.

@@ -225,6 +225,7 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	sum.StoreEmpty = sum.StoreEmpty || st.StoreEmpty
 	sum.Held += st.Held
 	sum.ApplyStuck = cmp.Or(sum.ApplyStuck, st.ApplyStuck)
+	sum.NotKept = cmp.Or(sum.NotKept, st.NotKept)
 	sum.Lagging = cmp.Or(sum.Lagging, st.Lagging)
 	sum.Diverged = append(sum.Diverged, st.Diverged...)
 	sum.Incomplete = append(sum.Incomplete, st.Incomplete...)

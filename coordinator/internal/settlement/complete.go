@@ -28,9 +28,9 @@ func MayBeIncomplete(stored *txn.State, repeat *txn.Spec) bool {
 }
 
 // Complete posts the missing branches of a committed transaction that an Execute has repeated. It does nothing for an ordinary
-// record, or while the failed region may still return the original.
+// record. While the failed region may still return the original, it requires the label txn.ReplayLabel, which says that the request is that original.
 //
-// On nil the accounts' homes have every branch. If the request has the label txn.ReplayLabel, so does every replica.
+// On nil the accounts' homes have every branch. If the request has that label, so does every replica in a region that has recovered.
 func (s *Settler) Complete(ctx context.Context, stored *txn.State, repeat *txn.Spec) error {
 	replay := repeat.Labels[txn.ReplayLabel] != ""
 	switch {
@@ -38,9 +38,7 @@ func (s *Settler) Complete(ctx context.Context, stored *txn.State, repeat *txn.S
 		return nil
 	case s.Table == nil || s.Owners == nil:
 		return errors.New("this coordinator has not read the arbiter yet")
-	case s.Owners[slot.Of(string(stored.Gid))].Lost != 0 && replay:
-		return errors.New("its failed region has not recovered; bring it back, or run lockstep region settle")
-	case s.Owners[slot.Of(string(stored.Gid))].Lost != 0:
+	case s.Owners[slot.Of(string(stored.Gid))].Lost != 0 && (!replay || !byName(stored)):
 		return nil
 	case !byName(stored):
 		postings, err := s.plan(ctx, stored, false)
@@ -117,9 +115,10 @@ func (s *Settler) hold(whole *txn.State, p *Posting) error {
 
 // completeReplicas tries every region, also after a failure.
 func (s *Settler) completeReplicas(ctx context.Context, whole *txn.State, all []Posting, patient bool) (failures error) {
-	for _, region := range s.Regions {
+	unrecovered := s.Owners.Unrecovered()
+	for i, region := range s.Regions {
 		inspecting, cancel := ctx, func() {}
-		if !patient {
+		if !patient || unrecovered[i+1] {
 			inspecting, cancel = context.WithTimeout(ctx, replicaWait)
 		}
 		replicas, err := s.inspect(inspecting, whole, slices.DeleteFunc(slices.Clone(all), func(p Posting) bool { return p.home || p.Region != region }))
@@ -127,7 +126,9 @@ func (s *Settler) completeReplicas(ctx context.Context, whole *txn.State, all []
 		if err == nil {
 			err = s.post(ctx, whole, replicas)
 		}
-		failures = errors.Join(failures, err)
+		if !unrecovered[i+1] { // Otherwise the region may be down, and its recovery replays the transaction again.
+			failures = errors.Join(failures, err)
+		}
 	}
 	return failures
 }

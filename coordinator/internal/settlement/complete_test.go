@@ -90,13 +90,14 @@ func TestARepeatCompletesARebuiltCommit(t *testing.T) {
 		replay, lost         string
 		down, calls, failure string
 	}{
-		"a repeat":                {branches: whole, calls: home + ", apply east debit, apply east credit"},
-		"a replica is down":       {branches: whole, down: "east", calls: home},
-		"a replay needs it":       {branches: whole, down: "east", replay: "true", calls: home, failure: "in east"},
-		"the original may return": {branches: whole, lost: "east"},
-		"a replay waits for that": {branches: whole, lost: "east", replay: "true", failure: "has not recovered"},
-		"a known branch is gone":  {branches: []txn.Branch{debit}, failure: "another body"},
-		"another amount":          {branches: []txn.Branch{transferBranch("credit", `{"account":"b","amount":8}`), debit}, failure: "another body"},
+		"a repeat":                 {branches: whole, calls: home + ", apply east debit, apply east credit"},
+		"a replica is down":        {branches: whole, down: "east", calls: home},
+		"a replay needs it":        {branches: whole, down: "east", replay: "true", calls: home, failure: "in east"},
+		"the original may return":  {branches: whole, lost: "east"},
+		"a replay is the original": {branches: whole, lost: "east", replay: "true", calls: home + ", apply east debit, apply east credit"},
+		"its region may be down":   {branches: whole, lost: "east", down: "east", replay: "true", calls: home},
+		"a known branch is gone":   {branches: []txn.Branch{debit}, failure: "another body"},
+		"another amount":           {branches: []txn.Branch{transferBranch("credit", `{"account":"b","amount":8}`), debit}, failure: "another body"},
 		"an extra overdraft": {
 			branches: []txn.Branch{credit, transferBranch("gift", `{"account":"c","amount":5}`), transferBranch("extra", `{"account":"a","amount":500,"debit":true}`)},
 			calls:    "hold west extra", failure: "insufficient funds",
