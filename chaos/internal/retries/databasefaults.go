@@ -156,21 +156,16 @@ func (p *player) holdSlot(ctx context.Context, f Fault, region *proc.Region) (er
 	return nil
 }
 
-// retryUnreplicated returns a refund and a payment that a region has acknowledged at their second attempt. paid may be nil, for none.
+// retryUnreplicated returns a refund, a payment and a deposit that a region has acknowledged at their second attempt. paid may be nil, for none.
 func (p *player) retryUnreplicated(ctx context.Context, region *proc.Region, paid *order) ([]*order, error) {
 	if paid == nil {
 		return nil, nil
 	}
-	run := func(statements ...string) error {
-		return bench.Query(ctx, region.DB, "DO $do$ BEGIN "+strings.Join(statements, "; ")+"; END $do$", nil, nil)
-	}
-	if err := run("CREATE FUNCTION fail_call() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'injected'; END$$",
-		"CREATE TRIGGER fault BEFORE INSERT ON lockstep_entry FOR EACH ROW WHEN (NEW.gid LIKE '%-0' AND NEW.state = 'pending'"+
-			" AND NEW.account = 'buyer:{"+paid.from+"}') EXECUTE FUNCTION fail_call()"); err != nil {
+	if err := failCalls(ctx, region, "NEW.gid LIKE '%-0' AND NEW.state = 'pending' AND NEW.account = 'buyer:{"+paid.from+"}'"); err != nil {
 		return nil, err
 	}
 	p.mu.Lock()
-	retried := []*order{p.newOrder(refund, paid.from, paid.to, 20), p.newOrder(payment, paid.from, paid.to, 30)}
+	retried := []*order{p.newOrder(refund, paid.from, paid.to, 20), p.newOrder(payment, paid.from, paid.to, 30), p.newOrder(deposit, paid.from, paid.to, 500)}
 	retried[0].paymentID = paid.paymentID
 	p.mu.Unlock()
 	for _, o := range retried {
@@ -178,6 +173,16 @@ func (p *player) retryUnreplicated(ctx context.Context, region *proc.Region, pai
 			return nil, err
 		}
 	}
-	p.effect("%s acknowledged a refund and a payment after their first attempts had timed out", region.Name)
-	return retried, run("DROP FUNCTION fail_call CASCADE")
+	p.effect("%s acknowledged a refund, a payment and a deposit after their first attempts had timed out", region.Name)
+	return retried, failCalls(ctx, region, "")
+}
+
+// failCalls makes a region's service fail the branch calls whose entries match a condition. "" ends that.
+func failCalls(ctx context.Context, region *proc.Region, condition string) error {
+	statements := []string{"DROP FUNCTION IF EXISTS fail_call CASCADE"}
+	if condition != "" {
+		statements = append(statements, "CREATE FUNCTION fail_call() RETURNS trigger LANGUAGE plpgsql AS $$BEGIN RAISE 'injected'; END$$",
+			"CREATE TRIGGER fault BEFORE INSERT OR UPDATE ON lockstep_entry FOR EACH ROW WHEN ("+condition+") EXECUTE FUNCTION fail_call()")
+	}
+	return bench.Query(ctx, region.DB, "DO $do$ BEGIN "+strings.Join(statements, "; ")+"; END $do$", nil, nil)
 }

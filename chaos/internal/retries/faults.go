@@ -62,6 +62,10 @@ func (p *player) inject(ctx context.Context, f Fault) error {
 		return p.handOverAndBack(ctx, f)
 	case regionLoss:
 		return p.loseRegion(ctx, f)
+	case diskLoss:
+		return p.loseAllDisks(ctx, f)
+	case secondFailover:
+		return p.failOverTwice(ctx, f)
 	case outdatedStores:
 		return p.outdateStores(ctx, f)
 	}

@@ -80,6 +80,8 @@ func (p *player) client(ctx context.Context, stage string, random *rand.Rand, fr
 	var mine []*order
 	var refundable *order
 	send := func(o *order) history.Value {
+		p.sending.RLock()
+		defer p.sending.RUnlock()
 		p.inFlight.Add(1)
 		defer p.inFlight.Add(-1)
 		value, err := p.attempt(ctx, stage, o, (int(o.amount)+len(o.Answers))%len(p.shops), o.send)

@@ -107,7 +107,14 @@ func (p *player) handOverAndBack(ctx context.Context, f Fault) error {
 // loseRegion kills a region that has unreplicated payments, fails it over, restarts it and recovers it.
 func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	region := p.region(f.Region)
-	brokers := slices.DeleteFunc([]*proc.Node{region.Broker, region.SecondBroker}, func(n *proc.Node) bool { return n == nil })
+	var whileDown []string
+	if f.Restored {
+		whileDown = restoreBackup
+		region.Wallet.Kill()
+		if err := errors.Join(p.execute(ctx, region, "CREATE DATABASE backup TEMPLATE payments"), region.Wallet.Launch(), p.everyRoutePays(ctx)); err != nil {
+			return err
+		}
+	}
 	var paid *order
 	if f.Retried {
 		paid = p.scriptedPayment(region.Accounts[0])
@@ -118,9 +125,7 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 			return err
 		}
 	}
-	for _, broker := range brokers {
-		broker.Kill()
-	}
+	killBrokers(region)
 	retried, err := p.retryUnreplicated(ctx, region, paid)
 	if err != nil {
 		return err
@@ -130,9 +135,7 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	if err := p.more(ctx, "a region takes payments without Kafka", 5, local); err != nil {
 		return err
 	}
-	region.Coordinators[0].Kill()
-	region.Wallet.Kill()
-	if err := region.Database.Kill(); err != nil {
+	if err := killRegion(region); err != nil {
 		return err
 	}
 	p.effect("%s was killed after %d local payments without Kafka", f.Region, p.counted(local)-before)
@@ -140,8 +143,7 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	if f.Allow {
 		policy = "allow"
 	}
-	if err := p.move(ctx, Fault{Region: f.Region}, 0, "region", "failover", "--from", f.Region, "--to", f.To,
-		"--at-risk", policy, "--fenced-by", "power", "--plan", "any", "--confirm-region", f.Region); err != nil {
+	if err := p.failOver(ctx, f.Region, f.To, policy); err != nil {
 		return err
 	}
 	if err := p.more(ctx, "the failover target takes payments", 5, route(f.To, f.To)); err != nil {
@@ -152,16 +154,53 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 			return err
 		}
 	}
+	if err := p.restartRegion(ctx, region, whileDown...); err != nil {
+		return err
+	}
+	return p.recoverRegion(ctx, f)
+}
+
+func brokersOf(region *proc.Region) []*proc.Node {
+	return slices.DeleteFunc([]*proc.Node{region.Broker, region.SecondBroker}, func(n *proc.Node) bool { return n == nil })
+}
+
+func killBrokers(region *proc.Region) {
+	for _, broker := range brokersOf(region) {
+		broker.Kill()
+	}
+}
+
+func killRegion(region *proc.Region) error {
+	killBrokers(region)
+	region.Coordinators[0].Kill()
+	region.Wallet.Kill()
+	return region.Database.Kill()
+}
+
+func (p *player) failOver(ctx context.Context, from, to, policy string, flags ...string) error {
+	return p.move(ctx, Fault{Region: from}, 0, append([]string{"region", "failover", "--from", from, "--to", to,
+		"--at-risk", policy, "--fenced-by", "power", "--plan", "any", "--confirm-region", from}, flags...)...)
+}
+
+// restartRegion runs the statements before it starts the service and the coordinator. Those may then not become ready.
+func (p *player) restartRegion(ctx context.Context, region *proc.Region, statements ...string) error {
 	var stores errgroup.Group
 	stores.Go(func() error { return p.startDatabase(ctx, region) })
-	for _, broker := range brokers {
+	for _, broker := range brokersOf(region) {
 		stores.Go(func() error { return broker.Start(ctx) })
 	}
 	if err := stores.Wait(); err != nil {
 		return err
 	}
+	if len(statements) > 0 {
+		return errors.Join(p.execute(ctx, region, statements...), region.Wallet.Launch(), region.Coordinators[0].Launch())
+	}
 	if err := errors.Join(region.Wallet.Start(ctx), region.Coordinators[0].Start(ctx)); err != nil {
 		return &Violation{"the failed region starts again", err}
 	}
-	return p.move(ctx, f, p.initialSlots(f.Region), append([]string{"region", "recover", f.Region, "--reason", "chaos"}, moveFlags...)...)
+	return nil
+}
+
+func (p *player) recoverRegion(ctx context.Context, f Fault, flags ...string) error {
+	return p.move(ctx, f, p.initialSlots(f.Region), slices.Concat([]string{"region", "recover", f.Region, "--reason", "chaos"}, flags, moveFlags)...)
 }

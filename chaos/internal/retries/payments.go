@@ -24,6 +24,9 @@ var (
 	refund = protocol{"refund", false, (*run).refundOrder, func(o *order) map[string]int64 {
 		return map[string]int64{"buyer " + o.from: o.amount, "merchant " + o.to: -o.amount, booked + o.to: -o.amount, announced + o.to: -o.amount}
 	}}
+	deposit = protocol{"deposit", false, (*run).depositOrder, func(o *order) map[string]int64 {
+		return map[string]int64{"buyer " + o.from: o.amount}
+	}}
 )
 
 // protocols returns the protocols of new orders.
@@ -113,6 +116,10 @@ func (r *run) refundOrder(ctx context.Context, o *order, region int) (history.Va
 	return r.postToShop(ctx, o, r.shopURL(region)+"/v1/payments/"+o.paymentID+"/refunds", map[string]any{"refund_no": o.number(), "amount": o.amount})
 }
 
+func (r *run) depositOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	return r.postToShop(ctx, o, r.shopURL(region)+"/accounts/deposits", map[string]any{"kind": "buyer", "id": o.from, "deposit_no": o.number(), "amount": o.amount})
+}
+
 func (r *run) postToShop(ctx context.Context, o *order, url string, body any) (history.Value, error) {
 	status, raw, err := r.roundTrip(ctx, url, http.Header{"Idempotency-Key": {o.number()}, "Prefer": {"wait=2"}}, body)
 	switch {
@@ -122,6 +129,7 @@ func (r *run) postToShop(ctx context.Context, o *order, url string, body any) (h
 		return history.Aborted, nil
 	case status/100 == 4:
 		return history.None, fmt.Errorf("%w: %d: %s", errRejected, status, raw)
+	case status == http.StatusNoContent:
 	case status != http.StatusOK:
 		return history.None, fmt.Errorf("%d: %s", status, raw)
 	case o.paymentID == "":

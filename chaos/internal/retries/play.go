@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -59,6 +60,10 @@ type player struct {
 	opening  map[string]int64
 	inFlight atomic.Int64
 	outcome  Outcome // of the current scenario
+	// sending is read-locked during each request of the load.
+	sending sync.RWMutex
+	// bounded means that the coordinators have --max-unreplicated-age.
+	bounded bool
 }
 
 // Play runs a schedule on a new deployment and reports each scenario. It stops after the first that fails,
@@ -106,12 +111,16 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 	if err := writeSigningKey(key); err != nil {
 		return err
 	}
+	flags := []string{"--drift-scan-interval", "5s", "--drift-scan-share", "0.25"}
+	if p.bounded = s.MaxUnreplicatedAge != ""; p.bounded {
+		flags = append(flags, "--max-unreplicated-age", s.MaxUnreplicatedAge)
+	}
 	p.d, err = proc.New(ctx, proc.Config{Dir: p.Dir, Bin: p.setup.Bin, Env: p.setup.Env, Now: func() int64 { return int64(time.Since(p.began)) },
 		Linked: &proc.Linked{
 			Devctl: p.setup.Devctl, KafkaLibs: p.setup.KafkaLibs, StartLimit: p.setup.HangAfter, Regions: regionNames[:s.Regions],
 			TwoBrokers: regionsWith(kafkaLeader, s.Scenarios), Volumes: regionsWith(fullDisk, s.Scenarios),
 			Service: proc.JoinedPayments(func() []string { return []string{"--signing-key", key} }),
-			Flags:   []string{"--drift-scan-interval", "5s", "--drift-scan-share", "0.25"},
+			Flags:   flags,
 		}})
 	p.closers = append(p.closers, p.d.Close)
 	if err != nil {

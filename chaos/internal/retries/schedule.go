@@ -2,6 +2,7 @@ package retries
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 )
 
 // The kinds of Fault, besides partition and kill. docs/reference/chaos-scenarios.md describes them.
@@ -30,6 +32,8 @@ const (
 	restoredDatabase = "restored-database"
 	emptyDatabase    = "empty-database"
 	emptyDirectory   = "empty-directory"
+	diskLoss         = "disk-loss"
+	secondFailover   = "second-failover"
 )
 
 var (
@@ -39,8 +43,8 @@ var (
 	outages      = []string{kill, killService, killDatabase, fullDisk}
 	operations   = []string{handover, regionLoss}
 	// scripted faults judge single requests or need an operator, so they are not drawn and overlap no other fault.
-	scripted   = []string{standbyLoss, deadHost, stuckSession, restoredDatabase, emptyDatabase, emptyDirectory}
-	withTarget = []string{partition, oneWay, handover, regionLoss}
+	scripted   = []string{standbyLoss, deadHost, stuckSession, restoredDatabase, emptyDatabase, emptyDirectory, diskLoss, secondFailover}
+	withTarget = []string{partition, oneWay, handover, regionLoss, diskLoss, secondFailover}
 )
 
 const paymentsWorkload = "payments"
@@ -52,6 +56,8 @@ type Schedule struct {
 	Seed      uint64  `json:"seed"`
 	Regions   int     `json:"regions"`
 	Scenarios []Fault `json:"scenarios"`
+	// MaxUnreplicatedAge is the coordinators' --max-unreplicated-age, such as 5s.
+	MaxUnreplicatedAge string `json:"max_unreplicated_age,omitempty"`
 }
 
 // Fault is a failure or an operator's action in one region.
@@ -68,6 +74,8 @@ type Fault struct {
 	Allow bool `json:"allow,omitempty"`
 	// Retried makes requests succeed at their second attempt before a region loss, and repeats them after the failover.
 	Retried bool `json:"retried,omitempty"`
+	// Restored brings a lost region back with a backup of its service's database.
+	Restored bool `json:"restored,omitempty"`
 	// EveryColumn makes drift try all alterations of each table instead of one.
 	EveryColumn bool `json:"every_column,omitempty"`
 }
@@ -113,6 +121,9 @@ func (s Schedule) validate() error {
 	if s.Workload != paymentsWorkload || s.Regions < 2 || s.Regions > len(regionNames) || len(s.Scenarios) == 0 {
 		return errors.New(`a schedule needs the workload "payments", 2 or 3 regions and at least one scenario`)
 	}
+	if age, err := time.ParseDuration(cmp.Or(s.MaxUnreplicatedAge, "1s")); err != nil || age <= 0 {
+		return fmt.Errorf("max_unreplicated_age: %q is not a positive duration", s.MaxUnreplicatedAge)
+	}
 	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, scripted, []string{drift, outdatedStores}))
 }
 
@@ -129,6 +140,10 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 			return fmt.Errorf("%s: the step is negative", f)
 		case (f.Kind == drift || slices.Contains(scripted, f.Kind)) && len(f.During) > 0:
 			return fmt.Errorf("%s: %s cannot contain other faults", f, f.Kind)
+		case f.Restored && f.Kind != regionLoss:
+			return fmt.Errorf(`%s: "restored" requires a region loss`, f)
+		case f.Kind == secondFailover && len(regions) < 3:
+			return fmt.Errorf("%s: it requires three regions", f)
 		case f.Retried && (f.Kind != regionLoss || !f.Allow):
 			return fmt.Errorf(`%s: "retried" requires a region loss with "allow"`, f)
 		}

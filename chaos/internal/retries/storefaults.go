@@ -12,16 +12,23 @@ import (
 
 // This file has the faults in which a store comes back with less than it has acknowledged.
 
+var restoreBackup = []string{"DROP DATABASE payments WITH (FORCE)", "ALTER DATABASE backup RENAME TO payments"}
+
+// execute runs statements on a region's server. It retries each, because a killed process's sessions may still be open.
+func (p *player) execute(ctx context.Context, region *proc.Region, statements ...string) error {
+	for _, statement := range statements {
+		if err := within(ctx, p.setup.HangAfter, func() error { return region.Database.Exec(ctx, statement) }); err != nil {
+			return fmt.Errorf("%s: %w", statement, err)
+		}
+	}
+	return nil
+}
+
 // replaceDatabase restarts a region's service on a backup of its database or on an empty one, and then recovers that.
 func (p *player) replaceDatabase(ctx context.Context, f Fault, region *proc.Region) error {
 	whileStopped := func(statements ...string) error {
 		region.Wallet.Kill()
-		for _, statement := range statements {
-			if err := within(ctx, p.setup.HangAfter, func() error { return region.Database.Exec(ctx, statement) }); err != nil {
-				return fmt.Errorf("%s: %w", statement, err)
-			}
-		}
-		return region.Wallet.Launch() // It is not ready on a database that it cannot use.
+		return errors.Join(p.execute(ctx, region, statements...), region.Wallet.Launch()) // It is not ready on a database that it cannot use.
 	}
 	template := "payments"
 	if f.Kind == emptyDatabase {
@@ -33,7 +40,7 @@ func (p *player) replaceDatabase(ctx context.Context, f Fault, region *proc.Regi
 	if err := p.more(ctx, "the region takes payments after the backup", 10, route(f.Region, f.Region)); err != nil {
 		return err
 	}
-	if err := whileStopped("DROP DATABASE payments WITH (FORCE)", "ALTER DATABASE backup RENAME TO payments"); err != nil {
+	if err := whileStopped(restoreBackup...); err != nil {
 		return err
 	}
 	return p.holdUntilRecovered(ctx, f, "participant-database.md", func() error {
