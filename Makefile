@@ -270,7 +270,7 @@ chaos-java: devctl ## the Java example under kills, a partition, handovers and a
 java-chaos-with-servers: test-programs
 	$(MVN) -f participants/java/pom.xml install -DskipTests
 	$(MVN) -f participants/java/example/pom.xml package
-	@$(GOTEST) -tags servers,infra -run TestDrift ./chaos/internal/javatest
+	@$(GOTEST) -tags servers,infra -run 'TestDrift|TestARestored' ./chaos/internal/javatest
 	@$(TEST_BIN)/lockstep-chaos run --topology participants/java/example/topology.yaml --db "$$LOCKSTEP_TEST_POSTGRES_URL" \
 	  --scenario $(JAVA_SCENARIOS) --out $(CHAOS_OUT) --budget 30m --strict $(CHAOS_ARGS)
 

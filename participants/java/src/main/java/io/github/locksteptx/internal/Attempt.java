@@ -109,12 +109,12 @@ final class Attempt implements ProxyChain.Hooks {
     private void inTransaction(ProxyChain.Step rest) throws Throwable {
         shard = shards.current();
         try {
-            committed = method.transaction().template().execute(status -> {
+            committed = shard.pass(shard.applicationBarrier(), call, work -> method.transaction().template().execute(status -> {
                 if (!TransactionSynchronizationManager.hasResource(shards.primary())) {
                     throw method.violation("has a transaction manager that does not share its JDBC connection");
                 }
-                return shard.applicationBarrier().run(call, entry -> business(entry, rest));
-            });
+                return work.get();
+            }), entry -> business(entry, rest));
         } catch (RuntimeException e) {
             Throwable cause = Failures.unwrap(e);
             if (fault == null && cause != thrown) {

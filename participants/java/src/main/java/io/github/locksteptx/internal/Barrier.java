@@ -29,16 +29,20 @@ final class Barrier {
         openTries = new OpenTries(db);
     }
 
+    Database db() {
+        return db;
+    }
+
     OpenTries openTries() {
         return openTries;
     }
 
     /** Requires a transaction, which the caller must roll back after an exception. */
-    Entry run(Call call, Consumer<Entry> business) {
+    Entry run(Call call, long lockMillis, Consumer<Entry> business) {
         if (call.own().epoch() == 0 && !call.op().equals(TRY)) {
             throw new ProtocolException(500, "a " + call.op() + " must come from a Lockstep coordinator, with Lockstep-Slot and Lockstep-Epoch");
         }
-        TransactionGuard.install(db);
+        TransactionGuard.install(db, lockMillis);
         Entry entry = enter(call);
         if (entry.runs()) {
             business.accept(entry);

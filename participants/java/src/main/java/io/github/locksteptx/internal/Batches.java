@@ -75,14 +75,14 @@ final class Batches implements AutoCloseable {
         return offered;
     }
 
-    byte[] serve(byte[] request, HttpServletRequest batch) {
+    byte[] serve(byte[] request, HttpServletRequest batch, Stores.Exchange claims) {
         String contextPath = batch.getContextPath();
         long received = System.nanoTime();
         List<ByteString> calls = parse(ByteString.copyFrom(request)).getField(1).getLengthDelimitedList();
         if (calls.size() > CALLS_MAX) {
             throw ProtocolException.invalid("calls", "a batch has at most " + CALLS_MAX);
         }
-        var replies = calls.stream().map(call -> CompletableFuture.supplyAsync(() -> run(call, batch, contextPath, received), workers)).toList();
+        var replies = calls.stream().map(call -> CompletableFuture.supplyAsync(() -> run(call, batch, contextPath, received, claims), workers)).toList();
         Field.Builder answers = Field.newBuilder();
         replies.stream().map(CompletableFuture::join).forEach(reply -> answers.addLengthDelimited(UnknownFieldSet.newBuilder()
                 .mergeVarintField(1, reply.status())
@@ -91,7 +91,7 @@ final class Batches implements AutoCloseable {
         return UnknownFieldSet.newBuilder().addField(1, answers.build()).build().toByteArray();
     }
 
-    private Reply run(ByteString encoded, HttpServletRequest batch, String contextPath, long received) {
+    private Reply run(ByteString encoded, HttpServletRequest batch, String contextPath, long received, Stores.Exchange claims) {
         String branchId = "";
         try {
             UnknownFieldSet member = parse(encoded);
@@ -106,6 +106,7 @@ final class Batches implements AutoCloseable {
             putFence(headers, "Lockstep-Account-", number(member, ACCOUNT_SLOT), number(member, ACCOUNT_EPOCH));
             var ids = Map.of("gid", text(member, GID), "trans_type", text(member, TRANS_TYPE), "branch_id", branchId, "op", text(member, OP));
             Call call = Call.parse(ids, headers);
+            claims.hear(call.claim());
             String[] target = text(member, TARGET).split("\\?", 2);
             String path = target[0].startsWith(contextPath) ? target[0].substring(contextPath.length()) : "";
             Map<String, String> query = Query.parse(target.length == 2 ? target[1] : "");

@@ -56,6 +56,11 @@ record Call(String transType, String gid, String branchId, String op, Fence own,
         return new Fence(Slots.check(slotName, slot.matches("[0-9]{1,4}") ? Integer.valueOf(slot) : null), Long.parseLong(epoch));
     }
 
+    /** Returns null if the call has no claim. Any client may send a try without an epoch, so its claim is ignored. */
+    StoreClaim claim() {
+        return own.epoch() == 0 ? null : StoreClaim.parse(headers.get(StoreClaim.HEADER));
+    }
+
     boolean global() {
         return "global".equals(headers.get("Lockstep-Durability"));
     }

@@ -19,6 +19,7 @@ final class Cleanup {
 
     private final Database db;
     private final Fences fences;
+    private final StoreTable store;
     private final String table;
     private final AtomicLong deleted;
     private final Set<Integer> raised = new HashSet<>();
@@ -29,6 +30,7 @@ final class Cleanup {
         this.deleted = deleted;
         db = shard.db();
         fences = shard.fences();
+        store = shard.store().table();
         table = db.table("barrier");
     }
 
@@ -68,6 +70,9 @@ final class Cleanup {
             List<String> old = page.stream().map(Row::gid).filter(gid -> GidTime.of(gid).isEmpty()).distinct().toList();
             if (!old.isEmpty() && raised.isEmpty()) {
                 raise(Slots.of(old.get(0)), 1); // Any floor tells a Go participant on these tables that rows may be missing.
+            }
+            if (!old.isEmpty()) {
+                store.raiseKeptSince(System.currentTimeMillis() - keep.toMillis());
             }
             delete(old, lastOld);
             after = page.get(page.size() - 1).id();

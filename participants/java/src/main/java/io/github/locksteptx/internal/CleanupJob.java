@@ -60,6 +60,7 @@ final class CleanupJob implements AutoCloseable {
         boolean complete = true;
         for (Shards.Shard shard : shards.all()) {
             try {
+                shards.stores().require(null, false); // A floor in a restored database would refuse the replay of what it has lost.
                 Cleanup pass = new Cleanup(shard, deleted);
                 pass.timed(oldestUnfinished, settings.keep());
                 pass.untimed(settings.keepUntimed());

@@ -1,5 +1,6 @@
 package io.github.locksteptx.internal;
 
+import java.sql.Connection;
 import java.sql.DatabaseMetaData;
 import java.sql.SQLException;
 import java.time.Duration;
@@ -7,6 +8,7 @@ import java.util.Set;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
+import java.util.function.Function;
 import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.springframework.jdbc.core.ConnectionCallback;
@@ -14,6 +16,7 @@ import org.springframework.jdbc.core.JdbcTemplate;
 import org.springframework.jdbc.support.JdbcTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.TransactionDefinition;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 import org.springframework.transaction.support.TransactionTemplate;
 
 /** A database: its dialect, the barrier's schema in it, and transactions for the starter's own work. */
@@ -22,10 +25,12 @@ final class Database {
     private static final Set<String> DEADLOCK_STATES = Set.of("40001", "40P01");
 
     private final JdbcTemplate jdbc;
+    private final JdbcTemplate reader;
     private final TransactionTemplate transactions;
     private final TransactionTemplate withoutTimeout;
     private final String schema;
     private final boolean postgres;
+    private final int defaultIsolation;
 
     Database(DataSource dataSource, String schema, Duration timeout) {
         if (!schema.matches("[a-z_][a-z0-9_]{0,47}")) {
@@ -37,6 +42,9 @@ final class Database {
         this.schema = schema;
         jdbc = new JdbcTemplate(dataSource);
         postgres = Boolean.TRUE.equals(jdbc.execute((ConnectionCallback<Boolean>) connection -> isPostgres(connection.getMetaData())));
+        defaultIsolation = jdbc.execute((ConnectionCallback<Integer>) Connection::getTransactionIsolation);
+        reader = new JdbcTemplate(dataSource);
+        reader.setQueryTimeout(Math.toIntExact(timeout.toSeconds()));
         PlatformTransactionManager manager = new JdbcTransactionManager(dataSource);
         transactions = new TransactionTemplate(manager);
         // A response must follow the commit, so the barrier never joins a transaction that a servlet filter has opened.
@@ -52,6 +60,8 @@ final class Database {
 
     private Database(Database direct, DataSource router) {
         jdbc = new JdbcTemplate(router);
+        reader = direct.reader;
+        defaultIsolation = direct.defaultIsolation;
         transactions = direct.transactions;
         withoutTimeout = direct.withoutTimeout;
         schema = direct.schema;
@@ -102,7 +112,22 @@ final class Database {
         return retryConflicts(() -> transactions.execute(status -> guarded(work)));
     }
 
-    /** The same for migrations and failovers, which may take longer than a branch call. */
+    /** Runs work in a new transaction, once. The work must install its own {@link TransactionGuard}. */
+    <T> T inOneTransaction(Supplier<T> work) {
+        return transactions.execute(status -> work.get());
+    }
+
+    /** Runs a query outside any transaction that the thread has open, whose snapshot may be old. */
+    <T> T readLatest(Function<JdbcTemplate, T> query) {
+        return TransactionSynchronizationManager.isSynchronizationActive() ? inOneTransaction(() -> query.apply(reader)) : query.apply(reader);
+    }
+
+    boolean inSerializableTransaction() {
+        Integer declared = TransactionSynchronizationManager.getCurrentTransactionIsolationLevel();
+        return (declared == null ? defaultIsolation : declared) == Connection.TRANSACTION_SERIALIZABLE;
+    }
+
+    /** The same as {@link #inTransaction} for migrations and failovers, which may take longer than a branch call. */
     <T> T inLongTransaction(Supplier<T> work) {
         return retryConflicts(() -> withoutTimeout.execute(status -> guarded(work)));
     }
@@ -126,7 +151,13 @@ final class Database {
         }
     }
 
+    /** Reports whether a failed transaction has certainly not committed. */
+    static boolean rolledBack(RuntimeException e) {
+        return Failures.causes(e).stream().anyMatch(cause -> isConflict(cause) || LockWaits.isTimeout(cause));
+    }
+
     private static boolean isConflict(Throwable e) {
-        return e instanceof TransactionWatch.IsolationRaised || e instanceof SQLException sql && DEADLOCK_STATES.contains(String.valueOf(sql.getSQLState()));
+        return e instanceof TransactionWatch.IsolationRaised || e instanceof LockWaits.Again
+                || e instanceof SQLException sql && DEADLOCK_STATES.contains(String.valueOf(sql.getSQLState()));
     }
 }

@@ -46,7 +46,16 @@ public class MonitoringAutoConfiguration {
                     databases.put(shard.name(), e.toString());
                 }
             }
-            return health.status(databases.values().stream().allMatch("ok"::equals) ? Status.UP : Status.DOWN).withDetail("databases", databases).build();
+            health.withDetail("databases", databases);
+            if (!databases.values().stream().allMatch("ok"::equals)) {
+                return health.down().build();
+            }
+            try {
+                parts.shards().stores().require(null, false);
+                return health.build();
+            } catch (ProtocolException e) { // With DOWN, a load balancer would keep the recovery's requests away.
+                return health.status(new Status("NEEDS_RECOVERY", e.getMessage())).build();
+            }
         }
     }
 

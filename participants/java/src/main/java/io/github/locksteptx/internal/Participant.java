@@ -91,7 +91,7 @@ final class Participant {
         List<Shards.Shard> tried = shards.all().stream().filter(shard -> shard.barrier().hasRun(call, Call.TRY)).toList();
         Barrier.Entry last = null;
         for (Shards.Shard shard : tried.isEmpty() ? shards.all() : tried) {
-            last = shard.db().inTransaction(() -> shard.barrier().run(call, entry -> {
+            last = Database.retryConflicts(() -> shard.pass(shard.barrier(), call, shard.db()::inOneTransaction, entry -> {
                 throw error.apply(entry);
             }));
         }

@@ -61,6 +61,8 @@ final class ParticipantFilter extends OncePerRequestFilter implements SmartIniti
             return;
         }
         Map<String, String> query = Map.of();
+        Stores.Exchange claims = parts.shards().stores().newExchange();
+        Object body;
         try {
             query = Query.parse(request.getQueryString());
             // Applications choose branch URLs, and must not borrow the coordinator's certificate for another request.
@@ -70,10 +72,21 @@ final class ParticipantFilter extends OncePerRequestFilter implements SmartIniti
             boolean clientTry = branch && path.endsWith("/try")
                     && request.getHeader("Lockstep-Epoch") == null && request.getHeader("Lockstep-Account-Epoch") == null;
             parts.guard().authorize(request, branch, clientTry);
-            serve(request, response, path, query);
+            try {
+                body = serve(request, response, path, query, claims);
+            } finally {
+                claims.answers().forEach(answer -> response.addHeader(StoreClaim.HEADER, answer));
+            }
         } catch (RuntimeException e) {
             Reply reply = Reply.of(e, query.getOrDefault("branch_id", ""));
             writeJson(response, reply.status(), reply.body());
+            return;
+        }
+        if (body instanceof byte[] batch) {
+            response.setContentType("application/protobuf");
+            response.getOutputStream().write(batch);
+        } else {
+            writeJson(response, 200, body);
         }
     }
 
@@ -84,28 +97,36 @@ final class ParticipantFilter extends OncePerRequestFilter implements SmartIniti
         return branchCall && !ApplicationRoutes.serves(request);
     }
 
-    private void serve(HttpServletRequest request, HttpServletResponse response, String path, Map<String, String> query) throws IOException {
-        Object result = Reply.SUCCESS.body();
+    /** Returns an encoded batch, or a value to be sent as JSON. */
+    private Object serve(HttpServletRequest request, HttpServletResponse response, String path, Map<String, String> query, Stores.Exchange claims)
+            throws IOException {
         boolean batches = parts.batches().offered(request.getServletContext());
         if (parts.participant().serves(path)) {
             if (batches) {
                 response.setHeader("Lockstep-Batch", request.getContextPath() + Batches.PATH);
             }
-            parts.participant().call(path, Call.parse(query, headers(request)), read(request, Call.PAYLOAD_BYTES_MAX));
-        } else if (path.equals(SETTLE_PATH)) {
-            parts.participant().settle(Call.parse(query, headers(request)));
-        } else if (path.equals(Batches.PATH)) {
+            parts.participant().call(path, call(request, query, claims), read(request, Call.PAYLOAD_BYTES_MAX));
+            return Reply.SUCCESS.body();
+        }
+        if (path.equals(SETTLE_PATH)) {
+            parts.participant().settle(call(request, query, claims));
+            return Reply.SUCCESS.body();
+        }
+        if (path.equals(Batches.PATH)) {
             if (!batches) {
                 throw new ProtocolException(404, "this participant takes single calls only");
             }
-            byte[] reply = parts.batches().serve(read(request, Batches.BYTES_MAX), request);
-            response.setContentType("application/protobuf");
-            response.getOutputStream().write(reply);
-            return;
-        } else {
-            result = parts.regions().serve(request.getMethod(), path, read(request, 2 * Call.PAYLOAD_BYTES_MAX), batches);
+            return parts.batches().serve(read(request, Batches.BYTES_MAX), request, claims);
         }
-        writeJson(response, 200, result);
+        StoreClaim claim = StoreClaim.parse(request.getHeader(StoreClaim.HEADER));
+        claims.hear(claim);
+        return parts.regions().serve(request.getMethod(), path, read(request, 2 * Call.PAYLOAD_BYTES_MAX), batches, claim);
+    }
+
+    private static Call call(HttpServletRequest request, Map<String, String> query, Stores.Exchange claims) {
+        Call call = Call.parse(query, headers(request));
+        claims.hear(call.claim());
+        return call;
     }
 
     private static Map<String, String> headers(HttpServletRequest request) {

@@ -16,6 +16,8 @@ record ParticipantProperties(
         boolean insecure,
         @DefaultValue("") String schema,
         @DefaultValue("5s") Duration timeout,
+        Duration lockWait,
+        @DefaultValue("true") boolean checkDatabase,
         @DefaultValue("8") int batchThreads,
         Boolean batches,
         @DefaultValue("standard") Checks checks,
@@ -40,6 +42,7 @@ record ParticipantProperties(
 
     ParticipantProperties {
         schema = schema.isEmpty() ? "dtm_barrier" : schema;
+        lockWait = lockWait == null ? timeout.dividedBy(5) : lockWait;
     }
 
     /** Reports whether the application is meant to be a participant. */

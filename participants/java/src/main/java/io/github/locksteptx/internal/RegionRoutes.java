@@ -12,6 +12,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeMap;
+import java.util.function.Supplier;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import java.util.stream.Stream;
@@ -23,6 +24,7 @@ final class RegionRoutes {
     private static final Map<String, String> STATES = Map.of(TRY, "tried", CONFIRM, "confirmed", CANCEL, "cancelled");
 
     private final List<Shards.Shard> shards;
+    private final Stores stores;
 
     record SlotEpoch(Integer slot, long epoch) { }
 
@@ -40,19 +42,32 @@ final class RegionRoutes {
 
     RegionRoutes(Shards shards) {
         this.shards = shards.all();
+        stores = shards.stores();
     }
 
-    Object serve(String method, String path, byte[] body, boolean batch) {
-        return switch (method + " " + path) {
-            case "GET /lockstep/probe" -> Map.of("fenced", true, "batch", batch, "tries", true, "settle", true,
-                    "apply", false, "movable", false, "hold", false);
-            case "GET /lockstep/state" -> state().stream().map(row -> Map.of("slot", row.slot(), "epoch", row.epoch(), "here", !row.replica())).toList();
-            case "POST /lockstep/fence" -> raise(read(body, SlotEpoch[].class));
-            case "POST /lockstep/tries" -> Map.of("tries", tries(read(body, SlotList.class).slots()));
-            case "POST /lockstep/inspect" -> inspect(read(body, Key[].class));
-            case "POST /lockstep/reopen" -> reopen(read(body, Reopening.class));
+    /** {@code claim} is null if the request has none. */
+    Object serve(String method, String path, byte[] body, boolean batch, StoreClaim claim) {
+        String route = method + " " + path;
+        if (route.equals("GET /lockstep/probe")) {
+            return Map.of("fenced", true, "batch", batch, "tries", true, "settle", true, "apply", false, "movable", false, "hold", false);
+        }
+        if (route.equals("POST " + Stores.PATH)) {
+            return stores.serve(read(body, Stores.Request.class), claim);
+        }
+        Supplier<Object> work = switch (route) {
+            case "GET /lockstep/state" -> () -> state().stream().map(row -> Map.of("slot", row.slot(), "epoch", row.epoch(), "here", !row.replica())).toList();
+            case "POST /lockstep/fence" -> () -> raise(read(body, SlotEpoch[].class));
+            case "POST /lockstep/tries" -> () -> Map.of("tries", tries(read(body, SlotList.class).slots()));
+            case "POST /lockstep/inspect" -> () -> inspect(read(body, Key[].class));
+            case "POST /lockstep/reopen" -> () -> reopen(read(body, Reopening.class));
             default -> throw new ProtocolException(404, "a shared or pinned participant does not serve this method and path");
         };
+        stores.require(claim, path.equals("/lockstep/state") || path.equals("/lockstep/fence")); // These do not depend on what was lost.
+        Object result = work.get();
+        if (path.equals("/lockstep/fence") || path.equals("/lockstep/reopen")) {
+            stores.witness(claim);
+        }
+        return result;
     }
 
     private static <T> T read(byte[] body, Class<T> type) {
@@ -148,7 +163,9 @@ final class RegionRoutes {
         Map<Key, Branch> found = branches(Arrays.stream(keys).map(key -> Call.id("gid", key.gid(), 128)).toList());
         // A cleaner raises a floor before it deletes, so read them second.
         List<List<Fences.Row>> floors = shards.stream().map(shard -> shard.fences().all()).toList();
+        long keptSince = shards.stream().mapToLong(shard -> shard.store().table().keptSince()).max().orElseThrow();
         return Arrays.stream(keys).map(key -> Map.of("gid", key.gid(), "branch", key.branch(), "ops", found.containsKey(key) ? found.get(key).ops() : Map.of(),
+                "kept_since_ms", found.containsKey(key) || GidTime.of(key.gid()).isPresent() ? 0 : keptSince,
                 "forgotten", !found.containsKey(key) && floors.stream().anyMatch(rows -> rows.get(Slots.of(key.gid())).mayHaveCleaned(key.gid())))).toList();
     }
 }

@@ -4,6 +4,8 @@ import java.io.IOException;
 import java.io.UncheckedIOException;
 import java.nio.charset.StandardCharsets;
 import java.util.List;
+import org.apache.commons.logging.LogFactory;
+import org.springframework.core.NestedExceptionUtils;
 import org.springframework.core.io.ByteArrayResource;
 import org.springframework.core.io.ClassPathResource;
 import org.springframework.jdbc.core.ConnectionCallback;
@@ -17,9 +19,12 @@ final class Schema {
     private Schema() { }
 
     /** Runs no DDL if the tables are current, so a user with only data privileges can start. */
-    static void prepare(Database db, boolean sharded) {
+    static void prepare(Database db, boolean sharded, boolean withStore) {
         if (!checkVersions(db) || sharded && !hasTable(db, "lockstep_routed_try")) {
-            create(db);
+            run(db, "schema");
+        }
+        if (withStore) {
+            prepareStore(db);
         }
         new Fences(db).all(); // throws if a row is missing
         if (!db.postgres() && count(db, "SELECT count(*) FROM information_schema.columns WHERE table_schema = ? AND table_name = 'barrier' "
@@ -29,25 +34,42 @@ final class Schema {
         }
     }
 
+    /** The participant works without this table, and {@link Store} warns if it is missing. */
+    private static void prepareStore(Database db) {
+        version(db, "participant-store");
+        try {
+            if (!hasTable(db, StoreTable.NAME)) {
+                run(db, "store");
+            }
+        } catch (RuntimeException e) {
+            LogFactory.getLog(Schema.class).warn(db.table(StoreTable.NAME) + " was not created: " + NestedExceptionUtils.getMostSpecificCause(e).getMessage());
+        }
+    }
+
     /** Reports whether every format has its marker. It throws if one is newer than this starter. */
     private static boolean checkVersions(Database db) {
         if (!hasTable(db, "lockstep_format")) {
             return false;
         }
-        boolean marked = true;
-        for (String format : FORMATS) {
-            long version = count(db, "SELECT coalesce(max(version), 0) FROM " + db.table("lockstep_format") + " WHERE name = ?", format);
-            if (version > VERSION) {
-                throw new IllegalStateException("The format " + format + " in schema " + db.schema() + " has version " + version
-                        + ", and this starter supports " + VERSION + "; upgrade the starter. Nothing was changed");
-            }
-            marked &= version == VERSION;
-        }
-        return marked;
+        return FORMATS.stream().map(format -> version(db, format)).filter(version -> version != VERSION).toList().isEmpty();
     }
 
-    private static void create(Database db) {
-        ClassPathResource file = new ClassPathResource("lockstep/schema-" + (db.postgres() ? "postgresql" : "mysql") + ".sql", Schema.class.getClassLoader());
+    /** Returns 0 if the format has no marker. It throws if it is newer than this starter. */
+    private static long version(Database db, String format) {
+        long version = count(db, "SELECT coalesce(max(version), 0) FROM " + db.table("lockstep_format") + " WHERE name = ?", format);
+        if (version > VERSION) {
+            throw new IllegalStateException("The format " + format + " in schema " + db.schema() + " has version " + version
+                    + ", and this starter supports " + VERSION + "; upgrade the starter. Nothing was changed");
+        }
+        return version;
+    }
+
+    static String script(Database db, String name) {
+        return name + (db.postgres() ? "-postgresql.sql" : "-mysql.sql");
+    }
+
+    private static void run(Database db, String name) {
+        ClassPathResource file = new ClassPathResource("lockstep/" + script(db, name), Schema.class.getClassLoader());
         try {
             byte[] script = file.getContentAsString(StandardCharsets.UTF_8).replace("dtm_barrier", db.schema()).getBytes(StandardCharsets.UTF_8);
             db.inLongTransaction(() -> db.jdbc().execute((ConnectionCallback<Void>) connection -> {

@@ -5,6 +5,9 @@ import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
+import java.util.function.Consumer;
+import java.util.function.Function;
+import java.util.function.Supplier;
 import javax.sql.DataSource;
 import org.apache.commons.logging.LogFactory;
 import org.springframework.dao.DataAccessException;
@@ -15,19 +18,32 @@ final class Shards {
     private final Routing routing;
     private final Map<DataSource, Shard> served = new LinkedHashMap<>();
     private final Set<DataSource> ignored = new HashSet<>();
+    private final Stores stores;
 
     /** A database. Only {@code applicationBarrier} uses the application's transaction; the other members connect to it directly. */
-    record Shard(String name, Database db, Fences fences, Barrier barrier, Barrier applicationBarrier) { }
+    record Shard(String name, Database db, Fences fences, Barrier barrier, Barrier applicationBarrier, Store store, LockWaits waits) {
+        /** Passes a call through one of the two barriers. {@code transaction} must run its argument in a new transaction of that barrier's database. */
+        Barrier.Entry pass(Barrier through, Call call, Function<Supplier<Barrier.Entry>, Barrier.Entry> transaction, Consumer<Barrier.Entry> business) {
+            return waits.run(call.account().slot(), lockMillis -> store.guard(call, lastStep -> transaction.apply(() -> {
+                Barrier.Entry entry = through.run(call, lockMillis.getAsLong(), business);
+                lastStep.accept(through.db());
+                return entry;
+            })));
+        }
+    }
 
     /** Prepares the tables. {@code methods} names the TCC methods in errors. */
     Shards(DataSource primary, ParticipantProperties settings, String methods) {
         this.primary = primary;
         routing = new Routing(primary, type -> settings.checks().refuseUnlessLenient("The TCC methods " + methods + " use " + type.getName()
                 + ", which may send them to another database than their barrier; route with an AbstractRoutingDataSource"));
-        for (String key : keys(settings)) {
-            served.computeIfAbsent(routing.targets().get(key), target -> open(key, target, settings));
+        List<String> keys = keys(settings);
+        boolean several = keys.stream().map(routing.targets()::get).distinct().count() > 1;
+        for (String key : keys) {
+            served.computeIfAbsent(routing.targets().get(key), target -> open(key, target, several, settings));
         }
-        served.values().forEach(shard -> Schema.prepare(shard.db(), served.size() > 1));
+        served.values().forEach(shard -> Schema.prepare(shard.db(), several, settings.checkDatabase()));
+        stores = new Stores(settings.checkDatabase() ? served.values().stream().map(Shard::store).toList() : List.of());
         ignored.addAll(routing.targets().values());
         ignored.removeAll(served.keySet());
     }
@@ -61,12 +77,17 @@ final class Shards {
         }
     }
 
-    private Shard open(String key, DataSource target, ParticipantProperties settings) {
+    private Shard open(String key, DataSource target, boolean several, ParticipantProperties settings) {
         Database db = connect(key, settings);
         Fences fences = new Fences(db);
         Barrier barrier = new Barrier(db, fences);
         Database routed = db.through(primary);
-        return new Shard(key, db, fences, barrier, target == primary ? barrier : new Barrier(routed, new Fences(routed)));
+        return new Shard(key, db, fences, barrier, target == primary ? barrier : new Barrier(routed, new Fences(routed)),
+                new Store(db, several ? key : null), new LockWaits(settings.lockWait()));
+    }
+
+    Stores stores() {
+        return stores;
     }
 
     DataSource primary() {

@@ -27,20 +27,25 @@ final class TransactionGuard implements TransactionSynchronization {
 
     /** Makes the server end the current transaction, and free its locks, soon after its timeout. Call it before the first lock. */
     static void install(Database db) {
+        install(db, Long.MAX_VALUE);
+    }
+
+    /** The same, with a shorter limit for each wait for a lock. */
+    static void install(Database db, long lockMillisMax) {
         if (!(TransactionSynchronizationManager.getResource(db.jdbc().getDataSource()) instanceof ConnectionHolder holder)) {
             throw new IllegalStateException("the barrier requires a transaction");
         }
         int idle = holder.hasTimeout() ? holder.getTimeToLiveInSeconds() + 2 : IDLE_SECONDS;
-        int lock = holder.hasTimeout() ? idle : LOCK_SECONDS;
+        long lockMillis = Math.min(lockMillisMax, 1000L * (holder.hasTimeout() ? idle : LOCK_SECONDS));
         boolean synchronizes = TransactionSynchronizationManager.isSynchronizationActive();
         if (synchronizes && TransactionSynchronizationManager.getSynchronizations().stream().anyMatch(TransactionGuard.class::isInstance)) {
             return;
         }
         if (db.postgres()) {
-            db.jdbc().execute("SET LOCAL idle_in_transaction_session_timeout = '" + idle + "s'; SET LOCAL lock_timeout = '" + lock + "s'");
+            db.jdbc().execute("SET LOCAL idle_in_transaction_session_timeout = '" + idle + "s'; SET LOCAL lock_timeout = '" + lockMillis + "ms'");
         } else if (synchronizes) { // MySQL's settings outlast the transaction, so afterCompletion must restore them.
             db.jdbc().execute("SET @lockstep_idle = @@SESSION.wait_timeout, @lockstep_wait = @@SESSION.innodb_lock_wait_timeout,"
-                    + " SESSION wait_timeout = " + idle + ", SESSION innodb_lock_wait_timeout = " + lock);
+                    + " SESSION wait_timeout = " + idle + ", SESSION innodb_lock_wait_timeout = " + (lockMillis <= LockWaits.BRIEF_MILLIS ? 0 : (lockMillis + 999) / 1000));
         }
         if (synchronizes) {
             TransactionSynchronizationManager.registerSynchronization(new TransactionGuard(db.postgres(), holder.getConnection()));

@@ -54,7 +54,7 @@ class CleanupTest extends Applications {
         }
     }
 
-    private static void check(BeanFactory context, JdbcTemplate db, String table, Map<String, String> answers) throws InterruptedException {
+    private static void check(BeanFactory context, JdbcTemplate db, String table, Map<String, String> answers) throws InterruptedException, IOException {
         CleanupJob job = parts(context).cleanup();
         await().atMost(Duration.ofMinutes(1)).until(() -> job.state().startsWith("failed"));
         long now = System.currentTimeMillis();
@@ -80,6 +80,8 @@ class CleanupTest extends Applications {
         assertThat(db.queryForList("SELECT DISTINCT gid FROM " + table, String.class))
                 .containsExactlyInAnyOrder(open, unfinished, unreported, young, "open", "just-ended");
         assertThat(job.deleted()).isEqualTo(2 * 601 + 6);
+        assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "old", "branch", "01"))).at("/0/kept_since_ms").asLong())
+                .as("a recovery must not replay a cleaned branch").isGreaterThanOrEqualTo(now - Duration.ofDays(30).toMillis());
         assertThat(call(context, old, "try", ONE).status()).isEqualTo(409);
         List.of(open, "open").forEach(gid -> assertDone(call(context, gid, "cancel", ONE)));
         assertThat(db.queryForObject("SELECT held FROM wallet", Long.class)).isZero();

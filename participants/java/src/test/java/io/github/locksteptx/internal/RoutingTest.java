@@ -83,9 +83,9 @@ class RoutingTest extends Applications {
         return new Router(Map.of("eu", bank.source("eu")), bank.source("home"));
     }
 
-    private static JsonNode region(BeanFactory context, String route, Object body) throws IOException {
+    static JsonNode region(BeanFactory context, String route, Object body) throws IOException {
         return Json.PROTOCOL.valueToTree(parts(context).regions().serve(body == null ? "GET" : "POST", "/lockstep/" + route,
-                Json.PROTOCOL.writeValueAsBytes(body), true));
+                Json.PROTOCOL.writeValueAsBytes(body), true, null));
     }
 
     private static void assertPaysInEu(Bank bank, WebApplicationContextRunner application) {
