@@ -10,7 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
@@ -299,8 +301,8 @@ func (v *Invoker) callBatch(ctx context.Context, offer string, jobs []job) (repl
 	var raw []byte
 	if first := jobs[0].call; kindOf(first) != kindGRPC {
 		raw, err = v.batchHTTP(ctx, offer, jobs)
-	} else if raw, err = encodeBatch(jobs, noClaim); err == nil {
-		raw, err = v.batchGRPC(ctx, first, offer, raw)
+	} else {
+		raw, err = v.batchGRPC(ctx, offer, jobs)
 	}
 	if err != nil {
 		return nil, err
@@ -391,8 +393,15 @@ func (v *Invoker) batchHTTP(ctx context.Context, offer string, jobs []job) ([]by
 	return nil, fmt.Errorf("HTTP status %d to a batch: %s", a.status, text(a.body))
 }
 
-func (v *Invoker) batchGRPC(ctx context.Context, c *engine.Call, offer string, raw []byte) ([]byte, error) {
-	out, _, err := v.invokeGRPC(ctx, c.URL, offer, raw)
+func (v *Invoker) batchGRPC(ctx context.Context, offer string, jobs []job) (out []byte, err error) {
+	err = v.cfg.Witness.Send(ctx, func(claim func(*engine.Call) string) ([]string, error) {
+		var trailer metadata.MD
+		raw, err := encodeBatch(jobs, claim)
+		if err == nil {
+			out, _, err = v.invokeGRPC(ctx, jobs[0].call.URL, offer, raw, grpc.Trailer(&trailer))
+		}
+		return trailer.Get(storecheck.Header), err
+	})
 	if code := status.Code(err); code == codes.Unimplemented || code == codes.Unauthenticated || code == codes.PermissionDenied {
 		return nil, errNoOffer
 	}

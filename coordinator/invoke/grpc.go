@@ -25,6 +25,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/participants/branch/rawgrpc"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 func (v *Invoker) newConn(t discovery.Target) (*grpc.ClientConn, error) {
@@ -57,14 +58,14 @@ func (v *Invoker) newConn(t discovery.Target) (*grpc.ClientConn, error) {
 const grpcsScheme = "grpcs://"
 
 // invokeGRPC calls the server of an address. An empty method stands for the address's own.
-func (v *Invoker) invokeGRPC(ctx context.Context, address, method string, in []byte) (out []byte, header metadata.MD, err error) {
+func (v *Invoker) invokeGRPC(ctx context.Context, address, method string, in []byte, options ...grpc.CallOption) (out []byte, header metadata.MD, err error) {
 	target, own, err := discovery.Parse(address)
 	if err != nil {
 		return nil, nil, unreachableError{err}
 	}
 	var server peer.Peer
 	err = v.grpc.use(ctx, target, func(conn *grpc.ClientConn) error {
-		return conn.Invoke(ctx, cmp.Or(method, own), &in, &out, grpc.Header(&header), grpc.Peer(&server))
+		return conn.Invoke(ctx, cmp.Or(method, own), &in, &out, append(options, grpc.Header(&header), grpc.Peer(&server))...)
 	})
 	if err != nil && server.Addr == nil {
 		_, why := judgeGRPC(err)
@@ -94,7 +95,19 @@ func (v *Invoker) callGRPC(ctx context.Context, c *engine.Call, res *engine.Call
 		// A workflow's callback is a message of its own: WorkflowData{bytes Data = 1}.
 		in = workflowData(c.Payload)
 	}
-	out, header, err := v.invokeGRPC(metadata.NewOutgoingContext(ctx, metadata.Pairs(kv...)), c.URL, "", in)
+	var out []byte
+	var header metadata.MD
+	var err error
+	if unusable := v.cfg.Witness.Send(ctx, func(claim func(*engine.Call) string) ([]string, error) {
+		md, trailer := metadata.Pairs(kv...), metadata.MD{}
+		if text := claim(c); text != "" {
+			md.Set(storecheck.Header, text)
+		}
+		out, header, err = v.invokeGRPC(metadata.NewOutgoingContext(ctx, md), c.URL, "", in, grpc.Trailer(&trailer))
+		return trailer.Get(storecheck.Header), nil // A refusal is an error too, and has an answer.
+	}); unusable != nil {
+		return unusable
+	}
 	if isUnreachable(err) {
 		return err
 	}

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/storeguard"
 )
 
 // The errors a caller branches on. Whatever is none of these is Unknown: the call may have happened, repeat it.
@@ -108,7 +109,7 @@ type Barrier struct {
 
 	contact contact
 	stuck   stuckCalls
-	store   storeMemory
+	store   storeguard.Memory
 	// hasBlocks is set once the table of blocks is known to be readable.
 	hasBlocks atomic.Bool
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // CleanOptions say what may be forgotten. Zero fields take the default given.
@@ -63,6 +64,10 @@ func (b *Barrier) Clean(ctx context.Context, o CleanOptions) (Cleaned, error) {
 	c := &cleaning{b: b, o: o, done: &done, raised: map[int]bool{}, floors: make(map[int]int64, len(unfinished))}
 	for n, oldest := range unfinished {
 		c.floors[n] = min(oldest-1, o.Now().Add(-o.Keep).UnixMilli())
+	}
+	// A floor in a restored database would refuse the replay of the calls that it has lost.
+	if err := storecheck.UnlessUnconfirmed(b.CheckStore(ctx)); err != nil {
+		return done, fmt.Errorf("clean barrier: %w", err)
 	}
 	if err := b.deleteEndedBlocks(ctx); err != nil {
 		return done, fmt.Errorf("clean barrier: %w", err)
@@ -267,6 +272,11 @@ func (c *cleaning) untimed(ctx context.Context) error {
 		}
 		if err := rows.Err(); err != nil {
 			return err
+		}
+		if len(old) > 0 && c.done.Untimed == 0 {
+			if err := (storeTable{c.b}).raiseKeptSince(ctx, c.o.Now().Add(-c.o.KeepUntimed)); err != nil {
+				return err
+			}
 		}
 		if len(old) > 0 && len(c.raised) == 0 { // a floor tells that rows are gone, of whatever gids: see Cleaned
 			c.floors[slotOfOld] = max(c.floors[slotOfOld], 1)

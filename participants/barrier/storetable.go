@@ -4,21 +4,27 @@ import (
 	"context"
 	"database/sql"
 	"encoding/json"
+	"errors"
 	"fmt"
-	"maps"
-	"slices"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/participants/internal/storeguard"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file reads and writes lockstep_store. It has one row for the database's identity, and one for each lane; see package storecheck.
 // Lanes are never deleted, because a witness that is away may ask for any of them.
 
-// identityRow is the name of the row whose detail is the storecheck.Identity, and whose count is its generation.
-const identityRow = "identity"
+const (
+	// identityRow is the name of the row whose detail is the storecheck.Identity, and whose count is its generation.
+	identityRow = "identity"
+	// keptSinceRow is the name of the row whose count is the result of KeptSince.
+	keptSinceRow = "kept-since"
+)
 
 // migrateStore creates the table, unless the database user may not. Without it, the database is not checked.
 func migrateStore(ctx context.Context, db *sql.DB, d dialect, kind Dialect) error {
@@ -26,73 +32,46 @@ func migrateStore(ctx context.Context, db *sql.DB, d dialect, kind Dialect) erro
 		"name varchar(64) PRIMARY KEY, commits bigint NOT NULL, written_ms bigint NOT NULL, detail text NOT NULL")
 }
 
-// storeState is what one statement has read of the table.
-type storeState struct {
-	identity storecheck.Identity
-	// detail is the identity as it is stored.
-	detail string
-	// lanes and writtenMillis are by lane.
-	lanes, writtenMillis map[string]int64
-	// server changes when the connection reaches another server, and on PostgreSQL also after a restart.
-	server string
+// storeError adds context to the error of a statement on the table, and ErrNoStoreTable if that is the cause.
+func (b *Barrier) storeError(verb string, err error) error {
+	switch {
+	case err == nil:
+		return nil
+	case sqlformat.IsMissingTable(err) || sqlformat.IsDenied(err):
+		return fmt.Errorf("%w: %w", ErrNoStoreTable, err)
+	}
+	return fmt.Errorf("%s table %s: %w", verb, b.storeTable.Name, err)
 }
 
-// readStore reads the identity and some lanes.
-func (b *Barrier) readStore(ctx context.Context, q bulk.Querier, lanes []string) (storeState, error) {
+// readStore reads the identity and some lanes. On PostgreSQL, the server's name also changes after a restart.
+func (b *Barrier) readStore(ctx context.Context, q bulk.Querier, lanes []string) (storeguard.State, error) {
 	server := map[Dialect]string{SQLite: "''", PostgreSQL: "extract(epoch FROM pg_postmaster_start_time())::text", MySQL: "concat(@@hostname, ':', @@port)"}[b.kind]
-	found := storeState{lanes: map[string]int64{}, writtenMillis: map[string]int64{}}
+	found := storeguard.State{Lanes: map[string]int64{}, WrittenMillis: map[string]int64{}}
 	query := "SELECT name, commits, written_ms, detail, " + server + " FROM " + b.storeTable.Name + " WHERE name " + bulk.Keys
 	err := bulk.Select(ctx, q, b.storeTable, query, nil, append([]string{identityRow}, lanes...), func(rows *sql.Rows) error {
 		var name, detail string
 		var count, written int64
-		if err := rows.Scan(&name, &count, &written, &detail, &found.server); err != nil {
+		if err := rows.Scan(&name, &count, &written, &detail, &found.Server); err != nil {
 			return err
 		}
-		if name != identityRow {
-			found.lanes[name], found.writtenMillis[name] = count, written
-			return nil
-		}
-		found.detail = detail
-		if json.Unmarshal([]byte(detail), &found.identity) != nil {
-			found.identity = storecheck.Identity{ID: "(unreadable)"}
+		if name == identityRow {
+			found.SetIdentity(detail)
+		} else {
+			found.Lanes[name], found.WrittenMillis[name] = count, written
 		}
 		return nil
 	})
-	if err != nil {
-		return found, fmt.Errorf("read table %s: %w", b.storeTable.Name, err)
-	}
-	return found, nil
-}
-
-// lacksStoreTable reports whether err means that the table is missing, or that the database user may not use it.
-func lacksStoreTable(err error) bool { return sqlformat.IsMissingTable(err) || sqlformat.IsDenied(err) }
-
-// replaceIdentity stores next if the identity is still as it was read.
-func (b *Barrier) replaceIdentity(ctx context.Context, was storeState, next storecheck.Identity) error {
-	detail, err := json.Marshal(next)
-	if err != nil {
-		return err
-	}
-	a := b.dialect.arg
-	if was.detail == "" {
-		_, err = b.db.ExecContext(ctx, b.insertNew("store (name, commits, written_ms, detail)", b.tuples(1, 4)), identityRow, next.Generation, 0, string(detail))
-	} else {
-		_, err = b.db.ExecContext(ctx, "UPDATE "+b.storeTable.Name+" SET commits = "+a(1)+", detail = "+a(2)+" WHERE name = "+a(3)+" AND detail = "+a(4),
-			next.Generation, string(detail), identityRow, was.detail)
-	}
-	if err != nil {
-		return fmt.Errorf("write the identity to table %s: %w", b.storeTable.Name, err)
-	}
-	return nil
+	return found, b.storeError("read", err)
 }
 
 // raiseLane reports false if the lane does not have the count that this process committed last.
-func (b *Barrier) raiseLane(ctx context.Context, tx *sql.Tx, l lane, nowMillis int64) (bool, error) {
-	if l.count == 0 {
-		return true, b.storeTable.Insert(ctx, tx, [][]any{{l.name, int64(1), nowMillis, ""}})
+func (b *Barrier) raiseLane(ctx context.Context, tx *sql.Tx, l storeguard.Lane) (bool, error) {
+	now := time.Now().UnixMilli()
+	if l.Count == 0 {
+		return true, b.storeTable.Insert(ctx, tx, [][]any{{l.Name, int64(1), now, ""}})
 	}
 	a := b.dialect.arg
-	result, err := tx.ExecContext(ctx, "UPDATE "+b.storeTable.Name+" SET commits = commits + 1, written_ms = "+a(1)+" WHERE name = "+a(2)+" AND commits = "+a(3), nowMillis, l.name, l.count)
+	result, err := tx.ExecContext(ctx, "UPDATE "+b.storeTable.Name+" SET commits = commits + 1, written_ms = "+a(1)+" WHERE name = "+a(2)+" AND commits = "+a(3), now, l.Name, l.Count)
 	if err != nil {
 		return false, err
 	}
@@ -100,20 +79,83 @@ func (b *Barrier) raiseLane(ctx context.Context, tx *sql.Tx, l lane, nowMillis i
 	return n == 1, err
 }
 
-// intactUntil returns the time of the last commit that a database is known to have.
-//
-// The process of a lane that lacks commits has not written since the loss, so that lane's time is from before it.
-func (b *Barrier) intactUntil(ctx context.Context, found storeState, want storecheck.Position) (millis int64, _ error) {
-	if found.identity.Mark != "" {
-		return found.identity.IntactMillis, nil
+// storeTable implements storeguard.Table.
+type storeTable struct{ b *Barrier }
+
+func (t storeTable) write(ctx context.Context, statement string, args ...any) error {
+	_, err := t.b.db.ExecContext(ctx, statement, args...)
+	return t.b.storeError("write", err)
+}
+
+// addRow does nothing if the row exists.
+func (t storeTable) addRow(ctx context.Context, name string, count int64, detail string) error {
+	return t.write(ctx, t.b.insertNew("store (name, commits, written_ms, detail)", t.b.tuples(1, 4)), name, count, 0, detail)
+}
+
+// Read implements storeguard.Table.
+func (t storeTable) Read(ctx context.Context, lanes []string) (storeguard.State, error) {
+	return t.b.readStore(ctx, Reading(t.b.db), lanes)
+}
+
+// ReplaceIdentity implements storeguard.Table.
+func (t storeTable) ReplaceIdentity(ctx context.Context, was storeguard.State, next storecheck.Identity) error {
+	detail, err := json.Marshal(next)
+	if err != nil {
+		return err
 	}
-	lacking := maps.Clone(found.writtenMillis)
-	maps.DeleteFunc(lacking, func(lane string, _ int64) bool { return found.lanes[lane] >= want.Lanes[lane] })
-	if len(lacking) > 0 {
-		return slices.Min(slices.Collect(maps.Values(lacking))), nil
+	if was.Stored == "" {
+		return t.addRow(ctx, identityRow, next.Generation, string(detail))
 	}
-	if err := Reading(b.db).QueryRowContext(ctx, "SELECT coalesce(max(written_ms), 0) FROM "+b.storeTable.Name).Scan(&millis); err != nil {
-		return 0, fmt.Errorf("read table %s: %w", b.storeTable.Name, err)
+	a := t.b.dialect.arg
+	return t.write(ctx, "UPDATE "+t.b.storeTable.Name+" SET commits = "+a(1)+", detail = "+a(2)+" WHERE name = "+a(3)+" AND detail = "+a(4),
+		next.Generation, string(detail), identityRow, was.Stored)
+}
+
+// LeaveToken implements storeguard.Table.
+func (t storeTable) LeaveToken(ctx context.Context, token string) error {
+	return t.addRow(ctx, token, 1, "")
+}
+
+// RequireWritable implements storeguard.Table.
+func (t storeTable) RequireWritable(ctx context.Context) error {
+	return t.write(ctx, "UPDATE "+t.b.storeTable.Name+" SET commits = commits WHERE 1 = 0")
+}
+
+// LastWritten implements storeguard.Table.
+func (t storeTable) LastWritten(ctx context.Context) (millis int64, err error) {
+	err = Reading(t.b.db).QueryRowContext(ctx, "SELECT coalesce(max(written_ms), 0) FROM "+t.b.storeTable.Name).Scan(&millis)
+	return millis, t.b.storeError("read", err)
+}
+
+// Witness implements storeguard.Table.
+func (t storeTable) Witness(ctx context.Context) error {
+	return (&cleaning{b: t.b}).inTx(ctx, func(*sql.Tx) error { return nil })
+}
+
+// raiseKeptSince must precede the deletion of rows by age. A database without the table is never recovered, so it needs no record.
+func (t storeTable) raiseKeptSince(ctx context.Context, cutoff time.Time) error {
+	a, millis := t.b.dialect.arg, cutoff.UnixMilli()
+	err := t.addRow(ctx, keptSinceRow, millis, "")
+	if err == nil {
+		err = t.write(ctx, "UPDATE "+t.b.storeTable.Name+" SET commits = "+a(1)+" WHERE name = "+a(2)+" AND commits < "+a(3), millis, keptSinceRow, millis)
+	}
+	if errors.Is(err, ErrNoStoreTable) {
+		return nil
+	}
+	return err
+}
+
+// KeptSince returns, for the branches whose gids have no time, the Unix time in milliseconds before which Clean may have deleted rows.
+func (b *Barrier) KeptSince(ctx context.Context, branches []BranchKey) (map[BranchKey]int64, error) {
+	found, err := storeTable{b}.Read(ctx, []string{keptSinceRow})
+	if err != nil && !errors.Is(err, ErrNoStoreTable) {
+		return nil, err
+	}
+	millis := map[BranchKey]int64{}
+	for _, k := range branches {
+		if _, timed := slot.TimeOf(k.Gid); !timed {
+			millis[k] = found.Lanes[keptSinceRow]
+		}
 	}
 	return millis, nil
 }

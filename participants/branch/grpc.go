@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/participants/branch/rawgrpc"
 )
 
@@ -28,14 +29,19 @@ func grpcServer(h host, opts []grpc.ServerOption) *grpc.Server {
 		if services[service] == nil {
 			services[service] = &grpc.ServiceDesc{ServiceName: service, HandlerType: (*any)(nil)}
 		}
-		services[service].Methods = append(services[service].Methods, grpc.MethodDesc{MethodName: name, Handler: rawMethod(method, h)})
+		services[service].Methods = append(services[service].Methods, grpc.MethodDesc{MethodName: name, Handler: rawMethod(method, exchangingClaims(h))})
 	}
 	for address, o := range h.addresses() {
 		if address == strings.ToLower(address) {
 			continue // the HTTP path of the same function
 		}
 		add(address, func(ctx context.Context, raw []byte) ([]byte, error) {
-			return nil, serveGRPC(ctx, h, o.op, raw, func(call *barrier.Call) error { return doOne(ctx, h, o, call, raw, true) })
+			return nil, serveGRPC(ctx, h, o.op, raw, func(call *barrier.Call) error {
+				if err := readClaim(ctx, call); err != nil {
+					return err
+				}
+				return doOne(ctx, h, o, call, raw, true)
+			})
 		})
 	}
 	add(QueryMethod, func(ctx context.Context, raw []byte) ([]byte, error) {
@@ -48,6 +54,7 @@ func grpcServer(h host, opts []grpc.ServerOption) *grpc.Server {
 		}
 		return reply, nil
 	})
+	add(batchpb.RouteMethod, routesOverGRPC(h))
 	for _, d := range services {
 		s.RegisterService(d, h)
 	}

@@ -17,6 +17,7 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/storeguard"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
@@ -87,13 +88,13 @@ func Status(err error) int {
 		return http.StatusMisdirectedRequest
 	case errors.Is(err, barrier.ErrOngoing):
 		return http.StatusTooEarly
-	case errors.Is(err, barrier.ErrRefused), errors.Is(err, barrier.ErrDuplicate):
+	case errors.Is(err, barrier.ErrRefused), errors.Is(err, barrier.ErrDuplicate), errors.Is(err, storeguard.ErrSuperseded):
 		return http.StatusConflict
-	case errors.Is(err, barrier.ErrInvalid):
+	case errors.Is(err, barrier.ErrInvalid), errors.Is(err, storeguard.ErrInvalid):
 		return http.StatusBadRequest
 	case errors.Is(err, barrier.ErrNotTried):
 		return http.StatusUnprocessableEntity
-	case errors.Is(err, errNoSettler), errors.Is(err, barrier.ErrNoStoreTable):
+	case errors.Is(err, errNoSettler), errors.Is(err, storeguard.ErrNoTable) && !errors.Is(err, barrier.ErrUntrusted):
 		return http.StatusNotImplemented
 	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable), errors.Is(err, barrier.ErrUntrusted),
 		errors.Is(err, wholebatch.ErrLocked), errors.Is(err, wholebatch.ErrChanged):

@@ -54,6 +54,8 @@ type Inspected struct {
 	Ops map[string]string `json:"ops"`
 	// Forgotten: there are none, and there may have been before they were cleaned.
 	Forgotten bool `json:"forgotten,omitempty"`
+	// KeptSinceMillis is set if there are none, and the gid has no time. Rows written before this Unix time may have been deleted by age.
+	KeptSinceMillis int64 `json:"kept_since_ms,omitempty"`
 	// Books is what Inspectable says; absent where the participant's books cannot be asked.
 	Books json.RawMessage `json:"books,omitempty"`
 	// Slots are those under which an ended branch of replicated accounts is recorded. It is nil for any other branch.
@@ -108,17 +110,7 @@ func (p *Participant) posting() (Posting, error) {
 // inspect reads barrier and books of branches. They are read one after the other: a branch that ends in between is shown with
 // its older rows and its newer books.
 func (p *Participant) inspect(ctx context.Context, ask []barrier.BranchKey) ([]Inspected, error) {
-	ops, err := p.barrier.Ops(ctx, ask)
-	if err != nil {
-		return nil, err
-	}
-	var none []barrier.BranchKey
-	for _, k := range ask {
-		if len(ops[k]) == 0 {
-			none = append(none, k)
-		}
-	}
-	forgotten, err := p.barrier.Forgotten(ctx, none)
+	out, err := inspectBarrier(ctx, p.barrier, ask)
 	if err != nil {
 		return nil, err
 	}
@@ -128,9 +120,8 @@ func (p *Participant) inspect(ctx context.Context, ask []barrier.BranchKey) ([]I
 			return nil, err
 		}
 	}
-	out := make([]Inspected, len(ask))
 	for i, k := range ask {
-		out[i] = Inspected{BranchKey: k, Ops: ops[k], Forgotten: forgotten[k], Slots: slots[k]}
+		out[i].Slots = slots[k]
 	}
 	books, ok := p.movable.(Inspectable)
 	if !ok {
@@ -150,6 +141,40 @@ func (p *Participant) inspect(ctx context.Context, ask []barrier.BranchKey) ([]I
 		}
 	}
 	return out, nil
+}
+
+// inspectable is a barrier that reports its records.
+type inspectable interface {
+	Ops(ctx context.Context, branches []barrier.BranchKey) (map[barrier.BranchKey]map[string]string, error)
+	Forgotten(ctx context.Context, branches []barrier.BranchKey) (map[barrier.BranchKey]bool, error)
+	KeptSince(ctx context.Context, branches []barrier.BranchKey) (map[barrier.BranchKey]int64, error)
+}
+
+// inspectBarrier reads the rows first, because a cleaner records what it will delete before it does so.
+func inspectBarrier(ctx context.Context, b inspectable, ask []barrier.BranchKey) ([]Inspected, error) {
+	ops, err := b.Ops(ctx, ask)
+	if err != nil {
+		return nil, err
+	}
+	out := make([]Inspected, len(ask))
+	var none []barrier.BranchKey
+	for i, k := range ask {
+		if out[i] = (Inspected{BranchKey: k, Ops: ops[k]}); len(ops[k]) == 0 {
+			none = append(none, k)
+		}
+	}
+	if len(none) == 0 {
+		return out, nil
+	}
+	forgotten, err := b.Forgotten(ctx, none)
+	if err != nil {
+		return nil, err
+	}
+	keptSince, err := b.KeptSince(ctx, none)
+	for i, k := range ask {
+		out[i].Forgotten, out[i].KeptSinceMillis = forgotten[k], keptSince[k]
+	}
+	return out, err
 }
 
 func (p *Participant) books() (Inspectable, error) {

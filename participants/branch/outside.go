@@ -22,6 +22,8 @@ type host interface {
 	hand(jobs []*job)
 	// checkBack answers a message's check-back.
 	checkBack(ctx context.Context, call *barrier.Call) error
+	// Handler serves the routes that RouteMethod carries.
+	Handler() http.Handler
 	log() *slog.Logger
 }
 
@@ -32,10 +34,13 @@ func (p *Participant) branchAt(address string) (operation, bool) {
 
 func (p *Participant) addresses() map[string]operation { return p.branches }
 func (p *Participant) hand(jobs []*job) {
-	p.hearJobs(jobs)
+	hearJobs(p.barrier, p.database, jobs)
 	p.exec.start(p.exec.withoutPremature(jobs))
 }
 func (p *Participant) checkBack(ctx context.Context, call *barrier.Call) error {
+	if err := hearCheckBack(ctx, p.barrier, call); err != nil {
+		return err
+	}
 	return p.barrier.QueryPrepared(ctx, call)
 }
 func (p *Participant) log() *slog.Logger { return p.options.Log }
@@ -48,6 +53,7 @@ type Outside struct {
 	prepared func(ctx context.Context, call *barrier.Call) error
 	logger   *slog.Logger
 	branches map[string]operation
+	store    OutsideStore // nil if the store is not checked
 }
 
 // OutsideFunc carries out one call, of one operation. overGRPC says how Decode is to read the payload.
@@ -56,7 +62,7 @@ type OutsideFunc func(ctx context.Context, call *barrier.Call, payload []byte, o
 // NewOutside returns an Outside without branches. A function that has not returned after timeout is cut off: its caller is
 // told that nothing is known. prepared answers messages' check-backs.
 func NewOutside(timeout time.Duration, prepared func(ctx context.Context, call *barrier.Call) error, log *slog.Logger) *Outside {
-	return &Outside{timeout, prepared, log, map[string]operation{}}
+	return &Outside{timeout: timeout, prepared: prepared, logger: log, branches: map[string]operation{}}
 }
 
 // Handle serves f at /name/op and as the gRPC method that HandleTCC would make of them. It panics as HandleTCC does.
@@ -68,7 +74,9 @@ func (o *Outside) Handle(name, op string, f OutsideFunc) {
 func (o *Outside) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/", handlerOf(o))
-	mux.Handle("/query-prepared", handler(o.logger, func(ctx context.Context, call *barrier.Call, _ []byte) error { return o.prepared(ctx, call) }))
+	checkBack := handler(o.logger, func(ctx context.Context, call *barrier.Call, _ []byte) error { return o.checkBack(ctx, call) })
+	mux.HandleFunc("/query-prepared", func(w http.ResponseWriter, r *http.Request) { checkBack.ServeHTTP(exchangeClaims(w, r)) })
+	o.mountStore(mux)
 	return mux
 }
 
@@ -82,6 +90,11 @@ func (o *Outside) branchAt(address string) (operation, bool) {
 
 func (o *Outside) addresses() map[string]operation { return o.branches }
 func (o *Outside) checkBack(ctx context.Context, call *barrier.Call) error {
+	if o.store != nil {
+		if err := hearCheckBack(ctx, o.store, call); err != nil {
+			return err
+		}
+	}
 	return o.prepared(ctx, call)
 }
 func (o *Outside) log() *slog.Logger { return o.logger }
@@ -89,6 +102,9 @@ func (o *Outside) log() *slog.Logger { return o.logger }
 // hand runs members side by side, so that one that hangs keeps nobody from taking effect; those of one branch one after
 // another, as a Participant does.
 func (o *Outside) hand(jobs []*job) {
+	if o.store != nil {
+		hearJobs(o.store, 0, jobs)
+	}
 	type branchKey struct{ gid, branch string }
 	inTurn := map[branchKey][]*job{}
 	for _, j := range jobs {

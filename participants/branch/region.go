@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"strconv"
 
@@ -234,10 +235,14 @@ func slotAndEpoch(r *http.Request) (int, int64, error) {
 }
 
 func (p *Participant) answer(w http.ResponseWriter, what string, v any, err error) {
+	respond(w, p.options.Log, what, v, err)
+}
+
+func respond(w http.ResponseWriter, log *slog.Logger, what string, v any, err error) {
 	status := Status(err)
 	if err != nil {
 		if status == http.StatusInternalServerError {
-			p.options.Log.Error("a region's request", "what", what, "err", err)
+			log.Error("a region's request", "what", what, "err", err)
 		}
 		v = answer(status, err)
 	}

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
-	"strings"
 	"sync"
 
 	"google.golang.org/grpc"
@@ -77,11 +76,7 @@ func (d *shard[T]) handler(template *Participant, branches http.Handler) http.Ha
 }
 
 func (s *Shards[T]) branchAt(address string) (operation, bool) {
-	if rest, ok := strings.CutPrefix(address, slot.DatabasesPath); ok {
-		_, rest, _ = strings.Cut(rest, "/")
-		address = "/" + rest
-	}
-	return s.template.branchAt(address)
+	return s.template.branchAt(withoutDatabase(address))
 }
 
 func (s *Shards[T]) addresses() map[string]operation                { return s.template.addresses() }

@@ -13,49 +13,67 @@ import (
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
-// This file carries the claims of package storecheck between HTTP and the barrier.
+// This file carries the claims of package storecheck between requests and the barrier.
 
-// claimExchange is the response to a request with claims. It adds the answers to the header, which is sent after all commits.
+// claimExchange collects the answers to a request's claims. They are sent after all of its commits.
 type claimExchange struct {
-	http.ResponseWriter
 	// header is the request's first value of storecheck.Header.
 	header string
 
 	mu      sync.Mutex
-	answers map[*barrier.Barrier]func() storecheck.Claim
+	answers map[claimHearer]func() storecheck.Claim
+}
+
+// claimHearer is a barrier.
+type claimHearer interface {
+	HearClaim(claim *storecheck.Claim) (answer func() storecheck.Claim)
 }
 
 type claimExchangeKey struct{}
 
-// exchangeClaims prepares a request for hear.
+// takeAnswers returns each answer once.
+func (x *claimExchange) takeAnswers() (texts []string) {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	for _, answer := range x.answers {
+		texts = append(texts, answer().String())
+	}
+	clear(x.answers)
+	return texts
+}
+
+// exchangeClaims prepares an HTTP request for hear.
 func exchangeClaims(w http.ResponseWriter, r *http.Request) (http.ResponseWriter, *http.Request) {
 	if r.Context().Value(claimExchangeKey{}) != nil {
 		return w, r
 	}
-	x := &claimExchange{ResponseWriter: w, header: r.Header.Get(storecheck.Header)}
-	return x, r.WithContext(context.WithValue(r.Context(), claimExchangeKey{}, x))
+	x := &claimExchange{header: r.Header.Get(storecheck.Header)}
+	return answeringWriter{w, x}, r.WithContext(context.WithValue(r.Context(), claimExchangeKey{}, x))
 }
 
-func (x *claimExchange) WriteHeader(status int) {
-	x.addAnswers()
-	x.ResponseWriter.WriteHeader(status)
+// answeringWriter adds the answers to the response's header.
+type answeringWriter struct {
+	http.ResponseWriter
+	claims *claimExchange
 }
 
-func (x *claimExchange) Write(body []byte) (int, error) {
-	x.addAnswers()
-	return x.ResponseWriter.Write(body)
+func (w answeringWriter) WriteHeader(status int) {
+	w.addAnswers()
+	w.ResponseWriter.WriteHeader(status)
+}
+
+func (w answeringWriter) Write(body []byte) (int, error) {
+	w.addAnswers()
+	return w.ResponseWriter.Write(body)
 }
 
 // Unwrap is for http.ResponseController.
-func (x *claimExchange) Unwrap() http.ResponseWriter { return x.ResponseWriter }
+func (w answeringWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
-func (x *claimExchange) addAnswers() {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	for _, answer := range x.answers {
-		x.Header().Add(storecheck.Header, answer().String())
+func (w answeringWriter) addAnswers() {
+	for _, text := range w.claims.takeAnswers() {
+		w.Header().Add(storecheck.Header, text)
 	}
-	clear(x.answers)
 }
 
 // readClaim gives a call that came alone the claim of its request.
@@ -66,9 +84,9 @@ func readClaim(ctx context.Context, call *barrier.Call) error {
 	return nil
 }
 
-// hear passes a claim to the barrier, and arranges for its answer.
-func (p *Participant) hear(ctx context.Context, claim *storecheck.Claim) {
-	answer := p.barrier.HearClaim(claim)
+// hear passes a claim to a barrier, and arranges for its answer.
+func hear(ctx context.Context, b claimHearer, claim *storecheck.Claim) {
+	answer := b.HearClaim(claim)
 	x, ok := ctx.Value(claimExchangeKey{}).(*claimExchange)
 	if !ok {
 		return
@@ -76,31 +94,38 @@ func (p *Participant) hear(ctx context.Context, claim *storecheck.Claim) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	if x.answers == nil {
-		x.answers = map[*barrier.Barrier]func() storecheck.Claim{}
+		x.answers = map[claimHearer]func() storecheck.Claim{}
 	}
-	x.answers[p.barrier] = answer
+	x.answers[b] = answer
 }
 
 // hearJobs must run before the jobs are queued. The calls of a batch usually share one claim.
-func (p *Participant) hearJobs(jobs []*job) {
+func hearJobs(b claimHearer, database int, jobs []*job) {
 	var last *storecheck.Claim
 	for _, j := range jobs {
-		if claim := j.call.ClaimFor(p.database); claim != nil && claim != last {
-			p.hear(j.ctx, claim)
+		if claim := j.call.ClaimFor(database); claim != nil && claim != last {
+			hear(j.ctx, b, claim)
 			last = claim
 		}
 	}
 }
 
-// hearRequest returns the request's claim for this database, or nil if it has none.
-func (p *Participant) hearRequest(r *http.Request) (*storecheck.Claim, error) {
+// hearCheckBack passes on the claim of a check-back.
+func hearCheckBack(ctx context.Context, b claimHearer, call *barrier.Call) error {
+	err := readClaim(ctx, call)
+	hearJobs(b, 0, []*job{{ctx: ctx, call: call}})
+	return err
+}
+
+// hearRequest returns the request's claim for a database, or nil if it has none.
+func hearRequest(b claimHearer, database int, r *http.Request) (*storecheck.Claim, error) {
 	for _, text := range r.Header.Values(storecheck.Header) {
 		claim, err := storecheck.ParseClaim(text)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", barrier.ErrInvalid, err)
 		}
-		if claim.Database == p.database {
-			p.hear(r.Context(), &claim)
+		if claim.Database == database {
+			hear(r.Context(), b, &claim)
 			return &claim, nil
 		}
 	}
@@ -130,7 +155,7 @@ func checkedReads(next http.Handler, databases func() []*Participant) http.Handl
 		w, r = exchangeClaims(w, r)
 		ctx := r.Context()
 		for _, p := range databases() {
-			claim, err := p.hearRequest(r)
+			claim, err := hearRequest(p.barrier, p.database, r)
 			if err != nil {
 				p.answer(w, "read", nil, err)
 				return
@@ -152,7 +177,7 @@ func (p *Participant) requireStore(next http.Handler) http.Handler {
 			return
 		}
 		w, r = exchangeClaims(w, r)
-		claim, err := p.hearRequest(r)
+		claim, err := hearRequest(p.barrier, p.database, r)
 		if err == nil && r.URL.Path == storecheck.Path {
 			p.serveStore(w, r, claim)
 			return

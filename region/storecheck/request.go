@@ -45,3 +45,8 @@ type Report struct {
 	// Found answers DoFindToken.
 	Found bool `json:"found,omitempty"`
 }
+
+// Offer is the answer to GET /lockstep/probe of a participant that serves Path, but lacks the routes for failovers and drift scans.
+type Offer struct {
+	Store bool `json:"store"`
+}

@@ -254,7 +254,7 @@ func (r *recovery) restore(ctx context.Context) error {
 	if err := r.restoreFinished(ctx); err != nil {
 		return err
 	}
-	return r.replayOpen(open.records)
+	return r.replayOpen(ctx, open.records)
 }
 
 func sameHomes(before, after *slot.Map) bool {

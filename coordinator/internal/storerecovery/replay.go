@@ -1,9 +1,11 @@
 package storerecovery
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -12,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // This file replays transactions from their records.
@@ -49,6 +52,8 @@ func (r *recovery) cancelAborted(ctx context.Context) error {
 				call := r.call(&tx.State, &b, txn.OpCancel)
 				call.URL = b.Cancel
 				cancels = append(cancels, &replay{tx: tx, branch: &b, calls: []*engine.Call{call}})
+			default:
+				r.addCase(fmt.Sprintf("branch %s of the aborted transaction %s still holds funds in %s, and the journal has dropped its payload", try.Branch, try.Gid, database.Name))
 			}
 		}
 	}
@@ -60,7 +65,7 @@ func (r *recovery) cancelAborted(ctx context.Context) error {
 
 // replayJournal replays every finished transaction that the database lacks. noSource says why no other region supplies them.
 func (r *recovery) replayJournal(ctx context.Context, noSource error) error {
-	intact := r.identity.IntactMillis - clockMargin.Milliseconds()
+	intact := r.intactMillis()
 	var missing []*replay
 	var read, expired int
 	for cursor := ""; ; {
@@ -80,7 +85,7 @@ func (r *recovery) replayJournal(ctx context.Context, noSource error) error {
 				replays = append(replays, r.replaysOf(tx)...)
 			}
 		}
-		if replays, err = r.notPosted(ctx, replays, intact); err != nil {
+		if replays, err = r.notPosted(ctx, replays); err != nil {
 			return err
 		}
 		missing = append(missing, replays...)
@@ -100,8 +105,55 @@ func (r *recovery) replayJournal(ctx context.Context, noSource error) error {
 	return r.requireRestored(r.play(missing))
 }
 
-// notPosted drops the replays whose barrier rows the database has. It also drops those whose rows it has cleaned, which could run twice.
-func (r *recovery) notPosted(ctx context.Context, all []*replay, intactMillis int64) (missing []*replay, _ error) {
+// inspected is what a participant has of a branch.
+type inspected struct {
+	Ops map[string]string
+	// Forgotten means that the branch is below the barrier's floor, which refuses it.
+	Forgotten bool
+	// KeptSinceMillis is the time before which rows may have been deleted by age. Nothing refuses such a branch.
+	KeptSinceMillis int64 `json:"kept_since_ms"`
+}
+
+// presence says whether a database has the effect of a branch.
+type presence int
+
+const (
+	present presence = iota
+	absent
+	// unknowable means that the rows may have been deleted by age, so that a replay could run the branch twice.
+	unknowable
+)
+
+// presenceOf judges a branch. inBackup means that the database is known to have received its last call.
+func presenceOf(p *replay, found inspected, inBackup bool) presence {
+	aged := found.KeptSinceMillis > 0 && p.tx.State.BegunAt < found.KeptSinceMillis+clockMargin.Milliseconds()
+	switch {
+	case found.Ops[p.lastOp()] != "", (found.Forgotten || aged) && inBackup:
+		return present
+	case aged:
+		return unknowable
+	}
+	return absent
+}
+
+// acknowledgedAt returns a time by which the participant had answered the last call, or the greatest time if that is not known.
+func (p *replay) acknowledgedAt() int64 {
+	op := p.branch.Two
+	if last := p.calls[len(p.calls)-1].Op; last == p.tx.State.ForwardOp() && !p.branch.Message && p.tx.State.Mode != txn.ModeMsg {
+		op = p.branch.One
+	}
+	return cmp.Or(op.DoneAt, p.tx.State.FinishedAt, math.MaxInt64)
+}
+
+func (r *recovery) intactMillis() int64 { return r.identity.IntactMillis - clockMargin.Milliseconds() }
+
+// replicated reports whether the database receives effects and holds from other regions.
+func (r *recovery) replicated() bool {
+	return slices.ContainsFunc(r.databases, func(d registry.Participant) bool { return d.Movable() || d.Can != nil && d.Can.Apply })
+}
+
+// notPosted drops the replays that the database has. It asks for consent to drop those that could run twice.
+func (r *recovery) notPosted(ctx context.Context, all []*replay) (missing []*replay, _ error) {
 	byEndpoint := map[string][]*replay{}
 	for _, p := range all {
 		byEndpoint[p.endpoint] = append(byEndpoint[p.endpoint], p)
@@ -112,10 +164,7 @@ func (r *recovery) notPosted(ctx context.Context, all []*replay, intactMillis in
 			for i, p := range some {
 				keys[i] = map[string]string{"gid": string(p.tx.State.Gid), "branch": string(p.branch.ID)}
 			}
-			var found []struct {
-				Ops       map[string]string
-				Forgotten bool
-			}
+			var found []inspected
 			if err := r.post(ctx, endpoint, "/lockstep/inspect", keys, &found); err != nil {
 				return nil, fmt.Errorf("inspect %d branches: %w", len(keys), err)
 			}
@@ -123,9 +172,19 @@ func (r *recovery) notPosted(ctx context.Context, all []*replay, intactMillis in
 				return nil, fmt.Errorf("the participant has inspected %d of %d branches", len(found), len(some))
 			}
 			for i, p := range some {
-				cleaned := found[i].Forgotten && p.tx.State.FinishedAt < intactMillis
-				if found[i].Ops[p.lastOp()] == "" && !cleaned {
+				received := p.acknowledgedAt()
+				if r.replicated() { // Another region may have answered the call.
+					received = p.tx.State.FinishedAt
+				}
+				switch presenceOf(p, found[i], received < r.intactMillis()) {
+				case absent:
 					missing = append(missing, p)
+				case unknowable:
+					err := r.needConsent("the barrier may have deleted the rows of branch %s of %s by age, so it cannot be replayed safely; restore a newer backup, or check its account", p.branch.ID, p.tx.State.Gid)
+					if err != nil {
+						return nil, err
+					}
+				case present:
 				}
 			}
 		}
@@ -149,10 +208,15 @@ func (r *recovery) requireRestored(left []*replay) error {
 }
 
 // replayOpen restores the holds and postings of open transactions. It runs last, so that a hold finds its account's whole balance.
-func (r *recovery) replayOpen(records []*record.Tx) error {
+func (r *recovery) replayOpen(ctx context.Context, records []*record.Tx) (err error) {
 	var all []*replay
 	for _, tx := range records {
 		all = append(all, r.replaysOf(tx)...)
+	}
+	if !r.replicated() { // A transaction can stay open for longer than the barrier keeps its rows.
+		if all, err = r.notPosted(ctx, all); err != nil {
+			return err
+		}
 	}
 	left := slices.DeleteFunc(r.play(all), func(p *replay) bool {
 		// Nobody knows whether a client has made its own try. One that is refused now was not needed, or its commit will wait.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 var raiseFloor = redis.NewScript(`
@@ -42,6 +43,10 @@ func (b *Barrier) Clean(ctx context.Context, o barrier.CleanOptions) (barrier.Cl
 	}
 	if o.Now == nil {
 		o.Now = time.Now
+	}
+	// A floor in a restored database would refuse the replay of the calls that it has lost.
+	if err := storecheck.UnlessUnconfirmed(b.CheckStore(ctx, nil)); err != nil {
+		return done, fmt.Errorf("clean Redis barrier: %w", err)
 	}
 	unfinished, err := o.Floors(ctx)
 	if err != nil {

@@ -13,7 +13,8 @@
 //
 // What was answered is as durable as Redis makes it: with appendonly yes and appendfsync always a crash loses nothing;
 // with everysec up to a second of answered calls; a failover to a replica whatever had not reached it. A Redis that evicts
-// keys evicts marks, and then repeats run again. Durable says whether a server keeps what it answers.
+// keys evicts marks, and then repeats run again. Durable says whether a server keeps what it answers. If coordinators check the
+// database, a Redis that has lost answered calls takes no more until it is recovered; see store.go.
 //
 // All keys of a call must be on one node: on a cluster the gid, the business keys and the prefix would need one hash tag,
 // which puts everything on one node anyway. Redis undoes nothing when a script fails half-way; see Script.
@@ -24,7 +25,6 @@ package redisbarrier
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -34,6 +34,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/storeguard"
 )
 
 // amountMax bounds amounts and epochs: Lua's numbers are exact up to it.
@@ -71,6 +72,7 @@ func (o Options) fence(slot int) string { return o.Prefix + ":fence:" + strconv.
 type Barrier struct {
 	client  redis.UniversalClient
 	options Options
+	store   *storeguard.Memory
 }
 
 // Open opens the database that url names (redis://…) as a participant needs it: contexts end calls, and the client repeats
@@ -98,7 +100,7 @@ func New(client redis.UniversalClient, o Options) (*Barrier, error) {
 	if err := o.checkClient(client); err != nil {
 		return nil, err
 	}
-	return &Barrier{client, o}, nil
+	return &Barrier{client, o, &storeguard.Memory{}}, nil
 }
 
 // Client returns the guarded database, for reads and for changes that belong to no transaction.
@@ -224,6 +226,7 @@ type request struct {
 	Msg       bool           `json:"msg"`
 	Query     bool           `json:"query"`
 	Business  int            `json:"business"` // the key before the script's first
+	Store     *storeRequest  `json:"store,omitempty"`
 }
 
 type opposite struct {
@@ -279,6 +282,13 @@ func (b *Barrier) run(ctx context.Context, call *barrier.Call, e barrier.Entry, 
 		}
 		r.Fences = append(r.Fences, fenceRequest{add(b.options.fence(f.Slot)), f.Slot, f.Epoch})
 	}
+	check, err := b.admit(ctx, call, e, &r)
+	if err != nil {
+		return barrier.Unknown, fmt.Errorf("barrier %s: %w", call, err)
+	}
+	if r.Store != nil {
+		r.Store.Key = add(b.options.storeKey())
+	}
 	ours := len(keys)
 	for _, c := range w.Changes {
 		if c.By > amountMax || c.By < -amountMax || c.Overdraft < 0 || c.Overdraft > amountMax || c.Key == "" {
@@ -302,11 +312,7 @@ func (b *Barrier) run(ctx context.Context, call *barrier.Call, e barrier.Entry, 
 			}
 		}
 	}
-	told, err := json.Marshal(r)
-	if err != nil {
-		return barrier.Unknown, err
-	}
-	answer, err := script.Run(ctx, b.client, keys, append([]any{told}, args...)...).StringSlice()
+	answer, err := b.runChecked(ctx, check, script, r, keys, args)
 	if err != nil {
 		return barrier.Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
@@ -347,6 +353,8 @@ func judge(call *barrier.Call, answer []string) (barrier.Outcome, error) {
 			return say(barrier.ErrRefused, "older than the marks that are kept")
 		}
 		return barrier.Unknown, fmt.Errorf("barrier %s: older than the marks that are kept, and none is left; an operator must look", call)
+	case "untried":
+		return say(barrier.ErrUntrusted, "it is being recovered, and lacks this call's try")
 	case "nofence":
 		return barrier.Unknown, fmt.Errorf("barrier %s: no fence of slot %s: this Redis was not migrated, or has lost its data; an operator must look", call, detail)
 	}

@@ -19,7 +19,7 @@ var plain = redis.NewScript("local business = nil\n" + barrierScript)
 // barrierScript first reads and judges, then writes: up to its first write every return leaves all as it was.
 const barrierScript = `
 local p = cjson.decode(ARGV[1])
-
+local function run()
 local raise, floor = {}, nil
 for _, f in ipairs(p.fences) do
 	local row = redis.call('HMGET', KEYS[f.key], 'epoch', 'floor', 'copied')
@@ -41,6 +41,9 @@ end
 local own = redis.call('GET', KEYS[1])
 local undone = p.undone > 0 and redis.call('GET', KEYS[p.undone])
 local rival = p.rival > 0 and redis.call('GET', KEYS[p.rival])
+if p.store and p.store.needs_try and rival ~= 'op' then
+	return {'untried'}
+end
 local against = nil
 for _, o in ipairs(p.opposites) do
 	if redis.call('GET', KEYS[o.key]) then
@@ -157,4 +160,5 @@ for _, c in ipairs(p.changes) do
 	end
 end
 return {'done'}
-`
+end
+` + checkedRun

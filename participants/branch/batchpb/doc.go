@@ -9,6 +9,11 @@ const (
 	Method = "/lockstep.participant.v1.Participant/Batch"
 	// QueryMethod answers messages' check-backs over gRPC.
 	QueryMethod = "/lockstep.participant.v1.Participant/QueryPrepared"
+	// RouteMethod carries a request to one of the HTTP routes that check and recover a database. Its messages are the two bodies.
+	// The metadata RouteKey has the request's method and path, and the trailer StatusKey has the response's status.
+	RouteMethod = "/lockstep.participant.v1.Participant/Route"
+	RouteKey    = "lockstep-route"
+	StatusKey   = "lockstep-status"
 	// OfferHeader in an answer to a single call says where batches are taken (HTTP header; in lower case as gRPC header
 	// metadata).
 	OfferHeader = "Lockstep-Batch"

@@ -53,7 +53,9 @@ func New(b *redisbarrier.Barrier, o Options) *Participant {
 	if o.Log == nil {
 		o.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Participant{b, o, branch.NewOutside(o.Timeout, b.QueryPrepared, o.Log)}
+	outside := branch.NewOutside(o.Timeout, b.QueryPrepared, o.Log)
+	outside.CheckStore(b)
+	return &Participant{b, o, outside}
 }
 
 // Handler serves the branches over HTTP, batches of them at branch.BatchPath, and messages' check-back at /query-prepared.

@@ -1,4 +1,4 @@
-package barrier
+package storeguard
 
 import (
 	"crypto/rand"
@@ -9,8 +9,8 @@ import (
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
-// storeMemory is what this process knows that its database has acknowledged. It is safe for concurrent use.
-type storeMemory struct {
+// Memory is what this process knows that its database has acknowledged. It is safe for concurrent use.
+type Memory struct {
 	mu sync.Mutex
 	// loaded means that the process has looked for the database's identity.
 	loaded bool
@@ -18,17 +18,19 @@ type storeMemory struct {
 	expected string
 	// required has the commits that this process has made or was told of, by database id. It is replaced, never changed.
 	required map[string]storecheck.Position
-	free     []lane
+	free     []Lane
 	// connections has each pair of database and server that the process has reached.
 	connections map[connection]*confirmation
 }
 
-// lane is a row of lockstep_store that only this process raises.
-type lane struct {
-	// id and generation are those of the database in which it has count.
-	id                string
-	generation, count int64
-	name              string
+// Lane is a counter in the database that only this process raises.
+type Lane struct {
+	Name string
+	// Count is what this process has committed last. A lane with the count 0 does not exist yet.
+	Count int64
+	// id and generation are those of the database.
+	id         string
+	generation int64
 }
 
 type connection struct{ id, server string }
@@ -42,8 +44,8 @@ type confirmation struct {
 	waived bool
 }
 
-// hear adds what a coordinator knows.
-func (m *storeMemory) hear(claim *storecheck.Claim) {
+// Hear adds what a coordinator knows.
+func (m *Memory) Hear(claim *storecheck.Claim) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.require(storecheck.Position{}, claim.Position)
@@ -53,15 +55,15 @@ func (m *storeMemory) hear(claim *storecheck.Claim) {
 }
 
 // require needs m.mu.
-func (m *storeMemory) require(checked, next storecheck.Position) {
+func (m *Memory) require(checked, next storecheck.Position) {
 	required := make(map[string]storecheck.Position, len(m.required)+1)
 	maps.Copy(required, m.required)
 	required[next.ID] = required[next.ID].Replace(checked, next)
 	m.required = required
 }
 
-// answer returns what the process knows of a database. It implies every claim that hear has been given.
-func (m *storeMemory) answer(id string) storecheck.Claim {
+// Answer returns what the process knows of a database. It implies every claim that Hear has been given.
+func (m *Memory) Answer(id string) storecheck.Claim {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	claim := storecheck.Claim{Position: m.required[id]}
@@ -73,16 +75,22 @@ func (m *storeMemory) answer(id string) storecheck.Claim {
 	return claim
 }
 
-// requirement is a snapshot of storeMemory. A transaction takes it before it begins, so it can see every commit that it names.
+// requirement is a snapshot of Memory. A transaction takes it before it begins, so it can see every commit that it names.
 type requirement struct {
 	expected string
 	required map[string]storecheck.Position
 }
 
-func (m *storeMemory) requirement() (_ requirement, loaded bool) {
+func (m *Memory) requirement() (_ requirement, loaded bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return requirement{m.expected, m.required}, m.loaded
+}
+
+// Registered reports whether a coordinator has registered the database, as far as this process has seen.
+func (m *Memory) Registered() bool {
+	want, _ := m.requirement()
+	return want.applies()
 }
 
 // applies is false while nobody has registered the database.
@@ -103,7 +111,7 @@ func (r requirement) of(id string) storecheck.Position {
 }
 
 // load notes the id that the database had when the process first looked.
-func (m *storeMemory) load(id string) {
+func (m *Memory) load(id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if !m.loaded {
@@ -113,7 +121,7 @@ func (m *storeMemory) load(id string) {
 }
 
 // expect notes the id that a coordinator has registered.
-func (m *storeMemory) expect(id string) {
+func (m *Memory) expect(id string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.loaded = true
@@ -121,7 +129,7 @@ func (m *storeMemory) expect(id string) {
 }
 
 // reached returns the state of a connection. With waive, it notes the call of an older coordinator.
-func (m *storeMemory) reached(at connection, waive bool) confirmation {
+func (m *Memory) reached(at connection, waive bool) confirmation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := m.connections[at]
@@ -137,25 +145,25 @@ func (m *storeMemory) reached(at connection, waive bool) confirmation {
 }
 
 // takeLane returns a lane that no other transaction uses.
-func (m *storeMemory) takeLane(in storecheck.Identity) lane {
+func (m *Memory) takeLane(in storecheck.Identity) Lane {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.free = slices.DeleteFunc(m.free, func(l lane) bool { return l.id != in.ID || l.generation != in.Generation })
+	m.free = slices.DeleteFunc(m.free, func(l Lane) bool { return l.id != in.ID || l.generation != in.Generation })
 	if len(m.free) == 0 {
-		return lane{id: in.ID, generation: in.Generation, name: randomName()}
+		return Lane{id: in.ID, generation: in.Generation, Name: randomName()}
 	}
 	last := m.free[len(m.free)-1]
 	m.free = m.free[:len(m.free)-1]
 	return last
 }
 
-// committed notes a commit that raised l on a database that had checked. A lane whose commit failed is never used again.
-func (m *storeMemory) committed(l lane, checked storecheck.Position) {
+// committed notes a commit that raised l on a database that had checked.
+func (m *Memory) committed(l Lane, checked storecheck.Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	l.count++
+	l.Count++
 	m.free = append(m.free, l)
-	m.require(checked, storecheck.Position{ID: l.id, Generation: l.generation, Lanes: map[string]int64{l.name: l.count}})
+	m.require(checked, storecheck.Position{ID: l.id, Generation: l.generation, Lanes: map[string]int64{l.Name: l.Count}})
 }
 
 // randomName has 80 random bits.
