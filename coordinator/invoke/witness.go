@@ -8,7 +8,7 @@ import (
 
 // Witness tells a participant what its database has acknowledged, and learns from its answers.
 type Witness interface {
-	// Send runs send, which makes one HTTP request and returns the response's values of storecheck.Header. It may run it several times.
+	// Send runs send, which makes one request and returns the response's values of storecheck.Header. It may run it several times.
 	// claim returns that header's value for a call, or "". After an error, the outcome of the request is unknown.
 	Send(ctx context.Context, send func(claim func(*engine.Call) string) (answers []string, _ error)) error
 }

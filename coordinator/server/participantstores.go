@@ -36,6 +36,9 @@ func (s *Server) openParticipantStores(ctx context.Context) (err error) {
 		}
 	}
 	with.Region, with.Etcd, with.Log = s.cfg.Region, s.etcd, s.log
+	with.RouteOverGRPC = func(endpoint string, r *http.Request) (*http.Response, error) { // The invoker is built later.
+		return s.invoker.RouteOverGRPC(endpoint, r)
+	}
 	if s.shards != nil {
 		with.OtherClusters = s.shards.Others
 	}

@@ -95,7 +95,7 @@ func (p *Participant) Check(regions []string) error {
 			errs = append(errs, fmt.Errorf("endpoints: no region %q; the deployment has %s", region, strings.Join(regions, ", ")))
 		}
 		u, err := url.Parse(e)
-		if isHTTP(e) && (err != nil || u.Host == "" || u.RawQuery != "" || u.Fragment != "") || strings.HasPrefix(e, Scheme) || strings.TrimSpace(e) == "" {
+		if IsHTTP(e) && (err != nil || u.Host == "" || u.RawQuery != "" || u.Fragment != "") || strings.HasPrefix(e, Scheme) || strings.TrimSpace(e) == "" {
 			errs = append(errs, fmt.Errorf("endpoints: %s=%q is not a base URL: use http://host:port/path or host:port", region, e))
 		}
 	}
@@ -135,7 +135,8 @@ func (p *Participant) corrected(former string) bool {
 
 func baseOf(endpoint string) string { return strings.TrimSuffix(endpoint, "/") }
 
-func isHTTP(u string) bool {
+// IsHTTP reports whether an endpoint or a branch URL is called over HTTP. Any other is called over gRPC.
+func IsHTTP(u string) bool {
 	return strings.HasPrefix(u, "http://") || strings.HasPrefix(u, "https://")
 }
 

@@ -31,6 +31,8 @@ type participantSetCmd struct {
 	AccountField string            `help:"JSON payload field that holds the account, for branches that do not name one." placeholder:"FIELD"`
 	Placement    string            `help:"Where its data is: shared (all endpoints use one database), pinned (each account is in one region) or replicated (Lockstep keeps replicas). Inferred until you declare it." placeholder:"KIND"`
 
+	Databases int `help:"The number of databases of a participant that has only gRPC endpoints, so that each is checked. Its branches must name their accounts." placeholder:"N"`
+
 	Tenant []string `help:"Tenants that may use the participant, or * for all. It replaces the stored list. Without a list, every caller may use it." placeholder:"NAME"`
 
 	UpgradeFormat bool `help:"Let the participant write the newest data format that all its endpoints can read. Upgrade all its processes first: older releases then refuse its databases, and this cannot be undone."`
@@ -40,7 +42,7 @@ type participantSetCmd struct {
 func (c *participantSetCmd) Run(e *env) error { return c.with(e, c.run) }
 
 func (c *participantSetCmd) run(e *env, o *opened) error {
-	result, err := o.Registry().SetParticipant(e.ctx, actor(c.Who), control.ParticipantRequest{Name: c.Name, Endpoints: c.Endpoint, AccountField: c.AccountField, Placement: c.Placement, Tenants: c.Tenant, Force: c.Force, UpgradeFormat: c.UpgradeFormat, DryRun: c.DryRun})
+	result, err := o.Registry().SetParticipant(e.ctx, actor(c.Who), control.ParticipantRequest{Name: c.Name, Endpoints: c.Endpoint, AccountField: c.AccountField, Placement: c.Placement, Databases: c.Databases, Tenants: c.Tenant, Force: c.Force, UpgradeFormat: c.UpgradeFormat, DryRun: c.DryRun})
 	if refusal, ok := errors.AsType[*control.Error](err); ok && refusal.Action.Kind == control.Force {
 		force := "--force"
 		if c.Placement != "" {

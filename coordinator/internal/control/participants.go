@@ -33,6 +33,8 @@ type ParticipantRequest struct {
 	Endpoints    map[string]string `json:"endpoints,omitempty"`
 	AccountField string            `json:"account_field,omitempty"`
 	Placement    string            `json:"placement,omitempty"`
+	// Databases is the number of databases of a participant that has only gRPC endpoints. Any other reports it.
+	Databases int `json:"databases,omitempty"`
 	// Tenants replaces the tenants that may use the participant. "*" admits all.
 	Tenants []string `json:"tenants,omitempty"`
 	// Force accepts lost capabilities, another participant's former endpoint, or a placement that may serve stale data.
@@ -138,7 +140,7 @@ func (s Registry) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	if lost := lostCapabilities(p.Can, &can); lost != "" && !req.Force {
 		return p, fail(Conflict, Action{Kind: Force, Note: "after a look at the participant: what it cannot is not done any more"}, "nothing was changed: %s could %s, and now reports that it cannot", p.Name, lost)
 	}
-	if err := checkDatabases(&p, &can); err != nil {
+	if err := planDatabases(&p, &can, req.Databases); err != nil {
 		return p, &Error{Code: Invalid, Err: fmt.Errorf("nothing was changed: %w", err)}
 	}
 	p.Compacts = can.History && (p.Compacts || before == nil || req.UpgradeFormat)

@@ -32,6 +32,8 @@ type route struct {
 	endpoints []string
 	// only is the number of the one database that the prefix names, or -1.
 	only int
+	// grpc is the participant's endpoint if the prefix is the URL of a gRPC endpoint.
+	grpc string
 }
 
 func newRoutes(table *registry.Table, bindings map[Site]Binding) *routes {
@@ -44,14 +46,23 @@ func newRoutes(table *registry.Table, bindings map[Site]Binding) *routes {
 				ids[i] = bindings[Site{region, d.Name}].ID
 				endpoints[i] = d.Endpoints[region]
 				if len(databases) > 1 {
-					r.list = append(r.list, route{endpoints[i], ids, endpoints, i})
+					r.add(route{prefix: endpoints[i], ids: ids, endpoints: endpoints, only: i}, endpoint)
 				}
 			}
-			r.list = append(r.list, route{strings.TrimSuffix(endpoint, "/"), ids, endpoints, -1})
+			r.add(route{prefix: strings.TrimSuffix(endpoint, "/"), ids: ids, endpoints: endpoints, only: -1}, endpoint)
 		}
 	}
 	slices.SortStableFunc(r.list, func(a, b route) int { return len(b.prefix) - len(a.prefix) })
 	return r
+}
+
+// add lists a gRPC endpoint twice: for its branch calls, and for its routes.
+func (r *routes) add(to route, endpoint string) {
+	r.list = append(r.list, to)
+	if !registry.IsHTTP(endpoint) {
+		to.prefix, to.grpc = URL(to.prefix), endpoint
+		r.list = append(r.list, to)
+	}
 }
 
 // routeOf returns the zero route for a URL of no participant.
@@ -74,7 +85,7 @@ func (w *Witness) routeOf(url string) route {
 	return route{}
 }
 
-// exchange is one HTTP request. All of its claims about a database have the same position, so an answer to any of them implies all.
+// exchange is one request. All of its claims about a database have the same position, so an answer to any of them implies all.
 type exchange struct {
 	w     *Witness
 	sent  map[string]sentClaim // by id
@@ -235,7 +246,12 @@ func (t transport) RoundTrip(original *http.Request) (response *http.Response, _
 				request.Header.Add(storecheck.Header, x.claim(r, i, ctx.Value(recoveryKey{}) != nil))
 			}
 		}
-		if response, err = t.next.RoundTrip(request); err != nil {
+		if r.grpc != "" {
+			response, err = t.w.RouteOverGRPC(r.grpc, request)
+		} else {
+			response, err = t.next.RoundTrip(request)
+		}
+		if err != nil {
 			return nil, err
 		}
 		return response.Header.Values(storecheck.Header), nil

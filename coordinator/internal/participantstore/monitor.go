@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"strings"
 	"sync"
 	"time"
 
@@ -39,7 +38,7 @@ func (w *Witness) Ask(ctx context.Context, endpoint string, request storecheck.R
 	if err != nil {
 		return report, err
 	}
-	raw, err := adminclient.Send(ctx, w.Participants, "", http.MethodPost, strings.TrimSuffix(endpoint, "/")+storecheck.Path, body, answerBytesMax)
+	raw, err := adminclient.Send(ctx, w.Participants, "", http.MethodPost, URL(endpoint)+storecheck.Path, body, answerBytesMax)
 	switch {
 	case adminclient.HasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented):
 		return report, fmt.Errorf("%w: %w", ErrUnsupported, err)
@@ -53,14 +52,21 @@ func (w *Witness) Ask(ctx context.Context, endpoint string, request storecheck.R
 
 // Checks reports whether a participant's database in this region can take part.
 func (w *Witness) Checks(database *registry.Participant) bool {
-	return database.Can != nil && database.Can.Tries && strings.HasPrefix(database.Endpoints[w.Region], "http")
+	return database.Can != nil && database.Endpoints[w.Region] != ""
 }
 
 // Check returns the state of a database in this region. It binds the database at the first contact.
 func (w *Witness) Check(ctx context.Context, database *registry.Participant) (storecheck.Report, error) {
 	site, endpoint := Site{w.Region, database.Name}, database.Endpoints[w.Region]
 	if b := w.Bindings()[site]; b.Generation == 0 {
-		if err := w.bind(ctx, site, database, b); err != nil {
+		err := w.requireOffer(ctx, database)
+		if err == nil {
+			err = w.bind(ctx, site, database, b)
+		}
+		if err != nil && !database.Can.Tries && !errors.Is(err, ErrUnsupported) { // It may have no SDK, so nothing waits for it.
+			err = fmt.Errorf("%w, or has not answered yet: %w", ErrUnsupported, err)
+		}
+		if err != nil {
 			return storecheck.Report{}, err
 		}
 	}

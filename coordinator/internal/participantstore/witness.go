@@ -34,7 +34,9 @@ type Dependencies struct {
 	OtherClusters func() ([]clientv3.KV, error)
 	// Admin calls other coordinators. Participants must use Witness.Transport.
 	Admin, Participants *http.Client
-	Log                 *slog.Logger
+	// RouteOverGRPC is invoke.Invoker's.
+	RouteOverGRPC func(endpoint string, r *http.Request) (*http.Response, error)
+	Log           *slog.Logger
 }
 
 // Witness is safe for concurrent use. Set Dependencies, call Open, and then Run.

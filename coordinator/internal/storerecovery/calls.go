@@ -96,11 +96,21 @@ func (r *recovery) replaysOf(tx *record.Tx) (all []*replay) {
 			p.calls = r.callsOf(s, i, ops)
 		}
 		p.endpoint = database.Endpoints[region]
-		if len(p.calls) > 0 && r.Witness.Bindings()[participantstore.Site{Region: region, Database: database.Name}].ID == r.identity.ID {
+		if len(p.calls) > 0 && r.usedBy(database, region) {
 			all = append(all, p)
 		}
 	}
 	return all
+}
+
+// usedBy reports whether a participant's endpoint in a region uses this database. A region that is away may not have bound a shared one yet.
+func (r *recovery) usedBy(database *registry.Participant, region string) bool {
+	bindings := r.Witness.Bindings()
+	id := bindings[participantstore.Site{Region: region, Database: database.Name}].ID
+	if id == "" && database.EffectivePlacement() == registry.Shared {
+		id = bindings[participantstore.Site{Region: r.Region, Database: database.Name}].ID
+	}
+	return id == r.identity.ID
 }
 
 // callsOf returns nothing if an operation has no address. The try of a rebuilt transaction has none, so its confirm is sent alone:
@@ -134,6 +144,9 @@ func (r *recovery) callsOf(s *txn.State, i int, ops []txn.Op) (calls []*engine.C
 
 // tryAddress returns where the SDK serves the try of a confirm, or "". A client that makes its own tries does not register that.
 func tryAddress(confirm string) string {
+	if service, isGRPC := strings.CutSuffix(confirm, "/Confirm"); isGRPC {
+		return service + "/Try"
+	}
 	path, query, hasQuery := strings.Cut(confirm, "?")
 	base, ok := strings.CutSuffix(path, "/confirm")
 	switch {

@@ -5,10 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -26,7 +26,7 @@ const (
 func (r *recovery) send(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
 	client := *r.Witness.Participants
 	client.Timeout = requestTimeout
-	return adminclient.Send(ctx, &client, "", method, strings.TrimSuffix(endpoint, "/")+path, body, answerBytesMax)
+	return adminclient.Send(ctx, &client, "", method, participantstore.URL(endpoint)+path, body, answerBytesMax)
 }
 
 // post decodes the answer into out, unless that is nil.

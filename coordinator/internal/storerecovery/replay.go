@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
@@ -31,9 +32,13 @@ const (
 func (r *recovery) cancelAborted(ctx context.Context) error {
 	var cancels []*replay
 	for _, database := range r.databases {
-		tries, err := place.Tries(ctx, r.Witness.Participants, database.Endpoints[r.Region], allSlots())
+		tries, err := place.Tries(ctx, r.Witness.Participants, participantstore.URL(database.Endpoints[r.Region]), allSlots())
 		if err != nil {
 			return fmt.Errorf("list the open tries of %s: %w", database.Name, err)
+		}
+		can, err := place.Probe(ctx, r.Witness.Participants, database.Endpoints[r.Region]) // Without an arbiter, nobody has asked before.
+		if err != nil {
+			return fmt.Errorf("probe %s: %w", database.Name, err)
 		}
 		for _, try := range tries {
 			if try.State != failover.Tried {
@@ -46,7 +51,7 @@ func (r *recovery) cancelAborted(ctx context.Context) error {
 			case tx == nil || tx.State.Phase != txn.PhaseAborted:
 			case !tx.Trimmed:
 				cancels = append(cancels, r.replaysOf(tx)...)
-			case database.Can.Settle:
+			case can.Settle:
 				try.Participant = database.Name
 				b := failover.BranchOf(try)
 				call := r.call(&tx.State, &b, txn.OpCancel)

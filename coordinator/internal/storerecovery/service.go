@@ -103,7 +103,7 @@ func (s *Service) database(name string) (*registry.Participant, error) {
 	all := s.Witness.Table().Databases()
 	i := slices.IndexFunc(all, func(p registry.Participant) bool { return p.Name == name })
 	if i < 0 || !s.Witness.Checks(&all[i]) {
-		return nil, fmt.Errorf("%w, or %.64q has no HTTP endpoint in this region", participantstore.ErrUnsupported, name)
+		return nil, fmt.Errorf("%w, or %.64q has no endpoint in this region", participantstore.ErrUnsupported, name)
 	}
 	return &all[i], nil
 }
