@@ -159,6 +159,13 @@ func (d *lossDrill) start(dir string) {
 	d.t.Cleanup(d.stop)
 }
 
+func (d *lossDrill) startCoordinator() {
+	c := embedded(d.t, "--participant-databases", "shop="+d.endpoint())
+	d.client = c.client()
+	d.status = func() string { return runCLI(d.t, 0, "", "status", "--admin-addr", c.addr.Admin) }
+	d.recovery = []string{"participant", "recover", "shop", "--reason", "INC-1", "--admin-addr", c.addr.Admin}
+}
+
 // backUp stops the participant, and copies its data.
 func (d *lossDrill) backUp(dir string) string {
 	d.stop()
@@ -245,10 +252,7 @@ func TestRedisAndGRPCParticipantsRefuseALostDatabaseAndAreRecovered(t *testing.T
 			d.t, d.address = t, freeAddrs(t, 1)[0]
 			dir := t.TempDir()
 			d.start(dir)
-			c := embedded(t, "--participant-databases", "shop="+d.endpoint())
-			d.client = c.client()
-			d.status = func() string { return runCLI(t, 0, "", "status", "--admin-addr", c.addr.Admin) }
-			d.recovery = []string{"participant", "recover", "shop", "--reason", "INC-1", "--admin-addr", c.addr.Admin}
+			d.startCoordinator()
 			d.restore(dir)
 
 			d.stop()
@@ -258,6 +262,35 @@ func TestRedisAndGRPCParticipantsRefuseALostDatabaseAndAreRecovered(t *testing.T
 			d.awaitFunds("9/30")
 		})
 	}
+}
+
+func TestARecoveryDoesNotReplayABranchWhoseRowsWereCleaned(t *testing.T) {
+	t.Parallel()
+	d, dir := &lossDrill{t: t, store: onOneSQLite, address: freeAddrs(t, 1)[0]}, t.TempDir()
+	d.start(dir)
+	d.startCoordinator()
+	runCLI(t, 0, "is the registered one, and current", d.recovery...)
+	d.wantOutcome("cleaned", 10, true)
+	db, _, err := sqldb.Open(t.Context(), "sqlite:"+filepath.Join(dir, "db"))
+	noError(t, err)
+	cleaner, err := barrier.New(db, barrier.SQLite, barrier.Options{GidTime: func(string) (int64, bool) { return 0, false }})
+	noError(t, err)
+	cleaning := barrier.CleanOptions{
+		Floors: func(context.Context) (map[int]int64, error) { return map[int]int64{}, nil }, KeepUntimed: time.Minute,
+		Now: func() time.Time { return time.Now().Add(time.Hour) },
+	}
+	cleaned, err := cleaner.Clean(t.Context(), cleaning)
+	if err := errors.Join(err, db.Close()); err != nil || cleaned.Untimed != 2 {
+		t.Fatalf("%+v, %v", cleaned, err)
+	}
+	backup := d.backUp(dir)
+	d.start(dir)
+	d.wantOutcome("after-the-backup", 1, true)
+
+	d.stop()
+	d.start(backup)
+	runCLI(t, 1, "cannot be replayed safely", d.recovery...)
+	d.awaitFunds("90/0")
 }
 
 func TestRegisteredRedisAndGRPCParticipantsAreRecovered(t *testing.T) {

@@ -38,11 +38,7 @@ func startPostgres(t *testing.T) database {
 }
 
 func startStandby(t *testing.T, primary database) database {
-	d := servePostgres(t, testtools.Conda(t, "postgresql=18"), "pg_basebackup", "-R", "-c", "fast", "-h", "127.0.0.1", "-p", portOf(primary.addr))
-	eventually(t, "the standby streams", func() bool {
-		return d.sql("SELECT count(*) FROM pg_stat_wal_receiver WHERE status = 'streaming'") == "1"
-	})
-	return d
+	return startStandbyFrom(t, testtools.Conda(t, "postgresql=18"), primary)
 }
 
 // startPgBouncer resets the server session after every transaction, so that no session setting can work by luck.

@@ -9,25 +9,33 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
 
 // payments is lockstep-participants payments with its embedded coordinator. Each name has a buyer, a merchant and an article.
 type payments struct {
-	t    *testing.T
-	addr string
+	t                 *testing.T
+	addr, regionsFile string
 }
 
 func startPayments(t *testing.T, database string, names ...string) *payments {
-	p := &payments{t: t, addr: freeAddr(t)}
+	return startPaymentsWith(t, nil, database, names...)
+}
+
+// startPaymentsWith adds variables to the environment of the service and its coordinator.
+func startPaymentsWith(t *testing.T, environment []string, database string, names ...string) *payments {
+	dir := t.TempDir()
+	p := &payments{t: t, addr: freeAddr(t), regionsFile: filepath.Join(dir, "regions.yaml")}
 	_, program := programs(t)
-	argv := []string{program, "payments", "--listen", p.addr, "--data-dir", t.TempDir(), "--db", database,
+	argv := []string{program, "payments", "--listen", p.addr, "--data-dir", dir, "--db", database,
 		"--grpc-addr", freeAddr(t), "--http-addr", freeAddr(t), "--admin-addr", freeAddr(t)}
 	if u, err := url.Parse(database); err == nil && u.Scheme == "mysql" {
 		argv = append(argv, "--barrier-schema", u.Path[1:])
 	}
-	start(t, p.addr, argv...)
+	start(t, p.addr, slices.Concat([]string{"env"}, environment, argv)...)
 	for _, name := range names {
 		for _, body := range []string{`{"kind":"buyer","id":%q,"balance":1000}`, `{"kind":"merchant","id":%q}`, `{"kind":"article","id":%q,"balance":99}`} {
 			eventually(t, name+" has its accounts", func() bool {

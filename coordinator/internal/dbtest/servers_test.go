@@ -138,3 +138,11 @@ func startPostgresFrom(t *testing.T, bin string) database {
 	runSQL(t, "postgres://postgres@"+d.addr+"/postgres", "CREATE USER owner", "CREATE USER app", "CREATE DATABASE pay OWNER owner")
 	return d
 }
+
+func startStandbyFrom(t *testing.T, bin string, primary database) database {
+	d := servePostgres(t, bin, "pg_basebackup", "-R", "-c", "fast", "-h", "127.0.0.1", "-p", portOf(primary.addr))
+	eventually(t, "the standby streams", func() bool {
+		return d.sql("SELECT count(*) FROM pg_stat_wal_receiver WHERE status = 'streaming'") == "1"
+	})
+	return d
+}
