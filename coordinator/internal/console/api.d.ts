@@ -429,6 +429,7 @@ interface ApiParticipantRequest {
   endpoints?: Record<string, string> | null;
   account_field?: string;
   placement?: string;
+  databases?: number;
   tenants?: Array<string> | null;
   force?: boolean;
   dry_run?: boolean;

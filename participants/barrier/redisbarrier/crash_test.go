@@ -118,6 +118,10 @@ func TestAnswerThatIsLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.do(t, call("tcc", "warm", "try", 1), barrier.Done, nil, 1) // the script is known to the server
+	// The first call would read the identity before its script.
+	if err := b.CheckStore(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
 	for i, s := range []struct {
 		transType, op string
 		again         barrier.Outcome
