@@ -26,6 +26,11 @@ func (d database) crash() {
 	run(d.t, 0, unprivileged(installedPostgres(d.t)+"/pg_ctl", "stop", "-m", "immediate", "-D", d.sql("SELECT current_setting('data_directory')"))...)
 }
 
+// promote does not wait in the server, because the replay of the log may cancel a waiting statement.
+func (d database) promote() {
+	run(d.t, 0, unprivileged(installedPostgres(d.t)+"/pg_ctl", "promote", "-D", d.sql("SELECT current_setting('data_directory')"))...)
+}
+
 // lockstep returns the output of a command, which may fail.
 func (p *payments) lockstep(args ...string) string {
 	program, _ := programs(p.t)
@@ -57,7 +62,7 @@ func TestAPromotedSynchronousStandbyRaisesNoAlarm(t *testing.T) {
 
 	primary.crash()
 	p.wantPaused("on the read-only standby")
-	standby.sql("SELECT pg_promote()")
+	standby.promote()
 	p.awaitPaid("ann", "on the read-only standby")
 	p.awaitBalance("ann", 970)
 	if identity := standby.sql("SELECT detail FROM dtm_barrier.lockstep_store WHERE name = 'identity'"); !strings.Contains(identity, `"generation":1,`) || strings.Contains(identity, "mark") {
@@ -71,7 +76,7 @@ func TestAPromotedAsynchronousStandbyIsRefusedAndRecovered(t *testing.T) {
 	p := startPayments(t, url, "ann")
 	written := primary.sql("SELECT pg_current_wal_lsn()::text")
 	eventually(t, "the standby has the accounts", func() bool { return standby.sql("SELECT pg_last_wal_replay_lsn() >= '"+written+"'") == "true" })
-	standby.sql("SELECT pg_promote()")
+	standby.promote()
 	p.awaitPaid("ann", "only on the primary")
 	p.awaitBalance("ann", 980)
 

@@ -117,6 +117,8 @@ func runSQL(t *testing.T, url string, statements ...string) (value string) {
 // installedPostgres returns the directory of the programs that make test uses.
 func installedPostgres(t *testing.T) string {
 	if path, err := exec.LookPath("initdb"); err == nil {
+		path, err = filepath.EvalSymlinks(path) // PATH may link only some of the programs.
+		must(t, err)
 		return filepath.Dir(path)
 	}
 	found, err := filepath.Glob("/usr/lib/postgresql/*/bin")

@@ -92,15 +92,26 @@ func (r *request) read(ctx context.Context, token string) error {
 // markIfBehind stores the verdict, so that it outlasts this process and stops the others.
 // A foreign database is not marked: it may be the right one for its own region.
 func (r *request) markIfBehind(ctx context.Context) (err error) {
-	marked, id := r.Found.Identity, r.Found.Identity.ID
+	id := r.Found.Identity.ID
 	if r.claim != nil {
 		id = r.claim.ID
 	}
 	r.m.expect(id)
-	problem := storecheck.Judge(marked, r.Found.Lanes, r.of(id))
-	if problem == nil || problem.Cause != storecheck.Behind || marked.Mark == storecheck.Behind {
+	problem := r.unmarkedLoss(id)
+	if problem == nil {
 		return nil
 	}
+	// A read-only standby may still be replaying its log. Only a read after its promotion proves a loss.
+	if err := r.table.RequireWritable(ctx); err != nil {
+		return fmt.Errorf("its database lacks commits for now, and is not writable: %w", err)
+	}
+	if err := r.read(ctx, ""); err != nil {
+		return err
+	}
+	if problem = r.unmarkedLoss(id); problem == nil {
+		return nil
+	}
+	marked := r.Found.Identity
 	if marked.IntactMillis, err = r.intactUntil(ctx); err != nil {
 		return err
 	}
@@ -110,6 +121,15 @@ func (r *request) markIfBehind(ctx context.Context) (err error) {
 		return fmt.Errorf("%s, and could not be marked: %w", problem.Detail, err)
 	}
 	return nil
+}
+
+// unmarkedLoss returns the verdict Behind, unless the database has stored it.
+func (r *request) unmarkedLoss(id string) *storecheck.Problem {
+	problem := storecheck.Judge(r.Found.Identity, r.Found.Lanes, r.of(id))
+	if problem == nil || problem.Cause != storecheck.Behind || r.Found.Identity.Mark == storecheck.Behind {
+		return nil
+	}
+	return problem
 }
 
 // intactUntil returns the time of the last commit that the database is known to have.

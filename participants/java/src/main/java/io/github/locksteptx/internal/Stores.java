@@ -125,6 +125,10 @@ final class Stores {
     private void check(Store store, StoreClaim claim) {
         store.memory().expect(claim != null ? claim.position().id() : store.table().read(List.of()).identity().id());
         Check check = store.check(claim, false);
+        if (check.is(BEHIND)) { // A read-only standby may still be replaying its log. Only a read after its promotion proves a loss.
+            store.table().requireWritable();
+            check = store.check(claim, false);
+        }
         State found = check.found();
         // Each routing target keeps a lane of its own in the position, so that an emptied target is never taken for a new one.
         boolean hasLane = check.want().lanes().keySet().stream().anyMatch(store::owns);
