@@ -31,10 +31,15 @@ func URL(endpoint string) string {
 	return fmt.Sprintf("grpc://%x%s", name[:8], database)
 }
 
+// mayLackSDK is true for a participant whose probe offered no list of tries. That includes Redis, and gRPC endpoints, which have no probe.
+func mayLackSDK(database *registry.Participant) bool {
+	return database.Can != nil && !database.Can.Tries
+}
+
 // requireOffer passes if a participant serves package storecheck. One that is not known to use the SDK gets only a probe until then.
 func (w *Witness) requireOffer(ctx context.Context, database *registry.Participant) error {
 	endpoint := database.Endpoints[w.Region]
-	if database.Can.Tries || !registry.IsHTTP(endpoint) {
+	if !mayLackSDK(database) || !registry.IsHTTP(endpoint) {
 		return nil
 	}
 	var offer storecheck.Offer

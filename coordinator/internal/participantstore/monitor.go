@@ -63,7 +63,7 @@ func (w *Witness) Check(ctx context.Context, database *registry.Participant) (st
 		if err == nil {
 			err = w.bind(ctx, site, database, b)
 		}
-		if err != nil && !database.Can.Tries && !errors.Is(err, ErrUnsupported) { // It may have no SDK, so nothing waits for it.
+		if err != nil && mayLackSDK(database) && !errors.Is(err, ErrUnsupported) { // A recovery of the whole region must not wait for it.
 			err = fmt.Errorf("%w, or has not answered yet: %w", ErrUnsupported, err)
 		}
 		if err != nil {
