@@ -44,8 +44,9 @@ final class TransactionGuard implements TransactionSynchronization {
         if (db.postgres()) {
             db.jdbc().execute("SET LOCAL idle_in_transaction_session_timeout = '" + idle + "s'; SET LOCAL lock_timeout = '" + lockMillis + "ms'");
         } else if (synchronizes) { // MySQL's settings outlast the transaction, so afterCompletion must restore them.
+            long lockSeconds = lockMillis <= LockWaits.BRIEF_MILLIS ? 0 : (lockMillis + 999) / 1000;
             db.jdbc().execute("SET @lockstep_idle = @@SESSION.wait_timeout, @lockstep_wait = @@SESSION.innodb_lock_wait_timeout,"
-                    + " SESSION wait_timeout = " + idle + ", SESSION innodb_lock_wait_timeout = " + (lockMillis <= LockWaits.BRIEF_MILLIS ? 0 : (lockMillis + 999) / 1000));
+                    + " SESSION wait_timeout = " + idle + ", SESSION innodb_lock_wait_timeout = " + lockSeconds);
         }
         if (synchronizes) {
             TransactionSynchronizationManager.registerSynchronization(new TransactionGuard(db.postgres(), holder.getConnection()));

@@ -42,7 +42,8 @@ class LockWaitsTest {
             List.of("stuck", "other").forEach(endpoint.accounts()::open);
             foreign.setAutoCommit(false);
             lock.execute("SELECT 1 FROM " + endpoint.schema() + ".account WHERE id = 'stuck' FOR UPDATE");
-            List<Future<Integer>> waiting = IntStream.range(0, CALLS).mapToObj(i -> threads.submit(() -> hold(endpoint, "s" + i, "stuck", i % 2 == 0))).toList();
+            List<Future<Integer>> waiting = IntStream.range(0, CALLS)
+                    .mapToObj(i -> threads.submit(() -> hold(endpoint, "s" + i, "stuck", i % 2 == 0))).toList();
             await().atMost(Duration.ofMinutes(1)).pollInterval(Duration.ofMillis(10)).until(() -> waiting.stream().anyMatch(Future::isDone)
                     || endpoint.bean(HikariDataSource.class).getHikariPoolMXBean().getThreadsAwaitingConnection() >= CALLS / 2);
 
