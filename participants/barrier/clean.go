@@ -11,6 +11,8 @@ import (
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
+const defaultKeepUntimed = 30 * 24 * time.Hour
+
 // CleanOptions say what may be forgotten. Zero fields take the default given.
 type CleanOptions struct {
 	// Floors gives, by slot, the time in milliseconds since 1970 of the oldest transaction that is not finished, as the
@@ -45,8 +47,9 @@ func (b *Barrier) Clean(ctx context.Context, o CleanOptions) (Cleaned, error) {
 		o.Keep = 24 * time.Hour
 	}
 	if o.KeepUntimed <= 0 {
-		o.KeepUntimed = 30 * 24 * time.Hour
+		o.KeepUntimed = defaultKeepUntimed
 	}
+	b.keepUntimed.Store(int64(o.KeepUntimed))
 	if o.Batch <= 0 {
 		o.Batch = 500
 	}
@@ -240,6 +243,13 @@ func (c *cleaning) untimed(ctx context.Context) error {
 	d := c.b.dialect
 	cutoff := d.timeArg(c.o.Now().Add(-c.o.KeepUntimed))
 	undatedAreOld, err := c.b.undatedBefore(ctx, c.o.Now().Add(-c.o.KeepUntimed))
+	if err != nil {
+		return err
+	}
+	cleaned, err := c.b.Cleaned(ctx)
+	if err == nil && cleaned { // An older release records no time.
+		err = storeTable{c.b}.raiseKeptSince(ctx, c.o.Now().Add(-c.o.KeepUntimed))
+	}
 	if err != nil {
 		return err
 	}

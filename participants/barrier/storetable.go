@@ -1,6 +1,7 @@
 package barrier
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -151,10 +152,20 @@ func (b *Barrier) KeptSince(ctx context.Context, branches []BranchKey) (map[Bran
 	if err != nil && !errors.Is(err, ErrNoStoreTable) {
 		return nil, err
 	}
+	since, recorded := found.Lanes[keptSinceRow]
+	if !recorded { // An older release leaves only a floor. It is assumed to have had this process's retention.
+		cleaned, err := b.Cleaned(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if cleaned {
+			since = time.Now().Add(-cmp.Or(time.Duration(b.keepUntimed.Load()), defaultKeepUntimed)).UnixMilli()
+		}
+	}
 	millis := map[BranchKey]int64{}
 	for _, k := range branches {
 		if _, timed := slot.TimeOf(k.Gid); !timed {
-			millis[k] = found.Lanes[keptSinceRow]
+			millis[k] = since
 		}
 	}
 	return millis, nil
