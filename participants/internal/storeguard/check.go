@@ -131,7 +131,7 @@ func (c *Check) Required() storecheck.Position { return c.of(c.Found.Identity.ID
 func (c *Check) TakeLane() Lane { return c.m.takeLane(c.Found.Identity) }
 
 // Committed notes that the transaction has raised its lane.
-func (c *Check) Committed(l Lane) { c.m.committed(l, c.Required()) }
+func (c *Check) Committed(l Lane) { c.m.committed(l, c.Found.Server, c.Required()) }
 
 // GiveBack returns a lane that was certainly not raised. A lane whose commit may have failed is never used again.
 func (c *Check) GiveBack(l Lane) {

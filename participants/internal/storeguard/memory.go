@@ -19,6 +19,8 @@ type Memory struct {
 	// required has the commits that this process has made or was told of, by database id. It is replaced, never changed.
 	required map[string]storecheck.Position
 	free     []Lane
+	// last is this process's latest commit.
+	last commit
 	// connections has each pair of database and server that the process has reached.
 	connections map[connection]*confirmation
 }
@@ -31,6 +33,12 @@ type Lane struct {
 	// id and generation are those of the database.
 	id         string
 	generation int64
+}
+
+// commit is a lane with the count that this process has committed on a server.
+type commit struct {
+	Lane
+	server string
 }
 
 type connection struct{ id, server string }
@@ -79,12 +87,13 @@ func (m *Memory) Answer(id string) storecheck.Claim {
 type requirement struct {
 	expected string
 	required map[string]storecheck.Position
+	last     commit
 }
 
 func (m *Memory) requirement() (_ requirement, loaded bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return requirement{m.expected, m.required}, m.loaded
+	return requirement{m.expected, m.required, m.last}, m.loaded
 }
 
 // Registered reports whether a coordinator has registered the database, as far as this process has seen.
@@ -158,10 +167,11 @@ func (m *Memory) takeLane(in storecheck.Identity) Lane {
 }
 
 // committed notes a commit that raised l on a database that had checked.
-func (m *Memory) committed(l Lane, checked storecheck.Position) {
+func (m *Memory) committed(l Lane, server string, checked storecheck.Position) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	l.Count++
+	m.last = commit{l, server}
 	m.free = append(m.free, l)
 	m.require(checked, storecheck.Position{ID: l.id, Generation: l.generation, Lanes: map[string]int64{l.Name: l.Count}})
 }

@@ -84,7 +84,7 @@ func (m *Memory) Serve(ctx context.Context, table Table, in storecheck.Request, 
 // read reads the table, also if the database is not registered. token may be "".
 func (r *request) read(ctx context.Context, token string) error {
 	r.requirement, _ = r.m.requirement()
-	found, err := r.table.Read(ctx, append(r.lanes(), token))
+	found, err := r.table.Read(ctx, append(r.lanes(), token, r.last.Name))
 	r.Found = &found
 	return err
 }
@@ -144,7 +144,22 @@ func (r *request) intactUntil(ctx context.Context) (millis int64, _ error) {
 	if len(lacking) > 0 {
 		return slices.Min(slices.Collect(maps.Values(lacking))), nil
 	}
+	if r.keptServing(want) {
+		return intactUnknown, nil
+	}
 	return r.table.LastWritten(ctx)
+}
+
+// intactUnknown precedes every transaction. 0 would mean that the database has never had any.
+const intactUnknown = 1
+
+// keptServing reports whether the database lacks commits although this process has seen no loss in it.
+// Another copy has then made them, possibly long before this one's last commit.
+func (r *request) keptServing(want storecheck.Position) bool {
+	last, found := r.last, r.Found
+	hasLast := last.Count > 0 && last.server == found.Server && last.generation == found.Identity.Generation && found.Lanes[last.Name] >= last.Count
+	problem := storecheck.Judge(found.Identity, found.Lanes, want)
+	return hasLast && problem != nil && problem.Cause == storecheck.Behind
 }
 
 func checkName(field, name string) error {
@@ -179,6 +194,9 @@ func (r *request) beginRecovery(ctx context.Context, next storecheck.Identity) (
 	}
 	if next.IntactMillis, err = r.intactUntil(ctx); err != nil {
 		return err
+	}
+	if stored.ID != "" && stored.ID != next.ID { // The times of another database say nothing about this one's transactions.
+		next.IntactMillis = intactUnknown
 	}
 	next.Mark = storecheck.Recovering
 	if err := r.table.ReplaceIdentity(ctx, *r.Found, next); err != nil {

@@ -39,3 +39,50 @@ func TestAStandbyThatCatchesUpDuringACheckIsNotMarked(t *testing.T) {
 		t.Errorf("marked: %v, problem: %v, error: %v", standby.marked, report.Problem, err)
 	}
 }
+
+// forked is a database whose latest commit was at the time 5000.
+type forked struct {
+	Table
+	state State
+}
+
+func (f *forked) Read(context.Context, []string) (State, error) { return f.state, nil }
+func (*forked) RequireWritable(context.Context) error           { return nil }
+func (*forked) LastWritten(context.Context) (int64, error)      { return 5000, nil }
+
+func (f *forked) ReplaceIdentity(_ context.Context, _ State, next storecheck.Identity) error {
+	f.state.Identity = next
+	return nil
+}
+
+// The other copy's commits may be older than this one's last, so a recovery must not take them for cleaned ones.
+func TestACopyThatKeptServingIsNotIntactUntilItsLastCommit(t *testing.T) {
+	for name, c := range map[string]struct {
+		server string
+		count  int64
+		want   int64
+	}{"one of two copies": {"a", 1, 1}, "restored in place": {"a", 0, 5000}, "restored on another server": {"b", 1, 5000}} {
+		var m Memory
+		id := storecheck.Identity{ID: "db", Generation: 1}
+		check := &Check{m: &m, Found: &State{Identity: id, Server: "a"}}
+		lane := check.TakeLane()
+		check.Committed(lane)
+
+		claim := &storecheck.Claim{Position: storecheck.Position{ID: "db", Generation: 1, Lanes: map[string]int64{"of the other copy": 1}}}
+		m.Hear(claim)
+		database := &forked{state: State{Identity: id, Stored: "db", Server: c.server, Lanes: map[string]int64{lane.Name: c.count}}}
+		_, err := m.Serve(t.Context(), database, storecheck.Request{Do: storecheck.DoCheck}, claim)
+		if got := database.state.Identity; err != nil || got.Mark != storecheck.Behind || got.IntactMillis != c.want {
+			t.Errorf("%s: got %+v, %v; want intact until %d", name, got, err, c.want)
+		}
+	}
+}
+
+func TestTheTimesOfAForeignDatabaseDoNotCountAsIntact(t *testing.T) {
+	var m Memory
+	database := &forked{state: State{Identity: storecheck.Identity{ID: "other", Generation: 1}, Stored: "other"}}
+	begin := storecheck.Request{Do: storecheck.DoBegin, Identity: storecheck.Identity{ID: "db", Generation: 2}}
+	if report, err := m.Serve(t.Context(), database, begin, nil); err != nil || report.Identity.IntactMillis != 1 {
+		t.Errorf("got %+v, %v; want intact until 1", report.Identity, err)
+	}
+}
