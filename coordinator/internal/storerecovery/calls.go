@@ -52,6 +52,10 @@ type replay struct {
 	calls  []*engine.Call
 	// endpoint is that of the branch's database.
 	endpoint string
+	// siblings are the endpoints of the participant's other databases, if the branch may be in one of them.
+	// guessedElsewhere means that its gid names one of them, so that it cannot be replayed here.
+	siblings         []string
+	guessedElsewhere bool
 	// answer is that of the call that has failed.
 	answer engine.CallResult
 }
@@ -70,7 +74,12 @@ func participantOf(table *registry.Table, b *txn.Branch, n int) *registry.Partic
 }
 
 // replaysOf returns the calls of a transaction that went to this database.
-func (r *recovery) replaysOf(tx *record.Tx) (all []*replay) {
+func (r *recovery) replaysOf(tx *record.Tx) []*replay {
+	return slices.DeleteFunc(r.candidatesOf(tx), func(p *replay) bool { return p.guessedElsewhere })
+}
+
+// candidatesOf also returns those that may have. They are only for notPosted.
+func (r *recovery) candidatesOf(tx *record.Tx) (all []*replay) {
 	s, n := &tx.State, slot.Of(string(tx.State.Gid))
 	var applies []*engine.Call
 	if s.Mode == txn.ModeTCC && r.Applier != nil {
@@ -96,7 +105,11 @@ func (r *recovery) replaysOf(tx *record.Tx) (all []*replay) {
 			p.calls = r.callsOf(s, i, ops)
 		}
 		p.endpoint = database.Endpoints[region]
-		if len(p.calls) > 0 && r.usedBy(database, region) {
+		own, siblings := r.siblingsOf(b, region)
+		if own != "" {
+			p.endpoint, p.siblings, p.guessedElsewhere = own, siblings, own != p.endpoint
+		}
+		if len(p.calls) > 0 && (own != "" || r.usedBy(database, region)) {
 			all = append(all, p)
 		}
 	}

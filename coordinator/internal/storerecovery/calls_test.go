@@ -18,3 +18,11 @@ func TestTheConfirmOfARebuiltCommitIsReplayedByName(t *testing.T) {
 		t.Errorf("got %v, want only the confirm at %s", calls, b.Confirm)
 	}
 }
+
+func TestAnAbortedSagaCountsAmongTheTransactionsThatADatabaseMayLack(t *testing.T) {
+	for mode, want := range map[txn.Mode]bool{txn.ModeSaga: true, txn.ModeTCC: false} {
+		if got := postsEffects(&txn.State{Mode: mode, Phase: txn.PhaseAborted}); got != want {
+			t.Errorf("aborted %s: got %v, want %v", mode, got, want)
+		}
+	}
+}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/definitions"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -20,7 +21,7 @@ import (
 // This file takes the finished transactions from another region's database.
 
 // restoreFinished prefers another region, because that also has the transactions whose payloads the journal has dropped.
-func (r *recovery) restoreFinished(ctx context.Context) error {
+func (r *recovery) restoreFinished(ctx context.Context, open []*record.Tx) error {
 	var noSource error
 	for _, database := range r.databases {
 		sources, unusable := r.sources(ctx, &database)
@@ -40,7 +41,7 @@ func (r *recovery) restoreFinished(ctx context.Context) error {
 	if noSource == nil {
 		return nil
 	}
-	return r.replayJournal(ctx, noSource)
+	return r.replayJournal(ctx, open, noSource)
 }
 
 // sources returns the regions whose replica of a database is current, and why the others are not.

@@ -251,7 +251,7 @@ func (r *recovery) restore(ctx context.Context) error {
 	if err := r.cancelAborted(ctx); err != nil {
 		return err
 	}
-	if err := r.restoreFinished(ctx); err != nil {
+	if err := r.restoreFinished(ctx, open.records); err != nil {
 		return err
 	}
 	return r.replayOpen(ctx, open.records)

@@ -69,8 +69,11 @@ func (r *recovery) cancelAborted(ctx context.Context) error {
 }
 
 // replayJournal replays every finished transaction that the database lacks. noSource says why no other region supplies them.
-func (r *recovery) replayJournal(ctx context.Context, noSource error) error {
-	intact := r.intactMillis()
+func (r *recovery) replayJournal(ctx context.Context, open []*record.Tx, noSource error) error {
+	intact, strays := r.intactMillis(), unregistered{}
+	for _, tx := range open {
+		r.noteUnregistered(strays, tx)
+	}
 	var missing []*replay
 	var read, expired int
 	for cursor := ""; ; {
@@ -84,10 +87,12 @@ func (r *recovery) replayJournal(ctx context.Context, noSource error) error {
 			recent := tx.State.FinishedAt >= intact
 			relevant = relevant || recent || !tx.Trimmed
 			switch {
-			case tx.Trimmed && recent && tx.State.Phase.Commit():
+			case !postsEffects(&tx.State):
+			case tx.Trimmed && recent:
 				expired++
-			case !tx.Trimmed && (tx.State.Phase.Commit() || tx.State.Mode == txn.ModeSaga):
-				replays = append(replays, r.replaysOf(tx)...)
+			case !tx.Trimmed:
+				replays = append(replays, r.candidatesOf(tx)...)
+				r.noteUnregistered(strays, tx)
 			}
 		}
 		if replays, err = r.notPosted(ctx, replays); err != nil {
@@ -101,14 +106,22 @@ func (r *recovery) replayJournal(ctx context.Context, noSource error) error {
 		}
 	}
 	if expired > 0 {
-		err := r.needConsent("the journal has dropped the payloads of %d commits that the database may lack (--keep-finished), and %w; restore a newer backup", expired, noSource)
+		err := r.needConsent("the journal has dropped the payloads of %d commits or sagas that the database may lack (--keep-finished), and %w; restore a newer backup", expired, noSource)
 		if err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(r.databases, func(d registry.Participant) bool { return !r.onlyReplicas(&d, r.owners) }) {
+		if err := r.requireOtherServices(ctx, strays); err != nil {
 			return err
 		}
 	}
 	slices.SortStableFunc(missing, func(a, b *replay) int { return int(a.tx.State.DecidedAt - b.tx.State.DecidedAt) })
 	return r.requireRestored(r.play(missing))
 }
+
+// postsEffects includes an aborted saga, because a backup may have an action and lack its compensation.
+func postsEffects(s *txn.State) bool { return s.Phase.Commit() || s.Mode == txn.ModeSaga }
 
 // inspected is what a participant has of a branch.
 type inspected struct {
@@ -164,37 +177,47 @@ func (r *recovery) notPosted(ctx context.Context, all []*replay) (missing []*rep
 		byEndpoint[p.endpoint] = append(byEndpoint[p.endpoint], p)
 	}
 	for _, endpoint := range slices.Sorted(maps.Keys(byEndpoint)) {
-		for some := range slices.Chunk(byEndpoint[endpoint], inspectMax) {
-			keys := make([]map[string]string, len(some))
-			for i, p := range some {
-				keys[i] = map[string]string{"gid": string(p.tx.State.Gid), "branch": string(p.branch.ID)}
+		found, err := r.inspect(ctx, endpoint, byEndpoint[endpoint])
+		if err != nil {
+			return nil, err
+		}
+		for i, p := range byEndpoint[endpoint] {
+			received := p.acknowledgedAt()
+			if r.replicated() { // Another region may have answered the call.
+				received = p.tx.State.FinishedAt
 			}
-			var found []inspected
-			if err := r.post(ctx, endpoint, "/lockstep/inspect", keys, &found); err != nil {
-				return nil, fmt.Errorf("inspect %d branches: %w", len(keys), err)
-			}
-			if len(found) != len(some) {
-				return nil, fmt.Errorf("the participant has inspected %d of %d branches", len(found), len(some))
-			}
-			for i, p := range some {
-				received := p.acknowledgedAt()
-				if r.replicated() { // Another region may have answered the call.
-					received = p.tx.State.FinishedAt
+			switch presenceOf(p, found[i], received < r.intactMillis()) {
+			case absent:
+				missing = append(missing, p)
+			case unknowable:
+				err := r.needConsent("the barrier may have deleted the rows of branch %s of %s by age, so it cannot be replayed safely; restore a newer backup, or check its account", p.branch.ID, p.tx.State.Gid)
+				if err != nil {
+					return nil, err
 				}
-				switch presenceOf(p, found[i], received < r.intactMillis()) {
-				case absent:
-					missing = append(missing, p)
-				case unknowable:
-					err := r.needConsent("the barrier may have deleted the rows of branch %s of %s by age, so it cannot be replayed safely; restore a newer backup, or check its account", p.branch.ID, p.tx.State.Gid)
-					if err != nil {
-						return nil, err
-					}
-				case present:
-				}
+			case present:
 			}
 		}
 	}
-	return missing, nil
+	return r.notInSiblings(ctx, missing)
+}
+
+// inspect returns what a database has of each branch.
+func (r *recovery) inspect(ctx context.Context, endpoint string, branches []*replay) (all []inspected, _ error) {
+	for some := range slices.Chunk(branches, inspectMax) {
+		keys := make([]map[string]string, len(some))
+		for i, p := range some {
+			keys[i] = map[string]string{"gid": string(p.tx.State.Gid), "branch": string(p.branch.ID)}
+		}
+		var found []inspected
+		if err := r.post(ctx, endpoint, "/lockstep/inspect", keys, &found); err != nil {
+			return nil, fmt.Errorf("inspect %d branches: %w", len(keys), err)
+		}
+		if len(found) != len(some) {
+			return nil, fmt.Errorf("the participant has inspected %d of %d branches", len(found), len(some))
+		}
+		all = append(all, found...)
+	}
+	return all, nil
 }
 
 // requireRestored asks for consent if the participant has refused some replays. Any other failure is repeated.
@@ -216,7 +239,7 @@ func (r *recovery) requireRestored(left []*replay) error {
 func (r *recovery) replayOpen(ctx context.Context, records []*record.Tx) (err error) {
 	var all []*replay
 	for _, tx := range records {
-		all = append(all, r.replaysOf(tx)...)
+		all = append(all, r.candidatesOf(tx)...)
 	}
 	if !r.replicated() { // A transaction can stay open for longer than the barrier keeps its rows.
 		if all, err = r.notPosted(ctx, all); err != nil {
