@@ -27,7 +27,7 @@ func Seals(epochs map[int]slot.Epoch, marks map[string][]Mark) (map[int]*slot.Se
 // The regions with the other branch move it to their divergence records.
 func SealsFor(target string, epochs map[int]slot.Epoch, marks map[string][]Mark) (map[int]*slot.Seal, error) {
 	out := map[int]*slot.Seal{}
-	from := map[int]string{}
+	from, latest := map[int]string{}, latestMarks(marks)
 	for _, region := range slices.Sorted(maps.Keys(marks)) {
 		for _, m := range marks[region] {
 			epoch, asked := epochs[m.Slot]
@@ -36,6 +36,9 @@ func SealsFor(target string, epochs map[int]slot.Epoch, marks map[string][]Mark)
 			}
 			if m.Epoch > uint64(epoch) {
 				return nil, fmt.Errorf("slot %d: the journal of region %s is at epoch %d already, the slot was taken from epoch %d", m.Slot, region, m.Epoch, epoch)
+			}
+			if later := latest[m.Slot]; m.Epoch != 0 && m.Epoch < later.Epoch && m.Seq >= later.Seq {
+				continue // A later epoch has reused its numbers, so an earlier failover has cut this branch off.
 			}
 			have := out[m.Slot]
 			forked := have != nil && have.Seq == m.Seq && have.Chain != m.Chain
@@ -53,4 +56,17 @@ func SealsFor(target string, epochs map[int]slot.Epoch, marks map[string][]Mark)
 		}
 	}
 	return out, nil
+}
+
+// latestMarks returns a mark of each slot's highest epoch.
+func latestMarks(marks map[string][]Mark) map[int]Mark {
+	latest := map[int]Mark{}
+	for _, all := range marks {
+		for _, m := range all {
+			if known := latest[m.Slot]; m.Epoch > known.Epoch || m.Epoch == known.Epoch && m.Seq > known.Seq {
+				latest[m.Slot] = m
+			}
+		}
+	}
+	return latest
 }
