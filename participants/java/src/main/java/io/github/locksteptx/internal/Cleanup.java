@@ -61,6 +61,9 @@ final class Cleanup {
                 .stream().findFirst().orElse(Long.MAX_VALUE);
         long lastOld = db.jdbc().queryForObject("SELECT coalesce(max(id), 0) FROM " + table + " WHERE id < ? AND create_time < " + cutoff,
                 Long.class, firstYoung);
+        if (fences.all().stream().anyMatch(row -> row.floorMillis() > 0)) { // An older release records no time.
+            store.raiseKeptSince(System.currentTimeMillis() - keep.toMillis());
+        }
         long after = 0;
         while (true) {
             List<Row> page = rows("id > ? AND id <= ? ORDER BY id LIMIT " + PAGE, after, lastOld);

@@ -2,6 +2,8 @@ package io.github.locksteptx.internal;
 
 import java.sql.SQLException;
 import java.time.Duration;
+import java.util.HashSet;
+import java.util.Set;
 import java.util.function.Function;
 import java.util.function.LongSupplier;
 
@@ -18,11 +20,15 @@ final class LockWaits {
     /** A slot is stuck after this many timeouts in a row. Its calls are then not repeated here, and only a few run at once. */
     private static final int TIMEOUTS_MAX = 3;
     private static final int STUCK_CALLS_MAX = 2;
+    private static final int UNNAMED_MAX = 100_000;
     private static final int MYSQL_LOCK_TIMEOUT = 1205;
 
     private final Duration full;
     private final int[] timeouts = new int[Slots.COUNT];
     private final int[] running = new int[Slots.COUNT];
+    /** The stuck calls that name no account. One account's calls are then in many slots, so their repeats share one limit. */
+    private final Set<String> stuckUnnamed = new HashSet<>();
+    private int runningUnnamed;
     private long stuckAt = System.nanoTime() - STUCK_NANOS;
     private long fullWaitAt = stuckAt;
 
@@ -43,20 +49,21 @@ final class LockWaits {
     }
 
     /** Runs a call's transaction. Once that has its connection, it must ask for its limit in milliseconds. */
-    <T> T run(int slot, Function<LongSupplier, T> transaction) {
+    <T> T run(Call call, Function<LongSupplier, T> transaction) {
+        int slot = call.account().slot();
         long[] began = {0};
-        enter(slot);
+        boolean repeatsUnnamed = enter(call);
         try {
             T result = transaction.apply(() -> {
                 began[0] = System.nanoTime();
                 return limit(slot);
             });
-            succeeded(slot);
+            succeeded(call);
             return result;
         } catch (RuntimeException e) {
-            throw Failures.causes(e).stream().anyMatch(LockWaits::isTimeout) ? timedOut(slot, System.nanoTime() - began[0]) : e;
+            throw Failures.causes(e).stream().anyMatch(LockWaits::isTimeout) ? timedOut(call, System.nanoTime() - began[0]) : e;
         } finally {
-            leave(slot);
+            leave(slot, repeatsUnnamed);
         }
     }
 
@@ -64,15 +71,24 @@ final class LockWaits {
         return System.nanoTime() - stuckAt < STUCK_NANOS;
     }
 
-    private synchronized void enter(int slot) {
-        if (stuck() && timeouts[slot] >= TIMEOUTS_MAX && running[slot] >= STUCK_CALLS_MAX) {
+    /** Reports whether the call is in {@code stuckUnnamed}. */
+    private synchronized boolean enter(Call call) {
+        int slot = call.account().slot();
+        if (!stuck()) {
+            stuckUnnamed.clear();
+        }
+        boolean repeatsUnnamed = !stuckUnnamed.isEmpty() && stuckUnnamed.contains(call.toString());
+        if (stuck() && timeouts[slot] >= TIMEOUTS_MAX && running[slot] >= STUCK_CALLS_MAX || repeatsUnnamed && runningUnnamed >= STUCK_CALLS_MAX) {
             throw busy(slot);
         }
         running[slot]++;
+        runningUnnamed += repeatsUnnamed ? 1 : 0;
+        return repeatsUnnamed;
     }
 
-    private synchronized void leave(int slot) {
+    private synchronized void leave(int slot, boolean repeatsUnnamed) {
         running[slot]--;
+        runningUnnamed -= repeatsUnnamed ? 1 : 0;
     }
 
     private synchronized long limit(int slot) {
@@ -86,11 +102,15 @@ final class LockWaits {
         return full.toMillis();
     }
 
-    private synchronized void succeeded(int slot) {
-        timeouts[slot] = 0;
+    private synchronized void succeeded(Call call) {
+        timeouts[call.account().slot()] = 0;
+        if (!stuckUnnamed.isEmpty()) {
+            stuckUnnamed.remove(call.toString());
+        }
     }
 
-    private synchronized ProtocolException timedOut(int slot, long tookNanos) {
+    private synchronized ProtocolException timedOut(Call call, long tookNanos) {
+        int slot = call.account().slot();
         boolean waitedFully = tookNanos >= full.toNanos();
         if (waitedFully) {
             stuckAt = System.nanoTime();
@@ -100,6 +120,8 @@ final class LockWaits {
         ProtocolException busy = busy(slot);
         if (timeouts[slot] < TIMEOUTS_MAX) {
             busy.initCause(new Again());
+        } else if (call.account().equals(call.own()) && stuckUnnamed.size() < UNNAMED_MAX) {
+            stuckUnnamed.add(call.toString());
         }
         return busy;
     }

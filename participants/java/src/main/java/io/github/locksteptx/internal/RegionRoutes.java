@@ -4,6 +4,7 @@ import static io.github.locksteptx.internal.Call.CANCEL;
 import static io.github.locksteptx.internal.Call.CONFIRM;
 import static io.github.locksteptx.internal.Call.TRY;
 
+import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Comparator;
@@ -25,6 +26,7 @@ final class RegionRoutes {
 
     private final List<Shards.Shard> shards;
     private final Stores stores;
+    private final Duration keepUntimed;
 
     record SlotEpoch(Integer slot, long epoch) { }
 
@@ -40,7 +42,8 @@ final class RegionRoutes {
 
     record Reopening(String gid, String branch, long epoch) { }
 
-    RegionRoutes(Shards shards) {
+    RegionRoutes(Shards shards, Duration keepUntimed) {
+        this.keepUntimed = keepUntimed;
         this.shards = shards.all();
         stores = shards.stores();
     }
@@ -163,7 +166,10 @@ final class RegionRoutes {
         Map<Key, Branch> found = branches(Arrays.stream(keys).map(key -> Call.id("gid", key.gid(), 128)).toList());
         // A cleaner raises a floor before it deletes, so read them second.
         List<List<Fences.Row>> floors = shards.stream().map(shard -> shard.fences().all()).toList();
-        long keptSince = shards.stream().mapToLong(shard -> shard.store().table().keptSince()).max().orElseThrow();
+        // An older release leaves only a floor. It is assumed to have had this process's retention.
+        boolean cleaned = floors.stream().flatMap(List::stream).anyMatch(row -> row.floorMillis() > 0);
+        long assumed = cleaned ? System.currentTimeMillis() - keepUntimed.toMillis() : 0;
+        long keptSince = shards.stream().mapToLong(shard -> shard.store().table().keptSince(assumed)).max().orElseThrow();
         return Arrays.stream(keys).map(key -> Map.of("gid", key.gid(), "branch", key.branch(), "ops", found.containsKey(key) ? found.get(key).ops() : Map.of(),
                 "kept_since_ms", found.containsKey(key) || GidTime.of(key.gid()).isPresent() ? 0 : keptSince,
                 "forgotten", !found.containsKey(key) && floors.stream().anyMatch(rows -> rows.get(Slots.of(key.gid())).mayHaveCleaned(key.gid())))).toList();

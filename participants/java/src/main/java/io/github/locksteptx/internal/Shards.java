@@ -24,7 +24,7 @@ final class Shards {
     record Shard(String name, Database db, Fences fences, Barrier barrier, Barrier applicationBarrier, Store store, LockWaits waits) {
         /** Passes a call through one of the two barriers. {@code transaction} must run its argument in a new transaction of that barrier's database. */
         Barrier.Entry pass(Barrier through, Call call, Function<Supplier<Barrier.Entry>, Barrier.Entry> transaction, Consumer<Barrier.Entry> business) {
-            return waits.run(call.account().slot(), lockMillis -> store.guard(call, lastStep -> transaction.apply(() -> {
+            return waits.run(call, lockMillis -> store.guard(call, lastStep -> transaction.apply(() -> {
                 Barrier.Entry entry = through.run(call, lockMillis.getAsLong(), business);
                 lastStep.accept(through.db());
                 return entry;

@@ -138,6 +138,25 @@ final class Store {
         }
     }
 
+    /** Returns the time of the last commit before which the database is known to lack none. */
+    long intactUntil(State found, StorePosition want) {
+        return table.intactUntil(found, want, keptServing(found, want));
+    }
+
+    /**
+     * Reports whether the database lacks commits although this process has seen no loss in it.
+     * Another copy has then made them, possibly long before this one's last commit.
+     */
+    private boolean keptServing(State found, StorePosition want) {
+        StoreMemory.Commit last = memory.last();
+        if (last == null || !last.server().equals(found.server()) || last.position().generation() != found.identity().generation()) {
+            return false;
+        }
+        StorePosition own = want.only(lane -> owns(lane) || others.stream().noneMatch(other -> other.owns(lane)) && !inAnotherTarget(lane));
+        return new Check(found, own, own).is(StoreIdentity.BEHIND)
+                && new Check(table.read(last.position().lanes().keySet()), last.position(), last.position()).current();
+    }
+
     /** Commits nothing but a lane, so that a backup from before the preceding writes is noticed. */
     void witness(Check check) {
         if (check != null && check.current()) {
@@ -176,7 +195,8 @@ final class Store {
             StorePosition want = check.want().merge(lane.raised());
             requireUnchanged(check, want, table.read(want.lanes().keySet()));
         }
-        memory.committed(lane, check.required()); // That drops other targets' lanes here, but those targets still require them.
+        // That drops other targets' lanes here, but those targets still require them.
+        memory.committed(lane, check.found().server(), check.required());
         return result;
     }
 

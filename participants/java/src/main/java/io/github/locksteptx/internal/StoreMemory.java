@@ -17,6 +17,10 @@ final class StoreMemory {
     private final Deque<Lane> free = new ArrayDeque<>();
     private final Map<List<String>, Confirmation> servers = new HashMap<>();
     private String expected = "";
+    private Commit last;
+
+    /** This process's latest commit. */
+    record Commit(StorePosition position, String server) { }
 
     /** A row that only this process raises, for one transaction at a time. */
     record Lane(String id, long generation, String name, long count) {
@@ -95,8 +99,14 @@ final class StoreMemory {
         free.push(lane);
     }
 
+    /** Returns null before the first commit. */
+    synchronized Commit last() {
+        return last;
+    }
+
     /** Notes a commit that raised a lane on a database that had {@code checked}. */
-    synchronized void committed(Lane lane, StorePosition checked) {
+    synchronized void committed(Lane lane, String server, StorePosition checked) {
+        last = new Commit(lane.raised(), server);
         free.push(new Lane(lane.id(), lane.generation(), lane.name(), lane.count() + 1));
         required.merge(lane.id(), lane.raised(), (known, next) -> known.replace(checked, next));
     }

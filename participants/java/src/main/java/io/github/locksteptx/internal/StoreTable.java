@@ -107,8 +107,8 @@ final class StoreTable {
         }));
     }
 
-    long keptSince() {
-        return unlessMissing(() -> read(List.of(KEPT_SINCE_ROW)).lanes().getOrDefault(KEPT_SINCE_ROW, 0L));
+    long keptSince(long unlessRecorded) {
+        return unlessMissing(() -> read(List.of(KEPT_SINCE_ROW)).lanes().getOrDefault(KEPT_SINCE_ROW, unlessRecorded));
     }
 
     /** A database without the table is never recovered. */
@@ -141,12 +141,15 @@ final class StoreTable {
     }
 
     /** Returns the time of the last commit that the database is known to have. A lane that lacks commits was last written before the loss. */
-    long intactUntil(State found, StorePosition want) {
+    long intactUntil(State found, StorePosition want, boolean keptServing) {
         if (!found.identity().mark().isEmpty()) {
             return found.identity().intactMillis();
         }
         List<Long> lacking = found.lanes().keySet().stream().filter(lane -> found.lanes().get(lane) < want.count(lane))
                 .map(found.writtenMillis()::get).sorted().toList();
+        if (lacking.isEmpty() && keptServing) {
+            return 1; // That precedes every transaction.
+        }
         return lacking.isEmpty() ? db.readLatest(jdbc -> jdbc.queryForObject("SELECT coalesce(max(written_ms), 0) FROM " + table, Long.class)) : lacking.get(0);
     }
 }

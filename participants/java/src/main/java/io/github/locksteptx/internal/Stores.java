@@ -133,7 +133,7 @@ final class Stores {
         // Each routing target keeps a lane of its own in the position, so that an emptied target is never taken for a new one.
         boolean hasLane = check.want().lanes().keySet().stream().anyMatch(store::owns);
         if (check.is(BEHIND) && !found.identity().mark().equals(BEHIND)) {
-            store.table().replaceIdentity(found, found.identity().marked(BEHIND, check.problem().detail(), store.table().intactUntil(found, check.want())));
+            store.table().replaceIdentity(found, found.identity().marked(BEHIND, check.problem().detail(), store.intactUntil(found, check.want())));
         } else if (all.size() > 1 && check.is(EMPTY) && !hasLane) {
             addTarget(store, check);
         } else if (all.size() > 1 && !(hasLane && check.required().lanes().keySet().stream().allMatch(store::owns))) {
@@ -169,7 +169,7 @@ final class Stores {
         StoreIdentity stored = found.identity();
         if (!stored.id().equals(next.id()) || stored.generation() < next.generation()) {
             // The times of another database say nothing about this one's transactions.
-            long intact = stored.id().equals(next.id()) ? store.table().intactUntil(found, requirement.of(stored.id())) : 0;
+            long intact = stored.id().equals(next.id()) ? store.intactUntil(found, requirement.of(stored.id())) : 0;
             store.table().replaceIdentity(found, next.marked(RECOVERING, "", intact));
         }
         store.memory().expect(next.id());

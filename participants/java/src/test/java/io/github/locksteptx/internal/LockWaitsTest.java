@@ -1,6 +1,7 @@
 package io.github.locksteptx.internal;
 
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 import static org.awaitility.Awaitility.await;
 
 import com.zaxxer.hikari.HikariDataSource;
@@ -9,14 +10,17 @@ import io.github.locksteptx.fixture.Server;
 import java.nio.charset.StandardCharsets;
 import java.sql.Connection;
 import java.sql.DriverManager;
+import java.sql.SQLException;
 import java.sql.Statement;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
 import java.util.concurrent.Future;
 import java.util.stream.IntStream;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -29,6 +33,29 @@ class LockWaitsTest {
         Map<String, String> headers = named ? Map.of("Lockstep-Account-Slot", "" + Slots.of(account), "Lockstep-Account-Epoch", "1") : Map.of();
         return endpoint.send("POST", "/debit/try", Map.of("gid", gid, "branch_id", "01", "op", "try", "trans_type", "tcc"), headers,
                 ("{\"account\":\"" + account + "\",\"amount\":1}").getBytes(StandardCharsets.UTF_8)).statusCode();
+    }
+
+    private static void timeOut(LockWaits waits, int slot, Runnable meanwhile) {
+        Call.Fence own = new Call.Fence(slot, 1);
+        assertThatThrownBy(() -> waits.run(new Call("tcc", "g" + slot, "01", "try", own, own, Map.of()), limit -> {
+            limit.getAsLong();
+            meanwhile.run();
+            await().pollDelay(Duration.ofMillis(2)).until(() -> true);
+            throw new IllegalStateException(new SQLException("lock wait timeout", "HY000", 1205));
+        })).isInstanceOf(ProtocolException.class);
+    }
+
+    /** On MySQL, each of them keeps its connection for a second. */
+    @Test
+    void onlyTwoRepeatsOfCallsThatNameNoAccountWaitAtOnce() {
+        LockWaits waits = new LockWaits(Duration.ofMillis(1));
+        List.of(1, 2, 3).forEach(slot -> timeOut(waits, slot, () -> { }));
+        List<String> ran = new ArrayList<>();
+        timeOut(waits, 1, () -> timeOut(waits, 2, () -> {
+            timeOut(waits, 3, () -> ran.add("a third repeat"));
+            timeOut(waits, 4, () -> ran.add("a new call"));
+        }));
+        assertThat(ran).containsExactly("a new call");
     }
 
     /** With two connections, full waits for all calls would take 50 s. The pool gives up on a caller after 15 s, which is status 500. */

@@ -105,6 +105,20 @@ class StoreTest extends Applications {
         return () -> steps.forEach(Runnable::run);
     }
 
+    /** The other copy's commits may be older than this one's last, so a recovery must not take them for cleaned ones. */
+    @Test
+    void aCopyThatKeptServingIsNotIntactUntilItsLastCommit() {
+        Bank bank = bank(server);
+        run(application(bank, RoutingTest.router(bank)).withBean(Wallet.class).withBean(RoutingTest.Select.class), () -> {
+            ask("bind", 1);
+            assertThat(pay("g", "try", "eu", 1)).isEqualTo(200);
+            known = new StoreClaim(known.position().merge(new StorePosition("db", 1, Map.of("of-the-other-copy", 1L))), List.of(), false);
+            assertThat(ask("check", 1)).isEqualTo("behind");
+            assertThat(bank.db("eu").queryForObject("SELECT detail FROM " + schema + ".lockstep_store WHERE name = 'identity'", String.class))
+                    .contains("\"intact_ms\":1}");
+        });
+    }
+
     private void recovering(boolean on) {
         known = new StoreClaim(known.position(), List.of(), on);
     }
