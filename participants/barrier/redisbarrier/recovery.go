@@ -143,11 +143,9 @@ func (b *Barrier) Forgotten(ctx context.Context, branches []barrier.BranchKey) (
 }
 
 // KeptSince returns, for the branches whose gids have no time, the Unix time in milliseconds before which marks may have expired.
-func (b *Barrier) KeptSince(ctx context.Context, branches []barrier.BranchKey) (map[barrier.BranchKey]int64, error) {
-	found, err := storeHash{b}.Read(ctx, nil)
-	if cameBackEmpty := found.Identity.Mark == storecheck.Recovering && found.Identity.IntactMillis == 0; err != nil || cameBackEmpty {
-		return nil, err
-	}
+//
+// A database without an identity is no exception. Expiry leaves no trace, so a backup from before the registration looks like an empty one.
+func (b *Barrier) KeptSince(_ context.Context, branches []barrier.BranchKey) (map[barrier.BranchKey]int64, error) {
 	millis := map[barrier.BranchKey]int64{}
 	for _, k := range branches {
 		if _, timed := b.timeOf(k.Gid); !timed {

@@ -104,3 +104,14 @@ func TestARecoveringRedisTakesOnlyCallsThatDoNotDependOnTheLoss(t *testing.T) {
 		t.Errorf("nothing says that marks expire: %v, %v", since, err)
 	}
 }
+
+// Such a backup has no identity and no lanes, like an empty database. But it has the effects of the calls whose marks have expired.
+func TestABackupFromBeforeRegistrationReportsThatMarksExpire(t *testing.T) {
+	w := &witnessed{fixture: open(t, redisbarrier.Options{}), t: t}
+	w.known.Position = storecheck.Position{ID: "db", Generation: 1}
+	w.ask(storecheck.DoBegin, 2)
+	expired := barrier.BranchKey{Gid: "expired", Branch: "01"}
+	if since, err := w.b.KeptSince(t.Context(), []barrier.BranchKey{expired}); err != nil || since[expired] == 0 {
+		t.Errorf("a recovery would replay a branch whose marks have expired: %v, %v", since, err)
+	}
+}
