@@ -112,8 +112,6 @@ type Barrier struct {
 	store   storeguard.Memory
 	// hasBlocks is set once the table of blocks is known to be readable.
 	hasBlocks atomic.Bool
-	// keepUntimed is that option of the latest Clean, or 0.
-	keepUntimed atomic.Int64
 }
 
 // New returns the barrier of db, whose tables Migrate has made. It does not touch db.

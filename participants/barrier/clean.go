@@ -49,7 +49,6 @@ func (b *Barrier) Clean(ctx context.Context, o CleanOptions) (Cleaned, error) {
 	if o.KeepUntimed <= 0 {
 		o.KeepUntimed = defaultKeepUntimed
 	}
-	b.keepUntimed.Store(int64(o.KeepUntimed))
 	if o.Batch <= 0 {
 		o.Batch = 500
 	}
@@ -73,6 +72,9 @@ func (b *Barrier) Clean(ctx context.Context, o CleanOptions) (Cleaned, error) {
 		return done, fmt.Errorf("clean barrier: %w", err)
 	}
 	if err := b.deleteEndedBlocks(ctx); err != nil {
+		return done, fmt.Errorf("clean barrier: %w", err)
+	}
+	if err := (storeTable{b}).startKeptSince(ctx, o.Now()); err != nil {
 		return done, fmt.Errorf("clean barrier: %w", err)
 	}
 	if err := c.timed(ctx); err != nil {
@@ -247,7 +249,7 @@ func (c *cleaning) untimed(ctx context.Context) error {
 		return err
 	}
 	cleaned, err := c.b.Cleaned(ctx)
-	if err == nil && cleaned { // An older release records no time.
+	if err == nil && cleaned { // An older release may still be cleaning, and records no time.
 		err = storeTable{c.b}.raiseKeptSince(ctx, c.o.Now().Add(-c.o.KeepUntimed))
 	}
 	if err != nil {

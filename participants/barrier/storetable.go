@@ -1,7 +1,6 @@
 package barrier
 
 import (
-	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -104,6 +103,14 @@ func (t storeTable) ReplaceIdentity(ctx context.Context, was storeguard.State, n
 	if err != nil {
 		return err
 	}
+	// Every backup that has this identity then has the time too, even if the participant never cleans again.
+	cleaned, err := t.b.Cleaned(ctx)
+	if err == nil && cleaned {
+		err = t.addRow(ctx, keptSinceRow, time.Now().UnixMilli(), "")
+	}
+	if err != nil {
+		return err
+	}
 	if was.Stored == "" {
 		return t.addRow(ctx, identityRow, next.Generation, string(detail))
 	}
@@ -133,6 +140,25 @@ func (t storeTable) Witness(ctx context.Context) error {
 	return (&cleaning{b: t.b}).inTx(ctx, func(*sql.Tx) error { return nil })
 }
 
+// startKeptSince must precede this release's first floor, so that a floor without the row is always an older release's.
+//
+// That release's retention is unknown, so it may have deleted any row written until now. The row is added only once,
+// so later branches are not in doubt.
+func (t storeTable) startKeptSince(ctx context.Context, now time.Time) error {
+	cleaned, err := t.b.Cleaned(ctx)
+	if err != nil {
+		return err
+	}
+	var millis int64
+	if cleaned {
+		millis = now.UnixMilli()
+	}
+	if err := t.addRow(ctx, keptSinceRow, millis, ""); !errors.Is(err, ErrNoStoreTable) {
+		return err
+	}
+	return nil
+}
+
 // raiseKeptSince must precede the deletion of rows by age. A database without the table is never recovered, so it needs no record.
 func (t storeTable) raiseKeptSince(ctx context.Context, cutoff time.Time) error {
 	a, millis := t.b.dialect.arg, cutoff.UnixMilli()
@@ -153,13 +179,13 @@ func (b *Barrier) KeptSince(ctx context.Context, branches []BranchKey) (map[Bran
 		return nil, err
 	}
 	since, recorded := found.Lanes[keptSinceRow]
-	if !recorded { // An older release leaves only a floor. It is assumed to have had this process's retention.
+	if !recorded { // An older release leaves only a floor. It may have deleted any row; see startKeptSince.
 		cleaned, err := b.Cleaned(ctx)
 		if err != nil {
 			return nil, err
 		}
 		if cleaned {
-			since = time.Now().Add(-cmp.Or(time.Duration(b.keepUntimed.Load()), defaultKeepUntimed)).UnixMilli()
+			since = time.Now().UnixMilli()
 		}
 	}
 	millis := map[BranchKey]int64{}

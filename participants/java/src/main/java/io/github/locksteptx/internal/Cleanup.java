@@ -35,6 +35,7 @@ final class Cleanup {
     }
 
     void timed(Map<Integer, Long> oldestUnfinished, Duration keep) throws InterruptedException {
+        store.startKeptSince();
         long cutoff = System.currentTimeMillis() - keep.toMillis();
         Map<Integer, Long> floors = new HashMap<>();
         oldestUnfinished.forEach((slot, oldest) -> floors.put(slot, Math.min(oldest - 1, cutoff)));
@@ -61,7 +62,7 @@ final class Cleanup {
                 .stream().findFirst().orElse(Long.MAX_VALUE);
         long lastOld = db.jdbc().queryForObject("SELECT coalesce(max(id), 0) FROM " + table + " WHERE id < ? AND create_time < " + cutoff,
                 Long.class, firstYoung);
-        if (fences.all().stream().anyMatch(row -> row.floorMillis() > 0)) { // An older release records no time.
+        if (fences.all().stream().anyMatch(row -> row.floorMillis() > 0)) { // An older release may still be cleaning, and records no time.
             store.raiseKeptSince(System.currentTimeMillis() - keep.toMillis());
         }
         long after = 0;

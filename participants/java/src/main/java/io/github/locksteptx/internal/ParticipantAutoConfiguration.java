@@ -42,7 +42,7 @@ public class ParticipantAutoConfiguration {
         new TreeMap<>(routes).values().forEach(route -> route.method().transaction().bind(beans, shards));
         Participant participant = new Participant(routes, shards,
                 beans.getBeanProvider(ObservationRegistry.class).getIfAvailable(() -> ObservationRegistry.NOOP));
-        return new ParticipantFilter.Parts(guard, shards, participant, new RegionRoutes(shards, settings.cleanup().keepUntimed()),
+        return new ParticipantFilter.Parts(guard, shards, participant, new RegionRoutes(shards),
                 new Batches(participant, settings), new CleanupJob(shards, settings, bundles));
     }
 }

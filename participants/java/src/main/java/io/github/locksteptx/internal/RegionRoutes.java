@@ -4,7 +4,6 @@ import static io.github.locksteptx.internal.Call.CANCEL;
 import static io.github.locksteptx.internal.Call.CONFIRM;
 import static io.github.locksteptx.internal.Call.TRY;
 
-import java.time.Duration;
 import java.util.ArrayList;
 import java.util.Arrays;
 import java.util.Comparator;
@@ -26,7 +25,6 @@ final class RegionRoutes {
 
     private final List<Shards.Shard> shards;
     private final Stores stores;
-    private final Duration keepUntimed;
 
     record SlotEpoch(Integer slot, long epoch) { }
 
@@ -42,8 +40,7 @@ final class RegionRoutes {
 
     record Reopening(String gid, String branch, long epoch) { }
 
-    RegionRoutes(Shards shards, Duration keepUntimed) {
-        this.keepUntimed = keepUntimed;
+    RegionRoutes(Shards shards) {
         this.shards = shards.all();
         stores = shards.stores();
     }
@@ -166,9 +163,9 @@ final class RegionRoutes {
         Map<Key, Branch> found = branches(Arrays.stream(keys).map(key -> Call.id("gid", key.gid(), 128)).toList());
         // A cleaner raises a floor before it deletes, so read them second.
         List<List<Fences.Row>> floors = shards.stream().map(shard -> shard.fences().all()).toList();
-        // An older release leaves only a floor. It is assumed to have had this process's retention.
+        // An older release leaves only a floor. Its retention is unknown, so it may have deleted any row.
         boolean cleaned = floors.stream().flatMap(List::stream).anyMatch(row -> row.floorMillis() > 0);
-        long assumed = cleaned ? System.currentTimeMillis() - keepUntimed.toMillis() : 0;
+        long assumed = cleaned ? System.currentTimeMillis() : 0;
         long keptSince = shards.stream().mapToLong(shard -> shard.store().table().keptSince(assumed)).max().orElseThrow();
         return Arrays.stream(keys).map(key -> Map.of("gid", key.gid(), "branch", key.branch(), "ops", found.containsKey(key) ? found.get(key).ops() : Map.of(),
                 "kept_since_ms", found.containsKey(key) || GidTime.of(key.gid()).isPresent() ? 0 : keptSince,

@@ -89,6 +89,9 @@ final class StoreTable {
     /** Stores an identity if the previous one is still as it was read. */
     void replaceIdentity(State was, StoreIdentity next) {
         String text = Json.PROTOCOL.valueToTree(next).toString();
+        if (cleaned()) { // Every backup that has this identity then has the time too, even if the participant never cleans again.
+            startKeptSince();
+        }
         db.inTransaction(() -> was.stored().isEmpty() ? db.insertIfAbsent(NAME, COLUMNS, IDENTITY_ROW, next.generation(), 0, text)
                 : db.jdbc().update("UPDATE " + table + " SET commits = ?, detail = ? WHERE name = ? AND detail = ?",
                         next.generation(), text, IDENTITY_ROW, was.stored()) > 0);
@@ -96,6 +99,22 @@ final class StoreTable {
 
     void leaveToken(String token) {
         db.inTransaction(() -> db.insertIfAbsent(NAME, COLUMNS, token, 1, 0, ""));
+    }
+
+    /**
+     * Call it before raising a floor, so that a floor without the row is always an older release's. That release's retention is unknown,
+     * so it may have deleted any row written until now. The row is added only once, so later branches are not in doubt.
+     */
+    void startKeptSince() {
+        long millis = cleaned() ? System.currentTimeMillis() : 0;
+        unlessMissing(() -> db.inTransaction(() -> {
+            db.insertIfAbsent(NAME, COLUMNS, KEPT_SINCE_ROW, millis, 0, "");
+            return millis;
+        }));
+    }
+
+    private boolean cleaned() {
+        return db.readLatest(jdbc -> jdbc.queryForObject("SELECT count(*) FROM " + db.table("lockstep_fence") + " WHERE floor_ms > 0", Long.class)) > 0;
     }
 
     /** Call it before deleting rows by age. A recovery must not replay a branch only because its rows were cleaned. */

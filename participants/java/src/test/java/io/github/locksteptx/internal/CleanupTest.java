@@ -81,10 +81,16 @@ class CleanupTest extends Applications {
                 .containsExactlyInAnyOrder(open, unfinished, unreported, young, "open", "just-ended");
         assertThat(job.deleted()).isEqualTo(2 * 601 + 6);
         assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "old", "branch", "01"))).at("/0/kept_since_ms").asLong())
-                .as("a recovery must not replay a cleaned branch").isGreaterThanOrEqualTo(now - Duration.ofDays(30).toMillis());
+                .as("a recovery must not replay a cleaned branch").isBetween(now - Duration.ofDays(30).toMillis(), now - Duration.ofDays(29).toMillis());
         db.update("DELETE FROM " + table.replace(".barrier", ".lockstep_store") + " WHERE name = 'kept-since'");
         assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "old", "branch", "01"))).at("/0/kept_since_ms").asLong())
-                .as("an older release has left only a floor").isGreaterThanOrEqualTo(now - Duration.ofDays(30).toMillis());
+                .as("an older release has left only a floor").isGreaterThanOrEqualTo(now);
+        assertThat(job.runOnce()).isTrue();
+        long cleanedAt = System.currentTimeMillis();
+        Thread.sleep(2);
+        assertThat(job.runOnce()).isTrue();
+        assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "old", "branch", "01"))).at("/0/kept_since_ms").asLong())
+                .as("later branches are not in doubt").isBetween(now, cleanedAt);
         assertThat(call(context, old, "try", ONE).status()).isEqualTo(409);
         List.of(open, "open").forEach(gid -> assertDone(call(context, gid, "cancel", ONE)));
         assertThat(db.queryForObject("SELECT held FROM wallet", Long.class)).isZero();
