@@ -66,8 +66,8 @@ func (r *recovery) listClientDriven(ctx context.Context, open []*record.Tx) erro
 
 // mayLack reports whether an XA transaction or a workflow may have written to this database.
 //
-// A workflow's record does not name the services of its steps, and a trimmed record names none at all. Any database may then
-// be affected, except a replicated one: its accounts change only by transactions that a coordinator drives.
+// A workflow's record does not name the services of its steps, a trimmed record names none at all, and an unregistered address may use
+// any database. Every database may then be affected, except a replicated one: its accounts change only by transactions that a coordinator drives.
 // An aborted workflow counts too, because the backup may have a step and lack its compensation.
 func (r *recovery) mayLack(tx *record.Tx) bool {
 	s := &tx.State
@@ -84,7 +84,7 @@ func (r *recovery) mayLack(tx *record.Tx) bool {
 	return slices.ContainsFunc(s.Branches, func(b txn.Branch) bool {
 		database := participantOf(r.table, &b, n)
 		if database == nil {
-			return false
+			return takesAny
 		}
 		account := r.table.AccountSlot(b.Confirm, b.Account, b.Payload, n)
 		site := participantstore.Site{Region: database.DataRegion(account, r.owners[account], r.Place.RegionName), Database: database.Name}

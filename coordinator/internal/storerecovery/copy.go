@@ -23,15 +23,26 @@ import (
 // restoreFinished prefers another region, because that also has the transactions whose payloads the journal has dropped.
 func (r *recovery) restoreFinished(ctx context.Context, open []*record.Tx) error {
 	var noSource error
-	for _, database := range r.databases {
+	sourcesOf := make([][]string, len(r.databases))
+	for i, database := range r.databases {
 		sources, unusable := r.sources(ctx, &database)
+		if sourcesOf[i] = sources; len(sources) == 0 || !database.Can.History {
+			noSource = errors.Join(noSource, fmt.Errorf("no other region can supply the history of %s", database.Name), unusable)
+		}
+	}
+	if noSource == nil { // Otherwise replayJournal checks them.
+		if err := r.checkUnregistered(ctx, open); err != nil {
+			return err
+		}
+	}
+	for i, database := range r.databases {
+		sources := sourcesOf[i]
 		for _, source := range sources {
 			if _, err := definitions.Copy(ctx, r.send, database.Endpoints[source], database.Endpoints[r.Region]); err != nil {
 				return fmt.Errorf("copy the account definitions of %s from %s: %w", database.Name, source, err)
 			}
 		}
 		if len(sources) == 0 || !database.Can.History {
-			noSource = errors.Join(noSource, fmt.Errorf("no other region can supply the history of %s", database.Name), unusable)
 			continue
 		}
 		if err := r.copyFrom(ctx, &database, sources[0]); err != nil {

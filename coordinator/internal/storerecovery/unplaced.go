@@ -3,10 +3,13 @@ package storerecovery
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -113,6 +116,49 @@ func (r *recovery) noteUnregistered(all unregistered, tx *record.Tx) {
 		}
 		if len(*samples) < samplesMax {
 			*samples = append(*samples, p)
+		}
+	}
+}
+
+// checkUnregistered is for a history that a replica supplies. No replica receives the branches of unregistered addresses.
+//
+// A trimmed record names no address. It raises no stop here, because every recovery from an old backup would then need consent.
+func (r *recovery) checkUnregistered(ctx context.Context, open []*record.Tx) error {
+	if !slices.ContainsFunc(r.databases, func(d registry.Participant) bool { return !r.onlyReplicas(&d, r.owners) }) {
+		return nil
+	}
+	strays := unregistered{}
+	for _, tx := range open {
+		r.noteUnregistered(strays, tx)
+	}
+	r.report("looking for branches of unregistered addresses")
+	intact := max(r.intactMillis(), 0)
+	if err := r.noteJournal(ctx, strays, intact, math.MaxInt64); err != nil {
+		return err
+	}
+	if len(strays) > 0 && intact > 0 { // Only earlier branches can show that an address is another service.
+		if err := r.noteJournal(ctx, strays, 0, intact); err != nil {
+			return err
+		}
+	}
+	return r.requireOtherServices(ctx, strays)
+}
+
+// noteJournal notes the transactions that finished in a period. It reads the newest first, up to a page that has only trimmed records.
+func (r *recovery) noteJournal(ctx context.Context, strays unregistered, fromMillis, beforeMillis int64) error {
+	for cursor := ""; ; {
+		page, next, err := r.Journal.List(ctx, engine.Filter{Slot: -1, HideTestWrites: true}, cursor, journalPage, fromMillis)
+		if err != nil {
+			return fmt.Errorf("list the finished transactions: %w", err)
+		}
+		page = slices.DeleteFunc(page, func(tx *record.Tx) bool { return tx.Trimmed })
+		for _, tx := range page {
+			if postsEffects(&tx.State) && tx.State.FinishedAt < beforeMillis {
+				r.noteUnregistered(strays, tx)
+			}
+		}
+		if cursor = next; next == "" || len(page) == 0 {
+			return nil
 		}
 	}
 }

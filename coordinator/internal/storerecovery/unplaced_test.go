@@ -23,6 +23,14 @@ const intactAt = 1_000_000
 func recovering(t *testing.T, own int, has ...inspected) *recovery {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/lockstep/inspect") { // The database is current, and serves nothing else.
+			if r.URL.Path != storecheck.Path {
+				w.WriteHeader(http.StatusServiceUnavailable)
+			} else if err := json.NewEncoder(w).Encode(storecheck.Report{}); err != nil {
+				t.Error(err)
+			}
+			return
+		}
 		var keys []struct{}
 		err := json.NewDecoder(r.Body).Decode(&keys)
 		found := make([]inspected, len(keys))

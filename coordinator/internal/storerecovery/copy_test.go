@@ -1,0 +1,80 @@
+package storerecovery
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/journal/sample"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+type withWest struct{ OneRegion }
+
+func (withWest) Deployment() arbiter.Deployment {
+	return arbiter.Deployment{Regions: []string{"east", "west"}}
+}
+
+// The mock has no accounts to copy, so a recovery that passes the check fails at that step.
+func TestUnregisteredAddressesAreCheckedWhenAReplicaSuppliesTheHistory(t *testing.T) {
+	const stray, since = "http://second/debit", 2 * intactAt
+	for name, c := range map[string]struct {
+		base     string
+		has      inspected
+		finished []int64
+		open     bool
+		stops    bool
+	}{
+		"a finished transaction":      {base: stray, finished: []int64{since}, stops: true},
+		"an open transaction":         {base: stray, open: true, stops: true},
+		"the database has had others": {base: stray, has: posted, finished: []int64{1, since}, stops: true},
+		"another service":             {base: stray, finished: []int64{1, since}},
+		"not called since the backup": {base: stray, has: posted, finished: []int64{1}},
+		"only registered addresses":   {base: registry.Scheme + "wallet/debit", finished: []int64{1, since}, open: true},
+	} {
+		r := recovering(t, 0, c.has)
+		r.Place = withWest{"east"}
+		database := &r.databases[0]
+		database.Can = &registry.Capabilities{Apply: true, History: true}
+		database.Endpoints["west"] = database.Endpoints["east"]
+
+		var err error
+		if r.Journal, err = journal.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "journal")); err != nil {
+			t.Fatal(err)
+		}
+		var maker sample.Maker
+		for i, at := range c.finished {
+			row := maker.Row(sample.Payment{Gid: txn.Gid(rune('a' + i)), BegunAt: at, Branches: committed(c.base, at).State.Branches})
+			if err := r.Journal.Append(t.Context(), []engine.Row{row}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		var open []*record.Tx
+		if c.open {
+			open = append(open, committed(c.base, since))
+		}
+		err = r.restoreFinished(t.Context(), open)
+		if needsConsent(err) != c.stops || !c.stops && (err == nil || !strings.Contains(err.Error(), "copy the account definitions")) {
+			t.Errorf("%s: got %v", name, err)
+		}
+		if err := r.Journal.Close(); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestAnXABranchAtAnUnregisteredAddressMayBeLost(t *testing.T) {
+	r, tx := recovering(t, 0, posted), committed("http://second/xa", 2*intactAt)
+	tx.State.Mode = txn.ModeXA
+	if !r.mayLack(tx) {
+		t.Error("the recovery of a shared database ignores it")
+	}
+	if r.databases[0].Placement = registry.Replicated; r.mayLack(tx) {
+		t.Error("it stops the recovery of a replicated database, which takes no XA branch")
+	}
+}
