@@ -2,6 +2,7 @@ package engine
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"sync/atomic"
 
@@ -13,6 +14,9 @@ import (
 // The hand-back leaves each slot's recovery marker, and writes nothing to a store that does not know the slot.
 // The at-risk policy therefore stays in force, and no withheld abort is released, until the recovery has posted the lost
 // transactions and removes the markers itself.
+
+// ErrGivenUp is returned by Regions.Settled for an epoch whose records an operator has given up. The slot keeps its recovery marker.
+var ErrGivenUp = errors.New("the slot's records are given up, so only a recovery removes its marker")
 
 // ownLosses is a process's progress with the epochs that failovers took from its region. Each entry is the latest such epoch.
 type ownLosses struct {

@@ -49,6 +49,8 @@ type place struct {
 	hangs atomic.Bool // a participant does not answer a release
 	deaf  atomic.Bool // it has heard of owners, and not yet of the seals under which slots were taken
 
+	givenUp atomic.Bool // the arbiter records that its lost epochs are given up
+
 	// fleeting has a seal be there for every other reader only: the loss is settled in between.
 	fleeting atomic.Bool
 	told     [slot.Count]atomic.Int64
@@ -233,6 +235,9 @@ func (p *place) Ended(context.Context, txn.Gid) (string, error) {
 }
 
 func (p *place) Settled(_ context.Context, m engine.Move) error {
+	if p.givenUp.Load() {
+		return engine.ErrGivenUp
+	}
 	to, err := m.Owner.Recovered(p.Index())
 	if err != nil {
 		return err

@@ -106,11 +106,14 @@ func (r *Runner) handBackOnce(ctx context.Context, m Move, seal *slot.Seal) erro
 	if m.Owner.LostBy(seal.Epoch.Region()) != seal.Epoch {
 		return nil // an operator has given it up
 	}
-	if r.losing.givenUp[n].Load() == lost {
-		r.losing.returned[n].Store(lost)
-		return nil
+	if r.losing.givenUp[n].Load() != lost {
+		if err := r.regions.Settled(ctx, m); !errors.Is(err, ErrGivenUp) {
+			return err
+		}
+		r.losing.givenUp[n].Store(lost) // The recovery told an earlier process.
 	}
-	return r.regions.Settled(ctx, m)
+	r.losing.returned[n].Store(lost)
+	return nil
 }
 
 // returnRecords cuts the journal, and gives the owner every record of the store and every decision past the seal.

@@ -316,6 +316,9 @@ func (p *Place) Settled(ctx context.Context, m engine.Move) error {
 	if err != nil {
 		return err
 	}
+	if err := p.requireNotGivenUp(ctx, m); err != nil {
+		return err
+	}
 	if err := p.cfg.Close(ctx, m.Slot, m.Owner.LostBy(p.index)); err != nil {
 		return err
 	}

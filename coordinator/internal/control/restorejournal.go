@@ -11,7 +11,9 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
+	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file has the step of a recovery for a journal on a server that has lost rows while its etcd survived.
@@ -159,5 +161,25 @@ func (r *RecoveryRun) giveUpLostEvents(ctx context.Context, slots []int) error {
 	if err := r.sendGiveUp(ctx, slots...); err != nil { // The hand-back would otherwise end the at-risk policy before the replay.
 		return err
 	}
+	if err := r.recordGivenUp(ctx, slots); err != nil {
+		return fmt.Errorf("record the slots whose events are lost; nothing was failed over: %w", err)
+	}
 	return r.failOver(ctx, slots, true, "the journal has lost some of their events")
+}
+
+// recordGivenUp covers the coordinators that start after sendGiveUp.
+func (r *RecoveryRun) recordGivenUp(ctx context.Context, slots []int) error {
+	owners, err := r.s.owners(ctx)
+	if err != nil {
+		return err
+	}
+	epochs := map[int]slot.Epoch{}
+	for _, n := range slots {
+		if owners[n].Region == r.req.Region {
+			epochs[n] = owners[n].Epoch
+		}
+	}
+	ctx, cancel := r.s.within(ctx)
+	defer cancel()
+	return place.RecordGivenUp(ctx, r.s.Arbiter, r.req.Region, epochs)
 }
