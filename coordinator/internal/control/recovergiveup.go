@@ -134,7 +134,12 @@ func (r *RecoveryRun) removeMarkers(ctx context.Context) error {
 }
 
 // liftPolicy ends the at-risk policy that giveUp has kept, and waits until that has taken effect.
-func (r *RecoveryRun) liftPolicy(ctx context.Context) error {
+func (r *RecoveryRun) liftPolicy(ctx context.Context, lost []*lostTransaction) error {
+	for _, tx := range lost {
+		if !tx.replayed { // Its client's repeat, or an older payment service's replay, needs the policy's end.
+			r.progress("WARNING: the at-risk policy ends although " + tx.gid + " may be only partly posted; until it is posted, its accounts can spend that money again")
+		}
+	}
 	r.progress("lifting the at-risk policy")
 	if err := r.removeMarkers(ctx); err != nil {
 		return err

@@ -54,7 +54,7 @@ func (r *RecoveryRun) replayLost(ctx context.Context) error {
 		return fail(Incomplete, Action{Kind: ShowStatus}, "%w", err)
 	}
 	if r.keepsPolicy() {
-		if err := r.liftPolicy(ctx); err != nil {
+		if err := r.liftPolicy(ctx, lost); err != nil {
 			return err
 		}
 		if err := r.replayLogged(ctx, participants, lost); err != nil { // Only now does a replay require the failed region's replicas.
