@@ -328,8 +328,8 @@ $(BENCH_BASELINE_DIR):
 	@mv $@.part $@
 
 .PHONY: bench-regions-payments
-bench-regions-payments: devctl build $(BENCH_BASELINE_DIR) ## the payment API in two regions: throughput, cost, latency, idle CPU and overload (flags: BENCH_ARGS)
-	@$(GO) build -o bin/ ./chaos/cmd/bench-regions-payments
+bench-regions-payments: devctl build $(BENCH_BASELINE_DIR) ## the payment API in two regions: throughput, cost, latency, idle CPU, overload and drift detection (flags: BENCH_ARGS)
+	@$(GO) build -o bin/ ./chaos/cmd/bench-regions-payments ./participants/internal/cmd/fill-payments
 	@$(GO) build -o bin/credits ./participants/replicated/example
 	@bin/bench-regions-payments --check --baseline $(BENCH_BASELINE_DIR) $(BENCH_ARGS)
 

@@ -139,3 +139,13 @@ func (d *Deployment) startCompactRegion(ctx context.Context, r *Region, s Servic
 	r.Wallet, err = d.node(ctx, s.Name+"-"+r.Name, listen, "http://"+listen+s.Ready, s.Program, args...)
 	return err
 }
+
+// StartAll starts nodes one after the other.
+func StartAll(ctx context.Context, nodes ...*Node) error {
+	for _, n := range nodes {
+		if err := n.Start(ctx); err != nil {
+			return fmt.Errorf("start %s: %w", n.Name, err)
+		}
+	}
+	return nil
+}

@@ -62,8 +62,8 @@ type Config struct {
 	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers." group:"Regions"`
 
 	DriftScan         string        `help:"Drift scanning by one elected coordinator: detect, repair (also apply automatic repairs) or off." default:"detect" placeholder:"MODE" group:"Regions"`
-	DriftScanInterval time.Duration `help:"Time between drift scans." default:"1m" group:"Regions"`
-	DriftScanShare    float64       `help:"Share of one core that drift scanning may use, above 0 and at most 1." default:"0.05" group:"Regions"`
+	DriftScanInterval time.Duration `help:"Time between scans of recent transactions." default:"10s" group:"Regions"`
+	DriftScanShare    float64       `help:"Share of one core that all drift scanning may use, at most 1. With 0, recent transactions and balances are verified whatever it takes, and older data gets 0.05." default:"0" group:"Regions"`
 
 	ReconState string `help:"Database of lockstep recon (its --state), whose cases the console then shows: postgres://…, mysql://… or sqlite:FILE." placeholder:"URL" secret:"true" group:"Listeners"`
 

@@ -16,8 +16,8 @@ func (c *Config) checkControlSettings(bad func(key, format string, args ...any))
 		if c.DriftScanInterval < time.Second {
 			bad("drift-scan-interval", "%v is less than one second", c.DriftScanInterval)
 		}
-		if !(c.DriftScanShare > 0 && c.DriftScanShare <= 1) {
-			bad("drift-scan-share", "%v is not above 0 and at most 1", c.DriftScanShare)
+		if !(c.DriftScanShare >= 0 && c.DriftScanShare <= 1) {
+			bad("drift-scan-share", "%v is not from 0 to 1", c.DriftScanShare)
 		}
 	default:
 		bad("drift-scan", "%q is not detect, repair or off", c.DriftScan)

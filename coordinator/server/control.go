@@ -3,7 +3,6 @@ package server
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"time"
 
@@ -92,14 +91,23 @@ func (s *Server) mountControl(mux *http.ServeMux) {
 func (s *Server) gaugeDrift(ctx context.Context) error {
 	findings := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "lockstep_drift_findings", Help: "Unresolved drift findings: open ones have an automatic repair, quarantined ones need manual review."}, []string{"status"})
 	finished := prometheus.NewGauge(prometheus.GaugeOpts{Name: "lockstep_drift_scan_finished_timestamp_seconds", Help: "When the last complete drift scan finished; 0 if none has."})
-	if err := errors.Join(s.metrics.Registry().Register(findings), s.metrics.Registry().Register(finished)); err != nil {
-		return err
+	verified := prometheus.NewGauge(prometheus.GaugeOpts{Name: "lockstep_drift_verified_timestamp_seconds", Help: "The time before which every finished transaction has been compared; 0 if none has."})
+	loops := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "lockstep_drift_loop_seconds", Help: "How long one round of a background check of old data takes."}, []string{"over"})
+	for _, gauge := range []prometheus.Collector{findings, finished, verified, loops} {
+		if err := s.metrics.Registry().Register(gauge); err != nil {
+			return err
+		}
 	}
 	for {
 		if status, err := s.controlService().Drift().DriftStatus(ctx); err == nil {
 			findings.WithLabelValues("open").Set(float64(status.Open))
 			findings.WithLabelValues("quarantined").Set(float64(status.Quarantined))
 			finished.Set(float64(status.FinishedMillis / 1000))
+			verified.Set(float64(status.VerifiedMillis / 1000))
+			loops.Reset()
+			for _, loop := range status.Loops {
+				loops.WithLabelValues(loop.Over).Set(float64(loop.ExpectedMillis) / 1000)
+			}
 		} else if ctx.Err() == nil {
 			s.log.Warn("the drift metrics were not updated", "err", err)
 		}

@@ -99,7 +99,7 @@ pyroscope-tenant: ""
 otlp-endpoint: ""
 trace-sample-ratio: 1
 drift-scan: detect
-drift-scan-interval: 1m0s
-drift-scan-share: 0.05
+drift-scan-interval: 10s
+drift-scan-share: 0
 console: "on"
 recon-state: ""

@@ -11,7 +11,8 @@ import (
 
 // pagedBooks are books whose accounts a drift scan lists and compares in pages.
 type pagedBooks interface {
-	ListAccounts(ctx context.Context, cursor string, changedSinceMillis int64) (any, error)
+	ListAccounts(ctx context.Context, cursor string, changedSinceMillis, changedBeforeMillis int64) (any, error)
+	Screen(ctx context.Context, cursor string) (any, error)
 	Summarize(ctx context.Context, ids []string, shallow bool) (any, error)
 }
 
@@ -55,6 +56,9 @@ func checkPage(w http.ResponseWriter, r *http.Request, books pagedBooks) (any, e
 		Shallow      bool     `json:"shallow"`
 		Cursor       string   `json:"cursor"`
 		ChangedSince int64    `json:"changed_since"`
+		// ChangedBefore is 0 for the time of the first page.
+		ChangedBefore int64 `json:"changed_before"`
+		Screen        bool  `json:"screen"`
 
 		Rehearse *barrier.BranchKey `json:"rehearse"`
 	}
@@ -67,5 +71,8 @@ func checkPage(w http.ResponseWriter, r *http.Request, books pagedBooks) (any, e
 	if in.Accounts != nil {
 		return books.Summarize(r.Context(), in.Accounts, in.Shallow)
 	}
-	return books.ListAccounts(r.Context(), in.Cursor, in.ChangedSince)
+	if in.Screen {
+		return books.Screen(r.Context(), in.Cursor)
+	}
+	return books.ListAccounts(r.Context(), in.Cursor, in.ChangedSince, in.ChangedBefore)
 }

@@ -116,6 +116,11 @@ func (p *Participant) mountMending(mux *http.ServeMux) {
 				err = fmt.Errorf("%w: posted_from: %q is no time in milliseconds", barrier.ErrInvalid, q.Get("posted_from"))
 			}
 		}
+		if err == nil && q.Has("sums") {
+			sums, err := p.postedSums(r.Context(), from, before)
+			p.answer(w, "holds", sums, err)
+			return
+		}
 		var out []OpenHold
 		if err == nil {
 			out, err = p.holds(r.Context(), from, before, q.Get("after"))

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"encoding/json"
@@ -32,9 +33,9 @@ type idCursor struct {
 }
 
 // ListAccounts serves package branch. It lists all accounts, or those with an entry that changed since a time.
-func (s *store) ListAccounts(ctx context.Context, cursor string, changedSinceMillis int64) (any, error) {
+func (s *store) ListAccounts(ctx context.Context, cursor string, changedSinceMillis, changedBeforeMillis int64) (any, error) {
 	if changedSinceMillis > 0 {
-		return s.listChanged(ctx, cursor, changedSinceMillis)
+		return s.listChanged(ctx, cursor, changedSinceMillis, changedBeforeMillis)
 	}
 	return s.listAll(ctx, cursor)
 }
@@ -130,13 +131,13 @@ func (s *store) withoutRecord(ctx context.Context, q querier, ids []string) ([]s
 	return slices.Sorted(maps.Keys(missing)), nil
 }
 
-// listChanged reads the index lockstep_entry_changed. It stops at the time of the first page, so that it ends under load.
-func (s *store) listChanged(ctx context.Context, cursor string, sinceMillis int64) (page idPage, err error) {
+// listChanged reads the index lockstep_entry_changed. Without beforeMillis it stops at the time of the first page, so that it ends under load.
+func (s *store) listChanged(ctx context.Context, cursor string, sinceMillis, beforeMillis int64) (page idPage, err error) {
 	var at struct {
 		BeforeMillis int64
 		States       [3]idCursor
 	}
-	at.BeforeMillis = time.Now().UnixMilli() + 1
+	at.BeforeMillis = cmp.Or(beforeMillis, time.Now().UnixMilli()+1)
 	if err := decodeCursor(cursor, &at); err != nil {
 		return page, err
 	}

@@ -36,6 +36,9 @@ type Table[S any] struct {
 	WriteAll func(ctx context.Context, tx *sql.Tx, rows []Row[S]) error
 	// ListQuery is a SQL query that selects the id of every account. It is read in pages by id, so the id needs an index.
 	ListQuery string
+	// Balances is an optional SQL condition on the column id, such as "id < 'order'". The background scanner checks the accounts
+	// that match about every minute, and the others only in its slow pass. Use it to leave out finished orders. By default all match.
+	Balances string
 	// OpenOnUse opens an account with the zero state when a branch first names it. Use it instead of Open, not with it.
 	OpenOnUse bool
 	// RequireComplete is for accounts that must never be judged by an outdated state, such as versioned documents.
@@ -112,6 +115,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	s.fields = fieldsOf(reflect.TypeFor[S]())
 	s.strictPayloads = t.StrictPayloads
 	s.retain = t.Retain
+	s.balances = t.Balances
 	if t.OpenOnUse {
 		var err error
 		if s.initial, err = encode(new(S)); err != nil {

@@ -32,6 +32,7 @@ type store struct {
 	dialect   sqldb.Dialect
 	table     table
 	listQuery string
+	balances  string
 	handlers  []namedHandler
 	// initial is the opening state under OpenOnUse, and otherwise empty.
 	initial string

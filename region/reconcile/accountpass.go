@@ -63,7 +63,7 @@ func (w *Watch) period() time.Duration {
 }
 
 // stepAccounts runs one step for all regions of a participant, unless the check of an earlier region does so.
-func (c *bookCheck) stepAccounts(ctx context.Context, at place, pass AccountPass, interval time.Duration) {
+func (c *bookCheck) stepAccounts(ctx context.Context, at place, pass AccountPass, interval time.Duration, withChanges bool) {
 	r := c.rec
 	own := slices.Index(r.Regions, at.region)
 	for i, region := range r.Regions {
@@ -73,6 +73,7 @@ func (c *bookCheck) stepAccounts(ctx context.Context, at place, pass AccountPass
 		}
 	}
 	s := r.newAccountScan(c.rep, at.participant)
+	s.skipsChanges = !withChanges
 	c.regions = len(s.sources)
 	pass = s.step(ctx, pass, c.begun, interval)
 	if s.incomplete && s.rejected { // Start over, because the cursor may be the cause.
@@ -117,7 +118,10 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 		}
 	}
 
-	changes := s.start()
+	var changes listing
+	if !s.skipsChanges {
+		changes = s.start()
+	}
 	for n := 0; n < pagesPerStep && len(changes.Cursors) > 0; n++ {
 		changes = s.advance(ctx, changes, changedSince)
 	}

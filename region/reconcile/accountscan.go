@@ -30,6 +30,10 @@ type accountScan struct {
 	// incomplete means that a region is missing or has failed. rejected means that one has rejected a request.
 	incomplete, rejected bool
 
+	// changedBefore, unless 0, ends a listing of changed accounts. skipsChanges leaves those accounts to the windows.
+	changedBefore int64
+	skipsChanges  bool
+
 	// recent and older have the accounts that were compared last.
 	recent, older map[string]bool
 	// covered, unless nil, collects the accounts that were compared with all their entries.
@@ -111,7 +115,7 @@ func (s *accountScan) advance(ctx context.Context, at listing, changedSince int6
 		if !more {
 			return idPage{}, nil
 		}
-		return s.listIDs(ctx, rep, source, cursor, changedSince)
+		return s.listIDs(ctx, rep, source, cursor, Span{changedSince, s.changedBefore})
 	})
 	next := listing{Cursors: map[string]string{}, Listed: at.Listed, Total: at.Total}
 	listedBy := map[string][]string{}

@@ -22,6 +22,9 @@ const (
 // errBadRequest means that a participant rejects a request, such as one with another release's cursor.
 var errBadRequest = errors.New("the participant rejects the request")
 
+// errNoPages means that a participant does not serve its accounts in pages.
+var errNoPages = errors.New("the participant has no pages")
+
 // accountSource is a participant's database in one region.
 type accountSource struct {
 	region, endpoint string
@@ -79,12 +82,12 @@ func (r *Reconciler) openSource(ctx context.Context, rep *Report, at place) bool
 	return err == nil
 }
 
-// listIDs returns a page of all ids, or of those that changed since a time.
-func (r *Reconciler) listIDs(ctx context.Context, rep *Report, source *accountSource, cursor string, changedSince int64) (page idPage, err error) {
+// listIDs returns a page of all ids, or of those that changed in a span. Its end may be 0.
+func (r *Reconciler) listIDs(ctx context.Context, rep *Report, source *accountSource, cursor string, changed Span) (page idPage, err error) {
 	if source.whole != nil {
 		return idPage{IDs: slices.Collect(maps.Keys(source.whole)), Total: len(source.whole)}, nil
 	}
-	err = r.askSource(ctx, rep, source, map[string]any{"cursor": cursor, "changed_since": changedSince}, &page)
+	err = r.askSource(ctx, rep, source, map[string]any{"cursor": cursor, "changed_since": changed.From, "changed_before": changed.To}, &page)
 	return page, err
 }
 
@@ -112,6 +115,9 @@ func (r *Reconciler) askSource(ctx context.Context, rep *Report, source *account
 	raw, status, err := r.call(ctx, rep, http.MethodPost, source.endpoint+"/lockstep/check", body, nil)
 	if status == http.StatusBadRequest {
 		return fmt.Errorf("%w: %w", errBadRequest, err)
+	}
+	if hasNoPages(status) {
+		return fmt.Errorf("%w: %w", errNoPages, err)
 	}
 	if err != nil {
 		return err

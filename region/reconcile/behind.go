@@ -130,25 +130,34 @@ func (r *Reconciler) since(ctx context.Context, region string, q sinceQuestion) 
 
 // behind looks at one time before the checkpoint, if its turn has come, and says how long to rest.
 func (w *Watch) behind(ctx context.Context) time.Duration {
-	now := time.Now().UnixMilli()
-	next := -1
+	switch next := w.nextDue(); {
+	case next >= 0:
+		return w.again(ctx, next)
+	case w.end()-w.at.To >= w.Window.Milliseconds(): // what is new comes first
+		return 0
+	case !w.KeepUp:
+		return w.second(ctx)
+	case time.Now().After(w.secondAt): // It rests while the windows continue.
+		rest := w.second(ctx)
+		w.secondAt = time.Now().Add(rest)
+	}
+	return 0
+}
+
+// nextDue returns the index of the time that has been due for longest, or -1.
+func (w *Watch) nextDue() int {
+	now, next := time.Now().UnixMilli(), -1
 	for i, d := range w.at.Again {
 		if d.Next <= now && (next < 0 || d.Next < w.at.Again[next].Next) {
 			next = i
 		}
 	}
-	switch {
-	case next >= 0:
-		return w.again(ctx, next)
-	case w.end()-w.at.To < w.Window.Milliseconds(): // what is new comes first
-		return w.second(ctx)
-	}
-	return 0
+	return next
 }
 
 // again looks at the next window of a time that is due.
 func (w *Watch) again(ctx context.Context, i int) time.Duration {
-	begun, used := time.Now(), cpuTime()
+	begun := time.Now()
 	next, d := w.at, w.at.Again[i]
 	next.Again = slices.Delete(slices.Clone(w.at.Again), i, i+1)
 	from, first := max(d.From, d.Done), w.first()
@@ -168,7 +177,7 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 	rep.PassedOver = passed.PassedOver
 	switch d.Left.join(rep.unjudged); {
 	case len(rep.Skipped) > 0:
-		d.Next = time.Now().Add(patience).UnixMilli()
+		d.Next = time.Now().Add(w.retryAfter()).UnixMilli()
 		next.due(d)
 	case to < d.To:
 		d.Done = to
@@ -176,8 +185,11 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 	case d.Left.To > first:
 		next.later(d.Left)
 	}
-	w.save(ctx, rep, next)
-	rest := w.restAfter(rep, begun, used)
+	saved := w.save(ctx, rep, next)
+	rest := w.restAfter(rep, begun)
+	if !saved {
+		rest = max(rest, idle)
+	}
 	w.tell(ctx, rep, from, to, rest)
 	return rest
 }
@@ -185,7 +197,7 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 // second goes on with the second pass, from the checkpoint back to what is not kept whole any more: what was damaged lately, as a
 // database that was set back to its last backup, is found first. A look has as much time of transactions as takes secondLook.
 func (w *Watch) second(ctx context.Context) time.Duration {
-	begun, used := time.Now(), cpuTime()
+	begun := time.Now()
 	next, end := w.at, w.first()
 	if w.kept == 0 {
 		end = w.From
@@ -195,6 +207,7 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 			return 0
 		}
 		next.Second, next.Began = next.To, begun.UnixMilli()
+		next.SecondSpan = Span{end, next.To}
 	}
 	from, to := max(end, next.Second-w.stride.Milliseconds()), next.Second
 	rep := w.detect(ctx, from, to, secondPass)
@@ -205,12 +218,13 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 	}
 	if next.Second = from; from == end {
 		next.Passed = next.Began
+		next.PassedMillis = time.Now().UnixMilli() - next.Began
 	}
 	if len(rep.Skipped) == 0 {
 		next.later(rep.unjudged)
 		w.save(ctx, rep, next)
 	}
-	rest := w.restAfter(rep, begun, used)
+	rest := w.owed(rep, begun)
 	w.tell(ctx, rep, from, to, rest)
 	return rest
 }

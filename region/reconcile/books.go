@@ -47,6 +47,7 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 		from = page.Next
 	}
 	rep.setBack()
+	listed := r.compared[region].with(seen, how)
 	for name, endpoint := range r.participants(region) {
 		if !r.answers(ctx, rep, region, name, endpoint) {
 			continue
@@ -61,7 +62,7 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 				rep.skip("open holds of %s in %s: %v", name, region, err)
 			}
 		}
-		if err := r.holds(ctx, rep, region, name, endpoint, begin, horizon, seen); err != nil {
+		if err := r.holds(ctx, rep, region, name, endpoint, begin, horizon, listed); err != nil {
 			rep.skip("what %s has posted in %s: %v", name, region, err)
 		}
 	}

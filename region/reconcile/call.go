@@ -10,6 +10,7 @@ import (
 	"os"
 	"strings"
 	"sync/atomic"
+	"time"
 )
 
 // call asks a participant. The status is 0 where it has not answered.
@@ -23,6 +24,7 @@ func (r *Reconciler) call(ctx context.Context, rep *Report, method, url string, 
 	for k, v := range headers {
 		req.Header.Set(k, v)
 	}
+	defer r.discount(rep, req.URL.Host, time.Now())
 	resp, err := r.client(req.URL.Path).Do(req)
 	if err != nil {
 		return nil, 0, late(ctx, heard.Load(), err)

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,12 +25,42 @@ type Checkpoint struct {
 	Second int64 `json:"second,omitempty"`
 	Began  int64 `json:"began,omitempty"`
 	Passed int64 `json:"passed,omitempty"`
+	// SecondSpan is what the latest second pass covers, and PassedMillis how long the last complete one took.
+	SecondSpan   Span  `json:"second_span,omitzero"`
+	PassedMillis int64 `json:"passed_ms,omitempty"`
+	// Sweeps has the progress over balances, by REGION/PARTICIPANT.
+	Sweeps map[string]Sweep `json:"sweeps,omitempty"`
 	// Books is since when the whole books of every participant were checked, unix ms.
 	Books int64 `json:"books,omitempty"`
 	// Passes has the progress over replicated accounts, by participant.
 	Passes map[string]AccountPass `json:"passes,omitempty"`
 
 	rev int64
+}
+
+// VerifiedTo returns the Unix time in milliseconds before which every finished transaction has been compared, or 0.
+func (c *Checkpoint) VerifiedTo() int64 {
+	if c.At == 0 {
+		return 0
+	}
+	verified := c.To
+	for _, d := range c.Again {
+		verified = min(verified, max(d.From, d.Done))
+		if d.Left.To > 0 {
+			verified = min(verified, d.Left.From)
+		}
+	}
+	return verified
+}
+
+// SecondPassTime estimates how long a pass over the journals' older transactions takes. It is 0 if that is not known yet.
+func (c *Checkpoint) SecondPassTime(now time.Time) time.Duration {
+	millis := float64(c.PassedMillis)
+	if done := c.SecondSpan.To - c.Second; c.Passed != c.Began && c.SecondSpan.To > 0 && done > 0 {
+		elapsed := float64(now.UnixMilli() - c.Began)
+		millis = max(cmp.Or(millis, elapsed*float64(c.SecondSpan.To-c.SecondSpan.From)/float64(done)), elapsed)
+	}
+	return time.Duration(millis) * time.Millisecond
 }
 
 // heads are how far each region's own chains were seen when the checkpoint was written: what is past them and finished before it came

@@ -54,6 +54,10 @@ type Reconciler struct {
 	Audit func(ctx context.Context, text, id string) error
 
 	looked looked
+	// compared has, by region, the gids that a watch's latest windows have found in the journal. It may be nil.
+	compared map[string]*recentGids
+	// distances has the network's delay to each region and to each participant's host. It may be nil.
+	distances map[string]time.Duration
 	// byIndex are all regions where some are left out.
 	byIndex []string
 	removed []string
@@ -92,6 +96,8 @@ type pass int
 
 const (
 	onDemand pass = iota
+	// quickPass is firstPass without the topics and the undriven transactions, which its watch compares less often.
+	quickPass
 	firstPass
 	// latePass is the first look at what came late: old as it is, it is on its way to other regions since a moment.
 	latePass
@@ -139,7 +145,9 @@ type Report struct {
 	horizon int64 // the end of the window
 	waited  time.Duration
 	pacer   pacer
-	now     int64 // unix ms, to tell what has been on its way for long; 0: nothing has
+	// checkpointFailed means that another watch has replaced the checkpoint during the scan.
+	checkpointFailed bool
+	now              int64 // unix ms, to tell what has been on its way for long; 0: nothing has
 	// unjudged is when those finished that were not judged: they are to be looked at again.
 	unjudged Span
 	branches map[string][]branchSeen // of one region, by participant
@@ -165,14 +173,14 @@ func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass, paced
 	if how.first() {
 		r.ownEnds(ctx, rep, heads)
 	}
-	if how != secondPass {
+	if how != secondPass && how != quickPass {
 		r.outboxes(ctx, rep, from, to)
 	}
 	r.perRegion(rep, func(r *Reconciler, rep *Report, region string) {
 		r.unread(rep, region)
 		r.tier3(ctx, rep, region, from, to, how)
 	})
-	if how.first() { // it is of no window
+	if how.first() && how != quickPass { // it is of no window
 		r.forgotten(ctx, rep)
 	}
 	if how == onDemand {
@@ -203,6 +211,7 @@ func (rep *Report) distinct() {
 }
 
 func (r *Reconciler) get(ctx context.Context, rep *Report, region, path string, out any) error {
+	defer r.discount(rep, region, time.Now())
 	raw, err := r.Ask.Get(ctx, region, path)
 	rep.Bytes += len(raw)
 	if err != nil {

@@ -38,7 +38,7 @@ func (f *Finding) wasPosted() bool {
 // holds looks for holds of transactions that nobody knows, made before a time: open ones, or, where postedFrom is a time, those
 // posted from then on; seen are gids that need not be asked for. A coordinator that has lost the transaction and a hold that nobody asked for look alike from here: neither
 // is ever ended by a guess. Where one region does not answer nothing is said, for it may be its transaction.
-func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpoint string, postedFrom, before int64, seen gidSet) error {
+func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpoint string, postedFrom, before int64, seen gidSets) error {
 	which := fmt.Sprintf("before=%d", before)
 	if postedFrom != openHolds {
 		which += fmt.Sprintf("&posted_from=%d", postedFrom)

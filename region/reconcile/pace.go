@@ -13,8 +13,8 @@ const burst = 200 * time.Millisecond
 type pacer struct {
 	share float64
 	began time.Time
-	// slept is the time spent resting, and sleptCPU what the process used meanwhile.
-	slept, sleptCPU time.Duration
+	// slept is the time spent resting.
+	slept time.Duration
 }
 
 // pacer paces only a watch with an Interval, whose caller cancels it when slots move. Others would go on with old owners.
@@ -23,6 +23,14 @@ func (w *Watch) pacer() pacer {
 		return pacer{}
 	}
 	return pacer{share: w.Share, began: time.Now()}
+}
+
+// windowPacer is the pacer of work that the next window waits for.
+func (w *Watch) windowPacer() pacer {
+	if w.KeepUp {
+		return pacer{}
+	}
+	return w.pacer()
 }
 
 // pace rests until the scan is within its share. Call it only between pages that are judged independently.
@@ -35,18 +43,43 @@ func (rep *Report) pace(ctx context.Context) {
 	ratio := (1 - p.share) / p.share
 	busy := time.Since(p.began) - rep.waited
 	owed := time.Duration(float64(busy)*ratio) - p.slept
-	if owed <= time.Duration(float64(burst)*ratio) {
-		return
-	}
-	used := cpuTime()
-	if sleep(ctx, owed) == nil {
+	if owed > time.Duration(float64(burst)*ratio) && sleep(ctx, owed) == nil {
 		p.slept += owed
-		p.sleptCPU += cpuTime() - used
 		rep.waited += owed
 	}
 }
 
-// restAfter returns the rest that a scan has not taken between its pages.
-func (w *Watch) restAfter(rep *Report, begun time.Time, used time.Duration) time.Duration {
-	return max(0, w.rest(begun.Add(rep.waited), used+rep.pacer.sleptCPU)-rep.pacer.slept)
+// owed returns the rest that a scan has not taken between its pages.
+func (w *Watch) owed(rep *Report, begun time.Time) time.Duration {
+	return max(0, w.rest(begun.Add(rep.waited))-rep.pacer.slept)
+}
+
+// restAfter returns the rest after a scan of recent data.
+func (w *Watch) restAfter(rep *Report, begun time.Time) time.Duration {
+	if w.KeepUp {
+		return 0
+	}
+	return w.owed(rep, begun)
+}
+
+// idle returns the rest while no window is due. There is none while an earlier time is due.
+func (w *Watch) idle() time.Duration {
+	if w.KeepUp && w.nextDue() >= 0 {
+		return 0
+	}
+	return idle
+}
+
+// retryAfter is the pause before a time is compared again in which something did not answer.
+func (w *Watch) retryAfter() time.Duration {
+	if w.Interval == 0 {
+		return patience
+	}
+	return min(w.Interval, patience)
+}
+
+// booksInterval is the least time between two steps over a participant's whole books.
+func (w *Watch) booksInterval() time.Duration {
+	const windowsPerStep = 6
+	return max(wholeRest, w.Interval, min(windowsPerStep*w.Interval, time.Minute))
 }

@@ -19,7 +19,7 @@ func TestALongScanRestsBetweenItsPages(t *testing.T) {
 			rep.pace(t.Context())
 			rests = append(rests, time.Since(before))
 		}
-		rests = append(rests, w.restAfter(rep, begun, cpuTime()))
+		rests = append(rests, w.restAfter(rep, begun))
 		if want := []time.Duration{0, 6 * page, 0, 6 * page, 0, 3 * page}; !slices.Equal(rests, want) {
 			t.Errorf("rested %v, want %v", rests, want)
 		}

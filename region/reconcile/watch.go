@@ -20,14 +20,18 @@ type Watch struct {
 	// Renew gives, before each look at a new window, the reconciler with the regions, participants and owners as they are then; nil:
 	// Rec stays.
 	Renew func(ctx context.Context) (*Reconciler, error)
-	// Share of one core, above 0 and at most 1: after a look it rests until no more was used. What it uses is the time that
-	// a look takes, or the CPU time of this process where that is more: the regions work for it while it waits.
+	// Share of one core, above 0 and at most 1. A scan is charged the time that it takes, without the network's delay.
 	Share float64
+	// KeepUp exempts recent transactions and balances from Share, which then limits only the passes over old data. It requires Interval.
+	KeepUp bool
+	// Sums, unless nil, has recent postings and journal rows compared again; see recheck.go. It may outlast the watch.
+	Sums *RecentSums
 	// Window is how much time of transactions one look has; Settle is how long what has finished is left alone.
 	Window, Settle time.Duration
 	// From is where it begins (unix ms) when nobody has looked before.
 	From int64
-	// Name selects a separate checkpoint. Interval is the least time between scans of the same kind. Both may be zero.
+	// Name selects a separate checkpoint. Interval is the least time between windows. Both may be zero.
+	// A watch with an Interval also does what recent.go describes.
 	Name     string
 	Interval time.Duration
 	// Looked is called after each look; nil for nobody.
@@ -40,6 +44,9 @@ type Watch struct {
 	// stride is how much time the second pass looks at next.
 	stride time.Duration
 	whole  whole
+	// secondAt is when the second pass has rested enough, under KeepUp.
+	secondAt time.Time
+	recent   recentState
 }
 
 const (
@@ -71,6 +78,9 @@ func (w *Watch) Run(ctx context.Context, looks int) error {
 			return err
 		}
 		w.books(ctx, looks > 0 && n >= looks)
+		if err := w.pause(ctx, w.recheck(ctx)+w.sweep(ctx)); err != nil {
+			return err
+		}
 		if rest = w.behind(ctx); rest > 0 {
 			if err := w.pause(ctx, rest); err != nil {
 				return err
@@ -105,15 +115,15 @@ func (w *Watch) end() int64 { return time.Now().Add(-w.Settle).UnixMilli() }
 // next looks at the next window, if there is one, and says how long to rest.
 func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 	if w.end() <= w.at.To+w.Interval.Milliseconds() {
-		return idle, false
+		return w.idle(), false
 	}
-	begun, used := time.Now(), cpuTime()
+	begun := time.Now()
 	unready := w.renew(ctx)
 	var unheard error
 	if unready == nil {
 		var more bool
 		if more, unheard = w.late(ctx); more && unheard == nil {
-			return w.rest(begun, used), false
+			return w.restAfter(&Report{}, begun), false
 		}
 	}
 	var passed Report
@@ -124,21 +134,29 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 	from := w.at.To
 	rep, to := &Report{}, min(from+w.Window.Milliseconds(), w.end())
 	if unready == nil {
-		rep = w.detect(ctx, from, to, firstPass) // also where one region does not answer: the others may have something
+		rep = w.detectWindow(ctx, from, to) // also where one region does not answer: the others may have something
 	}
 	if err := errors.Join(unready, unheard); err != nil {
 		w.failed(ctx, rep, err)
 	}
 	rep.PassedOver = passed.PassedOver
 	done := len(rep.Skipped) == 0 && (rep.Open == 0 || w.at.stands() || time.Now().UnixMilli()-to > patience.Milliseconds())
-	if done {
+	// A region that does not answer must not hide later drift elsewhere. The window is compared again, and holds VerifiedTo back.
+	passOn := w.Interval > 0 && unready == nil && !rep.checkpointFailed
+	if done || passOn {
 		// The findings are written before: one that is killed in between looks once more, and finds the same.
 		next := w.at
-		next.To, next.At, next.Looks = to, time.Now().UnixMilli(), w.at.Looks+1
-		next.later(rep.unjudged)
+		next.To, next.Looks = to, w.at.Looks+1
+		if len(rep.Skipped) > 0 {
+			next.due(Due{Span: Span{from, to}, Next: time.Now().Add(w.retryAfter()).UnixMilli(), Open: true})
+		} else {
+			next.later(rep.unjudged)
+			next.At = time.Now().UnixMilli()
+		}
+		next.Sweeps = w.sweeps()
 		done = w.save(ctx, rep, next)
 	}
-	rest = w.restAfter(rep, begun, used)
+	rest = w.restAfter(rep, begun)
 	if !done {
 		rest = max(rest, idle)
 	}
@@ -154,7 +172,9 @@ func (w *Watch) renew(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("regions, participants and owners: %w", err)
 	}
-	w.Rec = rec
+	if w.Rec = rec; w.Interval > 0 {
+		rec.measureDistances(ctx)
+	}
 	return nil
 }
 
@@ -174,11 +194,16 @@ func (w *Watch) tell(ctx context.Context, rep *Report, from, to int64, rest time
 
 // detect looks at a window and writes down what it found, and what has ended by itself. What fails is said in the report, and the window
 // is looked at again: a watch that ended at the arbiter's first hiccup would be no watch.
-func (w *Watch) detect(ctx context.Context, from, to int64, how pass) *Report {
+func (w *Watch) detect(ctx context.Context, from, to int64, how pass, further ...func(*Report)) *Report {
 	began := time.Now()
-	rep, err := w.Rec.detect(ctx, from, to, how, w.pacer())
+	w.Rec.compared = w.recent.compared
+	rep, err := w.Rec.detect(ctx, from, to, how, w.windowPacer())
 	if err != nil {
 		rep.skip("%v", err)
+	}
+	for _, compare := range further {
+		compare(rep)
+		rep.distinct()
 	}
 	w.keep(ctx, w.Rec, rep, began)
 	return rep
@@ -222,15 +247,16 @@ func (w *Watch) failed(ctx context.Context, rep *Report, err error) {
 	if !errors.Is(err, arbiter.ErrChanged) {
 		return
 	}
+	rep.checkpointFailed = true
 	if err := w.load(ctx); err != nil { // the next look cannot be written either, and tries it again
 		rep.skip("%v", err)
 	}
 }
 
-// rest is how long to rest after what was begun and had used so much CPU time. While whole books
-// are checked, and for a while after it, half of the share is theirs.
-func (w *Watch) rest(begun time.Time, used time.Duration) time.Duration {
-	busy, share := max(time.Since(begun), cpuTime()-used), w.Share
+// rest returns how long to rest after work that began at a time. While whole books are checked, and for a while after it,
+// half of the share is theirs.
+func (w *Watch) rest(begun time.Time) time.Duration {
+	busy, share := max(time.Since(begun), 0), w.Share
 	if w.whole.shares() {
 		share /= 2
 	}

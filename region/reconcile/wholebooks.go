@@ -104,7 +104,7 @@ func (w *Watch) begin(ctx context.Context, at place, c *bookCheck) {
 			if err := rec.check(ctx, c.rep, at.region, at.participant, endpoint); err != nil {
 				c.rep.skip("books of %s in %s: %v", at.participant, at.region, err)
 			} else if rec.looked.sources[at] != nil {
-				c.stepAccounts(ctx, at, pass, max(wholeRest, w.Interval))
+				c.stepAccounts(ctx, at, pass, w.booksInterval(), w.Interval == 0)
 			} else {
 				rec.compareState(ctx, c.rep, at.participant, []string{at.region}, c.rep.horizon-watchedWindow.Milliseconds())
 			}
@@ -167,7 +167,7 @@ func (w *Watch) checked(ctx context.Context, c *bookCheck) {
 	if len(c.rep.Skipped) > 0 {
 		cycle = min(cycle, c.took+wholeFailed)
 	}
-	c.done, c.rests, c.next = nil, c.begun.Add(cycle), c.begun.Add(max(cycle, wholeRest, w.Interval))
+	c.done, c.rests, c.next = nil, c.begun.Add(cycle), c.begun.Add(max(cycle, w.booksInterval()))
 	if c.follows {
 		c.answered = c.begun.UnixMilli()
 		w.saveBooks(ctx, c, false)

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
 // failoversWithBacklog fails over twice while west reaches its databases through a proxy: without a delay, and with one.
@@ -44,7 +45,7 @@ func (s *shop) reconnectWest(ctx context.Context, server, from, to string) error
 	service, coordinator := s.west.Wallet, s.west.Coordinators[0]
 	service.Replace(through(s.west.DB, from), through(s.west.DB, to))
 	coordinator.Replace(through(s.west.Journal, from), through(s.west.Journal, to))
-	if err := errors.Join(s.kill(service, coordinator), start(ctx, service, coordinator)); err != nil {
+	if err := errors.Join(s.kill(service, coordinator), proc.StartAll(ctx, service, coordinator)); err != nil {
 		return err
 	}
 	return s.awaitHealthy(ctx, "east", "west")
@@ -55,7 +56,7 @@ func (s *shop) failoverWithBacklog(ctx context.Context, link *netproxy.Link, del
 		return result, fmt.Errorf("build the backlog: %w", err)
 	}
 	defer s.client.UseOnly(1)()
-	if err := errors.Join(s.kill(nodesOf(s.east)...), link.Shape(netproxy.Back, netproxy.Shape{Delay: delay}), start(ctx, s.west.Wallet)); err != nil {
+	if err := errors.Join(s.kill(nodesOf(s.east)...), link.Shape(netproxy.Back, netproxy.Shape{Delay: delay}), proc.StartAll(ctx, s.west.Wallet)); err != nil {
 		return result, err
 	}
 	_, err := s.underLoad(ctx, 0, func() (err error) {
@@ -88,7 +89,7 @@ func (s *shop) buildBacklog(ctx context.Context) error {
 	if err := group.Wait(); err != nil {
 		return err
 	}
-	return await(ctx, 5*pollPause, func() error {
+	return bench.Await(ctx, 5*pollPause, func() error {
 		var received int
 		journalErr := bench.Query(ctx, s.west.Journal, "SELECT count(*) FROM lockstep_journal WHERE body = 1 AND finished_at >= $1", []any{&received}, nil, began)
 		missing, err := s.lacks(ctx, s.west, "merchant", "received")

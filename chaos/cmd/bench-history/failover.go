@@ -11,6 +11,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
+	"github.com/lockstep-tx/lockstep/chaos/internal/fill"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
 const pollPause = 20 * time.Millisecond
@@ -45,7 +47,7 @@ func (s *shop) failover(ctx context.Context) error {
 
 // firstInEast returns the first account from a number on whose home is east.
 func firstInEast(from, count int, slotOf func(int) int) int {
-	for !inEast(slotOf(from % count)) {
+	for !fill.InEast(slotOf(from % count)) {
 		from++
 	}
 	return from % count
@@ -76,10 +78,10 @@ func (s *shop) failOverEast(ctx context.Context) (took time.Duration, _ error) {
 // recoverEast restarts east, and settles any divergence as the runbook says.
 func (s *shop) recoverEast(ctx context.Context) (time.Duration, error) {
 	began, client := time.Now(), bench.NewHTTP(nil)
-	if err := start(ctx, nodesOf(s.east)...); err != nil {
+	if err := proc.StartAll(ctx, nodesOf(s.east)...); err != nil {
 		return 0, err
 	}
-	err := await(ctx, 5*pollPause, func() error {
+	err := bench.Await(ctx, 5*pollPause, func() error {
 		var east struct{ Diverged []json.RawMessage }
 		var west struct{ Unsettled int }
 		err := errors.Join(client.FetchJSON(ctx, "http://"+s.east.Admin[0]+"/v1/region/status", &east), client.FetchJSON(ctx, "http://"+s.west.Admin[0]+"/v1/region/status", &west))

@@ -9,14 +9,12 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
+	"github.com/lockstep-tx/lockstep/chaos/internal/fill"
 )
-
-// inEast reports whether lockstep region init gives a slot to east.
-func inEast(slot int) bool { return slot%2 == 0 }
 
 func (s *shop) handovers(ctx context.Context) (err error) {
 	from, to, slot := "west", "east", checkout.MerchantSlot(0)
-	if inEast(slot) {
+	if fill.InEast(slot) {
 		from, to = to, from
 	}
 	if s.merchantPause, err = s.handover(ctx, from, to, fmt.Sprint("--slots=", slot)); err != nil {
@@ -52,5 +50,5 @@ func (s *shop) failback(ctx context.Context, from, to string) error {
 }
 
 func (s *shop) awaitHealthy(ctx context.Context, from, to string) error {
-	return await(ctx, time.Second, func() error { return s.lockstep(ctx, "region preflight --from %s --to %s", from, to) })
+	return bench.Await(ctx, time.Second, func() error { return s.lockstep(ctx, "region preflight --from %s --to %s", from, to) })
 }

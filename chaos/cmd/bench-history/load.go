@@ -69,7 +69,7 @@ func (s *shop) lacks(ctx context.Context, r *proc.Region, kind, counter string) 
 }
 
 func (s *shop) awaitTotal(ctx context.Context, kind, counter string) error {
-	return await(ctx, 100*time.Millisecond, func() error {
+	return bench.Await(ctx, 100*time.Millisecond, func() error {
 		for _, r := range s.deployment.Regions {
 			if missing, err := s.lacks(ctx, r, kind, counter); err != nil {
 				return fmt.Errorf("add up the %ss in %s: %w", kind, r.Name, err)

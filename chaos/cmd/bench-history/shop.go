@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
+	"github.com/lockstep-tx/lockstep/chaos/internal/fill"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	process "github.com/lockstep-tx/lockstep/coordinator/bench/proc"
 )
@@ -103,15 +103,6 @@ func (s *shop) kill(nodes ...*proc.Node) error {
 	return err
 }
 
-func start(ctx context.Context, nodes ...*proc.Node) error {
-	for _, n := range nodes {
-		if err := n.Start(ctx); err != nil {
-			return fmt.Errorf("start %s: %w", n.Name, err)
-		}
-	}
-	return nil
-}
-
 // lockstep runs a command of the CLI, whose memory counts too.
 func (s *shop) lockstep(ctx context.Context, format string, values ...any) error {
 	args := strings.Fields(fmt.Sprintf(format, values...))
@@ -124,13 +115,6 @@ func (s *shop) lockstep(ctx context.Context, format string, values ...any) error
 	return nil
 }
 
-// await repeats check until it succeeds, and returns its last error if that takes too long.
-func await(ctx context.Context, pause time.Duration, check func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, bench.OperationLimit)
-	defer cancel()
-	for {
-		if err := check(); err == nil || bench.Sleep(ctx, pause) != nil {
-			return err
-		}
-	}
+func (s *shop) fill(ctx context.Context) error {
+	return fill.Orders(ctx, s.deployment, s.postgres, s.orders)
 }

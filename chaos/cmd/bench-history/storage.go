@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/fill"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
 // storageBuyers is small, because the storage measure pays for real and leaves out what each buyer costs.
@@ -16,7 +18,7 @@ const storageBuyers = 100
 func (s *shop) storage(ctx context.Context) error {
 	for _, r := range s.deployment.Regions {
 		r.Coordinators[0].With("--keep-finished=5s", "--keep-outcomes=5s", "--keep-entries=5s", "--drift-scan=off")
-		if err := errors.Join(s.kill(r.Coordinators[0]), start(ctx, r.Coordinators[0])); err != nil {
+		if err := errors.Join(s.kill(r.Coordinators[0]), proc.StartAll(ctx, r.Coordinators[0])); err != nil {
 			return err
 		}
 	}
@@ -44,7 +46,7 @@ func (s *shop) compactedBytes(ctx context.Context) (total float64, _ error) {
 			r.DB:      "SELECT (SELECT count(*) FROM shop_outbox) + (SELECT count(*) FROM lockstep_entry) + (SELECT count(*) FROM dtm_barrier.lockstep_touched)",
 			r.Journal: "SELECT count(*) FROM lockstep_journal",
 		} {
-			err := await(ctx, time.Second, func() error {
+			err := bench.Await(ctx, time.Second, func() error {
 				var left int
 				if err := bench.Query(ctx, url, count, []any{&left}, nil); err != nil || left == 0 {
 					return err
@@ -55,7 +57,7 @@ func (s *shop) compactedBytes(ctx context.Context) (total float64, _ error) {
 				return 0, err
 			}
 			var bytes float64
-			err = errors.Join(execute(ctx, url, "VACUUM FULL"), bench.Query(ctx, url, "SELECT sum(pg_total_relation_size(relid)) FROM pg_stat_user_tables", []any{&bytes}, nil))
+			err = errors.Join(fill.Execute(ctx, url, "VACUUM FULL"), bench.Query(ctx, url, "SELECT sum(pg_total_relation_size(relid)) FROM pg_stat_user_tables", []any{&bytes}, nil))
 			if err != nil {
 				return 0, fmt.Errorf("measure a database of %s: %w", r.Name, err)
 			}

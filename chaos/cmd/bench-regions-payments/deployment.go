@@ -11,12 +11,16 @@ import (
 )
 
 // withDeployment runs f on a new deployment of the programs in bin.
-func (b *benchmark) withDeployment(ctx context.Context, bin string, service proc.Service, f func(*proc.Deployment) error) (err error) {
+func (b *benchmark) withDeployment(ctx context.Context, bin string, service proc.Service, f func(*proc.Deployment) error) error {
+	return b.withTopology(ctx, bin, &proc.Compact{Postgres: b.postgres, Service: service}, f)
+}
+
+func (b *benchmark) withTopology(ctx context.Context, bin string, topology *proc.Compact, f func(*proc.Deployment) error) (err error) {
 	dir, err := os.MkdirTemp(b.Dir, "bench-regions-payments-")
 	if err != nil {
 		return err
 	}
-	d, err := proc.New(ctx, proc.Config{Dir: dir, Bin: bin, Compact: &proc.Compact{Postgres: b.postgres, Service: service}})
+	d, err := proc.New(ctx, proc.Config{Dir: dir, Bin: bin, Compact: topology})
 	defer func() {
 		if err = errors.Join(err, d.Close()); err != nil || b.Keep {
 			fmt.Println("the logs are in", dir)

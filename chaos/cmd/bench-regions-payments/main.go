@@ -24,7 +24,9 @@ type options struct {
 	WarmUp   time.Duration `help:"Load before the first measurement on a deployment, and rest before the idle measurement." default:"5s"`
 	Clients  int           `help:"Concurrent clients, over both regions." default:"128"`
 	Buyers   int           `help:"Funded buyers, and accounts in the transfers phase." default:"1000"`
-	Bin      string        `help:"Directory of lockstep, lockstep-participants and credits (participants/replicated/example)." default:"bin" type:"path"`
+	Soak     time.Duration `help:"Time at the peak before the verification phase judges the scanner." default:"10m"`
+	Idle     []int         `help:"Numbers of buyers in the balances phase." default:"10000,1000000"`
+	Bin      string        `help:"Directory of lockstep, lockstep-participants, fill-payments and credits (participants/replicated/example)." default:"bin" type:"path"`
 	Baseline string        `help:"Directory of the same programs at the baseline commit. The latency and transfers phases require it." type:"path" placeholder:"DIR"`
 	Devctl   string        `help:"Path of devctl, which starts PostgreSQL under TMPDIR." default:"bin/devctl" type:"path"`
 	Dir      string        `help:"Where the run's other files go. It must be on a disk." default:"/var/tmp" type:"path"`
@@ -38,6 +40,9 @@ type options struct {
 func (o *options) Validate() error {
 	if o.Clients < 1 || o.Buyers < 2 || o.Duration < time.Second || o.WarmUp <= 0 {
 		return errors.New("the minimums are 1 for --clients, 2 for --buyers and 1s for --duration; --warm-up must be positive")
+	}
+	if o.Soak < time.Minute || slices.ContainsFunc(o.Idle, func(buyers int) bool { return buyers < 2*o.Buyers }) && o.selected("balances") {
+		return errors.New("the minimums are 1m for --soak, and twice --buyers for --idle")
 	}
 	if o.Baseline == "" && o.selected("latency", "transfers") {
 		return errors.New("the latency and transfers phases require --baseline; give it, or select other phases with --only")
@@ -85,7 +90,15 @@ func (b *benchmark) run(ctx context.Context) (err error) {
 	if err := b.phase("latency", func() error { return b.latency(ctx) }); err != nil {
 		return err
 	}
-	return b.phase("transfers", func() error { return b.transfers(ctx) })
+	for _, phase := range []struct {
+		name string
+		run  func(context.Context) error
+	}{{"transfers", b.transfers}, {"verification", b.verification}, {"detection", b.detection}, {"balances", b.balances}} {
+		if err := b.phase(phase.name, func() error { return phase.run(ctx) }); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // loadPhases runs the phases that share a deployment.
@@ -115,7 +128,7 @@ func (b *benchmark) phase(name string, f func() error) error {
 
 func main() {
 	var b benchmark
-	command := kong.Parse(&b.options, kong.Vars{"phases": "pgbench,throughput,hot,idle,overload,features,latency,transfers"})
+	command := kong.Parse(&b.options, kong.Vars{"phases": "pgbench,throughput,hot,idle,overload,features,latency,transfers,verification,detection,balances"})
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	err := b.run(ctx)
 	stop()

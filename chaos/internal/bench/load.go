@@ -159,3 +159,14 @@ func Sleep(ctx context.Context, d time.Duration) error {
 		return ctx.Err()
 	}
 }
+
+// Await repeats check until it succeeds, and returns its last error if that takes longer than OperationLimit.
+func Await(ctx context.Context, pause time.Duration, check func() error) error {
+	ctx, cancel := context.WithTimeout(ctx, OperationLimit)
+	defer cancel()
+	for {
+		if err := check(); err == nil || Sleep(ctx, pause) != nil {
+			return err
+		}
+	}
+}

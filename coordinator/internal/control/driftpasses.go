@@ -1,8 +1,10 @@
 package control
 
 import (
+	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile"
@@ -44,9 +46,68 @@ func (l *issueList) addOverduePasses(passes []DriftPass) {
 	}
 }
 
-func (l *issueList) addScanBacklog(drift DriftStatus) {
-	if behind := millis(drift.BehindMillis); behind > time.Hour && !drift.Paused {
-		l.add(rankDrift, "drift.md", Action{Kind: ScanDrift},
-			"the drift scan is %v behind, so newer transactions have not been compared; raise drift-scan-share if that grows", behind.Round(time.Minute))
+// DriftLoop is a background check that reads old data again and again.
+type DriftLoop struct {
+	// Over says what it reads, such as "balances of payments".
+	Over string `json:"over"`
+	// CoveredMillis is when its last complete round began, in Unix milliseconds. It is 0 if there was none.
+	CoveredMillis int64 `json:"covered_ms"`
+	// ExpectedMillis is how long a round takes, or 0 if that is not known yet.
+	ExpectedMillis int64 `json:"expected_ms"`
+}
+
+// driftLoops describes a checkpoint's loops. That over a participant's balances is its slowest region's.
+func driftLoops(at *reconcile.Checkpoint, now time.Time) (loops []DriftLoop) {
+	balances := map[string]DriftLoop{}
+	for key, sweep := range at.Sweeps {
+		name := key[strings.LastIndexByte(key, '/')+1:]
+		loop := DriftLoop{"balances of " + name, sweep.Covered, sweep.Expected(now).Milliseconds()}
+		if other, found := balances[name]; found {
+			loop.CoveredMillis = min(loop.CoveredMillis, other.CoveredMillis)
+			loop.ExpectedMillis = max(loop.ExpectedMillis, other.ExpectedMillis)
+		}
+		balances[name] = loop
+	}
+	for _, name := range slices.Sorted(maps.Keys(balances)) {
+		loops = append(loops, balances[name])
+	}
+	for _, pass := range driftPasses(at.Passes, now) {
+		loops = append(loops, DriftLoop{"all accounts of " + pass.Participant, pass.CoveredMillis, pass.ExpectedMillis})
+	}
+	if at.Began != 0 {
+		loops = append(loops, DriftLoop{"older transactions", at.Passed, at.SecondPassTime(now).Milliseconds()})
+	}
+	return loops
+}
+
+// verifiedAgeMax is the age from which the verified-up-to time is a problem, unless the scanner's interval is long.
+const verifiedAgeMax = 2 * time.Minute
+
+// unverified returns "" if verification is recent.
+func (d *DriftStatus) unverified(now time.Time) string {
+	age := now.Sub(time.UnixMilli(d.VerifiedMillis))
+	what := fmt.Sprintf("transactions of the last %v are not verified", age.Round(time.Second))
+	switch {
+	case d.VerifiedMillis == 0:
+		what = "no transaction has been verified yet"
+	case age <= max(verifiedAgeMax, 3*millis(d.IntervalMillis)):
+		return ""
+	}
+	switch {
+	case d.Paused:
+		return what + ", because scanning is paused while slots move or recover"
+	case d.Problem != "":
+		return what + ", because the scans are incomplete"
+	case d.Scanner == "":
+		return what + "; the first scan follows one --drift-scan-interval after the start, unless --drift-scan is off"
+	case d.Capped:
+		return what + "; remove --drift-scan-share, so that the scanner may keep up"
+	}
+	return what
+}
+
+func (l *issueList) addUnverified(drift DriftStatus) {
+	if drift.Unverified != "" {
+		l.add(rankDrift, "runbooks/alerts.md#drift-scan-stale", Action{Kind: ScanDrift}, "%s", drift.Unverified)
 	}
 }

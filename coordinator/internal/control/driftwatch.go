@@ -21,9 +21,11 @@ type WatchRequest struct {
 	From time.Time
 	// Repair repairs the findings that have a source of truth.
 	Repair bool
-	// Name and Interval are those of reconcile.Watch.
+	// These are those of reconcile.Watch.
 	Name     string
 	Interval time.Duration
+	KeepUp   bool
+	Sums     *reconcile.RecentSums
 }
 
 // WatchEvent reports one scan of WatchDrift.
@@ -54,7 +56,8 @@ func (s Drift) WatchDrift(ctx context.Context, a Actor, req WatchRequest, scanne
 			return err
 		}
 	}
-	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Name: req.Name, Interval: req.Interval, Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
+	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Name: req.Name, Interval: req.Interval, KeepUp: req.KeepUp, Sums: req.Sums,
+		Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
 		Renew: func(ctx context.Context) (*reconcile.Reconciler, error) { return s.scanner(ctx, a, req.ScanRequest) }}
 	seen := map[string]bool{}
 	wait, retryAt := repairWaitMin, time.Time{}

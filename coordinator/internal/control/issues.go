@@ -86,7 +86,7 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 	if drift.Problem != "" && !drift.Paused {
 		list.add(rankDrift, "drift.md", Action{Kind: ScanDrift}, "the last drift scan was incomplete: %s", drift.Problem)
 	}
-	list.addScanBacklog(drift)
+	list.addUnverified(drift)
 	list.addOverduePasses(drift.Passes)
 	return append([]Issue{}, slices.Concat(list[:]...)...)
 }

@@ -1,18 +1,30 @@
 package control
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
 )
 
-func TestAScannerThatFallsBehindIsAnIssue(t *testing.T) {
-	for behind, want := range map[time.Duration]bool{time.Minute: false, 3 * time.Hour: true} {
-		var list issueList
-		list.addScanBacklog(DriftStatus{BehindMillis: behind.Milliseconds()})
-		if got := strings.Contains(fmt.Sprint(list), behind.String()+" behind"); got != want {
-			t.Errorf("%v behind: %v", behind, list)
+func TestVerificationThatIsMissingOrTooOldIsAnIssue(t *testing.T) {
+	now := time.UnixMilli(1e12)
+	for _, c := range []struct {
+		age   time.Duration
+		state scannerState
+		want  string
+	}{
+		{time.Minute, scannerState{Scanner: "east-1"}, ""},
+		{5 * time.Minute, scannerState{Scanner: "east-1", IntervalMillis: 120_000}, ""},
+		{3 * time.Minute, scannerState{Scanner: "east-1"}, "the last 3m0s are not verified"},
+		{3 * time.Minute, scannerState{Scanner: "east-1", Paused: true}, "paused"},
+		{3 * time.Minute, scannerState{Scanner: "east-1", Capped: true}, "remove --drift-scan-share"},
+		{now.Sub(time.UnixMilli(0)), scannerState{}, "no transaction has been verified"},
+	} {
+		drift := DriftStatus{VerifiedMillis: now.Add(-c.age).UnixMilli(), scannerState: c.state}
+		drift.Unverified = drift.unverified(now)
+		found := issues(nil, "", drift)
+		if (len(found) == 0) != (c.want == "") || len(found) > 0 && !strings.Contains(found[0].Summary, c.want) {
+			t.Errorf("%v old with %+v: %v, want %q", c.age, c.state, found, c.want)
 		}
 	}
 }

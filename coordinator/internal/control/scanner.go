@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -34,6 +35,11 @@ type DriftStatus struct {
 	FinishedMillis int64 `json:"finished_ms"`
 	// BehindMillis is the age that the newest compared transaction had then.
 	BehindMillis int64 `json:"behind_ms,omitempty"`
+	// VerifiedMillis is the Unix time before which every finished transaction has been compared, or 0. Unverified says why that is a problem.
+	VerifiedMillis int64  `json:"verified_ms"`
+	Unverified     string `json:"unverified,omitempty"`
+	// Loops are the background checks of old data.
+	Loops []DriftLoop `json:"loops,omitempty"`
 	scannerState
 	// Open findings have an automatic repair. Quarantined ones need manual review.
 	Open        int `json:"open"`
@@ -49,6 +55,11 @@ type scannerState struct {
 	// Paused means that slots are moving or recovering. Problem says what the latest scan could not compare.
 	Paused  bool   `json:"paused,omitempty"`
 	Problem string `json:"problem,omitempty"`
+	// Unreadable names the participants that no scan can compare.
+	Unreadable string `json:"unreadable,omitempty"`
+	// IntervalMillis is --drift-scan-interval. Capped means that --drift-scan-share is set.
+	IntervalMillis int64 `json:"interval_ms,omitempty"`
+	Capped         bool  `json:"capped,omitempty"`
 }
 
 // DriftStatus reads the scanner's state and counts the findings.
@@ -64,11 +75,14 @@ func (s Drift) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
 			out.FinishedMillis = at.At
 			out.BehindMillis = max(0, at.At-at.To)
 			out.Passes = driftPasses(at.Passes, time.Now())
+			out.Loops = driftLoops(&at, time.Now())
 		}
+		out.VerifiedMillis = max(out.VerifiedMillis, at.VerifiedTo())
 	}
 	if err := s.readRow(ctx, scannerTable, scannerKey, &out.scannerState); err != nil {
 		return out, err
 	}
+	out.Unverified = out.unverified(time.Now())
 	findings, err := s.Findings(ctx, false)
 	for _, f := range findings {
 		if f.Status == reconcile.Open {
@@ -88,12 +102,21 @@ type Scanner struct {
 	Election *clientv3.Client
 	Owners   func() *slot.Map
 	Member   string
-	// Interval is the time between scans. Share is the budget, as a share of one core.
+	// Interval is the time between scans. Share is the budget, as a share of one core. If it is 0, only old data has a budget.
 	Interval time.Duration
 	Share    float64
 	Repair   bool
 	Log      *slog.Logger
+
+	// sums outlast the pauses for handovers.
+	sums reconcile.RecentSums
 }
+
+const (
+	oldDataShare = 0.05
+	// scannerSettle leaves time for replication, so that most windows are compared only once.
+	scannerSettle = 5 * time.Second
+)
 
 // Run stands for election until ctx ends. It waits one Interval first, so that a starting deployment is not reported as incomplete.
 func (sc *Scanner) Run(ctx context.Context) {
@@ -131,8 +154,9 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 	}
 	sc.Log.Info("this coordinator now scans for drift", "repair", sc.Repair)
 	var saved scannerState
-	report := func(paused bool, problem string) {
-		state := scannerState{sc.Member, sc.Repair, paused, problem}
+	report := func(state scannerState) {
+		state.Scanner, state.Repairs = sc.Member, sc.Repair
+		state.IntervalMillis, state.Capped = sc.Interval.Milliseconds(), sc.Share > 0
 		if state == saved {
 			return
 		}
@@ -144,12 +168,12 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 	}
 	for {
 		if !sc.unsettled() {
-			report(false, "")
+			report(scannerState{})
 			if err := sc.scanWhileSettled(ctx, report); err != nil {
 				return err
 			}
 		}
-		if err := sc.awaitCalm(ctx, func() { report(true, "") }); err != nil {
+		if err := sc.awaitCalm(ctx, func() { report(scannerState{Paused: true}) }); err != nil {
 			return err
 		}
 	}
@@ -179,7 +203,7 @@ func (sc *Scanner) unsettled() bool {
 	return owners == nil || slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost != 0 || o.Status != slot.Active })
 }
 
-func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(paused bool, problem string)) error {
+func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(scannerState)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s := sc.Service()
@@ -188,9 +212,13 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(paused bool
 		for sleep(ctx, 250*time.Millisecond) == nil && !sc.unsettled() && sc.Service().File == s.File {
 		}
 	}()
-	req := WatchRequest{ScanRequest: DefaultScanRequest(), Share: sc.Share, Window: max(time.Minute, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interval: sc.Interval}
-	req.SinceMillis = req.Window.Milliseconds() // The second pass covers older transactions.
-	problems := map[[2]bool]string{}            // by kind of scan
+	req := WatchRequest{
+		ScanRequest: DefaultScanRequest(), Share: cmp.Or(sc.Share, oldDataShare), KeepUp: sc.Share == 0, Sums: &sc.sums,
+		Window: max(20*time.Second, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interval: sc.Interval,
+	}
+	req.SinceMillis = max(time.Minute, req.Window).Milliseconds() // The second pass covers older transactions.
+	req.SettleMillis = min(scannerSettle, sc.Interval).Milliseconds()
+	problems, unreadable := map[[2]bool]string{}, "" // problems is by kind of scan.
 	return s.Drift().WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, req, func(scan WatchEvent) {
 		if ctx.Err() != nil {
 			return
@@ -202,6 +230,9 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(paused bool
 			sc.Log.Warn("a drift repair failed and will be retried", "err", scan.RepairErr)
 		}
 		problems[[2]bool{scan.Report.Behind, scan.Report.Whole}] = text.Shorten(strings.Join(scan.Report.Skipped, "; "), 500)
-		report(false, slices.Max(slices.Collect(maps.Values(problems))))
+		if !scan.Report.Behind && !scan.Report.Whole {
+			unreadable = text.Shorten(strings.Join(scan.Report.Unread, "; "), 500)
+		}
+		report(scannerState{Problem: slices.Max(slices.Collect(maps.Values(problems))), Unreadable: unreadable})
 	})
 }

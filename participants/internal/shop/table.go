@@ -19,6 +19,9 @@ const Table = "shop_account"
 
 const columns = "id, state, kind, ref, owner, payment_state, due_ms, key_hash"
 
+// balanceIDs selects the articles, buyers and merchants. The first bound lets the database stop before the orders.
+const balanceIDs = "id < 'n' AND (id < 'c' OR id >= 'm')"
+
 func (s *Service) migrate(ctx context.Context) error {
 	dialect := bulk.Dialect{PostgreSQL: s.dialect.Dialect == barrier.PostgreSQL, MySQL: s.dialect.Dialect == barrier.MySQL}
 	s.rows = &bulk.Table{Dialect: dialect, Name: Table, Columns: strings.Split(columns, ", "), KeyColumns: 1}
@@ -61,7 +64,10 @@ func indexOf(id string, a account) (x index) {
 }
 
 func (s *Service) table() replicated.Table[account] {
-	return replicated.Table[account]{Name: "shop", ListQuery: "SELECT id FROM shop_account", OpenOnUse: true, ReadAll: s.readRows, WriteAll: s.writeRows, Retain: s.retainUnlogged}
+	return replicated.Table[account]{
+		Name: "shop", ListQuery: "SELECT id FROM shop_account", Balances: balanceIDs, OpenOnUse: true,
+		ReadAll: s.readRows, WriteAll: s.writeRows, Retain: s.retainUnlogged,
+	}
 }
 
 func (s *Service) writeRows(ctx context.Context, tx *sql.Tx, accounts []replicated.Row[account]) error {

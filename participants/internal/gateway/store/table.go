@@ -37,7 +37,8 @@ func (s *Store) bulkTable(name string, columns ...string) *bulk.Table {
 
 func (s *Store) table() replicated.Table[Account] {
 	return replicated.Table[Account]{
-		Name: "gateway", ListQuery: "SELECT id FROM gateway_record", OpenOnUse: true, RequireComplete: true, ReadAll: s.readRows, WriteAll: s.writeRows,
+		Name: "gateway", ListQuery: "SELECT id FROM gateway_record", Balances: "id >= 'book' AND id < 'c'",
+		OpenOnUse: true, RequireComplete: true, ReadAll: s.readRows, WriteAll: s.writeRows,
 	}
 }
 

@@ -1,4 +1,4 @@
-package main
+package fill
 
 import (
 	"context"
@@ -19,7 +19,7 @@ import (
 )
 
 // generate loads the output of fill-payments into east's participant and journal.
-func (s *shop) generate(ctx context.Context) error {
+func (s *filler) generate(ctx context.Context) error {
 	command := exec.CommandContext(ctx, s.deployment.Program("fill-payments"),
 		fmt.Sprint("--orders=", s.orders), fmt.Sprint("--merchants=", checkout.Merchants), fmt.Sprint("--price=", checkout.Price))
 	command.Stderr = os.Stderr
@@ -63,7 +63,7 @@ func loadItems(participant, journal *pgload.Loader, items *gob.Decoder) error {
 			branches[i] = txn.Branch{ID: txn.BranchID(b.ID), Try: b.Try, Confirm: b.Confirm, Cancel: b.Cancel, Account: b.Account, Payload: b.Payload, One: done, Two: done}
 		}
 		maker := west
-		if inEast(slot.Of(item.Gid)) {
+		if InEast(slot.Of(item.Gid)) {
 			maker = east
 		}
 		r := maker.Row(sample.Payment{Gid: txn.Gid(item.Gid), BegunAt: item.AtMillis, Branches: branches})

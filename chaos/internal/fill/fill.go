@@ -1,4 +1,5 @@
-package main
+// Package fill gives a new deployment of the payment service a history of paid orders, for the benchmarks.
+package fill
 
 import (
 	"bytes"
@@ -24,11 +25,26 @@ import (
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
+// InEast reports whether lockstep region init gives a slot to east.
+func InEast(n int) bool { return n%2 == 0 }
+
+type filler struct {
+	deployment *proc.Deployment
+	east, west *proc.Region
+	postgres   *proc.Server
+	orders     int
+}
+
+// Orders writes as many buyers as orders. The deployment has proc.Compact's LateGateway, and its programs include fill-payments.
+func Orders(ctx context.Context, d *proc.Deployment, postgres *proc.Server, orders int) error {
+	return (&filler{d, d.Regions[0], d.Regions[1], postgres, orders}).fill(ctx)
+}
+
 // fill stops the deployment, writes the history into east's databases, and clones them for west.
-func (s *shop) fill(ctx context.Context) error {
+func (s *filler) fill(ctx context.Context) error {
 	nodes := []*proc.Node{s.east.Wallet, s.west.Wallet, s.east.Coordinators[0], s.west.Coordinators[0]}
-	if err := s.kill(nodes...); err != nil {
-		return err
+	for _, n := range slices.Backward(nodes) {
+		n.Kill()
 	}
 	if err := s.generate(ctx); err != nil {
 		return err
@@ -44,22 +60,32 @@ func (s *shop) fill(ctx context.Context) error {
 	if err := shortenTopics(s.east.File); err != nil {
 		return err
 	}
-	if err := start(ctx, nodes...); err != nil {
+	if err := proc.StartAll(ctx, nodes...); err != nil {
 		return err
 	}
-	if err := errors.Join(countDigests(ctx, s.east), countDigests(ctx, s.west), s.awaitHealthy(ctx, "east", "west")); err != nil {
+	if err := errors.Join(countDigests(ctx, s.east), countDigests(ctx, s.west), s.awaitHealthy(ctx)); err != nil {
 		return err
 	}
 	return s.startBooking(ctx)
 }
 
+func (s *filler) awaitHealthy(ctx context.Context) error {
+	return bench.Await(ctx, time.Second, func() error {
+		out, err := s.deployment.Tool(ctx, "region", "preflight", "--from", "east", "--to", "west", "--context", s.west.File)
+		if err != nil {
+			return fmt.Errorf("region preflight: %w\n%s", err, out)
+		}
+		return nil
+	})
+}
+
 // startBooking follows the fill, because the history must be at the start of every slot's chain.
-func (s *shop) startBooking(ctx context.Context) error {
+func (s *filler) startBooking(ctx context.Context) error {
 	if err := s.deployment.RegisterGateway(ctx); err != nil {
 		return err
 	}
 	client := bench.NewHTTP(nil)
-	return await(ctx, time.Second, func() error {
+	return bench.Await(ctx, time.Second, func() error {
 		for _, r := range s.deployment.Regions {
 			response, err := client.Send(ctx, http.MethodGet, "http://"+r.Wallet.Addr+"/readyz", "", "")
 			if err != nil || response.Status != http.StatusOK {
@@ -87,12 +113,13 @@ func connected(ctx context.Context, url string, f func(*pgx.Conn) error) error {
 	return errors.Join(f(conn), conn.Close(ctx))
 }
 
-func execute(ctx context.Context, url, statements string) error {
+// Execute runs statements without parameters in a PostgreSQL database.
+func Execute(ctx context.Context, url, statements string) error {
 	return connected(ctx, url, func(conn *pgx.Conn) error { _, err := conn.Exec(ctx, statements); return err })
 }
 
 // clone replaces a database with a copy of another, except for the table that identifies its region.
-func (s *shop) clone(ctx context.Context, from, to, keep string) error {
+func (s *filler) clone(ctx context.Context, from, to, keep string) error {
 	source, sourceErr := pgx.ParseConfig(from)
 	target, targetErr := pgx.ParseConfig(to)
 	var kept bytes.Buffer
@@ -106,7 +133,7 @@ func (s *shop) clone(ctx context.Context, from, to, keep string) error {
 	if err := s.postgres.DropDatabase(ctx, target.Database); err != nil {
 		return fmt.Errorf("drop %s: %w", target.Database, err)
 	}
-	if err := execute(ctx, s.postgres.URL, "CREATE DATABASE "+target.Database+" TEMPLATE "+source.Database+" STRATEGY FILE_COPY"); err != nil {
+	if err := Execute(ctx, s.postgres.URL, "CREATE DATABASE "+target.Database+" TEMPLATE "+source.Database+" STRATEGY FILE_COPY"); err != nil {
 		return fmt.Errorf("clone %s: %w", source.Database, err)
 	}
 	return connected(ctx, to, func(conn *pgx.Conn) error {
@@ -128,7 +155,7 @@ INSERT INTO lockstep_watermark SELECT origin, slot, epoch, seq, chain, '', finis
 
 // continueChains makes a stopped region's next events follow the history.
 func continueChains(ctx context.Context, r *proc.Region, index int) (err error) {
-	if err := execute(ctx, r.Journal, fmt.Sprintf(markReplicated, index)); err != nil {
+	if err := Execute(ctx, r.Journal, fmt.Sprintf(markReplicated, index)); err != nil {
 		return err
 	}
 	var n int
@@ -165,7 +192,7 @@ func continueChains(ctx context.Context, r *proc.Region, index int) (err error) 
 
 // countDigests has a participant recompute its slot digests. The fill bypassed them.
 func countDigests(ctx context.Context, r *proc.Region) error {
-	if err := execute(ctx, r.DB, "DELETE FROM lockstep_slot"); err != nil {
+	if err := Execute(ctx, r.DB, "DELETE FROM lockstep_slot"); err != nil {
 		return fmt.Errorf("delete the digests in %s: %w", r.Name, err)
 	}
 	for client := bench.NewHTTP(nil); ; {

@@ -1,0 +1,75 @@
+package replicated
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"fmt"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+)
+
+// This file has the cheap checks with which the background scanner looks for edits by SQL. They name suspects, and judge nothing.
+
+// screenedPage has the suspects among Screened accounts.
+type screenedPage struct {
+	idPage
+	Screened int `json:"screened"`
+}
+
+// Screen serves package branch. It compares a page of the accounts of Table.Balances with their own records.
+func (s *store) Screen(ctx context.Context, cursor string) (any, error) {
+	var at idCursor
+	if err := decodeCursor(cursor, &at); err != nil {
+		return nil, err
+	}
+	query := s.dialect.Q("SELECT id FROM lockstep_account WHERE participant = ? AND id > ?") +
+		fmt.Sprintf(" AND (%s\n) ORDER BY id LIMIT %d", cmp.Or(s.balances, "1 = 1"), accountsPerPage)
+	ids, err := selectIDs(ctx, barrier.Reading(s.barrier.DB()), query, s.name, string(at.After))
+	if err != nil {
+		return nil, fmt.Errorf("list the accounts of Table.Balances: %w", err)
+	}
+	sums, err := s.summarize(ctx, ids, true)
+	if err != nil {
+		return nil, err
+	}
+	page := screenedPage{Screened: len(ids)}
+	for _, id := range ids {
+		if sum := sums[id]; sum != nil && (sum.Unrecorded || sum.Want != "") {
+			page.IDs = append(page.IDs, id)
+		}
+	}
+	if len(ids) == accountsPerPage {
+		page.Next, err = encode(idCursor{After: []byte(ids[len(ids)-1])})
+	}
+	return page, err
+}
+
+// PostedSums serves package branch. It covers every column, and a server returns only the sums.
+func (s *store) PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) (map[int64]int64, error) {
+	const within = "AND state = ? AND changed_ms >= ? AND changed_ms < ?"
+	sums, args := map[int64]int64{}, []any{posted, fromMillis, beforeMillis}
+	row := "concat_ws(',', " + strings.Replace(entryColumns, "state, ", "", 1) + ")"
+	var columns string
+	switch s.dialect.Dialect {
+	case barrier.PostgreSQL:
+		columns = "changed_ms / 1000, count(*) + sum(hashtext(" + row + "))"
+	case barrier.MySQL:
+		columns = "changed_ms DIV 1000, CAST(count(*) + sum(crc32(" + row + ")) AS SIGNED)"
+	default:
+		return sums, s.eachEntry(ctx, db, within, args, func(e entry) { sums[e.changedMillis/1000] += digest(e.checksum(), e.damaged) })
+	}
+	query := s.dialect.Q("SELECT " + columns + " FROM lockstep_entry WHERE participant = ? " + within + " GROUP BY 1")
+	err := bulk.EachRow(ctx, db, query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
+		var second, sum int64
+		err := rows.Scan(&second, &sum)
+		sums[second] = sum
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("sum the recent entries: %w", err)
+	}
+	return sums, nil
+}

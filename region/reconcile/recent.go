@@ -1,0 +1,77 @@
+package reconcile
+
+import (
+	"context"
+	"net/http"
+	"time"
+)
+
+// This file has the windows of a watch with an Interval. Each compares the transactions that finished in it, and the replicated
+// accounts that changed in it. recheck.go then looks for later damage to them, and sweep.go for damage to idle balances.
+
+// slowEvery is how often the topics and the undriven transactions are compared. Their cost hardly depends on the window's length.
+const slowEvery = time.Minute
+
+// recentState is what those windows remember.
+type recentState struct {
+	compared map[string]*recentGids
+	// topicsTo is the Unix time in milliseconds up to which the topics were compared.
+	topicsTo int64
+	// sweeps has the progress that the next checkpoint will have.
+	sweeps map[place]*sweepState
+}
+
+// detectWindow is the first comparison of a window.
+func (w *Watch) detectWindow(ctx context.Context, from, to int64) *Report {
+	if w.Interval == 0 {
+		return w.detect(ctx, from, to, firstPass)
+	}
+	if w.recent.compared == nil {
+		w.recent.compared = map[string]*recentGids{}
+		w.recent.topicsTo = max(from-slowEvery.Milliseconds(), w.first()) // An earlier watch may have left that much.
+	}
+	for _, region := range w.Rec.Regions {
+		if w.recent.compared[region] == nil {
+			w.recent.compared[region] = &recentGids{}
+		}
+	}
+	w.sumNewPostings(ctx)
+	return w.detect(ctx, from, to, quickPass, func(rep *Report) {
+		for _, p := range w.Rec.Table.Databases() {
+			w.Rec.compareChanged(ctx, rep, p.Name, Span{from, to})
+		}
+		if to-w.recent.topicsTo < min(slowEvery, w.booksInterval()).Milliseconds() {
+			return
+		}
+		w.Rec.outboxes(ctx, rep, w.recent.topicsTo, to)
+		w.Rec.forgotten(ctx, rep)
+		w.recent.topicsTo = to // If something was skipped, this window is compared again with its topics.
+	})
+}
+
+// compareChanged compares the accounts whose entries changed in a span with their homes. It closes no finding.
+func (r *Reconciler) compareChanged(ctx context.Context, rep *Report, name string, changed Span) {
+	s := r.pagedScan(ctx, rep, name)
+	s.changedBefore = changed.To
+	for at := s.start(); len(at.Cursors) > 0; {
+		at = s.advance(ctx, at, changed.From)
+	}
+}
+
+// pagedScan returns a scan of the regions in which a participant serves its accounts in pages.
+func (r *Reconciler) pagedScan(ctx context.Context, rep *Report, name string) *accountScan {
+	for _, region := range r.Regions {
+		endpoint := r.participants(region)[name]
+		if endpoint == "" {
+			continue
+		}
+		_, status, err := r.call(ctx, rep, http.MethodPost, endpoint+"/lockstep/check", []byte(`{"accounts":[]}`), nil)
+		if err == nil {
+			err = r.addSource(rep, place{region, name}, endpoint, []byte(`{"paged":true}`))
+		}
+		if err != nil && !hasNoPages(status) {
+			rep.skip("accounts of %s in %s: %v", name, region, err)
+		}
+	}
+	return r.newAccountScan(rep, name)
+}

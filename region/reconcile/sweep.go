@@ -1,0 +1,144 @@
+package reconcile
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+)
+
+// This file finds idle balances that were altered by SQL. Each database compares its own rows with its own records, page by page,
+// and returns only the accounts that differ. Those are then compared across the regions, like any other account.
+
+const (
+	// sweepPeriod is the least time between the starts of two sweeps.
+	sweepPeriod = time.Minute
+	// sweepRate is how many accounts a database checks in a second. A million then take 11 minutes.
+	sweepRate = 1500
+	// sweepBacklog bounds the time that one step makes up for.
+	sweepBacklog = 20 * time.Second
+)
+
+// Sweep is the stored progress over one database's balances. Times are in Unix milliseconds.
+type Sweep struct {
+	// Cursor is the next page of the sweep that started at Began, or "" if that has ended.
+	Cursor string `json:"cursor,omitempty"`
+	Began  int64  `json:"began"`
+	// Covered is the start of the last complete sweep, or 0. TookMillis is its duration.
+	Covered    int64 `json:"covered,omitempty"`
+	TookMillis int64 `json:"took_ms,omitempty"`
+}
+
+// Expected returns how long an altered balance can go unnoticed.
+func (s Sweep) Expected(now time.Time) time.Duration {
+	running := time.Duration(0)
+	if s.Cursor != "" {
+		running = now.Sub(time.UnixMilli(s.Began))
+	}
+	return max(sweepPeriod, running, time.Duration(s.TookMillis)*time.Millisecond)
+}
+
+type sweepState struct {
+	Sweep
+	// nextPage is when the next page is due.
+	nextPage time.Time
+}
+
+// screenedPage mirrors the type in participants/replicated. An older release answers with a page of all ids, without Screened.
+type screenedPage struct {
+	idPage
+	Screened *int
+}
+
+func (at place) key() string { return at.region + "/" + at.participant }
+
+// sweeps returns the progress for a checkpoint.
+func (w *Watch) sweeps() map[string]Sweep {
+	if w.recent.sweeps == nil {
+		return w.at.Sweeps
+	}
+	all := map[string]Sweep{}
+	for _, at := range w.Rec.places() {
+		if s := w.recent.sweeps[at]; s != nil && s.Began != 0 {
+			all[at.key()] = s.Sweep
+		}
+	}
+	return all
+}
+
+// sweep checks the pages that are due, and returns how long to rest.
+func (w *Watch) sweep(ctx context.Context) time.Duration {
+	if w.Interval == 0 {
+		return 0
+	}
+	if w.recent.sweeps == nil {
+		w.recent.sweeps = map[place]*sweepState{}
+	}
+	var rest time.Duration
+	for _, at := range w.Rec.places() {
+		s := w.recent.sweeps[at]
+		if s == nil {
+			s = &sweepState{Sweep: w.at.Sweeps[at.key()]}
+			w.recent.sweeps[at] = s
+		}
+		begun := time.Now()
+		if begun.Before(s.nextPage) {
+			continue
+		}
+		rep := &Report{horizon: w.at.To, Behind: true, Whole: true, pacer: w.windowPacer()}
+		next := w.sweepPages(ctx, rep, at, *s)
+		if rep.distinct(); len(rep.Findings) == 0 || w.keep(ctx, w.Rec, rep, begun) {
+			*s = next
+		}
+		if len(rep.Findings) > 0 {
+			w.tell(ctx, rep, begun.UnixMilli(), time.Now().UnixMilli(), 0)
+		}
+		rest += w.restAfter(rep, begun)
+	}
+	return rest
+}
+
+// sweepPages returns the state after the pages that are due. A page that fails is repeated; the windows report its participant.
+func (w *Watch) sweepPages(ctx context.Context, rep *Report, at place, s sweepState) sweepState {
+	r, now := *w.Rec, time.Now()
+	r.looked = newLooked(w.at.To)
+	period := min(sweepPeriod, w.booksInterval())
+	source := &accountSource{region: at.region, endpoint: r.participants(at.region)[at.participant]}
+	if s.Cursor == "" || now.Sub(s.nextPage) > sweepBacklog {
+		s.nextPage = now
+	}
+	for !s.nextPage.After(now) {
+		var page screenedPage
+		err := r.askSource(ctx, rep, source, map[string]any{"cursor": s.Cursor, "screen": true}, &page)
+		switch {
+		case errors.Is(err, errBadRequest):
+			return sweepState{Sweep{Began: s.Began, Covered: s.Covered, TookMillis: s.TookMillis}, now.Add(period)}
+		case errors.Is(err, errNoPages), err == nil && page.Screened == nil:
+			return sweepState{nextPage: now.Add(passRest)}
+		case err == nil && len(page.IDs) > 0:
+			r.pagedScan(ctx, rep, at.participant).comparePage(ctx, page.IDs, nil, true)
+		}
+		if err != nil {
+			s.nextPage = now.Add(w.retryAfter())
+			return s
+		}
+		if s.Cursor == "" {
+			s.Began = now.UnixMilli()
+		}
+		s.Cursor = page.Next
+		s.nextPage = s.nextPage.Add(time.Duration(*page.Screened) * time.Second / sweepRate)
+		if s.Cursor == "" {
+			s.Covered = s.Began
+			s.TookMillis = time.Now().UnixMilli() - s.Began
+			s.nextPage = time.UnixMilli(s.Began).Add(period)
+			break
+		}
+		rep.pace(ctx)
+	}
+	return s
+}
+
+// hasNoPages reports whether the status of POST /lockstep/check is that of a ledger or of an older release.
+func hasNoPages(status int) bool {
+	return status == http.StatusNotFound || status == http.StatusMethodNotAllowed
+}
