@@ -23,7 +23,7 @@ func TestTheConsoleRepairsDriftAndFailsOver(t *testing.T) {
 	d.reconfigure("--drift-scan-interval=1s", "--drift-scan-share=0.5")
 	load := d.pay(1)
 	b := newBrowser(t, newControlAPI(t, d.coord["west"]).base)
-	b.see("Nothing needs action", "The last background drift scan finished", "512 slots", "exposed", "wallet")
+	b.see("Nothing needs action", "is verified", "512 slots", "exposed", "wallet")
 	b.until(`[...scope.querySelectorAll(".chart path")].every((line) => line.getAttribute("d").includes("L"))`)
 	b.screenshot("overview")
 	load.end(time.Minute, nil)

@@ -57,7 +57,7 @@ func TestEachStoppedComponentIsNamedInStatusConsoleMetricsAndAlerts(t *testing.T
 	t.Cleanup(func() { noError(t, link.Close()) })
 	journal.Host = link.Addr()
 	d := deployOn(t, regionNames, nil, map[string][]string{"east": {"--etcd-endpoints", stores.endpoints, "--journal-url", journal.String()}}, nil, func(*deployment) {})
-	d.reconfigure("--drift-scan=off")
+	d.reconfigure("--drift-scan-interval=2s")
 	alerts, b := d.startPrometheus(), newBrowser(t, newControlAPI(t, d.coord["west"]).base)
 
 	kill := func(children ...*child) func() func() {

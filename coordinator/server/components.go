@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"log/slog"
 	"math"
 	"net"
@@ -18,6 +19,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -37,7 +39,13 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 		}
 		probes.Go(func() {
 			n, err := s.regions.place.CheckParticipant(ctx, &part)
-			component := health.Observed(health.Participant, s.cfg.Region, part.Name, err)
+			problem := err
+			if problem == nil && part.Can != nil && part.Can.Fenced { // A participant that cannot write is down.
+				if _, problem = paths.ProbeParticipant(ctx, s.regions.fresh, part.Endpoints[s.cfg.Region]); errors.Is(problem, paths.ErrNoProbe) {
+					problem = nil
+				}
+			}
+			component := health.Observed(health.Participant, s.cfg.Region, part.Name, problem)
 			if store, failing := s.checkParticipantStore(ctx, &part); failing {
 				component = store
 			}

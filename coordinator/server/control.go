@@ -31,12 +31,8 @@ type controlPlane struct {
 // observer returns the engine's observer, which feeds the metrics and the console's charts.
 func (s *Server) observer(next engine.Observer) engine.Observer {
 	s.control.activity = &activity.Recorder{Observer: next, Participant: func(url string) string {
-		if s.regions != nil {
-			if table := s.regions.place.Registry().Table(); table != nil {
-				if p, _ := table.Split(url); p != nil {
-					return p.Name
-				}
-			}
+		if p := s.participantAt(url); p != nil {
+			return p.Name
 		}
 		return text.Host(url)
 	}}

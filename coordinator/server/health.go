@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -42,7 +43,7 @@ func (s *Server) buildMonitors(context.Context) error {
 		}
 	}
 	ready := prometheus.GaugeOpts{Name: "lockstep_ready", Help: "1 if /readyz succeeds."}
-	return s.metrics.Registry().Register(prometheus.NewGaugeFunc(ready, func() float64 { return oneIf(s.ready()) }))
+	return errors.Join(s.metrics.Registry().Register(prometheus.NewGaugeFunc(ready, func() float64 { return oneIf(s.ready()) })), s.metrics.Registry().Register(pathGauges{s}))
 }
 
 // unready returns why the coordinator should get no requests, or "". The text is shown without authentication.
@@ -80,7 +81,7 @@ func (s *Server) warnings() (out []string) {
 			out = append(out, m.Name+": "+err.Error())
 		}
 	}
-	out = append(out, s.participantStoreWarnings()...)
+	out = slices.Concat(out, s.participantStoreWarnings(), s.pathWarnings())
 	clusters := map[string]string{}
 	s.addFailingShards(clusters)
 	return append(out, slices.Sorted(maps.Values(clusters))...)

@@ -21,6 +21,8 @@ type limited struct {
 	access.Engine
 	rates *rates
 	log   *slog.Logger
+	// count gets the result of each request that the limit has admitted.
+	count func(req engine.Request, took time.Duration, err error)
 }
 
 // Do is engine.Runner's, behind the limit.
@@ -30,7 +32,9 @@ func (l *limited) Do(ctx context.Context, req engine.Request) (engine.Reply, err
 			return engine.Reply{}, &engine.OverloadedError{Why: "this tenant has exceeded its limit of new transactions", RetryAfter: wait}
 		}
 	}
+	began := time.Now()
 	rep, err := l.Engine.Do(ctx, req)
+	l.count(req, time.Since(began), err)
 	switch req.Event.(type) {
 	case txn.Stop:
 		admin.Audit(ctx, l.log, "stop", string(req.Gid), err)

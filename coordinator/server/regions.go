@@ -22,6 +22,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/floors"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/unreplicated"
@@ -45,6 +46,10 @@ type regions struct {
 	admin   *http.Client // to the other regions' coordinators
 	replica *replica.Service
 	applier *applier.Applier
+
+	// fresh calls participants on a new connection each time.
+	fresh  *http.Client
+	prober *paths.Prober
 
 	takeover *takeover.Service
 	floors   *floors.Service
@@ -190,7 +195,7 @@ func (s *Server) buildRegions() error {
 		Arbiter: r.arbiter, Journal: s.journal.Merged(), Store: s.regionStore(), Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier,
 	}
 	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}
-	return s.gaugeArbiter()
+	return errors.Join(s.buildProber(), s.gaugeArbiter())
 }
 
 // gaugeArbiter shows how full the arbiter is.
@@ -211,6 +216,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return s.regions.replica.Run(ctx) })
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
 	g.Go(func() error { s.regions.unreplicated.Run(ctx); return nil })
+	g.Go(func() error { s.regions.prober.Run(ctx); return nil })
 	g.Go(func() error { s.reportTopic(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.FindDoubts(ctx); return nil })
@@ -233,6 +239,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		admin.AuditOf(ctx, s.log, act, err, args...)
 	}}).Mount(mux)
 	mux.HandleFunc("GET "+witness.Path, s.serveStores)
+	mux.HandleFunc("GET "+paths.Route, s.servePaths)
 	mux.HandleFunc("GET "+health.Path, s.serveComponents)
 	mux.HandleFunc("GET /v1/region/holds", s.regions.takeover.ServeHolds)
 	mux.HandleFunc("GET "+adminclient.AppliedPath, s.serveApplied)
@@ -285,6 +292,8 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())
 		st.KeepFinishedMillis, st.KeepOutcomesMillis = s.cfg.KeepFinished.Milliseconds(), s.cfg.KeepOutcomes.Milliseconds()
 		s.addJournalDamage(&st)
+		st.Paths = s.paths.Paths()
+		st.ArbiterRestored = r.place.ArbiterRestored()
 		if err := s.lagging(); err != nil {
 			st.Lagging = err.Error()
 		}

@@ -33,6 +33,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/shards"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
@@ -89,6 +90,8 @@ type Server struct {
 	// These are nil with neither regions nor --participant-databases.
 	databases     *participantstore.Witness
 	storeRecovery *storerecovery.Service
+
+	paths paths.Tracker
 
 	unquoteKeys    bool
 	journalURLFile string
@@ -268,7 +271,7 @@ func (s *Server) build(ctx context.Context) error {
 	}
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
-		Regions: s.beyond(), Log: s.log, Observer: s.observer(s.metrics),
+		Regions: s.beyond(), Log: s.log, Observer: countedCalls{s.observer(s.metrics), s},
 		JournalGuard: journalGuard, Shards: s.engineShards(), LossBound: lossBound{s},
 		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
 	}, s.witnessedStore(), s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
@@ -286,7 +289,7 @@ func (s *Server) build(ctx context.Context) error {
 	}
 	s.tenants = tenants
 	scoped := access.Engine{Runner: s.runner, Tenants: tenants, Participants: participants, Refused: s.guard.AuditDenial}
-	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log})
+	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log, count: s.countRequest})
 	s.wire = dtmwire.New(guarded, s.regionStore().KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
 	s.wire.Registry = c.Registry != ""

@@ -112,7 +112,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: A participant does not answer.
+          summary: A participant does not answer, or cannot write to its database.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#participant-down
       - alert: LockstepAccountsBlocked
         expr: max by (region, participant) (lockstep_accounts_blocked) > 0
@@ -149,6 +149,27 @@ groups:
         annotations:
           summary: No drift scan has finished recently.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-scan-stale
+      - alert: LockstepUnverified
+        expr: time() - max(lockstep_drift_verified_timestamp_seconds) > 120
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: Recent transactions have not been verified.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-scan-stale
+      - alert: LockstepPathFailing
+        expr: max by (region, kind, home, participant) (lockstep_path_failing) == 1
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: Work on this path fails or stalls.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#path-failing
+      - alert: LockstepParticipantCertificateExpiring
+        expr: min by (region, participant) (lockstep_participant_certificate_expiry_timestamp_seconds) - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A participant's certificate expires within 14 days.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#certificate-expiring
       - alert: LockstepCertificateExpiring
         expr: lockstep_certificate_expiry_timestamp_seconds - time() < 14 * 86400
         for: 5m

@@ -193,7 +193,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, participant: wallet}
             exp_annotations:
-              summary: A participant does not answer.
+              summary: A participant does not answer, or cannot write to its database.
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#participant-down
   - interval: 1m
     input_series:
@@ -255,6 +255,36 @@ tests:
             exp_annotations:
               summary: No drift scan has finished recently.
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-scan-stale
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_drift_verified_timestamp_seconds', values: 0+60x10 600+0x10}
+      - {series: 'lockstep_path_failing{region="west", kind="calls", home="east", participant="payments"}', values: 0+0x10 1+0x10}
+      - {series: 'lockstep_participant_certificate_expiry_timestamp_seconds{region="east", participant="payments"}', values: 1300000+0x10 1200000+0x10}
+    alert_rule_test:
+      - {alertname: LockstepUnverified, eval_time: 10m, exp_alerts: []}
+      - {alertname: LockstepPathFailing, eval_time: 10m, exp_alerts: []}
+      - {alertname: LockstepParticipantCertificateExpiring, eval_time: 10m, exp_alerts: []}
+      - alertname: LockstepUnverified
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Recent transactions have not been verified.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-scan-stale
+      - alertname: LockstepPathFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, region: west, kind: calls, home: east, participant: payments}
+            exp_annotations:
+              summary: Work on this path fails or stalls.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#path-failing
+      - alertname: LockstepParticipantCertificateExpiring
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, region: east, participant: payments}
+            exp_annotations:
+              summary: A participant's certificate expires within 14 days.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#certificate-expiring
   - interval: 1m
     input_series:
       - {series: 'lockstep_certificate_expiry_timestamp_seconds{setting="tls-cert"}', values: 1300000+0x30 1200000+0x30}

@@ -106,6 +106,7 @@ type Participant struct {
 
 	reservations *barrier.Reservations
 	invariants   InvariantsFunc
+	clients      *clientCounts
 
 	format     int // the newest data format that it can read; 0 if it offers none
 	markFormat func(ctx context.Context, version int) error
@@ -131,7 +132,7 @@ type operation struct {
 func New(b *barrier.Barrier, o Options) *Participant {
 	wholeBatchMax := cmp.Or(max(o.BatchMax, 0), defaultWholeBatchMax)
 	o = o.withDefaults()
-	return &Participant{wholeBatchMax: wholeBatchMax, barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o), reservations: barrier.NewReservations(b)}
+	return &Participant{wholeBatchMax: wholeBatchMax, barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o), reservations: barrier.NewReservations(b), clients: &clientCounts{}}
 }
 
 // Close waits for the calls under way; later ones are answered as unknown.

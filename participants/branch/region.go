@@ -76,7 +76,7 @@ const snapshotBytesMax = 256 << 20
 
 // RegionPaths are what RegionHandler serves.
 var RegionPaths = []string{
-	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath, history.Path, storecheck.Path,
+	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath, healthPath, history.Path, storecheck.Path,
 	"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
 	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
 	"/lockstep/restore", "/lockstep/holds", "/lockstep/policy"}
@@ -117,6 +117,7 @@ func (p *Participant) RegionHandler() http.Handler {
 		}
 		p.answer(w, "release", struct{}{}, err)
 	})
+	mux.HandleFunc("POST "+healthPath, p.serveHealth)
 	mux.HandleFunc("POST "+reopenPath, p.serveReopen)
 	mux.HandleFunc("POST "+history.Path, p.serveHistory)
 	mux.HandleFunc("POST "+formatPath, p.serveFormat)

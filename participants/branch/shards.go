@@ -45,6 +45,8 @@ type Shards[T any] struct {
 	shards  []*shard[T]
 	// template is one of the participants. It supplies the routes.
 	template *Participant
+	// clients is shared by the participants.
+	clients clientCounts
 
 	stop     context.CancelFunc
 	monitors sync.WaitGroup
@@ -184,6 +186,7 @@ func (s *Shards[T]) activate(ctx context.Context, d *shard[T]) error {
 			return err
 		}
 		p = New(d.barrier, s.options.Options)
+		p.clients = &s.clients
 		p.database = d.index
 		if value, err = s.options.Setup(ctx, p); err != nil {
 			p.Close()

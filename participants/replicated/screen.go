@@ -73,3 +73,14 @@ func (s *store) PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMi
 	}
 	return sums, nil
 }
+
+// ProbeAccounts serves package branch. It reads the package's tables and the author's.
+func (s *store) ProbeAccounts(ctx context.Context) error {
+	db := barrier.Reading(s.barrier.DB())
+	for _, query := range []string{"SELECT id FROM lockstep_account WHERE 1 = 0 UNION ALL SELECT account FROM lockstep_entry WHERE 1 = 0", s.listed("WHERE 1 = 0")} {
+		if _, err := selectIDs(ctx, db, query); err != nil {
+			return fmt.Errorf("the participant cannot read its accounts: %w", err)
+		}
+	}
+	return nil
+}

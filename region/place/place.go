@@ -84,6 +84,7 @@ type Place struct {
 	registry *registry.Registry
 	owners   atomic.Pointer[slot.Map]
 	heard    atomic.Int64 // unix milliseconds
+	restored atomic.Bool
 	usage    atomic.Pointer[engine.Usage]
 	next     atomic.Uint64
 	lost     atomic.Pointer[[slot.Count]*slot.Seal]
@@ -126,6 +127,9 @@ func New(ctx context.Context, cfg Config) (*Place, error) {
 	return p, nil
 }
 
+// ArbiterRestored reports whether the arbiter has older owners than this process has seen.
+func (p *Place) ArbiterRestored() bool { return p.restored.Load() }
+
 // Run follows the arbiter until ctx ends.
 func (p *Place) Run(ctx context.Context) {
 	var wg sync.WaitGroup
@@ -140,6 +144,7 @@ func (p *Place) Run(ctx context.Context) {
 			p.cfg.Log.Error("the arbiter reports an older state than before, so it was restored from a backup; using the last known state; next: lockstep region restored --context FILE", "slots", back)
 		}
 		said = back > 0
+		p.restored.Store(said)
 		p.owners.Store(m)
 		p.heard.Store(time.Now().UnixMilli())
 		p.mu.Lock()

@@ -14,6 +14,7 @@ var plainCommands = map[control.ActionKind]string{
 	control.ShowHistory:      "region history",
 	control.VerifyRegions:    "region verify",
 	control.Resume:           "region resume",
+	control.ArbiterRestored:  "region restored",
 	control.Abort:            "region abort",
 	control.ListDivergence:   "region divergence",
 	control.ListParticipants: "participant list",

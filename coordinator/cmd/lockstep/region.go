@@ -89,6 +89,7 @@ func (c *regionInitCmd) again(names []string) string {
 
 type regionStatusCmd struct {
 	contextFile
+	Check  bool   `help:"Exit with 1 if anything needs action, including verification that is missing or too old."`
 	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 }
 

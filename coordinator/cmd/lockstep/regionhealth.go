@@ -19,7 +19,7 @@ func (c *regionStatusCmd) Run(e *env) error {
 		if err != nil {
 			return err
 		}
-		return cmp.Or(c.print(e, o, status), arbiterFailure(status))
+		return cmp.Or(c.print(e, o, status), arbiterFailure(status), c.verdict(status))
 	})
 	if connected || !services.Unavailable(cause) {
 		return cause
@@ -33,6 +33,13 @@ func (c *regionStatusCmd) Run(e *env) error {
 		return err
 	}
 	return cmp.Or(c.print(e, o, status), cause)
+}
+
+func (c *regionStatusCmd) verdict(status *control.Status) error {
+	if !c.Check || len(status.Issues) == 0 {
+		return nil
+	}
+	return &failure{fmt.Errorf("action is needed: %s", status.Issues[0].Summary), "lockstep region verify " + c.here()}
 }
 
 func arbiterFailure(status *control.Status) error {

@@ -40,6 +40,8 @@ type Server struct {
 	Participants func() *registry.Table
 	RegionName   func(index int) string
 	HTTP         *http.Client
+	// Count, unless nil, gets the result of each read in a region. A caller that leaves at once is not counted.
+	Count func(database, region string, took time.Duration, err error)
 
 	mergers sync.Map // endpoint to *batching.Merger
 }
@@ -72,7 +74,12 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	var wg sync.WaitGroup
 	for region, values := range byRegion {
 		wg.Go(func() {
-			if err := s.fetch(ctx, participant.Endpoints[region], values); err != nil {
+			began := time.Now()
+			err := s.fetch(ctx, participant.Endpoints[region], values)
+			if took := time.Since(began); s.Count != nil && (ctx.Err() == nil || took > regionTimeout/2) {
+				s.Count(participant.DatabaseOf(slot.Of(values[0].GetAccount())).Name, region, took, err)
+			}
+			if err != nil {
 				for _, v := range values {
 					v.Error = strings.ToValidUTF8(err.Error(), "?")
 				}

@@ -88,6 +88,14 @@ func (r *Recorder) Changed(c engine.Change) {
 	b.Transactions = b.Transactions.with(c.Phase.Commit(), float64(c.At-c.BegunAt))
 }
 
+// Failed counts a request or a read that has failed, and may never finish a transaction.
+func (r *Recorder) Failed(took time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	b := r.current()
+	b.Transactions = b.Transactions.with(false, took.Seconds()*1000)
+}
+
 // Called counts a branch call that was sent.
 func (r *Recorder) Called(result engine.CallResult, fails int) {
 	r.Observer.Called(result, fails)

@@ -4,6 +4,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 )
 
 // RegionStatus is the response of GET /v1/region/status.
@@ -30,6 +31,10 @@ type RegionStatus struct {
 	// ArbiterPercent is the used share of the arbiter's quota. While ArbiterFull, transactions with global durability are refused.
 	ArbiterPercent int64 `json:"arbiter_percent"`
 	ArbiterFull    bool  `json:"arbiter_full,omitempty"`
+	// ArbiterRestored means that the arbiter has older owners than the coordinator has seen.
+	ArbiterRestored bool `json:"arbiter_restored,omitempty"`
+	// Paths has the recent outcomes of the work that enters the region.
+	Paths []paths.Path `json:"paths,omitempty"`
 	// Applied counts the effects applied since the start. ApplyLag counts the events that the replicas lack.
 	Applied  uint64 `json:"applied"`
 	ApplyLag uint64 `json:"apply_lag"`

@@ -117,6 +117,8 @@ interface AdminclientRegionStatus {
   arbiter_ms: number;
   arbiter_percent: number;
   arbiter_full?: boolean;
+  arbiter_restored?: boolean;
+  paths?: Array<PathsPath> | null;
   applied: number;
   apply_lag: number;
   apply_stuck?: string;
@@ -247,6 +249,12 @@ interface ApiDivergent {
   action?: ApiAction;
 }
 
+interface ApiDriftLoop {
+  over: string;
+  covered_ms: number;
+  expected_ms: number;
+}
+
 interface ApiDriftPass {
   participant: string;
   running: boolean;
@@ -261,10 +269,16 @@ interface ApiDriftPass {
 interface ApiDriftStatus {
   finished_ms: number;
   behind_ms?: number;
+  verified_ms: number;
+  unverified?: string;
+  loops?: Array<ApiDriftLoop> | null;
   scanner?: string;
   repairs?: boolean;
   paused?: boolean;
   problem?: string;
+  unreadable?: string;
+  interval_ms?: number;
+  capped?: boolean;
   open: number;
   quarantined: number;
   passes?: Array<ApiDriftPass> | null;
@@ -777,6 +791,19 @@ interface HealthComponent {
   runbook?: string;
   alert?: string;
   critical?: boolean;
+}
+
+interface PathsPath {
+  kind: string;
+  entry: string;
+  home: string;
+  participant?: string;
+  succeeded: number;
+  failed: number;
+  first_failure_ms?: number;
+  last_failure_ms?: number;
+  error?: string;
+  probe_error?: string;
 }
 
 interface PlaceAccountProblem {

@@ -108,6 +108,8 @@ const (
 	ChangeAtRisk     ActionKind = "at_risk"
 	// RecoverParticipant brings back a participant's database.
 	RecoverParticipant ActionKind = "recover_participant"
+	// ArbiterRestored makes a restored arbiter safe to use.
+	ArbiterRestored ActionKind = "arbiter_restored"
 	// Force means to repeat the request with its force option.
 	Force ActionKind = "force"
 	// Repeat means to send the same request again.
@@ -133,6 +135,7 @@ type Action struct {
 }
 
 var (
-	resumeOrAbort = Action{Kind: Resume, Note: "or abort it"}
-	checkArbiter  = Action{Kind: CheckArbiter, Note: "a majority of its members must run"}
+	resumeOrAbort  = Action{Kind: Resume, Note: "or abort it"}
+	awaitOperation = Action{Kind: ShowStatus, Note: "wait for that operation to end; resume or abort it only if its command has stopped"}
+	checkArbiter   = Action{Kind: CheckArbiter, Note: "a majority of its members must run"}
 )

@@ -34,6 +34,7 @@ const (
 	rankOperation
 	rankAccounts
 	rankLink
+	rankPaths
 	rankReplicas
 	rankRecovery
 	rankRedundancy
@@ -77,6 +78,8 @@ func issues(regions []Region, operation string, drift DriftStatus, more ...func(
 	for _, add := range more {
 		add(&list)
 	}
+	list.addRestoredArbiter(regions)
+	list.addPaths(regions)
 	if operation != "" {
 		list.add(rankOperation, "runbooks/handover-stuck.md", Action{Kind: Resume}, "%s", operation)
 	}

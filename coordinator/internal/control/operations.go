@@ -62,6 +62,9 @@ func (op *Operation) start(ctx context.Context, p failover.Plan) error {
 	default:
 		if r, loadErr := op.conductor.Load(ctx, ""); loadErr == nil {
 			err = fmt.Errorf("%w: %s, of %d slots from %s to %s", conduct.ErrBusy, Describe(&r), len(r.Plan.Slots), r.Plan.From, r.Plan.To)
+			if r.Status == failover.Running {
+				return fail(Busy, awaitOperation, "%w", err)
+			}
 		}
 		return fail(Busy, resumeOrAbort, "%w", err)
 	}

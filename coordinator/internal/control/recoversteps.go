@@ -318,7 +318,7 @@ func (r *RecoveryRun) failBack(ctx context.Context) error {
 
 func (r *RecoveryRun) verify(ctx context.Context) error {
 	return r.retry(ctx, r.wait(), func() error {
-		checks, err := r.s.Monitor().Verify(ctx, r.actor, 8)
+		checks, err := r.s.Monitor().verifyRegions(ctx, r.actor, 8)
 		return cmp.Or(err, firstFailure(checks))
 	})
 }

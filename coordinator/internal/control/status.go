@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/failover"
@@ -224,6 +225,8 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	sum.Returning = max(sum.Returning, st.Returning)
 	sum.StoreEmpty = sum.StoreEmpty || st.StoreEmpty
 	sum.Held += st.Held
+	sum.Paths = paths.Merge(sum.Paths, st.Paths)
+	sum.ArbiterRestored = sum.ArbiterRestored || st.ArbiterRestored
 	sum.ApplyStuck = cmp.Or(sum.ApplyStuck, st.ApplyStuck)
 	sum.NotKept = cmp.Or(sum.NotKept, st.NotKept)
 	sum.Lagging = cmp.Or(sum.Lagging, st.Lagging)

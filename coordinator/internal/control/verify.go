@@ -14,8 +14,17 @@ import (
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// Verify runs a test transaction in some slots of every region, and checks replication and the accounts.
+// Verify is verifyRegions, and also checks the paths that clients' work takes.
 func (s Monitor) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Check, error) {
+	checks, err := s.verifyRegions(ctx, a, slotsPerRegion)
+	if err != nil {
+		return nil, err
+	}
+	return append(checks, s.pathChecks(ctx)...), nil
+}
+
+// verifyRegions runs a test transaction in some slots of every region, and checks replication and the accounts.
+func (s Monitor) verifyRegions(ctx context.Context, a Actor, slotsPerRegion int) ([]Check, error) {
 	if err := s.authorize(a); err != nil {
 		return nil, err
 	}

@@ -40,7 +40,7 @@ var Impacts = map[Kind]Impact{
 	Region:        {"Payments in this region's slots fail. So do those that need its accounts, unless its participants still run.", "runbooks/region-lost.md", "LockstepRegionDown", true},
 	Coordinator:   {"Payments continue once the region's other coordinators have taken its slots.", "runbooks/alerts.md#coordinator-down", "LockstepCoordinatorDown", false},
 	Etcd:          {"Payments in this region's slots cannot proceed.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
-	Journal:       {"Payments in this region's slots cannot proceed.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
+	Journal:       {"New payments continue at first, but are not replicated. Repeats of older ones get 503, and so do all payments after a coordinator restarts.", "runbooks/alerts.md#store-down", "LockstepStoreDown", true},
 	Kafka:         {"This region's payments are not replicated, so a failover could lose them. By default its coordinators are unready.", "runbooks/alerts.md#kafka-down", "LockstepKafkaDown", true},
 	Participant:   {"Payments that need its accounts in this region fail, and its replicas fall behind.", "runbooks/alerts.md#participant-down", "LockstepParticipantDown", true},
 	Arbiter:       {"Regional payments continue. Global payments, handovers and failovers stop, and coordinators cannot start.", "runbooks/arbiter-lost.md", "LockstepArbiterUnreachable", true},

@@ -111,7 +111,7 @@ func (s *Service) JoinedHandler() http.Handler {
 	mux.Handle("GET /readyz", jsonapi.Route(s.Log, 0, func(r *http.Request) (any, error) {
 		_, err := s.currentSettings(r.Context())
 		// A load balancer may have to pass the coordinator's first check to this process.
-		return "ok", forOperator(cmp.Or(storecheck.UnlessUnconfirmed(s.checkStores(r.Context())), err, s.store.Ping(r.Context())))
+		return "ok", forOperator(cmp.Or(storecheck.UnlessUnconfirmed(s.checkStores(r.Context())), err, s.store.Ping(r.Context()), s.checkWritable(r.Context())))
 	}))
 	for _, path := range OperatorPaths {
 		if path != "/state" {

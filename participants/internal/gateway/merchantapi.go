@@ -45,7 +45,7 @@ func (s *Service) PublicHandler() http.Handler {
 	}))
 	mux.HandleFunc("POST /channels/{name}/callback", s.callback)
 	mux.Handle("GET /healthz", s.health())
-	return mux
+	return s.Participant.Observe(mux, s.store.Ping)
 }
 
 func (s *Service) health() http.Handler {

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,14 @@ func checkBook(book store.Account, acceptDoubt bool) error {
 	case book.Writes > book.Version && !acceptDoubt:
 		return fmt.Errorf("%w: the book has %d writes but version %d, so it may count payments twice; nothing was settled; see docs/runbooks/participant-database.md",
 			errBookInDoubt, book.Writes, book.Version)
+	}
+	return nil
+}
+
+// checkWritable is for the readiness of the joined service.
+func (s *Service) checkWritable(ctx context.Context) error {
+	if err := cmp.Or(s.Participant.Barrier().CheckWritable(ctx), s.Balances.CheckWritable(ctx)); err != nil {
+		return fmt.Errorf("%w: %w", store.ErrUnavailable, err)
 	}
 	return nil
 }

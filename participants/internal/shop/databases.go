@@ -1,6 +1,7 @@
 package shop
 
 import (
+	"net/http"
 	"context"
 	"encoding/json"
 	"errors"
@@ -74,6 +75,22 @@ func (s *Service) CheckStores(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// Observe is branch.Participant.Observe, with one database or several.
+func (s *Service) Observe(api http.Handler, ready func(context.Context) error) http.Handler {
+	if s.shards != nil {
+		return s.shards.Observe(api, ready)
+	}
+	return s.participant.Observe(api, ready)
+}
+
+// CheckWritable fails if the only database takes no writes. With several, the service stays ready while some of them do.
+func (s *Service) CheckWritable(ctx context.Context) error {
+	if s.shards != nil {
+		return nil
+	}
+	return s.Barrier().CheckWritable(ctx)
 }
 
 func (s *Service) databaseAt(i int) (*Service, error) {

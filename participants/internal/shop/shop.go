@@ -85,6 +85,7 @@ func New(ctx context.Context, mode Mode, name string, p *branch.Participant, c C
 // Handler serves the payment API, the account routes and the participant protocol.
 func (s *Service) Handler() http.Handler {
 	mux := http.NewServeMux()
+	observed := func(api http.Handler) http.Handler { return s.Observe(api, nil) }
 	if reads := post(s, s.readAtHome); s.shards != nil {
 		mux.Handle("/", s.shards.Handler())
 		mux.Handle("POST /lockstep/read", s.shards.Reads(reads))
@@ -95,12 +96,12 @@ func (s *Service) Handler() http.Handler {
 	}
 	overloaded := s.route(func(*http.Request) (any, error) { return nil, payment.NewProblem("overloaded", "", "") })
 	api := payment.NewHandler(s, s.log)
-	mux.Handle("/v1/", api)
-	mux.Handle("POST /v1/", newAdmission(s.TargetLatency).guard(api, overloaded))
+	mux.Handle("/v1/", observed(api))
+	mux.Handle("POST /v1/", observed(newAdmission(s.TargetLatency).guard(api, overloaded)))
 	mux.Handle("GET /v1/openapi.json", s.route(func(*http.Request) (any, error) { return openAPI() }))
-	mux.Handle("POST /accounts", post(s, s.open))
-	mux.Handle("POST /accounts/deposits", post(s, s.deposit))
-	mux.Handle("POST /accounts/status", post(s, s.setStatus))
+	mux.Handle("POST /accounts", observed(post(s, s.open)))
+	mux.Handle("POST /accounts/deposits", observed(post(s, s.deposit)))
+	mux.Handle("POST /accounts/status", observed(post(s, s.setStatus)))
 	mux.Handle("POST /accounts/replays", post(s, s.replay))
 	mux.Handle("POST /lockstep/replay", post(s, s.replayByGid))
 	mux.Handle("GET /state", s.streaming(s.serveState))

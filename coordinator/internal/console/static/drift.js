@@ -1,6 +1,6 @@
 import { get, link, post, query } from "./api.js";
 import { h } from "./dom.js";
-import { amount, count, duration, number, sentence, time } from "./format.js";
+import { ago, amount, count, duration, number, sentence, time } from "./format.js";
 import { change, checkbox, dialog, field, reasonField, run, select } from "./forms.js";
 import { scanSummary } from "./overview.js";
 import { badge, card, empty, facts, gidLink, live, manual, notice, page, table } from "./widgets.js";
@@ -132,6 +132,10 @@ export function drift(context) {
         const progress = `The pass over ${pass.participant} has compared ${number(pass.compared)} of ${count(pass.total, "account")}.`;
         return pass.overdue ? notice("warn", `${progress} It takes about ${duration(pass.expected_ms)} instead of ${duration(pass.period_ms)}.`) : h("p", {}, progress);
       }),
+      ...(status.loops ?? []).map((loop) => h("p", {}, `A round over ${loop.over} takes about ${duration(Math.max(loop.expected_ms, 1000))}. `,
+        loop.covered_ms ? `The last complete one began ${ago(loop.covered_ms)}.` : "None is complete yet.")),
+      status.unverified && notice("warn", sentence(status.unverified)),
+      status.unreadable && notice("warn", `Not verified: ${status.unreadable}`),
       status.problem && notice("warn", `The last scan was incomplete: ${status.problem}`)], 3000),
     output, h("div", { class: "actions" }, change(context, "Scan now", { click: scan }))),
     card("Findings", list));

@@ -1,5 +1,6 @@
 // The state of each region's components and of the arbiter.
 import { h } from "./dom.js";
+import { number } from "./format.js";
 import { badge, table } from "./widgets.js";
 
 /** @param {HealthComponent} c */
@@ -21,4 +22,14 @@ export function regionHealth({ state, status, components }) {
 export function componentTable(status) {
   const groups = [...(status.regions ?? []), { region: "Arbiter", components: status.arbiter }];
   return table(["Where", "Components"], groups.map(({ region, components }) => [h("strong", {}, region), h("span", { class: "badges" }, (components ?? []).map(componentBadge))]));
+}
+
+/**
+ * Shows the outcomes of the last 30 seconds on each path that had traffic or has a failing probe.
+ * @param {ApiStatus} status
+ */
+export function pathTable(status) {
+  const paths = (status.regions ?? []).flatMap((region) => region.status?.paths ?? []).filter((p) => p.succeeded + p.failed > 0 || p.probe_error);
+  return paths.length > 0 && table(["Last 30 seconds", "Entry", "Home", "Participant", "Succeeded", "Failed or stalled"], paths.map((p) =>
+    [p.kind, p.entry, p.home, p.participant ?? "–", number(p.succeeded), p.probe_error ? badge("probe fails", "bad") : number(p.failed)]));
 }

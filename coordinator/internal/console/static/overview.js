@@ -3,7 +3,7 @@ import { activityCharts } from "./chart.js";
 import { h } from "./dom.js";
 import { ago, count, duration, number, sentence } from "./format.js";
 import { field, select } from "./forms.js";
-import { componentTable, regionHealth } from "./health.js";
+import { componentTable, pathTable, regionHealth } from "./health.js";
 import { diagram, exposed, owned, slotMap } from "./topology.js";
 import { actionLink, badge, card, empty, live, manual, notice, page, table } from "./widgets.js";
 
@@ -11,7 +11,7 @@ import { actionLink, badge, card, empty, live, manual, notice, page, table } fro
 
 /** @param {ApiDriftStatus} drift */
 export function scanSummary(drift) {
-  const last = drift.finished_ms ? `The last background drift scan finished ${ago(drift.finished_ms)}.` : "No drift scan has finished yet.";
+  const last = drift.verified_ms ? `Every transaction that finished until ${ago(drift.verified_ms)} is verified.` : "No transaction has been verified yet.";
   return drift.paused ? `${last} Scanning is paused while slots move or recover.` : last;
 }
 
@@ -87,7 +87,7 @@ function deployment(context) {
     return { status, troubled: await troubledTransactions(context, (status.regions ?? []).filter(canList).map((r) => r.region)) };
   }, ({ status, troubled }) => [
     attention(status.issues ?? [], troubled, scanSummary(status.drift)),
-    card("Regions", h("div", { class: "scroll" }, diagram(status.regions ?? [])), regionTable(status.regions ?? []), componentTable(status),
+    card("Regions", h("div", { class: "scroll" }, diagram(status.regions ?? [])), regionTable(status.regions ?? []), componentTable(status), pathTable(status),
       status.owners && [h("h3", {}, "Slot ownership"), slotMap(status)]),
   ], 2000);
 }

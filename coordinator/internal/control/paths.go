@@ -1,0 +1,95 @@
+package control
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+)
+
+// This file reports the paths on which work fails or stalls.
+
+const pathRunbook = "runbooks/alerts.md#path-failing"
+
+// addPaths must follow the issues of the components, which may explain a path.
+func (l *issueList) addPaths(regions []Region) {
+	impact := health.Impact{Runbook: pathRunbook, Critical: true}
+	if !slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.Critical }) {
+		impact.Effect = "No failed component explains this."
+	}
+	for _, r := range regions {
+		if r.Status == nil {
+			continue
+		}
+		for _, path := range r.Status.Paths {
+			if problem := path.Problem(paths.Linger); problem != "" && !explained(path, regions) {
+				l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.Shorten(problem, 400))
+			}
+		}
+	}
+}
+
+// explained reports whether another issue says that the end of a path is down.
+func explained(path paths.Path, regions []Region) bool {
+	home := slices.IndexFunc(regions, func(r Region) bool { return r.Region == path.Home })
+	if home < 0 || path.Kind == paths.Clients {
+		return false
+	}
+	return regions[home].Status == nil || slices.ContainsFunc(regions[home].Components, func(c health.Component) bool {
+		return !c.Up && c.Kind == health.Participant && c.Name == path.Participant
+	})
+}
+
+func (l *issueList) addRestoredArbiter(regions []Region) {
+	if slices.ContainsFunc(regions, func(r Region) bool { return r.Status != nil && r.Status.ArbiterRestored }) {
+		l.add(rankStopped, "runbooks/arbiter-lost.md", Action{Kind: ArbiterRestored}, "the arbiter was restored from a backup, so the slots' owners that it shows are outdated")
+	}
+}
+
+// pathChecks has every coordinator probe its paths now. Failures that have just ended are only a warning.
+func (s Monitor) pathChecks(ctx context.Context) []Check {
+	const justEnded = 3 * time.Second
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	found := map[string][]paths.Path{}
+	var checks []Check
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	for name, region := range s.File.Regions {
+		for _, base := range region.Admin {
+			all.Go(func() {
+				var probed []paths.Path
+				err := s.Regions.CallAt(ctx, base, http.MethodGet, paths.Route+"?probe=true", &probed)
+				mu.Lock()
+				defer mu.Unlock()
+				found[name] = paths.Merge(found[name], probed)
+				if err != nil && !adminclient.HasStatus(err, http.StatusNotFound) { // Other checks fail if the whole region is down.
+					checks = append(checks, Check{Name: "paths from " + text.Host(base), OK: true, Warning: true, Text: "not probed" + because(err)})
+				}
+			})
+		}
+	}
+	all.Wait()
+	for _, name := range s.File.Names() {
+		working := 0
+		for _, path := range found[name] {
+			if problem := path.Problem(paths.Linger); problem != "" {
+				ended := path.Problem(justEnded) == ""
+				checks = append(checks, Check{Name: path.String(), OK: ended, Warning: ended, Text: problem})
+			} else {
+				working++
+			}
+		}
+		if working > 0 {
+			checks = append(checks, Check{Name: "paths from " + name, OK: true, Text: fmt.Sprintf("%d of %d work", working, len(found[name]))})
+		}
+	}
+	return checks
+}

@@ -1,0 +1,47 @@
+package paths
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+// This file says which results are successes and failures.
+
+// stallAfter is how long a request must have waited in vain to count as stalled.
+const stallAfter = time.Second
+
+// Request counts a client's request, and reports whether it has failed. Reads that succeed are left out, so that polling hides nothing.
+func (t *Tracker) Request(key Key, req engine.Request, took time.Duration, err error) (failed bool) {
+	refusal, refused := errors.AsType[*txn.Error](err)
+	gaveUp := errors.Is(err, engine.ErrWaitOver) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
+	mayWaitLong := req.Want > engine.WantSettled || req.Event == nil && req.Want > engine.WantAccepted
+	switch {
+	case err == nil, refused && refusal.Code != txn.CodeInDoubt:
+		if req.Event != nil {
+			t.Succeeded(key)
+		}
+		return false
+	case errors.Is(err, engine.ErrStopping), gaveUp && (mayWaitLong || took < stallAfter):
+		return false
+	case gaveUp:
+		err = fmt.Errorf("transaction %s had no result after %v", req.Gid, took.Round(100*time.Millisecond))
+	}
+	t.Failed(key, err.Error())
+	return true
+}
+
+// Call counts a branch call. One that was not sent, or that met a moving account, shows as a stalled request if it lasts.
+func (t *Tracker) Call(key Key, result engine.CallResult) {
+	switch result.Outcome {
+	case txn.Done, txn.Refused, txn.Ongoing:
+		t.Succeeded(key)
+	case txn.Unknown:
+		t.Failed(key, result.Text)
+	case txn.Stale, txn.Deferred:
+	}
+}

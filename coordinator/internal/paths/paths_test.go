@@ -1,0 +1,145 @@
+package paths
+
+import (
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+var westToEast = Key{Transactions, "west", "east", ""}
+
+func problems(t *Tracker) (all []string) {
+	for _, path := range t.Paths() {
+		if problem := path.Problem(Linger); problem != "" {
+			all = append(all, path.String()+": "+problem)
+		}
+	}
+	return all
+}
+
+func TestATenthThatFailsIsNamedUntilItEnds(t *testing.T) {
+	for _, c := range []struct {
+		perSecond, failsOneIn int
+		named                 bool
+	}{{1, 10, true}, {40, 10, true}, {40, 1, true}, {40, 100, false}} {
+		synctest.Test(t, func(t *testing.T) {
+			var tracker Tracker
+			pay := func(seconds, failsOneIn int, check func(second int)) {
+				for n := 1; n <= seconds*c.perSecond; n++ {
+					time.Sleep(time.Second / time.Duration(c.perSecond))
+					if n%failsOneIn == 0 {
+						tracker.Failed(westToEast, "no route")
+					} else {
+						tracker.Succeeded(westToEast)
+					}
+					check(n / c.perSecond)
+				}
+			}
+			pay(60, 1e9, func(int) {})
+			pay(90, c.failsOneIn, func(second int) {
+				if found := problems(&tracker); second >= 25 && (len(found) == 1) != c.named {
+					t.Fatalf("%+v, after %d s: %q", c, second, found)
+				}
+			})
+			pay(30, 1e9, func(int) {})
+			if found := problems(&tracker); len(found) > 0 {
+				t.Errorf("%+v, after its end: %q", c, found)
+			}
+		})
+	}
+}
+
+func TestWhichRequestsCountAsFailures(t *testing.T) {
+	execute := engine.Request{Event: txn.Execute{}, Want: engine.WantSettled}
+	for name, c := range map[string]struct {
+		req    engine.Request
+		took   time.Duration
+		err    error
+		failed bool
+	}{
+		"a business refusal":           {execute, 0, &txn.Error{Code: txn.CodePhase}, false},
+		"no holder":                    {execute, 0, engine.ErrUnavailable, true},
+		"overload":                     {execute, 0, &engine.OverloadedError{}, true},
+		"a stall":                      {execute, 2 * time.Second, engine.ErrWaitOver, true},
+		"a client that hardly waits":   {execute, time.Millisecond, context.DeadlineExceeded, false},
+		"a long poll":                  {engine.Request{Want: engine.WantDecided}, time.Minute, engine.ErrWaitOver, false},
+		"a read that gets no answer":   {engine.Request{Want: engine.WantAccepted}, 2 * time.Second, context.DeadlineExceeded, true},
+		"a wait for a long saga's end": {engine.Request{Event: txn.Submit{}, Want: engine.WantFinished}, time.Minute, engine.ErrWaitOver, false},
+	} {
+		if got := new(Tracker).Request(westToEast, c.req, c.took, c.err); got != c.failed {
+			t.Errorf("%s counts as failed: %v", name, got)
+		}
+	}
+}
+
+func TestProbesFindABrokenDirectionAndCountClients(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var owners slot.Map
+		for n := range owners {
+			owners[n] = slot.Owner{Region: []string{"east", "west"}[n%2], Status: slot.Active}
+		}
+		table := registry.NewTable([]registry.Participant{{Name: "payments", Endpoints: map[string]string{"east": "http://east", "west": "http://west"}}})
+		var broken atomic.Bool
+		counts := ClientCounts{Process: "one", AgeMillis: time.Hour.Milliseconds(), Failed: 1000, Error: "no coordinator"}
+		p := &Prober{Tracker: &Tracker{}, Region: "west", Owners: func() *slot.Map { return &owners }, Table: func() *registry.Table { return table },
+			Read: func(ctx context.Context, n int) error {
+				if broken.Load() && owners[n].Region == "east" {
+					<-ctx.Done()
+				}
+				return ctx.Err()
+			},
+			Participant: func(_ context.Context, _ *registry.Participant, region string) (Health, error) {
+				if region == "east" {
+					return Health{}, map[bool]error{true: errors.New("refused")}[broken.Load()]
+				}
+				if broken.Load() {
+					counts.Failed += 3
+				}
+				now := counts
+				return Health{Clients: &now}, nil
+			}}
+		go p.Run(t.Context())
+		for _, step := range []struct {
+			broken bool
+			want   []string
+		}{{false, nil}, {true, []string{"calls from west to participant payments in east", "from west in the slots of east", "clients to payments in west"}}, {false, nil}} {
+			broken.Store(step.broken)
+			time.Sleep(25 * time.Second)
+			found := problems(p.Tracker)
+			if len(found) != len(step.want) {
+				t.Fatalf("broken is %v: %q", step.broken, found)
+			}
+			for i, want := range step.want {
+				if !strings.Contains(found[i], want) {
+					t.Errorf("%q lacks %q", found[i], want)
+				}
+			}
+		}
+	})
+}
+
+func TestAProbeReportsTheCertificateAlsoIfItHasExpired(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") }))
+	defer server.Close()
+	notAfter := server.Certificate().NotAfter
+	for _, now := range []time.Time{notAfter.Add(-time.Hour), notAfter.Add(time.Hour)} {
+		config := &tls.Config{RootCAs: server.Client().Transport.(*http.Transport).TLSClientConfig.RootCAs, Time: func() time.Time { return now }}
+		health, err := ProbeParticipant(t.Context(), &http.Client{Transport: &http.Transport{TLSClientConfig: config, DisableKeepAlives: true}}, server.URL)
+		if !health.CertificateExpiry.Equal(notAfter) || (err != nil) != now.After(notAfter) {
+			t.Errorf("at %v: %v, %v", now, health.CertificateExpiry, err)
+		}
+	}
+}

@@ -1,0 +1,167 @@
+package paths
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/clock"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+const (
+	// ProbeEvery is how often a path without traffic is probed.
+	ProbeEvery   = 5 * time.Second
+	probeTimeout = 4 * time.Second
+)
+
+// Prober probes the paths from one coordinator to every region that has slots. Set its fields, and call Run.
+type Prober struct {
+	Tracker *Tracker
+	Region  string
+	// Owners and Table return nil until the arbiter has answered.
+	Owners func() *slot.Map
+	Table  func() *registry.Table
+	// Read asks for a transaction in a slot, on the way that requests take.
+	Read func(ctx context.Context, n int) error
+	// Participant probes a database's endpoint in a region, with the credentials of real calls.
+	Participant func(ctx context.Context, database *registry.Participant, region string) (Health, error)
+
+	mu sync.Mutex
+	// failedSlots has the slot whose probe failed last, by region. It is probed again.
+	failedSlots map[string]int
+	// counted has what each process of this region's participants last reported.
+	counted map[string]heard
+	expiry  map[string]time.Time
+}
+
+type heard struct {
+	ClientCounts
+	at time.Time
+}
+
+// Run probes until ctx ends.
+func (p *Prober) Run(ctx context.Context) {
+	for {
+		select {
+		case <-time.After(clock.UntilTick(ProbeEvery)):
+			p.round(ctx, false)
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// ProbeAll probes every path now.
+func (p *Prober) ProbeAll(ctx context.Context) { p.round(ctx, true) }
+
+func (p *Prober) round(caller context.Context, everyPath bool) {
+	owners, table := p.Owners(), p.Table()
+	if owners == nil || table == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(caller, probeTimeout)
+	defer cancel()
+	slots := map[string][]int{}
+	for n, owner := range owners {
+		if owner.Status == slot.Active {
+			slots[owner.Region] = append(slots[owner.Region], n)
+		}
+	}
+	var all sync.WaitGroup
+	defer all.Wait()
+	probe := func(key Key, always bool, run func() error) {
+		if always || everyPath || p.Tracker.needsProbe(key) {
+			all.Go(func() {
+				if err := run(); caller.Err() == nil {
+					p.Tracker.probed(key, err, everyPath)
+				}
+			})
+		}
+	}
+	for home, owned := range slots {
+		probe(Key{Transactions, p.Region, home, ""}, false, func() error { return p.probeSlot(ctx, owners, home, owned) })
+		for _, database := range table.Databases() {
+			if database.Endpoints[home] == "" {
+				continue
+			}
+			// This region's participants are always asked, because their answers count their clients.
+			probe(Key{Calls, p.Region, home, database.Name}, home == p.Region, func() error {
+				health, err := p.Participant(ctx, &database, home)
+				if home == p.Region {
+					p.note(database.Name, health, everyPath)
+				}
+				return err
+			})
+		}
+	}
+}
+
+func (p *Prober) probeSlot(ctx context.Context, owners *slot.Map, home string, owned []int) error {
+	p.mu.Lock()
+	n, again := p.failedSlots[home]
+	p.mu.Unlock()
+	if !again || owners[n].Region != home || owners[n].Status != slot.Active {
+		n = owned[rand.IntN(len(owned))]
+	}
+	err := p.Read(ctx, n)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if delete(p.failedSlots, home); err != nil {
+		if p.failedSlots == nil {
+			p.failedSlots = map[string]int{}
+		}
+		p.failedSlots[home] = n
+	}
+	return err
+}
+
+// note takes what a participant of this region has reported.
+func (p *Prober) note(name string, health Health, final bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.counted == nil {
+		p.counted, p.expiry = map[string]heard{}, map[string]time.Time{}
+	}
+	if !health.CertificateExpiry.IsZero() {
+		p.expiry[name] = health.CertificateExpiry
+	}
+	now := health.Clients
+	if now == nil {
+		return
+	}
+	key := Key{Clients, p.Region, p.Region, name}
+	var unready error
+	if now.Unready != "" {
+		unready = errors.New(now.Unready)
+	}
+	p.Tracker.probed(key, unready, final)
+	maps.DeleteFunc(p.counted, func(_ string, last heard) bool { return time.Since(last.at) > 10*Window })
+	before, known := p.counted[name+" "+now.Process]
+	if known && now.Succeeded+now.Failed < before.Succeeded+before.Failed { // Two probes have overtaken each other.
+		return
+	}
+	p.counted[name+" "+now.Process] = heard{*now, time.Now()}
+	if !known && now.AgeMillis > Window.Milliseconds() { // Its counts are from an unknown time.
+		return
+	}
+	failed := now.Failed - before.Failed
+	if now.LastFailureMillis > Window.Milliseconds() {
+		failed = 0
+	}
+	p.Tracker.add(key, now.Succeeded-before.Succeeded, failed, now.Error)
+}
+
+// CertificateExpiry returns when the certificates of this region's participants expire, as of their last handshakes.
+func (p *Prober) CertificateExpiry() map[string]time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if table := p.Table(); table != nil {
+		maps.DeleteFunc(p.expiry, func(name string, _ time.Time) bool { return table.Named(name) == nil })
+	}
+	return maps.Clone(p.expiry)
+}

@@ -1,0 +1,146 @@
+package paths
+
+import (
+	"sync"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+)
+
+const (
+	windowSeconds = int64(Window / time.Second)
+	// pathsMax bounds the memory and the metrics for unregistered participants, which are named by their hosts.
+	pathsMax = 200
+	others   = "(others)"
+)
+
+// Tracker counts one coordinator's outcomes. The zero value is ready, and it is safe for concurrent use.
+type Tracker struct {
+	mu    sync.Mutex
+	paths map[Key]*tally
+}
+
+type tally struct {
+	seconds [windowSeconds]second
+	// used is the time of the last outcome, and probed that of the last probe.
+	used, probed time.Time
+	lastError    string
+	// probeFailures counts the probes that have failed in a row.
+	probeFailures int
+	probeError    string
+}
+
+// second has the outcomes of one Unix second.
+type second struct {
+	at                int64
+	succeeded, failed int
+}
+
+// tallyOf needs t.mu.
+func (t *Tracker) tallyOf(key Key) *tally {
+	if t.paths[key] == nil && len(t.paths) >= pathsMax {
+		t.forget(time.Now())
+	}
+	if t.paths[key] == nil && len(t.paths) >= pathsMax {
+		key.Participant = others
+	}
+	if t.paths[key] == nil {
+		if t.paths == nil {
+			t.paths = map[Key]*tally{}
+		}
+		t.paths[key] = &tally{}
+	}
+	return t.paths[key]
+}
+
+// forget needs t.mu.
+func (t *Tracker) forget(now time.Time) {
+	for key, p := range t.paths {
+		if now.Sub(p.used) > Window && now.Sub(p.probed) > 2*ProbeEvery {
+			delete(t.paths, key)
+		}
+	}
+}
+
+// Succeeded counts a success.
+func (t *Tracker) Succeeded(key Key) { t.add(key, 1, 0, "") }
+
+// Failed counts a failure or a stall.
+func (t *Tracker) Failed(key Key, cause string) { t.add(key, 0, 1, cause) }
+
+func (t *Tracker) add(key Key, succeeded, failed int, cause string) {
+	now := time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.tallyOf(key)
+	s := &p.seconds[now.Unix()%windowSeconds]
+	if s.at != now.Unix() {
+		*s = second{at: now.Unix()}
+	}
+	s.succeeded += succeeded
+	s.failed += failed
+	p.used = now
+	if failed > 0 {
+		p.lastError = cause
+	}
+}
+
+// probed notes a probe's result. A failure is reported once it has been repeated, or at once if it is final.
+func (t *Tracker) probed(key Key, err error, final bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.tallyOf(key)
+	p.probed = time.Now()
+	if err == nil {
+		p.probeFailures, p.probeError = 0, ""
+		return
+	}
+	p.probeFailures++
+	if p.probeFailures > 1 || final {
+		p.probeError = err.Error()
+	}
+}
+
+// needsProbe reports whether a path has no recent traffic, or a failed probe to follow up.
+func (t *Tracker) needsProbe(key Key) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.paths[key]
+	return p == nil || time.Since(p.used) > ProbeEvery || p.probeFailures > 0
+}
+
+// Paths returns the paths that had traffic or a probe recently. Viewers may read the errors.
+func (t *Tracker) Paths() []Path {
+	now := time.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.forget(now)
+	all := make([]Path, 0, len(t.paths))
+	for key, p := range t.paths {
+		all = append(all, p.path(key, now))
+	}
+	sortPaths(all)
+	return all
+}
+
+func (p *tally) path(key Key, now time.Time) Path {
+	shown := func(cause string) string { return text.Shorten(access.MaskURLs(cause), 300) }
+	out := Path{Key: key, ProbeError: shown(p.probeError)}
+	for age := windowSeconds - 1; age >= 0; age-- {
+		s := p.seconds[(now.Unix()-age)%windowSeconds]
+		if s.at != now.Unix()-age {
+			continue
+		}
+		if s.failed > 0 {
+			out.FirstFailureMillis = max(out.FirstFailureMillis, age*1000)
+			out.LastFailureMillis = age * 1000
+		}
+		out.Succeeded += s.succeeded
+		out.Failed += s.failed
+	}
+	if out.Failed > 0 {
+		out.Error = shown(p.lastError)
+	}
+	return out
+}

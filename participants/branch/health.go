@@ -1,0 +1,141 @@
+package branch
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+)
+
+// This file tells coordinators whether the participant can write, and what its own clients experience.
+
+const (
+	healthPath = "/lockstep/health"
+	// stallAfter is how long a client must have waited in vain for its request to count as stalled.
+	stallAfter    = time.Second
+	causeBytesMax = 200
+)
+
+// clientCounts are the outcomes of this process since it started.
+type clientCounts struct {
+	mu                sync.Mutex
+	process           string
+	began, failedAt   time.Time
+	succeeded, failed int
+	cause             string
+	ready             func(context.Context) error
+}
+
+// Observe wraps the handler of the service's own API, so that lockstep region status reports when its clients fail.
+// A request has failed if it gets a 5xx status, or if it gets 202 or is abandoned after a second or more. Any other status is a success.
+// ready may be nil. Otherwise coordinators call it every few seconds, and report its error also while there is no traffic.
+func (p *Participant) Observe(api http.Handler, ready func(context.Context) error) http.Handler {
+	p.clients.start(ready)
+	return p.clients.observe(api)
+}
+
+// Observe is a Participant's.
+func (s *Shards[T]) Observe(api http.Handler, ready func(context.Context) error) http.Handler {
+	return s.template.Observe(api, ready)
+}
+
+func (c *clientCounts) start(ready func(context.Context) error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.process == "" {
+		c.process, c.began = rand.Text(), time.Now()
+	}
+	if ready != nil {
+		c.ready = ready
+	}
+}
+
+func (c *clientCounts) observe(api http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		began, response := time.Now(), &observedResponse{ResponseWriter: w}
+		api.ServeHTTP(response, r)
+		took, abandoned := time.Since(began), r.Context().Err() != nil
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		switch {
+		case (abandoned || response.status == http.StatusAccepted) && took >= stallAfter:
+			c.fail(fmt.Sprintf("%s had no final answer after %v", r.Method, took.Round(100*time.Millisecond)))
+		case abandoned:
+		case response.status >= http.StatusInternalServerError:
+			c.fail(fmt.Sprintf("%s got %d: %s", r.Method, response.status, strings.ToValidUTF8(strings.TrimSpace(string(response.cause)), "")))
+		case r.Method != http.MethodGet: // Polling would hide failed payments.
+			c.succeeded++
+		}
+	})
+}
+
+// fail needs c.mu.
+func (c *clientCounts) fail(cause string) {
+	c.failed++
+	c.failedAt, c.cause = time.Now(), cause
+}
+
+// report returns nil unless the participant observes its clients.
+func (c *clientCounts) report(ctx context.Context) map[string]any {
+	c.mu.Lock()
+	report := map[string]any{"process": c.process, "age_ms": time.Since(c.began).Milliseconds(), "succeeded": c.succeeded, "failed": c.failed}
+	if c.failed > 0 {
+		report["last_failure_ms"], report["error"] = time.Since(c.failedAt).Milliseconds(), c.cause
+	}
+	observes, ready := c.process != "", c.ready
+	c.mu.Unlock()
+	if !observes {
+		return nil
+	}
+	if ready != nil {
+		ctx, cancel := context.WithTimeout(ctx, stallAfter)
+		defer cancel()
+		if err := ready(ctx); err != nil {
+			report["unready"] = err.Error()
+		}
+	}
+	return report
+}
+
+// observedResponse notes the status, and the start of an error's body.
+type observedResponse struct {
+	http.ResponseWriter
+	status int
+	cause  []byte
+}
+
+func (o *observedResponse) WriteHeader(status int) {
+	o.status = status
+	o.ResponseWriter.WriteHeader(status)
+}
+
+func (o *observedResponse) Write(body []byte) (int, error) {
+	if o.status >= http.StatusInternalServerError {
+		o.cause = append(o.cause, body[:min(len(body), causeBytesMax-len(o.cause))]...)
+	}
+	return o.ResponseWriter.Write(body)
+}
+
+// Unwrap is for http.ResponseController.
+func (o *observedResponse) Unwrap() http.ResponseWriter { return o.ResponseWriter }
+
+// serveHealth also reads the account tables, which a migration may have locked.
+func (p *Participant) serveHealth(w http.ResponseWriter, r *http.Request) {
+	err := p.barrier.CheckWritable(r.Context())
+	if books, ok := p.movable.(accountProber); ok && err == nil {
+		err = books.ProbeAccounts(r.Context())
+	}
+	if err != nil { // p.answer would log each probe, and hide the cause.
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	writeJSON(w, http.StatusOK, map[string]any{"clients": p.clients.report(r.Context())})
+}
+
+// accountProber is a Movable that can test its tables.
+type accountProber interface {
+	ProbeAccounts(ctx context.Context) error
+}
