@@ -41,7 +41,7 @@ func (p *paymentRegions) keepPaying(other string) (stop func()) {
 			}
 			buyer := map[bool]string{false: p.buyer, true: other}[n%10 == 0]
 			paying.Go(func() {
-				body := fmt.Sprintf(`{"merchant":%q,"order_no":"flow-%d","buyer":%q,"amount":1}`, p.merchant, n, buyer)
+				body := fmt.Sprintf(`{"merchant":%q,"order_no":"flow-%d","buyer":%q,"amount":1,"items":[{"sku":%[1]q,"n":1}]}`, p.merchant, n, buyer)
 				response, err := (&http.Client{Timeout: 2 * time.Second}).Post(p.west.base+"/v1/payments", "application/json", strings.NewReader(body))
 				if err == nil {
 					err = response.Body.Close()
