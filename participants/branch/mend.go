@@ -116,6 +116,11 @@ func (p *Participant) mountMending(mux *http.ServeMux) {
 				err = fmt.Errorf("%w: posted_from: %q is no time in milliseconds", barrier.ErrInvalid, q.Get("posted_from"))
 			}
 		}
+		if lister, ok := p.movable.(gidLister); ok && err == nil && q.Has("gids") {
+			gids, err := lister.PostedGids(r.Context(), barrier.Reading(p.barrier.DB()), from, before)
+			p.answer(w, "holds", map[string][]string{"gids": gids}, err)
+			return
+		}
 		if err == nil && q.Has("sums") {
 			sums, err := p.postedSums(r.Context(), from, before)
 			p.answer(w, "holds", sums, err)

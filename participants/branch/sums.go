@@ -16,6 +16,11 @@ type summer interface {
 	PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) (map[int64]int64, error)
 }
 
+// gidLister is a Restorable that lists the distinct gids of its postings. The list is nil if it would be too long.
+type gidLister interface {
+	PostedGids(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) ([]string, error)
+}
+
 // postedSums returns a checksum of the postings of each Unix second that has any. It is only comparable with this database's earlier ones.
 func (p *Participant) postedSums(ctx context.Context, fromMillis, beforeMillis int64) (map[int64]int64, error) {
 	books, err := p.restorable()

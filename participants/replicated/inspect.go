@@ -42,23 +42,32 @@ func (s *store) Inspect(ctx context.Context, db *sql.DB, keys []barrier.BranchKe
 }
 
 // inspection describes an entry in the drift protocol's double-entry form, with an unnamed counter-account.
-func (e entry) inspection() map[string]any {
+type inspection struct {
+	State   string        `json:"state"`
+	Legs    []leg         `json:"legs,omitempty"`
+	Entries []branch.Held `json:"entries,omitempty"`
+}
+
+type leg struct {
+	Debit    string `json:"debit,omitempty"`
+	Credit   string `json:"credit,omitempty"`
+	Amount   int64  `json:"amount"`
+	Currency string `json:"currency"`
+}
+
+func (e entry) inspection() inspection {
 	if e.damaged {
 		// The row does not prove that the branch ended. The reconciler ends it again from the journal, which rewrites the row.
-		return map[string]any{"state": pending}
+		return inspection{State: pending}
 	}
 	if e.State != posted {
-		return map[string]any{"state": e.State}
+		return inspection{State: e.State}
 	}
-	side := "credit"
+	only := leg{Credit: e.Account, Amount: e.Amount, Currency: e.Currency}
 	if e.Debit {
-		side = "debit"
+		only.Debit, only.Credit = e.Account, ""
 	}
-	return map[string]any{
-		"state":   posted,
-		"legs":    []map[string]any{{side: e.Account, "amount": e.Amount, "currency": e.Currency}},
-		"entries": []branch.Held{e.Held, {Amount: e.Amount, Currency: e.Currency, Debit: !e.Debit}},
-	}
+	return inspection{posted, []leg{only}, []branch.Held{e.Held, {Amount: e.Amount, Currency: e.Currency, Debit: !e.Debit}}}
 }
 
 // EndedAs implements branch.Restorable.

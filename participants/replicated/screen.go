@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"slices"
 	"cmp"
 	"context"
 	"database/sql"
@@ -72,6 +73,18 @@ func (s *store) PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMi
 		return nil, fmt.Errorf("sum the recent entries: %w", err)
 	}
 	return sums, nil
+}
+
+// PostedGids serves package branch.
+func (s *store) PostedGids(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) ([]string, error) {
+	const most = 100_000
+	query := s.dialect.Q(fmt.Sprint("SELECT gid FROM lockstep_entry WHERE participant = ? AND state = ? AND changed_ms >= ? AND changed_ms < ? LIMIT ", most))
+	gids, err := selectIDs(ctx, db, query, s.name, posted, fromMillis, beforeMillis)
+	if err != nil || len(gids) == most {
+		return nil, err
+	}
+	slices.Sort(gids)
+	return append([]string{}, slices.Compact(gids)...), nil
 }
 
 // ProbeAccounts serves package branch. It reads the package's tables and the author's.

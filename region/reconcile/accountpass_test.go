@@ -150,7 +150,12 @@ func TestAStepCostsTheSameAtAnySize(t *testing.T) {
 	for _, total := range []int{20_000, 2_000_000} {
 		w, east, west := watchNumbered(t, total)
 		west.lastChanged.Store(true)
-		wantStep(t, w, 10_000, 1)
+		wantStep(t, w, 10_000, 0)
+		window := &Report{}
+		w.Rec.looked = newLooked(0)
+		if w.Rec.compareChanged(t.Context(), window, "cards", Span{1, 2}); len(window.Findings) != 1 {
+			t.Fatalf("the changed account has the findings %+v", window.Findings)
+		}
 		costs = append(costs, east.summarized.Load()+west.summarized.Load())
 	}
 	if costs[0] != costs[1] || costs[0] > 20_010 {

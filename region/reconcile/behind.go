@@ -207,7 +207,6 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 			return 0
 		}
 		next.Second, next.Began = next.To, begun.UnixMilli()
-		next.SecondSpan = Span{end, next.To}
 	}
 	from, to := max(end, next.Second-w.stride.Milliseconds()), next.Second
 	rep := w.detect(ctx, from, to, secondPass)

@@ -1,11 +1,11 @@
 package reconcile
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"path"
 	"time"
 
@@ -25,8 +25,7 @@ type Checkpoint struct {
 	Second int64 `json:"second,omitempty"`
 	Began  int64 `json:"began,omitempty"`
 	Passed int64 `json:"passed,omitempty"`
-	// SecondSpan is what the latest second pass covers, and PassedMillis how long the last complete one took.
-	SecondSpan   Span  `json:"second_span,omitzero"`
+	// PassedMillis is how long the last complete second pass took.
 	PassedMillis int64 `json:"passed_ms,omitempty"`
 	// Sweeps has the progress over balances, by REGION/PARTICIPANT.
 	Sweeps map[string]Sweep `json:"sweeps,omitempty"`
@@ -53,12 +52,11 @@ func (c *Checkpoint) VerifiedTo() int64 {
 	return verified
 }
 
-// SecondPassTime estimates how long a pass over the journals' older transactions takes. It is 0 if that is not known yet.
+// SecondPassTime returns how long the last pass over older transactions took, or how long the current one has run if that is longer.
 func (c *Checkpoint) SecondPassTime(now time.Time) time.Duration {
-	millis := float64(c.PassedMillis)
-	if done := c.SecondSpan.To - c.Second; c.Passed != c.Began && c.SecondSpan.To > 0 && done > 0 {
-		elapsed := float64(now.UnixMilli() - c.Began)
-		millis = max(cmp.Or(millis, elapsed*float64(c.SecondSpan.To-c.SecondSpan.From)/float64(done)), elapsed)
+	millis := c.PassedMillis
+	if c.Passed != c.Began {
+		millis = max(millis, now.UnixMilli()-c.Began)
 	}
 	return time.Duration(millis) * time.Millisecond
 }
@@ -116,6 +114,9 @@ func (w *Watch) load(ctx context.Context) error {
 	if at.To == 0 {
 		at.To = w.From
 	}
+	if m := w.Memory; m != nil && m.revision == at.rev && m.heads != nil { // They are newer than the stored ones.
+		h.by = maps.Clone(m.heads)
+	}
 	w.at, w.heads = at, h
 	return nil
 }
@@ -132,6 +133,9 @@ func (w *Watch) put(ctx context.Context, next Checkpoint) error {
 	}
 	if next.rev = rev; with != nil {
 		w.heads.rev, w.heads.saved = rev, time.Now()
+	}
+	if w.Memory != nil {
+		w.Memory.revision, w.Memory.heads = rev, maps.Clone(w.heads.by)
 	}
 	w.at = next
 	return nil

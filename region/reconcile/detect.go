@@ -44,7 +44,7 @@ type Reconciler struct {
 	// still reads them in. What nobody drives is asked for again after it. Defaults to 2 s.
 	Moving time.Duration
 	// Concurrent compares the regions' participants at the same time. Ask and HTTP must then be safe for concurrent use.
-	// Leave it off in a Watch, which limits its load by the time that a scan takes.
+	// A Watch sets it itself.
 	Concurrent bool
 	// Incremental makes Detect compare only the replicated accounts with entries since its window began, and skip their invariants.
 	Incremental bool

@@ -43,6 +43,9 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 	if postedFrom != openHolds {
 		which += fmt.Sprintf("&posted_from=%d", postedFrom)
 	}
+	if postedFrom != openHolds && r.postedAreKnown(ctx, rep, endpoint, which, seen) {
+		return nil
+	}
 	after := ""
 	found := len(rep.Findings)
 	for {
@@ -74,6 +77,23 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 			return err
 		}
 	}
+}
+
+// postedAreKnown is the cheap case of holds: the participant lists only the gids that it has posted, and some region knows each.
+// If that is not certain, the full listing decides, and reports any failure.
+func (r *Reconciler) postedAreKnown(ctx context.Context, rep *Report, endpoint, which string, seen gidSets) bool {
+	var posted struct{ Gids []string }
+	raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+"/lockstep/holds?gids=true&"+which, nil, nil)
+	if err != nil || json.Unmarshal(raw, &posted) != nil || posted.Gids == nil {
+		return false
+	}
+	for gids := range slices.Chunk(slices.DeleteFunc(posted.Gids, seen.has), knownMax) {
+		known, err := r.known(ctx, rep, gids, "")
+		if err != nil || slices.ContainsFunc(gids, func(gid string) bool { return known[gid] == "" }) {
+			return false
+		}
+	}
+	return true
 }
 
 // idsOf are the holds that findings are of.

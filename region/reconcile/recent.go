@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/journal"
 )
 
 // This file has the windows of a watch with an Interval. Each compares the transactions that finished in it, and the replicated
@@ -11,6 +13,15 @@ import (
 
 // slowEvery is how often the topics and the undriven transactions are compared. Their cost hardly depends on the window's length.
 const slowEvery = time.Minute
+
+// Memory is what a watch passes on to the next one in its process. The zero value is ready. One watch at a time may use it.
+type Memory struct {
+	places    map[place]*postingSums
+	checkedAt time.Time
+	// heads belong to the checkpoint with this revision.
+	heads    map[string]*journal.Heads
+	revision int64
+}
 
 // recentState is what those windows remember.
 type recentState struct {

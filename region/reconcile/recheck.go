@@ -25,12 +25,6 @@ const (
 	finishTime = 5 * time.Second
 )
 
-// RecentSums is what a watch remembers of recent postings. The zero value is ready. One watch at a time may use it.
-type RecentSums struct {
-	places    map[place]*postingSums
-	checkedAt time.Time
-}
-
 // postingSums are one database's sums. All keys are Unix seconds.
 type postingSums struct {
 	// from and to bound the seconds that were summed. sums leaves out those without postings.
@@ -57,13 +51,13 @@ func (r *Reconciler) sumPostings(ctx context.Context, rep *Report, at place, fro
 
 // sumNewPostings takes the first sums of the seconds that have passed. A database that does not answer is asked for them with the next window.
 func (w *Watch) sumNewPostings(ctx context.Context) {
-	if w.Sums == nil {
+	if w.Memory == nil {
 		return
 	}
 	to := time.Now().Add(-commitTime).Unix()
 	oldest, known := to-int64(recheckSpan.Seconds()), map[place]*postingSums{}
 	for _, at := range w.Rec.places() {
-		p := w.Sums.places[at]
+		p := w.Memory.places[at]
 		if p == nil {
 			p = &postingSums{sums: map[int64]int64{}, verified: map[int64]int64{}}
 		}
@@ -83,7 +77,7 @@ func (w *Watch) sumNewPostings(ctx context.Context) {
 		}
 		p.pending = w.at.VerifiedTo()
 	}
-	w.Sums.places = known
+	w.Memory.places = known
 }
 
 // changed replaces the sums, and returns the transactions that belong to the seconds that differ.
@@ -106,14 +100,14 @@ func (p *postingSums) changed(now map[int64]int64) (spans []Span) {
 // recheck sums the recent rows again if that is due, and returns how long to rest.
 func (w *Watch) recheck(ctx context.Context) time.Duration {
 	verified := w.at.VerifiedTo()
-	if w.Sums == nil || verified == 0 || time.Since(w.Sums.checkedAt) < min(recheckEvery, w.booksInterval()) {
+	if w.Memory == nil || verified == 0 || time.Since(w.Memory.checkedAt) < min(recheckEvery, w.booksInterval()) {
 		return 0
 	}
 	begun := time.Now()
-	w.Sums.checkedAt = begun
+	w.Memory.checkedAt = begun
 	from := max(verified-recheckSpan.Milliseconds(), w.first())
 	rep := &Report{horizon: verified, Behind: true, pacer: w.windowPacer()}
-	for at, p := range w.Sums.places {
+	for at, p := range w.Memory.places {
 		if err := w.recheckPostings(ctx, rep, at, p); err != nil {
 			rep.skip("recent postings of %s in %s: %v", at.participant, at.region, err)
 		}

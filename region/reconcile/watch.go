@@ -24,8 +24,8 @@ type Watch struct {
 	Share float64
 	// KeepUp exempts recent transactions and balances from Share, which then limits only the passes over old data. It requires Interval.
 	KeepUp bool
-	// Sums, unless nil, has recent postings and journal rows compared again; see recheck.go. It may outlast the watch.
-	Sums *RecentSums
+	// Memory, unless nil, lets the watch compare recent rows again; see recheck.go.
+	Memory *Memory
 	// Window is how much time of transactions one look has; Settle is how long what has finished is left alone.
 	Window, Settle time.Duration
 	// From is where it begins (unix ms) when nobody has looked before.
@@ -197,6 +197,7 @@ func (w *Watch) tell(ctx context.Context, rep *Report, from, to int64, rest time
 func (w *Watch) detect(ctx context.Context, from, to int64, how pass, further ...func(*Report)) *Report {
 	began := time.Now()
 	w.Rec.compared = w.recent.compared
+	w.Rec.Concurrent = w.KeepUp && how != secondPass // That one is charged by the time that it takes.
 	rep, err := w.Rec.detect(ctx, from, to, how, w.windowPacer())
 	if err != nil {
 		rep.skip("%v", err)

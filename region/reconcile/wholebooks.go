@@ -90,6 +90,7 @@ func (r *Reconciler) places() (out []place) {
 func (w *Watch) begin(ctx context.Context, at place, c *bookCheck) {
 	rec, now := *w.Rec, time.Now()
 	rec.looked = newLooked(w.at.To)
+	rec.Concurrent = false // It is charged by the time that it takes.
 	c.rec, c.rep, c.begun, c.done = &rec, &Report{horizon: w.at.To, now: now.UnixMilli(), LeftOut: rec.leftOut(), Whole: true, pacer: w.pacer()}, now, make(chan struct{})
 	c.participant = at.participant
 	c.regions = 1

@@ -20,11 +20,11 @@ func printVerification(w io.Writer, drift control.DriftStatus) {
 		fmt.Fprintln(w, "not verified:", shown(drift.Unreadable))
 	}
 	for _, loop := range drift.Loops {
-		last := "no round is complete yet"
-		if loop.CoveredMillis != 0 {
-			last = fmt.Sprintf("the last complete one began %v ago", ago(loop.CoveredMillis))
-		}
 		round := max(time.Duration(loop.ExpectedMillis)*time.Millisecond, time.Second).Round(time.Second)
-		fmt.Fprintf(w, "loop over %s: a round takes about %v; %s\n", shown(loop.Over), round, last)
+		if loop.CoveredMillis == 0 {
+			fmt.Fprintf(w, "loop over %s: the first round is not complete, and takes at least %v\n", shown(loop.Over), round)
+			continue
+		}
+		fmt.Fprintf(w, "loop over %s: a round takes about %v; the last complete one began %v ago\n", shown(loop.Over), round, ago(loop.CoveredMillis))
 	}
 }

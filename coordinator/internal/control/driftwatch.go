@@ -25,7 +25,7 @@ type WatchRequest struct {
 	Name     string
 	Interval time.Duration
 	KeepUp   bool
-	Sums     *reconcile.RecentSums
+	Memory   *reconcile.Memory
 }
 
 // WatchEvent reports one scan of WatchDrift.
@@ -56,7 +56,7 @@ func (s Drift) WatchDrift(ctx context.Context, a Actor, req WatchRequest, scanne
 			return err
 		}
 	}
-	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Name: req.Name, Interval: req.Interval, KeepUp: req.KeepUp, Sums: req.Sums,
+	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Name: req.Name, Interval: req.Interval, KeepUp: req.KeepUp, Memory: req.Memory,
 		Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
 		Renew: func(ctx context.Context) (*reconcile.Reconciler, error) { return s.scanner(ctx, a, req.ScanRequest) }}
 	seen := map[string]bool{}

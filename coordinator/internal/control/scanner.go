@@ -108,8 +108,8 @@ type Scanner struct {
 	Repair   bool
 	Log      *slog.Logger
 
-	// sums outlast the pauses for handovers.
-	sums reconcile.RecentSums
+	// memory outlasts the pauses for handovers.
+	memory reconcile.Memory
 }
 
 const (
@@ -213,7 +213,7 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(scannerStat
 		}
 	}()
 	req := WatchRequest{
-		ScanRequest: DefaultScanRequest(), Share: cmp.Or(sc.Share, oldDataShare), KeepUp: sc.Share == 0, Sums: &sc.sums,
+		ScanRequest: DefaultScanRequest(), Share: cmp.Or(sc.Share, oldDataShare), KeepUp: sc.Share == 0, Memory: &sc.memory,
 		Window: max(20*time.Second, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interval: sc.Interval,
 	}
 	req.SinceMillis = max(time.Minute, req.Window).Milliseconds() // The second pass covers older transactions.

@@ -132,7 +132,7 @@ export function drift(context) {
         const progress = `The pass over ${pass.participant} has compared ${number(pass.compared)} of ${count(pass.total, "account")}.`;
         return pass.overdue ? notice("warn", `${progress} It takes about ${duration(pass.expected_ms)} instead of ${duration(pass.period_ms)}.`) : h("p", {}, progress);
       }),
-      ...(status.loops ?? []).map((loop) => h("p", {}, `A round over ${loop.over} takes about ${duration(Math.max(loop.expected_ms, 1000))}. `,
+      ...(status.loops ?? []).map((loop) => h("p", {}, `A round over ${loop.over} takes ${loop.covered_ms ? "about" : "at least"} ${duration(Math.max(loop.expected_ms, 1000))}. `,
         loop.covered_ms ? `The last complete one began ${ago(loop.covered_ms)}.` : "None is complete yet.")),
       status.unverified && notice("warn", sentence(status.unverified)),
       status.unreadable && notice("warn", `Not verified: ${status.unreadable}`),
