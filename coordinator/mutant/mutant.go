@@ -52,6 +52,10 @@ const (
 	GuessesAmbiguous = "repair-guesses-ambiguous"
 	// EpochReuse gives a slot that changes hands the epoch that its owner of before had.
 	EpochReuse = "epoch-reuse"
+	// StatusIgnoresPaths reports only the components, whatever clients experience.
+	StatusIgnoresPaths = "status-ignores-paths"
+	// VerifyIgnoresFindings lets drift verify succeed with unresolved findings.
+	VerifyIgnoresFindings = "verify-ignores-findings"
 )
 
 // StoreDelay is how late AckBeforeStore stores: as a busy disk would, so that a crash hits what was answered. ApplyDelay is

@@ -23,6 +23,8 @@ const (
 	commitTime = 2 * time.Second
 	// finishTime is how long after a posting its transaction has usually finished. A later one is still to be verified.
 	finishTime = 5 * time.Second
+	// usualLag is how far a posting's time usually is from its transaction's finish. That span is compared first.
+	usualLag = 3 * time.Second
 )
 
 // postingSums are one database's sums. All keys are Unix seconds.
@@ -80,8 +82,8 @@ func (w *Watch) sumNewPostings(ctx context.Context) {
 	w.Memory.places = known
 }
 
-// changed replaces the sums, and returns the transactions that belong to the seconds that differ.
-func (p *postingSums) changed(now map[int64]int64) (spans []Span) {
+// changed returns the transactions of the seconds whose sums differ: those that are likely, and all that are possible.
+func (p *postingSums) changed(now map[int64]int64) (likely, possible []Span) {
 	for second := p.from; second < p.to; second++ {
 		if now[second] == p.sums[second] {
 			continue
@@ -91,10 +93,10 @@ func (p *postingSums) changed(now map[int64]int64) (spans []Span) {
 		if verified := p.verified[second]; verified != 0 {
 			earliest = max(min(verified, at.UnixMilli()), at.Add(-recheckSpan).UnixMilli())
 		}
-		spans = append(spans, Span{earliest, at.Add(finishTime).UnixMilli()})
+		likely = append(likely, Span{at.Add(-usualLag).UnixMilli(), at.Add(usualLag).UnixMilli()})
+		possible = append(possible, Span{earliest, at.Add(finishTime).UnixMilli()})
 	}
-	p.sums = now
-	return spans
+	return likely, possible
 }
 
 // recheck sums the recent rows again if that is due, and returns how long to rest.
@@ -107,11 +109,6 @@ func (w *Watch) recheck(ctx context.Context) time.Duration {
 	w.Memory.checkedAt = begun
 	from := max(verified-recheckSpan.Milliseconds(), w.first())
 	rep := &Report{horizon: verified, Behind: true, pacer: w.windowPacer()}
-	for at, p := range w.Memory.places {
-		if err := w.recheckPostings(ctx, rep, at, p); err != nil {
-			rep.skip("recent postings of %s in %s: %v", at.participant, at.region, err)
-		}
-	}
 	if from < verified {
 		if err := w.Rec.tier2(ctx, rep, w.Rec.tier1(ctx, rep), from, verified); err != nil {
 			rep.skip("%v", err)
@@ -119,29 +116,55 @@ func (w *Watch) recheck(ctx context.Context) time.Duration {
 	}
 	rep.distinct()
 	w.keep(ctx, w.Rec, rep, begun)
+	var likely []Span
+	for at, p := range w.Memory.places {
+		spans, err := w.recheckPostings(ctx, rep, at, p)
+		if err != nil {
+			rep.skip("recent postings of %s in %s: %v", at.participant, at.region, err)
+		}
+		likely = append(likely, spans...)
+	}
+	w.compareLikely(ctx, likely)
 	rest := w.restAfter(rep, begun)
 	w.tell(ctx, rep, from, verified, rest)
 	return rest
 }
 
-// recheckPostings keeps the old sums unless the checkpoint has the transactions that are to be compared again.
-func (w *Watch) recheckPostings(ctx context.Context, rep *Report, at place, p *postingSums) error {
+// recheckPostings makes all possible transactions due, and returns the likely ones. It keeps the old sums if the checkpoint is not saved.
+func (w *Watch) recheckPostings(ctx context.Context, rep *Report, at place, p *postingSums) (likely []Span, _ error) {
 	if p.from >= p.to || w.Rec.participants(at.region)[at.participant] == "" {
-		return nil
+		return nil, nil
 	}
 	now, err := w.Rec.sumPostings(ctx, rep, at, p.from, p.to)
 	if err != nil || now == nil {
-		return err
+		return nil, err
 	}
-	before, next := p.sums, w.at
-	var again []Due
-	for _, span := range p.changed(now) {
+	likely, possible := p.changed(now)
+	next := w.at
+	for _, span := range w.withinVerified(possible) {
+		next.due(Due{Span: span, Next: 1})
+	}
+	if len(possible) == 0 || w.save(ctx, rep, next) {
+		p.sums = now
+	}
+	return likely, nil
+}
+
+// withinVerified joins spans, and leaves out the times that no window has reached yet.
+func (w *Watch) withinVerified(spans []Span) (within []Span) {
+	for _, span := range joined(spans, 0) {
 		if span.To = min(span.To, w.at.To); span.From < span.To {
-			again = append(again, Due{Span: span, Next: 1})
+			within = append(within, span)
 		}
 	}
-	if next.due(again...); len(again) > 0 && !w.save(ctx, rep, next) {
-		p.sums = before
+	return within
+}
+
+// compareLikely reports a changed posting at once. Long spans, as after a restore, wait for their turn.
+func (w *Watch) compareLikely(ctx context.Context, likely []Span) {
+	for _, span := range w.withinVerified(likely) {
+		if span.To-span.From <= w.Window.Milliseconds() {
+			w.tell(ctx, w.detect(ctx, span.From, span.To, secondPass), span.From, span.To, 0)
+		}
 	}
-	return nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/internal/checkout"
 	"github.com/lockstep-tx/lockstep/chaos/internal/fill"
+	"github.com/lockstep-tx/lockstep/chaos/internal/planted"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -45,7 +46,7 @@ func (b *benchmark) verification(ctx context.Context) error {
 	return b.withAlteredShop(ctx, func(s *shop) error {
 		var with, without bench.Window
 		err := underLoad(ctx, s.client, b.Clients, rate.Inf, func(load *bench.Load) (err error) {
-			if err := b.soak(ctx, scannerOf(s.Deployment)); err != nil {
+			if err := b.soak(ctx, planted.ScannerOf(s.Regions[0])); err != nil {
 				return err
 			}
 			if with, err = load.During(func() error { return b.rateWindow(ctx, s) }); err != nil {
@@ -85,14 +86,14 @@ func (b *benchmark) rateWindow(ctx context.Context, s *shop) error {
 }
 
 // soak samples the age of the verified-up-to time. It has grown if the last third exceeds the one before by more than the scanner's interval.
-func (b *benchmark) soak(ctx context.Context, s scanner) error {
+func (b *benchmark) soak(ctx context.Context, s planted.Scanner) error {
 	const sampleEvery, interval = 5 * time.Second, 10
 	var ages []float64
 	for began := time.Now(); time.Since(began) < b.Soak; {
 		if err := bench.Sleep(ctx, sampleEvery); err != nil {
 			return err
 		}
-		verified, err := s.verified(ctx)
+		verified, err := s.Verified(ctx)
 		if err != nil {
 			return err
 		}
@@ -108,24 +109,24 @@ func (b *benchmark) soak(ctx context.Context, s scanner) error {
 // detectRecent alters rows that are already verified, which is the harder case. The rounds cover the scanner's cycle.
 func (b *benchmark) detectRecent(ctx context.Context, s *shop, load string) error {
 	const rounds, apart = 4, 8 * time.Second
-	scanner := scannerOf(s.Deployment)
-	verified, err := scanner.verified(ctx)
+	scanner := planted.ScannerOf(s.Regions[0])
+	verified, err := scanner.Verified(ctx)
 	if err != nil {
 		return err
 	}
-	var all []*alteration
+	var all []*planted.Alteration
 	for round := range rounds {
-		more, err := alterRecent(ctx, s.Regions[round%2], verified.Add(-time.Duration(round)*apart))
+		more, err := planted.AlterRecent(ctx, s.Regions[round%2], verified.Add(-time.Duration(round)*apart))
 		if err != nil {
 			return err
 		}
 		all = append(all, more...)
 		next := time.Now().Add(apart)
-		if err := errors.Join(scanner.await(ctx, all, next), bench.Sleep(ctx, time.Until(next))); err != nil {
+		if err := errors.Join(scanner.Await(ctx, all, next), bench.Sleep(ctx, time.Until(next))); err != nil {
 			return err
 		}
 	}
-	if err := scanner.await(ctx, all, time.Now().Add(2*recentLimit)); err != nil {
+	if err := scanner.Await(ctx, all, time.Now().Add(2*recentLimit)); err != nil {
 		return err
 	}
 	return b.reportDetection(ctx, scanner, load, all, recentLimit)
@@ -135,16 +136,16 @@ func (b *benchmark) detectRecent(ctx context.Context, s *shop, load string) erro
 func (b *benchmark) detection(ctx context.Context) error {
 	return b.withAlteredShop(ctx, func(s *shop) error {
 		return underLoad(ctx, s.client, ordinaryClients, 40, func(*bench.Load) error {
-			scanner := scannerOf(s.Deployment)
+			scanner := planted.ScannerOf(s.Regions[0])
 			for _, move := range [][]string{{"handover", "--from", "east", "--to", "west"}, {"failback", "--from", "west", "--to", "east"}} {
-				if err := scanner.awaitVerified(ctx, time.Now()); err != nil {
+				if err := scanner.AwaitVerified(ctx, time.Now()); err != nil {
 					return err
 				}
 				if out, err := s.Tool(ctx, slices.Concat([]string{"region"}, move, []string{"--context", s.Regions[0].File})...); err != nil {
 					return fmt.Errorf("region %s: %w\n%s", move[0], err, out)
 				}
 			}
-			if err := scanner.awaitVerified(ctx, time.Now().Add(30*time.Second)); err != nil {
+			if err := scanner.AwaitVerified(ctx, time.Now().Add(30*time.Second)); err != nil {
 				return err
 			}
 			return errors.Join(b.reportDetection(ctx, scanner, "during two handovers", nil, 0), b.detectRecent(ctx, s, "at 40 a second"))
@@ -171,25 +172,51 @@ func (b *benchmark) balances(ctx context.Context) error {
 
 // detectBalances alters buyers all over the order of ids, soon after a sweep has begun. The first of them then waits for a whole round.
 func (b *benchmark) detectBalances(ctx context.Context, d *proc.Deployment, buyers int) error {
-	scanner, limit := scannerOf(d), 90*time.Second
+	scanner, limit := planted.ScannerOf(d.Regions[0]), 90*time.Second
 	if buyers > 10_000 {
 		limit = 15 * time.Minute
 	}
-	if err := scanner.awaitVerified(ctx, time.Now()); err != nil {
+	if err := scanner.AwaitVerified(ctx, time.Now()); err != nil {
 		return err
 	}
 	const statement = `UPDATE shop_account SET state = regexp_replace(state, '[0-9]{9,}', '7') WHERE id = $1 RETURNING '', id`
-	var all []*alteration
+	var all []*planted.Alteration
 	for tenth := 1; tenth < 10; tenth++ {
 		buyer := max(tenth*buyers/10, b.Buyers+tenth) // The clients use the first --buyers.
-		a, err := alter(ctx, d.Regions[tenth%2].DB, "an idle balance is altered", statement, fmt.Sprintf("buyer:{buyer%d}", buyer))
+		a, err := planted.Alter(ctx, d.Regions[tenth%2].DB, "an idle balance is altered", statement, fmt.Sprintf("buyer:{buyer%d}", buyer))
 		if err != nil {
 			return err
 		}
 		all = append(all, a)
 	}
-	if err := scanner.await(ctx, all, time.Now().Add(limit+time.Minute)); err != nil {
+	if err := scanner.Await(ctx, all, time.Now().Add(limit+time.Minute)); err != nil {
 		return err
 	}
 	return b.reportDetection(ctx, scanner, fmt.Sprintf("among %d", buyers), all, limit)
+}
+
+// reportDetection prints the longest time of each kind of alteration, and counts the findings that none of them explains.
+func (b *benchmark) reportDetection(ctx context.Context, s planted.Scanner, load string, all []*planted.Alteration, limit time.Duration) error {
+	var kinds []string
+	for _, a := range all {
+		if !slices.Contains(kinds, a.What) {
+			kinds = append(kinds, a.What)
+		}
+	}
+	for _, kind := range kinds {
+		ofKind := slices.DeleteFunc(slices.Clone(all), func(a *planted.Alteration) bool { return a.What != kind })
+		longest := slices.MaxFunc(ofKind, func(x, y *planted.Alteration) int { return int(x.Took - y.Took) }).Took
+		got := fmt.Sprintf("%.0f s", longest.Seconds())
+		missed := slices.ContainsFunc(ofKind, func(a *planted.Alteration) bool { return a.Took == 0 })
+		if missed {
+			got = "not found"
+		}
+		b.targets.Report(fmt.Sprintf("%s %s, longest of %d", kind, load, len(ofKind)), got, fmt.Sprintf("at most %.0f s", limit.Seconds()), !missed && longest <= limit)
+	}
+	findings, err := s.Unexplained(ctx, all)
+	for _, f := range findings[:min(len(findings), 5)] {
+		fmt.Printf("false finding: %s in %s: %s\n", f.Class, f.Region, f.Text)
+	}
+	b.targets.AtMost("false findings "+load, "%.0f", float64(len(findings)), 0)
+	return err
 }

@@ -42,3 +42,17 @@ func TestPaymentScenariosDetectLostReplication(t *testing.T) {
 		t.Errorf("exit code %d:\n%s", code, out)
 	}
 }
+
+func TestPaymentScenariosDetectUntrueReports(t *testing.T) {
+	for mutant, c := range map[string]struct{ want, args string }{
+		"status-ignores-paths":    {"status does not stay green while clients fail", "replay testdata/schedules/failing-account.json"},
+		"verify-ignores-findings": {"no command reports success while rows are wrong", "payments --scenario drift"},
+	} {
+		t.Run(mutant, func(t *testing.T) {
+			code, out := playSchedule(t, "chaos", append(strings.Fields(c.args), "--env", "LOCKSTEP_MUTANT="+mutant)...)
+			if code != report.ExitViolation || !strings.Contains(out, c.want) {
+				t.Errorf("exit code %d:\n%s", code, out)
+			}
+		})
+	}
+}

@@ -48,6 +48,8 @@ func (p *player) inject(ctx context.Context, f Fault) error {
 		return p.fillDisk(ctx, f, region)
 	case kafkaLeader:
 		return p.changeLeaders(ctx, f, region)
+	case failingAccount:
+		return p.failAccount(ctx, f, region)
 	case standbyLoss:
 		return p.loseStandby(ctx, f, region)
 	case deadHost:
@@ -97,6 +99,9 @@ func (p *player) hold(ctx context.Context, f Fault, unit string, measure func() 
 	if err := p.more(ctx, "clients keep sending", faultAttempts, Attempts); err != nil {
 		return err
 	}
+	if err := p.requireNamed(ctx, f); err != nil {
+		return err
+	}
 	p.say("healing %s %s", f.Kind, f.Region)
 	return heal()
 }
@@ -113,17 +118,24 @@ func (p *player) cut(ctx context.Context, f Fault, links []*netproxy.Link) error
 		}
 		return n
 	}
+	if f.Drift { // The scanner verifies nothing more once the links are cut.
+		if _, err := p.awaitVerified(ctx, f.Region); err != nil {
+			return err
+		}
+	}
 	before := dropped()
 	for _, k := range links {
 		if err := k.Cut(netproxy.Drop); err != nil {
 			return err
 		}
 	}
-	return p.hold(ctx, f, "bytes dropped", func() (int64, error) { return dropped() - before, nil }, func() error {
-		for _, k := range links {
-			k.Heal()
-		}
-		return nil
+	return p.withDrift(ctx, f, func() error {
+		return p.hold(ctx, f, "bytes dropped", func() (int64, error) { return dropped() - before, nil }, func() error {
+			for _, k := range links {
+				k.Heal()
+			}
+			return nil
+		})
 	})
 }
 

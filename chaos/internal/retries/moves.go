@@ -125,6 +125,13 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 			return err
 		}
 	}
+	altered, err := p.plant(ctx, f, f.To) // The failover promotes these rows, with their findings open.
+	if err == nil {
+		err = p.awaitDetection(ctx, f.To, altered)
+	}
+	if err != nil {
+		return err
+	}
 	killBrokers(region)
 	retried, err := p.retryUnreplicated(ctx, region, paid)
 	if err != nil {
@@ -155,6 +162,9 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 		}
 	}
 	if err := p.restartRegion(ctx, region, whileDown...); err != nil {
+		return err
+	}
+	if err := p.repair(ctx, altered); err != nil {
 		return err
 	}
 	return p.recoverRegion(ctx, f)

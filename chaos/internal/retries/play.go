@@ -54,12 +54,13 @@ func (v *Violation) Error() string { return fmt.Sprintf("expected that %s: %v", 
 // player runs a schedule.
 type player struct {
 	*run
-	setup    Setup
-	began    time.Time
-	log      *os.File
-	opening  map[string]int64
-	inFlight atomic.Int64
-	outcome  Outcome // of the current scenario
+	setup     Setup
+	began     time.Time
+	log       *os.File
+	opening   map[string]int64
+	inFlight  atomic.Int64
+	outcome   Outcome // of the current scenario
+	loadBegan time.Time
 	// sending is read-locked during each request of the load.
 	sending sync.RWMutex
 	// bounded means that the coordinators have --max-unreplicated-age.
@@ -111,7 +112,7 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 	if err := writeSigningKey(key); err != nil {
 		return err
 	}
-	flags := []string{"--drift-scan-interval", "5s", "--drift-scan-share", "0.25"}
+	var flags []string
 	if p.bounded = s.MaxUnreplicatedAge != ""; p.bounded {
 		flags = append(flags, "--max-unreplicated-age", s.MaxUnreplicatedAge)
 	}
@@ -164,6 +165,7 @@ func (p *player) scenario(ctx context.Context, f Fault) error {
 }
 
 func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
+	p.loadBegan = time.Now()
 	defer p.startClients(ctx)()
 	if err := p.everyRoutePays(ctx); err != nil {
 		return err
@@ -172,8 +174,11 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 		p.outcome.InFlight = int(p.inFlight.Load())
 		return need(p.counted(refunded) > 0 && p.batches() > batches && p.outcome.InFlight > 0,
 			"%d refunds, %d batches, %d in flight", p.counted(refunded), p.batches()-batches, p.outcome.InFlight)
-	}); err != nil || f.Kind == drift {
+	}); err != nil {
 		return err
+	}
+	if f.Kind == drift {
+		return p.withDrift(ctx, f, func() error { return nil })
 	}
 	if err := p.inject(ctx, f); err != nil {
 		return err

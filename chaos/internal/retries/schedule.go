@@ -29,6 +29,8 @@ const (
 	deadHost     = "dead-host"
 	stuckSession = "stuck-session"
 
+	failingAccount = "failing-account"
+
 	restoredDatabase = "restored-database"
 	emptyDatabase    = "empty-database"
 	emptyDirectory   = "empty-directory"
@@ -43,7 +45,7 @@ var (
 	outages      = []string{kill, killService, killDatabase, fullDisk}
 	operations   = []string{handover, regionLoss}
 	// scripted faults judge single requests or need an operator, so they are not drawn and overlap no other fault.
-	scripted   = []string{standbyLoss, deadHost, stuckSession, restoredDatabase, emptyDatabase, emptyDirectory, diskLoss, secondFailover}
+	scripted   = []string{failingAccount, standbyLoss, deadHost, stuckSession, restoredDatabase, emptyDatabase, emptyDirectory, diskLoss, secondFailover}
 	withTarget = []string{partition, oneWay, handover, regionLoss, diskLoss, secondFailover}
 )
 
@@ -76,6 +78,8 @@ type Fault struct {
 	Retried bool `json:"retried,omitempty"`
 	// Restored brings a lost region back with a backup of its service's database.
 	Restored bool `json:"restored,omitempty"`
+	// Drift alters rows during a partition, or before a region loss in the region that takes the slots.
+	Drift bool `json:"drift,omitempty"`
 	// EveryColumn makes drift try all alterations of each table instead of one.
 	EveryColumn bool `json:"every_column,omitempty"`
 }
@@ -100,9 +104,9 @@ func PullRequest(seed uint64, everyColumn bool) Schedule {
 	return Schedule{Workload: paymentsWorkload, Seed: seed, Regions: 2, Scenarios: []Fault{
 		{Kind: handover, Region: "east", To: "west"},
 		{Kind: drift, Region: regionNames[seed%2], EveryColumn: everyColumn},
-		{Kind: partition, Region: "east", To: "west"},
+		{Kind: partition, Region: "east", To: "west", Drift: true},
 		{Kind: kill, Region: "east", During: []Fault{{Kind: killService, Region: "west"}}},
-		{Kind: regionLoss, Region: "east", To: "west"},
+		{Kind: regionLoss, Region: "east", To: "west", Drift: true},
 	}}
 }
 
@@ -136,6 +140,8 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 			return fmt.Errorf("%s: the region must be one of %q", f, regions)
 		case slices.Contains(withTarget, f.Kind) && (f.To == f.Region || !slices.Contains(regions, f.To)):
 			return fmt.Errorf(`%s: "to" must be another of %q`, f, regions)
+		case f.Drift && f.Kind != partition && f.Kind != regionLoss:
+			return fmt.Errorf(`%s: "drift" requires a partition or a region loss`, f)
 		case f.Step < 0:
 			return fmt.Errorf("%s: the step is negative", f)
 		case (f.Kind == drift || slices.Contains(scripted, f.Kind)) && len(f.During) > 0:

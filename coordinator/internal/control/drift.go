@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
@@ -166,7 +167,7 @@ func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 		}
 	}
 	same := func(s string) string { return s }
-	if len(unresolved) > 0 {
+	if len(unresolved) > 0 && !mutant.On(mutant.VerifyIgnoresFindings) {
 		add(PlanRepairs, "%d findings are unresolved: %s", len(unresolved), text.First(unresolved, func(f reconcile.Finding) string {
 			return fmt.Sprintf("%s %s in %s is %s", f.ID, f.Class, f.Region, f.Status)
 		}))

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 )
 
 // This file reports the paths on which work fails or stalls.
@@ -25,7 +26,7 @@ func (l *issueList) addPaths(regions []Region) {
 		impact.Effect = "No failed component explains this."
 	}
 	for _, r := range regions {
-		if r.Status == nil {
+		if r.Status == nil || mutant.On(mutant.StatusIgnoresPaths) {
 			continue
 		}
 		for _, path := range r.Status.Paths {
