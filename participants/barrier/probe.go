@@ -3,6 +3,7 @@ package barrier
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 )
 
@@ -12,7 +13,7 @@ const probeRow = "probe"
 // CheckWritable commits a write that moves no money. Like a call, it waits for a synchronous standby.
 func (b *Barrier) CheckWritable(ctx context.Context) error {
 	result, err := b.db.ExecContext(ctx, "UPDATE "+b.storeTable.Name+" SET commits = commits + 1 WHERE name = '"+probeRow+"'")
-	if lacksStoreTable(err) { // A read-only server still refuses this.
+	if errors.Is(b.storeError("write", err), ErrNoStoreTable) { // A read-only server still refuses this.
 		_, err = b.db.ExecContext(ctx, "UPDATE "+b.dialect.fence()+" SET epoch = epoch WHERE 1 = 0")
 	} else if err == nil {
 		err = b.addProbeRow(ctx, result)

@@ -1,11 +1,11 @@
 package replicated
 
 import (
-	"slices"
 	"cmp"
 	"context"
 	"database/sql"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"

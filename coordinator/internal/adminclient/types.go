@@ -1,10 +1,10 @@
 package adminclient
 
 import (
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 )
 
 // RegionStatus is the response of GET /v1/region/status.
