@@ -139,7 +139,9 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 	printAccounts(e, status.Regions)
 	printRetention(e.out, status.Regions)
 	fmt.Fprintln(e.out, "last drift scan:", lastScan(status.Drift))
-	printVerification(e.out, status.Drift)
+	if err := printVerification(e, status.Drift); err != nil {
+		return err
+	}
 	for _, pass := range status.Drift.Passes {
 		fmt.Fprintf(e.out, "drift pass over %s: %s\n", shown(pass.Participant), passProgress(pass))
 	}

@@ -132,7 +132,11 @@ func TestProbesFindABrokenDirectionAndCountClients(t *testing.T) {
 }
 
 func TestAProbeReportsTheCertificateAlsoIfItHasExpired(t *testing.T) {
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") }))
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if _, err := fmt.Fprint(w, "{}"); err != nil {
+			t.Error(err)
+		}
+	}))
 	defer server.Close()
 	notAfter := server.Certificate().NotAfter
 	for _, now := range []time.Time{notAfter.Add(-time.Hour), notAfter.Add(time.Hour)} {
