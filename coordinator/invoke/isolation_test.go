@@ -186,8 +186,10 @@ func TestAnswersThatAreNoFailureOpenNoBreaker(t *testing.T) {
 	t.Cleanup(s.Close)
 	v := newInvoker(t, Config{BreakerFails: 2})
 	for range 12 {
-		if res := one(t, v, lateAttempt(s.URL)); res.Outcome == txn.Deferred {
-			t.Fatal("the breaker opened")
+		c := lateAttempt(s.URL)
+		c.Fenced = true // Otherwise a 412 is a failure.
+		if res := one(t, v, c); res.Outcome == txn.Deferred || res.Outcome == txn.Unknown {
+			t.Fatalf("the call ended %v: %s", res.Outcome, res.Text)
 		}
 	}
 }
