@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -149,8 +149,23 @@ func (pathGauges) Describe(to chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (g pathGauges) Collect(to chan<- prometheus.Metric) {
+	registered := map[string]bool{"": true}
+	if g.s.regions != nil {
+		if table := g.s.regions.place.Registry().Table(); table != nil {
+			for _, p := range slices.Concat(table.All(), table.Databases()) {
+				registered[p.Name] = true
+			}
+		}
+	}
+	failing := map[paths.Key]bool{}
 	for _, path := range g.s.paths.Paths() {
-		to <- prometheus.MustNewConstMetric(pathFailingDesc, prometheus.GaugeValue, oneIf(path.Problem(paths.Linger) != ""), string(path.Kind), path.Home, strings.ToValidUTF8(path.Participant, "?"))
+		if !registered[path.Participant] { // A client chose that host, and no client may write a label.
+			path.Participant = "(unregistered)"
+		}
+		failing[path.Key] = failing[path.Key] || path.Problem(paths.Linger) != ""
+	}
+	for key, fails := range failing {
+		to <- prometheus.MustNewConstMetric(pathFailingDesc, prometheus.GaugeValue, oneIf(fails), string(key.Kind), key.Home, key.Participant)
 	}
 	if g.s.regions == nil {
 		return

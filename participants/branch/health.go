@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -27,6 +28,7 @@ type clientCounts struct {
 	succeeded, failed int
 	cause             string
 	ready             func(context.Context) error
+	jobs              failingJobs
 }
 
 // Observe wraps the handler of the service's own API, so that lockstep region status reports when its clients fail.
@@ -90,12 +92,14 @@ func (c *clientCounts) report(ctx context.Context) map[string]any {
 	if !observes {
 		return nil
 	}
+	problem := c.jobs.problem(time.Now())
 	if ready != nil {
 		ctx, cancel := context.WithTimeout(ctx, stallAfter)
 		defer cancel()
-		if err := ready(ctx); err != nil {
-			report["unready"] = err.Error()
-		}
+		problem = cmp.Or(ready(ctx), problem)
+	}
+	if problem != nil {
+		report["unready"] = problem.Error()
 	}
 	return report
 }

@@ -34,3 +34,26 @@ func TestScansThatStoreTheSameFindingsAtOnceAllSucceed(t *testing.T) {
 		t.Errorf("%d findings are stored, want %d: %v", len(list), len(found), err)
 	}
 }
+
+func TestARepairIsRecordedAlthoughAScanHasRewrittenItsFinding(t *testing.T) {
+	a, _ := arbitertest.Start(t)
+	for meanwhile, want := range map[string]string{string(Open): string(Repaired), string(Repaired): string(Repaired), string(Accepted): string(Accepted)} {
+		saved, err := Save(t.Context(), a, []Finding{{Class: AmountAltered, Region: "west", Account: meanwhile, Repair: "set the counters"}}, time.UnixMilli(base))
+		if err != nil {
+			t.Fatal(err)
+		}
+		mine, other := saved[0], saved[0]
+		other.Status, other.Text = Status(meanwhile), "seen again"
+		if err := other.put(t.Context(), a); err != nil {
+			t.Fatal(err)
+		}
+		mine.Status = Repaired
+		if err := mine.putRepaired(t.Context(), a); err != nil {
+			t.Errorf("after %s: %v", meanwhile, err)
+		}
+		list, err := List(t.Context(), a)
+		if i := slices.IndexFunc(list, func(f Finding) bool { return f.ID == mine.ID }); err != nil || i < 0 || string(list[i].Status) != want {
+			t.Errorf("after %s: %+v, want %s: %v", meanwhile, list, want, err)
+		}
+	}
+}

@@ -48,7 +48,7 @@ var ErrRefused = errors.New("the repair is refused")
 const refusals = 2
 
 // errFailed says that somebody was asked for a repair and has failed at it, not that nobody could be reached.
-var errFailed = errors.New("the repair failed")
+var errFailed = errors.New("the request failed")
 
 // failures is how often a repair fails on the same facts before it waits for a person: a participant whose database is away fails too.
 // Drift watch makes so many tries in some three hours.
@@ -79,6 +79,29 @@ func (r *Reconciler) Apply(ctx context.Context, a *arbiter.Arbiter, f *Finding, 
 		return errors.Join(fmt.Errorf("%s %s: %w", f.Class, f.ID, err), f.put(ctx, a))
 	}
 	f.Status, f.RepairedMillis, f.Outcome, f.Refused, f.Failed = Repaired, at.UnixMilli(), outcome, 0, 0
+	return f.putRepaired(ctx, a)
+}
+
+// putRepaired records a repair, also if a scan has rewritten the finding meanwhile. It never replaces an operator's decision.
+func (f *Finding) putRepaired(ctx context.Context, a *arbiter.Arbiter) error {
+	conflict := f.put(ctx, a)
+	if !errors.Is(conflict, arbiter.ErrChanged) {
+		return conflict
+	}
+	row, err := a.Get(ctx, driftTable, f.ID)
+	var now Finding
+	if err == nil {
+		err = now.decode(row.Value)
+	}
+	switch {
+	case err != nil:
+		return errors.Join(conflict, err)
+	case !now.Stands():
+		return nil
+	case now.Status != Open:
+		return conflict
+	}
+	f.rev = row.Rev
 	return f.put(ctx, a)
 }
 

@@ -74,6 +74,14 @@ func (w *world) must(args ...string) string {
 	return out
 }
 
+// verified records a scan that has reached the present.
+func (w *world) verified() {
+	w.t.Helper()
+	if err := reconcile.ResetCheckpoint(w.t.Context(), w.arbiter, time.Now().UnixMilli()); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
 // give moves slots as a handover does.
 func (w *world) give(to string, index int, slots ...int) {
 	w.t.Helper()
@@ -234,6 +242,7 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 	if out, _ := w.command("region", "abort"); !strings.Contains(out, "handover held: aborted") {
 		t.Error(out)
 	}
+	w.verified()
 	if out := w.must("region", "status"); strings.Contains(out, "next:") {
 		t.Error(out)
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
@@ -36,10 +37,11 @@ func (c *regionStatusCmd) Run(e *env) error {
 }
 
 func (c *regionStatusCmd) verdict(status *control.Status) error {
-	if !c.Check || len(status.Issues) == 0 {
+	issues := status.NeedsAction(time.Now())
+	if !c.Check || len(issues) == 0 {
 		return nil
 	}
-	return &failure{fmt.Errorf("action is needed: %s", status.Issues[0].Summary), "lockstep region verify " + c.here()}
+	return &failure{fmt.Errorf("action is needed: %s", issues[0].Summary), "lockstep region verify " + c.here()}
 }
 
 func arbiterFailure(status *control.Status) error {

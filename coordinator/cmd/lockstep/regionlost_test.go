@@ -111,7 +111,7 @@ func (w *world) masked(out string) string {
 		{`127\.0\.0\.1:\d+`, "HOST:PORT"}, {`[0-9a-f]{8}-[0-9a-f]{4}`, "OPERATION"}, {`plan [0-9a-f]{16}`, "plan HASH"}, {`--plan [0-9a-f]{16}`, "--plan HASH"}, {`this one is [0-9a-f]{16}`, "this one is HASH"},
 		{`it is [0-9a-f]{16} by now`, "it is HASH by now"}, {`after \d+ ms`, "after N ms"}, {`in \d+ ms`, "in N ms"}, {`slots moved in \d+ ms`, "slots moved in N ms"},
 		{`a majority answers in \d+m?s`, "a majority answers in N ms"}, {`within \d+ ms`, "within N ms"},
-		{`until \d{4}-[-0-9T:]+Z`, "until TIME"}, {`(Slots: 0,2,4),[\d,]+`, "$1,…"}, {`since \d{4}-[-0-9T:]+Z`, "since TIME"}, {`by \S+@\S+`, "by USER@HOST"}, {`hash [0-9a-f]{16}`, "hash HASH"},
+		{`until \d{4}-[-0-9T:]+Z`, "until TIME"}, {`(not fully searched: .*\n)+`, "not fully searched: WHAT THE MOCKS LACK\n"}, {`since \d{4}-[-0-9T:]+Z`, "since TIME"}, {`by \S+@\S+`, "by USER@HOST"}, {`hash [0-9a-f]{16}`, "hash HASH"},
 	} {
 		out = regexp.MustCompile(m.pattern).ReplaceAllString(out, m.by)
 	}

@@ -157,6 +157,9 @@ func (m *moveFlags) drive(e *env, o *opened, op *control.Operation) (*failover.R
 	if r.Moved > 0 {
 		tested = fmt.Sprintf("; %d of %d slots accepted a test write", r.Tested, r.Moved)
 	}
+	if 0 < r.Tested && r.Tested < r.Moved {
+		tested += " (a sample)"
+	}
 	fmt.Fprintf(e.out, "%s %s: %s, %d slots moved in %d ms%s\n", r.Plan.Kind, r.Plan.ID, r.Status, r.Moved, max(r.EndedMillis, r.BegunMillis)-r.BegunMillis, tested)
 	if r.Plan.Loss != nil && r.Status == failover.Done {
 		err = m.onSwitch(e, o, &r.Plan)

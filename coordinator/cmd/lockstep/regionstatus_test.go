@@ -11,6 +11,7 @@ func TestTheStatusSaysWhatToDoWhereSomethingWaits(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
 	w.must("region", "init")
+	w.verified()
 	hears := func(region string, ms, arbiter int) string {
 		return fmt.Sprintf(`{"arbiter_ms": %d, "origins": [{"region": %q, "heard_ms": %d}]}`, arbiter, region, ms)
 	}

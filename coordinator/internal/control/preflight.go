@@ -93,7 +93,7 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 	case operation == "":
 		p.add("operation", true, "no other operation is in progress")
 	default:
-		p.add("operation", false, "%s; wait for it to end, or resume or abort it if its command has stopped", operation)
+		p.add("operation", false, "%s; resume or abort it, unless its command is still running", operation)
 	}
 	p.checkRecovery(&dep, owners, slots)
 	loss, err := s.Recovery().declaredLoss(ctx, req.To)

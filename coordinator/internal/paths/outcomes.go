@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -41,7 +43,19 @@ func (t *Tracker) Call(key Key, result engine.CallResult) {
 	case txn.Done, txn.Refused, txn.Ongoing:
 		t.Succeeded(key)
 	case txn.Unknown:
-		t.Failed(key, result.Text)
+		t.Failed(key, withoutAnswer(result))
 	case txn.Stale, txn.Deferred:
 	}
+}
+
+// transportError matches the texts of calls that got no answer.
+var transportError = regexp.MustCompile(`^(dial |read |write |tls: |remote error: tls: )`)
+
+// withoutAnswer describes a failed call for viewers. A participant's answer follows the first colon, and may quote a client's secrets.
+func withoutAnswer(result engine.CallResult) string {
+	summary, _, quotes := strings.Cut(result.Text, ": ")
+	if !quotes || transportError.MatchString(result.Text) {
+		return result.Text
+	}
+	return fmt.Sprintf("%s; lockstep tx show has the details of %s", summary, result.Call.Gid)
 }

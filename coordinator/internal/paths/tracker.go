@@ -10,7 +10,7 @@ import (
 
 const (
 	windowSeconds = int64(Window / time.Second)
-	// pathsMax bounds the memory and the metrics for unregistered participants, which are named by their hosts.
+	// pathsMax bounds the memory for unregistered participants, which are named by their hosts.
 	pathsMax = 200
 	others   = "(others)"
 )

@@ -113,6 +113,7 @@ func (s *Service) Run(ctx context.Context) {
 		if waits, err = s.startDue(ctx, waits); err != nil && ctx.Err() == nil {
 			s.Log.Warn("could not list the open payments; retrying", "err", err)
 		}
+		s.Participant.ReportJob("listing the open payments", err)
 	}
 }
 
@@ -124,6 +125,7 @@ func (s *Service) repeat(ctx context.Context, name string, step func(context.Con
 			s.Log.Warn(name+" did not complete; retrying", "err", err)
 		}
 		reported = fmt.Sprint(err)
+		s.Participant.ReportJob(name, err)
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

@@ -85,6 +85,14 @@ func (s *Service) Observe(api http.Handler, ready func(context.Context) error) h
 	return s.participant.Observe(api, ready)
 }
 
+func (s *Service) reportJob(name string, err error) {
+	if s.shards != nil {
+		s.shards.ReportJob(name, err)
+		return
+	}
+	s.participant.ReportJob(name, err)
+}
+
 // CheckWritable fails if the only database takes no writes. With several, the service stays ready while some of them do.
 func (s *Service) CheckWritable(ctx context.Context) error {
 	if s.shards != nil {

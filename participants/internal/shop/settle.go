@@ -72,6 +72,7 @@ func (s *Service) Settle(ctx context.Context, every time.Duration) {
 		if seen, err = s.settleOnce(ctx, seen); err != nil && ctx.Err() == nil {
 			s.log.Warn("could not complete all open orders; retrying", "err", err)
 		}
+		s.reportJob("completing the open orders", err)
 	}
 }
 
