@@ -63,16 +63,16 @@ func (p *player) criticalIssue(ctx context.Context) string {
 	return ""
 }
 
-// failAccount makes every write of one buyer fail in its home. No check of a component can see that.
+// failAccount makes every try of the buyers of one home fail. No check of a component can see that.
 func (p *player) failAccount(ctx context.Context, f Fault, region *proc.Region) error {
 	run := func(statement string) error { return bench.Query(ctx, region.DB, statement, nil, nil) }
 	before := p.counted(Unanswered)
 	if err := errors.Join(
 		run("CREATE OR REPLACE FUNCTION chaos_fail() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN RAISE EXCEPTION ''injected fault''; END'"),
-		run("CREATE TRIGGER chaos_fail BEFORE INSERT ON lockstep_entry FOR EACH ROW WHEN (new.state = 'pending' AND new.account = 'buyer:{"+region.Accounts[0]+"}') EXECUTE FUNCTION chaos_fail()"),
+		run("CREATE TRIGGER chaos_fail BEFORE INSERT ON lockstep_entry FOR EACH ROW WHEN (new.state = 'pending' AND new.account LIKE 'buyer:%') EXECUTE FUNCTION chaos_fail()"),
 	); err != nil {
 		return err
 	}
-	return p.hold(ctx, f, "requests of one buyer without an outcome", func() (int64, error) { return p.counted(Unanswered) - before, nil },
+	return p.hold(ctx, f, "requests without an outcome", func() (int64, error) { return p.counted(Unanswered) - before, nil },
 		func() error { return run("DROP TRIGGER chaos_fail ON lockstep_entry") })
 }
