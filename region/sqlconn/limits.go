@@ -16,7 +16,7 @@ const DefaultIdleLimit = 20 * time.Second
 // Limits are enforced by the server, because a dead client closes no socket. They affect only progress: a transaction that
 // exceeds one is rolled back.
 type Limits struct {
-	// Idle is the longest pause between two statements. LockWait is the longest wait for one lock.
+	// Idle is the longest pause between two statements. LockWait is the longest wait for one lock, unless the session's own is shorter.
 	Idle, LockWait time.Duration
 }
 
@@ -34,7 +34,8 @@ func BeginPostgres(ctx context.Context, db *sql.DB, options *sql.TxOptions, l Li
 		return nil, err
 	}
 	millis := func(d time.Duration) string { return fmt.Sprint(min(max(d.Milliseconds(), 1), math.MaxInt32)) }
-	const set = "SELECT set_config('idle_in_transaction_session_timeout', $1, true), set_config('lock_timeout', $2, true)"
+	const set = "SELECT set_config('idle_in_transaction_session_timeout', $1, true), set_config('lock_timeout'," +
+		" least($2::text::bigint, nullif(extract(epoch FROM current_setting('lock_timeout')::interval) * 1000, 0))::bigint::text, true)"
 	if _, err := tx.ExecContext(ctx, set, millis(l.Idle), millis(l.LockWait)); err != nil {
 		return nil, errors.Join(fmt.Errorf("limit the transaction: %w", err), tx.Rollback())
 	}
@@ -50,7 +51,7 @@ func BeginMySQL(ctx context.Context, db *sql.DB, options *sql.TxOptions, l Limit
 	}
 	t := &Tx{conn: conn}
 	const set = "SET @lockstep_idle = @@SESSION.wait_timeout, @lockstep_wait = @@SESSION.innodb_lock_wait_timeout," +
-		" SESSION wait_timeout = %d, SESSION innodb_lock_wait_timeout = %d"
+		" SESSION wait_timeout = %d, SESSION innodb_lock_wait_timeout = LEAST(@@SESSION.innodb_lock_wait_timeout, %d)"
 	if _, err = conn.ExecContext(ctx, fmt.Sprintf(set, int64(math.Ceil(l.Idle.Seconds())), int64(math.Round(l.LockWait.Seconds())))); err == nil {
 		t.Tx, err = conn.BeginTx(ctx, options)
 	}
