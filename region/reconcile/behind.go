@@ -166,13 +166,14 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 		passed.passOver(Span{from, min(d.To, first)})
 		from = first
 	}
-	rep, to := &Report{Behind: true}, min(d.To, from+w.Window.Milliseconds())
+	rep, to := &Report{Behind: true}, min(d.To, from+w.againWindow().Milliseconds())
 	how := againPass
 	if !d.Open {
 		how = latePass
 	}
 	if from < to {
 		rep = w.detect(ctx, from, to, how)
+		w.recent.againStride = time.Duration(float64(to-from) * float64(time.Millisecond) * float64(againLook) / float64(time.Since(begun)+1))
 	}
 	rep.PassedOver = passed.PassedOver
 	switch d.Left.join(rep.unjudged); {

@@ -30,6 +30,19 @@ type recentState struct {
 	topicsTo int64
 	// sweeps has the progress that the next checkpoint will have.
 	sweeps map[place]*sweepState
+	// againStride is the span of transactions that can be compared again in againLook, at the last speed.
+	againStride time.Duration
+}
+
+// againLook limits how long a repeated comparison delays the next window and the next recheck.
+const againLook = 3 * time.Second
+
+// againWindow returns the span of transactions that one repeated comparison covers.
+func (w *Watch) againWindow() time.Duration {
+	if !w.KeepUp {
+		return w.Window
+	}
+	return min(max(w.recent.againStride, w.Interval/2, time.Second), w.Window)
 }
 
 // detectWindow is the first comparison of a window.

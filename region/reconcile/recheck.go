@@ -101,16 +101,16 @@ func (p *postingSums) changed(now map[int64]int64) (likely, possible []Span) {
 
 // recheck sums the recent rows again if that is due, and returns how long to rest.
 func (w *Watch) recheck(ctx context.Context) time.Duration {
-	verified := w.at.VerifiedTo()
-	if w.Memory == nil || verified == 0 || time.Since(w.Memory.checkedAt) < min(recheckEvery, w.booksInterval()) {
+	compared := w.at.To // VerifiedTo moves back after a change, which must not hide the next change.
+	if w.Memory == nil || w.at.VerifiedTo() == 0 || time.Since(w.Memory.checkedAt) < min(recheckEvery, w.booksInterval()) {
 		return 0
 	}
 	begun := time.Now()
 	w.Memory.checkedAt = begun
-	from := max(verified-recheckSpan.Milliseconds(), w.first())
-	rep := &Report{horizon: verified, Behind: true, pacer: w.windowPacer()}
-	if from < verified {
-		if err := w.Rec.tier2(ctx, rep, w.Rec.tier1(ctx, rep), from, verified); err != nil {
+	from := max(compared-recheckSpan.Milliseconds(), w.first())
+	rep := &Report{horizon: compared, Behind: true, pacer: w.windowPacer()}
+	if from < compared {
+		if err := w.Rec.tier2(ctx, rep, w.Rec.tier1(ctx, rep), from, compared); err != nil {
 			rep.skip("%v", err)
 		}
 	}
@@ -126,7 +126,7 @@ func (w *Watch) recheck(ctx context.Context) time.Duration {
 	}
 	w.compareLikely(ctx, likely)
 	rest := w.restAfter(rep, begun)
-	w.tell(ctx, rep, from, verified, rest)
+	w.tell(ctx, rep, from, compared, rest)
 	return rest
 }
 

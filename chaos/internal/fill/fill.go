@@ -49,7 +49,7 @@ func (s *filler) fill(ctx context.Context) error {
 	if err := s.generate(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(s.clone(ctx, s.east.DB, s.west.DB, "dtm_barrier.lockstep_fence"), s.clone(ctx, s.east.Journal, s.west.Journal, "lockstep_offset")); err != nil {
+	if err := errors.Join(s.clone(ctx, s.east.DB, s.west.DB, "dtm_barrier.lockstep_fence", "dtm_barrier.lockstep_store"), s.clone(ctx, s.east.Journal, s.west.Journal, "lockstep_offset")); err != nil {
 		return err
 	}
 	for i, r := range s.deployment.Regions {
@@ -118,14 +118,18 @@ func Execute(ctx context.Context, url, statements string) error {
 	return connected(ctx, url, func(conn *pgx.Conn) error { _, err := conn.Exec(ctx, statements); return err })
 }
 
-// clone replaces a database with a copy of another, except for the table that identifies its region.
-func (s *filler) clone(ctx context.Context, from, to, keep string) error {
+// clone replaces a database with a copy of another, except for the tables that identify its region.
+func (s *filler) clone(ctx context.Context, from, to string, keep ...string) error {
 	source, sourceErr := pgx.ParseConfig(from)
 	target, targetErr := pgx.ParseConfig(to)
-	var kept bytes.Buffer
+	kept := make([]bytes.Buffer, len(keep))
 	readErr := connected(ctx, to, func(conn *pgx.Conn) error {
-		_, err := conn.PgConn().CopyTo(ctx, &kept, "COPY "+keep+" TO STDOUT")
-		return err
+		for i, table := range keep {
+			if _, err := conn.PgConn().CopyTo(ctx, &kept[i], "COPY "+table+" TO STDOUT"); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 	if err := errors.Join(sourceErr, targetErr, readErr); err != nil {
 		return fmt.Errorf("read %s: %w", keep, err)
@@ -137,8 +141,12 @@ func (s *filler) clone(ctx context.Context, from, to, keep string) error {
 		return fmt.Errorf("clone %s: %w", source.Database, err)
 	}
 	return connected(ctx, to, func(conn *pgx.Conn) error {
-		_, err := conn.PgConn().CopyFrom(ctx, &kept, "TRUNCATE "+keep+"; COPY "+keep+" FROM STDIN")
-		return err
+		for i, table := range keep {
+			if _, err := conn.PgConn().CopyFrom(ctx, &kept[i], "TRUNCATE "+table+"; COPY "+table+" FROM STDIN"); err != nil {
+				return fmt.Errorf("restore %s: %w", table, err)
+			}
+		}
+		return nil
 	})
 }
 
