@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -18,6 +19,22 @@ import (
 
 // repairLockWait is long because repairs run one at a time.
 const repairLockWait = time.Hour
+
+// errRepeatDeadlocked means that MySQL has rolled back a repeat, which ran no business code.
+var errRepeatDeadlocked = errors.New("a repeat has lost a deadlock")
+
+// do is Do with a limit on each wait for a lock; see begin.
+//
+// Concurrent repeats can share a gap lock, and then deadlock in writeToLog. One of them always wins, so the others begin again.
+func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, business func(tx *sql.Tx) error) (Outcome, error) {
+	for {
+		outcome, err := b.doOnce(ctx, call, lockWait, business)
+		if !errors.Is(err, errRepeatDeadlocked) {
+			return outcome, err
+		}
+		call.calls--
+	}
+}
 
 // begin starts a transaction that the server ends if this host dies.
 func (b *Barrier) begin(ctx context.Context, lockWait time.Duration) (*sqlconn.Tx, error) {

@@ -31,6 +31,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/shop"
 	"github.com/lockstep-tx/lockstep/participants/internal/testca"
+	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -146,7 +147,7 @@ var requiredLevels = map[int]string{
 	levelCoordinator: `/ /query-prepared /buyer/query-prepared /merchant/query-prepared POST:` + branch.BatchPath + ` POST:/lockstep/read POST:/lockstep/replay
 		GET:/lockstep/probe GET:/lockstep/state GET:/lockstep/released GET:/lockstep/holds GET:/lockstep/check GET:/lockstep/cleaned GET:/lockstep/unposted
 		GET:/lockstep/unheld GET:/lockstep/blocks GET:/lockstep/unusable GET:/lockstep/audit GET:/lockstep/definitions GET:/lockstep/definitions/all
-		POST:/lockstep/homes POST:/lockstep/release POST:/lockstep/reopen POST:/lockstep/adopt POST:/lockstep/refuse POST:/lockstep/mend POST:/lockstep/restore
+		POST:/lockstep/health POST:/lockstep/homes POST:/lockstep/release POST:/lockstep/reopen POST:/lockstep/adopt POST:/lockstep/refuse POST:/lockstep/mend POST:/lockstep/restore
 		POST:/lockstep/tries POST:/lockstep/fence POST:/lockstep/risk GET:/lockstep/policy POST:/lockstep/policy POST:/lockstep/settle POST:/lockstep/inspect POST:/lockstep/blocks POST:/lockstep/repair
 		POST:/lockstep/check POST:/lockstep/history POST:/lockstep/format POST:/lockstep/effects POST:/lockstep/definitions POST:/lockstep/delivered ` + strings.Join(branch.RegionPaths, " "),
 }
@@ -220,7 +221,7 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 	noError(t, errors.Join(err, single.Close()))
 	wallet := testWallets(t)
 	coordinator, walletPaths := startGRPC(t, grpc.NewServer()), branchPaths(wallet.kit)
-	fixed := fixedRoutes(t, branchPaths(single.buyerKit, single.sellKit, replicated, wallet.kit), single.handler(), payments.Handler(), wallet.handler())
+	fixed := fixedRoutes(t, branchPaths(single.buyerKit, single.sellKit, replicated, wallet.kit), single.handler(), payments.Handler(), payment.NewHandler(payments, noLog), wallet.handler())
 	fixed["GET /databases"] = levelClient // Only a wallet with several databases serves it.
 	for name, service := range map[string]struct {
 		args, branches []string
