@@ -20,6 +20,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -40,7 +41,7 @@ func TestTwoRegionsOverTLS(t *testing.T) {
 	}
 	eventually(t, 30*time.Second, "both regions answer", func() bool {
 		out, err := d.lockstep("region", "status")
-		return err == nil && strings.Count(out, " up ") == 2
+		return err == nil && len(regexp.MustCompile(`(?m)^(east|west) +up `).FindAllString(out, -1)) == 2
 	})
 	d.must("participant", "set", "wallet", "--endpoint", "east="+d.wallet["east"]+",west="+d.wallet["west"], "--account-field", "account")
 

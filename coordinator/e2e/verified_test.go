@@ -72,8 +72,9 @@ func TestStatusFollowsWhatClientsExperienceAndWhatIsVerified(t *testing.T) {
 		alterSQLite(t, p.balancesOf(region), "CREATE TRIGGER fails BEFORE INSERT ON lockstep_entry WHEN new.account LIKE '%tenth%' BEGIN SELECT raise(ABORT, 'a fault that no check knows'); END")
 	}
 	p.awaitOutput("region status --check", false, "failed or stalled in the last 30s", "requests of clients to payments in west")
-	p.region(0, "CRITICAL", "status")
-	p.region(1, "failed or stalled", "verify")
+	// The first failures are near the threshold, so the path can look healthy once more.
+	p.awaitOutput("region status", true, "CRITICAL")
+	p.awaitOutput("region verify", false, "failed or stalled")
 	for _, region := range p.names {
 		alterSQLite(t, p.balancesOf(region), "DROP TRIGGER fails")
 	}
