@@ -88,3 +88,6 @@ func ForeignTo(found Identity) *Problem {
 	}
 	return &Problem{Foreign, fmt.Sprintf("its database is not the registered one; it belongs to region %s of deployment %s, and has the id %s", found.Region, cmp.Or(found.Deployment, "(unnamed)"), found.ID)}
 }
+
+// IntactUnknown is the IntactMillis that precedes every transaction. 0 would mean that the database has never had any.
+const IntactUnknown = 1

@@ -6,8 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
@@ -43,29 +43,37 @@ func (w *Witness) Mount(mux *http.ServeMux, respond func(http.ResponseWriter, *h
 }
 
 // RegionPositions returns what the coordinators of this region know.
-func (w *Witness) RegionPositions(ctx context.Context) ([]storecheck.Position, error) {
-	if err := w.consultRegion(ctx); err != nil {
+func (w *Witness) RegionPositions(ctx context.Context) ([]Knowledge, error) {
+	stored, err := w.consultRegion(ctx)
+	if err != nil {
 		return nil, err
 	}
+	partial := partiallyEntered(stored)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.positions(), nil
+	all := w.knowledge()
+	for i, k := range all {
+		all[i].PartialEntry = k.PartialEntry || slices.Contains(partial, k.ID)
+	}
+	return all, nil
 }
 
 // consultRegion requires only this coordinator's own cluster.
-func (w *Witness) consultRegion(ctx context.Context) error {
-	if _, err := w.learnFrom(ctx, w.Etcd); err != nil || w.OtherClusters == nil {
-		return err
+func (w *Witness) consultRegion(ctx context.Context) (stored []Knowledge, _ error) {
+	_, stored, err := w.learnFrom(ctx, w.Etcd)
+	if err != nil || w.OtherClusters == nil {
+		return stored, err
 	}
 	others, err := w.OtherClusters()
 	for _, cluster := range others {
-		_, unread := w.learnFrom(ctx, cluster)
+		_, more, unread := w.learnFrom(ctx, cluster)
+		stored = append(stored, more...)
 		err = errors.Join(err, unread)
 	}
 	if err != nil {
 		w.Log.Debug("the participants' positions in another etcd cluster are unknown", "err", err)
 	}
-	return nil
+	return stored, nil
 }
 
 // Consult learns from this region's etcd, and from one coordinator of each other region that answers.
@@ -74,55 +82,76 @@ func (w *Witness) Consult(ctx context.Context) error {
 	return err
 }
 
-// consult is Consult. It returns the admin addresses of this region and of those that answered.
-func (w *Witness) consult(ctx context.Context) (reachable []string, _ error) {
+// consultation is the result of consult.
+type consultation struct {
+	// reachable has the admin addresses of this region and of those that answered, by region.
+	reachable map[string][]string
+	// complete means that every region answered.
+	complete bool
+	reports  []Knowledge
+}
+
+func (w *Witness) consult(ctx context.Context) (consultation, error) {
 	ctx, cancel := context.WithTimeout(ctx, consultTimeout)
 	defer cancel()
+	result, regions := consultation{reachable: map[string][]string{}}, w.Regions()
+	began := time.Now()
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	for name, region := range w.Regions() {
+	for name, region := range regions {
 		all.Go(func() {
-			if name == w.Region || w.consultAny(ctx, region.Admin) {
-				mu.Lock()
-				defer mu.Unlock()
-				reachable = append(reachable, region.Admin...)
+			var reports []Knowledge
+			answered := name == w.Region
+			if !answered {
+				reports, answered = w.consultAny(ctx, region.Admin)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			if answered {
+				result.reachable[name] = region.Admin
+				result.reports = append(result.reports, reports...)
 			}
 		})
 	}
-	err := w.consultRegion(ctx)
+	own, err := w.RegionPositions(ctx)
 	all.Wait()
-	return reachable, err
+	result.reports = append(result.reports, own...)
+	result.complete = err == nil && len(result.reachable) == len(regions)
+	w.noteUnforked(result, began)
+	return result, err
 }
 
 // consultAny returns when one of a region's coordinators has answered, or none can.
-func (w *Witness) consultAny(ctx context.Context, addresses []string) bool {
+func (w *Witness) consultAny(ctx context.Context, addresses []string) (_ []Knowledge, answered bool) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	var answered atomic.Bool
+	answers := make(chan []Knowledge, len(addresses))
 	var all sync.WaitGroup
 	for _, address := range addresses {
 		all.Go(func() {
-			if err := w.learnFromPeer(ctx, http.MethodGet, address, nil); err != nil {
+			reports, err := w.learnFromPeer(ctx, http.MethodGet, address, nil)
+			if err != nil {
 				w.Log.Debug("a coordinator did not report the participants' positions", "err", err)
 				return
 			}
-			answered.Store(true)
+			answers <- reports
 			stop()
 		})
 	}
 	all.Wait()
-	return answered.Load()
+	close(answers)
+	reports, answered := <-answers
+	return reports, answered
 }
 
-func (w *Witness) learnFromPeer(ctx context.Context, method, address string, body []byte) error {
+func (w *Witness) learnFromPeer(ctx context.Context, method, address string, body []byte) (reports []Knowledge, _ error) {
 	raw, err := adminclient.Send(ctx, w.Admin, "", method, address+PositionsPath, body, answerBytesMax)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	var positions []storecheck.Position
-	if err := json.Unmarshal(raw, &positions); err != nil {
-		return fmt.Errorf("decode the positions of %s: %w", address, err)
+	if err := json.Unmarshal(raw, &reports); err != nil {
+		return nil, fmt.Errorf("decode the positions of %s: %w", address, err)
 	}
-	w.Learn(positions...)
-	return nil
+	w.learn(reports)
+	return reports, nil
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"sync"
 	"time"
@@ -22,8 +23,9 @@ import (
 //
 // An answer that counts is therefore in the position that the process must have, or is from a database that has the token.
 // A coordinator that cannot be reached is not awaited, because a promoted standby looks like a copy, and must be able to serve.
+// partial.go keeps a record of that.
 
-// meetingKey marks the context of meet's own requests. Their answers still have the challenge.
+// meetingKey marks the context of enter's own requests. Their answers still have the challenge.
 type meetingKey struct{}
 
 // meet reports whether it has met a challenge. The work begins after the challenge was made, and continues if the caller leaves.
@@ -32,12 +34,10 @@ func (w *Witness) meet(ctx context.Context, id, endpoint, challenge string) (met
 		return false, nil
 	}
 	result := w.consulting.DoChan(challenge, func() (any, error) {
-		ctx, cancel := context.WithTimeout(context.WithValue(context.WithoutCancel(ctx), meetingKey{}, true), 2*consultTimeout+checkTimeout)
-		defer cancel()
 		if w.hasMet(id, challenge) {
 			return true, nil
 		}
-		entered, err := w.enter(ctx, id, endpoint)
+		entered, _, err := w.enter(context.WithoutCancel(ctx), id, endpoint)
 		if err != nil {
 			return false, fmt.Errorf("check the participant's database: %w", err)
 		}
@@ -64,23 +64,34 @@ func (w *Witness) hasMet(id, challenge string) bool {
 }
 
 // enter reports false if the database is refused. Its token is then not required, so that it cannot displace the right one.
-func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered bool, _ error) {
-	reachable, err := w.consult(ctx)
+// complete means that every region has learned of the token.
+func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered, complete bool, _ error) {
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, meetingKey{}, true), 2*consultTimeout+checkTimeout)
+	defer cancel()
+	consulted, err := w.consult(ctx)
 	if err != nil {
-		return false, err
+		return false, false, err
 	}
 	token := rand.Text()[:16]
 	var report storecheck.Report
 	for _, request := range []storecheck.Request{{Do: storecheck.DoCheck}, {Do: storecheck.DoLeaveToken, Token: token}} {
 		if report, err = w.Ask(ctx, endpoint, request); err != nil || report.Identity.ID != id || refused(report.Problem) {
-			return false, err
+			return false, false, err
 		}
 	}
 	w.Entered(storecheck.Position{ID: id, Generation: report.Identity.Generation, Lanes: map[string]int64{token: 1}})
 	if err := w.Save(ctx); err != nil { // A coordinator that restarts must still require the token.
-		return false, err
+		return false, false, err
 	}
-	return true, w.announce(ctx, reachable, w.Position(id))
+	missed, err := w.announce(ctx, consulted.reachable, w.Position(id))
+	complete = consulted.complete && !missed
+	// A database that is being recovered has a new generation, so no other copy can serve beside it.
+	if recovering := report.Identity.Mark == storecheck.Recovering; complete || recovering || err != nil {
+		return err == nil, complete, err
+	}
+	w.notePartialEntry(id)
+	err = w.Save(ctx)
+	return err == nil, false, err
 }
 
 func refused(problem *storecheck.Problem) bool {
@@ -88,26 +99,36 @@ func refused(problem *storecheck.Problem) bool {
 }
 
 // announce calls Entered at every coordinator that answers, and learns what each of them knows.
-func (w *Witness) announce(ctx context.Context, addresses []string, position storecheck.Position) error {
+// missed means that no coordinator of some other region has answered.
+func (w *Witness) announce(ctx context.Context, regions map[string][]string, position storecheck.Position) (missed bool, _ error) {
 	body, err := json.Marshal(position)
 	if err != nil {
-		return err
+		return false, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, consultTimeout)
 	defer cancel()
+	var mu sync.Mutex
+	unanswered := maps.Clone(regions)
+	delete(unanswered, w.Region)
 	var all sync.WaitGroup
-	for _, address := range addresses {
-		all.Go(func() {
-			err := w.learnFromPeer(ctx, http.MethodPost, address, body)
-			if adminclient.HasStatus(err, http.StatusUnauthorized, http.StatusForbidden) {
-				w.Log.Warn("could not tell a coordinator that a participant has connected; coordinators need the operator role", "err", err)
-			} else if err != nil {
-				w.Log.Debug("could not tell a coordinator that a participant has connected", "err", err)
-			}
-		})
+	for region, addresses := range regions {
+		for _, address := range addresses {
+			all.Go(func() {
+				switch _, err := w.learnFromPeer(ctx, http.MethodPost, address, body); {
+				case adminclient.HasStatus(err, http.StatusUnauthorized, http.StatusForbidden):
+					w.Log.Warn("could not tell a coordinator that a participant has connected; coordinators need the operator role", "err", err)
+				case err != nil:
+					w.Log.Debug("could not tell a coordinator that a participant has connected", "err", err)
+				default:
+					mu.Lock()
+					defer mu.Unlock()
+					delete(unanswered, region)
+				}
+			})
+		}
 	}
 	all.Wait()
-	return nil
+	return len(unanswered) > 0, nil
 }
 
 // Entered learns a position with a new token. The requests to that database that are in flight will be repeated.

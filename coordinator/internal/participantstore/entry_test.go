@@ -34,6 +34,8 @@ type copies struct {
 	url       string
 	serving   map[string]*atomic.Value
 	witnesses map[string]*Witness
+	// partitioned means that no coordinator reaches another.
+	partitioned atomic.Bool
 }
 
 type fromRegion string
@@ -83,7 +85,13 @@ func newCopies(t *testing.T, first http.HandlerFunc) *copies {
 				rw.WriteHeader(http.StatusServiceUnavailable)
 			}
 		})
-		admin := httptest.NewServer(mux)
+		admin := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+			if c.partitioned.Load() {
+				rw.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+			mux.ServeHTTP(rw, r)
+		}))
 		t.Cleanup(admin.Close)
 		regions[name] = topology.Region{Admin: []string{admin.URL}}
 		must(t, w.Open(t.Context()))

@@ -208,10 +208,15 @@ func (w *Witness) exchangePositions(ctx context.Context) {
 		}
 		w.forgetChallenges()
 		save, cancel := context.WithTimeout(ctx, checkTimeout)
-		if err := errors.Join(w.Save(save), w.Consult(ctx)); err != nil {
+		unsaved := w.Save(save)
+		cancel()
+		consulted, err := w.consult(ctx)
+		if consulted.complete {
+			err = w.completeEntries(ctx)
+		}
+		if err = errors.Join(unsaved, err); err != nil {
 			w.Log.Debug("the participants' positions were not exchanged", "err", err) // Status reports an etcd that does not answer.
 		}
-		cancel()
 	}
 }
 

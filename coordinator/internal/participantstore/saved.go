@@ -14,7 +14,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/format"
-	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file keeps the positions in the region's etcd. Each coordinator process has its own key, so no write needs a read.
@@ -23,8 +22,8 @@ const keyPrefix = etcdstore.Prefix + "participant-stores/"
 
 // savedPositions is a key's value. Sequence has a fixed width and comes first, so a later value sorts higher.
 type savedPositions struct {
-	Sequence  string                `json:"sequence"`
-	Positions []storecheck.Position `json:"positions"`
+	Sequence  string      `json:"sequence"`
+	Positions []Knowledge `json:"positions"`
 }
 
 // Open reads the bindings and the stored positions. It takes over the other processes' keys, so that those of past ones do not remain.
@@ -33,8 +32,11 @@ func (w *Witness) Open(ctx context.Context) error {
 	if err := w.readBindings(ctx); err != nil {
 		return fmt.Errorf("read the participants' databases from the arbiter: %w", err)
 	}
-	keys, err := w.learnFrom(ctx, w.Etcd)
+	keys, stored, err := w.learnFrom(ctx, w.Etcd)
 	if err == nil {
+		for _, id := range partiallyEntered(stored) {
+			w.notePartialEntry(id)
+		}
 		err = w.Save(ctx)
 	}
 	if errors.Is(err, rpctypes.ErrNoSpace) { // A full etcd must not prevent a start. The other keys stay until the next one.
@@ -52,23 +54,24 @@ func (w *Witness) Open(ctx context.Context) error {
 	return nil
 }
 
-// learnFrom returns the keys that it has read.
-func (w *Witness) learnFrom(ctx context.Context, cluster clientv3.KV) ([]*mvccpb.KeyValue, error) {
+// learnFrom returns the keys that it has read, and their contents.
+func (w *Witness) learnFrom(ctx context.Context, cluster clientv3.KV) (_ []*mvccpb.KeyValue, stored []Knowledge, _ error) {
 	got, err := cluster.Get(ctx, keyPrefix, clientv3.WithPrefix())
 	if err != nil {
-		return nil, fmt.Errorf("read the participants' positions: %w", err)
+		return nil, nil, fmt.Errorf("read the participants' positions: %w", err)
 	}
 	for _, kv := range got.Kvs {
 		var saved savedPositions
 		if err := format.Positions.CheckJSON(string(kv.Key), kv.Value); err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		if err := json.Unmarshal(kv.Value, &saved); err != nil {
-			return nil, fmt.Errorf("decode %s: %w", kv.Key, err)
+			return nil, nil, fmt.Errorf("decode %s: %w", kv.Key, err)
 		}
-		w.Learn(saved.Positions...)
+		w.learn(saved.Positions)
+		stored = append(stored, saved.Positions...)
 	}
-	return got.Kvs, nil
+	return got.Kvs, stored, nil
 }
 
 // unsaved returns the write that stores the positions, or nil if etcd has them. Call stored after it has succeeded.
@@ -79,7 +82,7 @@ func (w *Witness) unsaved() (_ *engine.Rising, stored func(), _ error) {
 		w.mu.Unlock()
 		return nil, func() {}, nil
 	}
-	saved := savedPositions{Sequence: fmt.Sprintf("%020d", version), Positions: w.positions()}
+	saved := savedPositions{Sequence: fmt.Sprintf("%020d", version), Positions: w.knowledge()}
 	w.mu.Unlock()
 	value, err := json.Marshal(saved)
 	return &engine.Rising{Key: w.key, Value: string(value)}, func() {

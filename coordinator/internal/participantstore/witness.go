@@ -64,6 +64,10 @@ type database struct {
 	position storecheck.Position
 	// entries counts the calls of Entered.
 	entries uint64
+	// partialEntries counts the entries that have missed a region since the last one that reached all; see partial.go.
+	partialEntries uint64
+	// unforkedMillis is when every region last reported no partial entry, or 0.
+	unforkedMillis int64
 	// met has the challenges for which the witnesses were consulted, and when. They only need repeating until their process has heard them.
 	met map[string]time.Time
 }
@@ -123,11 +127,25 @@ func (w *Witness) replace(checked, next storecheck.Position) {
 	}
 }
 
-// positions needs w.mu.
-func (w *Witness) positions() []storecheck.Position {
-	all := make([]storecheck.Position, 0, len(w.known))
+// Knowledge is what a witness stores and reports about one database.
+type Knowledge struct {
+	storecheck.Position
+	// PartialEntry means that a process was admitted while a region was unreachable, so two copies may have served.
+	PartialEntry bool `json:"partial_entry,omitempty"`
+}
+
+// learn adds the positions. A partial entry stays with the coordinator that has made it, which also ends it.
+func (w *Witness) learn(all []Knowledge) {
+	for _, k := range all {
+		w.Learn(k.Position)
+	}
+}
+
+// knowledge needs w.mu.
+func (w *Witness) knowledge() []Knowledge {
+	all := make([]Knowledge, 0, len(w.known))
 	for _, d := range w.known {
-		all = append(all, d.position)
+		all = append(all, Knowledge{d.position, d.partialEntries > 0})
 	}
 	return all
 }

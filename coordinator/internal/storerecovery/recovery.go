@@ -193,6 +193,11 @@ func (r *recovery) begin(ctx context.Context, database *registry.Participant, fo
 	}
 	r.force = false
 	r.identity = found.Identity
+	unforked, err := r.Witness.UnforkedUntil(ctx, id)
+	if err != nil {
+		return err
+	}
+	r.identity.IntactMillis = min(r.identity.IntactMillis, unforked) // A fork can lack commits from before its own last one.
 	r.table = r.Witness.Table()
 	r.owners = r.Place.Owners()
 	r.databases = slices.DeleteFunc(r.table.Databases(), func(d registry.Participant) bool {

@@ -145,13 +145,10 @@ func (r *request) intactUntil(ctx context.Context) (millis int64, _ error) {
 		return slices.Min(slices.Collect(maps.Values(lacking))), nil
 	}
 	if r.keptServing(want) {
-		return intactUnknown, nil
+		return storecheck.IntactUnknown, nil
 	}
 	return r.table.LastWritten(ctx)
 }
-
-// intactUnknown precedes every transaction. 0 would mean that the database has never had any.
-const intactUnknown = 1
 
 // keptServing reports whether the database lacks commits although this process has seen no loss in it.
 // Another copy has then made them, possibly long before this one's last commit.
@@ -196,7 +193,7 @@ func (r *request) beginRecovery(ctx context.Context, next storecheck.Identity) (
 		return err
 	}
 	if stored.ID != "" && stored.ID != next.ID { // The times of another database say nothing about this one's transactions.
-		next.IntactMillis = intactUnknown
+		next.IntactMillis = storecheck.IntactUnknown
 	}
 	next.Mark = storecheck.Recovering
 	if err := r.table.ReplaceIdentity(ctx, *r.Found, next); err != nil {

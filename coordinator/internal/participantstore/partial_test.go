@@ -1,0 +1,84 @@
+package participantstore
+
+import (
+	"math"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+func (c *copies) unforkedUntil(region string) int64 {
+	c.t.Helper()
+	w := c.witnesses[region]
+	millis, err := w.UnforkedUntil(c.t.Context(), w.Bindings()[Site{"east", "bank"}].ID)
+	must(c.t, err)
+	return millis
+}
+
+func (c *copies) mayHaveForked(region string) bool {
+	c.t.Helper()
+	return c.unforkedUntil(region) == storecheck.IntactUnknown
+}
+
+func TestASilentRegionRulesOutAForkOnlyUntilItLastAnswered(t *testing.T) {
+	c := newCopies(t, startProcess(t, t.TempDir()))
+	before := time.Now().UnixMilli()
+	if got := c.unforkedUntil("east"); got != math.MaxInt64 {
+		t.Errorf("while west answers: %d", got)
+	}
+	c.partitioned.Store(true)
+	after := time.Now().UnixMilli()
+	if got := c.unforkedUntil("east"); got < before || got > after {
+		t.Errorf("got %d, want a time from %d to %d", got, before, after)
+	}
+}
+
+// Each process restarts before the regions meet again, so none of them remembers that it has kept serving.
+func TestAForkIsRememberedThroughRestarts(t *testing.T) {
+	dir := t.TempDir()
+	c := newCopies(t, startProcess(t, dir))
+	if !c.acknowledges("west", "before") || c.mayHaveForked("east") {
+		t.Fatal("the original took no try, or counts as forked")
+	}
+	copied := copyOf(t, dir)
+	c.partitioned.Store(true)
+	c.serving["west"].Store(startProcess(t, copied))
+	if !c.acknowledges("west", "at-copy") || !c.acknowledges("east", "at-original") {
+		t.Fatal("the copies did not both serve")
+	}
+	c.serving["west"].Store(startProcess(t, copied))
+	c.serving["east"].Store(startProcess(t, dir))
+	restarted := &Witness{Dependencies: c.witnesses["west"].Dependencies}
+	must(t, restarted.Open(t.Context()))
+	c.partitioned.Store(false)
+
+	must(t, c.witnesses["west"].completeEntries(t.Context()))
+	if !c.mayHaveForked("east") {
+		t.Error("the database's region does not learn of the partial entry")
+	}
+	if restarted.partialEntries(restarted.Bindings()[Site{"east", "bank"}].ID) == 0 {
+		t.Error("a restarted coordinator has forgotten the partial entry")
+	}
+}
+
+func TestARestartDuringAPartitionIsForgottenAfterIt(t *testing.T) {
+	dir := t.TempDir()
+	c := newCopies(t, startProcess(t, dir))
+	c.partitioned.Store(true)
+	restarted := startProcess(t, dir)
+	c.serving["east"].Store(restarted)
+	c.serving["west"].Store(restarted)
+	if !c.acknowledges("east", "partitioned") {
+		t.Fatal("the restarted process took no try")
+	}
+	must(t, c.witnesses["east"].completeEntries(t.Context()))
+	if !c.mayHaveForked("east") {
+		t.Error("the partial entry has ended although west is unreachable")
+	}
+	c.partitioned.Store(false)
+	must(t, c.witnesses["east"].completeEntries(t.Context()))
+	if c.mayHaveForked("east") || c.mayHaveForked("west") || !c.acknowledges("west", "after") {
+		t.Error("the database still counts as forked, or takes no try")
+	}
+}
