@@ -179,14 +179,13 @@ func (b *Barrier) KeptSince(ctx context.Context, branches []BranchKey) (map[Bran
 		return nil, err
 	}
 	since, recorded := found.Lanes[keptSinceRow]
-	if !recorded { // An older release leaves only a floor. It may have deleted any row; see startKeptSince.
-		cleaned, err := b.Cleaned(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if cleaned {
-			since = time.Now().UnixMilli()
-		}
+	switch cleaned, err := b.Cleaned(ctx); {
+	case err != nil:
+		return nil, err
+	case cleaned && !recorded: // An older release leaves only a floor. It may have deleted any row; see startKeptSince.
+		since = time.Now().UnixMilli()
+	case cleaned: // It may also have run again after a rollback. 0 would say that no row was ever deleted.
+		since = max(since, 1)
 	}
 	millis := map[BranchKey]int64{}
 	for _, k := range branches {

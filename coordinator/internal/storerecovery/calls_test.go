@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -23,6 +24,16 @@ func TestAnAbortedSagaCountsAmongTheTransactionsThatADatabaseMayLack(t *testing.
 	for mode, want := range map[txn.Mode]bool{txn.ModeSaga: true, txn.ModeTCC: false} {
 		if got := postsEffects(&txn.State{Mode: mode, Phase: txn.PhaseAborted}); got != want {
 			t.Errorf("aborted %s: got %v, want %v", mode, got, want)
+		}
+	}
+}
+
+func TestAMissingBranchFromBeforeTheBackupIsNotReplayedIfRowsWereCleaned(t *testing.T) {
+	for keptSince, stops := range map[int64]bool{0: false, 1: true} {
+		r := recovering(t, 0, inspected{KeptSinceMillis: keptSince})
+		missing, err := r.notPosted(t.Context(), r.candidatesOf(committed(registry.Scheme+"wallet/debit", intactAt/2)))
+		if needsConsent(err) != stops || (len(missing) == 0) != stops {
+			t.Errorf("rows kept since %d: got %d replays and %v", keptSince, len(missing), err)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package storerecovery
 
 import (
+	"errors"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -76,5 +77,25 @@ func TestAnXABranchAtAnUnregisteredAddressMayBeLost(t *testing.T) {
 	}
 	if r.databases[0].Placement = registry.Replicated; r.mayLack(tx) {
 		t.Error("it stops the recovery of a replicated database, which takes no XA branch")
+	}
+}
+
+func TestTrimmedTransactionsSinceTheBackupAreReportedAsNotCompared(t *testing.T) {
+	for finished, want := range map[int64]bool{1: false, 2 * intactAt: true} {
+		r := recovering(t, 0, inspected{})
+		r.databases[0].Can = &registry.Capabilities{}
+		var err error
+		if r.Journal, err = journal.Open(t.Context(), "sqlite:"+filepath.Join(t.TempDir(), "journal")); err != nil {
+			t.Fatal(err)
+		}
+		row := new(sample.Maker).Row(sample.Payment{Gid: "g", BegunAt: finished})
+		err = r.Journal.Append(t.Context(), []engine.Row{row})
+		_, untrimmed := r.Journal.Trim(t.Context(), 3*intactAt, 0, 10)
+		if err := errors.Join(err, untrimmed, r.checkUnregistered(t.Context(), nil), r.Journal.Close()); err != nil {
+			t.Fatal(err)
+		}
+		if got := r.progress().NotCompared; (got != "") != want {
+			t.Errorf("finished at %d: got %q", finished, got)
+		}
 	}
 }

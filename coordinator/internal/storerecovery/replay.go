@@ -150,6 +150,8 @@ func presenceOf(p *replay, found inspected, inBackup bool) presence {
 		return present
 	case aged:
 		return unknowable
+	case inBackup && found.KeptSinceMillis > 0: // An older release records no time, so it may have deleted later rows too.
+		return unknowable
 	}
 	return absent
 }

@@ -51,6 +51,8 @@ type Progress struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// Cases lists the accounts that were blocked, and the losses that were accepted.
 	Cases []string `json:"cases,omitempty"`
+	// NotCompared describes work that the recovery cannot see.
+	NotCompared string `json:"not_compared,omitempty"`
 }
 
 // Service is one coordinator's recoveries. Set the exported fields, and then call Run.

@@ -122,7 +122,7 @@ func (r *recovery) noteUnregistered(all unregistered, tx *record.Tx) {
 
 // checkUnregistered is for a history that a replica supplies. No replica receives the branches of unregistered addresses.
 //
-// A trimmed record names no address. It raises no stop here, because every recovery from an old backup would then need consent.
+// A trimmed record names no address. It is only reported, because every recovery from an old backup would otherwise need consent.
 func (r *recovery) checkUnregistered(ctx context.Context, open []*record.Tx) error {
 	if !slices.ContainsFunc(r.databases, func(d registry.Participant) bool { return !r.onlyReplicas(&d, r.owners) }) {
 		return nil
@@ -133,11 +133,18 @@ func (r *recovery) checkUnregistered(ctx context.Context, open []*record.Tx) err
 	}
 	r.report("looking for branches of unregistered addresses")
 	intact := max(r.intactMillis(), 0)
-	if err := r.noteJournal(ctx, strays, intact, math.MaxInt64); err != nil {
+	trimmed, err := r.noteJournal(ctx, strays, intact, math.MaxInt64)
+	if err != nil {
 		return err
 	}
+	if trimmed {
+		r.update(func(p *Progress) {
+			p.NotCompared = "transactions that are older than --keep-finished no longer name their addresses; " +
+				"if an unregistered address has used this database, check its work separately"
+		})
+	}
 	if len(strays) > 0 && intact > 0 { // Only earlier branches can show that an address is another service.
-		if err := r.noteJournal(ctx, strays, 0, intact); err != nil {
+		if _, err := r.noteJournal(ctx, strays, 0, intact); err != nil {
 			return err
 		}
 	}
@@ -145,20 +152,22 @@ func (r *recovery) checkUnregistered(ctx context.Context, open []*record.Tx) err
 }
 
 // noteJournal notes the transactions that finished in a period. It reads the newest first, up to a page that has only trimmed records.
-func (r *recovery) noteJournal(ctx context.Context, strays unregistered, fromMillis, beforeMillis int64) error {
+func (r *recovery) noteJournal(ctx context.Context, strays unregistered, fromMillis, beforeMillis int64) (trimmed bool, _ error) {
 	for cursor := ""; ; {
 		page, next, err := r.Journal.List(ctx, engine.Filter{Slot: -1, HideTestWrites: true}, cursor, journalPage, fromMillis)
 		if err != nil {
-			return fmt.Errorf("list the finished transactions: %w", err)
+			return false, fmt.Errorf("list the finished transactions: %w", err)
 		}
+		listed := len(page)
 		page = slices.DeleteFunc(page, func(tx *record.Tx) bool { return tx.Trimmed })
+		trimmed = trimmed || len(page) < listed
 		for _, tx := range page {
 			if postsEffects(&tx.State) && tx.State.FinishedAt < beforeMillis {
 				r.noteUnregistered(strays, tx)
 			}
 		}
 		if cursor = next; next == "" || len(page) == 0 {
-			return nil
+			return trimmed, nil
 		}
 	}
 }
