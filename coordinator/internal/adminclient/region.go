@@ -94,8 +94,13 @@ func (c *Client) Canary(ctx context.Context, region string, n int) error {
 	return err
 }
 
-// Freeze implements conduct.World.
+// Freeze implements conduct.World for slots without an earlier failover.
 func (c *Client) Freeze(ctx context.Context, lost, target string, epochs map[int]slot.Epoch) (map[int]*slot.Seal, error) {
+	return c.FreezeAfter(ctx, lost, target, epochs, nil)
+}
+
+// FreezeAfter freezes a failed region's chains in the survivors' journals, and returns their seals. earlier has the slots' previous seals.
+func (c *Client) FreezeAfter(ctx context.Context, lost, target string, epochs map[int]slot.Epoch, earlier map[int][]slot.Seal) (map[int]*slot.Seal, error) {
 	type slotEpoch struct {
 		Slot  int        `json:"slot"`
 		Epoch slot.Epoch `json:"epoch"`
@@ -123,7 +128,7 @@ func (c *Client) Freeze(ctx context.Context, lost, target string, epochs map[int
 			Marks []conduct.Mark `json:"marks"`
 		}
 		if response.Decode(&out) == nil { // Any other region applies the seal when it returns (ADR 9).
-			marks[region] = out.Marks
+			marks[region] = conduct.CutOff(out.Marks, earlier)
 		}
 	}
 	return conduct.SealsFor(target, epochs, marks)

@@ -11,8 +11,10 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // Operation is an authorized handle on a recorded operation. Its state is in the arbiter, so any process can continue it.
@@ -26,10 +28,19 @@ type Operation struct {
 	copiedTo string
 }
 
-// testedWorld remembers the slots in which a test transaction succeeded.
+// testedWorld remembers the slots in which a test transaction succeeded, and respects earlier seals.
 type testedWorld struct {
 	*adminclient.Client
-	tested sync.Map
+	arbiter *arbiter.Arbiter
+	tested  sync.Map
+}
+
+func (w *testedWorld) Freeze(ctx context.Context, lost, target string, epochs map[int]slot.Epoch) (map[int]*slot.Seal, error) {
+	earlier, err := w.arbiter.AllSeals(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return w.FreezeAfter(ctx, lost, target, epochs, earlier)
 }
 
 func (w *testedWorld) Canary(ctx context.Context, region string, n int) error {
@@ -41,7 +52,7 @@ func (w *testedWorld) Canary(ctx context.Context, region string, n int) error {
 }
 
 func (s Moves) operation(a Actor, id string) *Operation {
-	op := &Operation{ID: id, service: s.Service, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions}}
+	op := &Operation{ID: id, service: s.Service, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions, arbiter: s.Arbiter}}
 	op.conductor.World = op.world
 	op.conductor.CatchUp = op.prepareReplicas
 	return op

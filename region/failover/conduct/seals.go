@@ -58,6 +58,21 @@ func SealsFor(target string, epochs map[int]slot.Epoch, marks map[string][]Mark)
 	return out, nil
 }
 
+// CutOff lowers the marks of journals that have missed an earlier failover of the same region, and still have events beyond its seal.
+// Those events do not count, so they must not become part of the next seal. earlier has each slot's seals, oldest first.
+func CutOff(marks []Mark, earlier map[int][]slot.Seal) []Mark {
+	marks = slices.Clone(marks)
+	for i, m := range marks {
+		for _, seal := range earlier[m.Slot] {
+			missed := seal.Forced && m.Epoch != 0 && slot.Epoch(m.Epoch) <= seal.Epoch && slot.Epoch(m.Epoch).Region() == seal.Epoch.Region()
+			if missed && marks[i].Seq >= seal.Seq {
+				marks[i].Seq, marks[i].Chain = seal.Seq, seal.Chain
+			}
+		}
+	}
+	return marks
+}
+
 // latestMarks returns a mark of each slot's highest epoch.
 func latestMarks(marks map[string][]Mark) map[int]Mark {
 	latest := map[int]Mark{}
