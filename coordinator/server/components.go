@@ -45,10 +45,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 					problem = nil
 				}
 			}
-			component := health.Observed(health.Participant, s.cfg.Region, part.Name, problem)
-			if store, failing := s.checkParticipantStore(ctx, &part); failing {
-				component = store
-			}
+			component := s.checkParticipantStore(ctx, &part, health.Observed(health.Participant, s.cfg.Region, part.Name, problem))
 			component.Cause = access.MaskURLs(component.Cause) // Viewers can read it.
 			mu.Lock()
 			defer mu.Unlock()

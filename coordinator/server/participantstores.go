@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strconv"
@@ -76,19 +77,21 @@ func (s *Server) runParticipantStores(ctx context.Context, g *errgroup.Group) {
 }
 
 // checkParticipantStore returns a failing component if a participant must not use its database. Other failures are left to its probe.
-func (s *Server) checkParticipantStore(ctx context.Context, database *registry.Participant) (_ health.Component, failing bool) {
+func (s *Server) checkParticipantStore(ctx context.Context, database *registry.Participant, probed health.Component) health.Component {
 	w := s.databases
 	if !w.Checks(database) {
-		return health.Component{}, false
+		return probed
 	}
 	report, err := w.Check(ctx, database)
+	bound := w.Bindings()[participantstore.Site{Region: s.cfg.Region, Database: database.Name}].Generation > 0
+	probed.Unchecked = bound && errors.Is(err, participantstore.ErrUnsupported)
 	if err != nil || report.Problem == nil || report.Problem.Cause == storecheck.Unconfirmed {
-		return health.Component{}, false
+		return probed
 	}
 	component := health.Observed(health.Participant, s.cfg.Region, database.Name, report.Problem)
 	component.Store = string(report.Problem.Cause)
 	component.Runbook = participantstore.Runbook
-	return component, true
+	return component
 }
 
 func (s *Server) mountParticipantStores(mux *http.ServeMux) {

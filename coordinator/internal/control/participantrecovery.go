@@ -152,6 +152,9 @@ func (s Registry) followRecovery(ctx context.Context, database string, req Parti
 		case state.Stopped != "":
 			return "", fail(Conflict, Action{Kind: ShowStatus}, "%s in %s is not recovered: %s", database, req.Region, state.Stopped)
 		case state.Done:
+			if state.NotCompared != "" {
+				progress(database + ": NOT COMPARED: " + state.NotCompared)
+			}
 			progress(database + ": " + state.Step)
 			return "", nil
 		}
@@ -172,18 +175,23 @@ func participantAction(c health.Component) Action {
 	return Action{Kind: RecoverParticipant, Region: c.Region, Note: "unless it only runs on the wrong database; then correct that and restart it"}
 }
 
-// storeChecks returns a failed check for each of a region's participants that must not use its database.
-func (s Monitor) storeChecks(ctx context.Context, region string) (failed []Check) {
+// storeChecks returns a failed check for each of a region's participants that must not use its database,
+// and a warning for each that has stopped checking it.
+func (s Monitor) storeChecks(ctx context.Context, region string) (checks []Check) {
 	var components []health.Component
 	if err := s.Regions.Call(ctx, region, http.MethodGet, health.Path, &components); err != nil && !adminclient.HasStatus(err, http.StatusNotFound) {
 		return []Check{{Name: "participants' databases in " + region, Text: err.Error()}}
 	}
 	for _, c := range components {
-		if c.Store != "" {
-			failed = append(failed, Check{Name: "database of " + c.String(), Text: c.Cause, Action: participantAction(c)})
+		switch name := "database of " + c.String(); {
+		case c.Store != "":
+			checks = append(checks, Check{Name: name, Text: c.Cause, Action: participantAction(c)})
+		case c.Unchecked:
+			checks = append(checks, Check{Name: name, OK: true, Warning: true,
+				Text: "it is no longer checked, so a restored or wrong database would not be noticed; upgrade the participant's SDK, or grant it lockstep_store"})
 		}
 	}
-	return failed
+	return checks
 }
 
 // recoverParticipants brings back the region's databases if one needs it. It accepts no loss.

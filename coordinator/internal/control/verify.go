@@ -51,8 +51,9 @@ func (s Monitor) verifyRegions(ctx context.Context, a Actor, slotsPerRegion int)
 				checks = append(checks, s.awaitReplication(ctx, written, r.Region, to.Region))
 			}
 		}
-		if failed := s.storeChecks(ctx, r.Region); len(failed) > 0 { // Their accounts cannot be checked.
-			checks = append(checks, failed...)
+		stores := s.storeChecks(ctx, r.Region)
+		checks = append(checks, stores...)
+		if firstFailure(stores) != nil { // Their accounts cannot be checked.
 			continue
 		}
 		accounts, err := s.Accounts().accountChecks(ctx, &r, regions, owners)

@@ -57,6 +57,8 @@ type Component struct {
 	Cause  string `json:"cause,omitempty"`
 	// Store is set for a participant that must not use its database: empty, foreign, behind or recovering.
 	Store string `json:"store,omitempty"`
+	// Unchecked is set for a participant that has checked its database before, and now answers without that capability.
+	Unchecked bool `json:"unchecked,omitempty"`
 	Impact
 }
 
