@@ -201,7 +201,7 @@ func TestARebuiltRequestIsPostedWhollyOrListed(t *testing.T) {
 	a.awaitBook(w, 1300)
 }
 
-// East stays down. West has posted all of its branches of one payment, and only the order's of another.
+// East stays down. West has posted all of its branches of one payment, only the order's of another, and none of a third.
 func TestSettlingReplaysTheLostPaymentsBeforeThePolicyEnds(t *testing.T) {
 	t.Parallel()
 	p := newPaymentRegions(t, newDeployment(t))
@@ -212,9 +212,15 @@ func TestSettlingReplaysTheLostPaymentsBeforeThePolicyEnds(t *testing.T) {
 	p.east.final("POST", "/v1/payments", purchase("confirmed", p.buyer, w, 100, 1), 200)
 	p.failCalls("west", "NEW.op = 'confirm' AND NEW.branch_id IN ('3', '4')")
 	p.east.final("POST", "/v1/payments", purchase("rebuilt", p.buyer, w, 300, 1), 200, "Prefer", "wait=1")
+	p.failCalls("west", "NEW.op = 'confirm'")
+	undecided := p.east.final("POST", "/v1/payments", purchase("undecided", p.buyer, w, 500, 1), 200, "Prefer", "wait=1").Gid
 	p.lose("east")
 	p.failCalls("west", "")
 	p.failOver("east", "west")
-	p.region(0, "replayed ", "settle", "--from", "east", "--confirm-region", "east", "--why", "test")
+	settle := []string{"settle", "--from", "east", "--confirm-region", "east", "--why", "test", "--require-posted"}
+	p.region(1, undecided+" is in doubt", settle...)
 	p.awaitSpent(400, "west")
+	p.resolve(undecided, "commit")
+	p.region(0, "replayed "+undecided, settle...)
+	p.awaitSpent(900, "west")
 }

@@ -136,11 +136,13 @@ interface ApiAbandonRequest {
   confirm_region: string;
   why: string;
   dry_run?: boolean;
+  require_posted?: boolean;
 }
 
 interface ApiAbandoned {
   slots: number;
   loss?: ApiLoss;
+  cases?: Array<string> | null;
 }
 
 interface ApiAction {
@@ -787,6 +789,7 @@ interface HealthComponent {
   up: boolean;
   cause?: string;
   store?: string;
+  unchecked?: boolean;
   effect?: string;
   runbook?: string;
   alert?: string;

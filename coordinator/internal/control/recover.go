@@ -83,6 +83,8 @@ type RecoveryRun struct {
 	givenUp []arbiter.Change
 	// absent lists the regions that are not asked.
 	absent []string
+	// searchIncomplete means that the last search for lost transactions has skipped something.
+	searchIncomplete bool
 }
 
 // StartRecovery validates and audits a recovery. Nothing else happens before Run.

@@ -54,7 +54,7 @@ func (r *RecoveryRun) keepsPolicy() bool { return len(r.givenUp) > 0 }
 
 // giveUp declares the region's unreplicated transactions lost, and has it hand back what its journal has.
 func (r *RecoveryRun) giveUp(ctx context.Context) error {
-	planned, err := r.s.Recovery().Abandon(ctx, r.actor, AbandonRequest{From: r.req.Region, DryRun: true})
+	planned, err := r.s.Recovery().planAbandon(ctx, r.req.Region)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (r *RecoveryRun) awaitSurvivors(ctx context.Context) error {
 
 // removeMarkers fails if a slot has changed its owner since giveUp, because the search for lost transactions may have missed that.
 func (r *RecoveryRun) removeMarkers(ctx context.Context) error {
-	now, err := r.s.Recovery().Abandon(ctx, r.actor, AbandonRequest{From: r.req.Region, DryRun: true})
+	now, err := r.s.Recovery().planAbandon(ctx, r.req.Region)
 	if err != nil {
 		return err
 	}

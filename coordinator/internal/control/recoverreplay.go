@@ -13,9 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
-	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/registry"
-	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file completes the transactions whose records were lost with a region's stores.
@@ -68,39 +66,6 @@ func (r *RecoveryRun) replayLost(ctx context.Context) error {
 	return r.retry(ctx, min(r.wait(), decisionWait), func() error { return r.s.Membership().checkLostTransactions(ctx, r.actor, r.req.Region, r.progress) })
 }
 
-// ReplayAtSurvivors precedes Abandon. It replays the lost transactions that the other regions have logged.
-// It only warns of a failure, because Abandon is the operator's way to end the at-risk policy regardless.
-func (s Recovery) ReplayAtSurvivors(ctx context.Context, a Actor, req AbandonRequest, progress func(string)) error {
-	confirmed := !req.DryRun && req.ConfirmRegion == req.From
-	req.DryRun = true
-	planned, err := s.Abandon(ctx, a, req)
-	if err != nil || !confirmed || planned.Slots == 0 {
-		return err
-	}
-	r := &RecoveryRun{s: s.Service, actor: a, progress: progress, absent: []string{req.From},
-		req: RecoverRequest{Region: req.From, Reason: req.Why, WaitMillis: decisionWait.Milliseconds()}}
-	var lost []*lostTransaction
-	participants, err := s.Participants(ctx)
-	if err == nil {
-		lost, err = r.findLost(ctx, participants)
-	}
-	lost = slices.DeleteFunc(lost, func(tx *lostTransaction) bool { // The region may keep other slots, with their records.
-		return !slices.ContainsFunc(planned.changes, func(c arbiter.Change) bool { return c.Slot == slot.Of(tx.gid) })
-	})
-	if err == nil && len(lost) > 0 {
-		err = r.replayLogged(ctx, participants, lost)
-	}
-	if err != nil {
-		progress("WARNING: lost transactions may not be posted, so their accounts may spend the money again" + because(err))
-	}
-	for _, tx := range lost {
-		if !tx.replayed {
-			progress("WARNING: " + tx.gid + " may be only partly posted; send its original request again")
-		}
-	}
-	return ctx.Err()
-}
-
 // present removes the absent regions from a list.
 func (r *RecoveryRun) present(regions []string) []string {
 	return slices.DeleteFunc(regions, func(region string) bool { return slices.Contains(r.absent, region) })
@@ -112,7 +77,8 @@ func (r *RecoveryRun) findLost(ctx context.Context, participants []registry.Part
 	if err != nil {
 		return nil, err
 	}
-	if !complete && len(r.absent) == 0 {
+	r.searchIncomplete = !complete
+	if r.searchIncomplete && len(r.absent) == 0 {
 		return nil, errors.New("the search for lost transactions is incomplete; fix the listed cause and repeat the recovery, or accept the gap with lockstep region settle and lockstep region catch-up")
 	}
 	rebuilt, err := r.rebuiltCommits(ctx, participants)

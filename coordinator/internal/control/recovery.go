@@ -9,80 +9,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
-	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/replica"
 )
-
-// AbandonRequest gives up the unreplicated transactions of a failed region whose disks are gone.
-type AbandonRequest struct {
-	From string `json:"from"`
-	// ConfirmRegion repeats From.
-	ConfirmRegion string `json:"confirm_region"`
-	Why           string `json:"why"`
-	DryRun        bool   `json:"dry_run,omitempty"`
-}
-
-// Abandoned counts the slots whose recovery ends.
-type Abandoned struct {
-	Slots int `json:"slots"`
-	// Loss is nil if there are no such slots.
-	Loss *Loss `json:"loss,omitempty"`
-
-	changes []arbiter.Change
-}
-
-// Abandon ends the recovery of every slot that was taken from a region. With ConsentRequired and Incomplete it also returns the count.
-func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Abandoned, error) {
-	if err := s.authorize(a); err != nil {
-		return nil, err
-	}
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	dep, err := s.Arbiter.Deployment(ctx)
-	if err != nil {
-		return nil, err
-	}
-	index := dep.Index(req.From)
-	if index == 0 {
-		return nil, invalid("from", "%q is not one of the regions %v", req.From, dep.Regions)
-	}
-	owners, err := s.Arbiter.Owners(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var changes []arbiter.Change
-	for n, owner := range owners {
-		if owner.LostBy(index) == 0 {
-			continue
-		}
-		settled, err := owner.Recovered(index)
-		if err != nil {
-			return nil, fail(Busy, Action{Kind: Resume}, "slot %d: %w", n, err)
-		}
-		changes = append(changes, arbiter.Change{Slot: n, From: owner, To: settled})
-	}
-	out := &Abandoned{Slots: len(changes), changes: changes}
-	if len(changes) > 0 {
-		if out.Loss, err = s.lossOf(ctx, index, changes); err != nil {
-			return nil, err
-		}
-	}
-	switch {
-	case req.DryRun:
-		return out, nil
-	case req.ConfirmRegion != req.From:
-		return out, fail(ConsentRequired, Action{}, "type the region's name to give up what it alone had; nothing was written").in("confirm_region")
-	}
-	if err := s.audited(ctx, a, "settle", fmt.Sprintf("%s: the unreplicated transactions of %d slots of %s are declared lost", req.Why, len(changes), req.From), func() error {
-		if err := s.recordLoss(ctx, a, req.From, out.Loss); err != nil {
-			return err
-		}
-		return s.changeOwners(ctx, changes)
-	}); err != nil {
-		return out, fail(Incomplete, Action{}, "%w", err)
-	}
-	return out, nil
-}
 
 // UnstopRequest resumes the replication of a stopped slot, after its cause was repaired. No event is skipped.
 type UnstopRequest struct {

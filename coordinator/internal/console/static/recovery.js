@@ -1,7 +1,7 @@
 import { ApiError, get, link, post } from "./api.js";
 import { h } from "./dom.js";
 import { count, number, posting, sentence, time } from "./format.js";
-import { change, dialog, reasonField, run, typedConfirmation } from "./forms.js";
+import { change, checkbox, dialog, reasonField, run, typedConfirmation } from "./forms.js";
 import { recoveryCard } from "./recover.js";
 import { badge, card, checkTable, empty, failure, gidLink, live, manual, notice, page, table } from "./widgets.js";
 
@@ -32,11 +32,12 @@ function settle() {
 function abandon(region) {
   dialog(`Give up ${region}'s unreplicated transactions`, [
     notice("warn", `Do this only if the disks of ${region} are gone. Transactions that only ${region} has are lost permanently.`), reasonField(), typedConfirmation(region),
+    checkbox("accept", "End the at-risk policy even if a transaction is in doubt or only partly posted"),
   ], [{ label: "Give up", class: "danger" }], async (data) => {
     /** @type {ApiAbandoned} */
-    const { loss } = await post("recovery/abandon", { from: region, why: data.reason, confirm_region: data.confirm_region });
-    return loss && notice("warn", h("span", {}, "Transactions from ", loss.from_ms ? ["about ", time(loss.from_ms)] : "an unknown time", " until ", time(loss.until_ms),
-      " may be lost. Compare that window with the records of your clients and payment channels."));
+    const { loss, cases } = await post("recovery/abandon", { from: region, why: data.reason, confirm_region: data.confirm_region, require_posted: !data.accept });
+    return loss && [...(cases ?? []).map((description) => notice("warn", description)), notice("warn", h("span", {}, "Transactions from ", loss.from_ms ? ["about ", time(loss.from_ms)] : "an unknown time", " until ", time(loss.until_ms),
+      " may be lost. Compare that window with the records of your clients and payment channels."))];
   });
 }
 
