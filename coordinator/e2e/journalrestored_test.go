@@ -3,25 +3,38 @@
 package e2e
 
 import (
-	"database/sql"
 	"fmt"
 	"net/url"
 	"os"
+	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
-// copyDatabase replaces a PostgreSQL database with a copy of another. Nothing may be connected to either.
-func copyDatabase(t *testing.T, from, to string) {
+// copyDatabase replaces a database with a copy of another. Nothing may be connected to either.
+func copyDatabase(t *testing.T, server, from, to string) {
 	t.Helper()
 	name := func(address string) string {
 		u, err := url.Parse(address)
 		noError(t, err)
 		return u.Path[1:]
 	}
-	db, err := sql.Open("pgx", os.Getenv("LOCKSTEP_TEST_POSTGRES_URL"))
+	from, to = name(from), name(to)
+	db, _, err := sqldb.Open(t.Context(), os.Getenv(server))
 	noError(t, err)
-	for _, statement := range []string{"DROP DATABASE " + name(to) + " WITH (FORCE)", "CREATE DATABASE " + name(to) + " TEMPLATE " + name(from)} {
+	statements := []string{"DROP DATABASE " + to + " WITH (FORCE)", "CREATE DATABASE " + to + " TEMPLATE " + from}
+	if server == "LOCKSTEP_TEST_MYSQL_URL" {
+		var tables string
+		noError(t, db.QueryRowContext(t.Context(), "SELECT GROUP_CONCAT(table_name) FROM information_schema.tables WHERE table_schema = ?", from).Scan(&tables))
+		statements = []string{"DROP DATABASE " + to, "CREATE DATABASE " + to}
+		for table := range strings.SplitSeq(tables, ",") {
+			original, copied := from+"."+table, to+"."+table
+			statements = append(statements, "CREATE TABLE "+copied+" LIKE "+original, "INSERT INTO "+copied+" SELECT * FROM "+original)
+		}
+	}
+	for _, statement := range statements {
 		_, err := db.ExecContext(t.Context(), statement)
 		noError(t, err)
 	}
@@ -30,16 +43,16 @@ func copyDatabase(t *testing.T, from, to string) {
 
 func TestOneCommandRestoresAnOlderJournalOnAServer(t *testing.T) {
 	t.Parallel()
-	for _, lost := range []string{"replicated", "unreplicated"} {
+	for lost, server := range map[string]string{"replicated": "LOCKSTEP_TEST_POSTGRES_URL", "unreplicated": "LOCKSTEP_TEST_POSTGRES_URL", "mariadb": "LOCKSTEP_TEST_MYSQL_URL"} {
 		t.Run(lost, func(t *testing.T) {
 			t.Parallel()
-			journal, backup := freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL"), freshDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL")
+			journal, backup := freshDatabase(t, server), freshDatabase(t, server)
 			stores := map[string][]string{"east": {"--embedded", "--data-dir", t.TempDir(), "--journal-url", journal, "--ready-without-kafka"}}
 			p := newPaymentRegions(t, deployOn(t, regionNames, nil, stores, nil, func(*deployment) {}))
 			whileStopped := func(from, to string) {
 				p.coord["east"].signal(syscall.SIGTERM) // It writes its finished transactions to the journal first.
 				<-p.coord["east"].done
-				copyDatabase(t, from, to)
+				copyDatabase(t, server, from, to)
 				p.coord["east"].restart()
 			}
 			p.payIn("east", "in the backup", 100)

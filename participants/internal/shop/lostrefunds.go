@@ -122,7 +122,7 @@ func (a account) beforeReversal() account {
 }
 
 // requireCurrentAmount follows requireRefundsLogged. A lost refund may have been logged since a reversal chose its refund's amount,
-// and the order would then refuse that refund for good. No other can be logged after that check.
+// and the order would then refuse that refund permanently. No other can be logged after that check.
 func (r *request) requireCurrentAmount(ctx context.Context, op operation) error {
 	if due := r.view[op.Account].reversalRefund(); due.Refund == nil || digest(due) != digest(op) || r.view[accountID(kindBuyer, "", op.Refund.Buyer)].Received == 0 {
 		return nil
