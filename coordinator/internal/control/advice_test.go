@@ -20,6 +20,7 @@ func TestAdviceFitsTheRegionsState(t *testing.T) {
 	}{
 		{Region{Components: wallet(nil)}, `{"apply_stuck":"x"}`, string(ScanDrift)},
 		{Region{Components: wallet(io.EOF)}, `{"apply_stuck":"x"}`, string(ListParticipants)},
+		{Region{}, `{"arbiter_restored":true}`, string(ArbiterRestored)},
 		{Region{Away: 512}, `{"failing":{"journal":"slow"}}`, "only its recovery waits"},
 		{Region{Region: "east", Away: 512}, `{"origins":[{"region":"east","lag_ms":40000}]}`, "after its outage"},
 	} {

@@ -26,4 +26,7 @@ func TestTheLoserOfARaceLearnsWhoHoldsTheLock(t *testing.T) {
 	if CodeOf(err) != Busy || !errors.Is(err, conduct.ErrBusy) || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}
+	if failure, ok := errors.AsType[*Error](err); !ok || failure.Action != awaitOperation {
+		t.Errorf("the next step is %+v, want to wait", failure)
+	}
 }

@@ -134,8 +134,7 @@ func (s Registry) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	}
 	can, err := s.probe(ctx, &p)
 	if err != nil {
-		first := p.Endpoints[slices.Min(slices.Collect(maps.Keys(p.Endpoints)))]
-		return p, fail(Unavailable, Action{Kind: CheckParticipant, Endpoint: first, Note: "from where the coordinators are"}, "nothing was changed: %w", err)
+		return p, fail(Unavailable, probeAgain(err), "nothing was changed: %w", err)
 	}
 	if lost := lostCapabilities(p.Can, &can); lost != "" && !req.Force {
 		return p, fail(Conflict, Action{Kind: Force, Note: "after a look at the participant: what it cannot is not done any more"}, "nothing was changed: %s could %s, and now reports that it cannot", p.Name, lost)
@@ -199,10 +198,11 @@ func (s Registry) probe(ctx context.Context, p *registry.Participant) (registry.
 	for i, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 		can, err := place.Probe(ctx, s.participants(0), p.Endpoints[region])
 		if err != nil {
-			return all, fmt.Errorf("the endpoint in region %s does not answer: %w", region, err)
+			return all, probeError{fmt.Errorf("the endpoint in region %s does not answer: %w", region, err), p.Endpoints[region]}
 		}
 		if i > 0 && can.Databases != all.Databases {
-			return all, fmt.Errorf("the endpoint in region %s has %d databases, and another has %d; every region needs the same number", region, max(can.Databases, 1), max(all.Databases, 1))
+			err := fmt.Errorf("the endpoint in region %s has %d databases, and another has %d; every region needs the same number", region, max(can.Databases, 1), max(all.Databases, 1))
+			return all, probeError{err, p.Endpoints[region]}
 		}
 		all.Databases = can.Databases
 		if i == 0 || can.Format < all.Format {
@@ -215,6 +215,20 @@ func (s Registry) probe(ctx context.Context, p *registry.Participant) (registry.
 		all.History = all.History && can.History
 	}
 	return p.Placement.Restrict(all), nil
+}
+
+// probeError names the endpoint at which probe has failed.
+type probeError struct {
+	error
+	endpoint string
+}
+
+func (e probeError) Unwrap() error { return e.error }
+
+// probeAgain returns the next step after an error of probe.
+func probeAgain(err error) Action {
+	failed, _ := errors.AsType[probeError](err)
+	return Action{Kind: CheckParticipant, Endpoint: failed.endpoint, Note: "from where the coordinators are"}
 }
 
 // Capabilities describes what a participant supports. Missing capabilities that affect safety are in capitals.
