@@ -63,6 +63,9 @@ func adoptable(r history.Release) (*snapshot, error) {
 	if err != nil || s.Slot != r.Slot || s.Epoch >= r.Epoch {
 		return nil, fmt.Errorf("%w: what was released of slot %d at epoch %d is not for slot %d at epoch %d (%v)", ErrInvalid, s.Slot, s.Epoch, r.Slot, r.Epoch, err)
 	}
+	if found := s.differences(); len(found) > 0 {
+		return nil, fmt.Errorf("%w: the release of slot %d at epoch %d was altered in lockstep_released: %s; restore the row in the region that released the slot", ErrInvalid, r.Slot, s.Epoch, found[0])
+	}
 	if s.LetGo {
 		return nil, fmt.Errorf("%w: slot %d was not released at epoch %d: its home was taken, and what it held is kept as evidence", ErrInvalid, r.Slot, s.Epoch)
 	}

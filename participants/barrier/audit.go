@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // This file exposes the barrier's own tables to drift detection.
@@ -26,6 +28,8 @@ type Audit struct {
 	Fences []FenceState `json:"fences"`
 	// Malformed branches have a row that no call writes.
 	Malformed []BranchKey `json:"malformed,omitempty"`
+	// Differences has the wrong fields of each of those, in the same order.
+	Differences [][]rowdiff.Difference `json:"malformed_fields,omitempty"`
 	// Unassigned branches are recent, have a single row, and belong to no account's slot.
 	Unassigned []BranchKey `json:"unassigned,omitempty"`
 }
@@ -79,17 +83,20 @@ func (b *Barrier) audit(ctx context.Context, since time.Time, within string) (ou
 	out.Malformed = branches("("+b.unissuedID()+" OR trans_type NOT IN ('tcc', 'workflow') OR reason <> op AND NOT (op = 'try' AND reason IN ('cancel', 'fence')) OR reason = 'cancel'"+
 		recent+without(b.Table(), " AND t.barrier_id = r.barrier_id AND t.op IN ('try', 'cancel') AND t.op <> r.op")+")", b.dialect.timeArg(since))
 	out.Unassigned = branches("reason IN ('try', 'confirm')"+recent+without(b.beside("touched"), "")+without(b.Table(), " AND t.op <> r.op"), b.dialect.timeArg(since))
+	if err == nil {
+		out.Differences, err = b.explainMalformed(ctx, out.Malformed)
+	}
 	return out, err
 }
 
-// unissuedID is the condition for a row whose id is ahead of PostgreSQL's sequence. A handover's cursor would move to that row,
-// and skip the cancels that are written later.
+// unissuedID is the condition for a row whose id is below 1, or ahead of PostgreSQL's sequence. A handover would not read the first.
+// Its cursor would move to the second, and skip the cancels that are written later.
 func (b *Barrier) unissuedID() string {
 	p, ok := b.dialect.(postgres)
 	if !ok {
-		return "FALSE"
+		return "r.id < 1"
 	}
-	return "r.id > (SELECT last_value FROM pg_sequences WHERE schemaname = '" + p.schema + "' AND sequencename = 'barrier_seq')"
+	return "r.id < 1 OR r.id > (SELECT last_value FROM pg_sequences WHERE schemaname = '" + p.schema + "' AND sequencename = 'barrier_seq')"
 }
 
 // RepairFence corrects a fence row that is missing or still has was's epochs and role. It never lowers the epoch, and keeps the floor.

@@ -207,11 +207,18 @@ func (b *Barrier) AtReplica(ctx context.Context, slots []int, work func(tx *sql.
 }
 
 // WriteEnded inserts the missing rows, which are given by account slot, and returns those. Call it in AtReplica.
+//
+// The try row of each cancel becomes a tombstone. Nothing else here records a copied cancel, so if its row were lost, a try row would
+// look like an open try, and answer a late try with success.
 func (b *Barrier) WriteEnded(ctx context.Context, tx *sql.Tx, bySlot map[int][]Row) ([]Row, error) {
 	var all []Row
 	var touched [][]any
+	var cancelled []BranchKey
 	for _, slot := range slices.Sorted(maps.Keys(bySlot)) {
 		for _, r := range bySlot[slot] {
+			if r.Op == OpCancel {
+				cancelled = append(cancelled, r.Key())
+			}
 			all = append(all, r)
 			touched = append(touched, []any{int64(slot), r.Gid, r.BranchID, ""})
 		}
@@ -220,6 +227,29 @@ func (b *Barrier) WriteEnded(ctx context.Context, tx *sql.Tx, bySlot map[int][]R
 	if err != nil {
 		return nil, fmt.Errorf("write %d barrier rows: %w", len(all), err)
 	}
-	_, err = b.touched.InsertNew(ctx, tx, touched)
-	return fresh, err
+	if _, err := b.touched.InsertNew(ctx, tx, touched); err != nil {
+		return nil, err
+	}
+	return fresh, b.tombstoneTries(ctx, tx, cancelled)
+}
+
+func (b *Barrier) tombstoneTries(ctx context.Context, tx *sql.Tx, cancelled []BranchKey) error {
+	byBranch := map[string][]BranchKey{}
+	for _, k := range cancelled {
+		byBranch[k.Branch] = append(byBranch[k.Branch], k)
+	}
+	for _, branch := range slices.Sorted(maps.Keys(byBranch)) {
+		for gids := range slices.Chunk(distinctGids(byBranch[branch]), opsAtOnce) {
+			args := make([]any, 0, len(gids)+1)
+			for _, gid := range gids {
+				args = append(args, gid)
+			}
+			statement := "UPDATE " + b.Table() + " SET reason = 'cancel' WHERE op = 'try' AND reason = 'try' AND barrier_id = '01' AND gid IN " + b.tuples(1, len(gids)) +
+				" AND branch_id = " + b.dialect.arg(len(gids)+1)
+			if _, err := tx.ExecContext(ctx, statement, append(args, branch)...); err != nil {
+				return fmt.Errorf("mark the tries of %d cancelled branches: %w", len(gids), err)
+			}
+		}
+	}
+	return nil
 }

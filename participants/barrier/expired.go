@@ -13,19 +13,25 @@ import (
 // This file deletes the rows of old branches for a participant that remembers their outcomes itself. Others use Clean.
 
 // RowsBefore returns up to limit rows after an id that were written before a time, and the id of the last one.
+// It reads limit rows, and skips the younger ones. A time in the future is wrong, so such a row does not count towards the limit.
 func (b *Barrier) RowsBefore(ctx context.Context, before time.Time, after int64, limit int) (old []Row, last int64, _ error) {
 	undatedAreOld, err := b.undatedBefore(ctx, before)
 	if err != nil {
 		return nil, 0, err
 	}
-	a, young := b.dialect.arg, false
-	query := fmt.Sprintf("SELECT %s, id, create_time >= %s FROM %s WHERE id > %s ORDER BY id LIMIT %d", rowColumns, b.timeParam(1), b.Table(), a(2), limit)
-	err = bulk.EachRow(ctx, Reading(b.db), query, []any{b.dialect.timeArg(before), after}, func(rows *sql.Rows) error {
+	a := b.dialect.arg
+	query := fmt.Sprintf("SELECT %s, id, create_time >= %s FROM %s WHERE id > %s AND (create_time IS NULL OR create_time < %s) ORDER BY id LIMIT %d",
+		rowColumns, b.timeParam(1), b.Table(), a(2), b.timeParam(3), limit)
+	future := time.Now().Add(time.Minute) // The database's clock may be ahead.
+	if before.After(future) {
+		future = before
+	}
+	err = bulk.EachRow(ctx, Reading(b.db), query, []any{b.dialect.timeArg(before), after, b.dialect.timeArg(future)}, func(rows *sql.Rows) error {
 		var r Row
 		var id int64
 		var isYoung sql.NullBool
 		err := rows.Scan(append(r.fields(), &id, &isYoung)...)
-		if young = young || isYoung.Bool || !isYoung.Valid && !undatedAreOld; !young {
+		if !isYoung.Bool && (isYoung.Valid || undatedAreOld) {
 			old = append(old, r)
 			last = id
 		}

@@ -52,6 +52,8 @@ type snapshot struct {
 	Policy Policy `json:"policy,omitzero"`
 	// Version is the format version of the snapshot, including Data as the reference participants write it.
 	Version int `json:"version,omitempty"`
+	// Checksum is empty if an older release has written the snapshot.
+	Checksum string `json:"checksum,omitempty"`
 }
 
 func (b *Barrier) beside(name string) string {

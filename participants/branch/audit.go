@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // This file serves the state that drift detection compares between regions, and the repairs of the SDK's own tables.
@@ -51,13 +53,22 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		Invariants bool            `json:"invariants,omitempty"`
 
 		DamagedReleases []barrier.SlotEpoch `json:"damaged_releases,omitempty"`
+		Faults          []rowdiff.Fault     `json:"faults,omitempty"`
+		LostReleases    map[int]int64       `json:"lost_releases,omitempty"`
 	}
 	out.Invariants = p.invariants != nil
 	if out.Audit, err = p.auditBarrier(ctx, time.UnixMilli(since), q.Get("changed_since")); err != nil {
 		return nil, err
 	}
-	if p.allReplicated() && q.Get("changed_since") == "" {
-		if out.DamagedReleases, err = p.barrier.DamagedReleases(ctx); err != nil {
+	if out.DamagedReleases, out.Faults, err = p.faults(ctx, q.Get("changed_since") == ""); err != nil {
+		return nil, err
+	}
+	if keeper := p.historyKeeper(); keeper != nil {
+		slots := make([]int, barrier.SlotCount)
+		for slot := range slots {
+			slots[slot] = slot
+		}
+		if out.LostReleases, err = keeper.LostReleases(ctx, slots); err != nil {
 			return nil, err
 		}
 	}
@@ -68,6 +79,39 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		out.Ledger, err = books.Digests(ctx, p.barrier.DB(), since)
 	}
 	return out, err
+}
+
+// faults checks the tables that belong to no account. Only a whole audit reads those that grow with history.
+// Older scanners need the list of damaged releases.
+func (p *Participant) faults(ctx context.Context, whole bool) (damaged []barrier.SlotEpoch, all []rowdiff.Fault, err error) {
+	if whole && p.allReplicated() {
+		if damaged, all, err = p.barrier.ReleaseFaults(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+	if keeper := p.historyKeeper(); whole && keeper != nil {
+		own, err := keeper.Faults(ctx)
+		if err != nil {
+			return nil, nil, err
+		}
+		all = append(all, own...)
+	}
+	markers, err := sqlformat.Faults(ctx, p.barrier.DB())
+	return damaged, append(all, markers...), err
+}
+
+// checkNotLost fails if a release was made here, and its row is gone. After the answer that there was no release,
+// a coordinator would adopt an older one, with the holds of that time.
+func (p *Participant) checkNotLost(ctx context.Context, slot int, epoch int64) error {
+	keeper := p.historyKeeper()
+	if keeper == nil {
+		return nil
+	}
+	lost, err := keeper.LostReleases(ctx, []int{slot})
+	if at, isLost := lost[slot]; err == nil && isLost && at == epoch {
+		return fmt.Errorf("%w: slot %d was released here at epoch %d, but its row in lockstep_released is lost; restore the row, or fail the slot over", barrier.ErrRefused, slot, epoch)
+	}
+	return err
 }
 
 func (p *Participant) auditBarrier(ctx context.Context, since time.Time, changedSince string) (barrier.Audit, error) {
@@ -119,6 +163,8 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 	switch in.Do {
 	case "fence":
 		return p.barrier.RepairFence(r.Context(), in.Was, in.Want)
+	case sqlformat.RepairAction:
+		return sqlformat.Restore(r.Context(), p.barrier.DB())
 	case "reset":
 		return p.barrier.ResetFences(r.Context(), in.Slots)
 	case "block":
@@ -136,5 +182,5 @@ func (p *Participant) repair(w http.ResponseWriter, r *http.Request) error {
 			return p.barrier.TrackHold(ctx, tx, in.BranchKey, in.Account)
 		})
 	}
-	return fmt.Errorf("%w: do: %q is not fence, reset, block, unblock or track", barrier.ErrInvalid, in.Do)
+	return fmt.Errorf("%w: do: %q is not fence, format, reset, block, unblock or track", barrier.ErrInvalid, in.Do)
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -17,6 +18,8 @@ type historyKeeper interface {
 	ServeHistory(ctx context.Context, action string, request io.Reader) (any, error)
 	ReleaseLive(ctx context.Context, homes []barrier.Home) error
 	HomesLive(ctx context.Context, homes []barrier.Home) error
+	Faults(ctx context.Context) ([]rowdiff.Fault, error)
+	LostReleases(ctx context.Context, slots []int) (map[int]int64, error)
 	ResetHomes(ctx context.Context, homes []storecheck.Home) error
 }
 

@@ -184,7 +184,9 @@ func (p *Participant) serveReleased(w http.ResponseWriter, r *http.Request) {
 	case r.URL.Query().Get("last") == "true":
 		raw, err = p.barrier.LastReleased(r.Context(), n, epoch)
 	default:
-		raw, err = p.barrier.Released(r.Context(), n, epoch)
+		if raw, err = p.barrier.Released(r.Context(), n, epoch); err == nil && raw == nil {
+			err = p.checkNotLost(r.Context(), n, epoch)
+		}
 	}
 	switch {
 	case err != nil:

@@ -10,6 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 	"github.com/lockstep-tx/lockstep/participants/money"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // accountDigest summarizes an account for comparison with other regions.
@@ -28,6 +29,8 @@ type accountDigest struct {
 	Old     int64 `json:"old"`
 	// Unsound means that the transfers are damaged or disagree with the counters.
 	Unsound bool `json:"unsound,omitempty"`
+	// Differences has the fields of Problem, if it is about single ones.
+	Differences []rowdiff.Difference `json:"differences,omitempty"`
 
 	stored, want     wallet
 	rows             int
@@ -86,6 +89,9 @@ func (s Slots) compareAccounts(ctx context.Context, tx *sql.Tx, records []lifecy
 		}
 		if shard != d.rows || w != d.stored {
 			d.Problem = "its rows in the account table contradict each other"
+			if d.Differences = rowdiff.Values(fmt.Sprintf("account (shard %d)", shard), w, d.stored); shard != d.rows {
+				d.Differences = append(d.Differences, rowdiff.Of("account.shard", shard, d.rows))
+			}
 		}
 		d.rows++
 		d.unheld = [2]int64{d.unheld[0] + heldDebits, d.unheld[1] + heldCredits}
@@ -124,9 +130,12 @@ func (d *accountDigest) compareDefinition(id string) {
 	case d.Problem != "":
 	case d.rows == 0:
 		d.Problem = "its row in the account table is missing"
+		d.Differences = []rowdiff.Difference{rowdiff.Lost("account (row)")}
 	case d.stored != d.want:
 		d.Problem = fmt.Sprintf("it is stored as %s but defined as %s", d.stored.at(0).Body, d.want.at(0).Body)
+		d.Differences = rowdiff.JSON("account", d.stored.at(0).Body, d.want.at(0).Body)
 	case d.rows != d.stored.rows()+1:
 		d.Problem = fmt.Sprintf("it has %d rows in the account table instead of %d", d.rows, d.stored.rows()+1)
+		d.Differences = []rowdiff.Difference{rowdiff.Of("account (rows)", d.rows, d.stored.rows()+1)}
 	}
 }

@@ -131,6 +131,8 @@ func TestDriftAfterAHandoverIsFound(t *testing.T) {
 			east.exec("UPDATE " + east.p.Barrier().Table() + " SET id = id + 1000000 WHERE op = 'cancel'")
 			wantReview("raise an id", "untried")
 		}
+		east.exec("UPDATE " + east.p.Barrier().Table() + " SET id = -id WHERE op = 'cancel'")
+		wantReview("lower an id", "untried")
 		east.exec("DELETE FROM " + east.p.Barrier().Table() + " WHERE op = 'cancel'")
 		wantReview("delete the cancel", "untried")
 	})

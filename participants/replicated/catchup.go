@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -53,6 +54,17 @@ type receipt struct {
 // ownRelease is the source of the receipt that a database stores for its own release, which it adopts if the move is undone.
 const ownRelease = ""
 
+// cursorBinding starts a stored anchor, and ties it to its row's key. To an older release the anchor is wrong, which repeats work.
+func (s *store) cursorBinding(source string, slot int) string {
+	return fmt.Sprintf("@%x", uint64(digest(s.name, source, slot)))
+}
+
+// cutBinding reports false for the anchor of an older release.
+func cutBinding(stored string) (binding, anchor string, bound bool) {
+	binding, anchor, _ = strings.Cut(stored, " ")
+	return binding, anchor, strings.HasPrefix(binding, "@")
+}
+
 func (s *store) readReceipts(ctx context.Context, tx *sql.Tx, source string, slots []int) (map[int]receipt, error) {
 	found := map[int]receipt{}
 	query := "SELECT slot, row_id, anchor, released FROM lockstep_cursor WHERE participant = ? AND source = ? AND slot " + bulk.Keys
@@ -60,6 +72,11 @@ func (s *store) readReceipts(ctx context.Context, tx *sql.Tx, source string, slo
 		var slot int
 		var r receipt
 		err := rows.Scan(&slot, &r.Row, &r.Anchor, &r.released)
+		if binding, anchor, bound := cutBinding(r.Anchor); bound && binding == s.cursorBinding(source, slot) {
+			r.Anchor = anchor
+		} else if bound { // The row belongs to another slot or source, so the catch-up starts over.
+			r.Cursor = history.Cursor{}
+		}
 		found[slot] = r
 		return err
 	})
@@ -73,6 +90,9 @@ func (s *store) writeReceipts(ctx context.Context, tx *sql.Tx, source string, re
 	var rows [][]any
 	for _, slot := range slices.Sorted(maps.Keys(receipts)) {
 		r := receipts[slot]
+		if r.Anchor != "" {
+			r.Anchor = s.cursorBinding(source, slot) + " " + r.Anchor
+		}
 		rows = append(rows, []any{s.name, int64(slot), source, r.Row, r.Anchor, r.released})
 	}
 	return s.history.cursors.Upsert(ctx, tx, rows)

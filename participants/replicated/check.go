@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // summary is one account in the answer of /lockstep/check. The reconciler compares summaries across regions.
@@ -41,8 +42,12 @@ type summary struct {
 	// Row and Want are set if the author's row differs from the record. Row is "" if it is missing.
 	Row  string `json:"row,omitempty"`
 	Want string `json:"want,omitempty"`
+	// Differences has the wrong fields, by the kind of damage. It is empty for an intact account.
+	Differences map[string][]rowdiff.Difference `json:"differences,omitempty"`
 
-	pending    int64
+	pending int64
+	// postings counts the undamaged posted entries.
+	postings   int64
 	hasEntries bool
 }
 
@@ -152,9 +157,11 @@ func (sum *summary) add(e entry) {
 	case e.damaged:
 		if e.State != pending && len(sum.Damaged) < maxDamagedListed {
 			sum.Damaged = append(sum.Damaged, e.key())
+			sum.differs(inEntry, rowdiff.Of(fmt.Sprintf("lockstep_entry.checksum (%s/%s)", e.Gid, e.Branch), e.badChecksum, e.checksum()))
 		}
 	case e.State == posted:
 		sum.Posted += e.fingerprint()
+		sum.postings++
 	case e.State == pending:
 		sum.pending += e.fingerprint()
 	}
@@ -163,7 +170,9 @@ func (sum *summary) add(e entry) {
 func (sum *summary) addFolded(stored storedRecord, c checkpoint) {
 	sum.hasEntries = sum.hasEntries || c != checkpoint{}
 	if stored.err == nil {
-		sum.CheckpointDiffers = c != stored.checkpoint()
+		if sum.CheckpointDiffers = c != stored.checkpoint(); sum.CheckpointDiffers {
+			sum.differs(inCheckpoint, rowdiff.Values("lockstep_checkpoint", c.columns(), stored.checkpoint().columns())...)
+		}
 		c = stored.checkpoint()
 	}
 	sum.Posted += c.folded
@@ -180,12 +189,14 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records m
 	if err := s.resolveFrom(ctx, tx, records, rows); err != nil {
 		return err
 	}
+	explained := 0
 	for _, id := range ids {
 		r, sum := records[id], sums[id]
 		if r.refers() { // The state is lost. The record still proves which postings a region must have to supply it.
 			sum.Posted = r.Posted
 		}
 		if sum.Unrecorded = unusable(r.err); sum.Unrecorded {
+			sum.differs(inRecord, r.differences()...)
 			continue
 		}
 		if r.err != nil {
@@ -209,10 +220,19 @@ func (s *store) compare(ctx context.Context, tx *sql.Tx, ids []string, records m
 			sum.Posted = r.Posted
 		} else {
 			sum.EntriesDiffer = sum.Posted != r.Posted || sum.pending != r.Pending
+			sum.explainEntries(r.record)
 		}
 		if rows[id] != r.Current {
 			sum.Row = rows[id][:min(len(rows[id]), maxShownBytes)]
 			sum.Want = r.Current[:min(len(r.Current), maxShownBytes)]
+			if explained++; explained > maxExplained { // The scanner compares Row and Want instead.
+				continue
+			}
+			found, err := s.explainRow(ctx, tx, id, rows[id], r.Current)
+			if err != nil {
+				return fmt.Errorf("the row of account %q: %w", id, err)
+			}
+			sum.differs(inRow, found...)
 		}
 	}
 	return nil

@@ -36,6 +36,8 @@ type entry struct {
 	changedMillis int64
 	// damaged means that the row does not match its checksum. Such a row never moves money.
 	damaged bool
+	// badChecksum is the stored checksum of a damaged row.
+	badChecksum int64
 	// folded means that the row was compacted. Only its key and State are known.
 	folded bool
 }
@@ -87,7 +89,9 @@ func scanEntries(visit func(entry)) func(*sql.Rows) error {
 			return err
 		}
 		e.expandPayload()
-		e.damaged = checksum != e.checksum()
+		if e.damaged = checksum != e.checksum(); e.damaged {
+			e.badChecksum = checksum
+		}
 		visit(e)
 		return nil
 	}
@@ -124,7 +128,7 @@ func (b *batch) putEntry(e entry, state string) {
 	}
 	e.State = state
 	e.changedMillis = b.nowMillis
-	e.damaged = false
+	e.damaged, e.badChecksum = false, 0
 	b.entries[e.key()] = e
 }
 

@@ -80,7 +80,10 @@ func (s *store) writeOutcomes(ctx context.Context, tx *sql.Tx, ended []entry) er
 		}
 		lines[s.hashID(e.Gid)] += mark + e.Branch + "\n"
 	}
-	return s.appendOutcomes(ctx, tx, lines)
+	if err := s.appendOutcomes(ctx, tx, lines); err != nil {
+		return err
+	}
+	return s.tallyOutcomes(ctx, tx, lines)
 }
 
 // appendOutcomes takes the lines by their gid's hashID.

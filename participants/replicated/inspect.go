@@ -46,6 +46,15 @@ type inspection struct {
 	State   string        `json:"state"`
 	Legs    []leg         `json:"legs,omitempty"`
 	Entries []branch.Held `json:"entries,omitempty"`
+	// Damaged is a row that does not match its checksum.
+	Damaged *damagedEntry `json:"damaged,omitempty"`
+}
+
+// damagedEntry is a row as it is stored. Computed is the checksum of its other columns.
+type damagedEntry struct {
+	entry
+	Checksum int64 `json:"checksum,string"`
+	Computed int64 `json:"computed,string"`
 }
 
 type leg struct {
@@ -58,7 +67,7 @@ type leg struct {
 func (e entry) inspection() inspection {
 	if e.damaged {
 		// The row does not prove that the branch ended. The reconciler ends it again from the journal, which rewrites the row.
-		return inspection{State: pending}
+		return inspection{State: pending, Damaged: &damagedEntry{e, e.badChecksum, e.checksum()}}
 	}
 	if e.State != posted {
 		return inspection{State: e.State}
@@ -67,7 +76,7 @@ func (e entry) inspection() inspection {
 	if e.Debit {
 		only.Debit, only.Credit = e.Account, ""
 	}
-	return inspection{posted, []leg{only}, []branch.Held{e.Held, {Amount: e.Amount, Currency: e.Currency, Debit: !e.Debit}}}
+	return inspection{State: posted, Legs: []leg{only}, Entries: []branch.Held{e.Held, {Amount: e.Amount, Currency: e.Currency, Debit: !e.Debit}}}
 }
 
 // EndedAs implements branch.Restorable.

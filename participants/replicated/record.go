@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 var (
@@ -91,10 +92,13 @@ func (s *store) scanRecord(rows *sql.Rows) (id string, stored storedRecord, _ er
 	if err := rows.Scan(&id, &slot, &text, &checksum); err != nil {
 		return "", stored, err
 	}
-	if checksum == digest(id, slot, text) {
+	switch computed := digest(id, slot, text); {
+	case checksum == computed:
 		stored.record, stored.err = s.decodeRecord(text)
-	} else {
-		stored.err = fmt.Errorf("the record of account %q %w", id, errDamaged)
+	case slot != barrier.SlotOf(id) && checksum == digest(id, barrier.SlotOf(id), text):
+		stored.err = recordDamage{id, rowdiff.Of("lockstep_account.slot", slot, barrier.SlotOf(id))}
+	default:
+		stored.err = recordDamage{id, rowdiff.Of("lockstep_account.checksum (of id, slot and record)", checksum, computed)}
 	}
 	return id, stored, nil
 }

@@ -53,6 +53,9 @@ type Table[S any] struct {
 	// Retain is optional. It gets postings that are old enough to be compacted, and returns those that must stay for now.
 	// It runs outside any transaction.
 	Retain func(ctx context.Context, old []Posting) ([]Posting, error)
+	// Columns is optional, for a table with columns that are derived from the state. It returns an account's columns as they are
+	// stored, and as they should be for a state. A drift finding then names the column. It runs only for a row that differs.
+	Columns func(ctx context.Context, tx *sql.Tx, id string, state S) (stored, expected map[string]any, err error)
 }
 
 // Posting is a branch that this region has confirmed or applied.
@@ -116,6 +119,15 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	s.strictPayloads = t.StrictPayloads
 	s.retain = t.Retain
 	s.balances = t.Balances
+	if t.Columns != nil {
+		s.columns = func(ctx context.Context, tx *sql.Tx, id, encoded string) (stored, expected map[string]any, err error) {
+			state, err := decode[S](encoded)
+			if err != nil {
+				return nil, nil, err
+			}
+			return t.Columns(ctx, tx, id, state)
+		}
+	}
 	if t.OpenOnUse {
 		var err error
 		if s.initial, err = encode(new(S)); err != nil {

@@ -76,7 +76,7 @@ func TestAdoptionRefusesWhatItCannotVerify(t *testing.T) {
 	east.do("open", 10, "try")
 	west.do("unknown-at-home", 5, "apply")
 	snapshot := east.release(200)
-	west.fails(slotPath("adopt", 202), strings.Replace(snapshot, `{"version":1`, `{"version":2`, 1), "newer lockstep")
+	west.fails(slotPath("adopt", 202), strings.NewReplacer(`{"version":1`, `{"version":2`, `"checksum":`, `"unchecked":`).Replace(snapshot), "newer lockstep")
 	west.want(995, 0, 5)
 	west.adopt(202, "", snapshot) // blocks the account, not the slot
 	wantError(t, west.call("new", 1, "try"), 425, "account_blocked")

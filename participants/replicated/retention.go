@@ -53,7 +53,7 @@ func (s *store) compactHistory(ctx context.Context, in history.Compaction) (hist
 		n, err := s.deleteBarrierRows(ctx, rows)
 		done.BarrierRows += n
 		after = last
-		return len(rows) == rowsPerCompaction, err
+		return len(rows) > 0, err
 	})
 	return done, err
 }

@@ -71,7 +71,7 @@ func TestACompactedAccountIsRepairedWithItsPostings(t *testing.T) {
 		for _, at := range []*site{east, west} {
 			must(t, at.compact(time.Minute))
 			s.wantNone(s.scan())
-			for _, damage := range []string{"DELETE FROM lockstep_checkpoint", "UPDATE lockstep_checkpoint SET folds = 7",
+			for _, damage := range []string{"DELETE FROM lockstep_checkpoint", "UPDATE lockstep_checkpoint SET folds = 7 WHERE id NOT LIKE 'outcomes %'",
 				"DELETE FROM lockstep_account", "UPDATE lockstep_account SET checksum = 1", "DELETE FROM credits"} {
 				at.exec(damage)
 				s.wantNone(s.repair())

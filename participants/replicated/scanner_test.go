@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -66,6 +68,11 @@ func (s scanner) scan() []reconcile.Finding {
 	must(s.t, err)
 	if rep.Books != 2 || rep.Branches != 2 || len(rep.Unread) > 0 || strings.Contains(strings.Join(rep.Skipped, ""), "credits") {
 		s.t.Fatalf("the scan was incomplete: %+v", rep)
+	}
+	for _, f := range rep.Findings {
+		if len(f.Differences) == 0 || slices.ContainsFunc(f.Differences, func(d rowdiff.Difference) bool { return d.Field == "" || d.Actual == d.Expected }) {
+			s.t.Fatalf("the finding names no field with two values: %s", f.Describe())
+		}
 	}
 	return rep.Findings
 }

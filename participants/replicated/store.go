@@ -54,7 +54,9 @@ type store struct {
 	// fields are those of the state's type. payloads counts the payloads, of which a sample is checked for unknown fields.
 	fields         fields
 	strictPayloads bool
-	payloads       atomic.Uint64
+	// columns is Table.Columns for an encoded state, or nil.
+	columns  func(ctx context.Context, tx *sql.Tx, id, state string) (stored, expected map[string]any, err error)
+	payloads atomic.Uint64
 }
 
 var _ interface {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -35,6 +36,11 @@ type accountFault struct {
 }
 
 func (f *accountFault) balance() int64 { return (f.Have[3] - f.Have[1]) - (f.Fold[3] - f.Fold[1]) }
+
+// byTransfers is Fold with the posted sums of the transfers.
+func (f *accountFault) byTransfers() [4]int64 {
+	return [4]int64{f.Fold[0], f.Transfers[1], f.Fold[2], f.Transfers[3]}
+}
 
 // check asks a participant's books for accounts that are not what their entries say, and entries that are not what their
 // transfers say. Replicated accounts only become a source, because an accountScan compares all regions at once.
@@ -85,7 +91,11 @@ func (r *Reconciler) check(ctx context.Context, rep *Report, region, name, endpo
 		}
 		out := Finding{Class: AmountAltered, Region: region, Participant: name, Account: f.Account, Slot: slot.Of(f.Account), Evidence: evidence}
 		out.Text, out.Repair = f.say(region)
-		out.compare(counters(f.Have, f.Currency), counters(f.Fold, f.Currency), "the account's entries")
+		out.compare("account", counters(f.Have, f.Currency), counters(f.Fold, f.Currency), "the account's entries")
+		out.differs(append(out.Differences, rowdiff.Values("sum of entries", counters(f.Fold, f.Currency), counters(f.byTransfers(), f.Currency))...)...)
+		if len(out.Differences) == 0 { // Its entries are wrong, although their sums are right.
+			out.differs(rowdiff.Of("entries that match no transfer", strings.Join(append(f.Phantoms, f.EntriesDiffer...), ", "), "none"))
+		}
 		if why := lost.unproven(f, faults); why != "" && out.Repair != "" {
 			if out.Text, out.Repair = out.Text+"; "+why, ""; f.mayLack(faults) { // whatever else is known, or forgotten, of that transfer by and by
 				out.Facts = fmt.Sprintf("a transfer may be missing; %+d; %v more than the transfers", f.balance(), f.beyond())

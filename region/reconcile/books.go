@@ -9,6 +9,8 @@ import (
 	"net/url"
 	"reflect"
 	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 func escape(s string) string { return url.QueryEscape(s) }
@@ -107,6 +109,7 @@ func (r *Reconciler) notApplied(rep *Report, region string, tx *Finished) {
 	}
 	f := Finding{Class: Stale, Region: region, Gid: tx.Gid, Slot: tx.Slot,
 		Text: fmt.Sprintf("%s has finished transaction %s as event %d at %d, and it is not applied to the accounts of %s", r.name(tx.Origin), tx.Gid, tx.Seq, tx.At, region)}
+	f.differs(rowdiff.Of("applied", false, true))
 	f.proposes("", unapplied{tx.At})
 	rep.Findings = append(rep.Findings, f)
 }

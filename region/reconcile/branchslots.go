@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -29,6 +30,11 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 	}
 	f := &Finding{Class: RowMissing, Region: region, Participant: name, Gid: a.tx.Gid, Branch: a.b.ID, Account: account, Slot: a.tx.Slot, at: a.tx.At,
 		Text: fmt.Sprintf("lockstep_touched does not list the branch under slot %d, so a handover would leave it behind", slot.Of(account))}
+	recorded := rowdiff.Missing
+	if len(in.Slots) > 0 {
+		recorded = fmt.Sprint(in.Slots[0])
+	}
+	f.differs(rowdiff.Of("lockstep_touched.slot", recorded, slot.Of(account)))
 	// If the slot has moved without the cancel, a repair in this region would hide that from later scans.
 	if home := r.Owners[slot.Of(account)].Region; home != region && in.Ops["cancel"] != "" {
 		there, _, err := r.facts(ctx, rep, r.Table.Named(name).Endpoints[home], []asked{*a})

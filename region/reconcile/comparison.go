@@ -4,9 +4,11 @@ import (
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // Comparison holds the two records of a finding, for display. Neither contains a payload.
@@ -18,8 +20,21 @@ type Comparison struct {
 	Source string `json:"source"`
 }
 
-// compare sets the finding's comparison. A record that cannot be encoded is shown as the error.
-func (f *Finding) compare(actual, expected any, source string) {
+// differs replaces the finding's differences.
+func (f *Finding) differs(found ...rowdiff.Difference) {
+	f.Differences = slices.Clone(found[:min(len(found), rowdiff.MaxListed)])
+}
+
+// Describe returns the finding's text with its differences.
+func (f *Finding) Describe() string {
+	if len(f.Differences) == 0 {
+		return f.Text
+	}
+	return f.Text + " [" + rowdiff.Join(f.Differences) + "]"
+}
+
+// compare sets the finding's comparison, and its differences from that. A record that cannot be encoded is shown as the error.
+func (f *Finding) compare(name string, actual, expected any, source string) {
 	encode := func(record any) json.RawMessage {
 		raw, err := json.Marshal(record)
 		if err != nil {
@@ -28,6 +43,7 @@ func (f *Finding) compare(actual, expected any, source string) {
 		return raw
 	}
 	f.Comparison = &Comparison{encode(actual), encode(expected), source}
+	f.differs(rowdiff.JSON(name, string(f.Comparison.Actual), string(f.Comparison.Expected))...)
 }
 
 // journalRecord leaves out a row's bodies. It returns nil for a missing row.
@@ -35,44 +51,32 @@ func journalRecord(row *engine.Row) any {
 	if row == nil {
 		return nil
 	}
-	whole, err := json.Marshal(row)
-	if err != nil {
-		return err.Error()
-	}
+	digest := func(v any) string { return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, v))) }
 	return map[string]any{
-		"phase": row.Phase.String(), "decision_event": row.Decision.Seq, "decision_epoch": row.DecisionEpoch,
-		"finish_event": row.Finish.Seq, "finish_epoch": row.FinishEpoch, "checksum": fmt.Sprintf("%.8x", sha256.Sum256(whole)),
+		"slot": row.Slot, "mode": row.Mode, "phase": row.Phase.String(), "begun_at": row.BegunAt, "decided_at": row.DecidedAt, "finished_at": row.FinishedAt,
+		"decision_event": row.Decision.Seq, "decision_epoch": row.DecisionEpoch, "decision_chain_checksum": digest(row.Decision),
+		"finish_event": row.Finish.Seq, "finish_epoch": row.FinishEpoch, "finish_chain_checksum": digest(row.Finish),
+		"closed_checksum": digest(row.Closed), "progress_checksum": digest(row.Progress),
 	}
-}
-
-// compareBranch shows a participant's rows beside the decision and the payload's effects.
-func (c *case3) compareBranch(f *Finding) {
-	actual := map[string]any{"confirmed": c.confirmed, "cancelled": c.cancelled}
-	expected := map[string]any{"confirmed": c.tx.Commit, "cancelled": !c.tx.Commit}
-	if books := c.in.Books; books != nil {
-		actual["state"], expected["state"] = books.State, "voided"
-		if c.tx.Commit {
-			actual["postings"], expected["postings"], expected["state"] = books.Entries, c.want.Legs, "posted"
-		}
-	}
-	f.compare(actual, expected, "the transaction's decision")
 }
 
 // compareDigests shows an account's row beside its record, or else its record beside that of another region.
+// It keeps the differences that the participant has named.
 func (all regionDigests) compareDigests(f *Finding, home string) {
-	local := all[f.Region][f.Account]
-	if local != nil && local.Want != "" {
-		f.compare(asJSON(local.Row), asJSON(local.Want), "the account's postings")
-		return
-	}
+	named, local := f.Differences, all[f.Region][f.Account]
 	record := func(d *accountDigest) any {
 		if d == nil {
 			return nil
 		}
 		return map[string]any{"valid": d.trusted(), "opening_checksum": d.Opening, "state_checksum": d.Settled, "postings_checksum": d.Posted}
 	}
-	if from := all.source(f, home); from != "" {
-		f.compare(record(local), record(all[from][f.Account]), "region "+from)
+	if local != nil && local.Want != "" {
+		f.compare("row", asJSON(local.Row), asJSON(local.Want), "the account's postings")
+	} else if from := all.source(f, home); from != "" {
+		f.compare("lockstep_account", record(local), record(all[from][f.Account]), "region "+from)
+	}
+	if len(named) > 0 {
+		f.differs(named...)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -300,7 +301,8 @@ func (rep *Report) chain(region, origin string, key chainKey, here, there HeadAn
 	rep.Chains++
 	if here.Chain != there.Chain {
 		rep.Findings = append(rep.Findings, Finding{Class: ChainsDiffer, Region: region, Slot: key.slot, Facts: "the chain of " + origin,
-			Text: fmt.Sprintf("the chain of %s in slot %d has another event %d in %s than at its origin", origin, key.slot, here.Seq, region)})
+			Text:        fmt.Sprintf("the chain of %s in slot %d has another event %d in %s than at its origin", origin, key.slot, here.Seq, region),
+			Differences: []rowdiff.Difference{rowdiff.Of(fmt.Sprintf("chain hash at event %d", here.Seq), fmt.Sprintf("%x", here.Chain), fmt.Sprintf("%x", there.Chain))}})
 	}
 }
 
@@ -421,7 +423,7 @@ func (r *Reconciler) differ(ctx context.Context, rep *Report, heads map[string]m
 		}
 		f := &Finding{Class: EventMissing, Region: region, Gid: gid, Slot: other.Row.Slot, at: other.Row.FinishedAt,
 			Text: fmt.Sprintf("%s has passed event %d of %s in slot %d and has no record of it", region, other.Row.Finish.Seq, r.name(origin), other.Row.Slot)}
-		f.compare(nil, journalRecord(other.Row), "region "+[]string{a, b}[1-i])
+		f.compare("journal", nil, journalRecord(other.Row), "region "+[]string{a, b}[1-i])
 		if r.name(origin) == region {
 			f.Class, f.Text = TxMissing, fmt.Sprintf("%s has finished transaction %s as its event %d of slot %d, which %s has, and has no record of it", region, gid, other.Row.Finish.Seq, other.Row.Slot, []string{a, b}[1-i])
 		}
@@ -438,14 +440,15 @@ func (r *Reconciler) differ(ctx context.Context, rep *Report, heads map[string]m
 	switch {
 	case rows[0].Sound && !rows[1].Sound:
 		f.Region, f.Text = b, fmt.Sprintf("%s's record does not continue its chain, %s's does", b, a)
-		f.compare(journalRecord(rows[1].Row), journalRecord(rows[0].Row), "region "+a)
+		f.compare("journal", journalRecord(rows[1].Row), journalRecord(rows[0].Row), "region "+a)
 		return f, f.restoredFrom(rows[0], a)
 	case rows[1].Sound && !rows[0].Sound:
 		f.Region, f.Text = a, fmt.Sprintf("%s's record does not continue its chain, %s's does", a, b)
-		f.compare(journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
+		f.compare("journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
 		return f, f.restoredFrom(rows[1], b)
 	}
 	f.Region, f.Text = a+" or "+b, fmt.Sprintf("the records in %s and %s differ, and the chain proves neither", a, b)
+	f.compare("journal", journalRecord(rows[0].Row), journalRecord(rows[1].Row), "region "+b)
 	return f, nil
 }
 
@@ -456,6 +459,7 @@ func (r *Reconciler) onItsWay(rep *Report, region string, origin int, row *engin
 	}
 	f := &Finding{Class: Stale, Region: region, Slot: row.Slot,
 		Text: fmt.Sprintf("%s has finished event %d of slot %d at %d, and %s still stands at event %d", r.name(origin), row.Finish.Seq, row.Slot, row.FinishedAt, region, has)}
+	f.differs(rowdiff.Of("last event of "+r.name(origin), has, fmt.Sprint("at least ", row.Finish.Seq)))
 	f.proposes("resume the slot if it is stopped", resume{Origin: r.name(origin), Slot: row.Slot, Gid: string(row.Gid)})
 	return f
 }

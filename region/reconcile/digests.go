@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // This file judges and repairs the accounts of participants built on participants/replicated, by their digests in each region.
@@ -26,6 +28,9 @@ type accountDigest struct {
 
 	CheckpointDiffers bool `json:"checkpoint_differs"`
 	Closed            bool `json:"closed"`
+
+	// Differences has the wrong fields by the kind of damage. An older release names none.
+	Differences map[string][]rowdiff.Difference `json:"differences"`
 
 	Postings int64 `json:"postings"`
 	Folds    int64 `json:"folds"`
@@ -98,6 +103,11 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 		return problem
 	}
 	if region := all.lacksCompacted(f); region != "" {
+		var has int64
+		if local != nil {
+			has = local.Postings
+		}
+		f.differs(rowdiff.Of("lockstep_account (postings)", has, fmt.Sprint("at least ", all[region][f.Account].Folds)))
 		return "lacks postings that " + region + " has already compacted; run lockstep participant recover " + f.Participant + " --region " + f.Region + " --force"
 	}
 	if local.otherType(source) {
@@ -106,6 +116,7 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	if local == nil {
 		for _, region := range slices.Sorted(maps.Keys(all)) {
 			if peer := all[region][f.Account]; peer.trusted() && !peer.OpenOnUse {
+				f.differs(rowdiff.Lost("lockstep_account (row)"))
 				return importing("is not open, but it is open in " + region)
 			}
 		}
@@ -113,12 +124,18 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 	}
 	switch {
 	case local.Unrecorded:
+		f.differs(local.Differences["record"]...)
 		return importing("has no valid record in lockstep_account: it was never opened, or the record, or both the row and the entries that it refers to, were altered")
 	case source != nil && local.Opening != source.Opening && local.Closed == source.Closed: // Closing erases part of the opening.
+		f.differs(rowdiff.Of("opening state (checksum)", local.Opening, source.Opening))
 		return importing("was opened with a different state than in its home, " + from)
 	case source != nil && local.Posted == source.Posted && (local.Settled != source.Settled || local.EntriesDiffer):
+		if f.differs(local.Differences["entries"]...); local.Settled != source.Settled {
+			f.differs(rowdiff.Of("state (checksum)", local.Settled, source.Settled))
+		}
 		return importing("has the same postings as its home, " + from + ", but a different state")
 	case local.Want != "":
+		f.differs(local.Differences["row"]...)
 		f.proposes("rewrite the row from the account's record", accountRepair{Do: "row", Account: f.Account})
 		f.Facts = "the row differs from the record"
 		if local.Row == "" {
@@ -126,11 +143,14 @@ func (all regionDigests) judge(f *Finding, home string, explained bool) string {
 		}
 		return fmt.Sprintf("is %.300s; it should be %.300s", local.Row, local.Want)
 	case local.CheckpointDiffers:
+		f.differs(local.Differences["checkpoint"]...)
 		f.proposes("rewrite the checkpoint from the account's record", accountRepair{Do: "row", Account: f.Account})
 		return "has a missing or altered row in lockstep_checkpoint"
 	case local.EntriesDiffer && !explained:
+		f.differs(local.Differences["entries"]...)
 		return "has missing or altered rows in lockstep_entry; scan with a longer --since to restore them from the journal"
 	case len(local.Damaged) > 0:
+		f.differs(local.Differences["entry"]...)
 		f.Class = PhantomEntry
 		return fmt.Sprintf("has an invalid row in lockstep_entry for branch %s of %s; review it, and delete it if no such transaction exists", local.Damaged[0].Branch, local.Damaged[0].Gid)
 	}
@@ -150,7 +170,7 @@ func (r *Reconciler) mendAccount(ctx context.Context, f *Finding) (string, error
 			return "", err
 		}
 		fallthrough
-	case "fence", "track":
+	case "fence", "track", "format":
 		return r.atParticipant(ctx, f, "/lockstep/repair")
 	default:
 		return r.atParticipant(ctx, f, "/lockstep/mend")

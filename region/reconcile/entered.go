@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -57,11 +58,13 @@ func (t *alteredTransfer) finding(region, name string) *Finding {
 	f := &Finding{Class: LegAltered, Region: region, Gid: t.Gid, Branch: t.Branch, Participant: name, Slot: slot.Of(t.Gid),
 		Text: fmt.Sprintf("transfer %s and its entries are not what was tried, by the digest of that time; what was tried is not known any more", t.ID)}
 	if t.Want == nil {
+		f.differs(rowdiff.Of("transfer "+t.ID+" (amount, currency and accounts)", "changed", "those that the try's digest covers"))
 		f.proposes("", t)
 		return f
 	}
 	f.Class, f.Account = WrongAccount, t.Want.Account
 	f.Text = fmt.Sprintf("the digest of its try proves that transfer %s %s; the books have it on %s", t.ID, t.Want, t.Now)
+	f.differs(rowdiff.Of("transfer.account", t.Now, t.Want.Account))
 	f.shifts = (&booked{Entries: []posting{{Account: t.Now, Amount: t.Want.Amount, Debit: t.Want.Debit}}}).shifts(*t.Want)
 	if t.Legs > 1 {
 		f.proposes("", t)

@@ -24,6 +24,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // Class of a drift, by the names of the chaos suite.
@@ -115,7 +116,9 @@ type Finding struct {
 	Evidence json.RawMessage `json:"evidence,omitempty"`
 	// Comparison shows the records that disagree. Some classes have only one record.
 	Comparison *Comparison `json:"comparison,omitempty"`
-	Status     Status      `json:"status"`
+	// Differences names the wrong fields, with both values. Only a finding that stands for others, or an older release's, has none.
+	Differences []rowdiff.Difference `json:"differences,omitempty"`
+	Status      Status               `json:"status"`
 	// FoundMillis and RepairedMillis are unix.
 	FoundMillis    int64  `json:"found"`
 	RepairedMillis int64  `json:"repaired,omitempty"`

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -158,6 +159,7 @@ func (r *Reconciler) forgot(ctx context.Context, rep *Report, region, gid string
 	decided := word(row.Row.Phase.Commit())
 	f := Finding{Class: class, Region: region, Gid: gid, Slot: row.Row.Slot,
 		Text: fmt.Sprintf("transaction %s was decided (%s) at %d, has not ended, and nobody drives it: %s", gid, decided, row.Row.DecidedAt, why)}
+	f.differs(rowdiff.Of("record in etcd", why, "one that continues the "+decided))
 	repair := ""
 	if row.Sound {
 		repair = putBack

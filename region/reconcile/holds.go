@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -208,6 +209,11 @@ func (r *Reconciler) unknownHolds(ctx context.Context, rep *Report, region, name
 // finding is one of a hold, with the hold as its evidence.
 func (h *openHold) finding(class Class, region, participant string) *Finding {
 	f := &Finding{Class: class, Region: region, Gid: h.Gid, Branch: h.Branch, Participant: participant, Account: h.Account, Slot: slot.Of(h.Gid)}
+	if class == PhantomHold || h.Decided == "" {
+		f.differs(rowdiff.Of("the branch's record in the journal", rowdiff.Missing, "one that "+h.String()))
+	} else {
+		f.differs(rowdiff.Of("entry.state", "pending", map[string]string{"commit": "posted", "abort": "voided"}[h.Decided]))
+	}
 	f.Evidence, _ = json.Marshal(h) // texts and numbers
 	return f
 }

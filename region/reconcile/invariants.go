@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -69,7 +70,7 @@ func (s *stateScan) checkInvariants(ctx context.Context, regions []string) error
 			return err
 		}
 		for _, v := range violations(first, second) {
-			f := Finding{Class: Invariant, Region: regions[0], Participant: s.name, Account: v.Account, Text: v.Text, Facts: v.Facts}
+			f := Finding{Class: Invariant, Region: regions[0], Participant: s.name, Account: v.Account, Text: v.Text, Facts: v.Facts, Differences: v.Differences}
 			f.identify()
 			suspected[f.Account] = true
 			s.rep.Findings = append(s.rep.Findings, f)
@@ -133,6 +134,7 @@ func violations(first, second *reading) (found []Finding) {
 					largest = excess
 					f.Facts = strconv.FormatInt(excess, 10)
 					f.Text = fmt.Sprintf("%s do not add up: the total of %s exceeds that of %s by at least %d", name, high, low, excess)
+					f.differs(rowdiff.Of("total of "+high, first.Equations[name][high].Posted, fmt.Sprintf("at most %d, as of %s", limit.Posted+limit.Pending, low)))
 				}
 			}
 		}
@@ -142,7 +144,7 @@ func violations(first, second *reading) (found []Finding) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(first.Violations)) {
 		if text := first.Violations[name]; text == second.Violations[name] {
-			found = append(found, Finding{Account: name, Text: text})
+			found = append(found, Finding{Account: name, Text: text, Differences: []rowdiff.Difference{rowdiff.Of("invariant", "violated", "kept")}})
 		}
 	}
 	return found

@@ -24,11 +24,12 @@ func (in *inspected) absent() bool {
 
 // booked is what its books say.
 type booked struct {
-	State   string    `json:"state"`
-	Legs    []leg     `json:"legs,omitempty"`
-	Entries []posting `json:"entries,omitempty"`
-	Altered bool      `json:"altered,omitempty"`
-	Again   []string  `json:"again,omitempty"`
+	State   string        `json:"state"`
+	Legs    []leg         `json:"legs,omitempty"`
+	Entries []posting     `json:"entries,omitempty"`
+	Altered bool          `json:"altered,omitempty"`
+	Again   []string      `json:"again,omitempty"`
+	Damaged *damagedEntry `json:"damaged,omitempty"`
 }
 
 type leg struct {
@@ -140,7 +141,8 @@ func (c *case3) judged(f *Finding, accountSlot int) bool {
 	case c.tx.Commit && c.confirmed && c.state == "posted":
 		return c.posted(f)
 	case c.tx.Commit && c.confirmed, !c.tx.Commit && c.cancelled && c.state == "pending":
-		f.Class, f.Text = EffectMissing, fmt.Sprintf("the decision is %s and the barrier has it, but the books say %q: a repeat would run nothing", word(c.tx.Commit), c.state)
+		f.Class, f.Text = EffectMissing, fmt.Sprintf("the decision is %s and the barrier has recorded it, but %s", word(c.tx.Commit), c.entryProblem())
+		f.Facts = fmt.Sprintf("the decision is %s and the barrier has it, but the books say %q: a repeat would run nothing", word(c.tx.Commit), c.state) // Older decisions have these.
 		f.proposes("do the effect again behind its barrier row", c.restore("effect"))
 	case c.tx.Commit && c.state == "posted", !c.tx.Commit && c.state == "voided" && !c.cancelled:
 		f.Class, f.Text = RowMissing, fmt.Sprintf("the decision is %s and the books say %q, but the barrier does not know of it: a repeat might do it again", word(c.tx.Commit), c.state)
@@ -208,7 +210,9 @@ func (f *Finding) unproven() {
 		return
 	}
 	f.Unproven = true
-	f.Text += unprovenText
+	if f.Text += unprovenText; f.Facts != "" {
+		f.Facts += unprovenText
+	}
 	if f.Repair != "" && f.Class != EffectMissing {
 		f.Evidence, _ = json.Marshal(map[string]json.RawMessage{"resend": f.Evidence}) // it was just made
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -175,6 +176,7 @@ func (r *Reconciler) outboxes(ctx context.Context, rep *Report, from, to int64) 
 			f := Finding{Class: Unpublished, Region: region, Slot: u.Slot,
 				Text: fmt.Sprintf("%s has noted its events of slot %d up to %d as published, and its topic lacks %d of them, %d (of transaction %s) to %d: who has not read them yet must ask its journal",
 					region, u.Slot, u.Noted, len(u.Seqs), u.Seqs[0], u.Gid, u.Seqs[len(u.Seqs)-1])}
+			f.differs(rowdiff.Lost(fmt.Sprintf("event %d in the topic", u.Seqs[0])))
 			f.proposes("publish them again from the journal", u)
 			rep.Findings = append(rep.Findings, f)
 		}

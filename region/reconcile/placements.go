@@ -1,9 +1,7 @@
 package reconcile
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 
@@ -41,7 +39,8 @@ func (r *Reconciler) judgeBarrier(region string, p *registry.Participant, n int,
 		return nil
 	}
 	f := &Finding{Class: RowMissing, Region: region, Participant: p.Name, Gid: a.tx.Gid, Branch: a.b.ID, Slot: a.tx.Slot, Account: a.b.Account,
-		Text: fmt.Sprintf("the decision is %s, but the barrier has these rows: %s; check the participant's data", word(a.tx.Commit), cmp.Or(strings.Join(slices.Sorted(maps.Keys(in.Ops)), ", "), "none"))}
+		Text: fmt.Sprintf("the decision is %s, but the barrier has these rows: %s; check the participant's data", word(a.tx.Commit), rowNames(in.Ops))}
+	f.differs(barrierDifferences(a.tx.Commit, in.Ops)...)
 	if confirmed && cancelled {
 		f.Class = BothApplied
 	} else if confirmed || cancelled {

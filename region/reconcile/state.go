@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -23,9 +24,13 @@ type audit struct {
 	Fences                []fenceRow
 	Malformed, Unassigned []branchKey
 	DamagedReleases       []struct{ Slot, Epoch int64 } `json:"damaged_releases"`
-	Untracked             []struct{ Gid, Branch, Account string }
-	Blocks                []struct{ Account, Gid, Cause string }
-	Ledger                struct {
+	MalformedFields       [][]rowdiff.Difference        `json:"malformed_fields"`
+	Faults                []rowdiff.Fault
+	// LostReleases has, by slot, the epoch of a release that was made there and is no longer stored.
+	LostReleases map[int]slot.Epoch `json:"lost_releases"`
+	Untracked    []struct{ Gid, Branch, Account string }
+	Blocks       []struct{ Account, Gid, Cause string }
+	Ledger       struct {
 		Accounts map[string]*ledgerAccount
 		Damaged  []damagedTransfer
 		Other    map[string]string
@@ -135,7 +140,7 @@ func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, re
 		if s.audits[region] == nil {
 			continue
 		}
-		for _, compare := range []func(context.Context, string) error{s.fences, s.releases, s.barrierRows, s.transfers, s.accounts, s.blocks} {
+		for _, compare := range []func(context.Context, string) error{s.fences, s.faults, s.lostReleases, s.barrierRows, s.transfers, s.accounts, s.blocks} {
 			if err := compare(ctx, region); err != nil {
 				return nil, fmt.Errorf("in %s: %w", region, err)
 			}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -35,6 +36,16 @@ func (f fenceRow) String() string {
 		return "no row"
 	}
 	return fmt.Sprintf("epoch=%d home_epoch=%d copied=%t risk=%q cap=%d risk_epoch=%d floor_ms=%d", f.Epoch, f.HomeEpoch, f.Replica, f.Policy.Risk, f.Policy.Cap, f.Policy.Since, f.Floor)
+}
+
+// columns returns nil for a missing row.
+func (f fenceRow) columns() any {
+	if f.Epoch == 0 {
+		return nil
+	}
+	return map[string]any{
+		"epoch": f.Epoch, "home_epoch": f.HomeEpoch, "copied": f.Replica, "floor_ms": f.Floor, "risk": f.Policy.Risk, "cap": f.Policy.Cap, "risk_epoch": f.Policy.Since,
+	}
 }
 
 // expected returns the row that the slot's owner implies. It allows for adoptions and announcements that are still to come.
@@ -90,6 +101,7 @@ func (s *stateScan) fences(ctx context.Context, region string) error {
 		}
 		f := s.report(region, "", "the fence of slot %d in %s has %v; expected %v", n, region, row, want)
 		f.Slot = n
+		f.compare("lockstep_fence", row.columns(), want.columns(), "the arbiter")
 		if row.Epoch == 0 && want.Replica && owner.Region == region { // That row alone would leave the accounts unusable.
 			// A second adoption would replay the handover's snapshot over newer balances.
 			f.Text += fmt.Sprintf("; if the slot's handover had completed, do not adopt it again: insert its row with epoch and home_epoch %d and copied false. "+
@@ -101,30 +113,27 @@ func (s *stateScan) fences(ctx context.Context, region string) error {
 	return nil
 }
 
-// releases proposes no repair: a snapshot has no second copy, and it may be the only record of a hold.
-func (s *stateScan) releases(_ context.Context, region string) error {
-	for _, row := range s.audits[region].DamagedReleases {
-		f := s.report(region, "", "the row of slot %d at epoch %d in lockstep_released in %s was altered, which can stop a handover or a failover; restore it from a backup",
-			row.Slot, row.Epoch, region)
-		f.Gid = fmt.Sprintf("release %d/%d", row.Slot, row.Epoch)
-		f.Slot = int(min(max(row.Slot, 0), slot.Count-1))
-	}
-	return nil
-}
-
 func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 	a := s.audits[region]
-	report := func(k branchKey, account, problem string) *Finding {
+	report := func(k branchKey, account, problem string, found ...rowdiff.Difference) *Finding {
 		if s.reported[[2]string{region, k.Gid + ":" + k.Branch}] {
 			s.explained = append(s.explained, Finding{Region: region, Account: account, Gid: k.Gid, Slot: slot.Of(k.Gid)})
 			return &Finding{}
 		}
 		f := s.report(region, account, "branch %s of %s in %s %s", k.Branch, k.Gid, region, problem)
 		f.Gid, f.Branch, f.Slot = k.Gid, k.Branch, slot.Of(k.Gid)
+		f.differs(found...)
 		return f
 	}
-	for _, k := range a.Malformed {
-		report(k, "", "has a barrier row with an invalid id, trans_type or reason, or only one of a cancel's two rows")
+	for i, k := range a.Malformed {
+		var found []rowdiff.Difference
+		if i < len(a.MalformedFields) {
+			found = a.MalformedFields[i]
+		}
+		f := report(k, "", "has a barrier row with an invalid id, trans_type or reason, or only one of a cancel's two rows", found...)
+		if f.Gid != "" && i < maxShownStates {
+			s.nameAccount(ctx, f)
+		}
 	}
 	var gids []string
 	for _, k := range a.Unassigned {
@@ -142,12 +151,13 @@ func (s *stateScan) barrierRows(ctx context.Context, region string) error {
 	}
 	for _, k := range a.Unassigned {
 		if known[k.Gid] == "" {
-			report(k, "", "has barrier rows, but no region knows the transaction")
+			report(k, "", "has barrier rows, but no region knows the transaction", rowdiff.Of("barrier.gid", k.Gid, "the gid of a known transaction"))
 		}
 	}
 	for _, hold := range a.Untracked {
 		if known[hold.Gid] == knownOpen {
-			report(branchKey{Gid: hold.Gid, Branch: hold.Branch}, hold.Account, "has a hold without the barrier rows that a cancel or a handover needs").
+			report(branchKey{Gid: hold.Gid, Branch: hold.Branch}, hold.Account, "has a hold without the barrier rows that a cancel or a handover needs",
+				rowdiff.Of("barrier (try row) and lockstep_touched", "missing or altered", "both rows of the hold")).
 				proposes("restore the hold's barrier rows", map[string]string{"do": "track", "gid": hold.Gid, "branch": hold.Branch, "account": hold.Account})
 		}
 	}
@@ -177,4 +187,27 @@ func (r *Reconciler) barrierRowsAreRight(ctx context.Context, f *Finding) bool {
 	}
 	known, err := r.known(ctx, &Report{}, []string{f.Gid}, "")
 	return err == nil && known[f.Gid] != ""
+}
+
+// nameAccount adds a branch's account to the text of a finding about its barrier rows, if the region's journal has the transaction.
+// Finding.Account stays empty, because it is part of the id, and the account itself is intact.
+func (s *stateScan) nameAccount(ctx context.Context, f *Finding) {
+	f.Facts = f.Text
+	var row RowAnswer
+	var tx *Finished
+	err := s.get(ctx, s.rep, f.Region, "/v1/drift/row?gid="+escape(f.Gid), &row)
+	if err == nil && row.Row != nil && row.Row.Finish.Seq > 0 {
+		tx, err = s.finishedAt(ctx, f.Region, f.Gid, row.Row.FinishedAt)
+	}
+	if err != nil {
+		f.Text += fmt.Sprintf("; its account could not be read from the journal: %.200s", err)
+	}
+	if tx == nil {
+		return
+	}
+	for _, b := range tx.Branches {
+		if account := s.Table.Account(b.URL, b.Account, b.Payload); b.ID == f.Branch && account != "" {
+			f.Text += "; its account is " + account
+		}
+	}
 }

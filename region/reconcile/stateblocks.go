@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -41,6 +42,7 @@ func (s *stateScan) blocks(ctx context.Context, region string) error {
 			}
 		}
 		f := s.report(region, id, "account %s is blocked in %s until its other findings are repaired: %s", id, region, block.Cause)
+		f.differs(rowdiff.Of("lockstep_blocked (row)", rowdiff.Present, rowdiff.Missing))
 		if f.Gid = cmp.Or(block.Gid, "adoption"); repaired {
 			f.Text = fmt.Sprintf("account %s is equal in all regions now, but still blocked in %s: %s", id, region, block.Cause)
 			f.proposes("complete the adoption and unblock the account", accountRepair{Do: "unblock", Account: id})

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -18,6 +19,7 @@ type ledgerAccount struct {
 	Definition, Problem                 string
 	Revision, Balance, Old              int64
 	Pending, Local, Rewritable, Unsound bool
+	Differences                         []rowdiff.Difference
 }
 
 type damagedTransfer struct {
@@ -28,6 +30,23 @@ type damagedTransfer struct {
 // defined reports whether the account's definition can be the source of a repair.
 func (a *ledgerAccount) defined() bool {
 	return a != nil && !a.Local && (a.Revision > 0 || a.Problem == "")
+}
+
+// differences compares an account, which may be missing, with its source.
+func (a *ledgerAccount) differences(source *ledgerAccount) []rowdiff.Difference {
+	switch {
+	case a == nil:
+		return []rowdiff.Difference{rowdiff.Lost("account (row)")}
+	case len(a.Differences) > 0:
+		return a.Differences
+	case a.Problem != "":
+		return []rowdiff.Difference{rowdiff.Of("account", a.Problem, "its definition")}
+	case !source.defined():
+		return []rowdiff.Difference{rowdiff.Of("account (row)", rowdiff.Present, rowdiff.Missing)}
+	case a.Definition != source.Definition:
+		return []rowdiff.Difference{rowdiff.Of("definition (checksum)", a.Definition, source.Definition)}
+	}
+	return []rowdiff.Difference{rowdiff.Of("definition.revision", a.Revision, source.Revision)}
 }
 
 func (s *stateScan) account(region, id string) *ledgerAccount {
@@ -76,7 +95,9 @@ func (s *stateScan) accounts(ctx context.Context, region string) error {
 		}
 	}
 	for id, problem := range s.audits[region].Ledger.Other {
-		s.report(region, id, "%s in %s: %s", id, region, problem).Gid = "auxiliary"
+		f := s.report(region, id, "%s in %s: %s", id, region, problem)
+		f.Gid = "auxiliary"
+		f.differs(rowdiff.Of("row", problem, "intact"))
 	}
 	return nil
 }
@@ -85,7 +106,9 @@ func (s *stateScan) accounts(ctx context.Context, region string) error {
 func (s *stateScan) sameDefinition(region, from, id string, pending bool) bool {
 	local, source := s.account(region, id), s.account(from, id)
 	report := func(problem string) *Finding {
-		return s.report(region, id, "account %s in %s: %s", id, region, problem)
+		f := s.report(region, id, "account %s in %s: %s", id, region, problem)
+		f.differs(local.differences(source)...)
+		return f
 	}
 	importing := func(problem string) {
 		if f := report(problem); from != region && source.defined() {
@@ -181,6 +204,7 @@ func (s *stateScan) postings(ctx context.Context, region, from, account string) 
 			continue
 		}
 		f := s.report(region, account, "transfer %s changes account %s by %+d minor units in %s and by %+d in %s", id, account, local[id].Net, region, source[id].Net, from)
+		f.differs(rowdiff.Of("amount of transfer "+id, local[id].Net, source[id].Net))
 		if f.Gid = id; valid && source[id].Net != 0 {
 			f.proposes("copy the transfer from "+from, accountRepair{Do: "import", Account: account, Transfer: id, From: from})
 		}
@@ -257,6 +281,9 @@ func (s *stateScan) transfers(ctx context.Context, region string) error {
 			continue
 		}
 		f := s.report(region, t.Account, "transfer %s in %s is damaged: %s", t.ID, region, t.Problem)
+		if f.differs(rowdiff.Of("transfer", t.Problem, "intact")); repairable && t.Movement != intact.Movement {
+			f.differs(rowdiff.JSON("transfer", t.Movement, intact.Movement)...)
+		}
 		if f.Gid = t.ID; repairable {
 			f.proposes("copy the transfer from "+from, accountRepair{Do: "import", Account: t.Account, Transfer: t.ID, From: from})
 		}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // This file looks for open holds that are lost in books whose counters still hold the money. To set the counters would let the payer spend
@@ -98,6 +99,7 @@ func (r *Reconciler) lostHold(ctx context.Context, rep *Report, region, name str
 	}
 	f := Finding{Class: EffectMissing, Region: region, Gid: b.Gid, Branch: b.Branch, Participant: name, Slot: tx.Slot, Account: want[0].Legs[0].Account,
 		Text: fmt.Sprintf("the decision is %s, and the barrier has the try and no end of it, but the books have no hold: neither a confirm nor a cancel finds anything to end", word(tx.Commit))}
+	f.differs(rowdiff.Of("hold", rowdiff.Missing, "one that "+want[0].Legs[0].String()))
 	f.proposes("make the hold again behind its barrier row", restore{Gid: b.Gid, Branch: b.Branch, Op: "try", What: "effect", Path: a.rest, Payload: a.b.Payload})
 	rep.Findings = append(rep.Findings, f)
 	return true, nil

@@ -59,18 +59,24 @@ func (f *Finding) MakesUnusable() bool {
 // maxShownStates bounds the findings of one scan for which both states are fetched.
 const maxShownStates = 100
 
-// showStates adds both states to a finding about a replica that has its home's postings.
+// showStates adds both states to a finding about a replica that has its home's postings, or another opening.
 func (s *accountScan) showStates(ctx context.Context, all regionDigests, f *Finding) {
 	from := f.importsFrom()
 	local, source := all[f.Region][f.Account], all[from][f.Account]
-	if !local.trusted() || source == nil || local.Posted != source.Posted || local.Settled == source.Settled || s.shown == maxShownStates {
+	if !local.trusted() || source == nil || s.shown == maxShownStates {
+		return
+	}
+	settled := local.Posted == source.Posted && local.Settled != source.Settled
+	if !settled && local.Opening == source.Opening {
 		return
 	}
 	s.shown++
 	f.Facts = f.Text // The states change with every posting.
 	states := map[string]string{}
 	for _, region := range []string{f.Region, from} {
-		var export struct{ Record struct{ Settled string } }
+		var export struct {
+			Record struct{ Opening, Settled string }
+		}
 		order, err := json.Marshal(accountRepair{Do: "export", Account: f.Account})
 		if err == nil {
 			order, _, err = s.call(ctx, s.rep, http.MethodPost, s.participants(region)[s.name]+"/lockstep/mend", order, s.fences(f))
@@ -82,8 +88,12 @@ func (s *accountScan) showStates(ctx context.Context, all regionDigests, f *Find
 			f.Text += fmt.Sprintf(" (its state in %s could not be read: %.200s)", region, err)
 			return
 		}
-		states[region] = export.Record.Settled
+		if states[region] = export.Record.Opening; settled {
+			states[region] = export.Record.Settled
+		}
 	}
 	f.Text += fmt.Sprintf(": it is %.300s, and %.300s in %s", states[f.Region], states[from], from)
-	f.compare(asJSON(states[f.Region]), asJSON(states[from]), "region "+from)
+	if states[f.Region] != states[from] { // The replica may have been repaired meanwhile.
+		f.compare(map[bool]string{true: "state", false: "opening"}[settled], asJSON(states[f.Region]), asJSON(states[from]), "region "+from)
+	}
 }

@@ -43,30 +43,29 @@ var harmless = []rule{
 	{`\.lockstep_released/DELETE$`, "t.let_go = 0"},
 	// A digest that is wrong or missing differs from the other region's, so the next handover computes it again from the records.
 	{`^lockstep_slot/`, allRows},
-	// The source checks a cursor against its own row, and starts over if it is wrong or missing. Each handover replaces the epoch.
-	{`^lockstep_cursor/(DELETE|participant|source|row_id|anchor|released)$`, allRows},
+	// A cursor's anchor names its own key and the source's row. A handover starts over if either is wrong, and replaces the epoch.
+	{`^lockstep_cursor/`, allRows},
 	// Before each use, booking recounts from a number that is missing, too low or above the book's. If a number within the book's
 	// hides a missing batch, the count of gateway_booked stops booking. See TestAnAlteredCountOfVerifiedBatchesIsCountedAgain.
 	{`^gateway_verified/`, allRows},
+	// The service derives the rows again from the accounts, in the background and before each settlement.
+	// See TestALostOrAlteredOutboxRowDoesNotShortenAPayout.
+	{`_outbox/`, allRows},
+	// Compaction skips the row, and continues with later ones. See TestAWrongTimeDelaysOnlyItsOwnRow.
+	{`\.barrier/create_time$`, allRows},
 }
 
-// undetected changes can do harm, and no scan finds them. The sweep leaves them out, and counts them in its result.
-var undetected = []rule{
-	// Without a format marker, compaction and some handovers stop until the participant restarts.
-	{`_format/`, allRows},
-	// Coordinators check this table instead. A lost identity or a lost commit stops the whole database until it is recovered.
-	{`\.lockstep_store/`, allRows},
-	// A time in the future delays the compaction of all later rows.
-	{`\.barrier/create_time$`, allRows},
-	// A payment whose row is lost in the merchant's home is not booked until its order is written again.
-	{`_outbox/`, allRows},
-	// A compacted branch can run again. The table has no checksum.
-	{`^lockstep_outcome/`, allRows},
-	// A cursor that is given to another slot makes that slot's handover skip older cancels.
-	{`^lockstep_cursor/slot$`, allRows},
-	// Without a cancel that a handover has copied, a late try succeeds. The remaining row looks like a hold that left with its slot.
-	{`\.barrier/(DELETE|op)$`, "t.op = 'cancel' AND NOT " + hasEntry + " AND " + hasRow + " AND o.reason = 'try')"},
-}
+// stopping changes are found by the coordinators' check of the database, which then refuses every call until it is recovered.
+// No other row could be scanned or repaired meanwhile, so the sweep leaves them out. See TestAnAlteredStoreRowStopsTheDatabase.
+var stopping = []rule{{`\.lockstep_store/`, allRows}}
+
+// Findings must name the altered column, except after these changes.
+var (
+	// keyChanges make a row disappear, so the finding names the row as missing.
+	keyChanges = regexp.MustCompile(`/(DELETE|participant|gid|branch_id|op|barrier_id|name)$|_(account|record|booked|definition)/id$|_fence/slot$`)
+	// onlyChecksummed columns have no second record, so the finding names the stored and the computed checksum.
+	onlyChecksummed = regexp.MustCompile(`^lockstep_entry/(changed_ms|risk_epoch|payload)$|^lockstep_account/record$`)
+)
 
 // reviewed changes may be quarantined. The operator then deletes the altered row, and restores the original from a backup.
 var reviewed = []rule{
@@ -74,6 +73,8 @@ var reviewed = []rule{
 	{`\.lockstep_fence/(epoch|floor_ms)$`, allRows},
 	// Only that row proved that the slot's accounts had arrived.
 	{`\.lockstep_fence/DELETE$`, "NOT t.copied AND t.epoch >= 200"},
+	// A higher version may be a newer release's.
+	{`_format/version$`, allRows},
 	// A snapshot has no second copy.
 	{`\.lockstep_released/`, allRows},
 	// Lockstep deletes no row with an unknown key, because it may be the only trace of a payment.

@@ -77,6 +77,9 @@ func (p *player) detect(ctx context.Context, d *damage) error {
 			return err
 		}
 		for _, s := range d.samples {
+			if err := s.describe(d.findingsOf(s, found)); err != nil {
+				return err
+			}
 			for _, f := range d.findingsOf(s, found) {
 				if !slices.Contains(s.Classes, f.Class) {
 					s.Classes = append(s.Classes, f.Class)
@@ -148,13 +151,18 @@ func (p *player) review(ctx context.Context, d *damage, s *sample, left []findin
 	return nil
 }
 
-// judgeRecall counts every miss as a violation.
+// judgeRecall counts every miss as a violation, and every row whose findings do not name the change.
 func judgeRecall(samples []sample) (check.Result, error) {
-	result := check.Result{ID: "E1", Title: "a drift scan finds each altered row", Required: true, Examined: len(samples)}
-	var repaired, byOperator int
+	result := check.Result{ID: "E1", Title: "a drift scan finds each altered row, and names the change", Required: true, Examined: len(samples)}
+	var missed, repaired, byOperator int
 	for _, s := range samples {
+		if s.Unexplained != "" {
+			result.Count++
+			result.Violations = append(result.Violations, fmt.Sprintf("the findings of %s do not name %s: %.600q", s.Change, s.Unexplained, s.Descriptions))
+		}
 		switch {
 		case s.missed():
+			missed++
 			result.Count++
 			result.Violations = append(result.Violations, fmt.Sprintf("%s was missed: %.300s became %.300q", s.Change, s.Before, s.After))
 		case s.Repaired:
@@ -163,9 +171,9 @@ func judgeRecall(samples []sample) (check.Result, error) {
 			byOperator++
 		}
 	}
-	bound, err := recall.Lower(len(samples), result.Count, 0.05)
-	result.Armed = result.Count < len(samples)
+	bound, err := recall.Lower(len(samples), missed, 0.05)
+	result.Armed = missed < len(samples)
 	result.Arming = fmt.Sprintf("recall %d of %d (at least %.1f%% at 95%% confidence), %d repaired automatically, %d after review",
-		len(samples)-result.Count, len(samples), 100*bound, repaired, byOperator)
+		len(samples)-missed, len(samples), 100*bound, repaired, byOperator)
 	return result, err
 }

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/internal/alter"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // This file chooses and alters the rows of a drift sweep. No two concern the same branch, account, fence or release,
@@ -22,6 +23,9 @@ type sample struct {
 	After  string `json:"after"`
 	// Classes are those of the findings. There are none if the scan missed the change.
 	Classes []string `json:"classes"`
+	// Descriptions has each finding's account, text and differences. Unexplained says what they all fail to name, or is empty.
+	Descriptions []string `json:"descriptions"`
+	Unexplained  string   `json:"unexplained,omitempty"`
 	// Repaired means that drift apply resolved them. Reviewed means that they were quarantined, and the runbook's steps did.
 	Repaired bool `json:"repaired"`
 	Reviewed bool `json:"reviewed"`
@@ -36,6 +40,7 @@ type sample struct {
 type finding struct {
 	ID, Class, Region, Gid, Branch, Account, Status, Text string
 	Slot                                                  int
+	Differences                                           []rowdiff.Difference
 }
 
 func (f finding) subject() string {
@@ -54,10 +59,10 @@ func subjectsOf(table string, row alter.Row) (subjects []string, _ error) {
 		return nil, nil
 	}
 	var r struct {
-		ID           any
-		Gid, Account string
-		Branch       string `json:"branch_id"`
-		Slot, Epoch  int
+		ID                 any
+		Gid, Account, Name string
+		Branch             string `json:"branch_id"`
+		Slot, Epoch        int
 	}
 	if err := json.Unmarshal(row, &r); err != nil {
 		return nil, fmt.Errorf("decode a row of %s: %w", table, err)
@@ -67,6 +72,9 @@ func subjectsOf(table string, row alter.Row) (subjects []string, _ error) {
 	}
 	if strings.HasSuffix(table, "lockstep_released") {
 		r.Gid = fmt.Sprintf("release %d/%d", r.Slot, r.Epoch)
+	}
+	if strings.HasSuffix(table, "_format") {
+		r.Gid = table + " " + r.Name
 	}
 	if r.Gid != "" && r.Account != "" {
 		subjects = append(subjects, r.Account)
@@ -85,8 +93,7 @@ type damage struct {
 // The reasons for skipping a change.
 const (
 	skipHarmless    = "as harmless"
-	skipUndetected  = "known to be undetected"
-	skipSomeRows    = "known to be undetected in some rows"
+	skipStopping    = "that stop the database"
 	skipNoRow       = "without a row to alter"
 	skipRejected    = "rejected by the database"
 	skipOverwritten = "overwritten by the service"
@@ -105,17 +112,13 @@ func (d *damage) alterRows(ctx context.Context, seed uint64, everyColumn bool) e
 	random := rand.New(rand.NewPCG(seed, 0))
 	random.Shuffle(len(changes), func(i, j int) { changes[i], changes[j] = changes[j], changes[i] })
 	for _, c := range changes {
-		exempt, gap := rowsUnder(harmless, c), rowsUnder(undetected, c)
-		if gap != allRows && gap != noRows {
-			d.skip(skipSomeRows, c)
-		}
-		switch {
+		switch exempt := rowsUnder(harmless, c); {
 		case exempt == allRows:
 			d.skip(skipHarmless, c)
-		case gap == allRows:
-			d.skip(skipUndetected, c)
+		case rowsUnder(stopping, c) == allRows:
+			d.skip(skipStopping, c)
 		case everyColumn || !slices.ContainsFunc(d.samples, func(s *sample) bool { return s.change.Table == c.Table }):
-			if err := d.alterFreeRow(ctx, c, "NOT ("+exempt+" OR "+gap+")", random.Uint64()); err != nil {
+			if err := d.alterFreeRow(ctx, c, "NOT ("+exempt+")", random.Uint64()); err != nil {
 				return err
 			}
 		}

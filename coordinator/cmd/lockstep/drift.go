@@ -94,7 +94,7 @@ func (c *findingFlags) print(e *env, list []reconcile.Finding) error {
 		if f.Account != "" {
 			what = strings.TrimSpace(f.Account + " " + what)
 		}
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", f.ID, f.Class, f.Status, f.Region, shown(what), shown(f.Text))
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%s\n", f.ID, f.Class, f.Status, f.Region, shown(what), shown(f.Describe()))
 	}
 	return w.Flush()
 }
@@ -234,9 +234,9 @@ func (c *driftPlanCmd) run(e *env, o *opened) error {
 	for _, f := range all {
 		switch {
 		case f.Status == reconcile.Quarantined:
-			fmt.Fprintf(e.out, "%s %s in %s: QUARANTINED, needs manual review: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
+			fmt.Fprintf(e.out, "%s %s in %s: QUARANTINED, needs manual review: %s\n", f.ID, f.Class, f.Region, shown(f.Describe()))
 		case f.Rest != "" && f.Stands():
-			fmt.Fprintf(e.out, "%s %s in %s: NOT LISTED individually until the others are repaired or decided: %s\n", f.ID, f.Class, f.Region, shown(f.Text))
+			fmt.Fprintf(e.out, "%s %s in %s: NOT LISTED individually until the others are repaired or decided: %s\n", f.ID, f.Class, f.Region, shown(f.Describe()))
 		}
 	}
 	if len(plan) > 0 {

@@ -20,6 +20,7 @@ func MaskFindings(list []reconcile.Finding) {
 		f := &list[i]
 		f.Evidence = nil
 		f.Comparison = nil
+		f.Differences = nil
 		for _, text := range []*string{&f.Text, &f.Facts, &f.Repair, &f.Outcome} {
 			*text = access.MaskURLs(*text)
 			if f.Participant != "" {

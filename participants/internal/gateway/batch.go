@@ -88,9 +88,14 @@ func (bookingIndex) Booked(account string, r store.Record) (ids []string, before
 	return ids, b.Before
 }
 
-func (bookingIndex) Unbooked(account string, r store.Record) (items []outbox.Item) {
+func (bookingIndex) MayWantBooking(account string) bool {
+	kind, _, _ := store.Split(account)
+	return kind == kindPayment
+}
+
+func (x bookingIndex) Unbooked(account string, r store.Record) (items []outbox.Item) {
 	var p payment
-	if kind, _, _ := store.Split(account); kind != kindPayment || !strings.Contains(r.Data, `"legs":`) || json.Unmarshal([]byte(r.Data), &p) != nil {
+	if !x.MayWantBooking(account) || !strings.Contains(r.Data, `"legs":`) || json.Unmarshal([]byte(r.Data), &p) != nil {
 		return nil
 	}
 	for _, m := range p.messages() {

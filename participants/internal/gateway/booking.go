@@ -29,7 +29,7 @@ import (
 //     is in none of those batches. A later batch has changed the book, and makes the commit fail.
 //
 // No entry is lost: every region lists it when it writes the order, and removes it only when it finds it booked.
-// Whichever region is the merchant's home books it.
+// Whichever region is the merchant's home books it. relisting.go restores a row that was lost outside the service.
 
 const (
 	bookingPage   = 4000

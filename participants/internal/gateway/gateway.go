@@ -51,8 +51,10 @@ type Service struct {
 	commitTime atomic.Int64 // the duration of a payment's latest commit
 	joining    atomic.Pointer[joining]
 	booking    sync.Mutex // held during a round of booking
-	client     *http.Client
-	now        func() time.Time
+	// shortened replaces those constants in tests.
+	shortened struct{ bookingWait, relistAfter time.Duration }
+	client    *http.Client
+	now       func() time.Time
 }
 
 // New creates the tables and registers the branch. Call Run to complete payments in the background.

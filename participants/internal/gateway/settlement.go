@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -35,7 +36,7 @@ type settlementRequest struct {
 	Merchant string `json:"merchant"`
 	// Early permits today's cycle. The rest of the day is then settled with the next cycle.
 	Early bool `json:"early"`
-	// AcceptDoubt settles Merchant although its book is in doubt; see checkBook.
+	// AcceptDoubt settles Merchant although its book is in doubt or lacks entries; see checkBook and bookCycle.
 	AcceptDoubt bool `json:"accept_doubt"`
 }
 
@@ -69,11 +70,12 @@ func (s *Service) settleAll(ctx context.Context, in settlementRequest) (none jso
 	if today := c.day(s.now()); in.Cycle > today || in.Cycle == today && !in.Early {
 		return none, refused("cycle_open", "cycle", "it is %s in %s, so the day has not ended; early: true settles today so far", today, c.Zone)
 	}
-	if _, err := s.bookOnce(ctx); err != nil {
-		s.Log.Warn("some payments could not be booked, and fall into the next cycle", "err", err)
-	}
 	if in.Merchant != "" && s.Balances != nil {
 		in.Merchant = merchantID(in.Merchant)
+	}
+	unbooked, err := s.bookCycle(ctx, c, in)
+	if err != nil {
+		return none, err
 	}
 	merchants := []string{in.Merchant}
 	if in.Merchant == "" {
@@ -87,7 +89,7 @@ func (s *Service) settleAll(ctx context.Context, in settlementRequest) (none jso
 	result := settlements{Settlements: []*settlement{}, Failed: map[string]string{}}
 	status := http.StatusOK
 	for _, id := range merchants {
-		st, err := s.settle(ctx, id, in.Cycle, in.AcceptDoubt)
+		st, err := s.settle(ctx, id, in, unbooked[id])
 		if err == nil {
 			result.Settlements = append(result.Settlements, st)
 			continue
@@ -114,8 +116,9 @@ func (s *Service) merchantIDs(ctx context.Context) (ids []string, err error) {
 
 var errLaterCycle = errors.New("a later cycle is already settled, and it includes this day")
 
-// settle pays a merchant for a cycle, or returns the existing settlement.
-func (s *Service) settle(ctx context.Context, merchant, cycle string, acceptDoubt bool) (st *settlement, err error) {
+// settle pays a merchant for a cycle, or returns the existing settlement. unbooked has the cycle's entries that the book lacks.
+func (s *Service) settle(ctx context.Context, merchant string, in settlementRequest, unbooked []string) (st *settlement, err error) {
+	cycle := in.Cycle
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	ids := []string{bookAccount(merchant), settlementAccount(merchant, cycle)}
@@ -136,8 +139,12 @@ func (s *Service) settle(ctx context.Context, merchant, cycle string, acceptDoub
 		case head.LastCycle > cycle:
 			return errLaterCycle
 		}
-		if err := checkBook(accounts[0], acceptDoubt); err != nil {
+		if err := checkBook(accounts[0], in.AcceptDoubt); err != nil {
 			return err
+		}
+		if len(unbooked) > 0 && !in.AcceptDoubt {
+			return fmt.Errorf("%w: %d payments or refunds of this cycle are not booked yet, such as %s; nothing was settled; repeat the request, and see lockstep region status",
+				store.ErrUnavailable, len(unbooked), unbooked[0])
 		}
 		st = &settlement{ID: merchant + ":" + cycle, Merchant: merchant, Cycle: cycle, Previous: head.LastCycle, Created: s.clock()}
 		head.LastCycle = cycle

@@ -100,6 +100,7 @@ func (s *Service) Run(ctx context.Context) {
 		var loops sync.WaitGroup
 		defer loops.Wait()
 		loops.Go(func() { s.repeat(ctx, "booking", s.bookOnce) })
+		loops.Go(func() { s.repeat(ctx, "checking the outboxes", s.relistOnce) })
 		loops.Go(func() { s.repeat(ctx, "day end", s.endDueDay) })
 	}
 	var waits map[string]backoff

@@ -1,7 +1,7 @@
 // Package outbox lists the payments and refunds that may still need booking (docs/adr/0014-one-payment-service.md).
 //
 // Each region derives its own list from the accounts that it writes, as home or replica. A row is only a hint:
-// amounts come from the account, and adding a row again books nothing twice.
+// amounts come from the account, adding a row again books nothing twice, and a lost row is derived again from its Source.
 package outbox
 
 import (
@@ -9,6 +9,7 @@ import (
 	"database/sql"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -24,22 +25,35 @@ type Item struct {
 // Always is an AtMS that DropBefore never reaches.
 const Always = math.MaxInt64
 
+// Source derives the items of the accounts that were posted to from one time and before next, which is at most before.
+type Source func(ctx context.Context, fromMS, beforeMS int64) (Derived, error)
+
+// Derived is one page of a Source.
+type Derived struct {
+	Items  []Item
+	NextMS int64
+	// Incomplete means that an account is damaged, so its items are unknown.
+	Incomplete bool
+}
+
 // Outbox is one table. It is safe for concurrent use.
 type Outbox struct {
 	db      *sql.DB
 	dialect sqldb.Dialect
 	table   *bulk.Table
+	// Derive lists what the table should have had.
+	Derive Source
 }
 
 // Open creates the table if it is missing.
-func Open(ctx context.Context, db *sql.DB, d sqldb.Dialect, table string) (*Outbox, error) {
+func Open(ctx context.Context, db *sql.DB, d sqldb.Dialect, table string, source Source) (*Outbox, error) {
 	err := d.Migrate(ctx, db, "CREATE TABLE IF NOT EXISTS "+table+` (merchant varchar(64) NOT NULL, id varchar(64) NOT NULL,
 		account varchar(128) NOT NULL, at_ms bigint NOT NULL, PRIMARY KEY (merchant, id))`)
 	if err != nil {
 		return nil, fmt.Errorf("create table %s: %w", table, err)
 	}
 	dialect := bulk.Dialect{PostgreSQL: d.Dialect == barrier.PostgreSQL, MySQL: d.Dialect == barrier.MySQL}
-	return &Outbox{db, d, &bulk.Table{Dialect: dialect, Name: table, Columns: []string{"merchant", "id", "account", "at_ms"}, KeyColumns: 2}}, nil
+	return &Outbox{db, d, &bulk.Table{Dialect: dialect, Name: table, Columns: []string{"merchant", "id", "account", "at_ms"}, KeyColumns: 2}, source}, nil
 }
 
 func rowsOf(items []Item) (rows [][]any) {
@@ -58,6 +72,28 @@ func (o *Outbox) Add(ctx context.Context, tx *sql.Tx, items []Item) error {
 // Replace is Add in a transaction of its own. It also changes the times of listed items.
 func (o *Outbox) Replace(ctx context.Context, items []Item) error {
 	return o.dialect.InLimitedTx(ctx, o.db, func(tx *sql.Tx) error { return o.table.Upsert(ctx, tx, rowsOf(items)) })
+}
+
+// Unlisted returns the items for which no row has the same merchant, id and account, and a time from fromMS on.
+func (o *Outbox) Unlisted(ctx context.Context, items []Item, fromMS int64) ([]Item, error) {
+	ids, listed := make([]string, len(items)), map[Item]bool{}
+	for i, item := range items {
+		ids[i] = item.ID
+	}
+	query := "SELECT merchant, id, account FROM " + o.table.Name + " WHERE at_ms >= ? AND id " + bulk.Keys
+	err := bulk.Select(ctx, barrier.Reading(o.db), o.table, query, []any{fromMS}, ids, func(rows *sql.Rows) error {
+		var item Item
+		err := rows.Scan(&item.Merchant, &item.ID, &item.Account)
+		listed[item] = true
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", o.table.Name, err)
+	}
+	return slices.DeleteFunc(slices.Clone(items), func(item Item) bool {
+		item.AtMS = 0
+		return listed[item]
+	}), nil
 }
 
 // Remove takes items off the list.

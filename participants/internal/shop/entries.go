@@ -72,13 +72,42 @@ func (s *Service) listEntries(ctx context.Context, tx *sql.Tx, written []replica
 	}
 	var items []outbox.Item
 	for _, row := range written {
-		for _, e := range row.State.entries() {
-			if !e.Imported {
-				items = append(items, outbox.Item{Merchant: e.Merchant, ID: e.ID, Account: row.ID, AtMS: e.AtMS})
-			}
-		}
+		items = append(items, row.State.outboxItems(row.ID)...)
 	}
 	return s.outbox.Add(ctx, tx, items)
+}
+
+func (a account) outboxItems(id string) (items []outbox.Item) {
+	for _, e := range a.entries() {
+		if !e.Imported {
+			items = append(items, outbox.Item{Merchant: e.Merchant, ID: e.ID, Account: id, AtMS: e.AtMS})
+		}
+	}
+	return items
+}
+
+// deriveItems is the outbox.Source of this database.
+func (s *Service) deriveItems(ctx context.Context, fromMS, beforeMS int64) (page outbox.Derived, err error) {
+	var ids []string
+	if ids, page.NextMS, err = s.accounts.PostedTo(ctx, fromMS, beforeMS); err != nil {
+		return page, err
+	}
+	ids = slices.DeleteFunc(ids, func(id string) bool {
+		kind, _, _ := splitID(id)
+		return kind != kindOrder
+	})
+	if len(ids) == 0 {
+		return page, nil
+	}
+	orders, err := s.accounts.ReadAll(ctx, ids)
+	if err != nil {
+		return page, fmt.Errorf("read %d orders: %w", len(ids), err)
+	}
+	for _, id := range ids {
+		page.Incomplete = page.Incomplete || orders[id].Err != nil
+		page.Items = append(page.Items, orders[id].State.outboxItems(id)...)
+	}
+	return page, nil
 }
 
 // EachOutbox visits the outbox of each database, also after a failure.

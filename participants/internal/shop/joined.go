@@ -40,7 +40,7 @@ func (s *Service) join(ctx context.Context) (err error) {
 	}
 	replicated.Handle(s.accounts, branchUses, writeUses)
 	replicated.Handle(s.accounts, branchImport, importState)
-	s.outbox, err = outbox.Open(ctx, s.db, s.dialect, "shop_outbox")
+	s.outbox, err = outbox.Open(ctx, s.db, s.dialect, "shop_outbox", s.deriveItems)
 	return err
 }
 

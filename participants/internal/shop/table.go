@@ -66,7 +66,7 @@ func indexOf(id string, a account) (x index) {
 func (s *Service) table() replicated.Table[account] {
 	return replicated.Table[account]{
 		Name: "shop", ListQuery: "SELECT id FROM shop_account", Balances: balanceIDs, OpenOnUse: true,
-		ReadAll: s.readRows, WriteAll: s.writeRows, Retain: s.retainUnlogged,
+		ReadAll: s.readRows, WriteAll: s.writeRows, Retain: s.retainUnlogged, Columns: s.readColumns,
 	}
 }
 
@@ -103,6 +103,11 @@ func (s *Service) readRows(ctx context.Context, tx *sql.Tx, ids []string) (map[s
 		return nil
 	})
 	return found, err
+}
+
+// readColumns implements replicated.Table.Columns.
+func (s *Service) readColumns(ctx context.Context, tx *sql.Tx, id string, a account) (stored, expected map[string]any, err error) {
+	return s.rows.Compare(ctx, tx, [][]any{rowOf(id, a, string(encode(a)))})
 }
 
 // ordersOfKeys returns the orders whose stamps may have one of the keys among some accounts.

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strconv"
 
 	"github.com/lockstep-tx/lockstep/region/format"
 )
@@ -55,6 +56,7 @@ func (t Table) check(ctx context.Context, f format.Format) (marked bool, err err
 	case err != nil:
 		return false, f.Unreadable("table "+t.Name, err)
 	}
+	t.remember(f, marker)
 	return true, f.CheckText("table "+t.Name, marker)
 }
 
@@ -72,6 +74,11 @@ func (t Table) mark(ctx context.Context, f format.Format) error {
 	if _, err := t.DB.ExecContext(ctx, create); err != nil {
 		return err
 	}
+	return t.insert(ctx, f)
+}
+
+// insert adds the marker of unmarked data, unless there is one.
+func (t Table) insert(ctx context.Context, f format.Format) error {
 	into := fmt.Sprintf("INTO %s (name, version) VALUES (%s, %d)", t.Name, t.placeholder(), format.Unmarked)
 	insert := "INSERT " + into + " ON CONFLICT DO NOTHING"
 	if t.MySQL {
@@ -81,6 +88,9 @@ func (t Table) mark(ctx context.Context, f format.Format) error {
 	if isSerializationFailure(err) {
 		// Above READ COMMITTED, PostgreSQL reports a concurrent insert of the same row this way.
 		_, err = t.DB.ExecContext(ctx, insert, f.Name)
+	}
+	if err == nil {
+		t.remember(f, strconv.Itoa(format.Unmarked))
 	}
 	return err
 }

@@ -49,6 +49,11 @@ function fields(record, path = "") {
 }
 
 /** @param {ReconcileFinding} f */
+function differences({ differences: all, region }) {
+  return table(["Field", `Found in ${region}`, "Expected"], (all ?? []).map((d) => [d.field, h("del", { class: "mono" }, d.actual), h("ins", { class: "mono" }, d.expected)]));
+}
+
+/** @param {ReconcileFinding} f */
 function sideBySide({ comparison, region }) {
   if (!comparison) return empty("This finding has no second record to compare. See its description.");
   const [actual, expected] = [new Map(fields(comparison.actual)), new Map(fields(comparison.expected))];
@@ -88,7 +93,8 @@ function finding(context, id) {
       card(title(f), facts([["Status", badge(f.status)], ["Region", f.region], Boolean(f.participant) && ["Participant", f.participant], Boolean(f.account) && ["Account", f.account],
         f.gid !== undefined && ["Transaction", gidLink(f.gid)], ["Found", time(f.found)]]), h("p", { class: "lines" }, sentence(withDates(f.text))),
         Boolean(f.account) && h("p", { class: "muted" }, "Amounts in this description are in minor units.")),
-      card(f.status === "repaired" ? "Records before the repair" : "Records", sideBySide(f)),
+      Boolean(f.differences?.length) && card("What differs", differences(f)),
+      Boolean(f.comparison || !f.differences?.length) && card(f.status === "repaired" ? "Records before the repair" : "Records", sideBySide(f)),
       card(f.status === "open" ? "Proposed repair" : "Resolution",
         h("p", {}, sentence(f.repair ?? "no record can serve as the source of truth, so this finding needs manual review") + "."),
         f.outcome && notice(f.status === "repaired" || f.status === "accepted" ? "good" : "warn", `${sentence(f.status)}: ${f.outcome}`),

@@ -26,6 +26,8 @@ type Index interface {
 	// Booked returns the ids of the entries that a document has booked, and the number of its merchant's entries before them.
 	// They never change.
 	Booked(account string, r Record) (ids []string, before int64)
+	// MayWantBooking is false for an account whose document never has such entries.
+	MayWantBooking(account string) bool
 	// Unbooked returns the entries that a document wants booked.
 	Unbooked(account string, r Record) []outbox.Item
 }
@@ -44,7 +46,7 @@ func (s *Store) openIndex(ctx context.Context, p *branch.Participant) error {
 	if err != nil {
 		return fmt.Errorf("create the booking tables: %w", err)
 	}
-	if s.Outbox, err = outbox.Open(ctx, s.db, s.dialect, "gateway_outbox"); err != nil {
+	if s.Outbox, err = outbox.Open(ctx, s.db, s.dialect, "gateway_outbox", s.deriveItems); err != nil {
 		return err
 	}
 	p.OfferFormat(format.JoinedGateway.Version, func(ctx context.Context, _ int) error {
@@ -86,6 +88,10 @@ type bookedRow struct {
 	seq, bookedMS         int64
 }
 
+func (row bookedRow) columns() []any {
+	return []any{row.id, row.account, row.merchant, row.seq, row.bookedMS}
+}
+
 // bookedRows derives a document's rows. An entry is booked by one document only, so rewriting them replaces only altered values.
 func (s *Store) bookedRows(account string, r Record) (rows []bookedRow) {
 	_, _, merchant := Split(account)
@@ -106,7 +112,7 @@ func (s *Store) writeIndex(ctx context.Context, tx *sql.Tx, accounts []replicate
 	for _, a := range accounts {
 		for _, row := range s.bookedRows(a.ID, a.State.Record) {
 			if !listed[row.id] {
-				booked = append(booked, []any{row.id, row.account, row.merchant, row.seq, row.bookedMS})
+				booked = append(booked, row.columns())
 			}
 			listed[row.id] = true
 		}
@@ -116,6 +122,24 @@ func (s *Store) writeIndex(ctx context.Context, tx *sql.Tx, accounts []replicate
 		return err
 	}
 	return s.Outbox.Add(ctx, tx, unbooked)
+}
+
+// deriveItems is the outbox.Source of Outbox.
+func (s *Store) deriveItems(ctx context.Context, fromMS, beforeMS int64) (page outbox.Derived, err error) {
+	var ids []string
+	if ids, page.NextMS, err = s.accounts.PostedTo(ctx, fromMS, beforeMS); err != nil {
+		return page, err
+	}
+	ids = slices.DeleteFunc(ids, func(id string) bool { return !s.index.MayWantBooking(id) })
+	found, err := s.LocalAll(ctx, ids)
+	if err != nil {
+		return page, fmt.Errorf("read %d documents: %w", len(ids), err)
+	}
+	for _, id := range ids {
+		page.Incomplete = page.Incomplete || found[id].Err != nil
+		page.Items = append(page.Items, s.index.Unbooked(id, found[id].State.Record)...)
+	}
+	return page, nil
 }
 
 // checkIndex marks the documents with a lost or altered row of gateway_booked, so that drift reports and rewrites them.

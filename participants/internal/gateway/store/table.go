@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -38,20 +39,39 @@ func (s *Store) bulkTable(name string, columns ...string) *bulk.Table {
 func (s *Store) table() replicated.Table[Account] {
 	return replicated.Table[Account]{
 		Name: "gateway", ListQuery: "SELECT id FROM gateway_record", Balances: "id >= 'book' AND id < 'c'",
-		OpenOnUse: true, RequireComplete: true, ReadAll: s.readRows, WriteAll: s.writeRows,
+		OpenOnUse: true, RequireComplete: true, ReadAll: s.readRows, WriteAll: s.writeRows, Columns: s.readColumns,
 	}
 }
 
 func (s *Store) writeRows(ctx context.Context, tx *sql.Tx, accounts []replicated.Row[Account]) error {
 	rows := make([][]any, len(accounts))
 	for i, a := range accounts {
-		kind, _, _ := Split(a.ID)
-		rows[i] = []any{a.ID, encode(a.State), kind, a.State.DueMS, a.State.CreatedMS, a.State.UpdatedMS}
+		rows[i] = rowOf(a.ID, a.State)
 	}
 	if err := s.writeIndex(ctx, tx, accounts); err != nil {
 		return err
 	}
 	return s.rows.Upsert(ctx, tx, rows)
+}
+
+func rowOf(id string, a Account) []any {
+	kind, _, _ := Split(id)
+	return []any{id, encode(a), kind, a.DueMS, a.CreatedMS, a.UpdatedMS}
+}
+
+// readColumns implements replicated.Table.Columns. It includes the document's rows of gateway_booked.
+func (s *Store) readColumns(ctx context.Context, tx *sql.Tx, id string, a Account) (stored, expected map[string]any, err error) {
+	if stored, expected, err = s.rows.Compare(ctx, tx, [][]any{rowOf(id, a)}); err != nil || s.index == nil {
+		return stored, expected, err
+	}
+	var rows [][]any
+	for _, row := range s.bookedRows(id, a.Record) {
+		rows = append(rows, row.columns())
+	}
+	booked, wanted, err := s.booked.Compare(ctx, tx, rows)
+	maps.Copy(stored, booked)
+	maps.Copy(expected, wanted)
+	return stored, expected, err
 }
 
 func (s *Store) readRows(ctx context.Context, tx *sql.Tx, ids []string) (map[string]Account, error) {

@@ -1,0 +1,238 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/gateway/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+// This file makes a lost or altered outbox row harmless. It derives the items again from the accounts that were posted to, which drift
+// scans verify, and lists those that are neither listed nor booked.
+//
+// Each outbox has a position, which never passes an unbooked entry. A row can therefore be lost at any time before its booking.
+// A settlement derives everything after the position, so it knows each unbooked entry of this region without the outbox.
+
+const (
+	// relistAfter is the age at which a posting has committed, whatever its process's clock says. It is normally booked by then.
+	relistAfter = time.Minute
+	relistEvery = 10 * time.Second
+	// relistRest is how many times as long as a page took the background check rests, while more pages follow.
+	relistRest = 10
+	// A settlement waits for its entries to be booked. The wait is longer than the home's longest pause.
+	bookingWait = maxBookingPause + 5*time.Second
+	bookingPoll = 250 * time.Millisecond
+)
+
+// unbookedItem is an item that this region has derived, and has not found booked.
+type unbookedItem struct {
+	outbox.Item
+	list *outbox.Outbox
+}
+
+// positionKey names an outbox's row in gateway_verified. No merchant's id has a space.
+func positionKey(n int) string { return fmt.Sprint("relisted ", n) }
+
+// committedMS is the time before which every posting has committed. Postings have the real time, not that of s.now.
+func (s *Service) committedMS() int64 {
+	return time.Now().Add(-cmp.Or(s.shortened.relistAfter, relistAfter)).UnixMilli()
+}
+
+// relistOnce is the background check. It returns the pause before the next.
+func (s *Service) relistOnce(ctx context.Context) (time.Duration, error) {
+	j, err := s.joined(ctx)
+	if j == nil {
+		return relistEvery, err
+	}
+	if err := s.checkStores(ctx); err != nil {
+		return relistEvery, storecheck.UnlessUnconfirmed(err)
+	}
+	_, err = s.relist(ctx, j, s.committedMS(), relistRest)
+	return relistEvery, err
+}
+
+// relist checks the postings before a time, and returns their unbooked items.
+func (s *Service) relist(ctx context.Context, j *joining, beforeMS int64, rest time.Duration) (open []unbookedItem, _ error) {
+	n := 0
+	err := s.eachOutbox(func(list *outbox.Outbox) error {
+		n++
+		items, err := s.relistFrom(ctx, j, list, positionKey(n), beforeMS, rest)
+		for _, item := range items {
+			open = append(open, unbookedItem{item, list})
+		}
+		return err
+	})
+	return open, err
+}
+
+func (s *Service) relistFrom(ctx context.Context, j *joining, list *outbox.Outbox, key string, beforeMS int64, rest time.Duration) (open []outbox.Item, _ error) {
+	positions, err := s.store.Verified(ctx, []string{key})
+	if err != nil {
+		return nil, err
+	}
+	from, committed := positions[key], s.committedMS()
+	if from > time.Now().UnixMilli() { // It was altered, or written with a wrong clock.
+		from = 0
+	}
+	for advancing := true; from < beforeMS; {
+		began := time.Now()
+		page, err := list.Derive(ctx, from, beforeMS)
+		if err != nil {
+			return nil, err
+		}
+		unbooked, err := s.restoreRows(ctx, j, list, page.Items)
+		if err != nil {
+			return nil, err
+		}
+		open = append(open, unbooked...)
+		from = page.NextMS
+		if advancing = advancing && len(unbooked) == 0 && !page.Incomplete; advancing {
+			if err := s.store.SetVerified(ctx, map[string]int64{key: min(from, committed)}); err != nil {
+				return nil, err
+			}
+		}
+		if from < beforeMS {
+			if err := sleep(ctx, rest*time.Since(began)); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return open, nil
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// restoreRows returns the unbooked items, and lists those that have no row.
+func (s *Service) restoreRows(ctx context.Context, j *joining, list *outbox.Outbox, items []outbox.Item) ([]outbox.Item, error) {
+	open, err := s.withoutBooked(ctx, slices.DeleteFunc(items, func(item outbox.Item) bool { return item.AtMS < j.BookFromMS }))
+	if err != nil || len(open) == 0 {
+		return nil, err
+	}
+	lost, err := list.Unlisted(ctx, open, j.BookFromMS)
+	if err == nil { // A row is removed only after its booking, so one that was removed meanwhile is found now.
+		lost, err = s.withoutBooked(ctx, lost)
+	}
+	if err != nil || len(lost) == 0 {
+		return open, err
+	}
+	batched, err := s.batchedSince(ctx, lost)
+	if err != nil {
+		return nil, err
+	}
+	isBatched := func(item outbox.Item) bool { return batched[item.ID] }
+	if lost = slices.DeleteFunc(lost, isBatched); len(lost) > 0 {
+		s.Log.Warn("outbox rows were lost or altered outside the service; listing them again", "rows", len(lost), "first", lost[0].ID, "account", lost[0].Account)
+		err = list.Replace(ctx, lost)
+	}
+	return slices.DeleteFunc(open, isBatched), err
+}
+
+func (s *Service) withoutBooked(ctx context.Context, items []outbox.Item) ([]outbox.Item, error) {
+	ids := make([]string, len(items))
+	for i, item := range items {
+		ids[i] = item.ID
+	}
+	found, err := s.store.Booked(ctx, ids)
+	return slices.DeleteFunc(items, func(item outbox.Item) bool { return found[item.ID] != "" }), err
+}
+
+// batchedSince returns the ids in the batches that may have booked some items. An item also looks lost if the id in its row of
+// gateway_booked was altered, and listing it would then book it twice.
+func (s *Service) batchedSince(ctx context.Context, items []outbox.Item) (map[string]bool, error) {
+	sinceMS, wanted, batched := int64(math.MaxInt64), map[string]bool{}, map[string]bool{}
+	for _, item := range items {
+		wanted[item.ID] = true
+		if sinceMS = min(sinceMS, item.AtMS-relistAfter.Milliseconds()); item.AtMS == outbox.Always {
+			sinceMS = 0
+		}
+	}
+	err := s.store.Scan(ctx, "kind = ? AND updated_ms >= ?", []any{kindBatch, sinceMS}, func(account string, a store.Account) error {
+		ids, _ := bookingIndex{}.Booked(account, a.Record)
+		for _, id := range ids {
+			if wanted[id] {
+				batched[id] = true
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("look for %d entries in the batches: %w", len(items), err)
+	}
+	return batched, nil
+}
+
+// bookCycle books what belongs to a cycle, and returns by merchant the entries that are still unbooked after a time.
+// Another region's merchants are booked there, so it waits for their batches. An entry that is not durable belongs to a later cycle.
+func (s *Service) bookCycle(ctx context.Context, c *settings, in settlementRequest) (map[string][]string, error) {
+	j, err := s.joined(ctx)
+	if j == nil {
+		return nil, err
+	}
+	open, err := s.relist(ctx, j, math.MaxInt64, 0)
+	if err != nil {
+		return nil, fmt.Errorf("%w: look for unbooked payments: %w", store.ErrUnavailable, err)
+	}
+	due, err := s.dueItems(ctx, slices.DeleteFunc(open, func(item unbookedItem) bool {
+		return item.AtMS != outbox.Always && c.day(time.UnixMilli(item.AtMS)) > in.Cycle || in.Merchant != "" && merchantID(item.Merchant) != in.Merchant
+	}))
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+	}
+	if _, err := s.bookOnce(ctx); err != nil {
+		s.Log.Warn("some payments could not be booked before a settlement", "err", err)
+	}
+	for deadline := time.Now().Add(cmp.Or(s.shortened.bookingWait, bookingWait)); ; {
+		if due, err = s.withoutBooked(ctx, due); err != nil {
+			return nil, err
+		}
+		if len(due) == 0 || in.AcceptDoubt || time.Now().After(deadline) {
+			break
+		}
+		if err := sleep(ctx, bookingPoll); err != nil {
+			return nil, err
+		}
+	}
+	unbooked, listed := map[string][]string{}, map[string]bool{}
+	for _, item := range due {
+		if id := merchantID(item.Merchant); !listed[item.ID] { // An order can be on several pages.
+			unbooked[id] = append(unbooked[id], item.ID)
+		}
+		listed[item.ID] = true
+	}
+	return unbooked, nil
+}
+
+// dueItems leaves out the balance payments and refunds that are not durable.
+func (s *Service) dueItems(ctx context.Context, open []unbookedItem) (due []outbox.Item, _ error) {
+	byList := map[*outbox.Outbox][]outbox.Item{}
+	for _, item := range open {
+		byList[item.list] = append(byList[item.list], item.Item)
+	}
+	for list, items := range byList {
+		if list == s.store.Outbox {
+			due = append(due, items...)
+			continue
+		}
+		durable, err := s.Balances.DurableEntries(ctx, items)
+		if err != nil {
+			return nil, err
+		}
+		for _, e := range durable {
+			due = append(due, outbox.Item{Merchant: e.Merchant, ID: e.ID})
+		}
+	}
+	return due, nil
+}

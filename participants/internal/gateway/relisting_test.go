@@ -1,0 +1,91 @@
+package gateway
+
+import (
+	"fmt"
+	"math"
+	"testing"
+	"time"
+)
+
+func (f *joinedFixture) alter(participant, statement string) {
+	f.t.Helper()
+	result, err := f.kits[participant].Barrier().DB().ExecContext(f.t.Context(), statement)
+	must(f.t, err)
+	if n, err := result.RowsAffected(); err != nil || n == 0 {
+		f.t.Fatalf("%s: changed %d rows: %v", statement, n, err)
+	}
+}
+
+func (f *joinedFixture) settleToday(more string, status int, text string) {
+	f.t.Helper()
+	f.private("POST /settlements", `{"cycle":"`+f.now().UTC().Format(time.DateOnly)+`","early":true`+more+"}", status, text)
+}
+
+func (f *joinedFixture) relistAll() {
+	f.t.Helper()
+	j, err := f.joined(f.t.Context())
+	must(f.t, err)
+	_, err = f.relist(f.t.Context(), j, math.MaxInt64, 0)
+	must(f.t, err)
+}
+
+func TestALostOrAlteredOutboxRowDoesNotShortenAPayout(t *testing.T) {
+	for _, change := range []string{"DELETE FROM %s", "UPDATE %s SET merchant = 'other'", "UPDATE %s SET id = 'x'", "UPDATE %s SET account = account || 'x'", "UPDATE %s SET at_ms = -1"} {
+		t.Run(change, func(t *testing.T) {
+			f := newJoined(t)
+			f.private(pay, fromBalance("1", 1000, ""), 200, "paid")
+			f.want(pay, card("2", 500, ""), 200, "paid")
+			f.alter("payments", fmt.Sprintf(change, "shop_outbox"))
+			f.alter("gateway", fmt.Sprintf(change, "gateway_outbox"))
+			f.settleToday("", 200, `"amount":1485`)
+		})
+	}
+}
+
+func TestAnOutboxRowThatIsLostAfterACheckIsStillBooked(t *testing.T) {
+	f := newJoined(t)
+	points := f.subscribe("")
+	f.private(pay, fromBalance("1", 1000, ""), 200, "paid")
+	f.shortened.relistAfter = time.Nanosecond
+	time.Sleep(2 * time.Millisecond) // The posting must be from an earlier millisecond.
+	for range 2 {
+		_, err := f.relistOnce(t.Context())
+		must(t, err)
+		f.alter("payments", "DELETE FROM shop_outbox")
+	}
+	f.alter("gateway", "INSERT INTO gateway_verified VALUES ('relisted 1', 9000000000000) ON CONFLICT (merchant) DO UPDATE SET batches = excluded.batches")
+	f.booked(sums{})
+	_, err := f.relistOnce(t.Context())
+	must(t, err)
+	f.booked(sums{"buyers": -1000, "fees": 10, "merchant": 990})
+	points.has(t, "1 payment.paid 1000")
+
+	checked := time.Now().UnixMilli() - 1
+	_, err = f.relistOnce(t.Context())
+	must(t, err)
+	positions, err := f.store.Verified(t.Context(), []string{positionKey(1)})
+	must(t, err)
+	if at := positions[positionKey(1)]; at < checked || at > time.Now().UnixMilli() {
+		t.Errorf("the position is %d after a check at %d", at, checked)
+	}
+}
+
+func TestAnAlteredIndexRowIsNotTakenForALostOutboxRow(t *testing.T) {
+	f := newJoined(t)
+	f.private(pay, fromBalance("1", 1000, ""), 200, "paid")
+	f.booked(sums{"buyers": -1000, "fees": 10, "merchant": 990})
+	f.alter("gateway", "UPDATE gateway_booked SET id = 'x'")
+	f.relistAll()
+	f.booked(sums{"buyers": -1000, "fees": 10, "merchant": 990})
+}
+
+func TestASettlementWaitsForTheEntriesOfItsCycle(t *testing.T) {
+	f := newJoined(t)
+	f.shortened.bookingWait = time.Nanosecond
+	f.private(pay, fromBalance("1", 1000, ""), 200, "paid")
+	f.booked(sums{"buyers": -1000, "fees": 10, "merchant": 990})
+	f.private(pay, fromBalance("2", 100, ""), 200, "paid")
+	f.alter("gateway", "UPDATE gateway_booked SET seq = 0") // This stops booking, as if another region were the home.
+	f.settleToday("", 503, "1 payments or refunds of this cycle are not booked yet")
+	f.settleToday(`,"merchant":"shop","accept_doubt":true`, 200, `"amount":990`)
+}

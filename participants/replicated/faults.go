@@ -1,0 +1,41 @@
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
+)
+
+// Faults serves package branch. It checks the tables that belong to no account.
+func (s *store) Faults(ctx context.Context) ([]rowdiff.Fault, error) {
+	return s.outcomeFaults(ctx)
+}
+
+// LostReleases serves package branch. It returns, by slot, the epoch of a live release that was made here and is no longer stored.
+// Its receipt is written in the same transaction.
+func (s *store) LostReleases(ctx context.Context, slots []int) (map[int]int64, error) {
+	lost := map[int]int64{}
+	return lost, s.inSnapshot(ctx, func(tx *sql.Tx) error {
+		own, err := s.readReceipts(ctx, tx, ownRelease, slots)
+		if err != nil || len(own) == 0 {
+			return err
+		}
+		stored, err := s.barrier.ReleaseEpochs(ctx, tx, slots)
+		if err != nil {
+			return err
+		}
+		homes, err := s.barrier.AreHome(ctx, tx, slots)
+		if err != nil {
+			return fmt.Errorf("look for lost releases: %w", err)
+		}
+		for slot, r := range own {
+			if r.released >= barrier.RegionsFrom && stored[slot] < r.released && !homes[slot] {
+				lost[slot] = r.released
+			}
+		}
+		return nil
+	})
+}
