@@ -21,7 +21,7 @@ import (
 
 // exempt gives the reason why an alteration need not be detected. Keys are regular expressions.
 var exempt = map[string]string{
-	`/(ledger_migration|ledger_format|lockstep_format)/`: "format markers are checked at startup and differ during an upgrade",
+	`/(ledger_migration|ledger_format|lockstep_format)/`: "markers differ during an upgrade, so each process checks its own; see TestAnAlteredFormatMarkerIsFound",
 	`lockstep_store/`: "coordinators check this table instead, and stop a database that has lost its identity or a commit",
 	`/(created_us|settled_us|posted_us|create_time|update_time)$`: "local clock readings differ between regions",
 	`/ledger_entry/.*/balance_after`:                              "a statement's running balance depends on the local order of postings",

@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -28,6 +29,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -252,6 +254,11 @@ func (w *world) look() []reconcile.Finding {
 	rep, err := w.rec.Detect(w.t.Context(), begin-1000, begin+1_000_000)
 	if err != nil || len(rep.Skipped) > 0 || rep.Branches != 2*len(w.rows) || rep.Books != 1 {
 		w.t.Fatalf("it has not looked: %+v, %v", rep, err)
+	}
+	for _, f := range rep.Findings {
+		if len(f.Differences) == 0 || slices.ContainsFunc(f.Differences, func(d rowdiff.Difference) bool { return d.Field == "" || d.Actual == d.Expected }) {
+			w.t.Errorf("the finding of %s names no field with two values: %s", f.Class, f.Describe())
+		}
 	}
 	found, err := reconcile.Save(w.t.Context(), w.arbiter, rep.Findings, time.UnixMilli(begin))
 	if err != nil {

@@ -12,12 +12,14 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/seed"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // finding is what the product's command prints of one, as far as it is of interest here.
 type finding struct {
 	ID, Class, Region, Gid, Branch, Account, Text, Repair, Status string
 	Slot                                                          int
+	Differences                                                   []rowdiff.Difference
 }
 
 // summaryLine is what a look says that it has looked at.
@@ -91,6 +93,8 @@ func (w *world) look(ctx context.Context) error {
 		s.Unreachable = w.unreachable(s.Injected, now)
 		if s.class.person != (f.Repair == "") && s.class.id != d21 {
 			s.Wrong = fmt.Sprintf("the finding's repair is %q, a person is to decide: %v", f.Repair, s.class.person)
+		} else if len(f.Differences) == 0 {
+			s.Wrong = "the finding names no field with both values: " + f.Text
 		}
 	}
 	w.o.Say("look %d of %v: %d findings, %s", w.looks, now.Sub(began).Truncate(time.Millisecond), len(found), strings.TrimSpace(said))

@@ -109,7 +109,7 @@ func (p *Participant) checkNotLost(ctx context.Context, slot int, epoch int64) e
 	}
 	lost, err := keeper.LostReleases(ctx, []int{slot})
 	if at, isLost := lost[slot]; err == nil && isLost && at == epoch {
-		return fmt.Errorf("%w: slot %d was released here at epoch %d, but its row in lockstep_released is lost; restore the row, or fail the slot over", barrier.ErrRefused, slot, epoch)
+		return fmt.Errorf("%w: slot %d was released here at epoch %d, but its row in lockstep_released is lost; restore the row, or fail over the region that now owns the slot", barrier.ErrRefused, slot, epoch)
 	}
 	return err
 }

@@ -141,7 +141,7 @@ func (c *case3) judged(f *Finding, accountSlot int) bool {
 	case c.tx.Commit && c.confirmed && c.state == "posted":
 		return c.posted(f)
 	case c.tx.Commit && c.confirmed, !c.tx.Commit && c.cancelled && c.state == "pending":
-		f.Class, f.Text = EffectMissing, fmt.Sprintf("the decision is %s and the barrier has recorded it, but %s", word(c.tx.Commit), c.entryProblem())
+		f.Class, f.Text = EffectMissing, fmt.Sprintf("the decision is %s and the barrier has it, but %s", word(c.tx.Commit), c.entryProblem())
 		f.Facts = fmt.Sprintf("the decision is %s and the barrier has it, but the books say %q: a repeat would run nothing", word(c.tx.Commit), c.state) // Older decisions have these.
 		f.proposes("do the effect again behind its barrier row", c.restore("effect"))
 	case c.tx.Commit && c.state == "posted", !c.tx.Commit && c.state == "voided" && !c.cancelled:

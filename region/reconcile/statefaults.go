@@ -53,7 +53,7 @@ func (s *stateScan) lostReleases(_ context.Context, region string) error {
 		if slices.ContainsFunc(target.Fences, func(f fenceRow) bool { return f.Slot == n && f.Replica && f.HomeEpoch < owner.Epoch }) {
 			s.reportFault(region, rowdiff.Fault{
 				Row: releaseRow(n, int64(lost[n])), Slot: n, Differences: []rowdiff.Difference{rowdiff.Lost("lockstep_released (row)")},
-				Problem: "the row in lockstep_released is lost, so " + owner.Region + " cannot adopt the slot; restore the row, or fail the slot over",
+				Problem: "the row in lockstep_released is lost, so " + owner.Region + " cannot adopt the slot; restore the row, or fail over the region that now owns the slot",
 			})
 		}
 	}

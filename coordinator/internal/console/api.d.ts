@@ -337,6 +337,7 @@ interface ApiFinding {
   facts?: string;
   evidence?: unknown;
   comparison?: ReconcileComparison;
+  differences?: Array<RowdiffDifference> | null;
   status: string;
   found: number;
   repaired?: number;
@@ -857,6 +858,7 @@ interface ReconcileFinding {
   facts?: string;
   evidence?: unknown;
   comparison?: ReconcileComparison;
+  differences?: Array<RowdiffDifference> | null;
   status: string;
   found: number;
   repaired?: number;
@@ -928,6 +930,12 @@ interface ReplicaSlotStop {
   applied: number;
   reason: string;
   missing?: boolean;
+}
+
+interface RowdiffDifference {
+  field: string;
+  actual: string;
+  expected: string;
 }
 
 interface SettlementPosting {
