@@ -87,15 +87,15 @@ func (s *snapshot) differences() []rowdiff.Difference {
 // checksum is part of the stored format. It has the same value after the snapshot was encoded and decoded.
 func (s *snapshot) checksum() string {
 	h := sha256.New()
-	fmt.Fprintf(h, "%d %d %t %q %d %d\n", s.Slot, s.Epoch, s.LetGo, s.Policy.Risk, s.Policy.Cap, s.Policy.Since)
+	h.Write(fmt.Appendf(nil, "%d %d %t %q %d %d\n", s.Slot, s.Epoch, s.LetGo, s.Policy.Risk, s.Policy.Cap, s.Policy.Since))
 	for _, r := range s.Rows {
 		for _, field := range []string{r.TransType, r.Gid, r.BranchID, r.Op, r.BarrierID, r.Reason} {
-			fmt.Fprintf(h, "%q", string([]rune(field))) // JSON replaces invalid UTF-8 in the same way.
+			h.Write(fmt.Appendf(nil, "%q", string([]rune(field)))) // JSON replaces invalid UTF-8 in the same way.
 		}
 	}
 	if len(s.Data) > 0 {
 		if err := json.NewEncoder(h).Encode(s.Data); err != nil {
-			fmt.Fprint(h, err) // Such a snapshot cannot be stored either.
+			h.Write([]byte(err.Error())) // Such a snapshot cannot be stored either.
 		}
 	}
 	return hex.EncodeToString(h.Sum(nil)[:8])

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 func TestARenamedAdminCannotUseTheirOwnApproval(t *testing.T) {
@@ -19,6 +20,7 @@ func TestARenamedAdminCannotUseTheirOwnApproval(t *testing.T) {
 
 func TestMaskedFindingsHaveNoBalances(t *testing.T) {
 	list := []reconcile.Finding{{Participant: "p", Text: "ann has 4711", Facts: "4711", Repair: "set 4711", Comparison: &reconcile.Comparison{Actual: []byte("4711")}}}
+	list[0].Differences = []rowdiff.Difference{rowdiff.Of("balance", 4711, 0)}
 	MaskFindings(list)
 	if shown, err := json.Marshal(list); err != nil || strings.Contains(string(shown), "4711") || !strings.Contains(string(shown), "ann has") {
 		t.Errorf("%s, %v", shown, err)

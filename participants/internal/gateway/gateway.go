@@ -51,6 +51,8 @@ type Service struct {
 	commitTime atomic.Int64 // the duration of a payment's latest commit
 	joining    atomic.Pointer[joining]
 	booking    sync.Mutex // held during a round of booking
+	// unchecked has the spans that relisting must still check, by positionKey.
+	unchecked sync.Map
 	// shortened replaces those constants in tests.
 	shortened struct{ bookingWait, relistAfter time.Duration }
 	client    *http.Client

@@ -18,6 +18,10 @@ import (
 //
 // Each outbox has a position, which never passes an unbooked entry. A row can therefore be lost at any time before its booking.
 // A settlement derives everything after the position, so it knows each unbooked entry of this region without the outbox.
+// A process also remembers which later times it has seen booked, so an entry that stays unbooked does not make it read them again.
+//
+// Booking never depends on this check, or on its clock. Only if a row is lost, and its posting also took over a minute to commit
+// or was compacted while unbooked, does the entry wait until its account is written again.
 
 const (
 	// relistAfter is the age at which a posting has committed, whatever its process's clock says. It is normally booked by then.
@@ -76,13 +80,14 @@ func (s *Service) relistFrom(ctx context.Context, j *joining, list *outbox.Outbo
 	if err != nil {
 		return nil, err
 	}
-	from, committed := positions[key], s.committedMS()
-	if from > time.Now().UnixMilli() { // It was altered, or written with a wrong clock.
-		from = 0
+	position, committed := positions[key], s.committedMS()
+	if position > time.Now().UnixMilli() { // It was altered, or written with a wrong clock.
+		position = 0
 	}
-	for advancing := true; from < beforeMS; {
-		began := time.Now()
-		page, err := list.Derive(ctx, from, beforeMS)
+	var kept spans
+	for todo := s.spansToCheck(key).from(position); len(todo) > 0 && todo[0].fromMS < beforeMS; {
+		began, first := time.Now(), todo[0]
+		page, err := list.Derive(ctx, first.fromMS, min(first.beforeMS, beforeMS))
 		if err != nil {
 			return nil, err
 		}
@@ -91,19 +96,57 @@ func (s *Service) relistFrom(ctx context.Context, j *joining, list *outbox.Outbo
 			return nil, err
 		}
 		open = append(open, unbooked...)
-		from = page.NextMS
-		if advancing = advancing && len(unbooked) == 0 && !page.Incomplete; advancing {
-			if err := s.store.SetVerified(ctx, map[string]int64{key: min(from, committed)}); err != nil {
+		checked := span{first.fromMS, page.NextMS}
+		if len(unbooked) == 0 && !page.Incomplete {
+			checked.fromMS = max(checked.fromMS, committed)
+		}
+		kept, todo = kept.with(checked), todo.from(page.NextMS)
+		left := slices.Concat(kept, todo)
+		s.unchecked.Store(key, left)
+		if left[0].fromMS != position {
+			position = left[0].fromMS
+			if err := s.store.SetVerified(ctx, map[string]int64{key: position}); err != nil {
 				return nil, err
 			}
 		}
-		if from < beforeMS {
+		if len(todo) > 0 && todo[0].fromMS < beforeMS {
 			if err := sleep(ctx, rest*time.Since(began)); err != nil {
 				return nil, err
 			}
 		}
 	}
 	return open, nil
+}
+
+// spansToCheck returns the times of the postings that this process has not seen booked. Concurrent checks may replace each other's
+// result, which only repeats work.
+func (s *Service) spansToCheck(key string) spans {
+	stored, _ := s.unchecked.Load(key)
+	if left, known := stored.(spans); known {
+		return left
+	}
+	return spans{{0, math.MaxInt64}}
+}
+
+type span struct{ fromMS, beforeMS int64 }
+
+// spans are sorted and do not overlap.
+type spans []span
+
+// from returns the parts from a time on.
+func (all spans) from(ms int64) (later spans) {
+	for _, s := range all {
+		later = later.with(span{max(s.fromMS, ms), s.beforeMS})
+	}
+	return later
+}
+
+// with appends a later span, unless it is empty.
+func (all spans) with(s span) spans {
+	if s.fromMS >= s.beforeMS {
+		return all
+	}
+	return append(all, s)
 }
 
 func sleep(ctx context.Context, d time.Duration) error {

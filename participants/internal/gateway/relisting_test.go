@@ -1,10 +1,14 @@
 package gateway
 
 import (
+	"context"
 	"fmt"
 	"math"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 )
 
 func (f *joinedFixture) alter(participant, statement string) {
@@ -88,4 +92,35 @@ func TestASettlementWaitsForTheEntriesOfItsCycle(t *testing.T) {
 	f.alter("gateway", "UPDATE gateway_booked SET seq = 0") // This stops booking, as if another region were the home.
 	f.settleToday("", 503, "1 payments or refunds of this cycle are not booked yet")
 	f.settleToday(`,"merchant":"shop","accept_doubt":true`, 200, `"amount":990`)
+}
+
+func TestAnUnbookedEntryMakesNoOtherOrderReadAgain(t *testing.T) {
+	f := newJoined(t)
+	f.shortened.relistAfter = time.Nanosecond
+	derived := map[string]int{}
+	must(t, f.Balances.EachOutbox(func(list *outbox.Outbox) error {
+		derive := list.Derive
+		list.Derive = func(ctx context.Context, fromMS, beforeMS int64) (outbox.Derived, error) {
+			page, err := derive(ctx, fromMS, beforeMS)
+			for _, item := range page.Items {
+				derived[item.Merchant]++
+			}
+			return page, err
+		}
+		return nil
+	}))
+	check := func() {
+		time.Sleep(2 * time.Millisecond) // The postings must be from an earlier millisecond.
+		_, err := f.relistOnce(t.Context())
+		must(t, err)
+	}
+	f.private("POST /accounts", `{"kind":"merchant","id":"stuck"}`, 204, "")
+	f.private(pay, strings.Replace(fromBalance("1", 100, ""), "shop", "stuck", 1), 200, "paid")
+	check()
+	f.alter("payments", "DELETE FROM shop_outbox")
+	f.private(pay, fromBalance("2", 100, ""), 200, "paid")
+	f.booked(sums{"buyers": -100, "fees": 1, "merchant": 99})
+	check()
+	check()
+	equal(t, "items derived", derived, map[string]int{"stuck": 3, "shop": 1})
 }
