@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"slices"
 	"context"
 	"database/sql"
 	"fmt"
@@ -108,7 +109,12 @@ func (p *Participant) checkNotLost(ctx context.Context, slot int, epoch int64) e
 		return nil
 	}
 	lost, err := keeper.LostReleases(ctx, []int{slot})
-	if at, isLost := lost[slot]; err == nil && isLost && at == epoch {
+	if at, isLost := lost[slot]; err != nil || !isLost || at != epoch {
+		return err
+	}
+	fences, err := p.barrier.Fences(ctx)
+	isBack := func(f barrier.FenceState) bool { return f.Slot == slot && !f.Replica && f.HomeEpoch > epoch }
+	if err == nil && !slices.ContainsFunc(fences, isBack) {
 		return fmt.Errorf("%w: slot %d was released here at epoch %d, but its row in lockstep_released is lost; restore the row, or fail over the region that now owns the slot", barrier.ErrRefused, slot, epoch)
 	}
 	return err

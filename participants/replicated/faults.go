@@ -3,7 +3,6 @@ package replicated
 import (
 	"context"
 	"database/sql"
-	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
@@ -27,12 +26,8 @@ func (s *store) LostReleases(ctx context.Context, slots []int) (map[int]int64, e
 		if err != nil {
 			return err
 		}
-		homes, err := s.barrier.AreHome(ctx, tx, slots)
-		if err != nil {
-			return fmt.Errorf("look for lost releases: %w", err)
-		}
 		for slot, r := range own {
-			if r.released >= barrier.RegionsFrom && stored[slot] < r.released && !homes[slot] {
+			if r.released >= barrier.RegionsFrom && stored[slot] < r.released {
 				lost[slot] = r.released
 			}
 		}

@@ -200,6 +200,9 @@ func TestAnAlteredOrLostReleaseIsFoundAndNeverAdopted(t *testing.T) {
 
 		west.adopt(202, "", release)
 		s.wantNone(s.scan())
+
+		east.exec("DELETE FROM "+east.barrierTable("lockstep_fence")+" WHERE slot = ?", annSlot)
+		s.wantNamed("lockstep_fence is missing")
 	})
 }
 

@@ -110,13 +110,14 @@ func (c *case3) damageOf(d *damagedEntry) (found []rowdiff.Difference) {
 	if handler := strings.Trim(strings.TrimSuffix(c.rest, "confirm"), "/"); strings.Trim(d.Handler, "/") != handler {
 		found = append(found, rowdiff.Of(table+".handler", d.Handler, handler))
 	}
-	// The participant stores the payload in its own encoding, so a field that only one side has proves nothing.
-	if !json.Valid([]byte(d.Payload)) {
+	switch {
+	case len(found) > 0: // A compact payload refers to the row's account, and would repeat its change.
+	case !json.Valid([]byte(d.Payload)):
 		found = append(found, rowdiff.Of(table+".payload", d.Payload, string(c.b.Payload)))
-	} else {
-		found = append(found, slices.DeleteFunc(rowdiff.JSON(table+".payload", d.Payload, string(c.b.Payload)), func(d rowdiff.Difference) bool {
+	default: // The participant stores the payload in its own encoding, so a field that only one side has proves nothing.
+		found = slices.DeleteFunc(rowdiff.JSON(table+".payload", d.Payload, string(c.b.Payload)), func(d rowdiff.Difference) bool {
 			return d.Actual == rowdiff.Missing || d.Expected == rowdiff.Missing || d.Actual == d.Expected
-		})...)
+		})
 	}
 	if len(found) == 0 {
 		found = append(found, rowdiff.Of(table+".checksum (of all columns, with changed_ms and risk_epoch)", d.Checksum, d.Computed))
