@@ -36,7 +36,7 @@ func TestTheConsoleRepairsDriftAndFailsOver(t *testing.T) {
 	b.see(account, "without repairing")
 	b.screenshot("drift")
 	b.click("Account differs")
-	b.see("Found in west", "CNY 0.00", "Expected from", "Proposed repair")
+	b.see("What differs", "account.credits_posted", "Found in west", "CNY 0.00", "Expected from", "Proposed repair")
 	b.until(`scope.querySelector("del") && scope.querySelector("ins")`)
 	b.screenshot("finding")
 	if d.differences() == "" {

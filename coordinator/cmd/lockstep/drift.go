@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 type driftCmd struct {
@@ -230,6 +231,9 @@ func (c *driftPlanCmd) run(e *env, o *opened) error {
 	}
 	for _, f := range plan {
 		fmt.Fprintf(e.out, "%s %s in %s: %s\n", f.ID, f.Class, f.Region, f.Repair)
+		if len(f.Differences) > 0 {
+			fmt.Fprintf(e.out, "    %s\n", shown(strings.TrimSpace(f.Account+" "+f.Gid)+" ["+rowdiff.Join(f.Differences)+"]"))
+		}
 	}
 	for _, f := range all {
 		switch {
