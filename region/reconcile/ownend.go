@@ -53,7 +53,7 @@ func (s *Served) mountLost(mux *http.ServeMux) {
 			http.Error(w, fmt.Sprintf("body: %d events (%v)", len(of), err), http.StatusBadRequest)
 			return
 		}
-		out, err := s.lost(r.Context(), of)
+		out, err := s.lostOnPrimary(r.Context(), of)
 		answer(w, out, err)
 	})
 }
