@@ -194,7 +194,7 @@ func (k *Link) serve(in net.Conn) {
 		k.keepHalf(p)
 		return
 	}
-	out, err := k.route.Dial(k.route.To, dialTimeout)
+	out, err := k.route.Dial(k.target(), dialTimeout)
 	if err != nil {
 		k.dialFailed.Add(1)
 		return
@@ -374,7 +374,7 @@ func (k *Link) Counters() Counters {
 	way, open := k.way, len(k.pairs)
 	k.mu.Unlock()
 	return Counters{
-		Route: k.route.Name, Listen: k.route.Listen, To: k.route.To, Cut: way != "", Way: way, Accepted: k.accepted.Load(), Bytes: k.bytes.Load(),
+		Route: k.route.Name, Listen: k.route.Listen, To: k.target(), Cut: way != "", Way: way, Accepted: k.accepted.Load(), Bytes: k.bytes.Load(),
 		EndedConns: k.ended.Load(), RefusedConns: k.refused.Load(), RefusedBytes: k.refusedBytes.Load(), OpenConns: open, DialFailed: k.dialFailed.Load(),
 		MetadataMoved: k.moved.Load(), Torn: k.tornConns.Load(), HalfOpened: k.halfOpened.Load(), HalfLeft: k.halfLeft.Load(), Unproduced: k.unproduced.Load(),
 	}

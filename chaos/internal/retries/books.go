@@ -20,15 +20,22 @@ import (
 const (
 	booked    = "booked for "
 	announced = "announced for "
+	// paidOut names the payouts in a merchant's book, and toppedUp a buyer's top-ups in the messages.
+	paidOut  = "paid out to "
+	toppedUp = "top-ups announced for "
 )
+
+// signingKey is the key of the service and of every merchant.
+var signingKey = ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 
 type paymentMessage struct {
 	ID, Type, Merchant string
 	Amount             int64
+	TopUp              string `json:"top_up"`
 }
 
 func writeSigningKey(path string) error {
-	der, err := x509.MarshalPKCS8PrivateKey(ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize)))
+	der, err := x509.MarshalPKCS8PrivateKey(signingKey)
 	if err != nil {
 		return err
 	}
@@ -46,12 +53,19 @@ func (r *run) subscribe(ctx context.Context) error {
 		r.messages.Store(m.ID, m)
 	}))
 	r.closers = append(r.closers, func() error { server.Close(); return nil })
-	settings := fmt.Sprintf(`{"zone":"UTC","subscribers":{"suite":{"url":%q}}}`, server.URL)
+	channels := ""
+	if r.allRequests {
+		channels = `"channels":{"card":{"currencies":["CNY"]}},`
+	}
+	return r.putEverywhere(ctx, "/settings", fmt.Sprintf(`{"zone":"UTC",%s"subscribers":{"suite":{"url":%q}}}`, channels, server.URL))
+}
+
+func (r *run) putEverywhere(ctx context.Context, path, document string) error {
 	return eventually(ctx, func() error {
 		for region := range r.shops {
-			response, err := bench.NewHTTP(nil).Send(ctx, http.MethodPut, r.shopURL(region)+"/settings", "", settings)
+			response, err := bench.NewHTTP(nil).Send(ctx, http.MethodPut, r.shopURL(region)+path, "", document)
 			if err != nil || response.Status != http.StatusOK {
-				return errors.Join(fmt.Errorf("PUT /settings: %s", response), err)
+				return errors.Join(fmt.Errorf("PUT %s: %s", path, response), err)
 			}
 		}
 		return nil
@@ -84,10 +98,17 @@ func (r *run) addBooks(ctx context.Context, region int, all map[string]int64) er
 		}
 		all[booked+id] = book.Balances["merchant"]["CNY"] + book.Balances["payouts"]["CNY"]
 		all[announced+id] = 0
+		if r.allRequests {
+			all[paidOut+id], all[toppedUp+id] = book.Balances["payouts"]["CNY"], 0
+		}
 	}
 	for _, value := range r.messages.Range {
 		m := value.(paymentMessage)
-		all[announced+m.Merchant] += m.Amount * map[string]int64{"payment.paid": 1, "refund.refunded": -1}[m.Type]
+		name := announced + m.Merchant
+		if m.TopUp != "" {
+			name = toppedUp + m.TopUp
+		}
+		all[name] += m.Amount * map[string]int64{"payment.paid": 1, "refund.refunded": -1}[m.Type]
 	}
 	return nil
 }

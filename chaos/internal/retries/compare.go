@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strconv"
 	"time"
 
@@ -20,6 +21,9 @@ func (p *player) expectAccount(id string) {
 	}
 	p.opening[booked+id] = 0
 	p.opening[announced+id] = 0
+	if p.allRequests {
+		p.opening[paidOut+id], p.opening[toppedUp+id] = 0, 0
+	}
 }
 
 func (p *player) evidence() check.Retries {
@@ -57,7 +61,7 @@ func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
 }
 
 func (p *player) verifyDrift(ctx context.Context) error {
-	return p.command(ctx, append([]string{"drift", "verify"}, scanAll...)...)
+	return p.command(ctx, slices.Concat([]string{"drift", "verify"}, scanAll, p.scanWindow)...)
 }
 
 // audit reads the service's own comparison of its orders with its balances.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
@@ -40,45 +41,45 @@ func countIn(ctx context.Context, region *proc.Region, query string) (n int64, _
 	return n, err
 }
 
-// loseStandby requires a standby that does not exist. It cancels the waits, which makes the commits visible as a client's timeout does.
+// configure changes a setting of a running server.
+func configure(ctx context.Context, server *proc.Server, name, value string) error {
+	return errors.Join(server.Exec(ctx, "ALTER SYSTEM SET "+name+" = '"+value+"'"), server.Exec(ctx, "SELECT pg_reload_conf()"))
+}
+
+// cancelWaits cancels the waits for a standby, which makes their commits visible as a client's timeout does.
+func cancelWaits(ctx context.Context, region *proc.Region) (int64, error) {
+	return countIn(ctx, region, "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
+}
+
+// loseStandby requires a standby that does not exist.
 func (p *player) loseStandby(ctx context.Context, f Fault, region *proc.Region) error {
-	require := func(name string) error {
-		return errors.Join(region.Database.Exec(ctx, "ALTER SYSTEM SET synchronous_standby_names = '"+name+"'"), region.Database.Exec(ctx, "SELECT pg_reload_conf()"))
-	}
-	var cancelled int64
-	cancelWaits := func() (int64, error) {
-		n, err := countIn(ctx, region, "SELECT count(pg_cancel_backend(pid)) FROM pg_stat_activity WHERE wait_event = 'SyncRep'")
-		cancelled += n
-		return cancelled, err
-	}
-	if err := require("missing"); err != nil {
+	if err := configure(ctx, region.Database, "synchronous_standby_names", "missing"); err != nil {
 		return err
 	}
-	return p.hold(ctx, f, "commits whose wait for the standby was cancelled", cancelWaits, func() error {
-		o, stop, stopped := p.scriptedPayment(region.Accounts[0]), make(chan struct{}), make(chan error, 1)
-		go func() {
-			for {
-				select {
-				case <-stop:
-					stopped <- nil
-					return
-				case <-time.After(50 * time.Millisecond):
-				}
-				if _, err := cancelWaits(); err != nil {
-					stopped <- err
-					return
-				}
-			}
-		}()
-		var violation error
-		for range 5 {
-			if value, err := p.attempt(ctx, f.Kind, o, p.indexOf(f.Region), o.send); err == nil && value == history.Committed {
-				violation = &Violation{"nothing is acknowledged without the synchronous standby", fmt.Errorf("%s was paid", o.Key)}
-			}
-		}
-		close(stop)
-		return errors.Join(violation, <-stopped, require(""))
+	return p.hold(ctx, f, "commits whose wait for the standby was cancelled", func() (int64, error) { return cancelWaits(ctx, region) }, func() error {
+		_, err := p.requireNoAcknowledgement(ctx, f, region)
+		return errors.Join(err, configure(ctx, region.Database, "synchronous_standby_names", ""))
 	})
+}
+
+// requireNoAcknowledgement repeats a payment in a region whose synchronous standby is missing, and cancels every wait meanwhile.
+func (p *player) requireNoAcknowledgement(ctx context.Context, f Fault, region *proc.Region) (cancelled int64, _ error) {
+	var cancelErr, violation error
+	stop := startAll(ctx, []func(context.Context){func(running context.Context) {
+		for cancelErr == nil && bench.Sleep(running, 50*time.Millisecond) == nil {
+			var n int64
+			n, cancelErr = cancelWaits(ctx, region)
+			cancelled += n
+		}
+	}})
+	o := p.scriptedPayment(region.Accounts[0])
+	for range 5 {
+		if value, err := p.attempt(ctx, f.Kind, o, p.indexOf(f.Region), o.send); err == nil && value == history.Committed {
+			violation = &Violation{"nothing is acknowledged without the synchronous standby", fmt.Errorf("%s was paid", o.Key)}
+		}
+	}
+	stop()
+	return cancelled, errors.Join(violation, cancelErr)
 }
 
 // loseHost leaves the sessions of a region's service and coordinator open on the server while one of them has locks.
@@ -123,23 +124,44 @@ func (p *player) loseHost(ctx context.Context, f Fault, region *proc.Region) err
 	return nil
 }
 
-// holdSlot keeps a slot's lock in a session that no limit of the service ends.
-func (p *player) holdSlot(ctx context.Context, f Fault, region *proc.Region) (err error) {
+// holdLocks runs a statement in a session that no limit of the service ends. release may be called more than once.
+func holdLocks(ctx context.Context, region *proc.Region, statement string, args ...any) (release func() error, _ error) {
 	db, _, err := sqldb.Open(ctx, region.DB)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	defer func() { err = errors.Join(err, db.Close()) }()
 	session, err := db.BeginTx(ctx, nil)
+	if err != nil {
+		return nil, errors.Join(err, db.Close())
+	}
+	release = sync.OnceValue(func() error { return errors.Join(session.Rollback(), db.Close()) })
+	if _, err := session.ExecContext(ctx, statement, args...); err != nil {
+		return nil, errors.Join(err, release())
+	}
+	return release, nil
+}
+
+// lockTable locks the service's postings against reads and writes, as a schema change does.
+func (p *player) lockTable(ctx context.Context, f Fault, region *proc.Region) (err error) {
+	release, err := holdLocks(ctx, region, "LOCK TABLE lockstep_entry")
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, session.Rollback()) }()
+	defer func() { err = errors.Join(err, release()) }()
+	return p.hold(ctx, f, "sessions waiting for the table's lock", func() (int64, error) {
+		return countIn(ctx, region, "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'relation'")
+	}, release)
+}
+
+// holdSlot keeps a slot's lock in another session.
+func (p *player) holdSlot(ctx context.Context, f Fault, region *proc.Region) (err error) {
 	const slotLocks = 0x4c6f636b
 	stuck := p.scriptedPayment(region.Accounts[0])
-	if _, err := session.ExecContext(ctx, "SELECT pg_advisory_xact_lock($1, $2)", slotLocks, slot.Of(stuck.from)); err != nil {
+	release, err := holdLocks(ctx, region, "SELECT pg_advisory_xact_lock($1, $2)", slotLocks, slot.Of(stuck.from))
+	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, release()) }()
 	if value, err := p.attempt(ctx, f.Kind, stuck, p.indexOf(f.Region), stuck.send); err == nil {
 		return fmt.Errorf("%s: %w: %s is %s", f, ErrNoEffect, stuck.Key, value)
 	}

@@ -58,6 +58,19 @@ func (p *player) newBuyer(ctx context.Context, region string) (id string, _ erro
 	})
 }
 
+// stopReplication opens a buyer in a region, pauses the load and kills the region's Kafka. After an error the load is not paused.
+func (p *player) stopReplication(ctx context.Context, region string) (buyer string, resume func(), err error) {
+	if buyer, err = p.newBuyer(ctx, region); err != nil {
+		return "", nil, err
+	}
+	if resume, err = p.pauseLoad(ctx); err != nil {
+		resume()
+		return "", nil, err
+	}
+	killBrokers(p.region(region))
+	return buyer, resume, nil
+}
+
 func (p *player) newPayment(buyer, merchant string, amount int64) *order {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -96,16 +109,11 @@ func (p *player) awaitBalance(ctx context.Context, buyer string, want int64) err
 // One payment never leaves the region, so the lost window must contain it. The others must survive.
 func (p *player) loseAllDisks(ctx context.Context, f Fault) error {
 	region := p.region(f.Region)
-	buyer, err := p.newBuyer(ctx, f.Region)
+	buyer, resume, err := p.stopReplication(ctx, f.Region)
 	if err != nil {
 		return err
 	}
-	resume, err := p.pauseLoad(ctx)
 	defer resume()
-	if err != nil {
-		return err
-	}
-	killBrokers(region)
 	lostAt := time.Now()
 	if err := p.awaitCommit(ctx, "a region takes a local payment without Kafka", p.scriptedPayment(region.Accounts[0]), f.Region); err != nil {
 		return err
@@ -199,16 +207,11 @@ func (p *player) requireInLostWindow(ctx context.Context, region string, lostAt 
 func (p *player) failOverTwice(ctx context.Context, f Fault) error {
 	first, second := p.region(f.Region), p.region(f.To)
 	third := regionNames[slices.IndexFunc(regionNames, func(name string) bool { return name != f.Region && name != f.To })]
-	buyer, err := p.newBuyer(ctx, f.Region)
+	buyer, resume, err := p.stopReplication(ctx, f.Region)
 	if err != nil {
 		return err
 	}
-	resume, err := p.pauseLoad(ctx)
 	defer resume()
-	if err != nil {
-		return err
-	}
-	killBrokers(first)
 	if err := p.awaitCommit(ctx, "a buyer spends everything without Kafka", p.newPayment(buyer, first.Accounts[0], proc.Deposit), f.Region); err != nil {
 		return err
 	}
@@ -238,4 +241,48 @@ func (p *player) failOverTwice(ctx context.Context, f Fault) error {
 		}
 		return errors.Join(p.recoverRegion(ctx, Fault{Region: f.To}), p.awaitBalance(ctx, buyer, 0))
 	})
+}
+
+// failOverAndBack fails a region over, and its target back to it while an unreplicated payment is not settled yet.
+func (p *player) failOverAndBack(ctx context.Context, f Fault) error {
+	const unsettled, amount = "must be settled", 200
+	first, second := p.region(f.Region), p.region(f.To)
+	buyer, resume, err := p.stopReplication(ctx, f.Region)
+	if err != nil {
+		return err
+	}
+	defer resume()
+	if err := p.awaitCommit(ctx, "a region takes a payment without Kafka", p.newPayment(buyer, first.Accounts[0], amount), f.Region); err != nil {
+		return err
+	}
+	if err := errors.Join(killRegion(first), p.failOver(ctx, f.Region, f.To, "block")); err != nil {
+		return err
+	}
+	resume()
+	if err := p.restartRegion(ctx, first); err != nil {
+		return err
+	}
+	statusSays := func(want bool) error {
+		out, err := p.operate(ctx, nil, "region", "status")
+		return errors.Join(err, need(strings.Contains(out, unsettled) == want, "it prints:\n%s", out))
+	}
+	if err := p.await(ctx, "the status reports the unreplicated payment", func() error { return statusSays(true) }); err != nil {
+		return err
+	}
+	p.effect("%s was killed while transactions of %s were not settled", f.To, f.Region)
+	if err := errors.Join(killRegion(second), p.failOver(ctx, f.To, f.Region, "block", "--although-unsettled")); err != nil {
+		return err
+	}
+	if err := p.restartRegion(ctx, second); err != nil {
+		return err
+	}
+	if err := p.await(ctx, "the first region recovers", func() error {
+		return p.command(ctx, append([]string{"region", "recover", f.Region, "--reason", "chaos"}, moveFlags...)...)
+	}); err != nil {
+		return err
+	}
+	if err := p.recoverRegion(ctx, Fault{Region: f.To}); err != nil {
+		return err
+	}
+	return errors.Join(p.await(ctx, "the problem clears without a restart", func() error { return statusSays(false) }), p.awaitBalance(ctx, buyer, proc.Deposit-amount))
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
@@ -48,6 +49,16 @@ func (p *player) inject(ctx context.Context, f Fault) error {
 		return p.fillDisk(ctx, f, region)
 	case kafkaLeader:
 		return p.changeLeaders(ctx, f, region)
+	case handover:
+		return p.handOverAndBack(ctx, f)
+	case regionLoss:
+		return p.loseRegion(ctx, f)
+	}
+	return p.injectDisaster(ctx, f, region)
+}
+
+func (p *player) injectDisaster(ctx context.Context, f Fault, region *proc.Region) error {
+	switch f.Kind {
 	case failingAccount:
 		return p.failAccount(ctx, f, region)
 	case standbyLoss:
@@ -58,12 +69,24 @@ func (p *player) inject(ctx context.Context, f Fault) error {
 		return p.holdSlot(ctx, f, region)
 	case restoredDatabase, emptyDatabase:
 		return p.replaceDatabase(ctx, f, region)
-	case emptyDirectory:
+	case emptyDirectory, emptyStores:
 		return p.loseDirectory(ctx, f, region)
-	case handover:
-		return p.handOverAndBack(ctx, f)
-	case regionLoss:
-		return p.loseRegion(ctx, f)
+	case wrongDatabase:
+		return p.useWrongDatabase(ctx, f, region)
+	case duplicateCoordinator:
+		return p.duplicateCoordinator(ctx, f, region)
+	case addedPartitions:
+		return p.addPartitions(ctx, f, region)
+	case readOnlyDatabase:
+		return p.makeReadOnly(ctx, f, region)
+	case lockedDatabase:
+		return p.lockTable(ctx, f, region)
+	case promotedStandby, promotedLate, promotedCutOff:
+		return p.promoteSynchronous(ctx, f, region)
+	case promotedAsynchronous:
+		return p.promoteAsynchronous(ctx, f, region)
+	case reversedFailover:
+		return p.failOverAndBack(ctx, f)
 	case diskLoss:
 		return p.loseAllDisks(ctx, f)
 	case secondFailover:
@@ -85,6 +108,8 @@ func (p *player) injectAll(ctx context.Context, faults []Fault) error {
 
 // hold waits until measure is positive, plays the overlapping faults and calls heal. unit says what measure counts.
 func (p *player) hold(ctx context.Context, f Fault, unit string, measure func() (int64, error), heal func() error) error {
+	p.faultStarted()
+	until := time.Now().Add(time.Duration(f.Seconds) * time.Second)
 	var n int64
 	if err := within(ctx, p.setup.HangAfter, func() (err error) {
 		n, err = measure()
@@ -100,6 +125,9 @@ func (p *player) hold(ctx context.Context, f Fault, unit string, measure func() 
 		return err
 	}
 	if err := p.requireNamed(ctx, f); err != nil {
+		return err
+	}
+	if err := bench.Sleep(ctx, time.Until(until)); err != nil {
 		return err
 	}
 	p.say("healing %s %s", f.Kind, f.Region)

@@ -25,6 +25,9 @@ const (
 // tick paces the clients. They share its phase, so their calls form batches.
 const tick = 400 * time.Millisecond
 
+// countOf names the count of the load's committed requests of a kind.
+func countOf(kind protocol) string { return kind.name + "s" }
+
 // route names the count of payments between accounts that started in two regions.
 func route(from, to string) string { return "paid from " + from + " to " + to }
 
@@ -62,12 +65,24 @@ func (p *player) everyRoutePays(ctx context.Context) error {
 
 // startClients gives each pair of regions its own clients, so a fault that blocks some of them leaves the others paying.
 func (p *player) startClients(ctx context.Context) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var group sync.WaitGroup
-	all, stage := p.d.All(), p.outcome.Fault.Kind
+	var each []func(context.Context)
+	all := p.d.All()
 	for n := range len(all) * len(all) * (12 / (len(all) * len(all))) {
 		random := rand.New(rand.NewPCG(p.Seed, uint64(n)))
-		group.Go(func() { p.client(ctx, stage, random, all[n%len(all)], all[n/len(all)%len(all)]) })
+		each = append(each, func(ctx context.Context) { p.client(ctx, random, all[n%len(all)], all[n/len(all)%len(all)]) })
+	}
+	if p.allRequests {
+		each = append(each, p.slowClients()...)
+	}
+	return startAll(ctx, each)
+}
+
+// startAll runs functions concurrently. stop cancels their context and waits for them.
+func startAll(ctx context.Context, functions []func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var group sync.WaitGroup
+	for _, function := range functions {
+		group.Go(func() { function(ctx) })
 	}
 	return func() {
 		cancel()
@@ -75,58 +90,91 @@ func (p *player) startClients(ctx context.Context) (stop func()) {
 	}
 }
 
-// client repeats each request in one region after another until it has an outcome. It then repeats one of its latest requests.
-func (p *player) client(ctx context.Context, stage string, random *rand.Rand, from, to *proc.Region) {
-	var mine []*order
-	var refundable *order
-	send := func(o *order) history.Value {
-		p.sending.RLock()
-		defer p.sending.RUnlock()
-		p.inFlight.Add(1)
-		defer p.inFlight.Add(-1)
-		value, err := p.attempt(ctx, stage, o, (int(o.amount)+len(o.Answers))%len(p.shops), o.send)
+// sendOnce makes one attempt of the load, in the next region. A request of slowAmount is meant to stall, so it is not counted.
+func (p *player) sendOnce(ctx context.Context, o *order) history.Value {
+	p.sending.RLock()
+	defer p.sending.RUnlock()
+	p.inFlight.Add(1)
+	defer p.inFlight.Add(-1)
+	value, err := p.attempt(ctx, p.stage, o, (int(o.amount)+len(o.Answers))%len(p.shops), o.send)
+	if o.amount != slowAmount {
 		p.count(Attempts)
 		if err != nil {
 			p.count(Unanswered)
 		}
-		return value
 	}
+	return value
+}
+
+// sendUntilAnswered repeats a request in one region after another. It returns history.None only when ctx ends.
+func (p *player) sendUntilAnswered(ctx context.Context, o *order) history.Value {
+	for bench.Sleep(ctx, tick-time.Since(p.began)%tick) == nil {
+		if value := p.sendOnce(ctx, o); value != history.None {
+			return value
+		}
+	}
+	return history.None
+}
+
+// client repeats one of its latest requests after each new one.
+func (p *player) client(ctx context.Context, random *rand.Rand, from, to *proc.Region) {
+	var mine []*order
+	var refundable *order
 	for {
 		o := p.nextOrder(random, from, to, refundable)
 		mine = append(mine, o)
-		value := history.None
-		for value == history.None {
-			if bench.Sleep(ctx, tick-time.Since(p.began)%tick) != nil {
-				return
+		value := p.sendUntilAnswered(ctx, o)
+		if value == history.None {
+			return
+		}
+		if value != history.Committed || o.name != refund.name || !p.allRequests { // A reversal may follow a refund.
+			refundable = nil
+		}
+		if value == history.Committed {
+			p.count(countOf(o.protocol))
+			if o.name == payment.name {
+				refundable = o
+				p.count(route(from.Name, to.Name))
 			}
-			value = send(o)
 		}
-		refundable = nil
-		if value == history.Committed && o.name == payment.name {
-			refundable = o
-			p.count(paid)
-			p.count(route(from.Name, to.Name))
-		} else if value == history.Committed {
-			p.count(refunded)
-		}
-		send(mine[max(0, len(mine)-1-random.IntN(4))])
+		p.sendOnce(ctx, mine[max(0, len(mine)-1-random.IntN(4))])
 	}
 }
 
 // nextOrder returns a payment, a partial refund, or a payment that exceeds the buyer's balance.
+// With allRequests it also returns reversals, deposits and top-ups.
 func (p *player) nextOrder(random *rand.Rand, from, to *proc.Region, refundable *order) *order {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	amount := 1 + random.Int64N(299)
-	switch choice := random.IntN(12); {
-	case choice < 3 && refundable != nil:
-		o := p.newOrder(refund, refundable.from, refundable.to, (refundable.amount+1)/2)
-		o.paymentID = refundable.paymentID
-		return o
+	kind, amount, choices := payment, 1+random.Int64N(299), 12
+	if p.allRequests {
+		choices = 18
+	}
+	switch choice := random.IntN(choices); {
+	case choice < 3 && refundable != nil && refundable.returned == 0:
+		return p.newReturn(refund, refundable, (refundable.amount+1)/2)
 	case choice == 3:
 		amount += proc.Deposit
+	case choice == 12:
+		kind = deposit
+	case choice == 13 || choice == 14:
+		kind = topUp
+	case choice > 14 && refundable != nil && refundable.returned < refundable.amount:
+		return p.newReturn(reversal, refundable, refundable.amount-refundable.returned)
 	}
-	return p.newOrder(payment, from.Accounts[random.IntN(len(from.Accounts))], to.Accounts[random.IntN(len(to.Accounts))], amount)
+	return p.newOrder(kind, from.Accounts[random.IntN(len(from.Accounts))], to.Accounts[random.IntN(len(to.Accounts))], amount)
+}
+
+// newReturn makes a refund or a reversal of a payment.
+func (p *player) newReturn(kind protocol, paid *order, amount int64) *order {
+	o := p.newOrder(kind, paid.from, paid.to, amount)
+	o.paymentID, o.reverses = paid.paymentID, paid.number()
+	paid.returned += amount
+	return o
+}
+
+func (p *player) unansweredSince(before int64) func() (int64, error) {
+	return func() (int64, error) { return p.counted(Unanswered) - before, nil }
 }
 
 // finalAnswers repeats each order until every region has given its outcome.

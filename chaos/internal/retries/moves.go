@@ -156,10 +156,8 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	if err := p.more(ctx, "the failover target takes payments", 5, route(f.To, f.To)); err != nil {
 		return err
 	}
-	for _, o := range retried {
-		if err := p.awaitCommit(ctx, "a retried request is answered after the failover", o, f.To); err != nil {
-			return err
-		}
+	if err := p.repeatAfterFailover(ctx, f, retried); err != nil {
+		return err
 	}
 	if err := p.restartRegion(ctx, region, whileDown...); err != nil {
 		return err
@@ -168,6 +166,20 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 		return err
 	}
 	return p.recoverRegion(ctx, f)
+}
+
+// repeatAfterFailover repeats requests in the failover's target. Only the policy allow must answer them before the recovery.
+func (p *player) repeatAfterFailover(ctx context.Context, f Fault, retried []*order) error {
+	for _, o := range retried {
+		if !f.Allow {
+			for range p.shops {
+				p.sendOnce(ctx, o)
+			}
+		} else if err := p.awaitCommit(ctx, "a retried request is answered after the failover", o, f.To); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func brokersOf(region *proc.Region) []*proc.Node {

@@ -35,10 +35,18 @@ type order struct {
 	global   bool
 	// scripted keeps the clients from repeating it.
 	scripted bool
-	// paymentID and refunded belong to the payment service.
+	// The remaining fields belong to the payment service.
 	paymentID string
 	refunded  bool
+	// returned is the part of a payment for which its client has asked back.
+	returned int64
+	// reverses is the order number of a reversal's payment.
+	reverses string
+	// earlierOrders is the number of orders at the time of a payout's first answer.
+	earlierOrders int
 }
+
+func isCommit(a check.Answer) bool { return a.Value == history.Committed }
 
 func (r *run) newOrder(p protocol, from, to string, amount int64) *order {
 	o := &order{protocol: p, from: from, to: to, amount: amount}

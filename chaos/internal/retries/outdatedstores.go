@@ -34,7 +34,7 @@ func (p *player) outdateStores(ctx context.Context, f Fault) error {
 		return err
 	}
 	before := p.counted(Unanswered)
-	return p.hold(ctx, f, "requests unanswered while the etcd was refused", func() (int64, error) { return p.counted(Unanswered) - before, nil }, func() error {
+	return p.hold(ctx, f, "requests unanswered while the etcd was refused", p.unansweredSince(before), func() error {
 		return p.await(ctx, "region recover completes", func() error { return p.recoverStores(ctx, f.Region) })
 	})
 }

@@ -122,20 +122,26 @@ func (r *run) depositOrder(ctx context.Context, o *order, region int) (history.V
 
 func (r *run) postToShop(ctx context.Context, o *order, url string, body any) (history.Value, error) {
 	status, raw, err := r.roundTrip(ctx, url, http.Header{"Idempotency-Key": {o.number()}, "Prefer": {"wait=2"}}, body)
+	value, err := outcomeOf(status, raw, err)
+	if status == http.StatusOK && err == nil && o.paymentID == "" {
+		err = json.Unmarshal(raw, &struct{ ID *string }{&o.paymentID})
+	}
+	return value, err
+}
+
+// outcomeOf interprets an answer of the payment service.
+func outcomeOf(status int, raw []byte, err error) (history.Value, error) {
 	switch {
 	case err != nil:
 		return history.None, err
+	case status == http.StatusOK, status == http.StatusNoContent:
+		return history.Committed, nil
 	case status == http.StatusUnprocessableEntity:
 		return history.Aborted, nil
 	case status/100 == 4:
 		return history.None, fmt.Errorf("%w: %d: %s", errRejected, status, raw)
-	case status == http.StatusNoContent:
-	case status != http.StatusOK:
-		return history.None, fmt.Errorf("%d: %s", status, raw)
-	case o.paymentID == "":
-		err = json.Unmarshal(raw, &struct{ ID *string }{&o.paymentID})
 	}
-	return history.Committed, err
+	return history.None, fmt.Errorf("%d: %s", status, raw)
 }
 
 // addShopBalances adds the available and held amounts of a region's buyers, merchants and articles.

@@ -2,40 +2,144 @@ package retries
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"sync"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/history"
 )
 
-// payOut settles today's cycle in each region. Every merchant must be paid its income, which compare has checked against the clients' answers.
+// payout settles the merchant o.to. Its first answer supplies its amount and effects.
+var payout = protocol{"payout", false, (*run).payoutOrder, func(*order) map[string]int64 { return map[string]int64{} }}
+
+// payoutSpread bounds the random delay of a payout in a scenario.
+const payoutSpread = 30 * time.Second
+
+// settle settles today's cycle of one merchant, or of all for "", and returns the payouts by merchant.
+func (r *run) settle(ctx context.Context, region int, merchant string) (map[string]int64, error) {
+	status, raw, err := r.roundTrip(ctx, r.shopURL(region)+"/settlements", nil, map[string]any{"cycle": r.cycle, "early": true, "merchant": merchant})
+	switch {
+	case err != nil:
+		return nil, err
+	case status/100 == 4:
+		return nil, fmt.Errorf("%w: %d: %s", errRejected, status, raw)
+	case status != http.StatusOK:
+		return nil, fmt.Errorf("%d: %s", status, raw)
+	}
+	var answer struct {
+		Settlements []struct {
+			Merchant string
+			Payouts  []struct{ Amount int64 }
+		}
+	}
+	err = json.Unmarshal(raw, &answer)
+	payouts := map[string]int64{}
+	for _, settlement := range answer.Settlements {
+		for _, part := range settlement.Payouts {
+			payouts[settlement.Merchant] += part.Amount
+		}
+	}
+	return payouts, err
+}
+
+func (r *run) payoutOrder(ctx context.Context, o *order, region int) (history.Value, error) {
+	payouts, err := r.settle(ctx, region, o.to)
+	if err != nil {
+		return history.None, err
+	}
+	if told, ok := o.Effects[paidOut+o.to]; ok {
+		if told != payouts[o.to] {
+			return history.None, fmt.Errorf("%w: the payout was %d, and is now %d", errRejected, told, payouts[o.to])
+		}
+		return history.Committed, nil
+	}
+	o.Effects[paidOut+o.to] = payouts[o.to]
+	r.count(countOf(o.protocol))
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o.earlierOrders = len(r.orders)
+	return history.Committed, nil
+}
+
+// startPayouts settles one more merchant of each region when a fault starts to hold, or earlier at a random time.
+// Each region keeps one merchant for payOut.
+func (p *player) startPayouts(ctx context.Context) (stop func()) {
+	random := rand.New(rand.NewPCG(p.Seed, uint64(p.payoutRounds)))
+	started := make(chan struct{})
+	p.faultStarted = sync.OnceFunc(func() { close(started) })
+	var payers []func(context.Context)
+	for _, region := range p.d.All() {
+		if p.payoutRounds+1 >= len(region.Accounts) {
+			continue
+		}
+		merchant, delay := region.Accounts[p.payoutRounds], time.Duration(random.Int64N(int64(payoutSpread)))
+		payers = append(payers, func(ctx context.Context) {
+			select {
+			case <-ctx.Done():
+				return
+			case <-started:
+			case <-time.After(delay):
+			}
+			p.mu.Lock()
+			o := p.newOrder(payout, merchant, merchant, 0)
+			p.mu.Unlock()
+			p.sendUntilAnswered(ctx, o)
+		})
+	}
+	p.payoutRounds++
+	return startAll(ctx, payers)
+}
+
+// payoutsDue returns what today's cycle must pay each merchant: the amount of its earlier payout, or else its whole income.
+// It fails if an earlier payout exceeded the payments that clients had sent by then.
+func (p *player) payoutsDue(books map[string]int64) (_ map[string]int64, err error) {
+	due := map[string]int64{}
+	for _, id := range p.accounts() {
+		due[id] = books[booked+id]
+	}
+	for _, o := range p.orders {
+		if o.name != payout.name {
+			continue
+		}
+		var sent int64
+		for _, earlier := range p.orders[:o.earlierOrders] {
+			if earlier.name == payment.name && earlier.to == o.to && slices.ContainsFunc(earlier.Answers, isCommit) {
+				sent += earlier.amount
+			}
+		}
+		due[o.to] = o.Effects[paidOut+o.to]
+		err = errors.Join(err, need(due[o.to] <= sent, "%s was paid out %d after payments of %d", o.to, due[o.to], sent))
+	}
+	return due, err
+}
+
+// payOut settles today's cycle in each region. compare has checked the books against the clients' answers.
 // A cycle can be settled only once, so this ends a schedule.
 func (p *player) payOut(ctx context.Context) error {
-	income := map[string]int64{}
-	if err := p.await(ctx, "the books are complete", func() error { return p.addBooks(ctx, 0, income) }); err != nil {
+	const expected = "the payouts equal the payments less the refunds that clients were told"
+	books := map[string]int64{}
+	if err := p.await(ctx, "the books are complete", func() error { return p.addBooks(ctx, 0, books) }); err != nil {
 		return err
 	}
-	request := map[string]any{"cycle": time.Now().UTC().Format(time.DateOnly), "early": true}
+	due, wrong := p.payoutsDue(books)
 	for region := range p.shops {
-		var answer struct {
-			Settlements []struct {
-				Merchant string
-				Payouts  []struct{ Amount int64 }
-			}
-		}
-		if err := p.await(ctx, "every merchant is settled", func() error { return p.call(ctx, p.shopURL(region)+"/settlements", nil, request, &answer) }); err != nil {
+		var payouts map[string]int64
+		if err := p.await(ctx, "every merchant is settled", func() (err error) {
+			payouts, err = p.settle(ctx, region, "")
+			return err
+		}); err != nil {
 			return err
 		}
-		payouts := map[string]int64{}
-		for _, settlement := range answer.Settlements {
-			for _, payout := range settlement.Payouts {
-				payouts[settlement.Merchant] += payout.Amount
-			}
-		}
-		var wrong error
 		for _, id := range p.accounts() {
-			wrong = errors.Join(wrong, need(payouts[id] == income[booked+id], "%s pays %s %d instead of %d", regionNames[region], id, payouts[id], income[booked+id]))
+			wrong = errors.Join(wrong, need(payouts[id] == due[id], "%s pays %s %d instead of %d", regionNames[region], id, payouts[id], due[id]))
 		}
 		if wrong != nil {
-			return &Violation{"the payouts equal the payments less the refunds that clients were told", wrong}
+			return &Violation{expected, wrong}
 		}
 	}
 	p.outcome.Compared += "; so do the payouts"

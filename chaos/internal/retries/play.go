@@ -65,6 +65,14 @@ type player struct {
 	sending sync.RWMutex
 	// bounded means that the coordinators have --max-unreplicated-age.
 	bounded bool
+	// scanWindow has the flags that keep drift verify within --keep-finished.
+	scanWindow []string
+	// stage labels the answers of the current scenario.
+	stage string
+	// payoutRounds is the number of scenarios that have had payouts.
+	payoutRounds int
+	// faultStarted sends the scenario's payouts now, unless they have been sent.
+	faultStarted func()
 }
 
 // Play runs a schedule on a new deployment and reports each scenario. It stops after the first that fails,
@@ -78,14 +86,14 @@ func Play(ctx context.Context, s Schedule, setup Setup, report func(Outcome)) (e
 		return err
 	}
 	defer func() { err = errors.Join(err, proc.KeepLogs(dir, setup.Out), os.RemoveAll(dir)) }()
-	p := &player{run: newRun(nil, Options{Seed: s.Seed, Dir: dir}), setup: setup, began: time.Now()}
+	p := &player{run: newRun(nil, Options{Seed: s.Seed, Dir: dir}), setup: setup, began: time.Now(), faultStarted: func() {}}
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.deploy(ctx, s); err != nil {
 		return fmt.Errorf("the deployment did not start: %w", err)
 	}
 	for i, f := range s.Scenarios {
 		began := time.Now()
-		p.counts = map[string]int64{}
+		p.counts, p.stage = map[string]int64{}, f.Kind
 		p.outcome = Outcome{Fault: f, Counts: p.counts}
 		if p.outcome.Err = p.scenario(ctx, f); p.outcome.Err == nil && i == len(s.Scenarios)-1 {
 			p.outcome.Err = p.payOut(ctx)
@@ -116,28 +124,48 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 	if p.bounded = s.MaxUnreplicatedAge != ""; p.bounded {
 		flags = append(flags, "--max-unreplicated-age", s.MaxUnreplicatedAge)
 	}
+	if s.KeepFinished != "" {
+		keep, err := time.ParseDuration(s.KeepFinished)
+		if err != nil {
+			return err
+		}
+		flags = append(flags, "--keep-finished", s.KeepFinished)
+		p.scanWindow = []string{"--since", (keep * 4 / 5).String()}
+	}
+	service := proc.JoinedPayments(func() []string { return []string{"--signing-key", key} })
+	if p.allRequests = s.AllRequests; p.allRequests {
+		if service, err = p.withChannels(ctx, service, s.Regions); err != nil {
+			return err
+		}
+	}
 	p.d, err = proc.New(ctx, proc.Config{Dir: p.Dir, Bin: p.setup.Bin, Env: p.setup.Env, Now: func() int64 { return int64(time.Since(p.began)) },
 		Linked: &proc.Linked{
 			Devctl: p.setup.Devctl, KafkaLibs: p.setup.KafkaLibs, StartLimit: p.setup.HangAfter, Regions: regionNames[:s.Regions],
 			TwoBrokers: regionsWith(kafkaLeader, s.Scenarios), Volumes: regionsWith(fullDisk, s.Scenarios),
-			Service: proc.JoinedPayments(func() []string { return []string{"--signing-key", key} }),
-			Flags:   flags,
+			Service: service, Flags: flags,
 		}})
 	p.closers = append(p.closers, p.d.Close)
 	if err != nil {
 		return err
 	}
+	return p.openAccounts(ctx)
+}
+
+func (p *player) openAccounts(ctx context.Context) error {
 	p.opening = map[string]int64{}
 	for i, region := range p.d.All() {
 		p.shops = append(p.shops, region.Wallet)
 		for n := 0; len(region.Accounts) < 4; n++ {
-			if id := fmt.Sprint(region.Name, n); slot.Of(id)%s.Regions == i {
+			if id := fmt.Sprint(region.Name, n); slot.Of(id)%len(p.d.All()) == i {
 				region.Accounts = append(region.Accounts, id)
 				p.expectAccount(id)
 			}
 		}
 	}
-	return p.openShops(ctx)
+	if err := p.openShops(ctx); err != nil || !p.allRequests {
+		return err
+	}
+	return p.allowTopUps(ctx)
 }
 
 func (p *player) scenario(ctx context.Context, f Fault) error {
@@ -159,12 +187,29 @@ func (p *player) scenario(ctx context.Context, f Fault) error {
 	if err != nil {
 		return err
 	}
-	p.outcome.Compared = fmt.Sprintf("%d payments and %d refunds, %d batches; balances, books and messages match the answers, and the %d regions are equal",
-		p.counted(paid), p.counted(refunded), p.batches()-batches, len(p.shops))
+	p.outcome.Compared = fmt.Sprintf("%s, %d batches; balances, books and messages match the answers, and the %d regions are equal",
+		p.committed(), p.batches()-batches, len(p.shops))
 	return p.await(ctx, "the background scanner finishes a scan", func() error { return p.scannedSince(ctx, began) })
 }
 
+// committed describes the requests that the current scenario's load has committed.
+func (p *player) committed() string {
+	names := []string{paid, refunded}
+	if p.allRequests {
+		names = append(names, countOf(reversal), countOf(deposit), countOf(topUp), countOf(payout), timedOut)
+	}
+	for i, name := range names {
+		names[i] = fmt.Sprint(p.counted(name), " ", name)
+	}
+	return strings.Join(names, ", ")
+}
+
 func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
+	if p.allRequests { // In each scenario, because an earlier one may have replaced a database.
+		if err := p.failFirstAttempts(ctx); err != nil {
+			return err
+		}
+	}
 	p.loadBegan = time.Now()
 	defer p.startClients(ctx)()
 	if err := p.everyRoutePays(ctx); err != nil {
@@ -180,10 +225,16 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 	if f.Kind == drift {
 		return p.withDrift(ctx, f, func() error { return nil })
 	}
+	if p.allRequests {
+		defer p.startPayouts(ctx)()
+	}
 	if err := p.inject(ctx, f); err != nil {
 		return err
 	}
-	return p.everyRoutePays(ctx)
+	if err := p.everyRoutePays(ctx); err != nil || !p.allRequests {
+		return err
+	}
+	return p.awaitAllRequests(ctx)
 }
 
 func (p *player) indexOf(region string) int { return slices.Index(regionNames, region) }

@@ -64,6 +64,11 @@ type run struct {
 	closers  []func() error
 	steps    interruptions
 	messages sync.Map // those of the payment service, by id
+	public   sync.Map // the services' public addresses, by their private ones
+	// cycle is the business day that payouts settle.
+	cycle string
+	// allRequests is Schedule.AllRequests.
+	allRequests bool
 
 	mu     sync.Mutex
 	orders []*order
@@ -71,7 +76,8 @@ type run struct {
 }
 
 func newRun(d *proc.Deployment, o Options) *run {
-	return &run{Options: o, d: d, counts: map[string]int64{}, http: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}
+	return &run{Options: o, d: d, cycle: time.Now().UTC().Format(time.DateOnly), counts: map[string]int64{},
+		http: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}
 }
 
 func (r *run) close() (err error) {

@@ -36,6 +36,19 @@ const (
 	emptyDirectory   = "empty-directory"
 	diskLoss         = "disk-loss"
 	secondFailover   = "second-failover"
+	reversedFailover = "reversed-failover"
+	emptyStores      = "empty-stores"
+
+	promotedStandby      = "promoted-standby"
+	promotedLate         = "promoted-late-standby"
+	promotedCutOff       = "promoted-cut-off-standby"
+	promotedAsynchronous = "promoted-async-standby"
+
+	wrongDatabase        = "wrong-database"
+	duplicateCoordinator = "duplicate-coordinator"
+	addedPartitions      = "added-partitions"
+	readOnlyDatabase     = "read-only-database"
+	lockedDatabase       = "locked-database"
 )
 
 var (
@@ -44,9 +57,15 @@ var (
 	degradations = []string{partition, oneWay, noArbiter, slowDatabase, kafkaLeader}
 	outages      = []string{kill, killService, killDatabase, fullDisk}
 	operations   = []string{handover, regionLoss}
-	// scripted faults judge single requests or need an operator, so they are not drawn and overlap no other fault.
-	scripted   = []string{failingAccount, standbyLoss, deadHost, stuckSession, restoredDatabase, emptyDatabase, emptyDirectory, diskLoss, secondFailover}
-	withTarget = []string{partition, oneWay, handover, regionLoss, diskLoss, secondFailover}
+	promotions   = []string{promotedStandby, promotedLate, promotedCutOff, promotedAsynchronous}
+	// unusableStores last until the suite, as the operator, ends them. Only besideStores can overlap them.
+	unusableStores = slices.Concat(promotions, []string{
+		restoredDatabase, emptyDatabase, wrongDatabase, readOnlyDatabase, lockedDatabase, emptyDirectory, emptyStores, outdatedStores, duplicateCoordinator})
+	besideStores = []string{partition, oneWay, noArbiter, killService}
+	// scripted faults judge single requests or follow a fixed order, so they overlap no other fault.
+	scripted   = []string{failingAccount, standbyLoss, deadHost, stuckSession, addedPartitions, diskLoss, secondFailover, reversedFailover}
+	disasters  = slices.Concat(unusableStores, scripted)
+	withTarget = []string{partition, oneWay, handover, regionLoss, diskLoss, secondFailover, reversedFailover, wrongDatabase}
 )
 
 const paymentsWorkload = "payments"
@@ -60,6 +79,10 @@ type Schedule struct {
 	Scenarios []Fault `json:"scenarios"`
 	// MaxUnreplicatedAge is the coordinators' --max-unreplicated-age, such as 5s.
 	MaxUnreplicatedAge string `json:"max_unreplicated_age,omitempty"`
+	// KeepFinished is the coordinators' --keep-finished.
+	KeepFinished string `json:"keep_finished,omitempty"`
+	// AllRequests adds deposits, top-ups, reversals and payouts to the load, and lets some first attempts time out.
+	AllRequests bool `json:"all_requests,omitempty"`
 }
 
 // Fault is a failure or an operator's action in one region.
@@ -72,6 +95,8 @@ type Fault struct {
 	During []Fault `json:"during,omitempty"`
 	// Step is the number of progress lines of a handover or recovery to skip before During starts.
 	Step int `json:"step,omitempty"`
+	// Seconds is the least duration of a fault that the suite heals.
+	Seconds int `json:"seconds,omitempty"`
 	// Allow fails over with --at-risk allow instead of block.
 	Allow bool `json:"allow,omitempty"`
 	// Retried makes requests succeed at their second attempt before a region loss, and repeats them after the failover.
@@ -88,6 +113,14 @@ func (f Fault) String() string {
 	text := f.Kind + " " + f.Region
 	if f.To != "" {
 		text += " to " + f.To
+	}
+	for _, option := range []struct {
+		set  bool
+		name string
+	}{{f.Retried, "retried"}, {f.Restored, "restored"}} {
+		if option.set {
+			text += ", " + option.name
+		}
 	}
 	var during []string
 	for _, inner := range f.During {
@@ -125,10 +158,17 @@ func (s Schedule) validate() error {
 	if s.Workload != paymentsWorkload || s.Regions < 2 || s.Regions > len(regionNames) || len(s.Scenarios) == 0 {
 		return errors.New(`a schedule needs the workload "payments", 2 or 3 regions and at least one scenario`)
 	}
-	if age, err := time.ParseDuration(cmp.Or(s.MaxUnreplicatedAge, "1s")); err != nil || age <= 0 {
-		return fmt.Errorf("max_unreplicated_age: %q is not a positive duration", s.MaxUnreplicatedAge)
+	for name, value := range map[string]string{"max_unreplicated_age": s.MaxUnreplicatedAge, "keep_finished": s.KeepFinished} {
+		if d, err := time.ParseDuration(cmp.Or(value, "1s")); err != nil || d <= 0 {
+			return fmt.Errorf("%s: %q is not a positive duration", name, value)
+		}
 	}
-	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, scripted, []string{drift, outdatedStores}))
+	for _, f := range s.Scenarios {
+		if slices.Contains(promotions, f.Kind) && slices.Contains(regionsWith(fullDisk, s.Scenarios), f.Region) {
+			return fmt.Errorf("%s: a region with a standby cannot have %s", f, fullDisk)
+		}
+	}
+	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, disasters, []string{drift}))
 }
 
 func validateFaults(faults []Fault, regions, kinds []string) error {
@@ -142,16 +182,16 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 			return fmt.Errorf(`%s: "to" must be another of %q`, f, regions)
 		case f.Drift && f.Kind != partition && f.Kind != regionLoss:
 			return fmt.Errorf(`%s: "drift" requires a partition or a region loss`, f)
-		case f.Step < 0:
-			return fmt.Errorf("%s: the step is negative", f)
+		case f.Step < 0 || f.Seconds < 0:
+			return fmt.Errorf(`%s: "step" and "seconds" must not be negative`, f)
 		case (f.Kind == drift || slices.Contains(scripted, f.Kind)) && len(f.During) > 0:
 			return fmt.Errorf("%s: %s cannot contain other faults", f, f.Kind)
 		case f.Restored && f.Kind != regionLoss:
 			return fmt.Errorf(`%s: "restored" requires a region loss`, f)
 		case f.Kind == secondFailover && len(regions) < 3:
 			return fmt.Errorf("%s: it requires three regions", f)
-		case f.Retried && (f.Kind != regionLoss || !f.Allow):
-			return fmt.Errorf(`%s: "retried" requires a region loss with "allow"`, f)
+		case f.Retried && f.Kind != regionLoss:
+			return fmt.Errorf(`%s: "retried" requires a region loss`, f)
 		}
 		if err := validateFaults(f.During, regions, kindsDuring(f.Kind, kinds)); err != nil {
 			return err
@@ -164,7 +204,10 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 func kindsDuring(outer string, kinds []string) []string {
 	cutsRegions := func(kind string) bool { return kind == partition || kind == oneWay }
 	return slices.DeleteFunc(slices.Clone(kinds), func(kind string) bool {
-		return kind == outer || kind == drift || kind == outdatedStores || slices.Contains(scripted, kind) || slices.Contains(operations, kind) || cutsRegions(kind) && cutsRegions(outer)
+		if slices.Contains(unusableStores, outer) {
+			return !slices.Contains(besideStores, kind)
+		}
+		return kind == outer || kind == drift || slices.Contains(disasters, kind) || slices.Contains(operations, kind) || cutsRegions(kind) && cutsRegions(outer)
 	})
 }
 

@@ -3,17 +3,20 @@ package retries
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
 func TestDrawnSchedulesCanBeSavedAndCoverEveryOverlap(t *testing.T) {
 	dir, seen := t.TempDir(), map[[2]string]bool{}
-	for seed := range uint64(100) {
+	for seed := range uint64(500) {
 		if err := Draw(seed, true).Save(dir); err != nil {
 			t.Fatal(err)
 		}
@@ -22,7 +25,9 @@ func TestDrawnSchedulesCanBeSavedAndCoverEveryOverlap(t *testing.T) {
 			t.Fatalf("seed %d was loaded as %v: %v", seed, s, err)
 		}
 		for _, f := range s.Scenarios {
-			seen[[2]string{f.Kind, f.During[0].Kind}] = true
+			for _, inner := range f.During {
+				seen[[2]string{f.Kind, inner.Kind}] = true
+			}
 		}
 		if len(regionsWith(fullDisk, Draw(seed, false).Scenarios)) > 0 {
 			t.Errorf("seed %d fills a disk without volumes", seed)
@@ -33,6 +38,57 @@ func TestDrawnSchedulesCanBeSavedAndCoverEveryOverlap(t *testing.T) {
 			if !seen[[2]string{outer, inner}] {
 				t.Errorf("no schedule has %s during %s", inner, outer)
 			}
+		}
+	}
+}
+
+func TestTwentySeedsDrawEveryDisaster(t *testing.T) {
+	for first := range uint64(50) {
+		var faults []Fault
+		for seed := first; seed < first+20; seed++ {
+			faults = append(faults, Draw(seed, true).Scenarios...)
+		}
+		for _, kind := range disasters {
+			if len(regionsWith(kind, faults)) == 0 {
+				t.Errorf("the seeds from %d have no %s", first, kind)
+			}
+		}
+	}
+}
+
+func TestEveryDisasterHasASavedSchedule(t *testing.T) {
+	files, err := filepath.Glob("../../cmd/lockstep-chaos/testdata/schedules/*.json")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var faults []Fault
+	for _, file := range files {
+		s, err := LoadSchedule(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		faults = append(faults, s.Scenarios...)
+	}
+	for _, kind := range disasters {
+		if len(regionsWith(kind, faults)) == 0 {
+			t.Errorf("no saved schedule has %s", kind)
+		}
+	}
+}
+
+func TestAPayoutCannotExceedTheEarlierPayments(t *testing.T) {
+	for amount, valid := range map[int64]bool{100: true, 101: false} {
+		p := &player{run: newRun(&proc.Deployment{Regions: [2]*proc.Region{{Accounts: []string{"early"}}, {Accounts: []string{"late"}}}}, Options{})}
+		committed := []check.Answer{{Value: history.Committed}}
+		p.newPayment("ann", "early", 100).Answers = committed
+		p.newPayment("ann", "early", 20).Answers = []check.Answer{{Value: history.Aborted}}
+		p.newPayment("ann", "late", 30).Answers = committed
+		o := p.newOrder(payout, "early", "early", 0)
+		o.Effects[paidOut+"early"], o.earlierOrders = amount, len(p.orders)
+		p.newPayment("ann", "early", 40).Answers = committed
+		due, err := p.payoutsDue(map[string]int64{booked + "early": 140, booked + "late": 30})
+		if (err == nil) != valid || due["early"] != amount || due["late"] != 30 {
+			t.Errorf("a payout of %d: %v, %v", amount, due, err)
 		}
 	}
 }

@@ -51,15 +51,25 @@ func (p *player) replaceDatabase(ctx context.Context, f Fault, region *proc.Regi
 }
 
 // loseDirectory restarts a region's coordinator without its etcd, and then recovers the region.
-func (p *player) loseDirectory(ctx context.Context, f Fault, region *proc.Region) error {
+// emptyStores erases the journal too. The other regions receive all of it first, so the clients' answers remain the oracle.
+func (p *player) loseDirectory(ctx context.Context, f Fault, region *proc.Region) (err error) {
+	var statements []string
+	resume := func() {}
+	if f.Kind == emptyStores {
+		statements = []string{"DROP DATABASE journal WITH (FORCE)", "CREATE DATABASE journal"}
+		resume, err = p.pauseLoad(ctx)
+	}
 	coordinator := region.Coordinators[0]
-	coordinator.Kill()
-	if err := errors.Join(os.RemoveAll(coordinator.Data()), coordinator.Launch()); err != nil {
+	if err == nil {
+		coordinator.Kill()
+		err = errors.Join(os.RemoveAll(coordinator.Data()), p.execute(ctx, region, statements...), coordinator.Launch())
+	}
+	if resume(); err != nil {
 		return err
 	}
 	return p.holdUntilRecovered(ctx, f, "stores-refused.md", func() error {
 		recovery := []string{"region", "recover", f.Region, "--disks-lost", "--confirm-region", f.Region, "--reason", "chaos"}
-		return p.move(ctx, f, p.initialSlots(f.Region), append(recovery, moveFlags...)...)
+		return p.move(ctx, Fault{Region: f.Region}, p.initialSlots(f.Region), append(recovery, moveFlags...)...)
 	})
 }
 

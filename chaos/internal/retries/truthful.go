@@ -73,6 +73,6 @@ func (p *player) failAccount(ctx context.Context, f Fault, region *proc.Region) 
 	); err != nil {
 		return err
 	}
-	return p.hold(ctx, f, "requests without an outcome", func() (int64, error) { return p.counted(Unanswered) - before, nil },
+	return p.hold(ctx, f, "requests without an outcome", p.unansweredSince(before),
 		func() error { return run("DROP TRIGGER chaos_fail ON lockstep_entry") })
 }

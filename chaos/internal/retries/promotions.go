@@ -1,0 +1,155 @@
+package retries
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/proc"
+)
+
+// This file kills a region's PostgreSQL server, which has the journal and the service's database, and promotes its standby.
+
+// lossAlarm matches a status that reports lost commits in a participant's database or in the journal.
+var lossAlarm = regexp.MustCompile(`lacks commits|participant recover|journal has lost|journal check`)
+
+func (p *player) startStandby(ctx context.Context, region *proc.Region) (*proc.Server, error) {
+	standby, err := p.d.OpenStandby(ctx, region.Database)
+	if err != nil {
+		return nil, fmt.Errorf("start a standby in %s: %w", region.Name, err)
+	}
+	return standby, p.awaitStandbys(ctx, region, "state = 'streaming'", 1)
+}
+
+// awaitStandbys waits until a region's server has want standbys that match a condition on pg_stat_replication.
+func (p *player) awaitStandbys(ctx context.Context, region *proc.Region, condition string, want int64) error {
+	return within(ctx, p.setup.HangAfter, func() error {
+		n, err := countIn(ctx, region, "SELECT count(*) FROM pg_stat_replication WHERE "+condition)
+		return errors.Join(err, need(n == want, "%s has %d standbys with %s, want %d", region.Name, n, condition, want))
+	})
+}
+
+func (p *player) disconnectStandby(ctx context.Context, region *proc.Region, standby *proc.Server) error {
+	if err := configure(ctx, standby, "primary_conninfo", ""); err != nil {
+		return err
+	}
+	return p.awaitStandbys(ctx, region, "TRUE", 0)
+}
+
+// promoteSynchronous promotes a standby that has every acknowledged commit. The region must continue without a command.
+// With promotedLate the standby gets the connections while it is still read-only.
+func (p *player) promoteSynchronous(ctx context.Context, f Fault, region *proc.Region) error {
+	standby, err := p.startStandby(ctx, region)
+	if err != nil {
+		return err
+	}
+	if err := configure(ctx, region.Database, "synchronous_standby_names", "*"); err != nil {
+		return err
+	}
+	if err := p.awaitStandbys(ctx, region, "sync_state = 'sync'", 1); err != nil {
+		return err
+	}
+	if f.Kind != promotedCutOff { // A paused standby would not disconnect.
+		if err := standby.Exec(ctx, "SELECT pg_wal_replay_pause()"); err != nil { // It receives commits, but shows none until its promotion.
+			return err
+		}
+	}
+	if err := p.more(ctx, "a region takes payments with a synchronous standby", 5, route(f.Region, f.Region)); err != nil {
+		return err
+	}
+	if f.Kind == promotedCutOff {
+		if err := p.commitWithoutStandby(ctx, f, region, standby); err != nil {
+			return err
+		}
+	}
+	before := p.counted(Unanswered)
+	if err := region.Database.Kill(); err != nil {
+		return err
+	}
+	if f.Kind == promotedLate {
+		if err := region.UseDatabase(standby); err != nil {
+			return err
+		}
+	}
+	if err := p.hold(ctx, f, "requests unanswered before the promotion", p.unansweredSince(before), func() error {
+		return errors.Join(standby.Promote(ctx), region.UseDatabase(standby))
+	}); err != nil {
+		return err
+	}
+	if f.Kind == promotedLate { // Until its promotion the standby did lack commits.
+		return p.await(ctx, "the alarm ends with the promotion", func() error { return p.requireNoLossAlarm(ctx) })
+	}
+	return errors.Join(p.requireNoLossAlarm(ctx), p.everyRoutePays(ctx), p.requireNoLossAlarm(ctx))
+}
+
+// commitWithoutStandby leaves commits on the primary that the promotion will lose. None of them may be acknowledged.
+func (p *player) commitWithoutStandby(ctx context.Context, f Fault, region *proc.Region, standby *proc.Server) error {
+	if err := p.disconnectStandby(ctx, region, standby); err != nil {
+		return err
+	}
+	cancelled, err := p.requireNoAcknowledgement(ctx, f, region)
+	p.effect("%s %s: %d commits are only on the primary", f.Kind, f.Region, cancelled)
+	return errors.Join(err, need(cancelled > 0, "%s: %w: no commit waited for the standby", f, ErrNoEffect))
+}
+
+func (p *player) requireNoLossAlarm(ctx context.Context) error {
+	out, err := p.operate(ctx, nil, "region", "status")
+	if lossAlarm.MatchString(out) {
+		return &Violation{"a correct promotion raises no alarm", fmt.Errorf("the status is:\n%s", out)}
+	}
+	return err
+}
+
+// promoteAsynchronous promotes a standby that lacks acknowledged commits. The region must stop until it is recovered.
+// The other regions receive those commits first, so the clients' answers remain the oracle.
+func (p *player) promoteAsynchronous(ctx context.Context, f Fault, region *proc.Region) error {
+	standby, err := p.startStandby(ctx, region)
+	if err != nil {
+		return err
+	}
+	if err := p.disconnectStandby(ctx, region, standby); err != nil {
+		return err
+	}
+	buyer, err := p.newBuyer(ctx, f.Region)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(p.awaitCommit(ctx, "a buyer spends everything", p.newPayment(buyer, region.Accounts[0], proc.Deposit), f.Region),
+		p.more(ctx, "a region takes payments without its asynchronous standby", 10, route(f.Region, f.Region))); err != nil {
+		return err
+	}
+	resume, err := p.pauseLoad(ctx)
+	defer resume()
+	if err != nil {
+		return err
+	}
+	if err := p.replacePrimary(ctx, f, region, standby); err != nil {
+		return err
+	}
+	resume()
+	if err := p.refuseOverdraft(ctx, p.newPayment(buyer, region.Accounts[0], 1), f.Region, func() error {
+		return p.holdUntilRecovered(ctx, f, "participant-database.md", func() error { return p.recoverRegion(ctx, Fault{Region: f.Region}) })
+	}); err != nil {
+		return err
+	}
+	return p.awaitBalance(ctx, buyer, 0)
+}
+
+// replacePrimary promotes a standby, and requires that the journal has fewer rows afterwards.
+func (p *player) replacePrimary(ctx context.Context, f Fault, region *proc.Region, standby *proc.Server) error {
+	const rows = "SELECT count(*) FROM lockstep_journal"
+	var before, after int64
+	if err := bench.Query(ctx, region.Journal, rows, []any{&before}, nil); err != nil {
+		return err
+	}
+	if err := errors.Join(region.Database.Kill(), standby.Promote(ctx), region.UseDatabase(standby)); err != nil {
+		return err
+	}
+	if err := bench.Query(ctx, region.Journal, rows, []any{&after}, nil); err != nil {
+		return err
+	}
+	p.effect("%s %s: the promotion lost %d journal rows", f.Kind, f.Region, before-after)
+	return need(after < before, "%s: %w: the standby had every row", f, ErrNoEffect)
+}
