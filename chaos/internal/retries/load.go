@@ -20,6 +20,9 @@ const (
 	Unanswered = "attempts without an outcome"
 	paid       = "payments"
 	refunded   = "refunds"
+	// These count only the attempts of requests that had no outcome yet.
+	openAttempts = "attempts of open requests"
+	openFailures = "attempts that left a request open"
 )
 
 // tick paces the clients. They share its phase, so their calls form batches.
@@ -109,7 +112,14 @@ func (p *player) sendOnce(ctx context.Context, o *order) history.Value {
 // sendUntilAnswered repeats a request in one region after another. It returns history.None only when ctx ends.
 func (p *player) sendUntilAnswered(ctx context.Context, o *order) history.Value {
 	for bench.Sleep(ctx, tick-time.Since(p.began)%tick) == nil {
-		if value := p.sendOnce(ctx, o); value != history.None {
+		value := p.sendOnce(ctx, o)
+		if o.amount != slowAmount {
+			p.count(openAttempts)
+			if value == history.None {
+				p.count(openFailures)
+			}
+		}
+		if value != history.None {
 			return value
 		}
 	}

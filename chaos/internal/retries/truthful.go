@@ -22,10 +22,12 @@ const (
 	failingPeriod = answerLimit + 2*time.Second
 )
 
-// requireNamed returns once status has a critical issue, or fewer than a tenth of a period's requests fail. The fault must last meanwhile.
+// requireNamed returns once status has a critical issue, a period has no failure, or fewer than a tenth of the requests have failed so far.
+// Repeats of answered requests do not count: they are quick, so they would hide that other clients get no answer. The fault must last meanwhile.
 func (p *player) requireNamed(ctx context.Context, f Fault) error {
-	for began := time.Now(); ; {
-		attempts, failed := p.counted(Attempts), p.counted(Unanswered)
+	began, attemptsBefore, failedBefore := time.Now(), p.counted(openAttempts), p.counted(openFailures)
+	for {
+		failedEarlier := p.counted(openFailures)
 		for until := time.Now().Add(failingPeriod); time.Now().Before(until); {
 			if issue := p.criticalIssue(ctx); issue != "" {
 				p.effect("status said: %.120s", issue)
@@ -35,13 +37,14 @@ func (p *player) requireNamed(ctx context.Context, f Fault) error {
 				return err
 			}
 		}
-		attempts, failed = p.counted(Attempts)-attempts, p.counted(Unanswered)-failed
-		if failed == 0 || failed*10 < attempts {
+		attempts, failed := p.counted(openAttempts)-attemptsBefore, p.counted(openFailures)-failedBefore
+		if p.counted(openFailures) == failedEarlier || failed*10 < attempts {
+			p.say("status has no critical issue, and %d of %d requests have failed", failed, attempts)
 			return nil
 		}
 		if time.Since(began) > namingLimit {
 			return &Violation{"status does not stay green while clients fail",
-				fmt.Errorf("%d of the last %d requests failed, and %v of %s brought no critical issue", failed, attempts, namingLimit, f.Kind)}
+				fmt.Errorf("%d of %d requests failed, and %v of %s brought no critical issue", failed, attempts, namingLimit, f.Kind)}
 		}
 	}
 }
