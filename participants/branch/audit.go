@@ -1,13 +1,13 @@
 package branch
 
 import (
-	"slices"
 	"context"
 	"database/sql"
 	"fmt"
 	"math"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
