@@ -116,7 +116,7 @@ func (b *benchmark) detectRecent(ctx context.Context, s *shop, load string) erro
 	}
 	var all []*planted.Alteration
 	for round := range rounds {
-		more, err := planted.AlterRecent(ctx, s.Regions[round%2], verified.Add(-time.Duration(round)*apart))
+		more, err := planted.AlterRecent(ctx, s.Regions[round%2], verified.Add(-time.Duration(round)*apart), "")
 		if err != nil {
 			return err
 		}

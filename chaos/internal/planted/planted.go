@@ -35,12 +35,11 @@ func Alter(ctx context.Context, database, what, statement string, args ...any) (
 }
 
 // AlterRecent changes and deletes a posting and a journal row of different payments, from shortly before a time.
-func AlterRecent(ctx context.Context, r *proc.Region, before time.Time) (all []*Alteration, _ error) {
-	const (
-		posting = " WHERE ctid = (SELECT ctid FROM lockstep_entry WHERE participant = 'shop' AND state = 'posted' AND changed_ms < $1 AND account LIKE 'buyer%' " +
-			"ORDER BY changed_ms DESC LIMIT 1) RETURNING gid, account"
-		record = " WHERE id = (SELECT id FROM lockstep_journal WHERE body = 1 AND finished_at < $1 ORDER BY finished_at DESC LIMIT 1) RETURNING convert_from(gid, 'UTF8'), ''"
-	)
+// The postings are those of buyers whose ids start with buyerPrefix, which must be safe in SQL.
+func AlterRecent(ctx context.Context, r *proc.Region, before time.Time, buyerPrefix string) (all []*Alteration, _ error) {
+	posting := " WHERE ctid = (SELECT ctid FROM lockstep_entry WHERE participant = 'shop' AND state = 'posted' AND changed_ms < $1 AND account LIKE 'buyer:" + buyerPrefix + "%' " +
+		"ORDER BY changed_ms DESC LIMIT 1) RETURNING gid, account"
+	const record = " WHERE id = (SELECT id FROM lockstep_journal WHERE body = 1 AND finished_at < $1 ORDER BY finished_at DESC LIMIT 1) RETURNING convert_from(gid, 'UTF8'), ''"
 	for i, change := range []struct{ what, database, statement string }{
 		{"a posting is altered", r.DB, "UPDATE lockstep_entry SET amount = amount + 1" + posting},
 		{"a posting is deleted", r.DB, "DELETE FROM lockstep_entry" + posting},

@@ -24,7 +24,11 @@ func (p *player) plant(ctx context.Context, f Fault, region string) ([]*planted.
 	if err != nil {
 		return nil, err
 	}
-	all, err := planted.AlterRecent(ctx, p.region(region), verified)
+	buyers := ""
+	if f.Kind == regionLoss { // A failover blocks each altered account that it takes over, and the clients would all wait for those.
+		buyers = "{" + region
+	}
+	all, err := planted.AlterRecent(ctx, p.region(region), verified, buyers)
 	p.effect("altered %d verified rows in %s while clients paid", len(all), region)
 	return all, err
 }

@@ -125,7 +125,7 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 			return err
 		}
 	}
-	altered, err := p.plant(ctx, f, f.To) // The failover promotes these rows, with their findings open.
+	altered, err := p.plant(ctx, f, f.To) // Their findings stay open through the failover.
 	if err == nil {
 		err = p.awaitDetection(ctx, f.To, altered)
 	}
