@@ -211,10 +211,7 @@ func (w *Witness) exchangePositions(ctx context.Context) {
 		unsaved := w.Save(save)
 		cancel()
 		consulted, err := w.consult(ctx)
-		if consulted.complete {
-			err = w.completeEntries(ctx)
-		}
-		if err = errors.Join(unsaved, err); err != nil {
+		if err = errors.Join(unsaved, err, w.completeEntries(ctx, consulted)); err != nil {
 			w.Log.Debug("the participants' positions were not exchanged", "err", err) // Status reports an etcd that does not answer.
 		}
 	}

@@ -58,6 +58,20 @@ func partiallyEntered(reports []Knowledge) (ids []string) {
 	return ids
 }
 
+// adoptForkRecords takes what other processes of this region have stored.
+func (w *Witness) adoptForkRecords(stored []Knowledge) {
+	for _, id := range partiallyEntered(stored) {
+		w.notePartialEntry(id)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, k := range stored {
+		if d := w.known[k.ID]; d != nil {
+			d.unforkedMillis = max(d.unforkedMillis, k.UnforkedMillis)
+		}
+	}
+}
+
 func (w *Witness) notePartialEntry(id string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -76,11 +90,16 @@ func (w *Witness) partialEntries(id string) uint64 {
 	return 0
 }
 
-// completeEntries enters each database with a partial entry again. Call it when every region answers.
-func (w *Witness) completeEntries(ctx context.Context) (failures error) {
+// completeEntries enters each database with a partial entry again, once every region answers.
+func (w *Witness) completeEntries(ctx context.Context, consulted consultation) (failures error) {
 	table := w.Table()
-	if table == nil {
+	if table == nil || !consulted.complete || len(partiallyEntered(consulted.reports)) == 0 {
 		return nil
+	}
+	limited, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	if err := w.takeOver(limited); err != nil { // The entry's coordinator may have been removed.
+		return err
 	}
 	for _, database := range table.Databases() {
 		for region, endpoint := range database.Endpoints {

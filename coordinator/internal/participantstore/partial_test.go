@@ -21,13 +21,26 @@ func (c *copies) mayHaveForked(region string) bool {
 	return c.unforkedUntil(region) == storecheck.IntactUnknown
 }
 
+func exchangeOnce(t *testing.T, w *Witness) {
+	t.Helper()
+	consulted, err := w.consult(t.Context())
+	must(t, err)
+	must(t, w.completeEntries(t.Context(), consulted))
+}
+
 func TestASilentRegionRulesOutAForkOnlyUntilItLastAnswered(t *testing.T) {
 	c := newCopies(t, startProcess(t, t.TempDir()))
 	before := time.Now().UnixMilli()
 	if got := c.unforkedUntil("east"); got != math.MaxInt64 {
 		t.Errorf("while west answers: %d", got)
 	}
+	if !c.acknowledges("east", "saved") {
+		t.Fatal("the database took no try")
+	}
+	must(t, c.witnesses["east"].Save(t.Context()))
 	c.partitioned.Store(true)
+	c.witnesses["east"] = &Witness{Dependencies: c.witnesses["east"].Dependencies}
+	must(t, c.witnesses["east"].Open(t.Context()))
 	after := time.Now().UnixMilli()
 	if got := c.unforkedUntil("east"); got < before || got > after {
 		t.Errorf("got %d, want a time from %d to %d", got, before, after)
@@ -53,7 +66,7 @@ func TestAForkIsRememberedThroughRestarts(t *testing.T) {
 	must(t, restarted.Open(t.Context()))
 	c.partitioned.Store(false)
 
-	must(t, c.witnesses["west"].completeEntries(t.Context()))
+	exchangeOnce(t, c.witnesses["west"])
 	if !c.mayHaveForked("east") {
 		t.Error("the database's region does not learn of the partial entry")
 	}
@@ -72,12 +85,14 @@ func TestARestartDuringAPartitionIsForgottenAfterIt(t *testing.T) {
 	if !c.acknowledges("east", "partitioned") {
 		t.Fatal("the restarted process took no try")
 	}
-	must(t, c.witnesses["east"].completeEntries(t.Context()))
+	exchangeOnce(t, c.witnesses["east"])
 	if !c.mayHaveForked("east") {
 		t.Error("the partial entry has ended although west is unreachable")
 	}
 	c.partitioned.Store(false)
-	must(t, c.witnesses["east"].completeEntries(t.Context()))
+	departed := &Witness{Dependencies: c.witnesses["east"].Dependencies}
+	must(t, departed.Open(t.Context())) // Its key now has the partial entry too.
+	exchangeOnce(t, c.witnesses["east"])
 	if c.mayHaveForked("east") || c.mayHaveForked("west") || !c.acknowledges("west", "after") {
 		t.Error("the database still counts as forked, or takes no try")
 	}

@@ -32,18 +32,21 @@ func (w *Witness) Open(ctx context.Context) error {
 	if err := w.readBindings(ctx); err != nil {
 		return fmt.Errorf("read the participants' databases from the arbiter: %w", err)
 	}
+	return w.takeOver(ctx)
+}
+
+// takeOver stores the contents of the other processes' keys in this one's, and deletes them. A running process writes its key again.
+func (w *Witness) takeOver(ctx context.Context) error {
 	keys, stored, err := w.learnFrom(ctx, w.Etcd)
 	if err == nil {
-		for _, id := range partiallyEntered(stored) {
-			w.notePartialEntry(id)
-		}
+		w.adoptForkRecords(stored)
 		err = w.Save(ctx)
 	}
 	if errors.Is(err, rpctypes.ErrNoSpace) { // A full etcd must not prevent a start. The other keys stay until the next one.
 		return nil
 	}
 	for _, kv := range keys {
-		if err == nil {
+		if err == nil && string(kv.Key) != w.key {
 			unchanged := clientv3.Compare(clientv3.ModRevision(string(kv.Key)), "=", kv.ModRevision)
 			_, err = w.Etcd.Txn(ctx).If(unchanged).Then(clientv3.OpDelete(string(kv.Key))).Commit()
 		}

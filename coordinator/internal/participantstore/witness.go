@@ -132,9 +132,11 @@ type Knowledge struct {
 	storecheck.Position
 	// PartialEntry means that a process was admitted while a region was unreachable, so two copies may have served.
 	PartialEntry bool `json:"partial_entry,omitempty"`
+	// UnforkedMillis is when every region last reported no partial entry. It is stored only together with a new position.
+	UnforkedMillis int64 `json:"unforked_ms,omitempty"`
 }
 
-// learn adds the positions. A partial entry stays with the coordinator that has made it, which also ends it.
+// learn adds the positions. A partial entry stays with the region that has made it, which also ends it.
 func (w *Witness) learn(all []Knowledge) {
 	for _, k := range all {
 		w.Learn(k.Position)
@@ -145,7 +147,7 @@ func (w *Witness) learn(all []Knowledge) {
 func (w *Witness) knowledge() []Knowledge {
 	all := make([]Knowledge, 0, len(w.known))
 	for _, d := range w.known {
-		all = append(all, Knowledge{d.position, d.partialEntries > 0})
+		all = append(all, Knowledge{d.position, d.partialEntries > 0, d.unforkedMillis})
 	}
 	return all
 }
