@@ -56,6 +56,8 @@ type replay struct {
 	// guessedElsewhere means that its gid names one of them, so that it cannot be replayed here.
 	siblings         []string
 	guessedElsewhere bool
+	// mayBeCleaned means that the database lacks the branch, has deleted rows by age, and may have had this one.
+	mayBeCleaned bool
 	// answer is that of the call that has failed.
 	answer engine.CallResult
 }

@@ -7,6 +7,7 @@ import (
 	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // A backup can have the hold and lack its confirm. Without any call, the recovery would report a posting as restored that is not.
@@ -28,12 +29,26 @@ func TestAnAbortedSagaCountsAmongTheTransactionsThatADatabaseMayLack(t *testing.
 	}
 }
 
-func TestAMissingBranchFromBeforeTheBackupIsNotReplayedIfRowsWereCleaned(t *testing.T) {
-	for keptSince, stops := range map[int64]bool{0: false, 1: true} {
-		r := recovering(t, 0, inspected{KeptSinceMillis: keptSince})
+func TestAMissingBranchIsNotReplayedIfAnOlderReleaseMayHaveCleanedIt(t *testing.T) {
+	for name, c := range map[string]struct {
+		keptSince, intact, oldestKept int64
+		stops                         bool
+	}{
+		"never cleaned":                 {intact: intactAt},
+		"cleaned, and in the backup":    {keptSince: 1, intact: intactAt, stops: true},
+		"cleaned, and possibly forked":  {keptSince: 1, intact: storecheck.IntactUnknown, stops: true},
+		"cleaned, and after the backup": {keptSince: 1, intact: intactAt / 4},
+		"an earlier branch is kept":     {keptSince: 1, intact: storecheck.IntactUnknown, oldestKept: intactAt / 4},
+		"only a later branch is kept":   {keptSince: 1, intact: intactAt, oldestKept: intactAt, stops: true},
+	} {
+		r := recovering(t, 0, inspected{KeptSinceMillis: c.keptSince})
+		r.identity.IntactMillis, r.oldestKeptMillis = c.intact, c.oldestKept
 		missing, err := r.notPosted(t.Context(), r.candidatesOf(committed(registry.Scheme+"wallet/debit", intactAt/2)))
-		if needsConsent(err) != stops || (len(missing) == 0) != stops {
-			t.Errorf("rows kept since %d: got %d replays and %v", keptSince, len(missing), err)
+		if err == nil {
+			missing, err = r.notCleaned(missing)
+		}
+		if needsConsent(err) != c.stops || (len(missing) == 0) != c.stops {
+			t.Errorf("%s: got %d replays and %v", name, len(missing), err)
 		}
 	}
 }

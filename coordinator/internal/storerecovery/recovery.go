@@ -38,6 +38,10 @@ type recovery struct {
 	owners   *slot.Map
 	// databases are those of this region's participants that use the database. Participants can share one.
 	databases []registry.Participant
+	// mayHaveForked means that identity.IntactMillis was lowered for that reason.
+	mayHaveForked bool
+	// oldestKeptMillis is when the database acknowledged the earliest branch without a time in its gid that it still has, or 0.
+	oldestKeptMillis int64
 
 	stateMu sync.Mutex
 	state   Progress
@@ -197,6 +201,8 @@ func (r *recovery) begin(ctx context.Context, database *registry.Participant, fo
 	if err != nil {
 		return err
 	}
+	r.mayHaveForked = unforked < r.identity.IntactMillis
+	r.oldestKeptMillis = 0
 	r.identity.IntactMillis = min(r.identity.IntactMillis, unforked) // A fork can lack commits from before its own last one.
 	r.table = r.Witness.Table()
 	r.owners = r.Place.Owners()

@@ -16,6 +16,8 @@ import (
 	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file replays transactions from their records.
@@ -105,8 +107,12 @@ func (r *recovery) replayJournal(ctx context.Context, open []*record.Tx, noSourc
 			break
 		}
 	}
+	missing, err := r.notCleaned(missing)
+	if err != nil {
+		return err
+	}
 	if expired > 0 {
-		err := r.needConsent("the journal has dropped the payloads of %d commits or sagas that the database may lack (--keep-finished), and %w; restore a newer backup", expired, noSource)
+		err := r.needConsent("the journal has dropped the payloads of %d commits or sagas that the database may lack (--keep-finished), and %w; %s", expired, noSource, r.remedy())
 		if err != nil {
 			return err
 		}
@@ -150,8 +156,6 @@ func presenceOf(p *replay, found inspected, inBackup bool) presence {
 		return present
 	case aged:
 		return unknowable
-	case inBackup && found.KeptSinceMillis > 0: // An older release records no time, so it may have deleted later rows too.
-		return unknowable
 	}
 	return absent
 }
@@ -166,6 +170,15 @@ func (p *replay) acknowledgedAt() int64 {
 }
 
 func (r *recovery) intactMillis() int64 { return r.identity.IntactMillis - clockMargin.Milliseconds() }
+
+// remedy says how to avoid a stop for transactions from after the time until which the database is intact.
+func (r *recovery) remedy() string {
+	if r.mayHaveForked {
+		return "a second copy of the database may have served while a region was unreachable, so a newer backup does not help; " +
+			"bring back every region, or accept the loss if no second copy was in use and the backup is newer than --keep-finished"
+	}
+	return "restore a newer backup"
+}
 
 // replicated reports whether the database receives effects and holds from other regions.
 func (r *recovery) replicated() bool {
@@ -188,19 +201,41 @@ func (r *recovery) notPosted(ctx context.Context, all []*replay) (missing []*rep
 			if r.replicated() { // Another region may have answered the call.
 				received = p.tx.State.FinishedAt
 			}
-			switch presenceOf(p, found[i], received < r.intactMillis()) {
+			inBackup := received < r.intactMillis()
+			switch presenceOf(p, found[i], inBackup) {
 			case absent:
+				p.mayBeCleaned = found[i].KeptSinceMillis > 0 && (inBackup || r.identity.IntactMillis == storecheck.IntactUnknown)
 				missing = append(missing, p)
 			case unknowable:
-				err := r.needConsent("the barrier may have deleted the rows of branch %s of %s by age, so it cannot be replayed safely; restore a newer backup, or check its account", p.branch.ID, p.tx.State.Gid)
-				if err != nil {
+				if err := r.skipAged(p); err != nil {
 					return nil, err
 				}
 			case present:
+				if _, timed := slot.TimeOf(string(p.tx.State.Gid)); !timed && len(found[i].Ops) > 0 {
+					r.oldestKeptMillis = min(cmp.Or(r.oldestKeptMillis, math.MaxInt64), p.acknowledgedAt())
+				}
 			}
 		}
 	}
 	return r.notInSiblings(ctx, missing)
+}
+
+func (r *recovery) skipAged(p *replay) error {
+	return r.needConsent("the barrier may have deleted the rows of branch %s of %s by age, so it cannot be replayed safely; restore a newer backup, or check its account", p.branch.ID, p.tx.State.Gid)
+}
+
+// notCleaned asks for consent to drop the missing replays whose rows an older release may have deleted. It records no time.
+// It deletes the oldest rows first, so a branch is safe if the database still has an earlier one.
+func (r *recovery) notCleaned(missing []*replay) (safe []*replay, _ error) {
+	for _, p := range missing {
+		hasEarlier := r.oldestKeptMillis != 0 && r.oldestKeptMillis < p.tx.State.BegunAt
+		if !p.mayBeCleaned || hasEarlier {
+			safe = append(safe, p)
+		} else if err := r.skipAged(p); err != nil {
+			return nil, err
+		}
+	}
+	return safe, nil
 }
 
 // inspect returns what a database has of each branch.
@@ -245,6 +280,9 @@ func (r *recovery) replayOpen(ctx context.Context, records []*record.Tx) (err er
 	}
 	if !r.replicated() { // A transaction can stay open for longer than the barrier keeps its rows.
 		if all, err = r.notPosted(ctx, all); err != nil {
+			return err
+		}
+		if all, err = r.notCleaned(all); err != nil {
 			return err
 		}
 	}
