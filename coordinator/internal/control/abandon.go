@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -48,7 +49,7 @@ func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Ab
 	case err != nil, req.DryRun:
 		return out, err
 	case req.ConfirmRegion != req.From:
-		return out, fail(ConsentRequired, Action{}, "type the region's name to give up what it alone had; nothing was written").in("confirm_region")
+		return out, fail(ConsentRequired, Action{}, "type the region's name to give up its unreplicated transactions; nothing was written").in("confirm_region")
 	}
 	if out.Slots > 0 {
 		out.Cases = s.replayAtSurvivors(ctx, a, req, out)
@@ -57,7 +58,7 @@ func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Ab
 		return nil, err
 	}
 	if len(out.Cases) > 0 && req.RequirePosted {
-		return out, fail(Conflict, Action{}, "nothing was given up, and the at-risk policy still applies, because of open cases (%d): %s", len(out.Cases), out.Cases[0])
+		return out, fail(Conflict, Action{}, "the at-risk policy still applies because of open cases (%d): %s; nothing was given up, and any replayed transactions stay posted", len(out.Cases), out.Cases[0])
 	}
 	for _, description := range out.Cases {
 		if err := s.Audit(ctx, a, "open case", description, ""); err != nil {
@@ -169,11 +170,16 @@ func (r *RecoveryRun) undecided(ctx context.Context, plan *Abandoned) (cases []s
 	return cases
 }
 
-// divergent lists the commits that a survivor has from beyond the seals. undecided reports a survivor that does not answer.
+// divergent lists the commits that a survivor has from beyond the seals.
 func (r *RecoveryRun) divergent(ctx context.Context, plan *Abandoned) (cases []string) {
 	all, err := r.s.Recovery().divergentOutcomes(ctx)
 	if err != nil {
 		return []string{"the divergent transactions are unknown" + because(err)}
+	}
+	for _, cause := range all.Unheard {
+		if region, _, _ := strings.Cut(cause, " "); !slices.Contains(r.absent, region) {
+			cases = append(cases, "the divergent transactions are unknown: "+text.Escape(cause))
+		}
 	}
 	for _, d := range all.Transactions {
 		if plan.covers(d.Gid) && d.Theirs == "commit" {
