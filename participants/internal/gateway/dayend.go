@@ -94,7 +94,7 @@ func (s *Service) endDay(ctx context.Context, c *settings, day time.Time, done m
 	maps.Copy(report.Channels, done)
 	failure := s.reconcileAll(ctx, c, day, &report)
 	if failure == nil {
-		failure = s.settleDay(ctx, &report)
+		failure = s.settleDay(ctx, c, &report)
 	}
 	if failure != nil {
 		report.Error = fmt.Sprintf("%.1000s", failure)
@@ -145,11 +145,12 @@ func (s *Service) reportUncompared(ctx context.Context, c *settings, name string
 	return errors.Join(failure, err)
 }
 
-func (s *Service) settleDay(ctx context.Context, report *dayReport) error {
+func (s *Service) settleDay(ctx context.Context, c *settings, report *dayReport) error {
 	if err := s.store.CatchUp(ctx, kindMerchant, 1); err != nil {
 		return err
 	}
-	result, err := s.settleAll(ctx, settlementRequest{Cycle: report.Day, Early: report.Early})
+	yesterday := c.day(s.now().AddDate(0, 0, -1))
+	result, err := s.settleAll(ctx, settlementRequest{Cycle: report.Day, Early: report.Early, overdue: report.Day < yesterday})
 	if err == nil && result.Status == http.StatusServiceUnavailable { // After a conflict, a later cycle includes the day.
 		err = errors.New("some merchants could not be settled; POST /settlements names them")
 	}

@@ -228,6 +228,9 @@ func (s *Service) bookCycle(ctx context.Context, c *settings, in settlementReque
 	if err != nil {
 		return nil, fmt.Errorf("%w: look for unbooked payments: %w", store.ErrUnavailable, err)
 	}
+	if err := s.dateItems(ctx, open); err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrUnavailable, err)
+	}
 	due, err := s.dueItems(ctx, slices.DeleteFunc(open, func(item unbookedItem) bool {
 		return item.AtMS != outbox.Always && c.day(time.UnixMilli(item.AtMS)) > in.Cycle || in.Merchant != "" && merchantID(item.Merchant) != in.Merchant
 	}))
@@ -256,6 +259,34 @@ func (s *Service) bookCycle(ctx context.Context, c *settings, in settlementReque
 		listed[item.ID] = true
 	}
 	return unbooked, nil
+}
+
+// dateItems gives channel payments their own times instead of outbox.Always, so that a later cycle's are not awaited.
+func (s *Service) dateItems(ctx context.Context, open []unbookedItem) error {
+	var accounts []string
+	for _, item := range open {
+		if item.list == s.store.Outbox && item.AtMS == outbox.Always {
+			accounts = append(accounts, item.Account)
+		}
+	}
+	documents, err := s.store.LocalAll(ctx, accounts)
+	if err != nil {
+		return fmt.Errorf("read %d unbooked payments: %w", len(accounts), err)
+	}
+	times := map[string]int64{}
+	for account, document := range documents {
+		p, err := decode[payment](document.State)
+		if err != nil {
+			return fmt.Errorf("read %s: %w", account, err)
+		}
+		for _, m := range p.messages() {
+			times[m.ID] = m.AtMS
+		}
+	}
+	for i, item := range open {
+		open[i].AtMS = cmp.Or(times[item.ID], item.AtMS)
+	}
+	return nil
 }
 
 // dueItems leaves out the balance payments and refunds that are not durable.

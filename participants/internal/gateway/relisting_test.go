@@ -124,3 +124,24 @@ func TestAnUnbookedEntryMakesNoOtherOrderReadAgain(t *testing.T) {
 	check()
 	equal(t, "items derived", derived, map[string]int{"stuck": 3, "shop": 1})
 }
+
+func TestAnUnbookedEntryDelaysNeitherAnEarlierCycleNorLaterDayEnds(t *testing.T) {
+	f := newBusinessDay(t, map[string][]string{"cheap": {"booked"}})
+	f.shortened.bookingWait = time.Nanosecond
+	f.want(pay, card("booked", 500, ""), 200, "paid")
+	f.booked(sums{"channel:cheap": -500, "fees": 5, "merchant": 495})
+	f.clockMS.Add((24 * time.Hour).Milliseconds())
+	f.want(pay, card("unbooked", 500, ""), 200, "paid")
+	f.alter("gateway", "UPDATE gateway_booked SET seq = 0") // This stops booking.
+	f.private("POST /settlements", `{"cycle":"2026-11-20"}`, 200, `"amount":495`)
+
+	settings, err := f.currentSettings(t.Context())
+	must(t, err)
+	for _, overdue := range []bool{false, true} {
+		f.clockMS.Add((24 * time.Hour).Milliseconds())
+		report := dayReport{Day: "2026-11-21"}
+		if err := f.settleDay(t.Context(), settings, &report); (err == nil) != overdue || (len(report.BooksInDoubt) == 1) != overdue {
+			t.Errorf("overdue %v: got %+v, %v", overdue, report, err)
+		}
+	}
+}

@@ -38,6 +38,8 @@ type settlementRequest struct {
 	Early bool `json:"early"`
 	// AcceptDoubt settles Merchant although its book is in doubt or lacks entries; see checkBook and bookCycle.
 	AcceptDoubt bool `json:"accept_doubt"`
+	// overdue means that the next cycle has ended too. A merchant with unbooked entries then counts as in doubt, so that it delays no other.
+	overdue bool
 }
 
 // settlements is the answer to a settlementRequest.
@@ -143,8 +145,12 @@ func (s *Service) settle(ctx context.Context, merchant string, in settlementRequ
 			return err
 		}
 		if len(unbooked) > 0 && !in.AcceptDoubt {
-			return fmt.Errorf("%w: %d payments or refunds of this cycle are not booked yet, such as %s; nothing was settled; repeat the request, and see lockstep region status",
-				store.ErrUnavailable, len(unbooked), unbooked[0])
+			cause := store.ErrUnavailable
+			if in.overdue {
+				cause = errBookInDoubt
+			}
+			return fmt.Errorf("%w: %d payments or refunds of this cycle are not booked yet, such as %s; nothing was settled; "+
+				"see lockstep region status and repeat the request, or set accept_doubt to leave them to a later cycle", cause, len(unbooked), unbooked[0])
 		}
 		st = &settlement{ID: merchant + ":" + cycle, Merchant: merchant, Cycle: cycle, Previous: head.LastCycle, Created: s.clock()}
 		head.LastCycle = cycle
