@@ -171,7 +171,9 @@ func (c *counted) Write(p []byte) (int, error) {
 
 // packed is what is kept of a release. It is compressed: MariaDB takes 16 MiB in one statement unless it is told otherwise.
 func packed(s snapshot) ([]byte, error) {
-	s.Checksum = s.checksum()
+	if s.Checksum == "" {
+		s.Checksum = s.checksum()
+	}
 	if len(s.Rows) == 0 && len(s.Data) < 1024 { // A compressor takes a megabyte.
 		return json.Marshal(s)
 	}

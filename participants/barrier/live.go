@@ -150,6 +150,9 @@ func (b *Barrier) EditReleased(ctx context.Context, tx *sql.Tx, slot int, edit f
 		if err := json.Unmarshal(raw, &s); err != nil || s.Data == nil {
 			return err
 		}
+		if len(s.differences()) == 0 { // An altered snapshot keeps its checksum, so that it is still found.
+			s.Checksum = ""
+		}
 		if s.Data, err = edit(s.Data); err != nil || s.Data == nil {
 			return err
 		}

@@ -101,15 +101,16 @@ func (p *Participant) faults(ctx context.Context, whole bool) (damaged []barrier
 	return damaged, append(all, markers...), err
 }
 
-// checkNotLost fails if a release was made here, and its row is gone. After the answer that there was no release,
+// checkNotLost fails if a release was made here at a requested epoch, and its row is gone. After the answer that there was no release,
 // a coordinator would adopt an older one, with the holds of that time.
-func (p *Participant) checkNotLost(ctx context.Context, slot int, epoch int64) error {
+func (p *Participant) checkNotLost(ctx context.Context, slot int, requested func(epoch int64) bool) error {
 	keeper := p.historyKeeper()
 	if keeper == nil {
 		return nil
 	}
 	lost, err := keeper.LostReleases(ctx, []int{slot})
-	if at, isLost := lost[slot]; err != nil || !isLost || at != epoch {
+	epoch, isLost := lost[slot]
+	if err != nil || !isLost || !requested(epoch) {
 		return err
 	}
 	fences, err := p.barrier.Fences(ctx)

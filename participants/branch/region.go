@@ -182,10 +182,12 @@ func (p *Participant) serveReleased(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err != nil:
 	case r.URL.Query().Get("last") == "true":
-		raw, err = p.barrier.LastReleased(r.Context(), n, epoch)
+		if raw, err = p.barrier.LastReleased(r.Context(), n, epoch); err == nil {
+			err = p.checkNotLost(r.Context(), n, func(lost int64) bool { return lost < epoch })
+		}
 	default:
 		if raw, err = p.barrier.Released(r.Context(), n, epoch); err == nil && raw == nil {
-			err = p.checkNotLost(r.Context(), n, epoch)
+			err = p.checkNotLost(r.Context(), n, func(lost int64) bool { return lost == epoch })
 		}
 	}
 	switch {

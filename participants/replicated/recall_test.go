@@ -3,6 +3,7 @@ package replicated_test
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/json"
 	"fmt"
 	"io"
 	"strings"
@@ -189,13 +190,19 @@ func TestAnAlteredOrLostReleaseIsFoundAndNeverAdopted(t *testing.T) {
 		stored, err = io.ReadAll(packed)
 		must(t, err)
 		east.exec("UPDATE "+table+" SET snapshot = ?", bytes.Replace(stored, []byte(`"amount":77`), []byte(`"amount":7`), 1))
+		tx, err := east.db.BeginTx(t.Context(), nil)
+		must(t, err)
+		must(t, east.p.Barrier().EditReleased(t.Context(), tx, annSlot, func(data json.RawMessage) (json.RawMessage, error) { return data, nil }))
+		must(t, tx.Commit())
 		s.wantNamed("lockstep_released.snapshot (checksum) is ")
 		west.fails(slotPath("adopt", 202), east.ok("GET", slotPath("released", 200), ""), "was altered")
 
 		east.exec("DELETE FROM " + table)
 		s.wantNamed("west cannot adopt the slot", "lockstep_released (row) is missing")
-		if answer := east.request("GET", slotPath("released", 200), ""); answer.Code == 404 || !strings.Contains(answer.Body.String(), "is lost") {
-			t.Errorf("the lost release was answered with %d %s", answer.Code, answer.Body)
+		for _, path := range []string{slotPath("released", 200), slotPath("released", 302) + "&last=true"} {
+			if answer := east.request("GET", path, ""); answer.Code == 404 || !strings.Contains(answer.Body.String(), "is lost") {
+				t.Errorf("%s: the lost release was answered with %d %s", path, answer.Code, answer.Body)
+			}
 		}
 
 		west.adopt(202, "", release)
