@@ -2,8 +2,10 @@ package retries
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"regexp"
 	"slices"
@@ -131,11 +133,30 @@ func (p *player) loseAllDisks(ctx context.Context, f Fault) error {
 	if err != nil {
 		return err
 	}
+	var aborted *order
+	if f.Aborted {
+		aborted = p.newPayment(buyer, p.region(f.To).Accounts[0], 700)
+		if err := failCalls(ctx, p.region(f.To), `NEW.state = 'posted' AND NEW.payload NOT LIKE '%"receipt"%'`); err != nil { // The order keeps its receipt.
+			return err
+		}
+		if err := p.awaitCommit(ctx, "a payment is acknowledged before any of its confirms", aborted, f.Region); err != nil {
+			return err
+		}
+	}
 	if err := errors.Join(killRegion(region), os.RemoveAll(region.Coordinators[0].Data()), failCalls(ctx, p.region(f.To), "")); err != nil {
 		return err
 	}
 	if err := p.failOver(ctx, f.Region, f.To, "block"); err != nil {
 		return err
+	}
+	if f.Aborted {
+		if err := p.await(ctx, "the operator aborts the payment in doubt", func() error {
+			n, err := p.abortDoubts(ctx, f.To)
+			return errors.Join(err, need(n > 0, "no transaction is in doubt"))
+		}); err != nil {
+			return err
+		}
+		p.effect("the operator aborted an acknowledged payment")
 	}
 	resume()
 	if err := p.requireInLostWindow(ctx, f.Region, lostAt); err != nil {
@@ -148,7 +169,30 @@ func (p *player) loseAllDisks(ctx context.Context, f Fault) error {
 	if err := p.refuseOverdraft(ctx, overdraft, f.To, func() error { return p.recoverRegion(ctx, f, "--disks-lost", "--confirm-region", f.Region) }); err != nil {
 		return err
 	}
-	return p.awaitBalance(ctx, buyer, proc.Deposit-spent)
+	if err := p.awaitBalance(ctx, buyer, proc.Deposit-spent); err != nil || aborted == nil {
+		return err
+	}
+	return p.requireUnpaid(ctx, aborted)
+}
+
+// requireUnpaid checks an order that was acknowledged, and is not debited. The client's repeat at the end of the scenario then pays it.
+func (p *player) requireUnpaid(ctx context.Context, o *order) error {
+	for i := range p.shops {
+		var got struct{ State string }
+		if err := p.await(ctx, "the aborted payment can be read", func() error {
+			status, raw, err := p.roundTrip(ctx, p.shopURL(i)+"/v1/payments/"+o.paymentID, nil, nil)
+			if err != nil || status == http.StatusNotFound {
+				return err
+			}
+			return errors.Join(json.Unmarshal(raw, &got), need(status == http.StatusOK, "%d: %s", status, raw))
+		}); err != nil {
+			return err
+		}
+		if got.State == "paid" {
+			return &Violation{"no order says paid unless its debit is posted", fmt.Errorf("%s does in %s", o.Key, regionNames[i])}
+		}
+	}
+	return nil
 }
 
 // payPartly makes two payments to a merchant in the surviving region, which posts all of its branches of the first.

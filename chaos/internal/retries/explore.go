@@ -62,6 +62,9 @@ func (d *drawer) fault(choices, kinds []string, depth int) Fault {
 	if f.Kind == regionLoss {
 		f.Allow, f.Retried, f.Restored = d.IntN(2) == 0, d.IntN(2) == 0, d.IntN(3) == 0
 	}
+	if f.Kind == diskLoss {
+		f.Aborted = d.IntN(2) == 0
+	}
 	if f.Restored {
 		d.noVolume = append(d.noVolume, f.Region)
 	}

@@ -91,6 +91,8 @@ func (p *player) injectDisaster(ctx context.Context, f Fault, region *proc.Regio
 		return p.loseAllDisks(ctx, f)
 	case secondFailover:
 		return p.failOverTwice(ctx, f)
+	case forkedRegion:
+		return p.fork(ctx, f, region)
 	case outdatedStores:
 		return p.outdateStores(ctx, f)
 	}

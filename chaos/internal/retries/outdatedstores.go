@@ -46,15 +46,22 @@ func (p *player) recoverStores(ctx context.Context, region string) error {
 		return stopped
 	}
 	for _, owner := range p.d.All() {
-		var doubts struct{ Transactions []struct{ Gid string } }
-		out, err := p.operate(ctx, nil, "tx", "list", "--in-doubt", "--region", owner.Name, "-o", "json")
-		if err = errors.Join(err, json.NewDecoder(strings.NewReader(out)).Decode(&doubts)); err != nil {
-			return errors.Join(stopped, err)
-		}
-		for _, tx := range doubts.Transactions {
-			p.count("aborted in doubt")
-			stopped = errors.Join(stopped, p.command(ctx, "tx", "resolve", tx.Gid, "--abort", "--reason", "chaos", "--region", owner.Name))
-		}
+		_, err := p.abortDoubts(ctx, owner.Name)
+		stopped = errors.Join(stopped, err)
 	}
 	return stopped
+}
+
+// abortDoubts aborts a region's transactions in doubt, and returns their number.
+func (p *player) abortDoubts(ctx context.Context, region string) (int, error) {
+	var doubts struct{ Transactions []struct{ Gid string } }
+	out, err := p.operate(ctx, nil, "tx", "list", "--in-doubt", "--region", region, "-o", "json")
+	if err = errors.Join(err, json.NewDecoder(strings.NewReader(out)).Decode(&doubts)); err != nil {
+		return 0, err
+	}
+	for _, tx := range doubts.Transactions {
+		p.count("aborted in doubt")
+		err = errors.Join(err, p.command(ctx, "tx", "resolve", tx.Gid, "--abort", "--reason", "chaos", "--region", region))
+	}
+	return len(doubts.Transactions), err
 }

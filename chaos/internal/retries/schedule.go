@@ -38,6 +38,7 @@ const (
 	secondFailover   = "second-failover"
 	reversedFailover = "reversed-failover"
 	emptyStores      = "empty-stores"
+	forkedRegion     = "forked-region"
 
 	promotedStandby      = "promoted-standby"
 	promotedLate         = "promoted-late-standby"
@@ -63,7 +64,7 @@ var (
 		restoredDatabase, emptyDatabase, wrongDatabase, readOnlyDatabase, lockedDatabase, emptyDirectory, emptyStores, outdatedStores, duplicateCoordinator})
 	besideStores = []string{partition, oneWay, noArbiter, killService}
 	// scripted faults judge single requests or follow a fixed order, so they overlap no other fault.
-	scripted   = []string{failingAccount, standbyLoss, deadHost, stuckSession, addedPartitions, diskLoss, secondFailover, reversedFailover}
+	scripted   = []string{failingAccount, standbyLoss, deadHost, stuckSession, addedPartitions, diskLoss, secondFailover, reversedFailover, forkedRegion}
 	disasters  = slices.Concat(unusableStores, scripted)
 	withTarget = []string{partition, oneWay, handover, regionLoss, diskLoss, secondFailover, reversedFailover, wrongDatabase}
 )
@@ -103,6 +104,8 @@ type Fault struct {
 	Retried bool `json:"retried,omitempty"`
 	// Restored brings a lost region back with a backup of its service's database.
 	Restored bool `json:"restored,omitempty"`
+	// Aborted adds a payment to a disk loss that is acknowledged, and that the operator then aborts as in doubt.
+	Aborted bool `json:"aborted,omitempty"`
 	// Drift alters rows during a partition, or before a region loss in the region that takes the slots.
 	Drift bool `json:"drift,omitempty"`
 	// EveryColumn makes drift try all alterations of each table instead of one.
@@ -117,7 +120,7 @@ func (f Fault) String() string {
 	for _, option := range []struct {
 		set  bool
 		name string
-	}{{f.Retried, "retried"}, {f.Restored, "restored"}} {
+	}{{f.Retried, "retried"}, {f.Restored, "restored"}, {f.Aborted, "aborted"}} {
 		if option.set {
 			text += ", " + option.name
 		}
@@ -188,6 +191,8 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 			return fmt.Errorf("%s: %s cannot contain other faults", f, f.Kind)
 		case f.Restored && f.Kind != regionLoss:
 			return fmt.Errorf(`%s: "restored" requires a region loss`, f)
+		case f.Aborted && f.Kind != diskLoss:
+			return fmt.Errorf(`%s: "aborted" requires a disk loss`, f)
 		case f.Kind == secondFailover && len(regions) < 3:
 			return fmt.Errorf("%s: it requires three regions", f)
 		case f.Retried && f.Kind != regionLoss:

@@ -42,10 +42,10 @@ func TestDrawnSchedulesCanBeSavedAndCoverEveryOverlap(t *testing.T) {
 	}
 }
 
-func TestTwentySeedsDrawEveryDisaster(t *testing.T) {
+func TestTwentyOneSeedsDrawEveryDisaster(t *testing.T) {
 	for first := range uint64(50) {
 		var faults []Fault
-		for seed := first; seed < first+20; seed++ {
+		for seed := first; seed < first+21; seed++ {
 			faults = append(faults, Draw(seed, true).Scenarios...)
 		}
 		for _, kind := range disasters {

@@ -75,8 +75,11 @@ func (p *player) loseDirectory(ctx context.Context, f Fault, region *proc.Region
 
 // holdUntilRecovered waits until the status names a runbook, lets the clients send, and then calls recovery.
 func (p *player) holdUntilRecovered(ctx context.Context, f Fault, runbook string, recovery func() error) error {
-	return p.hold(ctx, f, "problems in region status that name "+runbook, func() (int64, error) {
-		out, err := p.operate(ctx, nil, "region", "status")
-		return int64(strings.Count(out, runbook)), err
-	}, recovery)
+	return p.hold(ctx, f, "problems in region status that name "+runbook, func() (int64, error) { return p.namings(ctx, runbook) }, recovery)
+}
+
+// namings counts how often the status names a runbook.
+func (p *player) namings(ctx context.Context, runbook string) (int64, error) {
+	out, err := p.operate(ctx, nil, "region", "status")
+	return int64(strings.Count(out, runbook)), err
 }
