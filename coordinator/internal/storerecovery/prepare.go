@@ -70,11 +70,12 @@ func (r *recovery) setFences(ctx context.Context, database *registry.Participant
 
 // homesOf turns the policy limit into block, because the database has lost how much of each cap is used.
 func homesOf(owners *slot.Map, region string) []storecheck.Home {
-	homes := make([]storecheck.Home, len(owners))
+	homes, unrecovered := make([]storecheck.Home, len(owners)), owners.Unrecovered()
 	for n, owner := range owners {
 		homes[n] = storecheck.Home{Slot: n, Epoch: int64(owner.Epoch), Here: owner.Region == region}
 		switch {
 		case !homes[n].Here, owner.Risk.Policy == "":
+		case !owner.AtRiskFrom(unrecovered): // The policy has ended, and no coordinator would lift it again.
 		case owner.Risk.Policy == slot.Allow:
 			homes[n].Risk = string(slot.Allow)
 		default:

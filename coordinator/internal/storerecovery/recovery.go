@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -269,7 +270,7 @@ func (r *recovery) restore(ctx context.Context) error {
 }
 
 func sameHomes(before, after *slot.Map) bool {
-	return slices.EqualFunc(before[:], after[:], func(a, b slot.Owner) bool {
+	return maps.Equal(before.Unrecovered(), after.Unrecovered()) && slices.EqualFunc(before[:], after[:], func(a, b slot.Owner) bool {
 		return a.Region == b.Region && a.Epoch == b.Epoch && a.Status == b.Status && a.Risk == b.Risk
 	})
 }
