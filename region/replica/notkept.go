@@ -48,6 +48,14 @@ func (g *gaps) note(origin, n int, after uint64, err error) {
 	}
 }
 
+// lacksNext reports whether the event after a number is still needed. Kafka may have supplied it, or a forced seal may have cut it off.
+func (o *origin) lacksNext(n int, after uint64) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	v := &o.slots[n]
+	return v.applied <= after && max(v.head, v.seal.Seq) > after
+}
+
 // notKept names the lowest slot with a lasting gap, or returns "".
 func (s *Service) notKept() (description string) {
 	s.gaps.mu.Lock()
@@ -56,7 +64,7 @@ func (s *Service) notKept() (description string) {
 	for id, g := range s.gaps.all {
 		region := s.cfg.Region
 		if o := s.allOrigins()[id.origin]; o != nil {
-			if region = o.peer.Name; o.appliedOf(id.slot) > g.after { // Kafka has supplied it.
+			if region = o.peer.Name; !o.lacksNext(id.slot, g.after) {
 				continue
 			}
 		}
