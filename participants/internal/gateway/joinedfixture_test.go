@@ -49,6 +49,10 @@ type joinedFixture struct {
 
 func newJoined(t *testing.T, beforeJoining ...func(*joinedFixture)) *joinedFixture {
 	t.Parallel()
+	return openJoined(t, beforeJoining...)
+}
+
+func openJoined(t *testing.T, beforeJoining ...func(*joinedFixture)) *joinedFixture {
 	f := &joinedFixture{
 		fixture: &fixture{t: t, key: keyOf("merchant"), world: &world{orders: map[string]*fakeOrder{}, refunds: map[string]int64{}}},
 		states:  map[string]client.State{}, bodies: map[string]string{}, formats: map[string]uint32{"payments": 3},
