@@ -10,7 +10,7 @@ const (
 	NoEmptyCancelRow = "no-empty-cancel-row"
 	// NoFencing takes calls of epochs that have ended.
 	NoFencing = "no-fencing"
-	// SkipBalanceCheck lets wallets be debited beyond what they have.
+	// SkipBalanceCheck lets wallets and buyers be debited beyond what they have.
 	SkipBalanceCheck = "skip-balance-check"
 	// RepairNotIdempotent adds to an account's counters what a finding says that they lack, once for each time that it is asked.
 	RepairNotIdempotent = "repair-not-idempotent"
@@ -26,4 +26,26 @@ const (
 	CapForgetsDebits = "cap-forgets-debits"
 	// AckBeforeFsync answers before what it has written to SQLite is on the disk.
 	AckBeforeFsync = "ack-before-fsync"
+)
+
+// The mutants of the payment service. docs/guarantees.md names a test that catches each.
+const (
+	// RegionalRetry gives an operation's later attempts regional durability.
+	RegionalRetry = "regional-retry"
+	// TrustOperatorsAbort starts another attempt after an operator's abort, although a failed region may have committed the first.
+	TrustOperatorsAbort = "trust-operators-abort"
+	// IgnoreKeyBinding accepts an idempotency key with another body.
+	IgnoreKeyBinding = "ignore-key-binding"
+	// RefundBeyondPayment lets an order's refunds exceed its payment.
+	RefundBeyondPayment = "refund-beyond-payment"
+	// RefundWithoutDebit refunds a payment whose debit was lost with a region's disks.
+	RefundWithoutDebit = "refund-without-debit"
+	// IgnoreLostRefunds refunds an order that has lost an earlier refund with a region's disks.
+	IgnoreLostRefunds = "ignore-lost-refunds"
+	// ReceiptIsPayment reports an order as paid that has only the receipt of a lost or aborted commit.
+	ReceiptIsPayment = "receipt-is-payment"
+	// ReplayPostsNothing reports a replay as done once the coordinator knows the commit.
+	ReplayPostsNothing = "replay-posts-nothing"
+	// BookBeforeDurable books a payment that only one region has.
+	BookBeforeDurable = "book-before-durable"
 )

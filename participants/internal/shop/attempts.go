@@ -1,17 +1,23 @@
 package shop
 
 import (
-	"context"
-	"maps"
 	"strings"
-	"time"
-
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/mutant"
 )
+
+// This file follows an operation's attempts, of which at most one commits.
+//
+// An attempt's gid is a digest of the operation followed by a number, so every copy of a request, in any region, submits the same
+// gids. The coordinator decides a gid once, and a participant posts each of its branches once. It remains to show that two different
+// gids of one operation never both commit:
+//  1. A request moves to the next gid only when the previous one has aborted and released its holds.
+//  2. A failover can hide an abort from the new owner, which starts at the first gid again. Every later attempt therefore has global
+//     durability: the new owner posts its commit before it serves, and the log then refuses the first attempt.
+//     If the attempt is too large for the arbiter, a small global transaction first retires the earlier ones in the log.
+//  3. A failover can hide a commit too. The new owner aborts the first attempt only if the failed region cannot have committed it
+//     (ADR 9), or by an operator's decision. That is no proof, so no later attempt starts until the failed region has recovered.
 
 // maxAttempts is the number of aborted transactions after which a payment or refund is refused, whatever their reasons.
 const maxAttempts = 20
@@ -23,71 +29,105 @@ const (
 	operatorsReason = "operator: "
 )
 
-// run follows an operation's attempts, from e on. It moves to the next gid only when the previous one has aborted and released
-// its holds, so at most one attempt commits. If obstacle is set, run returns it instead of starting an attempt.
-//
-// A failover can hide an attempt from the new owner, which starts at the first again. Two attempts still never both commit:
-//  1. Every later attempt has global durability, so the new owner posts its commit before it serves. The log then refuses the others.
-//     If it is too large for that, a small global transaction first retires the earlier attempts in the log.
-//  2. The new owner aborts the first attempt only if the failed region cannot have committed it (ADR 9), or on an operator's word.
-//     That word is no proof, so no later attempt starts until the failed region has recovered.
-//
-// A payment or refund can end in any state. Other operations commit or return an error.
-func (r *request) run(ctx context.Context, e event, obstacle error) (receipt, error) {
-	for first := e.Attempt; ; e.Attempt++ {
-		var state client.State
-		var err error
-		started, asSent := false, false
-		if e.Attempt > first && r.view[e.payer()].failedRegion != "" {
-			e.Stamp = nil
+// attempts is a request's position among the attempts of its task.
+type attempts struct {
+	// event is the current attempt.
+	event
+	// obstacle is reported instead of starting an attempt. An attempt that exists takes precedence, because it may have committed.
+	obstacle error
+	// isNew means that the coordinator did not know the attempt when this request looked it up.
+	isNew bool
+}
+
+func (r *Request) startAttempts() Action {
+	t := &r.task
+	if t.state == "" {
+		t.Stamp = r.newStamp()
+	}
+	r.attempt.event = t.event
+	if r.attempt.obstacle != nil {
+		return r.lookUp(LookingUp, r.attempt.event)
+	}
+	return r.execute(Executing, r.attempt.event)
+}
+
+func (r *Request) lookUp(next State, e event) Action {
+	return r.await(next, LookUp{Gid: e.gid(r.participant, e.Attempt), Region: r.View[e.payer()].region})
+}
+
+func (r *Request) execute(next State, e event) Action {
+	return r.await(next, Execute{Tx: e.transaction(r.participant), Region: r.View[e.payer()].region, IsReceipt: e.Receipt != nil})
+}
+
+func (r *Request) lookedUp(answer Answer) Action {
+	a, tx := &r.attempt, answer.Transaction
+	a.isNew = answer.Kind == NotFound
+	// A temporary obstacle would also keep an open attempt from ending, so only a decided one is worth following.
+	mustWait := retryable(a.obstacle)
+	switch {
+	case a.isNew && a.obstacle != nil, mustWait && !tx.Committed() && !tx.Ended():
+		return r.fail(a.obstacle)
+	case answer.Kind == Failed:
+		return r.fail(answer.Err)
+	case tx.Ended(), mustWait:
+		return r.attemptAnswered(answer)
+	case a.isNew && a.postsElsewhere() && !a.fitsArbiter(r.participant): // rule 2
+		return r.writeNotes(Retiring, a.retirement())
+	}
+	return r.execute(Executing, a.event)
+}
+
+// attemptAnswered ends the attempts or moves to the next. A payment or refund can end in any state; another operation commits or fails.
+func (r *Request) attemptAnswered(answer Answer) Action {
+	a, tx := &r.attempt, answer.Transaction
+	failedRegion := r.View[a.payer()].failedRegion
+	reason, isRefusal := abortReason(tx.GetReason())
+	byOperator := tx.Aborted() && strings.HasPrefix(tx.GetReason(), operatorsReason)
+	switch {
+	case tx.Committed():
+		return r.recordCommit(answer)
+	case byOperator && failedRegion != "" && a.postsElsewhere() && !mutant.On(mutant.TrustOperatorsAbort): // rule 3
+		return r.fail(inDoubt("an operator has aborted transaction %s, but region %s may have committed it and has not recovered", tx.GetGid(), failedRegion))
+	case a.movesMoney() && !tx.Aborted():
+		return r.record(Recording, receiptOf(a.operation, tx))
+	case a.movesMoney() && (isRefusal || a.Attempt+1 >= maxAttempts):
+		if log := r.View[a.Account]; log.blocked { // The failed region may have committed a later attempt.
+			return r.fail(log.missing(nil))
 		}
-		if e.Attempt > first || obstacle != nil {
-			state, err = r.coordinator.Get(ctx, e.gid(r.name, e.Attempt))
-			started = status.Code(err) == codes.NotFound
-			switch {
-			case started && obstacle != nil, retryable(obstacle) && !state.Committed() && !state.Ended():
-				return receipt{}, obstacle
-			case err != nil && !started && !client.InDoubt(err): // A repeat can commit a transaction in doubt.
-				return receipt{}, coordinatorProblem(r.view[e.payer()].region, err)
-			}
-		}
-		if started && e.postsElsewhere() && !e.fitsArbiter(r.name) {
-			if err := r.retireBefore(ctx, e); err != nil {
-				return receipt{}, err
-			}
-		}
-		if !state.Ended() && !retryable(obstacle) {
-			if state, asSent, err = r.execute(ctx, e); err != nil {
-				return receipt{}, err
-			}
-		}
-		result := receiptOf(e.operation, state)
-		r.moved = state.GetEpoch() != r.view[e.payer()].epoch || state.GetLabels()[rebuiltLabel] != ""
-		r.stamped = asSent && e.Stamp != nil && state.Ended()
-		_, business := abortReason(state.GetReason())
-		switch failed := r.view[e.payer()].failedRegion; {
-		case state.Aborted() && failed != "" && e.postsElsewhere() && strings.HasPrefix(state.GetReason(), operatorsReason):
-			return receipt{}, inDoubt("an operator has aborted transaction %s, but region %s may have committed it and has not recovered", state.GetGid(), failed)
-		case state.Committed(), e.movesMoney() && (!state.Aborted() || business || e.Attempt+1 >= maxAttempts):
-			return result, nil
-		case !state.Ended():
-			return receipt{}, inDoubt("transaction %s is still in progress", state.GetGid())
-		case started && result.Reason == "account_at_risk":
-			return receipt{}, inDoubt("the at-risk policy limits an account until its failed region has recovered")
-		case started:
-			return receipt{}, errBusy
+		return r.record(Recording, receiptOf(a.operation, tx))
+	default:
+		if err := noFurtherAttempt(tx, reason, a.isNew); err != nil { // rule 1
+			return r.fail(err)
 		}
 	}
+	a.Attempt++
+	if failedRegion != "" {
+		a.Stamp = nil // see rule 2 in stamp.go
+	}
+	return r.lookUp(LookingUp, a.event)
 }
 
-// retireBefore makes e's log refuse the attempts before e in every region, also after a failover. They must have aborted.
-func (r *request) retireBefore(ctx context.Context, e event) error {
-	retiring := *r
-	_, err := retiring.run(ctx, event{operation: operation{Account: e.Account, Bind: digest(e.operation), Sequence: e.Attempt}}, nil)
-	return err
+// noFurtherAttempt returns nil if the next attempt may follow one that has not committed. A pass starts at most one attempt after
+// its first, so that the next one is judged on accounts that were read again.
+func noFurtherAttempt(tx client.State, reason refusal, isNew bool) error {
+	switch {
+	case !tx.Ended():
+		return inDoubt("transaction %s is still in progress", tx.GetGid())
+	case isNew && reason == "account_at_risk":
+		return inDoubt("the at-risk policy limits an account until its failed region has recovered")
+	case isNew:
+		return errBusy
+	}
+	return nil
 }
 
-// retires reports whether retireBefore made the operation. It uses fields that older releases store unchanged.
+// retirement makes e's log refuse the attempts before e in every region, also after a failover. They must have aborted.
+// It uses fields that older releases store unchanged.
+func (e event) retirement() operation {
+	return operation{Account: e.Account, Bind: digest(e.operation), Sequence: e.Attempt}
+}
+
+// retires reports whether op is a retirement.
 func (op operation) retires() bool { return op.Bind != "" && op.Sequence > 0 }
 
 // firstAttempt returns the first attempt of op that is not retired.
@@ -98,54 +138,4 @@ func (a account) firstAttempt(op operation) (first int) {
 		}
 	}
 	return first
-}
-
-// execute starts or joins an attempt. It returns when all branches have ended, or with the current state when the wait is over.
-// asSent is false if the attempt exists with another stamp than e's.
-func (r *request) execute(ctx context.Context, e event) (state client.State, asSent bool, err error) {
-	tx := e.transaction(r.name)
-	if r.replaying {
-		tx.Labels = map[string]string{replayLabel: "true"}
-		maps.Copy(tx.Labels, e.labels())
-	}
-	wait, cancel := context.WithDeadline(ctx, r.waitUntil)
-	defer cancel()
-	state, err = r.coordinator.Execute(wait, tx, client.Settled)
-	if err != nil && (status.Code(err) == codes.DeadlineExceeded || !time.Now().Before(r.waitUntil)) {
-		ctx, cancel := context.WithTimeout(ctx, grace/2)
-		defer cancel()
-		state, err = r.coordinator.Execute(ctx, tx, client.Accepted)
-	}
-	asSent = err == nil
-	if status.Code(err) == codes.AlreadyExists {
-		state, err = r.follow(ctx, tx.Gid)
-	}
-	if err != nil {
-		return state, false, coordinatorProblem(r.view[e.payer()].region, err)
-	}
-	return state, asSent, nil
-}
-
-// follow waits for an attempt that another request has submitted. The gid is a digest of the operation, so only the stamp
-// or, if an older release has submitted it, the durability differs.
-func (r *request) follow(ctx context.Context, gid string) (client.State, error) {
-	for pause := 5 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
-		state, err := r.coordinator.Get(ctx, gid)
-		if err != nil || state.Ended() || time.Until(r.waitUntil) < pause {
-			return state, err
-		}
-		time.Sleep(pause)
-	}
-}
-
-func receiptOf(op operation, state client.State) receipt {
-	result := receipt{Of: op, Gid: state.GetGid(), State: payment.Processing, CreatedMS: state.GetBegunAt(), DecidedMS: state.GetDecidedAt()}
-	switch {
-	case state.Committed():
-		result.State = payment.Paid
-	case state.Aborted():
-		reason, _ := abortReason(state.GetReason())
-		result.State, result.Reason = payment.Refused, string(reason)
-	}
-	return result
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/money"
+	"github.com/lockstep-tx/lockstep/participants/mutant"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 )
 
@@ -93,7 +94,7 @@ func debit(shortage refusal, post func(a *account, amount int64)) tcc {
 		switch status, _ := a.status(); {
 		case status == statusFrozen:
 			return refusal("account_frozen")
-		case shortage != "" && amount > a.available():
+		case shortage != "" && amount > a.available() && !mutant.On(mutant.SkipBalanceCheck):
 			return shortage
 		}
 		return nil

@@ -108,12 +108,8 @@ func (s *Service) CheckTopUp(ctx context.Context, buyer, currency string, amount
 	if err := checkID("top_up", buyer); err != nil {
 		return err
 	}
-	p := posting{Account: accountID(kindBuyer, "", buyer), Amount: amount, Currency: currency}
-	found, err := s.readAtItsHome(ctx, p.Account)
-	if err != nil {
-		return err
-	}
-	err = asProblem(branches[branchDeposit].Check(found.account, p), p.Account)
+	_, err := run[any](ctx, &pass{service: s}, TopUp{Buyer: buyer, Currency: currency, Amount: amount})
+	err = asProblem(err, "")
 	if problem, ok := errors.AsType[*payment.Problem](err); ok && problem.Field == "buyer" {
 		problem.Field = "top_up"
 	}

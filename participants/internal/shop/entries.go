@@ -33,7 +33,7 @@ func (a account) entries() (all []Entry) {
 	for _, e := range a.Events.where(event.movesMoney) {
 		charge := e
 		if e.Refund != nil {
-			charge = a.Events.first(func(c event) bool { return c.Gid == e.Refund.Charge })
+			charge = a.committed(e.Refund.Charge)
 		}
 		atMS, known := a.committedAt(e)
 		if charge.Pay == nil || !known {

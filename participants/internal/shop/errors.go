@@ -23,12 +23,19 @@ const (
 	errDuplicateOrder   refusal = "duplicate_order"
 	errDuplicateRefund  refusal = "duplicate_refund"
 	errReversed         refusal = "reversed"
+	errNotPaid          refusal = "not_paid"
 	errAccountExists    refusal = "account_exists"
 	errAccountNotEmpty  refusal = "account_not_empty"
 	errDuplicateDeposit refusal = "duplicate_deposit"
 )
 
 func (r refusal) Error() string { return "reason=" + string(r) + ";" }
+
+// notYet is errBusy with the problem to report if the caller's time is over.
+type notYet struct{ error }
+
+func (notYet) Is(target error) bool { return target == errBusy }
+func (e notYet) Unwrap() error      { return e.error }
 
 var refusalPattern = regexp.MustCompile(`reason=([a-z_]+);`)
 

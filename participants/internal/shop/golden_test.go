@@ -3,6 +3,7 @@ package shop
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -36,7 +37,7 @@ func (r *recorder) Get(ctx context.Context, gid string) (client.State, error) {
 }
 
 func (r *recorder) Read(ctx context.Context, in *client.ReadRequest) ([]*client.AccountValue, error) {
-	fmt.Fprintf(r, "  read %q everywhere=%t\n", in.Accounts, in.EveryRegion)
+	fmt.Fprintf(r, "  read %q everywhere=%t\n", slices.Compact(slices.Clone(in.Accounts)), in.EveryRegion)
 	return r.fixture.Read(ctx, in)
 }
 

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/lockstep-tx/lockstep/participants/inventory"
+	"github.com/lockstep-tx/lockstep/participants/mutant"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -55,7 +56,7 @@ func (o *outcome) add(r *receipt) {
 	o.acknowledged = true
 	o.createdMS = earliest(o.createdMS, r.CreatedMS)
 	if r.Key != "" {
-		o.keys = append(o.keys, r.Key)
+		o.keys = append(slices.Clip(o.keys), r.Key) // A copy of o may share the array.
 	}
 	if o.state == "" || o.state != payment.Paid && r.State != payment.Processing {
 		o.state, o.reason, o.Gid = r.State, r.Reason, r.Gid
@@ -90,7 +91,7 @@ func (a account) outcomes() (all []*outcome) {
 	}
 	for _, e := range a.Events {
 		if r := e.Receipt; r != nil {
-			if o := of(r.Of); a.lacksCommit(r) {
+			if o := of(r.Of); a.lacksCommit(r) && !mutant.On(mutant.ReceiptIsPayment) {
 				o.lostGid, o.decidedMS = r.Gid, earliest(o.decidedMS, r.DecidedMS)
 				o.add(&receipt{Gid: r.Gid, State: payment.Processing, CreatedMS: r.CreatedMS, Key: r.Key})
 			} else {

@@ -44,39 +44,17 @@ func (s *Service) join(ctx context.Context) (err error) {
 	return err
 }
 
-// screen applies the risk rules to a payment whose order holds no try of it. It returns an obstacle.
-//
-// Two copies of a request can get different verdicts. A denied payment is therefore submitted too, under the same gid, with a try
-// that its order refuses. The coordinator accepts one body for a gid, so both copies get the same outcome.
-func (r *request) screen(ctx context.Context, o *outcome) error {
-	order := r.view[o.Account]
-	if o.Pay == nil || r.Screen == nil || order.format < joinedFormat || order.Pending.any(func(e event) bool { return e.Gid == o.Gid }) {
-		return nil
-	}
-	history := r.Uses(o.Pay.Merchant, o.Pay.Buyer)
-	history.read = r.view
-	reason, err := r.Screen(ctx, *o.Pay, digest(o.operation), history)
-	if err != nil {
-		return inDoubt("the risk check is unavailable: %s", withoutAddresses(err.Error()))
-	}
-	if reason == "" {
-		return nil
-	}
-	o.Denied = refusal(reason)
-	return r.obstacle(o)
-}
-
 // readAtItsHome returns an account, or why its home could not be read.
 func (s *Service) readAtItsHome(ctx context.Context, id string) (snapshot, error) {
-	v := view{}
-	err := s.load(ctx, v, id)
+	v, err := s.load(ctx, id)
 	return v[id], asProblem(cmp.Or(err, v[id].stale), id)
 }
 
 // IsJoined reports whether the deployment has switched to the data format of the mode Joined.
 func (s *Service) IsJoined(ctx context.Context) (bool, error) {
-	id, v := accountID(kindMerchant, "", "any"), view{}
-	if err := s.load(ctx, v, id); err != nil || v[id].region == "" {
+	id := accountID(kindMerchant, "", "any")
+	v, err := s.load(ctx, id)
+	if err != nil || v[id].region == "" {
 		return false, cmp.Or(err, v[id].stale)
 	}
 	return v[id].format >= joinedFormat, nil

@@ -65,7 +65,7 @@ func (s *Service) open(ctx context.Context, in openRequest) (any, error) {
 	case in.Kind == kindArticle:
 		in.Currency = ""
 	}
-	return s.change(ctx, operation{Account: in.account(), Open: &in.opening})
+	return serve[any](ctx, s, "", Open(in.Kind, in.ID, in.Currency, in.Balance))
 }
 
 type depositRequest struct {
@@ -78,15 +78,7 @@ func (s *Service) deposit(ctx context.Context, in depositRequest) (any, error) {
 	if err := errors.Join(in.check(kindBuyer, kindArticle), checkID("deposit_no", in.DepositNo), checkAmount("amount", in.Amount, 1)); err != nil {
 		return nil, err
 	}
-	id := accountID(kindDeposit, digest([]string{in.Kind, in.DepositNo}), in.ID)
-	return s.change(ctx, operation{Account: id, Deposit: &posting{Account: in.account(), Amount: in.Amount}})
-}
-
-func (s *Service) change(ctx context.Context, op operation) (any, error) {
-	return handle(ctx, s, "", func(ctx context.Context, r *request) (any, error) {
-		_, err := r.submit(ctx, op, "")
-		return nil, err
-	})
+	return serve[any](ctx, s, "", Deposit(in.Kind, in.ID, in.DepositNo, in.Amount))
 }
 
 type statusRequest struct {
@@ -101,14 +93,5 @@ func (s *Service) setStatus(ctx context.Context, in statusRequest) (any, error) 
 	if !slices.Contains([]string{statusOpen, statusFrozen, statusClosed}, in.Status) {
 		return nil, invalid("status", "it must be open, frozen or closed")
 	}
-	return handle(ctx, s, "", func(ctx context.Context, r *request) (any, error) {
-		buyer, err := r.read(ctx, in.account())
-		if err := cmp.Or(err, buyer.stale); err != nil {
-			return nil, err
-		}
-		if status, next := buyer.status(); status != in.Status || buyer.opening() == nil || len(buyer.Pending) > 0 {
-			_, err = r.submit(ctx, operation{Account: in.account(), Status: in.Status, Sequence: next}, "")
-		}
-		return nil, err
-	})
+	return serve[any](ctx, s, "", SetStatus{Buyer: in.ID, Status: in.Status})
 }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
@@ -131,11 +132,17 @@ func TestAPaymentWithoutItsDebitIsListedAndNotRefunded(t *testing.T) {
 }
 
 func TestAReplayReadsItsPostingsBack(t *testing.T) {
-	f, _ := partlyLost(t, 0)
-	o, _, err := f.service.accounts.Read(t.Context(), orderID("shop", "1"))
+	f, replay := partlyLost(t, 0)
+	var lost replayRequest
+	must(t, json.Unmarshal([]byte(replay), &lost))
+	order, _, err := f.service.accounts.Read(t.Context(), lost.Account)
 	must(t, err)
-	err = (&request{Service: f.service}).awaitPosted(t.Context(), o.charge())
-	if err == nil || !strings.Contains(err.Error(), "to buyer:{ann}") {
+	// The coordinator answers from a record that lacks the debit.
+	f.states[lost.Gid] = client.State{Transaction: &apipb.Transaction{Gid: lost.Gid, Phase: apipb.Phase_PHASE_COMMITTED}}
+	f.bodies[lost.Gid] = digest(order.charge().transaction("payments").Branches)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if _, err := f.service.replay(ctx, lost); err == nil || !strings.Contains(err.Error(), "to buyer:{ann}") {
 		t.Errorf("got %v, want the missing debit", err)
 	}
 }
@@ -300,12 +307,12 @@ func TestALostRefundCompletesAfterItsOrderWasReversed(t *testing.T) {
 	f.want(reverse, reversal("1", "v"), 503, "repeat that refund")
 	before, _, err := f.service.accounts.Read(t.Context(), orderID("shop", "1"))
 	must(t, err)
-	outdated := &request{Service: f.service, view: view{}}
-	_, err = outdated.read(t.Context(), orderID("shop", "1"), before.reversalRefund().accounts()...)
+	outdated := &pass{service: f.service}
+	outdated.view, err = f.service.load(t.Context(), before.reversalRefund().accounts()...)
 	must(t, err)
 
 	f.twice(refunds("1"), refundBody("a", 100), 200, `"state":"paid"`)
-	if _, err := outdated.refund(t.Context(), before.reversalRefund(), ""); !errors.Is(err, errBusy) {
+	if _, err := run[any](t.Context(), outdated, outdated.view[orderID("shop", "1")].DueWork(1)[0]); !errors.Is(err, errBusy) {
 		t.Errorf("the reversal's refund with its earlier amount: %v", err)
 	}
 	f.want(reverse, reversal("1", "v"), 200, `"amount":200`)

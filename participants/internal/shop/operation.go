@@ -7,6 +7,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/internal/slottag"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
+	"github.com/lockstep-tx/lockstep/participants/mutant"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -25,7 +26,7 @@ type operation struct {
 	Release bool                     `json:"release,omitempty"`
 	Retake  bool                     `json:"retake,omitempty"` // corrects the stock of a reservation that two regions have ended
 	Receipt *receipt                 `json:"receipt,omitempty"`
-	Bind    string                   `json:"bind,omitempty"` // the digest of the request that a key belongs to; see also retireBefore
+	Bind    string                   `json:"bind,omitempty"` // the digest of the request that a key belongs to; see also retirement
 	Open    *opening                 `json:"open,omitempty"`
 	Deposit *posting                 `json:"deposit,omitempty"`
 	Status  string                   `json:"status,omitempty"`
@@ -70,7 +71,7 @@ type event struct {
 	Gid     string `json:"gid"`
 	Attempt int    `json:"attempt,omitempty"`
 	Stamp   *stamp `json:"stamp,omitempty"`
-	// Denied makes the order refuse the try, so it never appears in a log; see screen.
+	// Denied makes the order refuse the try, so it never appears in a log; see screened.
 	Denied refusal `json:"denied,omitempty"`
 	// Imported marks a transaction of the single-region service. No coordinator knows it, and it must never be executed.
 	Imported bool `json:"imported,omitempty"`
@@ -172,7 +173,7 @@ func (op operation) accounts() (ids []string) {
 
 func (e event) transaction(participant string) client.Tx {
 	tx := e.regionalTransaction(participant)
-	if e.retires() || e.Attempt > 0 && e.postsElsewhere() && e.fitsArbiter(participant) { // see run
+	if e.retires() || e.Attempt > 0 && e.postsElsewhere() && e.fitsArbiter(participant) && !mutant.On(mutant.RegionalRetry) { // see rule 2 in attempts.go
 		tx.Options.Durability = client.Global
 	}
 	return tx

@@ -1,12 +1,10 @@
 package shop
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
@@ -16,87 +14,31 @@ func (s *Service) Pay(ctx context.Context, in payment.Request, idempotencyKey st
 	if err := in.Check(idempotencyKey); err != nil {
 		return nil, err
 	}
-	id := orderID(in.Merchant, in.OrderNo)
-	key, first := keyID(id, idempotencyKey), operation{Account: id, Pay: &in}
-	return handle(ctx, s, id, func(ctx context.Context, r *request) (*payment.Payment, error) {
-		order, err := r.read(ctx, id, append(first.accounts()[1:], key, s.usesToRead(in))...)
-		if err != nil {
-			return nil, err
-		}
-		if in.Risk != nil && order.format < joinedFormat {
-			return nil, cmp.Or(order.stale, invalid("risk", "it requires lockstep-participants payments with data format %d", joinedFormat))
-		}
-		if release := order.expiry(); in.Order != "" && release.due(time.Now()) {
-			if order, err = r.apply(ctx, release.operation); err != nil {
-				return nil, err
-			}
-		}
-		op := order.paymentFor(first, key)
-		if err := order.hasRoom(op); err != nil {
-			return nil, err
-		}
-		o, err := r.submit(ctx, op, key)
-		if err != nil {
-			return nil, err
-		}
-		return order.asPayment(o), nil
-	})
+	return serve[*payment.Payment](ctx, s, orderID(in.Merchant, in.OrderNo), Pay{Request: in, Key: idempotencyKey, Prefetch: s.usesToRead(in)})
 }
 
-// paymentFor returns the operation that a request stands for. The same body is a repeat, unless it was refused and has a new key.
-func (a account) paymentFor(op operation, key string) operation {
-	var latest *outcome
-	for _, o := range a.outcomes() {
-		switch {
-		case o.requestDigest() != op.requestDigest():
-		case o.hasKey(key):
-			return o.operation
-		case latest == nil || o.Sequence > latest.Sequence:
-			latest = o
-		}
-	}
-	if latest != nil {
-		if latest.state != payment.Refused || key == "" {
-			return latest.operation
-		}
-		op.Sequence = latest.Sequence + 1
-	}
-	if reservation := a.reservation().Reserve; reservation != nil && op.Pay.Order != "" {
-		op.Reserved = reservation.Items
-	}
-	return op
-}
-
-// hasRoom refuses a new operation if the order's log is full. Repeats and reversals remain possible.
-func (a account) hasRoom(op operation) error {
-	if len(a.Events) >= maxEvents && a.outcome(op).state == "" {
-		return payment.NewProblem("refused", "", "the order has too many payment attempts and refunds; it can still be reversed")
-	}
-	return nil
-}
-
-// withPayment runs f on the order of an existing payment.
-func withPayment[T any](ctx context.Context, s *Service, paymentID string, f func(context.Context, *request, snapshot) (T, error)) (T, error) {
+// withPayment runs f on the order of an existing payment. id is the order's account.
+func withPayment[T any](ctx context.Context, s *Service, paymentID string, f func(ctx context.Context, p *pass, id string, order snapshot) (T, error)) (T, error) {
 	subject := accountID(kindOrder, strings.TrimPrefix(paymentID, paymentPrefix), "")
-	return handle(ctx, s, subject, func(ctx context.Context, r *request) (none T, err error) {
-		id, err := r.find(ctx, paymentPrefix, paymentID)
+	return handle(ctx, s, subject, func(ctx context.Context, p *pass) (none T, err error) {
+		id, err := s.find(ctx, paymentPrefix, paymentID)
 		if err != nil {
 			return none, err
 		}
-		order, err := r.read(ctx, id)
+		order, err := p.read(ctx, id)
 		switch {
 		case err != nil:
 			return none, err
 		case order.payment() == nil:
 			return none, s.unpaid(ctx, id, order, notFound(paymentID))
 		}
-		return f(ctx, r, order)
+		return f(ctx, p, id, order)
 	})
 }
 
 // Get implements payment.Backend. If the home is unavailable, the replica answers only for a paid payment, which is final.
 func (s *Service) Get(ctx context.Context, id string) (*payment.Payment, error) {
-	return withPayment(ctx, s, id, func(ctx context.Context, _ *request, order snapshot) (*payment.Payment, error) {
+	return withPayment(ctx, s, id, func(ctx context.Context, _ *pass, _ string, order snapshot) (*payment.Payment, error) {
 		if order.payment().State != payment.Paid && order.stale != nil {
 			return nil, order.stale
 		}
@@ -117,32 +59,19 @@ func (s *Service) present(ctx context.Context, order snapshot) (*payment.Payment
 	return p, nil
 }
 
-// isLost reports whether the order's payment was acknowledged, is not logged, and is not being repeated.
-func (a account) isLost() bool {
-	if a.paymentState() != payment.Paid || a.charge().Pay != nil || a.Pending.any(isPay) {
-		return false
-	}
-	return a.current().lostGid != "" && a.payment().State == payment.Processing
-}
-
 // Ask implements payment.Backend.
-func (s *Service) Ask(ctx context.Context, id string) (*payment.Payment, error) {
-	return withPayment(ctx, s, id, func(ctx context.Context, r *request, order snapshot) (*payment.Payment, error) {
-		o := order.current()
-		if o == nil || o.lostGid != "" || !o.acknowledged && !o.complete { // A query must not restart a payment that is lost or was never promised.
-			return s.present(ctx, order)
+func (s *Service) Ask(ctx context.Context, paymentID string) (*payment.Payment, error) {
+	return withPayment(ctx, s, paymentID, func(ctx context.Context, p *pass, id string, order snapshot) (*payment.Payment, error) {
+		if resumed, err := run[*payment.Payment](ctx, p, Resume{Account: id}); resumed != nil || err != nil {
+			return resumed, err
 		}
-		o, err := r.submit(ctx, o.operation, "")
-		if err != nil {
-			return nil, err
-		}
-		return order.asPayment(o), nil
+		return s.present(ctx, order)
 	})
 }
 
 // Refusals implements payment.Backend.
 func (s *Service) Refusals(ctx context.Context, id string) ([]payment.Refusal, error) {
-	return withPayment(ctx, s, id, func(_ context.Context, _ *request, order snapshot) (all []payment.Refusal, _ error) {
+	return withPayment(ctx, s, id, func(_ context.Context, _ *pass, _ string, order snapshot) (all []payment.Refusal, _ error) {
 		current := order.payment().Gid
 		for _, o := range order.outcomes() {
 			if o.Pay != nil && o.state == payment.Refused && o.Gid != current {

@@ -80,3 +80,11 @@ func (a account) order() *payment.Order {
 	return &payment.Order{ID: payment.OrderID(e.Reserve.Merchant, e.Reserve.OrderNo), OrderRequest: *e.Reserve,
 		State: a.reservationState(), ExpiresMS: a.outcome(e.operation).expiresMS()}
 }
+
+// isLost reports whether the order's payment was acknowledged, is not logged, and is not being repeated.
+func (a account) isLost() bool {
+	if a.paymentState() != payment.Paid || a.charge().Pay != nil || a.Pending.any(isPay) {
+		return false
+	}
+	return a.current().lostGid != "" && a.payment().State == payment.Processing
+}

@@ -1,6 +1,10 @@
 package shop
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/mutant"
+)
 
 // admit decides whether an account may log an operation. It runs in the account's home, with the account locked.
 // A conflict with an open transaction is errBusy, because that transaction may still abort.
@@ -88,14 +92,14 @@ func (a account) refundConflict(r *refund) error {
 			return errDuplicateRefund
 		}
 	}
-	charge := a.Events.first(func(e event) bool { return e.Gid == r.Charge })
+	charge := a.committed(r.Charge)
 	reversal := a.reversal()
 	switch {
 	case charge.Pay == nil: // A refund names only a committed charge, so a failed region has yet to return it.
 		return errBusy
 	case charge.Pay.Buyer != r.Buyer, r.Duplicate == (r.Charge == a.charge().Gid):
 		return refusal("no_payment")
-	case r.Amount > a.refundable(charge),
+	case r.Amount > a.refundable(charge) && !mutant.On(mutant.RefundBeyondPayment),
 		reversal != nil && !r.Duplicate && r.RefundNo != reversal.ReversalNo: // The reversal returns all that is left.
 		return refusal("refund_exceeds_payment")
 	}

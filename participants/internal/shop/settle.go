@@ -7,57 +7,12 @@ import (
 	"time"
 
 	"golang.org/x/sync/errgroup"
-
-	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 const (
-	immediately  = 1 // a due time
 	settlePage   = 200
 	settleAtOnce = 8
 )
-
-// followUp is work on an order that does not wait for a client.
-type followUp struct {
-	operation
-	dueMS int64
-}
-
-func (f followUp) due(now time.Time) bool { return f.dueMS != 0 && f.dueMS <= now.UnixMilli() }
-
-func (a account) followUps() (all []followUp) {
-	for _, o := range a.outcomes() {
-		if o.hasReceipts() && !o.complete && o.lostGid == "" && (o.acknowledged || o.state == payment.Paid) {
-			all = append(all, followUp{o.operation, immediately})
-		}
-	}
-	if op := a.reversalRefund(); op.Refund != nil {
-		all = append(all, followUp{op, immediately})
-	}
-	for _, extra := range a.Events.where(isPay).without(a.charge().Gid) {
-		op := refundOf(extra, payment.RefundRequest{RefundNo: "duplicate-" + digest(extra.Gid), Amount: a.refundable(extra)})
-		op.Refund.Items, op.Refund.Points = extra.soldAndEarned()
-		if op.Refund.Duplicate = true; op.Refund.Amount > 0 && a.refundNumbered(op.Refund.RefundNo) == nil {
-			all = append(all, followUp{op, immediately})
-		}
-	}
-	ends := a.Events.where(func(e event) bool { return e.Release || paysReservation(e) })
-	if done := len(a.Events.where(func(e event) bool { return e.Retake })); done < len(ends)-1 {
-		all = append(all, followUp{operation{Account: ends[0].Account, Retake: true, Sequence: done, Reserved: ends[0].Reserved}, immediately})
-	}
-	if f := a.expiry(); f.dueMS != 0 {
-		all = append(all, f)
-	}
-	return all
-}
-
-// expiry returns the release of an unpaid reservation, or the zero followUp.
-func (a account) expiry() followUp {
-	if a.reservationState() != reserved {
-		return followUp{}
-	}
-	return followUp{a.release(), a.outcome(a.reservation().operation).expiresMS()}
-}
 
 // Settle runs the follow-ups of the orders whose home is this region, until ctx ends. Several processes may run it.
 func (s *Service) Settle(ctx context.Context, every time.Duration) {
@@ -111,41 +66,22 @@ func (s *Service) settleOrder(ctx context.Context, id string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, defaultWait)
 	defer cancel()
-	r := &request{Service: s, view: view{}, waitUntil: time.Now().Add(defaultWait - grace)}
-	for _, missing := range local.missingReceipts() { // Only this region may know their keys.
-		if err := r.write(ctx, missing); err != nil {
+	p := &pass{service: s, waitUntil: time.Now().Add(defaultWait - grace)}
+	for _, work := range local.KeysToBind() {
+		if _, err := run[any](ctx, p, work); err != nil {
 			return fmt.Errorf("%s: bind the key of a recovered payment: %w", id, err)
 		}
 	}
 	if !home {
 		return nil
 	}
-	order, err := r.read(ctx, id)
-	for _, f := range order.followUps() {
-		if f.due(time.Now()) && (order.failedRegion == "" || !order.waitsForRecovery(f.operation)) {
-			err = errors.Join(err, r.followUp(ctx, order.outcome(f.operation)))
-		}
+	order, err := p.read(ctx, id)
+	for _, work := range order.DueWork(time.Now().UnixMilli()) {
+		_, failure := run[any](ctx, p, work)
+		err = errors.Join(err, failure)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w", id, err)
 	}
 	return nil
-}
-
-func (a account) waitsForRecovery(op operation) bool {
-	return op.needsFullHistory() || op.Refund != nil && digest(op) == digest(a.reversalRefund())
-}
-
-func (r *request) followUp(ctx context.Context, o *outcome) error {
-	err := r.load(ctx, r.view, o.accounts()...)
-	switch {
-	case err != nil:
-	case o.state == payment.Paid:
-		err = r.completeCommit(ctx, o, "")
-	case o.Refund != nil:
-		_, err = r.refund(ctx, o.operation, "")
-	default:
-		_, err = r.submit(ctx, o.operation, "")
-	}
-	return err
 }

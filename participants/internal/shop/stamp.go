@@ -1,12 +1,9 @@
 package shop
 
 import (
-	"cmp"
-	"context"
 	"crypto/sha256"
 	"encoding/binary"
 	"slices"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
@@ -38,16 +35,6 @@ type stamp struct {
 	Keep bool `json:"keep,omitempty"`
 }
 
-// newStamp returns the stamp for an operation that its order does not know yet, or nil if it needs a receipt instead.
-func (r *request) newStamp(op operation, key string) *stamp {
-	payer := r.view[op.payer()]
-	if op.Pay == nil || op.Sequence > 0 || payer.format < stampFormat || payer.failedRegion != "" {
-		return nil
-	}
-	_, ref, _ := splitID(key)
-	return &stamp{Key: ref, AtMS: time.Now().UnixMilli(), Keep: key != "" && payer.format >= compactFormat}
-}
-
 // stampedKey returns the account of the key in the event's stamp, or "".
 func (e event) stampedKey() string {
 	if e.Stamp == nil || e.Stamp.Key == "" {
@@ -66,6 +53,21 @@ func (a account) indexedStamp() event {
 		return e
 	}
 	return a.Pending.first(isStamped)
+}
+
+// stampBinding returns the event that the key in an order's stamp would have in its own account, or the zero event.
+func (a account) stampBinding() event {
+	e := a.indexedStamp()
+	if e.stampedKey() == "" {
+		return event{}
+	}
+	return event{operation: operation{Account: e.stampedKey(), Bind: e.requestDigest()}, Gid: e.Gid}
+}
+
+// withBinding returns a key's account as a read reports it.
+func (a account) withBinding(binding event) account {
+	a.Events = append(slices.Clip(a.Events), binding)
+	return a
 }
 
 // keyHash is the value by which an order is found from its key's account. It is 0 only for no key.
@@ -124,34 +126,32 @@ func (a account) unbindsKey(r *receipt) bool {
 	})
 }
 
-// learnStamp reads which stamp another request has submitted for o's transaction.
-func (r *request) learnStamp(ctx context.Context, o *outcome) error {
-	delete(r.view, o.Account)
-	order, err := r.read(ctx, o.Account)
-	if err := cmp.Or(err, order.stale); err != nil {
-		return err
+// newStamp returns the stamp for a task that its order does not know yet, or nil if it needs a receipt instead.
+func (r *Request) newStamp() *stamp {
+	t := &r.task
+	payer := r.View[t.payer()]
+	if t.Pay == nil || t.Sequence > 0 || payer.format < stampFormat || payer.failedRegion != "" {
+		return nil
 	}
-	*o = *order.outcome(o.operation)
-	return nil
+	_, ref, _ := splitID(t.key)
+	return &stamp{Key: ref, AtMS: r.nowMS, Keep: t.key != "" && payer.format >= compactFormat}
 }
 
-// keepStamp makes a receipt that erases o's stamp say what the stamp said. That takes a further receipt if their keys differ.
-func (r *request) keepStamp(ctx context.Context, o *outcome, result *receipt) error {
+// keepingStamp makes a receipt that erases o's stamp say what the stamp said. If their keys differ, another receipt must be written first.
+func (o *outcome) keepingStamp(result receipt) (_ receipt, first []operation) {
 	if o.Stamp == nil || result.State != payment.Paid {
-		return nil
+		return result, nil
 	}
 	if o.complete {
 		result.CreatedMS, result.DecidedMS = o.createdMS, o.decidedMS
 	}
-	key := o.stampedKey()
-	switch {
+	withStampedKey := result
+	withStampedKey.Key = o.stampedKey()
+	switch key := withStampedKey.Key; {
 	case key == "", key == result.Key, slices.Contains(o.keys, key):
-		return nil
+		return result, nil
 	case result.Key == "":
-		result.Key = key
-		return nil
+		return withStampedKey, nil
 	}
-	first := *result
-	first.Key = key
-	return r.write(ctx, first)
+	return result, []operation{withStampedKey.asOperation()}
 }

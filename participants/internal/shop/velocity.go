@@ -47,12 +47,13 @@ var writeUses = locking(func(a account, p posting) error {
 type Uses struct {
 	service *Service
 	id      string
-	read    view // may have it already
+	// prefetched is the history as the payment has read it with its other accounts, or nil.
+	prefetched *snapshot
 }
 
 // Uses reads nothing yet.
 func (s *Service) Uses(merchant, payer string) Uses {
-	return Uses{s, accountID(kindUses, digest(payer), merchant), view{}}
+	return Uses{service: s, id: accountID(kindUses, digest(payer), merchant)}
 }
 
 // usesToRead returns the history that a payment should read with its other accounts, or "" if the rules have not needed one lately.
@@ -68,12 +69,11 @@ func (u Uses) Update(ctx context.Context, edit func(string) (string, error)) err
 	s, id := u.service, u.id
 	s.useWrites.lastSecond.Store(time.Now().Unix())
 	for attempt := 0; ; attempt++ {
-		err := s.load(ctx, u.read, id)
-		found := u.read[id]
-		delete(u.read, id)
-		if err := cmp.Or(err, found.stale); err != nil {
-			return asProblem(err, id)
+		found, err := u.read(ctx)
+		if err != nil {
+			return err
 		}
+		u.prefetched = nil
 		data, err := edit(found.uses().Data)
 		if err != nil || data == found.uses().Data {
 			return err
@@ -94,6 +94,13 @@ func (u Uses) Update(ctx context.Context, edit func(string) (string, error)) err
 			return inDoubt("other payments keep changing the payer's history")
 		}
 	}
+}
+
+func (u Uses) read(ctx context.Context) (snapshot, error) {
+	if u.prefetched != nil {
+		return *u.prefetched, asProblem(u.prefetched.stale, u.id)
+	}
+	return u.service.readAtItsHome(ctx, u.id)
 }
 
 // useWrites merges concurrent writes into shared transactions.

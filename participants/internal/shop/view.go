@@ -33,11 +33,10 @@ type snapshot struct {
 // view has the accounts that one request has read, by id.
 type view map[string]snapshot
 
-// load reads the accounts that are missing from v. It ignores empty ids.
-func (s *Service) load(ctx context.Context, v view, ids ...string) error {
-	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { _, loaded := v[id]; return loaded || id == "" })
+// load reads accounts in their homes. For a home that cannot be read, it takes this region's replica.
+func (s *Service) load(ctx context.Context, ids ...string) (view, error) {
 	if len(ids) == 0 {
-		return nil
+		return nil, nil
 	}
 	values, readErr := s.coordinator.Read(ctx, &client.ReadRequest{Participant: s.name, Accounts: ids})
 	var stale []string
@@ -48,7 +47,7 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 		if i := slices.IndexFunc(values, func(value *client.AccountValue) bool { return value.GetAccount() == id }); i < 0 {
 			snap.stale = coordinatorProblem("", readErr)
 		} else if snap, err = snapshotOf(values[i]); err != nil {
-			return fmt.Errorf("decode account %q: %w", id, err)
+			return nil, fmt.Errorf("decode account %q: %w", id, err)
 		}
 		if snap.stale != nil {
 			stale = append(stale, id)
@@ -57,15 +56,14 @@ func (s *Service) load(ctx context.Context, v view, ids ...string) error {
 	}
 	replicas, err := s.readReplicas(ctx, stale)
 	if err != nil {
-		return errors.Join(loaded[stale[0]].stale, err)
+		return nil, errors.Join(loaded[stale[0]].stale, err)
 	}
-	for id, snap := range loaded {
-		if snap.stale != nil {
-			snap.account = replicas[id].State
-		}
-		v[id] = snap
+	for _, id := range stale {
+		snap := loaded[id]
+		snap.account = replicas[id].State
+		loaded[id] = snap
 	}
-	return nil
+	return loaded, nil
 }
 
 // readReplicas is readLocally in a query that concurrent requests share. During a handover or failover, hundreds of them poll
@@ -183,10 +181,10 @@ func (s *Service) readLocally(ctx context.Context, ids []string) (map[string]rep
 		}
 	}
 	for _, order := range orders {
-		e := found[order].State.indexedStamp()
-		if key, wanted := found[e.stampedKey()]; wanted {
-			key.State.Events = append(key.State.Events, event{operation: operation{Account: e.stampedKey(), Bind: e.requestDigest()}, Gid: e.Gid})
-			found[e.stampedKey()] = key
+		binding := found[order].State.stampBinding()
+		if key, wanted := found[binding.Account]; wanted {
+			key.State = key.State.withBinding(binding)
+			found[binding.Account] = key
 		}
 	}
 	return found, nil

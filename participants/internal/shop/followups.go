@@ -1,0 +1,97 @@
+package shop
+
+import "github.com/lockstep-tx/lockstep/participants/payment"
+
+// This file has the work on an order that does not wait for a client.
+
+// immediately is a due time.
+const immediately = 1
+
+// followUp is an operation that an order needs from a time on.
+type followUp struct {
+	operation
+	dueMS int64
+}
+
+func (f followUp) due(nowMS int64) bool { return f.dueMS != 0 && f.dueMS <= nowMS }
+
+func (a account) followUps() (all []followUp) {
+	for _, o := range a.outcomes() {
+		if o.hasReceipts() && !o.complete && o.lostGid == "" && (o.acknowledged || o.state == payment.Paid) {
+			all = append(all, followUp{o.operation, immediately})
+		}
+	}
+	if op := a.reversalRefund(); op.Refund != nil {
+		all = append(all, followUp{op, immediately})
+	}
+	for _, extra := range a.Events.where(isPay).without(a.charge().Gid) {
+		op := refundOf(extra, payment.RefundRequest{RefundNo: "duplicate-" + digest(extra.Gid), Amount: a.refundable(extra)})
+		op.Refund.Items, op.Refund.Points = extra.soldAndEarned()
+		if op.Refund.Duplicate = true; op.Refund.Amount > 0 && a.refundNumbered(op.Refund.RefundNo) == nil {
+			all = append(all, followUp{op, immediately})
+		}
+	}
+	ends := a.Events.where(func(e event) bool { return e.Release || paysReservation(e) })
+	if done := len(a.Events.where(func(e event) bool { return e.Retake })); done < len(ends)-1 {
+		all = append(all, followUp{operation{Account: ends[0].Account, Retake: true, Sequence: done, Reserved: ends[0].Reserved}, immediately})
+	}
+	if f := a.expiry(); f.dueMS != 0 {
+		all = append(all, f)
+	}
+	return all
+}
+
+// expiry returns the release of an unpaid reservation, or the zero followUp.
+func (a account) expiry() followUp {
+	if a.reservationState() != reserved {
+		return followUp{}
+	}
+	return followUp{a.release(), a.outcome(a.reservation().operation).expiresMS()}
+}
+
+// DueWork returns what the order's home must do now. Some work waits for a failed region, whose commits could make it wrong.
+func (snap snapshot) DueWork(nowMS int64) (work []Intent) {
+	for _, f := range snap.followUps() {
+		mustWait := snap.failedRegion != "" && (f.needsFullHistory() || snap.isReversalRefund(f.operation))
+		if f.due(nowMS) && !mustWait {
+			work = append(work, catchUp{known: *snap.outcome(f.operation)})
+		}
+	}
+	return work
+}
+
+// catchUp is the intent of a followUp.
+type catchUp struct {
+	withoutResult
+	known outcome
+}
+
+func (c catchUp) accounts() []string { return c.known.accounts() }
+
+func (c catchUp) choose(r *Request) Action {
+	switch {
+	case c.known.state == payment.Paid:
+		r.task = task{outcome: c.known, role: forFollowUp}
+		return r.completeCommit()
+	case c.known.Refund != nil:
+		return r.submitRefund(c.known.operation, "")
+	}
+	return r.submit(c.known.operation, "")
+}
+
+// KeysToBind returns the work that rule 5 in stamp.go gives to any region. Only that region may know the keys.
+func (a account) KeysToBind() (work []Intent) {
+	for _, missing := range a.missingReceipts() {
+		work = append(work, bindKey{receipt: missing})
+	}
+	return work
+}
+
+type bindKey struct {
+	withoutResult
+	receipt receipt
+}
+
+func (bindKey) accounts() []string { return nil }
+
+func (b bindKey) choose(r *Request) Action { return r.writeNotes(Recording, b.receipt.asOperation()) }

@@ -1,0 +1,140 @@
+package shop
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/mutant"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+// This file decides whether an operation is a repeat, may start, or must wait.
+
+// task is the operation that a request is carrying out.
+type task struct {
+	// outcome is what the request knows about the operation so far.
+	outcome
+	// key is the account of the client's idempotency key, or "".
+	key  string
+	role role
+	// committed is the receipt of a commit that this request has seen.
+	committed receipt
+	// maybeTakenOver means that the commit has another epoch than the view, or was rebuilt. A failover may have happened in between.
+	maybeTakenOver bool
+}
+
+// role says who waits for a task.
+type role int
+
+const (
+	// forClient answers a commit even if its receipt fails.
+	forClient role = iota
+	// forFollowUp exists to write the receipt, so it reports a failure.
+	forFollowUp
+	// forRefund is the payment that a new refund returns. The refund continues when the payment is complete.
+	forRefund
+)
+
+// submit carries out an operation, or finds its earlier outcome. The intent then gets an outcome that is stored:
+// a commit by its transaction, anything else by a receipt.
+func (r *Request) submit(op operation, key string) Action {
+	r.task = task{outcome: outcome{event: event{operation: op}}, key: key}
+	return r.read(Judging, append(op.accounts(), key)...)
+}
+
+// judge answers a repeat from the log. The view may be outdated, so the absence of an outcome proves nothing. That is safe,
+// because the repeat then submits the same gids as the original; see attempts.go.
+func (r *Request) judge() Action {
+	t := &r.task
+	if r.View[t.key].isBoundToAnother(t.operation) && !mutant.On(mutant.IgnoreKeyBinding) {
+		return r.fail(payment.NewProblem("key_reused", "", "it was used with another body"))
+	}
+	log, payer, passesReversal := r.View[t.Account], r.View[t.payer()], t.lost
+	t.outcome = *log.outcome(t.operation)
+	switch {
+	case t.state == payment.Paid: // A commit is final, so even a replica can report it.
+		return r.completeCommit()
+	case t.state == payment.Refused && (log.stale == nil || slices.Contains(t.keys, t.key)):
+		return r.taskEnded()
+	case log.stale != nil:
+		return r.fail(log.stale)
+	case payer.stale != nil:
+		return r.fail(payer.stale)
+	}
+	t.Attempt = max(t.Attempt, log.firstAttempt(t.operation))
+	t.lost = passesReversal
+	obstacle := r.View.obstacle(&t.outcome)
+	hasOpenTry := log.Pending.any(func(e event) bool { return e.Gid == t.Gid })
+	if obstacle == nil && t.Pay != nil && log.format >= joinedFormat && !hasOpenTry {
+		return r.await(Screening, Screen{Payment: *t.Pay, ID: digest(t.operation)})
+	}
+	return r.admitted(obstacle)
+}
+
+// isBoundToAnother reports whether a key's account belongs to another request than op's.
+func (a account) isBoundToAnother(op operation) bool {
+	bindings := slices.Concat(a.Events, a.Pending)
+	return len(bindings) > 0 && !bindings.any(func(e event) bool { return e.Bind == op.requestDigest() })
+}
+
+// screened submits a denied payment too. Two copies of a request can get different verdicts, so both use the same gid, and the
+// denied one has a try that its order refuses. The coordinator accepts one body for a gid, so both copies get the same outcome.
+func (r *Request) screened(answer Answer) Action {
+	switch {
+	case answer.Err != nil:
+		return r.admitted(inDoubt("the risk check is unavailable: %s", withoutAddresses(answer.Err.Error())))
+	case answer.Denied != "":
+		r.task.Denied = refusal(answer.Denied)
+		return r.admitted(r.View.obstacle(&r.task.outcome))
+	}
+	return r.admitted(nil)
+}
+
+// admitted starts the attempts. With an obstacle, they only follow an attempt that exists.
+func (r *Request) admitted(obstacle error) Action {
+	t := &r.task
+	r.attempt = attempts{obstacle: obstacle}
+	if followsRefusal := t.Pay != nil && t.Sequence > 0; followsRefusal && obstacle == nil {
+		// The key is bound first, so that a concurrent copy of this request cannot report the previous refusal.
+		return r.record(BindingKey, receipt{Of: t.operation, Gid: t.gid(r.participant, t.Attempt), State: payment.Processing})
+	}
+	return r.startAttempts()
+}
+
+// obstacle returns a reason not to start a new attempt, or nil. It only saves transactions that would abort or stay in doubt:
+// each try checks its rules again under a lock. The exception is needsFullHistory, which no try can check.
+func (v view) obstacle(o *outcome) error {
+	if err := v.stale(o.operation); err != nil {
+		return err
+	}
+	failedRegion := v[o.payer()].failedRegion
+	if failedRegion != "" && o.needsFullHistory() {
+		return inDoubt("it cannot be undone, and region %s may have committed a conflicting request and has not recovered", failedRegion)
+	}
+	for _, s := range o.steps() {
+		snap, b := v[s.Account], branches[s.branch]
+		reason, refused := errors.AsType[refusal](b.Check(snap.account, s.posting))
+		permanent := reason == errDuplicateOrder || reason == errDuplicateRefund || reason == errReversed
+		switch {
+		case reason == errDuplicateOrder && snap.Claims > 0 && !o.acknowledged:
+			return payment.NewProblem(string(reason), "", "a channel payment holds the order; GET /payments?merchant=ID&order_no=NO shows it")
+		case permanent && !o.acknowledged, reason == errBusy, refused && !o.movesMoney():
+			return reason
+		case snap.blocked && b.Effect(s.posting).Debit:
+			return inDoubt("account %s is blocked by the at-risk policy until region %s has recovered", s.Account, snap.failedRegion)
+		case refused && failedRegion != "" && snap.failedRegion != "":
+			// The coordinator would keep this transaction in doubt, with all of its holds.
+			return inDoubt("it cannot commit here (%s), but region %s may have committed it and has not recovered", string(reason), failedRegion)
+		}
+	}
+	return nil
+}
+
+// taskEnded hands the outcome to whatever waits for it.
+func (r *Request) taskEnded() Action {
+	if r.task.role == forRefund {
+		return r.reread(ReadingPayer, r.checks.accounts()...)
+	}
+	r.previous = r.task.operation
+	return r.intent.ended(r, &r.task.outcome)
+}
