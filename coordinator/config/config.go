@@ -91,7 +91,8 @@ type Config struct {
 	ParticipantTenants []string `help:"Without regions: a participant's base URL and a tenant that may use it. Repeat it for each tenant. With regions, use lockstep participant set --tenant." placeholder:"URL=TENANT" group:"Security"`
 	RegisteredOnly     bool     `help:"Let only admins use branch URLs of unknown participants, so that another host name cannot bypass a participant's tenants." group:"Security"`
 
-	ParticipantDatabases []string `help:"Without regions: the name and base URL of an SDK participant whose database must be the same one as before, and current. With regions, every registered participant is checked." placeholder:"NAME=URL" group:"Security"`
+	ParticipantDatabases    []string `help:"Without regions: the name and base URL of an SDK participant whose database must be the same one as before, and current. With regions, every registered participant is checked." placeholder:"NAME=URL" group:"Security"`
+	TrustNewDatabaseServers bool     `help:"Let a participant's database serve after a promotion or a restart of its server, although a region that owns slots does not answer. A second copy of it can then spend a balance again." group:"Security"`
 
 	Keyset         string `help:"Tink keyset that encrypts transactions in etcd, the journal, Kafka and the arbiter. Reloaded when the file changes. See docs/encryption.md." placeholder:"FILE" group:"Security"`
 	KeysetReadOnly bool   `help:"Decrypt with --keyset, but store new data unencrypted. Use it until every coordinator has the keyset." group:"Security"`

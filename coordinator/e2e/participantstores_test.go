@@ -135,6 +135,40 @@ func TestAPaymentDatabaseThatIsRestoredForeignOrEmptyMovesNoMoney(t *testing.T) 
 	p.succeed("drift", "verify")
 }
 
+// To west, east may only be cut off, and may still use the previous server.
+func TestANewDatabaseServerWaitsForASilentRegion(t *testing.T) {
+	t.Parallel()
+	p := newPaymentRegions(t, newDeployment(t))
+	p.succeed("region", "handover", "--from", "east", "--to", "west", "--slots", strconv.Itoa(slot.Of(p.buyer)), "--max-lag", "1m")
+	p.payIn("east", "before", 100)
+	p.awaitBooked()
+	p.awaitReplicated("east")
+	p.lose("east")
+	current := p.databaseOf("west")
+	promote := func() {
+		standby := filepath.Join(t.TempDir(), "standby")
+		p.restartOn("west", standby, func() { noError(t, os.CopyFS(standby, os.DirFS(current))) })
+		current = standby
+		p.awaitOutput("region status", true, "participant payments in west is failing: its database server is new", "waits for the coordinators of east")
+		p.wantUnavailable("west", "GET", "/balances", nil)
+	}
+
+	promote()
+	p.recoverParticipant(1, "--old-server-stopped", "west", "payments")
+	p.recoverParticipant(0, "is the registered one, and current", "west", "payments", "--old-server-stopped")
+	p.awaitSpent(100, "west")
+	p.region(0, "the previous server has stopped", "audit")
+
+	promote()
+	p.failOverEast("allow", "0-1023")
+	p.payIn("west", "after the failover", 200)
+	p.bringBack("east")
+	p.recoverRegion(0, "has recovered", "east")
+	p.payIn("east", "after the return", 400)
+	p.awaitSpent(700)
+	p.wantPayout(700)
+}
+
 func TestARegionReturnsWithARestoredPaymentDatabase(t *testing.T) {
 	t.Parallel()
 	p := newPaymentRegions(t, newDeployment(t))

@@ -99,6 +99,8 @@ type Member struct {
 	PublishesHeldSlots bool `json:"publishes_held_slots,omitempty"`
 	// RecordFormat is the newest record format that the member reads. Releases before format 3 leave it out.
 	RecordFormat int `json:"record_format,omitempty"`
+	// WitnessesDatabases means that the member checks the participants' databases, and confirms announcements about them.
+	WitnessesDatabases bool `json:"witnesses_databases,omitempty"`
 }
 
 // View is what is known of the region's coordinators. It may be old: it prompts, it never proves.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
@@ -13,6 +14,8 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 	"golang.org/x/sync/errgroup"
@@ -27,7 +30,7 @@ func (s *Server) openParticipantStores(ctx context.Context) (err error) {
 	case r != nil:
 		with = participantstore.Dependencies{
 			Deployment: r.identity.ID, Regions: r.addresses, Table: r.place.Registry().Table, Changed: r.place.Registry().Changed,
-			Arbiter: r.arbiter, Admin: r.admin, Participants: r.http,
+			Arbiter: r.arbiter, Admin: r.admin, Participants: r.http, Serving: r.serving,
 		}
 	case len(s.cfg.ParticipantDatabases) == 0:
 		return nil
@@ -36,16 +39,40 @@ func (s *Server) openParticipantStores(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	with.Region, with.Etcd, with.Log = s.cfg.Region, s.etcd, s.log
+	with.Region, with.Etcd, with.Watcher, with.Log = s.cfg.Region, s.etcd, s.etcd, s.log
+	with.TrustNewServers = s.cfg.TrustNewDatabaseServers
+	with.Member = func() string { return s.member.ID }                                    // The id is made later.
 	with.RouteOverGRPC = func(endpoint string, r *http.Request) (*http.Response, error) { // The invoker is built later.
 		return s.invoker.RouteOverGRPC(endpoint, r)
 	}
 	if s.shards != nil {
-		with.OtherClusters = s.shards.Others
+		with.Clusters = s.shards.Clients
 	}
 	s.databases = &participantstore.Witness{Dependencies: with}
 	with.Participants.Transport = s.databases.Transport(with.Participants.Transport)
 	return s.databases.Open(ctx)
+}
+
+// serving implements participantstore.Dependencies.Serving.
+func (r *regions) serving(ctx context.Context) (func(region string, n int) bool, error) {
+	// In this order, an operation that ends meanwhile shows in the owners.
+	var receiving []string
+	switch run, err := (&conduct.Conductor{Arbiter: r.arbiter}).Load(ctx, ""); {
+	case errors.Is(err, conduct.ErrNone):
+	case err != nil:
+		return nil, err
+	case run.Plan.Kind == failover.Forced:
+		receiving = []string{run.Plan.To}
+	default: // A drill or an abort returns slots to their source.
+		receiving = []string{run.Plan.To, run.Plan.From}
+	}
+	owners, err := r.arbiter.Owners(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return func(region string, n int) bool {
+		return owners[n].Region == region || slices.Contains(receiving, region)
+	}, nil
 }
 
 // callWitness is nil if no database is checked.
@@ -119,7 +146,7 @@ func (s *Server) serveStoreRecovery(w http.ResponseWriter, req *http.Request) {
 	}
 	progress, started, err := s.storeRecovery.Recover(in)
 	if started || in.Resume || err != nil {
-		admin.AuditRequest(req, s.log, "recover participant database", err, "participant", in.Database, "accept_loss", in.AcceptLoss, "force", in.Force)
+		admin.AuditRequest(req, s.log, "recover participant database", err, "participant", in.Database, "accept_loss", in.AcceptLoss, "force", in.Force, "old_server_stopped", in.OldServerStopped)
 	}
 	respondJSON(w, req, progress, err)
 }

@@ -251,6 +251,7 @@ func (s *Server) build(ctx context.Context) error {
 	s.onClose(func() error { s.peers.Close(); return nil })
 	s.member = engine.Member{ID: c.Region + "-" + uuid.NewString()[:8], HTTP: s.listen.http.Addr().String(), GRPC: s.listen.grpc.Addr().String(), Admin: s.listen.admin.Addr().String()}
 	s.member.PublishesHeldSlots = true
+	s.member.WitnessesDatabases = s.databases != nil
 	s.member.RecordFormat = format.Record.Version
 	if c.AdvertiseGrpc != "" {
 		s.member.GRPC = c.AdvertiseGrpc
@@ -343,6 +344,9 @@ func bare(address string) string {
 func (s *Server) warn() {
 	if s.databases == nil {
 		s.log.Warn("participant-databases is empty: a participant on a restored or empty database is not detected (docs/runbooks/participant-database.md)")
+	}
+	if s.cfg.TrustNewDatabaseServers {
+		s.log.Warn("trust-new-database-servers is set: during a partition, two copies of a participant's database can both spend a balance (docs/runbooks/participant-database.md)")
 	}
 	for _, warning := range s.cfg.AccessWarnings() {
 		s.log.Warn(warning)

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -78,6 +79,10 @@ func (s *Server) participantStoreWarnings() (warnings []string) {
 		return nil
 	}
 	for site, problem := range s.databases.Problems() {
+		if problem.Cause == storecheck.NewServer {
+			warnings = append(warnings, fmt.Sprintf("participant %s cannot be used: %s", site.Database, problem))
+			continue
+		}
 		warnings = append(warnings, fmt.Sprintf("participant %s cannot be used: %s; start it on the right database, or run lockstep participant recover %[1]s --reason TICKET", site.Database, problem))
 	}
 	bindings := s.databases.Bindings()

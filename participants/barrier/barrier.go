@@ -111,6 +111,8 @@ type Barrier struct {
 	contact contact
 	stuck   stuckCalls
 	store   storeguard.Memory
+	// fileName is the result of sqliteName.
+	fileName atomic.Pointer[string]
 	// hasBlocks is set once the table of blocks is known to be readable.
 	hasBlocks atomic.Bool
 }

@@ -44,8 +44,15 @@ func (b *Barrier) storeError(verb string, err error) error {
 }
 
 // readStore reads the identity and some lanes. On PostgreSQL, the server's name also changes after a restart.
+// The Java starter must find the same name, because it may share the table.
 func (b *Barrier) readStore(ctx context.Context, q bulk.Querier, lanes []string) (storeguard.State, error) {
-	server := map[Dialect]string{SQLite: "''", PostgreSQL: "extract(epoch FROM pg_postmaster_start_time())::text", MySQL: "concat(@@hostname, ':', @@port)"}[b.kind]
+	server := "''"
+	switch b.kind {
+	case PostgreSQL:
+		server = "extract(epoch FROM pg_postmaster_start_time())::text || ':' || current_database() || ':' || tableoid"
+	case MySQL:
+		server = "concat(@@hostname, ':', @@port, ':', @@server_id, ':" + b.storeTable.Name + "')"
+	}
 	found := storeguard.State{Lanes: map[string]int64{}, WrittenMillis: map[string]int64{}}
 	query := "SELECT name, commits, written_ms, detail, " + server + " FROM " + b.storeTable.Name + " WHERE name " + bulk.Keys
 	err := bulk.Select(ctx, q, b.storeTable, query, nil, append([]string{identityRow}, lanes...), func(rows *sql.Rows) error {
@@ -61,7 +68,13 @@ func (b *Barrier) readStore(ctx context.Context, q bulk.Querier, lanes []string)
 		}
 		return nil
 	})
-	return found, b.storeError("read", err)
+	if err != nil {
+		return found, b.storeError("read", err)
+	}
+	if b.kind == SQLite {
+		found.Server, err = b.sqliteName(ctx, q)
+	}
+	return found, err
 }
 
 // raiseLane reports false if the lane does not have the count that this process committed last.

@@ -12,6 +12,8 @@ const (
 	// DoLeaveToken stores Token, and DoFindToken looks for it. Together they tell whether two endpoints use one database.
 	DoLeaveToken = "leave-token"
 	DoFindToken  = "find-token"
+	// DoAdmit lets the database take calls on Server only. It does nothing if the request reaches another server.
+	DoAdmit = "admit"
 	// DoBegin stores Identity with the mark Recovering, unless the database has that id at that generation or a later one.
 	DoBegin = "begin"
 	// DoHomes sets the fences of a database that is recovering.
@@ -20,11 +22,15 @@ const (
 	DoFinish = "finish"
 )
 
+// AnyServer as the Server of DoAdmit admits every server, until the next DoAdmit.
+const AnyServer = "any"
+
 // Request is an action with its arguments.
 type Request struct {
 	Do       string   `json:"do"`
 	Identity Identity `json:"identity,omitzero"`
 	Token    string   `json:"token,omitempty"`
+	Server   string   `json:"server,omitempty"`
 	Homes    []Home   `json:"homes,omitempty"`
 }
 
@@ -42,6 +48,9 @@ type Report struct {
 	Identity Identity `json:"identity"`
 	// Problem is nil if the database may be used.
 	Problem *Problem `json:"problem,omitempty"`
+	// Server identifies the database server that was read. NewServer means that it is not known to be the admitted one.
+	Server    string `json:"server,omitempty"`
+	NewServer bool   `json:"new_server,omitempty"`
 	// Found answers DoFindToken.
 	Found bool `json:"found,omitempty"`
 }

@@ -23,6 +23,8 @@ const (
 	Recovering Cause = "recovering"
 	// Unconfirmed means that no coordinator has consulted the witnesses since the process connected to this server.
 	Unconfirmed Cause = "unconfirmed"
+	// NewServer is a coordinator's verdict: the database's server may have a copy, and a witness that must learn of it does not answer.
+	NewServer Cause = "new-server"
 )
 
 // Identity is what a database records about itself.
@@ -32,6 +34,8 @@ type Identity struct {
 	// Deployment and Region are empty unless the participant is replicated. Any other database may serve several regions.
 	Deployment string `json:"deployment,omitempty"`
 	Region     string `json:"region,omitempty"`
+	// Server is a hash of the name of the one server on which the database may take calls; see DoAdmit.
+	Server string `json:"server,omitempty"`
 	// Mark is Behind or Recovering until a recovery has completed. Detail explains Behind.
 	Mark   Cause  `json:"mark,omitempty"`
 	Detail string `json:"detail,omitempty"`

@@ -16,11 +16,12 @@ type participantRecoverCmd struct {
 	target
 	ArbiterEndpoints []string `help:"Client addresses of the arbiter's members. Overrides the regions file." placeholder:"HOST:PORT"`
 
-	Name       string        `arg:"" optional:"" help:"Name of the participant. With --context, the default is every participant of the region that needs it."`
-	Reason     string        `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
-	AcceptLoss bool          `help:"Let the database serve although some acknowledged transactions cannot be restored. Use it only after the command has stopped and named them."`
-	Force      bool          `help:"Also recover a database that counts as current, such as one in which a drift scan misses postings. Its accounts pause meanwhile."`
-	Wait       time.Duration `help:"Stop if a step makes no progress for this long. The coordinator continues." default:"2m"`
+	Name             string        `arg:"" optional:"" help:"Name of the participant. With --context, the default is every participant of the region that needs it."`
+	Reason           string        `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
+	AcceptLoss       bool          `help:"Let the database serve although some acknowledged transactions cannot be restored. Use it only after the command has stopped and named them."`
+	Force            bool          `help:"Also recover a database that counts as current, such as one in which a drift scan misses postings. Its accounts pause meanwhile."`
+	OldServerStopped bool          `help:"Let a database on a new or restarted server serve although a region does not answer. Use it only if no other server with this database can be reached from any region."`
+	Wait             time.Duration `help:"Stop if a step makes no progress for this long. The coordinator continues." default:"2m"`
 }
 
 // Run recovers the database.
@@ -29,7 +30,7 @@ func (c *participantRecoverCmd) Run(e *env) error {
 		return usageError{errors.New("--output json is not supported: the command prints its progress, and its exit code is the result")}
 	}
 	out := &linePrinter{e: e}
-	request := control.ParticipantRecovery{Name: c.Name, Reason: c.Reason, AcceptLoss: c.AcceptLoss, Force: c.Force, Wait: c.Wait}
+	request := control.ParticipantRecovery{Name: c.Name, Reason: c.Reason, AcceptLoss: c.AcceptLoss, Force: c.Force, OldServerStopped: c.OldServerStopped, Wait: c.Wait}
 	if c.file == nil {
 		e.audit.Reason = c.Reason
 		return c.finish(out, control.RecoverWithoutArbiter(e.ctx, request, c.Timeout, c.sender(e), out.line), "")

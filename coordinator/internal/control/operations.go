@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
@@ -24,6 +25,8 @@ type Operation struct {
 	service   *Service
 	conductor *conduct.Conductor
 	world     *testedWorld
+	// startedTo is the target, if this handle has started the operation.
+	startedTo string
 	// copiedTo is the region that has the cancelled branches of all remaining slots.
 	copiedTo string
 }
@@ -67,6 +70,7 @@ func (op *Operation) start(ctx context.Context, p failover.Plan) error {
 	}
 	switch err := op.conductor.Start(ctx, p, time.Now()); {
 	case err == nil:
+		op.startedTo = p.To
 		return nil
 	case !errors.Is(err, conduct.ErrBusy):
 		return fail(Unavailable, resumeOrAbort, "%w", err)
@@ -81,6 +85,21 @@ func (op *Operation) start(ctx context.Context, p failover.Plan) error {
 	}
 }
 
+// relayTokens prepares a target that had no slots while a participant's database moved to another server.
+func (op *Operation) relayTokens(ctx context.Context) error {
+	ctx, cancel := op.service.within(ctx)
+	defer cancel()
+	target := op.startedTo
+	if target == "" {
+		run, err := op.service.conductor(Actor{}).Load(ctx, op.ID)
+		if err != nil || run.Status == failover.Aborting || run.Status.Ended() {
+			return err
+		}
+		target = run.Plan.To
+	}
+	return participantstore.Relay(ctx, op.service.Arbiter, op.service.Regions, target)
+}
+
 // Result is an operation that has ended or paused.
 type Result struct {
 	failover.Run
@@ -92,6 +111,9 @@ type Result struct {
 func (op *Operation) Drive(ctx context.Context, progress func(string)) (*Result, error) {
 	if progress != nil {
 		op.conductor.Tell = func(format string, args ...any) { progress(fmt.Sprintf(format, args...)) }
+	}
+	if err := op.relayTokens(ctx); err != nil {
+		return nil, fail(Incomplete, Action{Kind: Resume}, "the operation has stalled: %w", err)
 	}
 	run, err := op.conductor.Drive(ctx, op.ID)
 	if err != nil {

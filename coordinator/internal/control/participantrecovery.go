@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // ParticipantRecovery brings back a participant's databases in one region.
@@ -25,6 +26,8 @@ type ParticipantRecovery struct {
 	AcceptLoss bool
 	// Force also recovers a database that counts as current.
 	Force bool
+	// OldServerStopped is the operator's statement that the database's previous server serves nobody.
+	OldServerStopped bool
 	// Wait is how long a step may make no progress.
 	Wait time.Duration
 }
@@ -47,6 +50,9 @@ func (s Registry) RecoverParticipant(ctx context.Context, a Actor, req Participa
 	description := fmt.Sprintf("%s in %s: %s", strings.Join(databases, ", "), req.Region, req.Reason)
 	if req.AcceptLoss {
 		description += " (accepting lost transactions)"
+	}
+	if req.OldServerStopped {
+		description += " (stating that the previous server has stopped)"
 	}
 	return s.audited(ctx, a, "participant recover", description, func() error {
 		var cases []string
@@ -88,8 +94,8 @@ func (req ParticipantRecovery) requireNone(cases []string) error {
 }
 
 func (s Registry) databasesToRecover(ctx context.Context, req ParticipantRecovery) (names []string, _ error) {
-	if req.Name == "" && (req.Force || req.AcceptLoss) {
-		return nil, invalid("", "--force and --accept-loss require a participant's name")
+	if req.Name == "" && (req.Force || req.AcceptLoss || req.OldServerStopped) {
+		return nil, invalid("", "--force, --accept-loss and --old-server-stopped require a participant's name")
 	}
 	all, err := s.Participants(ctx)
 	if err != nil {
@@ -130,7 +136,7 @@ func (s Registry) recoverDatabase(ctx context.Context, a Actor, database string,
 
 // followRecovery starts a recovery, and waits for its end. The coordinator continues if this command stops.
 func (s Registry) followRecovery(ctx context.Context, database string, req ParticipantRecovery, send RecoverySender, progress func(string)) (cases []string, _ error) {
-	request := storerecovery.Request{Database: database, AcceptLoss: req.AcceptLoss, Force: req.Force, Resume: true}
+	request := storerecovery.Request{Database: database, AcceptLoss: req.AcceptLoss, Force: req.Force, OldServerStopped: req.OldServerStopped, Resume: true}
 	err := s.Membership().await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) {
 		state, err := send(ctx, request)
 		if err == nil {
@@ -171,6 +177,9 @@ func (s Registry) followRecovery(ctx context.Context, database string, req Parti
 func participantAction(c health.Component) Action {
 	if c.Store == "" {
 		return Action{Kind: ListParticipants}
+	}
+	if c.Store == string(storecheck.NewServer) {
+		return Action{Kind: RecoverParticipant, Region: c.Region, Note: "it lists the choices; nothing is needed if those coordinators answer again"}
 	}
 	return Action{Kind: RecoverParticipant, Region: c.Region, Note: "unless it only runs on the wrong database; then correct that and restart it"}
 }

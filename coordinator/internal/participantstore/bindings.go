@@ -3,12 +3,16 @@ package participantstore
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file keeps the id of each database in the arbiter.
@@ -27,6 +31,8 @@ type Binding struct {
 	ID string `json:"id"`
 	// Generation is the highest that a recovery was given. It is 0 until a database has the ID.
 	Generation int64 `json:"generation"`
+	// Token is that of the last entry that did not await a region without slots, or nil.
+	Token *storecheck.Position `json:"token,omitempty"`
 
 	revision int64
 }
@@ -85,6 +91,41 @@ func (w *Witness) NextGeneration(ctx context.Context, site Site, found int64) (i
 	}
 	b.Generation = max(b.Generation, found, w.Position(b.ID).Generation) + 1
 	return b.Generation, w.store(ctx, site, b)
+}
+
+// storeToken writes a token to one of its database's bindings. The database had every earlier token when it got this one.
+func (w *Witness) storeToken(ctx context.Context, token storecheck.Position) error {
+	if err := w.readBindings(ctx); err != nil {
+		return fmt.Errorf("read the participants' databases from the arbiter: %w", err)
+	}
+	for site, b := range w.Bindings() {
+		if b.ID == token.ID {
+			b.Token = &token
+			return w.store(ctx, site, b)
+		}
+	}
+	return errors.New("the database is no longer registered")
+}
+
+// Relay tells a region the tokens in the arbiter. Call it after an operation is recorded, and before it gives that region a slot.
+func Relay(ctx context.Context, a *arbiter.Arbiter, regions *adminclient.Client, region string) error {
+	bindings, err := loadBindings(ctx, a)
+	if err != nil {
+		return fmt.Errorf("read the participants' databases: %w", err)
+	}
+	for site, b := range bindings {
+		if b.Token == nil {
+			continue
+		}
+		body, err := json.Marshal(b.Token)
+		if err == nil {
+			_, err = regions.InTurn(ctx, region, http.MethodPost, PositionsPath, body)
+		}
+		if err != nil && !isOlderRelease(err) {
+			return fmt.Errorf("tell %s which server has the database of %s: %w", region, site, err)
+		}
+	}
+	return nil
 }
 
 // Unbind removes a participant's bindings. A later registration adopts the databases that it then finds.

@@ -3,14 +3,18 @@ package participantstore
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -18,7 +22,7 @@ import (
 
 const (
 	// PositionsPath is the admin route at which a coordinator reports Witness.RegionPositions.
-	// A POST passes its body to Witness.Entered, and reports that database's position.
+	// A POST announces a position to the region, and reports what the region knows of that database.
 	PositionsPath = "/v1/region/participant-stores"
 	// consultTimeout is how long a region may take before it counts as unreachable. Run then asks it again every few seconds.
 	consultTimeout = 3 * time.Second
@@ -37,8 +41,8 @@ func (w *Witness) Mount(mux *http.ServeMux, respond func(http.ResponseWriter, *h
 			http.Error(rw, "body: "+err.Error(), http.StatusBadRequest)
 			return
 		}
-		w.Entered(entered)
-		respond(rw, r, []storecheck.Position{w.Position(entered.ID)}, nil)
+		unheardSlots := w.tellRegion(r.Context(), entered)
+		respond(rw, r, []Knowledge{{Position: w.Position(entered.ID), UnheardSlots: unheardSlots}}, nil)
 	})
 }
 
@@ -61,19 +65,27 @@ func (w *Witness) RegionPositions(ctx context.Context) ([]Knowledge, error) {
 // consultRegion requires only this coordinator's own cluster.
 func (w *Witness) consultRegion(ctx context.Context) (stored []Knowledge, _ error) {
 	_, stored, err := w.learnFrom(ctx, w.Etcd)
-	if err != nil || w.OtherClusters == nil {
-		return stored, err
-	}
-	others, err := w.OtherClusters()
-	for _, cluster := range others {
-		_, more, unread := w.learnFrom(ctx, cluster)
-		stored = append(stored, more...)
-		err = errors.Join(err, unread)
-	}
 	if err != nil {
-		w.Log.Debug("the participants' positions in another etcd cluster are unknown", "err", err)
+		return nil, err
+	}
+	for i, cluster := range w.clusters() {
+		if cluster == nil || cluster == w.Etcd {
+			continue
+		}
+		_, more, err := w.learnFrom(ctx, cluster)
+		if err != nil {
+			w.Log.Debug("the participants' positions in another etcd cluster are unknown", "cluster", i, "err", err)
+		}
+		stored = append(stored, more...)
 	}
 	return stored, nil
+}
+
+func (w *Witness) clusters() []clientv3.KV {
+	if w.Clusters == nil {
+		return []clientv3.KV{w.Etcd}
+	}
+	return w.Clusters()
 }
 
 // Consult learns from this region's etcd, and from one coordinator of each other region that answers.
@@ -84,64 +96,87 @@ func (w *Witness) Consult(ctx context.Context) error {
 
 // consultation is the result of consult.
 type consultation struct {
-	// reachable has the admin addresses of this region and of those that answered, by region.
-	reachable map[string][]string
+	// answeredAt has an admin address of each other region that answered.
+	answeredAt map[string]string
+	// unreachable lists the other regions, except those that run an older release.
+	unreachable []string
 	// complete means that every region answered.
 	complete bool
 	reports  []Knowledge
 }
 
+// silent returns every slot for each unreachable region.
+func (c consultation) silent() unheard {
+	missing := unheard{}
+	for _, region := range c.unreachable {
+		missing[region] = slotRange(0, slot.Count-1)
+	}
+	return missing
+}
+
 func (w *Witness) consult(ctx context.Context) (consultation, error) {
 	ctx, cancel := context.WithTimeout(ctx, consultTimeout)
 	defer cancel()
-	result, regions := consultation{reachable: map[string][]string{}}, w.Regions()
+	result, others := consultation{answeredAt: map[string]string{}}, maps.Clone(w.Regions())
+	delete(others, w.Region)
 	began := time.Now()
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	for name, region := range regions {
+	for name, region := range others {
 		all.Go(func() {
-			var reports []Knowledge
-			answered := name == w.Region
-			if !answered {
-				reports, answered = w.consultAny(ctx, region.Admin)
-			}
+			answer := w.consultAny(ctx, region.Admin)
 			mu.Lock()
 			defer mu.Unlock()
-			if answered {
-				result.reachable[name] = region.Admin
-				result.reports = append(result.reports, reports...)
+			if answer.address != "" {
+				result.answeredAt[name] = answer.address
+				result.reports = append(result.reports, answer.reports...)
+			} else if !answer.olderRelease {
+				result.unreachable = append(result.unreachable, name)
 			}
 		})
 	}
 	own, err := w.RegionPositions(ctx)
 	all.Wait()
 	result.reports = append(result.reports, own...)
-	result.complete = err == nil && len(result.reachable) == len(regions)
+	result.complete = err == nil && len(result.answeredAt) == len(others)
 	w.noteUnforked(result, began)
 	return result, err
 }
 
+// regionAnswer has no address if no witness of the region has answered.
+type regionAnswer struct {
+	address      string
+	reports      []Knowledge
+	olderRelease bool
+}
+
 // consultAny returns when one of a region's coordinators has answered, or none can.
-func (w *Witness) consultAny(ctx context.Context, addresses []string) (_ []Knowledge, answered bool) {
+func (w *Witness) consultAny(ctx context.Context, addresses []string) regionAnswer {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	answers := make(chan []Knowledge, len(addresses))
+	answers := make(chan regionAnswer, len(addresses))
+	var olderRelease atomic.Bool
 	var all sync.WaitGroup
 	for _, address := range addresses {
 		all.Go(func() {
 			reports, err := w.learnFromPeer(ctx, http.MethodGet, address, nil)
-			if err != nil {
+			switch {
+			case isOlderRelease(err):
+				olderRelease.Store(true)
+			case err != nil:
 				w.Log.Debug("a coordinator did not report the participants' positions", "err", err)
-				return
+			default:
+				answers <- regionAnswer{address: address, reports: reports}
+				stop()
 			}
-			answers <- reports
-			stop()
 		})
 	}
 	all.Wait()
 	close(answers)
-	reports, answered := <-answers
-	return reports, answered
+	if answer, answered := <-answers; answered {
+		return answer
+	}
+	return regionAnswer{olderRelease: olderRelease.Load()}
 }
 
 func (w *Witness) learnFromPeer(ctx context.Context, method, address string, body []byte) (reports []Knowledge, _ error) {

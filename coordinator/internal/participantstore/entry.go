@@ -3,27 +3,23 @@ package participantstore
 import (
 	"context"
 	"crypto/rand"
-	"encoding/json"
+	"errors"
 	"fmt"
-	"maps"
-	"net/http"
-	"sync"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
 // This file admits a participant's process that has reached a database server for the first time. That server may have an exact
 // copy of a database that is still in use. No two copies both acknowledge calls, because:
-//  1. The process takes no call until a claim carries its challenge.
+//  1. The process takes no call until a claim carries its challenge, and its server is admitted.
 //  2. Before that, a token is written to the database. Only one copy gets it, and it becomes part of the position.
-//  3. Each coordinator that can be reached learns of the token, and returns what it knows, in one step. It then uses no answer to
-//     a request that it sent without the token.
+//  3. Each coordinator that holds a slot learns of the token, and returns what it knows, in one step (announce.go). It then uses
+//     no answer to a request that it sent without the token.
 //
 // An answer that counts is therefore in the position that the process must have, or is from a database that has the token.
-// A coordinator that cannot be reached is not awaited, because a promoted standby looks like a copy, and must be able to serve.
-// partial.go keeps a record of that.
+// Step 3 may miss a coordinator only if the server is not new, or if that coordinator has lost its slots (admission.go).
+// An operator can be wrong about either, so partial.go keeps a record of each entry that has missed a region.
 
 // meetingKey marks the context of enter's own requests. Their answers still have the challenge.
 type meetingKey struct{}
@@ -66,79 +62,64 @@ func (w *Witness) hasMet(id, challenge string) bool {
 // enter reports false if the database is refused. Its token is then not required, so that it cannot displace the right one.
 // complete means that every region has learned of the token.
 func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered, complete bool, _ error) {
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, meetingKey{}, true), 2*consultTimeout+checkTimeout)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, meetingKey{}, true), 5*consultTimeout+checkTimeout)
 	defer cancel()
 	consulted, err := w.consult(ctx)
 	if err != nil {
 		return false, false, err
 	}
-	token := rand.Text()[:16]
-	var report storecheck.Report
-	for _, request := range []storecheck.Request{{Do: storecheck.DoCheck}, {Do: storecheck.DoLeaveToken, Token: token}} {
-		if report, err = w.Ask(ctx, endpoint, request); err != nil || report.Identity.ID != id || refused(report.Problem) {
+	report, err := w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoCheck})
+	if err != nil || refused(id, report) {
+		return false, false, err
+	}
+	if w.mayBeCopy(report) { // While it must wait anyway, it gets no token. The previous server can then keep serving.
+		missing, _, err := w.announce(ctx, consulted, w.Position(id))
+		if err == nil {
+			err = w.requireHeard(ctx, id, missing)
+		}
+		if err != nil {
 			return false, false, err
 		}
 	}
-	w.Entered(storecheck.Position{ID: id, Generation: report.Identity.Generation, Lanes: map[string]int64{token: 1}})
+	name := rand.Text()[:16]
+	if report, err = w.leaveToken(ctx, endpoint, name); err != nil || refused(id, report) {
+		return false, false, err
+	}
+	token := storecheck.Position{ID: id, Generation: report.Identity.Generation, Lanes: map[string]int64{name: 1}}
+	w.Entered(token)
 	if err := w.Save(ctx); err != nil { // A coordinator that restarts must still require the token.
 		return false, false, err
 	}
-	missed, err := w.announce(ctx, consulted.reachable, w.Position(id))
-	complete = consulted.complete && !missed
+	missing, complete, err := w.announce(ctx, consulted, w.Position(id))
+	if err == nil && w.mayBeCopy(report) {
+		err = w.requireTokenKnown(ctx, token, missing)
+	}
 	// A database that is being recovered has a new generation, so no other copy can serve beside it.
-	if recovering := report.Identity.Mark == storecheck.Recovering; complete || recovering || err != nil {
-		return err == nil, complete, err
+	if err == nil && !complete && report.Identity.Mark != storecheck.Recovering {
+		w.notePartialEntry(id)
+		err = w.Save(ctx)
 	}
-	w.notePartialEntry(id)
-	err = w.Save(ctx)
-	return err == nil, false, err
+	if err == nil {
+		_, err = w.admit(ctx, endpoint, report)
+	}
+	return err == nil, err == nil && complete, err
 }
 
-func refused(problem *storecheck.Problem) bool {
-	return problem != nil && problem.Cause != storecheck.Unconfirmed && problem.Cause != storecheck.Recovering
+// leaveToken returns the report of a server that has the token. One address may lead to several.
+func (w *Witness) leaveToken(ctx context.Context, endpoint, token string) (storecheck.Report, error) {
+	if _, err := w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoLeaveToken, Token: token}); err != nil {
+		return storecheck.Report{}, err
+	}
+	report, err := w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoFindToken, Token: token})
+	if err == nil && !report.Found {
+		err = errors.New("its address leads to more than one database")
+	}
+	return report, err
 }
 
-// announce calls Entered at every coordinator that answers, and learns what each of them knows.
-// missed means that no coordinator of some other region has answered.
-func (w *Witness) announce(ctx context.Context, regions map[string][]string, position storecheck.Position) (missed bool, _ error) {
-	body, err := json.Marshal(position)
-	if err != nil {
-		return false, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, consultTimeout)
-	defer cancel()
-	var mu sync.Mutex
-	unanswered := maps.Clone(regions)
-	delete(unanswered, w.Region)
-	var all sync.WaitGroup
-	for region, addresses := range regions {
-		for _, address := range addresses {
-			all.Go(func() {
-				switch _, err := w.learnFromPeer(ctx, http.MethodPost, address, body); {
-				case adminclient.HasStatus(err, http.StatusUnauthorized, http.StatusForbidden):
-					w.Log.Warn("could not tell a coordinator that a participant has connected; coordinators need the operator role", "err", err)
-				case err != nil:
-					w.Log.Debug("could not tell a coordinator that a participant has connected", "err", err)
-				default:
-					mu.Lock()
-					defer mu.Unlock()
-					delete(unanswered, region)
-				}
-			})
-		}
-	}
-	all.Wait()
-	return len(unanswered) > 0, nil
-}
-
-// Entered learns a position with a new token. The requests to that database that are in flight will be repeated.
-func (w *Witness) Entered(position storecheck.Position) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if d := w.known[position.ID]; d != nil {
-		d.entries++
-		w.replace(storecheck.Position{}, position)
-	}
+func refused(id string, report storecheck.Report) bool {
+	problem := report.Problem
+	return report.Identity.ID != id || problem != nil && problem.Cause != storecheck.Unconfirmed && problem.Cause != storecheck.Recovering
 }
 
 // catchUp consults the witnesses before this coordinator's first request, because it has missed the announcements until then.

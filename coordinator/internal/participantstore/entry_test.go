@@ -36,6 +36,9 @@ type copies struct {
 	witnesses map[string]*Witness
 	// partitioned means that no coordinator reaches another.
 	partitioned atomic.Bool
+	// failedOver is the region that has no slots, or "".
+	failedOver string
+	member     *etcdstore.Embedded
 }
 
 type fromRegion string
@@ -64,7 +67,7 @@ func newCopies(t *testing.T, first http.HandlerFunc) *copies {
 	member, err := etcdstore.StartEmbedded(t.Context(), t.TempDir())
 	must(t, err)
 	t.Cleanup(func() { must(t, member.Close()) })
-	c := &copies{t: t, serving: map[string]*atomic.Value{"east": {}, "west": {}}, witnesses: map[string]*Witness{}}
+	c := &copies{t: t, member: member, serving: map[string]*atomic.Value{"east": {}, "west": {}}, witnesses: map[string]*Witness{}}
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		c.serving[r.Header.Get("From")].Load().(http.HandlerFunc)(w, r)
 	}))
@@ -77,6 +80,10 @@ func newCopies(t *testing.T, first http.HandlerFunc) *copies {
 		w := &Witness{Dependencies: Dependencies{
 			Region: name, Regions: func() map[string]topology.Region { return regions }, Table: func() *registry.Table { return table },
 			Arbiter: arbiter.New(member.Client(), nil), Etcd: namespace.NewKV(member.Client(), name), Admin: http.DefaultClient, Log: slog.New(slog.DiscardHandler),
+			Watcher: namespace.NewWatcher(member.Client(), name), Member: func() string { return name + "-1" },
+			Serving: func(context.Context) (func(string, int) bool, error) {
+				return func(region string, _ int) bool { return region != c.failedOver }, nil
+			},
 		}}
 		w.Participants = &http.Client{Transport: w.Transport(fromRegion(name))}
 		mux := http.NewServeMux()

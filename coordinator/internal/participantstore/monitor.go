@@ -70,7 +70,19 @@ func (w *Witness) Check(ctx context.Context, database *registry.Participant) (st
 			return storecheck.Report{}, err
 		}
 	}
-	return w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoCheck})
+	id := w.Bindings()[site].ID
+	report, err := w.Ask(ctx, endpoint, storecheck.Request{Do: storecheck.DoCheck})
+	if err == nil {
+		w.setWaiting(id, nil)
+		return report, nil
+	}
+	// An entry that waits for a silent region can take longer than this check.
+	if _, refused := errors.AsType[*storecheck.Problem](err); refused || ctx.Err() != nil {
+		if waiting := w.waitingOf(id); waiting != nil {
+			return storecheck.Report{Problem: waiting}, nil
+		}
+	}
+	return report, err
 }
 
 // NewIdentity returns the identity that a participant's database in this region gets.
@@ -124,6 +136,7 @@ func (w *Witness) Run(ctx context.Context) {
 	defer all.Wait()
 	all.Go(func() { w.followBindings(ctx) })
 	all.Go(func() { w.exchangePositions(ctx) })
+	all.Go(func() { w.followAnnouncements(ctx) })
 	var due sync.Map // Site to the time.Time of its next check. It is far away while one runs.
 	for {
 		registered := w.Changed()

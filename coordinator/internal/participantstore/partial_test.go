@@ -57,6 +57,7 @@ func TestAForkIsRememberedThroughRestarts(t *testing.T) {
 	copied := copyOf(t, dir)
 	c.partitioned.Store(true)
 	c.serving["west"].Store(startProcess(t, copied))
+	must(t, c.witnesses["west"].AdmitServer(t.Context(), c.url)) // The operator is wrong.
 	if !c.acknowledges("west", "at-copy") || !c.acknowledges("east", "at-original") {
 		t.Fatal("the copies did not both serve")
 	}

@@ -32,6 +32,10 @@ func (w *Witness) Open(ctx context.Context) error {
 	if err := w.readBindings(ctx); err != nil {
 		return fmt.Errorf("read the participants' databases from the arbiter: %w", err)
 	}
+	// A coordinator that died may have left one. Deleting a running one only makes its entry repeat.
+	if _, err := w.Etcd.Delete(ctx, announcementPrefix, clientv3.WithPrefix()); err != nil {
+		return fmt.Errorf("delete old announcements of participants: %w", err)
+	}
 	return w.takeOver(ctx)
 }
 
@@ -80,19 +84,41 @@ func (w *Witness) learnFrom(ctx context.Context, cluster clientv3.KV) (_ []*mvcc
 // unsaved returns the write that stores the positions, or nil if etcd has them. Call stored after it has succeeded.
 func (w *Witness) unsaved() (_ *engine.Rising, stored func(), _ error) {
 	w.mu.Lock()
-	version := w.version
-	if version == w.saved {
-		w.mu.Unlock()
+	current := w.version == w.saved
+	w.mu.Unlock()
+	if current {
 		return nil, func() {}, nil
 	}
-	saved := savedPositions{Sequence: fmt.Sprintf("%020d", version), Positions: w.knowledge()}
-	w.mu.Unlock()
-	value, err := json.Marshal(saved)
-	return &engine.Rising{Key: w.key, Value: string(value)}, func() {
+	write, version, err := w.write()
+	return write, func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
 		w.saved = max(w.saved, version)
 	}, err
+}
+
+func (w *Witness) write() (_ *engine.Rising, version uint64, _ error) {
+	w.mu.Lock()
+	version = w.version
+	saved := savedPositions{Sequence: fmt.Sprintf("%020d", version), Positions: w.knowledge()}
+	w.mu.Unlock()
+	value, err := json.Marshal(saved)
+	return &engine.Rising{Key: w.key, Value: string(value)}, version, err
+}
+
+// saveIn stores the positions in any of the region's clusters.
+func (w *Witness) saveIn(ctx context.Context, cluster clientv3.KV) error {
+	if cluster == w.Etcd {
+		return w.Save(ctx)
+	}
+	write, _, err := w.write()
+	if err == nil {
+		_, err = cluster.Do(ctx, etcdstore.RisingOp(write))
+	}
+	if err != nil {
+		return fmt.Errorf("store the participants' positions: %w", err)
+	}
+	return nil
 }
 
 // Save stores the positions now.
@@ -129,4 +155,16 @@ func (s witnessedStore) Commit(ctx context.Context, b *engine.Batch) error {
 	}
 	stored()
 	return nil
+}
+
+// Claim implements engine.Store. An announcement has not awaited this coordinator for these slots, but has stored its token before.
+func (s witnessedStore) Claim(ctx context.Context, holder string, slots []int, epoch func(n int) uint64) ([]engine.Claim, error) {
+	claims, err := s.Store.Claim(ctx, holder, slots, epoch)
+	if len(claims) == 0 {
+		return nil, err
+	}
+	if _, _, unread := s.w.learnFrom(ctx, s.w.Etcd); unread != nil {
+		return nil, unread
+	}
+	return claims, err
 }

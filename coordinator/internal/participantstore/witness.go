@@ -5,6 +5,7 @@
 package participantstore
 
 import (
+	"context"
 	"log/slog"
 	"net/http"
 	"sync"
@@ -30,8 +31,15 @@ type Dependencies struct {
 	// Arbiter holds the bindings. In a deployment without one, it is on the region's etcd.
 	Arbiter *arbiter.Arbiter
 	Etcd    clientv3.KV
-	// OtherClusters returns the region's other etcd clusters. It is nil if there are none.
-	OtherClusters func() ([]clientv3.KV, error)
+	Watcher clientv3.Watcher
+	// Clusters returns the region's etcd clusters in order, with nil for each that is unavailable. It is nil if Etcd is the only one.
+	Clusters func() []clientv3.KV
+	// Member returns this coordinator's id as a holder of slots.
+	Member func() string
+	// Serving reads from the arbiter which regions have a slot or may be getting it. It is nil if this is the only region.
+	Serving func(context.Context) (serves func(region string, n int) bool, _ error)
+	// TrustNewServers lets a new database server serve before every coordinator has heard of it.
+	TrustNewServers bool
 	// Admin calls other coordinators. Participants must use Witness.Transport.
 	Admin, Participants *http.Client
 	// RouteOverGRPC is invoke.Invoker's.
@@ -68,6 +76,8 @@ type database struct {
 	partialEntries uint64
 	// unforkedMillis is when every region last reported no partial entry, or 0.
 	unforkedMillis int64
+	// waiting says why the last entry could not admit a new server, or is nil.
+	waiting *storecheck.Problem
 	// met has the challenges for which the witnesses were consulted, and when. They only need repeating until their process has heard them.
 	met map[string]time.Time
 }
@@ -93,7 +103,16 @@ func (w *Witness) setBindings(bindings map[Site]Binding) {
 	w.routes = nil
 	for _, b := range bindings {
 		w.replace(storecheck.Position{}, storecheck.Position{ID: b.ID, Generation: b.Generation})
+		if b.Token != nil {
+			w.replace(storecheck.Position{}, *b.Token)
+		}
 	}
+}
+
+func (w *Witness) knows(id string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.known[id] != nil
 }
 
 // Position returns what this coordinator knows that a database has acknowledged.
@@ -134,6 +153,8 @@ type Knowledge struct {
 	PartialEntry bool `json:"partial_entry,omitempty"`
 	// UnforkedMillis is when every region last reported no partial entry. It is stored only together with a new position.
 	UnforkedMillis int64 `json:"unforked_ms,omitempty"`
+	// UnheardSlots answers an announcement, and is never stored. It lists the slots whose holder may not know the position.
+	UnheardSlots []int `json:"unheard_slots,omitempty"`
 }
 
 // learn adds the positions. A partial entry stays with the region that has made it, which also ends it.
@@ -147,7 +168,7 @@ func (w *Witness) learn(all []Knowledge) {
 func (w *Witness) knowledge() []Knowledge {
 	all := make([]Knowledge, 0, len(w.known))
 	for _, d := range w.known {
-		all = append(all, Knowledge{d.position, d.partialEntries > 0, d.unforkedMillis})
+		all = append(all, Knowledge{Position: d.position, PartialEntry: d.partialEntries > 0, UnforkedMillis: d.unforkedMillis})
 	}
 	return all
 }

@@ -109,19 +109,15 @@ func (s *Store) Available(shard int) context.Context {
 	return available
 }
 
-// Others returns the clients of the other clusters. It fails if one is unavailable.
-func (s *Store) Others() ([]clientv3.KV, error) {
-	var others []clientv3.KV
-	for _, c := range s.clusters {
-		available, client, _ := c.state()
-		if available.Err() != nil {
-			return nil, context.Cause(available)
-		}
-		if c.index != s.own {
-			others = append(others, client)
+// Clients returns a client for each cluster, or nil for one that is unavailable.
+func (s *Store) Clients() []clientv3.KV {
+	clients := make([]clientv3.KV, len(s.clusters))
+	for i, c := range s.clusters {
+		if available, client, _ := c.state(); available.Err() == nil {
+			clients[i] = client
 		}
 	}
-	return others, nil
+	return clients
 }
 
 // use runs work on a cluster, and interrupts it if the cluster becomes unavailable.

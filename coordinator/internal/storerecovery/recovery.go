@@ -28,8 +28,9 @@ type recovery struct {
 	*Service
 	site participantstore.Site
 	// token tells whether two endpoints use one database.
-	token      string
-	acceptLoss atomic.Bool
+	token            string
+	acceptLoss       atomic.Bool
+	oldServerStopped atomic.Bool
 	// force means that the database counts as behind until it is marked.
 	force bool
 
@@ -166,8 +167,21 @@ func (r *recovery) check(ctx context.Context, database *registry.Participant) (s
 		r.report("the database is the registered one, and current")
 	case found.Problem.Cause == storecheck.Unconfirmed:
 		return found, found.Problem
+	case found.Problem.Cause == storecheck.NewServer:
+		return found, r.admitServer(ctx, database, found.Problem)
 	}
 	return found, nil
+}
+
+// admitServer always returns an error, because the database must be checked again or needs an operator.
+func (r *recovery) admitServer(ctx context.Context, database *registry.Participant, waiting *storecheck.Problem) error {
+	if !r.oldServerStopped.Swap(false) { // The operator's statement covers one server.
+		return stop{error: fmt.Errorf("%w; restore the connection, fail that region over, or stop the previous server and add --old-server-stopped", waiting)}
+	}
+	if err := r.Witness.AdmitServer(ctx, database.Endpoints[r.Region]); err != nil {
+		return stop{error: fmt.Errorf("admit the database's server: %w", err)}
+	}
+	return errors.New("the server is admitted, and the database is checked again")
 }
 
 // begin marks the database, unless an earlier attempt has.

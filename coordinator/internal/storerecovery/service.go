@@ -35,6 +35,8 @@ type Request struct {
 	AcceptLoss bool `json:"accept_loss,omitempty"`
 	// Force also recovers a database against which no witness knows anything.
 	Force bool `json:"force,omitempty"`
+	// OldServerStopped admits a new database server without waiting for the coordinators that do not answer.
+	OldServerStopped bool `json:"old_server_stopped,omitempty"`
 	// Resume starts again after a recovery that has ended. Otherwise its result is reported.
 	Resume bool `json:"resume,omitempty"`
 }
@@ -93,10 +95,12 @@ func (s *Service) Recover(in Request) (_ Progress, started bool, _ error) {
 		r.report("checking the database")
 		s.recoveries[in.Database] = r
 		r.acceptLoss.Store(in.AcceptLoss)
+		r.oldServerStopped.Store(in.OldServerStopped && in.Resume)
 		ctx := participantstore.ForRecovery(s.life)
 		s.running.Go(func() { r.run(ctx) })
-	} else if in.AcceptLoss && in.Resume {
-		r.acceptLoss.Store(true)
+	} else if in.Resume {
+		r.acceptLoss.CompareAndSwap(false, in.AcceptLoss)
+		r.oldServerStopped.CompareAndSwap(false, in.OldServerStopped)
 	}
 	return r.progress(), started, nil
 }
@@ -122,7 +126,7 @@ func (s *Service) Run(ctx context.Context) {
 	for sleep(ctx, time.Second) == nil {
 		for site, problem := range s.Witness.Problems() {
 			database, err := s.database(site.Database)
-			if err != nil || started[site] == problem || !s.Leads() || !s.onlyReplicas(database, s.Place.Owners()) {
+			if err != nil || started[site] == problem || problem.Cause == storecheck.NewServer || !s.Leads() || !s.onlyReplicas(database, s.Place.Owners()) {
 				continue
 			}
 			started[site] = problem

@@ -2,6 +2,8 @@ package etcdstore
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -9,6 +11,7 @@ import (
 	"go.etcd.io/etcd/api/v3/mvccpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/etcdread"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -31,6 +34,33 @@ func Blank(ctx context.Context, kv clientv3.KV, first, last int) (bool, error) {
 		return false, fmt.Errorf("count the slots in etcd: %w", err)
 	}
 	return got.Count == 0, nil
+}
+
+// Holders returns the open slots from first to last by their holder, and the members whose lease has not expired.
+func Holders(ctx context.Context, kv clientv3.KV, first, last int) (held map[string][]int, members map[string]engine.Member, _ error) {
+	got, err := kv.Txn(ctx).Then(clientv3.OpGet(slotRange("slot", first, last)), clientv3.OpGet(memberPrefix, clientv3.WithPrefix())).Commit()
+	if err != nil {
+		return nil, nil, fmt.Errorf("read the slots' holders in etcd: %w", err)
+	}
+	held, members = map[string][]int{}, map[string]engine.Member{}
+	for _, pair := range got.Responses[0].GetResponseRange().Kvs {
+		var value slotValue
+		n, err := strconv.Atoi(strings.TrimPrefix(string(pair.Key), slotPrefix))
+		if err = errors.Join(err, json.Unmarshal(pair.Value, &value)); err != nil {
+			return nil, nil, fmt.Errorf("the etcd key %s: %w", pair.Key, err)
+		}
+		if value.Holder != "" && !value.Closed {
+			held[value.Holder] = append(held[value.Holder], n)
+		}
+	}
+	for _, pair := range got.Responses[1].GetResponseRange().Kvs {
+		var member engine.Member
+		if err := json.Unmarshal(pair.Value, &member); err != nil {
+			return nil, nil, fmt.Errorf("the etcd key %s: %w", pair.Key, err)
+		}
+		members[member.ID] = member
+	}
+	return held, members, nil
 }
 
 // Heads returns the chain heads that have changed after a revision, by slot, and the revision of the result.

@@ -179,7 +179,7 @@ func (h storeHash) wrap(err error) error {
 	}
 }
 
-// Read implements storeguard.Table. A restart changes the server's run id. If INFO is not allowed, all servers count as one.
+// Read implements storeguard.Table. A restart changes the server's run id. Without INFO, the server has no name.
 func (h storeHash) Read(ctx context.Context, lanes []string) (storeguard.State, error) {
 	found := storeguard.State{Lanes: map[string]int64{}, WrittenMillis: map[string]int64{}}
 	fields := []string{identityField}

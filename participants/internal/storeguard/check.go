@@ -7,11 +7,14 @@
 //  2. Every such transaction first checks what this process has committed, and what coordinators have claimed. It reads that
 //     on its own connection, so it makes no difference when the database was replaced.
 //  3. A process that reaches a server for the first time also waits until a coordinator has consulted the other witnesses.
+//  4. The database takes calls only on the one server that a coordinator has admitted for it.
 package storeguard
 
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -43,8 +46,17 @@ type State struct {
 	Stored string
 	// Lanes and WrittenMillis are by lane.
 	Lanes, WrittenMillis map[string]int64
-	// Server changes when the connection reaches another server.
+	// Server differs between two copies of the database that run at the same time. It is "" if the server cannot be named.
 	Server string
+}
+
+func (s *State) serverHash() string {
+	sum := sha256.Sum256([]byte(s.Server))
+	return hex.EncodeToString(sum[:12])
+}
+
+func (s *State) admitted() bool {
+	return s.Identity.Server == storecheck.AnyServer || s.Identity.Server == s.serverHash()
 }
 
 // SetIdentity decodes the stored identity. A database whose identity is damaged counts as foreign.
@@ -107,7 +119,7 @@ func (c *Check) Problem(claim *storecheck.Claim, olderCoordinator bool) *storech
 	if id == "" || problem != nil && problem.Cause != storecheck.Recovering {
 		return problem
 	}
-	state := c.m.reached(connection{id, c.Found.Server}, claim == nil && olderCoordinator)
+	state := c.m.reached(connection{id, c.Found.Server}, c.Found.admitted(), claim == nil && olderCoordinator)
 	if !state.confirmed && (claim != nil || !state.waived) {
 		return errUnconfirmed
 	}
@@ -120,7 +132,7 @@ func (c *Check) Current() bool {
 		return false
 	}
 	problem := storecheck.Judge(c.Found.Identity, c.Found.Lanes, c.Required())
-	state := c.m.reached(connection{c.Found.Identity.ID, c.Found.Server}, false)
+	state := c.m.reached(connection{c.Found.Identity.ID, c.Found.Server}, c.Found.admitted(), false)
 	return (problem == nil || problem.Cause == storecheck.Recovering) && (state.confirmed || state.waived)
 }
 

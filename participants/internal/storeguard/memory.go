@@ -138,7 +138,7 @@ func (m *Memory) expect(id string) {
 }
 
 // reached returns the state of a connection. With waive, it notes the call of an older coordinator.
-func (m *Memory) reached(at connection, waive bool) confirmation {
+func (m *Memory) reached(at connection, admitted, waive bool) confirmation {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	c := m.connections[at]
@@ -148,6 +148,10 @@ func (m *Memory) reached(at connection, waive bool) confirmation {
 		}
 		c = &confirmation{challenge: randomName()}
 		m.connections[at] = c
+	}
+	if c.confirmed && !admitted { // The coordinator has checked another server, or has admitted one since.
+		c.confirmed = false
+		c.challenge = randomName()
 	}
 	c.waived = c.waived || waive
 	return *c

@@ -61,6 +61,8 @@ func (m *Memory) Serve(ctx context.Context, table Table, in storecheck.Request, 
 		}
 	case storecheck.DoFindToken:
 		report.Found = r.Found.Lanes[in.Token] > 0
+	case storecheck.DoAdmit:
+		err = r.admit(ctx, in.Server)
 	case storecheck.DoBegin:
 		err = r.beginRecovery(ctx, in.Identity)
 	case storecheck.DoFinish:
@@ -68,7 +70,8 @@ func (m *Memory) Serve(ctx context.Context, table Table, in storecheck.Request, 
 	default:
 		err = fmt.Errorf("%w: do: %.40q is not an action", ErrInvalid, in.Do)
 	}
-	if err == nil && in.Do != storecheck.DoCheck {
+	// One read must give both the token and the server.
+	if onlyReads := in.Do == storecheck.DoCheck || in.Do == storecheck.DoFindToken; err == nil && !onlyReads {
 		err = r.read(ctx, "")
 	}
 	if err != nil {
@@ -78,6 +81,7 @@ func (m *Memory) Serve(ctx context.Context, table Table, in storecheck.Request, 
 		r.expected = r.Found.Identity.ID
 	}
 	report.Identity, report.Problem = r.Found.Identity, r.Problem(claim, false)
+	report.Server, report.NewServer = r.Found.serverHash(), r.Found.Identity.Server != r.Found.serverHash() || r.Found.Server == ""
 	return report, nil
 }
 
@@ -181,7 +185,28 @@ func (r *request) bind(ctx context.Context, identity storecheck.Identity) error 
 	if err := r.table.RequireWritable(ctx); err != nil || r.Found.Stored != "" {
 		return err
 	}
-	return r.table.ReplaceIdentity(ctx, *r.Found, identity)
+	return r.start(ctx, identity)
+}
+
+// start stores a new id or generation. No copy can have that yet, so it also admits the server.
+func (r *request) start(ctx context.Context, next storecheck.Identity) error {
+	if err := r.table.ReplaceIdentity(ctx, *r.Found, next); err != nil {
+		return err
+	}
+	if err := r.read(ctx, ""); err != nil || r.Found.Identity != next { // An empty table has not named its server.
+		return err
+	}
+	return r.admit(ctx, r.Found.serverHash())
+}
+
+func (r *request) admit(ctx context.Context, server string) error {
+	reached := server == storecheck.AnyServer || server == r.Found.serverHash()
+	if r.Found.Stored == "" || !reached || r.Found.Identity.Server == server {
+		return nil
+	}
+	admitted := r.Found.Identity
+	admitted.Server = server
+	return r.table.ReplaceIdentity(ctx, *r.Found, admitted)
 }
 
 func (r *request) beginRecovery(ctx context.Context, next storecheck.Identity) (err error) {
@@ -196,7 +221,7 @@ func (r *request) beginRecovery(ctx context.Context, next storecheck.Identity) (
 		next.IntactMillis = storecheck.IntactUnknown
 	}
 	next.Mark = storecheck.Recovering
-	if err := r.table.ReplaceIdentity(ctx, *r.Found, next); err != nil {
+	if err := r.start(ctx, next); err != nil {
 		return err
 	}
 	r.m.expect(next.ID)

@@ -86,3 +86,33 @@ func TestTheTimesOfAForeignDatabaseDoNotCountAsIntact(t *testing.T) {
 		t.Errorf("got %+v, %v; want intact until 1", report.Identity, err)
 	}
 }
+
+// A standby gets every token of its primary, and keeps its name when it is promoted.
+func TestOnlyTheAdmittedServerTakesCalls(t *testing.T) {
+	var m Memory
+	claim := &storecheck.Claim{Position: storecheck.Position{ID: "db", Generation: 1}}
+	primary := State{Server: "primary"}
+	standby := &forked{state: State{Identity: storecheck.Identity{ID: "db", Generation: 1, Server: primary.serverHash()}, Stored: "db", Server: "standby"}}
+	ask := func(in storecheck.Request) storecheck.Report {
+		claim.Challenges = m.Answer("db").Challenges
+		m.Hear(claim)
+		report, err := m.Serve(t.Context(), standby, in, claim)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return report
+	}
+	check := storecheck.Request{Do: storecheck.DoCheck}
+	ask(storecheck.Request{Do: storecheck.DoAdmit, Server: primary.serverHash()})
+	found := ask(check)
+	if found.Problem == nil || !found.NewServer {
+		t.Fatalf("a challenge that was met on the primary has confirmed the standby: %+v", found)
+	}
+	if got := ask(storecheck.Request{Do: storecheck.DoAdmit, Server: found.Server}); got.NewServer || got.Problem != nil {
+		t.Fatalf("the admitted server is refused: %+v", got)
+	}
+	standby.state.Identity.Server = primary.serverHash()
+	if got := ask(check); got.Problem == nil {
+		t.Errorf("it still serves after another server was admitted: %+v", got)
+	}
+}

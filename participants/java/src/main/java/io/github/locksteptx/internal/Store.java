@@ -95,7 +95,7 @@ final class Store {
         StorePosition required = requirement.of(id);
         StorePosition want = required.only(lane -> owns(lane) || found.lanes().containsKey(lane) || !inAnotherTarget(lane));
         Check check = new Check(found, required, want);
-        return check.current() && !memory.mayUse(id, found.server(), claim != null, fromCoordinator) ? new Check(found, required, want, WAITING) : check;
+        return check.current() && !memory.mayUse(id, found, claim != null, fromCoordinator) ? new Check(found, required, want, WAITING) : check;
     }
 
     /** A lane has no known prefix if its target had another key, or was the only one. The target that has it checks its count. */

@@ -9,7 +9,8 @@ import java.util.Objects;
 /** What a database records about itself. This is Identity of the Go package region/storecheck. */
 @JsonInclude(JsonInclude.Include.NON_EMPTY)
 @JsonIgnoreProperties(ignoreUnknown = true)
-record StoreIdentity(String id, long generation, String deployment, String region, String mark, String detail, @JsonProperty("intact_ms") long intactMillis) {
+record StoreIdentity(String id, long generation, String deployment, String region, String server, String mark, String detail,
+        @JsonProperty("intact_ms") long intactMillis) {
     static final String EMPTY = "empty";
     static final String FOREIGN = "foreign";
     static final String BEHIND = "behind";
@@ -25,16 +26,21 @@ record StoreIdentity(String id, long generation, String deployment, String regio
 
     StoreIdentity {
         id = Objects.toString(id, "");
+        server = Objects.toString(server, "");
         mark = Objects.toString(mark, "");
         detail = Objects.toString(detail, "");
     }
 
     static StoreIdentity of(String id) {
-        return new StoreIdentity(id, 0, null, null, "", "", 0);
+        return new StoreIdentity(id, 0, null, null, "", "", "", 0);
     }
 
     StoreIdentity marked(String cause, String why, long intact) {
-        return new StoreIdentity(id, generation, deployment, region, cause, why, intact);
+        return new StoreIdentity(id, generation, deployment, region, server, cause, why, intact);
+    }
+
+    StoreIdentity on(String admitted) {
+        return new StoreIdentity(id, generation, deployment, region, admitted, mark, detail, intactMillis);
     }
 
     /** Compares the database, which has these counts, with what it has acknowledged. Returns null if it is current. */

@@ -47,7 +47,7 @@ final class StoreMemory {
 
     /** Says whether every witness was consulted after the process had reached a server. */
     private static final class Confirmation {
-        private final String challenge = randomName();
+        private String challenge = randomName();
         private boolean confirmed;
         /** An older coordinator has called. It consults no witness, so requests without a claim need not wait. */
         private boolean waived;
@@ -83,8 +83,12 @@ final class StoreMemory {
     }
 
     /** Reports whether a request may use a server. One with a claim always needs the confirmation. */
-    synchronized boolean mayUse(String id, String server, boolean hasClaim, boolean fromCoordinator) {
-        Confirmation state = servers.computeIfAbsent(List.of(id, server), key -> new Confirmation());
+    synchronized boolean mayUse(String id, StoreTable.State found, boolean hasClaim, boolean fromCoordinator) {
+        Confirmation state = servers.computeIfAbsent(List.of(id, found.server()), key -> new Confirmation());
+        if (state.confirmed && !found.admitted()) { // The coordinator has checked another server, or has admitted one since.
+            state.confirmed = false;
+            state.challenge = randomName();
+        }
         state.waived |= fromCoordinator && !hasClaim;
         return state.confirmed || state.waived && !hasClaim;
     }

@@ -1,9 +1,13 @@
 package io.github.locksteptx.internal;
 
 import com.fasterxml.jackson.core.JsonProcessingException;
+import java.nio.charset.StandardCharsets;
+import java.security.MessageDigest;
+import java.security.NoSuchAlgorithmException;
 import java.sql.SQLException;
 import java.util.Collection;
 import java.util.HashMap;
+import java.util.HexFormat;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -16,6 +20,7 @@ import org.springframework.jdbc.core.ResultSetExtractor;
 final class StoreTable {
     static final String NAME = "lockstep_store";
 
+    private static final String ANY_SERVER = "any";
     private static final String IDENTITY_ROW = "identity";
     /** Its count is the Unix time in milliseconds before which cleanup may have deleted the rows of gids without a time. */
     private static final String KEPT_SINCE_ROW = "kept-since";
@@ -33,6 +38,24 @@ final class StoreTable {
      * @param server changes when the connection reaches another server, and on PostgreSQL also after a restart
      */
     record State(StoreIdentity identity, String stored, Map<String, Long> lanes, Map<String, Long> writtenMillis, String server) {
+        /** The Go SDK computes the same, because it may share the table. */
+        String serverHash() {
+            try {
+                return HexFormat.of().formatHex(MessageDigest.getInstance("SHA-256").digest(server.getBytes(StandardCharsets.UTF_8)), 0, 12);
+            } catch (NoSuchAlgorithmException e) {
+                throw new IllegalStateException("every Java platform has SHA-256", e);
+            }
+        }
+
+        /** Reports whether this is the one server on which the database may take calls. */
+        boolean recorded() {
+            return identity.server().equals(serverHash());
+        }
+
+        boolean admitted() {
+            return identity.server().equals(ANY_SERVER) || recorded();
+        }
+
         /** A token is a lane that a coordinator has left in every routing target. */
         boolean hasToken(String lane) {
             return lanes.containsKey(lane) && writtenMillis.get(lane) == 0;
@@ -56,7 +79,8 @@ final class StoreTable {
     }
 
     State read(JdbcTemplate jdbc, Collection<String> lanes) {
-        String server = db.postgres() ? "extract(epoch FROM pg_postmaster_start_time())::text" : "concat(@@hostname, ':', @@port)";
+        String server = db.postgres() ? "extract(epoch FROM pg_postmaster_start_time())::text || ':' || current_database() || ':' || tableoid"
+                : "concat(@@hostname, ':', @@port, ':', @@server_id, ':" + table + "')";
         ResultSetExtractor<State> extract = rows -> {
             Map<String, Long> counts = new HashMap<>();
             Map<String, Long> written = new HashMap<>();
@@ -75,6 +99,20 @@ final class StoreTable {
         };
         return jdbc.query("SELECT " + COLUMNS + ", " + server + " FROM " + table + " WHERE name IN (?" + ", ?".repeat(lanes.size()) + ")", extract,
                 Stream.concat(Stream.of(IDENTITY_ROW), lanes.stream()).toArray());
+    }
+
+    /** Lets the database take calls on the server that a read reaches, if {@code servers} has its hash, or on any server. */
+    void admit(String servers) {
+        State found = read(List.of());
+        String server = servers.equals(ANY_SERVER) ? ANY_SERVER : found.serverHash();
+        if (!found.stored().isEmpty() && servers.contains(server) && !found.identity().server().equals(server)) {
+            replaceIdentity(found, found.identity().on(server));
+        }
+    }
+
+    /** Admits the present server. The database must have an identity that no copy can have yet. */
+    void admitHere() {
+        admit(read(List.of()).serverHash());
     }
 
     private static StoreIdentity decode(String stored) {

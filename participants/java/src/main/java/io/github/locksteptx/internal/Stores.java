@@ -12,6 +12,7 @@ import com.fasterxml.jackson.annotation.JsonProperty;
 import io.github.locksteptx.internal.Store.Check;
 import io.github.locksteptx.internal.StoreIdentity.Problem;
 import io.github.locksteptx.internal.StoreTable.State;
+import java.util.ArrayList;
 import java.util.Comparator;
 import java.util.List;
 import java.util.Objects;
@@ -29,10 +30,10 @@ final class Stores {
     private final List<Store> all;
 
     @JsonIgnoreProperties(ignoreUnknown = true)
-    record Request(@JsonProperty("do") String action, StoreIdentity identity, String token) { }
+    record Request(@JsonProperty("do") String action, StoreIdentity identity, String token, String server) { }
 
     @JsonInclude(JsonInclude.Include.NON_NULL)
-    record Report(StoreIdentity identity, Problem problem, boolean found) { }
+    record Report(StoreIdentity identity, Problem problem, String server, @JsonProperty("new_server") boolean newServer, boolean found) { }
 
     /** The claims of one HTTP request. */
     final class Exchange {
@@ -91,19 +92,22 @@ final class Stores {
             throw new ProtocolException(501, "lockstep.participant.check-database is off");
         }
         try {
-            boolean found = false;
+            List<String> tokens = new ArrayList<>();
             switch (Objects.toString(in.action(), "")) {
                 case "check" -> all.forEach(store -> check(store, claim));
                 case "bind" -> bind(valid(in.identity()));
                 case "leave-token" -> all.forEach(store -> store.table().leaveToken(Call.id("token", in.token(), 64)));
-                case "find-token" -> found = all.stream().anyMatch(store -> store.table().read(List.of(Call.id("token", in.token(), 64))).hasToken(in.token()));
+                case "find-token" -> tokens.add(Call.id("token", in.token(), 64));
+                case "admit" -> all.forEach(store -> store.table().admit(Objects.toString(in.server(), "")));
                 case "begin" -> all.forEach(store -> begin(store, valid(in.identity())));
                 case "finish" -> finish(valid(in.identity()), claim);
                 default -> throw ProtocolException.invalid("do", "is not an action of this participant");
             }
             Check worst = all.stream().map(store -> store.check(claim, false))
                     .max(Comparator.comparingInt(Stores::severity).thenComparingLong(check -> -check.found().identity().intactMillis())).orElseThrow();
-            return new Report(worst.found().identity(), worst.problem(), found);
+            List<State> states = all.stream().map(store -> store.table().read(tokens)).toList(); // One read must give both the token and the server.
+            return new Report(worst.found().identity(), worst.problem(), String.join(" ", states.stream().map(State::serverHash).toList()),
+                    !states.stream().allMatch(State::recorded), states.stream().anyMatch(state -> tokens.stream().anyMatch(state::hasToken)));
         } catch (RuntimeException e) {
             throw StoreTable.isMissing(e) ? new ProtocolException(501, "create " + StoreTable.NAME + ", and grant SELECT, INSERT and UPDATE on it") : e;
         }
@@ -148,6 +152,7 @@ final class Stores {
                 .findFirst().ifPresent(other -> {
                     other.lanes().keySet().stream().filter(other::hasToken).forEach(added.table()::leaveToken);
                     added.table().replaceIdentity(check.found(), other.identity());
+                    added.table().admitHere(); // It was empty, so it is no copy.
                 });
     }
 
@@ -159,6 +164,7 @@ final class Stores {
             if (found.stored().isEmpty()) {
                 store.table().replaceIdentity(found, all.stream().map(other -> other.table().read(List.of()).identity())
                         .filter(identity -> !identity.id().isEmpty()).findFirst().orElse(offered));
+                store.table().admitHere(); // It had no identity, so it has no copy yet.
             }
         }
     }
@@ -171,6 +177,7 @@ final class Stores {
             // The times of another database say nothing about this one's transactions.
             long intact = stored.id().equals(next.id()) ? store.intactUntil(found, requirement.of(stored.id())) : 0;
             store.table().replaceIdentity(found, next.marked(RECOVERING, "", intact));
+            store.table().admitHere(); // No copy has this generation yet.
         }
         store.memory().expect(next.id());
     }
