@@ -51,7 +51,7 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 func (g *Guard) requestAudience(r *http.Request, apiPaths []string) audience {
 	route, query := path.Clean(r.URL.Path), r.URL.Query()
 	endsIn := func(suffix string) bool { return strings.HasSuffix(route, suffix) }
-	control := slices.ContainsFunc(RegionPaths, endsIn) || endsIn(BatchPath) || endsIn("/lockstep/read")
+	control := slices.ContainsFunc(RegionPaths, endsIn) || endsIn(BatchPath) || endsIn("/lockstep/read") || endsIn(ReplayPath)
 	api := slices.ContainsFunc(apiPaths, func(p string) bool {
 		prefix := strings.TrimSuffix(p, "/") + "/"
 		return strings.HasPrefix(route+"/", prefix) || strings.HasPrefix(r.URL.Path, prefix)

@@ -108,6 +108,7 @@ type Participant struct {
 	invariants   InvariantsFunc
 	clients      *clientCounts
 
+	replays    bool
 	format     int // the newest data format that it can read; 0 if it offers none
 	markFormat func(ctx context.Context, version int) error
 }

@@ -69,6 +69,8 @@ type Probe struct {
 	Format int `json:"format,omitempty"`
 	// History means that it serves package region/history.
 	History bool `json:"history,omitempty"`
+	// Replay means that it serves ReplayPath; see OfferReplay.
+	Replay bool `json:"replay,omitempty"`
 }
 
 // snapshotBytesMax bounds what an adoption may bring.
@@ -147,7 +149,7 @@ func (p *Participant) RegionHandler() http.Handler {
 }
 
 func (p *Participant) probe() Probe {
-	out := Probe{Fenced: true, Batch: true, Movable: p.movable != nil, Tries: true, Format: p.format, History: p.historyKeeper() != nil}
+	out := Probe{Fenced: true, Batch: true, Movable: p.movable != nil, Tries: true, Format: p.format, History: p.historyKeeper() != nil, Replay: p.replays}
 	_, out.Settle = p.movable.(Settler)
 	for _, o := range p.branches {
 		out.Apply = out.Apply || o.op == OpApply

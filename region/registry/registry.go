@@ -73,6 +73,8 @@ type Capabilities struct {
 	Format int `json:"format,omitempty"`
 	// History means that it serves package region/history.
 	History bool `json:"history,omitempty"`
+	// Replay means that it logs whole transactions, and executes a lost one again on request.
+	Replay bool `json:"replay,omitempty"`
 }
 
 var (

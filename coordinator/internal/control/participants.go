@@ -213,6 +213,7 @@ func (s Registry) probe(ctx context.Context, p *registry.Participant) (registry.
 		all.Tries, all.Settle = all.Tries && can.Tries, all.Settle && can.Settle
 		all.Hold = all.Hold && can.Hold
 		all.History = all.History && can.History
+		all.Replay = all.Replay || can.Replay // The log may be in only one region.
 	}
 	return p.Placement.Restrict(all), nil
 }
@@ -251,6 +252,9 @@ func Capabilities(can *registry.Capabilities) string {
 		word(can.Tries, "tries", "NO TRIES (its open tries cannot be listed after a failover)")
 		word(can.Settle, "settle", "no settle")
 		word(can.Hold, "hold", "no hold")
+	}
+	if can.Replay {
+		words = append(words, "replay")
 	}
 	if can.Databases > 1 {
 		words = append(words, fmt.Sprintf("%d databases", can.Databases))

@@ -145,7 +145,7 @@ func (r *RecoveryRun) replay(ctx context.Context, participants []registry.Partic
 		return err
 	}
 	for _, p := range participants {
-		if p.EffectivePlacement() != registry.Replicated {
+		if !mayReplay(&p) {
 			continue
 		}
 		for _, region := range r.present(slices.Sorted(maps.Keys(p.Endpoints))) {
@@ -159,13 +159,24 @@ func (r *RecoveryRun) replay(ctx context.Context, participants []registry.Partic
 				if detail := detailOf(err); len(detail) > len(tx.unlogged) {
 					tx.unlogged = detail
 				}
-			case err == nil, adminclient.HasStatus(err, http.StatusBadRequest, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented):
+			case err == nil, doesNotReplay(err):
 			default:
 				failure = err
 			}
 		}
 	}
 	return failure
+}
+
+// mayReplay includes every replicated participant, because its registration may be older than its declaration.
+func mayReplay(p *registry.Participant) bool {
+	return declaresReplay(p) || p.EffectivePlacement() == registry.Replicated
+}
+
+func declaresReplay(p *registry.Participant) bool { return p.Can != nil && p.Can.Replay }
+
+func doesNotReplay(err error) bool {
+	return adminclient.HasStatus(err, http.StatusBadRequest, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented)
 }
 
 func (r *RecoveryRun) noteReplayed(ctx context.Context, tx *lostTransaction) error {
@@ -214,12 +225,12 @@ func (r *RecoveryRun) requireReplayed(ctx context.Context, participants []regist
 	return fail(Incomplete, Action{}, "%d lost transactions need their clients' requests, with the same gid or idempotency key. %s. %s", len(cases), cases[0], next)
 }
 
-// replayAtOlderService serves releases of the payment service without replayPath. They replay only after the policy's end,
-// and log each transaction at its order in branch 1.
+// replayAtOlderService uses the route that preceded replayPath. It takes the account of a transaction's first branch, answers 400
+// if that account keeps no log, and works only after the policy's end.
 func (r *RecoveryRun) replayAtOlderService(ctx context.Context, participants []registry.Participant, tx *lostTransaction) error {
 	for i := range participants {
 		p := &participants[i]
-		if p.EffectivePlacement() != registry.Replicated {
+		if declaresReplay(p) || !mayReplay(p) {
 			continue
 		}
 		posted, err := r.postedAccounts(ctx, p, tx.gid, []string{"1"})
@@ -227,15 +238,13 @@ func (r *RecoveryRun) replayAtOlderService(ctx context.Context, participants []r
 			return err
 		}
 		for region, account := range posted {
-			if !strings.HasPrefix(account, "order/") {
-				continue
-			}
 			body, err := json.Marshal(map[string]string{"account": account, "gid": tx.gid})
 			if err == nil {
 				_, err = r.s.callParticipant(ctx, http.MethodPost, p.Endpoints[region], "/accounts/replays", body)
 			}
 			switch {
-			case err != nil && !hasStatus(err, http.StatusNoContent):
+			case err == nil, doesNotReplay(err): // Only 204 reports a replay.
+			case !hasStatus(err, http.StatusNoContent):
 				tx.unlogged = detailOf(err)
 			case tx.rebuilt: // Some releases answer 204 for it and post nothing.
 				tx.unlogged = p.Name + " runs an older release, which cannot verify its replay"

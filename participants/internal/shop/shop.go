@@ -78,6 +78,7 @@ func New(ctx context.Context, mode Mode, name string, p *branch.Participant, c C
 		return nil, err
 	}
 	p.ReportInvariants(s.invariants)
+	p.OfferReplay()
 	p.OfferFormat(mode.format().Version, s.markFormat)
 	return s, nil
 }
