@@ -145,27 +145,29 @@ func TestANewDatabaseServerWaitsForASilentRegion(t *testing.T) {
 	p.awaitReplicated("east")
 	p.lose("east")
 	current := p.databaseOf("west")
-	promote := func() {
+	deposit := func(key string) m { return m{"kind": "buyer", "id": p.buyer, "deposit_no": key, "amount": 10} }
+	promote := func(key string) {
 		standby := filepath.Join(t.TempDir(), "standby")
 		p.restartOn("west", standby, func() { noError(t, os.CopyFS(standby, os.DirFS(current))) })
 		current = standby
 		p.awaitOutput("region status", true, "participant payments in west is failing: its database server is new", "waits for the coordinators of east")
-		p.wantUnavailable("west", "GET", "/balances", nil)
+		p.wantUnavailable("west", "POST", "/accounts/deposits", deposit(key))
 	}
 
-	promote()
-	p.recoverParticipant(1, "--old-server-stopped", "west", "payments")
-	p.recoverParticipant(0, "is the registered one, and current", "west", "payments", "--old-server-stopped")
-	p.awaitSpent(100, "west")
+	promote("first")
+	p.recoverParticipant(1, "--old-server-stopped", "west")
+	p.recoverParticipant(0, "is the registered one, and current", "west", "--old-server-stopped")
+	p.west.final("POST", "/accounts/deposits", deposit("first"), 204)
+	p.awaitSpent(90, "west")
 	p.region(0, "the previous server has stopped", "audit")
 
-	promote()
+	promote("second")
 	p.failOverEast("allow", "0-1023")
 	p.payIn("west", "after the failover", 200)
 	p.bringBack("east")
 	p.recoverRegion(0, "has recovered", "east")
 	p.payIn("east", "after the return", 400)
-	p.awaitSpent(700)
+	p.awaitSpent(690)
 	p.wantPayout(700)
 }
 

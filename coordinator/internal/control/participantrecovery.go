@@ -94,8 +94,8 @@ func (req ParticipantRecovery) requireNone(cases []string) error {
 }
 
 func (s Registry) databasesToRecover(ctx context.Context, req ParticipantRecovery) (names []string, _ error) {
-	if req.Name == "" && (req.Force || req.AcceptLoss || req.OldServerStopped) {
-		return nil, invalid("", "--force, --accept-loss and --old-server-stopped require a participant's name")
+	if req.Name == "" && (req.Force || req.AcceptLoss) {
+		return nil, invalid("", "--force and --accept-loss require a participant's name")
 	}
 	all, err := s.Participants(ctx)
 	if err != nil {

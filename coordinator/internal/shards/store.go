@@ -120,6 +120,21 @@ func (s *Store) Clients() []clientv3.KV {
 	return clients
 }
 
+// Others returns the clients of the other clusters. It fails if one is unavailable.
+func (s *Store) Others() ([]clientv3.KV, error) {
+	var others []clientv3.KV
+	for _, c := range s.clusters {
+		available, client, _ := c.state()
+		if available.Err() != nil {
+			return nil, context.Cause(available)
+		}
+		if c.index != s.own {
+			others = append(others, client)
+		}
+	}
+	return others, nil
+}
+
 // use runs work on a cluster, and interrupts it if the cluster becomes unavailable.
 func (s *Store) use(ctx context.Context, shard int, work func(context.Context, *etcdstore.Store) error) error {
 	available, _, store := s.clusters[shard].state()
