@@ -159,7 +159,7 @@ func TestANewDatabaseServerWaitsForASilentRegion(t *testing.T) {
 	p.recoverParticipant(0, "is the registered one, and current", "west", "--old-server-stopped")
 	p.west.final("POST", "/accounts/deposits", deposit("first"), 204)
 	p.awaitSpent(90, "west")
-	p.region(0, "the previous server has stopped", "audit")
+	p.region(0, "the previous server has stopped", "history")
 
 	promote("second")
 	p.failOverEast("allow", "0-1023")
