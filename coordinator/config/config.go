@@ -44,6 +44,7 @@ type Config struct {
 	EtcdClusters     []string `help:"Every endpoint of every etcd cluster, if the region spreads its slots over several. Number the clusters from 0. This coordinator serves the cluster in --etcd-endpoints." placeholder:"NUMBER=HOST:PORT" group:"Store"`
 	EtcdQuotaBytes   int64    `help:"The cluster's --quota-backend-bytes, used if etcd does not report it." default:"0" group:"Store"`
 	EtcdCompaction   string   `help:"When Lockstep compacts an external etcd: always, never, or auto (only if it has no other application's keys)." default:"auto" group:"Store"`
+	RefuseMovedEtcd  bool     `help:"With regions: refuse an etcd that was copied or restored to another place while a coordinator served on it. Without this, only the arbiter and the regions that answer can tell it from the original." group:"Store"`
 	RebindStores     string   `help:"Accept an etcd and a journal whose identities differ, or outdated stores when no region survives. The log gives the one-time code." placeholder:"CODE" group:"Store"`
 
 	KeepFinished time.Duration `help:"How long to keep the full records of finished transactions." default:"24h" group:"Store"`

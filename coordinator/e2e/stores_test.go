@@ -147,6 +147,25 @@ func TestOutdatedStoresServeNothingUntilTheRegionIsRecovered(t *testing.T) {
 	p.succeed("drift", "verify")
 }
 
+func TestAnEtcdMayMoveOnlyAfterAnOrderlyStop(t *testing.T) {
+	t.Parallel()
+	east := newDeployment(t).coord["east"]
+	east.args = append(east.args, "--refuse-moved-etcd")
+	startOnCopy := func(start func(*coordinator)) *coordinator {
+		dir := t.TempDir()
+		noError(t, os.CopyFS(dir, os.DirFS(east.dataDir())))
+		copied := east.on(dir)
+		start(copied)
+		return copied
+	}
+	east.kill()
+	startOnCopy(func(c *coordinator) { c.startRefused("the original may still serve") }).kill()
+	east.restart()
+	east.signal(syscall.SIGTERM)
+	<-east.done
+	startOnCopy((*coordinator).restart)
+}
+
 // The fork is made as an earlier release would make it: the arbiter knows no stores, and west is down.
 func TestAForkIsFoundAndOneCommandEndsIt(t *testing.T) {
 	t.Parallel()

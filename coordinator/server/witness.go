@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"sync"
 	"time"
@@ -15,8 +16,10 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
+	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/replica"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // ErrStoresRefused is wrapped by the error of Run when the region's witnesses no longer accept the coordinator's stores.
@@ -67,8 +70,12 @@ func (s *Server) admitStores(ctx context.Context) error {
 	s.front.say("checking the stores with the arbiter and the other regions")
 	guard := s.regions.witness
 	guard.Others = otherWitnesses{s.regions.replica, s}
+	guard.RefuseMoved = s.cfg.RefuseMovedEtcd
 	for {
-		err := guard.Admit(ctx)
+		var err error
+		if guard.Location, err = s.etcdLocation(ctx); err == nil {
+			err = guard.Admit(ctx)
+		}
 		if refusal, ok := errors.AsType[*witness.Refusal](err); ok {
 			return s.handleRefusal(ctx, refusal)
 		}
@@ -82,6 +89,15 @@ func (s *Server) admitStores(ctx context.Context) error {
 			return ctx.Err()
 		}
 	}
+}
+
+func (s *Server) etcdLocation(ctx context.Context) (string, error) {
+	if s.cfg.Embedded {
+		return witness.LocationOfDirectory(filepath.Join(s.cfg.DataDir, "etcd"))
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	return witness.LocationOfCluster(ctx, s.etcd)
 }
 
 // handleRefusal returns errStoresChanged when an operator has accepted or reset the stores.
@@ -125,7 +141,20 @@ func (s *Server) takeLastTurn(ctx context.Context) {
 	defer cancel()
 	if err := s.regions.witness.Renew(ctx); err != nil {
 		s.log.Warn("the arbiter lacks the stores' last turn", "err", err)
+	} else if err := s.noteStoppedIfLast(ctx); err != nil {
+		s.log.Warn("the etcd does not record that its coordinators have stopped", "err", err)
 	}
+}
+
+// noteStoppedIfLast must follow the engine's end. A coordinator that has lost its lease may still commit while it holds a slot.
+func (s *Server) noteStoppedIfLast(ctx context.Context) error {
+	held, members, err := etcdstore.Holders(ctx, s.etcd, 0, slot.Count-1)
+	delete(held, s.member.ID)
+	delete(members, s.member.ID)
+	if err != nil || len(held)+len(members) > 0 {
+		return err
+	}
+	return s.regions.witness.NoteStopped(ctx)
 }
 
 func (s *Server) serveStores(w http.ResponseWriter, r *http.Request) {

@@ -14,6 +14,7 @@ etcd-prefix: ""
 etcd-clusters: []
 etcd-quota-bytes: 0
 etcd-compaction: "auto"
+refuse-moved-etcd: false
 rebind-stores: ""
 keep-finished: 24h0m0s
 keep-outcomes: 744h0m0s
@@ -45,6 +46,7 @@ participant-tenants: []
 registered-only: false
 # Without regions: NAME=URL of each SDK participant whose database must be the same one as before, and current.
 participant-databases: []
+trust-new-database-servers: false
 dtm-answers: false
 missing-try: fenced
 quoted-keys: auto

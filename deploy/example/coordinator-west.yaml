@@ -3,6 +3,7 @@ region: "west"
 regions-file: "/etc/lockstep/regions.yaml"
 durability: "regional"
 max-unreplicated-age: 30s
+refuse-moved-etcd: true
 etcd-endpoints: ["etcd-1.west.example:2379", "etcd-2.west.example:2379", "etcd-3.west.example:2379"]
 etcd-ca: "/etc/lockstep/ca.crt"
 etcd-cert: "/etc/lockstep/tls.crt"

@@ -15,6 +15,7 @@ coordinator:
   replicas: 2
   config:
     max-unreplicated-age: 30s
+    refuse-moved-etcd: true
     # Register each participant with its callers: lockstep participant set payments --tenant payments
     registered-only: true
     tenants: [payments-east=payments, payments-west=payments]

@@ -37,6 +37,9 @@ type Guard struct {
 	Arbiter           *arbiter.Arbiter
 	Others            Others
 	Log               *slog.Logger
+	// Location is where the etcd is now. With RefuseMoved, it must not have changed while a coordinator served.
+	Location    string
+	RefuseMoved bool
 
 	// seen is the highest turn number that this process has found in etcd.
 	seen atomic.Int64
@@ -69,6 +72,8 @@ func (g *Guard) Admit(ctx context.Context) error {
 			if how != current {
 				_, cause := s.judge()
 				g.Log.Warn("the arbiter has accepted other stores for this region", "because", cause)
+			} else if s.local.movedWhileServing(g.Location) {
+				g.Log.Warn("starting although " + movedCause + "; make sure that it has stopped. --refuse-moved-etcd refuses such a start")
 			}
 			return nil
 		case how == current && errors.Is(err, rpctypes.ErrNoSpace): // Only a running coordinator frees space.
@@ -90,6 +95,9 @@ func (g *Guard) check(ctx context.Context) (*state, standing, error) {
 		return nil, refused, err
 	}
 	how, cause := s.judge()
+	if how == current && g.RefuseMoved && s.local.movedWhileServing(g.Location) {
+		how, cause = refused, movedCause
+	}
 	if how == replacement {
 		owners, err := g.Arbiter.Owners(ctx)
 		if err != nil {

@@ -122,7 +122,7 @@ func (g *Guard) advance(ctx context.Context, s *state, how standing) (fresh bool
 			return false, err
 		}
 	}
-	if _, err := writeLocal(ctx, g.Etcd, local{Version: s.local.Version, Current: s.local.Next}, s.localRev); err != nil {
+	if _, err := writeLocal(ctx, g.Etcd, local{Version: s.local.Version, Current: s.local.Next, Location: g.Location}, s.localRev); err != nil {
 		return false, err
 	}
 	g.seen.Store(s.local.Next.Number)

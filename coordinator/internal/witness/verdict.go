@@ -32,6 +32,9 @@ type local struct {
 	Mark string `json:"mark,omitempty"`
 	// Restored is the nonce of a deliberate restore that the arbiter has not accepted yet.
 	Restored string `json:"restored,omitempty"`
+	// Location is where the etcd was at its last turn. Stopped means that all of its coordinators have since stopped in order.
+	Location string `json:"location,omitempty"`
+	Stopped  bool   `json:"stopped,omitempty"`
 }
 
 func (l *local) has(t turn) bool { return t.Token != "" && (t == l.Current || t == l.Next) }

@@ -310,3 +310,28 @@ func TestAResetWaitsForTheFailoverAndKeepsDecisions(t *testing.T) {
 	}
 	must(t, g.Admit(t.Context()))
 }
+
+// No witness can tell these copies from the original: it is idle, and its coordinator does not answer.
+func TestAMovedEtcdIsRefusedUnlessItsCoordinatorsHadStopped(t *testing.T) {
+	w := newWorld(t)
+	at := func(etcd *clientv3.Client, location string) *Guard {
+		g := w.guard(etcd)
+		g.Location, g.RefuseMoved = location, true
+		return g
+	}
+	original := w.newEtcd()
+	must(t, at(original, "here").Admit(t.Context()))
+	w.wantRefusal(at(w.snapshot(original), "there").Admit(t.Context()), "the original may still serve")
+
+	restarted := at(original, "here")
+	must(t, restarted.Admit(t.Context()))
+	must(t, restarted.NoteStopped(t.Context()))
+	moved := w.snapshot(original)
+	must(t, at(moved, "there").Admit(t.Context()))
+	w.wantRefusal(at(original, "here").Admit(t.Context()), "older than")
+	w.wantRefusal(at(w.snapshot(moved), "elsewhere").Admit(t.Context()), "the original may still serve")
+
+	restored := w.snapshot(moved)
+	must(t, NoteRestored(t.Context(), restored))
+	must(t, at(restored, "elsewhere").Admit(t.Context()))
+}
