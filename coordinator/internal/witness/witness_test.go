@@ -320,6 +320,7 @@ func TestAMovedEtcdIsRefusedUnlessItsCoordinatorsHadStopped(t *testing.T) {
 		return g
 	}
 	original := w.newEtcd()
+	w.serve(original)
 	must(t, at(original, "here").Admit(t.Context()))
 	w.wantRefusal(at(w.snapshot(original), "there").Admit(t.Context()), "the original may still serve")
 
