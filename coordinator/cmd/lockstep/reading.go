@@ -25,13 +25,12 @@ type reader interface {
 // readDirectly returns the reader that uses the arbiter.
 func readDirectly(s *control.Service) reader {
 	return struct {
-		*control.Service
 		control.Monitor
 		control.Drift
 		control.Recovery
 		control.Failovers
 		control.Moves
-	}{s, s.Monitor(), s.Drift(), s.Recovery(), s.Failovers(), s.Moves()}
+	}{s.Monitor(), s.Drift(), s.Recovery(), s.Failovers(), s.Moves()}
 }
 
 // reading runs a read-only command. With a token and no credentials for the arbiter, a coordinator answers it.

@@ -26,7 +26,7 @@ func (c *regionArchiveCmd) run(e *env, o *opened) error {
 		return usageError{errors.New("--older-than must not be negative")}
 	}
 	errDryRun, summary, saved := errors.New("dry run"), "", false
-	err := o.Archive(e.ctx, actor(c.Who), time.Now().Add(-c.OlderThan), func(old control.History) error {
+	err := o.Support().Archive(e.ctx, actor(c.Who), time.Now().Add(-c.OlderThan), func(old control.History) error {
 		summary = fmt.Sprintf("%d operations and %d audit lines to %s", len(old.Runs), len(old.Audit), c.To)
 		if c.DryRun {
 			return errDryRun

@@ -101,7 +101,7 @@ func (c *regionWatchCmd) found(e *env, o *opened) error {
 		next(e.out, by)
 		return nil
 	}
-	if err := o.Monitor().CheckAutomatic(e.ctx, actor(""), f.request(), c.CoolDown); control.CodeOf(err) == control.Forbidden {
+	if err := o.Failovers().CheckAutomatic(e.ctx, actor(""), f.request(), c.CoolDown); control.CodeOf(err) == control.Forbidden {
 		return err
 	} else if err != nil {
 		return &failure{err, by}

@@ -41,7 +41,7 @@ type Abandoned struct {
 // Abandon replays the lost transactions that the other regions have logged, and then ends the recovery of every slot that was
 // taken from a region. With ConsentRequired, Conflict and Incomplete it also returns a result.
 func (s Recovery) Abandon(ctx context.Context, a Actor, req AbandonRequest) (*Abandoned, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	out, err := s.planAbandon(ctx, req.From)
@@ -122,7 +122,7 @@ func (p *Abandoned) covers(gid string) bool {
 
 // replayAtSurvivors returns the open cases. Once the at-risk policy has ended, the accounts of each can spend that money again.
 func (s Recovery) replayAtSurvivors(ctx context.Context, a Actor, req AbandonRequest, plan *Abandoned) []string {
-	r := &RecoveryRun{s: s.Service, actor: a, progress: req.Progress, absent: []string{req.From},
+	r := &RecoveryRun{s: s, actor: a, progress: req.Progress, absent: []string{req.From},
 		req: RecoverRequest{Region: req.From, Reason: req.Why, WaitMillis: decisionWait.Milliseconds()}}
 	if r.progress == nil {
 		r.progress = func(string) {}
@@ -172,7 +172,7 @@ func (r *RecoveryRun) undecided(ctx context.Context, plan *Abandoned) (cases []s
 
 // divergent lists the commits that a survivor has from beyond the seals.
 func (r *RecoveryRun) divergent(ctx context.Context, plan *Abandoned) (cases []string) {
-	all, err := r.s.Recovery().divergentOutcomes(ctx)
+	all, err := r.s.divergentOutcomes(ctx)
 	if err != nil {
 		return []string{"the divergent transactions are unknown" + because(err)}
 	}

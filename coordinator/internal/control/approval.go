@@ -38,7 +38,7 @@ type Approval struct {
 }
 
 // Policy reads the policy.
-func (s Failovers) Policy(ctx context.Context) (p Policy, err error) {
+func (s deployment) Policy(ctx context.Context) (p Policy, err error) {
 	err = s.readRow(ctx, policyTable, policyKey, &p)
 	return p, err
 }

@@ -64,7 +64,7 @@ func RiskText(r slot.Risk) string {
 }
 
 // atRisk groups a failed region's slots by policy, strictest first.
-func (s Failovers) atRisk(ctx context.Context, failed string, owners *slot.Map, slots []int) (out []AtRisk, _ error) {
+func (s Accounts) atRisk(ctx context.Context, failed string, owners *slot.Map, slots []int) (out []AtRisk, _ error) {
 	groups := map[slot.Risk][]int{}
 	for _, n := range slots {
 		groups[owners[n].Risk] = append(groups[owners[n].Risk], n)
@@ -114,7 +114,7 @@ type slotEpoch struct {
 	Epoch slot.Epoch `json:"epoch"`
 }
 
-func (s Failovers) promotedHomes(ctx context.Context, owners *slot.Map, slots []int) (homes []promotedHome, _ error) {
+func (s Accounts) promotedHomes(ctx context.Context, owners *slot.Map, slots []int) (homes []promotedHome, _ error) {
 	byRegion := map[string][]slotEpoch{}
 	for _, n := range slots {
 		byRegion[owners[n].Region] = append(byRegion[owners[n].Region], slotEpoch{n, owners[n].Epoch})
@@ -133,7 +133,7 @@ func (s Failovers) promotedHomes(ctx context.Context, owners *slot.Map, slots []
 var errOtherPolicy = errors.New("it enforces another policy")
 
 // checkEnforced fails unless a participant has adopted the slots, and each has the policy or has had its policy lifted.
-func (s Failovers) checkEnforced(ctx context.Context, home promotedHome, want slot.Risk, timeout time.Duration) error {
+func (s Accounts) checkEnforced(ctx context.Context, home promotedHome, want slot.Risk, timeout time.Duration) error {
 	var rows []struct {
 		slotEpoch
 		Replica bool

@@ -47,7 +47,7 @@ type AtRiskRequest struct {
 // Status reports that as critical, and repeating the change repairs it.
 func (s Failovers) ChangeAtRisk(ctx context.Context, a Actor, req AtRiskRequest) (*AtRisk, error) {
 	risk := slot.Risk{Policy: req.AtRisk, Cap: req.Cap}
-	if err := cmp.Or(s.authorize(a), checkRisk(risk), checkReason(req.Reason)); err != nil {
+	if err := cmp.Or(authorize(a), checkRisk(risk), checkReason(req.Reason)); err != nil {
 		return nil, err
 	}
 	owners, failed, err := s.ownersAtRisk(ctx, req.From)
@@ -58,12 +58,12 @@ func (s Failovers) ChangeAtRisk(ctx context.Context, a Actor, req AtRiskRequest)
 	if len(slots) == 0 {
 		return nil, fail(Conflict, Action{Kind: ShowStatus}, "no account from %s is under an at-risk policy; nothing was changed", req.From)
 	}
-	homes, err := s.promotedHomes(ctx, owners, slots)
+	homes, err := s.accounts.promotedHomes(ctx, owners, slots)
 	if err != nil {
 		return nil, err
 	}
 	for _, home := range homes {
-		if err := s.checkEnforced(ctx, home, risk, s.Timeout); err != nil && !errors.Is(err, errOtherPolicy) {
+		if err := s.accounts.checkEnforced(ctx, home, risk, s.Timeout); err != nil && !errors.Is(err, errOtherPolicy) {
 			return nil, fail(Unavailable, Action{Kind: ShowStatus}, "participant %s: %w; nothing was changed", home.name, err)
 		}
 	}
@@ -109,7 +109,7 @@ func checkReason(reason string) error {
 
 // ownersAtRisk returns the owners and the failed region's index.
 func (s Failovers) ownersAtRisk(ctx context.Context, failed string) (*slot.Map, int, error) {
-	dep, owners, err := s.Membership().membership(ctx)
+	dep, owners, err := s.membership(ctx)
 	if err != nil {
 		return nil, 0, err
 	}
@@ -150,7 +150,7 @@ func (s Failovers) consentToRisk(ctx context.Context, a Actor, req AtRiskRequest
 func (s Failovers) applyRisk(ctx context.Context, failed string, owners *slot.Map, changes []arbiter.Change) error {
 	writeCtx, cancel := s.within(ctx)
 	defer cancel()
-	if err := s.Recovery().changeOwners(writeCtx, changes); err != nil {
+	if err := s.changeOwners(writeCtx, changes); err != nil {
 		return err
 	}
 	byRisk := map[slot.Risk][]int{}
@@ -159,7 +159,7 @@ func (s Failovers) applyRisk(ctx context.Context, failed string, owners *slot.Ma
 	}
 	var failures error
 	for risk, slots := range byRisk {
-		homes, err := s.promotedHomes(ctx, owners, slots)
+		homes, err := s.accounts.promotedHomes(ctx, owners, slots)
 		failures = errors.Join(failures, err)
 		for _, home := range homes {
 			if err := s.enforce(ctx, home, risk); err != nil {
@@ -184,5 +184,5 @@ func (s Failovers) enforce(ctx context.Context, home promotedHome, risk slot.Ris
 	if _, err := s.callParticipant(ctx, http.MethodPost, home.endpoint, policyPath, body); err != nil {
 		return err
 	}
-	return s.checkEnforced(ctx, home, risk, s.Timeout)
+	return s.accounts.checkEnforced(ctx, home, risk, s.Timeout)
 }

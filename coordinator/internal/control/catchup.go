@@ -21,7 +21,7 @@ import (
 // CatchUp copies the account definitions to a new or restored region, waits until it has applied the other regions' history,
 // and compares its accounts with theirs. wait limits how long a step may make no progress.
 func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return err
 	}
 	dep, owners, err := s.membership(ctx)
@@ -41,7 +41,7 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	req := DefaultScanRequest()
 	req.SinceMillis = (10 * time.Second).Milliseconds() // Accounts are compared in full, whatever the window.
 	req.fitRetention = true
-	scan, err := s.Drift().Scan(ctx, a, req)
+	scan, err := s.drift.Scan(ctx, a, req)
 	if err != nil {
 		return err
 	}
@@ -62,12 +62,12 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	for _, note := range slices.Concat(scan.Unread, scan.Partial) {
 		progress("not fully compared: " + note)
 	}
-	return s.Recovery().markCaughtUp(ctx, region)
+	return s.markCaughtUp(ctx, region)
 }
 
 // republish repairs the findings about events that a region's Kafka topic lacks. A failure is only reported, because the journals have them.
 func (s Membership) republish(ctx context.Context, a Actor, region string, progress func(string)) {
-	findings, err := s.Drift().Findings(ctx, false)
+	findings, err := s.drift.Findings(ctx, false)
 	var ids []string
 	for _, f := range findings {
 		if f.Class == reconcile.Unpublished && f.Region == region && f.Status == reconcile.Open {
@@ -76,7 +76,7 @@ func (s Membership) republish(ctx context.Context, a Actor, region string, progr
 	}
 	if len(ids) > 0 {
 		progress("publishing the events that the Kafka topic of " + region + " lacks")
-		_, err = s.Drift().Repair(ctx, a, RepairRequest{IDs: ids})
+		_, err = s.drift.Repair(ctx, a, RepairRequest{IDs: ids})
 	}
 	if err != nil {
 		progress("the Kafka topic of " + region + " may lack older events; run lockstep drift apply" + because(err))
@@ -137,7 +137,7 @@ func (s Membership) lostPostings(ctx context.Context, a Actor, region string, pr
 	complete = true
 	if failedAt > 0 {
 		progress("searching for transactions that were lost with " + region)
-		r, err := s.Drift().scanner(ctx, a, ScanRequest{Without: absent})
+		r, err := s.drift.scanner(ctx, a, ScanRequest{Without: absent})
 		if err != nil {
 			return nil, false, err
 		}
@@ -163,7 +163,7 @@ func (s Membership) lostPostings(ctx context.Context, a Actor, region string, pr
 			progress("not fully searched: " + note)
 		}
 	}
-	findings, err := s.Drift().Findings(ctx, false)
+	findings, err := s.drift.Findings(ctx, false)
 	return slices.DeleteFunc(findings, notLost), complete, err
 }
 
@@ -239,27 +239,6 @@ func requireHistoryKept(region string, status *adminclient.RegionStatus) error {
 		"2. Stop the coordinators of %[1]s, and move its etcd and journal aside; keep its participants' databases. "+
 		"3. Run lockstep backup restore region DIR --seed with the serve flags of %[1]s. "+
 		"4. Start them, and repeat this command. See docs/backup.md", region, text.Escape(status.NotKept))
-}
-
-// await repeats step until it returns "". It reports each new state, and fails if the state stays the same for longer than wait.
-func (s Membership) await(ctx context.Context, wait time.Duration, progress func(string), step func(context.Context) (string, error)) error {
-	for last, since := "", time.Now(); ; {
-		sctx, cancel := s.within(ctx)
-		state, err := step(sctx)
-		cancel()
-		switch {
-		case err != nil || state == "":
-			return err
-		case state != last:
-			progress(state)
-			last, since = state, time.Now()
-		case time.Since(since) > wait:
-			return fail(Incomplete, Action{Kind: ShowStatus}, "no progress for %v: %s; fix the cause and repeat the command", wait, state)
-		}
-		if err := sleep(ctx, time.Second); err != nil {
-			return err
-		}
-	}
 }
 
 // copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.

@@ -137,10 +137,10 @@ func (s Monitor) addFailovers(ctx context.Context, regions []Region, owners *slo
 	}
 	for i := range regions {
 		r := &regions[i]
-		if r.AtRisk, err = s.Failovers().atRisk(ctx, r.Region, owners, owners.AtRisk()[dep.Index(r.Region)]); err != nil {
+		if r.AtRisk, err = s.accounts.atRisk(ctx, r.Region, owners, owners.AtRisk()[dep.Index(r.Region)]); err != nil {
 			return err
 		}
-		away, err := s.Recovery().slotsAway(ctx, r.Region)
+		away, err := s.slotsAway(ctx, r.Region)
 		if err != nil {
 			return err
 		}

@@ -12,7 +12,7 @@ import (
 )
 
 // databases is Participants with one entry for each database of a participant that has several.
-func (s *Service) databases(ctx context.Context) ([]registry.Participant, error) {
+func (s deployment) databases(ctx context.Context) ([]registry.Participant, error) {
 	all, err := s.Participants(ctx)
 	return registry.Databases(all), err
 }

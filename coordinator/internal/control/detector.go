@@ -108,8 +108,8 @@ func (g *autoGuards) objections(coolDown time.Duration) (out []string) {
 }
 
 // CheckAutomatic fails unless a failover may start without an operator. Call it before fencing the region.
-func (s Monitor) CheckAutomatic(ctx context.Context, a Actor, req FailoverRequest, coolDown time.Duration) error {
-	g, err := s.autoGuards(ctx, req.From, req.To)
+func (s Failovers) CheckAutomatic(ctx context.Context, a Actor, req FailoverRequest, coolDown time.Duration) error {
+	g, err := s.monitor.autoGuards(ctx, req.From, req.To)
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,7 @@ func (s Monitor) autoGuards(ctx context.Context, from, to string) (*autoGuards, 
 	if g.Operation, err = s.inProgress(ctx, owners); err != nil {
 		return nil, err
 	}
-	if g.Policy, err = s.Failovers().Policy(ctx); err != nil {
+	if g.Policy, err = s.Policy(ctx); err != nil {
 		return nil, err
 	}
 	findings, err := reconcile.List(ctx, s.Arbiter)

@@ -144,7 +144,7 @@ func (s Recovery) divergenceRecords(ctx context.Context) (byGid map[string]*Dive
 }
 
 // eachDivergence visits all of a region's divergence records, including the settled ones if asked.
-func (s Recovery) eachDivergence(ctx context.Context, region string, settled bool, visit func(*replica.DivergenceInfo)) error {
+func (s deployment) eachDivergence(ctx context.Context, region string, settled bool, visit func(*replica.DivergenceInfo)) error {
 	for before := ""; ; {
 		raw, err := s.Regions.Any(ctx, region, fmt.Sprintf("/v1/region/divergence?limit=%d&settled=%t%s", divergencePage, settled, before), nil)
 		if err != nil {

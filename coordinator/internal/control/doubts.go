@@ -47,7 +47,7 @@ func (s Moves) awaitDoubts(ctx context.Context, plan *failover.Plan) error {
 	}
 	return s.awaitRecords(ctx, plan.To, doubtsWait, func() ([]txn.Gid, error) {
 		open := &Exposure{Tries: map[txn.Gid][]OpenBranch{}}
-		if s.Failovers().addTries(ctx, open, plan.From, participants, recovering, limit); len(open.Unasked) > 0 {
+		if s.addTries(ctx, open, plan.From, participants, recovering, limit); len(open.Unasked) > 0 {
 			return nil, fmt.Errorf("open tries could not be read from %s", strings.Join(open.Unasked, ", "))
 		}
 		return slices.Sorted(maps.Keys(open.Tries)), nil

@@ -103,7 +103,7 @@ func (s Drift) scanner(ctx context.Context, a Actor, req ScanRequest) (*reconcil
 
 // beginScan authorizes a scan and audits the regions that it leaves out.
 func (s Drift) beginScan(ctx context.Context, a Actor, req ScanRequest, act string) (*reconcile.Reconciler, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	if len(req.Without) > 0 && strings.TrimSpace(req.Reason) == "" {

@@ -28,7 +28,7 @@ func (s Failovers) PlanForcedDrill(ctx context.Context, a Actor, move MoveReques
 	if move.Slots == "" {
 		return nil, invalid("slots", "a forced drill wants the slots named: payments in them are put off, and what was not replicated is handed back after it")
 	}
-	checks, err := s.Monitor().Preflight(ctx, move)
+	checks, err := s.monitor.Preflight(ctx, move)
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (s Failovers) PlanForcedDrill(ctx context.Context, a Actor, move MoveReques
 
 // StartForcedDrill plans a drill again and records it. planned receives the plan even if its preflight fails.
 func (s Failovers) StartForcedDrill(ctx context.Context, a Actor, move MoveRequest, planned func(*DrillPlan)) (*Operation, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	p, err := s.PlanForcedDrill(ctx, a, move)
@@ -61,7 +61,7 @@ func (s Failovers) StartForcedDrill(ctx context.Context, a Actor, move MoveReque
 	if err := s.authorizeIn(ctx, a, move.To); err != nil {
 		return nil, err
 	}
-	op := s.Moves().operation(a, p.Failover.Plan.ID)
+	op := s.moves.operation(a, p.Failover.Plan.ID)
 	return op, op.start(ctx, p.Failover.Plan)
 }
 
@@ -78,7 +78,7 @@ const drillRecoveryMax = 2 * time.Minute
 
 // MeasureDrill completes the recovery of a drill's slots and reports the loss. The slots stay in the target.
 func (s Failovers) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) (*DrillLoss, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	taken, refused := map[string]bool{}, map[string]error{}
@@ -112,7 +112,7 @@ func (s Failovers) MeasureDrill(ctx context.Context, a Actor, p *failover.Plan) 
 		}
 	}
 	loss := &DrillLoss{TakenOver: len(taken)}
-	return loss, s.Recovery().eachDivergence(ctx, p.From, true, func(d *replica.DivergenceInfo) {
+	return loss, s.eachDivergence(ctx, p.From, true, func(d *replica.DivergenceInfo) {
 		if i := slices.Index(p.Slots, d.Slot); i >= 0 && d.Origin == p.From && d.Epoch == p.Loss.Epochs[i] && d.Decided != "" && d.Kind == "decision" {
 			loss.DecidedAt = append(loss.DecidedAt, d.DecidedAt)
 		}

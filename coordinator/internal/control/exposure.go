@@ -109,7 +109,7 @@ func (s Failovers) exposure(ctx context.Context, req *FailoverRequest, state *fa
 }
 
 // addTries asks the participants outside the failed region. limit returns the timeout for a region's participants.
-func (s Failovers) addTries(ctx context.Context, x *Exposure, failed string, participants []registry.Participant, slots []int, limit func(region string) time.Duration) {
+func (s participantCalls) addTries(ctx context.Context, x *Exposure, failed string, participants []registry.Participant, slots []int, limit func(region string) time.Duration) {
 	var mu sync.Mutex
 	var all sync.WaitGroup
 	for _, part := range participants {

@@ -191,7 +191,7 @@ func (s Failovers) StartFailover(ctx context.Context, a Actor, req FailoverReque
 	if err := s.blockFindings(ctx, a, p); err != nil {
 		return nil, err
 	}
-	op := s.Moves().operation(a, p.Plan.ID)
+	op := s.moves.operation(a, p.Plan.ID)
 	prepareCtx, cancel := s.within(ctx)
 	defer cancel()
 	if err := op.conductor.Prepare(prepareCtx, p.owners); err != nil {
@@ -201,7 +201,7 @@ func (s Failovers) StartFailover(ctx context.Context, a Actor, req FailoverReque
 }
 
 func (s Failovers) consentedPlan(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*FailoverPlan, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	p, err := s.PlanFailover(ctx, a, req)

@@ -108,16 +108,16 @@ func TestARegionIsWhatAllItsCoordinatorsSay(t *testing.T) {
 		"east": {Admin: []string{one, two}}, "west": {Admin: []string{serve(""), two}}, "south": {Admin: []string{serve("")}}, "north": {},
 	}}
 	s := &Service{File: file, Regions: adminclient.New(file, nil, "", 0)}
-	v := s.region(t.Context(), "east")
+	v := s.deployment().region(t.Context(), "east")
 	if v.State != "up" || v.Error != "" || v.Status.Open != 7 || v.Status.Unpublished != 3 || v.Status.Held != 30 ||
 		v.Status.Unacknowledged["west"] != 11 || v.Status.Unacknowledged["south"] != 1 || v.Exposed() != 14 || v.Status.Unpublishable[4] != "broken too" || v.Status.ArbiterMillis != 7 {
 		t.Errorf("%+v %+v", v, v.Status)
 	}
-	if v := s.region(t.Context(), "west"); v.State != "up 1/2" || !strings.Contains(v.Error, "it is starting") || v.Status == nil || v.Status.Open != 4 {
+	if v := s.deployment().region(t.Context(), "west"); v.State != "up 1/2" || !strings.Contains(v.Error, "it is starting") || v.Status == nil || v.Status.Open != 4 {
 		t.Errorf("one of two: %+v %+v", v, v.Status)
 	}
 	for _, region := range []string{"south", "north"} {
-		if v := s.region(t.Context(), region); v.State != "unreachable" || v.Error == "" || v.Status != nil {
+		if v := s.deployment().region(t.Context(), region); v.State != "unreachable" || v.Error == "" || v.Status != nil {
 			t.Errorf("%s: %+v", region, v)
 		}
 	}

@@ -20,7 +20,7 @@ type History struct {
 }
 
 // History reads and verifies the audit. expectHead, if not empty, is a hash that the audit must still contain.
-func (s *Service) History(ctx context.Context, expectHead string) (*History, error) {
+func (s deployment) History(ctx context.Context, expectHead string) (*History, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	c := s.conductor(Actor{})
@@ -60,8 +60,8 @@ func checkNotTruncated(lines []conduct.Entry, runs []failover.Run, savedHead str
 }
 
 // Archive passes the entries older than before to save, and deletes them if save succeeds.
-func (s *Service) Archive(ctx context.Context, a Actor, before time.Time, save func(History) error) error {
-	if err := s.authorize(a); err != nil {
+func (s Support) Archive(ctx context.Context, a Actor, before time.Time, save func(History) error) error {
+	if err := authorize(a); err != nil {
 		return err
 	}
 	ctx, cancel := s.within(ctx)

@@ -67,7 +67,7 @@ func TestThePreflightIgnoresAnIsolatedCoordinatorOnceItsSlotsHaveMoved(t *testin
 			if !slices.Equal(failed, c.failed) {
 				t.Errorf("failed checks: %q, want %q", failed, c.failed)
 			}
-			if len(s.region(t.Context(), "east").Status.Failing) == 0 {
+			if len(s.deployment().region(t.Context(), "east").Status.Failing) == 0 {
 				t.Error("the region's status hides the failure")
 			}
 		})

@@ -75,7 +75,7 @@ func (s Recovery) lossOf(ctx context.Context, region int, changes []arbiter.Chan
 }
 
 // declaredLoss returns a region's latest loss, or nil.
-func (s Recovery) declaredLoss(ctx context.Context, region string) (loss *Loss, err error) {
+func (s deployment) declaredLoss(ctx context.Context, region string) (loss *Loss, err error) {
 	err = s.readRow(ctx, lossTable, region, &loss)
 	return loss, err
 }
@@ -91,7 +91,7 @@ func (s Recovery) recordLoss(ctx context.Context, a Actor, region string, loss *
 	return s.writeRow(ctx, lossTable, region, loss)
 }
 
-func (s Recovery) markCaughtUp(ctx context.Context, region string) error {
+func (s editor) markCaughtUp(ctx context.Context, region string) error {
 	loss, err := s.declaredLoss(ctx, region)
 	if err != nil || loss == nil || loss.CaughtUp {
 		return err

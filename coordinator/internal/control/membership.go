@@ -31,7 +31,7 @@ type AddRegionRequest struct {
 
 // AddRegion adds a region and waits until it has every account. It is safe to repeat.
 func (s Membership) AddRegion(ctx context.Context, a Actor, req AddRegionRequest, progress func(string)) error {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return err
 	}
 	if err := s.inFile("", req.Region); err != nil {
@@ -73,7 +73,7 @@ func (s Membership) AddRegion(ctx context.Context, a Actor, req AddRegionRequest
 			}
 		}
 		for _, p := range changed {
-			if err := s.Registry().markFormat(ctx, &p); err != nil {
+			if err := s.registry.markFormat(ctx, &p); err != nil {
 				return err
 			}
 			if err := registry.Set(ctx, s.Arbiter, p); err != nil {
@@ -122,7 +122,7 @@ func (s Membership) planEndpoints(ctx context.Context, req AddRegionRequest, reg
 		if p.EffectivePlacement() != placement {
 			return nil, fail(Conflict, Action{Kind: SetPlacement, Participant: p.Name}, "the new endpoint would change %s from %s to %s; declare its placement first", p.Name, placement, p.EffectivePlacement())
 		}
-		can, err := s.Registry().probe(ctx, &p)
+		can, err := s.probe(ctx, &p)
 		if err != nil {
 			return nil, fail(Unavailable, Action{Kind: CheckParticipant, Endpoint: endpoint}, "participant %s: %w; nothing was changed", p.Name, err)
 		}
@@ -179,7 +179,7 @@ type RemoveRegionRequest struct {
 
 // RemoveRegion removes a region once the others no longer need anything from it. It is safe to repeat.
 func (s Membership) RemoveRegion(ctx context.Context, a Actor, req RemoveRegionRequest, progress func(string)) error {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return err
 	}
 	dep, owners, err := s.membership(ctx)
@@ -311,17 +311,6 @@ func (s Membership) awaitPeer(ctx context.Context, regions []string, peer string
 		}
 	}
 	return ""
-}
-
-func (s Membership) membership(ctx context.Context) (*arbiter.Deployment, *slot.Map, error) {
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	dep, err := s.Arbiter.Deployment(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	owners, err := s.Arbiter.Owners(ctx)
-	return &dep, owners, err
 }
 
 func (s Membership) requireIdle(ctx context.Context, owners *slot.Map) error {

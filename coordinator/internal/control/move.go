@@ -72,7 +72,7 @@ func (s Moves) PlanMove(ctx context.Context, a Actor, req MoveRequest) (*MovePla
 		return nil, &Error{Code: Invalid, Err: err}
 	}
 	req.Slots = SlotList(slots)
-	checks, err := s.Monitor().Preflight(ctx, req)
+	checks, err := s.monitor.Preflight(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -119,7 +119,7 @@ func (s Moves) slotsToMove(ctx context.Context, req MoveRequest) ([]int, error) 
 // StartMove plans a move again and records it. Nothing moves before Drive. planned, if not nil, receives the plan even if its preflight fails.
 // If hash is not empty, the plan must have that hash.
 func (s Moves) StartMove(ctx context.Context, a Actor, req MoveRequest, hash string, planned func(*MovePlan)) (*Operation, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	p, err := s.PlanMove(ctx, a, req)

@@ -22,7 +22,7 @@ import (
 // It is not safe for concurrent use.
 type Operation struct {
 	ID        string
-	service   *Service
+	service   Moves
 	conductor *conduct.Conductor
 	world     *testedWorld
 	// startedTo is the target, if this handle has started the operation.
@@ -55,7 +55,7 @@ func (w *testedWorld) Canary(ctx context.Context, region string, n int) error {
 }
 
 func (s Moves) operation(a Actor, id string) *Operation {
-	op := &Operation{ID: id, service: s.Service, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions, arbiter: s.Arbiter}}
+	op := &Operation{ID: id, service: s, conductor: s.conductor(a), world: &testedWorld{Client: s.Regions, arbiter: s.Arbiter}}
 	op.conductor.World = op.world
 	op.conductor.CatchUp = op.prepareReplicas
 	return op
@@ -146,7 +146,7 @@ func (s Moves) Conclude(ctx context.Context, r *failover.Run, accountsWait time.
 	case failover.Paused:
 		next = Action{Kind: Resume}
 	case failover.Done:
-		unusable := s.Accounts().checkMovedAccounts(ctx, r, cmp.Or(accountsWait, defaultAccountsWait))
+		unusable := s.accounts.checkMovedAccounts(ctx, r, cmp.Or(accountsWait, defaultAccountsWait))
 		if next.Kind == ListInDoubt {
 			if err := s.awaitDoubts(ctx, &r.Plan); err != nil && unusable != nil {
 				unusable = fmt.Errorf("%w\nthe list of transactions in doubt may be incomplete: %s", unusable, text.Escape(err.Error()))
@@ -190,7 +190,7 @@ type StatusChange struct {
 // ChangeStatus records a change of status. Drive the returned operation unless it is nil. There can be one even with an error,
 // because an operation that has ended may still hold the lock.
 func (s Moves) ChangeStatus(ctx context.Context, a Actor, change StatusChange) (*Operation, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	run, err := s.LoadOperation(ctx, change.ID)

@@ -17,7 +17,7 @@ func TestTheLoserOfARaceLearnsWhoHoldsTheLock(t *testing.T) {
 	s := &Service{Arbiter: a, Timeout: time.Minute}
 	p := failover.Plan{ID: "held", Kind: failover.Handover, From: "east", To: "west", Slots: []int{0}, Batch: 1, DeadlineMillis: 5000, Who: "test"}
 	at := time.Now()
-	if err := s.conductor(Actor{Name: "test"}).Start(t.Context(), p, at); err != nil {
+	if err := s.deployment().conductor(Actor{Name: "test"}).Start(t.Context(), p, at); err != nil {
 		t.Fatal(err)
 	}
 	p.ID = "late"

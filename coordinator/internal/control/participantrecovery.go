@@ -34,7 +34,7 @@ type ParticipantRecovery struct {
 
 // RecoverParticipant returns nil once a coordinator has found each database current, and no case is left. Without Force, it leaves a current database alone.
 func (s Registry) RecoverParticipant(ctx context.Context, a Actor, req ParticipantRecovery, progress func(string)) error {
-	if err := cmp.Or(s.authorize(a), s.inFile("region", req.Region), checkReason(req.Reason)); err != nil {
+	if err := cmp.Or(authorize(a), s.inFile("region", req.Region), checkReason(req.Reason)); err != nil {
 		return err
 	}
 	if req.Wait <= 0 {
@@ -137,7 +137,7 @@ func (s Registry) recoverDatabase(ctx context.Context, a Actor, database string,
 // followRecovery starts a recovery, and waits for its end. The coordinator continues if this command stops.
 func (s Registry) followRecovery(ctx context.Context, database string, req ParticipantRecovery, send RecoverySender, progress func(string)) (cases []string, _ error) {
 	request := storerecovery.Request{Database: database, AcceptLoss: req.AcceptLoss, Force: req.Force, OldServerStopped: req.OldServerStopped, Resume: true}
-	err := s.Membership().await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) {
+	err := s.await(ctx, req.Wait, progress, func(ctx context.Context) (string, error) {
 		state, err := send(ctx, request)
 		if err == nil {
 			cases = state.Cases
@@ -206,11 +206,11 @@ func (s Monitor) storeChecks(ctx context.Context, region string) (checks []Check
 // recoverParticipants brings back the region's databases if one needs it. It accepts no loss.
 func (r *RecoveryRun) recoverParticipants(ctx context.Context) error {
 	needsRecovery := func(c Check) bool { return c.Action.Kind == RecoverParticipant }
-	if !slices.ContainsFunc(r.s.Monitor().storeChecks(ctx, r.req.Region), needsRecovery) {
+	if !slices.ContainsFunc(r.s.monitor.storeChecks(ctx, r.req.Region), needsRecovery) {
 		return nil
 	}
 	req := ParticipantRecovery{Region: r.req.Region, Reason: r.req.Reason, Wait: r.wait()}
-	err := r.s.Registry().RecoverParticipant(ctx, r.actor, req, r.progress)
+	err := r.s.registry.RecoverParticipant(ctx, r.actor, req, r.progress)
 	if CodeOf(err) == ConsentRequired { // That is not the consent of --disks-lost.
 		return fail(Conflict, Action{Kind: RecoverParticipant, Region: req.Region}, "%v", err)
 	}

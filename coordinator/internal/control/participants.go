@@ -53,7 +53,7 @@ type Registration struct {
 
 // SetParticipant probes a participant's endpoints and registers it.
 func (s Registry) SetParticipant(ctx context.Context, a Actor, req ParticipantRequest) (*Registration, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	ctx, cancel := s.within(ctx)
@@ -160,7 +160,7 @@ func (s Registry) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 
 // RemoveParticipant deletes a registration and returns it.
 func (s Registry) RemoveParticipant(ctx context.Context, a Actor, name string) (*registry.Participant, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	p, err := s.Participant(ctx, name)
@@ -193,7 +193,7 @@ func lostCapabilities(had, can *registry.Capabilities) string {
 }
 
 // probe returns the capabilities that all of a participant's endpoints have.
-func (s Registry) probe(ctx context.Context, p *registry.Participant) (registry.Capabilities, error) {
+func (s participantCalls) probe(ctx context.Context, p *registry.Participant) (registry.Capabilities, error) {
 	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true, History: true}
 	for i, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 		can, err := place.Probe(ctx, s.participants(0), p.Endpoints[region])

@@ -96,7 +96,7 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		p.add("operation", false, "%s; resume or abort it, unless its command is still running", operation)
 	}
 	p.checkRecovery(&dep, owners, slots)
-	loss, err := s.Recovery().declaredLoss(ctx, req.To)
+	loss, err := s.declaredLoss(ctx, req.To)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +117,7 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		return nil, err
 	}
 	for _, part := range table.All() {
-		can, err := s.Registry().probe(ctx, &part)
+		can, err := s.probe(ctx, &part)
 		effect, ok, action := handoverEffect(&part, &dep, owners, slots, req.To)
 		problem := ""
 		switch {

@@ -2,42 +2,75 @@ package control
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"net/http"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
-	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
-// This file has the reads and requests that several tasks share.
+// deployment has the reads of the arbiter and the coordinators that several tasks share. Service describes its fields.
+type deployment struct {
+	File    *topology.File
+	Arbiter *arbiter.Arbiter
+	Regions *adminclient.Client
+	Timeout time.Duration
+}
 
-func (s *Service) owners(ctx context.Context) (*slot.Map, error) {
+func (s deployment) within(ctx context.Context) (context.Context, context.CancelFunc) {
+	return context.WithTimeout(ctx, s.Timeout)
+}
+
+func (s deployment) conductor(a Actor) *conduct.Conductor {
+	return &conduct.Conductor{Arbiter: s.Arbiter, Who: a.Name}
+}
+
+func (s deployment) membership(ctx context.Context) (*arbiter.Deployment, *slot.Map, error) {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	dep, err := s.Arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	owners, err := s.Arbiter.Owners(ctx)
+	return &dep, owners, err
+}
+
+// await repeats step until it returns "". It reports each new state, and fails if the state stays the same for longer than wait.
+func (s deployment) await(ctx context.Context, wait time.Duration, progress func(string), step func(context.Context) (string, error)) error {
+	for last, since := "", time.Now(); ; {
+		sctx, cancel := s.within(ctx)
+		state, err := step(sctx)
+		cancel()
+		switch {
+		case err != nil || state == "":
+			return err
+		case state != last:
+			progress(state)
+			last, since = state, time.Now()
+		case time.Since(since) > wait:
+			return fail(Incomplete, Action{Kind: ShowStatus}, "no progress for %v: %s; fix the cause and repeat the command", wait, state)
+		}
+		if err := sleep(ctx, time.Second); err != nil {
+			return err
+		}
+	}
+}
+
+func (s deployment) owners(ctx context.Context) (*slot.Map, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	return s.Arbiter.Owners(ctx)
 }
 
-func (s *Service) getFromParticipant(ctx context.Context, endpoint, path string, timeout time.Duration, out any) error {
-	raw, err := adminclient.Send(ctx, s.participants(timeout), "", http.MethodGet, strings.TrimSuffix(endpoint, "/")+path, nil, adminclient.MaxScanBytes)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(raw, out)
-}
-
-func (s *Service) callParticipant(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
-	return adminclient.Send(ctx, s.participants(5*time.Minute), "", method, strings.TrimSuffix(endpoint, "/")+path, body, adminclient.MaxBytes)
-}
-
-func (s *Service) inFile(field string, regions ...string) error {
+func (s deployment) inFile(field string, regions ...string) error {
 	for _, name := range regions {
 		if _, ok := s.File.Regions[name]; !ok {
 			return invalid(field, "%q is not in the regions file, which has %s", name, strings.Join(s.File.Names(), ", "))
@@ -47,7 +80,7 @@ func (s *Service) inFile(field string, regions ...string) error {
 }
 
 // Participants lists the registered participants.
-func (s *Service) Participants(ctx context.Context) ([]registry.Participant, error) {
+func (s deployment) Participants(ctx context.Context) ([]registry.Participant, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	table, err := registry.Load(ctx, s.Arbiter)
@@ -57,29 +90,18 @@ func (s *Service) Participants(ctx context.Context) ([]registry.Participant, err
 	return append([]registry.Participant{}, table.All()...), nil
 }
 
-func (s *Service) historyAt(endpoint string) history.Endpoint {
-	return func(ctx context.Context, path string, body []byte) ([]byte, error) {
-		if !history.MayTakeLong(path) {
-			var cancel context.CancelFunc
-			ctx, cancel = s.within(ctx)
-			defer cancel()
-		}
-		return s.callParticipant(ctx, http.MethodPost, endpoint, path, body)
-	}
-}
-
-func (s *Service) compactingDatabases(ctx context.Context) ([]registry.Participant, error) {
+func (s deployment) compactingDatabases(ctx context.Context) ([]registry.Participant, error) {
 	all, err := s.databases(ctx)
 	return slices.DeleteFunc(all, func(p registry.Participant) bool { return !p.Compacts }), err
 }
 
 // region asks all of a region's coordinators, because each knows only its own transactions and partitions. It counts no slots.
-func (s *Service) region(ctx context.Context, name string) Region {
+func (s deployment) region(ctx context.Context, name string) Region {
 	return mergeStatuses(name, s.Regions.Statuses(ctx, name))
 }
 
 // inProgress describes the operation that holds the lock or has slots in transit. It returns "" if there is none.
-func (s *Service) inProgress(ctx context.Context, owners *slot.Map) (string, error) {
+func (s deployment) inProgress(ctx context.Context, owners *slot.Map) (string, error) {
 	run, err := s.current(ctx)
 	if err != nil {
 		return "", err
@@ -88,7 +110,7 @@ func (s *Service) inProgress(ctx context.Context, owners *slot.Map) (string, err
 }
 
 // current returns the operation that holds the lock, or nil.
-func (s *Service) current(ctx context.Context) (*failover.Run, error) {
+func (s deployment) current(ctx context.Context) (*failover.Run, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	run, err := s.conductor(Actor{}).Load(ctx, "")

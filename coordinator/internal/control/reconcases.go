@@ -105,7 +105,7 @@ func (s Support) Case(ctx context.Context, id string) (f *dayend.Finding, err er
 
 // SettleCase records the decision in the reconciliation's own audit log. It refuses a case whose refund has started.
 func (s Support) SettleCase(ctx context.Context, a Actor, req SettleCaseRequest) (f *dayend.Finding, err error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	if serviceCaseID.MatchString(req.ID) && s.Arbiter != nil {

@@ -74,7 +74,7 @@ func (s Recovery) Recoveries(ctx context.Context) ([]RecoveryReport, error) {
 
 // RecoveryRun is an authorized recovery. It is not safe for concurrent use.
 type RecoveryRun struct {
-	s        *Service
+	s        Recovery
 	req      RecoverRequest
 	actor    Actor
 	report   RecoveryReport
@@ -89,7 +89,7 @@ type RecoveryRun struct {
 
 // StartRecovery validates and audits a recovery. Nothing else happens before Run.
 func (s Recovery) StartRecovery(ctx context.Context, a Actor, req RecoverRequest) (*RecoveryRun, error) {
-	if err := cmp.Or(s.authorize(a), s.inFile("region", req.Region), checkReason(req.Reason)); err != nil {
+	if err := cmp.Or(authorize(a), s.inFile("region", req.Region), checkReason(req.Reason)); err != nil {
 		return nil, err
 	}
 	if req.WaitMillis <= 0 {
@@ -98,7 +98,7 @@ func (s Recovery) StartRecovery(ctx context.Context, a Actor, req RecoverRequest
 	if req.DisksLost && req.ConfirmRegion != req.Region {
 		return nil, fail(ConsentRequired, Action{}, "repeat the region's name to give up its unreplicated transactions; nothing was changed").in("confirm_region")
 	}
-	dep, _, err := s.Membership().membership(ctx)
+	dep, _, err := s.membership(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +108,7 @@ func (s Recovery) StartRecovery(ctx context.Context, a Actor, req RecoverRequest
 	if err := s.checkDisksLost(ctx, req); err != nil {
 		return nil, err
 	}
-	if _, err := s.Drift().scanner(ctx, a, ScanRequest{ExcludeParticipant: req.ExcludeParticipant}); err != nil {
+	if _, err := s.drift.scanner(ctx, a, ScanRequest{ExcludeParticipant: req.ExcludeParticipant}); err != nil {
 		return nil, err
 	}
 	description := req.Region + ": " + req.Reason
@@ -118,7 +118,7 @@ func (s Recovery) StartRecovery(ctx context.Context, a Actor, req RecoverRequest
 	if err := s.Audit(ctx, a, "recover", description, ""); err != nil {
 		return nil, err
 	}
-	r := &RecoveryRun{s: s.Service, req: req, actor: a, report: RecoveryReport{Region: req.Region, Who: s.nameOf(a), Status: "running"}}
+	r := &RecoveryRun{s: s, req: req, actor: a, report: RecoveryReport{Region: req.Region, Who: s.nameOf(a), Status: "running"}}
 	return r, r.save(ctx)
 }
 

@@ -16,11 +16,11 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 	req := DefaultScanRequest()
 	req.ExcludeParticipant, req.fitRetention = r.req.ExcludeParticipant, true
 	for round := 1; ; round++ {
-		scan, err := r.s.Drift().Scan(ctx, r.actor, req)
+		scan, err := r.s.drift.Scan(ctx, r.actor, req)
 		if err != nil {
 			return err
 		}
-		unresolved, err := r.s.Drift().Findings(ctx, false)
+		unresolved, err := r.s.drift.Findings(ctx, false)
 		if err != nil {
 			return err
 		}
@@ -30,7 +30,7 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 			for _, note := range scan.Partial {
 				r.progress("not fully compared: " + note)
 			}
-			return r.s.Recovery().markCaughtUp(ctx, r.req.Region)
+			return r.s.markCaughtUp(ctx, r.req.Region)
 		}
 		if round == compareRounds || len(scan.Unread) > 0 {
 			return verdict
@@ -57,7 +57,7 @@ func (r *RecoveryRun) repair(ctx context.Context, unresolved []reconcile.Finding
 		return
 	}
 	r.progress(fmt.Sprintf("repairing %d findings in %s", len(ids), r.req.Region))
-	if _, err := r.s.Drift().Repair(ctx, r.actor, RepairRequest{IDs: ids, Reason: r.req.Reason}); err != nil {
+	if _, err := r.s.drift.Repair(ctx, r.actor, RepairRequest{IDs: ids, Reason: r.req.Reason}); err != nil {
 		r.progress("not all were repaired" + because(err))
 	}
 }

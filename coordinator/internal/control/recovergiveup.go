@@ -24,7 +24,7 @@ func (s Recovery) checkDisksLost(ctx context.Context, req RecoverRequest) error 
 	if !req.DisksLost {
 		return nil
 	}
-	dep, owners, err := s.Membership().membership(ctx)
+	dep, owners, err := s.membership(ctx)
 	if err != nil {
 		return err
 	}
@@ -39,7 +39,7 @@ func (s Recovery) checkDisksLost(ctx context.Context, req RecoverRequest) error 
 	if refused, err := s.refusedIn(ctx, req.Region); err != nil || len(refused) > 0 {
 		return err
 	}
-	if loss, err := (&RecoveryRun{s: s.Service, req: req}).journalLoss(ctx); err != nil || len(loss.Slots) > 0 {
+	if loss, err := (&RecoveryRun{s: s, req: req}).journalLoss(ctx); err != nil || len(loss.Slots) > 0 {
 		return err
 	}
 	region := s.region(ctx, req.Region)
@@ -54,7 +54,7 @@ func (r *RecoveryRun) keepsPolicy() bool { return len(r.givenUp) > 0 }
 
 // giveUp declares the region's unreplicated transactions lost, and has it hand back what its journal has.
 func (r *RecoveryRun) giveUp(ctx context.Context) error {
-	planned, err := r.s.Recovery().planAbandon(ctx, r.req.Region)
+	planned, err := r.s.planAbandon(ctx, r.req.Region)
 	if err != nil {
 		return err
 	}
@@ -62,7 +62,7 @@ func (r *RecoveryRun) giveUp(ctx context.Context) error {
 		r.showLoss(planned.Loss)
 		return fail(ConsentRequired, Action{}, "%s has started without its transaction records; start it on its own disks, or confirm that they are lost; nothing was given up", r.req.Region)
 	}
-	if err := r.s.Recovery().recordLoss(ctx, r.actor, r.req.Region, planned.Loss); err != nil {
+	if err := r.s.recordLoss(ctx, r.actor, r.req.Region, planned.Loss); err != nil {
 		return err
 	}
 	r.givenUp = planned.changes
@@ -99,8 +99,8 @@ func (r *RecoveryRun) awaitSurvivors(ctx context.Context) error {
 	if len(seals) == 0 {
 		return nil
 	}
-	return r.s.Membership().await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
-		dep, _, err := r.s.Membership().membership(ctx)
+	return r.s.await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
+		dep, _, err := r.s.membership(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -115,7 +115,7 @@ func (r *RecoveryRun) awaitSurvivors(ctx context.Context) error {
 
 // removeMarkers fails if a slot has changed its owner since giveUp, because the search for lost transactions may have missed that.
 func (r *RecoveryRun) removeMarkers(ctx context.Context) error {
-	now, err := r.s.Recovery().planAbandon(ctx, r.req.Region)
+	now, err := r.s.planAbandon(ctx, r.req.Region)
 	if err != nil {
 		return err
 	}
@@ -129,7 +129,7 @@ func (r *RecoveryRun) removeMarkers(ctx context.Context) error {
 	return r.s.audited(ctx, r.actor, "settle", description, func() error {
 		ctx, cancel := r.s.within(ctx)
 		defer cancel()
-		return r.s.Recovery().changeOwners(ctx, now.changes)
+		return r.s.changeOwners(ctx, now.changes)
 	})
 }
 

@@ -15,7 +15,7 @@ func TestLiftingThePolicyWarnsOfEachUnpostedTransaction(t *testing.T) {
 	s := &Service{File: &topology.File{}, Timeout: time.Minute}
 	s.Arbiter, _ = arbitertest.Start(t)
 	var lines []string
-	r := &RecoveryRun{s: s, req: RecoverRequest{Region: "east"}, progress: func(line string) { lines = append(lines, line) }}
+	r := &RecoveryRun{s: s.Recovery(), req: RecoverRequest{Region: "east"}, progress: func(line string) { lines = append(lines, line) }}
 	if err := r.liftPolicy(t.Context(), []*lostTransaction{{gid: "posted", replayed: true}, {gid: "waiting"}}); err == nil {
 		t.Fatal("the policy was lifted without a deployment")
 	}

@@ -63,7 +63,7 @@ func (r *RecoveryRun) replayLost(ctx context.Context) error {
 		return err
 	}
 	// A finding closes when every region has the record.
-	return r.retry(ctx, min(r.wait(), decisionWait), func() error { return r.s.Membership().checkLostTransactions(ctx, r.actor, r.req.Region, r.progress) })
+	return r.retry(ctx, min(r.wait(), decisionWait), func() error { return r.s.members.checkLostTransactions(ctx, r.actor, r.req.Region, r.progress) })
 }
 
 // present removes the absent regions from a list.
@@ -73,7 +73,7 @@ func (r *RecoveryRun) present(regions []string) []string {
 
 // findLost prints and audits each lost transaction.
 func (r *RecoveryRun) findLost(ctx context.Context, participants []registry.Participant) ([]*lostTransaction, error) {
-	findings, complete, err := r.s.Membership().lostPostings(ctx, r.actor, r.req.Region, r.progress, r.absent...)
+	findings, complete, err := r.s.members.lostPostings(ctx, r.actor, r.req.Region, r.progress, r.absent...)
 	if err != nil {
 		return nil, err
 	}

@@ -29,7 +29,7 @@ func TestASharedParticipantIsAskedToReplayOnlyIfItDeclaresThat(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.Can = &can
-		r, lost := &RecoveryRun{s: s, actor: Actor{Name: "ann", Direct: true}, progress: func(string) {}}, &lostTransaction{gid: "g"}
+		r, lost := &RecoveryRun{s: s.Recovery(), actor: Actor{Name: "ann", Direct: true}, progress: func(string) {}}, &lostTransaction{gid: "g"}
 		if err := r.replay(t.Context(), []registry.Participant{p}, lost); err != nil || lost.replayed != want {
 			t.Errorf("with the probe %s: replayed is %v, error %v", probe, lost.replayed, err)
 		}

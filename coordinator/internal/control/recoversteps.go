@@ -40,7 +40,7 @@ func (r *RecoveryRun) awaitRegion(ctx context.Context) error {
 		if err := r.recoverParticipants(ctx); err != nil {
 			return err
 		}
-		status, err := r.s.Monitor().Status(ctx)
+		status, err := r.s.monitor.Status(ctx)
 		if err != nil {
 			return err
 		}
@@ -75,7 +75,7 @@ func (r *RecoveryRun) resumeOperation(ctx context.Context) error {
 		return fail(Busy, resumeOrAbort, "%s is %s", Describe(run), run.Status)
 	}
 	r.progress("resuming " + Describe(run))
-	op, err := r.s.Moves().ChangeStatus(ctx, r.actor, StatusChange{ID: p.ID, To: failover.Running, Why: r.req.Reason})
+	op, err := r.s.moves.ChangeStatus(ctx, r.actor, StatusChange{ID: p.ID, To: failover.Running, Why: r.req.Reason})
 	if err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (r *RecoveryRun) drive(ctx context.Context, op *Operation) error {
 		return fail(Busy, resumeOrAbort, "%s was paused", Describe(&result.Run))
 	}
 	r.progress(fmt.Sprintf("%s %s: %s, %d slots moved", result.Plan.Kind, result.Plan.ID, result.Status, result.Moved))
-	_, err = r.s.Moves().Conclude(ctx, &result.Run, r.wait())
+	_, err = r.s.moves.Conclude(ctx, &result.Run, r.wait())
 	return err
 }
 
@@ -122,7 +122,7 @@ func (r *RecoveryRun) settle(ctx context.Context) error {
 // settleRecorded settles the commits that are only in a divergence record. No hand-back reports those of a survivor's fork,
 // or those whose slot a second failover has returned to their region. The latter may have their policy from this region's failover.
 func (r *RecoveryRun) settleRecorded(ctx context.Context) error {
-	all, err := r.s.Recovery().divergentOutcomes(ctx)
+	all, err := r.s.divergentOutcomes(ctx)
 	if err != nil || !slices.ContainsFunc(all.Transactions, func(d *Divergent) bool { return d.Origin == r.req.Region || d.Origin == d.Owner }) {
 		return err
 	}
@@ -131,8 +131,8 @@ func (r *RecoveryRun) settleRecorded(ctx context.Context) error {
 
 // awaitHandBack waits until the region has handed back all failed-over slots, or reports why it cannot.
 func (r *RecoveryRun) awaitHandBack(ctx context.Context) (empty, diverged bool, err error) {
-	err = r.s.Membership().await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
-		dep, owners, err := r.s.Membership().membership(ctx)
+	err = r.s.await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
+		dep, owners, err := r.s.membership(ctx)
 		if err != nil {
 			return "", err
 		}
@@ -162,7 +162,7 @@ func (r *RecoveryRun) awaitHandBack(ctx context.Context) (empty, diverged bool, 
 }
 
 func (r *RecoveryRun) settleDivergences(ctx context.Context) error {
-	result, err := r.s.Recovery().Settle(ctx, r.actor, SettleRequest{Reason: r.req.Reason, WaitMillis: r.req.WaitMillis, keepsPolicy: r.keepsPolicy()})
+	result, err := r.s.Settle(ctx, r.actor, SettleRequest{Reason: r.req.Reason, WaitMillis: r.req.WaitMillis, keepsPolicy: r.keepsPolicy()})
 	if result == nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (r *RecoveryRun) showLoss(loss *Loss) {
 }
 
 func (r *RecoveryRun) catchUp(ctx context.Context) error {
-	loss, err := r.s.Recovery().declaredLoss(ctx, r.req.Region)
+	loss, err := r.s.declaredLoss(ctx, r.req.Region)
 	if err != nil {
 		return err
 	}
@@ -194,7 +194,7 @@ func (r *RecoveryRun) catchUp(ctx context.Context) error {
 	if err := r.unstopSealed(ctx); err != nil {
 		return err
 	}
-	if err := r.s.Membership().refill(ctx, r.actor, r.req.Region, r.wait(), r.progress); err != nil || r.keepsPolicy() {
+	if err := r.s.members.refill(ctx, r.actor, r.req.Region, r.wait(), r.progress); err != nil || r.keepsPolicy() {
 		return err
 	}
 	return r.awaitRecovered(ctx)
@@ -202,7 +202,7 @@ func (r *RecoveryRun) catchUp(ctx context.Context) error {
 
 func (r *RecoveryRun) awaitRecovered(ctx context.Context) error {
 	return r.retry(ctx, r.wait(), func() error {
-		_, err := r.s.Recovery().recovered(ctx)
+		_, err := r.s.recovered(ctx)
 		return err
 	})
 }
@@ -242,8 +242,8 @@ func (r *RecoveryRun) list(ctx context.Context, region string, query url.Values)
 }
 
 // slotsAway returns, by their current owner, the slots that a failover took from a region and that no planned move has placed since.
-func (s Recovery) slotsAway(ctx context.Context, region string) (map[string][]int, error) {
-	dep, owners, err := s.Membership().membership(ctx)
+func (s deployment) slotsAway(ctx context.Context, region string) (map[string][]int, error) {
+	dep, owners, err := s.membership(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -281,7 +281,7 @@ func (r *RecoveryRun) failBack(ctx context.Context) error {
 		r.progress("skipped on request")
 		return nil
 	}
-	away, err := r.s.Recovery().slotsAway(ctx, r.req.Region)
+	away, err := r.s.slotsAway(ctx, r.req.Region)
 	if err != nil {
 		return err
 	}
@@ -304,7 +304,7 @@ func (r *RecoveryRun) failBack(ctx context.Context) error {
 		var op *Operation
 		if err := r.retry(ctx, r.wait(), func() (err error) {
 			var preflight error
-			op, err = r.s.Moves().StartMove(ctx, r.actor, move, "", func(p *MovePlan) { preflight = firstFailure(p.Checks) })
+			op, err = r.s.moves.StartMove(ctx, r.actor, move, "", func(p *MovePlan) { preflight = firstFailure(p.Checks) })
 			return cmp.Or(preflight, err)
 		}); err != nil {
 			return err
@@ -318,7 +318,7 @@ func (r *RecoveryRun) failBack(ctx context.Context) error {
 
 func (r *RecoveryRun) verify(ctx context.Context) error {
 	return r.retry(ctx, r.wait(), func() error {
-		checks, err := r.s.Monitor().verifyRegions(ctx, r.actor, 8)
+		checks, err := r.s.monitor.verifyRegions(ctx, r.actor, 8)
 		return cmp.Or(err, firstFailure(checks))
 	})
 }

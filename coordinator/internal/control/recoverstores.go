@@ -16,7 +16,7 @@ import (
 
 // This file reports coordinators whose stores are refused, and has the steps of a recovery that replace those stores.
 
-func (s *Service) refusedIn(ctx context.Context, region string) ([]witness.Refused, error) {
+func (s deployment) refusedIn(ctx context.Context, region string) ([]witness.Refused, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	all, err := witness.ListRefused(ctx, s.Arbiter)
@@ -52,7 +52,7 @@ func (l *issueList) addRefused(r *Region) {
 // It returns when no coordinator of the region is refused, except duplicates of one that serves.
 func (r *RecoveryRun) replaceStores(ctx context.Context) error {
 	ordered := map[string]bool{}
-	return r.s.Membership().await(ctx, r.wait(), r.progress, func(context.Context) (string, error) { // A failover outlasts await's context.
+	return r.s.await(ctx, r.wait(), r.progress, func(context.Context) (string, error) { // A failover outlasts await's context.
 		refused, err := r.refusedStores(ctx)
 		if err != nil || len(refused) == 0 {
 			return "", err
@@ -123,7 +123,7 @@ func (r *RecoveryRun) failOver(ctx context.Context, slots []int, althoughItAnswe
 		return err
 	}
 	r.progress(fmt.Sprintf("failing %d slots over to %s, because %s", len(slots), req.To, cause))
-	op, err := r.s.Failovers().StartFailover(ctx, r.actor, req, Consent{Plan: AnyPlan, Region: r.req.ConfirmRegion}, nil)
+	op, err := r.s.failovers.StartFailover(ctx, r.actor, req, Consent{Plan: AnyPlan, Region: r.req.ConfirmRegion}, nil)
 	if cause, ok := errors.AsType[*Error](err); ok && cause.Code == ApprovalRequired {
 		return fail(ApprovalRequired, Action{Kind: ShowStatus}, "%w; fail the region over as in docs/runbooks/region-lost.md, and repeat the recovery", err)
 	} else if err != nil {
@@ -134,7 +134,7 @@ func (r *RecoveryRun) failOver(ctx context.Context, slots []int, althoughItAnswe
 
 // survivor returns the first other region whose coordinators answer.
 func (r *RecoveryRun) survivor(ctx context.Context) (string, error) {
-	regions, _, err := r.s.Monitor().regions(ctx)
+	regions, _, err := r.s.monitor.regions(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -154,7 +154,7 @@ func (r *RecoveryRun) survivor(ctx context.Context) (string, error) {
 // unstopSealed resumes the region's chains that a fork has stopped in other regions, in slots that a failover has taken since.
 // The forced seal has ended the chain that each of those regions has. A remaining conflict stops the slot again.
 func (r *RecoveryRun) unstopSealed(ctx context.Context) error {
-	regions, owners, err := r.s.Monitor().regions(ctx)
+	regions, owners, err := r.s.monitor.regions(ctx)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,7 @@ func (r *RecoveryRun) unstopSealed(ctx context.Context) error {
 			if seal := owners[stop.Slot].Seal; stop.Missing || seal == nil || !seal.Forced || seal.Epoch.Region() != origin.Index {
 				continue
 			}
-			result, err := r.s.Recovery().Unstop(ctx, r.actor, UnstopRequest{Region: other.Region, Origin: r.req.Region, Slot: stop.Slot, Why: r.req.Reason})
+			result, err := r.s.Unstop(ctx, r.actor, UnstopRequest{Region: other.Region, Origin: r.req.Region, Slot: stop.Slot, Why: r.req.Reason})
 			if CodeOf(err) == Conflict { // It has resumed meanwhile.
 				continue
 			} else if err != nil {

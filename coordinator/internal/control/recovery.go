@@ -32,7 +32,7 @@ type Unstopped struct {
 
 // Unstop resumes a stopped slot.
 func (s Recovery) Unstop(ctx context.Context, a Actor, req UnstopRequest) (*Unstopped, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	ctx, cancel := s.within(ctx)

@@ -26,7 +26,7 @@ type RepairRequest struct {
 
 // Repair returns the findings that it tried, also after a failure. Only an audit that cannot be written stops the other repairs.
 func (s Drift) Repair(ctx context.Context, a Actor, req RepairRequest) ([]reconcile.Finding, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	if err := s.checkRepairable(ctx, req.IDs); err != nil {
@@ -169,7 +169,7 @@ type Decided struct {
 
 // Decide carries out a decision. With Incomplete it also returns the partial result.
 func (s Drift) Decide(ctx context.Context, a Actor, req DecideRequest) (*Decided, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	if strings.TrimSpace(req.Reason) == "" {

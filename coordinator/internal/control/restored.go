@@ -22,7 +22,7 @@ type Raised struct {
 // RaiseEpochs makes an arbiter safe to use after it was restored from a backup. It raises every epoch above any that a coordinator or
 // participant has seen, and gives each slot to its latest owner. The regions in without are not asked. It is safe to repeat.
 func (s Recovery) RaiseEpochs(ctx context.Context, a Actor, without []string, dryRun bool) (*Raised, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	ctx, cancel := s.within(ctx)
@@ -79,16 +79,6 @@ func (s Recovery) RaiseEpochs(ctx context.Context, a Actor, without []string, dr
 		return out, fail(Incomplete, Action{Kind: Repeat, Note: "it may be repeated"}, "%w", err)
 	}
 	return out, nil
-}
-
-// changeOwners writes in chunks that stay under etcd's limit of operations per transaction.
-func (s Recovery) changeOwners(ctx context.Context, changes []arbiter.Change) error {
-	for chunk := range slices.Chunk(changes, arbiter.MaxChanges) {
-		if err := s.Arbiter.Change(ctx, chunk...); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // seenEpochs collects what coordinators and participants know about each slot.

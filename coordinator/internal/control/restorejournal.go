@@ -32,7 +32,7 @@ func (r *RecoveryRun) restoreJournal(ctx context.Context) error {
 	}
 	r.progress(fmt.Sprintf("the journal of %s has lost rows in %d slots; restoring them from the other regions", r.req.Region, len(loss.Slots)))
 	progressed := time.Now()
-	err = r.s.Membership().await(ctx, r.wait(), r.progress, func(context.Context) (string, error) { // A scan outlasts await's context.
+	err = r.s.await(ctx, r.wait(), r.progress, func(context.Context) (string, error) { // A scan outlasts await's context.
 		unreceived, stuck, err := r.unreceivedSlots(ctx, loss.Heads)
 		if err != nil {
 			return "", err
@@ -103,7 +103,7 @@ func (r *RecoveryRun) journalLoss(ctx context.Context) (loss journalguard.Loss, 
 
 // unreceivedSlots returns the region's slots whose heads no other region has. stuck means that each waits for a lost event.
 func (r *RecoveryRun) unreceivedSlots(ctx context.Context, heads map[int]uint64) (slots []int, stuck bool, _ error) {
-	regions, owners, err := r.s.Monitor().regions(ctx)
+	regions, owners, err := r.s.monitor.regions(ctx)
 	if err != nil {
 		return nil, false, err
 	}
@@ -136,14 +136,14 @@ func (r *RecoveryRun) restoreRecords(ctx context.Context, sinceMillis int64) (mi
 	req.SinceMillis = time.Since(time.UnixMilli(sinceMillis).Add(-finishMargin)).Milliseconds()
 	req.SettleMillis = 1
 	req.ExcludeParticipant, req.fitRetention, req.Incremental = r.req.ExcludeParticipant, true, true
-	scan, err := r.s.Drift().Scan(ctx, r.actor, req)
+	scan, err := r.s.drift.Scan(ctx, r.actor, req)
 	if err != nil {
 		return 0, err
 	}
 	if len(scan.Unread) > 0 {
 		return 0, fmt.Errorf("the journals were not compared: %w", scan.Verdict(nil))
 	}
-	unresolved, err := r.s.Drift().Findings(ctx, false)
+	unresolved, err := r.s.drift.Findings(ctx, false)
 	if err != nil {
 		return 0, err
 	}

@@ -69,7 +69,7 @@ func (r *Retention) Run(ctx context.Context) {
 func (r *Retention) storedPause(ctx context.Context) string {
 	s := r.Service()
 	var status RetentionStatus
-	if err := s.readRow(ctx, retentionTable, s.Region, &status); err != nil {
+	if err := s.deployment().readRow(ctx, retentionTable, s.Region, &status); err != nil {
 		return err.Error()
 	}
 	return status.Paused
@@ -77,12 +77,12 @@ func (r *Retention) storedPause(ctx context.Context) string {
 
 func (r *Retention) runOnce(ctx context.Context) error {
 	s := r.Service()
-	databases, err := s.compactingDatabases(ctx)
+	databases, err := s.deployment().compactingDatabases(ctx)
 	if err != nil || len(databases) == 0 {
 		return err
 	}
 	var status RetentionStatus
-	if err := s.readRow(ctx, retentionTable, s.Region, &status); err != nil {
+	if err := s.deployment().readRow(ctx, retentionTable, s.Region, &status); err != nil {
 		return err
 	}
 	var request history.Compaction
@@ -101,7 +101,7 @@ func (r *Retention) runOnce(ctx context.Context) error {
 	} else {
 		status.Paused = text.Shorten(err.Error(), 300)
 	}
-	return errors.Join(err, s.writeRow(ctx, retentionTable, s.Region, status))
+	return errors.Join(err, s.editor().writeRow(ctx, retentionTable, s.Region, status))
 }
 
 func (r *Retention) compact(ctx context.Context, s *Service, name, endpoint string, request history.Compaction) error {
@@ -109,7 +109,7 @@ func (r *Retention) compact(ctx context.Context, s *Service, name, endpoint stri
 		if err := s.checkCompactable(ctx); err != nil {
 			return err
 		}
-		done, err := history.Ask[history.Progress](ctx, s.historyAt(endpoint), history.DoCompact, request)
+		done, err := history.Ask[history.Progress](ctx, s.participantCalls().historyAt(endpoint), history.DoCompact, request)
 		if done.Entries+done.BarrierRows > 0 {
 			r.Log.Info("history compacted", "participant", name, "entries", done.Entries, "barrier_rows", done.BarrierRows)
 		}
@@ -132,7 +132,7 @@ func (s Monitor) addRetention(ctx context.Context, regions []Region) {
 
 // checkCompactable fails while a recovery or a repair may need old entries. No posting is repeated even if it passes wrongly.
 func (s *Service) checkCompactable(ctx context.Context) error {
-	owners, err := s.owners(ctx)
+	owners, err := s.deployment().owners(ctx)
 	if err != nil {
 		return err
 	}

@@ -7,7 +7,7 @@ import (
 )
 
 // readRow decodes a JSON row of the arbiter, and leaves out unchanged if there is none.
-func (s *Service) readRow(ctx context.Context, table, key string, out any) error {
+func (s deployment) readRow(ctx context.Context, table, key string, out any) error {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	row, err := s.Arbiter.Get(ctx, table, key)
@@ -21,7 +21,7 @@ func (s *Service) readRow(ctx context.Context, table, key string, out any) error
 }
 
 // writeRow replaces a JSON row. It fails if another writer is faster.
-func (s *Service) writeRow(ctx context.Context, table, key string, value any) error {
+func (s editor) writeRow(ctx context.Context, table, key string, value any) error {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	row, err := s.Arbiter.Get(ctx, table, key)

@@ -160,7 +160,7 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 		if state == saved {
 			return
 		}
-		if err := sc.Service().writeRow(ctx, scannerTable, scannerKey, state); err == nil {
+		if err := sc.Service().editor().writeRow(ctx, scannerTable, scannerKey, state); err == nil {
 			saved = state
 		} else if ctx.Err() == nil {
 			sc.Log.Warn("the drift scanner's state was not saved", "err", err)

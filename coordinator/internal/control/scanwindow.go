@@ -8,7 +8,7 @@ import (
 // journalRetention is the shortest --keep-finished and --keep-outcomes of the regions. 0 means unknown.
 type journalRetention struct{ records, outcomes time.Duration }
 
-func (s *Service) journalRetention(ctx context.Context) (kept journalRetention) {
+func (s deployment) journalRetention(ctx context.Context) (kept journalRetention) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	shorter := func(have time.Duration, ms int64) time.Duration {

@@ -8,20 +8,17 @@ package control
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
-	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
-// Service has the connections, the authorization and the audit that the tasks in tasks.go share. It is safe for concurrent use.
+// Service has the connections from which tasks.go builds each task. It is safe for concurrent use.
 // Without an Arbiter, only Support and Monitor.Activity work.
 type Service struct {
 	File    *topology.File
@@ -56,77 +53,23 @@ type Actor struct {
 	Direct bool
 }
 
-// authorize is the first step of every change.
-func (s *Service) authorize(a Actor) error {
-	if !a.Direct && a.Role != auth.RoleAdmin {
-		return &Error{Code: Forbidden, Err: fmt.Errorf("%s has the role %s, and this change requires admin; nothing was changed", a.Name, a.Role)}
-	}
-	return nil
-}
+func (s *Service) deployment() deployment { return deployment{s.File, s.Arbiter, s.Regions, s.Timeout} }
 
-// authorizeIn fails if a region would refuse the changes that an operation makes after it has written to the arbiter.
-func (s *Service) authorizeIn(ctx context.Context, a Actor, region string) error {
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	err := s.Regions.Authorize(ctx, region)
-	if err == nil {
-		return nil
-	}
-	code := Unavailable
-	if adminclient.Rejected(err) {
-		code = Forbidden
-	}
-	if !a.Direct {
-		return &Error{Code: code, Err: fmt.Errorf("region %s did not confirm that this coordinator may change it; nothing was written. Coordinators need a certificate or LOCKSTEP_TOKEN with the operator role: %w", region, err)}
-	}
-	next := Action{Kind: ShowStatus}
-	if code == Forbidden {
-		next = Action{Kind: Authenticate, Note: "an operator's or admin's"}
-	}
-	return fail(code, next, "region %s did not confirm that you may change it; nothing was written: %w", region, err)
-}
+func (s *Service) editor() editor { return editor{s.deployment(), s.AuditReason} }
 
-// RequireRegions fails on a coordinator that is not part of a multi-region deployment.
-func (s *Service) RequireRegions() error {
-	if s.Arbiter == nil {
-		return &Error{Code: NotConfigured, Err: errors.New("this coordinator runs without a regions file, so it has no arbiter and no other regions")}
-	}
-	return nil
-}
-
-func (s *Service) within(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeout(ctx, s.Timeout)
-}
-
-// participants returns a client for participants. They never receive the token.
-func (s *Service) participants(timeout time.Duration) *http.Client {
-	return &http.Client{Timeout: timeout, Transport: s.Branch}
-}
-
-func (s *Service) conductor(a Actor) *conduct.Conductor {
-	return &conduct.Conductor{Arbiter: s.Arbiter, Who: a.Name}
-}
+func (s *Service) participantCalls() participantCalls { return participantCalls{s.Branch, s.Timeout} }
 
 // Audit appends a line to the audit. operation may be empty.
 func (s *Service) Audit(ctx context.Context, a Actor, act, description, operation string) error {
-	if err := s.authorize(a); err != nil {
-		return err
-	}
-	ctx, cancel := s.within(ctx)
-	defer cancel()
-	if s.AuditReason != "" {
-		description += " (reason: " + s.AuditReason + ")"
-	}
-	return s.conductor(a).Audit(ctx, act, description, operation, time.Now())
+	return s.editor().Audit(ctx, a, act, description, operation)
 }
 
-// audited records a change and then makes it. A second line records a failure.
-func (s *Service) audited(ctx context.Context, a Actor, act, description string, change func() error) error {
-	if err := s.Audit(ctx, a, act, description, ""); err != nil {
-		return err
-	}
-	if err := change(); err != nil {
-		return errors.Join(err, s.Audit(ctx, a, act, description+": not done: "+text.Shorten(err.Error(), 300), ""))
+// RequireRegions fails on a coordinator that is not part of a multi-region deployment.
+func (s *Service) RequireRegions() error { return s.deployment().requireRegions() }
+
+func (s deployment) requireRegions() error {
+	if s.Arbiter == nil {
+		return &Error{Code: NotConfigured, Err: errors.New("this coordinator runs without a regions file, so it has no arbiter and no other regions")}
 	}
 	return nil
 }
@@ -151,11 +94,3 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 func millis(n int64) time.Duration { return time.Duration(n) * time.Millisecond }
-
-// nameOf returns the actor's authenticated name if it has one. A direct caller's Name is only a note.
-func (s *Service) nameOf(a Actor) string {
-	if a.Direct && s.Arbiter.Caller != "" {
-		return s.Arbiter.Caller
-	}
-	return a.Name
-}

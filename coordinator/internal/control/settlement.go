@@ -57,7 +57,7 @@ type settleRun struct {
 // Settle posts the missing branches in every region and verifies them. It is safe to repeat. After a failure it also returns the partial results.
 // It works in rounds: a returning region reports its decisions slot by slot, and one settlement may fund another.
 func (s Recovery) Settle(ctx context.Context, a Actor, req SettleRequest) (*Settlement, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	if !req.DryRun && strings.TrimSpace(req.Reason) == "" || len(req.Reason) > 500 {
@@ -240,7 +240,7 @@ func (s Recovery) recovered(ctx context.Context) (recovering int, err error) {
 	defer cancel()
 	for region, slots := range taken {
 		if err == nil {
-			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.Accounts().checkAccounts(ctx, region, owners, slots, 0, sampleAccounts))
+			err = errors.Join(s.checkUnrestricted(statusCtx, region, slots), s.accounts.checkAccounts(ctx, region, owners, slots, 0, sampleAccounts))
 		}
 	}
 	return recovering, err
@@ -270,7 +270,7 @@ func (s Recovery) checkUndiverged(ctx context.Context) (err error) {
 // MarkSettled records that an operator settled a transaction by hand, and returns the regions that have its records.
 // It first posts the replicated branches, which no operator can.
 func (s Recovery) MarkSettled(ctx context.Context, a Actor, gid, note string, dryRun bool) ([]string, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	list := Action{Kind: ListDivergence}

@@ -107,7 +107,7 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	out := &Status{Regions: regions}
 	var probes sync.WaitGroup
 	probes.Go(func() { s.addComponents(ctx, out, nil) })
-	s.Accounts().addBlocked(ctx, regions)
+	s.accounts.addBlocked(ctx, regions)
 	probes.Wait()
 	s.addRetention(ctx, regions)
 	if err := s.addFailovers(ctx, regions, owners); err != nil {
@@ -119,7 +119,7 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	if out.Operation, err = s.current(ctx); err != nil {
 		return nil, err
 	}
-	if out.Drift, err = s.Drift().DriftStatus(ctx); err != nil { // The other results must survive unreadable findings.
+	if out.Drift, err = s.drift.DriftStatus(ctx); err != nil { // The other results must survive unreadable findings.
 		out.Drift.Problem = err.Error()
 	}
 	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift, out.addIssues)

@@ -53,7 +53,7 @@ func (s Support) Transactions(ctx context.Context, a Actor, region string, filte
 	if region == "" || region == "*" || region == s.Region {
 		return out, fromAdmin(s.Local.Do(ctx, http.MethodGet, "/v1/transactions", filter, nil, out))
 	}
-	if err := s.RequireRegions(); err != nil {
+	if err := s.requireRegions(); err != nil {
 		return nil, err
 	}
 	if err := s.inFile("region", region); err != nil {
@@ -133,7 +133,7 @@ func (s Support) Resolve(ctx context.Context, a Actor, req ResolveRequest) (*Bul
 
 // bulk calls the local coordinator, which logs each change under the caller's name. That works without the arbiter.
 func (s Support) bulk(ctx context.Context, a Actor, gids []string, method, path string, query url.Values) (*BulkResult, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	if len(gids) == 0 || len(gids) > BulkMax {

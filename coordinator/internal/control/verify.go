@@ -25,7 +25,7 @@ func (s Monitor) Verify(ctx context.Context, a Actor, slotsPerRegion int) ([]Che
 
 // verifyRegions runs a test transaction in some slots of every region, and checks replication and the accounts.
 func (s Monitor) verifyRegions(ctx context.Context, a Actor, slotsPerRegion int) ([]Check, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	regions, owners, err := s.settledRegions(ctx, s.region, nil)
@@ -56,7 +56,7 @@ func (s Monitor) verifyRegions(ctx context.Context, a Actor, slotsPerRegion int)
 		if firstFailure(stores) != nil { // Their accounts cannot be checked.
 			continue
 		}
-		accounts, err := s.Accounts().accountChecks(ctx, &r, regions, owners)
+		accounts, err := s.accounts.accountChecks(ctx, &r, regions, owners)
 		if err != nil {
 			return nil, err
 		}

@@ -24,7 +24,7 @@ type WaivedHolds struct {
 
 // WaiveHolds records a waiver for the slots that are now failed over from a region.
 func (s Failovers) WaiveHolds(ctx context.Context, a Actor, req WaiveHoldsRequest) (*WaivedHolds, error) {
-	if err := s.authorize(a); err != nil {
+	if err := authorize(a); err != nil {
 		return nil, err
 	}
 	ctx, cancel := s.within(ctx)

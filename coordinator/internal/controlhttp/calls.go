@@ -58,7 +58,7 @@ func (c *call) status(none) (*control.Status, error) {
 }
 
 func (c *call) history(q historyQuery) (*control.History, error) {
-	history, err := c.History(c.ctx, q.ExpectHead)
+	history, err := c.Monitor().History(c.ctx, q.ExpectHead)
 	if err == nil && c.viewer() {
 		control.MaskAudit(history.Audit)
 		for i := range history.Runs {
@@ -152,7 +152,7 @@ func (c *call) divergences(none) (*control.Divergences, error) {
 }
 
 func (c *call) participants(none) ([]Participant, error) {
-	list, err := c.Participants(c.ctx)
+	list, err := c.Registry().Participants(c.ctx)
 	out := make([]Participant, len(list))
 	for i := range list {
 		out[i] = Participant{list[i], list[i].EffectivePlacement()}

@@ -110,8 +110,8 @@ func routes() []route {
 
 		define("GET transactions", viewer, "List a region's transactions, open ones first, then newest first", transactionsQuery{}, (*call).transactions).withoutArbiter(),
 		define("GET transaction", viewer, "Get a transaction with its branches and timeline", gidQuery{}, (*call).transaction).withoutArbiter(),
-		define("POST transactions/retry", admin, "Retry the pending calls of transactions now", control.RetryRequest{}, forward(control.Support.Retry)).withoutArbiter(),
-		define("POST transactions/resolve", admin, "Commit or abort transactions that are in doubt", control.ResolveRequest{}, forward(control.Support.Resolve)).withoutArbiter(),
+		define("POST transactions/retry", admin, "Retry the pending calls of transactions now", control.RetryRequest{}, forward((*control.Service).Support, control.Support.Retry)).withoutArbiter(),
+		define("POST transactions/resolve", admin, "Commit or abort transactions that are in doubt", control.ResolveRequest{}, forward((*control.Service).Support, control.Support.Resolve)).withoutArbiter(),
 
 		define("GET status", viewer, "Get the state of every region and the issues that need an operator", none{}, (*call).status),
 		define("GET history", viewer, "List the operations and the audit, and verify its hash chain", historyQuery{}, (*call).history),
@@ -121,7 +121,7 @@ func routes() []route {
 		define("POST moves/preflight", viewer, "Check whether slots can move. Changes nothing", control.DefaultMove(), (*call).preflight),
 		define("POST moves/plan", viewer, "Plan a handover, failback or drill, with its preflight. Changes nothing", control.DefaultMove(), (*call).planMove),
 		define("POST moves", admin, "Start a handover, failback or drill", startMove{MoveRequest: control.DefaultMove()}, (*call).startMove).asynchronous(),
-		define("POST failovers/plan", admin, "Plan a forced failover, with its exposure. Changes nothing", failoverDefaults, forward(control.Failovers.PlanFailover)),
+		define("POST failovers/plan", admin, "Plan a forced failover, with its exposure. Changes nothing", failoverDefaults, forward((*control.Service).Failovers, control.Failovers.PlanFailover)),
 		define("POST failovers/approvals", admin, "Approve a forced failover for another admin", startFailover{FailoverRequest: failoverDefaults}, (*call).approveFailover),
 		define("POST failovers", admin, "Start a forced failover", startFailover{FailoverRequest: failoverDefaults}, (*call).startFailover).asynchronous(),
 
@@ -132,32 +132,32 @@ func routes() []route {
 		define("POST operations/{id}/abort", admin, "Abort an operation. Slots that have moved stay", unexplained, changeStatus(failover.Aborting)).asynchronous(),
 
 		define("GET divergences", viewer, "List the transactions whose outcome differs between a failed region and the new owner", none{}, (*call).divergences),
-		define("POST divergences/settle", admin, "Settle divergent transactions and wait for recovery", control.SettleRequest{WaitMillis: 60_000}, forward(control.Recovery.Settle)),
+		define("POST divergences/settle", admin, "Settle divergent transactions and wait for recovery", control.SettleRequest{WaitMillis: 60_000}, forward((*control.Service).Recovery, control.Recovery.Settle)),
 		define("GET recoveries", viewer, "Get the progress of each region's latest recovery", none{}, (*call).recoveries),
 		define("POST recoveries", admin, "Start or resume the recovery of a failed region", control.DefaultRecovery(), (*call).startRecovery).asynchronous(),
-		define("POST recovery/at-risk", admin, "Change what a failed region's accounts may spend", control.AtRiskRequest{}, forward(control.Failovers.ChangeAtRisk)),
-		define("POST recovery/abandon", admin, "Give up the unreplicated transactions of a permanently lost region", control.AbandonRequest{Why: control.NoReason}, forward(control.Recovery.Abandon)),
-		define("POST recovery/waive-holds", admin, "Let failed-over accounts spend without unreported holds", control.WaiveHoldsRequest{Why: control.NoReason}, forward(control.Failovers.WaiveHolds)),
-		define("POST recovery/unstop", admin, "Resume the replication of a stopped slot", control.UnstopRequest{Why: control.NoReason}, forward(control.Recovery.Unstop)),
+		define("POST recovery/at-risk", admin, "Change what a failed region's accounts may spend", control.AtRiskRequest{}, forward((*control.Service).Failovers, control.Failovers.ChangeAtRisk)),
+		define("POST recovery/abandon", admin, "Give up the unreplicated transactions of a permanently lost region", control.AbandonRequest{Why: control.NoReason}, forward((*control.Service).Recovery, control.Recovery.Abandon)),
+		define("POST recovery/waive-holds", admin, "Let failed-over accounts spend without unreported holds", control.WaiveHoldsRequest{Why: control.NoReason}, forward((*control.Service).Failovers, control.Failovers.WaiveHolds)),
+		define("POST recovery/unstop", admin, "Resume the replication of a stopped slot", control.UnstopRequest{Why: control.NoReason}, forward((*control.Service).Recovery, control.Recovery.Unstop)),
 
 		define("GET participants", viewer, "List the participants", none{}, (*call).participants),
-		define("POST participants", admin, "Probe a participant, and register or change it", control.ParticipantRequest{}, forward(control.Registry.SetParticipant)),
+		define("POST participants", admin, "Probe a participant, and register or change it", control.ParticipantRequest{}, forward((*control.Service).Registry, control.Registry.SetParticipant)),
 		define("DELETE participants/{id}", admin, "Remove a participant", none{}, func(c *call, _ none) (*registry.Participant, error) {
 			return c.Registry().RemoveParticipant(c.ctx, c.actor, c.id)
 		}),
 
 		define("GET recon/cases", viewer, "List up to 500 reconciliation cases", control.CaseFilter{}, (*call).reconCases).withoutArbiter(),
 		define("GET recon/cases/{id}", viewer, "Get a reconciliation case with its candidates", none{}, (*call).reconCase).withoutArbiter(),
-		define("POST recon/settlements", admin, "Close a reconciliation case, or book or reverse one of the payment service's", control.SettleCaseRequest{}, forward(control.Support.SettleCase)).withoutArbiter(),
+		define("POST recon/settlements", admin, "Close a reconciliation case, or book or reverse one of the payment service's", control.SettleCaseRequest{}, forward((*control.Service).Support, control.Support.SettleCase)).withoutArbiter(),
 
 		define("GET drift/findings", viewer, "List the unresolved findings, or all of them", findingsQuery{}, (*call).findings),
-		define("POST drift/scans", admin, "Scan for drift now", control.DefaultScanRequest(), forward(control.Drift.Scan)),
-		define("POST drift/repairs", admin, "Apply the automatic repairs of some or all findings", control.RepairRequest{}, forward(control.Drift.Repair)),
-		define("POST drift/decisions", admin, "Decide a finding that needs manual review", control.DecideRequest{}, forward(control.Drift.Decide)),
+		define("POST drift/scans", admin, "Scan for drift now", control.DefaultScanRequest(), forward((*control.Service).Drift, control.Drift.Scan)),
+		define("POST drift/repairs", admin, "Apply the automatic repairs of some or all findings", control.RepairRequest{}, forward((*control.Service).Drift, control.Drift.Repair)),
+		define("POST drift/decisions", admin, "Decide a finding that needs manual review", control.DecideRequest{}, forward((*control.Service).Drift, control.Drift.Decide)),
 	}
 }
 
 // forward adapts a service method that needs no translation.
-func forward[Task ~struct{ *control.Service }, Request, Response any](method func(Task, context.Context, control.Actor, Request) (Response, error)) func(*call, Request) (Response, error) {
-	return func(c *call, req Request) (Response, error) { return method(Task{c.Service}, c.ctx, c.actor, req) }
+func forward[Task, Request, Response any](task func(*control.Service) Task, method func(Task, context.Context, control.Actor, Request) (Response, error)) func(*call, Request) (Response, error) {
+	return func(c *call, req Request) (Response, error) { return method(task(c.Service), c.ctx, c.actor, req) }
 }
