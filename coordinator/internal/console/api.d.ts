@@ -41,6 +41,7 @@ interface AdminMemberStatus {
   shard?: number;
   publishes_held_slots?: boolean;
   record_format?: number;
+  witnesses_databases?: boolean;
   slots: number;
 }
 
@@ -887,6 +888,7 @@ interface RegistryCapabilities {
   databases?: number;
   format?: number;
   history?: boolean;
+  replay?: boolean;
 }
 
 interface RegistryParticipant {
