@@ -37,6 +37,8 @@ type attempts struct {
 	obstacle error
 	// isNew means that the coordinator did not know the attempt when this request looked it up.
 	isNew bool
+	// last is what the coordinator has said about the attempt.
+	last client.State
 }
 
 func (r *Request) startAttempts() Action {
@@ -77,31 +79,48 @@ func (r *Request) lookedUp(answer Answer) Action {
 	return r.execute(Executing, a.event)
 }
 
-// attemptAnswered ends the attempts or moves to the next. A payment or refund can end in any state; another operation commits or fails.
 func (r *Request) attemptAnswered(answer Answer) Action {
 	a, tx := &r.attempt, answer.Transaction
-	failedRegion := r.View[a.payer()].failedRegion
-	reason, isRefusal := abortReason(tx.GetReason())
+	a.last = tx
 	byOperator := tx.Aborted() && strings.HasPrefix(tx.GetReason(), operatorsReason)
 	switch {
 	case tx.Committed():
 		return r.recordCommit(answer)
-	case byOperator && failedRegion != "" && a.postsElsewhere() && !mutant.On(mutant.TrustOperatorsAbort): // rule 3
-		return r.fail(inDoubt("an operator has aborted transaction %s, but region %s may have committed it and has not recovered", tx.GetGid(), failedRegion))
-	case a.movesMoney() && !tx.Aborted():
+	case byOperator && a.postsElsewhere() && !mutant.On(mutant.TrustOperatorsAbort):
+		// The view may be from before the failover, so only a read after the abort can show that the recovery has ended.
+		return r.refresh(CheckingRecovery, a.payer())
+	}
+	return r.notCommitted()
+}
+
+// recoveryChecked applies rule 3. If the failed region had committed the attempt, its recovery has logged it, and the log refuses the next.
+func (r *Request) recoveryChecked() Action {
+	switch payer := r.View[r.attempt.payer()]; {
+	case payer.failedRegion != "":
+		return r.fail(inDoubt("an operator has aborted transaction %s, but region %s may have committed it and has not recovered", r.attempt.last.GetGid(), payer.failedRegion))
+	case payer.stale != nil:
+		return r.fail(payer.stale)
+	}
+	return r.notCommitted()
+}
+
+// notCommitted ends the attempts or moves to the next. A payment or refund can end in any state; another operation commits or fails.
+func (r *Request) notCommitted() Action {
+	a, tx := &r.attempt, r.attempt.last
+	reason, isRefusal := abortReason(tx.GetReason())
+	isFinal := isRefusal || a.Attempt+1 >= maxAttempts
+	switch log := r.View[a.Account]; {
+	case !a.movesMoney():
+	case tx.Aborted() && isFinal && log.blocked: // The failed region may have committed a later attempt.
+		return r.fail(log.missing(nil))
+	case !tx.Aborted(), isFinal:
 		return r.record(Recording, receiptOf(a.operation, tx))
-	case a.movesMoney() && (isRefusal || a.Attempt+1 >= maxAttempts):
-		if log := r.View[a.Account]; log.blocked { // The failed region may have committed a later attempt.
-			return r.fail(log.missing(nil))
-		}
-		return r.record(Recording, receiptOf(a.operation, tx))
-	default:
-		if err := noFurtherAttempt(tx, reason, a.isNew); err != nil { // rule 1
-			return r.fail(err)
-		}
+	}
+	if err := noFurtherAttempt(tx, reason, a.isNew); err != nil { // rule 1
+		return r.fail(err)
 	}
 	a.Attempt++
-	if failedRegion != "" {
+	if r.View[a.payer()].failedRegion != "" {
 		a.Stamp = nil // see rule 2 in stamp.go
 	}
 	return r.lookUp(LookingUp, a.event)

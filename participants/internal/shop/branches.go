@@ -47,6 +47,9 @@ var branches = map[string]tcc{
 			if p.Event.Attempt < a.firstAttempt(p.Event.operation) {
 				return errBusy
 			}
+			if a.hasRefundOf(*p.Event) {
+				return a.mustWait(p.Event.operation)
+			}
 			if p.Lost {
 				a = a.beforeReversal()
 			}

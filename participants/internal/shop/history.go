@@ -33,7 +33,7 @@ type outcome struct {
 	// acknowledged means that the operation has a receipt. complete means that it has one with its decision,
 	// or a committed stamp instead of any.
 	acknowledged, complete bool
-	// lostGid is a commit that a receipt reports, although the order has logged none of this payment. In a replica it may be in flight.
+	// lostGid is a commit that a receipt reports, although the order has logged none of this operation. In a replica it may be in flight.
 	// In the home, a failover has lost it or an operator has aborted it, and no money has moved.
 	lostGid string
 }
@@ -109,18 +109,19 @@ func (a account) outcomes() (all []*outcome) {
 	return all
 }
 
-// lacksCommit reports whether r says that a payment is paid, while the log has neither its open try nor a commit of any attempt.
+// lacksCommit reports whether r says that its operation has committed, while the log has neither its open try nor a commit of any attempt.
 func (a account) lacksCommit(r *receipt) bool {
-	if r.Of.Pay == nil || r.State != payment.Paid || a.Pending.any(func(e event) bool { return e.Gid == r.Gid }) {
+	if r.State != payment.Paid || a.Pending.any(func(e event) bool { return e.Gid == r.Gid }) {
 		return false
 	}
-	return !a.Events.any(func(e event) bool { return e.Pay != nil && (e.Gid == r.Gid || digest(e.operation) == digest(r.Of)) })
+	return a.committed(r.Gid).Gid == "" && !a.Events.any(func(e event) bool { return isRequest(e) && digest(e.operation) == digest(r.Of) })
 }
 
-// hasOnlyReceiptOf reports whether a receipt says that o has committed, while the log has neither its commit nor its open try.
-func (a account) hasOnlyReceiptOf(o *outcome) bool {
-	isIt := func(e event) bool { return e.Gid == o.Gid }
-	return o.state == payment.Paid && o.acknowledged && !a.Events.any(isIt) && !a.Pending.any(isIt)
+// lacksTransaction reports whether the log has no outcome and no open try of an operation. It may still have a receipt that has
+// acknowledged the operation.
+func (a account) lacksTransaction(op operation) bool {
+	o := a.outcome(op)
+	return !o.decided() && !a.Pending.any(func(e event) bool { return e.Gid == o.Gid })
 }
 
 // lostPayments returns the acknowledged payments that have moved no money, until the order is paid or reversed.
@@ -128,7 +129,7 @@ func (a account) lostPayments() []*outcome {
 	if a.charge().Pay != nil || a.Collected > 0 || a.reversal() != nil || !a.Events.any(func(e event) bool { return e.Receipt != nil }) {
 		return nil
 	}
-	return slices.DeleteFunc(a.outcomes(), func(o *outcome) bool { return o.lostGid == "" })
+	return slices.DeleteFunc(a.outcomes(), func(o *outcome) bool { return o.Pay == nil || o.lostGid == "" })
 }
 
 func (a account) outcome(op operation) *outcome {

@@ -63,7 +63,7 @@ func (r *Request) judge() Action {
 	}
 	t.Attempt = max(t.Attempt, log.firstAttempt(t.operation))
 	t.lost = passesReversal
-	obstacle := r.View.obstacle(&t.outcome)
+	obstacle := r.obstacle()
 	hasOpenTry := log.Pending.any(func(e event) bool { return e.Gid == t.Gid })
 	if obstacle == nil && t.Pay != nil && log.format >= joinedFormat && !hasOpenTry {
 		return r.await(Screening, Screen{Payment: *t.Pay, ID: digest(t.operation)})
@@ -85,7 +85,7 @@ func (r *Request) screened(answer Answer) Action {
 		return r.admitted(inDoubt("the risk check is unavailable: %s", withoutAddresses(answer.Err.Error())))
 	case answer.Denied != "":
 		r.task.Denied = refusal(answer.Denied)
-		return r.admitted(r.View.obstacle(&r.task.outcome))
+		return r.admitted(r.obstacle())
 	}
 	return r.admitted(nil)
 }
@@ -103,7 +103,11 @@ func (r *Request) admitted(obstacle error) Action {
 
 // obstacle returns a reason not to start a new attempt, or nil. It only saves transactions that would abort or stay in doubt:
 // each try checks its rules again under a lock. The exception is needsFullHistory, which no try can check.
-func (v view) obstacle(o *outcome) error {
+func (r *Request) obstacle() error {
+	v, o := r.View, r.task.outcome
+	if len(v[o.Account].Events) > 0 { // Only a logged refund can name the gid, which costs a digest.
+		o.Gid = o.gid(r.participant, o.Attempt)
+	}
 	if err := v.stale(o.operation); err != nil {
 		return err
 	}

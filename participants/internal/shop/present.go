@@ -53,7 +53,7 @@ func (a account) payment() *payment.Payment {
 // paymentState is the index column for the State of payment, or "" if that is nil. It is cheap for a paid order.
 func (a account) paymentState() payment.State {
 	// Older releases index a lost payment as paid. Another value would make their rows look altered.
-	if a.charge().Pay != nil || a.Events.any(func(e event) bool { return e.Receipt != nil && a.lacksCommit(e.Receipt) }) {
+	if a.charge().Pay != nil || a.Events.any(func(e event) bool { return e.Receipt != nil && e.Receipt.Of.Pay != nil && a.lacksCommit(e.Receipt) }) {
 		return payment.Paid
 	}
 	if o := a.current(); o != nil {

@@ -2,9 +2,6 @@ package shop
 
 import (
 	"cmp"
-	"maps"
-	"strconv"
-	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -40,9 +37,7 @@ func (r *Request) recordCommit(answer Answer) Action {
 		t.Gid = tx.GetGid()
 		t.completeByStamp()
 	case !hasOwnStamp && t.Pay != nil && (t.Stamp != nil || payer.format >= stampFormat):
-		r.View = maps.Clone(r.View)
-		delete(r.View, t.Account)
-		return r.read(LearningStamp, t.Account)
+		return r.refresh(LearningStamp, t.Account)
 	}
 	return r.record(Recording, t.committed)
 }
@@ -68,10 +63,6 @@ func (r *Request) completeCommit() Action {
 	if err := r.View.stale(t.operation); err != nil {
 		return r.receiptFailed(err)
 	}
-	if attempt, found := log.attemptOnlyInReceipt(r.participant, &t.outcome); found {
-		t.Attempt = attempt
-		return r.execute(Completing, t.event)
-	}
 	if r.View.unconfirmed(&t.outcome) {
 		return r.execute(Completing, t.event)
 	}
@@ -89,16 +80,6 @@ func (r *Request) completed(answer Answer) Action {
 		return r.receiptFailed(inDoubt("the order has logged transaction %s, but the coordinator has not committed it", t.Gid))
 	}
 	return r.record(Recording, receiptOf(t.operation, answer.Transaction))
-}
-
-// attemptOnlyInReceipt returns the attempt whose commit the order has acknowledged, but not logged. A repeat during a recovery leaves
-// that: the coordinator knows the commit, and posts its lost branches only for a repeat afterwards.
-func (a account) attemptOnlyInReceipt(participant string, o *outcome) (attempt int, found bool) {
-	if !a.hasOnlyReceiptOf(o) {
-		return 0, false
-	}
-	attempt, err := strconv.Atoi(o.Gid[strings.LastIndexByte(o.Gid, '-')+1:])
-	return attempt, err == nil && o.gid(participant, attempt) == o.Gid // An imported gid has another form.
 }
 
 // unconfirmed reports whether the coordinator must be asked about a commit that the order has logged.

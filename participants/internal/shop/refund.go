@@ -69,7 +69,11 @@ func (q Reverse) choose(r *Request) Action {
 	if isLogged := r.previous.Account != ""; !isLogged {
 		return r.submitReversal(operation{Account: id, Reverse: &q.ReversalRequest})
 	}
-	if op := order.reversalRefund(); r.previous.Refund == nil && op.Refund != nil && order.failedRegion == "" {
+	op := order.reversalRefund()
+	if made := order.refundNumbered(q.ReversalNo); made != nil && order.lacksTransaction(made.operation) { // A failover has left only its receipt.
+		op = made.operation
+	}
+	if r.previous.Refund == nil && op.Refund != nil && order.failedRegion == "" {
 		return r.submitRefund(op, "")
 	}
 	return r.succeed(order.asReversal(q.ReversalRequest))

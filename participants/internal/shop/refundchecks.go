@@ -46,7 +46,7 @@ func (r *Request) refundPrepared() Action {
 	op := r.checks.refund
 	r.order = r.View[op.Account]
 	charge := r.order.committed(op.Refund.Charge)
-	if isRepeat := r.order.outcome(op).state != ""; isRepeat || charge.Pay == nil { // Without the charge, the order's try waits for it.
+	if isRepeat := !r.order.lacksTransaction(op); isRepeat || charge.Pay == nil { // Without the charge, the order's try waits for it.
 		return r.checksPassed()
 	}
 	if paid := r.order.outcome(charge.operation); r.View.unconfirmed(paid) {
@@ -65,7 +65,7 @@ func (r *Request) askForDebit() Action {
 	case charge.Imported, mutant.On(mutant.RefundWithoutDebit):
 		return r.listUnlogged()
 	}
-return r.await(CheckingDebit, Ask{Questions: []string{charge.postedQuestion()}})
+	return r.await(CheckingDebit, Ask{Questions: []string{charge.postedQuestion()}})
 }
 
 func (r *Request) debitChecked(reply *client.AccountValue) Action {
@@ -121,7 +121,7 @@ func (r *Request) unloggedListed(reply *client.AccountValue) Action {
 	// This request repeats a lost refund. It completes it, so it waits for no other.
 	order := r.View[op.Account]
 	r.checks.isLost = order.reversal() != nil
-	if err := order.beforeReversal().conflict(op); err != nil && order.outcome(op).state == "" { // A refusal would be wrong: the buyer has the money.
+	if err := order.beforeReversal().conflict(op); err != nil && order.lacksTransaction(op) { // A refusal would be wrong: the buyer has the money.
 		reason, _ := abortReason(err.Error())
 		return r.fail(inDoubt("%s has received this refund, but its order has lost it in a failover and cannot log it now (%s)", r.checks.buyer(), string(reason)))
 	}

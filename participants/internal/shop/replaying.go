@@ -40,7 +40,7 @@ func (q Replay) choose(r *Request) Action {
 		return r.fail(cmp.Or[error](q.ReplicaErr, payment.NewProblem("not_found", "gid", "the order has not logged a commit of this transaction; repeat the original request instead")))
 	}
 	r.task = task{outcome: *o}
-	r.task.lost = o.Refund != nil && log.reversal() != nil && log.outcome(o.operation).state == ""
+	r.task.lost = o.Refund != nil && log.reversal() != nil && log.lacksTransaction(o.operation)
 	return r.await(LookingUpReplay, LookUp{Gid: o.Gid})
 }
 

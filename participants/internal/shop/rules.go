@@ -7,15 +7,26 @@ import (
 )
 
 // admit decides whether an account may log an operation. It runs in the account's home, with the account locked.
-// A conflict with an open transaction is errBusy, because that transaction may still abort.
 func (a account) admit(op operation) error {
 	if err := a.conflict(op); err != nil {
 		return err
 	}
+	return a.mustWait(op)
+}
+
+// mustWait returns errBusy for a conflict with an open transaction, which may still abort.
+func (a account) mustWait(op operation) error {
 	if a.Pending.any(op.waitsFor) || a.Holds > 0 && op.competesWithChannels() {
 		return errBusy
 	}
 	return nil
+}
+
+// hasRefundOf reports whether the order has refunded a payment that it has not logged. Slots are replicated independently, so a region
+// that loses its disks can leave that. The refund proves the commit, and no later reversal or payment may refuse its repeat:
+// the buyer would keep the refund without the debit.
+func (a account) hasRefundOf(e event) bool {
+	return e.Pay != nil && len(a.refundsOf(e)) > 0 && a.committed(e.Gid).Pay == nil
 }
 
 // waitsFor reports whether the outcome of the open event e could make op invalid.
@@ -85,10 +96,11 @@ func (a account) payConflict(op operation) error {
 
 func (a account) refundConflict(r *refund) error {
 	for _, o := range a.outcomes() {
-		if o.Refund == nil || o.Refund.RefundNo != r.RefundNo || !o.decided() {
+		if o.Refund == nil || o.Refund.RefundNo != r.RefundNo {
 			continue
 		}
-		if completes := a.hasOnlyReceiptOf(o) && digest(o.Refund) == digest(r); !completes {
+		// A lost refund keeps its number, and only its own repeat may complete it.
+		if o.decided() || o.lostGid != "" && digest(o.Refund) != digest(r) {
 			return errDuplicateRefund
 		}
 	}

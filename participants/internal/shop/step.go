@@ -25,6 +25,8 @@ const (
 	Retiring State = "retiring"
 	// Executing starts or joins an attempt.
 	Executing State = "executing"
+	// CheckingRecovery reads the payer again after an operator's abort, to learn whether a failed region may still contradict it.
+	CheckingRecovery State = "checking recovery"
 	// LearningStamp reads the stamp with which another request has committed the payment.
 	LearningStamp State = "learning stamp"
 	// Completing submits a logged commit again, to learn its times and post the branches that a failover has lost.
@@ -132,6 +134,8 @@ func (r *Request) dispatch(answer Answer) Action {
 		return r.judge()
 	case Executing:
 		return r.attemptAnswered(answer)
+	case CheckingRecovery:
+		return r.recoveryChecked()
 	case PreparingRefund:
 		return r.refundPrepared()
 	case ReadingPayer:
@@ -177,6 +181,13 @@ func (r *Request) read(next State, ids ...string) Action {
 func (r *Request) reread(next State, ids ...string) Action {
 	r.View = nil
 	return r.read(next, ids...)
+}
+
+// refresh reads one account again, and keeps the others.
+func (r *Request) refresh(next State, id string) Action {
+	r.View = maps.Clone(r.View)
+	delete(r.View, id)
+	return r.read(next, id)
 }
 
 func (r *Request) succeed(result any) Action { return r.await(Finished, Finish{Result: result}) }
