@@ -37,6 +37,8 @@ type dialect struct {
 	deleteRows string
 	// empty drops the bodies of the rows that where selects, and sets progress to the expression summary.
 	empty func(ctx context.Context, j *Journal, summary, where string, args []any) (int64, error)
+	// checksums selects a Unix second and the checksum of its rows. It is empty if the database has no hash function.
+	checksums string
 	// byFinish follows the table's name in a query that shall use the index on finished_at.
 	byFinish string
 	// byID follows the table's name in a query that shall go by id, with a space behind it: SQLite takes any index that

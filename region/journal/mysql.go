@@ -36,6 +36,7 @@ var mysqlDialect = &dialect{
 	locked:     lockedMySQL,
 	deleteRows: `DELETE FROM lockstep_journal WHERE body = ? AND finished_at < ?` + keepUnread + keepCarried + ` ORDER BY finished_at LIMIT ?`,
 	empty:      emptyInPlace,
+	checksums:  mysqlChecksums,
 	byFinish:   " FORCE INDEX (lockstep_journal_finished)",
 	byID:       "FORCE INDEX (PRIMARY) ",
 	byKind:     " FORCE INDEX (lockstep_journal_kind)",

@@ -49,7 +49,8 @@ var postgresDialect = &dialect{
 	// Rows that another coordinator is trimming are its business.
 	deleteRows: `DELETE FROM lockstep_journal WHERE id = ANY(ARRAY(SELECT id FROM lockstep_journal
 		WHERE body = $1 AND finished_at < $2` + keepUnread + keepCarried + ` ORDER BY finished_at LIMIT $3 FOR UPDATE SKIP LOCKED))`,
-	empty: emptyInPlace,
+	empty:     emptyInPlace,
+	checksums: postgresChecksums,
 }
 
 func postgresCode(err error) string {

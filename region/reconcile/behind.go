@@ -32,6 +32,8 @@ const (
 	secondLook = 500 * time.Millisecond
 	// strideMin and strideMax bound how much time it has.
 	strideMin, strideMax = time.Second, time.Hour
+	// secondRows bounds its transactions. The time alone does not, because a peak can follow hours without traffic.
+	secondRows = 1000
 	// passRest is how long after the beginning of a second pass the next one begins at the earliest.
 	passRest = 10 * time.Minute
 )
@@ -209,7 +211,7 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 		}
 		next.Second, next.Began = next.To, begun.UnixMilli()
 	}
-	from, to := max(end, next.Second-w.stride.Milliseconds()), next.Second
+	from, to := w.secondFrom(ctx, Span{end, next.Second}), next.Second
 	rep := w.detect(ctx, from, to, secondPass)
 	if took := time.Since(begun) - rep.pacer.slept; took > secondLook {
 		w.stride = max(w.stride/2, strideMin)
@@ -227,6 +229,19 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 	rest := w.owed(rep, begun)
 	w.tell(ctx, rep, from, to, rest)
 	return rest
+}
+
+// secondFrom returns where the next step of the second pass begins, and shortens the stride to that. No window runs during a step.
+func (w *Watch) secondFrom(ctx context.Context, left Span) int64 {
+	planned := Span{max(left.From, left.To-w.stride.Milliseconds()), left.To}
+	from, answered := w.Rec.reach(ctx, planned, secondRows)
+	if !answered {
+		from = max(from, left.To-w.Window.Milliseconds())
+	}
+	if from > planned.From {
+		w.stride = max(time.Duration(left.To-from)*time.Millisecond, strideMin)
+	}
+	return from
 }
 
 // passOver says that nobody looks at a time any more.

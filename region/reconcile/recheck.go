@@ -7,13 +7,14 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"slices"
 	"time"
 )
 
 // This file finds rows that were altered or lost shortly after they were verified.
 //
 // A participant sums its postings by the second in which it wrote them, from the stored columns. The watch takes those sums before
-// it verifies the transactions, and takes them again for some minutes. Journals are summed again and compared with each other.
+// it verifies the transactions, and takes them again for some minutes. Journals are summed by the second too, and compared with each other.
 // A sum that differs is no finding: its transactions are compared again.
 
 const (
@@ -25,6 +26,8 @@ const (
 	finishTime = 5 * time.Second
 	// usualLag is how far a posting's time usually is from its transaction's finish. That span is compared first.
 	usualLag = 3 * time.Second
+	// likelyWindows limits that comparison, in windows. Longer spans, as after a restore, wait for their turn.
+	likelyWindows = 2
 )
 
 // postingSums are one database's sums. All keys are Unix seconds.
@@ -99,46 +102,93 @@ func (p *postingSums) changed(now map[int64]int64) (likely, possible []Span) {
 	return likely, possible
 }
 
+// recentSums are one region's sums of a recheck.
+type recentSums struct {
+	journal map[int64]int64
+	// postings is by participant. It leaves out those that gave no sums.
+	postings map[string]map[int64]int64
+}
+
 // recheck sums the recent rows again if that is due, and returns how long to rest.
 func (w *Watch) recheck(ctx context.Context) time.Duration {
-	compared := w.at.To // VerifiedTo moves back after a change, which must not hide the next change.
 	if w.Memory == nil || w.at.VerifiedTo() == 0 || time.Since(w.Memory.checkedAt) < min(recheckEvery, w.booksInterval()) {
 		return 0
 	}
 	begun := time.Now()
 	w.Memory.checkedAt = begun
-	from := max(compared-recheckSpan.Milliseconds(), w.first())
-	rep := &Report{horizon: compared, Behind: true, pacer: w.windowPacer()}
-	if from < compared {
-		if err := w.Rec.tier2(ctx, rep, w.Rec.tier1(ctx, rep), from, compared); err != nil {
-			rep.skip("%v", err)
+	// It ends at To. VerifiedTo moves back after a change, which must not hide the next change.
+	recent := Span{max(w.at.To-recheckSpan.Milliseconds(), w.first()), w.at.To}
+	rep := &Report{horizon: recent.To, LeftOut: w.Rec.leftOut(), Behind: true, pacer: w.windowPacer()}
+	w.Rec.Concurrent = w.KeepUp
+	w.Rec.looked = newLooked(recent.To)
+	sums := w.sumRecent(ctx, rep, recent)
+	w.recheckJournals(ctx, rep, sums, recent)
+	likely := map[string][]Span{}
+	for at, p := range w.Memory.places {
+		if region := sums[at.region]; region != nil && region.postings[at.participant] != nil {
+			likely[at.region] = append(likely[at.region], w.noteChanges(ctx, rep, p, region.postings[at.participant])...)
 		}
 	}
+	// This reports a changed posting at once. The repeated comparison that noteChanges has scheduled covers any that it misses.
+	w.Rec.perRegion(rep, func(r *Reconciler, rep *Report, region string) {
+		for _, span := range newest(w.withinVerified(likely[region]), likelyWindows*w.Window) {
+			r.tier3(ctx, rep, region, span.From, span.To, secondPass)
+		}
+	})
+	rep.doubtful()
 	rep.distinct()
 	w.keep(ctx, w.Rec, rep, begun)
-	var likely []Span
-	for at, p := range w.Memory.places {
-		spans, err := w.recheckPostings(ctx, rep, at, p)
-		if err != nil {
-			rep.skip("recent postings of %s in %s: %v", at.participant, at.region, err)
-		}
-		likely = append(likely, spans...)
-	}
-	w.compareLikely(ctx, likely)
 	rest := w.restAfter(rep, begun)
-	w.tell(ctx, rep, from, compared, rest)
+	w.tell(ctx, rep, recent.From, recent.To, rest)
 	return rest
 }
 
-// recheckPostings makes all possible transactions due, and returns the likely ones. It keeps the old sums if the checkpoint is not saved.
-func (w *Watch) recheckPostings(ctx context.Context, rep *Report, at place, p *postingSums) (likely []Span, _ error) {
-	if p.from >= p.to || w.Rec.participants(at.region)[at.participant] == "" {
-		return nil, nil
+// sumRecent returns the sums by region.
+func (w *Watch) sumRecent(ctx context.Context, rep *Report, recent Span) map[string]*recentSums {
+	all := map[string]*recentSums{}
+	for _, region := range w.Rec.Regions {
+		all[region] = &recentSums{postings: map[string]map[int64]int64{}}
 	}
-	now, err := w.Rec.sumPostings(ctx, rep, at, p.from, p.to)
-	if err != nil || now == nil {
-		return nil, err
+	w.Rec.perRegion(rep, func(r *Reconciler, rep *Report, region string) {
+		if recent.From < recent.To && len(r.Regions) > 1 {
+			all[region].journal = r.journalChecksums(ctx, rep, region, recent)
+		}
+		for name := range r.participants(region) {
+			p := w.Memory.places[place{region, name}]
+			if p == nil || p.from >= p.to {
+				continue
+			}
+			sums, err := r.sumPostings(ctx, rep, place{region, name}, p.from, p.to)
+			if err != nil {
+				rep.skip("recent postings of %s in %s: %v", name, region, err)
+				continue
+			}
+			all[region].postings[name] = sums
+		}
+	})
+	return all
+}
+
+// recheckJournals compares the journals' rows in the seconds whose checksums differ.
+func (w *Watch) recheckJournals(ctx context.Context, rep *Report, sums map[string]*recentSums, recent Span) {
+	var checksums []map[int64]int64
+	for _, region := range sums {
+		checksums = append(checksums, region.journal)
 	}
+	differing := differingSeconds(checksums, recent)
+	if len(sums) < 2 || recent.From >= recent.To || len(differing) == 0 {
+		return
+	}
+	heads := w.Rec.tier1(ctx, rep)
+	for _, span := range differing {
+		if err := w.Rec.tier2(ctx, rep, heads, span.From, span.To); err != nil {
+			rep.skip("%v", err)
+		}
+	}
+}
+
+// noteChanges makes all possible transactions due, and returns the likely ones. It keeps the old sums if the checkpoint is not saved.
+func (w *Watch) noteChanges(ctx context.Context, rep *Report, p *postingSums, now map[int64]int64) []Span {
 	likely, possible := p.changed(now)
 	next := w.at
 	for _, span := range w.withinVerified(possible) {
@@ -147,7 +197,7 @@ func (w *Watch) recheckPostings(ctx context.Context, rep *Report, at place, p *p
 	if len(possible) == 0 || w.save(ctx, rep, next) {
 		p.sums = now
 	}
-	return likely, nil
+	return likely
 }
 
 // withinVerified joins spans, and leaves out the times that no window has reached yet.
@@ -160,11 +210,16 @@ func (w *Watch) withinVerified(spans []Span) (within []Span) {
 	return within
 }
 
-// compareLikely reports a changed posting at once. Long spans, as after a restore, wait for their turn.
-func (w *Watch) compareLikely(ctx context.Context, likely []Span) {
-	for _, span := range w.withinVerified(likely) {
-		if span.To-span.From <= w.Window.Milliseconds() {
-			w.tell(ctx, w.detect(ctx, span.From, span.To, secondPass), span.From, span.To, 0)
+// newest returns the end of some sorted spans, with a total length of at most limit.
+func newest(spans []Span, limit time.Duration) (out []Span) {
+	left := limit.Milliseconds()
+	for _, span := range slices.Backward(spans) {
+		if left == 0 {
+			break
 		}
+		span.From = max(span.From, span.To-left)
+		left -= span.To - span.From
+		out = append(out, span)
 	}
+	return out
 }

@@ -167,13 +167,14 @@ func (s *Served) keeps(since string) error {
 	return nil
 }
 
-// Mount adds the handlers: GET /v1/drift/sums, /prints, /row, /heads, /finished, /outbox, and POST /v1/drift/known, /branches,
+// Mount adds the handlers: GET /v1/drift/sums, /prints, /row, /heads, /finished, /outbox, /checksums, /reach, and POST /v1/drift/known, /branches,
 // /restore, /publish, /lost, /since, /forgotten. Who may ask is the caller's business.
 func (s *Served) Mount(mux *http.ServeMux) {
 	s.mountOutbox(mux)
 	s.mountLost(mux)
 	s.mountSince(mux)
 	s.mountForgotten(mux)
+	s.mountNarrowing(mux)
 	mux.HandleFunc("GET /v1/drift/sums", func(w http.ResponseWriter, r *http.Request) {
 		from, to, err := window(r)
 		if err != nil {
