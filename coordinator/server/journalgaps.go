@@ -76,6 +76,9 @@ func (s *Server) keepMissing(ctx context.Context, events map[int]uint64) error {
 	if len(events) == 0 {
 		return nil
 	}
+	if err := s.journal.RequirePrimary(ctx); err != nil {
+		return err
+	}
 	if err := s.runner.Ask(ctx, func(c *engine.Core, _ int64) {
 		c.Each(func(live engine.Reply) {
 			if n := slot.Of(string(live.State.Gid)); events[n] == live.Decision.Seq || events[n] == live.Finish.Seq {

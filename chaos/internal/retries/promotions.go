@@ -15,6 +15,8 @@ import (
 // lossAlarm matches a status that reports lost commits in a participant's database or in the journal.
 var lossAlarm = regexp.MustCompile(`lacks commits|participant recover|journal has lost|journal check`)
 
+var recoveryAdvice = regexp.MustCompile(`(participant|region) recover|journal has lost|journal check`)
+
 func (p *player) startStandby(ctx context.Context, region *proc.Region) (*proc.Server, error) {
 	standby, err := p.d.OpenStandby(ctx, region.Database)
 	if err != nil {
@@ -74,7 +76,7 @@ func (p *player) promoteSynchronous(ctx context.Context, f Fault, region *proc.R
 		}
 	}
 	if err := p.hold(ctx, f, "requests unanswered before the promotion", p.unansweredSince(before), func() error {
-		return errors.Join(standby.Promote(ctx), region.UseDatabase(standby))
+		return errors.Join(p.requireNoRecoveryAdvice(ctx), standby.Promote(ctx), region.UseDatabase(standby))
 	}); err != nil {
 		return err
 	}
@@ -92,6 +94,15 @@ func (p *player) commitWithoutStandby(ctx context.Context, f Fault, region *proc
 	cancelled, err := p.requireNoAcknowledgement(ctx, f, region)
 	p.effect("%s %s: %d commits are only on the primary", f.Kind, f.Region, cancelled)
 	return errors.Join(err, need(cancelled > 0, "%s: %w: no commit waited for the standby", f, ErrNoEffect))
+}
+
+// requireNoRecoveryAdvice is for the time before a promotion, in which a standby may lack commits.
+func (p *player) requireNoRecoveryAdvice(ctx context.Context) error {
+	out, err := p.operate(ctx, nil, "region", "status")
+	if recoveryAdvice.MatchString(out) {
+		return &Violation{"status asks for no recovery before a promotion", fmt.Errorf("the status is:\n%s", out)}
+	}
+	return err
 }
 
 func (p *player) requireNoLossAlarm(ctx context.Context) error {

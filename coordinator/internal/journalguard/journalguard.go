@@ -134,6 +134,9 @@ func (g *Guard) Check(ctx context.Context, n int, taken uint64) error {
 			return fmt.Errorf("read a journal receipt: %w", err)
 		}
 		if stored.Count > 0 {
+			if err := g.journal.RequirePrimary(ctx); err != nil {
+				return fmt.Errorf("%w: %w", engine.ErrUnavailable, err)
+			}
 			return lossError(n)
 		}
 		g.mu.Lock()
@@ -177,13 +180,24 @@ func (g *Guard) receiptsFor(ctx context.Context, n int, taken uint64) ([]*receip
 
 // Find returns the slots that have lost rows.
 func (g *Guard) Find(ctx context.Context) (Loss, error) {
-	loss, _, err := find(ctx, g.etcd, g.journal.Batches)
+	loss, _, err := g.findOnPrimary(ctx)
 	return loss, err
+}
+
+// findOnPrimary fails if rows are missing on a standby, which may only not have replayed them yet.
+func (g *Guard) findOnPrimary(ctx context.Context) (Loss, []int64, error) {
+	if loss, writers, err := find(ctx, g.etcd, g.journal.Batches); err != nil || len(writers) == 0 {
+		return loss, writers, err
+	}
+	if err := g.journal.RequirePrimary(ctx); err != nil {
+		return Loss{}, nil, err
+	}
+	return find(ctx, g.etcd, g.journal.Batches) // The first read may have preceded the promotion.
 }
 
 // Accept deletes the evidence of the loss and returns the slots that accept unknown gids again.
 func (g *Guard) Accept(ctx context.Context) (Loss, error) {
-	loss, writers, err := find(ctx, g.etcd, g.journal.Batches)
+	loss, writers, err := g.findOnPrimary(ctx)
 	for _, writer := range writers {
 		if _, err := g.etcd.Delete(ctx, keyOf(writer)); err != nil {
 			return Loss{}, fmt.Errorf("delete a journal receipt: %w", err)
