@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"database/sql"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -91,4 +92,35 @@ func TestStatusFollowsWhatClientsExperienceAndWhatIsVerified(t *testing.T) {
 	alterSQLite(t, p.balancesOf("east"), "CREATE TRIGGER read_only BEFORE UPDATE ON lockstep_store BEGIN SELECT raise(ABORT, 'read-only'); END")
 	p.awaitOutput("region status --check", false, "participant payments in east is failing", "cannot write to its database")
 	p.wantUnavailable("east", "GET", "/readyz", nil)
+}
+
+func TestTheSurvivorIsScannedUntilTheFailedRegionHasRecovered(t *testing.T) {
+	t.Parallel()
+	flags := func() []string { return []string{"--embedded", "--data-dir", t.TempDir(), "--drift-scan-interval=1s"} }
+	p := newPaymentRegions(t, deployOn(t, regionNames, nil, map[string][]string{"east": flags(), "west": flags()}, nil, func(*deployment) {}))
+	p.payIn("east", "before", 100)
+	p.awaitSpent(100)
+	p.awaitReplicated("east")
+	p.lose("east")
+	p.failOver("east", "west", "--at-risk", "allow", "--slots", "0-1023")
+	p.awaitOutput("region status", true, "until east has recovered, only the other regions are scanned")
+
+	unverifiedFrom := time.Now()
+	p.payIn("west", "after", 77)
+	p.awaitSpent(177, "west")
+	const change = "UPDATE lockstep_entry SET amount = %d WHERE amount = %d AND account LIKE 'buyer%%' RETURNING gid"
+	p.awaitOutput("drift list --output json", true, alterSQLite(t, p.balancesOf("west"), fmt.Sprintf(change, 78, 77)))
+	var status struct {
+		Drift struct {
+			VerifiedMillis int64 `json:"verified_ms"`
+		}
+	}
+	noError(t, json.Unmarshal([]byte(p.coord["west"].get("/v1/control/status")), &status))
+	if verified := time.UnixMilli(status.Drift.VerifiedMillis); verified.After(unverifiedFrom) {
+		t.Errorf("transactions until %v count as verified without east", verified)
+	}
+
+	alterSQLite(t, p.balancesOf("west"), fmt.Sprintf(change, 77, 78))
+	p.bringBack("east")
+	p.recoverRegion(0, "", "east")
 }

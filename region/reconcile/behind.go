@@ -135,7 +135,7 @@ func (w *Watch) behind(ctx context.Context) time.Duration {
 	switch next := w.nextDue(); {
 	case next >= 0:
 		return w.again(ctx, next)
-	case w.end()-w.at.To >= w.Window.Milliseconds(): // what is new comes first
+	case w.Survivors, w.end()-w.at.To >= w.Window.Milliseconds(): // what is new comes first
 		return 0
 	case !w.KeepUp:
 		return w.second(ctx)

@@ -111,10 +111,14 @@ func (w *Watch) load(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if w.Survivors { // The stored ones may be those of an earlier failover.
+		at = Checkpoint{rev: at.rev}
+		clear(h.by)
+	}
 	if at.To == 0 {
 		at.To = w.From
 	}
-	if m := w.Memory; m != nil && m.revision == at.rev && m.heads != nil { // They are newer than the stored ones.
+	if m := w.Memory; m != nil && !w.Survivors && m.revision == at.rev && m.heads != nil { // They are newer than the stored ones.
 		h.by = maps.Clone(m.heads)
 	}
 	w.at, w.heads = at, h
@@ -134,7 +138,7 @@ func (w *Watch) put(ctx context.Context, next Checkpoint) error {
 	if next.rev = rev; with != nil {
 		w.heads.rev, w.heads.saved = rev, time.Now()
 	}
-	if w.Memory != nil {
+	if w.Memory != nil && !w.Survivors {
 		w.Memory.revision, w.Memory.heads = rev, maps.Clone(w.heads.by)
 	}
 	w.at = next

@@ -64,7 +64,7 @@ func (w *Watch) detectWindow(ctx context.Context, from, to int64) *Report {
 		for _, p := range w.Rec.Table.Databases() {
 			w.Rec.compareChanged(ctx, rep, p.Name, Span{from, to})
 		}
-		if to-w.recent.topicsTo < min(slowEvery, w.booksInterval()).Milliseconds() {
+		if w.Survivors || to-w.recent.topicsTo < min(slowEvery, w.booksInterval()).Milliseconds() {
 			return
 		}
 		w.Rec.outboxes(ctx, rep, w.recent.topicsTo, to)

@@ -24,6 +24,8 @@ type Watch struct {
 	Share float64
 	// KeepUp exempts recent transactions and balances from Share, which then limits only the passes over old data. It requires Interval.
 	KeepUp bool
+	// Survivors is for a Rec that leaves out failed-over regions; see survivors.go. Such a watch always begins at From, and needs its own Name.
+	Survivors bool
 	// Memory, unless nil, lets the watch compare recent rows again; see recheck.go.
 	Memory *Memory
 	// Window is how much time of transactions one look has; Settle is how long what has finished is left alone.
@@ -212,6 +214,9 @@ func (w *Watch) detect(ctx context.Context, from, to int64, how pass, further ..
 
 // keep writes down what was found, and what has ended by itself. It reports whether the findings were stored.
 func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began time.Time) bool {
+	if w.Survivors {
+		rep.Findings = w.withoutFailoverEffects(rep.Findings)
+	}
 	found, err := rep.Findings, error(nil)
 	if w.Interval > 0 {
 		found, err = withoutRepaired(ctx, w.Arbiter, found, began)
@@ -224,7 +229,7 @@ func (w *Watch) keep(ctx context.Context, rec *Reconciler, rep *Report, began ti
 		return false
 	}
 	rep.Findings = found
-	if rep.Behind {
+	if rep.Behind || w.Survivors {
 		return true
 	}
 	if _, err := rec.Ended(ctx, w.Arbiter, time.Now()); err != nil {

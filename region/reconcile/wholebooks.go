@@ -117,6 +117,9 @@ func (w *Watch) begin(ctx context.Context, at place, c *bookCheck) {
 
 // books begins the checks of whole books whose time has come, and tells of those that have ended. The last time it waits for all of them.
 func (w *Watch) books(ctx context.Context, last bool) {
+	if w.Survivors {
+		return
+	}
 	places := w.Rec.places()
 	maps.DeleteFunc(w.whole, func(at place, c *bookCheck) bool { return c.done == nil && !slices.Contains(places, at) })
 	soon, cancel := context.WithTimeout(ctx, wholeWait)

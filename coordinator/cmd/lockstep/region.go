@@ -231,7 +231,9 @@ func lastScan(drift control.DriftStatus) string {
 	if drift.FinishedMillis != 0 {
 		line = fmt.Sprintf("%s (%v ago)", instant(drift.FinishedMillis), time.Since(time.UnixMilli(drift.FinishedMillis)).Round(time.Second))
 	}
-	if drift.Paused {
+	if drift.Without != "" {
+		line += "; until " + drift.Without + " has recovered, only the other regions are scanned"
+	} else if drift.Paused {
 		line += "; paused while slots move or recover"
 	}
 	return line

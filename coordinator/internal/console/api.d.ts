@@ -279,6 +279,7 @@ interface ApiDriftStatus {
   repairs?: boolean;
   paused?: boolean;
   problem?: string;
+  without?: string;
   unreadable?: string;
   interval_ms?: number;
   capped?: boolean;

@@ -94,6 +94,10 @@ func (d *DriftStatus) unverified(now time.Time) string {
 		return ""
 	}
 	switch {
+	case d.Without != "" && d.Problem != "":
+		return what + ", because " + d.Without + " has not recovered; the scans of the other regions are incomplete: " + d.Problem
+	case d.Without != "":
+		return what + ", because " + d.Without + " has not recovered; the other regions are scanned meanwhile"
 	case d.Paused:
 		return what + ", because scanning is paused while slots move or recover"
 	case d.Problem != "":

@@ -17,6 +17,8 @@ func TestVerificationThatIsMissingOrTooOldIsAnIssue(t *testing.T) {
 		{5 * time.Minute, scannerState{Scanner: "east-1", IntervalMillis: 120_000}, ""},
 		{3 * time.Minute, scannerState{Scanner: "east-1"}, "the last 3m0s are not verified"},
 		{3 * time.Minute, scannerState{Scanner: "east-1", Paused: true}, "paused"},
+		{3 * time.Minute, scannerState{Scanner: "west-1", Paused: true, Without: "east"}, "east has not recovered; the other regions are scanned"},
+		{3 * time.Minute, scannerState{Scanner: "west-1", Paused: true, Without: "east", Problem: "no route"}, "incomplete: no route"},
 		{3 * time.Minute, scannerState{Scanner: "east-1", Capped: true}, "remove --drift-scan-share"},
 		{now.Sub(time.UnixMilli(0)), scannerState{}, "no transaction has been verified"},
 	} {

@@ -25,7 +25,9 @@ const (
 	electionKey        = arbiter.Prefix + "scanner"
 	electionTTLSeconds = 10
 	// scannerName keeps the scanner's checkpoint apart from that of `drift watch`.
-	scannerName              = "server"
+	scannerName = "server"
+	// survivorsName is that of the scans after a failover. The scanner's own checkpoint waits, so all regions are compared later.
+	survivorsName            = "survivors"
 	scannerTable, scannerKey = "scanner", "state"
 )
 
@@ -55,6 +57,8 @@ type scannerState struct {
 	// Paused means that slots are moving or recovering. Problem says what the latest scan could not compare.
 	Paused  bool   `json:"paused,omitempty"`
 	Problem string `json:"problem,omitempty"`
+	// Without names the regions that have not recovered from a failover, while only the others are scanned. Paused is then set too.
+	Without string `json:"without,omitempty"`
 	// Unreadable names the participants that no scan can compare.
 	Unreadable string `json:"unreadable,omitempty"`
 	// IntervalMillis is --drift-scan-interval. Capped means that --drift-scan-share is set.
@@ -116,6 +120,8 @@ const (
 	oldDataShare = 0.05
 	// scannerSettle leaves time for replication, so that most windows are compared only once.
 	scannerSettle = 5 * time.Second
+	// longestCalm limits the time for which no slot must have moved before a scan.
+	longestCalm = 15 * time.Second
 )
 
 // Run stands for election until ctx ends. It waits one Interval first, so that a starting deployment is not reported as incomplete.
@@ -167,9 +173,8 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 		}
 	}
 	for {
-		if !sc.unsettled() {
-			report(scannerState{})
-			if err := sc.scanWhileSettled(ctx, report); err != nil {
+		if owners := sc.Owners(); !moving(owners) {
+			if err := sc.scanWhileSettled(ctx, owners.Unrecovered(), report); err != nil {
 				return err
 			}
 		}
@@ -182,10 +187,9 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 // awaitCalm returns once no slot has moved for a while. Between the batches of a handover, each scan would start from the
 // beginning, take CPU time from the paused payments, and be cancelled.
 func (sc *Scanner) awaitCalm(ctx context.Context, paused func()) error {
-	const longestCalm = 15 * time.Second
 	last := sc.Owners()
 	for since := time.Now(); time.Since(since) < min(sc.Interval, longestCalm); {
-		if now := sc.Owners(); sc.unsettled() || now == nil || last == nil || !slices.EqualFunc(now[:], last[:], slot.Owner.Equal) {
+		if now := sc.Owners(); moving(now) || last == nil || !slices.EqualFunc(now[:], last[:], slot.Owner.Equal) {
 			paused()
 			last = now
 			since = time.Now()
@@ -197,29 +201,64 @@ func (sc *Scanner) awaitCalm(ctx context.Context, paused func()) error {
 	return nil
 }
 
-// unsettled reports whether slots are moving or recovering. Regions are expected to differ then.
-func (sc *Scanner) unsettled() bool {
-	owners := sc.Owners()
-	return owners == nil || slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost != 0 || o.Status != slot.Active })
+// moving reports whether slots are moving, or their owners are unknown. Regions are expected to differ then.
+func moving(owners *slot.Map) bool {
+	return owners == nil || slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Status != slot.Active })
 }
 
-func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(scannerState)) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	s := sc.Service()
-	go func() {
-		defer cancel()
-		for sleep(ctx, 250*time.Millisecond) == nil && !sc.unsettled() && sc.Service().File == s.File {
-		}
-	}()
-	req := WatchRequest{
+// request returns the watch for a deployment whose unrecovered regions are given by index. It is nil if no other region is left.
+func (sc *Scanner) request(ctx context.Context, s *Service, unrecovered map[int]bool) (*WatchRequest, error) {
+	req := &WatchRequest{
 		ScanRequest: DefaultScanRequest(), Share: cmp.Or(sc.Share, oldDataShare), KeepUp: sc.Share == 0, Memory: &sc.memory,
 		Window: max(20*time.Second, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interval: sc.Interval,
 	}
 	req.SinceMillis = max(time.Minute, req.Window).Milliseconds() // The second pass covers older transactions.
 	req.SettleMillis = min(scannerSettle, sc.Interval).Milliseconds()
-	problems, unreadable := map[[2]bool]string{}, "" // problems is by kind of scan.
-	return s.Drift().WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, req, func(scan WatchEvent) {
+	if len(unrecovered) == 0 {
+		return req, nil
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	dep, err := s.Arbiter.Deployment(ctx)
+	if err != nil {
+		return nil, err
+	}
+	members := slices.DeleteFunc(slices.Clone(dep.Regions), func(name string) bool { return slices.Contains(dep.Removed, name) })
+	req.Without = slices.DeleteFunc(slices.Clone(members), func(name string) bool { return !unrecovered[dep.Index(name)] })
+	if len(req.Without) == len(members) {
+		return nil, nil
+	}
+	req.Reason = "not recovered from a failover"
+	req.Survivors, req.Name = true, survivorsName
+	req.Repair = false // The recovery may still change what the survivors have recorded.
+	req.SinceMillis = min(sc.Interval, longestCalm).Milliseconds()
+	return req, nil
+}
+
+// scanWhileSettled scans until a slot moves, the regions change, or a failover's recovery ends.
+func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]bool, report func(scannerState)) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	s := sc.Service()
+	req, err := sc.request(ctx, s, unrecovered)
+	if err != nil {
+		return err
+	} else if req == nil {
+		report(scannerState{Paused: true})
+		return nil
+	}
+	go func() {
+		defer cancel()
+		for sleep(ctx, 250*time.Millisecond) == nil && sc.Service().File == s.File {
+			if owners := sc.Owners(); moving(owners) || !maps.Equal(owners.Unrecovered(), unrecovered) {
+				return
+			}
+		}
+	}()
+	state := scannerState{Paused: req.Survivors, Without: strings.Join(req.Without, ", ")}
+	report(state)
+	problems := map[[2]bool]string{} // By kind of scan.
+	return s.Drift().WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, *req, func(scan WatchEvent) {
 		if ctx.Err() != nil {
 			return
 		}
@@ -231,8 +270,9 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, report func(scannerStat
 		}
 		problems[[2]bool{scan.Report.Behind, scan.Report.Whole}] = text.Shorten(strings.Join(scan.Report.Skipped, "; "), 500)
 		if !scan.Report.Behind && !scan.Report.Whole {
-			unreadable = text.Shorten(strings.Join(scan.Report.Unread, "; "), 500)
+			state.Unreadable = text.Shorten(strings.Join(scan.Report.Unread, "; "), 500)
 		}
-		report(scannerState{Problem: slices.Max(slices.Collect(maps.Values(problems))), Unreadable: unreadable})
+		state.Problem = slices.Max(slices.Collect(maps.Values(problems)))
+		report(state)
 	})
 }

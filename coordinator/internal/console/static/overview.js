@@ -12,6 +12,7 @@ import { actionLink, badge, card, empty, live, manual, notice, page, table } fro
 /** @param {ApiDriftStatus} drift */
 export function scanSummary(drift) {
   const last = drift.verified_ms ? `Every transaction that finished until ${ago(drift.verified_ms)} is verified.` : "No transaction has been verified yet.";
+  if (drift.without) return `${last} Until ${drift.without} has recovered, only the other regions are scanned.`;
   return drift.paused ? `${last} Scanning is paused while slots move or recover.` : last;
 }
 

@@ -1,0 +1,21 @@
+package reconcile
+
+import "slices"
+
+// This file limits a watch to what can be judged while a failed-over region has not recovered.
+//
+// That region may be the only one that knows a transaction, so a hold, a posting or a decision without a record proves nothing yet.
+// The watch reports only differences from records that the survivors have. It closes no finding, and reads no old data but balances.
+
+// withoutFailoverEffects returns the findings that a watch of the survivors reports.
+func (w *Watch) withoutFailoverEffects(found []Finding) []Finding {
+	return slices.DeleteFunc(found, func(f Finding) bool {
+		switch {
+		case f.Participant == "": // The survivors may have received different parts of the failed region's last events.
+			return f.at < w.From || !slices.Contains([]Class{RecordAltered, StatusFlipped, Overwritten, EventMissing}, f.Class)
+		case f.Gid == "":
+			return f.Class != AmountAltered || f.Account == ""
+		}
+		return f.at == 0 || f.ofHold() // Only a branch of a finished transaction has a time.
+	})
+}
