@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
 
@@ -309,41 +310,25 @@ const opsAtOnce = 50
 // call alone.
 func (b *Barrier) Ops(ctx context.Context, branches []BranchKey) (map[BranchKey]map[string]string, error) {
 	out := map[BranchKey]map[string]string{}
-	var gids []any
 	for _, k := range branches {
-		if out[k] == nil {
-			gids, out[k] = append(gids, k.Gid), map[string]string{}
-		}
+		out[k] = map[string]string{}
 	}
-	for part := range slices.Chunk(gids, opsAtOnce) {
-		in := make([]string, len(part))
-		for i := range part {
-			in[i] = b.dialect.arg(i + 1)
-		}
-		if err := b.ops(ctx, "SELECT gid, branch_id, op, reason FROM "+b.dialect.table()+" WHERE gid IN ("+strings.Join(in, ", ")+") AND barrier_id = '01'", part, out); err != nil {
-			return nil, err
-		}
-	}
-	return out, nil
-}
-
-func (b *Barrier) ops(ctx context.Context, query string, gids []any, into map[BranchKey]map[string]string) error {
-	rows, err := Reading(b.db).QueryContext(ctx, query, gids...)
-	if err != nil {
-		return err
-	}
-	defer rows.Close()
-	for rows.Next() {
+	query := "SELECT gid, branch_id, op, reason FROM " + b.dialect.table() + " WHERE barrier_id = '01' AND gid " + bulk.Keys
+	err := bulk.Select(ctx, Reading(b.db), b.rows(), query, nil, distinctGids(branches), func(rows *sql.Rows) error {
 		var k BranchKey
 		var op, reason string
 		if err := rows.Scan(&k.Gid, &k.Branch, &op, &reason); err != nil {
 			return err
 		}
-		if ops := into[k]; ops != nil { // of a branch that was asked for
+		if ops := out[k]; ops != nil { // of a branch that was asked for
 			ops[op] = reason
 		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
-	return rows.Err()
+	return out, nil
 }
 
 // change runs work under the exclusive locks of slots, a few times if it falls to a deadlock.

@@ -98,19 +98,30 @@ func (s *store) PostedHolds(ctx context.Context, db *sql.DB, from, before int64,
 	return s.page(ctx, db, posted, from, before, after, limit)
 }
 
-// page lists entries by time. Each ID contains the sort key, so paging continues even if that entry has ended.
-func (s *store) page(ctx context.Context, db *sql.DB, state string, from, before int64, after string, limit int) ([]branch.OpenHold, error) {
-	const cursor = "%q/%q@%d"
+// holdID contains the sort key of an entry, so paging continues even if that entry has ended.
+const holdID = "%q/%q@%d"
+
+// pageClause returns the conditions for a page of entries in the order of time.
+func pageClause(state string, from, before int64, after string, limit int) (clause string, args []any, _ error) {
 	var last barrier.BranchKey
 	if after != "" {
-		if _, err := fmt.Sscanf(after, cursor, &last.Gid, &last.Branch, &from); err != nil {
-			return nil, fmt.Errorf("%w: after: %q is not the id of a hold: %w", barrier.ErrInvalid, after, err)
+		if _, err := fmt.Sscanf(after, holdID, &last.Gid, &last.Branch, &from); err != nil {
+			return "", nil, fmt.Errorf("%w: after: %q is not the id of a hold: %w", barrier.ErrInvalid, after, err)
 		}
 	}
+	return `AND state = ? AND changed_ms >= ? AND changed_ms < ? AND (changed_ms, gid, branch_id) > (?, ?, ?)
+		ORDER BY changed_ms, gid, branch_id LIMIT ?`, []any{state, from, before, from, last.Gid, last.Branch, limit}, nil
+}
+
+// page lists entries by time.
+func (s *store) page(ctx context.Context, db *sql.DB, state string, from, before int64, after string, limit int) ([]branch.OpenHold, error) {
+	clause, args, err := pageClause(state, from, before, after, limit)
+	if err != nil {
+		return nil, err
+	}
 	out := []branch.OpenHold{}
-	err := s.eachEntry(ctx, db, `AND state = ? AND changed_ms >= ? AND changed_ms < ? AND (changed_ms, gid, branch_id) > (?, ?, ?)
-		ORDER BY changed_ms, gid, branch_id LIMIT ?`, []any{state, from, before, from, last.Gid, last.Branch, limit}, func(e entry) {
-		out = append(out, branch.OpenHold{ID: fmt.Sprintf(cursor, e.Gid, e.Branch, e.changedMillis), BranchKey: e.key(), Held: e.Held, Since: e.changedMillis})
+	err = s.eachEntry(ctx, db, clause, args, func(e entry) {
+		out = append(out, branch.OpenHold{ID: fmt.Sprintf(holdID, e.Gid, e.Branch, e.changedMillis), BranchKey: e.key(), Held: e.Held, Since: e.changedMillis})
 	})
 	return out, err
 }

@@ -147,15 +147,11 @@ func (s *store) listChanged(ctx context.Context, cursor string, sinceMillis, bef
 		if position.Done {
 			continue
 		}
-		entries, err := s.page(ctx, barrier.Reading(s.barrier.DB()), state, sinceMillis, at.BeforeMillis, string(position.After), accountsPerPage)
+		ids, err := s.nextChanged(ctx, state, sinceMillis, at.BeforeMillis, position)
 		if err != nil {
 			return page, fmt.Errorf("list the recent %s entries: %w", state, err)
 		}
-		for _, e := range entries {
-			page.IDs = append(page.IDs, e.Account)
-			position.After = []byte(e.ID)
-		}
-		position.Done = len(entries) < accountsPerPage
+		page.IDs = append(page.IDs, ids...)
 		more = more || !position.Done
 	}
 	slices.Sort(page.IDs)
@@ -164,6 +160,24 @@ func (s *store) listChanged(ctx context.Context, cursor string, sinceMillis, bef
 		page.Next, err = encode(at)
 	}
 	return page, err
+}
+
+// nextChanged returns the accounts of the next page of entries, and advances the cursor.
+func (s *store) nextChanged(ctx context.Context, state string, from, before int64, at *idCursor) (ids []string, _ error) {
+	clause, args, err := pageClause(state, from, before, string(at.After), accountsPerPage)
+	if err != nil {
+		return nil, err
+	}
+	var last entry
+	query := s.dialect.Q("SELECT account, gid, branch_id, changed_ms FROM lockstep_entry WHERE participant = ? " + clause)
+	err = bulk.EachRow(ctx, barrier.Reading(s.barrier.DB()), query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
+		err := rows.Scan(&last.Account, &last.Gid, &last.Branch, &last.changedMillis)
+		ids = append(ids, last.Account)
+		return err
+	})
+	at.After = fmt.Appendf(nil, holdID, last.Gid, last.Branch, last.changedMillis)
+	at.Done = len(ids) < accountsPerPage
+	return ids, err
 }
 
 func decodeCursor(cursor string, into any) error {

@@ -48,17 +48,20 @@ func (s *store) Screen(ctx context.Context, cursor string) (any, error) {
 	return page, err
 }
 
+// postgresEntryHash hashes an entry's columns, each with the next one's hash as its seed. That takes half as long as hashing them as one text.
+const postgresEntryHash = `hashtextextended(gid, hashtextextended(branch_id, hashtextextended(account, hashtextextended(currency, hashtextextended(handler,
+	hashtextextended(payload, hashint8extended(amount, hashint4extended(debit::int, hashint8extended(risk_epoch, hashint8extended(changed_ms, checksum))))))))))`
+
 // PostedSums serves package branch. It covers every column, and a server returns only the sums.
 func (s *store) PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) (map[int64]int64, error) {
 	const within = "AND state = ? AND changed_ms >= ? AND changed_ms < ?"
 	sums, args := map[int64]int64{}, []any{posted, fromMillis, beforeMillis}
-	row := "concat_ws(',', " + strings.Replace(entryColumns, "state, ", "", 1) + ")"
 	var columns string
 	switch s.dialect.Dialect {
 	case barrier.PostgreSQL:
-		columns = "changed_ms / 1000, count(*) + sum(hashtext(" + row + "))"
+		columns = "changed_ms / 1000, count(*) + sum(" + postgresEntryHash + " >> 24)"
 	case barrier.MySQL:
-		columns = "changed_ms DIV 1000, CAST(count(*) + sum(crc32(" + row + ")) AS SIGNED)"
+		columns = "changed_ms DIV 1000, CAST(count(*) + sum(crc32(concat_ws(',', " + strings.Replace(entryColumns, "state, ", "", 1) + "))) AS SIGNED)"
 	default:
 		return sums, s.eachEntry(ctx, db, within, args, func(e entry) { sums[e.changedMillis/1000] += digest(e.checksum(), e.damaged) })
 	}

@@ -145,9 +145,9 @@ func (r *Reconciler) inspect(ctx context.Context, rep *Report, region, name, end
 
 // facts asks a participant what it has of branches, and what their payloads do.
 func (r *Reconciler) facts(ctx context.Context, rep *Report, endpoint string, part []asked) ([]inspected, []effects, error) {
-	question := make([]map[string]string, len(part))
+	question := make([]branchKey, len(part))
 	for i, a := range part {
-		question[i] = map[string]string{"gid": a.tx.Gid, "branch": a.b.ID}
+		question[i] = branchKey{a.tx.Gid, a.b.ID}
 	}
 	body, err := json.Marshal(question)
 	if err != nil {
@@ -208,9 +208,13 @@ const effectsBytes = 900 << 10
 // effects asks what the payloads do to accounts; a participant that has no such question says nothing of any. What is too much for one
 // question is asked in halves; a payload that is refused by itself is told of, for its branch is not compared with it.
 func (r *Reconciler) effects(ctx context.Context, rep *Report, endpoint string, part []asked) ([]effects, error) {
-	question := make([]map[string]any, len(part))
+	type call struct {
+		Path    string `json:"path"`
+		Payload []byte `json:"payload"`
+	}
+	question := make([]call, len(part))
 	for i, a := range part {
-		question[i] = map[string]any{"path": a.rest, "payload": a.b.Payload}
+		question[i] = call{a.rest, a.b.Payload}
 	}
 	body, err := json.Marshal(question)
 	if err != nil {
