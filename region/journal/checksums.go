@@ -37,12 +37,12 @@ func (j *Journal) Checksums(ctx context.Context, from, to int64) (sums map[int64
 	return sums, nil
 }
 
-func (j *Journal) serverChecksums(ctx context.Context, from, to int64) (map[int64]int64, error) {
+func (j *Journal) serverChecksums(ctx context.Context, from, to int64) (_ map[int64]int64, err error) {
 	rows, err := j.read.QueryContext(ctx, j.d.bind("SELECT "+j.d.checksums+" FROM lockstep_journal"+j.d.byFinish+finishedWithin+" GROUP BY 1"), from, to)
 	if err != nil {
 		return nil, err
 	}
-	defer rows.Close()
+	defer func() { err = errors.Join(err, rows.Close()) }()
 	sums := map[int64]int64{}
 	for rows.Next() {
 		var second, sum int64
