@@ -207,7 +207,7 @@ func moving(owners *slot.Map) bool {
 }
 
 // request returns the watch for a deployment whose unrecovered regions are given by index. It is nil if no other region is left.
-func (sc *Scanner) request(ctx context.Context, s *Service, unrecovered map[int]bool) (*WatchRequest, error) {
+func (sc *Scanner) request(ctx context.Context, s Drift, unrecovered map[int]bool) (*WatchRequest, error) {
 	req := &WatchRequest{
 		ScanRequest: DefaultScanRequest(), Share: cmp.Or(sc.Share, oldDataShare), KeepUp: sc.Share == 0, Memory: &sc.memory,
 		Window: max(20*time.Second, 2*sc.Interval), Repair: sc.Repair, Name: scannerName, Interval: sc.Interval,
@@ -240,7 +240,7 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]boo
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	s := sc.Service()
-	req, err := sc.request(ctx, s, unrecovered)
+	req, err := sc.request(ctx, s.Drift(), unrecovered)
 	if err != nil {
 		return err
 	} else if req == nil {
