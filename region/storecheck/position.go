@@ -26,13 +26,9 @@ type Position struct {
 	Lanes      map[string]int64 `json:"lanes,omitempty"`
 }
 
-// Merge returns the position that has the commits of both. They must have the same ID, unless p is zero.
-func (p Position) Merge(other Position) Position {
-	return p.Replace(Position{}, other)
-}
-
-// Replace is Merge without the lanes of checked. next must imply checked: it is a commit on a database that was found to have
-// checked, or it includes checked. Every database that has next then has checked too, so positions stay short.
+// Replace returns the position that has the commits of p and next, without the lanes of checked. They must have the same ID, unless p is zero.
+// next must imply checked: it is a commit on a database that was found to have checked, or it includes checked.
+// Every database that has next then has checked too, so positions stay short.
 func (p Position) Replace(checked, next Position) Position {
 	switch {
 	case next.Generation > p.Generation || p.ID == "":

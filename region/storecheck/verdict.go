@@ -68,7 +68,7 @@ func Judge(found Identity, lanes map[string]int64, want Position) *Problem {
 	case found.ID == "":
 		return &Problem{Empty, "its database is empty or predates its registration, but it has acknowledged transactions before"}
 	case found.ID != want.ID:
-		return ForeignTo(found)
+		return foreignTo(found)
 	case found.Mark == Behind:
 		return &Problem{Behind, found.Detail}
 	case found.Generation < want.Generation:
@@ -85,8 +85,8 @@ func Judge(found Identity, lanes map[string]int64, want Position) *Problem {
 	return nil
 }
 
-// ForeignTo is the verdict against a database that belongs elsewhere.
-func ForeignTo(found Identity) *Problem {
+// foreignTo is the verdict against a database that belongs elsewhere.
+func foreignTo(found Identity) *Problem {
 	if found.Region == "" {
 		return &Problem{Foreign, fmt.Sprintf("its database is not the registered one; it has the id %s", found.ID)}
 	}

@@ -82,7 +82,7 @@ func TestAScriptDoesNothingOnADatabaseThatChangedAfterItsCheck(t *testing.T) {
 		if err := db.HSet(t.Context(), key, "other-process", 1).Err(); err != nil {
 			t.Fatal(err)
 		}
-		w.known.Position = w.known.Merge(storecheck.Position{ID: "db", Generation: 1, Lanes: map[string]int64{"other-process": 1}})
+		w.known.Position = w.known.Replace(storecheck.Position{}, storecheck.Position{ID: "db", Generation: 1, Lanes: map[string]int64{"other-process": 1}})
 		db.AddHook(&beforeScript{func() { t.Log(db.HDel(t.Context(), key, lost)) }})
 		w.want("second", "try", barrier.ErrUntrusted)
 		if n := w.effects(t, "try"); n != 1 {
