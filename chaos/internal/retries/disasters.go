@@ -240,6 +240,10 @@ func (p *player) requireInLostWindow(ctx context.Context, region string, lostAt 
 	if err != nil {
 		return err
 	}
+	return checkLostWindow(out, lostAt)
+}
+
+func checkLostWindow(out string, lostAt time.Time) error {
 	// The payment follows lostAt, and the window is printed in whole seconds.
 	if start := windowStart.FindStringSubmatch(out); start == nil || start[1] > lostAt.Add(time.Second).UTC().Format(time.RFC3339) {
 		return &Violation{"the lost window contains every lost payment", fmt.Errorf("one was made at %s, but it prints:\n%s", lostAt.UTC(), out)}

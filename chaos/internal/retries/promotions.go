@@ -5,8 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
+	"strings"
+	"time"
 
+	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
@@ -75,8 +80,12 @@ func (p *player) promoteSynchronous(ctx context.Context, f Fault, region *proc.R
 			return err
 		}
 	}
+	promote := func() error { return errors.Join(standby.Promote(ctx), region.UseDatabase(standby)) }
 	if err := p.hold(ctx, f, "requests unanswered before the promotion", p.unansweredSince(before), func() error {
-		return errors.Join(p.requireNoRecoveryAdvice(ctx), standby.Promote(ctx), region.UseDatabase(standby))
+		if f.Partitioned {
+			return p.promoteInPartition(ctx, region, promote)
+		}
+		return errors.Join(p.requireNoRecoveryAdvice(ctx), promote())
 	}); err != nil {
 		return err
 	}
@@ -84,6 +93,33 @@ func (p *player) promoteSynchronous(ctx context.Context, f Fault, region *proc.R
 		return p.await(ctx, "the alarm ends with the promotion", func() error { return p.requireNoLossAlarm(ctx) })
 	}
 	return errors.Join(p.requireNoLossAlarm(ctx), p.everyRoutePays(ctx), p.requireNoLossAlarm(ctx))
+}
+
+// promoteInPartition requires that the new server takes no payment until the other regions can know of it.
+func (p *player) promoteInPartition(ctx context.Context, region *proc.Region, promote func() error) error {
+	for _, other := range regionNames[:len(p.shops)] {
+		for _, link := range slices.Concat(p.links(region.Name, other), p.links(other, region.Name)) {
+			if err := link.Cut(netproxy.Drop); err != nil {
+				return err
+			}
+			defer link.Heal()
+		}
+	}
+	if err := promote(); err != nil {
+		return err
+	}
+	if err := p.await(ctx, "the status says that the new server waits", func() error {
+		n, err := p.namings(ctx, "waits for the coordinators of")
+		return errors.Join(err, need(n > 0, "it does not"))
+	}); err != nil {
+		return err
+	}
+	local := p.scriptedPayment(region.Accounts[0])
+	if value, err := p.attempt(ctx, p.outcome.Fault.Kind, local, p.indexOf(region.Name), local.send); err == nil && value == history.Committed {
+		return &Violation{"a possible copy of a database takes no payment", fmt.Errorf("%s was paid", local.Key)}
+	}
+	p.effect("the promoted standby of %s waited for the partition's end", region.Name)
+	return nil
 }
 
 // commitWithoutStandby leaves commits on the primary that the promotion will lose. None of them may be acknowledged.
@@ -120,6 +156,9 @@ func (p *player) promoteAsynchronous(ctx context.Context, f Fault, region *proc.
 	if err != nil {
 		return err
 	}
+	if f.Unreplicated {
+		return p.loseLastPayment(ctx, f, region, standby)
+	}
 	if err := p.disconnectStandby(ctx, region, standby); err != nil {
 		return err
 	}
@@ -148,19 +187,90 @@ func (p *player) promoteAsynchronous(ctx context.Context, f Fault, region *proc.
 	return p.awaitBalance(ctx, buyer, 0)
 }
 
+// loseLastPayment promotes a standby that lacks a payment which Kafka has not carried either.
+// Its buyer must not spend that money again before an operator has accepted the loss, and the lost window must contain it.
+func (p *player) loseLastPayment(ctx context.Context, f Fault, region *proc.Region, standby *proc.Server) error {
+	buyer, resume, err := p.stopReplication(ctx, f.Region)
+	if err != nil {
+		return err
+	}
+	defer resume()
+	if err := errors.Join(p.awaitStandbys(ctx, region, "replay_lsn = pg_current_wal_lsn()", 1), p.disconnectStandby(ctx, region, standby)); err != nil {
+		return err
+	}
+	before, err := journalRows(ctx, region)
+	if err != nil {
+		return err
+	}
+	lost, lostAt := p.newPayment(buyer, region.Accounts[0], proc.Deposit), time.Now()
+	if err := p.awaitCommit(ctx, "a buyer spends everything without Kafka", lost, f.Region); err != nil {
+		return err
+	}
+	if err := p.await(ctx, "the payment leaves etcd for the journal", func() error {
+		var status struct{ Open int }
+		rows, err := journalRows(ctx, region)
+		return errors.Join(err, p.call(ctx, p.adminURL(p.indexOf(f.Region), "/v1/region/status"), nil, nil, &status), need(rows > before && status.Open == 0, "it has not"))
+	}); err != nil {
+		return err
+	}
+	region.Coordinators[0].Kill() // It could publish the payment from its memory.
+	if err := p.replacePrimary(ctx, f, region, standby); err != nil {
+		return err
+	}
+	for _, broker := range brokersOf(region) {
+		if err := broker.Start(ctx); err != nil {
+			return err
+		}
+	}
+	if err := region.Coordinators[0].Launch(); err != nil {
+		return err
+	}
+	resume()
+	if err := p.refuseOverdraft(ctx, p.newPayment(buyer, region.Accounts[0], 1), f.Region, func() error {
+		return p.holdUntilRecovered(ctx, f, "participant-database.md", func() error { return p.requireConsentAsked(ctx, f.Region) })
+	}); err != nil {
+		return err
+	}
+	if err := errors.Join(p.recoverRegion(ctx, Fault{Region: f.Region}, "--disks-lost", "--confirm-region", f.Region), p.requireAuditedWindow(ctx, lostAt)); err != nil {
+		return err
+	}
+	return errors.Join(p.awaitCommit(ctx, "the client repeats the lost payment", lost, f.Region), p.awaitBalance(ctx, buyer, 0))
+}
+
+func (p *player) requireConsentAsked(ctx context.Context, region string) error {
+	out, err := p.operate(ctx, nil, slices.Concat([]string{"region", "recover", region, "--reason", "chaos"}, moveFlags)...)
+	if err == nil || !strings.Contains(out, "nothing was given up") {
+		return &Violation{"a recovery stops before it gives a payment up", errors.Join(err, fmt.Errorf("it prints:\n%s", out))}
+	}
+	return nil
+}
+
+func (p *player) requireAuditedWindow(ctx context.Context, lostAt time.Time) error {
+	out, err := p.operate(ctx, nil, "region", "history")
+	if err != nil {
+		return err
+	}
+	return checkLostWindow(out, lostAt)
+}
+
 // replacePrimary promotes a standby, and requires that the journal has fewer rows afterwards.
 func (p *player) replacePrimary(ctx context.Context, f Fault, region *proc.Region, standby *proc.Server) error {
-	const rows = "SELECT count(*) FROM lockstep_journal"
-	var before, after int64
-	if err := bench.Query(ctx, region.Journal, rows, []any{&before}, nil); err != nil {
+	before, err := journalRows(ctx, region)
+	if err != nil {
 		return err
 	}
 	if err := errors.Join(region.Database.Kill(), standby.Promote(ctx), region.UseDatabase(standby)); err != nil {
 		return err
 	}
-	if err := bench.Query(ctx, region.Journal, rows, []any{&after}, nil); err != nil {
+	after, err := journalRows(ctx, region)
+	if err != nil {
 		return err
 	}
 	p.effect("%s %s: the promotion lost %d journal rows", f.Kind, f.Region, before-after)
 	return need(after < before, "%s: %w: the standby had every row", f, ErrNoEffect)
+}
+
+func journalRows(ctx context.Context, region *proc.Region) (n int64, _ error) {
+	err := bench.Query(ctx, region.Journal, "SELECT count(*) FROM lockstep_journal", []any{&n}, nil)
+	return n, err
 }

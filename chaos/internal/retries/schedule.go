@@ -106,6 +106,10 @@ type Fault struct {
 	Restored bool `json:"restored,omitempty"`
 	// Aborted adds a payment to a disk loss that is acknowledged, and that the operator then aborts as in doubt.
 	Aborted bool `json:"aborted,omitempty"`
+	// Partitioned promotes a synchronous standby while its region is cut off from the others.
+	Partitioned bool `json:"partitioned,omitempty"`
+	// Unreplicated makes the promotion of an asynchronous standby lose a payment that no other region has.
+	Unreplicated bool `json:"unreplicated,omitempty"`
 	// Drift alters rows during a partition, or before a region loss in the region that takes the slots.
 	Drift bool `json:"drift,omitempty"`
 	// EveryColumn makes drift try all alterations of each table instead of one.
@@ -120,7 +124,7 @@ func (f Fault) String() string {
 	for _, option := range []struct {
 		set  bool
 		name string
-	}{{f.Retried, "retried"}, {f.Restored, "restored"}, {f.Aborted, "aborted"}} {
+	}{{f.Retried, "retried"}, {f.Restored, "restored"}, {f.Aborted, "aborted"}, {f.Partitioned, "partitioned"}, {f.Unreplicated, "unreplicated"}} {
 		if option.set {
 			text += ", " + option.name
 		}
@@ -191,6 +195,10 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 			return fmt.Errorf("%s: %s cannot contain other faults", f, f.Kind)
 		case f.Restored && f.Kind != regionLoss:
 			return fmt.Errorf(`%s: "restored" requires a region loss`, f)
+		case f.Partitioned && (f.Kind != promotedStandby || len(f.During) > 0):
+			return fmt.Errorf(`%s: "partitioned" requires a %s without "during"`, f, promotedStandby)
+		case f.Unreplicated && (f.Kind != promotedAsynchronous || len(f.During) > 0):
+			return fmt.Errorf(`%s: "unreplicated" requires a %s without "during"`, f, promotedAsynchronous)
 		case f.Aborted && f.Kind != diskLoss:
 			return fmt.Errorf(`%s: "aborted" requires a disk loss`, f)
 		case f.Kind == secondFailover && len(regions) < 3:
