@@ -50,8 +50,8 @@ func (b *Barrier) readStore(ctx context.Context, q bulk.Querier, lanes []string)
 	switch b.kind {
 	case PostgreSQL:
 		server = "extract(epoch FROM pg_postmaster_start_time())::text || ':' || current_database() || ':' || tableoid"
-	case MySQL:
-		server = "concat(@@hostname, ':', @@port, ':', @@server_id, ':" + b.storeTable.Name + "')"
+	case MySQL: // MariaDB has no server_uuid, and skips that comment.
+		server = "concat(@@hostname, ':', @@port, ':', @@server_id /*!50700 , ':', @@server_uuid */, ':" + b.storeTable.Name + "')"
 	}
 	found := storeguard.State{Lanes: map[string]int64{}, WrittenMillis: map[string]int64{}}
 	query := "SELECT name, commits, written_ms, detail, " + server + " FROM " + b.storeTable.Name + " WHERE name " + bulk.Keys

@@ -25,8 +25,8 @@ type Operation struct {
 	service   Moves
 	conductor *conduct.Conductor
 	world     *testedWorld
-	// startedTo is the target, if this handle has started the operation.
-	startedTo string
+	// started is the plan, if this handle has started the operation.
+	started *failover.Plan
 	// copiedTo is the region that has the cancelled branches of all remaining slots.
 	copiedTo string
 }
@@ -70,7 +70,7 @@ func (op *Operation) start(ctx context.Context, p failover.Plan) error {
 	}
 	switch err := op.conductor.Start(ctx, p, time.Now()); {
 	case err == nil:
-		op.startedTo = p.To
+		op.started = &p
 		return nil
 	case !errors.Is(err, conduct.ErrBusy):
 		return fail(Unavailable, resumeOrAbort, "%w", err)
@@ -89,15 +89,15 @@ func (op *Operation) start(ctx context.Context, p failover.Plan) error {
 func (op *Operation) relayTokens(ctx context.Context) error {
 	ctx, cancel := op.service.within(ctx)
 	defer cancel()
-	target := op.startedTo
-	if target == "" {
+	plan := op.started
+	if plan == nil {
 		run, err := op.service.conductor(Actor{}).Load(ctx, op.ID)
 		if err != nil || run.Status == failover.Aborting || run.Status.Ended() {
 			return err
 		}
-		target = run.Plan.To
+		plan = &run.Plan
 	}
-	return participantstore.Relay(ctx, op.service.Arbiter, op.service.Regions, target)
+	return participantstore.Relay(ctx, op.service.Arbiter, op.service.Regions, plan.To, plan.Slots)
 }
 
 // Result is an operation that has ended or paused.

@@ -76,6 +76,19 @@ func (w *Witness) requireHeard(ctx context.Context, id string, missing unheard) 
 	return problem
 }
 
+// requireListening is requireHeard for an announcement without a new token.
+func (w *Witness) requireListening(ctx context.Context, consulted consultation, id string) error {
+	// A partition can last, and each announcement makes the coordinators repeat their requests in flight.
+	if err := w.requireHeard(ctx, id, consulted.silent()); err != nil {
+		return err
+	}
+	missing, _, err := w.announce(ctx, consulted, w.Position(id))
+	if err != nil {
+		return err
+	}
+	return w.requireHeard(ctx, id, missing)
+}
+
 // requireTokenKnown is requireHeard for a token that was announced.
 //
 // A region without slots is not awaited, but it must know the token before it gets any. The token therefore goes to the arbiter

@@ -107,11 +107,16 @@ func TestARegionWithoutSlotsIsNotAwaitedAndLearnsBeforeItGetsAny(t *testing.T) {
 	}
 	east := c.witnesses["east"]
 	operator := adminclient.New(&topology.File{Regions: east.Regions()}, http.DefaultTransport, "", time.Minute)
-	if Relay(t.Context(), east.Arbiter, operator, "west") == nil {
+	if Relay(t.Context(), east.Arbiter, operator, "west", []int{0}) == nil {
 		t.Error("west can get slots although it has not heard")
 	}
 	c.partitioned.Store(false)
-	must(t, Relay(t.Context(), east.Arbiter, operator, "west"))
+	c.witnesses["west"].Clusters = func() []clientv3.KV { return []clientv3.KV{nil} }
+	if Relay(t.Context(), east.Arbiter, operator, "west", []int{0}) == nil {
+		t.Error("west can get slots although their etcd cluster lacks the token")
+	}
+	c.witnesses["west"].Clusters = nil
+	must(t, Relay(t.Context(), east.Arbiter, operator, "west", []int{0}))
 	if c.acknowledges("west", "at-original") {
 		t.Error("west still uses the original")
 	}

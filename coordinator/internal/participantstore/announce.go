@@ -59,7 +59,7 @@ func (w *Witness) announce(ctx context.Context, consulted consultation, position
 			complete = complete && answered
 		})
 	}
-	own := w.tellRegion(ctx, position)
+	own := w.tellRegion(ctx, position).UnheardSlots
 	all.Wait()
 	missing[w.Region] = own
 	return missing, complete, nil
@@ -78,24 +78,35 @@ func (w *Witness) announceAt(ctx context.Context, address string, body []byte) (
 	return slotRange(0, slot.Count-1), false
 }
 
-// tellRegion returns the slots whose holder in this region may not know the position.
-func (w *Witness) tellRegion(ctx context.Context, position storecheck.Position) (unheardSlots []int) {
+// hearing is a region's answer to an announcement.
+type hearing struct {
+	// UnheardSlots lists the slots whose holder may not know the position.
+	UnheardSlots []int `json:"unheard_slots,omitempty"`
+	// UnstoredSlots lists those among them whose next holder may not know it either.
+	UnstoredSlots []int `json:"unstored_slots,omitempty"`
+}
+
+func (w *Witness) tellRegion(ctx context.Context, position storecheck.Position) (result hearing) {
 	w.Entered(position)
 	clusters := w.clusters()
-	results := make([][]int, len(clusters))
+	var mu sync.Mutex
 	var all sync.WaitGroup
 	for i, cluster := range clusters {
 		all.Go(func() {
 			first, last := slot.ShardRange(i, len(clusters))
-			var err error
-			if results[i], err = w.tellCluster(ctx, cluster, first, last, position); err != nil {
+			slots, err := w.tellCluster(ctx, cluster, first, last, position)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
 				w.Log.Warn("could not tell the coordinators of an etcd cluster that a participant has connected", "cluster", i, "err", err)
-				results[i] = slotRange(first, last)
+				slots = slotRange(first, last)
+				result.UnstoredSlots = append(result.UnstoredSlots, slots...)
 			}
+			result.UnheardSlots = append(result.UnheardSlots, slots...)
 		})
 	}
 	all.Wait()
-	return slices.Concat(results...)
+	return result
 }
 
 func (w *Witness) tellCluster(ctx context.Context, cluster clientv3.KV, first, last int, position storecheck.Position) (unheardSlots []int, _ error) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
@@ -107,8 +108,8 @@ func (w *Witness) storeToken(ctx context.Context, token storecheck.Position) err
 	return errors.New("the database is no longer registered")
 }
 
-// Relay tells a region the tokens in the arbiter. Call it after an operation is recorded, and before it gives that region a slot.
-func Relay(ctx context.Context, a *arbiter.Arbiter, regions *adminclient.Client, region string) error {
+// Relay tells a region the tokens in the arbiter. Call it after an operation is recorded, and before it gives that region the slots.
+func Relay(ctx context.Context, a *arbiter.Arbiter, regions *adminclient.Client, region string, slots []int) error {
 	bindings, err := loadBindings(ctx, a)
 	if err != nil {
 		return fmt.Errorf("read the participants' databases: %w", err)
@@ -117,12 +118,29 @@ func Relay(ctx context.Context, a *arbiter.Arbiter, regions *adminclient.Client,
 		if b.Token == nil {
 			continue
 		}
-		body, err := json.Marshal(b.Token)
-		if err == nil {
-			_, err = regions.InTurn(ctx, region, http.MethodPost, PositionsPath, body)
-		}
-		if err != nil && !isOlderRelease(err) {
+		if err := relayToken(ctx, regions, region, b.Token, slots); err != nil && !isOlderRelease(err) {
 			return fmt.Errorf("tell %s which server has the database of %s: %w", region, site, err)
+		}
+	}
+	return nil
+}
+
+func relayToken(ctx context.Context, regions *adminclient.Client, region string, token *storecheck.Position, slots []int) error {
+	body, err := json.Marshal(token)
+	if err != nil {
+		return err
+	}
+	raw, err := regions.InTurn(ctx, region, http.MethodPost, PositionsPath, body)
+	if err != nil {
+		return err
+	}
+	var answers []Knowledge
+	if err := json.Unmarshal(raw, &answers); err != nil {
+		return fmt.Errorf("decode its answer: %w", err)
+	}
+	for _, answer := range answers {
+		if slices.ContainsFunc(answer.UnstoredSlots, func(n int) bool { return slices.Contains(slots, n) }) {
+			return errors.New("it could not store that in its etcd")
 		}
 	}
 	return nil

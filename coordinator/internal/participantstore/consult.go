@@ -41,8 +41,8 @@ func (w *Witness) Mount(mux *http.ServeMux, respond func(http.ResponseWriter, *h
 			http.Error(rw, "body: "+err.Error(), http.StatusBadRequest)
 			return
 		}
-		unheardSlots := w.tellRegion(r.Context(), entered)
-		respond(rw, r, []Knowledge{{Position: w.Position(entered.ID), UnheardSlots: unheardSlots}}, nil)
+		heard := w.tellRegion(r.Context(), entered)
+		respond(rw, r, []Knowledge{{Position: w.Position(entered.ID), hearing: heard}}, nil)
 	})
 }
 

@@ -62,7 +62,7 @@ func (w *Witness) hasMet(id, challenge string) bool {
 // enter reports false if the database is refused. Its token is then not required, so that it cannot displace the right one.
 // complete means that every region has learned of the token.
 func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered, complete bool, _ error) {
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, meetingKey{}, true), 5*consultTimeout+checkTimeout)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, meetingKey{}, true), 6*consultTimeout+checkTimeout)
 	defer cancel()
 	consulted, err := w.consult(ctx)
 	if err != nil {
@@ -73,11 +73,7 @@ func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered, comp
 		return false, false, err
 	}
 	if w.mayBeCopy(report) { // While it must wait anyway, it gets no token. The previous server can then keep serving.
-		missing, _, err := w.announce(ctx, consulted, w.Position(id))
-		if err == nil {
-			err = w.requireHeard(ctx, id, missing)
-		}
-		if err != nil {
+		if err := w.requireListening(ctx, consulted, id); err != nil {
 			return false, false, err
 		}
 	}
@@ -94,6 +90,7 @@ func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered, comp
 	if err == nil && w.mayBeCopy(report) {
 		err = w.requireTokenKnown(ctx, token, missing)
 	}
+	complete = complete && (!report.NewServer || len(missing.all()) == 0)
 	// A database that is being recovered has a new generation, so no other copy can serve beside it.
 	if err == nil && !complete && report.Identity.Mark != storecheck.Recovering {
 		w.notePartialEntry(id)

@@ -153,8 +153,8 @@ type Knowledge struct {
 	PartialEntry bool `json:"partial_entry,omitempty"`
 	// UnforkedMillis is when every region last reported no partial entry. It is stored only together with a new position.
 	UnforkedMillis int64 `json:"unforked_ms,omitempty"`
-	// UnheardSlots answers an announcement, and is never stored. It lists the slots whose holder may not know the position.
-	UnheardSlots []int `json:"unheard_slots,omitempty"`
+	// hearing is set in the answer to an announcement, and is never stored.
+	hearing
 }
 
 // learn adds the positions. A partial entry stays with the region that has made it, which also ends it.

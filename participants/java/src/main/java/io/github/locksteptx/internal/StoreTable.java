@@ -80,7 +80,7 @@ final class StoreTable {
 
     State read(JdbcTemplate jdbc, Collection<String> lanes) {
         String server = db.postgres() ? "extract(epoch FROM pg_postmaster_start_time())::text || ':' || current_database() || ':' || tableoid"
-                : "concat(@@hostname, ':', @@port, ':', @@server_id, ':" + table + "')";
+                : "concat(@@hostname, ':', @@port, ':', @@server_id /*!50700 , ':', @@server_uuid */, ':" + table + "')";
         ResultSetExtractor<State> extract = rows -> {
             Map<String, Long> counts = new HashMap<>();
             Map<String, Long> written = new HashMap<>();
