@@ -93,7 +93,7 @@ RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
 # The packages whose concurrency matters most.
 RACE := ./coordinator/engine/... ./participants/... ./coordinator/txn/... ./coordinator/store/... ./coordinator/invoke/... ./coordinator/dtmwire/...
 # Those of them that share memory between goroutines on the payment path. make test uses the race detector only for these.
-QUICK_RACE := ./coordinator/engine ./participants/internal/shop ./participants/branch ./coordinator/invoke
+QUICK_RACE := ./coordinator/engine ./participants/internal/payments/balance ./participants/branch ./coordinator/invoke
 # Their long sequential tests, which the race detector would only slow down.
 NORACE := TestNothingIsDecidedTwiceOrLost|TestALostRegionLeavesNothingHalfCommitted|TestEachRuleBites
 NORACE_PACKAGES = $(sort $(dir $(shell grep -rlwE 'func ($(NORACE))' $(QUICK_RACE))))

@@ -1,6 +1,8 @@
 package docs
 
 import (
+	"path/filepath"
+	"regexp"
 	"os"
 	"os/exec"
 	"path"
@@ -50,6 +52,22 @@ func TestImportsFollowTheLayers(t *testing.T) {
 		for _, imported := range names[1:] {
 			if own := layerOf(names[0]); strings.HasPrefix(imported, module) && !slices.Contains(allowed[own], layerOf(imported)) {
 				t.Errorf("%s (%s) imports %s (%s)", names[0], own, imported, layerOf(imported))
+			}
+		}
+	}
+}
+
+// A pure package may use the types of packages that do I/O, but it has no context, no clock and no randomness with which to call them.
+func TestThePaymentCoreIsPure(t *testing.T) {
+	impure := regexp.MustCompile(`(?m)"(context|os|io|net|database/sql|log/slog|math/rand(/v2)?|crypto/rand)"$|\btime\.(Now|Since|Until|Sleep|After)\b|^\s*go `)
+	for _, name := range []string{"core", "accounting"} {
+		files, err := filepath.Glob("../participants/internal/payments/" + name + "/*.go")
+		if err != nil || len(files) == 0 {
+			t.Fatalf("list the files of %s: %v", name, err)
+		}
+		for _, file := range files {
+			if found := impure.FindString(read(t, file)); found != "" && !strings.HasSuffix(file, "_test.go") {
+				t.Errorf("%s uses %s", file, found)
 			}
 		}
 	}

@@ -48,4 +48,16 @@ const (
 	ReplayPostsNothing = "replay-posts-nothing"
 	// BookBeforeDurable books a payment that only one region has.
 	BookBeforeDurable = "book-before-durable"
+	// BookWithoutBatches books in a region that lacks some of the merchant's earlier batches.
+	BookWithoutBatches = "book-without-batches"
+	// SettleBookInDoubt pays out a book that has a version written twice.
+	SettleBookInDoubt = "settle-book-in-doubt"
+	// IgnoreChannelClaims takes a balance payment for an order that a channel payment holds.
+	IgnoreChannelClaims = "ignore-channel-claims"
+	// SecondChannelWhileUnknown tries another channel while the first one's order is not closed yet.
+	SecondChannelWhileUnknown = "second-channel-while-unknown"
+	// TrustAlteredRows does not compare an account's index columns with its state.
+	TrustAlteredRows = "trust-altered-rows"
+	// TrustRestoredDatabase accepts a participant's database that lacks commits which it has acknowledged.
+	TrustRestoredDatabase = "trust-restored-database"
 )

@@ -176,7 +176,7 @@ func (r *Request) check() error {
 	if err := money.CheckCurrency(r.Currency); err != nil {
 		return invalid("currency", money.CurrencyWanted)
 	}
-	if err := r.Risk.normalize(); err != nil {
+	if err := r.Risk.Normalize(); err != nil {
 		return err
 	}
 	if r.Channel != "" && !channelName.MatchString(r.Channel) {

@@ -6,7 +6,9 @@ import (
 	"strings"
 )
 
-// Risk is what the checkout knows about a buyer.
+// Risk is what the checkout knows about a buyer. Each field except ChallengePassed is a variable of the risk rules under its JSON name,
+// for every payment method. A new field must be a string, int64, float64 or bool, and omitted when it is empty, because the request's
+// JSON determines its gid.
 type Risk struct {
 	Country  string `json:"country,omitempty"`
 	ClientIP string `json:"client_ip,omitempty"`
@@ -16,8 +18,8 @@ type Risk struct {
 
 var countryCode = regexp.MustCompile(`^([A-Z]{2})?$`)
 
-// normalize gives each input one spelling, so that another spelling cannot avoid a block list.
-func (r *Risk) normalize() error {
+// Normalize validates the inputs. It gives each input one spelling, so that another spelling cannot avoid a block list.
+func (r *Risk) Normalize() error {
 	if r == nil {
 		return nil
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/statediff"
+	"github.com/lockstep-tx/lockstep/participants/mutant"
 )
 
 // try serves a try, and a hold that is recreated after a failover.
@@ -97,7 +98,7 @@ func (a *account) checkPolicy(p barrier.Policy, e *entry) error {
 		if a.RiskEpoch != p.Since {
 			a.RiskEpoch, a.RiskUsed = p.Since, 0
 		}
-		if e.Amount > p.Cap-a.RiskUsed {
+		if e.Amount > p.Cap-a.RiskUsed && (e.Amount > p.Cap || !mutant.On(mutant.CapForgetsDebits)) {
 			return fmt.Errorf("%w: account_at_risk: %q has used %d of its cap of %d since the failover", barrier.ErrRefused, a.id, a.RiskUsed, p.Cap)
 		}
 		a.RiskUsed += e.Amount

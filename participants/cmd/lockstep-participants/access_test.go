@@ -29,7 +29,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
-	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/internal/testca"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -216,12 +217,12 @@ func TestEveryHTTPRouteWithEveryCredential(t *testing.T) {
 	single, err := open(t.Context(), settings{buyer: "sqlite:" + dir + "/b.db", merchant: "sqlite:" + dir + "/m.db", log: noLog})
 	noError(t, err)
 	replicated := branch.New(single.buyer, branch.Options{})
-	payments, err := shop.New(t.Context(), shop.Alone, "payments", replicated, nil, noLog)
+	balances, err := balance.New(t.Context(), payments.BalancesOnly(), "payments", replicated, nil, noLog)
 	replicated.Close()
 	noError(t, errors.Join(err, single.Close()))
 	wallet := testWallets(t)
 	coordinator, walletPaths := startGRPC(t, grpc.NewServer()), branchPaths(wallet.kit)
-	fixed := fixedRoutes(t, branchPaths(single.buyerKit, single.sellKit, replicated, wallet.kit), single.handler(), payments.Handler(), payment.NewHandler(payments, noLog), wallet.handler())
+	fixed := fixedRoutes(t, branchPaths(single.buyerKit, single.sellKit, replicated, wallet.kit), single.handler(), balances.Handler(), payment.NewHandler(balances, noLog), wallet.handler())
 	fixed["GET /databases"] = levelClient // Only a wallet with several databases serves it.
 	for name, service := range map[string]struct {
 		args, branches []string

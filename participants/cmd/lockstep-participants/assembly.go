@@ -14,10 +14,10 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel/channels"
-	"github.com/lockstep-tx/lockstep/participants/internal/gateway"
-	"github.com/lockstep-tx/lockstep/participants/internal/gateway/signing"
 	"github.com/lockstep-tx/lockstep/participants/internal/keyfiles"
-	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
 )
 
 // assembly opens the parts of payments, serve --replicated and gateway, and closes them in reverse order.
@@ -81,13 +81,13 @@ func (a *assembly) cleanBarrier(ctx context.Context, b *barrier.Barrier) {
 }
 
 // openBalances takes the values of --db.
-func (a *assembly) openBalances(ctx context.Context, mode shop.Mode, name, schema string, databases []string) (*shop.Service, error) {
+func (a *assembly) openBalances(ctx context.Context, offered balance.Options, name, schema string, databases []string) (*balance.Service, error) {
 	if os.Getenv("GOGC") == "" && os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetGCPercent(400) // The live heap is small, so the default would collect several times for each batch.
 		debug.SetMemoryLimit(512 << 20)
 	}
 	if len(databases) > 1 {
-		return a.openShards(ctx, mode, name, schema, databases)
+		return a.openShards(ctx, offered, name, schema, databases)
 	}
 	address := partOf(databases[0], "merchant")
 	if err := checkMode(ctx, true, address); err != nil {
@@ -97,7 +97,7 @@ func (a *assembly) openBalances(ctx context.Context, mode shop.Mode, name, schem
 	if err != nil {
 		return nil, err
 	}
-	service, err := shop.New(ctx, mode, name, kit, a.coordinator.MergeReads(name), a.log)
+	service, err := balance.New(ctx, offered, name, kit, a.coordinator.MergeReads(name), a.log)
 	if err == nil {
 		a.cleanBarrier(ctx, kit.Barrier())
 	}
@@ -105,25 +105,25 @@ func (a *assembly) openBalances(ctx context.Context, mode shop.Mode, name, schem
 }
 
 // openShards needs no checkMode: the databases are refused unless they were empty when they were first listed together.
-func (a *assembly) openShards(ctx context.Context, mode shop.Mode, name, schema string, databases []string) (*shop.Service, error) {
-	options := branch.ShardOptions[*shop.Service]{Barrier: barrier.Options{Schema: schema, GidTime: gidTime}, Options: branch.Options{Log: a.log}}
+func (a *assembly) openShards(ctx context.Context, offered balance.Options, name, schema string, databases []string) (*balance.Service, error) {
+	options := branch.ShardOptions[*balance.Service]{Barrier: barrier.Options{Schema: schema, GidTime: gidTime}, Options: branch.Options{Log: a.log}}
 	for _, db := range databases {
 		options.Databases = append(options.Databases, partOf(db, "merchant"))
 	}
-	service, shards, err := shop.OpenSharded(ctx, mode, name, a.coordinator.MergeReads(name), options)
+	service, shards, err := balance.OpenSharded(ctx, offered, name, a.coordinator.MergeReads(name), options)
 	if err != nil {
 		return nil, err
 	}
 	a.onClose(shards.Close)
 	a.run(ctx, func(ctx context.Context) {
-		withShards(ctx, shards, func(database *shop.Service) { cleanBarriers(ctx, a.upstream, a.clean, a.log, database.Barrier()) })
+		withShards(ctx, shards, func(database *balance.Service) { cleanBarriers(ctx, a.upstream, a.clean, a.log, database.Barrier()) })
 	})
 	return service, nil
 }
 
 // gatewayConfig reads a gateway's files. Either path may be empty.
-func (a *assembly) gatewayConfig(name, channelsFile, keyFile string) (gateway.Config, error) {
-	c := gateway.Config{Name: name, Log: a.log}
+func (a *assembly) gatewayConfig(name, channelsFile, keyFile string) (payments.Config, error) {
+	c := payments.Config{Name: name, Log: a.log}
 	if keyFile != "" {
 		key, err := keyfiles.Parsed(keyFile, a.log, signing.ParsePrivateKey)
 		if err != nil {
@@ -142,14 +142,11 @@ func (a *assembly) gatewayConfig(name, channelsFile, keyFile string) (gateway.Co
 	return c, nil
 }
 
-func (a *assembly) openGateway(ctx context.Context, c gateway.Config, address, schema string) (_ *gateway.Service, err error) {
-	if c.Participant, err = a.openParticipant(ctx, address, schema); err != nil {
-		return nil, err
-	}
-	c.Coordinator = a.coordinator.MergeReads(c.Name)
-	service, err := gateway.New(ctx, c)
+// openGateway opens the participant that has the channel payments and the books.
+func (a *assembly) openGateway(ctx context.Context, address, schema string) (*branch.Participant, error) {
+	kit, err := a.openParticipant(ctx, address, schema)
 	if err == nil {
-		a.cleanBarrier(ctx, c.Participant.Barrier())
+		a.cleanBarrier(ctx, kit.Barrier())
 	}
-	return service, err
+	return kit, err
 }

@@ -7,7 +7,7 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments"
 )
 
 type gatewayCmd struct {
@@ -60,7 +60,12 @@ func (c *gatewayCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	if err := errors.Join(err, set.dial(c.Coordinator)); err != nil {
 		return err
 	}
-	service, err := set.openGateway(ctx, config, c.DB, c.Schema)
+	kit, err := set.openGateway(ctx, c.DB, c.Schema)
+	if err != nil {
+		return explainJoined(err)
+	}
+	config.Coordinator = set.coordinator.MergeReads(config.Name)
+	service, err := payments.OpenGatewayOnly(ctx, config, kit)
 	if err != nil {
 		return explainJoined(err)
 	}
@@ -69,7 +74,7 @@ func (c *gatewayCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	if err := all.startPublic(&c.Public, c.PublicListen, c.PublicPortFile); err != nil {
 		return err
 	}
-	if err := all.startPrivate(&c.Listener, "--listen", c.Listen, c.PortFile, service.Handler(), gateway.OperatorPaths); err != nil {
+	if err := all.startPrivate(&c.Listener, "--listen", c.Listen, c.PortFile, service.Handler(), payments.OperatorPaths); err != nil {
 		return err
 	}
 	return all.wait(ctx, c.DrainLimit)

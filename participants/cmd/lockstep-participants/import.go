@@ -13,7 +13,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
-	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -47,7 +47,7 @@ func (c *importCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) (e
 	if err := errors.Join(err, set.dial(c.Coordinator)); err != nil {
 		return fmt.Errorf("nothing was imported: %w", err)
 	}
-	into := &shop.Importer{Participant: c.Participant, Coordinator: set.coordinator, DryRun: true}
+	into := &balance.Importer{Participant: c.Participant, Coordinator: set.coordinator, DryRun: true}
 	orders, err := from.copy(ctx, into)
 	if err != nil {
 		return fmt.Errorf("nothing was imported: %w", err)
@@ -57,7 +57,7 @@ func (c *importCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) (e
 		_, err = fmt.Fprintf(out, "%s can be imported\n", what)
 		return err
 	}
-	into = &shop.Importer{Participant: c.Participant, Coordinator: set.coordinator}
+	into = &balance.Importer{Participant: c.Participant, Coordinator: set.coordinator}
 	if _, err := from.copy(ctx, into); err != nil {
 		return fmt.Errorf("the import is incomplete; keep clients away, and repeat it: %w", err)
 	}
@@ -118,7 +118,7 @@ func (from *importSource) pairs(ctx context.Context, query string) (map[string][
 	})
 }
 
-func (from *importSource) copy(ctx context.Context, into *shop.Importer) (orders int, err error) {
+func (from *importSource) copy(ctx context.Context, into *balance.Importer) (orders int, err error) {
 	if orders, err = from.copyOrders(ctx, into); err != nil {
 		return 0, err
 	}
@@ -126,7 +126,7 @@ func (from *importSource) copy(ctx context.Context, into *shop.Importer) (orders
 		return 0, err
 	}
 	for _, a := range from.state.Inventory.Articles {
-		if err := into.AddAccount(ctx, shop.OpenedAccount{Kind: "article", ID: a.SKU, Available: a.Free, Sold: a.Sold}); err != nil {
+		if err := into.AddAccount(ctx, balance.OpenedAccount{Kind: "article", ID: a.SKU, Available: a.Free, Sold: a.Sold}); err != nil {
 			return 0, err
 		}
 	}
@@ -137,14 +137,14 @@ func (from *importSource) copy(ctx context.Context, into *shop.Importer) (orders
 		return 0, cmp.Or(err, errors.New("the source has changed; stop its service"))
 	}
 	for _, m := range from.state.Merchant.Accounts {
-		if err := into.AddAccount(ctx, shop.OpenedAccount{Kind: "merchant", ID: m.ID, Currency: m.Currency, Available: m.Posted - m.Refunded}); err != nil {
+		if err := into.AddAccount(ctx, balance.OpenedAccount{Kind: "merchant", ID: m.ID, Currency: m.Currency, Available: m.Posted - m.Refunded}); err != nil {
 			return 0, err
 		}
 	}
 	return orders, into.Flush(ctx)
 }
 
-func (from *importSource) copyBuyers(ctx context.Context, into *shop.Importer) error {
+func (from *importSource) copyBuyers(ctx context.Context, into *balance.Importer) error {
 	points := map[string]int64{}
 	for _, a := range from.state.Points.Accounts {
 		points[a.ID] = a.Points
@@ -154,7 +154,7 @@ func (from *importSource) copyBuyers(ctx context.Context, into *shop.Importer) e
 		if err != nil {
 			return fmt.Errorf("read buyer %q: %w", b.ID, err)
 		}
-		buyer := shop.OpenedAccount{Kind: "buyer", ID: b.ID, Currency: b.Currency, Status: string(stored.State), Available: b.Balance, Points: points[b.ID]}
+		buyer := balance.OpenedAccount{Kind: "buyer", ID: b.ID, Currency: b.Currency, Status: string(stored.State), Available: b.Balance, Points: points[b.ID]}
 		if err := into.AddAccount(ctx, buyer); err != nil {
 			return err
 		}
@@ -162,7 +162,7 @@ func (from *importSource) copyBuyers(ctx context.Context, into *shop.Importer) e
 	return nil
 }
 
-func (from *importSource) copyOrders(ctx context.Context, into *shop.Importer) (orders int, _ error) {
+func (from *importSource) copyOrders(ctx context.Context, into *balance.Importer) (orders int, _ error) {
 	for filter := (payment.Filter{Limit: 5000}); ; {
 		page, err := from.payments.List(ctx, filter)
 		if err != nil || len(page) == 0 {
@@ -183,8 +183,8 @@ func (from *importSource) copyOrders(ctx context.Context, into *shop.Importer) (
 	}
 }
 
-func (from *importSource) order(ctx context.Context, p *payment.Payment) (order shop.OldOrder, err error) {
-	order = shop.OldOrder{Payment: p, Keys: from.keys, ReversalNo: cmp.Or(from.reversals[p.ID]...)}
+func (from *importSource) order(ctx context.Context, p *payment.Payment) (order balance.OldOrder, err error) {
+	order = balance.OldOrder{Payment: p, Keys: from.keys, ReversalNo: cmp.Or(from.reversals[p.ID]...)}
 	if p.Refusals, err = from.payments.Refusals(ctx, p.ID); err != nil {
 		return order, err
 	}

@@ -10,9 +10,9 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
-	"github.com/lockstep-tx/lockstep/participants/internal/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
-	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/merchant"
@@ -48,7 +48,7 @@ func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) e
 func (c *migrateCmd) migratePayments(ctx context.Context, log *slog.Logger) error {
 	flags := &paymentsCmd{DB: c.DB, Schema: c.Schema, GatewayDB: c.GatewayDB, GatewaySchema: c.GatewaySchema}
 	set := &assembly{log: log}
-	service, err := flags.open(ctx, set, gateway.Config{Log: log})
+	service, err := flags.open(ctx, set, payments.Config{Log: log})
 	if err == nil { // This fails for a database that could not be opened.
 		err = service.Balances.EachOutbox(func(*outbox.Outbox) error { return nil })
 	}
@@ -72,9 +72,9 @@ func (c *migrateCmd) migrateOne(ctx context.Context, log *slog.Logger) (err erro
 	defer kit.Close()
 	switch c.Tables {
 	case "replicated":
-		_, err = shop.New(ctx, shop.Alone, "payments", kit, nil, log)
+		_, err = balance.New(ctx, payments.BalancesOnly(), "payments", kit, nil, log)
 	case "gateway":
-		_, err = gateway.New(ctx, gateway.Config{Participant: kit, Log: log})
+		_, err = payments.OpenGatewayOnly(ctx, payments.Config{Log: log}, kit)
 	}
 	return err
 }
@@ -96,7 +96,7 @@ func (c *migrateCmd) migrateShards(ctx context.Context, log *slog.Logger) (err e
 		Setup: func(ctx context.Context, p *branch.Participant) (none struct{}, err error) {
 			switch c.Tables {
 			case "replicated":
-				_, err = shop.New(ctx, shop.Alone, "payments", p, nil, log)
+				_, err = balance.New(ctx, payments.BalancesOnly(), "payments", p, nil, log)
 			case "wallet":
 				err = migrateLedger(ctx, p.Barrier().DB(), sqldb.Dialect{Dialect: p.Barrier().Dialect()})
 			}

@@ -13,8 +13,9 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/gateway"
-	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
 )
 
@@ -116,8 +117,8 @@ func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	set.onClose(all.close)
 	err = errors.Join(
 		all.startPublic(&c.Public, c.PublicListen, ""),
-		all.startPrivate(&c.Listener, "--gateway-listen", c.GatewayListen, "", service.Handler(), gateway.OperatorPaths),
-		all.startPrivate(&c.Listener, "--listen", c.Listen, "", service.JoinedHandler(), slices.Concat(apiPaths, gateway.JoinedPaths)),
+		all.startPrivate(&c.Listener, "--gateway-listen", c.GatewayListen, "", service.Handler(), payments.OperatorPaths),
+		all.startPrivate(&c.Listener, "--listen", c.Listen, "", service.JoinedHandler(), slices.Concat(apiPaths, payments.JoinedPaths)),
 	)
 	if err == nil && own != nil {
 		err = own.start(ctx, all.fail)
@@ -129,7 +130,7 @@ func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	return all.wait(ctx, c.DrainLimit)
 }
 
-func (c *paymentsCmd) readFiles(set *assembly) (gateway.Config, error) {
+func (c *paymentsCmd) readFiles(set *assembly) (payments.Config, error) {
 	config, err := set.gatewayConfig(c.GatewayParticipant, c.Channels, c.SigningKey)
 	if err != nil {
 		return config, err
@@ -153,14 +154,21 @@ func (c *paymentsCmd) readFiles(set *assembly) (gateway.Config, error) {
 }
 
 // open migrates the databases.
-func (c *paymentsCmd) open(ctx context.Context, set *assembly, config gateway.Config) (_ *gateway.Service, err error) {
+func (c *paymentsCmd) open(ctx context.Context, set *assembly, config payments.Config) (*payments.Service, error) {
 	if err := makeDirectories(c.DB); err != nil {
 		return nil, err
 	}
-	if config.Balances, err = set.openBalances(ctx, shop.Joined, c.Participant, c.Schema, c.DB); err != nil {
-		return nil, err
+	openBalances := func(offered balance.Options) (*balance.Service, error) {
+		return set.openBalances(ctx, offered, c.Participant, c.Schema, c.DB)
 	}
-	config.Balances.TargetLatency = c.TargetLatency
-	address, schema := c.gatewayDatabase()
-	return set.openGateway(ctx, config, address, schema)
+	openGateway := func() (*branch.Participant, error) {
+		address, schema := c.gatewayDatabase()
+		return set.openGateway(ctx, address, schema)
+	}
+	config.Coordinator = set.coordinator.MergeReads(config.Name)
+	service, err := payments.Open(ctx, config, openBalances, openGateway)
+	if err == nil {
+		service.Balances.TargetLatency = c.TargetLatency
+	}
+	return service, err
 }

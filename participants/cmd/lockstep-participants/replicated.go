@@ -15,7 +15,8 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
@@ -41,7 +42,7 @@ func (c *serveCmd) validateReplicated() error {
 
 // checkMode refuses a database of the other mode. Its paid orders would be unknown, and could be charged again.
 func checkMode(ctx context.Context, replicated bool, address string) (err error) {
-	table, problem := shop.Table, "the database belongs to a replicated payment service; add --replicated"
+	table, problem := balance.Table, "the database belongs to a replicated payment service; add --replicated"
 	if replicated {
 		table, problem = "payment", "the database belongs to a single-region payment service; --replicated requires a new database, and so does payments; see lockstep-participants import"
 	}
@@ -67,7 +68,7 @@ func (c *serveCmd) runReplicated(ctx context.Context, log *slog.Logger) (err err
 	if err := set.dial(c.Coordinator); err != nil {
 		return err
 	}
-	service, err := set.openBalances(ctx, shop.Alone, c.Participant, c.Schema, c.DB)
+	service, err := set.openBalances(ctx, payments.BalancesOnly(), c.Participant, c.Schema, c.DB)
 	if err != nil {
 		return explainJoined(err)
 	}

@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/internal/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/keyfiles"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments"
 )
 
 // publicFlags configure TLS towards merchants and channels.
@@ -53,7 +53,7 @@ func (f *publicFlags) listen(address string, log *slog.Logger) (l net.Listener, 
 
 // servers are the listeners of gateway or payments.
 type servers struct {
-	service *gateway.Service
+	service *payments.Service
 	log     *slog.Logger
 	public  *http.Server
 	private []*http.Server
@@ -62,7 +62,7 @@ type servers struct {
 	failed    chan error
 }
 
-func newServers(service *gateway.Service, log *slog.Logger) *servers {
+func newServers(service *payments.Service, log *slog.Logger) *servers {
 	public := &http.Server{Handler: service.PublicHandler(), ReadTimeout: 30 * time.Second, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute}
 	return &servers{service: service, log: log, public: public, failed: make(chan error, 1)}
 }

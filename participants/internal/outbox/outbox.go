@@ -41,8 +41,7 @@ type Outbox struct {
 	db      *sql.DB
 	dialect sqldb.Dialect
 	table   *bulk.Table
-	// Derive lists what the table should have had.
-	Derive Source
+	Source  Source
 }
 
 // Open creates the table if it is missing.
@@ -54,6 +53,11 @@ func Open(ctx context.Context, db *sql.DB, d sqldb.Dialect, table string, source
 	}
 	dialect := bulk.Dialect{PostgreSQL: d.Dialect == barrier.PostgreSQL, MySQL: d.Dialect == barrier.MySQL}
 	return &Outbox{db, d, &bulk.Table{Dialect: dialect, Name: table, Columns: []string{"merchant", "id", "account", "at_ms"}, KeyColumns: 2}, source}, nil
+}
+
+// Derive lists what the table should have had.
+func (o *Outbox) Derive(ctx context.Context, fromMS, beforeMS int64) (Derived, error) {
+	return o.Source(ctx, fromMS, beforeMS)
 }
 
 func rowsOf(items []Item) (rows [][]any) {

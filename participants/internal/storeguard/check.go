@@ -19,6 +19,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/lockstep-tx/lockstep/participants/mutant"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -115,7 +116,7 @@ func (c *Check) Problem(claim *storecheck.Claim, olderCoordinator bool) *storech
 	if claim != nil {
 		id = claim.ID
 	}
-	problem := storecheck.Judge(c.Found.Identity, c.Found.Lanes, c.of(id))
+	problem := judge(c.Found.Identity, c.Found.Lanes, c.of(id))
 	if id == "" || problem != nil && problem.Cause != storecheck.Recovering {
 		return problem
 	}
@@ -131,7 +132,7 @@ func (c *Check) Current() bool {
 	if c.Found == nil || c.Found.Identity.ID == "" {
 		return false
 	}
-	problem := storecheck.Judge(c.Found.Identity, c.Found.Lanes, c.Required())
+	problem := judge(c.Found.Identity, c.Found.Lanes, c.Required())
 	state := c.m.reached(connection{c.Found.Identity.ID, c.Found.Server}, c.Found.admitted(), false)
 	return (problem == nil || problem.Cause == storecheck.Recovering) && (state.confirmed || state.waived)
 }
@@ -150,4 +151,12 @@ func (c *Check) GiveBack(l Lane) {
 	c.m.mu.Lock()
 	defer c.m.mu.Unlock()
 	c.m.free = append(c.m.free, l)
+}
+
+// judge is storecheck.Judge, unless a mutant is switched on.
+func judge(found storecheck.Identity, lanes map[string]int64, want storecheck.Position) *storecheck.Problem {
+	if mutant.On(mutant.TrustRestoredDatabase) {
+		want.Lanes = nil
+	}
+	return storecheck.Judge(found, lanes, want)
 }

@@ -129,7 +129,7 @@ func (r *request) markIfBehind(ctx context.Context) (err error) {
 
 // unmarkedLoss returns the verdict Behind, unless the database has stored it.
 func (r *request) unmarkedLoss(id string) *storecheck.Problem {
-	problem := storecheck.Judge(r.Found.Identity, r.Found.Lanes, r.of(id))
+	problem := judge(r.Found.Identity, r.Found.Lanes, r.of(id))
 	if problem == nil || problem.Cause != storecheck.Behind || r.Found.Identity.Mark == storecheck.Behind {
 		return nil
 	}
@@ -159,7 +159,7 @@ func (r *request) intactUntil(ctx context.Context) (millis int64, _ error) {
 func (r *request) keptServing(want storecheck.Position) bool {
 	last, found := r.last, r.Found
 	hasLast := last.Count > 0 && last.server == found.Server && last.generation == found.Identity.Generation && found.Lanes[last.Name] >= last.Count
-	problem := storecheck.Judge(found.Identity, found.Lanes, want)
+	problem := judge(found.Identity, found.Lanes, want)
 	return hasLast && problem != nil && problem.Cause == storecheck.Behind
 }
 

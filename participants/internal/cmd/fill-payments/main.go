@@ -16,7 +16,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/shop"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -24,9 +24,9 @@ import (
 
 // The history is too young for the journal to trim it, and too old for a default drift scan.
 const (
-	oldest   = 12 * time.Hour
-	youngest = 2 * time.Hour
-	balance  = 1_000_000_000
+	oldest         = 12 * time.Hour
+	youngest       = 2 * time.Hour
+	openingBalance = 1_000_000_000
 )
 
 type options struct {
@@ -83,10 +83,10 @@ func merchantID(n int) string { return "merchant" + strconv.Itoa(n) }
 func articleID(n int) string  { return "{" + merchantID(n) + "}article" }
 
 func (f *filler) generate() error {
-	g, began := shop.NewGenerator("payments", f.printRow), time.Now().Add(-oldest).UnixMilli()
+	g, began := balance.NewGenerator("payments", f.printRow), time.Now().Add(-oldest).UnixMilli()
 	f.atMillis = began
 	for n := range f.Merchants {
-		if err := errors.Join(f.store(g.Open("merchant", merchantID(n), 0, began)), f.store(g.Open("article", articleID(n), balance, began))); err != nil {
+		if err := errors.Join(f.store(g.Open("merchant", merchantID(n), 0, began)), f.store(g.Open("article", articleID(n), openingBalance, began))); err != nil {
 			return err
 		}
 	}
@@ -98,7 +98,7 @@ func (f *filler) generate() error {
 		}
 		order := payment.Request{Merchant: merchantID(merchant), OrderNo: "old-" + number, Buyer: "buyer" + number, Amount: f.Price,
 			Items: []inventory.Item{{SKU: articleID(merchant), N: 1}}}
-		if err := errors.Join(f.store(g.Open("buyer", order.Buyer, balance, f.atMillis)), f.store(g.PayLast(order, order.OrderNo, f.atMillis))); err != nil {
+		if err := errors.Join(f.store(g.Open("buyer", order.Buyer, openingBalance, f.atMillis)), f.store(g.PayLast(order, order.OrderNo, f.atMillis))); err != nil {
 			return fmt.Errorf("order %d: %w", n, err)
 		}
 	}

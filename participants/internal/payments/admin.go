@@ -1,0 +1,102 @@
+package payments
+
+import (
+	"context"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
+)
+
+// This file checks an operator's settings against what this process can do.
+
+func parseBody[T any](r *http.Request, parse func(string) (T, error)) (none T, _ error) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return none, problem.Invalid("", "the body is incomplete or has more than %d bytes", maxOperatorBody)
+	}
+	return parse(string(body))
+}
+
+func (s *Service) putSettings(r *http.Request) (any, error) {
+	c, err := parseBody(r, settings.Parse)
+	if err != nil {
+		return nil, err
+	}
+	switch joined, err := s.joined(r.Context()); {
+	case err != nil:
+		return nil, err
+	case joined == nil && len(c.Channels) == 0:
+		return nil, problem.Invalid("channels", "it must name at least one channel")
+	case joined == nil && needsJoining(c):
+		return nil, notJoined("subscribers, manual_day_end and the method balance")
+	}
+	if err := s.canServe(c); err != nil {
+		return nil, err
+	}
+	return s.Settings.Put(r.Context(), c)
+}
+
+func (s *Service) canServe(c *settings.Settings) error {
+	if c.Scoring != nil && s.SigningKey == nil {
+		return problem.Invalid("scoring", "%v", signing.ErrNoKey)
+	}
+	for name, to := range c.Subscribers {
+		if to.URL != "" && s.SigningKey == nil {
+			return problem.Invalid("subscribers."+name, "%v", signing.ErrNoKey)
+		}
+		if to.Topic != "" && s.Publish == nil {
+			return problem.Invalid("subscribers."+name, "a topic requires that the service runs with --regions-file and --region")
+		}
+	}
+	for name, set := range c.Channels {
+		if s.Channels[name] == nil {
+			return problem.Invalid("channels", "channel %.64q is not in the channels file, which has %v", name, slices.Sorted(maps.Keys(s.Channels)))
+		}
+		if kind := s.Channels[name].Kind(); kind != channel.Card && !slices.Equal(set.Currencies, []string{"CNY"}) {
+			return problem.Invalid("channels."+name, "a %s channel takes only CNY", kind)
+		}
+	}
+	return nil
+}
+
+func (s *Service) putMerchant(r *http.Request) (any, error) {
+	name := r.PathValue("id")
+	id := s.merchantID(name)
+	if !settings.MerchantPattern.MatchString(id) {
+		return nil, problem.Invalid("id", "a merchant's id must have 1 to 48 letters, digits, hyphens and underscores, and start with a letter or digit")
+	}
+	m, err := parseBody(r, settings.ParseMerchant)
+	if err != nil {
+		return nil, err
+	}
+	m.Alias = settings.AliasOf(name)
+	if err := s.admitMerchant(r.Context(), name, m); err != nil {
+		return nil, err
+	}
+	return s.Settings.PutMerchant(r.Context(), id, m)
+}
+
+// admitMerchant also opens the merchant's balance account.
+func (s *Service) admitMerchant(ctx context.Context, name string, m *settings.Merchant) error {
+	_, balanceFee := m.MethodFees[accounting.Balance]
+	switch joined, err := s.joined(ctx); {
+	case err != nil:
+		return err
+	case m.NotifyURL != "" && s.SigningKey == nil:
+		return problem.Invalid("notify_url", "%v", signing.ErrNoKey)
+	case joined != nil:
+		return s.Balances.OpenMerchant(ctx, name, m.Currency)
+	case len(m.PublicKeys) == 0:
+		return problem.Invalid("public_keys", "it must have 1 to %d keys", settings.MaxMerchantKeys)
+	case m.TopUps || balanceFee || m.Alias != nil:
+		return notJoined("top_ups, the method balance and ids with other characters")
+	}
+	return nil
+}

@@ -1,0 +1,122 @@
+// Package balance serves payments from buyers' balances, and keeps the accounts of package core in SQL (docs/payments.md).
+//
+// It decides no request. It checks the input, hands it to core.Step, and performs the actions that it gets back; see driver.go.
+// Queries, reports and the import are here too.
+package balance
+
+import (
+	"context"
+	"database/sql"
+	"log/slog"
+	"net/http"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/batching"
+	"github.com/lockstep-tx/lockstep/region/format"
+)
+
+// Coordinator is the part of client.Client that the service uses.
+type Coordinator interface {
+	Execute(ctx context.Context, t client.Tx, until client.Until) (client.State, error)
+	Get(ctx context.Context, gid string) (client.State, error)
+	Read(ctx context.Context, request *client.ReadRequest) ([]*client.AccountValue, error)
+}
+
+// Options say what a service offers.
+type Options struct {
+	// Format is the newest data format that it can read and write.
+	Format format.Format
+	// Screen returns the problem with which a new payment must be refused, or "". A repeat has the same id.
+	// It is called from data format 4 on.
+	Screen func(ctx context.Context, in payment.Request, id string, uses Uses) (refusal string, _ error)
+}
+
+// Service is one region's payment service. It is safe for concurrent use.
+type Service struct {
+	// TargetLatency is how long an admitted request should take under overload; 0 admits every request. Set it before Handler.
+	TargetLatency time.Duration
+
+	name        string // in the participant registry
+	options     Options
+	useWrites   useWrites
+	coordinator Coordinator
+	log         *slog.Logger
+	// replicaReads serves readReplicas. Its results are shared, and must not be changed.
+	replicaReads *batching.Merger[replicated.Reading[core.Account]]
+
+	// shards replaces the fields below if there are several databases; see databases.go.
+	shards *branch.Shards[*Service]
+	// front is the service that has this one among its shards, or nil.
+	front *Service
+
+	participant *branch.Participant
+	accounts    *replicated.Accounts[core.Account]
+	db          *sql.DB
+	rows        *bulk.Table
+	outbox      *outbox.Outbox // nil unless hasChannels
+	dialect     sqldb.Dialect
+}
+
+// New creates the tables and registers the branches with p. name is the participant's name in the registry.
+func New(ctx context.Context, options Options, name string, p *branch.Participant, c Coordinator, log *slog.Logger) (*Service, error) {
+	s := &Service{options: options, name: name, coordinator: c, participant: p, db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, log: log}
+	s.mergeReplicaReads()
+	err := s.migrate(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if s.accounts, err = replicated.New(ctx, p, s.table()); err != nil {
+		return nil, err
+	}
+	for name, b := range core.Branches {
+		replicated.Handle(s.accounts, name, b)
+	}
+	if err := s.join(ctx); err != nil {
+		return nil, err
+	}
+	if err := s.resumeFormat(ctx); err != nil {
+		return nil, err
+	}
+	p.ReportInvariants(s.invariants)
+	p.OfferReplay()
+	p.OfferReplay()
+	p.OfferFormat(options.Format.Version, s.markFormat)
+	return s, nil
+}
+
+// Handler serves the payment API, the account routes and the participant protocol.
+func (s *Service) Handler() http.Handler {
+	mux := http.NewServeMux()
+	observed := func(api http.Handler) http.Handler { return s.Observe(api, nil) }
+	if reads := post(s, s.readAtHome); s.shards != nil {
+		mux.Handle("/", s.shards.Handler())
+		mux.Handle("POST /lockstep/read", s.shards.Reads(reads))
+		mux.HandleFunc("GET /databases", s.shards.ServeDatabases)
+	} else {
+		mux.Handle("/", s.participant.Handler())
+		mux.Handle("POST /lockstep/read", s.participant.Reads(reads))
+	}
+	overloaded := s.route(func(*http.Request) (any, error) { return nil, payment.NewProblem("overloaded", "", "") })
+	api := payment.NewHandler(s, s.log)
+	mux.Handle("/v1/", observed(api))
+	mux.Handle("POST /v1/", observed(newAdmission(s.TargetLatency).guard(api, overloaded)))
+	mux.Handle("GET /v1/openapi.json", s.route(func(*http.Request) (any, error) { return openAPI() }))
+	mux.Handle("POST /accounts", observed(post(s, s.open)))
+	mux.Handle("POST /accounts/deposits", observed(post(s, s.deposit)))
+	mux.Handle("POST /accounts/status", observed(post(s, s.setStatus)))
+	mux.Handle("POST /accounts/replays", post(s, s.replay))
+	mux.Handle("POST /lockstep/replay", post(s, s.replayByGid))
+	mux.Handle("GET /state", s.streaming(s.serveState))
+	mux.Handle("GET /balances", s.streaming(s.serveBalances))
+	mux.Handle("GET /merchants/{id}/days", s.route(func(r *http.Request) (any, error) { return s.days(r.Context(), r.PathValue("id")) }))
+	mux.Handle("GET /healthz", s.route(func(*http.Request) (any, error) { return "ok", nil }))
+	return mux
+}

@@ -1,0 +1,63 @@
+package balance
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+)
+
+// invariants reports the faults of GET /state. Orders, buyers and merchants must agree on the sums paid and refunded.
+func (s *Service) invariants(ctx context.Context, isHome func(string) bool) (branch.Invariants, error) {
+	payments, refunds := totals{"orders": {}, "buyers": {}, "merchants": {}}, totals{"orders": {}, "buyers": {}, "merchants": {}}
+	faulty := firstn.New[string](maxFaultyAccounts)
+	err := s.scan(ctx, "kind <> ?", []any{core.KindKey}, func(id string, a core.Account) {
+		var r report
+		if r.add(id, a); isHome(id) { // A replica can get a receipt before its payment.
+			r.addLost(id, a)
+		}
+		if len(r.Faults) > 0 {
+			faulty.Add(id, strings.Join(r.Faults, "; "))
+		}
+		switch kind, _, _ := core.SplitID(id); {
+		case !isHome(id):
+		case kind == core.KindBuyer:
+			payments.add("buyers", a.Spent, a.Held)
+			refunds.add("buyers", a.Received, a.Incoming)
+		case kind == core.KindMerchant:
+			payments.add("merchants", a.Received, a.Incoming)
+			refunds.add("merchants", a.Spent, a.Held)
+		case kind == core.KindOrder:
+			paying, refunding := pendingAmounts(a)
+			payments.add("orders", r.charged, paying)
+			refunds.add("orders", r.refunded, refunding)
+		}
+	})
+	violations := maps.Collect(faulty.All())
+	if n := faulty.Omitted(); n > 0 {
+		violations["more accounts"] = fmt.Sprintf("%d more accounts have faults", n)
+	}
+	return branch.Invariants{Equations: map[string]map[string]branch.Total{"payments": payments, "refunds": refunds}, Violations: violations}, err
+}
+
+type totals map[string]branch.Total
+
+func (t totals) add(side string, posted, pending int64) {
+	t[side] = branch.Total{Posted: t[side].Posted + posted, Pending: t[side].Pending + pending}
+}
+
+func pendingAmounts(order core.Account) (paying, refunding int64) {
+	for _, e := range order.Pending {
+		if e.Pay != nil {
+			paying += e.Pay.Amount
+		}
+		if e.Refund != nil {
+			refunding += e.Refund.Amount
+		}
+	}
+	return paying, refunding
+}

@@ -1,0 +1,101 @@
+package balance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/replicated"
+)
+
+// hasChannels reports whether the service offers the data format in which it shares its orders with channel payments.
+func (s *Service) hasChannels() bool { return s.options.Format.Version >= core.JoinedFormat }
+
+// join adds the table and the branches of that format.
+func (s *Service) join(ctx context.Context) (err error) {
+	if !s.hasChannels() {
+		return nil
+	}
+	for name, b := range core.ChannelBranches {
+		b.RequireGlobal = true
+		replicated.Handle(s.accounts, name, b)
+	}
+	replicated.Handle(s.accounts, core.BranchUses, core.WriteUses)
+	replicated.Handle(s.accounts, core.BranchImport, core.ImportState)
+	s.outbox, err = outbox.Open(ctx, s.db, s.dialect, "shop_outbox", s.deriveItems)
+	return err
+}
+
+// readAtItsHome returns an account, or why its home could not be read.
+func (s *Service) readAtItsHome(ctx context.Context, id string) (core.Snapshot, error) {
+	v, err := s.load(ctx, id)
+	return v[id], asProblem(cmp.Or(err, v[id].Stale), id)
+}
+
+// IsJoined reports whether the deployment has switched to the data format JoinedFormat.
+func (s *Service) IsJoined(ctx context.Context) (bool, error) {
+	id := core.AccountID(core.KindMerchant, "", "any")
+	v, err := s.load(ctx, id)
+	if err != nil || v[id].Region == "" {
+		return false, cmp.Or(err, v[id].Stale)
+	}
+	return v[id].Format >= core.JoinedFormat, nil
+}
+
+// HasPayments reports whether this region knows a paid order.
+func (s *Service) HasPayments(ctx context.Context) (bool, error) {
+	found, err := s.List(ctx, payment.Filter{State: payment.Paid, Limit: 1})
+	return len(found) > 0, err
+}
+
+// OpenMerchant opens a merchant's account, unless it is open in any currency.
+func (s *Service) OpenMerchant(ctx context.Context, id, currency string) error {
+	in := openRequest{target{core.KindMerchant, id}, core.Opening{Currency: currency}}
+	merchant, err := s.readAtItsHome(ctx, in.account())
+	if err == nil && merchant.Opening() == nil {
+		_, err = s.open(ctx, in)
+	}
+	return err
+}
+
+// Income returns all of a merchant's payments less its refunds. The currency is empty if its account is not open.
+func (s *Service) Income(ctx context.Context, id string) (currency string, net int64, _ error) {
+	merchant, err := s.readAtItsHome(ctx, core.AccountID(core.KindMerchant, "", id))
+	return cmp.Or(merchant.Opening(), &core.Opening{}).Currency, merchant.Received - merchant.Spent, err
+}
+
+// GetByOrderNo is Get for a known merchant, which needs only that merchant's home.
+func (s *Service) GetByOrderNo(ctx context.Context, merchant, orderNo string) (*payment.Payment, error) {
+	id := core.OrderID(merchant, orderNo)
+	order, err := s.readAtItsHome(ctx, id)
+	if err == nil && order.Payment() == nil {
+		err = asProblem(s.unpaid(ctx, id, order, core.NotFoundProblem(payment.PaymentID(merchant, orderNo))), id)
+	}
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.present(ctx, order)
+	return p, asProblem(err, id)
+}
+
+// CheckTopUp returns a problem unless a buyer can receive an amount now.
+func (s *Service) CheckTopUp(ctx context.Context, buyer, currency string, amount int64) error {
+	if err := checkID("top_up", buyer); err != nil {
+		return err
+	}
+	_, err := run[any](ctx, &pass{service: s}, core.TopUp{Buyer: buyer, Currency: currency, Amount: amount})
+	err = asProblem(err, "")
+	if problem, ok := errors.AsType[*payment.Problem](err); ok && problem.Field == "buyer" {
+		problem.Field = "top_up"
+	}
+	return err
+}
+
+// StakeBranches returns the branches that change a channel payment's stake in this service.
+func (s *Service) StakeBranches(before, after core.Stake) []client.Branch {
+	return core.StakeBranches(s.name, before, after)
+}

@@ -1,0 +1,98 @@
+package balance
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/money"
+)
+
+// This file serves the routes that open and change buyers, merchants and articles.
+
+const maxIDBytes = 64
+
+// target is the account that a request names.
+type target struct {
+	Kind string `json:"kind"`
+	ID   string `json:"id"`
+}
+
+func (t target) account() string { return core.AccountID(t.Kind, "", t.ID) }
+
+func (t target) check(kinds ...string) error {
+	switch {
+	case !slices.Contains(kinds, t.Kind):
+		return core.InvalidProblem("kind", "it must be one of: %s", strings.Join(kinds, ", "))
+	case t.Kind == core.KindBuyer && strings.Contains(t.ID, ":"):
+		return core.InvalidProblem("id", "a buyer's id must not contain a colon")
+	}
+	return checkID("id", t.ID)
+}
+
+func checkID(field, value string) error {
+	if barrier.CheckID(field, value, maxIDBytes) != nil {
+		return core.InvalidProblem(field, "it must be 1 to %d bytes of UTF-8, without control characters or surrounding spaces", maxIDBytes)
+	}
+	return nil
+}
+
+func checkAmount(field string, amount, least int64) error {
+	if amount < least || amount > money.MinorMax {
+		return core.InvalidProblem(field, "it must be between %d and %d", least, int64(money.MinorMax))
+	}
+	return nil
+}
+
+type openRequest struct {
+	target
+	core.Opening
+}
+
+func (s *Service) open(ctx context.Context, in openRequest) (any, error) {
+	if err := errors.Join(in.check(core.KindBuyer, core.KindMerchant, core.KindArticle), checkAmount("balance", in.Balance, 0)); err != nil {
+		return nil, err
+	}
+	in.Currency = cmp.Or(in.Currency, money.DefaultCurrency)
+	switch {
+	case money.CheckCurrency(in.Currency) != nil:
+		return nil, core.InvalidProblem("currency", money.CurrencyWanted)
+	case in.Kind == core.KindMerchant && in.Balance != 0:
+		return nil, core.InvalidProblem("balance", "a merchant starts with no balance")
+	case in.Kind == core.KindArticle:
+		in.Currency = ""
+	}
+	return serve[any](ctx, s, "", core.Open(in.Kind, in.ID, in.Currency, in.Balance))
+}
+
+type depositRequest struct {
+	target
+	DepositNo string `json:"deposit_no"`
+	Amount    int64  `json:"amount"`
+}
+
+func (s *Service) deposit(ctx context.Context, in depositRequest) (any, error) {
+	if err := errors.Join(in.check(core.KindBuyer, core.KindArticle), checkID("deposit_no", in.DepositNo), checkAmount("amount", in.Amount, 1)); err != nil {
+		return nil, err
+	}
+	return serve[any](ctx, s, "", core.Deposit(in.Kind, in.ID, in.DepositNo, in.Amount))
+}
+
+type statusRequest struct {
+	target
+	Status string `json:"status"`
+}
+
+func (s *Service) setStatus(ctx context.Context, in statusRequest) (any, error) {
+	if err := in.check(core.KindBuyer); err != nil {
+		return nil, err
+	}
+	if !slices.Contains([]string{core.StatusOpen, core.StatusFrozen, core.StatusClosed}, in.Status) {
+		return nil, core.InvalidProblem("status", "it must be open, frozen or closed")
+	}
+	return serve[any](ctx, s, "", core.SetStatus{Buyer: in.ID, Status: in.Status})
+}

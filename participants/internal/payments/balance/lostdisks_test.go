@@ -1,0 +1,78 @@
+package balance
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+)
+
+// The exploration in package core has found these cases.
+
+func TestARequestFromBeforeTheFailoverDoesNotTrustAnOperatorsAbort(t *testing.T) {
+	f := newFixture(t)
+	f.inject = func(e core.Event) fault { // The failover happens after the request has read its accounts.
+		if e.Attempt > 0 {
+			return noFault
+		}
+		f.whileRecovering()
+		return operatorAborts
+	}
+	f.want("POST /accounts/deposits", deposit500, 503, "an operator has aborted")
+	f.want("GET /balances", "", 200, `"buyer ann":1000`)
+}
+
+// withPaidOrder returns two regions that both have a payment of 300.
+func withPaidOrder(t *testing.T) (failed, survivor *fixture) {
+	failed, survivor = newFixture(t), newFixture(t)
+	for _, region := range []*fixture{failed, survivor} {
+		region.want(pay, order("1", "ann", 300), 200, "")
+	}
+	return failed, survivor
+}
+
+func TestARefundWithOnlyAReceiptIsPaidByItsRepeat(t *testing.T) {
+	failed, f := withPaidOrder(t)
+	failed.want(refunds("1"), refundBody("r", 100), 200, "")
+	must(t, f.call(failed.commits[len(failed.commits)-1], branch.OpApply))
+	f.want("GET"+strings.TrimPrefix(refunds("1"), "POST"), "", 200, `"state":"processing"`)
+	f.want(refunds("1"), refundBody("r", 99), 409, "duplicate_refund")
+	f.onFirstAttempts(operatorAborts)
+	f.twice(refunds("1"), refundBody("r", 100), 200, `"state":"paid"`)
+	f.counted(300, 100, 9)
+}
+
+func TestAnAcceptedRefundThatReachedOnlyTheBuyerPassesAReversal(t *testing.T) {
+	failed, f := withPaidOrder(t)
+	failed.onPayments(stall, 1)
+	before := len(failed.commits)
+	failed.want(refunds("1"), refundBody("r", 100), 202, "processing")
+	failed.want(reverse, reversal("1", "v"), 202, "processing")
+	for _, tx := range failed.commits[before:] {
+		must(t, f.call(tx, branch.OpApply))
+	}
+	before = len(failed.commits)
+	failed.want(refunds("1"), refundBody("r", 100), 200, "")
+	lost := failed.commits[before]
+	lost.Branches = lost.Branches[2:]
+	must(t, f.call(lost, branch.OpApply))
+
+	f.want(refunds("1"), refundBody("r", 100), 200, `"state":"paid"`)
+	f.want(reverse, reversal("1", "v"), 200, `"amount":200`)
+	f.counted(300, 300, 9)
+}
+
+// The merchant's slot was replicated further than the buyer's.
+func TestAPaymentWhoseReversalSurvivedItCanBeRepeated(t *testing.T) {
+	failed, f := newFixture(t), newFixture(t)
+	failed.want(pay, order("1", "ann", 300), 200, "")
+	before := len(failed.commits)
+	failed.want(reverse, reversal("1", "v"), 200, "")
+	for _, tx := range failed.commits[before:] {
+		must(t, f.call(tx, branch.OpApply))
+	}
+	f.want("GET /state", "", 200, "buyers received 300")
+	f.twice(pay, order("1", "ann", 300), 200, `"state":"paid"`)
+	f.counted(300, 300, 9)
+}

@@ -1,0 +1,43 @@
+package balance
+
+import (
+	"context"
+	"errors"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+// Refund implements payment.Backend.
+func (s *Service) Refund(ctx context.Context, paymentID string, in payment.RefundRequest, idempotencyKey string) (*payment.Refund, error) {
+	if err := in.Check(idempotencyKey); err != nil {
+		return nil, err
+	}
+	return withPayment(ctx, s, paymentID, func(ctx context.Context, p *pass, id string, order core.Snapshot) (*payment.Refund, error) {
+		made, err := run[*payment.Refund](ctx, p, core.Refund{Account: id, RefundRequest: in, Key: idempotencyKey})
+		if errors.Is(err, core.ErrNotPaid) {
+			return nil, s.unpaid(ctx, id, order, err)
+		}
+		return made, err
+	})
+}
+
+// Refunds implements payment.Backend.
+func (s *Service) Refunds(ctx context.Context, id string) ([]*payment.Refund, error) {
+	return withPayment(ctx, s, id, func(_ context.Context, _ *pass, _ string, order core.Snapshot) (all []*payment.Refund, _ error) {
+		for _, o := range order.Outcomes() {
+			if o.Refund != nil {
+				all = append(all, o.AsRefund())
+			}
+		}
+		return all, nil
+	})
+}
+
+// Reverse implements payment.Backend.
+func (s *Service) Reverse(ctx context.Context, in payment.ReversalRequest) (*payment.Reversal, error) {
+	if err := in.Check(); err != nil {
+		return nil, err
+	}
+	return serve[*payment.Reversal](ctx, s, core.OrderID(in.Merchant, in.OrderNo), core.Reverse{ReversalRequest: in})
+}

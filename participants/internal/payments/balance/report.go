@@ -1,0 +1,235 @@
+package balance
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/inventory"
+	"github.com/lockstep-tx/lockstep/participants/ledger"
+	"github.com/lockstep-tx/lockstep/participants/merchant"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/participants/points"
+)
+
+// report is the answer of GET /state: this region's homes and replicas. Its fields are a subset of the single-region service's.
+type report struct {
+	Buyer struct {
+		Accounts []buyer `json:"accounts"`
+		Balance  int64   `json:"balance"`
+		Frozen   int64   `json:"frozen"`
+		Spent    int64   `json:"spent"`
+		Refunded int64   `json:"refunded"`
+	} `json:"buyer"`
+	Merchant struct {
+		Accounts []merchant.Account `json:"accounts"`
+		Pending  int64              `json:"pending"`
+		Posted   int64              `json:"posted"`
+		Refunded int64              `json:"refunded"`
+	} `json:"merchant"`
+	Points struct {
+		Accounts []points.Account `json:"accounts"`
+		Points   int64            `json:"points"`
+	} `json:"points"`
+	Inventory inventory.State `json:"inventory"`
+	Open      int64           `json:"open"`
+	Settled   bool            `json:"settled"`
+	// Faults are meaningful only when nothing is open and replication has caught up.
+	Faults []string `json:"faults"`
+	// Next is the value of after for the next page of accounts. Totals and faults cover all pages.
+	Next string `json:"next,omitempty"`
+
+	page                         *reportPage
+	charged, refunded, refunding int64 // according to the orders
+}
+
+type buyer struct {
+	ledger.Buyer
+	Status string `json:"status"`
+}
+
+func (s *Service) state(ctx context.Context, query url.Values) (*report, error) {
+	page, err := newReportPage(query)
+	if err != nil {
+		return nil, err
+	}
+	r := &report{Faults: []string{}, page: page}
+	r.clearLists()
+	faulty := firstn.New[[]string](maxFaultyAccounts)
+	err = s.scan(ctx, "kind <> ?", []any{core.KindKey}, func(id string, a core.Account) {
+		r.add(id, a)
+		r.addLost(id, a)
+		if len(r.Faults) > 0 {
+			faulty.Add(id, r.Faults)
+			r.Faults = []string{}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	r.Next = page.fill()
+	for _, faults := range faulty.All() {
+		r.Faults = append(r.Faults, faults...)
+	}
+	if n := faulty.Omitted(); n > 0 {
+		r.fault("%d more accounts have faults", n)
+	}
+	r.Settled = r.Open == 0
+	if r.Settled && (r.Buyer.Spent != r.charged || r.Merchant.Posted != r.charged) {
+		r.fault("orders were charged %d, buyers spent %d, and merchants received %d", r.charged, r.Buyer.Spent, r.Merchant.Posted)
+	}
+	if r.charged > r.Buyer.Spent+r.Buyer.Frozen {
+		undebited, err := s.undebited(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("look for payments without a debit: %w", err)
+		}
+		r.Faults = append(r.Faults, undebited...)
+	}
+	if r.Settled && (r.Buyer.Refunded != r.refunded || r.Merchant.Refunded != r.refunded) {
+		r.fault("orders were refunded %d, buyers received %d, and merchants returned %d", r.refunded, r.Buyer.Refunded, r.Merchant.Refunded)
+	}
+	if r.Buyer.Refunded > r.refunded+r.refunding {
+		unlogged, err := s.unlogged(ctx)
+		if err != nil {
+			return nil, fmt.Errorf("look for refunds that no order has logged: %w", err)
+		}
+		r.Faults = append(r.Faults, unlogged...)
+	}
+	return r, nil
+}
+
+func (r *report) clearLists() {
+	r.Buyer.Accounts, r.Merchant.Accounts, r.Points.Accounts, r.Inventory.Articles = []buyer{}, []merchant.Account{}, []points.Account{}, []inventory.Article{}
+}
+
+func (r *report) fault(format string, args ...any) {
+	r.Faults = append(r.Faults, fmt.Sprintf(format, args...))
+}
+
+func (r *report) add(id string, a core.Account) {
+	kind, ref, owner := core.SplitID(id)
+	r.Open += a.Holds + int64(len(a.Pending))
+	if a.Available() < 0 || a.Reserved < 0 {
+		r.fault("%s %s is overdrawn: %d available, %d reserved", kind, owner, a.Available(), a.Reserved)
+	}
+	if len(a.Events.Where(func(e core.Event) bool { return e.Open != nil && *e.Open != *a.Opening() })) > 0 {
+		r.fault("%s %s was opened differently in two regions; the opening balance of %d applies", kind, owner, a.Opening().Balance)
+	}
+	switch opened := a.Opening(); {
+	case kind == core.KindOrder:
+		r.addOrder(core.PaymentPrefix+ref, a)
+	case kind == core.KindDeposit && len(a.Events) > 1:
+		r.fault("one deposit number of %s was credited twice, by %s and %s", owner, a.Events[0].Gid, a.Events[1].Gid)
+	case opened == nil:
+	case kind == core.KindBuyer:
+		status, _ := a.Status()
+		if status == core.StatusClosed && a.Available() != 0 {
+			r.fault("buyer %s is closed with a balance of %d; set its status to open", owner, a.Available())
+		}
+		b := &r.Buyer
+		listed := buyer{ledger.Buyer{ID: owner, Currency: opened.Currency, Deposited: a.Funds(), Balance: a.Available(), Frozen: a.Held, Spent: a.Spent}, status}
+		b.Balance, b.Frozen, b.Spent, b.Refunded = b.Balance+a.Available(), b.Frozen+a.Held, b.Spent+a.Spent, b.Refunded+a.Received
+		earned := points.Account{ID: owner, Points: a.Points}
+		r.page.offer(kind, owner, func() {
+			b.Accounts = append(b.Accounts, listed)
+			r.Points.Accounts = append(r.Points.Accounts, earned)
+		})
+		r.Points.Points += a.Points
+	case kind == core.KindMerchant:
+		m := &r.Merchant
+		listed := merchant.Account{ID: owner, Currency: opened.Currency, Pending: a.Incoming, Posted: a.Received, Refunded: a.Spent, Returns: a.Held}
+		r.page.offer(kind, owner, func() { m.Accounts = append(m.Accounts, listed) })
+		m.Pending, m.Posted, m.Refunded = m.Pending+a.Incoming, m.Posted+a.Received, m.Refunded+a.Spent
+	case kind == core.KindArticle:
+		listed := inventory.Article{SKU: owner, Free: a.Available(), Held: a.Held + a.Reserved, Sold: a.Spent}
+		r.page.offer(kind, owner, func() { r.Inventory.Articles = append(r.Inventory.Articles, listed) })
+		r.Inventory.OpenHolds += a.Holds
+	}
+}
+
+func (r *report) addLost(id string, a core.Account) {
+	_, ref, _ := core.SplitID(id)
+	for _, o := range a.LostPayments() {
+		r.fault("%s was acknowledged as paid, but its transaction %s was aborted or lost in a failover, and buyer %s was not charged %d; repeat the payment or reverse the order",
+			core.PaymentPrefix+ref, o.LostGid, o.Pay.Buyer, o.Pay.Amount)
+	}
+}
+
+func (r *report) addOrder(paymentID string, order core.Account) {
+	_, refunding := pendingAmounts(order)
+	r.refunding += refunding
+	paid := map[string]int64{}
+	for _, e := range order.Events.Where(func(e core.Event) bool { return e.Refund != nil }) {
+		if earlier, twice := paid[e.Refund.RefundNo]; twice {
+			r.fault("refund number %s of %s was paid twice, with %d and %d", e.Refund.RefundNo, paymentID, earlier, e.Refund.Amount)
+		}
+		paid[e.Refund.RefundNo] = e.Refund.Amount
+	}
+	for _, charge := range order.Events.Where(core.IsPay) {
+		left := order.Refundable(charge)
+		r.charged, r.refunded = r.charged+charge.Pay.Amount, r.refunded+charge.Pay.Amount-left
+		if left < 0 {
+			r.fault("the refunds of %s exceed the payment by %d", paymentID, -left)
+		} else if left > 0 && charge.Gid != order.Charge().Gid {
+			r.fault("%s has a second charge, %s, of which %d is not refunded yet", paymentID, charge.Gid, left)
+		} else if charge.Gid != order.Charge().Gid && !order.RefundsOf(charge).Any(func(e core.Event) bool { return len(e.Refund.Items) > 0 }) {
+			items, earned := charge.SoldAndEarned()
+			r.fault("%s has a second charge, %s, that was refunded without its stock and points: %s stay sold, and %s keeps %d points",
+				paymentID, charge.Gid, core.Encode(items), charge.Pay.Buyer, earned)
+		}
+	}
+}
+
+// balances is the answer of GET /balances, for `lockstep-participants check`. Only openings and deposits change its sum.
+func (s *Service) balances(ctx context.Context, query url.Values) (map[string]any, error) {
+	page, err := newReportPage(query)
+	if err != nil {
+		return nil, err
+	}
+	all := map[string]int64{}
+	err = s.scan(ctx, "kind IN (?, ?, ?)", []any{core.KindBuyer, core.KindMerchant, core.KindArticle}, func(id string, a core.Account) {
+		kind, _, owner := core.SplitID(id)
+		own := balancesOf(id, a)
+		page.offer(kind, owner, func() { maps.Copy(all, own) })
+	})
+	answer := map[string]any{"balances": all}
+	if next := page.fill(); next != "" {
+		answer["next"] = next
+	}
+	return answer, err
+}
+
+func balancesOf(id string, a core.Account) map[string]int64 {
+	kind, _, owner := core.SplitID(id)
+	name := kind + " " + owner
+	return map[string]int64{name: a.Available(), "held by " + name: a.Held + a.Reserved, "paid by " + name: a.Spent - a.Received}
+}
+
+// days sums a merchant's payments and refunds by UTC day, newest first.
+func (s *Service) days(ctx context.Context, merchantID string) (any, error) {
+	const maxDays = 366
+	byDay := map[int]merchant.Day{}
+	err := s.scan(ctx, "kind = ? AND owner = ?", []any{core.KindOrder, merchantID}, func(_ string, order core.Account) {
+		for _, o := range order.Outcomes() {
+			if o.State != payment.Paid || !o.Complete || !o.MovesMoney() {
+				continue
+			}
+			year, month, dayOfMonth := time.UnixMilli(o.DecidedMS).UTC().Date()
+			date := year*10000 + int(month)*100 + dayOfMonth
+			day := byDay[date]
+			if day.Day = date; o.Pay != nil {
+				day.Payments, day.Amount = day.Payments+1, day.Amount+o.Pay.Amount
+			} else {
+				day.Refunds, day.Refunded = day.Refunds+1, day.Refunded+o.Refund.Amount
+			}
+			byDay[date] = day
+		}
+	})
+	days := slices.SortedFunc(maps.Values(byDay), func(a, b merchant.Day) int { return b.Day - a.Day })
+	return map[string]any{"days": append([]merchant.Day{}, days[:min(len(days), maxDays)]...)}, err
+}

@@ -1,0 +1,89 @@
+package balance
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+)
+
+const (
+	settlePage   = 200
+	settleAtOnce = 8
+)
+
+// Settle runs the follow-ups of the orders whose home is this region, until ctx ends. Several processes may run it.
+func (s *Service) Settle(ctx context.Context, every time.Duration) {
+	var seen map[string]bool
+	for {
+		select {
+		case <-time.After(every):
+		case <-ctx.Done():
+			return
+		}
+		var err error
+		if seen, err = s.settleOnce(ctx, seen); err != nil && ctx.Err() == nil {
+			s.log.Warn("could not complete all open orders; retrying", "err", err)
+		}
+		s.reportJob("completing the open orders", err)
+	}
+}
+
+// settleOnce returns the orders that are due. It works only on those that were due before: a request may still be handling the others.
+func (s *Service) settleOnce(ctx context.Context, before map[string]bool) (map[string]bool, error) {
+	due := map[string]bool{}
+	return due, s.eachDatabase(func(database *Service) error { return s.settleIn(ctx, database, before, due) })
+}
+
+func (s *Service) settleIn(ctx context.Context, database *Service, before, due map[string]bool) error {
+	var workers errgroup.Group
+	workers.SetLimit(settleAtOnce)
+	for after := ""; ; {
+		var page []string
+		err := database.scan(ctx, "due_ms BETWEEN 1 AND ? AND id > ? ORDER BY id LIMIT ?", []any{time.Now().UnixMilli(), after, settlePage},
+			func(id string, _ core.Account) { page, after = append(page, id), id })
+		for _, id := range page {
+			if due[id] = true; before[id] {
+				workers.Go(func() error { return s.settleOrder(ctx, id) })
+			}
+		}
+		if err != nil || len(page) < settlePage {
+			return errors.Join(err, workers.Wait())
+		}
+	}
+}
+
+func (s *Service) settleOrder(ctx context.Context, id string) error {
+	database, err := s.databaseOf(id)
+	if err != nil {
+		return err
+	}
+	local, home, err := database.accounts.Read(ctx, id)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, defaultWait)
+	defer cancel()
+	p := &pass{service: s, waitUntil: time.Now().Add(defaultWait - grace)}
+	for _, work := range local.KeysToBind() {
+		if _, err := run[any](ctx, p, work); err != nil {
+			return fmt.Errorf("%s: bind the key of a recovered payment: %w", id, err)
+		}
+	}
+	if !home {
+		return nil
+	}
+	order, err := p.read(ctx, id)
+	for _, work := range order.DueWork(time.Now().UnixMilli()) {
+		_, failure := run[any](ctx, p, work)
+		err = errors.Join(err, failure)
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", id, err)
+	}
+	return nil
+}

@@ -1,0 +1,106 @@
+package books
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+)
+
+// This file turns the items of an outbox into entries. An item that fails stays listed and holds up no other.
+
+// addChannelEntries needs no check of durability, because every step of a channel payment is global.
+func (s *Keeper) addChannelEntries(ctx context.Context, ledgers map[string]*ledger, items []outbox.Item) (failure error) {
+	var ids []string
+	for _, item := range items {
+		ids = append(ids, item.Account)
+	}
+	found, err := s.Store.LocalAll(ctx, slices.Compact(ids))
+	if err != nil {
+		return fmt.Errorf("read %d payments: %w", len(ids), err)
+	}
+	for _, item := range items {
+		merchant, _, movements, err := s.Movements(found[item.Account].State)
+		failure = cmp.Or(failure, found[item.Account].Err, err)
+		for _, m := range movements {
+			if l := ledgers[item.Merchant]; m.ID == item.ID && merchant == l.id {
+				l.entries = append(l.entries, entry{Message: m})
+			}
+		}
+	}
+	return failure
+}
+
+func (s *Keeper) addBalanceEntries(ctx context.Context, sinceMS int64, c *settings.Settings, ledgers map[string]*ledger, items []outbox.Item) error {
+	durable, failure := s.Balances.DurableEntries(ctx, items)
+	for _, e := range durable {
+		l := ledgers[e.Merchant]
+		priced, err := s.price(ctx, c, l.id, e, e.Imported || e.AtMS < sinceMS)
+		if err != nil {
+			failure = cmp.Or(failure, fmt.Errorf("entry %s: %w", e.ID, err))
+			continue
+		}
+		l.entries = append(l.entries, priced)
+	}
+	return failure
+}
+
+// price returns the posting and the message of a balance payment or refund. Earlier income and duplicates carry no fee.
+func (s *Keeper) price(ctx context.Context, c *settings.Settings, merchant string, e core.Entry, earlier bool) (out entry, _ error) {
+	m, err := s.Settings.Merchant(ctx, merchant)
+	if err == nil && m == nil {
+		m, err = s.addDefaultMerchant(ctx, e.Merchant, e.Currency)
+	}
+	if err != nil {
+		return out, err
+	}
+	out.Message = messages.Message{Method: accounting.Balance, Buyer: e.Buyer, Items: e.Items, AtMS: e.AtMS, Earlier: earlier, Event: messages.Event{
+		ID: e.ID, Type: messages.TypePaid, Merchant: e.Merchant, Payment: e.Payment, OrderNo: e.OrderNo, RefundNo: e.RefundNo, Amount: e.Amount, Currency: e.Currency,
+	}}
+	day, fee := c.Day(time.UnixMilli(e.AtMS)), m.FeeOf(accounting.Balance)
+	if earlier { // One day keeps the book's counters few.
+		day, fee = c.Day(s.Store.Now()), accounting.Price{}
+	}
+	if e.Duplicate {
+		out.Reason = "duplicate"
+		fee = accounting.Price{}
+	}
+	sale := accounting.Sale{Currency: e.Currency, Amount: e.Amount, Terms: accounting.AtPar(e.Amount, e.Currency, fee)}
+	if e.Charge == "" {
+		_, out.posting = sale.Paid(day)
+		out.Fee = sale.Terms.Fee
+		out.income = e.Amount
+		return out, nil
+	}
+	out.Type = messages.TypeRefunded
+	out.income = -e.Amount
+	if _, out.posting, err = sale.Refunded(day, 0, e.Amount); err != nil || !e.Duplicate {
+		return out, err
+	}
+	sale.Terms.Fee, err = s.bookedFee(ctx, e.Charge) // It may have been booked before it turned out to be a duplicate.
+	out.posting.Add(sale.FeeReturned(day), 1)
+	out.Fee = -sale.Terms.Fee
+	return out, err
+}
+
+// bookedFee returns 0 for an entry that is not booked.
+func (s *Keeper) bookedFee(ctx context.Context, id string) (int64, error) {
+	found, err := s.Store.Booked(ctx, []string{id})
+	if err != nil || found[id] == "" {
+		return 0, err
+	}
+	batched, err := messages.OfBatch(ctx, s.Store, found[id])
+	for _, m := range batched {
+		if m.ID == id {
+			return m.Fee, nil
+		}
+	}
+	return 0, cmp.Or(err, fmt.Errorf("%s lacks entry %s, although gateway_booked names it", found[id], id))
+}

@@ -1,0 +1,195 @@
+package books
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/mutant"
+)
+
+// book is the document beside a merchant's counters. Each settlement replaces it, so two cannot close the same postings.
+type book struct {
+	LastCycle string `json:"last_cycle"`
+}
+
+// Settlement is a merchant's result of one cycle. A cycle is named by its last business day.
+type Settlement struct {
+	ID       string    `json:"id"`
+	Merchant string    `json:"merchant"`
+	Cycle    string    `json:"cycle"`
+	Previous string    `json:"previous_cycle,omitempty"`
+	Created  time.Time `json:"created"`
+	accounting.Statement
+	Notices messages.Notices `json:"notifications"`
+}
+
+// Due returns when its next notice is due.
+func (st *Settlement) Due(time.Time) time.Time { return st.Notices.Due() }
+
+// SettlementRequest is the body of POST /settlements. Without a Merchant it settles all.
+type SettlementRequest struct {
+	Cycle    string `json:"cycle"`
+	Merchant string `json:"merchant"`
+	// Early permits today's cycle. The rest of the day is then settled with the next cycle.
+	Early bool `json:"early"`
+	// AcceptDoubt settles Merchant although its book is in doubt or lacks entries; see checkBook and bookCycle.
+	AcceptDoubt bool `json:"accept_doubt"`
+	// Overdue means that the next cycle has ended too. A merchant with unbooked entries then counts as in doubt, so that it delays no other.
+	Overdue bool `json:"-"`
+}
+
+// Settlements is the answer to a SettlementRequest.
+type Settlements struct {
+	Settlements []*Settlement     `json:"settlements"`
+	Failed      map[string]string `json:"failed,omitempty"`
+	// InDoubt lists the failed merchants whose books need an operator.
+	InDoubt []string `json:"in_doubt,omitempty"`
+}
+
+// SettleAll settles one merchant or all. One merchant's failure does not stop the others.
+func (s *Keeper) SettleAll(ctx context.Context, in SettlementRequest) (none jsonapi.WithStatus, err error) {
+	if err := problem.CheckDay("cycle", in.Cycle); err != nil {
+		return none, err
+	}
+	if in.AcceptDoubt && in.Merchant == "" {
+		return none, problem.Invalid("accept_doubt", "it requires merchant")
+	}
+	c, err := s.Settings.Current(ctx)
+	if err := cmp.Or(err, s.CheckStores(ctx)); err != nil {
+		return none, err
+	}
+	if today := c.Day(s.Store.Now()); in.Cycle > today || in.Cycle == today && !in.Early {
+		return none, problem.Refused("cycle_open", "cycle", "it is %s in %s, so the day has not ended; early: true settles today so far", today, c.Zone)
+	}
+	unbooked, err := s.bookCycle(ctx, c, in)
+	if err != nil {
+		return none, err
+	}
+	merchants := []string{in.Merchant}
+	if in.Merchant == "" {
+		merchants, err = s.merchantIDs(ctx)
+	} else {
+		_, err = s.Settings.FetchMerchant(ctx, in.Merchant)
+	}
+	if err != nil {
+		return none, err
+	}
+	result := Settlements{Settlements: []*Settlement{}, Failed: map[string]string{}}
+	status := http.StatusOK
+	for _, id := range merchants {
+		st, err := s.settle(ctx, id, in, unbooked[id])
+		if err == nil {
+			result.Settlements = append(result.Settlements, st)
+			continue
+		}
+		result.Failed[id] = err.Error()
+		if errors.Is(err, errBookInDoubt) {
+			result.InDoubt = append(result.InDoubt, id)
+		}
+		if status = max(status, http.StatusConflict); !errors.Is(err, errLaterCycle) && !errors.Is(err, errBookInDoubt) {
+			status = http.StatusServiceUnavailable
+		}
+	}
+	return problem.WithStatus(status, result), nil
+}
+
+func (s *Keeper) merchantIDs(ctx context.Context) (ids []string, err error) {
+	err = s.Store.Scan(ctx, "kind = ? AND updated_ms > 0 ORDER BY id", []any{store.KindMerchant}, func(account string, _ store.Account) error {
+		_, _, id := store.Split(account)
+		ids = append(ids, id)
+		return nil
+	})
+	return ids, err
+}
+
+var errLaterCycle = errors.New("a later cycle is already settled, and it includes this day")
+
+// settle pays a merchant for a cycle, or returns the existing settlement. unbooked has the cycle's entries that the book lacks.
+func (s *Keeper) settle(ctx context.Context, merchant string, in SettlementRequest, unbooked []string) (st *Settlement, err error) {
+	cycle := in.Cycle
+	ctx, cancel := context.WithTimeout(ctx, store.RequestTimeout)
+	defer cancel()
+	ids := []string{store.BookAccount(merchant), store.SettlementAccount(merchant, cycle)}
+	err = store.Retry(ctx, func() error {
+		accounts, err := s.Store.Read(ctx, ids...)
+		if err != nil {
+			return err
+		}
+		if st, err = store.Decode[*Settlement](accounts[1]); err != nil || st != nil {
+			return err
+		}
+		head, err := store.Decode[book](accounts[0])
+		switch {
+		case err != nil:
+			return err
+		case head.LastCycle == cycle, accounts[1].Pending > 0: // Its transaction is still being confirmed.
+			return store.ErrConflict
+		case head.LastCycle > cycle:
+			return errLaterCycle
+		}
+		if err := checkBook(accounts[0], in.AcceptDoubt); err != nil {
+			return err
+		}
+		if len(unbooked) > 0 && !in.AcceptDoubt {
+			cause := store.ErrUnavailable
+			if in.Overdue {
+				cause = errBookInDoubt
+			}
+			return fmt.Errorf("%w: %d payments or refunds of this cycle are not booked yet, such as %s; nothing was settled; "+
+				"see lockstep region status and repeat the request, or set accept_doubt to leave them to a later cycle", cause, len(unbooked), unbooked[0])
+		}
+		st = &Settlement{ID: merchant + ":" + cycle, Merchant: merchant, Cycle: cycle, Previous: head.LastCycle, Created: s.Store.Clock()}
+		head.LastCycle = cycle
+		closing := s.Store.Write(ids[0], accounts[0], head)
+		st.Statement, closing.Add = accounting.Settle(accounts[0].Counters, cycle)
+		st.Notices.Add(messages.Event{ID: st.ID, Type: "settlement.completed", Merchant: merchant, Cycle: cycle}, st.Created)
+		return s.Store.Commit(ctx, closing, s.Store.Write(ids[1], accounts[1], st))
+	})
+	return st, err
+}
+
+// NotifySettlement sends a stored settlement's notices that are due.
+func (s *Keeper) NotifySettlement(ctx context.Context, account string, a store.Account) error {
+	st, err := store.Decode[*Settlement](a)
+	if err != nil {
+		return err
+	}
+	sent, err := s.Notify(ctx, st.Notices)
+	if err != nil || len(sent) == 0 {
+		return err
+	}
+	st.Notices.Merge(sent)
+	return s.Store.Commit(ctx, s.Store.Write(account, a, st))
+}
+
+// Flag lists it for operators if a notice was abandoned.
+func (st *Settlement) Flag() int64 { return st.Notices.Flag() }
+
+var errBookInDoubt = errors.New("book_in_doubt")
+
+// checkBook fails unless each version of a book was written exactly once. Two writes of one version may have booked the same payments.
+func checkBook(book store.Account, acceptDoubt bool) error {
+	switch {
+	case book.Writes < book.Version:
+		return fmt.Errorf("%w: the book's home has only %d of its %d versions", store.ErrUnavailable, book.Writes, book.Version)
+	case book.Writes > book.Version && !acceptDoubt && !mutant.On(mutant.SettleBookInDoubt):
+		return fmt.Errorf("%w: the book has %d writes but version %d, so it may count payments twice; nothing was settled; see docs/runbooks/participant-database.md",
+			errBookInDoubt, book.Writes, book.Version)
+	}
+	return nil
+}
+
+// EditNotices changes only a settlement's notices.
+func (s *Keeper) EditNotices(ctx context.Context, account string, edit func(messages.Notices) error) error {
+	_, err := store.Update(ctx, s.Store, account, func(st *Settlement) error { return edit(st.Notices) })
+	return err
+}

@@ -1,0 +1,107 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+// Refusal is the reason why an account refuses a try. It names a problem of the API.
+type Refusal string
+
+const (
+	// ErrBusy is a temporary conflict. The request reads the accounts again and starts over.
+	ErrBusy             Refusal = "busy"
+	errDuplicateOrder   Refusal = "duplicate_order"
+	errDuplicateRefund  Refusal = "duplicate_refund"
+	errReversed         Refusal = "reversed"
+	ErrNotPaid          Refusal = "not_paid"
+	errAccountExists    Refusal = "account_exists"
+	errAccountNotEmpty  Refusal = "account_not_empty"
+	errDuplicateDeposit Refusal = "duplicate_deposit"
+)
+
+func (r Refusal) Error() string { return "reason=" + string(r) + ";" }
+
+// notYet is ErrBusy with the problem to report if the caller's time is over.
+type notYet struct{ error }
+
+func (notYet) Is(target error) bool { return target == ErrBusy }
+func (e notYet) Unwrap() error      { return e.error }
+
+var refusalPattern = regexp.MustCompile(`reason=([a-z_]+);`)
+
+// abortReason interprets the coordinator's reason for an abort. business is false if another attempt may succeed.
+func abortReason(text string) (reason Refusal, business bool) {
+	// These two texts can quote a user's id, so they are recognized first.
+	switch {
+	case strings.HasPrefix(text, "Timeout"):
+		return "timed_out", false
+	case strings.Contains(text, "account_at_risk"):
+		return "account_at_risk", false
+	}
+	if match := refusalPattern.FindStringSubmatch(text); match != nil {
+		return Refusal(match[1]), Refusal(match[1]) != ErrBusy
+	}
+	return "aborted", false
+}
+
+// InvalidProblem is a 400.
+func InvalidProblem(field, format string, args ...any) error {
+	return payment.NewProblem("invalid", field, fmt.Sprintf(format, args...))
+}
+
+// InDoubtProblem is a 503: the outcome is not known, so the client must repeat its request.
+func InDoubtProblem(format string, args ...any) error {
+	return payment.NewProblem("in_doubt", "", fmt.Sprintf(format, args...))
+}
+
+// Retryable reports whether err is a problem that says nothing about the outcome.
+func Retryable(err error) bool {
+	problem, ok := errors.AsType[*payment.Problem](err)
+	return ok && problem.Status == http.StatusServiceUnavailable
+}
+
+// addressPattern matches internal addresses, which are not shown to API clients.
+var addressPattern = regexp.MustCompile(`\S*://\S+|[^\s"]+:[0-9]{2,5}\b`)
+
+// WithoutAddresses removes internal addresses from a text for clients.
+func WithoutAddresses(text string) string { return addressPattern.ReplaceAllString(text, "(address)") }
+
+// accountConflicts are the problems of the account routes.
+var accountConflicts = map[Refusal]string{
+	errAccountExists:    "The account was opened with another balance or currency",
+	errAccountNotEmpty:  "The account has a balance or open transactions",
+	errDuplicateDeposit: "The deposit number was used with another amount",
+}
+
+// Problem converts a refusal of an operation on the account id.
+func (r Refusal) Problem(id string) error {
+	switch {
+	case r == ErrBusy:
+		return InDoubtProblem("an account is in use by another transaction, or is moving to another region")
+	case accountConflicts[r] != "":
+		return &payment.Problem{Type: "/problems/" + string(r), Title: accountConflicts[r], Status: http.StatusConflict}
+	}
+	problem := payment.NewProblem(string(r), "", "")
+	if kind, ref, _ := SplitID(id); kind == KindOrder {
+		problem.Ref = PaymentPrefix + ref
+	}
+	return problem
+}
+
+// Unavailable is the 503 for a failed read. role describes the region.
+func Unavailable(value *client.AccountValue, role string) error {
+	return payment.NewProblem("region_unavailable", "",
+		fmt.Sprintf("region %s %s and could not be read: %s", value.GetRegion(), role, WithoutAddresses(value.GetError())))
+}
+
+// NotFoundProblem is a 404.
+func NotFoundProblem(publicID string) error {
+	return payment.NewProblem("not_found", "id", fmt.Sprintf("%.100q does not exist", publicID))
+}

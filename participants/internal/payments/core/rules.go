@@ -1,0 +1,133 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/mutant"
+)
+
+// admit decides whether an account may log an operation. It runs in the account's home, with the account locked.
+func (a Account) admit(op Operation) error {
+	if err := a.conflict(op); err != nil {
+		return err
+	}
+	return a.mustWait(op)
+}
+
+// mustWait returns ErrBusy for a conflict with an open transaction, which may still abort.
+func (a Account) mustWait(op Operation) error {
+	if a.Pending.Any(op.waitsFor) || a.Holds > 0 && op.competesWithChannels() {
+		return ErrBusy
+	}
+	return nil
+}
+
+// hasRefundOf reports whether the order has refunded a payment that it has not logged. Slots are replicated independently, so a region
+// that loses its disks can leave that. The refund proves the commit, and no later reversal or payment may refuse its repeat:
+// the buyer would keep the refund without the debit.
+func (a Account) hasRefundOf(e Event) bool {
+	return e.Pay != nil && len(a.RefundsOf(e)) > 0 && a.committed(e.Gid).Pay == nil
+}
+
+// waitsFor reports whether the outcome of the open event e could make op invalid.
+func (op Operation) waitsFor(e Event) bool {
+	switch {
+	case op.Bind != "":
+		return false
+	case op.Receipt != nil:
+		return op.Receipt.contradicts(e)
+	case op.Reverse != nil: // A reversal is logged at once, and then waits for an open payment.
+		return e.Reverse != nil
+	}
+	return e.Receipt == nil
+}
+
+// contradicts reports whether e binds the receipt's key to another operation.
+func (r *Receipt) contradicts(e Event) bool {
+	if r.Key != "" && r.Key == e.stampedKey() {
+		return Digest(e.Operation) != Digest(r.Of)
+	}
+	return r.Key != "" && e.Receipt != nil && e.Receipt.Key == r.Key && Digest(e.Receipt.Of) != Digest(r.Of)
+}
+
+// conflict checks an operation against the committed events.
+func (a Account) conflict(op Operation) error {
+	switch {
+	case op.competesWithChannels() && a.Claims > 0 && a.Holds == 0 && !mutant.On(mutant.IgnoreChannelClaims):
+		return errDuplicateOrder
+	case op.Pay != nil:
+		return a.payConflict(op)
+	case op.Refund != nil:
+		return a.refundConflict(op.Refund)
+	case op.Status != "":
+		return a.statusConflict(op)
+	case op.Reverse != nil && a.reversal() != nil:
+		return errReversed
+	case op.Reserve != nil && a.reservation().Reserve != nil:
+		return errDuplicateOrder
+	case op.Release && a.reservationState() != reserved:
+		return Refusal("order_taken")
+	case op.Receipt != nil && a.Events.Any(op.Receipt.contradicts):
+		return ErrBusy // The request starts over and finds the key's operation.
+	case op.Receipt != nil && a.unbindsKey(op.Receipt):
+		return ErrBusy
+	case op.Open != nil && a.Opening() != nil:
+		return errAccountExists
+	case op.Deposit != nil && len(a.Events) > 0:
+		return errDuplicateDeposit
+	}
+	return nil
+}
+
+func (a Account) payConflict(op Operation) error {
+	switch {
+	case a.Events.Any(IsPay):
+		return errDuplicateOrder
+	case a.reversal() != nil:
+		return errReversed
+	case op.Pay.Order == "":
+		return nil
+	}
+	if state := a.reservationState(); state != reserved && state != paying || !slices.Equal(op.Reserved, a.reservation().Reserve.Items) {
+		return Refusal("order_gone")
+	}
+	return nil
+}
+
+func (a Account) refundConflict(r *RefundOperation) error {
+	for _, o := range a.Outcomes() {
+		if o.Refund == nil || o.Refund.RefundNo != r.RefundNo {
+			continue
+		}
+		// A lost refund keeps its number, and only its own repeat may complete it.
+		if o.decided() || o.LostGid != "" && Digest(o.Refund) != Digest(r) {
+			return errDuplicateRefund
+		}
+	}
+	charge := a.committed(r.Charge)
+	reversal := a.reversal()
+	switch {
+	case charge.Pay == nil: // A refund names only a committed charge, so a failed region has yet to return it.
+		return ErrBusy
+	case charge.Pay.Buyer != r.Buyer, r.Duplicate == (r.Charge == a.Charge().Gid):
+		return Refusal("no_payment")
+	case r.Amount > a.Refundable(charge) && !mutant.On(mutant.RefundBeyondPayment),
+		reversal != nil && !r.Duplicate && r.RefundNo != reversal.ReversalNo: // The reversal returns all that is left.
+		return Refusal("refund_exceeds_payment")
+	}
+	return nil
+}
+
+func (a Account) statusConflict(op Operation) error {
+	switch status, next := a.Status(); {
+	case a.Opening() == nil:
+		return notOpen(op.Account)
+	case op.Sequence != next:
+		return ErrBusy
+	case status == StatusClosed && a.Available() == 0: // A failover can leave a balance in a closed account.
+		return Refusal("account_closed")
+	case op.Status == StatusClosed && (a.Available() != 0 || a.Holds != 0):
+		return errAccountNotEmpty
+	}
+	return nil
+}

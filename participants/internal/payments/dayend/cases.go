@@ -1,0 +1,165 @@
+package dayend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
+)
+
+// casePrefix starts the id of each of this service's cases.
+const casePrefix = "pay-"
+
+const (
+	// byDayEnd is the actor of what the service resolves itself.
+	byDayEnd = "day end"
+	// maxListedCases is one more than the console shows, so that it can tell that the list was cut off.
+	maxListedCases = 501
+)
+
+var casePattern = regexp.MustCompile(`^` + casePrefix + `[0-9a-f]{25}$`)
+
+// dayCase is a stored difference between a statement and the payments.
+type dayCase struct{ recon.Finding }
+
+func (c *dayCase) Flag() int64 { return store.FlagIf(c.Status == recon.StatusOpen, store.FlagOpenCase) }
+
+func (c *dayCase) end(by, outcome string, now time.Time) {
+	c.Status = recon.StatusEnded
+	c.Who = by
+	c.Outcome = outcome
+	c.EndedMS = now.UnixMilli()
+}
+
+// caseID is the same whenever a day is compared.
+func caseID(f *recon.Finding) string {
+	line := f.Line
+	if slices.Contains([]recon.Class{recon.Short, recon.StateDiffers, recon.LostAnswer, recon.AmountDiffers}, f.Class) {
+		line = 0 // An order has one of these at most.
+	}
+	return casePrefix + store.Hash(f.Day, string(store.Encode([]any{f.Channel, f.Class, f.Key, line})))
+}
+
+// openCase stores a finding, unless an operator has ended its case. It returns the case.
+func (s *Closer) openCase(ctx context.Context, f recon.Finding) (*dayCase, error) {
+	f.ID = caseID(&f)
+	f.Raw = fmt.Sprintf("%.1000s", f.Raw)
+	for i := range f.CandidateList() {
+		f.CandidateList()[i].Case = ""
+	}
+	return store.Update(ctx, s.Store, store.SharedAccount(store.KindCase, f.ID), func(c *dayCase) error {
+		if c.Status != recon.StatusEnded || c.Who == byDayEnd {
+			f.FoundMS = cmp.Or(c.FoundMS, s.Store.Now().UnixMilli())
+			c.Finding = f
+		}
+		return nil
+	})
+}
+
+func (s *Closer) endCase(ctx context.Context, id, by, outcome string) (*dayCase, error) {
+	return store.Update(ctx, s.Store, store.SharedAccount(store.KindCase, id), func(c *dayCase) error {
+		if c.Status == recon.StatusOpen {
+			c.end(by, outcome, s.Store.Now())
+		}
+		return nil
+	})
+}
+
+// listCases reads this region's database, newest first. An empty channel or day matches all.
+func (s *Closer) listCases(ctx context.Context, channelName, day string, ended bool, limit int) ([]recon.Finding, error) {
+	clause, value := "due_ms = ?", any(store.FlagOpenCase)
+	if ended {
+		clause, value = "updated_ms > 0 AND kind = ?", store.KindCase
+	}
+	all, full := []recon.Finding{}, errors.New("the list is full")
+	err := s.Store.Scan(ctx, clause+" ORDER BY updated_ms DESC", []any{value}, func(_ string, a store.Account) error {
+		c, err := store.Decode[dayCase](a)
+		if cmp.Or(channelName, c.Channel) == c.Channel && cmp.Or(compactDay(day), c.Day) == c.Day {
+			all = append(all, c.Finding)
+		}
+		if err == nil && len(all) == limit {
+			return full
+		}
+		return err
+	})
+	if errors.Is(err, full) {
+		return all, nil
+	}
+	return all, err
+}
+
+// compactDay returns a day as findings have it.
+func compactDay(day string) string { return strings.ReplaceAll(day, "-", "") }
+
+// GetCases serves GET /day-end/cases.
+func (s *Closer) GetCases(r *http.Request) (any, error) {
+	q := r.URL.Query()
+	all, err := s.listCases(r.Context(), q.Get("channel"), q.Get("day"), q.Get("all") == "true", maxListedCases)
+	return map[string]any{"cases": all[:min(len(all), maxListedCases-1)], "more": len(all) == maxListedCases}, err
+}
+
+// GetCase serves GET /day-end/cases/{id}.
+func (s *Closer) GetCase(r *http.Request) (any, error) {
+	return s.loadCase(r.Context(), r.PathValue("id"))
+}
+
+func (s *Closer) loadCase(ctx context.Context, id string) (c *dayCase, err error) {
+	if casePattern.MatchString(id) {
+		c, _, err = store.Load[*dayCase](ctx, s.Store, store.SharedAccount(store.KindCase, id))
+	}
+	if err == nil && c == nil {
+		err = problem.NotFound("case", id)
+	}
+	return c, err
+}
+
+// PostCase adjusts the payment first and ends the case second, so a repeat completes an interrupted request.
+func (s *Closer) PostCase(r *http.Request) (any, error) {
+	in, err := jsonapi.Decode[struct {
+		Action string `json:"action"`
+		Reason string `json:"reason"`
+		// For is the user on whose behalf a coordinator sends the request.
+		For string `json:"for"`
+	}](r.Body)
+	in.Reason = strings.TrimSpace(in.Reason)
+	if err := cmp.Or(err, problem.CheckText("reason", in.Reason, 1, 1000), problem.CheckText("for", in.For, 0, 300)); err != nil {
+		return nil, err
+	}
+	verb := map[string]string{gateway.ActionBook: "booked", gateway.ActionReverse: "reversed", gateway.ActionClose: "closed"}[in.Action]
+	if verb == "" {
+		return nil, problem.Invalid("action", "it must be book, reverse or close")
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), store.RequestTimeout)
+	defer cancel()
+	c, err := s.loadCase(ctx, r.PathValue("id"))
+	if err != nil {
+		return nil, err
+	}
+	if c.Status == recon.StatusEnded && !strings.HasPrefix(c.Outcome, verb+":") {
+		return nil, problem.Conflict("wrong_state", "", "the case has already ended: %s", c.Outcome)
+	}
+	by := strings.TrimSuffix(problem.OperatorOf(r)+" for "+in.For, " for ")
+	if in.Action != gateway.ActionClose {
+		if err := s.Payments.Adjust(ctx, &c.Finding, in.Action, in.Reason, by); err != nil {
+			return nil, err
+		}
+	}
+	return store.Update(ctx, s.Store, store.SharedAccount(store.KindCase, c.ID), func(c *dayCase) error {
+		// A posting replaces the outcome of a concurrent close.
+		if c.Status == recon.StatusOpen || in.Action != gateway.ActionClose && !strings.HasPrefix(c.Outcome, verb+":") {
+			c.end(by, verb+": "+in.Reason, s.Store.Now())
+		}
+		return nil
+	})
+}

@@ -1,0 +1,234 @@
+// Package dayend ends each business day: it reconciles every channel, and then settles every merchant. The home of the settings runs it.
+//
+// Cases, adjustments and settlements have ids that follow from the day, so a second process or a new home only repeats a step.
+package dayend
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+	recon "github.com/lockstep-tx/lockstep/region/reconcile/dayend"
+)
+
+// Closer is safe for concurrent use.
+type Closer struct {
+	Store    *store.Store
+	Settings *settings.Source
+	Channels map[string]channel.Channel
+	// Mappings has the layout of each channel's statements.
+	Mappings map[string]*channelfile.Mapping
+	Payments Payments
+	// Settle settles every merchant. The answer's body is a books.Settlements.
+	Settle func(context.Context, books.SettlementRequest) (jsonapi.WithStatus, error)
+	// Started returns a time in the first business day. No day ends by itself while ok is false.
+	Started func() (_ time.Time, ok bool)
+	// CheckStores fails unless this region's databases are current. An outdated one would take a payment for missing.
+	CheckStores func(context.Context) error
+}
+
+// Payments is the part of gateway.Service that day end uses.
+type Payments interface {
+	OwnPayment(ctx context.Context, merchant, id string) (*gateway.Payment, error)
+	Drive(ctx context.Context, p *gateway.Payment, poll bool) (*gateway.Payment, error)
+	Query(ctx context.Context, c *settings.Settings, p *gateway.Payment) (channel.Result, error)
+	Adjust(ctx context.Context, f *recon.Finding, action, reason, by string) error
+	EachRow(ctx context.Context, channel string, day time.Time, visit func(gateway.OrderRow) error) error
+	WriteOrders(ctx context.Context, w io.Writer, channel string, day time.Time) error
+}
+
+const (
+	dayEndTick  = 5 * time.Second
+	dayEndRetry = 5 * time.Minute
+	// dayEndDelay lets the day's last payments reach their books.
+	dayEndDelay = 5 * time.Minute
+	// statementPatience is how long after the day a statement may be missing before that opens a case.
+	statementPatience = 18 * time.Hour
+)
+
+// dayReport is the progress of one day.
+type dayReport struct {
+	Day      string                `json:"day"`
+	Channels map[string]reconciled `json:"channels"`
+	Settled  bool                  `json:"settled"`
+	// Early means that the day had not ended. It is then reconciled again when it has.
+	Early bool   `json:"early,omitempty"`
+	Error string `json:"error,omitempty"`
+	// BooksInDoubt lists the merchants that were left out of the settlement.
+	BooksInDoubt []string `json:"books_in_doubt,omitempty"`
+}
+
+// calendar has the last day that has ended by itself.
+type calendar struct {
+	Done string `json:"done"`
+}
+
+var calendarAccount = store.SharedAccount(store.KindDay, "last")
+
+// EndDueDay ends the oldest open day if it is over, and returns the pause before the next check.
+func (s *Closer) EndDueDay(ctx context.Context) (time.Duration, error) {
+	started, ok := s.Started()
+	stored, home, err := s.Store.Local(ctx, calendarAccount)
+	if !ok || !home || err != nil {
+		return dayEndTick, err
+	}
+	c, settingsErr := s.Settings.Current(ctx)
+	last, err := store.Decode[calendar](stored)
+	if err := errors.Join(settingsErr, err); err != nil || c.ManualDayEnd {
+		return dayEndTick, err
+	}
+	day, err := time.Parse(time.DateOnly, cmp.Or(last.Done, c.Day(started)))
+	if last.Done != "" {
+		day = day.AddDate(0, 0, 1)
+	}
+	name := day.Format(time.DateOnly)
+	if err != nil || name >= c.Day(s.Store.Now().Add(-dayEndDelay)) {
+		return dayEndTick, err
+	}
+	before, _, err := store.Load[dayReport](ctx, s.Store, store.SharedAccount(store.KindDay, name))
+	if err != nil {
+		return dayEndTick, err
+	}
+	if before.Early {
+		before.Channels = nil
+	}
+	if _, err := s.endDay(ctx, c, day, before.Channels); err != nil {
+		return dayEndRetry, fmt.Errorf("%s: %w", name, err)
+	}
+	_, err = store.Update(ctx, s.Store, calendarAccount, func(last *calendar) error {
+		last.Done = max(last.Done, name)
+		return nil
+	})
+	return dayEndTick, err
+}
+
+// endDay skips the channels that done has reconciled. It stores its report, also after a failure.
+func (s *Closer) endDay(ctx context.Context, c *settings.Settings, day time.Time, done map[string]reconciled) (*dayReport, error) {
+	if err := s.CheckStores(ctx); err != nil {
+		return nil, err
+	}
+	report := dayReport{Day: day.Format(time.DateOnly), Channels: map[string]reconciled{}}
+	report.Early = report.Day == c.Day(s.Store.Now())
+	maps.Copy(report.Channels, done)
+	failure := s.reconcileAll(ctx, c, day, &report)
+	if failure == nil {
+		failure = s.settleDay(ctx, c, &report)
+	}
+	if failure != nil {
+		report.Error = fmt.Sprintf("%.1000s", failure)
+	}
+	stored, err := store.Update(ctx, s.Store, store.SharedAccount(store.KindDay, report.Day), func(old *dayReport) error {
+		report.Settled = report.Settled || old.Settled
+		*old = report
+		return nil
+	})
+	return stored, errors.Join(failure, err)
+}
+
+func (s *Closer) reconcileAll(ctx context.Context, c *settings.Settings, day time.Time, report *dayReport) (failures error) {
+	from, _ := gateway.Around(day)
+	if err := s.Store.CatchUp(ctx, store.KindPayment, from); err != nil {
+		return err
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Channels)) {
+		if earlier, known := report.Channels[name]; known && (earlier.Error == "" || earlier.Waived) {
+			continue
+		}
+		result, err := s.reconcile(ctx, c, name, day, report.Early)
+		if err != nil {
+			result.Error = fmt.Sprintf("%.500s", err)
+			err = s.reportUncompared(ctx, c, name, report, err)
+			result.Waived = err == nil
+		}
+		if err != nil {
+			failures = errors.Join(failures, fmt.Errorf("channel %s: %w", name, err))
+		}
+		report.Channels[name] = result
+	}
+	return failures
+}
+
+// reportUncompared opens a case about a failure, and returns the failure unless an operator has closed that case.
+func (s *Closer) reportUncompared(ctx context.Context, c *settings.Settings, name string, report *dayReport, failure error) error {
+	if report.Early || errors.Is(failure, channel.ErrStatementNotReady) && report.Day >= c.Day(s.Store.Now().Add(-statementPatience)) {
+		return failure
+	}
+	stored, err := s.openCase(ctx, recon.Finding{
+		Channel: name, Kind: channelfile.Business, Day: compactDay(report.Day), Class: recon.Uncompared, Status: recon.StatusOpen, Key: name,
+		Text: fmt.Sprintf("%.500s; no merchant is settled until this works or you close this case", failure),
+	})
+	if err == nil && stored.Status == recon.StatusEnded {
+		return nil
+	}
+	return errors.Join(failure, err)
+}
+
+func (s *Closer) settleDay(ctx context.Context, c *settings.Settings, report *dayReport) error {
+	if err := s.Store.CatchUp(ctx, store.KindMerchant, 1); err != nil {
+		return err
+	}
+	yesterday := c.Day(s.Store.Now().AddDate(0, 0, -1))
+	result, err := s.Settle(ctx, books.SettlementRequest{Cycle: report.Day, Early: report.Early, Overdue: report.Day < yesterday})
+	if err == nil && result.Status == http.StatusServiceUnavailable { // After a conflict, a later cycle includes the day.
+		err = errors.New("some merchants could not be settled; POST /settlements names them")
+	}
+	if all, ok := result.Body.(books.Settlements); ok {
+		report.BooksInDoubt = all.InDoubt
+	}
+	report.Settled = err == nil
+	return err
+}
+
+// PostDayEnd ends a day now. It compares every statement again.
+func (s *Closer) PostDayEnd(r *http.Request) (any, error) {
+	in, err := jsonapi.Decode[struct {
+		Day   string `json:"day"`
+		Early bool   `json:"early"`
+	}](r.Body)
+	if err != nil {
+		return nil, err
+	}
+	day, err := time.Parse(time.DateOnly, in.Day)
+	if err != nil {
+		return nil, problem.CheckDay("day", in.Day)
+	}
+	c, err := s.Settings.Current(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	if today := c.Day(s.Store.Now()); in.Day > today || in.Day == today && !in.Early {
+		return nil, problem.Refused("cycle_open", "day", "it is %s in %s, so the day has not ended; early: true ends today so far", today, c.Zone)
+	}
+	report, err := s.endDay(r.Context(), c, day, nil)
+	if err != nil {
+		return nil, problem.Unavailable("%v", err)
+	}
+	return report, nil
+}
+
+// GetDay serves GET /day-end/days/{day}.
+func (s *Closer) GetDay(r *http.Request) (any, error) {
+	day := r.PathValue("day")
+	if err := problem.CheckDay("day", day); err != nil {
+		return nil, err
+	}
+	report, _, err := store.Load[*dayReport](r.Context(), s.Store, store.SharedAccount(store.KindDay, day))
+	if err == nil && report == nil {
+		err = problem.NotFound("the report of day", day)
+	}
+	return report, err
+}

@@ -1,0 +1,125 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"encoding/csv"
+	"errors"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+)
+
+// ExportOrders writes a channel's orders and refunds around a day, as `lockstep recon compare --orders` reads them.
+// No column holds a user's text. A failure aborts the response, so that a partial file cannot pass for a complete one.
+func (s *Service) ExportOrders(w http.ResponseWriter, r *http.Request) {
+	name := r.PathValue("name")
+	day, err := time.Parse(time.DateOnly, r.URL.Query().Get("day"))
+	if err != nil || s.Channels[name] == nil {
+		jsonapi.Route(s.Log, 0, func(*http.Request) (any, error) {
+			if err != nil {
+				return nil, problem.CheckDay("day", "")
+			}
+			return nil, problem.NotFound("channel", name)
+		}).ServeHTTP(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "text/csv")
+	if err := s.WriteOrders(r.Context(), w, name, day); err != nil {
+		s.Log.Warn("the export of orders failed", "channel", name, "err", err)
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// Around returns a window with a day on each side, which covers every zone and cutoff.
+func Around(day time.Time) (fromMS, toMS int64) {
+	return day.AddDate(0, 0, -1).UnixMilli(), day.AddDate(0, 0, 2).UnixMilli()
+}
+
+// WriteOrders writes the rows of EachRow as CSV.
+func (s *Service) WriteOrders(ctx context.Context, w io.Writer, name string, day time.Time) error {
+	out := csv.NewWriter(w)
+	if err := out.Write([]string{"order_no", "refund_no", "amount_minor", "currency", "status", "paid_at"}); err != nil {
+		return err
+	}
+	err := s.EachRow(ctx, name, day, func(r OrderRow) error { return out.Write(r.record()) })
+	out.Flush()
+	return errors.Join(err, out.Error())
+}
+
+// EachRow visits this region's rows of a channel around a day.
+func (s *Service) EachRow(ctx context.Context, name string, day time.Time, visit func(OrderRow) error) error {
+	from, to := Around(day)
+	return s.Store.Scan(ctx, "kind = ? AND updated_ms >= ? AND created_ms < ?", []any{store.KindPayment, from, to}, func(_ string, a store.Account) error {
+		p, err := store.Decode[*Payment](a)
+		if err != nil {
+			return err
+		}
+		for _, r := range p.orderRows(name) {
+			if err := visit(r); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// OrderRow is an order or refund as a channel's statement should list it.
+type OrderRow struct {
+	order, Refund, Currency string
+	Amount                  int64
+	State                   channelfile.State
+	At                      time.Time
+}
+
+func (r OrderRow) record() []string {
+	return []string{r.order, r.Refund, strconv.FormatInt(r.Amount, 10), r.Currency, r.State.String(), r.At.Format(time.RFC3339)}
+}
+
+// Key is the Key of a finding about the row.
+func (r OrderRow) Key() string { return strings.TrimSuffix(r.order+"/"+r.Refund, "/") }
+
+func (p *Payment) orderRows(channelName string) (rows []OrderRow) {
+	add := func(orderID, refundID string, amount int64, st State, created, booked time.Time) {
+		status, at := channelfile.Open, created
+		switch st {
+		case Paid, Refunded:
+			status, at = channelfile.Paid, booked
+		case Failed, Closed:
+			status = channelfile.Failed
+		}
+		if made := p.adjustmentOf(cmp.Or(refundID, orderID)); made != nil && made.Action == ActionBook {
+			status, at = channelfile.Paid, made.ListedAt
+		} else if made != nil {
+			status = channelfile.Failed
+		}
+		rows = append(rows, OrderRow{orderID, refundID, p.Request.Currency, amount, status, at})
+	}
+	for _, a := range p.Attempts {
+		switch {
+		case a.Channel != channelName:
+		case !a.Returned.IsZero():
+			add(a.OrderID, "", p.Request.Amount, Paid, a.Created, a.Returned)
+			add(a.OrderID, a.OrderID, p.Request.Amount, Refunded, a.Created, a.Returned)
+		default:
+			add(a.OrderID, "", p.Request.Amount, a.State, a.Created, p.PaidAt)
+		}
+	}
+	for _, r := range p.Refunds {
+		switch {
+		case p.last().Channel != channelName:
+		case !r.AcceptedAt.IsZero() && r.State != Failed: // The statement lists it once, on the day of its acceptance.
+			add(p.last().OrderID, r.ID, r.Amount, Refunded, r.Created, r.AcceptedAt)
+		default:
+			add(p.last().OrderID, r.ID, r.Amount, r.State, r.Created, r.RefundedAt)
+		}
+	}
+	return rows
+}

@@ -1,0 +1,87 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+)
+
+// stake derives what the payment has changed in the balance service. Each commit of the payment carries the difference,
+// so the two always agree. A top-up's refund takes the buyer's money when it is requested, and returns it only if it fails.
+func (p *Payment) stake() core.Stake {
+	if p.Claimant == "" {
+		return core.Stake{}
+	}
+	st := core.Stake{Merchant: p.Claimant, OrderNo: p.Request.OrderNo, Buyer: p.Request.TopUp, Currency: p.Request.Currency, Collected: p.Outcome == Paid}
+	for _, a := range p.Adjustments {
+		if orderIDPattern.MatchString(a.Number) {
+			st.Collected = a.Action == ActionBook
+		}
+	}
+	st.Claimed = p.Outcome == "" || st.Collected
+	if st.Buyer == "" {
+		return st
+	}
+	st.Credit = p.corrected()
+	if p.Outcome == Paid {
+		st.Credit += p.Request.Amount - p.RefundTotal(Processing, Refunded)
+	}
+	return st
+}
+
+// HasReleasedOrder reports whether the payment has ended unpaid, so that a balance payment may have its order number.
+func (p *Payment) HasReleasedOrder() bool { return p.Claimant != "" && !p.stake().Claimed }
+
+// commitPayment commits a payment's changes together with the change of its stake.
+func (s *Service) commitPayment(ctx context.Context, before core.Stake, p *Payment, changes []store.Change) error {
+	defer func(began time.Time) { s.commitTime.Store(int64(s.Store.Now().Sub(began))) }(s.Store.Now())
+	labels := map[string]string{"payment_id": p.ID, "order_no": p.Request.OrderNo}
+	if p.stake() == before {
+		return s.Store.CommitWith(ctx, labels, nil, changes...)
+	}
+	branches, err := s.Balances.StakeBranches(before, p.stake())
+	if err != nil {
+		return err
+	}
+	if p.stake().Credit < before.Credit { // A copy of the request may have taken the money, so the payment's version is checked first.
+		branches[len(branches)-1].After = []string{"1"}
+	}
+	err = s.Store.CommitWith(ctx, labels, branches, changes...)
+	if errors.Is(err, store.ErrConflict) {
+		return cmp.Or(core.StakeRefusal(err), err)
+	}
+	return err
+}
+
+func (s *Service) checkTopUp(ctx context.Context, from Caller, p *Payment) error {
+	switch in := p.Request; {
+	case in.TopUp == "":
+		return nil
+	case !from.TopUps:
+		return problem.Refused("top_up", "top_up", "the merchant's settings do not allow top_ups")
+	default:
+		return s.Balances.CheckTopUp(ctx, in.TopUp, in.Currency, in.Amount)
+	}
+}
+
+// PostOperatorRefund refunds any channel payment, including a top-up.
+func (s *Service) PostOperatorRefund(r *http.Request) (any, error) {
+	in, err := jsonapi.Decode[RefundRequest](r.Body)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), store.RequestTimeout)
+	defer cancel()
+	p, err := s.OwnPayment(ctx, "", r.PathValue("id"))
+	if err == nil {
+		p, err = s.act(r.WithContext(ctx), Caller{ID: p.Merchant}, func(p *Payment) error { return p.requestRefund(in, s.Store.Clock()) })
+	}
+	return answerRefund(p, in, err)
+}

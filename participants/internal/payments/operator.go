@@ -1,0 +1,156 @@
+package payments
+
+import (
+	"cmp"
+	"errors"
+	"net/http"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+const maxOperatorBody = 256 << 10
+
+// OperatorPaths are the routes of Handler that are not part of the participant protocol.
+var OperatorPaths = []string{"/settings", "/merchants", "/payments", "/channels", "/settlements", "/messages", "/day-end", "/state"}
+
+// Handler serves operators and the participant protocol. It does no authentication: serve it through a guard.
+func (s *Service) Handler() http.Handler {
+	mux := http.NewServeMux()
+	route := func(pattern string, f func(*http.Request) (any, error)) {
+		mux.Handle(pattern, jsonapi.Route(s.Log, maxOperatorBody, func(r *http.Request) (any, error) {
+			result, err := f(r)
+			return result, forOperator(err)
+		}))
+	}
+	mux.Handle("/", s.participant.Handler())
+	mux.Handle("GET /healthz", s.health())
+	mux.HandleFunc("GET /channels/{name}/orders", s.gateway.ExportOrders)
+	mux.Handle("POST /lockstep/read", s.participant.Reads(jsonapi.Route(s.Log, maxOperatorBody, func(r *http.Request) (any, error) {
+		ids, err := jsonapi.Decode[[]string](r.Body)
+		if err != nil {
+			return nil, err
+		}
+		return s.store.ReadAtHome(r.Context(), ids)
+	})))
+	route("GET /settings", func(r *http.Request) (any, error) { return s.Settings.Fetch(r.Context()) })
+	route("PUT /settings", s.putSettings)
+	route("GET /channels", s.gateway.GetChannels)
+	route("GET /merchants/{id}", func(r *http.Request) (any, error) {
+		return s.Settings.FetchMerchant(r.Context(), s.merchantID(r.PathValue("id")))
+	})
+	route("PUT /merchants/{id}", s.putMerchant)
+	route("GET /merchants/{id}/balances", s.getBalances)
+	route("GET /merchants/{id}/settlements/{cycle}", func(r *http.Request) (any, error) {
+		if _, err := s.Settings.FetchMerchant(r.Context(), s.merchantID(r.PathValue("id"))); err != nil {
+			return nil, err
+		}
+		return s.books.GetSettlement(r, s.merchantID(r.PathValue("id")))
+	})
+	route("GET /payments", s.getAnyPayment)
+	route("GET /payments/{id}", s.getAnyPayment)
+	route("POST /payments/{id}/resolve", s.gateway.PostResolution)
+	route("POST /settlements", func(r *http.Request) (any, error) {
+		in, err := jsonapi.Decode[books.SettlementRequest](r.Body)
+		if err != nil {
+			return nil, err
+		}
+		in.Merchant = s.merchantID(in.Merchant)
+		return s.books.SettleAll(r.Context(), in)
+	})
+	route("GET /state", func(r *http.Request) (any, error) { return s.audit(r.Context()) })
+	route("GET /messages", s.messages.GetAbandoned)
+	route("POST /messages/resend", s.messages.PostResend)
+	if s.Balances != nil {
+		route("POST /payments/{id}/refunds", s.whenJoined(s.gateway.PostOperatorRefund))
+		route("POST /merchants/{id}/earlier-income", s.whenJoined(s.books.PostAdoption))
+		route("POST /day-end", s.whenJoined(s.dayEnd.PostDayEnd))
+		route("GET /day-end/days/{day}", s.whenJoined(s.dayEnd.GetDay))
+		route("GET /day-end/cases", s.dayEnd.GetCases)
+		route("GET /day-end/cases/{id}", s.dayEnd.GetCase)
+		route("POST /day-end/cases/{id}", s.whenJoined(s.dayEnd.PostCase))
+	}
+	return mux
+}
+
+// getAnyPayment finds a payment by its id, by a number at its channel, or by its merchant and order number.
+func (s *Service) getAnyPayment(r *http.Request) (any, error) {
+	id, merchant, orderNo := r.PathValue("id"), r.URL.Query().Get("merchant"), r.URL.Query().Get("order_no")
+	byOrder := id == ""
+	switch match := gateway.StatementIDPattern.FindStringSubmatch(id); {
+	case match != nil:
+		id = match[1]
+	case byOrder:
+		if err := cmp.Or(problem.CheckText("merchant", merchant, 1, 64), problem.CheckText("order_no", orderNo, 1, 64)); err != nil {
+			return nil, err
+		}
+		id = gateway.PaymentID(settings.MerchantID(merchant), orderNo)
+	case s.Balances != nil && gateway.PaymentAccount(id) == "":
+		return s.Balances.Get(r.Context(), id)
+	}
+	p, err := s.gateway.OwnPayment(r.Context(), "", id)
+	if byOrder && s.Balances != nil && (problem.IsNotFound(err) || err == nil && p.HasReleasedOrder()) {
+		if other, err := s.Balances.GetByOrderNo(r.Context(), merchant, orderNo); !problem.IsNotFound(err) {
+			return other, err
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p.ForOperator(), nil
+}
+
+func (s *Service) getBalances(r *http.Request) (any, error) {
+	id := s.merchantID(r.PathValue("id"))
+	m, missing := s.Settings.FetchMerchant(r.Context(), id)
+	if missing != nil && s.joining.Load() == nil {
+		return nil, missing
+	}
+	totals, err := s.books.Totals(r.Context(), id)
+	result := map[string]any{"last_cycle": totals.LastCycle, "balances": totals.Balances}
+	if err != nil || s.joining.Load() == nil {
+		return result, err
+	}
+	currency, income, err := s.Balances.Income(r.Context(), m.BalanceID(r.PathValue("id")))
+	if err == nil && currency == "" {
+		err = missing
+	}
+	result["unbooked"] = income - totals.Income
+	return result, err
+}
+
+// forOperator keeps an error's details.
+func forOperator(err error) error {
+	if errors.Is(err, store.ErrUnavailable) {
+		return problem.Unavailable("%v", err)
+	}
+	return err
+}
+
+// JoinedPaths are the routes that JoinedHandler adds to the balance API.
+var JoinedPaths = append([]string{"/gateway/state", "/readyz"}, OperatorPaths...)
+
+// JoinedHandler serves the balance API and its participant protocol, together with the operator routes.
+func (s *Service) JoinedHandler() http.Handler {
+	mux, balances, operator := http.NewServeMux(), s.Balances.Handler(), s.Handler()
+	mux.Handle("/", balances)
+	mux.Handle("/merchants/{id}/days", balances)
+	mux.Handle("/gateway/state", http.StripPrefix("/gateway", operator))
+	mux.Handle("GET /readyz", jsonapi.Route(s.Log, 0, func(r *http.Request) (any, error) {
+		_, err := s.Settings.Current(r.Context())
+		// A load balancer may have to pass the coordinator's first check to this process.
+		return "ok", forOperator(cmp.Or(storecheck.UnlessUnconfirmed(s.checkStores(r.Context())), err, s.store.Ping(r.Context()), s.checkWritable(r.Context())))
+	}))
+	for _, path := range OperatorPaths {
+		if path != "/state" {
+			mux.Handle(path, operator)
+			mux.Handle(path+"/", operator)
+		}
+	}
+	return mux
+}

@@ -1,0 +1,128 @@
+// Package payments wires the payment service (docs/payments.md). It has the routes, the background jobs and the older modes.
+// Everything else is in the packages below it, none of which imports this one:
+//
+//	core      decides each request on buyers' balances; pure
+//	balance   serves those requests, and keeps their accounts in SQL
+//	gateway   takes payments through external channels
+//	risk      applies the risk rules to every method
+//	books     books and settles the merchants' income
+//	messages  notifies merchants and subscribers
+//	dayend    reconciles the channels, and starts the settlement
+//
+// The service is two participants. One has the balances, and the other the documents of package store.
+package payments
+
+import (
+	"context"
+	"crypto/ed25519"
+	"log/slog"
+	"sync/atomic"
+
+	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/books"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/dayend"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/risk"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
+	api "github.com/lockstep-tx/lockstep/participants/payment"
+	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
+)
+
+// Config has the dependencies of everything except the balances.
+type Config struct {
+	// Name is the registry's name for the participant that has the documents.
+	Name        string
+	Coordinator store.Coordinator
+	Channels    map[string]channel.Channel
+	// Mappings has the layout of each channel's statements.
+	Mappings map[string]*channelfile.Mapping
+	// SigningKey returns the key for notifications and for calls of the scoring hook. PublicHandler requires it.
+	SigningKey func() ed25519.PrivateKey
+	// Publish writes messages to a Kafka topic, and returns once it has all of them. It may be nil.
+	Publish func(ctx context.Context, topic string, keys []string, values [][]byte) error
+	Log     *slog.Logger
+}
+
+// Service is one process of the payment service. It is safe for concurrent use.
+type Service struct {
+	Config
+	// Balances is nil after OpenGatewayOnly.
+	Balances *balance.Service
+	Settings *settings.Source
+
+	participant *branch.Participant
+	store       *store.Store
+	gateway     *gateway.Service
+	risk        risk.Checker
+	books       *books.Keeper
+	messages    *messages.Sender
+	dayEnd      *dayend.Closer
+	tasks       *tasks.Pool
+	joining     atomic.Pointer[joining]
+}
+
+// Open creates the tables and registers the branches. It opens the balances first, so that a database which they refuse stays
+// unchanged. The caller closes what the two functions open. Call Run for the background work.
+func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*balance.Service, error), openParticipant func() (*branch.Participant, error)) (*Service, error) {
+	s := &Service{Config: c}
+	var err error
+	if s.Balances, err = openBalances(balance.Options{Format: format.JoinedShop, Screen: s.screen}); err != nil {
+		return nil, err
+	}
+	if s.participant, err = openParticipant(); err != nil {
+		return nil, err
+	}
+	return s, s.wire(ctx, books.Index{Movements: gateway.Movements})
+}
+
+// wire gives each part what it uses.
+func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
+	s.participant.ReportInvariants(s.invariants)
+	if s.store, err = store.New(ctx, s.Name, s.participant, s.Coordinator, index); err != nil {
+		return err
+	}
+	signer := signing.NewClient(s.SigningKey, tasks.MaxPerLane)
+	s.Settings = settings.NewSource(s.store, s.storeDefaults)
+	s.tasks = tasks.NewPool(messages.LaneOf, s.Log)
+	s.risk = risk.Checker{Client: signer, Log: s.Log}
+	s.messages = &messages.Sender{Store: s.store, Settings: s.Settings, Client: signer, Publish: s.Publish, Log: s.Log}
+	s.gateway = &gateway.Service{
+		Store: s.store, Settings: s.Settings, Channels: s.Channels, Balances: sharedOrders{s}, Risk: s.risk, Notifier: s.messages, Tasks: s.tasks, Log: s.Log,
+	}
+	s.books = &books.Keeper{
+		Store: s.store, Settings: s.Settings, Balances: s.Balances, Outboxes: s.outboxesToBook, ChannelOutbox: s.store.Outbox, Movements: gateway.Movements,
+		Since: s.bookingSince, CheckStores: s.checkStores, Notify: s.messages.Deliver, Log: s.Log,
+	}
+	s.dayEnd = &dayend.Closer{
+		Store: s.store, Settings: s.Settings, Channels: s.Channels, Mappings: s.Mappings, Payments: s.gateway,
+		Settle: s.books.SettleAll, Started: s.joinedAt, CheckStores: s.checkStores,
+	}
+	s.messages.EditNotices = map[string]func(context.Context, string, func(messages.Notices) error) error{store.KindPayment: s.gateway.EditNotices, store.KindSettlement: s.books.EditNotices}
+	return nil
+}
+
+// screen applies the merchant's settings and the risk rules to a balance payment.
+func (s *Service) screen(ctx context.Context, in api.Request, id string, history balance.Uses) (refusal string, _ error) {
+	if applies, err := s.screensBalances(ctx); !applies {
+		return "", err
+	}
+	c, err := s.Settings.Current(ctx)
+	if err != nil {
+		return "", err
+	}
+	merchant := settings.MerchantID(in.Merchant)
+	switch m, err := s.Settings.Merchant(ctx, merchant); {
+	case err != nil:
+		return "", err
+	case m != nil && m.Disabled:
+		return "merchant_disabled", nil
+	}
+	return s.risk.ScreenBalance(ctx, c.Rules(), risk.FromBalance(in, merchant, s.store.Clock()), id, history)
+}

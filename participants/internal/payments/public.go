@@ -1,0 +1,122 @@
+package payments
+
+import (
+	"bytes"
+	"context"
+	"crypto/ed25519"
+	"errors"
+	"io"
+	"net/http"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	api "github.com/lockstep-tx/lockstep/participants/payment"
+)
+
+const maxMerchantBody = 16 << 10
+
+// forMerchant logs an internal error and hides its details, which can name addresses.
+func (s *Service) forMerchant(r *http.Request, err error) error {
+	if _, isProblem := errors.AsType[*api.Problem](err); isProblem || err == nil {
+		return err
+	}
+	s.Log.Warn("a merchant's request failed", "route", r.Pattern, "err", err)
+	return problem.Unavailable("a region or database is unavailable; the service's log has the cause")
+}
+
+// PublicHandler serves merchants and channels. Every request that reads or changes a payment must be signed.
+func (s *Service) PublicHandler() http.Handler {
+	mux := http.NewServeMux()
+	mux.Handle("POST /v1/payments", s.signed(s.gateway.PostPayment))
+	mux.Handle("GET /v1/payments", s.signed(s.getPayment))
+	mux.Handle("GET /v1/payments/{id}", s.signed(s.getPayment))
+	mux.Handle("POST /v1/payments/{id}/challenge", s.signed(s.gateway.PostChallenge))
+	mux.Handle("POST /v1/payments/{id}/capture", s.signed(s.gateway.PostCapture))
+	mux.Handle("POST /v1/payments/{id}/close", s.signed(s.gateway.PostClose))
+	mux.Handle("POST /v1/payments/{id}/refunds", s.signed(s.postRefund))
+	mux.Handle("GET /v1/settlements/{cycle}", s.signed(func(r *http.Request, from gateway.Caller) (any, error) {
+		return s.books.GetSettlement(r, from.ID)
+	}))
+	mux.Handle("GET /v1/signing-key", jsonapi.Route(s.Log, 0, func(*http.Request) (any, error) {
+		text, err := signing.PublicKeyText(s.SigningKey())
+		return map[string]string{"public_key": text}, err
+	}))
+	mux.HandleFunc("POST /channels/{name}/callback", s.gateway.Callback)
+	mux.Handle("GET /healthz", s.health())
+	return s.participant.Observe(mux, s.store.Ping)
+}
+
+func (s *Service) health() http.Handler {
+	return jsonapi.Route(s.Log, 0, func(*http.Request) (any, error) { return "ok", nil })
+}
+
+func (s *Service) signed(f func(*http.Request, gateway.Caller) (any, error)) http.Handler {
+	return jsonapi.Route(s.Log, maxMerchantBody, func(r *http.Request) (result any, err error) {
+		ctx, cancel := context.WithTimeout(r.Context(), store.RequestTimeout)
+		defer cancel()
+		r = r.WithContext(ctx)
+		from, err := s.authenticate(r)
+		if err == nil {
+			result, err = f(r, from)
+		}
+		return result, s.forMerchant(r, err)
+	})
+}
+
+func (s *Service) authenticate(r *http.Request) (from gateway.Caller, err error) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return from, problem.Invalid("", "the body is incomplete or has more than %d bytes", maxMerchantBody)
+	}
+	r.Body = io.NopCloser(bytes.NewReader(body))
+	unauthenticated := func(cause any) error {
+		return problem.New(http.StatusUnauthorized, "unauthenticated", "The request is not correctly signed", "", "%v", cause)
+	}
+	if from.ID = r.Header.Get(signing.HeaderMerchant); !settings.MerchantPattern.MatchString(from.ID) {
+		return from, unauthenticated(signing.HeaderMerchant + " must be the merchant's id")
+	}
+	if from.Merchant, err = s.Settings.Merchant(r.Context(), from.ID); err != nil {
+		return from, err
+	}
+	var keys []ed25519.PublicKey
+	if from.Merchant != nil {
+		keys = from.Keys()
+	}
+	if err := signing.Verify(keys, r, body, time.Now()); err != nil {
+		return from, unauthenticated(err)
+	}
+	return from, nil
+}
+
+func (s *Service) getPayment(r *http.Request, from gateway.Caller) (any, error) {
+	id := r.PathValue("id")
+	if id == "" {
+		orderNo := r.URL.Query().Get("order_no")
+		if err := problem.CheckText("order_no", orderNo, 1, 64); err != nil {
+			return nil, err
+		}
+		id = gateway.PaymentID(from.ID, orderNo)
+	}
+	p, err := s.gateway.OwnPayment(r.Context(), from.ID, id)
+	if problem.IsNotFound(err) || err == nil && r.PathValue("id") == "" && p.HasReleasedOrder() {
+		if other, err := s.balancePayment(r, from); !problem.IsNotFound(err) {
+			return other, err
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	return p.View(), nil
+}
+
+func (s *Service) postRefund(r *http.Request, from gateway.Caller) (any, error) {
+	if gateway.PaymentAccount(r.PathValue("id")) == "" {
+		return s.refundBalance(r, from)
+	}
+	return s.gateway.PostRefund(r, from)
+}

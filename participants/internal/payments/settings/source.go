@@ -1,0 +1,69 @@
+// Package settings has what operators configure at run time: the service's settings, and each merchant's.
+package settings
+
+import (
+	"context"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+)
+
+// Source reads and replaces the settings. It is safe for concurrent use. Callers must not change what it returns.
+type Source struct {
+	store     *store.Store
+	prepare   func(context.Context) error
+	settings  cache[*Settings]
+	merchants cache[*Merchant]
+}
+
+// NewSource calls prepare before each Current, so that it can store the first settings.
+func NewSource(documents *store.Store, prepare func(context.Context) error) *Source {
+	return &Source{store: documents, prepare: prepare, settings: cache[*Settings]{parse: Parse}, merchants: cache[*Merchant]{parse: ParseMerchant}}
+}
+
+// Current returns the cached settings, which must exist.
+func (s *Source) Current(ctx context.Context) (*Settings, error) {
+	if err := s.prepare(ctx); err != nil {
+		return nil, err
+	}
+	c, err := s.settings.get(ctx, s.store, store.SettingsAccount)
+	if err == nil && c == nil {
+		err = problem.Unavailable("the gateway has no settings yet; an operator must send PUT /settings")
+	}
+	return c, err
+}
+
+// Fetch reads the settings in their home.
+func (s *Source) Fetch(ctx context.Context) (*Settings, error) {
+	c, err := s.settings.fetch(ctx, s.store, store.SettingsAccount)
+	if err == nil && c == nil {
+		err = problem.NotFound("document", "settings")
+	}
+	return c, err
+}
+
+// Put stores validated settings, and sets their version. The previous ones stay in force if it fails.
+func (s *Source) Put(ctx context.Context, c *Settings) (*Settings, error) {
+	return s.settings.put(ctx, s.store, store.SettingsAccount, c)
+}
+
+// Merchant returns a merchant's cached settings, or nil.
+func (s *Source) Merchant(ctx context.Context, id string) (*Merchant, error) {
+	return s.merchants.get(ctx, s.store, store.MerchantAccount(id))
+}
+
+// FetchMerchant reads a merchant's settings in their home. They must exist.
+func (s *Source) FetchMerchant(ctx context.Context, id string) (m *Merchant, err error) {
+	if MerchantPattern.MatchString(id) {
+		m, err = s.merchants.fetch(ctx, s.store, store.MerchantAccount(id))
+	}
+	if err == nil && m == nil {
+		err = problem.NotFound("merchant", id)
+	}
+	return m, err
+}
+
+// PutMerchant is Put for a merchant.
+func (s *Source) PutMerchant(ctx context.Context, id string, m *Merchant) (*Merchant, error) {
+	return s.merchants.put(ctx, s.store, store.MerchantAccount(id), m)
+}
