@@ -39,7 +39,7 @@ services:
   east-payments:
     <<: *lockstep
     entrypoint: /usr/bin/lockstep-participants
-    command: serve --replicated --db sqlite:/data --listen 127.0.0.1:36800 --coordinator 127.0.0.1:36790
+    command: payments --db sqlite:/data --listen 127.0.0.1:36800 --gateway-listen 127.0.0.1:36810 --coordinator 127.0.0.1:36790
     volumes: ["east-payments:/data"]
     depends_on: [east]
 
@@ -59,7 +59,7 @@ services:
   west-payments:
     <<: *lockstep
     entrypoint: /usr/bin/lockstep-participants
-    command: serve --replicated --db sqlite:/data --listen 127.0.0.1:37800 --coordinator 127.0.0.1:37790
+    command: payments --db sqlite:/data --listen 127.0.0.1:37800 --gateway-listen 127.0.0.1:37810 --coordinator 127.0.0.1:37790
     volumes: ["west-payments:/data"]
     depends_on: [west]
 
@@ -68,6 +68,13 @@ services:
     command: >-
       participant set payments --context /etc/lockstep/regions.yaml --placement replicated --account-field account
       --endpoint east=http://127.0.0.1:36800,west=http://127.0.0.1:37800
+    volumes: [*regions]
+    depends_on: [east-payments, west-payments]
+  register-gateway:
+    <<: *lockstep
+    command: >-
+      participant set gateway --context /etc/lockstep/regions.yaml --placement replicated --account-field account
+      --endpoint east=http://127.0.0.1:36810,west=http://127.0.0.1:37810
     volumes: [*regions]
     depends_on: [east-payments, west-payments]
 

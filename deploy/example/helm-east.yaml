@@ -1,6 +1,6 @@
 # Helm values for region east, released as "lockstep" in namespace east. The arbiter's three members are in east, west and witness.
 # This uses one cluster's DNS names. Across clusters, use names that resolve to the pods from every cluster.
-# For west, change region and arbiter.otherMembers, and leave out initRegions. For witness, also set coordinator.enabled to false.
+# For west, change region and arbiter.otherMembers, and leave out initRegions. For witness, also set coordinator.enabled and payments.enabled to false.
 image: {repository: registry.example/lockstep, tag: v1.0.0}
 region: east
 initRegions: [east, west]
@@ -21,6 +21,11 @@ coordinator:
     tenants: [payments-east=payments, payments-west=payments]
     tenant-keys: shared
     quoted-keys: unquote
+payments:
+  enabled: true
+  databaseSecret: payments
+  migrationSecret: payments-owner
+  allowClients: [checkout]
 arbiter:
   enabled: true
   extraArgs: [--tls-coordinator-names=lockstep]

@@ -35,6 +35,8 @@ type GuardOptions struct {
 	AuthenticateTries bool
 	// CoordinatorTries limits tries to Coordinators, so that no client can place a hold outside a transaction.
 	CoordinatorTries bool
+	// OpenReadiness lets any caller learn the status of GET /readyz, as a kubelet must. Only Clients and Coordinators get its body.
+	OpenReadiness bool
 	// Log receives rejections and reloads. It defaults to slog.Default().
 	Log *slog.Logger
 }

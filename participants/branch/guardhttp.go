@@ -38,6 +38,10 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 				handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), guardedKey{}, true)))
 				return
 			}
+			if g.options.OpenReadiness && r.Method == http.MethodGet && r.URL.RequestURI() == "/readyz" {
+				handler.ServeHTTP(statusOnly{w}, r)
+				return
+			}
 			g.logRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
 			status := http.StatusForbidden
 			if errors.Is(err, errUnauthenticated) {
@@ -47,6 +51,11 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 		}),
 	}
 }
+
+// statusOnly drops a response's body, which may name hosts and causes.
+type statusOnly struct{ http.ResponseWriter }
+
+func (statusOnly) Write(body []byte) (int, error) { return len(body), nil }
 
 func (g *Guard) requestAudience(r *http.Request, apiPaths []string) audience {
 	route, query := path.Clean(r.URL.Path), r.URL.Query()

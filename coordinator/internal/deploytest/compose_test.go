@@ -44,7 +44,7 @@ func TestTheComposeFilePaysInTheImage(t *testing.T) {
 				c.mounts[v.Target] = write(t, filepath.Join(t.TempDir(), "file"), private(read(t, v.Source)))
 			}
 		}
-		if name == "init" || name == "register" {
+		if name == "init" || strings.HasPrefix(name, "register") {
 			succeeds(t, im.runc, im.command(t, c)...)
 		} else {
 			start(t, im.runc, im.command(t, c)...)
@@ -53,9 +53,5 @@ func TestTheComposeFilePaysInTheImage(t *testing.T) {
 	for name := range project.Services {
 		up(name)
 	}
-	east, west := "http://"+host+":36800", "http://"+host+":37800"
-	openShop(t, east)
-	var payment struct{ ID string }
-	must(t, json.Unmarshal([]byte(request(t, east+"/v1/payments", order(1))), &payment))
-	contains(t, request(t, west+"/v1/payments/"+payment.ID, ""), `"state":"paid"`, `"amount":300`)
+	walkThrough(t, "http://"+host+":36800", "http://"+host+":37800")
 }

@@ -72,11 +72,12 @@ func TestKubernetesAcceptsTheChart(t *testing.T) {
 		return kubectl(manifests, "apply", "--dry-run=server", "--warnings-as-errors", "-f", "-")
 	}
 	for name, c := range map[string]struct{ values, want []string }{
-		"example":     {nil, []string{"statefulset.apps/lockstep ", "statefulset.apps/lockstep-arbiter", "job.batch/", "poddisruptionbudget", "networkpolicy", "servicemonitor", "certificate.cert-manager.io/lockstep-arbiter"}},
-		"witness":     {[]string{"region=witness", "coordinator.enabled=false", "initRegions=null"}, []string{"statefulset.apps/lockstep-arbiter"}},
-		"autoscaling": {[]string{"regions=null", "initRegions=null", "arbiter.enabled=false", "autoscaling.enabled=true"}, []string{"horizontalpodautoscaler"}},
+		"example":     {nil, []string{"statefulset.apps/lockstep ", "statefulset.apps/lockstep-arbiter", "deployment.apps/lockstep-payments", "job.batch/", "poddisruptionbudget", "networkpolicy", "servicemonitor", "certificate.cert-manager.io/lockstep-arbiter"}},
+		"witness":     {[]string{"region=witness", "coordinator.enabled=false", "payments.enabled=false", "initRegions=null"}, []string{"statefulset.apps/lockstep-arbiter"}},
+		"autoscaling": {[]string{"regions=null", "initRegions=null", "arbiter.enabled=false", "payments.enabled=false", "autoscaling.enabled=true"}, []string{"horizontalpodautoscaler"}},
 		"backup":      {[]string{"backup.enabled=true", "backup.repository=tools", "backup.existingClaim=disk", "backup.keysetSecret=keys", "backup.envSecret=env", "serviceAccountName=pay", "podLabels.team=pay"}, []string{"cronjob.batch/lockstep-backup-region", "cronjob.batch/lockstep-backup-arbiter"}},
-		"own secrets": {[]string{"certManager.enabled=false", "coordinator.tlsSecret=a", "arbiter.tlsSecret=b", "serviceMonitor.tlsSecret=c", "secretMounts={keys}"}, []string{"statefulset.apps/lockstep "}},
+		"channels":    {[]string{"payments.public.enabled=true", "payments.public.tlsSecret=a", "payments.public.channelsSecret=b", "payments.signingKeySecret=c", "payments.secretMounts={d}"}, []string{"service/lockstep-payments-public"}},
+		"own secrets": {[]string{"certManager.enabled=false", "coordinator.tlsSecret=a", "arbiter.tlsSecret=b", "payments.tlsSecret=d", "serviceMonitor.tlsSecret=c", "secretMounts={keys}"}, []string{"statefulset.apps/lockstep "}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			manifests, err := render(t, "east", c.values...)
@@ -105,6 +106,7 @@ func TestTheChartDerivesNamesAndGracePeriods(t *testing.T) {
 
 func TestTheChartNamesInvalidValues(t *testing.T) {
 	for value, want := range map[string]string{
+		"payments.databaseSecret=": "set payments.databaseSecret", "payments.dbConnections=2": "dbConnections", "payments.public.enabled=true": "payments.public.tlsSecret",
 		"backup.enabled=true":   "either backup.location",
 		"coordinator.replcas=2": "replcas", "region=East": "region", "region=north": "no region north", "image.tag=": "set image.tag",
 		"coordinator.replicas=3": "must list all 3", "arbiter.replicas=2": "4 members", "certManager.enabled=false": "tlsSecret or certManager.enabled",

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -37,7 +38,7 @@ func TestTheArchiveAndTheDebianPackage(t *testing.T) {
 	run(t, root+"/usr/bin/lockstep", "config", "check", "--config", root+"/etc/lockstep/lockstep.yaml")
 	run(t, "systemd-sysusers", "--root", root)
 	contains(t, read(t, root+"/etc/passwd"), "lockstep:")
-	for _, name := range []string{"lockstep.service", "lockstep-arbiter.service"} {
+	for _, name := range []string{"lockstep.service", "lockstep-arbiter.service", "lockstep-payments.service"} {
 		unit := strings.ReplaceAll(read(t, root+"/lib/systemd/system/"+name), "=/usr/bin/", "="+root+"/usr/bin/")
 		// Unknown keys are only warnings.
 		out, err := exec.CommandContext(t.Context(), "systemd-analyze", "verify", write(t, filepath.Join(t.TempDir(), name), unit)).CombinedOutput()
@@ -45,6 +46,18 @@ func TestTheArchiveAndTheDebianPackage(t *testing.T) {
 			t.Errorf("%s: %v\n%s", name, err, out)
 		}
 	}
+	runPaymentsUnit(t, root)
+}
+
+// runPaymentsUnit starts the unit's command line with the installed settings, on a private address and directory.
+func runPaymentsUnit(t *testing.T, root string) {
+	host := loopback()
+	flags := regexp.MustCompile(`(?m)^PAYMENTS_FLAGS="(.*)"`).FindStringSubmatch(read(t, root+"/etc/lockstep/payments.env"))[1]
+	line := regexp.MustCompile(`(?m)^ExecStart=(.*)`).FindStringSubmatch(read(t, root+"/lib/systemd/system/lockstep-payments.service"))[1]
+	private := strings.NewReplacer("127.0.0.1", host, "/var/lib/", t.TempDir()+"/")
+	words := strings.Fields(private.Replace(strings.Replace(line, "$PAYMENTS_FLAGS", flags, 1)))
+	start(t, root+words[0], words[1:]...)
+	walkThrough(t, "http://"+host+":36800", "http://"+host+":36800")
 }
 
 // The test installs the checkout's last commit. Git maps the module's URL to a local clone.

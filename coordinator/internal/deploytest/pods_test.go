@@ -46,7 +46,7 @@ type podSpec struct {
 
 type containerSpec struct {
 	Name string
-	Args []string
+	Command, Args []string
 	Env  []struct {
 		Name, Value string
 		From        struct {
@@ -71,7 +71,7 @@ type pod struct {
 }
 
 func (p pod) container(t *testing.T, spec containerSpec) container {
-	c := container{mounts: map[string]string{"/etc/hosts": p.hosts}}
+	c := container{entrypoint: spec.Command, mounts: map[string]string{"/etc/hosts": p.hosts}}
 	pairs := []string{"0.0.0.0", p.ip}
 	for _, v := range spec.Env {
 		value := v.Value + p.files[v.From.Secret.Name][v.From.Secret.Key] + map[string]string{"status.podIP": p.ip, "metadata.name": p.name}[v.From.Field["fieldPath"]]
@@ -138,7 +138,7 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 			}
 		}
 		values := append(shared, "region="+namespace, "arbiter.otherMembers={"+strings.Join(others, ",")+"}", "etcd.endpoints={"+etcd+"}",
-			"coordinator.config.etcd-prefix=/"+namespace, fmt.Sprint("coordinator.enabled=", namespace != "witness"))
+			"coordinator.config.etcd-prefix=/"+namespace, fmt.Sprint("coordinator.enabled=", namespace != "witness"), fmt.Sprint("payments.enabled=", namespace != "witness"))
 		if namespace != "east" {
 			values = append(values, "initRegions=null")
 		} else {
@@ -148,6 +148,8 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 		must(t, err)
 		owner, user := newJournal(t)
 		files := map[string]map[string]string{"journal": {"url": user}, "journal-owner": {"url": owner}, "keys": {"keyset.json": read(t, keyset)}}
+		owner, user = newJournal(t)
+		files["payments"], files["payments-owner"] = map[string]string{"url": user}, map[string]string{"url": owner}
 		for decoder := yaml.NewDecoder(strings.NewReader(text)); ; {
 			var m manifest
 			if err = decoder.Decode(&m); errors.Is(err, io.EOF) {
@@ -161,17 +163,20 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 				files[m.Spec.Certificate.SecretName] = ca.issue(t, m.Spec.Certificate)
 			case "CronJob":
 				pods["backup"] = append(pods["backup"], pod{m.Metadata.Name, loopback(), hostsFile, m.Spec.Job.Spec.Template.Spec, files})
-			case "StatefulSet", "Job":
+			case "StatefulSet", "Job", "Deployment":
 				for i := range max(1, m.Spec.Replicas) {
 					p := pod{fmt.Sprint(m.Metadata.Name, "-", i), loopback(), hostsFile, spec, files}
 					hosts += fmt.Sprintf("%s %s.%s.%s.svc.cluster.local\n", p.ip, p.name, m.Spec.ServiceName, namespace)
+					for _, service := range map[string][]string{"lockstep": {"lockstep"}, "lockstep-payments": {"lockstep-payments", "lockstep-payments-pods"}}[m.Metadata.Name] {
+						hosts += fmt.Sprintf("%s %s.%s.svc.cluster.local\n", p.ip, service, namespace)
+					}
 					pods[spec.Containers[0].Name] = append(pods[spec.Containers[0].Name], p)
 				}
 			}
 		}
 	}
 	write(t, hostsFile, hosts)
-	if len(pods["arbiter"]) != 3 || len(pods["init"]) != 1 || len(pods["coordinator"]) != 4 || len(pods["backup"]) != 2 {
+	if len(pods["arbiter"]) != 3 || len(pods["init"]) != 1 || len(pods["coordinator"]) != 4 || len(pods["payments"]) != 4 || len(pods["backup"]) != 2 {
 		t.Fatalf("unexpected pods:\n%s", hosts)
 	}
 	for _, p := range pods["arbiter"] {
@@ -191,6 +196,7 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 	}
 	cli.args = []string{"region", "verify", "--context", "/etc/lockstep/config/regions.yaml"}
 	succeeds(t, im.runc, im.command(t, cli)...)
+	payInPods(t, im, ca, pods["payments"], cli)
 
 	for _, p := range pods["backup"] {
 		c := p.container(t, p.spec.Containers[0])

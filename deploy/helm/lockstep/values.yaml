@@ -40,7 +40,7 @@ secretMounts: []
 # For every pod, such as for workload identity. The chart does not create the account.
 serviceAccountName: ""
 podLabels: {}
-# Containers beside coordinators and backups, such as a database proxy. They need Kubernetes 1.29.
+# Containers beside coordinators, the payment service and backups, such as a database proxy. They need Kubernetes 1.29.
 sidecars: []
 
 # CronJobs that back up the region and the arbiter. See docs/backup.md.
@@ -76,6 +76,50 @@ coordinator:
   resources:
     requests: {cpu: "1", memory: 1536Mi}
     limits: {memory: 2Gi}
+  nodeSelector: {}
+  tolerations: []
+  podAnnotations: {}
+  service:
+    type: ClusterIP
+    annotations: {}
+
+# The payment service. Register it after the first start; see docs/install.md.
+payments:
+  enabled: false
+  replicas: 2
+  # Required: a Secret whose key url is postgres://… or mysql://…. Each region needs its own database.
+  databaseSecret: ""
+  # A Secret with the owner's url, if that user may not create tables. Only an init container gets it.
+  migrationSecret: ""
+  # For each pod. The database must allow this many for one more than replicas, because a rollout adds a pod.
+  dbConnections: 24
+  # CommonName payments-REGION, OU=application, for server and client authentication. Map it to one tenant in coordinator.config.
+  tlsSecret: ""
+  # Certificates that may call the participants, and those that may call the API.
+  allowCoordinators: [lockstep, OU=admin]
+  allowClients: []
+  # A Secret whose key.pem signs messages and notifications. Use the same key in every region.
+  signingKeySecret: ""
+  # The address for merchants and channel callbacks.
+  public:
+    enabled: false
+    # A Secret with tls.crt and tls.key.
+    tlsSecret: ""
+    # A Secret with channels.yaml, the key files that it names, and each channel's recon-NAME.yaml.
+    channelsSecret: ""
+    service:
+      type: ClusterIP
+      annotations: {}
+  # After SIGTERM a pod serves for shutdownDelay, and then finishes its requests within drainLimit.
+  shutdownDelay: 5s
+  drainLimit: 10s
+  # Secrets to mount at /etc/lockstep/secrets/NAME, such as Kafka's password or the database's CA.
+  secretMounts: []
+  extraArgs: []
+  env: []
+  resources:
+    requests: {cpu: "1", memory: 768Mi}
+    limits: {memory: 1Gi}
   nodeSelector: {}
   tolerations: []
   podAnnotations: {}
@@ -120,9 +164,9 @@ topologySpread:
 # Restricts ingress. The release's own pods always reach each other. Each list holds NetworkPolicy peers.
 networkPolicy:
   enabled: false
-  clients: [] # DTM's HTTP and gRPC
-  operators: [] # admin address and arbiter; include Prometheus
-  regions: [] # other regions: gRPC, admin address and arbiter
+  clients: [] # DTM's HTTP and gRPC, and the payment API
+  operators: [] # admin address, arbiter and the payment service; include Prometheus
+  regions: [] # other regions: gRPC, admin address, arbiter and the payment service
 
 serviceMonitor:
   enabled: false

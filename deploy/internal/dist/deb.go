@@ -21,9 +21,11 @@ func (r release) deb() ([]byte, error) {
 		file{name: "/usr/share/doc/lockstep/copyright", source: "LICENSE", mode: 0o644},
 		file{name: "/lib/systemd/system/lockstep.service", source: "deploy/systemd/lockstep.service", mode: 0o644},
 		file{name: "/lib/systemd/system/lockstep-arbiter.service", source: "deploy/systemd/lockstep-arbiter.service", mode: 0o644},
+		file{name: "/lib/systemd/system/lockstep-payments.service", source: "deploy/systemd/lockstep-payments.service", mode: 0o644},
 		file{name: "/usr/lib/sysusers.d/lockstep.conf", source: "deploy/systemd/sysusers.conf", mode: 0o644},
 		file{name: "/etc/lockstep/lockstep.yaml", source: "deploy/systemd/lockstep.yaml", mode: 0o644},
 		file{name: "/etc/lockstep/arbiter.env", source: "deploy/systemd/arbiter.env", mode: 0o644},
+		file{name: "/etc/lockstep/payments.env", source: "deploy/systemd/payments.env", mode: 0o644},
 	)
 	info := &nfpm.Info{Name: "lockstep", Arch: r.arch, Platform: "linux", Version: r.debVersion(), VersionSchema: "none", MTime: r.committed,
 		Section: "database", Maintainer: "The Lockstep authors", License: "Apache-2.0", Homepage: "https://github.com/lockstep-tx/lockstep",

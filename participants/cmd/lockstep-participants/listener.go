@@ -24,6 +24,8 @@ type listenerFlags struct {
 	AnonymousTries   bool     `help:"Accept tries without a certificate. Any caller can then place holds."`
 	CoordinatorTries bool     `help:"Accept tries only from coordinators. Set it unless your clients send their own tries."`
 
+	// openReadiness is branch.GuardOptions.OpenReadiness.
+	openReadiness bool
 	guard *branch.Guard
 }
 
@@ -55,7 +57,8 @@ func (f *listenerFlags) load(log *slog.Logger) (err error) {
 		log.Warn("clients of any tenant can place holds by sending tries directly; set --coordinator-tries unless they must")
 	}
 	f.guard, err = branch.NewGuard(branch.GuardOptions{
-		Cert: f.Cert, Key: f.Key, CA: f.CA, Coordinators: f.Coordinators, Clients: f.Clients, AuthenticateTries: !f.AnonymousTries, CoordinatorTries: f.CoordinatorTries, Log: log,
+		Cert: f.Cert, Key: f.Key, CA: f.CA, Coordinators: f.Coordinators, Clients: f.Clients, AuthenticateTries: !f.AnonymousTries, CoordinatorTries: f.CoordinatorTries,
+		OpenReadiness: f.openReadiness, Log: log,
 	})
 	return err
 }

@@ -11,13 +11,21 @@ import (
 	"time"
 
 	"github.com/segmentio/kafka-go"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/keyfiles"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
 // publisher writes subscribers' messages to this region's Kafka.
-type publisher struct{ *kafka.Writer }
+// A kafka.Writer would keep every batch that has timed out, and its Close would wait for them.
+type publisher struct {
+	client    *kafka.Client
+	transport *kafka.Transport
+}
+
+// produceBytesMax stays below the brokers' default limit for one batch.
+const produceBytesMax = 900 << 10
 
 func newPublisher(regionsFile, name string, log *slog.Logger) (publisher, error) {
 	file, err := topology.Load(regionsFile)
@@ -51,16 +59,72 @@ func newPublisher(regionsFile, name string, log *slog.Logger) (publisher, error)
 			return (&tls.Dialer{Config: current}).DialContext(ctx, network, address)
 		}
 	}
-	return publisher{&kafka.Writer{
-		Addr: kafka.TCP(region.Kafka...), Transport: transport, Balancer: &kafka.Murmur2Balancer{}, RequiredAcks: kafka.RequireAll,
-		BatchSize: 1000, BatchTimeout: 10 * time.Millisecond, MaxAttempts: 2,
-	}}, nil
+	return publisher{&kafka.Client{Addr: kafka.TCP(region.Kafka...), Transport: transport}, transport}, nil
 }
 
+// Close does not wait for the brokers.
+func (p publisher) Close() error {
+	p.transport.CloseIdleConnections()
+	return nil
+}
+
+// publish returns when all replicas have the messages, or ctx ends. Messages with one key keep their order.
 func (p publisher) publish(ctx context.Context, topic string, keys []string, values [][]byte) error {
-	messages := make([]kafka.Message, len(keys))
-	for i := range messages {
-		messages[i] = kafka.Message{Topic: topic, Key: []byte(keys[i]), Value: values[i]}
+	partitions, err := p.partitionsOf(ctx, topic)
+	if err != nil {
+		return fmt.Errorf("topic %s: %w", topic, err)
 	}
-	return p.WriteMessages(ctx, messages...)
+	byPartition := map[int][]kafka.Message{}
+	for i, key := range keys {
+		message := kafka.Message{Key: []byte(key), Value: values[i]}
+		partition := kafka.Murmur2Balancer{}.Balance(message, partitions...)
+		byPartition[partition] = append(byPartition[partition], message)
+	}
+	var writes errgroup.Group
+	for partition, messages := range byPartition {
+		writes.Go(func() error { return p.produce(ctx, topic, partition, messages) })
+	}
+	return writes.Wait()
+}
+
+func (p publisher) partitionsOf(ctx context.Context, topic string) (partitions []int, _ error) {
+	metadata, err := p.client.Metadata(ctx, &kafka.MetadataRequest{Topics: []string{topic}})
+	if err != nil {
+		return nil, err
+	}
+	for _, found := range metadata.Topics {
+		if found.Error != nil {
+			return nil, found.Error
+		}
+		for n := range found.Partitions {
+			partitions = append(partitions, n)
+		}
+	}
+	if len(partitions) == 0 {
+		return nil, kafka.UnknownTopicOrPartition
+	}
+	return partitions, nil
+}
+
+func (p publisher) produce(ctx context.Context, topic string, partition int, messages []kafka.Message) error {
+	for len(messages) > 0 {
+		var records []kafka.Record
+		for size := 0; len(messages) > 0; messages = messages[1:] {
+			next := messages[0]
+			if size += len(next.Key) + len(next.Value); size > produceBytesMax && len(records) > 0 {
+				break
+			}
+			records = append(records, kafka.Record{Time: time.Now(), Key: kafka.NewBytes(next.Key), Value: kafka.NewBytes(next.Value)})
+		}
+		response, err := p.client.Produce(ctx, &kafka.ProduceRequest{
+			Topic: topic, Partition: partition, RequiredAcks: kafka.RequireAll, Records: kafka.NewRecordReader(records...),
+		})
+		if err == nil {
+			err = response.Error
+		}
+		if err != nil {
+			return fmt.Errorf("write to %s/%d: %w", topic, partition, err)
+		}
+	}
+	return nil
 }

@@ -70,21 +70,35 @@ securityContext:
 {{- end }}
 
 {{- define "lockstep.mounts" -}}
+{{ include "lockstep.mountsOf" (list . "coordinator") }}
+{{- end }}
+
+{{- define "lockstep.mountsOf" -}}
 volumeMounts:
   - {name: config, mountPath: /etc/lockstep/config, readOnly: true}
   - {name: tls, mountPath: /etc/lockstep/tls, readOnly: true}
   - {name: tmp, mountPath: /tmp}
-  {{- range $i, $name := .Values.secretMounts }}
+  {{- range $i, $name := include "lockstep.secretMountsOf" . | fromJsonArray }}
   - {name: secret-{{ $i }}, mountPath: /etc/lockstep/secrets/{{ $name }}, readOnly: true}
   {{- end }}
 {{- end }}
 
 {{- define "lockstep.volumes" -}}
+{{ include "lockstep.volumesOf" (list . "coordinator") }}
+{{- end }}
+
+{{/* The payment service gets none of the coordinators' secretMounts, which may have their keyset. */}}
+{{- define "lockstep.secretMountsOf" -}}
+{{ if eq (last .) "payments" }}{{ toJson (first .).Values.payments.secretMounts }}{{ else }}{{ toJson (first .).Values.secretMounts }}{{ end }}
+{{- end }}
+
+{{- define "lockstep.volumesOf" -}}
+{{- $ := first . -}}
 volumes:
-  - {name: config, configMap: {name: {{ include "lockstep.name" . }}}}
-  - {name: tls, secret: {secretName: {{ include "lockstep.tlsSecret" (list . "coordinator") }}}}
+  - {name: config, configMap: {name: {{ include "lockstep.name" $ }}}}
+  - {name: tls, secret: {secretName: {{ include "lockstep.tlsSecret" . }}}}
   - {name: tmp, emptyDir: {}}
-  {{- range $i, $name := .Values.secretMounts }}
+  {{- range $i, $name := include "lockstep.secretMountsOf" . | fromJsonArray }}
   - {name: secret-{{ $i }}, secret: {secretName: {{ $name }}}}
   {{- end }}
 {{- end }}

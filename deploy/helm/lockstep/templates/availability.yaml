@@ -1,6 +1,6 @@
 {{- $name := include "lockstep.name" . }}
-{{- range list "coordinator" "arbiter" }}
-{{- if and $.Values.podDisruptionBudget.enabled (get $.Values .).enabled }}
+{{- range list "coordinator" "arbiter" "payments" }}
+{{- if and $.Values.podDisruptionBudget.enabled (dig . "enabled" false $.Values.AsMap) }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

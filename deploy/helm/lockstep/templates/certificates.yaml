@@ -10,10 +10,11 @@
 {{- end }}
 {{- $certificates := dict
   "coordinator" (dict "name" "lockstep" "role" "operator" "dns" (concat (list $name (printf "%s.%s" $name $domain) (printf "*.%s-pods.%s" $name $domain)) $extra))
+  "payments" (dict "name" (print "payments-" .Values.region) "role" "application" "dns" (concat (list (print $name "-payments") (printf "%s-payments.%s" $name $domain) (printf "%s-payments-pods.%s" $name $domain)) $extra))
   "arbiter" (dict "name" "arbiter" "dns" (concat $members $extra))
   "serviceMonitor" (dict "name" "prometheus" "role" "viewer") }}
 {{- range $component, $c := $certificates }}
-{{- if and (get $.Values $component).enabled (not (get $.Values $component).tlsSecret) }}
+{{- if and (dig $component "enabled" false $.Values.AsMap) (not (get $.Values $component).tlsSecret) }}
 ---
 apiVersion: cert-manager.io/v1
 kind: Certificate
