@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -35,6 +36,8 @@ type ShardOptions[T any] struct {
 	// Barrier and Options apply to each database.
 	Barrier barrier.Options
 	Options Options
+	// Connections limits the pool of each database. The default is 32.
+	Connections int
 }
 
 // Shards is one participant on several databases. Each database has its own barrier, queue and workers.
@@ -161,8 +164,8 @@ func (s *Shards[T]) read(ctx context.Context, d *shard[T]) (found barrier.Shard,
 			return found, err
 		}
 		if dialect.Dialect != barrier.SQLite {
-			db.SetMaxOpenConns(shardConnections)
-			db.SetMaxIdleConns(shardConnections)
+			db.SetMaxOpenConns(cmp.Or(s.options.Connections, shardConnections))
+			db.SetMaxIdleConns(cmp.Or(s.options.Connections, shardConnections))
 		}
 		if d.barrier, err = barrier.New(db, dialect.Dialect, s.options.Barrier); err != nil {
 			return found, errors.Join(err, db.Close())
