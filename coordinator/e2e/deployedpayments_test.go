@@ -20,7 +20,7 @@ func TestPaymentsRunsWithinItsGrantsAndConnections(t *testing.T) {
 	t.Parallel()
 	for variable, c := range map[string]struct{ create, drop string }{
 		"LOCKSTEP_TEST_POSTGRES_URL": {"CREATE ROLE NAME LOGIN PASSWORD 'NAME' CONNECTION LIMIT 16", "DROP OWNED BY NAME; DROP ROLE NAME"},
-		"LOCKSTEP_TEST_MYSQL_URL":    {"CREATE USER NAME IDENTIFIED BY 'NAME' WITH MAX_USER_CONNECTIONS 16", "DROP USER NAME; DROP DATABASE NAME; DROP DATABASE NAME_gateway"},
+		"LOCKSTEP_TEST_MYSQL_URL":    {"CREATE USER NAME IDENTIFIED BY 'NAME' WITH MAX_USER_CONNECTIONS 16", "DROP USER NAME; DROP DATABASE NAME_b; DROP DATABASE NAME_b_gateway"},
 	} {
 		t.Run(variable, func(t *testing.T) {
 			owner, name := freshDatabase(t, variable), "app_"+strings.ToLower(rand.Text()[:12])
@@ -36,7 +36,7 @@ func TestPaymentsRunsWithinItsGrantsAndConnections(t *testing.T) {
 			t.Cleanup(func() { execute(c.drop); noError(t, db.Close()) })
 			bin, err := shopProgram()
 			noError(t, err)
-			grants, err := exec.CommandContext(t.Context(), bin, "migrate", "payments", "--db", owner, "--barrier-schema", name, "--grants-for", name).Output()
+			grants, err := exec.CommandContext(t.Context(), bin, "migrate", "payments", "--db", owner, "--barrier-schema", name+"_b", "--grants-for", name).Output()
 			noError(t, err)
 			execute(string(grants))
 
@@ -44,7 +44,7 @@ func TestPaymentsRunsWithinItsGrantsAndConnections(t *testing.T) {
 			noError(t, err)
 			address.User = url.UserPassword(name, name)
 			addrs := freeAddrs(t, 4)
-			service, api := startPayments(t, addrs[0], "/readyz", "payments", "--db", address.String(), "--barrier-schema", name, "--db-connections", "16",
+			service, api := startPayments(t, addrs[0], "/readyz", "payments", "--db", address.String(), "--barrier-schema", name+"_b", "--db-connections", "16",
 				"--shutdown-delay", "1h", "--data-dir", t.TempDir(), "--admin-addr", addrs[1], "--http-addr", addrs[2], "--grpc-addr", addrs[3])
 			payConcurrently(t, api)
 			if log := service.text(); strings.Contains(log, "too many connections") || strings.Contains(log, "max_user_connections") {

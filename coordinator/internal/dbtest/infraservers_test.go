@@ -15,7 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/testtools"
 )
 
-// grantData runs the grants of docs/databases.md.
+// grantData runs the grants that lockstep-participants migrate prints.
 func (d database) grantData() {
 	if d.scheme == "mysql" {
 		return // granted per database in startMySQL

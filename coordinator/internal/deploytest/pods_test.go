@@ -45,9 +45,9 @@ type podSpec struct {
 }
 
 type containerSpec struct {
-	Name string
+	Name          string
 	Command, Args []string
-	Env  []struct {
+	Env           []struct {
 		Name, Value string
 		From        struct {
 			Field  map[string]string          `yaml:"fieldRef"`

@@ -26,7 +26,7 @@ type listenerFlags struct {
 
 	// openReadiness is branch.GuardOptions.OpenReadiness.
 	openReadiness bool
-	guard *branch.Guard
+	guard         *branch.Guard
 }
 
 func (f *listenerFlags) validate(listen string) error {

@@ -16,7 +16,7 @@ func TestAProbeWithoutACertificateLearnsOnlyTheStatus(t *testing.T) {
 	t.Parallel()
 	ca := testca.New(t)
 	own, client := ca.Issue(t, "payments"), ca.Issue(t, "checkout")
-	flags := listenerFlags{Cert: own.Cert, Key: own.Key, CA: ca.File, Coordinators: []string{"lockstep"}, Clients: []string{"checkout"}, openReadiness: true}
+	flags := listenerFlags{Cert: own.Cert, Key: own.Key, CA: ca.Cert, Coordinators: []string{"lockstep"}, Clients: []string{"checkout"}, openReadiness: true}
 	noError(t, flags.load(slog.New(slog.DiscardHandler)))
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	noError(t, err)

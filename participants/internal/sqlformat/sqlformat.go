@@ -53,6 +53,8 @@ func (t Table) check(ctx context.Context, f format.Format) (marked bool, err err
 		// MySQL gives a user with per-table grants this error whether or not the table exists.
 		WarnUnchecked(f, t.Name)
 		return false, nil
+	case IsDenied(err):
+		return false, fmt.Errorf("%w of table %s: %w; nothing was changed; give this user the grants that lockstep-participants migrate prints (docs/databases.md)", format.ErrMarker, t.Name, err)
 	case err != nil:
 		return false, f.Unreadable("table "+t.Name, err)
 	}
