@@ -24,7 +24,9 @@ import (
 type assembly struct {
 	upstream *coordinatorFlags
 	clean    []string
-	log      *slog.Logger
+	// connections limits each participant's pool. With 0 it keeps the default.
+	connections int
+	log         *slog.Logger
 
 	coordinator *client.Client
 	closers     []func() error
@@ -71,6 +73,10 @@ func (a *assembly) openParticipant(ctx context.Context, address, schema string) 
 	if err != nil {
 		return nil, err
 	}
+	if a.connections > 0 && b.Dialect() != barrier.SQLite {
+		b.DB().SetMaxOpenConns(a.connections)
+		b.DB().SetMaxIdleConns(a.connections)
+	}
 	kit := branch.New(b, branch.Options{Log: a.log})
 	a.onClose(func() error { kit.Close(); return b.DB().Close() })
 	return kit, nil
@@ -106,7 +112,7 @@ func (a *assembly) openBalances(ctx context.Context, offered balance.Options, na
 
 // openShards needs no checkMode: the databases are refused unless they were empty when they were first listed together.
 func (a *assembly) openShards(ctx context.Context, offered balance.Options, name, schema string, databases []string) (*balance.Service, error) {
-	options := branch.ShardOptions[*balance.Service]{Barrier: barrier.Options{Schema: schema, GidTime: gidTime}, Options: branch.Options{Log: a.log}}
+	options := branch.ShardOptions[*balance.Service]{Barrier: barrier.Options{Schema: schema, GidTime: gidTime}, Options: branch.Options{Log: a.log}, Connections: a.connections}
 	for _, db := range databases {
 		options.Databases = append(options.Databases, partOf(db, "merchant"))
 	}

@@ -1,10 +1,10 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 
@@ -22,9 +22,10 @@ import (
 )
 
 type migrateCmd struct {
-	Tables string   `arg:"" enum:"barrier,wallet,serve,replicated,gateway,payments" help:"Whose tables: payments, barrier (for your own participant), wallet, gateway, serve, or replicated (for serve --replicated)."`
-	DB     []string `name:"db" sep:"none" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE. Repeat it for a participant with several databases."`
-	Schema string   `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables, as the service is given it."`
+	Tables    string   `arg:"" enum:"barrier,wallet,serve,replicated,gateway,payments" help:"Whose tables: payments, barrier (for your own participant), wallet, gateway, serve, or replicated (for serve --replicated)."`
+	DB        []string `name:"db" sep:"none" required:"" env:"LOCKSTEP_PARTICIPANTS_DB" help:"Database, with a user who may create tables: postgres://…, mysql://… or sqlite:FILE. Repeat it for a participant with several databases."`
+	Schema    string   `name:"barrier-schema" placeholder:"NAME" help:"Schema of the barrier's tables, as the service is given it."`
+	GrantsFor string   `help:"Print only the SQL that lets this database user run the service. Without it, the grants follow the result and name the user app." placeholder:"USER"`
 
 	GatewayDB     string `name:"gateway-db" env:"LOCKSTEP_GATEWAY_DB" placeholder:"URL" help:"For payments: as the service is given it."`
 	GatewaySchema string `name:"gateway-barrier-schema" placeholder:"NAME" help:"For payments: as the service is given it."`
@@ -41,7 +42,14 @@ func (c *migrateCmd) Run(ctx context.Context, log *slog.Logger, out io.Writer) e
 	if err := migrate(ctx, log); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintln(out, "the tables are up to date")
+	grants, err := c.grants(ctx, cmp.Or(c.GrantsFor, "app"))
+	if err != nil {
+		return err
+	}
+	if c.GrantsFor == "" {
+		grants = "the tables are up to date\n" + grants
+	}
+	_, err = io.WriteString(out, grants)
 	return err
 }
 

@@ -39,6 +39,8 @@ type paymentsCmd struct {
 
 	Clean         []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`
 	TargetLatency time.Duration `help:"Under overload, refuse with 503 the balance requests that would take longer than about this. 0 admits all." default:"1.5s"`
+	DBConnections int           `help:"Most connections of this process to one PostgreSQL or MySQL database. The balances and the gateway each use half." name:"db-connections" default:"64" placeholder:"N"`
+	ShutdownDelay time.Duration `help:"How long to keep serving after SIGTERM while /readyz fails, so that load balancers can stop sending requests." default:"0s"`
 	DrainLimit    time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
 
 	Embedded embeddedFlags    `embed:"" group:"Without --coordinator"`
@@ -46,6 +48,9 @@ type paymentsCmd struct {
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`
 }
+
+// dbConnectionsMin is the smallest budget that is tested.
+const dbConnectionsMin = 16
 
 // Validate requires TLS off loopback.
 func (c *paymentsCmd) Validate() error {
@@ -66,6 +71,10 @@ func (c *paymentsCmd) Validate() error {
 		return errors.New("--anonymous-tries does not apply: only coordinators send this service's tries")
 	case c.Participant == c.GatewayParticipant:
 		return errors.New("--participant and --gateway-participant must differ")
+	case c.DBConnections < dbConnectionsMin:
+		return fmt.Errorf("--db-connections must be at least %d", dbConnectionsMin)
+	case c.ShutdownDelay < 0:
+		return errors.New("--shutdown-delay must not be negative")
 	case c.TargetLatency < 0:
 		return errors.New("--target-latency must not be negative")
 	case len(c.DB) > 0 && c.sharesBarrier():
@@ -94,10 +103,11 @@ func (c *paymentsCmd) sharesBarrier() bool {
 // Run serves until ctx ends.
 func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	c.Listener.CoordinatorTries = c.Listener.Cert != ""
+	c.Listener.openReadiness = true
 	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
 		return err
 	}
-	set := &assembly{upstream: &c.Upstream, clean: c.Clean, log: log}
+	set := &assembly{upstream: &c.Upstream, clean: c.Clean, connections: c.DBConnections / 2, log: log}
 	defer func() { err = errors.Join(err, set.close()) }()
 	var own *embedded
 	if c.Coordinator == "" {
@@ -118,7 +128,7 @@ func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	err = errors.Join(
 		all.startPublic(&c.Public, c.PublicListen, ""),
 		all.startPrivate(&c.Listener, "--gateway-listen", c.GatewayListen, "", service.Handler(), payments.OperatorPaths),
-		all.startPrivate(&c.Listener, "--listen", c.Listen, "", service.JoinedHandler(), slices.Concat(apiPaths, payments.JoinedPaths)),
+		all.startPrivate(&c.Listener, "--listen", c.Listen, "", unreadyAfter(ctx, service.JoinedHandler()), slices.Concat(apiPaths, payments.JoinedPaths)),
 	)
 	if err == nil && own != nil {
 		err = own.start(ctx, all.fail)
@@ -126,8 +136,10 @@ func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	if err != nil {
 		return err
 	}
-	set.run(ctx, func(ctx context.Context) { service.Balances.Settle(ctx, time.Second) })
-	return all.wait(ctx, c.DrainLimit)
+	serving, stop := delayShutdown(ctx, c.ShutdownDelay, log)
+	defer stop()
+	set.run(serving, func(ctx context.Context) { service.Balances.Settle(ctx, time.Second) })
+	return all.wait(serving, c.DrainLimit)
 }
 
 func (c *paymentsCmd) readFiles(set *assembly) (payments.Config, error) {
