@@ -1,3 +1,7 @@
+// The exploration is sequential, so the race detector would only multiply its time and memory.
+
+//go:build !race
+
 package books
 
 import (
@@ -51,7 +55,7 @@ func TestEachPaymentIsBookedAndPaidOutOnceInEveryOrder(t *testing.T) { explore(t
 
 func TestEachPaymentIsPaidOutOnceInLargerScenarios(t *testing.T) {
 	if testing.Short() {
-		t.Skip("it takes minutes")
+		t.Skip("it takes 20 seconds")
 	}
 	explore(t, scenarios, 2)
 	explore(t, largeScenarios, 1)

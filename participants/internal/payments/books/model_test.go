@@ -1,3 +1,7 @@
+// The exploration is sequential, so the race detector would only multiply its time and memory.
+
+//go:build !race
+
 package books
 
 import (

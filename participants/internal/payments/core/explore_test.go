@@ -1,7 +1,12 @@
+// The exploration is sequential, so the race detector would only multiply its time and memory.
+
+//go:build !race
+
 package core
 
 import (
 	"hash/maphash"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -76,6 +81,7 @@ func TestEachRequestCountsOnceWithMoreFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it takes minutes")
 	}
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(3 << 29)) // With GOGC=300 it would take 3 GB.
 	explore(t, 2, JoinedFormat)
 }
 
