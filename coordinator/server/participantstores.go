@@ -112,6 +112,11 @@ func (s *Server) checkParticipantStore(ctx context.Context, database *registry.P
 	report, err := w.Check(ctx, database)
 	bound := w.Bindings()[participantstore.Site{Region: s.cfg.Region, Database: database.Name}].Generation > 0
 	probed.Unchecked = bound && errors.Is(err, participantstore.ErrUnsupported)
+	if failing := !probed.Up || report.Problem != nil; err == nil && failing {
+		if several, unread := w.Several(ctx, database.Endpoints[s.cfg.Region]); unread == nil && several != nil {
+			report.Problem = several
+		}
+	}
 	if err != nil || report.Problem == nil || report.Problem.Cause == storecheck.Unconfirmed {
 		return probed
 	}

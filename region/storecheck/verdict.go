@@ -25,6 +25,8 @@ const (
 	Unconfirmed Cause = "unconfirmed"
 	// NewServer is a coordinator's verdict: the database's server may have a copy, and a witness that must learn of it does not answer.
 	NewServer Cause = "new-server"
+	// Several is a coordinator's verdict too: the participant's address leads to more than one database.
+	Several Cause = "several"
 )
 
 // Identity is what a database records about itself.

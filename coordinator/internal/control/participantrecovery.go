@@ -178,6 +178,9 @@ func participantAction(c health.Component) Action {
 	if c.Store == "" {
 		return Action{Kind: ListParticipants}
 	}
+	if c.Store == string(storecheck.Several) {
+		return Action{Kind: RecoverParticipant, Region: c.Region, Note: "after all of its processes use one database"}
+	}
 	if c.Store == string(storecheck.NewServer) {
 		return Action{Kind: RecoverParticipant, Region: c.Region, Note: "it lists the choices; nothing is needed if those coordinators answer again"}
 	}

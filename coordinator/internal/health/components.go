@@ -55,7 +55,7 @@ type Component struct {
 	Name   string `json:"name,omitempty"`
 	Up     bool   `json:"up"`
 	Cause  string `json:"cause,omitempty"`
-	// Store is set for a participant that must not use its database: empty, foreign, behind, recovering or new-server.
+	// Store is set for a participant that must not use its database: empty, foreign, behind, recovering, new-server or several.
 	Store string `json:"store,omitempty"`
 	// Unchecked is set for a participant that has checked its database before, and now answers without that capability.
 	Unchecked bool `json:"unchecked,omitempty"`

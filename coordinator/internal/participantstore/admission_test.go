@@ -122,6 +122,26 @@ func TestARegionWithoutSlotsIsNotAwaitedAndLearnsBeforeItGetsAny(t *testing.T) {
 	}
 }
 
+func TestProcessesOnDifferentCopiesAreFound(t *testing.T) {
+	c, original, copied := withCopy(t)
+	if several, err := c.witnesses["east"].Several(t.Context(), c.url); several != nil || err != nil {
+		t.Fatalf("one database: got %v, %v", several, err)
+	}
+	var mu sync.Mutex
+	connections := map[string]http.HandlerFunc{}
+	c.serving["east"].Store(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // It balances connections, as a TCP proxy does.
+		mu.Lock()
+		defer mu.Unlock()
+		if connections[r.RemoteAddr] == nil {
+			connections[r.RemoteAddr] = []http.HandlerFunc{original, original, copied}[len(connections)%3]
+		}
+		connections[r.RemoteAddr](w, r)
+	}))
+	if several, err := c.witnesses["east"].Several(t.Context(), c.url); several == nil || err != nil {
+		t.Errorf("two copies: got %v, %v", several, err)
+	}
+}
+
 // secondCoordinator returns a coordinator of a region that is in no list of addresses, and its store.
 func (c *copies) secondCoordinator(region string) (*Witness, engine.Store) {
 	c.t.Helper()

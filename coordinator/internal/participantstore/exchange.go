@@ -233,6 +233,7 @@ func (t transport) RoundTrip(original *http.Request) (response *http.Response, _
 	ctx, r := original.Context(), t.w.routeOf(original.URL.String())
 	err := t.w.run(ctx, func(x *exchange) (_ []string, err error) {
 		request := original.Clone(ctx)
+		request.Close = request.Close || ctx.Value(ownConnectionKey{}) != nil
 		if response != nil {
 			if err = response.Body.Close(); err == nil && original.GetBody != nil {
 				request.Body, err = original.GetBody()

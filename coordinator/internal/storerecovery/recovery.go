@@ -161,6 +161,13 @@ func (r *recovery) check(ctx context.Context, database *registry.Participant) (s
 		return found, stop{error: err}
 	case err != nil:
 		return found, fmt.Errorf("check the database: %w", err)
+	}
+	// Neither verdict would hold for the other processes, and a recovery of the copy would stop the current database.
+	switch several, err := r.Witness.Several(ctx, database.Endpoints[r.Region]); {
+	case err != nil:
+		return found, fmt.Errorf("check the database: %w", err)
+	case several != nil:
+		return found, stop{error: several}
 	case found.Problem == nil && r.force:
 		found.Problem = &storecheck.Problem{Cause: storecheck.Behind, Detail: "an operator has asked for its recovery"}
 	case found.Problem == nil:
