@@ -226,3 +226,68 @@ groups:
         annotations:
           summary: The at-risk policy refuses debits of failed-over accounts.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/region-lost.md#the-at-risk-policy
+  - name: lockstep-payments
+    rules:
+      - alert: LockstepPaymentServiceDown
+        expr: up{job="lockstep-payments"} == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: A process of the payment service cannot be scraped.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
+      - alert: LockstepPaymentsFailing
+        expr: sum by (region, method) (rate(lockstep_payment_requests_total{outcome="unavailable"}[2m])) / sum by (region, method) (rate(lockstep_payment_requests_total[2m])) > 0.1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: More than a tenth of the payments and refunds of a method get no answer.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payments-failing
+      - alert: LockstepPaymentStateUnknown
+        expr: max by (region, part) (lockstep_payment_state_unknown) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The payment service cannot read its own state, so its other alerts may be silent.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
+      - alert: LockstepBookingBehind
+        expr: max by (region) (lockstep_payment_unbooked_age_seconds) > 300
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: A payment has waited for its book for more than five minutes.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#booking-behind
+      - alert: LockstepMessagesFailing
+        expr: max by (region) (lockstep_payment_undelivered_messages{state="retrying"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Messages to a subscriber or a merchant keep failing.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#messages-undelivered
+      - alert: LockstepMessagesAbandoned
+        expr: max by (region) (lockstep_payment_undelivered_messages{state="abandoned"}) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Messages were given up after their last retry.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#messages-undelivered
+      - alert: LockstepChannelDown
+        expr: min by (region, channel) (lockstep_payment_channel_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: A payment channel does not answer.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#channel-down
+      - alert: LockstepDayEndOverdue
+        expr: max(lockstep_payment_days_overdue) > 0
+        for: 18h
+        labels: {severity: critical}
+        annotations:
+          summary: A business day has not ended, so its merchants are not settled.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#day-end-overdue
+      - alert: LockstepReconciliationCasesOpen
+        expr: max(lockstep_payment_open_cases) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Reconciliation cases wait for an operator.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#day-end-overdue

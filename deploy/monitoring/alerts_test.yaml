@@ -381,3 +381,112 @@ tests:
             exp_annotations:
               summary: The at-risk policy refuses debits of failed-over accounts.
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/region-lost.md#the-at-risk-policy
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="lockstep-payments"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepPaymentServiceDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepPaymentServiceDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: lockstep-payments}
+            exp_annotations:
+              summary: A process of the payment service cannot be scraped.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_payment_requests_total{method="card",outcome="succeeded"}', values: 0+100x61}
+      - {series: 'lockstep_payment_requests_total{method="card",outcome="unavailable"}', values: 0+0x30 20+20x30}
+    alert_rule_test:
+      - {alertname: LockstepPaymentsFailing, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepPaymentsFailing
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical, method: card}
+            exp_annotations:
+              summary: More than a tenth of the payments and refunds of a method get no answer.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payments-failing
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_payment_state_unknown{part="books"}', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepPaymentStateUnknown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepPaymentStateUnknown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, part: books}
+            exp_annotations:
+              summary: The payment service cannot read its own state, so its other alerts may be silent.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#payment-service-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_payment_unbooked_age_seconds', values: 10+0x30 400+60x30}
+    alert_rule_test:
+      - {alertname: LockstepBookingBehind, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepBookingBehind
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: A payment has waited for its book for more than five minutes.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#booking-behind
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_payment_undelivered_messages{state="retrying"}', values: 0+0x30 3+0x30}
+    alert_rule_test:
+      - {alertname: LockstepMessagesFailing, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepMessagesFailing
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Messages to a subscriber or a merchant keep failing.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#messages-undelivered
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_payment_undelivered_messages{state="abandoned"}', values: 0+0x30 3+0x30}
+    alert_rule_test:
+      - {alertname: LockstepMessagesAbandoned, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepMessagesAbandoned
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Messages were given up after their last retry.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#messages-undelivered
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_payment_channel_up{channel="card"}', values: 1+0x30 0+0x30}
+    alert_rule_test:
+      - {alertname: LockstepChannelDown, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepChannelDown
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning, channel: card}
+            exp_annotations:
+              summary: A payment channel does not answer.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#channel-down
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_payment_days_overdue', values: 0+0x30 1+0x1200}
+    alert_rule_test:
+      - {alertname: LockstepDayEndOverdue, eval_time: 17h, exp_alerts: []}
+      - alertname: LockstepDayEndOverdue
+        eval_time: 19h
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: A business day has not ended, so its merchants are not settled.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#day-end-overdue
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_payment_open_cases', values: 0+0x30 2+0x30}
+    alert_rule_test:
+      - {alertname: LockstepReconciliationCasesOpen, eval_time: 30m, exp_alerts: []}
+      - alertname: LockstepReconciliationCasesOpen
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: Reconciliation cases wait for an operator.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#day-end-overdue

@@ -10,3 +10,11 @@ scrape_configs:
         labels: {region: east}
       - targets: ["coordinator-1.west.example:36788", "coordinator-2.west.example:36788"]
         labels: {region: west}
+  - job_name: lockstep-payments
+    scheme: https
+    tls_config: {ca_file: /etc/prometheus/lockstep/ca.crt, cert_file: /etc/prometheus/lockstep/tls.crt, key_file: /etc/prometheus/lockstep/tls.key}
+    static_configs:
+      - targets: ["payments.east.example:36800"]
+        labels: {region: east}
+      - targets: ["payments.west.example:36800"]
+        labels: {region: west}

@@ -31,6 +31,8 @@ type GuardOptions struct {
 	Coordinators []string
 	// Clients names the applications that may call the service's own API.
 	Clients []string
+	// Monitors names the certificates that may call GET /metrics and nothing else.
+	Monitors []string
 	// AuthenticateTries limits tries to Clients and Coordinators. By default any caller may send a try without an epoch.
 	AuthenticateTries bool
 	// CoordinatorTries limits tries to Coordinators, so that no client can place a hold outside a transaction.
@@ -116,6 +118,11 @@ func (g *Guard) authorize(need audience, state *tls.ConnectionState) error {
 		return fmt.Errorf("the participant does not accept certificate %q as a client's", cert.Subject)
 	}
 	return nil
+}
+
+func (g *Guard) isMonitor(state *tls.ConnectionState) bool {
+	return state != nil && len(state.PeerCertificates) > 0 && matches(state.PeerCertificates[0], g.options.Monitors) &&
+		g.ca.Get().VerifyClient(state.PeerCertificates, time.Now()) == nil
 }
 
 func isUnprivileged(unit string) bool {

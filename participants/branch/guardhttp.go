@@ -38,18 +38,25 @@ func (g *Guard) Server(addr string, handler http.Handler, apiPaths ...string) *h
 				handler.ServeHTTP(w, r.WithContext(context.WithValue(r.Context(), guardedKey{}, true)))
 				return
 			}
-			if g.options.OpenReadiness && r.Method == http.MethodGet && r.URL.RequestURI() == "/readyz" {
+			switch route := r.Method + " " + r.URL.RequestURI(); {
+			case route == "GET /readyz" && g.options.OpenReadiness:
 				handler.ServeHTTP(statusOnly{w}, r)
-				return
+			case route == "GET /metrics" && r.Header.Get(batchpb.CallHeader) == "" && g.isMonitor(r.TLS):
+				handler.ServeHTTP(w, r)
+			default:
+				g.reject(w, r, err)
 			}
-			g.logRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, err)
-			status := http.StatusForbidden
-			if errors.Is(err, errUnauthenticated) {
-				status = http.StatusUnauthorized
-			}
-			http.Error(w, err.Error(), status)
 		}),
 	}
+}
+
+func (g *Guard) reject(w http.ResponseWriter, r *http.Request, cause error) {
+	g.logRejection(r.Method+" "+r.URL.Path, r.RemoteAddr, cause)
+	status := http.StatusForbidden
+	if errors.Is(cause, errUnauthenticated) {
+		status = http.StatusUnauthorized
+	}
+	http.Error(w, cause.Error(), status)
 }
 
 // statusOnly drops a response's body, which may name hosts and causes.

@@ -19,15 +19,15 @@ type deployment struct {
 }
 
 type region struct {
-	name, grpc, http, admin, kafka, shop, dir, file string
-	broker, coordinator                             process
-	store                                           []string // flags; nil means embedded
+	name, grpc, http, admin, kafka, shop, gateway, dir, file string
+	broker, coordinator                                      process
+	store                                                    []string // flags; nil means embedded
 }
 
 func newDeployment(t *testing.T) *deployment {
 	d := &deployment{t: t, control: freeAddr(t)}
 	newRegion := func(name string) *region {
-		return &region{name: name, grpc: freeAddr(t), http: freeAddr(t), admin: freeAddr(t), kafka: freeAddr(t), shop: freeAddr(t), dir: t.TempDir()}
+		return &region{name: name, grpc: freeAddr(t), http: freeAddr(t), admin: freeAddr(t), kafka: freeAddr(t), shop: freeAddr(t), gateway: freeAddr(t), dir: t.TempDir()}
 	}
 	d.east, d.west = newRegion("east"), newRegion("west")
 	proxy := []string{"proxy", "--control", d.control}
@@ -51,9 +51,10 @@ func newDeployment(t *testing.T) *deployment {
 	d.cli("region", "init")
 	for _, r := range []*region{d.east, d.west} {
 		d.startBroker(r)
-		start(t, program(t, "lockstep-participants"), "serve", "--replicated", "--db", "sqlite:"+r.dir+"/shop", "--listen", r.shop, "--coordinator", r.grpc)
+		start(t, program(t, "lockstep-participants"), "payments", "--db", "sqlite:"+r.dir+"/shop", "--listen", r.shop, "--gateway-listen", r.gateway, "--coordinator", r.grpc)
 	}
 	d.cli("participant", "set", "payments", "--placement", "replicated", "--account-field", "account", "--endpoint", "east=http://"+d.east.shop+",west=http://"+d.west.shop)
+	d.cli("participant", "set", "gateway", "--placement", "replicated", "--account-field", "account", "--endpoint", "east=http://"+d.east.gateway+",west=http://"+d.west.gateway)
 	return d
 }
 

@@ -73,7 +73,9 @@ rule_files: [%q]
 scrape_configs:
   - job_name: lockstep
     static_configs: [{targets: [%q], labels: {region: east}}, {targets: [%q], labels: {region: west}}]
-`, rules, d.east.admin, d.west.admin)))
+  - job_name: lockstep-payments
+    static_configs: [{targets: [%q], labels: {region: east}}, {targets: [%q], labels: {region: west}}]
+`, rules, d.east.admin, d.west.admin, d.east.shop, d.west.shop)))
 	request(t, "http://"+p.address+"/-/ready", "")
 
 	// The healthy run lasts longer than the alerts of the faults below take to fire.
@@ -88,6 +90,7 @@ scrape_configs:
 	}
 	checkQueries(t, p)
 	checkMetrics(t, "http://"+d.east.admin+"/metrics")
+	checkMetrics(t, "http://"+d.east.shop+"/metrics")
 
 	chaos := program(t, "lockstep-chaos")
 	fires := func(selector string) { t.Helper(); p.await(`ALERTS{alertstate="firing", ` + selector + `}`) }
@@ -101,7 +104,7 @@ scrape_configs:
 	d.startBroker(d.east)
 	p.await("absent(ALERTS)")
 
-	databases, err := filepath.Glob(d.east.dir + "/shop/*.db")
+	databases, err := filepath.Glob(d.east.dir + "/shop/merchant.db")
 	if err != nil || len(databases) != 1 {
 		t.Fatalf("the payment service's databases are %v: %v", databases, err)
 	}
@@ -129,7 +132,9 @@ func checkQueries(t *testing.T, p prometheus) {
 		t.Error("the dashboards have no queries")
 	}
 	for _, query := range append(queries, regexp.MustCompile(`lockstep_\w+`).FindAllString(read(t, source(t, "deploy/monitoring/alerts.yaml")), -1)...) {
-		if len(p.query(query)) == 0 && query != "lockstep_etcd_cluster_up" { // It needs several etcd clusters; e2e tests it.
+		// These need several etcd clusters or a channel. Packages e2e and payments test them.
+		testedElsewhere := query == "lockstep_etcd_cluster_up" || strings.Contains(query, "lockstep_payment_channel_")
+		if len(p.query(query)) == 0 && !testedElsewhere {
 			t.Errorf("%s has no data", query)
 		}
 	}

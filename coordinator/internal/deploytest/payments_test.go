@@ -78,6 +78,10 @@ func payInPods(t *testing.T, im image, ca issuer, pods []pod, cli container) {
 		name := fmt.Sprintf("lockstep-payments.%s.svc.cluster.local", []string{"east", "west"}[i/2])
 		probe := "https://" + p.ip + ":36800" + p.spec.Containers[0].Readiness.HTTP.Path
 		eventually(t, func() error { _, err := send(ca.client(t, name, nil), probe, ""); return err }) // A kubelet has no certificate.
+		eventually(t, func() error {
+			_, err := send(ca.client(t, name, p.files["lockstep-servicemonitor-tls"]), "https://"+p.ip+":36800/metrics", "")
+			return err
+		})
 		if i%2 == 1 {
 			flags = append(flags, "--resolve", name+":36800:"+p.ip)
 			addresses = append(addresses, "https://"+name+":36800")

@@ -24,7 +24,8 @@ type listenerFlags struct {
 	AnonymousTries   bool     `help:"Accept tries without a certificate. Any caller can then place holds."`
 	CoordinatorTries bool     `help:"Accept tries only from coordinators. Set it unless your clients send their own tries."`
 
-	// openReadiness is branch.GuardOptions.OpenReadiness.
+	// These are the branch.GuardOptions that only payments sets.
+	monitors      []string
 	openReadiness bool
 	guard         *branch.Guard
 }
@@ -58,7 +59,7 @@ func (f *listenerFlags) load(log *slog.Logger) (err error) {
 	}
 	f.guard, err = branch.NewGuard(branch.GuardOptions{
 		Cert: f.Cert, Key: f.Key, CA: f.CA, Coordinators: f.Coordinators, Clients: f.Clients, AuthenticateTries: !f.AnonymousTries, CoordinatorTries: f.CoordinatorTries,
-		OpenReadiness: f.openReadiness, Log: log,
+		Monitors: f.monitors, OpenReadiness: f.openReadiness, Log: log,
 	})
 	return err
 }

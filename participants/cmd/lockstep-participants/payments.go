@@ -37,6 +37,7 @@ type paymentsCmd struct {
 	GatewayDB          string `help:"The --db of an existing gateway. Defaults to the first --db." name:"gateway-db" env:"LOCKSTEP_GATEWAY_DB" placeholder:"URL"`
 	GatewaySchema      string `help:"The --barrier-schema of an existing gateway." name:"gateway-barrier-schema" placeholder:"NAME"`
 
+	Monitors      []string      `help:"Certificates that may read /metrics and nothing else, named as in --allow-coordinator." name:"allow-monitor" placeholder:"NAME"`
 	Clean         []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`
 	TargetLatency time.Duration `help:"Under overload, refuse with 503 the balance requests that would take longer than about this. 0 admits all." default:"1.5s"`
 	DBConnections int           `help:"Most connections of this process to one PostgreSQL or MySQL database. The balances and the gateway each use half." name:"db-connections" default:"64" placeholder:"N"`
@@ -71,6 +72,8 @@ func (c *paymentsCmd) Validate() error {
 		return errors.New("--anonymous-tries does not apply: only coordinators send this service's tries")
 	case c.Participant == c.GatewayParticipant:
 		return errors.New("--participant and --gateway-participant must differ")
+	case len(c.Monitors) > 0 && c.Listener.Cert == "":
+		return errors.New("--allow-monitor requires --tls-cert")
 	case c.DBConnections < dbConnectionsMin:
 		return fmt.Errorf("--db-connections must be at least %d", dbConnectionsMin)
 	case c.ShutdownDelay < 0:
@@ -104,6 +107,7 @@ func (c *paymentsCmd) sharesBarrier() bool {
 func (c *paymentsCmd) Run(ctx context.Context, log *slog.Logger) (err error) {
 	c.Listener.CoordinatorTries = c.Listener.Cert != ""
 	c.Listener.openReadiness = true
+	c.Listener.monitors = c.Monitors
 	if err := errors.Join(c.Listener.load(log), c.Upstream.load(log)); err != nil {
 		return err
 	}

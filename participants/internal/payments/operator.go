@@ -133,12 +133,15 @@ func forOperator(err error) error {
 }
 
 // JoinedPaths are the routes that JoinedHandler adds to the balance API.
-var JoinedPaths = append([]string{"/gateway/state", "/readyz"}, OperatorPaths...)
+var JoinedPaths = append([]string{"/gateway/state", "/readyz", "/metrics"}, OperatorPaths...)
 
 // JoinedHandler serves the balance API and its participant protocol, together with the operator routes.
 func (s *Service) JoinedHandler() http.Handler {
 	mux, balances, operator := http.NewServeMux(), s.Balances.Handler(), s.Handler()
 	mux.Handle("/", balances)
+	mux.Handle("POST /v1/payments", s.metrics.observe(operationPayment, alwaysBalance, balances))
+	mux.Handle("POST /v1/payments/{id}/refunds", s.metrics.observe(operationRefund, alwaysBalance, balances))
+	mux.Handle("GET /metrics", s.metrics.handler())
 	mux.Handle("/merchants/{id}/days", balances)
 	mux.Handle("/gateway/state", http.StripPrefix("/gateway", operator))
 	mux.Handle("GET /readyz", jsonapi.Route(s.Log, 0, func(r *http.Request) (any, error) {

@@ -65,6 +65,7 @@ type Service struct {
 	messages    *messages.Sender
 	dayEnd      *dayend.Closer
 	tasks       *tasks.Pool
+	metrics     *metrics
 	joining     atomic.Pointer[joining]
 }
 
@@ -88,6 +89,7 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	if s.store, err = store.New(ctx, s.Name, s.participant, s.Coordinator, index); err != nil {
 		return err
 	}
+	s.metrics = newMetrics(s)
 	signer := signing.NewClient(s.SigningKey, tasks.MaxPerLane)
 	s.Settings = settings.NewSource(s.store, s.storeDefaults)
 	s.tasks = tasks.NewPool(messages.LaneOf, s.Log)
@@ -98,7 +100,7 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	}
 	s.books = &books.Keeper{
 		Store: s.store, Settings: s.Settings, Balances: s.Balances, Outboxes: s.outboxesToBook, ChannelOutbox: s.store.Outbox, Movements: gateway.Movements,
-		Since: s.bookingSince, CheckStores: s.checkStores, Notify: s.messages.Deliver, Log: s.Log,
+		Since: s.bookingSince, CheckStores: s.checkStores, Notify: s.messages.Deliver, Booked: s.metrics.noteBooked, Log: s.Log,
 	}
 	s.dayEnd = &dayend.Closer{
 		Store: s.store, Settings: s.Settings, Channels: s.Channels, Mappings: s.Mappings, Payments: s.gateway,

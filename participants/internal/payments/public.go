@@ -32,13 +32,13 @@ func (s *Service) forMerchant(r *http.Request, err error) error {
 // PublicHandler serves merchants and channels. Every request that reads or changes a payment must be signed.
 func (s *Service) PublicHandler() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("POST /v1/payments", s.signed(s.gateway.PostPayment))
+	mux.Handle("POST /v1/payments", s.metrics.observe(operationPayment, methodOfPayment, s.signed(s.gateway.PostPayment)))
 	mux.Handle("GET /v1/payments", s.signed(s.getPayment))
 	mux.Handle("GET /v1/payments/{id}", s.signed(s.getPayment))
 	mux.Handle("POST /v1/payments/{id}/challenge", s.signed(s.gateway.PostChallenge))
 	mux.Handle("POST /v1/payments/{id}/capture", s.signed(s.gateway.PostCapture))
 	mux.Handle("POST /v1/payments/{id}/close", s.signed(s.gateway.PostClose))
-	mux.Handle("POST /v1/payments/{id}/refunds", s.signed(s.postRefund))
+	mux.Handle("POST /v1/payments/{id}/refunds", s.metrics.observe(operationRefund, methodOfRefund, s.signed(s.postRefund)))
 	mux.Handle("GET /v1/settlements/{cycle}", s.signed(func(r *http.Request, from gateway.Caller) (any, error) {
 		return s.books.GetSettlement(r, from.ID)
 	}))

@@ -58,6 +58,7 @@ func (s *Service) repeat(ctx context.Context, name string, step func(context.Con
 		}
 		reported = fmt.Sprint(err)
 		s.participant.ReportJob(name, err)
+		s.metrics.noteJob(name, err)
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():

@@ -76,6 +76,7 @@ spec:
             {{- range $values.allowClients }}
             - {{ print "--allow-client=" . | quote }}
             {{- end }}
+            - --allow-monitor=OU=viewer
             - --coordinator={{ $name }}.{{ include "lockstep.domain" . }}:36790
             - --coordinator-ca=/etc/lockstep/tls/ca.crt
             - --coordinator-cert=/etc/lockstep/tls/tls.crt

@@ -81,9 +81,18 @@ func (s *Service) Relist(ctx context.Context, merchant, after string) (ids []str
 	return ids, next, database.outbox.Replace(ctx, items)
 }
 
-// DurableEntries returns the entries of those items that survive the loss of a region. The items must be from one outbox.
-// A damaged order is left out until drift repair restores it.
+// DurableEntries returns those of Entries that survive the loss of a region.
 func (s *Service) DurableEntries(ctx context.Context, items []outbox.Item) ([]core.Entry, error) {
+	entries, err := s.Entries(ctx, items)
+	if err != nil {
+		return nil, err
+	}
+	return s.keepDurable(ctx, entries)
+}
+
+// Entries reads the items' entries from this region's database. The items must be from one outbox.
+// A damaged order is left out until drift repair restores it.
+func (s *Service) Entries(ctx context.Context, items []outbox.Item) ([]core.Entry, error) {
 	database, err := s.databaseOf(items[0].Account)
 	if err != nil {
 		return nil, err
@@ -108,5 +117,5 @@ func (s *Service) DurableEntries(ctx context.Context, items []outbox.Item) ([]co
 			}
 		}
 	}
-	return s.keepDurable(ctx, entries)
+	return entries, nil
 }

@@ -242,12 +242,22 @@ func (s *Keeper) commitBatches(ctx context.Context, c *settings.Settings, l *led
 	slices.SortStableFunc(l.entries, func(a, b entry) int { return cmp.Compare(a.AtMS, b.AtMS) })
 	err = cmp.Or(err, s.checkUnbooked(ctx, l))
 	for err == nil && len(l.entries) > 0 {
-		err = s.Store.Commit(ctx, s.nextBatch(c, m, l)...)
+		before := l.entries
+		if err = s.Store.Commit(ctx, s.nextBatch(c, m, l)...); err == nil && s.Booked != nil {
+			s.Booked(messagesOf(before[:len(before)-len(l.entries)]))
+		}
 	}
 	if err != nil && !errors.Is(err, store.ErrConflict) {
 		return fmt.Errorf("merchant %q: %w", l.name, err)
 	}
 	return nil
+}
+
+func messagesOf(entries []entry) (all []messages.Message) {
+	for _, e := range entries {
+		all = append(all, e.Message)
+	}
+	return all
 }
 
 // checkUnbooked guards step 3 against rows that were deleted outside the service. An entry is not booked before it exists,
@@ -289,11 +299,10 @@ func (s *Keeper) nextBatch(c *settings.Settings, m *settings.Merchant, l *ledger
 
 // batchChanges writes the book, a batch of the ledger's first n entries, and its deliveries.
 func (s *Keeper) batchChanges(c *settings.Settings, m *settings.Merchant, l *ledger, n int) []store.Change {
-	b := Batch{Before: l.booked}
+	b := Batch{Before: l.booked, Messages: messagesOf(l.entries[:n])}
 	head := s.Store.Write(store.BookAccount(l.id), l.account, l.head)
 	posting := accounting.Counters{counterBatches: 1, counterEntries: int64(n)}
 	for _, e := range l.entries[:n] {
-		b.Messages = append(b.Messages, e.Message)
 		posting.Add(e.posting, 1)
 		posting[counterIncome] += e.income
 	}

@@ -34,6 +34,8 @@ type Keeper struct {
 	CheckStores func(context.Context) error
 	// Notify sends the notices that are due, and returns their new states.
 	Notify func(context.Context, messages.Notices) (messages.Notices, error)
+	// Booked, if not nil, receives the messages of each batch that this process has committed.
+	Booked func([]messages.Message)
 	Log    *slog.Logger
 	// Shortened replaces those constants in tests.
 	Shortened struct{ BookingWait, RelistAfter time.Duration }
@@ -70,6 +72,7 @@ type Terms interface {
 
 // BalanceEntries is the part of balance.Service that the books use.
 type BalanceEntries interface {
+	Entries(ctx context.Context, items []outbox.Item) ([]core.Entry, error)
 	DurableEntries(ctx context.Context, items []outbox.Item) ([]core.Entry, error)
 	Relist(ctx context.Context, merchant, after string) (ids []string, next string, _ error)
 	Income(ctx context.Context, id string) (currency string, net int64, _ error)

@@ -203,6 +203,8 @@ type process struct {
 	// Store has only its pure methods.
 	*store.Store
 	*terms
+	// BalanceEntries is nil. Booking must use only the methods that process has.
+	BalanceEntries
 	region  int
 	answers []answer
 	// next is the call without an answer.

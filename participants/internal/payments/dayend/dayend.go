@@ -79,6 +79,19 @@ type calendar struct {
 
 var calendarAccount = store.SharedAccount(store.KindDay, "last")
 
+// oldestOpenDay takes the stored calendar and the first business day.
+func oldestOpenDay(stored store.Account, first string) (time.Time, error) {
+	last, err := store.Decode[calendar](stored)
+	if err != nil {
+		return time.Time{}, err
+	}
+	day, err := time.Parse(time.DateOnly, cmp.Or(last.Done, first))
+	if last.Done != "" {
+		day = day.AddDate(0, 0, 1)
+	}
+	return day, err
+}
+
 // EndDueDay ends the oldest open day if it is over, and returns the pause before the next check.
 func (s *Closer) EndDueDay(ctx context.Context) (time.Duration, error) {
 	started, ok := s.Started()
@@ -86,15 +99,11 @@ func (s *Closer) EndDueDay(ctx context.Context) (time.Duration, error) {
 	if !ok || !home || err != nil {
 		return dayEndTick, err
 	}
-	c, settingsErr := s.Settings.Current(ctx)
-	last, err := store.Decode[calendar](stored)
-	if err := errors.Join(settingsErr, err); err != nil || c.ManualDayEnd {
+	c, err := s.Settings.Current(ctx)
+	if err != nil || c.ManualDayEnd {
 		return dayEndTick, err
 	}
-	day, err := time.Parse(time.DateOnly, cmp.Or(last.Done, c.Day(started)))
-	if last.Done != "" {
-		day = day.AddDate(0, 0, 1)
-	}
+	day, err := oldestOpenDay(stored, c.Day(started))
 	name := day.Format(time.DateOnly)
 	if err != nil || name >= c.Day(s.Store.Now().Add(-dayEndDelay)) {
 		return dayEndTick, err

@@ -83,8 +83,11 @@ func (s *Service) Query(ctx context.Context, c *settings.Settings, p *Payment) (
 }
 
 // GetChannels serves GET /channels.
-func (s *Service) GetChannels(r *http.Request) (any, error) {
-	c, err := s.Settings.Current(r.Context())
+func (s *Service) GetChannels(r *http.Request) (any, error) { return s.ChannelHealth(r.Context()) }
+
+// ChannelHealth returns this process's record of each channel in the settings.
+func (s *Service) ChannelHealth(ctx context.Context) (map[string]routing.Health, error) {
+	c, err := s.Settings.Current(ctx)
 	if err != nil {
 		return nil, err
 	}

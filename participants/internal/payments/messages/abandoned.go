@@ -72,8 +72,8 @@ func (s *Sender) listAbandoned(ctx context.Context, after string) (page []abando
 func (s *Sender) describe(ctx context.Context, item *abandoned, stored store.Account) error {
 	kind, _, tag := store.Split(item.ID)
 	if kind != store.KindDelivery { // A payment or a settlement.
-		document, err := store.Decode[struct{ Notices, Notifications Notices }](stored)
-		for _, n := range append(document.Notices, document.Notifications...).abandoned() {
+		all, err := noticesOf(stored)
+		for _, n := range all.abandoned() {
 			item.Merchant = n.Event.Merchant
 			item.Events = append(item.Events, n.Event.ID)
 		}

@@ -53,6 +53,9 @@ type Health struct {
 	SuccessRate float64 `json:"success_rate"`
 }
 
+// Closed reports whether the breaker admits every call.
+func (h Health) Closed() bool { return h.Breaker == gobreaker.StateClosed.String() }
+
 // ErrNotCounted reports that a chosen channel was not used, or that the result says nothing about its health.
 var ErrNotCounted = errors.New("the call is not counted")
 
