@@ -278,7 +278,7 @@ groups:
           summary: A payment channel does not answer.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#channel-down
       - alert: LockstepDayEndOverdue
-        expr: max(lockstep_payment_days_overdue) > 0
+        expr: max(lockstep_payment_overdue_cycles) > 0
         for: 18h
         labels: {severity: critical}
         annotations:

@@ -468,7 +468,7 @@ tests:
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#channel-down
   - interval: 1m
     input_series:
-      - {series: 'lockstep_payment_days_overdue', values: 0+0x30 1+0x1200}
+      - {series: 'lockstep_payment_overdue_cycles', values: 0+0x30 1+0x1200}
     alert_rule_test:
       - {alertname: LockstepDayEndOverdue, eval_time: 17h, exp_alerts: []}
       - alertname: LockstepDayEndOverdue

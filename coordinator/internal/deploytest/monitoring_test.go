@@ -132,8 +132,9 @@ func checkQueries(t *testing.T, p prometheus) {
 		t.Error("the dashboards have no queries")
 	}
 	for _, query := range append(queries, regexp.MustCompile(`lockstep_\w+`).FindAllString(read(t, source(t, "deploy/monitoring/alerts.yaml")), -1)...) {
-		// These need several etcd clusters or a channel. Packages e2e and payments test them.
-		testedElsewhere := query == "lockstep_etcd_cluster_up" || strings.Contains(query, "lockstep_payment_channel_")
+		// These need several etcd clusters, a participant with TLS, or a channel. Package e2e, the chart's test and package payments cover them.
+		testedElsewhere := query == "lockstep_etcd_cluster_up" || query == "lockstep_participant_certificate_expiry_timestamp_seconds" ||
+			strings.Contains(query, "lockstep_payment_channel_")
 		if len(p.query(query)) == 0 && !testedElsewhere {
 			t.Errorf("%s has no data", query)
 		}

@@ -212,5 +212,5 @@ func TestTheRenderedPodsFormTwoRegions(t *testing.T) {
 	east := pods["coordinator"][0]
 	metrics, err := send(ca.client(t, "lockstep.east.svc.cluster.local", east.files["lockstep-servicemonitor-tls"]), "https://"+east.ip+":36788/metrics", "")
 	must(t, err)
-	contains(t, metrics, `lockstep_certificate_expiry_timestamp_seconds{setting="arbiter-cert"} `)
+	contains(t, metrics, `lockstep_certificate_expiry_timestamp_seconds{setting="arbiter-cert"} `, "\nlockstep_participant_certificate_expiry_timestamp_seconds{")
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -145,5 +146,34 @@ func TestAProbeReportsTheCertificateAlsoIfItHasExpired(t *testing.T) {
 		if !health.CertificateExpiry.Equal(notAfter) || (err != nil) != now.After(notAfter) {
 			t.Errorf("at %v: %v, %v", now, health.CertificateExpiry, err)
 		}
+	}
+}
+
+func TestOneUnreadyProcessBehindALoadBalancerStaysReported(t *testing.T) {
+	var owners slot.Map
+	owners[0] = slot.Owner{Region: "east", Status: slot.Active}
+	table := registry.NewTable([]registry.Participant{{Name: "pay", Endpoints: map[string]string{"east": "http://pay"}}})
+	var probes atomic.Int64
+	unready := "no coordinator"
+	p := &Prober{Tracker: &Tracker{}, Region: "east", Owners: func() *slot.Map { return &owners }, Table: func() *registry.Table { return table },
+		Read: func(context.Context, int) error { return nil },
+		Participant: func(context.Context, *registry.Participant, string) (Health, error) {
+			if probes.Add(1)%3 == 1 {
+				return Health{Clients: &ClientCounts{Process: "broken", Unready: unready}}, nil
+			}
+			return Health{Clients: &ClientCounts{Process: "sound"}}, nil
+		}}
+	reported := func() bool {
+		p.round(t.Context(), false)
+		return slices.ContainsFunc(p.Tracker.Paths(), func(path Path) bool { return path.Problem(Linger) != "" })
+	}
+	reported() // A failure counts once it has been repeated.
+	for round := range 6 {
+		if !reported() {
+			t.Fatalf("round %d reports no problem", round)
+		}
+	}
+	if unready = ""; reported() {
+		t.Error("the problem outlasts its cause")
 	}
 }

@@ -1,6 +1,7 @@
 package paths
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -17,6 +18,8 @@ const (
 	// ProbeEvery is how often a path without traffic is probed.
 	ProbeEvery   = 5 * time.Second
 	probeTimeout = 4 * time.Second
+	// samplesAfterFailure keeps a failing process in sight, although a load balancer sends most probes to the others.
+	samplesAfterFailure = 8
 )
 
 // Prober probes the paths from one coordinator to every region that has slots. Set its fields, and call Run.
@@ -90,13 +93,7 @@ func (p *Prober) round(caller context.Context, everyPath bool) {
 				continue
 			}
 			// This region's participants are always asked, because their answers count their clients.
-			probe(Key{Calls, p.Region, home, database.Name}, home == p.Region, func() error {
-				health, err := p.Participant(ctx, &database, home)
-				if home == p.Region {
-					p.note(database.Name, health, everyPath)
-				}
-				return err
-			})
+			probe(Key{Calls, p.Region, home, database.Name}, home == p.Region, func() error { return p.probeParticipant(ctx, &database, home, everyPath) })
 		}
 	}
 }
@@ -120,26 +117,53 @@ func (p *Prober) probeSlot(ctx context.Context, owners *slot.Map, home string, o
 	return err
 }
 
-// note takes what a participant of this region has reported.
-func (p *Prober) note(name string, health Health, final bool) {
+// probeParticipant returns the worst result of its probes. Each reaches only one of the processes behind the participant's address.
+func (p *Prober) probeParticipant(ctx context.Context, database *registry.Participant, home string, final bool) error {
+	clients, samples := Key{Clients, p.Region, p.Region, database.Name}, 1
+	if p.Tracker.hasFailures(Key{Calls, p.Region, home, database.Name}) || home == p.Region && p.Tracker.hasFailures(clients) {
+		samples = samplesAfterFailure
+	}
+	reports, failures := make([]Health, samples), make([]error, samples)
+	var all sync.WaitGroup
+	for i := range samples {
+		all.Go(func() { reports[i], failures[i] = p.Participant(ctx, database, home) })
+	}
+	all.Wait()
+	if home == p.Region {
+		p.noteAll(clients, reports, final)
+	}
+	return cmp.Or(failures...)
+}
+
+// noteAll takes what the processes of a participant in this region have reported.
+func (p *Prober) noteAll(key Key, reports []Health, final bool) {
+	var unready error
+	observesClients := false
+	for _, health := range reports {
+		p.note(key, health)
+		observesClients = observesClients || health.Clients != nil
+		if health.Clients != nil && health.Clients.Unready != "" {
+			unready = errors.New(health.Clients.Unready)
+		}
+	}
+	if observesClients {
+		p.Tracker.probed(key, unready, final)
+	}
+}
+
+func (p *Prober) note(key Key, health Health) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.counted == nil {
 		p.counted, p.expiry = map[string]heard{}, map[string]time.Time{}
 	}
+	name, now := key.Participant, health.Clients
 	if !health.CertificateExpiry.IsZero() {
 		p.expiry[name] = health.CertificateExpiry
 	}
-	now := health.Clients
 	if now == nil {
 		return
 	}
-	key := Key{Clients, p.Region, p.Region, name}
-	var unready error
-	if now.Unready != "" {
-		unready = errors.New(now.Unready)
-	}
-	p.Tracker.probed(key, unready, final)
 	maps.DeleteFunc(p.counted, func(_ string, last heard) bool { return time.Since(last.at) > 10*Window })
 	before, known := p.counted[name+" "+now.Process]
 	if known && now.Succeeded+now.Failed < before.Succeeded+before.Failed { // Two probes have overtaken each other.

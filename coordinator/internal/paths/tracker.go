@@ -110,6 +110,14 @@ func (t *Tracker) needsProbe(key Key) bool {
 	return p == nil || time.Since(p.used) > ProbeEvery || p.probeFailures > 0
 }
 
+// hasFailures reports whether a path's last probe has failed, or any of its work in the last Window.
+func (t *Tracker) hasFailures(key Key) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.paths[key]
+	return p != nil && (p.probeFailures > 0 || p.path(key, time.Now()).Failed > 0)
+}
+
 // Paths returns the paths that had traffic or a probe recently. Viewers may read the errors.
 func (t *Tracker) Paths() []Path {
 	now := time.Now()

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -110,7 +111,7 @@ func (r *recovery) run(ctx context.Context) {
 			r.update(func(p *Progress) { p.Done = true })
 			return
 		}
-		r.report("waiting: " + err.Error())
+		r.report("waiting: " + strings.ReplaceAll(err.Error(), "\n", "; "))
 		if sleep(ctx, time.Second) != nil {
 			return
 		}

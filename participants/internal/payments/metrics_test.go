@@ -36,7 +36,7 @@ func TestMetricsFollowPaymentsBookingMessagesAndDayEnd(t *testing.T) {
 		`requests_total{method="wechat",operation="payment",outcome="pending"} 1`, `requests_total{method="channel",operation="payment",outcome="invalid"} 1`,
 		`request_seconds_count{method="balance",operation="payment"} 2`, `unbooked_entries 3`,
 		`unbooked_amount{currency="CNY",operation="payment"} 600`, `unbooked_amount{currency="CNY",operation="refund"} 30`,
-		`channel_up{channel="cheap"} 1`, `days_overdue 0`, `open_cases 0`, `state_unknown{part="books"} 0`)
+		`channel_up{channel="cheap"} 1`, `overdue_cycles 0`, `open_cases 0`, `state_unknown{part="books"} 0`)
 
 	f.booked(sums{"buyers": -70, "channel:cheap": -500, "fees": 6, "merchant": 564})
 	f.wantMetrics(`unbooked_entries 0`, `unbooked_age_seconds 0`, `booked_total{method="card",type="payment.paid"} 1`,
@@ -44,7 +44,7 @@ func TestMetricsFollowPaymentsBookingMessagesAndDayEnd(t *testing.T) {
 	f.after(time.Second)
 	f.wantMetrics(`undelivered_messages{state="retrying"} 0`, `undelivered_messages{state="abandoned"} 2`)
 	f.after(48 * time.Hour)
-	after := f.wantMetrics(`days_overdue 2`)
+	after := f.wantMetrics(`overdue_cycles 2`)
 
 	for _, file := range []string{"deploy/monitoring/alerts.yaml", "deploy/monitoring/dashboards/payments.json", "docs/reference/metrics.md"} {
 		text, err := os.ReadFile("../../../" + file)

@@ -24,7 +24,7 @@ var (
 	undelivered     = gauge("lockstep_payment_undelivered_messages", "Messages and notifications that are new, retrying or abandoned.", "state")
 	channelUp       = gauge("lockstep_payment_channel_up", "0 while this process's circuit breaker for a channel is not closed.", "channel")
 	channelSuccess  = gauge("lockstep_payment_channel_success_ratio", "Share of this process's calls in the last minute that a channel has answered.", "channel")
-	daysOverdue     = gauge("lockstep_payment_days_overdue", "Business days that are over and have not ended.")
+	daysOverdue     = gauge("lockstep_payment_overdue_cycles", "Business days that are over and have not ended.")
 	openCases       = gauge("lockstep_payment_open_cases", "Reconciliation cases that wait for an operator.")
 )
 

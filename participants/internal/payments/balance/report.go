@@ -155,7 +155,8 @@ func (r *report) add(id string, a core.Account) {
 func (r *report) addLost(id string, a core.Account) {
 	_, ref, _ := core.SplitID(id)
 	for _, o := range a.LostPayments() {
-		r.fault("%s was acknowledged as paid, but its transaction %s was aborted or lost in a failover, and buyer %s was not charged %d; repeat the payment or reverse the order",
+		r.fault("%s was acknowledged as paid, but this region has no commit of its transaction %s, so buyer %s was not charged %d here. Wait if that transaction "+
+			"is still open or replication is behind. Otherwise it was aborted or lost in a failover; repeat the payment or reverse the order",
 			core.PaymentPrefix+ref, o.LostGid, o.Pay.Buyer, o.Pay.Amount)
 	}
 }
