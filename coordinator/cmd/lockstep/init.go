@@ -30,8 +30,8 @@ func (c *initCmd) Run(e *env) error {
   lockstep region init --context regions.yaml
   lockstep broker --data-dir east/broker --listen %s 2>>east.log &
   lockstep broker --data-dir west/broker --listen %s 2>>west.log &
-  lockstep serve --config east.yaml 2>>east.log &
-  lockstep serve --config west.yaml 2>>west.log &
+  lockstep serve --config east.yaml --regions-file coordinator-regions.yaml 2>>east.log &
+  lockstep serve --config west.yaml --regions-file coordinator-regions.yaml 2>>west.log &
 
 Then trust ca.crt, and sign in at https://%s/console/ with token.txt. docs/two-regions.md adds a payment service.
 `, shellQuote(c.Dir), o.Address(36780), o.Address(36781), o.Address(36792), o.Address(37792), o.Address(36788))
