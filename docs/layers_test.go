@@ -1,11 +1,11 @@
 package docs
 
 import (
-	"path/filepath"
-	"regexp"
 	"os"
 	"os/exec"
 	"path"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
