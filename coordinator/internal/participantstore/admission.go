@@ -22,8 +22,7 @@ var errUnnamedServer = errors.New("the participant cannot name its database serv
 
 // mayBeCopy reports whether the server in a report may have a second copy of the database.
 func (w *Witness) mayBeCopy(report storecheck.Report) bool {
-	// A recovery gives the database a new generation, and needs every region that owns slots. No other copy can serve after it.
-	return report.NewServer && report.Identity.Mark != storecheck.Recovering && !w.TrustNewServers
+	return report.NewServer && !w.TrustNewServers
 }
 
 // admit records the server in a report. It returns a later report.

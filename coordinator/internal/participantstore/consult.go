@@ -58,6 +58,7 @@ func (w *Witness) RegionPositions(ctx context.Context) ([]Knowledge, error) {
 	all := w.knowledge()
 	for i, k := range all {
 		all[i].PartialEntry = k.PartialEntry || slices.Contains(partial, k.ID)
+		all[i].Implies = w.known[k.ID].redundantLanes()
 	}
 	return all, nil
 }

@@ -91,8 +91,8 @@ func (w *Witness) enter(ctx context.Context, id, endpoint string) (entered, comp
 		err = w.requireTokenKnown(ctx, token, missing)
 	}
 	complete = complete && (!report.NewServer || len(missing.all()) == 0)
-	// A database that is being recovered has a new generation, so no other copy can serve beside it.
-	if err == nil && !complete && report.Identity.Mark != storecheck.Recovering {
+	// A recovery gives a new generation to one server, so no other copy can serve beside that.
+	if isOnlyCopy := report.Identity.Mark == storecheck.Recovering && !report.NewServer; err == nil && !complete && !isOnlyCopy {
 		w.notePartialEntry(id)
 		err = w.Save(ctx)
 	}

@@ -23,6 +23,9 @@ func (w *Witness) Several(ctx context.Context, endpoint string) (*storecheck.Pro
 		if err != nil {
 			return nil, err
 		}
+		if report.Identity.Server == storecheck.AnyServer { // The operator has said that all of them have one database.
+			report.Server = ""
+		}
 		servers[[2]string{report.Identity.ID, report.Server}] = true
 		unusable = unusable || report.Problem != nil
 	}

@@ -38,7 +38,7 @@ func TestACoordinatorStartsOnAFullEtcdAndLosesNoPosition(t *testing.T) {
 	}
 	first, acknowledged := open(member.Client()), storecheck.Position{ID: "id", Generation: 1, Lanes: map[string]int64{"lane": 7}}
 	must(t, first.store(t.Context(), Site{"east", "payments"}, Binding{ID: "id", Generation: 1}))
-	first.Learn(acknowledged)
+	first.learn([]Knowledge{{Position: acknowledged}})
 	must(t, first.Save(t.Context()))
 	for _, etcd := range []clientv3.KV{full{member.Client()}, member.Client()} {
 		if got := open(etcd).Position("id"); !got.Equal(acknowledged) {

@@ -70,6 +70,9 @@ type Witness struct {
 // database is what this coordinator knows of one database.
 type database struct {
 	position storecheck.Position
+	// implied has the lanes that have left the position, and offered when another witness last reported one; see implied.go.
+	implied map[string]int64
+	offered map[string]time.Time
 	// entries counts the calls of Entered.
 	entries uint64
 	// partialEntries counts the entries that have missed a region since the last one that reached all; see partial.go.
@@ -125,23 +128,9 @@ func (w *Witness) Position(id string) storecheck.Position {
 	return storecheck.Position{ID: id}
 }
 
-// Learn adds what other witnesses know. It ignores databases that are not bound.
-func (w *Witness) Learn(positions ...storecheck.Position) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for _, p := range positions {
-		w.replace(storecheck.Position{}, p)
-	}
-}
-
 // replace needs w.mu.
 func (w *Witness) replace(checked, next storecheck.Position) {
-	d := w.known[next.ID]
-	if d == nil {
-		return
-	}
-	if now := d.position.Replace(checked, next); !now.Equal(d.position) {
-		d.position = now
+	if d := w.known[next.ID]; d != nil && d.replace(checked, next) {
 		w.version++
 	}
 }
@@ -149,6 +138,8 @@ func (w *Witness) replace(checked, next storecheck.Position) {
 // Knowledge is what a witness stores and reports about one database.
 type Knowledge struct {
 	storecheck.Position
+	// Implies has lanes that the position implies, and that other witnesses still report. It is never stored.
+	Implies map[string]int64 `json:"implies,omitempty"`
 	// PartialEntry means that a process was admitted while a region was unreachable, so two copies may have served.
 	PartialEntry bool `json:"partial_entry,omitempty"`
 	// UnforkedMillis is when every region last reported no partial entry. It is stored only together with a new position.
@@ -159,8 +150,12 @@ type Knowledge struct {
 
 // learn adds the positions. A partial entry stays with the region that has made it, which also ends it.
 func (w *Witness) learn(all []Knowledge) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	for _, k := range all {
-		w.Learn(k.Position)
+		if d := w.known[k.ID]; d != nil && d.learnFrom(k) {
+			w.version++
+		}
 	}
 }
 

@@ -175,7 +175,8 @@ final class Stores {
         StoreIdentity stored = found.identity();
         if (!stored.id().equals(next.id()) || stored.generation() < next.generation()) {
             // The times of another database say nothing about this one's transactions.
-            long intact = stored.id().equals(next.id()) ? store.intactUntil(found, requirement.of(stored.id())) : 0;
+            long otherwise = stored.id().isEmpty() ? 0 : 1; // 0 means that it never had any, and 1 precedes all of them.
+            long intact = stored.id().equals(next.id()) ? store.intactUntil(found, requirement.of(stored.id())) : otherwise;
             store.table().replaceIdentity(found, next.marked(RECOVERING, "", intact));
             store.table().admitHere(); // No copy has this generation yet.
         }

@@ -157,6 +157,10 @@ class StoreTest extends Applications {
 
             known = StoreClaim.parse("another 1");
             assertThat(List.of(ask("check", 1), pay("foreign", "try", "", 1))).isEqualTo(List.of("foreign", 503));
+            byte[] begin = json(Map.of("do", "begin", "identity", Map.of("id", "another", "generation", 2)));
+            send(claim -> parts(context).regions().serve("POST", Stores.PATH, begin, false, claim));
+            assertThat(bank.db("home").queryForObject("SELECT detail FROM " + schema + ".lockstep_store WHERE name = 'identity'", String.class))
+                    .contains("\"intact_ms\":1}");
             bank.db("home").update("DELETE FROM " + schema + ".lockstep_store");
             assertThat(List.of(ask("check", 1), pay("empty", "try", "", 1))).isEqualTo(List.of("empty", 503));
         });
