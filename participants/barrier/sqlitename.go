@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"reflect"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 )
@@ -46,4 +48,16 @@ func machineName() (string, error) {
 		return os.Hostname()
 	}
 	return string(id), err
+}
+
+// fileIdentity is the same for every path that leads to a file. It uses reflection, because Windows has no syscall.Stat_t.
+func fileIdentity(path string) (string, error) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return "", err
+	}
+	if stat := reflect.Indirect(reflect.ValueOf(info.Sys())); stat.FieldByName("Ino").IsValid() {
+		return fmt.Sprint(stat.FieldByName("Dev"), ":", stat.FieldByName("Ino")), nil
+	}
+	return filepath.EvalSymlinks(path)
 }
