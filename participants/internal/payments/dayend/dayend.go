@@ -48,6 +48,7 @@ type Payments interface {
 	Query(ctx context.Context, c *settings.Settings, p *gateway.Payment) (channel.Result, error)
 	Adjust(ctx context.Context, f *recon.Finding, action, reason, by string) error
 	EachRow(ctx context.Context, channel string, day time.Time, visit func(gateway.OrderRow) error) error
+	UsedChannels(ctx context.Context, day time.Time, onDay func(channel string, t time.Time) bool) (map[string]bool, error)
 	WriteOrders(ctx context.Context, w io.Writer, channel string, day time.Time) error
 }
 
@@ -153,7 +154,14 @@ func (s *Closer) reconcileAll(ctx context.Context, c *settings.Settings, day tim
 	if err := s.Store.CatchUp(ctx, store.KindPayment, from); err != nil {
 		return err
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Channels)) {
+	used, err := s.usedChannels(ctx, c, day)
+	if err != nil {
+		return fmt.Errorf("find the channels of the day's payments: %w", err)
+	}
+	// The payout includes every payment, so a channel that has left the settings is compared too.
+	names := slices.AppendSeq(slices.Collect(maps.Keys(c.Channels)), maps.Keys(used))
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
 		if earlier, known := report.Channels[name]; known && (earlier.Error == "" || earlier.Waived) {
 			continue
 		}
@@ -169,6 +177,21 @@ func (s *Closer) reconcileAll(ctx context.Context, c *settings.Settings, day tim
 		report.Channels[name] = result
 	}
 	return failures
+}
+
+// usedChannels returns the channels that had orders or refunds on the business day, or on that day of their statements.
+func (s *Closer) usedChannels(ctx context.Context, c *settings.Settings, day time.Time) (map[string]bool, error) {
+	name, cutoffs := day.Format(time.DateOnly), map[string]time.Time{}
+	for channelName, mapping := range s.Mappings {
+		var err error
+		if cutoffs[channelName], err = mapping.CutOf(compactDay(name)); err != nil {
+			return nil, fmt.Errorf("channel %s: %w", channelName, err)
+		}
+	}
+	return s.Payments.UsedChannels(ctx, day, func(channelName string, t time.Time) bool {
+		end := cutoffs[channelName]
+		return c.Day(t) == name || t.Before(end) && !t.Before(end.AddDate(0, 0, -1))
+	})
 }
 
 // reportUncompared opens a case about a failure, and returns the failure unless an operator has closed that case.

@@ -56,12 +56,7 @@ func (s *Service) WriteOrders(ctx context.Context, w io.Writer, name string, day
 
 // EachRow visits this region's rows of a channel around a day.
 func (s *Service) EachRow(ctx context.Context, name string, day time.Time, visit func(OrderRow) error) error {
-	from, to := Around(day)
-	return s.Store.Scan(ctx, "kind = ? AND updated_ms >= ? AND created_ms < ?", []any{store.KindPayment, from, to}, func(_ string, a store.Account) error {
-		p, err := store.Decode[*Payment](a)
-		if err != nil {
-			return err
-		}
+	return s.eachPayment(ctx, day, func(p *Payment) error {
 		for _, r := range p.orderRows(name) {
 			if err := visit(r); err != nil {
 				return err
@@ -71,12 +66,40 @@ func (s *Service) EachRow(ctx context.Context, name string, day time.Time, visit
 	})
 }
 
+// UsedChannels returns the channels with an order or refund that was created or completed on a day, whatever the settings have now.
+// onDay reports whether a time belongs to that day at a channel.
+func (s *Service) UsedChannels(ctx context.Context, day time.Time, onDay func(channel string, t time.Time) bool) (map[string]bool, error) {
+	used := map[string]bool{}
+	err := s.eachPayment(ctx, day, func(p *Payment) error {
+		for _, a := range p.Attempts {
+			for _, r := range p.orderRows(a.Channel) {
+				if onDay(a.Channel, r.created) || onDay(a.Channel, r.At) {
+					used[a.Channel] = true
+				}
+			}
+		}
+		return nil
+	})
+	return used, err
+}
+
+func (s *Service) eachPayment(ctx context.Context, day time.Time, visit func(*Payment) error) error {
+	from, to := Around(day)
+	return s.Store.Scan(ctx, "kind = ? AND updated_ms >= ? AND created_ms < ?", []any{store.KindPayment, from, to}, func(_ string, a store.Account) error {
+		p, err := store.Decode[*Payment](a)
+		if err != nil {
+			return err
+		}
+		return visit(p)
+	})
+}
+
 // OrderRow is an order or refund as a channel's statement should list it.
 type OrderRow struct {
 	order, Refund, Currency string
 	Amount                  int64
 	State                   channelfile.State
-	At                      time.Time
+	At, created             time.Time
 }
 
 func (r OrderRow) record() []string {
@@ -100,7 +123,7 @@ func (p *Payment) orderRows(channelName string) (rows []OrderRow) {
 		} else if made != nil {
 			status = channelfile.Failed
 		}
-		rows = append(rows, OrderRow{orderID, refundID, p.Request.Currency, amount, status, at})
+		rows = append(rows, OrderRow{orderID, refundID, p.Request.Currency, amount, status, at, created})
 	}
 	for _, a := range p.Attempts {
 		switch {
