@@ -29,18 +29,30 @@ func (s *Service) putSettings(r *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch joined, err := s.joined(r.Context()); {
-	case err != nil:
-		return nil, err
-	case joined == nil && len(c.Channels) == 0:
-		return nil, problem.Invalid("channels", "it must name at least one channel")
-	case joined == nil && needsJoining(c):
-		return nil, notJoined("subscribers, manual_day_end and the method balance")
-	}
-	if err := s.canServe(c); err != nil {
+	if err := s.admitSettings(r.Context(), c); err != nil {
 		return nil, err
 	}
 	return s.Settings.Put(r.Context(), c)
+}
+
+func (s *Service) patchSettings(r *http.Request) (any, error) {
+	patch, err := parseBody(r, settings.ParsePatch[settings.Settings])
+	if err != nil {
+		return nil, err
+	}
+	return s.Settings.Patch(r.Context(), patch, s.admitSettings)
+}
+
+func (s *Service) admitSettings(ctx context.Context, c *settings.Settings) error {
+	switch joined, err := s.joined(ctx); {
+	case err != nil:
+		return err
+	case joined == nil && len(c.Channels) == 0:
+		return problem.Invalid("channels", "it must name at least one channel")
+	case joined == nil && needsJoining(c):
+		return notJoined("subscribers, manual_day_end and the method balance")
+	}
+	return s.canServe(c)
 }
 
 func (s *Service) canServe(c *settings.Settings) error {
@@ -81,6 +93,23 @@ func (s *Service) putMerchant(r *http.Request) (any, error) {
 		return nil, err
 	}
 	return s.Settings.PutMerchant(r.Context(), id, m)
+}
+
+func (s *Service) patchMerchant(r *http.Request) (any, error) {
+	patch, err := parseBody(r, settings.ParsePatch[settings.Merchant])
+	if err != nil {
+		return nil, err
+	}
+	id := s.merchantID(r.PathValue("id"))
+	stored, err := s.Settings.FetchMerchant(r.Context(), id)
+	if err != nil {
+		return nil, err
+	}
+	name := stored.BalanceID(r.PathValue("id")) // The path may have the alias.
+	return s.Settings.PatchMerchant(r.Context(), id, patch, func(ctx context.Context, m *settings.Merchant) error {
+		m.Alias = settings.AliasOf(name)
+		return s.admitMerchant(ctx, name, m)
+	})
 }
 
 // admitMerchant also opens the merchant's balance account.

@@ -40,11 +40,13 @@ func (s *Service) Handler() http.Handler {
 	})))
 	route("GET /settings", func(r *http.Request) (any, error) { return s.Settings.Fetch(r.Context()) })
 	route("PUT /settings", s.putSettings)
+	route("PATCH /settings", s.patchSettings)
 	route("GET /channels", s.gateway.GetChannels)
 	route("GET /merchants/{id}", func(r *http.Request) (any, error) {
 		return s.Settings.FetchMerchant(r.Context(), s.merchantID(r.PathValue("id")))
 	})
 	route("PUT /merchants/{id}", s.putMerchant)
+	route("PATCH /merchants/{id}", s.patchMerchant)
 	route("GET /merchants/{id}/balances", s.getBalances)
 	route("GET /merchants/{id}/settlements/{cycle}", func(r *http.Request) (any, error) {
 		if _, err := s.Settings.FetchMerchant(r.Context(), s.merchantID(r.PathValue("id"))); err != nil {

@@ -1,0 +1,85 @@
+package settings
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+)
+
+// Patch is a JSON merge patch (RFC 7396).
+type Patch map[string]any
+
+// ParsePatch decodes a patch of a T. It refuses a field that T lacks, even if the patch only removes it.
+func ParsePatch[T any](text string) (Patch, error) {
+	if _, err := jsonapi.Decode[T](strings.NewReader(text)); err != nil {
+		return nil, err
+	}
+	patch, err := decodeObject(text)
+	if err != nil || patch == nil {
+		return nil, problem.Invalid("", "a patch must be a JSON object")
+	}
+	return patch, nil
+}
+
+func decodeObject(text string) (object map[string]any, _ error) {
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
+	err := decoder.Decode(&object)
+	return object, err
+}
+
+// merge changes target, which may be nil.
+func merge(target, patch map[string]any) map[string]any {
+	if target == nil {
+		target = map[string]any{}
+	}
+	for name, value := range patch {
+		switch value := value.(type) {
+		case nil:
+			delete(target, name)
+		case map[string]any:
+			old, _ := target[name].(map[string]any)
+			target[name] = merge(old, value)
+		default:
+			target[name] = value
+		}
+	}
+	return target
+}
+
+// patch returns missing if the document does not exist.
+func (c *cache[T]) patch(ctx context.Context, s *store.Store, id string, p Patch, admit func(context.Context, T) error, missing error) (T, error) {
+	return c.replace(ctx, s, id, func(ctx context.Context, current store.Account) (none T, _ error) {
+		if current.Version == 0 {
+			return none, missing
+		}
+		stored, err := decodeObject(current.Data)
+		if err != nil {
+			return none, fmt.Errorf("decode version %d of %s: %w", current.Version, id, err)
+		}
+		delete(stored, "version")
+		value, err := c.parse(string(store.Encode(merge(stored, p))))
+		if err != nil {
+			return none, err
+		}
+		return value, admit(ctx, value)
+	})
+}
+
+// Patch changes the stored settings. admit checks the result before it is stored, and can run several times.
+func (s *Source) Patch(ctx context.Context, p Patch, admit func(context.Context, *Settings) error) (*Settings, error) {
+	if err := s.prepare(ctx); err != nil {
+		return nil, err
+	}
+	return s.settings.patch(ctx, s.store, store.SettingsAccount, p, admit, problem.NotFound("document", "settings"))
+}
+
+// PatchMerchant is Patch for a merchant.
+func (s *Source) PatchMerchant(ctx context.Context, id string, p Patch, admit func(context.Context, *Merchant) error) (*Merchant, error) {
+	return s.merchants.patch(ctx, s.store, store.MerchantAccount(id), p, admit, problem.NotFound("merchant", id))
+}
