@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/filters"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 )
 
@@ -189,6 +190,9 @@ type Page struct {
 }
 
 func (s *server) serveList(w http.ResponseWriter, r *http.Request) error {
+	if parameter, err := filters.Check(r.URL.RawQuery, "merchant", "order_no", "state", "after", "limit"); err != nil {
+		return invalid(parameter, err.Error())
+	}
 	q := r.URL.Query()
 	f := Filter{Merchant: q.Get("merchant"), State: State(q.Get("state")), After: q.Get("after"), Limit: pageDefault, OrderNo: q.Get("order_no")}
 	if q.Has("order_no") {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/filters"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
@@ -63,6 +64,24 @@ func Route(log *slog.Logger, maxBodyBytes int64, f func(*http.Request) (any, err
 			log.Debug("could not send a response", "path", r.URL.Path, "err", err)
 		}
 	})
+}
+
+// CheckQuery returns a problem if a request has other query parameters than the known ones.
+func CheckQuery(r *http.Request, known ...string) error {
+	if parameter, err := filters.Check(r.URL.RawQuery, known...); err != nil {
+		return payment.NewProblem("invalid", parameter, err.Error())
+	}
+	return nil
+}
+
+// List calls f only for a request that passes CheckQuery.
+func List(f func(*http.Request) (any, error), known ...string) func(*http.Request) (any, error) {
+	return func(r *http.Request) (any, error) {
+		if err := CheckQuery(r, known...); err != nil {
+			return nil, err
+		}
+		return f(r)
+	}
 }
 
 // Decode reads exactly one JSON value and refuses unknown fields.

@@ -41,20 +41,20 @@ func (s *Service) Handler() http.Handler {
 	route("GET /settings", func(r *http.Request) (any, error) { return s.Settings.Fetch(r.Context()) })
 	route("PUT /settings", s.putSettings)
 	route("PATCH /settings", s.patchSettings)
-	route("GET /channels", s.gateway.GetChannels)
+	route("GET /channels", jsonapi.List(s.gateway.GetChannels))
 	route("GET /merchants/{id}", func(r *http.Request) (any, error) {
 		return s.Settings.FetchMerchant(r.Context(), s.merchantID(r.PathValue("id")))
 	})
 	route("PUT /merchants/{id}", s.putMerchant)
 	route("PATCH /merchants/{id}", s.patchMerchant)
-	route("GET /merchants/{id}/balances", s.getBalances)
+	route("GET /merchants/{id}/balances", jsonapi.List(s.getBalances))
 	route("GET /merchants/{id}/settlements/{cycle}", func(r *http.Request) (any, error) {
 		if _, err := s.Settings.FetchMerchant(r.Context(), s.merchantID(r.PathValue("id"))); err != nil {
 			return nil, err
 		}
 		return s.books.GetSettlement(r, s.merchantID(r.PathValue("id")))
 	})
-	route("GET /payments", s.getAnyPayment)
+	route("GET /payments", jsonapi.List(s.getAnyPayment, "merchant", "order_no"))
 	route("GET /payments/{id}", s.getAnyPayment)
 	route("POST /payments/{id}/resolve", s.gateway.PostResolution)
 	route("POST /settlements", func(r *http.Request) (any, error) {
@@ -65,15 +65,15 @@ func (s *Service) Handler() http.Handler {
 		in.Merchant = s.merchantID(in.Merchant)
 		return s.books.SettleAll(r.Context(), in)
 	})
-	route("GET /state", func(r *http.Request) (any, error) { return s.audit(r.Context()) })
-	route("GET /messages", s.messages.GetAbandoned)
+	route("GET /state", jsonapi.List(func(r *http.Request) (any, error) { return s.audit(r.Context()) }))
+	route("GET /messages", jsonapi.List(s.messages.GetAbandoned, "after"))
 	route("POST /messages/resend", s.messages.PostResend)
 	if s.Balances != nil {
 		route("POST /payments/{id}/refunds", s.whenJoined(s.gateway.PostOperatorRefund))
 		route("POST /merchants/{id}/earlier-income", s.whenJoined(s.books.PostAdoption))
 		route("POST /day-end", s.whenJoined(s.dayEnd.PostDayEnd))
 		route("GET /day-end/days/{day}", s.whenJoined(s.dayEnd.GetDay))
-		route("GET /day-end/cases", s.dayEnd.GetCases)
+		route("GET /day-end/cases", jsonapi.List(s.dayEnd.GetCases, "channel", "day", "all"))
 		route("GET /day-end/cases/{id}", s.dayEnd.GetCase)
 		route("POST /day-end/cases/{id}", s.whenJoined(s.dayEnd.PostCase))
 	}

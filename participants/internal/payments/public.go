@@ -2,6 +2,7 @@ package payments
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -97,7 +98,7 @@ func (s *Service) getPayment(r *http.Request, from gateway.Caller) (any, error) 
 	id := r.PathValue("id")
 	if id == "" {
 		orderNo := r.URL.Query().Get("order_no")
-		if err := problem.CheckText("order_no", orderNo, 1, 64); err != nil {
+		if err := cmp.Or(jsonapi.CheckQuery(r, "order_no"), problem.CheckText("order_no", orderNo, 1, 64)); err != nil {
 			return nil, err
 		}
 		id = gateway.PaymentID(from.ID, orderNo)

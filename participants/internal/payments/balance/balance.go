@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -114,9 +115,9 @@ func (s *Service) Handler() http.Handler {
 	mux.Handle("POST /accounts/status", observed(post(s, s.setStatus)))
 	mux.Handle("POST /accounts/replays", post(s, s.replay))
 	mux.Handle("POST /lockstep/replay", post(s, s.replayByGid))
-	mux.Handle("GET /state", s.streaming(s.serveState))
-	mux.Handle("GET /balances", s.streaming(s.serveBalances))
-	mux.Handle("GET /merchants/{id}/days", s.route(func(r *http.Request) (any, error) { return s.days(r.Context(), r.PathValue("id")) }))
+	mux.Handle("GET /state", s.streaming(jsonapi.List(s.serveState, "limit", "after")))
+	mux.Handle("GET /balances", s.streaming(jsonapi.List(s.serveBalances, "limit", "after")))
+	mux.Handle("GET /merchants/{id}/days", s.route(jsonapi.List(func(r *http.Request) (any, error) { return s.days(r.Context(), r.PathValue("id")) })))
 	mux.Handle("GET /healthz", s.route(func(*http.Request) (any, error) { return "ok", nil }))
 	return mux
 }

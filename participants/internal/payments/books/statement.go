@@ -23,7 +23,7 @@ var statementPage = template.Must(template.New("statement").Funcs(template.FuncM
 // GetSettlement returns a merchant's statement as JSON, CSV or a page.
 func (s *Keeper) GetSettlement(r *http.Request, merchant string) (any, error) {
 	cycle := r.PathValue("cycle")
-	if err := problem.CheckDay("cycle", cycle); err != nil {
+	if err := cmp.Or(jsonapi.CheckQuery(r, "format"), problem.CheckDay("cycle", cycle)); err != nil {
 		return nil, err
 	}
 	st, _, err := store.Load[*Settlement](r.Context(), s.Store, store.SettlementAccount(merchant, cycle))

@@ -105,6 +105,12 @@ func compactDay(day string) string { return strings.ReplaceAll(day, "-", "") }
 // GetCases serves GET /day-end/cases.
 func (s *Closer) GetCases(r *http.Request) (any, error) {
 	q := r.URL.Query()
+	if _, err := time.Parse("20060102", compactDay(q.Get("day"))); err != nil && q.Get("day") != "" {
+		return nil, problem.CheckDay("day", "")
+	}
+	if !slices.Contains([]string{"", "true", "false"}, q.Get("all")) {
+		return nil, problem.Invalid("all", "it must be true or false")
+	}
 	all, err := s.listCases(r.Context(), q.Get("channel"), q.Get("day"), q.Get("all") == "true", maxListedCases)
 	return map[string]any{"cases": all[:min(len(all), maxListedCases-1)], "more": len(all) == maxListedCases}, err
 }

@@ -22,13 +22,13 @@ import (
 func (s *Service) ExportOrders(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("name")
 	day, err := time.Parse(time.DateOnly, r.URL.Query().Get("day"))
-	if err != nil || s.Channels[name] == nil {
-		jsonapi.Route(s.Log, 0, func(*http.Request) (any, error) {
-			if err != nil {
-				return nil, problem.CheckDay("day", "")
-			}
-			return nil, problem.NotFound("channel", name)
-		}).ServeHTTP(w, r)
+	if err != nil {
+		err = problem.CheckDay("day", "")
+	} else if s.Channels[name] == nil {
+		err = problem.NotFound("channel", name)
+	}
+	if err := cmp.Or(jsonapi.CheckQuery(r, "day"), err); err != nil {
+		jsonapi.Route(s.Log, 0, func(*http.Request) (any, error) { return nil, err }).ServeHTTP(w, r)
 		return
 	}
 	w.Header().Set("Content-Type", "text/csv")

@@ -1,0 +1,26 @@
+package payments
+
+import (
+	"testing"
+)
+
+func TestAListRefusesAFilterThatItWouldIgnore(t *testing.T) {
+	f := newJoined(t)
+	f.want(pay, card("1", 500, ""), 200, "paid")
+	for _, path := range []string{
+		"/v1/payments?state=paid", "/payments?merchant=shop&order_no=1", "/messages?after=a", "/day-end/cases?channel=cheap&day=2026-11-20&all=true",
+		"/day-end/cases?day=20261120&all=false", "/channels?", "/channels/cheap/orders?day=2026-11-20", "/state?limit=1", "/balances?after=a", "/gateway/state?",
+		"/merchants/shop/days?", "/merchants/shop/balances?",
+	} {
+		f.private("GET "+path, "", 200, "")
+		f.private("GET "+path+"&buyer=ann", "", 400, `"field":"buyer"`)
+	}
+	f.want("GET /v1/payments?order_no=1&buyer=ann", "", 400, `"field":"buyer"`)
+	f.want("GET /v1/settlements/2026-11-20?channel=cheap", "", 400, `"field":"channel"`)
+	for path, cause := range map[string]string{
+		"/v1/payments?merchant=a;state=paid": "semicolon", "/v1/payments?merchant=%zz": "escape", "/v1/payments?state=paid&state=refused": "one value",
+		"/day-end/cases?all=yes": `"field":"all"`, "/day-end/cases?day=today": `"field":"day"`,
+	} {
+		f.private("GET "+path, "", 400, cause)
+	}
+}
