@@ -121,11 +121,29 @@ func (s *Service) admitMerchant(ctx context.Context, name string, m *settings.Me
 	case m.NotifyURL != "" && s.SigningKey == nil:
 		return problem.Invalid("notify_url", "%v", signing.ErrNoKey)
 	case joined != nil:
-		return s.Balances.OpenMerchant(ctx, name, m.Currency)
+		return s.openMerchant(ctx, name, m.Currency)
 	case len(m.PublicKeys) == 0:
 		return problem.Invalid("public_keys", "it must have 1 to %d keys", settings.MaxMerchantKeys)
 	case m.TopUps || balanceFee || m.Alias != nil:
 		return notJoined("top_ups, the method balance and ids with other characters")
 	}
 	return nil
+}
+
+// openMerchant refuses a change to another currency than that of the balance account. Balance payments would stay in the account's
+// currency, in which the merchant's fixed fees do not apply.
+func (s *Service) openMerchant(ctx context.Context, name, currency string) error {
+	opened, err := s.Balances.OpenMerchant(ctx, name, currency)
+	isISO := accounting.CheckCurrency(opened) == nil // The settings cannot name any other.
+	if err != nil || opened == currency || !isISO {
+		return err
+	}
+	switch stored, err := s.Settings.FetchMerchant(ctx, s.merchantID(name)); {
+	case err != nil && !problem.IsNotFound(err):
+		return err
+	case err == nil && stored.Currency == currency: // Older releases allowed the difference.
+		return nil
+	}
+	return problem.Conflict("currency_fixed", "currency",
+		"the merchant's balance account is in %s, and its balance payments cannot change to %s; use another merchant id for that currency", opened, currency)
 }

@@ -52,14 +52,14 @@ func (s *Service) HasPayments(ctx context.Context) (bool, error) {
 	return len(found) > 0, err
 }
 
-// OpenMerchant opens a merchant's account, unless it is open in any currency.
-func (s *Service) OpenMerchant(ctx context.Context, id, currency string) error {
+// OpenMerchant opens a merchant's account, unless it is open in any currency. It returns the account's currency.
+func (s *Service) OpenMerchant(ctx context.Context, id, currency string) (string, error) {
 	in := openRequest{target{core.KindMerchant, id}, core.Opening{Currency: currency}}
 	merchant, err := s.readAtItsHome(ctx, in.account())
 	if err == nil && merchant.Opening() == nil {
 		_, err = s.open(ctx, in)
 	}
-	return err
+	return cmp.Or(merchant.Opening(), &in.Opening).Currency, err
 }
 
 // Income returns all of a merchant's payments less its refunds. The currency is empty if its account is not open.
