@@ -52,6 +52,9 @@ func (s *Service) admitSettings(ctx context.Context, c *settings.Settings) error
 	case joined == nil && needsJoining(c):
 		return notJoined("subscribers, manual_day_end and the method balance")
 	}
+	if err := c.CheckNew(); err != nil {
+		return problem.Invalid("", "%v", err)
+	}
 	return s.canServe(c)
 }
 

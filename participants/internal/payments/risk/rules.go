@@ -82,26 +82,7 @@ func Compile(c Config) (*Set, error) {
 	if len(c.Risk)+len(c.Routes) > maxRules {
 		return nil, fmt.Errorf("there are %d rules; the limit is %d", len(c.Risk)+len(c.Routes), maxRules)
 	}
-	options := []cel.EnvOption{cel.CrossTypeNumericComparisons(true), cel.ExtendedValidations(), ext.Strings(), ext.Network()}
-	for name, value := range (Facts{}).variables() {
-		switch value.(type) {
-		case string:
-			options = append(options, cel.Variable(name, cel.StringType))
-		case int64:
-			options = append(options, cel.Variable(name, cel.IntType))
-		case bool:
-			options = append(options, cel.Variable(name, cel.BoolType))
-		default:
-			options = append(options, cel.Variable(name, cel.DoubleType))
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(c.Lists)) {
-		if !listName.MatchString(name) {
-			return nil, fmt.Errorf("list %.70q must be named with lower-case letters, digits and underscores", name)
-		}
-		options = append(options, cel.Variable("lists."+name, cel.ListType(cel.StringType)))
-	}
-	env, err := cel.NewEnv(options...)
+	env, err := c.environment()
 	if err != nil {
 		return nil, err
 	}
@@ -125,6 +106,30 @@ func Compile(c Config) (*Set, error) {
 		}
 	}
 	return s, nil
+}
+
+// environment declares the variables and the lists.
+func (c Config) environment() (*cel.Env, error) {
+	options := []cel.EnvOption{cel.CrossTypeNumericComparisons(true), cel.ExtendedValidations(), ext.Strings(), ext.Network()}
+	for name, value := range (Facts{}).variables() {
+		switch value.(type) {
+		case string:
+			options = append(options, cel.Variable(name, cel.StringType))
+		case int64:
+			options = append(options, cel.Variable(name, cel.IntType))
+		case bool:
+			options = append(options, cel.Variable(name, cel.BoolType))
+		default:
+			options = append(options, cel.Variable(name, cel.DoubleType))
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Lists)) {
+		if !listName.MatchString(name) {
+			return nil, fmt.Errorf("list %.70q must be named with lower-case letters, digits and underscores", name)
+		}
+		options = append(options, cel.Variable("lists."+name, cel.ListType(cel.StringType)))
+	}
+	return cel.NewEnv(options...)
 }
 
 func (c Condition) compile(env *cel.Env, names map[string]bool, lists map[string][]string) (cel.Program, error) {
