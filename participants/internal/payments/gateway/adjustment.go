@@ -46,6 +46,31 @@ func (p *Payment) corrected() (total int64) {
 	return total
 }
 
+// overturned returns a problem if an adjustment has changed the payment's result. Its state then says the opposite of what happened.
+func (p *Payment) overturned() error {
+	for _, a := range p.Adjustments {
+		switch {
+		case !orderIDPattern.MatchString(a.Number):
+		case a.Action == ActionBook:
+			return problem.Conflict("booked", "", "reconciliation found that the channel collected payment %s, and booked it; do not charge it again", p.ID)
+		default:
+			return problem.Conflict("reversed", "", "reconciliation reversed payment %s, so nothing is charged; use a new order number to collect it", p.ID)
+		}
+	}
+	return nil
+}
+
+// refundOverturned is overturned for a refund.
+func (p *Payment) refundOverturned(r *refund) error {
+	switch a := p.adjustmentOf(r.ID); {
+	case a == nil:
+		return nil
+	case a.Action == ActionBook:
+		return problem.Conflict("booked", "refund_no", "reconciliation found that the channel paid refund %s, and booked it; do not pay it again", r.ID)
+	}
+	return problem.Conflict("reversed", "refund_no", "reconciliation reversed refund %s, so the payer has not received it", r.ID)
+}
+
 // RowOf returns the current row that a finding is about, or the zero row.
 func (p *Payment) RowOf(f *dayend.Finding) OrderRow {
 	for _, r := range p.orderRows(f.Channel) {

@@ -67,6 +67,8 @@ func answer(p *Payment, want State, err error) (any, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case p.overturned() != nil:
+		return nil, p.overturned()
 	case p.Outcome == want:
 		return p.View(), nil
 	case p.Outcome == "":
@@ -138,6 +140,8 @@ func (s *Service) PostClose(r *http.Request, from Caller) (any, error) {
 	switch {
 	case err != nil:
 		return nil, err
+	case p.overturned() != nil:
+		return nil, p.overturned()
 	case p.Outcome == Paid:
 		return nil, problem.Conflict("already_paid", "", "the payment is paid; refund it instead")
 	case p.Outcome != "": // It ended unpaid in some way.
@@ -180,6 +184,9 @@ func answerRefund(p *Payment, in RefundRequest, err error) (any, error) {
 	result := p.refundNumbered(in.RefundNo)
 	if result == nil {
 		return nil, problem.Unavailable("the refund is not visible yet")
+	}
+	if err := p.refundOverturned(result); err != nil {
+		return nil, err
 	}
 	return problem.WithStatus(RefundStatus[result.State], result.view()), nil
 }
