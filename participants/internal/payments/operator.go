@@ -122,7 +122,7 @@ func (s *Service) getBalances(r *http.Request) (any, error) {
 	if err == nil && currency == "" {
 		err = missing
 	}
-	result["unbooked"] = income - totals.Income
+	result["unbooked"], result["unbooked_currency"] = income-totals.Income, currency
 	return result, err
 }
 

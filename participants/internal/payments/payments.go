@@ -106,6 +106,7 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 		Store: s.store, Settings: s.Settings, Channels: s.Channels, Mappings: s.Mappings, Payments: s.gateway,
 		Settle: s.books.SettleAll, Started: s.joinedAt, CheckStores: s.checkStores,
 	}
+	s.messages.Terms = s.gateway.Terms
 	s.messages.EditNotices = map[string]func(context.Context, string, func(messages.Notices) error) error{store.KindPayment: s.gateway.EditNotices, store.KindSettlement: s.books.EditNotices}
 	return nil
 }

@@ -67,7 +67,7 @@ func (s *Service) refundBalance(r *http.Request, from gateway.Caller) (any, erro
 		return nil, err
 	}
 	result := map[api.State]gateway.State{api.Paid: gateway.Refunded, api.Processing: gateway.Processing, api.Refused: gateway.Failed}[made.State]
-	view := gateway.RefundView{RefundRequest: in, ID: core.EntryID(p.ID, made.Gid), State: result, Code: made.Reason, Created: time.UnixMilli(made.CreatedMS).UTC()}
+	view := gateway.RefundView{RefundRequest: in, ID: core.EntryID(p.ID, made.Gid), State: result, Code: made.Reason, Created: time.UnixMilli(made.CreatedMS).UTC(), Currency: p.Currency}
 	if result == gateway.Refunded {
 		view.RefundedAt = time.UnixMilli(made.DecidedMS).UTC()
 	}

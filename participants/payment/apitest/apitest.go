@@ -6,6 +6,7 @@
 package apitest
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -58,6 +59,9 @@ type Schema struct {
 	Maximum     *float64
 	MinLength   int
 	MaxLength   int
+
+	// AdditionalProperties describes the values of a map.
+	AdditionalProperties *Schema
 }
 
 // Parse reads a document; unknown keywords in its schemas are an error.
@@ -250,7 +254,7 @@ func (d *Document) object(s *Schema, at string, v any) error {
 		}
 	}
 	for _, f := range slices.Sorted(maps.Keys(fields)) {
-		if p, ok := s.Properties[f]; !ok {
+		if p := cmp.Or(s.Properties[f], s.AdditionalProperties); p == nil {
 			errs = append(errs, fmt.Errorf("%s.%s is not described", at, f))
 		} else {
 			errs = append(errs, d.value(p, at+"."+f, fields[f]))

@@ -17,20 +17,17 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/points"
 )
 
-// report is the answer of GET /state: this region's homes and replicas. Its fields are a subset of the single-region service's.
+// report is the answer of GET /state: this region's homes and replicas. Except for by_currency, the single-region service has its fields too.
 type report struct {
 	Buyer struct {
 		Accounts []buyer `json:"accounts"`
-		Balance  int64   `json:"balance"`
-		Frozen   int64   `json:"frozen"`
-		Spent    int64   `json:"spent"`
-		Refunded int64   `json:"refunded"`
+		buyerTotals
+		ByCurrency map[string]buyerTotals `json:"by_currency,omitempty"`
 	} `json:"buyer"`
 	Merchant struct {
 		Accounts []merchant.Account `json:"accounts"`
-		Pending  int64              `json:"pending"`
-		Posted   int64              `json:"posted"`
-		Refunded int64              `json:"refunded"`
+		merchantTotals
+		ByCurrency map[string]merchantTotals `json:"by_currency,omitempty"`
 	} `json:"merchant"`
 	Points struct {
 		Accounts []points.Account `json:"accounts"`
@@ -46,6 +43,36 @@ type report struct {
 
 	page                         *reportPage
 	charged, refunded, refunding int64 // according to the orders
+}
+
+type buyerTotals struct {
+	Balance  int64 `json:"balance"`
+	Frozen   int64 `json:"frozen"`
+	Spent    int64 `json:"spent"`
+	Refunded int64 `json:"refunded"`
+}
+
+func (t buyerTotals) plus(a core.Account) buyerTotals {
+	return buyerTotals{t.Balance + a.Available(), t.Frozen + a.Held, t.Spent + a.Spent, t.Refunded + a.Received}
+}
+
+type merchantTotals struct {
+	Pending  int64 `json:"pending"`
+	Posted   int64 `json:"posted"`
+	Refunded int64 `json:"refunded"`
+}
+
+func (t merchantTotals) plus(a core.Account) merchantTotals {
+	return merchantTotals{t.Pending + a.Incoming, t.Posted + a.Received, t.Refunded + a.Spent}
+}
+
+// addByCurrency adds an open account to the totals of its currency.
+func addByCurrency[T interface{ plus(core.Account) T }](totals map[string]T, a core.Account) map[string]T {
+	if totals == nil {
+		totals = map[string]T{}
+	}
+	totals[a.Opening().Currency] = totals[a.Opening().Currency].plus(a)
+	return totals
 }
 
 type buyer struct {
@@ -133,7 +160,7 @@ func (r *report) add(id string, a core.Account) {
 		}
 		b := &r.Buyer
 		listed := buyer{ledger.Buyer{ID: owner, Currency: opened.Currency, Deposited: a.Funds(), Balance: a.Available(), Frozen: a.Held, Spent: a.Spent}, status}
-		b.Balance, b.Frozen, b.Spent, b.Refunded = b.Balance+a.Available(), b.Frozen+a.Held, b.Spent+a.Spent, b.Refunded+a.Received
+		b.buyerTotals, b.ByCurrency = b.plus(a), addByCurrency(b.ByCurrency, a)
 		earned := points.Account{ID: owner, Points: a.Points}
 		r.page.offer(kind, owner, func() {
 			b.Accounts = append(b.Accounts, listed)
@@ -144,7 +171,7 @@ func (r *report) add(id string, a core.Account) {
 		m := &r.Merchant
 		listed := merchant.Account{ID: owner, Currency: opened.Currency, Pending: a.Incoming, Posted: a.Received, Refunded: a.Spent, Returns: a.Held}
 		r.page.offer(kind, owner, func() { m.Accounts = append(m.Accounts, listed) })
-		m.Pending, m.Posted, m.Refunded = m.Pending+a.Incoming, m.Posted+a.Received, m.Refunded+a.Spent
+		m.merchantTotals, m.ByCurrency = m.plus(a), addByCurrency(m.ByCurrency, a)
 	case kind == core.KindArticle:
 		listed := inventory.Article{SKU: owner, Free: a.Available(), Held: a.Held + a.Reserved, Sold: a.Spent}
 		r.page.offer(kind, owner, func() { r.Inventory.Articles = append(r.Inventory.Articles, listed) })
@@ -214,7 +241,7 @@ func balancesOf(id string, a core.Account) map[string]int64 {
 // days sums a merchant's payments and refunds by UTC day, newest first.
 func (s *Service) days(ctx context.Context, merchantID string) (any, error) {
 	const maxDays = 366
-	byDay := map[int]merchant.Day{}
+	byDay, answer := map[int]merchant.Day{}, map[string]any{}
 	err := s.scan(ctx, "kind = ? AND owner = ?", []any{core.KindOrder, merchantID}, func(_ string, order core.Account) {
 		for _, o := range order.Outcomes() {
 			if o.State != payment.Paid || !o.Complete || !o.MovesMoney() {
@@ -225,6 +252,7 @@ func (s *Service) days(ctx context.Context, merchantID string) (any, error) {
 			day := byDay[date]
 			if day.Day = date; o.Pay != nil {
 				day.Payments, day.Amount = day.Payments+1, day.Amount+o.Pay.Amount
+				answer["currency"] = o.Pay.Currency
 			} else {
 				day.Refunds, day.Refunded = day.Refunds+1, day.Refunded+o.Refund.Amount
 			}
@@ -232,5 +260,6 @@ func (s *Service) days(ctx context.Context, merchantID string) (any, error) {
 		}
 	})
 	days := slices.SortedFunc(maps.Values(byDay), func(a, b merchant.Day) int { return b.Day - a.Day })
-	return map[string]any{"days": append([]merchant.Day{}, days[:min(len(days), maxDays)]...)}, err
+	answer["days"] = append([]merchant.Day{}, days[:min(len(days), maxDays)]...)
+	return answer, err
 }

@@ -188,5 +188,5 @@ func answerRefund(p *Payment, in RefundRequest, err error) (any, error) {
 	if err := p.refundOverturned(result); err != nil {
 		return nil, err
 	}
-	return problem.WithStatus(RefundStatus[result.State], result.view()), nil
+	return problem.WithStatus(RefundStatus[result.State], result.view(p.Request.Currency)), nil
 }

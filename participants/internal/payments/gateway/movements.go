@@ -2,8 +2,11 @@ package gateway
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 )
@@ -45,4 +48,29 @@ func (p *Payment) Flag() int64 { return p.Notices.Flag() }
 func Movements(a store.Account) (merchant string, hasClaim bool, all []messages.Message, _ error) {
 	p, err := store.Decode[Payment](a)
 	return p.Merchant, p.Claimant != "", p.messages(), err
+}
+
+// Terms reads the settlement terms of payments from this region's database.
+func (s *Service) Terms(ctx context.Context, ids []string) (map[string]accounting.Terms, error) {
+	accounts := make([]string, len(ids))
+	for i, id := range ids {
+		accounts[i] = PaymentAccount(id)
+	}
+	found, err := s.Store.LocalAll(ctx, accounts)
+	if err != nil {
+		return nil, err
+	}
+	terms := map[string]accounting.Terms{}
+	for i, id := range ids {
+		reading := found[accounts[i]]
+		p, err := store.Decode[struct{ Terms accounting.Terms }](reading.State)
+		if err := cmp.Or(reading.Err, err); err != nil {
+			return nil, fmt.Errorf("payment %s: %w", id, err)
+		}
+		if reading.State.Version == 0 {
+			return nil, fmt.Errorf("payment %s has not reached this region yet", id)
+		}
+		terms[id] = p.Terms
+	}
+	return terms, nil
 }

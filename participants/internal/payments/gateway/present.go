@@ -55,10 +55,11 @@ type RefundView struct {
 	Legs       []accounting.Leg `json:"legs,omitempty"`
 	Review     string           `json:"review,omitempty"`
 	Refusal    string           `json:"refusal,omitempty"`
+	Currency   string           `json:"currency"`
 }
 
-func (r *refund) view() RefundView {
-	return RefundView{r.RefundRequest, r.ID, r.State, r.Code, r.Created, r.RefundedAt, r.Legs, r.Review, r.Refusal}
+func (r *refund) view(currency string) RefundView {
+	return RefundView{r.RefundRequest, r.ID, r.State, r.Code, r.Created, r.RefundedAt, r.Legs, r.Review, r.Refusal, currency}
 }
 
 // View returns the payment as its merchant sees it.
@@ -76,7 +77,7 @@ func (p *Payment) View() PaymentView {
 		v.Attempts = append(v.Attempts, attemptView{a.Channel, a.OrderID, a.State, a.Reference, a.Code, a.Review})
 	}
 	for _, r := range p.Refunds {
-		v.Refunds = append(v.Refunds, r.view())
+		v.Refunds = append(v.Refunds, r.view(p.Request.Currency))
 	}
 	return v
 }

@@ -78,8 +78,12 @@ func (s *Sender) DeliverBatch(ctx context.Context, account string, stored store.
 	}
 	c, settingsErr := s.Settings.Current(ctx)
 	m, merchantErr := s.Settings.Merchant(ctx, merchant)
-	batch, err := OfBatch(ctx, s.Store, store.BatchAccount(merchant, d.Batch))
+	booked, err := OfBatch(ctx, s.Store, store.BatchAccount(merchant, d.Batch))
 	if err := errors.Join(settingsErr, merchantErr, err); err != nil {
+		return err
+	}
+	batch, err := s.withTerms(ctx, booked)
+	if err != nil {
 		return err
 	}
 	to := c.Subscribers[d.To]
@@ -125,7 +129,7 @@ func (d *Delivery) record(failure error, retrySeconds []int64, now time.Time) {
 
 // postEach returns the positions that are still left. It stops at a message that gets no answer.
 // Failed messages go last, so that one that always fails does not keep the others back.
-func (s *Sender) postEach(ctx context.Context, merchant, url string, batch []Message, left []int) (_ []int, failure error) {
+func (s *Sender) postEach(ctx context.Context, merchant, url string, batch []outgoing, left []int) (_ []int, failure error) {
 	var failed []int
 	for began := time.Now(); len(left) > 0 && time.Since(began) < deliverySlice && (failure == nil || errors.Is(failure, signing.ErrStatus)); left = left[1:] {
 		if _, err := s.Client.Post(ctx, notifyTimeout, merchant, url, batch[left[0]]); err != nil {
@@ -136,7 +140,7 @@ func (s *Sender) postEach(ctx context.Context, merchant, url string, batch []Mes
 	return append(left, failed...), failure
 }
 
-func (s *Sender) publish(ctx context.Context, topic string, batch []Message, left []int) ([]int, error) {
+func (s *Sender) publish(ctx context.Context, topic string, batch []outgoing, left []int) ([]int, error) {
 	if s.Publish == nil {
 		return left, errors.New("this process runs without --regions-file and --region, so it has no Kafka")
 	}

@@ -10,6 +10,7 @@ import (
 	"log/slog"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
@@ -45,6 +46,8 @@ type Sender struct {
 	Client   *signing.Client
 	// Publish writes messages to a Kafka topic, and returns once it has all of them. It may be nil.
 	Publish func(ctx context.Context, topic string, keys []string, values [][]byte) error
+	// Terms returns the settlement terms of channel payments, by id.
+	Terms func(ctx context.Context, payments []string) (map[string]accounting.Terms, error)
 	// EditNotices changes the notices of another package's document, and commits it. It has a function for each such kind.
 	EditNotices map[string]func(ctx context.Context, account string, edit func(Notices) error) error
 	Log         *slog.Logger
