@@ -165,7 +165,7 @@ func (s *Closer) reconcileAll(ctx context.Context, c *settings.Settings, day tim
 		if earlier, known := report.Channels[name]; known && (earlier.Error == "" || earlier.Waived) {
 			continue
 		}
-		result, err := s.reconcile(ctx, c, name, day, report.Early)
+		result, err := s.reconcile(ctx, c, name, day, report.Early, used[name])
 		if err != nil {
 			result.Error = fmt.Sprintf("%.500s", err)
 			err = s.reportUncompared(ctx, c, name, report, err)

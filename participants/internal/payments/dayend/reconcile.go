@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
@@ -34,8 +33,9 @@ type reconciled struct {
 }
 
 // reconcile compares a channel's statement with the payments, which this region must have caught up with.
-func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name string, day time.Time, early bool) (result reconciled, _ error) {
-	findings, matched, err := s.compare(ctx, name, day, early)
+// used means that the channel had orders or refunds that day.
+func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name string, day time.Time, early, used bool) (result reconciled, _ error) {
+	findings, matched, err := s.compare(ctx, name, day, early, used)
 	if err != nil {
 		return result, err
 	}
@@ -70,48 +70,34 @@ func (s *Closer) reconcile(ctx context.Context, c *settings.Settings, name strin
 	return result, err
 }
 
-func (s *Closer) compare(ctx context.Context, name string, day time.Time, early bool) (_ []recon.Finding, matched int64, err error) {
+func (s *Closer) compare(ctx context.Context, name string, day time.Time, early, used bool) (_ []recon.Finding, matched int64, err error) {
 	if s.Channels[name] == nil || s.Mappings[name] == nil {
 		return nil, 0, errors.New("the channel is missing from this process's channels file")
-	}
-	file, err := s.download(ctx, name, day)
-	if errors.Is(err, channel.ErrEmptyDay) {
-		findings, err := s.allMissing(ctx, name, day)
-		return findings, 0, err
-	} else if err != nil {
-		return nil, 0, fmt.Errorf("download the statement: %w", err)
 	}
 	dir, err := os.MkdirTemp("", "lockstep-day-end-*")
 	if err != nil {
 		return nil, 0, err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	statement := filepath.Join(dir, filepath.Base(file.Name))
+	statement, err := s.statement(ctx, name, day, dir, early, used)
+	if errors.Is(err, channel.ErrEmptyDay) {
+		findings, err := s.allMissing(ctx, name, day)
+		return findings, 0, err
+	} else if err != nil {
+		return nil, 0, fmt.Errorf("download the statement: %w", err)
+	}
 	orders, err := os.CreateTemp(dir, "orders-*.csv")
 	if err != nil {
 		return nil, 0, err
 	}
-	if err := errors.Join(os.WriteFile(statement, file.Data, 0o600), s.Payments.WriteOrders(ctx, orders, name, day), orders.Close()); err != nil {
-		return nil, 0, fmt.Errorf("write the files to compare: %w", err)
+	if err := errors.Join(s.Payments.WriteOrders(ctx, orders, name, day), orders.Close()); err != nil {
+		return nil, 0, fmt.Errorf("write the orders to compare: %w", err)
 	}
-	result, err := ordercheck.Compare(ctx, s.Mappings[name], []string{statement}, day.Format("20060102"), early, ordercheck.Source{File: orders.Name(), Zone: "UTC"})
+	result, err := ordercheck.Compare(ctx, s.Mappings[name], statement, day.Format("20060102"), early, ordercheck.Source{File: orders.Name(), Zone: "UTC"})
 	if err != nil {
 		return nil, 0, err
 	}
 	return result.Findings, result.Run.Matched, nil
-}
-
-// download repeats a request whose response was lost.
-func (s *Closer) download(ctx context.Context, name string, day time.Time) (file channel.File, err error) {
-	for range 3 {
-		limited, cancel := context.WithTimeout(ctx, 10*time.Minute)
-		file, err = s.Channels[name].Statement(limited, day.Format(time.DateOnly))
-		cancel()
-		if err == nil || errors.Is(err, channel.ErrEmptyDay) || errors.Is(err, channel.ErrStatementNotReady) {
-			break
-		}
-	}
-	return file, err
 }
 
 // allMissing returns the findings of a day on which the channel says it had no transactions.
