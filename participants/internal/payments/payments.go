@@ -74,7 +74,7 @@ type Service struct {
 func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*balance.Service, error), openParticipant func() (*branch.Participant, error)) (*Service, error) {
 	s := &Service{Config: c}
 	var err error
-	if s.Balances, err = openBalances(balance.Options{Format: format.JoinedShop, Screen: s.screen}); err != nil {
+	if s.Balances, err = openBalances(balance.Options{Format: format.JoinedShop, Screen: s.screen, CheckClose: s.checkClose}); err != nil {
 		return nil, err
 	}
 	if s.participant, err = openParticipant(); err != nil {
@@ -128,4 +128,9 @@ func (s *Service) screen(ctx context.Context, in api.Request, id string, history
 		return "merchant_disabled", nil
 	}
 	return s.risk.ScreenBalance(ctx, c.Rules(), risk.FromBalance(in, merchant, s.store.Clock()), id, history)
+}
+
+// checkClose is a method because the balances are opened before the gateway exists.
+func (s *Service) checkClose(ctx context.Context, buyer string) error {
+	return s.gateway.CheckNoOpenTopUp(ctx, buyer)
 }

@@ -135,7 +135,8 @@ func TestAccountChanges(t *testing.T) {
 	set(core.StatusOpen, 204, "")
 	f.want(pay, order("3", "ann", 1000), 200, "")
 	set(core.StatusClosed, 204, "")
-	set(core.StatusOpen, 422, "account_closed")
+	set(core.StatusOpen, 204, "") // Its payment can still be refunded.
+	set(core.StatusClosed, 204, "")
 
 	f.want("POST /accounts", `{"kind":"buyer","id":"bob","balance":1000,"currency":"CNY"}`, 204, "")
 	f.want("POST /accounts", `{"kind":"buyer","id":"bob","balance":1}`, 409, "account_exists")

@@ -38,6 +38,8 @@ type Options struct {
 	// Screen returns the problem with which a new payment must be refused, or "". A repeat has the same id.
 	// It is called from data format 4 on.
 	Screen func(ctx context.Context, in payment.Request, id string, uses Uses) (refusal string, _ error)
+	// CheckClose returns a problem if money is on its way to a buyer from outside this service. It may be nil.
+	CheckClose func(ctx context.Context, buyer string) error
 }
 
 // Service is one region's payment service. It is safe for concurrent use.

@@ -94,5 +94,10 @@ func (s *Service) setStatus(ctx context.Context, in statusRequest) (any, error) 
 	if !slices.Contains([]string{core.StatusOpen, core.StatusFrozen, core.StatusClosed}, in.Status) {
 		return nil, core.InvalidProblem("status", "it must be open, frozen or closed")
 	}
+	if in.Status == core.StatusClosed && s.options.CheckClose != nil {
+		if err := s.options.CheckClose(ctx, in.ID); err != nil {
+			return nil, err
+		}
+	}
 	return serve[any](ctx, s, "", core.SetStatus{Buyer: in.ID, Status: in.Status})
 }

@@ -32,6 +32,8 @@ func scenarios() []scenario {
 	}
 	payReserved := Pay{Request: payment.Request{Merchant: "shop", OrderNo: "1", Buyer: "ann", Amount: 600, Currency: "CNY", Order: payment.OrderID("shop", "1")}}
 	tooLargeForTheArbiter := reserving(strings.Repeat("x", 16<<10))
+	payAll := Pay{Request: payment.Request{Merchant: "shop", OrderNo: "1", Buyer: "ann", Amount: 1000, Currency: "CNY", Items: []inventory.Item{{SKU: "book", N: 1}}}}
+	setStatus := func(status string) Intent { return SetStatus{Buyer: "ann", Status: status} }
 	both := func(first, second Intent) [2][]Intent { return [2][]Intent{{first}, {second}} }
 	return []scenario{
 		{name: "a deposit and its repeat", clients: both(deposit, deposit)},
@@ -45,6 +47,7 @@ func scenarios() []scenario {
 		{name: "two refunds that exceed the payment", isLarge: true, before: []Intent{pay}, clients: both(refund, refunding("b", 400, "k2"))},
 		{name: "a payment and its reversal", isLarge: true, clients: both(pay, reverse)},
 		{name: "a refund and a reversal", before: []Intent{pay}, clients: [2][]Intent{{refund, reverse}}},
+		{name: "a reversal before and after its buyer is reopened", before: []Intent{payAll, setStatus(StatusClosed)}, clients: [2][]Intent{{reverse, setStatus(StatusOpen), reverse}}},
 		{name: "a reservation is paid and cancelled", isLarge: true, before: []Intent{reserving("book")}, clients: both(payReserved, Cancel{OrderID("shop", "1")})},
 		{name: "an expired reservation is paid", before: []Intent{reserving("book")}, clients: [2][]Intent{{payReserved}}, nowMS: time.Hour.Milliseconds()},
 		{name: "a large reservation and its repeat", clients: [2][]Intent{{tooLargeForTheArbiter, tooLargeForTheArbiter}}},

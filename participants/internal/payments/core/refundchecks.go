@@ -93,6 +93,9 @@ func (r *Request) submitReversal(op Operation) Action {
 }
 
 func (r *Request) reversalPrepared() Action {
+	if r.reversesToClosedBuyer() {
+		return r.fail(Refusal("account_closed"))
+	}
 	if r.View[r.checks.buyer()].Stale != nil { // The reversal does not wait for the buyer's region. Its refund will.
 		return r.checksPassed()
 	}
@@ -191,4 +194,13 @@ func (a Account) beforeReversal() Account {
 // committed returns the logged commit with a gid, or the zero event.
 func (a Account) committed(gid string) Event {
 	return a.Events.first(func(e Event) bool { return e.Gid == gid })
+}
+
+// reversesToClosedBuyer reports whether a new reversal's refund is certain to be refused. The reversal is then not logged, because
+// that refusal would be final and the reversal would stop every other refund, also after the buyer is reopened.
+func (r *Request) reversesToClosedBuyer() bool {
+	buyer, order := r.View[r.checks.buyer()], r.View[r.checks.next.Account]
+	status, _ := buyer.Status()
+	isCurrent := buyer.Stale == nil && order.Stale == nil && buyer.FailedRegion == "" && order.FailedRegion == ""
+	return isCurrent && status == StatusClosed && r.checks.refund.Refund.Amount > 0
 }

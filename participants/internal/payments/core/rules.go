@@ -124,10 +124,13 @@ func (a Account) statusConflict(op Operation) error {
 		return notOpen(op.Account)
 	case op.Sequence != next:
 		return ErrBusy
-	case status == StatusClosed && a.Available() == 0: // A failover can leave a balance in a closed account.
+	case status == StatusClosed && !a.mayBeReopened():
 		return Refusal("account_closed")
 	case op.Status == StatusClosed && (a.Available() != 0 || a.Holds != 0):
 		return errAccountNotEmpty
 	}
 	return nil
 }
+
+// mayBeReopened reports whether a closed buyer has money, which a failover can leave, or payments that can still be refunded.
+func (a Account) mayBeReopened() bool { return a.Available() != 0 || a.Spent > a.Received }

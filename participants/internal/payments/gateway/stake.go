@@ -71,6 +71,21 @@ func (s *Service) checkTopUp(ctx context.Context, from Caller, p *Payment) error
 	}
 }
 
+// CheckNoOpenTopUp returns a problem if a top-up may still credit a buyer: it is open, or its refund is and may fail.
+// It reads the payments that have background work in this region's database, so it cannot exclude a concurrent top-up.
+func (s *Service) CheckNoOpenTopUp(ctx context.Context, buyer string) error {
+	return s.Store.Scan(ctx, "due_ms > 0", nil, func(id string, a store.Account) error {
+		if kind, _, _ := store.Split(id); kind != store.KindPayment {
+			return nil
+		}
+		p, err := store.Decode[Payment](a)
+		if err == nil && p.Request.TopUp == buyer && (p.Outcome == "" || p.RefundTotal(Processing) > 0) {
+			return problem.Conflict("account_not_empty", "id", "top-up %s may still credit the buyer; wait until it or its refund has ended", p.ID)
+		}
+		return err
+	})
+}
+
 // PostOperatorRefund refunds any channel payment, including a top-up.
 func (s *Service) PostOperatorRefund(r *http.Request) (any, error) {
 	in, err := jsonapi.Decode[RefundRequest](r.Body)
