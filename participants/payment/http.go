@@ -167,7 +167,7 @@ func (s *server) answer(w http.ResponseWriter, p *Payment) error {
 	case Paid:
 		return write(w, http.StatusOK, p)
 	case Refused:
-		return problemOf(p.Reason, p.Field, p.Reason, p.ID)
+		return problemOf(p.Reason, p.Field, p.Detail, p.ID)
 	}
 	return write(w, http.StatusAccepted, p)
 }

@@ -134,6 +134,9 @@ type Payment struct {
 	Refusals []Refusal `json:"refusals,omitempty"`
 
 	digest string
+
+	// Detail explains Reason in the problem with which a refused payment is answered. It is optional.
+	Detail string `json:"-"`
 }
 
 const textMax = 64

@@ -69,7 +69,7 @@ func (s *Service) Handler() http.Handler {
 	route("GET /messages", jsonapi.List(s.messages.GetAbandoned, "after"))
 	route("POST /messages/resend", s.messages.PostResend)
 	if s.Balances != nil {
-		route("POST /payments/{id}/refunds", s.whenJoined(s.gateway.PostOperatorRefund))
+		route("POST /payments/{id}/refunds", s.whenJoined(s.refundAny))
 		route("POST /merchants/{id}/earlier-income", s.whenJoined(s.books.PostAdoption))
 		route("POST /day-end", s.whenJoined(s.dayEnd.PostDayEnd))
 		route("GET /day-end/days/{day}", s.whenJoined(s.dayEnd.GetDay))
@@ -145,6 +145,7 @@ func (s *Service) JoinedHandler() http.Handler {
 	mux.Handle("POST /v1/payments/{id}/refunds", s.metrics.observe(operationRefund, alwaysBalance, balances))
 	mux.Handle("GET /metrics", s.metrics.handler())
 	mux.Handle("/merchants/{id}/days", balances)
+	mux.Handle("GET /v1/signing-key", jsonapi.Route(s.Log, 0, s.getSigningKey))
 	mux.Handle("/gateway/state", http.StripPrefix("/gateway", operator))
 	mux.Handle("GET /readyz", jsonapi.Route(s.Log, 0, func(r *http.Request) (any, error) {
 		_, err := s.Settings.Current(r.Context())

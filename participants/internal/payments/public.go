@@ -43,13 +43,18 @@ func (s *Service) PublicHandler() http.Handler {
 	mux.Handle("GET /v1/settlements/{cycle}", s.signed(func(r *http.Request, from gateway.Caller) (any, error) {
 		return s.books.GetSettlement(r, from.ID)
 	}))
-	mux.Handle("GET /v1/signing-key", jsonapi.Route(s.Log, 0, func(*http.Request) (any, error) {
-		text, err := signing.PublicKeyText(s.SigningKey())
-		return map[string]string{"public_key": text}, err
-	}))
+	mux.Handle("GET /v1/signing-key", jsonapi.Route(s.Log, 0, s.getSigningKey))
 	mux.HandleFunc("POST /channels/{name}/callback", s.gateway.Callback)
 	mux.Handle("GET /healthz", s.health())
 	return s.participant.Observe(mux, s.store.Ping)
+}
+
+func (s *Service) getSigningKey(*http.Request) (any, error) {
+	if s.SigningKey == nil {
+		return nil, problem.New(http.StatusNotFound, "not_found", "Not found", "", "the service runs without --signing-key")
+	}
+	text, err := signing.PublicKeyText(s.SigningKey())
+	return map[string]string{"public_key": text}, err
 }
 
 func (s *Service) health() http.Handler {

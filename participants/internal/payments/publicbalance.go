@@ -14,7 +14,7 @@ import (
 	api "github.com/lockstep-tx/lockstep/participants/payment"
 )
 
-// This file lets a merchant query and refund its balance payments with signed requests.
+// This file lets a merchant query and refund its balance payments with signed requests. An operator's refund has the same form.
 
 // balanceView has the fields of PaymentView that apply to a balance payment.
 type balanceView struct {
@@ -60,14 +60,34 @@ func (s *Service) refundBalance(r *http.Request, from gateway.Caller) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), gateway.RequestWait)
+	return s.refundToBalance(r.Context(), p.ID, p.Currency, in)
+}
+
+// refundAny serves an operator's refund of any method.
+func (s *Service) refundAny(r *http.Request) (any, error) {
+	if gateway.PaymentAccount(r.PathValue("id")) != "" {
+		return s.gateway.PostOperatorRefund(r)
+	}
+	in, err := jsonapi.Decode[gateway.RefundRequest](r.Body)
+	if err != nil {
+		return nil, err
+	}
+	p, err := s.Balances.Get(r.Context(), r.PathValue("id"))
+	if err != nil {
+		return nil, err
+	}
+	return s.refundToBalance(r.Context(), p.ID, p.Currency, in)
+}
+
+func (s *Service) refundToBalance(ctx context.Context, id, currency string, in gateway.RefundRequest) (any, error) {
+	ctx, cancel := context.WithTimeout(ctx, gateway.RequestWait)
 	defer cancel()
-	made, err := s.Balances.Refund(ctx, p.ID, api.RefundRequest{RefundNo: in.RefundNo, Amount: in.Amount}, "")
+	made, err := s.Balances.Refund(ctx, id, api.RefundRequest{RefundNo: in.RefundNo, Amount: in.Amount}, "")
 	if err != nil {
 		return nil, err
 	}
 	result := map[api.State]gateway.State{api.Paid: gateway.Refunded, api.Processing: gateway.Processing, api.Refused: gateway.Failed}[made.State]
-	view := gateway.RefundView{RefundRequest: in, ID: core.EntryID(p.ID, made.Gid), State: result, Code: made.Reason, Created: time.UnixMilli(made.CreatedMS).UTC(), Currency: p.Currency}
+	view := gateway.RefundView{RefundRequest: in, ID: core.EntryID(id, made.Gid), State: result, Code: made.Reason, Created: time.UnixMilli(made.CreatedMS).UTC(), Currency: currency}
 	if result == gateway.Refunded {
 		view.RefundedAt = time.UnixMilli(made.DecidedMS).UTC()
 	}

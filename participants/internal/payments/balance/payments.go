@@ -15,7 +15,27 @@ func (s *Service) Pay(ctx context.Context, in payment.Request, idempotencyKey st
 	if err := in.Check(idempotencyKey); err != nil {
 		return nil, err
 	}
-	return serve[*payment.Payment](ctx, s, core.OrderID(in.Merchant, in.OrderNo), core.Pay{Request: in, Key: idempotencyKey, Prefetch: s.usesToRead(in)})
+	p, err := serve[*payment.Payment](ctx, s, core.OrderID(in.Merchant, in.OrderNo), core.Pay{Request: in, Key: idempotencyKey, Prefetch: s.usesToRead(in)})
+	if err == nil && p.Reason == "wrong_currency" {
+		p.Detail = s.describeCurrencies(ctx, in)
+	}
+	return p, err
+}
+
+// describeCurrencies leaves out an account that it cannot read. The refusal is final, so that must not fail the request.
+func (s *Service) describeCurrencies(ctx context.Context, in payment.Request) string {
+	text := "the payment is in " + in.Currency
+	ids := []string{core.AccountID(core.KindBuyer, "", in.Buyer), core.AccountID(core.KindMerchant, "", in.Merchant)}
+	accounts, err := s.load(ctx, ids...)
+	if err != nil {
+		s.log.Debug("could not read the currencies of a refused payment's accounts", "err", err)
+	}
+	for i, role := range []string{"buyer", "merchant"} {
+		if opened := accounts[ids[i]].Opening(); opened != nil {
+			text += "; the " + role + "'s account is in " + opened.Currency
+		}
+	}
+	return text
 }
 
 // withPayment runs f on the order of an existing payment. id is the order's account.

@@ -241,7 +241,7 @@ func balancesOf(id string, a core.Account) map[string]int64 {
 // days sums a merchant's payments and refunds by UTC day, newest first.
 func (s *Service) days(ctx context.Context, merchantID string) (any, error) {
 	const maxDays = 366
-	byDay, answer := map[int]merchant.Day{}, map[string]any{}
+	byDay, answer := map[int]merchant.Day{}, map[string]any{"method": "balance"}
 	err := s.scan(ctx, "kind = ? AND owner = ?", []any{core.KindOrder, merchantID}, func(_ string, order core.Account) {
 		for _, o := range order.Outcomes() {
 			if o.State != payment.Paid || !o.Complete || !o.MovesMoney() {

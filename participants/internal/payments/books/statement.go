@@ -42,7 +42,11 @@ func (s *Keeper) GetSettlement(r *http.Request, merchant string) (any, error) {
 		if err != nil {
 			return nil, err
 		}
-		st.Created = st.Created.In(c.Location())
+		m, err := s.Settings.Merchant(r.Context(), merchant)
+		if err != nil {
+			return nil, err
+		}
+		st.Merchant, st.Created = m.BalanceID(merchant), st.Created.In(c.Location())
 		err = statementPage.Execute(&out, st)
 		return jsonapi.Document{ContentType: "text/html; charset=utf-8", Body: out.Bytes()}, err
 	}

@@ -11,11 +11,21 @@ import (
 	"cel.dev/cel-go/common/operators"
 )
 
-// forms describe the values that some variables can have.
-var forms = map[string]struct {
+// form describes the values that a variable can have.
+type form struct {
 	text  string
 	match func(string) bool
-}{
+}
+
+// aliasPattern matches the substitutes that settings.MerchantID makes.
+var aliasPattern = regexp.MustCompile(`^m-[0-9a-f]{25}-[0-9]+$`)
+
+// newForms apply only to new settings.
+var newForms = map[string]form{
+	"merchant": {"the merchant's id in the balance API, not its alias", func(id string) bool { return !aliasPattern.MatchString(id) }},
+}
+
+var forms = map[string]form{
 	"country":  {"two capital letters", regexp.MustCompile(`^([A-Z]{2})?$`).MatchString},
 	"currency": {"three capital letters", regexp.MustCompile(`^[A-Z]{3}$`).MatchString},
 	"method":   {"card, wechat or alipay, or balance", regexp.MustCompile(`^(balance|card|wechat|alipay)$`).MatchString},
@@ -27,7 +37,7 @@ var forms = map[string]struct {
 }
 
 // checkConstants refuses a comparison with a value that its variable can never have, because the rule would silently miss.
-func checkConstants(checked *cel.Ast, lists map[string][]string) (err error) {
+func checkConstants(checked *cel.Ast, lists map[string][]string, forms map[string]form) (err error) {
 	ast.PreOrderVisit(checked.NativeRep().Expr(), ast.NewExprVisitor(func(e ast.Expr) {
 		if e.Kind() != ast.CallKind {
 			return

@@ -1,6 +1,7 @@
 package risk
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -33,7 +34,7 @@ func (c Config) CheckNew() error {
 	for _, r := range rules {
 		checked, issues := env.Compile(r.When)
 		if err = issues.Err(); err == nil {
-			err = checkEntries(env, checked, c.Lists)
+			err = cmp.Or(checkEntries(env, checked, c.Lists), checkConstants(checked, c.Lists, newForms))
 		}
 		if err != nil {
 			return fmt.Errorf("rule %.64q: %w", r.Name, err)

@@ -149,7 +149,7 @@ func (c Condition) compile(env *cel.Env, names map[string]bool, lists map[string
 	if !ast.OutputType().IsExactType(cel.BoolType) {
 		return nil, fmt.Errorf("when must be true or false, but its type is %s", ast.OutputType())
 	}
-	if err := checkConstants(ast, lists); err != nil {
+	if err := checkConstants(ast, lists, forms); err != nil {
 		return nil, err
 	}
 	return env.Program(ast, cel.CostLimit(maxCost))
