@@ -90,10 +90,17 @@ func (s *Sender) DeliverBatch(ctx context.Context, account string, stored store.
 	if d.To == settings.ToMerchant && m != nil {
 		to.URL = m.NotifyURL
 	}
+	if until := s.pausedUntil(to.URL); s.Store.Now().Before(until) {
+		d.Next = until
+		return s.Store.Commit(ctx, s.Store.Write(account, stored, d))
+	}
 	var failure error
 	switch {
 	case to.URL != "":
 		d.Left, failure = s.postEach(ctx, merchant, to.URL, batch, d.Left)
+		if pause := signing.RetryAfter(failure, s.Store.Now()); pause > 0 {
+			s.pauses.Store(to.URL, s.Store.Clock().Add(pause))
+		}
 	case to.Topic != "":
 		d.Left, failure = s.publish(ctx, to.Topic, batch, d.Left)
 	default:
@@ -104,6 +111,18 @@ func (s *Sender) DeliverBatch(ctx context.Context, account string, stored store.
 		s.Log.Warn("messages were not delivered", "to", d.To, "merchant", merchant, "messages", len(d.Left), "tries", d.Tries, "state", d.State, "err", failure)
 	}
 	return s.Store.Commit(ctx, s.Store.Write(account, stored, d))
+}
+
+// pausedUntil returns the end of the last pause that a URL has asked this process for, or the zero time.
+func (s *Sender) pausedUntil(url string) time.Time {
+	stored, _ := s.pauses.Load(url)
+	until, _ := stored.(time.Time)
+	return until
+}
+
+// nextTry waits for the settings' interval, or longer if the receiver has asked for that.
+func nextTry(failure error, seconds int64, now time.Time) time.Time {
+	return now.Add(max(time.Duration(seconds)*time.Second, signing.RetryAfter(failure, now)))
 }
 
 // record schedules what is left after a pass.
@@ -120,18 +139,18 @@ func (d *Delivery) record(failure error, retrySeconds []int64, now time.Time) {
 	case failure == nil:
 		d.Next = now
 	case d.Tries <= len(retrySeconds):
-		d.Next = now.Add(time.Duration(retrySeconds[d.Tries-1]) * time.Second)
+		d.Next = nextTry(failure, retrySeconds[d.Tries-1], now)
 	default:
 		d.State = DeliveryAbandoned
 		d.Next = time.Time{}
 	}
 }
 
-// postEach returns the positions that are still left. It stops at a message that gets no answer.
+// postEach returns the positions that are still left. It stops at a message that gets no answer, or finds the receiver overloaded.
 // Failed messages go last, so that one that always fails does not keep the others back.
 func (s *Sender) postEach(ctx context.Context, merchant, url string, batch []outgoing, left []int) (_ []int, failure error) {
 	var failed []int
-	for began := time.Now(); len(left) > 0 && time.Since(began) < deliverySlice && (failure == nil || errors.Is(failure, signing.ErrStatus)); left = left[1:] {
+	for began := time.Now(); len(left) > 0 && time.Since(began) < deliverySlice && (failure == nil || errors.Is(failure, signing.ErrStatus) && !signing.Overloaded(failure)); left = left[1:] {
 		if _, err := s.Client.Post(ctx, notifyTimeout, merchant, url, batch[left[0]]); err != nil {
 			failed = append(failed, left[0])
 			failure = err

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"sync"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
@@ -51,6 +52,8 @@ type Sender struct {
 	// EditNotices changes the notices of another package's document, and commits it. It has a function for each such kind.
 	EditNotices map[string]func(ctx context.Context, account string, edit func(Notices) error) error
 	Log         *slog.Logger
+
+	pauses sync.Map // see pausedUntil
 }
 
 // LocalReader reads this region's database.

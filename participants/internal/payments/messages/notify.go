@@ -78,7 +78,7 @@ func (s *Sender) Deliver(ctx context.Context, all Notices) (sent Notices, _ erro
 		n.State, n.Tries = "delivered", n.Tries+1
 		if _, err := s.Client.Post(ctx, notifyTimeout, n.Event.Merchant, m.NotifyURL, n.Event); err != nil {
 			if n.State = "abandoned"; old.Tries < len(c.NotifySeconds) {
-				n.State, n.Next = "pending", s.Store.Clock().Add(time.Duration(c.NotifySeconds[old.Tries])*time.Second)
+				n.State, n.Next = "pending", nextTry(err, c.NotifySeconds[old.Tries], s.Store.Clock())
 			}
 			s.Log.Warn("a notification failed", "merchant", n.Event.Merchant, "event", n.Event.ID, "tries", n.Tries, "state", n.State, "err", err)
 			break // The task's time may not allow another timeout.

@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -52,7 +51,7 @@ func (c *Client) Post(ctx context.Context, timeout time.Duration, merchant, url 
 	}
 	defer func() { err = errors.Join(err, response.Body.Close()) }()
 	if response.StatusCode/100 != 2 {
-		return nil, fmt.Errorf("%w %s", ErrStatus, response.Status)
+		return nil, &statusError{response.StatusCode, response.Status, response.Header.Get("Retry-After")}
 	}
 	return io.ReadAll(io.LimitReader(response.Body, 4<<10))
 }
