@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -131,11 +132,12 @@ func (a *assembly) openShards(ctx context.Context, offered balance.Options, name
 func (a *assembly) gatewayConfig(name, channelsFile, keyFile string) (payments.Config, error) {
 	c := payments.Config{Name: name, Log: a.log}
 	if keyFile != "" {
-		key, err := keyfiles.Parsed(keyFile, a.log, signing.ParsePrivateKey)
+		keys, err := keyfiles.Parsed(keyFile, a.log, signing.ParseKeys)
 		if err != nil {
 			return c, fmt.Errorf("--signing-key: %w", err)
 		}
-		c.SigningKey = key.Get
+		c.SigningKey = func() ed25519.PrivateKey { return keys.Get().Current }
+		c.NextSigningKey = func() ed25519.PrivateKey { return keys.Get().Next }
 	}
 	if channelsFile != "" {
 		set, err := channels.Load(channelsFile)

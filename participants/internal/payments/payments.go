@@ -45,6 +45,8 @@ type Config struct {
 	Mappings map[string]*channelfile.Mapping
 	// SigningKey returns the key for notifications and for calls of the scoring hook. PublicHandler requires it.
 	SigningKey func() ed25519.PrivateKey
+	// NextSigningKey returns a second key that signs them during a rotation. The function and its result may be nil.
+	NextSigningKey func() ed25519.PrivateKey
 	// Publish writes messages to a Kafka topic, and returns once it has all of them. It may be nil.
 	Publish func(ctx context.Context, topic string, keys []string, values [][]byte) error
 	Log     *slog.Logger
@@ -90,7 +92,7 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 		return err
 	}
 	s.metrics = newMetrics(s)
-	signer := signing.NewClient(s.SigningKey, tasks.MaxPerLane)
+	signer := signing.NewClient(s.signingKeys, tasks.MaxPerLane)
 	s.Settings = settings.NewSource(s.store, s.storeDefaults)
 	s.tasks = tasks.NewPool(messages.LaneOf, s.Log)
 	s.risk = risk.Checker{Client: signer, Log: s.Log}
@@ -109,6 +111,17 @@ func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	s.messages.Terms = s.gateway.Terms
 	s.messages.EditNotices = map[string]func(context.Context, string, func(messages.Notices) error) error{store.KindPayment: s.gateway.EditNotices, store.KindSettlement: s.books.EditNotices}
 	return nil
+}
+
+// signingKeys reads the next key first, so that a concurrent reload that promotes it cannot leave it out.
+func (s *Service) signingKeys() (keys signing.Keys) {
+	if s.NextSigningKey != nil {
+		keys.Next = s.NextSigningKey()
+	}
+	if s.SigningKey != nil {
+		keys.Current = s.SigningKey()
+	}
+	return keys
 }
 
 // screen applies the merchant's settings and the risk rules to a balance payment.

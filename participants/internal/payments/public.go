@@ -50,11 +50,16 @@ func (s *Service) PublicHandler() http.Handler {
 }
 
 func (s *Service) getSigningKey(*http.Request) (any, error) {
-	if s.SigningKey == nil {
+	keys := s.signingKeys()
+	if keys.Current == nil {
 		return nil, problem.New(http.StatusNotFound, "not_found", "Not found", "", "the service runs without --signing-key")
 	}
-	text, err := signing.PublicKeyText(s.SigningKey())
-	return map[string]string{"public_key": text}, err
+	text, err := signing.PublicKeyText(keys.Current)
+	answer := map[string]string{"public_key": text}
+	if err == nil && keys.Next != nil {
+		answer["next_public_key"], err = signing.PublicKeyText(keys.Next)
+	}
+	return answer, err
 }
 
 func (s *Service) health() http.Handler {

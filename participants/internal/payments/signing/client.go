@@ -2,7 +2,6 @@ package signing
 
 import (
 	"context"
-	"crypto/ed25519"
 	"encoding/json"
 	"errors"
 	"io"
@@ -19,20 +18,21 @@ var ErrStatus = errors.New("the answer was")
 
 // Client sends signed requests, and follows no redirect. It is safe for concurrent use.
 type Client struct {
-	key  func() ed25519.PrivateKey
+	keys func() Keys
 	http *http.Client
 }
 
 // NewClient keeps up to connections idle ones for each host. Without a key, every request fails with ErrNoKey.
-func NewClient(key func() ed25519.PrivateKey, connections int) *Client {
+func NewClient(keys func() Keys, connections int) *Client {
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = connections
-	return &Client{key, &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
+	return &Client{keys, &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }
 
 // Post sends a JSON body and returns the start of a 2xx answer.
 func (c *Client) Post(ctx context.Context, timeout time.Duration, merchant, url string, body any) (_ []byte, err error) {
-	if c.key == nil {
+	keys := c.keys()
+	if keys.Current == nil {
 		return nil, ErrNoKey
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -41,9 +41,12 @@ func (c *Client) Post(ctx context.Context, timeout time.Duration, merchant, url 
 	if err != nil {
 		return nil, err
 	}
-	request, err := NewRequest(ctx, c.key(), merchant, http.MethodPost, url, encoded)
+	request, err := NewRequest(ctx, keys.Current, merchant, http.MethodPost, url, encoded)
 	if err != nil {
 		return nil, err
+	}
+	if keys.Next != nil {
+		request.Header.Set(HeaderNextSignature, sign(keys.Next, request, encoded))
 	}
 	response, err := c.http.Do(request)
 	if err != nil {

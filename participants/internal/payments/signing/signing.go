@@ -24,6 +24,8 @@ const (
 	HeaderMerchant  = "Lockstep-Merchant"
 	HeaderTimestamp = "Lockstep-Timestamp"
 	HeaderSignature = "Lockstep-Signature"
+	// HeaderNextSignature is by Keys.Next. It is a header of its own, because receivers expect one signature in the other.
+	HeaderNextSignature = "Lockstep-Signature-Next"
 )
 
 // maxSkew limits how long a captured request can be repeated. A repeat moves no money: every operation is idempotent.
@@ -42,8 +44,12 @@ func NewRequest(ctx context.Context, key ed25519.PrivateKey, merchant, method, u
 	r.Header.Set("Content-Type", "application/json")
 	r.Header.Set(HeaderMerchant, merchant)
 	r.Header.Set(HeaderTimestamp, strconv.FormatInt(time.Now().Unix(), 10))
-	r.Header.Set(HeaderSignature, base64.StdEncoding.EncodeToString(ed25519.Sign(key, message(r, body))))
+	r.Header.Set(HeaderSignature, sign(key, r, body))
 	return r, nil
+}
+
+func sign(key ed25519.PrivateKey, r *http.Request, body []byte) string {
+	return base64.StdEncoding.EncodeToString(ed25519.Sign(key, message(r, body)))
 }
 
 // Verify accepts a recent request that one of the keys has signed.
@@ -72,6 +78,30 @@ func ParsePrivateKey(text []byte) (ed25519.PrivateKey, error) {
 		}
 	}
 	return nil, errors.New("it is not an unencrypted Ed25519 private key in PEM; create one with openssl genpkey -algorithm ed25519")
+}
+
+// Keys are the service's own keys. Next is nil except during a rotation.
+type Keys struct{ Current, Next ed25519.PrivateKey }
+
+// ParseKeys is ParsePrivateKey for a file that may have a second key. It ignores later blocks that are not private keys.
+func ParseKeys(text []byte) (keys Keys, err error) {
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	if keys.Current, err = ParsePrivateKey(text); err != nil {
+		return Keys{}, err
+	}
+	_, rest := pem.Decode(text)
+	for block, rest := pem.Decode(rest); block != nil; block, rest = pem.Decode(rest) {
+		if !strings.HasSuffix(block.Type, "PRIVATE KEY") {
+			continue
+		}
+		if keys.Next != nil {
+			return Keys{}, errors.New("it has more than two keys; keep only the current and the next one")
+		}
+		if keys.Next, err = ParsePrivateKey(pem.EncodeToMemory(block)); err != nil {
+			return Keys{}, fmt.Errorf("the second key: %w", err)
+		}
+	}
+	return keys, nil
 }
 
 // ParsePublicKey reads a public key in PEM, or only the base64 line of that PEM.
