@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 )
@@ -75,4 +77,39 @@ func TestAPaymentWhoseReversalSurvivedItCanBeRepeated(t *testing.T) {
 	f.want("GET /state", "", 200, "buyers received 300")
 	f.twice(pay, order("1", "ann", 300), 200, `"state":"paid"`)
 	f.counted(300, 300, 9)
+}
+
+// withOnlyTheCredit leaves f with only the buyer's credit of the refund r of 100, and returns that refund's gid.
+func withOnlyTheCredit(failed, f *fixture) string {
+	before := len(failed.commits)
+	failed.want(refunds("1"), refundBody("r", 100), 200, "")
+	lost := failed.commits[before]
+	lost.Branches = lost.Branches[2:]
+	must(f.t, f.call(lost, branch.OpApply))
+	return lost.Gid
+}
+
+func (f *fixture) setPhase(gid string, phase apipb.Phase, reason string) {
+	f.states[gid] = client.State{Transaction: &apipb.Transaction{Gid: gid, Phase: phase, Reason: reason}}
+}
+
+// The credit refuses its cancel, so a repeat that has timed out stays aborting.
+func TestAnUncommittedRepeatDoesNotExplainALostRefund(t *testing.T) {
+	for _, phase := range []apipb.Phase{apipb.Phase_PHASE_ABORTING, apipb.Phase_PHASE_RUNNING} {
+		failed, f := withPaidOrder(t)
+		gid := withOnlyTheCredit(failed, f)
+		f.setPhase(gid, phase, "")
+		f.want(refunds("1"), refundBody("other", 300), 503, gid)
+		f.want(reverse, reversal("1", "v"), 503, gid)
+		f.want("GET /state", "", 200, "buyer ann has received a refund of 100")
+	}
+}
+
+func TestACreditedRefundIsNeitherRetriedNorRefused(t *testing.T) {
+	for _, reason := range []string{"Timeout after 35 seconds", "operator: ticket 1", "reason=account_frozen;"} {
+		failed, f := withPaidOrder(t)
+		f.setPhase(withOnlyTheCredit(failed, f), apipb.Phase_PHASE_ABORTED, reason)
+		f.twice(refunds("1"), refundBody("r", 100), 503, "has received this refund")
+		f.want("GET /balances", "", 200, `"buyer ann":800`)
+	}
 }

@@ -228,6 +228,7 @@ func TestARefundWhoseConfirmsAreInFlightStopsNoOtherOrder(t *testing.T) {
 	f.onPayments(stall, 1)
 	_, err = f.Execute(t.Context(), open, client.Settled)
 	must(t, err)
+	f.setPhase(open.Gid, apipb.Phase_PHASE_COMMITTING, "") // The decision precedes every confirm.
 	open.Branches = open.Branches[2:]
 	must(t, f.call(open, "confirm"))
 	f.want(refunds("2"), refundBody("b", 300), 200, "")

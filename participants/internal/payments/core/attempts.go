@@ -111,6 +111,9 @@ func (r *Request) notCommitted() Action {
 	isFinal := isRefusal || a.Attempt+1 >= MaxAttempts
 	switch log := r.View[a.Account]; {
 	case !a.MovesMoney():
+	case tx.Aborted() && tx.GetGid() == r.task.credited: // A refusal would be untrue, and another attempt would pay again.
+		return r.fail(InDoubtProblem("%s has received this refund, but its order has lost it in a failover and its repeat %s has aborted (%s); an operator must correct the accounts",
+			r.checks.buyer(), tx.GetGid(), string(reason)))
 	case tx.Aborted() && isFinal && log.blocked: // The failed region may have committed a later attempt.
 		return r.fail(log.Missing(nil))
 	case !tx.Aborted(), isFinal:

@@ -223,6 +223,7 @@ func (m *model) epoch(id string, afterFailover bool) int64 {
 func (m *model) report(p *position, key answerKey) client.State {
 	tx := &apipb.Transaction{BegunAt: 1, Epoch: 1, Phase: map[phase]apipb.Phase{
 		trying: apipb.Phase_PHASE_RUNNING, committing: apipb.Phase_PHASE_COMMITTING, committed: apipb.Phase_PHASE_COMMITTED, aborted: apipb.Phase_PHASE_ABORTED,
+		aborting: apipb.Phase_PHASE_ABORTING,
 	}[key.phase]}
 	if lookUp, ok := p.action.(LookUp); ok {
 		tx.Gid = lookUp.Gid

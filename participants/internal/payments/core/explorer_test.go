@@ -216,7 +216,7 @@ func (e *explorer) branch(w *world, cost int, m move, change func(*world) (possi
 	}
 	for i := range next.clients { // A client gets its answer as soon as there is one. A lost answer is a fault.
 		if c := next.clients[i]; c.isWaiting {
-			if tx := next.find(c.at.body.gid); tx.hasEnded() || tx.phase == doubted {
+			if tx := next.find(c.at.body.gid); tx.hasEnded() || tx.phase == doubted || tx.phase == aborting {
 				e.deliver(next, i, e.observe(next, c.at))
 			}
 		}
@@ -321,9 +321,7 @@ func (e *explorer) moveTransaction(w *world, i int) {
 	switch tx.phase {
 	case trying:
 		change(0, "ends", func(w *world, tx *transaction) { e.end(w, tx, false) })
-		if tx.posted == 0 { // A posted branch refuses its cancel, so that abort would never end, and no attempt would follow it.
-			change(1, "times out", func(w *world, tx *transaction) { e.end(w, tx, true) })
-		}
+		change(1, "times out", func(w *world, tx *transaction) { e.end(w, tx, true) })
 		if tx.reason != "" {
 			return
 		}

@@ -73,6 +73,12 @@ func (op Operation) GidOf(participant string, attempt int) string {
 	return "{" + slottag.Of(slot.Of(op.Payer())) + "}" + participant + "-" + Digest(op) + "-" + strconv.Itoa(attempt)
 }
 
+// isSameOperation reports whether two results of GidOf differ at most in their attempts.
+func isSameOperation(gid, other string) bool {
+	i, j := strings.LastIndexByte(gid, '-'), strings.LastIndexByte(other, '-')
+	return i > 0 && j > 0 && gid[:i] == other[:j]
+}
+
 // Digest returns 32 hexadecimal digits that identify a value's JSON.
 func Digest(v any) string {
 	sum := sha256.Sum256(Encode(v))

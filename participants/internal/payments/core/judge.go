@@ -17,6 +17,8 @@ type task struct {
 	// key is the account of the client's idempotency key, or "".
 	key  string
 	role role
+	// credited is the attempt of a refund that the buyer has received and the order may have lost, or "".
+	credited string
 	// committed is the receipt of a commit that this request has seen.
 	committed Receipt
 	// maybeTakenOver means that the commit has another epoch than the view, or was rebuilt. A failover may have happened in between.

@@ -22,6 +22,7 @@ const (
 	trying
 	committing
 	committed
+	aborting // permanently, because a posted branch refuses its cancel
 	aborted
 	doubted
 )
@@ -261,6 +262,9 @@ func (m *model) end(w *world, tx *transaction, timedOut bool) {
 		tx.phase = doubted
 	case timedOut:
 		m.abort(w, tx, "Timeout after 35 seconds")
+		if tx.posted != 0 {
+			tx.phase = aborting
+		}
 	default:
 		m.abort(w, tx, tx.reason)
 	}

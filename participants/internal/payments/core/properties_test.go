@@ -14,6 +14,7 @@ import (
 const (
 	openingBalance = 1000
 	openingStock   = 10
+	price          = 600
 	reversalNumber = "v"
 )
 
@@ -113,6 +114,9 @@ func (e *explorer) checkAtRest(w *world) {
 		}
 	}
 	e.checkAlways(w)
+	if received := e.state(w, AccountID(KindBuyer, "", "ann")).Received; received > price && w.policy == block && !w.hasOutdatedRefund {
+		e.violate("the buyer has received %d for a payment of %d", received, price)
+	}
 	if !w.needsAnOperator() {
 		e.checkMoney(w)
 	}
@@ -123,6 +127,8 @@ func (e *explorer) checkAtRest(w *world) {
 func (w *world) needsAnOperator() bool {
 	return w.disksLost && slices.ContainsFunc(w.transactions, func(tx transaction) bool {
 		switch {
+		case tx.phase == aborting:
+			return true
 		case tx.isPartlyPosted() && tx.postsOnlyStock():
 			return !w.hasRefundOf(tx.gid)
 		case tx.op.Refund == nil || tx.posted == 0:

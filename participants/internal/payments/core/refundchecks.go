@@ -2,7 +2,6 @@ package core
 
 import (
 	"slices"
-	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
@@ -23,7 +22,9 @@ type refundChecks struct {
 	key          string
 	// unlogged has the gids of the buyer's refunds that are still to be explained.
 	unlogged []string
-	// IsLost means that the buyer has received this very refund, and that the order was reversed after losing it.
+	// credited is the attempt of this very refund that the buyer has received, or "".
+	credited string
+	// isLost means that the order was reversed after losing that attempt.
 	isLost bool
 }
 
@@ -38,7 +39,7 @@ func (r *Request) submitRefund(op Operation, key string) Action {
 
 func (r *Request) checksPassed() Action {
 	action := r.submit(r.checks.next, r.checks.key)
-	r.task.lost = r.checks.isLost
+	r.task.lost, r.task.credited = r.checks.isLost, r.checks.credited
 	return action
 }
 
@@ -117,12 +118,14 @@ func (r *Request) unloggedListed(reply *client.AccountValue) Action {
 		return r.fail(err)
 	}
 	op := r.checks.refund
-	attemptsOfOp := strings.TrimSuffix(op.GidOf(r.participant, 0), "0")
-	if !slices.ContainsFunc(unlogged.Gids, func(gid string) bool { return strings.HasPrefix(gid, attemptsOfOp) }) {
+	first := op.GidOf(r.participant, 0)
+	own := slices.IndexFunc(unlogged.Gids, func(gid string) bool { return isSameOperation(gid, first) })
+	if own < 0 {
 		return r.explainUnlogged(unlogged.Gids)
 	}
 	// This request repeats a lost refund. It completes it, so it waits for no other.
 	order := r.View[op.Account]
+	r.checks.credited = unlogged.Gids[own]
 	r.checks.isLost = order.reversal() != nil
 	if err := order.beforeReversal().conflict(op); err != nil && order.lacksTransaction(op) { // A refusal would be wrong: the buyer has the money.
 		reason, _ := abortReason(err.Error())
@@ -131,8 +134,9 @@ func (r *Request) unloggedListed(reply *client.AccountValue) Action {
 	return r.recheckAmount()
 }
 
-// explainUnlogged passes a refund that is not lost, because the buyer's region only lags. Such a refund is either still open,
+// explainUnlogged passes a refund that is not lost, because the buyer's region only lags. Such a refund is either being confirmed,
 // or logged in the order's home. The questions have this order, so that a refund that ends between them is not taken for lost.
+// A record without a commit is the repeat of a lost refund, because only a commit posts a credit. That repeat may never be logged.
 func (r *Request) explainUnlogged(gids []string) Action {
 	r.checks.unlogged = gids
 	if len(gids) == 0 {
@@ -143,7 +147,7 @@ func (r *Request) explainUnlogged(gids []string) Action {
 
 func (r *Request) unloggedLookedUp(answer Answer) Action {
 	tx, gids := answer.Transaction, r.checks.unlogged
-	if answer.Kind == Found && !tx.Ended() && tx.GetLabels()[rebuiltLabel] == "" {
+	if answer.Kind == Found && tx.Committed() && !tx.Ended() && tx.GetLabels()[rebuiltLabel] == "" {
 		return r.explainUnlogged(gids[1:])
 	}
 	return r.await(CheckingUnlogged, Ask{Questions: []string{Event{Operation: r.checks.refund, Gid: gids[0]}.PostedQuestion()}})
