@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"maps"
 	"strings"
 	"testing"
 
@@ -8,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 // The exploration in package core has found these cases.
@@ -112,4 +114,62 @@ func TestACreditedRefundIsNeitherRetriedNorRefused(t *testing.T) {
 		f.twice(refunds("1"), refundBody("r", 100), 503, "has received this refund")
 		f.want("GET /balances", "", 200, `"buyer ann":800`)
 	}
+}
+
+// withOnlyTheRefund returns a region that has the refund r of 100, but not its payment of 300.
+func withOnlyTheRefund(t *testing.T) *fixture {
+	failed, f := newFixture(t), newFixture(t)
+	failed.want(pay, order("1", "ann", 300), 200, "")
+	before := len(failed.commits)
+	failed.want(refunds("1"), refundBody("r", 100), 200, "")
+	for _, tx := range failed.commits[before:] {
+		must(t, f.call(tx, branch.OpApply))
+	}
+	return f
+}
+
+func TestARefundCountsForALaterAttemptOfItsLostPayment(t *testing.T) {
+	f := withOnlyTheRefund(t)
+	f.onFirstAttempts(timeOut)
+	f.want(pay, order("1", "ann", 300), 200, `"state":"paid"`)
+	f.inject = nil
+	f.want(refunds("1"), refundBody("all", 300), 422, "refund_exceeds_payment")
+	f.twice(refunds("1"), refundBody("r", 100), 200, `"state":"paid"`)
+	f.want(reverse, reversal("1", "v"), 200, `"amount":200`)
+	f.counted(300, 300, 9)
+
+	id := core.OrderID("shop", "1")
+	view, err := f.service.load(t.Context(), id)
+	must(t, err)
+	booked := map[string]int64{}
+	for _, e := range view[id].Entries() {
+		booked[e.RefundNo] += e.Amount
+	}
+	if want := map[string]int64{"": 300, "r": 100, "v": 200}; !maps.Equal(booked, want) {
+		t.Errorf("the entries by refund number are %v, want %v", booked, want)
+	}
+}
+
+func TestAReversalDoesNotRefuseALaterAttemptOfARefundedPayment(t *testing.T) {
+	f := withOnlyTheRefund(t)
+	f.want(reverse, reversal("1", "v"), 200, "")
+	f.onFirstAttempts(timeOut)
+	f.want(pay, order("1", "ann", 300), 200, `"state":"paid"`)
+	f.inject = nil
+	f.want(reverse, reversal("1", "v"), 200, `"amount":200`)
+	f.counted(300, 300, 9)
+}
+
+func TestARefundWithoutItsPaymentIsListedAndStopsOthers(t *testing.T) {
+	f := withOnlyTheRefund(t)
+	fault := payment.PaymentID("shop", "1") + " has refund r of 100 to buyer ann, but not its payment"
+	f.want("GET /state", "", 200, fault)
+	f.want(pay, order("1", "ann", 250), 200, "")
+	f.want(refunds("1"), refundBody("all", 250), 503, "but not its payment")
+	f.want("GET /state", "", 200, fault)
+
+	f.want(pay, order("1", "ann", 300), 200, "")
+	f.settle()
+	f.want(refunds("1"), refundBody("rest", 200), 200, "")
+	f.counted(550, 550, 9)
 }

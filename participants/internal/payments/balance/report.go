@@ -198,6 +198,10 @@ func (r *report) addOrder(paymentID string, order core.Account) {
 		}
 		paid[e.Refund.RefundNo] = e.Refund.Amount
 	}
+	for _, e := range order.RefundsWithoutPayment() {
+		r.fault("%s has refund %s of %d to buyer %s, but not its payment %s, so the refund is not booked; repeat that payment's original request",
+			paymentID, e.Refund.RefundNo, e.Refund.Amount, e.Refund.Buyer, e.Refund.Charge)
+	}
 	for _, charge := range order.Events.Where(core.IsPay) {
 		left := order.Refundable(charge)
 		r.charged, r.refunded = r.charged+charge.Pay.Amount, r.refunded+charge.Pay.Amount-left

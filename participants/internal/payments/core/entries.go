@@ -25,12 +25,12 @@ type Entry struct {
 // EntryID identifies one transaction of a payment. It is part of the stored format.
 func EntryID(paymentID, gid string) string { return paymentID + "-" + Digest(gid)[:12] }
 
-// Entries omits a commit until the log has its time.
+// Entries omits a commit until the log has its time, and a refund until the log has its payment.
 func (a Account) Entries() (all []Entry) {
 	for _, e := range a.Events.Where(Event.MovesMoney) {
 		charge := e
 		if e.Refund != nil {
-			charge = a.committed(e.Refund.Charge)
+			charge = a.chargeOf(e.Refund)
 		}
 		atMS, known := a.committedAt(e)
 		if charge.Pay == nil || !known {

@@ -46,6 +46,7 @@ func scenarios() []scenario {
 		{name: "a refund and its repeat", isLarge: true, before: []Intent{pay}, clients: both(refund, refund)},
 		{name: "two refunds that exceed the payment", isLarge: true, before: []Intent{pay}, clients: both(refund, refunding("b", 400, "k2"))},
 		{name: "a refund is repeated before another", before: []Intent{pay, refund}, clients: [2][]Intent{{refund, refunding("b", 400, "")}}},
+		{name: "a refunded payment is repeated", before: []Intent{pay, refund}, clients: [2][]Intent{{pay, reverse}}},
 		{name: "a payment and its reversal", isLarge: true, clients: both(pay, reverse)},
 		{name: "a refund and a reversal", before: []Intent{pay}, clients: [2][]Intent{{refund, reverse}}},
 		{name: "a reversal before and after its buyer is reopened", before: []Intent{payAll, setStatus(StatusClosed)}, clients: [2][]Intent{{reverse, setStatus(StatusOpen), reverse}}},

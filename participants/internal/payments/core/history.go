@@ -174,7 +174,25 @@ func (e Event) SoldAndEarned() ([]inventory.Item, int64) {
 
 // RefundsOf returns the committed refunds of a payment.
 func (a Account) RefundsOf(charge Event) Events {
-	return a.Events.Where(func(e Event) bool { return e.Refund != nil && e.Refund.Charge == charge.Gid })
+	return a.Events.Where(func(e Event) bool {
+		r := e.Refund
+		return r != nil && (r.Charge == charge.Gid || isSameOperation(r.Charge, charge.Gid) && a.chargeOf(r).Gid == charge.Gid)
+	})
+}
+
+// chargeOf returns the committed payment that a refund returns, or the zero event. If a region has lost the attempt that the refund
+// names, the payment's repeat may have committed another. At most one attempt posts, so that one is the same payment.
+func (a Account) chargeOf(r *RefundOperation) Event {
+	if named := a.committed(r.Charge); named.Pay != nil {
+		return named
+	}
+	return a.Events.first(func(e Event) bool { return e.Pay != nil && isSameOperation(e.Gid, r.Charge) })
+}
+
+// RefundsWithoutPayment returns the committed refunds of payments that the order has not logged. Slots are replicated
+// independently, so a region that loses its disks can leave them.
+func (a Account) RefundsWithoutPayment() Events {
+	return a.Events.Where(func(e Event) bool { return e.Refund != nil && a.chargeOf(e.Refund).Pay == nil })
 }
 
 // Refundable is a payment less its committed refunds.

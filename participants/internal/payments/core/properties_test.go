@@ -136,7 +136,7 @@ func (w *world) needsAnOperator() bool {
 		}
 		mayExceedPayment := w.hasOutdatedRefund || tx.rebuilt && w.policy != block
 		hasOtherAmountNow := tx.op.Refund.RefundNo == reversalNumber && slices.ContainsFunc(w.transactions, isAbortedRefund)
-		return tx.isPartlyPosted() && (mayExceedPayment || hasOtherAmountNow) || w.hasAbortedByChance(tx.op.Refund.Charge)
+		return tx.isPartlyPosted() && (mayExceedPayment || hasOtherAmountNow || w.hasAbortedByChance(tx.op.Refund.Charge))
 	})
 }
 
@@ -215,7 +215,7 @@ func (e *explorer) checkMoney(w *world) {
 }
 
 func (e *explorer) checkOrder(order Account, keepsLimits bool) {
-	if order.Events.Any(func(e Event) bool { return e.Refund != nil && order.committed(e.Refund.Charge).Pay == nil }) {
+	if len(order.RefundsWithoutPayment()) > 0 {
 		e.violate("an order has a refund without its payment")
 	}
 	charges := 0

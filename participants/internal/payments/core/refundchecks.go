@@ -46,7 +46,7 @@ func (r *Request) checksPassed() Action {
 func (r *Request) refundPrepared() Action {
 	op := r.checks.refund
 	r.order = r.View[op.Account]
-	charge := r.order.committed(op.Refund.Charge)
+	charge := r.order.chargeOf(op.Refund)
 	if isRepeat := !r.order.lacksTransaction(op); isRepeat || charge.Pay == nil { // Without the charge, the order's try waits for it.
 		return r.checksPassed()
 	}
@@ -59,7 +59,7 @@ func (r *Request) refundPrepared() Action {
 
 // askForDebit starts check 1.
 func (r *Request) askForDebit() Action {
-	charge := r.order.committed(r.checks.refund.Refund.Charge)
+	charge := r.order.chargeOf(r.checks.refund.Refund)
 	switch buyer := r.View[r.checks.buyer()]; {
 	case buyer.Stale != nil:
 		return r.fail(buyer.Stale)
@@ -121,6 +121,9 @@ func (r *Request) unloggedListed(reply *client.AccountValue) Action {
 	first := op.GidOf(r.participant, 0)
 	own := slices.IndexFunc(unlogged.Gids, func(gid string) bool { return isSameOperation(gid, first) })
 	if own < 0 {
+		if unfunded := r.View[op.Account].unfundedRefund(op.Refund); unfunded != nil {
+			return r.fail(InDoubtProblem("the order has refund %s, but not its payment %s since a failover; repeat that payment's original request first", unfunded.RefundNo, unfunded.Charge))
+		}
 		return r.explainUnlogged(unlogged.Gids)
 	}
 	// This request repeats a lost refund. It completes it, so it waits for no other.

@@ -22,11 +22,16 @@ func (a Account) mustWait(op Operation) error {
 	return nil
 }
 
-// hasRefundOf reports whether the order has refunded a payment that it has not logged. Slots are replicated independently, so a region
-// that loses its disks can leave that. The refund proves the commit, and no later reversal or payment may refuse its repeat:
-// the buyer would keep the refund without the debit.
+// hasRefundOf reports whether the order has refunded a payment of which it has logged no attempt. The refund proves the commit,
+// and no later reversal or payment may refuse its repeat: the buyer would keep the refund without the debit.
 func (a Account) hasRefundOf(e Event) bool {
-	return e.Pay != nil && len(a.RefundsOf(e)) > 0 && a.committed(e.Gid).Pay == nil
+	return e.Pay != nil && a.RefundsWithoutPayment().Any(func(r Event) bool { return isSameOperation(r.Refund.Charge, e.Gid) })
+}
+
+// unfundedRefund returns a refund that r's buyer has received without its payment, or nil. r must wait for that payment:
+// the buyer may have paid the order again instead, and would get back more than that.
+func (a Account) unfundedRefund(r *RefundOperation) *RefundOperation {
+	return a.RefundsWithoutPayment().first(func(e Event) bool { return e.Refund.Buyer == r.Buyer && !r.Duplicate }).Refund
 }
 
 // waitsFor reports whether the outcome of the open event e could make op invalid.
@@ -104,16 +109,18 @@ func (a Account) refundConflict(r *RefundOperation) error {
 			return errDuplicateRefund
 		}
 	}
-	charge := a.committed(r.Charge)
+	charge := a.chargeOf(r)
 	reversal := a.reversal()
 	switch {
 	case charge.Pay == nil: // A refund names only a committed charge, so a failed region has yet to return it.
 		return ErrBusy
-	case charge.Pay.Buyer != r.Buyer, r.Duplicate == (r.Charge == a.Charge().Gid):
+	case charge.Pay.Buyer != r.Buyer, r.Duplicate == (charge.Gid == a.Charge().Gid):
 		return Refusal("no_payment")
 	case r.Amount > a.Refundable(charge) && !mutant.On(mutant.RefundBeyondPayment),
 		reversal != nil && !r.Duplicate && r.RefundNo != reversal.ReversalNo: // The reversal returns all that is left.
 		return Refusal("refund_exceeds_payment")
+	case a.unfundedRefund(r) != nil:
+		return ErrBusy
 	}
 	return nil
 }
