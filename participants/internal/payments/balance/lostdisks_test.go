@@ -1,8 +1,10 @@
 package balance
 
 import (
+	"context"
 	"maps"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
@@ -172,4 +174,30 @@ func TestARefundWithoutItsPaymentIsListedAndStopsOthers(t *testing.T) {
 	f.settle()
 	f.want(refunds("1"), refundBody("rest", 200), 200, "")
 	f.counted(550, 550, 9)
+}
+
+// afterLookUp is a coordinator that calls then after each look-up.
+type afterLookUp struct {
+	*fixture
+	then func()
+}
+
+func (c afterLookUp) Get(ctx context.Context, gid string) (client.State, error) {
+	defer c.then()
+	return c.fixture.Get(ctx, gid)
+}
+
+func TestACommitThatTheRecoveryLogsDuringARequestIsNotRefused(t *testing.T) {
+	for route, body := range map[string]string{refunds("1"): refundBody("r", 100), pay: order("2", "ann", 100)} {
+		failed, f := withPaidOrder(t)
+		before := len(failed.commits)
+		failed.want(route, body, 200, "")
+		commit := failed.commits[before]
+		f.setPhase(commit.Gid, apipb.Phase_PHASE_ABORTED, "operator: ticket 1")
+		f.service.coordinator = afterLookUp{f, sync.OnceFunc(func() { // The recovery ends once the request has seen the abort.
+			must(t, f.call(commit, branch.OpApply))
+			f.states[commit.Gid], f.bodies[commit.Gid] = failed.states[commit.Gid], failed.bodies[commit.Gid]
+		})}
+		f.twice(route, body, 200, `"state":"paid"`)
+	}
 }

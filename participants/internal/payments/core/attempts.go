@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/mutant"
+	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
 // This file follows an operation's attempts, of which at most one commits.
@@ -93,7 +94,8 @@ func (r *Request) attemptAnswered(answer Answer) Action {
 	return r.notCommitted()
 }
 
-// recoveryChecked applies rule 3. If the failed region had committed the attempt, its recovery has logged it, and the log refuses the next.
+// recoveryChecked applies rule 3. If the failed region had committed the attempt, its recovery has logged it, and the log refuses the next;
+// see refusalChecked.
 func (r *Request) recoveryChecked() Action {
 	switch payer := r.View[r.attempt.Payer()]; {
 	case payer.FailedRegion != "":
@@ -116,9 +118,32 @@ func (r *Request) notCommitted() Action {
 			r.checks.buyer(), tx.GetGid(), string(reason)))
 	case tx.Aborted() && isFinal && log.blocked: // The failed region may have committed a later attempt.
 		return r.fail(log.Missing(nil))
+	case tx.Aborted() && isFinal && (a.Attempt > 0 || reason == errDuplicateOrder || reason == errDuplicateRefund):
+		return r.refresh(CheckingRefusal, a.Account)
 	case !tx.Aborted(), isFinal:
 		return r.record(Recording, receiptOf(a.Operation, tx))
 	}
+	return r.nextAttempt(reason)
+}
+
+// refusalChecked stores a refusal, unless the operation itself has caused it. A recovery may have logged another attempt's commit
+// since the request read the order. The log had that commit before it refused, so a read after the refusal finds it.
+func (r *Request) refusalChecked() Action {
+	a := &r.attempt
+	log := r.View[a.Account]
+	switch logged := log.outcome(a.Operation); {
+	case logged.State == payment.Paid:
+		r.task.outcome = *logged
+		return r.completeCommit()
+	case log.Stale != nil:
+		return r.fail(log.Stale)
+	}
+	return r.record(Recording, receiptOf(a.Operation, a.last))
+}
+
+// nextAttempt follows an attempt that has not committed for a reason.
+func (r *Request) nextAttempt(reason Refusal) Action {
+	a, tx := &r.attempt, r.attempt.last
 	if err := noFurtherAttempt(tx, reason, a.isNew); err != nil { // rule 1
 		return r.fail(err)
 	}

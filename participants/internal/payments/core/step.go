@@ -26,6 +26,8 @@ const (
 	Executing State = "executing"
 	// CheckingRecovery reads the payer again after an operator's abort, to learn whether a failed region may still contradict it.
 	CheckingRecovery State = "checking recovery"
+	// CheckingRefusal reads the order again before a refusal is stored, because another attempt's commit may have caused it.
+	CheckingRefusal State = "checking refusal"
 	// LearningStamp reads the stamp with which another request has committed the payment.
 	LearningStamp State = "learning stamp"
 	// Completing submits a logged commit again, to learn its times and post the branches that a failover has lost.
@@ -135,6 +137,8 @@ func (r *Request) dispatch(answer Answer) Action {
 		return r.attemptAnswered(answer)
 	case CheckingRecovery:
 		return r.recoveryChecked()
+	case CheckingRefusal:
+		return r.refusalChecked()
 	case PreparingRefund:
 		return r.refundPrepared()
 	case ReadingPayer:
