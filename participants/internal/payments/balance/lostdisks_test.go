@@ -201,3 +201,19 @@ func TestACommitThatTheRecoveryLogsDuringARequestIsNotRefused(t *testing.T) {
 		f.twice(route, body, 200, `"state":"paid"`)
 	}
 }
+
+// withOnlyTheReceipt returns a region that has only the receipt of the refund r of 100, and that refund's gid.
+func withOnlyTheReceipt(t *testing.T) (f *fixture, gid string) {
+	failed, f := withPaidOrder(t)
+	before := len(failed.commits)
+	failed.want(refunds("1"), refundBody("r", 100), 200, "")
+	must(t, f.call(failed.commits[before+1], branch.OpApply))
+	return f, failed.commits[before].Gid
+}
+
+func TestARefundWithOnlyAReceiptIsListedUntilItsRepeat(t *testing.T) {
+	f, gid := withOnlyTheReceipt(t)
+	f.want("GET /state", "", 200, "refund r of "+payment.PaymentID("shop", "1")+" was acknowledged as paid, but this region has no commit of its transaction "+gid)
+	f.want(refunds("1"), refundBody("r", 100), 200, "")
+	f.counted(300, 100, 9)
+}

@@ -186,6 +186,11 @@ func (r *report) addLost(id string, a core.Account) {
 			"is still open or replication is behind. Otherwise it was aborted or lost in a failover; repeat the payment or reverse the order",
 			core.PaymentPrefix+ref, o.LostGid, o.Pay.Buyer, o.Pay.Amount)
 	}
+	for _, o := range a.LostRefunds() {
+		r.fault("refund %s of %s was acknowledged as paid, but this region has no commit of its transaction %s, so buyer %s may not have received %d. Wait if that "+
+			"transaction is still open or replication is behind. Otherwise it was aborted or lost in a failover; repeat the refund",
+			o.Refund.RefundNo, core.PaymentPrefix+ref, o.LostGid, o.Refund.Buyer, o.Refund.Amount)
+	}
 }
 
 func (r *report) addOrder(paymentID string, order core.Account) {

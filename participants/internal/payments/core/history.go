@@ -132,6 +132,14 @@ func (a Account) LostPayments() []*outcome {
 	return slices.DeleteFunc(a.Outcomes(), func(o *outcome) bool { return o.Pay == nil || o.LostGid == "" })
 }
 
+// LostRefunds returns the acknowledged refunds that the order has not logged, until a repeat is paid or refused.
+func (a Account) LostRefunds() []*outcome {
+	if !a.Events.Any(func(e Event) bool { return e.Receipt != nil && e.Receipt.Of.Refund != nil && a.lacksCommit(e.Receipt) }) {
+		return nil
+	}
+	return slices.DeleteFunc(a.Outcomes(), func(o *outcome) bool { return o.Refund == nil || o.LostGid == "" || o.decided() })
+}
+
 func (a Account) outcome(op Operation) *outcome {
 	id := sync.OnceValue(func() string { return Digest(op) })
 	for _, o := range a.Outcomes() {
