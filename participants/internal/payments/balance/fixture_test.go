@@ -35,6 +35,7 @@ const (
 	timeOut
 	loseAnswer
 	operatorAborts
+	refusesAsDuplicate
 )
 
 // fixture is a service on SQLite with a fake coordinator that calls its branches directly.
@@ -134,6 +135,9 @@ func (f *fixture) Execute(_ context.Context, tx client.Tx, _ client.Until) (clie
 	}
 	if injected == operatorAborts {
 		refused = errors.New("operator: ticket 1")
+	}
+	if injected == refusesAsDuplicate {
+		refused = core.Refusal("duplicate_refund")
 	}
 	const running, committed, aborted = 2, 5, 6
 	var state client.State

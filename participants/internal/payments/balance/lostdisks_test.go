@@ -3,6 +3,7 @@ package balance
 import (
 	"context"
 	"maps"
+	"math"
 	"strings"
 	"sync"
 	"testing"
@@ -215,5 +216,17 @@ func TestARefundWithOnlyAReceiptIsListedUntilItsRepeat(t *testing.T) {
 	f, gid := withOnlyTheReceipt(t)
 	f.want("GET /state", "", 200, "refund r of "+payment.PaymentID("shop", "1")+" was acknowledged as paid, but this region has no commit of its transaction "+gid)
 	f.want(refunds("1"), refundBody("r", 100), 200, "")
+	f.counted(300, 100, 9)
+}
+
+// Release c314f9d takes the receipt for the refund, and refuses every attempt.
+func TestAnOlderHomesRefusalOfALostRefundIsNotStored(t *testing.T) {
+	f, _ := withOnlyTheReceipt(t)
+	f.onPayments(refusesAsDuplicate, math.MaxInt)
+	for range core.MaxAttempts + 1 {
+		f.want(refunds("1"), refundBody("r", 100), 503, "upgrade")
+	}
+	f.inject = nil
+	f.twice(refunds("1"), refundBody("r", 100), 200, `"state":"paid"`)
 	f.counted(300, 100, 9)
 }

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
@@ -131,12 +132,19 @@ func (r *Request) notCommitted() Action {
 func (r *Request) refusalChecked() Action {
 	a := &r.attempt
 	log := r.View[a.Account]
+	reason, _ := abortReason(a.last.GetReason())
 	switch logged := log.outcome(a.Operation); {
 	case logged.State == payment.Paid:
 		r.task.outcome = *logged
 		return r.completeCommit()
 	case log.Stale != nil:
 		return r.fail(log.Stale)
+	case reason == errDuplicateRefund && logged.LostGid != "" && !errors.Is(log.conflict(a.Operation), errDuplicateRefund):
+		// An older release takes the lost refund's own receipt for a duplicate. Each repeat tries once more, also beyond MaxAttempts.
+		if a.isNew {
+			return r.fail(InDoubtProblem("this refund was lost in a failover, and the release in region %s refuses its repeat; upgrade the payment service there", log.Region))
+		}
+		return r.nextAttempt(reason)
 	}
 	return r.record(Recording, receiptOf(a.Operation, a.last))
 }
