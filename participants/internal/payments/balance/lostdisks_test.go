@@ -230,3 +230,30 @@ func TestAnOlderHomesRefusalOfALostRefundIsNotStored(t *testing.T) {
 	f.twice(refunds("1"), refundBody("r", 100), 200, `"state":"paid"`)
 	f.counted(300, 100, 9)
 }
+
+// The other refund was checked before the failover, or admitted by the policy allow.
+func TestACreditedRefundIsLoggedAfterAnotherHasTakenTheRest(t *testing.T) {
+	for number, fault := range map[string]string{"all": "exceed the payment by 100", "r": "was paid twice"} {
+		failed, f := withPaidOrder(t)
+		f.want(refunds("1"), refundBody(number, 300), 200, "")
+		f.want(pay, order("2", "ann", 50), 200, "")
+		withOnlyTheCredit(failed, f)
+		f.want(refunds("2"), refundBody("s", 50), 503, "repeat that refund")
+
+		f.twice(refunds("1"), refundBody("r", 100), 200, `"state":"paid"`)
+		f.want("GET /state", "", 200, fault)
+		f.want(refunds("1"), refundBody("more", 1), 422, "refund_exceeds_payment")
+		f.want(refunds("2"), refundBody("s", 50), 200, "")
+		f.want("GET /balances", "", 200, `"buyer ann":1100`)
+		f.want("GET /balances", "", 200, `"merchant shop":-100`)
+	}
+}
+
+// An older release ran later attempts with regional durability, so a region can lose one.
+func TestTheRepeatOfALostRefundUsesTheCreditedAttempt(t *testing.T) {
+	failed, f := withPaidOrder(t)
+	failed.onFirstAttempts(timeOut)
+	withOnlyTheCredit(failed, f)
+	f.twice(refunds("1"), refundBody("r", 100), 200, `"state":"paid"`)
+	f.counted(300, 100, 9)
+}

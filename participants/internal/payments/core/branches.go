@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"math"
 
 	"github.com/lockstep-tx/lockstep/participants/branch"
@@ -51,8 +52,8 @@ var Branches = map[string]tcc{
 			if a.hasRefundOf(*p.Event) {
 				return a.mustWait(p.Event.Operation)
 			}
-			if p.Lost {
-				a = a.beforeReversal()
+			if op := p.Event.Operation; p.Lost && op.Refund != nil {
+				return cmp.Or(a.creditedConflict(op), a.mustWait(op))
 			}
 			if err := a.admit(p.Event.Operation); err != nil || p.Event.Denied == "" {
 				return err

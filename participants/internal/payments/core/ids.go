@@ -79,6 +79,14 @@ func isSameOperation(gid, other string) bool {
 	return i > 0 && j > 0 && gid[:i] == other[:j]
 }
 
+// attemptOf returns the attempt in a result of GidOf.
+func attemptOf(gid string) (attempt int) {
+	for _, digit := range gid[strings.LastIndexByte(gid, '-')+1:] {
+		attempt = 10*attempt + int(digit-'0')
+	}
+	return attempt
+}
+
 // Digest returns 32 hexadecimal digits that identify a value's JSON.
 func Digest(v any) string {
 	sum := sha256.Sum256(Encode(v))

@@ -51,7 +51,7 @@ func (r *Request) judge() Action {
 	if r.View[t.key].isBoundToAnother(t.Operation) && !mutant.On(mutant.IgnoreKeyBinding) {
 		return r.fail(payment.NewProblem("key_reused", "", "it was used with another body"))
 	}
-	log, payer, passesReversal := r.View[t.Account], r.View[t.Payer()], t.lost
+	log, payer := r.View[t.Account], r.View[t.Payer()]
 	t.outcome = *log.outcome(t.Operation)
 	switch {
 	case t.State == payment.Paid: // A commit is final, so even a replica can report it.
@@ -64,7 +64,9 @@ func (r *Request) judge() Action {
 		return r.fail(payer.Stale)
 	}
 	t.Attempt = max(t.Attempt, log.firstAttempt(t.Operation))
-	t.lost = passesReversal
+	if t.Refund != nil && t.credited != "" { // Any other attempt would credit the buyer again.
+		t.Attempt, t.lost = attemptOf(t.credited), true
+	}
 	obstacle := r.obstacle()
 	hasOpenTry := log.Pending.Any(func(e Event) bool { return e.Gid == t.Gid })
 	if obstacle == nil && t.Pay != nil && log.Format >= JoinedFormat && !hasOpenTry {

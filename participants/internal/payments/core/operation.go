@@ -74,7 +74,7 @@ type Event struct {
 	Denied Refusal `json:"denied,omitempty"`
 	// Imported marks a transaction of the single-region service. No coordinator knows it, and it must never be executed.
 	Imported bool `json:"imported,omitempty"`
-	// lost becomes posting.Lost. It is not logged.
+	// lost becomes Posting.Lost. It is not logged.
 	lost bool
 }
 
@@ -86,7 +86,7 @@ type Posting struct {
 	Event    *Event `json:"event,omitempty"`
 	Points   int64  `json:"points,omitempty"` // to take back
 	Uses     *Uses  `json:"uses,omitempty"`
-	// Lost marks a refund that the buyer received before its order lost it. A later reversal does not refuse it.
+	// Lost marks a refund that the buyer received before its order lost it. See creditedConflict.
 	Lost bool `json:"lost,omitempty"`
 	// State is the content of an imported account.
 	State *Account `json:"state,omitempty"`

@@ -134,9 +134,8 @@ func (w *world) needsAnOperator() bool {
 		case tx.op.Refund == nil || tx.posted == 0:
 			return false
 		}
-		mayExceedPayment := w.hasOutdatedRefund || tx.rebuilt && w.policy != block
 		hasOtherAmountNow := tx.op.Refund.RefundNo == reversalNumber && slices.ContainsFunc(w.transactions, isAbortedRefund)
-		return tx.isPartlyPosted() && (mayExceedPayment || hasOtherAmountNow || w.hasAbortedByChance(tx.op.Refund.Charge))
+		return tx.isPartlyPosted() && (hasOtherAmountNow || w.hasAbortedByChance(tx.op.Refund.Charge))
 	})
 }
 
@@ -196,17 +195,19 @@ func (e *explorer) checkMoney(w *world) {
 	}
 	// Under allow and limit, each region keeps the limits by itself. The operator has accepted that their sum may not.
 	keepsLimits := w.stage == healthy || w.policy == block
+	// A refund that was checked before the failover cannot know of a lost one. The order logs both, and GET /state names the excess.
+	limitsRefunds := keepsLimits && (!w.disksLost || !w.hasOutdatedRefund)
 	for _, id := range e.ids {
 		a := e.state(w, id)
 		switch kind, _, _ := SplitID(id); {
 		case a.Holds != 0 || a.Held != 0 || a.Incoming != 0 || len(a.Pending) > 0:
 			e.violate("%s keeps a hold: %s", id, Encode(a.Account))
-		case keepsLimits && a.Available() < 0, a.Reserved < 0:
+		case keepsLimits && a.Available() < 0 && (kind != KindMerchant || limitsRefunds), a.Reserved < 0:
 			e.violate("%s is overdrawn: %s", id, Encode(a.Account))
 		case kind == KindBuyer, kind == KindMerchant:
 			gained += a.Available() - e.opened(id).Available()
 		case kind == KindOrder:
-			e.checkOrder(a.Account, keepsLimits)
+			e.checkOrder(a.Account, limitsRefunds)
 		}
 	}
 	if gained != deposited {

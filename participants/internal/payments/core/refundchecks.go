@@ -24,8 +24,6 @@ type refundChecks struct {
 	unlogged []string
 	// credited is the attempt of this very refund that the buyer has received, or "".
 	credited string
-	// isLost means that the order was reversed after losing that attempt.
-	isLost bool
 }
 
 func (c refundChecks) accounts() []string { return append(c.refund.Accounts(), c.key) }
@@ -39,7 +37,7 @@ func (r *Request) submitRefund(op Operation, key string) Action {
 
 func (r *Request) checksPassed() Action {
 	action := r.submit(r.checks.next, r.checks.key)
-	r.task.lost, r.task.credited = r.checks.isLost, r.checks.credited
+	r.task.credited = r.checks.credited
 	return action
 }
 
@@ -129,8 +127,7 @@ func (r *Request) unloggedListed(reply *client.AccountValue) Action {
 	// This request repeats a lost refund. It completes it, so it waits for no other.
 	order := r.View[op.Account]
 	r.checks.credited = unlogged.Gids[own]
-	r.checks.isLost = order.reversal() != nil
-	if err := order.beforeReversal().conflict(op); err != nil && order.lacksTransaction(op) { // A refusal would be wrong: the buyer has the money.
+	if err := order.creditedConflict(op); err != nil && order.lacksTransaction(op) { // A refusal would be wrong: the buyer has the money.
 		reason, _ := abortReason(err.Error())
 		return r.fail(InDoubtProblem("%s has received this refund, but its order has lost it in a failover and cannot log it now (%s)", r.checks.buyer(), string(reason)))
 	}
@@ -190,12 +187,6 @@ func (r *Request) amountRechecked() Action {
 func (a Account) isReversalRefund(op Operation) bool {
 	due := a.ReversalRefund()
 	return due.Refund != nil && Digest(due) == Digest(op)
-}
-
-// beforeReversal returns the order as a lost refund found it. The refunds still cannot exceed the payment.
-func (a Account) beforeReversal() Account {
-	a.Events = a.Events.Where(func(e Event) bool { return e.Reverse == nil })
-	return a
 }
 
 // committed returns the logged commit with a gid, or the zero event.

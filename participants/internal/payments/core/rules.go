@@ -125,6 +125,20 @@ func (a Account) refundConflict(r *RefundOperation) error {
 	return nil
 }
 
+// creditedConflict replaces conflict for a refund that the buyer has received. Logging it pays nothing more, so neither a reversal,
+// the amount nor its number refuses it. The merchant is then debited, and GET /state names any excess.
+func (a Account) creditedConflict(op Operation) error {
+	switch charge := a.chargeOf(op.Refund); {
+	case a.outcome(op).decided():
+		return errDuplicateRefund
+	case charge.Pay == nil:
+		return ErrBusy
+	case charge.Pay.Buyer != op.Refund.Buyer:
+		return Refusal("no_payment")
+	}
+	return nil
+}
+
 func (a Account) statusConflict(op Operation) error {
 	switch status, next := a.Status(); {
 	case a.Opening() == nil:
