@@ -33,7 +33,7 @@ const (
 
 // attempts is a request's position among the attempts of its task.
 type attempts struct {
-	// event is the current attempt.
+	// Event is the current attempt.
 	Event
 	// obstacle is reported instead of starting an attempt. An attempt that exists takes precedence, because it may have committed.
 	obstacle error

@@ -22,7 +22,7 @@ const (
 
 // outcome is what an account's log says about one operation.
 type outcome struct {
-	// event is the committed attempt, or else the latest known one.
+	// Event is the committed attempt, or else the latest known one.
 	Event
 	// State is Paid for any committed operation, and empty for an unknown one.
 	State                payment.State

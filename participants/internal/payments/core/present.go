@@ -50,7 +50,7 @@ func (a Account) Payment() *payment.Payment {
 	return nil
 }
 
-// PaymentState is the index column for the State of payment, or "" if that is nil. It is cheap for a paid order.
+// paymentState is the index column for the State of Payment, or "" if that is nil. It is cheap for a paid order.
 func (a Account) paymentState() payment.State {
 	// Older releases index a lost payment as paid. Another value would make their rows look altered.
 	if a.Charge().Pay != nil || a.Events.Any(func(e Event) bool { return e.Receipt != nil && e.Receipt.Of.Pay != nil && a.lacksCommit(e.Receipt) }) {
