@@ -182,9 +182,9 @@ func (r *report) add(id string, a core.Account) {
 func (r *report) addLost(id string, a core.Account) {
 	_, ref, _ := core.SplitID(id)
 	for _, o := range a.LostPayments() {
-		r.fault("%s was acknowledged as paid, but this region has no commit of its transaction %s, so buyer %s was not charged %d here. Wait if that transaction "+
-			"is still open or replication is behind. Otherwise it was aborted or lost in a failover; repeat the payment or reverse the order",
-			core.PaymentPrefix+ref, o.LostGid, o.Pay.Buyer, o.Pay.Amount)
+		r.fault("%s was acknowledged as paid, but buyer %s was not charged %d in this region. Wait if its transaction is still open or replication is behind. "+
+			"Otherwise %s was aborted or lost in a failover; repeat the payment or reverse the order",
+			core.PaymentPrefix+ref, o.Pay.Buyer, o.Pay.Amount, o.LostGid)
 	}
 	for _, o := range a.LostRefunds() {
 		r.fault("refund %s of %s was acknowledged as paid, but this region has no commit of its transaction %s, so buyer %s may not have received %d. Wait if that "+
