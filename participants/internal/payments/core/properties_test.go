@@ -114,8 +114,14 @@ func (e *explorer) checkAtRest(w *world) {
 		}
 	}
 	e.checkAlways(w)
-	if received := e.state(w, AccountID(KindBuyer, "", "ann")).Received; received > price && w.policy == block && !w.hasOutdatedRefund {
-		e.violate("the buyer has received %d for a payment of %d", received, price)
+	paid := int64(price)
+	for _, intent := range e.before {
+		if earlier, isPayment := intent.(Pay); isPayment {
+			paid = earlier.Amount
+		}
+	}
+	if received := e.state(w, AccountID(KindBuyer, "", "ann")).Received; received > paid && w.policy == block && !w.hasOutdatedRefund {
+		e.violate("the buyer has received %d for a payment of %d", received, paid)
 	}
 	if !w.needsAnOperator() {
 		e.checkMoney(w)
