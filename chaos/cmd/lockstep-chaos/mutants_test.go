@@ -21,12 +21,15 @@ func TestEveryMutantAndEveryCheckerIsTried(t *testing.T) {
 		return string(raw)
 	}
 	tests, page := read("suite_test.go"), read(root, "docs", "reference", "chaos-scenarios.md")
-	paymentTests := read("payments_test.go")
+	paymentTests, guarantees := read("payments_test.go"), read(root, "docs", "guarantees.md")
 	named := 0
 	for _, of := range []string{"coordinator", "participants"} {
 		for _, m := range regexp.MustCompile(`(?m)^\t[A-Z]\w+ += "([a-z-]+)"$`).FindAllStringSubmatch(read(root, of, "mutant", "mutant.go"), -1) {
 			if !strings.Contains(tests, m[1]) && strings.Contains(paymentTests, m[1]) && strings.Contains(page, "`"+m[1]+"`") {
 				continue // The payment scenarios have no numbered checkers.
+			}
+			if !strings.Contains(tests, m[1]) && strings.Contains(guarantees, "| `"+m[1]+"` |") {
+				continue // TestEachMutantInTheGuaranteesIsCaught tries it.
 			}
 			if named++; !strings.Contains(tests, m[1]) {
 				t.Errorf("%s breaks the product, and no test wants it found", m[1])

@@ -112,6 +112,9 @@ func dropUnstable(value any) {
 			dropUnstable(element)
 		}
 	case object:
+		if _, isChannelRefund := value["refunded_at"]; isChannelRefund { // A region that is not upgraded yet lacks this field.
+			delete(value, "currency")
+		}
 		_, isNotification := value["event"]
 		for name, field := range value {
 			if name == "title" || name == "detail" || isNotification && name != "event" {
