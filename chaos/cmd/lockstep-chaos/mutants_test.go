@@ -20,7 +20,7 @@ func TestEveryMutantAndEveryCheckerIsTried(t *testing.T) {
 		}
 		return string(raw)
 	}
-	tests, page := read("suite_test.go"), read(root, "docs", "reference", "chaos-scenarios.md")
+	tests, page := read("suite_test.go"), read(root, "docs", "reference", "chaos-mutants.md")
 	paymentTests, guarantees := read("payments_test.go"), read(root, "docs", "guarantees.md")
 	named := 0
 	for _, of := range []string{"coordinator", "participants"} {
@@ -49,7 +49,7 @@ func TestEveryMutantAndEveryCheckerIsTried(t *testing.T) {
 			row = row || all
 		}
 		if !row {
-			t.Errorf("docs/reference/chaos-scenarios.md has no row that says of %s: %s, found by %s", m[1], m[2], m[3])
+			t.Errorf("docs/reference/chaos-mutants.md has no row that says of %s: %s, found by %s", m[1], m[2], m[3])
 		}
 	}
 	if named < 27 || len(tried) < named-1 { // transition-outside-step is found by conform
