@@ -10,6 +10,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -94,6 +95,38 @@ func TestTheOpenAPIDocumentHasEverySignedRoute(t *testing.T) {
 	for _, route := range routes {
 		if item := merchantContract().document.Paths.Value(route[2]); route[2] != "/v1/openapi.json" && (item == nil || item.GetOperation(route[1]) == nil) {
 			t.Errorf("%s %s is not documented", route[1], route[2])
+		}
+	}
+}
+
+func TestTheOpenAPIDocumentHasEveryOperatorRoute(t *testing.T) {
+	source, err := os.ReadFile("operator.go")
+	must(t, err)
+	notForOperators := []string{
+		"GET /healthz", "GET /readyz", "GET /metrics", "GET /openapi.json", "POST /lockstep/read",
+		"POST /v1/payments", "POST /v1/payments/{id}/refunds", "GET /v1/signing-key", // The other two documents have these.
+	}
+	var served, documented []string
+	for _, match := range regexp.MustCompile(`\("((?:GET|POST|PUT|PATCH|DELETE) /[^"]*)"`).FindAllStringSubmatch(string(source), -1) {
+		if route := match[1]; route == "GET /state" {
+			served = append(served, "GET /gateway/state") // At --listen, /state belongs to the balance API.
+		} else if !slices.Contains(notForOperators, route) {
+			served = append(served, route)
+		}
+	}
+	for path, item := range operatorContract().document.Paths.Map() {
+		for method := range item.Operations() {
+			documented = append(documented, method+" "+path)
+		}
+	}
+	for _, route := range served {
+		if !slices.Contains(documented, route) {
+			t.Errorf("%s is not documented", route)
+		}
+	}
+	for _, route := range documented {
+		if !slices.Contains(served, route) {
+			t.Errorf("%s is documented, but not served", route)
 		}
 	}
 }

@@ -138,6 +138,38 @@ schemas:
       review: {type: string, description: Why an operator must resolve it.}
       refusal: {type: string}
 
+  Verdict:
+    type: object
+    required: [action, settings_version]
+    properties:
+      action: {type: string, enum: [allow, deny, challenge]}
+      rule: {type: string}
+      error: {type: string}
+      settings_version: {type: integer, format: int64}
+      score: {type: number, format: double}
+      challenge: {type: string, enum: [open, passed, failed]}
+
+  Terms:
+    type: object
+    description: What the merchant receives. gross and fee are in currency.
+    required: [currency, rate, gross, fee]
+    properties:
+      currency: {$ref: "#/components/schemas/Currency"}
+      rate: {type: string}
+      gross: {$ref: "#/components/schemas/Amount"}
+      fee: {$ref: "#/components/schemas/Amount"}
+
+  Attempt:
+    type: object
+    required: [channel, order_id, state]
+    properties:
+      channel: {type: string}
+      order_id: {type: string}
+      state: {type: string, enum: [starting, awaiting_payer, authorized, capturing, closing, paid, failed, closed]}
+      reference: {type: string}
+      code: {type: string}
+      review: {type: string}
+
   ListedPayment:
     type: object
     required: [id, merchant, order_no, method, state, amount, currency, refunded, created]

@@ -200,35 +200,6 @@ components:
         legs: {type: array, items: {$ref: "#/components/schemas/Leg"}}
         refunds: {type: array, items: {$ref: "#/components/schemas/Refund"}}
         notifications: {type: array, items: {$ref: "#/components/schemas/Notification"}}
-    Verdict:
-      type: object
-      required: [action, settings_version]
-      properties:
-        action: {type: string, enum: [allow, deny, challenge]}
-        rule: {type: string}
-        error: {type: string}
-        settings_version: {type: integer, format: int64}
-        score: {type: number, format: double}
-        challenge: {type: string, enum: [open, passed, failed]}
-    Terms:
-      type: object
-      description: What you receive. gross and fee are in currency.
-      required: [currency, rate, gross, fee]
-      properties:
-        currency: {$ref: "#/components/schemas/Currency"}
-        rate: {type: string}
-        gross: {$ref: "#/components/schemas/Amount"}
-        fee: {$ref: "#/components/schemas/Amount"}
-    Attempt:
-      type: object
-      required: [channel, order_id, state]
-      properties:
-        channel: {type: string}
-        order_id: {type: string}
-        state: {type: string, enum: [starting, awaiting_payer, authorized, capturing, closing, paid, failed, closed]}
-        reference: {type: string}
-        code: {type: string}
-        review: {type: string}
     OwnBalance:
       type: object
       required: [merchant, balances]

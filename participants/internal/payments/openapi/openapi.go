@@ -17,7 +17,7 @@ var files embed.FS
 var (
 	// Merchant describes the signed API.
 	Merchant = sync.OnceValues(func() (json.RawMessage, error) { return document("merchant.yaml") })
-	// Operator describes the settings, the merchants, the lists, the settlements, the channels, the messages and day end.
+	// Operator describes the operator's routes, such as the settings, the lists and day end.
 	Operator = sync.OnceValues(func() (json.RawMessage, error) { return document("operator.yaml") })
 )
 

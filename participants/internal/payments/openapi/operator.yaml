@@ -69,6 +69,19 @@ paths:
           description: The book.
           content: {application/json: {schema: {$ref: "#/components/schemas/Book"}}}
         default: {$ref: "#/components/responses/Failure"}
+  /merchants/{id}/earlier-income:
+    post:
+      operationId: bookEarlierIncome
+      summary: Book a merchant's income from before the services were joined, and any that its book lacks
+      parameters: [{$ref: "#/components/parameters/MerchantID"}]
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/AdoptionRequest"}}}
+      responses:
+        "202":
+          description: The request is stored, and the booking continues in the background.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Adoption"}}}
+        default: {$ref: "#/components/responses/Failure"}
   /merchants/{id}/settlements:
     get:
       operationId: listSettlements
@@ -122,6 +135,29 @@ paths:
         "200":
           description: A page.
           content: {application/json: {schema: {$ref: "#/components/schemas/PaymentPage"}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /payments/{id}:
+    get:
+      operationId: getPayment
+      summary: Get a payment of any method, by its id or by an order or refund number from a channel's statement
+      parameters: [{$ref: "#/components/parameters/PaymentID"}]
+      responses:
+        "200":
+          description: The payment.
+          content: {application/json: {schema: {$ref: "#/components/schemas/AnyPayment"}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /payments/{id}/resolve:
+    post:
+      operationId: resolvePayment
+      summary: Record the result of a channel's order or refund, or stop or resume the calls for it
+      parameters: [{name: id, in: path, required: true, description: An attempt's order_id or a refund's id., schema: {type: string}}]
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: "#/components/schemas/ResolutionRequest"}}}
+      responses:
+        "200":
+          description: The payment after the action.
+          content: {application/json: {schema: {$ref: "#/components/schemas/ChannelPayment"}}}
         default: {$ref: "#/components/responses/Failure"}
   /payments/{id}/refunds:
     post:
@@ -179,6 +215,16 @@ paths:
         "200":
           description: The file that lockstep recon compare --orders reads.
           content: {text/csv: {schema: {type: string}}}
+        default: {$ref: "#/components/responses/Failure"}
+  /gateway/state:
+    get:
+      operationId: getState
+      summary: Count this region's channel payments, and check the books against their postings
+      description: At --gateway-listen, and in the older gateway command, the path is /state.
+      responses:
+        "200":
+          description: The state of this region's replica.
+          content: {application/json: {schema: {$ref: "#/components/schemas/GatewayState"}}}
         default: {$ref: "#/components/responses/Failure"}
   /messages:
     get:
@@ -392,6 +438,120 @@ components:
         settlements: {type: array, items: {$ref: "#/components/schemas/Statement"}}
         failed: {type: object, additionalProperties: {type: string}}
         in_doubt: {type: array, items: {type: string}}
+    AdoptionRequest:
+      type: object
+      required: [reason]
+      properties:
+        reason: {type: string, minLength: 1, maxLength: 200}
+    Adoption:
+      type: object
+      description: by, reason and at are those of the first request for this merchant.
+      required: [merchant, by, reason, at, done]
+      properties:
+        merchant: {type: string}
+        by: {type: string}
+        reason: {type: string}
+        at: {$ref: "#/components/schemas/Time"}
+        done: {type: boolean}
+    AnyPayment:
+      oneOf: [{$ref: "#/components/schemas/ChannelPayment"}, {$ref: "#/components/schemas/BalancePayment"}]
+    ChannelPayment:
+      type: object
+      required: [id, merchant, order_no, state, method, amount, currency, refunded, created, expires, risk, settlement, attempts]
+      properties:
+        id: {type: string}
+        merchant: {type: string}
+        order_no: {type: string}
+        state: {$ref: "#/components/schemas/PaymentState"}
+        reason: {type: string, description: Why it is not paid.}
+        method: {$ref: "#/components/schemas/Method"}
+        amount: {$ref: "#/components/schemas/Amount"}
+        currency: {$ref: "#/components/schemas/Currency"}
+        refunded: {$ref: "#/components/schemas/Amount"}
+        corrected: {$ref: "#/components/schemas/Amount"}
+        pay_url: {type: string}
+        top_up: {type: string}
+        created: {$ref: "#/components/schemas/Time"}
+        expires: {$ref: "#/components/schemas/Time"}
+        paid_at: {$ref: "#/components/schemas/Time"}
+        route: {type: string}
+        risk: {$ref: "#/components/schemas/Verdict"}
+        settlement: {$ref: "#/components/schemas/Terms"}
+        attempts: {type: array, items: {$ref: "#/components/schemas/Attempt"}}
+        legs: {type: array, items: {$ref: "#/components/schemas/Leg"}}
+        refunds: {type: array, items: {$ref: "#/components/schemas/Refund"}}
+        notifications: {type: array, items: {$ref: "#/components/schemas/Notification"}}
+        resolutions: {type: array, items: {$ref: "#/components/schemas/Resolution"}}
+        adjustments: {type: array, items: {$ref: "#/components/schemas/Adjustment"}}
+    BalancePayment:
+      type: object
+      description: The balance API's payment. Its document at /v1/openapi.json describes items, risk and refusals.
+      required: [id, merchant, order_no, buyer, amount, currency, state, refunded, gid, created_ms]
+      properties:
+        id: {type: string}
+        merchant: {type: string}
+        order_no: {type: string}
+        buyer: {type: string}
+        amount: {$ref: "#/components/schemas/Amount"}
+        currency: {$ref: "#/components/schemas/Currency"}
+        channel: {type: string}
+        items: {type: array, items: {type: object, additionalProperties: true}}
+        order: {type: string, description: The id of the reservation that the payment sells.}
+        risk: {type: object, additionalProperties: true}
+        state: {$ref: "#/components/schemas/PaymentState"}
+        reason: {type: string, description: Why it was refused.}
+        field: {type: string, description: The field of the request that caused the refusal.}
+        refunded: {$ref: "#/components/schemas/Amount"}
+        gid: {type: string}
+        created_ms: {type: integer, format: int64}
+        decided_ms: {type: integer, format: int64}
+        refusals: {type: array, items: {type: object, additionalProperties: true}}
+    ResolutionRequest:
+      type: object
+      required: [action, reason]
+      properties:
+        action: {type: string, enum: [succeeded, failed, retry, hold]}
+        reason: {type: string, minLength: 1, maxLength: 200}
+    Resolution:
+      type: object
+      description: An operator's action on the order or refund that has this number at the channel.
+      required: [number, action, reason, by, at]
+      properties:
+        number: {type: string}
+        action: {type: string}
+        reason: {type: string}
+        by: {type: string}
+        at: {$ref: "#/components/schemas/Time"}
+    Adjustment:
+      type: object
+      description: A correction at day end. amount is the change to what the channel has collected.
+      required: [number, action, reason, by, at, amount, legs]
+      properties:
+        number: {type: string}
+        action: {type: string, description: book or reverse.}
+        reason: {type: string}
+        by: {type: string}
+        at: {$ref: "#/components/schemas/Time"}
+        amount: {$ref: "#/components/schemas/Amount"}
+        listed_at: {$ref: "#/components/schemas/Time"}
+        legs: {type: array, nullable: true, items: {$ref: "#/components/schemas/Leg"}}
+    CountsByState: {type: object, additionalProperties: {type: integer}}
+    GatewayState:
+      type: object
+      required: [payments, refunds, notifications, unresolved, review, balances, faults]
+      properties:
+        payments: {$ref: "#/components/schemas/CountsByState"}
+        refunds: {$ref: "#/components/schemas/CountsByState"}
+        notifications: {$ref: "#/components/schemas/CountsByState"}
+        messages: {$ref: "#/components/schemas/CountsByState"}
+        unbooked: {type: integer, description: The number of payments and refunds that may not be booked yet.}
+        unresolved: {type: array, description: Up to 100 payments that wait for a channel's answer., items: {type: string}}
+        review: {type: array, description: Up to 100 order and refund numbers that an operator must resolve., items: {type: string}}
+        balances:
+          type: object
+          description: The sum of the merchants' books, by account and currency.
+          additionalProperties: {type: object, additionalProperties: {$ref: "#/components/schemas/Amount"}}
+        faults: {type: array, description: Rely on them only when no payment is changing and replication has caught up., items: {type: string}}
     BuyerAccount:
       type: object
       description: balance is available, and frozen is held by open debits.

@@ -65,6 +65,8 @@ func main() {
 	pay(merchantAPI, operatorAPI)
 	settle(merchantAPI, operatorAPI)
 	endDay(operatorAPI)
+	adoption := must(operatorAPI.BookEarlierIncomeWithResponse(ctx, id, operator.AdoptionRequest{Reason: "checked"})).JSON202
+	want("earlier income", adoption.Merchant, id)
 }
 
 func configure(operatorAPI *operator.ClientWithResponses, key ed25519.PrivateKey) {
@@ -98,6 +100,11 @@ func pay(merchantAPI *merchant.ClientWithResponses, operatorAPI *operator.Client
 	want("refund", must(merchantAPI.RefundPaymentWithResponse(ctx, paid, merchant.RefundRequest{RefundNo: "r", Amount: 300})).JSON200.State, "refunded")
 	want("excess", must(merchantAPI.RefundPaymentWithResponse(ctx, paid, merchant.RefundRequest{RefundNo: "s", Amount: 701})).ApplicationproblemJSON422.Type, "/problems/refund_exceeds_payment")
 	want("refunded", must(merchantAPI.GetPaymentWithResponse(ctx, paid)).JSON200.Refunded, 300)
+
+	attempt := must(must(operatorAPI.GetPaymentWithResponse(ctx, paid)).JSON200.AsChannelPayment()).Attempts[0]
+	retry := operator.ResolutionRequest{Action: "retry", Reason: "checked"}
+	want("nothing to resolve", must(operatorAPI.ResolvePaymentWithResponse(ctx, attempt.OrderId, retry)).ApplicationproblemJSONDefault.Type, "/problems/wrong_state")
+	want("numbers to review", len(must(operatorAPI.GetStateWithResponse(ctx)).JSON200.Review), 0)
 
 	credited := must(merchantAPI.CreatePaymentWithResponse(ctx, topUp)).JSON200.Id
 	want("a top-up's refund", must(operatorAPI.RefundPaymentWithResponse(ctx, credited, operator.RefundRequest{RefundNo: "r", Amount: 100})).JSON200.Currency, "CNY")
