@@ -67,8 +67,11 @@ func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
 	}
 	ask := func(request DevRequest) {
 		t.Helper()
-		_, err := AskDev(t.Context(), dir, request)
+		out, err := AskDev(t.Context(), dir, request)
 		must(err)
+		if request.Return && (!strings.Contains(out, "batches of slots moved") || strings.Contains(out, "draining the slots")) {
+			t.Errorf("the failback's batches are not summarized:\n%s", out)
+		}
 	}
 
 	stop := up(true)
