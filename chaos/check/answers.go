@@ -38,7 +38,7 @@ const RetriesID = "I15"
 
 // Check (I15) compares the answers to each request with each other, and with each account in each region.
 func (e *Retries) Check() Result {
-	r := Result{ID: RetriesID, Title: "every account in every region matches what clients were told", Required: true}
+	r := Result{ID: RetriesID, Title: "every account in every region matches the outcomes that clients received", Required: true}
 	moved, repeated := map[string]int64{}, 0
 	for _, request := range e.Requests {
 		r.Examined++

@@ -67,7 +67,7 @@ func (r *Result) bad(format string, args ...any) {
 // arm notes an arming condition: have of what, at least need.
 func (r *Result) arm(have, need int, what string) {
 	r.Armed = have >= need
-	r.Arming = fmt.Sprintf("%d %s (%d wanted)", have, what, need)
+	r.Arming = fmt.Sprintf("%d %s (%d required)", have, what, need)
 }
 
 // checkers by id, in the order of the report.
@@ -78,17 +78,17 @@ var checkers = []struct {
 	{"I1", "money is conserved", conservation},
 	{"I2", "no account goes below zero", nonNegative},
 	{"I3", "every transaction ends", terminality},
-	{"I4", "one outcome for all branches, the one that was decided", atomic},
-	{"I5", "the barrier's rows and the book's agree, and only in the allowed ways", barrier},
-	{"I6", "every effect happens once", exactlyOnce},
-	{"I7", "no orphan freezes", orphans},
-	{"I8", "what was acknowledged is durable", acknowledged},
-	{"I9", "events are complete", complete},
+	{"I4", "all branches have the decided outcome", atomic},
+	{"I5", "barrier rows are valid and agree with the ledger", barrier},
+	{"I6", "every effect is posted exactly once", exactlyOnce},
+	{"I7", "no hold is left", orphans},
+	{"I8", "acknowledged outcomes are durable", acknowledged},
+	{"I9", "no event is missing", complete},
 	{"I10", "all regions have the same events", same},
-	{"I11", "an old epoch has no effect", fencing},
-	{"I12", "an etcd's members and its readers have the same", equal},
-	{"I13", "repairs touch what was altered, can be made twice, and leave the ambiguous", repairs},
-	{"I14", "each transaction, and each slot's owner, is a linearizable register", linearizable},
+	{"I11", "a call with a stale epoch has no effect", fencing},
+	{"I12", "etcd members and coordinators have the same data", equal},
+	{"I13", "repairs change only altered data, are idempotent, and quarantine ambiguous findings", repairs},
+	{"I14", "decisions and slot ownership are linearizable", linearizable},
 }
 
 // brokenID is that of what the suite itself saw of a broken promise, which no checker reads from the evidence.
@@ -96,7 +96,7 @@ const brokenID = "healing"
 
 // Broken is the result for a promise that was broken while a fault was healed.
 func Broken(promise string, err error) Result {
-	r := Result{ID: brokenID, Title: promise, Examined: 1, Armed: true, Arming: "seen by the fault itself", Required: true}
+	r := Result{ID: brokenID, Title: promise, Examined: 1, Armed: true, Arming: "observed while the fault was healed", Required: true}
 	r.bad("%v", err)
 	return r
 }

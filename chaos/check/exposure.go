@@ -44,5 +44,5 @@ func (v *view) withinExposure(x *Exposure, r *Result) {
 		}
 	}
 	r.Armed = r.Armed && len(went) > 0
-	r.Arming += fmt.Sprintf("; %d accounts went past their limits (1 wanted)", len(went))
+	r.Arming += fmt.Sprintf("; %d accounts exceeded their limits (1 required)", len(went))
 }

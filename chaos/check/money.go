@@ -252,5 +252,5 @@ func orphans(v *view, r *Result) {
 			n++
 		}
 	}
-	r.arm(n, 1, "clients that walked away")
+	r.arm(n, 1, "transactions abandoned by their clients")
 }

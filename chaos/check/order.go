@@ -166,7 +166,7 @@ func fencing(v *view, r *Result) {
 			}
 		}
 	}
-	r.arm(refused, 1, "calls of an old epoch refused")
+	r.arm(refused, 1, "calls with a stale epoch refused")
 }
 
 // input and output of a register.

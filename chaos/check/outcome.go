@@ -55,7 +55,7 @@ func terminality(v *view, r *Result) {
 	for _, w := range v.Windows {
 		n += w.AtHeal
 	}
-	r.arm(n, 1, "transactions in flight at the healing")
+	r.arm(n, 1, "transactions in flight when the fault ended")
 }
 
 // drivenToTheEnd holds a finished commit against the calls: each branch has answered a holder's confirm (G8). The books cannot show
@@ -138,7 +138,7 @@ func atomic(v *view, r *Result) {
 			}
 		}
 	}
-	r.arm(min(count[history.Committed], count[history.Aborted]), outcomesNeeded, fmt.Sprintf("of the rarer outcome (%d committed, %d aborted)", count[history.Committed], count[history.Aborted]))
+	r.arm(min(count[history.Committed], count[history.Aborted]), outcomesNeeded, fmt.Sprintf("transactions with the less frequent outcome (%d committed, %d aborted)", count[history.Committed], count[history.Aborted]))
 }
 
 // acknowledged (I8): what a client was told is committed is posted in every region, and what it was told is aborted never is.
@@ -210,7 +210,7 @@ func barrier(v *view, r *Result) {
 		}
 	}
 	r.Armed = empty > 0 && blocked > 0
-	r.Arming = fmt.Sprintf("%d cancels of tries that never came, %d late tries answered with %d (1 of each wanted)", empty, blocked, late)
+	r.Arming = fmt.Sprintf("%d cancels of tries that never arrived, %d late tries answered with %d (1 of each required)", empty, blocked, late)
 }
 
 // firstTries is when the first try of each branch came to the participant.

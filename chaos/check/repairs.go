@@ -52,7 +52,7 @@ func repairs(v *view, r *Result) {
 			v.restored(p, r)
 		}
 	}
-	r.arm(min(quarantined, repeated), 1, "of the rarer: findings in quarantine, repairs made twice")
+	r.arm(min(quarantined, repeated), 1, "quarantined findings or repeated repairs, whichever are fewer")
 }
 
 // restored wants an account whose counters were altered to be what its entries say.

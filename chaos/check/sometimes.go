@@ -29,10 +29,10 @@ var rare = []struct {
 		}
 		return v.Stores.Elections
 	}},
-	{"a confirm was made again by a new owner", again},
-	{"a client was told nothing, and the transaction was committed", func(v *view) int { return v.unknowns(history.Committed) }},
-	{"a client was told nothing, and the transaction was aborted", func(v *view) int { return v.unknowns(history.Aborted) }},
-	{"a cancel came where nothing had been tried", func(v *view) (n int) {
+	{"a new owner repeated a confirm", again},
+	{"a client got no response, and the transaction was committed", func(v *view) int { return v.unknowns(history.Committed) }},
+	{"a client got no response, and the transaction was aborted", func(v *view) int { return v.unknowns(history.Aborted) }},
+	{"a cancel arrived without a try", func(v *view) (n int) {
 		for i := range v.Books {
 			for _, ops := range v.rows[i] {
 				if ops["try"] == "cancel" {
@@ -42,7 +42,7 @@ var rare = []struct {
 		}
 		return n
 	}},
-	{"a try that came after its cancel was kept out", func(v *view) (n int) {
+	{"a try that arrived after its cancel was refused", func(v *view) (n int) {
 		for _, c := range v.lateTries() {
 			if c.Status == http.StatusConflict {
 				n++
@@ -50,11 +50,11 @@ var rare = []struct {
 		}
 		return n
 	}},
-	{"a call came twice", func(v *view) int { return v.count(func(c *tap.Call) bool { return c.Kind == tap.Copy }) }},
-	{"an old epoch was refused", func(v *view) int {
+	{"a call arrived twice", func(v *view) int { return v.count(func(c *tap.Call) bool { return c.Kind == tap.Copy }) }},
+	{"a call with a stale epoch was refused", func(v *view) int {
 		return v.count(func(c *tap.Call) bool { return c.Status == http.StatusPreconditionFailed })
 	}},
-	{"a watch was compacted, and listed again", func(v *view) int { return v.Stores.Relisted }},
+	{"a watch's history was compacted, and its keys were reloaded", func(v *view) int { return v.Stores.Relisted }},
 	{"a region had more than 1,000 events to catch up on", func(v *view) int { return max(0, v.Lagged-gapMany) }},
 	{"drift was repaired", func(v *view) (n int) {
 		for _, r := range v.Repairs {
@@ -72,7 +72,7 @@ var rare = []struct {
 		}
 		return n
 	}},
-	{"more than an account has was refused", func(v *view) (n int) {
+	{"an overdraft was refused", func(v *view) (n int) {
 		for _, op := range v.Ops {
 			if op.Over && op.Outcome == history.OK && op.Value == history.Aborted {
 				n++
@@ -80,23 +80,23 @@ var rare = []struct {
 		}
 		return n
 	}},
-	{"a region was lost within a second after a client had been told a global decision", lostAfterGlobal},
-	{"a request was made again under its gid", func(v *view) int { return v.kinds(history.Again, history.OK) }},
-	{"a gid was used for something else, and refused", func(v *view) int { return v.kinds(history.Other, history.Fail) }},
-	{"crashes came one after another in one run", func(v *view) int { return max(0, len(v.Windows)-1) }},
-	{"a journal dropped an event that it had", func(v *view) (n int) {
+	{"a region was lost within a second after it had acknowledged a global decision", lostAfterGlobal},
+	{"a request was repeated with the same gid", func(v *view) int { return v.kinds(history.Again, history.OK) }},
+	{"a gid was reused for another request, which was refused", func(v *view) int { return v.kinds(history.Other, history.Fail) }},
+	{"one run had several crashes", func(v *view) int { return max(0, len(v.Windows)-1) }},
+	{"a journal dropped a duplicate event", func(v *view) (n int) {
 		for _, w := range v.Windows {
 			n += w.Repeated
 		}
 		return n
 	}},
-	{"a member of a store caught up by a snapshot", func(v *view) (n int) {
+	{"an etcd member caught up from a snapshot", func(v *view) (n int) {
 		for _, w := range v.Windows {
 			n += w.Snapshots
 		}
 		return n
 	}},
-	{"several faults were there at once", func(v *view) (n int) {
+	{"several faults overlapped", func(v *view) (n int) {
 		for _, w := range v.Windows {
 			n += max(0, w.Faults-1)
 		}

@@ -250,5 +250,5 @@ func equal(v *view, r *Result) {
 	for _, b := range bad {
 		r.bad("%s", b)
 	}
-	r.arm(v.Stores.Elections+v.Stores.Relisted, 1, fmt.Sprintf("elections (%d) and watches whose past was compacted (%d)", v.Stores.Elections, v.Stores.Relisted))
+	r.arm(v.Stores.Elections+v.Stores.Relisted, 1, fmt.Sprintf("elections (%d) and watches whose history was compacted (%d)", v.Stores.Elections, v.Stores.Relisted))
 }

@@ -94,7 +94,7 @@ func (r *Run) HTML(w io.Writer) error {
 		p.Scenarios = append(p.Scenarios, section{*s, replay(s), lay(s)})
 	}
 	for _, id := range r.Unrun {
-		p.Open = append(p.Open, finding{id, "", "not run: the budget was used up before it"})
+		p.Open = append(p.Open, finding{id, "", "not run: the time limit (--budget) was reached"})
 	}
 	for _, what := range r.unseen() {
 		p.Open = append(p.Open, finding{"", "", "never seen: " + what})

@@ -33,7 +33,7 @@ func (r *Run) Markdown(w io.Writer) error {
 		fmt.Fprintf(&b, "| %s: %s | **%s** | %s | `%s` |\n", s.ID, cell(s.Title), s.Verdict, cell(why), cell(replay(s)))
 	}
 	for _, id := range r.Unrun {
-		fmt.Fprintf(&b, "\n%s was not run: the budget was used up before it.\n", id)
+		fmt.Fprintf(&b, "\n%s was not run: the time limit (--budget) was reached.\n", id)
 	}
 	for _, what := range r.unseen() {
 		fmt.Fprintf(&b, "\nNever seen: %s.\n", what)

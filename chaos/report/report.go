@@ -319,7 +319,7 @@ func (r *Run) junit() ([]byte, error) {
 		}
 	}
 	for _, id := range r.Unrun {
-		add(kase{Class: "chaos." + id, Name: "not run", Failure: &message{"inconclusive: the budget was used up before it", ""}})
+		add(kase{Class: "chaos." + id, Name: "not run", Failure: &message{"inconclusive: the time limit (--budget) was reached", ""}})
 	}
 	for _, what := range r.unseen() {
 		add(kase{Class: "chaos.sometimes", Name: what, Failure: &message{"inconclusive: it never happened, so nothing was looked at there", ""}})

@@ -22,7 +22,7 @@ func retryScenarios() []Scenario {
 		one("block", "--at-risk block", retries.Options{AtRisk: "block"}),
 		one("limit", "--at-risk limit", retries.Options{AtRisk: "limit --cap 200"}),
 		one("allow", "--at-risk allow", retries.Options{AtRisk: "allow"}),
-		one("erased", "the failed region's disks are gone", retries.Options{AtRisk: "allow", DisksGone: true}),
+		one("erased", "the failed region's disks are lost", retries.Options{AtRisk: "allow", DisksGone: true}),
 		{ID: "O6", Title: "the payment service's handover with a partition and a kill at each step, late tries, and a replica that differs",
 			Fault: fault.Lost{}, Arms: []string{"I15"}, Lost: true, retries: &retries.Options{HandoverSteps: true}},
 	}

@@ -81,24 +81,24 @@ func deposed(f fault.Fault, back bool) fault.Fault {
 // All are the scenarios of the pull-request set, in the order in which they run.
 func All() []Scenario {
 	all := []Scenario{
-		{ID: "P1", Title: "SIGKILL of the coordinator that owns transactions in flight", Fault: fault.Kill{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Crash: true},
-		{ID: "P1-etcd", Title: "SIGKILL of the leader of a region's etcd of three", Fault: fault.KillMember{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Pair: true, Three: true, Crash: true},
-		{ID: "P1-arbiter", Title: "SIGKILL of the leader of an arbiter of three", Fault: fault.KillMember{Arbiter: true}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Three: true, Crash: true},
+		{ID: "P1", Title: "SIGKILL of a coordinator that has transactions in flight", Fault: fault.Kill{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Crash: true},
+		{ID: "P1-etcd", Title: "SIGKILL of the leader of a region's three-member etcd", Fault: fault.KillMember{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Pair: true, Three: true, Crash: true},
+		{ID: "P1-arbiter", Title: "SIGKILL of the leader of a three-member arbiter", Fault: fault.KillMember{Arbiter: true}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8", "I12"), Three: true, Crash: true},
 		{ID: "P2", Title: "SIGKILL of the coordinator at each phase of a transaction", Fault: fault.Phases{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I5", "I6", "I8", "I9", "I10"), Brokers: true},
-		{ID: "M1", Title: "confirms and cancels sent three times at once", Fault: fault.Duplicates(), Hold: 2 * time.Second, Arms: armed("I3", "I6")},
-		{ID: "M23", Title: "cancel before try, and the try after it", Fault: fault.CancelFirst(true), Hold: 2 * time.Second, Arms: armed("I3", "I5"), TryLimit: 500 * time.Millisecond},
-		{ID: "N14", Title: "answers lost after the participant has applied", Fault: fault.LostAnswers(), Hold: 2 * time.Second, Arms: armed("I3", "I5", "I6")},
-		{ID: "P4", Title: "SIGSTOP for longer than the lease, then SIGCONT", Fault: deposed(fault.Pause{}, false), Hold: time.Second, Arms: armed("I3", "I11"), Pair: true},
-		{ID: "P9", Title: "the reconciler killed in the middle of a repair", Fault: fault.Repaired{Accounts: 3}, Arms: armed("I3", "I13"), Drift: true},
-		{ID: "N8", Title: "the link between the regions cut and healed", Fault: fault.Between{}, Hold: 5 * time.Second, Arms: armed("I3", "I9", "I10")},
-		{ID: "N1", Title: "one coordinator isolated", Fault: deposed(fault.Isolate{}, false), Hold: time.Second, Arms: armed("I3", "I11"), Pair: true},
-		{ID: "N2", Title: "nothing comes to one coordinator", Fault: deposed(fault.IsolateOneWay{}, false), Hold: time.Second, Arms: armed("I3", "I11"), Pair: true},
-		{ID: "N7", Title: "a coordinator cut from one participant", Fault: fault.Deaf(), Hold: 3 * time.Second, Arms: armed("I3")},
-		{ID: "N1k", Title: "one coordinator isolated by the kernel", Fault: deposed(fault.IsolateByKernel{}, false), Hold: time.Second, Arms: armed("I3", "I11"), Pair: true},
-		{ID: "M8", Title: "confirms and cancels of an epoch that has ended", Fault: fault.Moved{Slots: proc.Moving}, Hold: time.Second, Arms: armed("I3", "I11")},
-		{ID: "O3", Title: "a handover whose coordinator is killed on the way", Fault: fault.Moved{Slots: proc.Moving, Kill: true}, Hold: time.Second, Arms: armed("I3", "I11"), Crash: true},
-		{ID: "O3-forced", Title: "a region lost, failed over by force with the tool killed after each step, returned, and failed back", Fault: fault.Lost{}, Hold: 2 * time.Second, Arms: armed("I3", "I8"), Crash: true, Lost: true},
-		{ID: "K1", Title: "the power of a participant's or of the coordinator's volume cut", Fault: fault.PowerCut{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8"), Crash: true,
+		{ID: "M1", Title: "each confirm and cancel is sent three times at once", Fault: fault.Duplicates(), Hold: 2 * time.Second, Arms: armed("I3", "I6")},
+		{ID: "M23", Title: "tries are delayed until after their cancel", Fault: fault.CancelFirst(true), Hold: 2 * time.Second, Arms: armed("I3", "I5"), TryLimit: 500 * time.Millisecond},
+		{ID: "N14", Title: "responses are lost after the participant has applied the call", Fault: fault.LostAnswers(), Hold: 2 * time.Second, Arms: armed("I3", "I5", "I6")},
+		{ID: "P4", Title: "a coordinator is paused with SIGSTOP for longer than its lease", Fault: deposed(fault.Pause{}, false), Hold: time.Second, Arms: armed("I3", "I11"), Pair: true},
+		{ID: "P9", Title: "a drift repair is killed and run again", Fault: fault.Repaired{Accounts: 3}, Arms: armed("I3", "I13"), Drift: true},
+		{ID: "N8", Title: "the regions are partitioned from each other", Fault: fault.Between{}, Hold: 5 * time.Second, Arms: armed("I3", "I9", "I10")},
+		{ID: "N1", Title: "a coordinator is isolated", Fault: deposed(fault.Isolate{}, false), Hold: time.Second, Arms: armed("I3", "I11"), Pair: true},
+		{ID: "N2", Title: "a coordinator can send but not receive", Fault: deposed(fault.IsolateOneWay{}, false), Hold: time.Second, Arms: armed("I3", "I11"), Pair: true},
+		{ID: "N7", Title: "a coordinator cannot reach the other region's participant", Fault: fault.Deaf(), Hold: 3 * time.Second, Arms: armed("I3")},
+		{ID: "N1k", Title: "a coordinator is isolated with nftables", Fault: deposed(fault.IsolateByKernel{}, false), Hold: time.Second, Arms: armed("I3", "I11"), Pair: true},
+		{ID: "M8", Title: "a previous owner's confirms and cancels arrive after a handover", Fault: fault.Moved{Slots: proc.Moving}, Hold: time.Second, Arms: armed("I3", "I11")},
+		{ID: "O3", Title: "the source coordinator is killed during a handover", Fault: fault.Moved{Slots: proc.Moving, Kill: true}, Hold: time.Second, Arms: armed("I3", "I11"), Crash: true},
+		{ID: "O3-forced", Title: "a region is killed, failed over, restarted and failed back; the CLI is killed after each step of the failover", Fault: fault.Lost{}, Hold: 2 * time.Second, Arms: armed("I3", "I8"), Crash: true, Lost: true},
+		{ID: "K1", Title: "power loss on a participant's or the coordinator's volume", Fault: fault.PowerCut{}, Hold: 500 * time.Millisecond, Arms: armed("I3", "I8"), Crash: true,
 			Volumes: [][]string{{proc.Wallet}, {proc.Coordinator}}},
 	}
 	// The races between calls and the fences are the databases' work: these once more on the servers.
@@ -273,7 +273,7 @@ func (r *Result) settle() {
 			r.Verdict = check.Failed
 			r.Reasons = append(r.Reasons, fmt.Sprintf("%s (%s): %d violations; %s", c.ID, c.Title, c.Count, c.Violations[0]))
 		case check.Inconclusive:
-			r.inconclusive("%s examined %d; %s; search ended early: %v", c.ID, c.Examined, c.Arming, c.TimedOut)
+			r.inconclusive("%s examined %d; %s; timed out: %v", c.ID, c.Examined, c.Arming, c.TimedOut)
 			if r.Verdict == check.Passed {
 				r.Verdict = check.Inconclusive
 			}

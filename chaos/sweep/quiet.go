@@ -133,7 +133,7 @@ func (w *world) quietControl(ctx context.Context, c *Control, wanted int) error 
 		for _, n := range windows {
 			c.Reconciled += n
 		}
-		w.o.Say("quiet control: %d of %d transactions reconciled, %d findings, %s on their way", c.Reconciled-before, wanted, len(c.Findings), m[4])
+		w.o.Say("control: %d of %d transactions compared, %d findings, %s in flight", c.Reconciled-before, wanted, len(c.Findings), m[4])
 	}
 	return nil
 }

@@ -101,7 +101,7 @@ func (res *Result) add(w *world) {
 // settle computes what follows from the seeds.
 func (res *Result) settle(only []string) {
 	res.Seconds = time.Since(res.began).Seconds()
-	res.All = Row{Class: "all", Title: "of this mix of classes"}
+	res.All = Row{Class: "all", Title: "this mix of classes"}
 	for i := range classes {
 		c := &classes[i]
 		if len(only) > 0 && !slices.Contains(only, string(c.id)) {
@@ -182,10 +182,10 @@ func (res *Result) Scenarios() (out []scenario.Result) {
 	for i := range res.Rows {
 		row := &res.Rows[i]
 		s := scenario.Result{ID: "R" + row.Class[1:], Title: "drift " + row.Class + ": " + row.Title, Seed: res.Seed}
-		s.Effective.What = fmt.Sprintf("%d of %d seeds planted, and seen by the suite's own checkers", row.Seeds, res.Each)
-		s.Recovered.What = fmt.Sprintf("%d repaired, %d left to a person", row.Repaired, row.Left)
-		c := check.Result{ID: "E1", Title: "seeded drift is found, and repaired by authority or left to a person", Examined: row.Seeds, Required: true, Armed: row.Seeds >= res.Each,
-			Arming: fmt.Sprintf("%d seeds that a checker saw (%d wanted)", row.Seeds, res.Each)}
+		s.Effective.What = fmt.Sprintf("%d of %d samples injected, and seen by the suite's own checkers", row.Seeds, res.Each)
+		s.Recovered.What = fmt.Sprintf("%d repaired, %d left for manual review", row.Repaired, row.Left)
+		c := check.Result{ID: "E1", Title: "injected drift is found, and is repaired automatically or left for manual review", Examined: row.Seeds, Required: true, Armed: row.Seeds >= res.Each,
+			Arming: fmt.Sprintf("%d samples that a checker saw (%d required)", row.Seeds, res.Each)}
 		for _, seed := range res.seeds {
 			if string(seed.Class) != row.Class || !seed.armed() {
 				continue
@@ -204,22 +204,22 @@ func (res *Result) Scenarios() (out []scenario.Result) {
 		s.Checks = []check.Result{c}
 		out = append(out, s)
 	}
-	whole := scenario.Result{ID: Quiet, Title: "the quiet control: no finding where nothing was planted", Seed: res.Seed, Seconds: res.Seconds, Harness: res.Harness}
-	c := check.Result{ID: "E0", Title: "nothing is found and nothing is changed but what was planted", Required: true, Armed: true}
+	whole := scenario.Result{ID: Quiet, Title: "the control: no finding without injected drift", Seed: res.Seed, Seconds: res.Seconds, Harness: res.Harness}
+	c := check.Result{ID: "E0", Title: "there is no false finding, and no unrelated row changes", Required: true, Armed: true}
 	if res.Control != nil {
 		q := res.Control
 		c.Examined, c.Armed = q.Reconciled, q.Reconciled >= q.Wanted && q.Cuts > 0 && q.Lagging > 0
-		c.Arming = fmt.Sprintf("%d transactions reconciled (%d wanted), %d cuts, %d looks at a region that lagged (1 of each wanted); without a finding, false ones are at most %.1e of transactions", q.Reconciled, q.Wanted, q.Cuts, q.Lagging, q.Bound())
+		c.Arming = fmt.Sprintf("%d transactions compared (%d required), %d partitions, %d scans of a lagging region (1 of each required); with no finding, the rate of false findings is at most %.1e per transaction", q.Reconciled, q.Wanted, q.Cuts, q.Lagging, q.Bound())
 		c.Violations = append(c.Violations, q.Findings...)
-		whole.Effective.What = fmt.Sprintf("%d cuts between the regions, %d looks of which %d found events on their way", q.Cuts, q.Looks, q.Lagging)
+		whole.Effective.What = fmt.Sprintf("%d partitions between the regions, and %d scans, of which %d saw events in flight", q.Cuts, q.Looks, q.Lagging)
 	} else {
-		c.Examined, c.Arming = res.All.Seeds, "beside the seeds alone"
+		c.Examined, c.Arming = res.All.Seeds, "no control run; checked only while drift was injected"
 	}
 	for _, f := range res.False {
-		c.Violations = append(c.Violations, "found beside the seeds, and nobody planted it: "+f)
+		c.Violations = append(c.Violations, "false finding: "+f)
 	}
 	for _, f := range res.Collateral {
-		c.Violations = append(c.Violations, "changed, and of no seed: "+f)
+		c.Violations = append(c.Violations, "unrelated change: "+f)
 	}
 	c.Count = len(c.Violations)
 	if len(c.Violations) > violationsMax {
@@ -241,16 +241,16 @@ const violationsMax = 20
 
 // Table prints the table of recall.
 func (res *Result) Table(w io.Writer) {
-	fmt.Fprintf(w, "drift sweep: %d deployments on %s, %d looks, %.0f s; seed %d\n", res.Deployments, strings.Join(res.Beds, "; "), res.Looks, res.Seconds, res.Seed)
-	fmt.Fprintf(w, "  %-4s %-44s %5s %5s %6s %6s %8s %5s %6s  %-16s %-16s %s\n", "", "", "seeds", "found", "missed", "named", "repaired", "left", "recall", "detect p50/max s", "reachable p50/max", "repair p50/max s")
-	fmt.Fprintf(w, "  %-4s %-44s %5s %5s %6s %6s %8s %5s %6s\n", "", "", "", "", "", "else", "", "", ">=")
+	fmt.Fprintf(w, "drift sweep: %d deployments on %s, %d scans, %.0f s; seed %d\n", res.Deployments, strings.Join(res.Beds, "; "), res.Looks, res.Seconds, res.Seed)
+	fmt.Fprintf(w, "  %-4s %-44s %7s %5s %6s %6s %8s %6s %6s  %-16s %-16s %s\n", "", "", "samples", "found", "missed", "other", "repaired", "manual", "recall", "detect p50/max s", "reachable p50/max", "repair p50/max s")
+	fmt.Fprintf(w, "  %-4s %-44s %7s %5s %6s %6s %8s %6s %6s\n", "", "", "", "", "", "class", "", "", ">=")
 	for _, row := range append(slices.Clone(res.Rows), res.All) {
-		fmt.Fprintf(w, "  %-4s %-44s %5d %5d %6d %6d %8d %5d %5.1f%%  %6.1f /%6.1f   %6.1f /%6.1f   %6.1f /%6.1f\n", row.Class, row.Title, row.Seeds, row.Found, row.Missed, row.Misclassified, row.Repaired, row.Left,
+		fmt.Fprintf(w, "  %-4s %-44s %7d %5d %6d %6d %8d %6d %5.1f%%  %6.1f /%6.1f   %6.1f /%6.1f   %6.1f /%6.1f\n", row.Class, row.Title, row.Seeds, row.Found, row.Missed, row.Misclassified, row.Repaired, row.Left,
 			row.Lower*100, row.Detect.P50, row.Detect.Max, row.Reached.P50, row.Reached.Max, row.Repair.P50, row.Repair.Max)
 	}
-	fmt.Fprintf(w, "  precision %.1f %% (at least %.1f %% at 95 %%), %d false findings, %d of lag that was there without a seed, %d collateral changes\n", res.Precision*100, res.PrecLower*100, len(res.False), res.Lagged, len(res.Collateral))
+	fmt.Fprintf(w, "  precision %.1f %% (at least %.1f %% at 95 %% confidence), %d false findings, %d findings of real replication lag, %d unrelated changes\n", res.Precision*100, res.PrecLower*100, len(res.False), res.Lagged, len(res.Collateral))
 	if q := res.Control; q != nil {
-		fmt.Fprintf(w, "  quiet control: %d findings in %d reconciled transactions (%d wanted) with %d cuts, %.0f s: at most %.1e of transactions at 95 %%\n", len(q.Findings), q.Reconciled, q.Wanted, q.Cuts, q.Seconds, q.Bound())
+		fmt.Fprintf(w, "  control: %d findings in %d compared transactions (%d required) with %d partitions, %.0f s: at most %.1e per transaction at 95 %% confidence\n", len(q.Findings), q.Reconciled, q.Wanted, q.Cuts, q.Seconds, q.Bound())
 	}
 	for _, p := range res.Problems {
 		fmt.Fprintln(w, "  inconclusive:", p)

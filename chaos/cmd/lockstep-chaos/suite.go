@@ -88,7 +88,7 @@ func (c *runCmd) Run(ctx context.Context, out io.Writer) error {
 		return usageError{fmt.Errorf("--topology: %w", unsupported)}
 	}
 	if sweeps && len(c.Scenario) > 0 && c.NoFault {
-		return usageError{errors.New("--no-fault: the drift sweep without seeds is its quiet control, --scenario E0; name scenarios alone")}
+		return usageError{errors.New("--no-fault: this does not apply to the drift sweep; name only other scenarios, or run its control with --scenario E0")}
 	}
 	list, err := c.list(ids)
 	if err != nil {
@@ -239,9 +239,9 @@ func (c *runCmd) bed(ctx context.Context) string {
 		db = cmp.Or(db, "PostgreSQL")
 	}
 	if c.Topology != "" {
-		return fmt.Sprintf("lockstep %s: two regions of real processes, an arbiter of one member, the participant of %s, Lockstep's own broker in Kafka's place", strings.TrimSpace(string(v)), c.Topology)
+		return fmt.Sprintf("lockstep %s: two regions of real processes, a one-member arbiter, the participant of %s, and kfake instead of Apache Kafka", strings.TrimSpace(string(v)), c.Topology)
 	}
-	return fmt.Sprintf("lockstep %s: two regions of real processes, an arbiter of one member, wallets on %s where the scenario names nothing else, Lockstep's own broker in Kafka's place", strings.TrimSpace(string(v)), db)
+	return fmt.Sprintf("lockstep %s: two regions of real processes, a one-member arbiter, wallets on %s unless the scenario names another database, and kfake instead of Apache Kafka", strings.TrimSpace(string(v)), db)
 }
 
 type listCmd struct{}
@@ -254,7 +254,7 @@ func (listCmd) Run(out io.Writer) error {
 	for _, s := range scenario.Nightly() {
 		describe(out, "nightly; ", &s)
 	}
-	fmt.Fprintf(out, "%-14s drift of each class, seeded and measured: %s\n", sweepID, strings.Join(sweep.IDs(), " "))
+	fmt.Fprintf(out, "%-14s the drift sweep, which injects each class of drift and measures recall: %s\n", sweepID, strings.Join(sweep.IDs(), " "))
 	fmt.Fprintf(out, "--profile production: %s %s\n", strings.Join(productionIDs(), " "), sweepID)
 	_, err := fmt.Fprintf(out, "checkers: %s %s %s\n", strings.Join(check.IDs(), " "), check.RetriesID, check.RegionsID)
 	return err
@@ -274,9 +274,9 @@ func describe(out io.Writer, set string, s *scenario.Scenario) {
 		needs = "; needs LOCKSTEP_TEST_POSTGRES_URL"
 	}
 	if f, ok := s.Fault.(interface{ Needs() error }); ok && f.Needs() != nil {
-		needs += "; cannot be had here, see doctor"
+		needs += "; this machine cannot run it, see lockstep-chaos doctor"
 	}
-	fmt.Fprintf(out, "%-14s %s (%s%s; arms %s%s)\n", s.ID, s.Title, set, s.Fault.Name(), strings.Join(s.Arms, " "), needs)
+	fmt.Fprintf(out, "%-14s %s (%s%s; requires checkers %s%s)\n", s.ID, s.Title, set, s.Fault.Name(), strings.Join(s.Arms, " "), needs)
 }
 
 type checkCmd struct {
