@@ -61,7 +61,7 @@ func (e *Retries) Check() Result {
 			if have, ok := e.Balances[region][account]; !ok {
 				r.bad("%s: account %s is missing", region, account)
 			} else if want := e.Opening[account] + moved[account]; have != want {
-				r.bad("%s: %s has %d, but its clients' answers add up to %d", region, account, have, want)
+				r.bad("%s: %s has %d, but the outcomes that clients received add up to %d", region, account, have, want)
 			}
 		}
 	}

@@ -206,7 +206,7 @@ func open(address string) (*sql.DB, string, error) {
 		db, err := sql.Open("mysql", u.User.Username()+":"+password+"@tcp("+u.Host+")"+u.Path)
 		return db, "mysql", err
 	}
-	return nil, "", fmt.Errorf("database %q: sqlite:FILE, postgres://… or mysql://… are read", scheme)
+	return nil, "", fmt.Errorf("database %q: use sqlite:FILE, postgres://… or mysql://…", scheme)
 }
 
 // reading runs f in one read transaction, so that all that f reads is of one moment.

@@ -35,11 +35,11 @@ func (v *view) withinExposure(x *Exposure, r *Result) {
 			}
 			switch went[a.ID] = true; {
 			case !slices.Contains(x.Accounts, a.ID):
-				r.bad("%s: %s went %d past its limit, and is outside the exposure", b.Region, a.ID, past)
+				r.bad("%s: %s went %d past its limit, but is not one of the accounts at risk", b.Region, a.ID, past)
 			case past > x.Cap:
-				r.bad("%s: %s went %d past its limit, and the operator has accepted %d", b.Region, a.ID, past, x.Cap)
+				r.bad("%s: %s went %d past its limit, but the operator's cap is %d", b.Region, a.ID, past, x.Cap)
 			case a.Balance() < 0:
-				r.bad("%s: %s went %d past its limit, and %d of that are settled through suspense", b.Region, a.ID, past, settled[a.ID])
+				r.bad("%s: %s went %d past its limit, but only %d was paid to it from the suspense account", b.Region, a.ID, past, settled[a.ID])
 			}
 		}
 	}

@@ -41,7 +41,7 @@ func (v *view) balances(m Participant, r *Result) {
 		opened += n
 	}
 	if sum != opened {
-		r.bad("%s: all accounts have %d, %d was opened", m.Name, sum, opened)
+		r.bad("%s: the balances add up to %d, but the opening balances to %d", m.Name, sum, opened)
 	}
 	r.arm(moved, outcomesNeeded, "committed transactions")
 }
@@ -64,7 +64,7 @@ func limits(v *view, r *Result) {
 		}
 		r.Examined++
 		if over[op.Gid] = true; v.outcome[op.Gid] == history.Committed {
-			r.bad("%s took %d from %s and was committed: the try is to be refused with 409", op.Gid, op.Amount, op.From)
+			r.bad("%s took %d from %s and was committed: the try must be refused with 409", op.Gid, op.Amount, op.From)
 		}
 	}
 	for _, c := range v.Calls { // One participant's refusal aborts the transaction, and would hide that another accepted.
@@ -84,7 +84,7 @@ func lateTries(v *view, r *Result) {
 		r.Examined++
 		switch c.Status {
 		case http.StatusOK:
-			r.bad("%s: the try of %s came after its cancel, and was answered 200: 409 belongs there", c.Region, c.Key())
+			r.bad("%s: the try of %s came after its cancel, and was answered 200; it must be refused with 409", c.Region, c.Key())
 		case http.StatusConflict:
 			refused++
 		}

@@ -73,15 +73,15 @@ func oddly(rows map[string]string, state string) string {
 	case confirm && cancel:
 		return "confirmed and cancelled"
 	case confirm && state != "posted":
-		return "confirmed and not posted"
+		return "confirmed, but not posted"
 	case !confirm && state == "posted":
-		return "posted without a confirm's row"
+		return "posted without a barrier row for the confirm"
 	case cancel && try == "try" && state != "voided" && state != "":
-		return "cancelled and not voided"
+		return "cancelled, but its hold was not voided"
 	case cancel && !tried:
-		return "cancelled without the row that blocks a late try"
+		return "cancelled without the barrier row that blocks a late try"
 	case cancel && try == "cancel" && state != "":
-		return "a try has come through after the cancel"
+		return "a try was accepted after its cancel"
 	}
 	return ""
 }
@@ -97,7 +97,7 @@ func (v *view) glimpses(r *Result) {
 		r.Examined += g.Branches
 		for _, o := range g.Odd {
 			if v.asked[o.Gid] && !v.before[o.Gid] {
-				r.bad("%s at %d ms: %s of %s had the rows %v and was %q in the book: %s", g.Region, g.At/1e6, o.Branch, o.Gid, o.Rows, o.State, o.Why)
+				r.bad("%s at %d ms: %s of %s had the barrier rows %v and was %q in the ledger: %s", g.Region, g.At/1e6, o.Branch, o.Gid, o.Rows, o.State, o.Why)
 			}
 		}
 	}

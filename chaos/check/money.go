@@ -33,7 +33,7 @@ func conservation(v *view, r *Result) {
 		for c, of := range v.sums(s.Accounts) {
 			r.Examined++
 			if of.wallets+of.passage != v.Opened[c] {
-				r.bad("%s at %d ms: wallets have %d %s and %d passes: %d is not the %d that was opened", s.Region, s.At/1e6, of.wallets, c, of.passage, of.wallets+of.passage, v.Opened[c])
+				r.bad("%s at %d ms: the wallets have %d %s and %d is in transit, which makes %d; the opening balances add up to %d", s.Region, s.At/1e6, of.wallets, c, of.passage, of.wallets+of.passage, v.Opened[c])
 			}
 		}
 	}
@@ -41,7 +41,7 @@ func conservation(v *view, r *Result) {
 		for c, of := range v.sums(v.kept(&b)) {
 			r.Examined++
 			if of.wallets != v.Opened[c] || of.passage != 0 {
-				r.bad("%s at the end: wallets have %d of %d %s, and %d has not arrived", b.Region, of.wallets, v.Opened[c], c, of.passage)
+				r.bad("%s at the end: wallets have %d of %d %s, and %d is still in transit", b.Region, of.wallets, v.Opened[c], c, of.passage)
 			}
 		}
 		if i > 0 {
@@ -113,7 +113,7 @@ func nonNegative(v *view, r *Result) {
 	for _, b := range v.Books {
 		one(b.Region+" at the end", b.Accounts)
 		for _, x := range b.Below { // what no snapshot saw
-			r.bad("%s: %s had %d behind an entry of %s", b.Region, x.Account, x.Balance, x.Gid)
+			r.bad("%s: %s had a balance of %d after an entry of %s", b.Region, x.Account, x.Balance, x.Gid)
 		}
 	}
 	over := map[string]bool{}
@@ -148,7 +148,7 @@ func exactlyOnce(v *view, r *Result) {
 			}
 			r.Examined++
 			if a.DebitsPosted != debits[a.ID] || a.CreditsPosted != credits[a.ID] {
-				r.bad("%s: %s has %d debits and %d credits, its entries %d and %d", b.Region, a.ID, a.DebitsPosted, a.CreditsPosted, debits[a.ID], credits[a.ID])
+				r.bad("%s: %s has %d debits and %d credits, but its entries add up to %d and %d", b.Region, a.ID, a.DebitsPosted, a.CreditsPosted, debits[a.ID], credits[a.ID])
 			}
 		}
 		for k, es := range v.entries[i] {
@@ -195,7 +195,7 @@ func (v *view) asAsked(b *Book, r *Result) {
 			customer, passage, want = credit, debit, op.To
 		}
 		if amount != op.Amount || customer != "" && customer != want || passage != "" && !strings.HasSuffix(passage, ":"+currency) {
-			r.bad("%s: the %s %s of %s moves %d %s from %q to %q: asked for were %d from %s to %s", b.Region, what, branch, gid, amount, currency, debit, credit, op.Amount, op.From, op.To)
+			r.bad("%s: the %s %s of %s moves %d %s from %q to %q, but the client requested %d from %s to %s", b.Region, what, branch, gid, amount, currency, debit, credit, op.Amount, op.From, op.To)
 		}
 	}
 	there, netted := map[string]bool{}, b.netted()
@@ -239,10 +239,10 @@ func orphans(v *view, r *Result) {
 		for _, a := range b.Accounts {
 			r.Examined++
 			if a.DebitsPending != held[a.ID] {
-				r.bad("%s: %s has %d frozen, its holds are %d", b.Region, a.ID, a.DebitsPending, held[a.ID])
+				r.bad("%s: %s has %d frozen, but its holds add up to %d", b.Region, a.ID, a.DebitsPending, held[a.ID])
 			}
 			if a.CreditsPending != coming[a.ID] {
-				r.bad("%s: %s has %d on its way to it, the holds of that are %d", b.Region, a.ID, a.CreditsPending, coming[a.ID])
+				r.bad("%s: %s has %d in pending credits, but its pending transfers add up to %d", b.Region, a.ID, a.CreditsPending, coming[a.ID])
 			}
 		}
 	}

@@ -81,7 +81,7 @@ func same(v *view, r *Result) {
 		w := where{c.Region, chain{c.Origin, c.Slot}}
 		r.Examined++
 		if c.Mark < marks[w] && !v.anew(c) {
-			r.bad("%s's journal at %d ms: the watermark of origin %d slot %d is %d, and was %d", c.Region, c.At/1e6, c.Origin, c.Slot, c.Mark, marks[w])
+			r.bad("%s's journal at %d ms: the watermark of origin %d slot %d went back to %d from %d", c.Region, c.At/1e6, c.Origin, c.Slot, c.Mark, marks[w])
 		}
 		marks[w] = c.Mark
 	}
@@ -113,7 +113,7 @@ func same(v *view, r *Result) {
 		}
 		r.Examined++
 		if was, ok := bodies[d.Gid]; ok && was != d.Body {
-			r.bad("%s has another body in %s than elsewhere, under the same events", d.Gid, d.Region)
+			r.bad("%s has a different record in %s than in another region, although its events are the same", d.Gid, d.Region)
 		}
 		bodies[d.Gid] = d.Body
 	}
@@ -162,7 +162,7 @@ func fencing(v *view, r *Result) {
 			epoch int64
 		}{{"", c.Slot, c.Epoch}, {" its account's", c.AccountSlot, c.AccountEpoch}} {
 			if was := high[where{c.Region + c.Participant, f.slot}]; c.Status == http.StatusOK && f.epoch > 0 && f.epoch < was {
-				r.bad("%s: a %s of %s at%s epoch %d was taken, and slot %d had been at %d", c.Region, c.Op, c.Key(), f.of, f.epoch, f.slot, was)
+				r.bad("%s: a %s of %s at%s epoch %d was accepted, although slot %d had already reached epoch %d", c.Region, c.Op, c.Key(), f.of, f.epoch, f.slot, was)
 			}
 		}
 	}
@@ -204,14 +204,14 @@ func linearizable(v *view, r *Result) {
 			for _, o := range part {
 				text += fmt.Sprintf(" client %d %d-%d ms read=%v: %q;", o.ClientId, o.Call/1e6, o.Return/1e6, o.Input.(keyed).in.read, o.Output)
 			}
-			r.bad("%s has no order:%s", part[0].Input.(keyed).gid, text)
+			r.bad("the operations on %s are not linearizable:%s", part[0].Input.(keyed).gid, text)
 		case porcupine.Unknown:
 			r.TimedOut = true
 		case porcupine.Ok:
 		}
 	}
 	r.arm(len(ops), operationsNeeded, "operations")
-	r.Arming += fmt.Sprintf("; %d requests made again, %d ids used for something else and refused", again, other)
+	r.Arming += fmt.Sprintf("; %d requests repeated, %d gids reused for another request and refused", again, other)
 }
 
 // mismatch stands in what a client is told whose request is not the one that its gid had.
@@ -225,11 +225,11 @@ func (v *view) repeats(r *Result) (again, other int) {
 		case op.Kind == history.Again && op.Outcome == history.OK:
 			again++
 		case op.Kind != history.Other && (op.Kind == history.Again || op.Repeats > 0) && strings.Contains(op.Error, mismatch):
-			r.bad("%s was asked for again by client %d, and refused: %s", op.Gid, op.Client, op.Error)
+			r.bad("%s was repeated by client %d, and the repeat was refused: %s", op.Gid, op.Client, op.Error)
 		case op.Kind == history.Other && strings.Contains(op.Error, mismatch):
 			other++
 		case op.Kind == history.Other && op.Outcome == history.OK && v.heardBefore(op):
-			r.bad("%s was used by client %d for something else, and answered as if it had been asked for: %q", op.Gid, op.Client, op.Value)
+			r.bad("%s was reused by client %d for another request, which was accepted as a repeat: %q", op.Gid, op.Client, op.Value)
 		}
 		if op.Kind == history.Again || op.Kind == history.Other {
 			r.Examined++

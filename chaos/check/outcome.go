@@ -25,7 +25,7 @@ func terminality(v *view, r *Result) {
 	for _, gid := range v.Driven {
 		if v.asked[gid] {
 			r.Examined++
-			r.bad("%s is still driven", gid)
+			r.bad("%s is still open at a coordinator", gid)
 		}
 	}
 	for _, c := range v.Silent {
@@ -109,7 +109,7 @@ func atomic(v *view, r *Result) {
 		r.Examined++
 		count[v.outcome[gid]]++
 		if len(decisions[gid]) > 1 {
-			r.bad("%s is decided in one way here and in another there: %v", gid, decisions[gid])
+			r.bad("%s has conflicting decisions: %v", gid, decisions[gid])
 		}
 	}
 	for i, b := range v.Books {
@@ -129,12 +129,12 @@ func atomic(v *view, r *Result) {
 				continue
 			}
 			if taken[gid] || v.outcome[gid] != history.Committed || posted[gid] != 2 {
-				r.bad("%s: %s has %d branches posted (others taken back: %v), and its decision is %q", b.Region, gid, posted[gid], taken[gid], v.outcome[gid])
+				r.bad("%s: %s has %d branches posted (others cancelled: %v), but its decision is %q", b.Region, gid, posted[gid], taken[gid], v.outcome[gid])
 			}
 		}
 		for gid, o := range v.outcome {
 			if o == history.Committed && posted[gid] == 0 && !v.Foreign && !v.givenUp[gid] {
-				r.bad("%s: %s is decided commit, and nothing of it is posted", b.Region, gid)
+				r.bad("%s: %s was committed, but none of its branches is posted", b.Region, gid)
 			}
 		}
 	}
@@ -147,7 +147,7 @@ func acknowledged(v *view, r *Result) {
 		for value, op := range v.told[gid] {
 			r.Examined++
 			if o := v.outcome[gid]; o != value && !(v.givenUp[gid] && o == "") {
-				r.bad("client %d was told at %d ms that %s is %s: the journals have %q", op.Client, op.End/1e6, gid, value, o)
+				r.bad("client %d was told at %d ms that %s is %s, but the journals have %q", op.Client, op.End/1e6, gid, value, o)
 			}
 			for i, b := range v.Books {
 				n := 0
@@ -162,7 +162,7 @@ func acknowledged(v *view, r *Result) {
 					continue // the balances say whether it was posted
 				}
 				if value == history.Committed && n != 2 && !v.givenUp[gid] || value == history.Aborted && n != 0 {
-					r.bad("client %d was told at %d ms that %s is %s: %s has %d branches posted", op.Client, op.End/1e6, gid, value, b.Region, n)
+					r.bad("client %d was told at %d ms that %s is %s, but %s has %d branches posted", op.Client, op.End/1e6, gid, value, b.Region, n)
 				}
 			}
 		}
@@ -196,7 +196,7 @@ func barrier(v *view, r *Result) {
 			rows := v.rows[i][k]
 			state := states(v.transfers[i][k])
 			if why := v.judge(rows, state, v.outcome[k.gid], i, k); why != "" {
-				r.bad("%s: %s of %s has the rows %v and is %q in the book: %s", b.Region, k.branch, k.gid, rows, state, why)
+				r.bad("%s: %s of %s has the barrier rows %v and is %q in the ledger: %s", b.Region, k.branch, k.gid, rows, state, why)
 			}
 		}
 	}
@@ -270,11 +270,11 @@ func (v *view) judge(rows map[string]string, state string, outcome history.Value
 	}
 	switch {
 	case confirm && !tried && !v.rowElsewhere(book, k, "try") && !v.before[k.gid]:
-		return "confirmed and tried nowhere"
+		return "confirmed without a try in any region"
 	case cancel && try == "try" && state == "" && !v.voidedElsewhere(book, k) && !v.lostWith(book, k):
-		return "cancelled and not voided"
+		return "cancelled, but its hold was not voided"
 	case tried && !confirm && !cancel && outcome == history.Aborted && !(state == "" && v.rowElsewhere(book, k, "cancel")):
-		return "tried, and aborted, and never cancelled: a try after the cancel was taken"
+		return "tried and aborted, but never cancelled: a try was accepted after its cancel"
 	}
 	return ""
 }

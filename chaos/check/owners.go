@@ -68,7 +68,7 @@ func ReadOwners(ctx context.Context, endpoints []string) (out []Owned, err error
 			}
 		}
 		if again <= from {
-			return nil, fmt.Errorf("the owners are written up to revision %d, and the watch of them ended: %w", last, ctx.Err())
+			return nil, fmt.Errorf("the watch of slot owners ended before revision %d: %w", last, ctx.Err())
 		}
 		from = again
 	}
@@ -122,7 +122,7 @@ func (v *view) owners(r *Result) {
 		}
 		key := [2]int64{int64(o.Slot), o.Epoch}
 		if other, used := of[key]; used && other != o.Region {
-			r.bad("slot %d: epoch %d is %s's and had been %s's", o.Slot, o.Epoch, o.Region, other)
+			r.bad("slot %d: epoch %d was assigned to %s, and earlier to %s", o.Slot, o.Epoch, o.Region, other)
 		}
 		last[o.Slot], of[key], given[key] = o, o.Region, true
 	}

@@ -36,16 +36,16 @@ func repairs(v *view, r *Result) {
 			altered = altered || same && p.Region == m.Region && p.At <= m.At && !p.Ambiguous
 		}
 		if !altered {
-			r.bad("%s: %s of account %q, transaction %q, branch %q at %d ms: nothing of it had been altered, or nothing says what was so", m.Region, m.Path, m.Account, m.Gid, m.Branch, m.At/1e6)
+			r.bad("%s: %s of account %q, transaction %q, branch %q at %d ms: the repair changed data that had no injected drift, or no source of truth", m.Region, m.Path, m.Account, m.Gid, m.Branch, m.At/1e6)
 		}
 	}
 	for _, p := range v.Plants {
 		r.Examined++
 		switch {
 		case p.Ambiguous && !p.Stayed:
-			r.bad("%s: the %s of %s%s was repaired, and nothing says what was so", p.Region, p.Class, p.Account, p.Gid)
+			r.bad("%s: the %s of %s%s was repaired, although it has no source of truth", p.Region, p.Class, p.Account, p.Gid)
 		case p.Ambiguous && !p.Quarantined:
-			r.bad("%s: the %s of %s%s was not put before a person", p.Region, p.Class, p.Account, p.Gid)
+			r.bad("%s: the %s of %s%s was not quarantined for manual review", p.Region, p.Class, p.Account, p.Gid)
 		case p.Ambiguous:
 			quarantined++
 		default:
@@ -74,7 +74,7 @@ func (v *view) restored(p Plant, r *Result) {
 		}
 		for _, a := range b.Accounts {
 			if a.ID == p.Account && a.Balance() != sum {
-				r.bad("%s: %s, whose %s was repaired, has %d, its entries come to %d", b.Region, a.ID, p.Class, a.Balance(), sum)
+				r.bad("%s: %s, whose %s was repaired, has %d, but its entries add up to %d", b.Region, a.ID, p.Class, a.Balance(), sum)
 			}
 		}
 	}

@@ -223,7 +223,7 @@ func (s *Stores) Differences() (out []string, examined int) {
 		for _, h := range s.Slots {
 			examined++
 			if believed[h.Slot] != h {
-				out = append(out, fmt.Sprintf("%s believes slot %d held by %q at revision %d: etcd has %q at %d", v.Coordinator, h.Slot, believed[h.Slot].Holder, believed[h.Slot].Term, h.Holder, h.Term))
+				out = append(out, fmt.Sprintf("%s shows slot %d as held by %q at revision %d, but etcd has %q at %d", v.Coordinator, h.Slot, believed[h.Slot].Holder, believed[h.Slot].Term, h.Holder, h.Term))
 			}
 		}
 		for _, gid := range v.Live {

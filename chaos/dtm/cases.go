@@ -42,7 +42,7 @@ func on(finds []string, stores ...Store) map[Store][]string {
 }
 
 // unsaved is why clients are told of commits that were never stored.
-const unsaved = "a submit whose write to the store fails is answered as one that succeeded"
+const unsaved = "a submit reports success although its write to the store failed"
 
 // Cases are all of them, in the order in which they run.
 func Cases() []Case {
@@ -53,27 +53,27 @@ func Cases() []Case {
 		return func(s *System) fault.Fault { return f(s) }
 	}
 	return []Case{
-		{ID: "P1", Title: "SIGKILL of a server that was asked for transactions in flight", hold: 500 * time.Millisecond, arms: armed("I8"), crash: true, fault: plain(fault.Kill{})},
+		{ID: "P1", Title: "SIGKILL of a server with transactions in flight", hold: 500 * time.Millisecond, arms: armed("I8"), crash: true, fault: plain(fault.Kill{})},
 		{ID: "P2", Title: "SIGKILL of all servers at each phase of a transaction", hold: 500 * time.Millisecond, arms: always, crash: true, fault: own((*System).killAtPhases)},
 		{ID: "P4", Title: "SIGSTOP of one of two servers until the other has taken its transactions over, then SIGCONT", stores: servers, hold: time.Second, arms: always, fault: own((*System).pause)},
 		{ID: "P5", Title: "a participant killed between its commit and its reply", hold: time.Second, arms: armed("I8"), crash: true, fault: plain(fault.Participant())},
 		{ID: "M1", Title: "confirms and cancels sent three times at once", hold: 2 * time.Second, arms: armed("I6"), fault: plain(fault.Duplicates())},
-		{ID: "M2", Title: "cancel before a try that never comes", hold: 2 * time.Second, arms: always, fault: plain(fault.CancelFirst(false))},
-		{ID: "M23", Title: "cancel before try, and the try after it", hold: 2 * time.Second, arms: armed("I5"), fault: plain(fault.CancelFirst(true))},
-		{ID: "N14", Title: "answers lost after the participant has applied", hold: 2 * time.Second, arms: armed("I6"), fault: plain(fault.LostAnswers())},
-		{ID: "N7", Title: "the servers cut off from one participant for longer than transactions may take", hold: 5 * time.Second, arms: always, fault: own((*System).cutWallet)},
+		{ID: "M2", Title: "a cancel whose try never arrives", hold: 2 * time.Second, arms: always, fault: plain(fault.CancelFirst(false))},
+		{ID: "M23", Title: "a try that arrives after its cancel", hold: 2 * time.Second, arms: armed("I5"), fault: plain(fault.CancelFirst(true))},
+		{ID: "N14", Title: "responses lost after the participant has committed", hold: 2 * time.Second, arms: armed("I6"), fault: plain(fault.LostAnswers())},
+		{ID: "N7", Title: "the servers partitioned from one participant for longer than the transaction timeout", hold: 5 * time.Second, arms: always, fault: own((*System).cutWallet)},
 		{ID: "sulking", Title: "confirms and cancels answered 409, 425 and 500", hold: 2 * time.Second, arms: always, fault: own((*System).sulk)},
-		{ID: "answers-lost", Title: "the servers' answers lost: clients that submitted ask for the abort", hold: time.Second, arms: always, fault: own((*System).loseAnswers)},
-		{ID: "store-cut", Title: "the servers cut off from their store", stores: servers, hold: 2 * time.Second, arms: always, fault: own((*System).cutStore),
+		{ID: "answers-lost", Title: "the servers' responses lost, so that clients abort after their submit", hold: time.Second, arms: always, fault: own((*System).loseAnswers)},
+		{ID: "store-cut", Title: "the servers partitioned from their store", stores: servers, hold: 2 * time.Second, arms: always, fault: own((*System).cutStore),
 			Finds: on([]string{"I8", "I14"}, Postgres, MariaDB, Redis), Why: unsaved},
-		{ID: "store-killed", Title: "SIGKILL of the store with the settings that it has by itself, and with each write synced", stores: []Store{Redis, RedisAOF}, hold: time.Second, arms: armed("I8"), crash: true, fault: own((*System).killStore), Why: unsaved + "; and a Redis that keeps snapshots of its memory alone comes back without what it had acknowledged since the last",
+		{ID: "store-killed", Title: "SIGKILL of the store with its default settings, and with each write synced", stores: []Store{Redis, RedisAOF}, hold: time.Second, arms: armed("I8"), crash: true, fault: own((*System).killStore), Why: unsaved + "; and a Redis that only takes snapshots loses the writes that it acknowledged after the last snapshot",
 			Finds: map[Store][]string{Redis: {"I1", "I3", "I4", "I5", "I7", "I8", "I14"}, RedisAOF: {"I8", "I14"}}},
 		{ID: "submit-twice", Title: "each submit sent a second time", hold: 6 * time.Second, arms: always, fault: own((*System).submitTwice),
-			Finds: on([]string{"I1", "I3", "I4", "I7", "I8"}, usual...), Why: "a submit of what is submitted makes a pass over no branches and ends the transaction; the first pass then stops at its next write"},
-		{ID: "late-branch", Title: "branches registered while the transaction's time runs out", hold: 2 * time.Second, arms: always, fault: own((*System).registerLate), Race: true,
-			Finds: on([]string{"I3", "I5", "I7"}, usual...), Why: "the poll reads the branches before it ends the time in which more may be registered: one that comes in between is never cancelled"},
-		{ID: "gid-prefix", Title: "transactions whose gid begins with another's", hold: 2 * time.Second, arms: always, fault: own((*System).countedGids),
-			Finds: on([]string{"I1", "I3", "I4", "I5", "I7", "I8"}, Boltdb), Why: "boltdb's rows are found by the gid as the beginning of their key, and the look ends at the first row of another gid"},
+			Finds: on([]string{"I1", "I3", "I4", "I7", "I8"}, usual...), Why: "a second submit processes no branches and finishes the transaction; the first pass then stops at its next write"},
+		{ID: "late-branch", Title: "branches registered while the transaction times out", hold: 2 * time.Second, arms: always, fault: own((*System).registerLate), Race: true,
+			Finds: on([]string{"I3", "I5", "I7"}, usual...), Why: "the timeout reads the branches before it closes registration, so a branch that is registered in between is never cancelled"},
+		{ID: "gid-prefix", Title: "one gid is a prefix of another", hold: 2 * time.Second, arms: always, fault: own((*System).countedGids),
+			Finds: on([]string{"I1", "I3", "I4", "I5", "I7", "I8"}, Boltdb), Why: "on boltdb, the branch lookup uses the gid as a key prefix and stops at the first row of another gid"},
 	}
 }
 
@@ -97,7 +97,7 @@ func Find(ids []string) (out []Case, err error) {
 	for _, id := range ids {
 		i := slices.IndexFunc(all, func(c Case) bool { return c.ID == id })
 		if i < 0 {
-			return nil, fmt.Errorf("there is no scenario %q of DTM", id)
+			return nil, fmt.Errorf("there is no DTM scenario %q", id)
 		}
 		out = append(out, all[i])
 	}
@@ -152,7 +152,7 @@ func (c *Case) Differs(on Store, r *scenario.Result) string {
 		return ""
 	}
 	if r.Harness != "" {
-		return "the suite itself: " + r.Harness
+		return "error in the suite: " + r.Harness
 	}
 	known, found := c.Finds[on], false
 	for i := range r.Checks {
@@ -161,7 +161,7 @@ func (c *Case) Differs(on Store, r *scenario.Result) string {
 			continue
 		}
 		if !slices.Contains(known, k.ID) {
-			return fmt.Sprintf("a violation that is not written down: %s, %s", k.ID, k.Violations[0])
+			return fmt.Sprintf("an undocumented violation: %s, %s", k.ID, k.Violations[0])
 		}
 		found = true
 	}
@@ -169,7 +169,7 @@ func (c *Case) Differs(on Store, r *scenario.Result) string {
 	case found:
 		return ""
 	case len(known) > 0 && !c.Race:
-		return "what is written down did not show: " + strings.Join(known, ", ")
+		return "the documented violations did not occur: " + strings.Join(known, ", ")
 	case r.Verdict != check.Passed:
 		return strings.Join(r.Reasons, "; ")
 	}

@@ -23,9 +23,9 @@ func TestWhatIsWrittenDownIsComparedBothWays(t *testing.T) {
 		want string
 	}{
 		"known, and it shows":                  {known, Boltdb, scenario.Result{Verdict: check.Failed, Checks: []check.Result{red}}, ""},
-		"known, and it does not show":          {known, Boltdb, scenario.Result{Verdict: check.Passed}, "did not show"},
-		"known of another store":               {known, Redis, scenario.Result{Verdict: check.Failed, Checks: []check.Result{red}}, "not written down: I4, half"},
-		"beside what is known":                 {known, Boltdb, scenario.Result{Verdict: check.Failed, Checks: []check.Result{red, other}}, "not written down: I2"},
+		"known, and it does not show":          {known, Boltdb, scenario.Result{Verdict: check.Passed}, "did not occur"},
+		"known of another store":               {known, Redis, scenario.Result{Verdict: check.Failed, Checks: []check.Result{red}}, "undocumented violation: I4, half"},
+		"beside what is known":                 {known, Boltdb, scenario.Result{Verdict: check.Failed, Checks: []check.Result{red, other}}, "undocumented violation: I2"},
 		"a race that was not lost":             {race, Boltdb, scenario.Result{Verdict: check.Passed}, ""},
 		"a race whose fault was not proven":    {race, Boltdb, scenario.Result{Verdict: check.Inconclusive, Reasons: []string{"no effect"}}, "no effect"},
 		"nothing is known, nothing was proven": {known, Redis, scenario.Result{Verdict: check.Inconclusive, Reasons: []string{"no effect"}}, "no effect"},

@@ -104,7 +104,7 @@ func habit(name string, on *atomic.Bool, count *atomic.Int64, need int64, limit 
 		inject: func(context.Context, fault.Env) error { on.Store(true); return nil },
 		proof: func(context.Context, fault.Env) (fault.Evidence, bool, error) {
 			n := count.Load()
-			return fault.Evidence{What: fmt.Sprintf("%s: %d, %d are wanted", name, n, need), Counts: map[string]int64{"seen": n}}, n >= need, nil
+			return fault.Evidence{What: fmt.Sprintf("%s: %d (%d required)", name, n, need), Counts: map[string]int64{"seen": n}}, n >= need, nil
 		},
 		undo: func(context.Context, fault.Env) error { on.Store(false); return nil },
 	}
@@ -115,11 +115,11 @@ func (s *System) submitTwice() *deed {
 }
 
 func (s *System) registerLate() *deed {
-	return habit("branches registered as the time runs out", &s.hab.overdue, &s.hab.refusedLate, 6, 40*time.Second)
+	return habit("branches registered while the transaction times out", &s.hab.overdue, &s.hab.refusedLate, 6, 40*time.Second)
 }
 
 func (s *System) countedGids() *deed {
-	return habit("gids that begin as others do", &s.hab.counted, &s.hab.prefixes, 100, 15*time.Second)
+	return habit("gids that are prefixes of others", &s.hab.counted, &s.hab.prefixes, 100, 15*time.Second)
 }
 
 // cut severs links, and wants need bytes or connections to have been refused on each.
@@ -155,7 +155,7 @@ func cut(name string, links []*netproxy.Link, way func(*netproxy.Link) error, ne
 
 // cutWallet: the servers cannot reach one participant, everybody else can (N7).
 func (s *System) cutWallet() *deed {
-	return cut("servers cut off from one participant", s.branch[1:], func(k *netproxy.Link) error { return k.Cut(netproxy.Drop) }, 1)
+	return cut("servers partitioned from one participant", s.branch[1:], func(k *netproxy.Link) error { return k.Cut(netproxy.Drop) }, 1)
 }
 
 // inARow puts some short cuts before the one that lasts: it is the requests under way at the beginning of each that meet it in
@@ -186,16 +186,16 @@ func inARow(d *deed, links []*netproxy.Link) *deed {
 // cutStore: the servers cannot reach their store, whose connections are refused.
 func (s *System) cutStore() *deed {
 	links := []*netproxy.Link{s.store}
-	return inARow(cut("servers cut off from their store", links, func(k *netproxy.Link) error { return k.Cut(netproxy.Refuse) }, 20), links)
+	return inARow(cut("servers partitioned from their store", links, func(k *netproxy.Link) error { return k.Cut(netproxy.Refuse) }, 20), links)
 }
 
 // loseAnswers: what clients send arrives at the servers, and no answer comes back. It is over when DTM has refused an abort that
 // followed a submit whose answer was lost.
 func (s *System) loseAnswers() *deed {
-	d := inARow(cut("the servers' answers lost", s.clients, func(k *netproxy.Link) error { k.CutOneWay(netproxy.Back); return nil }, 200), s.clients)
+	d := inARow(cut("the servers' responses lost", s.clients, func(k *netproxy.Link) error { k.CutOneWay(netproxy.Back); return nil }, 200), s.clients)
 	d.over = func(fault.Env) bool { return s.hab.abortsRefused.Load() > 0 }
 	d.tell = func() string {
-		return fmt.Sprintf("aborts that followed a submit without an answer: %d refused, %d taken", s.hab.abortsRefused.Load(), s.hab.abortsTaken.Load())
+		return fmt.Sprintf("aborts that followed a submit without a response: %d refused, %d accepted", s.hab.abortsRefused.Load(), s.hab.abortsTaken.Load())
 	}
 	return d
 }
@@ -257,12 +257,12 @@ func (s *System) pause() *deed {
 					n++
 				}
 			}
-			ev := fault.Evidence{What: fmt.Sprintf("%s is in state %c; the other server ended %d of the %d transactions that it was asked for", first.Name, state, n, len(owned)),
+			ev := fault.Evidence{What: fmt.Sprintf("%s is in state %c; the other server finished %d of the %d transactions that the paused one had received", first.Name, state, n, len(owned)),
 				Counts: map[string]int64{"taken_over": int64(n)}}
 			if n == 0 {
 				held, herr := s.recoveryWaits(ctx)
 				if held {
-					ev.What += ", and its recovery waits for a row that the sleeping one has locked"
+					ev.What += ", and its recovery waits for a row that the paused server has locked"
 					ev.Counts["held_up"] = 1
 				}
 				return ev, state == 'T' && held, herr
@@ -301,7 +301,7 @@ func (s *System) killStore() *deed {
 		inject: func(context.Context, fault.Env) error { s.engine.Kill(); return nil },
 		proof: func(context.Context, fault.Env) (fault.Evidence, bool, error) {
 			dead := !s.engine.Alive() && s.engine.Refuses()
-			return fault.Evidence{What: fmt.Sprintf("%s (pid %d) reaped and its port refuses: %v", s.engine.Name, s.engine.PID(), dead)}, dead, nil
+			return fault.Evidence{What: fmt.Sprintf("%s (pid %d) killed, and its port refuses connections: %v", s.engine.Name, s.engine.PID(), dead)}, dead, nil
 		},
 		undo: func(ctx context.Context, _ fault.Env) error { return s.engine.Start(ctx) },
 		over: func(fault.Env) bool { return s.engine.Alive() && !s.engine.Refuses() },
@@ -315,9 +315,9 @@ var phases = []struct {
 }{
 	{"a try is answered", "try", true},
 	{"the first confirm is sent", "confirm", false},
-	{"a confirm is done and its answer lost", "confirm", true},
+	{"a confirm is done and its response lost", "confirm", true},
 	{"a cancel is sent", "cancel", false},
-	{"a cancel is done and its answer lost", "cancel", true},
+	{"a cancel is done and its response lost", "cancel", true},
 }
 
 // killAtPhases kills all servers at each phase, and starts them again (P2).
@@ -339,7 +339,7 @@ func (s *System) killAtPhases() *deed {
 			return nil
 		},
 		proof: func(context.Context, fault.Env) (fault.Evidence, bool, error) {
-			return fault.Evidence{What: fmt.Sprintf("%d servers reaped, and their ports refused, at %d of %d phases; missed: %q", len(s.servers), len(phases)-len(missed), len(phases), missed),
+			return fault.Evidence{What: fmt.Sprintf("%d servers killed, and their ports refused connections, at %d of %d phases; missed: %q", len(s.servers), len(phases)-len(missed), len(phases), missed),
 				Counts: map[string]int64{"crashes": int64(len(crashes))}}, len(crashes) == len(phases) && len(missed) == 0, nil
 		},
 		undo:    func(context.Context, fault.Env) error { return nil },

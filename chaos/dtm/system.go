@@ -362,7 +362,7 @@ var lacks = map[string]string{
 	"I9":  "not applicable: DTM has no events",
 	"I10": "not applicable: DTM has one region",
 	"I11": "not applicable: DTM's calls carry no epoch",
-	"I12": "not applicable: DTM's servers share one store, and keep nothing of it",
+	"I12": "not applicable: DTM's servers share one store, and keep no copy of it",
 	"I13": "not applicable: DTM repairs nothing",
 }
 

@@ -83,7 +83,7 @@ func (a *replayed) setBack(ctx context.Context) (err error) {
 func (a *replayed) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		n := metric(a.reader.Admin[0], fmt.Sprintf("lockstep_replication_duplicates_total{origin=%q}", a.of.Name))
-		return Evidence{fmt.Sprintf("%s had read to the offsets %d in all, and began at %d again; of the %d events that stood there %.0f came again", a.reader.Name, a.was, a.is, a.events, n),
+		return Evidence{fmt.Sprintf("%s had reached a total offset of %d, and restarted at %d; of the %d events in the topic, %.0f were delivered again", a.reader.Name, a.was, a.is, a.events, n),
 			map[string]int64{"events": int64(a.events), "again": int64(n)}}, a.was > 0 && a.is == 0 && a.events > 0 && n >= 0.9*float64(a.events), nil
 	})
 }
@@ -100,7 +100,7 @@ func (a *replayed) Recovered(ctx context.Context) (Evidence, error) {
 		}
 		var n sql.NullInt64
 		err = errors.Join(db.QueryRowContext(ctx, d.Q("SELECT sum(next_offset) FROM lockstep_offset WHERE origin = ?"), firstRegion).Scan(&n), db.Close())
-		return Evidence{What: fmt.Sprintf("%s has read to the offsets %d in all", a.reader.Name, n.Int64)}, n.Int64 > a.was, err
+		return Evidence{What: fmt.Sprintf("%s has reached a total offset of %d", a.reader.Name, n.Int64)}, n.Int64 > a.was, err
 	})
 }
 
@@ -208,7 +208,7 @@ func (a *poisoned) Effective(ctx context.Context) (Evidence, error) {
 		if n > 0 && a.at == 0 {
 			a.at, a.others = own, others
 		}
-		ev := Evidence{fmt.Sprintf("%s has stopped %.0f slots of %s; slot %d stands at %d, the others went on by %d events", a.reader.Name, n, a.of.Name, a.slot, own, others-a.others),
+		ev := Evidence{fmt.Sprintf("%s has stopped %.0f slots of %s; slot %d is stalled at event %d, and the others advanced by %d events", a.reader.Name, n, a.of.Name, a.slot, own, others-a.others),
 			map[string]int64{"stopped": int64(n)}}
 		on = others - a.others
 		if n != 1 || own != a.at || others-a.others < eventsWanted || err != nil {
@@ -219,7 +219,7 @@ func (a *poisoned) Effective(ctx context.Context) (Evidence, error) {
 		return ev, len(slots) == 1 && slots[0] == a.slot, err
 	})
 	if err != nil && (n > 1 || n == 1 && on == 0) {
-		err = broken(ctx, "an event that cannot be applied stops its slot alone", err)
+		err = broken(ctx, "an event that cannot be applied stops only its own slot", err)
 	}
 	return ev, err
 }
@@ -229,7 +229,7 @@ func (a *poisoned) Recover(ctx context.Context) error {
 	if a.at == 0 {
 		return nil
 	}
-	out, err := a.e.Deployment.Tool(ctx, "region", "unstop", "--context", a.reader.File, "--region", a.reader.Name, "--origin", a.of.Name, "--slot", fmt.Sprint(a.slot), "--why", "the message was no event")
+	out, err := a.e.Deployment.Tool(ctx, "region", "unstop", "--context", a.reader.File, "--region", a.reader.Name, "--origin", a.of.Name, "--slot", fmt.Sprint(a.slot), "--why", "the message was not an event")
 	if err != nil {
 		return fmt.Errorf("region unstop: %w: %s", err, out)
 	}
@@ -241,7 +241,7 @@ func (a *poisoned) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		own, _, err := a.marks(ctx)
 		n := a.stopped()
-		return Evidence{What: fmt.Sprintf("%s has %.0f slots stopped; slot %d is at %d, and stood at %d", a.reader.Name, n, a.slot, own, a.at)}, n == 0 && own > a.at, err
+		return Evidence{What: fmt.Sprintf("%s has %.0f slots stopped; slot %d is at event %d, and had stalled at %d", a.reader.Name, n, a.slot, own, a.at)}, n == 0 && own > a.at, err
 	})
 }
 

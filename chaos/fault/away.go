@@ -36,7 +36,7 @@ func (w Away) Inject(ctx context.Context, e Env) (Active, error) {
 		for _, r := range e.Deployment.Regions {
 			n += r.Tap.Count(a.newOwners)
 		}
-		return Evidence{fmt.Sprintf("slots were handed over, and their new owner has ended %d branches in them", n), map[string]int64{"ended": int64(n)}}, n > 0, nil
+		return Evidence{fmt.Sprintf("slots were handed over, and their new owner has finished %d branches in them", n), map[string]int64{"ended": int64(n)}}, n > 0, nil
 	})
 	return a, nil
 }

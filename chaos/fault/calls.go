@@ -62,7 +62,7 @@ func (a *changed) count() (n int64) {
 func (a *changed) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		n := a.count()
-		return Evidence{fmt.Sprintf("%s: %d calls, %d are wanted", a.c.Title, n, a.c.Need), map[string]int64{"calls": n}}, n >= a.c.Need, nil
+		return Evidence{fmt.Sprintf("%s: %d calls (%d required)", a.c.Title, n, a.c.Need), map[string]int64{"calls": n}}, n >= a.c.Need, nil
 	})
 }
 
@@ -82,7 +82,7 @@ func (a *changed) Recovered(ctx context.Context) (Evidence, error) {
 				silent++
 			}
 		}
-		return Evidence{What: fmt.Sprintf("%s: %d calls in all; %d came unchanged since", a.c.Title, a.count(), plain)}, a.healed > 0 && silent == 0, nil
+		return Evidence{What: fmt.Sprintf("%s: %d calls in total; %d have passed unchanged since", a.c.Title, a.count(), plain)}, a.healed > 0 && silent == 0, nil
 	})
 }
 

@@ -39,7 +39,7 @@ func (c Canary) Inject(ctx context.Context, e Env) (Active, error) {
 	if _, err := until(ctx, e.wait(canaryLimit), func() (Evidence, bool, error) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return Evidence{What: "the watch has not looked yet"}, a.looks > 0, a.ended
+		return Evidence{What: "drift watch has not scanned yet"}, a.looks > 0, a.ended
 	}); err != nil {
 		return a, err
 	}
@@ -115,9 +115,9 @@ func (a *sung) Recover(ctx context.Context) error {
 	if _, err := until(ctx, a.e.wait(canaryLimit), func() (Evidence, bool, error) {
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return Evidence{What: fmt.Sprintf("the watch has looked %d times and not named it", a.looks)}, !a.named.IsZero(), a.ended
+		return Evidence{What: fmt.Sprintf("drift watch has scanned %d times without reporting the injected drift", a.looks)}, !a.named.IsZero(), a.ended
 	}); err != nil {
-		return broken(ctx, "a watch finds drift by itself", err)
+		return broken(ctx, "drift watch finds drift automatically", err)
 	}
 	if err := a.Cleanup(); err != nil {
 		return err
@@ -127,9 +127,9 @@ func (a *sung) Recover(ctx context.Context) error {
 		wrong, err := a.wrong(ctx)
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return Evidence{What: fmt.Sprintf("a watch that may repair has looked, and the counter still differs by %d", wrong[a.account])}, err == nil && wrong[a.account] == 0, errors.Join(err, a.ended)
+		return Evidence{What: fmt.Sprintf("drift watch --apply has scanned, but the counter still differs by %d", wrong[a.account])}, err == nil && wrong[a.account] == 0, errors.Join(err, a.ended)
 	}); err != nil {
-		return broken(ctx, "drift that has an authority is repaired by the watch", err)
+		return broken(ctx, "drift watch repairs drift that has a source of truth", err)
 	}
 	return nil
 }
@@ -140,13 +140,13 @@ func (a *sung) Recovered(ctx context.Context) (Evidence, error) {
 		wrong, err := a.wrong(ctx)
 		a.mu.Lock()
 		defer a.mu.Unlock()
-		return Evidence{fmt.Sprintf("the watch named it %v after it was planted, in %d looks, and %d other things; the counter differs by %d now", a.named.Sub(a.at).Round(time.Millisecond), a.looks, len(a.strays), wrong[a.account]),
+		return Evidence{fmt.Sprintf("drift watch reported the drift %v after its injection, in %d scans, with %d other findings; the counter now differs by %d", a.named.Sub(a.at).Round(time.Millisecond), a.looks, len(a.strays), wrong[a.account]),
 			map[string]int64{"named_ms": a.named.Sub(a.at).Milliseconds(), "strays": int64(len(a.strays))}}, len(a.planted) > 0 && wrong[a.account] == 0, err
 	})
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if err == nil && len(a.strays) > 0 {
-		err = broken(ctx, "nothing is found that is not there", errors.New(strings.Join(a.strays, " ")))
+		err = broken(ctx, "there are no false findings", errors.New(strings.Join(a.strays, " ")))
 	}
 	return ev, err
 }

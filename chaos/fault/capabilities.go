@@ -29,19 +29,19 @@ type Capability struct {
 // Capabilities are those that are looked for, those that scenarios need first.
 func Capabilities() []Capability {
 	return []Capability{
-		{"loop device, ext4 and its shutdown", volume.Probe, "skipped: nothing else shows a missing sync", "K1, K2, K3, K4, K7"},
-		{"CAP_NET_ADMIN and nf_tables", netdrop.Probe, "skipped: N1 does the same by a proxy", "N1k"},
+		{"loop device, ext4 and its shutdown", volume.Probe, "skipped: no other fault reveals a missing sync", "K1, K2, K3, K4, K7"},
+		{"CAP_NET_ADMIN and nf_tables", netdrop.Probe, "skipped: N1 injects the same fault with a proxy", "N1k"},
 		{"numgen of nf_tables", netdrop.ProbeLoss, "skipped", "N20"},
-		{"libfaketime", Skewed{}.Needs, "skipped: it moves a database server's clock; coordinators' are moved by their debug address (C1, C3)", "C2, C2-mariadb, C4, C4-mariadb"},
-		{"network namespaces, joined by veth and cut by nf_tables", netspace.Probe, "skipped: on loopback all members of an etcd have one address", "N4, N5, N6"},
-		{"FUSE", syncfs.Probe, "skipped: nothing else has a sync fail, or take longer", "K4, K7"},
-		{"loopback aliases", func() error { return listens("127.1.1.1:0") }, "ports tell links apart, which is what is done here", ""},
-		{"network namespace", func() error { return namespace(syscall.CLONE_NEWNET) }, "nftables on loopback, which is what is done here", ""},
-		{"network namespace of a user's own", func() error { return namespace(syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET) }, "privileges are needed for kernel faults", ""},
-		{"netem", func() error { return qdisc("netem", "delay", "1ms") }, "not needed: the suite's own links are long (N11)", ""},
-		{"tbf", func() error { return qdisc("tbf", "rate", "1mbit", "burst", "10kb", "latency", "50ms") }, "not needed: the suite's own links are thin (N12)", ""},
+		{"libfaketime", Skewed{}.Needs, "skipped: it moves a database server's clock; coordinators' clocks are moved with --debug-clock (C1, C3)", "C2, C2-mariadb, C4, C4-mariadb"},
+		{"network namespaces, joined by veth and partitioned by nf_tables", netspace.Probe, "skipped: on loopback all members of an etcd have one address", "N4, N5, N6"},
+		{"FUSE", syncfs.Probe, "skipped: there is no other way to fail or delay a sync", "K4, K7"},
+		{"loopback aliases", func() error { return listens("127.1.1.1:0") }, "not needed: the suite distinguishes links by port", ""},
+		{"network namespace", func() error { return namespace(syscall.CLONE_NEWNET) }, "not needed: the suite uses nftables on loopback", ""},
+		{"unprivileged network namespace", func() error { return namespace(syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET) }, "privileges are needed for kernel faults", ""},
+		{"netem", func() error { return qdisc("netem", "delay", "1ms") }, "not needed: the suite's proxy adds latency (N11)", ""},
+		{"tbf", func() error { return qdisc("tbf", "rate", "1mbit", "burst", "10kb", "latency", "50ms") }, "not needed: the suite's proxy limits bandwidth (N12)", ""},
 		{"device mapper", func() error { return exists("/dev/mapper/control") }, "not needed: the shutdown of ext4 covers its use", ""},
-		{"cgroup freezer", freezer, "SIGSTOP, which is what is done here", ""},
+		{"cgroup freezer", freezer, "not needed: the suite uses SIGSTOP", ""},
 	}
 }
 

@@ -148,7 +148,7 @@ func (a *ahead) offset(ctx context.Context, since int64) (least, most time.Durat
 	if n > 0 {
 		return least, most, nil
 	}
-	return 0, 0, fmt.Errorf("no transaction of %s was begun since that could be asked for", a.r.Name)
+	return 0, 0, fmt.Errorf("no transaction that can be queried has begun in %s since", a.r.Name)
 }
 
 func begun(ctx context.Context, admin, gid string) (time.Time, error) {
@@ -167,7 +167,7 @@ func begun(ctx context.Context, admin, gid string) (time.Time, error) {
 		BegunAt int64 `json:"begun_at"`
 	}
 	if err := json.NewDecoder(resp.Body).Decode(&tx); err != nil || tx.BegunAt == 0 {
-		return time.Time{}, fmt.Errorf("%s: %s says nothing of %s: %w", admin, resp.Status, gid, err)
+		return time.Time{}, fmt.Errorf("%s: %s does not report %s: %w", admin, resp.Status, gid, err)
 	}
 	return time.UnixMilli(tx.BegunAt), nil
 }
@@ -181,10 +181,10 @@ func (a *ahead) Effective(ctx context.Context) (Evidence, error) {
 		is, most, err := a.offset(ctx, a.since)
 		time.Sleep(50 * time.Millisecond)
 		if a.behind {
-			return Evidence{fmt.Sprintf("transactions in %s begin %v to %v after they were asked for: %s was started %v behind the other coordinators", a.r.Name, is.Round(time.Millisecond), most.Round(time.Millisecond), a.r.Coordinators[0].Name, a.by),
+			return Evidence{fmt.Sprintf("transactions in %s begin %v to %v after their requests: %s was started %v behind the other coordinators", a.r.Name, is.Round(time.Millisecond), most.Round(time.Millisecond), a.r.Coordinators[0].Name, a.by),
 				map[string]int64{"behind_ms": (most - is).Milliseconds()}}, a.since > 0 && is < a.by && most >= a.by && most < a.by+slack, err
 		}
-		return Evidence{fmt.Sprintf("transactions in %s begin %v after they were asked for, by its clock (%v before); it was moved by %v", a.r.Name, is.Round(time.Millisecond), a.before.Round(time.Millisecond), a.by),
+		return Evidence{fmt.Sprintf("transactions in %s begin %v after their requests, by its clock (%v before); it was moved by %v", a.r.Name, is.Round(time.Millisecond), a.before.Round(time.Millisecond), a.by),
 			map[string]int64{"ahead_ms": is.Milliseconds()}}, a.since > 0 && is >= a.by && is < a.by+slack && a.before < a.by, err
 	})
 }
@@ -212,7 +212,7 @@ func (a *ahead) Recovered(ctx context.Context) (Evidence, error) {
 			is = most
 		}
 		time.Sleep(50 * time.Millisecond)
-		return Evidence{What: fmt.Sprintf("the coordinators whose clock was moved were started anew: transactions in %s begin %v after they were asked for", a.r.Name, is.Round(time.Millisecond))}, a.killed && is < min(a.by, slack), err
+		return Evidence{What: fmt.Sprintf("the coordinators whose clock was moved were restarted: transactions in %s begin %v after their requests", a.r.Name, is.Round(time.Millisecond))}, a.killed && is < min(a.by, slack), err
 	})
 }
 

@@ -62,11 +62,11 @@ type forgotten struct {
 // Effective wants the slots taken over, unless it is to be brief, and then the history gone.
 func (a *forgotten) Effective(ctx context.Context) (ev Evidence, err error) {
 	if a.off {
-		return ev, fmt.Errorf("%w: nothing was cut", ErrNoEffect)
+		return ev, fmt.Errorf("%w: no link was partitioned", ErrNoEffect)
 	}
 	if a.brief {
 		time.Sleep(a.e.wait(missed))
-		ev.What = fmt.Sprintf("%s did not hear its etcd for %v", a.n.Name, a.e.wait(missed))
+		ev.What = fmt.Sprintf("%s was partitioned from its etcd for %v", a.n.Name, a.e.wait(missed))
 	} else if ev, err = a.taken(ctx); err != nil {
 		return ev, err
 	}
@@ -94,7 +94,7 @@ func (a *forgotten) taken(ctx context.Context) (Evidence, error) {
 	taken := ev.Counts["taken"]
 	return until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
 		now := held(a.heir)
-		return Evidence{What: fmt.Sprintf("the other coordinator took %v slots, was killed, and holds %v since it was started again", taken, now)}, now >= float64(taken), nil
+		return Evidence{What: fmt.Sprintf("the other coordinator took %v slots, was killed, and holds %v since its restart", taken, now)}, now >= float64(taken), nil
 	})
 }
 
@@ -137,7 +137,7 @@ func (a *forgotten) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		log, err := os.ReadFile(a.n.Log())
 		a.told = bytes.Count(log, []byte("required revision has been compacted"))
-		return Evidence{What: fmt.Sprintf("%s was told %d times that its watch's past is gone", a.n.Name, a.told), Counts: map[string]int64{"told": int64(a.told)}}, a.told > 0, err
+		return Evidence{What: fmt.Sprintf("%s logged %d times that its watch's history was compacted", a.n.Name, a.told), Counts: map[string]int64{"told": int64(a.told)}}, a.told > 0, err
 	})
 }
 

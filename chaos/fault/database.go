@@ -18,7 +18,7 @@ func (DatabaseKilled) Name() string { return "kill-database-server" }
 // Available wants a server of the suite's own.
 func (DatabaseKilled) Available(e Env) error {
 	if e.Server == nil {
-		return errors.New("the wallets' server is not the suite's to kill")
+		return errors.New("the suite did not start the wallets' database server, so it cannot kill it")
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func (a *headlong) answers(ctx context.Context) (err error) {
 func (a *headlong) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(5*time.Second), func() (Evidence, bool, error) {
 		alive, err := a.e.Server.Alive(), a.answers(ctx)
-		return Evidence{fmt.Sprintf("the %s server (pid %d) runs: %v; asked, it says: %v; %d transactions were under way", a.e.Server.Kind, a.pid, alive, err, a.owned), map[string]int64{"in_flight": a.owned}},
+		return Evidence{fmt.Sprintf("the %s server (pid %d) runs: %v; a query returns: %v; %d transactions were in flight", a.e.Server.Kind, a.pid, alive, err, a.owned), map[string]int64{"in_flight": a.owned}},
 			!alive && err != nil && a.owned > 0, nil
 	})
 }

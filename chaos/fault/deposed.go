@@ -57,10 +57,10 @@ func (d Deposed) Inject(ctx context.Context, e Env) (Active, error) {
 		now := held(heir)
 		return Evidence{What: fmt.Sprintf("the other coordinator held %v slots, %v before", now, before)}, now > before, nil
 	}); a.none != nil {
-		a.none = broken(ctx, "another coordinator takes the slots of one that is gone", a.none)
+		a.none = broken(ctx, "another coordinator takes over the slots of a failed coordinator", a.none)
 		return a, nil
 	}
-	a.none = broken(ctx, "slots are handed over while one of two coordinators is gone", a.handover(ctx, "east", "west"))
+	a.none = broken(ctx, "slots are handed over while one of two coordinators is down", a.handover(ctx, "east", "west"))
 	return a, nil
 }
 

@@ -91,7 +91,7 @@ func (a *stuffed) Effective(ctx context.Context) (Evidence, error) {
 				ended++
 			}
 		}
-		return Evidence{fmt.Sprintf("%d of %d volumes (%s) refuse a write for want of space; %d branch calls failed since, and %d of the processes have ended", n, len(a.disks), a.names(), failed, ended),
+		return Evidence{fmt.Sprintf("%d of %d volumes (%s) refuse a write because they are full; %d branch calls failed since, and %d of the processes have exited", n, len(a.disks), a.names(), failed, ended),
 			map[string]int64{"full": int64(n), "failed": int64(failed), "ended": int64(ended)}}, n == len(a.disks) && (failed >= 10 || ended > 0), err
 	})
 }
@@ -121,7 +121,7 @@ func (a *stuffed) Recovered(ctx context.Context) (Evidence, error) {
 				up++
 			}
 		}
-		return Evidence{What: fmt.Sprintf("%d of %d volumes are full; %d of %s run", n, len(a.disks), up, a.names())}, n == 0 && up == len(a.disks), err
+		return Evidence{What: fmt.Sprintf("%d of %d volumes are full; %d of %s are running", n, len(a.disks), up, a.names())}, n == 0 && up == len(a.disks), err
 	})
 }
 

@@ -59,7 +59,7 @@ func (a *swept) decided(ctx context.Context, limit time.Duration) (gid string, e
 				return Evidence{}, true, nil
 			}
 		}
-		return Evidence{What: "nobody was told of a commit"}, false, nil
+		return Evidence{What: "no commit was acknowledged to a client"}, false, nil
 	})
 	if errors.Is(err, ErrNoEffect) {
 		return "", ctx.Err()

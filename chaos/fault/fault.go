@@ -59,7 +59,7 @@ func broken(ctx context.Context, promise string, err error) error {
 
 // restart starts a process of the product's on what is left to it: one that does not come up breaks its promise.
 func restart(ctx context.Context, n *proc.Node) error {
-	return broken(ctx, "a process starts on what a crash has left", n.Start(ctx))
+	return broken(ctx, "a process restarts on the data that a crash has left", n.Start(ctx))
 }
 
 // Fault can be injected.

@@ -72,19 +72,19 @@ func (a *replaced) flipBook(ctx context.Context, rnd *rand.Rand) error {
 	_ = a.n.Start(ctx) // that its port was open says nothing: it listens before it reads what it has
 	ev, err := until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		if !a.n.Alive() {
-			return Evidence{What: "it ended when it was started" + a.words()}, true, nil
+			return Evidence{What: "it exited at startup" + a.words()}, true, nil
 		}
 		all, err := check.ReadMembers(ctx, "", addresses(a.r.Etcd))
 		if err != nil {
 			return Evidence{}, false, err
 		}
 		own, other := all[len(all)-1], all[0]
-		return Evidence{What: fmt.Sprintf("it serves, and its hash at revision %d is %x, where another's is %x", own.Revision, own.Hash, other.Hash)}, own.Leader != 0 && own.Compacted == other.Compacted && own.Hash != other.Hash, nil
+		return Evidence{What: fmt.Sprintf("it serves, and its hash at revision %d is %x, but another member's is %x", own.Revision, own.Hash, other.Hash)}, own.Leader != 0 && own.Compacted == other.Compacted && own.Hash != other.Hash, nil
 	})
 	a.n.Kill()
 	if err != nil {
-		return fmt.Errorf("a bit of %s in %s was turned round, and nothing shows it: %w", markKey, a.n.Name, err)
+		return fmt.Errorf("a bit of %s in %s was flipped, with no visible effect: %w", markKey, a.n.Name, err)
 	}
-	a.flipped = fmt.Sprintf("a bit of a value in its database was turned round, and %s; ", ev.What)
+	a.flipped = fmt.Sprintf("a bit of a value in its database was flipped, and %s; ", ev.What)
 	return nil
 }

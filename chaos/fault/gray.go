@@ -55,7 +55,7 @@ func (a *gray) seen() (late, left int, most time.Duration) {
 func (a *gray) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		late, left, most := a.seen()
-		return Evidence{fmt.Sprintf("%d answers of %s's wallets were late; for %d of them nobody waited, the others came up to %v late", late, a.tap.Region, left, most.Round(time.Millisecond)),
+		return Evidence{fmt.Sprintf("%d responses of %s's wallets were delayed; the caller gave up on %d of them, and the others arrived up to %v late", late, a.tap.Region, left, most.Round(time.Millisecond)),
 			map[string]int64{"late": int64(late), "left": int64(left)}}, left >= 10 && late-left >= 10 && most > time.Second, nil
 	})
 }
@@ -68,7 +68,7 @@ func (a *gray) Recovered(ctx context.Context) (Evidence, error) {
 	before, _, _ := a.seen()
 	time.Sleep(time.Second)
 	late, _, _ := a.seen()
-	ev := Evidence{What: fmt.Sprintf("%d answers were late in all, %d of them in the last second", late, late-before)}
+	ev := Evidence{What: fmt.Sprintf("%d responses were delayed in total, %d of them in the last second", late, late-before)}
 	if late > before {
 		return ev, fmt.Errorf("%w is over: %s", ErrNoEffect, ev.What)
 	}

@@ -87,7 +87,7 @@ func (a *oneWay) refused() (n uint64) {
 func (a *oneWay) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
 		n, now := a.refused()-a.bytes, held(a.heir)
-		return Evidence{fmt.Sprintf("%s: %d bytes were swallowed; its lease ran out: the other coordinator held %v slots, %v before", a.name, n, now, a.before),
+		return Evidence{fmt.Sprintf("%s: %d bytes were dropped; its lease expired: the other coordinator held %v slots, %v before", a.name, n, now, a.before),
 			map[string]int64{"bytes": int64(n), "slots_before": int64(a.before), "slots_after": int64(now)}}, n > 0 && now > a.before, nil
 	})
 }

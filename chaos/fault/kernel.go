@@ -70,7 +70,7 @@ func (a *dropping) Effective(ctx context.Context) (Evidence, error) {
 			n, err = a.table.Dropped()
 		}
 		now := held(a.heir)
-		return Evidence{fmt.Sprintf("the kernel dropped %d packets of %s; its lease ran out: the other coordinator holds %v slots, %v before", n, a.name, now, a.before),
+		return Evidence{fmt.Sprintf("the kernel dropped %d packets of %s; its lease expired: the other coordinator holds %v slots, %v before", n, a.name, now, a.before),
 			map[string]int64{"packets": int64(n), "slots_before": int64(a.before), "slots_after": int64(now)}}, n > 0 && now > a.before, err
 	})
 }
@@ -92,7 +92,7 @@ func (a *dropping) Recover(context.Context) error {
 func (a *dropping) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(lookLimit*30), func() (Evidence, bool, error) {
 		n := a.carried() - a.healed
-		return Evidence{What: fmt.Sprintf("%s: %d bytes were carried since", a.name, n)}, n > 0, nil
+		return Evidence{What: fmt.Sprintf("%s: %d bytes have been forwarded since", a.name, n)}, n > 0, nil
 	})
 }
 

@@ -115,7 +115,7 @@ func (a *shaped) Effective(ctx context.Context) (Evidence, error) {
 	s := a.l.Shape
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		m, err := a.measure(ctx)
-		ev := Evidence{fmt.Sprintf("probes between the regions took %v to %v (%v to %v before) there and back, and got %.0f bytes a second at most (%.0f before)",
+		ev := Evidence{fmt.Sprintf("probes between the regions took %v to %v (%v to %v before) per round trip, and reached %.0f bytes a second at most (%.0f before)",
 			m.least.Round(time.Millisecond), m.most.Round(time.Millisecond), a.before.least.Round(time.Millisecond), a.before.most.Round(time.Millisecond), m.rate, a.before.rate),
 			map[string]int64{"least_ms": m.least.Milliseconds(), "most_ms": m.most.Milliseconds(), "bytes_a_second": int64(m.rate)}}
 		if s.Rate > 0 {
@@ -144,7 +144,7 @@ func (a *shaped) Recovered(ctx context.Context) (Evidence, error) {
 	s := a.l.Shape
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		m, err := a.measure(ctx)
-		ev := Evidence{What: fmt.Sprintf("probes between the regions take %v there and back, and get %.0f bytes a second", m.least.Round(time.Millisecond), m.rate)}
+		ev := Evidence{What: fmt.Sprintf("probes between the regions take %v per round trip, and reach %.0f bytes a second", m.least.Round(time.Millisecond), m.rate)}
 		return ev, m.least > 0 && (s.Rate > 0 || m.least < 2*s.Delay) && (s.Rate == 0 || m.rate > 2*float64(s.Rate)), err
 	})
 }
@@ -243,7 +243,7 @@ func (a *swizzled) Effective(ctx context.Context) (Evidence, error) {
 				}
 			}
 		}
-		return Evidence{fmt.Sprintf("%d bytes were kept back, on %d of the %d links with traffic; clogged in the order %s", sum, clogged, busy, strings.Join(a.order(), ", ")),
+		return Evidence{fmt.Sprintf("%d bytes were held back, on %d of the %d links with traffic; blocked in the order %s", sum, clogged, busy, strings.Join(a.order(), ", ")),
 			map[string]int64{"bytes": int64(sum), "links": int64(clogged)}}, !a.off && (clogged == busy || a.some && clogged > 0), nil
 	})
 }
@@ -277,7 +277,7 @@ func (a *swizzled) Recovered(ctx context.Context) (Evidence, error) {
 			waiting += k.Waiting()
 		}
 		n := a.carried() - a.before
-		return Evidence{What: fmt.Sprintf("unclogged in the order %s: %d bytes were carried since, %d are on their way", strings.Join(a.unclogs, ", "), n, waiting)}, n > 0 && waiting == 0, nil
+		return Evidence{What: fmt.Sprintf("unblocked in the order %s: %d bytes have been forwarded since, and %d are in flight", strings.Join(a.unclogs, ", "), n, waiting)}, n > 0 && waiting == 0, nil
 	})
 }
 

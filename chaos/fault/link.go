@@ -114,7 +114,7 @@ func (a *severed) Effective(ctx context.Context) (Evidence, error) {
 			n, _ := refused(way)
 			all = all && n > a.before[i]
 		}
-		return Evidence{fmt.Sprintf("%s: %d bytes were swallowed, and %d connections that came after deadlines had run out", a.what, b, c), map[string]int64{"bytes": int64(b), "conns": int64(c)}}, all && c > 0, nil
+		return Evidence{fmt.Sprintf("%s: %d bytes were dropped, and %d new connections were attempted after timeouts", a.what, b, c), map[string]int64{"bytes": int64(b), "conns": int64(c)}}, all && c > 0, nil
 	})
 }
 
@@ -133,7 +133,7 @@ func (a *severed) Recover(context.Context) error {
 func (a *severed) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
 		n := a.sum() - a.carried
-		return Evidence{What: fmt.Sprintf("%s: %d bytes were carried since", a.what, n)}, n > 0, nil
+		return Evidence{What: fmt.Sprintf("%s: %d bytes have been forwarded since", a.what, n)}, n > 0, nil
 	})
 }
 
@@ -265,7 +265,7 @@ func (a *moved) Effective(ctx context.Context) (Evidence, error) {
 		}
 		a.killed = nil
 		if a.onTheWay == 0 {
-			return Evidence{}, fmt.Errorf("%w: no slot was on its way when the coordinator was killed", ErrNoEffect)
+			return Evidence{}, fmt.Errorf("%w: no slot was moving when the coordinator was killed", ErrNoEffect)
 		}
 	}
 	return until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
@@ -280,12 +280,12 @@ func (a *moved) Effective(ctx context.Context) (Evidence, error) {
 		if err := a.race(ctx); err != nil {
 			return Evidence{}, false, err
 		}
-		what := fmt.Sprintf("%d calls of epochs that had ended came to participants that knew the next", a.stale)
+		what := fmt.Sprintf("%d calls with a stale epoch reached participants that knew a later epoch", a.stale)
 		if len(a.open) > 0 {
-			what += fmt.Sprintf("; confirms of %d transactions that were open came while their new owner cancelled them", a.raced)
+			what += fmt.Sprintf("; confirms of %d open transactions arrived while their new owner cancelled them", a.raced)
 		}
 		if a.m.Kill {
-			what += fmt.Sprintf("; the coordinator was killed while %d slots were on their way", a.onTheWay)
+			what += fmt.Sprintf("; the coordinator was killed while %d slots were moving", a.onTheWay)
 		}
 		return Evidence{what, map[string]int64{"stale_calls": int64(a.stale), "raced": int64(a.raced), "on_the_way": int64(a.onTheWay)}}, a.stale > 0 && a.raced == len(a.open), nil
 	})
@@ -320,7 +320,7 @@ func (a *moved) Recovered(ctx context.Context) (Evidence, error) {
 	}
 	return until(ctx, a.e.wait(lookLimit), func() (Evidence, bool, error) {
 		n, err := check.ReadMoving(ctx, arbiter)
-		return Evidence{What: fmt.Sprintf("the slots were moved back; %d are on their way", n)}, n == 0, err
+		return Evidence{What: fmt.Sprintf("the slots were moved back; %d are still moving", n)}, n == 0, err
 	})
 }
 

@@ -103,11 +103,11 @@ func (a *outside) Effective(ctx context.Context) (Evidence, error) {
 		bytes = a.refused() - a.bytes
 		open, err := a.open(ctx)
 		time.Sleep(100 * time.Millisecond) // to look is a load too
-		return Evidence{What: fmt.Sprintf("%d bytes to %s were swallowed; the other coordinator holds %v of %d slots; of %d transactions that had been begun %d have not ended", bytes, a.n.Name, now, slot.Count/2, len(a.begun), open)},
+		return Evidence{What: fmt.Sprintf("%d bytes to %s were dropped; the other coordinator holds %v of %d slots; of %d open transactions, %d have not finished", bytes, a.n.Name, now, slot.Count/2, len(a.begun), open)},
 			bytes > 0 && now == slot.Count/2 && len(a.begun) > 0 && open == 0, err
 	})
 	if err != nil && bytes > 0 && len(a.begun) > 0 {
-		err = broken(ctx, "who is not cut off takes the slots over and ends what had been begun", err)
+		err = broken(ctx, "the reachable coordinator takes over the slots and finishes their open transactions", err)
 	}
 	if err != nil {
 		return ev, err
@@ -117,11 +117,11 @@ func (a *outside) Effective(ctx context.Context) (Evidence, error) {
 	ev, err = until(ctx, a.e.wait(progressLimit), func() (Evidence, bool, error) {
 		at := a.e.Log.Now()
 		rate = history.Rate(a.e.Log.Ops(), at-progressFor.Nanoseconds(), at)
-		return Evidence{fmt.Sprintf("%s; %.0f decisions a second for %v since, %.0f before, and nothing was healed", what, rate, progressFor, a.before), map[string]int64{"begun": int64(len(a.begun)), "rate": int64(rate)}},
+		return Evidence{fmt.Sprintf("%s; %.0f decisions a second for %v since, %.0f before, with the fault still active", what, rate, progressFor, a.before), map[string]int64{"begun": int64(len(a.begun)), "rate": int64(rate)}},
 			rate >= coreShare*a.before && rate > 0, nil
 	})
 	if err != nil && rate == 0 { // a slow machine has some
-		err = broken(ctx, "who is not cut off goes on deciding", err)
+		err = broken(ctx, "the reachable coordinators continue to decide transactions", err)
 	}
 	return ev, err
 }

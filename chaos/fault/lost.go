@@ -109,7 +109,7 @@ func (a *lost) Effective(ctx context.Context) (Evidence, error) {
 				ended++
 			}
 		}
-		return Evidence{fmt.Sprintf("%s; the tool was killed after each of %d steps; %s has ended %d branches in slots that it took by force", killed.What, a.kills, a.heir().Name, ended),
+		return Evidence{fmt.Sprintf("%s; the CLI was killed after each of %d steps; %s has finished %d branches in the failed-over slots", killed.What, a.kills, a.heir().Name, ended),
 			map[string]int64{"away": killed.Counts["away"], "in_flight": a.gone.owned, "ended_by_the_heir": ended, "tool_kills": int64(a.kills)}}, ended > 0 && a.kills > 0, err
 	})
 }
@@ -203,7 +203,7 @@ func (a *lost) Recovered(ctx context.Context) (Evidence, error) {
 			}
 			open += n
 		}
-		return Evidence{fmt.Sprintf("the region is back, what it had is worked off, %d of it as its clients had been told, and its slots are home, by a tool that was killed %d times; %d transactions are in doubt", len(a.settled), a.home, open),
+		return Evidence{fmt.Sprintf("the region has recovered and failed back; %d transactions were resolved as acknowledged to their clients; the CLI was killed %d times during the failback; %d transactions are in doubt", len(a.settled), a.home, open),
 			map[string]int64{"settled": int64(len(a.settled)), "in_doubt": int64(open), "tool_kills": int64(a.home)}}, open == 0, nil
 	})
 }

@@ -34,7 +34,7 @@ func (k KillMember) nodes(e Env) []*proc.Node {
 // Available wants three members.
 func (k KillMember) Available(e Env) error {
 	if n := len(k.nodes(e)); n < 3 {
-		return fmt.Errorf("there are %d members: without one of them there is no majority", n)
+		return fmt.Errorf("there are %d members: too few to keep a majority if one fails", n)
 	}
 	return nil
 }
@@ -65,7 +65,7 @@ func leads(ctx context.Context, e Env, nodes []*proc.Node) (int, check.Member, e
 			}
 		}
 	}
-	return 0, check.Member{}, errors.New("no member says that it leads")
+	return 0, check.Member{}, errors.New("no member reports that it is the leader")
 }
 
 func addresses(nodes []*proc.Node) (out []string) {
@@ -127,6 +127,6 @@ func (a *headless) Recovered(ctx context.Context) (Evidence, error) {
 				same++
 			}
 		}
-		return Evidence{What: fmt.Sprintf("%s runs, and %d of %d members have the same", a.n.Name, same, len(all))}, same == len(all), nil
+		return Evidence{What: fmt.Sprintf("%s is running, and %d of %d members have the same data", a.n.Name, same, len(all))}, same == len(all), nil
 	})
 }

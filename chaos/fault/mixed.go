@@ -63,7 +63,7 @@ func (a *mixed) roll(ctx context.Context, program string) (err error) {
 		err := n.Terminate(tctx)
 		cancel()
 		if err != nil {
-			return fmt.Errorf("%s did not end in good order: %w", n.Name, err)
+			return fmt.Errorf("%s did not shut down cleanly: %w", n.Name, err)
 		}
 		if i > 0 {
 			r.rate = history.Rate(a.e.Log.Ops(), from, a.e.Log.Now())
@@ -111,7 +111,7 @@ func (r *roll) done() bool {
 }
 
 func (r *roll) String() string {
-	return fmt.Sprintf("the programs of the coordinators' processes were %q, then %q, then %q; %.0f decisions a second of both versions at once", r.before, r.between, r.after, r.rate)
+	return fmt.Sprintf("the coordinators' binaries were %q, then %q, then %q; %.0f decisions a second with mixed versions", r.before, r.between, r.after, r.rate)
 }
 
 // Effective wants both to run this version, and to have run it side by side with the one before.
@@ -130,7 +130,7 @@ func (a *mixed) Recovered(context.Context) (Evidence, error) { return a.proven(2
 
 func (a *mixed) proven(rolls int) (Evidence, error) {
 	if len(a.rolls) < rolls {
-		return Evidence{}, fmt.Errorf("%w: %d of %d times was another version brought in", ErrNoEffect, len(a.rolls), rolls)
+		return Evidence{}, fmt.Errorf("%w: only %d of %d version changes were completed", ErrNoEffect, len(a.rolls), rolls)
 	}
 	r := &a.rolls[rolls-1]
 	ev := Evidence{r.String(), map[string]int64{"rate": int64(r.rate)}}

@@ -148,7 +148,7 @@ func (a *gone) Effective(ctx context.Context) (Evidence, error) {
 				n++
 			}
 		}
-		ev := Evidence{fmt.Sprintf("of %s %d are away; %d transactions were under way", a.names(), n, a.owned), map[string]int64{"away": n, "in_flight": a.owned}}
+		ev := Evidence{fmt.Sprintf("of %s, %d are down; %d transactions were in flight", a.names(), n, a.owned), map[string]int64{"away": n, "in_flight": a.owned}}
 		ok := n == int64(len(a.nodes)) && a.owned > 0
 		if a.f.AtReply {
 			ev.What += fmt.Sprintf("; the confirm of %q had been applied", a.at)
@@ -156,14 +156,14 @@ func (a *gone) Effective(ctx context.Context) (Evidence, error) {
 		}
 		if a.f.Quorum != nil {
 			err := a.asks(ctx)
-			ev.What += fmt.Sprintf("; %s, asked for what all of them know, says: %v", a.f.Quorum(a.e.Deployment).Name, err)
+			ev.What += fmt.Sprintf("; a quorum read at %s returns: %v", a.f.Quorum(a.e.Deployment).Name, err)
 			ok = ok && err != nil
 		}
 		if hurt = ok; a.f.Serves {
 			decided = history.Rate(a.e.Log.Ops(), a.since+1e9, a.e.Log.Now())
 			ev.What += fmt.Sprintf("; %.0f decisions a second since", decided)
 			refused = a.refused()
-			ev.What += fmt.Sprintf("; %d of global durability were refused at once, for want of it", refused)
+			ev.What += fmt.Sprintf("; %d transactions with global durability were refused at once", refused)
 			ok = ok && a.since > 0 && a.e.Log.Now() > a.since+3e9 && decided > 0 && refused > 0
 		}
 		return ev, ok, nil
@@ -171,9 +171,9 @@ func (a *gone) Effective(ctx context.Context) (Evidence, error) {
 	switch {
 	case err == nil || !hurt || !a.f.Serves:
 	case decided == 0:
-		err = broken(ctx, "owners go on deciding without the arbiter", err)
+		err = broken(ctx, "slot owners continue to decide transactions without the arbiter", err)
 	case refused == 0 && a.hung() > 0:
-		err = broken(ctx, "what needs the arbiter is refused at once without it", err)
+		err = broken(ctx, "requests that need the arbiter are refused at once while it is down", err)
 	}
 	return ev, err
 }
@@ -242,7 +242,7 @@ func (a *gone) Recovered(ctx context.Context) (Evidence, error) {
 		if a.f.Quorum != nil {
 			err = a.asks(ctx)
 		}
-		return Evidence{What: fmt.Sprintf("%d of %s run", up, a.names())}, up == len(a.nodes), err
+		return Evidence{What: fmt.Sprintf("%d of %s are running", up, a.names())}, up == len(a.nodes), err
 	})
 }
 

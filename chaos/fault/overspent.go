@@ -91,7 +91,7 @@ func (a *overspent) Effective(ctx context.Context) (Evidence, error) {
 			a.spent++
 		}
 	}
-	ev.What += fmt.Sprintf("; %s had spent all that it had, asked for %d more there, and got %d", a.Spender, atRiskCap+pastCapTries, a.spent)
+	ev.What += fmt.Sprintf("; %s had spent its whole balance, tried to spend %d more at the failover target, and was allowed %d", a.Spender, atRiskCap+pastCapTries, a.spent)
 	ev.Counts["spent_twice"] = a.spent
 	return ev, nil
 }

@@ -56,7 +56,7 @@ func (Phases) Name() string { return "kill-at-each-phase" }
 // Available wants links to the brokers, and a journal in a file of the other region.
 func (Phases) Available(e Env) error {
 	if e.Deployment.Regions[0].BrokerLink == nil || !strings.HasPrefix(e.Deployment.Regions[1].Journal, "sqlite:") {
-		return errors.New("the way of events needs a link to the broker, and a journal in a file")
+		return errors.New("faults in event replication need a proxied link to the broker and a SQLite journal")
 	}
 	return nil
 }
@@ -219,7 +219,7 @@ func (a *swept) Effective(context.Context) (Evidence, error) {
 	for _, c := range a.crashes {
 		names = append(names, strings.TrimPrefix(c.Name, "kill at "))
 	}
-	ev := Evidence{fmt.Sprintf("coordinators were reaped, and their ports refused, at %s", strings.Join(names, ", ")), map[string]int64{"crashes": int64(len(a.crashes))}}
+	ev := Evidence{fmt.Sprintf("coordinators were killed, and their ports refused connections, at %s", strings.Join(names, ", ")), map[string]int64{"crashes": int64(len(a.crashes))}}
 	if len(a.crashes) == 0 || len(a.missed) > 0 {
 		return ev, fmt.Errorf("%w: no transaction was caught at %v, of %d phases", ErrNoEffect, a.missed, len(phases)+len(eventPhases))
 	}

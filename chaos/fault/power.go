@@ -94,7 +94,7 @@ func (a *dark) Effective(ctx context.Context) (Evidence, error) {
 				dead++
 			}
 		}
-		return Evidence{fmt.Sprintf("the power of %s is cut: %d of %d volumes answered a write with EIO, then %d of the processes were reaped", a.names(), a.refused, len(a.disks), dead),
+		return Evidence{fmt.Sprintf("the power of %s is cut: %d of %d volumes answered a write with EIO, then %d of the processes were killed", a.names(), a.refused, len(a.disks), dead),
 			map[string]int64{"eio": int64(a.refused), "reaped": int64(dead)}}, a.refused == len(a.disks) && dead == len(a.disks), nil
 	})
 }
@@ -132,7 +132,7 @@ func (a *dark) Recovered(ctx context.Context) (Evidence, error) {
 				up++
 			}
 		}
-		return Evidence{fmt.Sprintf("mounted again: %d bytes that were synced are there, %d that were not are gone; %d of %s run", a.kept, a.lost, up, a.names()),
+		return Evidence{fmt.Sprintf("mounted again: %d bytes that were synced are there, %d that were not are gone; %d of %s are running", a.kept, a.lost, up, a.names()),
 				map[string]int64{"kept": int64(a.kept), "lost": int64(a.lost)}},
 			a.kept == volume.Synced*len(a.disks) && a.lost == volume.Unsynced*len(a.disks) && up == len(a.disks), nil
 	})

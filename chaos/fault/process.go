@@ -46,7 +46,7 @@ type killed struct {
 
 func (a *killed) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(3*time.Second), func() (Evidence, bool, error) {
-		ev := Evidence{fmt.Sprintf("%s (pid %d) reaped: %v, its port refuses: %v, it had been asked for %d transactions", a.n.Name, a.n.PID(), !a.n.Alive(), a.n.Refuses(), a.owned),
+		ev := Evidence{fmt.Sprintf("%s (pid %d) killed: %v, its port refuses connections: %v, it had received %d transactions", a.n.Name, a.n.PID(), !a.n.Alive(), a.n.Refuses(), a.owned),
 			map[string]int64{"in_flight_there": a.owned}}
 		return ev, !a.n.Alive() && a.n.Refuses() && a.owned > 0, nil
 	})
@@ -82,7 +82,7 @@ func (p Pause) Available(e Env) error { return paired(e, p.Region) }
 
 func paired(e Env, region int) error {
 	if len(e.Deployment.Regions[region].Coordinators) < 2 {
-		return fmt.Errorf("region %s has one coordinator: nobody could take its slots over", e.Deployment.Regions[region].Name)
+		return fmt.Errorf("region %s has only one coordinator, so no other can take over its slots", e.Deployment.Regions[region].Name)
 	}
 	return nil
 }

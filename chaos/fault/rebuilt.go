@@ -123,7 +123,7 @@ func (a *rebuilt) Effective(ctx context.Context) (Evidence, error) {
 				left++
 			}
 		}
-		ev := Evidence{fmt.Sprintf("%s; of %d files and directories with all that %s had %d were there, and %d are left; %d transactions may have gone with them", ev.What, len(a.disk), a.name(), a.erased, left, len(a.givenUp)), ev.Counts}
+		ev := Evidence{fmt.Sprintf("%s; of the %d files and directories with %s's data, %d were deleted and %d remain; %d transactions may be lost", ev.What, len(a.disk), a.name(), a.erased, left, len(a.givenUp)), ev.Counts}
 		ev.Counts["erased"], ev.Counts["given_up"] = int64(a.erased), int64(len(a.givenUp))
 		return ev, a.erased == len(a.disk) && left == 0, nil
 	})
@@ -173,7 +173,7 @@ func (a *rebuilt) start(ctx context.Context) error {
 		said, err := os.ReadFile(r.Coordinators[0].Log())
 		a.empty = strings.Contains(string(said), emptyStore)
 		told, terr := homes(ctx, r.Tap.URL())
-		return Evidence{What: fmt.Sprintf("its coordinator says that its store is empty: %v; its wallets know of %d slots where their home is", a.empty, told)}, a.empty && told == slot.Count, errors.Join(err, terr)
+		return Evidence{What: fmt.Sprintf("its coordinator reports an empty store: %v; its wallets know the home region of %d slots", a.empty, told)}, a.empty && told == slot.Count, errors.Join(err, terr)
 	}); err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (a *rebuilt) resolve(ctx context.Context) (left int, err error) {
 		if told[t.Gid] {
 			as = "--commit"
 		}
-		if out, err := a.e.Deployment.Tool(ctx, "tx", "resolve", t.Gid, as, "--reason", "the disks are gone; as its client was told", "--admin-addr", admin); err != nil {
+		if out, err := a.e.Deployment.Tool(ctx, "tx", "resolve", t.Gid, as, "--reason", "the disks are lost; resolved as acknowledged to its client", "--admin-addr", admin); err != nil {
 			return len(list.Transactions), fmt.Errorf("tx resolve %s %s: %w: %s", t.Gid, as, err, out)
 		}
 		a.settled[t.Gid] = true
@@ -257,13 +257,13 @@ func (a *rebuilt) accept(ctx context.Context) func() (Evidence, bool, error) {
 				continue
 			}
 			more++
-			if out, derr := a.e.Deployment.Tool(ctx, "drift", "decide", f.ID, "--accept", "--reason", "the disks are gone", "--context", a.heir().File); derr != nil {
+			if out, derr := a.e.Deployment.Tool(ctx, "drift", "decide", f.ID, "--accept", "--reason", "the disks are lost", "--context", a.heir().File); derr != nil {
 				return Evidence{What: out}, false, fmt.Errorf("drift decide %s: %w", f.ID, derr)
 			}
 			a.accepted++
 		}
 		unnamed, uerr := a.unnamed(ctx)
-		return Evidence{What: fmt.Sprintf("%d findings were accepted; %d transactions are posted and nobody names them: %v; drift says: %s %s", a.accepted, len(unnamed), unnamed, other, lastLine(out))},
+		return Evidence{What: fmt.Sprintf("%d findings were accepted; %d transactions are posted but have no finding: %v; drift reports: %s %s", a.accepted, len(unnamed), unnamed, other, lastLine(out))},
 			other == "" && more == 0 && len(unnamed) == 0, errors.Join(err, uerr)
 	}
 }
@@ -296,6 +296,6 @@ func (a *rebuilt) Recovered(ctx context.Context) (Evidence, error) {
 	if err != nil || a.l.off {
 		return ev, err
 	}
-	return Evidence{fmt.Sprintf("%s has started on empty disks and said so: %v; %d transactions were in doubt and were ended as clients had been told; %d findings, of %d transactions that nobody has any more, were accepted; its slots are home",
+	return Evidence{fmt.Sprintf("%s has started on empty disks and reported it: %v; %d transactions were in doubt and were resolved as acknowledged to their clients; %d findings about %d lost transactions were accepted; its slots have failed back",
 		a.name(), a.empty, len(a.settled), a.accepted, len(a.named)), map[string]int64{"settled": int64(len(a.settled)), "accepted": int64(a.accepted), "in_doubt": ev.Counts["in_doubt"]}}, nil
 }

@@ -149,9 +149,9 @@ func (m *mended) Effective(ctx context.Context) (Evidence, error) {
 		}
 		what := ""
 		if m.inLook {
-			what = fmt.Sprintf("; a look was under way meanwhile: %v", m.during)
+			what = fmt.Sprintf("; a scan was running meanwhile: %v", m.during)
 		}
-		return Evidence{fmt.Sprintf("%d counters in %s differ from their entries as planted: %v%s", there, m.region.Name, wrong, what), map[string]int64{"planted": int64(there)}},
+		return Evidence{fmt.Sprintf("%d counters in %s differ from their entries by the injected amount: %v%s", there, m.region.Name, wrong, what), map[string]int64{"planted": int64(there)}},
 			there > 0 && there == len(m.planted) && m.inLook == m.during, err
 	})
 }
@@ -208,7 +208,7 @@ func (m *mended) Recover(ctx context.Context) error {
 			return m.bury(ctx)
 		}
 		if time.Now().After(end) || ctx.Err() != nil {
-			return broken(ctx, "drift that has an authority is repaired", errors.Join(errors.New(out), err))
+			return broken(ctx, "drift that has a source of truth is repaired", errors.Join(errors.New(out), err))
 		}
 	}
 }
@@ -245,12 +245,12 @@ func (m *mended) Recovered(ctx context.Context) (Evidence, error) {
 				right++
 			}
 		}
-		return Evidence{What: fmt.Sprintf("of %d counters %d are what their entries say: %v; the reconciler was killed in the middle of a repair: %v; %d findings of what was not planted; a hold that nobody knows is in quarantine: %v, untouched: %v",
+		return Evidence{What: fmt.Sprintf("of %d counters, %d match their entries: %v; the reconciler was killed in the middle of a repair: %v; %d false findings; a hold without a transaction is quarantined: %v, untouched: %v",
 				len(m.planted), right, wrong, m.killed, len(m.others), m.ghostly().Quarantined, m.ghostly().Stayed)},
 			right == len(m.planted), err
 	})
 	if err == nil && len(m.others) > 0 {
-		err = broken(ctx, "nothing is found that is not there", errors.New(strings.Join(m.others, " ")))
+		err = broken(ctx, "there are no false findings", errors.New(strings.Join(m.others, " ")))
 	}
 	if err == nil && !m.killed {
 		err = errors.New("the reconciler was not killed in the middle of a repair: " + ev.What)

@@ -155,9 +155,9 @@ func (a *replaced) flip(ctx context.Context, rnd *rand.Rand) error {
 	_, err = until(ctx, a.e.wait(10*time.Second), func() (Evidence, bool, error) { return Evidence{What: "it runs"}, !a.n.Alive(), nil })
 	if err != nil {
 		a.n.Kill()
-		return fmt.Errorf("%s serves with a bit of %s at %d turned round: %w", a.n.Name, filepath.Base(file), at, err)
+		return fmt.Errorf("%s serves with a bit of %s at %d flipped: %w", a.n.Name, filepath.Base(file), at, err)
 	}
-	a.flipped = fmt.Sprintf("a bit of %s at %d was turned round, and it ended when it was started%s; ", filepath.Base(file), at, a.words())
+	a.flipped = fmt.Sprintf("a bit of %s at %d was flipped, and the member exited at startup%s; ", filepath.Base(file), at, a.words())
 	return nil
 }
 
@@ -184,7 +184,7 @@ func (a *replaced) Effective(ctx context.Context) (Evidence, error) {
 		for _, id := range ids {
 			gone = gone && id != a.was
 		}
-		return Evidence{a.flipped + fmt.Sprintf("%s (%x) was reaped: %v, its data are away, and the cluster has the members %x", a.n.Name, a.was, !a.n.Alive(), ids), map[string]int64{"members": int64(len(ids))}},
+		return Evidence{a.flipped + fmt.Sprintf("%s (%x) was killed: %v, its data is removed, and the cluster has the members %x", a.n.Name, a.was, !a.n.Alive(), ids), map[string]int64{"members": int64(len(ids))}},
 			gone && len(ids) == len(a.r.Etcd)-1 && !a.n.Alive() && a.n.Refuses(), err
 	})
 }
@@ -214,7 +214,7 @@ func (a *replaced) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		same, all, err := alike(ctx, a.r.Etcd)
 		ids, merr := a.members(ctx)
-		return Evidence{What: fmt.Sprintf("%s is the member %x, was %x; %d of %d members have the same", a.n.Name, a.is, a.was, same, all)}, a.is != 0 && a.is != a.was && len(ids) == len(a.r.Etcd) && same == len(a.r.Etcd), errors.Join(err, merr)
+		return Evidence{What: fmt.Sprintf("%s is the member %x, was %x; %d of %d members have the same data", a.n.Name, a.is, a.was, same, all)}, a.is != 0 && a.is != a.was && len(ids) == len(a.r.Etcd) && same == len(a.r.Etcd), errors.Join(err, merr)
 	})
 }
 
@@ -305,7 +305,7 @@ func (a *lagging) write(ctx context.Context) (err error) {
 // Effective wants the process reaped, and the entries written without it.
 func (a *lagging) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(5*time.Second), func() (Evidence, bool, error) {
-		return Evidence{fmt.Sprintf("%s was reaped: %v; the others have written %d entries since, beside the load", a.n.Name, !a.n.Alive(), min(a.written.Load(), logKept)), map[string]int64{"entries": min(a.written.Load(), logKept)}},
+		return Evidence{fmt.Sprintf("%s was killed: %v; the others have written %d entries since, in addition to the load", a.n.Name, !a.n.Alive(), min(a.written.Load(), logKept)), map[string]int64{"entries": min(a.written.Load(), logKept)}},
 			!a.n.Alive() && a.n.Refuses() && a.written.Load() >= logKept, nil
 	})
 }
@@ -348,7 +348,7 @@ func (a *lagging) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(30*time.Second), func() (Evidence, bool, error) {
 		n, err := a.snapshots(ctx)
 		same, all, serr := alike(ctx, a.r.Etcd)
-		return Evidence{fmt.Sprintf("%s was sent %d snapshots; %d of %d members have the same", a.n.Name, n, same, all), map[string]int64{"snapshots": int64(n)}}, n > 0 && same == len(a.r.Etcd), errors.Join(err, serr)
+		return Evidence{fmt.Sprintf("%s was sent %d snapshots; %d of %d members have the same data", a.n.Name, n, same, all), map[string]int64{"snapshots": int64(n)}}, n > 0 && same == len(a.r.Etcd), errors.Join(err, serr)
 	})
 }
 

@@ -38,14 +38,14 @@ func (r Rolling) Inject(ctx context.Context, e Env) (Active, error) {
 		err := n.Terminate(tctx)
 		cancel()
 		if err != nil {
-			return a, fmt.Errorf("%s did not end in good order: %w", n.Name, err)
+			return a, fmt.Errorf("%s did not shut down cleanly: %w", n.Name, err)
 		}
 		took := time.Since(from)
 		if err := n.Start(ctx); err != nil {
 			return a, err
 		}
 		if n.PID() != pid && n.Alive() {
-			a.done = append(a.done, fmt.Sprintf("%s (pid %d, then %d; it ended with 0 after %v)", n.Name, pid, n.PID(), took.Round(time.Millisecond)))
+			a.done = append(a.done, fmt.Sprintf("%s (pid %d, then %d; it exited with 0 after %v)", n.Name, pid, n.PID(), took.Round(time.Millisecond)))
 		}
 		time.Sleep(time.Second) // it takes its slots
 	}
@@ -74,7 +74,7 @@ func (a *rolled) unknowns() (n int) {
 // Effective wants both to have ended with 0 and to run as other processes, and decisions meanwhile.
 func (a *rolled) Effective(context.Context) (Evidence, error) {
 	rate := history.Rate(a.e.Log.Ops(), a.began, a.over)
-	ev := Evidence{fmt.Sprintf("restarted: %v; %.0f decisions a second meanwhile, %d requests whose clients were not told", a.done, rate, a.unknowns()-a.unknown), map[string]int64{"restarted": int64(len(a.done)), "rate": int64(rate)}}
+	ev := Evidence{fmt.Sprintf("restarted: %v; %.0f decisions a second meanwhile, %d requests got no outcome", a.done, rate, a.unknowns()-a.unknown), map[string]int64{"restarted": int64(len(a.done)), "rate": int64(rate)}}
 	if len(a.done) < len(a.r.Coordinators) || rate == 0 {
 		return ev, fmt.Errorf("%w: %s", ErrNoEffect, ev.What)
 	}

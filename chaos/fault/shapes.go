@@ -63,7 +63,7 @@ func (Partition) Needs() error {
 // Available wants five members that can be cut from each other.
 func (Partition) Available(e Env) error {
 	if n := len(e.Deployment.Arbiter); n != 5 || e.Deployment.Hosts == nil {
-		return fmt.Errorf("the arbiter has %d members, or no hosts of its own for them: five are wanted", n)
+		return fmt.Errorf("the arbiter has %d members, or they share a host; five members on separate hosts are required", n)
 	}
 	return nil
 }
@@ -157,7 +157,7 @@ func (a *parted) Effective(ctx context.Context) (Evidence, error) {
 			return Evidence{}, false, err
 		}
 		decided := history.Rate(a.e.Log.Ops(), a.since+1e9, a.e.Log.Now())
-		return Evidence{fmt.Sprintf("in %d of %d cut pairs the kernel dropped packets both ways, %d in all; %s; %.0f decisions a second since", pairs, len(a.p.Shape.cuts), packets, a.places(of, terms), decided),
+		return Evidence{fmt.Sprintf("in %d of %d partitioned pairs the kernel dropped packets both ways, %d in total; %s; %.0f decisions a second since", pairs, len(a.p.Shape.cuts), packets, a.places(of, terms), decided),
 			map[string]int64{"pairs": int64(pairs), "packets": int64(packets)}}, pairs == len(a.p.Shape.cuts) && a.shaped(of, terms) && decided > 0 && a.e.Log.Now() > a.since+3e9, nil
 	})
 	if err != nil {
@@ -205,7 +205,7 @@ func (a *parted) Recovered(ctx context.Context) (Evidence, error) {
 				same++
 			}
 		}
-		return Evidence{What: fmt.Sprintf("%d of %d members follow one leader, in term %d, and have the same; the slots are back", same, len(all), all[0].Term)}, same == len(all), nil
+		return Evidence{What: fmt.Sprintf("%d of %d members follow one leader, in term %d, and have the same data; the slots are back", same, len(all), all[0].Term)}, same == len(all), nil
 	})
 }
 

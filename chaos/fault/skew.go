@@ -39,7 +39,7 @@ func (Skewed) Needs() error {
 // Available wants a server of the suite's own, started with a clock that can be moved.
 func (Skewed) Available(e Env) error {
 	if e.Server == nil || !e.Server.Clock() {
-		return errors.New("the wallets' server is not the suite's, or its clock cannot be moved")
+		return errors.New("the suite did not start the wallets' database server, or its clock cannot be moved")
 	}
 	return nil
 }
@@ -83,7 +83,7 @@ func (a *skewed) to(ctx context.Context, by time.Duration) error {
 	}
 	_, err := until(ctx, a.e.wait(10*time.Second), func() (Evidence, bool, error) {
 		off, err := a.offset(ctx)
-		return Evidence{What: fmt.Sprintf("the server's clock is %v off, %v is wanted", off, by)}, (off - by).Abs() < skewSeen, err
+		return Evidence{What: fmt.Sprintf("the server's clock is off by %v (%v required)", off, by)}, (off - by).Abs() < skewSeen, err
 	})
 	return err
 }
@@ -113,7 +113,7 @@ func (a *skewed) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(10*time.Second), func() (Evidence, bool, error) {
 		off, err := a.offset(ctx)
 		first, second := a.decided(a.since[0], a.since[1]), a.decided(a.since[1], a.e.Log.Now())
-		return Evidence{fmt.Sprintf("the %s server says that it is %v later than here, and was asked to be %v off, then %v; %d transactions were decided under the first, %d under the second", a.e.Server.Kind, off, a.by[0], a.by[1], first, second),
+		return Evidence{fmt.Sprintf("the %s server's clock is %v ahead; its offset was set to %v, then %v; %d transactions were decided under the first offset, %d under the second", a.e.Server.Kind, off, a.by[0], a.by[1], first, second),
 			map[string]int64{"offset_ms": off.Milliseconds(), "first": first, "second": second}}, a.since[1] > 0 && (off-a.by[1]).Abs() < skewSeen && min(first, second) >= skewDecided, err
 	})
 }

@@ -87,7 +87,7 @@ func (a *full) writes(ctx context.Context) (refused error, err error) {
 func (a *full) Effective(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(10*time.Second), func() (Evidence, bool, error) {
 		refused, err := a.writes(ctx)
-		return Evidence{What: fmt.Sprintf("a write to %s's etcd meets: %v; a read is answered", a.r.Name, refused)}, errors.Is(refused, rpctypes.ErrNoSpace), err
+		return Evidence{What: fmt.Sprintf("a write to %s's etcd returns: %v; a read is answered", a.r.Name, refused)}, errors.Is(refused, rpctypes.ErrNoSpace), err
 	})
 }
 
@@ -100,7 +100,7 @@ func (a *full) Recover(ctx context.Context) error {
 func (a *full) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
 		refused, err := a.writes(ctx)
-		return Evidence{What: fmt.Sprintf("a write to %s's etcd meets: %v", a.r.Name, refused)}, refused == nil, err
+		return Evidence{What: fmt.Sprintf("a write to %s's etcd returns: %v", a.r.Name, refused)}, refused == nil, err
 	})
 }
 
@@ -193,7 +193,7 @@ func (a *revoked) Effective(ctx context.Context) (Evidence, error) {
 			}
 			return nil
 		})
-		return Evidence{fmt.Sprintf("%d leases of %s were revoked, %d of them are gone; it lives: %v (pid %d); the other coordinator held %v slots, %v before", len(a.leases), a.n.Name, gone, a.n.Alive(), a.n.PID(), a.most, a.before),
+		return Evidence{fmt.Sprintf("%d leases of %s were revoked, %d of them are gone; it is running: %v (pid %d); the other coordinator held %v slots, %v before", len(a.leases), a.n.Name, gone, a.n.Alive(), a.n.PID(), a.most, a.before),
 			map[string]int64{"revoked": int64(gone)}}, gone >= revocations && a.n.Alive() && a.n.PID() == a.pid && a.most > a.before, err
 	})
 }
@@ -206,7 +206,7 @@ func (a *revoked) Recovered(ctx context.Context) (Evidence, error) {
 	return until(ctx, a.e.wait(30*time.Second), func() (Evidence, bool, error) {
 		id, err := a.lease(ctx)
 		n := held(a.r.Admin[0])
-		return Evidence{What: fmt.Sprintf("%s is a member by the lease %x, and holds %v slots", a.n.Name, id, n)}, id != 0 && n > 0 && a.n.PID() == a.pid, err
+		return Evidence{What: fmt.Sprintf("%s is a member with the lease %x, and holds %v slots", a.n.Name, id, n)}, id != 0 && n > 0 && a.n.PID() == a.pid, err
 	})
 }
 

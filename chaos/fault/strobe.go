@@ -79,7 +79,7 @@ func (a *strobed) Effective(ctx context.Context) (Evidence, error) {
 			a.last = is
 		}
 		decided := a.decided(a.since[0], a.e.Log.Now())
-		return Evidence{fmt.Sprintf("the %s server's clock, moved from %v before to %v behind and so on, was seen to go back %d times; %d transactions were decided meanwhile", a.e.Server.Kind, a.by, a.by, a.back, decided),
+		return Evidence{fmt.Sprintf("the %s server's clock alternated between %v ahead and %v behind, and jumped back %d times; %d transactions were decided meanwhile", a.e.Server.Kind, a.by, a.by, a.back, decided),
 			map[string]int64{"back": a.back, "decided": decided}}, a.back >= strobeBack && decided >= skewDecided, err
 	})
 }

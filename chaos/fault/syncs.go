@@ -15,7 +15,7 @@ import (
 func synced(e Env) error {
 	for _, d := range e.Deployment.Regions[0].Disks {
 		if d.Syncs == nil {
-			return fmt.Errorf("the syncs of %s's disk are its own", d.Node.Name)
+			return fmt.Errorf("the suite does not control the syncs of %s's disk", d.Node.Name)
 		}
 	}
 	return PowerCut{}.Available(e)
@@ -97,7 +97,7 @@ func (a *failing) Effective(ctx context.Context) (Evidence, error) {
 				ended++
 			}
 		}
-		return Evidence{fmt.Sprintf("%d syncs of %s failed; %d branch calls failed since, and %d of the processes have ended", syncs, a.names(), failed, ended),
+		return Evidence{fmt.Sprintf("%d syncs of %s failed; %d branch calls failed since, and %d of the processes have exited", syncs, a.names(), failed, ended),
 			map[string]int64{"failed_syncs": syncs, "failed": int64(failed), "ended": int64(ended)}}, syncs > 0 && (failed >= 10 || ended > 0), nil
 	})
 }
@@ -190,7 +190,7 @@ func (a *sluggish) Effective(ctx context.Context) (Evidence, error) {
 			}
 		}
 		decided := history.Rate(a.e.Log.Ops(), a.since, a.e.Log.Now())
-		return Evidence{fmt.Sprintf("a sync takes %v, %v before; %d of the processes' own were slowed (%d of %d live); %.1f decisions a second since", took.Round(time.Millisecond), a.before.Round(time.Millisecond), slowed, alive, len(a.disks), decided),
+		return Evidence{fmt.Sprintf("a sync takes %v, %v before; %d of the processes' syncs were slowed (%d of %d are running); %.1f decisions a second since", took.Round(time.Millisecond), a.before.Round(time.Millisecond), slowed, alive, len(a.disks), decided),
 				map[string]int64{"slowed": slowed, "sync_ms": took.Milliseconds(), "sync_ms_before": a.before.Milliseconds()}},
 			a.before < slower && took >= slower && slowed >= 10 && alive == len(a.disks) && decided > 0, err
 	})
@@ -209,7 +209,7 @@ func (a *sluggish) Recovered(ctx context.Context) (Evidence, error) {
 				alive++
 			}
 		}
-		return Evidence{What: fmt.Sprintf("a sync takes %v; %d of %d processes run", took.Round(time.Millisecond), alive, len(a.disks))}, took < slower && alive == len(a.disks), err
+		return Evidence{What: fmt.Sprintf("a sync takes %v; %d of %d processes are running", took.Round(time.Millisecond), alive, len(a.disks))}, took < slower && alive == len(a.disks), err
 	})
 }
 

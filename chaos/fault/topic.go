@@ -109,7 +109,7 @@ func (a *altered) more(ctx context.Context) error {
 	}
 	_, err = until(ctx, a.e.wait(15*time.Second), func() (Evidence, bool, error) {
 		n, err := a.ends(ctx)
-		return Evidence{What: fmt.Sprintf("%d messages have come", n-from)}, n-from >= eventsWanted, err
+		return Evidence{What: fmt.Sprintf("%d messages have arrived", n-from)}, n-from >= eventsWanted, err
 	})
 	return err
 }
@@ -130,7 +130,7 @@ func (a *altered) shuffle(ctx context.Context) (string, bool, error) {
 		}
 		moved, inverted, repeated = moved+n, inverted+i, repeated+r
 	}
-	return fmt.Sprintf("%d events of %s stand in its topic in another order: %d behind a later one of their slot, %d again", moved, a.of.Name, inverted, repeated), inverted >= eventsWanted/4 && repeated >= eventsWanted, nil
+	return fmt.Sprintf("%d events of %s were reordered in its topic: %d follow a later event of their slot, and %d are duplicates", moved, a.of.Name, inverted, repeated), inverted >= eventsWanted/4 && repeated >= eventsWanted, nil
 }
 
 func (a *altered) truncate(ctx context.Context) (string, bool, error) {
@@ -148,7 +148,7 @@ func (a *altered) truncate(ctx context.Context) (string, bool, error) {
 		}
 		gone += len(all)
 	}
-	return fmt.Sprintf("%d events of %s are away from its topic", gone, a.of.Name), gone >= eventsWanted/2, nil
+	return fmt.Sprintf("%d events of %s were removed from its topic", gone, a.of.Name), gone >= eventsWanted/2, nil
 }
 
 // rewind takes a copy of the broker's data, lets events come, and starts the broker on the copy.
@@ -176,7 +176,7 @@ func (a *altered) rewind(ctx context.Context) (string, bool, error) {
 		return "", false, err
 	}
 	now, err := a.ends(ctx)
-	return fmt.Sprintf("%s's broker is on the data of a while ago (%s): its topic ends at %d messages, and ended at %d", a.of.Name, filepath.Base(a.of.BrokerDir), now, last), now < last, err
+	return fmt.Sprintf("%s's broker was restored from older data (%s): its topic has %d messages, and had %d", a.of.Name, filepath.Base(a.of.BrokerDir), now, last), now < last, err
 }
 
 func (a *altered) recreate(ctx context.Context) (string, bool, error) {
@@ -193,9 +193,9 @@ func (a *altered) recreate(ctx context.Context) (string, bool, error) {
 	var now int64
 	_, err = until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		now, err = a.ends(ctx)
-		return Evidence{What: "the topic is not there again"}, err == nil, err
+		return Evidence{What: "the topic has not been recreated"}, err == nil, err
 	})
-	return fmt.Sprintf("the topic of %s was deleted and is there anew: it ends at %d messages, and ended at %d", a.of.Name, now, last), now < last, err
+	return fmt.Sprintf("the topic of %s was deleted and recreated: it has %d messages, and had %d", a.of.Name, now, last), now < last, err
 }
 
 // Effective wants the topic to be altered, as it is read again, while the other region lacks what stood in it.
@@ -245,7 +245,7 @@ func (a *altered) Recovered(ctx context.Context) (Evidence, error) {
 			did = now.again
 		}
 		time.Sleep(100 * time.Millisecond) // to look is a load too
-		return Evidence{fmt.Sprintf("%s dropped %.0f events that came again, and asked %s's journal for %.0f; it has what it lacked: %v", a.reader.Name, now.again, a.of.Name, now.filled, there),
+		return Evidence{fmt.Sprintf("%s dropped %.0f duplicate events, and asked %s's journal for %.0f; it has the missing events: %v", a.reader.Name, now.again, a.of.Name, now.filled, there),
 			map[string]int64{"again": int64(now.again), "filled": int64(now.filled)}}, there && did > 0, err
 	})
 }

@@ -48,7 +48,7 @@ func (a *tearing) Effective(ctx context.Context) (Evidence, error) {
 			c := k.Counters()
 			torn, half, left = torn+c.Torn, half+c.HalfOpened, left+c.HalfLeft
 		}
-		return Evidence{fmt.Sprintf("%s: %d connections were reset in the middle of what was being sent; of %d that were half open %d were given up", a.what, torn, half, left),
+		return Evidence{fmt.Sprintf("%s: %d connections were reset in the middle of a message; of %d half-open connections, %d were abandoned", a.what, torn, half, left),
 			map[string]int64{"torn": int64(torn), "half_open": int64(half), "given_up": int64(left)}}, torn >= 20 && left >= 3, nil
 	})
 }
@@ -79,7 +79,7 @@ func (Unacknowledged) Name() string { return "produce-unacknowledged" }
 // Available wants a link before the broker.
 func (Unacknowledged) Available(e Env) error {
 	if e.Deployment.Regions[0].BrokerLink == nil {
-		return fmt.Errorf("there is no link before the broker of %s", e.Deployment.Regions[0].Name)
+		return fmt.Errorf("there is no proxied link to the broker of %s", e.Deployment.Regions[0].Name)
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (a *unheard) Effective(ctx context.Context) (Evidence, error) {
 	r := a.e.Deployment.Regions[0]
 	return until(ctx, a.e.wait(40*time.Second), func() (Evidence, bool, error) {
 		a.lost, a.twice = a.link.Counters().Unproduced, 0
-		ev := Evidence{What: "no answer was lost"}
+		ev := Evidence{What: "no response was lost"}
 		if a.lost == 0 {
 			return ev, false, nil
 		}
@@ -125,7 +125,7 @@ func (a *unheard) Effective(ctx context.Context) (Evidence, error) {
 			}
 		}
 		time.Sleep(200 * time.Millisecond) // reading all of it again and again would be a load of its own
-		return Evidence{fmt.Sprintf("%d answers of %s's broker were lost; the topic has %d events more than once", a.lost, r.Name, a.twice),
+		return Evidence{fmt.Sprintf("%d responses of %s's broker were lost; the topic has %d events more than once", a.lost, r.Name, a.twice),
 			map[string]int64{"lost": int64(a.lost), "twice": int64(a.twice)}}, a.twice > 0, nil
 	})
 }
@@ -138,7 +138,7 @@ func (a *unheard) Recovered(ctx context.Context) (Evidence, error) {
 	before := a.link.Counters()
 	return until(ctx, a.e.wait(20*time.Second), func() (Evidence, bool, error) {
 		now := a.link.Counters()
-		return Evidence{What: fmt.Sprintf("%d answers were lost in all, and %d bytes were carried since", now.Unproduced, now.Bytes-before.Bytes)}, now.Bytes > before.Bytes && now.Unproduced == before.Unproduced, nil
+		return Evidence{What: fmt.Sprintf("%d responses were lost in total, and %d bytes have been forwarded since", now.Unproduced, now.Bytes-before.Bytes)}, now.Bytes > before.Bytes && now.Unproduced == before.Unproduced, nil
 	})
 }
 

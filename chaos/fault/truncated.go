@@ -46,7 +46,7 @@ func (t Truncated) Inject(ctx context.Context, e Env) (Active, error) {
 	if err != nil || a.came {
 		return a, err
 	}
-	a.flipped = a.cut + "it ended when it was started" + a.words() + "; "
+	a.flipped = a.cut + "it exited at startup" + a.words() + "; "
 	return a, a.remove(ctx)
 }
 
@@ -78,7 +78,7 @@ func (a *truncated) cutFile() error {
 		end--
 	}
 	n := min(least+rnd.Int64N(most-least), end)
-	a.cut = fmt.Sprintf("of the %d bytes that are written of %s's %s the last %d were cut off; ", end, a.n.Name, filepath.Base(file), n)
+	a.cut = fmt.Sprintf("of the %d bytes written to %s's %s, the last %d were truncated; ", end, a.n.Name, filepath.Base(file), n)
 	return os.Truncate(file, end-n)
 }
 
@@ -100,7 +100,7 @@ func (a *truncated) returns(ctx context.Context) (bool, error) {
 		return ev, ok, err
 	})
 	if err != nil {
-		return false, fmt.Errorf("%s%s neither has what the others have, nor ends: %w", a.cut, a.n.Name, err)
+		return false, fmt.Errorf("%s%s has neither caught up with the other members nor exited: %w", a.cut, a.n.Name, err)
 	}
 	return a.n.Alive(), nil
 }
@@ -113,20 +113,20 @@ func (a *truncated) follows(ctx context.Context) (Evidence, bool, error) {
 	}
 	own := all[len(all)-1]
 	same := !slices.ContainsFunc(all, func(m check.Member) bool { return m.Leader == 0 || m.Leader != own.Leader || m.Hash != own.Hash })
-	return Evidence{What: fmt.Sprintf("%s is at revision %d, where the others were at %d; all have the same: %v", a.n.Name, own.Revision, a.at, same)}, same && own.Revision >= a.at, nil
+	return Evidence{What: fmt.Sprintf("%s is at revision %d, where the others were at %d; all have the same data: %v", a.n.Name, own.Revision, a.at, same)}, same && own.Revision >= a.at, nil
 }
 
 // Effective wants something to have been cut, and the member to have come back or to be as one that is to be replaced.
 func (a *truncated) Effective(ctx context.Context) (Evidence, error) {
 	if a.cut == "" {
-		return Evidence{}, fmt.Errorf("%w: nothing was cut off", ErrNoEffect)
+		return Evidence{}, fmt.Errorf("%w: nothing was truncated", ErrNoEffect)
 	}
 	if !a.came {
 		return a.replaced.Effective(ctx)
 	}
 	return until(ctx, a.e.wait(10*time.Second), func() (Evidence, bool, error) {
 		ev, ok, err := a.follows(ctx)
-		ev.What = a.cut + "it got from the others what it lacked: " + ev.What
+		ev.What = a.cut + "it caught up from the other members: " + ev.What
 		return ev, ok, err
 	})
 }
@@ -134,7 +134,7 @@ func (a *truncated) Effective(ctx context.Context) (Evidence, error) {
 // Recover replaces one that has ended.
 func (a *truncated) Recover(ctx context.Context) error {
 	if a.came && !a.n.Alive() {
-		return errors.New("it had come back, and has ended since" + a.words())
+		return errors.New("it had restarted, and has exited since" + a.words())
 	}
 	if a.came {
 		return nil

@@ -146,14 +146,14 @@ func (a *stormy) Effective(ctx context.Context) (Evidence, error) {
 				n, err = a.table.Dropped()
 			}
 			// The more it is to drop, the more must be gone: as many as it drops of each hundred.
-			return Evidence{fmt.Sprintf("the kernel lost %d packets between the regions", n), map[string]int64{"packets": int64(n)}}, n >= uint64(a.w.Loss), err
+			return Evidence{fmt.Sprintf("the kernel dropped %d packets between the regions", n), map[string]int64{"packets": int64(n)}}, n >= uint64(a.w.Loss), err
 		}
 		b, _ := refused(a.links)
 		torn := a.torn() - a.ended
 		a.mu.Lock()
 		flaps := a.flaps
 		a.mu.Unlock()
-		ev := Evidence{fmt.Sprintf("between the regions %d bytes were swallowed and %d connections ended or refused, in %d cuts that were healed", b-a.bytes, torn, flaps),
+		ev := Evidence{fmt.Sprintf("between the regions %d bytes were dropped and %d connections closed or refused, in %d partitions that were healed", b-a.bytes, torn, flaps),
 			map[string]int64{"bytes": int64(b - a.bytes), "conns": int64(torn), "cuts": int64(flaps)}}
 		if a.w.OneWay {
 			return ev, b > a.bytes, nil

@@ -120,7 +120,7 @@ func (p *page) note(s *scenario.Result) {
 		}
 	}
 	if s.Harness != "" {
-		p.Open = append(p.Open, finding{s.ID, "", "the suite itself: " + s.Harness})
+		p.Open = append(p.Open, finding{s.ID, "", "error in the suite: " + s.Harness})
 	}
 	if s.Verdict == check.Inconclusive || s.Verdict == check.Skipped {
 		for _, why := range s.Reasons {

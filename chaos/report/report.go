@@ -168,7 +168,7 @@ func One(w io.Writer, s *scenario.Result) {
 		}
 	}
 	if s.Harness != "" {
-		fmt.Fprintf(w, "  the suite itself: %s\n", s.Harness)
+		fmt.Fprintf(w, "  error in the suite: %s\n", s.Harness)
 	}
 	if s.Verdict != check.Passed {
 		for _, why := range s.Reasons {

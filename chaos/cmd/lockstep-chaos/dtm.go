@@ -105,11 +105,11 @@ func (c *dtmCmd) exit(out io.Writer, run *report.Run, differ []string) error {
 		}
 		if len(differ) > 0 {
 			code = report.ExitViolation
-			fmt.Fprintf(out, "other than docs/reference/dtm-under-test.md says:\n  %s\n", strings.Join(differ, "\n  "))
+			fmt.Fprintf(out, "the results differ from docs/reference/dtm-under-test.md:\n  %s\n", strings.Join(differ, "\n  "))
 		} else if code == report.ExitHeld {
-			fmt.Fprintln(out, "all as docs/reference/dtm-under-test.md says")
+			fmt.Fprintln(out, "the results match docs/reference/dtm-under-test.md")
 		} else {
-			fmt.Fprintln(out, "what was run is as docs/reference/dtm-under-test.md says, and not all of it was")
+			fmt.Fprintln(out, "the results match docs/reference/dtm-under-test.md, but some scenarios did not run")
 		}
 	}
 	if code != report.ExitHeld {

@@ -38,7 +38,7 @@ func TestSavedSchedulesPass(t *testing.T) {
 
 func TestPaymentScenariosDetectLostReplication(t *testing.T) {
 	code, out := playSchedule(t, "chaos", "payments", "--scenario", "kill", "--hang-after", "1m", "--env", "LOCKSTEP_MUTANT=watermark-too-early")
-	if code != report.ExitViolation || !strings.Contains(out, "its clients' answers add up to") {
+	if code != report.ExitViolation || !strings.Contains(out, "the outcomes that clients received add up to") {
 		t.Errorf("exit code %d:\n%s", code, out)
 	}
 }

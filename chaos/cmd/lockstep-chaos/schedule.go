@@ -77,7 +77,7 @@ func (r *replayer) once(s *scenario.Schedule) (scenario.Result, error) {
 	fmt.Fprintf(r.out, "run %d: %d operations, %d faults, red: %s; %.0f s\n", r.runs, len(s.Operations), len(s.Faults), cmp.Or(red, "none"), res.Seconds)
 	switch {
 	case res.Harness != "":
-		return res, fmt.Errorf("the suite itself: %s", res.Harness)
+		return res, fmt.Errorf("error in the suite: %s", res.Harness)
 	case len(res.Checks) == 0: // it was skipped
 		return res, fmt.Errorf("%s", strings.Join(res.Reasons, "; "))
 	}
