@@ -73,6 +73,7 @@ const shoppingDay = "top-up declined aliased waiting refused card balance"
 func TestPaymentsOfAllMethodsAreListedByEveryFilter(t *testing.T) {
 	f := newShoppingDay(t)
 	all := decoded[paymentPage](t, f.private("GET /payments", "", 200, "")).Payments
+	equal(t, "the channels of waiting, card and balance", []string{all[3].Channel, all[5].Channel, all[6].Channel}, []string{"wechat", "cheap", ""})
 	at := func(i int) string { return url.QueryEscape(all[i].Created.Format(time.RFC3339Nano)) }
 	day := func(i, offset int) string {
 		return all[i].Created.Add(8*time.Hour).AddDate(0, 0, offset).Format(time.DateOnly)

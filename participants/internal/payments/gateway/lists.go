@@ -122,7 +122,7 @@ func Items(account string, a store.Account) ([]listing.Item, error) {
 	in, state := p.Request, string(p.State())
 	items := []listing.Item{{Account: account, AtMS: p.Created.UnixMilli(), Class: listing.ClassOf(string(in.Method), state), Merchant: p.Merchant, Buyer: in.Payer, Payment: &listing.Payment{
 		ID: p.ID, Merchant: cmp.Or(p.Claimant, p.Merchant), OrderNo: in.OrderNo, Method: string(in.Method), State: state, Reason: p.Reason, Buyer: in.Payer, TopUp: in.TopUp,
-		Amount: in.Amount, Currency: in.Currency, Refunded: p.RefundTotal(Refunded), Corrected: p.corrected(), Created: p.Created, PaidAt: p.PaidAt,
+		Amount: in.Amount, Currency: in.Currency, Refunded: p.RefundTotal(Refunded), Corrected: p.corrected(), Created: p.Created, PaidAt: p.PaidAt, Channel: p.last().Channel,
 	}}}
 	for _, e := range p.entries(a) {
 		items = append(items, listing.Item{Account: account, Name: e.ID, AtMS: e.PostedMS, Class: listing.Posted, Merchant: p.Merchant, Entry: &e})

@@ -36,6 +36,8 @@ type Payment struct {
 	Method   string `json:"method"`
 	State    string `json:"state"`
 	Reason   string `json:"reason,omitempty"`
+	// Channel is that of the latest attempt. It is empty for a balance payment, and before the first attempt.
+	Channel string `json:"channel,omitempty"`
 	// Buyer is a channel payment's payer.
 	Buyer     string    `json:"buyer,omitempty"`
 	TopUp     string    `json:"top_up,omitempty"`

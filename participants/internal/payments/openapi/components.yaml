@@ -180,6 +180,7 @@ schemas:
       method: {$ref: "#/components/schemas/Method"}
       state: {$ref: "#/components/schemas/PaymentState"}
       reason: {type: string}
+      channel: {type: string, description: The channel of the latest attempt. It is absent for a balance payment and before the first attempt.}
       buyer: {type: string}
       top_up: {type: string}
       amount: {$ref: "#/components/schemas/Amount"}
