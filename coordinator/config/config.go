@@ -40,12 +40,12 @@ type Config struct {
 	JournalUrlFile   string   `help:"Read --journal-url from this file. Each new connection uses its current user and password." placeholder:"FILE" group:"Store"`
 	EtcdUser         string   `help:"User name for etcd authentication." placeholder:"NAME" group:"Store"`
 	EtcdPasswordFile string   `help:"File with the password of --etcd-user." placeholder:"FILE" group:"Store"`
-	EtcdPrefix       string   `help:"Put this before every etcd key, such as /staging, to share a cluster. Do not change it after the first start." placeholder:"PREFIX" group:"Store"`
+	EtcdPrefix       string   `help:"Prefix for every etcd key, such as /staging, to share a cluster. Do not change it after the first start." placeholder:"PREFIX" group:"Store"`
 	EtcdClusters     []string `help:"Every endpoint of every etcd cluster, if the region spreads its slots over several. Number the clusters from 0. This coordinator serves the cluster in --etcd-endpoints." placeholder:"NUMBER=HOST:PORT" group:"Store"`
 	EtcdQuotaBytes   int64    `help:"The cluster's --quota-backend-bytes, used if etcd does not report it." default:"0" group:"Store"`
 	EtcdCompaction   string   `help:"When Lockstep compacts an external etcd: always, never, or auto (only if it has no other application's keys)." default:"auto" group:"Store"`
-	RefuseMovedEtcd  bool     `help:"With regions: refuse an etcd that was copied or restored to another place while a coordinator served on it. Without this, only the arbiter and the regions that answer can tell it from the original." group:"Store"`
-	RebindStores     string   `help:"Accept an etcd and a journal whose identities differ, or outdated stores when no region survives. The log gives the one-time code." placeholder:"CODE" group:"Store"`
+	RefuseMovedEtcd  bool     `help:"With regions: refuse to start on a copy of an etcd that was taken while a coordinator was using it. Without this, the copy is refused only if the arbiter or a reachable region knows of a later state." group:"Store"`
+	RebindStores     string   `help:"Start although the etcd and the journal do not belong together, or on outdated stores when no region survives. Pass the one-time code from the startup error." placeholder:"CODE" group:"Store"`
 
 	KeepFinished time.Duration `help:"How long to keep the full records of finished transactions." default:"24h" group:"Store"`
 	KeepOutcomes time.Duration `help:"How long to keep the outcomes of finished transactions, so that a late retry gets the original result." default:"744h" group:"Store"`
@@ -58,13 +58,13 @@ type Config struct {
 	LogLevel         string   `help:"Log level: debug, info, warn or error." default:"info" group:"General"`
 	LogJson          bool     `name:"log-json" help:"Write logs as JSON instead of text." group:"General"`
 
-	MaxUnreplicatedAge time.Duration `help:"Bound for what a failover can lose. While a commit has reached no other live region for longer, new transactions use global durability or get 503. At least 5s; 0 means no bound." default:"0s" group:"Regions"`
+	MaxUnreplicatedAge time.Duration `help:"Limit the data that a failover can lose. If a commit has not reached another live region within this time, new transactions use global durability or get 503. At least 5s; 0 means no limit." default:"0s" group:"Regions"`
 
 	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers." group:"Regions"`
 
 	DriftScan         string        `help:"Drift scanning by one elected coordinator: detect, repair (also apply automatic repairs) or off." default:"detect" placeholder:"MODE" group:"Regions"`
 	DriftScanInterval time.Duration `help:"Time between scans of recent transactions." default:"10s" group:"Regions"`
-	DriftScanShare    float64       `help:"Share of one core that all drift scanning may use, at most 1. With 0, recent transactions and balances are verified whatever it takes, and older data gets 0.05." default:"0" group:"Regions"`
+	DriftScanShare    float64       `help:"Share of one core that all drift scanning may use, at most 1. With 0, scans of recent transactions and balances have no limit, and scans of older data use 0.05." default:"0" group:"Regions"`
 
 	ReconState string `help:"Database of lockstep recon (its --state), whose cases the console then shows: postgres://…, mysql://… or sqlite:FILE." placeholder:"URL" secret:"true" group:"Listeners"`
 
@@ -92,8 +92,8 @@ type Config struct {
 	ParticipantTenants []string `help:"Without regions: a participant's base URL and a tenant that may use it. Repeat it for each tenant. With regions, use lockstep participant set --tenant." placeholder:"URL=TENANT" group:"Security"`
 	RegisteredOnly     bool     `help:"Let only admins use branch URLs of unknown participants, so that another host name cannot bypass a participant's tenants." group:"Security"`
 
-	ParticipantDatabases    []string `help:"Without regions: the name and base URL of an SDK participant whose database must be the same one as before, and current. With regions, every registered participant is checked." placeholder:"NAME=URL" group:"Security"`
-	TrustNewDatabaseServers bool     `help:"Let a participant's database serve after a promotion or a restart of its server, although a region that owns slots does not answer. A second copy of it can then spend a balance again." group:"Security"`
+	ParticipantDatabases    []string `help:"Without regions: the name and base URL of an SDK participant, so that Lockstep detects a replaced or restored database. With regions, every registered participant is checked." placeholder:"NAME=URL" group:"Security"`
+	TrustNewDatabaseServers bool     `help:"Let a participant's database serve after a promotion or a restart of its server, although a region that owns slots is unreachable. If the previous server still runs, a balance can then be spent twice." group:"Security"`
 
 	Keyset         string `help:"Tink keyset that encrypts transactions in etcd, the journal, Kafka and the arbiter. Reloaded when the file changes. See docs/encryption.md." placeholder:"FILE" group:"Security"`
 	KeysetReadOnly bool   `help:"Decrypt with --keyset, but store new data unencrypted. Use it until every coordinator has the keyset." group:"Security"`
@@ -126,8 +126,8 @@ type Config struct {
 	RequestTimeout time.Duration `help:"Timeout of a branch call if the client sets none. 0 means 3s." default:"0s" group:"Transactions"`
 	RetryInterval  time.Duration `help:"First pause after a failed call, and the pause after ONGOING, if the client sets none. 0 means 500ms and 10s." default:"0s" group:"Transactions"`
 
-	DtmAnswers bool   `help:"Read the answers to native transactions by DTM's rules: a web page or an unknown dtm_result is a success, and an invalid try is retried." group:"Transactions"`
-	MissingTry string `help:"What Execute does with a branch that has neither try_url nor no_try: refuse, allow, or fenced to refuse it for participants known to use Lockstep's protocol." default:"fenced" placeholder:"RULE" group:"Transactions"`
+	DtmAnswers bool   `help:"Interpret participants' responses in native transactions by DTM's rules: a web page or an unknown dtm_result is a success, and an invalid try is retried." group:"Transactions"`
+	MissingTry string `help:"What Execute does with a branch that has neither try_url nor no_try: refuse, allow (confirm it without a try), or fenced (refuse it only for participants known to use Lockstep's protocol)." default:"fenced" placeholder:"RULE" group:"Transactions"`
 	QuotedKeys string `help:"How a new idempotency key in double quotes is stored: unquote, literal, or auto to unquote only in a new --embedded data directory without regions. See docs/http-api.md." default:"auto" placeholder:"RULE" group:"Transactions"`
 
 	Registry     string `help:"Service registry for discovery:/// targets and --register-as: etcd://HOST:PORT[,HOST:PORT] or consul://HOST:PORT." placeholder:"URL" secret:"true" group:"Discovery"`

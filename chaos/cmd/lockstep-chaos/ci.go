@@ -15,9 +15,9 @@ type ciCmd struct {
 	Out      string        `help:"Directory for reports, histories and process logs." default:"chaos-out" type:"path"`
 	Seed     uint64        `help:"Random seed of the load. Defaults to one derived from the clock."`
 	Budget   time.Duration `help:"Time limit, after which the run is inconclusive." default:"50m"`
-	Scenario []string      `help:"Run these scenarios instead of the set." placeholder:"ID"`
+	Scenario []string      `help:"Run these scenarios instead of the default set." placeholder:"ID"`
 	Without  []string      `help:"Exclude these scenarios." placeholder:"ID"`
-	Bin      string        `help:"Directory of lockstep. Defaults to this program's directory." type:"path"`
+	Bin      string        `help:"Directory of the lockstep binary. Defaults to this program's directory." type:"path"`
 	DB       string        `help:"Server on which the participants' databases are created. Defaults to SQLite files." name:"db" placeholder:"postgres://…|mysql://…"`
 }
 

@@ -18,7 +18,7 @@ import (
 type exploreCmd struct {
 	paymentFlags
 	For       time.Duration `help:"Start no further schedule after this time. Each schedule uses the next seed." default:"30m"`
-	ShrinkFor time.Duration `help:"Start no further run to shrink a failure after this time. 0 only saves the schedule." default:"15m"`
+	ShrinkFor time.Duration `help:"Time limit for shrinking a failed schedule; a run in progress finishes. With 0, the schedule is only saved." default:"15m"`
 }
 
 // Run plays random schedules until one fails or the time is over.

@@ -21,7 +21,7 @@ type simCommands struct {
 // simFlags say which run of the simulator is meant: the same flags give the same run, to the byte.
 type simFlags struct {
 	Seed    uint64 `help:"The simulator's seed."`
-	Mode    string `help:"safety: all faults heal and every transaction must end. liveness: faults persist and the rest must continue." enum:"safety,liveness" default:"safety"`
+	Mode    string `help:"safety: all faults heal and every transaction must end. liveness: faults persist and the unaffected parts must make progress." enum:"safety,liveness" default:"safety"`
 	Clients int    `help:"Number of transactions." default:"120"`
 	journalsFlag
 	Without string `help:"Disable one safety rule, such as cancel-tried. An unknown name lists them all."`

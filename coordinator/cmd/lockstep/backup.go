@@ -141,7 +141,7 @@ func (t timestamp) newStore(e *env, at backupLocation) (backup.Store, error) {
 type backupRegionCmd struct {
 	timestamp
 	BarrierSchema  map[string]string `help:"A participant's barrier schema, if it is not dtm_barrier." placeholder:"NAME=SCHEMA"`
-	PostgresMethod string            `help:"How to read PostgreSQL: ${enum}. direct runs pg_dump on the server, which slows payments more and more. copy dumps a physical copy in TMPDIR, and needs the REPLICATION attribute. auto falls back from copy to direct with a warning." enum:"direct,copy,auto" default:"direct"`
+	PostgresMethod string            `help:"How to read PostgreSQL: ${enum}. direct runs pg_dump on the server, which slows payments more the longer it runs. copy dumps a physical copy in TMPDIR, and needs the REPLICATION attribute. auto falls back from copy to direct with a warning." enum:"direct,copy,auto" default:"direct"`
 	AdminURL       string            `name:"admin-url" help:"With --embedded: the coordinator's admin URL. Defaults to --admin-addr. It requires the admin role." placeholder:"URL"`
 	AdminCa        string            `name:"admin-ca" help:"CA of the coordinator's certificate." placeholder:"FILE"`
 	AdminCert      string            `help:"Client certificate for --admin-url." placeholder:"FILE"`

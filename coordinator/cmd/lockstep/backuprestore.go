@@ -14,7 +14,7 @@ import (
 
 type restoreRegionCmd struct {
 	Seed        bool `help:"Use another region's backup as the initial copy of this one." xor:"mode"`
-	NoSurvivors bool `help:"Every region is lost. Everything after the backup is lost too." xor:"mode"`
+	NoSurvivors bool `help:"Restore although no other region has survived. Everything after the backup is lost." xor:"mode"`
 	DryRun      bool `help:"Run every check, and write nothing."`
 	regionStores
 }
@@ -108,9 +108,9 @@ func (c *restoreRegionCmd) nextSteps(cfg *config.Config, mode backup.Mode, newRe
 type restoreArbiterCmd struct {
 	backupLocation
 	Name    string   `help:"Name of this member." required:""`
-	DataDir string   `help:"Empty directory for its data." required:"" placeholder:"DIR"`
+	DataDir string   `help:"Empty directory for the member's data." required:"" placeholder:"DIR"`
 	Cluster []string `help:"Every member's peer address, as for lockstep arbiter." required:"" placeholder:"NAME=HOST:PORT"`
-	PeerTLS bool     `name:"peer-tls" help:"The members will run with --tls-cert."`
+	PeerTLS bool     `name:"peer-tls" help:"Set this if the members will run with --tls-cert."`
 	DryRun  bool     `help:"Run every check, and write nothing."`
 }
 

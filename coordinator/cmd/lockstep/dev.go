@@ -31,7 +31,7 @@ func (c *devUpCmd) Run(e *env, parent *devCmd) error {
 }
 
 type devLoseCmd struct {
-	Region string `arg:"" help:"east or west."`
+	Region string `arg:"" help:"The region to kill: east or west."`
 	AtRisk string `help:"Whether the lost region's accounts may be debited before it returns." enum:"allow,block" default:"allow"`
 	Manual bool   `help:"Only kill the processes, so that you can practise lockstep region failover."`
 }
@@ -42,7 +42,7 @@ func (c *devLoseCmd) Run(e *env, parent *devCmd) error {
 }
 
 type devReturnCmd struct {
-	Region string `arg:"" help:"The region that is lost."`
+	Region string `arg:"" help:"The lost region to start again."`
 	Manual bool   `help:"Only start the processes, so that you can practise lockstep region recover."`
 }
 

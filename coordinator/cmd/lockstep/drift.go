@@ -35,7 +35,7 @@ type findingFlags struct {
 type driftFlags struct {
 	findingFlags
 	Since  time.Duration `help:"Scan transactions that finished within this time." default:"1h"`
-	Settle time.Duration `help:"Leave transactions that finished this recently for the next scan." default:"1s"`
+	Settle time.Duration `help:"Skip transactions that finished less than this long ago. The next scan covers them." default:"1s"`
 	// StaleAfter bounds what is called on its way.
 	StaleAfter time.Duration `help:"Report events that have not replicated after this time. 0 disables this." default:"10m"`
 	Without    []string      `help:"Exclude these failed regions and compare the others. Audited." placeholder:"REGION"`

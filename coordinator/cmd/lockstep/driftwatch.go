@@ -143,7 +143,7 @@ type driftDecideCmd struct {
 	contextFile
 	ID     string `arg:"" help:"Finding ID."`
 	Accept bool   `help:"Accept the difference and change no data."`
-	Repair string `help:"confirm or cancel ends the branch at its participant. again retries an automatic repair that failed." placeholder:"OP"`
+	Repair string `help:"The repair to make: confirm or cancel (send that call to the branch's participant), or again (retry an automatic repair that failed)." placeholder:"OP"`
 	Alike  bool   `help:"Apply the decision to all quarantined findings with the same class, region and participant."`
 	Reason string `help:"Reason, for the audit log." required:"" placeholder:"TEXT"`
 	Who    string `help:"Note for the audit log. Defaults to the local user name."`

@@ -31,7 +31,7 @@ type participantSetCmd struct {
 	AccountField string            `help:"JSON payload field that holds the account, for branches that do not name one." placeholder:"FIELD"`
 	Placement    string            `help:"Where its data is: shared (all endpoints use one database), pinned (each account is in one region) or replicated (Lockstep keeps replicas). Inferred until you declare it." placeholder:"KIND"`
 
-	Databases int `help:"The number of databases of a participant that has only gRPC endpoints, so that each is checked. Its branches must name their accounts." placeholder:"N"`
+	Databases int `help:"For a participant with only gRPC endpoints: its number of databases, so that Lockstep checks each one. Its branches must name their accounts." placeholder:"N"`
 
 	Tenant []string `help:"Tenants that may use the participant, or * for all. It replaces the stored list. Without a list, every caller may use it." placeholder:"NAME"`
 

@@ -19,9 +19,9 @@ type participantRecoverCmd struct {
 	Name             string        `arg:"" optional:"" help:"Name of the participant. With --context, the default is every participant of the region that needs it."`
 	Reason           string        `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
 	AcceptLoss       bool          `help:"Let the database serve although some acknowledged transactions cannot be restored. Use it only after the command has stopped and named them."`
-	Force            bool          `help:"Also recover a database that counts as current, such as one in which a drift scan misses postings. Its accounts pause meanwhile."`
+	Force            bool          `help:"Recover the database even if Lockstep considers it up to date, for example when a drift scan reports missing postings. Its accounts pause meanwhile."`
 	OldServerStopped bool          `help:"Let a database on a new or restarted server serve although a region does not answer. Use it only if no other server with this database can be reached from any region."`
-	Wait             time.Duration `help:"Stop if a step makes no progress for this long. The coordinator continues." default:"2m"`
+	Wait             time.Duration `help:"Stop waiting if a step makes no progress for this long. The coordinator continues the recovery." default:"2m"`
 }
 
 // Run recovers the database.

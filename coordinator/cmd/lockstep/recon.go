@@ -34,7 +34,7 @@ type reconCmd struct {
 	Report  reconReportCmd  `cmd:"" help:"Write a day's report as HTML or CSV, or print the audit log."`
 	Cases   reconCasesCmd   `cmd:"" help:"List unresolved cases."`
 	Show    reconShowCmd    `cmd:"" help:"Show a case with its statement line and candidates."`
-	Book    reconBookCmd    `cmd:"" help:"Resolve a short case by creating the missing payment."`
+	Book    reconBookCmd    `cmd:"" help:"Resolve a case of class short (paid at the channel, missing here) by creating the missing payment."`
 	Settle  reconSettleCmd  `cmd:"" help:"Close a case that you have resolved elsewhere. No money moves."`
 }
 

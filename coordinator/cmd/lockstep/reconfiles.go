@@ -11,7 +11,7 @@ import (
 type reconUnloadCmd struct {
 	reconFlags
 	mappingFlag
-	Day    string `help:"The day." required:"" placeholder:"DAY"`
+	Day    string `help:"The statement's day, such as 2026-11-20." required:"" placeholder:"DAY"`
 	File   string `help:"Name of the file to remove, if the day has several." placeholder:"NAME"`
 	Again  bool   `help:"Allow the same file to be loaded again, for example after you correct the mapping."`
 	Reason string `help:"Reason, for the audit log." required:"" placeholder:"TEXT"`
@@ -82,7 +82,7 @@ func (c *reconAmendCmd) Run(e *env) error {
 type reconRejectCmd struct {
 	reconFlags
 	mappingFlag
-	File   string `arg:"" help:"The file, in the inbox." type:"path"`
+	File   string `arg:"" help:"The inbox file to ignore." type:"path"`
 	Reason string `help:"Reason, for the audit log." required:"" placeholder:"TEXT"`
 	Who    string `help:"Your name, for the audit log. Defaults to the current user."`
 }

@@ -215,8 +215,8 @@ func writeWhole(path string, write func(io.Writer) error) error {
 
 type reconReportCmd struct {
 	reconFlags
-	Channel string `help:"The channel." placeholder:"NAME"`
-	Kind    string `help:"business, funds or bill." enum:"business,funds,bill" default:"business"`
+	Channel string `help:"Name of the channel, as in its mapping file." placeholder:"NAME"`
+	Kind    string `help:"Kind of statement: business, funds or bill." enum:"business,funds,bill" default:"business"`
 	Day     string `help:"The day." placeholder:"DAY"`
 	HTML    string `help:"Write the HTML report to this file." name:"html" type:"path" placeholder:"FILE"`
 	CSV     string `help:"Write the CSV report to this file." name:"csv" type:"path" placeholder:"FILE"`

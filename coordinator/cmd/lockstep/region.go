@@ -179,7 +179,7 @@ func printAccounts(e *env, regions []control.Region) {
 }
 
 type regionHistoryCmd struct {
-	ExpectHead string `help:"Head hash that an earlier run printed. Fails if that line is gone." placeholder:"HASH"`
+	ExpectHead string `help:"Head hash that an earlier run printed. The command fails if the audit log no longer has that entry." placeholder:"HASH"`
 	contextFile
 	Output string `help:"Output format: table or json." enum:"table,json" default:"table" short:"o"`
 }

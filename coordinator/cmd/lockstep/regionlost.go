@@ -19,7 +19,7 @@ type regionFailoverCmd struct {
 	FencedBy      string        `help:"How you fenced the failed region: power (machines off), network (isolated), or quorum (its etcd has permanently lost quorum; also spelled quota). Lockstep does not verify this." placeholder:"HOW"`
 	MaySpend      bool          `help:"Instead of --fenced-by: accept that the failed region may still spend money."`
 	ConfirmRegion string        `help:"Repeat the failed region's name to confirm." placeholder:"NAME"`
-	Plan          string        `help:"The plan hash that --dry-run printed. Nothing happens if the plan has changed. Scripts can pass any to accept every plan." placeholder:"HASH"`
+	Plan          string        `help:"The plan hash that --dry-run printed. Nothing happens if the plan has changed. Scripts can pass --plan=any to accept every plan." placeholder:"HASH"`
 	AtRisk        string        `help:"What the failed region's accounts may spend until recovery is complete: block, limit or allow. Defaults to block, or to limit with --cap." placeholder:"POLICY"`
 	Cap           int64         `help:"With --at-risk limit: the most each account may spend, in minor units." placeholder:"AMOUNT"`
 	Slots         string        `help:"Slots to take, such as 0-31,40. Defaults to all slots of the failed region." placeholder:"LIST"`

@@ -43,7 +43,7 @@ type regionAddCmd struct {
 	membershipFlags
 	dryRun
 	Endpoint map[string]string `help:"Each participant's endpoint in the new region." placeholder:"PARTICIPANT=URL" mapsep:","`
-	Seeded   bool              `help:"The region's stores come from lockstep backup restore --seed. Required once the other regions have trimmed their history."`
+	Seeded   bool              `help:"Set this if you filled the region's stores with lockstep backup restore region --seed. Required once the other regions have trimmed their history."`
 }
 
 // Run adds the region and waits until it has every account.
@@ -61,7 +61,7 @@ func (c *regionAddCmd) Run(e *env) error {
 type regionRemoveCmd struct {
 	membershipFlags
 	dryRun
-	ConfirmRegion string `help:"The region's name again. A removed name cannot be used again." placeholder:"NAME"`
+	ConfirmRegion string `help:"Repeat the region's name to confirm. The name of a removed region cannot be reused." placeholder:"NAME"`
 }
 
 // Run removes the region and waits until the other coordinators have stopped replicating from it.

@@ -25,7 +25,7 @@ type regionWatchCmd struct {
 	AtRisk   string        `help:"What the failed region's accounts may spend: block, limit or allow. Defaults to block, or to limit with --cap." placeholder:"POLICY"`
 	Cap      int64         `help:"With --at-risk limit: the most each account may spend, in minor units." placeholder:"AMOUNT"`
 	CoolDown time.Duration `help:"Minimum time between a forced failover and an automatic one." default:"30m"`
-	OnSwitch string        `help:"Same as for region failover." placeholder:"CMD"`
+	OnSwitch string        `help:"Shell command that moves client traffic after the failover, as for region failover." placeholder:"CMD"`
 	Once     bool          `help:"Check once, and exit with 1 if the region is not healthy."`
 }
 

@@ -125,8 +125,8 @@ type tokenCmd struct {
 }
 
 type tokenNewCmd struct {
-	Role string `help:"viewer, operator, admin or application." required:"" enum:"viewer,operator,admin,application"`
-	Name string `help:"The holder's name, as shown in the audit log." required:""`
+	Role string `help:"The token's role: viewer, operator, admin or application." required:"" enum:"viewer,operator,admin,application"`
+	Name string `help:"Name of the token's user, as shown in the audit log." required:""`
 }
 
 // Run makes a token.

@@ -38,7 +38,7 @@ type txListCmd struct {
 	Search     string   `help:"A label's value, such as an order number or a payment id; an account; or a part of a gid." placeholder:"TEXT"`
 	Label      []string `help:"Only transactions with this label." placeholder:"NAME=VALUE" sep:"none"`
 	Account    string   `help:"Only transactions with a branch on this account, or on an account with this hash tag."`
-	TestWrites bool     `help:"Include the transactions with which Lockstep tests a slot."`
+	TestWrites bool     `help:"Include Lockstep's own test transactions, which are hidden by default."`
 }
 
 // Run lists transactions.

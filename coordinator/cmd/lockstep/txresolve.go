@@ -10,9 +10,9 @@ import (
 
 type txResolveCmd struct {
 	target
-	Gid    []string `arg:"" sep:"none" help:"The transactions. Each is resolved separately; a failure does not stop the others."`
-	Commit bool     `help:"Commit them." xor:"decision" required:""`
-	Abort  bool     `help:"Abort them." xor:"decision" required:""`
+	Gid    []string `arg:"" sep:"none" help:"Gids of the transactions. Each is resolved separately; a failure does not stop the others."`
+	Commit bool     `help:"Commit the transactions." xor:"decision" required:""`
+	Abort  bool     `help:"Abort the transactions." xor:"decision" required:""`
 	Reason string   `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
 	DryRun bool     `help:"Check that each transaction can take this decision, and change nothing."`
 }

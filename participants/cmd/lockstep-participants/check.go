@@ -23,8 +23,8 @@ type checkCmd struct {
 	Refused   string        `help:"Payload of a try that must be refused, such as an overdraft. Without it, refusals are not checked." placeholder:"JSON"`
 	StateURL  string        `help:"URL whose GET returns all balances that the branch changes: {\"balances\":{\"name\":minor}}. Without it, balances are not checked."`
 	RegionURL string        `help:"Base URL of a replicated participant's /lockstep/… routes. Without it, replication is not checked."`
-	NoDebit   bool          `help:"With --region-url: the try debits no account, so it may succeed under the at-risk policy block."`
-	Unfenced  bool          `help:"The participant does not check epochs, as with DTM's SDK."`
+	NoDebit   bool          `help:"With --region-url: set this if the try debits no account, so that it may succeed under the at-risk policy block."`
+	Unfenced  bool          `help:"Skip the epoch checks, for a participant that does not check epochs, such as one on DTM's SDK."`
 	Timeout   time.Duration `help:"Timeout of one call." default:"10s"`
 	CA        string        `name:"ca" help:"CAs that sign the participant's certificate, for https:// and grpcs:// addresses." placeholder:"FILE"`
 	Cert      string        `help:"A certificate that the participant accepts as a coordinator's. With it, authentication is checked too." placeholder:"FILE" and:"pair"`

@@ -19,8 +19,8 @@ import (
 
 type importCmd struct {
 	DB          string `name:"db" help:"The single-region service's --db. Stop that service first." env:"LOCKSTEP_IMPORT_DB" placeholder:"URL"`
-	DBBuyer     string `name:"db-buyer" help:"Its --db-buyer." placeholder:"URL"`
-	DBMerchant  string `name:"db-merchant" help:"Its --db-merchant." placeholder:"URL"`
+	DBBuyer     string `name:"db-buyer" help:"The single-region service's --db-buyer." placeholder:"URL"`
+	DBMerchant  string `name:"db-merchant" help:"The single-region service's --db-merchant." placeholder:"URL"`
 	Coordinator string `help:"gRPC address of a coordinator of the payment service." default:"127.0.0.1:36790"`
 	Participant string `help:"The payment service's --participant." default:"payments"`
 	DryRun      bool   `help:"Check the source and look for conflicts, but write nothing."`

@@ -43,7 +43,7 @@ type cli struct {
 	Serve   serveCmd   `cmd:"" group:"Older services; use payments for a new deployment:" help:"Serve the older buyer, merchant and points participants."`
 	Gateway gatewayCmd `cmd:"" group:"Older services; use payments for a new deployment:" help:"Serve the older gateway, which takes only card, WeChat Pay and Alipay payments."`
 	Wallet  walletCmd  `cmd:"" group:"Older services; use payments for a new deployment:" help:"Serve the older replicated wallet, which the chaos suite also uses."`
-	Pay     payCmd     `cmd:"" group:"Older services; use payments for a new deployment:" help:"Pay at the older serve with DTM's Go SDK. Reads orders as JSON lines from standard input and prints one result per line."`
+	Pay     payCmd     `cmd:"" group:"Older services; use payments for a new deployment:" help:"Send payments to the older serve command with DTM's Go SDK. Reads orders as JSON lines from standard input and prints one result per line."`
 }
 
 type payCmd struct {
@@ -70,7 +70,7 @@ type serveCmd struct {
 	Replicated    bool          `help:"Run the payment service active-active, with its own databases in each region. See docs/payments.md."`
 	Participant   string        `help:"With --replicated: the name under which the service is registered. It must never change." default:"payments"`
 	Schema        string        `help:"With --replicated: schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." name:"barrier-schema" placeholder:"NAME"`
-	TargetLatency time.Duration `help:"With --replicated: under overload, refuse with 503 the requests that would take longer than about this. 0 admits all." default:"1.5s"`
+	TargetLatency time.Duration `help:"With --replicated: under overload, refuse with 503 the requests that would take longer than about this time. 0 admits all requests." default:"1.5s"`
 
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`

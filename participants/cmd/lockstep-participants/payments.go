@@ -26,11 +26,11 @@ type paymentsCmd struct {
 	GatewayListen string   `help:"Private address of --gateway-participant. Required with --coordinator." placeholder:"ADDRESS"`
 	PublicListen  string   `help:"Address for merchants and channel callbacks. An address off loopback requires --public-cert." placeholder:"ADDRESS"`
 	Channels      string   `help:"File with the channel accounts and their keys." placeholder:"FILE"`
-	Mappings      string   `help:"Directory with each channel's statement mapping, recon-NAME.yaml. Defaults to that of --channels." placeholder:"DIR"`
+	Mappings      string   `help:"Directory with each channel's statement mapping, recon-NAME.yaml. Defaults to the directory of --channels." placeholder:"DIR"`
 	SigningKey    string   `help:"Ed25519 private key in PEM that signs messages and notifications. Use the same key in every region." placeholder:"FILE"`
-	RegionsFile   string   `help:"Regions file. Subscribers' topics are in the Kafka of its --region." placeholder:"FILE"`
+	RegionsFile   string   `help:"The regions file. Messages to subscribers' topics go to the Kafka that it lists for --region." placeholder:"FILE"`
 	CreateTopics  bool     `help:"Create a subscriber's missing topic with the brokers' defaults. Without it, only the embedded broker gets one, with one partition."`
-	Region        string   `help:"This region's name. The embedded coordinator's defaults to east." placeholder:"NAME"`
+	Region        string   `help:"This region's name. With the embedded coordinator, it defaults to east." placeholder:"NAME"`
 
 	Participant        string `help:"The name under which the balances are registered. It must never change." default:"payments"`
 	GatewayParticipant string `help:"The name under which the channel payments and books are registered. It must never change." default:"gateway"`
@@ -41,8 +41,8 @@ type paymentsCmd struct {
 	Monitors       []string      `help:"Certificates that may read /metrics and nothing else, named as in --allow-coordinator." name:"allow-monitor" placeholder:"NAME"`
 	Clean          []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`
 	AnswerAtCommit bool          `help:"Answer a balance payment once its commit is durable, before its confirms. This saves a round trip between the regions; see docs/regions.md. Set it in every region."`
-	TargetLatency  time.Duration `help:"Under overload, refuse with 503 the balance requests that would take longer than about this. 0 admits all." default:"1.5s"`
-	DBConnections  int           `help:"Most connections of this process to one PostgreSQL or MySQL database. The balances and the gateway each use half." name:"db-connections" default:"64" placeholder:"N"`
+	TargetLatency  time.Duration `help:"Under overload, refuse with 503 the balance requests that would take longer than about this time. 0 admits all requests." default:"1.5s"`
+	DBConnections  int           `help:"Maximum connections from this process to one PostgreSQL or MySQL database. The balances and the gateway each use half." name:"db-connections" default:"64" placeholder:"N"`
 	ShutdownDelay  time.Duration `help:"How long to keep serving after SIGTERM while /readyz fails, so that load balancers can stop sending requests." default:"0s"`
 	DrainLimit     time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
 

@@ -16,7 +16,7 @@ type sidecarCmd struct {
 	Config       string `help:"YAML file with your table, its columns and your branches. See docs/sidecar.md." required:"" placeholder:"FILE"`
 	DB           string `name:"db" help:"This region's database: postgres://USER:PASSWORD@HOST:PORT/NAME, mysql://…, or sqlite:FILE." required:"" env:"LOCKSTEP_PARTICIPANTS_DB"`
 	Listen       string `help:"Address to listen on. An address off loopback requires --tls-cert." default:"127.0.0.1:0"`
-	App          string `help:"Where your application serves plans: unix:PATH, or an http:// URL on loopback. It replaces the file's key app." placeholder:"ADDRESS"`
+	App          string `help:"Where your application serves plans: unix:PATH, or an http:// URL on loopback. Overrides the key app in --config." placeholder:"ADDRESS"`
 	Coordinator  string `help:"gRPC address of a coordinator in this region. It is needed to close accounts, and to read those of other regions."`
 	Participant  string `help:"The name under which the sidecar is registered. Defaults to the table's name."`
 	CreateTables bool   `help:"Create the file's tables if they are missing."`
@@ -26,7 +26,7 @@ type sidecarCmd struct {
 	Monitors      []string      `name:"allow-monitor" help:"Certificates that may read /metrics and nothing else, named as in --allow-coordinator." placeholder:"NAME"`
 	PortFile      string        `help:"Write the listening port to this file once it is served." type:"path"`
 	ShutdownDelay time.Duration `help:"How long to keep serving after SIGTERM, while /readyz fails." default:"0s"`
-	DrainLimit    time.Duration `help:"How long to wait for calls in progress after that." default:"10s"`
+	DrainLimit    time.Duration `help:"How long to wait for calls in progress after --shutdown-delay." default:"10s"`
 
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`
