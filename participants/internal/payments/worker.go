@@ -52,20 +52,15 @@ func (s *Service) Run(ctx context.Context) {
 
 // repeat runs a step, which returns the pause before the next, until ctx ends.
 func (s *Service) repeat(ctx context.Context, name string, step func(context.Context) (time.Duration, error)) {
-	for reported := ""; ; {
-		pause, err := step(ctx)
+	reported := ""
+	tasks.Repeat(ctx, step, func(err error) {
 		if err != nil && err.Error() != reported && ctx.Err() == nil {
 			s.Log.Warn(name+" did not complete; retrying", "err", err)
 		}
 		reported = fmt.Sprint(err)
 		s.participant.ReportJob(name, err)
 		s.metrics.noteJob(name, err)
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return
-		}
-	}
+	})
 }
 
 func (s *Service) startDue(ctx context.Context, before map[string]backoff) (map[string]backoff, error) {

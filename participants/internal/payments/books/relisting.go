@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -111,6 +112,7 @@ func (s *Keeper) relistFrom(ctx context.Context, sinceMS int64, list Outbox, key
 			}
 		}
 		if len(todo) > 0 && todo[0].fromMS < beforeMS {
+			tasks.Progress(ctx)
 			if err := sleep(ctx, rest*time.Since(began)); err != nil {
 				return nil, err
 			}
