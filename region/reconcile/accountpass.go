@@ -44,6 +44,8 @@ func (p *AccountPass) Expected(now time.Time) time.Duration {
 	millis := p.TookMillis
 	if elapsed := now.UnixMilli() - p.Began; p.Running() && elapsed > p.PeriodMillis/20 {
 		millis = elapsed * int64(p.Total) / int64(max(p.Listed, 1))
+	} else if p.Running() {
+		millis = max(millis, elapsed)
 	}
 	return time.Duration(millis) * time.Millisecond
 }
