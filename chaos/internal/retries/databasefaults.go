@@ -10,7 +10,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
-	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -85,24 +84,11 @@ func (p *player) requireNoAcknowledgement(ctx context.Context, f Fault, region *
 // loseHost leaves the sessions of a region's service and coordinator open on the server while one of them has locks.
 // The processes reconnect, as their replacements would.
 func (p *player) loseHost(ctx context.Context, f Fault, region *proc.Region) error {
-	link := region.DatabaseLink
-	defer link.Heal()
-	if err := link.Shape(netproxy.Back, netproxy.Shape{Delay: databaseDelay}); err != nil { // Transactions last longer.
-		return err
-	}
-	const writers = "SELECT count(*) FROM pg_stat_activity WHERE datname = 'payments' AND state = 'idle in transaction' AND backend_xid IS NOT NULL"
+	defer region.DatabaseLink.Heal()
 	var died time.Time
 	var orphans int64
-	if err := within(ctx, p.setup.HangAfter, func() error {
-		if n, err := countIn(ctx, region, writers); err != nil || n == 0 {
-			return errors.Join(err, errors.New("no transaction is open"))
-		}
-		link.Abandon()
-		died = time.Now()
-		err := bench.Sleep(ctx, time.Second)
-		if err == nil {
-			orphans, err = countIn(ctx, region, writers+" AND state_change < now() - interval '0.8 s'")
-		}
+	if err := within(ctx, p.setup.HangAfter, func() (err error) {
+		died, orphans, err = p.orphanSessions(ctx, region)
 		return errors.Join(err, need(orphans > 0, "no session was left in a transaction"))
 	}); err != nil {
 		return fmt.Errorf("%s: %w: %w", f, ErrNoEffect, err)
@@ -110,7 +96,7 @@ func (p *player) loseHost(ctx context.Context, f Fault, region *proc.Region) err
 	p.effect("%s %s: %d sessions were left in a transaction", f.Kind, f.Region, orphans)
 	region.Wallet.Kill()
 	region.Coordinators[0].Kill()
-	if err := errors.Join(link.Shape(netproxy.Back, netproxy.Shape{}), region.Wallet.Start(ctx), region.Coordinators[0].Start(ctx)); err != nil {
+	if err := errors.Join(region.Wallet.Start(ctx), region.Coordinators[0].Start(ctx)); err != nil {
 		return err
 	}
 	for _, id := range region.Accounts {
@@ -122,6 +108,29 @@ func (p *player) loseHost(ctx context.Context, f Fault, region *proc.Region) err
 		return &Violation{"payments resume within " + resumeWithin.String(), fmt.Errorf("they took %v", took)}
 	}
 	return nil
+}
+
+// orphanSessions abandons a region's connections while a call waits for its accounts. That call then gets their locks, and keeps them.
+// Waiting for an open transaction instead would often miss it, and each further attempt is one more outage with its own backlog.
+func (p *player) orphanSessions(ctx context.Context, region *proc.Region) (died time.Time, orphans int64, err error) {
+	const sessions = "SELECT count(*) FROM pg_stat_activity WHERE datname = 'payments' AND "
+	release, err := holdLocks(ctx, region, "LOCK TABLE lockstep_account IN EXCLUSIVE MODE")
+	if err != nil {
+		return died, 0, err
+	}
+	err = within(ctx, p.setup.HangAfter, func() error {
+		waiting, err := countIn(ctx, region, sessions+"wait_event = 'relation' AND query LIKE '%FOR UPDATE%'")
+		return errors.Join(err, need(waiting > 0, "no call waits for its accounts"))
+	})
+	if err == nil {
+		region.DatabaseLink.Abandon()
+	}
+	died = time.Now()
+	if err := errors.Join(err, release(), bench.Sleep(ctx, time.Second)); err != nil {
+		return died, 0, err
+	}
+	orphans, err = countIn(ctx, region, sessions+"state = 'idle in transaction' AND backend_xid IS NOT NULL AND state_change < now() - interval '0.5 s'")
+	return died, orphans, err
 }
 
 // holdLocks runs a statement in a session that no limit of the service ends. release may be called more than once.
