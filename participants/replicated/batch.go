@@ -293,7 +293,7 @@ func (b *batch) write(ctx context.Context) error {
 // haveEntries returns which of some accounts have an entry, or had one that is folded.
 func (s *store) haveEntries(ctx context.Context, tx *sql.Tx, ids []string) (map[string]bool, error) {
 	found := map[string]bool{}
-	query := "SELECT account FROM lockstep_entry WHERE participant = ? AND account " + bulk.Keys
+	query := "SELECT account FROM lockstep_entry WHERE " + s.ownRows() + " AND account " + bulk.Keys
 	if s.entryTable.PostgreSQL { // There the limit applies to each account.
 		query += " LIMIT 1"
 	}

@@ -119,7 +119,7 @@ func (s *store) summarize(ctx context.Context, ids []string, shallow bool) (_ ma
 		return nil, err
 	}
 	summed := slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return shallow && records[id].err == nil })
-	err = bulk.Select(ctx, tx, s.entryTable, selectEntries+"AND account "+bulk.Keys, []any{s.name}, summed, scanEntries(func(e entry) {
+	err = bulk.Select(ctx, tx, s.entryTable, s.selectEntries()+"AND account "+bulk.Keys, []any{s.name}, summed, scanEntries(func(e entry) {
 		if sum := sums[e.Account]; sum != nil { // MySQL also matches an altered id with trailing spaces.
 			sum.add(e)
 		}

@@ -74,10 +74,12 @@ func (e entry) checksum() int64 {
 const entryColumns = "gid, branch_id, account, amount, currency, debit, handler, payload, state, risk_epoch, changed_ms, checksum"
 
 // selectEntries is completed by further conditions.
-const selectEntries = "SELECT " + entryColumns + " FROM lockstep_entry WHERE participant = ? "
+func (s *store) selectEntries() string {
+	return "SELECT " + entryColumns + " FROM lockstep_entry WHERE " + s.ownRows() + " "
+}
 
 func (s *store) eachEntry(ctx context.Context, q querier, clause string, args []any, visit func(entry)) error {
-	return bulk.EachRow(ctx, q, s.dialect.Q(selectEntries+clause), append([]any{s.name}, args...), scanEntries(visit))
+	return bulk.EachRow(ctx, q, s.dialect.Q(s.selectEntries()+clause), append([]any{s.name}, args...), scanEntries(visit))
 }
 
 func scanEntries(visit func(entry)) func(*sql.Rows) error {
@@ -119,7 +121,7 @@ func (s *store) readEntries(ctx context.Context, q querier, keys []barrier.Branc
 		gids[i] = k.Gid
 	}
 	slices.Sort(gids)
-	return bulk.Select(ctx, q, s.entryTable, selectEntries+"AND gid "+bulk.Keys, []any{s.name}, slices.Compact(gids), scanEntries(visit))
+	return bulk.Select(ctx, q, s.entryTable, s.selectEntries()+"AND gid "+bulk.Keys, []any{s.name}, slices.Compact(gids), scanEntries(visit))
 }
 
 // putEntry replaces e with an entry in the given state, or deletes it if that state is absent. writeEntries stores the change.
@@ -168,7 +170,7 @@ func (b *batch) writeEntries(ctx context.Context) error {
 }
 
 func (s *store) deleteEntry(ctx context.Context, tx *sql.Tx, k barrier.BranchKey) error {
-	_, err := tx.ExecContext(ctx, s.dialect.Q("DELETE FROM lockstep_entry WHERE participant = ? AND gid = ? AND branch_id = ?"), s.name, k.Gid, k.Branch)
+	_, err := tx.ExecContext(ctx, s.dialect.Q("DELETE FROM lockstep_entry WHERE "+s.ownRows()+" AND gid = ? AND branch_id = ?"), s.name, k.Gid, k.Branch)
 	if err != nil {
 		return fmt.Errorf("delete the entry of branch %s of %s: %w", k.Branch, k.Gid, err)
 	}

@@ -93,12 +93,14 @@ func newSite(t *testing.T, create database, home bool) *site {
 }
 
 // start creates the participant, as a new process would.
-func (s *site) start() {
+func (s *site) start() { s.startWith(s.table()) }
+
+func (s *site) startWith(table replicated.Table[credits]) {
 	b, err := barrier.New(s.db, s.dialect.Dialect, barrier.Options{Schema: s.schema})
 	must(s.t, err)
 	s.p = branch.New(b, branch.Options{Timeout: time.Minute, Workers: 4, BatchMax: 2})
 	s.t.Cleanup(s.p.Close)
-	s.accounts, err = replicated.New(s.t.Context(), s.p, s.table())
+	s.accounts, err = replicated.New(s.t.Context(), s.p, table)
 	must(s.t, err)
 	replicated.Handle(s.accounts, "spend", spend)
 	s.handler = s.p.Handler()

@@ -105,7 +105,7 @@ func (s *store) caughtUp(ctx context.Context, tx *sql.Tx, local record, m movedA
 
 // slotEntries maps each of a slot's accounts to the pending and posted entries behind the barrier rows.
 func (s *store) slotEntries(ctx context.Context, tx *sql.Tx, slot int, rows []barrier.Row) (map[string][]entry, error) {
-	ids, err := selectIDs(ctx, tx, s.dialect.Q("SELECT id FROM lockstep_account WHERE participant = ? AND slot = ?"), s.name, slot)
+	ids, err := selectIDs(ctx, tx, s.dialect.Q("SELECT id FROM lockstep_account WHERE "+s.ownRows()+" AND slot = ?"), s.name, slot)
 	if err != nil {
 		return nil, err
 	}

@@ -65,7 +65,7 @@ func (b *batch) markIntact(ctx context.Context, ending []entry, atHome map[strin
 // subtractEntries subtracts the fingerprints of the undamaged entries in a state from each account's sum, unless that is 0.
 func (b *batch) subtractEntries(ctx context.Context, state string, sums map[string]int64) error {
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(sums)), func(id string) bool { return sums[id] == 0 })
-	err := bulk.Select(ctx, b.tx, b.store.entryTable, selectEntries+"AND state = ? AND account "+bulk.Keys, []any{b.store.name, state}, ids, scanEntries(func(e entry) {
+	err := bulk.Select(ctx, b.tx, b.store.entryTable, b.store.selectEntries()+"AND state = ? AND account "+bulk.Keys, []any{b.store.name, state}, ids, scanEntries(func(e entry) {
 		if _, wanted := sums[e.Account]; wanted && !e.damaged {
 			sums[e.Account] -= e.fingerprint()
 		}

@@ -91,7 +91,7 @@ func (s *store) nextIDs(ctx context.Context, q querier, table, column string, at
 	if at.After == nil {
 		condition = ">= ?" // An altered row may have an empty id.
 	}
-	query := fmt.Sprintf("SELECT account FROM lockstep_entry WHERE participant = ? AND account %s ORDER BY account LIMIT 1 OFFSET %d", condition, entriesPerPage)
+	query := fmt.Sprintf("SELECT account FROM lockstep_entry WHERE "+s.ownRows()+" AND account %s ORDER BY account LIMIT 1 OFFSET %d", condition, entriesPerPage)
 	last, err := selectIDs(ctx, q, s.dialect.Q(query), args...)
 	if err != nil {
 		return nil, fmt.Errorf("find the end of a page of accounts: %w", err)
@@ -101,7 +101,7 @@ func (s *store) nextIDs(ctx context.Context, q querier, table, column string, at
 		condition += " AND " + column + " <= ?"
 		args = append(args, last[0])
 	}
-	query = fmt.Sprintf("SELECT DISTINCT %[2]s FROM %[1]s WHERE participant = ? AND %[2]s %[3]s ORDER BY %[2]s LIMIT %[4]d", table, column, condition, accountsPerPage)
+	query = fmt.Sprintf("SELECT DISTINCT %[2]s FROM %[1]s WHERE "+s.ownRows()+" AND %[2]s %[3]s ORDER BY %[2]s LIMIT %[4]d", table, column, condition, accountsPerPage)
 	ids, err := selectIDs(ctx, q, s.dialect.Q(query), args...)
 	switch {
 	case err != nil:
@@ -119,7 +119,7 @@ func (s *store) nextIDs(ctx context.Context, q querier, table, column string, at
 // withoutRecord returns the accounts that are not in lockstep_account, sorted and distinct.
 func (s *store) withoutRecord(ctx context.Context, q querier, ids []string) ([]string, error) {
 	missing := setOf(ids)
-	err := bulk.Select(ctx, q, s.records, "SELECT id FROM lockstep_account WHERE participant = ? AND id "+bulk.Keys, []any{s.name}, ids, func(rows *sql.Rows) error {
+	err := bulk.Select(ctx, q, s.records, "SELECT id FROM lockstep_account WHERE "+s.ownRows()+" AND id "+bulk.Keys, []any{s.name}, ids, func(rows *sql.Rows) error {
 		var id string
 		err := rows.Scan(&id)
 		delete(missing, id)
@@ -169,7 +169,7 @@ func (s *store) nextChanged(ctx context.Context, state string, from, before int6
 		return nil, err
 	}
 	var last entry
-	query := s.dialect.Q("SELECT account, gid, branch_id, changed_ms FROM lockstep_entry WHERE participant = ? " + clause)
+	query := s.dialect.Q("SELECT account, gid, branch_id, changed_ms FROM lockstep_entry WHERE " + s.ownRows() + " " + clause)
 	err = bulk.EachRow(ctx, barrier.Reading(s.barrier.DB()), query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
 		err := rows.Scan(&last.Account, &last.Gid, &last.Branch, &last.changedMillis)
 		ids = append(ids, last.Account)

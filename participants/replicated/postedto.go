@@ -22,7 +22,7 @@ func (a *Accounts[S]) PostedTo(ctx context.Context, from, before int64) (ids []s
 	var count int
 	var last int64
 	read := func(from, before int64, limit string) error {
-		query := "SELECT account, changed_ms FROM lockstep_entry WHERE participant = ? AND state = ? AND changed_ms >= ? AND changed_ms < ? ORDER BY changed_ms" + limit
+		query := "SELECT account, changed_ms FROM lockstep_entry WHERE " + s.ownRows() + " AND state = ? AND changed_ms >= ? AND changed_ms < ? ORDER BY changed_ms" + limit
 		return bulk.EachRow(ctx, barrier.Reading(s.barrier.DB()), s.dialect.Q(query), []any{s.name, posted, from, before}, func(rows *sql.Rows) error {
 			var id string
 			err := rows.Scan(&id, &last)

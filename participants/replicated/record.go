@@ -60,7 +60,7 @@ type storedRecord struct {
 
 // readRecords reads and verifies records. The result has every id. lock is "", or s.forUpdate() for sorted ids.
 func (s *store) readRecords(ctx context.Context, tx *sql.Tx, ids []string, lock string) (map[string]storedRecord, error) {
-	query := "SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ? AND id " + bulk.Keys
+	query := "SELECT id, slot, record, checksum FROM lockstep_account WHERE " + s.ownRows() + " AND id " + bulk.Keys
 	if lock != "" {
 		query += " ORDER BY id" + lock // All processes lock in one order.
 	}
@@ -105,7 +105,7 @@ func (s *store) scanRecord(rows *sql.Rows) (id string, stored storedRecord, _ er
 
 // eachRecord visits a slot's records, without resolving references. lock is "" or s.forUpdate().
 func (s *store) eachRecord(ctx context.Context, tx *sql.Tx, slot int, lock string, visit func(id string, stored storedRecord)) error {
-	query := s.dialect.Q("SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ? AND slot = ?" + lock)
+	query := s.dialect.Q("SELECT id, slot, record, checksum FROM lockstep_account WHERE " + s.ownRows() + " AND slot = ?" + lock)
 	err := bulk.EachRow(ctx, tx, query, []any{s.name, slot}, func(rows *sql.Rows) error {
 		id, stored, err := s.scanRecord(rows)
 		if err == nil {

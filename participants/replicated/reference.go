@@ -34,6 +34,14 @@ func (r *record) canReferTo(row string) bool {
 
 func (r *record) refers() bool { return strings.HasPrefix(r.Current, referenceMark) }
 
+// hasState reports whether a text is the record's current state, or the one to which it refers.
+func (r *record) hasState(text string) bool {
+	if r.refers() {
+		return r.Current == referenceTo(text)
+	}
+	return r.Current == text
+}
+
 // resolveWith replaces the reference with a state, and reports false if it refers to another.
 func (r *record) resolveWith(state string) bool {
 	if r.Current != referenceTo(state) {

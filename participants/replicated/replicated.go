@@ -39,6 +39,9 @@ type Table[S any] struct {
 	// Balances is an optional SQL condition on the column id, such as "id < 'order'". The background scanner checks the accounts
 	// that match about every minute, and the others only in its slow pass. Use it to leave out finished orders. By default all match.
 	Balances string
+	// ReadEncoded is optional, for a table that stores each state as its JSON. It returns those texts for the accounts of Balances
+	// from one id to another, inclusive. The scanner then decodes only the rows whose text is missing or differs from their record.
+	ReadEncoded func(ctx context.Context, db *sql.DB, first, last string) (map[string]string, error)
 	// OpenOnUse opens an account with the zero state when a branch first names it. Use it instead of Open, not with it.
 	OpenOnUse bool
 	// RequireComplete is for accounts that must never be judged by an outdated state, such as versioned documents.
@@ -127,6 +130,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	s.posted = t.Posted
 	s.requireReservations = t.RequireReservations
 	s.balances = t.Balances
+	s.readEncoded = t.ReadEncoded
 	if t.Columns != nil {
 		s.columns = func(ctx context.Context, tx *sql.Tx, id, encoded string) (stored, expected map[string]any, err error) {
 			state, err := decode[S](encoded)

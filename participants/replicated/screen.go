@@ -26,18 +26,16 @@ func (s *store) Screen(ctx context.Context, cursor string) (any, error) {
 	if err := decodeCursor(cursor, &at); err != nil {
 		return nil, err
 	}
-	query := s.dialect.Q("SELECT id FROM lockstep_account WHERE participant = ? AND id > ?") +
-		fmt.Sprintf(" AND (%s\n) ORDER BY id LIMIT %d", cmp.Or(s.balances, "1 = 1"), accountsPerPage)
-	ids, err := selectIDs(ctx, barrier.Reading(s.barrier.DB()), query, s.name, string(at.After))
+	ids, unproven, err := s.nextBalances(ctx, string(at.After))
 	if err != nil {
-		return nil, fmt.Errorf("list the accounts of Table.Balances: %w", err)
+		return nil, fmt.Errorf("read the accounts of Table.Balances: %w", err)
 	}
-	sums, err := s.summarize(ctx, ids, true)
+	sums, err := s.summarize(ctx, unproven, true)
 	if err != nil {
 		return nil, err
 	}
 	page := screenedPage{Screened: len(ids)}
-	for _, id := range ids {
+	for _, id := range unproven {
 		if sum := sums[id]; sum != nil && (sum.Unrecorded || sum.Want != "") {
 			page.IDs = append(page.IDs, id)
 		}
@@ -46,6 +44,38 @@ func (s *store) Screen(ctx context.Context, cursor string) (any, error) {
 		page.Next, err = encode(idCursor{After: []byte(ids[len(ids)-1])})
 	}
 	return page, err
+}
+
+// nextBalances returns a page of the accounts of Table.Balances, and those among them that still need a full comparison.
+// The others have an intact record whose state is the row's text. An account that changes between the two reads is among the former.
+func (s *store) nextBalances(ctx context.Context, after string) (ids, unproven []string, err error) {
+	db := barrier.Reading(s.barrier.DB())
+	from := s.dialect.Q(" FROM lockstep_account WHERE "+s.ownRows()+" AND id > ?") +
+		fmt.Sprintf(" AND (%s\n) ORDER BY id LIMIT %d", cmp.Or(s.balances, "1 = 1"), accountsPerPage)
+	if s.readEncoded == nil {
+		ids, err = selectIDs(ctx, db, "SELECT id"+from, s.name, after)
+		return ids, ids, err
+	}
+	var records []storedRecord
+	err = bulk.EachRow(ctx, db, "SELECT id, slot, record, checksum"+from, []any{s.name, after}, func(rows *sql.Rows) error {
+		id, stored, err := s.scanRecord(rows)
+		ids, records = append(ids, id), append(records, stored)
+		return err
+	})
+	if err != nil || len(ids) == 0 {
+		return nil, nil, err
+	}
+	texts, err := s.readEncoded(ctx, db, ids[0], ids[len(ids)-1])
+	if err != nil {
+		return nil, nil, err
+	}
+	for i, id := range ids {
+		stored := &records[i]
+		if text, hasRow := texts[id]; stored.err != nil || !hasRow || !stored.hasState(text) {
+			unproven = append(unproven, id)
+		}
+	}
+	return ids, unproven, nil
 }
 
 // postgresEntryHash hashes an entry's columns, each with the next one's hash as its seed. That takes half as long as hashing them as one text.
@@ -65,7 +95,7 @@ func (s *store) PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMi
 	default:
 		return sums, s.eachEntry(ctx, db, within, args, func(e entry) { sums[e.changedMillis/1000] += digest(e.checksum(), e.damaged) })
 	}
-	query := s.dialect.Q("SELECT " + columns + " FROM lockstep_entry WHERE participant = ? " + within + " GROUP BY 1")
+	query := s.dialect.Q("SELECT " + columns + " FROM lockstep_entry WHERE " + s.ownRows() + " " + within + " GROUP BY 1")
 	err := bulk.EachRow(ctx, db, query, append([]any{s.name}, args...), func(rows *sql.Rows) error {
 		var second, sum int64
 		err := rows.Scan(&second, &sum)
@@ -81,7 +111,7 @@ func (s *store) PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMi
 // PostedGids serves package branch.
 func (s *store) PostedGids(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) ([]string, error) {
 	const most = 100_000
-	query := s.dialect.Q(fmt.Sprint("SELECT gid FROM lockstep_entry WHERE participant = ? AND state = ? AND changed_ms >= ? AND changed_ms < ? LIMIT ", most))
+	query := s.dialect.Q(fmt.Sprint("SELECT gid FROM lockstep_entry WHERE "+s.ownRows()+" AND state = ? AND changed_ms >= ? AND changed_ms < ? LIMIT ", most))
 	gids, err := selectIDs(ctx, db, query, s.name, posted, fromMillis, beforeMillis)
 	if err != nil || len(gids) == most {
 		return nil, err

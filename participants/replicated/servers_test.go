@@ -4,6 +4,8 @@ package replicated_test
 
 import (
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -88,5 +90,36 @@ func TestAPromotedAccountTakesAFixedNumberOfStatements(t *testing.T) {
 	}
 	if few, many := cost(2), cost(40); many > few {
 		t.Errorf("%d statements for 6 calls, and %d for 120", few, many)
+	}
+}
+
+// A service's second participant begins with no rows, in tables that are too large for PostgreSQL to analyze again soon.
+func TestAParticipantThatTheStatisticsLackReadsOnlyTheRowsOfItsCall(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, databases["PostgreSQL"], true)
+	const ownRows = 1000
+	fill := func(participant string, rows int) {
+		s.exec("INSERT INTO lockstep_account SELECT ?::text, md5(n::text), n % 1024, '', 0 FROM generate_series(1, ?::int) AS n", participant, rows)
+		s.exec(`INSERT INTO lockstep_entry SELECT ?::text, md5(n::text), '01', md5(n::text), 1, '', true, 'spend', '', 'posted', 0, 1, 0
+			FROM generate_series(1, ?::int) AS n`, participant, rows)
+	}
+	s.exec("ALTER TABLE lockstep_account SET (autovacuum_enabled = off)")
+	s.exec("ALTER TABLE lockstep_entry SET (autovacuum_enabled = off)")
+	fill("first", 30_000)
+	s.exec("ANALYZE lockstep_account, lockstep_entry")
+	fill("credits", ownRows)
+	s.open(1000)
+
+	table, read := s.table(), 0
+	update := table.Update
+	table.Update = func(ctx context.Context, tx *sql.Tx, id string, c credits) error {
+		const query = `SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid))::int FROM pg_index WHERE indrelid IN ('lockstep_account'::regclass, 'lockstep_entry'::regclass)`
+		return errors.Join(tx.QueryRowContext(ctx, query).Scan(&read), update(ctx, tx, id, c))
+	}
+	s.startWith(table)
+	s.do("paid", 100, "try", "confirm")
+	s.want(900, 0, 100)
+	if read == 0 || read >= ownRows {
+		t.Errorf("a confirm read %d index entries", read)
 	}
 }

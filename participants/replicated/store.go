@@ -34,7 +34,9 @@ type store struct {
 	table     table
 	listQuery string
 	balances  string
-	handlers  []namedHandler
+	// readEncoded is Table.ReadEncoded, or nil.
+	readEncoded func(ctx context.Context, db *sql.DB, first, last string) (map[string]string, error)
+	handlers    []namedHandler
 	// initial is the opening state under OpenOnUse, and otherwise empty.
 	initial string
 
@@ -132,6 +134,17 @@ func (s *store) incomplete(ctx context.Context, tx *sql.Tx, ids []string) (map[s
 		return nil, fmt.Errorf("read the blocks of %d accounts: %w", len(ids), err)
 	}
 	return blocked, nil
+}
+
+// ownRows is the condition on the column participant, for a query that also restricts the next column of some index.
+//
+// It hides the name from PostgreSQL's planner. A name that is rare in the statistics, or newer than they are, seems to match one row.
+// Any index that begins with that column then looks as good as the right one, and each lookup reads all rows of the participant.
+func (s *store) ownRows() string {
+	if s.dialect.Dialect == barrier.PostgreSQL {
+		return "participant = (SELECT ?::text)"
+	}
+	return "participant = ?"
 }
 
 func (s *store) forUpdate() string {

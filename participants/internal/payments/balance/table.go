@@ -44,7 +44,7 @@ func (s *Service) migrate(ctx context.Context) error {
 func (s *Service) table() replicated.Table[core.Account] {
 	return replicated.Table[core.Account]{
 		Name: "shop", ListQuery: "SELECT id FROM shop_account", Balances: balanceIDs, OpenOnUse: true,
-		ReadAll: s.readRows, WriteAll: s.writeRows, Retain: s.retainUnlogged, Columns: s.readColumns,
+		ReadAll: s.readRows, ReadEncoded: s.readBalances, WriteAll: s.writeRows, Retain: s.retainUnlogged, Columns: s.readColumns,
 	}
 }
 
@@ -87,6 +87,22 @@ func (s *Service) readRows(ctx context.Context, tx *sql.Tx, ids []string) (map[s
 		return nil
 	})
 	return found, err
+}
+
+// readBalances implements replicated.Table.ReadEncoded. It leaves out a row with a wrong derived column, so that readRows judges it.
+func (s *Service) readBalances(ctx context.Context, db *sql.DB, first, last string) (map[string]string, error) {
+	texts := map[string]string{}
+	query := s.dialect.Q("SELECT " + columns + " FROM shop_account WHERE id >= ? AND id <= ? AND " + balanceIDs)
+	err := bulk.EachRow(ctx, db, query, []any{first, last}, func(rows *sql.Rows) error {
+		var id, state string
+		var x core.Index
+		err := rows.Scan(&id, &state, &x.Kind, &x.Ref, &x.Owner, &x.PaymentState, &x.DueMS, &x.KeyHash)
+		if x.Kind != core.KindOrder && x == core.IndexOf(id, core.Account{}) { // Only an order's columns depend on its state.
+			texts[id] = state
+		}
+		return err
+	})
+	return texts, err
 }
 
 // readColumns implements replicated.Table.Columns.
