@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
@@ -32,6 +33,10 @@ type AccountPass struct {
 	Covered      int64 `json:"covered,omitempty"`
 	TookMillis   int64 `json:"took_ms,omitempty"`
 	PeriodMillis int64 `json:"period_ms"`
+	// SteadyFrom is when the steps began to list whole pages of accounts, and SteadyListed how many were listed by then.
+	// A step that spends its time on the entries of a few busy accounts says nothing about the pace of the rest.
+	SteadyFrom   int64 `json:"steady_from,omitempty"`
+	SteadyListed int   `json:"steady_listed,omitempty"`
 	// Repairable means that this pass has found drift that could also violate an invariant until it is repaired.
 	Repairable bool `json:"repairable,omitempty"`
 }
@@ -41,13 +46,25 @@ func (p *AccountPass) Running() bool { return len(p.Cursors) > 0 }
 
 // Expected estimates how long a pass takes. Early in a pass, the previous one is the better guide.
 func (p *AccountPass) Expected(now time.Time) time.Duration {
-	millis := p.TookMillis
-	if elapsed := now.UnixMilli() - p.Began; p.Running() && elapsed > p.PeriodMillis/20 {
-		millis = elapsed * int64(p.Total) / int64(max(p.Listed, 1))
-	} else if p.Running() {
-		millis = max(millis, elapsed)
+	if !p.Running() {
+		return time.Duration(p.TookMillis) * time.Millisecond
 	}
-	return time.Duration(millis) * time.Millisecond
+	elapsed := now.UnixMilli() - p.Began
+	steadyMillis, steadyListed := now.UnixMilli()-cmp.Or(p.SteadyFrom, p.Began), p.Listed-p.SteadyListed
+	if isAtBusyAccounts := p.Listed > 0 && steadyListed == 0; isAtBusyAccounts || steadyMillis <= p.PeriodMillis/20 {
+		return time.Duration(max(p.TookMillis, elapsed)) * time.Millisecond
+	}
+	return time.Duration(elapsed+steadyMillis*int64(p.Total-p.Listed)/int64(max(steadyListed, 1))) * time.Millisecond
+}
+
+// notePace follows a step that began with some accounts listed.
+func (p *AccountPass) notePace(listedBefore int) {
+	switch {
+	case p.Listed-listedBefore < accountsPerPage:
+		p.SteadyListed = p.Listed
+	case p.SteadyListed == listedBefore:
+		p.SteadyFrom = p.Stepped
+	}
 }
 
 // pages returns how many pages a step needs to finish in half of the period. The other half is left for pauses and the budget.
@@ -103,15 +120,18 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 		pass.listing = s.start()
 		pass.Began = pass.Stepped
 		pass.Repairable = false
+		pass.SteadyFrom, pass.SteadyListed = 0, 0
 	}
 	s.covered = map[string]bool{}
 	late := pass.Stepped-pass.Began > pass.PeriodMillis/4
-	for listed := pass.Listed; pass.Running() && pass.Listed-listed < pass.pages(interval)*accountsPerPage; {
+	listedBefore := pass.Listed
+	for pass.Running() && pass.Listed-listedBefore < pass.pages(interval)*accountsPerPage {
 		pass.listing = s.advance(ctx, pass.listing, 0)
 		if s.entries >= entriesPerStep && !late {
 			break
 		}
 	}
+	pass.notePace(listedBefore)
 	if !pass.Running() {
 		pass.Covered = pass.Began
 		pass.TookMillis = pass.Stepped - pass.Began

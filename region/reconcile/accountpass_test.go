@@ -226,3 +226,29 @@ func TestAFullScanClosesAllFindingsThatItDisproves(t *testing.T) {
 		t.Fatalf("%d findings were closed, want %d and the one for the rest", n, listedMax)
 	}
 }
+
+func TestAFewBusyAccountsDoNotSetTheExpectedTimeOfAPass(t *testing.T) {
+	began := time.UnixMilli(1)
+	pass := AccountPass{listing: listing{Cursors: map[string]string{"east": "next"}, Total: 1_000_008}, Began: began.UnixMilli(), PeriodMillis: passPeriod.Milliseconds()}
+	step := func(after time.Duration, accounts int) {
+		before := pass.Listed
+		pass.Stepped = began.Add(after).UnixMilli()
+		pass.Listed += accounts
+		pass.notePace(before)
+	}
+	want := func(after, expected time.Duration) {
+		t.Helper()
+		if got := pass.Expected(began.Add(after)); got != expected {
+			t.Errorf("after %v and %d accounts, the pass is expected to take %v, want %v", after, pass.Listed, got, expected)
+		}
+	}
+
+	step(0, 4)
+	want(10*time.Minute, 10*time.Minute)
+	step(time.Hour, 4)
+	want(90*time.Minute, 90*time.Minute)
+	step(2*time.Hour, 100_000)
+	step(150*time.Minute, 100_000)
+	want(3*time.Hour, 7*time.Hour)
+	want(6*time.Hour, 22*time.Hour) // A pass that has stopped becomes overdue.
+}
