@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -16,8 +17,9 @@ import (
 const (
 	healthPath = "/lockstep/health"
 	// stallAfter is how long a client must have waited in vain for its request to count as stalled.
-	stallAfter    = time.Second
-	causeBytesMax = 200
+	stallAfter = time.Second
+	// causeBytesMax holds a usual problem document whole. Coordinators shorten what they show.
+	causeBytesMax = 2000
 )
 
 // clientCounts are the outcomes of this process since it started.
@@ -67,11 +69,20 @@ func (c *clientCounts) observe(api http.Handler) http.Handler {
 			c.fail(fmt.Sprintf("%s had no final answer after %v", r.Method, took.Round(100*time.Millisecond)))
 		case abandoned:
 		case response.status >= http.StatusInternalServerError:
-			c.fail(fmt.Sprintf("%s got %d: %s", r.Method, response.status, strings.ToValidUTF8(strings.TrimSpace(string(response.cause)), "")))
+			c.fail(fmt.Sprintf("%s got %d: %s", r.Method, response.status, causeIn(response.cause)))
 		case r.Method != http.MethodGet: // Polling would hide failed payments.
 			c.succeeded++
 		}
 	})
+}
+
+// causeIn returns the title and the detail of a problem document (RFC 9457), and any other body as it is.
+func causeIn(body []byte) string {
+	var problem struct{ Title, Detail string }
+	if json.Unmarshal(body, &problem) == nil && problem.Title != "" {
+		return strings.TrimSuffix(problem.Title+": "+problem.Detail, ": ")
+	}
+	return strings.ToValidUTF8(strings.TrimSpace(string(body)), "")
 }
 
 // fail needs c.mu.

@@ -54,7 +54,7 @@ func (l *issueList) addImpact(rank int, impact health.Impact, action Action, for
 
 func (l *issueList) addFailing(rank int, c health.Component, action Action) {
 	if !c.Up {
-		l.addImpact(rank, c.Impact, action, "%s is failing: %s", c, text.Shorten(c.Cause, 200))
+		l.addImpact(rank, c.Impact, action, "%s is failing: %s", c, text.ShortenCause(c.Cause, 300))
 	}
 }
 
@@ -153,7 +153,7 @@ func (l *issueList) addAccounts(r *Region) {
 			impact.Effect = "The participants answer their probes, so the account may have been altered."
 			action.Kind = ScanDrift
 		}
-		l.addImpact(rankReplicas, impact, action, "replicas in %s wait for a participant: %s", r.Region, text.Shorten(reason, 500))
+		l.addImpact(rankReplicas, impact, action, "replicas in %s wait for a participant: %s", r.Region, text.ShortenCause(reason, 500))
 	}
 	if r.Forced > 0 { // After a failover, accounts are adopted once their known effects are posted.
 		return

@@ -31,7 +31,7 @@ func (l *issueList) addPaths(regions []Region) {
 		}
 		for _, path := range r.Status.Paths {
 			if problem := path.Problem(paths.Linger); problem != "" && !explained(path, regions) {
-				l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.Shorten(problem, 400))
+				l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(problem, 400))
 			}
 		}
 	}

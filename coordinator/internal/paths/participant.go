@@ -49,7 +49,9 @@ func ProbeParticipant(ctx context.Context, client *http.Client, endpoint string)
 		return health, ErrNoProbe
 	}
 	var expiry atomic.Pointer[time.Time]
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{TLSHandshakeDone: func(state tls.ConnectionState, err error) {
+	var connected atomic.Bool
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
+	trace.TLSHandshakeDone = func(state tls.ConnectionState, err error) {
 		certificates := state.PeerCertificates
 		if unverified, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
 			certificates = unverified.UnverifiedCertificates
@@ -57,8 +59,11 @@ func ProbeParticipant(ctx context.Context, client *http.Client, endpoint string)
 		if len(certificates) > 0 {
 			expiry.Store(&certificates[0].NotAfter)
 		}
-	}})
-	err := post(ctx, client, strings.TrimSuffix(endpoint, "/")+healthPath, &health)
+	}
+	err := post(httptrace.WithClientTrace(ctx, trace), client, strings.TrimSuffix(endpoint, "/")+healthPath, &health)
+	if connected.Load() && errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("it accepts connections, but its process or its database is stalled or too slow: %w", err)
+	}
 	if at := expiry.Load(); at != nil {
 		health.CertificateExpiry = *at
 	}

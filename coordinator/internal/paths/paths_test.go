@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -175,5 +176,32 @@ func TestOneUnreadyProcessBehindALoadBalancerStaysReported(t *testing.T) {
 	}
 	if unready = ""; reported() {
 		t.Error("the problem outlasts its cause")
+	}
+}
+
+func TestALongCauseKeepsItsEnd(t *testing.T) {
+	tracker := &Tracker{}
+	tracker.Failed(westToEast, "POST got 503: "+strings.Repeat("call the next layer: ", 50)+"connection refused")
+	if got := tracker.Paths()[0].Error; !strings.HasPrefix(got, "POST got 503") || !strings.HasSuffix(got, "connection refused") || len([]rune(got)) != 300 {
+		t.Errorf("the cause is %q", got)
+	}
+}
+
+// silentTransport connects, and then lets the request time out.
+type silentTransport struct{ connects bool }
+
+func (s silentTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if s.connects {
+		httptrace.ContextClientTrace(r.Context()).GotConn(httptrace.GotConnInfo{})
+	}
+	return nil, context.DeadlineExceeded
+}
+
+func TestAProbeThatTimesOutNamesTheDatabaseOnlyIfItConnected(t *testing.T) {
+	for _, connects := range []bool{false, true} {
+		_, err := ProbeParticipant(t.Context(), &http.Client{Transport: silentTransport{connects}}, "http://participant")
+		if !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "its database is stalled or too slow") != connects {
+			t.Errorf("connects is %t: %v", connects, err)
+		}
 	}
 }

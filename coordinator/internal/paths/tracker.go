@@ -133,7 +133,7 @@ func (t *Tracker) Paths() []Path {
 }
 
 func (p *tally) path(key Key, now time.Time) Path {
-	shown := func(cause string) string { return text.Shorten(access.MaskURLs(cause), 300) }
+	shown := func(cause string) string { return text.ShortenCause(access.MaskURLs(cause), 300) }
 	out := Path{Key: key, ProbeError: shown(p.probeError)}
 	for age := windowSeconds - 1; age >= 0; age-- {
 		s := p.seconds[(now.Unix()-age)%windowSeconds]

@@ -43,6 +43,16 @@ func Shorten(s string, n int) string {
 	return s
 }
 
+// ShortenCause is Shorten for a chain of errors. It cuts the middle, because the root cause is at the end.
+func ShortenCause(s string, n int) string {
+	r := []rune(strings.Join(strings.Fields(s), " "))
+	if len(r) <= n {
+		return string(r)
+	}
+	head := n / 2
+	return string(r[:head]) + "…" + string(r[len(r)-(n-head-1):])
+}
+
 // Quote returns s unchanged if it is a plain word, and otherwise in single quotes, as a shell reads them.
 func Quote(s string) string {
 	plain := func(r rune) bool {

@@ -42,12 +42,13 @@ async function troubledTransactions(context, regions) {
 }
 
 /**
- * Folds the cause of a long summary away.
+ * Folds the cause of a long summary away, except for the first three issues. The others are usually their effects.
  * @param {string} text
+ * @param {number} position
  */
-function summary(text) {
+function summary(text, position) {
   const cause = text.indexOf(": ");
-  if (text.length < 120 || cause < 0) return h("span", {}, text);
+  if (position < 3 || text.length < 120 || cause < 0) return h("span", {}, text);
   return h("details", {}, h("summary", {}, text.slice(0, cause)), text.slice(cause + 2));
 }
 
@@ -59,7 +60,7 @@ function summary(text) {
 function attention(issues, troubled, allClear) {
   if (!issues.length && !troubled.length) return notice("good", h("span", {}, h("strong", {}, "Nothing needs action. "), allClear));
   return h("section", { class: "stack tight", "aria-label": "Needs action" },
-    issues.map((issue) => notice(issue.critical ? "bad" : "warn", h("span", {}, summary(sentence(issue.summary)), issue.effect && h("strong", { class: "effect" }, issue.effect)),
+    issues.map((issue, position) => notice(issue.critical ? "bad" : "warn", h("span", {}, summary(sentence(issue.summary), position), issue.effect && h("strong", { class: "effect" }, issue.effect)),
       actionLink(issue.action), manual(issue.runbook))),
     troubled.map((item) => notice("warn", h("span", {}, item.text), h("a", { href: item.href }, "List them"), manual(item.runbook))));
 }

@@ -1,0 +1,24 @@
+package branch
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+)
+
+func TestAFailedRequestIsReportedWithItsWholeCause(t *testing.T) {
+	detail := strings.Repeat("read the next layer: ", 20) + "connection refused"
+	for body, want := range map[string]string{
+		`{"type":"/problems/unavailable","title":"Try later","status":503,"detail":"` + detail + `"}`: "Try later: " + detail,
+		`{"title":"Overloaded"}`: "Overloaded",
+		`{"error":"no disk"}`:    `{"error":"no disk"}`,
+	} {
+		p := &Participant{clients: &clientCounts{}}
+		api := p.Observe(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { http.Error(w, body, http.StatusServiceUnavailable) }), nil)
+		api.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", http.NoBody))
+		if got := p.clients.report(t.Context())["error"]; got != "POST got 503: "+want {
+			t.Errorf("the body %s is reported as %q", body, got)
+		}
+	}
+}
