@@ -133,7 +133,22 @@ func (p *player) hold(ctx context.Context, f Fault, unit string, measure func() 
 		return err
 	}
 	p.say("healing %s %s", f.Kind, f.Region)
-	return heal()
+	if err := heal(); err != nil {
+		return err
+	}
+	return p.superviseService(ctx, f)
+}
+
+// superviseService does what a supervisor would after a fault of a database. A service that was restarted during that fault
+// exits, because it cannot open its database. A service that has exited in any other situation stays down, and fails the scenario.
+func (p *player) superviseService(ctx context.Context, f Fault) error {
+	wasRestarted := slices.ContainsFunc(f.During, func(inner Fault) bool { return inner.Kind == killService && inner.Region == f.Region })
+	service := p.region(f.Region).Wallet
+	if !slices.Contains(unusableStores, f.Kind) || !wasRestarted || service.Alive() {
+		return nil
+	}
+	p.effect("%s exited when it started without a usable database, and was started again", service.Name)
+	return service.Start(ctx)
 }
 
 // links returns the links over which one region connects to another.
