@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -133,9 +134,16 @@ func (p *player) orphanSessions(ctx context.Context, region *proc.Region) (died 
 	return died, orphans, err
 }
 
-// holdLocks runs a statement in a session that no limit of the service ends. release may be called more than once.
+// holdLocks runs a statement in a session that no limit of the service ends, and that no fault of the link affects.
+// release may be called more than once.
 func holdLocks(ctx context.Context, region *proc.Region, statement string, args ...any) (release func() error, _ error) {
-	db, _, err := sqldb.Open(ctx, region.DB)
+	direct, directErr := url.Parse(region.Database.URL)
+	linked, linkedErr := url.Parse(region.DB)
+	if err := errors.Join(directErr, linkedErr); err != nil {
+		return nil, fmt.Errorf("the database of %s: %w", region.Name, err)
+	}
+	direct.Path = linked.Path
+	db, _, err := sqldb.Open(ctx, direct.String())
 	if err != nil {
 		return nil, err
 	}
