@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/jobs"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
@@ -53,7 +54,7 @@ func (s *Service) Run(ctx context.Context) {
 // repeat runs a step, which returns the pause before the next, until ctx ends.
 func (s *Service) repeat(ctx context.Context, name string, step func(context.Context) (time.Duration, error)) {
 	reported := ""
-	tasks.Repeat(ctx, step, func(err error) {
+	jobs.Repeat(ctx, step, func(err error) {
 		if err != nil && err.Error() != reported && ctx.Err() == nil {
 			s.Log.Warn(name+" did not complete; retrying", "err", err)
 		}

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/jobs"
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -112,7 +112,7 @@ func (s *Keeper) relistFrom(ctx context.Context, sinceMS int64, list Outbox, key
 			}
 		}
 		if len(todo) > 0 && todo[0].fromMS < beforeMS {
-			tasks.Progress(ctx)
+			jobs.Progress(ctx)
 			if err := sleep(ctx, rest*time.Since(began)); err != nil {
 				return nil, err
 			}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
-	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
+	"github.com/lockstep-tx/lockstep/participants/internal/jobs"
 )
 
 // This file adds the rows that are missing, because an older release wrote their accounts or SQL has changed them.
@@ -143,7 +143,7 @@ func (x *Index) walk(ctx context.Context) (filled bool, _ error) {
 		return p.filled, err
 	}
 	x.caughtUp.Store(false)
-	tasks.Progress(ctx)
+	jobs.Progress(ctx)
 	select { // This leaves half of the time to payments.
 	case <-time.After(time.Since(began)):
 		return false, nil

@@ -1,4 +1,5 @@
-package tasks
+// Package jobs repeats a service's background work, and reports whether it succeeds.
+package jobs
 
 import (
 	"context"
