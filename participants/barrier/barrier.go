@@ -24,7 +24,6 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
-	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
 	"github.com/lockstep-tx/lockstep/participants/internal/storeguard"
 )
 
@@ -160,8 +159,8 @@ func (b *Barrier) Do(ctx context.Context, call *Call, business func(tx *sql.Tx) 
 	return b.do(ctx, call, 0, business)
 }
 
-// doOnce runs one local transaction of do.
-func (b *Barrier) doOnce(ctx context.Context, call *Call, lockWait time.Duration, business func(tx *sql.Tx) error) (Outcome, error) {
+// do is Do with a limit on each wait for a lock; see begin.
+func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, business func(tx *sql.Tx) error) (Outcome, error) {
 	call.calls++
 	if err := b.admit(call); err != nil {
 		return Unknown, err
@@ -203,9 +202,7 @@ func (b *Barrier) doOnce(ctx context.Context, call *Call, lockWait time.Duration
 	if err := b.touch(ctx, tx, f, []*Call{call}, func(int) Outcome { return outcome }); err != nil {
 		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
-	if err := guard.commitCalls(ctx, local, f.wrote()); outcome == Repeated && sqlformat.IsMySQLDeadlock(err) {
-		return Unknown, errRepeatDeadlocked
-	} else if err != nil {
+	if err := guard.commitCalls(ctx, local, f.wrote()); err != nil {
 		return Unknown, fmt.Errorf("barrier %s: commit: %w", call, err)
 	}
 	b.saw(locks, f)

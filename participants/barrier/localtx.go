@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
-	"errors"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -19,22 +18,6 @@ import (
 
 // repairLockWait is long because repairs run one at a time.
 const repairLockWait = time.Hour
-
-// errRepeatDeadlocked means that MySQL has rolled back a repeat, which ran no business code.
-var errRepeatDeadlocked = errors.New("a repeat has lost a deadlock")
-
-// do is Do with a limit on each wait for a lock; see begin.
-//
-// Concurrent repeats can share a gap lock, and then deadlock in writeToLog. One of them always wins, so the others begin again.
-func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, business func(tx *sql.Tx) error) (Outcome, error) {
-	for {
-		outcome, err := b.doOnce(ctx, call, lockWait, business)
-		if !errors.Is(err, errRepeatDeadlocked) {
-			return outcome, err
-		}
-		call.calls--
-	}
-}
 
 // begin starts a transaction that the server ends if this host dies.
 func (b *Barrier) begin(ctx context.Context, lockWait time.Duration) (*sqlconn.Tx, error) {
@@ -88,6 +71,21 @@ func (b *Barrier) commit(ctx context.Context, tx *sqlconn.Tx, wrote bool) error 
 		}
 	}
 	return tx.Commit()
+}
+
+// releaseGapLocks commits what a repeat has done on MySQL, and continues in a new transaction of the same session.
+//
+// Repeats share gap locks, and writeToLog may insert into such a gap. Each repeat would then wait for all the others. A retry after
+// the deadlock does not help, because the server grants a gap lock even while an insert waits for that gap.
+// The session is on the server whose rows the repeat has read, so the later commit still proves that the standby has them.
+func (b *Barrier) releaseGapLocks(ctx context.Context, tx *sql.Tx) error {
+	if b.kind != MySQL {
+		return nil
+	}
+	if _, err := tx.ExecContext(ctx, "COMMIT AND CHAIN NO RELEASE"); err != nil {
+		return fmt.Errorf("release the locks of a repeat: %w", err)
+	}
+	return nil
 }
 
 // writeToLog adds to the server's replication log without changing any data.

@@ -46,3 +46,42 @@ func TestCallsLeaveAMySQLSessionAndItsRowsAsTheyWere(t *testing.T) {
 		t.Errorf("the limits and the number of rows are %q (%v)", got, err)
 	}
 }
+
+// A repeat inserts a row so that its commit waits for the standby. If it kept its locks meanwhile, concurrent repeats would
+// deadlock each other again and again.
+func TestARepeatHoldsNoLocksWhileItWaitsToWrite(t *testing.T) {
+	c := freshPlace(t, barrier.MySQL).open(t, barrier.Options{})
+	tryOnce(t, c)
+	other, err := c.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelRepeatableRead})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := other.ExecContext(t.Context(), c.sql("SELECT id FROM {barrier} WHERE gid = 'z' FOR UPDATE")); err != nil {
+		t.Fatalf("lock the gap after the last row: %v", err)
+	}
+	repeated := make(chan error, 1)
+	go func() {
+		_, err := c.b.Do(t.Context(), &barrier.Call{TransType: "tcc", Gid: "g", BranchID: "1", Op: barrier.OpTry}, nil)
+		repeated <- err
+	}()
+	for waits := false; !waits; {
+		select {
+		case err := <-repeated:
+			t.Fatalf("the repeat ended without waiting to write: %v", err)
+		case <-time.After(10 * time.Millisecond):
+		}
+		const query = "SELECT count(*) > 0 FROM information_schema.processlist WHERE info LIKE ?"
+		if err := c.db.QueryRowContext(t.Context(), query, "INSERT INTO "+c.b.Table()+" %standby-%").Scan(&waits); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := other.ExecContext(t.Context(), c.sql("SELECT id FROM {barrier} WHERE gid = 'g' AND branch_id = '1' AND op = 'try' AND barrier_id = '01' FOR UPDATE NOWAIT")); err != nil {
+		t.Errorf("the waiting repeat still locks its row: %v", err)
+	}
+	if err := other.Rollback(); err != nil {
+		t.Error(err)
+	}
+	if err := <-repeated; err != nil {
+		t.Errorf("the repeat failed: %v", err)
+	}
+}

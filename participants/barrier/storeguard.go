@@ -88,6 +88,11 @@ func (g *storeGuard) commitCalls(ctx context.Context, tx *sqlconn.Tx, wrote bool
 			return fmt.Errorf("%w: it changed during the transaction", ErrUntrusted)
 		}
 	}
+	if willWriteToLog := !wrote && !g.Current(); willWriteToLog {
+		if err := g.b.releaseGapLocks(ctx, tx.Tx); err != nil {
+			return err
+		}
+	}
 	return g.commit(ctx, tx, wrote)
 }
 

@@ -22,7 +22,6 @@ const (
 	mysqlTableDenied         = 1142
 	mysqlNoSuchTable         = 1146
 	mysqlLockWaitTimeout     = 1205
-	mysqlDeadlock            = 1213
 	mysqlReadOnlyServer      = 1290
 	mysqlReadOnlyTransaction = 1792
 )
@@ -45,9 +44,6 @@ func IsDenied(err error) bool {
 func IsLockTimeout(err error) bool {
 	return isPostgres(err, pgLockNotAvailable) || isMySQL(err, mysqlLockWaitTimeout)
 }
-
-// IsMySQLDeadlock reports whether MySQL or MariaDB has rolled a transaction back to end a deadlock.
-func IsMySQLDeadlock(err error) bool { return isMySQL(err, mysqlDeadlock) }
 
 func isSerializationFailure(err error) bool { return isPostgres(err, pgSerializationFailure) }
 
