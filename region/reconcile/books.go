@@ -79,6 +79,9 @@ func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, 
 			continue
 		}
 		seen.add(tx.Gid)
+		if tx.SlowSince > 0 {
+			rep.slow.join(Span{tx.SlowSince, tx.At + 1})
+		}
 		if !tx.Applied && !arrived() {
 			r.notApplied(rep, region, tx)
 			continue

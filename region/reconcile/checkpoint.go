@@ -29,6 +29,8 @@ type Checkpoint struct {
 	PassedMillis int64 `json:"passed_ms,omitempty"`
 	// Sweeps has the progress over balances, by REGION/PARTICIPANT.
 	Sweeps map[string]Sweep `json:"sweeps,omitempty"`
+	// Baseline is nil unless the watch has a Memory.
+	Baseline *Baseline `json:"baseline,omitempty"`
 	// Books is since when the whole books of every participant were checked, unix ms.
 	Books int64 `json:"books,omitempty"`
 	// Passes has the progress over replicated accounts, by participant.
@@ -112,8 +114,15 @@ func (w *Watch) load(ctx context.Context) error {
 		return err
 	}
 	if w.Survivors { // The stored ones may be those of an earlier failover.
-		at = Checkpoint{rev: at.rev}
+		interrupted, err := LoadNamedCheckpoint(ctx, w.Arbiter, w.Interrupted)
+		if err != nil {
+			return err
+		}
+		at = Checkpoint{Baseline: newerBaseline(at.Baseline, interrupted.Baseline), rev: at.rev}
 		clear(h.by)
+	}
+	if w.Memory != nil && at.Baseline != nil {
+		w.Memory.noteSlow(at.Baseline.Slow...)
 	}
 	if at.To == 0 {
 		at.To = w.From

@@ -151,6 +151,8 @@ type Report struct {
 	now              int64 // unix ms, to tell what has been on its way for long; 0: nothing has
 	// unjudged is when those finished that were not judged: they are to be looked at again.
 	unjudged Span
+	// slow covers the lives of the transactions that took longer than finishTime.
+	slow     Span
 	branches map[string][]branchSeen // of one region, by participant
 }
 

@@ -53,4 +53,5 @@ func (rep *Report) merge(part *Report) {
 	rep.Bytes += part.Bytes
 	rep.waited = max(rep.waited, part.waited)
 	rep.unjudged.join(part.unjudged)
+	rep.slow.join(part.slow)
 }

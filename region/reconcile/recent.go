@@ -18,6 +18,8 @@ const slowEvery = time.Minute
 type Memory struct {
 	places    map[place]*postingSums
 	checkedAt time.Time
+	// slow is Baseline.Slow.
+	slow []Span
 	// heads belong to the checkpoint with this revision.
 	heads    map[string]*journal.Heads
 	revision int64
@@ -30,6 +32,8 @@ type recentState struct {
 	topicsTo int64
 	// sweeps has the progress that the next checkpoint will have.
 	sweeps map[place]*sweepState
+	// sweepFailed means that the last report of the sweeps had a failure.
+	sweepFailed bool
 	// againStride is the span of transactions that can be compared again in againLook, at the last speed.
 	againStride time.Duration
 }

@@ -22,7 +22,7 @@ const (
 	recheckEvery = 25 * time.Second
 	// commitTime is how long after its time stamp a posting is usually visible. A later one only causes a comparison.
 	commitTime = 2 * time.Second
-	// finishTime is how long after a posting its transaction has usually finished. A later one is still to be verified.
+	// finishTime is how long after a posting its transaction has usually finished. Slower transactions are remembered.
 	finishTime = 5 * time.Second
 	// usualLag is how far a posting's time usually is from its transaction's finish. That span is compared first.
 	usualLag = 3 * time.Second
@@ -77,16 +77,18 @@ func (w *Watch) sumNewPostings(ctx context.Context) {
 			continue
 		}
 		maps.Copy(p.sums, sums)
+		newFrom := p.to
 		for ; p.to < to; p.to++ {
 			p.verified[p.to] = p.pending
 		}
+		p.distrust(w.at.Baseline.sumsOf(at), newFrom)
 		p.pending = w.at.VerifiedTo()
 	}
 	w.Memory.places = known
 }
 
 // changed returns the transactions of the seconds whose sums differ: those that are likely, and all that are possible.
-func (p *postingSums) changed(now map[int64]int64) (likely, possible []Span) {
+func (p *postingSums) changed(now map[int64]int64, slow []Span) (likely, possible []Span) {
 	for second := p.from; second < p.to; second++ {
 		if now[second] == p.sums[second] {
 			continue
@@ -97,7 +99,7 @@ func (p *postingSums) changed(now map[int64]int64) (likely, possible []Span) {
 			earliest = max(min(verified, at.UnixMilli()), at.Add(-recheckSpan).UnixMilli())
 		}
 		likely = append(likely, Span{at.Add(-usualLag).UnixMilli(), at.Add(usualLag).UnixMilli()})
-		possible = append(possible, Span{earliest, at.Add(finishTime).UnixMilli()})
+		possible = append(possible, Span{earliest, lastFinish(at, slow)})
 	}
 	return likely, possible
 }
@@ -189,7 +191,7 @@ func (w *Watch) recheckJournals(ctx context.Context, rep *Report, sums map[strin
 
 // noteChanges makes all possible transactions due, and returns the likely ones. It keeps the old sums if the checkpoint is not saved.
 func (w *Watch) noteChanges(ctx context.Context, rep *Report, p *postingSums, now map[int64]int64) []Span {
-	likely, possible := p.changed(now)
+	likely, possible := p.changed(now, w.Memory.slow)
 	next := w.at
 	for _, span := range w.withinVerified(possible) {
 		next.due(Due{Span: span, Next: 1})

@@ -56,6 +56,8 @@ type Finished struct {
 	Commit  bool   `json:"commit"`
 	Applied bool   `json:"applied"` // its effects were applied to this region's copies
 	At      int64  `json:"at"`      // of the finish, unix ms
+	// SlowSince is when it began, if it may have finished more than finishTime after a posting's second. Otherwise it is 0.
+	SlowSince int64 `json:"slow_since,omitempty"`
 	// Origin and Seq of the finish.
 	Origin   int              `json:"origin"`
 	Seq      uint64           `json:"seq"`
@@ -350,6 +352,9 @@ func (s *Served) finished(ctx context.Context, from, to int64) (out FinishedAnsw
 		origin := slot.Epoch(tx.FinishEpoch).Region()
 		f := Finished{Gid: string(tx.State.Gid), Slot: n, At: tx.State.FinishedAt, Commit: tx.State.Phase.Commit(), Origin: origin, Seq: tx.Finish.Seq, Applied: applied[[2]int{origin, n}] >= tx.Finish.Seq}
 		f.Branches = branchesOf(tx)
+		if f.At-tx.State.BegunAt >= (finishTime - time.Second).Milliseconds() {
+			f.SlowSince = tx.State.BegunAt
+		}
 		out.List = append(out.List, f)
 	})
 	if rows >= finishedMax {

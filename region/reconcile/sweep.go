@@ -31,9 +31,9 @@ type Sweep struct {
 
 // Expected returns how long an altered balance can go unnoticed.
 func (s Sweep) Expected(now time.Time) time.Duration {
-	running := time.Duration(0)
-	if s.Cursor != "" {
-		running = now.Sub(time.UnixMilli(s.Began))
+	running := now.Sub(time.UnixMilli(s.Began))
+	if awaitsItsTurn := s.Cursor == "" && running < 2*sweepPeriod; awaitsItsTurn {
+		running = 0
 	}
 	return max(sweepPeriod, running, time.Duration(s.TookMillis)*time.Millisecond)
 }
@@ -42,6 +42,8 @@ type sweepState struct {
 	Sweep
 	// nextPage is when the next page is due.
 	nextPage time.Time
+	// skipped says what the last step could not compare.
+	skipped []string
 }
 
 // screenedPage mirrors the type in participants/replicated. An older release answers with a page of all ids, without Screened.
@@ -75,30 +77,37 @@ func (w *Watch) sweep(ctx context.Context) time.Duration {
 		w.recent.sweeps = map[place]*sweepState{}
 	}
 	var rest time.Duration
+	all, stepped := &Report{Behind: true, Whole: true}, false
+	began := time.Now()
 	for _, at := range w.Rec.places() {
 		s := w.recent.sweeps[at]
 		if s == nil {
 			s = &sweepState{Sweep: w.at.Sweeps[at.key()]}
 			w.recent.sweeps[at] = s
 		}
-		begun := time.Now()
-		if begun.Before(s.nextPage) {
-			continue
+		if begun := time.Now(); !begun.Before(s.nextPage) {
+			rep := &Report{horizon: w.at.To, Behind: true, Whole: true, pacer: w.windowPacer()}
+			next := w.sweepPages(ctx, rep, at, *s)
+			if rep.distinct(); len(rep.Findings) == 0 || w.keep(ctx, w.Rec, rep, begun) {
+				*s = next
+			}
+			s.skipped = rep.Skipped
+			all.Findings = append(all.Findings, rep.Findings...)
+			stepped = true
+			rest += w.restAfter(rep, begun)
 		}
-		rep := &Report{horizon: w.at.To, Behind: true, Whole: true, pacer: w.windowPacer()}
-		next := w.sweepPages(ctx, rep, at, *s)
-		if rep.distinct(); len(rep.Findings) == 0 || w.keep(ctx, w.Rec, rep, begun) {
-			*s = next
-		}
-		if len(rep.Findings) > 0 {
-			w.tell(ctx, rep, begun.UnixMilli(), time.Now().UnixMilli(), 0)
-		}
-		rest += w.restAfter(rep, begun)
+		all.Skipped = append(all.Skipped, s.skipped...)
+	}
+	// One report covers all databases, so that one that works does not hide one that fails.
+	fails := len(all.Skipped) > 0
+	if stepped && (len(all.Findings) > 0 || fails || w.recent.sweepFailed) {
+		w.tell(ctx, all, began.UnixMilli(), time.Now().UnixMilli(), 0)
+		w.recent.sweepFailed = fails
 	}
 	return rest
 }
 
-// sweepPages returns the state after the pages that are due. A page that fails is repeated; the windows report its participant.
+// sweepPages returns the state after the pages that are due. A page that fails is reported and repeated.
 func (w *Watch) sweepPages(ctx context.Context, rep *Report, at place, s sweepState) sweepState {
 	r, now := *w.Rec, time.Now()
 	r.looked = newLooked(w.at.To)
@@ -112,13 +121,14 @@ func (w *Watch) sweepPages(ctx context.Context, rep *Report, at place, s sweepSt
 		err := r.askSource(ctx, rep, source, map[string]any{"cursor": s.Cursor, "screen": true}, &page)
 		switch {
 		case errors.Is(err, errBadRequest):
-			return sweepState{Sweep{Began: s.Began, Covered: s.Covered, TookMillis: s.TookMillis}, now.Add(period)}
+			return sweepState{Sweep: Sweep{Began: s.Began, Covered: s.Covered, TookMillis: s.TookMillis}, nextPage: now.Add(period)}
 		case errors.Is(err, errNoPages), err == nil && page.Screened == nil:
 			return sweepState{nextPage: now.Add(passRest)}
 		case err == nil && len(page.IDs) > 0:
 			r.pagedScan(ctx, rep, at.participant).comparePage(ctx, page.IDs, nil, true)
 		}
 		if err != nil {
+			rep.skip("balances of %s in %s: %v", at.participant, at.region, err)
 			s.nextPage = now.Add(w.retryAfter())
 			return s
 		}

@@ -26,6 +26,8 @@ type Watch struct {
 	KeepUp bool
 	// Survivors is for a Rec that leaves out failed-over regions; see survivors.go. Such a watch always begins at From, and needs its own Name.
 	Survivors bool
+	// Interrupted is the Name of the watch that a watch of the survivors stands in for.
+	Interrupted string
 	// Memory, unless nil, lets the watch compare recent rows again; see recheck.go.
 	Memory *Memory
 	// Window is how much time of transactions one look has; Settle is how long what has finished is left alone.
@@ -156,6 +158,7 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 			next.At = time.Now().UnixMilli()
 		}
 		next.Sweeps = w.sweeps()
+		next.Baseline = w.baseline()
 		done = w.save(ctx, rep, next)
 	}
 	rest = w.restAfter(rep, begun)
@@ -207,6 +210,9 @@ func (w *Watch) detect(ctx context.Context, from, to int64, how pass, further ..
 	for _, compare := range further {
 		compare(rep)
 		rep.distinct()
+	}
+	if w.Memory != nil && how != secondPass {
+		w.Memory.noteSlow(rep.slow)
 	}
 	w.keep(ctx, w.Rec, rep, began)
 	return rep

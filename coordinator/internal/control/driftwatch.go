@@ -22,11 +22,12 @@ type WatchRequest struct {
 	// Repair repairs the findings that have a source of truth.
 	Repair bool
 	// These are those of reconcile.Watch.
-	Name      string
-	Interval  time.Duration
-	KeepUp    bool
-	Survivors bool
-	Memory    *reconcile.Memory
+	Name        string
+	Interval    time.Duration
+	KeepUp      bool
+	Survivors   bool
+	Interrupted string
+	Memory      *reconcile.Memory
 }
 
 // WatchEvent reports one scan of WatchDrift.
@@ -57,8 +58,8 @@ func (s Drift) WatchDrift(ctx context.Context, a Actor, req WatchRequest, scanne
 			return err
 		}
 	}
-	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Name: req.Name, Interval: req.Interval, KeepUp: req.KeepUp, Survivors: req.Survivors, Memory: req.Memory,
-		Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
+	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Name: req.Name, Interval: req.Interval, KeepUp: req.KeepUp, Survivors: req.Survivors, Interrupted: req.Interrupted,
+		Memory: req.Memory, Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
 		Renew: func(ctx context.Context) (*reconcile.Reconciler, error) { return s.scanner(ctx, a, req.ScanRequest) }}
 	seen := map[string]bool{}
 	wait, retryAt := repairWaitMin, time.Time{}

@@ -31,6 +31,8 @@ type Payment struct {
 	// Branches in the place of the two that are made up.
 	Branches []txn.Branch
 	Labels   map[string]string
+	// Delay is added to the time until it finishes.
+	Delay time.Duration
 }
 
 // Row makes the row of a payment that took 20 ms.
@@ -69,7 +71,7 @@ func (m *Maker) decide(p Payment) engine.Row {
 	}
 	tx := record.Tx{State: txn.State{
 		Gid: p.Gid, Mode: p.Mode, Phase: phase, Epoch: epoch, BegunAt: p.BegunAt, DecidedAt: p.BegunAt + 8, UpdatedAt: p.BegunAt + 20,
-		FinishedAt: p.BegunAt + 20, Labels: p.Labels,
+		FinishedAt: p.BegunAt + 20 + p.Delay.Milliseconds(), Labels: p.Labels,
 	}}
 	tx.State.Branches = p.Branches
 	for i, name := range []string{"ledger", "merchant"} {

@@ -1,0 +1,147 @@
+package reconcile
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/journal/sample"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// servedBy is a transport that calls a handler.
+type servedBy http.HandlerFunc
+
+func (s servedBy) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	s(w, r)
+	return w.Result(), nil
+}
+
+// withLedger gives a watch one participant in both regions.
+func withLedger(w *Watch, serve servedBy) {
+	w.Rec.HTTP = &http.Client{Transport: serve}
+	w.Rec.Table = registry.NewTable([]registry.Participant{{Name: "ledger", Can: &registry.Capabilities{Apply: true}, AccountField: "account",
+		Endpoints: map[string]string{"east": "http://east", "west": "http://west"}}})
+}
+
+// summing serves some sums by second, and no other data.
+func summing(t *testing.T, sums map[int64]int64) servedBy {
+	return func(w http.ResponseWriter, r *http.Request) {
+		var answer any = []any{}
+		if r.URL.Path == "/lockstep/check" {
+			http.NotFound(w, r)
+			return
+		}
+		if from, err := strconv.ParseInt(r.FormValue("posted_from"), 10, 64); err == nil && r.FormValue("sums") != "" {
+			asked := map[int64]int64{}
+			for second, sum := range sums {
+				if second*1000 >= from {
+					asked[second] = sum
+				}
+			}
+			answer = asked
+		}
+		if err := json.NewEncoder(w).Encode(answer); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func (w *Watch) isDue(at time.Time) bool {
+	return slices.ContainsFunc(w.at.Again, func(d Due) bool { return d.From <= at.UnixMilli() && at.UnixMilli() < d.To })
+}
+
+func TestANewScannerComparesWhatWasAlteredBeforeItStarted(t *testing.T) {
+	for name, c := range map[string]struct{ survivors, altered bool }{
+		"a restart": {false, true}, "a failover": {true, true}, "a restart without damage": {false, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := newPair(t, 0, 0)
+			posted, untouched := time.Now().Add(-time.Minute), time.Now().Add(-4*time.Minute)
+			sums := map[int64]int64{posted.Unix(): 7, untouched.Unix(): 9}
+			first, _, _ := p.watch(10 * time.Second)
+			withLedger(first, summing(t, sums))
+			first.Name, first.Interval, first.Memory = "server", time.Second, &Memory{}
+			if err := first.load(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			first.next(t.Context())
+			if c.altered {
+				delete(sums, posted.Unix())
+			}
+
+			next := &Watch{Rec: first.Rec, Arbiter: first.Arbiter, Share: 1, Window: time.Minute, From: first.From, Name: "server", Interval: time.Millisecond, Memory: &Memory{}}
+			if c.survivors {
+				next.Survivors, next.Name, next.Interrupted = true, "survivors", "server"
+			}
+			if err := next.load(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			next.next(t.Context())
+			next.recheck(t.Context())
+			if next.isDue(posted) != c.altered || next.isDue(untouched) {
+				t.Errorf("the posting is of %d, and these times are due: %+v", posted.UnixMilli(), next.at.Again)
+			}
+		})
+	}
+}
+
+func TestAnAlteredPostingOfASlowTransactionIsComparedAgain(t *testing.T) {
+	p := newPair(t, 0, 0)
+	begun := time.Now().Add(-50 * time.Second)
+	rows := []engine.Row{p.maker.Row(sample.Payment{Gid: "{a}slow", BegunAt: begun.UnixMilli(), Delay: 25 * time.Second})}
+	p.rows = rows
+	p.append(rows)
+	p.publish(rows)
+	p.apply(rows)
+	sums := map[int64]int64{begun.Unix() + 1: 7}
+	w, _, _ := p.watch(55 * time.Second)
+	withLedger(w, summing(t, sums))
+	w.Interval, w.Memory = time.Second, &Memory{}
+	if err := w.load(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	w.next(t.Context())
+	finished := time.UnixMilli(rows[0].FinishedAt)
+	w.at.Again = nil // This ledger has none of the transaction's branches.
+	clear(sums)
+	w.recheck(t.Context())
+	if finished.Sub(begun) < 4*finishTime || !w.isDue(finished) {
+		t.Errorf("the transaction lived from %d to %d, and these times are due: %+v", begun.UnixMilli(), finished.UnixMilli(), w.at.Again)
+	}
+}
+
+func TestASweepThatFailsIsReportedUntilItWorks(t *testing.T) {
+	w, _, _ := newPair(t, 0, 0).watch(time.Minute)
+	broken := true
+	withLedger(w, func(to http.ResponseWriter, r *http.Request) {
+		if broken && r.URL.Host == "east" {
+			http.Error(to, "no such column", http.StatusInternalServerError)
+		} else if err := json.NewEncoder(to).Encode(map[string]any{"screened": 0}); err != nil {
+			t.Error(err)
+		}
+	})
+	w.Interval = time.Nanosecond
+	var reported []string
+	w.Looked = func(rep *Report, _, _ int64, _ time.Duration) { reported = rep.Skipped }
+	w.sweep(t.Context())
+	if len(reported) != 1 || !strings.Contains(reported[0], "balances of ledger in east") || !strings.Contains(reported[0], "no such column") {
+		t.Errorf("while it fails, the report is %q", reported)
+	}
+	broken = false
+	w.sweep(t.Context())
+	if len(reported) != 0 {
+		t.Errorf("once it works, the report is %q", reported)
+	}
+	now := time.Now()
+	if got := (Sweep{Began: now.Add(-time.Hour).UnixMilli(), TookMillis: 5}).Expected(now); got < time.Hour {
+		t.Errorf("a sweep that last began an hour ago is said to take %v", got)
+	}
+}
