@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -34,7 +35,8 @@ type clientCounts struct {
 }
 
 // Observe wraps the handler of the service's own API, so that lockstep region status reports when its clients fail.
-// A request has failed if it gets a 5xx status, or if it gets 202 or is abandoned after a second or more. Any other status is a success.
+// A request has failed if it gets a 5xx status, if it gets 202 or is abandoned after a second or more, or if its handler
+// calls ReportFailure. Any other request has succeeded.
 // ready may be nil. Otherwise coordinators call it every few seconds, and report its error also while there is no traffic.
 func (p *Participant) Observe(api http.Handler, ready func(context.Context) error) http.Handler {
 	p.clients.start(ready)
@@ -44,6 +46,16 @@ func (p *Participant) Observe(api http.Handler, ready func(context.Context) erro
 // Observe is a Participant's.
 func (s *Shards[T]) Observe(api http.Handler, ready func(context.Context) error) http.Handler {
 	return s.template.Observe(api, ready)
+}
+
+type failureKey struct{}
+
+// ReportFailure makes the request of ctx count as failed in Observe, whatever its status. Use it for a fault that the client sees as a
+// refusal. It does nothing if cause is nil, or once the request has been answered.
+func ReportFailure(ctx context.Context, cause error) {
+	if failure, observed := ctx.Value(failureKey{}).(*atomic.Pointer[error]); observed && cause != nil {
+		failure.Store(&cause)
+	}
 }
 
 func (c *clientCounts) start(ready func(context.Context) error) {
@@ -60,11 +72,14 @@ func (c *clientCounts) start(ready func(context.Context) error) {
 func (c *clientCounts) observe(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		began, response := time.Now(), &observedResponse{ResponseWriter: w}
-		api.ServeHTTP(response, r)
+		var reported atomic.Pointer[error]
+		api.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), failureKey{}, &reported)))
 		took, abandoned := time.Since(began), r.Context().Err() != nil
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		switch {
+		switch cause := reported.Load(); {
+		case cause != nil:
+			c.fail(fmt.Sprintf("%s got %d: %.*s", r.Method, cmp.Or(response.status, http.StatusOK), causeBytesMax, *cause))
 		case (abandoned || response.status == http.StatusAccepted) && took >= stallAfter:
 			c.fail(fmt.Sprintf("%s had no final answer after %v", r.Method, took.Round(100*time.Millisecond)))
 		case abandoned:

@@ -39,6 +39,12 @@ type Channel interface {
 	Statement(ctx context.Context, day string) (File, error)
 }
 
+// Connector is a Channel that can test its network path.
+type Connector interface {
+	// Connect returns nil if the channel accepts a connection. It sends no request.
+	Connect(ctx context.Context) error
+}
+
 // ErrNotSent marks a failure before any part of the request left this process.
 var ErrNotSent = errors.New("the request was not sent")
 

@@ -232,3 +232,13 @@ func (f *fixture) readStatement(mapping *channelfile.Mapping, day string) (entri
 	f.ok(err)
 	return entries
 }
+
+func TestConnectFailsOnceTheChannelIsGone(t *testing.T) {
+	forKinds(t, kinds, func(f *fixture) {
+		f.ok(f.east.(channel.Connector).Connect(f.Context()))
+		f.ok(f.sim.Close())
+		if err := f.west.(channel.Connector).Connect(f.Context()); err == nil {
+			f.Error("a stopped channel accepts a connection")
+		}
+	})
+}

@@ -28,9 +28,10 @@ type backoff struct {
 
 // Run continues the open payments and notifications whose home is this region, until ctx ends.
 func (s *Service) Run(ctx context.Context) {
+	var loops sync.WaitGroup
+	defer loops.Wait()
+	loops.Go(func() { s.repeat(ctx, "probing the channels", s.gateway.ProbeChannels) })
 	if s.Balances != nil {
-		var loops sync.WaitGroup
-		defer loops.Wait()
 		loops.Go(func() { s.repeat(ctx, "booking", s.books.BookOnce) })
 		loops.Go(func() { s.repeat(ctx, "checking the outboxes", s.books.RelistOnce) })
 		loops.Go(func() { s.repeat(ctx, "checking the lists", s.checkListings) })

@@ -54,6 +54,9 @@ func New(c Config) *Adapter {
 	return &Adapter{config: c, link: &link{dial: dial, turn: make(chan struct{}, 1)}, client: wire.NewClient()}
 }
 
+// Connect implements channel.Connector. It opens the connection that payments use, unless that is open.
+func (a *Adapter) Connect(ctx context.Context) error { return a.link.open(ctx) }
+
 // Disconnect closes the adapter's connections.
 func (a *Adapter) Disconnect() {
 	a.link.close()

@@ -90,6 +90,17 @@ func (l *link) send(ctx context.Context, request Message, reply chan Message) (*
 	return s, nil
 }
 
+func (l *link) open(ctx context.Context) error {
+	select {
+	case l.turn <- struct{}{}:
+		defer func() { <-l.turn }()
+	case <-ctx.Done():
+		return fmt.Errorf("wait for the connection: %w", ctx.Err())
+	}
+	_, err := l.connect(ctx)
+	return err
+}
+
 func (l *link) connect(ctx context.Context) (*session, error) {
 	if l.closed {
 		return nil, errors.New("the channel is closed")

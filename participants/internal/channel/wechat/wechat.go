@@ -73,6 +73,9 @@ func New(c Config) *Adapter {
 	return &Adapter{config: c, client: wire.NewClient()}
 }
 
+// Connect implements channel.Connector.
+func (a *Adapter) Connect(ctx context.Context) error { return a.client.Connect(ctx, a.config.Address) }
+
 // Disconnect closes the adapter's idle connections.
 func (a *Adapter) Disconnect() { a.client.Close() }
 

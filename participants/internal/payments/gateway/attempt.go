@@ -94,11 +94,12 @@ func (s *Service) begin(ctx context.Context, c *settings.Settings, p *Payment, d
 	} else if answer, ok := errors.AsType[channel.CodeError](err); ok {
 		result.Code = fmt.Sprintf("%.64s", answer.ChannelCode())
 	} else if result.State == channel.Unavailable {
-		err = errors.New("the channel is unavailable: " + result.Code)
+		err = fmt.Errorf("channel %s is unavailable: %s", name, result.Code)
 	}
 	if err != nil {
 		s.Log.Warn("a channel did not start a payment", "payment", p.ID, "channel", name, "err", err)
 	}
+	s.startErrors.note(name, err)
 	// One payment must not stop the channel for all merchants.
 	repeated := slices.ContainsFunc(p.Attempts[:len(p.Attempts)-1], func(a *attempt) bool { return a.Channel == name })
 	if err != nil && (repeated || result.OrderSpecific) {

@@ -35,8 +35,9 @@ type Service struct {
 	Tasks    *tasks.Pool
 	Log      *slog.Logger
 
-	router     routing.Router
-	commitTime atomic.Int64 // the duration of a payment's latest commit
+	router      routing.Router
+	startErrors startErrors
+	commitTime  atomic.Int64 // the duration of a payment's latest commit
 }
 
 // Balances is what a channel payment shares with balance payments: its order, its payer's history, and a top-up's buyer.

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -40,6 +41,24 @@ func NewClient() *Client {
 
 // Close closes idle connections.
 func (c *Client) Close() { c.transport.CloseIdleConnections() }
+
+// Connect opens and closes a TCP connection to a URL's host, or to its proxy.
+func (c *Client) Connect(ctx context.Context, address string) error {
+	target, err := ParseURL(address)
+	if err != nil {
+		return err
+	}
+	proxy, err := c.transport.Proxy(&http.Request{URL: target})
+	if err != nil {
+		return fmt.Errorf("find the proxy for %s: %w", target.Host, err)
+	}
+	target = cmp.Or(proxy, target)
+	conn, err := c.transport.DialContext(ctx, "tcp", net.JoinHostPort(target.Hostname(), cmp.Or(target.Port(), target.Scheme)))
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
 
 // Call sends an API request.
 func (c *Client) Call(ctx context.Context, method, address string, header http.Header, body string) (Response, error) {
