@@ -62,9 +62,10 @@ type Config struct {
 
 	ReadyWithoutKafka bool `help:"Stay ready while this region's Kafka fails. Transactions continue, but are not replicated until it recovers." group:"Regions"`
 
-	DriftScan         string        `help:"Drift scanning by one elected coordinator: detect, repair (also apply automatic repairs) or off." default:"detect" placeholder:"MODE" group:"Regions"`
-	DriftScanInterval time.Duration `help:"Time between scans of recent transactions." default:"10s" group:"Regions"`
-	DriftScanShare    float64       `help:"Share of one core that all drift scanning may use, at most 1. With 0, scans of recent transactions and balances have no limit, and scans of older data use 0.05." default:"0" group:"Regions"`
+	DriftScan                string        `help:"Drift scanning by one elected coordinator: detect, repair (also apply automatic repairs) or off." default:"detect" placeholder:"MODE" group:"Regions"`
+	DriftScanInterval        time.Duration `help:"Time between scans of recent transactions." default:"10s" group:"Regions"`
+	DriftScanShare           float64       `help:"Share of one core that all drift scanning may use, at most 1. With 0, scans of recent transactions and balances have no limit, and scans of older data use 0.05." default:"0" group:"Regions"`
+	DriftScanAllowUnreadable bool          `help:"Accept participants that no drift scan can read. Status still lists them, but not as a problem." group:"Regions"`
 
 	ReconState string `help:"Database of lockstep recon (its --state), whose cases the console then shows: postgres://…, mysql://… or sqlite:FILE." placeholder:"URL" secret:"true" group:"Listeners"`
 

@@ -66,7 +66,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 
 // hasAddress is false for a missing endpoint, and for a name that service discovery resolves.
 func hasAddress(endpoint string) bool {
-	address, _, _ := strings.Cut(endpoint, "/")
+	address, _, _ := strings.Cut(strings.TrimPrefix(endpoint, "grpcs://"), "/")
 	_, port, err := net.SplitHostPort(address)
 	return address == "http:" || address == "https:" || err == nil && port != ""
 }

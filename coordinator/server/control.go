@@ -65,7 +65,7 @@ func (s *Server) runControl(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { retention.Run(ctx); return nil })
 	if s.cfg.DriftScan == "detect" || s.cfg.DriftScan == "repair" {
 		scanner := &control.Scanner{Service: s.controlService, Election: s.regions.client, Owners: s.regions.place.Owners, Member: s.member.ID,
-			Interval: s.cfg.DriftScanInterval, Share: s.cfg.DriftScanShare, Repair: s.cfg.DriftScan == "repair", Log: s.log}
+			Interval: s.cfg.DriftScanInterval, Share: s.cfg.DriftScanShare, Repair: s.cfg.DriftScan == "repair", AllowUnreadable: s.cfg.DriftScanAllowUnreadable, Log: s.log}
 		g.Go(func() error { scanner.Run(ctx); return nil })
 	}
 }

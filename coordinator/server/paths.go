@@ -87,6 +87,7 @@ func (s *Server) buildProber() error {
 	if err != nil {
 		return err
 	}
+	r.branchTLS = secure
 	r.fresh = &http.Client{Transport: s.databases.Transport(&http.Transport{TLSClientConfig: secure, DisableKeepAlives: true})}
 	r.prober = &paths.Prober{
 		Tracker: &s.paths, Region: s.cfg.Region, Owners: r.place.Owners, Table: r.place.Registry().Table, Participant: s.probeParticipant,
@@ -107,7 +108,10 @@ func (s *Server) probeParticipant(ctx context.Context, database *registry.Partic
 	if database.Can != nil && database.Can.Fenced {
 		health, err = paths.ProbeParticipant(ctx, s.regions.fresh, database.Endpoints[region])
 	}
-	if errors.Is(err, paths.ErrNoProbe) {
+	if !errors.Is(err, paths.ErrNoProbe) {
+		return health, err
+	}
+	if health, err = paths.ProbeCertificate(ctx, s.regions.branchTLS, database.Endpoints[region]); err == nil {
 		there := *database
 		there.Endpoints = map[string]string{s.cfg.Region: database.Endpoints[region]}
 		_, err = s.regions.place.CheckParticipant(ctx, &there)

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -48,8 +49,9 @@ type regions struct {
 	applier *applier.Applier
 
 	// fresh calls participants on a new connection each time.
-	fresh  *http.Client
-	prober *paths.Prober
+	fresh     *http.Client
+	branchTLS *tls.Config
+	prober    *paths.Prober
 
 	takeover *takeover.Service
 	floors   *floors.Service

@@ -103,5 +103,6 @@ trace-sample-ratio: 1
 drift-scan: detect
 drift-scan-interval: 10s
 drift-scan-share: 0
+drift-scan-allow-unreadable: false
 console: "on"
 recon-state: ""

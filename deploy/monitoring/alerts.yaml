@@ -156,9 +156,15 @@ groups:
         annotations:
           summary: Recent transactions have not been verified.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-scan-stale
+      - alert: LockstepDriftLoopSlow
+        expr: max by (over) (lockstep_drift_loop_seconds{over=~"balances of .*"}) > 900 or max by (over) (lockstep_drift_loop_seconds{over=~"all accounts of .*"}) > 43200 or max by (over) (lockstep_drift_loop_seconds) > 86400
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: A background check of old data is too slow, or has stopped.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-loop-slow
       - alert: LockstepPathFailing
         expr: max by (region, kind, home, participant) (lockstep_path_failing) == 1
-        for: 30s
         labels: {severity: critical}
         annotations:
           summary: Work on this path fails or stalls.

@@ -258,6 +258,8 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'lockstep_drift_verified_timestamp_seconds', values: 0+60x10 600+0x10}
+      - {series: 'lockstep_drift_loop_seconds{over="balances of payments"}', values: 60+0x4 1000+0x16}
+      - {series: 'lockstep_drift_loop_seconds{over="older transactions"}', values: 1000+0x20}
       - {series: 'lockstep_path_failing{region="west", kind="calls", home="east", participant="payments"}', values: 0+0x10 1+0x10}
       - {series: 'lockstep_participant_certificate_expiry_timestamp_seconds{region="east", participant="payments"}', values: 1300000+0x10 1200000+0x10}
     alert_rule_test:
@@ -271,8 +273,16 @@ tests:
             exp_annotations:
               summary: Recent transactions have not been verified.
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-scan-stale
-      - alertname: LockstepPathFailing
+      - {alertname: LockstepDriftLoopSlow, eval_time: 10m, exp_alerts: []}
+      - alertname: LockstepDriftLoopSlow
         eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, over: balances of payments}
+            exp_annotations:
+              summary: A background check of old data is too slow, or has stopped.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#drift-loop-slow
+      - alertname: LockstepPathFailing
+        eval_time: 11m
         exp_alerts:
           - exp_labels: {severity: critical, region: west, kind: calls, home: east, participant: payments}
             exp_annotations:

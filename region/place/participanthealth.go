@@ -28,7 +28,7 @@ func (p *Place) CheckParticipant(ctx context.Context, part *registry.Participant
 
 // connect checks that a gRPC endpoint accepts connections. The branch protocol has no probe over gRPC.
 func connect(ctx context.Context, endpoint string) error {
-	address, _, _ := strings.Cut(endpoint, "/")
+	address, _, _ := strings.Cut(strings.TrimPrefix(endpoint, "grpcs://"), "/")
 	conn, err := new(net.Dialer).DialContext(ctx, "tcp", address)
 	if err != nil {
 		return err

@@ -226,7 +226,7 @@ func TestAPausedOperationIsSeen(t *testing.T) {
 		if out := w.must("region", "status"); !strings.Contains(out, "next: lockstep region resume --context "+w.file+"  # docs/runbooks/handover-stuck.md; "+text) {
 			t.Error(out)
 		}
-		if out, code := w.command("region", "preflight", "--from", "east", "--to", "west"); code != exitFailure || !strings.Contains(out, "FAIL operation: "+text+"; resume or abort it") {
+		if out, code := w.command("region", "preflight", "--from", "east", "--to", "west"); code != exitFailure || !strings.Contains(out, "FAIL operation: "+text+"; wait for that operation to end; resume or abort it only if") {
 			t.Error(code, out)
 		}
 		w.must("region", "pause")

@@ -281,6 +281,7 @@ interface ApiDriftStatus {
   problem?: string;
   without?: string;
   unreadable?: string;
+  unreadable_allowed?: boolean;
   interval_ms?: number;
   capped?: boolean;
   open: number;

@@ -114,4 +114,8 @@ func (l *issueList) addUnverified(drift DriftStatus) {
 	if drift.Unverified != "" {
 		l.add(rankDrift, "runbooks/alerts.md#drift-scan-stale", Action{Kind: ScanDrift}, "%s", drift.Unverified)
 	}
+	if drift.Unreadable != "" && !drift.UnreadableAllowed {
+		l.add(rankDrift, "reference/drift-scans.md#what-is-not-compared", Action{Kind: ListParticipants},
+			"some data is never verified; make it readable, or accept that with --drift-scan-allow-unreadable: %s", drift.Unreadable)
+	}
 }

@@ -24,3 +24,15 @@ func TestAPassThatCannotFinishInItsPeriodIsAnIssue(t *testing.T) {
 		t.Errorf("a slow pass: %+v", got)
 	}
 }
+
+func TestAnUnreadableParticipantIsAnIssueUnlessItIsAllowed(t *testing.T) {
+	var drift DriftStatus
+	drift.Unreadable = "participant stock in east: its endpoint is gRPC"
+	if got := issues(nil, "", drift); len(got) != 1 || !strings.Contains(got[0].Summary, drift.Unreadable) {
+		t.Errorf("by default: %+v", got)
+	}
+	drift.UnreadableAllowed = true
+	if got := issues(nil, "", drift); len(got) != 0 {
+		t.Errorf("if it is allowed: %+v", got)
+	}
+}

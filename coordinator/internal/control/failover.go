@@ -292,7 +292,7 @@ func (state *failoverState) guard(req *FailoverRequest) error {
 	case state.to.Status == nil:
 		return fail(Unavailable, Action{Kind: CheckRegion, Region: req.To}, "region %s does not answer: %s", req.To, text.Shorten(state.to.Error, 200))
 	case state.operation != "":
-		return fail(Busy, resumeOrAbort, "%s", state.operation)
+		return fail(Busy, awaitOperation, "%s", state.operation)
 	}
 	return nil
 }

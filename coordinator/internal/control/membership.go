@@ -320,7 +320,7 @@ func (s Membership) requireIdle(ctx context.Context, owners *slot.Map) error {
 	if err != nil || operation == "" {
 		return err
 	}
-	return fail(Busy, resumeOrAbort, "%s; nothing was changed", operation)
+	return fail(Busy, awaitOperation, "%s; nothing was changed", operation)
 }
 
 func notRemoved(dep *arbiter.Deployment, region string) error {

@@ -103,7 +103,7 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 	case operation == "":
 		p.add("operation", true, "no other operation is in progress")
 	default:
-		p.add("operation", false, "%s; resume or abort it, unless its command is still running", operation)
+		p.add("operation", false, "%s; %s", operation, awaitOperation.Note)
 	}
 	p.checkRecovery(&dep, owners, slots)
 	loss, err := s.declaredLoss(ctx, req.To)

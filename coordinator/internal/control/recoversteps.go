@@ -72,7 +72,7 @@ func (r *RecoveryRun) resumeOperation(ctx context.Context) error {
 	// Only region resume runs a failover's traffic switch.
 	ours := p.Kind == failover.Forced && p.From == r.req.Region && p.Loss.OnSwitch == "" || p.Kind != failover.Forced && p.To == r.req.Region && !r.req.NoFailback
 	if !ours || run.Status == failover.Paused {
-		return fail(Busy, resumeOrAbort, "%s is %s", Describe(run), run.Status)
+		return fail(Busy, awaitOperation, "%s is %s", Describe(run), run.Status)
 	}
 	r.progress("resuming " + Describe(run))
 	op, err := r.s.moves.ChangeStatus(ctx, r.actor, StatusChange{ID: p.ID, To: failover.Running, Why: r.req.Reason})

@@ -59,8 +59,9 @@ type scannerState struct {
 	Problem string `json:"problem,omitempty"`
 	// Without names the regions that have not recovered from a failover, while only the others are scanned. Paused is then set too.
 	Without string `json:"without,omitempty"`
-	// Unreadable names the participants that no scan can compare.
-	Unreadable string `json:"unreadable,omitempty"`
+	// Unreadable names the participants that no scan can compare. That needs action unless it is allowed.
+	Unreadable        string `json:"unreadable,omitempty"`
+	UnreadableAllowed bool   `json:"unreadable_allowed,omitempty"`
 	// IntervalMillis is --drift-scan-interval. Capped means that --drift-scan-share is set.
 	IntervalMillis int64 `json:"interval_ms,omitempty"`
 	Capped         bool  `json:"capped,omitempty"`
@@ -110,7 +111,9 @@ type Scanner struct {
 	Interval time.Duration
 	Share    float64
 	Repair   bool
-	Log      *slog.Logger
+	// AllowUnreadable is --drift-scan-allow-unreadable.
+	AllowUnreadable bool
+	Log             *slog.Logger
 
 	// memory outlasts the pauses for handovers.
 	memory reconcile.Memory
@@ -163,6 +166,7 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 	report := func(state scannerState) {
 		state.Scanner, state.Repairs = sc.Member, sc.Repair
 		state.IntervalMillis, state.Capped = sc.Interval.Milliseconds(), sc.Share > 0
+		state.UnreadableAllowed = sc.AllowUnreadable
 		if state == saved {
 			return
 		}
@@ -229,7 +233,7 @@ func (sc *Scanner) request(ctx context.Context, s Drift, unrecovered map[int]boo
 		return nil, nil
 	}
 	req.Reason = "not recovered from a failover"
-	req.Survivors, req.Name = true, survivorsName
+	req.Survivors, req.Name, req.Interrupted = true, survivorsName, scannerName
 	req.Repair = false // The recovery may still change what the survivors have recorded.
 	req.SinceMillis = min(sc.Interval, longestCalm).Milliseconds()
 	return req, nil

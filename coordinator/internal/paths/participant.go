@@ -52,13 +52,7 @@ func ProbeParticipant(ctx context.Context, client *http.Client, endpoint string)
 	var connected atomic.Bool
 	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }}
 	trace.TLSHandshakeDone = func(state tls.ConnectionState, err error) {
-		certificates := state.PeerCertificates
-		if unverified, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-			certificates = unverified.UnverifiedCertificates
-		}
-		if len(certificates) > 0 {
-			expiry.Store(&certificates[0].NotAfter)
-		}
+		expiry.Store(new(expiryOf(state, err)))
 	}
 	err := post(httptrace.WithClientTrace(ctx, trace), client, strings.TrimSuffix(endpoint, "/")+healthPath, &health)
 	if connected.Load() && errors.Is(err, context.DeadlineExceeded) {

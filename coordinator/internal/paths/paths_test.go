@@ -147,6 +147,12 @@ func TestAProbeReportsTheCertificateAlsoIfItHasExpired(t *testing.T) {
 		if !health.CertificateExpiry.Equal(notAfter) || (err != nil) != now.After(notAfter) {
 			t.Errorf("at %v: %v, %v", now, health.CertificateExpiry, err)
 		}
+		for _, endpoint := range []string{server.URL, strings.Replace(server.URL, "https", "grpcs", 1) + "/stock.Stock"} {
+			health, err := ProbeCertificate(t.Context(), config, endpoint)
+			if !health.CertificateExpiry.Equal(notAfter) || (err != nil) != now.After(notAfter) {
+				t.Errorf("%s at %v: %v, %v", endpoint, now, health.CertificateExpiry, err)
+			}
+		}
 	}
 }
 
@@ -203,5 +209,20 @@ func TestAProbeThatTimesOutNamesTheDatabaseOnlyIfItConnected(t *testing.T) {
 		if !errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "its database is stalled or too slow") != connects {
 			t.Errorf("connects is %t: %v", connects, err)
 		}
+	}
+}
+
+func TestARegionWithoutSlotsReportsItsClients(t *testing.T) {
+	var owners slot.Map
+	owners[0] = slot.Owner{Region: "west", Status: slot.Active}
+	table := registry.NewTable([]registry.Participant{{Name: "pay", Endpoints: map[string]string{"east": "http://pay"}}})
+	p := &Prober{Tracker: &Tracker{}, Region: "east", Owners: func() *slot.Map { return &owners }, Table: func() *registry.Table { return table },
+		Read: func(context.Context, int) error { return nil },
+		Participant: func(context.Context, *registry.Participant, string) (Health, error) {
+			return Health{Clients: &ClientCounts{Process: "one", Failed: 9, Error: "no coordinator"}}, nil
+		}}
+	p.round(t.Context(), false)
+	if found := problems(p.Tracker); len(found) != 1 || !strings.Contains(found[0], "clients to pay in east: 9 of 9") {
+		t.Errorf("the problems are %q", found)
 	}
 }

@@ -22,7 +22,7 @@ const (
 	samplesAfterFailure = 8
 )
 
-// Prober probes the paths from one coordinator to every region that has slots. Set its fields, and call Run.
+// Prober probes the paths from one coordinator to its own participants, and to every region that has slots. Set its fields, and call Run.
 type Prober struct {
 	Tracker *Tracker
 	Region  string
@@ -69,7 +69,7 @@ func (p *Prober) round(caller context.Context, everyPath bool) {
 	}
 	ctx, cancel := context.WithTimeout(caller, probeTimeout)
 	defer cancel()
-	slots := map[string][]int{}
+	slots := map[string][]int{p.Region: nil} // A region without slots still takes requests.
 	for n, owner := range owners {
 		if owner.Status == slot.Active {
 			slots[owner.Region] = append(slots[owner.Region], n)
@@ -87,7 +87,9 @@ func (p *Prober) round(caller context.Context, everyPath bool) {
 		}
 	}
 	for home, owned := range slots {
-		probe(Key{Transactions, p.Region, home, ""}, false, func() error { return p.probeSlot(ctx, owners, home, owned) })
+		if len(owned) > 0 {
+			probe(Key{Transactions, p.Region, home, ""}, false, func() error { return p.probeSlot(ctx, owners, home, owned) })
+		}
 		for _, database := range table.Databases() {
 			if database.Endpoints[home] == "" {
 				continue

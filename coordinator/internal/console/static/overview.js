@@ -1,7 +1,7 @@
 import { get, link, query } from "./api.js";
 import { activityCharts } from "./chart.js";
 import { h } from "./dom.js";
-import { ago, count, duration, number, sentence } from "./format.js";
+import { ago, count, duration, number, percent, sentence } from "./format.js";
 import { field, select } from "./forms.js";
 import { componentTable, pathTable, regionHealth } from "./health.js";
 import { diagram, exposed, owned, slotMap } from "./topology.js";
@@ -11,7 +11,8 @@ import { actionLink, badge, card, empty, live, manual, notice, page, table } fro
 
 /** @param {ApiDriftStatus} drift */
 export function scanSummary(drift) {
-  const last = drift.verified_ms ? `Every transaction that finished until ${ago(drift.verified_ms)} is verified.` : "No transaction has been verified yet.";
+  const last = drift.verified_ms ? `Every transaction that finished until ${ago(drift.verified_ms)} is verified${drift.unreadable ? ", except at the participants that cannot be read" : ""}.`
+    : "No transaction has been verified yet.";
   if (drift.without) return `${last} Until ${drift.without} has recovered, only the other regions are scanned.`;
   return drift.paused ? `${last} Scanning is paused while slots move or recover.` : last;
 }
@@ -81,11 +82,25 @@ function regionTable(regions) {
  */
 const canList = ({ status }) => status && !status.failing?.etcd && !status.failing?.journal;
 
-/** @param {Context} context */
-function deployment(context) {
+/**
+ * The charts count transactions, but many requests fail before one exists.
+ * @param {ApiStatus} status
+ */
+function clientFailures(status) {
+  const paths = (status.regions ?? []).flatMap((region) => region.status?.paths ?? []).filter((path) => path.kind === "clients" && path.failed > 0);
+  return paths.map((path) => notice("warn", `Clients of ${path.participant} in ${path.entry} had a success rate of ${percent(path.succeeded / (path.succeeded + path.failed))} in the last 30 seconds. `
+    + "The charts leave out the requests that failed without a transaction."));
+}
+
+/**
+ * @param {Context} context
+ * @param {HTMLElement} clients It gets the failures of clients.
+ */
+function deployment(context, clients) {
   return live(context.signal, async () => {
     /** @type {ApiStatus} */
     const status = await get("status", context.signal);
+    clients.replaceChildren(...clientFailures(status));
     return { status, troubled: await troubledTransactions(context, (status.regions ?? []).filter(canList).map((r) => r.region)) };
   }, ({ status, troubled }) => [
     attention(status.issues ?? [], troubled, scanSummary(status.drift)),
@@ -107,8 +122,11 @@ function singleRegion(context) {
   ], 2000);
 }
 
-/** @param {Context} context */
-function traffic(context) {
+/**
+ * @param {Context} context
+ * @param {HTMLElement} clients
+ */
+function traffic(context, clients) {
   const region = select("region", [["", "All regions"], ...context.regions], "");
   const charts = live(context.signal, () => get("activity" + query({ region: region.value }), context.signal), (/** @type {ApiActivity} */ activity) => {
     const participants = Object.entries(activity.participants ?? {});
@@ -121,8 +139,11 @@ function traffic(context) {
     ];
   }, 2000);
   region.addEventListener("change", charts.reload);
-  return h("section", { class: "card" }, h("div", { class: "heading" }, h("h2", {}, "Traffic"), context.regions.length > 0 && field("Region", region)), charts);
+  return h("section", { class: "card" }, h("div", { class: "heading" }, h("h2", {}, "Traffic"), context.regions.length > 0 && field("Region", region)), clients, charts);
 }
 
 /** @param {Context} context */
-export const overview = (context) => page("Overview", "", context.regions.length ? deployment(context) : singleRegion(context), traffic(context));
+export function overview(context) {
+  const clients = h("div", { class: "stack tight" });
+  return page("Overview", "", context.regions.length ? deployment(context, clients) : singleRegion(context), traffic(context, clients));
+}
