@@ -481,6 +481,9 @@ func (p *puller) unfilled(ctx context.Context, n int, l *lane, err error) {
 	head, _ := p.o.headOf(n)
 	last := max(l.promise, head)
 	text := fmt.Sprintf("events %d to %d are missing in Kafka, and no region has supplied them yet: %v", l.applied+1, last, err)
+	if format.MustKeep(err) { // Kafka may well have them.
+		text = fmt.Sprintf("events %d to %d cannot be read: %v", l.applied+1, last, err)
+	}
 	p.o.note(n, false, text)
 	if l.fails == 1 || l.fails%20 == 0 {
 		p.s.m.odd.WithLabelValues(p.o.peer.Name, "gap_unfilled").Inc()

@@ -121,7 +121,7 @@ func (l *issueList) addRegion(r *Region, lost map[string]int) {
 		switch stop := firstStop(&origin, lost[origin.Region] > 0); {
 		case stop == nil:
 		case stop.Missing: // It continues when its origin answers.
-			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: CheckRegion, Region: origin.Region}, "slot %d of %s waits for missing events in %s: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200))
+			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: CheckRegion, Region: origin.Region}, "slot %d of %s waits for missing events in %s: %s", stop.Slot, origin.Region, r.Region, text.ShortenCause(stop.Reason, 400))
 		default:
 			l.add(rankStopped, "runbooks/slot-stopped.md", Action{Kind: Unstop, Region: r.Region, From: origin.Region, Slots: strconv.Itoa(stop.Slot)}, "replication of slot %d from %s to %s has stopped; repair the cause first: %s", stop.Slot, origin.Region, r.Region, text.Shorten(stop.Reason, 200))
 		}
@@ -150,7 +150,7 @@ func (l *issueList) addAccounts(r *Region) {
 	if reason := r.Status.ApplyStuck; reason != "" {
 		impact, action := health.Impact{Runbook: "runbooks/handover-stuck.md"}, Action{Kind: ListParticipants}
 		if r.participantsAnswer() {
-			impact.Effect = "The participants answer their probes, so the account may have been altered."
+			impact.Effect = "The participants answer their probes. If this lasts for more than a minute, the account may have been altered."
 			action.Kind = ScanDrift
 		}
 		l.addImpact(rankReplicas, impact, action, "replicas in %s wait for a participant: %s", r.Region, text.ShortenCause(reason, 500))

@@ -21,20 +21,38 @@ const pathRunbook = "runbooks/alerts.md#path-failing"
 
 // addPaths must follow the issues of the components, which may explain a path.
 func (l *issueList) addPaths(regions []Region) {
-	impact := health.Impact{Runbook: pathRunbook, Critical: true}
-	if !slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.Critical }) {
-		impact.Effect = "No failed component explains this."
-	}
+	var failing []paths.Path
 	for _, r := range regions {
 		if r.Status == nil || mutant.On(mutant.StatusIgnoresPaths) {
 			continue
 		}
 		for _, path := range r.Status.Paths {
-			if problem := path.Problem(paths.Linger); problem != "" && !explained(path, regions) {
-				l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(problem, 400))
+			if path.Problem(paths.Linger) != "" && !explained(path, regions) {
+				failing = append(failing, path)
 			}
 		}
 	}
+	impact := health.Impact{Runbook: pathRunbook, Critical: true}
+	if !slices.ContainsFunc(slices.Concat(l[:]...), func(i Issue) bool { return i.Critical }) {
+		impact.Effect = "No failed component explains this." + commonCallee(failing)
+	}
+	for _, path := range failing {
+		l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(path.Problem(paths.Linger), 400))
+		impact.Effect = "" // The first issue says it for all.
+	}
+}
+
+// commonCallee returns a sentence if all failing calls go to one participant, and "" otherwise.
+func commonCallee(failing []paths.Path) string {
+	calls := slices.DeleteFunc(slices.Clone(failing), func(p paths.Path) bool { return p.Kind != paths.Calls })
+	if len(calls) == 0 || slices.ContainsFunc(calls, func(p paths.Path) bool { return p.Participant != calls[0].Participant }) {
+		return ""
+	}
+	callee := text.Escape(calls[0].Participant)
+	if !slices.ContainsFunc(calls, func(p paths.Path) bool { return p.Home != calls[0].Home }) {
+		callee += " in " + calls[0].Home
+	}
+	return " Every failing call goes to participant " + callee + ", so read its log."
 }
 
 // explained reports whether another issue says that the end of a path is down.

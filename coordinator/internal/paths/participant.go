@@ -57,6 +57,8 @@ func ProbeParticipant(ctx context.Context, client *http.Client, endpoint string)
 	err := post(httptrace.WithClientTrace(ctx, trace), client, strings.TrimSuffix(endpoint, "/")+healthPath, &health)
 	if connected.Load() && errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("it accepts connections, but its process or its database is stalled or too slow: %w", err)
+	} else if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("no connection was completed in time; check the network, and its log for a lack of file descriptors or CPU: %w", err)
 	}
 	if at := expiry.Load(); at != nil {
 		health.CertificateExpiry = *at

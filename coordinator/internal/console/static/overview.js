@@ -5,7 +5,7 @@ import { ago, count, duration, number, percent, sentence } from "./format.js";
 import { field, select } from "./forms.js";
 import { componentTable, pathTable, regionHealth } from "./health.js";
 import { diagram, exposed, owned, slotMap } from "./topology.js";
-import { actionLink, badge, card, empty, live, manual, notice, page, table } from "./widgets.js";
+import { actionLink, badge, card, empty, gidLink, live, manual, notice, page, table } from "./widgets.js";
 
 /** @import { Context } from "./api.js" */
 
@@ -49,8 +49,17 @@ async function troubledTransactions(context, regions) {
  */
 function summary(text, position) {
   const cause = text.indexOf(": ");
-  if (position < 3 || text.length < 120 || cause < 0) return h("span", {}, text);
-  return h("details", {}, h("summary", {}, text.slice(0, cause)), text.slice(cause + 2));
+  if (position < 3 || text.length < 120 || cause < 0) return h("span", {}, withGidLink(text));
+  return h("details", {}, h("summary", {}, `${text.slice(0, cause)}: …`), withGidLink(text.slice(cause + 2)));
+}
+
+/**
+ * A failed call's response is not part of the status, but the page of its transaction has it.
+ * @param {string} text
+ */
+function withGidLink(text) {
+  const [, before, gid] = /^(.*); lockstep tx show has the details of ([^\s…]+?)\.?$/.exec(text) ?? [];
+  return gid ? h("span", {}, `${before}. The participant's response is in transaction `, gidLink(gid)) : text;
 }
 
 /**

@@ -1,0 +1,27 @@
+package control
+
+import (
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+)
+
+func TestWhatTheFailingCallsHaveInCommonIsNamed(t *testing.T) {
+	call := func(participant, home string) paths.Path {
+		return paths.Path{Key: paths.Key{Kind: paths.Calls, Entry: "east", Home: home, Participant: participant}}
+	}
+	clients := paths.Path{Key: paths.Key{Kind: paths.Clients, Participant: "shop"}}
+	for _, c := range []struct {
+		failing []paths.Path
+		want    string
+	}{
+		{[]paths.Path{clients}, ""},
+		{[]paths.Path{call("pay", "west"), clients}, " Every failing call goes to participant pay in west, so read its log."},
+		{[]paths.Path{call("pay", "west"), call("pay", "east")}, " Every failing call goes to participant pay, so read its log."},
+		{[]paths.Path{call("pay", "west"), call("stock", "west")}, ""},
+	} {
+		if got := commonCallee(c.failing); got != c.want {
+			t.Errorf("%v: %q, want %q", c.failing, got, c.want)
+		}
+	}
+}
