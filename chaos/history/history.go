@@ -172,6 +172,13 @@ func (l *Log) Ops() []Op {
 	return append([]Op(nil), l.done...)
 }
 
+// OpsFrom returns the operations that ended after the first n.
+func (l *Log) OpsFrom(n int) []Op {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.done[n:])
+}
+
 // Rate is how many transactions a second were decided, as clients were told, between two times.
 func Rate(ops []Op, from, to int64) float64 {
 	n := 0

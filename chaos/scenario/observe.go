@@ -6,6 +6,9 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
+	"github.com/lockstep-tx/lockstep/chaos/fault"
+	"github.com/lockstep-tx/lockstep/chaos/history"
+	"github.com/lockstep-tx/lockstep/chaos/internal/truth"
 )
 
 // This file is what is looked at while the load runs.
@@ -20,6 +23,34 @@ func (r *running) followHost(ctx context.Context) (stop func()) {
 		}
 	})
 	return func() { cancel(); wg.Wait() }
+}
+
+// watchStatus checks that status does not stay green while clients fail. Another system has no such status.
+func (r *running) watchStatus(ctx context.Context) (stop func()) {
+	if r.o.System != nil {
+		return func() {}
+	}
+	var counts truth.Counts
+	var seen int
+	watcher := truth.Watch(ctx, r.d, func() truth.Counts {
+		for _, op := range r.log.OpsFrom(seen) {
+			seen++
+			if op.Kind == history.Abandon || op.Kind == history.Late { // These clients misbehave on purpose.
+				continue
+			}
+			if counts.Sent++; op.Outcome == history.Unknown {
+				counts.Failed++
+			}
+		}
+		return counts
+	})
+	return func() {
+		summary, violation := watcher.Stop()
+		r.o.Say("%s: %s", r.s.ID, summary)
+		if violation != nil {
+			r.broken = append(r.broken, &fault.Broken{Promise: truth.Promise, Err: violation})
+		}
+	}
 }
 
 // snapshots looks at the books and the journals until it is stopped.

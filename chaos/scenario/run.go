@@ -243,6 +243,7 @@ func (r *running) underLoad(ctx context.Context) error {
 	stop := r.snapshots(ctx)
 	defer stop()
 	defer r.followHost(ctx)()
+	defer r.watchStatus(ctx)()
 	if r.o.Schedule != nil {
 		return r.again(ctx, load)
 	}

@@ -34,25 +34,43 @@ func Alter(ctx context.Context, database, what, statement string, args ...any) (
 	return a, nil
 }
 
-// AlterRecent changes and deletes a posting and a journal row of different payments, from shortly before a time.
-// The postings are those of buyers whose ids start with buyerPrefix, which must be safe in SQL.
-func AlterRecent(ctx context.Context, r *proc.Region, before time.Time, buyerPrefix string) (all []*Alteration, _ error) {
-	posting := " WHERE ctid = (SELECT ctid FROM lockstep_entry WHERE participant = 'shop' AND state = 'posted' AND changed_ms < $1 AND account LIKE 'buyer:" + buyerPrefix + "%' " +
-		"ORDER BY changed_ms DESC LIMIT 1) RETURNING gid, account"
-	const record = " WHERE id = (SELECT id FROM lockstep_journal WHERE body = 1 AND finished_at < $1 ORDER BY finished_at DESC LIMIT 1) RETURNING convert_from(gid, 'UTF8'), ''"
-	for i, change := range []struct{ what, database, statement string }{
-		{"a posting is altered", r.DB, "UPDATE lockstep_entry SET amount = amount + 1" + posting},
-		{"a posting is deleted", r.DB, "DELETE FROM lockstep_entry" + posting},
-		{"a journal row is altered", r.Journal, "UPDATE lockstep_journal SET begun_at = begun_at + 1" + record},
-		{"a journal row is deleted", r.Journal, "DELETE FROM lockstep_journal" + record},
-	} {
-		a, err := Alter(ctx, change.database, change.what, change.statement, before.Add(-time.Duration(i)*1500*time.Millisecond).UnixMilli())
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, a)
+// spacing keeps the alterations to different payments.
+const spacing = 1500 * time.Millisecond
+
+// AlterRecent does what AlterPostings and AlterJournal do.
+func AlterRecent(ctx context.Context, r *proc.Region, before time.Time, buyerPrefix string) ([]*Alteration, error) {
+	postings, err := AlterPostings(ctx, r, before, buyerPrefix)
+	if err != nil {
+		return nil, err
 	}
-	return all, nil
+	records, err := AlterJournal(ctx, r, before)
+	return append(postings, records...), err
+}
+
+// AlterPostings changes one posting and deletes another, from shortly before a time.
+// They are those of buyers whose ids start with buyerPrefix, which must be safe in SQL.
+func AlterPostings(ctx context.Context, r *proc.Region, before time.Time, buyerPrefix string) ([]*Alteration, error) {
+	return changeAndDelete(ctx, r.DB, "a posting", "lockstep_entry", "amount", before,
+		"ctid = (SELECT ctid FROM lockstep_entry WHERE participant = 'shop' AND state = 'posted' AND changed_ms < $1 AND account LIKE 'buyer:"+buyerPrefix+"%' "+
+			"ORDER BY changed_ms DESC LIMIT 1) RETURNING gid, account")
+}
+
+// AlterJournal changes one journal row and deletes another. Their payments are earlier than those that AlterPostings picks for the same time.
+func AlterJournal(ctx context.Context, r *proc.Region, before time.Time) ([]*Alteration, error) {
+	return changeAndDelete(ctx, r.Journal, "a journal row", "lockstep_journal", "begun_at", before.Add(-2*spacing),
+		"id = (SELECT id FROM lockstep_journal WHERE body = 1 AND finished_at < $1 ORDER BY finished_at DESC LIMIT 1) RETURNING convert_from(gid, 'UTF8'), ''")
+}
+
+func changeAndDelete(ctx context.Context, database, what, table, column string, before time.Time, where string) ([]*Alteration, error) {
+	changed, err := Alter(ctx, database, what+" is altered", fmt.Sprintf("UPDATE %s SET %s = %[2]s + 1 WHERE %s", table, column, where), before.UnixMilli())
+	if err != nil {
+		return nil, err
+	}
+	deleted, err := Alter(ctx, database, what+" is deleted", fmt.Sprintf("DELETE FROM %s WHERE %s", table, where), before.Add(-spacing).UnixMilli())
+	if err != nil {
+		return nil, err
+	}
+	return []*Alteration{changed, deleted}, nil
 }
 
 func (a *Alteration) reportedBy(f reconcile.Finding) bool {
@@ -90,6 +108,26 @@ func (s Scanner) Verified(ctx context.Context) (time.Time, error) {
 	}
 	err := s.http.FetchJSON(ctx, s.base+"status", &status)
 	return time.UnixMilli(status.Drift.VerifiedMillis), err
+}
+
+// Region returns the region of the coordinator that scans.
+func (s Scanner) Region(ctx context.Context) (string, error) {
+	var status struct {
+		Drift   struct{ Scanner string }
+		Regions []struct {
+			Region       string
+			Coordinators []struct{ Member string }
+		}
+	}
+	if err := s.http.FetchJSON(ctx, s.base+"status", &status); err != nil {
+		return "", err
+	}
+	for _, r := range status.Regions {
+		if slices.Contains(r.Coordinators, struct{ Member string }{status.Drift.Scanner}) {
+			return r.Region, nil
+		}
+	}
+	return "", fmt.Errorf("no region has the scanner %q", status.Drift.Scanner)
 }
 
 // AwaitVerified waits until everything is verified up to a time.

@@ -34,22 +34,31 @@ func (p *player) evidence() check.Retries {
 }
 
 // compare waits until every region has the money that follows from all answers so far. It then runs the product's own comparisons.
+// While a balance is wrong, drift verify must not succeed.
 func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
 	p.say("comparing the regions")
 	e := p.evidence()
 	if money = e.Check(); money.Count > 0 { // Waiting cannot resolve contradictory answers.
 		return money, &Violation{"each request has one outcome", errors.New(money.Violations[0])}
 	}
+	var untrue *Violation
 	if err := p.await(ctx, "balances, books and messages match the clients' answers", func() (err error) {
 		for i, region := range p.d.All() {
 			all := map[string]int64{}
 			e.Balances[region.Name] = all
 			err = errors.Join(err, p.addShopBalances(ctx, i, all), p.addBooks(ctx, i, all), p.audit(ctx, i))
 		}
-		money = e.Check()
+		if money = e.Check(); len(wrongBalances(e, p.orders)) > 0 {
+			if untrue = p.falseSuccess(ctx); untrue != nil {
+				return nil // It is returned below.
+			}
+		}
 		return errors.Join(err, need(money.Count == 0, "%d amounts differ", money.Count))
 	}); err != nil {
 		return money, err
+	}
+	if untrue != nil {
+		return money, untrue
 	}
 	if err := p.await(ctx, "every transaction finishes", func() error { return p.finished(ctx) }); err != nil {
 		return money, err

@@ -98,7 +98,7 @@ func (p *player) refuseOverdraft(ctx context.Context, o *order, region string, o
 
 // awaitBalance waits until a buyer has the same balance in every region.
 func (p *player) awaitBalance(ctx context.Context, buyer string, want int64) error {
-	return p.await(ctx, "acknowledged payments are debited without a repeat", func() (err error) {
+	return p.await(ctx, "every region has the buyer's balance", func() (err error) {
 		for i := range p.shops {
 			all := map[string]int64{}
 			err = errors.Join(err, p.addShopBalances(ctx, i, all), need(all["buyer "+buyer] == want, "%s has %d in %s, want %d", buyer, all["buyer "+buyer], regionNames[i], want))
@@ -169,7 +169,7 @@ func (p *player) loseAllDisks(ctx context.Context, f Fault) error {
 	if err := p.refuseOverdraft(ctx, overdraft, f.To, func() error { return p.recoverRegion(ctx, f, "--disks-lost", "--confirm-region", f.Region) }); err != nil {
 		return err
 	}
-	if err := p.awaitBalance(ctx, buyer, proc.Deposit-spent); err != nil || aborted == nil {
+	if err := p.requireRecovered(ctx, buyer, proc.Deposit-spent); err != nil || aborted == nil {
 		return err
 	}
 	return p.requireUnpaid(ctx, aborted)
@@ -289,7 +289,10 @@ func (p *player) failOverTwice(ctx context.Context, f Fault) error {
 		if err := p.recoverRegion(ctx, f); err != nil {
 			return err
 		}
-		return errors.Join(p.recoverRegion(ctx, Fault{Region: f.To}), p.awaitBalance(ctx, buyer, 0))
+		if err := p.recoverRegion(ctx, Fault{Region: f.To}); err != nil {
+			return err
+		}
+		return p.requireRecovered(ctx, buyer, 0)
 	})
 }
 
@@ -334,5 +337,5 @@ func (p *player) failOverAndBack(ctx context.Context, f Fault) error {
 	if err := p.recoverRegion(ctx, Fault{Region: f.To}); err != nil {
 		return err
 	}
-	return errors.Join(p.await(ctx, "the problem clears without a restart", func() error { return statusSays(false) }), p.awaitBalance(ctx, buyer, proc.Deposit-amount))
+	return errors.Join(p.requireRecovered(ctx, buyer, proc.Deposit-amount), p.await(ctx, "the problem clears without a restart", func() error { return statusSays(false) }))
 }

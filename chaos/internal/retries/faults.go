@@ -126,7 +126,7 @@ func (p *player) hold(ctx context.Context, f Fault, unit string, measure func() 
 	if err := p.more(ctx, "clients keep sending", faultAttempts, Attempts); err != nil {
 		return err
 	}
-	if err := p.requireNamed(ctx, f); err != nil {
+	if err := p.awaitNamed(ctx); err != nil {
 		return err
 	}
 	if err := bench.Sleep(ctx, time.Until(until)); err != nil {
@@ -163,25 +163,30 @@ func (p *player) cut(ctx context.Context, f Fault, links []*netproxy.Link) error
 		}
 		return n
 	}
-	if f.Drift { // The scanner verifies nothing more once the links are cut.
-		if _, err := p.awaitVerified(ctx, f.Region); err != nil {
-			return err
+	var before int64
+	cut := func() (err error) {
+		before = dropped()
+		for _, k := range links {
+			err = errors.Join(err, k.Cut(netproxy.Drop))
 		}
+		return err
 	}
-	before := dropped()
-	for _, k := range links {
-		if err := k.Cut(netproxy.Drop); err != nil {
-			return err
-		}
-	}
-	return p.withDrift(ctx, f, func() error {
+	hold := func(beforeHealing func() error) error {
 		return p.hold(ctx, f, "bytes dropped", func() (int64, error) { return dropped() - before, nil }, func() error {
+			err := beforeHealing()
 			for _, k := range links {
 				k.Heal()
 			}
-			return nil
+			return err
 		})
-	})
+	}
+	if f.Drift {
+		return p.driftDuringPartition(ctx, f, cut, hold)
+	}
+	if err := cut(); err != nil {
+		return err
+	}
+	return hold(func() error { return nil })
 }
 
 func (p *player) killNode(ctx context.Context, f Fault, node *proc.Node) error {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
@@ -12,25 +13,81 @@ import (
 
 // This file plants drift while clients pay, and leaves it to the background scanner.
 
-// detectionLimit is the scanner's promise. It counts from the time at which every region can be reached.
+// detectionLimit is the scanner's promise. It counts from the time at which the scanner can reach what it must compare.
 const detectionLimit = time.Minute
 
-// plant alters rows in a region that the scanner has already verified, if the fault asks for drift.
-func (p *player) plant(ctx context.Context, f Fault, region string) ([]*planted.Alteration, error) {
-	if !f.Drift && f.Kind != drift {
-		return nil, nil
-	}
+func (p *player) driftUnderLoad(ctx context.Context, region string) error {
 	verified, err := p.awaitVerified(ctx, region)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	buyers := ""
-	if f.Kind == regionLoss { // A failover blocks each altered account that it takes over, and the clients would all wait for those.
-		buyers = "{" + region
+	all, err := planted.AlterRecent(ctx, p.region(region), verified, "")
+	if err != nil {
+		return err
 	}
-	all, err := planted.AlterRecent(ctx, p.region(region), verified, buyers)
 	p.effect("altered %d verified rows in %s while clients paid", len(all), region)
-	return all, err
+	if err := p.awaitDetection(ctx, region, "", all); err != nil {
+		return err
+	}
+	return p.repair(ctx, all)
+}
+
+// driftDuringPartition alters postings on the scanner's side of a partition, and journal rows on the other. A region that does not
+// answer must hide no finding elsewhere, so hold heals the partition only when the postings are reported.
+func (p *player) driftDuringPartition(ctx context.Context, f Fault, cut func() error, hold func(beforeHealing func() error) error) error {
+	verified, err := p.awaitVerified(ctx, f.Region) // That time stops once the links are cut.
+	if err != nil {
+		return err
+	}
+	near, err := planted.ScannerOf(p.region(f.Region)).Region(ctx)
+	if err := errors.Join(err, cut()); err != nil {
+		return err
+	}
+	far := f.Region
+	if far == near {
+		far = f.To
+	}
+	postings, err := planted.AlterPostings(ctx, p.region(near), verified, "")
+	if err != nil {
+		return err
+	}
+	records, err := planted.AlterJournal(ctx, p.region(far), verified)
+	if err != nil {
+		return err
+	}
+	p.effect("altered verified postings in %s, which scans, and journal rows in %s while clients paid", near, far)
+	all := slices.Concat(postings, records)
+	early, late := postings, records
+	if len(f.During) > 0 { // A further fault can stop the scanner or move it to the other side.
+		early, late = nil, all
+	}
+	if err := hold(func() error { return p.awaitDetection(ctx, near, " during the partition", early) }); err != nil {
+		return err
+	}
+	if err := p.awaitDetection(ctx, near, " after the partition", late); err != nil {
+		return err
+	}
+	return p.repair(ctx, all)
+}
+
+// driftBeforeFailover alters journal rows in the failover's target, and waits for their findings, which stay open through the failover.
+// Without a second journal, a lone survivor could not find them. plantPostings is to be called just before the region dies.
+func (p *player) driftBeforeFailover(ctx context.Context, f Fault) (records []*planted.Alteration, plantPostings func() ([]*planted.Alteration, error), _ error) {
+	if !f.Drift {
+		return nil, func() ([]*planted.Alteration, error) { return nil, nil }, nil
+	}
+	verified, err := p.awaitVerified(ctx, f.To)
+	if err != nil {
+		return nil, nil, err
+	}
+	if records, err = planted.AlterJournal(ctx, p.region(f.To), verified); err != nil {
+		return nil, nil, err
+	}
+	return records, func() ([]*planted.Alteration, error) {
+		p.effect("altered verified journal rows in %s, and postings just before %s died", f.To, f.Region)
+		// A failover blocks each altered account that it takes over, and the clients would all wait for those.
+		return planted.AlterPostings(ctx, p.region(f.To), verified, "{"+f.To)
+	}, p.awaitDetection(ctx, f.To, " before the failover", records)
 }
 
 // awaitVerified returns the verified-up-to time once that includes some seconds of the current load.
@@ -43,7 +100,7 @@ func (p *player) awaitVerified(ctx context.Context, region string) (verified tim
 }
 
 // awaitDetection adds the scanner's recall to the report. It starts no scan until the result is known.
-func (p *player) awaitDetection(ctx context.Context, region string, all []*planted.Alteration) error {
+func (p *player) awaitDetection(ctx context.Context, region, when string, all []*planted.Alteration) error {
 	if len(all) == 0 {
 		return nil
 	}
@@ -55,11 +112,11 @@ func (p *player) awaitDetection(ctx context.Context, region string, all []*plant
 	for _, a := range all {
 		if longest = max(longest, a.Took); a.Took == 0 {
 			result.Count++
-			result.Violations = append(result.Violations, fmt.Sprintf("%s, and no finding names it within %v", a.What, detectionLimit))
+			result.Violations = append(result.Violations, fmt.Sprintf("%s, and no finding names it within %v%s", a.What, detectionLimit, when))
 		}
 	}
 	result.Armed = true
-	result.Arming = fmt.Sprintf("recall %d of %d, the last after %v", len(all)-result.Count, len(all), longest.Round(time.Second))
+	result.Arming = fmt.Sprintf("recall %d of %d%s, the last after %v", len(all)-result.Count, len(all), when, longest.Round(time.Second))
 	p.outcome.Checks = append(p.outcome.Checks, result)
 	if result.Count > 0 {
 		return &Violation{"the background scanner finds every altered row", errors.New(result.Violations[0])}
@@ -77,19 +134,4 @@ func (p *player) repair(ctx context.Context, all []*planted.Alteration) error {
 		return nil
 	}
 	return p.await(ctx, "drift apply repairs the altered rows", func() error { return p.command(ctx, "drift", "apply") })
-}
-
-// withDrift plants drift in a fault's region if it asks for that. The scanner must find it once during has returned.
-func (p *player) withDrift(ctx context.Context, f Fault, during func() error) error {
-	all, err := p.plant(ctx, f, f.Region)
-	if err == nil {
-		err = during()
-	}
-	if err == nil {
-		err = p.awaitDetection(ctx, f.Region, all)
-	}
-	if err != nil {
-		return err
-	}
-	return p.repair(ctx, all)
 }

@@ -20,9 +20,6 @@ const (
 	Unanswered = "attempts without an outcome"
 	paid       = "payments"
 	refunded   = "refunds"
-	// These count only the attempts of requests that had no outcome yet.
-	openAttempts = "attempts of open requests"
-	openFailures = "attempts that left a request open"
 )
 
 // tick paces the clients. They share its phase, so their calls form batches.
@@ -113,11 +110,9 @@ func (p *player) sendOnce(ctx context.Context, o *order) history.Value {
 func (p *player) sendUntilAnswered(ctx context.Context, o *order) history.Value {
 	for bench.Sleep(ctx, tick-time.Since(p.began)%tick) == nil {
 		value := p.sendOnce(ctx, o)
+		// Repeats of answered requests are not watched: they are quick, so they would hide that other clients get no answer.
 		if o.amount != slowAmount {
-			p.count(openAttempts)
-			if value == history.None {
-				p.count(openFailures)
-			}
+			p.countWatched(value == history.None)
 		}
 		if value != history.None {
 			return value

@@ -66,16 +66,17 @@ func (p *player) move(ctx context.Context, f Fault, want int, args ...string) er
 		faultErr = faults.Wait()
 		return err
 	}
-	arrived := func() error {
-		got, err := p.slots(ctx, f.Region)
-		return errors.Join(err, need(got == want, "%s has %d slots instead of %d", f.Region, got, want))
+	var got int
+	readSlots := func() (err error) {
+		got, err = p.slots(ctx, f.Region)
+		return err
 	}
 	stopped := try()
 	err := p.await(ctx, name+" completes", func() error {
 		if stopped != nil && faultErr == nil {
 			p.count("commands repeated")
-			resumeErr := p.command(ctx, "region", "resume") // It also fails if there is nothing to resume.
-			if args[1] != "recover" && arrived() == nil {   // Only a recovery can be repeated after its slots have moved.
+			resumeErr := p.command(ctx, "region", "resume")                // It also fails if there is nothing to resume.
+			if args[1] != "recover" && readSlots() == nil && got == want { // Only a recovery can be repeated after its slots have moved.
 				return p.command(ctx, "region", "verify")
 			}
 			if stopped = try(); stopped != nil {
@@ -85,10 +86,13 @@ func (p *player) move(ctx context.Context, f Fault, want int, args ...string) er
 		if faultErr != nil {
 			return nil // It is returned below.
 		}
-		return arrived()
+		return readSlots()
 	})
 	if err := errors.Join(faultErr, err); err != nil {
 		return err
+	}
+	if got != want {
+		return &Violation{"no command reports success before it is done", fmt.Errorf("%s has succeeded, but %s has %d slots instead of %d", name, f.Region, got, want)}
 	}
 	p.effect("%s left %s with %d slots", name, f.Region, want)
 	return need(injected, "%w: %s ended before step %d", ErrNoEffect, name, f.Step)
@@ -106,7 +110,12 @@ func (p *player) handOverAndBack(ctx context.Context, f Fault) error {
 
 // loseRegion kills a region that has unreplicated payments, fails it over, restarts it and recovers it.
 func (p *player) loseRegion(ctx context.Context, f Fault) error {
+	const unreplicated = 200 // The buyer's only payment. No client repeats it before the recovery is checked.
 	region := p.region(f.Region)
+	buyer, err := p.newBuyer(ctx, f.Region)
+	if err != nil {
+		return err
+	}
 	var whileDown []string
 	if f.Restored {
 		whileDown = restoreBackup
@@ -125,14 +134,17 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 			return err
 		}
 	}
-	altered, err := p.plant(ctx, f, f.To) // Their findings stay open through the failover.
-	if err == nil {
-		err = p.awaitDetection(ctx, f.To, altered)
-	}
+	records, plantPostings, err := p.driftBeforeFailover(ctx, f)
 	if err != nil {
 		return err
 	}
+	if err := p.awaitBalance(ctx, buyer, proc.Deposit); err != nil {
+		return err
+	}
 	killBrokers(region)
+	if err := p.awaitCommit(ctx, "a region takes a payment without Kafka", p.newPayment(buyer, region.Accounts[0], unreplicated), f.Region); err != nil {
+		return err
+	}
 	retried, err := p.retryUnreplicated(ctx, region, paid)
 	if err != nil {
 		return err
@@ -142,7 +154,8 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	if err := p.more(ctx, "a region takes payments without Kafka", 5, local); err != nil {
 		return err
 	}
-	if err := killRegion(region); err != nil {
+	postings, err := plantPostings()
+	if err := errors.Join(err, killRegion(region)); err != nil {
 		return err
 	}
 	p.effect("%s was killed after %d local payments without Kafka", f.Region, p.counted(local)-before)
@@ -159,13 +172,19 @@ func (p *player) loseRegion(ctx context.Context, f Fault) error {
 	if err := p.repeatAfterFailover(ctx, f, retried); err != nil {
 		return err
 	}
+	if err := p.awaitDetection(ctx, f.To, " after the failover", postings); err != nil {
+		return err
+	}
 	if err := p.restartRegion(ctx, region, whileDown...); err != nil {
 		return err
 	}
-	if err := p.repair(ctx, altered); err != nil {
+	if err := p.repair(ctx, slices.Concat(records, postings)); err != nil {
 		return err
 	}
-	return p.recoverRegion(ctx, f)
+	if err := p.recoverRegion(ctx, f); err != nil {
+		return err
+	}
+	return p.requireRecovered(ctx, buyer, proc.Deposit-unreplicated)
 }
 
 // repeatAfterFailover repeats requests in the failover's target. Only the policy allow must answer them before the recovery.
@@ -200,6 +219,9 @@ func killRegion(region *proc.Region) error {
 }
 
 func (p *player) failOver(ctx context.Context, from, to, policy string, flags ...string) error {
+	if err := p.awaitNamed(ctx); err != nil {
+		return err
+	}
 	return p.move(ctx, Fault{Region: from}, 0, append([]string{"region", "failover", "--from", from, "--to", to,
 		"--at-risk", policy, "--fenced-by", "power", "--plan", "any", "--confirm-region", from}, flags...)...)
 }

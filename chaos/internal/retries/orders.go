@@ -110,7 +110,10 @@ func (r *run) repeat(ctx context.Context, stage string, orders []*order) {
 			defer func() { <-room }()
 			region := (i + i/2 + len(o.Answers)/2) % 2
 			_, first := r.attempt(ctx, stage, o, region, o.send)
-			if _, second := r.attempt(ctx, stage, o, 1-region, o.send); first != nil && second == nil {
+			_, second := r.attempt(ctx, stage, o, 1-region, o.send)
+			r.countWatched(first != nil)
+			r.countWatched(second != nil)
+			if first != nil && second == nil {
 				r.count("retries in the other region")
 			}
 		})

@@ -51,6 +51,8 @@ type Violation struct {
 
 func (v *Violation) Error() string { return fmt.Sprintf("expected that %s: %v", v.Expected, v.Err) }
 
+func (v *Violation) Unwrap() error { return v.Err }
+
 // player runs a schedule.
 type player struct {
 	*run
@@ -171,7 +173,8 @@ func (p *player) openAccounts(ctx context.Context) error {
 func (p *player) scenario(ctx context.Context, f Fault) error {
 	p.say("%s", f)
 	first, batches, began := len(p.orders), p.batches(), time.Now()
-	if err := p.underLoad(ctx, f, batches); err != nil {
+	watched, err := p.watchStatus(ctx, func() error { return p.underLoad(ctx, f, batches) })
+	if err != nil {
 		return err
 	}
 	if err := p.finalAnswers(ctx, p.orders[first:]); err != nil {
@@ -187,8 +190,8 @@ func (p *player) scenario(ctx context.Context, f Fault) error {
 	if err != nil {
 		return err
 	}
-	p.outcome.Compared = fmt.Sprintf("%s, %d batches; balances, books and messages match the answers, and the %d regions are equal",
-		p.committed(), p.batches()-batches, len(p.shops))
+	p.outcome.Compared = fmt.Sprintf("%s, %d batches; balances, books and messages match the answers, and the %d regions are equal; %s",
+		p.committed(), p.batches()-batches, len(p.shops), watched)
 	return p.await(ctx, "the background scanner finishes a scan", func() error { return p.scannedSince(ctx, began) })
 }
 
@@ -223,7 +226,7 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 		return err
 	}
 	if f.Kind == drift {
-		return p.withDrift(ctx, f, func() error { return nil })
+		return p.driftUnderLoad(ctx, f.Region)
 	}
 	if p.allRequests {
 		defer p.startPayouts(ctx)()

@@ -184,7 +184,7 @@ func (p *player) promoteAsynchronous(ctx context.Context, f Fault, region *proc.
 	}); err != nil {
 		return err
 	}
-	return p.awaitBalance(ctx, buyer, 0)
+	return p.requireRecovered(ctx, buyer, 0)
 }
 
 // loseLastPayment promotes a standby that lacks a payment which Kafka has not carried either.

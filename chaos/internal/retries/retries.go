@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/truth"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
@@ -70,10 +71,12 @@ type run struct {
 	cycle string
 	// allRequests is Schedule.AllRequests.
 	allRequests bool
+	status      *truth.Watcher
 
-	mu     sync.Mutex
-	orders []*order
-	counts map[string]int64
+	mu      sync.Mutex
+	orders  []*order
+	counts  map[string]int64
+	watched truth.Counts
 }
 
 func newRun(d *proc.Deployment, o Options) *run {
@@ -105,7 +108,7 @@ func Run(ctx context.Context, d *proc.Deployment, o Options) (result Result, err
 	if result.Opening, err = r.balancesAndBooks(ctx, west); err != nil {
 		return result, err
 	}
-	if err := r.incident(ctx); err != nil {
+	if _, err := r.watchStatus(ctx, func() error { return r.incident(ctx) }); err != nil {
 		return result, err
 	}
 	balances := map[string]map[string]int64{}

@@ -2,68 +2,115 @@ package retries
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/internal/bench"
+	"github.com/lockstep-tx/lockstep/chaos/internal/truth"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
-// This file checks that status does not stay green while clients fail.
+// This file checks that status does not stay green while clients fail, and that no command reports success while money is wrong.
 
-const (
-	// namingLimit is the time in which status must name a fault that fails a tenth of the requests.
-	namingLimit = 30 * time.Second
-	// failingPeriod is long enough for a client's request to time out.
-	failingPeriod = answerLimit + 2*time.Second
-)
+const successIsTrue = "no command reports success while money is wrong"
 
-// requireNamed returns once status has a critical issue, a period has no failure, or fewer than a tenth of the requests have failed so far.
-// Repeats of answered requests do not count: they are quick, so they would hide that other clients get no answer. The fault must last meanwhile.
-func (p *player) requireNamed(ctx context.Context, f Fault) error {
-	began, attemptsBefore, failedBefore := time.Now(), p.counted(openAttempts), p.counted(openFailures)
-	for {
-		failedEarlier := p.counted(openFailures)
-		for until := time.Now().Add(failingPeriod); time.Now().Before(until); {
-			if issue := p.criticalIssue(ctx); issue != "" {
-				p.effect("status said: %.120s", issue)
-				return nil
-			}
-			if err := bench.Sleep(ctx, time.Second); err != nil {
-				return err
-			}
-		}
-		attempts, failed := p.counted(openAttempts)-attemptsBefore, p.counted(openFailures)-failedBefore
-		if p.counted(openFailures) == failedEarlier || failed*10 < attempts {
-			p.say("status has no critical issue, and %d of %d requests have failed", failed, attempts)
-			return nil
-		}
-		if time.Since(began) > namingLimit {
-			return &Violation{"status does not stay green while clients fail",
-				fmt.Errorf("%d of %d requests failed, and %v of %s brought no critical issue", failed, attempts, namingLimit, f.Kind)}
-		}
+// countWatched counts an attempt for the status watcher.
+func (r *run) countWatched(failed bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.watched.Sent++; failed {
+		r.watched.Failed++
 	}
 }
 
-// criticalIssue returns "" if status has none. A status that fails is not green either.
-func (p *player) criticalIssue(ctx context.Context) string {
-	out, err := p.operate(ctx, nil, "region", "status", "-o", "json")
-	type issue struct {
-		Summary  string
-		Critical bool
+// watchStatus runs load with a status watcher. A violation of the watcher comes before the load's error, which it may explain.
+func (r *run) watchStatus(ctx context.Context, load func() error) (summary string, _ error) {
+	r.status = truth.Watch(ctx, r.d, func() truth.Counts {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.watched
+	})
+	err := load()
+	summary, violation := r.status.Stop()
+	if violation != nil && !errors.Is(err, violation) {
+		err = errors.Join(&Violation{truth.Promise, violation}, err)
 	}
-	var regions []struct{ Issues []issue }
-	if err := errors.Join(err, json.NewDecoder(strings.NewReader(out)).Decode(&regions)); err != nil || len(regions) == 0 {
-		return fmt.Sprint("no status: ", err)
+	return summary, err
+}
+
+// awaitNamed lets a fault last until status names it, unless it fails fewer than a tenth of the requests.
+func (p *player) awaitNamed(ctx context.Context) error {
+	problem, violation := p.status.Settle(ctx)
+	if violation != nil {
+		return &Violation{truth.Promise, violation}
 	}
-	if i := slices.IndexFunc(regions[0].Issues, func(i issue) bool { return i.Critical }); i >= 0 {
-		return regions[0].Issues[i].Summary
+	if problem != "" {
+		p.effect("status said: %.120s", problem)
 	}
-	return ""
+	return context.Cause(ctx)
+}
+
+// requireRecovered checks a buyer in every region, directly after region recover has succeeded. The load must not use that buyer.
+// It repeats a read that fails, but does not wait for a balance to become right.
+func (p *player) requireRecovered(ctx context.Context, buyer string, want int64) error {
+	for i := range p.shops {
+		all := map[string]int64{}
+		if err := p.await(ctx, "the balances can be read", func() error { return p.addShopBalances(ctx, i, all) }); err != nil {
+			return err
+		}
+		if have, ok := all["buyer "+buyer]; !ok || have != want {
+			return &Violation{successIsTrue, fmt.Errorf("lockstep region recover has succeeded, but %s has %d in %s, want %d", buyer, have, regionNames[i], want)}
+		}
+	}
+	return nil
+}
+
+// falseSuccess returns a violation if the balances are wrong directly after drift verify has succeeded. Every request must have its outcome.
+// It returns nil if a step fails, because no success was reported then. Its caller repeats it while the money is wrong.
+func (p *player) falseSuccess(ctx context.Context) *Violation {
+	e := p.evidence()
+	err := p.finished(ctx)
+	if err == nil {
+		err = p.verifyDrift(ctx)
+	}
+	for i := 0; err == nil && i < len(p.shops); i++ {
+		e.Balances[regionNames[i]] = map[string]int64{}
+		err = p.addShopBalances(ctx, i, e.Balances[regionNames[i]])
+	}
+	if wrong := wrongBalances(e, p.orders); err == nil && len(wrong) > 0 {
+		return &Violation{successIsTrue, fmt.Errorf("lockstep drift verify has succeeded, but %s", wrong[0])}
+	}
+	return nil
+}
+
+// wrongBalances compares what is final once all transactions have finished. The service's background jobs may still
+// change the books, the messages, and the accounts of top-ups and card sales.
+func wrongBalances(e check.Retries, orders []*order) []string {
+	pending := map[string]bool{}
+	for _, o := range orders {
+		for account := range o.Effects {
+			pending[account] = pending[account] || o.name == topUp.name || o.name == cardSale.name
+		}
+	}
+	final := check.Retries{Opening: map[string]int64{}, Balances: e.Balances}
+	for account, opening := range e.Opening {
+		if kind, _, _ := strings.Cut(account, " "); slices.Contains([]string{"buyer", "merchant", "article"}, kind) && !pending[account] {
+			final.Opening[account] = opening
+		}
+	}
+	for _, request := range e.Requests {
+		request.Effects = maps.Clone(request.Effects)
+		maps.DeleteFunc(request.Effects, func(account string, _ int64) bool {
+			_, compared := final.Opening[account]
+			return !compared
+		})
+		final.Requests = append(final.Requests, request)
+	}
+	return final.Check().Violations
 }
 
 // failAccount makes every try of the buyers of one home fail. No check of a component can see that.
