@@ -75,7 +75,7 @@ func TestPaymentScenariosDetectUntrueCommands(t *testing.T) {
 	for name, c := range map[string]struct{ mutant, want, args string }{
 		"status has no critical issue": {`"region status") "$real" "$@" | sed 's/"critical":true/"critical":false/g'`,
 			"status does not stay green while clients fail", regionLoss},
-		"recover does not wait": {`"region recover") "$real" "$@" >/dev/null 2>&1 &`,
+		"recover does not wait": {`"region recover") timeout 60 "$real" "$@" >/dev/null 2>&1 &`,
 			"region recover has succeeded, but", regionLoss},
 		"verify compares nothing": {`"drift verify") true`,
 			"drift verify has succeeded, but", "payments --scenario kill --env LOCKSTEP_MUTANT=watermark-too-early"},
