@@ -14,7 +14,18 @@ import (
 )
 
 // call asks a participant. The status is 0 where it has not answered.
-func (r *Reconciler) call(ctx context.Context, rep *Report, method, url string, body []byte, headers map[string]string) ([]byte, int, error) {
+func (r *Reconciler) call(ctx context.Context, rep *Report, method, url string, body []byte, headers map[string]string) (answer []byte, status int, err error) {
+	_, address, _ := strings.Cut(url, "://")
+	host, _, _ := strings.Cut(address, "/")
+	err = r.silence.guard(ctx, host[strings.LastIndexByte(host, '@')+1:], func(ctx context.Context) (err error) {
+		answer, status, err = r.exchange(ctx, rep, method, url, body, headers)
+		return err
+	})
+	return answer, status, err
+}
+
+// exchange sends one request.
+func (r *Reconciler) exchange(ctx context.Context, rep *Report, method, url string, body []byte, headers map[string]string) ([]byte, int, error) {
 	var heard atomic.Bool
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(w httptrace.WroteRequestInfo) { heard.Store(w.Err == nil) }})
 	req, err := http.NewRequestWithContext(traced, method, url, bytes.NewReader(body))

@@ -59,6 +59,8 @@ type Reconciler struct {
 	compared map[string]*recentGids
 	// distances has the network's delay to each region and to each participant's host. It may be nil.
 	distances map[string]time.Duration
+	// silence is nil unless the distances were measured.
+	silence *silence
 	// byIndex are all regions where some are left out.
 	byIndex []string
 	removed []string

@@ -100,6 +100,7 @@ func (w *Watch) begin(ctx context.Context, at place, c *bookCheck) {
 	pass.PeriodMillis = w.period().Milliseconds()
 	go func() {
 		defer close(c.done)
+		ctx := patiently(ctx)
 		endpoint := rec.participants(at.region)[at.participant]
 		if rec.answers(ctx, c.rep, at.region, at.participant, endpoint) {
 			if err := rec.check(ctx, c.rep, at.region, at.participant, endpoint); err != nil {
