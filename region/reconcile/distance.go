@@ -13,7 +13,7 @@ import (
 // measureDistances also makes requests to silent regions and hosts fail early; see silence. Call it on a new Reconciler.
 func (r *Reconciler) measureDistances(ctx context.Context) {
 	plain := *r
-	s := &silence{probes: map[string]func(context.Context) error{}}
+	s := &silence{probes: map[string]func(context.Context) error{}, fromTheStart: map[string]bool{}}
 	for _, region := range r.Regions {
 		s.probes[region] = func(ctx context.Context) error {
 			_, err := plain.Ask.Get(ctx, region, "/v1/drift/row?gid=probe")
@@ -34,10 +34,11 @@ func (r *Reconciler) measureDistances(ctx context.Context) {
 	for target := range s.probes {
 		all.Go(func() {
 			began := time.Now()
-			s.probe(ctx, target)
+			silent := s.probe(ctx, target)
 			mu.Lock()
 			defer mu.Unlock()
 			distances[target] = time.Since(began)
+			s.fromTheStart[target] = silent
 		})
 	}
 	all.Wait()

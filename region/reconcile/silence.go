@@ -23,6 +23,8 @@ var errSilent = fmt.Errorf("it did not answer within %v", silentAfter)
 type silence struct {
 	probes map[string]func(context.Context) error
 	silent sync.Map
+	// fromTheStart has those that were silent before the window.
+	fromTheStart map[string]bool
 }
 
 // probe reports whether a target is silent. The scan reports any other failure itself.
@@ -48,11 +50,11 @@ func (s *silence) guard(ctx context.Context, target string, request func(context
 	if s == nil || s.probes[target] == nil {
 		return request(ctx)
 	}
+	if ctx.Value(patientKey{}) != nil && !s.fromTheStart[target] {
+		return request(ctx)
+	}
 	if _, silent := s.silent.Load(target); silent {
 		return errSilent
-	}
-	if ctx.Value(patientKey{}) != nil {
-		return request(ctx)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

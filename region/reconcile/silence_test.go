@@ -66,6 +66,10 @@ func TestAScanWaitsForASlowTargetButNotForOneThatFallsSilent(t *testing.T) {
 					t.Errorf("%s that is cut off: %v after %v, want %v", name, err, time.Since(began), want)
 				}
 			}
+			west.cut.Store(false)
+			if err := request(patiently(t.Context()), r); err != nil {
+				t.Errorf("a long check fails after %s was silent once: %v", name, err)
+			}
 		})
 	}
 }

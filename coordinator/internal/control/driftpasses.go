@@ -61,7 +61,7 @@ func driftLoops(at *reconcile.Checkpoint, now time.Time) (loops []DriftLoop) {
 	balances := map[string]DriftLoop{}
 	for key, sweep := range at.Sweeps {
 		name := key[strings.LastIndexByte(key, '/')+1:]
-		loop := DriftLoop{"balances of " + name, sweep.Covered, sweep.Expected(now).Milliseconds()}
+		loop := DriftLoop{"balances of " + name, sweep.Covered, sweep.Expected(time.UnixMilli(at.At)).Milliseconds()} // Only a window stores its progress.
 		if other, found := balances[name]; found {
 			loop.CoveredMillis = min(loop.CoveredMillis, other.CoveredMillis)
 			loop.ExpectedMillis = max(loop.ExpectedMillis, other.ExpectedMillis)

@@ -71,6 +71,7 @@ type scannerState struct {
 func (s Drift) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
+	finished := map[string]int64{}
 	for _, name := range []string{scannerName, ""} {
 		at, err := reconcile.LoadNamedCheckpoint(ctx, s.Arbiter, name)
 		if err != nil {
@@ -82,10 +83,14 @@ func (s Drift) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
 			out.Passes = driftPasses(at.Passes, time.Now())
 			out.Loops = driftLoops(&at, time.Now())
 		}
+		finished[name] = at.At
 		out.VerifiedMillis = max(out.VerifiedMillis, at.VerifiedTo())
 	}
 	if err := s.readRow(ctx, scannerTable, scannerKey, &out.scannerState); err != nil {
 		return out, err
+	}
+	if replacedByWatch := millis(finished[""]-finished[scannerName]) > max(verifiedAgeMax, 3*millis(out.IntervalMillis)); replacedByWatch {
+		out.Unreadable = "" // Only the servers' scanner would update it.
 	}
 	out.Unverified = out.unverified(time.Now())
 	findings, err := s.Findings(ctx, false)
@@ -273,7 +278,8 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]boo
 			sc.Log.Warn("a drift repair failed and will be retried", "err", scan.RepairErr)
 		}
 		problems[[2]bool{scan.Report.Behind, scan.Report.Whole}] = text.Shorten(strings.Join(scan.Report.Skipped, "; "), 500)
-		if !scan.Report.Behind && !scan.Report.Whole {
+		isWindow := !scan.Report.Behind && !scan.Report.Whole
+		if couldTell := len(scan.Report.Skipped) == 0 || len(scan.Report.Unread) > 0; isWindow && couldTell {
 			state.Unreadable = text.Shorten(strings.Join(scan.Report.Unread, "; "), 500)
 		}
 		state.Problem = slices.Max(slices.Collect(maps.Values(problems)))

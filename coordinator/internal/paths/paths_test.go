@@ -219,9 +219,9 @@ func TestARegionWithoutSlotsReportsItsClients(t *testing.T) {
 	p := &Prober{Tracker: &Tracker{}, Region: "east", Owners: func() *slot.Map { return &owners }, Table: func() *registry.Table { return table },
 		Read: func(context.Context, int) error { return nil },
 		Participant: func(context.Context, *registry.Participant, string) (Health, error) {
-			return Health{Clients: &ClientCounts{Process: "one", Failed: 9, Error: "no coordinator"}}, nil
+			return Health{Clients: &ClientCounts{Process: "one", Failed: 9, Error: "no coordinator"}}, errors.New("no call needs it")
 		}}
-	p.round(t.Context(), false)
+	p.ProbeAll(t.Context())
 	if found := problems(p.Tracker); len(found) != 1 || !strings.Contains(found[0], "clients to pay in east: 9 of 9") {
 		t.Errorf("the problems are %q", found)
 	}

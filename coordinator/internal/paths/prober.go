@@ -69,7 +69,7 @@ func (p *Prober) round(caller context.Context, everyPath bool) {
 	}
 	ctx, cancel := context.WithTimeout(caller, probeTimeout)
 	defer cancel()
-	slots := map[string][]int{p.Region: nil} // A region without slots still takes requests.
+	slots := map[string][]int{}
 	for n, owner := range owners {
 		if owner.Status == slot.Active {
 			slots[owner.Region] = append(slots[owner.Region], n)
@@ -86,10 +86,14 @@ func (p *Prober) round(caller context.Context, everyPath bool) {
 			})
 		}
 	}
-	for home, owned := range slots {
-		if len(owned) > 0 {
-			probe(Key{Transactions, p.Region, home, ""}, false, func() error { return p.probeSlot(ctx, owners, home, owned) })
+	// A region without slots still takes requests. No call goes to its participants, so only what they say of their clients counts.
+	for _, database := range table.Databases() {
+		if len(slots[p.Region]) == 0 && database.Endpoints[p.Region] != "" {
+			all.Go(func() { _ = p.probeParticipant(ctx, &database, p.Region, everyPath) })
 		}
+	}
+	for home, owned := range slots {
+		probe(Key{Transactions, p.Region, home, ""}, false, func() error { return p.probeSlot(ctx, owners, home, owned) })
 		for _, database := range table.Databases() {
 			if database.Endpoints[home] == "" {
 				continue

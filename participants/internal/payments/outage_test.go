@@ -33,6 +33,8 @@ func TestARequestThatItsChannelFailsCountsAsFailed(t *testing.T) {
 	f.want(pay, wallet("waits"), 202, "")
 	f.losing(map[string]loss{"cheap start": notSent})
 	f.want(pay, card("second", 100, ""), 200, "")
+	f.gateway.Channels["wechat"] = overLimit{f.gateway.Channels["wechat"]}
+	f.want(pay, wallet("large"), 422, "channel_unavailable")
 	expect(0, "")
 
 	f.losing(map[string]loss{"cheap start": notSent, "dear start": notSent})
@@ -43,6 +45,13 @@ func TestARequestThatItsChannelFailsCountsAsFailed(t *testing.T) {
 	expect(2, "202: channel")
 	f.want(on("second", "refunds"), `{"refund_no":"a","amount":1}`, 202, "")
 	expect(3, "202: channel dear")
+}
+
+// overLimit is a channel that works, but cannot take this order.
+type overLimit struct{ channel.Channel }
+
+func (overLimit) Start(context.Context, channel.Order) (channel.Result, error) {
+	return channel.Result{State: channel.Unavailable, Code: "RULE_LIMIT", OrderSpecific: true}, nil
 }
 
 // unreachable is a channel that refuses connections.

@@ -98,8 +98,8 @@ func (s *Service) begin(ctx context.Context, c *settings.Settings, p *Payment, d
 	}
 	if err != nil {
 		s.Log.Warn("a channel did not start a payment", "payment", p.ID, "channel", name, "err", err)
+		s.startErrors.note(ctx, name, result, err)
 	}
-	s.startErrors.note(name, err)
 	// One payment must not stop the channel for all merchants.
 	repeated := slices.ContainsFunc(p.Attempts[:len(p.Attempts)-1], func(a *attempt) bool { return a.Channel == name })
 	if err != nil && (repeated || result.OrderSpecific) {

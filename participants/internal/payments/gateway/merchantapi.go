@@ -2,13 +2,11 @@ package gateway
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"io"
 	"net/http"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonapi"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/accounting"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
@@ -34,8 +32,7 @@ func (s *Service) advance(ctx context.Context, p *Payment) (*Payment, error) {
 	}
 	var ended *Payment
 	done := s.Tasks.Start(ctx, PaymentAccount(p.ID), func(ctx context.Context) (err error) {
-		ended, err = s.Drive(ctx, p, false)
-		branch.ReportFailure(ctx, cmp.Or(err, s.startErrors.outage(ended)))
+		ended, err = s.driveForRequest(ctx, p)
 		return err
 	})
 	select {

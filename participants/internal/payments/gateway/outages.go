@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/channel"
 )
 
@@ -19,22 +20,38 @@ const (
 	probeTimeout = 3 * time.Second
 )
 
-// startErrors has the last error of Start, by channel. A success removes it.
+// startErrors has the last error of Start that was not about one order, by channel.
 type startErrors struct{ byChannel sync.Map }
 
-func (e *startErrors) note(name string, err error) {
-	if err == nil {
-		e.byChannel.Delete(name)
-	} else {
+// startResults says how the channels have answered the calls of Start in one request.
+type startResults struct{ refusedOrder, failed bool }
+
+type startResultsKey struct{}
+
+// note records that Start has failed.
+func (e *startErrors) note(ctx context.Context, name string, result channel.Result, err error) {
+	if !result.OrderSpecific {
 		e.byChannel.Store(name, err)
+	}
+	if results, ok := ctx.Value(startResultsKey{}).(*startResults); ok {
+		results.refusedOrder = results.refusedOrder || result.OrderSpecific
+		results.failed = results.failed || !result.OrderSpecific
 	}
 }
 
-// outage returns nil unless a payment has ended because no channel could take it. p may be nil.
-func (e *startErrors) outage(p *Payment) error {
-	if p == nil || p.Reason != reasonNoChannel {
-		return nil
+// driveForRequest is Drive. The request counts as failed after an error, and if the payment ends because its channels are out of order.
+func (s *Service) driveForRequest(ctx context.Context, p *Payment) (ended *Payment, err error) {
+	var results startResults
+	ended, err = s.Drive(context.WithValue(ctx, startResultsKey{}, &results), p, false)
+	branch.ReportFailure(ctx, err)
+	if onlyThisOrder := results.refusedOrder && !results.failed; ended != nil && ended.Reason == reasonNoChannel && !onlyThisOrder {
+		branch.ReportFailure(ctx, s.startErrors.outage(ended))
 	}
+	return ended, err
+}
+
+// outage describes why no channel could take a payment.
+func (e *startErrors) outage(p *Payment) error {
 	all := fmt.Errorf("no channel could take a %s payment", p.Request.Method)
 	for _, name := range p.Channels {
 		last, _ := e.byChannel.Load(name)
