@@ -36,3 +36,14 @@ func TestAnUnreadableParticipantIsAnIssueUnlessItIsAllowed(t *testing.T) {
 		t.Errorf("if it is allowed: %+v", got)
 	}
 }
+
+func TestASweepIsJudgedAsOfTheCheckpointThatStoredIt(t *testing.T) {
+	stored := time.UnixMilli(1_800_000_000_000)
+	for before, want := range map[time.Duration]time.Duration{30 * time.Second: time.Minute, time.Hour: time.Hour} {
+		began := stored.Add(-before).UnixMilli()
+		at := reconcile.Checkpoint{At: stored.UnixMilli(), Sweeps: map[string]reconcile.Sweep{"east/pay": {Began: began, Covered: began}}}
+		if got := driftLoops(&at, stored.Add(20*time.Minute)); len(got) != 1 || millis(got[0].ExpectedMillis) != want {
+			t.Errorf("a sweep that began %v before the checkpoint: %+v, want a round of %v", before, got, want)
+		}
+	}
+}
