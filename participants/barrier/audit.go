@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -84,6 +85,9 @@ func (b *Barrier) audit(ctx context.Context, since time.Time, within string) (ou
 		recent+without(b.Table(), " AND t.barrier_id = r.barrier_id AND t.op IN ('try', 'cancel') AND t.op <> r.op")+")", b.dialect.timeArg(since))
 	out.Unassigned = branches("reason IN ('try', 'confirm')"+recent+without(b.beside("touched"), "")+without(b.Table(), " AND t.op <> r.op"), b.dialect.timeArg(since))
 	if err == nil {
+		out.Unassigned, err = b.withoutEntries(ctx, out.Unassigned)
+	}
+	if err == nil {
 		out.Differences, err = b.explainMalformed(ctx, out.Malformed)
 	}
 	return out, err
@@ -130,8 +134,16 @@ func (b *Barrier) RepairFence(ctx context.Context, was, want FenceState) error {
 
 // TracksHold reports whether an open hold has the rows that its cancel and a handover of its account depend on.
 func (b *Barrier) TracksHold(ctx context.Context, k BranchKey, account string) (bool, error) {
+	unmarked, err := b.withoutEntries(ctx, []BranchKey{k})
+	if err != nil {
+		return false, err
+	}
+	if len(unmarked) == 0 {
+		ops, err := b.Ops(ctx, []BranchKey{k})
+		return ops[k][OpTry] == OpTry, err
+	}
 	a, n := b.dialect.arg, 0
-	err := Reading(b.db).QueryRowContext(ctx, "SELECT count(*) FROM "+b.Table()+" r JOIN "+b.beside("touched")+" t ON t.gid = r.gid AND t.branch_id = r.branch_id WHERE r.gid = "+a(1)+
+	err = Reading(b.db).QueryRowContext(ctx, "SELECT count(*) FROM "+b.Table()+" r JOIN "+b.beside("touched")+" t ON t.gid = r.gid AND t.branch_id = r.branch_id WHERE r.gid = "+a(1)+
 		" AND r.branch_id = "+a(2)+" AND r.op = 'try' AND r.reason = 'try' AND r.barrier_id = '01' AND t.slot IN ("+a(3)+", "+a(4)+") AND t.durability IN ('', 'global')",
 		k.Gid, k.Branch, SlotOf(account), SlotOf(k.Gid)).Scan(&n)
 	return n > 0, err
@@ -145,6 +157,14 @@ func (b *Barrier) TrackHold(ctx context.Context, tx *sql.Tx, k BranchKey, accoun
 			return err
 		}
 	}
-	_, err := b.insertRows(ctx, tx, SlotOf(account), []Row{{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: OpTry, BarrierID: "01", Reason: OpTry}})
+	heads, err := b.entryHeads(ctx, tx, []string{k.Gid})
+	if err != nil {
+		return err
+	}
+	slot := SlotOf(account)
+	if heads[k].hold != outcome.Unmarked {
+		slot = -1
+	}
+	_, err = b.insertRows(ctx, tx, slot, []Row{{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: OpTry, BarrierID: "01", Reason: OpTry}})
 	return err
 }

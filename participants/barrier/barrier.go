@@ -107,6 +107,9 @@ type Barrier struct {
 
 	fences, touched, blocked, storeTable *bulk.Table
 
+	// entries is nil unless UseEntries was called.
+	entries *entries
+
 	contact contact
 	stuck   stuckCalls
 	store   storeguard.Memory
@@ -199,14 +202,15 @@ func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, bu
 			return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 		}
 	}
-	if err := b.touch(ctx, tx, f, []*Call{call}, func(int) Outcome { return outcome }); err != nil {
+	outcomes, err := b.completeRows(ctx, tx, f, []*Call{call}, []member{m}, []Outcome{outcome})
+	if err != nil {
 		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
 	if err := guard.commitCalls(ctx, local, f.wrote()); err != nil {
 		return Unknown, fmt.Errorf("barrier %s: commit: %w", call, err)
 	}
 	b.saw(locks, f)
-	return outcome, nil
+	return outcomes[0], nil
 }
 
 // QueryPrepared answers a message's check-back: nil if its local part is committed, ErrRefused if it is not and, from

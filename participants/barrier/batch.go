@@ -122,17 +122,22 @@ func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, resu
 		return err
 	}
 	var failed []int
+	outcomes := make([]Outcome, len(together))
 	for n, i := range together {
 		if results[i].Err != nil {
 			results[i].Outcome = Unknown
 			failed = append(failed, n)
 		}
+		outcomes[n] = results[i].Outcome
 	}
 	if err := b.forgetAll(ctx, tx, members, f, failed); err != nil {
 		return err
 	}
-	if err := b.touch(ctx, tx, f, own, func(n int) Outcome { return results[together[n]].Outcome }); err != nil {
+	if outcomes, err = b.completeRows(ctx, tx, f, own, members, outcomes); err != nil {
 		return err
+	}
+	for n, i := range together {
+		results[i].Outcome = outcomes[n]
 	}
 	if err := guard.commitCalls(ctx, local, f.wrote()); err != nil {
 		return fmt.Errorf("commit: %w", err)
@@ -229,7 +234,7 @@ func (w *batchWork) run(ctx context.Context, isSet bool, business func() error) 
 
 // forget takes back the rows that a member has written, where it came to nothing.
 func (b *Barrier) forget(ctx context.Context, tx *sql.Tx, m *member, own *found) error {
-	if own.first {
+	if own.first && !own.deferred {
 		if err := b.dialect.forget(ctx, tx, m.key, m.op); err != nil {
 			return err
 		}

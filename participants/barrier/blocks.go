@@ -68,7 +68,7 @@ func (b *Barrier) Isolate(ctx context.Context, tx *sql.Tx, account string, work 
 // Blocks returns one active block for each blocked account, with only the gid of its branch.
 func (b *Barrier) Blocks(ctx context.Context) ([]Block, error) {
 	var blocks []Block
-	err := bulk.EachRow(ctx, Reading(b.db), b.blocksQuery(""), nil, func(rows *sql.Rows) error {
+	err := bulk.EachRow(ctx, Reading(b.db), b.blocksQuery(b.dialect.arg(1), ""), b.blockEndedArgs(), func(rows *sql.Rows) error {
 		block, err := scanBlock(rows)
 		blocks = append(blocks, block)
 		return err
@@ -131,7 +131,7 @@ func (b *Barrier) blocksOfSlots(ctx context.Context, tx *sql.Tx, slots []int) (m
 		b.hasBlocks.Store(true)
 	}
 	bySlot := map[int][]Block{}
-	err := bulk.Select(ctx, tx, b.blocked, b.blocksQuery(" AND slot "+bulk.Keys), nil, distinctSlots(slots), func(rows *sql.Rows) error {
+	err := bulk.Select(ctx, tx, b.blocked, b.blocksQuery("?", " AND slot "+bulk.Keys), b.blockEndedArgs(), distinctSlots(slots), func(rows *sql.Rows) error {
 		block, err := scanBlock(rows)
 		bySlot[block.Slot] = append(bySlot[block.Slot], block)
 		return err
@@ -141,16 +141,34 @@ func (b *Barrier) blocksOfSlots(ctx context.Context, tx *sql.Tx, slots []int) (m
 
 // deleteEndedBlocks must run before barrier rows are cleaned, because those rows are what ends a block.
 func (b *Barrier) deleteEndedBlocks(ctx context.Context) error {
-	_, err := b.db.ExecContext(ctx, "DELETE FROM "+b.beside("blocked")+" WHERE "+b.blockEnded())
+	_, err := b.db.ExecContext(ctx, "DELETE FROM "+b.beside("blocked")+" WHERE "+b.blockEnded(b.dialect.arg(1)), b.blockEndedArgs()...)
 	return unlessUnavailable(err)
 }
 
-func (b *Barrier) blockEnded() string {
-	return fmt.Sprintf("EXISTS (SELECT 1 FROM %s r WHERE r.gid = %[2]s.gid AND r.branch_id = %[2]s.branch_id AND (r.op = 'confirm' OR r.op = 'cancel' AND is_hold))", b.Table(), b.beside("blocked"))
+// blockEnded is a condition on a row of the table. It uses placeholder for blockEndedArgs.
+func (b *Barrier) blockEnded(placeholder string) string {
+	exists := func(table, alias, and string) string {
+		if b.kind == PostgreSQL { // This keeps the planner from hashing the whole table instead of looking up each block's branch.
+			and += " OFFSET 0"
+		}
+		return fmt.Sprintf("EXISTS (SELECT 1 FROM %[1]s %[2]s WHERE %[2]s.gid = %[3]s.gid AND %[2]s.branch_id = %[3]s.branch_id AND %[4]s)", table, alias, b.beside("blocked"), and)
+	}
+	hasRow := exists(b.Table(), "r", "(r.op = 'confirm' OR r.op = 'cancel' AND is_hold)")
+	if b.entries == nil {
+		return hasRow
+	}
+	return "(" + hasRow + " OR " + exists(b.entries.table.Name, "e", b.entries.own(placeholder)+" AND e.state = 'posted'") + ")"
 }
 
-func (b *Barrier) blocksQuery(and string) string {
-	return "SELECT slot, account, min(gid), min(cause) FROM " + b.beside("blocked") + " WHERE NOT " + b.blockEnded() + and + " GROUP BY slot, account ORDER BY account, slot"
+func (b *Barrier) blockEndedArgs() []any {
+	if b.entries == nil {
+		return nil
+	}
+	return []any{b.entries.participant}
+}
+
+func (b *Barrier) blocksQuery(placeholder, and string) string {
+	return "SELECT slot, account, min(gid), min(cause) FROM " + b.beside("blocked") + " WHERE NOT " + b.blockEnded(placeholder) + and + " GROUP BY slot, account ORDER BY account, slot"
 }
 
 func scanBlock(rows *sql.Rows) (block Block, err error) {

@@ -10,8 +10,8 @@ import (
 
 // This file lets drift scans check and repair lockstep_touched, by which a handover finds the ended branches of a slot.
 
-// SlotsOfEnded returns the slots that are recorded for each confirmed or cancelled branch. The list of a branch without any
-// is empty, but not nil. One statement reads both tables, so a concurrent call or cleanup cannot cause an empty list.
+// SlotsOfEnded returns the slots that are recorded for each confirmed or cancelled branch whose rows are not replaced. The list of a branch
+// without any is empty, but not nil. One statement reads both tables, so a concurrent call or cleanup cannot cause an empty list.
 func (b *Barrier) SlotsOfEnded(ctx context.Context, keys []BranchKey) (map[BranchKey][]int, error) {
 	found := map[BranchKey][]int{}
 	query := "SELECT r.gid, r.branch_id, t.slot FROM " + b.Table() + " r LEFT JOIN " + b.touched.Name + " t ON t.gid = r.gid AND t.branch_id = r.branch_id" +
@@ -30,7 +30,19 @@ func (b *Barrier) SlotsOfEnded(ctx context.Context, keys []BranchKey) (map[Branc
 	if err != nil {
 		return nil, fmt.Errorf("read the slots of %d branches: %w", len(keys), err)
 	}
-	return found, nil
+	var unlisted []BranchKey
+	for k, slots := range found {
+		if len(slots) == 0 {
+			unlisted = append(unlisted, k)
+		}
+	}
+	ended, err := b.outcomesOf(ctx, Reading(b.db), distinctGids(unlisted))
+	for _, k := range unlisted {
+		if ended.of(k).Posted != "" { // Its entry names the account.
+			delete(found, k)
+		}
+	}
+	return found, err
 }
 
 // RestoreSlot records the slot of an ended branch's account. Call it in Fenced, with that slot.

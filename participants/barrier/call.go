@@ -116,6 +116,10 @@ type Call struct {
 	Repair bool
 	// Foreseen is what the books have read for Restore before calls wait for it; only they know it.
 	Foreseen any
+	// Replaceable lets the function of a replicated branch replace the branch's rows; see replace.go.
+	// That function sets Replacement. Other participants use neither.
+	Replaceable bool
+	Replacement Replacement
 
 	moved  bool   // the account's slot is past its first epoch
 	tried  bool   // the barrier holds the row of a try that ran; known for confirms and cancels
@@ -139,6 +143,7 @@ func (c *Call) Tried() bool { return c.tried }
 func (c *Call) rule(f *facts) {
 	c.fence = new(f.fences[c.account()])
 	c.policy = Policy{}
+	c.Replacement = NotReplaced
 	if !c.Apply || c.Op != OpTry {
 		c.policy = f.fences[c.account()].policy
 	}

@@ -109,6 +109,7 @@ type member struct {
 	undone                string // the op whose row a cancel writes too; "" if none
 	rival                 string // confirm and cancel take turns on the row of this op; "" where there is nothing to exclude
 	needRows              bool   // the rows that were there decide, even if this one is new
+	defers                bool   // see Barrier.defersRow
 }
 
 // facts are what enter found.
@@ -126,6 +127,7 @@ type fenceRow struct {
 
 type found struct {
 	tombstone, first bool              // the undone op's row, the op's own row is new
+	deferred         bool              // the op's own row counts as new, but is not written yet
 	rows             map[string]string // the branch's rows under this barrier_id, the new ones too: op to the op that wrote it
 }
 

@@ -1,6 +1,7 @@
 package barrier
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -20,6 +21,8 @@ const (
 	endedPerPage = 2000
 
 	rowColumns = "trans_type, gid, branch_id, op, barrier_id, reason"
+	// isLasting is the condition for the rows that only retention deletes. A try's row may go with its confirm; see replace.go.
+	isLasting = "NOT (op = 'try' AND reason = 'try')"
 )
 
 // Key returns the row's branch.
@@ -44,7 +47,7 @@ func (b *Barrier) Mark(ctx context.Context, slots []int) (mark int64, err error)
 }
 
 // ReadEnded returns a page without its content, and the page's rows by account slot: all rows of each cancelled branch,
-// and the confirm of each posted one. tx must read one snapshot, which begins after Mark has returned mark for the slots.
+// and the stored confirm of each posted one. tx must read one snapshot, which begins after Mark has returned mark for the slots.
 func (b *Barrier) ReadEnded(ctx context.Context, tx *sql.Tx, read history.Read, mark int64) (page history.Page, _ map[int][]Row, err error) {
 	if page.From, err = b.resumeAt(ctx, tx, read, mark); err != nil {
 		return page, nil, err
@@ -55,7 +58,8 @@ func (b *Barrier) ReadEnded(ctx context.Context, tx *sql.Tx, read history.Read, 
 	}
 	if len(ended) < endedPerPage {
 		var first int64
-		if err := tx.QueryRowContext(ctx, "SELECT coalesce(min(id), 0) FROM "+b.Table()+" WHERE id > "+b.dialect.arg(1), through).Scan(&first); err != nil {
+		query := "SELECT id FROM " + b.Table() + " WHERE id > " + b.dialect.arg(1) + " AND " + isLasting + " ORDER BY id LIMIT 1"
+		if err := tx.QueryRowContext(ctx, query, through).Scan(&first); err != nil && !errors.Is(err, sql.ErrNoRows) {
 			return page, nil, fmt.Errorf("find the barrier row after %d: %w", through, err)
 		}
 		// The last page goes past the mark, so that it has every posting of the snapshot.
@@ -115,10 +119,10 @@ func (b *Barrier) resumeAt(ctx context.Context, tx *sql.Tx, read history.Read, m
 	return from, nil
 }
 
-// cursorAt names the newest row up to an id.
+// cursorAt names the newest lasting row up to an id. While that row exists, every new row gets a higher id, even where ids are reused.
 func (b *Barrier) cursorAt(ctx context.Context, tx *sql.Tx, id int64) (cursor history.Cursor, _ error) {
 	var r Row
-	err := tx.QueryRowContext(ctx, "SELECT "+rowColumns+", id FROM "+b.Table()+" WHERE id <= "+b.dialect.arg(1)+" ORDER BY id DESC LIMIT 1", id).Scan(append(r.fields(), &cursor.Row)...)
+	err := tx.QueryRowContext(ctx, "SELECT "+rowColumns+", id FROM "+b.Table()+" WHERE id <= "+b.dialect.arg(1)+" AND "+isLasting+" ORDER BY id DESC LIMIT 1", id).Scan(append(r.fields(), &cursor.Row)...)
 	if errors.Is(err, sql.ErrNoRows) {
 		return history.Cursor{}, nil
 	} else if err != nil {
@@ -163,23 +167,8 @@ func (b *Barrier) groupBySlot(ctx context.Context, tx *sql.Tx, ended []Row, slot
 	return bySlot, err
 }
 
-func (b *Barrier) rowsOfBranches(ctx context.Context, tx *sql.Tx, keys []BranchKey) (found []Row, _ error) {
-	wanted := make(map[BranchKey]bool, len(keys))
-	for _, k := range keys {
-		wanted[k] = true
-	}
-	err := bulk.Select(ctx, tx, b.rows(), "SELECT "+rowColumns+" FROM "+b.Table()+" WHERE gid "+bulk.Keys, nil, distinctGids(keys), func(rows *sql.Rows) error {
-		var r Row
-		err := rows.Scan(r.fields()...)
-		if wanted[r.Key()] {
-			found = append(found, r)
-		}
-		return err
-	})
-	if err != nil {
-		return nil, fmt.Errorf("read the barrier rows of %d branches: %w", len(keys), err)
-	}
-	return found, nil
+func compareBranches(x, y BranchKey) int {
+	return cmp.Or(cmp.Compare(x.Gid, y.Gid), cmp.Compare(x.Branch, y.Branch))
 }
 
 func distinctGids(keys []BranchKey) []string {

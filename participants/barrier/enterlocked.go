@@ -32,9 +32,12 @@ func enterLocked(ctx context.Context, tx *sql.Tx, d dialect, table *bulk.Table, 
 	for i := range members {
 		m, own := &members[i], &f.members[i]
 		for _, op := range m.wanted() {
-			if _, exists := own.rows[op]; !exists {
-				missing = append(missing, []any{m.transType, m.gid, m.branch, op, m.barrierID, m.reason})
-				own.add(m, op, m.reason, true)
+			if _, exists := own.rows[op]; exists {
+				continue
+			}
+			own.add(m, op, m.reason, true)
+			if own.deferred = m.defers; !own.deferred {
+				missing = append(missing, m.row(op))
 			}
 		}
 	}
@@ -87,4 +90,10 @@ func (f *facts) readRows(ctx context.Context, tx *sql.Tx, table *bulk.Table, mem
 		}
 		return nil
 	})
+}
+
+// entersLocked reports whether some members use enterLocked. It takes a fixed number of statements for any number of members,
+// and only it can defer a row.
+func entersLocked(members []member) bool {
+	return len(members) > 1 || len(members) == 1 && members[0].defers
 }

@@ -89,7 +89,7 @@ func (b *Barrier) touch(ctx context.Context, tx *sql.Tx, f *facts, calls []*Call
 	for i, c := range calls {
 		o := outcome(i)
 		n := c.account()
-		if c.inRegions(f.fences[n].epoch) && (o == Empty || o == Done && (c.Apply || undoes(c.Op) == "" && rivalOf(c.Op) == "")) {
+		if c.Replacement == NotReplaced && c.inRegions(f.fences[n].epoch) && (o == Empty || o == Done && (c.Apply || undoes(c.Op) == "" && rivalOf(c.Op) == "")) {
 			rows = append(rows, []any{int64(n), c.Gid, c.BranchID, c.durability()})
 		}
 	}
@@ -274,27 +274,19 @@ func (b *Barrier) Refuse(ctx context.Context, gid string, epoch int64, branches 
 const OpFence = "fence"
 
 func (b *Barrier) been(ctx context.Context, tx *sql.Tx, gid, branch string) (string, error) {
-	rows, err := tx.QueryContext(ctx, "SELECT op, reason FROM "+b.dialect.table()+" WHERE gid = "+b.dialect.arg(1)+" AND branch_id = "+b.dialect.arg(2), gid, branch)
-	if err != nil {
-		return "", err
-	}
-	defer rows.Close()
+	rows, err := b.rowsOfBranches(ctx, tx, []BranchKey{{gid, branch}})
 	was := "none"
-	for rows.Next() {
-		var op, reason string
-		if err := rows.Scan(&op, &reason); err != nil {
-			return "", err
-		}
+	for _, r := range rows {
 		switch {
-		case op == OpConfirm:
+		case r.Op == OpConfirm:
 			was = "confirmed"
-		case op == OpCancel:
+		case r.Op == OpCancel:
 			was = "cancelled"
-		case op == OpTry && reason == OpTry && was == "none":
+		case r.Op == OpTry && r.Reason == OpTry && was == "none":
 			was = "tried"
 		}
 	}
-	return was, rows.Err()
+	return was, err
 }
 
 // BranchKey names a branch.
@@ -309,26 +301,7 @@ const opsAtOnce = 50
 // Ops reads the barrier rows of branches: for each that has any, its ops with the op that wrote the row, of the first barrier
 // call alone.
 func (b *Barrier) Ops(ctx context.Context, branches []BranchKey) (map[BranchKey]map[string]string, error) {
-	out := map[BranchKey]map[string]string{}
-	for _, k := range branches {
-		out[k] = map[string]string{}
-	}
-	query := "SELECT gid, branch_id, op, reason FROM " + b.dialect.table() + " WHERE barrier_id = '01' AND gid " + bulk.Keys
-	err := bulk.Select(ctx, Reading(b.db), b.rows(), query, nil, distinctGids(branches), func(rows *sql.Rows) error {
-		var k BranchKey
-		var op, reason string
-		if err := rows.Scan(&k.Gid, &k.Branch, &op, &reason); err != nil {
-			return err
-		}
-		if ops := out[k]; ops != nil { // of a branch that was asked for
-			ops[op] = reason
-		}
-		return nil
-	})
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
+	return b.opsOf(ctx, Reading(b.db), branches)
 }
 
 // change runs work under the exclusive locks of slots, a few times if it falls to a deadlock.

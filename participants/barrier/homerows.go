@@ -33,11 +33,27 @@ func (b *Barrier) rowsOf(ctx context.Context, tx *sql.Tx, slot int) ([]Row, erro
 		}
 		out = append(out, r)
 	}
-	return out, rows.Err()
+	if err := rows.Err(); err != nil {
+		return nil, err
+	}
+	keys, err := b.branchesOfSlot(ctx, tx, slot)
+	if err != nil {
+		return nil, err
+	}
+	listed := map[BranchKey]bool{}
+	for _, r := range out {
+		listed[r.Key()] = true
+	}
+	others, err := b.rowsOfBranches(ctx, tx, slices.DeleteFunc(keys, func(k BranchKey) bool { return listed[k] }))
+	return append(out, others...), err
 }
 
 // insertRows inserts barrier rows that are not here and gives those; a slot of -1 touches no account.
 func (b *Barrier) insertRows(ctx context.Context, tx *sql.Tx, slot int, rows []Row) ([]Row, error) {
+	rows, err := b.withoutReplaced(ctx, tx, rows)
+	if err != nil {
+		return nil, err
+	}
 	atOnce := 300
 	if b.kind == SQLite {
 		atOnce = opsAtOnce

@@ -95,6 +95,7 @@ func (b *Barrier) member(call *Call) member {
 		transType: call.TransType, op: call.Op, reason: call.Op, undone: undoes(call.Op), rival: rivalOf(call.Op),
 	}
 	m.needRows = m.undone != "" || m.rival != ""
+	m.defers = b.defersRow(call)
 	return m
 }
 
@@ -108,6 +109,9 @@ func (b *Barrier) judge(call *Call, m *member, f *facts, own *found) (Outcome, e
 	}
 	call.moved = f.fences[call.account()].epoch >= 2*RegionsFrom
 	call.tried = own.rows[OpTry] == OpTry
+	if call.Op == OpConfirm && own.rows[OpTry] != "" && !call.tried { // An outcome cannot stand for a tombstone.
+		call.Replaceable = false
+	}
 	if own.first && !m.needRows {
 		return Done, nil
 	}
@@ -129,6 +133,8 @@ func (b *Barrier) judge(call *Call, m *member, f *facts, own *found) (Outcome, e
 				return Unknown, fmt.Errorf("%w: barrier %s: found the tombstone of a %s", ErrContradiction, call, op)
 			}
 		}
+	case !own.has(call.Op): // A confirm or a cleaner has deleted the row that the insert met.
+		return Unknown, fmt.Errorf("barrier %s: its row %w", call, ErrRowDeleted)
 	case own.rows[call.Op] != call.Op: // a try or action whose row a cancel wrote
 		if mutant.On(mutant.NoSuspensionCheck) {
 			return Done, nil

@@ -105,7 +105,7 @@ func (b *Barrier) writeToLog(ctx context.Context, tx *sql.Tx) (err error) {
 
 // wrote reports whether enter has inserted a row.
 func (f *facts) wrote() bool {
-	return slices.ContainsFunc(f.members, func(own found) bool { return own.first || own.tombstone })
+	return slices.ContainsFunc(f.members, func(own found) bool { return own.first && !own.deferred || own.tombstone })
 }
 
 // warnOfStandbys logs the settings under which a server acknowledges commits that its standbys may lack.

@@ -122,26 +122,22 @@ func (b *Barrier) kill(ctx context.Context, id int64) error {
 
 // OpsIn gives the rows of a branch as a transaction of Fenced sees them: the op, and the op that wrote it.
 func (b *Barrier) OpsIn(ctx context.Context, tx *sql.Tx, k BranchKey) (map[string]string, error) {
-	rows, err := tx.QueryContext(ctx, "SELECT op, reason FROM "+b.dialect.table()+" WHERE gid = "+b.dialect.arg(1)+" AND branch_id = "+b.dialect.arg(2)+" AND barrier_id = '01'", k.Gid, k.Branch)
-	if err != nil {
-		return nil, err
-	}
-	defer rows.Close()
-	out := map[string]string{}
-	for rows.Next() {
-		var op, reason string
-		if err := rows.Scan(&op, &reason); err != nil {
-			return nil, err
-		}
-		out[op] = reason
-	}
-	return out, rows.Err()
+	ops, err := b.opsOf(ctx, tx, []BranchKey{k})
+	return ops[k], err
 }
 
 // RestoreRow writes the row of a TCC branch's op that was done and is not known of any more; one that is there stays. false
 // if it was there.
 func (b *Barrier) RestoreRow(ctx context.Context, tx *sql.Tx, k BranchKey, op string) (bool, error) {
-	fresh, err := b.insertRows(ctx, tx, -1, []Row{{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: op, BarrierID: "01", Reason: op}})
+	heads, err := b.entryHeads(ctx, tx, []string{k.Gid})
+	if err != nil {
+		return false, err
+	}
+	slot := -1
+	if head, ok := heads[k]; ok && op == OpConfirm { // A lost outcome has replaced the row in lockstep_touched too.
+		slot = SlotOf(head.account)
+	}
+	fresh, err := b.insertRows(ctx, tx, slot, []Row{{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: op, BarrierID: "01", Reason: op}})
 	if err == nil && op == OpCancel { // Without its tombstone, a late try would run.
 		_, err = b.insertRows(ctx, tx, -1, []Row{{TransType: "tcc", Gid: k.Gid, BranchID: k.Branch, Op: OpTry, BarrierID: "01", Reason: op}})
 	}

@@ -19,7 +19,7 @@ var lockAll = fmt.Sprintf(`SELECT count(CASE WHEN is_branch THEN pg_advisory_xac
 // enterAnnouncing is enter. With pipelining, the locks, its reads and those that announce makes share one exchange.
 // The returned context is for those reads.
 func (p postgres) enterAnnouncing(ctx context.Context, tx *sql.Tx, locks []lock, members []member, announce func(context.Context) error) (_ context.Context, f *facts, err error) {
-	together := len(members) > 1 // It takes a fixed number of statements for any number of members.
+	together := entersLocked(members)
 	if together {
 		if err := p.lock(ctx, tx, locks, members); err != nil {
 			return ctx, nil, err

@@ -45,7 +45,7 @@ func (d sqliteDialect) migrate() []string {
 }
 
 func (d sqliteDialect) enter(ctx context.Context, tx *sql.Tx, locks []lock, members []member) (*facts, error) {
-	if len(members) > 1 {
+	if entersLocked(members) {
 		return enterLocked(ctx, tx, d, rowTable(bulk.Dialect{}, d.tableName), locks, members)
 	}
 	return d.enterWith(ctx, tx, locks, members, "INSERT", " ON CONFLICT (gid, branch_id, op, barrier_id) DO NOTHING", func(*member) (bool, error) { return true, nil })

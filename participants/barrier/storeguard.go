@@ -48,6 +48,9 @@ func (g *storeGuard) enter(ctx context.Context, tx *sql.Tx, locks []lock, member
 	} else {
 		f, err = g.b.dialect.enter(ctx, tx, locks, members)
 	}
+	if err == nil {
+		err = g.b.findPosted(ctx, tx, members, f)
+	}
 	if err != nil || g.b.kind == MySQL {
 		return f, err
 	}

@@ -36,6 +36,11 @@ func (own *found) add(m *member, op, reason string, inserted bool) {
 	own.tombstone = own.tombstone || inserted && op == m.undone
 }
 
+func (own *found) has(op string) bool {
+	_, ok := own.rows[op]
+	return ok
+}
+
 // complete checks that every fence and every wanted row was found, and drops the rows that must not affect a judgement.
 func (f *facts) complete(locks []lock, members []member) error {
 	for _, l := range locks {
@@ -110,14 +115,14 @@ func (b *Barrier) forgetAll(ctx context.Context, tx *sql.Tx, members []member, f
 			}
 			continue
 		}
-		if own.first {
-			keys = append(keys, []any{m.gid, m.branch, m.op, m.barrierID})
+		if own.first && !own.deferred {
+			keys = append(keys, m.rowKey(m.op))
 		}
 		if own.tombstone {
-			keys = append(keys, []any{m.gid, m.branch, m.undone, m.barrierID})
+			keys = append(keys, m.rowKey(m.undone))
 		}
 	}
-	n, err := b.rows().Delete(ctx, tx, []string{"gid", "branch_id", "op", "barrier_id"}, keys)
+	n, err := b.rows().Delete(ctx, tx, rowKeyColumns, keys)
 	if err == nil && n != len(keys) {
 		err = fmt.Errorf("took back %d barrier rows instead of %d", n, len(keys))
 	}

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 )
 
 // The states of a branch in the list of tries.
@@ -94,22 +96,27 @@ func (b *Barrier) triesOf(ctx context.Context, gids []any) ([]Try, error) {
 		in[i] = b.dialect.arg(i + 1)
 	}
 	which := " WHERE gid IN (" + strings.Join(in, ", ") + ")"
-	err := b.each(ctx, "SELECT gid, branch_id, trans_type, op, reason FROM "+b.dialect.table()+which+" AND barrier_id = '01'", gids, func(rows *sql.Rows) error {
-		t := Try{Durability: DurabilityRegional}
-		var op, reason string
-		if err := rows.Scan(&t.Gid, &t.Branch, &t.TransType, &op, &reason); err != nil {
-			return err
-		}
-		if t.State = stateOf(op, reason); t.State == "" {
-			return nil
-		}
-		if was := found[t.BranchKey]; was == nil || was.State == StateTried {
-			found[t.BranchKey] = &t
-		}
-		return nil
-	})
+	names := make([]string, len(gids))
+	for i, gid := range gids {
+		names[i] = fmt.Sprint(gid)
+	}
+	// A try's durability moves from its marked hold to its outcome or to lockstep_touched, so they are read in that order.
+	heads, err := b.entryHeads(ctx, b.db, names)
 	if err != nil {
 		return nil, err
+	}
+	rows, ended, err := b.rowsOfGids(ctx, b.db, names)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range rows {
+		t := Try{BranchKey: r.Key(), TransType: r.TransType, Durability: DurabilityRegional, State: stateOf(r.Op, r.Reason)}
+		if heads[t.BranchKey].hold == outcome.GlobalHold || ended.of(t.BranchKey).Posted == outcome.ConfirmedGlobal {
+			t.Durability = DurabilityGlobal
+		}
+		if was := found[t.BranchKey]; r.BarrierID == firstBarrierID && t.State != "" && (was == nil || was.State == StateTried) {
+			found[t.BranchKey] = &t
+		}
 	}
 	err = b.each(ctx, "SELECT gid, branch_id FROM "+b.beside("touched")+which+" AND durability = '"+DurabilityGlobal+"'", gids, func(rows *sql.Rows) error {
 		var k BranchKey

@@ -70,6 +70,7 @@ func (x *executor) start(jobs []*job) {
 		if j.op.op == OpHold { // the record of whoever drives the transaction is the authority
 			j.call.Op, j.call.Apply, j.call.Fence.Epoch, j.call.Account.Epoch = barrier.OpTry, true, 0, 0
 		}
+		j.call.Replaceable = j.op.replacesRows != nil && j.call.TransType == "tcc" && j.op.replacesRows()
 		switch {
 		case x.closed:
 			go j.done(errClosed)

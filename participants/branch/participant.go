@@ -127,6 +127,8 @@ type operation struct {
 	branch string
 	decode func(raw []byte, overGRPC bool) (any, error)
 	apart  func(payload []byte) bool
+	// replacesRows is wholebatch.Runner.ReplacesRows.
+	replacesRows func() bool
 	// outside takes the place of run and all in an Outside.
 	outside OutsideFunc
 }

@@ -69,6 +69,8 @@ type Probe struct {
 	Format int `json:"format,omitempty"`
 	// History means that it serves package region/history.
 	History bool `json:"history,omitempty"`
+	// ReplaceRows means that it can store its postings without barrier rows; see history.Enabling.
+	ReplaceRows bool `json:"replace_rows,omitempty"`
 	// Replay means that it serves ReplayPath; see OfferReplay.
 	Replay bool `json:"replay,omitempty"`
 	// Plans means that it serves package region/plans; see OfferPlans.
@@ -152,6 +154,7 @@ func (p *Participant) RegionHandler() http.Handler {
 
 func (p *Participant) probe() Probe {
 	out := Probe{Fenced: true, Batch: true, Movable: p.movable != nil, Tries: true, Format: p.format, History: p.historyKeeper() != nil, Replay: p.replays, Plans: p.planner != nil}
+	out.ReplaceRows = out.History
 	_, out.Settle = p.movable.(Settler)
 	for _, o := range p.branches {
 		out.Apply = out.Apply || o.op == OpApply

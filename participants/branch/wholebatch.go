@@ -35,6 +35,7 @@ func joinWholeBatch[P any](p *Participant, name string, o *operation) {
 	p.exec.o.BatchMax = p.wholeBatchMax
 	p.exec.mu.Unlock()
 	o.set, o.branch, o.apart = wholeBatchSet, name, runner.MayBeLocked
+	o.replacesRows = runner.ReplacesRows
 	o.decode = func(raw []byte, overGRPC bool) (any, error) { return Decode[P](raw, overGRPC) }
 	run := o.run
 	o.run = func(ctx context.Context, tx *sql.Tx, call *barrier.Call, raw []byte, overGRPC bool) error {
@@ -100,7 +101,7 @@ func (x *executor) finish(j *job, unrun barrier.Call, err error) {
 	}
 	var pause time.Duration
 	switch {
-	case errors.Is(err, wholebatch.ErrChanged) && j.conflicts < maxConflicts:
+	case (errors.Is(err, wholebatch.ErrChanged) || errors.Is(err, barrier.ErrRowDeleted)) && j.conflicts < maxConflicts:
 		j.conflicts++
 	case errors.Is(err, wholebatch.ErrLocked) && !j.aloneSince.IsZero() && time.Since(j.aloneSince) < x.o.Timeout:
 		pause = lockedPause

@@ -24,6 +24,10 @@ const (
 	NoSuspensionCheck = "no-suspension-check"
 	// CapForgetsDebits holds each debit of a lost region's account against the cap by itself, as if there had been none before.
 	CapForgetsDebits = "cap-forgets-debits"
+	// CancelIgnoresOutcome takes the cancel of a posted branch for an empty one, if the branch's barrier rows are replaced.
+	CancelIgnoresOutcome = "cancel-ignores-outcome"
+	// RepeatIgnoresOutcome runs a repeated call of such a branch as a new one, if its entry is lost.
+	RepeatIgnoresOutcome = "repeat-ignores-outcome"
 	// AckBeforeFsync answers before what it has written to SQLite is on the disk.
 	AckBeforeFsync = "ack-before-fsync"
 )

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
@@ -34,6 +35,13 @@ type batch struct {
 	unwritten map[barrier.BranchKey]bool
 	// folding has the entries that the batch compacts.
 	folding []entry
+	// expired means that their retention period has passed.
+	expired bool
+	// outcomes are those of the calls that have found no hold. replacing has the outcomes that the batch adds, and endedHolds the
+	// branches that need a row in lockstep_touched otherwise; see replace.go.
+	outcomes   map[outcome.Key]outcome.Outcome
+	replacing  map[barrier.BranchKey]outcome.Mark
+	endedHolds map[barrier.BranchKey]entry
 	// incomplete marks the accounts that Table.RequireComplete forbids using.
 	incomplete map[string]bool
 	values     values
@@ -47,7 +55,8 @@ type batch struct {
 
 func (s *store) newBatch(tx *sql.Tx) *batch {
 	b := &batch{store: s, tx: tx, accounts: map[string]*account{}, failures: map[string]error{},
-		entries: map[barrier.BranchKey]entry{}, unwritten: map[barrier.BranchKey]bool{}}
+		entries: map[barrier.BranchKey]entry{}, unwritten: map[barrier.BranchKey]bool{},
+		replacing: map[barrier.BranchKey]outcome.Mark{}, endedHolds: map[barrier.BranchKey]entry{}}
 	if s.reuseValues {
 		b.values = values{}
 	}
@@ -99,6 +108,7 @@ func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Cal
 				}
 			}
 		}
+		b.reportReplacements(calls, wanted)
 		b.deferWrites, b.isAlone = true, len(calls) == 1
 		return b.write(ctx)
 	})
@@ -123,20 +133,32 @@ func (b *batch) entryOf(call wholebatch.Call) (entry, error) {
 
 // run serves one call in memory.
 func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
+	if b.wasReplaced(call, e.key()) {
+		if call.Op == barrier.OpCancel { // The branch has a stray try, or the barrier would have stopped it.
+			return fmt.Errorf("%w: branch %s of %s is already posted", barrier.ErrContradiction, e.Branch, e.Gid)
+		}
+		return nil
+	}
 	if err := b.failures[e.Account]; errors.Is(err, errNotOpen) && call.Op == barrier.OpTry {
 		return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
 	} else if err != nil {
 		return err
 	}
-	return b.change(e.Account, func(a *account) error {
+	before := b.entries[e.key()]
+	err := b.change(e.Account, func(a *account) error {
 		switch call.Op {
 		case barrier.OpTry:
+			e.hold = holdMark(call)
 			return a.try(ctx, call, e)
 		case barrier.OpConfirm:
 			return a.confirm(ctx, call, e)
 		}
 		return a.cancel(ctx, e)
 	})
+	if err == nil && call.Op != barrier.OpTry {
+		b.noteEnd(call, before, e)
+	}
+	return err
 }
 
 // change runs f on a copy of a loaded account, and keeps the copy if f succeeds.
@@ -279,6 +301,9 @@ func (b *batch) write(ctx context.Context) error {
 		return err
 	}
 	if err := b.writeEntries(ctx); err != nil {
+		return err
+	}
+	if err := b.writeReplacements(ctx); err != nil {
 		return err
 	}
 	if err := b.writeFolded(ctx); err != nil {

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -20,7 +21,7 @@ import (
 // that the source read after that release. No money is then lost or doubled, because:
 //  1. The source accepts no try after the release, and its postings only grow. The page's digest therefore covers every posting
 //     of the release. The target's digest equals it, or each differing account is blocked.
-//  2. A copied posting writes the same barrier row and entry as its apply, so whichever comes second changes nothing.
+//  2. A copied posting and its apply each look for the other's barrier row or outcome, so whichever comes second changes nothing.
 //  3. A late try of a posted branch finds that entry, or the outcome into which it was folded, and reserves nothing.
 //  4. Replication carries no cancels, so the pages carry all of them, without a gap. A late try finds the cancel's barrier rows.
 
@@ -139,6 +140,11 @@ func (s *store) readPage(ctx context.Context, in history.Read) (page history.Pag
 	}); err != nil {
 		return page, err
 	}
+	if err := s.readFormat(ctx); err != nil {
+		return page, err
+	}
+	in, fromMillis := cutTimes(in)
+	nowMillis := time.Now().UnixMilli()
 	mark, err := s.barrier.Mark(ctx, in.Slots)
 	if err != nil {
 		return page, err
@@ -147,6 +153,11 @@ func (s *store) readPage(ctx context.Context, in history.Read) (page history.Pag
 	err = s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {
 		if page, content.Rows, err = s.barrier.ReadEnded(ctx, tx, in, mark); err != nil {
 			return err
+		}
+		if s.replacing.Load() {
+			if err := s.addRecentPostings(ctx, tx, in, fromMillis, nowMillis, &page, content.Rows); err != nil {
+				return err
+			}
 		}
 		if err := s.addPostings(ctx, tx, &content); err != nil || !page.Last {
 			return err

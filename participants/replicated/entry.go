@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 )
 
 // The states of an entry, as the drift protocol names them.
@@ -34,6 +35,8 @@ type entry struct {
 	RiskEpoch int64 `json:"risk_epoch,omitempty"`
 
 	changedMillis int64
+	// hold is the mark of a pending entry in format 4.
+	hold outcome.Hold
 	// damaged means that the row does not match its checksum. Such a row never moves money.
 	damaged bool
 	// badChecksum is the stored checksum of a damaged row.
@@ -43,6 +46,19 @@ type entry struct {
 }
 
 func (e entry) key() barrier.BranchKey { return barrier.BranchKey{Gid: e.Gid, Branch: e.Branch} }
+
+func compareKeys(x, y barrier.BranchKey) int {
+	return cmp.Or(cmp.Compare(x.Gid, y.Gid), cmp.Compare(x.Branch, y.Branch))
+}
+
+func gidsOf(keys []barrier.BranchKey) []string {
+	gids := make([]string, len(keys))
+	for i, k := range keys {
+		gids[i] = k.Gid
+	}
+	slices.Sort(gids)
+	return slices.Compact(gids)
+}
 
 func keysOf(entries []entry) []barrier.BranchKey {
 	keys := make([]barrier.BranchKey, len(entries))
@@ -68,7 +84,7 @@ func (e entry) fingerprint() int64 {
 }
 
 func (e entry) checksum() int64 {
-	return digest(e.fingerprint(), e.Payload, e.State, e.RiskEpoch, e.changedMillis)
+	return digest(e.fingerprint(), string(e.hold)+e.Payload, e.State, e.RiskEpoch, e.changedMillis)
 }
 
 const entryColumns = "gid, branch_id, account, amount, currency, debit, handler, payload, state, risk_epoch, changed_ms, checksum"
@@ -90,6 +106,7 @@ func scanEntries(visit func(entry)) func(*sql.Rows) error {
 			&e.RiskEpoch, &e.changedMillis, &checksum); err != nil {
 			return err
 		}
+		e.hold, e.Payload = outcome.CutHold(e.Payload)
 		e.expandPayload()
 		if e.damaged = checksum != e.checksum(); e.damaged {
 			e.badChecksum = checksum
@@ -116,12 +133,7 @@ func (s *store) entries(ctx context.Context, q querier, keys []barrier.BranchKey
 
 // readEntries visits the rows of the keys' transactions.
 func (s *store) readEntries(ctx context.Context, q querier, keys []barrier.BranchKey, visit func(entry)) error {
-	gids := make([]string, len(keys))
-	for i, k := range keys {
-		gids[i] = k.Gid
-	}
-	slices.Sort(gids)
-	return bulk.Select(ctx, q, s.entryTable, s.selectEntries()+"AND gid "+bulk.Keys, []any{s.name}, slices.Compact(gids), scanEntries(visit))
+	return bulk.Select(ctx, q, s.entryTable, s.selectEntries()+"AND gid "+bulk.Keys, []any{s.name}, gidsOf(keys), scanEntries(visit))
 }
 
 // putEntry replaces e with an entry in the given state, or deletes it if that state is absent. writeEntries stores the change.
@@ -132,6 +144,10 @@ func (b *batch) putEntry(e entry, state string) {
 	if b.nowMillis == 0 {
 		b.nowMillis = time.Now().UnixMilli()
 	}
+	if e.hold != outcome.Unmarked && state != pending {
+		b.endedHolds[e.key()] = e
+		e.hold = outcome.Unmarked
+	}
 	e.State = state
 	e.changedMillis = b.nowMillis
 	e.damaged, e.badChecksum = false, 0
@@ -141,13 +157,10 @@ func (b *batch) putEntry(e entry, state string) {
 func (b *batch) writeEntries(ctx context.Context) error {
 	var added, replaced [][]any
 	var written []entry
-	byKey := func(x, y barrier.BranchKey) int {
-		return cmp.Or(cmp.Compare(x.Gid, y.Gid), cmp.Compare(x.Branch, y.Branch))
-	}
-	for _, k := range slices.SortedFunc(maps.Keys(b.unwritten), byKey) {
+	for _, k := range slices.SortedFunc(maps.Keys(b.unwritten), compareKeys) {
 		e := b.entries[k]
 		written = append(written, e)
-		row := []any{b.store.name, e.Gid, e.Branch, e.Account, e.Amount, e.Currency, e.Debit, e.Handler, b.store.storedPayload(e), e.State, e.RiskEpoch, e.changedMillis, e.checksum()}
+		row := []any{b.store.name, e.Gid, e.Branch, e.Account, e.Amount, e.Currency, e.Debit, e.Handler, string(e.hold) + b.store.storedPayload(e), e.State, e.RiskEpoch, e.changedMillis, e.checksum()}
 		switch {
 		case e.State == absent:
 			if err := b.store.deleteEntry(ctx, b.tx, k); err != nil {

@@ -2,16 +2,14 @@ package replicated
 
 import (
 	"context"
-	"crypto/sha256"
 	"database/sql"
-	"encoding/base64"
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 )
 
 // This file folds ended entries into their account's checkpoint.
@@ -24,17 +22,8 @@ import (
 //  3. It repeats Folded in lockstep_checkpoint. If the record is lost, that proves which postings another region must have to
 //     supply the state, and that the account is not new.
 
-// An outcome has one line for each branch: one of these marks, and the branch's id.
-const (
-	postedMark = "+"
-	voidedMark = "-"
-)
-
-// hashID returns the id of an account's checkpoint or of a gid's outcome. It is part of the stored format.
-func (s *store) hashID(name string) string {
-	sum := sha256.Sum256([]byte(s.name + "\n" + name))
-	return base64.RawURLEncoding.EncodeToString(sum[:16])
-}
+// hashID returns the id of an account's checkpoint or of a gid's outcome.
+func (s *store) hashID(name string) string { return outcome.ID(s.name, name) }
 
 // byHashID maps the hashID of each name to that name.
 func (s *store) byHashID(names []string) map[string]string {
@@ -59,9 +48,15 @@ func (b *batch) writeFolded(ctx context.Context) error {
 	if len(b.folding) == 0 {
 		return nil
 	}
-	keys := make([][]any, len(b.folding))
+	keys, early := make([][]any, len(b.folding)), map[barrier.BranchKey]string{}
 	for i, e := range b.folding {
 		keys[i] = []any{b.store.name, e.Gid, e.Branch}
+		if !b.expired { // Its transaction may still be repeated or recovered, which needs the barrier's rows.
+			early[e.key()] = e.Account
+		}
+	}
+	if err := b.store.barrier.RestoreReplaced(ctx, b.tx, early); err != nil {
+		return err
 	}
 	if n, err := b.store.entryTable.Delete(ctx, b.tx, b.store.entryTable.Columns[:3], keys); err != nil {
 		return err
@@ -74,11 +69,11 @@ func (b *batch) writeFolded(ctx context.Context) error {
 func (s *store) writeOutcomes(ctx context.Context, tx *sql.Tx, ended []entry) error {
 	lines := map[string]string{}
 	for _, e := range ended {
-		mark := voidedMark
+		mark := outcome.FoldedVoided
 		if e.State == posted {
-			mark = postedMark
+			mark = outcome.FoldedPosted
 		}
-		lines[s.hashID(e.Gid)] += mark + e.Branch + "\n"
+		lines[s.hashID(e.Gid)] += mark.Line(e.Branch)
 	}
 	if err := s.appendOutcomes(ctx, tx, lines); err != nil {
 		return err
@@ -102,33 +97,40 @@ func (s *store) appendOutcomes(ctx context.Context, tx *sql.Tx, lines map[string
 
 // addOutcomes adds a folded entry for each key that has an outcome and no entry. The entries must have been read first.
 func (s *store) addOutcomes(ctx context.Context, q querier, keys []barrier.BranchKey, found map[barrier.BranchKey]entry) error {
-	if s.history == nil {
-		return nil
-	}
-	var missing []string
-	for _, k := range keys {
-		if _, ok := found[k]; !ok {
-			missing = append(missing, k.Gid)
-		}
-	}
-	gids := s.byHashID(slices.Compact(missing))
-	return bulk.Select(ctx, q, s.history.outcomes, "SELECT id, branches FROM lockstep_outcome WHERE id "+bulk.Keys, nil, slices.Sorted(maps.Keys(gids)), func(rows *sql.Rows) error {
-		var id, lines string
-		if err := rows.Scan(&id, &lines); err != nil {
-			return err
-		}
-		for line := range strings.Lines(lines) {
-			e := entry{Gid: gids[id], Branch: strings.TrimSuffix(line[1:], "\n"), State: posted, folded: true}
-			if line[:1] == voidedMark {
-				e.State = voided
-			}
-			// A settlement can post a branch that was cancelled here, but nothing cancels a posting.
-			if known, ok := found[e.key()]; !ok || known.folded && known.State == voided {
-				found[e.key()] = e
-			}
-		}
-		return nil
+	missing := slices.DeleteFunc(slices.Clone(keys), func(k barrier.BranchKey) bool {
+		_, ok := found[k]
+		return ok
 	})
+	outcomes, err := s.outcomesOf(ctx, q, missing)
+	addFolded(found, outcomes)
+	return err
+}
+
+// outcomesOf returns the outcomes of the keys' transactions.
+func (s *store) outcomesOf(ctx context.Context, q querier, keys []barrier.BranchKey) (map[outcome.Key]outcome.Outcome, error) {
+	if s.history == nil {
+		return nil, nil
+	}
+	outcomes, err := outcome.Read(ctx, q, s.history.outcomes, s.name, gidsOf(keys))
+	for _, o := range outcomes {
+		if o.Posted != "" { // Its writer has marked the database.
+			s.replacing.Store(true)
+			break
+		}
+	}
+	return outcomes, err
+}
+
+func addFolded(found map[barrier.BranchKey]entry, outcomes map[outcome.Key]outcome.Outcome) {
+	for k, o := range outcomes {
+		e := entry{Gid: k.Gid, Branch: k.Branch, State: posted, folded: true}
+		if o.Folded == outcome.FoldedVoided {
+			e.State = voided
+		}
+		if _, stored := found[e.key()]; !stored && o.Folded != "" {
+			found[e.key()] = e
+		}
+	}
 }
 
 // checkpoint is a row of lockstep_checkpoint.

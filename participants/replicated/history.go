@@ -49,7 +49,8 @@ func (s *store) migrateHistory(ctx context.Context) error {
 	switch {
 	case err == nil:
 		s.history = tables
-		return s.barrier.IndexCancels(ctx)
+		s.barrier.UseEntries(s.name)
+		return errors.Join(s.readFormat(ctx), s.barrier.IndexCancels(ctx))
 	case sqlformat.IsDenied(err) && s.marker().Check(ctx, format.CompactReplicated) == nil:
 		slog.Warn("history is not compacted, and handovers carry all of it; run the migration and grant access to "+historyTableNames, "err", err)
 	default:
@@ -62,10 +63,14 @@ const historyTableNames = "lockstep_slot, lockstep_cursor, lockstep_checkpoint a
 
 // markFolded makes older releases refuse the database. They would neither update the digests nor see the compacted branches.
 func (s *store) markFolded(ctx context.Context) error {
+	return s.raiseFormat(ctx, format.FoldedReplicated)
+}
+
+func (s *store) raiseFormat(ctx context.Context, f format.Format) error {
 	if s.history == nil {
 		return errors.New("the database user needs access to " + historyTableNames)
 	}
-	err := s.marker().Raise(ctx, format.FoldedReplicated)
+	err := s.marker().Raise(ctx, f)
 	if sqlformat.IsDenied(err) || sqlformat.IsMissingTable(err) || errors.Is(err, sql.ErrNoRows) {
 		return fmt.Errorf("%w: grant SELECT and UPDATE on lockstep_format: %w", barrier.ErrRefused, err)
 	}
@@ -79,7 +84,7 @@ func (s *store) KeepsHistory() bool { return s.history != nil }
 func (s *store) ServeHistory(ctx context.Context, action string, body io.Reader) (any, error) {
 	switch action {
 	case history.DoEnable:
-		return s.enable(ctx)
+		return serve(ctx, io.MultiReader(body, strings.NewReader(" null")), s.enable) // The body is optional.
 	case history.DoCompact:
 		return serve(ctx, body, s.compactHistory)
 	case history.DoCursors:

@@ -20,7 +20,7 @@ func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted 
 	atHome := map[string]bool{}
 	for i, call := range calls {
 		id := wanted[i].Account
-		if results[i] != nil || call.Op == barrier.OpTry {
+		if results[i] != nil || call.Op == barrier.OpTry || b.wasReplaced(call.Call, wanted[i].key()) {
 			continue
 		}
 		ending = append(ending, wanted[i])

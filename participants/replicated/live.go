@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/history"
 )
@@ -121,10 +122,17 @@ func (s *store) adoptAll(ctx context.Context, releases []history.Release) (struc
 
 // demote drops an account's holds. Damage must not stop it, because the new home already serves the account.
 func (s *store) demote(ctx context.Context, tx *sql.Tx, out *snapshot, id string, holds []entry) error {
+	var marked []barrier.BranchSlot
 	for _, e := range holds {
 		if err := s.deleteEntry(ctx, tx, e.key()); err != nil {
 			return err
 		}
+		if e.hold != outcome.Unmarked {
+			marked = append(marked, e.slot())
+		}
+	}
+	if err := s.barrier.RecordSlots(ctx, tx, marked); err != nil {
+		return fmt.Errorf("record the slots of the holds of account %q: %w", id, err)
 	}
 	evidence := movedAccount{ID: id, Entries: holds}
 	err := s.update(ctx, tx, id, func(a *account) error {

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -17,7 +18,7 @@ import (
 // The rows are grouped by the first byte of their id. Each group's tally is a row of lockstep_checkpoint, which changes in the transaction
 // that appends the lines. Lines are never removed, so fewer lines than counted, or as many with another sum, prove a change.
 // More lines prove nothing: an older release does not count its own, and a recovery copies lines that may have been counted before.
-// The check adds those to the tally.
+// The check adds those to the tally. Lines that replace barrier rows are not counted, because scans compare them with the journal.
 
 // tally counts and sums lines. adoptions counts the times that it has taken in uncounted ones.
 type tally struct{ sum, lines, adoptions int64 }
@@ -33,7 +34,7 @@ func (all tallies) add(id, lines string) {
 	}
 	group := tallyID(id[0])
 	t := all[group]
-	for line := range strings.Lines(lines) {
+	for line := range strings.Lines(outcome.Permanent(lines)) {
 		t.sum = reduce(t.sum + digest(id, line))
 		t.lines++
 	}

@@ -152,6 +152,7 @@ func (a *account) replaceHold(ctx context.Context, call *barrier.Call, hold, rec
 	}
 	slog.Warn("a branch was tried with another plan than its transaction has; the transaction's is posted", "gid", hold.Gid, "branch", hold.Branch, "account", a.id)
 	recorded.State = pending // Its row exists.
+	recorded.hold = hold.hold
 	a.putEntry(recorded, posted)
 	return nil
 }

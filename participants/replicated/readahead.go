@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
@@ -36,7 +37,7 @@ func (b *batch) loadForCalls(ctx context.Context, ids []string, keys, firstCalls
 	readsUsed := len(firstCalls) > 0 && s.readsAllUsed(ids)
 	ctx, err := s.readAhead(ctx, func(ctx context.Context) error {
 		err := errors.Join(errorOf(s.lockRecords(ctx, tx, ids)), s.table.announceRead(ctx, tx, ids),
-			s.readEntries(ctx, tx, keys, func(entry) {}), s.addOutcomes(ctx, tx, firstCalls, map[barrier.BranchKey]entry{}))
+			s.readEntries(ctx, tx, keys, func(entry) {}), errorOf(s.outcomesOf(ctx, tx, firstCalls)))
 		if readsUsed {
 			err = errors.Join(err, errorOf(s.haveEntries(ctx, tx, ids)))
 		}
@@ -55,9 +56,14 @@ func (b *batch) loadForCalls(ctx context.Context, ids []string, keys, firstCalls
 	if err := b.loadFrom(ctx, ids, records, s.initial != ""); err != nil {
 		return err
 	}
-	if b.entries, err = s.entries(ctx, tx, keys); err != nil {
+	if err := s.readEntries(ctx, tx, keys, func(e entry) { b.entries[e.key()] = e }); err != nil {
 		return fmt.Errorf("read the entries of %d calls: %w", len(keys), err)
 	}
+	unheld := slices.DeleteFunc(slices.Clone(keys), func(k barrier.BranchKey) bool { return b.entries[k].State == pending && !b.entries[k].damaged })
+	if b.outcomes, err = s.outcomesOf(ctx, tx, slices.Concat(firstCalls, unheld)); err != nil {
+		return err
+	}
+	addFolded(b.entries, b.outcomes)
 	b.incomplete, err = s.incomplete(ctx, tx, ids)
 	return err
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -36,7 +37,7 @@ func (s *store) readOutcomes(ctx context.Context, in history.Outcomes) (history.
 	err := bulk.EachRow(ctx, barrier.Reading(s.barrier.DB()), query, []any{in.After}, func(rows *sql.Rows) error {
 		var lines string
 		err := rows.Scan(&page.After, &lines)
-		page.Branches[page.After] = lines
+		page.Branches[page.After] = outcome.Permanent(lines) // The other lines are true only beside their entries.
 		return err
 	})
 	if err != nil {

@@ -21,9 +21,12 @@ const (
 )
 
 func (s *store) compactHistory(ctx context.Context, in history.Compaction) (history.Progress, error) {
-	done, err := s.enable(ctx)
+	done, err := s.enable(ctx, history.Enabling{ReplaceRows: in.ReplaceRows})
 	if err != nil || done.More {
 		return done, err
+	}
+	if err := s.barrier.DeleteEndedBlocks(ctx); err != nil {
+		return done, fmt.Errorf("delete the blocks that have ended: %w", err)
 	}
 	for _, state := range []string{posted, voided} {
 		from := int64(math.MinInt64)
@@ -108,6 +111,7 @@ func (s *store) foldPage(ctx context.Context, old []entry) (folded int, _ error)
 	}
 	err = s.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error {
 		b := s.newBatch(tx)
+		b.expired = true
 		if err := b.load(ctx, accountsOf(old), false); err != nil {
 			return err
 		}

@@ -116,8 +116,13 @@ func (s *store) readDigests(ctx context.Context, q querier, slots []int) (map[in
 	return found, nil
 }
 
-// enable switches the database to format 3, and counts some of the slots that were never counted.
-func (s *store) enable(ctx context.Context) (history.Progress, error) {
+// enable switches the database to format 3 or 4, and counts some of the slots that were never counted.
+func (s *store) enable(ctx context.Context, in history.Enabling) (history.Progress, error) {
+	if in.ReplaceRows {
+		if err := s.startReplacing(ctx); err != nil {
+			return history.Progress{}, err
+		}
+	}
 	slots := make([]int, barrier.SlotCount)
 	for slot := range slots {
 		slots[slot] = slot

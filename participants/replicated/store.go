@@ -47,6 +47,8 @@ type store struct {
 	reuseValues bool
 	// compact means that rows are written in format 2; see compact.go.
 	compact atomic.Bool
+	// replacing means that new branches are written in format 4; see replace.go.
+	replacing atomic.Bool
 
 	records, entryTable *bulk.Table
 	locked              lockedAccounts
@@ -83,7 +85,7 @@ func (s *store) migrate(ctx context.Context) error {
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
 	}
-	return s.dialect.MigrateFormat(ctx, s.barrier.DB(), format.FoldedReplicated,
+	return s.dialect.MigrateFormat(ctx, s.barrier.DB(), format.ReplacingReplicated,
 		`CREATE TABLE IF NOT EXISTS lockstep_account (participant varchar(64) NOT NULL, id varchar(128) NOT NULL, slot int NOT NULL,
 			record `+text+` NOT NULL, checksum bigint NOT NULL, PRIMARY KEY (participant, id))`,
 		`CREATE INDEX IF NOT EXISTS lockstep_account_slot ON lockstep_account (participant, slot)`,

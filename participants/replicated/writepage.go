@@ -68,7 +68,7 @@ func (s *store) acknowledge(ctx context.Context, tx *sql.Tx, in history.Write, c
 		if r.Row < in.Page.From {
 			return nil, fmt.Errorf("%w: slot %d has the rows up to %d, but the page starts after %d", barrier.ErrOngoing, slot, r.Row, in.Page.From)
 		}
-		if in.Page.From == 0 || in.Page.Through.Row > r.Row {
+		if in.Page.From == 0 || in.Page.Through.Row >= r.Row {
 			r.Cursor = in.Page.Through
 		}
 		want, counted := content.Digests[slot]

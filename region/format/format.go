@@ -68,6 +68,8 @@ var (
 	CompactReplicated = Format{"replicated", "the replicated accounts schema", 2}
 	// FoldedReplicated replaces both in a database that keeps slot digests and may have compacted entries.
 	FoldedReplicated = Format{"replicated", "the replicated accounts schema", 3}
+	// ReplacingReplicated replaces that in a database whose entries and outcomes stand for barrier rows.
+	ReplacingReplicated = Format{"replicated", "the replicated accounts schema", 4}
 	// JoinedShop and JoinedGateway replace Shop and Gateway in the databases of lockstep-participants payments.
 	JoinedShop    = Format{"shop", "the replicated payment schema", 4}
 	JoinedGateway = Format{"gateway", "the gateway schema", 2}

@@ -19,7 +19,7 @@ const Path = "/lockstep/history"
 
 // The actions, with their requests and answers. All are safe to repeat.
 const (
-	DoEnable  = "enable"  // nothing; Progress
+	DoEnable  = "enable"  // Enabling, or nothing; Progress
 	DoCompact = "compact" // Compaction; Progress
 	DoCursors = "cursors" // Selection; a Cursor for each slot that is a replica there, or for all during a recovery
 	DoRead    = "read"    // Read; Page
@@ -60,7 +60,7 @@ type Cursor struct {
 type Read struct {
 	Slots []int    `json:"slots"`
 	After []Cursor `json:"after"`
-	// Window limits postings to those of the newest barrier rows. Replication has normally delivered the others.
+	// Window limits postings to those of the newest barrier rows, and as many that have none. Replication has normally delivered the others.
 	Window int64 `json:"window"`
 	// Rewind includes the whole window, even if the cursors are within it.
 	Rewind bool `json:"rewind,omitempty"`
@@ -131,9 +131,17 @@ type Difference struct {
 	Ahead bool `json:"ahead,omitempty"`
 }
 
+// Enabling asks to keep digests, and to mark the database so that older releases refuse it.
+type Enabling struct {
+	// ReplaceRows also switches to format 4, in which a posted branch has no barrier rows.
+	ReplaceRows bool `json:"replace_rows,omitempty"`
+}
+
 // Compaction asks to compact what ended before a time, in Unix milliseconds.
 type Compaction struct {
 	BeforeMillis int64 `json:"before_ms"`
+	// ReplaceRows repeats Enabling.ReplaceRows, for a database that was restored from before the switch.
+	ReplaceRows bool `json:"replace_rows,omitempty"`
 }
 
 // Progress reports a bounded piece of work. If More is set, the request should be repeated.

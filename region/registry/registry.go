@@ -46,6 +46,8 @@ type Participant struct {
 	Format int `json:"format,omitempty"`
 	// Compacts means that its handovers carry only live state, and that its history is compacted; see package region/history.
 	Compacts bool `json:"compacts,omitempty"`
+	// ReplacesRows means that its postings are stored without barrier rows; see history.Enabling.
+	ReplacesRows bool `json:"replaces_rows,omitempty"`
 	// Tenants may use the participant in their transactions. Empty or AnyTenant admits all.
 	Tenants []string `json:"tenants,omitempty"`
 	// Rev is the row's revision in the arbiter; not stored.
@@ -73,6 +75,8 @@ type Capabilities struct {
 	Format int `json:"format,omitempty"`
 	// History means that it serves package region/history.
 	History bool `json:"history,omitempty"`
+	// ReplaceRows means that it can store its postings without barrier rows.
+	ReplaceRows bool `json:"replace_rows,omitempty"`
 	// Replay means that it logs whole transactions, and executes a lost one again on request.
 	Replay bool `json:"replay,omitempty"`
 	// Plans means that its branches are stored with the plans of package region/plans.

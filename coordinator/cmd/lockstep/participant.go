@@ -76,6 +76,8 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 	}
 	if p.Can.History && !p.Compacts {
 		fmt.Fprintln(e.out, "history: kept in full and carried by every handover. Switch to compaction with --upgrade-format once you will not roll back.")
+	} else if p.Can.ReplaceRows && !p.ReplacesRows {
+		fmt.Fprintln(e.out, "storage: every posting keeps its barrier rows. Switch to the smaller format with --upgrade-format once you will not roll back.")
 	}
 	if missing := result.MissingEndpoints; len(missing) > 0 {
 		fmt.Fprintf(e.out, "NO ENDPOINT in region %s: branches for accounts homed there will wait\n", missing[0])

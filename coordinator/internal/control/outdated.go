@@ -23,6 +23,8 @@ func outdated(p *registry.Participant, can registry.Capabilities) string {
 		return "it has lost a capability"
 	case p.Compacts && !can.History:
 		return "it no longer serves its compacted history"
+	case p.ReplacesRows && !can.ReplaceRows:
+		return "it cannot read its postings, which have no barrier rows"
 	case p.Format > max(can.Format, 1):
 		return fmt.Sprintf("it cannot read data format %d", p.Format)
 	}

@@ -59,7 +59,7 @@ func (s Registry) enableHistory(ctx context.Context, p *registry.Participant, re
 	for _, database := range p.Databases() {
 		for region, endpoint := range database.Endpoints {
 			all.Go(func() error {
-				if _, err := history.Ask[history.Progress](ctx, s.historyAt(endpoint), history.DoEnable, nil); err != nil {
+				if _, err := history.Ask[history.Progress](ctx, s.historyAt(endpoint), history.DoEnable, history.Enabling{ReplaceRows: p.ReplacesRows}); err != nil {
 					return fmt.Errorf("the registration was not changed: %s in %s could not enable compaction: %w", database.Name, region, err)
 				}
 				return nil
@@ -69,6 +69,7 @@ func (s Registry) enableHistory(ctx context.Context, p *registry.Participant, re
 	err := all.Wait()
 	if hasStatus(err, http.StatusConflict) && !required {
 		p.Compacts = false
+		p.ReplacesRows = false
 		return nil
 	}
 	return err

@@ -85,6 +85,9 @@ func (s Registry) SetParticipant(ctx context.Context, a Actor, req ParticipantRe
 	if p.Compacts {
 		description += ", compacts its history"
 	}
+	if p.ReplacesRows {
+		description += ", stores postings without barrier rows"
+	}
 	err = s.audited(ctx, a, "participant set", description, func() error {
 		if err := s.enableHistory(ctx, &p, req.UpgradeFormat); err != nil {
 			return err
@@ -143,6 +146,7 @@ func (s Registry) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 		return p, &Error{Code: Invalid, Err: fmt.Errorf("nothing was changed: %w", err)}
 	}
 	p.Compacts = can.History && (p.Compacts || before == nil || req.UpgradeFormat)
+	p.ReplacesRows = p.Compacts && can.ReplaceRows && (p.ReplacesRows || before == nil || req.UpgradeFormat)
 	if err := planFormat(&p, can.Format, before == nil, req.UpgradeFormat); err != nil {
 		return p, err
 	}
@@ -194,7 +198,7 @@ func lostCapabilities(had, can *registry.Capabilities) string {
 
 // probe returns the capabilities that all of a participant's endpoints have.
 func (s participantCalls) probe(ctx context.Context, p *registry.Participant) (registry.Capabilities, error) {
-	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true, History: true}
+	all := registry.Capabilities{Fenced: true, Batch: true, Apply: true, Movable: true, Tries: true, Settle: true, Hold: true, History: true, ReplaceRows: true}
 	for i, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
 		can, err := place.Probe(ctx, s.participants(0), p.Endpoints[region])
 		if err != nil {
@@ -213,6 +217,7 @@ func (s participantCalls) probe(ctx context.Context, p *registry.Participant) (r
 		all.Tries, all.Settle = all.Tries && can.Tries, all.Settle && can.Settle
 		all.Hold = all.Hold && can.Hold
 		all.History = all.History && can.History
+		all.ReplaceRows = all.ReplaceRows && can.ReplaceRows
 		all.Plans = all.Plans || can.Plans
 		all.Replay = all.Replay || can.Replay // The log may be in only one region.
 	}

@@ -91,6 +91,7 @@ func (r *Retention) runOnce(ctx context.Context) error {
 	}
 	for _, p := range databases {
 		if endpoint := p.Endpoints[s.Region]; endpoint != "" {
+			request.ReplaceRows = p.ReplacesRows
 			if failed := r.compact(ctx, s, p.Name, endpoint, request); failed != nil {
 				err = errors.Join(err, fmt.Errorf("participant %s: %w", p.Name, failed))
 			}

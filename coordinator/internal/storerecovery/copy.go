@@ -100,7 +100,7 @@ func (r *recovery) copyFrom(ctx context.Context, database *registry.Participant,
 	for _, endpoint := range []history.Endpoint{c.Source, c.Target} {
 		for counted := (history.Progress{More: true}); counted.More; {
 			var err error
-			if counted, err = history.Ask[history.Progress](ctx, endpoint, history.DoEnable, nil); err != nil {
+			if counted, err = history.Ask[history.Progress](ctx, endpoint, history.DoEnable, history.Enabling{ReplaceRows: database.ReplacesRows}); err != nil {
 				return err
 			}
 		}

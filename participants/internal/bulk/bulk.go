@@ -159,32 +159,6 @@ func (t *Table) Merge(ctx context.Context, tx *sql.Tx, rows [][]any, combine fun
 	return t.write(ctx, tx, "INSERT", clause+strings.Join(assignments, ", "), rows, nil)
 }
 
-// Delete deletes and counts the rows whose columns have one of the keys' values. An index must begin with these columns.
-func (t *Table) Delete(ctx context.Context, tx *sql.Tx, columns []string, keys [][]any) (deleted int, _ error) {
-	for len(keys) > 0 {
-		n := t.fit(keys)
-		one := "(" + strings.Join(columns, " = ? AND ") + " = ?)"
-		condition, args := one+strings.Repeat(" OR "+one, n-1), slices.Concat(keys[:n]...)
-		if t.PostgreSQL { // Each key gets its own lookup, as in Select.
-			var source string
-			source, args = (&Table{Dialect: t.Dialect, Columns: columns}).source(keys[:n])
-			condition = fmt.Sprintf("ctid = ANY (ARRAY(SELECT found.ctid FROM (%s) AS wanted (%s), LATERAL (SELECT ctid FROM %s WHERE (%[2]s) = (wanted.%[4]s) OFFSET 0) AS found))",
-				source, strings.Join(columns, ", "), t.Name, strings.Join(columns, ", wanted.")) + t.plan.Tag(n)
-		}
-		result, err := tx.ExecContext(ctx, "DELETE FROM "+t.Name+" WHERE "+condition, args...)
-		if err != nil {
-			return 0, fmt.Errorf("delete %d keys from %s: %w", n, t.Name, err)
-		}
-		count, err := result.RowsAffected()
-		if err != nil {
-			return 0, fmt.Errorf("count the rows deleted from %s: %w", t.Name, err)
-		}
-		deleted += int(count)
-		keys = keys[n:]
-	}
-	return deleted, nil
-}
-
 // write adds the number of affected rows to affected, unless that is nil.
 func (t *Table) write(ctx context.Context, tx *sql.Tx, verb, suffix string, rows [][]any, affected *int) error {
 	if affected == nil && ctx.Value(deferringKey{}) != nil {

@@ -26,3 +26,13 @@ func (t Table) Raise(ctx context.Context, f format.Format) error {
 	t.remember(f, strconv.Itoa(max(version, f.Version)))
 	return nil
 }
+
+// Has reports whether a marker is at least f.Version. It is false if the marker is missing, or hidden from the database user.
+func (t Table) Has(ctx context.Context, f format.Format) (bool, error) {
+	var version int
+	err := t.DB.QueryRowContext(ctx, "SELECT version FROM "+t.Name+" WHERE name = "+t.placeholder(), f.Name).Scan(&version)
+	if err != nil && !errors.Is(err, sql.ErrNoRows) && !IsMissingTable(err) && !IsDenied(err) {
+		return false, f.Unreadable("table "+t.Name, err)
+	}
+	return version >= f.Version, nil
+}

@@ -31,6 +31,8 @@ type Runner interface {
 	Runs(branch string) bool
 	// RunBatch returns each call's result. A call that fails has written nothing. After an error, the caller must roll back.
 	RunBatch(ctx context.Context, tx *sql.Tx, calls []Call) ([]error, error)
+	// ReplacesRows reports whether new calls should be barrier.Call.Replaceable.
+	ReplacesRows() bool
 	// CheckPayload fails if a call must wait for a program that knows all of its payload's fields.
 	CheckPayload(branch string, payload []byte) error
 	// MayBeLocked reports whether a payload's account was locked recently. Its calls should run one by one.
