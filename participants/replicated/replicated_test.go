@@ -228,7 +228,7 @@ func TestMistakesAreNamed(t *testing.T) {
 	wantError(t, err, 500, "requires Read")
 	_, err = replicated.New(t.Context(), s.p, s.table())
 	wantError(t, err, 500, "already has accounts")
-	s.exec("UPDATE lockstep_format SET version = 4 WHERE name = 'replicated'")
+	s.exec("UPDATE lockstep_format SET version = 5 WHERE name = 'replicated'")
 	another := branch.New(s.p.Barrier(), branch.Options{})
 	defer another.Close()
 	if _, err := replicated.New(t.Context(), another, s.table()); !errors.Is(err, format.ErrNewer) {

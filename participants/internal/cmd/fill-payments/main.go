@@ -16,7 +16,7 @@ import (
 	"github.com/alecthomas/kong"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
-	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/balance"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -34,7 +34,7 @@ type options struct {
 	Orders       int   `help:"Number of orders and of buyers." required:""`
 	Merchants    int   `help:"Number of merchants." required:""`
 	Price        int64 `help:"Amount of each order." required:""`
-	AccountsOnly bool  `help:"Print only the accounts, without entries, barrier rows and transactions."`
+	AccountsOnly bool  `help:"Print only the accounts, without entries, outcomes and transactions."`
 }
 
 // item is a row of one of the payment service's tables, or else a transaction for the journal.
@@ -110,25 +110,23 @@ func (f *filler) generate() error {
 	return g.Close()
 }
 
-// store prints a transaction and its barrier rows. Slots alternate between the regions, as after lockstep region init.
+// store prints a transaction and its outcome. Slots alternate between the regions, as after lockstep region init.
 func (f *filler) store(tx client.Tx, err error) error {
 	if err != nil || f.AccountsOnly {
 		return err
 	}
-	at := time.UnixMilli(f.atMillis).Format(time.RFC3339)
+	lines := ""
 	for _, b := range tx.Branches {
-		n := slot.Of(b.Account)
-		if n%2 == 0 { // Only an account's home has the try.
-			f.printRow(barrierTable, []any{"tcc", tx.Gid, b.ID, barrier.OpTry, "01", barrier.OpTry, at})
+		mark := outcome.Applied
+		if slot.Of(b.Account)%2 == 0 { // Only an account's home has the try.
+			mark = outcome.Confirmed
 		}
-		f.printRow(barrierTable, []any{"tcc", tx.Gid, b.ID, barrier.OpConfirm, "01", barrier.OpConfirm, at})
-		f.printRow("dtm_barrier.lockstep_touched", []any{n, tx.Gid, b.ID})
+		lines += mark.Line(b.ID)
 	}
+	f.printRow("lockstep_outcome", []any{outcome.ID("shop", tx.Gid), lines})
 	f.print(item{Gid: tx.Gid, Branches: tx.Branches, AtMillis: f.atMillis})
 	return f.failed
 }
-
-const barrierTable = "dtm_barrier.barrier"
 
 func main() {
 	debug.SetGCPercent(800)
