@@ -28,6 +28,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
@@ -50,6 +51,8 @@ type Journal struct {
 	appended atomic.Pointer[func([]engine.Row, []record.Event)]
 	polled   polledTables
 	lookups  atomic.Uint64 // gids that selectByGid was asked for
+	// gets merges concurrent calls of Get.
+	gets batching.Merger[*stored]
 }
 
 var _ engine.Journal = (*Journal)(nil)
@@ -84,6 +87,7 @@ func OpenFollowing(ctx context.Context, url, urlFile string) (*Journal, error) {
 		}
 	}
 	j := &Journal{where: a.where}
+	j.gets.Fetch, j.gets.Timeout = j.storedByGid, lookupTimeout
 	err = j.connect(ctx, a)
 	if err == nil {
 		err = j.migrate(ctx)
@@ -309,8 +313,7 @@ func (s *stored) tx() (*record.Tx, error) {
 
 // Get is engine.Journal's. Bytes that are no transaction are an error that names the gid and is record.ErrCorrupt.
 func (j *Journal) Get(ctx context.Context, gid txn.Gid) (*record.Tx, error) {
-	var s stored
-	err := s.scan(j.read.QueryRowContext(ctx, j.d.bind(selectRow+"WHERE gid = ?"), []byte(gid)).Scan)
+	s, err := j.lookUp(ctx, gid)
 	if errors.Is(err, sql.ErrNoRows) {
 		return nil, nil
 	}

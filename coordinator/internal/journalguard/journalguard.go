@@ -20,6 +20,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -48,6 +49,8 @@ const (
 	randomBits = 20
 	// writerLifetime limits the use of an id, so that Trim can tell from the id how old a receipt is.
 	writerLifetime = 24 * time.Hour
+	// countersTimeout bounds one shared read of the batch counters.
+	countersTimeout = 30 * time.Second
 )
 
 func firstWriterAt(t time.Time) int64 { return max(t.UnixMilli(), 0) << randomBits }
@@ -60,6 +63,8 @@ type Guard struct {
 	journal *journal.Journal
 	etcd    clientv3.KV
 	log     *slog.Logger
+	// counters lets concurrent checks share a read of the batch counters, which it returns under the key "".
+	counters batching.Merger[map[int64]int64]
 
 	// Only Append uses these.
 	own                  receipt
@@ -74,7 +79,13 @@ type Guard struct {
 
 // New returns a guard without reading anything.
 func New(j *journal.Journal, etcd clientv3.KV, log *slog.Logger) *Guard {
-	return &Guard{journal: j, etcd: etcd, log: log, receipts: map[int64]*receipt{}}
+	g := &Guard{journal: j, etcd: etcd, log: log, receipts: map[int64]*receipt{}}
+	g.counters.Timeout = countersTimeout
+	g.counters.Fetch = func(ctx context.Context, _ []string) (map[string]map[int64]int64, error) {
+		counters, err := g.journal.Batches(ctx)
+		return map[string]map[int64]int64{"": counters}, err
+	}
+	return g
 }
 
 func (g *Guard) startWriter() {
@@ -121,10 +132,11 @@ func (g *Guard) Check(ctx context.Context, n int, taken uint64) error {
 	if err != nil || len(receipts) == 0 {
 		return err
 	}
-	counters, err := g.journal.Batches(ctx) // after the receipts, which may otherwise be ahead
+	read, _, err := g.counters.Read(ctx, nil) // after the receipts, which may otherwise be ahead
 	if err != nil {
 		return err
 	}
+	counters := read[""]
 	for _, r := range receipts {
 		if r.slots[n] <= counters[r.writer] {
 			continue
