@@ -34,11 +34,17 @@ type slotFilter struct {
 	taken uint64
 	// added collects the gids that arrive during a rebuild. It is nil at other times.
 	added []txn.Gid
+	// misses counts the lookups of new gids since the slot was taken. The slot's size is checked when they reach checkAt.
+	misses, checkAt int
 }
 
 const (
 	falsePositiveRate = 0.01
 	initialGids       = 4_000_000
+	// A slot's gids are read only if there are at most freeGids, plus gidsPerMiss for each lookup that a filter would have saved.
+	// The work after a start or a handover therefore follows the traffic, and not the length of the history.
+	freeGids    = 100
+	gidsPerMiss = 8
 )
 
 // NewKnown returns filters that are not built for any slot.
@@ -89,6 +95,38 @@ func (k *Known) Forget(n int) {
 	defer k.mu.Unlock()
 	k.slots[n].built = false
 	k.slots[n].taken++
+	k.slots[n].misses, k.slots[n].checkAt = 0, 0
+}
+
+// noteMiss records that the journal was asked for a gid of slot n and did not have it.
+func (k *Known) noteMiss(n int) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	f := &k.slots[n]
+	if f.misses++; !f.built && f.misses == f.checkAt {
+		k.requestRebuild()
+	}
+}
+
+// worthReading reports whether the gids of slot n should be read now. If they are too many, it checks again when the limit has doubled.
+func (k *Known) worthReading(ctx context.Context, j slotJournal, n int) (bool, error) {
+	k.mu.RLock()
+	f := k.slots[n]
+	k.mu.RUnlock()
+	if isFull := f.room < 0; isFull || f.misses < f.checkAt { // A full filter makes Added true, which costs a second lookup.
+		return isFull, nil
+	}
+	limit := freeGids + gidsPerMiss*f.misses
+	exceeds, err := j.SlotExceeds(ctx, n, limit)
+	if err != nil || !exceeds {
+		return err == nil, err
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if now := &k.slots[n]; now.taken == f.taken {
+		now.checkAt = max(f.misses+limit/gidsPerMiss, now.misses+1)
+	}
+	return false, nil
 }
 
 func (k *Known) requestRebuild() {
@@ -155,6 +193,7 @@ func (k *Known) rebuild(n int, read func() ([]txn.Gid, error)) error {
 // slotJournal is a Journal that can read the gids of one slot.
 type slotJournal interface {
 	SlotGids(ctx context.Context, n int, page func([]txn.Gid)) error
+	SlotExceeds(ctx context.Context, n, rows int) (bool, error)
 }
 
 // knownLoop builds the filters of the held slots. Until a slot's filter is built, its gids are looked up one by one.
@@ -192,7 +231,10 @@ func (r *Runner) rebuildFilters(ctx context.Context) error {
 		if _, needsRebuild := r.known.state(n); !needsRebuild || !r.holds(n) {
 			continue
 		}
-		err := r.known.rebuild(n, func() ([]txn.Gid, error) { return r.readGids(ctx, paged, n) })
+		worth, err := r.known.worthReading(ctx, paged, n)
+		if worth {
+			err = r.known.rebuild(n, func() ([]txn.Gid, error) { return r.readGids(ctx, paged, n) })
+		}
 		if errors.Is(err, ErrUnavailable) {
 			lost = err // affects only this slot
 		} else if err != nil {

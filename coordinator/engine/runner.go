@@ -365,7 +365,9 @@ func (r *Runner) lookup(p *pending) {
 	if err != nil {
 		err = fmt.Errorf("ask the journal for %q: %w", string(p.req.Gid), err)
 	} else if tx == nil {
-		err = r.checkComplete(ctx, slot.Of(string(p.req.Gid)))
+		n := slot.Of(string(p.req.Gid))
+		r.known.noteMiss(n)
+		err = r.checkComplete(ctx, n)
 	} else if p.lost && !tx.State.Phase.Finished() {
 		err = r.unended(ctx, p.req.Gid)
 	}

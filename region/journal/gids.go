@@ -2,6 +2,7 @@ package journal
 
 import (
 	"context"
+	"database/sql"
 	"errors"
 	"fmt"
 	"math"
@@ -30,6 +31,18 @@ func (j *Journal) SlotGids(ctx context.Context, n int, page func([]txn.Gid)) err
 		// Each region numbers its own decisions, so the id breaks ties.
 		return "slot = ? AND decision_seq >= ? AND (decision_seq > ? OR id > ?) ORDER BY decision_seq, id", []any{n, after.seq, after.seq, after.id}
 	}, page)
+}
+
+// SlotExceeds reports whether slot n has more than some rows. It reads at most one more index entry than that.
+func (j *Journal) SlotExceeds(ctx context.Context, n, rows int) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, gidPageTimeout)
+	defer cancel()
+	var seq int64
+	err := j.read.QueryRowContext(ctx, j.d.bind("SELECT decision_seq FROM lockstep_journal WHERE slot = ? ORDER BY decision_seq LIMIT 1 OFFSET ?"), n, rows).Scan(&seq)
+	if err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return false, fmt.Errorf("count the rows of slot %d in the journal at %s: %w", n, j.where, err)
+	}
+	return err == nil, nil
 }
 
 type gidPosition struct{ seq, id int64 }

@@ -32,6 +32,11 @@ func TestSlotGidsPagesThroughEqualDecisionNumbers(t *testing.T) {
 		if err != nil || pages != 2 || !slices.Equal(got, want) {
 			t.Errorf("%d of %d gids in %d pages: %v", len(got), len(want), pages, err)
 		}
+		for rows, wanted := range map[int]bool{0: true, len(want) - 1: true, len(want): false} {
+			if exceeds, err := j.SlotExceeds(t.Context(), n, rows); err != nil || exceeds != wanted {
+				t.Errorf("a slot of %d rows exceeds %d: %v, %v", len(want), rows, exceeds, err)
+			}
+		}
 	})
 }
 
