@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -73,6 +74,31 @@ func TestSearchesFindTheSameWithAndWithoutTheIndex(t *testing.T) {
 			t.Errorf("the index outlives the records: %d, %v", last, err)
 		}
 	})
+}
+
+func TestTheIndexRestsOnlyBetweenBlocksOfABacklog(t *testing.T) {
+	j := open(t, "sqlite:"+filepath.Join(t.TempDir(), "journal.db"))
+	mustAppend(t, j, labelledRows("g", 5*blockRows)...)
+	wantIndexed := func(blocks int64) {
+		t.Helper()
+		if last, err := j.maxOf(t.Context(), "last_id", "lockstep_search"); err != nil || last != blocks*blockRows {
+			t.Errorf("the index ends at %d, want %d blocks: %v", last, blocks, err)
+		}
+		if _, err := j.write.Exec("DELETE FROM lockstep_search"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for settledBlocks, want := range map[int64]int{5: 4, 4: 2, 3: 0} {
+		rests := 0
+		if _, err := j.updateSearchIndex(t.Context(), settledBlocks*blockRows, blocksPerUpdate, func(time.Duration) { rests++ }); err != nil || rests != want {
+			t.Errorf("%d old and %d new blocks: %d rests, want %d: %v", settledBlocks, 5-settledBlocks, rests, want, err)
+		}
+		wantIndexed(settledBlocks)
+	}
+	if err := j.BuildSearchIndex(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	wantIndexed(5)
 }
 
 // BenchmarkSearchIndex indexes one block.

@@ -7,7 +7,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 )
@@ -22,6 +24,8 @@ const (
 	bloomVersion    = 1
 	purposeBloom    = "search index"
 	blocksPerUpdate = 256
+	// backlogRest is how many times as long as a block of older rows took the update rests after it.
+	backlogRest = 19
 )
 
 // bloom is a Bloom filter. Its hashing is part of the stored format.
@@ -77,7 +81,24 @@ func (j *Journal) maxOf(ctx context.Context, column, table string) (id int64, er
 
 // UpdateSearchIndex indexes full blocks of rows up to the id settled, drops expired blocks, and returns the newest id.
 // Pass that id to a later call, when appends that drew lower ids have committed. Several coordinators may call it at once.
+//
+// It indexes as many rows as were appended after settled at full speed, so it keeps up with any traffic. It rests between further blocks.
 func (j *Journal) UpdateSearchIndex(ctx context.Context, settled int64) (newest int64, err error) {
+	return j.updateSearchIndex(ctx, settled, blocksPerUpdate, func(took time.Duration) {
+		select {
+		case <-time.After(backlogRest * took):
+		case <-ctx.Done(): // The next statement reports it.
+		}
+	})
+}
+
+// BuildSearchIndex indexes all full blocks without a rest. Nothing may append to the journal meanwhile.
+func (j *Journal) BuildSearchIndex(ctx context.Context) error {
+	_, err := j.updateSearchIndex(ctx, math.MaxInt64, math.MaxInt64, func(time.Duration) {})
+	return err
+}
+
+func (j *Journal) updateSearchIndex(ctx context.Context, settled, blocks int64, rest func(took time.Duration)) (newest int64, err error) {
 	if err := j.CreateSearchIndex(ctx); err != nil {
 		return 0, err
 	}
@@ -92,13 +113,18 @@ func (j *Journal) UpdateSearchIndex(ctx context.Context, settled int64) (newest 
 	if _, err := j.write.ExecContext(ctx, j.d.bind("DELETE FROM lockstep_search WHERE last_id < ? OR last_id > ?"), oldest, newest); err != nil {
 		return 0, fmt.Errorf("trim the search index: %w", err)
 	}
-	for range blocksPerUpdate {
+	appendedBlocks := max(newest-settled, 0)/blockRows + 1
+	for block := range blocks {
+		began := time.Now()
 		indexed, err := j.maxOf(ctx, "last_id", "lockstep_search")
 		if err != nil {
 			return 0, fmt.Errorf("read the search index: %w", err)
 		}
 		if full, err := j.indexBlock(ctx, max(indexed+1, oldest), settled); err != nil || !full {
 			return newest, err
+		}
+		if block >= appendedBlocks {
+			rest(time.Since(began))
 		}
 	}
 	return newest, nil
