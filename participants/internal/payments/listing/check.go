@@ -25,6 +25,8 @@ const (
 	// committedAfter is the age at which a posting has committed, whatever its process's clock says.
 	committedAfter = time.Minute
 	walkPage       = 500
+	// busyRest is how many times as long as a page took the backfill rests while payments are written.
+	busyRest = 4
 	// readyWait is how long a list helps the first check before it gives up.
 	readyWait = 3 * time.Second
 )
@@ -46,6 +48,20 @@ const (
 	classFilled  = -2
 )
 
+func (p progress) class() int64 {
+	if p.filled {
+		return classFilled
+	}
+	return classFilling
+}
+
+func (p progress) columns() []any {
+	return []any{int64(0), int64(0), p.postedMS, p.class(), int64(-1), int64(-1), p.walked}
+}
+
+// FilledRow returns the progress row of a table that has the Rows of all postings before a time.
+func FilledRow(postedMS int64) []any { return progress{postedMS: postedMS, filled: true}.columns() }
+
 func committedMS() int64 { return time.Now().Add(-committedAfter).UnixMilli() }
 
 func (x *Index) readProgress(ctx context.Context) (p progress, _ error) {
@@ -63,13 +79,12 @@ func (x *Index) readProgress(ctx context.Context) (p progress, _ error) {
 
 // writeProgress replaces only the progress that was read, so that it cannot declare a table filled that was emptied meanwhile.
 func (x *Index) writeProgress(ctx context.Context, before, p progress) error {
-	classOf := map[bool]int64{false: classFilling, true: classFilled}
 	return x.dialect.InLimitedTx(ctx, x.db, func(tx *sql.Tx) error {
 		if !before.filled && before.walked == "" {
-			return x.table.Upsert(ctx, tx, [][]any{{int64(0), int64(0), p.postedMS, classOf[p.filled], int64(-1), int64(-1), p.walked}})
+			return x.table.Upsert(ctx, tx, [][]any{p.columns()})
 		}
 		_, err := x.dialect.Change(ctx, tx, "UPDATE "+x.table.Name+" SET at_ms = ?, account = ?, class = ? WHERE bucket = 0 AND tie = 0 AND account = ? AND class = ?",
-			p.postedMS, p.walked, classOf[p.filled], before.walked, classOf[before.filled])
+			p.postedMS, p.walked, p.class(), before.walked, before.class())
 		return err
 	})
 }
@@ -144,12 +159,20 @@ func (x *Index) walk(ctx context.Context) (filled bool, _ error) {
 	}
 	x.caughtUp.Store(false)
 	jobs.Progress(ctx)
-	select { // This leaves half of the time to payments.
-	case <-time.After(time.Since(began)):
+	select {
+	case <-time.After(x.restAfter(time.Since(began))):
 		return false, nil
 	case <-ctx.Done():
 		return false, context.Cause(ctx)
 	}
+}
+
+// restAfter returns the pause after a page of the backfill. It is longer if items were written since the previous page.
+func (x *Index) restAfter(took time.Duration) time.Duration {
+	if x.written.Swap(false) {
+		return busyRest * took
+	}
+	return took
 }
 
 // follow checks the accounts that were posted to. A process's first check includes the recent postings, which an older release

@@ -44,6 +44,8 @@ type Index struct {
 	// caughtUp is set once this process has checked everything that was posted before its start.
 	caughtUp atomic.Bool
 	checking chan struct{} // held during a check
+	// written tells the backfill that it competes with payments.
+	written atomic.Bool
 }
 
 const columns = "bucket, tie, at_ms, class, by_merchant, by_buyer, account"
@@ -112,11 +114,18 @@ func (x *Index) Write(ctx context.Context, tx *sql.Tx, items []Item) error {
 	if x.denied != nil {
 		return nil
 	}
-	var values [][]any
+	if len(items) > 0 {
+		x.written.Store(true)
+	}
+	return x.table.Upsert(ctx, tx, Rows(items))
+}
+
+// Rows returns the rows of some items, with their values in the order of the table's columns.
+func Rows(items []Item) (values [][]any) {
 	for _, r := range rowsOf(items) {
 		values = append(values, r.columns())
 	}
-	return x.table.Upsert(ctx, tx, values)
+	return values
 }
 
 // inSnapshot runs reads that see one state of the database.

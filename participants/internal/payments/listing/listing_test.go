@@ -138,3 +138,12 @@ func addsWhatOlderReleasesWrote(t *testing.T, address string) {
 func TestTheCheckAddsWhatOlderReleasesWrote(t *testing.T) {
 	addsWhatOlderReleasesWrote(t, "sqlite:"+filepath.Join(t.TempDir(), "db"))
 }
+
+func TestTheBackfillRestsLongerWhilePaymentsAreWritten(t *testing.T) {
+	f := newFixture(t, "sqlite:"+filepath.Join(t.TempDir(), "db"))
+	x := f.open()
+	f.add(x, 1, 1)
+	if busy, idle := x.restAfter(time.Second), x.restAfter(time.Second); busy != 4*time.Second || idle != time.Second {
+		t.Errorf("after a page of 1s it rests %v with payments and %v without", busy, idle)
+	}
+}
