@@ -23,6 +23,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -70,7 +71,13 @@ func (s *filler) fill(ctx context.Context) error {
 	for _, n := range slices.Backward(nodes) {
 		n.Kill()
 	}
+	if err := Execute(ctx, s.east.DB, "TRUNCATE shop_listing"); err != nil { // It has the progress of the service's first check.
+		return fmt.Errorf("empty the index of the lists: %w", err)
+	}
 	if err := s.generate(ctx); err != nil {
+		return err
+	}
+	if err := s.completeBackgroundWork(ctx); err != nil {
 		return err
 	}
 	if err := errors.Join(s.clone(ctx, s.east.DB, s.west.DB, "dtm_barrier.lockstep_fence", "dtm_barrier.lockstep_store"), s.clone(ctx, s.east.Journal, s.west.Journal, "lockstep_offset")); err != nil {
@@ -91,6 +98,20 @@ func (s *filler) fill(ctx context.Context) error {
 		return err
 	}
 	return s.startBooking(ctx)
+}
+
+// completeBackgroundWork stores what a running deployment would have derived from the history: the journal's search index, and the
+// positions up to which its two outboxes were checked.
+func (s *filler) completeBackgroundWork(ctx context.Context) error {
+	const checked = `INSERT INTO gateway_verified VALUES ('relisted 1', %[1]d), ('relisted 2', %[1]d) ON CONFLICT (merchant) DO UPDATE SET batches = excluded.batches`
+	if err := Execute(ctx, s.east.DB, fmt.Sprintf(checked, time.Now().UnixMilli())); err != nil {
+		return fmt.Errorf("mark the outboxes as checked: %w", err)
+	}
+	j, err := journal.Open(ctx, s.east.Journal)
+	if err != nil {
+		return err
+	}
+	return errors.Join(j.BuildSearchIndex(ctx), j.Close())
 }
 
 func (s *filler) awaitHealthy(ctx context.Context) error {

@@ -7,6 +7,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/internal/bulkload"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/internal/payments/listing"
 	"github.com/lockstep-tx/lockstep/participants/money"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
@@ -17,6 +18,8 @@ type Generator struct {
 	emit        func(table string, row []any)
 	encoder     bulkload.Encoder
 	accounts    map[string]*generated
+	// lastMillis is the time of the newest posting.
+	lastMillis int64
 }
 
 type generated struct {
@@ -51,17 +54,19 @@ func (g *Generator) PayLast(in payment.Request, key string, atMillis int64) (cli
 	return tx, errors.Join(g.finish(op.Account), g.finish(op.Payer()))
 }
 
-// Close emits the remaining accounts.
+// Close emits the remaining accounts, and marks the index of the lists as complete.
 func (g *Generator) Close() (err error) {
 	for id := range g.accounts {
 		err = errors.Join(err, g.finish(id))
 	}
+	g.emit(listingTable, listing.FilledRow(g.lastMillis+1))
 	return err
 }
 
 func (g *Generator) commit(e core.Event, atMillis int64) (client.Tx, error) {
 	tx := e.Transaction(g.participant)
 	e.Gid = tx.Gid
+	g.lastMillis = max(g.lastMillis, atMillis)
 	for i, s := range e.Steps() {
 		a, b := g.accounts[s.Account], core.Branches[s.Branch]
 		if a == nil {
@@ -90,5 +95,10 @@ func (g *Generator) finish(id string) error {
 	}
 	g.emit("lockstep_account", row)
 	g.emit(Table, rowOf(id, a.state, state))
+	if isListed(id) {
+		for _, row := range listing.Rows(itemsOf(id, a.state)) {
+			g.emit(listingTable, row)
+		}
+	}
 	return nil
 }

@@ -17,8 +17,10 @@ import (
 
 // This file gives package listing the balance payments and the buyers' movements, and reads single buyers and the merchants.
 
+const listingTable = "shop_listing"
+
 func (s *Service) openListing(ctx context.Context) (err error) {
-	s.listing, err = listing.Open(ctx, s.db, s.dialect, "shop_listing", listing.Source{
+	s.listing, err = listing.Open(ctx, s.db, s.dialect, listingTable, listing.Source{
 		Table: s.rows, Listed: isListed, PostedTo: s.accounts.PostedTo,
 		Derive: func(id string, state []byte) ([]listing.Item, error) {
 			var a core.Account
