@@ -24,6 +24,9 @@ const columns = "id, state, kind, ref, owner, payment_state, due_ms, key_hash"
 // balanceIDs selects the articles, buyers and merchants. The first bound lets the database stop before the orders.
 const balanceIDs = "id < 'n' AND (id < 'c' OR id >= 'm')"
 
+// fillFactor leaves each page room for a new version of an order or a balance. A version on another page is added to every index.
+const fillFactor = 85
+
 func (s *Service) migrate(ctx context.Context) error {
 	dialect := bulk.Dialect{PostgreSQL: s.dialect.Dialect == barrier.PostgreSQL, MySQL: s.dialect.Dialect == barrier.MySQL}
 	s.rows = &bulk.Table{Dialect: dialect, Name: Table, Columns: strings.Split(columns, ", "), KeyColumns: 1}
@@ -31,14 +34,22 @@ func (s *Service) migrate(ctx context.Context) error {
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
 	}
-	return s.dialect.MigrateFormat(ctx, s.db, s.options.Format,
+	onlyDue := ""
+	if dialect.PostgreSQL { // Few orders are due. An existing full index is kept, and the queries of older releases can use either.
+		onlyDue = " WHERE due_ms > 0"
+	}
+	err := s.dialect.MigrateFormat(ctx, s.db, s.options.Format,
 		`CREATE TABLE IF NOT EXISTS shop_account (id varchar(128) PRIMARY KEY, state `+text+` NOT NULL, kind varchar(128) NOT NULL,
 			ref varchar(128) NOT NULL, owner varchar(128) NOT NULL, payment_state varchar(16) NOT NULL, due_ms bigint NOT NULL)`,
 		`CREATE INDEX IF NOT EXISTS shop_account_ref ON shop_account (kind, ref)`,
 		`CREATE INDEX IF NOT EXISTS shop_account_owner ON shop_account (kind, owner, ref)`,
-		`CREATE INDEX IF NOT EXISTS shop_account_due ON shop_account (due_ms)`,
+		`CREATE INDEX IF NOT EXISTS shop_account_due ON shop_account (due_ms)`+onlyDue,
 		`ALTER TABLE shop_account ADD COLUMN key_hash bigint NOT NULL DEFAULT 0`,
 		`CREATE INDEX IF NOT EXISTS shop_account_key ON shop_account (key_hash)`)
+	if err != nil {
+		return err
+	}
+	return s.dialect.SetFillFactor(ctx, s.db, Table, fillFactor)
 }
 
 func (s *Service) table() replicated.Table[core.Account] {
