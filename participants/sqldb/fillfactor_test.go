@@ -40,6 +40,7 @@ func TestAFillFactorIsSetOnlyWhereThatDisturbsNothing(t *testing.T) {
 
 	vacuum, err := db.Begin()
 	check(err)
+	defer func() { _ = vacuum.Rollback() }() // After a failure, its lock would block the cleanup.
 	_, err = vacuum.Exec("LOCK TABLE filled IN SHARE UPDATE EXCLUSIVE MODE")
 	check(err)
 	setAndWant(80, "")
