@@ -105,15 +105,26 @@ func (r *Retention) runOnce(ctx context.Context) error {
 }
 
 func (r *Retention) compact(ctx context.Context, s *Service, name, endpoint string, request history.Compaction) error {
-	for {
+	return repeatResting(ctx, func() (bool, error) {
 		if err := s.checkCompactable(ctx); err != nil {
-			return err
+			return false, err
 		}
 		done, err := history.Ask[history.Progress](ctx, s.participantCalls().historyAt(endpoint), history.DoCompact, request)
 		if done.Entries+done.BarrierRows > 0 {
 			r.Log.Info("history compacted", "participant", name, "entries", done.Entries, "barrier_rows", done.BarrierRows)
 		}
-		if err != nil || !done.More {
+		return done.More, err
+	})
+}
+
+// repeatResting runs a step while more work is left. It rests as long as each step took, which leaves half of the time to payments.
+func repeatResting(ctx context.Context, step func() (more bool, _ error)) error {
+	for {
+		began := time.Now()
+		if more, err := step(); err != nil || !more {
+			return err
+		}
+		if err := sleep(ctx, time.Since(began)); err != nil {
 			return err
 		}
 	}
