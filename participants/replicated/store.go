@@ -24,6 +24,8 @@ import (
 const (
 	maxNameBytes    = 64
 	maxAccountBytes = 128
+	// recordFillFactor leaves each page of lockstep_account room for a record's next version, which then needs no index entries.
+	recordFillFactor = 85
 )
 
 // store owns the package's tables and implements the region interfaces of package branch.
@@ -85,7 +87,7 @@ func (s *store) migrate(ctx context.Context) error {
 	if s.dialect.Dialect == barrier.MySQL {
 		text = "longtext"
 	}
-	return s.dialect.MigrateFormat(ctx, s.barrier.DB(), format.ReplacingReplicated,
+	err := s.dialect.MigrateFormat(ctx, s.barrier.DB(), format.ReplacingReplicated,
 		`CREATE TABLE IF NOT EXISTS lockstep_account (participant varchar(64) NOT NULL, id varchar(128) NOT NULL, slot int NOT NULL,
 			record `+text+` NOT NULL, checksum bigint NOT NULL, PRIMARY KEY (participant, id))`,
 		`CREATE INDEX IF NOT EXISTS lockstep_account_slot ON lockstep_account (participant, slot)`,
@@ -96,6 +98,10 @@ func (s *store) migrate(ctx context.Context) error {
 		`CREATE INDEX IF NOT EXISTS lockstep_entry_account ON lockstep_entry (participant, account, state)`,
 		// Older releases created this index with the gid and the branch too. Either form serves the queries.
 		`CREATE INDEX IF NOT EXISTS lockstep_entry_changed ON lockstep_entry (participant, state, changed_ms)`)
+	if err != nil {
+		return err
+	}
+	return s.dialect.SetFillFactor(ctx, s.barrier.DB(), s.records.Name, recordFillFactor)
 }
 
 func (s *store) marker() sqlformat.Table {
