@@ -121,6 +121,11 @@ func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, resu
 	if err := w.all(ctx, run, work, results); err != nil {
 		return err
 	}
+	if w.functions > 1 {
+		if err := b.keepRestored(ctx, tx, own); err != nil {
+			return err
+		}
+	}
 	var failed []int
 	outcomes := make([]Outcome, len(together))
 	for n, i := range together {
@@ -151,6 +156,8 @@ type batchWork struct {
 	b    *Barrier
 	tx   *sql.Tx
 	open bool
+	// functions counts those that have run.
+	functions int
 }
 
 // all runs the business of the members in run: sets first, then one by one what has no set or whose set failed.
@@ -219,6 +226,7 @@ func (w *batchWork) run(ctx context.Context, isSet bool, business func() error) 
 		return nil, err
 	}
 	w.open = true
+	w.functions++
 	failed = business()
 	if failed == nil {
 		return nil, nil

@@ -20,13 +20,15 @@ import (
 type entries struct {
 	table, outcomes *bulk.Table
 	participant     string
+	isReplacing     func() bool
 }
 
 // UseEntries is for package replicated, which calls it before any branch is served.
 // The barrier then includes the rows that a participant's entries and outcomes replace in all that it reports.
-func (b *Barrier) UseEntries(participant string) {
+// isReplacing reports whether the participant is known to replace rows.
+func (b *Barrier) UseEntries(participant string, isReplacing func() bool) {
 	d := b.touched.Dialect
-	b.entries = &entries{&bulk.Table{Dialect: d, Name: "lockstep_entry"}, &bulk.Table{Dialect: d, Name: "lockstep_outcome"}, participant}
+	b.entries = &entries{&bulk.Table{Dialect: d, Name: "lockstep_entry"}, &bulk.Table{Dialect: d, Name: "lockstep_outcome"}, participant, isReplacing}
 }
 
 // own is the condition for the participant's entries. The subquery keeps PostgreSQL's planner from choosing an index by that column alone.
@@ -37,10 +39,11 @@ func (e *entries) own(placeholder string) string {
 	return "e.participant = " + placeholder
 }
 
-// entryHead is what an entry says about its branch's row in lockstep_touched.
+// entryHead is what an entry says about its branch's rows.
 type entryHead struct {
-	account string
-	hold    outcome.Hold
+	account  string
+	hold     outcome.Hold
+	isPosted bool
 }
 
 func (b *Barrier) entryHeads(ctx context.Context, q bulk.Querier, gids []string) (map[BranchKey]entryHead, error) {
@@ -48,12 +51,13 @@ func (b *Barrier) entryHeads(ctx context.Context, q bulk.Querier, gids []string)
 		return nil, nil
 	}
 	found := map[BranchKey]entryHead{}
-	query := "SELECT gid, branch_id, account, substr(payload, 1, 1) FROM lockstep_entry e WHERE " + b.entries.own("?") + " AND gid " + bulk.Keys
+	query := "SELECT gid, branch_id, account, state, substr(payload, 1, 1) FROM lockstep_entry e WHERE " + b.entries.own("?") + " AND gid " + bulk.Keys
 	err := bulk.Select(ctx, q, b.entries.table, query, []any{b.entries.participant}, gids, func(rows *sql.Rows) error {
 		var k BranchKey
 		var head entryHead
-		var start string
-		err := rows.Scan(&k.Gid, &k.Branch, &head.account, &start)
+		var state, start string
+		err := rows.Scan(&k.Gid, &k.Branch, &head.account, &state, &start)
+		head.isPosted = state == "posted"
 		head.hold, _ = outcome.CutHold(start)
 		found[k] = head
 		return err
@@ -64,19 +68,29 @@ func (b *Barrier) entryHeads(ctx context.Context, q bulk.Querier, gids []string)
 	return found, nil
 }
 
-// branchesOfSlot lists the holds and postings of a slot's accounts.
+// branchesOfSlot lists the holds of a slot's accounts, and their postings if those may have no rows.
+//
+// A release must have every hold. If it lacks a posting, replication delivers that, and the adoption blocks the account until then.
 func (b *Barrier) branchesOfSlot(ctx context.Context, tx *sql.Tx, slot int) (keys []BranchKey, _ error) {
 	if b.entries == nil {
 		return nil, nil
 	}
-	query := "SELECT e.gid, e.branch_id FROM lockstep_account a JOIN lockstep_entry e ON e.participant = a.participant AND e.account = a.id WHERE " +
-		b.entries.own(b.dialect.arg(1)) + " AND a.slot = " + b.dialect.arg(2) + " AND e.state <> 'voided'"
-	err := bulk.EachRow(ctx, tx, query, []any{b.entries.participant, slot}, func(rows *sql.Rows) error {
+	add := func(rows *sql.Rows) error {
 		var k BranchKey
-		err := rows.Scan(&k.Gid, &k.Branch)
-		keys = append(keys, k)
+		var account string
+		err := rows.Scan(&k.Gid, &k.Branch, &account)
+		if SlotOf(account) == slot {
+			keys = append(keys, k)
+		}
 		return err
-	})
+	}
+	const columns = "SELECT e.gid, e.branch_id, e.account FROM "
+	own := " WHERE " + b.entries.own(b.dialect.arg(1))
+	err := bulk.EachRow(ctx, tx, columns+"lockstep_entry e"+own+" AND e.state = 'pending' ORDER BY e.changed_ms", []any{b.entries.participant}, add)
+	if err == nil && b.entries.isReplacing() {
+		query := columns + "lockstep_account a JOIN lockstep_entry e ON e.participant = a.participant AND e.account = a.id" + own + " AND a.slot = " + b.dialect.arg(2) + " AND e.state = 'posted'"
+		err = bulk.EachRow(ctx, tx, query, []any{b.entries.participant, slot}, add)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read the entries of slot %d: %w", slot, err)
 	}
@@ -137,6 +151,16 @@ func (b *Barrier) rowsOfGids(ctx context.Context, q bulk.Querier, gids []string)
 			compacted = append(compacted, BranchKey(k))
 		}
 	}
+	// A recovery copies the outcomes of compacted branches. Their rows stay replaced until the entries here are compacted too.
+	heads, err := b.entryHeads(ctx, q, distinctGids(compacted))
+	if err != nil {
+		return nil, nil, err
+	}
+	for _, k := range compacted {
+		if heads[k].isPosted {
+			rows = append(rows, replacedRows(k, ended.of(k).Posted)...)
+		}
+	}
 	movedBack, err := b.storedRows(ctx, q, distinctGids(compacted))
 	return distinctRows(append(rows, movedBack...)), ended, err
 }
@@ -178,6 +202,20 @@ func (b *Barrier) opsOf(ctx context.Context, q bulk.Querier, keys []BranchKey) (
 		}
 	}
 	return ops, nil
+}
+
+// arePosted reports which branches have a confirm, or a posted entry that has lost its outcome.
+func (b *Barrier) arePosted(ctx context.Context, tx *sql.Tx, keys []BranchKey) (map[BranchKey]bool, error) {
+	heads, err := b.entryHeads(ctx, tx, distinctGids(keys))
+	if err != nil {
+		return nil, err
+	}
+	ops, err := b.opsOf(ctx, tx, keys)
+	posted := make(map[BranchKey]bool, len(keys))
+	for _, k := range keys {
+		posted[k] = heads[k].isPosted || ops[k][OpConfirm] != ""
+	}
+	return posted, err
 }
 
 // withoutReplaced leaves out the try and confirm rows of the branches whose outcomes replace them.

@@ -286,6 +286,13 @@ func (b *Barrier) been(ctx context.Context, tx *sql.Tx, gid, branch string) (str
 			was = "tried"
 		}
 	}
+	if err != nil || was != "none" {
+		return was, err
+	}
+	heads, err := b.entryHeads(ctx, tx, []string{gid})
+	if heads[BranchKey{gid, branch}].isPosted { // It has lost its outcome.
+		was = "confirmed"
+	}
 	return was, err
 }
 

@@ -21,7 +21,7 @@ import (
 //  2. A confirm and a cancel still take turns: on the branch's lock, or on MySQL on the rows that they insert.
 //  3. A later try or confirm finds no row, and reaches the branch's function. That reads the entry and the outcome under the
 //     account's lock, changes nothing, and reports ReplacedBefore. Either of the two is enough, so one lost row posts nothing twice.
-//  4. A later cancel finds no try, and would not reach the function. It reads the outcome here instead, once its turn has come.
+//  4. A later cancel finds no try, and would not reach the function. It reads both here instead, once its turn has come.
 
 // firstBarrierID is the barrier_id of a handler's first call. A replicated branch makes no other.
 const firstBarrierID = "01"
@@ -63,9 +63,9 @@ func (b *Barrier) findPosted(ctx context.Context, tx *sql.Tx, members []member, 
 			untried = append(untried, members[i].branchKey())
 		}
 	}
-	ops, err := b.opsOf(ctx, tx, untried)
+	posted, err := b.arePosted(ctx, tx, untried)
 	for i := range members {
-		if m := &members[i]; m.barrierID == firstBarrierID && ops[m.branchKey()][OpConfirm] != "" {
+		if m := &members[i]; m.barrierID == firstBarrierID && posted[m.branchKey()] {
 			f.members[i].add(m, OpConfirm, OpConfirm, false)
 		}
 	}
@@ -74,6 +74,26 @@ func (b *Barrier) findPosted(ctx context.Context, tx *sql.Tx, members []member, 
 
 func (k key) branchKey() BranchKey { return BranchKey{Gid: k.gid, Branch: k.branch} }
 
+// keepRestored follows calls that ran one after another in a transaction. A later one may have compacted the entry of an earlier one,
+// whose rows are then needed again.
+func (b *Barrier) keepRestored(ctx context.Context, tx *sql.Tx, calls []*Call) error {
+	var replaced []BranchKey
+	for _, call := range calls {
+		if call.isReplaced() {
+			replaced = append(replaced, BranchKey{call.Gid, call.BranchID})
+		}
+	}
+	ended, err := b.outcomesOf(ctx, tx, distinctGids(replaced))
+	for _, call := range calls {
+		if call.isReplaced() && ended.of(BranchKey{call.Gid, call.BranchID}).Folded == outcome.FoldedPosted {
+			call.Replacement = NotReplaced
+		}
+	}
+	return err
+}
+
+func (c *Call) isReplaced() bool { return c.Replacement == Replaced || c.Replacement == ReplacedBefore }
+
 // completeRows follows the functions of some calls, and returns their final outcomes. It writes the deferred rows that are
 // still needed, records the accounts' slots, and deletes the rows that are replaced.
 func (b *Barrier) completeRows(ctx context.Context, tx *sql.Tx, f *facts, calls []*Call, members []member, outcomes []Outcome) ([]Outcome, error) {
@@ -81,7 +101,7 @@ func (b *Barrier) completeRows(ctx context.Context, tx *sql.Tx, f *facts, calls 
 	final := slices.Clone(outcomes)
 	for i, call := range calls {
 		m, own := &members[i], &f.members[i]
-		isReplaced := call.Replacement == Replaced || call.Replacement == ReplacedBefore
+		isReplaced := call.isReplaced()
 		switch {
 		case outcomes[i] != Done:
 			continue

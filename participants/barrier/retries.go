@@ -45,7 +45,11 @@ func (b *Barrier) Reopen(ctx context.Context, k BranchKey, epoch int64, forget f
 		if err := forget(ctx, tx); err != nil {
 			return err
 		}
-		_, err = tx.ExecContext(ctx, "DELETE FROM "+b.dialect.table()+" WHERE gid = "+b.dialect.arg(1)+" AND branch_id = "+b.dialect.arg(2), k.Gid, k.Branch)
+		ofBranch := " WHERE gid = " + b.dialect.arg(1) + " AND branch_id = " + b.dialect.arg(2)
+		_, err = tx.ExecContext(ctx, "DELETE FROM "+b.dialect.table()+ofBranch, k.Gid, k.Branch)
+		if err == nil && b.entries != nil { // Its next run may leave no row by which retention would find this one.
+			_, err = tx.ExecContext(ctx, "DELETE FROM "+b.touched.Name+ofBranch, k.Gid, k.Branch)
+		}
 		return err
 	})
 }

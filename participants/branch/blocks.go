@@ -50,7 +50,20 @@ func (p *Participant) checkBlocks(ctx context.Context, tx *sql.Tx, name string, 
 	if err != nil {
 		return err
 	}
-	return p.blockedBy(blocks, name, payload)
+	return p.deferIfBlocked(ctx, tx, blocks, name, call, payload)
+}
+
+// deferIfBlocked lets the repeat of a posted branch pass. The barrier has not stopped it if its rows are replaced.
+func (p *Participant) deferIfBlocked(ctx context.Context, tx *sql.Tx, blocks []barrier.Block, name string, call *barrier.Call, payload []byte) error {
+	blocked := p.blockedBy(blocks, name, payload)
+	if blocked == nil || !call.Replaceable {
+		return blocked
+	}
+	ops, err := p.barrier.OpsIn(ctx, tx, barrier.BranchKey{Gid: call.Gid, Branch: call.BranchID})
+	if err != nil || ops[barrier.OpConfirm] != "" {
+		return err
+	}
+	return blocked
 }
 
 func (p *Participant) canBeBlocked(call *barrier.Call) bool {

@@ -66,7 +66,7 @@ func (p *Participant) runWholeBatch(ctx context.Context, tx *sql.Tx, runner whol
 	calls, positions := make([]wholebatch.Call, 0, len(jobs)), make([]int, 0, len(jobs))
 	for i, j := range jobs {
 		if p.canBeBlocked(j.call) {
-			answers[i] = p.blockedBy(blocks[0], j.op.branch, j.payload)
+			answers[i] = p.deferIfBlocked(ctx, tx, blocks[0], j.op.branch, j.call, j.payload)
 			blocks = blocks[1:]
 		}
 		payload, err := j.op.decode(j.payload, j.overGRPC)

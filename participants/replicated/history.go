@@ -49,7 +49,7 @@ func (s *store) migrateHistory(ctx context.Context) error {
 	switch {
 	case err == nil:
 		s.history = tables
-		s.barrier.UseEntries(s.name)
+		s.barrier.UseEntries(s.name, s.replacing.Load)
 		return errors.Join(s.readFormat(ctx), s.barrier.IndexCancels(ctx))
 	case sqlformat.IsDenied(err) && s.marker().Check(ctx, format.CompactReplicated) == nil:
 		slog.Warn("history is not compacted, and handovers carry all of it; run the migration and grant access to "+historyTableNames, "err", err)

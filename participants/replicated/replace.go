@@ -27,13 +27,17 @@ func (s *store) startReplacing(ctx context.Context) error {
 	return nil
 }
 
-// readFormat notices a switch that another process has made.
+// readFormat notices a switch that another process has made. The marker is shared by all participants in the database.
+// One that keeps no digests is never compacted, so it does not follow.
 func (s *store) readFormat(ctx context.Context) error {
 	if s.history == nil || s.replacing.Load() {
 		return nil
 	}
-	switched, err := s.marker().Has(ctx, format.ReplacingReplicated)
-	if switched {
+	if switched, err := s.marker().Has(ctx, format.ReplacingReplicated); err != nil || !switched {
+		return err
+	}
+	digests, err := s.readDigests(ctx, barrier.Reading(s.barrier.DB()), []int{0}) // That slot is counted first.
+	if digests[0].counts > 0 {
 		s.replacing.Store(true)
 	}
 	return err

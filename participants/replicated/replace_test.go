@@ -2,6 +2,7 @@ package replicated_test
 
 import (
 	"context"
+	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
@@ -176,9 +178,12 @@ func TestOneLostRowPostsNothingTwice(t *testing.T) {
 				if found := s.scan(); !slices.ContainsFunc(found, func(f reconcile.Finding) bool { return f.Class == loss.class && f.Gid == "paid" }) {
 					t.Fatalf("%s: no %s among %+v", loss.statement, loss.class, found)
 				}
-				if loss.class == reconcile.EffectMissing {
+				if loss.class == reconcile.EffectMissing { // Otherwise a repeat would write the missing row itself.
 					at.do("paid", 100, repeats...)
 					at.want(799, 0, 201)
+				}
+				if err := at.call("paid", 100, "cancel"); at == east && !errors.Is(err, barrier.ErrContradiction) {
+					t.Fatalf("%s: the cancel gives %v", loss.statement, err)
 				}
 				s.wantNone(s.repair())
 				at.do("paid", 100, repeats...)
@@ -388,5 +393,51 @@ func TestAMarkedHoldIsNoDrift(t *testing.T) {
 		east.exec("DELETE FROM " + east.p.Barrier().Table())
 		s.wantNone(s.repair())
 		east.wantStored(1, 0)
+	})
+}
+
+func TestABlockDoesNotDelayTheRepeatOfAPostedTry(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, _, west *site) {
+		west.adopt(202, "&forced=true&at_risk=allow", "")
+		west.do("paid", 100, "try", "confirm")
+		west.ok("POST", "/lockstep/repair", fmt.Sprintf(`{"do":"block","account":%q,"cause":"a test"}`, ann))
+		wantError(t, west.call("next", 1, "try"), 425, "account_blocked")
+		west.do("paid", 100, "try")
+		west.want(900, 0, 100)
+	})
+}
+
+// The calls of a batch run one by one if their account was locked recently.
+func TestRowsThatALaterCallOfTheBatchRestoresAreKept(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		b, paid := east.p.Barrier(), barrier.BranchKey{Gid: "paid", Branch: "01"}
+		calls := []*barrier.Call{east.identity("paid", "confirm"), east.identity("z-close", "confirm")}
+		calls[0].Replaceable = true
+		results := b.DoAll(t.Context(), 0, calls, func(i int, tx *sql.Tx) error {
+			if i == 0 {
+				calls[0].Replacement = barrier.Replaced
+				_, err := tx.ExecContext(t.Context(), east.dialect.Q("INSERT INTO lockstep_outcome VALUES (?, ?)"), outcome.ID("credits", "paid"), outcome.Applied.Line("01"))
+				return err
+			}
+			err := b.RestoreReplaced(t.Context(), tx, map[barrier.BranchKey]string{paid: ann})
+			_, folded := tx.ExecContext(t.Context(), east.dialect.Q("UPDATE lockstep_outcome SET branches = ?"), outcome.Applied.Line("01")+outcome.FoldedPosted.Line("01"))
+			return errors.Join(err, folded)
+		})
+		must(t, errors.Join(results[0].Err, results[1].Err))
+		if ops, err := b.Ops(t.Context(), []barrier.BranchKey{paid}); err != nil || ops[paid]["confirm"] == "" {
+			t.Errorf("the branch has the rows %v (%v)", ops[paid], err)
+		}
+	})
+}
+
+// A recovery copies the outcomes that another region has compacted.
+func TestACopiedOutcomeDoesNotEndTheReplacement(t *testing.T) {
+	arbiter, _ := arbitertest.Start(t)
+	withReplacedRows(t, func(t *testing.T, east, west *site) {
+		east.do("paid", 100, "try", "confirm")
+		west.do("paid", 100, "apply")
+		east.exec("UPDATE lockstep_outcome SET branches = ?", outcome.Confirmed.Line("01")+outcome.FoldedPosted.Line("01"))
+		s := newScanner(t, arbiter, east, west)
+		s.wantNone(s.scan())
 	})
 }
