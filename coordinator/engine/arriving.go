@@ -299,6 +299,8 @@ func (r *Runner) takeArrived(ctx context.Context, moves []Move, came []Arrival, 
 	}
 	held, records := r.loadAll(ctx, read, generation)
 	r.importAll(ctx, list)
+	r.holding.Lock()
+	defer r.holding.Unlock()
 	for _, in := range list {
 		if in.err != nil {
 			r.cfg.Log.Warn("could not import an incoming slot; retrying", "slot", in.cl.Slot, "err", in.err)
@@ -326,6 +328,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 		changed := r.changedChan() // Slots that arrive during an adoption must not wait for the next tick.
 		var moves []Move
 		losses := r.losses()
+		r.holding.Lock()
 		for n := range slot.Count {
 			o, known := r.owner(n)
 			if !known || !r.ours(n) || o.Status != slot.Active || !r.holds(n) || done[n] == (at{o.Epoch, atLoss(o, losses)}) {
@@ -337,6 +340,7 @@ func (r *Runner) adoptions(ctx context.Context) {
 			}
 			moves = append(moves, Move{n, o})
 		}
+		r.holding.Unlock()
 		if len(moves) > 0 {
 			r.noteUnsettled()
 		}

@@ -141,6 +141,7 @@ type Runner struct {
 	losing            ownLosses
 	working           works
 	arrivals          queue                    // slots that arrive
+	holding           sync.Mutex               // locked while slots that have arrived together are taken, so that they are adopted together too
 	held              [slot.Count]atomic.Int64 // the term of what is held, 0 for nothing; for routing: the core is the truth
 	ready             atomic.Bool
 	stopping          atomic.Bool
