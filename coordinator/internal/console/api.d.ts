@@ -440,6 +440,7 @@ interface ApiParticipant {
   can?: RegistryCapabilities;
   format?: number;
   compacts?: boolean;
+  replaces_rows?: boolean;
   tenants?: Array<string> | null;
   effective_placement: string;
 }
@@ -890,6 +891,7 @@ interface RegistryCapabilities {
   databases?: number;
   format?: number;
   history?: boolean;
+  replace_rows?: boolean;
   replay?: boolean;
   plans?: boolean;
 }
@@ -904,6 +906,7 @@ interface RegistryParticipant {
   can?: RegistryCapabilities;
   format?: number;
   compacts?: boolean;
+  replaces_rows?: boolean;
   tenants?: Array<string> | null;
 }
 
