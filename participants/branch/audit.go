@@ -56,6 +56,8 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		DamagedReleases []barrier.SlotEpoch `json:"damaged_releases,omitempty"`
 		Faults          []rowdiff.Fault     `json:"faults,omitempty"`
 		LostReleases    map[int]int64       `json:"lost_releases,omitempty"`
+		// HistoryRows says how much a whole audit has read that does not belong to an account.
+		HistoryRows int64 `json:"history_rows,omitempty"`
 	}
 	out.Invariants = p.invariants != nil
 	if out.Audit, err = p.auditBarrier(ctx, time.UnixMilli(since), q.Get("changed_since")); err != nil {
@@ -71,6 +73,11 @@ func (p *Participant) audit(ctx context.Context, q url.Values) (any, error) {
 		}
 		if out.LostReleases, err = keeper.LostReleases(ctx, slots); err != nil {
 			return nil, err
+		}
+		if q.Get("changed_since") == "" {
+			if out.HistoryRows, err = keeper.HistoryRows(ctx); err != nil {
+				return nil, err
+			}
 		}
 	}
 	if out.Blocks, err = p.barrier.Blocks(ctx); err != nil {

@@ -19,6 +19,7 @@ type historyKeeper interface {
 	ReleaseLive(ctx context.Context, homes []barrier.Home) error
 	HomesLive(ctx context.Context, homes []barrier.Home) error
 	Faults(ctx context.Context) ([]rowdiff.Fault, error)
+	HistoryRows(ctx context.Context) (int64, error)
 	LostReleases(ctx context.Context, slots []int) (map[int]int64, error)
 	ResetHomes(ctx context.Context, homes []storecheck.Home) error
 }

@@ -3,6 +3,7 @@ package replicated
 import (
 	"context"
 	"database/sql"
+	"fmt"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
@@ -11,6 +12,14 @@ import (
 // Faults serves package branch. It checks the tables that belong to no account.
 func (s *store) Faults(ctx context.Context) ([]rowdiff.Fault, error) {
 	return s.outcomeFaults(ctx)
+}
+
+// HistoryRows serves package branch. It counts the rows that Faults reads. Participants that share a database share them.
+func (s *store) HistoryRows(ctx context.Context) (rows int64, _ error) {
+	if err := barrier.Reading(s.barrier.DB()).QueryRowContext(ctx, "SELECT count(*) FROM lockstep_outcome").Scan(&rows); err != nil {
+		return 0, fmt.Errorf("count the outcomes: %w", err)
+	}
+	return rows, nil
 }
 
 // LostReleases serves package branch. It returns, by slot, the epoch of a live release that was made here and is no longer stored.

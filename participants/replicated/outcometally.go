@@ -86,7 +86,7 @@ func (s *store) outcomeFaults(ctx context.Context) (faults []rowdiff.Fault, _ er
 		if counted, err = s.readTallies(ctx, tx); err != nil {
 			return err
 		}
-		return bulk.EachRow(ctx, tx, "SELECT id, branches FROM lockstep_outcome", nil, func(rows *sql.Rows) error {
+		return bulk.EachRow(ctx, tx, "SELECT id, branches FROM lockstep_outcome WHERE "+outcome.MayBePermanentSQL, nil, func(rows *sql.Rows) error {
 			var id, lines string
 			err := rows.Scan(&id, &lines)
 			found.add(id, lines)

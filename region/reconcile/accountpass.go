@@ -21,6 +21,9 @@ const (
 	entriesPerStep = 100_000
 	// changeOverlap covers the changes that were not committed yet when the previous step ran.
 	changeOverlap = 10 * time.Second
+	// restPerHistoryRow spaces the passes by what their last step reads. A participant with few accounts would otherwise
+	// read its whole history in every step. A million rows give 50 minutes.
+	restPerHistoryRow = 3 * time.Millisecond
 )
 
 // AccountPass is the stored progress of the passes over one participant's accounts. Times are in Unix milliseconds.
@@ -39,6 +42,19 @@ type AccountPass struct {
 	SteadyListed int   `json:"steady_listed,omitempty"`
 	// Repairable means that this pass has found drift that could also violate an invariant until it is repaired.
 	Repairable bool `json:"repairable,omitempty"`
+	// NextMillis is the earliest start of the next pass.
+	NextMillis int64 `json:"next_ms,omitempty"`
+}
+
+// restAfter follows the last step of a pass. The next pass must still finish within the period.
+func (p *AccountPass) restAfter(historyRows int64) {
+	p.NextMillis = p.Stepped + min(historyRows*restPerHistoryRow.Milliseconds(), p.PeriodMillis/4)
+}
+
+// rests reports whether the next pass has yet to start. It ignores a time that a wrong clock has stored.
+func (p *AccountPass) rests(now time.Time) bool {
+	left := p.NextMillis - now.UnixMilli()
+	return !p.Running() && left > 0 && left <= p.PeriodMillis/4
 }
 
 // Running reports whether the latest pass has pages left.
@@ -94,6 +110,7 @@ func (c *bookCheck) stepAccounts(ctx context.Context, at place, pass AccountPass
 	s := r.newAccountScan(c.rep, at.participant)
 	s.skipsChanges = !withChanges
 	c.regions = len(s.sources)
+	rests := pass.rests(c.begun)
 	pass = s.step(ctx, pass, c.begun, interval)
 	if s.incomplete && s.rejected { // Start over, because the cursor may be the cause.
 		c.pass = &AccountPass{PeriodMillis: pass.PeriodMillis}
@@ -105,6 +122,9 @@ func (c *bookCheck) stepAccounts(ctx context.Context, at place, pass AccountPass
 		regions = append(regions, source.region)
 	}
 	r.compareState(ctx, c.rep, at.participant, regions, c.rep.horizon-watchedWindow.Milliseconds())
+	if !rests && !pass.Running() {
+		pass.restAfter(c.rep.historyRows)
+	}
 }
 
 // step returns the advanced pass. It is valid only if the scan is complete.
@@ -115,7 +135,8 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 		changedSince = now.Add(-interval - changeOverlap).UnixMilli()
 	}
 	pass.Stepped = now.UnixMilli()
-	first := !pass.Running()
+	rests := pass.rests(now)
+	first := !pass.Running() && !rests
 	if first {
 		pass.listing = s.start()
 		pass.Began = pass.Stepped
@@ -132,7 +153,7 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 		}
 	}
 	pass.notePace(listedBefore)
-	if !pass.Running() {
+	if !pass.Running() && !rests {
 		pass.Covered = pass.Began
 		pass.TookMillis = pass.Stepped - pass.Began
 		if first {
@@ -152,7 +173,7 @@ func (s *accountScan) step(ctx context.Context, pass AccountPass, now time.Time,
 	}
 	pass.Repairable = pass.Repairable || s.rep.repairable(s.name)
 	covers := &scope{accounts: s.covered, repairable: pass.Repairable}
-	if pass.Running() {
+	if pass.Running() || rests {
 		covers.changedSince = changedSince
 	}
 	s.looked.scopes[s.name] = covers

@@ -24,6 +24,9 @@ type numberedAccounts struct {
 	alteredFrom, summarized atomic.Int64
 	// lastChanged gives the last account a recent entry.
 	lastChanged, down atomic.Bool
+	// historyRows is what each of its wholeAudits reports. With 0, it serves no audit.
+	historyRows int
+	wholeAudits atomic.Int64
 }
 
 func (p *numberedAccounts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -31,6 +34,9 @@ func (p *numberedAccounts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case p.down.Load():
 		w.WriteHeader(http.StatusInternalServerError)
+	case r.URL.Path == "/lockstep/audit" && p.historyRows > 0 && !r.URL.Query().Has("changed_since"):
+		p.wholeAudits.Add(1)
+		answer = map[string]any{"fences": []any{}, "history_rows": p.historyRows}
 	case r.URL.Path != "/lockstep/check":
 	case p.unpaged:
 		answer = p.digests(p.ids(0, p.total))
@@ -184,6 +190,29 @@ func TestAPassResumesAndClosesOnlyWhatItHasRead(t *testing.T) {
 	wantStep(t, w, 10_000, 1)
 	west.alteredFrom.Store(10_500)
 	wantStep(t, w, 10_500, 0)
+}
+
+func TestALongHistoryIsNotReadAgainByTheNextStep(t *testing.T) {
+	w, east, west := watchNumbered(t, 10)
+	west.alteredFrom.Store(10)
+	east.historyRows = 1_000_000
+	step := func() (AccountPass, int64) {
+		restarted := *w
+		restarted.whole = whole{}
+		if err := restarted.load(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		restarted.books(t.Context(), true)
+		return restarted.at.Passes["cards"], east.wholeAudits.Load()
+	}
+	pass, audits := step()
+	if again, more := step(); audits == 0 || more != audits || again.Covered != pass.Covered {
+		t.Errorf("the history was read %d times, and %d times after the next step; the pass is %+v", audits, more, again)
+	}
+	stepped := time.UnixMilli(pass.Stepped)
+	if !pass.rests(stepped.Add(49*time.Minute)) || pass.rests(stepped.Add(50*time.Minute)) || pass.rests(stepped.Add(-24*time.Hour)) {
+		t.Errorf("the pass %+v does not rest for 50 minutes", pass)
+	}
 }
 
 func TestAFullScanReadsEachAccountOnce(t *testing.T) {

@@ -148,6 +148,8 @@ type Report struct {
 	horizon int64 // the end of the window
 	waited  time.Duration
 	pacer   pacer
+	// historyRows is the most that a whole audit has reported.
+	historyRows int64
 	// checkpointFailed means that another watch has replaced the checkpoint during the scan.
 	checkpointFailed bool
 	now              int64 // unix ms, to tell what has been on its way for long; 0: nothing has

@@ -28,6 +28,7 @@ type audit struct {
 	Faults                []rowdiff.Fault
 	// LostReleases has, by slot, the epoch of a release that was made there and is no longer stored.
 	LostReleases map[int]slot.Epoch `json:"lost_releases"`
+	HistoryRows  int64              `json:"history_rows"`
 	Untracked    []struct{ Gid, Branch, Account string }
 	Blocks       []struct{ Account, Gid, Cause string }
 	Ledger       struct {
@@ -185,6 +186,7 @@ func (s *stateScan) read(ctx context.Context, region string, checked bool) error
 		return err
 	default:
 		s.audits[region] = a
+		s.rep.historyRows = max(s.rep.historyRows, a.HistoryRows)
 	}
 	return nil
 }

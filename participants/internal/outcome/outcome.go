@@ -39,7 +39,10 @@ func (m Mark) Line(branch string) string { return string(m) + branch + "\n" }
 
 func (m Mark) replacesRows() bool { return m == Applied || m == Confirmed || m == ConfirmedGlobal }
 
-// Permanent returns the lines of a row that have no mark of the second kind.
+// MayBePermanentSQL is true for every row that has a permanent mark.
+const MayBePermanentSQL = "(branches LIKE '%" + string(FoldedPosted) + "%' OR branches LIKE '%" + string(FoldedVoided) + "%')"
+
+// Permanent returns the lines of a row that do not replace barrier rows.
 func Permanent(lines string) string {
 	var kept strings.Builder
 	for line := range strings.Lines(lines) {
