@@ -338,6 +338,24 @@ func TestACatchUpPassesAnOldOpenTry(t *testing.T) {
 	})
 }
 
+// A cursor that has lost its row starts over, and reads every cancel again.
+func TestACursorOutlivesTheTriesBeforeIt(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		read := func(after history.Cursor) history.Page {
+			page, err := history.Ask[history.Page](t.Context(), east.history, history.DoRead, history.Read{Slots: []int{annSlot}, After: []history.Cursor{after}, Window: 10})
+			must(t, err)
+			return page
+		}
+		east.do("untried", 1, "cancel")
+		east.do("open", 1, "try")
+		cursor := read(history.Cursor{}).Through
+		east.do("open", 1, "confirm")
+		if page := read(cursor); page.From == 0 || strings.Contains(string(page.Content), "untried") {
+			t.Errorf("the page after %+v starts at %d and has %s", cursor, page.From, page.Content)
+		}
+	})
+}
+
 func TestCompactionEndsTheReplacementAndItsBlock(t *testing.T) {
 	withReplacedRows(t, func(t *testing.T, east, _ *site) {
 		block, err := json.Marshal(map[string]any{"slot": annSlot, "epoch": 101, "gid": "paid", "branch": "01", "path": "/spend/apply", "payload": payload(100)})
