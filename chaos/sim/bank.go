@@ -30,6 +30,8 @@ type bank struct {
 	// ended has the keys of the branches in the order in which they ended. copied is how far each region's list was copied here.
 	ended  []string
 	copied [regionsCount][slotsInPlay]int
+	// replaces means that the region has switched to format 4; see replace.go.
+	replaces bool
 }
 
 type fenceRow struct {
@@ -71,6 +73,7 @@ type barrierRow struct {
 	state   rowState
 	// applied means that the branch was posted here without a try.
 	applied bool
+	form
 }
 
 func newBank(r *region) *bank {
@@ -142,12 +145,13 @@ func (b *bank) try(c *engine.Call, row *barrierRow, amount int64) txn.Outcome {
 	switch {
 	case row != nil && row.state == rowTombstone, row != nil && row.state == rowCancelled:
 		return txn.Refused
+	case row != nil && row.state == rowConfirmed && !b.stopsRepeat(row) && a.posted-a.held >= -amount: // It runs as a new try.
 	case row != nil && (!row.applied || !b.w.opt.Rules.TryAgain):
 		return txn.Done
 	case amount < 0 && b.fences[c.AccountSlot].blocked, amount < 0 && a.posted-a.held < -amount:
 		return txn.Refused
 	}
-	b.rows[rowKey(c.Gid, c.Branch)] = &barrierRow{c.Gid, c.Branch, c.Account, amount, c.Global, rowTried, false}
+	b.rows[rowKey(c.Gid, c.Branch)] = &barrierRow{c.Gid, c.Branch, c.Account, amount, c.Global, rowTried, false, form{replaced: b.replaces}}
 	if amount < 0 {
 		a.held -= amount
 	}
@@ -261,6 +265,7 @@ func (b *bank) release(n int, epoch slot.Epoch) bool {
 func (b *bank) adopt(n int, epoch slot.Epoch, parcel map[string]barrierRow) {
 	for _, key := range slices.Sorted(maps.Keys(parcel)) {
 		if hold := parcel[key]; b.rows[key] == nil {
+			hold.form = form{}
 			b.rows[key] = &hold
 			b.accounts[hold.account].held -= min(hold.amount, 0)
 		}
@@ -274,6 +279,9 @@ func (b *bank) tries(n int, ended func(txn.Gid) bool) []recovery.Try {
 	var out []recovery.Try
 	for _, row := range b.sortedRows() {
 		if slot.Of(string(row.gid)) != n || row.state == rowTombstone || ended(row.gid) {
+			continue
+		}
+		if !row.hasOutcome() {
 			continue
 		}
 		t := recovery.Try{Participant: "p", Gid: row.gid, Branch: row.branch, Mode: txn.ModeTCC, Global: row.global, Account: row.account, Amount: row.amount}

@@ -56,6 +56,7 @@ func (b *bank) copyEnded(source *bank, n, from, postingsFrom int) {
 	for i := from; i < len(source.ended); i++ {
 		switch row := source.rows[source.ended[i]]; {
 		case row == nil || slot.Of(row.account) != n:
+		case row.state == rowConfirmed && row.replaced && b.w.opt.Rules.CopyRowsOnly:
 		case row.state == rowConfirmed && i >= postingsFrom:
 			b.confirm(row.gid, row.branch, row.account, row.amount)
 		case row.state != rowConfirmed && !b.w.opt.Rules.ForgetCancels:

@@ -240,8 +240,8 @@ func (b *bank) post(tx *record.Tx) {
 
 // postOne is apply: where the account's home is here, it came in confirm's place.
 func (b *bank) postOne(gid txn.Gid, id txn.BranchID, name string, amount int64) {
-	if b.rows[rowKey(gid, id)] == nil {
-		b.rows[rowKey(gid, id)] = &barrierRow{gid: gid, branch: id, account: name, amount: amount, state: rowConfirmed}
+	if row := b.rows[rowKey(gid, id)]; row == nil || row.state == rowConfirmed && !b.stopsRepeat(row) {
+		b.rows[rowKey(gid, id)] = &barrierRow{gid: gid, branch: id, account: name, amount: amount, state: rowConfirmed, form: form{replaced: b.replaces}}
 		a := b.accounts[name]
 		a.posted += amount
 		if at := slot.Of(name); b.fences[at].home && b.w.lifted[at] && amount < 0 {

@@ -18,6 +18,10 @@ var shortcuts = []struct {
 	{"forget-cancels", func(r *Rules) { r.ForgetCancels = true }},
 	{"adopt-at-mark", func(r *Rules) { r.AdoptAtMark = true }},
 	{"try-again", func(r *Rules) { r.TryAgain = true }},
+	{"repeat-ignores-outcome", func(r *Rules) { r.RepeatIgnoresOutcome = true }},
+	{"repeat-ignores-entry", func(r *Rules) { r.RepeatIgnoresEntry = true }},
+	{"cancel-ignores-outcome", func(r *Rules) { r.CancelIgnoresOutcome = true }},
+	{"copy-rows-only", func(r *Rules) { r.CopyRowsOnly = true }},
 }
 
 // Shortcuts are the names of the rules that can be switched off.

@@ -17,6 +17,10 @@ const (
 	Steal    Kind = "steal"    // a coordinator takes a slot that another one holds
 	Handover Kind = "handover" // the operator moves a slot to a region
 	Lose     Kind = "lose"     // a region is lost, and its slots are taken by force; later it returns
+
+	Switch      Kind = "switch"       // a region's participants start to post without barrier rows
+	LostEntry   Kind = "lost-entry"   // such a posting loses its entry until it is repaired
+	LostOutcome Kind = "lost-outcome" // or its outcome line
 )
 
 // Fault is one thing that goes wrong, with all that was drawn for it.
@@ -36,7 +40,9 @@ func (f Fault) String() string {
 		s += fmt.Sprintf(" coordinator %d of region %d for %d ms", f.Node, f.Region, f.For)
 	case Storm:
 		s += fmt.Sprintf(" of %d %% for %d ms", f.Percent, f.For)
-	case Cut:
+	case Switch:
+		s += fmt.Sprintf(" region %d", f.Region)
+	case Cut, LostEntry, LostOutcome:
 		s += fmt.Sprintf(" region %d for %d ms", f.Region, f.For)
 	case Steal:
 		s += fmt.Sprintf(" slot %d by coordinator %d of region %d", f.Slot, f.Node, f.Region)
@@ -90,6 +96,7 @@ func Generate(seed uint64, mode Mode) Script {
 			s = append(s, Fault{Kind: Cut, At: f.At - rng.Int64N(900), For: 2500 + rng.Int64N(4000), Region: third})
 		}
 	}
+	s = append(s, formatFaults(seed)...)
 	slices.SortStableFunc(s, func(a, b Fault) int { return int(a.At - b.At) })
 	return s
 }
@@ -117,6 +124,10 @@ func (w *World) inject(f Fault) {
 		w.oper.wanted = append(w.oper.wanted, f)
 	case Lose:
 		w.lose(f)
+	case Switch:
+		w.regions[f.Region].bank.switchFormat()
+	case LostEntry, LostOutcome:
+		w.regions[f.Region].bank.loseRow(f)
 	}
 }
 

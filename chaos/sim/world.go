@@ -42,6 +42,12 @@ type Rules struct {
 	AdoptAtMark bool
 	// TryAgain lets a try reserve if its branch was posted here without one.
 	TryAgain bool
+	// RepeatIgnoresOutcome and RepeatIgnoresEntry let a repeat of a branch without barrier rows read only one of its two records.
+	RepeatIgnoresOutcome, RepeatIgnoresEntry bool
+	// CancelIgnoresOutcome treats the cancel of such a branch as an empty one.
+	CancelIgnoresOutcome bool
+	// CopyRowsOnly leaves such branches out of a catch-up.
+	CopyRowsOnly bool
 }
 
 // Mode of a run.
