@@ -33,16 +33,18 @@ func (p *paymentRegions) reviveEast() {
 	p.revive("east")
 }
 
-// failCalls makes a region's database fail the branch calls whose barrier rows match a condition. "" ends that.
+// failCalls makes a region's database fail the branch calls whose entries match a condition. "" ends that.
 func (p *paymentRegions) failCalls(region, condition string) {
 	p.t.Helper()
 	db, err := barrier.OpenSQLite(p.t.Context(), filepath.Join(p.paymentsDir(region), "merchant.db"))
 	noError(p.t, err)
-	statements := "DROP TRIGGER IF EXISTS fault;"
+	statements := "DROP TRIGGER IF EXISTS fault_INSERT; DROP TRIGGER IF EXISTS fault_UPDATE;"
 	if condition != "" {
-		statements += "CREATE TRIGGER fault BEFORE INSERT ON dtm_barrier_barrier WHEN " + condition + " BEGIN SELECT RAISE(ABORT, 'injected'); END"
+		for _, event := range []string{"INSERT", "UPDATE"} {
+			statements += "CREATE TRIGGER fault_" + event + " BEFORE " + event + " ON lockstep_entry WHEN " + condition + " BEGIN SELECT RAISE(ABORT, 'injected'); END;"
+		}
 	}
-	_, err = db.ExecContext(p.t.Context(), "BEGIN IMMEDIATE;"+statements+"; COMMIT")
+	_, err = db.ExecContext(p.t.Context(), "BEGIN IMMEDIATE;"+statements+" COMMIT")
 	noError(p.t, errors.Join(err, db.Close()))
 }
 
@@ -117,7 +119,7 @@ func TestARetriedRequestCountsOnceAcrossAFailover(t *testing.T) {
 		all.Wait()
 	}
 	a.broker["east"].kill()
-	a.failCalls("east", "NEW.gid LIKE '%-0' AND NEW.branch_id = '2' AND NEW.reason = 'try'")
+	a.failCalls("east", "NEW.gid LIKE '%-0' AND NEW.branch_id = '2' AND NEW.state = 'pending'")
 	sendAll(a.east)
 	a.failCalls("east", "")
 	a.killEast()
@@ -144,7 +146,7 @@ func TestARebuiltRequestIsPostedWhollyOrListed(t *testing.T) {
 	tag, _, _ := strings.Cut(a.east.final("POST", "/v1/payments", purchase("kept", e, w, 100, 1), 200).Gid, "}")
 	a.counted(100, 0, 1, 1)
 	a.broker["east"].kill()
-	confirms := "NEW.gid LIKE '" + tag + "}%' AND NEW.op = 'confirm'"
+	confirms := "NEW.gid LIKE '" + tag + "}%' AND NEW.state = 'posted'"
 	pay := func(no string, amount int) string {
 		return a.east.final("POST", "/v1/payments", purchase(no, e, w, amount, 1), 200, "Prefer", "wait=1").Gid
 	}
@@ -210,9 +212,9 @@ func TestSettlingReplaysTheLostPaymentsBeforeThePolicyEnds(t *testing.T) {
 	p.awaitReplicated("east")
 	p.broker["east"].kill()
 	p.east.final("POST", "/v1/payments", purchase("confirmed", p.buyer, w, 100, 1), 200)
-	p.failCalls("west", "NEW.op = 'confirm' AND NEW.branch_id IN ('3', '4')")
+	p.failCalls("west", "NEW.state = 'posted' AND NEW.branch_id IN ('3', '4')")
 	p.east.final("POST", "/v1/payments", purchase("rebuilt", p.buyer, w, 300, 1), 200, "Prefer", "wait=1")
-	p.failCalls("west", "NEW.op = 'confirm'")
+	p.failCalls("west", "NEW.state = 'posted'")
 	undecided := p.east.final("POST", "/v1/payments", purchase("undecided", p.buyer, w, 500, 1), 200, "Prefer", "wait=1").Gid
 	p.lose("east")
 	p.failCalls("west", "")
@@ -246,7 +248,7 @@ func TestALostRefundWhoseRepeatAbortsIsSettled(t *testing.T) {
 	recovery := []string{"region", "recover", "east", "--reason", "test", "--no-failback", "--disks-lost", "--confirm-region", "east", "--context", a.file}
 	runCLI(t, 1, "has received a refund of 400", recovery...)
 
-	a.failCalls("west", "NEW.gid = '"+gid+"' AND NEW.branch_id = '2' AND NEW.reason = 'try'")
+	a.failCalls("west", "NEW.gid = '"+gid+"' AND NEW.branch_id = '2' AND NEW.state = 'pending'")
 	eventually(t, time.Minute, "the repeat has aborted", func() bool {
 		_, text := a.west.raw("POST", refunds, `{"refund_no":"r","amount":400}`)
 		return strings.Contains(text, "lockstep region divergence post --gid")
