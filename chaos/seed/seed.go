@@ -67,6 +67,8 @@ type Planted struct {
 	// Was and Is are everything that it may have touched, before and after.
 	Was string `json:"was,omitempty"`
 	Is  string `json:"is,omitempty"`
+	// LostTry means that a deleted outcome line also stood for the branch's try row. No repair can know that the try ran.
+	LostTry bool `json:"lost_try,omitempty"`
 }
 
 // planter is one change under way.

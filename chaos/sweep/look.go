@@ -49,7 +49,7 @@ func (w *world) read(ctx context.Context) (*reading, error) {
 			}
 			r.rows[d.Gid][i] = d
 		}
-		if r.books[i], err = w.tables(i).Read(ctx, region.Name); err != nil {
+		if r.books[i], err = w.readBook(ctx, i); err != nil {
 			return nil, err
 		}
 		r.by[i] = indexOf(&r.books[i])

@@ -29,6 +29,18 @@ func (w *world) tables(region int) tables {
 	return ledgerTables{conn, r}
 }
 
+// readBook returns a region's book, with the try rows that injected drift has removed permanently. The checkers then require every other row.
+func (w *world) readBook(ctx context.Context, region int) (check.Book, error) {
+	b, err := w.tables(region).Read(ctx, w.d.Regions[region].Name)
+	for _, s := range w.seeds {
+		try := check.Row{Gid: s.Gid, Branch: s.Branch, Op: "try", Reason: "try"}
+		if s.Planted.LostTry && s.Region == b.Region && !slices.Contains(b.Rows, try) {
+			b.Rows = append(b.Rows, try)
+		}
+	}
+	return b, err
+}
+
 // ledgerTables are the reference wallet's tables.
 type ledgerTables struct {
 	conn   db

@@ -64,8 +64,8 @@ var stopping = []rule{{`\.lockstep_store/`, allRows}}
 
 // Findings must name the altered column, except after these changes.
 var (
-	// keyChanges make a row disappear, so the finding names the row as missing.
-	keyChanges = regexp.MustCompile(`/(DELETE|participant|gid|branch_id|op|barrier_id|name)$|_(account|record|booked|definition)/id$|_fence/slot$`)
+	// keyChanges make a row disappear, so the finding names the row as missing. An altered outcome line is a missing confirm row.
+	keyChanges = regexp.MustCompile(`/(DELETE|participant|gid|branch_id|op|barrier_id|name)$|_(account|record|booked|definition)/id$|_fence/slot$|^lockstep_outcome/`)
 	// onlyChecksummed columns have no second record, so the finding names the stored and the computed checksum.
 	onlyChecksummed = regexp.MustCompile(`^lockstep_entry/(changed_ms|risk_epoch|payload)$|^lockstep_account/record$`)
 )

@@ -54,9 +54,12 @@ func (f finding) subject() string {
 }
 
 // subjectsOf returns the subjects that findings about a row may have.
-func subjectsOf(table string, row alter.Row) (subjects []string, _ error) {
+func (d *damage) subjectsOf(table string, row alter.Row) (subjects []string, _ error) {
 	if row == nil {
 		return nil, nil
+	}
+	if table == outcomeTable {
+		return d.postings.subjectsOf(row)
 	}
 	var r struct {
 		ID                 any
@@ -85,6 +88,7 @@ func subjectsOf(table string, row alter.Row) (subjects []string, _ error) {
 // damage is what a sweep has done to a region's database.
 type damage struct {
 	region, db string
+	postings   postings
 	samples    []*sample
 	// skipped lists the changes that are not samples, by reason.
 	skipped map[string][]string
@@ -103,11 +107,14 @@ func (d *damage) skip(reason string, c alter.Change) {
 	d.skipped[reason] = append(d.skipped[reason], c.String())
 }
 
-// alterRows makes every change, or one in each table.
+// alterRows makes every change, or one in each table. It makes all changes of outcomeTable, which stands for most barrier rows.
 func (d *damage) alterRows(ctx context.Context, seed uint64, everyColumn bool) error {
 	changes, err := alter.Changes(ctx, d.db)
 	if err != nil {
 		return fmt.Errorf("read the schema: %w", err)
+	}
+	if d.postings, err = readPostings(ctx, d.db); err != nil {
+		return fmt.Errorf("read the postings: %w", err)
 	}
 	random := rand.New(rand.NewPCG(seed, 0))
 	random.Shuffle(len(changes), func(i, j int) { changes[i], changes[j] = changes[j], changes[i] })
@@ -117,7 +124,7 @@ func (d *damage) alterRows(ctx context.Context, seed uint64, everyColumn bool) e
 			d.skip(skipHarmless, c)
 		case rowsUnder(stopping, c) == allRows:
 			d.skip(skipStopping, c)
-		case everyColumn || !slices.ContainsFunc(d.samples, func(s *sample) bool { return s.change.Table == c.Table }):
+		case everyColumn || c.Table == outcomeTable || !slices.ContainsFunc(d.samples, func(s *sample) bool { return s.change.Table == c.Table }):
 			if err := d.alterFreeRow(ctx, c, "NOT ("+exempt+")", random.Uint64()); err != nil {
 				return err
 			}
@@ -132,11 +139,11 @@ func (d *damage) alterFreeRow(ctx context.Context, c alter.Change, condition str
 		return err
 	}
 	for _, row := range rows {
-		subjects, err := subjectsOf(c.Table, row)
+		subjects, err := d.subjectsOf(c.Table, row)
 		if err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(subjects, d.isTaken) {
+		if len(subjects) > 0 && !slices.ContainsFunc(subjects, d.isTaken) {
 			return d.apply(ctx, &sample{Change: c.String(), Before: string(row), change: c, before: row, subjects: subjects})
 		}
 	}
@@ -159,7 +166,7 @@ func (d *damage) apply(ctx context.Context, s *sample) (err error) {
 	} else if err != nil {
 		return err
 	}
-	renamed, err := subjectsOf(c.Table, s.after)
+	renamed, err := d.subjectsOf(c.Table, s.after)
 	s.After = string(s.after)
 	s.subjects = append(s.subjects, renamed...)
 	d.samples = append(d.samples, s)

@@ -26,10 +26,14 @@ func TestAFindingCountsOnlyForTheRowThatItNames(t *testing.T) {
 		{"lockstep_account", `{"id":"ann","slot":7}`, []string{"account"}},
 		{"lockstep_entry", `{"gid":"g","branch_id":"1","account":"ann"}`, []string{"branch", "account"}},
 		{"gateway_booked", `{"id":"ann","account":"batch"}`, nil},
+		{"lockstep_outcome", `{"id":"ann","branches":">2\n=1\n"}`, []string{"branch"}},
+		{"lockstep_outcome", `{"id":"ann","branches":">2\n"}`, nil},
+		{"lockstep_outcome", `{"id":"ann","branches":">1\n>2~"}`, nil},
 	} {
-		subjects, err := subjectsOf(c.table, alter.Row(c.row))
+		d := &damage{region: "west", postings: postings{"ann": {"1": "g 1", "2": "g 2"}}}
+		subjects, err := d.subjectsOf(c.table, alter.Row(c.row))
 		var got []string
-		for _, f := range (&damage{region: "west"}).findingsOf(&sample{subjects: subjects}, found) {
+		for _, f := range d.findingsOf(&sample{subjects: subjects}, found) {
 			got = append(got, f.ID)
 		}
 		if err != nil || !slices.Equal(got, c.want) {

@@ -9,12 +9,12 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 )
 
-// BackUp copies the tables. The returned function restores the copy and reports the transactions that lost barrier rows.
+// BackUp copies the tables. The returned function restores the copy and reports the transactions that lost barrier rows, stored or replaced.
 func (t Tables) BackUp(ctx context.Context) (func() (map[string]bool, error), error) {
 	var script []statement
 	var kept map[string]int
 	err := t.snapshot(ctx, func(tx *sql.Tx) (err error) {
-		for _, table := range []string{"{accounts}", "lockstep_account", "lockstep_entry", "{barrier}"} {
+		for _, table := range []string{"{accounts}", "lockstep_account", "lockstep_entry", "lockstep_outcome", "{barrier}"} {
 			script = append(script, stmt("DELETE FROM "+table))
 			err = errors.Join(err, t.each(ctx, tx, "SELECT * FROM "+table, func(rows *sql.Rows) error {
 				insert, err := insertOf(table, rows)
@@ -55,13 +55,12 @@ func (t Tables) restore(ctx context.Context, script []statement, kept map[string
 }
 
 func (t Tables) countBarrierRows(ctx context.Context, tx *sql.Tx) (map[string]int, error) {
+	rows, err := t.barrierRows(ctx, tx)
 	counts := map[string]int{}
-	return counts, t.each(ctx, tx, "SELECT gid FROM {barrier}", func(rows *sql.Rows) error {
-		var gid string
-		err := rows.Scan(&gid)
-		counts[gid]++
-		return err
-	})
+	for _, r := range rows {
+		counts[r.Gid]++
+	}
+	return counts, err
 }
 
 // insertOf returns the statement that recreates the current row.

@@ -14,11 +14,11 @@ import (
 // Balances and held amounts come from the author's table, and transfers from lockstep_entry.
 func (t Tables) Read(ctx context.Context, region string) (check.Book, error) {
 	b := book{Book: check.Book{Region: region}, debits: map[string]int64{}}
-	err := t.snapshot(ctx, func(tx *sql.Tx) error {
-		return errors.Join(
+	err := t.snapshot(ctx, func(tx *sql.Tx) (err error) {
+		b.Rows, err = t.barrierRows(ctx, tx)
+		return errors.Join(err,
 			t.each(ctx, tx, "SELECT gid, branch_id, account, amount, currency, debit, state FROM lockstep_entry ORDER BY gid, branch_id", b.scanEntry),
-			t.each(ctx, tx, "SELECT {id}, {available}, {held} FROM {accounts}", b.scanAccount),
-			t.each(ctx, tx, "SELECT gid, branch_id, op, reason FROM {barrier}", b.scanBarrierRow))
+			t.each(ctx, tx, "SELECT {id}, {available}, {held} FROM {accounts}", b.scanAccount))
 	})
 	return b.Book, err
 }
@@ -60,11 +60,4 @@ func (b *book) scanAccount(rows *sql.Rows) error {
 	b.Accounts = append(b.Accounts, a)
 	b.Entries = append(b.Entries, check.Entry{Direction: "credit", Account: a.ID, Amount: proc.Deposit, Currency: a.Currency})
 	return nil
-}
-
-func (b *book) scanBarrierRow(rows *sql.Rows) error {
-	var r check.Row
-	err := rows.Scan(&r.Gid, &r.Branch, &r.Op, &r.Reason)
-	b.Rows = append(b.Rows, r)
-	return err
 }

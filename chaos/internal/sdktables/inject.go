@@ -14,17 +14,26 @@ const ofBranch = " WHERE gid = ? AND branch_id = ?"
 func (t Tables) Plant(ctx context.Context, class seed.Class, at seed.Target, rnd *rand.Rand) (seed.Planted, error) {
 	p := seed.Planted{Class: class, Gid: at.Gid, Branch: at.Branch, Account: at.Account}
 	n := 1 + rnd.Int64N(89)
-	end := "cancel"
+	o, err := t.outcomeOf(ctx, p.Gid, p.Branch)
+	if err != nil {
+		return p, fmt.Errorf("read the outcome of %s: %w", p.Gid, err)
+	}
+	dropEnd := dropBarrierRow(p, "cancel")
 	if at.Commit {
-		end = "confirm"
+		dropEnd = dropConfirm(p, o)
 	}
 	var steps []statement
 	switch class {
 	case seed.D01, seed.D02:
-		steps = []statement{setEntry(p, "state = ?", "pending"), dropBarrierRow(p, end)}
+		steps = []statement{setEntry(p, "state = ?", "pending"), dropEnd}
+		if o.replacesTry() { // The confirm has removed the hold's mark and the try's row.
+			steps = append(steps, stmt("UPDATE lockstep_entry SET payload = concat(CAST(? AS char), payload)"+ofBranch, o.holdMark(), p.Gid, p.Branch), addBarrierRow(p, "try"))
+		}
 	case seed.D05:
-		steps = []statement{setEntry(p, "state = ?", "posted"),
-			stmt("INSERT INTO {barrier} (trans_type, gid, branch_id, op, barrier_id, reason) VALUES ('tcc', ?, ?, 'confirm', '01', 'confirm')", p.Gid, p.Branch)}
+		steps = []statement{addBarrierRow(p, "confirm"), setEntry(p, "state = ?", "posted")}
+		if rnd.IntN(2) == 0 {
+			steps[0] = o.withLine()
+		}
 	case seed.D06:
 		steps = []statement{addBalance(at.Account, n*(1-2*rnd.Int64N(2)))}
 	case seed.D07:
@@ -38,14 +47,17 @@ func (t Tables) Plant(ctx context.Context, class seed.Class, at seed.Target, rnd
 		p.Gid = fmt.Sprintf("ghost-%d", rnd.Int64())
 		steps = []statement{copyEntry(at, p, "pending")}
 	case seed.D11:
-		steps = []statement{dropBarrierRow(p, end)}
+		p.LostTry, steps = o.replacesTry(), []statement{dropEnd}
 	case seed.D12:
 		steps = []statement{setEntry(p, "state = ?", "pending")}
 		if at.Commit {
 			steps = []statement{dropEntry(p)}
 		}
 	case seed.D13:
-		steps = []statement{dropEntry(p), dropBarrierRow(p, "confirm"), dropBarrierRow(p, "try")}
+		steps = []statement{dropEntry(p), dropEnd}
+		if o.mark == "" {
+			steps = append(steps, dropBarrierRow(p, "try"))
+		}
 	case seed.D23:
 		p.Other, steps = at.Other, []statement{addBalance(at.Account, n), addBalance(at.Other, -n)}
 	case seed.D24:
@@ -64,7 +76,11 @@ func (t Tables) Plant(ctx context.Context, class seed.Class, at seed.Target, rnd
 func (t Tables) Undo(ctx context.Context, p seed.Planted) error {
 	switch p.Class {
 	case seed.D05:
-		return t.exec(ctx, setEntry(p, "state = ?", "voided"), dropBarrierRow(p, "confirm"))
+		o, err := t.outcomeOf(ctx, p.Gid, p.Branch)
+		if err != nil {
+			return fmt.Errorf("read the outcome of %s: %w", p.Gid, err)
+		}
+		return t.exec(ctx, setEntry(p, "state = ?", "voided"), dropConfirm(p, o))
 	case seed.D09, seed.D10:
 		return t.exec(ctx, dropEntry(p))
 	default:
@@ -86,6 +102,18 @@ func dropEntry(p seed.Planted) statement {
 
 func dropBarrierRow(p seed.Planted, op string) statement {
 	return stmt("DELETE FROM {barrier}"+ofBranch+" AND op = ?", p.Gid, p.Branch, op)
+}
+
+func addBarrierRow(p seed.Planted, op string) statement {
+	return stmt("INSERT INTO {barrier} (trans_type, gid, branch_id, op, barrier_id, reason) VALUES ('tcc', ?, ?, ?, '01', ?)", p.Gid, p.Branch, op, op)
+}
+
+// dropConfirm deletes a branch's confirm row, or the line that replaces it.
+func dropConfirm(p seed.Planted, o outcome) statement {
+	if o.mark == "" {
+		return dropBarrierRow(p, "confirm")
+	}
+	return o.withoutLine()
 }
 
 func copyEntry(from seed.Target, to seed.Planted, state string) statement {
