@@ -83,7 +83,7 @@ func (c *credits) setUp(t *testing.T, old release) {
 
 func (c *credits) work(t *testing.T, _ string) {
 	for i, r := range c.d.regions() {
-		x := creditTransfer{from: i, amount: 1000 << len(c.finished)}
+		x := creditTransfer{from: i, amount: 125 << len(c.finished)}
 		r.execute(t, x.tx())
 		c.expectCommitted(x)
 		c.finished = append(c.finished, x)
@@ -95,7 +95,7 @@ func (c *credits) finish(t *testing.T) {
 		r.commit(t, c.toCommit[i], client.Finished)
 		r.abort(t, c.toAbort[i])
 		c.expectCommitted(creditTransfer{i, creditsToCommit * (i + 1)})
-		c.held[i] = 0
+		c.held[i] -= (creditsToCommit + creditsToAbort) * (i + 1)
 	}
 }
 

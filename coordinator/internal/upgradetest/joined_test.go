@@ -33,8 +33,9 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 	payments.books = g
 	all := participants{g, payments, credits}
 	var servers [2][]*service
-	for i, joined := range joinedServices(payments, g) {
-		servers[i] = []*service{d.regions()[i].service, joined, credits.services[i]}
+	joined := joinedServices(payments, g)
+	for i := range joined {
+		servers[i] = []*service{d.regions()[i].service, joined[i], credits.services[i]}
 	}
 
 	t.Log("old release: finish some work and leave the rest open")
@@ -43,6 +44,9 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 	old.start(t, slices.Concat(servers[:]...)...)
 	payments.register(t, old) // The gateway needs both participants to open a merchant.
 	all.setUp(t, old)
+	for _, x := range spanningTransfers {
+		credits.begin(t, x)
+	}
 
 	t.Log("mixed releases: west is upgraded")
 	current.start(t, d.arbiter, d.east.broker, d.west.broker)
@@ -62,6 +66,7 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 	all.work(t, "upgraded")
 	checkLists(t, payments)
 	current.run(t, 0, d.command("drift", "verify")...)
+	replaceRows(t, old, current, payments, joined, credits)
 }
 
 // adoptJoinedService follows docs/older-services.md with the data of both older services.

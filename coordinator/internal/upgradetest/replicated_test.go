@@ -142,7 +142,7 @@ func upgradeReplicated(t *testing.T, old, current release, database databaseFlag
 	current.run(t, 0, d.command("drift", "verify")...)
 	for _, s := range payments.services {
 		kill(s)
-		wantText(t, old.run(t, 1, s.argv...), "found format version 3")
+		wantText(t, old.run(t, 1, s.argv...), "the replicated accounts schema", "found format version 4")
 	}
 	adoptJoinedService(t, current, payments, gateway)
 }
