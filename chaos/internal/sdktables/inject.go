@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/chaos/seed"
 )
@@ -68,7 +69,7 @@ func (t Tables) Plant(ctx context.Context, class seed.Class, at seed.Target, rnd
 	default:
 		return p, fmt.Errorf("drift class %s cannot be injected into replicated accounts", class)
 	}
-	p.Variant = fmt.Sprintf("%.70s %v", t.names.Replace(steps[0].text), steps[0].args)
+	p.Variant = strings.ReplaceAll(fmt.Sprintf("%.70s %v", t.names.Replace(steps[0].text), steps[0].args), "\n", `\n`)
 	return p, t.exec(ctx, steps...)
 }
 

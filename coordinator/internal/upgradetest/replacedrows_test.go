@@ -70,7 +70,7 @@ func (s *paymentService) payOnce(t *testing.T, number string) string {
 // The coordinator would answer a retry without calling a branch.
 func (c *credits) repeatCalls(t *testing.T) {
 	t.Helper()
-	for _, x := range c.finished {
+	for _, x := range slices.Concat(c.finished, spanningTransfers[:len(owners)]) {
 		for _, b := range x.branches(c.urls[x.from], c.urls[1-x.from]) {
 			try(t, x.tx().Gid, b)
 			var payload object
@@ -100,7 +100,6 @@ func (c *credits) endSpanningTransfers(t *testing.T) {
 		}
 		r.commit(t, x.tx().Gid, client.Finished)
 		c.expectCommitted(x)
-		c.finished = append(c.finished, x)
 		// Each region is the home of one of its holds, which ends with all of its rows.
 		awaitForm(t, c.services, x.tx().Gid, false)
 	}
