@@ -43,8 +43,9 @@ func (b *bank) stopsRepeat(row *barrierRow) bool {
 }
 
 // stopsCancel reports whether a cancel finds that its branch is posted. It would otherwise count as an empty cancel.
+// It reads the entry and the outcome, of which at most one is lost.
 func (b *bank) stopsCancel(row *barrierRow) bool {
-	return !row.replaced || row.hasOutcome() && !b.w.opt.Rules.CancelIgnoresOutcome
+	return !row.replaced || !b.w.opt.Rules.CancelIgnoresOutcome
 }
 
 // switchFormat also repeats the calls of the newest posting from before the switch.
@@ -78,7 +79,6 @@ func (b *bank) newestPosting(replaced bool) *barrierRow {
 }
 
 // repeatCalls sends a posted branch a late try, another apply and a stray cancel. None may take effect.
-// As with a lost confirm row, a cancel is not expected to find a branch whose outcome is lost.
 func (b *bank) repeatCalls(row *barrierRow) {
 	key, a := rowKey(row.gid, row.branch), b.accounts[row.account]
 	before := *a
@@ -87,7 +87,7 @@ func (b *bank) repeatCalls(row *barrierRow) {
 	if *a != before || b.rows[key] != row {
 		b.w.fail("%s at %s: a repeat of a posted branch took effect (G5)", key, b.r.name)
 	}
-	if row.hasOutcome() && !b.stopsCancel(row) {
+	if !b.stopsCancel(row) {
 		b.w.fail("%s at %s: the cancel of a posted branch succeeded (G5)", key, b.r.name)
 	}
 }

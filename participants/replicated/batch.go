@@ -94,6 +94,9 @@ func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Cal
 		if err := b.loadForCalls(ctx, ids, keys, firstCalls); err != nil {
 			return err
 		}
+		if err := b.dropFalseOutcomes(ctx, wanted); err != nil {
+			return err
+		}
 		if err := b.checkCalls(ctx, calls, wanted, results); err != nil {
 			return err
 		}

@@ -88,10 +88,12 @@ func (s *store) appendOutcomes(ctx context.Context, tx *sql.Tx, lines map[string
 		rows = append(rows, []any{id, lines[id]})
 	}
 	return s.history.outcomes.Merge(ctx, tx, rows, func(stored, given string) string {
+		// An altered line that has lost its end must not take the new one with it.
+		separator := "CASE WHEN " + stored + " LIKE '%\n' THEN '' ELSE '\n' END"
 		if s.records.MySQL {
-			return "concat(" + stored + ", " + given + ")"
+			return "concat(" + stored + ", " + separator + ", " + given + ")"
 		}
-		return stored + " || " + given
+		return stored + " || " + separator + " || " + given
 	})
 }
 

@@ -57,6 +57,29 @@ func holdMark(call *barrier.Call) outcome.Hold {
 	return outcome.RegionalHold
 }
 
+// dropFalseOutcomes makes the batch ignore each line whose posting the account does not have, so that a line which was
+// added by SQL skips no check and no posting. It reads an account's history only if a line has no entry.
+func (b *batch) dropFalseOutcomes(ctx context.Context, wanted []entry) error {
+	for _, want := range wanted {
+		k, stored := outcome.Key(want.key()), b.entries[want.key()]
+		if b.outcomes[k].Posted == "" || stored.State == posted || stored.damaged || stored.folded {
+			continue
+		}
+		isFalse := stored.State != absent
+		if a := b.accounts[want.Account]; !isFalse && a != nil && b.failures[a.id] == nil {
+			gap, err := a.gap(ctx, posted)
+			if err != nil {
+				return err
+			}
+			isFalse = gap == 0
+		}
+		if isFalse {
+			delete(b.outcomes, k)
+		}
+	}
+	return nil
+}
+
 // wasReplaced reports whether the barrier would have stopped a call if it still had the branch's rows.
 // A repair is meant to run behind those rows.
 func (b *batch) wasReplaced(call *barrier.Call, k barrier.BranchKey) bool {

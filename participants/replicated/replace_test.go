@@ -193,6 +193,30 @@ func TestOneLostRowPostsNothingTwice(t *testing.T) {
 	})
 }
 
+func TestAnAddedOutcomeSkipsNoCheckAndNoPosting(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, west *site) {
+		for _, at := range []*site{east, west} {
+			at.do("paid", 100, "apply")
+			at.exec("INSERT INTO lockstep_outcome VALUES (?, ?)", outcome.ID("credits", "next"), outcome.Confirmed.Line("01"))
+		}
+		wantError(t, east.call("next", 5000, "try"), 409, "insufficient credits")
+		east.do("next", 50, "try", "apply", "confirm")
+		west.do("next", 50, "apply", "apply")
+		east.want(850, 0, 150)
+		west.want(850, 0, 150)
+	})
+}
+
+func TestAnAlteredLineDoesNotHideTheNextOne(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, _, west *site) {
+		west.do("paid", 100, "apply")
+		west.exec("UPDATE lockstep_outcome SET branches = '=01~'")
+		must(t, west.compact(time.Minute))
+		west.do("paid", 100, "apply")
+		west.want(900, 0, 100)
+	})
+}
+
 // applyMany posts branches of one transaction, of 1 each.
 func (s *site) applyMany(gid string, branches int) {
 	s.t.Helper()
