@@ -74,9 +74,12 @@ func (c *participantSetCmd) run(e *env, o *opened) error {
 	} else if p.Format > 0 {
 		fmt.Fprintf(e.out, "data format: %d\n", p.Format)
 	}
-	if p.Can.History && !p.Compacts {
+	switch {
+	case p.ReplacesRows:
+		fmt.Fprintln(e.out, "storage: postings have no barrier rows (version 4 of the replicated accounts schema)")
+	case p.Can.History && !p.Compacts:
 		fmt.Fprintln(e.out, "history: kept in full and carried by every handover. Switch to compaction with --upgrade-format once you will not roll back.")
-	} else if p.Can.ReplaceRows && !p.ReplacesRows {
+	case p.Can.ReplaceRows:
 		fmt.Fprintln(e.out, "storage: every posting keeps its barrier rows. Switch to the smaller format with --upgrade-format once you will not roll back.")
 	}
 	if missing := result.MissingEndpoints; len(missing) > 0 {

@@ -6,10 +6,12 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -31,6 +33,24 @@ func planFormat(p *registry.Participant, readable int, isNew, upgrade bool) erro
 		p.Format = readable
 	}
 	return nil
+}
+
+// requireEqualEndpoints refuses an upgrade that would leave out the newest format, because only some regions offer it.
+func (s Registry) requireEqualEndpoints(ctx context.Context, p *registry.Participant) error {
+	var behind []string
+	for _, region := range slices.Sorted(maps.Keys(p.Endpoints)) {
+		can, err := place.Probe(ctx, s.participants(0), p.Endpoints[region])
+		if err != nil {
+			return fail(Unavailable, Action{Kind: CheckParticipant, Endpoint: p.Endpoints[region]}, "nothing was changed: the endpoint in region %s does not answer: %w", region, err)
+		}
+		if !can.ReplaceRows {
+			behind = append(behind, region)
+		}
+	}
+	if len(behind) == 0 || len(behind) == len(p.Endpoints) {
+		return nil
+	}
+	return fail(Conflict, Action{Kind: ListParticipants}, "nothing was changed: %s runs an older release in %s; upgrade it in every region first", p.Name, strings.Join(behind, ", "))
 }
 
 // markFormat has every endpoint record p.Format in its database. It must succeed before p is stored.

@@ -1,6 +1,10 @@
 package control
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -24,5 +28,28 @@ func TestTheDataFormatRisesOnlyOnRequestAndNeverFalls(t *testing.T) {
 		if err := planFormat(&p, c.readable, c.isNew, c.upgrade); (err != nil) != (c.want == refused) || err == nil && p.Format != c.want {
 			t.Errorf("%s: format %d, %v; want %d", name, p.Format, err, c.want)
 		}
+	}
+}
+
+func TestAnUpgradeNamesTheRegionThatRunsAnOlderRelease(t *testing.T) {
+	t.Parallel()
+	endpoint := func(replacesRows bool) string {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			if err := json.NewEncoder(w).Encode(registry.Capabilities{Fenced: true, History: true, ReplaceRows: replacesRows}); err != nil {
+				t.Error(err)
+			}
+		}))
+		t.Cleanup(server.Close)
+		return server.URL
+	}
+	check := func(east, west string) error {
+		return (&Service{}).Registry().requireEqualEndpoints(t.Context(), &registry.Participant{Name: "credits", Endpoints: map[string]string{"east": east, "west": west}})
+	}
+	older, newer := endpoint(false), endpoint(true)
+	if err := check(newer, older); err == nil || !strings.Contains(err.Error(), "an older release in west;") {
+		t.Errorf("with one older endpoint, the check gives %v", err)
+	}
+	if err := check(older, older); err != nil {
+		t.Errorf("endpoints of one older release can still switch to its formats, but the check gives %v", err)
 	}
 }

@@ -76,6 +76,9 @@ func (s Registry) SetParticipant(ctx context.Context, a Actor, req ParticipantRe
 		return out, nil
 	}
 	description := fmt.Sprintf("%s: %v, account field %q, %s, placement %s", p.Name, p.Endpoints, p.AccountField, Capabilities(p.Can), Placement(&p))
+	if req.UpgradeFormat { // It cannot be undone, so it comes first.
+		description = strings.Replace(description, ": ", ": --upgrade-format, ", 1)
+	}
 	if len(p.Tenants) > 0 {
 		description += fmt.Sprintf(", tenants %q", p.Tenants)
 	}
@@ -144,6 +147,11 @@ func (s Registry) planParticipant(ctx context.Context, dep *arbiter.Deployment, 
 	}
 	if err := planDatabases(&p, &can, req.Databases); err != nil {
 		return p, &Error{Code: Invalid, Err: fmt.Errorf("nothing was changed: %w", err)}
+	}
+	if req.UpgradeFormat && can.History && !can.ReplaceRows {
+		if err := s.requireEqualEndpoints(ctx, &p); err != nil {
+			return p, err
+		}
 	}
 	p.Compacts = can.History && (p.Compacts || before == nil || req.UpgradeFormat)
 	p.ReplacesRows = p.Compacts && can.ReplaceRows && (p.ReplacesRows || before == nil || req.UpgradeFormat)

@@ -119,7 +119,7 @@ func replaceRows(t *testing.T, old, current release, payments *paymentService, j
 
 	t.Log("current release: after the switch, new postings have no barrier rows, and earlier holds and retries end correctly")
 	for _, name := range []string{"payments", "gateway", "credits"} {
-		current.run(t, 0, d.command("participant", "set", name, "--upgrade-format")...)
+		wantText(t, current.run(t, 0, d.command("participant", "set", name, "--upgrade-format")...), "postings have no barrier rows")
 	}
 	credits.work(t, "switched")
 	awaitForm(t, credits.services, newestTransfer(), true)
