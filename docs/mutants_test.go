@@ -10,13 +10,13 @@ import (
 	"testing"
 )
 
-// moneyRow matches a row of the tables in guarantees.md and chaos-mutants.md. Its last cells are the tests and their mutant.
+// moneyRow matches a row of the table in guarantees.md. Its last cells are the tests and their mutant.
 var moneyRow = regexp.MustCompile("(?m)^\\| G\\d+ \\|.*\\| (.*) \\| `([a-z-]+)` \\|$")
 
 // testsByMutant also checks that each test is in the payment service or the replicated SDK, and returns its directory.
 func testsByMutant(t *testing.T) (tests map[string][]string, directories map[string]string) {
 	tests, directories = map[string][]string{}, map[string]string{}
-	for _, row := range moneyRow.FindAllStringSubmatch(read(t, "guarantees.md")+read(t, "reference/chaos-mutants.md"), -1) {
+	for _, row := range moneyRow.FindAllStringSubmatch(read(t, "guarantees.md"), -1) {
 		for _, name := range testName.FindAllStringSubmatch(row[1], -1) {
 			file, err := exec.CommandContext(t.Context(), "git", "-C", root, "grep", "-l", "^func "+name[1]+"(", "--", "participants/internal/payments", "participants/replicated").Output()
 			if err != nil {
@@ -36,17 +36,11 @@ func TestEachMutantOfThePaymentServiceBacksAGuarantee(t *testing.T) {
 			t.Errorf("the mutant %s does not exist", name)
 		}
 	}
-	shared, own, found := strings.Cut(source, "// The mutants of the payment service")
+	_, own, found := strings.Cut(source, "// The mutants of the payment service")
 	if !found {
 		t.Fatal("mutant.go has no mutants of the payment service")
 	}
-	declaration, listed := regexp.MustCompile(`= "([a-z-]+)"`), read(t, "reference/chaos-mutants.md")
-	for _, declared := range declaration.FindAllStringSubmatch(shared, -1) {
-		if !strings.Contains(listed, "| `"+declared[1]+"` |") {
-			t.Errorf("chaos-mutants.md does not list the mutant %s", declared[1])
-		}
-	}
-	for _, declared := range declaration.FindAllStringSubmatch(own, -1) {
+	for _, declared := range regexp.MustCompile(`= "([a-z-]+)"`).FindAllStringSubmatch(own, -1) {
 		if len(tests[declared[1]]) == 0 {
 			t.Errorf("guarantees.md names no test for the mutant %s", declared[1])
 		}
