@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/format"
 )
 
@@ -192,8 +193,17 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 	if a.entries, err = a.store.entries(ctx, a.tx, keys); err != nil {
 		return fmt.Errorf("read the entries of account %q: %w", a.id, err)
 	}
+	if a.outcomes, err = a.store.outcomesOf(ctx, a.tx, keys); err != nil {
+		return err
+	}
+	if err := a.dropFalseOutcomes(ctx, news); err != nil {
+		return err
+	}
 	for _, e := range news {
 		local, err := a.find(ctx, e)
+		if local.State == absent && a.outcomes[outcome.Key(e.key())].ReplacesRows() { // Its entry is lost. A new hold would be posted again.
+			local.State = posted
+		}
 		switch {
 		case err != nil:
 		case local.State == absent:

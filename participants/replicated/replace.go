@@ -58,22 +58,18 @@ func holdMark(call *barrier.Call) outcome.Hold {
 }
 
 // dropFalseOutcomes makes the batch ignore each line whose posting the account does not have, so that a line which was
-// added by SQL skips no check and no posting. It reads an account's history only if a line has no entry.
+// added by SQL skips no check and no posting. It reads an account's history only if a line has no posted entry.
 func (b *batch) dropFalseOutcomes(ctx context.Context, wanted []entry) error {
 	for _, want := range wanted {
-		k, stored := outcome.Key(want.key()), b.entries[want.key()]
-		if b.outcomes[k].Posted == "" || stored.State == posted || stored.damaged || stored.folded {
+		k, stored, a := outcome.Key(want.key()), b.entries[want.key()], b.accounts[want.Account]
+		if b.outcomes[k].Posted == "" || stored.State == posted || stored.damaged || a == nil || b.failures[a.id] != nil {
 			continue
 		}
-		isFalse := stored.State != absent
-		if a := b.accounts[want.Account]; !isFalse && a != nil && b.failures[a.id] == nil {
-			gap, err := a.gap(ctx, posted)
-			if err != nil {
-				return err
-			}
-			isFalse = gap == 0
+		gap, err := a.gap(ctx, posted)
+		if err != nil {
+			return err
 		}
-		if isFalse {
+		if gap == 0 {
 			delete(b.outcomes, k)
 		}
 	}

@@ -193,6 +193,18 @@ func TestOneLostRowPostsNothingTwice(t *testing.T) {
 	})
 }
 
+func TestAHoldThatArrivesAfterItsEntryWasLostIsNotPostedAgain(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, west *site) {
+		east.do("paid", 100, "try")
+		release := east.release(200)
+		west.do("paid", 100, "apply")
+		west.exec("DELETE FROM lockstep_entry")
+		west.adopt(202, "", release)
+		west.do("paid", 100, "apply", "confirm")
+		west.want(900, 0, 100)
+	})
+}
+
 func TestAnAddedOutcomeSkipsNoCheckAndNoPosting(t *testing.T) {
 	withReplacedRows(t, func(t *testing.T, east, west *site) {
 		for _, at := range []*site{east, west} {
