@@ -106,26 +106,15 @@ func (r *Retention) runOnce(ctx context.Context) error {
 }
 
 func (r *Retention) compact(ctx context.Context, s *Service, name, endpoint string, request history.Compaction) error {
-	return repeatResting(ctx, func() (bool, error) {
+	for {
 		if err := s.checkCompactable(ctx); err != nil {
-			return false, err
+			return err
 		}
 		done, err := history.Ask[history.Progress](ctx, s.participantCalls().historyAt(endpoint), history.DoCompact, request)
 		if done.Entries+done.BarrierRows > 0 {
 			r.Log.Info("history compacted", "participant", name, "entries", done.Entries, "barrier_rows", done.BarrierRows)
 		}
-		return done.More, err
-	})
-}
-
-// repeatResting runs a step while more work is left. It rests as long as each step took, which leaves half of the time to payments.
-func repeatResting(ctx context.Context, step func() (more bool, _ error)) error {
-	for {
-		began := time.Now()
-		if more, err := step(); err != nil || !more {
-			return err
-		}
-		if err := sleep(ctx, time.Since(began)); err != nil {
+		if err != nil || !done.More {
 			return err
 		}
 	}
