@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
@@ -81,10 +82,13 @@ func (b *Barrier) readStore(ctx context.Context, q bulk.Querier, lanes []string)
 // errLaneDiffers means that a lane does not have the count that this process committed last.
 var errLaneDiffers = fmt.Errorf("%w: it lacks this process's last commit", ErrUntrusted)
 
+// laneDiffersText appears in PostgreSQL's error if raiseLane finds another count.
+const laneDiffersText = "lockstep_store lacks a commit"
+
 // raiseLane must be followed by the commit. Pass the errors of both to laneError.
 //
-// On PostgreSQL it shares an exchange with the commit. The server must then stop that commit itself, so the statement divides by
-// the number of raised rows.
+// On PostgreSQL it shares an exchange with the commit. The server must then stop that commit itself, so unless one row was raised,
+// the statement converts laneDiffersText to a number.
 func (b *Barrier) raiseLane(ctx context.Context, tx *sql.Tx, l storeguard.Lane) error {
 	now := time.Now().UnixMilli()
 	if l.Count == 0 {
@@ -93,7 +97,7 @@ func (b *Barrier) raiseLane(ctx context.Context, tx *sql.Tx, l storeguard.Lane) 
 	a := b.dialect.arg
 	update := "UPDATE " + b.storeTable.Name + " SET commits = commits + 1, written_ms = " + a(1) + " WHERE name = " + a(2) + " AND commits = " + a(3)
 	if b.kind == PostgreSQL {
-		update = "WITH raised AS (" + update + " RETURNING 1) SELECT 1 / count(*) /* 0 if the database lacks a commit */ FROM raised"
+		update = "WITH raised AS (" + update + " RETURNING 1) SELECT (CASE count(*) WHEN 1 THEN '1' ELSE '" + laneDiffersText + "' END)::int FROM raised"
 		_, err := tx.ExecContext(sqlconn.Queued(ctx), update, now, l.Name, l.Count)
 		return err
 	}
@@ -108,12 +112,13 @@ func (b *Barrier) raiseLane(ctx context.Context, tx *sql.Tx, l storeguard.Lane) 
 	return err
 }
 
-// laneError names the failures that are caused by the table.
+// laneError names the failures that are caused by the table. A commit also returns the errors of the other queued statements.
 func laneError(err error) error {
+	namesTable := strings.Contains(err.Error(), "lockstep_store")
 	switch {
-	case sqlformat.IsDivisionByZero(err):
+	case sqlformat.IsInvalidText(err) && strings.Contains(err.Error(), laneDiffersText):
 		return fmt.Errorf("%w (%w)", errLaneDiffers, err)
-	case sqlformat.IsMissingTable(err) || sqlformat.IsDenied(err):
+	case namesTable && (sqlformat.IsMissingTable(err) || sqlformat.IsDenied(err)):
 		return fmt.Errorf("%w: %w", ErrNoStoreTable, err)
 	}
 	return err

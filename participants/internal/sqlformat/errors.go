@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	pgDivisionByZero        = "22012"
+	pgInvalidText           = "22P02"
 	pgReadOnlyTransaction   = "25006"
 	pgSerializationFailure  = "40001"
 	pgInsufficientPrivilege = "42501"
@@ -46,8 +46,8 @@ func IsLockTimeout(err error) bool {
 	return isPostgres(err, pgLockNotAvailable) || isMySQL(err, mysqlLockWaitTimeout)
 }
 
-// IsDivisionByZero reports whether a statement failed for that reason on PostgreSQL.
-func IsDivisionByZero(err error) bool { return isPostgres(err, pgDivisionByZero) }
+// IsInvalidText reports whether PostgreSQL could not convert a text to another type.
+func IsInvalidText(err error) bool { return isPostgres(err, pgInvalidText) }
 
 func isSerializationFailure(err error) bool { return isPostgres(err, pgSerializationFailure) }
 
