@@ -63,7 +63,12 @@ func (p *Place) Release(ctx context.Context, moves []engine.Move) error {
 	if err != nil {
 		return err
 	}
-	var g errgroup.Group // Payments pause from the first release until the last.
+	return p.releaseAt(ctx, parts, body)
+}
+
+// releaseAt asks all participants at once, because payments pause from the first release until the last.
+func (p *Place) releaseAt(ctx context.Context, parts []registry.Participant, body []byte) error {
+	var g errgroup.Group
 	for _, part := range parts {
 		g.Go(func() error {
 			if err := p.move(ctx, part.Endpoints[p.cfg.Self], p.releasePath(&part), body); err != nil {
