@@ -56,7 +56,7 @@ func newSorter(path string) (*sorter, error) {
 	}
 	s := &sorter{f: f, path: path, spare: make(chan *arena, 2), done: make(chan error, 1), arenas: make(chan *arena, 1)}
 	for range 2 {
-		s.spare <- &arena{data: make([]byte, 0, arenaBytes+(1<<10)), index: make([]place, 0, arenaBytes/48)}
+		s.spare <- &arena{}
 	}
 	s.now = <-s.spare
 	go func() { s.done <- s.write() }()
@@ -67,6 +67,10 @@ func newSorter(path string) (*sorter, error) {
 func (s *sorter) add(r *Row) error {
 	a := s.now
 	at := len(a.data)
+	if at > 1<<20 && cap(a.data) < arenaBytes { // Most files are small. A large one gets the whole arena in one allocation.
+		a.data = append(make([]byte, 0, arenaBytes+(1<<10)), a.data...)
+		a.index = append(make([]place, 0, arenaBytes/48), a.index...)
+	}
 	a.data = r.append(a.data)
 	a.index = append(a.index, place{at: uint32(at), n: uint32(len(a.data) - at)})
 	if at == 0 {
