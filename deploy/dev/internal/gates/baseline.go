@@ -88,7 +88,7 @@ func buildBaseline(ctx context.Context, commit string) (baseline, error) {
 		if _, err := output(ctx, base.source(), "go", build...); err != nil {
 			return err
 		}
-		return writeAPI(ctx, base)
+		return writeAPI(ctx, base.source(), base.api())
 	})
 	return baseline(dir), err
 }

@@ -10,6 +10,7 @@ import (
 	"runtime"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -28,6 +29,15 @@ func programHelp(ctx context.Context, program string) helpFunc {
 			err = fmt.Errorf("%w: %w", errRejected, err)
 		}
 		return out, err
+	}
+}
+
+// askingOnce keeps the answers of help. The result is safe for concurrent use.
+func askingOnce(help helpFunc) helpFunc {
+	var answers sync.Map
+	return func(args ...string) (string, error) {
+		answer, _ := answers.LoadOrStore(strings.Join(args, " "), sync.OnceValues(func() (string, error) { return help(args...) }))
+		return answer.(func() (string, error))()
 	}
 }
 

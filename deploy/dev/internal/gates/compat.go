@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"os"
 	"os/exec"
 	"path"
 	"path/filepath"
@@ -17,20 +18,42 @@ type compatCmd struct {
 	Bin string `required:"" type:"existingdir" help:"Directory with the current programs."`
 }
 
-func (c *compatCmd) Run(ctx context.Context) error {
+// interfaces is what the working tree offers. Reading it is slow, so it is read once for all releases.
+type interfaces struct {
+	goAPI   string // the file that writeAPI has written
+	javaAPI []string
+	help    map[string]helpFunc // by program
+}
+
+func (c *compatCmd) Run(ctx context.Context) (err error) {
+	dir, err := os.MkdirTemp("", "lockstep-compat-")
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	current := interfaces{goAPI: filepath.Join(dir, "api"), help: map[string]helpFunc{}}
+	if err := writeAPI(ctx, ".", current.goAPI); err != nil {
+		return err
+	}
+	if current.javaAPI, err = starterAPI(ctx, "."); err != nil {
+		return err
+	}
+	for _, pkg := range programs {
+		current.help[path.Base(pkg)] = askingOnce(programHelp(ctx, filepath.Join(c.Bin, path.Base(pkg))))
+	}
 	var errs []error
 	for _, commit := range c.Commits {
-		errs = append(errs, c.check(ctx, commit))
+		errs = append(errs, current.check(ctx, commit))
 	}
 	return errors.Join(errs...)
 }
 
-func (c *compatCmd) check(ctx context.Context, commit string) error {
+func (current interfaces) check(ctx context.Context, commit string) error {
 	base, err := buildBaseline(ctx, commit)
 	if err != nil {
 		return err
 	}
-	broken, err := apiChanges(ctx, base, ".")
+	broken, err := apiChanges(ctx, base, current.goAPI)
 	if err != nil {
 		return err
 	}
@@ -39,13 +62,13 @@ func (c *compatCmd) check(ctx context.Context, commit string) error {
 		return err
 	}
 	broken = append(broken, changes...)
-	if changes, err = starterChanges(ctx, base, "."); err != nil {
+	if changes, err = starterChanges(ctx, base, current.javaAPI); err != nil {
 		return err
 	}
 	broken = append(broken, changes...)
 	for _, pkg := range programs {
 		name := path.Base(pkg)
-		changes, err := commandChanges(name, programHelp(ctx, filepath.Join(base.bin(), name)), programHelp(ctx, filepath.Join(c.Bin, name)))
+		changes, err := commandChanges(name, programHelp(ctx, filepath.Join(base.bin(), name)), current.help[name])
 		if err != nil {
 			return err
 		}
@@ -63,23 +86,23 @@ func modulePath(ctx context.Context, dir string) (string, error) {
 	return strings.TrimSpace(out), err
 }
 
-// writeAPI records the baseline's exported Go API.
-func writeAPI(ctx context.Context, base baseline) error {
-	module, err := modulePath(ctx, base.source())
+// writeAPI records the exported Go API of the module in dir.
+func writeAPI(ctx context.Context, dir, file string) error {
+	module, err := modulePath(ctx, dir)
 	if err != nil {
 		return err
 	}
-	_, err = apidiff.run(ctx, base.source(), "-m", "-w", base.api(), module)
+	_, err = apidiff.run(ctx, dir, "-m", "-w", file, module)
 	return err
 }
 
-// apiChanges lists the incompatible changes to importable packages. apidiff exits 0 even when it finds some.
-func apiChanges(ctx context.Context, base baseline, dir string) ([]string, error) {
-	module, err := modulePath(ctx, dir)
+// apiChanges lists the incompatible changes to importable packages in a file of writeAPI. apidiff exits 0 even when it finds some.
+func apiChanges(ctx context.Context, base baseline, file string) ([]string, error) {
+	module, err := modulePath(ctx, base.source())
 	if err != nil {
 		return nil, err
 	}
-	report, err := apidiff.run(ctx, dir, "-m", "-incompatible", base.api(), module)
+	report, err := apidiff.run(ctx, base.source(), "-m", "-incompatible", base.api(), file)
 	if err != nil || report == "" {
 		return nil, err
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 )
 
-// starterChanges lists the Java declarations of a release's starter that the starter in repo no longer has.
-func starterChanges(ctx context.Context, base baseline, repo string) ([]string, error) {
+// starterChanges lists the Java declarations of a release's starter that are not among the current ones.
+func starterChanges(ctx context.Context, base baseline, current []string) ([]string, error) {
 	if released, err := base.has(starterDir); err != nil || !released {
 		return nil, err
 	}
@@ -18,11 +18,7 @@ func starterChanges(ctx context.Context, base baseline, repo string) ([]string, 
 	if err != nil {
 		return nil, err
 	}
-	after, err := starterAPI(ctx, repo)
-	if err != nil {
-		return nil, err
-	}
-	return missingDeclarations(before, after), nil
+	return missingDeclarations(before, current), nil
 }
 
 func missingDeclarations(before, after []string) (changes []string) {

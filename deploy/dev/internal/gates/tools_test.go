@@ -114,15 +114,20 @@ func TestAPIChanges(t *testing.T) {
 		"internal/i/i.go": "package i\nfunc Private() {}\n",
 		"cmd/c/c.go":      "package main\ntype T struct{}\nfunc (*T) M() {}\nfunc Private() {}\nfunc main() {}\n",
 	})
-	if err := writeAPI(t.Context(), base); err != nil {
+	if err := writeAPI(t.Context(), base.source(), base.api()); err != nil {
 		t.Fatal(err)
 	}
-	got, err := apiChanges(t.Context(), base, writeFiles(t, t.TempDir(), map[string]string{
+	current := writeFiles(t, t.TempDir(), map[string]string{
 		"go.mod":          goMod,
 		"a/a.go":          "package a\nfunc Kept() {}\nfunc Added() {}\nfunc Changed(string) {}\n",
 		"internal/i/i.go": "package i\n",
 		"cmd/c/c.go":      "package main\ntype T struct{}\nfunc main() {}\n",
-	}))
+	})
+	api := filepath.Join(current, "api")
+	if err := writeAPI(t.Context(), current, api); err != nil {
+		t.Fatal(err)
+	}
+	got, err := apiChanges(t.Context(), base, api)
 	wantFindings(t, got, err, "Removed: removed", "Changed: changed", "gone: removed")
 }
 
