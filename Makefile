@@ -88,6 +88,11 @@ TEST_BIN := $(CURDIR)/bin/test
 # GOGC trades memory for less time spent on garbage collection in the many small processes.
 lint compat test-programs: export GOGC = 300
 GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 2 -parallel 3 -timeout 30m $(TESTFLAGS)
+# Linking is a seventh of the tests' CPU time, and Go skips it for a test binary that was kept and is up to date.
+keep = -ldflags '-s -w' -o $(TEST_BIN)/$(1)/
+# The binaries are named after their packages, so those that share a name cannot be kept.
+NAMESAKES = $(shell $(GO) list -find -tags servers -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | \
+  awk -F/ '{n[$$NF]++; all[$$NF] = all[$$NF] " " $$0} END {for (name in n) if (n[name] > 1) print all[name]}')
 # SQLite is C translated to Go. Instrumenting it makes it many times slower and checks none of our code.
 RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
 # The packages whose concurrency matters most.
@@ -135,19 +140,21 @@ test test-full: devctl
 with-servers with-servers-full changed-with-servers: export LOCKSTEP_TEST_RELEASE_BINS = $(shell $(GATES) releases $(RELEASES))
 with-servers: test-programs dtm-server
 	@$(MAKE) --no-print-directory -j2 --output-sync=line -o test-programs java-with-servers race-with-servers
-	@$(GOTEST) $(QUICK) ./coordinator/e2e
-	@$(GOTEST) $(QUICK) $(call except,$(QUICK_RACE) ./coordinator/e2e,-tags servers)
+	@$(GOTEST) $(call keep,plain) $(QUICK) ./coordinator/e2e
+	@$(GOTEST) $(call keep,plain) $(QUICK) $(call except,$(QUICK_RACE) ./coordinator/e2e $(NAMESAKES),-tags servers)
+	@$(GOTEST) $(QUICK) $(NAMESAKES)
 
 # This runs beside the Java tests, which use only one core.
 .PHONY: race-with-servers
 race-with-servers: test-programs
-	@$(RACETEST) -tags servers -short -skip '^($(NORACE))$$|$(LONG)' $(QUICK_RACE)
-	@$(GOTEST) $(QUICK) -run '^($(NORACE))$$' $(NORACE_PACKAGES)
+	@$(RACETEST) $(call keep,race) -tags servers -short -skip '^($(NORACE))$$|$(LONG)' $(QUICK_RACE)
+	@$(GOTEST) $(call keep,plain) $(QUICK) -run '^($(NORACE))$$' $(NORACE_PACKAGES)
 
 with-servers-full: test-programs dtm-server
 	@$(RACETEST) -tags servers $(RACE)
-	@$(GOTEST) -tags servers ./coordinator/e2e
-	@$(GOTEST) -tags servers $(call except,./coordinator/e2e,-tags servers)
+	@$(GOTEST) $(call keep,plain) -tags servers ./coordinator/e2e
+	@$(GOTEST) $(call keep,plain) -tags servers $(call except,./coordinator/e2e $(NAMESAKES),-tags servers)
+	@$(GOTEST) -tags servers $(NAMESAKES)
 
 SINCE ?= HEAD
 .PHONY: test-changed changed-with-servers

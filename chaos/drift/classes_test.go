@@ -89,7 +89,11 @@ func (w *world) try(want expected, rnd *rand.Rand) {
 		w.t.Fatalf("before anything was planted: %s", text(found))
 	}
 	var left []seed.Planted
-	for _, target := range at[:seeds] {
+	samples := seeds
+	if testing.Short() {
+		samples = 2
+	}
+	for _, target := range at[:samples] {
 		before := w.whole()
 		p := w.plant(want.class, target, rnd)
 		spoiled := w.whole()
