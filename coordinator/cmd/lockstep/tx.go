@@ -244,6 +244,9 @@ func (c *target) show(e *env, t *admin.Transaction) error {
 	if !t.Bodies {
 		fmt.Fprintln(w, "\nthe full record has expired (--keep-finished); only the outcome is stored")
 	}
+	if namesUnopenedAccount(t) {
+		fmt.Fprintln(w, unopenedAccountNote)
+	}
 	w.Flush()
 	if t.Next != "" {
 		next(e.out, t.Next)
