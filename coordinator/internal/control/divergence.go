@@ -274,6 +274,10 @@ func (s Recovery) addEffects(ctx context.Context, table *registry.Table, d *Dive
 func (d *Divergent) propose() {
 	var legs []string
 	for _, l := range d.Legs {
+		if l.Amount == 0 { // For example, an order's own branch.
+			legs = append(legs, l.Account+" (no amount)")
+			continue
+		}
 		sign := "+"
 		if l.Debit {
 			sign = "-"
