@@ -27,7 +27,8 @@ type backupCmd struct {
 		Region  backupRegionCmd  `cmd:"" help:"Back up a running region: its etcd, journal and participant databases. Takes the coordinator's configuration."`
 		Arbiter backupArbiterCmd `cmd:"" help:"Back up the running arbiter."`
 	} `cmd:"" help:"Create a backup in a new directory or S3 prefix, then read it back and verify it."`
-	Verify  backupVerifyCmd `cmd:"" help:"Check every file of a backup. Exits with 1 if the backup is damaged."`
+	Verify  backupVerifyCmd  `cmd:"" help:"Check every file of a backup. Exits with 1 if the backup is damaged."`
+	Extract backupExtractCmd `cmd:"" help:"Write one participant's database dump to a new file, verified and decrypted. Use it to restore only that database."`
 	Restore struct {
 		Region  restoreRegionCmd  `cmd:"" help:"Restore a stopped region into empty stores. Takes the coordinator's configuration."`
 		Arbiter restoreArbiterCmd `cmd:"" help:"Restore one arbiter member. Restore every member from the same backup."`

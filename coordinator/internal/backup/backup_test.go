@@ -10,8 +10,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/lockstep-tx/lockstep/coordinator/internal/encryption"
 )
 
 func wantError(t *testing.T, err error, text string) {
@@ -39,14 +37,7 @@ func newSQLite(t *testing.T, statements ...string) *database {
 
 func TestAnEncryptedBackupNeedsItsKeyAndDetectsChanges(t *testing.T) {
 	ctx, dir := t.Context(), t.TempDir()
-	withNewKey := func() Store {
-		path := filepath.Join(t.TempDir(), "keyset")
-		_, err := encryption.Create(path)
-		must(t, err)
-		keys, err := encryption.Cipher(path)
-		must(t, err)
-		return Store{directory(dir), keys}
-	}
+	withNewKey := func() Store { return Store{directory(dir), newKeys(t)} }
 	store := withNewKey()
 	db := newSQLite(t, "CREATE TABLE t AS SELECT 'confidential' AS v, zeroblob(3000000)")
 	collect := func(l *Local) error { return l.addDump(ctx, db, File{Name: journalName}) }

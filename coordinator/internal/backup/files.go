@@ -30,11 +30,11 @@ func createFile(path string, write func(io.Writer) error) (err error) {
 	if _, statErr := os.Lstat(path); err == nil && statErr == nil {
 		err = &fs.PathError{Op: "create", Path: path, Err: fs.ErrExist}
 	}
+	if err == nil {
+		err = os.Rename(f.Name(), path)
+	}
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
-	}
-	if err := os.Rename(f.Name(), path); err != nil {
-		return err
 	}
 	return withFile(dir, (*os.File).Sync)
 }

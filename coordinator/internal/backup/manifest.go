@@ -146,7 +146,12 @@ func (l *Local) upload(ctx context.Context, store Store) error {
 }
 
 // Fetch copies a backup to a temporary directory, and checks every file's checksum and structure.
-func Fetch(ctx context.Context, store Store) (_ *Local, err error) {
+func Fetch(ctx context.Context, store Store) (*Local, error) {
+	return fetch(ctx, store, func(m *Manifest) ([]File, error) { return m.Files, nil })
+}
+
+// fetch is Fetch for the files that choose returns. The result lists only those.
+func fetch(ctx context.Context, store Store, choose func(*Manifest) ([]File, error)) (_ *Local, err error) {
 	l, err := newLocal()
 	if err != nil {
 		return nil, err
@@ -157,6 +162,9 @@ func Fetch(ctx context.Context, store Store) (_ *Local, err error) {
 		}
 	}()
 	if l.Manifest, err = l.readManifest(ctx, store); err != nil {
+		return nil, err
+	}
+	if l.Files, err = choose(&l.Manifest); err != nil {
 		return nil, err
 	}
 	for _, f := range l.Files {
