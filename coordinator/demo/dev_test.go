@@ -69,7 +69,7 @@ func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
 		t.Helper()
 		out, err := AskDev(t.Context(), dir, request)
 		must(err)
-		if request.Return && (!strings.Contains(out, "batches of slots moved") || strings.Contains(out, "draining the slots")) {
+		if request.Return && (!strings.Contains(out, " slots moved") || strings.Contains(out, "a batch has arrived")) {
 			t.Errorf("the failback's batches are not summarized:\n%s", out)
 		}
 	}

@@ -126,36 +126,11 @@ func (d *dev) bringBack(ctx context.Context, ask DevRequest) (done string, err e
 	done = fmt.Sprintf("Region %s runs again.\n", ask.Region)
 	if !ask.Manual {
 		out, err := d.command(ctx, "region", "recover", ask.Region, "--reason", "lockstep dev")
-		if done += summarizeBatches(out); err != nil {
+		if done += out; err != nil {
 			return done, err
 		}
 	}
 	d.state.Lost = ""
 	d.say("Region %s has returned.", ask.Region)
 	return done, d.state.save(d.Dir)
-}
-
-// summarizeBatches replaces the lines that a failback prints for every batch with the number of batches.
-// They show progress, and the user of lockstep dev sees the output only when the command has ended.
-func summarizeBatches(out string) string {
-	var summary strings.Builder
-	batches := 0
-	flush := func() {
-		if batches > 0 {
-			fmt.Fprintf(&summary, "batches of slots moved: %d\n", batches)
-		}
-		batches = 0
-	}
-	for line := range strings.Lines(out) {
-		switch strings.TrimSpace(line) {
-		case "a batch has arrived":
-			batches++
-		case "draining the slots", "waiting for the target to catch up", "the target takes the slots", "pausing between batches":
-		default:
-			flush()
-			summary.WriteString(line)
-		}
-	}
-	flush()
-	return summary.String()
 }

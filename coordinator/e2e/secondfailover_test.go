@@ -117,5 +117,5 @@ func TestAFailoverToARegionThatHasNotCutItsJournalKeepsItsPayments(t *testing.T)
 	p.payIn("east", "afterwards", 800)
 	p.awaitSpent(1500)
 	p.succeed("drift", "verify")
-	p.awaitOutput("region status", true, "history in east: compacted up to")
+	p.awaitOutput("region status", true, "history in east: entries older than")
 }

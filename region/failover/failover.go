@@ -231,6 +231,9 @@ type Step struct {
 	Why            string
 }
 
+// BatchArrived is the Why of the step that completes a batch.
+const BatchArrived = "a batch has arrived"
+
 // Next says what is to be done.
 func Next(r Run, o Observed) Step {
 	if r.Status.Ended() {
@@ -328,7 +331,7 @@ func arrived(r Run, o Observed, there []int) Step {
 	r.Next += len(r.Current())
 	r.StartedMillis, r.GivenMillis, r.Attempts = 0, 0, 0
 	r.RestUntilMillis = o.AtMillis + r.Plan.PauseMillis
-	return Step{Run: r, Act: Save, Why: "a batch has arrived"}
+	return Step{Run: r, Act: Save, Why: BatchArrived}
 }
 
 func endOf(r Run, o Observed) Step {

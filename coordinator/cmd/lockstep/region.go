@@ -143,8 +143,7 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 	}
 	printAccounts(e, status.Regions)
 	printRetention(e.out, status.Regions)
-	fmt.Fprintln(e.out, "last drift scan:", lastScan(status.Drift))
-	if err := printVerification(e, status.Drift); err != nil {
+	if err := errors.Join(printLastScans(e, status), printVerification(e, status.Drift)); err != nil {
 		return err
 	}
 	for _, pass := range status.Drift.Passes {
@@ -152,7 +151,11 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 	}
 	if len(status.Issues) > 0 {
 		issue := status.Issues[0]
-		issue.Action.Note = "docs/" + issue.Runbook + "; " + issue.Summary
+		note := "docs/" + issue.Runbook + "; " + issue.Summary
+		if issue.Action.Note != "" {
+			note += "; " + issue.Action.Note
+		}
+		issue.Action.Note = note
 		next(e.out, c.command(o, issue.Action))
 	}
 	return nil
@@ -227,19 +230,6 @@ func passProgress(pass control.DriftPass) string {
 	}
 	if pass.Overdue {
 		line += "; OVERDUE"
-	}
-	return line
-}
-
-func lastScan(drift control.DriftStatus) string {
-	line := "never"
-	if drift.FinishedMillis != 0 {
-		line = fmt.Sprintf("%s (%v ago)", instant(drift.FinishedMillis), time.Since(time.UnixMilli(drift.FinishedMillis)).Round(time.Second))
-	}
-	if drift.Without != "" {
-		line += "; until " + drift.Without + " has recovered, only the other regions are scanned"
-	} else if drift.Paused {
-		line += "; paused while slots move or recover"
 	}
 	return line
 }

@@ -14,7 +14,7 @@ type regionRecoverCmd struct {
 	contextFile
 	Region             string        `arg:"" name:"name" help:"The failed region."`
 	Reason             string        `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
-	DisksLost          bool          `help:"Use if the region has started on empty or restored stores, or if its history has forked. Gives up the unreplicated transactions that these stores lack. Fails the region over first if it still owns slots. Requires --confirm-region."`
+	DisksLost          bool          `help:"Use if the region has started on empty stores or a restored backup and its original disks are gone, or if its history has forked. Permanently gives up the unreplicated transactions that these stores lack. Fails the region over first if it still owns slots. Requires --confirm-region."`
 	ConfirmRegion      string        `help:"Repeat the region's name to confirm --disks-lost." placeholder:"NAME"`
 	NoFailback         bool          `help:"Leave the slots where they are. Repeat the command without this flag to move them back."`
 	ExcludeParticipant []string      `help:"Do not compare these participants. Audited." placeholder:"NAME"`
@@ -36,6 +36,13 @@ func (c *regionRecoverCmd) Run(e *env) error {
 	})
 }
 
+const whenDisksAreLost = `Lockstep cannot tell whether the missing data still exists on other disks.
+If the region's original disks exist, start it on them, and repeat this command without --disks-lost.
+If they are gone, and you have restored a backup or started on empty disks, add --disks-lost. That permanently gives up the transactions that no other region has.`
+
+const afterRecovery = "lockstep region status --check may still exit with 1, until the drift scanner has compared the period of the outage " +
+	"and the last failed request is up to 30 seconds old. Both warnings clear automatically."
+
 func (c *contextFile) recoverRegion(e *env, o *opened, req control.RecoverRequest) error {
 	out := &linePrinter{e: e}
 	run, err := o.Recovery().StartRecovery(e.ctx, actor(""), req)
@@ -50,12 +57,23 @@ func (c *contextFile) recoverRegion(e *env, o *opened, req control.RecoverReques
 		if req.NoFailback {
 			again += " --no-failback"
 		}
+		if !req.DisksLost {
+			err = fmt.Errorf("%w\n%s", err, whenDisksAreLost)
+		}
 		return &failure{err, again + " --disks-lost --confirm-region " + req.Region + "  # only if its disks cannot be recovered"}
 	}
 	if req.NoFailback {
 		return out.finish(err, "region "+req.Region+" is current; no slot was moved", again)
 	}
-	return out.finish(err, "region "+req.Region+" has recovered", "")
+	if err != nil {
+		return err
+	}
+	return c.printRecovered(out, req.Region)
+}
+
+func (c *contextFile) printRecovered(out *linePrinter, region string) error {
+	out.line("region " + region + " has recovered")
+	return out.finish(nil, afterRecovery, "lockstep region status --check "+c.here())
 }
 
 // recoverOnReturn waits until the region has answered for --dead-for without a break, so that a flapping region gets no slots.

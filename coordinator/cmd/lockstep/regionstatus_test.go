@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 )
 
 // TestTheStatusSaysWhatToDoWhereSomethingWaits: every region answers, no operation is under way, and yet payments or decisions wait.
@@ -47,5 +49,39 @@ func TestAFailedCheckEndsWithTheNextStepOfItsProblem(t *testing.T) {
 	out, code := w.command("region", "status", "--check")
 	if code != exitFailure || strings.Contains(out, "next: lockstep region verify") || !strings.Contains(out, "next: lockstep drift run") {
 		t.Errorf("it exited with %d:\n%s", code, out)
+	}
+}
+
+func TestStatusExplainsTheTimesOfScansAndCompaction(t *testing.T) {
+	t.Parallel()
+	w := left(t)
+	store := func(table, key, value string) {
+		t.Helper()
+		if _, err := w.arbiter.Put(t.Context(), table, arbiter.Row{Key: key, Value: []byte(value), Rev: w.revision(table, key)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	store("retention", "west", `{"before_ms":1000}`)
+	w.expect("region status", exitOK, "history in west: entries older than 1970-01-01T00:00:01Z, if any, are compacted (--keep-entries)")
+
+	store("drift-watch", "survivors/all", `{"to":1000,"at":1000}`) // From an earlier failover.
+	store("drift-watch", "server/all", `{"to":2000,"at":2000}`)
+	store("scanner", "state", `{"scanner":"west-1","paused":true,"without":"east","problem":"no route"}`)
+	w.expect("region status", exitOK, "last drift scan without east: none has finished yet; the latest attempt was incomplete: no route")
+	store("drift-watch", "survivors/all", `{"to":3000,"at":3000}`)
+	w.expect("region status", exitOK, "last drift scan: 1970-01-01T00:00:02Z", "counts only scans of all regions",
+		"last drift scan without east: 1970-01-01T00:00:03Z", "verified up to: 1970-01-01T00:00:02Z")
+}
+
+func TestARecoveryEndsWithWhatTheCheckStillWaitsFor(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	if err := (&contextFile{Context: "regions.yaml"}).printRecovered(&linePrinter{e: &env{out: &out}}, "east"); err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"region east has recovered\n", "may still exit with 1, until the drift scanner", "next: lockstep region status --check --context regions.yaml"} {
+		if !strings.Contains(out.String(), want) {
+			t.Errorf("want %q in:\n%s", want, &out)
+		}
 	}
 }

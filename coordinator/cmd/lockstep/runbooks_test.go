@@ -38,8 +38,13 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 	"region-returned": func(w *world, r *runbook) {
 		w.must(taking("--slots", "0-9")...)
 		w.expect("region recover east --reason TICKET --wait 1ms", exitFailure, "does not answer and still owns 507 slots")
+		w.status("east", `{"arbiter_ms": 5}`)
+		if out := w.must("region", "status"); strings.Contains(out, "lacks its transaction records") {
+			w.t.Errorf("east has its records:\n%s", out)
+		}
 		w.status("east", `{"arbiter_ms": 5, "store_empty": true}`)
-		r.expect("region recover", exitFailure, "LOST WINDOW", "nothing was given up", "--disks-lost --confirm-region east")
+		w.expect("region status", exitOK, "lacks its transaction records", "cannot tell whether its original disks still exist", "recover it with --disks-lost")
+		r.expect("region recover", exitFailure, "LOST WINDOW", "nothing was given up", "--disks-lost --confirm-region east", "restored a backup or started on empty disks, add --disks-lost")
 		w.expect("region recover east --reason TICKET --disks-lost --confirm-region west", exitFailure, "--confirm-region: repeat")
 		w.expect("region recover north --reason TICKET", exitUsage, "north")
 		w.expect("region status", exitOK, "5 by force")
@@ -54,7 +59,7 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 		if _, err := w.arbiter.Put(w.t.Context(), "stores-refused", refused); err != nil {
 			w.t.Fatal(err)
 		}
-		w.expect("region status", exitOK, "east at host:1 serves nothing, because its etcd is empty", "stores-refused.md")
+		w.expect("region status", exitOK, "east at host:1 serves nothing, because its etcd is empty", "stores-refused.md", "; add --disks-lost --confirm-region east only if")
 		w.expect("region recover east --reason TICKET", exitFailure, "nothing was given up", "--disks-lost --confirm-region east")
 		w.expect("region policy --require-approval", exitOK)
 		r.expect("region recover", exitFailure, "failing 512 slots over to west", "two authenticated admins")
@@ -70,6 +75,11 @@ var regionRunbooks = map[string]func(w *world, r *runbook){
 		w.expect("participant recover --region east --reason TICKET", exitFailure, "dropped 2 payloads", "recover wallet --context", "--region east", "--accept-loss")
 		r.expect("participant recover", exitOK, "wallet: the database is recovered")
 		r.expect("drift verify", exitOK)
+		r.values["BACKUP"], r.values["DUMP"] = walletBackup(w.t), filepath.Join(w.t.TempDir(), "wallet.sql")
+		r.expect("backup extract", exitOK, "participant-wallet.dump", "has the data of wallet", "next: mysql ")
+		if dump, err := os.ReadFile(r.values["DUMP"]); err != nil || string(dump) != walletDump {
+			w.t.Errorf("the extracted dump is %q: %v", dump, err)
+		}
 	},
 	"arbiter-lost": func(w *world, r *runbook) {
 		w.healthy()

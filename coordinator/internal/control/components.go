@@ -101,16 +101,32 @@ func (status *Status) addIssues(l *issueList) {
 			}
 		}
 		if r.Status != nil && r.Away+r.Lost > 0 {
-			rank := rankRecovery
-			if r.Lost > 0 { // Recovery ends the at-risk policy, so it comes first.
-				rank = rankOperation
-			}
-			l.add(rank, "runbooks/region-returned.md", Action{Kind: RecoverRegion, Region: r.Region}, "region %s has returned, and %d of its slots are still failed over", r.Region, max(r.Away, r.Lost))
+			l.addReturned(&r)
 		}
 		for _, risk := range r.AtRisk {
 			l.addAtRisk(r.Region, risk)
 		}
 	}
+}
+
+// addReturned reports a region that runs again after a failover. Only the operator knows whether its original disks still exist.
+func (l *issueList) addReturned(r *Region) {
+	rank, action := rankRecovery, Action{Kind: RecoverRegion, Region: r.Region}
+	impact := health.Impact{Runbook: "runbooks/region-returned.md"}
+	if r.Lost > 0 { // Recovery ends the at-risk policy, so it comes first.
+		rank, action.Note = rankOperation, disksLostNote(r.Region)
+		if r.Status.StoreEmpty {
+			impact.Effect = "It lacks its transaction records for those slots, as after a restore from a backup or a start on empty disks. " +
+				"Lockstep cannot tell whether its original disks still exist. If they do, start it on them. " +
+				"Otherwise recover it with --disks-lost, which permanently gives up its unreplicated transactions."
+			impact.Runbook += "#when-to-use---disks-lost"
+		}
+	}
+	l.addImpact(rank, impact, action, "region %s has returned, and %d of its slots are still failed over", r.Region, max(r.Away, r.Lost))
+}
+
+func disksLostNote(region string) string {
+	return "add --disks-lost --confirm-region " + region + " only if it runs on restored or empty stores and its original disks are gone"
 }
 
 // memberWarnings returns a warning for each arbiter member that this process cannot use.

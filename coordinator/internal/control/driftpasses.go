@@ -1,6 +1,7 @@
 package control
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -99,7 +100,8 @@ func (d *DriftStatus) unverified(now time.Time) string {
 	case d.Without != "":
 		return what + ", because " + d.Without + " has not recovered; the other regions are scanned meanwhile"
 	case d.Paused:
-		return what + ", because scanning is paused while slots move or recover"
+		return what + ", because scanning is paused while slots move or recover; " +
+			fmt.Sprintf("it resumes automatically %v after the last move, and then compares that period", min(cmp.Or(millis(d.IntervalMillis), longestCalm), longestCalm))
 	case d.Problem != "":
 		return what + ", because the scans are incomplete"
 	case d.Scanner == "":
@@ -107,12 +109,22 @@ func (d *DriftStatus) unverified(now time.Time) string {
 	case d.Capped:
 		return what + "; remove --drift-scan-share, so that the scanner may keep up"
 	}
-	return what
+	return what + "; this clears when the background scanner has compared them, which takes a while after a recovery or a move of slots; " +
+		"act only if the verified-up-to time does not advance"
+}
+
+// awaitsScanner reports whether verification only waits for the servers' scanner. A manual scan does not advance the verified-up-to time.
+func (d *DriftStatus) awaitsScanner() bool {
+	return d.Without == "" && (d.Paused || d.Problem == "" && d.Scanner != "" && !d.Capped)
 }
 
 func (l *issueList) addUnverified(drift DriftStatus) {
 	if drift.Unverified != "" {
-		l.add(rankDrift, "runbooks/alerts.md#drift-scan-stale", Action{Kind: ScanDrift}, "%s", drift.Unverified)
+		action := Action{Kind: ScanDrift}
+		if drift.awaitsScanner() {
+			action = Action{Kind: ShowStatus, Note: "wait, and check again"}
+		}
+		l.add(rankDrift, "runbooks/alerts.md#drift-scan-stale", action, "%s", drift.Unverified)
 	}
 	if drift.Unreadable != "" && !drift.UnreadableAllowed {
 		l.add(rankDrift, "reference/drift-scans.md#what-is-not-compared", Action{Kind: ListParticipants},

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -18,6 +19,9 @@ import (
 // This file reports the paths on which work fails or stalls.
 
 const pathRunbook = "runbooks/alerts.md#path-failing"
+
+// justEnded is the least time without a failure after which a path may have recovered.
+const justEnded = 3 * time.Second
 
 // addPaths must follow the issues of the components, which may explain a path.
 func (l *issueList) addPaths(regions []Region) {
@@ -37,6 +41,10 @@ func (l *issueList) addPaths(regions []Region) {
 		impact.Effect = "No failed component explains this." + commonCallee(failing)
 	}
 	for _, path := range failing {
+		if path.ProbeError == "" && millis(path.LastFailureMillis) >= justEnded {
+			impact.Effect = strings.TrimSpace(fmt.Sprintf("%s The last failure was %v ago. Without another, this clears automatically within %v of it.",
+				impact.Effect, millis(path.LastFailureMillis).Round(time.Second), paths.Window))
+		}
 		l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(path.Problem(paths.Linger), 400))
 		impact.Effect = "" // The first issue says it for all.
 	}
@@ -74,7 +82,6 @@ func (l *issueList) addRestoredArbiter(regions []Region) {
 
 // pathChecks has every coordinator probe its paths now. Failures that have just ended are only a warning.
 func (s Monitor) pathChecks(ctx context.Context) []Check {
-	const justEnded = 3 * time.Second
 	ctx, cancel := s.within(ctx)
 	defer cancel()
 	found := map[string][]paths.Path{}

@@ -1,8 +1,10 @@
 package control
 
 import (
+	"strings"
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 )
 
@@ -22,6 +24,17 @@ func TestWhatTheFailingCallsHaveInCommonIsNamed(t *testing.T) {
 	} {
 		if got := commonCallee(c.failing); got != c.want {
 			t.Errorf("%v: %q, want %q", c.failing, got, c.want)
+		}
+	}
+}
+
+func TestAPathWhoseFailuresHaveStoppedSaysWhenItClears(t *testing.T) {
+	for age, clears := range map[int64]bool{100: false, 5000: true} {
+		path := paths.Path{Key: paths.Key{Kind: paths.Clients}, Failed: 100, FirstFailureMillis: 20_000, LastFailureMillis: age}
+		var list issueList
+		list.addPaths([]Region{{Status: &adminclient.RegionStatus{Paths: []paths.Path{path}}}})
+		if got := list[rankPaths]; len(got) != 1 || strings.Contains(got[0].Effect, "5s ago. Without another, this clears automatically within 30s") != clears {
+			t.Errorf("%d ms after the last failure: %+v", age, got)
 		}
 	}
 }

@@ -3,6 +3,8 @@ package control
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile"
@@ -24,7 +26,7 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		r.progress(fmt.Sprintf("compared %d transactions and %d ledgers: %d findings closed, %d unresolved", scan.Transactions, scan.Books, len(scan.Ended), len(unresolved)))
+		r.progress(describeComparison(scan, unresolved, r.req.Region))
 		verdict := scan.Verdict(unresolved)
 		if verdict == nil {
 			for _, note := range scan.Partial {
@@ -42,21 +44,64 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 	}
 }
 
-// repair only reports a failure, because the next scan decides whether a finding remains.
-func (r *RecoveryRun) repair(ctx context.Context, unresolved []reconcile.Finding) {
-	var ids []string
+// repairable returns the findings that the recovery of a region repairs itself.
+func repairable(unresolved []reconcile.Finding, region string) (found []reconcile.Finding) {
 	for _, f := range unresolved {
 		if !notLost(f) {
-			return // See replayLost.
+			return nil // See replayLost.
 		}
-		if f.Region == r.req.Region && f.Status == reconcile.Open {
-			ids = append(ids, f.ID)
+		if f.Region == region && f.Status == reconcile.Open {
+			found = append(found, f)
 		}
 	}
-	if len(ids) == 0 {
+	return found
+}
+
+func describeComparison(scan *Scan, unresolved []reconcile.Finding, region string) string {
+	line := fmt.Sprintf("compared %d transactions and %d ledgers: ", scan.Transactions, scan.Books)
+	if len(scan.Ended) > 0 {
+		line += fmt.Sprintf("%d earlier findings closed; ", len(scan.Ended))
+	}
+	switch automatic := len(repairable(unresolved, region)); {
+	case len(unresolved) == 0:
+		return line + "no findings remain"
+	case automatic == len(unresolved):
+		return line + "every finding has an automatic repair"
+	default:
+		return line + fmt.Sprintf("%d findings remain that this command does not repair", len(unresolved)-automatic)
+	}
+}
+
+// describeRepairs summarizes findings by class. A lost Kafka topic causes one finding for each slot.
+func describeRepairs(findings []reconcile.Finding, region string) (lines []string) {
+	counts := map[reconcile.Class]int{}
+	for _, f := range findings {
+		counts[f.Class]++
+	}
+	for _, class := range slices.Sorted(maps.Keys(counts)) {
+		if class == reconcile.Unpublished {
+			lines = append(lines, fmt.Sprintf("publishing the events of %d slots again from the journal, because the Kafka topic of %s lacks them (%s); this is expected if its Kafka has lost its disks",
+				counts[class], region, class))
+		} else {
+			lines = append(lines, fmt.Sprintf("repairing %d findings of class %s in %s automatically (docs/reference/drift-classes.md)", counts[class], class, region))
+		}
+	}
+	return lines
+}
+
+// repair only reports a failure, because the next scan decides whether a finding remains.
+func (r *RecoveryRun) repair(ctx context.Context, unresolved []reconcile.Finding) {
+	findings := repairable(unresolved, r.req.Region)
+	if len(findings) == 0 {
 		return
 	}
-	r.progress(fmt.Sprintf("repairing %d findings in %s", len(ids), r.req.Region))
+	for _, line := range describeRepairs(findings, r.req.Region) {
+		r.progress(line)
+	}
+	var ids []string
+	for _, f := range findings {
+		ids = append(ids, f.ID)
+	}
 	if _, err := r.s.drift.Repair(ctx, r.actor, RepairRequest{IDs: ids, Reason: r.req.Reason}); err != nil {
 		r.progress("not all were repaired" + because(err))
 	}

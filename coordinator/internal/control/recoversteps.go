@@ -83,7 +83,10 @@ func (r *RecoveryRun) resumeOperation(ctx context.Context) error {
 }
 
 func (r *RecoveryRun) drive(ctx context.Context, op *Operation) error {
-	result, err := op.Drive(ctx, r.progress)
+	summary := &moveSummary{progress: r.progress}
+	op.conductor.OnStep = summary.step
+	result, err := op.Drive(ctx, nil)
+	summary.stop()
 	if err != nil {
 		return err
 	}

@@ -35,7 +35,7 @@ func (s Monitor) addRefused(ctx context.Context, regions []Region) error {
 
 func (l *issueList) addRefused(r *Region) {
 	for _, c := range r.Refused {
-		rank, action := rankStopped, Action{Kind: RecoverRegion, Region: r.Region}
+		rank, action := rankStopped, Action{Kind: RecoverRegion, Region: r.Region, Note: disksLostNote(r.Region)}
 		impact := health.Impact{Effect: "Payments in its slots get 503. Start it on the region's own stores if they exist.", Runbook: witness.Runbook, Critical: true}
 		switch {
 		case r.Status != nil && c.Clusters == 1:

@@ -30,3 +30,23 @@ func TestVerificationThatIsMissingOrTooOldIsAnIssue(t *testing.T) {
 		}
 	}
 }
+
+func TestVerificationAfterARecoverySaysWhatItWaitsFor(t *testing.T) {
+	now := time.UnixMilli(1e12)
+	for _, c := range []struct {
+		state scannerState
+		want  string
+		next  ActionKind
+	}{
+		{scannerState{Scanner: "east-1", Paused: true, IntervalMillis: 10_000}, "resumes automatically 10s after the last move", ShowStatus},
+		{scannerState{Scanner: "east-1"}, "clears when the background scanner has compared them", ShowStatus},
+		{scannerState{Scanner: "east-1", Problem: "no route"}, "incomplete", ScanDrift},
+	} {
+		drift := DriftStatus{VerifiedMillis: now.Add(-time.Hour).UnixMilli(), scannerState: c.state}
+		drift.Unverified = drift.unverified(now)
+		found := (&Status{Issues: issues(nil, "", drift)}).NeedsAction(now)
+		if len(found) == 0 || !strings.Contains(found[0].Summary, c.want) || found[0].Action.Kind != c.next {
+			t.Errorf("%+v: %v, want %q and the next step %s", c.state, found, c.want, c.next)
+		}
+	}
+}

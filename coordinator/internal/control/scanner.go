@@ -35,6 +35,8 @@ const (
 type DriftStatus struct {
 	// FinishedMillis is when the last complete scan finished, in Unix milliseconds. It is 0 if none has.
 	FinishedMillis int64 `json:"finished_ms"`
+	// SurvivorsFinishedMillis is when the last complete scan that left out the regions in Without finished. It is 0 if none has.
+	SurvivorsFinishedMillis int64 `json:"survivors_finished_ms,omitempty"`
 	// BehindMillis is the age that the newest compared transaction had then.
 	BehindMillis int64 `json:"behind_ms,omitempty"`
 	// VerifiedMillis is the Unix time before which every finished transaction has been compared, or 0. Unverified says why that is a problem.
@@ -88,6 +90,15 @@ func (s Drift) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
 	}
 	if err := s.readRow(ctx, scannerTable, scannerKey, &out.scannerState); err != nil {
 		return out, err
+	}
+	if out.Without != "" {
+		at, err := reconcile.LoadNamedCheckpoint(ctx, s.Arbiter, survivorsName)
+		if err != nil {
+			return out, err
+		}
+		if at.At > finished[scannerName] { // An older one is from an earlier failover.
+			out.SurvivorsFinishedMillis = at.At
+		}
 	}
 	if replacedByWatch := millis(finished[""]-finished[scannerName]) > max(verifiedAgeMax, 3*millis(out.IntervalMillis)); replacedByWatch {
 		out.Unreadable = "" // Only the servers' scanner would update it.

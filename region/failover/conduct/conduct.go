@@ -67,6 +67,8 @@ type Conductor struct {
 	Who string
 	// Tell is called with each step's words; nil for nobody.
 	Tell func(format string, args ...any)
+	// OnStep, if not nil, receives each step that Tell would describe.
+	OnStep func(failover.Step)
 	// Every is how often the regions are looked at. Defaults to 50 ms.
 	Every time.Duration
 	// After is called after every step's writes, for tests that end the process there, Looked whenever the owners are read again, for
@@ -271,6 +273,9 @@ func (c *Conductor) Drive(ctx context.Context, id string) (failover.Run, error) 
 		}
 		if s.Why != "" && s.Why != said && c.Tell != nil {
 			c.Tell("%s", s.Why)
+		}
+		if s.Why != "" && s.Why != said && c.OnStep != nil {
+			c.OnStep(s)
 		}
 		said = s.Why
 		if s.Act == failover.Wait {
