@@ -271,6 +271,7 @@ interface ApiDriftPass {
 
 interface ApiDriftStatus {
   finished_ms: number;
+  survivors_finished_ms?: number;
   behind_ms?: number;
   verified_ms: number;
   unverified?: string;
