@@ -289,7 +289,7 @@ func Status(ctx context.Context, err error) error {
 		return status.Error(codes.DeadlineExceeded, "the wait timed out; the transaction continues, so query it with Get")
 	case errors.Is(err, context.Canceled):
 		return status.Error(codes.Canceled, "the caller disconnected; the transaction continues")
-	case errors.As(err, new(engine.ShardError)):
+	case errors.As(err, new(engine.ShardError)), errors.As(err, new(engine.WaitingError)):
 		return status.Error(codes.Unavailable, err.Error())
 	}
 	return status.Error(codes.Unavailable, "nothing is known of the outcome; repeat the same request: "+err.Error())

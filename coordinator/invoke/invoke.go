@@ -123,6 +123,8 @@ type Invoker struct {
 	idling atomic.Int32
 	ended  chan struct{}
 	end    sync.Once
+
+	lastUnrouted atomic.Int64 // the Unix second of the last warning
 }
 
 var _ engine.Invoker = (*Invoker)(nil)
@@ -191,6 +193,7 @@ func (v *Invoker) Start(c *engine.Call, done func(engine.CallResult)) {
 	if v.cfg.Resolve != nil {
 		at, err := v.cfg.Resolve(c)
 		if err != nil {
+			v.warnUnrouted(c, err)
 			done(engine.CallResult{Call: c, Outcome: txn.Unknown, Text: err.Error(), StartedAt: time.Now()})
 			return
 		}

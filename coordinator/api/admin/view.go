@@ -107,6 +107,7 @@ func ViewOf(rep *engine.Reply, full bool) Transaction {
 	for i := range s.Branches {
 		t.Branches = append(t.Branches, branchOf(s, i))
 	}
+	t.Next = cmp.Or(nextIfUnregistered(s, t.Branches), t.Next)
 	t.Timeline = timelineOf(rep)
 	return t
 }

@@ -220,6 +220,9 @@ func (c *target) show(e *env, t *admin.Transaction) error {
 	if t.Reason != "" {
 		row(w, "reason", t.Reason)
 	}
+	for _, line := range explanations(t) {
+		row(w, "explanation", line)
+	}
 	if len(t.Branches) > 0 {
 		fmt.Fprintln(w, "\nBRANCH\tOP\tSTATUS\tATTEMPTS\tFAILS\tDUE\tURL\tLAST ERROR")
 		for _, b := range t.Branches {

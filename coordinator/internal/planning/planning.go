@@ -60,6 +60,8 @@ type submission struct {
 	// clientTries is false only for an Execute, which is also the only request that is known to have all branches.
 	clientTries bool
 	branches    []branch
+	// hasUnregistered is set if a branch names a participant that this coordinator does not know.
+	hasUnregistered bool
 }
 
 // branch belongs to a participant that makes plans.
@@ -90,8 +92,11 @@ func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engi
 	if err := s.findBranches(ctx); err != nil {
 		return engine.Reply{}, err
 	}
+	if s.hasUnregistered {
+		s.next = p.explainingWaits(next)
+	}
 	if len(s.branches) == 0 {
-		return next(ctx, req)
+		return s.next(ctx, req)
 	}
 	return s.run(ctx)
 }
@@ -124,7 +129,7 @@ func (s *submission) findBranches(ctx context.Context) error {
 		if table == nil {
 			continue
 		}
-		if err := checkURLs(table, b, s.clientTries); err != nil {
+		if err := s.checkURLs(table, b); err != nil {
 			return s.refusal(fmt.Errorf("branch %q: %w", string(b.ID), err))
 		}
 		if participant, path := table.Split(b.Confirm); makesPlans(participant) {

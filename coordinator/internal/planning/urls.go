@@ -15,14 +15,16 @@ import (
 func makesPlans(p *registry.Participant) bool { return p != nil && p.Can != nil && p.Can.Plans }
 
 // checkURLs passes a branch that involves no participant with plans. Its result depends on no application, so a refusal is final.
-func checkURLs(table *registry.Table, b *txn.Branch, clientTries bool) error {
+// It also sets hasUnregistered, which saves a second lookup of each URL.
+func (s *submission) checkURLs(table *registry.Table, b *txn.Branch) error {
 	type call struct{ op, url string }
 	calls := []call{{"confirm", b.Confirm}, {"cancel", b.Cancel}}
-	if !clientTries {
+	if !s.clientTries {
 		calls = append(calls, call{"try", b.Try})
 	}
 	planned := slices.IndexFunc(calls, func(c call) bool {
 		p, _ := splitURL(table, c.url)
+		s.hasUnregistered = s.hasUnregistered || isUnregistered(c.url, p)
 		return makesPlans(p)
 	})
 	if planned < 0 {

@@ -1,0 +1,79 @@
+package planning
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/registry"
+)
+
+// This file tells a client that its transaction is waiting for an unregistered participant.
+//
+// The request is not refused. This coordinator's registry may be stale, so an earlier copy of the request may commit elsewhere.
+// A branch must also wait for a participant that is registered later.
+
+// registrationGrace is how long a client waits before it is told.
+const registrationGrace = 2 * time.Second
+
+// isUnregistered takes a URL and the participant that the registry has for it.
+func isUnregistered(url string, p *registry.Participant) bool {
+	return p == nil && strings.HasPrefix(url, registry.Scheme)
+}
+
+// explainingWaits returns next, except that an Execute that is held up by an unregistered participant gets an engine.WaitingError.
+func (p *Planner) explainingWaits(next Do) Do {
+	return func(ctx context.Context, req engine.Request) (engine.Reply, error) {
+		if _, isExecute := req.Event.(txn.Execute); !isExecute {
+			return next(ctx, req)
+		}
+		ctx, cancel := context.WithCancelCause(ctx)
+		defer cancel(nil)
+		timer := time.AfterFunc(registrationGrace, func() {
+			stored, err := next(ctx, engine.Request{Gid: req.Gid, Want: engine.WantAccepted, Tenants: req.Tenants})
+			if err != nil {
+				p.Log.Debug("could not read a waiting transaction; its client keeps waiting", "gid", req.Gid, "err", err)
+			} else if why := waitingFor(p.Participants(), &stored.State, req.Want); why != nil {
+				cancel(why)
+			}
+		})
+		defer timer.Stop()
+		reply, err := next(ctx, req)
+		if why, isWaiting := errors.AsType[engine.WaitingError](context.Cause(ctx)); isWaiting && err != nil {
+			return engine.Reply{}, why
+		}
+		return reply, err
+	}
+}
+
+// waitingFor returns nil unless a call that the client waits for has failed, and names an unregistered participant.
+func waitingFor(table *registry.Table, stored *txn.State, want engine.Want) error {
+	isDecided := stored.Phase.Decided()
+	if table == nil || want == engine.WantAccepted || isDecided && want == engine.WantDecided {
+		return nil
+	}
+	for i := range stored.Branches {
+		b := &stored.Branches[i]
+		call, url := &b.One, b.Try
+		if isDecided {
+			call, url = &b.Two, stored.SecondURL(i)
+		}
+		if p, _ := table.Split(url); !isUnregistered(url, p) || call.Status != txn.OpPending || call.Fails == 0 || b.Message && want != engine.WantFinished {
+			continue
+		}
+		names := text.First(table.All(), func(p registry.Participant) string { return p.Name })
+		advice := "Register it, and repeat the same request"
+		if !stored.Phase.Commit() { // A corrected copy of a commit would be posted twice.
+			advice += ". If the name is misspelled, send the corrected request with a new gid or idempotency key once this transaction is aborting"
+		}
+		return engine.WaitingError(fmt.Sprintf("branch %q names the participant %.64q, which is not registered (registered: %s). Transaction %q is %s, and waits for it. %s",
+			string(b.ID), text.Host(url), cmp.Or(names, "none"), string(stored.Gid), stored.Phase, advice))
+	}
+	return nil
+}
