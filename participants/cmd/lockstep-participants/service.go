@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
+	"github.com/lockstep-tx/lockstep/participants/internal/recheck"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/merchant"
@@ -268,6 +269,9 @@ type state struct {
 	Open      int64              `json:"open"`    // holds and bookings that are neither confirmed nor cancelled
 	Settled   bool               `json:"settled"` // nothing is open
 	Faults    []string           `json:"faults"`  // what is wrong with the sums, in words; empty if not a cent is off
+
+	// Unconfirmed are the faults that only the second of two readings had. They make Settled false.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 }
 
 func (s *service) read(ctx context.Context) (st state, err error) {
@@ -303,11 +307,12 @@ func (s *service) read(ctx context.Context) (st state, err error) {
 }
 
 func (s *service) state(w http.ResponseWriter, r *http.Request) {
-	st, err := s.read(r.Context())
+	st, unconfirmed, err := recheck.Read(r.Context(), nil, s.read, func(st *state) *[]string { return &st.Faults })
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return
 	}
+	st.Unconfirmed, st.Settled = unconfirmed, st.Settled && len(unconfirmed) == 0
 	w.Header().Set("Content-Type", "application/json")
 	enc := json.NewEncoder(w)
 	enc.SetIndent("", "  ")

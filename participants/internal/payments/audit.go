@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/gateway"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/messages"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/participants/internal/recheck"
 )
 
 // report is the answer of GET /state. It covers this region's homes and replicas.
@@ -33,6 +34,8 @@ type report struct {
 	Balances map[string]map[string]int64 `json:"balances"`
 	// Faults are meaningful only when no payment is changing and replication has caught up.
 	Faults []string `json:"faults"`
+	// Unconfirmed are the faults that only the second of two readings had.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 
 	stored, posted map[string]accounting.Counters // by merchant
 	faulty         *firstn.Set[string]            // the faults, by their subject
@@ -40,6 +43,16 @@ type report struct {
 }
 
 const maxListed, maxFaults = 100, 5000
+
+// confirmedAudit is audit without the faults that payments in flight cause.
+func (s *Service) confirmedAudit(ctx context.Context) (*report, error) {
+	r, unconfirmed, err := recheck.Read(ctx, s.pause, s.audit, func(r **report) *[]string { return &(*r).Faults })
+	if err != nil {
+		return nil, err
+	}
+	r.Unconfirmed = unconfirmed
+	return r, nil
+}
 
 // audit recomputes each merchant's balances from the legs of its payments, refunds and settlements.
 func (s *Service) audit(ctx context.Context) (*report, error) {

@@ -49,6 +49,8 @@ type joinedFixture struct {
 	west        *client.AccountValue
 	failed      string
 	arbiterDown bool
+	// commitDelay lets concurrent callers read before the first of them has committed.
+	commitDelay time.Duration
 	// momentMS replaces the real clock of the balances and their coordinator, once it is set.
 	momentMS atomic.Int64
 }
@@ -137,6 +139,7 @@ func (f *joinedFixture) Execute(_ context.Context, tx client.Tx, _ client.Until)
 	if err := checkSize(tx); err != nil {
 		return client.State{}, err
 	}
+	time.Sleep(f.commitDelay)
 	f.txMu.Lock()
 	defer f.txMu.Unlock()
 	body := string(store.Encode(tx.Branches))

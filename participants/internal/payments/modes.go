@@ -84,6 +84,12 @@ func (s *Service) join(ctx context.Context) (j *joining, err error) {
 	if err != nil {
 		return nil, err
 	}
+	select { // The background jobs all get here at once. Without turns, all but one would leave an aborted transaction.
+	case s.joinTurn <- struct{}{}:
+		defer func() { <-s.joinTurn }()
+	case <-ctx.Done():
+		return nil, fmt.Errorf("%w: the default settings are not stored yet: %w", store.ErrUnavailable, ctx.Err())
+	}
 	err = store.Retry(ctx, func() error {
 		stored, err := s.store.Read(ctx, joiningAccount, store.SettingsAccount)
 		if err != nil {
@@ -91,6 +97,9 @@ func (s *Service) join(ctx context.Context) (j *joining, err error) {
 		}
 		if j, err = store.Decode[*joining](stored[0]); err != nil || j != nil {
 			return err
+		}
+		if stored[0].Pending > 0 {
+			return fmt.Errorf("%w: another process is storing the default settings", store.ErrConflict)
 		}
 		j = &joining{At: s.store.Clock()}
 		if hasHistory {

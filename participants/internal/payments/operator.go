@@ -64,7 +64,7 @@ func (s *Service) Handler() http.Handler {
 		in.Merchant = s.merchantID(in.Merchant)
 		return s.books.SettleAll(r.Context(), in)
 	})
-	route("GET /state", jsonapi.List(func(r *http.Request) (any, error) { return s.audit(r.Context()) }))
+	route("GET /state", jsonapi.List(func(r *http.Request) (any, error) { return s.confirmedAudit(r.Context()) }))
 	route("GET /messages", jsonapi.List(s.messages.GetAbandoned, "after"))
 	route("POST /messages/resend", s.messages.PostResend)
 	if s.Balances != nil {

@@ -31,6 +31,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/signing"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/tasks"
+	"github.com/lockstep-tx/lockstep/participants/internal/recheck"
 	api "github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/reconcile/channelfile"
@@ -70,6 +71,8 @@ type Service struct {
 	tasks       *tasks.Pool
 	metrics     *metrics
 	joining     atomic.Pointer[joining]
+	joinTurn    chan struct{} // held while the joining is stored
+	pause       recheck.Pause // nil except in tests
 }
 
 // Open creates the tables and registers the branches. It opens the balances first, so that a database which they refuse stays
@@ -88,6 +91,7 @@ func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*ba
 
 // wire gives each part what it uses.
 func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
+	s.joinTurn = make(chan struct{}, 1)
 	s.participant.ReportInvariants(s.invariants)
 	if s.store, err = store.New(ctx, s.Name, s.participant, s.Coordinator, index); err != nil {
 		return err

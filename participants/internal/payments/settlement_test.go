@@ -71,7 +71,8 @@ func TestAPostingAfterAnEarlySettlementJoinsTheNextCycle(t *testing.T) {
 
 	_, err := f.participant.Barrier().DB().ExecContext(t.Context(), `UPDATE gateway_record SET state = replace(state, '|CNY":30', '|CNY":31')`)
 	must(t, err)
-	f.operator("GET /state", "", 200, "the book of shop has")
+	f.pause = func() {}
+	f.operator("GET /state", "", 200, `"faults":["the book of shop has`)
 }
 
 func TestABookWithAVersionWrittenTwiceIsNotPaidOut(t *testing.T) {

@@ -18,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/outbox"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/listing"
+	"github.com/lockstep-tx/lockstep/participants/internal/recheck"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -57,6 +58,7 @@ type Service struct {
 	useWrites   useWrites
 	coordinator Coordinator
 	log         *slog.Logger
+	pause       recheck.Pause // nil except in tests
 	// replicaReads serves readReplicas. Its results are shared, and must not be changed.
 	replicaReads *batching.Merger[replicated.Reading[core.Account]]
 

@@ -86,6 +86,7 @@ func emptyFixture(t testing.TB) *fixture {
 	if f.format != 0 {
 		must(t, f.service.markFormat(t.Context(), core.CompactFormat))
 	}
+	f.service.pause = func() {}
 	f.handler = f.service.Handler()
 	f.document, err = apitest.Parse(f.send("GET /v1/openapi.json", "").Body.Bytes())
 	must(t, err)

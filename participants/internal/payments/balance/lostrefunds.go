@@ -116,7 +116,8 @@ func (s *Service) unlogged(ctx context.Context) (faults []string, _ error) {
 			if err != nil {
 				return nil, err
 			}
-			faults = append(faults, description+" in transaction "+gid+"; repeat that refund's original request, or run lockstep region divergence post --gid for it if that has aborted")
+			faults = append(faults, description+" in transaction "+gid+". Wait if that transaction is still open or replication is behind. "+
+				"Otherwise repeat that refund's original request, or run lockstep region divergence post --gid for it if that has aborted")
 		}
 	}
 	return faults, nil

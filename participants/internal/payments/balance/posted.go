@@ -30,7 +30,8 @@ func (s *Service) undebited(ctx context.Context) (faults []string, _ error) {
 			}
 			for _, e := range charges.Where(func(e core.Event) bool { return posted[e.PostedQuestion()] != true }) {
 				_, ref, _ := core.SplitID(e.Account)
-				faults = append(faults, fmt.Sprintf("%s is paid, but its debit of %s from buyer %s is not posted; run lockstep region recover, or replay transaction %s of account %s",
+				faults = append(faults, fmt.Sprintf("%s is paid, but its debit of %s from buyer %s is not posted in this region. Wait if replication is behind. "+
+					"Otherwise run lockstep region recover, or replay transaction %s of account %s",
 					core.PaymentPrefix+ref, amountText(e.Pay.Amount, e.Pay.Currency), e.Pay.Buyer, e.Gid, e.Account))
 			}
 		}

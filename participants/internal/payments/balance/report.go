@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/internal/firstn"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
+	"github.com/lockstep-tx/lockstep/participants/internal/recheck"
 	"github.com/lockstep-tx/lockstep/participants/inventory"
 	"github.com/lockstep-tx/lockstep/participants/ledger"
 	"github.com/lockstep-tx/lockstep/participants/merchant"
@@ -38,6 +39,8 @@ type report struct {
 	Settled   bool            `json:"settled"`
 	// Faults are meaningful only when nothing is open and replication has caught up.
 	Faults []string `json:"faults"`
+	// Unconfirmed are the faults that only the second of two readings had. They make Settled false.
+	Unconfirmed []string `json:"unconfirmed,omitempty"`
 	// Next is the value of after for the next page of accounts. Totals and faults cover all pages.
 	Next string `json:"next,omitempty"`
 
@@ -81,6 +84,17 @@ func addByCurrency[T interface{ plus(core.Account) T }](totals map[string]T, a c
 type buyer struct {
 	ledger.Buyer
 	Status string `json:"status"`
+}
+
+// confirmedState is state without the faults that payments in flight cause.
+func (s *Service) confirmedState(ctx context.Context, query url.Values) (*report, error) {
+	read := func(ctx context.Context) (*report, error) { return s.state(ctx, query) }
+	r, unconfirmed, err := recheck.Read(ctx, s.pause, read, func(r **report) *[]string { return &(*r).Faults })
+	if err != nil {
+		return nil, err
+	}
+	r.Unconfirmed, r.Settled = unconfirmed, r.Settled && len(unconfirmed) == 0
+	return r, nil
 }
 
 func (s *Service) state(ctx context.Context, query url.Values) (*report, error) {

@@ -40,7 +40,7 @@ func wantsAll(r *http.Request) bool {
 }
 
 func (s *Service) serveState(r *http.Request) (any, error) {
-	first, err := s.state(r.Context(), r.URL.Query())
+	first, err := s.confirmedState(r.Context(), r.URL.Query())
 	if err != nil || first.Next == "" || !wantsAll(r) {
 		return first, err
 	}

@@ -551,7 +551,8 @@ components:
           type: object
           description: The sum of the merchants' books, by account and currency.
           additionalProperties: {type: object, additionalProperties: {$ref: "#/components/schemas/Amount"}}
-        faults: {type: array, description: Rely on them only when no payment is changing and replication has caught up., items: {type: string}}
+        faults: {type: array, description: Found in two readings a second apart. A stuck transaction can also cause them., items: {type: string}}
+        unconfirmed: {type: array, description: Found only in the second reading. Payments in flight are the usual cause., items: {type: string}}
     BuyerAccount:
       type: object
       description: balance is available, and frozen is held by open debits.

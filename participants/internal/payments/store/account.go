@@ -45,7 +45,7 @@ var Branch = replicated.Branch[Account, Change]{
 	Effect: func(c Change) branch.Held { return branch.Held{Account: c.Account} },
 	Check: func(a Account, c Change) error {
 		if c.Write != nil && (a.Pending > 0 || c.Write.Version != a.Version+1) {
-			return errors.New("the record has changed")
+			return errors.New("the record has changed: another writer was first. This is harmless, because the service reads it again")
 		}
 		return nil
 	},
