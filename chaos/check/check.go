@@ -143,7 +143,8 @@ func run(e *Evidence, required []string, whole bool) (out []Result) {
 		} else if f := elsewhere[c.id]; e.Foreign && f != nil {
 			f(v, &r)
 		} else if e.Foreign && slices.Contains(ourBooks, c.id) {
-			r.Skipped, r.Arming = "it reads the reference wallet's tables", "skipped: it reads the reference wallet's tables"
+			r.Skipped = "it applies only to Lockstep's built-in wallet, and is not needed for your participant to pass"
+			r.Arming = "skipped: " + r.Skipped
 		} else {
 			c.run(v, &r)
 		}

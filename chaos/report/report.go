@@ -111,10 +111,14 @@ func (r *Run) unseen() []string {
 	return never
 }
 
-// Sometimes prints that.
+// Sometimes prints how many of the rare situations occurred. It lists them only for a run that requires them all.
 func (r *Run) Sometimes(w io.Writer) {
 	seen, never := r.Rare()
 	if len(seen) == 0 {
+		return
+	}
+	if !r.Whole {
+		fmt.Fprintf(w, "coverage: this run reached %d of the %d edge cases that the suite counts, which does not affect its result\n", len(seen)-len(never), len(seen))
 		return
 	}
 	fmt.Fprintf(w, "%d of %d rare situations occurred:\n", len(seen)-len(never), len(seen))
@@ -144,6 +148,10 @@ func One(w io.Writer, s *scenario.Result) {
 		fmt.Fprintf(w, "  %s\n", strings.Join(s.Reasons, "; "))
 		return
 	}
+	if s.Mistake {
+		fmt.Fprintf(w, "  %s\n", s.Harness)
+		return
+	}
 	if sorted := check.ByCause(s.Checks); len(sorted) > 0 && sorted[0].Cause != "" {
 		fmt.Fprintf(w, "  likely cause: %s\n    %s\n", sorted[0].Cause, sorted[0].Violations[0])
 	}
@@ -156,17 +164,7 @@ func One(w io.Writer, s *scenario.Result) {
 	if s.Times != nil {
 		fmt.Fprintf(w, "  %s\n", Felt(s.Times))
 	}
-	for i := range s.Checks {
-		c := &s.Checks[i]
-		mark := " "
-		if c.Required {
-			mark = "*"
-		}
-		fmt.Fprintf(w, "  %s%-4s %-12s %7d examined, %s\n", mark, c.ID, c.Verdict(), c.Examined, c.Arming)
-		for _, v := range c.Violations {
-			fmt.Fprintf(w, "        %s\n", v)
-		}
-	}
+	printChecks(w, s.Checks)
 	if s.Harness != "" {
 		fmt.Fprintf(w, "  error in the suite: %s\n", s.Harness)
 	}
@@ -175,6 +173,31 @@ func One(w io.Writer, s *scenario.Result) {
 			fmt.Fprintf(w, "  %s\n", why)
 		}
 		fmt.Fprintf(w, "next: %s\n", replay(s))
+	}
+}
+
+// printChecks lists the checkers that passed on one line, and explains each of the others.
+func printChecks(w io.Writer, checks []check.Result) {
+	var passed []string
+	for i := range checks {
+		if checks[i].Verdict() == check.Passed {
+			passed = append(passed, checks[i].ID)
+		}
+	}
+	if len(passed) > 0 {
+		fmt.Fprintf(w, "  checkers passed: %s (report.html describes them)\n", strings.Join(passed, ", "))
+	}
+	for i := range checks {
+		switch c := &checks[i]; c.Verdict() {
+		case check.Passed:
+		case check.Skipped:
+			fmt.Fprintf(w, "  checker %s (%s) skipped: %s\n", c.ID, c.Title, c.Skipped)
+		case check.Failed, check.Inconclusive:
+			fmt.Fprintf(w, "  checker %s (%s) %s: %d examined, %s\n", c.ID, c.Title, strings.ToUpper(string(c.Verdict())), c.Examined, c.Arming)
+			for _, v := range c.Violations {
+				fmt.Fprintf(w, "        %s\n", v)
+			}
+		}
 	}
 }
 

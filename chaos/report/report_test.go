@@ -99,3 +99,31 @@ func TestJUnitCountsAndSaysHowToRepeat(t *testing.T) {
 		t.Errorf("%v, %v", back, err)
 	}
 }
+
+func TestTheTerminalReportIsShortAndBlamesTheRightParty(t *testing.T) {
+	r := verdicts(check.Failed)
+	r.Scenarios[0].Rare = []check.Rare{{What: "a leader changed", N: 2}, {What: "two faults overlapped"}}
+	r.Scenarios[0].Checks = []check.Result{
+		{ID: "I1", Title: "money is conserved", Count: 1, Violations: []string{"ann has 1 too many"}},
+		{ID: "I2"}, {ID: "I3"},
+		{ID: "I6", Title: "every effect is posted exactly once", Required: true, Skipped: "it applies only to the wallet"},
+	}
+	var out strings.Builder
+	One(&out, &r.Scenarios[0])
+	One(&out, &scenario.Result{Verdict: check.Inconclusive, Mistake: true, Harness: "error in the topology file t.yaml"})
+	r.Sometimes(&out)
+	for text, want := range map[string]bool{
+		"I1 (money is conserved) FAILED": true, "ann has 1 too many": true, "checkers passed: I2, I3": true,
+		"I6 (every effect is posted exactly once) skipped: it applies only to the wallet": true,
+		"1 of the 2 edge cases": true, "a leader changed": false,
+		"error in the topology file t.yaml": true, "error in the suite": false,
+	} {
+		if strings.Contains(out.String(), text) != want {
+			t.Errorf("%q is printed: %t, want %t\n%s", text, !want, want, &out)
+		}
+	}
+	r.Whole = true
+	if r.Sometimes(&out); !strings.Contains(out.String(), "never seen: two faults overlapped") {
+		t.Errorf("a run that requires every situation does not name the missing one:\n%s", &out)
+	}
+}

@@ -228,6 +228,8 @@ type Result struct {
 	Harness string `json:"harness,omitempty"`
 	// Unstarted: the processes were not all ready in time.
 	Unstarted bool `json:"-"`
+	// Mistake means that Harness describes a mistake in the topology file.
+	Mistake bool `json:"-"`
 	// Again is the command that draws the same once more, where that is not run's.
 	Again string `json:"again,omitempty"`
 }

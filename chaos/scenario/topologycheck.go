@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/chaos/check"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 	"github.com/lockstep-tx/lockstep/chaos/tap"
 )
@@ -30,8 +31,23 @@ func (r *running) checkReads(ctx context.Context) error {
 		if m.Replicated == nil {
 			continue
 		}
-		if _, err := (&inspection{running: r, member: m}).fromDatabase(ctx, 0); err != nil {
-			return fmt.Errorf("%s: replicated: %w", name, err)
+		if err := checkTable(ctx, m.Databases[0].Address, m.Replicated); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
+		}
+	}
+	return nil
+}
+
+// checkTable reads one more name with each query, so that its error can name the key that is wrong.
+func checkTable(ctx context.Context, address string, t *proc.AccountTable) error {
+	if _, err := check.ReadStates(ctx, address); err != nil {
+		return fmt.Errorf("replicated: this key requires a participant with replicated accounts, but their records cannot be read: %w", err)
+	}
+	for _, probe := range []struct{ key, value, id, column string }{
+		{"table", t.Table, "1", "1"}, {"id", t.ID, t.ID, "1"}, {"available", t.Available, t.ID, t.Available}, {"held", t.Held, t.ID, t.Held},
+	} {
+		if _, err := check.ReadStates(ctx, address, check.Column{Table: t.Table, ID: probe.id, Name: probe.column}); err != nil {
+			return fmt.Errorf("replicated.%s is %q, which cannot be read from the participant's database; correct that key: %w", probe.key, probe.value, err)
 		}
 	}
 	return nil
@@ -55,7 +71,7 @@ func (r *running) checkOpenings(ctx context.Context, m *proc.Member) error {
 	return err
 }
 
-// underCheckedLoad is underLoad, but ends at a mistake in the topology. It then sets Result.Unstarted.
+// underCheckedLoad is underLoad, but ends at a mistake in the topology. It then sets Result.Unstarted and Result.Mistake.
 func (r *running) underCheckedLoad(ctx context.Context) error {
 	if r.o.Participant == nil {
 		return r.underLoad(ctx)
@@ -76,7 +92,7 @@ func (r *running) underCheckedLoad(ctx context.Context) error {
 			return err
 		}
 	}
-	r.res.Unstarted = true
+	r.res.Unstarted, r.res.Mistake = true, true
 	return mistake
 }
 

@@ -51,6 +51,9 @@ func (c *runCmd) runScenarios(ctx context.Context, out io.Writer, run *report.Ru
 		case <-reported:
 		}
 		if o.Participant != nil && res.Unstarted && i == 0 { // It will not start for the others either.
+			if res.Mistake {
+				return usageError{errors.New(res.Harness)}
+			}
 			return usageError{fmt.Errorf("--topology %s: %s", c.Topology, res.Harness)}
 		}
 		if res.Verdict == check.Failed && !c.KeepGoing {
@@ -66,9 +69,12 @@ func (c *runCmd) runScenario(ctx context.Context, s scenario.Scenario, o scenari
 	res := scenario.Run(ctx, s, o)
 	if errors.Is(ctx.Err(), context.DeadlineExceeded) && res.Verdict != check.Failed {
 		res.Harness = ""
-		res.Unstarted = false
+		res.Unstarted, res.Mistake = false, false
 		res.Verdict = check.Inconclusive
 		res.Reasons = append(res.Reasons, "inconclusive: the budget ended in the middle of it")
+	}
+	if res.Mistake {
+		res.Harness = "error in the topology file " + c.Topology + ": " + res.Harness
 	}
 	res.Again = c.again(&res)
 	return res
