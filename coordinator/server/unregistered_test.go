@@ -21,7 +21,7 @@ func TestAnUnregisteredParticipantIsNamedAndWaitedFor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer c.Close()
+	defer func() { _ = c.Close() }()
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	branch := func(name string) client.Branch {

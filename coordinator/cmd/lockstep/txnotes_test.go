@@ -17,7 +17,7 @@ func TestShowExplainsAnAccountThatIsNotOpen(t *testing.T) {
 		`"timeline":[{"text":` + answer + `}]`:       true,
 		`"reason":"insufficient funds"`:              false,
 	} {
-		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintf(w, `{"gid":"g",%s}`, fields) }))
+		srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintf(w, `{"gid":"g",%s}`, fields) }))
 		t.Cleanup(srv.Close)
 		var out strings.Builder
 		code := run(t.Context(), []string{"tx", "show", "g", "--admin-addr", srv.Listener.Addr().String()}, &out, &out, noEnv)
