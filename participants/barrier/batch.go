@@ -35,6 +35,8 @@ type Work struct {
 	All func(set []int, tx *sql.Tx) error
 	// LockWait, if set, limits each wait for a lock. A member that exceeds it fails, and later batches do not wait for it.
 	LockWait time.Duration
+	// Failed, if set, receives the error of a shared transaction whose calls are about to be repeated in smaller ones.
+	Failed func(calls int, err error)
 }
 
 // DoAll is DoWork where each member runs by itself.
@@ -44,8 +46,8 @@ func (b *Barrier) DoAll(ctx context.Context, within time.Duration, calls []*Call
 
 // DoWork runs many branch calls in one local transaction: all fences, then all barrier rows, then the business of the
 // members that are new, under savepoints, so that a member that fails leaves nothing and the others stand. Where the
-// transaction as a whole fails (the connection, a deadlock, the commit) every member is done again by itself: business may
-// then run a second time for it, never after it was committed.
+// transaction as a whole fails (the connection, a deadlock, the commit) the members are done again, in groups of 32 and
+// then each by itself: business may then run again for a member, never after it was committed.
 //
 // within bounds each local transaction, of the batch and of a member by itself; 0 leaves it to ctx.
 //

@@ -88,7 +88,7 @@ func (b *Barrier) doAgain(ctx context.Context, within time.Duration, calls []*Ca
 		calls[i].calls--
 		own[n] = calls[i]
 	}
-	rest := Work{LockWait: work.LockWait, One: func(n int, tx *sql.Tx) error { return work.One(again[n], tx) }}
+	rest := Work{LockWait: work.LockWait, Failed: work.Failed, One: func(n int, tx *sql.Tx) error { return work.One(again[n], tx) }}
 	if work.Set != nil {
 		rest.Set = func(n int) int { return work.Set(again[n]) }
 		rest.All = func(set []int, tx *sql.Tx) error {

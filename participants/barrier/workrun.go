@@ -3,6 +3,7 @@ package barrier
 import (
 	"context"
 	"database/sql"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
@@ -45,7 +46,13 @@ func (r *workRun) run(ctx context.Context, indexes []int) {
 	}
 }
 
+// aloneMax is the size of the largest batch whose calls are repeated alone after it has failed.
+const aloneMax = 32
+
 // together halves a batch that has waited for a lock in vain, so that the calls which do not need that lock still share a commit.
+//
+// After any other failure, a large batch is repeated in parts. It may have timed out on an overloaded machine, where hundreds of
+// single commits would take minutes, and no other call is served meanwhile.
 func (r *workRun) together(ctx context.Context, indexes []int) {
 	if len(indexes) > 1 {
 		bounded, cancel := r.bounded(ctx)
@@ -60,6 +67,15 @@ func (r *workRun) together(ctx context.Context, indexes []int) {
 			r.run(ctx, indexes[len(indexes)/2:])
 			return
 		}
+		if r.work.Failed != nil {
+			r.work.Failed(len(indexes), err)
+		}
+	}
+	if len(indexes) > aloneMax {
+		for part := range slices.Chunk(indexes, aloneMax) {
+			r.run(ctx, part)
+		}
+		return
 	}
 	for _, i := range indexes {
 		r.alone(ctx, i)

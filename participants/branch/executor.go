@@ -157,6 +157,7 @@ func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) {
 	ctx := context.WithoutCancel(live[0].ctx)
 	results := x.barrier.DoWork(ctx, 2*x.o.Timeout, calls, barrier.Work{
 		LockWait: lockWait,
+		Failed:   x.logFailedBatch,
 		One:      func(i int, tx *sql.Tx) error { return x.business(live[i], tx, r) },
 		Set: func(i int) int {
 			if j := live[i]; j.op.all == nil || j.cut || j.op.apart != nil && j.op.apart(j.payload) {
@@ -178,6 +179,12 @@ func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) {
 			continue
 		}
 		x.finish(live[i], unrun[i], res.Err)
+	}
+}
+
+func (x *executor) logFailedBatch(calls int, err error) {
+	if !errors.Is(err, barrier.ErrUntrusted) { // That is normal after a start, and each call reports it.
+		x.o.Log.Warn("a shared transaction failed; repeating its calls in smaller ones", "calls", calls, "err", err)
 	}
 }
 
