@@ -91,8 +91,7 @@ GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 
 # Linking is a seventh of the tests' CPU time, and Go skips it for a test binary that was kept and is up to date.
 keep = -ldflags '-s -w' -o $(TEST_BIN)/$(1)/
 # The binaries are named after their packages, so those that share a name cannot be kept.
-NAMESAKES = $(shell $(GO) list -find -tags servers -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./... | \
-  awk -F/ '{n[$$NF]++; all[$$NF] = all[$$NF] " " $$0} END {for (name in n) if (n[name] > 1) print all[name]}')
+NAMESAKES = $(shell $(GO) list -find -tags servers ./... | awk -F/ '{n[$$NF]++; all[$$NF] = all[$$NF] " " $$0} END {for (name in n) if (n[name] > 1) print all[name]}')
 # SQLite is C translated to Go. Instrumenting it makes it many times slower and checks none of our code.
 RACETEST = CGO_ENABLED=1 $(GOTEST) -race -gcflags 'modernc.org/...=-race=false'
 # The packages whose concurrency matters most.

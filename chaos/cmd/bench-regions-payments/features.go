@@ -88,7 +88,7 @@ func (b *benchmark) compareFeatures(ctx context.Context, p *platform) error {
 		windows[kind] = windows[kind].Add(w)
 		ended, featured := time.Now(), int64(windows["featured"].Count())
 		err = p.await(ctx, func(s checkout.Books) bool {
-			return s.Unbooked == 0 && s.Balances["fees"]["CNY"] == featured*checkout.Price/100 && p.received.Load() == featured && len(s.Faults)+len(s.Unconfirmed) == 0 &&
+			return s.Unbooked == 0 && s.Balances["fees"]["CNY"] == featured*checkout.Price/100 && p.received.Load() == featured && len(s.Faults) == 0 &&
 				s.Balances["buyers"]["CNY"] == -p.client.Sold()*checkout.Price
 		})
 		if err != nil {

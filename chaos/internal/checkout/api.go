@@ -75,10 +75,10 @@ func Audit(ctx context.Context, client bench.HTTP, base string) error {
 
 // Books is the answer to GET /gateway/state.
 type Books struct {
-	Payments, Messages  map[string]int64
-	Balances            map[string]map[string]int64
-	Unbooked            int
-	Faults, Unconfirmed []string
+	Payments, Messages map[string]int64
+	Balances           map[string]map[string]int64
+	Unbooked           int
+	Faults             []string
 }
 
 // ReadBooks returns the state of a region's books.
@@ -89,5 +89,5 @@ func ReadBooks(ctx context.Context, client bench.HTTP, base string) (b Books, _ 
 
 // Complete reports whether nothing is left to book or deliver.
 func (b Books) Complete() bool {
-	return b.Unbooked == 0 && b.Messages["pending"] == 0 && len(b.Faults)+len(b.Unconfirmed) == 0
+	return b.Unbooked == 0 && b.Messages["pending"] == 0 && len(b.Faults) == 0
 }
