@@ -19,20 +19,20 @@ func (b *Branch) Unregistered() string {
 func (b *Branch) isOpen() bool { return b.Status == txn.OpPending.String() || b.Status == "calling" }
 
 // nextIfUnregistered returns the command for a transaction that waits for an unregistered participant, or "".
-// It suggests a stop only when no other cancel is pending, because a stop would leave that branch's hold in place.
+// It suggests a stop only when no pending cancel can have a hold to release, because a stop would leave that hold in place.
 func nextIfUnregistered(s *txn.State, branches []Branch) string {
-	var isWaiting, hasOthers bool
+	var isWaiting, mayHold bool
 	for i := range branches {
-		if b := &branches[i]; b.Unregistered() != "" {
-			isWaiting = true
-		} else if b.isOpen() && s.Branches[i].Two.Status == txn.OpPending {
-			hasOthers = true
-		}
+		b, stored := &branches[i], &s.Branches[i]
+		name := b.Unregistered()
+		isWaiting = isWaiting || name != ""
+		wasNeverTried := name != "" && strings.HasPrefix(stored.Try, "lockstep://"+name+"/") && stored.One.Status != txn.OpDone
+		mayHold = mayHold || b.isOpen() && stored.Two.Status == txn.OpPending && !wasNeverTried
 	}
 	switch {
 	case !isWaiting || s.Stopped || s.InDoubt:
 		return ""
-	case s.Phase == txn.PhaseAborting && !hasOthers:
+	case s.Phase == txn.PhaseAborting && !mayHold:
 		return "lockstep tx stop " + word(string(s.Gid)) + "  # if the name is misspelled; otherwise register the participant"
 	}
 	return "lockstep participant list  # compare the names, and register the participant if it is missing"
