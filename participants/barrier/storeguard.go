@@ -115,7 +115,7 @@ func (g *storeGuard) commit(ctx context.Context, tx *sqlconn.Tx, wrote bool) err
 	}
 	l := g.TakeLane()
 	if err := g.b.raiseLane(ctx, tx.Tx, l); err != nil {
-		return laneError(fmt.Errorf("write table %s: %w", g.b.storeTable.Name, err))
+		return fmt.Errorf("write table %s: %w", g.b.storeTable.Name, laneError(err))
 	}
 	if err := g.b.commit(ctx, tx, true); err != nil {
 		return laneError(err)

@@ -114,11 +114,12 @@ func (b *Barrier) raiseLane(ctx context.Context, tx *sql.Tx, l storeguard.Lane) 
 
 // laneError names the failures that are caused by the table. A commit also returns the errors of the other queued statements.
 func laneError(err error) error {
-	namesTable := strings.Contains(err.Error(), "lockstep_store")
+	message, mayBeQueued := sqlformat.PostgresMessage(err)
+	isOwn := !mayBeQueued || strings.Contains(message, "lockstep_store")
 	switch {
-	case sqlformat.IsInvalidText(err) && strings.Contains(err.Error(), laneDiffersText):
+	case sqlformat.IsInvalidText(err) && strings.Contains(message, laneDiffersText):
 		return fmt.Errorf("%w (%w)", errLaneDiffers, err)
-	case namesTable && (sqlformat.IsMissingTable(err) || sqlformat.IsDenied(err)):
+	case isOwn && (sqlformat.IsMissingTable(err) || sqlformat.IsDenied(err)):
 		return fmt.Errorf("%w: %w", ErrNoStoreTable, err)
 	}
 	return err

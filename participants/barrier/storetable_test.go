@@ -2,6 +2,7 @@ package barrier
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -21,7 +22,7 @@ func TestOnlyTheStoreTablesFailuresAreBlamedOnIt(t *testing.T) {
 		{"42P01", `relation "members" does not exist`, false, false},
 	} {
 		cause := &pgconn.PgError{Code: c.code, Message: c.message}
-		err := laneError(cause)
+		err := laneError(fmt.Errorf("write table lockstep_store: %w", cause))
 		if errors.Is(err, ErrUntrusted) != c.untrusted || errors.Is(err, ErrNoStoreTable) != c.noTable || !errors.Is(err, cause) {
 			t.Errorf("%s became %v", c.message, err)
 		}

@@ -51,10 +51,23 @@ func IsInvalidText(err error) bool { return isPostgres(err, pgInvalidText) }
 
 func isSerializationFailure(err error) bool { return isPostgres(err, pgSerializationFailure) }
 
-// isPostgres matches by method because callers may open their database with pgx or lib/pq.
+// postgresError matches by method because callers may open their database with pgx or lib/pq.
+type postgresError interface {
+	error
+	SQLState() string
+}
+
+// PostgresMessage returns the server's text in an error of PostgreSQL, without the context that callers have added.
+func PostgresMessage(err error) (message string, isPostgres bool) {
+	if pg, ok := errors.AsType[postgresError](err); ok {
+		return pg.Error(), true
+	}
+	return "", false
+}
+
 func isPostgres(err error, states ...string) bool {
-	var pg interface{ SQLState() string }
-	return errors.As(err, &pg) && slices.Contains(states, pg.SQLState())
+	pg, ok := errors.AsType[postgresError](err)
+	return ok && slices.Contains(states, pg.SQLState())
 }
 
 func isMySQL(err error, numbers ...uint16) bool {
