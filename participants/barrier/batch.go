@@ -20,7 +20,7 @@ type Result struct {
 }
 
 // ErrAlone is for a business function that must not share its transaction any longer, as one that was cut off and may
-// still be writing: returned, wrapped, it has the batch rolled back and every member done by itself.
+// still be writing: returned, wrapped, it has the batch rolled back and its members done again, as DoWork describes.
 var ErrAlone = errors.New("the batch failed as a whole")
 
 // Work is the business of a batch.

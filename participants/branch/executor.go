@@ -217,8 +217,8 @@ func (x *executor) business(j *job, tx *sql.Tx, r *runner) error {
 	return err
 }
 
-// businessOf runs one function for many members. Cut off, it has cost the batch's transaction, and nobody's answer: each
-// member runs by itself then.
+// businessOf runs one function for many members. Cut off, it has cost the batch's transaction, and nobody's answer: the
+// members run again in smaller transactions.
 func (x *executor) businessOf(jobs []*job, tx *sql.Tx, r *runner) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(jobs[0].ctx), x.o.Timeout)
 	defer cancel()

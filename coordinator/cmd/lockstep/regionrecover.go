@@ -40,8 +40,8 @@ const whenDisksAreLost = `Lockstep cannot tell whether the missing data still ex
 If the region's original disks exist, start it on them, and repeat this command without --disks-lost.
 If they are gone, and you have restored a backup or started on empty disks, add --disks-lost. That permanently gives up the transactions that no other region has.`
 
-const afterRecovery = "lockstep region status --check may still exit with 1, until the drift scanner has compared the period of the outage " +
-	"and the last failed request is up to 30 seconds old. Both warnings clear automatically."
+const afterRecovery = "lockstep region status --check may still exit with 1, until the drift scanner has compared the period of the outage. " +
+	"Failed requests also stay listed for up to 30 seconds. Both warnings clear automatically."
 
 func (c *contextFile) recoverRegion(e *env, o *opened, req control.RecoverRequest) error {
 	out := &linePrinter{e: e}

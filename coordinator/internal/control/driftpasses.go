@@ -101,7 +101,7 @@ func (d *DriftStatus) unverified(now time.Time) string {
 		return what + ", because " + d.Without + " has not recovered; the other regions are scanned meanwhile"
 	case d.Paused:
 		return what + ", because scanning is paused while slots move or recover; " +
-			fmt.Sprintf("it resumes automatically %v after the last move, and then compares that period", min(cmp.Or(millis(d.IntervalMillis), longestCalm), longestCalm))
+			fmt.Sprintf("it resumes automatically %v after the last move, and then compares that period, unless --drift-scan is now off on every coordinator", min(cmp.Or(millis(d.IntervalMillis), longestCalm), longestCalm))
 	case d.Problem != "":
 		return what + ", because the scans are incomplete"
 	case d.Scanner == "":
@@ -110,7 +110,7 @@ func (d *DriftStatus) unverified(now time.Time) string {
 		return what + "; remove --drift-scan-share, so that the scanner may keep up"
 	}
 	return what + "; this clears when the background scanner has compared them, which takes a while after a recovery or a move of slots; " +
-		"act only if the verified-up-to time does not advance"
+		"if the verified-up-to time does not advance, check that a coordinator runs with --drift-scan on"
 }
 
 // awaitsScanner reports whether verification only waits for the servers' scanner. A manual scan does not advance the verified-up-to time.

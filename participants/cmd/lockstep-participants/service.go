@@ -270,7 +270,7 @@ type state struct {
 	Settled   bool               `json:"settled"` // nothing is open
 	Faults    []string           `json:"faults"`  // what is wrong with the sums, in words; empty if not a cent is off
 
-	// Unconfirmed are the faults that only the second of two readings had. They make Settled false.
+	// Unconfirmed are those of Faults that only the second of two readings had. They make Settled false.
 	Unconfirmed []string `json:"unconfirmed,omitempty"`
 }
 
@@ -307,7 +307,7 @@ func (s *service) read(ctx context.Context) (st state, err error) {
 }
 
 func (s *service) state(w http.ResponseWriter, r *http.Request) {
-	st, unconfirmed, err := recheck.Read(r.Context(), nil, s.read, func(st *state) *[]string { return &st.Faults })
+	st, unconfirmed, err := recheck.Read(r.Context(), nil, s.read, func(st state) []string { return st.Faults })
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 		return

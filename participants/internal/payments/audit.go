@@ -34,7 +34,7 @@ type report struct {
 	Balances map[string]map[string]int64 `json:"balances"`
 	// Faults are meaningful only when no payment is changing and replication has caught up.
 	Faults []string `json:"faults"`
-	// Unconfirmed are the faults that only the second of two readings had.
+	// Unconfirmed are those of Faults that only the second of two readings had.
 	Unconfirmed []string `json:"unconfirmed,omitempty"`
 
 	stored, posted map[string]accounting.Counters // by merchant
@@ -44,9 +44,9 @@ type report struct {
 
 const maxListed, maxFaults = 100, 5000
 
-// confirmedAudit is audit without the faults that payments in flight cause.
+// confirmedAudit is audit with a second reading, which marks the faults that payments in flight may have caused.
 func (s *Service) confirmedAudit(ctx context.Context) (*report, error) {
-	r, unconfirmed, err := recheck.Read(ctx, s.pause, s.audit, func(r **report) *[]string { return &(*r).Faults })
+	r, unconfirmed, err := recheck.Read(ctx, s.pause, s.audit, func(r *report) []string { return r.Faults })
 	if err != nil {
 		return nil, err
 	}

@@ -23,12 +23,13 @@ func TestABalanceWithoutPostingsViolatesAnInvariant(t *testing.T) {
 	f.check("invariants", response, 200, `"violations":{"thief":"the book of thief has`)
 }
 
-func TestABookThatIsStillChangingIsNoFault(t *testing.T) {
+func TestABookThatIsStillChangingIsListedAsUnconfirmed(t *testing.T) {
 	f := newFixture(t)
 	f.want(pay, card("1", 100, ""), 200, "")
 	f.pause = func() { // Each call is a payment whose book is confirmed before its document.
 		must(t, f.store.Commit(t.Context(), store.Change{Account: store.ID(store.KindBook, "", "shop"), Add: map[string]int64{"balance|merchant|CNY": 1}}))
 	}
 	f.pause()
-	f.operator("GET /state", "", 200, `"faults":[],"unconfirmed":["the book of shop has`)
+	f.operator("GET /state", "", 200, `"unconfirmed":["the book of shop has`)
+	f.operator("GET /state", "", 200, `"faults":["the book of shop has`)
 }

@@ -24,14 +24,14 @@ func (p Pause) wait(ctx context.Context) error {
 	}
 }
 
-// Read returns a report, which it reads a second time if it has faults. Only the faults of both readings stay in the report.
-// The second reading's other faults are returned as unconfirmed. Data that does not change therefore keeps all of its faults.
-func Read[R any](ctx context.Context, pause Pause, read func(context.Context) (R, error), faultsOf func(*R) *[]string) (report R, unconfirmed []string, err error) {
-	if report, err = read(ctx); err != nil || len(*faultsOf(&report)) == 0 {
+// Read returns a report, which it reads a second time if it has faults. The second report keeps all of its faults, and those that
+// the first one lacks are also returned as unconfirmed. They may be real: a lasting fault's text can contain totals that change.
+func Read[R any](ctx context.Context, pause Pause, read func(context.Context) (R, error), faultsOf func(R) []string) (report R, unconfirmed []string, err error) {
+	if report, err = read(ctx); err != nil || len(faultsOf(report)) == 0 {
 		return report, nil, err
 	}
 	earlier := map[string]bool{}
-	for _, fault := range *faultsOf(&report) {
+	for _, fault := range faultsOf(report) {
 		earlier[fault] = true
 	}
 	if err := pause.wait(ctx); err != nil {
@@ -40,14 +40,10 @@ func Read[R any](ctx context.Context, pause Pause, read func(context.Context) (R
 	if report, err = read(ctx); err != nil {
 		return report, nil, err
 	}
-	confirmed := []string{}
-	for _, fault := range *faultsOf(&report) {
-		if earlier[fault] {
-			confirmed = append(confirmed, fault)
-		} else {
+	for _, fault := range faultsOf(report) {
+		if !earlier[fault] {
 			unconfirmed = append(unconfirmed, fault)
 		}
 	}
-	*faultsOf(&report) = confirmed
 	return report, unconfirmed, nil
 }

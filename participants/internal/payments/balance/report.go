@@ -39,7 +39,7 @@ type report struct {
 	Settled   bool            `json:"settled"`
 	// Faults are meaningful only when nothing is open and replication has caught up.
 	Faults []string `json:"faults"`
-	// Unconfirmed are the faults that only the second of two readings had. They make Settled false.
+	// Unconfirmed are those of Faults that only the second of two readings had. They make Settled false.
 	Unconfirmed []string `json:"unconfirmed,omitempty"`
 	// Next is the value of after for the next page of accounts. Totals and faults cover all pages.
 	Next string `json:"next,omitempty"`
@@ -86,10 +86,10 @@ type buyer struct {
 	Status string `json:"status"`
 }
 
-// confirmedState is state without the faults that payments in flight cause.
+// confirmedState is state with a second reading, which marks the faults that payments in flight may have caused.
 func (s *Service) confirmedState(ctx context.Context, query url.Values) (*report, error) {
 	read := func(ctx context.Context) (*report, error) { return s.state(ctx, query) }
-	r, unconfirmed, err := recheck.Read(ctx, s.pause, read, func(r **report) *[]string { return &(*r).Faults })
+	r, unconfirmed, err := recheck.Read(ctx, s.pause, read, func(r *report) []string { return r.Faults })
 	if err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/branch"
 )
 
-func TestAPaymentInFlightIsNoFault(t *testing.T) {
+func TestAPaymentInFlightIsNoConfirmedFault(t *testing.T) {
 	home, replica := newFixture(t), newFixture(t)
 	// payWithoutDebit replicates all of a payment except the buyer's debit, which it returns.
 	payWithoutDebit := func(orderNo string) client.Tx {
@@ -33,7 +33,7 @@ func TestAPaymentInFlightIsNoFault(t *testing.T) {
 		must(t, replica.call(debit, branch.OpApply))
 		debit = payWithoutDebit("2")
 	}
-	want("while payments flow", 0, 2, false)
+	want("while payments flow", 2, 2, false)
 	replica.service.pause = func() { must(t, replica.call(debit, branch.OpApply)) }
 	want("after the last payment", 0, 0, true)
 }

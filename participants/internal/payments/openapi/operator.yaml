@@ -552,7 +552,7 @@ components:
           description: The sum of the merchants' books, by account and currency.
           additionalProperties: {type: object, additionalProperties: {$ref: "#/components/schemas/Amount"}}
         faults: {type: array, description: Found in two readings a second apart. A stuck transaction can also cause them., items: {type: string}}
-        unconfirmed: {type: array, description: Found only in the second reading. Payments in flight are the usual cause., items: {type: string}}
+        unconfirmed: {type: array, description: Those of the faults that the first of two readings lacked. A payment in flight may be their cause., items: {type: string}}
     BuyerAccount:
       type: object
       description: balance is available, and frozen is held by open debits.
