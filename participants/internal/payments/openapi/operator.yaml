@@ -551,7 +551,7 @@ components:
           type: object
           description: The sum of the merchants' books, by account and currency.
           additionalProperties: {type: object, additionalProperties: {$ref: "#/components/schemas/Amount"}}
-        faults: {type: array, description: Found in two readings a second apart. A stuck transaction can also cause them., items: {type: string}}
+        faults: {type: array, description: Rely on them only when no payment is changing and replication has caught up., items: {type: string}}
         unconfirmed: {type: array, description: Those of the faults that the first of two readings lacked. A payment in flight may be their cause., items: {type: string}}
     BuyerAccount:
       type: object
