@@ -13,6 +13,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/testproxy"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 )
 
@@ -46,7 +47,7 @@ func newBatchProxy(t *testing.T) *batchProxy {
 			p.calls.Add(int64(len(req.Calls)))
 			r.Body = io.NopCloser(bytes.NewReader(raw))
 		}
-		proxy.ServeHTTP(w, r)
+		testproxy.Buffered(proxy).ServeHTTP(w, r)
 	}))
 	t.Cleanup(s.Close)
 	p.url = s.URL

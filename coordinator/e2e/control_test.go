@@ -20,6 +20,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/controlhttp"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/testproxy"
 )
 
 // controlAPI is a proxy that serves a coordinator's admin address at a sub-path.
@@ -62,7 +63,7 @@ func newControlAPI(t *testing.T, c *coordinator) controlAPI {
 		}
 		return nil
 	}
-	server := httptest.NewServer(http.StripPrefix("/ops/lockstep", proxy))
+	server := httptest.NewServer(http.StripPrefix("/ops/lockstep", testproxy.Buffered(proxy)))
 	t.Cleanup(server.Close)
 	return controlAPI{t, server.URL + "/ops/lockstep"}
 }

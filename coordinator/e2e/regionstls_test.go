@@ -26,6 +26,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/testproxy"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -205,7 +206,7 @@ func (d *secured) openWallet(region, addr string) {
 	if err != nil {
 		d.t.Fatal(err)
 	}
-	srv := httptest.NewUnstartedServer(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr}))
+	srv := httptest.NewUnstartedServer(testproxy.Buffered(httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: addr})))
 	srv.TLS = &tls.Config{MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{pair}, ClientCAs: d.pool, ClientAuth: tls.RequireAndVerifyClientCert}
 	srv.Config.ErrorLog = log.New(io.Discard, "", 0) // who has no certificate is refused on purpose
 	srv.StartTLS()

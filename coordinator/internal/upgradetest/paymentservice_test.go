@@ -11,6 +11,8 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/testproxy"
 )
 
 // paymentService is lockstep-participants serve --replicated, with a buyer, a merchant and an article in each region.
@@ -51,7 +53,7 @@ func newPaymentService(t *testing.T, d deployment, database databaseFlags) *paym
 			http.Error(w, "stalled by the test", http.StatusServiceUnavailable)
 			return
 		}
-		proxy.ServeHTTP(w, r)
+		testproxy.Buffered(proxy).ServeHTTP(w, r)
 	}))
 	t.Cleanup(s.westProxy.Close)
 	return s
