@@ -93,7 +93,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	s.regions = &regions{file: f, client: cli, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 16}}}
+	s.regions = &regions{file: f, client: cli, takeover: takeover.New(), arbiter: arbiter.New(cli, s.log), http: &http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{TLSClientConfig: secure, MaxIdleConnsPerHost: 128}}}
 	s.signIn.StoreSignOuts(cli, arbiter.Prefix+"table/signed-out/")
 	s.regions.admin = &http.Client{Timeout: 10 * time.Second, Transport: s.peerTransport(),
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token

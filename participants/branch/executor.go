@@ -31,6 +31,7 @@ type executor struct {
 
 	mu      sync.Mutex
 	queue   []*job
+	limit   batchLimit
 	running int
 	closed  bool
 	wg      sync.WaitGroup
@@ -120,7 +121,7 @@ func (x *executor) work() {
 	defer r.stop()
 	for {
 		x.mu.Lock()
-		n := min(len(x.queue), x.o.BatchMax)
+		n := min(len(x.queue), x.limit.within(x.o.BatchMax))
 		if n == 0 {
 			x.queue = nil
 			x.running--
@@ -132,7 +133,11 @@ func (x *executor) work() {
 		clear(x.queue[:n])
 		x.queue = x.queue[n:]
 		x.mu.Unlock()
+		began := time.Now()
 		x.together(jobs, r, workerLockWait)
+		x.mu.Lock()
+		x.limit = x.limit.after(n, time.Since(began), x.o.BatchMax)
+		x.mu.Unlock()
 	}
 }
 
