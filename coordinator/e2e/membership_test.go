@@ -86,6 +86,7 @@ func TestRegionsAreAddedAndRemovedUnderLoad(t *testing.T) {
 	d := newDeployment(t)
 	l := d.pay(1)
 	l.payMore(50)
+	firstPaid := time.Now()
 
 	t.Log("north copies the whole history, owns slots for a while, and leaves")
 	d.describeRegion("north")()
@@ -113,14 +114,15 @@ func TestRegionsAreAddedAndRemovedUnderLoad(t *testing.T) {
 	})
 
 	t.Log("once the history is trimmed, south starts from a backup of west")
+	// A recovery allows a minute for the difference between clocks. The scans below take a missing body for damage, and read less far back.
+	const keepFinished = 70 * time.Second
+	time.Sleep(time.Until(firstPaid.Add(keepFinished)))
 	for _, region := range regionNames {
 		d.withJournal(region, func(j *journal.Journal) {
-			// The cutoff is before the window of the scans below, which take a missing body for damage.
-			eventually(t, time.Minute, "some history is trimmed", func() bool {
-				trimmed, err := j.Trim(t.Context(), time.Now().Add(-15*time.Second).UnixMilli(), 0, 1_000_000)
-				noError(t, err)
-				return trimmed > 0
-			})
+			trimmed, err := j.Trim(t.Context(), firstPaid.UnixMilli(), 0, 1_000_000)
+			if err != nil || trimmed == 0 {
+				t.Fatalf("%s trimmed %d rows: %v", region, trimmed, err)
+			}
 		})
 	}
 	location := filepath.Join(t.TempDir(), "west")

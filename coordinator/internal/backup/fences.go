@@ -5,14 +5,15 @@ import (
 	"fmt"
 )
 
-func (d *database) fenceTable() string {
+// barrierTable returns the qualified name of one of the barrier's tables.
+func (d *database) barrierTable(name string) string {
 	switch {
 	case d.engine != sqlite:
-		return d.barrier + ".lockstep_fence"
+		return d.barrier + "." + name
 	case d.barrier == DefaultBarrierSchema:
-		return "lockstep_fence"
+		return name
 	}
-	return d.barrier + "_lockstep_fence"
+	return d.barrier + "_" + name
 }
 
 // checkRegion refuses a replicated participant's database if its fences are another region's.
@@ -24,7 +25,7 @@ func (d *database) checkRegion(ctx context.Context, region string, index int) er
 	query := fmt.Sprintf(`SELECT
 		count(CASE WHEN NOT copied AND home_epoch > 100 AND home_epoch %% 100 = %[1]d THEN 1 END),
 		count(CASE WHEN NOT copied AND home_epoch > 100 AND home_epoch %% 100 <> %[1]d THEN 1 END),
-		count(CASE WHEN copied AND epoch > 100 AND epoch %% 100 = %[1]d AND home_epoch <> epoch THEN 1 END) FROM %[2]s`, index, d.fenceTable())
+		count(CASE WHEN copied AND epoch > 100 AND epoch %% 100 = %[1]d AND home_epoch <> epoch THEN 1 END) FROM %[2]s`, index, d.barrierTable("lockstep_fence"))
 	switch err := d.queryRow(ctx, query, &own, &foreign, &replicas); {
 	case err != nil:
 		return fmt.Errorf("read the fences; check the URL, --barrier-schema and the user's grants: %w", err)

@@ -15,7 +15,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
-	"github.com/lockstep-tx/lockstep/region/journal"
 )
 
 // Mode says where a restored region gets the data that is newer than the backup.
@@ -216,31 +215,10 @@ func (l *Local) restoreDatabase(ctx context.Context, next load, target Target, m
 	case next.Name == journalName:
 		err = seedJournal(ctx, target.JournalURL, l.RegionIndex, target.RegionIndex)
 	default:
-		err = seedParticipant(ctx, next.into)
+		err = l.seedParticipant(ctx, next.into)
 	}
 	if err != nil {
 		return fmt.Errorf("restore %s: %w", next.Name, err)
-	}
-	return nil
-}
-
-func seedJournal(ctx context.Context, url string, source, own int) error {
-	j, err := journal.Open(ctx, url)
-	if err != nil {
-		return err
-	}
-	return errors.Join(j.BecomeReplicaOf(ctx, source, own), j.Close())
-}
-
-// seedParticipant puts the source's home slots below every owner's epoch. The participant then treats them as slots that it
-// lost in a failover: when it is told the owners, it releases its holds and becomes a replica.
-func seedParticipant(ctx context.Context, db *database) error {
-	for _, schema := range db.barriers() {
-		one := *db
-		one.barrier = schema
-		if err := db.exec(ctx, "UPDATE "+one.fenceTable()+" SET epoch = 100, home_epoch = 100 WHERE NOT copied"); err != nil {
-			return err
-		}
 	}
 	return nil
 }

@@ -34,6 +34,11 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 	if err := s.refill(ctx, a, region, wait, progress); err != nil {
 		return err
 	}
+	if ownedBy(owners, region) == 0 {
+		if err := s.registry.awaitReplicas(ctx, a, region, wait, progress); err != nil {
+			return err
+		}
+	}
 	if err := s.checkLostTransactions(ctx, a, region, progress); err != nil {
 		return err
 	}

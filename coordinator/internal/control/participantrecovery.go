@@ -173,6 +173,32 @@ func (s Registry) followRecovery(ctx context.Context, database string, req Parti
 	return cases, err
 }
 
+// awaitReplicas waits for the recoveries that a region without slots starts by itself, as after a seed. It accepts no loss.
+func (s Registry) awaitReplicas(ctx context.Context, a Actor, region string, wait time.Duration, progress func(string)) error {
+	all, err := s.databases(ctx)
+	if err != nil {
+		return err
+	}
+	req := ParticipantRecovery{Region: region, Wait: wait}
+	for _, database := range all {
+		if database.Can == nil || !database.Can.Apply || database.Endpoints[region] == "" {
+			continue
+		}
+		cases, err := s.recoverDatabase(ctx, a, database.Name, req, progress)
+		switch {
+		case adminclient.HasStatus(err, http.StatusNotFound): // An older release checks no database.
+			return nil
+		case CodeOf(err) == ConsentRequired: // Only participant recover can give that consent.
+			return fail(Conflict, Action{Kind: RecoverParticipant, Region: region}, "%v", err)
+		case err != nil:
+			return err
+		case len(cases) > 0:
+			return req.requireNone(cases)
+		}
+	}
+	return nil
+}
+
 // participantAction is the next step for a participant that is failing.
 func participantAction(c health.Component) Action {
 	if c.Store == "" {

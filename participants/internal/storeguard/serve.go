@@ -217,7 +217,11 @@ func (r *request) beginRecovery(ctx context.Context, next storecheck.Identity) (
 	if next.IntactMillis, err = r.intactUntil(ctx); err != nil {
 		return err
 	}
-	if stored.ID != "" && stored.ID != next.ID { // The times of another database say nothing about this one's transactions.
+	switch seeded := stored.Mark == "" && stored.IntactMillis > 0; {
+	case stored.ID == "" || stored.ID == next.ID:
+	case seeded:
+		next.IntactMillis = stored.IntactMillis
+	default: // The times of another database say nothing about this one's transactions.
 		next.IntactMillis = storecheck.IntactUnknown
 	}
 	next.Mark = storecheck.Recovering

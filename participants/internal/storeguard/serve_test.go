@@ -79,11 +79,17 @@ func TestACopyThatKeptServingIsNotIntactUntilItsLastCommit(t *testing.T) {
 }
 
 func TestTheTimesOfAForeignDatabaseDoNotCountAsIntact(t *testing.T) {
-	var m Memory
-	database := &forked{state: State{Identity: storecheck.Identity{ID: "other", Generation: 1}, Stored: "other"}}
-	begin := storecheck.Request{Do: storecheck.DoBegin, Identity: storecheck.Identity{ID: "db", Generation: 2}}
-	if report, err := m.Serve(t.Context(), database, begin, nil); err != nil || report.Identity.IntactMillis != 1 {
-		t.Errorf("got %+v, %v; want intact until 1", report.Identity, err)
+	for stored, want := range map[storecheck.Identity]int64{
+		{ID: "a copy"}: storecheck.IntactUnknown,
+		{ID: "a marked copy", Mark: storecheck.Behind, IntactMillis: 4000}: storecheck.IntactUnknown,
+		{ID: "a seed", IntactMillis: 4000}:                                 4000,
+	} {
+		var m Memory
+		database := &forked{state: State{Identity: stored, Stored: "other"}}
+		begin := storecheck.Request{Do: storecheck.DoBegin, Identity: storecheck.Identity{ID: "db", Generation: 2}}
+		if report, err := m.Serve(t.Context(), database, begin, nil); err != nil || report.Identity.IntactMillis != want {
+			t.Errorf("%s: got %+v, %v; want intact until %d", stored.ID, report.Identity, err, want)
+		}
 	}
 }
 

@@ -1,0 +1,55 @@
+//go:build servers
+
+package backup
+
+import (
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/storecheck"
+)
+
+func TestOnlyACurrentReplicaIsSeededWithTheTimeOfItsBackup(t *testing.T) {
+	l := &Local{Manifest: Manifest{Region: "west", Started: time.UnixMilli(7000)}}
+	for engine, open := range map[string]func(*testing.T) *database{
+		sqlite: func(t *testing.T) *database {
+			db := newSQLite(t)
+			db.barrier = DefaultBarrierSchema
+			return db
+		},
+		postgres: func(t *testing.T) *database {
+			_, address, _ := newDatabase(t, "LOCKSTEP_TEST_POSTGRES_URL")
+			db := prepared(t, address)
+			db.barrier = "public"
+			return db
+		},
+		mysql: func(t *testing.T) *database {
+			_, address, _ := newDatabase(t, "LOCKSTEP_TEST_MYSQL_URL")
+			db := prepared(t, address)
+			db.barrier = db.name
+			return db
+		},
+	} {
+		t.Run(engine, func(t *testing.T) {
+			ctx, db := t.Context(), open(t)
+			table := db.barrierTable("lockstep_store")
+			must(t, db.exec(ctx, "CREATE TABLE "+db.barrierTable("lockstep_fence")+" (epoch int, home_epoch int, copied boolean)"))
+			must(t, l.seedParticipant(ctx, db)) // An older SDK has no such table.
+			must(t, db.exec(ctx, "CREATE TABLE "+table+" (name varchar(64), detail text)"))
+			must(t, l.seedParticipant(ctx, db)) // A database that was never registered has no identity.
+			must(t, db.exec(ctx, "INSERT INTO "+table+" VALUES ('identity', '')"))
+			for stored, want := range map[string]storecheck.Identity{
+				`{"id":"a","generation":2,"region":"west"}`:                   {ID: "a", Generation: 2, Region: "west", IntactMillis: 7000},
+				`{"id":"a","region":"west","mark":"behind","intact_ms":5000}`: {ID: "a", Region: "west", Mark: storecheck.Behind, IntactMillis: 5000},
+				`{"id":"a","region":"east"}`:                                  {ID: "a", Region: "east"},
+				`{"id":"pinned"}`:                                             {ID: "pinned"},
+			} {
+				must(t, db.exec(ctx, "UPDATE "+table+" SET detail = '"+stored+"'"))
+				must(t, l.seedParticipant(ctx, db))
+				if got, err := db.readIdentity(ctx); err != nil || got != want {
+					t.Errorf("%s became %+v, %v; want %+v", stored, got, err, want)
+				}
+			}
+		})
+	}
+}
