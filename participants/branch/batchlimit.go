@@ -8,26 +8,41 @@ const (
 	minBatchLimit = 32
 )
 
-// batchLimit is the most calls that the next batch may have. The zero value means Options.BatchMax.
+// batchRun is one batch that has run.
+type batchRun struct {
+	calls int
+	took  time.Duration
+}
+
+// batchLimit bounds the calls of the next batch. The zero value allows Options.BatchMax.
 //
 // On an overloaded machine, a full batch can outlast its callers. Their retries then form the next full batch, and none is ever answered in time.
-type batchLimit int
+type batchLimit struct {
+	calls int
+	last  batchRun
+}
 
 func (l batchLimit) within(batchMax int) int {
-	if l == 0 {
+	if l.calls == 0 {
 		return batchMax
 	}
-	return min(int(l), batchMax)
+	return min(l.calls, batchMax)
 }
 
 // after returns the limit that follows a batch.
-func (l batchLimit) after(calls int, took time.Duration, batchMax int) batchLimit {
+func (l batchLimit) after(run batchRun, batchMax int) batchLimit {
 	limit := l.within(batchMax)
-	switch {
-	case took > slowBatch && calls > minBatchLimit:
-		limit = min(limit, max(calls/2, minBatchLimit))
-	case took < slowBatch/2 && calls >= limit:
+	switch slowForItsSize := run.took > slowBatch && !hasFixedDelay(l.last, run); {
+	case slowForItsSize && run.calls > minBatchLimit:
+		limit = min(limit, max(run.calls/2, minBatchLimit))
+	case !slowForItsSize && run.calls >= limit:
 		limit = min(2*limit, batchMax)
 	}
-	return batchLimit(limit)
+	return batchLimit{calls: limit, last: run}
+}
+
+// hasFixedDelay reports whether batches of clearly different sizes took about as long, as with slow commits. Smaller ones would not help then.
+func hasFixedDelay(a, b batchRun) bool {
+	sizesDiffer := max(a.calls, b.calls) >= 2*min(a.calls, b.calls)
+	return sizesDiffer && max(a.took, b.took) < min(a.took, b.took)*5/4
 }

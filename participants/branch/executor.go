@@ -134,15 +134,15 @@ func (x *executor) work() {
 		x.queue = x.queue[n:]
 		x.mu.Unlock()
 		began := time.Now()
-		x.together(jobs, r, workerLockWait)
+		ran := x.together(jobs, r, workerLockWait)
 		x.mu.Lock()
-		x.limit = x.limit.after(n, time.Since(began), x.o.BatchMax)
+		x.limit = x.limit.after(batchRun{ran, time.Since(began)}, x.o.BatchMax)
 		x.mu.Unlock()
 	}
 }
 
-// together runs jobs in one local transaction and answers each.
-func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) {
+// together runs jobs in one local transaction and answers each. It returns how many of them still had a caller.
+func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) int {
 	live := jobs[:0:0]
 	calls := make([]*barrier.Call, 0, len(jobs))
 	unrun := make([]barrier.Call, 0, len(jobs))
@@ -156,7 +156,7 @@ func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) {
 		unrun = append(unrun, *j.call)
 	}
 	if len(live) == 0 {
-		return
+		return 0
 	}
 	// The transaction belongs to all members: none of them ends it by leaving.
 	ctx := context.WithoutCancel(live[0].ctx)
@@ -185,6 +185,7 @@ func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) {
 		}
 		x.finish(live[i], unrun[i], res.Err)
 	}
+	return len(live)
 }
 
 func (x *executor) logFailedBatch(calls int, err error) {

@@ -42,7 +42,7 @@ type Identity struct {
 	Mark   Cause  `json:"mark,omitempty"`
 	Detail string `json:"detail,omitempty"`
 	// IntactMillis is the Unix time of the last commit that a marked database is known to have, or 0.
-	// An unmarked database has it only if it was seeded from a backup of that time.
+	// An unmarked database has it only if lockstep backup restore --seed has written it.
 	IntactMillis int64 `json:"intact_ms,omitempty"`
 }
 

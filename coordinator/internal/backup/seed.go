@@ -50,7 +50,11 @@ func (l *Local) recordIntactTime(ctx context.Context, db *database) error {
 	if isCurrentReplica := identity.Region != "" && identity.Region == l.Region && identity.Mark == ""; !isCurrentReplica {
 		return nil
 	}
-	identity.IntactMillis = l.Started.UnixMilli()
+	var lastWritten int64 // It is the earlier time if the dump is of a standby that had stopped.
+	if err := db.queryRow(ctx, "SELECT max(written_ms) FROM "+db.barrierTable("lockstep_store"), &lastWritten); err != nil {
+		return err
+	}
+	identity.IntactMillis = min(l.Started.UnixMilli(), lastWritten)
 	detail, err := json.Marshal(identity)
 	if err != nil {
 		return err

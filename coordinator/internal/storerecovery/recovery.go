@@ -46,6 +46,9 @@ type recovery struct {
 	// oldestKeptMillis is when the database acknowledged the earliest branch without a time in its gid that it still has, or 0.
 	oldestKeptMillis int64
 
+	// reported means that a request has got the result. Service.mu guards it.
+	reported bool
+
 	stateMu sync.Mutex
 	state   Progress
 }
@@ -246,13 +249,14 @@ func (r *recovery) requireUnused(ctx context.Context, database *registry.Partici
 	if _, err := r.Witness.Ask(ctx, database.Endpoints[r.Region], storecheck.Request{Do: storecheck.DoLeaveToken, Token: r.token}); err != nil {
 		return fmt.Errorf("test whose database it is: %w", err)
 	}
-	known := false
+	known, sameParticipant := false, false
 	for site, b := range r.Witness.Bindings() {
 		owner := r.Witness.Table().Named(site.Database)
 		if b.ID != found.ID || owner == nil || owner.Endpoints[site.Region] == "" {
 			continue
 		}
 		known = true
+		sameParticipant = sameParticipant || site.Database == database.Name
 		theirs, err := r.Witness.Ask(ctx, owner.Endpoints[site.Region], storecheck.Request{Do: storecheck.DoFindToken, Token: r.token})
 		if err != nil {
 			return fmt.Errorf("ask %s whether it uses this database: %w", site, err)
@@ -260,6 +264,9 @@ func (r *recovery) requireUnused(ctx context.Context, database *registry.Partici
 		if theirs.Found || theirs.Problem != nil {
 			return stop{error: fmt.Errorf("this is the database of %s; start the participant on its own database; nothing was recovered", site)}
 		}
+	}
+	if seeded := found.Mark == "" && found.IntactMillis > 0; known && seeded && !sameParticipant {
+		return stop{error: errors.New("the database was seeded from another participant's; start each participant on its own database; nothing was recovered")}
 	}
 	if known {
 		return nil

@@ -94,7 +94,11 @@ func (s *Service) Recover(in Request) (_ Progress, started bool, _ error) {
 	}
 	r := s.recoveries[in.Database]
 	if started = r == nil || in.Resume && r.ended(); started {
+		previous := r
 		r = &recovery{Service: s, site: participantstore.Site{Region: s.Region, Database: in.Database}, token: rand.Text(), force: in.Force && in.Resume}
+		if previous != nil && !previous.reported { // Nobody has seen the cases of an automatic recovery.
+			r.state.Cases = previous.progress().Cases
+		}
 		r.report("checking the database")
 		s.recoveries[in.Database] = r
 		r.acceptLoss.Store(in.AcceptLoss)
@@ -105,6 +109,7 @@ func (s *Service) Recover(in Request) (_ Progress, started bool, _ error) {
 		r.acceptLoss.CompareAndSwap(false, in.AcceptLoss)
 		r.oldServerStopped.CompareAndSwap(false, in.OldServerStopped)
 	}
+	r.reported = r.ended()
 	return r.progress(), started, nil
 }
 
