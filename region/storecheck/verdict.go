@@ -46,6 +46,9 @@ type Identity struct {
 	IntactMillis int64 `json:"intact_ms,omitempty"`
 }
 
+// Seeded reports whether lockstep backup restore --seed has written the identity, and no recovery has begun since.
+func (i Identity) Seeded() bool { return i.Mark == "" && i.IntactMillis > 0 }
+
 // Problem is a verdict against a database.
 type Problem struct {
 	Cause  Cause  `json:"cause"`

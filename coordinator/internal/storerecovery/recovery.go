@@ -265,7 +265,7 @@ func (r *recovery) requireUnused(ctx context.Context, database *registry.Partici
 			return stop{error: fmt.Errorf("this is the database of %s; start the participant on its own database; nothing was recovered", site)}
 		}
 	}
-	if seeded := found.Mark == "" && found.IntactMillis > 0; known && seeded && !sameParticipant {
+	if known && found.Seeded() && !sameParticipant {
 		return stop{error: errors.New("the database was seeded from another participant's; start each participant on its own database; nothing was recovered")}
 	}
 	if known {

@@ -217,9 +217,9 @@ func (r *request) beginRecovery(ctx context.Context, next storecheck.Identity) (
 	if next.IntactMillis, err = r.intactUntil(ctx); err != nil {
 		return err
 	}
-	switch seeded := stored.Mark == "" && stored.IntactMillis > 0; {
+	switch {
 	case stored.ID == "" || stored.ID == next.ID:
-	case seeded:
+	case stored.Seeded():
 		next.IntactMillis = stored.IntactMillis
 	default: // The times of another database say nothing about this one's transactions.
 		next.IntactMillis = storecheck.IntactUnknown
