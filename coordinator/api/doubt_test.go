@@ -30,3 +30,11 @@ func TestGetDoesNotCallATransactionInDoubtUndecided(t *testing.T) {
 		}
 	}
 }
+
+func TestARequestThatIsInDoubtCanBeToldFromAnOutage(t *testing.T) {
+	for cause, doubt := range map[error]bool{&txn.Error{Code: txn.CodeInDoubt}: true, engine.ErrUnavailable: false} {
+		if err := api.Status(t.Context(), cause); client.InDoubt(err) != doubt || !client.Retryable(err) {
+			t.Errorf("%v becomes %v, and InDoubt is %t", cause, err, client.InDoubt(err))
+		}
+	}
+}

@@ -280,6 +280,8 @@ func Status(ctx context.Context, err error) error {
 	var te *txn.Error
 	var oe *engine.OverloadedError
 	switch {
+	case errors.As(err, &te) && te.Code == txn.CodeInDoubt:
+		return inDoubtStatus(te.Error())
 	case errors.As(err, &te):
 		return status.Error(codeOf(te.Code), te.Error())
 	case errors.As(err, &oe):
@@ -307,8 +309,6 @@ func codeOf(c txn.Code) codes.Code {
 		return codes.FailedPrecondition
 	case txn.CodeMismatch, txn.CodeDuplicateStep:
 		return codes.AlreadyExists
-	case txn.CodeInDoubt:
-		return codes.Unavailable
 	}
 	return codes.Unknown
 }

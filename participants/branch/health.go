@@ -29,6 +29,7 @@ type clientCounts struct {
 	process           string
 	began, failedAt   time.Time
 	succeeded, failed int
+	waiting           int
 	cause             string
 	ready             func(context.Context) error
 	jobs              failingJobs
@@ -36,7 +37,7 @@ type clientCounts struct {
 
 // Observe wraps the handler of the service's own API, so that lockstep region status reports when its clients fail.
 // A request has failed if it gets a 5xx status, if it gets 202 or is abandoned after a second or more, or if its handler
-// calls ReportFailure. Any other request has succeeded.
+// calls ReportFailure. A request whose handler calls ReportWaiting is counted apart. Any other request has succeeded.
 // ready may be nil. Otherwise coordinators call it every few seconds, and report its error also while there is no traffic.
 func (p *Participant) Observe(api http.Handler, ready func(context.Context) error) http.Handler {
 	p.clients.start(ready)
@@ -48,13 +49,28 @@ func (s *Shards[T]) Observe(api http.Handler, ready func(context.Context) error)
 	return s.template.Observe(api, ready)
 }
 
-type failureKey struct{}
+// reported is what a handler has said about its request.
+type reported struct {
+	failure atomic.Pointer[error]
+	waiting atomic.Bool
+}
+
+type reportedKey struct{}
 
 // ReportFailure makes the request of ctx count as failed in Observe, whatever its status. Use it for a fault that the client sees as a
 // refusal. It does nothing if cause is nil, or once the request has been answered.
 func ReportFailure(ctx context.Context, cause error) {
-	if failure, observed := ctx.Value(failureKey{}).(*atomic.Pointer[error]); observed && cause != nil {
-		failure.Store(&cause)
+	if request, observed := ctx.Value(reportedKey{}).(*reported); observed && cause != nil {
+		request.failure.Store(&cause)
+	}
+}
+
+// ReportWaiting tells Observe that the request of ctx has no outcome until a failed region has recovered, as when client.InDoubt
+// is true for its error. Status shows such requests apart from failures, so that they hide no fault during an outage.
+// The request still fails if it took a second or more, or if no region is recovering.
+func ReportWaiting(ctx context.Context) {
+	if request, observed := ctx.Value(reportedKey{}).(*reported); observed {
+		request.waiting.Store(true)
 	}
 }
 
@@ -72,14 +88,16 @@ func (c *clientCounts) start(ready func(context.Context) error) {
 func (c *clientCounts) observe(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		began, response := time.Now(), &observedResponse{ResponseWriter: w}
-		var reported atomic.Pointer[error]
-		api.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), failureKey{}, &reported)))
+		var request reported
+		api.ServeHTTP(response, r.WithContext(context.WithValue(r.Context(), reportedKey{}, &request)))
 		took, abandoned := time.Since(began), r.Context().Err() != nil
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		switch cause := reported.Load(); {
+		switch cause := request.failure.Load(); {
 		case cause != nil:
 			c.fail(fmt.Sprintf("%s got %d: %.*s", r.Method, cmp.Or(response.status, http.StatusOK), causeBytesMax, *cause))
+		case request.waiting.Load() && took < stallAfter:
+			c.waiting++
 		case (abandoned || response.status == http.StatusAccepted) && took >= stallAfter:
 			c.fail(fmt.Sprintf("%s had no final answer after %v", r.Method, took.Round(100*time.Millisecond)))
 		case abandoned:
@@ -109,7 +127,7 @@ func (c *clientCounts) fail(cause string) {
 // report returns nil unless the participant observes its clients.
 func (c *clientCounts) report(ctx context.Context) map[string]any {
 	c.mu.Lock()
-	report := map[string]any{"process": c.process, "age_ms": time.Since(c.began).Milliseconds(), "succeeded": c.succeeded, "failed": c.failed}
+	report := map[string]any{"process": c.process, "age_ms": time.Since(c.began).Milliseconds(), "succeeded": c.succeeded, "failed": c.failed, "waiting": c.waiting}
 	if c.failed > 0 {
 		report["last_failure_ms"], report["error"] = time.Since(c.failedAt).Milliseconds(), c.cause
 	}

@@ -22,3 +22,19 @@ func TestAFailedRequestIsReportedWithItsWholeCause(t *testing.T) {
 		}
 	}
 }
+
+func TestARequestThatWaitsForARecoveryIsCountedApart(t *testing.T) {
+	p := &Participant{clients: &clientCounts{}}
+	api := p.Observe(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == "/waits" {
+			ReportWaiting(r.Context())
+		}
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}), nil)
+	for _, path := range []string{"/waits", "/fails", "/waits"} {
+		api.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, path, http.NoBody))
+	}
+	if got := p.clients.report(t.Context()); got["waiting"] != 2 || got["failed"] != 1 || got["succeeded"] != 0 {
+		t.Errorf("the report is %v", got)
+	}
+}

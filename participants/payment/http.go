@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/filters"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 )
@@ -81,6 +82,9 @@ func (s *server) refuse(w http.ResponseWriter, r *http.Request, err error) {
 	if !errors.As(err, &p) {
 		s.Log.Error("request failed", "method", r.Method, "path", r.URL.Path, "err", err)
 		p = &Problem{Type: "about:blank", Title: "The request failed; repeat it with the same body", Status: http.StatusInternalServerError}
+	}
+	if p.AwaitsRecovery {
+		branch.ReportWaiting(r.Context())
 	}
 	w.Header().Set("Content-Type", "application/problem+json")
 	if p.Status == http.StatusServiceUnavailable {

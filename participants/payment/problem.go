@@ -20,6 +20,8 @@ type Problem struct {
 	Detail string `json:"detail,omitempty"`
 	Field  string `json:"field,omitempty"`   // of the request that it is about
 	Ref    string `json:"payment,omitempty"` // the payment or order that stays known
+	// AwaitsRecovery marks a 503 that lasts until a failed region has recovered; see branch.ReportWaiting.
+	AwaitsRecovery bool `json:"-"`
 }
 
 func (p *Problem) Error() string { return fmt.Sprintf("%s (field %s): %s", p.Title, p.Field, p.Detail) }

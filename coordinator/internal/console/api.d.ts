@@ -809,6 +809,7 @@ interface PathsPath {
   participant?: string;
   succeeded: number;
   failed: number;
+  waiting?: number;
   first_failure_ms?: number;
   last_failure_ms?: number;
   error?: string;

@@ -48,6 +48,22 @@ func (l *issueList) addPaths(regions []Region) {
 		l.addImpact(rankPaths, impact, Action{Kind: VerifyRegions}, "%s: %s", text.Escape(path.String()), text.ShortenCause(path.Problem(paths.Linger), 400))
 		impact.Effect = "" // The first issue says it for all.
 	}
+	l.addWaits(regions)
+}
+
+// addWaits reports the requests that have no outcome until a failed region has recovered.
+func (l *issueList) addWaits(regions []Region) {
+	impact := health.Impact{Runbook: "runbooks/region-lost.md#the-at-risk-policy", Critical: true}
+	for _, r := range regions {
+		if r.Status == nil {
+			continue
+		}
+		for _, path := range r.Status.Paths {
+			if waits := path.Waits(); waits != "" {
+				l.addImpact(rankRecovery, impact, Action{Kind: ShowDetails}, "%s: %s", text.Escape(path.String()), waits)
+			}
+		}
+	}
 }
 
 // commonCallee returns a sentence if all failing calls go to one participant, and "" otherwise.
@@ -80,7 +96,7 @@ func (l *issueList) addRestoredArbiter(regions []Region) {
 	}
 }
 
-// pathChecks has every coordinator probe its paths now. Failures that have just ended are only a warning.
+// pathChecks has every coordinator probe its paths now. Failures that have just ended, and requests that wait for a failed region, are only warnings.
 func (s Monitor) pathChecks(ctx context.Context) []Check {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
@@ -106,10 +122,13 @@ func (s Monitor) pathChecks(ctx context.Context) []Check {
 	for _, name := range s.File.Names() {
 		working := 0
 		for _, path := range found[name] {
+			if waits := path.Waits(); waits != "" {
+				checks = append(checks, Check{Name: path.String(), OK: true, Warning: true, Text: waits})
+			}
 			if problem := path.Problem(paths.Linger); problem != "" {
 				ended := path.Problem(justEnded) == ""
 				checks = append(checks, Check{Name: path.String(), OK: ended, Warning: ended, Text: problem})
-			} else {
+			} else if path.Waiting == 0 {
 				working++
 			}
 		}

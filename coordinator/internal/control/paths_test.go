@@ -38,3 +38,11 @@ func TestAPathWhoseFailuresHaveStoppedSaysWhenItClears(t *testing.T) {
 		}
 	}
 }
+
+func TestRequestsThatWaitForARecoveryAreAnIssueOfTheRecovery(t *testing.T) {
+	var list issueList
+	list.addPaths([]Region{{Status: &adminclient.RegionStatus{Paths: []paths.Path{{Key: paths.Key{Kind: paths.Clients}, Succeeded: 1, Waiting: 9}}}}})
+	if got := list[rankRecovery]; len(list[rankPaths]) > 0 || len(got) != 1 || !got[0].Critical || !strings.Contains(got[0].Summary, "9 of 10 in the last 30s must wait") {
+		t.Errorf("the issues are %+v", got)
+	}
+}

@@ -17,13 +17,17 @@ import (
 // stallAfter is how long a request must have waited in vain to count as stalled.
 const stallAfter = time.Second
 
-// Request counts a client's request, and reports whether it has failed. Reads that succeed are left out, so that polling hides nothing.
-func (t *Tracker) Request(key Key, req engine.Request, took time.Duration, err error) (failed bool) {
+// Request counts a client's request, and reports whether it has failed or must wait. Reads that succeed are left out, so that polling hides nothing.
+func (t *Tracker) Request(key Key, req engine.Request, took time.Duration, err error) (noOutcome bool) {
 	refusal, refused := errors.AsType[*txn.Error](err)
+	inDoubt := refused && refusal.Code == txn.CodeInDoubt
 	gaveUp := errors.Is(err, engine.ErrWaitOver) || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled)
 	mayWaitLong := req.Want > engine.WantSettled || req.Event == nil && req.Want > engine.WantAccepted
 	switch {
-	case err == nil, refused && refusal.Code != txn.CodeInDoubt:
+	case inDoubt && took < stallAfter: // A slower one may be in doubt because it has timed out.
+		t.add(key, outcomes{waiting: 1}, "")
+		return true
+	case err == nil, refused && !inDoubt:
 		if req.Event != nil {
 			t.Succeeded(key)
 		}

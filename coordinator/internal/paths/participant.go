@@ -35,6 +35,7 @@ type ClientCounts struct {
 	AgeMillis int64  `json:"age_ms"`
 	Succeeded int    `json:"succeeded"`
 	Failed    int    `json:"failed"`
+	Waiting   int    `json:"waiting"`
 	// LastFailureMillis is the age of the last failure, and Error its cause.
 	LastFailureMillis int64  `json:"last_failure_ms"`
 	Error             string `json:"error"`

@@ -60,6 +60,9 @@ type Path struct {
 	Key
 	Succeeded int `json:"succeeded"`
 	Failed    int `json:"failed"`
+	// Waiting counts the requests that have no outcome until a failed region has recovered. They neither succeed nor fail.
+	// It is 0 if no request has waited in the last Linger.
+	Waiting int `json:"waiting,omitempty"`
 	// FirstFailureMillis and LastFailureMillis are the ages of those failures. Error is that of the last one.
 	FirstFailureMillis int64  `json:"first_failure_ms,omitempty"`
 	LastFailureMillis  int64  `json:"last_failure_ms,omitempty"`
@@ -80,6 +83,14 @@ func (p Path) Problem(linger time.Duration) string {
 		return "the probe fails: " + p.ProbeError
 	}
 	return ""
+}
+
+// Waits returns "" unless requests have waited for a failed region.
+func (p Path) Waits() string {
+	if p.Waiting == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d of %d in the last %v must wait until a failed region has recovered", p.Waiting, p.Waiting+p.Failed+p.Succeeded, Window)
 }
 
 // Merge combines the paths of two coordinators of one region.
@@ -104,10 +115,12 @@ func (p Path) plus(other Path) Path {
 	p.ProbeError = cmp.Or(p.ProbeError, other.ProbeError)
 	if p.Kind == Clients { // Both have heard of the same requests.
 		p.Succeeded, p.Failed = max(p.Succeeded, other.Succeeded), max(p.Failed, other.Failed)
+		p.Waiting = max(p.Waiting, other.Waiting)
 		return p
 	}
 	p.Succeeded += other.Succeeded
 	p.Failed += other.Failed
+	p.Waiting += other.Waiting
 	return p
 }
 

@@ -73,6 +73,7 @@ func TestWhichRequestsCountAsFailures(t *testing.T) {
 		failed bool
 	}{
 		"a business refusal":           {execute, 0, &txn.Error{Code: txn.CodePhase}, false},
+		"a timeout that ends in doubt": {execute, 2 * time.Second, &txn.Error{Code: txn.CodeInDoubt}, true},
 		"no holder":                    {execute, 0, engine.ErrUnavailable, true},
 		"overload":                     {execute, 0, &engine.OverloadedError{}, true},
 		"a stall":                      {execute, 2 * time.Second, engine.ErrWaitOver, true},
@@ -81,7 +82,8 @@ func TestWhichRequestsCountAsFailures(t *testing.T) {
 		"a read that gets no answer":   {engine.Request{Want: engine.WantAccepted}, 2 * time.Second, context.DeadlineExceeded, true},
 		"a wait for a long saga's end": {engine.Request{Event: txn.Submit{}, Want: engine.WantFinished}, time.Minute, engine.ErrWaitOver, false},
 	} {
-		if got := new(Tracker).Request(westToEast, c.req, c.took, c.err); got != c.failed {
+		tracker := &Tracker{}
+		if got := tracker.Request(westToEast, c.req, c.took, c.err); got != c.failed || tracker.hasFailures(westToEast) != c.failed {
 			t.Errorf("%s counts as failed: %v", name, got)
 		}
 	}
@@ -224,5 +226,55 @@ func TestARegionWithoutSlotsReportsItsClients(t *testing.T) {
 	p.ProbeAll(t.Context())
 	if found := problems(p.Tracker); len(found) != 1 || !strings.Contains(found[0], "clients to pay in east: 9 of 9") {
 		t.Errorf("the problems are %q", found)
+	}
+}
+
+func TestRequestsThatWaitForARecoveryAreNoFailuresAndHideNone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		tracker := &Tracker{}
+		owners := slot.Map{{Lost: 1}}
+		prober, clients := &Prober{Tracker: tracker, Owners: func() *slot.Map { return &owners }}, Key{Clients, "west", "west", "pay"}
+		for range 90 {
+			tracker.Request(westToEast, engine.Request{Event: txn.Execute{}}, 0, &txn.Error{Code: txn.CodeInDoubt})
+		}
+		prober.note(clients, Health{Clients: &ClientCounts{Process: "one", Succeeded: 10, Waiting: 90}})
+		all := tracker.Paths()
+		if found := problems(tracker); len(found) > 0 || !strings.HasPrefix(all[0].Waits(), "90 of 90 ") || !strings.HasPrefix(all[1].Waits(), "90 of 100 ") {
+			t.Errorf("the problems are %q, and the paths %+v", found, all)
+		}
+		if merged := Merge(all, all); merged[0].Waiting != 180 || merged[1].Waiting != 90 {
+			t.Errorf("two coordinators have %+v", merged)
+		}
+
+		prober.note(clients, Health{Clients: &ClientCounts{Process: "one", Succeeded: 10, Waiting: 900, Failed: 2, Error: "no database"}})
+		if found := problems(tracker); len(found) != 1 || !strings.Contains(found[0], "2 of 12 failed or stalled in the last 30s: no database") {
+			t.Errorf("with two failures, the problems are %q", found)
+		}
+
+		time.Sleep(Linger)
+		for _, path := range tracker.Paths() {
+			if path.Waits() != "" {
+				t.Errorf("after the recovery, %s: %s", path, path.Waits())
+			}
+		}
+	})
+}
+
+func TestWaitsThatOutlastTheRecoveryAreFailures(t *testing.T) {
+	owners := slot.Map{{Lost: 1}}
+	prober := &Prober{Tracker: &Tracker{}, Owners: func() *slot.Map { return &owners }}
+	counts := ClientCounts{Process: "one"}
+	afterMoreWaits := func() []string {
+		counts.Waiting += 5
+		prober.note(Key{Clients, "west", "west", "pay"}, Health{Clients: &counts})
+		return problems(prober.Tracker)
+	}
+	afterMoreWaits()
+	owners[0].Lost = 0
+	if found := afterMoreWaits(); len(found) > 0 {
+		t.Errorf("the waits from just before the recovery: %q", found)
+	}
+	if found := afterMoreWaits(); len(found) != 1 || !strings.Contains(found[0], "although no region is recovering") {
+		t.Errorf("later waits: %q", found)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -45,6 +46,8 @@ type Prober struct {
 type heard struct {
 	ClientCounts
 	at time.Time
+	// recovering is whether a failover was unrecovered at that time.
+	recovering bool
 }
 
 // Run probes until ctx ends.
@@ -172,18 +175,32 @@ func (p *Prober) note(key Key, health Health) {
 	}
 	maps.DeleteFunc(p.counted, func(_ string, last heard) bool { return time.Since(last.at) > 10*Window })
 	before, known := p.counted[name+" "+now.Process]
-	if known && now.Succeeded+now.Failed < before.Succeeded+before.Failed { // Two probes have overtaken each other.
+	if known && now.Succeeded+now.Failed+now.Waiting < before.Succeeded+before.Failed+before.Waiting { // Two probes have overtaken each other.
 		return
 	}
-	p.counted[name+" "+now.Process] = heard{*now, time.Now()}
+	recovering := anyRecovering(p.Owners())
+	p.counted[name+" "+now.Process] = heard{*now, time.Now(), recovering}
 	if !known && now.AgeMillis > Window.Milliseconds() { // Its counts are from an unknown time.
 		return
 	}
-	failed := now.Failed - before.Failed
+	more := outcomes{succeeded: now.Succeeded - before.Succeeded, failed: now.Failed - before.Failed, waiting: now.Waiting - before.Waiting}
 	if now.LastFailureMillis > Window.Milliseconds() {
-		failed = 0
+		more.failed = 0
 	}
-	p.Tracker.add(key, now.Succeeded-before.Succeeded, failed, now.Error)
+	if known && time.Since(before.at) > Window { // These waits are from an unknown time.
+		more.waiting = 0
+	}
+	cause := now.Error
+	if more.waiting > 0 && !recovering && !before.recovering {
+		cause = "requests wait for a failed region's recovery, although no region is recovering"
+		more.failed += more.waiting
+		more.waiting = 0
+	}
+	p.Tracker.add(key, more, cause)
+}
+
+func anyRecovering(owners *slot.Map) bool {
+	return owners != nil && slices.ContainsFunc(owners[:], func(owner slot.Owner) bool { return owner.Lost != 0 })
 }
 
 // CertificateExpiry returns when the certificates of this region's participants expire, as of their last handshakes.

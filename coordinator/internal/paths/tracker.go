@@ -23,9 +23,9 @@ type Tracker struct {
 
 type tally struct {
 	seconds [windowSeconds]second
-	// used is the time of the last outcome, and probed that of the last probe.
-	used, probed time.Time
-	lastError    string
+	// used is the time of the last outcome, waited that of the last waiting request, and probed that of the last probe.
+	used, waited, probed time.Time
+	lastError            string
 	// probeFailures counts the probes that have failed in a row.
 	probeFailures int
 	probeError    string
@@ -33,8 +33,12 @@ type tally struct {
 
 // second has the outcomes of one Unix second.
 type second struct {
-	at                int64
-	succeeded, failed int
+	at int64
+	outcomes
+}
+
+type outcomes struct {
+	succeeded, failed, waiting int
 }
 
 // tallyOf needs t.mu.
@@ -64,12 +68,12 @@ func (t *Tracker) forget(now time.Time) {
 }
 
 // Succeeded counts a success.
-func (t *Tracker) Succeeded(key Key) { t.add(key, 1, 0, "") }
+func (t *Tracker) Succeeded(key Key) { t.add(key, outcomes{succeeded: 1}, "") }
 
 // Failed counts a failure or a stall.
-func (t *Tracker) Failed(key Key, cause string) { t.add(key, 0, 1, cause) }
+func (t *Tracker) Failed(key Key, cause string) { t.add(key, outcomes{failed: 1}, cause) }
 
-func (t *Tracker) add(key Key, succeeded, failed int, cause string) {
+func (t *Tracker) add(key Key, more outcomes, cause string) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -78,10 +82,14 @@ func (t *Tracker) add(key Key, succeeded, failed int, cause string) {
 	if s.at != now.Unix() {
 		*s = second{at: now.Unix()}
 	}
-	s.succeeded += succeeded
-	s.failed += failed
+	s.succeeded += more.succeeded
+	s.failed += more.failed
+	s.waiting += more.waiting
 	p.used = now
-	if failed > 0 {
+	if more.waiting > 0 {
+		p.waited = now
+	}
+	if more.failed > 0 {
 		p.lastError = cause
 	}
 }
@@ -146,6 +154,9 @@ func (p *tally) path(key Key, now time.Time) Path {
 		}
 		out.Succeeded += s.succeeded
 		out.Failed += s.failed
+		if now.Sub(p.waited) < Linger {
+			out.Waiting += s.waiting
+		}
 	}
 	if out.Failed > 0 {
 		out.Error = shown(p.lastError)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/internal/filters"
 	"github.com/lockstep-tx/lockstep/participants/internal/jsonbody"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -67,6 +68,9 @@ func Route(log *slog.Logger, maxBodyBytes int64, f func(*http.Request) (any, err
 				problem = payment.NewProblem("region_unavailable", "", err.Error())
 			} else if !ok {
 				problem = &payment.Problem{Type: "about:blank", Title: "The request failed", Status: http.StatusInternalServerError, Detail: err.Error()}
+			}
+			if problem.AwaitsRecovery {
+				branch.ReportWaiting(r.Context())
 			}
 			status, contentType, result = problem.Status, "application/problem+json", problem
 		case result == nil:

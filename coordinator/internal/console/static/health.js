@@ -29,7 +29,7 @@ export function componentTable(status) {
  * @param {ApiStatus} status
  */
 export function pathTable(status) {
-  const paths = (status.regions ?? []).flatMap((region) => region.status?.paths ?? []).filter((p) => p.succeeded + p.failed > 0 || p.probe_error);
-  return paths.length > 0 && table(["Last 30 seconds", "Entry", "Home", "Participant", "Succeeded", "Failed or stalled"], paths.map((p) =>
-    [p.kind, p.entry, p.home, p.participant ?? "–", number(p.succeeded), p.probe_error ? badge("probe fails", "bad") : number(p.failed)]));
+  const paths = (status.regions ?? []).flatMap((region) => region.status?.paths ?? []).filter((p) => p.succeeded + p.failed > 0 || p.waiting || p.probe_error);
+  return paths.length > 0 && table(["Last 30 seconds", "Entry", "Home", "Participant", "Succeeded", "Failed or stalled", "Waiting for recovery"], paths.map((p) =>
+    [p.kind, p.entry, p.home, p.participant ?? "–", number(p.succeeded), p.probe_error ? badge("probe fails", "bad") : number(p.failed), number(p.waiting ?? 0)]));
 }

@@ -96,8 +96,8 @@ const canList = ({ status }) => status && !status.failing?.etcd && !status.faili
  * @param {ApiStatus} status
  */
 function clientFailures(status) {
-  const paths = (status.regions ?? []).flatMap((region) => region.status?.paths ?? []).filter((path) => path.kind === "clients" && path.failed > 0);
-  return paths.map((path) => notice("warn", `Clients of ${path.participant} in ${path.entry} had a success rate of ${percent(path.succeeded / (path.succeeded + path.failed))} in the last 30 seconds. `
+  const paths = (status.regions ?? []).flatMap((region) => region.status?.paths ?? []).filter((path) => path.kind === "clients" && (path.failed > 0 || path.waiting));
+  return paths.map((path) => notice("warn", `Clients of ${path.participant} in ${path.entry} had a success rate of ${percent(path.succeeded / (path.succeeded + path.failed + (path.waiting ?? 0)))} in the last 30 seconds. `
     + "The charts leave out the requests that failed without a transaction."));
 }
 

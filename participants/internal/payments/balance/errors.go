@@ -7,6 +7,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/core"
 	"github.com/lockstep-tx/lockstep/participants/payment"
@@ -32,10 +33,14 @@ func coordinatorProblem(region string, err error) error {
 		return core.InvalidProblem("", "the coordinator rejected the transaction: %s", text)
 	}
 	if match := capPattern.FindString(text); match != "" {
-		return core.InDoubtProblem("the at-risk policy limits an account until its failed region has recovered (%s)", match)
+		return core.RecoveryProblem("the at-risk policy limits an account until its failed region has recovered (%s)", match)
+	}
+	problem := core.InDoubtProblem
+	if client.InDoubt(err) {
+		problem = core.RecoveryProblem
 	}
 	if region != "" {
-		return core.InDoubtProblem("region %s coordinates the transaction and gave no outcome: %s", region, text)
+		return problem("region %s coordinates the transaction and gave no outcome: %s", region, text)
 	}
-	return core.InDoubtProblem("coordinator: %s", text)
+	return problem("coordinator: %s", text)
 }

@@ -1,6 +1,7 @@
 package balance
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,7 +55,7 @@ func (s *Service) settleIn(ctx context.Context, database *Service, before, due m
 			if err != nil {
 				database.sales.add(id)
 			}
-			return err
+			return faultIn(err)
 		})
 	}
 	for after := ""; ; {
@@ -63,7 +64,7 @@ func (s *Service) settleIn(ctx context.Context, database *Service, before, due m
 			func(id string, _ core.Account) { page, after = append(page, id), id })
 		for _, id := range page {
 			if due[id] = true; before[id] {
-				workers.Go(func() error { return s.settleOrder(ctx, id) })
+				workers.Go(func() error { return faultIn(s.settleOrder(ctx, id)) })
 			}
 		}
 		if err != nil || len(page) < settlePage {
@@ -72,6 +73,15 @@ func (s *Service) settleIn(ctx context.Context, database *Service, before, due m
 	}
 }
 
+// faultIn returns nil for an order that only waits for a failed region's recovery. The order stays due.
+func faultIn(err error) error {
+	if core.AwaitsRecovery(err) {
+		return nil
+	}
+	return err
+}
+
+// settleOrder returns a core.RecoveryProblem only if nothing else has failed.
 func (s *Service) settleOrder(ctx context.Context, id string) error {
 	database, err := s.databaseOf(id)
 	if err != nil {
@@ -100,11 +110,15 @@ func (s *Service) settleOrder(ctx context.Context, id string) error {
 	if err == nil && local.NeedsSale() && order.Format < core.ExtendedFormat {
 		database.sales.pausedUntilMS.Store(time.Now().Add(salesPause).UnixMilli())
 	}
+	var waiting error
 	for _, work := range order.DueWork(time.Now().UnixMilli()) {
-		_, failure := run[any](ctx, p, work)
-		err = errors.Join(err, failure)
+		if _, failure := run[any](ctx, p, work); core.AwaitsRecovery(failure) {
+			waiting = failure
+		} else {
+			err = errors.Join(err, failure)
+		}
 	}
-	if err != nil {
+	if err := cmp.Or(err, waiting); err != nil {
 		return fmt.Errorf("%s: %w", id, err)
 	}
 	return nil

@@ -112,7 +112,7 @@ func (r *Request) attemptAnswered(answer Answer) Action {
 func (r *Request) recoveryChecked() Action {
 	switch payer := r.View[r.attempt.Payer()]; {
 	case payer.FailedRegion != "":
-		return r.fail(InDoubtProblem("an operator has aborted transaction %s, but region %s may have committed it and has not recovered", r.attempt.last.GetGid(), payer.FailedRegion))
+		return r.fail(RecoveryProblem("an operator has aborted transaction %s, but region %s may have committed it and has not recovered", r.attempt.last.GetGid(), payer.FailedRegion))
 	case payer.Stale != nil:
 		return r.fail(payer.Stale)
 	}
@@ -182,7 +182,7 @@ func noFurtherAttempt(tx client.State, reason Refusal, isNew bool) error {
 	case !tx.Ended():
 		return InDoubtProblem("transaction %s is still in progress", tx.GetGid())
 	case isNew && reason == "account_at_risk":
-		return InDoubtProblem("the at-risk policy limits an account until its failed region has recovered")
+		return RecoveryProblem("the at-risk policy limits an account until its failed region has recovered")
 	case isNew:
 		return ErrBusy
 	}

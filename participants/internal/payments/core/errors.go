@@ -68,6 +68,19 @@ func InDoubtProblem(format string, args ...any) error {
 	return payment.NewProblem("in_doubt", "", fmt.Sprintf(format, args...))
 }
 
+// RecoveryProblem is an InDoubtProblem that lasts until a failed region has recovered. Status counts it as waiting, not as failed.
+func RecoveryProblem(format string, args ...any) error {
+	problem := payment.NewProblem("in_doubt", "", fmt.Sprintf(format, args...))
+	problem.AwaitsRecovery = true
+	return problem
+}
+
+// AwaitsRecovery reports whether err is a RecoveryProblem.
+func AwaitsRecovery(err error) bool {
+	problem, ok := errors.AsType[*payment.Problem](err)
+	return ok && problem.AwaitsRecovery
+}
+
 // Retryable reports whether err is a problem that says nothing about the outcome.
 func Retryable(err error) bool {
 	problem, ok := errors.AsType[*payment.Problem](err)

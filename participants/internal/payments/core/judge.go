@@ -129,7 +129,7 @@ func (r *Request) obstacle() error {
 	}
 	failedRegion := v[o.Payer()].FailedRegion
 	if failedRegion != "" && o.needsFullHistory() {
-		return InDoubtProblem("it cannot be undone, and region %s may have committed a conflicting request and has not recovered", failedRegion)
+		return RecoveryProblem("it cannot be undone, and region %s may have committed a conflicting request and has not recovered", failedRegion)
 	}
 	for _, s := range o.Steps() {
 		snap, b := v[s.Account], branchNamed(s.Branch)
@@ -141,10 +141,10 @@ func (r *Request) obstacle() error {
 		case permanent && !o.acknowledged, reason == ErrBusy, refused && !o.storesRefusal():
 			return reason
 		case snap.blocked && b.Effect(s.Posting).Debit:
-			return InDoubtProblem("account %s is blocked by the at-risk policy until region %s has recovered", s.Account, snap.FailedRegion)
+			return RecoveryProblem("account %s is blocked by the at-risk policy until region %s has recovered", s.Account, snap.FailedRegion)
 		case refused && failedRegion != "" && snap.FailedRegion != "":
 			// The coordinator would keep this transaction in doubt, with all of its holds.
-			return InDoubtProblem("it cannot commit here (%s), but region %s may have committed it and has not recovered", string(reason), failedRegion)
+			return RecoveryProblem("it cannot commit here (%s), but region %s may have committed it and has not recovered", string(reason), failedRegion)
 		}
 	}
 	return nil

@@ -72,8 +72,8 @@ func (r *Request) completeCommit() Action {
 func (r *Request) completed(answer Answer) Action {
 	t := &r.task
 	switch payer := r.View[t.Payer()]; {
-	case answer.Err != nil && payer.blocked:
-		return r.receiptFailed(InDoubtProblem("the payment is not posted to %s yet, and the at-risk policy blocks that until region %s has recovered", t.Payer(), payer.FailedRegion))
+	case AwaitsRecovery(answer.Err) && payer.blocked:
+		return r.receiptFailed(RecoveryProblem("the payment is not posted to %s yet, and the at-risk policy blocks that until region %s has recovered", t.Payer(), payer.FailedRegion))
 	case answer.Err != nil:
 		return r.receiptFailed(answer.Err)
 	case !answer.Transaction.Committed():

@@ -87,7 +87,7 @@ func (r *Request) debitChecked(reply *client.AccountValue) Action {
 	case r.View[buyer].Holds > 0: // The debit's confirm may be in flight.
 		return r.fail(ErrBusy)
 	default:
-		return r.fail(InDoubtProblem("the payment's debit of %s is not posted since a failover, so it cannot be refunded before lockstep region recover has completed it", buyer))
+		return r.fail(RecoveryProblem("the payment's debit of %s is not posted since a failover, so it cannot be refunded before lockstep region recover has completed it", buyer))
 	}
 }
 

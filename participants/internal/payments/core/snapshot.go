@@ -51,7 +51,7 @@ func (snap Snapshot) Missing(absent error) error {
 	case snap.Stale != nil:
 		return snap.Stale
 	case snap.FailedRegion != "":
-		return InDoubtProblem("it is not known here, but region %s may have committed it and has not recovered from its failover", snap.FailedRegion)
+		return RecoveryProblem("it is not known here, but region %s may have committed it and has not recovered from its failover", snap.FailedRegion)
 	}
 	return absent
 }
