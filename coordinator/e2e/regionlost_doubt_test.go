@@ -146,7 +146,12 @@ func (d *deployment) dryRun(more ...string) shown {
 // compared with what was done, and after the failover and the return every transaction has ended as its durability promises.
 func TestTheExposureIsWhatIsHeldAndEverythingEndsByItsDurability(t *testing.T) {
 	t.Parallel()
-	d := newDeployment(t)
+	// The drift scanner writes to the arbiter, and exposureIsTrue takes any write for one of the commands that it runs.
+	flags := map[string][]string{}
+	for _, region := range regionNames {
+		flags[region] = []string{"--embedded", "--data-dir", t.TempDir(), "--drift-scan=off"}
+	}
+	d := deployOn(t, regionNames, nil, flags, nil, func(*deployment) {})
 	d.level(20 * time.Second)
 	owners, c := d.epochs(), d.coord["east"].client()
 	at, w := d.accounts.staying, d.accounts.west
