@@ -243,6 +243,10 @@ func TestArbiterIsRestoredFromItsBackup(t *testing.T) {
 		t.Errorf("the handover after the backup was lost: %v", active)
 	}
 	l.payMore(40)
+	// Payments need no arbiter, so they do not show that the coordinators have reconnected to it.
+	eventually(t, 20*time.Second, "the failback's preflight passes", func() bool {
+		return d.tool(d.move("preflight", "west", "east")...).ended(time.Minute) == 0
+	})
 	d.region(0, "", d.move("failback", "west", "east")...)
 	l.end(time.Minute, nil)
 }

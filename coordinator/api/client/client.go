@@ -43,6 +43,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
+	"github.com/lockstep-tx/lockstep/region/reconnect"
 )
 
 // Until is what an answer waits for.
@@ -170,6 +171,7 @@ func WithDialOptions(extra ...grpc.DialOption) Option {
 }
 
 // Dial makes a Client for the gRPC address of a coordinator (host:port). It sends nothing: the first call connects.
+// If the connection is lost, the Client tries to connect again about once a second.
 func Dial(addr string, opts ...Option) (*Client, error) {
 	var o options
 	for _, f := range opts {
@@ -179,7 +181,7 @@ func Dial(addr string, opts ...Option) (*Client, error) {
 	if o.tls != nil {
 		creds = credentials.NewTLS(o.tls)
 	}
-	dial := append([]grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithDisableServiceConfig()}, o.extra...)
+	dial := append([]grpc.DialOption{grpc.WithTransportCredentials(creds), grpc.WithDisableServiceConfig(), reconnect.EverySecond()}, o.extra...)
 	if o.tls == nil && !o.inTheClear && !onThisMachine(addr) {
 		if o.token != "" {
 			return nil, fmt.Errorf("dial coordinator %s: %w", addr, ErrTokenInTheClear)

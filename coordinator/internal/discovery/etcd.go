@@ -13,6 +13,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	"github.com/lockstep-tx/lockstep/region/reconnect"
 )
 
 const (
@@ -47,7 +49,7 @@ type etcd struct {
 func (e *etcd) connect() (err error) {
 	if e.client == nil {
 		e.client, err = clientv3.New(clientv3.Config{Endpoints: e.at.HostList(), Username: e.at.user, Password: e.at.password,
-			DialTimeout: registryTimeout, DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial)}, Logger: zap.NewNop()})
+			DialTimeout: registryTimeout, DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial), reconnect.EverySecond()}, Logger: zap.NewNop()})
 	}
 	return err
 }

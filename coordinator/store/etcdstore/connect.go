@@ -15,6 +15,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/status"
+
+	"github.com/lockstep-tx/lockstep/region/reconnect"
 )
 
 // Cluster names an external etcd. The files turn TLS on; a certificate and a key make it mutual.
@@ -32,11 +34,11 @@ type Cluster struct {
 	QuotaBytes int64
 }
 
-// Connect makes a client and proves with a real request that the cluster answers.
-func Connect(ctx context.Context, c Cluster) (*clientv3.Client, error) {
+func (c Cluster) clientConfig() (clientv3.Config, error) {
 	cfg := clientv3.Config{
 		Endpoints: c.Endpoints, DialTimeout: DialTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
 		Logger: zap.NewNop(), MaxCallRecvMsgSize: 64 << 20, Username: c.User, Password: c.Password,
+		DialOptions: []grpc.DialOption{reconnect.EverySecond()},
 	}
 	if c.RequireLeader {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(requireLeader))
@@ -44,11 +46,20 @@ func Connect(ctx context.Context, c Cluster) (*clientv3.Client, error) {
 	if c.CAFile != "" || c.CertFile != "" {
 		var err error
 		if cfg.TLS, err = c.loadTLS(); err != nil {
-			return nil, err
+			return cfg, err
 		}
 		if len(c.Endpoints) > 0 && !strings.HasPrefix(c.Endpoints[0], "http://") { // The client lets this scheme turn TLS off.
 			cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(reloadingTLS{credentials.NewTLS(cfg.TLS), c.loadTLS}))
 		}
+	}
+	return cfg, nil
+}
+
+// Connect makes a client and proves with a real request that the cluster answers.
+func Connect(ctx context.Context, c Cluster) (*clientv3.Client, error) {
+	cfg, err := c.clientConfig()
+	if err != nil {
+		return nil, err
 	}
 	cli, err := clientv3.New(cfg)
 	if err != nil {

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
@@ -70,11 +69,8 @@ func (f *coordinatorFlags) load(log *slog.Logger) (err error) {
 	return nil
 }
 
-// dial reconnects every second. With gRPC's default, a returning coordinator could go unused for two minutes.
 func (f *coordinatorFlags) dial(address string) (*client.Client, error) {
-	retry := backoff.DefaultConfig
-	retry.BaseDelay, retry.MaxDelay = 100*time.Millisecond, time.Second
-	options := []grpc.DialOption{grpc.WithConnectParams(grpc.ConnectParams{Backoff: retry, MinConnectTimeout: 20 * time.Second})}
+	var options []grpc.DialOption
 	if f.usesTLS() {
 		options = append(options, grpc.WithTransportCredentials(reloadingTLS{credentials.NewTLS(nil), f.tlsConfig}))
 	}
