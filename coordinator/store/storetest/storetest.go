@@ -235,10 +235,11 @@ func twoClaimers(t *testing.T, s engine.Store) {
 func manyRecords(t *testing.T, s engine.Store) {
 	c := claim(t, s, "a", 30)
 	const total = 4500
+	prefix := gidIn(30, 0) // Finding a tag takes thousands of hashes, so all the records share one.
 	for i := 0; i < total; i += 100 {
 		var puts []engine.Put
 		for j := range 100 {
-			puts = append(puts, put(30, gidIn(30, i+j), "v")...)
+			puts = append(puts, put(30, txn.Gid(fmt.Sprintf("%s-%d", prefix, i+j)), "v")...)
 		}
 		if err := s.Commit(ctxOf(t), &engine.Batch{Guards: []engine.Guard{{Slot: 30, Term: c.Term}}, Puts: puts}); err != nil {
 			t.Fatal(err)
