@@ -107,7 +107,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer, getenv fu
 		kong.Name("lockstep"), kong.Description("Lockstep coordinates TCC transactions across active-active regions. To see it work, run lockstep demo. In an incident, start with lockstep region status."),
 		kong.Writers(stdout, stderr), kong.Exit(func(n int) { code, exited = n, true; panic(exitNow{}) }),
 		kong.ConfigureHelp(kong.HelpOptions{Compact: true}), kong.UsageOnError(), kong.Resolvers(resolver(values)),
-		kong.Vars{"version": version}, kong.PostBuild(e.addReasonFlags),
+		kong.Vars{"version": version}, kong.PostBuild(e.addReasonFlags), onlyNamedCommands(args),
 	)
 	if err != nil {
 		fmt.Fprintln(stderr, "lockstep:", err)
