@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func TestAFailedRequestIsReportedWithItsWholeCause(t *testing.T) {
@@ -37,4 +39,19 @@ func TestARequestThatWaitsForARecoveryIsCountedApart(t *testing.T) {
 	if got := p.clients.report(t.Context()); got["waiting"] != 2 || got["failed"] != 1 || got["succeeded"] != 0 {
 		t.Errorf("the report is %v", got)
 	}
+}
+
+func TestASlowRequestFailsAlthoughItWaitsForARecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &Participant{clients: &clientCounts{}}
+		api := p.Observe(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			ReportWaiting(r.Context())
+			time.Sleep(time.Second)
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}), nil)
+		api.ServeHTTP(httptest.NewRecorder(), httptest.NewRequestWithContext(t.Context(), http.MethodPost, "/", http.NoBody))
+		if got := p.clients.report(t.Context()); got["waiting"] != 0 || got["failed"] != 1 {
+			t.Errorf("the report is %v", got)
+		}
+	})
 }

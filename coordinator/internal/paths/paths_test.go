@@ -278,3 +278,15 @@ func TestWaitsThatOutlastTheRecoveryAreFailures(t *testing.T) {
 		t.Errorf("later waits: %q", found)
 	}
 }
+
+func TestWaitsOfUnknownAgeAreNotCounted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		prober, clients := &Prober{Tracker: &Tracker{}, Owners: func() *slot.Map { return &slot.Map{} }}, Key{Clients, "west", "west", "pay"}
+		prober.note(clients, Health{Clients: &ClientCounts{Process: "one"}})
+		time.Sleep(2 * Window) // A failover and its recovery fit between two probes.
+		prober.note(clients, Health{Clients: &ClientCounts{Process: "one", Waiting: 90}})
+		if found := problems(prober.Tracker); len(found) > 0 {
+			t.Errorf("the problems are %q", found)
+		}
+	})
+}
