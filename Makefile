@@ -28,16 +28,18 @@ help: ## show this list
 
 ## Building
 
+# The programs are linked like those of a release. One command links them in parallel.
+BUILD = $(GO) build -ldflags '-s -w -X main.version=$(VERSION)' -o bin/
+PROGRAMS := ./coordinator/cmd/lockstep ./participants/cmd/lockstep-participants
+CHAOS_PROGRAM := ./chaos/cmd/lockstep-chaos
+
 .PHONY: build
 build: ## bin/lockstep and bin/lockstep-participants
-	@mkdir -p bin
-	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '-X main.version=$(VERSION)' -o bin/lockstep ./coordinator/cmd/lockstep
-	CGO_ENABLED=0 $(GO) build -trimpath -o bin/lockstep-participants ./participants/cmd/lockstep-participants
+	$(BUILD) $(PROGRAMS)
 
 .PHONY: lockstep-chaos
 lockstep-chaos: ## bin/lockstep-chaos, which makes faults and runs the chaos suite; the demo runs it
-	@mkdir -p bin
-	CGO_ENABLED=0 $(GO) build -trimpath -o bin/lockstep-chaos ./chaos/cmd/lockstep-chaos
+	$(BUILD) $(CHAOS_PROGRAM)
 
 DIST_ARCH ?= $(shell $(GO) env GOARCH)
 DIST_JAVA ?= true
@@ -50,7 +52,8 @@ DEMO_DB := $(if $(DB), --db "$$LOCKSTEP_TEST_$(if $(filter postgres,$(DB)),POSTG
 DEMO_KAFKA := $(if $(filter real,$(KAFKA)), --kafka "$$LOCKSTEP_TEST_KAFKA_URL")
 
 .PHONY: demo
-demo: build lockstep-chaos $(if $(DB)$(KAFKA),devctl) ## two regions: a kill, a handover, a cut, drift, a region lost and returned; counted to the cent (DB=postgres or mysql, KAFKA=real: private servers)
+demo: $(if $(DB)$(KAFKA),devctl) ## two regions: a kill, a handover, a cut, drift, a region lost and returned; counted to the cent (DB=postgres or mysql, KAFKA=real: private servers)
+	$(BUILD) $(PROGRAMS) $(CHAOS_PROGRAM)
 	@$(if $(DB)$(KAFKA),bin/devctl run -- sh -c 'exec bin/lockstep demo$(DEMO_DB)$(DEMO_KAFKA)',bin/lockstep demo)
 
 .PHONY: generate
@@ -114,7 +117,7 @@ except = $(filter-out $(shell $(GO) list -find $(1)),$(shell $(GO) list -find $(
 
 .PHONY: test-programs
 test-programs:
-	$(GO) build -ldflags '-s -w' -o $(TEST_BIN)/ ./coordinator/cmd/lockstep ./participants/cmd/lockstep-participants ./chaos/cmd/lockstep-chaos ./participants/replicated/example
+	$(GO) build -ldflags '-s -w' -o $(TEST_BIN)/ $(PROGRAMS) $(CHAOS_PROGRAM) ./participants/replicated/example
 
 # Built before the tests, which would otherwise compile it several times at once while others wait on deadlines.
 .PHONY: dtm-server
