@@ -120,3 +120,18 @@ func TestEachStoppedComponentIsNamedInStatusConsoleMetricsAndAlerts(t *testing.T
 	b.until(`scope.querySelector("aside").offsetHeight < 110`)
 	b.screenshot("narrow")
 }
+
+func TestTheConsoleListsAPathWhoseRequestsAllWait(t *testing.T) {
+	t.Parallel()
+	b := newBrowser(t, newControlAPI(t, embedded(t)).base)
+	perform(b, chromedp.Evaluate[bool](`Boolean(import(new URL("health.js", document.querySelector("script[type=module]").src)).then(({pathTable}) => {
+		const path = {kind: "clients", entry: "east", home: "west", succeeded: 0, failed: 0, waiting: 7}
+		const cells = pathTable({regions: [{status: {paths: [path]}}]}).querySelectorAll?.("th, td") ?? []
+		window.pathCells = [...cells].map((cell) => cell.textContent).join("|")
+	}))`))
+	b.until(`window.pathCells !== undefined`)
+	want := "Succeeded|Failed or stalled|Waiting for recovery|clients|east|west|–|0|0|7"
+	if got := perform(b, chromedp.Evaluate[string](`window.pathCells`)); !strings.HasSuffix(got, want) {
+		t.Errorf("the table of paths has the cells %q, want %q at the end", got, want)
+	}
+}

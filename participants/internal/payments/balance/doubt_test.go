@@ -77,3 +77,31 @@ func TestAnOrderThatAwaitsARecoveryDoesNotFailTheBackgroundJob(t *testing.T) {
 	f.settle()
 	f.counted(100, 0, 9)
 }
+
+func TestARefundOfAnUnpostedDebitIsReportedAsWaiting(t *testing.T) {
+	f, _ := partlyLost(t, 0)
+	f.want(refunds("1"), refundBody("r", 300), 503, "is not posted")
+	f.want("POST /lockstep/health", "", 200, `"waiting":1`)
+}
+
+// unreachable fails every transaction without a statement about its outcome.
+type unreachable struct{ *fixture }
+
+func (unreachable) Execute(context.Context, client.Tx, client.Until) (client.State, error) {
+	return client.State{}, status.Error(codes.Unavailable, "connection refused")
+}
+
+func TestAFailedCompletionIsNotBlamedOnTheAtRiskPolicy(t *testing.T) {
+	f := newFixture(t)
+	f.want(pay, order("1", "ann", 300), 200, `"state":"paid"`)
+	f.edit = func(v *client.AccountValue) { v.FailedRegion, v.Blocked = "west", true }
+
+	f.service.coordinator = unrecovered{f}
+	f.want(refunds("1"), refundBody("r", 300), 503, "the payment is not posted to")
+	f.want("POST /lockstep/health", "", 200, `"waiting":1`)
+
+	f.service.coordinator = unreachable{f}
+	f.want(refunds("1"), refundBody("r", 300), 503, "gave no outcome")
+	f.want("POST /lockstep/health", "", 200, `"failed":1,`)
+	f.want("POST /lockstep/health", "", 200, `"waiting":1`)
+}
