@@ -51,8 +51,9 @@ func BeginMySQL(ctx context.Context, db *sql.DB, options *sql.TxOptions, l Limit
 		return nil, err
 	}
 	t := &Tx{conn: conn}
+	// MySQL makes LEAST of an unsigned and a signed integer a DECIMAL, which the variable refuses.
 	const set = "SET @lockstep_idle = @@SESSION.wait_timeout, @lockstep_wait = @@SESSION.innodb_lock_wait_timeout," +
-		" SESSION wait_timeout = %d, SESSION innodb_lock_wait_timeout = LEAST(@@SESSION.innodb_lock_wait_timeout, %d)"
+		" SESSION wait_timeout = %d, SESSION innodb_lock_wait_timeout = CAST(LEAST(@@SESSION.innodb_lock_wait_timeout, %d) AS UNSIGNED)"
 	if _, err = conn.ExecContext(ctx, fmt.Sprintf(set, int64(math.Ceil(l.Idle.Seconds())), int64(math.Round(l.LockWait.Seconds())))); err == nil {
 		t.Tx, err = conn.BeginTx(ctx, options)
 	}
