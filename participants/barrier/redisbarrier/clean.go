@@ -57,12 +57,7 @@ func (b *Barrier) Clean(ctx context.Context, o barrier.CleanOptions) (barrier.Cl
 		floors[n] = min(oldest-1, o.Now().Add(-o.Keep).UnixMilli())
 	}
 	raised := map[int]bool{}
-	for cursor := uint64(0); ; {
-		var keys []string
-		keys, cursor, err = b.client.Scan(ctx, cursor, slot.GidPrefix+"*", int64(o.Batch)).Result()
-		if err != nil {
-			return done, fmt.Errorf("clean Redis barrier: %w", err)
-		}
+	err = b.scan(ctx, slot.GidPrefix+"*", int64(o.Batch), func(keys []string) error {
 		var ended []string
 		for _, key := range keys {
 			gid, ok := gidOf(key)
@@ -77,7 +72,7 @@ func (b *Barrier) Clean(ctx context.Context, o barrier.CleanOptions) (barrier.Cl
 			}
 			if !raised[n] {
 				if err := raiseFloor.Run(ctx, b.client, []string{b.options.fence(n)}, floor).Err(); err != nil {
-					return done, fmt.Errorf("clean Redis barrier: raise the floor of slot %d: %w", n, err)
+					return fmt.Errorf("raise the floor of slot %d: %w", n, err)
 				}
 				raised[n] = true
 				done.Raised++
@@ -87,14 +82,16 @@ func (b *Barrier) Clean(ctx context.Context, o barrier.CleanOptions) (barrier.Cl
 		if len(ended) > 0 {
 			n, err := b.client.Unlink(ctx, ended...).Result()
 			if err != nil {
-				return done, fmt.Errorf("clean Redis barrier: %w", err)
+				return err
 			}
 			done.Timed += int(n)
 		}
-		if cursor == 0 {
-			return done, nil
-		}
+		return nil
+	})
+	if err != nil {
+		return done, fmt.Errorf("clean Redis barrier: %w", err)
 	}
+	return done, nil
 }
 
 // gidOf takes a mark's name apart, from its end: a gid may have hyphens, the rest has none.

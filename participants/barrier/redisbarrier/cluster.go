@@ -42,3 +42,52 @@ func (o Options) checkServer(ctx context.Context, client redis.UniversalClient) 
 	}
 	return err
 }
+
+// owner returns a client of the node that has the barrier's keys. A sharded client sends a command without a key, such as INFO, SCAN
+// or CONFIG, to any node.
+func (b *Barrier) owner(ctx context.Context) (node redis.Cmdable, err error) {
+	switch client := b.client.(type) {
+	case *redis.ClusterClient:
+		node, err = client.MasterForKey(ctx, b.options.storeKey())
+	case *redis.Ring:
+		node, err = client.GetShardClientForKey(b.options.storeKey())
+	default:
+		return client, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("find the Redis node of the prefix %s: %w", b.options.Prefix, err)
+	}
+	return node, nil
+}
+
+// forgetOwner is called when the owner has failed a command. A node's own client follows no redirection, so the cluster's client
+// must learn of a failover or a moved slot before the caller tries again.
+func (b *Barrier) forgetOwner(ctx context.Context) {
+	if cluster, ok := b.client.(*redis.ClusterClient); ok {
+		cluster.ReloadState(ctx)
+	}
+}
+
+// scan calls visit with each page of the keys that match pattern. It stays on one node, because a cursor means nothing to another.
+func (b *Barrier) scan(ctx context.Context, pattern string, pageSize int64, visit func(keys []string) error) error {
+	node, err := b.owner(ctx)
+	if err != nil {
+		return err
+	}
+	for cursor := uint64(0); ; {
+		pipe := node.Pipeline()
+		page := pipe.Scan(ctx, cursor, pattern, pageSize)
+		if _, clustered := b.client.(*redis.ClusterClient); clustered {
+			pipe.HMGet(ctx, b.options.fence(0), "epoch") // A node that has lost the slot refuses this, but would scan and find nothing.
+		}
+		if _, err := pipe.Exec(ctx); err != nil {
+			b.forgetOwner(ctx)
+			return err
+		}
+		var keys []string
+		keys, cursor = page.Val()
+		if err := visit(keys); err != nil || cursor == 0 {
+			return err
+		}
+	}
+}

@@ -90,11 +90,7 @@ func (b *Barrier) Ops(ctx context.Context, branches []barrier.BranchKey) (map[ba
 func (b *Barrier) Tries(ctx context.Context, slots []int) ([]barrier.Try, error) {
 	const suffix = "-" + barrier.OpTry + "-" + firstCall
 	open := []barrier.Try{}
-	for cursor := uint64(0); ; {
-		keys, next, err := b.client.Scan(ctx, cursor, "*"+suffix, scanPage).Result()
-		if err != nil {
-			return nil, fmt.Errorf("list the open tries: %w", err)
-		}
+	err := b.scan(ctx, "*"+suffix, scanPage, func(keys []string) error {
 		var branches []barrier.BranchKey
 		for _, key := range keys {
 			if gid, ok := gidOf(key); ok && slices.Contains(slots, barrier.SlotOf(gid)) {
@@ -103,17 +99,19 @@ func (b *Barrier) Tries(ctx context.Context, slots []int) ([]barrier.Try, error)
 		}
 		ops, err := b.Ops(ctx, branches)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		for _, k := range branches {
 			if has := ops[k]; has[barrier.OpTry] == barrier.OpTry && has[barrier.OpConfirm] == "" && has[barrier.OpCancel] == "" {
 				open = append(open, barrier.Try{BranchKey: k, TransType: "tcc", Durability: barrier.DurabilityRegional, State: barrier.StateTried})
 			}
 		}
-		if cursor = next; cursor == 0 {
-			return open, nil
-		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list the open tries: %w", err)
 	}
+	return open, nil
 }
 
 func (b *Barrier) timeOf(gid string) (millis int64, timed bool) {

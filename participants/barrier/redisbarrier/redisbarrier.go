@@ -135,9 +135,13 @@ func Migrate(ctx context.Context, client redis.UniversalClient, o Options) error
 // Durable returns nil if the server keeps every answered write through a crash and evicts nothing, and else what to
 // set. It says nothing of replicas.
 func (b *Barrier) Durable(ctx context.Context) error {
+	node, err := b.owner(ctx)
+	if err != nil {
+		return err
+	}
 	var errs []error
 	for _, want := range [][2]string{{"appendonly", "yes"}, {"appendfsync", "always"}, {"maxmemory-policy", "noeviction"}} {
-		got, err := b.client.ConfigGet(ctx, want[0]).Result()
+		got, err := node.ConfigGet(ctx, want[0]).Result()
 		if err != nil {
 			return fmt.Errorf("ask Redis for %s (if CONFIG is disabled, check the setting with your provider): %w", want[0], err)
 		}

@@ -186,9 +186,14 @@ func (h storeHash) Read(ctx context.Context, lanes []string) (storeguard.State, 
 	for _, lane := range lanes {
 		fields = append(fields, lane, lane+timeSuffix)
 	}
-	pipe := h.b.client.Pipeline()
+	node, err := h.b.owner(ctx)
+	if err != nil {
+		return found, err
+	}
+	pipe := node.Pipeline()
 	read, info := pipe.HMGet(ctx, h.b.options.storeKey(), fields...), pipe.Info(ctx, "server")
 	if _, err := pipe.Exec(ctx); err != nil && (read.Err() != nil || !isServerError(err)) {
+		h.b.forgetOwner(ctx)
 		return found, h.wrap(err)
 	}
 	found.Server = runID.FindString(info.Val())
