@@ -6,6 +6,7 @@ import (
 	"database/sql/driver"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"sync/atomic"
 
@@ -169,14 +170,30 @@ func (t *pipelinedTx) send(ctx context.Context, last *statement) error {
 	for _, s := range all {
 		if err := s.receive(results); err != nil {
 			_ = results.Close() // It returns the same error.
-			if s != last {
-				t.failure = err
+			if s == last {
+				return err
 			}
-			return err
+			t.failure = explainQueued(s, last, err)
+			return t.failure
 		}
 	}
 	t.failure = results.Close()
 	return t.failure
+}
+
+var tableOfStatement = regexp.MustCompile(`(?is)^\s*(?:INSERT\s+INTO|UPDATE|DELETE\s+FROM|(?:SELECT|WITH)\b.*?\b(?:FROM|INTO))\s+([\w."]+)(?:\s|$)`)
+
+// explainQueued names the table of the queued statement that failed, because a later statement's caller gets the error.
+func explainQueued(failed, last *statement, err error) error {
+	query := failed.query
+	if unprepared, ok := errors.AsType[pgx.ErrPreprocessingBatch](err); ok { // The driver reports it with the batch's first result.
+		query = unprepared.SQL()
+	}
+	match := tableOfStatement.FindStringSubmatch(query)
+	if match == nil || last != nil && query == last.query && query != failed.query {
+		return err
+	}
+	return fmt.Errorf("an earlier statement on the table %s failed: %w", match[1], err)
 }
 
 func (s *statement) receive(results pgx.BatchResults) (err error) {

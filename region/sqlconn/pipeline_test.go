@@ -6,9 +6,11 @@ import (
 	"context"
 	"database/sql"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -162,6 +164,29 @@ func TestNothingCommitsAfterAQueuedStatementHasFailed(t *testing.T) {
 			}
 			tx.End()
 			p.want(ctx, p.db.QueryContext, 0) // The table shows that the connection was kept.
+		}
+	})
+}
+
+func TestTheErrorOfAQueuedStatementNamesItsTable(t *testing.T) {
+	eachQueryMode(t, func(p *pipelineTest) {
+		ctx := p.Context()
+		_, err := p.db.ExecContext(ctx, "CREATE TEMPORARY TABLE history (reason varchar(2))")
+		p.must(err)
+		for _, statement := range []string{"INSERT INTO history (reason) VALUES ($1)", "UPDATE history SET missing = $1"} {
+			tx := p.begin()
+			_, err = tx.ExecContext(Queued(ctx), statement, "too long")
+			p.must(err)
+			if err := insert(ctx, tx, 1); !strings.Contains(fmt.Sprint(err), "earlier statement on the table history") {
+				p.Errorf("after %s, the next statement returned %v", statement, err)
+			}
+			tx.End()
+		}
+		tx := p.begin()
+		defer tx.End()
+		p.must(insert(Queued(ctx), tx, 1))
+		if _, err := tx.ExecContext(ctx, "UPDATE history SET missing = $1", 1); err == nil || strings.Contains(err.Error(), "earlier") {
+			p.Errorf("a statement's own error is %v", err)
 		}
 	})
 }
