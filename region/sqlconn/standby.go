@@ -44,13 +44,14 @@ const leastSemiSyncTimeout = 24 * time.Hour
 type MySQLReplication struct {
 	// Synchronous means that semi-synchronous replication, Group Replication or Galera is on.
 	Synchronous bool
-	// Risks name the semi-synchronous settings under which a failover can still lose a commit, each with its correct value.
+	// Risks name the settings and states under which a failover can still lose a commit, each with its correct value.
 	Risks []string
 }
 
-// ReadMySQLReplication needs no privilege.
+// ReadMySQLReplication needs a privilege only under Group Replication: SELECT on performance_schema.replication_group_members.
 func ReadMySQLReplication(ctx context.Context, db *sql.DB) (_ MySQLReplication, err error) {
-	rows, err := db.QueryContext(ctx, `SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'rpl_semi_sync%' OR Variable_name IN ('group_replication_group_name', 'wsrep_on')`)
+	rows, err := db.QueryContext(ctx, `SHOW GLOBAL VARIABLES WHERE Variable_name LIKE 'rpl_semi_sync%'
+		OR Variable_name IN ('group_replication_group_name', 'group_replication_consistency', 'wsrep_on')`)
 	if err != nil {
 		return MySQLReplication{}, err
 	}
@@ -63,14 +64,56 @@ func ReadMySQLReplication(ctx context.Context, db *sql.DB) (_ MySQLReplication, 
 		}
 		variables[name] = value
 	}
-	return judgeMySQLReplication(variables), rows.Err()
+	if err := rows.Err(); err != nil {
+		return MySQLReplication{}, err
+	}
+	var g group
+	if variables["group_replication_group_name"] != "" {
+		const members = `SELECT COALESCE(MAX(CASE WHEN MEMBER_ID = @@server_uuid THEN MEMBER_STATE END), 'OFFLINE'),
+			COUNT(CASE WHEN MEMBER_STATE = 'ONLINE' THEN 1 END) FROM performance_schema.replication_group_members`
+		g.unreadable = db.QueryRowContext(ctx, members).Scan(&g.ownState, &g.online)
+	}
+	return judgeMySQLReplication(variables, g), nil
 }
 
-func judgeMySQLReplication(variables map[string]string) MySQLReplication {
-	r := MySQLReplication{Synchronous: variables["group_replication_group_name"] != "" || variables["wsrep_on"] == "ON"}
-	if r.Synchronous {
-		return r
+// group is a server's view of its replication group.
+type group struct {
+	ownState   string
+	online     int
+	unreadable error
+}
+
+func judgeMySQLReplication(variables map[string]string, g group) MySQLReplication {
+	if variables["wsrep_on"] == "ON" {
+		return MySQLReplication{Synchronous: true}
 	}
+	semiSync := judgeSemiSync(variables)
+	// A group's name stays configured after the server has left it.
+	if variables["group_replication_group_name"] == "" || g.ownState == "OFFLINE" && semiSync.Synchronous {
+		return semiSync
+	}
+	return judgeGroup(variables["group_replication_consistency"], g)
+}
+
+func judgeGroup(consistency string, g group) (r MySQLReplication) {
+	switch {
+	case g.unreadable != nil:
+		r.Risks = []string{fmt.Sprintf("the state of Group Replication is unknown: %v (grant SELECT on performance_schema.replication_group_members)", g.unreadable)}
+	case g.ownState != "ONLINE":
+		r.Risks = []string{"this server is " + g.ownState + " in its replication group (start Group Replication)"}
+	case g.online < 2:
+		r.Risks = []string{"no other member of the replication group is ONLINE (add members)"}
+	default:
+		r.Synchronous = true
+	}
+	if consistency == "" || consistency == "EVENTUAL" { // Every other level includes BEFORE_ON_PRIMARY_FAILOVER.
+		r.Risks = append(r.Risks, "group_replication_consistency="+cmp.Or(consistency, "unknown")+
+			" lets a new primary serve before it has applied all commits (set BEFORE_ON_PRIMARY_FAILOVER)")
+	}
+	return r
+}
+
+func judgeSemiSync(variables map[string]string) (r MySQLReplication) {
 	for _, prefix := range []string{"rpl_semi_sync_source_", "rpl_semi_sync_master_"} {
 		if variables[prefix+"enabled"] != "ON" {
 			continue

@@ -1,6 +1,7 @@
 package sqlconn
 
 import (
+	"errors"
 	"strings"
 	"testing"
 )
@@ -24,7 +25,7 @@ func TestSemiSynchronousSettingsThatLoseCommitsAreNamed(t *testing.T) {
 			name, value, _ := strings.Cut(setting, "=")
 			variables[c.prefix+name] = value
 		}
-		got := judgeMySQLReplication(variables)
+		got := judgeMySQLReplication(variables, group{})
 		if got.Synchronous != c.synchronous || len(got.Risks) != len(c.risks) {
 			t.Fatalf("%s: %+v", c.settings, got)
 		}
@@ -32,6 +33,30 @@ func TestSemiSynchronousSettingsThatLoseCommitsAreNamed(t *testing.T) {
 			if !strings.Contains(got.Risks[i], c.prefix+want) {
 				t.Errorf("%s: %q does not name %s", c.settings, got.Risks[i], want)
 			}
+		}
+	}
+}
+
+func TestAGroupIsSafeOnlyWithOnlineMembersThatApplyTheirBacklog(t *testing.T) {
+	const safe = "BEFORE_ON_PRIMARY_FAILOVER"
+	for _, c := range []struct {
+		consistency string
+		group       group
+		synchronous bool
+		risk        string
+	}{
+		{safe, group{ownState: "ONLINE", online: 3}, true, ""},
+		{"AFTER", group{ownState: "ONLINE", online: 2}, true, ""},
+		{"EVENTUAL", group{ownState: "ONLINE", online: 3}, true, "group_replication_consistency=EVENTUAL"},
+		{"", group{ownState: "ONLINE", online: 3}, true, "group_replication_consistency=unknown"},
+		{safe, group{ownState: "ONLINE", online: 1}, false, "no other member"},
+		{safe, group{ownState: "OFFLINE"}, false, "is OFFLINE"},
+		{safe, group{ownState: "RECOVERING", online: 2}, false, "is RECOVERING"},
+		{safe, group{unreadable: errors.New("denied")}, false, "grant SELECT"},
+	} {
+		got := judgeMySQLReplication(map[string]string{"group_replication_group_name": "g", "group_replication_consistency": c.consistency}, c.group)
+		if risks := strings.Join(got.Risks, "; "); got.Synchronous != c.synchronous || (risks == "") != (c.risk == "") || !strings.Contains(risks, c.risk) {
+			t.Errorf("%s, %+v: %+v", c.consistency, c.group, got)
 		}
 	}
 }
