@@ -36,7 +36,7 @@ func (b *Barrier) limits(ctx context.Context, lockWait time.Duration) sqlconn.Li
 func (d Dialect) begin(ctx context.Context, db *sql.DB, options *sql.TxOptions, l sqlconn.Limits) (*sqlconn.Tx, error) {
 	switch d {
 	case PostgreSQL:
-		return sqlconn.BeginPostgres(ctx, db, options, l)
+		return sqlconn.BeginDurablePostgres(ctx, db, options, l)
 	case MySQL:
 		return sqlconn.BeginMySQL(ctx, db, options, l)
 	default:
@@ -108,16 +108,19 @@ func (f *facts) wrote() bool {
 	return slices.ContainsFunc(f.members, func(own found) bool { return own.first && !own.deferred || own.tombstone })
 }
 
-// warnOfStandbys logs the settings under which a server acknowledges commits that its standbys may lack.
+// warnOfStandbys logs the settings under which a server acknowledges commits that it or its standbys may lose.
 func warnOfStandbys(ctx context.Context, db *sql.DB, d Dialect) {
 	var risks []string
 	var err error
 	switch d {
 	case PostgreSQL:
-		var setting string
-		if err = db.QueryRowContext(ctx, "SELECT CASE WHEN current_setting('synchronous_standby_names') = '' THEN '' ELSE current_setting('synchronous_commit') END").
-			Scan(&setting); setting == "off" || setting == "local" {
-			risks = []string{"synchronous_commit=" + setting + " does not wait for the standby (set on)"}
+		var setting, standbys string
+		err = db.QueryRowContext(ctx, "SELECT current_setting('synchronous_commit'), current_setting('synchronous_standby_names')").Scan(&setting, &standbys)
+		if setting == "off" { // The pool is the caller's own, or it leads to a pooler.
+			slog.Warn("synchronous_commit is off, so a database crash can lose writes other than branch calls; set it to on")
+		}
+		if setting == "local" && standbys != "" {
+			risks = []string{"synchronous_commit=local does not wait for the standby (set on)"}
 		}
 	case MySQL:
 		var r sqlconn.MySQLReplication

@@ -120,5 +120,5 @@ func OpenPostgres(ctx context.Context, url string) (*sql.DB, error) {
 		return nil, fmt.Errorf("open PostgreSQL: %w", err)
 	}
 	delete(config.RuntimeParams, "durability") // an option of the journal, which may share the URL
-	return ready(ctx, sqlconn.OpenPostgres(config, sqlconn.PostgresOptions{}), "PostgreSQL")
+	return ready(ctx, sqlconn.OpenPostgres(config, sqlconn.PostgresOptions{SynchronousSessions: true}), "PostgreSQL")
 }

@@ -29,14 +29,25 @@ type Tx struct {
 
 // BeginPostgres sets the limits for the transaction only, so they also work behind a pooler.
 func BeginPostgres(ctx context.Context, db *sql.DB, options *sql.TxOptions, l Limits) (*Tx, error) {
+	return beginPostgres(ctx, db, options, l, setPostgresLimits)
+}
+
+// BeginDurablePostgres is BeginPostgres for a transaction whose commit must survive a crash. It overrides synchronous_commit=off.
+func BeginDurablePostgres(ctx context.Context, db *sql.DB, options *sql.TxOptions, l Limits) (*Tx, error) {
+	const durable = ", CASE current_setting('synchronous_commit') WHEN 'off' THEN set_config('synchronous_commit', 'on', true) END"
+	return beginPostgres(ctx, db, options, l, setPostgresLimits+durable)
+}
+
+const setPostgresLimits = "SELECT set_config('idle_in_transaction_session_timeout', $1, true), set_config('lock_timeout'," +
+	" least($2::text::bigint, nullif(extract(epoch FROM current_setting('lock_timeout')::interval) * 1000, 0))::bigint::text, true)"
+
+func beginPostgres(ctx context.Context, db *sql.DB, options *sql.TxOptions, l Limits, set string) (*Tx, error) {
 	ctx = Queued(ctx)
 	tx, err := db.BeginTx(ctx, options)
 	if err != nil {
 		return nil, err
 	}
 	millis := func(d time.Duration) string { return fmt.Sprint(min(max(d.Milliseconds(), 1), math.MaxInt32)) }
-	const set = "SELECT set_config('idle_in_transaction_session_timeout', $1, true), set_config('lock_timeout'," +
-		" least($2::text::bigint, nullif(extract(epoch FROM current_setting('lock_timeout')::interval) * 1000, 0))::bigint::text, true)"
 	if _, err := tx.ExecContext(ctx, set, millis(l.Idle), millis(l.LockWait)); err != nil {
 		return nil, errors.Join(fmt.Errorf("limit the transaction: %w", err), tx.Rollback())
 	}

@@ -16,6 +16,8 @@ import (
 type PostgresOptions struct {
 	// SynchronousCommit overrides synchronous_commit=off for transactions and Exec calls.
 	SynchronousCommit bool
+	// SynchronousSessions overrides it only on direct connections, where that costs nothing for each transaction.
+	SynchronousSessions bool
 	// URLFile, if set, holds a URL whose user and password each new connection uses.
 	URLFile string
 }
@@ -91,7 +93,7 @@ func (c *postgresConnector) Connect(ctx context.Context) (driver.Conn, error) {
 	case pooled:
 		return withPipeline(wrapper), nil
 	}
-	if _, err = conn.Exec(ctx, keepalives); err == nil && c.options.SynchronousCommit {
+	if _, err = conn.Exec(ctx, keepalives); err == nil && (c.options.SynchronousCommit || c.options.SynchronousSessions) {
 		_, err = conn.Exec(ctx, synchronousCommit, false)
 	}
 	if err != nil {
