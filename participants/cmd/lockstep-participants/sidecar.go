@@ -22,6 +22,7 @@ type sidecarCmd struct {
 	CreateTables bool   `help:"Create the file's tables if they are missing."`
 
 	Schema        string        `name:"barrier-schema" help:"Schema of the barrier's tables. Regions that share a MySQL or MariaDB server need one each." placeholder:"NAME"`
+	DBConnections int           `name:"db-connections" help:"Maximum connections from this process to a PostgreSQL or MySQL database." default:"32"`
 	Clean         []string      `help:"Admin URLs of all the region's coordinators. Enables hourly deletion of expired barrier rows." placeholder:"URL"`
 	Monitors      []string      `name:"allow-monitor" help:"Certificates that may read /metrics and nothing else, named as in --allow-coordinator." placeholder:"NAME"`
 	PortFile      string        `help:"Write the listening port to this file once it is served." type:"path"`
@@ -32,8 +33,14 @@ type sidecarCmd struct {
 	Upstream coordinatorFlags `embed:""`
 }
 
+// sidecarConnectionsMin is the smallest pool that is tested.
+const sidecarConnectionsMin = dbConnectionsMin / 2
+
 // Validate requires authentication off loopback.
 func (c *sidecarCmd) Validate() error {
+	if c.DBConnections < sidecarConnectionsMin {
+		return fmt.Errorf("--db-connections must be at least %d", sidecarConnectionsMin)
+	}
 	if len(c.Monitors) > 0 && c.Listener.Cert == "" {
 		return errors.New("--allow-monitor requires --tls-cert")
 	}
@@ -48,7 +55,7 @@ func (c *sidecarCmd) Run(signalled context.Context, log *slog.Logger) (err error
 	}
 	ctx, stop := delayShutdown(signalled, c.ShutdownDelay, log)
 	defer stop()
-	set := &assembly{upstream: &c.Upstream, clean: c.Clean, log: log}
+	set := &assembly{upstream: &c.Upstream, clean: c.Clean, connections: c.DBConnections, log: log}
 	defer func() { err = errors.Join(err, set.close()) }()
 	service, err := c.open(ctx, set)
 	if err != nil {
