@@ -53,7 +53,9 @@ func hashOf(dir string) string {
 }
 
 // contained says that a server is a container of the set's.
-func (s *serverSet) contained(sv *server) bool { return s.Project != "" && sv.Kind != etcd }
+func (s *serverSet) contained(sv *server) bool {
+	return s.Project != "" && sv.Kind != etcd && sv.Kind != mysql
+}
 
 // composeArgs is a call of compose for this set's project and no other.
 func (s *serverSet) composeArgs(args ...string) []string {

@@ -83,7 +83,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 type upCmd struct {
 	dirFlag
-	Only []string `help:"Only these servers, as processes; nothing is installed for them. The directory keeps to it." placeholder:"SERVER"`
+	Only []string `help:"Only these servers, as processes; nothing is installed for them, except MySQL 8.4 for mysql. The directory keeps to it." placeholder:"SERVER"`
 }
 
 func (c *upCmd) Run(ctx context.Context, o out) error {
@@ -136,7 +136,7 @@ func (c *planCmd) Run(ctx context.Context, o out) error {
 
 type runCmd struct {
 	Faketime bool     `help:"Install libfaketime too where that is allowed; without it the command runs all the same."`
-	Only     []string `help:"Only these servers: the others would take processor time from a measurement." placeholder:"SERVER"`
+	Only     []string `help:"Only these servers: the others would take processor time from a measurement. Name mysql to get MySQL 8.4 instead of MariaDB." placeholder:"SERVER"`
 
 	Command []string `arg:"" passthrough:"" help:"The command, after --."`
 }

@@ -28,6 +28,7 @@ type kind string
 const (
 	postgres kind = "postgres"
 	mariadb  kind = "mariadb"
+	mysql    kind = "mysql"
 	redis    kind = "redis"
 	etcd     kind = "etcd"
 	kafka    kind = "kafka"
@@ -61,7 +62,7 @@ func (sv *server) stopSignal() syscall.Signal {
 		return syscall.SIGKILL // a member that leaves in good order waits for others that are leaving too
 	case kafka:
 		return syscall.SIGKILL // its data goes with it, and a broker in good order takes seconds to leave
-	case mariadb, redis:
+	case mariadb, mysql, redis:
 	}
 	return syscall.SIGTERM
 }
@@ -73,7 +74,7 @@ func (sv *server) url(s *serverSet) string {
 	case postgres:
 		u.Scheme, u.User, u.Path = "postgres", url.UserPassword(sqlUser, s.Password), sqlDatabase
 		u.RawQuery = "sslmode=disable"
-	case mariadb:
+	case mariadb, mysql:
 		u.Scheme, u.User, u.Path = "mysql", url.UserPassword(sqlUser, s.Password), sqlDatabase
 	case redis:
 		u.Scheme, u.User, u.Path = "redis", url.UserPassword("", s.Password), "0"
@@ -92,7 +93,7 @@ func (sv *server) probe(ctx context.Context, s *serverSet) error {
 	switch sv.Kind {
 	case postgres:
 		return pingSQL(ctx, "pgx", sv.url(s))
-	case mariadb:
+	case mariadb, mysql:
 		return pingSQL(ctx, "mysql", fmt.Sprintf("%s:%s@tcp(%s)/%s", sqlUser, s.Password, sv.addr(), sqlDatabase))
 	case redis:
 		return pingRedis(ctx, sv.addr(), s.Password)
@@ -281,6 +282,8 @@ func (s *serverSet) prepare(ctx context.Context, sv *server) ([]string, error) {
 			argv = append(argv, "--user=root") // its data is private; MariaDB wants to be told that root is meant
 		}
 		return argv, nil
+	case mysql:
+		return mysqlArgv(ctx, data, "--port="+port, "--bind-address=127.0.0.1", "--socket=mysql.sock", "--loose-mysqlx=OFF", "--max-connections=500")
 	case redis:
 		return []string{s.have.redis, filepath.Join(data, "redis.conf")}, nil
 	case kafka:
@@ -337,6 +340,8 @@ func (s *serverSet) initialise(ctx context.Context, sv *server, data string) err
 			return err
 		}
 		return os.WriteFile(filepath.Join(data, "lockstep-init.sql"), []byte(sql), 0o600)
+	case mysql:
+		return s.initMySQL(ctx, sv, data)
 	case redis:
 		conf := fmt.Sprintf("bind 127.0.0.1\nport %d\ndir \"%s\"\nrequirepass %s\nsave \"\"\ndaemonize no\n", sv.Port, s.dataPath(sv.Name), s.Password)
 		if sv.AOF {

@@ -165,6 +165,9 @@ func ensure(ctx context.Context, dir string, withOwner bool, progress io.Writer,
 
 // known refuses names of servers that there are not.
 func known(only []string) error {
+	if slices.Contains(only, "mysql") && slices.Contains(only, "mariadb") {
+		return errors.New("--only: choose mysql or mariadb, because both set LOCKSTEP_TEST_MYSQL_URL")
+	}
 	for _, name := range only {
 		if !slices.Contains(serverNames, name) {
 			return fmt.Errorf("--only %s: there are %s", name, strings.Join(serverNames, ", "))
@@ -295,6 +298,9 @@ func plan(dir string, contained bool, only ...string) (*serverSet, error) {
 		{Name: "etcd3", Kind: etcd, Port: ports[8], PeerPort: ports[9]},
 		{Name: "kafka", Kind: kafka, Port: ports[10], PeerPort: ports[11]},
 	}
+	if slices.Contains(only, "mysql") { // It takes the place of MariaDB.
+		s.Servers[1] = &server{Name: "mysql", Kind: mysql, Port: ports[1]}
+	}
 	s.Servers = slices.DeleteFunc(s.Servers, func(sv *server) bool { return len(only) > 0 && !slices.Contains(only, sv.Name) })
 	return s, writeJSON(filepath.Join(abs, stateFile), s)
 }
@@ -321,7 +327,7 @@ func othersMayEnter(dir string) bool {
 	}
 }
 
-var serverNames = []string{"postgres", "mariadb", "redis", "redis-aof", "etcd1", "etcd2", "etcd3", "kafka"}
+var serverNames = []string{"postgres", "mariadb", "mysql", "redis", "redis-aof", "etcd1", "etcd2", "etcd3", "kafka"}
 
 // remove deletes what devctl makes in a directory, the mark last, and the directory itself if nobody else uses it.
 func remove(dir string) error {
@@ -428,7 +434,7 @@ func (s *serverSet) env() []string {
 			endpoints = append(endpoints, "http://"+sv.addr())
 			pids, dirs, names = append(pids, pid), append(dirs, data), append(names, sv.Name)
 		default:
-			key := "LOCKSTEP_TEST_" + map[string]string{"postgres": "POSTGRES", "mariadb": "MYSQL", "redis": "REDIS", "redis-aof": "REDIS_AOF", "kafka": "KAFKA"}[sv.Name]
+			key := "LOCKSTEP_TEST_" + map[string]string{"postgres": "POSTGRES", "mariadb": "MYSQL", "mysql": "MYSQL", "redis": "REDIS", "redis-aof": "REDIS_AOF", "kafka": "KAFKA"}[sv.Name]
 			if env = append(env, key+"_URL="+sv.url(s)); !s.contained(sv) { // a container's process and files are the engine's
 				env = append(env, key+"_PID="+pid, key+"_DATA_DIR="+data)
 			}
