@@ -109,7 +109,7 @@ LONG = $(shell sed -nE '/^Test/{s,/,$$/^,g;s,.*,^&$$,p;}' deploy/dev/long-tests.
 QUICK = -tags servers -short -skip '$(LONG)'
 # The tests create and drop hundreds of databases, which is much faster in memory. That needs 8 GB that may hold programs.
 IN_MEMORY = $(shell findmnt -nbo AVAIL,OPTIONS /dev/shm 2>/dev/null | awk '$$1 > 8e9 && !/noexec/ {print "/dev/shm"; exit}')
-test test-full test-changed: export TMPDIR ?= $(or $(IN_MEMORY),/tmp)
+test test-full test-changed test-databases: export TMPDIR ?= $(or $(IN_MEMORY),/tmp)
 # make unit leaves out whole deployments, the chaos suite and the benchmarks.
 SYSTEM := ./coordinator/e2e ./coordinator/demo ./coordinator/bench/... ./chaos/...
 # All packages except those given. The slowest come first, so that no long package runs alone at the end.
@@ -129,7 +129,7 @@ unit: test-programs ## the quick tests; they need only Go
 	@$(GOTEST) -short -skip '$(LONG)' $(call except,$(SYSTEM))
 
 .PHONY: test test-full
-test: ## what CI runs: lint, compat, and the tests on real servers; first lists what it installs and starts
+test: ## the first step of CI: lint, compat, and the tests on real servers; first lists what it installs and starts
 test-full: ## make test, plus mutants, DTM under chaos, Spin and the long server matrices
 test test-full: devctl
 	@echo "make $@: lint and compatibility checks, then the tests with these servers:"
@@ -180,6 +180,10 @@ java-with-servers: test-programs
 	$(MVN) -f participants/java/pom.xml install
 	$(MVN) -f participants/java/plan-example/pom.xml compile
 	@$(GOTEST) -tags servers,infra -run TestExample ./chaos/internal/javatest
+
+.PHONY: test-databases
+test-databases: test-programs ## commit transactions on MySQL 8.4, Redis Cluster, PgBouncer and PostgreSQL 18; installs them, and needs Debian and micromamba
+	@$(GOTEST) -tags servers,infra -run '^TestSupported' ./coordinator/internal/dbtest
 
 .PHONY: test-infra
 test-infra: devctl test-programs ## failover, authentication and least privilege on production-like servers; needs micromamba (docs/testing.md)

@@ -48,7 +48,7 @@ func startPgBouncer(t *testing.T) database {
 	libraries, err := filepath.Glob(root + "/usr/lib/*-linux-gnu")
 	must(t, err)
 	must(t, os.WriteFile(dir+"/users", []byte("\"postgres\" \"\"\n\"owner\" \"\"\n\"app\" \"\"\n"), 0o600))
-	must(t, os.WriteFile(dir+"/ini", fmt.Appendf(nil, "[databases]\npay = host=127.0.0.1 port=%s\n[pgbouncer]\nlisten_addr=127.0.0.1\nlisten_port=%s\n"+
+	must(t, os.WriteFile(dir+"/ini", fmt.Appendf(nil, "[databases]\n* = host=127.0.0.1 port=%s\n[pgbouncer]\nlisten_addr=127.0.0.1\nlisten_port=%s\n"+
 		"pool_mode=transaction\nserver_reset_query_always=1\nauth_type=trust\nauth_file=%s/users\nunix_socket_dir=\n", portOf(d.addr), portOf(addr), dir), 0o600))
 	start(t, addr, unprivileged("env", "LD_LIBRARY_PATH="+strings.Join(libraries, ":"), root+"/usr/sbin/pgbouncer", dir+"/ini")...)
 	d.addr = addr

@@ -17,8 +17,8 @@ import (
 
 // payments is lockstep-participants payments with its embedded coordinator. Each name has a buyer, a merchant and an article.
 type payments struct {
-	t                 *testing.T
-	addr, regionsFile string
+	t                       *testing.T
+	addr, grpc, regionsFile string
 }
 
 func startPayments(t *testing.T, database string, names ...string) *payments {
@@ -28,10 +28,10 @@ func startPayments(t *testing.T, database string, names ...string) *payments {
 // startPaymentsWith adds variables to the environment of the service and its coordinator.
 func startPaymentsWith(t *testing.T, environment []string, database string, names ...string) *payments {
 	dir := t.TempDir()
-	p := &payments{t: t, addr: freeAddr(t), regionsFile: filepath.Join(dir, "regions.yaml")}
+	p := &payments{t: t, addr: freeAddr(t), grpc: freeAddr(t), regionsFile: filepath.Join(dir, "regions.yaml")}
 	_, program := programs(t)
 	argv := []string{program, "payments", "--listen", p.addr, "--data-dir", dir, "--db", database,
-		"--grpc-addr", freeAddr(t), "--http-addr", freeAddr(t), "--admin-addr", freeAddr(t)}
+		"--grpc-addr", p.grpc, "--http-addr", freeAddr(t), "--admin-addr", freeAddr(t)}
 	if u, err := url.Parse(database); err == nil && u.Scheme == "mysql" {
 		argv = append(argv, "--barrier-schema", u.Path[1:])
 	}

@@ -1,4 +1,4 @@
-// Package testtools installs the servers of `make test-infra` into the user's cache directory.
+// Package testtools installs the servers of `make test-databases` and `make test-infra` into the user's cache directory.
 package testtools
 
 import (
@@ -21,7 +21,9 @@ func Conda(t testing.TB, spec string) string {
 // Debian unpacks Debian packages without starting their services, and returns the root directory.
 func Debian(t testing.TB, packages ...string) string {
 	t.Helper()
-	return install(t, packages[0], `mkdir -p "$0" && cd "$0" && apt-get -qq download "$@" && for f in *.deb; do dpkg -x "$f" . || exit; done`, packages...)
+	// A new machine may have no package lists, or outdated ones.
+	const download = `{ apt-get -qq download "$@" || { apt-get -qq update && apt-get -qq download "$@"; }; }`
+	return install(t, packages[0], `mkdir -p "$0" && cd "$0" && `+download+` && for f in *.deb; do dpkg -x "$f" . || exit; done`, packages...)
 }
 
 // install runs script, with the target directory as $0, unless an earlier run has completed.
