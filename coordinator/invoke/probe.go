@@ -9,10 +9,11 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 const (
-	probePath    = "/lockstep/probe"
+	probePath    = protocol.Probe
 	probeTimeout = time.Second
 	// probeKept is how long a destination's answer to a probe is reused.
 	probeKept = time.Minute

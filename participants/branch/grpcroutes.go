@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -22,7 +23,7 @@ import (
 // This file lets coordinators check and recover the database of a participant that they reach only over gRPC.
 
 // grpcRoutes are the paths that batchpb.RouteMethod carries.
-var grpcRoutes = []string{storecheck.Path, "/lockstep/probe", "/lockstep/fence", "/lockstep/tries", "/lockstep/inspect"}
+var grpcRoutes = protocol.Routes(protocol.OverGRPC)
 
 type grpcHandler = func(ctx context.Context, raw []byte) ([]byte, error)
 

@@ -14,7 +14,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
-	"github.com/lockstep-tx/lockstep/region/plans"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 type connectedAtKey struct{}
@@ -68,7 +68,7 @@ func (statusOnly) Write(body []byte) (int, error) { return len(body), nil }
 func (g *Guard) requestAudience(r *http.Request, apiPaths []string) audience {
 	route, query := path.Clean(r.URL.Path), r.URL.Query()
 	endsIn := func(suffix string) bool { return strings.HasSuffix(route, suffix) }
-	control := slices.ContainsFunc(RegionPaths, endsIn) || endsIn(BatchPath) || endsIn("/lockstep/read") || endsIn(ReplayPath) || endsIn(plans.Path)
+	control := slices.ContainsFunc(controlPaths, endsIn)
 	api := slices.ContainsFunc(apiPaths, func(p string) bool {
 		prefix := strings.TrimSuffix(p, "/") + "/"
 		return strings.HasPrefix(route+"/", prefix) || strings.HasPrefix(r.URL.Path, prefix)
@@ -99,3 +99,6 @@ func namesCall(query url.Values, intended string) bool {
 	}
 	return err == nil
 }
+
+// controlPaths are all routes of the participant protocol.
+var controlPaths = protocol.Routes(0)

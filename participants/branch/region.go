@@ -13,7 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/history"
-	"github.com/lockstep-tx/lockstep/region/storecheck"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // OpApply is the op of a call that posts a committed effect of another home to the copy here. It shares its barrier row with
@@ -81,11 +81,7 @@ type Probe struct {
 const snapshotBytesMax = 256 << 20
 
 // RegionPaths are what RegionHandler serves.
-var RegionPaths = []string{
-	"/lockstep/definitions", "/lockstep/definitions/all", "/lockstep/delivered", "/lockstep/blocks", "/lockstep/unusable", "/lockstep/audit", "/lockstep/repair", reopenPath, formatPath, healthPath, history.Path, storecheck.Path,
-	"/lockstep/probe", "/lockstep/state", "/lockstep/homes", "/lockstep/release", "/lockstep/released", "/lockstep/adopt", "/lockstep/refuse",
-	"/lockstep/inspect", "/lockstep/check", "/lockstep/unposted", "/lockstep/unheld", "/lockstep/cleaned", "/lockstep/mend", "/lockstep/tries", "/lockstep/fence", "/lockstep/risk", "/lockstep/settle", "/lockstep/effects",
-	"/lockstep/restore", "/lockstep/holds", "/lockstep/policy"}
+var RegionPaths = protocol.Routes(protocol.PerDatabase)
 
 // RegionHandler serves what the coordinators of a deployment with several regions ask (docs/regions.md): GET
 // /lockstep/probe and /lockstep/state, POST /lockstep/homes, /lockstep/release, GET /lockstep/released, POST

@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -167,7 +168,7 @@ func checkedReads(next http.Handler, databases func() []*Participant) http.Handl
 }
 
 // recoveryPaths do not depend on what the database has lost, so any coordinator may use them while it is being recovered.
-var recoveryPaths = []string{"/lockstep/state", "/lockstep/homes", "/lockstep/fence", "/lockstep/risk", "/lockstep/definitions", formatPath}
+var recoveryPaths = protocol.Routes(protocol.DuringRecovery)
 
 // requireStore answers 503 in place of next, unless the database is the registered one, and current.
 func (p *Participant) requireStore(next http.Handler) http.Handler {

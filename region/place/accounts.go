@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -148,9 +149,8 @@ func (p *Place) released(ctx context.Context, part *registry.Participant, m engi
 	}
 	// Every epoch that may follow E has the same hundreds, and so has the release between them.
 	released := m.Owner.Epoch - m.Owner.Epoch%100
-	raw, err := p.fetch(ctx, source, fmt.Sprintf("/lockstep/released?slot=%d&epoch=%d", m.Slot, released))
-	var gone *answerError
-	if errors.As(err, &gone) && gone.status == http.StatusNotFound {
+	raw, err := p.fetch(ctx, source, fmt.Sprintf(protocol.Released+"?slot=%d&epoch=%d", m.Slot, released))
+	if protocol.HasStatus(err, http.StatusNotFound) {
 		return p.lastReleased(ctx, part, m)
 	}
 	return raw, from, err
@@ -158,7 +158,7 @@ func (p *Place) released(ctx context.Context, part *registry.Participant, m engi
 
 // give has a participant here adopt a slot with what was released of it.
 func (p *Place) give(ctx context.Context, part *registry.Participant, m engine.Move, released []byte) error {
-	return p.move(ctx, part.Endpoints[p.cfg.Self], fmt.Sprintf("/lockstep/adopt?slot=%d&epoch=%d", m.Slot, m.Owner.Epoch), released)
+	return p.move(ctx, part.Endpoints[p.cfg.Self], fmt.Sprintf(protocol.Adopt+"?slot=%d&epoch=%d", m.Slot, m.Owner.Epoch), released)
 }
 
 // lastReleased gives what the last release of a slot gave, in whichever region: nobody can have moved the slot away from
@@ -181,9 +181,8 @@ func (p *Place) lastReleased(ctx context.Context, part *registry.Participant, m 
 
 // releasedBelow gives what an endpoint's last release of a slot before the move's owner gave, and its epoch; 0 where there was none.
 func (p *Place) releasedBelow(ctx context.Context, endpoint string, m engine.Move) ([]byte, slot.Epoch, error) {
-	raw, err := p.fetch(ctx, endpoint, fmt.Sprintf("/lockstep/released?slot=%d&epoch=%d&last=true", m.Slot, m.Owner.Epoch))
-	var none *answerError
-	if errors.As(err, &none) && none.status == http.StatusNotFound {
+	raw, err := p.fetch(ctx, endpoint, fmt.Sprintf(protocol.Released+"?slot=%d&epoch=%d&last=true", m.Slot, m.Owner.Epoch))
+	if protocol.HasStatus(err, http.StatusNotFound) {
 		return nil, 0, nil
 	}
 	var s struct{ Epoch slot.Epoch }
@@ -212,7 +211,7 @@ func (p *Place) introduce(ctx context.Context) {
 					homes = append(homes, home{Slot: n, Epoch: o.Epoch, Here: o.Region == p.cfg.Self})
 				}
 			}
-			if _, err := p.post(ctx, endpoint, "/lockstep/homes", homes); err != nil {
+			if _, err := p.post(ctx, endpoint, protocol.Homes, homes); err != nil {
 				if ctx.Err() == nil {
 					p.cfg.Log.Warn("could not notify a participant of its home slots; retrying", "participant", part.Name, "err", err)
 				}
@@ -238,10 +237,9 @@ func Probe(ctx context.Context, client *http.Client, endpoint string) (registry.
 	if !isHTTP(endpoint) {
 		return can, nil // the probe is HTTP; a participant over gRPC alone has none
 	}
-	raw, err := (&Place{cfg: Config{HTTP: client}}).get(ctx, endpoint, "/lockstep/probe")
-	var other *answerError
+	raw, err := protocol.Client{HTTP: client, Endpoint: endpoint}.Do(ctx, http.MethodGet, protocol.Probe, nil)
 	switch {
-	case errors.As(err, &other) && (other.status == http.StatusNotFound || other.status == http.StatusMethodNotAllowed || other.status == http.StatusNotImplemented):
+	case protocol.HasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented):
 		return can, nil
 	case err != nil:
 		return can, err

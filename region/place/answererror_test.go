@@ -11,7 +11,7 @@ func TestAParticipantsErrorHasNoTrailingNewline(t *testing.T) {
 		http.Error(w, `{"message":"down"}`, http.StatusServiceUnavailable)
 	}))
 	defer srv.Close()
-	const want = `HTTP status 503: {"message":"down"}`
+	want := srv.URL + `/lockstep/probe: 503 Service Unavailable: {"message":"down"}`
 	if _, err := Probe(t.Context(), srv.Client(), srv.URL); err == nil || err.Error() != want {
 		t.Errorf("got %q, want %q", err, want)
 	}

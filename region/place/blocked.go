@@ -3,16 +3,16 @@ package place
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // BlockedAccounts asks a participant's endpoint in this region for its blocked accounts. One that cannot block has none.
 func (p *Place) BlockedAccounts(ctx context.Context, part *registry.Participant) ([]AccountProblem, error) {
-	raw, err := p.roundTrip(ctx, http.MethodGet, part.Endpoints[p.cfg.Self], "/lockstep/blocks", nil)
-	if refusal, ok := errors.AsType[*answerError](err); ok && refusal.status == http.StatusNotFound {
+	raw, err := p.roundTrip(ctx, http.MethodGet, part.Endpoints[p.cfg.Self], protocol.Blocks, nil)
+	if protocol.HasStatus(err, http.StatusNotFound) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/applier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -27,7 +28,7 @@ func (p *Place) blockIncomplete(ctx context.Context, part *registry.Participant,
 		if hold {
 			cause = fmt.Sprintf("the hold of branch %s of %s could not be recreated: %s", f.Call.Branch, f.Call.Gid, f.Cause)
 		}
-		raw, err := p.post(ctx, part.Endpoints[p.cfg.Self], "/lockstep/blocks", map[string]any{
+		raw, err := p.post(ctx, part.Endpoints[p.cfg.Self], protocol.Blocks, map[string]any{
 			"slot": m.Slot, "epoch": m.Owner.Epoch, "gid": f.Call.Gid, "branch": f.Call.Branch, "path": path, "payload": f.Call.Payload, "hold": hold, "cause": cause,
 		})
 		var answer struct{ Blocked bool }

@@ -3,7 +3,6 @@ package place
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -11,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -122,7 +122,7 @@ func (p *Place) deliver(ctx context.Context, part *registry.Participant, to stri
 			Definitions []struct{ Account string }
 			Next        string
 		}
-		raw, err := p.get(ctx, source, "/lockstep/definitions?"+query.Encode())
+		raw, err := p.get(ctx, source, protocol.Definitions+"?"+query.Encode())
 		if err == nil {
 			err = json.Unmarshal(raw, &page)
 		}
@@ -135,12 +135,12 @@ func (p *Place) deliver(ctx context.Context, part *registry.Participant, to stri
 			Refused   []string
 			Bulk      bool
 		}
-		if raw, err = p.postRaw(ctx, part.Endpoints[to], "/lockstep/definitions", raw); err == nil {
+		if raw, err = p.postRaw(ctx, part.Endpoints[to], protocol.Definitions, raw); err == nil {
 			err = json.Unmarshal(raw, &result)
 		}
 		if err != nil {
 			// With a participant of an older release, users open each account in every region.
-			if old := (*answerError)(nil); !errors.As(err, &old) || old.status != http.StatusNotFound {
+			if !protocol.HasStatus(err, http.StatusNotFound) {
 				for _, d := range page.Definitions {
 					failed(d.Account, err.Error())
 				}
@@ -150,7 +150,7 @@ func (p *Place) deliver(ctx context.Context, part *registry.Participant, to stri
 		for account, cause := range result.Failed {
 			failed(account, cause)
 		}
-		if _, err := p.post(ctx, source, "/lockstep/delivered", map[string]any{"region": to, "peers": peers, "delivered": result.Delivered, "refused": result.Refused}); err != nil {
+		if _, err := p.post(ctx, source, protocol.Delivered, map[string]any{"region": to, "peers": peers, "delivered": result.Delivered, "refused": result.Refused}); err != nil {
 			return pass, err
 		}
 		for _, account := range result.Refused {

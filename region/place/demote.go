@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/batching"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -19,7 +20,7 @@ func (p *Place) demote(ctx context.Context, part *registry.Participant, h home) 
 	}
 	own, endpoint := []string{string(encoded)}, part.Endpoints[p.cfg.Self]
 	send := func(ctx context.Context, homes []string) (map[string]struct{}, error) {
-		return nil, p.move(ctx, endpoint, "/lockstep/homes", []byte("["+strings.Join(homes, ",")+"]"))
+		return nil, p.move(ctx, endpoint, protocol.Homes, []byte("["+strings.Join(homes, ",")+"]"))
 	}
 	if part.Compacts {
 		merger, _ := p.demotions.LoadOrStore(endpoint, &batching.Merger[struct{}]{Fetch: send, Timeout: time.Minute})

@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -151,7 +152,7 @@ type wireTry struct {
 
 func (p *Place) triesAt(ctx context.Context, endpoint string, fences []map[string]any, slots []int) ([]recovery.Try, error) {
 	if len(fences) > 0 {
-		if _, err := p.post(ctx, endpoint, "/lockstep/fence", fences); err != nil {
+		if _, err := p.post(ctx, endpoint, protocol.Fence, fences); err != nil {
 			return nil, fmt.Errorf("raise its fences: %w", err)
 		}
 	}
@@ -160,7 +161,7 @@ func (p *Place) triesAt(ctx context.Context, endpoint string, fences []map[strin
 
 // Tries asks a participant's endpoint for the tries of transactions of slots that nobody has ended there.
 func Tries(ctx context.Context, client *http.Client, endpoint string, slots []int) ([]recovery.Try, error) {
-	raw, err := (&Place{cfg: Config{HTTP: client}}).post(ctx, endpoint, "/lockstep/tries", map[string]any{"slots": slots})
+	raw, err := (&Place{cfg: Config{HTTP: client}}).post(ctx, endpoint, protocol.Tries, map[string]any{"slots": slots})
 	if err != nil {
 		return nil, err
 	}
@@ -258,12 +259,7 @@ func (p *Place) begun(gid txn.Gid) int64 {
 }
 
 // Effect is what a confirm does to an account: Amount in minor units, taken from it where Debit.
-type Effect struct {
-	Account  string `json:"account"`
-	Amount   int64  `json:"amount"`
-	Currency string `json:"currency"`
-	Debit    bool   `json:"debit"`
-}
+type Effect = protocol.Effect
 
 // Effects asks a participant's endpoint what a branch's confirm does; path is the confirm's behind the endpoint. An error where
 // it does not say.
@@ -271,20 +267,5 @@ func Effects(ctx context.Context, client *http.Client, endpoint, path string, pa
 	if !isHTTP(endpoint) {
 		return nil, fmt.Errorf("%s is no HTTP address", endpoint)
 	}
-	raw, err := (&Place{cfg: Config{HTTP: client}}).post(ctx, endpoint, "/lockstep/effects", []map[string]any{{"path": path, "payload": payload}})
-	if err != nil {
-		return nil, err
-	}
-	var answer []struct {
-		Known bool     `json:"known"`
-		Legs  []Effect `json:"legs"`
-		Error string   `json:"error"`
-	}
-	switch err := json.Unmarshal(raw, &answer); {
-	case err != nil:
-		return nil, fmt.Errorf("its effects: %w", err)
-	case len(answer) != 1 || !answer[0].Known:
-		return nil, fmt.Errorf("it does not say what %s does", path)
-	}
-	return answer[0].Legs, nil
+	return protocol.Client{HTTP: client, Endpoint: endpoint}.Effects(ctx, path, payload)
 }

@@ -2,7 +2,6 @@ package place
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -12,22 +11,17 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// inspectAtOnce is below the number of branches that a participant accepts in one request.
+// inspectAtOnce is the most branches that share one timeout.
 const inspectAtOnce = 500
-
-// branchKey names a branch in a request to /lockstep/inspect.
-type branchKey struct {
-	Gid    txn.Gid      `json:"gid"`
-	Branch txn.BranchID `json:"branch"`
-}
 
 // ProveCommits commits each transaction with a withheld abort if a surviving participant has confirmed one of its branches.
 // FindDoubts misses these, because they have no open try. It runs until ctx ends.
 func (p *Place) ProveCommits(ctx context.Context, runner *engine.Runner) {
-	inspected := map[branchKey]bool{}
+	inspected := map[protocol.BranchKey]bool{}
 	for {
 		select {
 		case <-time.After(clock.UntilTick(time.Second)):
@@ -41,16 +35,16 @@ func (p *Place) ProveCommits(ctx context.Context, runner *engine.Runner) {
 }
 
 // proveCommits inspects each branch once: the failed region is fenced and confirms nothing more.
-func (p *Place) proveCommits(ctx context.Context, runner *engine.Runner, inspected map[branchKey]bool) error {
+func (p *Place) proveCommits(ctx context.Context, runner *engine.Runner, inspected map[protocol.BranchKey]bool) error {
 	withheld, err := runner.Withheld(ctx)
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(inspected, func(k branchKey, _ bool) bool { return withheld[k.Gid] == nil })
-	byEndpoint := map[string][]branchKey{}
+	maps.DeleteFunc(inspected, func(k protocol.BranchKey, _ bool) bool { return withheld[txn.Gid(k.Gid)] == nil })
+	byEndpoint := map[string][]protocol.BranchKey{}
 	for gid, branches := range withheld {
 		for i := range branches {
-			k := branchKey{gid, branches[i].ID}
+			k := protocol.BranchKey{Gid: string(gid), Branch: string(branches[i].ID)}
 			if inspected[k] {
 				continue
 			}
@@ -87,25 +81,18 @@ func (p *Place) witness(gid txn.Gid, b *txn.Branch) string {
 	return t.Participant.DatabaseOf(t.Slot).Endpoints[t.Region]
 }
 
-func (p *Place) commitConfirmed(ctx context.Context, runner *engine.Runner, endpoint string, keys []branchKey) error {
+func (p *Place) commitConfirmed(ctx context.Context, runner *engine.Runner, endpoint string, keys []protocol.BranchKey) error {
 	ctx, cancel := context.WithTimeout(ctx, returnedTimeout)
 	defer cancel()
-	raw, err := p.post(ctx, endpoint, "/lockstep/inspect", keys)
+	branches, err := protocol.Client{HTTP: p.cfg.HTTP, Endpoint: endpoint}.Inspect(ctx, keys)
 	if err != nil {
 		return err
 	}
-	var branches []struct {
-		branchKey
-		Ops map[string]string `json:"ops"`
-	}
-	if err := json.Unmarshal(raw, &branches); err != nil {
-		return err
-	}
-	for _, b := range branches {
-		if b.Ops["confirm"] != "confirm" || !slices.Contains(keys, b.branchKey) {
+	for i, b := range branches {
+		if !b.Confirmed() {
 			continue
 		}
-		if err := p.take(ctx, b.Gid, txn.Resolve{Commit: true, Reason: "a surviving participant has confirmed a branch"}, runner.Do); err != nil {
+		if err := p.take(ctx, txn.Gid(keys[i].Gid), txn.Resolve{Commit: true, Reason: "a surviving participant has confirmed a branch"}, runner.Do); err != nil {
 			return err
 		}
 	}

@@ -1,18 +1,16 @@
 package place
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"io/fs"
 	"net/http"
 	"net/http/httptrace"
-	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file makes requests to participants.
@@ -29,7 +27,7 @@ var errSilent = errors.New("it does not begin to answer")
 // move has a participant release or adopt accounts, within movingTimeout. One that hangs would hold the others up for as long: it is
 // found out before, by a question that its database answers at once.
 func (p *Place) move(ctx context.Context, endpoint, path string, body []byte) error {
-	var answers *answerError
+	var answers *protocol.StatusError
 	if err := p.checkResponsive(ctx, endpoint); err != nil && !errors.As(err, &answers) {
 		return err
 	}
@@ -41,7 +39,7 @@ func (p *Place) move(ctx context.Context, endpoint, path string, body []byte) er
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	_, err := exchange(ctx, p.patient(), http.MethodPost, endpoint, path, body)
+	_, err := protocol.Client{HTTP: p.patient(), Endpoint: endpoint}.Do(ctx, http.MethodPost, path, body)
 	return err
 }
 
@@ -51,7 +49,7 @@ func (p *Place) checkResponsive(ctx context.Context, endpoint string) error {
 	checked := p.healthChecks.DoChan(endpoint, func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cmp.Or(p.cfg.HTTP.Timeout, quickTimeout))
 		defer cancel()
-		return p.get(ctx, endpoint, "/lockstep/state")
+		return p.get(ctx, endpoint, protocol.State)
 	})
 	select {
 	case result := <-checked:
@@ -68,7 +66,7 @@ func (p *Place) fetch(ctx context.Context, endpoint, path string) ([]byte, error
 	silent := time.AfterFunc(cmp.Or(p.cfg.HTTP.Timeout, quickTimeout), func() { cancel(errSilent) })
 	defer silent.Stop()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotFirstResponseByte: func() { silent.Stop() }})
-	raw, err := exchange(ctx, p.patient(), http.MethodGet, endpoint, path, nil)
+	raw, err := protocol.Client{HTTP: p.patient(), Endpoint: endpoint}.Do(ctx, http.MethodGet, path, nil)
 	if err != nil && errors.Is(context.Cause(ctx), errSilent) {
 		err = fmt.Errorf("%s: %w", endpoint, errSilent)
 	}
@@ -79,19 +77,6 @@ func (p *Place) patient() *http.Client {
 	client := *p.cfg.HTTP
 	client.Timeout = movingTimeout
 	return &client
-}
-
-// answerError is an answer that is not 200.
-type answerError struct {
-	status int
-	text   string
-}
-
-func (e *answerError) Error() string { return fmt.Sprintf("HTTP status %d: %s", e.status, e.text) }
-
-// Is matches fs.ErrPermission if the participant refused the caller's credentials.
-func (e *answerError) Is(target error) bool {
-	return target == fs.ErrPermission && (e.status == http.StatusUnauthorized || e.status == http.StatusForbidden)
 }
 
 func (p *Place) get(ctx context.Context, endpoint, path string) ([]byte, error) {
@@ -110,32 +95,6 @@ func (p *Place) postRaw(ctx context.Context, endpoint, path string, body []byte)
 	return p.roundTrip(ctx, http.MethodPost, endpoint, path, body)
 }
 
-// answerBytesMax bounds what is read of an answer: a slot's accounts may be many.
-const answerBytesMax = 256 << 20
-
 func (p *Place) roundTrip(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
-	return exchange(ctx, p.cfg.HTTP, method, endpoint, path, body)
-}
-
-func exchange(ctx context.Context, client *http.Client, method, endpoint, path string, body []byte) ([]byte, error) {
-	req, err := http.NewRequestWithContext(ctx, method, strings.TrimSuffix(endpoint, "/")+path, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	resp, err := client.Do(req)
-	if err != nil {
-		return nil, err
-	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, answerBytesMax+1))
-	if err != nil {
-		return nil, err
-	}
-	if len(raw) > answerBytesMax {
-		return nil, fmt.Errorf("%s%s: the answer is longer than %d bytes", endpoint, path, answerBytesMax)
-	}
-	if resp.StatusCode != http.StatusOK {
-		return nil, &answerError{resp.StatusCode, strings.TrimSpace(strings.ToValidUTF8(string(raw[:min(len(raw), 300)]), "?"))}
-	}
-	return raw, nil
+	return protocol.Client{HTTP: p.cfg.HTTP, Endpoint: endpoint}.Do(ctx, method, path, body)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -370,7 +371,7 @@ func (p *Place) adoptForced(ctx context.Context, part *registry.Participant, mov
 		if risk.Policy == slot.Limit {
 			q.Set("cap", fmt.Sprint(risk.Cap))
 		}
-		if _, err := p.post(ctx, endpoint, "/lockstep/adopt?"+q.Encode(), taken(slots)); err != nil {
+		if _, err := p.post(ctx, endpoint, protocol.Adopt+"?"+q.Encode(), taken(slots)); err != nil {
 			return err
 		}
 	}
@@ -387,7 +388,7 @@ func (p *Place) adoptForced(ctx context.Context, part *registry.Participant, mov
 	if err := closing.Wait(); err != nil {
 		return err
 	}
-	_, err := p.post(ctx, endpoint, "/lockstep/risk", taken(lifted))
+	_, err := p.post(ctx, endpoint, protocol.Risk, taken(lifted))
 	return errors.Join(append(late, err)...)
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -20,9 +21,9 @@ import (
 
 func (p *Place) releasePath(part *registry.Participant) string {
 	if part.Compacts && p.cfg.AllAdoptLive != nil && p.cfg.AllAdoptLive() {
-		return "/lockstep/release?live=true"
+		return protocol.Release + "?live=true"
 	}
-	return "/lockstep/release"
+	return protocol.Release
 }
 
 // adoptReleased adopts live releases together. It takes any other slot alone, so that its failure affects only that slot.
@@ -64,7 +65,7 @@ func (p *Place) withoutAdopted(ctx context.Context, part *registry.Participant, 
 		return nil
 	}
 	var fences []home
-	raw, err := p.get(ctx, part.Endpoints[p.cfg.Self], "/lockstep/state")
+	raw, err := p.get(ctx, part.Endpoints[p.cfg.Self], protocol.State)
 	if err != nil || json.Unmarshal(raw, &fences) != nil {
 		return moves // Their adoption reports the cause.
 	}
@@ -126,6 +127,6 @@ func (p *Place) historyAt(endpoint string) history.Endpoint {
 		if history.MayTakeLong(path) {
 			client = p.patient()
 		}
-		return exchange(ctx, client, http.MethodPost, endpoint, path, body)
+		return protocol.Client{HTTP: client, Endpoint: endpoint}.Do(ctx, http.MethodPost, path, body)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -19,7 +20,7 @@ func (p *Place) CheckParticipant(ctx context.Context, part *registry.Participant
 		accounts, err := p.BlockedAccounts(ctx, part)
 		return len(accounts), err
 	case part.Can != nil && part.Can.Fenced:
-		_, err = p.roundTrip(ctx, http.MethodGet, endpoint, "/lockstep/state", nil)
+		_, err = p.roundTrip(ctx, http.MethodGet, endpoint, protocol.State, nil)
 	default:
 		_, err = Probe(ctx, p.cfg.HTTP, endpoint)
 	}

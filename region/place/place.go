@@ -13,7 +13,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,6 +27,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/topology"
@@ -311,10 +311,6 @@ func fromRecord(c *engine.Call, t *registry.Target) (string, bool) {
 	if c.Op != txn.OpConfirm || t.Participant == nil || t.Participant.Can == nil || !t.Participant.Can.Apply {
 		return "", false
 	}
-	path, query, asks := strings.Cut(t.URL, "?")
-	path, ok := strings.CutSuffix(path, "/confirm")
-	if asks {
-		query = "?" + query
-	}
-	return path + "/" + applier.OpWord + query, ok
+	address := protocol.Sibling(t.URL, protocol.OpConfirm, protocol.OpApply)
+	return address, address != ""
 }

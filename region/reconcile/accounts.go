@@ -157,7 +157,7 @@ func (f *accountFault) explainedBy(known explained) bool {
 }
 
 // shifts says how much more than the payload's confirm does a branch's entries do, by account: debits and credits.
-func (b *booked) shifts(want posting) map[string][2]int64 {
+func shifts(b *booked, want posting) map[string][2]int64 {
 	out := map[string][2]int64{}
 	add := func(account string, debit bool, n int64) {
 		was := out[account]

@@ -8,13 +8,15 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file reads account digests from participants built on participants/replicated.
 
 const (
 	// checkPath offers to read pages. Ledgers and older releases ignore the offer, and answer for all accounts.
-	checkPath = "/lockstep/check?paged=true"
+	checkPath = protocol.Check + "?paged=true"
 	// accountsPerPage is the most that a participant summarizes in one answer.
 	accountsPerPage = 1000
 )
@@ -50,7 +52,7 @@ func (r *Reconciler) addSource(rep *Report, at place, endpoint string, raw []byt
 		Accounts map[string]*accountDigest
 	}
 	if err := json.Unmarshal(raw, &answer); err != nil {
-		return fmt.Errorf("decode the answer of /lockstep/check: %w", err)
+		return fmt.Errorf("decode the answer of "+protocol.Check+": %w", err)
 	}
 	if !answer.Paged && answer.Accounts == nil {
 		return errors.New(`the answer of /lockstep/check has no field "accounts"`)
@@ -110,9 +112,9 @@ func (r *Reconciler) readDigests(ctx context.Context, rep *Report, source *accou
 func (r *Reconciler) askSource(ctx context.Context, rep *Report, source *accountSource, request, answer any) error {
 	body, err := json.Marshal(request)
 	if err != nil {
-		return fmt.Errorf("encode a request to /lockstep/check: %w", err)
+		return fmt.Errorf("encode a request to "+protocol.Check+": %w", err)
 	}
-	raw, status, err := r.call(ctx, rep, http.MethodPost, source.endpoint+"/lockstep/check", body, nil)
+	raw, status, err := r.call(ctx, rep, http.MethodPost, source.endpoint+protocol.Check, body, nil)
 	if status == http.StatusBadRequest {
 		return fmt.Errorf("%w: %w", errBadRequest, err)
 	}
@@ -123,7 +125,7 @@ func (r *Reconciler) askSource(ctx context.Context, rep *Report, source *account
 		return err
 	}
 	if err := json.Unmarshal(raw, answer); err != nil {
-		return fmt.Errorf("decode the answer of /lockstep/check: %w", err)
+		return fmt.Errorf("decode the answer of "+protocol.Check+": %w", err)
 	}
 	return nil
 }

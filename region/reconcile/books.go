@@ -10,6 +10,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -156,13 +157,16 @@ func (r *Reconciler) facts(ctx context.Context, rep *Report, endpoint string, pa
 	if err != nil {
 		return nil, nil, err
 	}
-	raw, _, err := r.call(ctx, rep, http.MethodPost, endpoint+"/lockstep/inspect", body, nil)
+	raw, _, err := r.call(ctx, rep, http.MethodPost, endpoint+protocol.Inspect, body, nil)
 	if err != nil {
 		return nil, nil, err
 	}
 	var got []inspected
 	if err := json.Unmarshal(raw, &got); err != nil || len(got) != len(part) {
 		return nil, nil, fmt.Errorf("%d answers to %d questions (%v)", len(got), len(part), err)
+	}
+	if slices.ContainsFunc(got, func(in inspected) bool { return in.State() == protocol.Unreadable }) {
+		return nil, nil, fmt.Errorf("%s describes the ledger in an unknown form", protocol.Inspect)
 	}
 	want, err := r.effects(ctx, rep, endpoint, part)
 	return got, want, err
@@ -234,7 +238,7 @@ func (r *Reconciler) effects(ctx context.Context, rep *Report, endpoint string, 
 	if len(body) > effectsBytes && len(part) > 1 {
 		return halves()
 	}
-	raw, status, err := r.call(ctx, rep, http.MethodPost, endpoint+"/lockstep/effects", body, nil)
+	raw, status, err := r.call(ctx, rep, http.MethodPost, endpoint+protocol.Effects, body, nil)
 	switch {
 	case status == http.StatusNotFound:
 		return make([]effects, len(part)), nil

@@ -7,20 +7,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
 // This file names the fields in which a participant's rows of a branch differ from the decision and the payload.
-
-// damagedEntry mirrors the type in participants/replicated: a row of lockstep_entry that does not match its checksum.
-type damagedEntry struct {
-	posting
-	Handler  string `json:"handler"`
-	Payload  string `json:"payload"`
-	State    string `json:"state"`
-	Checksum string `json:"checksum"`
-	Computed string `json:"computed"`
-}
 
 // endState is the state that the decision requires of a hold.
 func (c *case3) endState() string {
@@ -52,7 +43,7 @@ func (c *case3) compareBranch(f *Finding) {
 		}
 		if d := books.Damaged; d != nil {
 			if actual["state"] = d.State; c.tx.Commit {
-				actual["postings"] = []posting{d.posting}
+				actual["postings"] = []posting{d.Effect}
 			}
 		}
 	}
@@ -93,16 +84,16 @@ func (c *case3) entryDifferences() []rowdiff.Difference {
 	case b.State != c.endState():
 		return []rowdiff.Difference{rowdiff.Of("entry.state", b.State, c.endState())}
 	case c.tx.Commit && len(c.want.Legs) == 1:
-		return b.postingDifferences(c.want.Legs[0])
+		return postingDifferences(b, c.want.Legs[0])
 	}
 	return nil
 }
 
 // damageOf compares an altered row with the journal. The row's time and risk epoch have no second record, so only its checksum shows their change.
-func (c *case3) damageOf(d *damagedEntry) (found []rowdiff.Difference) {
+func (c *case3) damageOf(d *protocol.DamagedEntry) (found []rowdiff.Difference) {
 	const table = "lockstep_entry"
 	if len(c.want.Legs) == 1 {
-		found = rowdiff.Values(table, d.posting, c.want.Legs[0])
+		found = rowdiff.Values(table, d.Effect, c.want.Legs[0])
 	}
 	if d.State != c.endState() {
 		found = append(found, rowdiff.Of(table+".state", d.State, c.endState()))
@@ -126,7 +117,7 @@ func (c *case3) damageOf(d *damagedEntry) (found []rowdiff.Difference) {
 }
 
 // postingDifferences compares a ledger's transfer and its two entries with the one side that the payload names.
-func (b *booked) postingDifferences(want posting) (found []rowdiff.Difference) {
+func postingDifferences(b *booked, want posting) (found []rowdiff.Difference) {
 	if len(b.Legs) != 1 || len(b.Entries) != 2 {
 		return rowdiff.Values("", map[string]int{"transfers": len(b.Legs), "entries": len(b.Entries)}, map[string]int{"transfers": 1, "entries": 2})
 	}
@@ -143,7 +134,7 @@ func (b *booked) postingDifferences(want posting) (found []rowdiff.Difference) {
 		if e.Debit {
 			side, account = "debit", expected.Debit
 		}
-		found = append(found, rowdiff.Values(side+" entry", e, posting{account, want.Amount, want.Currency, e.Debit})...)
+		found = append(found, rowdiff.Values(side+" entry", e, posting{Account: account, Amount: want.Amount, Currency: want.Currency, Debit: e.Debit})...)
 	}
 	if b.Entries[0].Debit == b.Entries[1].Debit {
 		found = append(found, rowdiff.Of("entry.debit", fmt.Sprint(b.Entries[0].Debit, " in both"), "true in one"))

@@ -1,16 +1,18 @@
 package reconcile
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptrace"
+	neturl "net/url"
 	"os"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // call asks a participant. The status is 0 where it has not answered.
@@ -28,33 +30,29 @@ func (r *Reconciler) call(ctx context.Context, rep *Report, method, url string, 
 func (r *Reconciler) exchange(ctx context.Context, rep *Report, method, url string, body []byte, headers map[string]string) ([]byte, int, error) {
 	var heard atomic.Bool
 	traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(w httptrace.WroteRequestInfo) { heard.Store(w.Err == nil) }})
-	req, err := http.NewRequestWithContext(traced, method, url, bytes.NewReader(body))
+	target, err := neturl.Parse(url)
 	if err != nil {
 		return nil, 0, err
 	}
+	client := protocol.Client{HTTP: r.client(target.Path), Header: http.Header{}, MaxBytes: 64 << 20}
 	for k, v := range headers {
-		req.Header.Set(k, v)
+		client.Header.Set(k, v)
 	}
-	defer r.discount(rep, req.URL.Host, time.Now())
-	resp, err := r.client(req.URL.Path).Do(req)
-	if err != nil {
+	defer r.discount(rep, target.Host, time.Now())
+	raw, err := client.Do(traced, method, url, body)
+	status := http.StatusOK
+	if answer, answered := errors.AsType[*protocol.StatusError](err); answered {
+		raw, status = answer.Body, answer.Code
+		if why := refusal(status); why != nil {
+			err = fmt.Errorf("%w: %w", why, err)
+		}
+	} else if err != nil {
 		return nil, 0, late(ctx, heard.Load(), err)
 	}
-	defer resp.Body.Close()
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, 64<<20))
 	if rep != nil {
 		rep.Bytes += len(raw) + len(body)
 	}
-	switch {
-	case err != nil:
-		err = late(ctx, true, err)
-	case resp.StatusCode != http.StatusOK:
-		err = fmt.Errorf("%s: %s: %s", url, resp.Status, strings.TrimSpace(strings.ToValidUTF8(string(raw[:min(len(raw), 300)]), "?")))
-		if why := refusal(resp.StatusCode); why != nil {
-			err = fmt.Errorf("%w: %w", why, err)
-		}
-	}
-	return raw, resp.StatusCode, err
+	return raw, status, err
 }
 
 // late makes a failure of an answer that has not come in the time that there is for it: whoever has heard the question works at it, and will

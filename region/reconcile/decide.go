@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // What a person decides of a finding that has no authority.
@@ -89,7 +90,7 @@ func (r *Reconciler) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding,
 		outcome, err = r.asDecided(ctx, f)
 	case f.Class == EffectMissing:
 		status = Repaired
-		outcome, err = r.atParticipant(ctx, f, "/lockstep/restore")
+		outcome, err = r.atParticipant(ctx, f, protocol.Restore)
 	default:
 		status = Repaired
 		outcome, err = r.end(ctx, f, d.What)
@@ -131,7 +132,7 @@ func (r *Reconciler) end(ctx context.Context, f *Finding, op string) (string, er
 		return "", fmt.Errorf("participant %s has no endpoint in %s", f.Participant, f.Region)
 	}
 	q := strings.Join([]string{"gid=" + escape(f.Gid), "trans_type=tcc", "branch_id=" + escape(f.Branch), "op=" + op}, "&")
-	if _, _, err := r.call(ctx, nil, http.MethodPost, endpoint+"/lockstep/settle?"+q, nil, r.fences(f)); err != nil {
+	if _, _, err := r.call(ctx, nil, http.MethodPost, endpoint+protocol.Settle+"?"+q, nil, r.fences(f)); err != nil {
 		return "", err
 	}
 	evidence, err := json.Marshal(restore{Gid: f.Gid, Branch: f.Branch, Op: op, What: "effect"})
@@ -140,5 +141,5 @@ func (r *Reconciler) end(ctx context.Context, f *Finding, op string) (string, er
 	}
 	again := *f
 	again.Evidence = evidence
-	return r.atParticipant(ctx, &again, "/lockstep/restore")
+	return r.atParticipant(ctx, &again, protocol.Restore)
 }

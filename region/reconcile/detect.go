@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -522,7 +523,7 @@ func (r *Reconciler) unread(rep *Report, region string) {
 		case p.Can == nil:
 			why = "it was never probed (lockstep participant probe)"
 		case !p.Can.Apply:
-			why = "it has no apply, so it must be declared shared or pinned and also serve /lockstep/inspect, as the Go SDK does"
+			why = "it has no apply, so it must be declared shared or pinned and also serve " + protocol.Inspect + ", as the Go SDK does"
 		case !strings.HasPrefix(e, "http"):
 			why = "its endpoint is gRPC, and the reconciler asks over HTTP"
 		}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -171,9 +172,9 @@ func (r *Reconciler) mendAccount(ctx context.Context, f *Finding) (string, error
 		}
 		fallthrough
 	case "fence", "track", "format":
-		return r.atParticipant(ctx, f, "/lockstep/repair")
+		return r.atParticipant(ctx, f, protocol.Repair)
 	default:
-		return r.atParticipant(ctx, f, "/lockstep/mend")
+		return r.atParticipant(ctx, f, protocol.Mend)
 	}
 	send := func(region string, request accountRepair) (_ string, err error) {
 		at := *f
@@ -181,7 +182,7 @@ func (r *Reconciler) mendAccount(ctx context.Context, f *Finding) (string, error
 		if at.Evidence, err = json.Marshal(request); err != nil {
 			return "", err
 		}
-		return r.atParticipant(ctx, &at, "/lockstep/mend")
+		return r.atParticipant(ctx, &at, protocol.Mend)
 	}
 	source, err := send(order.From, accountRepair{Do: "export", Account: order.Account, Transfer: order.Transfer})
 	if err != nil {

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"sync"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file measures how far away each region and participant is, before a window. A scan is not charged for that delay.
@@ -22,7 +24,7 @@ func (r *Reconciler) measureDistances(ctx context.Context) {
 		for _, endpoint := range r.inspectable(region) {
 			if address, err := url.Parse(endpoint); err == nil {
 				s.probes[address.Host] = func(ctx context.Context) error {
-					_, _, err := plain.call(ctx, nil, http.MethodGet, endpoint+"/lockstep/probe", nil, nil)
+					_, _, err := plain.call(ctx, nil, http.MethodGet, endpoint+protocol.Probe, nil, nil)
 					return err
 				}
 			}

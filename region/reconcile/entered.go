@@ -65,7 +65,7 @@ func (t *alteredTransfer) finding(region, name string) *Finding {
 	f.Class, f.Account = WrongAccount, t.Want.Account
 	f.Text = fmt.Sprintf("the digest of its try proves that transfer %s %s; the books have it on %s", t.ID, t.Want, t.Now)
 	f.differs(rowdiff.Of("transfer.account", t.Now, t.Want.Account))
-	f.shifts = (&booked{Entries: []posting{{Account: t.Now, Amount: t.Want.Amount, Debit: t.Want.Debit}}}).shifts(*t.Want)
+	f.shifts = shifts(&booked{Entries: []posting{{Account: t.Now, Amount: t.Want.Amount, Debit: t.Want.Debit}}}, *t.Want)
 	if t.Legs > 1 {
 		f.proposes("", t)
 		return f

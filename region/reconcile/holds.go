@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -51,7 +52,7 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 	found := len(rep.Findings)
 	for {
 		rep.pace(ctx)
-		raw, status, err := r.call(ctx, rep, http.MethodGet, fmt.Sprintf("%s/lockstep/holds?%s&after=%s", endpoint, which, escape(after)), nil, nil)
+		raw, status, err := r.call(ctx, rep, http.MethodGet, fmt.Sprintf("%s"+protocol.Holds+"?%s&after=%s", endpoint, which, escape(after)), nil, nil)
 		if status == http.StatusBadRequest || status == http.StatusNotFound {
 			rep.notRead("books of %s in %s: its holds cannot be asked for", name, region)
 			return nil
@@ -84,7 +85,7 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 // If that is not certain, the full listing decides, and reports any failure.
 func (r *Reconciler) postedAreKnown(ctx context.Context, rep *Report, endpoint, which string, seen gidSets) bool {
 	var posted struct{ Gids []string }
-	raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+"/lockstep/holds?gids=true&"+which, nil, nil)
+	raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+protocol.Holds+"?gids=true&"+which, nil, nil)
 	if err != nil || json.Unmarshal(raw, &posted) != nil || posted.Gids == nil {
 		return false
 	}

@@ -5,57 +5,17 @@ import (
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/region/plans"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
-// inspected is what a participant answers of a branch.
-type inspected struct {
-	Gid    string            `json:"gid"`
-	Branch string            `json:"branch"`
-	Ops    map[string]string `json:"ops"`
-	Books  *booked           `json:"books,omitempty"`
-	// Forgotten: the barrier may have cleaned its rows, so that their absence says nothing.
-	Forgotten bool `json:"forgotten,omitempty"`
-	// Slots are those under which an ended branch is recorded. It is nil if the participant does not report them.
-	Slots []int `json:"slots,omitzero"`
-}
-
-// absent says whether there is nothing of a branch, in the books or the barrier.
-func (in *inspected) absent() bool {
-	return in.Books != nil && in.Books.State == "" && len(in.Ops) == 0
-}
-
-// booked is what its books say.
-type booked struct {
-	State   string        `json:"state"`
-	Legs    []leg         `json:"legs,omitempty"`
-	Entries []posting     `json:"entries,omitempty"`
-	Altered bool          `json:"altered,omitempty"`
-	Again   []string      `json:"again,omitempty"`
-	Damaged *damagedEntry `json:"damaged,omitempty"`
-}
-
-type leg struct {
-	Debit    string `json:"debit"`
-	Credit   string `json:"credit"`
-	Amount   int64  `json:"amount"`
-	Currency string `json:"currency"`
-}
-
-// posting is one entry, or what a payload does to one account.
-type posting struct {
-	Account  string `json:"account"`
-	Amount   int64  `json:"amount"`
-	Currency string `json:"currency"`
-	Debit    bool   `json:"debit"`
-}
-
-func (s posting) String() string {
-	verb := "credits"
-	if s.Debit {
-		verb = "debits"
-	}
-	return fmt.Sprintf("%s %s by %d %s", verb, s.Account, s.Amount, s.Currency)
-}
+// The messages of protocol.Inspect.
+type (
+	inspected = protocol.Inspected
+	booked    = protocol.Books
+	leg       = protocol.Leg
+	// posting is one entry, or what a payload does to one account.
+	posting = protocol.Effect
+)
 
 // effects are what a payload's confirm does, as its participant says.
 type effects struct {
@@ -77,7 +37,7 @@ type case3 struct {
 }
 
 // tried says whether the barrier proves that the branch's try ran here: a row that a cancel or a fence has written keeps one away.
-func (c *case3) tried() bool { return c.in.Ops["try"] == "try" }
+func (c *case3) tried() bool { return c.in.Tried() }
 
 // untried says whether nobody has checked here that the money is there. Where the books cannot be asked, only the try's own row
 // says that somebody has.
@@ -103,20 +63,14 @@ func (r *Reconciler) judge(region, name string, a *asked, in *inspected, want *e
 		return r.judgeBarrier(region, p, n, a, in)
 	}
 	c := &case3{asked: a, in: in, want: want, home: r.Owners[n].Region == "" || r.Owners[n].Region == region}
-	_, c.confirmed = in.Ops["confirm"]
-	_, c.cancelled = in.Ops["cancel"]
-	f := &Finding{Region: region, Gid: a.tx.Gid, Branch: a.b.ID, Participant: name, Slot: a.tx.Slot, Account: a.b.Account, absent: in.absent()}
+	c.confirmed, c.cancelled, c.state = in.Confirmed(), in.Cancelled(), in.State()
+	f := &Finding{Region: region, Gid: a.tx.Gid, Branch: a.b.ID, Participant: name, Slot: a.tx.Slot, Account: a.b.Account, absent: in.Absent()}
 	if f.Account == "" && want.Known && len(want.Legs) > 0 {
 		f.Account = want.Legs[0].Account
 	}
 	if in.Books == nil {
 		p, _ := r.Table.Split(a.b.URL)
 		c.movable = p != nil && p.Can != nil && p.Can.Movable
-		if c.confirmed {
-			c.state = "posted"
-		}
-	} else {
-		c.state = in.Books.State
 	}
 	if !c.judged(f, n) {
 		return nil
@@ -242,8 +196,8 @@ func (c *case3) posted(f *Finding) bool {
 	}
 	want := c.want.Legs[0]
 	f.Account = want.Account
-	if f.Class = b.differs(want); f.Class != "" {
-		f.shifts = b.shifts(want)
+	if f.Class = classOfDifference(b, want); f.Class != "" {
+		f.shifts = shifts(b, want)
 		f.Text = fmt.Sprintf("the payload %s; the books have the legs %v and the entries %v", want, b.Legs, b.Entries)
 		if plans.Has(c.b.Payload) {
 			c.otherPlan(f)
@@ -284,7 +238,7 @@ func (f *Finding) replacesPlan() bool {
 }
 
 // differs names how a posted branch's leg and entries are not what its payload says; "" where they are.
-func (b *booked) differs(want posting) Class {
+func classOfDifference(b *booked, want posting) Class {
 	if len(b.Legs) != 1 || len(b.Entries) != 2 || b.Entries[0].Debit == b.Entries[1].Debit {
 		return EffectMissing // of a branch that is posted
 	}

@@ -29,11 +29,11 @@ func (r *Reconciler) inspectable(region string) map[string]string {
 // judgeBarrier compares a decision with the barrier rows in the region that has the data of account slot n.
 // It proposes no repair: a missing row does not prove that the participant's own tables lack the effect.
 func (r *Reconciler) judgeBarrier(region string, p *registry.Participant, n int, a *asked, in *inspected) *Finding {
-	_, confirmed := in.Ops["confirm"]
+	confirmed := in.Confirmed()
 	_, cancelled := in.Ops["cancel"]
 	agrees := confirmed && !cancelled
 	if !a.tx.Commit {
-		agrees = !confirmed && (cancelled || in.Ops["try"] != "try")
+		agrees = !confirmed && (cancelled || !in.Tried())
 	}
 	if agrees || in.Forgotten || p.DataRegion(n, r.Owners[n], r.name) != region {
 		return nil

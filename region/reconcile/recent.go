@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/journal"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file has the windows of a watch with an Interval. Each compares the transactions that finished in it, and the replicated
@@ -93,7 +94,7 @@ func (r *Reconciler) pagedScan(ctx context.Context, rep *Report, name string) *a
 		if endpoint == "" {
 			continue
 		}
-		_, status, err := r.call(ctx, rep, http.MethodPost, endpoint+"/lockstep/check", []byte(`{"accounts":[]}`), nil)
+		_, status, err := r.call(ctx, rep, http.MethodPost, endpoint+protocol.Check, []byte(`{"accounts":[]}`), nil)
 		if err == nil {
 			err = r.addSource(rep, place{region, name}, endpoint, []byte(`{"paged":true}`))
 		}

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file finds rows that were altered or lost shortly after they were verified.
@@ -43,7 +45,7 @@ type postingSums struct {
 
 // sumPostings returns nil if the participant does not sum its postings.
 func (r *Reconciler) sumPostings(ctx context.Context, rep *Report, at place, from, to int64) (map[int64]int64, error) {
-	address := fmt.Sprintf("%s/lockstep/holds?sums=true&posted_from=%d&before=%d", r.participants(at.region)[at.participant], from*1000, to*1000)
+	address := fmt.Sprintf("%s"+protocol.Holds+"?sums=true&posted_from=%d&before=%d", r.participants(at.region)[at.participant], from*1000, to*1000)
 	raw, status, err := r.call(ctx, rep, http.MethodGet, address, nil, nil)
 	if status == http.StatusBadRequest || status == http.StatusNotFound || err == nil && !bytes.HasPrefix(raw, []byte("{")) {
 		return nil, nil

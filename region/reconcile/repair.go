@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -135,14 +136,14 @@ func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
 	case AmountAltered:
 		return r.mendAccount(ctx, f)
 	case Compensating, CancelTwice, ConfirmTwice, AppliedTwice, LegAltered, WrongAccount, UnitSwapped:
-		return r.atParticipant(ctx, f, "/lockstep/mend")
+		return r.atParticipant(ctx, f, protocol.Mend)
 	case EffectMissing:
 		if isMend(f.Evidence) {
-			return r.atParticipant(ctx, f, "/lockstep/mend")
+			return r.atParticipant(ctx, f, protocol.Mend)
 		}
-		return r.atParticipant(ctx, f, "/lockstep/restore")
+		return r.atParticipant(ctx, f, protocol.Restore)
 	case RowMissing:
-		return r.atParticipant(ctx, f, "/lockstep/restore")
+		return r.atParticipant(ctx, f, protocol.Restore)
 	case LostConfirm, LostCancel, SetBack:
 		return r.resend(ctx, f)
 	case Unpublished:

@@ -33,7 +33,7 @@ func (rep *Report) seen(participant string, a *asked, in *inspected, found bool)
 	if !a.tx.Commit || in.Books == nil {
 		return
 	}
-	b := branchSeen{at: a.tx.At, finding: -1, absent: in.absent()}
+	b := branchSeen{at: a.tx.At, finding: -1, absent: in.Absent()}
 	if found {
 		b.finding = len(rep.Findings) - 1
 	}

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -181,7 +182,7 @@ func (s *stateScan) read(ctx context.Context, region string, checked bool) error
 	status, err := s.ask(ctx, region, "", a)
 	switch {
 	case status == http.StatusNotFound, status == http.StatusBadRequest, status == http.StatusOK && err == nil && a.Fences == nil && a.Ledger.Accounts == nil:
-		s.rep.partial("participant %s in %s: it does not serve /lockstep/audit, so its fence rows and ledger accounts were not compared with other regions", s.name, region)
+		s.rep.partial("participant %s in %s: it does not serve "+protocol.Audit+", so its fence rows and ledger accounts were not compared with other regions", s.name, region)
 	case err != nil:
 		return err
 	default:
@@ -192,7 +193,7 @@ func (s *stateScan) read(ctx context.Context, region string, checked bool) error
 }
 
 func (s *stateScan) ask(ctx context.Context, region, query string, into any) (int, error) {
-	address := fmt.Sprintf("%s/lockstep/audit?since=%d%s", s.participants(region)[s.name], s.since, query)
+	address := fmt.Sprintf("%s"+protocol.Audit+"?since=%d%s", s.participants(region)[s.name], s.since, query)
 	if covers := s.looked.scopes[s.name]; covers.incremental() {
 		address += fmt.Sprintf("&changed_since=%d", covers.changedSince)
 	}

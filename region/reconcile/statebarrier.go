@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -175,7 +176,7 @@ func (r *Reconciler) barrierRowsAreRight(ctx context.Context, f *Finding) bool {
 		return false
 	}
 	var got []inspected
-	raw, _, err := r.call(ctx, &Report{}, http.MethodPost, r.participants(f.Region)[f.Participant]+"/lockstep/inspect", question, nil)
+	raw, _, err := r.call(ctx, &Report{}, http.MethodPost, r.participants(f.Region)[f.Participant]+protocol.Inspect, question, nil)
 	if err != nil || json.Unmarshal(raw, &got) != nil || len(got) != 1 {
 		return false
 	}

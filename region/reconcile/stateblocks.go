@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -67,7 +68,7 @@ func (r *Reconciler) restoreReleasedHolds(ctx context.Context, f *Finding) error
 		if endpoint == "" {
 			continue
 		}
-		raw, status, err := r.call(ctx, nil, http.MethodGet, fmt.Sprintf("%s/lockstep/released?slot=%d&epoch=%d&last=true", endpoint, f.Slot, owner.Epoch), nil, nil)
+		raw, status, err := r.call(ctx, nil, http.MethodGet, fmt.Sprintf("%s"+protocol.Released+"?slot=%d&epoch=%d&last=true", endpoint, f.Slot, owner.Epoch), nil, nil)
 		var found release
 		if err == nil {
 			err = json.Unmarshal(raw, &found)
@@ -88,7 +89,7 @@ func (r *Reconciler) restoreReleasedHolds(ctx context.Context, f *Finding) error
 	for holds := range slices.Chunk(source.Holds, inspectAtOnce) {
 		order := *f
 		order.proposes("", map[string]any{"do": "holds", "account": f.Account, "source": map[string]any{"holds": holds}})
-		if _, err := r.atParticipant(ctx, &order, "/lockstep/mend"); err != nil {
+		if _, err := r.atParticipant(ctx, &order, protocol.Mend); err != nil {
 			return err
 		}
 	}

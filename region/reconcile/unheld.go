@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -38,7 +39,7 @@ func (r *Reconciler) unheld(ctx context.Context, rep *Report, region, name, endp
 		return out, nil
 	}
 	var found unposted
-	if out.blind, err = r.lacking(ctx, rep, region, name, endpoint+"/lockstep/unheld", &found); err != nil {
+	if out.blind, err = r.lacking(ctx, rep, region, name, endpoint+protocol.Unheld, &found); err != nil {
 		return out, err
 	}
 	for _, b := range append(found.missing, found.unknown...) {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -72,7 +73,7 @@ func (r *Reconciler) unposted(ctx context.Context, rep *Report, region, name, en
 	if !slices.ContainsFunc(faults, func(f accountFault) bool { return f.short() }) {
 		return out, nil
 	}
-	if out.blind, err = r.lacking(ctx, rep, region, name, endpoint+"/lockstep/unposted", &out); err != nil || out.blind {
+	if out.blind, err = r.lacking(ctx, rep, region, name, endpoint+protocol.Unposted, &out); err != nil || out.blind {
 		return out, err
 	}
 	if out.cleaned, err = r.cleaned(ctx, rep, endpoint); err != nil { // after the rows were looked for
@@ -131,7 +132,7 @@ func (r *Reconciler) lacking(ctx context.Context, rep *Report, region, name, url
 
 // cleaned says whether a participant's barrier may have forgotten rows; one of an earlier version may have.
 func (r *Reconciler) cleaned(ctx context.Context, rep *Report, endpoint string) (out bool, err error) {
-	raw, status, err := r.call(ctx, rep, http.MethodGet, endpoint+"/lockstep/cleaned", nil, nil)
+	raw, status, err := r.call(ctx, rep, http.MethodGet, endpoint+protocol.Cleaned, nil, nil)
 	if status == http.StatusBadRequest || status == http.StatusNotFound {
 		return true, nil
 	}

@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file checks whole books: each account against all its entries. That takes the longer the larger a book is, and finds what is of no
@@ -22,8 +24,8 @@ const (
 
 // limits are how long a participant may take for what grows with its book: to add up an account of the house is to read every payment. All
 // others have the client's own.
-var limits = map[string]time.Duration{"/lockstep/check": 30 * time.Minute, "/lockstep/unposted": 30 * time.Minute, "/lockstep/unheld": 30 * time.Minute, "/lockstep/holds": 3 * time.Minute,
-	"/lockstep/audit": 30 * time.Minute, "/lockstep/mend": 30 * time.Minute, "/lockstep/restore": 30 * time.Minute}
+var limits = map[string]time.Duration{protocol.Check: 30 * time.Minute, protocol.Unposted: 30 * time.Minute, protocol.Unheld: 30 * time.Minute, protocol.Holds: 3 * time.Minute,
+	protocol.Audit: 30 * time.Minute, protocol.Mend: 30 * time.Minute, protocol.Restore: 30 * time.Minute}
 
 // client asks a participant, for as long as the question may take.
 func (r *Reconciler) client(path string) *http.Client {
@@ -43,7 +45,7 @@ func (r *Reconciler) client(path string) *http.Client {
 
 // answers says whether a participant answers at all, within the ordinary time: one that does not is not waited for with what may take long.
 func (r *Reconciler) answers(ctx context.Context, rep *Report, region, name, endpoint string) bool {
-	_, status, err := r.call(ctx, rep, http.MethodGet, endpoint+"/lockstep/probe", nil, nil)
+	_, status, err := r.call(ctx, rep, http.MethodGet, endpoint+protocol.Probe, nil, nil)
 	if status == 0 {
 		rep.skip("participant %s in %s: %v", name, region, err)
 	}

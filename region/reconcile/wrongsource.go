@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file keeps a copy that is known to be wrong from becoming the source of a repair.
@@ -79,7 +81,7 @@ func (s *accountScan) showStates(ctx context.Context, all regionDigests, f *Find
 		}
 		order, err := json.Marshal(accountRepair{Do: "export", Account: f.Account})
 		if err == nil {
-			order, _, err = s.call(ctx, s.rep, http.MethodPost, s.participants(region)[s.name]+"/lockstep/mend", order, s.fences(f))
+			order, _, err = s.call(ctx, s.rep, http.MethodPost, s.participants(region)[s.name]+protocol.Mend, order, s.fences(f))
 		}
 		if err == nil {
 			err = json.Unmarshal(order, &export)

@@ -4,6 +4,7 @@ import (
 	"net/url"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -53,7 +54,7 @@ func (o *opened) readyz(region string) string {
 
 // probing is a command to paste that asks a participant what it can do.
 func (o *opened) probing(endpoint string) string {
-	return curl(strings.TrimSuffix(endpoint, "/")+"/lockstep/probe", o.File.BranchCa, o.File.BranchCert, o.File.BranchKey)
+	return curl(strings.TrimSuffix(endpoint, "/")+protocol.Probe, o.File.BranchCa, o.File.BranchCert, o.File.BranchKey)
 }
 
 // curl asks an address as this tool does.

@@ -2,12 +2,9 @@
 package accountread
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -20,6 +17,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/apipb"
 	"github.com/lockstep-tx/lockstep/region/batching"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -167,38 +165,11 @@ func (s *Server) readMerged(ctx context.Context, endpoint string, accounts []str
 }
 
 func (s *Server) ask(ctx context.Context, endpoint string, accounts []string) (found map[string]json.RawMessage, _ error) {
-	body, err := json.Marshal(accounts)
-	if err != nil {
+	// Idempotency-Key is not sent. It lets net/http resend the read if a pooled connection was closed.
+	header := http.Header{"Content-Type": {"application/json"}, "Idempotency-Key": nil}
+	client := protocol.Client{HTTP: s.HTTP, Endpoint: endpoint, Header: header, MaxBytes: maxAnswerBytes}
+	if err := client.Post(ctx, protocol.Read, accounts, &found); err != nil {
 		return nil, err
-	}
-	if body, err = s.post(ctx, strings.TrimSuffix(endpoint, "/")+"/lockstep/read", body); err != nil {
-		return nil, err
-	}
-	if err := json.Unmarshal(body, &found); err != nil {
-		return nil, fmt.Errorf("decode the answer of /lockstep/read: %w", err)
 	}
 	return found, nil
-}
-
-func (s *Server) post(ctx context.Context, address string, body []byte) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, bytes.NewReader(body))
-	if err != nil {
-		return nil, err
-	}
-	request.Header.Set("Content-Type", "application/json")
-	request.Header["Idempotency-Key"] = nil // Not sent. It lets net/http resend the read if a pooled connection was closed.
-	response, err := s.HTTP.Do(request)
-	if err != nil {
-		return nil, err
-	}
-	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswerBytes+1))
-	switch err := errors.Join(err, response.Body.Close()); {
-	case err != nil:
-		return nil, err
-	case response.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("/lockstep/read answered %d: %.300s", response.StatusCode, bytes.TrimSpace(answer))
-	case len(answer) > maxAnswerBytes:
-		return nil, fmt.Errorf("the answer of /lockstep/read exceeds %d bytes", maxAnswerBytes)
-	}
-	return answer, nil
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -149,10 +150,10 @@ func (e *StatusError) Error() string {
 // Is lets drift repair tell a refusal from a failure.
 func (e *StatusError) Is(target error) bool { return reconcile.Refusal(e.Code, target) }
 
-// HasStatus reports whether err is a response with one of the status codes.
+// HasStatus reports whether err is a coordinator's or a participant's response with one of the status codes.
 func HasStatus(err error, codes ...int) bool {
 	status, ok := errors.AsType[*StatusError](err)
-	return ok && slices.Contains(codes, status.Code)
+	return ok && slices.Contains(codes, status.Code) || protocol.HasStatus(err, codes...)
 }
 
 // Rejected reports whether a server answered but refused the caller's credentials.

@@ -20,6 +20,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -117,7 +118,7 @@ func (s Accounts) checkAccounts(ctx context.Context, region string, owners *slot
 		return errors.Join(unadopted, err)
 	}
 	for {
-		problems, err := s.listAccounts(ctx, region, "/lockstep/unusable?"+query.Encode()+"&only="+strings.Join(only, ","), max(s.Timeout, accountScanTimeout, wait))
+		problems, err := s.listAccounts(ctx, region, protocol.Unusable+"?"+query.Encode()+"&only="+strings.Join(only, ","), max(s.Timeout, accountScanTimeout, wait))
 		if problems = inSlots(problems, slots); len(problems) == 0 {
 			return errors.Join(unadopted, err)
 		}
@@ -247,7 +248,7 @@ func (s Accounts) addBlocked(ctx context.Context, regions []Region) {
 		if r := &regions[i]; r.Status != nil {
 			wg.Go(func() {
 				var err error
-				if r.Blocked, err = s.listAccounts(ctx, r.Region, "/lockstep/blocks", adminclient.Silence); err != nil {
+				if r.Blocked, err = s.listAccounts(ctx, r.Region, protocol.Blocks, adminclient.Silence); err != nil {
 					r.BlockedError = err.Error()
 				}
 			})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -101,7 +102,7 @@ func (l *issueList) addAtRisk(failed string, risk AtRisk) {
 	l.addImpact(rank, impact, change, "the at-risk policy of %d slots from %s is %s", risk.Slots, failed, RiskText(risk.Risk))
 }
 
-const policyPath = "/lockstep/policy"
+const policyPath = protocol.Policy
 
 // promotedHome is a participant's database in a failover target.
 type promotedHome struct {

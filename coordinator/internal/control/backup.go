@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -129,7 +130,7 @@ func (s Membership) checkChain(ctx context.Context, dep *arbiter.Deployment, sou
 	for _, source := range sources {
 		events, err := s.Regions.Get(ctx, source, path)
 		switch {
-		case hasStatus(err, http.StatusGone):
+		case adminclient.HasStatus(err, http.StatusGone):
 			continue
 		case err != nil:
 			return fmt.Errorf("read the history in region %s: %w", source, err)

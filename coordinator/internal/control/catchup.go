@@ -283,8 +283,3 @@ func (s Membership) copyDefinitions(ctx context.Context, p *registry.Participant
 	}
 	return definitions.Copy(ctx, s.callParticipant, p.Endpoints[from], p.Endpoints[to])
 }
-
-func hasStatus(err error, code int) bool {
-	status, ok := errors.AsType[*adminclient.StatusError](err)
-	return ok && status.Code == code
-}

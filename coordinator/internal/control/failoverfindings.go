@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -61,7 +62,7 @@ func (s Failovers) blockFindings(ctx context.Context, a Actor, p *FailoverPlan) 
 		}
 		body, err := json.Marshal(order)
 		if err == nil {
-			_, err = s.callParticipant(limited, http.MethodPost, database.Endpoints[f.Region], "/lockstep/repair", body)
+			_, err = s.callParticipant(limited, http.MethodPost, database.Endpoints[f.Region], protocol.Repair, body)
 		}
 		if err != nil {
 			failures = append(failures, fmt.Errorf("account %q of %s: %w", f.Account, f.Participant, err))

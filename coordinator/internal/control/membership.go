@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/definitions"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -155,10 +156,10 @@ func (s Membership) makeReplica(ctx context.Context, p *registry.Participant, re
 	if err != nil {
 		return err
 	}
-	if _, err := s.callParticipant(ctx, http.MethodPost, p.Endpoints[region], "/lockstep/homes", body); err != nil {
+	if _, err := s.callParticipant(ctx, http.MethodPost, p.Endpoints[region], protocol.Homes, body); err != nil {
 		return fmt.Errorf("participant %s in %s: %w", p.Name, region, err)
 	}
-	if err := s.getFromParticipant(ctx, p.Endpoints[region], "/lockstep/state", s.Timeout, &homes); err != nil {
+	if err := s.getFromParticipant(ctx, p.Endpoints[region], protocol.State, s.Timeout, &homes); err != nil {
 		return fmt.Errorf("participant %s in %s: %w", p.Name, region, err)
 	}
 	if slices.ContainsFunc(homes, func(h home) bool { return h.Here }) {

@@ -2,13 +2,12 @@ package control
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/history"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // participantCalls sends requests to participants.
@@ -23,15 +22,15 @@ func (s participantCalls) participants(timeout time.Duration) *http.Client {
 }
 
 func (s participantCalls) getFromParticipant(ctx context.Context, endpoint, path string, timeout time.Duration, out any) error {
-	raw, err := adminclient.Send(ctx, s.participants(timeout), "", http.MethodGet, strings.TrimSuffix(endpoint, "/")+path, nil, adminclient.MaxScanBytes)
-	if err != nil {
-		return err
-	}
-	return json.Unmarshal(raw, out)
+	return protocol.Client{HTTP: s.participants(timeout), Endpoint: endpoint, MaxBytes: adminclient.MaxScanBytes}.Get(ctx, path, out)
 }
 
 func (s participantCalls) callParticipant(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
-	return adminclient.Send(ctx, s.participants(5*time.Minute), "", method, strings.TrimSuffix(endpoint, "/")+path, body, adminclient.MaxBytes)
+	return s.participantAt(endpoint).Do(ctx, method, path, body)
+}
+
+func (s participantCalls) participantAt(endpoint string) protocol.Client {
+	return protocol.Client{HTTP: s.participants(5 * time.Minute), Endpoint: endpoint, MaxBytes: adminclient.MaxBytes}
 }
 
 func (s participantCalls) historyAt(endpoint string) history.Endpoint {

@@ -10,8 +10,10 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -61,7 +63,7 @@ func (s Registry) markFormat(ctx context.Context, p *registry.Participant) error
 	for _, database := range p.Databases() {
 		for _, region := range slices.Sorted(maps.Keys(database.Endpoints)) {
 			body := fmt.Appendf(nil, `{"version":%d}`, p.Format)
-			if _, err := s.callParticipant(ctx, http.MethodPost, database.Endpoints[region], "/lockstep/format", body); err != nil {
+			if _, err := s.callParticipant(ctx, http.MethodPost, database.Endpoints[region], protocol.Format, body); err != nil {
 				return fmt.Errorf("the registration was not changed: %s in %s could not record data format %d: %w", database.Name, region, p.Format, err)
 			}
 		}
@@ -87,7 +89,7 @@ func (s Registry) enableHistory(ctx context.Context, p *registry.Participant, re
 		}
 	}
 	err := all.Wait()
-	if hasStatus(err, http.StatusConflict) && !required {
+	if adminclient.HasStatus(err, http.StatusConflict) && !required {
 		p.Compacts = false
 		p.ReplacesRows = false
 		return nil

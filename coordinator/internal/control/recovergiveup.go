@@ -66,7 +66,7 @@ func (r *RecoveryRun) giveUp(ctx context.Context) error {
 		return err
 	}
 	r.givenUp = planned.changes
-	if err := r.sendGiveUp(ctx); hasStatus(err, http.StatusNotFound) {
+	if err := r.sendGiveUp(ctx); adminclient.HasStatus(err, http.StatusNotFound) {
 		r.progress("WARNING: the coordinators of " + r.req.Region + " run an older release, so the at-risk policy ends before lost transactions are replayed")
 		return r.removeMarkers(ctx)
 	}

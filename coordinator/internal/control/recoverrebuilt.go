@@ -2,7 +2,6 @@ package control
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -12,6 +11,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -117,33 +117,22 @@ func (r *RecoveryRun) postedAccounts(ctx context.Context, p *registry.Participan
 	if len(branches) == 0 || p.Can == nil || !p.Can.Tries {
 		return nil, nil
 	}
-	var keys []map[string]string
+	var keys []protocol.BranchKey
 	for _, id := range branches {
-		keys = append(keys, map[string]string{"gid": gid, "branch": id})
-	}
-	question, err := json.Marshal(keys)
-	if err != nil {
-		return nil, err
+		keys = append(keys, protocol.BranchKey{Gid: gid, Branch: id})
 	}
 	posted := map[string]string{}
 	for _, database := range p.Databases() {
 		for _, region := range r.present(slices.Collect(maps.Keys(database.Endpoints))) {
-			var answers []struct {
-				Ops   map[string]string
-				Books struct{ Entries []struct{ Account string } }
-			}
-			raw, err := r.s.callParticipant(ctx, http.MethodPost, database.Endpoints[region], "/lockstep/inspect", question)
-			if err == nil {
-				err = json.Unmarshal(raw, &answers)
-			}
+			answers, err := r.s.participantAt(database.Endpoints[region]).Inspect(ctx, keys)
 			if err != nil {
 				return nil, fmt.Errorf("inspect transaction %s at %s in %s: %w", gid, database.Name, region, err)
 			}
 			for _, a := range answers {
-				if a.Ops["confirm"] == "" {
+				if !a.Confirmed() {
 					continue
 				}
-				if posted[region] = ""; len(a.Books.Entries) > 0 {
+				if posted[region] = ""; a.Books != nil && len(a.Books.Entries) > 0 {
 					posted[region] = a.Books.Entries[0].Account
 				}
 			}

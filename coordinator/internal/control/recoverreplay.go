@@ -13,14 +13,12 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // This file completes the transactions whose records were lost with a region's stores.
 // A replay decides nothing: a participant replays only a commit that it has logged, and the barrier skips the posted branches.
-
-// replayPath is the route of a participant that logs whole transactions; see docs/reference/participant-protocol.md.
-const replayPath = "/lockstep/replay"
 
 // lostTransaction is a commit that may be only partly posted.
 type lostTransaction struct {
@@ -122,7 +120,7 @@ func (r *RecoveryRun) replayLogged(ctx context.Context, participants []registry.
 				if err != nil {
 					failure = fmt.Errorf("%s was not replayed: %s", tx.gid, detailOf(err))
 				}
-				if err != nil && !hasStatus(err, http.StatusUnprocessableEntity) {
+				if err != nil && !adminclient.HasStatus(err, http.StatusUnprocessableEntity) {
 					transient = failure
 				}
 				return err == nil
@@ -149,13 +147,13 @@ func (r *RecoveryRun) replay(ctx context.Context, participants []registry.Partic
 			continue
 		}
 		for _, region := range r.present(slices.Sorted(maps.Keys(p.Endpoints))) {
-			_, err := r.s.callParticipant(ctx, http.MethodPost, p.Endpoints[region], replayPath, body)
+			_, err := r.s.callParticipant(ctx, http.MethodPost, p.Endpoints[region], protocol.Replay, body)
 			switch {
-			case hasStatus(err, http.StatusNoContent):
+			case adminclient.HasStatus(err, http.StatusNoContent):
 				return r.noteReplayed(ctx, tx)
-			case hasStatus(err, http.StatusUnprocessableEntity):
+			case adminclient.HasStatus(err, http.StatusUnprocessableEntity):
 				return err
-			case hasStatus(err, http.StatusConflict): // A longer description comes from a region that has more of it.
+			case adminclient.HasStatus(err, http.StatusConflict): // A longer description comes from a region that has more of it.
 				if detail := detailOf(err); len(detail) > len(tx.unlogged) {
 					tx.unlogged = detail
 				}
@@ -191,7 +189,7 @@ func (r *RecoveryRun) noteReplayed(ctx context.Context, tx *lostTransaction) err
 // detailOf prefers the field detail of a participant's response.
 func detailOf(err error) string {
 	var problem struct{ Detail string }
-	if status, ok := errors.AsType[*adminclient.StatusError](err); ok && json.Unmarshal(status.Body, &problem) == nil && problem.Detail != "" {
+	if status, ok := errors.AsType[*protocol.StatusError](err); ok && json.Unmarshal(status.Body, &problem) == nil && problem.Detail != "" {
 		return text.Escape(text.Shorten(problem.Detail, 400))
 	}
 	return text.Shorten(err.Error(), 400)
@@ -244,7 +242,7 @@ func (r *RecoveryRun) replayAtOlderService(ctx context.Context, participants []r
 			}
 			switch {
 			case err == nil, doesNotReplay(err): // Only 204 reports a replay.
-			case !hasStatus(err, http.StatusNoContent):
+			case !adminclient.HasStatus(err, http.StatusNoContent):
 				tx.unlogged = detailOf(err)
 			case tx.rebuilt: // Some releases answer 204 for it and post nothing.
 				tx.unlogged = p.Name + " runs an older release, which cannot verify its replay"

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
@@ -15,7 +16,7 @@ func TestASharedParticipantIsAskedToReplayOnlyIfItDeclaresThat(t *testing.T) {
 	a, _ := arbitertest.Cluster(t, 1)
 	for probe, want := range map[string]bool{`{"fenced":true}`: false, `{"fenced":true,"replay":true}`: true} {
 		service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if r.URL.Path == replayPath {
+			if r.URL.Path == protocol.Replay {
 				w.WriteHeader(http.StatusNoContent)
 			} else if _, err := w.Write([]byte(probe)); err != nil {
 				t.Error(err)

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
@@ -92,7 +93,7 @@ func (r *RecoveryRun) refusedStores(ctx context.Context) ([]witness.Refused, err
 	for _, base := range r.s.File.Regions[r.req.Region].Admin {
 		var serving witness.Serving
 		err := r.s.Regions.CallAt(ctx, base, http.MethodGet, witness.Path, &serving)
-		if hasStatus(err, http.StatusNotFound) && r.s.Regions.CallAt(ctx, base, http.MethodGet, "/v1/region/status", &struct{}{}) == nil { // An older release serves.
+		if adminclient.HasStatus(err, http.StatusNotFound) && r.s.Regions.CallAt(ctx, base, http.MethodGet, "/v1/region/status", &struct{}{}) == nil { // An older release serves.
 			return nil, nil
 		}
 		refused = slices.DeleteFunc(refused, func(c witness.Refused) bool { return err == nil && c.Cluster == serving.Cluster })

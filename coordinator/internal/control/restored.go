@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -178,7 +179,7 @@ func (s Recovery) collectEpochs(ctx context.Context, regions, without []string, 
 				Slot  int        `json:"slot"`
 				Epoch slot.Epoch `json:"epoch"`
 			}
-			if err := s.getFromParticipant(ctx, endpoint, "/lockstep/state", s.Regions.Timeout(), &rows); err != nil {
+			if err := s.getFromParticipant(ctx, endpoint, protocol.State, s.Regions.Timeout(), &rows); err != nil {
 				return fmt.Errorf("participant %s in %s: %w", p.Name, region, err)
 			}
 			for _, row := range rows {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/reconcile/dayend"
 )
 
@@ -57,9 +58,9 @@ func (s Support) askCaseKeepers(ctx context.Context, method, path string, body [
 // caseError passes a refusal on in the service's words.
 func caseError(participant string, err error) error {
 	var problem struct{ Title, Detail string }
-	answer, ok := errors.AsType[*adminclient.StatusError](err)
+	answer, ok := errors.AsType[*protocol.StatusError](err)
 	if ok && answer.Code < http.StatusInternalServerError && json.Unmarshal(answer.Body, &problem) == nil {
-		return &Error{Code: Conflict, Err: errors.New(cmp.Or(problem.Detail, problem.Title, answer.Status))}
+		return &Error{Code: Conflict, Err: errors.New(cmp.Or(problem.Detail, problem.Title, http.StatusText(answer.Code)))}
 	}
 	return &Error{Code: Unavailable, Err: fmt.Errorf("participant %s: %w", participant, err)}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -288,7 +289,7 @@ func (s Recovery) MarkSettled(ctx context.Context, a Actor, gid, note string, dr
 	if !dryRun {
 		if err := s.audited(ctx, a, "divergence settled", gid+": "+note, func() error {
 			_, err := s.settlementStep(ctx, cmp.Or(d.recordIn, d.Owner), http.MethodPost, settlement.ReplicatedPath, gid, nil)
-			if err != nil && !hasStatus(err, http.StatusNotFound) { // An older coordinator lacks the route.
+			if err != nil && !adminclient.HasStatus(err, http.StatusNotFound) { // An older coordinator lacks the route.
 				return fmt.Errorf("nothing was noted, because its replicated branches are not posted in every region: %w", err)
 			}
 			if err := s.closeRecords(ctx, d, note); err != nil {

@@ -12,9 +12,10 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
-// Call makes a request to a participant. A status other than 200 is an *adminclient.StatusError.
+// Call makes a request to a participant. A status other than 200 is a *protocol.StatusError.
 type Call func(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error)
 
 // ErrSource means that the failure was at the source.
@@ -24,7 +25,7 @@ var ErrSource = errors.New("the source did not list its accounts")
 func Copy(ctx context.Context, call Call, from, to string) (count int, _ error) {
 	for after := ""; ; {
 		var page struct{ Next string }
-		raw, err := call(ctx, http.MethodGet, from, "/lockstep/definitions/all?after="+url.QueryEscape(after), nil)
+		raw, err := call(ctx, http.MethodGet, from, protocol.AllDefinitions+"?after="+url.QueryEscape(after), nil)
 		if adminclient.HasStatus(err, http.StatusNotFound) {
 			return count, nil
 		}
@@ -41,7 +42,7 @@ func Copy(ctx context.Context, call Call, from, to string) (count int, _ error) 
 			Delivered []json.RawMessage
 			Failed    map[string]string
 		}
-		if raw, err = call(ctx, http.MethodPost, to, "/lockstep/definitions", raw); err == nil {
+		if raw, err = call(ctx, http.MethodPost, to, protocol.Definitions, raw); err == nil {
 			err = json.Unmarshal(raw, &result)
 		}
 		if err != nil {

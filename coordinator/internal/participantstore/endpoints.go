@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -31,6 +31,10 @@ func URL(endpoint string) string {
 	return fmt.Sprintf("grpc://%x%s", name[:8], database)
 }
 
+func (w *Witness) client(endpoint string) protocol.Client {
+	return protocol.Client{HTTP: w.Participants, Endpoint: URL(endpoint), MaxBytes: answerBytesMax}
+}
+
 // mayLackSDK is true for a participant whose probe offered no list of tries. That includes Redis, and gRPC endpoints, which have no probe.
 func mayLackSDK(database *registry.Participant) bool {
 	return database.Can != nil && !database.Can.Tries
@@ -43,7 +47,7 @@ func (w *Witness) requireOffer(ctx context.Context, database *registry.Participa
 		return nil
 	}
 	var offer storecheck.Offer
-	raw, err := adminclient.Send(ctx, w.Participants, "", http.MethodGet, URL(endpoint)+"/lockstep/probe", nil, answerBytesMax)
+	raw, err := w.client(endpoint).Do(ctx, http.MethodGet, protocol.Probe, nil)
 	if err == nil && (json.Unmarshal(raw, &offer) != nil || !offer.Store) {
 		return ErrUnsupported
 	}

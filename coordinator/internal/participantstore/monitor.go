@@ -38,7 +38,7 @@ func (w *Witness) Ask(ctx context.Context, endpoint string, request storecheck.R
 	if err != nil {
 		return report, err
 	}
-	raw, err := adminclient.Send(ctx, w.Participants, "", http.MethodPost, URL(endpoint)+storecheck.Path, body, answerBytesMax)
+	raw, err := w.client(endpoint).Do(ctx, http.MethodPost, storecheck.Path, body)
 	switch {
 	case adminclient.HasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented):
 		return report, fmt.Errorf("%w: %w", ErrUnsupported, err)

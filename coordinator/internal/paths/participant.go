@@ -7,19 +7,17 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptrace"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
-// healthPath is served by package participants/branch.
-const healthPath = "/lockstep/health"
-
 // ErrNoProbe means that a participant has an older SDK, or none.
-var ErrNoProbe = errors.New("the participant does not serve " + healthPath)
+var ErrNoProbe = errors.New("the participant does not serve " + protocol.Health)
 
 // Health is what a participant's probe has found.
 type Health struct {
@@ -55,7 +53,7 @@ func ProbeParticipant(ctx context.Context, client *http.Client, endpoint string)
 	trace.TLSHandshakeDone = func(state tls.ConnectionState, err error) {
 		expiry.Store(new(expiryOf(state, err)))
 	}
-	err := post(httptrace.WithClientTrace(ctx, trace), client, strings.TrimSuffix(endpoint, "/")+healthPath, &health)
+	err := post(httptrace.WithClientTrace(ctx, trace), client, endpoint, &health)
 	if connected.Load() && errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("it accepts connections, but its process or its database is stalled or too slow: %w", err)
 	} else if errors.Is(err, context.DeadlineExceeded) {
@@ -67,22 +65,14 @@ func ProbeParticipant(ctx context.Context, client *http.Client, endpoint string)
 	return health, err
 }
 
-func post(ctx context.Context, client *http.Client, address string, into *Health) error {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, address, http.NoBody)
-	if err != nil {
+func post(ctx context.Context, client *http.Client, endpoint string, into *Health) error {
+	body, err := protocol.Client{HTTP: client, Endpoint: endpoint}.Do(ctx, http.MethodPost, protocol.Health, nil)
+	switch status, answered := errors.AsType[*protocol.StatusError](err); {
+	case err != nil && !answered:
 		return err
-	}
-	response, err := client.Do(request)
-	if err != nil {
-		return err
-	}
-	body, err := io.ReadAll(io.LimitReader(response.Body, 64<<10))
-	switch err, status := errors.Join(err, response.Body.Close()), response.StatusCode; {
-	case err != nil:
-		return err
-	case status >= http.StatusInternalServerError && status != http.StatusNotImplemented:
-		return fmt.Errorf("%s: %.300s", response.Status, bytes.TrimSpace(body))
-	case status != http.StatusOK || json.Unmarshal(body, into) != nil: // A proxy or an older guard may refuse a path that it does not know.
+	case answered && status.Code >= http.StatusInternalServerError && status.Code != http.StatusNotImplemented:
+		return fmt.Errorf("%d %s: %.300s", status.Code, http.StatusText(status.Code), bytes.TrimSpace(status.Body))
+	case answered || json.Unmarshal(body, into) != nil: // A proxy or an older guard may refuse a path that it does not know.
 		return ErrNoProbe
 	}
 	return nil

@@ -2,13 +2,11 @@ package storerecovery
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"net/http"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -22,30 +20,22 @@ const (
 	answerBytesMax = 256 << 20
 )
 
-// send calls a participant.
-func (r *recovery) send(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
-	client := *r.Witness.Participants
-	client.Timeout = requestTimeout
-	return adminclient.Send(ctx, &client, "", method, participantstore.URL(endpoint)+path, body, answerBytesMax)
+func (r *recovery) client(endpoint string) protocol.Client {
+	patient := *r.Witness.Participants
+	patient.Timeout = requestTimeout
+	return protocol.Client{HTTP: &patient, Endpoint: participantstore.URL(endpoint)}
 }
 
-// post decodes the answer into out, unless that is nil.
-func (r *recovery) post(ctx context.Context, endpoint, path string, in, out any) error {
-	raw, err := json.Marshal(in)
-	if err == nil {
-		raw, err = r.send(ctx, http.MethodPost, endpoint, path, raw)
-	}
-	if err != nil || out == nil {
-		return err
-	}
-	return json.Unmarshal(raw, out)
+// send calls a participant.
+func (r *recovery) send(ctx context.Context, method, endpoint, path string, body []byte) ([]byte, error) {
+	return r.client(endpoint).Do(ctx, method, path, body)
 }
 
 func (r *recovery) prepare(ctx context.Context) error {
 	for _, database := range r.databases {
 		endpoint := database.Endpoints[r.Region]
 		if database.Format > 0 {
-			if err := r.post(ctx, endpoint, "/lockstep/format", map[string]int{"version": database.Format}, nil); err != nil {
+			if err := r.client(endpoint).Post(ctx, protocol.Format, map[string]int{"version": database.Format}, nil); err != nil {
 				return fmt.Errorf("record data format %d: %w", database.Format, err)
 			}
 		}
@@ -59,13 +49,13 @@ func (r *recovery) prepare(ctx context.Context) error {
 func (r *recovery) setFences(ctx context.Context, database *registry.Participant) error {
 	endpoint := database.Endpoints[r.Region]
 	if database.Movable() {
-		return r.post(ctx, endpoint, storecheck.Path, storecheck.Request{Do: storecheck.DoHomes, Homes: homesOf(r.owners, r.Region)}, nil)
+		return r.client(endpoint).Post(ctx, storecheck.Path, storecheck.Request{Do: storecheck.DoHomes, Homes: homesOf(r.owners, r.Region)}, nil)
 	}
 	fences := make([]map[string]int64, len(r.owners))
 	for n, owner := range r.owners {
 		fences[n] = map[string]int64{"slot": int64(n), "epoch": int64(owner.Epoch)}
 	}
-	return r.post(ctx, endpoint, "/lockstep/fence", fences, nil)
+	return r.client(endpoint).Post(ctx, protocol.Fence, fences, nil)
 }
 
 // homesOf turns the policy limit into block, because the database has lost how much of each cap is used.

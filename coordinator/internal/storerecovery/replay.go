@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -264,7 +265,7 @@ func (r *recovery) inspect(ctx context.Context, endpoint string, branches []*rep
 			keys[i] = map[string]string{"gid": string(p.tx.State.Gid), "branch": string(p.branch.ID)}
 		}
 		var found []inspected
-		if err := r.post(ctx, endpoint, "/lockstep/inspect", keys, &found); err != nil {
+		if err := r.client(endpoint).Post(ctx, protocol.Inspect, keys, &found); err != nil {
 			return nil, fmt.Errorf("inspect %d branches: %w", len(keys), err)
 		}
 		if len(found) != len(some) {
