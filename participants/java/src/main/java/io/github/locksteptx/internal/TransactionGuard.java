@@ -42,7 +42,8 @@ final class TransactionGuard implements TransactionSynchronization {
             return;
         }
         if (db.postgres()) {
-            db.jdbc().execute("SET LOCAL idle_in_transaction_session_timeout = '" + idle + "s'; SET LOCAL lock_timeout = '" + lockMillis + "ms'");
+            db.jdbc().execute("SET LOCAL idle_in_transaction_session_timeout = '" + idle + "s'; SET LOCAL lock_timeout = '" + lockMillis + "ms';"
+                    + " SELECT set_config('synchronous_commit', 'on', true) WHERE current_setting('synchronous_commit') = 'off'");
         } else if (synchronizes) { // MySQL's settings outlast the transaction, so afterCompletion must restore them.
             long lockSeconds = lockMillis <= LockWaits.BRIEF_MILLIS ? 0 : (lockMillis + 999) / 1000;
             db.jdbc().execute("SET @lockstep_idle = @@SESSION.wait_timeout, @lockstep_wait = @@SESSION.innodb_lock_wait_timeout,"

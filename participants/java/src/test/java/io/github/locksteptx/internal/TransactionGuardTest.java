@@ -10,6 +10,8 @@ import java.time.Duration;
 import java.util.Map;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.FutureTask;
+import java.util.concurrent.atomic.AtomicReference;
+import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.Timeout;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
@@ -30,6 +32,20 @@ class TransactionGuardTest {
                 waitsForTheStandby(endpoint);
             }
             freesTheLocksOfASilentCall(endpoint);
+        }
+    }
+
+    @Test
+    void callsOverrideAnAsynchronousCommit() throws Exception {
+        try (Endpoint endpoint = new Endpoint(Server.POSTGRES, Endpoint.newSchema(),
+                "spring.datasource.hikari.connection-init-sql=SET synchronous_commit TO off")) {
+            JdbcTemplate db = endpoint.bean(JdbcTemplate.class);
+            AtomicReference<String> setting = new AtomicReference<>();
+            endpoint.accounts().open("ann");
+            endpoint.accounts().afterNextChange("ann", branch -> setting.set(db.queryForObject("SHOW synchronous_commit", String.class)));
+            assertThat(hold(endpoint, "ann")).isEqualTo(200);
+            assertThat(setting).hasValue("on");
+            assertThat(db.queryForObject("SHOW synchronous_commit", String.class)).as("the application's own setting").isEqualTo("off");
         }
     }
 
