@@ -229,10 +229,23 @@ type Call struct {
 	Recovery bool
 	// Repair means that the account may already include the apply's posting, although the branch's rows are lost.
 	Repair bool
+	// Resent is Repair for calls in bulk: the participant first counts the account's entries, and older ones check nothing.
+	Resent bool
 	// Results of earlier branches that this one asked for, by branch id.
 	Results []BranchResult
 	// WantResult: the answer's body is kept for later branches.
 	WantResult bool
+}
+
+// RepairMark returns the value of the header Lockstep-Repair, or "".
+func (c *Call) RepairMark() string {
+	switch {
+	case c.Repair:
+		return "true"
+	case c.Resent:
+		return "resent"
+	}
+	return ""
 }
 
 // BranchResult is what the forward call of a branch answered.

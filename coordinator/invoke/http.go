@@ -106,8 +106,8 @@ func said(c *engine.Call, set func(k, v string)) {
 	if c.Global {
 		set(headerDurability, "global")
 	}
-	if c.Repair {
-		set(headerRepair, "true")
+	if mark := c.RepairMark(); mark != "" {
+		set(headerRepair, mark)
 	}
 }
 

@@ -94,7 +94,7 @@ func (s *Server) buildStoreRecovery() {
 		Place:       storerecovery.OneRegion(s.cfg.Region), Leads: func() bool { return s.regions != nil && s.mine(0) },
 	}
 	if r := s.regions; r != nil {
-		s.storeRecovery.Place, s.storeRecovery.Replica, s.storeRecovery.Applier = r.place, r.replica, r.applier
+		s.storeRecovery.Place, s.storeRecovery.Replica = r.place, r.replica
 	}
 }
 

@@ -55,8 +55,12 @@ func (s *Server) mountSettlement(mux *http.ServeMux) {
 	handle("POST "+settlement.OverrulePath, "overrule abort", func(r *http.Request, settler *settlement.Settler, gid txn.Gid) (settlement.Result, error) {
 		return settlement.Result{}, s.overrule(r.Context(), settler, gid, r.Body)
 	})
-	handle("POST "+settlement.WaivePath, "waive cancels", func(r *http.Request, _ *settlement.Settler, gid txn.Gid) (settlement.Result, error) {
-		return settlement.Result{}, s.runner.WaiveCancels(r.Context(), gid)
+	handle("POST "+settlement.WaivePath, "waive cancels", func(r *http.Request, settler *settlement.Settler, gid txn.Gid) (settlement.Result, error) {
+		confirmed, err := settler.ConfirmedBranches(r.Context(), gid)
+		if err != nil {
+			return settlement.Result{}, err
+		}
+		return settlement.Result{}, s.runner.WaiveCancelsOf(r.Context(), gid, confirmed)
 	})
 }
 

@@ -104,6 +104,16 @@ func TestAMessageRecoveredFromItsDecisionFinishes(t *testing.T) {
 	}
 }
 
+func TestAnInspectionAndNotAnErrorsTextWaivesACancel(t *testing.T) {
+	t.Parallel()
+	s := mustStep(gidState("g"), Prepare(twoBranchPayment(Options{})), Abort{At: t0, Epoch: 1},
+		Reply{At: t0, Branch: "pay", Op: OpCancel, Attempt: 1, Outcome: Unknown, Text: "no account named " + contradiction},
+		Reply{At: t0, Branch: "receive", Op: OpCancel, Attempt: 1, Outcome: Unknown, Text: "timeout"}, WaiveCancels{At: t0, Inspected: true, Confirmed: "receive"})
+	if pay, receive := s.Branches[0].Two.Status, s.Branches[1].Two.Status; pay != OpPending || receive != OpDone {
+		t.Errorf("the cancels are %v and %v", pay, receive)
+	}
+}
+
 func TestOnlyCancelsOfConfirmedBranchesAreWaived(t *testing.T) {
 	t.Parallel()
 	s := mustStep(gidState("g"), Prepare(twoBranchPayment(Options{})), Abort{At: t0, Epoch: 1},

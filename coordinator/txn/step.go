@@ -37,7 +37,7 @@ func Step(s State, ev Event) (State, []Effect, error) {
 		err = w.abort(e)
 	case WaiveCancels:
 		w.at, w.epoch = e.At, e.Epoch
-		w.waiveCancels()
+		w.waiveCancels(e)
 	case Resolve:
 		w.at, w.epoch = e.At, e.Epoch
 		err = w.resolve(e)

@@ -114,6 +114,8 @@ type Call struct {
 	Restore bool
 	// Repair means that a drift repair or a replay has sent the apply. The account's sums may include the posting although all of its rows are lost.
 	Repair bool
+	// Resent means that an apply or a hold may be a repeat. Such calls come in bulk, so a check for lost rows must be cheap.
+	Resent bool
 	// Foreseen is what the books have read for Restore before calls wait for it; only they know it.
 	Foreseen any
 	// Replaceable lets the function of a replicated branch replace the branch's rows; see replace.go.
@@ -274,6 +276,7 @@ func parse(identity func(string) string, prefix string, header func(string) stri
 		Fence:     fence,
 		Account:   account,
 		Repair:    header(HeaderRepair) == "true",
+		Resent:    header(HeaderRepair) == "resent",
 	}
 	if err := c.ReadDurability(header(HeaderDurability)); err != nil {
 		return c, err

@@ -135,7 +135,7 @@ func readHeaders(call *barrier.Call, headers map[string]string) error {
 		case barrier.HeaderSuspense:
 			errs = append(errs, call.ReadSuspense(value))
 		case barrier.HeaderRepair:
-			call.Repair = value == "true"
+			call.Repair, call.Resent = value == "true", value == "resent"
 		case storecheck.Header:
 			errs = append(errs, call.ReadClaim(value))
 		}

@@ -19,6 +19,8 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/storeguard"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
+	"github.com/lockstep-tx/lockstep/region/plans"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // PayloadBytesMax is the largest body a branch call may have.
@@ -106,12 +108,17 @@ func Status(err error) int {
 type body struct {
 	Result  string `json:"dtm_result"`
 	Message string `json:"message,omitempty"`
+	// Cause is for programs, which must not read the message.
+	Cause string `json:"cause,omitempty"`
 }
 
 func answer(status int, err error) body {
 	b := body{Result: "SUCCESS"}
 	if err != nil {
 		b.Result, b.Message = "ERROR", err.Error()
+	}
+	if errors.Is(err, plans.ErrConflict) {
+		b.Cause = protocol.CausePlanConflict
 	}
 	switch status {
 	case http.StatusConflict:

@@ -60,6 +60,13 @@ type Inspected struct {
 	Books json.RawMessage `json:"books,omitempty"`
 	// Slots are those under which an ended branch of replicated accounts is recorded. It is nil for any other branch.
 	Slots []int `json:"slots,omitzero"`
+	// Unverified means that nothing proves that the account's state includes the branch's entry. It needs the query proof=true.
+	Unverified bool `json:"unverified,omitempty"`
+}
+
+// prover is implemented by replicated accounts.
+type prover interface {
+	VisitUnverified(ctx context.Context, keys []barrier.BranchKey, visit func(index int)) error
 }
 
 // inspectMax bounds the branches of one question.
@@ -75,6 +82,9 @@ func (p *Participant) mountInspection(mux *http.ServeMux) {
 		var out []Inspected
 		if err == nil {
 			out, err = p.inspect(r.Context(), ask)
+		}
+		if books, ok := p.movable.(prover); ok && err == nil && r.URL.Query().Has("proof") {
+			err = books.VisitUnverified(r.Context(), ask, func(i int) { out[i].Unverified = true })
 		}
 		p.answer(w, "inspect", out, err)
 	})

@@ -23,6 +23,8 @@ type account struct {
 	isNew, changed bool
 	// holdsIntact and postingsIntact mean that the batch has found no such entry lost.
 	holdsIntact, postingsIntact bool
+	// miscounted means that the batch has found another number of posted entries than the record has.
+	miscounted bool
 	// mayTry means that the batch has found no closing hold.
 	mayTry bool
 }

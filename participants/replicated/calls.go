@@ -25,6 +25,9 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	case stored.State != absent:
 		return a.requirePostedPlan(ctx, call, stored, e)
 	}
+	if restored, err := a.restoreForHold(ctx, call, e); restored || err != nil {
+		return err
+	}
 	if err := a.requireVerified(ctx); err != nil {
 		return err
 	}
@@ -202,37 +205,6 @@ func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) e
 		return nil
 	}
 	return a.move(e, posted)
-}
-
-// maxCheckedPostings bounds the entries that an ordinary apply reads.
-const maxCheckedPostings = 100
-
-// includes reports whether the account's state already includes a posting whose row is lost, so that a repair does not
-// post it twice.
-func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
-	if a.postingsIntact {
-		return false, nil
-	}
-	if mayHaveRun := call.Restore || call.Repair || e.damaged; !mayHaveRun {
-		// This is the normal path at a replica, which must not read the account's history. Its home can repair it.
-		if home, _, err := a.isHome(ctx, call); err != nil || !home {
-			return false, err
-		}
-		// It is also the normal path after a promotion.
-		if !call.Tried() && a.Postings-a.Folds > maxCheckedPostings {
-			return false, nil
-		}
-	}
-	gap, lost := a.Posted-a.Folded, a.Postings-a.Folds
-	if err := a.eachEntry(ctx, posted, func(e entry) { gap, lost = gap-e.fingerprint(), lost-1 }); err != nil {
-		return false, err
-	}
-	if gap == 0 || lost == 1 && gap != e.fingerprint() && !a.Unverified {
-		return false, nil
-	}
-	// If several entries are lost, only restoring the last one proves that the state included all of them.
-	a.Unverified = gap != e.fingerprint()
-	return true, nil
 }
 
 func (a *account) cancel(ctx context.Context, want entry) error {

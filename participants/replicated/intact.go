@@ -20,7 +20,8 @@ func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted 
 	atHome := map[string]bool{}
 	for i, call := range calls {
 		id := wanted[i].Account
-		if results[i] != nil || call.Op == barrier.OpTry || b.wasReplaced(call.Call, wanted[i].key()) {
+		isFirstTry := call.Op == barrier.OpTry && !call.Repair && !call.Resent
+		if results[i] != nil || isFirstTry || b.wasReplaced(call.Call, wanted[i].key()) {
 			continue
 		}
 		ending = append(ending, wanted[i])
@@ -30,6 +31,9 @@ func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted 
 				return err
 			}
 		}
+	}
+	if err := b.markMiscounted(ctx, calls, wanted, results); err != nil {
+		return err
 	}
 	return b.markIntact(ctx, ending, atHome)
 }

@@ -81,8 +81,8 @@ func isPostedWithAnotherPlan(stored, want entry) bool {
 }
 
 func planConflict(stored entry) error {
-	return fmt.Errorf("%w: %s: branch %s of %s was posted before a failover lost its transaction, and this repeat would not balance",
-		barrier.ErrInvalid, plans.Conflict, stored.Branch, stored.Gid)
+	return fmt.Errorf("%w: %w: branch %s of %s was posted before a failover lost its transaction, and this repeat would not balance",
+		barrier.ErrInvalid, plans.ErrConflict, stored.Branch, stored.Gid)
 }
 
 // replacePosted gives a replica the plan of a transaction's record. A failed region has posted its own plan, and the new owner

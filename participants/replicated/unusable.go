@@ -47,7 +47,7 @@ func (s *store) visitProblems(ctx context.Context, wanted func(slot int) bool, v
 	}
 	defer func() { err = errors.Join(err, tx.Rollback()) }()
 	var ids []string
-	intact := map[string]bool{}
+	intact, flagged := map[string]bool{}, map[string]record{}
 	count := 0
 	query := fmt.Sprintf("SELECT id, slot, record, checksum FROM lockstep_account WHERE participant = ? %s LIMIT %d", clause, accountsPerPage)
 	err = bulk.EachRow(ctx, tx, s.dialect.Q(query), append([]any{s.name}, args...), func(rows *sql.Rows) error {
@@ -63,6 +63,10 @@ func (s *store) visitProblems(ctx context.Context, wanted func(slot int) bool, v
 		if wanted(barrier.SlotOf(id)) {
 			ids = append(ids, id)
 			intact[id] = checksum == digest(id, slot, text)
+			if intact[id] && strings.Contains(text, "true") { // Both formats spell Unverified so. This saves decoding the others.
+				r, err := s.decodeRecord(text)
+				flagged[id], intact[id] = r, err == nil
+			}
 		}
 		return nil
 	})
@@ -80,7 +84,11 @@ func (s *store) visitProblems(ctx context.Context, wanted func(slot int) bool, v
 		return "", err
 	}
 	for _, id := range ids {
-		if intact[id] && (listed[id] || rows[id] != "") {
+		unverified, err := s.isUnverified(ctx, tx, id, storedRecord{record: flagged[id]})
+		if err != nil {
+			return "", err
+		}
+		if intact[id] && !unverified && (listed[id] || rows[id] != "") {
 			visit(id, "")
 		} else {
 			visit(id, "it "+errDamaged.Error())

@@ -24,6 +24,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/batching"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -31,8 +32,8 @@ import (
 // OpWord is the word of the call: participants serve it at the confirm's path, with apply in confirm's place. HoldWord is that of
 // a call that rebuilds what a try holds (ADR 9).
 const (
-	OpWord   = "apply"
-	HoldWord = "hold"
+	OpWord   = protocol.OpApply
+	HoldWord = protocol.OpHold
 )
 
 // Journal is what is read and written; region/journal's.
@@ -83,6 +84,8 @@ type Applier struct {
 	applied map[[2]int]uint64
 	unnoted map[[2]int]uint64 // applied, and not noted in the journal
 	cuts    map[[2]int]int    // how often a chain was taken back
+	// drained has the position at which this process last caught up with a chain. It has sent nothing after that.
+	drained map[[2]int]uint64
 	stuck   map[[2]int]string // chains that wait for a participant in vain, with for which
 }
 
@@ -100,7 +103,7 @@ func New(cfg Config) *Applier {
 	if cfg.Log == nil {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
-	return &Applier{cfg: cfg, woken: make(chan struct{}, 1), progressed: make(chan struct{}, 1), told: newTold(), pacer: &pacer{invoker: cfg.Invoker, lanes: map[laneKey]*lane{}}, room: make(chan struct{}, roundsAtOnce), applied: map[[2]int]uint64{}, unnoted: map[[2]int]uint64{}, cuts: map[[2]int]int{}, stuck: map[[2]int]string{}}
+	return &Applier{cfg: cfg, woken: make(chan struct{}, 1), progressed: make(chan struct{}, 1), told: newTold(), pacer: &pacer{invoker: cfg.Invoker, lanes: map[laneKey]*lane{}}, room: make(chan struct{}, roundsAtOnce), applied: map[[2]int]uint64{}, unnoted: map[[2]int]uint64{}, cuts: map[[2]int]int{}, drained: map[[2]int]uint64{}, stuck: map[[2]int]string{}}
 }
 
 const (
@@ -206,6 +209,7 @@ func (a *Applier) Back(origin, n int, seq uint64) {
 func (a *Applier) back(at [2]int, seq uint64) {
 	a.told.drop(at, math.MaxUint64)
 	a.cuts[at]++
+	delete(a.drained, at)
 	a.Wake()
 	a.applied[at] = min(a.applied[at], seq)
 	if have, ok := a.unnoted[at]; ok {
@@ -261,7 +265,7 @@ func (a *Applier) Run(ctx context.Context) {
 				}
 				wg.Go(func() {
 					defer a.busy.Delete(at)
-					a.chain(ctx, at)
+					a.chain(ctx, at, seq)
 				})
 			})
 		}
@@ -354,6 +358,8 @@ type effect struct {
 	tries  int
 	again  time.Time
 	answer string // to the last call
+	// isNew means that no process has sent the effect here before its first try.
+	isNew bool
 }
 
 // pending is one event whose effects are not all applied.
@@ -377,14 +383,20 @@ type work struct {
 	window []*pending
 	read   uint64
 	cuts   int // of the chain when it began
+	// inherited is the last event that another process, or earlier work, may have sent.
+	inherited uint64
 }
 
 // chain applies one chain until it has caught up. Effects that are refused wait for others: a debit for the credit that
 // comes behind it; so the window grows while its beginning waits.
-func (a *Applier) chain(ctx context.Context, at [2]int) {
+func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 	w := &work{at: at}
 	a.mu.Lock()
 	w.read, w.cuts = a.applied[at], a.cuts[at]
+	if drained, ok := a.drained[at]; !ok || drained != w.read {
+		w.inherited = end
+	}
+	delete(a.drained, at)
 	a.mu.Unlock()
 	if !a.noteOf(w, w.read) { // also 0: what is not applied is not trimmed from then on
 		return
@@ -403,6 +415,7 @@ func (a *Applier) chain(ctx context.Context, at [2]int) {
 		}
 		if len(w.window) == 0 {
 			a.told.drop(at, w.read)
+			a.noteDrained(w)
 			return
 		}
 		a.noteFailures(w)
@@ -419,6 +432,14 @@ func (a *Applier) chain(ctx context.Context, at [2]int) {
 		a.waiting.Add(1)
 		a.rest(ctx, min(time.Duration(1+tries)*50*time.Millisecond, backOffMax))
 		a.waiting.Add(-1)
+	}
+}
+
+func (a *Applier) noteDrained(w *work) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.cuts[w.at] == w.cuts && w.read >= w.inherited {
+		a.drained[w.at] = w.read
 	}
 }
 
@@ -461,7 +482,7 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 			return false, err
 		}
 		for i := range events {
-			p, err := a.effectsOf(ctx, w.at, &events[i])
+			p, err := a.effectsOf(ctx, w.at, &events[i], events[i].seq > w.inherited)
 			if err != nil {
 				return false, err
 			}
@@ -532,19 +553,19 @@ func (a *Applier) call(ctx context.Context, w *work) {
 }
 
 // effectsOf gives the calls that an event owes here.
-func (a *Applier) effectsOf(ctx context.Context, at [2]int, ev *toldEvent) (*pending, error) {
+func (a *Applier) effectsOf(ctx context.Context, at [2]int, ev *toldEvent, isNew bool) (*pending, error) {
 	p := &pending{seq: ev.seq}
 	if !ev.finish || ev.closed != nil && record.Searchable(ev.closed) && !a.cfg.Table().Mentions(ev.closed) {
 		return p, nil
 	}
 	tx, err := a.transaction(ctx, ev)
 	if err == nil && tx != nil {
-		p.effects, err = a.effects(tx, at[1])
+		p.effects, err = a.effects(tx, at[1], isNew)
 	}
 	return p, err
 }
 
-func (a *Applier) effects(tx *record.Tx, n int) (effects []*effect, _ error) {
+func (a *Applier) effects(tx *record.Tx, n int, isNew bool) (effects []*effect, _ error) {
 	if tx.State.Phase != txn.PhaseCommitted || tx.State.Mode != txn.ModeTCC {
 		return nil, nil
 	}
@@ -552,7 +573,7 @@ func (a *Applier) effects(tx *record.Tx, n int) (effects []*effect, _ error) {
 		return nil, fmt.Errorf("transaction %q: its body was trimmed before its effects were applied", string(tx.State.Gid))
 	}
 	for i := range tx.State.Branches {
-		if e := (&effect{tx: tx, branch: i}); a.effect(e, n) {
+		if e := (&effect{tx: tx, branch: i, isNew: isNew}); a.effect(e, n) {
 			effects = append(effects, e)
 		}
 	}

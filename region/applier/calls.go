@@ -6,13 +6,14 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // effect makes the call that a confirmed branch owes here; false where nothing is owed, since its participant keeps no copies.
 // A participant that the branch names and that is not registered may keep some: the effect is owed, and its call not known.
 func (a *Applier) effect(e *effect, n int) (owed bool) {
-	return e.tx.State.Branches[e.branch].Two.Status == txn.OpDone && a.post(e, n, a.cfg.Self)
+	return e.tx.State.Branches[e.branch].Two.Status == txn.OpDone && a.post(e, n, a.cfg.Self, posting.Posted)
 }
 
 // Posts gives the calls that post a committed transaction of slot n in a region from its record, whatever became of its
@@ -21,7 +22,7 @@ func (a *Applier) Posts(tx *record.Tx, n int, region string) (calls []*engine.Ca
 	known = true
 	for i := range tx.State.Branches {
 		e := &effect{tx: tx, branch: i}
-		if !a.post(e, n, region) {
+		if !a.post(e, n, region, posting.Posted) {
 			continue
 		}
 		if e.call == nil {
@@ -33,35 +34,35 @@ func (a *Applier) Posts(tx *record.Tx, n int, region string) (calls []*engine.Ca
 	return calls, known
 }
 
-// post makes the call that posts a branch in a region; false where its participant keeps no copies.
-func (a *Applier) post(e *effect, n int, region string) (owed bool) {
+// post makes the call that takes a branch to a goal in a region; false where its participant keeps no copies.
+func (a *Applier) post(e *effect, n int, region string, goal posting.Goal) (owed bool) {
 	s, b, table := &e.tx.State, &e.tx.State.Branches[e.branch], a.cfg.Table()
-	if b.Message || b.Confirm == "" {
-		return false
-	}
-	part, rest := table.Split(b.Confirm)
-	if part == nil {
+	r, replicated := posting.Replica(table, s, b, n, region)
+	if !replicated {
 		e.call = nil
-		return strings.HasPrefix(b.Confirm, registry.Scheme)
+		return !b.Message && strings.HasPrefix(b.Confirm, registry.Scheme) && !isRegistered(table, b.Confirm)
 	}
-	if part.Can == nil || !part.Can.Apply || part.Endpoints[region] == "" {
+	r.Goal = goal
+	purpose := posting.Resend
+	if e.isNew && e.tries <= 1 && !a.isHome(r.AccountSlot) { // A home has had the confirm.
+		purpose = posting.Replicate
+	}
+	calls := posting.Decide(r, posting.Evidence{}, purpose).Calls
+	if len(calls) == 0 { // Only its client can run it.
 		return false
 	}
-	path, query, asks := strings.Cut(rest, "?")
-	path, ok := strings.CutSuffix(path, "/confirm")
-	if !ok {
-		return false
-	}
-	url := strings.TrimSuffix(part.Endpoints[region], "/") + path + "/" + OpWord
-	if asks {
-		url += "?" + query
-	}
-	account := table.AccountSlot(b.Confirm, b.Account, b.Payload, n)
-	e.call = &engine.Call{
-		Gid: s.Gid, Slot: n, Epoch: 1, Mode: s.Mode, Branch: b.ID, Op: txn.OpConfirm, OpWord: OpWord, URL: url, Protocol: s.Opt.Protocol,
-		Payload: b.Payload, Headers: s.Opt.Headers, Timeout: s.RequestTimeout(), AccountSlot: account, AccountEpoch: 1,
-	}
+	e.call = calls[0]
 	return true
+}
+
+func isRegistered(table *registry.Table, address string) bool {
+	part, _ := table.Split(address)
+	return part != nil
+}
+
+func (a *Applier) isHome(n int) bool {
+	owners := a.cfg.Owners()
+	return owners != nil && owners[n].Region == a.cfg.Self
 }
 
 // Holds gives the calls that rebuild in this region what the branches of a TCC transaction of slot n hold of accounts in the
@@ -79,23 +80,19 @@ func (a *Applier) Holds(tx *record.Tx, n int, in func(slot int) bool) (calls []*
 		if s.Phase == txn.PhaseRunning && s.Branches[i].One.Status != txn.OpDone {
 			continue
 		}
-		if !a.post(e, n, a.cfg.Self) || e.call == nil || !in(e.call.AccountSlot) {
+		if !a.post(e, n, a.cfg.Self, posting.Held) || e.call == nil || !in(e.call.AccountSlot) {
 			continue
 		}
 		if part, _ := table.Split(s.Branches[i].Confirm); !part.Can.Hold {
 			continue
 		}
-		calls = append(calls, AsHold(e.call, s))
+		calls = append(calls, e.call)
 	}
 	return calls
 }
 
 // AsHold changes the call that posts a branch of s into the one that rebuilds its hold, and returns it.
 func AsHold(c *engine.Call, s *txn.State) *engine.Call {
-	path, query, asks := strings.Cut(c.URL, "?")
-	if c.URL = strings.TrimSuffix(path, OpWord) + HoldWord; asks {
-		c.URL += "?" + query
-	}
-	c.Op, c.OpWord, c.Global = txn.OpTry, HoldWord, s.Opt.Durability == txn.Global
+	posting.AsHold(c, s)
 	return c
 }

@@ -41,7 +41,7 @@ func (a *Applier) noteFailures(w *work) {
 
 // Owed returns the calls that apply a finished transaction of slot n in this region. They are safe to repeat.
 func (a *Applier) Owed(tx *record.Tx, n int) (calls []*engine.Call, err error) {
-	effects, err := a.effects(tx, n)
+	effects, err := a.effects(tx, n, false)
 	for _, e := range effects {
 		if e.call == nil {
 			return nil, fmt.Errorf("a participant of %q is not registered", string(tx.State.Gid))
@@ -65,7 +65,7 @@ func (a *Applier) Backlog(ctx context.Context, origin, n int, end uint64) (calls
 			return nil, fmt.Errorf("slot %d has events up to %d, and its seal is %d", n, read, end)
 		}
 		for _, ev := range events {
-			p, err := a.effectsOf(ctx, [2]int{origin, n}, &toldEvent{seq: ev.Head.Seq, gid: ev.Gid, finish: ev.Kind == record.KindFinish})
+			p, err := a.effectsOf(ctx, [2]int{origin, n}, &toldEvent{seq: ev.Head.Seq, gid: ev.Gid, finish: ev.Kind == record.KindFinish}, false)
 			if err != nil {
 				return nil, err
 			}

@@ -24,6 +24,9 @@ const Field = "lockstep_plan"
 // Conflict is in the error of a call whose branch the account's home has already posted with another plan.
 const Conflict = "posted_with_another_plan"
 
+// ErrConflict is the error of such a call.
+var ErrConflict = errors.New(Conflict)
+
 const prefix = `{"` + Field + `":`
 
 // Request asks for the plan of one branch.

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/lockstep-tx/lockstep/region/plans"
 )
 
 const (
@@ -87,10 +89,19 @@ func (c Client) decode(ctx context.Context, method, route string, body []byte, o
 
 // Inspect returns what the database has of each branch, in the order of keys.
 func (c Client) Inspect(ctx context.Context, keys []BranchKey) ([]Inspected, error) {
+	return c.inspect(ctx, Inspect, keys)
+}
+
+// InspectWithProof is Inspect, and also asks for Inspected.Unverified. It needs an HTTP endpoint. Older SDKs ignore the question.
+func (c Client) InspectWithProof(ctx context.Context, keys []BranchKey) ([]Inspected, error) {
+	return c.inspect(ctx, Inspect+"?proof=true", keys)
+}
+
+func (c Client) inspect(ctx context.Context, route string, keys []BranchKey) ([]Inspected, error) {
 	all := make([]Inspected, 0, len(keys))
 	for some := range slices.Chunk(keys, inspectAtOnce) {
 		var found []Inspected
-		if err := c.Post(ctx, Inspect, some, &found); err != nil {
+		if err := c.Post(ctx, route, some, &found); err != nil {
 			return nil, err
 		}
 		if len(found) != len(some) {
@@ -138,6 +149,22 @@ func (e *StatusError) Error() string {
 	}
 	text := strings.Map(printable, strings.ToValidUTF8(string(e.Body[:min(len(e.Body), shownBytes)]), "?"))
 	return fmt.Sprintf("%s: %d %s: %s", e.URL, e.Code, http.StatusText(e.Code), strings.TrimSpace(text))
+}
+
+// CausePlanConflict is the cause of a call whose branch the account's home has already posted with another plan.
+const CausePlanConflict = plans.Conflict
+
+// Cause returns the machine-readable cause in the answer, or "".
+func (e *StatusError) Cause() string {
+	var answer struct{ Cause, Message string }
+	if json.Unmarshal(e.Body, &answer) != nil {
+		return ""
+	}
+	// Releases up to d8093132 have it only in the message.
+	if answer.Cause == "" && e.Code == http.StatusBadRequest && strings.Contains(answer.Message, ": "+plans.Conflict+": ") {
+		return CausePlanConflict
+	}
+	return answer.Cause
 }
 
 // Is matches fs.ErrPermission if the participant refused the caller's credentials.

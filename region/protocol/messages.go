@@ -26,6 +26,9 @@ type Inspected struct {
 	KeptSinceMillis int64 `json:"kept_since_ms,omitempty"`
 	// Slots are those under which an ended branch of replicated accounts is recorded. It is nil for any other branch.
 	Slots []int `json:"slots,omitzero"`
+	// Unverified means that the branch has a posted entry, but nothing proves that its account's state includes that entry.
+	// Only Client.InspectWithProof asks for it.
+	Unverified bool `json:"unverified,omitempty"`
 }
 
 // Tried reports whether the barrier proves that the try ran. A row that a cancel or a fence wrote only keeps a try out.

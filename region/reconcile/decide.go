@@ -1,17 +1,18 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	sender "github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // What a person decides of a finding that has no authority.
@@ -131,9 +132,13 @@ func (r *Reconciler) end(ctx context.Context, f *Finding, op string) (string, er
 	if endpoint == "" {
 		return "", fmt.Errorf("participant %s has no endpoint in %s", f.Participant, f.Region)
 	}
-	q := strings.Join([]string{"gid=" + escape(f.Gid), "trans_type=tcc", "branch_id=" + escape(f.Branch), "op=" + op}, "&")
-	if _, _, err := r.call(ctx, nil, http.MethodPost, endpoint+protocol.Settle+"?"+q, nil, r.fences(f)); err != nil {
-		return "", err
+	accountSlot := slot.Of(cmp.Or(f.Account, f.Gid))
+	record := r.recordOf(f, protocol.Settle, accountSlot)
+	if record.Branch.Cancel = record.Branch.Confirm; op == Cancel {
+		record.Goal = sender.Released
+	}
+	if err := r.runner().Send(ctx, record, sender.Finish); err != nil {
+		return "", repairError(err)
 	}
 	evidence, err := json.Marshal(restore{Gid: f.Gid, Branch: f.Branch, Op: op, What: "effect"})
 	if err != nil {

@@ -2,9 +2,11 @@ package reconcile
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"path"
 	"slices"
 	"strings"
@@ -15,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/journal/sample"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -108,7 +111,7 @@ func TestALostCancelThatTheBarrierDoesNotProveIsSentByAPerson(t *testing.T) {
 		t.Fatalf("%+v, %v", list, err)
 	}
 	var sent []string
-	r.HTTP = &http.Client{Transport: heard{b, &sent}}
+	r.HTTP = &http.Client{Transport: heard{&sent}}
 	if err := r.Decide(t.Context(), a, &list[0], Decision{What: Cancel, Reason: "the hold stands", Who: "ann"}); err != nil || list[0].Status != Repaired {
 		t.Fatalf("%+v, %v", list[0], err)
 	}
@@ -117,15 +120,22 @@ func TestALostCancelThatTheBarrierDoesNotProveIsSentByAPerson(t *testing.T) {
 	}
 }
 
-// heard notes what participants are sent.
-type heard struct {
-	http.RoundTripper
-	paths *[]string
-}
+// heard is a participant that notes its branch calls, and shows the last one to an inspection.
+type heard struct{ paths *[]string }
 
 func (h heard) RoundTrip(r *http.Request) (*http.Response, error) {
-	*h.paths = append(*h.paths, r.URL.Path)
-	return &http.Response{StatusCode: http.StatusOK, Header: http.Header{}, Body: http.NoBody, Request: r}, nil
+	w := httptest.NewRecorder()
+	if !strings.HasSuffix(r.URL.Path, protocol.Inspect) {
+		*h.paths = append(*h.paths, r.URL.Path)
+		return w.Result(), nil
+	}
+	ops := map[string]string{}
+	for _, path := range *h.paths {
+		op := strings.Replace(path[strings.LastIndex(path, "/")+1:], "apply", "confirm", 1)
+		ops[op] = op
+	}
+	err := json.NewEncoder(w).Encode([]inspected{{Ops: ops}})
+	return w.Result(), err
 }
 
 // TestARecordThatNoChainProvesMovesNoMoney: somebody writes a committed transaction into a journal, with a credit to a copy. A copy has no hold
@@ -158,7 +168,7 @@ func TestARecordThatNoChainProvesMovesNoMoney(t *testing.T) {
 			t.Errorf("a person may %v", f.Options())
 		}
 		var sent []string
-		r.HTTP = &http.Client{Transport: heard{nil, &sent}}
+		r.HTTP = &http.Client{Transport: heard{&sent}}
 		if _, err := r.asDecided(t.Context(), &f); err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/apply") {
 			t.Errorf("a person has it sent: %q, %v", sent, err)
 		}

@@ -6,13 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/mutant"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	sender "github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -217,33 +218,52 @@ func (r *Reconciler) resend(ctx context.Context, f *Finding) (string, error) {
 	if err := json.Unmarshal(f.Evidence, &e); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
 	}
-	path, query, _ := strings.Cut(e.Path, "?")
-	path, ok := strings.CutSuffix(path, "/confirm")
-	if !ok {
+	record := r.recordOf(f, e.Path, e.AccountSlot)
+	record.Branch.Payload = e.Payload
+	if record.Branch.Cancel == "" {
 		return "", fmt.Errorf("the branch's confirm %q does not end in /confirm: send it by hand", e.Path)
 	}
-	op, headers := "apply", map[string]string{"Lockstep-Account-Slot": strconv.Itoa(e.AccountSlot), "Lockstep-Account-Epoch": "1"}
+	outcome := "posted, and read back"
 	if e.Commit {
 		if err := r.stillCommitted(ctx, f); err != nil {
 			return "", err
 		}
-		headers["Lockstep-Repair"] = "true"
+		record.Apply = protocol.Sibling(record.Branch.Confirm, protocol.OpConfirm, protocol.OpApply)
 	} else {
-		op = "cancel"
-		home := r.Owners[e.AccountSlot]
-		if home.Region != f.Region {
+		if home := r.Owners[e.AccountSlot]; home.Region != f.Region {
 			return "", fmt.Errorf("%w: the account's home is %s by now, and a copy holds nothing; run the reconciliation again", ErrRefused, home.Region)
 		}
-		headers["Lockstep-Slot"], headers["Lockstep-Epoch"] = strconv.Itoa(f.Slot), strconv.FormatUint(uint64(r.Owners[f.Slot].Epoch), 10)
-		headers["Lockstep-Account-Epoch"] = strconv.FormatUint(uint64(home.Epoch), 10)
+		record.Goal, outcome = sender.Released, "cancelled, and read back"
 	}
-	q := []string{"gid=" + escape(f.Gid), "trans_type=tcc", "branch_id=" + escape(f.Branch), "op=" + op}
-	if query != "" {
-		q = append(q, query)
+	if err := r.runner().Run(ctx, []sender.Record{record}, sender.Repair); err != nil {
+		return "", repairError(err)
 	}
-	slices.Sort(q)
-	url := r.participants(f.Region)[f.Participant] + path + "/" + op + "?" + strings.Join(q, "&")
-	headers["Content-Type"] = "application/json"
-	raw, _, err := r.call(ctx, nil, http.MethodPost, url, e.Payload, headers)
-	return strings.TrimSpace(string(raw)), err
+	return outcome, nil
+}
+
+// recordOf returns the record of a finding's branch, whose confirm is at path. A finding is stored in the arbiter,
+// so it has none of the client's headers, which may be credentials.
+func (r *Reconciler) recordOf(f *Finding, path string, accountSlot int) sender.Record {
+	endpoint := r.participants(f.Region)[f.Participant]
+	b := &txn.Branch{ID: txn.BranchID(f.Branch), Confirm: endpoint + path, Cancel: protocol.Sibling(endpoint+path, protocol.OpConfirm, protocol.OpCancel)}
+	record := sender.Routed(&txn.State{Gid: txn.Gid(f.Gid), Mode: txn.ModeTCC}, b, sender.Posted, r.Owners[slot.Of(f.Gid)].Epoch)
+	record.Participant, record.Region, record.Endpoint = f.Participant, f.Region, endpoint
+	record.AccountSlot, record.AccountEpoch = accountSlot, uint64(r.Owners[accountSlot].Epoch)
+	return record
+}
+
+func (r *Reconciler) runner() sender.Runner { return sender.Runner{HTTP: r.client("")} }
+
+// repairError marks an error of the runner as a refusal or a failure, which count towards a finding's quarantine.
+func repairError(err error) error {
+	var kind error
+	if status, answered := errors.AsType[*protocol.StatusError](err); answered {
+		kind = refusal(status.Code)
+	} else if reason := sender.ReasonOf(err); reason != "" {
+		kind = ErrRefused
+	}
+	if kind == nil {
+		return err
+	}
+	return fmt.Errorf("%w: %w", kind, err)
 }

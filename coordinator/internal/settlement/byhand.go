@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/posting"
 )
 
 // PostReplicated is Lockstep's part of a settlement by hand. It posts the replicated branches in every region, if the owner has
@@ -29,10 +30,10 @@ func (s *Settler) PostReplicated(ctx context.Context, gid txn.Gid, lost *record.
 	if result.Postings, err = s.plan(ctx, state, false); err != nil {
 		return result, err
 	}
-	if !owner.Phase.Commit() && !slices.ContainsFunc(result.Postings, func(p Posting) bool { return p.Found == Posted }) {
+	if !owner.Phase.Commit() && !slices.ContainsFunc(result.Postings, func(p Posting) bool { return p.provesCommit() }) {
 		return result, nil
 	}
-	if err := s.post(ctx, state, result.Postings); !errors.Is(err, errOtherPlan) {
+	if err := s.post(ctx, result.Postings, posting.Overrule); posting.ReasonOf(err) != posting.OtherPlan {
 		return result, err
 	}
 	return result, nil // No record has the right plans, so the operator posts the rest with a new transaction.

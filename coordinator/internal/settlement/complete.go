@@ -5,11 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -45,9 +45,7 @@ func (s *Settler) Complete(ctx context.Context, stored *txn.State, repeat *txn.S
 		if err != nil {
 			return err
 		}
-		repairing := *s
-		repairing.repairs = true // A finished transaction lacks a posting only if rows were lost.
-		return repairing.post(ctx, stored, postings)
+		return s.post(ctx, postings, posting.Overrule)
 	}
 	// The phase makes ConfirmUnknown run each try: nothing proves that it succeeded.
 	whole := &txn.State{Gid: stored.Gid, Mode: txn.ModeTCC, Phase: txn.PhaseRunning, Opt: repeat.Opt, Digest: repeat.Digest, Branches: repeat.Branches}
@@ -56,20 +54,20 @@ func (s *Settler) Complete(ctx context.Context, stored *txn.State, repeat *txn.S
 			return stored.MismatchError()
 		}
 	}
-	postings, err := s.locateAll(ctx, whole, false)
+	records, err := s.locate(ctx, whole, false)
 	if err != nil {
 		return err
 	}
-	if err := s.completeHomes(ctx, stored, whole, postings); err != nil {
+	if err := s.completeHomes(ctx, stored, records); err != nil {
 		return err
 	}
 	if manual, err := s.ConfirmUnknown(ctx, whole); err != nil || len(manual) > 0 {
 		return errors.Join(append(manual, err)...)
 	}
-	if err := s.completeReplicas(ctx, whole, postings, replay); err != nil && replay {
+	if err := s.completeReplicas(ctx, records, replay); err != nil && replay {
 		return err
 	}
-	return s.DeliverMessages(whole)
+	return s.DeliverMessages(ctx, whole)
 }
 
 func hasBranch(s *txn.State, id string) bool {
@@ -77,8 +75,8 @@ func hasBranch(s *txn.State, id string) bool {
 }
 
 // completeHomes posts one branch after the other, debits first, so that a refusal leaves no hold and credits nobody.
-func (s *Settler) completeHomes(ctx context.Context, stored, whole *txn.State, all []Posting) error {
-	homes, err := s.inspect(ctx, whole, slices.DeleteFunc(slices.Clone(all), func(p Posting) bool { return !p.home }))
+func (s *Settler) completeHomes(ctx context.Context, stored *txn.State, all []posting.Record) error {
+	homes, err := s.inspect(ctx, slices.DeleteFunc(slices.Clone(all), func(r posting.Record) bool { return !r.Home }))
 	if err != nil {
 		return err
 	}
@@ -89,47 +87,42 @@ func (s *Settler) completeHomes(ctx context.Context, stored, whole *txn.State, a
 			return fmt.Errorf("%s is cancelled, so it %w", p, ErrManual)
 		}
 	}
-	if err := s.requirePostedPlans(whole, homes); err != nil {
-		return err
+	records, evidence := split(homes)
+	if err := s.runner().RequirePostedPlans(ctx, records, evidence); err != nil {
+		return s.explain(ctx, err)
 	}
-	slices.SortStableFunc(homes, func(a, b Posting) int { return a.order() - b.order() })
+	slices.SortStableFunc(homes, func(a, b Posting) int { return posting.Compare(&a.record, &b.record) })
 	for i := range homes {
 		p := &homes[i]
 		if p.Found == Posted {
 			continue
 		}
-		if !hasBranch(stored, p.Branch) {
-			if err := s.hold(whole, p); err != nil {
-				return fmt.Errorf("%s: %w", p, err)
+		if p.Found == missing && !hasBranch(stored, p.Branch) {
+			held := p.record // A hold runs the branch's checks, outside any epoch.
+			held.Goal = posting.Held
+			if err := s.runner().Send(ctx, held, posting.Repair); err != nil {
+				return err
 			}
 		}
-		if err := s.post(ctx, whole, homes[i:i+1]); err != nil {
+		if err := s.post(ctx, homes[i:i+1], posting.Repair); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// hold runs a branch's try with its checks, outside any epoch.
-func (s *Settler) hold(whole *txn.State, p *Posting) error {
-	path, query, _ := strings.Cut(p.applyURL, "?")
-	call := s.call(whole, p.branch, "hold", strings.TrimSuffix(strings.TrimSuffix(path, "apply")+"hold?"+query, "?"))
-	call.Op, call.AccountSlot = txn.OpTry, p.accountSlot
-	return s.invoke(call)
-}
-
 // completeReplicas tries every region, also after a failure.
-func (s *Settler) completeReplicas(ctx context.Context, whole *txn.State, all []Posting, patient bool) (failures error) {
+func (s *Settler) completeReplicas(ctx context.Context, all []posting.Record, patient bool) (failures error) {
 	unrecovered := s.Owners.Unrecovered()
 	for i, region := range s.Regions {
 		inspecting, cancel := ctx, func() {}
 		if !patient || unrecovered[i+1] {
 			inspecting, cancel = context.WithTimeout(ctx, replicaWait)
 		}
-		replicas, err := s.inspect(inspecting, whole, slices.DeleteFunc(slices.Clone(all), func(p Posting) bool { return p.home || p.Region != region }))
+		replicas, err := s.inspect(inspecting, slices.DeleteFunc(slices.Clone(all), func(r posting.Record) bool { return r.Home || r.Region != region }))
 		cancel()
 		if err == nil {
-			err = s.post(ctx, whole, replicas)
+			err = s.post(ctx, replicas, posting.Overrule)
 		}
 		if !unrecovered[i+1] { // Otherwise the region may be down, and its recovery replays the transaction again.
 			failures = errors.Join(failures, err)
@@ -140,7 +133,11 @@ func (s *Settler) completeReplicas(ctx context.Context, whole *txn.State, all []
 
 // contradictsBooks reports whether the participant has posted the branch with another account or amount than its payload names.
 func (p *Posting) contradictsBooks() bool {
-	return p.Found == Posted && len(p.Effects) == 1 && len(p.booked) > 0 && !slices.ContainsFunc(p.booked, func(e place.Effect) bool {
+	if p.Found != Posted || len(p.Effects) != 1 || p.evidence.Found.Books == nil {
+		return false
+	}
+	booked := p.evidence.Found.Books.Entries
+	return len(booked) > 0 && !slices.ContainsFunc(booked, func(e place.Effect) bool {
 		return e.Account == p.Effects[0].Account && e.Amount == p.Effects[0].Amount && e.Debit == p.Effects[0].Debit
 	})
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/place"
-	"github.com/lockstep-tx/lockstep/region/plans"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -40,10 +40,6 @@ func (r *replicas) Start(c *engine.Call, done func(engine.CallResult)) {
 		done(engine.CallResult{Outcome: txn.Refused, Text: "insufficient funds"})
 		return
 	}
-	if was, isPosted := r.posted[key]; isPosted && was != e {
-		done(engine.CallResult{Outcome: txn.Unknown, Text: "400: " + plans.Conflict})
-		return
-	}
 	if c.OpWord == "apply" {
 		r.posted[key] = e
 	}
@@ -51,6 +47,9 @@ func (r *replicas) Start(c *engine.Call, done func(engine.CallResult)) {
 }
 
 func (r *replicas) RoundTrip(req *http.Request) (*http.Response, error) {
+	if strings.HasSuffix(req.URL.Path, "/hold") {
+		return r.repeatHold(req)
+	}
 	var questions []struct {
 		Branch  string
 		Payload []byte
@@ -70,6 +69,17 @@ func (r *replicas) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	w := httptest.NewRecorder()
 	err := json.NewEncoder(w).Encode(answers)
+	return w.Result(), err
+}
+
+// repeatHold answers the hold of a posted branch.
+func (r *replicas) repeatHold(req *http.Request) (*http.Response, error) {
+	var e place.Effect
+	err := json.NewDecoder(req.Body).Decode(&e)
+	w := httptest.NewRecorder()
+	if r.posted[req.URL.Host+" "+req.URL.Query().Get("branch_id")] != e {
+		http.Error(w, `{"cause":"`+protocol.CausePlanConflict+`"}`, http.StatusBadRequest)
+	}
 	return w.Result(), err
 }
 

@@ -1,167 +1,90 @@
 package settlement
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
-	"slices"
 	"strings"
+	"sync"
 
-	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/region/plans"
+	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
-// post makes the missing postings, stops at the first failure, and verifies all of them.
-func (s *Settler) post(ctx context.Context, state *txn.State, postings []Posting) error {
-	todo := slices.DeleteFunc(slices.Clone(postings), func(p Posting) bool { return p.Found == Posted })
-	if len(todo) > 0 {
-		if err := s.requirePostedPlans(state, postings); err != nil {
-			return err
-		}
-	}
-	for i := range todo {
-		if err := s.prepare(ctx, state, &todo[i]); err != nil {
-			return fmt.Errorf("%s: %w", &todo[i], err)
-		}
-	}
-	slices.SortStableFunc(todo, func(a, b Posting) int { return a.order() - b.order() })
-	for i := range todo {
-		if err := s.confirm(state, &todo[i]); err != nil {
-			return fmt.Errorf("%s: %w", &todo[i], err)
-		}
-	}
-	now, err := s.inspect(ctx, state, postings)
-	if err != nil {
-		return fmt.Errorf("verify %w", err)
-	}
-	return requirePosted(now)
+func (s *Settler) runner() posting.Runner { return posting.Runner{HTTP: s.HTTP, Invoker: s.Invoker} }
+
+func (s *Settler) deployment() posting.Deployment {
+	return posting.Deployment{Table: s.Table, Owners: s.Owners, Regions: s.Regions}
 }
 
-// errOtherPlan means that the record is a repeat which was planned anew, or that such a repeat has been posted.
-var errOtherPlan = fmt.Errorf("it was posted with another plan than this record has, so the other branches would not balance, and it %w", ErrManual)
+// post makes the missing postings, stops at the first failure, and verifies all of them.
+func (s *Settler) post(ctx context.Context, postings []Posting, purpose posting.Purpose) error {
+	records, evidence := split(postings)
+	return s.explain(ctx, s.runner().Post(ctx, records, evidence, purpose))
+}
 
-// requirePostedPlans repeats the try of each planned branch that its home has posted. That changes nothing, but fails if the plans differ.
-func (s *Settler) requirePostedPlans(state *txn.State, postings []Posting) error {
-	for i := range postings {
-		p := &postings[i]
-		if p.Found != Posted || !p.home || p.applyURL == "" || !plans.Has(p.branch.Payload) {
-			continue
+// explain lists a branch that may or may not be posted, and marks an error that only an operator can end.
+func (s *Settler) explain(ctx context.Context, err error) error {
+	stop, ok := errors.AsType[*posting.Stop](err)
+	if !ok {
+		return err
+	}
+	if stop.Reason.NeedsOperator() {
+		err = fmt.Errorf("%w: %w", ErrManual, err)
+	}
+	if s.List != nil && stop.Reason.IsDoubt() {
+		err = errors.Join(err, s.List(ctx, stop))
+	}
+	return err
+}
+
+// PostEverywhere posts the replicated branches of a commit in some regions, and reads them back.
+// Each is posted on its own: a region may be down, and a debit may need a credit of the same transaction.
+func (s *Settler) PostEverywhere(ctx context.Context, state *txn.State, regions []string) error {
+	var records []posting.Record
+	for i := range state.Branches {
+		b := &state.Branches[i]
+		part, _ := s.Table.Split(b.Confirm)
+		if part == nil && !b.Message && strings.HasPrefix(b.Confirm, registry.Scheme) {
+			return fmt.Errorf("a participant of %q is not registered; next: lockstep participant list", string(state.Gid))
 		}
-		err := s.hold(state, p)
-		if err != nil && strings.Contains(err.Error(), plans.Conflict) {
-			err = errOtherPlan
+		for _, region := range regions {
+			if r, ok := posting.Replica(s.Table, state, b, slot.Of(string(state.Gid)), region); ok {
+				if part.Can.Tries {
+					r.Endpoint = part.DatabaseOf(r.AccountSlot).Endpoints[region]
+				}
+				records = append(records, r)
+			}
 		}
-		if err != nil {
-			return fmt.Errorf("%s: %w", p, err)
-		}
+	}
+	failures := make([]error, len(records))
+	var all sync.WaitGroup
+	for i := range records {
+		all.Go(func() { failures[i] = s.explain(ctx, s.runner().Run(ctx, records[i:i+1], posting.Repair)) })
+	}
+	all.Wait()
+	if err := cmp.Or(failures...); err != nil {
+		return fmt.Errorf("%q is decided and not posted: %w", string(state.Gid), err)
 	}
 	return nil
 }
 
-// prepare removes a branch's cancellation. A branch without replicas has no apply, so its try or action runs again.
-func (s *Settler) prepare(ctx context.Context, state *txn.State, p *Posting) error {
-	if p.Found == cancelled {
-		body := map[string]any{"gid": state.Gid, "branch": p.Branch, "epoch": s.Owners[slot.Of(string(state.Gid))].Epoch}
-		if err := s.request(ctx, p.endpoint+"/lockstep/reopen", body, &struct{}{}); err != nil {
-			return err
-		}
-	}
-	if p.applyURL != "" {
-		return nil
-	}
-	try := cmp.Or(p.branch.Try, sibling(p.branch.Confirm, "try"))
-	if try == "" {
-		return fmt.Errorf("%w: the address of its try is unknown", ErrManual)
-	}
-	return s.invoke(s.call(state, p.branch, state.ForwardOp().String(), try))
-}
-
-func (s *Settler) confirm(state *txn.State, p *Posting) error {
-	switch {
-	case state.Mode == txn.ModeSaga:
-		return nil
-	case p.applyURL == "":
-		return s.invoke(s.call(state, p.branch, "confirm", p.branch.Confirm))
-	}
-	call := s.call(state, p.branch, "apply", p.applyURL)
-	call.AccountSlot = p.accountSlot
-	call.Repair = s.repairs
-	return s.invoke(call)
-}
-
 // DeliverMessages delivers the messages of a committed transaction, possibly for a second time.
-func (s *Settler) DeliverMessages(state *txn.State) error {
+func (s *Settler) DeliverMessages(ctx context.Context, state *txn.State) error {
 	for i := range state.Branches {
 		if b := &state.Branches[i]; b.Confirm != "" && (b.Message || state.Mode == txn.ModeMsg) {
-			if err := s.invoke(s.call(state, b, "action", b.Confirm)); err != nil {
-				return fmt.Errorf("message %s: %w", b.ID, err)
+			if err := s.finish(ctx, state, b, posting.Posted); err != nil {
+				return fmt.Errorf("deliver the message of %w", err)
 			}
 		}
 	}
 	return nil
 }
 
-// call builds a branch call. Whatever op is, it is routed like a confirm, which reaches pinned accounts in a recovering region.
-func (s *Settler) call(state *txn.State, b *txn.Branch, op, url string) *engine.Call {
-	n := slot.Of(string(state.Gid))
-	epoch := uint64(s.Owners[n].Epoch)
-	call := &engine.Call{
-		Gid: state.Gid, Slot: n, Epoch: epoch, Mode: state.Mode, Branch: b.ID, Op: txn.OpConfirm, OpWord: op, URL: url, Protocol: state.Opt.Protocol,
-		Payload: b.Payload, Headers: state.Opt.Headers, Timeout: state.RequestTimeout(), Account: b.Account, AccountSlot: n, AccountEpoch: epoch,
-		Native: state.Digest != "",
-	}
-	if b.UseResults && op != "apply" {
-		for _, i := range b.After {
-			call.Results = append(call.Results, engine.BranchResult{Branch: state.Branches[i].ID, Body: state.Branches[i].Result})
-		}
-	}
-	return call
-}
-
-func (s *Settler) send(call *engine.Call) engine.CallResult {
-	done := make(chan engine.CallResult, 1)
-	s.Invoker.Start(call, func(r engine.CallResult) { done <- r })
-	return <-done
-}
-
-func (s *Settler) invoke(call *engine.Call) error {
-	if r := s.send(call); r.Outcome != txn.Done {
-		return fmt.Errorf("%s failed: %s", call.OpWord, r.Text)
-	}
-	return nil
-}
-
-func (s *Settler) request(ctx context.Context, url string, in, out any) error {
-	body, err := json.Marshal(in)
-	if err != nil {
-		return err
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
-	if err != nil {
-		return err
-	}
-	resp, err := s.HTTP.Do(req)
-	if err != nil {
-		return err
-	}
-	raw, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	if err := errors.Join(err, resp.Body.Close()); err != nil {
-		return err
-	}
-	switch resp.StatusCode {
-	case http.StatusOK:
-		return json.Unmarshal(raw, out)
-	case http.StatusNotFound:
-		return fmt.Errorf("%w: %s does not exist; upgrade the participant's SDK", ErrManual, url)
-	case http.StatusConflict:
-		return fmt.Errorf("%w: %s", ErrManual, txn.Clip(string(raw)))
-	}
-	return fmt.Errorf("%s: %s: %s", url, resp.Status, txn.Clip(string(raw)))
+// finish sends one operation to the branch's own address.
+func (s *Settler) finish(ctx context.Context, state *txn.State, b *txn.Branch, goal posting.Goal) error {
+	return s.runner().Send(ctx, posting.Routed(state, b, goal, s.Owners[slot.Of(string(state.Gid))].Epoch), posting.Finish)
 }

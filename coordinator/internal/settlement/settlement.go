@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -54,9 +55,8 @@ type Settler struct {
 	Invoker engine.Invoker
 	// Do sends a request to the transaction's owner.
 	Do func(context.Context, engine.Request) (engine.Reply, error)
-
-	// repairs becomes engine.Call.Repair of each apply.
-	repairs bool
+	// List stores a case for the operator. It may be nil.
+	List func(context.Context, *posting.Stop) error
 }
 
 // Settle posts a transaction wherever it is missing and verifies the result. lost is the failed region's decision, or nil.
@@ -77,8 +77,13 @@ func (s *Settler) Settle(ctx context.Context, gid txn.Gid, lost *record.Tx, dryR
 	if result.Postings, err = s.plan(ctx, state, overruled || lost != nil && !lost.State.Phase.Commit()); err != nil {
 		return result, err
 	}
-	if lost == nil && overruled && !slices.ContainsFunc(result.Postings, func(p Posting) bool { return p.Found == Posted }) {
+	if lost == nil && overruled && !slices.ContainsFunc(result.Postings, func(p Posting) bool { return p.provesCommit() }) {
 		return result, fmt.Errorf("%w: it is aborted, and no record or confirmed branch shows a commit", ErrManual)
+	}
+	for i, p := range result.Postings { // A dry run names the obstacle too.
+		if reason := posting.Decide(p.record, p.evidence, posting.Overrule).Stop; dryRun && reason.NeedsOperator() {
+			return result, fmt.Errorf("%w: %w", ErrManual, &posting.Stop{Reason: reason, Record: &result.Postings[i].record})
+		}
 	}
 	if dryRun {
 		return result, nil
@@ -86,11 +91,11 @@ func (s *Settler) Settle(ctx context.Context, gid txn.Gid, lost *record.Tx, dryR
 	if owner.Mode == txn.ModeSaga && owner.Phase == txn.PhaseAborting {
 		return result, errors.New("its compensations are still running") // they would undo the settlement
 	}
-	if err := s.post(ctx, state, result.Postings); err != nil {
+	if err := s.post(ctx, result.Postings, posting.Overrule); err != nil {
 		return result, err
 	}
 	if overruled || byName(&owner) { // otherwise the owner delivers the messages
-		if err := s.DeliverMessages(state); err != nil {
+		if err := s.DeliverMessages(ctx, state); err != nil {
 			return result, err
 		}
 	}
@@ -102,11 +107,36 @@ func (s *Settler) Settle(ctx context.Context, gid txn.Gid, lost *record.Tx, dryR
 
 // Verify fails unless every branch of a transaction is posted in every database that has its account.
 func (s *Settler) Verify(ctx context.Context, state *txn.State) error {
-	postings, err := s.plan(ctx, state, true)
+	records, err := s.locate(ctx, state, true)
 	if err != nil {
 		return err
 	}
-	return requirePosted(postings)
+	return s.explain(ctx, s.runner().Verify(ctx, records))
+}
+
+// ConfirmedBranches returns the branches whose cancels are pending at the owner, and can never succeed because their homes have confirmed them.
+func (s *Settler) ConfirmedBranches(ctx context.Context, gid txn.Gid) (confirmed []txn.BranchID, _ error) {
+	owner, err := s.ownerState(ctx, gid, nil, true)
+	if err != nil || owner.Phase != txn.PhaseAborting || owner.Mode != txn.ModeTCC {
+		return nil, err
+	}
+	var homes []posting.Record
+	for i := range owner.Branches {
+		if b := &owner.Branches[i]; b.Two.Status == txn.OpPending {
+			records, err := s.deployment().Locate(&owner, b)
+			if err != nil && posting.ReasonOf(err) != posting.Uninspectable { // Such a branch keeps its cancel.
+				return nil, err
+			}
+			homes = append(homes, slices.DeleteFunc(records, func(r posting.Record) bool { return !r.Home })...)
+		}
+	}
+	postings, err := s.inspect(ctx, homes)
+	for _, p := range postings {
+		if p.provesCommit() {
+			confirmed = append(confirmed, p.record.Branch.ID)
+		}
+	}
+	return confirmed, err
 }
 
 // ownerState returns the owner's state. An owner without a decision first gets that of the failed region.

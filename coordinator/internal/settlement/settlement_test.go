@@ -74,7 +74,7 @@ func TestSettleAnAbortedTransactionAtASharedParticipant(t *testing.T) {
 		calls, failure                      string
 	}{
 		"TCC":                   {mode: txn.ModeTCC, a: "confirm", b: "cancel", calls: redo},
-		"saga":                  {mode: txn.ModeSaga, a: "compensate", b: "compensate", calls: "reopen a, action a, reopen b, action b, action m"},
+		"saga":                  {mode: txn.ModeSaga, a: "compensate", b: "compensate", calls: "reopen a, reopen b, action a, action b, action m"},
 		"a repeat":              {mode: txn.ModeTCC, a: "confirm", b: "confirm", calls: "action m"},
 		"a dry run":             {mode: txn.ModeTCC, a: "confirm", b: "cancel", dryRun: true},
 		"the record is gone":    {mode: txn.ModeTCC, a: "confirm", b: "cancel", noRecord: true, calls: redo},

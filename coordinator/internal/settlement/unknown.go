@@ -9,6 +9,8 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // ConfirmUnknown completes a commit that the owner has rebuilt from the surviving participants. It confirms the branches that only
@@ -30,37 +32,37 @@ func (s *Settler) ConfirmUnknown(ctx context.Context, original *txn.State) (manu
 		if known || b.Message || b.Confirm == "" || b.Two.Status == txn.OpDone || strings.HasSuffix(b.Confirm, txn.SettlePath) {
 			continue
 		}
-		if err := s.confirmUnknown(original, b); errors.Is(err, ErrManual) {
+		if err := s.confirmUnknown(ctx, original, b); errors.Is(err, ErrManual) {
 			manual = append(manual, fmt.Errorf("branch %s %w", b.ID, err))
 		} else if err != nil {
-			return manual, fmt.Errorf("branch %s: %w", b.ID, err)
+			return manual, err
 		}
 	}
 	return manual, nil
 }
 
-func (s *Settler) confirmUnknown(original *txn.State, b *txn.Branch) error {
-	try := b.Try
+func (s *Settler) confirmUnknown(ctx context.Context, original *txn.State, b *txn.Branch) error {
+	knowsTry := b.Try != ""
 	if part, path := s.Table.Split(b.Confirm); part != nil && part.Can != nil {
 		switch {
-		case part.Can.Apply && sibling(path, "apply") != "":
+		case part.Can.Apply && protocol.Sibling(path, protocol.OpConfirm, protocol.OpApply) != "":
 			return nil
 		case part.Movable():
 			return fmt.Errorf("%w: its participant has no apply, and may have released the hold with its slot", ErrManual)
-		case try == "" && part.Can.Tries:
-			try = sibling(b.Confirm, "try")
+		case part.Can.Tries:
+			knowsTry = knowsTry || protocol.Sibling(b.Confirm, protocol.OpConfirm, protocol.OpTry) != ""
 		}
 	}
 	// A barrier runs a confirm even without its try. The failed region's commit proves that the try succeeded, but an operator's does not.
 	if !original.Phase.Commit() {
-		if try == "" {
+		if !knowsTry {
 			return fmt.Errorf("%w: its try may not have run, and has no known address", ErrManual)
 		}
-		if r := s.send(s.call(original, b, "try", try)); r.Outcome == txn.Refused {
-			return fmt.Errorf("%w: its try was refused: %s", ErrManual, r.Text)
-		} else if r.Outcome != txn.Done {
-			return fmt.Errorf("try failed: %s", r.Text)
+		if err := s.finish(ctx, original, b, posting.Held); errors.Is(err, posting.ErrRefused) {
+			return fmt.Errorf("%w: %w", ErrManual, err)
+		} else if err != nil {
+			return err
 		}
 	}
-	return s.invoke(s.call(original, b, "confirm", b.Confirm))
+	return s.finish(ctx, original, b, posting.Posted)
 }

@@ -15,8 +15,9 @@ func TestTheConfirmOfARebuiltCommitIsReplayedByName(t *testing.T) {
 	b := failover.BranchOf(failover.Try{Participant: "payments", Branch: "2"})
 	b.Two.Status = txn.OpDone
 	s := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: []txn.Branch{b}}
-	calls := (&recovery{owners: &slot.Map{}}).callsOf(s, 0, acknowledged(s, 0))
-	if len(calls) != 1 || calls[0].Op != txn.OpConfirm || calls[0].URL != b.Confirm {
+	goal, ok := acknowledged(s, 0)
+	calls := replayOf((&recovery{owners: &slot.Map{}}).routed(s, &b, goal)).calls
+	if !ok || len(calls) != 1 || calls[0].Op != txn.OpConfirm || calls[0].URL != b.Confirm {
 		t.Errorf("got %v, want only the confirm at %s", calls, b.Confirm)
 	}
 }

@@ -3,11 +3,11 @@ package storerecovery
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"slices"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -25,10 +26,7 @@ import (
 
 const (
 	journalPage = 500
-	// inspectMax is the most branches that a participant inspects at once.
-	inspectMax = 1000
-	// clockMargin allows for the difference between a participant's clock and the coordinators'.
-	clockMargin = time.Minute
+	clockMargin = posting.ClockMargin
 )
 
 // cancelAborted releases the holds that were open in the backup, and whose transactions have since aborted.
@@ -57,16 +55,14 @@ func (r *recovery) cancelAborted(ctx context.Context) error {
 			case can.Settle:
 				try.Participant = database.Name
 				b := failover.BranchOf(try)
-				call := r.call(&tx.State, &b, txn.OpCancel)
-				call.URL = b.Cancel
-				cancels = append(cancels, &replay{tx: tx, branch: &b, calls: []*engine.Call{call}})
+				cancels = append(cancels, replayOf(r.routed(&tx.State, &b, posting.Released)))
 			default:
 				r.addCase(fmt.Sprintf("branch %s of the aborted transaction %s still holds funds in %s, and the journal has dropped its payload", try.Branch, try.Gid, database.Name))
 			}
 		}
 	}
-	if left := r.play(cancels); len(left) > 0 {
-		return fmt.Errorf("%d holds of aborted transactions were not released, such as the %s", len(left), left[0])
+	if left := r.play(ctx, cancels); len(left) > 0 {
+		return fmt.Errorf("%d holds of aborted transactions were not released, such as %s", len(left), left[0])
 	}
 	return nil
 }
@@ -141,21 +137,17 @@ func (r *recovery) replayJournal(ctx context.Context, open []*record.Tx, noSourc
 			return err
 		}
 	}
-	slices.SortStableFunc(missing, func(a, b *replay) int { return int(a.tx.State.DecidedAt - b.tx.State.DecidedAt) })
-	return r.requireRestored(r.play(missing))
+	slices.SortStableFunc(missing, func(a, b *replay) int { return int(a.Tx.DecidedAt - b.Tx.DecidedAt) })
+	if err := r.requireRestored(r.play(ctx, slices.Clone(missing))); err != nil {
+		return err
+	}
+	return r.readBack(ctx, missing)
 }
 
 // postsEffects includes an aborted saga, because a backup may have an action and lack its compensation.
 func postsEffects(s *txn.State) bool { return s.Phase.Commit() || s.Mode == txn.ModeSaga }
 
-// inspected is what a participant has of a branch.
-type inspected struct {
-	Ops map[string]string
-	// Forgotten means that the branch is below the barrier's floor, which refuses it.
-	Forgotten bool
-	// KeptSinceMillis is the time before which rows may have been deleted by age. Nothing refuses such a branch.
-	KeptSinceMillis int64 `json:"kept_since_ms"`
-}
+type inspected = protocol.Inspected
 
 // presence says whether a database has the effect of a branch.
 type presence int
@@ -169,11 +161,10 @@ const (
 
 // presenceOf judges a branch. inBackup means that the database is known to have received its last call.
 func presenceOf(p *replay, found inspected, inBackup bool) presence {
-	aged := found.KeptSinceMillis > 0 && p.tx.State.BegunAt < found.KeptSinceMillis+clockMargin.Milliseconds()
-	switch {
-	case found.Ops[p.lastOp()] != "", (found.Forgotten || aged) && inBackup:
+	switch d := posting.Decide(p.Record, posting.Evidence{Found: &found, Received: inBackup}, posting.Recover); {
+	case d.Done():
 		return present
-	case aged:
+	case d.Stop.IsDoubt():
 		return unknowable
 	}
 	return absent
@@ -181,11 +172,11 @@ func presenceOf(p *replay, found inspected, inBackup bool) presence {
 
 // acknowledgedAt returns a time by which the participant had answered the last call, or the greatest time if that is not known.
 func (p *replay) acknowledgedAt() int64 {
-	op := p.branch.Two
-	if last := p.calls[len(p.calls)-1].Op; last == p.tx.State.ForwardOp() && !p.branch.Message && p.tx.State.Mode != txn.ModeMsg {
-		op = p.branch.One
+	op := p.Branch.Two
+	if p.Goal == posting.Held {
+		op = p.Branch.One
 	}
-	return cmp.Or(op.DoneAt, p.tx.State.FinishedAt, math.MaxInt64)
+	return cmp.Or(op.DoneAt, p.Tx.FinishedAt, math.MaxInt64)
 }
 
 func (r *recovery) intactMillis() int64 { return r.identity.IntactMillis - clockMargin.Milliseconds() }
@@ -208,7 +199,7 @@ func (r *recovery) replicated() bool {
 func (r *recovery) notPosted(ctx context.Context, all []*replay) (missing []*replay, _ error) {
 	byEndpoint := map[string][]*replay{}
 	for _, p := range all {
-		byEndpoint[p.endpoint] = append(byEndpoint[p.endpoint], p)
+		byEndpoint[p.Endpoint] = append(byEndpoint[p.Endpoint], p)
 	}
 	for _, endpoint := range slices.Sorted(maps.Keys(byEndpoint)) {
 		found, err := r.inspect(ctx, endpoint, byEndpoint[endpoint])
@@ -218,7 +209,7 @@ func (r *recovery) notPosted(ctx context.Context, all []*replay) (missing []*rep
 		for i, p := range byEndpoint[endpoint] {
 			received := p.acknowledgedAt()
 			if r.replicated() { // Another region may have answered the call.
-				received = p.tx.State.FinishedAt
+				received = p.Tx.FinishedAt
 			}
 			inBackup := received < r.intactMillis()
 			switch presenceOf(p, found[i], inBackup) {
@@ -230,7 +221,7 @@ func (r *recovery) notPosted(ctx context.Context, all []*replay) (missing []*rep
 					return nil, err
 				}
 			case present:
-				if _, timed := slot.TimeOf(string(p.tx.State.Gid)); !timed && len(found[i].Ops) > 0 {
+				if _, timed := slot.TimeOf(string(p.Tx.Gid)); !timed && len(found[i].Ops) > 0 {
 					r.oldestKeptMillis = min(cmp.Or(r.oldestKeptMillis, math.MaxInt64), p.acknowledgedAt())
 				}
 			}
@@ -240,14 +231,14 @@ func (r *recovery) notPosted(ctx context.Context, all []*replay) (missing []*rep
 }
 
 func (r *recovery) skipAged(p *replay) error {
-	return r.needConsent("the barrier may have deleted the rows of branch %s of %s by age, so it cannot be replayed safely; restore a newer backup, or check its account", p.branch.ID, p.tx.State.Gid)
+	return r.needConsent("the barrier may have deleted the rows of branch %s of %s by age, so it cannot be replayed safely; restore a newer backup, or check its account", p.Branch.ID, p.Tx.Gid)
 }
 
 // notCleaned asks for consent to drop the missing replays whose rows an older release may have deleted. It records no time.
 // It deletes the oldest rows first, so a branch is safe if the database still has an earlier one.
 func (r *recovery) notCleaned(missing []*replay) (safe []*replay, _ error) {
 	for _, p := range missing {
-		hasEarlier := r.oldestKeptMillis != 0 && r.oldestKeptMillis < p.tx.State.BegunAt
+		hasEarlier := r.oldestKeptMillis != 0 && r.oldestKeptMillis < p.Tx.BegunAt
 		if !p.mayBeCleaned || hasEarlier {
 			safe = append(safe, p)
 		} else if err := r.skipAged(p); err != nil {
@@ -258,33 +249,51 @@ func (r *recovery) notCleaned(missing []*replay) (safe []*replay, _ error) {
 }
 
 // inspect returns what a database has of each branch.
-func (r *recovery) inspect(ctx context.Context, endpoint string, branches []*replay) (all []inspected, _ error) {
-	for some := range slices.Chunk(branches, inspectMax) {
-		keys := make([]map[string]string, len(some))
-		for i, p := range some {
-			keys[i] = map[string]string{"gid": string(p.tx.State.Gid), "branch": string(p.branch.ID)}
-		}
-		var found []inspected
-		if err := r.client(endpoint).Post(ctx, protocol.Inspect, keys, &found); err != nil {
-			return nil, fmt.Errorf("inspect %d branches: %w", len(keys), err)
-		}
-		if len(found) != len(some) {
-			return nil, fmt.Errorf("the participant has inspected %d of %d branches", len(found), len(some))
-		}
-		all = append(all, found...)
+func (r *recovery) inspect(ctx context.Context, endpoint string, branches []*replay) ([]inspected, error) {
+	keys := make([]protocol.BranchKey, len(branches))
+	for i, p := range branches {
+		keys[i] = protocol.BranchKey{Gid: string(p.Tx.Gid), Branch: string(p.Branch.ID)}
 	}
-	return all, nil
+	found, err := r.client(endpoint).Inspect(ctx, keys)
+	if err != nil {
+		return nil, fmt.Errorf("inspect %d branches: %w", len(keys), err)
+	}
+	return found, nil
+}
+
+// readBack checks the applies that the database has acknowledged, and lists those that it cannot prove.
+// Other calls may go to handlers that have no barrier, and so leave nothing to inspect.
+func (r *recovery) readBack(ctx context.Context, played []*replay) error {
+	var applied []posting.Record
+	for _, p := range played {
+		if p.Apply != "" && p.Goal == posting.Posted && len(p.calls) == 0 {
+			applied = append(applied, p.Record)
+		}
+	}
+	if len(applied) == 0 {
+		return nil
+	}
+	evidence, err := posting.Runner{HTTP: r.client("").HTTP}.Inspect(ctx, applied)
+	if err != nil {
+		return fmt.Errorf("read the replayed branches back: %w", err)
+	}
+	for i, record := range applied {
+		if d := posting.Decide(record, evidence[i], posting.Repair); !d.Done() {
+			r.addCase(fmt.Sprintf("%s of %s was replayed, but %s", &record, record.Tx.Gid, cmp.Or(d.Stop, posting.StillMissing)))
+		}
+	}
+	return nil
 }
 
 // requireRestored asks for consent if the participant has refused some replays. Any other failure is repeated.
 func (r *recovery) requireRestored(left []*replay) error {
 	for _, p := range left {
-		if p.answer.Outcome != txn.Refused && !r.acceptLoss.Load() {
-			return fmt.Errorf("%d branches are not restored, such as the %s", len(left), p)
+		if !errors.Is(p.failure, posting.ErrRefused) && !r.acceptLoss.Load() {
+			return fmt.Errorf("%d branches are not restored, such as %s", len(left), p)
 		}
 	}
 	for _, p := range left {
-		if err := r.needConsent("the participant does not take the %s", p); err != nil {
+		if err := r.needConsent("the participant does not take %s", p); err != nil {
 			return fmt.Errorf("%d branches cannot be restored: %w", len(left), err)
 		}
 	}
@@ -305,16 +314,13 @@ func (r *recovery) replayOpen(ctx context.Context, records []*record.Tx) (err er
 			return err
 		}
 	}
-	left := slices.DeleteFunc(r.play(all), func(p *replay) bool {
+	left := slices.DeleteFunc(r.play(ctx, slices.Clone(all)), func(p *replay) bool {
 		// Nobody knows whether a client has made its own try. One that is refused now was not needed, or its commit will wait.
-		return p.answer.Outcome == txn.Refused && p.branch.Try == "" && !p.tx.State.Phase.Commit()
+		return errors.Is(p.failure, posting.ErrRefused) && p.Branch.Try == "" && !p.Tx.Phase.Commit()
 	})
-	if len(left) == 0 {
-		return nil
-	}
-	if r.acceptLoss.Load() {
-		return r.requireRestored(left)
+	if len(left) == 0 || r.acceptLoss.Load() {
+		return errors.Join(r.requireRestored(left), r.readBack(ctx, all))
 	}
 	// The transaction may have been cancelled meanwhile, or will end by its timeout. The next attempt sees that.
-	return fmt.Errorf("%d branches of open transactions are not restored, such as the %s", len(left), left[0])
+	return fmt.Errorf("%d branches of open transactions are not restored, such as %s", len(left), left[0])
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
-	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -69,9 +68,8 @@ type Service struct {
 	Invoker     engine.Invoker
 	Runner      *engine.Runner
 	Place       Place
-	// Replica and Applier are nil in a deployment without an arbiter.
+	// Replica is nil in a deployment without an arbiter.
 	Replica *replica.Service
-	Applier *applier.Applier
 	// Leads reports whether this is the one coordinator of the region that starts recoveries by itself.
 	Leads func() bool
 

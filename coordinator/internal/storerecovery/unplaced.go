@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -66,7 +67,7 @@ func (r *recovery) notInSiblings(ctx context.Context, missing []*replay) ([]*rep
 		switch {
 		case found[p], (p.guessedElsewhere || maybeCleaned[p]) && p.acknowledgedAt() < r.intactMillis():
 		case p.guessedElsewhere, maybeCleaned[p]:
-			err := r.needConsent("branch %s of %s names no account, and no database of its participant has it; restore a newer backup, or check its account", p.branch.ID, p.tx.State.Gid)
+			err := r.needConsent("branch %s of %s names no account, and no database of its participant has it; restore a newer backup, or check its account", p.Branch.ID, p.Tx.Gid)
 			if err != nil {
 				return nil, err
 			}
@@ -98,12 +99,13 @@ func baseOf(address string) string {
 func (r *recovery) noteUnregistered(all unregistered, tx *record.Tx) {
 	s := &tx.State
 	for i := range s.Branches {
-		b, ops := &s.Branches[i], acknowledged(s, i)
-		if len(ops) == 0 || participantOf(r.table, b, slot.Of(string(s.Gid))) != nil {
+		b := &s.Branches[i]
+		goal, ok := acknowledged(s, i)
+		if !ok || participantOf(r.table, b, slot.Of(string(s.Gid))) != nil {
 			continue
 		}
-		p := &replay{tx: tx, branch: b, calls: r.callsOf(s, i, ops[len(ops)-1:])}
-		if len(p.calls) == 0 {
+		p := &replay{Record: r.routed(s, b, goal)}
+		if posting.Decide(p.Record, posting.Evidence{}, posting.Finish).Stop != "" {
 			continue
 		}
 		base := baseOf(addressOf(b))

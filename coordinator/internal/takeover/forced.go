@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"slices"
 	"sync"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -344,52 +344,42 @@ func (s *Service) DecidedPastSeal(ctx context.Context, n int, gid txn.Gid) (*rec
 // cancelFrom is place.Config.Cancel.
 func (s *Service) cancelFrom(_ context.Context, m engine.Move, tx *record.Tx) error {
 	st := &tx.State
-	var owed []*post
+	var cancels []posting.Record
 	for i := range st.Branches {
-		b := &st.Branches[i]
-		if b.Message || b.Cancel == "" || st.Mode != txn.ModeTCC {
-			continue
+		if b := &st.Branches[i]; !b.Message && b.Cancel != "" && st.Mode == txn.ModeTCC {
+			cancels = append(cancels, posting.Routed(st, b, posting.Released, m.Owner.Epoch))
 		}
-		call := ending(m, st.Gid, b, txn.OpCancel, st.Opt.Protocol, st.RequestTimeout())
-		call.Headers = st.Opt.Headers
-		owed = append(owed, &post{call: call})
 	}
-	return s.post(owed)
+	return s.finish(cancels...)
 }
 
 // endTry is place.Config.End.
 func (s *Service) endTry(_ context.Context, m engine.Move, try recovery.Try, op txn.Op) error {
-	b := recovery.BranchOf(try)
-	return s.post([]*post{{call: ending(m, try.Gid, &b, op, txn.ProtocolHTTP, txn.DefaultRequestTimeout)}})
+	b, goal := recovery.BranchOf(try), posting.Released
+	if op == txn.OpConfirm {
+		goal = posting.Posted
+	}
+	return s.finish(posting.Routed(&txn.State{Gid: try.Gid, Mode: txn.ModeTCC}, &b, goal, m.Owner.Epoch))
 }
 
-// ending is the call that ends a branch in a slot's epoch; whoever sends it knows the decision.
-func ending(m engine.Move, gid txn.Gid, b *txn.Branch, op txn.Op, protocol txn.Protocol, timeout time.Duration) *engine.Call {
-	url := b.Cancel
-	if op == txn.OpConfirm {
-		url = b.Confirm
+// finish ends branches whose decision is known.
+func (s *Service) finish(records ...posting.Record) error {
+	var owed []*post
+	for i := range records {
+		d := posting.Decide(records[i], posting.Evidence{}, posting.Finish)
+		if d.Stop != "" {
+			return &posting.Stop{Reason: d.Stop, Record: &records[i]}
+		}
+		owed = append(owed, &post{call: d.Calls[0]})
 	}
-	return &engine.Call{
-		Gid: gid, Slot: m.Slot, Epoch: uint64(m.Owner.Epoch), Mode: txn.ModeTCC, Branch: b.ID, Op: op, OpWord: op.String(), URL: url, Protocol: protocol,
-		Payload: b.Payload, Timeout: timeout, Account: b.Account, AccountSlot: m.Slot, AccountEpoch: uint64(m.Owner.Epoch),
-	}
+	return s.post(owed)
 }
 
 // Post is admin.Late's. What an account has no money for any more at its home is refused there, and all of it can be repeated
 // when the account was paid: past its limit in one region alone, its copies would never agree again (ADR 9).
-func (s *Service) Post(_ context.Context, tx *record.Tx) error {
-	var owed []*post
+func (s *Service) Post(ctx context.Context, tx *record.Tx) error {
 	dep := s.Place.Deployment()
-	for _, region := range dep.Members() {
-		calls, known := s.Applier.Posts(tx, slot.Of(string(tx.State.Gid)), region)
-		if !known {
-			return fmt.Errorf("a participant of %q is not registered; next: lockstep participant list", string(tx.State.Gid))
-		}
-		for _, c := range calls {
-			owed = append(owed, &post{call: c})
-		}
-	}
-	return s.post(owed)
+	return s.Settler().PostEverywhere(ctx, &tx.State, dep.Members())
 }
 
 // FindDoubts looks for what is in doubt in slots that this process holds.

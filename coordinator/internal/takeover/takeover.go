@@ -22,6 +22,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -78,7 +79,8 @@ func (s *Service) WithCallbacks(c place.Config) place.Config {
 // Settler returns a settler for the current participants and slot owners.
 func (s *Service) Settler() *settlement.Settler {
 	p := s.Place
-	return &settlement.Settler{Table: p.Registry().Table(), Owners: p.Owners(), Regions: p.Deployment().Regions, HTTP: s.Participants, Invoker: s.Invoker, Do: s.Runner.Do}
+	return &settlement.Settler{Table: p.Registry().Table(), Owners: p.Owners(), Regions: p.Deployment().Regions, HTTP: s.Participants, Invoker: s.Invoker, Do: s.Runner.Do,
+		List: s.listUnproven}
 }
 
 // completeCommit is place.Config.Post. The owner has committed the transaction without its record, so it may know only some of its branches, and none of its messages.
@@ -93,7 +95,7 @@ func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
 	if err != nil {
 		return err
 	}
-	return s.Settler().DeliverMessages(&tx.State)
+	return s.Settler().DeliverMessages(ctx, &tx.State)
 }
 
 // listPartlyPosted stores a finding that needs manual review. The failed region's record is handed back only after that.
@@ -103,6 +105,18 @@ func (s *Service) listPartlyPosted(ctx context.Context, gid txn.Gid, cause error
 		Text: "it was committed without its record, and may be partly posted; post the branch by hand and accept this finding: " + cause.Error()}
 	if _, err := reconcile.Save(ctx, s.Arbiter, []reconcile.Finding{f}, time.Now()); err != nil {
 		return fmt.Errorf("list it as partly posted: %w", err)
+	}
+	return nil
+}
+
+// listUnproven stores a finding for a branch of which nothing proves whether it is posted.
+func (s *Service) listUnproven(ctx context.Context, stop *posting.Stop) error {
+	r := stop.Record
+	f := reconcile.Finding{Class: reconcile.EffectMissing, Region: r.Region, Participant: r.Participant, Gid: string(r.Tx.Gid), Branch: string(r.Branch.ID),
+		Slot: r.Slot, Account: s.Place.Registry().Table().Account(r.Branch.Confirm, r.Branch.Account, r.Branch.Payload),
+		Text: "the decision is commit, but " + string(stop.Reason)}
+	if _, err := reconcile.Save(ctx, s.Arbiter, []reconcile.Finding{f}, time.Now()); err != nil {
+		return fmt.Errorf("list the branch for manual review: %w", err)
 	}
 	return nil
 }

@@ -1,0 +1,180 @@
+package replicated
+
+import (
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
+	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
+)
+
+// This file keeps a branch from posting twice after all of its rows were deleted. The account's record still has the number of
+// its postings and the sum of their fingerprints. Both are compared with the entries under the account's lock.
+
+const (
+	// maxCheckedPostings bounds the entries that an ordinary apply reads.
+	maxCheckedPostings = 100
+	// maxCountedPostings bounds the index entries that a resent call counts, so that replication cannot time out forever.
+	maxCountedPostings = 1_000_000
+)
+
+// markMiscounted counts the posted entries of each account for which a resent call has found no row.
+func (b *batch) markMiscounted(ctx context.Context, calls []wholebatch.Call, wanted []entry, results []error) error {
+	lacking := map[string]int64{}
+	for i, call := range calls {
+		e := wanted[i]
+		if _, found := b.entries[e.key()]; !call.Resent || found || results[i] != nil || b.failures[e.Account] != nil || b.wasReplaced(call.Call, e.key()) {
+			continue
+		}
+		if a := b.accounts[e.Account]; a.Postings > a.Folds && a.Postings-a.Folds <= maxCountedPostings {
+			lacking[a.id] = a.Postings - a.Folds
+		}
+	}
+	query := "SELECT account, count(*) FROM lockstep_entry WHERE " + b.store.ownRows() + " AND state = ? AND account " + bulk.Keys + " GROUP BY account"
+	err := bulk.Select(ctx, b.tx, b.store.entryTable, query, []any{b.store.name, posted}, slices.Collect(maps.Keys(lacking)), func(rows *sql.Rows) error {
+		var id string
+		var count int64
+		err := rows.Scan(&id, &count)
+		if _, asked := lacking[id]; asked {
+			lacking[id] -= count
+		}
+		return err
+	})
+	if err != nil {
+		return fmt.Errorf("count the entries of %d accounts: %w", len(lacking), err)
+	}
+	for id, n := range lacking {
+		b.accounts[id].miscounted = n != 0
+	}
+	return nil
+}
+
+// mayHaveRun reports whether a call without rows must be compared with the account's whole history.
+func (a *account) mayHaveRun(call *barrier.Call) bool {
+	return call.Apply && (call.Repair || call.Resent && (a.miscounted || a.Unverified))
+}
+
+// inclusion says whether an account's state includes a posting that has no entry.
+type inclusion int
+
+const (
+	excluded inclusion = iota
+	included
+	// undecidable means that several entries are lost. Only restoring the last one proves that the state included all of them.
+	undecidable
+)
+
+func (a *account) inclusionOf(ctx context.Context, e entry) (inclusion, error) {
+	if a.postingsIntact {
+		return excluded, nil
+	}
+	gap, lost := a.Posted-a.Folded, a.Postings-a.Folds
+	switch err := a.eachEntry(ctx, posted, func(e entry) { gap, lost = gap-e.fingerprint(), lost-1 }); {
+	case err != nil:
+		return undecidable, err
+	case gap == e.fingerprint():
+		return included, nil
+	case gap == 0, lost == 1 && !a.Unverified:
+		return excluded, nil
+	}
+	return undecidable, nil
+}
+
+// includes reports whether an apply may only write its entry, because the state may include the posting.
+// If that is undecidable, no money moves, and the account is unverified: it takes no tries until its entries match its record.
+func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
+	if a.postingsIntact {
+		return false, nil
+	}
+	if !call.Restore && !e.damaged && !a.mayHaveRun(call) {
+		// This is the normal path at a replica, which must not read the account's history. Its home can repair it.
+		if home, _, err := a.isHome(ctx, call); err != nil || !home {
+			return false, err
+		}
+		// It is also the normal path after a promotion.
+		if !call.Tried() && a.Postings-a.Folds > maxCheckedPostings {
+			return false, nil
+		}
+	}
+	found, err := a.inclusionOf(ctx, e)
+	if err != nil || found == excluded {
+		return false, err
+	}
+	a.Unverified = found == undecidable
+	return true, nil
+}
+
+// restoreForHold restores the lost entry of a branch whose hold is being recreated. A second hold would stay forever, or be posted
+// a second time. The branch may be undecided, so an undecidable case gets no entry, and fails.
+func (a *account) restoreForHold(ctx context.Context, call *barrier.Call, e entry) (restored bool, _ error) {
+	if !call.Apply || !call.Repair && !call.Resent {
+		return false, nil
+	}
+	switch held, err := a.find(ctx, e); {
+	case err != nil:
+		return false, err
+	case held.State == pending:
+		a.putEntry(e, pending)
+		return true, nil
+	case !a.mayHaveRun(call):
+		return false, nil
+	}
+	switch found, err := a.inclusionOf(ctx, e); {
+	case err != nil, found == excluded:
+		return false, err
+	case found == undecidable:
+		return false, fmt.Errorf("the set of posted entries of account %q %w", a.id, errDamaged)
+	}
+	a.Unverified, e.hold = false, outcome.Unmarked
+	a.putEntry(e, posted)
+	return true, nil
+}
+
+// VisitUnverified serves package branch. It visits the posted branches whose accounts are unverified.
+func (s *store) VisitUnverified(ctx context.Context, keys []barrier.BranchKey, visit func(index int)) (err error) {
+	tx, err := s.dialect.BeginRead(ctx, s.barrier.DB())
+	if err != nil {
+		return fmt.Errorf("begin to read the accounts of %d branches: %w", len(keys), err)
+	}
+	defer func() { err = errors.Join(err, tx.Rollback()) }()
+	accountOf := map[barrier.BranchKey]string{}
+	err = s.readEntries(ctx, tx, keys, func(e entry) {
+		if e.State == posted && !e.damaged {
+			accountOf[e.key()] = e.Account
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("read the entries of %d branches: %w", len(keys), err)
+	}
+	records, err := s.readRecords(ctx, tx, slices.Compact(slices.Sorted(maps.Values(accountOf))), "")
+	if err != nil {
+		return err
+	}
+	unverified := map[string]bool{}
+	for id, stored := range records {
+		if unverified[id], err = s.isUnverified(ctx, tx, id, stored); err != nil {
+			return err
+		}
+	}
+	for i, k := range keys {
+		if id, isPosted := accountOf[k]; isPosted && unverified[id] {
+			visit(i)
+		}
+	}
+	return nil
+}
+
+// isUnverified checks the entries again, because an operator may have restored them.
+func (s *store) isUnverified(ctx context.Context, tx *sql.Tx, id string, stored storedRecord) (bool, error) {
+	if stored.err != nil || !stored.Unverified {
+		return false, nil
+	}
+	gap, err := s.detached(tx, id, stored.record).gap(ctx, posted)
+	return gap != 0, err
+}

@@ -1,0 +1,234 @@
+package replicated_test
+
+import (
+	"database/sql"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
+	"github.com/lockstep-tx/lockstep/participants/sqldb"
+	"github.com/lockstep-tx/lockstep/region/posting"
+)
+
+// This file explores posting.Decide and its runner against the real SDK.
+
+// RoundTrip serves a request without a socket.
+func (s *site) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	s.handler.ServeHTTP(w, r)
+	return w.Result(), nil
+}
+
+// exploration is one account in one database. It opens with 1,000, and has two earlier debits of 1. The explored branch debits 100.
+type exploration struct {
+	*site
+	user string
+	home bool
+	// stored is what the database has done of the branch: nothing, held, posted or cancelled.
+	stored string
+	// lostEntry and lostRows say which of the branch's two records are deleted. lostOthers counts the earlier debits that have lost both.
+	lostEntry, lostRows bool
+	lostOthers          int
+}
+
+func (x *exploration) gid(name string) string { return x.user[strings.Index(x.user, "}")+1:] + name }
+
+func (x *exploration) record(name string, amount int64, goal posting.Goal) posting.Record {
+	b := &txn.Branch{ID: "01", Confirm: "http://site/spend/confirm", Cancel: "http://site/spend/cancel", Payload: fmt.Appendf(nil, `{"User":%q,"Amount":%d}`, x.user, amount)}
+	r := posting.Routed(&txn.State{Gid: txn.Gid(x.gid(name)), Mode: txn.ModeTCC}, b, goal, 101)
+	r.Endpoint, r.Apply, r.Home, r.AccountSlot, r.AccountEpoch = "http://site", "http://site/spend/apply", x.home, annSlot, 101
+	return r
+}
+
+// run makes ordinary calls. A replica gets a hold in place of a try, and an apply in place of a confirm.
+func (x *exploration) run(name string, amount int64, ops ...string) {
+	for _, op := range ops {
+		if !x.home {
+			op = map[string]string{"try": "hold", "confirm": "apply"}[op]
+		}
+		must(x.t, x.p.Call(x.t.Context(), "/spend/"+op, x.identity(x.gid(name), op), x.record(name, amount, posting.Posted).Branch.Payload))
+	}
+}
+
+func (x *exploration) lose(name string, entry, rows bool) {
+	if entry {
+		x.exec("DELETE FROM lockstep_entry WHERE gid = ?", x.gid(name))
+	}
+	if rows {
+		x.exec("DELETE FROM "+x.p.Barrier().Table()+" WHERE gid = ?", x.gid(name))
+		x.exec("DELETE FROM lockstep_outcome WHERE id = ?", outcome.ID("credits", x.gid(name)))
+	}
+}
+
+func (x *exploration) prepare() {
+	must(x.t, x.accounts.Open(x.t.Context(), x.user, credits{Free: 1000}))
+	for i := range 2 {
+		x.run(fmt.Sprint("earlier", i), 1, "try", "confirm")
+	}
+	x.run("g", 100, map[string][]string{"held": {"try"}, "posted": {"try", "confirm"}, "cancelled": {"try", "cancel"}}[x.stored]...)
+	x.lose("g", x.lostEntry, x.lostRows)
+	for i := range x.lostOthers {
+		x.lose(fmt.Sprint("earlier", i), true, true)
+	}
+}
+
+func (x *exploration) balance() (c credits) {
+	must(x.t, sqldb.InTx(x.t.Context(), x.db, func(tx *sql.Tx) (err error) {
+		c, err = x.table().Read(x.t.Context(), tx, x.user)
+		return err
+	}))
+	return c
+}
+
+func inspects(purpose posting.Purpose) bool {
+	return purpose == posting.Repair || purpose == posting.Overrule
+}
+
+func (x *exploration) send(r posting.Record, purpose posting.Purpose) error {
+	runner := posting.Runner{HTTP: &http.Client{Transport: x.site}}
+	if purpose == posting.Recover { // It inspects first, and reads back on its own.
+		evidence, err := runner.Inspect(x.t.Context(), []posting.Record{r})
+		must(x.t, err)
+		if d := posting.Decide(r, evidence[0], purpose); d.Done() {
+			return nil
+		}
+	}
+	if inspects(purpose) {
+		return runner.Run(x.t.Context(), []posting.Record{r}, purpose)
+	}
+	return runner.Send(x.t.Context(), r, purpose)
+}
+
+// isStopped reports whether the account is listed as unusable. At its home, it must then take no try.
+func (x *exploration) isStopped() bool {
+	listed := strings.Contains(x.ok("GET", "/lockstep/unusable", ""), `"`+x.user+`"`)
+	if listed && x.home {
+		err := x.p.Call(x.t.Context(), "/spend/try", x.identity(x.gid("next"), "try"), x.record("next", 1, posting.Held).Branch.Payload)
+		wantError(x.t, err, http.StatusInternalServerError, "altered outside Lockstep")
+	}
+	return listed
+}
+
+var (
+	withoutBranch = credits{Free: 998, Spent: 2}
+	withHold      = credits{Free: 898, Held: 100, Spent: 2}
+	withPosting   = credits{Free: 898, Spent: 102}
+)
+
+// explore sends the branch twice, and returns what is wrong.
+func (x *exploration) explore(goal posting.Goal, purpose posting.Purpose) string {
+	x.prepare()
+	before, r := x.balance(), x.record("g", 100, goal)
+	err := x.send(r, purpose)
+	after := x.balance()
+	want := map[posting.Goal]credits{posting.Posted: withPosting, posting.Held: withHold, posting.Released: withoutBranch}[goal]
+	if goal == posting.Held && x.stored == "posted" {
+		want = withPosting
+	}
+	isOpposed := goal == posting.Released && x.stored == "posted" || goal != posting.Released && x.stored == "cancelled" && (purpose != posting.Overrule || goal != posting.Posted)
+	ownLoss := x.stored != "nothing" && (x.lostEntry || x.lostRows)
+	switch again := x.send(r, purpose); {
+	case after != before && after != want, isOpposed && after != before && !(x.lostEntry && x.lostRows):
+		return fmt.Sprintf("the account went from %+v to %+v; error: %v", before, after, err)
+	case x.balance() != after, err == nil && again != nil:
+		return fmt.Sprintf("a repeat changed %+v to %+v; error: %v", after, x.balance(), again)
+	case isOpposed && !ownLoss && err == nil && purpose != posting.Recover && (goal != posting.Held || inspects(purpose)): // A repeated try succeeds.
+		return "the opposite outcome was not reported"
+	case isOpposed:
+	case !ownLoss && x.lostOthers < 2 && (err != nil || after != want):
+		return fmt.Sprintf("the evidence suffices, but the account has %+v; error: %v", after, err)
+	case goal == posting.Released && x.lostEntry && x.lostRows: // No row names the hold's account. Drift scans find it in the record.
+	case err == nil && after != want && inspects(purpose):
+		return fmt.Sprintf("success was reported for %+v", after)
+	case err == nil && after != want && goal == posting.Posted && !x.isStopped():
+		return fmt.Sprintf("the account is in use with %+v", after)
+	case posting.ReasonOf(err) == posting.Unproven && !x.isStopped():
+		return "the account is unproven, and still in use"
+	}
+	return ""
+}
+
+func TestNoPurposePostsABranchTwiceOrReportsAFalseSuccess(t *testing.T) {
+	type task struct {
+		goal    posting.Goal
+		purpose posting.Purpose
+	}
+	var tasks []task
+	for purpose := posting.Replicate; purpose <= posting.Recover; purpose++ {
+		tasks = append(tasks, task{posting.Posted, purpose})
+	}
+	for _, purpose := range []posting.Purpose{posting.Resend, posting.Repair, posting.Recover} {
+		tasks = append(tasks, task{posting.Held, purpose})
+	}
+	for _, purpose := range []posting.Purpose{posting.Finish, posting.Repair, posting.Recover} {
+		tasks = append(tasks, task{posting.Released, purpose})
+	}
+	for name, with := range map[string]func(*testing.T, func(*testing.T, *site, *site)){"barrier rows": withHistory, "outcome lines": withReplacedRows} {
+		t.Run(name, func(t *testing.T) {
+			with(t, func(t *testing.T, east, west *site) {
+				count := 0
+				for _, x := range startingPoints(east, west) {
+					for _, task := range tasks {
+						// Only a home has cancels. Replicate promises a branch that the database has not had, or whose rows are there.
+						if task.goal == posting.Released && !x.home || task.purpose == posting.Replicate && x.lostEntry && x.lostRows && x.stored == "posted" && !x.home {
+							continue
+						}
+						count++
+						x.user = fmt.Sprintf("{%s}case%d", tagOf(annSlot), count)
+						if wrong := x.explore(task.goal, task.purpose); wrong != "" {
+							t.Errorf("%+v at home=%v, %s, lost entry=%v rows=%v others=%d: %s", task, x.home, x.stored, x.lostEntry, x.lostRows, x.lostOthers, wrong)
+						}
+					}
+				}
+				t.Logf("explored %d cases", count)
+			})
+		})
+	}
+}
+
+func startingPoints(east, west *site) (all []exploration) {
+	for _, s := range []*site{east, west} {
+		for _, stored := range []string{"nothing", "held", "posted", "cancelled"} {
+			for lost := range 4 {
+				for others := range 3 {
+					all = append(all, exploration{site: s, home: s == east, stored: stored, lostEntry: lost&1 != 0, lostRows: lost&2 != 0, lostOthers: others})
+				}
+			}
+		}
+	}
+	return slices.DeleteFunc(all, func(x exploration) bool {
+		return x.stored == "nothing" && (x.lostEntry || x.lostRows) || x.stored == "cancelled" && !x.home
+	})
+}
+
+// tagOf returns a hash tag of a slot.
+func tagOf(slot int) string {
+	for i := 0; ; i++ {
+		if tag := fmt.Sprint(i); barrier.SlotOf("{"+tag+"}") == slot {
+			return tag
+		}
+	}
+}
+
+func TestAnUnprovenAccountResumesWhenItsLastEntryIsRestored(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		x := &exploration{site: east, user: "{" + tagOf(annSlot) + "}bob", home: true, stored: "posted", lostEntry: true, lostRows: true, lostOthers: 1}
+		x.prepare()
+		branch := x.record("g", 100, posting.Posted)
+		if err := x.send(branch, posting.Repair); posting.ReasonOf(err) != posting.Unproven || !x.isStopped() {
+			t.Fatalf("with two lost entries: %v", err)
+		}
+		must(t, x.send(x.record("earlier0", 1, posting.Posted), posting.Repair))
+		must(t, x.send(branch, posting.Repair))
+		if x.isStopped() || x.balance() != withPosting {
+			t.Errorf("the account has %+v, and is stopped: %v", x.balance(), x.isStopped())
+		}
+		x.run("next", 1, "try")
+	})
+}

@@ -1,0 +1,51 @@
+package applier
+
+import (
+	"fmt"
+	"maps"
+	"sync"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// marks records whether each call was marked as resent.
+type marks struct {
+	*copies
+	mu     sync.Mutex
+	resent map[string]string
+}
+
+func (m *marks) Start(c *engine.Call, done func(engine.CallResult)) {
+	m.mu.Lock()
+	m.resent[string(c.Gid)+"/"+string(c.Branch)] += fmt.Sprint(c.Resent, " ")
+	m.mu.Unlock()
+	m.copies.Start(c, done)
+}
+
+func TestOnlyAnEffectThatMayHaveBeenSentIsMarkedAsResent(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	m := &marks{copies: r.c, resent: map[string]string{}}
+	var owners slot.Map
+	owners[slot.Of("bob")].Region = "west" // Branch 1 is bob's.
+	r.c.refuse["{s}retried/0"] = 1
+	r.add("{s}before the start", txn.ModeTCC, true)
+	a, stop := r.startWith(nil, func(c *Config) { c.Invoker, c.Owners = m, func() *slot.Map { return &owners } })
+	caughtUp := func() bool { return a.Lag() == 0 }
+	for _, gid := range []string{"{s}new", "{s}retried"} {
+		r.until("the applier has caught up", caughtUp)
+		r.add(gid, txn.ModeTCC, true)
+	}
+	r.until("the applier has caught up", caughtUp)
+	stop()
+	want := map[string]string{
+		"{s}before the start/0": "true ", "{s}new/0": "false ", "{s}retried/0": "false true ",
+		"{s}before the start/1": "true ", "{s}new/1": "true ", "{s}retried/1": "true ",
+	}
+	if !maps.Equal(m.resent, want) {
+		t.Errorf("got %v, want %v", m.resent, want)
+	}
+}
