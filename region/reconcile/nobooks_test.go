@@ -210,7 +210,7 @@ func TestABarrierRowProvesNoAmount(t *testing.T) {
 		t.Errorf("%+v, %v", lost, err)
 	}
 	var sent []string
-	r.HTTP = &http.Client{Transport: heard{nil, &sent}}
+	r.HTTP = &http.Client{Transport: heard{&sent}}
 	err = r.Decide(t.Context(), a, f, Decision{What: Confirm, Reason: "the client was told so", Who: "ann"})
 	if err != nil || len(sent) != 1 || !strings.HasSuffix(sent[0], "/lockstep/restore") {
 		t.Errorf("a person has it done: %q, %v", sent, err)
