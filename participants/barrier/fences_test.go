@@ -40,8 +40,11 @@ func TestAllSlotsChangeWithAFewStatements(t *testing.T) {
 			promoted = append(promoted, barrier.SlotEpoch{Slot: n, Epoch: taken})
 		}
 	}
-	statements := func() int {
-		return c.count(t, "SELECT variable_value FROM information_schema.session_status WHERE variable_name = 'QUESTIONS'")
+	statements := func() (n int) {
+		if err := c.db.QueryRowContext(t.Context(), "SHOW SESSION STATUS LIKE 'Questions'").Scan(new(string), &n); err != nil {
+			t.Fatal(err)
+		}
+		return n
 	}
 	before, ctx := statements(), t.Context()
 	err := errors.Join(c.b.Homes(ctx, homes, takeNothing), c.b.Raise(ctx, promoted), c.b.AdoptForced(ctx, barrier.Policy{Risk: barrier.RiskBlock}, promoted...))

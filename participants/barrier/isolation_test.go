@@ -27,6 +27,19 @@ func onServers(t *testing.T, f func(t *testing.T, d barrier.Dialect)) {
 	}
 }
 
+// isMariaDB tells MariaDB from MySQL.
+func (c counter) isMariaDB(t *testing.T) bool {
+	return c.count(t, "SELECT version() LIKE ?", "%MariaDB%") == 1
+}
+
+// atLevel returns the URL options for an isolation level. MySQL has dropped the only name that MariaDB 10 has for it.
+func (c counter) atLevel(t *testing.T, options string) string {
+	if c.dialect == barrier.MySQL && !c.isMariaDB(t) {
+		return strings.Replace(options, "tx_isolation", "transaction_isolation", 1)
+	}
+	return options
+}
+
 // waits returns when n statements that name the schema wait for a lock.
 func (c counter) waits(t *testing.T, n int) {
 	t.Helper()
@@ -41,6 +54,9 @@ func (c counter) waiting(t *testing.T) (n int) {
 	t.Helper()
 	if c.dialect == barrier.PostgreSQL {
 		return c.count(t, `SELECT count(*) FROM pg_stat_activity WHERE wait_event_type = 'Lock' AND query LIKE ?`, "%"+c.schema+".%")
+	}
+	if !c.isMariaDB(t) { // MySQL's status leaves out transactions that have not written.
+		return c.count(t, `SELECT count(*) FROM performance_schema.data_locks WHERE lock_status = 'WAITING' AND object_schema = ?`, c.schema)
 	}
 	// The table innodb_trx tells those who ask often what it told them last.
 	var kind, name, status string
@@ -68,7 +84,7 @@ func TestOldEpochThatWaitedForTheFenceIsStale(t *testing.T) {
 			t.Run(fmt.Sprintf("level%s primed %t", level, primed), func(t *testing.T) {
 				p := freshPlace(t, d)
 				owner := p.open(t, barrier.Options{})
-				p.url += level
+				p.url += owner.atLevel(t, level)
 				old := p.open(t, barrier.Options{})
 				if primed { // it knows that the fence is at 4 at least, and asks for the shared lock alone
 					old.do(t, call("tcc", "{s}before", "try", 4), barrier.Done, nil, 1)
@@ -144,7 +160,7 @@ func TestOppositesOfAMissingTryExcludeEachOther(t *testing.T) {
 		for _, level := range levels[d] {
 			t.Run("level"+level, func(t *testing.T) {
 				p := freshPlace(t, d)
-				p.url += level
+				p.url += p.open(t, barrier.Options{}).atLevel(t, level)
 				handles := []counter{p.open(t, barrier.Options{}), p.open(t, barrier.Options{})}
 				for round := range 60 {
 					gid := fmt.Sprintf("g%d", round)
