@@ -11,11 +11,13 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 )
 
-// credits is the example of the replicated SDK, with a user in each region. Each pays the other.
+// credits is the example of the replicated SDK, or a sidecar with its branches, with a user in each region. Each pays the other.
 type credits struct {
 	d        deployment
 	services [2]*service
 	urls     [2]string
+	// opening is the body that opens an account. It takes the user and the amount.
+	opening string
 
 	owned, held [2]int // owned includes held
 	// The old release leaves these transactions open, for each payer.
@@ -29,7 +31,7 @@ type creditTransfer struct{ from, amount int }
 const creditsToCommit, creditsToAbort = 10, 100
 
 func newCredits(t *testing.T, d deployment, database databaseFlags) *credits {
-	c := &credits{d: d}
+	c := &credits{d: d, opening: `{"user":%q,"amount":%d}`}
 	for i := range c.services {
 		addr := freeAddr(t)
 		c.urls[i] = "http://" + addr
@@ -70,7 +72,7 @@ func (c *credits) setUp(t *testing.T, old release) {
 	c.d.register(t, old, "credits", "user", c.urls)
 	for i, user := range owners {
 		eventually(t, func(ctx context.Context) error { // Opening fails until a coordinator has announced the homes.
-			return request(ctx, http.MethodPost, c.urls[i]+"/accounts", fmt.Sprintf(`{"user":%q,"amount":%d}`, user, deposit), nil)
+			return request(ctx, http.MethodPost, c.urls[i]+"/accounts", fmt.Sprintf(c.opening, user, deposit), nil)
 		})
 		c.owned[i] = deposit
 	}

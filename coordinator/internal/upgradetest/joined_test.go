@@ -23,8 +23,7 @@ func joinedServices(payments *paymentService, g *gateway) (joined [2]*service) {
 
 func TestUpgradeOfTheJoinedService(t *testing.T) {
 	t.Parallel()
-	releases := slices.DeleteFunc(pastReleases(t), func(r release) bool { return r.commit() == "554ac7a" || r.commit() == "56daffe" })
-	onEachDatabase(t, releases, upgradeJoined)
+	onEachDatabase(t, releasesSince(t, "c314f9d"), upgradeJoined)
 }
 
 func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
@@ -44,8 +43,12 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 	old.start(t, slices.Concat(servers[:]...)...)
 	payments.register(t, old) // The gateway needs both participants to open a merchant.
 	all.setUp(t, old)
-	for _, x := range spanningTransfers {
-		credits.begin(t, x)
+	// Later releases register a new participant without barrier rows, so there is nothing to switch.
+	hasBarrierRows := old.commit() == "c314f9d"
+	if hasBarrierRows {
+		for _, x := range spanningTransfers {
+			credits.begin(t, x)
+		}
 	}
 
 	t.Log("mixed releases: west is upgraded")
@@ -66,7 +69,12 @@ func upgradeJoined(t *testing.T, old, current release, database databaseFlags) {
 	all.work(t, "upgraded")
 	checkLists(t, payments)
 	current.run(t, 0, d.command("drift", "verify")...)
-	replaceRows(t, old, current, payments, joined, credits)
+	if hasBarrierRows {
+		replaceRows(t, old, current, payments, joined, credits)
+		return
+	}
+	credits.repeatCalls(t, credits.finished)
+	all.check(t)
 }
 
 // adoptJoinedService follows docs/older-services.md with the data of both older services.

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -37,6 +38,14 @@ func pastReleases(t *testing.T) (all []release) {
 // commit returns the short hash of a past release, whose directory is release-HASH/bin.
 func (r release) commit() string {
 	return fmt.Sprintf("%.7s", strings.TrimPrefix(filepath.Base(filepath.Dir(string(r))), "release-"))
+}
+
+// releasesSince returns the past release with this commit, and all later ones.
+func releasesSince(t *testing.T, commit string) []release {
+	t.Helper()
+	order := []string{"554ac7a", "56daffe", "c314f9d", "d809313"}
+	earlier := order[:slices.Index(order, commit)]
+	return slices.DeleteFunc(pastReleases(t), func(r release) bool { return slices.Contains(earlier, r.commit()) })
 }
 
 // upgradeFrom runs test in a parallel subtest for each release.

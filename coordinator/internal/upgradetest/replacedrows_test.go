@@ -68,9 +68,9 @@ func (s *paymentService) payOnce(t *testing.T, number string) string {
 
 // repeatCalls sends each finished transfer's tries to their homes again, and its applies to both regions.
 // The coordinator would answer a retry without calling a branch.
-func (c *credits) repeatCalls(t *testing.T) {
+func (c *credits) repeatCalls(t *testing.T, finished []creditTransfer) {
 	t.Helper()
-	for _, x := range slices.Concat(c.finished, spanningTransfers[:len(owners)]) {
+	for _, x := range finished {
 		for _, b := range x.branches(c.urls[x.from], c.urls[1-x.from]) {
 			try(t, x.tx().Gid, b)
 			var payload object
@@ -125,7 +125,7 @@ func replaceRows(t *testing.T, old, current release, payments *paymentService, j
 	awaitForm(t, credits.services, newestTransfer(), true)
 	awaitForm(t, joined, payments.payOnce(t, "switched"), true)
 	credits.endSpanningTransfers(t)
-	credits.repeatCalls(t)
+	credits.repeatCalls(t, slices.Concat(credits.finished, spanningTransfers[:len(owners)]))
 	all.check(t)
 	awaitForm(t, credits.services, oldTransfer, false)
 	awaitForm(t, joined, oldPayment, false)
