@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -235,7 +236,7 @@ func (r *region) workedOff(n *node, tx *record.Tx, rep *engine.Reply, err error)
 
 // postEverywhere posts a committed transaction from its record, at homes and copies alike.
 func (r *region) postEverywhere(tx *record.Tx) error {
-	return r.everywhere(func(to *region) { to.bank.post(tx) })
+	return r.everywhere(func(to *region) { to.bank.post(tx, posting.Repair) })
 }
 
 // everywhere does something in all regions, or in none while one cannot be reached.
@@ -255,10 +256,7 @@ func (r *region) everywhere(do func(to *region)) error {
 func (r *region) cancelEverywhere(tx *record.Tx) error {
 	return r.everywhere(func(to *region) {
 		for i := range tx.State.Branches {
-			br := &tx.State.Branches[i]
-			if row := to.bank.rows[rowKey(tx.State.Gid, br.ID)]; row != nil && row.state == rowTried {
-				to.bank.cancel(tx.State.Gid, br.ID, br.Account, row.amount)
-			}
+			to.bank.cancelHeld(&tx.State, &tx.State.Branches[i])
 		}
 	})
 }

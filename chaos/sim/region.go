@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/store/memstore"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -213,7 +214,7 @@ func (r *region) apply(origin, n int) {
 		for _, e := range r.journal.after(origin, n, c.seq, 8) {
 			if e.Kind == record.KindFinish {
 				if tx := r.journal.get(e.Gid); tx != nil && tx.State.Phase.Commit() {
-					r.bank.post(tx)
+					r.bank.post(tx, posting.Replicate)
 				}
 			}
 			c.seq = e.Head.Seq
@@ -226,16 +227,6 @@ func (r *region) apply(origin, n int) {
 func (r *region) copiesBack(origin, n int, seq uint64) {
 	c := &r.copies[origin][n]
 	c.seq = min(c.seq, seq)
-}
-
-// post posts a committed transaction's effects from its record.
-func (b *bank) post(tx *record.Tx) {
-	for i := range tx.State.Branches {
-		br := &tx.State.Branches[i]
-		if amount, ok := effectOf(br.Payload); ok {
-			b.postOne(tx.State.Gid, br.ID, br.Account, amount)
-		}
-	}
 }
 
 // postOne is apply: where the account's home is here, it came in confirm's place.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/rowdiff"
 )
 
@@ -25,11 +26,11 @@ type digester interface {
 }
 
 func (p *Participant) mountAudit(mux *http.ServeMux) {
-	mux.HandleFunc("GET /lockstep/audit", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+protocol.Audit, func(w http.ResponseWriter, r *http.Request) {
 		out, err := p.audit(r.Context(), r.URL.Query())
 		p.answer(w, "audit", out, err)
 	})
-	mux.HandleFunc("POST /lockstep/repair", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Repair, func(w http.ResponseWriter, r *http.Request) {
 		p.answer(w, "repair", map[string]bool{"repaired": true}, p.repair(w, r))
 	})
 }

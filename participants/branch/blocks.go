@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 type adoptionKey struct{}
@@ -86,15 +87,15 @@ func (p *Participant) blockedBy(blocks []barrier.Block, name string, payload []b
 }
 
 func (p *Participant) mountBlocks(mux *http.ServeMux) {
-	mux.HandleFunc("GET /lockstep/blocks", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+protocol.Blocks, func(w http.ResponseWriter, r *http.Request) {
 		blocks, err := p.barrier.Blocks(r.Context())
 		p.answer(w, "blocks", map[string]any{"accounts": blocks}, err)
 	})
-	mux.HandleFunc("GET /lockstep/unusable", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+protocol.Unusable, func(w http.ResponseWriter, r *http.Request) {
 		list, err := p.unusable(r.Context(), r.URL.Query()["slot"], r.URL.Query().Get("only"), r.URL.Query().Has("sample"))
 		p.answer(w, "unusable", map[string]any{"accounts": list}, err)
 	})
-	mux.HandleFunc("POST /lockstep/blocks", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Blocks, func(w http.ResponseWriter, r *http.Request) {
 		p.answer(w, "blocks", map[string]bool{"blocked": true}, p.block(w, r))
 	})
 }

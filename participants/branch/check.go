@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file serves /lockstep/check.
@@ -22,11 +23,11 @@ type rehearser interface {
 }
 
 func (p *Participant) mountCheck(mux *http.ServeMux) {
-	mux.HandleFunc("GET /lockstep/check", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+protocol.Check, func(w http.ResponseWriter, r *http.Request) {
 		out, err := p.checkWhole(r)
 		p.answer(w, "check", out, err)
 	})
-	mux.HandleFunc("POST /lockstep/check", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Check, func(w http.ResponseWriter, r *http.Request) {
 		books, ok := p.movable.(pagedBooks)
 		if !ok {
 			http.Error(w, "this participant does not check its accounts in pages", http.StatusMethodNotAllowed)

@@ -6,9 +6,10 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
-const formatPath = "/lockstep/format"
+const formatPath = protocol.Format
 
 // OfferFormat declares that the participant can read its own data up to a version above 1. Call it before serving.
 //

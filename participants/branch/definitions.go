@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/lifecycle"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file serves the replication of account definitions. See package lifecycle.
@@ -58,7 +59,7 @@ type definitionsFirst struct {
 }
 
 func (d definitionsFirst) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.URL.Path != "/lockstep/probe" {
+	if r.URL.Path != protocol.Probe {
 		if _, err := d.p.definitions(r.Context()); err != nil {
 			d.p.answer(w, "definitions", nil, err)
 			return
@@ -82,7 +83,7 @@ func (p *Participant) mountDefinitions(mux *http.ServeMux) {
 			p.answer(w, "definitions", out, err)
 		})
 	}
-	route("GET /lockstep/definitions", func(r *http.Request, store *lifecycle.Store) (any, error) {
+	route("GET "+protocol.Definitions, func(r *http.Request, store *lifecycle.Store) (any, error) {
 		q := r.URL.Query()
 		if q.Has("refused") {
 			return pageOf(store.Refusals(r.Context(), p.barrier.DB(), q.Get("for"), q.Get("after")))
@@ -93,11 +94,11 @@ func (p *Participant) mountDefinitions(mux *http.ServeMux) {
 		}
 		return pageOf(store.Pending(r.Context(), p.barrier.DB(), q.Get("for"), q.Get("after"), limit))
 	})
-	route("GET /lockstep/definitions/all", func(r *http.Request, store *lifecycle.Store) (any, error) {
+	route("GET "+protocol.AllDefinitions, func(r *http.Request, store *lifecycle.Store) (any, error) {
 		return pageOf(store.Page(r.Context(), p.barrier.DB(), r.URL.Query().Get("after")))
 	})
-	route("POST /lockstep/definitions", p.receiveDefinitions)
-	route("POST /lockstep/delivered", func(r *http.Request, store *lifecycle.Store) (any, error) {
+	route("POST "+protocol.Definitions, p.receiveDefinitions)
+	route("POST "+protocol.Delivered, func(r *http.Request, store *lifecycle.Store) (any, error) {
 		var in lifecycle.Delivery
 		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
 			return nil, fmt.Errorf("%w: body: %w", barrier.ErrInvalid, err)

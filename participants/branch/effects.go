@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file says what branches do to accounts without doing it: who settles by hand what two regions decided differently, or
@@ -54,7 +55,7 @@ func (p *Participant) effectsOf(ask []Effect) ([]Effects, error) {
 }
 
 func (p *Participant) mountEffects(mux *http.ServeMux) {
-	mux.HandleFunc("POST /lockstep/effects", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Effects, func(w http.ResponseWriter, r *http.Request) {
 		var ask []Effect
 		err := readJSON(w, r, &ask)
 		var out []Effects

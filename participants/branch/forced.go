@@ -11,6 +11,7 @@ import (
 	"strconv"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file is what a participant serves after the loss of a region (ADR 9): what was tried, higher fences, homes that nobody
@@ -47,7 +48,7 @@ type Try struct {
 var errNoSettler = errors.New("this participant cannot end a try by its name")
 
 func (p *Participant) mountForced(mux *http.ServeMux) {
-	mux.HandleFunc("POST /lockstep/tries", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Tries, func(w http.ResponseWriter, r *http.Request) {
 		var in struct {
 			Slots []int `json:"slots"`
 		}
@@ -60,7 +61,7 @@ func (p *Participant) mountForced(mux *http.ServeMux) {
 		}
 		p.answer(w, "tries", out, err)
 	})
-	mux.HandleFunc("POST /lockstep/fence", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Fence, func(w http.ResponseWriter, r *http.Request) {
 		var slots []barrier.SlotEpoch
 		err := readJSON(w, r, &slots)
 		if err == nil {
@@ -68,7 +69,7 @@ func (p *Participant) mountForced(mux *http.ServeMux) {
 		}
 		p.answer(w, "fence", struct{}{}, err)
 	})
-	mux.HandleFunc("POST /lockstep/risk", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Risk, func(w http.ResponseWriter, r *http.Request) {
 		var in struct {
 			Slots []barrier.SlotEpoch `json:"slots"`
 		}
@@ -78,11 +79,11 @@ func (p *Participant) mountForced(mux *http.ServeMux) {
 		}
 		p.answer(w, "risk", struct{}{}, err)
 	})
-	mux.HandleFunc("GET /lockstep/policy", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+protocol.Policy, func(w http.ResponseWriter, r *http.Request) {
 		fences, err := p.barrier.Fences(r.Context())
 		p.answer(w, "policy", fences, err)
 	})
-	mux.HandleFunc("POST /lockstep/policy", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Policy, func(w http.ResponseWriter, r *http.Request) {
 		var in struct {
 			Slots []barrier.SlotEpoch `json:"slots"`
 			Risk  barrier.Risk        `json:"risk"`
@@ -94,7 +95,7 @@ func (p *Participant) mountForced(mux *http.ServeMux) {
 		}
 		p.answer(w, "policy", struct{}{}, err)
 	})
-	mux.Handle("POST /lockstep/settle", handler(p.options.Log, func(ctx context.Context, call *barrier.Call, _ []byte) error {
+	mux.Handle("POST "+protocol.Settle, handler(p.options.Log, func(ctx context.Context, call *barrier.Call, _ []byte) error {
 		return p.settle(ctx, call)
 	}))
 }

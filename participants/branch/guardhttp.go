@@ -75,7 +75,7 @@ func (g *Guard) requestAudience(r *http.Request, apiPaths []string) audience {
 	})
 	intended := r.Header.Get(batchpb.CallHeader)
 	switch {
-	case intended != "" && (api || control && !endsIn("/lockstep/settle") || !namesCall(query, intended)):
+	case intended != "" && (api || control && !endsIn(protocol.Settle) || !namesCall(query, intended)):
 		return misdirected
 	case control, route != strings.TrimSuffix(r.URL.Path, "/") && r.URL.Path != "/": // Routers disagree about dot segments.
 		return coordinatorsOnly

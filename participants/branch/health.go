@@ -11,12 +11,14 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file tells coordinators whether the participant can write, and what its own clients experience.
 
 const (
-	healthPath = "/lockstep/health"
+	healthPath = protocol.Health
 	// stallAfter is how long a client must have waited in vain for its request to count as stalled.
 	stallAfter = time.Second
 	// causeBytesMax holds a usual problem document whole. Coordinators shorten what they show.

@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"path"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // Inspectable is what a reconciler may ask of a participant's books. Its answers are the participant's own JSON. What has a db only reads it
@@ -73,7 +75,7 @@ type prover interface {
 const inspectMax = 1000
 
 func (p *Participant) mountInspection(mux *http.ServeMux) {
-	mux.HandleFunc("POST /lockstep/inspect", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Inspect, func(w http.ResponseWriter, r *http.Request) {
 		var ask []barrier.BranchKey
 		err := readJSON(w, r, &ask)
 		if err == nil && len(ask) > inspectMax {
@@ -89,20 +91,20 @@ func (p *Participant) mountInspection(mux *http.ServeMux) {
 		p.answer(w, "inspect", out, err)
 	})
 	p.mountCheck(mux)
-	for what, list := range map[string]func(Posting, context.Context, *sql.DB, string, barrier.BranchKey) ([]barrier.BranchKey, error){
-		"unposted": Posting.Unposted, "unheld": Posting.Unheld,
+	for route, list := range map[string]func(Posting, context.Context, *sql.DB, string, barrier.BranchKey) ([]barrier.BranchKey, error){
+		protocol.Unposted: Posting.Unposted, protocol.Unheld: Posting.Unheld,
 	} {
-		mux.HandleFunc("GET /lockstep/"+what, func(w http.ResponseWriter, r *http.Request) {
+		mux.HandleFunc("GET "+route, func(w http.ResponseWriter, r *http.Request) {
 			q := r.URL.Query()
 			var out []barrier.BranchKey
 			books, err := p.posting()
 			if err == nil {
 				out, err = list(books, r.Context(), barrier.Reading(p.barrier.DB()), p.barrier.Table(), barrier.BranchKey{Gid: q.Get("gid"), Branch: q.Get("branch")})
 			}
-			p.answer(w, what, out, err)
+			p.answer(w, path.Base(route), out, err)
 		})
 	}
-	mux.HandleFunc("GET /lockstep/cleaned", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+protocol.Cleaned, func(w http.ResponseWriter, r *http.Request) {
 		out, err := p.barrier.Cleaned(r.Context())
 		p.answer(w, "cleaned", out, err)
 	})

@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file is what a repair asks of a participant beside Mend: a barrier row that is lost is written again, an effect that is
@@ -65,7 +66,7 @@ type Restored struct {
 const holdsMax = 1000
 
 func (p *Participant) mountMending(mux *http.ServeMux) {
-	mux.HandleFunc("POST /lockstep/mend", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Mend, func(w http.ResponseWriter, r *http.Request) {
 		var fault, foreseen, out json.RawMessage
 		books, err := p.books()
 		if err == nil {
@@ -85,7 +86,7 @@ func (p *Participant) mountMending(mux *http.ServeMux) {
 		}
 		p.answer(w, "mend", out, err)
 	})
-	mux.HandleFunc("POST /lockstep/restore", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Restore, func(w http.ResponseWriter, r *http.Request) {
 		var in Restore
 		var out Restored
 		books, err := p.restorable()
@@ -104,7 +105,7 @@ func (p *Participant) mountMending(mux *http.ServeMux) {
 		}
 		p.answer(w, "restore", out, err)
 	})
-	mux.HandleFunc("GET /lockstep/holds", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+protocol.Holds, func(w http.ResponseWriter, r *http.Request) {
 		q := r.URL.Query()
 		before, err := strconv.ParseInt(q.Get("before"), 10, 64)
 		if err != nil {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -32,19 +33,19 @@ func (o *Outside) mountStore(mux *http.ServeMux) {
 		return
 	}
 	// The probe offers nothing else, because failovers and drift scans need more than these routes.
-	mux.HandleFunc("GET /lockstep/probe", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET "+protocol.Probe, func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set(OfferHeader, BatchPath)
 		writeJSON(w, http.StatusOK, storecheck.Offer{Store: true})
 	})
 	mountStoreRoute(mux, o, storecheck.Path, o.store.ServeStore)
-	mountStoreRoute(mux, o, "/lockstep/fence", func(ctx context.Context, slots []barrier.SlotEpoch, _ *storecheck.Claim) (struct{}, error) {
+	mountStoreRoute(mux, o, protocol.Fence, func(ctx context.Context, slots []barrier.SlotEpoch, _ *storecheck.Claim) (struct{}, error) {
 		return struct{}{}, o.store.Raise(ctx, slots)
 	})
-	mountStoreRoute(mux, o, "/lockstep/tries", func(ctx context.Context, in struct{ Slots []int }, _ *storecheck.Claim) (map[string]any, error) {
+	mountStoreRoute(mux, o, protocol.Tries, func(ctx context.Context, in struct{ Slots []int }, _ *storecheck.Claim) (map[string]any, error) {
 		tries, err := o.store.Tries(ctx, in.Slots)
 		return map[string]any{"tries": tries}, err
 	})
-	mountStoreRoute(mux, o, "/lockstep/inspect", o.inspect)
+	mountStoreRoute(mux, o, protocol.Inspect, o.inspect)
 }
 
 func mountStoreRoute[In, Out any](mux *http.ServeMux, o *Outside, path string, serve func(context.Context, In, *storecheck.Claim) (Out, error)) {

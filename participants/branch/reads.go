@@ -9,10 +9,11 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/batching"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // readRoute serves the coordinator's Accounts.Read. A participant that registers it on its own mux replaces the SDK's.
-const readRoute = "POST /lockstep/read"
+const readRoute = "POST " + protocol.Read
 
 // homeReader is a Movable that can serve readRoute, as those of package replicated do.
 type homeReader interface {

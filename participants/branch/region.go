@@ -90,14 +90,14 @@ var RegionPaths = protocol.Routes(protocol.PerDatabase)
 // region POST /lockstep/tries, /lockstep/fence, /lockstep/risk and /lockstep/settle. Handler serves it already.
 func (p *Participant) RegionHandler() http.Handler {
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /lockstep/probe", func(w http.ResponseWriter, _ *http.Request) {
+	mux.HandleFunc("GET "+protocol.Probe, func(w http.ResponseWriter, _ *http.Request) {
 		writeJSON(w, http.StatusOK, p.probe())
 	})
-	mux.HandleFunc("GET /lockstep/state", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("GET "+protocol.State, func(w http.ResponseWriter, r *http.Request) {
 		homes, err := p.barrier.State(r.Context())
 		p.answer(w, "state", homes, err)
 	})
-	mux.HandleFunc("POST /lockstep/homes", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Homes, func(w http.ResponseWriter, r *http.Request) {
 		var homes []barrier.Home
 		err := readJSON(w, r, &homes)
 		if err == nil {
@@ -105,7 +105,7 @@ func (p *Participant) RegionHandler() http.Handler {
 		}
 		p.answer(w, "homes", struct{}{}, err)
 	})
-	mux.HandleFunc("POST /lockstep/release", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Release, func(w http.ResponseWriter, r *http.Request) {
 		var homes []barrier.Home
 		err := readJSON(w, r, &homes)
 		if keeper := p.historyKeeper(); err == nil && keeper != nil && r.URL.Query().Get("live") == "true" {
@@ -123,8 +123,8 @@ func (p *Participant) RegionHandler() http.Handler {
 	mux.HandleFunc("POST "+reopenPath, p.serveReopen)
 	mux.HandleFunc("POST "+history.Path, p.serveHistory)
 	mux.HandleFunc("POST "+formatPath, p.serveFormat)
-	mux.HandleFunc("GET /lockstep/released", p.serveReleased)
-	mux.HandleFunc("POST /lockstep/adopt", p.serveAdopt)
+	mux.HandleFunc("GET "+protocol.Released, p.serveReleased)
+	mux.HandleFunc("POST "+protocol.Adopt, p.serveAdopt)
 	p.mountDefinitions(mux)
 	p.mountAudit(mux)
 	p.mountBlocks(mux)
@@ -132,7 +132,7 @@ func (p *Participant) RegionHandler() http.Handler {
 	p.mountEffects(mux)
 	p.mountMending(mux)
 	p.mountForced(mux)
-	mux.HandleFunc("POST /lockstep/refuse", func(w http.ResponseWriter, r *http.Request) {
+	mux.HandleFunc("POST "+protocol.Refuse, func(w http.ResponseWriter, r *http.Request) {
 		var in struct {
 			Gid      string   `json:"gid"`
 			Epoch    int64    `json:"epoch"`

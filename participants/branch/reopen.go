@@ -8,9 +8,10 @@ import (
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
-const reopenPath = "/lockstep/reopen"
+const reopenPath = protocol.Reopen
 
 // Reopener is a Movable that keeps its own record of cancelled branches.
 // `lockstep region divergence post` needs it to post a branch that this region cancelled and another region committed.

@@ -1,7 +1,9 @@
 package branch
 
+import "github.com/lockstep-tx/lockstep/region/protocol"
+
 // ReplayPath is the route at which a participant that calls OfferReplay takes a POST; see docs/reference/participant-protocol.md.
-const ReplayPath = "/lockstep/replay"
+const ReplayPath = protocol.Replay
 
 // OfferReplay declares that the service logs whole transactions, and serves ReplayPath beside Handler.
 // After a region has lost its disks, its recovery then asks the service to execute each lost transaction again.

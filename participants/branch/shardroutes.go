@@ -13,6 +13,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -33,7 +34,7 @@ func (s *Shards[T]) Handler() http.Handler {
 	for _, path := range RegionPaths {
 		mux.Handle(path, misrouted)
 	}
-	mux.HandleFunc("GET /lockstep/probe", s.serveProbe)
+	mux.HandleFunc("GET "+protocol.Probe, s.serveProbe)
 	s.template.mountEffects(mux)
 	if _, canRead := s.template.movable.(homeReader); canRead {
 		mux.Handle(readRoute, s.Reads(s.template.serveReads(s.participantOf)))

@@ -173,7 +173,7 @@ var recoveryPaths = protocol.Routes(protocol.DuringRecovery)
 // requireStore answers 503 in place of next, unless the database is the registered one, and current.
 func (p *Participant) requireStore(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == "/lockstep/probe" || r.URL.Path == "/lockstep/effects" { // They do not use the database.
+		if r.URL.Path == protocol.Probe || r.URL.Path == protocol.Effects { // They do not use the database.
 			next.ServeHTTP(w, r)
 			return
 		}
@@ -197,7 +197,7 @@ func (p *Participant) requireStore(next http.Handler) http.Handler {
 func (p *Participant) admitRequest(r *http.Request, claim *storecheck.Claim) error {
 	ctx := r.Context()
 	// The CLI sends no claim either, but it does not vouch for the database as an older coordinator's announcement or check-back does.
-	fromCoordinator := claim != nil || r.URL.Path == "/lockstep/homes" || r.Header.Get(barrier.HeaderEpoch) != ""
+	fromCoordinator := claim != nil || r.URL.Path == protocol.Homes || r.Header.Get(barrier.HeaderEpoch) != ""
 	if fromCoordinator {
 		ctx = p.barrier.WithCoordinator(ctx, claim)
 	}

@@ -7,6 +7,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -230,5 +231,27 @@ func TestAnUnprovenAccountResumesWhenItsLastEntryIsRestored(t *testing.T) {
 			t.Errorf("the account has %+v, and is stopped: %v", x.balance(), x.isStopped())
 		}
 		x.run("next", 1, "try")
+	})
+}
+
+// A count from an older snapshot, or one that missed the batch's own entries, would take a new posting for a lost one.
+func TestConcurrentResentAppliesAllPost(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, _, west *site) {
+		var all sync.WaitGroup
+		for n := range 60 {
+			all.Go(func() {
+				var err error
+				for range 200 { // An unknown outcome is repeated.
+					call := west.identity(fmt.Sprint("g", n/2), "apply")
+					call.Resent = true
+					if err = west.p.Call(t.Context(), "/spend/apply", call, payload(1)); err == nil {
+						return
+					}
+				}
+				t.Error(err)
+			})
+		}
+		all.Wait()
+		west.want(970, 0, 30)
 	})
 }

@@ -27,6 +27,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -297,7 +298,7 @@ func (p *Place) Resolve(c *engine.Call) (*engine.Call, error) {
 	at.URL, at.AccountSlot, at.AccountEpoch = t.URL, t.Slot, uint64(t.Epoch)
 	at.Promoted = t.Participant != nil && m[t.Slot].Forced() && t.Participant.EffectivePlacement() == registry.Replicated
 	if path, posts := fromRecord(c, &t); posts && m[t.Slot].Forced() {
-		at.URL, at.OpWord, at.Resent = path, applier.OpWord, true // The takeover has posted it, if it was decided before.
+		posting.AsApply(&at, path)
 	}
 	if t.Slot == c.Slot {
 		at.AccountEpoch = c.Epoch // what the holder was begun with; the arbiter's word may be newer

@@ -212,3 +212,9 @@ func AsHold(apply *engine.Call, s *txn.State) {
 		Site: Site{Apply: apply.URL, Slot: apply.Slot, AccountSlot: apply.AccountSlot}}
 	*apply = *r.unfenced(Resend)
 }
+
+// AsApply changes the engine's confirm into an apply at address, for an account that a failover has promoted without its holds.
+// The takeover may have posted the branch already.
+func AsApply(confirm *engine.Call, address string) {
+	confirm.URL, confirm.OpWord, confirm.Resent = address, protocol.OpApply, true
+}

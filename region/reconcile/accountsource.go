@@ -55,7 +55,7 @@ func (r *Reconciler) addSource(rep *Report, at place, endpoint string, raw []byt
 		return fmt.Errorf("decode the answer of "+protocol.Check+": %w", err)
 	}
 	if !answer.Paged && answer.Accounts == nil {
-		return errors.New(`the answer of /lockstep/check has no field "accounts"`)
+		return errors.New("the answer of " + protocol.Check + ` has no field "accounts"`)
 	}
 	source := &accountSource{region: at.region, endpoint: endpoint, whole: answer.Accounts,
 		branches: rep.branchesFound(at.region, at.participant), explained: map[string]bool{}}

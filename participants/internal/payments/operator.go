@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/problem"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/settings"
 	"github.com/lockstep-tx/lockstep/participants/internal/payments/store"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -32,7 +33,7 @@ func (s *Service) Handler() http.Handler {
 	mux.Handle("/", s.participant.Handler())
 	mux.Handle("GET /healthz", s.health())
 	mux.HandleFunc("GET /channels/{name}/orders", s.gateway.ExportOrders)
-	mux.Handle("POST /lockstep/read", s.participant.Reads(jsonapi.Route(s.Log, maxOperatorBody, func(r *http.Request) (any, error) {
+	mux.Handle("POST "+protocol.Read, s.participant.Reads(jsonapi.Route(s.Log, maxOperatorBody, func(r *http.Request) (any, error) {
 		ids, err := jsonapi.Decode[[]string](r.Body)
 		if err != nil {
 			return nil, err

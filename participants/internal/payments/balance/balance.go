@@ -24,6 +24,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
 	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/format"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // Coordinator is the part of client.Client that the service uses.
@@ -109,11 +110,11 @@ func (s *Service) Handler() http.Handler {
 	observed := func(api http.Handler) http.Handler { return s.Observe(api, nil) }
 	if reads := post(s, s.readAtHome); s.shards != nil {
 		mux.Handle("/", s.shards.Handler())
-		mux.Handle("POST /lockstep/read", s.shards.Reads(reads))
+		mux.Handle("POST "+protocol.Read, s.shards.Reads(reads))
 		mux.HandleFunc("GET /databases", s.shards.ServeDatabases)
 	} else {
 		mux.Handle("/", s.participant.Handler())
-		mux.Handle("POST /lockstep/read", s.participant.Reads(reads))
+		mux.Handle("POST "+protocol.Read, s.participant.Reads(reads))
 	}
 	overloaded := s.route(func(*http.Request) (any, error) { return nil, payment.NewProblem("overloaded", "", "") })
 	api := payment.NewHandler(s, s.log)
@@ -125,7 +126,7 @@ func (s *Service) Handler() http.Handler {
 	mux.Handle("POST /accounts/withdrawals", observed(post(s, s.withdraw)))
 	mux.Handle("POST /accounts/status", observed(post(s, s.setStatus)))
 	mux.Handle("POST /accounts/replays", post(s, s.replay))
-	mux.Handle("POST /lockstep/replay", post(s, s.replayByGid))
+	mux.Handle("POST "+protocol.Replay, post(s, s.replayByGid))
 	mux.Handle("GET /state", s.streaming(jsonapi.List(s.serveState, "limit", "after")))
 	mux.Handle("GET /balances", s.streaming(jsonapi.List(s.serveBalances, "limit", "after")))
 	mux.Handle("GET /merchants/{id}/days", s.route(jsonapi.List(func(r *http.Request) (any, error) { return s.days(r.Context(), r.PathValue("id")) })))
