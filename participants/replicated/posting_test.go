@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -253,5 +254,23 @@ func TestConcurrentResentAppliesAllPost(t *testing.T) {
 		}
 		all.Wait()
 		west.want(970, 0, 30)
+	})
+}
+
+func TestNoPurposeRepeatsACompactedBranch(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		for _, s := range []*site{east, west} {
+			x := &exploration{site: s, user: "{" + tagOf(annSlot) + "}bob", home: s == east, stored: "posted"}
+			x.prepare()
+			s.age(450)
+			must(t, s.compact(time.Minute))
+			for purpose := posting.Replicate; purpose <= posting.Recover; purpose++ {
+				for _, goal := range []posting.Goal{posting.Held, posting.Posted} {
+					if err := x.send(x.record("g", 100, goal), purpose); err != nil || x.balance() != withPosting || s.count("lockstep_entry") > 0 {
+						t.Errorf("purpose %d, goal %d, home=%v: the account has %+v; error: %v", purpose, goal, x.home, x.balance(), err)
+					}
+				}
+			}
+		}
 	})
 }

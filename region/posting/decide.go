@@ -79,7 +79,9 @@ func Decide(r Record, e Evidence, purpose Purpose) Decision {
 		return Decision{}
 	}
 	// Nothing refuses a branch whose rows were deleted by age. A ledger would still show it, but not in an old backup.
-	aged := found.KeptSinceMillis > 0 && r.Tx.BegunAt < found.KeptSinceMillis+ClockMargin.Milliseconds() && (found.Books == nil || purpose == Recover)
+	// A cancel without rows changes nothing.
+	aged := found.KeptSinceMillis > 0 && r.Tx.BegunAt < found.KeptSinceMillis+ClockMargin.Milliseconds() &&
+		(purpose == Recover || found.Books == nil && r.Goal != Released)
 	switch {
 	case (aged || found.Forgotten) && e.Received:
 		return Decision{}

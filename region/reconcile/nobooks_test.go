@@ -260,3 +260,32 @@ func TestAQuestionWithoutAnAnswerProvesNothingOfARecord(t *testing.T) {
 		t.Errorf("with one: %+v, %v", rep, err)
 	}
 }
+
+// cleaned is heard, with a barrier that has deleted rows by age.
+type cleaned struct{ heard }
+
+func (c cleaned) RoundTrip(r *http.Request) (*http.Response, error) {
+	if len(*c.paths) > 0 || !strings.HasSuffix(r.URL.Path, protocol.Inspect) {
+		return c.heard.RoundTrip(r)
+	}
+	w := httptest.NewRecorder()
+	err := json.NewEncoder(w).Encode([]inspected{{KeptSinceMillis: base + 1_000_000}})
+	return w.Result(), err
+}
+
+func TestOnlyAnOperatorResendsABranchWhoseRowsMayBeCleaned(t *testing.T) {
+	p := newPair(t, 40, 0)
+	p.copied()
+	_, r := bare(p, false)
+	var sent []string
+	r.HTTP = &http.Client{Transport: cleaned{heard{&sent}}}
+	f := &Finding{Class: LostConfirm, Status: Open, Region: "west", Participant: "ledger", Gid: string(p.rows[12].Gid), Branch: "01"}
+	f.proposes("send the confirm again", resend{Path: "/pay/confirm", Commit: true})
+	if _, err := r.repair(t.Context(), f); !errors.Is(err, ErrRefused) || len(sent) > 0 {
+		t.Errorf("an automatic repair sent %q; error: %v", sent, err)
+	}
+	f.Status = Quarantined
+	if _, err := r.repair(t.Context(), f); err != nil || len(sent) != 1 {
+		t.Errorf("an operator's repair sent %q; error: %v", sent, err)
+	}
+}

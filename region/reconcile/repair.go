@@ -201,15 +201,15 @@ func (r *Reconciler) fences(f *Finding) map[string]string {
 }
 
 // stillCommitted reads the record again: no epoch refuses an apply, and a forced failover may have cut the decision since it was found.
-func (r *Reconciler) stillCommitted(ctx context.Context, f *Finding) error {
+func (r *Reconciler) stillCommitted(ctx context.Context, f *Finding) (begunAt int64, _ error) {
 	var row RowAnswer
 	if err := r.get(ctx, &Report{}, f.Region, "/v1/drift/row?gid="+escape(f.Gid), &row); err != nil {
-		return err
+		return 0, err
 	}
 	if row.Row == nil || !row.Row.Phase.Commit() {
-		return fmt.Errorf("%w: %s has no commit of %q any more; run the reconciliation again", ErrRefused, f.Region, f.Gid)
+		return 0, fmt.Errorf("%w: %s has no commit of %q any more; run the reconciliation again", ErrRefused, f.Region, f.Gid)
 	}
-	return nil
+	return row.Row.BegunAt, nil
 }
 
 // resend makes the call that was lost, at the participant of the region where it was: the barrier takes it once.
@@ -225,9 +225,11 @@ func (r *Reconciler) resend(ctx context.Context, f *Finding) (string, error) {
 	}
 	outcome := "posted, and read back"
 	if e.Commit {
-		if err := r.stillCommitted(ctx, f); err != nil {
+		begunAt, err := r.stillCommitted(ctx, f)
+		if err != nil {
 			return "", err
 		}
+		record.Tx.BegunAt = begunAt
 		record.Apply = protocol.Sibling(record.Branch.Confirm, protocol.OpConfirm, protocol.OpApply)
 	} else {
 		if home := r.Owners[e.AccountSlot]; home.Region != f.Region {
@@ -235,7 +237,13 @@ func (r *Reconciler) resend(ctx context.Context, f *Finding) (string, error) {
 		}
 		record.Goal, outcome = sender.Released, "cancelled, and read back"
 	}
-	if err := r.runner().Run(ctx, []sender.Record{record}, sender.Repair); err != nil {
+	err := r.runner().Run(ctx, []sender.Record{record}, sender.Repair)
+	if sender.ReasonOf(err) == sender.Cleaned && f.Status == Quarantined { // An operator has decided that it is missing.
+		if err = r.runner().Send(ctx, record, sender.Repair); err == nil {
+			err = r.runner().Verify(ctx, []sender.Record{record})
+		}
+	}
+	if err != nil {
 		return "", repairError(err)
 	}
 	return outcome, nil

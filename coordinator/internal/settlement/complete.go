@@ -48,7 +48,7 @@ func (s *Settler) Complete(ctx context.Context, stored *txn.State, repeat *txn.S
 		return s.post(ctx, postings, posting.Overrule)
 	}
 	// The phase makes ConfirmUnknown run each try: nothing proves that it succeeded.
-	whole := &txn.State{Gid: stored.Gid, Mode: txn.ModeTCC, Phase: txn.PhaseRunning, Opt: repeat.Opt, Digest: repeat.Digest, Branches: repeat.Branches}
+	whole := &txn.State{Gid: stored.Gid, Mode: txn.ModeTCC, Phase: txn.PhaseRunning, BegunAt: stored.BegunAt, Opt: repeat.Opt, Digest: repeat.Digest, Branches: repeat.Branches}
 	for _, known := range stored.Branches {
 		if !hasBranch(whole, string(known.ID)) {
 			return stored.MismatchError()
