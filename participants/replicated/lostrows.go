@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"database/sql"
 	"errors"
@@ -88,6 +89,7 @@ func (a *account) inclusionOf(ctx context.Context, e entry) (inclusion, error) {
 
 // includes reports whether an apply may only write its entry, because the state may include the posting.
 // If that is undecidable, no money moves, and the account is unverified: it takes no tries until its entries match its record.
+// A resent call fails instead.
 func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
 	if a.postingsIntact {
 		return false, nil
@@ -106,8 +108,56 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 	if err != nil || found == excluded {
 		return false, err
 	}
-	a.Unverified = found == undecidable
+	if found == undecidable && call.Resent && !e.damaged { // Most such calls are new postings. Their sender repeats and lists them.
+		return false, fmt.Errorf("the set of posted entries of account %q %w", a.id, errDamaged)
+	}
+	wasUnverified := a.Unverified
+	if a.Unverified = found == undecidable; a.Unverified && wasUnverified {
+		return true, a.postSurplus(ctx, e)
+	}
 	return true, nil
+}
+
+// maxSurplusCandidates bounds the newest entries among which postSurplus tries every combination.
+const maxSurplusCandidates = 16
+
+// postSurplus ends the doubt about entries that were written without their money, and prove to be new postings.
+// Once every lost entry is restored, the entries exceed the record by exactly those. restored is about to be written.
+func (a *account) postSurplus(ctx context.Context, restored entry) error {
+	sum, count := restored.fingerprint()-(a.Posted-a.Folded), 1-(a.Postings-a.Folds)
+	var newest []entry
+	err := a.eachEntry(ctx, posted, func(e entry) {
+		sum, count = sum+e.fingerprint(), count+1
+		at, _ := slices.BinarySearchFunc(newest, e, func(x, y entry) int { return cmp.Compare(y.changedMillis, x.changedMillis) })
+		newest = slices.Insert(newest, at, e)
+		newest = newest[:min(len(newest), maxSurplusCandidates)]
+	})
+	if err != nil || count <= 0 {
+		return err
+	}
+	for _, e := range subsetWithSum(newest, int(count), sum) {
+		if err := a.transition(e, absent, posted); err != nil {
+			return err
+		}
+		a.Unverified = false
+	}
+	return nil
+}
+
+// subsetWithSum returns count entries whose fingerprints have a sum, or nil. count must be positive.
+func subsetWithSum(entries []entry, count int, sum int64) []entry {
+	for i, e := range entries {
+		rest := sum - e.fingerprint()
+		if count == 1 && rest == 0 {
+			return []entry{e}
+		}
+		if count > 1 {
+			if others := subsetWithSum(entries[i+1:], count-1, rest); others != nil {
+				return append(others, e)
+			}
+		}
+	}
+	return nil
 }
 
 // restoreForHold restores the lost entry of a branch whose hold is being recreated. A second hold would stay forever, or be posted

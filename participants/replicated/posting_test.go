@@ -274,3 +274,25 @@ func TestNoPurposeRepeatsACompactedBranch(t *testing.T) {
 		}
 	})
 }
+
+func TestNewPostingsAtAnUnprovenAccountGetTheirMoneyOnceItIsProven(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		x := &exploration{site: east, user: "{" + tagOf(annSlot) + "}bob", home: true, stored: "nothing", lostOthers: 2}
+		x.prepare()
+		repaired, resent := []posting.Record{x.record("g", 60, posting.Posted), x.record("h", 30, posting.Posted)}, x.record("i", 10, posting.Posted)
+		if err := x.send(resent, posting.Resend); err == nil {
+			t.Fatal("a resent posting was acknowledged without its money")
+		}
+		for _, r := range append(repaired, x.record("earlier0", 1, posting.Posted)) {
+			if err := x.send(r, posting.Repair); posting.ReasonOf(err) != posting.Unproven || x.balance() != withoutBranch {
+				t.Fatalf("%s: the account has %+v; error: %v", r.Tx.Gid, x.balance(), err)
+			}
+		}
+		must(t, x.send(x.record("earlier1", 1, posting.Posted), posting.Repair))
+		must(t, x.send(resent, posting.Resend))
+		must(t, x.send(repaired[0], posting.Repair))
+		if x.isStopped() || x.balance() != withPosting {
+			t.Errorf("the account has %+v, and is stopped: %v", x.balance(), x.isStopped())
+		}
+	})
+}

@@ -88,7 +88,7 @@ func Decide(r Record, e Evidence, purpose Purpose) Decision {
 	case aged, found.Forgotten && purpose != Recover: // A recovery lets the barrier refuse the call, and reports that loss.
 		return Decision{Stop: Cleaned}
 	}
-	return r.send(purpose, found.Tried())
+	return r.send(purpose, found.Tried() && purpose != Overrule) // Another settlement may reopen the branch, which deletes its try.
 }
 
 // judge compares what a database has of a branch with the goal.
@@ -141,6 +141,8 @@ func (r *Record) send(purpose Purpose, tried bool) Decision {
 		return Decision{Stop: ClientDriven}
 	case r.isMessage():
 		calls = append(calls, r.call(purpose, op, b.Confirm))
+	case r.Goal == Released && r.Apply != "" && !r.Home:
+		return Decision{Stop: NotHome}
 	case r.Goal == Released:
 		calls = append(calls, r.call(purpose, op, b.Cancel))
 	case r.Apply != "":

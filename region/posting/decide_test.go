@@ -20,7 +20,7 @@ func sample(base string, goal Goal, replicated bool) Record {
 	tx := &txn.State{Gid: "g", Mode: txn.ModeTCC, Digest: "d", BegunAt: 1000, Opt: txn.Options{Durability: txn.Global, Headers: map[string]string{"Tenant": "shop"}}}
 	r := Routed(tx, &txn.Branch{ID: "1", Confirm: base + "/confirm?x=1", Cancel: base + "/cancel?x=1", Payload: []byte("{}")}, goal, 202)
 	if replicated {
-		r.Apply, r.AccountSlot = base+"/apply?x=1", 7
+		r.Apply, r.AccountSlot, r.Home = base+"/apply?x=1", 7, true
 	}
 	return r
 }
@@ -76,6 +76,7 @@ func TestRequestsDifferOnlyByPurposeAndEvidence(t *testing.T) {
 		{Repair, Released, false, Evidence{Found: rows("try", "confirm")}, string(Confirmed)},
 		{Overrule, Posted, true, Evidence{Found: rows("try", "cancel")}, "reopen /apply@1+repair"},
 		{Overrule, Posted, false, Evidence{Found: rows("try", "cancel")}, "reopen " + redo},
+		{Overrule, Posted, false, Evidence{Found: rows("try")}, redo},
 		{Overrule, Posted, false, Evidence{Found: rows("confirm", "cancel")}, string(Contradicted)},
 		{Overrule, Posted, false, Evidence{Found: aged}, string(Cleaned)},
 		{Overrule, Posted, true, Evidence{Found: forgotten}, string(Cleaned)},
@@ -91,6 +92,27 @@ func TestRequestsDifferOnlyByPurposeAndEvidence(t *testing.T) {
 				t.Errorf("case %d: the %s lacks the answer rules or the client's headers", i, call.OpWord)
 			}
 		}
+	}
+}
+
+func TestAReplicaTakesNoCancel(t *testing.T) {
+	t.Parallel()
+	r := sample("", Released, true)
+	if r.Home = false; Decide(r, Evidence{}, Finish).Stop != NotHome {
+		t.Error("the cancel would be routed to the home instead")
+	}
+}
+
+func TestAFailedDescriptionIsNotTakenForACredit(t *testing.T) {
+	t.Parallel()
+	for status, fails := range map[int]bool{http.StatusServiceUnavailable: true, http.StatusNotFound: false} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(status) }))
+		r := sample(server.URL, Posted, true)
+		r.Endpoint = server.URL
+		if err := (Runner{HTTP: server.Client()}).Describe(t.Context(), []Record{r}); (err != nil) != fails {
+			t.Errorf("status %d: %v", status, err)
+		}
+		server.Close()
 	}
 }
 

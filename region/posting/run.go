@@ -13,6 +13,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/plans"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 const requestsAtOnce = 16
@@ -57,13 +58,13 @@ func (r Runner) Post(ctx context.Context, records []Record, evidence []Evidence,
 	if err := r.RequirePostedPlans(ctx, records, evidence); err != nil {
 		return err
 	}
+	if todo[0].Tx.Mode != txn.ModeSaga { // Its actions keep their order.
+		slices.SortStableFunc(todo, func(a, b step) int { return Compare(a.Record, b.Record) })
+	}
 	for _, s := range todo {
 		if err := r.prepare(ctx, s.Record, s.Decision); err != nil {
 			return fmt.Errorf("%s: %w", s.Record, err)
 		}
-	}
-	if todo[0].Tx.Mode != txn.ModeSaga { // Its actions keep their order.
-		slices.SortStableFunc(todo, func(a, b step) int { return Compare(a.Record, b.Record) })
 	}
 	for _, s := range todo {
 		if err := r.Call(ctx, s.Calls[len(s.Calls)-1]); err != nil {
@@ -162,27 +163,31 @@ func (r Runner) Inspect(ctx context.Context, records []Record) ([]Evidence, erro
 	return evidence, group.Wait()
 }
 
-// Describe sets the effects of the records whose homes report them. A branch that is not described is ordered like a credit,
-// and an unreachable home fails the inspection that follows.
-func (r Runner) Describe(ctx context.Context, records []Record) {
+// Describe sets the effects of the records whose homes report them. A branch that its participant does not describe is ordered like a credit.
+func (r Runner) Describe(ctx context.Context, records []Record) error {
 	var group errgroup.Group
 	group.SetLimit(requestsAtOnce)
 	for i := range records {
 		home := &records[i]
-		if !home.Home || home.Endpoint == "" || home.Path == txn.SettlePath {
+		if !home.Home || home.Endpoint == "" || home.Path == txn.SettlePath || !registry.IsHTTP(home.Endpoint) {
 			continue
 		}
 		group.Go(func() error {
 			effects, err := r.client(home.Endpoint).Effects(ctx, home.Path, home.Branch.Payload)
+			if errors.Is(err, protocol.ErrNotDescribed) || protocol.HasStatus(err, http.StatusBadRequest, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented) {
+				return nil
+			} else if err != nil {
+				return fmt.Errorf("describe branch %s at %s in %s: %w", home.Branch.ID, home.Participant, home.Region, err)
+			}
 			for k := range records {
 				if records[k].Branch == home.Branch {
 					records[k].Effects = effects
 				}
 			}
-			return err
+			return nil
 		})
 	}
-	_ = group.Wait() // See above.
+	return group.Wait()
 }
 
 // RequirePostedPlans repeats the hold of each planned branch that its home has posted. That changes nothing, but stops with

@@ -14,17 +14,18 @@ type Reason string
 const (
 	Unproven Reason = "its account has lost several entries, so nothing proves whether the balance includes it; " +
 		"the account takes no new holds until lockstep drift run has repaired it"
-	Cleaned       Reason = "its barrier rows have been cleaned, so nothing proves whether it has run"
-	EntryLost     Reason = "the barrier has ended it, but the ledger has not; run lockstep drift run"
-	Cancelled     Reason = "it is cancelled"
-	Confirmed     Reason = "it is confirmed"
-	Contradicted  Reason = "it is both posted and cancelled"
-	OtherPlan     Reason = "it was posted with another plan than this record has, so the other branches would not balance"
-	NoAddress     Reason = "the address of one of its operations is unknown"
-	ClientDriven  Reason = "only its client can run it again"
-	Uninspectable Reason = "it is not at a registered participant that serves " + protocol.Inspect
-	NotReopened   Reason = "the participant cannot remove its cancel"
-	StillMissing  Reason = "it is still missing, although the participant has acknowledged it"
+	Cleaned        Reason = "its barrier rows have been cleaned, so nothing proves whether it has run"
+	EntryLost      Reason = "the barrier has ended it, but the ledger has not; run lockstep drift run"
+	Cancelled      Reason = "it is cancelled"
+	Confirmed      Reason = "it is confirmed"
+	Contradicted   Reason = "it is both posted and cancelled"
+	OtherPlan      Reason = "it was posted with another plan than this record has, so the other branches would not balance"
+	NoAddress      Reason = "the address of one of its operations is unknown"
+	NotHome        Reason = "only its account's home takes a cancel"
+	ClientDriven   Reason = "only its client can run it again"
+	Uninspectable  Reason = "it is not at a registered participant that serves " + protocol.Inspect
+	NotReopened    Reason = "the participant cannot remove its cancel"
+	StillMissing   Reason = "it is still missing, although the participant has acknowledged it"
 	StillCancelled Reason = "it is still cancelled, although the participant has acknowledged it"
 )
 

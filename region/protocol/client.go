@@ -117,6 +117,9 @@ func (c Client) inspect(ctx context.Context, route string, keys []BranchKey) ([]
 	return all, nil
 }
 
+// ErrNotDescribed means that a participant does not describe a payload.
+var ErrNotDescribed = errors.New("it does not say what the branch does")
+
 // Effects returns what a branch's confirm does. path is the confirm's address without the endpoint.
 // It fails if the participant does not describe the payload.
 func (c Client) Effects(ctx context.Context, path string, payload []byte) ([]Effect, error) {
@@ -128,7 +131,7 @@ func (c Client) Effects(ctx context.Context, path string, payload []byte) ([]Eff
 		return nil, err
 	}
 	if len(answer) != 1 || !answer[0].Known {
-		return nil, fmt.Errorf("it does not say what %s does", path)
+		return nil, fmt.Errorf("%w: %s", ErrNotDescribed, path)
 	}
 	return answer[0].Legs, nil
 }

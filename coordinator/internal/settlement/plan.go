@@ -61,8 +61,7 @@ func (s *Settler) locate(ctx context.Context, state *txn.State, conflict bool) (
 			all = append(all, records...)
 		}
 	}
-	s.runner().Describe(ctx, all)
-	return all, nil
+	return all, s.runner().Describe(ctx, all)
 }
 
 // inspect returns the records with their current state.
