@@ -16,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -70,6 +71,10 @@ func (d *deployment) resolve(gid, decision string) {
 	d.t.Helper()
 	if out, err := d.lockstep("tx", "resolve", gid, "--"+decision, "--reason", "ticket 4711", "--admin-addr", d.coord["west"].addr.Admin); err != nil {
 		d.t.Fatalf("resolve %s --%s: %v\n%s", gid, decision, err, out)
+	}
+	out, err := d.lockstep("tx", "show", gid, "--admin-addr", d.coord["west"].addr.Admin)
+	if err != nil || strings.Contains(out, txn.OperatorLabel) != (decision == "abort") {
+		d.t.Fatalf("only an abort must have the operator's label; after --%s: %v\n%s", decision, err, out)
 	}
 }
 

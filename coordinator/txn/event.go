@@ -83,6 +83,8 @@ type Resolve struct {
 	Commit bool
 	// Reason says on whose word. It must not be empty.
 	Reason string
+	// ByOperator means that the decision is an operator's, and that no evidence proves it. An abort then gets OperatorLabel.
+	ByOperator bool
 }
 
 // Stop is an operator's stop: nothing is called any more until a Retry. A decision that stands, stands.

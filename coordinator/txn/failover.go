@@ -16,6 +16,9 @@ const SettlePath = "/lockstep/settle"
 // RebuiltLabel marks a transaction that was rebuilt from its participants. Its value is "true".
 const RebuiltLabel = "lockstep.rebuilt"
 
+// OperatorLabel marks an abort that an operator has decided. A failed region may still have committed the transaction. Its value is "true".
+const OperatorLabel = "lockstep.aborted_by_operator"
+
 // ReplayLabel, with any value, makes an Execute answer "committed" only when every region has posted every replicated branch.
 const ReplayLabel = "lockstep.replay"
 

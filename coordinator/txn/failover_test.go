@@ -126,3 +126,15 @@ func TestOnlyCancelsOfConfirmedBranchesAreWaived(t *testing.T) {
 		t.Errorf("it is %s", s.Phase)
 	}
 }
+
+func TestOnlyAnOperatorsAbortGetsItsLabel(t *testing.T) {
+	t.Parallel()
+	doubt := mustStep(gidState("g"), Prepare(twoBranchPayment(Options{})))
+	doubt.InDoubt, doubt.Labels = true, map[string]string{"order": "7"}
+	for e, want := range map[Resolve]string{{ByOperator: true}: "true", {ByOperator: true, Commit: true}: "", {}: ""} {
+		e.At, e.Epoch, e.Reason = t0, 1, "why"
+		if s := mustStep(doubt, e); s.Labels[OperatorLabel] != want || s.Labels["order"] != "7" || len(doubt.Labels) != 1 {
+			t.Errorf("%+v: the labels went from %v to %v", e, doubt.Labels, s.Labels)
+		}
+	}
+}

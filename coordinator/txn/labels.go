@@ -76,3 +76,11 @@ func (s *State) accountTerms() (terms []string) {
 	}
 	return terms
 }
+
+// withLabel returns a copy of labels in which name is "true".
+func withLabel(labels map[string]string, name string) map[string]string {
+	out := map[string]string{}
+	maps.Copy(out, labels)
+	out[name] = "true"
+	return out
+}

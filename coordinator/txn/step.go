@@ -447,6 +447,9 @@ func (w *work) resolve(e Resolve) error {
 			return w.s.refuse(CodePhase, "branch %q refused its part: it cannot be committed; abort it", string(w.s.Branches[i].ID))
 		}
 	}
+	if e.ByOperator && !e.Commit {
+		w.s.Labels = withLabel(w.s.Labels, OperatorLabel)
+	}
 	w.decide(e.Commit, e.Reason) // what may have run is not known: nothing is skipped
 	return nil
 }

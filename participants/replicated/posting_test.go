@@ -136,7 +136,7 @@ func (x *exploration) explore(goal posting.Goal, purpose posting.Purpose) string
 	isOpposed := goal == posting.Released && x.stored == "posted" || goal != posting.Released && x.stored == "cancelled" && (purpose != posting.Overrule || goal != posting.Posted)
 	ownLoss := x.stored != "nothing" && (x.lostEntry || x.lostRows)
 	switch again := x.send(r, purpose); {
-	case after != before && after != want, isOpposed && after != before && !(x.lostEntry && x.lostRows):
+	case after != before && after != want, isOpposed && after != before && (!x.lostEntry || !x.lostRows):
 		return fmt.Sprintf("the account went from %+v to %+v; error: %v", before, after, err)
 	case x.balance() != after, err == nil && again != nil:
 		return fmt.Sprintf("a repeat changed %+v to %+v; error: %v", after, x.balance(), again)

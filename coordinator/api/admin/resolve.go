@@ -66,7 +66,7 @@ func (s *Server) resolved(ctx context.Context, gid txn.Gid, commit bool, reason 
 			return engine.Reply{}, err
 		}
 	}
-	rep, err := s.Engine.Do(ctx, engine.Request{Gid: gid, Event: txn.Resolve{Commit: commit, Reason: reason}, Want: engine.WantAccepted})
+	rep, err := s.Engine.Do(ctx, engine.Request{Gid: gid, Event: txn.Resolve{Commit: commit, Reason: reason, ByOperator: true}, Want: engine.WantAccepted})
 	var refused *txn.Error
 	unknown := errors.As(err, &refused) && refused.Code == txn.CodeNotFound
 	if !commit || s.Late == nil || err != nil && !unknown {

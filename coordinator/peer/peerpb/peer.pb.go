@@ -454,6 +454,7 @@ type Resolve struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Commit        bool                   `protobuf:"varint,1,opt,name=commit,proto3" json:"commit,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	ByOperator    bool                   `protobuf:"varint,3,opt,name=by_operator,json=byOperator,proto3" json:"by_operator,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -500,6 +501,13 @@ func (x *Resolve) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *Resolve) GetByOperator() bool {
+	if x != nil {
+		return x.ByOperator
+	}
+	return false
 }
 
 type Register struct {
@@ -1126,10 +1134,12 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x06border\x18\x0e \x01(\bR\x06border\x12\x18\n" +
 	"\atenants\x18\x11 \x01(\tR\atenantsB\a\n" +
 	"\x05event\"\a\n" +
-	"\x05Empty\"9\n" +
+	"\x05Empty\"Z\n" +
 	"\aResolve\x12\x16\n" +
 	"\x06commit\x18\x01 \x01(\bR\x06commit\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"R\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1f\n" +
+	"\vby_operator\x18\x03 \x01(\bR\n" +
+	"byOperator\"R\n" +
 	"\bRegister\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x122\n" +
 	"\x06branch\x18\x02 \x01(\v2\x1a.lockstep.record.v1.BranchR\x06branch\"U\n" +

@@ -28,11 +28,14 @@ const MaxAttempts = 20
 
 // These are part of the coordinator's API; see docs/reference/search.md.
 const (
-	rebuiltLabel    = "lockstep.rebuilt"
-	replayLabel     = "lockstep.replay"
-	epochLabel      = "lockstep.epoch"
-	operatorsReason = "operator: "
+	rebuiltLabel  = "lockstep.rebuilt"
+	replayLabel   = "lockstep.replay"
+	epochLabel    = "lockstep.epoch"
+	operatorLabel = "lockstep.aborted_by_operator"
 )
+
+// operatorsReason starts the reason of an operator's abort. Coordinators up to d8093132 set no label.
+const operatorsReason = "operator: "
 
 // attempts is a request's position among the attempts of its task.
 type attempts struct {
@@ -96,7 +99,7 @@ func (r *Request) lookedUp(answer Answer) Action {
 func (r *Request) attemptAnswered(answer Answer) Action {
 	a, tx := &r.attempt, answer.Transaction
 	a.last = tx
-	byOperator := tx.Aborted() && strings.HasPrefix(tx.GetReason(), operatorsReason)
+	byOperator := tx.Aborted() && (tx.GetLabels()[operatorLabel] != "" || strings.HasPrefix(tx.GetReason(), operatorsReason))
 	switch {
 	case tx.Committed():
 		return r.recordCommit(answer)

@@ -234,8 +234,15 @@ func (m *model) report(p *position, key answerKey) client.State {
 	if key.phase != trying {
 		tx.DecidedAt, tx.Reason = 1, key.text
 	}
+	tx.Labels = map[string]string{}
+	if tx.Reason == operatorsGuess {
+		tx.Labels[operatorLabel] = "true"
+	}
 	if key.rebuilt {
-		tx.Labels = map[string]string{rebuiltLabel: "true"}
+		tx.Labels[rebuiltLabel] = "true"
 	}
 	return client.State{Transaction: tx}
 }
+
+// operatorsGuess is the reason of an operator's abort. It lacks operatorsReason, so only the label shows who decided.
+const operatorsGuess = "a guess"

@@ -339,7 +339,7 @@ func (e *explorer) moveTransaction(w *world, i int) {
 	case committing:
 		change(0, "confirms the rest", e.commit)
 	case doubted:
-		change(0, "an operator aborts", func(w *world, tx *transaction) { e.abort(w, tx, operatorsReason+"a guess") })
+		change(0, "an operator aborts", func(w *world, tx *transaction) { e.abort(w, tx, operatorsGuess) })
 		if tx.unreplicated != nil {
 			change(0, "an operator commits, with proof", e.commitKnownBranches)
 		}
