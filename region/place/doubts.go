@@ -259,7 +259,7 @@ func (p *Place) begun(gid txn.Gid) int64 {
 }
 
 // Effect is what a confirm does to an account: Amount in minor units, taken from it where Debit.
-type Effect = protocol.Effect
+type Effect protocol.Effect
 
 // Effects asks a participant's endpoint what a branch's confirm does; path is the confirm's behind the endpoint. An error where
 // it does not say.
@@ -267,5 +267,10 @@ func Effects(ctx context.Context, client *http.Client, endpoint, path string, pa
 	if !isHTTP(endpoint) {
 		return nil, fmt.Errorf("%s is no HTTP address", endpoint)
 	}
-	return protocol.Client{HTTP: client, Endpoint: endpoint}.Effects(ctx, path, payload)
+	legs, err := protocol.Client{HTTP: client, Endpoint: endpoint}.Effects(ctx, path, payload)
+	var effects []Effect
+	for _, leg := range legs {
+		effects = append(effects, Effect(leg))
+	}
+	return effects, err
 }

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -137,7 +137,7 @@ func (p *Posting) contradictsBooks() bool {
 		return false
 	}
 	booked := p.evidence.Found.Books.Entries
-	return len(booked) > 0 && !slices.ContainsFunc(booked, func(e place.Effect) bool {
+	return len(booked) > 0 && !slices.ContainsFunc(booked, func(e protocol.Effect) bool {
 		return e.Account == p.Effects[0].Account && e.Amount == p.Effects[0].Amount && e.Debit == p.Effects[0].Debit
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -22,7 +21,7 @@ import (
 // replicas is a replicated participant in east and west, the home. A payload is its effect. Holds of more than 100 are refused.
 type replicas struct {
 	engine.Invoker
-	posted map[string]place.Effect // by region and branch
+	posted map[string]protocol.Effect // by region and branch
 	down   string
 	calls  []string
 	// repairs counts the calls that ask whether the account already includes the posting.
@@ -35,7 +34,7 @@ func (r *replicas) Start(c *engine.Call, done func(engine.CallResult)) {
 	if c.Repair {
 		r.repairs++
 	}
-	var e place.Effect
+	var e protocol.Effect
 	if err := json.Unmarshal(c.Payload, &e); err != nil || c.OpWord == "hold" && e.Amount > 100 {
 		done(engine.CallResult{Outcome: txn.Refused, Text: "insufficient funds"})
 		return
@@ -61,7 +60,7 @@ func (r *replicas) RoundTrip(req *http.Request) (*http.Response, error) {
 	for _, q := range questions {
 		answer := map[string]any{}
 		if e, posted := r.posted[req.URL.Host+" "+q.Branch]; posted {
-			answer = map[string]any{"ops": map[string]string{"confirm": "confirm"}, "books": map[string]any{"state": Posted, "entries": []place.Effect{e}}}
+			answer = map[string]any{"ops": map[string]string{"confirm": "confirm"}, "books": map[string]any{"state": Posted, "entries": []protocol.Effect{e}}}
 		} else if q.Payload != nil {
 			answer = map[string]any{"known": true, "legs": []json.RawMessage{q.Payload}}
 		}
@@ -74,7 +73,7 @@ func (r *replicas) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // repeatHold answers the hold of a posted branch.
 func (r *replicas) repeatHold(req *http.Request) (*http.Response, error) {
-	var e place.Effect
+	var e protocol.Effect
 	err := json.NewDecoder(req.Body).Decode(&e)
 	w := httptest.NewRecorder()
 	if r.posted[req.URL.Host+" "+req.URL.Query().Get("branch_id")] != e {
@@ -94,7 +93,7 @@ var (
 
 // withCreditInWest returns a settler for a transaction g of which only the credit is posted, and only in its home.
 func withCreditInWest(owner *txn.State) (*Settler, *replicas) {
-	r := &replicas{posted: map[string]place.Effect{"west credit": {Account: "b", Amount: 7}}}
+	r := &replicas{posted: map[string]protocol.Effect{"west credit": {Account: "b", Amount: 7}}}
 	s := &Settler{Owners: &slot.Map{}, Regions: []string{"east", "west"}, HTTP: &http.Client{Transport: r}, Invoker: r,
 		Table: registry.NewTable([]registry.Participant{{Name: "bank", Endpoints: map[string]string{"east": "http://east", "west": "http://west"},
 			Can: &registry.Capabilities{Tries: true, Apply: true, Hold: true}}}),

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
-	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // The states of a branch in one database.
@@ -26,7 +26,7 @@ type Posting struct {
 	Region      string `json:"region"`
 	Found       string `json:"found"`
 	// Effects is empty if the participant does not describe its payloads.
-	Effects []place.Effect `json:"effects,omitempty"`
+	Effects []protocol.Effect `json:"effects,omitempty"`
 
 	record   posting.Record
 	evidence posting.Evidence
