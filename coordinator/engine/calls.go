@@ -105,7 +105,7 @@ func (c *Core) Replied(at int64, r CallResult) {
 	r.Outcome = mutated(r.Call.Op, r.Outcome)
 	c.step(at, e, txn.Reply{
 		At: at, Epoch: hs.epoch, Branch: r.Call.Branch, Op: r.Call.Op, Attempt: r.Call.Attempt, Outcome: r.Outcome,
-		Text: r.Text, Result: r.Result, RetryAfterMillis: r.RetryAfter.Milliseconds(), Promoted: r.Call.Promoted, Rejected: r.Rejected,
+		Text: r.Text, Result: r.Result, RetryAfterMillis: r.RetryAfter.Milliseconds(), Promoted: r.Call.Promoted, Rejected: r.Rejected, Report: r.Report, Unsent: r.Unsent,
 	}, nil)
 	fails := 0
 	if r.Outcome != txn.Done && r.Outcome != txn.Deferred {

@@ -221,6 +221,12 @@ type Call struct {
 	Promoted bool
 	// Fenced: the registry says that the participant checks epochs. Whoever resolves the call's address sets it.
 	Fenced bool
+	// Participant is the registered participant's name, or "". Whoever resolves the call's address sets it and the next two.
+	Participant string
+	// Unregistered makes a replicated database refuse the call, because its change would not reach the replicas.
+	Unregistered bool
+	// ByName is the address at which a cancel ends its hold without a payload, or "".
+	ByName string
 	// Native: the transaction came through the native API, so DTM's rules for answers do not apply.
 	Native bool
 	// Global: the transaction's commit point is the arbiter.
@@ -264,6 +270,8 @@ type CallResult struct {
 	Took       time.Duration
 	RetryAfter time.Duration // of a Deferred call
 	Rejected   bool          // see txn.Reply.Rejected
+	Unsent     bool          // see txn.Reply.Unsent
+	Report     txn.Report    // of a try that was Done
 }
 
 // Invoker calls branches. Start returns at once; done is called exactly once per call, from any goroutine, also when

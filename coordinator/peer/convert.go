@@ -14,7 +14,7 @@ import (
 )
 
 func specToPB(s *txn.Spec) *peerpb.Spec {
-	out := &peerpb.Spec{Mode: uint32(s.Mode), Options: record.OptionsToPB(&s.Opt), QueryUrl: s.QueryURL, Custom: s.Custom, Digest: []byte(s.Digest), Tenant: s.Tenant, Caller: s.Caller, Labels: s.Labels}
+	out := &peerpb.Spec{Mode: uint32(s.Mode), Options: record.OptionsToPB(&s.Opt), QueryUrl: s.QueryURL, Custom: s.Custom, Digest: []byte(s.Digest), Tenant: s.Tenant, Caller: s.Caller, Labels: s.Labels, Checked: []byte(s.Checked)}
 	for i := range s.Branches {
 		out.Branches = append(out.Branches, record.BranchToPB(&s.Branches[i]))
 	}
@@ -26,7 +26,7 @@ func specFromPB(s *peerpb.Spec) (txn.Spec, error) {
 	if err := errors.Join(checkMode(s.GetMode(), false), checkOptions(s.GetOptions()), checkBranches(s.GetBranches())); err != nil {
 		return txn.Spec{}, err
 	}
-	out := txn.Spec{Mode: txn.Mode(s.GetMode()), Opt: record.OptionsFromPB(s.GetOptions()), QueryURL: s.GetQueryUrl(), Custom: s.GetCustom(), Digest: string(s.GetDigest()), Tenant: s.GetTenant(), Caller: s.GetCaller(), Labels: s.GetLabels()}
+	out := txn.Spec{Mode: txn.Mode(s.GetMode()), Opt: record.OptionsFromPB(s.GetOptions()), QueryURL: s.GetQueryUrl(), Custom: s.GetCustom(), Digest: string(s.GetDigest()), Tenant: s.GetTenant(), Caller: s.GetCaller(), Labels: s.GetLabels(), Checked: string(s.GetChecked())}
 	for _, b := range s.GetBranches() {
 		out.Branches = append(out.Branches, record.BranchFromPB(b))
 	}

@@ -197,6 +197,8 @@ func encodeProgress(s *txn.State, tl *Timeline) ([]byte, error) {
 		e.op(1, &br.One)
 		e.op(2, &br.Two)
 		e.data(3, br.Result)
+		e.data(4, []byte(br.Report.Participant))
+		e.data(5, []byte(br.Report.Changes))
 		e.shut(at)
 	}
 	for i := range tl.Attempts {

@@ -14,6 +14,7 @@ func (w *work) decide(commit bool, reason string) {
 	w.own()
 	for i := range w.s.Branches {
 		b := &w.s.Branches[i]
+		b.Report = Report{}
 		switch {
 		case commit && w.s.Mode == ModeSaga && !b.Message:
 			b.Two.Status = OpSkipped
@@ -142,7 +143,9 @@ func (w *work) advance() {
 		}
 		w.startForward()
 		if w.allForwardDone() {
-			if w.epoch == w.s.Epoch {
+			if why := Imbalance(w.s.Branches); why != "" {
+				w.giveUp(why)
+			} else if w.epoch == w.s.Epoch {
 				w.decide(true, "")
 			}
 			return
@@ -320,6 +323,9 @@ func (w *work) forwardReply(i int, one *OpState, e Reply) {
 	switch {
 	case e.Outcome == Done:
 		one.Status = OpDone
+		if w.s.Mode == ModeTCC && !w.s.Phase.Decided() {
+			b.Report = e.Report
+		}
 		keep := w.feeds(i)
 		if keep {
 			b.Result = e.Result
@@ -391,6 +397,8 @@ func (w *work) secondReply(i int, two *OpState, e Reply) {
 	w.settle(two, e, w.s.Branches[i].ID)
 	if e.Outcome == Done {
 		two.Status = OpDone
+	} else if e.Unsent && !w.s.Phase.Commit() && w.s.Branches[i].One.wasNeverSent() {
+		two.Status = OpSkipped
 	} else if e.Outcome != Deferred && e.Outcome != Stale {
 		w.touch()
 		w.emit(Note{})
@@ -444,6 +452,9 @@ func (w *work) settle(op *OpState, e Reply, id BranchID) {
 		op.Attempts--
 		op.NextAt = w.at + max(e.RetryAfterMillis, 1)
 	case Refused, Unknown, Stale:
+		if e.Unsent {
+			op.Attempts--
+		}
 		op.Fails++
 		op.LastError = Clip(e.Text)
 		op.NextAt = w.at + Backoff(op.Fails, w.s.Opt.RetryInterval.Milliseconds(), hash64(w.s.Gid, id))

@@ -24,6 +24,8 @@ const (
 	CodeInDoubt
 	// CodeForbidden: the caller's tenant may not use a participant.
 	CodeForbidden
+	// CodeUnchecked: a branch was registered after the checks of a commit. The coordinator checks again, so no client sees it.
+	CodeUnchecked
 )
 
 func (c Code) String() string {
@@ -46,6 +48,8 @@ func (c Code) String() string {
 		return "in_doubt"
 	case CodeForbidden:
 		return "forbidden"
+	case CodeUnchecked:
+		return "unchecked"
 	}
 	return fmt.Sprintf("code(%d)", uint8(c))
 }
@@ -60,6 +64,8 @@ type Error struct {
 	Stopped bool
 	// Text says what is wrong and what to do.
 	Text string
+	// Reason is set if the refused commit has aborted the transaction. Text includes it.
+	Reason string
 }
 
 func (e *Error) Error() string {

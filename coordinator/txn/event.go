@@ -15,6 +15,8 @@ type Spec struct {
 	Tenant   string
 	Caller   string
 	Labels   map[string]string
+	// Checked is for a Submit: the BranchDigest of the branches whose holds were checked, or "". Other branches get CodeUnchecked.
+	Checked string
 }
 
 // Prepare begins a transaction whose client drives phase one, or whose submit comes later. A repeat while prepared
@@ -122,6 +124,10 @@ type Reply struct {
 	Promoted bool
 	// Rejected: the outcome is Unknown, and the participant found the call invalid, so a repeat cannot succeed.
 	Rejected bool
+	// Unsent: the outcome is Unknown, and the call was not sent, because no participant has the name in its address.
+	Unsent bool
+	// Report of a try that was Done.
+	Report Report
 }
 
 // Tick says what time it is. Timeouts and retries come due by it alone.

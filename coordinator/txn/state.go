@@ -131,6 +131,8 @@ type Branch struct {
 	Account string
 	// Result is what the forward call answered, kept when a later branch uses it.
 	Result []byte
+	// Report came with the answer to its try. It is kept only until the decision.
+	Report Report
 	// One is the forward call of phase one, Two the call after the decision.
 	One OpState
 	Two OpState

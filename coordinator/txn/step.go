@@ -302,6 +302,9 @@ func (w *work) submit(e Submit) error {
 		if err := w.mayCommit(); err != nil {
 			return err
 		}
+		if e.Spec.Checked != "" && e.Spec.Checked != w.s.BranchDigest() {
+			return w.s.refuse(CodeUnchecked, "a branch was registered while its commit was checked; repeat the commit")
+		}
 		opt := w.s.Opt.Merge(e.Spec.Opt)
 		if i := UncallableByRPC(opt.Protocol, w.s.Branches); i >= 0 {
 			return w.s.refuse(CodeInvalid, "protocol: branch %q was registered for another, its data cannot go by %s: %s", string(w.s.Branches[i].ID), opt.Protocol, noObject)
@@ -449,6 +452,9 @@ func (w *work) resolve(e Resolve) error {
 	}
 	if e.ByOperator && !e.Commit {
 		w.s.Labels = withLabel(w.s.Labels, OperatorLabel)
+	}
+	if e.Commit {
+		w.markResolved()
 	}
 	w.decide(e.Commit, e.Reason) // what may have run is not known: nothing is skipped
 	return nil

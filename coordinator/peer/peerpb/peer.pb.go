@@ -35,6 +35,7 @@ type Spec struct {
 	Tenant        string                 `protobuf:"bytes,7,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Caller        string                 `protobuf:"bytes,8,opt,name=caller,proto3" json:"caller,omitempty"`
 	Labels        map[string]string      `protobuf:"bytes,9,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Checked       []byte                 `protobuf:"bytes,10,opt,name=checked,proto3" json:"checked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -128,6 +129,13 @@ func (x *Spec) GetCaller() string {
 func (x *Spec) GetLabels() map[string]string {
 	if x != nil {
 		return x.Labels
+	}
+	return nil
+}
+
+func (x *Spec) GetChecked() []byte {
+	if x != nil {
+		return x.Checked
 	}
 	return nil
 }
@@ -1100,7 +1108,7 @@ var File_coordinator_peer_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\"coordinator/peer/peerpb/peer.proto\x12\x10lockstep.peer.v1\x1a(coordinator/record/recordpb/record.proto\"\xfd\x02\n" +
+	"\"coordinator/peer/peerpb/peer.proto\x12\x10lockstep.peer.v1\x1a(coordinator/record/recordpb/record.proto\"\x97\x03\n" +
 	"\x04Spec\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x125\n" +
 	"\aoptions\x18\x02 \x01(\v2\x1b.lockstep.record.v1.OptionsR\aoptions\x126\n" +
@@ -1110,7 +1118,9 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x06digest\x18\x06 \x01(\fR\x06digest\x12\x16\n" +
 	"\x06tenant\x18\a \x01(\tR\x06tenant\x12\x16\n" +
 	"\x06caller\x18\b \x01(\tR\x06caller\x12:\n" +
-	"\x06labels\x18\t \x03(\v2\".lockstep.peer.v1.Spec.LabelsEntryR\x06labels\x1a9\n" +
+	"\x06labels\x18\t \x03(\v2\".lockstep.peer.v1.Spec.LabelsEntryR\x06labels\x12\x18\n" +
+	"\achecked\x18\n" +
+	" \x01(\fR\achecked\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x05\n" +

@@ -881,10 +881,13 @@ func (x *Progress) GetFormatVersion() uint32 {
 }
 
 type BranchProgress struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	One           *OpState               `protobuf:"bytes,1,opt,name=one,proto3" json:"one,omitempty"`
-	Two           *OpState               `protobuf:"bytes,2,opt,name=two,proto3" json:"two,omitempty"`
-	Result        []byte                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	One    *OpState               `protobuf:"bytes,1,opt,name=one,proto3" json:"one,omitempty"`
+	Two    *OpState               `protobuf:"bytes,2,opt,name=two,proto3" json:"two,omitempty"`
+	Result []byte                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	// The participant and the changes that its try has reported. They are cleared at the decision.
+	Participant   []byte `protobuf:"bytes,4,opt,name=participant,proto3" json:"participant,omitempty"`
+	Changes       []byte `protobuf:"bytes,5,opt,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -936,6 +939,20 @@ func (x *BranchProgress) GetTwo() *OpState {
 func (x *BranchProgress) GetResult() []byte {
 	if x != nil {
 		return x.Result
+	}
+	return nil
+}
+
+func (x *BranchProgress) GetParticipant() []byte {
+	if x != nil {
+		return x.Participant
+	}
+	return nil
+}
+
+func (x *BranchProgress) GetChanges() []byte {
+	if x != nil {
+		return x.Changes
 	}
 	return nil
 }
@@ -1265,11 +1282,13 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\ttakeovers\x18\n" +
 	" \x03(\v2\x1c.lockstep.record.v1.TakeoverR\ttakeovers\x12\x19\n" +
 	"\bin_doubt\x18\v \x01(\bR\ainDoubt\x12&\n" +
-	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\x86\x01\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\xc2\x01\n" +
 	"\x0eBranchProgress\x12-\n" +
 	"\x03one\x18\x01 \x01(\v2\x1b.lockstep.record.v1.OpStateR\x03one\x12-\n" +
 	"\x03two\x18\x02 \x01(\v2\x1b.lockstep.record.v1.OpStateR\x03two\x12\x16\n" +
-	"\x06result\x18\x03 \x01(\fR\x06result\"\x8b\x01\n" +
+	"\x06result\x18\x03 \x01(\fR\x06result\x12 \n" +
+	"\vparticipant\x18\x04 \x01(\fR\vparticipant\x12\x18\n" +
+	"\achanges\x18\x05 \x01(\fR\achanges\"\x8b\x01\n" +
 	"\aOpState\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x14\n" +
