@@ -168,7 +168,7 @@ func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, bu
 	if err := b.admit(call); err != nil {
 		return Unknown, err
 	}
-	guard, err := b.guardCalls(ctx)
+	guard, err := b.guardCalls(ctx, call.Unreplicable)
 	if err != nil {
 		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
@@ -220,7 +220,7 @@ func (b *Barrier) QueryPrepared(ctx context.Context, call *Call) error {
 	if err := b.admit(c); err != nil {
 		return err
 	}
-	guard, err := b.guardCalls(ctx)
+	guard, err := b.guardCalls(ctx, false)
 	if err != nil {
 		return fmt.Errorf("barrier %s: %w", c, err)
 	}

@@ -81,7 +81,7 @@ func (b *Barrier) DoWork(ctx context.Context, within time.Duration, calls []*Cal
 
 // batch does the calls at the indexes in together; an error means that nothing of it stands, or nobody knows.
 func (b *Barrier) batch(ctx context.Context, calls []*Call, together []int, results []Result, work Work) error {
-	guard, err := b.guardCalls(ctx)
+	guard, err := b.guardCalls(ctx, slices.ContainsFunc(together, func(i int) bool { return calls[i].Unreplicable }))
 	if err != nil {
 		return err
 	}

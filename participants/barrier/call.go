@@ -9,6 +9,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
@@ -116,6 +117,9 @@ type Call struct {
 	Repair bool
 	// Resent means that an apply or a hold may be a repeat. Such calls come in bulk, so a check for lost rows must be cheap.
 	Resent bool
+	// Unreplicable means that no coordinator will copy the call's effect to other regions.
+	// A database that is registered as replicated refuses it, unless it only undoes an earlier call.
+	Unreplicable bool
 	// Foreseen is what the books have read for Restore before calls wait for it; only they know it.
 	Foreseen any
 	// Replaceable lets the function of a replicated branch replace the branch's rows; see replace.go.
@@ -130,6 +134,7 @@ type Call struct {
 
 	claim     *storecheck.Claim // what its coordinator knows of the database; nil if it has not said
 	recovered bool              // the database has been recovered before
+	hasCopies bool              // the database is registered as replicated
 
 	fence *fenceRow // of the account's slot, under this call's lock; nil outside a barrier's function
 }
@@ -277,6 +282,8 @@ func parse(identity func(string) string, prefix string, header func(string) stri
 		Account:   account,
 		Repair:    header(HeaderRepair) == "true",
 		Resent:    header(HeaderRepair) == "resent",
+
+		Unreplicable: header(protocol.UnregisteredHeader) == "true",
 	}
 	if err := c.ReadDurability(header(HeaderDurability)); err != nil {
 		return c, err

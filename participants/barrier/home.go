@@ -89,7 +89,9 @@ func (b *Barrier) touch(ctx context.Context, tx *sql.Tx, f *facts, calls []*Call
 	for i, c := range calls {
 		o := outcome(i)
 		n := c.account()
-		if c.Replacement == NotReplaced && c.inRegions(f.fences[n].epoch) && (o == Empty || o == Done && (c.Apply || undoes(c.Op) == "" && rivalOf(c.Op) == "")) {
+		// A cancel may be routed by another account than its client's try, and must keep a late try from that account too.
+		isRecorded := o == Empty || o == Done && (c.Apply || c.Op == OpCancel && c.hasCopies || undoes(c.Op) == "" && rivalOf(c.Op) == "")
+		if c.Replacement == NotReplaced && c.inRegions(f.fences[n].epoch) && isRecorded {
 			rows = append(rows, []any{int64(n), c.Gid, c.BranchID, c.durability()})
 		}
 	}

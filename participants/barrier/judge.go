@@ -101,7 +101,7 @@ func (b *Barrier) member(call *Call) member {
 
 // judge says what a call is by what the database holds: enter has written its rows.
 func (b *Barrier) judge(call *Call, m *member, f *facts, own *found) (Outcome, error) {
-	if err := cmp.Or(b.judgeFences(call, m, f, own), b.judgeRetry(call, f, own)); err != nil {
+	if err := cmp.Or(call.judgeReplication(own), b.judgeFences(call, m, f, own), b.judgeRetry(call, f, own)); err != nil {
 		return Unknown, err
 	}
 	if call.Fence.given() && !call.Apply {

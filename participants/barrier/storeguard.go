@@ -21,20 +21,25 @@ var ErrUntrusted = storeguard.ErrUntrusted
 type storeGuard struct {
 	*storeguard.Check
 	b *Barrier
+	// isReplicated is set only if Check does not read the database.
+	isReplicated bool
 }
 
 // guardStore must be called before the transaction begins.
 func (b *Barrier) guardStore(ctx context.Context) (*storeGuard, error) {
 	check, err := b.store.Begin(ctx, storeTable{b}.Read)
-	return &storeGuard{check, b}, err
+	return &storeGuard{Check: check, b: b}, err
 }
 
 // guardCalls is guardStore for a transaction that runs calls. Use enter in it.
 //
 // On MySQL, a read in the transaction would fix its snapshot before the business code has taken its locks.
 // The table is therefore read before the transaction, and again at its commit.
-func (b *Barrier) guardCalls(ctx context.Context) (*storeGuard, error) {
+func (b *Barrier) guardCalls(ctx context.Context, anyUnreplicable bool) (*storeGuard, error) {
 	g, err := b.guardStore(ctx)
+	if err == nil && anyUnreplicable && !b.store.Registered() { // Another process may have registered the database since this one started.
+		g.isReplicated, err = b.IsReplicated(ctx)
+	}
 	if err == nil && b.kind == MySQL {
 		err = g.read(ctx, b.db)
 	}
@@ -70,6 +75,7 @@ func (g *storeGuard) admit(call *Call, own *found) error {
 		return nil
 	}
 	call.recovered = g.Found != nil && g.Found.Identity.Generation > 1
+	call.hasCopies = g.isReplicated || g.Found != nil && g.Found.Identity.Region != ""
 	return storeguard.Untrusted(problem)
 }
 

@@ -37,3 +37,14 @@ func unlessPosted[P any](p *Participant, try Op[P]) Op[P] {
 		return try(ctx, tx, call, payload)
 	}
 }
+
+// markReplicated lets the barrier refuse a branch's calls that would not reach the replicas; see barrier.Call.Unreplicable.
+func (p *Participant) markReplicated(name string) {
+	for _, op := range []string{barrier.OpTry, barrier.OpConfirm} {
+		for _, address := range []string{"/" + name + "/" + op, grpcMethod(name, op)} {
+			o := p.branches[address]
+			o.replicated = true
+			p.branches[address] = o
+		}
+	}
+}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -82,7 +83,12 @@ func runBatch(ctx context.Context, all []host, raw []byte, overGRPC bool) ([]byt
 		}
 		wg.Add(1)
 		j.done = func(err error) {
+			var changes string
+			if err == nil {
+				changes, err = j.changes()
+			}
 			reply.Answers[i] = answerOf(err)
+			reply.Answers[i].Changes = changes
 			untrusted[i] = errors.Is(err, barrier.ErrUntrusted)
 			wg.Done()
 		}
@@ -136,6 +142,8 @@ func readHeaders(call *barrier.Call, headers map[string]string) error {
 			errs = append(errs, call.ReadSuspense(value))
 		case barrier.HeaderRepair:
 			call.Repair, call.Resent = value == "true", value == "resent"
+		case protocol.UnregisteredHeader:
+			call.Unreplicable = value == "true"
 		case storecheck.Header:
 			errs = append(errs, call.ReadClaim(value))
 		}

@@ -26,8 +26,8 @@ type executor struct {
 	o       Options
 	alone   chan struct{}
 	account func(payload []byte) string // nil where accounts stay
-	// checkRepeat may fail a call with a plan that the barrier has answered as a repeat. It is nil unless the participant offers plans.
-	checkRepeat func(*job) error
+	// repeatCheck is Participant.repeatCheck.
+	repeatCheck func(*job) func() error
 
 	mu      sync.Mutex
 	queue   []*job
@@ -71,6 +71,7 @@ func (x *executor) start(jobs []*job) {
 		if j.op.op == OpHold { // the record of whoever drives the transaction is the authority
 			j.call.Op, j.call.Apply, j.call.Fence.Epoch, j.call.Account.Epoch = barrier.OpTry, true, 0, 0
 		}
+		j.call.Unreplicable = j.op.replicated && (j.call.Unreplicable || j.call.TransType != "tcc")
 		j.call.Replaceable = j.op.replacesRows != nil && j.call.TransType == "tcc" && j.op.replacesRows()
 		switch {
 		case x.closed:
@@ -179,9 +180,11 @@ func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) int 
 		},
 	})
 	for i, res := range results {
-		if j := live[i]; res.Outcome == barrier.Repeated && x.checkRepeat != nil && mayBePlannedAnew(j) {
-			x.wg.Go(func() { j.done(x.checkRepeat(j)) })
-			continue
+		if j := live[i]; res.Outcome == barrier.Repeated {
+			if check := x.repeatCheck(j); check != nil {
+				x.wg.Go(func() { j.done(check()) })
+				continue
+			}
 		}
 		x.finish(live[i], unrun[i], res.Err)
 	}

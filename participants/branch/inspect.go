@@ -90,6 +90,7 @@ func (p *Participant) mountInspection(mux *http.ServeMux) {
 		}
 		p.answer(w, "inspect", out, err)
 	})
+	mux.HandleFunc("POST "+protocol.Confirmable, p.serveConfirmable)
 	p.mountCheck(mux)
 	for route, list := range map[string]func(Posting, context.Context, *sql.DB, string, barrier.BranchKey) ([]barrier.BranchKey, error){
 		protocol.Unposted: Posting.Unposted, protocol.Unheld: Posting.Unheld,

@@ -148,8 +148,14 @@ func (o *Outside) run(j *job) error {
 
 // doOne runs one call on a host and waits for it.
 func doOne(ctx context.Context, h host, op operation, call *barrier.Call, payload []byte, overGRPC bool) error {
-	ch := make(chan error, 1)
-	h.hand([]*job{{ctx: ctx, op: op, call: call, payload: payload, overGRPC: overGRPC, aloneSince: time.Now(), done: func(err error) { ch <- err }}})
+	return runAlone(h, &job{ctx: ctx, op: op, call: call, payload: payload, overGRPC: overGRPC})
+}
+
+// runAlone runs a job that is no member of a batch request. After an error, the job may still be in use.
+func runAlone(h host, j *job) error {
+	ctx, ch := j.ctx, make(chan error, 1)
+	j.aloneSince, j.done = time.Now(), func(err error) { ch <- err }
+	h.hand([]*job{j})
 	select {
 	case err := <-ch:
 		return err

@@ -17,6 +17,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/plans"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // Options of a Participant. Zero fields take the default given.
@@ -127,6 +128,9 @@ type operation struct {
 	branch string
 	decode func(raw []byte, overGRPC bool) (any, error)
 	apart  func(payload []byte) bool
+	keeper holdKeeper
+	// replicated marks the try and the confirm of a branch that has replicas.
+	replicated bool
 	// replacesRows is wholebatch.Runner.ReplacesRows.
 	replacesRows func() bool
 	// outside takes the place of run and all in an Outside.
@@ -137,7 +141,9 @@ type operation struct {
 func New(b *barrier.Barrier, o Options) *Participant {
 	wholeBatchMax := cmp.Or(max(o.BatchMax, 0), defaultWholeBatchMax)
 	o = o.withDefaults()
-	return &Participant{wholeBatchMax: wholeBatchMax, barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o), reservations: barrier.NewReservations(b), clients: &clientCounts{}}
+	p := &Participant{wholeBatchMax: wholeBatchMax, barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o), reservations: barrier.NewReservations(b), clients: &clientCounts{}}
+	p.exec.repeatCheck = p.repeatCheck
+	return p
 }
 
 // Close waits for the calls under way; later ones are answered as unknown.
@@ -158,6 +164,7 @@ func HandleTCC[P any](p *Participant, name string, t TCC[P]) {
 	if t.Apply != nil {
 		handle(p, name, OpApply, t.Alone, confirmOrApply(p, t), nil)
 		handle(p, name, OpHold, t.Alone, unlessPosted(p, t.Try), nil)
+		p.markReplicated(name)
 	}
 	if t.Effect != nil {
 		p.effects[name] = func(raw []byte) ([]Held, error) {
@@ -303,16 +310,30 @@ func handlerOf(all ...host) http.Handler {
 			if address != strings.ToLower(address) {
 				continue // the gRPC method of the same function
 			}
-			mux.Handle(address, Serve(o.op, func(ctx context.Context, call *barrier.Call, payload []byte) error {
-				if err := readClaim(ctx, call); err != nil {
-					return err
-				}
-				return doOne(ctx, h, o, call, payload, false)
-			}, h.log()))
+			mux.Handle(address, serveOperation(h, o))
 		}
 	}
 	mux.Handle("POST "+BatchPath, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { serveBatch(all, w, r) }))
 	return batchOffer{mux}
+}
+
+func serveOperation(h host, o operation) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		Serve(o.op, func(ctx context.Context, call *barrier.Call, payload []byte) error {
+			if err := readClaim(ctx, call); err != nil {
+				return err
+			}
+			j := &job{ctx: ctx, op: o, call: call, payload: payload}
+			if err := runAlone(h, j); err != nil {
+				return err
+			}
+			changes, err := j.changes()
+			if changes != "" {
+				w.Header().Set(protocol.ChangesHeader, changes)
+			}
+			return err
+		}, h.log()).ServeHTTP(w, r)
+	}
 }
 
 // batchOffer announces the batch route in every response.

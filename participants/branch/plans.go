@@ -1,7 +1,6 @@
 package branch
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -25,6 +24,8 @@ type PlanRequest struct {
 	Key barrier.BranchKey
 	// Op is that of a call which has arrived without a plan. It is empty if a coordinator asks in advance.
 	Op string
+	// FromClient means that the call is a try that the transaction's client has sent itself.
+	FromClient bool
 }
 
 // Planner returns a plan. It runs before any lock is taken. An error that wraps barrier.ErrInvalid is permanent.
@@ -34,9 +35,6 @@ type Planner func(ctx context.Context, request PlanRequest) (json.RawMessage, er
 // It is for branches whose effect depends on more than this program, such as those of lockstep-participants sidecar.
 func (p *Participant) OfferPlans(plan Planner) {
 	p.planner = plan
-	p.exec.checkRepeat = func(j *job) error {
-		return p.checkPostedPlan(j.ctx, branchOf(j.op.path), barrier.BranchKey{Gid: j.call.Gid, Branch: j.call.BranchID}, j.payload)
-	}
 }
 
 func (p *Participant) servePlans(w http.ResponseWriter, r *http.Request) {
@@ -122,7 +120,7 @@ func (p *Participant) checkHeldPlan(ctx context.Context, k barrier.BranchKey, pl
 		return nil
 	}
 	held, err := keeper.UsedPlan(ctx, k)
-	if err == nil && held != nil && !bytes.Equal(held, plan) {
+	if err == nil && held != nil && !plans.Equal(held, plan) {
 		err = fmt.Errorf("%w: branch %s of %s was already tried with another payload or plan; abort the transaction", barrier.ErrInvalid, k.Branch, k.Gid)
 	}
 	return err
@@ -134,11 +132,10 @@ func (p *Participant) withPlans(jobs []*job, start func([]*job)) (planned []*job
 		return jobs
 	}
 	for _, j := range jobs {
-		isClientsTry := j.op.op == barrier.OpTry && !j.call.Fence.Given()
 		switch endsByName := j.op.path == ""; {
 		case endsByName: // It has no payload, and uses the plan of the hold.
 			planned = append(planned, j)
-		case plans.Has(j.payload) && isClientsTry:
+		case plans.Has(j.payload) && isClientsTry(j):
 			go j.done(fmt.Errorf("%w: the payload's field %s is reserved", barrier.ErrInvalid, plans.Field))
 		case plans.Has(j.payload):
 			planned = append(planned, j)
@@ -155,9 +152,11 @@ func (p *Participant) withPlans(jobs []*job, start func([]*job)) (planned []*job
 	return planned
 }
 
+func isClientsTry(j *job) bool { return j.op.op == barrier.OpTry && !j.call.Fence.Given() }
+
 func (p *Participant) attachPlan(j *job) error {
 	key := barrier.BranchKey{Gid: j.call.Gid, Branch: j.call.BranchID}
-	plan, err := p.planner(j.ctx, PlanRequest{Name: branchOf(j.op.path), Payload: j.payload, Key: key, Op: j.op.op})
+	plan, err := p.planner(j.ctx, PlanRequest{Name: branchOf(j.op.path), Payload: j.payload, Key: key, Op: j.op.op, FromClient: isClientsTry(j)})
 	if err != nil {
 		return err
 	}

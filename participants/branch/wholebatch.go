@@ -37,9 +37,10 @@ func joinWholeBatch[P any](p *Participant, name string, o *operation) {
 	o.set, o.branch, o.apart = wholeBatchSet, name, runner.MayBeLocked
 	o.replacesRows = runner.ReplacesRows
 	o.decode = func(raw []byte, overGRPC bool) (any, error) { return Decode[P](raw, overGRPC) }
-	run := o.run
+	o.keeper, _ = p.movable.(holdKeeper)
+	run, op := o.run, o.op
 	o.run = func(ctx context.Context, tx *sql.Tx, call *barrier.Call, raw []byte, overGRPC bool) error {
-		if err := runner.CheckPayload(name, raw); err != nil {
+		if err := runner.CheckPayload(name, op, raw); err != nil {
 			return err
 		}
 		return run(ctx, tx, call, raw, overGRPC)
@@ -74,7 +75,7 @@ func (p *Participant) runWholeBatch(ctx context.Context, tx *sql.Tx, runner whol
 			answers[i] = fmt.Errorf("%w: payload: %w", barrier.ErrInvalid, err)
 		}
 		if answers[i] == nil {
-			answers[i] = runner.CheckPayload(j.op.branch, j.payload)
+			answers[i] = runner.CheckPayload(j.op.branch, j.op.op, j.payload)
 		}
 		if answers[i] == nil {
 			calls = append(calls, wholebatch.Call{Call: j.call, Branch: j.op.branch, Payload: payload})

@@ -142,12 +142,18 @@ func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
 		}
 		return nil
 	}
+	before := b.entries[e.key()]
+	if isCancelled, err := b.releaseStrayHold(ctx, call, e); err != nil {
+		return err
+	} else if isCancelled {
+		b.noteEnd(call, before, before)
+		return nil
+	}
 	if err := b.failures[e.Account]; errors.Is(err, errNotOpen) && call.Op == barrier.OpTry {
 		return fmt.Errorf("%w: %w", barrier.ErrRefused, err)
 	} else if err != nil {
 		return err
 	}
-	before := b.entries[e.key()]
 	err := b.change(e.Account, func(a *account) error {
 		switch call.Op {
 		case barrier.OpTry:

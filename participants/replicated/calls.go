@@ -23,9 +23,15 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	case stored.folded && !call.Apply:
 		return a.repeatFolded(ctx, e)
 	case stored.State != absent:
+		if err := a.store.requireSameHold(stored, e); err != nil && !call.Apply {
+			return err
+		}
 		return a.requirePostedPlan(ctx, call, stored, e)
 	}
 	if restored, err := a.restoreForHold(ctx, call, e); restored || err != nil {
+		return err
+	}
+	if err := a.requireUncommitted(call); err != nil {
 		return err
 	}
 	if err := a.requireVerified(ctx); err != nil {
@@ -33,6 +39,11 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	}
 	if err := a.checkRouting(ctx, call); err != nil {
 		return err
+	}
+	if call.HasReplicas() && call.Account.Given() {
+		if err := a.store.requireRoutedBy(e, call.Account.Slot); err != nil {
+			return err
+		}
 	}
 	if err := a.checkComplete(call); err != nil {
 		return err
@@ -212,8 +223,6 @@ func (a *account) cancel(ctx context.Context, want entry) error {
 	switch {
 	case err != nil:
 		return err
-	case e.Account != a.id:
-		return fmt.Errorf("%w: the cancel names account %q, but its try named %q", barrier.ErrInvalid, a.id, e.Account)
 	case e.State == absent: // For example, the hold was released when the slot left this region.
 		a.putEntry(e, voided)
 		return nil

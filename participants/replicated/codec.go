@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file adapts the author's typed functions to JSON text, which the rest of the package stores and compares.
@@ -43,6 +44,8 @@ type namedHandler struct {
 	handler
 	// fields are those of the payload's type.
 	fields fields
+	// changes is nil if nothing is conserved.
+	changes func(payload []byte) ([]protocol.Change, error)
 }
 
 func encode(v any) (string, error) {

@@ -201,8 +201,12 @@ func (f fields) keepUnknown(stored string, next *string) error {
 }
 
 // CheckPayload implements wholebatch.Runner. Without Table.StrictPayloads it only warns, about a sample.
-func (s *store) CheckPayload(branch string, payload []byte) error {
+// A cancel undoes the stored payload, so its own does not matter.
+func (s *store) CheckPayload(branch, op string, payload []byte) error {
 	const sampleEvery = 1 << 12
+	if op == barrier.OpCancel {
+		return nil
+	}
 	n := s.payloads.Add(1)
 	if len(payload) == 0 || !s.strictPayloads && bits.OnesCount64(n) != 1 && n%sampleEvery != 0 {
 		return nil
@@ -217,6 +221,9 @@ func (s *store) CheckPayload(branch string, payload []byte) error {
 	name, err := s.handlers[i].fields.unknownIn(string(payload))
 	if name == "" {
 		return err
+	}
+	if s.strictTries && op == barrier.OpTry {
+		return fmt.Errorf("%w: branch %q does not know the payload's field %.80q", barrier.ErrInvalid, branch, name)
 	}
 	if s.strictPayloads {
 		return fmt.Errorf("%w: branch %q does not know the payload's field %.80q; %w", barrier.ErrOngoing, branch, name, errUnknownField)

@@ -50,6 +50,12 @@ type Table[S any] struct {
 	// StrictPayloads makes a call wait while its payload has a value in a field that this program does not know.
 	// Otherwise the field is ignored, and regions diverge if another one's program uses it.
 	StrictPayloads bool
+	// StrictTries is StrictPayloads, except that such a try fails at once, and so aborts its transaction.
+	// It also fails a repeated try whose payload differs in any field from that of the hold, and a try that is not routed by its account.
+	StrictTries bool
+	// Conserved has the quantities, by name, whose totals a transaction must not change.
+	// Services that move a quantity between them must give it the same name.
+	Conserved map[string]Quantity[S]
 	// Erase clears the personal data in a closed account's state; see Branch.Closes. It must assign constants, and only to fields
 	// on which no amount depends. Once it is set, older releases of this package refuse the database.
 	Erase func(state *S)
@@ -108,6 +114,7 @@ type Accounts[S any] struct {
 	participant *branch.Participant
 	store       *store
 	erases      bool
+	conserved   map[string]Quantity[S]
 }
 
 // New creates the package's tables if they are missing and makes p a replicated participant.
@@ -119,13 +126,14 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	if p.Moves() {
 		return nil, fmt.Errorf("replicated: table %q cannot be added, because the participant already has accounts; use one state type for both tables, or a second participant with its own database", t.Name)
 	}
-	if err := errors.Join(barrier.CheckID("Table.Name", t.Name, maxNameBytes), checkFields[S]()); err != nil {
+	if err := errors.Join(barrier.CheckID("Table.Name", t.Name, maxNameBytes), checkFields[S](), checkQuantities(t.Conserved)); err != nil {
 		return nil, fmt.Errorf("replicated: %w", err)
 	}
 	s := &store{name: t.Name, barrier: p.Barrier(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}, table: t, listQuery: t.ListQuery, requireComplete: t.RequireComplete}
 	s.reuseValues = t.WriteAll != nil || !hasReferences(reflect.TypeFor[S]())
 	s.fields = fieldsOf(reflect.TypeFor[S]())
-	s.strictPayloads = t.StrictPayloads
+	s.strictPayloads = t.StrictPayloads || t.StrictTries
+	s.strictTries = t.StrictTries
 	s.retain = t.Retain
 	s.posted = t.Posted
 	s.requireReservations = t.RequireReservations
@@ -162,7 +170,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 		}
 	}
 	p.Move(s)
-	return &Accounts[S]{participant: p, store: s, erases: t.Erase != nil}, nil
+	return &Accounts[S]{participant: p, store: s, erases: t.Erase != nil, conserved: t.Conserved}, nil
 }
 
 // Handle serves b under name, as branch.HandleTCC does. The name is stored with each call, so it must never change.
@@ -174,7 +182,7 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 	if b.Closes && !a.erases {
 		panic(fmt.Sprintf("replicated: branch %q closes accounts, which requires Table.Erase", name))
 	}
-	a.store.handlers = append(a.store.handlers, namedHandler{name, b, fieldsOf(reflect.TypeFor[P]())})
+	a.store.handlers = append(a.store.handlers, namedHandler{name, b, fieldsOf(reflect.TypeFor[P]()), changesOf(a.conserved, name, b)})
 	serve := func(ctx context.Context, tx *sql.Tx, call *barrier.Call, payload P) error {
 		results, err := a.store.RunBatch(ctx, tx, []wholebatch.Call{{Call: call, Branch: name, Payload: payload}})
 		return cmp.Or(err, results[0])

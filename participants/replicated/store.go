@@ -64,6 +64,7 @@ type store struct {
 	// fields are those of the state's type. payloads counts the payloads, of which a sample is checked for unknown fields.
 	fields         fields
 	strictPayloads bool
+	strictTries    bool
 	// columns is Table.Columns for an encoded state, or nil.
 	columns  func(ctx context.Context, tx *sql.Tx, id, state string) (stored, expected map[string]any, err error)
 	payloads atomic.Uint64

@@ -109,7 +109,7 @@ func (s *store) rehearse(ctx context.Context, tx *sql.Tx, slots []int, postings 
 		if b.failures[e.Account] != nil { // The digests will differ.
 			continue
 		}
-		if err := errors.Join(s.CheckPayload(e.Handler, []byte(e.Payload)), b.accounts[e.Account].transition(e, absent, posted)); err != nil {
+		if err := errors.Join(s.CheckPayload(e.Handler, barrier.OpConfirm, []byte(e.Payload)), b.accounts[e.Account].transition(e, absent, posted)); err != nil {
 			return nil, fmt.Errorf("branch %s of %s: %w", e.Branch, e.Gid, err)
 		}
 	}
@@ -161,7 +161,7 @@ func (s *store) writeEnded(ctx context.Context, tx *sql.Tx, content pageContent)
 		isFresh[r.Key()] = isFresh[r.Key()] || r.Op == barrier.OpConfirm
 	}
 	for _, e := range slices.DeleteFunc(postings, func(e entry) bool { return !isFresh[e.key()] }) {
-		if err := s.CheckPayload(e.Handler, []byte(e.Payload)); err != nil {
+		if err := s.CheckPayload(e.Handler, barrier.OpConfirm, []byte(e.Payload)); err != nil {
 			return err
 		}
 		if err := b.change(e.Account, func(a *account) error { return a.postCopy(ctx, e) }); err != nil {

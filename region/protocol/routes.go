@@ -19,6 +19,7 @@ const (
 	Blocks         = "/lockstep/blocks"
 	Check          = "/lockstep/check"
 	Cleaned        = "/lockstep/cleaned"
+	Confirmable    = "/lockstep/confirmable"
 	Definitions    = "/lockstep/definitions"
 	Delivered      = "/lockstep/delivered"
 	Effects        = "/lockstep/effects"
@@ -84,6 +85,7 @@ var table = []struct {
 	{Adopt, PerDatabase},
 	{Refuse, PerDatabase},
 	{Inspect, PerDatabase | OverGRPC},
+	{Confirmable, PerDatabase},
 	{Check, PerDatabase},
 	{Unposted, PerDatabase},
 	{Unheld, PerDatabase},

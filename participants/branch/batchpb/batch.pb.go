@@ -255,6 +255,7 @@ type BranchAnswer struct {
 	Status        uint32                 `protobuf:"varint,1,opt,name=status,proto3" json:"status,omitempty"`  // the HTTP status that a single call would have been answered with; 0 is no answer
 	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"` // why, where it is not 200
 	Result        []byte                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
+	Changes       string                 `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"` // of a try that succeeded: the value of the header Lockstep-Changes
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -310,6 +311,13 @@ func (x *BranchAnswer) GetResult() []byte {
 	return nil
 }
 
+func (x *BranchAnswer) GetChanges() string {
+	if x != nil {
+		return x.Changes
+	}
+	return ""
+}
+
 var File_participants_branch_batchpb_batch_proto protoreflect.FileDescriptor
 
 const file_participants_branch_batchpb_batch_proto_rawDesc = "" +
@@ -339,11 +347,12 @@ const file_participants_branch_batchpb_batch_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
 	"\n" +
 	"BatchReply\x12?\n" +
-	"\aanswers\x18\x01 \x03(\v2%.lockstep.participant.v1.BranchAnswerR\aanswers\"X\n" +
+	"\aanswers\x18\x01 \x03(\v2%.lockstep.participant.v1.BranchAnswerR\aanswers\"r\n" +
 	"\fBranchAnswer\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x16\n" +
-	"\x06result\x18\x03 \x01(\fR\x06resultB=Z;github.com/lockstep-tx/lockstep/participants/branch/batchpbb\x06proto3"
+	"\x06result\x18\x03 \x01(\fR\x06result\x12\x18\n" +
+	"\achanges\x18\x04 \x01(\tR\achangesB=Z;github.com/lockstep-tx/lockstep/participants/branch/batchpbb\x06proto3"
 
 var (
 	file_participants_branch_batchpb_batch_proto_rawDescOnce sync.Once

@@ -33,8 +33,8 @@ type Runner interface {
 	RunBatch(ctx context.Context, tx *sql.Tx, calls []Call) ([]error, error)
 	// ReplacesRows reports whether new calls should be barrier.Call.Replaceable.
 	ReplacesRows() bool
-	// CheckPayload fails if a call must wait for a program that knows all of its payload's fields.
-	CheckPayload(branch string, payload []byte) error
+	// CheckPayload fails if a call needs a program that knows all of its payload's fields.
+	CheckPayload(branch, op string, payload []byte) error
 	// MayBeLocked reports whether a payload's account was locked recently. Its calls should run one by one.
 	MayBeLocked(payload []byte) bool
 }

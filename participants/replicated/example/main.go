@@ -51,9 +51,9 @@ func table(d sqldb.Dialect) replicated.Table[credits] {
 		}
 	}
 	return replicated.Table[credits]{
-		Name: "credits", ListQuery: "SELECT id FROM credits",
-		Insert: write("INSERT INTO credits (free, held, spent, id) VALUES (?, ?, ?, ?)"),
-		Update: write("UPDATE credits SET free = ?, held = ?, spent = ? WHERE id = ?"),
+		Name: "credits", ListQuery: "SELECT id FROM credits", StrictPayloads: true, StrictTries: true,
+		Conserved: map[string]replicated.Quantity[credits]{"credits": {Of: func(c credits) int64 { return c.Free + c.Held }}},
+		Insert:    write("INSERT INTO credits (free, held, spent, id) VALUES (?, ?, ?, ?)"), Update: write("UPDATE credits SET free = ?, held = ?, spent = ? WHERE id = ?"),
 		Read: func(ctx context.Context, tx *sql.Tx, id string) (c credits, err error) {
 			err = tx.QueryRowContext(ctx, d.Q("SELECT free, held, spent FROM credits WHERE id = ?"), id).Scan(&c.Free, &c.Held, &c.Spent)
 			return c, err

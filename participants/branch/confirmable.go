@@ -1,0 +1,162 @@
+package branch
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+)
+
+// This file tells a coordinator whether a transaction's confirms would succeed, and what they would change.
+
+// holdKeeper is a Movable that stores the payload of each hold, as those of package replicated do.
+type holdKeeper interface {
+	// Confirmable answers a query whose branches are all served. It leaves out the changes.
+	Confirmable(ctx context.Context, query protocol.CommitQuery, names []string) (protocol.CommitAnswer, error)
+	// CheckRepeatedTry fails if the branch is held for another request.
+	CheckRepeatedTry(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error
+	// Changes returns nil if nothing is declared as conserved.
+	Changes(name string, payload []byte) ([]protocol.Change, error)
+}
+
+func (p *Participant) serveConfirmable(w http.ResponseWriter, r *http.Request) {
+	var query protocol.CommitQuery
+	var answer protocol.CommitAnswer
+	err := readJSON(w, r, &query)
+	if err == nil && len(query.Branches) > inspectMax {
+		err = fmt.Errorf("%w: %d branches; at most %d are answered", barrier.ErrInvalid, len(query.Branches), inspectMax)
+	}
+	if err == nil {
+		answer, err = p.confirmable(r.Context(), query)
+	}
+	p.answer(w, "confirmable", answer, err)
+}
+
+func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuery) (answer protocol.CommitAnswer, err error) {
+	answer.Branches = make([]protocol.HoldReport, len(query.Branches))
+	kept := protocol.CommitQuery{Gid: query.Gid}
+	var names []string
+	var positions []int
+	for i, b := range query.Branches {
+		name := branchOf(b.Path)
+		switch op, isServed := p.branches["/"+name+"/"+barrier.OpConfirm]; {
+		case !isServed:
+			answer.Branches[i] = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: fmt.Sprintf("no branch is served at %.100q", b.Path)}
+		case op.branch != "":
+			kept.Branches, names, positions = append(kept.Branches, b), append(names, name), append(positions, i)
+		default:
+			if answer.Branches[i], err = p.reportTry(ctx, name, barrier.BranchKey{Gid: query.Gid, Branch: b.ID}, b); err != nil {
+				return answer, fmt.Errorf("read branch %s of %s: %w", b.ID, query.Gid, err)
+			}
+		}
+	}
+	keeper, keeps := p.movable.(holdKeeper)
+	if !keeps || len(names) == 0 {
+		return answer, nil
+	}
+	found, err := keeper.Confirmable(ctx, kept, names)
+	if err != nil {
+		return answer, err
+	}
+	answer.Held = found.Held
+	for n, report := range found.Branches {
+		if report.Verdict == protocol.HoldMatches || report.Verdict == protocol.HoldPosted {
+			if report.Changes, err = encodedChanges(keeper, names[n], kept.Branches[n].Payload); err != nil {
+				report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: err.Error()}
+			}
+		}
+		answer.Branches[positions[n]] = report
+	}
+	return answer, nil
+}
+
+// reportTry judges a branch that the participant's author has written without package replicated.
+// The home is read last: a hold that was missed because its slot had left then gives no verdict.
+func (p *Participant) reportTry(ctx context.Context, name string, k barrier.BranchKey, b protocol.QueriedBranch) (protocol.HoldReport, error) {
+	ops, err := p.barrier.Ops(ctx, []barrier.BranchKey{k})
+	if err != nil {
+		return protocol.HoldReport{}, err
+	}
+	report := protocol.HoldReport{Verdict: protocol.HoldMatches}
+	switch found := (protocol.Inspected{Ops: ops[k]}); {
+	case found.Confirmed():
+		report.Verdict = protocol.HoldPosted
+	case !found.Tried() || found.Cancelled():
+		report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: "it has no successful try"}
+	default:
+		if report.Detail, err = p.heldOtherwise(ctx, name, k, b.Payload); err != nil {
+			return report, err
+		} else if report.Detail != "" {
+			report.Verdict = protocol.HoldMissing
+		}
+	}
+	homes, err := p.barrier.State(ctx)
+	if slices.ContainsFunc(homes, func(h barrier.Home) bool { return h.Slot == b.Slot && !h.Here }) {
+		report = protocol.HoldReport{Verdict: protocol.HoldUnknown, Detail: "its account's home is not here"}
+	}
+	return report, err
+}
+
+// heldOtherwise describes a hold that is none of a payload's effects. It returns "" also if the participant does not describe both.
+func (p *Participant) heldOtherwise(ctx context.Context, name string, k barrier.BranchKey, payload []byte) (string, error) {
+	holder, describesHolds := p.movable.(Holder)
+	if !describesHolds || p.effects[name] == nil {
+		return "", nil
+	}
+	legs, err := p.effects[name](payload)
+	if errors.Is(err, barrier.ErrInvalid) {
+		return err.Error(), nil
+	} else if err != nil {
+		return "", err
+	}
+	held, err := holder.Held(ctx, p.barrier.DB(), []barrier.BranchKey{k})
+	hold, isDescribed := held[k]
+	isEffect := func(leg Held) bool { return leg.Account == hold.Account && leg.Amount == hold.Amount }
+	if err != nil || !isDescribed || len(legs) == 0 || slices.ContainsFunc(legs, isEffect) {
+		return "", err
+	}
+	return fmt.Sprintf("it was tried for another request, with %d at account %q", hold.Amount, hold.Account), nil
+}
+
+// changes returns the value of protocol.ChangesHeader for a job that has succeeded, or "".
+func (j *job) changes() (string, error) {
+	if j.op.keeper == nil || j.op.op != barrier.OpTry || !j.call.Fence.Given() || j.overGRPC {
+		return "", nil
+	}
+	return encodedChanges(j.op.keeper, j.op.branch, j.payload)
+}
+
+func encodedChanges(keeper holdKeeper, name string, payload []byte) (string, error) {
+	changes, err := keeper.Changes(name, payload)
+	if changes == nil || err != nil {
+		return "", err
+	}
+	text, err := json.Marshal(changes)
+	return string(text), err
+}
+
+// repeatCheck returns what may still fail a call that the barrier has answered as a repeat, or nil.
+func (p *Participant) repeatCheck(j *job) func() error {
+	comparesHold := j.op.keeper != nil && j.op.op == barrier.OpTry && !j.overGRPC
+	comparesPlan := p.planner != nil && mayBePlannedAnew(j)
+	if !comparesHold && !comparesPlan {
+		return nil
+	}
+	return func() error {
+		k := barrier.BranchKey{Gid: j.call.Gid, Branch: j.call.BranchID}
+		if comparesHold {
+			if err := j.op.keeper.CheckRepeatedTry(j.ctx, j.op.branch, k, j.payload); err != nil {
+				return err
+			}
+		}
+		if comparesPlan {
+			return p.checkPostedPlan(j.ctx, branchOf(j.op.path), k, j.payload)
+		}
+		return nil
+	}
+}

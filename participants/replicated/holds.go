@@ -1,0 +1,175 @@
+package replicated
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/plans"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+)
+
+// This file compares holds with the branches that their transactions have stored.
+//
+// A client that sends its own tries can give them any payload. A commit is safe only if each hold is the stored branch's,
+// because the home confirms the hold, and the replicas post the stored payload.
+
+// Confirmable serves package branch. It reads the homes and the holds from one snapshot, so a hold that moves is never reported as missing.
+func (s *store) Confirmable(ctx context.Context, query protocol.CommitQuery, names []string) (answer protocol.CommitAnswer, err error) {
+	wanted, invalid := make([]entry, len(names)), make([]error, len(names))
+	keys, slots := make([]barrier.BranchKey, len(names)), make([]int, len(names))
+	for i, b := range query.Branches {
+		keys[i] = barrier.BranchKey{Gid: query.Gid, Branch: b.ID}
+		wanted[i], invalid[i] = s.wantedEntry(names[i], keys[i], b.Payload)
+		if invalid[i] == nil && s.strictTries {
+			invalid[i] = s.CheckPayload(names[i], barrier.OpTry, b.Payload)
+		}
+		if invalid[i] == nil {
+			invalid[i] = s.requireRoutedBy(wanted[i], b.Slot)
+		}
+		slots[i] = barrier.SlotOf(wanted[i].Account)
+	}
+	tx, err := s.dialect.BeginRead(ctx, s.barrier.DB())
+	if err != nil {
+		return answer, fmt.Errorf("begin to read the holds of %s: %w", query.Gid, err)
+	}
+	defer func() { err = errors.Join(err, tx.Rollback()) }()
+	homes, err := s.barrier.AreHome(ctx, tx, slots)
+	if err != nil {
+		return answer, err
+	}
+	stored, err := s.entries(ctx, tx, keys)
+	if err != nil {
+		return answer, fmt.Errorf("read the holds of %s: %w", query.Gid, err)
+	}
+	for i, b := range query.Branches {
+		report := judgeHold(stored[keys[i]], wanted[i], homes[slots[i]], b.Slot)
+		if invalid[i] != nil {
+			report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: invalid[i].Error()}
+		}
+		answer.Branches = append(answer.Branches, report)
+	}
+	for _, k := range slices.SortedFunc(maps.Keys(stored), compareKeys) {
+		if e := stored[k]; e.State == pending && !e.damaged {
+			answer.Held = append(answer.Held, k.Branch)
+		}
+	}
+	return answer, nil
+}
+
+// wantedEntry returns the entry that a call with this payload would write.
+func (s *store) wantedEntry(name string, k barrier.BranchKey, payload []byte) (entry, error) {
+	h, err := s.handler(name)
+	if err != nil {
+		return entry{}, err
+	}
+	e := entry{Gid: k.Gid, Branch: k.Branch, Handler: name}
+	e.Held, e.Payload, err = h.parse(payload)
+	return e, err
+}
+
+// requireRoutedBy fails a branch that the coordinator routes by another slot than its account's. A handover of either slot would
+// separate its confirm from its hold. A branch that names no account is routed by its gid, which only Table.StrictTries forbids.
+func (s *store) requireRoutedBy(e entry, routedBy int) error {
+	if routedBy == barrier.SlotOf(e.Account) || routedBy == barrier.SlotOf(e.Gid) && !s.strictTries {
+		return nil
+	}
+	return fmt.Errorf("%w: its payload is for account %q, but it is routed by another; correct the branch's account, or the participant's --account-field", barrier.ErrInvalid, e.Account)
+}
+
+// judgeHold decides whether the confirm of want would succeed. routedBy is the slot that chooses where that confirm is sent.
+func judgeHold(stored, want entry, isHome bool, routedBy int) protocol.HoldReport {
+	report := func(verdict protocol.Verdict, format string, args ...any) protocol.HoldReport {
+		return protocol.HoldReport{Verdict: verdict, Detail: fmt.Sprintf(format, args...)}
+	}
+	switch {
+	case !isHome && routedBy != barrier.SlotOf(want.Account):
+		return report(protocol.HoldMissing, "its payload is for account %q, but the branch is routed by another account", want.Account)
+	case !isHome:
+		return report(protocol.HoldUnknown, "the home of account %q is not here", want.Account)
+	case stored.damaged:
+		return report(protocol.HoldUnknown, "its entry %v", errDamaged)
+	case stored.State == absent:
+		return report(protocol.HoldMissing, "account %q has no hold for it; its try was not sent, or did not succeed", want.Account)
+	case stored.State == voided:
+		return report(protocol.HoldMissing, "its hold was cancelled")
+	case stored.folded:
+		return report(protocol.HoldPosted, "it was posted before")
+	case !stored.isFor(want) || stored.Payload != want.Payload:
+		return report(protocol.HoldMissing, "%s", triedOtherwise(stored))
+	case stored.State == posted:
+		return report(protocol.HoldPosted, "it was posted before")
+	}
+	return protocol.HoldReport{Verdict: protocol.HoldMatches}
+}
+
+// isFor reports whether two entries have the same branch name, account and amount.
+func (e entry) isFor(want entry) bool { return e.Handler == want.Handler && e.Held == want.Held }
+
+// triedOtherwise leaves out the payload, which may have personal data.
+func triedOtherwise(stored entry) string {
+	return fmt.Sprintf("it was tried with another payload or plan, as %s of %d at account %q", stored.Handler, stored.Amount, stored.Account)
+}
+
+// CheckRepeatedTry serves package branch.
+func (s *store) CheckRepeatedTry(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error {
+	want, err := s.wantedEntry(name, k, payload)
+	if err != nil {
+		return err
+	}
+	stored, err := s.entries(ctx, barrier.Reading(s.barrier.DB()), []barrier.BranchKey{k})
+	if err != nil {
+		return fmt.Errorf("read the entry of branch %s of %s: %w", k.Branch, k.Gid, err)
+	}
+	return s.requireSameHold(stored[k], want)
+}
+
+// requireSameHold fails a try whose branch is held for another request. Its success would lead to a commit that cannot be confirmed.
+// The error is no refusal, because a failed region may have committed that other request.
+func (s *store) requireSameHold(stored, want entry) error {
+	mustBeExact := s.strictTries || plans.Has([]byte(want.Payload))
+	if stored.State != pending || stored.damaged || stored.isFor(want) && (!mustBeExact || stored.Payload == want.Payload) {
+		return nil
+	}
+	return fmt.Errorf("%w: branch %s of %s: %s", barrier.ErrInvalid, want.Branch, want.Gid, triedOtherwise(stored))
+}
+
+// requireUncommitted refuses a client's new hold for a transaction that has posted a branch here. No confirm would ever follow,
+// and a failover that rebuilds the transaction from its holds would take this one for a part of it.
+// Under an at-risk policy, the try may repeat one whose hold the failover has lost.
+func (b *batch) requireUncommitted(call *barrier.Call) error {
+	if !call.HasReplicas() || call.Fence.Given() || call.Apply || call.Policy().Risk != "" {
+		return nil
+	}
+	for k, e := range b.entries {
+		if k.Gid == call.Gid && e.State == posted && !e.damaged {
+			return fmt.Errorf("%w: transaction %s is already committed without branch %s", barrier.ErrInvalid, call.Gid, call.BranchID)
+		}
+	}
+	return nil
+}
+
+// releaseStrayHold lets a cancel or an apply end a hold that a client has made for another account under the same branch id.
+// The transaction's record has no such branch, so nothing else would release the hold, and it would block the apply permanently.
+func (b *batch) releaseStrayHold(ctx context.Context, call *barrier.Call, want entry) (isCancelled bool, _ error) {
+	stray := b.entries[want.key()]
+	isApply := call.Op == barrier.OpConfirm && call.Apply && b.failures[want.Account] == nil
+	if stray.State != pending || stray.damaged || stray.Account == want.Account || !isApply && call.Op != barrier.OpCancel {
+		return false, nil
+	}
+	if _, isLoaded := b.accounts[stray.Account]; !isLoaded {
+		if err := b.load(ctx, []string{stray.Account}, false); err != nil {
+			return false, databaseError{err}
+		}
+	}
+	if err := b.failures[stray.Account]; err != nil {
+		return false, err
+	}
+	if isApply {
+		return false, b.change(stray.Account, func(a *account) error { return a.move(stray, absent) })
+	}
+	return true, b.change(stray.Account, func(a *account) error { return a.move(stray, voided) })
+}

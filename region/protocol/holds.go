@@ -1,0 +1,68 @@
+package protocol
+
+// This file has the messages with which a coordinator learns whether a transaction can be posted as a whole.
+
+const (
+	// ChangesHeader is in the answer to a coordinator's successful try. It has a JSON array of Changes.
+	ChangesHeader = "Lockstep-Changes"
+	// UnregisteredHeader is true on a call whose address belongs to no registered participant. Its effect is never replicated.
+	UnregisteredHeader = "Lockstep-Unregistered"
+)
+
+// Change is what a branch's try and confirm together add to a conserved quantity.
+// A service reports each of its quantities for every branch, also if the amount is zero.
+type Change struct {
+	Name     string `json:"name"`
+	Currency string `json:"currency,omitempty"`
+	Amount   int64  `json:"amount"`
+	// Exempt means that the branch may issue this positive amount, or destroy this negative one.
+	Exempt bool `json:"exempt,omitempty"`
+}
+
+// CommitQuery asks a database, on the route Confirmable, about the branches of one transaction that will be confirmed there.
+type CommitQuery struct {
+	Gid      string          `json:"gid"`
+	Branches []QueriedBranch `json:"branches"`
+}
+
+// QueriedBranch is a branch as its transaction has stored it.
+type QueriedBranch struct {
+	ID string `json:"id"`
+	// Path is the confirm's address without the endpoint.
+	Path    string `json:"path"`
+	Payload []byte `json:"payload"`
+	// Slot is the one by which the coordinator routes the confirm.
+	Slot int `json:"slot"`
+}
+
+// CommitAnswer answers a CommitQuery.
+type CommitAnswer struct {
+	// Branches has one element for each of the query's.
+	Branches []HoldReport `json:"branches"`
+	// Held names every branch of the transaction that has a hold in this database, as far as the participant can list them.
+	Held []string `json:"held,omitempty"`
+}
+
+// HoldReport says whether a branch's confirm would succeed.
+type HoldReport struct {
+	Verdict Verdict `json:"verdict"`
+	// Detail explains any verdict but HoldMatches.
+	Detail string `json:"detail,omitempty"`
+	// Changes is the value that ChangesHeader would have.
+	Changes string `json:"changes,omitempty"`
+}
+
+// Verdict is the state of a branch's hold.
+type Verdict string
+
+// The verdicts. A coordinator treats any other as HoldUnknown.
+const (
+	// HoldMatches means that this database is the account's home, and holds exactly this branch and payload.
+	HoldMatches Verdict = "held"
+	// HoldPosted means that this database has already posted the branch.
+	HoldPosted Verdict = "posted"
+	// HoldMissing means that the confirm would fail: the branch is not served, not held, or held differently.
+	HoldMissing Verdict = "missing"
+	// HoldUnknown means that this database cannot tell now, for example because the account is moving.
+	HoldUnknown Verdict = "unknown"
+)
