@@ -14,9 +14,12 @@ data:
       points: {min: 0}
       held: {min: 0}
       redeemed: {}
+    conserved:
+      points: {columns: [points, held], destroyed_by: [redeem]}
     branches:
-      redeem: {}
+      redeem: {payload: [points]}
       award:
+        payload: [points]
         confirm: {points: payload.points}
 ---
 apiVersion: apps/v1

@@ -44,9 +44,15 @@ type Config struct {
 	// Lock is an integer column that counts the row's open replacements.
 	Lock string `yaml:"lock"`
 	// History has the types of each history table's own columns.
-	History  map[string]map[string]string `yaml:"history"`
-	Branches map[string]*template         `yaml:"branches"`
-	App      string                       `yaml:"app"`
+	History   map[string]map[string]string `yaml:"history"`
+	Branches  map[string]*template         `yaml:"branches"`
+	App       string                       `yaml:"app"`
+	Conserved map[string]quantity          `yaml:"conserved"`
+	// Version is stored with each plan. A transaction never has plans of two versions.
+	Version string `yaml:"version"`
+	// AllowNullFields lets a plan's top-level fields be null. AllowUnregisteredTries lets a client try a branch before it registers it.
+	AllowNullFields        bool `yaml:"allow_null_fields"`
+	AllowUnregisteredTries bool `yaml:"allow_unregistered_tries"`
 
 	// order has the names of Columns as the file lists them.
 	order []string
@@ -112,7 +118,7 @@ func parse(text []byte) (*Config, error) {
 	if err := decoder.Decode(&more); more != nil || err != nil && !errors.Is(err, io.EOF) {
 		return nil, errors.New("text follows the first YAML document; a sidecar serves one table")
 	}
-	var ordered struct{ Columns, Branches yaml.Node }
+	var ordered struct{ Columns, Branches, Conserved yaml.Node }
 	if err := yaml.Unmarshal(text, &ordered); err != nil {
 		return nil, err
 	}
@@ -122,7 +128,8 @@ func parse(text []byte) (*Config, error) {
 	if !slices.Equal(slices.Sorted(slices.Values(c.order)), slices.Sorted(maps.Keys(c.Columns))) { // A YAML alias or merge has no order of its own.
 		c.order = slices.Sorted(maps.Keys(c.Columns))
 	}
-	if err := errors.Join(checkFilled(&ordered.Columns, "columns"), checkFilled(&ordered.Branches, "branches"), c.checkTable(), c.checkHistory()); err != nil {
+	if err := errors.Join(checkFilled(&ordered.Columns, "columns"), checkFilled(&ordered.Branches, "branches"), checkFilled(&ordered.Conserved, "conserved"),
+		c.checkTable(), c.checkHistory(), c.checkConserved(), checkVersion(c.Version)); err != nil {
 		return nil, err
 	}
 	return &c, c.compileBranches()

@@ -73,8 +73,19 @@ func numberOf(number json.Number) any {
 }
 
 // reader takes typed values out of decoded JSON. It collects an error that names the field for each one that is wrong.
-// A null counts as absent.
+// A null counts as absent, so a plan is searched for nulls first.
 type reader struct{ errs []error }
+
+// rejectNulls reports every null in a value. JavaScript encodes NaN so, and a missing field often leads to one.
+func (r *reader) rejectNulls(key string, value any) {
+	if value == nil {
+		r.errs = append(r.errs, fmt.Errorf("%.200s: it is null; give it a value, or leave it out", key))
+	}
+	object, _ := value.(map[string]any)
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		r.rejectNulls(key+"."+name, object[name])
+	}
+}
 
 func (r *reader) err() error { return errors.Join(r.errs...) }
 
@@ -141,9 +152,14 @@ func (r *reader) replacement(key string, value any) replacement {
 }
 
 // planOf reads a plan as an application writes it.
-func planOf(object map[string]any) (plan, error) {
+func (c *Config) planOf(object map[string]any) (plan, error) {
 	var r reader
-	r.object("plan", object, "account", "amount", "debit", "currency", "try", "confirm", "replace", "require", "append", "refuse")
+	for _, name := range slices.Sorted(maps.Keys(object)) {
+		if mayBeNull := name == "refuse" || c.AllowNullFields; object[name] != nil || !mayBeNull { // A null refusal is none.
+			r.rejectNulls(name, object[name])
+		}
+	}
+	r.object("plan", object, "account", "amount", "debit", "currency", "try", "confirm", "replace", "require", "append", "refuse", "version")
 	p := plan{
 		Account:  r.text("account", object["account"]),
 		Amount:   r.integer("amount", object["amount"]),
@@ -155,6 +171,7 @@ func planOf(object map[string]any) (plan, error) {
 		Require:  each(&r, "require", object["require"], r.text),
 		Append:   each(&r, "append", object["append"], r.fields),
 		Refuse:   r.text("refuse", object["refuse"]),
+		version:  r.text("version", object["version"]),
 	}
 	return p, r.err()
 }

@@ -16,8 +16,9 @@ import (
 
 const (
 	// maxDelta is the greatest integer that every JSON library keeps exact.
-	maxDelta     = 1<<53 - 1
-	maxTextBytes = 1000
+	maxDelta        = 1<<53 - 1
+	maxTextBytes    = 1000
+	maxVersionBytes = 64
 )
 
 // plan is what one branch does to its account. Its JSON is stored with transactions and entries.
@@ -37,6 +38,9 @@ type plan struct {
 	Append map[string]fields `json:"append,omitempty"`
 	// Refuse is the reason to refuse the try.
 	Refuse string `json:"refuse,omitempty"`
+
+	// version is the application's. It is stamped on the plan's JSON, and no entry stores it.
+	version string
 }
 
 type replacement struct {
@@ -49,7 +53,7 @@ func (c *Config) complete(p plan, account string) (plan, error) {
 	if p.Refuse != "" {
 		return plan{Account: account, Refuse: p.Refuse}, checkText("refuse", p.Refuse)
 	}
-	errs := []error{c.checkDeltas("try", p.Try), c.checkDeltas("confirm", p.Confirm), c.checkTexts(p), c.checkAppend(p.Append), checkInteger("amount", p.Amount)}
+	errs := []error{c.checkDeltas("try", p.Try), c.checkDeltas("confirm", p.Confirm), c.checkTexts(p), c.checkAppend(p.Append), checkInteger("amount", p.Amount), checkVersion(p.version)}
 	switch {
 	case p.Account != "" && p.Account != account:
 		errs = append(errs, fmt.Errorf("account: it is %.80q, but the payload's field %s is %q", p.Account, c.AccountField, account))
@@ -159,6 +163,16 @@ func (c *Config) checkReplaceable(name string) error {
 func checkInteger(key string, n int64) error {
 	if n < -maxDelta || n > maxDelta {
 		return fmt.Errorf("%s: %d is beyond the limit of %d", key, n, int64(maxDelta))
+	}
+	return nil
+}
+
+func checkVersion(version string) error {
+	if version == "" {
+		return nil
+	}
+	if barrier.CheckID("version", version, maxVersionBytes) != nil {
+		return fmt.Errorf("version: it must be text of at most %d bytes, without control characters or spaces at its ends", maxVersionBytes)
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 
@@ -83,6 +84,10 @@ func (s *Sidecar) promisedPlan(ctx context.Context, request branch.PlanRequest, 
 		return promised, err
 	case isRegistered && !isRegistration:
 		return nil, invalid("branch %s of %s was registered with another payload or address", wanted.Branch, wanted.Gid)
+	case request.FromClient:
+		if err := s.requireRegistered(ctx, request.Key, account); err != nil {
+			return nil, err
+		}
 	}
 	made, err := s.newPlan(ctx, request, account, object)
 	if err != nil || !isRegistration {
@@ -110,7 +115,7 @@ func (s *Sidecar) newPlan(ctx context.Context, request branch.PlanRequest, accou
 		return nil, err
 	}
 	if err == nil {
-		p, err = planOf(written)
+		p, err = s.config.planOf(written)
 	}
 	if err == nil {
 		p, err = s.config.complete(p, account)
@@ -118,12 +123,22 @@ func (s *Sidecar) newPlan(ctx context.Context, request branch.PlanRequest, accou
 	if err != nil {
 		return nil, invalid("the plan of branch %s: %w", request.Name, err)
 	}
-	return json.Marshal(p)
+	encoded, err := json.Marshal(p)
+	if err != nil {
+		return nil, err
+	}
+	version := plans.Version{"file": s.config.Version, "application": p.version}
+	maps.DeleteFunc(version, func(_, declared string) bool { return declared == "" })
+	return version.Stamp(encoded)
 }
 
 // write returns a plan as the file or the application has written it.
 func (s *Sidecar) write(ctx context.Context, request branch.PlanRequest, object map[string]any) (map[string]any, error) {
-	if t := s.config.Branches[request.Name]; !t.isEmpty() {
+	t := s.config.Branches[request.Name]
+	if err := t.checkPayload(object, s.config.AccountField); err != nil {
+		return nil, invalid("payload: %w", err)
+	}
+	if !t.isEmpty() {
 		return t.evaluate(object)
 	}
 	body, err := s.application.ask(ctx, request.Name, request.Payload)

@@ -50,6 +50,7 @@ type Sidecar struct {
 	accounts    *replicated.Accounts[state]
 	application *application // nil if the file has every plan
 	promises    promises
+	homes       homeHistory
 	metrics     *metrics
 }
 
@@ -76,7 +77,12 @@ func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *
 	if err := s.promises.migrate(ctx); err != nil {
 		return nil, fmt.Errorf("create the table %s: %w", PromiseTable, err)
 	}
-	if s.accounts, err = replicated.New(ctx, p, s.table.replicated(s.rules)); err != nil {
+	if err := s.homes.note(ctx, p.Barrier()); err != nil {
+		return nil, err
+	}
+	accounts := s.table.replicated(s.rules)
+	accounts.Conserved, accounts.StrictTries = c.quantities(), true
+	if s.accounts, err = replicated.New(ctx, p, accounts); err != nil {
 		return nil, err
 	}
 	for name := range c.Branches {
@@ -91,11 +97,18 @@ func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *
 
 // Run does the background work until ctx ends.
 func (s *Sidecar) Run(ctx context.Context) {
+	expiry, homes := time.NewTicker(time.Minute), time.NewTicker(promiseLifetime)
+	defer expiry.Stop()
+	defer homes.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case now := <-time.After(time.Minute):
+		case <-homes.C:
+			if err := s.homes.note(ctx, s.participant.Barrier()); err != nil && ctx.Err() == nil {
+				s.Log.Warn("unregistered tries stay admitted for accounts that have moved; retrying later", "err", err)
+			}
+		case now := <-expiry.C:
 			if err := s.promises.expire(ctx, now); err != nil && ctx.Err() == nil {
 				s.Log.Warn("expired plans were not deleted; retrying in a minute", "err", err)
 			}

@@ -24,6 +24,8 @@ type template struct {
 	Require  map[string]string            `yaml:"require"`
 	Append   map[string]map[string]string `yaml:"append"`
 	Refuse   string                       `yaml:"refuse"`
+	// Payload lists the fields that a payload may have besides the account's. Without it, any are accepted.
+	Payload []string `yaml:"payload"`
 
 	expressions []expression
 }
@@ -37,6 +39,19 @@ type expression struct {
 
 func (t *template) isEmpty() bool {
 	return t == nil || t.Amount+t.Currency+t.Refuse == "" && len(t.Try)+len(t.Confirm)+len(t.Replace)+len(t.Require)+len(t.Append) == 0
+}
+
+// checkPayload refuses a field that the file does not list, because it is probably a misspelled one.
+func (t *template) checkPayload(payload map[string]any, accountField string) error {
+	if t == nil || t.Payload == nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(payload)) {
+		if name != accountField && !slices.Contains(t.Payload, name) {
+			return fmt.Errorf("unknown field %.80q; the fields are %q", name, append([]string{accountField}, t.Payload...))
+		}
+	}
+	return nil
 }
 
 // compile also checks the names of the columns, which do not depend on a payload.

@@ -6,6 +6,9 @@ columns:
   free: {min: 0}
   held: {min: 0}
   spent: {}
+conserved:
+  credits: {columns: [free, held], destroyed_by: [spend]}
 branches:
-  spend: {}
-  earn: {}
+  spend: {payload: [amount]}
+  send: {payload: [amount]}
+  earn: {payload: [amount]}

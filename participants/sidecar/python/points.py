@@ -8,12 +8,15 @@ from typing import Any
 
 Json = dict[str, Any]
 
+VERSION = "1"  # Change it whenever a payload gets another plan.
+
 
 def redeem(payload: Json) -> Json:
     points = payload["points"]
     if points < 1:
         return {"refuse": "at least one point must be redeemed"}
     return {
+        "version": VERSION,
         "try": {"points": -points, "held": points},
         "confirm": {"held": -points, "redeemed": points},
         "append": {"statement": {"points": -points, "reason": payload.get("reason", "redemption")}},

@@ -3,6 +3,9 @@
 import { createServer } from "node:http";
 import { json } from "node:stream/consumers";
 
+// Change it whenever a payload gets another plan.
+const version = "1";
+
 interface Plan {
   replace: Record<string, { from: string; to: string }>;
   append: Record<string, Record<string, string | number>>;
@@ -28,7 +31,7 @@ function answer(path: string | undefined, payload: unknown): [status: number, bo
   if (typeof passenger !== "string" || passenger === "") {
     return [400, { error: "passenger must be a name" }];
   }
-  return [200, plan(passenger)];
+  return [200, { ...plan(passenger), version }];
 }
 
 createServer(async (request, response) => {

@@ -8,5 +8,5 @@ lock: open_changes
 history:
   bookings: {passenger: text, event: text}
 branches:
-  book: {}
-  return: {}
+  book: {payload: [passenger]}
+  return: {payload: [passenger]}

@@ -17,7 +17,10 @@ import org.springframework.web.bind.annotation.RestController;
 @SpringBootApplication
 @RestController
 public class CreditService {
-    /** The payload of both branches. */
+    /** Change it whenever a payload gets another plan. */
+    private static final String VERSION = "1";
+
+    /** The payload of every branch. */
     public record Change(String user, long amount) { }
 
     /** A client's request. A retry has the same number. */
@@ -31,24 +34,28 @@ public class CreditService {
 
     @BranchPlan("spend")
     public Plan spend(Change change) {
+        return send(change).atConfirm("spent", change.amount());
+    }
+
+    @BranchPlan("send")
+    public Plan send(Change change) {
         if (change.amount() < 1) {
             throw new RefusedException("the amount must be positive");
         }
-        return Plan.create()
-                .atTry("free", -change.amount()).atTry("held", change.amount())
-                .atConfirm("held", -change.amount()).atConfirm("spent", change.amount());
+        return Plan.create().version(VERSION)
+                .atTry("free", -change.amount()).atTry("held", change.amount()).atConfirm("held", -change.amount());
     }
 
     @BranchPlan("earn")
     public Plan earn(Change change) {
-        return Plan.create().atConfirm("free", change.amount());
+        return Plan.create().version(VERSION).atConfirm("free", change.amount());
     }
 
     /** Requires the property lockstep.client.urls. */
     @PostMapping("/transfers")
     public Outcome transfer(@RequestBody Transfer transfer) {
         return lockstep.getObject().execute(Transaction.withKey(transfer.number()).hashTag(transfer.from())
-                .branch("from", "lockstep://credits/spend", new Change(transfer.from(), transfer.amount()))
+                .branch("from", "lockstep://credits/send", new Change(transfer.from(), transfer.amount()))
                 .branch("to", "lockstep://credits/earn", new Change(transfer.to(), transfer.amount())));
     }
 

@@ -53,6 +53,12 @@ public final class Plan {
         return this;
     }
 
+    /** Names the version of the application. A transaction never has plans of two versions. */
+    public Plan version(String version) {
+        fields.put("version", version);
+        return this;
+    }
+
     /** Returns the plan as the sidecar receives it. */
     @JsonValue
     public JsonNode toJson() {
