@@ -172,6 +172,9 @@ func refusal(e *txn.Error, v verb) error {
 			return failure("current status '%s', cannot prepare. FAILURE", status)
 		}
 	case verbSubmit:
+		if e.Reason != "" {
+			return failure("current status '%s', cannot sumbmit: %s. FAILURE", status, e.Reason)
+		}
 		if e.Code == txn.CodePhase {
 			return failure("current status '%s', cannot sumbmit. FAILURE", status)
 		}

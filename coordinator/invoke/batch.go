@@ -288,6 +288,7 @@ func (v *Invoker) judgeMember(d *destination, res *engine.CallResult, a *batchpb
 	switch a.GetStatus() {
 	case http.StatusOK:
 		res.Outcome = txn.Done
+		noteReport(res, a.GetChanges())
 		if res.Call.WantResult {
 			keep(res, a.GetResult(), v.cfg.ResultBytesMax)
 		}
@@ -313,7 +314,7 @@ func (v *Invoker) judgeMember(d *destination, res *engine.CallResult, a *batchpb
 		return false
 	default:
 		res.Outcome, res.Text = txn.Unknown, fmt.Sprintf("status %d in a batch: %s", a.GetStatus(), message)
-		res.Rejected = v.rejectsTry(res.Call, int(a.GetStatus()))
+		res.Rejected = v.rejects(res.Call, int(a.GetStatus()))
 	}
 	return true
 }
@@ -369,7 +370,7 @@ func memberOf(c *engine.Call, claim string) (*batchpb.BranchCall, error) {
 
 // headersOf are a member's headers: the client's, and what a participant must know of the transaction.
 func headersOf(c *engine.Call, claim string) map[string]string {
-	clean := !c.Global && c.RepairMark() == "" && claim == ""
+	clean := !c.Global && c.RepairMark() == "" && !c.Unregistered && claim == ""
 	for k := range c.Headers {
 		clean = clean && !ours(k)
 	}

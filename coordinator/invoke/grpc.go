@@ -116,7 +116,7 @@ func (v *Invoker) callGRPC(ctx context.Context, c *engine.Call, res *engine.Call
 		v.offered(c, offer[0])
 	}
 	res.Outcome, res.Text = judgeGRPC(err)
-	res.Rejected = status.Code(err) == codes.InvalidArgument && v.rejectsTry(c, http.StatusBadRequest)
+	res.Rejected = status.Code(err) == codes.InvalidArgument && v.rejects(c, http.StatusBadRequest)
 	requireFencing(res, func() string { return "gRPC " + status.Code(err).String() }, func() bool { return len(offer) > 0 })
 	if res.Outcome == txn.Done && c.WantResult {
 		keep(res, out, v.cfg.ResultBytesMax)

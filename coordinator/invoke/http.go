@@ -14,6 +14,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -55,7 +56,8 @@ func (v *Invoker) callHTTP(ctx context.Context, c *engine.Call, res *engine.Call
 	} else {
 		res.Outcome, res.Text = judge(a.status, a.body)
 	}
-	res.Rejected = v.rejectsTry(c, a.status)
+	res.Rejected = v.rejects(c, a.status)
+	noteReport(res, a.header.Get(protocol.ChangesHeader))
 	requireFencing(res, a.code, a.fromLockstep)
 	if res.Outcome == txn.Done && c.WantResult {
 		keep(res, a.body, v.cfg.ResultBytesMax)
@@ -109,11 +111,15 @@ func said(c *engine.Call, set func(k, v string)) {
 	if mark := c.RepairMark(); mark != "" {
 		set(headerRepair, mark)
 	}
+	if c.Unregistered {
+		set(protocol.UnregisteredHeader, "true")
+	}
 }
 
 // ours says that a header is the coordinator's to set: a client's never takes its place.
 func ours(name string) bool {
-	return strings.EqualFold(name, headerDurability) || strings.EqualFold(name, headerSuspense) || strings.EqualFold(name, headerRepair) || strings.EqualFold(name, storecheck.Header)
+	return strings.EqualFold(name, headerDurability) || strings.EqualFold(name, headerSuspense) || strings.EqualFold(name, headerRepair) || strings.EqualFold(name, storecheck.Header) ||
+		strings.EqualFold(name, protocol.UnregisteredHeader)
 }
 
 // account is the account's slot and its epoch; the transaction's own where nobody has resolved the call.

@@ -26,6 +26,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/discovery"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // Config of an Invoker. Zero fields take the default given.
@@ -168,6 +169,8 @@ func (v *Invoker) Close() {
 // destination is one participant's address: its calls under way, those that wait, and its breaker.
 type destination struct {
 	probed probed // guarded by mu
+	// identified is by endpoint, and guarded by mu.
+	identified map[string]identified
 
 	mu          sync.Mutex
 	running     int
@@ -194,7 +197,7 @@ func (v *Invoker) Start(c *engine.Call, done func(engine.CallResult)) {
 		at, err := v.cfg.Resolve(c)
 		if err != nil {
 			v.warnUnrouted(c, err)
-			done(engine.CallResult{Call: c, Outcome: txn.Unknown, Text: err.Error(), StartedAt: time.Now()})
+			done(engine.CallResult{Call: c, Outcome: txn.Unknown, Text: err.Error(), StartedAt: time.Now(), Unsent: errors.Is(err, registry.ErrUnregistered)})
 			return
 		}
 		c = at

@@ -2,6 +2,7 @@ package invoke
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"strings"
@@ -61,11 +62,21 @@ func isWebPage(header http.Header, body []byte) bool {
 
 func (v *Invoker) native(c *engine.Call) bool { return c.Native && !v.cfg.DTMAnswers }
 
-// rejectsTry reports whether a status says that a try itself is invalid. 401, 403 and 404 can be temporary during a rollout.
-func (v *Invoker) rejectsTry(c *engine.Call, status int) bool {
+// rejects reports whether a status says that a try, or a cancel that can be sent by name, is invalid.
+// A try waits after 401, 403 and 404, which can be temporary during a rollout.
+func (v *Invoker) rejects(c *engine.Call, status int) bool {
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
-		return v.native(c) && c.Op == txn.OpTry
+		return v.native(c) && c.Op == txn.OpTry || c.ByName != ""
+	case http.StatusNotFound, http.StatusMethodNotAllowed:
+		return c.ByName != ""
 	}
 	return false
+}
+
+// noteReport keeps what a successful try has said about conserved quantities. A report that is too long stays too long.
+func noteReport(res *engine.CallResult, changes string) {
+	if c := res.Call; res.Outcome == txn.Done && c.Op == txn.OpTry {
+		res.Report = txn.Report{Participant: cmp.Or(c.Participant, destinationOf(c)), Changes: changes[:min(len(changes), txn.ChangesBytesMax+1)]}
+	}
 }

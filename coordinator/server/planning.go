@@ -7,5 +7,11 @@ func (s *Server) planner() *planning.Planner {
 		return &planning.Planner{}
 	}
 	p := s.regions.place
-	return &planning.Planner{Region: s.cfg.Region, Owners: p.Owners, Participants: p.Registry().Table, HTTP: s.regions.http, Log: s.log}
+	if s.cfg.SkipCommitChecks {
+		s.log.Warn("--skip-commit-checks is set, so a client's mistake can leave a transaction half posted or unreplicated")
+	}
+	return &planning.Planner{
+		Region: s.cfg.Region, Owners: p.Owners, Participants: p.Registry().Table, HTTP: s.regions.http, Log: s.log,
+		IsReplicated: s.invoker.IsReplicated, SkipCommitChecks: s.cfg.SkipCommitChecks, AllowNoTry: s.cfg.MissingTry == "allow",
+	}
 }

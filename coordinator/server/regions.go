@@ -99,7 +99,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Log: s.log,
-		AllAdoptLive: s.allAdoptLive,
+		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks,
 	}))
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
@@ -222,6 +222,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.reportTopic(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.FindDoubts(ctx); return nil })
+	g.Go(func() error { s.regions.place.ReleaseStrays(ctx, s.runner.LocalSlots(), s.runner.Do); return nil })
 	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner); return nil })
 }
 

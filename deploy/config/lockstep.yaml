@@ -49,6 +49,7 @@ participant-databases: []
 trust-new-database-servers: false
 dtm-answers: false
 missing-try: fenced
+skip-commit-checks: false
 quoted-keys: auto
 keyset: ""
 keyset-read-only: false

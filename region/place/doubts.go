@@ -227,8 +227,12 @@ func (p *Place) known(ctx context.Context, m engine.Move, s *txn.State, tries []
 		return nil // it is driven
 	}
 	op := txn.OpCancel
-	if s.Phase.Commit() {
+	switch {
+	case !s.Phase.Commit():
+	case s.MayLackBranches():
 		op = txn.OpConfirm
+	case s.Epoch >= uint64(m.Owner.Epoch): // It may repeat a lost transaction that had the try. ReleaseStrays ends it after the recovery.
+		return nil
 	}
 	var errs []error
 	for _, t := range tries {

@@ -13,6 +13,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -60,6 +61,10 @@ type Config struct {
 	Cancel func(ctx context.Context, m engine.Move, tx *record.Tx) error
 	// End ends a try by its name: op is confirm or cancel. It may be repeated.
 	End func(ctx context.Context, m engine.Move, try recovery.Try, op txn.Op) error
+	// Rebuilt lists the transactions in doubt that a slot's owner has rebuilt from their tries in its present epoch. It may be nil.
+	Rebuilt func(ctx context.Context, m engine.Move) ([]txn.Gid, error)
+	// SkipCommitChecks lets replicated databases take calls at unregistered addresses, and leaves stray holds open.
+	SkipCommitChecks bool
 	// Noted says that an operator has settled what diverges of a transaction, outside of it.
 	Noted func(ctx context.Context, n int, gid txn.Gid) (bool, error)
 	// Decided gives this region's own decision of a transaction that was past a forced seal, as its journal had it; nil where it had
@@ -297,6 +302,14 @@ func (p *Place) Resolve(c *engine.Call) (*engine.Call, error) {
 	at.Fenced = t.Participant != nil && t.Participant.Can != nil && t.Participant.Can.Fenced
 	at.URL, at.AccountSlot, at.AccountEpoch = t.URL, t.Slot, uint64(t.Epoch)
 	at.Promoted = t.Participant != nil && m[t.Slot].Forced() && t.Participant.EffectivePlacement() == registry.Replicated
+	at.Unregistered = t.Participant == nil && !p.cfg.SkipCommitChecks && len(table.Replicated()) > 0
+	if t.Participant != nil {
+		at.Participant = t.Participant.Name
+	}
+	if cancelsByName(c, t.Participant) {
+		at.ByName = registry.Scheme + t.Participant.DatabaseOf(t.Slot).Name + protocol.Settle
+		at.Account = table.Account(c.URL, c.Account, c.Payload)
+	}
 	if path, posts := fromRecord(c, &t); posts && m[t.Slot].Forced() {
 		posting.AsApply(&at, path)
 	}
@@ -304,6 +317,11 @@ func (p *Place) Resolve(c *engine.Call) (*engine.Call, error) {
 		at.AccountEpoch = c.Epoch // what the holder was begun with; the arbiter's word may be newer
 	}
 	return &at, nil
+}
+
+// cancelsByName reports whether a call is a cancel that its participant could also carry out without its address and payload.
+func cancelsByName(c *engine.Call, p *registry.Participant) bool {
+	return c.Op == txn.OpCancel && p != nil && p.Can != nil && p.Can.Settle && p.EffectivePlacement() == registry.Replicated && !strings.HasSuffix(c.URL, protocol.Settle)
 }
 
 // fromRecord gives the address where a confirm is posted from its record: what was tried in a region that was lost has no hold

@@ -41,6 +41,10 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 		if err != nil {
 			return nil, fmt.Errorf("branch %s of %q in %s: %w", a.b.ID, a.tx.Gid, home, err)
 		}
+		// The client's own try was for another account, and its hold was released here. The home keeps a late try out.
+		if isStrayHold := len(in.Slots) > 0 && in.Tried() && there[0].Ops["cancel"] != ""; isStrayHold {
+			return nil, nil
+		}
 		if there[0].Ops["cancel"] == "" && !there[0].Forgotten {
 			f.Text += "; its home " + home + " lacks the cancel, so send the cancel there and scan again"
 			return f, nil

@@ -45,6 +45,9 @@ func (p *Participant) EffectivePlacement() Placement {
 	return Shared
 }
 
+// Replicated returns the participants whose effective placement is Replicated. The result is read-only.
+func (t *Table) Replicated() []*Participant { return t.replicated }
+
 // Movable reports whether a planned handover moves the participant's accounts.
 func (p *Participant) Movable() bool { return p.Can != nil && p.Can.Movable }
 

@@ -158,6 +158,7 @@ type Table struct {
 	// sites are the bases in normal form, and restricted is set if a participant limits its tenants.
 	sites      []site
 	restricted bool
+	replicated []*Participant
 }
 
 type base struct {
@@ -175,6 +176,9 @@ func NewTable(list []Participant) *Table {
 			t.named[database.Name] = &database
 		}
 		t.named[list[i].Name] = &list[i]
+		if list[i].EffectivePlacement() == Replicated {
+			t.replicated = append(t.replicated, &list[i])
+		}
 		for _, e := range list[i].Endpoints {
 			t.bases = append(t.bases, base{baseOf(e), []byte(baseOf(e)), i, false})
 		}
@@ -268,6 +272,9 @@ type Target struct {
 // ErrNowhere: a branch names a participant that is not registered, or one without an endpoint in its account's home.
 var ErrNowhere = errors.New("the branch's participant has no endpoint")
 
+// ErrUnregistered is the ErrNowhere of a participant that is not registered.
+var ErrUnregistered = fmt.Errorf("%w", ErrNowhere)
+
 // Resolve says where a branch call goes. account is what the branch names, "" for nothing: then the URL's query (account),
 // then the payload's field that the participant is registered with, and else the transaction's own slot stands for it.
 func (t *Table) Resolve(u, account string, payload []byte, txSlot int, owners *slot.Map) (Target, error) {
@@ -278,7 +285,7 @@ func (t *Table) Resolve(u, account string, payload []byte, txSlot int, owners *s
 func (t *Table) ResolveWith(u, account string, payload []byte, txSlot int, owners *slot.Map, region func(p *Participant, n int) string) (Target, error) {
 	p, rest := t.Split(u)
 	if p == nil && strings.HasPrefix(u, Scheme) {
-		return Target{}, fmt.Errorf("%w: %s: no participant of that name; next: lockstep participant list", ErrNowhere, u)
+		return Target{}, fmt.Errorf("%w: %s: no participant of that name; next: lockstep participant list", ErrUnregistered, u)
 	}
 	out := Target{URL: u, Slot: accountSlot(p, rest, account, payload, txSlot), Participant: p}
 	o := owners[out.Slot]

@@ -1,7 +1,6 @@
 package planning
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -80,7 +79,7 @@ func isMissing(plan json.RawMessage) bool { return len(plan) == 0 }
 // firstChanged returns the index of the first used plan that differs from the one made now, or -1.
 func firstChanged(used, made []json.RawMessage) int {
 	for i, plan := range used {
-		if !isMissing(plan) && !bytes.Equal(plan, made[i]) {
+		if !isMissing(plan) && !plans.Equal(plan, made[i]) {
 			return i
 		}
 	}

@@ -1,7 +1,9 @@
-// Package planning adds the plans of package region/plans to the branches that clients submit.
+// Package planning stands between clients and the engine, and lets through only transactions that can be posted as a whole.
+// It checks the addresses of branches, adds the plans of package region/plans, and checks the holds before a client's commit.
 package planning
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,8 +40,13 @@ type Planner struct {
 	Participants func() *registry.Table
 	HTTP         *http.Client
 	Log          *slog.Logger
+	// IsReplicated is invoke.Invoker.IsReplicated.
+	IsReplicated func(ctx context.Context, endpoint string) (bool, error)
+	// SkipCommitChecks checks nothing but the URLs of planned branches. AllowNoTry admits an Execute's branch without a try.
+	SkipCommitChecks, AllowNoTry bool
 
 	mergers sync.Map // endpoint to *batching.Merger
+	warned  sync.Map // the names of participants that cannot compare holds
 }
 
 // invalidError is a failure that a repeat would get too, unless the application changes.
@@ -85,12 +92,24 @@ func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engi
 	case txn.Prepare:
 		s.spec = e.Spec
 	case txn.Register:
-		s.spec.Branches = []txn.Branch{e.Branch}
+		s.spec.Mode, s.spec.Branches = cmp.Or(e.Mode, txn.ModeTCC), []txn.Branch{e.Branch}
+	case txn.Submit:
+		if e.Spec.Mode == txn.ModeTCC {
+			return p.commit(ctx, req, e, next)
+		}
+		s.spec = e.Spec
 	default:
 		return next(ctx, req)
 	}
-	if err := s.findBranches(ctx); err != nil {
+	table, err := s.awaitTable(ctx)
+	if err != nil {
 		return engine.Reply{}, err
+	}
+	if err := s.findBranches(table); err != nil {
+		return engine.Reply{}, err
+	}
+	if err := s.checkAddresses(ctx, table); err != nil {
+		return s.refuseUnlessStored(ctx, err)
 	}
 	if s.hasUnregistered {
 		s.next = p.explainingWaits(next)
@@ -116,10 +135,9 @@ func (p *Planner) awaitTable(ctx context.Context) (*registry.Table, error) {
 	return p.Participants(), nil
 }
 
-func (s *submission) findBranches(ctx context.Context) error {
-	table, err := s.awaitTable(ctx)
-	if err != nil {
-		return err
+func (s *submission) findBranches(table *registry.Table) error {
+	if _, isSubmit := s.req.Event.(txn.Submit); isSubmit { // Only TCC branches have plans.
+		return nil
 	}
 	for i := range s.spec.Branches {
 		b := &s.spec.Branches[i]
@@ -129,9 +147,7 @@ func (s *submission) findBranches(ctx context.Context) error {
 		if table == nil {
 			continue
 		}
-		if err := s.checkURLs(table, b); err != nil {
-			return s.refusal(fmt.Errorf("branch %q: %w", string(b.ID), err))
-		}
+		s.hasUnregistered = s.hasUnregistered || unregisteredURL(table, b) != ""
 		if participant, path := table.Split(b.Confirm); makesPlans(participant) {
 			accountSlot := table.AccountSlot(b.Confirm, b.Account, b.Payload, s.slot())
 			s.branches = append(s.branches, branch{b, participant, plans.Request{Path: path, Payload: b.Payload}, accountSlot})
@@ -150,6 +166,9 @@ func (s *submission) run(ctx context.Context) (engine.Reply, error) {
 		mayBeLost := owner.Forced() || foundRebuilt
 		var reply engine.Reply
 		err := s.plan(ctx, owners, mayBeLost)
+		if err == nil {
+			err = s.requireOneVersion(ctx)
+		}
 		if err == nil {
 			reply, err = s.next(ctx, s.until(owner.Epoch, s.spec))
 		} else {
@@ -204,7 +223,7 @@ func (s *submission) hasOutlivedEpoch(err error) bool {
 
 // withoutPlans answers a request whose planning has failed. It returns a rebuilt transaction together with the error.
 func (s *submission) withoutPlans(ctx context.Context, owner slot.Owner, cause error) (engine.Reply, error) {
-	stored, err := s.next(ctx, engine.Request{Gid: s.req.Gid, Want: engine.WantAccepted, Patience: requestTimeout, Tenants: s.req.Tenants})
+	stored, err := s.next(ctx, read(s.req))
 	if err != nil {
 		return engine.Reply{}, err
 	}

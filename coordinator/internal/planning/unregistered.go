@@ -27,6 +27,29 @@ func isUnregistered(url string, p *registry.Participant) bool {
 	return p == nil && strings.HasPrefix(url, registry.Scheme)
 }
 
+// unregisteredURL returns a URL of the branch that names an unregistered participant, or "".
+func unregisteredURL(table *registry.Table, b *txn.Branch) string {
+	for _, url := range [...]string{b.Confirm, b.Cancel, b.Try} {
+		if p, _ := table.Split(url); isUnregistered(url, p) {
+			return url
+		}
+	}
+	return ""
+}
+
+// requireRegistered is for a branch whose client sends the try. Nobody can say whether an unregistered participant holds it.
+func requireRegistered(table *registry.Table, b *txn.Branch) error {
+	if url := unregisteredURL(table, b); url != "" {
+		return fmt.Errorf("%s. Correct the name, or register it and repeat the request", notRegistered(table, b, url))
+	}
+	return nil
+}
+
+func notRegistered(table *registry.Table, b *txn.Branch, url string) string {
+	names := text.First(table.All(), func(p registry.Participant) string { return p.Name })
+	return fmt.Sprintf("branch %q names the participant %.64q, which is not registered (registered: %s)", string(b.ID), text.Host(url), cmp.Or(names, "none"))
+}
+
 // explainingWaits returns next, except that an Execute that is held up by an unregistered participant gets an engine.WaitingError.
 func (p *Planner) explainingWaits(next Do) Do {
 	return func(ctx context.Context, req engine.Request) (engine.Reply, error) {
@@ -67,13 +90,11 @@ func waitingFor(table *registry.Table, stored *txn.State, want engine.Want) erro
 		if p, _ := table.Split(url); !isUnregistered(url, p) || call.Status != txn.OpPending || call.Fails == 0 || b.Message && want != engine.WantFinished {
 			continue
 		}
-		names := text.First(table.All(), func(p registry.Participant) string { return p.Name })
 		advice := "Register it, and repeat the same request"
 		if !stored.Phase.Commit() { // A corrected copy of a commit would be posted twice.
 			advice += ". If the name is misspelled, send the corrected request with a new gid or idempotency key once this transaction is aborting"
 		}
-		return engine.WaitingError(fmt.Sprintf("branch %q names the participant %.64q, which is not registered (registered: %s). Transaction %q is %s, and waits for it. %s",
-			string(b.ID), text.Host(url), cmp.Or(names, "none"), string(stored.Gid), stored.Phase, advice))
+		return engine.WaitingError(fmt.Sprintf("%s. Transaction %q is %s, and waits for it. %s", notRegistered(table, b, url), string(stored.Gid), stored.Phase, advice))
 	}
 	return nil
 }
