@@ -11,45 +11,51 @@ import (
 	"time"
 )
 
+func noError(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// startDev runs lockstep dev until it is ready.
+func startDev(t *testing.T, c DevConfig) (addresses map[string]string, stop func()) {
+	t.Helper()
+	ctx, cancel := context.WithCancel(t.Context())
+	out, ended := &lines{}, make(chan error, 1)
+	c.Out = out
+	go func() { ended <- Dev(ctx, c) }()
+	for !strings.Contains(out.String(), "Ready.") {
+		select {
+		case err := <-ended:
+			t.Fatalf("%v\n%s", err, out)
+		case <-time.After(20 * time.Millisecond):
+		}
+	}
+	state, err := readDevState(c.Dir)
+	noError(t, err)
+	return state.Addresses, func() { cancel(); noError(t, <-ended) }
+}
+
 func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
 	lockstep, _, _ := programs(t)
 	const example = "../../participants/sidecar/python/"
 	dir := filepath.Join(t.TempDir(), "dev")
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
 	var addresses map[string]string
 	up := func(keep bool) (stop func()) {
-		ctx, cancel := context.WithCancel(t.Context())
-		out, ended := &lines{}, make(chan error, 1)
-		go func() {
-			ended <- Dev(ctx, DevConfig{Out: out, Lockstep: lockstep, Dir: dir, Keep: keep, Topology: example + "topology.yaml"})
-		}()
-		for !strings.Contains(out.String(), "Ready.") {
-			select {
-			case err := <-ended:
-				t.Fatalf("%v\n%s", err, out)
-			case <-time.After(20 * time.Millisecond):
-			}
-		}
-		state, err := readDevState(dir)
-		must(err)
-		addresses = state.Addresses
-		return func() { cancel(); must(<-ended) }
+		addresses, stop = startDev(t, DevConfig{Lockstep: lockstep, Dir: dir, Keep: keep, Topology: example + "topology.yaml"})
+		return stop
 	}
 	await := func(method, region, path, body, want string) {
 		t.Helper()
 		for deadline := time.Now().Add(time.Minute); ; time.Sleep(50 * time.Millisecond) {
 			request, err := http.NewRequestWithContext(t.Context(), method, "http://"+addresses[region+" service points"]+path, strings.NewReader(body))
-			must(err)
+			noError(t, err)
 			response, err := http.DefaultClient.Do(request)
-			must(err)
+			noError(t, err)
 			answer, err := io.ReadAll(response.Body)
-			must(err)
-			must(response.Body.Close())
+			noError(t, err)
+			noError(t, response.Body.Close())
 			if got := response.Status + string(answer); strings.Contains(got, want) {
 				return
 			} else if time.Now().After(deadline) {
@@ -68,7 +74,7 @@ func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
 	ask := func(request DevRequest) {
 		t.Helper()
 		out, err := AskDev(t.Context(), dir, request)
-		must(err)
+		noError(t, err)
 		if request.Return && (!strings.Contains(out, " slots moved") || strings.Contains(out, "a batch has arrived")) {
 			t.Errorf("the failback's batches are not summarized:\n%s", out)
 		}

@@ -1,0 +1,351 @@
+package demo
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
+)
+
+var (
+	carelessSeed      = flag.Uint64("careless.seed", 1, "seed of the careless client's transactions")
+	carelessTransfers = flag.Int("careless.transfers", 150, "transfers before the failover, after it, and after the failback")
+)
+
+const carelessTopology = `participants:
+  - name: credits
+    command: [%q, "--db={db}", "--barrier-schema={barrier_schema}", "--listen={listen}"]
+    ready: /lockstep/probe
+    account_field: user
+  - name: points
+    application: [python3, "%[2]s/points.py", "{app_port}"]
+    command: [lockstep-participants, sidecar, "--config=%[2]s/points.yaml", --create-tables, "--app={app}", "--db={db}", "--barrier-schema={barrier_schema}", "--listen={listen}"]
+    ready: /readyz
+    account_field: member
+`
+
+// carelessRun sends scripts to a deployment, and remembers what it was told.
+type carelessRun struct {
+	t         *testing.T
+	addresses map[string]string
+	http      *http.Client
+	// regions are those that the client may use. phase is odd while a region is being lost or returned.
+	regions atomic.Pointer[[]string]
+	phase   atomic.Int64
+
+	mu      sync.Mutex
+	scripts []*script
+	// acknowledged has the gids whose commit was answered with success.
+	acknowledged map[string]bool
+	// correct counts the transfers without a mistake that had to commit.
+	correct int
+}
+
+func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
+	lockstep, _, _ := programs(t)
+	dir, example, topology := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "credits"), filepath.Join(t.TempDir(), "topology.yaml")
+	if out, err := build.ForTest("-o", example, "../../participants/replicated/example").CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	python, err := filepath.Abs("../../participants/sidecar/python")
+	noError(t, err)
+	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python), 0o600))
+	addresses, stop := startDev(t, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology})
+	defer stop()
+	r := &carelessRun{t: t, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second}, acknowledged: map[string]bool{}}
+	r.regions.Store(&devRegions)
+	operate := func(command string) (string, error) {
+		return output(t.Context(), lockstep, append(strings.Fields(command), "--context", filepath.Join(dir, "regions.yaml"))...)
+	}
+	defer func() {
+		if t.Failed() {
+			r.logFindings(operate("drift plan"))
+		}
+	}()
+	for _, service := range carelessServices {
+		for _, account := range carelessAccounts {
+			r.await("an account is opened", func() string {
+				if status, answer := r.send(http.MethodPost, r.serviceURL("east", service)+"/accounts", fmt.Appendf(nil, service.opening, account, carelessOpening)); status/100 != 2 {
+					return fmt.Sprint(status, " ", answer)
+				}
+				return ""
+			})
+		}
+	}
+	r.await("the accounts are in both regions", func() string { return r.differences(nil) })
+
+	r.transfer(0, nil)
+	r.transfer(1, func() {
+		r.regions.Store(&[]string{"west"})
+		_, err := AskDev(t.Context(), dir, DevRequest{Region: "east", AtRisk: "allow"})
+		noError(t, err)
+	})
+	r.transfer(2, func() {
+		_, err := AskDev(t.Context(), dir, DevRequest{Region: "east", Return: true})
+		noError(t, err)
+		r.regions.Store(&devRegions)
+	})
+
+	var committed map[string]int64
+	var commits int
+	r.await("every transaction has ended", func() (problem string) {
+		committed, commits, problem = r.outcomes()
+		return problem
+	})
+	r.await("the accounts have what was committed, and no holds", func() string { return r.differences(committed) })
+	for _, command := range []string{"drift verify", "region status --check"} {
+		r.await(command, func() string {
+			if out, err := operate(command); err != nil {
+				return fmt.Sprint(out, err)
+			}
+			return ""
+		})
+	}
+	if r.correct == 0 || commits <= r.correct || commits == len(r.scripts) {
+		t.Error("the run has not covered correct transfers, harmless mistakes and harmful ones")
+	}
+	t.Logf("seed %d: %d transfers, %d committed, %d correct ones outside a failover", *carelessSeed, len(r.scripts), commits, r.correct)
+}
+
+// logFindings shows the drift findings with the scripts that they name.
+func (r *carelessRun) logFindings(plan string, err error) {
+	r.t.Log(plan, err)
+	for _, s := range r.scripts {
+		if regexp.MustCompile(regexp.QuoteMeta(s.gid) + `\D`).MatchString(plan) {
+			r.t.Log(s)
+		}
+	}
+}
+
+// transfer runs one round of scripts. The fault starts after a third of them, while some are in flight.
+func (r *carelessRun) transfer(round uint64, fault func()) {
+	const clients = 12
+	var all sync.WaitGroup
+	defer all.Wait()
+	running := make(chan struct{}, clients)
+	for i := range *carelessTransfers {
+		rnd := rand.New(rand.NewPCG(*carelessSeed, round<<32|uint64(i)))
+		s := correctScript(rnd, fmt.Sprintf("t%d-%d", round, i))
+		for _, region := range devRegions {
+			s.aliases = append(s.aliases, strings.Replace(r.serviceURL(region, s.service), "127.0.0.1", "localhost", 1))
+		}
+		for range rnd.IntN(4) {
+			s.makeMistake(rnd)
+		}
+		if fault != nil && i == *carelessTransfers/3 {
+			r.phase.Add(1)
+			fault()
+			r.phase.Add(1)
+		}
+		running <- struct{}{}
+		all.Go(func() {
+			defer func() { <-running }()
+			r.run(rnd, s)
+		})
+	}
+}
+
+// run ignores every answer, as a careless client does. A client without mistakes repeats a call whose outcome is unknown.
+func (r *carelessRun) run(rnd *rand.Rand, s *script) {
+	phase, region, isCorrect := r.phase.Load(), pick(rnd, *r.regions.Load()), len(s.mistakes) == 0
+	var answers []string
+	acknowledged := map[string]bool{}
+	for _, call := range s.calls {
+		status, answer := r.call(region, s, call)
+		for deadline := time.Now().Add(20 * time.Second); isCorrect && (status == 0 || status >= 412) && r.phase.Load() == phase && time.Now().Before(deadline); {
+			time.Sleep(50 * time.Millisecond)
+			status, answer = r.call(region, s, call)
+		}
+		answers = append(answers, fmt.Sprintf("%s: %d %.300s", call.Verb, status, answer))
+		if status == http.StatusOK && (call.Verb == "commit" || call.Verb == "execute" && strings.Contains(answer, "PHASE_COMMIT")) {
+			acknowledged[call.Gid] = true
+		}
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.scripts = append(r.scripts, s)
+	maps.Copy(r.acknowledged, acknowledged)
+	if isCorrect && phase%2 == 0 && r.phase.Load() == phase {
+		if r.correct++; !acknowledged[s.gid] {
+			r.t.Errorf("a correct transfer has not committed: %v\n%s", s, strings.Join(answers, "\n"))
+		}
+	}
+}
+
+func (r *carelessRun) call(region string, s *script, c scriptedCall) (status int, answer string) {
+	timeoutSeconds := 2
+	if len(s.mistakes) == 0 {
+		timeoutSeconds = 30
+	}
+	native := func(method string, body map[string]any) (int, string) {
+		body["gid"] = c.Gid
+		return r.send(http.MethodPost, "http://"+r.addresses[region+" http"]+"/lockstep.v1.Coordinator/"+method, r.encode(body))
+	}
+	dtm := func(method string, body map[string]any) (int, string) {
+		body["gid"], body["trans_type"] = c.Gid, "tcc"
+		return r.send(http.MethodPost, "http://"+r.addresses[region+" http"]+"/api/dtmsvr/"+method, r.encode(body))
+	}
+	var branches []map[string]any
+	for _, b := range c.Branches {
+		branch := map[string]any{"id": b.ID, "confirm_url": b.Confirm, "cancel_url": b.Cancel, "payload": b.Payload, "account": b.Account}
+		if c.Verb == "execute" {
+			branch["try_url"], branch["no_try"] = b.Try, b.Try == ""
+		}
+		branches = append(branches, branch)
+	}
+	switch isDTM := s.style == styleDTM; {
+	case c.Verb == "execute", c.Verb == "begin" && !isDTM:
+		return native(strings.ToUpper(c.Verb[:1])+c.Verb[1:], map[string]any{"branches": branches, "options": map[string]any{"timeout_ms": 1000 * timeoutSeconds}})
+	case c.Verb == "begin":
+		return dtm("prepare", map[string]any{"timeout_to_fail": timeoutSeconds})
+	case c.Verb == "commit" && isDTM:
+		return dtm("submit", map[string]any{})
+	case c.Verb == "commit":
+		return native("Commit", map[string]any{})
+	case c.Verb == "abort":
+		return native("Abort", map[string]any{})
+	case len(c.Branches) == 0:
+		return 0, "the branch was forgotten"
+	case c.Verb == "register" && isDTM:
+		b := c.Branches[0]
+		return dtm("registerBranch", map[string]any{"branch_id": b.ID, "confirm": b.Confirm, "cancel": b.Cancel, "data": string(r.encode(b.Payload))})
+	case c.Verb == "register":
+		return native("Register", map[string]any{"branch": branches[0]})
+	}
+	b := c.Branches[0]
+	query := url.Values{"gid": {c.Gid}, "branch_id": {b.ID}, "op": {c.Verb}, "trans_type": {"tcc"}}
+	for _, home := range *r.regions.Load() { // The client does not know the account's home, and only that accepts a try.
+		if status, answer = r.send(http.MethodPost, r.serviceURL(home, s.service)+"/"+b.Name+"/"+c.Verb+"?"+query.Encode(), r.encode(b.Payload)); status == http.StatusOK {
+			break
+		}
+	}
+	return status, answer
+}
+
+func (r *carelessRun) serviceURL(region string, service ledgerService) string {
+	return "http://" + r.addresses[region+" service "+service.name]
+}
+
+func (r *carelessRun) encode(value any) []byte {
+	text, err := json.Marshal(value)
+	if err != nil {
+		r.t.Error(err)
+	}
+	return text
+}
+
+// send returns the status 0 if there is no answer.
+func (r *carelessRun) send(method, address string, body []byte) (status int, answer string) {
+	request, err := http.NewRequestWithContext(r.t.Context(), method, address, bytes.NewReader(body))
+	if err != nil {
+		return 0, err.Error()
+	}
+	request.Header.Set("Content-Type", "application/json")
+	if bytes.Contains(body, []byte(`"timeout_ms":2000`)) { // An Execute that is in doubt would wait until the region returns.
+		ctx, cancel := context.WithTimeout(request.Context(), 3*time.Second)
+		defer cancel()
+		request = request.WithContext(ctx)
+	}
+	response, err := r.http.Do(request)
+	if err != nil {
+		return 0, err.Error()
+	}
+	text, err := io.ReadAll(response.Body)
+	if closeErr := response.Body.Close(); err != nil || closeErr != nil {
+		return 0, fmt.Sprint(err, closeErr)
+	}
+	return response.StatusCode, string(text)
+}
+
+// await waits until problem returns "".
+func (r *carelessRun) await(what string, problem func() string) {
+	r.t.Helper()
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(500 * time.Millisecond) {
+		if last := problem(); last == "" {
+			return
+		} else if time.Now().After(deadline) {
+			r.t.Fatalf("seed %d: waited in vain until %s:\n%s", *carelessSeed, what, last)
+		}
+	}
+}
+
+// outcomes adds up the committed transactions by service and account. It names those that are open, unbalanced or lost.
+func (r *carelessRun) outcomes() (changes map[string]int64, commits int, problems string) {
+	changes = map[string]int64{}
+	for _, s := range r.scripts {
+		for _, gid := range []string{s.gid, s.gid + "x"} {
+			status, answer := r.send(http.MethodGet, "http://"+r.addresses["west http"]+"/api/dtmsvr/query?gid="+url.QueryEscape(gid), nil)
+			var stored struct {
+				Transaction struct{ Status string }
+				Branches    []struct {
+					URL, Op string
+					Payload []byte `json:"bin_data"`
+				}
+			}
+			err := json.Unmarshal([]byte(answer), &stored)
+			switch phase := stored.Transaction.Status; {
+			case err == nil && status == http.StatusOK && (phase == "" || phase == "failed") && !r.acknowledged[gid]:
+				continue
+			case err != nil || phase != "succeed":
+				problems += fmt.Sprintf("%v\n  acknowledged %v: %d %s %v\n", s, r.acknowledged[gid], status, answer, err)
+				continue
+			}
+			commits++
+			var sum int64
+			for _, b := range stored.Branches {
+				if b.Op != "confirm" {
+					continue
+				}
+				var payload map[string]any
+				noError(r.t, json.Unmarshal(b.Payload, &payload))
+				amount, _ := payload[s.service.amountField].(float64)
+				if strings.Contains(b.URL, "/"+s.service.debit+"/") {
+					amount = -amount
+				}
+				sum += int64(amount)
+				changes[fmt.Sprint(s.service.name, " ", payload[s.service.accountField])] += int64(amount)
+			}
+			if sum != 0 {
+				problems += fmt.Sprintf("%v\n  is committed, and does not balance: %s\n", s, answer)
+			}
+		}
+	}
+	return changes, commits, problems
+}
+
+// differences compares the accounts of both regions with their openings and some changes.
+func (r *carelessRun) differences(changes map[string]int64) (found string) {
+	for _, service := range carelessServices {
+		for _, region := range devRegions {
+			var have struct{ Balances map[string]int64 }
+			if _, answer := r.send(http.MethodGet, r.serviceURL(region, service)+"/balances", nil); json.Unmarshal([]byte(answer), &have) != nil {
+				return answer
+			}
+			for _, account := range carelessAccounts {
+				if want := carelessOpening + changes[service.name+" "+account]; have.Balances[account] != want || have.Balances[account+":held"] != 0 {
+					found += fmt.Sprintf("%s of %s in %s: %d and %d held, want %d\n", service.name, account, region, have.Balances[account], have.Balances[account+":held"], want)
+				}
+			}
+			if _, holds := r.send(http.MethodGet, r.serviceURL(region, service)+"/lockstep/holds?before=9999999999999", nil); strings.Contains(holds, "gid") {
+				found += fmt.Sprintf("%s in %s holds %s\n", service.name, region, holds)
+			}
+		}
+	}
+	return found
+}
