@@ -1,7 +1,7 @@
 package engine
 
-// troubled counts, in one pass, the transactions that are stuck and those that are in doubt.
-func (c *Core) troubled() (stuck, inDoubt int) {
+// troubled counts, in one pass, the transactions that are stuck and those that are in doubt, and summarizes those for the status.
+func (c *Core) troubled(at int64) (stuck, inDoubt int, summary StuckSummary) {
 	for _, hs := range c.slots {
 		if hs == nil {
 			continue
@@ -13,7 +13,9 @@ func (c *Core) troubled() (stuck, inDoubt int) {
 			if e.tx.State.InDoubt {
 				inDoubt++
 			}
+			summary.add(&e.tx.State, at)
 		}
 	}
-	return stuck, inDoubt
+	summary.Oldest = oldestStuck(summary.Oldest)
+	return stuck, inDoubt, summary
 }

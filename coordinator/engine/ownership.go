@@ -485,8 +485,9 @@ func (r *Runner) sample(ctx context.Context) {
 			r.space.update(usage, err, r.cfg.Log)
 		}
 		var g Gauges
+		var stuck StuckSummary
 		lagging := r.lagging()
-		if r.Ask(ctx, func(c *Core, _ int64) {
+		if r.Ask(ctx, func(c *Core, at int64) {
 			c.lagging = lagging
 			if err == nil {
 				c.Shed(shedReason(usage))
@@ -496,12 +497,13 @@ func (r *Runner) sample(ctx context.Context) {
 				c.NoGlobal(r.regions.Arbiter())
 			}
 			g = Gauges{Live: c.Live(), Unsaved: c.Unsaved(), Slots: len(c.Held())}
-			g.Stuck, g.InDoubt = c.troubled()
+			g.Stuck, g.InDoubt, stuck = c.troubled(at)
 		}) != nil {
 			return
 		}
 		g.Usage, g.JournalBacklog = usage, r.rows.len()
 		r.open.Store(int64(g.Live))
+		r.stuck.Store(&stuck)
 		r.cfg.Observer.Sampled(g)
 	}
 }

@@ -152,6 +152,7 @@ type Runner struct {
 	wanted            [slot.Count]atomic.Int32 // requests that wait for a slot to have a holder
 	shedding          atomic.Bool
 	open              atomic.Int64 // transactions in memory, when they were last counted
+	stuck             atomic.Pointer[StuckSummary]
 	lifetime          context.Context
 	done              chan struct{}
 }

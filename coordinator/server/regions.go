@@ -295,7 +295,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.ReadsRecordFormat = commonRecordFormat(s.runner.View())
 		st.KeepFinishedMillis, st.KeepOutcomesMillis = s.cfg.KeepFinished.Milliseconds(), s.cfg.KeepOutcomes.Milliseconds()
 		s.addJournalDamage(&st)
-		st.Paths = s.paths.Paths()
+		st.Paths, st.Stuck = s.paths.Paths(), s.runner.Stuck()
 		st.ArbiterRestored = r.place.ArbiterRestored()
 		if err := s.lagging(); err != nil {
 			st.Lagging = err.Error()

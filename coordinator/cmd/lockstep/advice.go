@@ -57,6 +57,12 @@ func (c *contextFile) command(o *opened, a control.Action) string {
 		line = own("region unstop --region %s --origin %s --slot %s --why REASON", a.Region, a.From, a.Slots)
 	case control.ListInDoubt:
 		line = c.target(o, a.Region).command("tx", "list", "--in-doubt")
+	case control.ListStuck:
+		line = c.target(o, a.Region).command("tx", "list", "--stuck")
+	case control.ShowTransaction:
+		line = c.target(o, a.Region).command("tx", "show", shellQuote(a.ID))
+	case control.EndTransaction:
+		line = c.target(o, a.Region).command("tx", "end", shellQuote(a.ID))
 	case control.Resolve:
 		line = c.target(o, a.Region).command("tx", "resolve", shellQuote(a.ID), "--"+a.Decision, "--reason", "REASON")
 	case control.SettleDivergence:

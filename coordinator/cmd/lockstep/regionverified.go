@@ -51,6 +51,9 @@ func printVerification(e *env, drift control.DriftStatus) error {
 	} else {
 		out.line(fmt.Sprintf("verified up to: %s (%v ago)", instant(drift.VerifiedMillis), ago(drift.VerifiedMillis)))
 	}
+	if drift.HeldBack {
+		out.line("  a transaction that was decided then has not reached all its branches")
+	}
 	if drift.Unreadable != "" {
 		out.line("not verified: " + drift.Unreadable)
 	}

@@ -1,6 +1,7 @@
 package adminclient
 
 import (
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/place"
 	"github.com/lockstep-tx/lockstep/region/replica"
@@ -40,6 +41,8 @@ type RegionStatus struct {
 	ApplyLag uint64 `json:"apply_lag"`
 	// ApplyStuck names an effect that a replica has not accepted for at least ten seconds.
 	ApplyStuck string `json:"apply_stuck,omitempty"`
+	// Stuck describes the transactions that do not end. Older releases omit it.
+	Stuck engine.StuckSummary `json:"stuck,omitzero"`
 	// Lagging says why new transactions cannot have regional durability. It is empty within --max-unreplicated-age.
 	Lagging string `json:"lagging,omitempty"`
 	// Incomplete lists up to 200 accounts whose replication keeps failing.

@@ -123,6 +123,7 @@ interface AdminclientRegionStatus {
   applied: number;
   apply_lag: number;
   apply_stuck?: string;
+  stuck?: EngineStuckSummary;
   lagging?: string;
   incomplete?: Array<PlaceAccountProblem> | null;
   unsettled?: number;
@@ -275,6 +276,7 @@ interface ApiDriftStatus {
   behind_ms?: number;
   verified_ms: number;
   unverified?: string;
+  held_back?: boolean;
   loops?: Array<ApiDriftLoop> | null;
   scanner?: string;
   repairs?: boolean;
@@ -741,6 +743,24 @@ interface DayendRow {
   Count?: number;
 }
 
+interface EngineStuckSummary {
+  count: number;
+  oldest?: Array<EngineStuckTransaction> | null;
+  unsettled_since_ms?: number;
+}
+
+interface EngineStuckTransaction {
+  gid: string;
+  phase: string;
+  stopped?: boolean;
+  begun_ms: number;
+  half_posted?: boolean;
+  branch?: string;
+  op?: string;
+  fails: number;
+  error?: string;
+}
+
 interface FailoverBatch {
   slots: Array<number> | null;
   frozen: number;
@@ -830,7 +850,7 @@ interface PlaceDiverged {
   why: string;
 }
 
-interface PlaceEffect {
+interface ProtocolEffect {
   account: string;
   amount: number;
   currency: string;
@@ -953,7 +973,7 @@ interface SettlementPosting {
   participant: string;
   region: string;
   found: string;
-  effects?: Array<PlaceEffect> | null;
+  effects?: Array<ProtocolEffect> | null;
 }
 
 interface SettlementResult {

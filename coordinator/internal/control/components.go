@@ -85,7 +85,7 @@ func (s Monitor) addComponents(ctx context.Context, out *Status, arbiterErr erro
 	}
 }
 
-// addIssues adds the issues of the arbiter, the participants and unfinished failovers.
+// addIssues adds the issues of the arbiter, the participants, stuck transactions and unfinished failovers.
 func (status *Status) addIssues(l *issueList) {
 	majority := status.Arbiter[0]
 	l.addFailing(rankStopped, majority, Action{Kind: CheckArbiter})
@@ -95,6 +95,9 @@ func (status *Status) addIssues(l *issueList) {
 		}
 	}
 	for _, r := range status.Regions {
+		if r.Status != nil {
+			l.addStuck(&r)
+		}
 		for _, c := range r.Components {
 			if c.Kind == health.Participant {
 				l.addFailing(rankAccounts, c, participantAction(c))

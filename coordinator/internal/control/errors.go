@@ -106,6 +106,10 @@ const (
 	PlanRepairs      ActionKind = "plan_repairs"
 	RecoverRegion    ActionKind = "recover"
 	ChangeAtRisk     ActionKind = "at_risk"
+	ListStuck        ActionKind = "stuck"
+	ShowTransaction  ActionKind = "transaction"
+	// EndTransaction completes or compensates a half-posted transaction.
+	EndTransaction ActionKind = "end_transaction"
 	// RecoverParticipant brings back a participant's database.
 	RecoverParticipant ActionKind = "recover_participant"
 	// ArbiterRestored makes a restored arbiter safe to use.

@@ -37,6 +37,7 @@ const (
 	rankPaths
 	rankReplicas
 	rankRecovery
+	rankStuck
 	rankRedundancy
 	rankDrift
 	rankCount

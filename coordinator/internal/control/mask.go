@@ -68,6 +68,9 @@ func MaskStatus(status *Status) {
 		}
 		if status.Regions[i].BlockedError = access.MaskURLs(r.BlockedError); r.Status != nil {
 			r.Status.ApplyStuck = access.MaskURLs(r.Status.ApplyStuck)
+			for k, tx := range r.Status.Stuck.Oldest {
+				r.Status.Stuck.Oldest[k].Error = access.MaskURLs(tx.Error)
+			}
 		}
 	}
 	for i, issue := range status.Issues {

@@ -42,6 +42,8 @@ type DriftStatus struct {
 	// VerifiedMillis is the Unix time before which every finished transaction has been compared, or 0. Unverified says why that is a problem.
 	VerifiedMillis int64  `json:"verified_ms"`
 	Unverified     string `json:"unverified,omitempty"`
+	// HeldBack means that VerifiedMillis is the decision of a transaction that has not ended. Only Status sets it.
+	HeldBack bool `json:"held_back,omitempty"`
 	// Loops are the background checks of old data.
 	Loops []DriftLoop `json:"loops,omitempty"`
 	scannerState

@@ -122,6 +122,7 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	if out.Drift, err = s.drift.DriftStatus(ctx); err != nil { // The other results must survive unreadable findings.
 		out.Drift.Problem = err.Error()
 	}
+	out.Drift.holdBack(regions)
 	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift, out.addIssues)
 	return out, nil
 }
@@ -228,6 +229,7 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	sum.Paths = paths.Merge(sum.Paths, st.Paths)
 	sum.ArbiterRestored = sum.ArbiterRestored || st.ArbiterRestored
 	sum.ApplyStuck = cmp.Or(sum.ApplyStuck, st.ApplyStuck)
+	sum.Stuck = sum.Stuck.Merge(st.Stuck)
 	sum.NotKept = cmp.Or(sum.NotKept, st.NotKept)
 	sum.Lagging = cmp.Or(sum.Lagging, st.Lagging)
 	sum.Diverged = append(sum.Diverged, st.Diverged...)

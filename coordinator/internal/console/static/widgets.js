@@ -85,7 +85,8 @@ export function actionLink(action) {
     ["recover", "Recover and fail back", link("recovery")],
     ["at_risk", "Change the policy", link("recovery")],
     ["in_doubt", "List transactions in doubt", link("transactions", { region, view: "in-doubt" })],
-    ["resolve", "Open the transaction", link("transaction", { gid: id })],
+    ["stuck", "List stuck transactions", link("transactions", { region, view: "stuck" })],
+    ["resolve transaction end_transaction", "Open the transaction", link("transaction", { gid: id })],
     ["participants set_endpoint set_placement probe_participant check_participant recover_participant", "Open participants", link("participants")],
     ["scan_drift findings all_findings plan_repairs finding", "Open drift", link("drift", { id })],
   ];

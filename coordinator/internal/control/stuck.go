@@ -1,0 +1,57 @@
+package control
+
+import (
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+)
+
+// This file reports the transactions that do not end.
+
+const stuckRunbook = "runbooks/alerts.md#transactions-stuck"
+
+func (l *issueList) addStuck(r *Region) {
+	stuck := r.Status.Stuck
+	for _, tx := range stuck.Oldest {
+		impact, action := health.Impact{Runbook: stuckRunbook}, Action{Kind: ShowTransaction, Region: r.Region, ID: tx.Gid}
+		if tx.HalfPosted {
+			impact.Effect, action.Kind = "It is committed, and its other branches may be posted.", EndTransaction
+		}
+		l.addImpact(rankStuck, impact, action, "%s", describeStuck(r.Region, tx))
+	}
+	if more := stuck.Count - len(stuck.Oldest); more > 0 {
+		l.add(rankStuck, stuckRunbook, Action{Kind: ListStuck, Region: r.Region}, "%d more transactions are stuck in %s", more, r.Region)
+	}
+}
+
+func describeStuck(region string, tx engine.StuckTransaction) string {
+	state, call := "stuck", tx.Op
+	if tx.Stopped {
+		state = "stopped"
+	}
+	line := fmt.Sprintf("transaction %s is %s in %s (%s)", text.Escape(tx.Gid), state, region, tx.Phase)
+	if tx.Branch != "" {
+		call += " of branch " + text.Escape(tx.Branch)
+	}
+	switch {
+	case tx.Op == "":
+		return line
+	case tx.Error == "":
+		return line + ": the " + call + " is pending"
+	}
+	return line + ": the " + call + " got: " + text.Escape(tx.Error)
+}
+
+// holdBack keeps the verified-up-to time before every decision that has not reached all its branches. Scans compare only finished transactions.
+func (d *DriftStatus) holdBack(regions []Region) {
+	for _, r := range regions {
+		if r.Status == nil {
+			continue
+		}
+		if since := r.Status.Stuck.UnsettledSinceMillis; since != 0 && since < d.VerifiedMillis {
+			d.VerifiedMillis, d.HeldBack = since, true
+		}
+	}
+}
