@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -118,8 +119,13 @@ func (p *Participant) mountMending(mux *http.ServeMux) {
 			}
 		}
 		if lister, ok := p.movable.(gidLister); ok && err == nil && q.Has("gids") {
-			gids, err := lister.PostedGids(r.Context(), barrier.Reading(p.barrier.DB()), from, before)
-			p.answer(w, "holds", map[string][]string{"gids": gids}, err)
+			gids, branches, err := lister.PostedBranches(r.Context(), barrier.Reading(p.barrier.DB()), from, before)
+			lists := map[string][]string{"gids": gids, "branches": branches}
+			if !q.Has("branches") {
+				slices.Sort(gids)
+				lists = map[string][]string{"gids": slices.Compact(gids)}
+			}
+			p.answer(w, "holds", lists, err)
 			return
 		}
 		if err == nil && q.Has("sums") {

@@ -16,9 +16,9 @@ type summer interface {
 	PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) (map[int64]int64, error)
 }
 
-// gidLister is a Restorable that lists the distinct gids of its postings. The list is nil if it would be too long.
+// gidLister is a Restorable that lists the gid and the branch of each posting. The lists are nil if they would be too long.
 type gidLister interface {
-	PostedGids(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) ([]string, error)
+	PostedBranches(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) (gids, branches []string, _ error)
 }
 
 // postedSums returns a checksum of the postings of each Unix second that has any. It is only comparable with this database's earlier ones.

@@ -36,7 +36,10 @@ func (j paidJournal) Get(_ context.Context, _, path string) ([]byte, error) {
 	return nil, errors.ErrUnsupported
 }
 
-func (paidJournal) Post(context.Context, string, string, []byte) ([]byte, error) {
+func (paidJournal) Post(_ context.Context, _, path string, _ []byte) ([]byte, error) {
+	if path == "/v1/drift/branches" {
+		return []byte("{}"), nil
+	}
 	return []byte(`{"paid":"finished","lagging":"open","open":"open"}`), nil
 }
 

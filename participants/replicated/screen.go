@@ -5,7 +5,6 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -108,16 +107,21 @@ func (s *store) PostedSums(ctx context.Context, db *sql.DB, fromMillis, beforeMi
 	return sums, nil
 }
 
-// PostedGids serves package branch.
-func (s *store) PostedGids(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) ([]string, error) {
+// PostedBranches serves package branch.
+func (s *store) PostedBranches(ctx context.Context, db *sql.DB, fromMillis, beforeMillis int64) (gids, branches []string, _ error) {
 	const most = 100_000
-	query := s.dialect.Q(fmt.Sprint("SELECT gid FROM lockstep_entry WHERE "+s.ownRows()+" AND state = ? AND changed_ms >= ? AND changed_ms < ? LIMIT ", most))
-	gids, err := selectIDs(ctx, db, query, s.name, posted, fromMillis, beforeMillis)
+	query := s.dialect.Q(fmt.Sprint("SELECT gid, branch_id FROM lockstep_entry WHERE "+s.ownRows()+" AND state = ? AND changed_ms >= ? AND changed_ms < ? LIMIT ", most))
+	gids, branches = []string{}, []string{}
+	err := bulk.EachRow(ctx, db, query, []any{s.name, posted, fromMillis, beforeMillis}, func(rows *sql.Rows) error {
+		var gid, branch string
+		err := rows.Scan(&gid, &branch)
+		gids, branches = append(gids, gid), append(branches, branch)
+		return err
+	})
 	if err != nil || len(gids) == most {
-		return nil, err
+		return nil, nil, err
 	}
-	slices.Sort(gids)
-	return append([]string{}, slices.Compact(gids)...), nil
+	return gids, branches, nil
 }
 
 // ProbeAccounts serves package branch. It reads the package's tables and the author's.

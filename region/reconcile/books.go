@@ -71,7 +71,7 @@ func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from
 	}
 }
 
-// decisions compares one page of a region's decisions with its participants; seen are those that were.
+// decisions compares one page of a region's decisions with its participants; seen has those that were, and the postingKey of each branch.
 func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, parts map[string]string, list []Finished, seen gidSet) {
 	by := map[string][]asked{}
 	for i := range list {
@@ -83,14 +83,16 @@ func (r *Reconciler) decisions(ctx context.Context, rep *Report, region string, 
 		if tx.SlowSince > 0 {
 			rep.slow.join(Span{tx.SlowSince, tx.At + 1})
 		}
-		if !tx.Applied && !arrived() {
+		pending := !tx.Applied && !arrived()
+		if pending {
 			r.notApplied(rep, region, tx)
-			continue
 		}
 		for k := range tx.Branches {
 			b := &tx.Branches[k]
 			if p, rest := r.Table.SplitDatabase(b.URL, b.Account, b.Payload, tx.Slot); p != nil && parts[p.Name] != "" {
-				by[p.Name] = append(by[p.Name], asked{tx, b, rest})
+				if seen.add(postingKey(p.Name, tx.Gid, b.ID)); !pending {
+					by[p.Name] = append(by[p.Name], asked{tx, b, rest})
+				}
 			}
 		}
 	}

@@ -81,6 +81,8 @@ const (
 	UnitSwapped Class = "D24"
 	// ChainsDiffer: two journals have different chains at one number.
 	ChainsDiffer Class = "CHAIN"
+	// Unreplicated means that a region lacks a posting that another one has, and that no record names at that participant.
+	Unreplicated Class = "UNREPLICATED"
 	// Invariant: a participant's own invariant is violated. Account has the invariant's name.
 	Invariant Class = "INVARIANT"
 )

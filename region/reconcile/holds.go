@@ -45,7 +45,7 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 	if postedFrom != openHolds {
 		which += fmt.Sprintf("&posted_from=%d", postedFrom)
 	}
-	if postedFrom != openHolds && r.postedAreKnown(ctx, rep, endpoint, which, seen) {
+	if postedFrom != openHolds && r.postedAreKnown(ctx, rep, name, endpoint, which, seen) {
 		return nil
 	}
 	after := ""
@@ -74,6 +74,11 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 		for i := range page {
 			page[i].Posted = postedFrom != openHolds
 		}
+		if postedFrom != openHolds {
+			if err := r.unreplicated(ctx, rep, place{region, name}, page, seen); err != nil {
+				return err
+			}
+		}
 		page = slices.DeleteFunc(page, func(h openHold) bool { return seen.has(h.Gid) })
 		if err := r.unknownHolds(ctx, rep, region, name, postedFrom, page); err != nil {
 			return err
@@ -81,13 +86,24 @@ func (r *Reconciler) holds(ctx context.Context, rep *Report, region, name, endpo
 	}
 }
 
-// postedAreKnown is the cheap case of holds: the participant lists only the gids that it has posted, and some region knows each.
+// postedAreKnown is the cheap case of holds: the participant lists only the branches that it has posted, and a record names each.
 // If that is not certain, the full listing decides, and reports any failure.
-func (r *Reconciler) postedAreKnown(ctx context.Context, rep *Report, endpoint, which string, seen gidSets) bool {
-	var posted struct{ Gids []string }
-	raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+protocol.Holds+"?gids=true&"+which, nil, nil)
+func (r *Reconciler) postedAreKnown(ctx context.Context, rep *Report, name, endpoint, which string, seen gidSets) bool {
+	var posted struct{ Gids, Branches []string }
+	raw, _, err := r.call(ctx, rep, http.MethodGet, endpoint+protocol.Holds+"?gids=true&branches=true&"+which, nil, nil)
 	if err != nil || json.Unmarshal(raw, &posted) != nil || posted.Gids == nil {
 		return false
+	}
+	if r.isReplicated(name) {
+		if len(posted.Branches) != len(posted.Gids) { // An older release lists only the gids.
+			return false
+		}
+		postings := make([]branchKey, len(posted.Gids))
+		for i, gid := range posted.Gids {
+			postings[i] = branchKey{gid, posted.Branches[i]}
+		}
+		unnamed, err := r.unnamedPostings(ctx, rep, name, postings, seen)
+		return err == nil && len(unnamed) == 0
 	}
 	for gids := range slices.Chunk(slices.DeleteFunc(posted.Gids, seen.has), knownMax) {
 		known, err := r.known(ctx, rep, gids, "")

@@ -145,22 +145,9 @@ func (r *Reconciler) cleaned(ctx context.Context, rep *Report, endpoint string) 
 
 // whose leaves out the branches that are other participants' by their records.
 func (r *Reconciler) whose(ctx context.Context, rep *Report, region, name string, page []branchKey, into *unposted) error {
-	var gids []string
-	for _, b := range page {
-		gids = append(gids, b.Gid)
-	}
-	body, err := json.Marshal(slices.Compact(gids))
-	if err != nil {
-		return err
-	}
-	raw, err := r.Ask.Post(ctx, region, "/v1/drift/branches", body)
-	rep.Bytes += len(raw) + len(body)
+	records, err := r.recordedBranches(ctx, rep, region, page)
 	if err != nil {
 		return fmt.Errorf("whose the branches are that %s has not posted: %w", name, err)
-	}
-	records := map[string][]FinishedBranch{}
-	if err := json.Unmarshal(raw, &records); err != nil {
-		return err
 	}
 	for _, b := range page {
 		owner := ""

@@ -1,0 +1,73 @@
+package replicated_test
+
+import (
+	"context"
+	"encoding/json"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// journalOf stands in for coordinators that have finished some transactions.
+type journalOf struct {
+	paidJournal
+	finished []reconcile.Finished
+}
+
+func (j *journalOf) add(gid, branch, confirm string, applied bool) {
+	j.finished = append(j.finished, reconcile.Finished{Gid: gid, Slot: slot.Of(gid), Commit: true, Applied: applied, At: 1,
+		Branches: []reconcile.FinishedBranch{{ID: branch, URL: confirm, Account: ann, Payload: payload(100)}}})
+}
+
+func (j *journalOf) Get(ctx context.Context, region, path string) ([]byte, error) {
+	switch {
+	case strings.HasPrefix(path, "/v1/drift/finished"):
+		return json.Marshal(reconcile.FinishedAnswer{List: j.finished})
+	case strings.HasPrefix(path, "/v1/drift/row"):
+		return []byte(`{"sound":true,"row":{"Phase":5,"FinishedAt":1,"Finish":{"Seq":1}}}`), nil
+	}
+	return j.paidJournal.Get(ctx, region, path)
+}
+
+func (j *journalOf) Post(_ context.Context, _, path string, _ []byte) ([]byte, error) {
+	answer := map[string]any{}
+	for _, tx := range j.finished {
+		if answer[tx.Gid] = "finished"; path == "/v1/drift/branches" {
+			answer[tx.Gid] = tx.Branches
+		}
+	}
+	return json.Marshal(answer)
+}
+
+func TestAPostingThatNoRecordNamesIsAFindingAndLagIsNone(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, func(t *testing.T, east, west *site) {
+		const registered, otherHost = "lockstep://credits/spend/confirm", "http://another-name/spend/confirm"
+		west.open(1000)
+		journal := &journalOf{}
+		journal.add("other host", "01", otherHost, true)
+		journal.add("other branch", "02", "lockstep://elsewhere/spend/confirm", true)
+		journal.add("lagging", "01", registered, false)
+		journal.add("not applied yet", "01", otherHost, false)
+		for _, tx := range journal.finished {
+			east.do(tx.Gid, 100, "try", "confirm")
+		}
+		arbiter, _ := arbitertest.Start(t)
+		s := newScanner(t, arbiter, east, west)
+		s.r.Ask = journal
+		found := s.detect(0).Findings
+		s.wantFindings(found, "west "+ann+"other host", "west "+ann+"other branch")
+		_, err := reconcile.Save(t.Context(), s.arbiter, found, time.Now())
+		must(t, err)
+
+		west.do("other host", 100, "apply")
+		s.wantFindings(s.detect(0).Findings, "west "+ann+"other branch")
+		ended, err := s.r.Ended(t.Context(), s.arbiter, time.Now())
+		must(t, err)
+		s.wantFindings(ended, "west "+ann+"other host")
+	})
+}

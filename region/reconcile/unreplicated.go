@@ -1,0 +1,171 @@
+package reconcile
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file finds postings that replication will never deliver, because their transaction's record does not name them at that participant.
+//
+// A posting that a record names is compared with every region by tier3, and one of an unknown transaction is reported by unknownHolds.
+// The rest are looked up in the other regions, once those have applied the transaction. So neither lag nor traffic affects the result.
+
+// postingKey identifies a branch at a participant's database in a gidSet. No gid contains a NUL.
+func postingKey(database, gid, branch string) string {
+	return database + "\x00" + gid + "\x00" + branch
+}
+
+// isReplicated reports whether every region must have the postings of a database.
+func (r *Reconciler) isReplicated(database string) bool {
+	p := r.Table.Named(database)
+	return len(r.Regions) > 1 && p != nil && p.EffectivePlacement() == registry.Replicated
+}
+
+// unnamedPostings returns the postings of a database that no region's record names there. compared has some that are named.
+func (r *Reconciler) unnamedPostings(ctx context.Context, rep *Report, database string, postings []branchKey, compared gidSets) ([]branchKey, error) {
+	if !r.isReplicated(database) {
+		return nil, nil
+	}
+	left := slices.DeleteFunc(postings, func(k branchKey) bool { return k.Gid == "" || compared.has(postingKey(database, k.Gid, k.Branch)) })
+	for _, region := range r.Regions {
+		named := map[branchKey]bool{}
+		for part := range slices.Chunk(left, knownMax) {
+			records, err := r.recordedBranches(ctx, rep, region, part)
+			if err != nil {
+				return nil, fmt.Errorf("the records in %s: %w", region, err)
+			}
+			for gid, branches := range records {
+				for _, b := range branches {
+					p, _ := r.Table.Split(b.URL)
+					named[branchKey{gid, b.ID}] = p != nil && slices.ContainsFunc(p.Databases(), func(d registry.Participant) bool { return d.Name == database })
+				}
+			}
+		}
+		left = slices.DeleteFunc(left, func(k branchKey) bool { return named[k] })
+	}
+	return left, nil
+}
+
+// recordedBranches returns, by gid, the branches in a region's records. It leaves out the transactions without a readable decision.
+func (r *Reconciler) recordedBranches(ctx context.Context, rep *Report, region string, of []branchKey) (records map[string][]FinishedBranch, _ error) {
+	gids := map[string]bool{}
+	for _, k := range of {
+		gids[k.Gid] = true
+	}
+	body, err := json.Marshal(slices.Sorted(maps.Keys(gids)))
+	if err != nil {
+		return nil, err
+	}
+	raw, err := r.Ask.Post(ctx, region, "/v1/drift/branches", body)
+	if rep.Bytes += len(raw) + len(body); err != nil {
+		return nil, err
+	}
+	return records, json.Unmarshal(raw, &records)
+}
+
+// unreplicated reports the regions that lack an unnamed posting of a page.
+func (r *Reconciler) unreplicated(ctx context.Context, rep *Report, at place, page []openHold, compared gidSets) error {
+	postings, keys := map[branchKey]*openHold{}, make([]branchKey, len(page))
+	for i := range page {
+		keys[i] = branchKey{page[i].Gid, page[i].Branch}
+		postings[keys[i]] = &page[i]
+	}
+	unnamed, err := r.unnamedPostings(ctx, rep, at.participant, keys, compared)
+	if err != nil || len(unnamed) == 0 {
+		return err
+	}
+	for _, region := range r.Regions {
+		if region == at.region || r.participants(region)[at.participant] == "" {
+			continue
+		}
+		lacking, err := r.notPosted(ctx, rep, place{region, at.participant}, unnamed)
+		if err != nil {
+			return err
+		}
+		for _, k := range lacking {
+			if err := r.judgeUnnamed(ctx, rep, at, region, postings[k]); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// judgeUnnamed judges a posting that a region did not have a moment ago.
+func (r *Reconciler) judgeUnnamed(ctx context.Context, rep *Report, source place, region string, h *openHold) error {
+	var row RowAnswer
+	if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(h.Gid), &row); err != nil {
+		return fmt.Errorf("the record of %q in %s: %w", h.Gid, region, err)
+	}
+	if row.Row == nil || row.Row.Finish.Seq == 0 {
+		known, err := r.known(ctx, rep, []string{h.Gid}, "")
+		if known[h.Gid] != "" {
+			rep.open(h.Since)
+		}
+		return err
+	}
+	tx, err := r.finishedAt(ctx, region, h.Gid, row.Row.FinishedAt)
+	if err != nil {
+		return fmt.Errorf("the record of %q in %s: %w", h.Gid, region, err)
+	}
+	if tx != nil && !tx.Applied {
+		rep.open(h.Since)
+		return nil
+	}
+	if tx != nil && r.branchOf(tx, source.participant, h.Branch) != nil { // The record has arrived meanwhile.
+		return nil
+	}
+	// Replication may have posted it since the first inspection.
+	if lacking, err := r.notPosted(ctx, rep, place{region, source.participant}, []branchKey{{h.Gid, h.Branch}}); err != nil || len(lacking) == 0 {
+		return err
+	}
+	f := Finding{Class: Unreplicated, Region: region, Participant: source.participant, Account: h.Account, Gid: h.Gid, Branch: h.Branch, Slot: slot.Of(h.Gid),
+		Facts: "a posting is missing that no record names",
+		Text: fmt.Sprintf("%s lacks branch %s of %s, which %s in %s; no record names that branch at %s, so it will not replicate",
+			region, h.Branch, h.Gid, h.posting, source.region, source.participant)}
+	f.differs(rowdiff.Of("entry.state", rowdiff.Missing, protocol.Posted))
+	rep.Findings = append(rep.Findings, f)
+	return nil
+}
+
+// notPosted returns the branches whose postings a database does not prove.
+func (r *Reconciler) notPosted(ctx context.Context, rep *Report, at place, branches []branchKey) (lacking []branchKey, _ error) {
+	for part := range slices.Chunk(branches, inspectAtOnce) {
+		question, err := json.Marshal(part)
+		if err != nil {
+			return nil, err
+		}
+		var found []inspected
+		raw, _, err := r.call(ctx, rep, http.MethodPost, r.participants(at.region)[at.participant]+protocol.Inspect, question, nil)
+		if err == nil {
+			err = json.Unmarshal(raw, &found)
+		}
+		if err == nil && len(found) != len(part) {
+			err = fmt.Errorf("%d answers to %d questions", len(found), len(part))
+		}
+		if err != nil {
+			return nil, fmt.Errorf("inspect %s in %s: %w", at.participant, at.region, err)
+		}
+		for i := range part {
+			if !found[i].Posted() {
+				lacking = append(lacking, part[i])
+			}
+		}
+	}
+	return lacking, nil
+}
+
+// hasBeenPosted reports whether the region of a finding of class Unreplicated now has the posting.
+func (r *Reconciler) hasBeenPosted(ctx context.Context, f *Finding) bool {
+	lacking, err := r.notPosted(ctx, &Report{}, place{f.Region, f.Participant}, []branchKey{{f.Gid, f.Branch}})
+	return err == nil && len(lacking) == 0
+}
