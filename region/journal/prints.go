@@ -204,8 +204,13 @@ func (j *Journal) Row(ctx context.Context, gid txn.Gid) (*engine.Row, error) {
 
 // FinishedBetween calls each for transactions that finished in [from, to), the oldest first, with their gids' slots. It reads at most
 // limit rows, and says how many it has read and when the last of them finished (unix ms): limit of them are not the end. One
-// that cannot be read is left out here: its fingerprint finds it.
+// that cannot be read is left out; see ScanFinished.
 func (j *Journal) FinishedBetween(ctx context.Context, from, to int64, limit int, each func(tx *record.Tx, n int)) (read int, last int64, err error) {
+	return j.ScanFinished(ctx, from, to, limit, each, func(*engine.Row, error) {})
+}
+
+// ScanFinished is FinishedBetween, and also calls unreadable for each row that cannot be decoded.
+func (j *Journal) ScanFinished(ctx context.Context, from, to int64, limit int, each func(tx *record.Tx, n int), unreadable func(*engine.Row, error)) (read int, last int64, err error) {
 	settled, err := j.overrulings(ctx, "")
 	if err != nil {
 		return 0, 0, err
@@ -225,6 +230,8 @@ func (j *Journal) FinishedBetween(ctx context.Context, from, to int64, limit int
 			each(settled.apply(tx), slot.Of(string(tx.State.Gid)))
 		} else if format.MustKeep(err) {
 			return read, last, err
+		} else {
+			unreadable(&s.row, err)
 		}
 	}
 	return read, last, rows.Err()

@@ -165,7 +165,10 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 	from, first := max(d.From, d.Done), w.first()
 	var passed Report
 	if from < first {
-		passed.passOver(Span{from, min(d.To, first)})
+		if err := w.passOver(ctx, &passed, Span{from, min(d.To, first)}); err != nil {
+			w.tell(ctx, repeatCheck, &Report{Behind: true, Skipped: []string{err.Error()}}, from, first, idle)
+			return idle
+		}
 		from = first
 	}
 	rep, to := &Report{Behind: true}, min(d.To, from+w.againWindow().Milliseconds())
@@ -177,7 +180,7 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 		rep = w.detect(ctx, from, to, how)
 		w.recent.againStride = time.Duration(float64(to-from) * float64(time.Millisecond) * float64(againLook) / float64(time.Since(begun)+1))
 	}
-	rep.PassedOver = passed.PassedOver
+	rep.PassedOver, rep.Findings = passed.PassedOver, append(rep.Findings, passed.Findings...)
 	switch d.Left.join(rep.unjudged); {
 	case len(rep.Skipped) > 0:
 		d.Next = time.Now().Add(w.retryAfter()).UnixMilli()
@@ -193,7 +196,7 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 	if !saved {
 		rest = max(rest, idle)
 	}
-	w.tell(ctx, rep, from, to, rest)
+	w.tell(ctx, repeatCheck, rep, from, to, rest)
 	return rest
 }
 
@@ -227,7 +230,10 @@ func (w *Watch) second(ctx context.Context) time.Duration {
 		w.save(ctx, rep, next)
 	}
 	rest := w.owed(rep, begun)
-	w.tell(ctx, rep, from, to, rest)
+	if len(rep.Skipped) > 0 && w.KeepUp { // Status shows the failure until the step is repeated.
+		rest = min(rest, w.retryAfter())
+	}
+	w.tell(ctx, secondCheck, rep, from, to, rest)
 	return rest
 }
 

@@ -29,19 +29,17 @@ type asked struct {
 // tier3 compares a region's decisions with what its participants have: barrier rows, books, and the books in themselves.
 func (r *Reconciler) tier3(ctx context.Context, rep *Report, region string, from, to int64, how pass) {
 	parts := r.inspectable(region)
-	if len(parts) == 0 {
-		return
-	}
 	seen, begin, horizon := gidSet{}, from, to
 	rep.branches = nil
 	for from < to {
 		rep.pace(ctx)
 		var page FinishedAnswer
-		if err := r.get(ctx, rep, region, fmt.Sprintf("/v1/drift/finished?from=%d&to=%d", from, to), &page); err != nil {
+		if err := r.get(ctx, rep, region, fmt.Sprintf("/v1/drift/finished?from=%d&to=%d&list=%t", from, to, len(parts) > 0), &page); err != nil {
 			rep.skip("decisions of %s: %v", region, err)
 			return
 		}
-		if !last(&page) {
+		r.unreadableRows(ctx, rep, region, page.Unreadable)
+		if len(parts) > 0 && !last(&page) {
 			r.decisions(ctx, rep, region, parts, page.List, seen)
 		}
 		if page.Next == 0 {
@@ -127,6 +125,7 @@ func (r *Reconciler) inspect(ctx context.Context, rep *Report, region, name, end
 	}
 	for i := range part {
 		rep.Branches++
+		rep.unreadablePayload(place{region, name}, &part[i], &effects[i])
 		f := r.judge(region, name, &part[i], &got[i], &effects[i])
 		if f != nil {
 			stands, err := r.byRecord(ctx, rep, region, f)
@@ -248,7 +247,7 @@ func (r *Reconciler) effects(ctx context.Context, rep *Report, endpoint string, 
 		return halves()
 	case status == http.StatusBadRequest:
 		rep.notRead("payload of branch %s of %s, %d bytes: %s does not say what it does", part[0].b.ID, part[0].tx.Gid, len(part[0].b.Payload), endpoint)
-		return make([]effects, 1), nil
+		return []effects{{Error: "the participant rejects the request"}}, nil
 	case err != nil:
 		return nil, err
 	}

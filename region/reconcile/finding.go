@@ -81,6 +81,8 @@ const (
 	UnitSwapped Class = "D24"
 	// ChainsDiffer: two journals have different chains at one number.
 	ChainsDiffer Class = "CHAIN"
+	// NotCompared means that some transactions can never be compared. Only an operator closes it.
+	NotCompared Class = "UNVERIFIED"
 	// Unreplicated means that a region lacks a posting that another one has, and that no record names at that participant.
 	Unreplicated Class = "UNREPLICATED"
 	// Invariant: a participant's own invariant is violated. Account has the invariant's name.
@@ -226,6 +228,7 @@ func saveOnce(ctx context.Context, a *arbiter.Arbiter, found []Finding, at time.
 			if was.Status != Repaired {
 				f.FoundMillis = was.FoundMillis
 			}
+			f.extendPeriod(&was)
 			f.goesOn(&was)
 			if alike(f, &was) {
 				continue

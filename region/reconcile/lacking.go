@@ -95,7 +95,7 @@ func (s *accountScan) followUp(ctx context.Context) {
 	for _, region := range slices.Sorted(maps.Keys(idle)) {
 		accounts := slices.Sorted(slices.Values(idle[region]))
 		if !s.caughtUp(ctx, region) {
-			s.rep.partial("accounts of %s in %s: %d were not compared, because the region lags", s.name, region, len(accounts))
+			s.rep.skip("accounts of %s in %s: %d were not compared, because the region lags", s.name, region, len(accounts))
 			continue
 		}
 		s.rep.skip("accounts of %s in %s: %d have other postings than their home, although the region does not lag (%s); "+

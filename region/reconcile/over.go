@@ -69,7 +69,7 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 		return f.Class == StatusFlipped && r.recordsAgree(ctx, f)
 	case EventMissing, Overwritten, RecordAltered:
 		return r.recordsAgree(ctx, f)
-	case Stale, Unpublished, ChainsDiffer: // Stale has came
+	case Stale, Unpublished, ChainsDiffer, NotCompared: // Stale has came
 	}
 	return false
 }

@@ -143,7 +143,7 @@ func (w *Watch) recheck(ctx context.Context) time.Duration {
 	rep.distinct()
 	w.keep(ctx, w.Rec, rep, begun)
 	rest := w.restAfter(rep, begun)
-	w.tell(ctx, rep, recent.From, recent.To, rest)
+	w.tell(ctx, recentCheck, rep, recent.From, recent.To, rest)
 	return rest
 }
 

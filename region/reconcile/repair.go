@@ -161,7 +161,7 @@ func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
 		if mutant.On(mutant.GuessesAmbiguous) {
 			return r.end(ctx, f, Cancel)
 		}
-	case BothApplied, PhantomEntry, NeverTried, ChainsDiffer, Invariant, Unreplicated:
+	case BothApplied, PhantomEntry, NeverTried, ChainsDiffer, Invariant, Unreplicated, NotCompared:
 	}
 	return "", fmt.Errorf("a finding of class %s has no automatic repair and needs manual review", f.Class)
 }

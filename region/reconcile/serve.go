@@ -240,6 +240,9 @@ func (s *Served) Mount(mux *http.ServeMux) {
 			return
 		}
 		out, err := s.finished(r.Context(), from, to)
+		if r.URL.Query().Get("list") == "false" {
+			out.List = nil
+		}
 		answer(w, out, err)
 	})
 	ofGids := func(path string, f func(r *http.Request, gids []string) (any, error)) {
@@ -337,6 +340,8 @@ func (s *Served) heads(ctx context.Context) ([]HeadAnswer, error) {
 type FinishedAnswer struct {
 	List []Finished `json:"list"`
 	Next int64      `json:"next"`
+	// Unreadable has the page's rows of any mode that cannot be decoded. Older releases omit it.
+	Unreadable []UnreadableRow `json:"unreadable,omitempty"`
 }
 
 // finished lists the TCC transactions that finished in a window, with their branches.
@@ -345,7 +350,7 @@ func (s *Served) finished(ctx context.Context, from, to int64) (out FinishedAnsw
 	if err != nil {
 		return out, err
 	}
-	rows, last, err := s.Journal.FinishedBetween(ctx, from, to, finishedMax, func(tx *record.Tx, n int) {
+	rows, last, err := s.Journal.ScanFinished(ctx, from, to, finishedMax, func(tx *record.Tx, n int) {
 		if tx.State.Mode != txn.ModeTCC || tx.Trimmed {
 			return
 		}
@@ -356,6 +361,8 @@ func (s *Served) finished(ctx context.Context, from, to int64) (out FinishedAnsw
 			f.SlowSince = tx.State.BegunAt
 		}
 		out.List = append(out.List, f)
+	}, func(row *engine.Row, cause error) {
+		out.Unreadable = append(out.Unreadable, UnreadableRow{Gid: string(row.Gid), At: row.FinishedAt, Cause: txn.Clip(cause.Error())})
 	})
 	if rows >= finishedMax {
 		out.Next = max(last, from+1)

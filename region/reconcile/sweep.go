@@ -101,7 +101,7 @@ func (w *Watch) sweep(ctx context.Context) time.Duration {
 	// One report covers all databases, so that one that works does not hide one that fails.
 	fails := len(all.Skipped) > 0
 	if stepped && (len(all.Findings) > 0 || fails || w.recent.sweepFailed) {
-		w.tell(ctx, all, began.UnixMilli(), time.Now().UnixMilli(), 0)
+		w.tell(ctx, balanceCheck, all, began.UnixMilli(), time.Now().UnixMilli(), 0)
 		w.recent.sweepFailed = fails
 	}
 	return rest
@@ -120,7 +120,7 @@ func (w *Watch) sweepPages(ctx context.Context, rep *Report, at place, s sweepSt
 		var page screenedPage
 		err := r.askSource(ctx, rep, source, map[string]any{"cursor": s.Cursor, "screen": true}, &page)
 		switch {
-		case errors.Is(err, errBadRequest):
+		case errors.Is(err, errBadRequest) && s.Cursor != "": // The cursor may be another release's.
 			return sweepState{Sweep: Sweep{Began: s.Began, Covered: s.Covered, TookMillis: s.TookMillis}, nextPage: now.Add(period)}
 		case errors.Is(err, errNoPages), err == nil && page.Screened == nil:
 			return sweepState{nextPage: now.Add(passRest)}

@@ -51,6 +51,7 @@ type Watch struct {
 	// secondAt is when the second pass has rested enough, under KeepUp.
 	secondAt time.Time
 	recent   recentState
+	gaps     map[check]gaps
 }
 
 const (
@@ -132,7 +133,10 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 	}
 	var passed Report
 	if first := w.first(); w.at.To < first {
-		passed.passOver(Span{w.at.To, first})
+		if err := w.passOver(ctx, &passed, Span{w.at.To, first}); err != nil {
+			w.tell(ctx, windowCheck, &Report{Skipped: []string{err.Error()}}, w.at.To, first, idle)
+			return idle, true
+		}
 		w.at.To = first
 	}
 	from := w.at.To
@@ -143,7 +147,7 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 	if err := errors.Join(unready, unheard); err != nil {
 		w.failed(ctx, rep, err)
 	}
-	rep.PassedOver = passed.PassedOver
+	rep.PassedOver, rep.Findings = passed.PassedOver, append(rep.Findings, passed.Findings...)
 	done := len(rep.Skipped) == 0 && (rep.Open == 0 || w.at.stands() || time.Now().UnixMilli()-to > patience.Milliseconds())
 	// A region that does not answer must not hide later drift elsewhere. The window is compared again, and holds VerifiedTo back.
 	passOn := w.Interval > 0 && unready == nil && !rep.checkpointFailed
@@ -165,7 +169,7 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 	if !done {
 		rest = max(rest, idle)
 	}
-	w.tell(ctx, rep, from, to, rest)
+	w.tell(ctx, windowCheck, rep, from, to, rest)
 	return rest, true
 }
 
@@ -191,7 +195,8 @@ func (w *Watch) first() int64 {
 	return min(w.kept+wholeMargin.Milliseconds(), w.end())
 }
 
-func (w *Watch) tell(ctx context.Context, rep *Report, from, to int64, rest time.Duration) {
+func (w *Watch) tell(ctx context.Context, of check, rep *Report, from, to int64, rest time.Duration) {
+	w.noteGaps(of, rep)
 	if w.Looked != nil && ctx.Err() == nil {
 		w.Looked(rep, from, to, rest)
 	}

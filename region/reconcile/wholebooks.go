@@ -134,7 +134,7 @@ func (w *Watch) books(ctx context.Context, last bool) {
 		case <-soon.Done():
 		}
 	}
-	for _, c := range w.whole {
+	for at, c := range w.whole {
 		if c.done == nil {
 			continue
 		}
@@ -146,7 +146,7 @@ func (w *Watch) books(ctx context.Context, last bool) {
 		}
 		select {
 		case <-c.done:
-			w.checked(ctx, c)
+			w.checked(ctx, at, c)
 		default:
 		}
 	}
@@ -169,7 +169,7 @@ func (w *Watch) due(places []place) (at place, due *bookCheck) {
 
 // checked writes down what a check has found. All checks together have half of the share, and the windows have the other half until it is made
 // up for.
-func (w *Watch) checked(ctx context.Context, c *bookCheck) {
+func (w *Watch) checked(ctx context.Context, at place, c *bookCheck) {
 	cycle := time.Duration(float64(c.took) * 2 * float64(len(w.whole)) / float64(max(c.regions, 1)) / w.Share)
 	if len(c.rep.Skipped) > 0 {
 		cycle = min(cycle, c.took+wholeFailed)
@@ -179,6 +179,7 @@ func (w *Watch) checked(ctx context.Context, c *bookCheck) {
 		c.answered = c.begun.UnixMilli()
 		w.saveBooks(ctx, c, false)
 		if len(c.rep.Skipped) == 0 {
+			w.noteGaps(booksCheck(at), c.rep)
 			return
 		}
 	} else {
@@ -191,7 +192,7 @@ func (w *Watch) checked(ctx context.Context, c *bookCheck) {
 		}
 		w.saveBooks(ctx, c, stored && c.pass != nil)
 	}
-	w.tell(ctx, c.rep, c.begun.UnixMilli(), c.begun.Add(c.took).UnixMilli(), time.Until(c.next))
+	w.tell(ctx, booksCheck(at), c.rep, c.begun.UnixMilli(), c.begun.Add(c.took).UnixMilli(), time.Until(c.next))
 }
 
 // saveBooks writes the checkpoint if a check has advanced it. A pass advances only after its findings are stored.

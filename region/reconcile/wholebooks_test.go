@@ -90,7 +90,7 @@ func TestAWholeBookCountsInTheShare(t *testing.T) {
 	begun := time.Now().Add(-time.Minute)
 	large, small := &bookCheck{rec: w.Rec, rep: &Report{Whole: true}, begun: begun, took: 30 * time.Second}, &bookCheck{}
 	w.whole = whole{{"east", "large"}: large, {"east", "small"}: small}
-	w.checked(t.Context(), large)
+	w.checked(t.Context(), place{}, large)
 	beside := w.rest(time.Now().Add(-time.Second))
 	if cycle := large.next.Sub(begun); cycle != 20*time.Minute || alone.Round(time.Second) != 9*time.Second || beside.Round(time.Second) != 19*time.Second || len(*said) > 0 {
 		t.Errorf("a check of half a minute, of two participants, every %v, and a look of a second rests %v, and %v beside it: %q", cycle, alone, beside, *said)

@@ -58,7 +58,7 @@ func (s Membership) CatchUp(ctx context.Context, a Actor, region string, wait ti
 		case f.Region != region || !f.Stands():
 		case f.Class == reconcile.Invariant: // It concerns all regions alike.
 			progress("needs manual review: " + f.Text)
-		case f.Class == reconcile.Unpublished:
+		case f.Class == reconcile.Unpublished, f.Class == reconcile.NotCompared:
 		default:
 			return fail(Incomplete, Action{Kind: ListFindings}, "region %s has caught up, but differs from the others: %s %s", region, f.Class, f.Text)
 		}

@@ -149,6 +149,11 @@ func (s Drift) Findings(ctx context.Context, all bool) ([]reconcile.Finding, err
 	return append([]reconcile.Finding{}, slices.DeleteFunc(list, func(f reconcile.Finding) bool { return !all && !f.Stands() })...), err
 }
 
+// differences leaves out the findings about what can never be compared. They stay in the status, but no recovery or pause could resolve them.
+func differences(findings []reconcile.Finding) []reconcile.Finding {
+	return slices.DeleteFunc(findings, func(f reconcile.Finding) bool { return f.Class == reconcile.NotCompared })
+}
+
 // FindFinding returns the finding with an id.
 func FindFinding(list []reconcile.Finding, id string) (*reconcile.Finding, error) {
 	if i := slices.IndexFunc(list, func(f reconcile.Finding) bool { return f.ID == id }); i >= 0 {
@@ -177,6 +182,9 @@ func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 	}
 	if len(scan.Skipped) > 0 {
 		add(ShowStatus, "not everything was compared: %s", text.First(scan.Skipped, same))
+	}
+	if oldest, ok := scan.OldestInFlight(); ok && time.Since(oldest) >= lagMax {
+		add(ShowStatus, "%d records or postings were not compared, because they are still replicating; the oldest is from %s", scan.Open, oldest.UTC().Format(time.RFC3339))
 	}
 	if len(problems) == 0 {
 		return nil

@@ -35,6 +35,8 @@ type WatchEvent struct {
 	Report   *reconcile.Report
 	From, To time.Time
 	Rest     time.Duration
+	// Skipped and Unread cover the latest run of each of the watch's checks.
+	Skipped, Unread []string
 	// New holds the findings that this watch has not reported before.
 	New []reconcile.Finding
 	// Repairs holds the findings whose repair was tried after the scan.
@@ -65,6 +67,7 @@ func (s Drift) WatchDrift(ctx context.Context, a Actor, req WatchRequest, scanne
 	wait, retryAt := repairWaitMin, time.Time{}
 	w.Looked = func(rep *reconcile.Report, from, to int64, rest time.Duration) {
 		event := WatchEvent{Report: rep, From: time.UnixMilli(from), To: time.UnixMilli(to), Rest: rest}
+		event.Skipped, event.Unread = w.Gaps()
 		for _, f := range rep.Findings {
 			if !seen[f.ID] {
 				seen[f.ID], event.New = true, append(event.New, f)

@@ -26,6 +26,7 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		unresolved = differences(unresolved)
 		r.progress(describeComparison(scan, unresolved, r.req.Region))
 		verdict := scan.Verdict(unresolved)
 		if verdict == nil {

@@ -147,7 +147,7 @@ func (s *Service) checkCompactable(ctx context.Context) error {
 	findings, err := s.Drift().Findings(ctx, false)
 	if err != nil {
 		return err
-	} else if len(findings) > 0 {
+	} else if findings = differences(findings); len(findings) > 0 {
 		return fmt.Errorf("%d drift findings are unresolved", len(findings))
 	}
 	// These are silent regions, replication lag, unapplied effects and blocked accounts. A slow drift scan needs compaction, not a pause.

@@ -279,7 +279,6 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]boo
 	}()
 	state := scannerState{Paused: req.Survivors, Without: strings.Join(req.Without, ", ")}
 	report(state)
-	problems := map[[2]bool]string{} // By kind of scan.
 	return s.Drift().WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, *req, func(scan WatchEvent) {
 		if ctx.Err() != nil {
 			return
@@ -290,12 +289,8 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]boo
 		if scan.RepairErr != nil {
 			sc.Log.Warn("a drift repair failed and will be retried", "err", scan.RepairErr)
 		}
-		problems[[2]bool{scan.Report.Behind, scan.Report.Whole}] = text.Shorten(strings.Join(scan.Report.Skipped, "; "), 500)
-		isWindow := !scan.Report.Behind && !scan.Report.Whole
-		if couldTell := len(scan.Report.Skipped) == 0 || len(scan.Report.Unread) > 0; isWindow && couldTell {
-			state.Unreadable = text.Shorten(strings.Join(scan.Report.Unread, "; "), 500)
-		}
-		state.Problem = slices.Max(slices.Collect(maps.Values(problems)))
+		state.Problem = text.Shorten(strings.Join(scan.Skipped, "; "), 500)
+		state.Unreadable = text.Shorten(strings.Join(scan.Unread, "; "), 500)
 		report(state)
 	})
 }

@@ -1,0 +1,166 @@
+package reconcile
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file keeps what a scan could not read or compare from counting as verified. What no later scan can compare becomes a finding.
+// A failure that may pass is remembered until the same check succeeds.
+
+// UnreadableRow is a journal row that cannot be decoded.
+type UnreadableRow struct {
+	Gid   string `json:"gid"`
+	At    int64  `json:"at"`
+	Cause string `json:"cause"`
+}
+
+// unreadableRows reports a region's rows that cannot be decoded. Equal damage in all regions leaves their fingerprints equal.
+func (r *Reconciler) unreadableRows(ctx context.Context, rep *Report, region string, rows []UnreadableRow) {
+	if len(rows) == 0 {
+		return
+	}
+	reported := map[string]bool{}
+	for i := range rep.Findings {
+		if f := &rep.Findings[i]; f.Participant == "" && slices.Contains(strings.Split(f.Region, " or "), region) {
+			reported[f.Gid] = true
+		}
+	}
+	for _, row := range rows {
+		if reported[row.Gid] {
+			continue
+		}
+		f := Finding{Class: RecordAltered, Region: region, Gid: row.Gid, Slot: slot.Of(row.Gid), at: row.At,
+			Text: fmt.Sprintf("the journal of %s has a row that cannot be decoded, so its branches are not compared: %s", region, row.Cause)}
+		f.differs(rowdiff.Of("journal row", "unreadable", "a record"))
+		if err := r.proposeIntactCopy(ctx, rep, &f); err != nil {
+			rep.skip("%v", err)
+		}
+		rep.Findings = append(rep.Findings, f)
+	}
+}
+
+// proposeIntactCopy gives the finding of an unreadable row a repair, if another region's chain proves its copy.
+func (r *Reconciler) proposeIntactCopy(ctx context.Context, rep *Report, f *Finding) error {
+	for _, region := range r.Regions {
+		if region == f.Region {
+			continue
+		}
+		var row RowAnswer
+		if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(f.Gid), &row); err != nil {
+			return fmt.Errorf("record of %q in %s: %w", f.Gid, region, err)
+		}
+		if row.Row != nil && row.Row.Finish.Seq > 0 && row.Sound {
+			return f.restoredFrom(row, region)
+		}
+	}
+	return nil
+}
+
+// unreadablePayload reports a committed branch whose amounts cannot be compared. One finding stands for all of a database,
+// because a new version of a participant may reject every older payload.
+func (rep *Report) unreadablePayload(at place, a *asked, want *effects) {
+	if want.Error == "" || !a.tx.Commit || len(a.b.Payload) == 0 {
+		return
+	}
+	f := Finding{Class: NotCompared, Region: at.region, Participant: at.participant, Facts: "the participant cannot read some payloads",
+		Text: fmt.Sprintf("%s in %s cannot read the payloads of some committed branches, such as %s of %s, so their amounts are not compared",
+			at.participant, at.region, a.b.ID, a.tx.Gid)}
+	f.differs(rowdiff.Of("payload", want.Error, "one that the participant reads"))
+	rep.Findings = append(rep.Findings, f)
+}
+
+// passOver gives up a period whose records have expired. It must not be left out of the checkpoint if that fails.
+func (w *Watch) passOver(ctx context.Context, rep *Report, s Span) error {
+	if rep.passOver(s); w.Survivors || w.at.At == 0 { // The first has another watch's checkpoint behind it, and the second has verified nothing.
+		return nil
+	}
+	f := Finding{Class: NotCompared, Region: "all", Of: s}
+	f.describePeriod()
+	saved, err := Save(ctx, w.Arbiter, []Finding{f}, time.Now())
+	if err != nil {
+		return fmt.Errorf("record a period that was never compared: %w", err)
+	}
+	rep.Findings = saved
+	return nil
+}
+
+func (f *Finding) describePeriod() {
+	instant := func(millis int64) string { return time.UnixMilli(millis).UTC().Format(time.RFC3339) }
+	f.Text = fmt.Sprintf("transactions that finished between %s and %s expired (--keep-finished) before a scan had compared them", instant(f.Of.From), instant(f.Of.To))
+	f.differs(rowdiff.Of("compared", false, true))
+}
+
+// extendPeriod keeps the period of an unresolved finding that f replaces.
+func (f *Finding) extendPeriod(was *Finding) {
+	if f.Class == NotCompared && f.Rest == "" && f.Of.To > 0 && was.Stands() {
+		f.Of.join(was.Of)
+		f.describePeriod()
+	}
+}
+
+// OldestInFlight returns when the oldest transaction finished that was not compared, because it is still replicating. ok is false without one.
+func (rep *Report) OldestInFlight() (_ time.Time, ok bool) {
+	return time.UnixMilli(rep.unjudged.From), rep.Open > 0
+}
+
+// check names one of a watch's recurring checks. Only that of whole books has a place.
+type check struct {
+	name string
+	at   place
+}
+
+var (
+	windowCheck  = check{name: "window"}
+	repeatCheck  = check{name: "repeated window"}
+	secondCheck  = check{name: "second pass"}
+	recentCheck  = check{name: "recent rows"}
+	balanceCheck = check{name: "balances"}
+)
+
+func booksCheck(at place) check { return check{"books", at} }
+
+// gaps is what the latest run of a check has left out.
+type gaps struct{ skipped, unread []string }
+
+func (w *Watch) noteGaps(of check, rep *Report) {
+	if w.gaps == nil {
+		w.gaps = map[check]gaps{}
+	}
+	now := gaps{skipped: rep.Skipped}
+	switch {
+	case rep.Behind: // These run rarely, and would keep a participant listed after it was made readable. The windows report it too.
+	case len(rep.Skipped) > 0 && len(rep.Unread) == 0: // It may not have got that far.
+		now.unread = w.gaps[of].unread
+	default:
+		now.unread = rep.Unread
+	}
+	w.gaps[of] = now
+}
+
+// Gaps returns Report.Skipped and Report.Unread of the latest run of every check, so that one success hides no other check's failure.
+// Call it only from Looked.
+func (w *Watch) Gaps() (skipped, unread []string) {
+	inOrder := func(a, b check) int {
+		return cmp.Or(cmp.Compare(b.name, a.name), cmp.Compare(a.at.key(), b.at.key())) // The window comes first.
+	}
+	var all Report
+	for _, of := range slices.SortedFunc(maps.Keys(w.gaps), inOrder) {
+		if isRemoved := of.at != (place{}) && w.whole[of.at] == nil; isRemoved {
+			continue
+		}
+		skipped = append(skipped, w.gaps[of].skipped...)
+		for _, text := range w.gaps[of].unread {
+			all.notRead("%s", text)
+		}
+	}
+	return skipped, all.Unread
+}
