@@ -61,8 +61,11 @@ func TestAPostingThatNoRecordNamesIsAFindingAndLagIsNone(t *testing.T) {
 		s.r.Ask = journal
 		found := s.detect(0).Findings
 		s.wantFindings(found, "west "+ann+"other host", "west "+ann+"other branch")
-		_, err := reconcile.Save(t.Context(), s.arbiter, found, time.Now())
+		found, err := reconcile.Save(t.Context(), s.arbiter, found, time.Now())
 		must(t, err)
+		if !found[0].MakesUnusable() {
+			t.Error("a failover would promote the replica without blocking the account")
+		}
 
 		west.do("other host", 100, "apply")
 		s.wantFindings(s.detect(0).Findings, "west "+ann+"other branch")

@@ -53,7 +53,7 @@ func (r *Reconciler) sourceAgrees(f *Finding) bool {
 
 // MakesUnusable reports whether a finding means that its account's balance in its region may be wrong, with no source there to tell.
 func (f *Finding) MakesUnusable() bool {
-	lacksPosting := f.Class == LostConfirm || f.Class == EffectMissing
+	lacksPosting := f.Class == LostConfirm || f.Class == EffectMissing || f.Class == Unreplicated
 	hasWrongRecord := f.Class == AmountAltered && f.Gid == "" && (f.Repair == "" || f.importsFrom() != "")
 	return f.Stands() && f.Participant != "" && f.Account != "" && (lacksPosting || hasWrongRecord)
 }
