@@ -262,4 +262,13 @@ func TestALostRefundWhoseRepeatAbortsIsSettled(t *testing.T) {
 	a.awaitBalances(map[string]int64{"buyer " + w: 10_000, "merchant " + e: 0})
 	runCLI(t, 0, "east is current", recovery...)
 	a.counted(1000, 1000, 1, 10)
+
+	// The settlement is in no event, so the recovery must copy it into another rebuilt journal.
+	a.killEast()
+	a.wipe("east")
+	a.reviveEast()
+	runCLI(t, 0, "east is current", recovery...)
+	if listed := a.coord["east"].cli("tx", "list", "--status", "committed"); !strings.Contains(listed, gid) {
+		t.Errorf("east does not list %s as committed:\n%s", gid, listed)
+	}
 }

@@ -55,9 +55,16 @@ func (j *Journal) List(ctx context.Context, f engine.Filter, cursor string, limi
 	if err != nil {
 		return nil, "", err
 	}
-	match, possible := matching(&f, visibleSince)
+	byRow, overruled, err := j.withOverruled(ctx, f)
+	if err != nil {
+		return nil, "", err
+	}
+	match, possible := matching(&byRow, visibleSince)
 	if !possible || limit <= 0 {
 		return nil, "", nil
+	}
+	if overruled.sql != "" {
+		match.and(overruled.sql, overruled.args...)
 	}
 	if f.HideTestWrites {
 		match.and("NOT (mode = ? AND phase = ? AND "+j.d.gidContains()+")", int64(txn.ModeXA), int64(txn.PhaseAborted), []byte(engine.TestWriteMark))
@@ -65,7 +72,7 @@ func (j *Journal) List(ctx context.Context, f engine.Filter, cursor string, limi
 	l := &listing{j: j, match: match, below: below, want: limit + 1, prefix: f.GidPrefix}
 	l.finishedSince = visibleSince
 	if f.Mode != 0 || len(f.Phases) > 0 {
-		l.kinds = kindsOf(&f)
+		l.kinds = kindsOf(&byRow)
 	}
 	if f.BegunAfter > 0 {
 		l.finishedSince = max(l.finishedSince, f.BegunAfter-skewMax.Milliseconds())

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -39,6 +40,41 @@ func (j *Journal) Overrule(ctx context.Context, committed *record.Tx) error {
 				[][]any{{0, slot.Of(string(gid)), 0, now, "a commit overrules the abort", raw, int64(max(1, committed.State.Epoch)), []byte(gid), 0, "committed", now}})
 		})
 	})
+}
+
+// Overruled lists the transactions whose abort a settlement has overruled. The list is not nil.
+func (j *Journal) Overruled(ctx context.Context) ([]string, error) {
+	settled, err := j.overrulings(ctx, "")
+	gids := make([]string, 0, len(settled))
+	for gid := range settled {
+		gids = append(gids, string(gid))
+	}
+	return gids, err
+}
+
+// Overruling returns the encoded record that Overrule has stored for a transaction, or nil.
+func (j *Journal) Overruling(ctx context.Context, gid txn.Gid) ([]byte, error) {
+	rows, err := j.divergences(ctx, j.read, "WHERE origin = 0 AND slot = ? AND gid = ?", slot.Of(string(gid)), []byte(gid))
+	if err != nil {
+		return nil, fmt.Errorf("read the settlement of %q: %w", string(gid), err)
+	}
+	if len(rows) == 0 {
+		return nil, nil
+	}
+	return rows[0].Event, nil
+}
+
+// withOverruled widens a filter for committed transactions to the aborts, if any abort is overruled. The condition leaves out the other aborts.
+func (j *Journal) withOverruled(ctx context.Context, f engine.Filter) (engine.Filter, condition, error) {
+	if !slices.Contains(f.Phases, txn.PhaseCommitted) || slices.Contains(f.Phases, txn.PhaseAborted) {
+		return f, condition{}, nil
+	}
+	settled, err := j.overrulings(ctx, "")
+	if err != nil || len(settled) == 0 {
+		return f, condition{}, err
+	}
+	f.Phases = append(slices.Clone(f.Phases), txn.PhaseAborted)
+	return f, condition{"(phase = ? OR gid IN (SELECT gid FROM lockstep_divergence WHERE origin = 0))", []any{int64(txn.PhaseCommitted)}}, nil
 }
 
 // overrulings are the committed states of transactions whose journal row is an abort.

@@ -43,6 +43,16 @@ func TestAnOverruledAbortReadsAsCommitted(t *testing.T) {
 				t.Errorf("read %d: %s is %s", i, tx.State.Gid, tx.State.Phase)
 			}
 		}
+		for phase, gid := range map[txn.Phase]txn.Gid{txn.PhaseCommitted: "{a}settled", txn.PhaseAborted: "{a}other"} {
+			page, _, err := j.List(ctx, engine.Filter{Slot: -1, Phases: []txn.Phase{phase}}, "", 10, 0)
+			if check(err); len(page) != 1 || page[0].State.Gid != gid {
+				t.Errorf("%d transactions are listed as %s, want only %s", len(page), phase, gid)
+			}
+		}
+		stored, err := j.Overruling(ctx, "{a}settled")
+		if check(err); len(stored) == 0 {
+			t.Error("the settlement's record is missing")
+		}
 		listed, err := j.DivergencesBefore(ctx, 0, true, 10)
 		if check(err); len(read) != 6 || len(listed) != 0 {
 			t.Errorf("%d reads and %d divergences, want 6 and 0", len(read), len(listed))

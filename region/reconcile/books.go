@@ -176,6 +176,9 @@ func (r *Reconciler) facts(ctx context.Context, rep *Report, endpoint string, pa
 // byRecord says whether a finding of a branch stands by the region's own record of its transaction, and takes back a call that no chain
 // speaks for.
 func (r *Reconciler) byRecord(ctx context.Context, rep *Report, region string, f *Finding) (bool, error) {
+	if rep.awaitsSettlement(region, f.Gid) {
+		return false, nil
+	}
 	altered, proven, err := r.altered(ctx, rep, region, f.Gid)
 	if err == nil && !altered && !proven {
 		f.unproven()

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"reflect"
 	"slices"
@@ -178,6 +179,7 @@ func (r *Reconciler) detect(ctx context.Context, from, to int64, how pass, paced
 	if err := r.tier2(ctx, rep, heads, from, to); err != nil {
 		return rep, err
 	}
+	r.settlements(ctx, rep, slices.Sorted(maps.Keys(heads)))
 	if how.first() {
 		r.ownEnds(ctx, rep, heads)
 	}

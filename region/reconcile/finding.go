@@ -81,6 +81,8 @@ const (
 	UnitSwapped Class = "D24"
 	// ChainsDiffer: two journals have different chains at one number.
 	ChainsDiffer Class = "CHAIN"
+	// SettlementMissing means that a journal reports an abort that a settlement has overruled in another region.
+	SettlementMissing Class = "SETTLEMENT"
 	// NotCompared means that some transactions can never be compared. Only an operator closes it.
 	NotCompared Class = "UNVERIFIED"
 	// Unreplicated means that a region lacks a posting that another one has, and that no record names at that participant.

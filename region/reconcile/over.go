@@ -55,6 +55,8 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	case AmountAltered, Compensating, PhantomEntry, CancelTwice:
 		faulty, checked := r.looked.faulty[at]
 		return checked && f.FoundMillis < r.looked.begun && !faulty[f.subject()] && r.looked.scopes[f.Participant].covers(f) && r.sourceAgrees(f) && r.barrierRowsAreRight(ctx, f)
+	case SettlementMissing:
+		return r.hasSettlement(ctx, f)
 	case Unreplicated:
 		return r.hasBeenPosted(ctx, f)
 	case Invariant:

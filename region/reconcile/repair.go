@@ -20,7 +20,7 @@ import (
 
 // order of repairs: records first, for decisions are read from them; then barriers, for nothing may be done again meanwhile; then the
 // rows of books and what is missing in them, and only then counters, which are set from those; then calls.
-var order = []Class{EventMissing, TxMissing, Overwritten, StatusFlipped, RecordAltered, RowMissing, ConfirmTwice, AppliedTwice, UnitSwapped, WrongAccount, LegAltered,
+var order = []Class{EventMissing, TxMissing, Overwritten, StatusFlipped, RecordAltered, SettlementMissing, RowMissing, ConfirmTwice, AppliedTwice, UnitSwapped, WrongAccount, LegAltered,
 	EffectMissing, CancelTwice, AmountAltered, Compensating, LostConfirm, LostCancel, SetBack, Unpublished, Stale}
 
 // Plan sorts the findings that have a repair into the order in which they are repaired.
@@ -134,6 +134,8 @@ func (r *Reconciler) repair(ctx context.Context, f *Finding) (string, error) {
 	switch f.Class {
 	case EventMissing, TxMissing, Overwritten, StatusFlipped, RecordAltered:
 		return r.restore(ctx, f)
+	case SettlementMissing:
+		return r.copySettlement(ctx, f)
 	case AmountAltered:
 		return r.mendAccount(ctx, f)
 	case Compensating, CancelTwice, ConfirmTwice, AppliedTwice, LegAltered, WrongAccount, UnitSwapped:

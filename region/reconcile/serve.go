@@ -47,6 +47,8 @@ type RowAnswer struct {
 	Sound bool `json:"sound"`
 	// Trimmed: its bodies are gone, as it is old.
 	Trimmed bool `json:"trimmed,omitempty"`
+	// Settlement is the encoded committed record that overrules the row's abort, if there is one.
+	Settlement []byte `json:"settlement,omitempty"`
 }
 
 // Finished is one finished transaction as tier 3 needs it.
@@ -222,6 +224,9 @@ func (s *Served) Mount(mux *http.ServeMux) {
 			out.Trimmed = s.trimmed(row.FinishedAt, row.Closed)
 			out.Sound, err = s.Journal.Sound(r.Context(), row)
 		}
+		if err == nil && row != nil && row.Phase == txn.PhaseAborted {
+			out.Settlement, err = s.Journal.Overruling(r.Context(), row.Gid)
+		}
 		answer(w, out, err)
 	})
 	mux.HandleFunc("GET /v1/drift/heads", func(w http.ResponseWriter, r *http.Request) {
@@ -242,6 +247,9 @@ func (s *Served) Mount(mux *http.ServeMux) {
 		out, err := s.finished(r.Context(), from, to)
 		if r.URL.Query().Get("list") == "false" {
 			out.List = nil
+		}
+		if err == nil && r.URL.Query().Has("settled") {
+			out.Settled, err = s.Journal.Overruled(r.Context())
 		}
 		answer(w, out, err)
 	})
@@ -342,6 +350,8 @@ type FinishedAnswer struct {
 	Next int64      `json:"next"`
 	// Unreadable has the page's rows of any mode that cannot be decoded. Older releases omit it.
 	Unreadable []UnreadableRow `json:"unreadable,omitempty"`
+	// Settled has every gid whose abort is overruled, if the request asks for them. It is nil in an older release's answer.
+	Settled []string `json:"settled,omitzero"`
 }
 
 // finished lists the TCC transactions that finished in a window, with their branches.

@@ -15,7 +15,7 @@ const classes = {
   D08: "Wrong account", D09: "Entry without a transfer", D10: "Hold without a transaction", D11: "Missing barrier row", D12: "Missing effect", D13: "Committed without a try",
   D14: "Missing transaction", D15: "Conflicting decision", D16: "Missing event", D17: "Applied twice", D18: "Overwritten record", D19: "Stalled replication", D20: "Altered record",
   D21: "Restored from an older backup", D22: "Missing in Kafka", D23: "Offsetting alterations", D24: "Wrong unit or currency", INVARIANT: "Invariant violated", CHAIN: "Hash chains differ",
-  UNREPLICATED: "Posting not replicated", UNVERIFIED: "Never compared",
+  UNREPLICATED: "Posting not replicated", UNVERIFIED: "Never compared", SETTLEMENT: "Settlement missing",
 };
 
 /** @type {Record<string, string>} */
