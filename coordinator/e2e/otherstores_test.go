@@ -276,8 +276,15 @@ func TestARecoveryDoesNotReplayABranchWhoseRowsWereCleaned(t *testing.T) {
 	cleaner, err := barrier.New(db, barrier.SQLite, barrier.Options{GidTime: func(string) (int64, bool) { return 0, false }})
 	noError(t, err)
 	cleaning := barrier.CleanOptions{
-		Floors: func(context.Context) (map[int]int64, error) { return map[int]int64{}, nil }, KeepUntimed: time.Minute,
-		Now: func() time.Time { return time.Now().Add(time.Hour) },
+		Floors: func(context.Context) (map[int]int64, error) {
+			floors := map[int]int64{}
+			for n := range barrier.SlotCount {
+				floors[n] = time.Now().Add(time.Hour).UnixMilli()
+			}
+			return floors, nil
+		},
+		KeepUntimed: time.Minute,
+		Now:         func() time.Time { return time.Now().Add(time.Hour) },
 	}
 	cleaned, err := cleaner.Clean(t.Context(), cleaning)
 	if err := errors.Join(err, db.Close()); err != nil || cleaned.Untimed != 2 {

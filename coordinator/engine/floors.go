@@ -8,7 +8,7 @@ import (
 )
 
 // Floors gives, for every slot that this process certainly holds, the time in milliseconds since 1970 of its oldest
-// unfinished transaction whose gid carries a time, or the present where there is none: what is older has ended, and
+// unfinished transaction (its gid's time, or else its start), or the present where there is none: what is older has ended, and
 // participants may forget it. A slot whose term does not stand any more, by the store's own word, is left out, and so is
 // one with a record that cannot be read: nobody knows how old the transaction is that it holds, or whether it has ended.
 func (r *Runner) Floors(ctx context.Context) (map[int]int64, error) {
@@ -30,6 +30,8 @@ func (r *Runner) Floors(ctx context.Context) (map[int]int64, error) {
 			for gid, e := range hs.txs {
 				if t, ok := slot.TimeOf(string(gid)); ok && !e.journal {
 					oldest = min(oldest, t.UnixMilli())
+				} else if !e.journal && e.tx.State.BegunAt > 0 {
+					oldest = min(oldest, e.tx.State.BegunAt)
 				}
 			}
 			floors[n] = oldest

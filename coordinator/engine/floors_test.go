@@ -72,6 +72,20 @@ func TestFloorsAreTheOldestUnfinishedTransactions(t *testing.T) {
 	until(t, "the floor of slot 3 is the newer's", func() bool { return floors()[3] == begun.Add(time.Hour).UnixMilli() })
 }
 
+func TestAnOpenTransactionWithoutATimeInItsGidHoldsTheFloor(t *testing.T) {
+	t.Parallel()
+	const gid = txn.Gid("own gid")
+	d := newDesk()
+	a, _ := newRegion(t).join("a", d)
+	ask(a, engine.Request{Gid: gid, Event: txn.Execute{Spec: oneBranch()}, Want: engine.WantFinished})
+	d.next(t, gid, txn.OpTry)
+	n := slot.Of(string(gid))
+	until(t, "the floor stays behind that of an empty slot", func() bool {
+		floors, err := a.Floors(t.Context())
+		return err == nil && floors[n] > 0 && floors[n] < floors[(n+1)%slot.Count]
+	})
+}
+
 // A record that cannot be read may be of any age: its slot is not spoken for.
 func TestNoFloorWhereARecordCannotBeRead(t *testing.T) {
 	t.Parallel()

@@ -36,7 +36,7 @@ type Cleaned struct {
 // Clean forgets barrier rows that nobody can ask for any more. The floor of a slot is raised first, under the slot's
 // exclusive lock and durably; only rows at or below it go, and from then on a try whose gid time is at or below it is
 // refused. The floor never passes the slot's oldest unfinished transaction. Rows of gids that carry no time go when they
-// are older than KeepUntimed, whatever became of their transactions.
+// are older than KeepUntimed, unless their slot has an unfinished transaction that is older than half of that time.
 //
 // A floor is raised for them too, so that Cleaned tells of them.
 //
@@ -80,7 +80,7 @@ func (b *Barrier) Clean(ctx context.Context, o CleanOptions) (Cleaned, error) {
 	if err := c.timed(ctx); err != nil {
 		return done, fmt.Errorf("clean barrier: %w", err)
 	}
-	if err := c.untimed(ctx); err != nil {
+	if err := c.untimed(ctx, unfinished); err != nil {
 		return done, fmt.Errorf("clean barrier: %w", err)
 	}
 	return done, nil
@@ -241,7 +241,11 @@ func (c *cleaning) raise(ctx context.Context, slots []int) error {
 }
 
 // untimed goes through the rows in the order in which they came, to the first one that is young.
-func (c *cleaning) untimed(ctx context.Context) error {
+//
+// A row is written after its transaction began. So an old row belongs to a finished transaction if all of its slot's unfinished ones
+// began later. Half of the retention is left for the difference between the database's clock and the coordinators'.
+func (c *cleaning) untimed(ctx context.Context, unfinished map[int]int64) error {
+	recent := c.o.Now().Add(-c.o.KeepUntimed / 2).UnixMilli()
 	d := c.b.dialect
 	cutoff := d.timeArg(c.o.Now().Add(-c.o.KeepUntimed))
 	undatedAreOld, err := c.b.undatedBefore(ctx, c.o.Now().Add(-c.o.KeepUntimed))
@@ -275,7 +279,7 @@ func (c *cleaning) untimed(ctx context.Context) error {
 				young = isOld.Valid
 				continue
 			}
-			if _, timed := c.b.options.GidTime(gid); !timed {
+			if _, timed := c.b.options.GidTime(gid); !timed && unfinished[SlotOf(gid)] > recent {
 				old, slotOfOld = append(old, after), SlotOf(gid)
 			}
 		}

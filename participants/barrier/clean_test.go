@@ -94,7 +94,7 @@ var monthAgo = map[barrier.Dialect]string{
 	barrier.MySQL:      `now() - interval 31 day`,
 }
 
-// Rule: rows of gids that carry no time go by their age.
+// Rule: rows of gids that carry no time go by their age, unless their transactions may be open.
 func TestCleaningOfUntimedRows(t *testing.T) {
 	onEach(t, func(t *testing.T, d barrier.Dialect) {
 		ctx := context.Background()
@@ -103,17 +103,25 @@ func TestCleaningOfUntimedRows(t *testing.T) {
 			c.do(t, call("tcc", fmt.Sprintf("g%d", i), "try", 1), barrier.Done, nil, i+1)
 		}
 		c.exec(t, `UPDATE {barrier} SET create_time = `+monthAgo[d]+` WHERE gid < 'g5'`)
-		o := barrier.CleanOptions{Batch: 2, Floors: func(context.Context) (map[int]int64, error) { return nil, nil }}
+		floors := map[int]int64{}
+		for i := range 7 {
+			floors[barrier.SlotOf(fmt.Sprintf("g%d", i))] = time.Now().UnixMilli()
+		}
+		floors[barrier.SlotOf("g0")] = time.Now().AddDate(0, 0, -31).UnixMilli() // It is still open.
+		delete(floors, barrier.SlotOf("g1"))                                     // Its coordinator does not answer.
+		o := barrier.CleanOptions{Batch: 2, Floors: func(context.Context) (map[int]int64, error) { return floors, nil }}
 		if cleaned, err := c.b.Cleaned(ctx); err != nil || cleaned {
 			t.Errorf("cleaned before anybody did: %v, %v", cleaned, err)
 		}
 		done, err := c.b.Clean(ctx, o)
-		if n := c.rows(t); err != nil || done != (barrier.Cleaned{Untimed: 5, Raised: 1}) || n != 2 {
+		if n := c.rows(t); err != nil || done != (barrier.Cleaned{Untimed: 3, Raised: 1}) || n != 4 {
 			t.Errorf("%+v, %v, %d rows left", done, err, n)
 		}
 		if cleaned, err := c.b.Cleaned(ctx); err != nil || !cleaned {
 			t.Errorf("nothing tells that rows are gone: %v, %v", cleaned, err)
 		}
+		c.do(t, call("tcc", "g0", "try", 1), barrier.Repeated, nil, 7)
+		c.do(t, call("tcc", "g0", "cancel", 1), barrier.Done, nil, 1)
 	})
 }
 

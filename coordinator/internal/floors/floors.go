@@ -5,12 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -34,6 +37,7 @@ type unapplied struct {
 type effects interface {
 	Applied(ctx context.Context) (map[[2]int]uint64, error)
 	EventsAfter(ctx context.Context, origin, n int, after uint64, limit int) ([]record.Event, error)
+	Row(ctx context.Context, gid txn.Gid) (*engine.Row, error)
 }
 
 // Floors is the engine's, and no later than the oldest transaction whose effects are on their way. A slot with many of these, or with some
@@ -83,6 +87,10 @@ func lower(ctx context.Context, j effects, floors map[int]int64, chains ...[2]in
 		}
 		g.Go(func() error {
 			events, err := j.EventsAfter(gctx, at[0], at[1], have, unappliedMost)
+			oldest := int64(math.MaxInt64)
+			if err == nil && len(events) < unappliedMost {
+				oldest, err = oldestStart(gctx, j, events)
+			}
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -92,14 +100,31 @@ func lower(ctx context.Context, j effects, floors map[int]int64, chains ...[2]in
 			case err != nil:
 				return fmt.Errorf("what the copies lack: %w", err)
 			}
-			for i := range events {
-				t, timed := slot.TimeOf(string(events[i].Gid))
-				if has, held := floors[at[1]]; timed && held {
-					floors[at[1]] = min(has, t.UnixMilli())
-				}
+			if has, held := floors[at[1]]; held {
+				floors[at[1]] = min(has, oldest)
 			}
 			return nil
 		})
 	}
 	return g.Wait()
+}
+
+// oldestStart returns the earliest time of the events' transactions: that of a gid, or else the start in its row.
+func oldestStart(ctx context.Context, j effects, events []record.Event) (int64, error) {
+	oldest := int64(math.MaxInt64)
+	for i := range events {
+		gid := events[i].Gid
+		if t, timed := slot.TimeOf(string(gid)); timed {
+			oldest = min(oldest, t.UnixMilli())
+			continue
+		}
+		row, err := j.Row(ctx, gid)
+		if err != nil {
+			return 0, err
+		}
+		if row != nil && row.BegunAt > 0 { // An event without a row has no effect to apply.
+			oldest = min(oldest, row.BegunAt)
+		}
+	}
+	return oldest, nil
 }

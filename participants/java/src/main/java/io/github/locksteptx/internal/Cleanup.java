@@ -55,7 +55,9 @@ final class Cleanup {
         }
     }
 
-    void untimed(Duration keep) throws InterruptedException {
+    /** Skips the slots that may have an unfinished transaction as old as the rows. Half of {@code keep} allows for clock differences. */
+    void untimed(Map<Integer, Long> oldestUnfinished, Duration keep) throws InterruptedException {
+        long recent = System.currentTimeMillis() - keep.toMillis() / 2;
         // Rows that DTM wrote have no time. They are old if a later row is.
         String cutoff = "now() - INTERVAL '" + keep.toSeconds() + "' SECOND";
         long firstYoung = db.jdbc().queryForList("SELECT id FROM " + table + " WHERE create_time >= " + cutoff + " ORDER BY id LIMIT 1", Long.class)
@@ -71,7 +73,8 @@ final class Cleanup {
             if (page.isEmpty()) {
                 return;
             }
-            List<String> old = page.stream().map(Row::gid).filter(gid -> GidTime.of(gid).isEmpty()).distinct().toList();
+            List<String> old = page.stream().map(Row::gid)
+                    .filter(gid -> GidTime.of(gid).isEmpty() && oldestUnfinished.getOrDefault(Slots.of(gid), 0L) > recent).distinct().toList();
             if (!old.isEmpty() && raised.isEmpty()) {
                 raise(Slots.of(old.get(0)), 1); // Any floor tells a Go participant on these tables that rows may be missing.
             }

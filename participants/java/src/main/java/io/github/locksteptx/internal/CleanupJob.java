@@ -63,7 +63,7 @@ final class CleanupJob implements AutoCloseable {
                 shards.stores().require(null, false); // A floor in a restored database would refuse the replay of what it has lost.
                 Cleanup pass = new Cleanup(shard, deleted);
                 pass.timed(oldestUnfinished, settings.keep());
-                pass.untimed(settings.keepUntimed());
+                pass.untimed(oldestUnfinished, settings.keepUntimed());
             } catch (RuntimeException e) {
                 fail("database " + shard.name(), e);
                 complete = false;

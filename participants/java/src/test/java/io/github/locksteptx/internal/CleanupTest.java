@@ -63,14 +63,14 @@ class CleanupTest extends Applications {
         String unfinished = timed(5000, "a");
         String unreported = timed(10, "b");
         String young = timed(now - 1000, "c");
-        for (String gid : List.of("undated", "old", old, unfinished, unreported, young)) {
+        for (String gid : List.of("{c}undated", "{c}old", "{a}half-posted", old, unfinished, unreported, young)) {
             List.of("try", "confirm").forEach(op -> assertDone(call(context, gid, op, ONE)));
         }
-        List.of(open, "open", "just-ended").forEach(gid -> assertDone(call(context, gid, "try", ONE)));
+        List.of(open, "{c}open", "{c}just-ended").forEach(gid -> assertDone(call(context, gid, "try", ONE)));
         db.update("INSERT INTO " + table + " (gid, op) VALUES "
-                + IntStream.range(100, 701).mapToObj(n -> "('" + timed(n, "a") + "', 'cancel'), ('n" + n + "', 'cancel')").collect(Collectors.joining(",")));
-        db.update("UPDATE " + table + " SET create_time = CASE WHEN gid <> 'undated' THEN now() - INTERVAL '31' DAY END");
-        assertDone(call(context, "just-ended", "confirm", ONE));
+                + IntStream.range(100, 701).mapToObj(n -> "('" + timed(n, "a") + "', 'cancel'), ('{c}n" + n + "', 'cancel')").collect(Collectors.joining(",")));
+        db.update("UPDATE " + table + " SET create_time = CASE WHEN gid <> '{c}undated' THEN now() - INTERVAL '31' DAY END");
+        assertDone(call(context, "{c}just-ended", "confirm", ONE));
         assertThat(job.runOnce()).isFalse();
         assertThat(job.deleted()).isZero();
 
@@ -78,21 +78,21 @@ class CleanupTest extends Applications {
         answers.put("/2/v1/floors", "{\"floors\":{\"%d\":9000}}".formatted(Slots.of("a")));
         assertThat(job.runOnce()).isTrue();
         assertThat(db.queryForList("SELECT DISTINCT gid FROM " + table, String.class))
-                .containsExactlyInAnyOrder(open, unfinished, unreported, young, "open", "just-ended");
+                .containsExactlyInAnyOrder(open, unfinished, unreported, young, "{a}half-posted", "{c}open", "{c}just-ended");
         assertThat(job.deleted()).isEqualTo(2 * 601 + 6);
-        assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "old", "branch", "01"))).at("/0/kept_since_ms").asLong())
+        assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "{c}old", "branch", "01"))).at("/0/kept_since_ms").asLong())
                 .as("a recovery must not replay a cleaned branch").isBetween(now - Duration.ofDays(30).toMillis(), now - Duration.ofDays(29).toMillis());
         db.update("DELETE FROM " + table.replace(".barrier", ".lockstep_store") + " WHERE name = 'kept-since'");
-        assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "old", "branch", "01"))).at("/0/kept_since_ms").asLong())
+        assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "{c}old", "branch", "01"))).at("/0/kept_since_ms").asLong())
                 .as("an older release has left only a floor").isGreaterThanOrEqualTo(now);
         assertThat(job.runOnce()).isTrue();
         long cleanedAt = System.currentTimeMillis();
         Thread.sleep(2);
         assertThat(job.runOnce()).isTrue();
-        assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "old", "branch", "01"))).at("/0/kept_since_ms").asLong())
+        assertThat(RoutingTest.region(context, "inspect", List.of(Map.of("gid", "{c}old", "branch", "01"))).at("/0/kept_since_ms").asLong())
                 .as("later branches are not in doubt").isBetween(now, cleanedAt);
         assertThat(call(context, old, "try", ONE).status()).isEqualTo(409);
-        List.of(open, "open").forEach(gid -> assertDone(call(context, gid, "cancel", ONE)));
+        List.of(open, "{c}open").forEach(gid -> assertDone(call(context, gid, "cancel", ONE)));
         assertThat(db.queryForObject("SELECT held FROM wallet", Long.class)).isZero();
     }
 }
