@@ -15,12 +15,15 @@ import (
 func (s *Service) invariants(ctx context.Context, isHome func(string) bool) (branch.Invariants, error) {
 	payments, refunds := totals{"orders": {}, "buyers": {}, "merchants": {}}, totals{"orders": {}, "buyers": {}, "merchants": {}}
 	faulty := firstn.New[string](maxFaultyAccounts)
+	var excesses []overpaid
 	err := s.scan(ctx, "kind <> ?", []any{core.KindKey}, func(id string, a core.Account) {
 		var r report
 		if r.add(id, a); isHome(id) { // A replica can get a receipt before its payment.
 			r.addLost(id, a)
 		}
-		if len(r.Faults) > 0 {
+		if r.excess.amount > 0 {
+			excesses = append(excesses, overpaid{id, r.Faults, r.excess})
+		} else if len(r.Faults) > 0 {
 			faulty.Add(id, withoutCurrencies(strings.Join(r.Faults, "; ")))
 		}
 		switch kind, _, _ := core.SplitID(id); {
@@ -37,11 +40,23 @@ func (s *Service) invariants(ctx context.Context, isHome func(string) bool) (bra
 			refunds.add("orders", r.refunded, refunding)
 		}
 	})
+	if err != nil {
+		return branch.Invariants{}, err
+	}
+	for _, o := range excesses {
+		faults, _, err := s.standingFaults(ctx, o) // Without the advice, the text stays that of earlier releases.
+		if err != nil {
+			return branch.Invariants{}, err
+		}
+		if len(faults) > 0 {
+			faulty.Add(o.id, withoutCurrencies(strings.Join(faults, "; ")))
+		}
+	}
 	violations := maps.Collect(faulty.All())
 	if n := faulty.Omitted(); n > 0 {
 		violations["more accounts"] = fmt.Sprintf("%d more accounts have faults", n)
 	}
-	return branch.Invariants{Equations: map[string]map[string]branch.Total{"payments": payments, "refunds": refunds}, Violations: violations}, err
+	return branch.Invariants{Equations: map[string]map[string]branch.Total{"payments": payments, "refunds": refunds}, Violations: violations}, nil
 }
 
 type totals map[string]branch.Total

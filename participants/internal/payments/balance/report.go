@@ -47,6 +47,7 @@ type report struct {
 	page                         *reportPage
 	charged, refunded, refunding int64                  // according to the orders
 	orders                       map[string]orderTotals // by currency
+	excess                       excess                 // of the account that was added last
 }
 
 type orderTotals struct{ charged, refunded int64 }
@@ -105,16 +106,31 @@ func (s *Service) state(ctx context.Context, query url.Values) (*report, error) 
 	r := &report{Faults: []string{}, page: page}
 	r.clearLists()
 	faulty := firstn.New[[]string](maxFaultyAccounts)
+	var excesses []overpaid
 	err = s.scan(ctx, "kind <> ?", []any{core.KindKey}, func(id string, a core.Account) {
 		r.add(id, a)
 		r.addLost(id, a)
-		if len(r.Faults) > 0 {
+		if r.excess.amount > 0 {
+			excesses = append(excesses, overpaid{id, r.Faults, r.excess})
+		} else if len(r.Faults) > 0 {
 			faulty.Add(id, r.Faults)
-			r.Faults = []string{}
 		}
+		r.Faults, r.excess = []string{}, excess{}
 	})
 	if err != nil {
 		return nil, err
+	}
+	for _, o := range excesses {
+		faults, advice, err := s.standingFaults(ctx, o)
+		if err != nil {
+			return nil, err
+		}
+		if last := slices.Index(faults, o.excess.faults[len(o.excess.faults)-1]); last >= 0 {
+			faults[last] += advice
+		}
+		if len(faults) > 0 {
+			faulty.Add(o.id, faults)
+		}
 	}
 	r.Next = page.fill()
 	for _, faults := range faulty.All() {
@@ -171,8 +187,7 @@ func (r *report) add(id string, a core.Account) {
 		r.addOrder(core.PaymentPrefix+ref, a)
 	case kind == core.KindDeposit, kind == core.KindWithdrawal:
 		if made := a.Events.Where(func(e core.Event) bool { return e.Receipt == nil }); len(made) > 1 {
-			effect := map[string]string{core.KindDeposit: "credited", core.KindWithdrawal: "debited"}[kind]
-			r.fault("one %s number of %s was %s twice, by %s and %s", kind, owner, effect, made[0].Gid, made[1].Gid)
+			r.addRepeatedTransfer(kind, owner, made)
 		}
 	case opened == nil:
 	case kind == core.KindBuyer:
@@ -201,6 +216,21 @@ func (r *report) add(id string, a core.Account) {
 	}
 }
 
+// addRepeatedTransfer reports a deposit or withdrawal number that has several commits. The largest deposit counts as the intended one.
+func (r *report) addRepeatedTransfer(kind, owner string, made core.Events) {
+	const format = "one %s number of %s was %s twice, by %s and %s"
+	deposits := made.Where(func(e core.Event) bool { return e.Deposit != nil })
+	if len(deposits) < 2 {
+		r.fault(format, kind, owner, "debited", made[0].Gid, made[1].Gid)
+		return
+	}
+	var sum, largest int64
+	for _, e := range deposits {
+		sum, largest = sum+e.Deposit.Amount, max(largest, e.Deposit.Amount)
+	}
+	r.excessFault(deposits[0].Deposit.Account, sum-largest, "", format, kind, owner, "credited", made[0].Gid, made[1].Gid)
+}
+
 func (r *report) addLost(id string, a core.Account) {
 	_, ref, _ := core.SplitID(id)
 	for _, o := range a.LostPayments() {
@@ -218,12 +248,14 @@ func (r *report) addLost(id string, a core.Account) {
 func (r *report) addOrder(paymentID string, order core.Account) {
 	_, refunding := pendingAmounts(order)
 	r.refunding += refunding
-	paid := map[string]int64{}
+	paid, largest, repeated := map[string]int64{}, map[string]int64{}, int64(0)
 	for _, e := range order.Events.Where(func(e core.Event) bool { return e.Refund != nil }) {
 		if earlier, twice := paid[e.Refund.RefundNo]; twice {
-			r.fault("refund number %s of %s was paid twice, with %d and %s", e.Refund.RefundNo, paymentID, earlier, amountText(e.Refund.Amount, e.Refund.Currency))
+			repeated += min(largest[e.Refund.RefundNo], e.Refund.Amount) // The largest counts as the intended one.
+			r.excessFault(core.AccountID(core.KindBuyer, "", e.Refund.Buyer), repeated, e.Refund.Currency,
+				"refund number %s of %s was paid twice, with %d and %s", e.Refund.RefundNo, paymentID, earlier, amountText(e.Refund.Amount, e.Refund.Currency))
 		}
-		paid[e.Refund.RefundNo] = e.Refund.Amount
+		paid[e.Refund.RefundNo], largest[e.Refund.RefundNo] = e.Refund.Amount, max(largest[e.Refund.RefundNo], e.Refund.Amount)
 	}
 	for _, e := range order.RefundsWithoutPayment() {
 		r.fault("%s has refund %s of %s to buyer %s, but not its payment %s, so the refund is not booked; repeat that payment's original request",
@@ -237,7 +269,8 @@ func (r *report) addOrder(paymentID string, order core.Account) {
 		r.orders[currency] = orderTotals{r.orders[currency].charged + charge.Pay.Amount, r.orders[currency].refunded + charge.Pay.Amount - left}
 		r.charged, r.refunded = r.charged+charge.Pay.Amount, r.refunded+charge.Pay.Amount-left
 		if left < 0 {
-			r.fault("the refunds of %s exceed the payment by %s", paymentID, amountText(-left, currency))
+			r.excessFault(core.AccountID(core.KindBuyer, "", charge.Pay.Buyer), -left, currency,
+				"the refunds of %s exceed the payment by %s", paymentID, amountText(-left, currency))
 		} else if left > 0 && charge.Gid != order.Charge().Gid {
 			r.fault("%s has a second charge, %s, of which %s is not refunded yet", paymentID, charge.Gid, amountText(left, currency))
 		} else if charge.Gid != order.Charge().Gid && keepsStockOrPoints(order, charge) {

@@ -22,6 +22,9 @@ func (w Withdrawal) operation() Operation {
 	return Operation{Account: AccountID(KindWithdrawal, Digest([]string{kind, w.Number}), owner), Withdraw: &w}
 }
 
+// LogID names the account that logs the withdrawal's number.
+func (w Withdrawal) LogID() string { return w.operation().Account }
+
 func (w Withdrawal) accounts() []string { return w.operation().Accounts() }
 
 func (w Withdrawal) choose(r *Request) Action {
