@@ -142,7 +142,7 @@ func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, re
 		if s.audits[region] == nil {
 			continue
 		}
-		for _, compare := range []func(context.Context, string) error{s.fences, s.faults, s.lostReleases, s.barrierRows, s.transfers, s.accounts, s.blocks} {
+		for _, compare := range []func(context.Context, string) error{s.noteUnknownHolds, s.fences, s.faults, s.lostReleases, s.barrierRows, s.transfers, s.accounts, s.blocks} {
 			if err := compare(ctx, region); err != nil {
 				return nil, fmt.Errorf("in %s: %w", region, err)
 			}

@@ -139,6 +139,17 @@ func (r *Reconciler) judgeUnnamed(ctx context.Context, rep *Report, source place
 
 // notPosted returns the branches whose postings a database does not prove.
 func (r *Reconciler) notPosted(ctx context.Context, rep *Report, at place, branches []branchKey) (lacking []branchKey, _ error) {
+	found, err := r.inspectAt(ctx, rep, at, branches)
+	for i := range found {
+		if !found[i].Posted() {
+			lacking = append(lacking, branches[i])
+		}
+	}
+	return lacking, err
+}
+
+// inspectAt returns what a database has of each branch.
+func (r *Reconciler) inspectAt(ctx context.Context, rep *Report, at place, branches []branchKey) (all []inspected, _ error) {
 	for part := range slices.Chunk(branches, inspectAtOnce) {
 		question, err := json.Marshal(part)
 		if err != nil {
@@ -155,13 +166,9 @@ func (r *Reconciler) notPosted(ctx context.Context, rep *Report, at place, branc
 		if err != nil {
 			return nil, fmt.Errorf("inspect %s in %s: %w", at.participant, at.region, err)
 		}
-		for i := range part {
-			if !found[i].Posted() {
-				lacking = append(lacking, part[i])
-			}
-		}
+		all = append(all, found...)
 	}
-	return lacking, nil
+	return all, nil
 }
 
 // hasBeenPosted reports whether the region of a finding of class Unreplicated now has the posting.
