@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -73,9 +76,15 @@ func (v *Invoker) identify(ctx context.Context, endpoint string) (isReplicated, 
 	}
 	var report storecheck.Report
 	status, body, err = v.route(ctx, http.MethodPost, endpoint, route, request)
+	if err == nil && status == http.StatusInternalServerError {
+		err = fmt.Errorf("it could not read its database: %s", text(body))
+	}
 	isReplicated = err == nil && status == http.StatusOK && json.Unmarshal(body, &report) == nil && report.Identity.Region != ""
 	return isReplicated, !isReplicated, err
 }
+
+// temporaryStatuses may come from a proxy or a starting service, and so say nothing about that service.
+var temporaryStatuses = []int{http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
 
 // route requests one of a participant's routes over HTTP or gRPC.
 func (v *Invoker) route(ctx context.Context, method, endpoint, route string, body []byte) (status int, _ []byte, _ error) {
@@ -89,6 +98,9 @@ func (v *Invoker) route(ctx context.Context, method, endpoint, route string, bod
 	}
 	if registry.IsHTTP(endpoint) {
 		a, err := v.send(ctx, method, request.URL, http.Header{"User-Agent": {userAgent}}, body)
+		if err == nil && slices.Contains(temporaryStatuses, a.status) {
+			err = errors.New(a.code())
+		}
 		return a.status, a.body, err
 	}
 	response, err := v.RouteOverGRPC(endpoint, request)

@@ -56,14 +56,14 @@ func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuer
 		}
 	}
 	keeper, keeps := p.movable.(holdKeeper)
-	if !keeps || len(names) == 0 {
+	if !keeps {
 		return answer, nil
 	}
 	found, err := keeper.Confirmable(ctx, kept, names)
 	if err != nil {
 		return answer, err
 	}
-	answer.Held = found.Held
+	answer.Held, answer.AnyPosted = found.Held, found.AnyPosted
 	for n, report := range found.Branches {
 		if report.Verdict == protocol.HoldMatches || report.Verdict == protocol.HoldPosted {
 			if report.Changes, err = encodedChanges(keeper, names[n], kept.Branches[n].Payload); err != nil {

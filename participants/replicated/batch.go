@@ -140,6 +140,9 @@ func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
 		if call.Op == barrier.OpCancel { // The branch has a stray try, or the barrier would have stopped it.
 			return fmt.Errorf("%w: branch %s of %s is already posted", barrier.ErrContradiction, e.Branch, e.Gid)
 		}
+		if call.Op == barrier.OpTry && !call.Apply {
+			return b.store.requireSameHold(b.entries[e.key()], e)
+		}
 		return nil
 	}
 	before := b.entries[e.key()]

@@ -37,11 +37,11 @@ func (s *store) Confirmable(ctx context.Context, query protocol.CommitQuery, nam
 		return answer, fmt.Errorf("begin to read the holds of %s: %w", query.Gid, err)
 	}
 	defer func() { err = errors.Join(err, tx.Rollback()) }()
-	homes, err := s.barrier.AreHome(ctx, tx, slots)
+	homes, err := s.barrier.AreHome(ctx, tx, append(slots, barrier.SlotOf(query.Gid))) // The list must not be empty.
 	if err != nil {
 		return answer, err
 	}
-	stored, err := s.entries(ctx, tx, keys)
+	stored, err := s.entries(ctx, tx, append(keys, barrier.BranchKey{Gid: query.Gid}))
 	if err != nil {
 		return answer, fmt.Errorf("read the holds of %s: %w", query.Gid, err)
 	}
@@ -56,6 +56,7 @@ func (s *store) Confirmable(ctx context.Context, query protocol.CommitQuery, nam
 		if e := stored[k]; e.State == pending && !e.damaged {
 			answer.Held = append(answer.Held, k.Branch)
 		}
+		answer.AnyPosted = answer.AnyPosted || stored[k].State == posted
 	}
 	return answer, nil
 }
@@ -97,7 +98,7 @@ func judgeHold(stored, want entry, isHome bool, routedBy int) protocol.HoldRepor
 	case stored.State == voided:
 		return report(protocol.HoldMissing, "its hold was cancelled")
 	case stored.folded:
-		return report(protocol.HoldPosted, "it was posted before")
+		return report(protocol.HoldMissing, "an earlier transaction with this gid has posted it")
 	case !stored.isFor(want) || stored.Payload != want.Payload:
 		return report(protocol.HoldMissing, "%s", triedOtherwise(stored))
 	case stored.State == posted:
@@ -127,11 +128,13 @@ func (s *store) CheckRepeatedTry(ctx context.Context, name string, k barrier.Bra
 	return s.requireSameHold(stored[k], want)
 }
 
-// requireSameHold fails a try whose branch is held for another request. Its success would lead to a commit that cannot be confirmed.
+// requireSameHold fails a try whose branch is held or posted for another request. Its success would lead to a commit that cannot be confirmed.
 // The error is no refusal, because a failed region may have committed that other request.
 func (s *store) requireSameHold(stored, want entry) error {
-	mustBeExact := s.strictTries || plans.Has([]byte(want.Payload))
-	if stored.State != pending || stored.damaged || stored.isFor(want) && (!mustBeExact || stored.Payload == want.Payload) {
+	isPlanned := plans.Has([]byte(want.Payload))
+	mustBeExact := stored.State == pending && (s.strictTries || isPlanned)
+	isComparable := stored.State == pending || stored.State == posted && !stored.folded && !isPlanned // See requirePostedPlan.
+	if !isComparable || stored.damaged || stored.isFor(want) && (!mustBeExact || stored.Payload == want.Payload) {
 		return nil
 	}
 	return fmt.Errorf("%w: branch %s of %s: %s", barrier.ErrInvalid, want.Branch, want.Gid, triedOtherwise(stored))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -61,7 +62,7 @@ func judgeStray(table *registry.Table, database string, h listedHold, stored *en
 		b, n := &s.Branches[i], slot.Of(h.Gid)
 		p, _ := table.SplitDatabase(b.Confirm, b.Account, b.Payload, n)
 		isStoredHere = p != nil && p.Name == database
-		isStoredExactly = isStoredHere && table.AccountSlot(b.Confirm, b.Account, b.Payload, n) == slot.Of(h.Account)
+		isStoredExactly = isStoredHere && b.Two.Status != txn.OpSkipped && table.AccountSlot(b.Confirm, b.Account, b.Payload, n) == slot.Of(h.Account)
 		if p == nil && s.Phase.Commit() { // Its address may be another name of this database.
 			return leaveHold
 		}
@@ -115,7 +116,7 @@ func (p *Place) ReleaseStrays(ctx context.Context, mine func(n int) bool, do fun
 			sweep.epochs, sweep.judged, listedAt = epochs, map[string]string{}, time.Now()
 		}
 		if epochs != ([slot.Count]slot.Epoch{}) {
-			sweep.run(ctx, table, owners)
+			sweep.run(ctx, table)
 		}
 	}
 }
@@ -129,22 +130,46 @@ type straySweep struct {
 	judged map[string]string
 }
 
-func (s *straySweep) run(ctx context.Context, table *registry.Table, owners *slot.Map) {
+// sweptDatabase is a database of package replicated, which ties each hold to one try, in a region that owns slots.
+type sweptDatabase struct{ name, region, endpoint string }
+
+func (s *straySweep) databases(table *registry.Table) (all []sweptDatabase) {
+	owners := s.owners.Load()
 	for _, participant := range table.Replicated() {
-		if participant.Can == nil || !participant.Can.History { // Only package replicated ties each hold to one try.
+		if participant.Can == nil || !participant.Can.History {
 			continue
 		}
 		for _, database := range participant.Databases() {
 			for region, endpoint := range database.Endpoints {
-				if !slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Region == region }) {
-					continue
-				}
-				if err := s.sweepDatabase(ctx, table, database.Name, endpoint); err != nil && ctx.Err() == nil {
-					s.cfg.Log.Debug("could not look for stray holds; retrying", "participant", database.Name, "region", region, "err", err)
+				if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Region == region }) {
+					all = append(all, sweptDatabase{database.Name, region, endpoint})
 				}
 			}
 		}
 	}
+	return all
+}
+
+func (s *straySweep) run(ctx context.Context, table *registry.Table) {
+	for _, d := range s.databases(table) {
+		if err := s.sweepDatabase(ctx, table, d.name, d.endpoint); err != nil && ctx.Err() == nil {
+			s.cfg.Log.Debug("could not look for stray holds; retrying", "participant", d.name, "region", d.region, "err", err)
+		}
+	}
+}
+
+// isPostedAnywhere looks for proof that somebody has committed a gid. A participant that is too old to say counts as such proof.
+func (s *straySweep) isPostedAnywhere(ctx context.Context, table *registry.Table, gid string) (bool, error) {
+	for _, d := range s.databases(table) {
+		var answer protocol.CommitAnswer
+		err := protocol.Client{HTTP: s.cfg.HTTP, Endpoint: d.endpoint}.Post(ctx, protocol.Confirmable, protocol.CommitQuery{Gid: gid, Branches: []protocol.QueriedBranch{}}, &answer)
+		if answer.AnyPosted || protocol.HasStatus(err, http.StatusNotFound) {
+			return true, nil
+		} else if err != nil {
+			return false, fmt.Errorf("ask %s in %s for its postings: %w", d.name, d.region, err)
+		}
+	}
+	return false, nil
 }
 
 func (s *straySweep) sweepDatabase(ctx context.Context, table *registry.Table, database, endpoint string) error {
@@ -182,6 +207,9 @@ func (s *straySweep) settle(ctx context.Context, table *registry.Table, database
 	}
 	action := judgeStray(table, database, h, &stored, time.Now())
 	if action == abortUnknown {
+		if isPosted, err := s.isPostedAnywhere(ctx, table, h.Gid); isPosted || err != nil { // Its record was lost, which is drift.
+			return isPosted, err
+		}
 		if stored, err = s.abortUnknown(ctx, gid, h.Branch); err != nil || !stored.State.Phase.Finished() {
 			return false, err
 		}

@@ -20,6 +20,7 @@ type Change struct {
 }
 
 // CommitQuery asks a database, on the route Confirmable, about the branches of one transaction that will be confirmed there.
+// Without branches, it asks only for Held and AnyPosted.
 type CommitQuery struct {
 	Gid      string          `json:"gid"`
 	Branches []QueriedBranch `json:"branches"`
@@ -41,6 +42,8 @@ type CommitAnswer struct {
 	Branches []HoldReport `json:"branches"`
 	// Held names every branch of the transaction that has a hold in this database, as far as the participant can list them.
 	Held []string `json:"held,omitempty"`
+	// AnyPosted means that this database has posted a branch of the transaction.
+	AnyPosted bool `json:"any_posted,omitempty"`
 }
 
 // HoldReport says whether a branch's confirm would succeed.

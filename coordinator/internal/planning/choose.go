@@ -71,6 +71,13 @@ func (s *submission) planRepeat(ctx context.Context, owners *slot.Map, used []js
 	if i := firstChanged(used, made); i >= 0 {
 		return conflictError{branch: s.branches[i].ID}
 	}
+	for i, b := range s.branches {
+		if s.clientTries && isMissing(used[i]) { // Its home refuses a try that has no promise. The commit compares the plans.
+			if _, err := s.newPlan(ctx, b, owners, true); err != nil {
+				return err
+			}
+		}
+	}
 	return s.attach(made)
 }
 

@@ -217,3 +217,24 @@ func TestAnAliasIsLookedForBelowTheRegisteredPaths(t *testing.T) {
 		}
 	}
 }
+
+func TestARepeatOfAPartlyPostedCommitIsNotAborted(t *testing.T) {
+	s := &txn.State{Branches: []txn.Branch{{ID: "debit"}, {ID: "credit"}}}
+	h := &home{participant: &registry.Participant{Name: "r"}, branches: []int{0, 1}}
+	h.answer.Branches = []protocol.HoldReport{{Verdict: protocol.HoldPosted}, {Verdict: protocol.HoldMissing}}
+	err := judgeHolds(s, []*home{h}, true)
+	if _, mustAbort := errors.AsType[unconfirmableError](err); err == nil || mustAbort {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestAnUnregisteredDebitIsFoundInAnotherRegion(t *testing.T) {
+	f, east := newReplicatedFixture(t), newReplicatedFixture(t)
+	endpoint := func(f *replicatedFixture) string { return f.planner.Participants().Named("r").Endpoints["west"] }
+	table := registry.NewTable([]registry.Participant{{Name: "r", Placement: registry.Replicated, Endpoints: map[string]string{"west": endpoint(f), "east": endpoint(east)}}})
+	f.planner.Participants = func() *registry.Table { return table }
+	f.owners[slot.Of("g")+1].Region = "east"
+	f.holds["credit"], east.holds["debit"] = held(""), held("")
+	f.store(branchAt("credit", "lockstep://r/earn"))
+	f.wantError(commitEvent, true, `branch "debit" cannot be confirmed: it was tried, but never registered`)
+}

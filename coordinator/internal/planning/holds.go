@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/protocol"
@@ -17,9 +18,13 @@ import (
 
 // This file asks the homes of a transaction's accounts for its holds, and judges their answers.
 
+// otherDatabasesPatience limits what a silent region adds to a commit that has no branch there.
+const otherDatabasesPatience = time.Second
+
 // home is a database that will get some of a transaction's confirms.
 type home struct {
-	participant, region, endpoint string
+	participant      *registry.Participant
+	region, endpoint string
 	// branches are indexes into the transaction's, in the order of query.Branches.
 	branches []int
 	query    protocol.CommitQuery
@@ -39,12 +44,49 @@ func (p *Planner) checkCommit(ctx context.Context, table *registry.Table, s *txn
 	}
 	owners := p.Owners()
 	homes := homesOf(table, owners, s)
+	p.askHomes(ctx, homes)
+	owner := owners[slot.Of(string(s.Gid))]
+	mayRepeatLost := owner.Lost != 0 || owner.Seal != nil
+	if err := judgeHolds(s, homes, mayRepeatLost); err != nil {
+		return err
+	}
+	others := otherDatabases(table, owners, homes)
+	ctx, cancel := context.WithTimeout(ctx, otherDatabasesPatience)
+	defer cancel()
+	p.askHomes(ctx, others)
+	for _, h := range others {
+		if h.err != nil { // No branch is there, so it must not stop the commit.
+			p.Log.Debug("could not look for unregistered holds", "gid", s.Gid, "participant", h.participant.Name, "region", h.region, "err", h.err)
+		}
+	}
+	return judgeHolds(s, slices.Concat(homes, slices.DeleteFunc(others, func(h *home) bool { return h.err != nil })), mayRepeatLost)
+}
+
+func (p *Planner) askHomes(ctx context.Context, homes []*home) {
 	var all sync.WaitGroup
 	for _, h := range homes {
 		all.Go(func() { h.answer, h.err = p.askHome(ctx, h) })
 	}
 	all.Wait()
-	return judgeHolds(s, homes, owners[slot.Of(string(s.Gid))].Forced())
+}
+
+// otherDatabases returns those that may hold a debit which the client has tried and not registered. Its credit would commit alone.
+// That is impossible if the service declares a quantity, or makes plans and so refuses such a try.
+func otherDatabases(table *registry.Table, owners *slot.Map, homes []*home) (others []*home) {
+	for _, h := range homes {
+		if len(h.answer.Held) == 0 || h.answer.Branches[0].Changes != "" || makesPlans(h.participant) {
+			continue
+		}
+		for _, database := range table.Named(h.participant.Name).Databases() {
+			for region, endpoint := range database.Endpoints {
+				isAsked := slices.ContainsFunc(slices.Concat(homes, others), func(other *home) bool { return other.endpoint == endpoint })
+				if !isAsked && slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Region == region }) {
+					others = append(others, &home{participant: h.participant, region: region, endpoint: endpoint, query: protocol.CommitQuery{Gid: h.query.Gid, Branches: []protocol.QueriedBranch{}}})
+				}
+			}
+		}
+	}
+	return others
 }
 
 func (p *Planner) checkStoredAddresses(ctx context.Context, table *registry.Table, b *txn.Branch) error {
@@ -75,10 +117,10 @@ func homesOf(table *registry.Table, owners *slot.Map, s *txn.State) (homes []*ho
 		n := table.AccountSlot(b.Confirm, b.Account, b.Payload, slot.Of(string(s.Gid)))
 		region := owners[n].Region
 		endpoint := participant.DatabaseOf(n).Endpoints[region]
-		at := slices.IndexFunc(homes, func(h *home) bool { return h.participant == participant.Name && h.endpoint == endpoint })
+		at := slices.IndexFunc(homes, func(h *home) bool { return h.participant.Name == participant.Name && h.endpoint == endpoint })
 		if at < 0 {
 			at = len(homes)
-			homes = append(homes, &home{participant: participant.Name, region: region, endpoint: endpoint, query: protocol.CommitQuery{Gid: string(s.Gid)}})
+			homes = append(homes, &home{participant: participant, region: region, endpoint: endpoint, query: protocol.CommitQuery{Gid: string(s.Gid)}})
 		}
 		h := homes[at]
 		h.branches = append(h.branches, i)
@@ -88,8 +130,8 @@ func homesOf(table *registry.Table, owners *slot.Map, s *txn.State) (homes []*ho
 }
 
 func (p *Planner) askHome(ctx context.Context, h *home) (answer protocol.CommitAnswer, _ error) {
-	if !registry.IsHTTP(h.endpoint) {
-		return answer, errors.New("it has no HTTP endpoint")
+	if h.endpoint == "" {
+		return answer, errors.New("it has no endpoint there")
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -110,8 +152,8 @@ func isUnserved(err error) bool {
 
 // askOlderHome reads the barrier of a participant that cannot compare holds. It shows whether a try has succeeded, but not its payload.
 func (p *Planner) askOlderHome(ctx context.Context, client protocol.Client, h *home) (answer protocol.CommitAnswer, _ error) {
-	if _, wasWarned := p.warned.LoadOrStore(h.participant, true); !wasWarned {
-		p.Log.Warn("a replicated participant does not serve "+protocol.Confirmable+", so commits cannot compare its holds with their branches; upgrade it", "participant", h.participant)
+	if _, wasWarned := p.warned.LoadOrStore(h.participant.Name, true); !wasWarned {
+		p.Log.Warn("a replicated participant does not serve "+protocol.Confirmable+", so commits cannot compare its holds with their branches; upgrade it", "participant", h.participant.Name)
 	}
 	keys := make([]protocol.BranchKey, len(h.branches))
 	for i, b := range h.query.Branches {
@@ -119,7 +161,7 @@ func (p *Planner) askOlderHome(ctx context.Context, client protocol.Client, h *h
 		answer.Branches = append(answer.Branches, protocol.HoldReport{Verdict: protocol.HoldMatches})
 	}
 	found, err := client.Inspect(ctx, keys)
-	if isUnserved(err) {
+	if mustServeIt := h.participant.Can != nil && h.participant.Can.Tries; isUnserved(err) && !mustServeIt {
 		return answer, nil
 	}
 	for i, in := range found {
@@ -132,29 +174,40 @@ func (p *Planner) askOlderHome(ctx context.Context, client protocol.Client, h *h
 	return answer, err
 }
 
-// judgeHolds decides a commit from the answers of its homes. mayRepeatLost means that a failed region may have committed the same gid.
+// judgeHolds decides a commit from the answers of its homes. mayRepeatLost means that the slot has moved, so a failed region may have committed the same gid.
 //
 // Outside that case, a posted branch belongs to an earlier transaction with this gid. Its confirm would change nothing,
 // while the other branches were posted. It may also belong to a concurrent copy of the commit, whose decision then stands.
 func judgeHolds(s *txn.State, homes []*home, mayRepeatLost bool) error {
+	err := judgeReports(s, homes, mayRepeatLost)
+	isPartlyPosted := mayRepeatLost && slices.ContainsFunc(homes, func(h *home) bool {
+		return slices.ContainsFunc(h.answer.Branches, func(report protocol.HoldReport) bool { return report.Verdict == protocol.HoldPosted })
+	})
+	if _, mustAbort := errors.AsType[unconfirmableError](err); mustAbort && isPartlyPosted { // The client can still make the missing try.
+		return fmt.Errorf("%s, and a failed region has already posted another branch", err.Error())
+	}
+	return err
+}
+
+func judgeReports(s *txn.State, homes []*home, mayRepeatLost bool) error {
 	var unknown error
 	branches := slices.Clone(s.Branches)
 	for _, h := range homes {
 		if h.err != nil {
-			unknown = cmp.Or(unknown, fmt.Errorf("branch %q: %s in %s: %w", h.query.Branches[0].ID, h.participant, h.region, h.err))
+			unknown = cmp.Or(unknown, fmt.Errorf("branch %q: %s in %s: %w", h.query.Branches[0].ID, h.participant.Name, h.region, h.err))
 			continue
 		}
 		for n, report := range h.answer.Branches {
 			b := &branches[h.branches[n]]
 			switch {
 			case report.Verdict == protocol.HoldMatches, report.Verdict == protocol.HoldPosted && mayRepeatLost:
-				b.Report = txn.Report{Participant: h.participant, Changes: report.Changes}
+				b.Report = txn.Report{Participant: h.participant.Name, Changes: report.Changes}
 			case report.Verdict == protocol.HoldPosted:
 				return unconfirmable(b.ID, "an earlier transaction with this gid has posted it")
 			case report.Verdict == protocol.HoldMissing:
 				return unconfirmable(b.ID, report.Detail)
 			default:
-				unknown = cmp.Or(unknown, fmt.Errorf("branch %q: %s in %s: %s", string(b.ID), h.participant, h.region, report.Detail))
+				unknown = cmp.Or(unknown, fmt.Errorf("branch %q: %s in %s: %s", string(b.ID), h.participant.Name, h.region, report.Detail))
 			}
 		}
 		for _, id := range h.answer.Held {

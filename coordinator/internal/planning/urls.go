@@ -18,8 +18,17 @@ import (
 
 func makesPlans(p *registry.Participant) bool { return p != nil && p.Can != nil && p.Can.Plans }
 
+// isReplicated leaves out a participant with a gRPC endpoint, at which no apply can be sent.
 func isReplicated(p *registry.Participant) bool {
-	return p != nil && p.EffectivePlacement() == registry.Replicated
+	if p == nil || p.EffectivePlacement() != registry.Replicated {
+		return false
+	}
+	for _, endpoint := range p.Endpoints {
+		if !registry.IsHTTP(endpoint) {
+			return false
+		}
+	}
+	return true
 }
 
 // urlRules are the rules for the branches of one request.
