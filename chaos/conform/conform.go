@@ -198,6 +198,8 @@ func event(kind string, raw json.RawMessage) (txn.Event, error) {
 		return as[txn.Resolve](raw)
 	case "txn.WaiveCancels":
 		return as[txn.WaiveCancels](raw)
+	case "txn.Correct":
+		return as[txn.Correct](raw)
 	case "txn.Stop":
 		return as[txn.Stop](raw)
 	case "txn.Retry":

@@ -42,9 +42,10 @@ const carelessTopology = `participants:
 
 // carelessRun sends scripts to a deployment, and remembers what it was told.
 type carelessRun struct {
-	t         *testing.T
-	addresses map[string]string
-	http      *http.Client
+	t             *testing.T
+	lockstep, dir string
+	addresses     map[string]string
+	http          *http.Client
 	// regions are those that the client may use. phase is odd while a region is being lost or returned.
 	regions atomic.Pointer[[]string]
 	phase   atomic.Int64
@@ -57,7 +58,8 @@ type carelessRun struct {
 	correct int
 }
 
-func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
+// startCarelessRun starts both services in two regions, and opens their accounts.
+func startCarelessRun(t *testing.T) *carelessRun {
 	lockstep, _, _ := programs(t)
 	dir, example, topology := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "credits"), filepath.Join(t.TempDir(), "topology.yaml")
 	if out, err := build.ForTest("-o", example, "../../participants/replicated/example").CombinedOutput(); err != nil {
@@ -67,17 +69,14 @@ func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
 	noError(t, err)
 	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python), 0o600))
 	addresses, stop := startDev(t, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology})
-	defer stop()
-	r := &carelessRun{t: t, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second}, acknowledged: map[string]bool{}}
-	r.regions.Store(&devRegions)
-	operate := func(command string) (string, error) {
-		return output(t.Context(), lockstep, append(strings.Fields(command), "--context", filepath.Join(dir, "regions.yaml"))...)
-	}
-	defer func() {
+	r := &carelessRun{t: t, lockstep: lockstep, dir: dir, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second}, acknowledged: map[string]bool{}}
+	t.Cleanup(func() {
 		if t.Failed() {
-			r.logFindings(operate("drift plan"))
+			r.logFindings(r.operate("drift", "plan"))
 		}
-	}()
+		stop()
+	})
+	r.regions.Store(&devRegions)
 	for _, service := range carelessServices {
 		for _, account := range carelessAccounts {
 			r.await("an account is opened", func() string {
@@ -90,17 +89,44 @@ func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
 	}
 	r.await("the accounts are in both regions", func() string { return r.differences(nil) })
 
+	return r
+}
+
+func (r *carelessRun) operate(args ...string) (string, error) {
+	return output(context.WithoutCancel(r.t.Context()), r.lockstep, append(args, "--context", filepath.Join(r.dir, "regions.yaml"))...)
+}
+
+func (r *carelessRun) loseEast() {
+	r.regions.Store(&[]string{"west"})
+	_, err := AskDev(r.t.Context(), r.dir, DevRequest{Region: "east", AtRisk: "allow"})
+	noError(r.t, err)
+}
+
+func (r *carelessRun) returnEast() {
+	_, err := AskDev(r.t.Context(), r.dir, DevRequest{Region: "east", Return: true})
+	noError(r.t, err)
+	r.regions.Store(&devRegions)
+}
+
+// awaitLevel waits until both regions have exactly these changes, and Lockstep itself finds nothing wrong.
+func (r *carelessRun) awaitLevel(changes map[string]int64) {
+	r.t.Helper()
+	r.await("the accounts have what was committed, and no holds", func() string { return r.differences(changes) })
+	for _, command := range []string{"drift verify", "region status --check"} {
+		r.await(command, func() string {
+			if out, err := r.operate(strings.Fields(command)...); err != nil {
+				return fmt.Sprint(out, err)
+			}
+			return ""
+		})
+	}
+}
+
+func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
+	r := startCarelessRun(t)
 	r.transfer(0, nil)
-	r.transfer(1, func() {
-		r.regions.Store(&[]string{"west"})
-		_, err := AskDev(t.Context(), dir, DevRequest{Region: "east", AtRisk: "allow"})
-		noError(t, err)
-	})
-	r.transfer(2, func() {
-		_, err := AskDev(t.Context(), dir, DevRequest{Region: "east", Return: true})
-		noError(t, err)
-		r.regions.Store(&devRegions)
-	})
+	r.transfer(1, r.loseEast)
+	r.transfer(2, r.returnEast)
 
 	var committed map[string]int64
 	var commits int
@@ -108,15 +134,7 @@ func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
 		committed, commits, problem = r.outcomes()
 		return problem
 	})
-	r.await("the accounts have what was committed, and no holds", func() string { return r.differences(committed) })
-	for _, command := range []string{"drift verify", "region status --check"} {
-		r.await(command, func() string {
-			if out, err := operate(command); err != nil {
-				return fmt.Sprint(out, err)
-			}
-			return ""
-		})
-	}
+	r.awaitLevel(committed)
 	if r.correct == 0 || commits <= r.correct || commits == len(r.scripts) {
 		t.Error("the run has not covered correct transfers, harmless mistakes and harmful ones")
 	}

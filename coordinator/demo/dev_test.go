@@ -21,13 +21,14 @@ func noError(t *testing.T, err error) {
 // startDev runs lockstep dev until it is ready.
 func startDev(t *testing.T, c DevConfig) (addresses map[string]string, stop func()) {
 	t.Helper()
-	ctx, cancel := context.WithCancel(t.Context())
+	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // A cleanup may still use the deployment.
 	out, ended := &lines{}, make(chan error, 1)
 	c.Out = out
 	go func() { ended <- Dev(ctx, c) }()
 	for !strings.Contains(out.String(), "Ready.") {
 		select {
 		case err := <-ended:
+			cancel()
 			t.Fatalf("%v\n%s", err, out)
 		case <-time.After(20 * time.Millisecond):
 		}

@@ -101,6 +101,12 @@ func encode(r engine.Request) (*peerpb.DoRequest, error) {
 		out.Event = &peerpb.DoRequest_EndWorkflow{EndWorkflow: &peerpb.EndWorkflow{Commit: e.Commit, Reason: e.Reason, Result: e.Result}}
 	case txn.Abort:
 		out.Event = &peerpb.DoRequest_Abort{Abort: &peerpb.Abort{Mode: uint32(e.Mode), Reason: e.Reason}}
+	case txn.Correct:
+		addresses := map[string]string{}
+		for id, address := range e.Addresses {
+			addresses[string(id)] = address
+		}
+		out.Event = &peerpb.DoRequest_Correct{Correct: &peerpb.Correct{Addresses: addresses}}
 	case txn.Stop:
 		out.Event = &peerpb.DoRequest_Stop{Stop: &peerpb.Empty{}}
 	case txn.Retry:
@@ -161,6 +167,12 @@ func decode(in *peerpb.DoRequest) (r engine.Request, err error) {
 	case *peerpb.DoRequest_Abort:
 		err = checkMode(e.Abort.GetMode(), true)
 		r.Event = txn.Abort{Mode: txn.Mode(e.Abort.GetMode()), Reason: e.Abort.GetReason()}
+	case *peerpb.DoRequest_Correct:
+		addresses := map[txn.BranchID]string{}
+		for id, address := range e.Correct.GetAddresses() {
+			addresses[txn.BranchID(id)] = address
+		}
+		r.Event = txn.Correct{Addresses: addresses}
 	case *peerpb.DoRequest_Stop:
 		r.Event = txn.Stop{}
 	case *peerpb.DoRequest_Retry:

@@ -128,6 +128,9 @@ func decodeState(c *recordpb.Closed, p *recordpb.Progress, s *txn.State) error {
 		}
 		bp := p.Branches[i]
 		s.Branches[i].Result = bp.GetResult()
+		if bp.GetCorrected() {
+			s.ReplaceSecondURL(i, bp.GetCorrectedUrl())
+		}
 		s.Branches[i].Report = txn.Report{Participant: string(bp.GetParticipant()), Changes: string(bp.GetChanges())}
 		if s.Branches[i].One, err = opFromPB(bp.GetOne()); err != nil {
 			return err

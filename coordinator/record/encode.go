@@ -115,7 +115,7 @@ func encodeClosed(s *txn.State) ([]byte, error) {
 	e.shut(at)
 	for i := range s.Branches {
 		at := e.open(8)
-		e.branch(&s.Branches[i])
+		e.branch(s.AsDecided(i))
 		e.shut(at)
 	}
 	for i := range s.Steps {
@@ -199,6 +199,10 @@ func encodeProgress(s *txn.State, tl *Timeline) ([]byte, error) {
 		e.data(3, br.Result)
 		e.data(4, []byte(br.Report.Participant))
 		e.data(5, []byte(br.Report.Changes))
+		if br.Replaced != "" {
+			e.bool(6, true)
+			e.text(7, s.SecondURL(i))
+		}
 		e.shut(at)
 	}
 	for i := range tl.Attempts {

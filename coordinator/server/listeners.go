@@ -265,6 +265,7 @@ func (s *Server) adminRoutes() *http.ServeMux {
 	mux.HandleFunc("POST /v1/authorize", func(http.ResponseWriter, *http.Request) {}) // the guard's answer is the result
 	s.mountJournalLoss(mux)
 	mux.HandleFunc("GET "+backup.SnapshotPath, s.serveSnapshot)
+	s.mountEnding(mux)
 	s.mountRegions(mux)
 	s.mountParticipantStores(mux)
 	s.mountControl(mux)

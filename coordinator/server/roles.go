@@ -11,6 +11,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/dtmwire"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/backup"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/ending"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/nativehttp"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
@@ -81,7 +82,7 @@ func (s *Server) strictRole(r *http.Request, role auth.Role) auth.Role {
 // unauditedPosts either change nothing or write a more detailed audit line themselves.
 var unauditedPosts = []string{
 	"/v1/authorize", "/v1/region/reached", "/v1/drift/known", "/v1/drift/branches", "/v1/drift/forgotten", "/v1/drift/lost", "/v1/drift/since",
-	"/v1/transaction/retry", "/v1/transaction/stop", "/v1/transaction/resolve", "/v1/adopt", "/v1/region/canary", "/v1/region/unstop",
+	"/v1/transaction/retry", "/v1/transaction/stop", "/v1/transaction/resolve", ending.Path, "/v1/adopt", "/v1/region/canary", "/v1/region/unstop",
 	participantstore.PositionsPath, storerecovery.Path, journalguard.Path, settlement.PostingsPath, settlement.ReplicatedPath, settlement.OverrulePath, settlement.WaivePath,
 }
 

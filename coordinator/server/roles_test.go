@@ -33,7 +33,7 @@ var admitted = map[string]string{
 	"viewer operator admin": `/ /v1/ /debug/clock/ GET:/metrics /api/metrics GET:/v1/control/any POST:/v1/control/any
 		GET:/v1/transactions GET:/v1/transaction GET:/v1/transaction/resolvable GET:/v1/status GET:/v1/slots GET:/v1/activity GET:/v1/floors GET:/v1/floors/held
 		GET:/v1/journal/loss GET:/v1/region/applied GET:/v1/region/holds GET:/v1/region/health GET:/v1/region/paths GET:/v1/region/accounts GET:/v1/region/status GET:/v1/region/stores GET:/v1/region/participant-stores GET:/v1/region/epochs GET:/v1/region/heads GET:/v1/region/exposure
-		GET:/v1/drift/outbox GET:/v1/drift/sums GET:/v1/drift/prints GET:/v1/drift/heads GET:/v1/drift/checksums GET:/v1/drift/reach
+		GET:/v1/transaction/end GET:/v1/drift/outbox GET:/v1/drift/sums GET:/v1/drift/prints GET:/v1/drift/heads GET:/v1/drift/checksums GET:/v1/drift/reach
 		/debug/pprof/ /debug/pprof/profile /debug/pprof/symbol /debug/pprof/trace Health/List ServerReflection/ServerReflectionInfo`,
 	"operator admin": `POST:forceStop GET:resetCronTime POST:resetNextCronTime GET:subscribe GET:unsubscribe DELETE:topic/{name} GET:scanKV GET:queryKV
 		Dtm/Subscribe Dtm/Unsubscribe Dtm/DeleteTopic
@@ -43,7 +43,7 @@ var admitted = map[string]string{
 		POST:/v1/region/reached POST:/v1/region/canary POST:/v1/region/unstop POST:/v1/region/give-up POST:/v1/region/freeze POST:/v1/region/divergence/settle
 		POST:/v1/region/divergence/postings POST:/v1/region/divergence/replicated POST:/v1/region/divergence/overrule POST:/v1/region/divergence/waive
 		POST:/v1/drift/forgotten POST:/v1/drift/publish POST:/v1/drift/lost POST:/v1/drift/restore POST:/v1/drift/since POST:/v1/drift/known POST:/v1/drift/branches`,
-	"admin": "GET:/v1/backup/etcd POST:/v1/adopt POST:/debug/clock/advance /debug/pprof/cmdline",
+	"admin": "GET:/v1/backup/etcd POST:/v1/transaction/end POST:/v1/adopt POST:/debug/clock/advance /debug/pprof/cmdline",
 	"":      "Peer/Do Peer/ListLive",
 }
 

@@ -133,6 +133,8 @@ type Branch struct {
 	Result []byte
 	// Report came with the answer to its try. It is kept only until the decision.
 	Report Report
+	// Replaced is the decided address of its confirm or cancel, if an operator has corrected or voided that; see Correct.
+	Replaced string
 	// One is the forward call of phase one, Two the call after the decision.
 	One OpState
 	Two OpState

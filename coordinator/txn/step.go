@@ -41,6 +41,9 @@ func Step(s State, ev Event) (State, []Effect, error) {
 	case Resolve:
 		w.at, w.epoch = e.At, e.Epoch
 		err = w.resolve(e)
+	case Correct:
+		w.at, w.epoch = e.At, e.Epoch
+		err = w.correct(e)
 	case Stop:
 		w.at, w.epoch = e.At, e.Epoch
 		err = w.stop()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/ending"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -105,7 +106,7 @@ func (s *Server) Handler() http.Handler {
 // Need is the role that a request needs.
 func Need(r *http.Request) auth.Role {
 	switch {
-	case r.URL.Path == "/v1/adopt" || r.URL.Path == "/debug/clock/advance":
+	case r.URL.Path == "/v1/adopt" || r.URL.Path == "/debug/clock/advance" || r.URL.Path == ending.Path && r.Method != http.MethodGet:
 		return auth.RoleAdmin
 	case r.Method != http.MethodGet:
 		return auth.RoleOperator
@@ -149,6 +150,9 @@ func write(w http.ResponseWriter, status int, v any) {
 func writeError(w http.ResponseWriter, status int, e *Error) { write(w, status, e) }
 
 // refused puts an error of the engine into the API's form.
+// RefuseTransaction writes the error of a request about one transaction.
+func RefuseTransaction(w http.ResponseWriter, gid string, err error) { refused(w, gid, err) }
+
 func refused(w http.ResponseWriter, gid string, err error) {
 	var te *txn.Error
 	switch {

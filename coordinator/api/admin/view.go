@@ -66,6 +66,8 @@ type Branch struct {
 	Fails     int    `json:"fails"`
 	NextAt    int64  `json:"next_at,omitempty"`
 	LastError string `json:"last_error,omitempty"`
+	// Replaced is the decided address, if an operator has corrected it or voided the call.
+	Replaced string `json:"replaced_url,omitempty"`
 	// Payload is the start of the payload, with bytes that are not UTF-8 replaced.
 	Payload string `json:"payload,omitempty"`
 }
@@ -183,6 +185,9 @@ func branchOf(s *txn.State, i int) Branch {
 	}
 	if st != "" {
 		out.Status = st
+	}
+	if out.Replaced = b.Replaced; s.IsVoid(i) {
+		out.Op, out.URL, out.Status = s.SecondOp(i, s.Phase.Commit()).String(), b.Replaced, "void"
 	}
 	return out
 }

@@ -78,7 +78,7 @@ func (t *target) command(words ...string) string {
 }
 
 // asking are the commands that ask a coordinator; the longer stand first.
-var asking = []string{"lockstep tx list", "lockstep tx show", "lockstep tx retry", "lockstep tx stop", "lockstep tx resolve", "lockstep status"}
+var asking = []string{"lockstep tx list", "lockstep tx show", "lockstep tx retry", "lockstep tx stop", "lockstep tx end", "lockstep tx resolve", "lockstep status"}
 
 // pasteable puts the target's flags into advice that a coordinator gave: it does not know how it was reached.
 func (t *target) pasteable(advice string) string {

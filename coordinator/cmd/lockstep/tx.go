@@ -18,6 +18,7 @@ type txCmd struct {
 	Retry txRetryCmd `cmd:"" help:"Retry a transaction's pending calls now. Also resumes a stopped transaction."`
 	Stop  txStopCmd  `cmd:"" help:"Stop calling a transaction's branches until tx retry. Its decision does not change."`
 
+	End     txEndCmd     `cmd:"" help:"End a decided transaction whose confirm or cancel keeps failing: post it, or void it and compensate. Reads the result back."`
 	Resolve txResolveCmd `cmd:"" help:"Decide transactions that are in doubt, or take over those that a failed region committed."`
 }
 

@@ -31,6 +31,7 @@ func masked(r engine.Reply) engine.Reply {
 	for i := range s.Branches {
 		b := &s.Branches[i]
 		b.Try, b.Confirm, b.Cancel = maskURL(b.Try), maskURL(b.Confirm), maskURL(b.Cancel)
+		b.Replaced = maskURL(b.Replaced)
 		b.Payload, b.Result = Hide(b.Payload), Hide(b.Result)
 		b.One.LastError, b.Two.LastError = Hide(b.One.LastError), Hide(b.Two.LastError)
 	}

@@ -158,6 +158,7 @@ type DoRequest struct {
 	//	*DoRequest_Adopt
 	//	*DoRequest_Resolve
 	//	*DoRequest_Returned
+	//	*DoRequest_Correct
 	Event         isDoRequest_Event `protobuf_oneof:"event"`
 	Resent        bool              `protobuf:"varint,13,opt,name=resent,proto3" json:"resent,omitempty"`  // the engine's own repeat
 	Border        bool              `protobuf:"varint,14,opt,name=border,proto3" json:"border,omitempty"`  // it comes from another region: it may be handed on inside this one, once
@@ -325,6 +326,15 @@ func (x *DoRequest) GetReturned() []byte {
 	return nil
 }
 
+func (x *DoRequest) GetCorrect() *Correct {
+	if x != nil {
+		if x, ok := x.Event.(*DoRequest_Correct); ok {
+			return x.Correct
+		}
+	}
+	return nil
+}
+
 func (x *DoRequest) GetResent() bool {
 	if x != nil {
 		return x.Resent
@@ -398,6 +408,10 @@ type DoRequest_Returned struct {
 	Returned []byte `protobuf:"bytes,16,opt,name=returned,proto3,oneof"` // a record, as the region that was lost has it
 }
 
+type DoRequest_Correct struct {
+	Correct *Correct `protobuf:"bytes,18,opt,name=correct,proto3,oneof"`
+}
+
 func (*DoRequest_Prepare) isDoRequest_Event() {}
 
 func (*DoRequest_Register) isDoRequest_Event() {}
@@ -421,6 +435,8 @@ func (*DoRequest_Adopt) isDoRequest_Event() {}
 func (*DoRequest_Resolve) isDoRequest_Event() {}
 
 func (*DoRequest_Returned) isDoRequest_Event() {}
+
+func (*DoRequest_Correct) isDoRequest_Event() {}
 
 type Empty struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -518,6 +534,50 @@ func (x *Resolve) GetByOperator() bool {
 	return false
 }
 
+type Correct struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Addresses     map[string]string      `protobuf:"bytes,1,rep,name=addresses,proto3" json:"addresses,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // by branch id
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Correct) Reset() {
+	*x = Correct{}
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Correct) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Correct) ProtoMessage() {}
+
+func (x *Correct) ProtoReflect() protoreflect.Message {
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Correct.ProtoReflect.Descriptor instead.
+func (*Correct) Descriptor() ([]byte, []int) {
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Correct) GetAddresses() map[string]string {
+	if x != nil {
+		return x.Addresses
+	}
+	return nil
+}
+
 type Register struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mode          uint32                 `protobuf:"varint,1,opt,name=mode,proto3" json:"mode,omitempty"`
@@ -528,7 +588,7 @@ type Register struct {
 
 func (x *Register) Reset() {
 	*x = Register{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[4]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -540,7 +600,7 @@ func (x *Register) String() string {
 func (*Register) ProtoMessage() {}
 
 func (x *Register) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[4]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -553,7 +613,7 @@ func (x *Register) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Register.ProtoReflect.Descriptor instead.
 func (*Register) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Register) GetMode() uint32 {
@@ -581,7 +641,7 @@ type EndWorkflow struct {
 
 func (x *EndWorkflow) Reset() {
 	*x = EndWorkflow{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[5]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +653,7 @@ func (x *EndWorkflow) String() string {
 func (*EndWorkflow) ProtoMessage() {}
 
 func (x *EndWorkflow) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[5]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,7 +666,7 @@ func (x *EndWorkflow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndWorkflow.ProtoReflect.Descriptor instead.
 func (*EndWorkflow) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *EndWorkflow) GetCommit() bool {
@@ -640,7 +700,7 @@ type Abort struct {
 
 func (x *Abort) Reset() {
 	*x = Abort{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[6]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -652,7 +712,7 @@ func (x *Abort) String() string {
 func (*Abort) ProtoMessage() {}
 
 func (x *Abort) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[6]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -665,7 +725,7 @@ func (x *Abort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Abort.ProtoReflect.Descriptor instead.
 func (*Abort) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Abort) GetMode() uint32 {
@@ -694,7 +754,7 @@ type DoReply struct {
 
 func (x *DoReply) Reset() {
 	*x = DoReply{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[7]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -706,7 +766,7 @@ func (x *DoReply) String() string {
 func (*DoReply) ProtoMessage() {}
 
 func (x *DoReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[7]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -719,7 +779,7 @@ func (x *DoReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DoReply.ProtoReflect.Descriptor instead.
 func (*DoReply) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *DoReply) GetRecord() []byte {
@@ -765,7 +825,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[8]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -777,7 +837,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[8]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -790,7 +850,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Error) GetKind() uint32 {
@@ -867,7 +927,7 @@ type ListRequest struct {
 
 func (x *ListRequest) Reset() {
 	*x = ListRequest{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[9]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -879,7 +939,7 @@ func (x *ListRequest) String() string {
 func (*ListRequest) ProtoMessage() {}
 
 func (x *ListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[9]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -892,7 +952,7 @@ func (x *ListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListRequest.ProtoReflect.Descriptor instead.
 func (*ListRequest) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ListRequest) GetPhases() []uint32 {
@@ -1017,7 +1077,7 @@ type ListReply struct {
 
 func (x *ListReply) Reset() {
 	*x = ListReply{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[10]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1029,7 +1089,7 @@ func (x *ListReply) String() string {
 func (*ListReply) ProtoMessage() {}
 
 func (x *ListReply) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[10]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1042,7 +1102,7 @@ func (x *ListReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListReply.ProtoReflect.Descriptor instead.
 func (*ListReply) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ListReply) GetRecords() [][]byte {
@@ -1069,7 +1129,7 @@ type Retries struct {
 
 func (x *Retries) Reset() {
 	*x = Retries{}
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1081,7 +1141,7 @@ func (x *Retries) String() string {
 func (*Retries) ProtoMessage() {}
 
 func (x *Retries) ProtoReflect() protoreflect.Message {
-	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[11]
+	mi := &file_coordinator_peer_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1094,7 +1154,7 @@ func (x *Retries) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retries.ProtoReflect.Descriptor instead.
 func (*Retries) Descriptor() ([]byte, []int) {
-	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_coordinator_peer_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Retries) GetNextAt() []int64 {
@@ -1123,7 +1183,7 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	" \x01(\fR\achecked\x1a9\n" +
 	"\vLabelsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe3\x05\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\x9a\x06\n" +
 	"\tDoRequest\x12\x10\n" +
 	"\x03gid\x18\x01 \x01(\tR\x03gid\x12\x12\n" +
 	"\x04want\x18\x02 \x01(\rR\x04want\x122\n" +
@@ -1139,7 +1199,8 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x05retry\x18\v \x01(\v2\x17.lockstep.peer.v1.EmptyH\x00R\x05retry\x12\x16\n" +
 	"\x05adopt\x18\f \x01(\fH\x00R\x05adopt\x125\n" +
 	"\aresolve\x18\x0f \x01(\v2\x19.lockstep.peer.v1.ResolveH\x00R\aresolve\x12\x1c\n" +
-	"\breturned\x18\x10 \x01(\fH\x00R\breturned\x12\x16\n" +
+	"\breturned\x18\x10 \x01(\fH\x00R\breturned\x125\n" +
+	"\acorrect\x18\x12 \x01(\v2\x19.lockstep.peer.v1.CorrectH\x00R\acorrect\x12\x16\n" +
 	"\x06resent\x18\r \x01(\bR\x06resent\x12\x16\n" +
 	"\x06border\x18\x0e \x01(\bR\x06border\x12\x18\n" +
 	"\atenants\x18\x11 \x01(\tR\atenantsB\a\n" +
@@ -1149,7 +1210,12 @@ const file_coordinator_peer_peerpb_peer_proto_rawDesc = "" +
 	"\x06commit\x18\x01 \x01(\bR\x06commit\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x1f\n" +
 	"\vby_operator\x18\x03 \x01(\bR\n" +
-	"byOperator\"R\n" +
+	"byOperator\"\x8f\x01\n" +
+	"\aCorrect\x12F\n" +
+	"\taddresses\x18\x01 \x03(\v2(.lockstep.peer.v1.Correct.AddressesEntryR\taddresses\x1a<\n" +
+	"\x0eAddressesEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"R\n" +
 	"\bRegister\x12\x12\n" +
 	"\x04mode\x18\x01 \x01(\rR\x04mode\x122\n" +
 	"\x06branch\x18\x02 \x01(\v2\x1a.lockstep.record.v1.BranchR\x06branch\"U\n" +
@@ -1219,54 +1285,58 @@ func file_coordinator_peer_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_coordinator_peer_peerpb_peer_proto_rawDescData
 }
 
-var file_coordinator_peer_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_coordinator_peer_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_coordinator_peer_peerpb_peer_proto_goTypes = []any{
 	(*Spec)(nil),                  // 0: lockstep.peer.v1.Spec
 	(*DoRequest)(nil),             // 1: lockstep.peer.v1.DoRequest
 	(*Empty)(nil),                 // 2: lockstep.peer.v1.Empty
 	(*Resolve)(nil),               // 3: lockstep.peer.v1.Resolve
-	(*Register)(nil),              // 4: lockstep.peer.v1.Register
-	(*EndWorkflow)(nil),           // 5: lockstep.peer.v1.EndWorkflow
-	(*Abort)(nil),                 // 6: lockstep.peer.v1.Abort
-	(*DoReply)(nil),               // 7: lockstep.peer.v1.DoReply
-	(*Error)(nil),                 // 8: lockstep.peer.v1.Error
-	(*ListRequest)(nil),           // 9: lockstep.peer.v1.ListRequest
-	(*ListReply)(nil),             // 10: lockstep.peer.v1.ListReply
-	(*Retries)(nil),               // 11: lockstep.peer.v1.Retries
-	nil,                           // 12: lockstep.peer.v1.Spec.LabelsEntry
-	nil,                           // 13: lockstep.peer.v1.ListRequest.LabelsEntry
-	(*recordpb.Options)(nil),      // 14: lockstep.record.v1.Options
-	(*recordpb.Branch)(nil),       // 15: lockstep.record.v1.Branch
-	(*recordpb.WorkflowStep)(nil), // 16: lockstep.record.v1.WorkflowStep
+	(*Correct)(nil),               // 4: lockstep.peer.v1.Correct
+	(*Register)(nil),              // 5: lockstep.peer.v1.Register
+	(*EndWorkflow)(nil),           // 6: lockstep.peer.v1.EndWorkflow
+	(*Abort)(nil),                 // 7: lockstep.peer.v1.Abort
+	(*DoReply)(nil),               // 8: lockstep.peer.v1.DoReply
+	(*Error)(nil),                 // 9: lockstep.peer.v1.Error
+	(*ListRequest)(nil),           // 10: lockstep.peer.v1.ListRequest
+	(*ListReply)(nil),             // 11: lockstep.peer.v1.ListReply
+	(*Retries)(nil),               // 12: lockstep.peer.v1.Retries
+	nil,                           // 13: lockstep.peer.v1.Spec.LabelsEntry
+	nil,                           // 14: lockstep.peer.v1.Correct.AddressesEntry
+	nil,                           // 15: lockstep.peer.v1.ListRequest.LabelsEntry
+	(*recordpb.Options)(nil),      // 16: lockstep.record.v1.Options
+	(*recordpb.Branch)(nil),       // 17: lockstep.record.v1.Branch
+	(*recordpb.WorkflowStep)(nil), // 18: lockstep.record.v1.WorkflowStep
 }
 var file_coordinator_peer_peerpb_peer_proto_depIdxs = []int32{
-	14, // 0: lockstep.peer.v1.Spec.options:type_name -> lockstep.record.v1.Options
-	15, // 1: lockstep.peer.v1.Spec.branches:type_name -> lockstep.record.v1.Branch
-	12, // 2: lockstep.peer.v1.Spec.labels:type_name -> lockstep.peer.v1.Spec.LabelsEntry
+	16, // 0: lockstep.peer.v1.Spec.options:type_name -> lockstep.record.v1.Options
+	17, // 1: lockstep.peer.v1.Spec.branches:type_name -> lockstep.record.v1.Branch
+	13, // 2: lockstep.peer.v1.Spec.labels:type_name -> lockstep.peer.v1.Spec.LabelsEntry
 	0,  // 3: lockstep.peer.v1.DoRequest.prepare:type_name -> lockstep.peer.v1.Spec
-	4,  // 4: lockstep.peer.v1.DoRequest.register:type_name -> lockstep.peer.v1.Register
-	16, // 5: lockstep.peer.v1.DoRequest.register_step:type_name -> lockstep.record.v1.WorkflowStep
+	5,  // 4: lockstep.peer.v1.DoRequest.register:type_name -> lockstep.peer.v1.Register
+	18, // 5: lockstep.peer.v1.DoRequest.register_step:type_name -> lockstep.record.v1.WorkflowStep
 	0,  // 6: lockstep.peer.v1.DoRequest.submit:type_name -> lockstep.peer.v1.Spec
 	0,  // 7: lockstep.peer.v1.DoRequest.execute:type_name -> lockstep.peer.v1.Spec
-	5,  // 8: lockstep.peer.v1.DoRequest.end_workflow:type_name -> lockstep.peer.v1.EndWorkflow
-	6,  // 9: lockstep.peer.v1.DoRequest.abort:type_name -> lockstep.peer.v1.Abort
+	6,  // 8: lockstep.peer.v1.DoRequest.end_workflow:type_name -> lockstep.peer.v1.EndWorkflow
+	7,  // 9: lockstep.peer.v1.DoRequest.abort:type_name -> lockstep.peer.v1.Abort
 	2,  // 10: lockstep.peer.v1.DoRequest.stop:type_name -> lockstep.peer.v1.Empty
 	2,  // 11: lockstep.peer.v1.DoRequest.retry:type_name -> lockstep.peer.v1.Empty
 	3,  // 12: lockstep.peer.v1.DoRequest.resolve:type_name -> lockstep.peer.v1.Resolve
-	15, // 13: lockstep.peer.v1.Register.branch:type_name -> lockstep.record.v1.Branch
-	8,  // 14: lockstep.peer.v1.DoReply.error:type_name -> lockstep.peer.v1.Error
-	11, // 15: lockstep.peer.v1.DoReply.retries:type_name -> lockstep.peer.v1.Retries
-	13, // 16: lockstep.peer.v1.ListRequest.labels:type_name -> lockstep.peer.v1.ListRequest.LabelsEntry
-	11, // 17: lockstep.peer.v1.ListReply.retries:type_name -> lockstep.peer.v1.Retries
-	1,  // 18: lockstep.peer.v1.Peer.Do:input_type -> lockstep.peer.v1.DoRequest
-	9,  // 19: lockstep.peer.v1.Peer.ListLive:input_type -> lockstep.peer.v1.ListRequest
-	7,  // 20: lockstep.peer.v1.Peer.Do:output_type -> lockstep.peer.v1.DoReply
-	10, // 21: lockstep.peer.v1.Peer.ListLive:output_type -> lockstep.peer.v1.ListReply
-	20, // [20:22] is the sub-list for method output_type
-	18, // [18:20] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	4,  // 13: lockstep.peer.v1.DoRequest.correct:type_name -> lockstep.peer.v1.Correct
+	14, // 14: lockstep.peer.v1.Correct.addresses:type_name -> lockstep.peer.v1.Correct.AddressesEntry
+	17, // 15: lockstep.peer.v1.Register.branch:type_name -> lockstep.record.v1.Branch
+	9,  // 16: lockstep.peer.v1.DoReply.error:type_name -> lockstep.peer.v1.Error
+	12, // 17: lockstep.peer.v1.DoReply.retries:type_name -> lockstep.peer.v1.Retries
+	15, // 18: lockstep.peer.v1.ListRequest.labels:type_name -> lockstep.peer.v1.ListRequest.LabelsEntry
+	12, // 19: lockstep.peer.v1.ListReply.retries:type_name -> lockstep.peer.v1.Retries
+	1,  // 20: lockstep.peer.v1.Peer.Do:input_type -> lockstep.peer.v1.DoRequest
+	10, // 21: lockstep.peer.v1.Peer.ListLive:input_type -> lockstep.peer.v1.ListRequest
+	8,  // 22: lockstep.peer.v1.Peer.Do:output_type -> lockstep.peer.v1.DoReply
+	11, // 23: lockstep.peer.v1.Peer.ListLive:output_type -> lockstep.peer.v1.ListReply
+	22, // [22:24] is the sub-list for method output_type
+	20, // [20:22] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_coordinator_peer_peerpb_peer_proto_init() }
@@ -1287,6 +1357,7 @@ func file_coordinator_peer_peerpb_peer_proto_init() {
 		(*DoRequest_Adopt)(nil),
 		(*DoRequest_Resolve)(nil),
 		(*DoRequest_Returned)(nil),
+		(*DoRequest_Correct)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -1294,7 +1365,7 @@ func file_coordinator_peer_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_coordinator_peer_peerpb_peer_proto_rawDesc), len(file_coordinator_peer_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

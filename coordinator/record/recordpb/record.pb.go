@@ -886,8 +886,11 @@ type BranchProgress struct {
 	Two    *OpState               `protobuf:"bytes,2,opt,name=two,proto3" json:"two,omitempty"`
 	Result []byte                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	// The participant and the changes that its try has reported. They are cleared at the decision.
-	Participant   []byte `protobuf:"bytes,4,opt,name=participant,proto3" json:"participant,omitempty"`
-	Changes       []byte `protobuf:"bytes,5,opt,name=changes,proto3" json:"changes,omitempty"`
+	Participant []byte `protobuf:"bytes,4,opt,name=participant,proto3" json:"participant,omitempty"`
+	Changes     []byte `protobuf:"bytes,5,opt,name=changes,proto3" json:"changes,omitempty"`
+	// An operator has replaced the address of the confirm or cancel in Closed. An empty address voids the call.
+	Corrected     bool   `protobuf:"varint,6,opt,name=corrected,proto3" json:"corrected,omitempty"`
+	CorrectedUrl  string `protobuf:"bytes,7,opt,name=corrected_url,json=correctedUrl,proto3" json:"corrected_url,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -955,6 +958,20 @@ func (x *BranchProgress) GetChanges() []byte {
 		return x.Changes
 	}
 	return nil
+}
+
+func (x *BranchProgress) GetCorrected() bool {
+	if x != nil {
+		return x.Corrected
+	}
+	return false
+}
+
+func (x *BranchProgress) GetCorrectedUrl() string {
+	if x != nil {
+		return x.CorrectedUrl
+	}
+	return ""
 }
 
 type OpState struct {
@@ -1282,13 +1299,15 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\ttakeovers\x18\n" +
 	" \x03(\v2\x1c.lockstep.record.v1.TakeoverR\ttakeovers\x12\x19\n" +
 	"\bin_doubt\x18\v \x01(\bR\ainDoubt\x12&\n" +
-	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\xc2\x01\n" +
+	"\x0eformat_version\x18\xe8\a \x01(\rR\rformatVersion\"\x85\x02\n" +
 	"\x0eBranchProgress\x12-\n" +
 	"\x03one\x18\x01 \x01(\v2\x1b.lockstep.record.v1.OpStateR\x03one\x12-\n" +
 	"\x03two\x18\x02 \x01(\v2\x1b.lockstep.record.v1.OpStateR\x03two\x12\x16\n" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x12 \n" +
 	"\vparticipant\x18\x04 \x01(\fR\vparticipant\x12\x18\n" +
-	"\achanges\x18\x05 \x01(\fR\achanges\"\x8b\x01\n" +
+	"\achanges\x18\x05 \x01(\fR\achanges\x12\x1c\n" +
+	"\tcorrected\x18\x06 \x01(\bR\tcorrected\x12#\n" +
+	"\rcorrected_url\x18\a \x01(\tR\fcorrectedUrl\"\x8b\x01\n" +
 	"\aOpState\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12\x1a\n" +
 	"\battempts\x18\x02 \x01(\rR\battempts\x12\x14\n" +

@@ -1,0 +1,106 @@
+package demo
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// The transactions are those that release d8093132 left half posted. Ann's home is east, and Eve's is west.
+func TestTxEndEndsAHalfPostedTransaction(t *testing.T) {
+	t.Setenv("LOCKSTEP_SKIP_COMMIT_CHECKS", "true")
+	r := startCarelessRun(t)
+	credits, points := carelessServices[0], carelessServices[1]
+	branch := func(service ledgerService, id, name, account string, amount int) scriptedBranch {
+		b := scriptedBranch{ID: id, Name: name, Payload: map[string]any{service.accountField: account, service.amountField: amount}}
+		b.moveTo("lockstep://" + service.name + "/" + name)
+		return b
+	}
+	send := func(service ledgerService, verb, gid string, branches ...scriptedBranch) {
+		t.Helper()
+		r.await(verb+" of "+gid+" is answered", func() string {
+			if status, answer := r.call("east", &script{service: service}, scriptedCall{verb, gid, branches}); status != 200 {
+				return answer
+			}
+			return ""
+		})
+	}
+	execute := func(gid string, amount int, mistake func(debit, credit *scriptedBranch)) {
+		debit, credit := branch(credits, "debit", "spend", "ann", amount), branch(credits, "credit", "earn", "eve", amount)
+		mistake(&debit, &credit)
+		send(credits, "execute", gid, debit, credit)
+	}
+	commitWithoutDebit := func(gid, payer, payee string, amount int) {
+		credit := branch(points, "credit", "award", payee, amount)
+		send(points, "begin", gid, branch(points, "debit", "send", payer, amount), credit)
+		send(points, "try", gid, credit)
+		send(points, "commit", gid)
+	}
+	run := func(succeeds bool, want string, args ...string) {
+		t.Helper()
+		if out, err := r.operate(args...); (err == nil) != succeeds || !strings.Contains(fmt.Sprint(out, err), want) {
+			t.Fatalf("%q: %s %v, want %q", args, out, err, want)
+		}
+	}
+	end := func(succeeds bool, want string, args ...string) {
+		t.Helper()
+		run(succeeds, want, append([]string{"tx", "end", "--reason", "test"}, args...)...)
+	}
+	misspell := func(_, credit *scriptedBranch) {
+		credit.Confirm = strings.Replace(credit.Confirm, "confirm", "comfirm", 1)
+	}
+	execute("{ann}typo", 1, misspell)
+	execute("{eve}other", 2, func(debit, credit *scriptedBranch) { credit.Confirm = debit.Confirm })
+	execute("{ann}swapped", 4, func(debit, _ *scriptedBranch) { debit.Confirm, debit.Cancel = debit.Cancel, debit.Confirm })
+	execute("{ann}refund", 8, misspell)
+	execute("{eve}file", 16, misspell)
+	commitWithoutDebit("{ann}untried", "ann", "eve", 32)
+	commitWithoutDebit("{ann}unfunded", "bob", "dan", 3*carelessOpening)
+	spent := []scriptedBranch{branch(points, "debit", "send", "dan", 2*carelessOpening), branch(points, "credit", "award", "joe", 2*carelessOpening)}
+	r.await("dan has the unfunded credit", func() string {
+		if _, balances := r.send(http.MethodGet, r.serviceURL("east", points)+"/balances", nil); !strings.Contains(balances, `"dan":4000000`) {
+			return balances
+		}
+		return ""
+	})
+	send(points, "execute", "{dan}spent", spent...)
+
+	end(false, "add --post", "{ann}typo")
+	end(true, "would send the confirm of branch \"credit\" to lockstep://credits/earn/confirm", "{ann}typo", "--post", "--dry-run")
+	for _, gid := range []string{"{ann}typo", "{eve}other", "{ann}swapped", "{ann}untried", "{ann}typo"} {
+		end(true, fmt.Sprintf("read back: branch \"credit\" of %q is posted in east and west", gid), gid, "--post")
+	}
+	end(false, "no pending call", "{ann}typo", "--void")
+	end(false, "cannot be voided", "{ann}refund", "--void", "--branch", "debit")
+	for range 2 {
+		end(true, `branch "credit" of "{ann}refund-compensation-1" is posted in east and west`, "{ann}refund", "--void")
+	}
+	end(false, "it has a void branch", "{ann}refund", "--post")
+	run(true, "void", "tx", "show", "{ann}refund", "--region", "west")
+
+	file := filepath.Join(t.TempDir(), "compensation.json")
+	const earn = "lockstep://credits/earn"
+	noError(t, os.WriteFile(file, fmt.Appendf(nil, `{"branches":[{"id":"1","try_url":"%[1]s/try","confirm_url":"%[1]s/confirm","cancel_url":"%[1]s/cancel","payload":{"user":"kim","amount":16}}]}`, earn), 0o600))
+	end(true, "has ended", "{eve}file", "--void", "--compensation", file, "--region", "east")
+
+	end(false, "below_min", "{ann}unfunded", "--post")
+	end(false, "stays stopped and listed", "{ann}unfunded", "--void")
+	run(true, "{ann}unfunded-compensation-1", "tx", "list", "--status", "stopped")
+	back := []scriptedBranch{branch(points, "debit", "send", "joe", 2*carelessOpening), branch(points, "credit", "award", "dan", 2*carelessOpening)}
+	send(points, "execute", "{joe}back", back...)
+	r.await("the compensation commits", func() string {
+		if out, err := r.operate("tx", "end", "{ann}unfunded", "--void", "--reason", "test"); err != nil {
+			return fmt.Sprint(out, err)
+		}
+		return ""
+	})
+
+	changes := map[string]int64{"credits ann": -23, "credits eve": 7, "credits kim": 16, "points ann": -32, "points eve": 32}
+	r.awaitLevel(changes)
+	r.loseEast()
+	r.returnEast()
+	r.awaitLevel(changes)
+}

@@ -1,0 +1,139 @@
+package ending
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/posting"
+)
+
+// This file voids the missing call. A branch is never both posted and compensated, because:
+//  1. Its home cancels it first. The barrier admits either that cancel or a confirm in flight.
+//  2. The void is stored in the transaction's end. Every sender reads the address from the record, and finds none.
+//  3. Until every region has that end, a failover can still post the branch. The compensation therefore waits for all regions,
+//     and then for an inspection of each.
+
+// voided returns the indexes of the void branches.
+func (r *run) voided() (indexes []int) {
+	for i := range r.state.Branches {
+		if r.state.IsVoid(i) {
+			indexes = append(indexes, i)
+		}
+	}
+	return indexes
+}
+
+// recordsOf locates a branch that is void, or is about to be.
+func (r *run) recordsOf(i int) []posting.Record {
+	b := r.state.Branches[i]
+	if !r.state.Phase.Commit() {
+		return nil
+	}
+	if r.state.IsVoid(i) {
+		b.Confirm = b.Replaced
+	}
+	return r.locate(&r.state, b, r.intendedConfirm(&b, b.Confirm))
+}
+
+func (r *run) void(ctx context.Context, chosen []int) error {
+	void := append(r.voided(), chosen...)
+	if len(void) == 0 {
+		return r.refuse(txn.CodePhase, "it has no pending call, and no void one; use --post to read it back")
+	}
+	for _, i := range chosen {
+		switch b := &r.state.Branches[i]; {
+		case b.Two.Status != txn.OpPending:
+			return r.refuse(txn.CodePhase, "branch %q has no pending call, so it cannot be voided", string(b.ID))
+		case r.recordsOf(i) == nil && !r.Unverified:
+			return r.refuse(txn.CodePhase, "nothing can show whether the %s of branch %q has run. Check that at its participant, release what it holds, and then pass --unverified",
+				r.state.SecondOp(i, r.state.Phase.Commit()), string(b.ID))
+		}
+	}
+	if err := r.RequireUpgraded(ctx); err != nil {
+		return err
+	}
+	if err := r.requireUnposted(ctx, void); err != nil {
+		return err
+	}
+	compensation, err := r.findCompensation(ctx, void)
+	if err != nil || r.DryRun {
+		r.preview(chosen, compensation)
+		return err
+	}
+	if !r.state.Phase.Finished() {
+		if err := r.storeVoid(ctx, chosen, compensation); err != nil {
+			return err
+		}
+	}
+	if err := r.AwaitReplicated(ctx, r.state.Gid); err != nil {
+		return fmt.Errorf("it has ended, but not every region has its end yet, so nothing is compensated; repeat the command: %w", err)
+	}
+	if err := r.requireUnposted(ctx, void); err != nil {
+		return err
+	}
+	for _, i := range void {
+		if records := r.recordsOf(i); records != nil {
+			r.note("read back: branch %q is void in every region's journal, and is not posted in %s", string(r.state.Branches[i].ID), regionsOf(records))
+		} else {
+			r.note("branch %q is void; its participant was not asked", string(r.state.Branches[i].ID))
+		}
+	}
+	if err := r.readBack(ctx, &r.state); err != nil || compensation == nil {
+		return err
+	}
+	return r.compensate(ctx, compensation)
+}
+
+func (r *run) preview(chosen []int, c *compensation) {
+	if !r.DryRun {
+		return
+	}
+	for _, i := range chosen {
+		r.note("would void branch %q", string(r.state.Branches[i].ID))
+	}
+	if c != nil {
+		for _, b := range c.state.Branches {
+			r.note("would compensate in %q: %s with %s", string(c.state.Gid), b.Confirm, b.Payload)
+		}
+	}
+}
+
+func (r *run) requireUnposted(ctx context.Context, void []int) error {
+	for _, i := range void {
+		records := r.recordsOf(i)
+		evidence, err := r.Runner.Inspect(ctx, records)
+		if err != nil {
+			return fmt.Errorf("check that no region has posted it: %w", err)
+		}
+		for n := range records {
+			switch found := evidence[n].Found; {
+			case found == nil:
+			case found.Posted() || found.Confirmed():
+				return r.refuse(txn.CodePhase, "%s is posted, so it cannot be voided or compensated; use --post", &records[n])
+			case found.Forgotten && !r.Unverified:
+				return r.refuse(txn.CodePhase, "%s: %s. Check that at its participant, and then pass --unverified", &records[n], posting.Cleaned)
+			}
+		}
+	}
+	return nil
+}
+
+func (r *run) storeVoid(ctx context.Context, chosen []int, c *compensation) error {
+	if err := r.stop(ctx); err != nil {
+		return err
+	}
+	if c != nil {
+		if err := r.reserveCompensation(ctx, c); err != nil {
+			return err
+		}
+	}
+	addresses := map[txn.BranchID]string{}
+	for _, i := range chosen {
+		addresses[r.state.Branches[i].ID] = ""
+		if err := r.Runner.Run(ctx, homeOf(r.recordsOf(i), posting.Released), posting.Repair); err != nil {
+			return fmt.Errorf("%w. The transaction stays stopped; repeat the command, or use --post", err)
+		}
+	}
+	return r.correct(ctx, addresses)
+}
