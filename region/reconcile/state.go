@@ -130,7 +130,7 @@ func (r *Reconciler) scanState(ctx context.Context, rep *Report, name string, re
 	s := &stateScan{Reconciler: r, rep: rep, name: name, since: since, audits: map[string]*audit{}, reported: map[[2]string]bool{}, undecided: map[string]string{}}
 	for _, f := range rep.Findings {
 		for _, key := range []string{f.Account, f.Gid + ":" + f.Branch} {
-			if f.Participant == name {
+			if f.Participant == name && f.Class != Unreplicated { // That one has no repair, and a ledger's transfer can be copied.
 				s.reported[[2]string{f.Region, key}], s.reported[[2]string{"", key}] = true, true
 			}
 		}
