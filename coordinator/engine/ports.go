@@ -237,6 +237,8 @@ type Call struct {
 	Repair bool
 	// Resent is Repair for calls in bulk: the participant first counts the account's entries, and older ones check nothing.
 	Resent bool
+	// BegunAt is the transaction's. It is sent with Repair and Resent, and shows whether the branch may be compacted.
+	BegunAt int64
 	// Results of earlier branches that this one asked for, by branch id.
 	Results []BranchResult
 	// WantResult: the answer's body is kept for later branches.

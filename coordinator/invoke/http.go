@@ -110,6 +110,7 @@ func said(c *engine.Call, set func(k, v string)) {
 	}
 	if mark := c.RepairMark(); mark != "" {
 		set(headerRepair, mark)
+		set(protocol.BegunHeader, strconv.FormatInt(c.BegunAt, 10))
 	}
 	if c.Unregistered {
 		set(protocol.UnregisteredHeader, "true")
@@ -119,7 +120,7 @@ func said(c *engine.Call, set func(k, v string)) {
 // ours says that a header is the coordinator's to set: a client's never takes its place.
 func ours(name string) bool {
 	return strings.EqualFold(name, headerDurability) || strings.EqualFold(name, headerSuspense) || strings.EqualFold(name, headerRepair) || strings.EqualFold(name, storecheck.Header) ||
-		strings.EqualFold(name, protocol.UnregisteredHeader)
+		strings.EqualFold(name, protocol.UnregisteredHeader) || strings.EqualFold(name, protocol.BegunHeader)
 }
 
 // account is the account's slot and its epoch; the transaction's own where nobody has resolved the call.

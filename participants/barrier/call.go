@@ -117,6 +117,8 @@ type Call struct {
 	Repair bool
 	// Resent means that an apply or a hold may be a repeat. Such calls come in bulk, so a check for lost rows must be cheap.
 	Resent bool
+	// BegunMillis is the Unix time at which the transaction of a call with Repair or Resent began, or 0 if that is unknown.
+	BegunMillis int64
 	// Unreplicable means that no coordinator will copy the call's effect to other regions.
 	// A database that is registered as replicated refuses it, unless it only undoes an earlier call.
 	Unreplicable bool
@@ -285,6 +287,9 @@ func parse(identity func(string) string, prefix string, header func(string) stri
 
 		Unreplicable: header(protocol.UnregisteredHeader) == "true",
 	}
+	if err := c.ReadBegun(header(protocol.BegunHeader)); err != nil {
+		return c, err
+	}
 	if err := c.ReadDurability(header(HeaderDurability)); err != nil {
 		return c, err
 	}
@@ -292,6 +297,17 @@ func parse(identity func(string) string, prefix string, header func(string) stri
 		return c, err
 	}
 	return c, c.validate()
+}
+
+// ReadBegun sets BegunMillis from the value of the header Lockstep-Begun, which may be empty.
+func (c *Call) ReadBegun(value string) (err error) {
+	if value == "" {
+		return nil
+	}
+	if c.BegunMillis, err = strconv.ParseInt(value, 10, 64); err != nil {
+		return fmt.Errorf("%w: %s: %.40q is not a Unix time in milliseconds", ErrInvalid, protocol.BegunHeader, value)
+	}
+	return nil
 }
 
 func parseFence(header func(string) string, slotName, epochName string) (Fence, error) {

@@ -142,6 +142,8 @@ func readHeaders(call *barrier.Call, headers map[string]string) error {
 			errs = append(errs, call.ReadSuspense(value))
 		case barrier.HeaderRepair:
 			call.Repair, call.Resent = value == "true", value == "resent"
+		case protocol.BegunHeader:
+			errs = append(errs, call.ReadBegun(value))
 		case protocol.UnregisteredHeader:
 			call.Unreplicable = value == "true"
 		case storecheck.Header:

@@ -20,6 +20,8 @@ type holdKeeper interface {
 	Confirmable(ctx context.Context, query protocol.CommitQuery, names []string) (protocol.CommitAnswer, error)
 	// CheckRepeatedTry fails if the branch is held for another request.
 	CheckRepeatedTry(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error
+	// ReleaseLostHold follows a cancel that the barrier has answered by itself. It fails if the branch may still be held.
+	ReleaseLostHold(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error
 	// Changes returns nil if nothing is declared as conserved.
 	Changes(name string, payload []byte) ([]protocol.Change, error)
 }
@@ -140,15 +142,18 @@ func encodedChanges(keeper holdKeeper, name string, payload []byte) (string, err
 	return string(text), err
 }
 
-// repeatCheck returns what may still fail a call that the barrier has answered as a repeat, or nil.
+// repeatCheck returns what may still fail a call that the barrier has answered as a repeat or as a cancel without a try, or nil.
 func (p *Participant) repeatCheck(j *job) func() error {
+	k := barrier.BranchKey{Gid: j.call.Gid, Branch: j.call.BranchID}
+	if j.op.keeper != nil && j.op.op == barrier.OpCancel {
+		return func() error { return j.op.keeper.ReleaseLostHold(j.ctx, j.op.branch, k, j.payload) }
+	}
 	comparesHold := j.op.keeper != nil && j.op.op == barrier.OpTry && !j.overGRPC
 	comparesPlan := p.planner != nil && mayBePlannedAnew(j)
 	if !comparesHold && !comparesPlan {
 		return nil
 	}
 	return func() error {
-		k := barrier.BranchKey{Gid: j.call.Gid, Branch: j.call.BranchID}
 		if comparesHold {
 			if err := j.op.keeper.CheckRepeatedTry(j.ctx, j.op.branch, k, j.payload); err != nil {
 				return err

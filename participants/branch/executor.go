@@ -180,7 +180,7 @@ func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) int 
 		},
 	})
 	for i, res := range results {
-		if j := live[i]; res.Outcome == barrier.Repeated {
+		if j := live[i]; res.Outcome == barrier.Repeated || res.Outcome == barrier.Empty {
 			if check := x.repeatCheck(j); check != nil {
 				x.wg.Go(func() { j.done(check()) })
 				continue

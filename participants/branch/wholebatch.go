@@ -100,6 +100,14 @@ func (x *executor) finish(j *job, unrun barrier.Call, err error) {
 	if sqlformat.IsLockTimeout(err) {
 		err = fmt.Errorf("a row %w (%w)", wholebatch.ErrLocked, err)
 	}
+	if unproven, ok := errors.AsType[wholebatch.UnprovenError](err); ok {
+		x.wg.Go(func() {
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(j.ctx), x.o.Timeout)
+			defer cancel()
+			j.done(errors.Join(err, unproven.StopAccount(ctx)))
+		})
+		return
+	}
 	var pause time.Duration
 	switch {
 	case (errors.Is(err, wholebatch.ErrChanged) || errors.Is(err, barrier.ErrRowDeleted)) && j.conflicts < maxConflicts:

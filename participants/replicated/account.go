@@ -183,10 +183,8 @@ func (a *account) requireUnused(ctx context.Context) error {
 
 // requireVerified fails while the record is unverified. It checks again, because an operator may have restored the entries.
 func (a *account) requireVerified(ctx context.Context) error {
-	if !a.Unverified {
-		return nil
+	if err := a.reverify(ctx); err != nil || !a.Unverified {
+		return err
 	}
-	err := a.verifyEntries(ctx, posted)
-	a.Unverified = err != nil
-	return err
+	return fmt.Errorf("the set of posted entries of account %q %w", a.id, errDamaged)
 }

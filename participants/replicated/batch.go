@@ -49,6 +49,8 @@ type batch struct {
 	used map[string]bool
 	// deferWrites lets a later statement report a failed write. A call that isAlone gets that error itself, and so learns of a locked row.
 	deferWrites, isAlone bool
+	// compactedUntil is the result of readCompactedUntil, or 0 if that was not read.
+	compactedUntil int64
 	// nowMillis is when the first entry was put. All entries get that time, because equal times take little space in an index.
 	nowMillis int64
 }

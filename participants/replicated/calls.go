@@ -31,6 +31,9 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if restored, err := a.restoreForHold(ctx, call, e); restored || err != nil {
 		return err
 	}
+	if err := a.requireNotCompacted(ctx, call, e); err != nil {
+		return err
+	}
 	if err := a.requireUncommitted(call); err != nil {
 		return err
 	}
@@ -188,6 +191,7 @@ func (a *account) find(ctx context.Context, e entry) (entry, error) {
 	if gap == e.fingerprint() {
 		e.State = pending
 	}
+	a.holdsIntact = gap == 0
 	return e, err
 }
 
@@ -215,6 +219,9 @@ func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) e
 		a.putEntry(e, posted)
 		return nil
 	}
+	if err := a.requireNotCompacted(ctx, call, e); err != nil {
+		return err
+	}
 	return a.move(e, posted)
 }
 
@@ -224,6 +231,9 @@ func (a *account) cancel(ctx context.Context, want entry) error {
 	case err != nil:
 		return err
 	case e.State == absent: // For example, the hold was released when the slot left this region.
+		if err := a.requireHoldsIntact(ctx); err != nil {
+			return err
+		}
 		a.putEntry(e, voided)
 		return nil
 	}

@@ -17,7 +17,7 @@ import (
 // checkCalls is markIntact for the calls that have not failed yet.
 func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted []entry, results []error) error {
 	var ending []entry
-	atHome := map[string]bool{}
+	mayRepeat := map[string]bool{}
 	for i, call := range calls {
 		id := wanted[i].Account
 		isFirstTry := call.Op == barrier.OpTry && !call.Repair && !call.Resent
@@ -25,9 +25,11 @@ func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted 
 			continue
 		}
 		ending = append(ending, wanted[i])
-		if _, known := atHome[id]; call.Apply && !known {
+		if _, known := mayRepeat[id]; call.Resent {
+			mayRepeat[id] = true
+		} else if call.Apply && !known {
 			var err error
-			if atHome[id], _, err = b.store.barrier.IsHomeFor(ctx, b.tx, call.Call, barrier.SlotOf(id)); err != nil {
+			if mayRepeat[id], _, err = b.store.barrier.IsHomeFor(ctx, b.tx, call.Call, barrier.SlotOf(id)); err != nil {
 				return err
 			}
 		}
@@ -35,11 +37,11 @@ func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted 
 	if err := b.markMiscounted(ctx, calls, wanted, results); err != nil {
 		return err
 	}
-	return b.markIntact(ctx, ending, atHome)
+	return b.markIntact(ctx, ending, mayRepeat)
 }
 
-// markIntact checks the accounts of calls that end a branch. atHome marks those whose postings an apply would check.
-func (b *batch) markIntact(ctx context.Context, ending []entry, atHome map[string]bool) error {
+// markIntact checks the accounts of calls that end a branch. mayRepeat marks those whose postings an apply would check.
+func (b *batch) markIntact(ctx context.Context, ending []entry, mayRepeat map[string]bool) error {
 	holds, postings := map[string]int64{}, map[string]int64{}
 	for _, e := range ending {
 		a := b.accounts[e.Account]
@@ -47,7 +49,7 @@ func (b *batch) markIntact(ctx context.Context, ending []entry, atHome map[strin
 			continue
 		}
 		holds[a.id] = a.Pending
-		if atHome[a.id] && a.Postings-a.Folds <= maxCheckedPostings {
+		if mayRepeat[a.id] && a.isSmall() {
 			postings[a.id] = a.Posted - a.Folded
 		}
 	}

@@ -25,7 +25,7 @@ const (
 	maxCountedPostings = 1_000_000
 )
 
-// markMiscounted counts the posted entries of each account for which a resent call has found no row.
+// markMiscounted counts the posted entries of each large account for which a resent call has found no row. markIntact reads those of the others.
 func (b *batch) markMiscounted(ctx context.Context, calls []wholebatch.Call, wanted []entry, results []error) error {
 	lacking := map[string]int64{}
 	for i, call := range calls {
@@ -33,7 +33,7 @@ func (b *batch) markMiscounted(ctx context.Context, calls []wholebatch.Call, wan
 		if _, found := b.entries[e.key()]; !call.Resent || found || results[i] != nil || b.failures[e.Account] != nil || b.wasReplaced(call.Call, e.key()) {
 			continue
 		}
-		if a := b.accounts[e.Account]; a.Postings > a.Folds && a.Postings-a.Folds <= maxCountedPostings {
+		if a := b.accounts[e.Account]; !a.isSmall() && a.Postings-a.Folds <= maxCountedPostings {
 			lacking[a.id] = a.Postings - a.Folds
 		}
 	}
@@ -56,9 +56,12 @@ func (b *batch) markMiscounted(ctx context.Context, calls []wholebatch.Call, wan
 	return nil
 }
 
+// isSmall reports whether all of the account's entries can be read for each batch.
+func (a *account) isSmall() bool { return a.Postings-a.Folds <= maxCheckedPostings }
+
 // mayHaveRun reports whether a call without rows must be compared with the account's whole history.
 func (a *account) mayHaveRun(call *barrier.Call) bool {
-	return call.Apply && (call.Repair || call.Resent && (a.miscounted || a.Unverified))
+	return call.Apply && (call.Repair || call.Resent && (a.isSmall() && !a.postingsIntact || a.miscounted || a.Unverified))
 }
 
 // inclusion says whether an account's state includes a posting that has no entry.
@@ -89,9 +92,9 @@ func (a *account) inclusionOf(ctx context.Context, e entry) (inclusion, error) {
 
 // includes reports whether an apply may only write its entry, because the state may include the posting.
 // If that is undecidable, no money moves, and the account is unverified: it takes no tries until its entries match its record.
-// A resent call fails instead.
+// A resent call writes no entry, and fails.
 func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
-	if a.postingsIntact {
+	if a.postingsIntact && !a.Unverified {
 		return false, nil
 	}
 	if !call.Restore && !e.damaged && !a.mayHaveRun(call) {
@@ -100,22 +103,61 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 			return false, err
 		}
 		// It is also the normal path after a promotion.
-		if !call.Tried() && a.Postings-a.Folds > maxCheckedPostings {
+		if !call.Tried() && !a.isSmall() {
 			return false, nil
 		}
 	}
 	found, err := a.inclusionOf(ctx, e)
-	if err != nil || found == excluded {
+	if err != nil {
 		return false, err
 	}
+	if found == excluded {
+		return false, a.reverify(ctx)
+	}
 	if found == undecidable && call.Resent && !e.damaged { // Most such calls are new postings. Their sender repeats and lists them.
-		return false, fmt.Errorf("the set of posted entries of account %q %w", a.id, errDamaged)
+		return false, a.lostSeveral()
 	}
 	wasUnverified := a.Unverified
 	if a.Unverified = found == undecidable; a.Unverified && wasUnverified {
 		return true, a.postSurplus(ctx, e)
 	}
 	return true, nil
+}
+
+func (a *account) lostSeveral() error {
+	return a.unproven(fmt.Errorf("the set of posted entries of account %q %w", a.id, errDamaged), nil)
+}
+
+// unproven returns an error that also makes the account unverified. note may store why, in the same transaction.
+func (a *account) unproven(cause error, note func(context.Context, *sql.Tx) error) error {
+	s, id := a.store, a.id
+	stop := func(ctx context.Context, tx *sql.Tx) error {
+		err := s.update(ctx, tx, id, func(locked *account) error {
+			locked.Unverified = true
+			return nil
+		})
+		if err == nil && note != nil {
+			err = note(ctx, tx)
+		}
+		if err != nil {
+			return fmt.Errorf("stop account %q: %w", id, err)
+		}
+		return nil
+	}
+	return wholebatch.UnprovenError{Cause: cause, StopAccount: func(ctx context.Context) error { return s.barrier.Fenced(ctx, nil, nil, stop) }}
+}
+
+// reverify lets an unverified account resume if nothing of it is lost any more.
+func (a *account) reverify(ctx context.Context) error {
+	if !a.Unverified {
+		return nil
+	}
+	gap, err := a.gap(ctx, posted)
+	if err != nil || gap != 0 {
+		return err
+	}
+	a.Unverified, err = a.mayLackOutcomes(ctx)
+	return err
 }
 
 // maxSurplusCandidates bounds the newest entries among which postSurplus tries every combination.
@@ -179,7 +221,7 @@ func (a *account) restoreForHold(ctx context.Context, call *barrier.Call, e entr
 	case err != nil, found == excluded:
 		return false, err
 	case found == undecidable:
-		return false, fmt.Errorf("the set of posted entries of account %q %w", a.id, errDamaged)
+		return false, a.lostSeveral()
 	}
 	a.Unverified, e.hold = false, outcome.Unmarked
 	a.putEntry(e, posted)
@@ -225,6 +267,7 @@ func (s *store) isUnverified(ctx context.Context, tx *sql.Tx, id string, stored 
 	if stored.err != nil || !stored.Unverified {
 		return false, nil
 	}
-	gap, err := s.detached(tx, id, stored.record).gap(ctx, posted)
-	return gap != 0, err
+	a := s.detached(tx, id, stored.record)
+	err := a.reverify(ctx)
+	return a.Unverified, err
 }

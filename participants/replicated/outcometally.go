@@ -61,10 +61,19 @@ func (s *store) addTallies(ctx context.Context, tx *sql.Tx, added tallies) error
 }
 
 func (s *store) readTallies(ctx context.Context, tx *sql.Tx) (tallies, error) {
-	ids, found := make([]string, 256), tallies{}
+	return s.readTallyRows(ctx, tx, idsOfGroups(tallyID))
+}
+
+func idsOfGroups(idOf func(first byte) string) []string {
+	ids := make([]string, 256)
 	for first := range ids {
-		ids[first] = tallyID(byte(first))
+		ids[first] = idOf(byte(first))
 	}
+	return ids
+}
+
+func (s *store) readTallyRows(ctx context.Context, tx *sql.Tx, ids []string) (tallies, error) {
+	found := tallies{}
 	err := bulk.Select(ctx, tx, s.history.checkpoints, "SELECT id, folded, folds, checksum FROM lockstep_checkpoint WHERE id "+bulk.Keys, nil, ids, func(rows *sql.Rows) error {
 		var id string
 		var t tally
@@ -78,6 +87,17 @@ func (s *store) readTallies(ctx context.Context, tx *sql.Tx) (tallies, error) {
 	return found, nil
 }
 
+// countOutcomes adds at least the rows whose id has a prefix to found.
+func (s *store) countOutcomes(ctx context.Context, tx *sql.Tx, prefix string, found tallies) error {
+	query := s.dialect.Q("SELECT id, branches FROM lockstep_outcome WHERE id LIKE ? AND " + outcome.MayBePermanentSQL)
+	return bulk.EachRow(ctx, tx, query, []any{prefix + "%"}, func(rows *sql.Rows) error {
+		var id, lines string
+		err := rows.Scan(&id, &lines)
+		found.add(id, lines)
+		return err
+	})
+}
+
 // outcomeFaults reads the whole table.
 func (s *store) outcomeFaults(ctx context.Context) (faults []rowdiff.Fault, _ error) {
 	var counted tallies
@@ -86,12 +106,7 @@ func (s *store) outcomeFaults(ctx context.Context) (faults []rowdiff.Fault, _ er
 		if counted, err = s.readTallies(ctx, tx); err != nil {
 			return err
 		}
-		return bulk.EachRow(ctx, tx, "SELECT id, branches FROM lockstep_outcome WHERE "+outcome.MayBePermanentSQL, nil, func(rows *sql.Rows) error {
-			var id, lines string
-			err := rows.Scan(&id, &lines)
-			found.add(id, lines)
-			return err
-		})
+		return s.countOutcomes(ctx, tx, "", found)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("check lockstep_outcome: %w", err)

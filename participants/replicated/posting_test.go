@@ -37,13 +37,15 @@ type exploration struct {
 	// lostEntry and lostRows say which of the branch's two records are deleted. lostOthers counts the earlier debits that have lost both.
 	lostEntry, lostRows bool
 	lostOthers          int
+	// hasPhantom means that the table also has an entry that was never posted.
+	hasPhantom bool
 }
 
 func (x *exploration) gid(name string) string { return x.user[strings.Index(x.user, "}")+1:] + name }
 
 func (x *exploration) record(name string, amount int64, goal posting.Goal) posting.Record {
 	b := &txn.Branch{ID: "01", Confirm: "http://site/spend/confirm", Cancel: "http://site/spend/cancel", Payload: fmt.Appendf(nil, `{"User":%q,"Amount":%d}`, x.user, amount)}
-	r := posting.Routed(&txn.State{Gid: txn.Gid(x.gid(name)), Mode: txn.ModeTCC}, b, goal, 101)
+	r := posting.Routed(&txn.State{Gid: txn.Gid(x.gid(name)), Mode: txn.ModeTCC, BegunAt: time.Now().UnixMilli()}, b, goal, 101)
 	r.Endpoint, r.Apply, r.Home, r.AccountSlot, r.AccountEpoch = "http://site", "http://site/spend/apply", x.home, annSlot, 101
 	return r
 }
@@ -77,6 +79,10 @@ func (x *exploration) prepare() {
 	x.lose("g", x.lostEntry, x.lostRows)
 	for i := range x.lostOthers {
 		x.lose(fmt.Sprint("earlier", i), true, true)
+	}
+	if x.hasPhantom {
+		x.exec(`INSERT INTO lockstep_entry (participant, gid, branch_id, account, amount, currency, debit, handler, payload, state, risk_epoch, changed_ms, checksum)
+			VALUES ('credits', ?, '01', ?, 1, '', true, 'spend', '{}', 'posted', 0, 1, 0)`, x.gid("phantom"), x.user)
 	}
 }
 
@@ -145,12 +151,11 @@ func (x *exploration) explore(goal posting.Goal, purpose posting.Purpose) string
 	case isOpposed:
 	case !ownLoss && x.lostOthers < 2 && (err != nil || after != want):
 		return fmt.Sprintf("the evidence suffices, but the account has %+v; error: %v", after, err)
-	case goal == posting.Released && x.lostEntry && x.lostRows: // No row names the hold's account. Drift scans find it in the record.
-	case err == nil && after != want && inspects(purpose):
+	case err == nil && after != want && (inspects(purpose) || goal == posting.Released):
 		return fmt.Sprintf("success was reported for %+v", after)
 	case err == nil && after != want && goal == posting.Posted && !x.isStopped():
 		return fmt.Sprintf("the account is in use with %+v", after)
-	case posting.ReasonOf(err) == posting.Unproven && !x.isStopped():
+	case (posting.ReasonOf(err) == posting.Unproven || err != nil && !ownLoss) && !x.isStopped():
 		return "the account is unproven, and still in use"
 	}
 	return ""
@@ -184,7 +189,7 @@ func TestNoPurposePostsABranchTwiceOrReportsAFalseSuccess(t *testing.T) {
 						count++
 						x.user = fmt.Sprintf("{%s}case%d", tagOf(annSlot), count)
 						if wrong := x.explore(task.goal, task.purpose); wrong != "" {
-							t.Errorf("%+v at home=%v, %s, lost entry=%v rows=%v others=%d: %s", task, x.home, x.stored, x.lostEntry, x.lostRows, x.lostOthers, wrong)
+							t.Errorf("%+v at home=%v, %s, lost entry=%v rows=%v others=%d phantom=%v: %s", task, x.home, x.stored, x.lostEntry, x.lostRows, x.lostOthers, x.hasPhantom, wrong)
 						}
 					}
 				}
@@ -202,6 +207,7 @@ func startingPoints(east, west *site) (all []exploration) {
 					all = append(all, exploration{site: s, home: s == east, stored: stored, lostEntry: lost&1 != 0, lostRows: lost&2 != 0, lostOthers: others})
 				}
 			}
+			all = append(all, exploration{site: s, home: s == east, stored: stored, lostEntry: true, lostRows: true, hasPhantom: true})
 		}
 	}
 	return slices.DeleteFunc(all, func(x exploration) bool {
@@ -293,6 +299,72 @@ func TestNewPostingsAtAnUnprovenAccountGetTheirMoneyOnceItIsProven(t *testing.T)
 		must(t, x.send(repaired[0], posting.Repair))
 		if x.isStopped() || x.balance() != withPosting {
 			t.Errorf("the account has %+v, and is stopped: %v", x.balance(), x.isStopped())
+		}
+	})
+}
+
+func TestACompactedBranchWithoutItsOutcomeStopsItsAccount(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		for _, s := range []*site{east, west} {
+			x := &exploration{site: s, user: "{" + tagOf(annSlot) + "}bob", home: s == east, stored: "posted"}
+			x.prepare()
+			s.age(450)
+			must(t, s.compact(time.Minute))
+			id, lines := outcome.ID("credits", x.gid("g")), ""
+			must(t, s.db.QueryRowContext(t.Context(), s.dialect.Q("SELECT branches FROM lockstep_outcome WHERE id = ?"), id).Scan(&lines))
+			x.lose("g", true, true)
+			for purpose := posting.Resend; purpose <= posting.Recover; purpose++ {
+				for _, goal := range []posting.Goal{posting.Held, posting.Posted} {
+					if err := x.send(x.record("g", 100, goal), purpose); err == nil || x.balance() != withPosting || !x.isStopped() {
+						t.Fatalf("purpose %d, goal %d, home=%v: the account has %+v; error: %v", purpose, goal, x.home, x.balance(), err)
+					}
+				}
+			}
+			young := x.record(x.nameInGroupOf(id), 0, posting.Posted)
+			young.Tx.BegunAt += time.Hour.Milliseconds()
+			must(t, x.send(young, posting.Resend))
+			if !x.isStopped() {
+				t.Fatal("another posting has resumed the account")
+			}
+
+			x.exec("INSERT INTO lockstep_outcome (id, branches) VALUES (?, ?)", id, lines)
+			must(t, x.send(x.record("g", 100, posting.Posted), posting.Resend))
+			x.run("next", 0, "try")
+			if x.isStopped() || x.balance() != withPosting {
+				t.Errorf("the account has %+v, and is stopped: %v", x.balance(), x.isStopped())
+			}
+		}
+	})
+}
+
+// nameInGroupOf returns a transaction whose outcome shares its tally with the row id.
+func (x *exploration) nameInGroupOf(id string) string {
+	for i := 0; ; i++ {
+		if name := fmt.Sprint("other", i); outcome.ID("credits", x.gid(name))[0] == id[0] {
+			return name
+		}
+	}
+}
+
+func TestACancelFailsWhileItsHoldMayBeAmongSeveralLostOnes(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		for i, lostRows := range []bool{false, true} {
+			x := &exploration{site: east, user: fmt.Sprintf("{%s}bob%d", tagOf(annSlot), i), home: true, stored: "held"}
+			x.prepare()
+			x.run("h", 10, "try")
+			x.exec("UPDATE lockstep_entry SET participant = 'backup' WHERE gid = ?", x.gid("h"))
+			x.lose("g", true, lostRows)
+			cancel := x.record("g", 100, posting.Released)
+			for range 2 {
+				if err := x.send(cancel, posting.Finish); err == nil {
+					t.Fatalf("lost rows=%v: the cancel has succeeded, and the account has %+v", lostRows, x.balance())
+				}
+			}
+			x.exec("UPDATE lockstep_entry SET participant = 'credits' WHERE gid = ?", x.gid("h"))
+			must(t, x.send(cancel, posting.Finish))
+			if x.run("h", 10, "cancel"); x.balance() != withoutBranch {
+				t.Errorf("lost rows=%v: the account has %+v", lostRows, x.balance())
+			}
 		}
 	})
 }

@@ -28,6 +28,9 @@ func (s *store) compactHistory(ctx context.Context, in history.Compaction) (hist
 	if err := s.barrier.DeleteEndedBlocks(ctx); err != nil {
 		return done, fmt.Errorf("delete the blocks that have ended: %w", err)
 	}
+	if err := s.raiseCompactedUntil(ctx, in.BeforeMillis); err != nil {
+		return done, err
+	}
 	for _, state := range []string{posted, voided} {
 		from := int64(math.MinInt64)
 		err := inPages(ctx, &done, func() (bool, error) {

@@ -80,6 +80,7 @@ func headerOf(c *engine.Call) http.Header {
 	}
 	if mark := c.RepairMark(); mark != "" {
 		header.Set("Lockstep-Repair", mark)
+		header.Set(protocol.BegunHeader, strconv.FormatInt(c.BegunAt, 10))
 	}
 	return header
 }

@@ -7,6 +7,8 @@ const (
 	ChangesHeader = "Lockstep-Changes"
 	// UnregisteredHeader is true on a call whose address belongs to no registered participant. Its effect is never replicated.
 	UnregisteredHeader = "Lockstep-Unregistered"
+	// BegunHeader accompanies Lockstep-Repair. It has the Unix time in milliseconds at which the transaction began.
+	BegunHeader = "Lockstep-Begun"
 )
 
 // Change is what a branch's try and confirm together add to a conserved quantity.

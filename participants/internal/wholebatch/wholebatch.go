@@ -17,6 +17,15 @@ var (
 	ErrChanged = errors.New("was changed concurrently; repeat the call")
 )
 
+// UnprovenError fails a call that may have been posted before. The call's transaction is rolled back, so its account is stopped in another.
+type UnprovenError struct {
+	Cause       error
+	StopAccount func(context.Context) error
+}
+
+func (e UnprovenError) Error() string { return e.Cause.Error() }
+func (e UnprovenError) Unwrap() error { return e.Cause }
+
 // Call is a branch call that has passed the barrier.
 type Call struct {
 	*barrier.Call
