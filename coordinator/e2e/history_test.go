@@ -34,7 +34,7 @@ func TestACompactedOrderMovesWithoutHistoryAndIsNotChargedAgain(t *testing.T) {
 		}
 		eventually(t, time.Minute, region+" has compacted all seven accounts", func() bool {
 			var left, checkpoints int
-			err := db.QueryRow("SELECT (SELECT count(*) FROM lockstep_entry) + (SELECT count(*) FROM lockstep_touched), (SELECT count(*) FROM lockstep_checkpoint WHERE id NOT LIKE 'outcomes %')").Scan(&left, &checkpoints)
+			err := db.QueryRow("SELECT (SELECT count(*) FROM lockstep_entry) + (SELECT count(*) FROM lockstep_touched), (SELECT count(*) FROM lockstep_checkpoint WHERE id NOT LIKE '% %')").Scan(&left, &checkpoints)
 			if err != nil {
 				t.Fatal(err)
 			}
