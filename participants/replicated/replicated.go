@@ -114,7 +114,7 @@ type Accounts[S any] struct {
 	participant *branch.Participant
 	store       *store
 	erases      bool
-	conserved   map[string]Quantity[S]
+	conserved   *map[string]Quantity[S] // A pointer keeps the type comparable.
 }
 
 // New creates the package's tables if they are missing and makes p a replicated participant.
@@ -170,7 +170,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 		}
 	}
 	p.Move(s)
-	return &Accounts[S]{participant: p, store: s, erases: t.Erase != nil, conserved: t.Conserved}, nil
+	return &Accounts[S]{participant: p, store: s, erases: t.Erase != nil, conserved: &t.Conserved}, nil
 }
 
 // Handle serves b under name, as branch.HandleTCC does. The name is stored with each call, so it must never change.
@@ -182,7 +182,7 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 	if b.Closes && !a.erases {
 		panic(fmt.Sprintf("replicated: branch %q closes accounts, which requires Table.Erase", name))
 	}
-	a.store.handlers = append(a.store.handlers, namedHandler{name, b, fieldsOf(reflect.TypeFor[P]()), changesOf(a.conserved, name, b)})
+	a.store.handlers = append(a.store.handlers, namedHandler{name, b, fieldsOf(reflect.TypeFor[P]()), changesOf(*a.conserved, name, b)})
 	serve := func(ctx context.Context, tx *sql.Tx, call *barrier.Call, payload P) error {
 		results, err := a.store.RunBatch(ctx, tx, []wholebatch.Call{{Call: call, Branch: name, Payload: payload}})
 		return cmp.Or(err, results[0])

@@ -48,7 +48,7 @@ type RowAnswer struct {
 	// Trimmed: its bodies are gone, as it is old.
 	Trimmed bool `json:"trimmed,omitempty"`
 	// Settlement is the encoded committed record that overrules the row's abort, if there is one.
-	Settlement []byte `json:"settlement,omitempty"`
+	Settlement *[]byte `json:"settlement,omitempty"` // A pointer keeps the type comparable.
 }
 
 // Finished is one finished transaction as tier 3 needs it.
@@ -225,7 +225,10 @@ func (s *Served) Mount(mux *http.ServeMux) {
 			out.Sound, err = s.Journal.Sound(r.Context(), row)
 		}
 		if err == nil && row != nil && row.Phase == txn.PhaseAborted {
-			out.Settlement, err = s.Journal.Overruling(r.Context(), row.Gid)
+			var settled []byte
+			if settled, err = s.Journal.Overruling(r.Context(), row.Gid); settled != nil {
+				out.Settlement = &settled
+			}
 		}
 		answer(w, out, err)
 	})

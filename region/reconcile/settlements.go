@@ -65,7 +65,7 @@ func (r *Reconciler) lacksSettlement(ctx context.Context, rep *Report, region, s
 	f := Finding{Class: SettlementMissing, Region: region, Gid: gid, Slot: slot.Of(gid), Facts: "the settlement is missing",
 		Text: fmt.Sprintf("%s reports %s as aborted, but by the journal of %s a settlement has committed it", region, gid, source)}
 	f.differs(rowdiff.Of("outcome", txn.PhaseAborted.String(), txn.PhaseCommitted.String()))
-	f.proposes("copy the settlement from "+source+", if all its branches are posted", settlement{there.Settlement})
+	f.proposes("copy the settlement from "+source+", if all its branches are posted", settlement{*there.Settlement})
 	rep.Findings = append(rep.Findings, f)
 	return nil
 }

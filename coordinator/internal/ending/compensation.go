@@ -141,8 +141,9 @@ func (r *run) reverseTransfer(ctx context.Context, lost, kept []int) ([]Branch, 
 	if len(void) != 1 || len(posted) != 1 {
 		return nil, errors.New("a participant cannot be inspected")
 	}
-	r.Runner.Describe(ctx, void)
-	r.Runner.Describe(ctx, posted)
+	if err := errors.Join(r.Runner.Describe(ctx, void), r.Runner.Describe(ctx, posted)); err != nil {
+		return nil, err
+	}
 	b, participant := void[0].Branch, r.participantOf(void[0].Branch.Confirm)
 	fields, err := clientsFields(b.Payload)
 	switch field := participant.AccountField; {

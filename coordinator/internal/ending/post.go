@@ -103,7 +103,9 @@ func (r *run) requirePosted(ctx context.Context, records []posting.Record) error
 	if err := r.Runner.Run(ctx, records, posting.Repair); err != nil {
 		return err
 	}
-	r.Runner.Describe(ctx, records)
+	if err := r.Runner.Describe(ctx, records); err != nil {
+		return err
+	}
 	evidence, err := r.Runner.Inspect(ctx, records)
 	if err != nil {
 		return err
