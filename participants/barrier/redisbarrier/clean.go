@@ -28,7 +28,7 @@ return 'OK'
 
 // Clean forgets marks that nobody can ask for any more: of gids that carry their time, at or below a floor of their slot
 // that is raised first; see barrier.Barrier's Clean. Marks of other gids expire by themselves, so that KeepUntimed of o
-// says nothing here and Cleaned.Untimed is 0. It walks through all keys of the database with SCAN, o.Batch at a time, and
+// says nothing here and Cleaned.Untimed is 0; Clean renews those that an open transaction may need. It walks through all keys of the database with SCAN, o.Batch at a time, and
 // may be interrupted at any point and run again.
 func (b *Barrier) Clean(ctx context.Context, o barrier.CleanOptions) (barrier.Cleaned, error) {
 	var done barrier.Cleaned
@@ -88,6 +88,9 @@ func (b *Barrier) Clean(ctx context.Context, o barrier.CleanOptions) (barrier.Cl
 		}
 		return nil
 	})
+	if err == nil {
+		err = b.adjustExpiries(ctx, o, unfinished)
+	}
 	if err != nil {
 		return done, fmt.Errorf("clean Redis barrier: %w", err)
 	}

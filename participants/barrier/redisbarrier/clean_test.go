@@ -33,8 +33,8 @@ func TestExpiryAndCleaning(t *testing.T) {
 	if ttl := f.client.TTL(ctx, old+"-01-try-01").Val(); ttl != -1 {
 		t.Errorf("a timed mark expires in %s", ttl)
 	}
-	if ttl := f.client.TTL(ctx, f.name+"untimed-01-try-01").Val(); ttl < 30*24*time.Hour-time.Minute || ttl > 30*24*time.Hour {
-		t.Errorf("an untimed mark expires in %s", ttl)
+	if ttl := f.client.TTL(ctx, f.name+"untimed-01-try-01").Val(); ttl != -1 {
+		t.Errorf("the mark of an open try expires in %s", ttl)
 	}
 	o := barrier.CleanOptions{Batch: 20, Now: func() time.Time { return now }, Floors: func(context.Context) (map[int]int64, error) {
 		ms, _ := gidTime(unfinished)

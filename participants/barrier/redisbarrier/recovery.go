@@ -67,7 +67,7 @@ func (b *Barrier) Ops(ctx context.Context, branches []barrier.BranchKey) (map[ba
 		for _, k := range some {
 			out[k] = map[string]string{}
 			for _, op := range ops {
-				keys = append(keys, k.Gid+"-"+k.Branch+"-"+op+"-"+firstCall)
+				keys = append(keys, markKey(k.Gid, k.Branch, op, firstCall))
 			}
 		}
 		marks, err := b.client.MGet(ctx, keys...).Result()

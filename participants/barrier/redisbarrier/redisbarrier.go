@@ -9,7 +9,7 @@
 // missing is an error, since a Redis that came back empty has forgotten more than the fence.
 //
 // Marks of gids that carry a time do not expire: Clean takes them, after it has raised the slot's floor. Others expire
-// KeepUntimed after they were set, 30 days unless told otherwise: a call that is repeated later than that runs again.
+// after KeepUntimed, but not while their transaction needs them; see expiry.go. A call that is repeated after that runs again.
 //
 // What was answered is as durable as Redis makes it: with appendonly yes and appendfsync always a crash loses nothing;
 // with everysec up to a second of answered calls; a failover to a replica whatever had not reached it. A Redis that evicts
@@ -44,12 +44,12 @@ const amountMax = 1<<53 - 1
 type Options struct {
 	// AllowUnfenced is barrier.Options.AllowUnfenced.
 	AllowUnfenced bool
-	// GidTime is barrier.Options.GidTime. Without it every mark expires after KeepUntimed.
+	// GidTime is barrier.Options.GidTime. Without it no gid carries a time.
 	GidTime func(gid string) (ms int64, ok bool)
 	// Prefix begins the names of the fence hashes. It has no hyphen, so that no mark has such a name. Defaults to "lockstep".
 	Prefix string
 	// KeepUntimed is how long marks of gids that carry no time live, at least 7 days, which is what DTM advises. Defaults to
-	// 30 days.
+	// 30 days. For a try, this time starts at its confirm or cancel.
 	KeepUntimed time.Duration
 }
 
@@ -227,6 +227,7 @@ type request struct {
 	Changes   []changeOf     `json:"changes"`
 	TimeMS    int64          `json:"time"` // of the gid, -1 if it carries none
 	TTL       int64          `json:"ttl"`  // of marks in seconds, 0 for ever
+	Try       bool           `json:"try"`
 	Msg       bool           `json:"msg"`
 	Query     bool           `json:"query"`
 	Business  int            `json:"business"` // the key before the script's first
@@ -265,12 +266,12 @@ func (b *Barrier) run(ctx context.Context, call *barrier.Call, e barrier.Entry, 
 		if op == "" {
 			return 0
 		}
-		return add(call.Gid + "-" + call.BranchID + "-" + op + "-" + e.BarrierID)
+		return add(markKey(call.Gid, call.BranchID, op, e.BarrierID))
 	}
 	mark(call.Op)
 	r := request{
 		Undone: mark(e.Undone), Rival: mark(e.Rival), Opposites: []opposite{}, Changes: []changeOf{}, TimeMS: -1,
-		TTL: int64((b.options.KeepUntimed + time.Second - 1) / time.Second), Msg: call.Op == barrier.OpMsg, Query: query,
+		TTL: int64((b.options.KeepUntimed + time.Second - 1) / time.Second), Try: call.Op == barrier.OpTry, Msg: call.Op == barrier.OpMsg, Query: query,
 	}
 	for _, op := range e.Opposites {
 		r.Opposites = append(r.Opposites, opposite{mark(op), op})

@@ -151,7 +151,16 @@ else
 end
 
 raised()
-mark(KEYS[1], 'op')
+if undone then
+	mark(KEYS[p.undone], undone)
+elseif rival then
+	mark(KEYS[p.rival], rival)
+end
+if p.try then
+	redis.call('SET', KEYS[1], 'op')
+else
+	mark(KEYS[1], 'op')
+end
 for _, c in ipairs(p.changes) do
 	if c.field == '' then
 		redis.call('INCRBY', KEYS[c.key], c.by)
