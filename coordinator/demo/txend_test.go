@@ -3,6 +3,7 @@ package demo
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
@@ -69,6 +70,16 @@ func TestTxEndEndsAHalfPostedTransaction(t *testing.T) {
 	send(points, "execute", "{dan}spent", spent...)
 
 	end(false, "add --post", "{ann}typo")
+	end(false, "--url goes only with --post", "{ann}typo", "--void", "--url", "lockstep://credits/earn/confirm")
+	end(false, "go only with --void", "{ann}typo", "--post", "--no-compensation")
+	anyHost := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer anyHost.Close()
+	for _, gid := range []string{"{ann}typo", "{ann}untried"} {
+		end(false, "belongs to the replicated participant", gid, "--post", "--url", anyHost.URL+"/earn/confirm")
+	}
+	end(false, "belongs to the replicated participant", "{ann}typo", "--post", "--url", "lockstep://points/award/confirm")
+	end(false, "is the cancel address", "{ann}typo", "--post", "--url", "lockstep://credits/earn/cancel")
+	end(true, "would send", "{ann}swapped", "--post", "--url", "lockstep://credits/spend/confirm", "--dry-run")
 	end(true, "would send the confirm of branch \"credit\" to lockstep://credits/earn/confirm", "{ann}typo", "--post", "--dry-run")
 	for _, gid := range []string{"{ann}typo", "{eve}other", "{ann}swapped", "{ann}untried", "{ann}typo"} {
 		end(true, fmt.Sprintf("read back: branch \"credit\" of %q is posted in east and west", gid), gid, "--post")

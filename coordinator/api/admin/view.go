@@ -122,7 +122,7 @@ func next(s *txn.State, shown bool) string {
 	case s.Stopped:
 		return "lockstep tx retry " + word(string(s.Gid))
 	case stuck && shown:
-		return fmt.Sprintf("lockstep tx retry %s  # after you have fixed the cause", word(string(s.Gid)))
+		return fmt.Sprintf("lockstep tx retry %s  # after you have fixed the cause; if you cannot, see lockstep tx end --help", word(string(s.Gid)))
 	case stuck:
 		return fmt.Sprintf("lockstep tx show %s  # it says what fails", word(string(s.Gid)))
 	}

@@ -185,6 +185,8 @@ func (t *target) do(e *env, method, path string, q url.Values, body, out any) er
 	switch failed, ok := errors.AsType[*url.Error](err); {
 	case ok && failed.Op == "parse":
 		return usageError{err}
+	case ok && errors.Is(err, context.Canceled):
+		return fmt.Errorf("the coordinator at %s may have carried out all or part of the request: %w", t.AdminAddr, failed.Err)
 	case ok:
 		return &failure{fmt.Errorf("ask the coordinator at %s: %w", t.AdminAddr, failed.Err), t.command("status") + "  # after starting a coordinator there, or with another coordinator's --admin-addr"}
 	}

@@ -231,7 +231,7 @@ func (c *target) show(e *env, t *admin.Transaction) error {
 			if b.NextAt > 0 && b.Status == "pending" {
 				due = stamp(b.NextAt)
 			}
-			row(w, b.ID, b.Op, b.Status, b.Attempts, b.Fails, due, b.URL, cut(b.LastError, 80))
+			row(w, b.ID, b.Op, b.Status, b.Attempts, b.Fails, due, b.URL, strings.TrimSpace(b.LastError))
 		}
 	}
 	fmt.Fprintln(w, "\nTIME\tWHAT\tBRANCH\tOP\tATTEMPT\tTOOK\tANSWER")

@@ -51,6 +51,9 @@ func (c *txEndCmd) Run(e *env) error {
 			return usageError{fmt.Errorf("--compensation %s: %w", shown(c.Compensation), err)}
 		}
 	}
+	if err := request.Validate(); err != nil {
+		return usageError{err}
+	}
 	var result ending.Result
 	if err := c.post(e, ending.Path, url.Values{"gid": {c.Gid}, "reason": {c.Reason}}, request, &result); err != nil {
 		return err

@@ -5,8 +5,10 @@
 package ending
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,6 +42,21 @@ type Request struct {
 	// Unverified voids a call whose participant cannot be asked whether it has run.
 	Unverified bool `json:"unverified,omitempty"`
 	DryRun     bool `json:"dry_run,omitempty"`
+}
+
+// Validate fails for fields that do not go together.
+func (r Request) Validate() error {
+	switch {
+	case r.Action != Post && r.Action != Void:
+		return fmt.Errorf("action: it is neither %s nor %s", Post, Void)
+	case r.Action == Post && (r.Compensation != nil || r.NoCompensation || r.Unverified):
+		return errors.New("--compensation, --no-compensation and --unverified go only with --void")
+	case r.Action == Void && r.URL != "":
+		return errors.New("--url goes only with --post")
+	case r.Compensation != nil && r.NoCompensation:
+		return errors.New("--compensation excludes --no-compensation")
+	}
+	return nil
 }
 
 // Branch is a branch of a compensation, with the field names of the native API.
@@ -119,13 +136,10 @@ func (r *run) note(format string, args ...any) {
 }
 
 func (r *run) check(isTrimmed bool) error {
+	if err := r.Validate(); err != nil {
+		return r.refuse(txn.CodeInvalid, "%v", err)
+	}
 	switch s := &r.state; {
-	case r.Action != Post && r.Action != Void:
-		return r.refuse(txn.CodeInvalid, "action: it is neither %s nor %s", Post, Void)
-	case r.Action == Post && (r.Compensation != nil || r.NoCompensation || r.Unverified):
-		return r.refuse(txn.CodeInvalid, "a compensation and --unverified go only with --void")
-	case r.Action == Void && r.URL != "", r.Compensation != nil && r.NoCompensation:
-		return r.refuse(txn.CodeInvalid, "--url goes only with --post, and --compensation excludes --no-compensation")
 	case s.Phase == txn.PhaseNone:
 		return r.refuse(txn.CodeNotFound, "no such transaction")
 	case s.Labels[compensatesLabel] != "" && !s.Phase.Decided():
@@ -195,7 +209,8 @@ func (r *run) correct(ctx context.Context, addresses map[txn.BranchID]string) er
 	var failing []string
 	for i := range r.state.Branches {
 		if b := &r.state.Branches[i]; b.Two.Status == txn.OpPending {
-			failing = append(failing, fmt.Sprintf("branch %q: %s", string(b.ID), b.Two.LastError))
+			cause := cmp.Or(b.Two.LastError, "its call is postponed, because the participant is busy, unreachable or not the account's home")
+			failing = append(failing, fmt.Sprintf("branch %q: %s", string(b.ID), cause))
 		}
 	}
 	return fmt.Errorf("it has not ended, and its calls are retried: %s", strings.Join(failing, "; "))

@@ -5,10 +5,12 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 // This file sends the missing confirm or cancel.
@@ -22,6 +24,9 @@ func (r *run) post(ctx context.Context, chosen []int) error {
 		b, address := &s.Branches[i], s.SecondURL(i)
 		if s.Phase.Commit() {
 			address = r.intendedConfirm(b, address)
+		}
+		if err := r.checkCorrection(i); err != nil {
+			return err
 		}
 		addresses[b.ID] = cmp.Or(r.URL, address)
 		isChanged = isChanged || addresses[b.ID] != s.SecondURL(i)
@@ -59,6 +64,37 @@ func (r *run) post(ctx context.Context, chosen []int) error {
 		return err
 	}
 	return r.readBack(ctx, &r.state)
+}
+
+// checkCorrection refuses an operator's URL that cannot be the branch's. Any host may answer 200, and that would end the
+// transaction with the branch neither posted nor void.
+func (r *run) checkCorrection(i int) error {
+	if r.URL == "" || r.state.Mode != txn.ModeTCC || r.state.Branches[i].Message {
+		return nil
+	}
+	b := &r.state.Branches[i]
+	oppositeOp, opposite := protocol.OpConfirm, b.Confirm
+	if r.state.Phase.Commit() {
+		oppositeOp, opposite = protocol.OpCancel, b.Cancel
+	}
+	// The address alone proves nothing: the two may have been swapped, or one address may serve both.
+	if path, _, _ := strings.Cut(r.URL, "?"); r.URL == opposite && strings.HasSuffix(path, "/"+oppositeOp) {
+		return r.refuse(txn.CodeInvalid, "--url is the %s address of branch %q, which needs its %s", oppositeOp, string(b.ID), r.state.SecondOp(i, r.state.Phase.Commit()))
+	}
+	known := []string{b.Try} // The hold is where the try went.
+	if b.Try == "" {
+		known = []string{b.Confirm, b.Cancel}
+	}
+	var owners []string
+	for _, address := range known {
+		if p := r.participantOf(address); p != nil && p.EffectivePlacement() == registry.Replicated {
+			owners = append(owners, p.Name)
+		}
+	}
+	if target := r.participantOf(r.URL); len(owners) > 0 && (target == nil || !slices.Contains(owners, target.Name)) {
+		return r.refuse(txn.CodeInvalid, "branch %q belongs to the replicated participant %s, so --url must start with %s%[2]s/", string(b.ID), owners[0], registry.Scheme)
+	}
+	return nil
 }
 
 // postEverywhere first makes the hold at the home, because an apply alone would post a debit without checking the funds.

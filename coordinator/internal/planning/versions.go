@@ -51,7 +51,7 @@ func (s *submission) requireOneVersion(ctx context.Context) error {
 	case err == nil:
 		return nil
 	case s.clientTries: // Each home has promised its plan to this gid.
-		return fmt.Errorf("%w, so the request changed nothing; when one version is deployed, begin again with a new gid", err)
+		return fmt.Errorf("%w, so the request changed nothing. If a repeat gets this answer too, abort the transaction, and begin again with a new gid when one version is deployed", err)
 	default:
 		return fmt.Errorf("%w, so the request was not started; repeat it when one version is deployed", err)
 	}
