@@ -3,6 +3,7 @@ package engine
 import (
 	"context"
 	"errors"
+	"strconv"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -235,14 +236,26 @@ type Call struct {
 	Recovery bool
 	// Repair means that the account may already include the apply's posting, although the branch's rows are lost.
 	Repair bool
-	// Resent is Repair for calls in bulk: the participant first counts the account's entries, and older ones check nothing.
+	// Resent is Repair for calls in bulk: the participant may defer them while it reads the account's entries, and older ones check nothing.
 	Resent bool
-	// BegunAt is the transaction's. It is sent with Repair and Resent, and shows whether the branch may be compacted.
+	// BegunAt is the transaction's. It shows a participant whether the branch may be compacted, or posted by another sender.
 	BegunAt int64
 	// Results of earlier branches that this one asked for, by branch id.
 	Results []BranchResult
 	// WantResult: the answer's body is kept for later branches.
 	WantResult bool
+}
+
+// BegunMark returns the value of the header Lockstep-Begun, or "". An unknown time becomes the earliest one for a first
+// delivery, because a participant takes 0 there for a coordinator that sends no times.
+func (c *Call) BegunMark() string {
+	switch {
+	case c.Repair, c.Resent:
+		return strconv.FormatInt(c.BegunAt, 10)
+	case c.OpWord == "apply":
+		return strconv.FormatInt(max(c.BegunAt, 1), 10)
+	}
+	return ""
 }
 
 // RepairMark returns the value of the header Lockstep-Repair, or "".

@@ -110,7 +110,9 @@ func said(c *engine.Call, set func(k, v string)) {
 	}
 	if mark := c.RepairMark(); mark != "" {
 		set(headerRepair, mark)
-		set(protocol.BegunHeader, strconv.FormatInt(c.BegunAt, 10))
+	}
+	if begun := c.BegunMark(); begun != "" {
+		set(protocol.BegunHeader, begun)
 	}
 	if c.Unregistered {
 		set(protocol.UnregisteredHeader, "true")

@@ -10,6 +10,9 @@ func TestOnlyTheCoordinatorMarksARepair(t *testing.T) {
 	if got := headersOf(&engine.Call{Repair: true, BegunAt: 7}, ""); got[headerRepair] != "true" || got["Lockstep-Begun"] != "7" {
 		t.Errorf("a repair has the headers %v", got)
 	}
+	if got := headersOf(&engine.Call{OpWord: "apply", BegunAt: 7}, ""); len(got) != 1 || got["Lockstep-Begun"] != "7" {
+		t.Errorf("a first delivery has the headers %v", got)
+	}
 	if got := headersOf(&engine.Call{Headers: map[string]string{"lockstep-repair": "true", "lockstep-begun": "7"}}, ""); len(got) > 0 {
 		t.Errorf("a client's header is passed on: %v", got)
 	}

@@ -117,7 +117,7 @@ type Call struct {
 	Repair bool
 	// Resent means that an apply or a hold may be a repeat. Such calls come in bulk, so a check for lost rows must be cheap.
 	Resent bool
-	// BegunMillis is the Unix time at which the transaction of a call with Repair or Resent began, or 0 if that is unknown.
+	// BegunMillis is the Unix time at which the transaction of an apply or a hold began, or 0 if that is unknown.
 	BegunMillis int64
 	// Unreplicable means that no coordinator will copy the call's effect to other regions.
 	// A database that is registered as replicated refuses it, unless it only undoes an earlier call.

@@ -147,7 +147,10 @@ func New(b *barrier.Barrier, o Options) *Participant {
 }
 
 // Close waits for the calls under way; later ones are answered as unknown.
-func (p *Participant) Close() { p.exec.close() }
+func (p *Participant) Close() {
+	p.exec.close()
+	p.stopReads()
+}
 
 // Barrier returns what the participant's calls go through.
 func (p *Participant) Barrier() *barrier.Barrier { return p.barrier }

@@ -92,6 +92,13 @@ func (p *Participant) runWholeBatch(ctx context.Context, tx *sql.Tx, runner whol
 	return answers
 }
 
+// stopReads ends the background reads of the participant's accounts.
+func (p *Participant) stopReads() {
+	if runner, ok := p.movable.(wholebatch.Runner); ok {
+		runner.StopReads()
+	}
+}
+
 // finish answers a job, or queues it again after a conflict that changed nothing. unrun is its call before it ran.
 //
 // A batch request is answered only when all of its calls are. Its call for a locked account therefore fails at once, and
@@ -112,7 +119,7 @@ func (x *executor) finish(j *job, unrun barrier.Call, err error) {
 	switch {
 	case (errors.Is(err, wholebatch.ErrChanged) || errors.Is(err, barrier.ErrRowDeleted)) && j.conflicts < maxConflicts:
 		j.conflicts++
-	case errors.Is(err, wholebatch.ErrLocked) && !j.aloneSince.IsZero() && time.Since(j.aloneSince) < x.o.Timeout:
+	case (errors.Is(err, wholebatch.ErrLocked) || errors.Is(err, wholebatch.ErrBeingRead)) && !j.aloneSince.IsZero() && time.Since(j.aloneSince) < x.o.Timeout:
 		pause = lockedPause
 	default:
 		j.done(err)

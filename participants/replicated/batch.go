@@ -51,6 +51,10 @@ type batch struct {
 	deferWrites, isAlone bool
 	// compactedUntil is the result of readCompactedUntil, or 0 if that was not read.
 	compactedUntil int64
+	// sets are taken from the store's cache. losses has their answers by fingerprint, and entriesRead counts the entries read for them.
+	sets        map[string]*postingSet
+	losses      map[int64]loss
+	entriesRead int64
 	// nowMillis is when the first entry was put. All entries get that time, because equal times take little space in an index.
 	nowMillis int64
 }
@@ -74,6 +78,8 @@ func (s *store) Runs(branch string) bool {
 // RunBatch implements wholebatch.Runner.
 func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) ([]error, error) {
 	b := s.newBatch(tx)
+	b.sets, b.losses = map[string]*postingSet{}, map[int64]loss{}
+	defer b.returnSets()
 	results, wanted := make([]error, len(calls)), make([]entry, len(calls))
 	var ids []string
 	var keys, firstCalls []barrier.BranchKey
@@ -99,6 +105,7 @@ func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Cal
 		if err := b.dropFalseOutcomes(ctx, wanted); err != nil {
 			return err
 		}
+		b.markOvertaken(calls, wanted)
 		if err := b.checkCalls(ctx, calls, wanted, results); err != nil {
 			return err
 		}
@@ -165,7 +172,10 @@ func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
 			e.hold = holdMark(call)
 			return a.try(ctx, call, e)
 		case barrier.OpConfirm:
-			return a.confirm(ctx, call, e)
+			postedBefore := a.Posted
+			err := a.confirm(ctx, call, e)
+			a.noteApply(call, a.Posted-postedBefore)
+			return err
 		}
 		return a.cancel(ctx, e)
 	})
@@ -276,6 +286,7 @@ func (b *batch) write(ctx context.Context) error {
 				return err
 			}
 		}
+		a.noteOtherPostings()
 		r, err := a.withUnknownFields()
 		if err != nil {
 			return fmt.Errorf("account %q: %w", id, err)

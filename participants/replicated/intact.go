@@ -34,7 +34,7 @@ func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted 
 			}
 		}
 	}
-	if err := b.markMiscounted(ctx, calls, wanted, results); err != nil {
+	if err := b.findLosses(ctx, calls, wanted, results); err != nil {
 		return err
 	}
 	return b.markIntact(ctx, ending, mayRepeat)

@@ -10,7 +10,6 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
@@ -18,51 +17,59 @@ import (
 // This file keeps a branch from posting twice after all of its rows were deleted. The account's record still has the number of
 // its postings and the sum of their fingerprints. Both are compared with the entries under the account's lock.
 
-const (
-	// maxCheckedPostings bounds the entries that an ordinary apply reads.
-	maxCheckedPostings = 100
-	// maxCountedPostings bounds the index entries that a resent call counts, so that replication cannot time out forever.
-	maxCountedPostings = 1_000_000
-)
-
-// markMiscounted counts the posted entries of each large account for which a resent call has found no row. markIntact reads those of the others.
-func (b *batch) markMiscounted(ctx context.Context, calls []wholebatch.Call, wanted []entry, results []error) error {
-	lacking := map[string]int64{}
+// findLosses prepares inclusionOf for the resent calls that have found no row at a large account; markIntact reads the others.
+// It defers the calls that must wait for a background read.
+func (b *batch) findLosses(ctx context.Context, calls []wholebatch.Call, wanted []entry, results []error) error {
+	rowless := map[string][]int{}
 	for i, call := range calls {
 		e := wanted[i]
 		if _, found := b.entries[e.key()]; !call.Resent || found || results[i] != nil || b.failures[e.Account] != nil || b.wasReplaced(call.Call, e.key()) {
 			continue
 		}
-		if a := b.accounts[e.Account]; !a.isSmall() && a.Postings-a.Folds <= maxCountedPostings {
-			lacking[a.id] = a.Postings - a.Folds
+		if a := b.accounts[e.Account]; !a.isSmall() && !a.Unverified {
+			rowless[a.id] = append(rowless[a.id], i)
 		}
 	}
-	query := "SELECT account, count(*) FROM lockstep_entry WHERE " + b.store.ownRows() + " AND state = ? AND account " + bulk.Keys + " GROUP BY account"
-	err := bulk.Select(ctx, b.tx, b.store.entryTable, query, []any{b.store.name, posted}, slices.Collect(maps.Keys(lacking)), func(rows *sql.Rows) error {
-		var id string
-		var count int64
-		err := rows.Scan(&id, &count)
-		if _, asked := lacking[id]; asked {
-			lacking[id] -= count
+	for id, indexes := range rowless {
+		asked := fingerprints{}
+		for _, i := range indexes {
+			asked[wanted[i].fingerprint()] = true
 		}
-		return err
-	})
-	if err != nil {
-		return fmt.Errorf("count the entries of %d accounts: %w", len(lacking), err)
-	}
-	for id, n := range lacking {
-		b.accounts[id].miscounted = n != 0
+		set, err := b.accounts[id].currentSet(ctx, asked)
+		if err != nil {
+			return err
+		}
+		b.sets[id] = set
+		for _, i := range indexes {
+			fingerprint := wanted[i].fingerprint()
+			if !set.covers(fingerprint) {
+				results[i] = b.store.deferUntilRead(id)
+				continue
+			}
+			b.losses[fingerprint] = set.lost
+			b.store.sets.with(id, func(cached *cachedAccount) { delete(cached.waiting, fingerprint) })
+			if set.lost.inclusionOf(fingerprint, false) != excluded { // The entries are about to be restored.
+				b.sets[id] = nil
+			}
+		}
 	}
 	return nil
 }
 
+// returnSets ends the batch's use of its posting sets.
+func (b *batch) returnSets() {
+	for id, set := range b.sets {
+		if set != nil {
+			b.store.sets.putBack(id, set)
+		}
+	}
+}
+
 // isSmall reports whether all of the account's entries can be read for each batch.
-func (a *account) isSmall() bool { return a.Postings-a.Folds <= maxCheckedPostings }
+func (a *account) isSmall() bool { return a.Postings-a.Folds <= a.store.limits.small }
 
 // mayHaveRun reports whether a call without rows must be compared with the account's whole history.
-func (a *account) mayHaveRun(call *barrier.Call) bool {
-	return call.Apply && (call.Repair || call.Resent && (a.isSmall() && !a.postingsIntact || a.miscounted || a.Unverified))
-}
+func mayHaveRun(call *barrier.Call) bool { return call.Apply && (call.Repair || call.Resent) }
 
 // inclusion says whether an account's state includes a posting that has no entry.
 type inclusion int
@@ -78,16 +85,24 @@ func (a *account) inclusionOf(ctx context.Context, e entry) (inclusion, error) {
 	if a.postingsIntact {
 		return excluded, nil
 	}
-	gap, lost := a.Posted-a.Folded, a.Postings-a.Folds
-	switch err := a.eachEntry(ctx, posted, func(e entry) { gap, lost = gap-e.fingerprint(), lost-1 }); {
-	case err != nil:
-		return undecidable, err
-	case gap == e.fingerprint():
-		return included, nil
-	case gap == 0, lost == 1 && !a.Unverified:
-		return excluded, nil
+	lost, isKnown := a.losses[e.fingerprint()]
+	if !isKnown || a.Unverified {
+		lost = loss{a.Posted - a.Folded, a.Postings - a.Folds}
+		if err := a.eachEntry(ctx, posted, func(e entry) { lost = loss{lost.sum - e.fingerprint(), lost.count - 1} }); err != nil {
+			return undecidable, err
+		}
 	}
-	return undecidable, nil
+	return lost.inclusionOf(e.fingerprint(), a.Unverified), nil
+}
+
+func (l loss) inclusionOf(fingerprint int64, isUnverified bool) inclusion {
+	switch {
+	case l.sum == fingerprint:
+		return included
+	case l.sum == 0, l.count == 1 && !isUnverified:
+		return excluded
+	}
+	return undecidable
 }
 
 // includes reports whether an apply may only write its entry, because the state may include the posting.
@@ -97,8 +112,8 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 	if a.postingsIntact && !a.Unverified {
 		return false, nil
 	}
-	if !call.Restore && !e.damaged && !a.mayHaveRun(call) {
-		// This is the normal path at a replica, which must not read the account's history. Its home can repair it.
+	if !call.Restore && !e.damaged && !mayHaveRun(call) {
+		// This is the normal path at a replica, which must not read the account's history; see firstdelivery.go.
 		if home, _, err := a.isHome(ctx, call); err != nil || !home {
 			return false, err
 		}
@@ -205,7 +220,7 @@ func subsetWithSum(entries []entry, count int, sum int64) []entry {
 // restoreForHold restores the lost entry of a branch whose hold is being recreated. A second hold would stay forever, or be posted
 // a second time. The branch may be undecided, so an undecidable case gets no entry, and fails.
 func (a *account) restoreForHold(ctx context.Context, call *barrier.Call, e entry) (restored bool, _ error) {
-	if !call.Apply || !call.Repair && !call.Resent {
+	if !mayHaveRun(call) {
 		return false, nil
 	}
 	switch held, err := a.find(ctx, e); {
@@ -214,8 +229,6 @@ func (a *account) restoreForHold(ctx context.Context, call *barrier.Call, e entr
 	case held.State == pending:
 		a.putEntry(e, pending)
 		return true, nil
-	case !a.mayHaveRun(call):
-		return false, nil
 	}
 	switch found, err := a.inclusionOf(ctx, e); {
 	case err != nil, found == excluded:

@@ -41,22 +41,29 @@ type exploration struct {
 	hasPhantom bool
 }
 
+// begunMillis is when the explored transactions began.
+var begunMillis = time.Now().Add(-time.Second).UnixMilli()
+
 func (x *exploration) gid(name string) string { return x.user[strings.Index(x.user, "}")+1:] + name }
 
 func (x *exploration) record(name string, amount int64, goal posting.Goal) posting.Record {
 	b := &txn.Branch{ID: "01", Confirm: "http://site/spend/confirm", Cancel: "http://site/spend/cancel", Payload: fmt.Appendf(nil, `{"User":%q,"Amount":%d}`, x.user, amount)}
-	r := posting.Routed(&txn.State{Gid: txn.Gid(x.gid(name)), Mode: txn.ModeTCC, BegunAt: time.Now().UnixMilli()}, b, goal, 101)
+	r := posting.Routed(&txn.State{Gid: txn.Gid(x.gid(name)), Mode: txn.ModeTCC, BegunAt: begunMillis}, b, goal, 101)
 	r.Endpoint, r.Apply, r.Home, r.AccountSlot, r.AccountEpoch = "http://site", "http://site/spend/apply", x.home, annSlot, 101
 	return r
 }
 
-// run makes ordinary calls. A replica gets a hold in place of a try, and an apply in place of a confirm.
+// run makes ordinary calls. A replica gets a hold in place of a try, and a takeover's apply in place of a confirm.
 func (x *exploration) run(name string, amount int64, ops ...string) {
 	for _, op := range ops {
 		if !x.home {
 			op = map[string]string{"try": "hold", "confirm": "apply"}[op]
 		}
-		must(x.t, x.p.Call(x.t.Context(), "/spend/"+op, x.identity(x.gid(name), op), x.record(name, amount, posting.Posted).Branch.Payload))
+		call := x.identity(x.gid(name), op)
+		if op == "apply" {
+			call.Resent, call.BegunMillis = true, begunMillis
+		}
+		must(x.t, x.p.Call(x.t.Context(), "/spend/"+op, call, x.record(name, amount, posting.Posted).Branch.Payload))
 	}
 }
 
@@ -182,8 +189,7 @@ func TestNoPurposePostsABranchTwiceOrReportsAFalseSuccess(t *testing.T) {
 				count := 0
 				for _, x := range startingPoints(east, west) {
 					for _, task := range tasks {
-						// Only a home has cancels. Replicate promises a branch that the database has not had, or whose rows are there.
-						if task.goal == posting.Released && !x.home || task.purpose == posting.Replicate && x.lostEntry && x.lostRows && x.stored == "posted" && !x.home {
+						if task.goal == posting.Released && !x.home { // Only a home has cancels.
 							continue
 						}
 						count++
@@ -313,7 +319,7 @@ func TestACompactedBranchWithoutItsOutcomeStopsItsAccount(t *testing.T) {
 			id, lines := outcome.ID("credits", x.gid("g")), ""
 			must(t, s.db.QueryRowContext(t.Context(), s.dialect.Q("SELECT branches FROM lockstep_outcome WHERE id = ?"), id).Scan(&lines))
 			x.lose("g", true, true)
-			for purpose := posting.Resend; purpose <= posting.Recover; purpose++ {
+			for purpose := posting.Replicate; purpose <= posting.Recover; purpose++ {
 				for _, goal := range []posting.Goal{posting.Held, posting.Posted} {
 					if err := x.send(x.record("g", 100, goal), purpose); err == nil || x.balance() != withPosting || !x.isStopped() {
 						t.Fatalf("purpose %d, goal %d, home=%v: the account has %+v; error: %v", purpose, goal, x.home, x.balance(), err)

@@ -171,6 +171,7 @@ func (s *store) ensureRecord(ctx context.Context, tx *sql.Tx, id string, source 
 	if err := a.restoreFolded(ctx, source); err != nil {
 		return err
 	}
+	a.noteOtherPostings()
 	if errors.Is(cause, errDamaged) {
 		// The digest keeps the lost record's term too, so it differs until it is counted again.
 		return errors.Join(s.updateRecord(ctx, tx, id, a.record), s.addToDigest(ctx, tx, id, a.record))

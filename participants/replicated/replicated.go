@@ -134,6 +134,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	s.fields = fieldsOf(reflect.TypeFor[S]())
 	s.strictPayloads = t.StrictPayloads || t.StrictTries
 	s.strictTries = t.StrictTries
+	s.sets, s.limits = newPostingCache(), defaultReadLimits
 	s.retain = t.Retain
 	s.posted = t.Posted
 	s.requireReservations = t.RequireReservations

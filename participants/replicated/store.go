@@ -54,6 +54,8 @@ type store struct {
 
 	records, entryTable *bulk.Table
 	locked              lockedAccounts
+	sets                *postingCache
+	limits              readLimits
 
 	definitions *lifecycle.Store
 

@@ -18,6 +18,9 @@ import (
 // ErrRefused means that a participant has refused a call, which then had no effect.
 var ErrRefused = errors.New("refused")
 
+// ErrOngoing means that a participant has asked for a call to be repeated later.
+var ErrOngoing = errors.New("not finished")
+
 // Call makes one call of a decision, and waits for its answer.
 func (r Runner) Call(ctx context.Context, c *engine.Call) error {
 	if r.Invoker == nil {
@@ -26,12 +29,16 @@ func (r Runner) Call(ctx context.Context, c *engine.Call) error {
 	answered := make(chan engine.CallResult, 1)
 	r.Invoker.Start(c, func(result engine.CallResult) { answered <- result })
 	result := <-answered // The invoker limits the time, and ends its calls with the process.
-	if result.Outcome == txn.Refused {
+	switch result.Outcome {
+	case txn.Done:
+		return nil
+	case txn.Refused:
 		return fmt.Errorf("%s was %w: %s", c.OpWord, ErrRefused, result.Text)
-	} else if result.Outcome != txn.Done {
+	case txn.Ongoing:
+		return fmt.Errorf("%s is %w: %s", c.OpWord, ErrOngoing, result.Text)
+	default:
 		return fmt.Errorf("%s failed: %s", c.OpWord, result.Text)
 	}
-	return nil
 }
 
 // callDirectly sends what package invoke would send over HTTP. An answer other than 200 is a *protocol.StatusError.
@@ -48,6 +55,8 @@ func (r Runner) callDirectly(ctx context.Context, c *engine.Call) error {
 	body, err := client.Do(ctx, http.MethodPost, c.URL+separator+query.Encode(), c.Payload)
 	if protocol.HasStatus(err, http.StatusConflict) {
 		return fmt.Errorf("%s was %w: %w", c.OpWord, ErrRefused, err)
+	} else if protocol.HasStatus(err, http.StatusTooEarly) {
+		return fmt.Errorf("%s is %w: %w", c.OpWord, ErrOngoing, err)
 	} else if err != nil {
 		return fmt.Errorf("%s failed: %w", c.OpWord, err)
 	}
@@ -80,7 +89,9 @@ func headerOf(c *engine.Call) http.Header {
 	}
 	if mark := c.RepairMark(); mark != "" {
 		header.Set("Lockstep-Repair", mark)
-		header.Set(protocol.BegunHeader, strconv.FormatInt(c.BegunAt, 10))
+	}
+	if begun := c.BegunMark(); begun != "" {
+		header.Set(protocol.BegunHeader, begun)
 	}
 	return header
 }

@@ -14,9 +14,9 @@ import (
 type Purpose int
 
 const (
-	// Replicate is the first delivery to a replica. It needs no evidence, and the participant checks only the branch's own rows.
+	// Replicate is the first delivery to a replica. It needs no evidence. The participant knows whether another sender may have come first.
 	Replicate Purpose = iota
-	// Resend is a delivery in bulk that may be a repeat. It needs no evidence. The participant counts the account's entries.
+	// Resend is a delivery in bulk that may be a repeat. It needs no evidence. The participant may defer it to read the account's entries.
 	Resend
 	// Finish sends one operation without evidence. The caller knows that the try has run before it asks for Posted.
 	Finish
@@ -56,7 +56,7 @@ func (d Decision) Done() bool { return d.Stop == "" && len(d.Calls) == 0 }
 //
 // No call posts twice, however stale the evidence is: the participant checks the branch's rows in the call's own local transaction.
 // If those rows are lost, replicated accounts still have the count and the sum of their postings, and compare them with their
-// entries for every purpose but Replicate. Evidence is needed where nothing else would stop a repeat, and to prove the result.
+// entries wherever the call may be a repeat. Evidence is needed where nothing else would stop a repeat, and to prove the result.
 func Decide(r Record, e Evidence, purpose Purpose) Decision {
 	if e.Found == nil {
 		if purpose == Overrule || purpose == Repair && r.Apply == "" {
@@ -201,7 +201,7 @@ func (r *Record) unfenced(purpose Purpose) *engine.Call {
 	c := r.common(purpose, r.lastOp(), r.Apply)
 	c.Epoch, c.AccountSlot, c.AccountEpoch = 1, r.AccountSlot, 1
 	c.Repair = purpose == Repair || purpose == Overrule
-	c.Resent = purpose != Replicate && !c.Repair
+	c.Resent = (purpose != Replicate || r.Goal == Held) && !c.Repair
 	if r.Goal == Held {
 		c.OpWord, c.URL = protocol.OpHold, protocol.Sibling(r.Apply, protocol.OpApply, protocol.OpHold)
 	} else {

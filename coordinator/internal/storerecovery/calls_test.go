@@ -3,8 +3,10 @@ package storerecovery
 import (
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	failover "github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
@@ -51,5 +53,26 @@ func TestAMissingBranchIsNotReplayedIfAnOlderReleaseMayHaveCleanedIt(t *testing.
 		if needsConsent(err) != c.stops || (len(missing) == 0) != c.stops {
 			t.Errorf("%s: got %d replays and %v", name, len(missing), err)
 		}
+	}
+}
+
+// deferring answers that no call is finished yet.
+type deferring struct{}
+
+func (deferring) Start(c *engine.Call, done func(engine.CallResult)) {
+	done(engine.CallResult{Call: c, Outcome: txn.Ongoing})
+}
+
+func TestADeferredApplyIsNotAcceptedAsALoss(t *testing.T) {
+	r := recovering(t, 0, inspected{})
+	r.Invoker = deferring{}
+	r.acceptLoss.Store(true)
+	s := &committed(registry.Scheme+"wallet/debit", intactAt).State
+	record := r.routed(s, &s.Branches[0], posting.Posted)
+	record.Apply = "http://wallet/debit/apply"
+	p := replayOf(record)
+	r.playOne(t.Context(), p)
+	if err := r.requireRestored([]*replay{p}); err == nil || needsConsent(err) {
+		t.Errorf("got %v, want an error that leads to another attempt", err)
 	}
 }

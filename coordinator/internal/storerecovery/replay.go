@@ -288,7 +288,9 @@ func (r *recovery) readBack(ctx context.Context, played []*replay) error {
 // requireRestored asks for consent if the participant has refused some replays. Any other failure is repeated.
 func (r *recovery) requireRestored(left []*replay) error {
 	for _, p := range left {
-		if !errors.Is(p.failure, posting.ErrRefused) && !r.acceptLoss.Load() {
+		// Replicated accounts defer a call while they read their history. That is no loss, so no consent covers it.
+		isDeferred := p.Apply != "" && errors.Is(p.failure, posting.ErrOngoing)
+		if isDeferred || !errors.Is(p.failure, posting.ErrRefused) && !r.acceptLoss.Load() {
 			return fmt.Errorf("%d branches are not restored, such as %s", len(left), p)
 		}
 	}

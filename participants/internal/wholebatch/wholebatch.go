@@ -9,12 +9,14 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
 
-// After either error, the call has changed nothing and may be repeated.
+// After each of these errors, the call has changed nothing and may be repeated.
 var (
 	// ErrLocked means that another database transaction keeps a row of the call's account locked.
 	ErrLocked = errors.New("is locked by another database transaction; repeat the call")
 	// ErrChanged means that another process changed the account after this transaction first looked at the database.
 	ErrChanged = errors.New("was changed concurrently; repeat the call")
+	// ErrBeingRead means that the call waits for a background read of its account's history.
+	ErrBeingRead = errors.New("is being checked for an earlier posting of this branch; repeat the call")
 )
 
 // UnprovenError fails a call that may have been posted before. The call's transaction is rolled back, so its account is stopped in another.
@@ -46,4 +48,6 @@ type Runner interface {
 	CheckPayload(branch, op string, payload []byte) error
 	// MayBeLocked reports whether a payload's account was locked recently. Its calls should run one by one.
 	MayBeLocked(payload []byte) bool
+	// StopReads ends the background reads, and waits for them.
+	StopReads()
 }
