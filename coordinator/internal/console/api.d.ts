@@ -23,6 +23,7 @@ interface AdminBranch {
   fails: number;
   next_at?: number;
   last_error?: string;
+  replaced_url?: string;
   payload?: string;
 }
 
