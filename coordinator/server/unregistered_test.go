@@ -32,9 +32,15 @@ func TestAnUnregisteredParticipantIsNamedAndWaitedFor(t *testing.T) {
 	typo := client.Tx{Gid: "typo", Branches: []client.Branch{branch("wallet"), branch("walet")}, Options: client.Options{Timeout: 500 * time.Millisecond, RetryInterval: retry}}
 	late := client.Tx{Gid: "late", Branches: []client.Branch{branch("points")}, Options: client.Options{RetryInterval: retry}}
 	var waits sync.WaitGroup
+	// Its try is sent, so its cancel must be too.
+	cancelTypo := client.Tx{Gid: "cancel", Branches: []client.Branch{branch("wallet"), branch("walet")}, Options: typo.Options}
+	cancelTypo.Branches[1].Try = "http://" + s.addr.Admin + "/no-such-route"
+	if state, err := c.Execute(ctx, typo, client.Finished); err != nil || !state.Aborted() || !state.Ended() {
+		t.Errorf("a transaction with a misspelled participant has not ended: %v, %v", state, err)
+	}
 	for want, tx := range map[string]client.Tx{
-		`"walet", which is not registered (registered: wallet). Transaction "typo" is aborting`: typo,
-		`"points", which is not registered (registered: wallet). Transaction "late" is running`: late,
+		`"walet", which is not registered (registered: wallet). Transaction "cancel" is aborting`: cancelTypo,
+		`"points", which is not registered (registered: wallet). Transaction "late" is running`:   late,
 	} {
 		waits.Go(func() {
 			if _, err := c.Execute(ctx, tx, client.Settled); !client.Retryable(err) || !strings.Contains(err.Error(), want) {
@@ -46,7 +52,7 @@ func TestAnUnregisteredParticipantIsNamedAndWaitedFor(t *testing.T) {
 	if !strings.Contains(s.log.String(), `level=WARN msg="a branch call cannot be routed`) {
 		t.Error("the log has no warning")
 	}
-	if state, err := c.Execute(ctx, typo, client.Decided); err != nil || !state.Aborted() {
+	if state, err := c.Execute(ctx, cancelTypo, client.Decided); err != nil || !state.Aborted() {
 		t.Fatalf("the repeat of a decided transaction got %v, %v", state, err)
 	}
 
@@ -60,13 +66,13 @@ func TestAnUnregisteredParticipantIsNamedAndWaitedFor(t *testing.T) {
 	if tx := operate("GET", "", "late"); tx.Branches[0].Unregistered() != "points" || !strings.HasPrefix(tx.Next, "lockstep participant list") {
 		t.Errorf("a running transaction is shown as %+v", tx)
 	}
-	if tx := operate("GET", "", "typo"); tx.Branches[0].Status != "done" || tx.Branches[1].Unregistered() != "walet" || !strings.HasPrefix(tx.Next, "lockstep tx stop typo") {
+	if tx := operate("GET", "", "cancel"); tx.Branches[0].Status != "done" || tx.Branches[1].Unregistered() != "walet" || !strings.HasPrefix(tx.Next, "lockstep participant list") {
 		t.Errorf("an aborting transaction is shown as %+v", tx)
 	}
-	if tx := operate("POST", "/stop", "typo"); tx.Status != "stopped" || tx.Phase != "aborting" || tx.NextAt != 0 {
+	if tx := operate("POST", "/stop", "cancel"); tx.Status != "stopped" || tx.Phase != "aborting" || tx.NextAt != 0 {
 		t.Errorf("a stopped transaction is shown as %+v", tx)
 	}
-	if state, err := c.Execute(ctx, typo, client.Decided); err != nil || !state.Aborted() {
+	if state, err := c.Execute(ctx, cancelTypo, client.Decided); err != nil || !state.Aborted() {
 		t.Errorf("the repeat of a stopped transaction got %v, %v", state, err)
 	}
 

@@ -72,6 +72,8 @@ type FinishedBranch struct {
 	URL     string `json:"url"` // of the confirm
 	Account string `json:"account,omitempty"`
 	Payload []byte `json:"payload,omitempty"`
+	// TryFailed means that the coordinator made the try, and that it never succeeded.
+	TryFailed bool `json:"try_failed,omitempty"`
 }
 
 // HeadAnswer is how far a chain is here. Chain is the first eight bytes of the event's: enough to tell two apart, for both
@@ -386,7 +388,8 @@ func (s *Served) finished(ctx context.Context, from, to int64) (out FinishedAnsw
 func branchesOf(tx *record.Tx) (out []FinishedBranch) {
 	for i := range tx.State.Branches {
 		if b := &tx.State.Branches[i]; !b.Message && b.Confirm != "" {
-			out = append(out, FinishedBranch{ID: string(b.ID), URL: b.Confirm, Account: b.Account, Payload: b.Payload})
+			out = append(out, FinishedBranch{ID: string(b.ID), URL: b.Confirm, Account: b.Account, Payload: b.Payload,
+				TryFailed: !tx.State.Phase.Commit() && b.Try != "" && b.One.Status != txn.OpDone})
 		}
 	}
 	return out

@@ -214,7 +214,7 @@ func (s Drift) CheckRegistered(ctx context.Context, scan *Scan) error {
 			}
 			for _, tx := range page.List {
 				for _, b := range tx.Branches {
-					if p, _ := r.Table.Split(b.URL); p == nil && tx.Commit { // A wrong address aborts its transaction, and has moved no money.
+					if p, _ := r.Table.Split(b.URL); p == nil && !b.TryFailed { // A wrong address fails its try, and leaves nothing to compare.
 						hosts[text.Host(b.URL)] = true
 					}
 				}
