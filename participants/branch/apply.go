@@ -3,6 +3,7 @@ package branch
 import (
 	"context"
 	"database/sql"
+	"errors"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
@@ -40,11 +41,20 @@ func unlessPosted[P any](p *Participant, try Op[P]) Op[P] {
 
 // markReplicated lets the barrier refuse a branch's calls that would not reach the replicas; see barrier.Call.Unreplicable.
 func (p *Participant) markReplicated(name string) {
-	for _, op := range []string{barrier.OpTry, barrier.OpConfirm} {
+	for _, op := range []string{barrier.OpTry, barrier.OpConfirm, barrier.OpCancel} {
 		for _, address := range []string{"/" + name + "/" + op, grpcMethod(name, op)} {
 			o := p.branches[address]
 			o.replicated = true
 			p.branches[address] = o
 		}
 	}
+}
+
+// unlessNeedlessCancel answers a cancel at an unregistered address that has reached a replica. The coordinator can route it nowhere else,
+// and this database has refused its try. If a client's own try has made a hold at the home, the coordinator releases that as a stray.
+func unlessNeedlessCancel(call *barrier.Call, err error) error {
+	if call.Op == barrier.OpCancel && call.Unreplicable && call.HasReplicas() && errors.Is(err, barrier.ErrMoved) {
+		return nil
+	}
+	return err
 }

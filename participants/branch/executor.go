@@ -186,7 +186,7 @@ func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) int 
 				continue
 			}
 		}
-		x.finish(live[i], unrun[i], res.Err)
+		x.finish(live[i], unrun[i], unlessNeedlessCancel(live[i].call, res.Err))
 	}
 	return len(live)
 }

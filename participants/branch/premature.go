@@ -8,7 +8,7 @@ func (x *executor) withoutPremature(jobs []*job) []*job {
 	var calls []*barrier.Call
 	rest := make([]*job, 0, len(jobs))
 	for _, j := range jobs {
-		if j.op.op == OpApply || j.op.op == OpHold { // A replica takes these.
+		if j.op.op == OpApply || j.op.op == OpHold || j.call.Unreplicable { // A replica takes the first two, and no adoption changes the third.
 			rest = append(rest, j)
 			continue
 		}

@@ -23,7 +23,7 @@ func (s *submission) checkAddresses(ctx context.Context, table *registry.Table) 
 		if err := rules.check(b); err != nil {
 			return invalidError{fmt.Errorf("branch %q: %w", string(b.ID), err)}
 		}
-		if s.spec.Mode != txn.ModeTCC || !s.checksCommits(table) || isTriedAtItsConfirm(b) {
+		if s.spec.Mode != txn.ModeTCC || !s.checksCommits(table) || b.Try != "" { // An alias refuses the coordinator's try.
 			continue
 		}
 		if s.clientTries { // Once stored, the branch would need a cancel that can never be sent.

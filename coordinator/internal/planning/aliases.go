@@ -62,8 +62,3 @@ func possibleEndpoints(table *registry.Table, address string) []string {
 	}
 	return endpoints
 }
-
-// isTriedAtItsConfirm reports whether the coordinator's try goes to the service that has the confirm.
-func isTriedAtItsConfirm(b *txn.Branch) bool {
-	return b.Try != "" && b.Try[:strings.LastIndexByte(b.Try, '/')+1] == b.Confirm[:strings.LastIndexByte(b.Confirm, '/')+1]
-}

@@ -103,6 +103,9 @@ func TestAReplicatedDatabaseTakesOnlyWhatWillBeReplicated(t *testing.T) {
 		s.want(callRoute("{ann}2", "send", "try"), sending("ann", 30), 200, "")
 		s.want(callRoute("{ann}2", "send", "confirm"), registered, 400, "would not be replicated", marked...)
 		s.annHas(`"held":30,"points":70`)
+		s.demote()
+		marked[1] = "Lockstep-Epoch: 201"
+		s.want(callRoute("{ann}3", "send", "cancel"), sending("ann", 30), 200, "", marked...)
 	})
 }
 
