@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // The transactions are those that release d8093132 left half posted. Ann's home is east, and Eve's is west.
@@ -86,8 +88,17 @@ func TestTxEndEndsAHalfPostedTransaction(t *testing.T) {
 	}
 	end(false, "no pending call", "{ann}typo", "--void")
 	end(false, "cannot be voided", "{ann}refund", "--void", "--branch", "debit")
+	// A failover blocks an account that lacks a committed branch.
+	blocks := r.serviceURL("west", credits) + "/lockstep/blocks"
+	block := map[string]any{"slot": slot.Of("eve"), "epoch": 102, "gid": "{ann}refund", "branch": "credit", "path": "/earn/confirm", "payload": []byte(`{"user":"eve","amount":8}`)}
+	if status, answer := r.send(http.MethodPost, blocks, r.encode(block)); status != http.StatusOK {
+		t.Fatal(answer)
+	}
 	for range 2 {
 		end(true, `branch "credit" of "{ann}refund-compensation-1" is posted in east and west`, "{ann}refund", "--void")
+	}
+	if _, answer := r.send(http.MethodGet, blocks, nil); strings.Contains(answer, "eve") {
+		t.Errorf("the account is still blocked: %s", answer)
 	}
 	end(false, "it has a void branch", "{ann}refund", "--post")
 	run(true, "void", "tx", "show", "{ann}refund", "--region", "west")

@@ -45,6 +45,12 @@ func (b *Barrier) Unblock(ctx context.Context, tx *sql.Tx, account string) error
 	return err
 }
 
+// UnblockVoid removes the blocks that wait for a branch which will never be applied, because an operator has voided it.
+func (b *Barrier) UnblockVoid(ctx context.Context, k BranchKey) error {
+	_, err := b.db.ExecContext(ctx, "DELETE FROM "+b.beside("blocked")+" WHERE gid = "+b.dialect.arg(1)+" AND branch_id = "+b.dialect.arg(2), k.Gid, k.Branch)
+	return unlessUnavailable(err)
+}
+
 // Isolate runs one account's part of an adoption. If work fails, Isolate undoes it and blocks the account.
 func (b *Barrier) Isolate(ctx context.Context, tx *sql.Tx, account string, work func() error) error {
 	if err := b.dialect.savepoint(ctx, tx, "SAVEPOINT adoption"); err != nil {

@@ -98,6 +98,14 @@ func (p *Participant) mountBlocks(mux *http.ServeMux) {
 	mux.HandleFunc("POST "+protocol.Blocks, func(w http.ResponseWriter, r *http.Request) {
 		p.answer(w, "blocks", map[string]bool{"blocked": true}, p.block(w, r))
 	})
+	mux.HandleFunc("DELETE "+protocol.Blocks, func(w http.ResponseWriter, r *http.Request) {
+		void := barrier.BranchKey{Gid: r.URL.Query().Get("gid"), Branch: r.URL.Query().Get("branch")}
+		err := errors.Join(barrier.CheckID("gid", void.Gid, 128), barrier.CheckID("branch", void.Branch, 128))
+		if err == nil {
+			err = p.barrier.UnblockVoid(r.Context(), void)
+		}
+		p.answer(w, "blocks", struct{}{}, err)
+	})
 }
 
 // block blocks the accounts of a committed branch that could not be applied.

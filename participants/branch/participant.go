@@ -129,7 +129,7 @@ type operation struct {
 	decode func(raw []byte, overGRPC bool) (any, error)
 	apart  func(payload []byte) bool
 	keeper holdKeeper
-	// replicated marks the try and the confirm of a branch that has replicas.
+	// replicated marks the try, confirm and cancel of a branch that has replicas.
 	replicated bool
 	// replacesRows is wholebatch.Runner.ReplacesRows.
 	replacesRows func() bool

@@ -3,9 +3,12 @@ package ending
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"net/url"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file voids the missing call. A branch is never both posted and compensated, because:
@@ -74,6 +77,9 @@ func (r *run) void(ctx context.Context, chosen []int) error {
 	}
 	for _, i := range void {
 		if records := r.recordsOf(i); records != nil {
+			if err := r.unblock(ctx, records); err != nil {
+				return err
+			}
 			r.note("read back: branch %q is void in every region's journal, and is not posted in %s", string(r.state.Branches[i].ID), regionsOf(records))
 		} else {
 			r.note("branch %q is void; its participant was not asked", string(r.state.Branches[i].ID))
@@ -83,6 +89,24 @@ func (r *run) void(ctx context.Context, chosen []int) error {
 		return err
 	}
 	return r.compensate(ctx, compensation)
+}
+
+// unblock frees an account that a failover has blocked because it lacked the void branch.
+func (r *run) unblock(ctx context.Context, records []posting.Record) error {
+	for i := range records {
+		record := &records[i]
+		if record.Apply == "" {
+			continue
+		}
+		query := url.Values{"gid": {string(record.Tx.Gid)}, "branch": {string(record.Branch.ID)}}
+		_, err := protocol.Client{HTTP: r.Runner.HTTP, Endpoint: record.Endpoint}.Do(ctx, http.MethodDelete, protocol.Blocks+"?"+query.Encode(), nil)
+		if protocol.HasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed) {
+			r.note("%s cannot unblock an account; if region status lists it as blocked, upgrade the participant and repeat the command", record.Participant)
+		} else if err != nil {
+			return fmt.Errorf("unblock the account of %s: %w", record, err)
+		}
+	}
+	return nil
 }
 
 func (r *run) preview(chosen []int, c *compensation) {
