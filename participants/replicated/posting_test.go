@@ -2,6 +2,7 @@ package replicated_test
 
 import (
 	"database/sql"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -11,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/participants/sqldb"
@@ -47,8 +47,13 @@ var begunMillis = time.Now().Add(-time.Second).UnixMilli()
 func (x *exploration) gid(name string) string { return x.user[strings.Index(x.user, "}")+1:] + name }
 
 func (x *exploration) record(name string, amount int64, goal posting.Goal) posting.Record {
-	b := &txn.Branch{ID: "01", Confirm: "http://site/spend/confirm", Cancel: "http://site/spend/cancel", Payload: fmt.Appendf(nil, `{"User":%q,"Amount":%d}`, x.user, amount)}
-	r := posting.Routed(&txn.State{Gid: txn.Gid(x.gid(name)), Mode: txn.ModeTCC, BegunAt: begunMillis}, b, goal, 101)
+	r := posting.Record{Goal: goal}
+	text := fmt.Appendf(nil, `{"Tx":{"Gid":%q,"Mode":1},"Branch":{"ID":"01"}}`, x.gid(name)) // A TCC transaction. Participants do not import its type.
+	if err := json.Unmarshal(text, &r); err != nil {
+		x.t.Fatal(err)
+	}
+	r.Tx.BegunAt, r.Slot, r.Epoch = begunMillis, barrier.SlotOf(x.gid(name)), 101
+	r.Branch.Confirm, r.Branch.Cancel, r.Branch.Payload = "http://site/spend/confirm", "http://site/spend/cancel", fmt.Appendf(nil, `{"User":%q,"Amount":%d}`, x.user, amount)
 	r.Endpoint, r.Apply, r.Home, r.AccountSlot, r.AccountEpoch = "http://site", "http://site/spend/apply", x.home, annSlot, 101
 	return r
 }

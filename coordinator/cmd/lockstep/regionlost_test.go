@@ -14,11 +14,13 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -30,6 +32,7 @@ func left(t *testing.T) *world { return leftOf(t, 1) }
 func leftOf(t *testing.T, members int) *world {
 	w := newWorldOf(t, members)
 	w.must("region", "init")
+	var ended sync.Map // The operation that ended a branch, by gid.
 	part := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/lockstep/probe":
@@ -46,6 +49,20 @@ func leftOf(t *testing.T, members int) *world {
 			}
 			fmt.Fprintf(rw, `[{"known":true,"legs":[{"account":"%s","amount":1200,"currency":"CNY","debit":%t}]}]`,
 				map[string]string{"/pay/confirm": "alice", "/receive/confirm": "bob"}[ask[0].Path], ask[0].Path == "/pay/confirm")
+		case "/pay/confirm", "/pay/cancel":
+			ended.Store(r.URL.Query().Get("gid"), r.URL.Query().Get("op"))
+		case "/lockstep/inspect":
+			var found []protocol.Inspected
+			err := json.NewDecoder(r.Body).Decode(&found)
+			for i := range found {
+				found[i].Ops = map[string]string{"try": "try"}
+				if op, hasEnded := ended.Load(found[i].Gid); hasEnded {
+					found[i].Ops[fmt.Sprint(op)] = fmt.Sprint(op)
+				}
+			}
+			if err := errors.Join(err, json.NewEncoder(rw).Encode(found)); err != nil {
+				t.Error(err)
+			}
 		default:
 			fmt.Fprint(rw, "null") // a drift scan finds empty books
 		}
