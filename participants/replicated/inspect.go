@@ -46,6 +46,8 @@ type inspection struct {
 	State   string        `json:"state"`
 	Legs    []leg         `json:"legs,omitempty"`
 	Entries []branch.Held `json:"entries,omitempty"`
+	// Account is set for a voided entry.
+	Account string `json:"account,omitempty"`
 	// Damaged is a row that does not match its checksum.
 	Damaged *damagedEntry `json:"damaged,omitempty"`
 }
@@ -68,6 +70,9 @@ func (e entry) inspection() inspection {
 	if e.damaged {
 		// The row does not prove that the branch ended. The reconciler ends it again from the journal, which rewrites the row.
 		return inspection{State: pending, Damaged: &damagedEntry{e, e.badChecksum, e.checksum()}}
+	}
+	if e.State == voided {
+		return inspection{State: voided, Account: e.Account}
 	}
 	if e.State != posted {
 		return inspection{State: e.State}

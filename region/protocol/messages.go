@@ -77,6 +77,8 @@ type Books struct {
 	State   string   `json:"state"`
 	Legs    []Leg    `json:"legs,omitempty"`
 	Entries []Effect `json:"entries,omitempty"`
+	// Account is set for a voided entry of replicated accounts. Older releases leave it empty.
+	Account string `json:"account,omitempty"`
 	// Altered means that the transfer does not match the digest of its try.
 	Altered bool `json:"altered,omitempty"`
 	// Again names further postings of the same branch.

@@ -17,7 +17,7 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 		return nil, nil
 	}
 	account := r.Table.Account(a.b.URL, a.b.Account, a.b.Payload)
-	if account == "" || slices.Contains(in.Slots, slot.Of(account)) {
+	if account == "" || slices.Contains(in.Slots, slot.Of(account)) || isReleasedStray(in) {
 		return nil, nil
 	}
 	var record RowAnswer
@@ -41,8 +41,9 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 		if err != nil {
 			return nil, fmt.Errorf("branch %s of %q in %s: %w", a.b.ID, a.tx.Gid, home, err)
 		}
-		// The client's own try was for another account, and its hold was released here. The home keeps a late try out.
-		if isStrayHold := len(in.Slots) > 0 && in.Tried() && there[0].Ops["cancel"] != ""; isStrayHold {
+		// The client's own try was for another account, whose slot has brought the rows here. The home keeps a late try out.
+		isOfOtherAccount := len(in.Slots) > 0 && (in.Tried() || slices.Contains(there[0].Slots, in.Slots[0]))
+		if isOfOtherAccount && there[0].Ops["cancel"] != "" {
 			return nil, nil
 		}
 		if there[0].Ops["cancel"] == "" && !there[0].Forgotten {
@@ -52,4 +53,11 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 	}
 	f.proposes("record the branch's slot again", map[string]string{"what": "slot", "gid": f.Gid, "branch": f.Branch, "account": account})
 	return f, nil
+}
+
+// isReleasedStray reports whether a cancelled branch is recorded under the slot of the account that its entry names.
+// If the transaction names another account, a client has tried the branch for the wrong one, and no row was lost.
+// A late try for the transaction's account would be released as a stray hold too.
+func isReleasedStray(in *inspected) bool {
+	return in.Ops["cancel"] != "" && in.Books != nil && in.Books.Account != "" && slices.Contains(in.Slots, slot.Of(in.Books.Account))
 }
