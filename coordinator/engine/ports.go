@@ -246,13 +246,13 @@ type Call struct {
 	WantResult bool
 }
 
-// BegunMark returns the value of the header Lockstep-Begun, or "". An unknown time becomes the earliest one for a first
-// delivery, because a participant takes 0 there for a coordinator that sends no times.
+// BegunMark returns the value of the header Lockstep-Begun, or "". An unknown time becomes the earliest one for a confirm
+// or a first delivery, because a participant takes 0 there for a coordinator that sends no times.
 func (c *Call) BegunMark() string {
 	switch {
 	case c.Repair, c.Resent:
 		return strconv.FormatInt(c.BegunAt, 10)
-	case c.OpWord == "apply":
+	case c.OpWord == "apply", c.OpWord == "confirm":
 		return strconv.FormatInt(max(c.BegunAt, 1), 10)
 	}
 	return ""

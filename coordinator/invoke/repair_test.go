@@ -10,6 +10,9 @@ func TestOnlyTheCoordinatorMarksARepair(t *testing.T) {
 	if got := headersOf(&engine.Call{Repair: true, BegunAt: 7}, ""); got[headerRepair] != "true" || got["Lockstep-Begun"] != "7" {
 		t.Errorf("a repair has the headers %v", got)
 	}
+	if got := headersOf(&engine.Call{OpWord: "confirm", BegunAt: 7}, ""); len(got) != 1 || got["Lockstep-Begun"] != "7" {
+		t.Errorf("a confirm has %v", got)
+	}
 	if got := headersOf(&engine.Call{OpWord: "apply", BegunAt: 7}, ""); len(got) != 1 || got["Lockstep-Begun"] != "7" {
 		t.Errorf("a first delivery has the headers %v", got)
 	}

@@ -117,7 +117,9 @@ type Call struct {
 	Repair bool
 	// Resent means that an apply or a hold may be a repeat. Such calls come in bulk, so a check for lost rows must be cheap.
 	Resent bool
-	// BegunMillis is the Unix time at which the transaction of an apply or a hold began, or 0 if that is unknown.
+	// ChecksRepeats means that the function recognizes a repair that it has posted before, even without any barrier row.
+	ChecksRepeats bool
+	// BegunMillis is the Unix time at which the transaction of a confirm, an apply or a hold began, or 0 if that is unknown.
 	BegunMillis int64
 	// Unreplicable means that no coordinator will copy the call's effect to other regions.
 	// A database that is registered as replicated refuses it, unless it only undoes an earlier call.

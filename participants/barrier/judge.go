@@ -180,6 +180,9 @@ func (b *Barrier) judgeFloor(call *Call, m *member, own *found, floor int64) err
 	if b.options.GidTime == nil || floor == 0 {
 		return nil
 	}
+	if call.ChecksRepeats && call.Apply && call.Repair && call.Op == OpConfirm {
+		return nil
+	}
 	ms, ok := b.options.GidTime(call.Gid)
 	if !ok || ms > floor {
 		return nil

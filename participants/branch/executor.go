@@ -72,6 +72,7 @@ func (x *executor) start(jobs []*job) {
 			j.call.Op, j.call.Apply, j.call.Fence.Epoch, j.call.Account.Epoch = barrier.OpTry, true, 0, 0
 		}
 		j.call.Unreplicable = j.op.replicated && (j.call.Unreplicable || j.call.TransType != "tcc")
+		j.call.ChecksRepeats = j.op.replacesRows != nil // Only replicated accounts set it.
 		j.call.Replaceable = j.op.replacesRows != nil && j.call.TransType == "tcc" && j.op.replacesRows()
 		switch {
 		case x.closed:

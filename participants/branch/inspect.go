@@ -64,6 +64,8 @@ type Inspected struct {
 	Slots []int `json:"slots,omitzero"`
 	// Unverified means that nothing proves that the account's state includes the branch's entry. It needs the query proof=true.
 	Unverified bool `json:"unverified,omitempty"`
+	// ChecksRepeats means that the books compare an apply without rows with the account's record. It needs the query proof=true.
+	ChecksRepeats bool `json:"checks_repeats,omitempty"`
 }
 
 // prover is implemented by replicated accounts.
@@ -86,6 +88,9 @@ func (p *Participant) mountInspection(mux *http.ServeMux) {
 			out, err = p.inspect(r.Context(), ask)
 		}
 		if books, ok := p.movable.(prover); ok && err == nil && r.URL.Query().Has("proof") {
+			for i := range out {
+				out[i].ChecksRepeats = true
+			}
 			err = books.VisitUnverified(r.Context(), ask, func(i int) { out[i].Unverified = true })
 		}
 		p.answer(w, "inspect", out, err)

@@ -23,8 +23,8 @@ type account struct {
 	isNew, changed bool
 	// holdsIntact and postingsIntact mean that the batch has found no such entry lost.
 	holdsIntact, postingsIntact bool
-	// applied sums the fingerprints of the batch's postings that need no further mark in Revision; see firstdelivery.go.
-	applied int64
+	// labelled sums the fingerprints of the batch's postings that need no further mark in Revision; see firstdelivery.go.
+	labelled int64
 	// mayTry means that the batch has found no closing hold.
 	mayTry bool
 }
@@ -96,6 +96,7 @@ func (a *account) transition(e entry, from, to string) error {
 		ops = append(ops, barrier.OpConfirm)
 		a.Posted += fingerprint
 		a.Postings++
+		a.notePosting(e)
 		if set := a.sets[a.id]; set != nil {
 			set.expected = append(set.expected, fingerprint)
 		}

@@ -139,6 +139,9 @@ func (b *batch) entryOf(call wholebatch.Call) (entry, error) {
 		return entry{}, err
 	}
 	e := entry{Gid: call.Gid, Branch: call.BranchID, Handler: call.Branch}
+	if call.Op == barrier.OpConfirm {
+		e.origin = originOf(call.Call)
+	}
 	e.Held, e.Payload, err = h.describe(call.Payload)
 	return e, err
 }
@@ -172,10 +175,7 @@ func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
 			e.hold = holdMark(call)
 			return a.try(ctx, call, e)
 		case barrier.OpConfirm:
-			postedBefore := a.Posted
-			err := a.confirm(ctx, call, e)
-			a.noteApply(call, a.Posted-postedBefore)
-			return err
+			return a.confirm(ctx, call, e)
 		}
 		return a.cancel(ctx, e)
 	})
@@ -286,7 +286,7 @@ func (b *batch) write(ctx context.Context) error {
 				return err
 			}
 		}
-		a.noteOtherPostings()
+		a.noteUnlabelled()
 		r, err := a.withUnknownFields()
 		if err != nil {
 			return fmt.Errorf("account %q: %w", id, err)

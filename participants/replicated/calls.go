@@ -181,6 +181,7 @@ func (a *account) find(ctx context.Context, e entry) (entry, error) {
 		return e, nil
 	}
 	if stored.State != absent && !stored.damaged && !stored.folded { // A settlement cannot reopen a folded cancel.
+		stored.origin = e.origin
 		return stored, nil
 	}
 	e.State, e.damaged = absent, stored.damaged

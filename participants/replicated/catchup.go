@@ -202,7 +202,7 @@ func (s *store) addPostings(ctx context.Context, tx *sql.Tx, content *pageConten
 	}
 	for _, k := range keys {
 		if e := found[k]; e.State == posted && !e.damaged && !e.folded {
-			content.Entries = append(content.Entries, e)
+			content.Entries = append(content.Entries, e.forCopy())
 		}
 	}
 	if s.initial != "" {

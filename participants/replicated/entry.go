@@ -33,6 +33,8 @@ type entry struct {
 	State   string `json:"state"`
 	// RiskEpoch identifies the at-risk cap that this debit counts against, if any.
 	RiskEpoch int64 `json:"risk_epoch,omitempty"`
+	// origin is not stored.
+	origin
 
 	changedMillis int64
 	// hold is the mark of a pending entry in format 4.
@@ -149,7 +151,12 @@ func (b *batch) putEntry(e entry, state string) {
 		e.hold = outcome.Unmarked
 	}
 	e.State = state
-	e.changedMillis = b.nowMillis
+	if state == posted {
+		e.changedMillis = max(b.nowMillis, e.label())
+	} else {
+		e.changedMillis = b.nowMillis
+	}
+	e.origin = origin{}
 	e.damaged, e.badChecksum = false, 0
 	b.entries[e.key()] = e
 }

@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"context"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -9,40 +10,69 @@ import (
 
 // This file finds the first deliveries of replication that another sender may have overtaken. Only those are checked for lost rows.
 //
-// Every other posting raises its record's Revision to at least the time at which its transaction began: a confirm at a former home,
-// a takeover, a settlement, a repair, a recovery, and a copy from another region. A transaction that began after the Revision has
-// therefore not been posted here. The record is checksummed and is read anyway, and every release preserves its Revision.
+// Every confirm and apply names the time at which its transaction began. That time is fixed before the decision, and serves only
+// as a label that all senders share. It is never compared with a clock.
+//  1. A posted entry's changedMillis is at least its label, and a copy to another region carries it along.
+//  2. Every posting but a first delivery raises the record's Revision to at least its label: a confirm at a former home,
+//     a takeover, a settlement, a repair, a recovery, and a copy. A first delivery with a higher label has therefore not been posted here.
+//  3. A gid has two labels only if a failover has lost its first record. The coordinator marks those deliveries as resent; see posting.DeliveryOf.
+//
+// The record is checksummed and is read anyway, and every release preserves its Revision.
 
-// maxRevisionMillis leaves Revision room to rise, whatever time a call names.
-const maxRevisionMillis = 1 << 52
+// maxLabel leaves Revision room to rise, whatever time a call names.
+const maxLabel = 1 << 52
 
-// markOvertaken treats a first delivery as resent if its account may have the posting. An older coordinator sends no time.
+// origin says where a posting comes from.
+type origin struct {
+	// BegunBy is at least the label of the entry's transaction. It is 0 if an older release has sent the entry.
+	BegunBy int64 `json:"begun_by,omitempty"`
+	// isFirstDelivery means that replication sends it, and has not done so before.
+	isFirstDelivery bool
+}
+
+func originOf(call *barrier.Call) origin {
+	return origin{BegunBy: call.BegunMillis, isFirstDelivery: call.Apply && !call.Resent && !call.Repair && !call.Restore}
+}
+
+// label returns a value that is at least the label of a posting, whether it is stored or arrives.
+func (e entry) label() int64 { return min(max(e.BegunBy, e.changedMillis), maxLabel) }
+
+// forCopy returns a stored entry as it is sent to another region.
+func (e entry) forCopy() entry {
+	e.BegunBy = e.label()
+	return e
+}
+
+// markOvertaken treats a first delivery as resent if its account may have the posting. An older coordinator sends no label.
 func (b *batch) markOvertaken(calls []wholebatch.Call, wanted []entry) {
 	for i, call := range calls {
-		a := b.accounts[wanted[i].Account]
-		if a != nil && call.Apply && !call.Repair && !call.Restore && call.BegunMillis > 0 && call.BegunMillis <= a.Revision {
+		e := wanted[i]
+		if a := b.accounts[e.Account]; a != nil && e.isFirstDelivery && e.BegunBy > 0 && e.label() <= a.Revision {
 			call.Resent = true
 		}
 	}
 }
 
-// noteApply follows a confirm or apply that has added to Posted. An apply in bulk raises Revision no further than it must,
-// so that a retry does not cause checks of the transactions that follow it.
-func (a *account) noteApply(call *barrier.Call, added int64) {
-	if !call.Apply || added == 0 {
-		return
+func (a *account) mark(label int64) { a.Revision = max(a.Revision, label) }
+
+// notePosting follows the addition of an entry to Posted.
+func (a *account) notePosting(e entry) {
+	if !e.isFirstDelivery {
+		a.mark(e.label())
 	}
-	if call.Resent || call.Repair || call.Restore {
-		a.Revision = max(a.Revision, min(call.BegunMillis, maxRevisionMillis))
-	}
-	if !call.Repair && !call.Restore && (!call.Resent || call.BegunMillis > 0) {
-		a.applied += added
+	if e.isFirstDelivery || e.BegunBy > 0 {
+		a.labelled += e.fingerprint()
 	}
 }
 
-// noteOtherPostings precedes the write of a record. It covers every posting that noteApply has not, since those have begun by now.
-func (a *account) noteOtherPostings() {
-	if a.Posted != a.stored.Posted+a.applied {
-		a.Revision = max(a.Revision, time.Now().Add(clockMargin).UnixMilli())
+// markEntries follows a repair that has added the local entries to Posted all at once.
+func (a *account) markEntries(ctx context.Context) error {
+	return a.eachEntry(ctx, posted, func(e entry) { a.mark(e.label()) })
+}
+
+// noteUnlabelled precedes the write of a record. An older release sends no labels, so the present time stands in for them.
+func (a *account) noteUnlabelled() {
+	if a.Posted != a.stored.Posted+a.labelled {
+		a.mark(time.Now().Add(clockMargin).UnixMilli())
 	}
 }

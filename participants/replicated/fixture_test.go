@@ -55,6 +55,7 @@ var databases = map[string]database{"SQLite": sqlite}
 
 // site is the participant in one region.
 type site struct {
+	gidTime  func(gid string) (int64, bool)
 	t        *testing.T
 	db       *sql.DB
 	dialect  sqldb.Dialect
@@ -96,7 +97,7 @@ func newSite(t *testing.T, create database, home bool) *site {
 func (s *site) start() { s.startWith(s.table()) }
 
 func (s *site) startWith(table replicated.Table[credits]) {
-	b, err := barrier.New(s.db, s.dialect.Dialect, barrier.Options{Schema: s.schema})
+	b, err := barrier.New(s.db, s.dialect.Dialect, barrier.Options{Schema: s.schema, GidTime: s.gidTime})
 	must(s.t, err)
 	s.p = branch.New(b, branch.Options{Timeout: time.Minute, Workers: 4, BatchMax: 2})
 	s.t.Cleanup(s.p.Close)

@@ -128,7 +128,7 @@ func (s *store) slotEntries(ctx context.Context, tx *sql.Tx, slot int, rows []ba
 			return nil, fmt.Errorf("the entry of branch %s of %s %w", e.Branch, e.Gid, errDamaged)
 		case e.folded:
 		case e.State == pending, e.State == posted:
-			byAccount[e.Account] = append(byAccount[e.Account], e)
+			byAccount[e.Account] = append(byAccount[e.Account], e.forCopy())
 		}
 	}
 	return byAccount, nil

@@ -39,6 +39,8 @@ type exploration struct {
 	lostOthers          int
 	// hasPhantom means that the table also has an entry that was never posted.
 	hasPhantom bool
+	// ahead is added to the time at which the transactions began.
+	ahead time.Duration
 }
 
 // begunMillis is when the explored transactions began.
@@ -52,7 +54,7 @@ func (x *exploration) record(name string, amount int64, goal posting.Goal) posti
 	if err := json.Unmarshal(text, &r); err != nil {
 		x.t.Fatal(err)
 	}
-	r.Tx.BegunAt, r.Slot, r.Epoch = begunMillis, barrier.SlotOf(x.gid(name)), 101
+	r.Tx.BegunAt, r.Slot, r.Epoch = begunMillis+x.ahead.Milliseconds(), barrier.SlotOf(x.gid(name)), 101
 	r.Branch.Confirm, r.Branch.Cancel, r.Branch.Payload = "http://site/spend/confirm", "http://site/spend/cancel", fmt.Appendf(nil, `{"User":%q,"Amount":%d}`, x.user, amount)
 	r.Endpoint, r.Apply, r.Home, r.AccountSlot, r.AccountEpoch = "http://site", "http://site/spend/apply", x.home, annSlot, 101
 	return r
@@ -65,8 +67,8 @@ func (x *exploration) run(name string, amount int64, ops ...string) {
 			op = map[string]string{"try": "hold", "confirm": "apply"}[op]
 		}
 		call := x.identity(x.gid(name), op)
-		if op == "apply" {
-			call.Resent, call.BegunMillis = true, begunMillis
+		if op == "apply" || op == "confirm" {
+			call.Resent, call.BegunMillis = op == "apply", begunMillis+x.ahead.Milliseconds()
 		}
 		must(x.t, x.p.Call(x.t.Context(), "/spend/"+op, call, x.record(name, amount, posting.Posted).Branch.Payload))
 	}
@@ -375,6 +377,33 @@ func TestACancelFailsWhileItsHoldMayBeAmongSeveralLostOnes(t *testing.T) {
 			must(t, x.send(cancel, posting.Finish))
 			if x.run("h", 10, "cancel"); x.balance() != withoutBranch {
 				t.Errorf("lost rows=%v: the account has %+v", lostRows, x.balance())
+			}
+		}
+	})
+}
+
+func TestCleanedRowsLeaveAnAccountProvenOrStopped(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, _ *site) {
+		for i, c := range []struct {
+			exploration
+			want      credits
+			isStopped bool
+		}{
+			{exploration{stored: "nothing"}, withPosting, false},
+			{exploration{stored: "posted"}, withPosting, false},
+			{exploration{stored: "posted", lostEntry: true}, withPosting, false},
+			{exploration{stored: "nothing", lostOthers: 2}, withoutBranch, true},
+		} {
+			x := &c.exploration
+			x.site, x.home, x.user = east, true, fmt.Sprintf("{%s}case%d", tagOf(annSlot), i)
+			x.gidTime = func(gid string) (int64, bool) { return 1, gid == x.gid("g") }
+			x.start()
+			x.prepare()
+			x.lose("g", false, true)
+			x.exec("UPDATE "+x.barrierTable("lockstep_fence")+" SET floor_ms = 1 WHERE slot = ?", barrier.SlotOf(x.gid("g")))
+			err := x.send(x.record("g", 100, posting.Posted), posting.Overrule)
+			if (err != nil) != c.isStopped || x.isStopped() != c.isStopped || x.balance() != c.want {
+				t.Errorf("case %d: the account has %+v, and is stopped: %v; error: %v", i, x.balance(), x.isStopped(), err)
 			}
 		}
 	})

@@ -15,7 +15,9 @@ import (
 // It affects only progress; see postingset.go.
 
 const (
-	keepSetFor = time.Minute
+	// A set is kept for keepSetFor, or for keepSetReads times as long as its read took, so that reads leave time for calls.
+	keepSetFor   = time.Minute
+	keepSetReads = 10
 	// firstSlack allows for the clocks of the other processes. It doubles whenever a set misses a posting.
 	firstSlack     = 2 * time.Second
 	maxSlack       = 24 * time.Hour
@@ -32,7 +34,7 @@ type readLimits struct {
 	remembered int64
 }
 
-var defaultReadLimits = readLimits{small: 100, inCall: 20_000, remembered: 2_000_000}
+var defaultReadLimits = readLimits{small: 100, inCall: 20_000, remembered: 25_000_000}
 
 // postingCache is safe for concurrent use. A batch takes an account's set out, and so has it alone.
 type postingCache struct {
@@ -94,17 +96,18 @@ func (c *postingCache) widenSlack(id string) {
 	c.with(id, func(cached *cachedAccount) { cached.slack = min(2*cached.slack, maxSlack) })
 }
 
-// plan returns the arguments of readPostingSet for an account that is about to be read.
-func (c *postingCache) plan(a *account) (slack time.Duration, asked fingerprints) {
+// plan reserves room for the set of an account that is about to be read.
+func (c *postingCache) plan(a *account) (slack time.Duration, asked fingerprints, hasRoom bool) {
 	c.with(a.id, func(cached *cachedAccount) {
 		c.remembered -= cached.size
-		slack, cached.size = cached.slack, a.Postings-a.Folds
-		if c.remembered+cached.size > a.store.limits.remembered {
-			cached.size, asked = 0, maps.Clone(cached.waiting)
+		slack, asked = cached.slack, maps.Clone(cached.waiting)
+		cached.size = a.Postings - a.Folds
+		if hasRoom = c.remembered+cached.size <= a.store.limits.remembered; !hasRoom {
+			cached.size = 0
 		}
 		c.remembered += cached.size
 	})
-	return slack, asked
+	return slack, asked, hasRoom
 }
 
 // currentSet returns a locked account's set, or nil. wanted are the postings that calls ask about.
@@ -132,8 +135,7 @@ func (a *account) currentSet(ctx context.Context, wanted fingerprints) (set *pos
 		return set, nil
 	}
 	a.entriesRead += size
-	slack, asked := cache.plan(a)
-	return a.readPostingSet(ctx, now, slack, asked)
+	return a.readPostingSet(ctx, now)
 }
 
 // deferUntilRead starts a background read of an account, unless one is running. It returns the error for a call that waits for it.
@@ -151,10 +153,11 @@ func (s *store) deferUntilRead(id string) error {
 		cached.cancel = cancel
 		s.sets.readers.Go(func() {
 			defer cancel()
+			started := time.Now()
 			set, err := s.readInBackground(ctx, id)
 			s.sets.with(id, func(cached *cachedAccount) {
 				cached.set, cached.failure, cached.cancel = set, err, nil
-				cached.expiry.Reset(keepSetFor)
+				cached.expiry.Reset(max(keepSetFor, keepSetReads*time.Since(started)))
 			})
 		})
 	})
@@ -166,8 +169,7 @@ func (s *store) readInBackground(ctx context.Context, id string) (set *postingSe
 	s.sets.turns <- struct{}{}
 	defer func() { <-s.sets.turns }()
 	err := s.inSnapshotOf(ctx, id, func(a *account, at time.Time) (err error) {
-		slack, asked := s.sets.plan(a)
-		set, err = a.readPostingSet(ctx, at, slack, asked)
+		set, err = a.readPostingSet(ctx, at)
 		return err
 	})
 	if err != nil {

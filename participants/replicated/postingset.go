@@ -3,9 +3,12 @@ package replicated
 import (
 	"context"
 	"database/sql"
+	"encoding/binary"
 	"fmt"
 	"math"
 	"time"
+
+	"github.com/bits-and-blooms/bloom/v3"
 )
 
 // This file proves that a large account lacks a posting, without reading its whole history for each call.
@@ -13,6 +16,9 @@ import (
 // The history is read once. The result identifies the postings that add up to one value of the record's Posted, and is used only
 // for a locked record with exactly that value. Later postings are added only if their fingerprints add up to the difference.
 // Times merely say where to look for those, so a wrong clock, a rollback or another process can cause only another read.
+
+// falseMatches is the share of new postings that cause another read of the history. It costs about four bytes for each entry.
+const falseMatches = 1e-7
 
 // loss describes the posted entries that a record includes and lockstep_entry lacks.
 type loss struct{ sum, count int64 }
@@ -25,8 +31,10 @@ type postingSet struct {
 	posted int64
 	// lost was missing when the history was read.
 	lost loss
-	// known has the entries that were found. Unless asked is nil, it has only the recent ones and those that were asked for.
+	// known has the entries that were found, if they are recent or among those that were asked for.
 	known, asked fingerprints
+	// others has all other entries, and rarely a posting that it was not given. It is nil if the cache had no room.
+	others *bloom.BloomFilter
 	// fromMillis is where to look for later postings. It is slack before the last time at which the set was current.
 	fromMillis int64
 	slack      time.Duration
@@ -35,14 +43,20 @@ type postingSet struct {
 }
 
 // readPostingSet reads the history of an account that is locked, or in a snapshot that began at the given time.
-func (a *account) readPostingSet(ctx context.Context, at time.Time, slack time.Duration, asked fingerprints) (*postingSet, error) {
+func (a *account) readPostingSet(ctx context.Context, at time.Time) (*postingSet, error) {
+	slack, asked, hasRoom := a.store.sets.plan(a)
 	set := &postingSet{posted: a.Posted, lost: loss{a.Posted - a.Folded, a.Postings - a.Folds},
 		known: fingerprints{}, asked: asked, fromMillis: at.Add(-slack).UnixMilli(), slack: slack}
+	if hasRoom {
+		set.others = bloom.NewWithEstimates(uint(max(a.Postings-a.Folds, 1)), falseMatches)
+	}
 	return set, a.eachEntry(ctx, posted, func(e entry) {
 		fingerprint := e.fingerprint()
 		set.lost = loss{set.lost.sum - fingerprint, set.lost.count - 1}
-		if asked == nil || asked[fingerprint] || e.changedMillis >= set.fromMillis {
+		if asked[fingerprint] || e.changedMillis >= set.fromMillis {
 			set.known[fingerprint] = true
+		} else if hasRoom {
+			set.others.Add(bytesOf(fingerprint))
 		}
 	})
 }
@@ -84,7 +98,14 @@ func (set *postingSet) readRecent(ctx context.Context, a *account) (added []int6
 
 // covers reports whether set.lost decides a posting that has no entry. An entry that the set knows was deleted after the read.
 func (set *postingSet) covers(fingerprint int64) bool {
-	return set != nil && !set.known[fingerprint] && (set.asked == nil || set.asked[fingerprint])
+	if set == nil || set.known[fingerprint] {
+		return false
+	}
+	return set.asked[fingerprint] || set.others != nil && !set.others.Test(bytesOf(fingerprint))
+}
+
+func bytesOf(fingerprint int64) []byte {
+	return binary.BigEndian.AppendUint64(nil, uint64(fingerprint))
 }
 
 func sumOf(values []int64) (sum int64) {

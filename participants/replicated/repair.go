@@ -150,6 +150,9 @@ func (s *store) importRecord(ctx context.Context, tx *sql.Tx, id string, source 
 			return err
 		case a.Posted-gap == from.Posted:
 			a.Posted, a.Postings, a.Unverified = from.Posted, from.Postings, false
+			if err := a.markEntries(ctx); err != nil {
+				return err
+			}
 			return a.reset(ctx, from.Opening, from.Settled)
 		case authoritative && gap == 0 && a.Folds == 0 && (a.Opening != from.Opening || replaced):
 			return a.rebuild(ctx, from.Opening)
@@ -171,7 +174,7 @@ func (s *store) ensureRecord(ctx context.Context, tx *sql.Tx, id string, source 
 	if err := a.restoreFolded(ctx, source); err != nil {
 		return err
 	}
-	a.noteOtherPostings()
+	a.noteUnlabelled()
 	if errors.Is(cause, errDamaged) {
 		// The digest keeps the lost record's term too, so it differs until it is counted again.
 		return errors.Join(s.updateRecord(ctx, tx, id, a.record), s.addToDigest(ctx, tx, id, a.record))

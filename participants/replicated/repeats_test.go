@@ -50,6 +50,8 @@ func TestAnEarlierReadOfTheHistoryHidesNoLaterLoss(t *testing.T) {
 			west.accounts.SetReadLimits(0, limits[0], limits[1])
 			x := &exploration{site: west, user: fmt.Sprintf("{%s}bob%d-%d", tagOf(annSlot), limits[0], limits[1]), stored: "posted"}
 			x.prepare()
+			time.Sleep(5 * time.Millisecond) // The branch is then no longer recent.
+			west.accounts.ForgetSet(x.user, time.Millisecond)
 			elsewhere := *x
 			elsewhere.site = &other
 			x.run("own", 0, "confirm")
@@ -117,6 +119,7 @@ func TestOnlyACallThatMayBeARepeatWaitsForTheHistory(t *testing.T) {
 	}
 }
 
+// The coordinators' clocks are an hour ahead of the participant's.
 func TestAFirstDeliveryRecognizesThePostingOfAnotherSender(t *testing.T) {
 	senders := map[string]func(east, west *exploration) (replica *exploration){
 		"a former home": func(east, west *exploration) *exploration {
@@ -126,6 +129,13 @@ func TestAFirstDeliveryRecognizesThePostingOfAnotherSender(t *testing.T) {
 		"a catch-up": func(east, west *exploration) *exploration {
 			east.releaseLive(200)
 			must(east.t, catchUp(east.site, west.site).Complete(east.t.Context(), []int{annSlot}))
+			return west
+		},
+		"a rebuilt record": func(_, west *exploration) *exploration {
+			must(west.t, west.send(west.record("g", 100, posting.Posted), posting.Resend))
+			source := west.ok("POST", "/lockstep/mend", fmt.Sprintf(`{"do":"export","account":%q}`, west.user))
+			west.exec("DELETE FROM lockstep_account WHERE id = ?", west.user)
+			west.ok("POST", "/lockstep/mend", fmt.Sprintf(`{"do":"import","account":%q,"source":%s}`, west.user, source))
 			return west
 		},
 		"a handover's snapshot": func(east, west *exploration) *exploration {
@@ -144,12 +154,12 @@ func TestAFirstDeliveryRecognizesThePostingOfAnotherSender(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withHistory(t, func(t *testing.T, east, west *site) {
 				user := "{" + tagOf(annSlot) + "}bob"
-				home := &exploration{site: east, user: user, home: true}
+				home := &exploration{site: east, user: user, home: true, ahead: time.Hour}
 				for _, s := range []*site{east, west} {
 					must(t, s.accounts.Open(t.Context(), user, credits{Free: 1000}))
 				}
 				home.run("g", 100, "try", "confirm")
-				x := post(home, &exploration{site: west, user: user})
+				x := post(home, &exploration{site: west, user: user, ahead: home.ahead})
 				want := credits{Free: 900, Spent: 100}
 				if x.balance() != want {
 					t.Fatalf("the sender has left %+v", x.balance())

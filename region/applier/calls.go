@@ -44,8 +44,10 @@ func (a *Applier) post(e *effect, n int, region string, goal posting.Goal) (owed
 	}
 	r.Goal = goal
 	purpose := posting.Resend
-	if e.isNew && e.tries <= 1 && !a.isHome(r.AccountSlot) { // A home has had the confirm.
-		purpose = posting.Replicate
+	if e.isNew && e.tries <= 1 {
+		if owners := a.cfg.Owners(); owners != nil && owners[r.AccountSlot].Region != a.cfg.Self { // A home has had the confirm.
+			purpose = posting.DeliveryOf(s, owners[n])
+		}
 	}
 	calls := posting.Decide(r, posting.Evidence{}, purpose).Calls
 	if len(calls) == 0 { // Only its client can run it.
@@ -58,11 +60,6 @@ func (a *Applier) post(e *effect, n int, region string, goal posting.Goal) (owed
 func isRegistered(table *registry.Table, address string) bool {
 	part, _ := table.Split(address)
 	return part != nil
-}
-
-func (a *Applier) isHome(n int) bool {
-	owners := a.cfg.Owners()
-	return owners != nil && owners[n].Region == a.cfg.Self
 }
 
 // Holds gives the calls that rebuild in this region what the branches of a TCC transaction of slot n hold of accounts in the

@@ -31,11 +31,14 @@ func TestOnlyAnEffectThatMayHaveBeenSentIsMarkedAsResent(t *testing.T) {
 	m := &marks{copies: r.c, resent: map[string]string{}}
 	var owners slot.Map
 	owners[slot.Of("bob")].Region = "west" // Branch 1 is bob's.
+	owners[slot.Of("{s}")] = slot.Owner{Region: "east", Epoch: 101, Status: slot.Active}
+	owners[slot.Of("{t}")] = slot.Owner{Region: "east", Epoch: 101, Status: slot.Active, Lost: 2}
 	r.c.refuse["{s}retried/0"] = 1
 	r.add("{s}before the start", txn.ModeTCC, true)
+	r.add("{t}aborted", txn.ModeTCC, false)
 	a, stop := r.startWith(nil, func(c *Config) { c.Invoker, c.Owners = m, func() *slot.Map { return &owners } })
 	caughtUp := func() bool { return a.Lag() == 0 }
-	for _, gid := range []string{"{s}new", "{s}retried"} {
+	for _, gid := range []string{"{s}new", "{s}retried", "{t}after a loss"} {
 		r.until("the applier has caught up", caughtUp)
 		r.add(gid, txn.ModeTCC, true)
 	}
@@ -44,6 +47,7 @@ func TestOnlyAnEffectThatMayHaveBeenSentIsMarkedAsResent(t *testing.T) {
 	want := map[string]string{
 		"{s}before the start/0": "true ", "{s}new/0": "false ", "{s}retried/0": "false true ",
 		"{s}before the start/1": "true ", "{s}new/1": "true ", "{s}retried/1": "true ",
+		"{t}after a loss/0": "true ", "{t}after a loss/1": "true ",
 	}
 	if !maps.Equal(m.resent, want) {
 		t.Errorf("got %v, want %v", m.resent, want)

@@ -8,6 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // Purpose is why a branch is sent. It is the only source of differences between the senders' requests.
@@ -27,6 +28,17 @@ const (
 	// Recover replays a call that a database has acknowledged before it was restored from a backup.
 	Recover
 )
+
+// DeliveryOf returns the purpose of replication's first attempt to deliver a transaction. owner is that of the transaction's slot.
+//
+// After a failover has lost a gid's record, a client may run that gid again. The second run has another BegunAt, so a participant
+// that has posted the first would not recognize it. Only an epoch that is known to have begun without a loss has no such runs.
+func DeliveryOf(tx *txn.State, owner slot.Owner) Purpose {
+	if owner.Status == slot.Active && uint64(owner.Epoch) == tx.Epoch && !owner.Forced() {
+		return Replicate
+	}
+	return Resend
+}
 
 // ClockMargin allows for the difference between a participant's clock and the coordinators'.
 const ClockMargin = time.Minute
@@ -85,6 +97,7 @@ func Decide(r Record, e Evidence, purpose Purpose) Decision {
 	switch {
 	case (aged || found.Forgotten) && e.Received:
 		return Decision{}
+	case found.ChecksRepeats && r.Apply != "" && r.Goal == Posted && purpose != Recover: // The account's record has the evidence.
 	case aged, found.Forgotten && purpose != Recover: // A recovery lets the barrier refuse the call, and reports that loss.
 		return Decision{Stop: Cleaned}
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // The tests of package replicated explore Decide against the real SDK.
@@ -143,6 +144,24 @@ func TestADirectCallEqualsTheInvokers(t *testing.T) {
 			if got[0] != got[1] {
 				t.Errorf("direct:  %s\ninvoker: %s", got[0], got[1])
 			}
+		}
+	}
+}
+
+func TestOnlyAnEpochThatBeganWithoutALossHasFirstDeliveries(t *testing.T) {
+	for name, c := range map[string]struct {
+		owner slot.Owner
+		want  Purpose
+	}{
+		"after a handover":     {slot.Owner{Epoch: 202, Status: slot.Active, Seal: &slot.Seal{Epoch: 101}}, Replicate},
+		"after a failover":     {slot.Owner{Epoch: 202, Status: slot.Active, Lost: 101}, Resend},
+		"after the recovery":   {slot.Owner{Epoch: 202, Status: slot.Active, Seal: &slot.Seal{Epoch: 101, Forced: true}}, Resend},
+		"during the failback":  {slot.Owner{Epoch: 202, Status: slot.Sealed, Seal: &slot.Seal{Epoch: 202}}, Resend},
+		"after the failback":   {slot.Owner{Epoch: 301, Status: slot.Active, Seal: &slot.Seal{Epoch: 202}}, Resend},
+		"with an outdated map": {slot.Owner{Epoch: 101, Status: slot.Active}, Resend},
+	} {
+		if got := DeliveryOf(&txn.State{Epoch: 202}, c.owner); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
 	}
 }

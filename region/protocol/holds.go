@@ -7,7 +7,7 @@ const (
 	ChangesHeader = "Lockstep-Changes"
 	// UnregisteredHeader is true on a call whose address belongs to no registered participant. Its effect is never replicated.
 	UnregisteredHeader = "Lockstep-Unregistered"
-	// BegunHeader accompanies every apply, and Lockstep-Repair. It has the Unix time in milliseconds at which the transaction began.
+	// BegunHeader accompanies every confirm and apply, and Lockstep-Repair. It has the Unix time in milliseconds at which the transaction began.
 	BegunHeader = "Lockstep-Begun"
 )
 

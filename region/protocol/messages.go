@@ -29,6 +29,9 @@ type Inspected struct {
 	// Unverified means that the branch has a posted entry, but nothing proves that its account's state includes that entry.
 	// Only Client.InspectWithProof asks for it.
 	Unverified bool `json:"unverified,omitempty"`
+	// ChecksRepeats means that the participant needs no barrier row to recognize a repeated apply, and stops the account if it
+	// cannot tell. Only Client.InspectWithProof asks for it.
+	ChecksRepeats bool `json:"checks_repeats,omitempty"`
 }
 
 // Tried reports whether the barrier proves that the try ran. A row that a cancel or a fence wrote only keeps a try out.
