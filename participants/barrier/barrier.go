@@ -172,18 +172,14 @@ func (b *Barrier) do(ctx context.Context, call *Call, lockWait time.Duration, bu
 	if err != nil {
 		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
-	local, err := b.begin(ctx, lockWait)
+	locks, m := b.locks(call), b.member(call)
+	local, f, err := b.beginWith(ctx, lockWait, func(tx *sql.Tx) (*facts, error) { return guard.enter(ctx, tx, locks, []member{m}) })
 	if err != nil {
-		return Unknown, fmt.Errorf("barrier %s: begin: %w", call, err)
+		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
 	defer local.End() // it also runs when business panics
 	tx := local.Tx
-	locks, m := b.locks(call), b.member(call)
-	f, err := guard.enter(ctx, tx, locks, []member{m})
-	if err == nil {
-		err = guard.admit(call, &f.members[0])
-	}
-	if err != nil {
+	if err := guard.admit(call, &f.members[0]); err != nil {
 		return Unknown, fmt.Errorf("barrier %s: %w", call, err)
 	}
 	call.rule(f)

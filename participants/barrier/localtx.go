@@ -5,11 +5,15 @@ import (
 	"context"
 	"crypto/rand"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log/slog"
+	mathrand "math/rand/v2"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/go-sql-driver/mysql"
 
 	"github.com/lockstep-tx/lockstep/region/sqlconn"
 )
@@ -22,6 +26,39 @@ const repairLockWait = time.Hour
 // begin starts a transaction that the server ends if this host dies.
 func (b *Barrier) begin(ctx context.Context, lockWait time.Duration) (*sqlconn.Tx, error) {
 	return b.kind.begin(ctx, b.db, b.dialect.isolation(), b.limits(ctx, lockWait))
+}
+
+// maxEnterAttempts bounds how often a call writes its barrier rows.
+const maxEnterAttempts = 10
+
+// beginWith starts a transaction and runs enter in it. On MySQL 8, concurrent repeats of a cancel deadlock on the gap locks of their
+// ignored inserts. Nothing else has run by then, so it starts over after a random pause.
+func (b *Barrier) beginWith(ctx context.Context, lockWait time.Duration, enter func(*sql.Tx) (*facts, error)) (*sqlconn.Tx, *facts, error) {
+	for attempt := 1; ; attempt++ {
+		local, err := b.begin(ctx, lockWait)
+		if err != nil {
+			return nil, nil, fmt.Errorf("begin: %w", err)
+		}
+		f, err := enter(local.Tx)
+		if err == nil {
+			return local, f, nil
+		}
+		local.End()
+		if !isMySQLDeadlock(err) || attempt == maxEnterAttempts {
+			return nil, nil, err
+		}
+		select {
+		case <-ctx.Done():
+			return nil, nil, err
+		case <-time.After(mathrand.N(time.Millisecond << attempt)):
+		}
+	}
+}
+
+func isMySQLDeadlock(err error) bool {
+	const deadlock = 1213
+	failure, ok := errors.AsType[*mysql.MySQLError](err)
+	return ok && failure.Number == deadlock
 }
 
 // limits implements Options.IdleLimit. With lockWait 0, a transaction waits for a lock as long as it may be idle.
