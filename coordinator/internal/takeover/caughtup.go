@@ -2,12 +2,15 @@ package takeover
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -36,7 +39,11 @@ func (s *Service) CaughtUp(ctx context.Context, m engine.Move) error {
 		s.setbacks.Store(lost, setback{err, time.Now()})
 		return err
 	}
-	s.retryHolds(m.Slot, s.retryPosts(m.Slot))
+	isPosted, err := s.retryPosts(ctx, m.Slot)
+	if err != nil {
+		return err
+	}
+	s.retryHolds(m.Slot, isPosted)
 	return nil
 }
 
@@ -86,6 +93,9 @@ func (s *Service) postBacklog(ctx context.Context, owners *slot.Map, ends map[ch
 			}
 		}
 	}
+	if err := s.dropVoid(ctx, unsent); err != nil {
+		return err
+	}
 	if len(unsent) > 0 {
 		s.Applier.Yield(callsOf(unsent), func() []*engine.Call {
 			s.postPatiently(slices.Clone(unsent))
@@ -117,12 +127,38 @@ func (s *Service) postPatiently(owed []*post) {
 }
 
 // retryPosts repeats the failed effects of slot n, and reports whether none is left.
-func (s *Service) retryPosts(n int) bool {
+func (s *Service) retryPosts(ctx context.Context, n int) (bool, error) {
 	p := &s.posts
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if err := s.dropVoid(ctx, p.owed[n]); err != nil {
+		return false, err
+	}
 	p.owed[n] = s.postAll(p.owed[n])
-	return len(p.owed[n]) == 0
+	return len(p.owed[n]) == 0, nil
+}
+
+// dropVoid ends the posts whose branches an operator has voided since their unfinished records were read.
+// The caller holds posts.mu.
+func (s *Service) dropVoid(ctx context.Context, owed []*post) error {
+	for _, p := range owed {
+		if p.done || p.applied != nil { // The latter comes from a finished record.
+			continue
+		}
+		tx, err := s.Journal.Get(ctx, p.call.Gid)
+		if errors.Is(err, record.ErrCorrupt) { // It must not keep the whole slot from serving.
+			s.Log.Error("cannot tell whether a branch was voided, so it is posted; run lockstep drift run", "gid", p.call.Gid, "err", err)
+			continue
+		} else if err != nil {
+			return fmt.Errorf("%w: read the record of %q: %w", ErrBehind, string(p.call.Gid), err)
+		}
+		if tx == nil {
+			continue
+		}
+		i := slices.IndexFunc(tx.State.Branches, func(b txn.Branch) bool { return b.ID == p.call.Branch })
+		p.done = i >= 0 && tx.State.IsVoid(i)
+	}
+	return nil
 }
 
 // postAll returns the calls that failed. It repeats them while any succeeds, because a debit can depend on a credit,
