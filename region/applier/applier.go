@@ -256,7 +256,13 @@ func (a *Applier) Run(ctx context.Context) {
 		if idle {
 			a.cfg.Ends(func(origin, n int, seq uint64) {
 				at := [2]int{origin, n}
-				if seq <= a.have(at) || !a.cfg.Applies(origin, n) {
+				if seq <= a.have(at) {
+					return
+				}
+				if !a.cfg.Applies(origin, n) { // Another process may send the new events first.
+					a.mu.Lock()
+					delete(a.drained, at)
+					a.mu.Unlock()
 					return
 				}
 				idle = false

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -51,5 +52,37 @@ func TestOnlyAnEffectThatMayHaveBeenSentIsMarkedAsResent(t *testing.T) {
 	}
 	if !maps.Equal(m.resent, want) {
 		t.Errorf("got %v, want %v", m.resent, want)
+	}
+}
+
+func TestAChainThatComesBackFromAnotherProcessIsResent(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	m := &marks{copies: r.c, resent: map[string]string{}}
+	var owners slot.Map
+	owners[slot.Of("{s}")] = slot.Owner{Region: "east", Epoch: 101, Status: slot.Active}
+	var isAway atomic.Bool
+	var looksWhileAway atomic.Int64
+	r.add("{s}first", txn.ModeTCC, true)
+	a, stop := r.startWith(nil, func(c *Config) {
+		c.Invoker, c.Owners = m, func() *slot.Map { return &owners }
+		c.Applies = func(int, int) bool {
+			away := isAway.Load()
+			if away {
+				looksWhileAway.Add(1)
+			}
+			return !away
+		}
+	})
+	r.until("the applier has caught up", func() bool { return a.Lag() == 0 })
+	isAway.Store(true)
+	r.add("{s}second", txn.ModeTCC, true)
+	seen := looksWhileAway.Load()
+	r.until("the applier has seen the event", func() bool { a.Wake(); return looksWhileAway.Load() > seen+2 })
+	isAway.Store(false)
+	r.until("the applier has caught up", func() bool { return a.Lag() == 0 })
+	stop()
+	if got := m.resent["{s}second/0"]; got != "true " {
+		t.Errorf("marked as resent: %q", got)
 	}
 }
