@@ -206,6 +206,8 @@ func (a *account) adopt(ctx context.Context, m movedAccount, unseen map[barrier.
 		}
 		switch {
 		case err != nil:
+		case local.State == absent && e.State == posted:
+			err = a.postAbsentCopy(ctx, local)
 		case local.State == absent:
 			err = a.move(local, e.State)
 		case e.State == posted:

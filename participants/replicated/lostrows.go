@@ -139,6 +139,28 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 	return true, nil
 }
 
+// postAbsentCopy posts another region's entry that has no row here. If the state includes it, only the row is restored.
+//
+// A handover cannot wait for a long history. There, and if several entries are lost, a repeat is posted and makes the account
+// differ from its source. The comparison that ends every handover and recovery then blocks it.
+func (a *account) postAbsentCopy(ctx context.Context, e entry) error {
+	size := a.Postings - a.Folds
+	if a.postingsIntact || size == 0 || a.entriesRead+size > a.store.limits.inCall {
+		return a.move(e, posted)
+	}
+	a.entriesRead += size
+	gap, err := a.gap(ctx, posted)
+	if err != nil {
+		return err
+	}
+	if gap == e.fingerprint() {
+		a.putEntry(e, posted)
+		return nil
+	}
+	a.postingsIntact = gap == 0
+	return a.move(e, posted)
+}
+
 func (a *account) lostSeveral() error {
 	return a.unproven(fmt.Errorf("the set of posted entries of account %q %w", a.id, errDamaged), nil)
 }

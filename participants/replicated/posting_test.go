@@ -401,9 +401,26 @@ func TestCleanedRowsLeaveAnAccountProvenOrStopped(t *testing.T) {
 			x.prepare()
 			x.lose("g", false, true)
 			x.exec("UPDATE "+x.barrierTable("lockstep_fence")+" SET floor_ms = 1 WHERE slot = ?", barrier.SlotOf(x.gid("g")))
+			if err := x.send(x.record("g", 100, posting.Posted), posting.Repair); x.stored == "nothing" && posting.ReasonOf(err) != posting.Cleaned {
+				t.Errorf("case %d: a repair may have overridden a cancel; error: %v", i, err)
+			}
 			err := x.send(x.record("g", 100, posting.Posted), posting.Overrule)
 			if (err != nil) != c.isStopped || x.isStopped() != c.isStopped || x.balance() != c.want {
 				t.Errorf("case %d: the account has %+v, and is stopped: %v; error: %v", i, x.balance(), x.isStopped(), err)
+			}
+		}
+	})
+}
+
+func TestACompactedCancelStillStopsAPosting(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, _ *site) {
+		x := &exploration{site: east, user: "{" + tagOf(annSlot) + "}bob", home: true, stored: "cancelled"}
+		x.prepare()
+		east.age(450)
+		must(t, east.compact(time.Minute))
+		for _, purpose := range []posting.Purpose{posting.Repair, posting.Overrule} {
+			if err := x.send(x.record("g", 100, posting.Posted), purpose); err == nil || x.balance() != withoutBranch {
+				t.Errorf("purpose %d: the account has %+v; error: %v", purpose, x.balance(), err)
 			}
 		}
 	})

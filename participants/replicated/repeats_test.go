@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -172,5 +173,36 @@ func TestAFirstDeliveryRecognizesThePostingOfAnotherSender(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestAHandoverDoesNotRepeatAPostingWhoseRowsAreLost(t *testing.T) {
+	releases := map[string]func(east, west *exploration) string{
+		"a snapshot": func(east, _ *exploration) string { return east.release(200) },
+		"a catch-up": func(east, west *exploration) string {
+			snapshot := east.releaseLive(200)
+			must(east.t, catchUp(east.site, west.site).Complete(east.t.Context(), []int{annSlot}))
+			return snapshot
+		},
+	}
+	for name, release := range releases {
+		for _, isLong := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", long history: ", isLong), func(t *testing.T) {
+				withHistory(t, func(t *testing.T, east, west *site) {
+					user := "{" + tagOf(annSlot) + "}bob"
+					home, replica := &exploration{site: east, user: user, home: true, stored: "posted"}, &exploration{site: west, user: user, stored: "posted", lostEntry: true, lostRows: true}
+					home.prepare()
+					replica.prepare()
+					if isLong {
+						west.accounts.SetReadLimits(0, 0, 0)
+					}
+					west.ok("POST", slotPath("adopt", 202), release(home, replica))
+					isBlocked := strings.Contains(west.ok("GET", "/lockstep/blocks", ""), user)
+					if isBlocked != isLong || !isLong && replica.balance() != withPosting {
+						t.Errorf("the account has %+v, and is blocked: %v", replica.balance(), isBlocked)
+					}
+				})
+			})
+		}
 	}
 }

@@ -204,7 +204,7 @@ func (a *account) postCopy(ctx context.Context, e entry) error {
 	case err != nil:
 		return err
 	case local.State == absent:
-		return a.move(local, posted)
+		return a.postAbsentCopy(ctx, local)
 	}
 	return a.end(local, posted)
 }

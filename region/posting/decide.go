@@ -97,7 +97,8 @@ func Decide(r Record, e Evidence, purpose Purpose) Decision {
 	switch {
 	case (aged || found.Forgotten) && e.Received:
 		return Decision{}
-	case found.ChecksRepeats && r.Apply != "" && r.Goal == Posted && purpose != Recover: // The account's record has the evidence.
+	case found.ChecksRepeats && found.Books != nil && r.Apply != "" && r.Goal == Posted && purpose == Overrule:
+		// The account's record shows whether it is posted. It does not show a cancel, but this commit would win over one.
 	case aged, found.Forgotten && purpose != Recover: // A recovery lets the barrier refuse the call, and reports that loss.
 		return Decision{Stop: Cleaned}
 	}
