@@ -16,6 +16,9 @@ const SettlePath = "/lockstep/settle"
 // RebuiltLabel marks a transaction that was rebuilt from its participants. Its value is "true".
 const RebuiltLabel = "lockstep.rebuilt"
 
+// ProvenLabel marks a rebuilt transaction in doubt that has a confirmed branch, so it cannot be aborted. Its value is "true".
+const ProvenLabel = "lockstep.commit_proven"
+
 // OperatorLabel marks an abort that an operator has decided. A failed region may still have committed the transaction. Its value is "true".
 const OperatorLabel = "lockstep.aborted_by_operator"
 

@@ -447,6 +447,10 @@ func (w *work) resolve(e Resolve) error {
 		return nil
 	case !w.s.InDoubt:
 		return w.s.refuse(CodePhase, "it is %s and not in doubt: there is nothing to resolve", w.s.Phase)
+	case !e.Commit && w.s.Labels[ProvenLabel] != "":
+		return w.s.refuse(CodePhase, "a participant has confirmed one of its branches, so it cannot be aborted; wait for the failed region, or commit it")
+	case e.Commit && e.ByOperator && w.allForwardDone() && Imbalance(w.s.Branches) != "":
+		return w.s.refuse(CodePhase, "%s: it cannot be committed; abort it", Imbalance(w.s.Branches))
 	}
 	for i := range w.s.Branches {
 		if e.Commit && w.s.Branches[i].One.Status == OpRefused {

@@ -43,6 +43,12 @@ type Held struct {
 type Try struct {
 	barrier.Try
 	Held
+	// ByClient means that a client has sent the open try, so its transaction may lack the branch. Only replicated accounts report it.
+	ByClient bool `json:"by_client,omitempty"`
+}
+
+type clientHolder interface {
+	ClientHolds(ctx context.Context, keys []barrier.BranchKey) (map[barrier.BranchKey]bool, error)
 }
 
 var errNoSettler = errors.New("this participant cannot end a try by its name")
@@ -121,9 +127,16 @@ func (p *Participant) tries(ctx context.Context, slots []int) ([]Try, error) {
 	if err != nil {
 		return nil, err
 	}
+	var byClient map[barrier.BranchKey]bool
+	if accounts, ok := holder.(clientHolder); ok {
+		if byClient, err = accounts.ClientHolds(ctx, open); err != nil {
+			return nil, err
+		}
+	}
 	for i := range out {
 		if out[i].State == barrier.StateTried {
 			out[i].Held = held[out[i].BranchKey]
+			out[i].ByClient = byClient[out[i].BranchKey]
 		}
 	}
 	return out, nil

@@ -173,6 +173,7 @@ func (b *batch) run(ctx context.Context, call *barrier.Call, e entry) error {
 		switch call.Op {
 		case barrier.OpTry:
 			e.hold = holdMark(call)
+			e.ByClient = !call.Fence.Given() && !call.Apply
 			return a.try(ctx, call, e)
 		case barrier.OpConfirm:
 			return a.confirm(ctx, call, e)

@@ -33,6 +33,8 @@ type entry struct {
 	State   string `json:"state"`
 	// RiskEpoch identifies the at-risk cap that this debit counts against, if any.
 	RiskEpoch int64 `json:"risk_epoch,omitempty"`
+	// ByClient marks a hold whose try a client has sent. Its transaction may not have registered it.
+	ByClient bool `json:"by_client,omitempty"`
 	// origin is not stored.
 	origin
 
@@ -86,7 +88,15 @@ func (e entry) fingerprint() int64 {
 }
 
 func (e entry) checksum() int64 {
-	return digest(e.fingerprint(), string(e.hold)+e.Payload, e.State, e.RiskEpoch, e.changedMillis)
+	return digest(e.fingerprint(), string(e.hold)+e.Payload, e.State, e.storedRisk(), e.changedMillis)
+}
+
+// storedRisk returns the column risk_epoch. Its sign has ByClient, because an older release ignores an epoch that no cap has.
+func (e entry) storedRisk() int64 {
+	if e.ByClient {
+		return ^e.RiskEpoch
+	}
+	return e.RiskEpoch
 }
 
 const entryColumns = "gid, branch_id, account, amount, currency, debit, handler, payload, state, risk_epoch, changed_ms, checksum"
@@ -107,6 +117,9 @@ func scanEntries(visit func(entry)) func(*sql.Rows) error {
 		if err := rows.Scan(&e.Gid, &e.Branch, &e.Account, &e.Amount, &e.Currency, &e.Debit, &e.Handler, &e.Payload, &e.State,
 			&e.RiskEpoch, &e.changedMillis, &checksum); err != nil {
 			return err
+		}
+		if e.ByClient = e.RiskEpoch < 0; e.ByClient {
+			e.RiskEpoch = ^e.RiskEpoch
 		}
 		e.hold, e.Payload = outcome.CutHold(e.Payload)
 		e.expandPayload()
@@ -151,6 +164,7 @@ func (b *batch) putEntry(e entry, state string) {
 		e.hold = outcome.Unmarked
 	}
 	e.State = state
+	e.ByClient = e.ByClient && state == pending
 	if state == posted {
 		e.changedMillis = max(b.nowMillis, e.label())
 	} else {
@@ -167,7 +181,7 @@ func (b *batch) writeEntries(ctx context.Context) error {
 	for _, k := range slices.SortedFunc(maps.Keys(b.unwritten), compareKeys) {
 		e := b.entries[k]
 		written = append(written, e)
-		row := []any{b.store.name, e.Gid, e.Branch, e.Account, e.Amount, e.Currency, e.Debit, e.Handler, string(e.hold) + b.store.storedPayload(e), e.State, e.RiskEpoch, e.changedMillis, e.checksum()}
+		row := []any{b.store.name, e.Gid, e.Branch, e.Account, e.Amount, e.Currency, e.Debit, e.Handler, string(e.hold) + b.store.storedPayload(e), e.State, e.storedRisk(), e.changedMillis, e.checksum()}
 		switch {
 		case e.State == absent:
 			if err := b.store.deleteEntry(ctx, b.tx, k); err != nil {

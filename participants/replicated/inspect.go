@@ -23,6 +23,13 @@ func (s *store) Held(ctx context.Context, db *sql.DB, keys []barrier.BranchKey) 
 	return held, err
 }
 
+// ClientHolds serves package branch. It reports which open holds were made by a client's own try.
+func (s *store) ClientHolds(ctx context.Context, keys []barrier.BranchKey) (map[barrier.BranchKey]bool, error) {
+	byClient := map[barrier.BranchKey]bool{}
+	err := s.readEntries(ctx, s.barrier.DB(), keys, func(e entry) { byClient[e.key()] = e.State == pending && e.ByClient })
+	return byClient, err
+}
+
 // Inspect implements branch.Inspectable.
 func (s *store) Inspect(ctx context.Context, db *sql.DB, keys []barrier.BranchKey) ([]json.RawMessage, error) {
 	found, err := s.entries(ctx, db, keys)

@@ -46,3 +46,20 @@ func TestOpenTriesIncludeHoldsThatLeftWithTheirSlot(t *testing.T) {
 		})
 	}
 }
+
+func TestAClientsOwnHoldIsListedAsSuch(t *testing.T) {
+	withHistory(t, func(t *testing.T, east, west *site) {
+		east.do("{t}coordinator", 1, "try")
+		must(t, east.p.Call(t.Context(), "/spend/try", &barrier.Call{TransType: "tcc", Gid: "{t}client", BranchID: "01", Op: "try"}, payload(1)))
+		wantMarks := func(s *site) {
+			var answer struct{ Tries []branch.Try }
+			must(t, json.Unmarshal([]byte(s.ok("POST", "/lockstep/tries", fmt.Sprintf(`{"slots":[%d]}`, barrier.SlotOf("{t}")))), &answer))
+			if len(answer.Tries) != 2 || !answer.Tries[0].ByClient || answer.Tries[1].ByClient {
+				t.Fatalf("the open tries are %+v", answer.Tries)
+			}
+		}
+		wantMarks(east)
+		west.ok("POST", slotPath("adopt", 202), east.release(200))
+		wantMarks(west)
+	})
+}

@@ -148,6 +148,7 @@ type wireTry struct {
 	Amount     int64  `json:"amount"`
 	Currency   string `json:"currency"`
 	Debit      bool   `json:"debit"`
+	ByClient   bool   `json:"by_client"`
 }
 
 func (p *Place) triesAt(ctx context.Context, endpoint string, fences []map[string]any, slots []int) ([]recovery.Try, error) {
@@ -176,7 +177,7 @@ func Tries(ctx context.Context, client *http.Client, endpoint string, slots []in
 		mode, _ := txn.ParseMode(w.TransType) // a word that is no mode of ours is taken for TCC
 		out[i] = recovery.Try{
 			Gid: txn.Gid(w.Gid), Branch: txn.BranchID(w.Branch), Mode: mode, Global: strings.EqualFold(w.Durability, txn.Global.String()),
-			State: w.State, Account: w.Account, Amount: w.Amount, Currency: w.Currency, Debit: w.Debit,
+			State: w.State, Account: w.Account, Amount: w.Amount, Currency: w.Currency, Debit: w.Debit, ByClient: w.ByClient,
 		}
 	}
 	return out, nil
@@ -206,6 +207,10 @@ func (p *Place) doubt(ctx context.Context, m engine.Move, gid txn.Gid, tries []r
 		}
 		proven = nil
 	}
+	if proven != nil && *proven && recovery.AwaitsRecord(&tx.State, tries) {
+		tx.State.Labels[txn.ProvenLabel] = "true"
+		proven = nil
+	}
 	if err := p.take(ctx, gid, engine.Adopt{Tx: *tx}, do); err != nil {
 		return err
 	}
@@ -220,7 +225,7 @@ func (p *Place) doubt(ctx context.Context, m engine.Move, gid txn.Gid, tries []r
 // known is what tries mean to a transaction that is known here: evidence where it is in doubt; and where it has ended, the end of
 // those that nobody knew of when it was decided.
 func (p *Place) known(ctx context.Context, m engine.Move, s *txn.State, tries []recovery.Try, proven *bool, do func(context.Context, engine.Request) (engine.Reply, error)) error {
-	if s.InDoubt && proven != nil {
+	if s.InDoubt && proven != nil && (!*proven || !recovery.AwaitsRecord(s, tries)) {
 		return p.take(ctx, s.Gid, txn.Resolve{Commit: *proven, Reason: "a surviving participant proves it"}, do)
 	}
 	if !s.Phase.Finished() || s.Mode != txn.ModeTCC {
@@ -237,7 +242,8 @@ func (p *Place) known(ctx context.Context, m engine.Move, s *txn.State, tries []
 	var errs []error
 	for _, t := range tries {
 		named := slices.ContainsFunc(s.Branches, func(b txn.Branch) bool { return b.ID == t.Branch })
-		if t.State == recovery.Tried && !named && len(s.Branches) > 0 {
+		mayBeUnregistered := op == txn.OpConfirm && t.ByClient // The failed region's record posts it, if it has the branch.
+		if t.State == recovery.Tried && !named && len(s.Branches) > 0 && !mayBeUnregistered {
 			errs = append(errs, p.cfg.End(ctx, m, t, op))
 		}
 	}

@@ -138,6 +138,8 @@ type Try struct {
 	Amount   int64
 	Currency string
 	Debit    bool
+	// ByClient means that a client has sent the try, so it may not have been registered.
+	ByClient bool
 }
 
 // States of a Try.
