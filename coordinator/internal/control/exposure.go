@@ -45,6 +45,7 @@ type OpenBranch struct {
 	Amount      int64        `json:"amount"`
 	Currency    string       `json:"currency"`
 	Debit       bool         `json:"debit"`
+	ByClient    bool         `json:"-"`
 }
 
 // RegionExposure is the failed region's last heartbeat, as one survivor received it.
