@@ -55,7 +55,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 		}
 		call.Payload, call.Account = b.Payload, b.Account
 		if inv.Op == s.ForwardOp() && !b.Message && s.Mode != txn.ModeMsg {
-			call.URL = b.Try
+			call.URL, call.OnlyResolve = b.Try, b.Unsent
 		} else {
 			call.URL = s.SecondURL(i)
 			call.mutate(s, i)

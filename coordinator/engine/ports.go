@@ -226,6 +226,8 @@ type Call struct {
 	Participant string
 	// Unregistered makes a replicated database refuse the call, because its change would not reach the replicas.
 	Unregistered bool
+	// OnlyResolve forbids sending the call. Its result is Deferred if the address resolves, and Unsent otherwise; see txn.Branch.Unsent.
+	OnlyResolve bool
 	// ByName is the address at which a cancel ends its hold without a payload, or "".
 	ByName string
 	// Native: the transaction came through the native API, so DTM's rules for answers do not apply.

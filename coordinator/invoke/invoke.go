@@ -197,10 +197,14 @@ func (v *Invoker) Start(c *engine.Call, done func(engine.CallResult)) {
 		at, err := v.cfg.Resolve(c)
 		if err != nil {
 			v.warnUnrouted(c, err)
-			done(engine.CallResult{Call: c, Outcome: txn.Unknown, Text: err.Error(), StartedAt: time.Now(), Unsent: errors.Is(err, registry.ErrUnregistered)})
+			done(engine.CallResult{Call: c, Outcome: txn.Unknown, Text: err.Error(), StartedAt: time.Now(), Unsent: c.OnlyResolve || errors.Is(err, registry.ErrUnregistered)})
 			return
 		}
 		c = at
+	}
+	if c.OnlyResolve {
+		done(engine.CallResult{Call: c, Outcome: txn.Deferred, StartedAt: time.Now()})
+		return
 	}
 	d := v.destination(destinationOf(c))
 	d.mu.Lock()

@@ -32,6 +32,7 @@ func OptionsFromPB(o *recordpb.Options) txn.Options {
 func branchToPB(b *txn.Branch, out *recordpb.Branch) {
 	out.Id, out.Try, out.Confirm, out.Cancel = string(b.ID), b.Try, b.Confirm, b.Cancel
 	out.Payload, out.Message, out.UseResults, out.Account = b.Payload, b.Message, b.UseResults, b.Account
+	out.Unsent = b.Unsent
 	for _, j := range b.After {
 		out.After = append(out.After, uint32(j))
 	}
@@ -48,7 +49,7 @@ func BranchToPB(b *txn.Branch) *recordpb.Branch {
 func BranchFromPB(b *recordpb.Branch) txn.Branch {
 	out := txn.Branch{
 		ID: txn.BranchID(b.GetId()), Try: b.GetTry(), Confirm: b.GetConfirm(), Cancel: b.GetCancel(),
-		Payload: b.GetPayload(), Message: b.GetMessage(), UseResults: b.GetUseResults(), Account: b.GetAccount(),
+		Payload: b.GetPayload(), Message: b.GetMessage(), UseResults: b.GetUseResults(), Account: b.GetAccount(), Unsent: b.GetUnsent(),
 	}
 	for _, j := range b.GetAfter() {
 		out.After = append(out.After, int(j))

@@ -181,6 +181,7 @@ func (e *encoder) branch(br *txn.Branch) {
 	e.bool(7, br.Message)
 	e.bool(8, br.UseResults)
 	e.text(9, br.Account)
+	e.bool(10, br.Unsent)
 }
 
 func encodeProgress(s *txn.State, tl *Timeline) ([]byte, error) {

@@ -35,6 +35,7 @@ func drawTx(t *rapid.T) *Tx {
 	}
 	for i := range rapid.IntRange(0, 4).Draw(t, "branches") {
 		b := txn.Branch{ID: txn.BranchID(fmt.Sprintf("%02d", i)), Try: text.Draw(t, "try"), Confirm: text.Draw(t, "confirm"), Cancel: text.Draw(t, "cancel"), Payload: data.Draw(t, "payload"), Result: data.Draw(t, "kept"), UseResults: rapid.Bool().Draw(t, "uses")}
+		b.Unsent = rapid.Bool().Draw(t, "unsent")
 		if i > 0 {
 			b.After = []int{rapid.IntRange(0, i-1).Draw(t, "after")}
 		}

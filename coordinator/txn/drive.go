@@ -320,6 +320,7 @@ func (w *work) forwardReply(i int, one *OpState, e Reply) {
 	// A promoted replica may refuse a try that succeeded in the failed region. Any other refusal proves that nobody committed.
 	inconclusive := refused && e.Promoted && w.mayBeDecidedElsewhere()
 	w.settle(one, e, b.ID)
+	w.allowSending(b, e)
 	switch {
 	case e.Outcome == Done:
 		one.Status = OpDone
@@ -397,7 +398,7 @@ func (w *work) secondReply(i int, two *OpState, e Reply) {
 	w.settle(two, e, w.s.Branches[i].ID)
 	if e.Outcome == Done {
 		two.Status = OpDone
-	} else if e.Unsent && !w.s.Phase.Commit() && w.s.Branches[i].One.wasNeverSent() {
+	} else if e.Unsent && !w.s.Phase.Commit() && w.s.Branches[i].wasNeverSent() {
 		two.Status = OpSkipped
 	} else if e.Outcome != Deferred && e.Outcome != Stale {
 		w.touch()

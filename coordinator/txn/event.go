@@ -125,6 +125,7 @@ type Reply struct {
 	// Rejected: the outcome is Unknown, and the participant found the call invalid, so a repeat cannot succeed.
 	Rejected bool
 	// Unsent: the outcome is Unknown, and the call was not sent, because no participant has the name in its address.
+	// For the forward call of a branch with Branch.Unsent, it covers any address that could not be resolved.
 	Unsent bool
 	// Report of a try that was Done.
 	Report Report

@@ -129,6 +129,8 @@ type Branch struct {
 	UseResults bool
 	// Account is what the branch works on: the account's slot says where its home is. Empty: the transaction's own slot.
 	Account string
+	// Unsent means that its participant was not registered at the begin, and that its forward call has not been sent; see unsent.go.
+	Unsent bool
 	// Result is what the forward call answered, kept when a later branch uses it.
 	Result []byte
 	// Report came with the answer to its try. It is kept only until the decision.

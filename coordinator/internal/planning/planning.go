@@ -111,6 +111,7 @@ func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engi
 	if err := s.checkAddresses(ctx, table); err != nil {
 		return s.refuseUnlessStored(ctx, err)
 	}
+	markUnsent(table, s.spec.Branches)
 	if s.hasUnregistered {
 		s.next = p.explainingWaits(next)
 	}

@@ -37,6 +37,18 @@ func unregisteredURL(table *registry.Table, b *txn.Branch) string {
 	return ""
 }
 
+// markUnsent sets txn.Branch.Unsent. A stale registry only costs the transaction one more write.
+func markUnsent(table *registry.Table, branches []txn.Branch) {
+	if table == nil {
+		return
+	}
+	for i := range branches {
+		if p, _ := table.Split(branches[i].Try); isUnregistered(branches[i].Try, p) {
+			branches[i].Unsent = true
+		}
+	}
+}
+
 // requireRegistered is for a branch whose client sends the try. Nobody can say whether an unregistered participant holds it.
 func requireRegistered(table *registry.Table, b *txn.Branch) error {
 	if url := unregisteredURL(table, b); url != "" {

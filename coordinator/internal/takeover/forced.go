@@ -346,7 +346,7 @@ func (s *Service) cancelFrom(_ context.Context, m engine.Move, tx *record.Tx) er
 	st := &tx.State
 	var cancels []posting.Record
 	for i := range st.Branches {
-		if b := &st.Branches[i]; !b.Message && b.Cancel != "" && st.Mode == txn.ModeTCC {
+		if b := &st.Branches[i]; !b.Message && !b.Unsent && b.Cancel != "" && st.Mode == txn.ModeTCC {
 			cancels = append(cancels, posting.Routed(st, b, posting.Released, m.Owner.Epoch))
 		}
 	}

@@ -574,6 +574,7 @@ type Branch struct {
 	Message       bool                   `protobuf:"varint,7,opt,name=message,proto3" json:"message,omitempty"`
 	UseResults    bool                   `protobuf:"varint,8,opt,name=use_results,json=useResults,proto3" json:"use_results,omitempty"`
 	Account       string                 `protobuf:"bytes,9,opt,name=account,proto3" json:"account,omitempty"` // the account it works on; empty: the transaction's own slot stands for it
+	Unsent        bool                   `protobuf:"varint,10,opt,name=unsent,proto3" json:"unsent,omitempty"` // its participant was not registered, and its try has not been sent; older releases ignore it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -669,6 +670,13 @@ func (x *Branch) GetAccount() string {
 		return x.Account
 	}
 	return ""
+}
+
+func (x *Branch) GetUnsent() bool {
+	if x != nil {
+		return x.Unsent
+	}
+	return false
 }
 
 type WorkflowStep struct {
@@ -1266,7 +1274,7 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"durability\x1a:\n" +
 	"\fHeadersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xe1\x01\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xf9\x01\n" +
 	"\x06Branch\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x10\n" +
 	"\x03try\x18\x02 \x01(\tR\x03try\x12\x18\n" +
@@ -1277,7 +1285,9 @@ const file_coordinator_record_recordpb_record_proto_rawDesc = "" +
 	"\amessage\x18\a \x01(\bR\amessage\x12\x1f\n" +
 	"\vuse_results\x18\b \x01(\bR\n" +
 	"useResults\x12\x18\n" +
-	"\aaccount\x18\t \x01(\tR\aaccount\"r\n" +
+	"\aaccount\x18\t \x01(\tR\aaccount\x12\x16\n" +
+	"\x06unsent\x18\n" +
+	" \x01(\bR\x06unsent\"r\n" +
 	"\fWorkflowStep\x12\x16\n" +
 	"\x06branch\x18\x01 \x01(\tR\x06branch\x12\x0e\n" +
 	"\x02op\x18\x02 \x01(\tR\x02op\x12\x16\n" +
