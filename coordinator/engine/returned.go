@@ -10,6 +10,7 @@ import (
 
 // Returned is a transaction as a region that was lost had left it, for the slot's new owner (ADR 9). What is in doubt here ends
 // by it. Where it has more branches than what was committed here, the answer is txn.CodeIncomplete: their effects are to be posted.
+// A commit that supersedes it is the exception; see txn.State.Supersedes.
 // Where it says otherwise, or what nobody knows here, it is txn.CodeMismatch: an operator settles it.
 type Returned struct {
 	txn.Tick // an event that Step ignores
@@ -87,7 +88,7 @@ func differs(here, theirs *txn.State) error {
 		return refuse(txn.CodeMismatch, "it is "+here.Phase.String()+" here, and the lost region had it "+theirs.Phase.String())
 	case here.Phase.Commit() && refusedOne(theirs):
 		return refuse(txn.CodeMismatch, "it is committed here, and a branch of it was refused in the lost region")
-	case here.Phase.Commit() && len(missing(here, theirs)) > 0:
+	case here.Phase.Commit() && len(missing(here, theirs)) > 0 && !here.Supersedes(theirs):
 		return refuse(txn.CodeIncomplete, "it is committed here without branches that the lost region has")
 	}
 	return nil

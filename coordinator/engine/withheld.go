@@ -19,7 +19,7 @@ func (r *Runner) recovering(n int) bool {
 
 func (c *Core) isRecovering(n int) bool { return c.recovering != nil && c.recovering(n) }
 
-// duringRecovery marks the events that can make an undecided transaction give up.
+// duringRecovery marks the events that can decide a transaction, or make it give up.
 func duringRecovery(ev txn.Event) txn.Event {
 	switch e := ev.(type) {
 	case txn.Reply:
@@ -29,6 +29,9 @@ func duringRecovery(ev txn.Event) txn.Event {
 		e.Recovering = true
 		return e
 	case txn.Abort:
+		e.Recovering = true
+		return e
+	case txn.Submit:
 		e.Recovering = true
 		return e
 	case txn.Retry:

@@ -11,6 +11,10 @@ import (
 // resolvedLabel marks a client-driven transaction that was committed because a failed region had committed it.
 const resolvedLabel = "lockstep.resolved"
 
+// BalancedLabel says that a client's commit conserves its quantities without any further branch. The commit check puts it in a
+// Submit, and the transaction keeps it only while its slot is recovering from a failover. Its value is "true".
+const BalancedLabel = "lockstep.balanced"
+
 // BranchDigest identifies the registered branches. It is the value for Spec.Checked.
 func (s *State) BranchDigest() string {
 	sum := sha256.New()
@@ -28,9 +32,32 @@ func (s *State) MayLackBranches() bool {
 
 // markResolved must precede the commit of a transaction in doubt. An Execute has all of its branches from the start.
 func (w *work) markResolved() {
-	isExecute := slices.ContainsFunc(w.s.Branches, func(b Branch) bool { return b.Try != "" })
-	if w.s.Mode != ModeTCC || isExecute || w.s.MayLackBranches() {
+	if w.s.Mode != ModeTCC || w.s.isExecute() || w.s.MayLackBranches() {
 		return
 	}
 	w.s.Labels = withLabel(w.s.Labels, resolvedLabel)
+}
+
+func (s *State) isExecute() bool {
+	return s.Mode == ModeTCC && slices.ContainsFunc(s.Branches, func(b Branch) bool { return b.Try != "" })
+}
+
+// admitRecoveringCommit must precede a client's commit. If the client has repeated its begin after a failover, the failed region
+// may have branches that this record lacks, and that no commit check has seen.
+func (w *work) admitRecoveringCommit(sp *Spec) error {
+	switch {
+	case !w.recovering || w.s.Mode != ModeTCC:
+	case len(w.s.Branches) == 0:
+		return w.s.refuse(CodeInDoubt, "it is in doubt: it has no branches here, and a failed region may have some, so nothing was decided; "+
+			"register its branches again, or repeat the commit after that region has recovered")
+	case sp.Labels[BalancedLabel] != "":
+		w.s.Labels = withLabel(w.s.Labels, BalancedLabel)
+	}
+	return nil
+}
+
+// Supersedes reports whether this commit is complete without the further branches of a record that a failed region has not decided.
+// Those must be cancelled: nothing shows that they were tried, or that they balance.
+func (s *State) Supersedes(lost *State) bool {
+	return s.Phase.Commit() && !lost.Phase.Decided() && (s.isExecute() || s.Labels[BalancedLabel] != "")
 }

@@ -48,6 +48,8 @@ type Submit struct {
 	At    int64
 	Epoch uint64
 	Spec  Spec
+	// Recovering: see Tick.
+	Recovering bool
 }
 
 // Execute begins a TCC transaction whose tries the coordinator calls and decides.

@@ -63,7 +63,7 @@ func TestARepeatOfAReconstructedTransactionGetsItsOutcome(t *testing.T) {
 func TestSagasAndClientDrivenTCCWithholdTheirAbort(t *testing.T) {
 	t.Parallel()
 	late := t0 + DefaultTimeout.Milliseconds()
-	saga := Submit(twoBranchPayment(Options{Timeout: DefaultTimeout}))
+	saga := Submit{At: t0, Epoch: 1, Spec: twoBranchPayment(Options{Timeout: DefaultTimeout}).Spec}
 	saga.Spec.Mode = ModeSaga
 	begin, global := Prepare(twoBranchPayment(Options{})), Prepare(twoBranchPayment(Options{Durability: Global}))
 	abort, timeout := Abort{At: t0, Epoch: 1, Recovering: true}, Tick{At: late, Epoch: 1, Recovering: true}

@@ -24,7 +24,7 @@ func Step(s State, ev Event) (State, []Effect, error) {
 		w.at, w.epoch = e.At, e.Epoch
 		err = w.registerStep(e)
 	case Submit:
-		w.at, w.epoch = e.At, e.Epoch
+		w.at, w.epoch, w.recovering = e.At, e.Epoch, e.Recovering
 		err = w.submit(e)
 	case Execute:
 		w.at, w.epoch = e.At, e.Epoch
@@ -311,6 +311,9 @@ func (w *work) submit(e Submit) error {
 		opt := w.s.Opt.Merge(e.Spec.Opt)
 		if i := UncallableByRPC(opt.Protocol, w.s.Branches); i >= 0 {
 			return w.s.refuse(CodeInvalid, "protocol: branch %q was registered for another, its data cannot go by %s: %s", string(w.s.Branches[i].ID), opt.Protocol, noObject)
+		}
+		if err := w.admitRecoveringCommit(&e.Spec); err != nil {
+			return err
 		}
 		w.s.Opt = opt
 		if w.s.Mode == ModeSaga {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -242,6 +243,8 @@ func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) erro
 	switch here := &rep.State; {
 	case !here.Phase.Decided() || !knowsMore(&tx.State, here):
 		return p.worked(m, tx, nil)
+	case here.Supersedes(&tx.State):
+		err = p.cfg.Cancel(ctx, m, withoutBranchesOf(tx, here))
 	case here.Phase.Commit():
 		err = p.cfg.Post(ctx, tx)
 	default:
@@ -275,6 +278,15 @@ func knowsMore(theirs, here *txn.State) bool {
 		}
 	}
 	return false
+}
+
+// withoutBranchesOf returns a failed region's record with only the branches whose ids the owner does not have.
+func withoutBranchesOf(theirs *record.Tx, here *txn.State) *record.Tx {
+	rest := record.Tx{State: theirs.State}
+	rest.State.Branches = slices.DeleteFunc(slices.Clone(rest.State.Branches), func(b txn.Branch) bool {
+		return slices.ContainsFunc(here.Branches, func(own txn.Branch) bool { return own.ID == b.ID })
+	})
+	return &rest
 }
 
 const returnedTimeout = 5 * time.Second

@@ -56,8 +56,9 @@ func (p *Planner) commit(ctx context.Context, req engine.Request, submit txn.Sub
 		if err != nil {
 			return engine.Reply{}, err
 		}
+		var isBalanced bool
 		if isOpen(&stored.State) {
-			err = p.checkCommit(ctx, p.Participants(), &stored.State)
+			isBalanced, err = p.checkCommit(ctx, p.Participants(), &stored.State)
 		}
 		if cause, mustAbort := errors.AsType[unconfirmableError](err); mustAbort {
 			if err = abortCommit(ctx, req, cause, next); !hasCode(err, txn.CodeUnchecked) {
@@ -65,6 +66,9 @@ func (p *Planner) commit(ctx context.Context, req engine.Request, submit txn.Sub
 			}
 		} else if err == nil {
 			submit.Spec.Checked = checkedDigest(&stored.State)
+			if submit.Spec.Labels = nil; isBalanced {
+				submit.Spec.Labels = map[string]string{txn.BalancedLabel: "true"}
+			}
 			req.Event = submit
 			var reply engine.Reply
 			if reply, err = next(ctx, req); !hasCode(err, txn.CodeUnchecked) {

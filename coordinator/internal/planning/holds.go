@@ -32,14 +32,14 @@ type home struct {
 	err      error
 }
 
-// checkCommit returns an unconfirmableError, or another error if it cannot tell yet.
-func (p *Planner) checkCommit(ctx context.Context, table *registry.Table, s *txn.State) error {
+// checkCommit returns an unconfirmableError, or another error if it cannot tell yet. See txn.BalancedLabel for isBalanced.
+func (p *Planner) checkCommit(ctx context.Context, table *registry.Table, s *txn.State) (isBalanced bool, _ error) {
 	if err := checkVersions(table, s.Branches); err != nil {
-		return unconfirmableError{err}
+		return false, unconfirmableError{err}
 	}
 	for i := range s.Branches { // An older coordinator may have stored them, or one that did not know their participant yet.
 		if err := p.checkStoredAddresses(ctx, table, &s.Branches[i]); err != nil {
-			return err
+			return false, err
 		}
 	}
 	owners := p.Owners()
@@ -48,7 +48,7 @@ func (p *Planner) checkCommit(ctx context.Context, table *registry.Table, s *txn
 	owner := owners[slot.Of(string(s.Gid))]
 	mayRepeatLost := owner.Lost != 0 || owner.Seal != nil
 	if err := judgeHolds(s, homes, mayRepeatLost); err != nil {
-		return err
+		return false, err
 	}
 	others := otherDatabases(table, owners, homes)
 	ctx, cancel := context.WithTimeout(ctx, otherDatabasesPatience)
@@ -59,7 +59,23 @@ func (p *Planner) checkCommit(ctx context.Context, table *registry.Table, s *txn
 			p.Log.Debug("could not look for unregistered holds", "gid", s.Gid, "participant", h.participant.Name, "region", h.region, "err", h.err)
 		}
 	}
-	return judgeHolds(s, slices.Concat(homes, slices.DeleteFunc(others, func(h *home) bool { return h.err != nil })), mayRepeatLost)
+	return allReportChanges(s, homes), judgeHolds(s, slices.Concat(homes, slices.DeleteFunc(others, func(h *home) bool { return h.err != nil })), mayRepeatLost)
+}
+
+// allReportChanges reports whether every branch but the messages belongs to a service that declares a conserved quantity.
+func allReportChanges(s *txn.State, homes []*home) bool {
+	reported := map[int]bool{}
+	for _, h := range homes {
+		for n, report := range h.answer.Branches {
+			reported[h.branches[n]] = report.Changes != ""
+		}
+	}
+	for i := range s.Branches {
+		if !reported[i] && !s.Branches[i].Message {
+			return false
+		}
+	}
+	return len(reported) > 0
 }
 
 func (p *Planner) askHomes(ctx context.Context, homes []*home) {
