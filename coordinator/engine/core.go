@@ -112,6 +112,8 @@ type heldSlot struct {
 	settling []*pending
 	// withheld: the slot may have transactions whose abort is withheld.
 	withheld bool
+	// rebuilt: the slot may have rebuilt transactions that are in doubt.
+	rebuilt bool
 }
 
 // entry is one transaction in memory.

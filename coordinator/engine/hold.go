@@ -60,6 +60,7 @@ func (c *Core) reloaded(at int64, hs *heldSlot, tx *record.Tx) *entry {
 	given(&e.tx.State)
 	hs.txs[e.tx.State.Gid] = e
 	hs.withheld = hs.withheld || e.tx.State.AbortWithheld()
+	hs.rebuilt = hs.rebuilt || e.tx.State.IsRebuiltInDoubt()
 	c.live++
 	switch {
 	case e.tx.State.Phase.Decided() && e.tx.Decision.Seq == 0:
@@ -258,6 +259,7 @@ func (c *Core) adopt(at int64, e *entry, p *pending, ad Adopt) {
 		return
 	}
 	e.slot.txs[p.req.Gid] = e
+	e.slot.rebuilt = e.slot.rebuilt || e.tx.State.IsRebuiltInDoubt()
 	c.live++
 	e.waiting = append(e.waiting, p)
 	effects := []txn.Effect{txn.Save{}, txn.Answer{Milestone: txn.Accepted}}

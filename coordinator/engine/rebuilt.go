@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"context"
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -68,4 +69,27 @@ func (c *Call) useOriginal(original *txn.State, rebuilt *txn.Branch) {
 			c.Results = append(c.Results, BranchResult{Branch: original.Branches[i].ID, Body: original.Branches[i].Result})
 		}
 	}
+}
+
+// RebuiltInDoubt returns this process's rebuilt transactions that are still in doubt although their slots are not recovering.
+// Each has the value of its txn.RebuiltEpochLabel.
+func (r *Runner) RebuiltInDoubt(ctx context.Context) (map[txn.Gid]string, error) {
+	epochs := map[txn.Gid]string{}
+	err := r.Ask(ctx, func(c *Core, _ int64) {
+		for n, hs := range c.slots {
+			if hs == nil || !hs.rebuilt || !hs.ready || c.isRecovering(n) {
+				continue
+			}
+			hs.rebuilt = false
+			for gid, e := range hs.txs {
+				if s := &e.tx.State; s.IsRebuiltInDoubt() {
+					epochs[gid], hs.rebuilt = s.Labels[txn.RebuiltEpochLabel], true
+				}
+			}
+		}
+	})
+	if err != nil {
+		return nil, err
+	}
+	return epochs, nil
 }

@@ -224,6 +224,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.takeover.FindDoubts(ctx); return nil })
 	g.Go(func() error { s.regions.place.ReleaseStrays(ctx, s.runner.LocalSlots(), s.runner.Do); return nil })
 	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner); return nil })
+	g.Go(func() error { s.regions.place.AbortUnbegun(ctx, s.runner); return nil })
 }
 
 // RegionStatus is what GET /v1/region/status answers.

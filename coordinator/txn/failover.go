@@ -19,6 +19,9 @@ const RebuiltLabel = "lockstep.rebuilt"
 // ProvenLabel marks a rebuilt transaction in doubt that has a confirmed branch, so it cannot be aborted. Its value is "true".
 const ProvenLabel = "lockstep.commit_proven"
 
+// RebuiltEpochLabel has the epoch of the owner that has rebuilt a transaction. Unlike State.Epoch, it stays when the slot moves.
+const RebuiltEpochLabel = "lockstep.rebuilt_epoch"
+
 // OperatorLabel marks an abort that an operator has decided. A failed region may still have committed the transaction. Its value is "true".
 const OperatorLabel = "lockstep.aborted_by_operator"
 
@@ -52,6 +55,11 @@ func (w *work) checkReadEpoch(labels map[string]string) (map[string]string, erro
 // reconstructed reports whether the transaction was rebuilt from its participants. There is no request to compare a repeat with.
 func (s *State) reconstructed() bool {
 	return s.Digest == "" && slices.ContainsFunc(s.Branches, func(b Branch) bool { return strings.HasSuffix(b.Confirm, SettlePath) })
+}
+
+// IsRebuiltInDoubt reports whether a failover has rebuilt the transaction from its tries, and nothing has decided it yet.
+func (s *State) IsRebuiltInDoubt() bool {
+	return s.InDoubt && s.Labels[RebuiltEpochLabel] != "" && s.reconstructed()
 }
 
 // AbortWithheld reports whether the transaction failed here but is in doubt, because a failed region may have committed it.

@@ -332,8 +332,8 @@ func (p *Place) Settled(ctx context.Context, m engine.Move) error {
 	if err := p.requireNotGivenUp(ctx, m); err != nil {
 		return err
 	}
-	if err := p.abortUnbegun(ctx, m); err != nil {
-		p.cfg.Log.Warn("transactions that this region never began may stay in doubt; see lockstep tx list --in-doubt", "slot", m.Slot, "err", err)
+	if err := p.recordHandBack(ctx, m); err != nil {
+		return err
 	}
 	if err := p.cfg.Close(ctx, m.Slot, m.Owner.LostBy(p.index)); err != nil {
 		return err

@@ -61,8 +61,6 @@ type Config struct {
 	Cancel func(ctx context.Context, m engine.Move, tx *record.Tx) error
 	// End ends a try by its name: op is confirm or cancel. It may be repeated.
 	End func(ctx context.Context, m engine.Move, try recovery.Try, op txn.Op) error
-	// Rebuilt lists the transactions in doubt that a slot's owner has rebuilt from their tries in its present epoch. It may be nil.
-	Rebuilt func(ctx context.Context, m engine.Move) ([]txn.Gid, error)
 	// SkipCommitChecks lets replicated databases take calls at unregistered addresses, and leaves stray holds open.
 	SkipCommitChecks bool
 	// Noted says that an operator has settled what diverges of a transaction, outside of it.

@@ -73,7 +73,6 @@ func (s *Service) WithCallbacks(c place.Config) place.Config {
 	c.Arrivals, c.Reached, c.CaughtUp, c.Unapplied = s.arrivals, s.reached, s.CaughtUp, s.unappliedIn
 	c.Cut, c.Noted, c.Decided, c.Ended, c.Close = s.cut, s.noted, s.DecidedPastSeal, s.endedAbroad, s.closeDivergences
 	c.Post, c.Cancel, c.End = s.completeCommit, s.cancelFrom, s.endTry
-	c.Rebuilt = s.rebuiltInDoubt
 	return c
 }
 

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -165,7 +166,7 @@ func BranchOf(t Try) txn.Branch {
 func Doubt(gid txn.Gid, tries []Try, begun int64, epoch uint64) (tx *record.Tx, commit *bool, err error) {
 	s := txn.State{Gid: gid, Mode: txn.ModeTCC, Phase: txn.PhasePrepared, InDoubt: true, Epoch: epoch, BegunAt: begun, UpdatedAt: begun}
 	s.Query.Status = txn.OpSkipped
-	s.Labels = map[string]string{txn.RebuiltLabel: "true"}
+	s.Labels = map[string]string{txn.RebuiltLabel: "true", txn.RebuiltEpochLabel: strconv.FormatUint(epoch, 10)}
 	yes, no := true, false
 	confirmed, cancelled, global := false, false, len(tries) > 0
 	known := map[txn.BranchID]bool{}
