@@ -7,13 +7,13 @@ import (
 	"flag"
 	"fmt"
 	"io"
-	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/bench/build"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 )
 
 var (
@@ -54,6 +55,8 @@ type carelessRun struct {
 	scripts []*script
 	// acknowledged has the gids whose commit was answered with success.
 	acknowledged map[string]bool
+	// stored has the branches that the coordinator has accepted, by gid.
+	stored map[string][]scriptedBranch
 	// correct counts the transfers without a mistake that had to commit.
 	correct int
 }
@@ -69,10 +72,12 @@ func startCarelessRun(t *testing.T) *carelessRun {
 	noError(t, err)
 	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python), 0o600))
 	addresses, stop := startDev(t, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology})
-	r := &carelessRun{t: t, lockstep: lockstep, dir: dir, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second}, acknowledged: map[string]bool{}}
+	r := &carelessRun{t: t, lockstep: lockstep, dir: dir, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second},
+		acknowledged: map[string]bool{}, stored: map[string][]scriptedBranch{}}
 	t.Cleanup(func() {
 		if t.Failed() {
 			r.logFindings(r.operate("drift", "plan"))
+			r.logSuspects()
 		}
 		stop()
 	})
@@ -103,9 +108,22 @@ func (r *carelessRun) loseEast() {
 }
 
 func (r *carelessRun) returnEast() {
-	_, err := AskDev(r.t.Context(), r.dir, DevRequest{Region: "east", Return: true})
+	out, err := AskDev(r.t.Context(), r.dir, DevRequest{Region: "east", Return: true})
+	r.t.Log(out)
 	noError(r.t, err)
 	r.regions.Store(&devRegions)
+}
+
+// awaitOutcomes waits until every transaction has ended, and is wholly posted or not at all.
+func (r *carelessRun) awaitOutcomes() (commits int) {
+	r.t.Helper()
+	var changes map[string]int64
+	r.await("every transaction has ended", func() (problem string) {
+		changes, commits, problem = r.outcomes()
+		return problem
+	})
+	r.awaitLevel(changes)
+	return commits
 }
 
 // awaitLevel waits until both regions have exactly these changes, and Lockstep itself finds nothing wrong.
@@ -129,13 +147,7 @@ func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
 	r.transfer(1, r.loseEast)
 	r.transfer(2, r.returnEast)
 
-	var committed map[string]int64
-	var commits int
-	r.await("every transaction has ended", func() (problem string) {
-		committed, commits, problem = r.outcomes()
-		return problem
-	})
-	r.awaitLevel(committed)
+	commits := r.awaitOutcomes()
 	if r.correct == 0 || commits <= r.correct || commits == len(r.scripts) {
 		t.Error("the run has not covered correct transfers, harmless mistakes and harmful ones")
 	}
@@ -148,6 +160,20 @@ func (r *carelessRun) logFindings(plan string, err error) {
 	for _, s := range r.scripts {
 		if regexp.MustCompile(regexp.QuoteMeta(s.gid) + `\D`).MatchString(plan) {
 			r.t.Log(s)
+		}
+	}
+}
+
+// logSuspects shows both regions' records of the scripts that a fault has interrupted, and of the transactions that are rebuilt or in doubt.
+func (r *carelessRun) logSuspects() {
+	for _, s := range r.scripts {
+		var views []string
+		for _, region := range devRegions {
+			out, err := r.operate("tx", "show", s.gid, "--region", region)
+			views = append(views, fmt.Sprintf("in %s: %s %v", region, out, err))
+		}
+		if text := strings.Join(views, "\n"); s.wasInterrupted || strings.Contains(text, "in-doubt") || strings.Contains(text, txn.RebuiltLabel) {
+			r.t.Logf("%v\n%s\n%s", s, strings.Join(s.answers, "\n"), text)
 		}
 	}
 }
@@ -183,26 +209,39 @@ func (r *carelessRun) transfer(round uint64, fault func()) {
 // run ignores every answer, as a careless client does. A client without mistakes repeats a call whose outcome is unknown.
 func (r *carelessRun) run(rnd *rand.Rand, s *script) {
 	phase, region, isCorrect := r.phase.Load(), pick(rnd, *r.regions.Load()), len(s.mistakes) == 0
-	var answers []string
-	acknowledged := map[string]bool{}
 	for _, call := range s.calls {
 		status, answer := r.call(region, s, call)
 		for deadline := time.Now().Add(20 * time.Second); isCorrect && (status == 0 || status >= 412) && r.phase.Load() == phase && time.Now().Before(deadline); {
 			time.Sleep(50 * time.Millisecond)
 			status, answer = r.call(region, s, call)
 		}
-		answers = append(answers, fmt.Sprintf("%s: %d %.300s", call.Verb, status, answer))
-		if status == http.StatusOK && (call.Verb == "commit" || call.Verb == "execute" && strings.Contains(answer, "PHASE_COMMIT")) {
-			acknowledged[call.Gid] = true
-		}
+		r.noteAnswer(s, call, status, answer)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.scripts = append(r.scripts, s)
-	maps.Copy(r.acknowledged, acknowledged)
-	if isCorrect && phase%2 == 0 && r.phase.Load() == phase {
-		if r.correct++; !acknowledged[s.gid] {
-			r.t.Errorf("a correct transfer has not committed: %v\n%s", s, strings.Join(answers, "\n"))
+	s.wasInterrupted = phase%2 == 1 || r.phase.Load() != phase
+	if isCorrect && !s.wasInterrupted {
+		if r.correct++; !r.acknowledged[s.gid] {
+			r.t.Errorf("a correct transfer has not committed: %v\n%s", s, strings.Join(s.answers, "\n"))
+		}
+	}
+}
+
+func (r *carelessRun) noteAnswer(s *script, call scriptedCall, status int, answer string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s.answers = append(s.answers, fmt.Sprintf("%s: %d %.300s", call.Verb, status, answer))
+	if status == http.StatusOK && (call.Verb == "commit" || call.Verb == "execute" && strings.Contains(answer, "PHASE_COMMIT")) {
+		r.acknowledged[call.Gid] = true
+	}
+	// A commit follows the answers to its registrations. Only an Execute can commit without an answer.
+	mayBeStored := call.Verb == "execute" && status/100 != 4 || call.Verb == "begin" && status == http.StatusOK
+	if mayBeStored && len(r.stored[call.Gid]) == 0 || call.Verb == "register" && status == http.StatusOK {
+		for _, b := range call.Branches {
+			if !slices.ContainsFunc(r.stored[call.Gid], func(other scriptedBranch) bool { return other.ID == b.ID }) {
+				r.stored[call.Gid] = append(r.stored[call.Gid], b)
+			}
 		}
 	}
 }
@@ -326,19 +365,22 @@ func (r *carelessRun) outcomes() (changes map[string]int64, commits int, problem
 				continue
 			}
 			commits++
-			var sum int64
+			var confirmed []scriptedBranch
 			for _, b := range stored.Branches {
-				if b.Op != "confirm" {
-					continue
+				if b.Op == "confirm" {
+					confirmed = append(confirmed, scriptedBranch{Confirm: b.URL})
+					noError(r.t, json.Unmarshal(b.Payload, &confirmed[len(confirmed)-1].Payload))
 				}
-				var payload map[string]any
-				noError(r.t, json.Unmarshal(b.Payload, &payload))
-				amount, _ := payload[s.service.amountField].(float64)
-				if strings.Contains(b.URL, "/"+s.service.debit+"/") {
-					amount = -amount
-				}
-				sum += int64(amount)
-				changes[fmt.Sprint(s.service.name, " ", payload[s.service.accountField])] += int64(amount)
+			}
+			// A record that a failover has rebuilt from tries has no payloads, and lacks the failed region's branches.
+			if slices.ContainsFunc(confirmed, func(b scriptedBranch) bool { return strings.HasSuffix(b.Confirm, txn.SettlePath) }) {
+				confirmed = r.stored[gid]
+			}
+			var sum int64
+			for _, b := range confirmed {
+				amount := s.service.change(b)
+				sum += amount
+				changes[fmt.Sprint(s.service.name, " ", b.Payload[s.service.accountField])] += amount
 			}
 			if sum != 0 {
 				problems += fmt.Sprintf("%v\n  is committed, and does not balance: %s\n", s, answer)

@@ -22,6 +22,20 @@ var carelessServices = []ledgerService{
 	{"points", "send", "award", "member", "points", `{"id":%q,"row":{"points":%d}}`},
 }
 
+// change returns what a branch adds to its account.
+func (l ledgerService) change(b scriptedBranch) (amount int64) {
+	switch number := b.Payload[l.amountField].(type) {
+	case int:
+		amount = int64(number)
+	case float64:
+		amount = int64(number)
+	}
+	if strings.Contains(b.Confirm, "/"+l.debit+"/") {
+		return -amount
+	}
+	return amount
+}
+
 // The homes of these accounts are in both regions.
 var carelessAccounts = []string{"ann", "bob", "eve", "dan", "joe", "kim"}
 
@@ -53,6 +67,9 @@ type script struct {
 	mistakes   []string
 	// aliases are addresses of the service that are not registered.
 	aliases []string
+	// answers are those to its calls so far. wasInterrupted means that a region was lost or returned while it ran.
+	answers        []string
+	wasInterrupted bool
 }
 
 func (s *script) String() string {
