@@ -33,24 +33,56 @@ func interruptedScripts(service ledgerService) map[string][]scriptedCall {
 		"starts again without a credit that it never tried": {
 			begin, call("register", "03", service.credit, "joe"),
 			begin, debit("register", "ann"), debit("try", "ann"), credit("register", "dan"), credit("try", "dan"), commit},
+		"tries the debit for two accounts": {
+			begin, debit("register", "kim"), debit("try", "kim"), debit("try", "eve"), credit("register", "joe"), credit("try", "joe"), commit},
 		"never begins": {debit("try", "eve"), credit("try", "joe")},
 	}
 }
 
-// startMisspelledExecute returns once east has stored an Execute whose credit names an unregistered participant.
-func (r *carelessRun) startMisspelledExecute(all *sync.WaitGroup, service ledgerService) {
-	s := &script{gid: "{bob}misspelled-" + service.name, style: styleExecute, service: service, mistakes: []string{"misspelled participant"}, wasInterrupted: true}
+// addExecute adds a transfer with a mistake in its credit.
+func (r *carelessRun) addExecute(mistake string, makeIt func(credit *scriptedBranch)) *script {
+	service := carelessServices[0]
+	s := &script{gid: fmt.Sprintf("{bob}s%d", len(r.scripts)), style: styleExecute, service: service, mistakes: []string{mistake}, wasInterrupted: true}
 	debit := scriptedBranch{ID: "01", Payload: map[string]any{service.accountField: "eve", service.amountField: 7}}
 	credit := scriptedBranch{ID: "02", Payload: map[string]any{service.accountField: "dan", service.amountField: 7}}
 	debit.moveTo("lockstep://" + service.name + "/" + service.debit)
-	credit.moveTo("lockstep://x" + service.name + "/" + service.credit)
+	credit.moveTo("lockstep://" + service.name + "/" + service.credit)
+	makeIt(&credit)
 	s.calls = []scriptedCall{{"execute", s.gid, []scriptedBranch{debit, credit}}}
 	r.scripts = append(r.scripts, s)
+	return s
+}
+
+const unregisteredCredit = "lockstep://misspelled/earn"
+
+// sendUncancellableExecutes sends those whose cancel can never succeed at its own address.
+func (r *carelessRun) sendUncancellableExecutes() {
+	for _, region := range devRegions {
+		s := r.addExecute("another host name in "+region+", and a misspelled cancel", func(b *scriptedBranch) {
+			b.moveTo(strings.Replace(r.serviceURL(region, carelessServices[0]), "127.0.0.1", "localhost", 1) + "/earn")
+			b.Cancel += "l"
+		})
+		r.sendCalls("east", s, s.calls)
+		r.await(s.gid+" has ended while its slot is in east", func() string {
+			_, _, problem := r.outcomes()
+			return problem
+		})
+	}
+	s := r.addExecute("a misspelled participant, and no try", func(b *scriptedBranch) {
+		b.moveTo(unregisteredCredit)
+		b.Try = ""
+	})
+	r.sendCalls("east", s, s.calls)
+}
+
+// startMisspelledExecute returns once east has stored an Execute whose credit names an unregistered participant.
+func (r *carelessRun) startMisspelledExecute(all *sync.WaitGroup) {
+	s := r.addExecute("a misspelled participant", func(b *scriptedBranch) { b.moveTo(unregisteredCredit) })
 	all.Go(func() { r.sendCalls("east", s, s.calls) })
 	// East must fail soon, because it stores the failed try after half a second.
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		_, answer := r.send(http.MethodGet, "http://"+r.addresses["east http"]+"/api/dtmsvr/query?gid="+url.QueryEscape(s.gid), nil)
-		if strings.Contains(answer, credit.Confirm) {
+		if strings.Contains(answer, unregisteredCredit) {
 			return
 		} else if time.Now().After(deadline) {
 			r.t.Fatalf("east has not stored %s: %s", s.gid, answer)
@@ -88,6 +120,7 @@ func (r *carelessRun) rebuildLate() {
 // Each script runs once for each of its steps. East gets the calls before that step and fails, and west gets the others.
 func TestAFailoverAtAnyStepOfACarelessScriptLeavesNothingHalfPosted(t *testing.T) {
 	r := startCarelessRun(t)
+	r.sendUncancellableExecutes()
 	var before, after, executes sync.WaitGroup
 	hasFailedOver := make(chan struct{})
 	for _, service := range carelessServices {
@@ -112,7 +145,7 @@ func TestAFailoverAtAnyStepOfACarelessScriptLeavesNothingHalfPosted(t *testing.T
 		}
 	}
 	before.Wait()
-	r.startMisspelledExecute(&executes, carelessServices[0])
+	r.startMisspelledExecute(&executes)
 	r.loseEast()
 	close(hasFailedOver)
 	after.Wait()

@@ -230,6 +230,8 @@ type Call struct {
 	OnlyResolve bool
 	// ByName is the address at which a cancel ends its hold without a payload, or "".
 	ByName string
+	// PossibleAliases are the endpoints at which the unregistered address of a cancel may reach a replicated participant.
+	PossibleAliases []string
 	// Native: the transaction came through the native API, so DTM's rules for answers do not apply.
 	Native bool
 	// Global: the transaction's commit point is the arbiter.
@@ -288,6 +290,7 @@ type CallResult struct {
 	RetryAfter time.Duration // of a Deferred call
 	Rejected   bool          // see txn.Reply.Rejected
 	Unsent     bool          // see txn.Reply.Unsent
+	NotHome    bool          // the participant has deferred the call, because it is not the account's home
 	Report     txn.Report    // of a try that was Done
 }
 

@@ -13,8 +13,8 @@ const lastCheckEpoch = 3
 // Epochs 2 and 3 belong to no owner: one region uses 1, and several regions start at 101. A real owner's fence therefore
 // still refuses the call. A stale call changed nothing, and its repeat cannot exceed the fence that refused it.
 func (v *Invoker) finish(j job, res engine.CallResult) {
-	if res.Rejected && j.call.ByName != "" {
-		v.cancelByName(j)
+	if res.Rejected && mayCancelByName(j.call) {
+		v.cancelByName(j, res)
 		return
 	}
 	if res.Outcome != txn.Stale || !v.cfg.SingleRegion || j.call.Epoch >= lastCheckEpoch {

@@ -427,7 +427,7 @@ func (v *Invoker) call(c *engine.Call) (res engine.CallResult, err error) {
 func awayFrom(res *engine.CallResult) {
 	switch {
 	case res.Outcome == txn.Deferred && res.RetryAfter == 0:
-		res.RetryAfter = movedPause
+		res.RetryAfter, res.NotHome = movedPause, true
 	case res.Outcome == txn.Stale && res.Call.AccountEpoch != 0 && res.Call.AccountSlot != res.Call.Slot:
 		res.Outcome, res.RetryAfter = txn.Deferred, movedPause
 	}

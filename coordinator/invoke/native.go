@@ -67,9 +67,9 @@ func (v *Invoker) native(c *engine.Call) bool { return c.Native && !v.cfg.DTMAns
 func (v *Invoker) rejects(c *engine.Call, status int) bool {
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType, http.StatusUnprocessableEntity:
-		return v.native(c) && c.Op == txn.OpTry || c.ByName != ""
+		return v.native(c) && c.Op == txn.OpTry || mayCancelByName(c)
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
-		return c.ByName != ""
+		return mayCancelByName(c)
 	}
 	return false
 }

@@ -26,7 +26,7 @@ func (s *submission) checkAddresses(ctx context.Context, table *registry.Table) 
 		if s.spec.Mode != txn.ModeTCC || !s.checksCommits(table) || b.Try != "" { // An alias refuses the coordinator's try.
 			continue
 		}
-		if s.clientTries { // Once stored, the branch would need a cancel that can never be sent.
+		if s.clientTries || !b.Message { // Once stored, the branch would need a confirm or a cancel that can never be sent.
 			if err := requireRegistered(table, b); err != nil {
 				return err
 			}

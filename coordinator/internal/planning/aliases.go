@@ -41,24 +41,21 @@ func (p *Planner) checkAlias(ctx context.Context, table *registry.Table, b *txn.
 	return nil
 }
 
-// possibleEndpoints returns the root of an address, and its prefixes that have the path of a replicated participant's endpoint.
+// possibleEndpoints is registry.Table.PossibleEndpoints, but also for the gRPC address of a confirm.
 func possibleEndpoints(table *registry.Table, address string) []string {
-	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "http" && u.Scheme != "https" {
-		isSDKMethod := protocol.Sibling(address, protocol.OpConfirm, protocol.OpCancel) != ""
-		if service := strings.LastIndexByte(address[:max(strings.LastIndexByte(address, '/'), 0)], '/'); isSDKMethod && service > 0 {
-			return []string{address[:service]}
-		}
-		return nil
+	if u, err := url.Parse(address); err == nil && (u.Scheme == "http" || u.Scheme == "https") {
+		return table.PossibleEndpoints(address)
 	}
-	root := (&url.URL{Scheme: u.Scheme, User: u.User, Host: u.Host}).String()
-	endpoints := []string{root}
-	for _, participant := range table.Replicated() {
-		for _, endpoint := range participant.Endpoints {
-			if e, err := url.Parse(strings.TrimSuffix(endpoint, "/")); err == nil && strings.HasPrefix(u.Path, e.Path+"/") && !slices.Contains(endpoints, root+e.Path) {
-				endpoints = append(endpoints, root+e.Path)
-			}
-		}
+	isSDKMethod := protocol.Sibling(address, protocol.OpConfirm, protocol.OpCancel) != ""
+	if service := strings.LastIndexByte(address[:max(strings.LastIndexByte(address, '/'), 0)], '/'); isSDKMethod && service > 0 {
+		return []string{address[:service]}
 	}
-	return endpoints
+	return nil
+}
+
+// hasSDKAddress reports whether the confirm or the cancel is named as the SDK names them. The other one may be misspelled.
+func hasSDKAddress(b *txn.Branch) bool {
+	return slices.ContainsFunc([]string{protocol.OpConfirm, protocol.OpCancel}, func(op string) bool {
+		return protocol.Sibling(b.Confirm, op, op) != "" || protocol.Sibling(b.Cancel, op, op) != ""
+	})
 }

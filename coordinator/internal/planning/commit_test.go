@@ -204,6 +204,21 @@ func TestAClientCannotRegisterABranchOfAnUnknownParticipant(t *testing.T) {
 	f.wantError(txn.Register{At: 1, Epoch: 1, Branch: branchAt("1", "lockstep://typo/earn")}, false, `"typo", which is not registered (registered: r)`)
 }
 
+func TestAnExecuteCannotSkipTheTryOfAnUnknownParticipant(t *testing.T) {
+	request := txn.Execute{At: 1, Epoch: 1, Spec: txn.Spec{Mode: txn.ModeTCC, Digest: "d", Branches: []txn.Branch{branchAt("1", "lockstep://typo/earn")}}}
+	newReplicatedFixture(t).wantError(request, false, `"typo", which is not registered`)
+}
+
+func TestASilentHostStopsACommitAlsoIfOneAddressIsMisspelled(t *testing.T) {
+	f, b := newReplicatedFixture(t), branchAt("1", "http://silent/earn")
+	f.planner.IsReplicated = func(context.Context, string) (bool, error) { return false, errors.New("connection refused") }
+	b.Cancel += "l"
+	f.store(b)
+	if _, err := f.planner.checkCommit(t.Context(), f.planner.Participants(), &f.state); err == nil {
+		t.Error("the commit has passed its check")
+	}
+}
+
 func TestAnAliasIsLookedForBelowTheRegisteredPaths(t *testing.T) {
 	table := registry.NewTable([]registry.Participant{{Name: "r", Placement: registry.Replicated, Endpoints: map[string]string{"east": "http://10.0.0.1/bank/"}}})
 	for address, want := range map[string][]string{

@@ -117,7 +117,7 @@ func (p *Planner) checkStoredAddresses(ctx context.Context, table *registry.Tabl
 	switch {
 	case isAlias:
 		return unconfirmable(b.ID, err)
-	case err != nil && protocol.Sibling(b.Confirm, protocol.OpConfirm, protocol.OpCancel) == b.Cancel: // Other addresses are not the SDK's.
+	case err != nil && hasSDKAddress(b):
 		return fmt.Errorf("branch %q: %w", string(b.ID), err)
 	}
 	return nil

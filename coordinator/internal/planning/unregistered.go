@@ -49,7 +49,7 @@ func markUnsent(table *registry.Table, branches []txn.Branch) {
 	}
 }
 
-// requireRegistered is for a branch whose client sends the try. Nobody can say whether an unregistered participant holds it.
+// requireRegistered is for a branch whose try the coordinator does not send. Nobody can say whether an unregistered participant holds it.
 func requireRegistered(table *registry.Table, b *txn.Branch) error {
 	if url := unregisteredURL(table, b); url != "" {
 		return fmt.Errorf("%s. Correct the name, or register it and repeat the request", notRegistered(table, b, url))
