@@ -154,7 +154,8 @@ func TestTheExposureIsWhatIsHeldAndEverythingEndsByItsDurability(t *testing.T) {
 	// The drift scanner writes to the arbiter, and exposureIsTrue takes any write for one of the commands that it runs.
 	flags := map[string][]string{}
 	for _, region := range regionNames {
-		flags[region] = []string{"--embedded", "--data-dir", t.TempDir(), "--drift-scan=off"}
+		// The test stops a wallet so that no confirm arrives. A commit check could not ask that wallet for its holds.
+		flags[region] = []string{"--embedded", "--data-dir", t.TempDir(), "--drift-scan=off", "--skip-commit-checks"}
 	}
 	d := deployOn(t, regionNames, nil, flags, nil, func(*deployment) {})
 	d.level(20 * time.Second)
