@@ -70,7 +70,7 @@ func (c *Core) releaseAborts(at int64) {
 		}
 		hs.withheld = false
 		for _, e := range hs.txs {
-			if e.tx.State.AbortWithheld() {
+			if e.tx.State.AbortWithheld() && !e.tx.State.IsProven() {
 				c.step(at, e, txn.Resolve{At: at, Epoch: hs.epoch, Reason: e.tx.State.Reason}, nil)
 			}
 		}

@@ -47,7 +47,7 @@ func (s *State) isExecute() bool {
 func (w *work) admitRecoveringCommit(sp *Spec) error {
 	switch {
 	case !w.recovering || w.s.Mode != ModeTCC:
-	case len(w.s.Branches) == 0:
+	case !slices.ContainsFunc(w.s.Branches, func(b Branch) bool { return !b.Message }):
 		return w.s.refuse(CodeInDoubt, "it is in doubt: it has no branches here, and a failed region may have some, so nothing was decided; "+
 			"register its branches again, or repeat the commit after that region has recovered")
 	case sp.Labels[BalancedLabel] != "":

@@ -16,9 +16,6 @@ const SettlePath = "/lockstep/settle"
 // RebuiltLabel marks a transaction that was rebuilt from its participants. Its value is "true".
 const RebuiltLabel = "lockstep.rebuilt"
 
-// ProvenLabel marks a rebuilt transaction in doubt that has a confirmed branch, so it cannot be aborted. Its value is "true".
-const ProvenLabel = "lockstep.commit_proven"
-
 // RebuiltEpochLabel has the epoch of the owner that has rebuilt a transaction. Unlike State.Epoch, it stays when the slot moves.
 const RebuiltEpochLabel = "lockstep.rebuilt_epoch"
 
@@ -32,8 +29,16 @@ const ReplayLabel = "lockstep.replay"
 // because a failover may have lost what the client has read. The label is not stored.
 const EpochLabel = "lockstep.epoch"
 
-// checkReadEpoch applies EpochLabel to a new transaction, and returns the other labels.
-func (w *work) checkReadEpoch(labels map[string]string) (map[string]string, error) {
+// ownLabels are set only by the coordinator, because its decisions depend on them.
+var ownLabels = []string{BalancedLabel, ClientHoldsLabel, ProvenLabel, RebuiltEpochLabel, resolvedLabel}
+
+// admitLabels checks the labels of a new transaction. It applies EpochLabel, and returns the others.
+func (w *work) admitLabels(labels map[string]string) (map[string]string, error) {
+	for _, name := range ownLabels {
+		if _, isSet := labels[name]; isSet {
+			return nil, w.s.refuse(CodeInvalid, "labels: only the coordinator sets %s", name)
+		}
+	}
 	text, isSet := labels[EpochLabel]
 	if !isSet {
 		return labels, nil

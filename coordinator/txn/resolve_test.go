@@ -18,3 +18,49 @@ func TestAnOperatorCannotCommitAnUnbalancedExecute(t *testing.T) {
 		t.Errorf("a branch without a report has stopped the commit: %v", err)
 	}
 }
+
+func TestAConfirmedBranchCommitsNoRepeatThatMayHaveOtherBranches(t *testing.T) {
+	reply := func(id BranchID, outcome Outcome, changes string) Event {
+		r := Reply{At: t0, Epoch: 1, Branch: id, Op: OpTry, Attempt: 1, Outcome: outcome, Recovering: true, Promoted: true}
+		r.Report.Changes = changes
+		return r
+	}
+	const credit = `[{"name":"money","amount":5}]`
+	execute, begin := twoBranchPayment(Options{}), Prepare{At: t0, Epoch: 1, Spec: Spec{Mode: ModeTCC, Branches: []Branch{{ID: "pay", Confirm: "c", Cancel: "x"}}}}
+	for name, c := range map[string]struct {
+		events  []Event
+		commits bool
+	}{
+		"a refused retry":           {[]Event{execute, reply("receive", Done, ""), reply("pay", Refused, "")}, true},
+		"a refused, conserved one":  {[]Event{execute, reply("receive", Done, credit), reply("pay", Refused, "")}, false},
+		"an unbalanced one":         {[]Event{execute, reply("receive", Done, credit), reply("pay", Done, credit)}, false},
+		"a client's repeated begin": {[]Event{begin, Abort{At: t0, Epoch: 1, Recovering: true}}, false},
+	} {
+		s := mustStep(gidState("g"), append(c.events, Resolve{At: t0, Epoch: 1, Commit: true, Reason: "a branch is confirmed"})...)
+		if s.Phase.Commit() != c.commits || s.IsProven() == c.commits {
+			t.Errorf("%s: it is %s, and proven: %v", name, s.Phase, s.IsProven())
+		}
+		if _, _, err := Step(s, Resolve{At: t0, Epoch: 1, ByOperator: true, Reason: "ticket"}); err == nil {
+			t.Errorf("%s: an operator has aborted it", name)
+		}
+	}
+}
+
+func TestAMessageAloneDoesNotCommitDuringARecovery(t *testing.T) {
+	s := mustStep(gidState("g"), Prepare{At: t0, Epoch: 1, Spec: Spec{Mode: ModeTCC, Branches: []Branch{{ID: "note", Confirm: "c", Message: true}}}})
+	if after, _, err := Step(s, Submit{At: t0, Epoch: 1, Recovering: true, Spec: Spec{Mode: ModeTCC}}); err == nil {
+		t.Errorf("it is %s", after.Phase)
+	}
+}
+
+func TestAClientCannotSetTheCoordinatorsLabels(t *testing.T) {
+	for _, name := range ownLabels {
+		execute := twoBranchPayment(Options{})
+		execute.Spec.Labels = map[string]string{name: "true"}
+		for _, ev := range []Event{execute, Prepare{At: t0, Epoch: 1, Spec: Spec{Mode: ModeTCC, Labels: execute.Spec.Labels}}} {
+			if _, _, err := Step(gidState("g"), ev); err == nil {
+				t.Errorf("%T has set %s", ev, name)
+			}
+		}
+	}
+}

@@ -42,7 +42,7 @@ type State struct {
 	Tenant string
 	// Caller names the credential that began it; empty if that name is Tenant.
 	Caller string
-	// Labels are those of the request that began it. They never change, and no decision depends on them.
+	// Labels are those of the request that began it. The coordinator adds its own after a failover; see ownLabels.
 	Labels map[string]string
 	// Retries counts failed phase-one calls, for RetryLimit; shared by all branches as in DTM.
 	Retries int

@@ -115,7 +115,7 @@ func (w *work) prepare(e Prepare) error {
 	switch {
 	case w.s.Phase == PhaseNone:
 		var err error
-		if e.Spec.Labels, err = w.checkReadEpoch(e.Spec.Labels); err != nil {
+		if e.Spec.Labels, err = w.admitLabels(e.Spec.Labels); err != nil {
 			return err
 		}
 		w.begin(e.Spec, PhasePrepared)
@@ -356,7 +356,7 @@ func (w *work) execute(e Execute) error {
 		return nil
 	}
 	var err error
-	if e.Spec.Labels, err = w.checkReadEpoch(e.Spec.Labels); err != nil {
+	if e.Spec.Labels, err = w.admitLabels(e.Spec.Labels); err != nil {
 		return err
 	}
 	w.begin(e.Spec, PhaseRunning)
@@ -450,7 +450,7 @@ func (w *work) resolve(e Resolve) error {
 		return nil
 	case !w.s.InDoubt:
 		return w.s.refuse(CodePhase, "it is %s and not in doubt: there is nothing to resolve", w.s.Phase)
-	case !e.Commit && w.s.Labels[ProvenLabel] != "":
+	case !e.Commit && e.ByOperator && w.s.IsProven():
 		return w.s.refuse(CodePhase, "a participant has confirmed one of its branches, so it cannot be aborted; wait for the failed region, or commit it")
 	case e.Commit && e.ByOperator && w.allForwardDone() && Imbalance(w.s.Branches) != "":
 		return w.s.refuse(CodePhase, "%s: it cannot be committed; abort it", Imbalance(w.s.Branches))
@@ -459,6 +459,10 @@ func (w *work) resolve(e Resolve) error {
 		if e.Commit && w.s.Branches[i].One.Status == OpRefused {
 			return w.s.refuse(CodePhase, "branch %q refused its part: it cannot be committed; abort it", string(w.s.Branches[i].ID))
 		}
+	}
+	if e.Commit && !e.ByOperator && w.mayExceedLostCommit() {
+		w.awaitRecord()
+		return nil
 	}
 	if e.ByOperator && !e.Commit {
 		w.s.Labels = withLabel(w.s.Labels, OperatorLabel)

@@ -207,10 +207,6 @@ func (p *Place) doubt(ctx context.Context, m engine.Move, gid txn.Gid, tries []r
 		}
 		proven = nil
 	}
-	if proven != nil && *proven && recovery.AwaitsRecord(&tx.State, tries) {
-		tx.State.Labels[txn.ProvenLabel] = "true"
-		proven = nil
-	}
 	if err := p.take(ctx, gid, engine.Adopt{Tx: *tx}, do); err != nil {
 		return err
 	}
@@ -225,7 +221,7 @@ func (p *Place) doubt(ctx context.Context, m engine.Move, gid txn.Gid, tries []r
 // known is what tries mean to a transaction that is known here: evidence where it is in doubt; and where it has ended, the end of
 // those that nobody knew of when it was decided.
 func (p *Place) known(ctx context.Context, m engine.Move, s *txn.State, tries []recovery.Try, proven *bool, do func(context.Context, engine.Request) (engine.Reply, error)) error {
-	if s.InDoubt && proven != nil && (!*proven || !recovery.AwaitsRecord(s, tries)) {
+	if s.InDoubt && proven != nil {
 		return p.take(ctx, s.Gid, txn.Resolve{Commit: *proven, Reason: "a surviving participant proves it"}, do)
 	}
 	if !s.Phase.Finished() || s.Mode != txn.ModeTCC {
@@ -254,7 +250,7 @@ func (p *Place) known(ctx context.Context, m engine.Move, s *txn.State, tries []
 func (p *Place) take(ctx context.Context, gid txn.Gid, ev txn.Event, do func(context.Context, engine.Request) (engine.Reply, error)) error {
 	_, err := do(ctx, engine.Request{Gid: gid, Event: ev, Want: engine.WantAccepted})
 	var known *txn.Error
-	if errors.As(err, &known) && (known.Code == txn.CodeMismatch || known.Code == txn.CodePhase) {
+	if errors.As(err, &known) && (known.Code == txn.CodeMismatch || known.Code == txn.CodePhase || known.Code == txn.CodeInDoubt) {
 		return nil
 	}
 	return err

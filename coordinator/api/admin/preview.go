@@ -46,6 +46,6 @@ func (s *Server) resolvable(ctx context.Context, gid txn.Gid, commit bool) (engi
 		}
 	}
 	rep.State.Gid = gid
-	_, _, err = txn.Step(rep.State, txn.Resolve{Commit: commit, Reason: "dry run"})
+	_, _, err = txn.Step(rep.State, txn.Resolve{Commit: commit, Reason: "dry run", ByOperator: true})
 	return rep, err
 }

@@ -173,6 +173,9 @@ func Doubt(gid txn.Gid, tries []Try, begun int64, epoch uint64) (tx *record.Tx, 
 	for _, t := range tries {
 		confirmed, cancelled = confirmed || t.State == Confirmed, cancelled || t.State == Cancelled
 		global = global && t.Global
+		if t.ByClient {
+			s.Labels[txn.ClientHoldsLabel] = "true"
+		}
 		if known[t.Branch] {
 			continue // two participants over one database
 		}
