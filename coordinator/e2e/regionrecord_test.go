@@ -28,7 +28,9 @@ import (
 func TestADecisionThatTheStoreHasLostOrFlippedIsFoundAndEndedAsDecided(t *testing.T) {
 	t.Parallel()
 	const amount = 700
-	d := newDeployment(t)
+	// A commit check could not ask the stopped wallet for its holds.
+	flags := map[string][]string{"east": {"--embedded", "--data-dir", t.TempDir(), "--skip-commit-checks"}}
+	d := deployOn(t, regionNames, nil, flags, nil, func(*deployment) {})
 	d.level(20 * time.Second)
 	from, to := d.accounts.staying[1], d.accounts.staying[2]
 	var up atomic.Bool
