@@ -58,6 +58,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 			call.URL, call.OnlyResolve = b.Try, b.Unsent
 		} else {
 			call.URL = s.SecondURL(i)
+			call.WasTried = b.Try != "" && b.One.Status == txn.OpDone
 			call.mutate(s, i)
 		}
 		if b.UseResults {

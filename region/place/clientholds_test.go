@@ -2,13 +2,19 @@ package place
 
 import (
 	"context"
+	"errors"
 	"log/slog"
+	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -66,5 +72,36 @@ func TestAProvenCommitConfirmsNoHoldThatAClientMayNotHaveRegistered(t *testing.T
 	committed.find(t, clients, recovery.Try{Gid: "g", Branch: "04", State: recovery.Tried})
 	if !slices.Equal(committed.ended, []txn.BranchID{"04"}) {
 		t.Errorf("of the holds that were found later, %q are confirmed", committed.ended)
+	}
+}
+
+func TestSupersededBranchesKeepTheirIndexes(t *testing.T) {
+	theirs := &record.Tx{State: txn.State{Branches: []txn.Branch{{ID: "a", Cancel: "x"}, {ID: "b", Cancel: "x", After: []int{0}}}}}
+	rest := withoutBranchesOf(theirs, &txn.State{Branches: []txn.Branch{{ID: "a"}}}).State.Branches
+	if len(rest) != 2 || rest[0].Cancel != "" || rest[1].Cancel == "" || theirs.State.Branches[0].Cancel == "" {
+		t.Errorf("got %+v", rest)
+	}
+}
+
+func TestATriedBranchIsNotCancelledAtAnotherParticipantOfItsHost(t *testing.T) {
+	arb, _ := arbitertest.Start(t)
+	wallet := registry.Participant{Name: "wallet", Endpoints: map[string]string{"east": "http://east", "west": "http://west"}, Can: &registry.Capabilities{Apply: true, Movable: true}}
+	if err := errors.Join(arb.Init(t.Context(), []string{"east", "west"}, time.Now(), func(int) string { return "east" }), registry.Set(t.Context(), arb, wallet)); err != nil {
+		t.Fatal(err)
+	}
+	p, err := New(t.Context(), Config{Self: "east", Arbiter: arb, HTTP: http.DefaultClient})
+	if err != nil {
+		t.Fatal(err)
+	}
+	go p.registry.Run(t.Context())
+	for p.registry.Table() == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+	p.owners.Store(&slot.Map{{Region: "east", Epoch: 101, Status: slot.Active}})
+	for _, wasTried := range []bool{false, true} {
+		call, err := p.Resolve(&engine.Call{Op: txn.OpCancel, Mode: txn.ModeTCC, URL: "http://gateway/inventory/cancel", WasTried: wasTried})
+		if err != nil || (len(call.PossibleAliases) == 0) != wasTried {
+			t.Errorf("tried: %v; the call is %+v; error: %v", wasTried, call, err)
+		}
 	}
 }

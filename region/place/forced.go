@@ -280,12 +280,17 @@ func knowsMore(theirs, here *txn.State) bool {
 	return false
 }
 
-// withoutBranchesOf returns a failed region's record with only the branches whose ids the owner does not have.
+// withoutBranchesOf returns a failed region's record in which only the branches that the owner does not have can be cancelled.
+// The others stay in place, because branches refer to each other by index.
 func withoutBranchesOf(theirs *record.Tx, here *txn.State) *record.Tx {
 	rest := record.Tx{State: theirs.State}
-	rest.State.Branches = slices.DeleteFunc(slices.Clone(rest.State.Branches), func(b txn.Branch) bool {
-		return slices.ContainsFunc(here.Branches, func(own txn.Branch) bool { return own.ID == b.ID })
-	})
+	rest.State.Branches = slices.Clone(rest.State.Branches)
+	for i := range rest.State.Branches {
+		b := &rest.State.Branches[i]
+		if slices.ContainsFunc(here.Branches, func(own txn.Branch) bool { return own.ID == b.ID }) {
+			b.Cancel = ""
+		}
+	}
 	return &rest
 }
 

@@ -308,7 +308,7 @@ func (p *Place) Resolve(c *engine.Call) (*engine.Call, error) {
 		at.ByName = registry.Scheme + t.Participant.DatabaseOf(t.Slot).Name + protocol.Settle
 		at.Account = table.Account(c.URL, c.Account, c.Payload)
 	}
-	if at.PossibleAliases = nil; at.Unregistered && c.Op == txn.OpCancel && !strings.HasSuffix(c.URL, protocol.Settle) {
+	if at.PossibleAliases = nil; at.Unregistered && c.Op == txn.OpCancel && !c.WasTried && !strings.HasSuffix(c.URL, protocol.Settle) {
 		at.PossibleAliases = table.PossibleEndpoints(c.URL)
 	}
 	if path, posts := fromRecord(c, &t); posts && m[t.Slot].Forced() {

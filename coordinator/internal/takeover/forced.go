@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 
 	"golang.org/x/sync/errgroup"
@@ -17,6 +18,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/format"
 	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -346,11 +348,20 @@ func (s *Service) cancelFrom(_ context.Context, m engine.Move, tx *record.Tx) er
 	st := &tx.State
 	var cancels []posting.Record
 	for i := range st.Branches {
-		if b := &st.Branches[i]; !b.Message && !b.Unsent && b.Cancel != "" && st.Mode == txn.ModeTCC {
+		b := &st.Branches[i]
+		if b.Unsent && s.isUnregistered(b.Cancel) { // An older coordinator may have sent the try since the participant was registered.
+			continue
+		}
+		if !b.Message && b.Cancel != "" && st.Mode == txn.ModeTCC {
 			cancels = append(cancels, posting.Routed(st, b, posting.Released, m.Owner.Epoch))
 		}
 	}
 	return s.finish(cancels...)
+}
+
+func (s *Service) isUnregistered(address string) bool {
+	participant, _ := s.Place.Registry().Table().Split(address)
+	return participant == nil && strings.HasPrefix(address, registry.Scheme)
 }
 
 // endTry is place.Config.End.
