@@ -26,6 +26,10 @@ const (
 // returned compares what a lost region says with the transaction as it is here, and ends it if it is in doubt.
 func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 	s := &e.tx.State
+	if s.IsProven() && !theirs.State.Phase.Decided() { // The commit is that of another failed region.
+		p.finish(answer{reply: e.reply()})
+		return
+	}
 	if s.Phase != txn.PhaseNone && s.InDoubt {
 		e.waiting = append(e.waiting, p)
 		c.learnt(at, e, theirs)

@@ -25,9 +25,14 @@ func (w *work) mayExceedLostCommit() bool {
 	case !s.isExecute(): // The client has begun it again, and no commit check has passed.
 		return true
 	}
-	isConserved := slices.ContainsFunc(w.s.Branches, func(b Branch) bool { return b.Report.Changes != "" })
-	return isConserved && (!w.allForwardDone() || Imbalance(w.s.Branches) != "")
+	mayBeConserved := slices.ContainsFunc(w.s.Branches, func(b Branch) bool {
+		hasWaitedForOthers := len(b.After) > 0 && b.One.Status == OpPending // Its service has had no chance to report.
+		return b.Report.Changes != "" || hasWaitedForOthers
+	})
+	return mayBeConserved && !w.allForwardDone() || w.isUnbalanced()
 }
+
+func (w *work) isUnbalanced() bool { return w.allForwardDone() && Imbalance(w.s.Branches) != "" }
 
 // awaitRecord stores the proof of a commit, and leaves the transaction in doubt.
 func (w *work) awaitRecord() {

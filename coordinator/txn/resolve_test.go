@@ -27,12 +27,15 @@ func TestAConfirmedBranchCommitsNoRepeatThatMayHaveOtherBranches(t *testing.T) {
 	}
 	const credit = `[{"name":"money","amount":5}]`
 	execute, begin := twoBranchPayment(Options{}), Prepare{At: t0, Epoch: 1, Spec: Spec{Mode: ModeTCC, Branches: []Branch{{ID: "pay", Confirm: "c", Cancel: "x"}}}}
+	inOrder := twoBranchPayment(Options{})
+	inOrder.Spec.Branches[1].After = []int{0}
 	for name, c := range map[string]struct {
 		events  []Event
 		commits bool
 	}{
 		"a refused retry":           {[]Event{execute, reply("receive", Done, ""), reply("pay", Refused, "")}, true},
 		"a refused, conserved one":  {[]Event{execute, reply("receive", Done, credit), reply("pay", Refused, "")}, false},
+		"one that stopped early":    {[]Event{inOrder, reply("pay", Refused, "")}, false},
 		"an unbalanced one":         {[]Event{execute, reply("receive", Done, credit), reply("pay", Done, credit)}, false},
 		"a client's repeated begin": {[]Event{begin, Abort{At: t0, Epoch: 1, Recovering: true}}, false},
 	} {
@@ -40,8 +43,8 @@ func TestAConfirmedBranchCommitsNoRepeatThatMayHaveOtherBranches(t *testing.T) {
 		if s.Phase.Commit() != c.commits || s.IsProven() == c.commits {
 			t.Errorf("%s: it is %s, and proven: %v", name, s.Phase, s.IsProven())
 		}
-		if _, _, err := Step(s, Resolve{At: t0, Epoch: 1, ByOperator: true, Reason: "ticket"}); err == nil {
-			t.Errorf("%s: an operator has aborted it", name)
+		if _, _, err := Step(s, Resolve{At: t0, Epoch: 1, ByOperator: true, Reason: "ticket"}); (err == nil) != (name == "an unbalanced one") {
+			t.Errorf("%s: an operator's abort gives %v", name, err)
 		}
 	}
 }

@@ -221,7 +221,7 @@ func (p *Place) doubt(ctx context.Context, m engine.Move, gid txn.Gid, tries []r
 // known is what tries mean to a transaction that is known here: evidence where it is in doubt; and where it has ended, the end of
 // those that nobody knew of when it was decided.
 func (p *Place) known(ctx context.Context, m engine.Move, s *txn.State, tries []recovery.Try, proven *bool, do func(context.Context, engine.Request) (engine.Reply, error)) error {
-	if s.InDoubt && proven != nil {
+	if s.InDoubt && proven != nil && !s.IsProven() {
 		return p.take(ctx, s.Gid, txn.Resolve{Commit: *proven, Reason: "a surviving participant proves it"}, do)
 	}
 	if !s.Phase.Finished() || s.Mode != txn.ModeTCC {

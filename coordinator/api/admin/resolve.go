@@ -45,7 +45,8 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 		bad("decision", "it is neither commit nor abort")
 		return
 	}
-	rep, err := s.resolved(r.Context(), txn.Gid(gid), word == "commit", "operator: "+reason)
+	isEvidence := word == "commit" && q.Get("evidence") == "true" // A recovery has found a confirmed branch. No operator vouches for the others.
+	rep, err := s.resolved(r.Context(), txn.Gid(gid), txn.Resolve{Commit: word == "commit", Reason: "operator: " + reason, ByOperator: !isEvidence})
 	on := []any{"gid", gid, "decision", word, "reason", reason}
 	if errors.Is(err, errUnposted) {
 		AuditOf(r.Context(), s.Log, "resolve", nil, append(on, "waits", err)...)
@@ -60,15 +61,19 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 	write(w, http.StatusOK, ViewOf(&rep, true))
 }
 
-func (s *Server) resolved(ctx context.Context, gid txn.Gid, commit bool, reason string) (engine.Reply, error) {
+func (s *Server) resolved(ctx context.Context, gid txn.Gid, decision txn.Resolve) (engine.Reply, error) {
+	commit := decision.Commit
 	if commit && s.Late != nil {
 		if err := s.contradicted(ctx, gid); err != nil {
 			return engine.Reply{}, err
 		}
 	}
-	rep, err := s.Engine.Do(ctx, engine.Request{Gid: gid, Event: txn.Resolve{Commit: commit, Reason: reason, ByOperator: true}, Want: engine.WantAccepted})
+	rep, err := s.Engine.Do(ctx, engine.Request{Gid: gid, Event: decision, Want: engine.WantAccepted})
 	var refused *txn.Error
 	unknown := errors.As(err, &refused) && refused.Code == txn.CodeNotFound
+	if awaitsRecord := refused != nil && refused.Code == txn.CodeInDoubt; awaitsRecord && !decision.ByOperator {
+		return s.Engine.Do(ctx, engine.Request{Gid: gid, Want: engine.WantAccepted})
+	}
 	if !commit || s.Late == nil || err != nil && !unknown {
 		return rep, err
 	}

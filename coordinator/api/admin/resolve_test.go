@@ -137,3 +137,13 @@ func TestACommitWhosePostingWaitsIsNotToldAsRefused(t *testing.T) {
 		t.Errorf("the audit has: %s", line)
 	}
 }
+
+func TestARecoverysEvidenceIsNoOperatorsDecision(t *testing.T) {
+	for query, want := range map[string]bool{"decision=commit": true, "decision=commit&evidence=true": false, "decision=abort&evidence=true": true} {
+		f := &fake{rep: engine.Reply{State: open("g1")}}
+		serverOf(f).Handler().ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/v1/transaction/resolve?gid=g1&reason=T-1&"+query, nil))
+		if got, ok := f.asks[0].Event.(txn.Resolve); !ok || got.ByOperator != want {
+			t.Errorf("%s: the engine got %+v", query, f.asks[0].Event)
+		}
+	}
+}

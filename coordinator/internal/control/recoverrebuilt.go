@@ -71,6 +71,7 @@ func branchesAt(tx admin.Transaction, p *registry.Participant) (ids []string) {
 
 // commitProven commits each transaction with a withheld abort of which some region has posted a branch. The at-risk policy has
 // refused its repeat or its replay. The owner does this too, but does not ask the failed region's databases.
+// A transaction that may have other branches than the lost one stays in doubt, with txn.ProvenLabel.
 func (r *RecoveryRun) commitProven(ctx context.Context, participants []registry.Participant) error {
 	for _, region := range r.present(r.s.File.Names()) {
 		doubts, err := r.list(ctx, region, url.Values{"status": {"in-doubt"}})
@@ -104,7 +105,7 @@ func (r *RecoveryRun) commitIfPosted(ctx context.Context, owner, gid string, par
 			continue
 		}
 		reason := fmt.Sprintf("%s has posted a branch in %s", p.Name, slices.Min(slices.Collect(maps.Keys(posted))))
-		query := url.Values{"gid": {gid}, "decision": {"commit"}, "reason": {reason}}
+		query := url.Values{"gid": {gid}, "decision": {"commit"}, "reason": {reason}, "evidence": {"true"}}
 		return r.s.audited(ctx, r.actor, "commit proven", gid+": "+reason, func() error {
 			return r.s.Regions.Call(ctx, owner, http.MethodPost, "/v1/transaction/resolve?"+query.Encode(), &tx)
 		})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -226,8 +227,10 @@ func (r *RecoveryRun) checkDoubts(ctx context.Context) error {
 	})
 }
 
-// abortWithheld is txn.State.AbortWithheld.
-func abortWithheld(tx admin.Transaction) bool { return tx.Status == "in-doubt" && tx.Reason != "" }
+// abortWithheld reports whether the end of the at-risk policy would abort a transaction; see txn.State.AbortWithheld.
+func abortWithheld(tx admin.Transaction) bool {
+	return tx.Status == "in-doubt" && tx.Reason != "" && tx.Labels[txn.ProvenLabel] == ""
+}
 
 // list returns all of a region's transactions that match a query, without their branches.
 func (r *RecoveryRun) list(ctx context.Context, region string, query url.Values) (all []admin.Transaction, _ error) {
