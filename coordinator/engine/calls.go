@@ -56,6 +56,9 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 		call.Payload, call.Account = b.Payload, b.Account
 		if inv.Op == s.ForwardOp() && !b.Message && s.Mode != txn.ModeMsg {
 			call.URL, call.OnlyResolve = b.Try, b.Unsent
+			if s.Mode == txn.ModeTCC && c.isRecovering(e.slot.n) {
+				call.Branches = branchList(s)
+			}
 		} else {
 			call.URL = s.SecondURL(i)
 			call.WasTried = b.Try != "" && b.One.Status == txn.OpDone

@@ -230,6 +230,8 @@ type Call struct {
 	OnlyResolve bool
 	// ByName is the address at which a cancel ends its hold without a payload, or "".
 	ByName string
+	// Branches is the value of the header Lockstep-Branches, or "".
+	Branches string
 	// WasTried means that the coordinator's own try has succeeded. An alias of a replicated participant refuses such a try.
 	WasTried bool
 	// PossibleAliases are the endpoints at which the unregistered address of a cancel may reach a replicated participant.

@@ -20,3 +20,13 @@ func TestOnlyTheCoordinatorMarksARepair(t *testing.T) {
 		t.Errorf("a client's header is passed on: %v", got)
 	}
 }
+
+func TestOnlyTheCoordinatorListsATransactionsBranches(t *testing.T) {
+	forged := map[string]string{"lockstep-branches": "01"}
+	if got := headersOf(&engine.Call{Headers: forged}, ""); len(got) != 0 {
+		t.Errorf("a client's header has passed: %v", got)
+	}
+	if got := headersOf(&engine.Call{Branches: "01,02"}, ""); got["Lockstep-Branches"] != "01,02" {
+		t.Errorf("a try has %v", got)
+	}
+}

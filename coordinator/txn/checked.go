@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -56,8 +57,22 @@ func (w *work) admitRecoveringCommit(sp *Spec) error {
 	return nil
 }
 
-// Supersedes reports whether this commit is complete without the further branches of a record that a failed region has not decided.
-// Those must be cancelled: nothing shows that they were tried, or that they balance.
+// Supersedes reports whether the further branches of a failed region's record must be cancelled, and not added to this commit.
+//
+// If that record is undecided, nothing shows that they were tried, or that they balance. If it is a commit that the client has
+// repeated with other branches, adding them would charge twice, or credit twice for one debit.
 func (s *State) Supersedes(lost *State) bool {
-	return s.Phase.Commit() && !lost.Phase.Decided() && (s.isExecute() || s.Labels[BalancedLabel] != "")
+	isComplete := s.isExecute() || s.Labels[BalancedLabel] != ""
+	switch {
+	case !s.Phase.Commit():
+		return false
+	case !lost.Phase.Decided():
+		return isComplete
+	case !lost.Phase.Commit(), s.MayLackBranches():
+		return false
+	}
+	return slices.ContainsFunc(s.Branches, func(own Branch) bool {
+		i := lost.branch(own.ID)
+		return !own.Message && (i < 0 || isComplete && !bytes.Equal(lost.Branches[i].Payload, own.Payload))
+	})
 }

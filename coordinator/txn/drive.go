@@ -353,6 +353,9 @@ func (w *work) forwardReply(i int, one *OpState, e Reply) {
 		}
 		return
 	}
+	if e.Rejected && w.s.Phase == PhaseRunning && w.mayBeDecidedElsewhere() {
+		w.noteRejected()
+	}
 	if w.s.Phase == PhaseRunning && !w.s.halted() {
 		if e.Rejected {
 			// Unlike a refusal, this says nothing about earlier attempts or other regions, so it ends like a timeout.

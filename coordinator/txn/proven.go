@@ -10,6 +10,18 @@ const ClientHoldsLabel = "lockstep.client_holds"
 // ProvenLabel marks a transaction in doubt that has a confirmed branch, and waits for the failed region's record. Its value is "true".
 const ProvenLabel = "lockstep.commit_proven"
 
+// rejectedLabel marks a transaction of which a participant has found a try invalid during a recovery. Its value is "true".
+const rejectedLabel = "lockstep.rejected"
+
+// noteRejected records that the request is not one that a failed region could have committed.
+func (w *work) noteRejected() {
+	if w.s.Labels[rejectedLabel] == "" {
+		w.s.Labels = withLabel(w.s.Labels, rejectedLabel)
+		w.touch()
+		w.emit(Save{})
+	}
+}
+
 // IsProven reports whether only a failed region's record, or an operator's commit, may end the doubt.
 func (s *State) IsProven() bool { return s.InDoubt && s.Labels[ProvenLabel] != "" }
 
@@ -23,6 +35,8 @@ func (w *work) mayExceedLostCommit() bool {
 	case !s.AbortWithheld(): // The record comes from the failed region.
 		return false
 	case !s.isExecute(): // The client has begun it again, and no commit check has passed.
+		return true
+	case s.Labels[rejectedLabel] != "":
 		return true
 	}
 	mayBeConserved := slices.ContainsFunc(w.s.Branches, func(b Branch) bool {

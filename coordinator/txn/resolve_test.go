@@ -35,6 +35,7 @@ func TestAConfirmedBranchCommitsNoRepeatThatMayHaveOtherBranches(t *testing.T) {
 	}{
 		"a refused retry":           {[]Event{execute, reply("receive", Done, ""), reply("pay", Refused, "")}, true},
 		"a refused, conserved one":  {[]Event{execute, reply("receive", Done, credit), reply("pay", Refused, "")}, false},
+		"a rejected one":            {[]Event{execute, Reply{At: t0, Epoch: 1, Branch: "pay", Op: OpTry, Attempt: 1, Outcome: Unknown, Rejected: true, Recovering: true}}, false},
 		"one that stopped early":    {[]Event{inOrder, reply("pay", Refused, "")}, false},
 		"an unbalanced one":         {[]Event{execute, reply("receive", Done, credit), reply("pay", Done, credit)}, false},
 		"a client's repeated begin": {[]Event{begin, Abort{At: t0, Epoch: 1, Recovering: true}}, false},
@@ -64,6 +65,30 @@ func TestAClientCannotSetTheCoordinatorsLabels(t *testing.T) {
 			if _, _, err := Step(gidState("g"), ev); err == nil {
 				t.Errorf("%T has set %s", ev, name)
 			}
+		}
+	}
+}
+
+func TestALostCommitIsSupersededOnlyByAnotherRequest(t *testing.T) {
+	commit := func(branches ...string) *State { // Each is an id and a payload.
+		s := &State{Mode: ModeTCC, Phase: PhaseCommitted, Labels: map[string]string{BalancedLabel: "true"}}
+		for _, b := range branches {
+			s.Branches = append(s.Branches, Branch{ID: BranchID(b[:1]), Payload: []byte(b[1:])})
+		}
+		return s
+	}
+	lost := commit("1a", "2b", "3c", "4d")
+	for name, c := range map[string]struct {
+		here *State
+		want bool
+	}{
+		"a part of it":    {commit("1a", "2b"), false},
+		"other ids":       {commit("5a", "6b"), true},
+		"another payee":   {commit("1a", "5b"), true},
+		"another payload": {commit("1x", "2y"), true},
+	} {
+		if got := c.here.Supersedes(lost); got != c.want {
+			t.Errorf("%s: got %v", name, got)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuer
 	if err != nil {
 		return answer, err
 	}
-	answer.Held, answer.AnyPosted = found.Held, found.AnyPosted
+	answer.Held, answer.AnyPosted, answer.Posted = found.Held, found.AnyPosted, found.Posted
 	for n, report := range found.Branches {
 		if report.Verdict == protocol.HoldMatches || report.Verdict == protocol.HoldPosted {
 			if report.Changes, err = encodedChanges(keeper, names[n], kept.Branches[n].Payload); err != nil {

@@ -34,7 +34,7 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.requireNotCompacted(ctx, call, e); err != nil {
 		return err
 	}
-	if err := a.requireUncommitted(call); err != nil {
+	if err := cmp.Or(a.requireUncommitted(call), a.requirePostedListed(call)); err != nil {
 		return err
 	}
 	if err := a.requireVerified(ctx); err != nil {
@@ -206,6 +206,8 @@ func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) e
 	case err != nil:
 		return err
 	case e.State == pending && e.Payload != want.Payload && e.Account == want.Account && e.Handler == want.Handler && plans.Has([]byte(want.Payload)):
+		return a.replaceHold(ctx, call, e, want)
+	case e.State == pending && call.Apply && e.Account == want.Account && !e.isFor(want): // A client has altered its repeat of a lost commit.
 		return a.replaceHold(ctx, call, e, want)
 	case e.Held != want.Held, e.Handler != want.Handler:
 		return fmt.Errorf("%w: the confirm differs from its try, which was %s %s", barrier.ErrInvalid, e.Handler, e.Payload)

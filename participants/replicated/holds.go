@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/plans"
@@ -56,7 +58,10 @@ func (s *store) Confirmable(ctx context.Context, query protocol.CommitQuery, nam
 		if e := stored[k]; e.State == pending && !e.damaged {
 			answer.Held = append(answer.Held, k.Branch)
 		}
-		answer.AnyPosted = answer.AnyPosted || stored[k].State == posted
+		if stored[k].State == posted {
+			answer.AnyPosted = true
+			answer.Posted = append(answer.Posted, k.Branch)
+		}
 	}
 	return answer, nil
 }
@@ -150,6 +155,21 @@ func (b *batch) requireUncommitted(call *barrier.Call) error {
 	for k, e := range b.entries {
 		if k.Gid == call.Gid && e.State == posted && !e.damaged {
 			return fmt.Errorf("%w: transaction %s is already committed without branch %s", barrier.ErrInvalid, call.Gid, call.BranchID)
+		}
+	}
+	return nil
+}
+
+// requirePostedListed fails a new hold if a failed region has committed the gid with a branch that this request lacks. Both would be
+// posted. It is no refusal, because that would prove that nobody has committed the gid.
+func (b *batch) requirePostedListed(call *barrier.Call) error {
+	if call.Branches == "" {
+		return nil
+	}
+	listed := strings.Split(call.Branches, ",")
+	for k, e := range b.entries {
+		if k.Gid == call.Gid && e.State == posted && !e.damaged && !slices.Contains(listed, url.QueryEscape(k.Branch)) {
+			return fmt.Errorf("%w: transaction %s has posted branch %s before a failover; repeat the original request", barrier.ErrInvalid, call.Gid, k.Branch)
 		}
 	}
 	return nil

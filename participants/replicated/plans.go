@@ -3,7 +3,6 @@ package replicated
 import (
 	"bytes"
 	"context"
-	"database/sql"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -83,47 +82,6 @@ func isPostedWithAnotherPlan(stored, want entry) bool {
 func planConflict(stored entry) error {
 	return fmt.Errorf("%w: %w: branch %s of %s was posted before a failover lost its transaction, and this repeat would not balance",
 		barrier.ErrInvalid, plans.ErrConflict, stored.Branch, stored.Gid)
-}
-
-// replacePosted gives a replica the plan of a transaction's record. A failed region has posted its own plan, and the new owner
-// has then planned the repeat anew.
-//
-// A confirm cannot be undone, so the state is computed again. After a compaction that is impossible, but the replica then has
-// the same postings as its home, and the next repair imports the state.
-func (s *store) replacePosted(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, payload []byte) (map[string]any, error) {
-	found, err := s.entry(ctx, tx, k, "")
-	if err != nil {
-		return nil, err
-	}
-	return s.rewrite(ctx, tx, found.Account, func(a *account) error {
-		was, err := s.entry(ctx, tx, k, s.forUpdate())
-		if err != nil {
-			return err
-		}
-		h, err := s.handler(was.Handler)
-		if err != nil {
-			return err
-		}
-		want := was
-		if want.Held, want.Payload, err = h.parse(payload); err != nil || !isPostedWithAnotherPlan(was, want) {
-			return err
-		}
-		home, err := s.isHome(ctx, tx, a.id)
-		if err == nil && (home || want.Account != a.id) {
-			err = fmt.Errorf("%w: only a replica can take another plan for account %q", barrier.ErrRefused, a.id)
-		}
-		if err == nil {
-			err = a.verifyEntries(ctx, posted, pending)
-		}
-		if err != nil {
-			return err
-		}
-		a.Posted += want.fingerprint() - was.fingerprint()
-		if a.putEntry(want, posted); a.Folds > 0 {
-			return nil
-		}
-		return a.rebuild(ctx, a.Opening)
-	})
 }
 
 // replaceHold posts the plan in the coordinator's record instead of the hold's, because every other region posts that one.

@@ -27,13 +27,15 @@ type exported struct {
 //   - "row" rewrites the author's row and the checkpoint from the record.
 //   - "export" returns the record.
 //   - "import" rebuilds the record and the row from another region's export.
-//   - "plan" gives a replica's posted entry the plan of a payload.
+//   - "plan" gives a replica's posted entry the plan or payload of its transaction's record.
+//   - "remove" takes a posting out of a replica.
 func (s *store) Mend(ctx context.Context, tx *sql.Tx, raw json.RawMessage) (json.RawMessage, error) {
 	var order struct {
 		Do      string   `json:"do"`
 		Account string   `json:"account"`
 		Source  exported `json:"source"`
 		barrier.BranchKey
+		Path    string `json:"path"`
 		Payload []byte `json:"payload"`
 	}
 	if err := json.Unmarshal(raw, &order); err != nil {
@@ -49,7 +51,9 @@ func (s *store) Mend(ctx context.Context, tx *sql.Tx, raw json.RawMessage) (json
 	case "import":
 		out, err = s.importRecord(ctx, tx, order.Account, order.Source)
 	case "plan":
-		out, err = s.replacePosted(ctx, tx, order.BranchKey, order.Payload)
+		out, err = s.replacePosted(ctx, tx, order.BranchKey, order.Path, order.Payload)
+	case "remove":
+		out, err = s.removePosted(ctx, tx, order.BranchKey, order.Account)
 	default:
 		err = fmt.Errorf("%w: replicated accounts do not support the repair %q", barrier.ErrRefused, order.Do)
 	}

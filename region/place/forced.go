@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"slices"
 	"sync"
 	"time"
 
@@ -244,7 +243,7 @@ func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) erro
 	case !here.Phase.Decided() || !knowsMore(&tx.State, here):
 		return p.worked(m, tx, nil)
 	case here.Supersedes(&tx.State):
-		err = p.cfg.Cancel(ctx, m, withoutBranchesOf(tx, here))
+		err = p.endSuperseded(ctx, m, tx, here)
 	case here.Phase.Commit():
 		err = p.cfg.Post(ctx, tx)
 	default:
@@ -278,20 +277,6 @@ func knowsMore(theirs, here *txn.State) bool {
 		}
 	}
 	return false
-}
-
-// withoutBranchesOf returns a failed region's record in which only the branches that the owner does not have can be cancelled.
-// The others stay in place, because branches refer to each other by index.
-func withoutBranchesOf(theirs *record.Tx, here *txn.State) *record.Tx {
-	rest := record.Tx{State: theirs.State}
-	rest.State.Branches = slices.Clone(rest.State.Branches)
-	for i := range rest.State.Branches {
-		b := &rest.State.Branches[i]
-		if slices.ContainsFunc(here.Branches, func(own txn.Branch) bool { return own.ID == b.ID }) {
-			b.Cancel = ""
-		}
-	}
-	return &rest
 }
 
 const returnedTimeout = 5 * time.Second

@@ -9,6 +9,9 @@ const (
 	UnregisteredHeader = "Lockstep-Unregistered"
 	// BegunHeader accompanies every confirm and apply, and Lockstep-Repair. It has the Unix time in milliseconds at which the transaction began.
 	BegunHeader = "Lockstep-Begun"
+	// BranchesHeader accompanies a coordinator's try while its slot is recovering. It has the transaction's branch ids, each
+	// escaped as in a query, separated by commas.
+	BranchesHeader = "Lockstep-Branches"
 )
 
 // Change is what a branch's try and confirm together add to a conserved quantity.
@@ -46,6 +49,8 @@ type CommitAnswer struct {
 	Held []string `json:"held,omitempty"`
 	// AnyPosted means that this database has posted a branch of the transaction.
 	AnyPosted bool `json:"any_posted,omitempty"`
+	// Posted names those branches, as far as the participant can list them.
+	Posted []string `json:"posted,omitempty"`
 }
 
 // HoldReport says whether a branch's confirm would succeed.

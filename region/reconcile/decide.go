@@ -45,6 +45,8 @@ func (f *Finding) Options() []string {
 		return []string{Accept, Again}
 	case f.Repair != "":
 		return []string{Accept, Again, f.decided()}
+	case f.Class == Unreplicated && isMend(f.Evidence):
+		return []string{Accept, Cancel}
 	case f.wasPosted():
 		return []string{Accept} // what it moved is evened out by a payment
 	case f.decided() != "":
@@ -83,6 +85,9 @@ func (r *Reconciler) Decide(ctx context.Context, a *arbiter.Arbiter, f *Finding,
 	case d.What == Again:
 		status = Repaired
 		outcome, err = r.again(ctx, a, f)
+	case f.Class == Unreplicated:
+		status = Repaired
+		outcome, err = r.removeUnreplicated(ctx, f)
 	case f.decided() != "":
 		status = Repaired
 		outcome, err = r.end(ctx, f, d.What)

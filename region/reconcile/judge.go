@@ -34,6 +34,8 @@ type case3 struct {
 	cancelled bool
 	state     string
 	movable   bool // its accounts may have moved away and come back
+	// keepsPayloads means that the participant has replicated accounts, whose entries can be replaced by a payload.
+	keepsPayloads bool
 }
 
 // tried says whether the barrier proves that the branch's try ran here: a row that a cancel or a fence has written keeps one away.
@@ -68,9 +70,9 @@ func (r *Reconciler) judge(region, name string, a *asked, in *inspected, want *e
 	if f.Account == "" && want.Known && len(want.Legs) > 0 {
 		f.Account = want.Legs[0].Account
 	}
-	if in.Books == nil {
-		p, _ := r.Table.Split(a.b.URL)
-		c.movable = p != nil && p.Can != nil && p.Can.Movable
+	if p, _ := r.Table.Split(a.b.URL); p != nil && p.Can != nil {
+		c.movable = p.Can.Movable && in.Books == nil
+		c.keepsPayloads = p.Can.History
 	}
 	if !c.judged(f, n) {
 		return nil
@@ -147,7 +149,8 @@ type mend struct {
 	Branch string    `json:"branch"`
 	ID     string    `json:"id,omitempty"`
 	Want   []posting `json:"want,omitempty"`
-	// Payload is the record's, for replacePlan.
+	// Path and Payload are the record's, for replacePlan.
+	Path    string `json:"path,omitempty"`
 	Payload []byte `json:"payload,omitempty"`
 }
 
@@ -199,7 +202,7 @@ func (c *case3) posted(f *Finding) bool {
 	if f.Class = classOfDifference(b, want); f.Class != "" {
 		f.shifts = shifts(b, want)
 		f.Text = fmt.Sprintf("the payload %s; the books have the legs %v and the entries %v", want, b.Legs, b.Entries)
-		if plans.Has(c.b.Payload) {
+		if c.keepsPayloads || plans.Has(c.b.Payload) {
 			c.otherPlan(f)
 			return true
 		}
@@ -223,12 +226,12 @@ const replacePlan = "plan"
 
 // otherPlan completes the finding of a branch that was posted with another plan than its record has.
 func (c *case3) otherPlan(f *Finding) {
-	f.Text += "; a failover has hidden the transaction, and its repeat was planned anew"
+	f.Text += "; a failover has hidden the transaction, and its repeat was planned anew or altered"
 	if c.home {
 		f.Text += "; the account's home has this posting, so offset the difference with a new transaction"
 		return
 	}
-	f.proposes("post the record's plan instead", mend{Do: replacePlan, Gid: c.tx.Gid, Branch: c.b.ID, Payload: c.b.Payload})
+	f.proposes("post the record's plan instead", mend{Do: replacePlan, Gid: c.tx.Gid, Branch: c.b.ID, Path: c.rest, Payload: c.b.Payload})
 }
 
 // replacesPlan reports whether a finding's repair is replacePlan.

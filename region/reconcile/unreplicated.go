@@ -136,8 +136,34 @@ func (r *Reconciler) judgeUnnamed(ctx context.Context, rep *Report, source place
 		Text: fmt.Sprintf("%s lacks branch %s of %s, which %s in %s; no record names that branch at %s, so it will not replicate",
 			region, h.Branch, h.Gid, h.posting, source.region, source.participant)}
 	f.differs(rowdiff.Of("entry.state", rowdiff.Missing, protocol.Posted))
+	if r.Owners[slot.Of(h.Account)].Region == region {
+		f.Text += "; the account's home is " + region + ", so --repair cancel can remove the posting from " + source.region
+		if f.Evidence, err = json.Marshal(removal{Do: "remove", Region: source.region, Gid: h.Gid, Branch: h.Branch, Account: h.Account}); err != nil {
+			return err
+		}
+	}
 	rep.Findings = append(rep.Findings, f)
 	return nil
+}
+
+// removal is the evidence of a posting that only a replica has. It is also the request to that replica.
+type removal struct {
+	Do      string `json:"do"`
+	Region  string `json:"region"`
+	Gid     string `json:"gid"`
+	Branch  string `json:"branch"`
+	Account string `json:"account"`
+}
+
+// removeUnreplicated carries out an operator's decision. The participant refuses it if it has become the account's home.
+func (r *Reconciler) removeUnreplicated(ctx context.Context, f *Finding) (string, error) {
+	var order removal
+	if err := json.Unmarshal(f.Evidence, &order); err != nil {
+		return "", fmt.Errorf("the finding's evidence: %w", err)
+	}
+	atReplica := *f
+	atReplica.Region = order.Region
+	return r.atParticipant(ctx, &atReplica, protocol.Mend)
 }
 
 // notPosted returns the branches whose postings a database does not prove.

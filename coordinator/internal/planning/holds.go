@@ -226,6 +226,11 @@ func judgeReports(s *txn.State, homes []*home, mayRepeatLost bool) error {
 				unknown = cmp.Or(unknown, fmt.Errorf("branch %q: %s in %s: %s", string(b.ID), h.participant.Name, h.region, report.Detail))
 			}
 		}
+		for _, id := range h.answer.Posted {
+			if mayRepeatLost && !slices.ContainsFunc(branches, func(b txn.Branch) bool { return string(b.ID) == id }) {
+				unknown = cmp.Or(unknown, fmt.Errorf("branch %q was posted before a failover, but is not registered; register it as it was", id))
+			}
+		}
 		for _, id := range h.answer.Held {
 			if !slices.ContainsFunc(branches, func(b txn.Branch) bool { return string(b.ID) == id }) {
 				return unconfirmable(txn.BranchID(id), "it was tried, but never registered")

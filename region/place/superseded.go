@@ -1,0 +1,51 @@
+package place
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+)
+
+// endSuperseded cancels the branches that only a failed region's record has; see txn.State.Supersedes.
+// If a home has already posted one of them, that commit cannot be taken back, and is completed instead.
+func (p *Place) endSuperseded(ctx context.Context, m engine.Move, theirs *record.Tx, here *txn.State) error {
+	rest := withoutBranchesOf(theirs, here)
+	for i := range rest.State.Branches {
+		b := &rest.State.Branches[i]
+		if !theirs.State.Phase.Commit() || b.Cancel == "" {
+			continue
+		}
+		endpoint := p.witness(theirs.State.Gid, b)
+		if !isHTTP(endpoint) {
+			continue
+		}
+		found, err := protocol.Client{HTTP: p.cfg.HTTP, Endpoint: endpoint}.Inspect(ctx, []protocol.BranchKey{{Gid: string(theirs.State.Gid), Branch: string(b.ID)}})
+		if err != nil {
+			return fmt.Errorf("inspect branch %s: %w", b.ID, err)
+		}
+		if found[0].Confirmed() {
+			p.cfg.Log.Error("a client has repeated a lost commit with other branches, and both are posted; check its accounts", "gid", theirs.State.Gid)
+			return p.cfg.Post(ctx, theirs)
+		}
+	}
+	return p.cfg.Cancel(ctx, m, rest)
+}
+
+// withoutBranchesOf returns a failed region's record in which only the branches that the owner does not have can be cancelled.
+// The others stay in place, because branches refer to each other by index.
+func withoutBranchesOf(theirs *record.Tx, here *txn.State) *record.Tx {
+	rest := record.Tx{State: theirs.State}
+	rest.State.Branches = slices.Clone(rest.State.Branches)
+	for i := range rest.State.Branches {
+		b := &rest.State.Branches[i]
+		if slices.ContainsFunc(here.Branches, func(own txn.Branch) bool { return own.ID == b.ID }) {
+			b.Cancel = ""
+		}
+	}
+	return &rest
+}
