@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"bytes"
 	"cmp"
 	"slices"
 
@@ -44,7 +45,7 @@ func (c *Core) returned(at int64, e *entry, p *pending, theirs *record.Tx) {
 		c.learnt(at, e, theirs)
 		return
 	}
-	if e.saved < e.version || s.Phase != txn.PhaseNone && !s.Phase.Decided() {
+	if e.saved < e.version || s.Phase != txn.PhaseNone && !s.Phase.Decided() || mayOvertake(s, &theirs.State) {
 		// What is not durable yet, or begun anew here and not decided, is no answer: the lost region asks again.
 		p.finish(answer{err: ErrUnavailable})
 		return
@@ -71,6 +72,17 @@ func (c *Core) learnt(at int64, e *entry, theirs *record.Tx) {
 	e.tx.State = txn.Reloaded(e.tx.State)
 	given(&e.tx.State)
 	c.step(at, e, txn.Resolve{At: at, Epoch: e.slot.epoch, Reason: reasonUndecided}, nil)
+}
+
+// mayOvertake reports whether posting a failed region's record now could put its version of a branch in place of the owner's.
+func mayOvertake(here, theirs *txn.State) bool {
+	if here.Phase != txn.PhaseCommitting || here.MayLackBranches() || len(missing(here, theirs)) == 0 {
+		return false
+	}
+	return slices.ContainsFunc(here.Branches, func(own txn.Branch) bool {
+		return !own.Message && own.Two.Status == txn.OpPending &&
+			slices.ContainsFunc(theirs.Branches, func(b txn.Branch) bool { return b.ID == own.ID && !bytes.Equal(b.Payload, own.Payload) })
+	})
 }
 
 // uncommitted says that a lost region had a transaction with branches and had not committed it.

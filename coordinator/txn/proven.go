@@ -13,7 +13,7 @@ const ProvenLabel = "lockstep.commit_proven"
 // rejectedLabel marks a transaction of which a participant has found a try invalid during a recovery. Its value is "true".
 const rejectedLabel = "lockstep.rejected"
 
-// noteRejected records that the request is not one that a failed region could have committed.
+// noteRejected records that the request may differ from the one that a failed region has committed.
 func (w *work) noteRejected() {
 	if w.s.Labels[rejectedLabel] == "" {
 		w.s.Labels = withLabel(w.s.Labels, rejectedLabel)

@@ -41,7 +41,15 @@ func (s *store) replacePosted(ctx context.Context, tx *sql.Tx, k barrier.BranchK
 		if err := a.requireIntactReplica(ctx); err != nil {
 			return err
 		}
-		return a.move(want, posted)
+		if a.Folds == 0 || a.id != was.Account {
+			return a.move(want, posted)
+		}
+		// The state still has the old version, and must not get both.
+		a.Posted += want.fingerprint()
+		a.Postings++
+		a.notePosting(want)
+		a.putEntry(want, posted)
+		return nil
 	})
 }
 

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/region/posting"
 )
@@ -67,6 +68,21 @@ func TestAnOperatorRemovesAPostingOnlyFromAReplica(t *testing.T) {
 					t.Fatalf("home=%v: the answer is %d, and the account has %+v", x.home, status, x.balance())
 				}
 			}
+		}
+	})
+}
+
+func TestACompactedReplicaNeverHasBothVersionsOfABranch(t *testing.T) {
+	withHistory(t, func(t *testing.T, _, west *site) {
+		x := &exploration{site: west, user: "{" + tagOf(annSlot) + "}bob", stored: "nothing"}
+		x.prepare()
+		west.age(450)
+		must(t, west.compact(time.Minute))
+		x.run("g", 100, "try", "confirm")
+		order, err := json.Marshal(map[string]any{"do": "plan", "gid": x.gid("g"), "branch": "01", "payload": x.record("g", 130, posting.Posted).Branch.Payload})
+		must(t, err)
+		if west.ok("POST", "/lockstep/mend", string(order)); x.balance() != withPosting {
+			t.Errorf("the account has %+v", x.balance())
 		}
 	})
 }

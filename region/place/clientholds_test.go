@@ -105,3 +105,17 @@ func TestATriedBranchIsNotCancelledAtAnotherParticipantOfItsHost(t *testing.T) {
 		}
 	}
 }
+
+func TestASupersededCommitIsNotCancelledWhereNobodyCanInspectIt(t *testing.T) {
+	for phase, want := range map[txn.Phase]string{txn.PhaseCommitted: "posted", txn.PhasePrepared: "cancelled"} {
+		var got string
+		p := &Place{registry: &registry.Registry{}, cfg: Config{Log: slog.New(slog.DiscardHandler),
+			Post:   func(context.Context, *record.Tx) error { got = "posted"; return nil },
+			Cancel: func(context.Context, engine.Move, *record.Tx) error { got = "cancelled"; return nil },
+		}}
+		theirs := &record.Tx{State: txn.State{Phase: phase, Branches: []txn.Branch{{ID: "02", Confirm: "http://shop/confirm", Cancel: "http://shop/cancel"}}}}
+		if err := p.endSuperseded(t.Context(), engine.Move{}, theirs, &txn.State{}); err != nil || got != want {
+			t.Errorf("a record that is %s was %s; error: %v", phase, got, err)
+		}
+	}
+}

@@ -12,7 +12,7 @@ import (
 )
 
 // endSuperseded cancels the branches that only a failed region's record has; see txn.State.Supersedes.
-// If a home has already posted one of them, that commit cannot be taken back, and is completed instead.
+// If a home may have posted one of them, that commit cannot be taken back, and is completed instead.
 func (p *Place) endSuperseded(ctx context.Context, m engine.Move, theirs *record.Tx, here *txn.State) error {
 	rest := withoutBranchesOf(theirs, here)
 	for i := range rest.State.Branches {
@@ -20,20 +20,23 @@ func (p *Place) endSuperseded(ctx context.Context, m engine.Move, theirs *record
 		if !theirs.State.Phase.Commit() || b.Cancel == "" {
 			continue
 		}
-		endpoint := p.witness(theirs.State.Gid, b)
-		if !isHTTP(endpoint) {
-			continue
-		}
-		found, err := protocol.Client{HTTP: p.cfg.HTTP, Endpoint: endpoint}.Inspect(ctx, []protocol.BranchKey{{Gid: string(theirs.State.Gid), Branch: string(b.ID)}})
-		if err != nil {
+		if mayBePosted, err := p.mayBePostedAtHome(ctx, theirs.State.Gid, b); err != nil {
 			return fmt.Errorf("inspect branch %s: %w", b.ID, err)
-		}
-		if found[0].Confirmed() {
+		} else if mayBePosted {
 			p.cfg.Log.Error("a client has repeated a lost commit with other branches, and both are posted; check its accounts", "gid", theirs.State.Gid)
 			return p.cfg.Post(ctx, theirs)
 		}
 	}
 	return p.cfg.Cancel(ctx, m, rest)
+}
+
+func (p *Place) mayBePostedAtHome(ctx context.Context, gid txn.Gid, b *txn.Branch) (bool, error) {
+	endpoint := p.witness(gid, b)
+	if !isHTTP(endpoint) { // Nobody can say.
+		return true, nil
+	}
+	found, err := protocol.Client{HTTP: p.cfg.HTTP, Endpoint: endpoint}.Inspect(ctx, []protocol.BranchKey{{Gid: string(gid), Branch: string(b.ID)}})
+	return err != nil || found[0].Confirmed(), err
 }
 
 // withoutBranchesOf returns a failed region's record in which only the branches that the owner does not have can be cancelled.

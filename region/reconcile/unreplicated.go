@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
@@ -136,7 +137,7 @@ func (r *Reconciler) judgeUnnamed(ctx context.Context, rep *Report, source place
 		Text: fmt.Sprintf("%s lacks branch %s of %s, which %s in %s; no record names that branch at %s, so it will not replicate",
 			region, h.Branch, h.Gid, h.posting, source.region, source.participant)}
 	f.differs(rowdiff.Of("entry.state", rowdiff.Missing, protocol.Posted))
-	if r.Owners[slot.Of(h.Account)].Region == region {
+	if r.Owners[slot.Of(h.Account)].Region == region && r.hasAllBranches(tx) {
 		f.Text += "; the account's home is " + region + ", so --repair cancel can remove the posting from " + source.region
 		if f.Evidence, err = json.Marshal(removal{Do: "remove", Region: source.region, Gid: h.Gid, Branch: h.Branch, Account: h.Account}); err != nil {
 			return err
@@ -144,6 +145,12 @@ func (r *Reconciler) judgeUnnamed(ctx context.Context, rep *Report, source place
 	}
 	rep.Findings = append(rep.Findings, f)
 	return nil
+}
+
+// hasAllBranches reports whether a record is neither rebuilt from its participants, nor waiting for a failed region's.
+func (r *Reconciler) hasAllBranches(tx *Finished) bool {
+	return tx != nil && r.Owners[tx.Slot].Lost == 0 &&
+		!slices.ContainsFunc(tx.Branches, func(b FinishedBranch) bool { return strings.HasSuffix(b.URL, protocol.Settle) })
 }
 
 // removal is the evidence of a posting that only a replica has. It is also the request to that replica.
@@ -160,6 +167,13 @@ func (r *Reconciler) removeUnreplicated(ctx context.Context, f *Finding) (string
 	var order removal
 	if err := json.Unmarshal(f.Evidence, &order); err != nil {
 		return "", fmt.Errorf("the finding's evidence: %w", err)
+	}
+	lacking, err := r.notPosted(ctx, &Report{}, place{f.Region, f.Participant}, []branchKey{{f.Gid, f.Branch}})
+	if err != nil {
+		return "", err
+	}
+	if len(lacking) == 0 {
+		return "", fmt.Errorf("%w: %s has the posting by now; scan again", ErrRefused, f.Region)
 	}
 	atReplica := *f
 	atReplica.Region = order.Region
