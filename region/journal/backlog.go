@@ -58,7 +58,7 @@ func finishedGids(events []record.Event) (gids []string) {
 }
 
 func (j *Journal) visitFinished(ctx context.Context, page []Span, gids [][]string, visit func(Span, []*record.Tx) error) error {
-	found, err := j.getAll(ctx, slices.Concat(gids...))
+	found, err := j.GetAll(ctx, slices.Concat(gids...))
 	if err != nil {
 		return err
 	}
@@ -76,8 +76,8 @@ func (j *Journal) visitFinished(ctx context.Context, page []Span, gids [][]strin
 	return nil
 }
 
-// getAll is Get for many transactions. It leaves out the unknown ones.
-func (j *Journal) getAll(ctx context.Context, gids []string) (map[string]*record.Tx, error) {
+// GetAll is Get for many transactions. It leaves out the unknown ones.
+func (j *Journal) GetAll(ctx context.Context, gids []string) (map[string]*record.Tx, error) {
 	found, aborted := make(map[string]*record.Tx, len(gids)), false
 	for chunk := range slices.Chunk(gids, statementRows) {
 		keys := make([][]byte, len(chunk))

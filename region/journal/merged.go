@@ -26,7 +26,7 @@ func (j *Journal) Merged() *Merged {
 	return &Merged{
 		Journal:      j,
 		spans:        batching.Merger[spanEvents]{Fetch: j.spansByKey, Timeout: mergedTimeout},
-		transactions: batching.Merger[*record.Tx]{Fetch: j.getAll, Timeout: mergedTimeout},
+		transactions: batching.Merger[*record.Tx]{Fetch: j.GetAll, Timeout: mergedTimeout},
 	}
 }
 

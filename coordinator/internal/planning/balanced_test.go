@@ -33,8 +33,8 @@ func TestOnlyABalancedCommitSupersedesTheFailedRegionsBranches(t *testing.T) {
 		if got := f.state.Supersedes(&txn.State{Phase: txn.PhasePrepared}); got != c.supersedes {
 			t.Errorf("%s: it supersedes an undecided record: %t", name, got)
 		}
-		if f.state.Supersedes(&txn.State{Phase: txn.PhaseCommitting}) {
-			t.Errorf("%s: it supersedes a commit", name)
+		if f.state.Supersedes(&txn.State{Phase: txn.PhaseCommitting, Branches: append(c.branches, branchAt("fee", "lockstep://r/earn"))}) {
+			t.Errorf("%s: it supersedes a commit of which it is a part", name)
 		}
 	}
 }

@@ -141,22 +141,25 @@ func (s *Service) retryPosts(ctx context.Context, n int) (bool, error) {
 // dropVoid ends the posts whose branches an operator has voided since their unfinished records were read.
 // The caller holds posts.mu.
 func (s *Service) dropVoid(ctx context.Context, owed []*post) error {
+	// A post with the function applied comes from a finished record.
+	owed = slices.DeleteFunc(slices.Clone(owed), func(p *post) bool { return p.done || p.applied != nil })
+	gids := make([]string, len(owed))
+	for i, p := range owed {
+		gids[i] = string(p.call.Gid)
+	}
+	slices.Sort(gids)
+	records, err := s.Journal.GetAll(ctx, slices.Compact(gids))
+	if errors.Is(err, record.ErrCorrupt) { // It must not keep the slots from serving.
+		s.Log.Error("cannot tell whether some branches were voided, so they are posted; run lockstep drift run", "branches", len(owed), "err", err)
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("%w: %w", ErrBehind, err)
+	}
 	for _, p := range owed {
-		if p.done || p.applied != nil { // The latter comes from a finished record.
-			continue
+		if tx := records[string(p.call.Gid)]; tx != nil {
+			i := slices.IndexFunc(tx.State.Branches, func(b txn.Branch) bool { return b.ID == p.call.Branch })
+			p.done = i >= 0 && tx.State.IsVoid(i)
 		}
-		tx, err := s.Journal.Get(ctx, p.call.Gid)
-		if errors.Is(err, record.ErrCorrupt) { // It must not keep the whole slot from serving.
-			s.Log.Error("cannot tell whether a branch was voided, so it is posted; run lockstep drift run", "gid", p.call.Gid, "err", err)
-			continue
-		} else if err != nil {
-			return fmt.Errorf("%w: read the record of %q: %w", ErrBehind, string(p.call.Gid), err)
-		}
-		if tx == nil {
-			continue
-		}
-		i := slices.IndexFunc(tx.State.Branches, func(b txn.Branch) bool { return b.ID == p.call.Branch })
-		p.done = i >= 0 && tx.State.IsVoid(i)
 	}
 	return nil
 }
