@@ -27,9 +27,9 @@ func TestAnOrderThatItsHomeHasLostIsRepairedFromTheReplica(t *testing.T) {
 		t.Fatal(err)
 	}
 	for round := 1; ; round++ { // The entry can be restored only after the state.
-		a.succeed("drift", "run")
+		a.succeed("drift", "run", "--settle", "0s") // By default, a scan leaves out a payment of the last second.
 		applied, applyErr := a.lockstep("drift", "apply", "--context", a.file)
-		verified, err := a.lockstep("drift", "verify", "--context", a.file)
+		verified, err := a.lockstep("drift", "verify", "--settle", "0s", "--context", a.file)
 		if err == nil {
 			break
 		}
