@@ -103,6 +103,9 @@ type Call struct {
 	// be set. With OpTry it rebuilds at a copy what was held at a home that is lost (ADR 9): it shares the try's row, and no
 	// Policy counts.
 	Apply bool
+	// HolderEpoch is the epoch of a slot's holder that has sent an apply in place of a confirm, or 0. Its decision may be
+	// one that a failover has lost, so a later epoch refuses the apply as it would refuse the confirm.
+	HolderEpoch int64
 	// Named: the call carries no epoch (a DTM client makes its tries itself) and Account.Slot is its account's all the same:
 	// the participant has read it from the payload.
 	Named bool

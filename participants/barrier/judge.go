@@ -152,6 +152,8 @@ func (b *Barrier) judgeFences(call *Call, m *member, f *facts, own *found) error
 	for i, fence := range call.fences() {
 		row := f.fences[fence.Slot]
 		switch {
+		case i == 0 && call.HolderEpoch != 0 && call.HolderEpoch < row.epoch && !mutant.On(mutant.NoFencing):
+			return fmt.Errorf("%w: barrier %s: slot %d is at epoch %d, the call has %d", ErrStale, call, fence.Slot, row.epoch, call.HolderEpoch)
 		case call.Apply:
 		case !fence.given() && row.copied && fence.Slot == call.account():
 			return fmt.Errorf("%w: barrier %s: slot %d has its home elsewhere", ErrStale, call, fence.Slot)

@@ -64,6 +64,9 @@ func (x *executor) start(jobs []*job) {
 				j.call.Account.Slot, j.call.Named = barrier.SlotOf(id), true
 			}
 		}
+		if j.op.op == OpApply && j.call.Resent && j.call.Fence.Epoch >= barrier.RegionsFrom { // Replication and repairs send epoch 1.
+			j.call.HolderEpoch = j.call.Fence.Epoch
+		}
 		if j.op.op == OpApply {
 			// It shares the confirm's row, and no epoch: the journal it comes from is the authority.
 			j.call.Op, j.call.Apply, j.call.Fence.Epoch, j.call.Account.Epoch = barrier.OpConfirm, true, 0, 0
