@@ -127,10 +127,11 @@ type Config struct {
 	RequestTimeout time.Duration `help:"Timeout of a branch call if the client sets none. 0 means 3s." default:"0s" group:"Transactions"`
 	RetryInterval  time.Duration `help:"First pause after a failed call, and the pause after ONGOING, if the client sets none. 0 means 500ms and 10s." default:"0s" group:"Transactions"`
 
-	DtmAnswers       bool   `help:"Interpret participants' responses in native transactions by DTM's rules: a web page or an unknown dtm_result is a success, and an invalid try is retried." group:"Transactions"`
-	MissingTry       string `help:"What Execute does with a branch that has neither try_url nor no_try: refuse, allow (confirm it without a try), or fenced (refuse it only for participants known to use Lockstep's protocol)." default:"fenced" placeholder:"RULE" group:"Transactions"`
-	SkipCommitChecks bool   `help:"Accept any addresses for branches at replicated participants, commit without checking their holds, and leave stray holds open. See docs/reference/commit-checks.md." group:"Transactions"`
-	QuotedKeys       string `help:"How a new idempotency key in double quotes is stored: unquote, literal, or auto to unquote only in a new --embedded data directory without regions. See docs/reference/native-api.md." default:"auto" placeholder:"RULE" group:"Transactions"`
+	DtmAnswers          bool   `help:"Interpret participants' responses in native transactions by DTM's rules: a web page or an unknown dtm_result is a success, and an invalid try is retried." group:"Transactions"`
+	MissingTry          string `help:"What Execute does with a branch that has neither try_url nor no_try: refuse, allow (confirm it without a try), or fenced (refuse it only for participants known to use Lockstep's protocol)." default:"fenced" placeholder:"RULE" group:"Transactions"`
+	SkipCommitChecks    bool   `help:"Accept any addresses for branches at replicated participants, commit without checking their holds, and leave stray holds open. See docs/reference/commit-checks.md." group:"Transactions"`
+	WaitForLostBranches bool   `help:"While a slot recovers from a failover, answer 503 to a client's commit at replicated participants, unless its branches conserve a declared quantity. See docs/reference/commit-checks.md." group:"Transactions"`
+	QuotedKeys          string `help:"How a new idempotency key in double quotes is stored: unquote, literal, or auto to unquote only in a new --embedded data directory without regions. See docs/reference/native-api.md." default:"auto" placeholder:"RULE" group:"Transactions"`
 
 	Registry     string `help:"Service registry for discovery:/// targets and --register-as: etcd://HOST:PORT[,HOST:PORT] or consul://HOST:PORT." placeholder:"URL" secret:"true" group:"Discovery"`
 	RegistryFile string `help:"Read --registry from this file." placeholder:"FILE" group:"Discovery"`

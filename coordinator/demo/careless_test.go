@@ -44,6 +44,7 @@ const carelessTopology = `participants:
 // carelessRun sends scripts to a deployment, and remembers what it was told.
 type carelessRun struct {
 	t             *testing.T
+	dev           *dev
 	lockstep, dir string
 	addresses     map[string]string
 	http          *http.Client
@@ -71,8 +72,9 @@ func startCarelessRun(t *testing.T) *carelessRun {
 	python, err := filepath.Abs("../../participants/sidecar/python")
 	noError(t, err)
 	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python), 0o600))
-	addresses, stop := startDev(t, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology})
-	r := &carelessRun{t: t, lockstep: lockstep, dir: dir, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second},
+	d := new(dev)
+	addresses, stop := startDev(t, d, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology})
+	r := &carelessRun{t: t, dev: d, lockstep: lockstep, dir: dir, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second},
 		acknowledged: map[string]bool{}, stored: map[string][]scriptedBranch{}}
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -233,7 +235,7 @@ func (r *carelessRun) noteAnswer(s *script, call scriptedCall, status int, answe
 	defer r.mu.Unlock()
 	s.answers = append(s.answers, fmt.Sprintf("%s: %d %.300s", call.Verb, status, answer))
 	if status == http.StatusOK && (call.Verb == "commit" || call.Verb == "execute" && strings.Contains(answer, "PHASE_COMMIT")) {
-		r.acknowledged[call.Gid] = true
+		r.acknowledged[call.Gid], s.isAcknowledged = true, true
 	}
 	// A commit follows the answers to its registrations. Only an Execute can commit without an answer.
 	mayBeStored := call.Verb == "execute" && status/100 != 4 || call.Verb == "begin" && status == http.StatusOK
@@ -378,9 +380,13 @@ func (r *carelessRun) outcomes() (changes map[string]int64, commits int, problem
 			}
 			var sum int64
 			for _, b := range confirmed {
-				amount := s.service.change(b)
+				service := s.service
+				if i := slices.IndexFunc(carelessServices, func(l ledgerService) bool { return strings.HasPrefix(b.Confirm, "lockstep://"+l.name+"/") }); i >= 0 {
+					service = carelessServices[i] // A repeat may have gone to the other one.
+				}
+				amount := service.change(b)
 				sum += amount
-				changes[fmt.Sprint(s.service.name, " ", b.Payload[s.service.accountField])] += amount
+				changes[fmt.Sprint(service.name, " ", b.Payload[service.accountField])] += amount
 			}
 			if sum != 0 {
 				problems += fmt.Sprintf("%v\n  is committed, and does not balance: %s\n", s, answer)

@@ -70,6 +70,7 @@ type script struct {
 	// answers are those to its calls so far. wasInterrupted means that a region was lost or returned while it ran.
 	answers        []string
 	wasInterrupted bool
+	isAcknowledged bool
 }
 
 func (s *script) String() string {

@@ -49,8 +49,10 @@ type dev struct {
 }
 
 // Dev starts the regions, and serves the requests of AskDev until ctx ends.
-func Dev(ctx context.Context, c DevConfig) (err error) {
-	d := &dev{DevConfig: c, running: map[string]*[]*process{}}
+func Dev(ctx context.Context, c DevConfig) error { return new(dev).run(ctx, c) }
+
+func (d *dev) run(ctx context.Context, c DevConfig) (err error) {
+	d.DevConfig, d.running = c, map[string]*[]*process{}
 	if d.services, err = loadServices(c.Topology); err != nil {
 		return err
 	}

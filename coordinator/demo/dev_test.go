@@ -19,12 +19,12 @@ func noError(t *testing.T, err error) {
 }
 
 // startDev runs lockstep dev until it is ready.
-func startDev(t *testing.T, c DevConfig) (addresses map[string]string, stop func()) {
+func startDev(t *testing.T, d *dev, c DevConfig) (addresses map[string]string, stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.WithoutCancel(t.Context())) // A cleanup may still use the deployment.
 	out, ended := &lines{}, make(chan error, 1)
 	c.Out = out
-	go func() { ended <- Dev(ctx, c) }()
+	go func() { ended <- d.run(ctx, c) }()
 	for !strings.Contains(out.String(), "Ready.") {
 		select {
 		case err := <-ended:
@@ -44,7 +44,7 @@ func TestDevRunsATeamsServiceThroughALostRegionAndARestart(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "dev")
 	var addresses map[string]string
 	up := func(keep bool) (stop func()) {
-		addresses, stop = startDev(t, DevConfig{Lockstep: lockstep, Dir: dir, Keep: keep, Topology: example + "topology.yaml"})
+		addresses, stop = startDev(t, new(dev), DevConfig{Lockstep: lockstep, Dir: dir, Keep: keep, Topology: example + "topology.yaml"})
 		return stop
 	}
 	await := func(method, region, path, body, want string) {

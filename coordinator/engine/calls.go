@@ -58,6 +58,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 			call.URL, call.OnlyResolve = b.Try, b.Unsent
 			if s.Mode == txn.ModeTCC && c.isRecovering(e.slot.n) {
 				call.Branches = branchList(s)
+				call.Repeat = &txn.State{Gid: s.Gid, Mode: s.Mode, Branches: slices.Clone(s.Branches)}
 			}
 		} else {
 			call.URL = s.SecondURL(i)

@@ -232,6 +232,8 @@ type Call struct {
 	ByName string
 	// Branches is the value of the header Lockstep-Branches, or "".
 	Branches string
+	// Repeat is set for a try while its slot is recovering from a failover. It is the transaction, which may repeat a lost one.
+	Repeat *txn.State
 	// WasTried means that the coordinator's own try has succeeded. An alias of a replicated participant refuses such a try.
 	WasTried bool
 	// PossibleAliases are the endpoints at which the unregistered address of a cancel may reach a replicated participant.

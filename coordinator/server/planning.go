@@ -2,7 +2,7 @@ package server
 
 import "github.com/lockstep-tx/lockstep/coordinator/internal/planning"
 
-func (s *Server) planner() *planning.Planner {
+func (s *Server) newPlanner() *planning.Planner {
 	if s.regions == nil {
 		return &planning.Planner{}
 	}
@@ -13,5 +13,6 @@ func (s *Server) planner() *planning.Planner {
 	return &planning.Planner{
 		Region: s.cfg.Region, Owners: p.Owners, Participants: p.Registry().Table, HTTP: s.regions.http, Log: s.log,
 		IsReplicated: s.invoker.IsReplicated, SkipCommitChecks: s.cfg.SkipCommitChecks, AllowNoTry: s.cfg.MissingTry == "allow",
+		WaitForLostBranches: s.cfg.WaitForLostBranches,
 	}
 }

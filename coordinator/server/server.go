@@ -34,6 +34,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/planning"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/shards"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
@@ -66,6 +67,7 @@ type Server struct {
 	receipts *journalguard.Guard
 	damage   atomic.Pointer[journalDamage]
 	invoker  *invoke.Invoker
+	planner  *planning.Planner
 	peers    *peer.Client
 	runner   *engine.Runner
 	clock    *clock.Clock
@@ -270,12 +272,13 @@ func (s *Server) build(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	s.planner = s.newPlanner()
 	s.runner = engine.NewRunner(engine.Config{
 		Self: s.member, Limits: engine.Limits{LiveMax: c.LiveMax, UnsavedMax: c.UnsavedMax}, MemberTTL: c.MemberTtl, KeepFinished: c.KeepFinished,
 		Regions: s.beyond(), Log: s.log, Observer: countedCalls{s.observer(s.metrics), s},
 		JournalGuard: journalGuard, Shards: s.engineShards(), LossBound: lossBound{s},
 		Defaults: engine.Defaults{Timeout: c.TimeoutToFail, RequestTimeout: c.RequestTimeout, RetryInterval: c.RetryInterval},
-	}, s.witnessedStore(), s.journal, s.tracer.Calls(s.invoker), s.peers, s.clock)
+	}, s.witnessedStore(), s.journal, s.planner.GuardTries(s.tracer.Calls(s.invoker)), s.peers, s.clock)
 	if err := s.buildRegions(); err != nil {
 		return err
 	}
@@ -289,7 +292,7 @@ func (s *Server) build(ctx context.Context) error {
 		return err
 	}
 	s.tenants = tenants
-	scoped := access.Engine{Runner: s.runner, Tenants: tenants, Participants: participants, Refused: s.guard.AuditDenial, Planner: s.planner()}
+	scoped := access.Engine{Runner: s.runner, Tenants: tenants, Participants: participants, Refused: s.guard.AuditDenial, Planner: s.planner}
 	guarded := s.traceRequests(&limited{Engine: scoped, rates: newRates(c.BeginsPerSecond), log: s.log, count: s.countRequest})
 	s.wire = dtmwire.New(guarded, s.regionStore().KV(), allow, dtmwire.Limits{BodyBytes: c.BodyBytesMax, Branches: c.BranchesMax, PayloadBytes: c.PayloadBytesMax, Wait: c.WaitMax}, s.clock.Now, s.log)
 	s.wire.Named, s.wire.Global, s.wire.GlobalDefault = s.regions != nil, s.regions != nil, c.Durability == "global"
@@ -307,6 +310,9 @@ func (s *Server) build(ctx context.Context) error {
 	s.admin = &admin.Server{Engine: scoped, Log: s.log, CheckGid: dtmwire.CheckGid, Foreign: s.runner.Foreign, Warnings: s.warnings}
 	if s.regions != nil {
 		s.admin.Owner = s.runner.OwnerRegion
+		s.admin.CheckCommit = func(ctx context.Context, gid txn.Gid) error {
+			return s.planner.CheckResolve(ctx, gid, true, s.runner.Do)
+		}
 		s.admin.Late = s.regions.takeover
 		s.admin.Engine = s.regions.floors.Wrap(scoped)
 	}

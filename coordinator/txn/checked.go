@@ -1,7 +1,6 @@
 package txn
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"fmt"
 	"slices"
@@ -15,6 +14,10 @@ const resolvedLabel = "lockstep.resolved"
 // BalancedLabel says that a client's commit conserves its quantities without any further branch. The commit check puts it in a
 // Submit, and the transaction keeps it only while its slot is recovering from a failover. Its value is "true".
 const BalancedLabel = "lockstep.balanced"
+
+// ComparedLabel, in a Submit, says that the commit check knew of the slot's failover, and has compared the branches with those
+// that the failed region has posted. It is not stored.
+const ComparedLabel = "lockstep.compared"
 
 // BranchDigest identifies the registered branches. It is the value for Spec.Checked.
 func (s *State) BranchDigest() string {
@@ -51,28 +54,10 @@ func (w *work) admitRecoveringCommit(sp *Spec) error {
 	case !slices.ContainsFunc(w.s.Branches, func(b Branch) bool { return !b.Message }):
 		return w.s.refuse(CodeInDoubt, "it is in doubt: it has no branches here, and a failed region may have some, so nothing was decided; "+
 			"register its branches again, or repeat the commit after that region has recovered")
+	case sp.Checked != "" && sp.Labels[ComparedLabel] == "":
+		return w.s.refuse(CodeUnchecked, "its slot was failed over while its commit was checked; repeat the commit")
 	case sp.Labels[BalancedLabel] != "":
 		w.s.Labels = withLabel(w.s.Labels, BalancedLabel)
 	}
 	return nil
-}
-
-// Supersedes reports whether the further branches of a failed region's record must be cancelled, and not added to this commit.
-//
-// If that record is undecided, nothing shows that they were tried, or that they balance. If it is a commit that the client has
-// repeated with other branches, adding them would charge twice, or credit twice for one debit.
-func (s *State) Supersedes(lost *State) bool {
-	isComplete := s.isExecute() || s.Labels[BalancedLabel] != ""
-	switch {
-	case !s.Phase.Commit():
-		return false
-	case !lost.Phase.Decided():
-		return isComplete
-	case !lost.Phase.Commit(), s.MayLackBranches():
-		return false
-	}
-	return slices.ContainsFunc(s.Branches, func(own Branch) bool {
-		i := lost.branch(own.ID)
-		return !own.Message && (i < 0 || isComplete && !bytes.Equal(lost.Branches[i].Payload, own.Payload))
-	})
 }

@@ -90,5 +90,13 @@ func TestALostCommitIsSupersededOnlyByAnotherRequest(t *testing.T) {
 		if got := c.here.Supersedes(lost); got != c.want {
 			t.Errorf("%s: got %v", name, got)
 		}
+		if posted := c.here.WithLost(lost).Branches; (len(posted) == len(c.here.Branches)) != c.want {
+			t.Errorf("%s: %+v are posted", name, posted)
+		}
+	}
+	partial := commit("1x")
+	partial.Labels = nil
+	if posted := partial.WithLost(lost).Branches; len(posted) != 4 || string(posted[0].Payload) != "x" || string(lost.Branches[0].Payload) != "a" {
+		t.Errorf("of a repeat that may depend on the lost branches, %+v are posted", posted)
 	}
 }

@@ -204,6 +204,17 @@ func (b *Barrier) opsOf(ctx context.Context, q bulk.Querier, keys []BranchKey) (
 	return ops, nil
 }
 
+// Confirmed returns the ids of a transaction's branches that have a confirm here.
+func (b *Barrier) Confirmed(ctx context.Context, gid string) (ids []string, _ error) {
+	rows, _, err := b.rowsOfGids(ctx, Reading(b.db), distinctGids([]BranchKey{{Gid: gid}}))
+	for _, r := range rows {
+		if k := r.Key(); k.Gid == gid && r.Op == OpConfirm && r.Reason == OpConfirm {
+			ids = append(ids, k.Branch)
+		}
+	}
+	return ids, err
+}
+
 // arePosted reports which branches have a confirm, or a posted entry that has lost its outcome.
 func (b *Barrier) arePosted(ctx context.Context, tx *sql.Tx, keys []BranchKey) (map[BranchKey]bool, error) {
 	heads, err := b.entryHeads(ctx, tx, distinctGids(keys))

@@ -36,19 +36,47 @@ func (p *Participant) serveConfirmable(w http.ResponseWriter, r *http.Request) {
 	if err == nil {
 		answer, err = p.confirmable(r.Context(), query)
 	}
+	if err == nil && query.Repeat {
+		err = p.addConfirmed(r.Context(), query, &answer)
+	}
 	p.answer(w, "confirmable", answer, err)
+}
+
+// addConfirmed completes the answer about a repeat from the barrier, which also knows the branches that no holdKeeper stores.
+func (p *Participant) addConfirmed(ctx context.Context, query protocol.CommitQuery, answer *protocol.CommitAnswer) error {
+	if err := p.barrier.CheckStore(ctx); err != nil { // An empty or outdated database would answer that nothing is posted.
+		return err
+	}
+	confirmed, err := p.barrier.Confirmed(ctx, query.Gid)
+	if err != nil {
+		return fmt.Errorf("read the confirmed branches of %s: %w", query.Gid, err)
+	}
+	for _, b := range query.Branches {
+		if slices.Contains(answer.Posted, b.ID) || !slices.Contains(confirmed, b.ID) {
+			continue
+		}
+		difference, err := p.heldOtherwise(ctx, branchOf(b.Path), barrier.BranchKey{Gid: query.Gid, Branch: b.ID}, b.Payload)
+		if err != nil {
+			return fmt.Errorf("read branch %s of %s: %w", b.ID, query.Gid, err)
+		} else if difference != "" {
+			answer.Differing = append(answer.Differing, b.ID)
+		}
+	}
+	answer.Posted = slices.Compact(slices.Sorted(slices.Values(append(answer.Posted, confirmed...))))
+	answer.AnyPosted = len(answer.Posted) > 0
+	return nil
 }
 
 func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuery) (answer protocol.CommitAnswer, err error) {
 	answer.Branches = make([]protocol.HoldReport, len(query.Branches))
-	kept := protocol.CommitQuery{Gid: query.Gid}
+	kept := protocol.CommitQuery{Gid: query.Gid, Repeat: query.Repeat}
 	var names []string
 	var positions []int
 	for i, b := range query.Branches {
 		name := branchOf(b.Path)
 		switch op, isServed := p.branches["/"+name+"/"+barrier.OpConfirm]; {
 		case !isServed:
-			answer.Branches[i] = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: fmt.Sprintf("no branch is served at %.100q", b.Path)}
+			answer.Branches[i] = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: fmt.Sprintf("no branch is served at %.100q", b.Path), Invalid: true}
 		case op.branch != "":
 			kept.Branches, names, positions = append(kept.Branches, b), append(names, name), append(positions, i)
 		default:
@@ -65,11 +93,11 @@ func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuer
 	if err != nil {
 		return answer, err
 	}
-	answer.Held, answer.AnyPosted, answer.Posted = found.Held, found.AnyPosted, found.Posted
+	answer.Held, answer.AnyPosted, answer.Posted, answer.Differing = found.Held, found.AnyPosted, found.Posted, found.Differing
 	for n, report := range found.Branches {
-		if report.Verdict == protocol.HoldMatches || report.Verdict == protocol.HoldPosted {
+		if report.Verdict == protocol.HoldMatches || report.Verdict == protocol.HoldPosted || query.Repeat && !report.Invalid {
 			if report.Changes, err = encodedChanges(keeper, names[n], kept.Branches[n].Payload); err != nil {
-				report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: err.Error()}
+				report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: err.Error(), Invalid: true}
 			}
 		}
 		answer.Branches[positions[n]] = report

@@ -50,7 +50,7 @@ func (s *store) Confirmable(ctx context.Context, query protocol.CommitQuery, nam
 	for i, b := range query.Branches {
 		report := judgeHold(stored[keys[i]], wanted[i], homes[slots[i]], b.Slot)
 		if invalid[i] != nil {
-			report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: invalid[i].Error()}
+			report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: invalid[i].Error(), Invalid: true}
 		}
 		answer.Branches = append(answer.Branches, report)
 	}
@@ -62,8 +62,25 @@ func (s *store) Confirmable(ctx context.Context, query protocol.CommitQuery, nam
 			answer.AnyPosted = true
 			answer.Posted = append(answer.Posted, k.Branch)
 		}
+		if query.Repeat && stored[k].damaged {
+			return answer, fmt.Errorf("the entry of branch %s of %s %w", k.Branch, k.Gid, errDamaged)
+		}
+		if i := slices.Index(keys, k); query.Repeat && stored[k].State == posted && (i < 0 || s.isPostedOtherwise(stored[k], wanted[i])) {
+			answer.Differing = append(answer.Differing, k.Branch)
+		}
 	}
 	return answer, nil
+}
+
+// isPostedOtherwise compares the effects, because a correct repeat may have another timestamp in its payload.
+// A compacted posting has nothing left to compare.
+func (s *store) isPostedOtherwise(stored, want entry) bool {
+	if stored.folded {
+		return false
+	}
+	was, wasErr := s.Changes(stored.Handler, []byte(stored.Payload))
+	is, isErr := s.Changes(want.Handler, []byte(want.Payload))
+	return !stored.isFor(want) || isPostedWithAnotherPlan(stored, want) || wasErr != nil || isErr != nil || !slices.Equal(was, is)
 }
 
 // wantedEntry returns the entry that a call with this payload would write.

@@ -106,16 +106,20 @@ func TestATriedBranchIsNotCancelledAtAnotherParticipantOfItsHost(t *testing.T) {
 	}
 }
 
-func TestASupersededCommitIsNotCancelledWhereNobodyCanInspectIt(t *testing.T) {
-	for phase, want := range map[txn.Phase]string{txn.PhaseCommitted: "posted", txn.PhasePrepared: "cancelled"} {
+func TestASupersededCommitIsListedWhereNobodyCanInspectIt(t *testing.T) {
+	for phase, want := range map[txn.Phase]string{txn.PhaseCommitted: "listed", txn.PhasePrepared: "http://shop/cancel"} {
 		var got string
 		p := &Place{registry: &registry.Registry{}, cfg: Config{Log: slog.New(slog.DiscardHandler),
-			Post:   func(context.Context, *record.Tx) error { got = "posted"; return nil },
-			Cancel: func(context.Context, engine.Move, *record.Tx) error { got = "cancelled"; return nil },
+			Post:             func(context.Context, *record.Tx) error { got += "posted"; return nil },
+			ListPartlyPosted: func(context.Context, txn.Gid, error) error { got += "listed"; return nil },
+			Cancel: func(_ context.Context, _ engine.Move, tx *record.Tx) error {
+				got += tx.State.Branches[0].Cancel
+				return nil
+			},
 		}}
 		theirs := &record.Tx{State: txn.State{Phase: phase, Branches: []txn.Branch{{ID: "02", Confirm: "http://shop/confirm", Cancel: "http://shop/cancel"}}}}
 		if err := p.endSuperseded(t.Context(), engine.Move{}, theirs, &txn.State{}); err != nil || got != want {
-			t.Errorf("a record that is %s was %s; error: %v", phase, got, err)
+			t.Errorf("a record that is %s: got %q; error: %v", phase, got, err)
 		}
 	}
 }

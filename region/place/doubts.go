@@ -248,7 +248,13 @@ func (p *Place) known(ctx context.Context, m engine.Move, s *txn.State, tries []
 
 // take carries out a request; that the transaction is known meanwhile is as good.
 func (p *Place) take(ctx context.Context, gid txn.Gid, ev txn.Event, do func(context.Context, engine.Request) (engine.Reply, error)) error {
-	_, err := do(ctx, engine.Request{Gid: gid, Event: ev, Want: engine.WantAccepted})
+	var err error
+	if resolve, ok := ev.(txn.Resolve); ok && resolve.Commit && p.cfg.CheckEvidence != nil {
+		err = p.cfg.CheckEvidence(ctx, gid)
+	}
+	if err == nil {
+		_, err = do(ctx, engine.Request{Gid: gid, Event: ev, Want: engine.WantAccepted})
+	}
 	var known *txn.Error
 	if errors.As(err, &known) && (known.Code == txn.CodeMismatch || known.Code == txn.CodePhase || known.Code == txn.CodeInDoubt) {
 		return nil

@@ -61,6 +61,10 @@ type Config struct {
 	Cancel func(ctx context.Context, m engine.Move, tx *record.Tx) error
 	// End ends a try by its name: op is confirm or cancel. It may be repeated.
 	End func(ctx context.Context, m engine.Move, try recovery.Try, op txn.Op) error
+	// CheckEvidence fails if a confirmed branch must not commit a transaction in doubt. It may be nil.
+	CheckEvidence func(ctx context.Context, gid txn.Gid) error
+	// ListPartlyPosted stores a finding that needs manual review. If it is nil, the transaction stays listed as divergent.
+	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
 	// SkipCommitChecks lets replicated databases take calls at unregistered addresses, and leaves stray holds open.
 	SkipCommitChecks bool
 	// Noted says that an operator has settled what diverges of a transaction, outside of it.

@@ -2,6 +2,7 @@ package place
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -12,22 +13,29 @@ import (
 )
 
 // endSuperseded cancels the branches that only a failed region's record has; see txn.State.Supersedes.
-// If a home may have posted one of them, that commit cannot be taken back, and is completed instead.
+// It never posts one, because the owner's commit may have paid the same money to another account. Doubtful cases become a finding.
 func (p *Place) endSuperseded(ctx context.Context, m engine.Move, theirs *record.Tx, here *txn.State) error {
 	rest := withoutBranchesOf(theirs, here)
+	var doubts error
 	for i := range rest.State.Branches {
 		b := &rest.State.Branches[i]
 		if !theirs.State.Phase.Commit() || b.Cancel == "" {
 			continue
 		}
-		if mayBePosted, err := p.mayBePostedAtHome(ctx, theirs.State.Gid, b); err != nil {
+		switch mayBePosted, err := p.mayBePostedAtHome(ctx, theirs.State.Gid, b); {
+		case err != nil:
 			return fmt.Errorf("inspect branch %s: %w", b.ID, err)
-		} else if mayBePosted {
-			p.cfg.Log.Error("a client has repeated a lost commit with other branches, and both are posted; check its accounts", "gid", theirs.State.Gid)
-			return p.cfg.Post(ctx, theirs)
+		case mayBePosted:
+			b.Cancel = ""
+			doubts = errors.Join(doubts, fmt.Errorf("its client has repeated it without branch %s, which may be held or confirmed", b.ID))
+		case !here.IsSelfContained():
+			doubts = errors.Join(doubts, fmt.Errorf("its client has repeated it without branch %s, which is cancelled", b.ID))
 		}
 	}
-	return p.cfg.Cancel(ctx, m, rest)
+	if doubts != nil && p.cfg.ListPartlyPosted != nil {
+		doubts = p.cfg.ListPartlyPosted(ctx, theirs.State.Gid, doubts)
+	}
+	return errors.Join(doubts, p.cfg.Cancel(ctx, m, rest))
 }
 
 func (p *Place) mayBePostedAtHome(ctx context.Context, gid txn.Gid, b *txn.Branch) (bool, error) {

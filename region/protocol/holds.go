@@ -29,6 +29,9 @@ type Change struct {
 type CommitQuery struct {
 	Gid      string          `json:"gid"`
 	Branches []QueriedBranch `json:"branches"`
+	// Repeat means that a failed region may have committed another request under the gid. The query then also goes to replicas.
+	// It asks for Differing, and for the Changes of branches without a hold.
+	Repeat bool `json:"repeat,omitempty"`
 }
 
 // QueriedBranch is a branch as its transaction has stored it.
@@ -51,6 +54,8 @@ type CommitAnswer struct {
 	AnyPosted bool `json:"any_posted,omitempty"`
 	// Posted names those branches, as far as the participant can list them.
 	Posted []string `json:"posted,omitempty"`
+	// Differing names the posted branches that the query lacks, or has with another effect.
+	Differing []string `json:"differing,omitempty"`
 }
 
 // HoldReport says whether a branch's confirm would succeed.
@@ -60,6 +65,8 @@ type HoldReport struct {
 	Detail string `json:"detail,omitempty"`
 	// Changes is the value that ChangesHeader would have.
 	Changes string `json:"changes,omitempty"`
+	// Invalid accompanies HoldMissing if not even an apply could post the branch.
+	Invalid bool `json:"invalid,omitempty"`
 }
 
 // Verdict is the state of a branch's hold.

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -47,5 +48,12 @@ func (s *Server) resolvable(ctx context.Context, gid txn.Gid, commit bool) (engi
 	}
 	rep.State.Gid = gid
 	_, _, err = txn.Step(rep.State, txn.Resolve{Commit: commit, Reason: "dry run", ByOperator: true})
+	switch {
+	case s.CheckCommit == nil:
+	case commit && err == nil:
+		err = s.CheckCommit(ctx, gid)
+	case !commit && rep.State.IsProven() && errors.As(s.CheckCommit(ctx, gid), new(*txn.Error)): // Only an abort can end it.
+		err = nil
+	}
 	return rep, err
 }

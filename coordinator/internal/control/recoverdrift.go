@@ -2,12 +2,14 @@ package control
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile"
+	"github.com/lockstep-tx/lockstep/region/replica"
 )
 
 // compareRounds allows for a scan, its repairs, and rescans that close findings about records in flight.
@@ -38,11 +40,45 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 		if round == compareRounds || len(scan.Unread) > 0 {
 			return verdict
 		}
+		if err := r.removeSuperseded(ctx, unresolved); err != nil {
+			r.progress("not all superseded postings were removed" + because(err))
+		}
 		r.repair(ctx, unresolved)
 		if err := sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}
+}
+
+// removeSuperseded takes out of the region's replicas the postings of its lost commits that their clients have replaced.
+// A finding offers that only if the owner's record is complete, and both that record and the account's home lack the branch.
+func (r *RecoveryRun) removeSuperseded(ctx context.Context, unresolved []reconcile.Finding) error {
+	removable := slices.DeleteFunc(slices.Clone(unresolved), func(f reconcile.Finding) bool {
+		return f.Class != reconcile.Unreplicated || f.Region == r.req.Region || f.Allows("cancel") != nil
+	})
+	if len(removable) == 0 {
+		return nil
+	}
+	isLostCommit := map[string]bool{}
+	err := r.s.eachDivergence(ctx, r.req.Region, true, func(d *replica.DivergenceInfo) {
+		isLostCommit[d.Gid] = isLostCommit[d.Gid] || d.Origin == r.req.Region && d.Decided == "commit"
+	})
+	if err != nil {
+		return err
+	}
+	owners, err := r.s.owners(ctx)
+	if err != nil {
+		return err
+	}
+	for _, f := range removable {
+		outcome, failure := r.s.outcomeAtOwner(ctx, &Divergent{Gid: f.Gid, Slot: f.Slot, Owner: owners[f.Slot].Region})
+		if failure == nil && outcome == "commit" && isLostCommit[f.Gid] {
+			r.progress(fmt.Sprintf("removing branch %s of %s from the replica, because its client has committed another request under that gid", f.Branch, f.Gid))
+			_, failure = r.s.drift.Decide(ctx, r.actor, DecideRequest{ID: f.ID, Decision: "cancel", Reason: r.req.Reason})
+		}
+		err = errors.Join(err, failure)
+	}
+	return err
 }
 
 // repairable returns the findings that the recovery of a region repairs itself.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // The client has repeated its begin after a failover. The failed region has an undecided record with an earlier branch.
@@ -24,6 +25,7 @@ func TestOnlyABalancedCommitSupersedesTheFailedRegionsBranches(t *testing.T) {
 	} {
 		f := newReplicatedFixture(t)
 		f.holds = c.holds
+		f.owners[slot.Of("g")].Lost = 1
 		f.store(c.branches...)
 		commit := commitEvent
 		commit.Recovering = true

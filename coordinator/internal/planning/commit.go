@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file lets a client's commit through only if every replicated branch can be confirmed.
@@ -56,19 +57,18 @@ func (p *Planner) commit(ctx context.Context, req engine.Request, submit txn.Sub
 		if err != nil {
 			return engine.Reply{}, err
 		}
-		var isBalanced bool
+		submit.Spec.Labels = nil
 		if isOpen(&stored.State) {
-			isBalanced, err = p.checkCommit(ctx, p.Participants(), &stored.State)
+			submit.Spec.Labels, err = p.checkOpen(ctx, &stored.State)
 		}
 		if cause, mustAbort := errors.AsType[unconfirmableError](err); mustAbort {
 			if err = abortCommit(ctx, req, cause, next); !hasCode(err, txn.CodeUnchecked) {
 				return engine.Reply{}, err
 			}
+		} else if hasCode(err, txn.CodeInDoubt) {
+			return engine.Reply{}, err
 		} else if err == nil {
 			submit.Spec.Checked = checkedDigest(&stored.State)
-			if submit.Spec.Labels = nil; isBalanced {
-				submit.Spec.Labels = map[string]string{txn.BalancedLabel: "true"}
-			}
 			req.Event = submit
 			var reply engine.Reply
 			if reply, err = next(ctx, req); !hasCode(err, txn.CodeUnchecked) {
@@ -80,6 +80,19 @@ func (p *Planner) commit(ctx context.Context, req engine.Request, submit txn.Sub
 		}
 		time.Sleep(pause)
 	}
+}
+
+// checkOpen returns the labels that tell the state machine what was checked.
+func (p *Planner) checkOpen(ctx context.Context, s *txn.State) (map[string]string, error) {
+	isBalanced, err := p.checkCommit(ctx, p.Participants(), s)
+	if err != nil || p.Owners()[slot.Of(string(s.Gid))].Lost == 0 {
+		return nil, err
+	}
+	labels := map[string]string{txn.ComparedLabel: "true"}
+	if isBalanced {
+		labels[txn.BalancedLabel] = "true"
+	}
+	return labels, p.checkRecoveringCommit(ctx, s, isBalanced)
 }
 
 // checksCommits is false in a deployment without replicated participants, whose commits need no further read.

@@ -57,6 +57,7 @@ func (f *replicatedFixture) serve(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 		answer = found
+	case r.URL.Path == protocol.Fence:
 	case f.isOlder:
 		w.WriteHeader(http.StatusNotFound)
 	default:

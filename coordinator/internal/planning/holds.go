@@ -96,7 +96,7 @@ func otherDatabases(table *registry.Table, owners *slot.Map, homes []*home) (oth
 		for _, database := range table.Named(h.participant.Name).Databases() {
 			for region, endpoint := range database.Endpoints {
 				isAsked := slices.ContainsFunc(slices.Concat(homes, others), func(other *home) bool { return other.endpoint == endpoint })
-				if !isAsked && slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Region == region }) {
+				if !isAsked && hasHomes(owners, region) {
 					others = append(others, &home{participant: h.participant, region: region, endpoint: endpoint, query: protocol.CommitQuery{Gid: h.query.Gid, Branches: []protocol.QueriedBranch{}}})
 				}
 			}
@@ -123,16 +123,25 @@ func (p *Planner) checkStoredAddresses(ctx context.Context, table *registry.Tabl
 	return nil
 }
 
+// queried returns branch i as its databases are asked about it. The participant is nil unless the branch is replicated.
+func queried(table *registry.Table, s *txn.State, i int) (*registry.Participant, protocol.QueriedBranch) {
+	b := &s.Branches[i]
+	participant, path := table.Split(b.Confirm)
+	if b.Message || !isReplicated(participant) {
+		return nil, protocol.QueriedBranch{}
+	}
+	n := table.AccountSlot(b.Confirm, b.Account, b.Payload, slot.Of(string(s.Gid)))
+	return participant, protocol.QueriedBranch{ID: string(b.ID), Path: path, Payload: b.Payload, Slot: n}
+}
+
 func homesOf(table *registry.Table, owners *slot.Map, s *txn.State) (homes []*home) {
 	for i := range s.Branches {
-		b := &s.Branches[i]
-		participant, path := table.Split(b.Confirm)
-		if b.Message || !isReplicated(participant) {
+		participant, b := queried(table, s, i)
+		if participant == nil {
 			continue
 		}
-		n := table.AccountSlot(b.Confirm, b.Account, b.Payload, slot.Of(string(s.Gid)))
-		region := owners[n].Region
-		endpoint := participant.DatabaseOf(n).Endpoints[region]
+		region := owners[b.Slot].Region
+		endpoint := participant.DatabaseOf(b.Slot).Endpoints[region]
 		at := slices.IndexFunc(homes, func(h *home) bool { return h.participant.Name == participant.Name && h.endpoint == endpoint })
 		if at < 0 {
 			at = len(homes)
@@ -140,7 +149,7 @@ func homesOf(table *registry.Table, owners *slot.Map, s *txn.State) (homes []*ho
 		}
 		h := homes[at]
 		h.branches = append(h.branches, i)
-		h.query.Branches = append(h.query.Branches, protocol.QueriedBranch{ID: string(b.ID), Path: path, Payload: b.Payload, Slot: n})
+		h.query.Branches = append(h.query.Branches, b)
 	}
 	return homes
 }
@@ -227,19 +236,15 @@ func judgeReports(s *txn.State, homes []*home, mayRepeatLost bool) error {
 			}
 		}
 		for _, id := range h.answer.Posted {
-			if mayRepeatLost && !slices.ContainsFunc(branches, func(b txn.Branch) bool { return string(b.ID) == id }) {
+			if mayRepeatLost && !hasBranch(s, id) {
 				unknown = cmp.Or(unknown, fmt.Errorf("branch %q was posted before a failover, but is not registered; register it as it was", id))
 			}
 		}
-		for _, id := range h.answer.Held {
-			if !slices.ContainsFunc(branches, func(b txn.Branch) bool { return string(b.ID) == id }) {
-				return unconfirmable(txn.BranchID(id), "it was tried, but never registered")
-			}
-		}
 	}
-	if unknown != nil {
-		return unknown
-	}
+	return cmp.Or(comparison(homes).unregisteredHold(s), unknown, requireBalance(branches))
+}
+
+func requireBalance(branches []txn.Branch) error {
 	if why := txn.Imbalance(branches); why != "" {
 		return unconfirmableError{errors.New(why)}
 	}

@@ -16,6 +16,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/plans"
@@ -44,9 +46,15 @@ type Planner struct {
 	IsReplicated func(ctx context.Context, endpoint string) (bool, error)
 	// SkipCommitChecks checks nothing but the URLs of planned branches. AllowNoTry admits an Execute's branch without a try.
 	SkipCommitChecks, AllowNoTry bool
+	// WaitForLostBranches decides no client's commit in a recovering slot, unless it conserves a quantity by itself.
+	WaitForLostBranches bool
 
 	mergers sync.Map // endpoint to *batching.Merger
 	warned  sync.Map // the names of participants that cannot compare holds
+	fenced  sync.Map // endpoint to the *slot.Map whose recovering slots are fenced there
+	shared  singleflight.Group
+
+	warnedOfLostBranches sync.Once
 }
 
 // invalidError is a failure that a repeat would get too, unless the application changes.
@@ -98,6 +106,8 @@ func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engi
 			return p.commit(ctx, req, e, next)
 		}
 		s.spec = e.Spec
+	case txn.Resolve:
+		return p.resolve(ctx, req, e, next)
 	default:
 		return next(ctx, req)
 	}

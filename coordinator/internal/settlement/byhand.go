@@ -21,7 +21,7 @@ func (s *Settler) PostReplicated(ctx context.Context, gid txn.Gid, lost *record.
 	if err != nil {
 		return result, err
 	}
-	state, err := completeRecord(&owner, lost)
+	state, err := s.completeRecord(ctx, &owner, lost)
 	if errors.Is(err, ErrManual) { // No record has the payloads. Drift scans list the replicas that differ.
 		return result, nil
 	} else if err != nil {

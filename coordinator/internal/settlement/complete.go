@@ -2,9 +2,11 @@ package settlement
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -53,6 +55,9 @@ func (s *Settler) Complete(ctx context.Context, stored *txn.State, repeat *txn.S
 		if !hasBranch(whole, string(known.ID)) {
 			return stored.MismatchError()
 		}
+	}
+	if err := s.CheckCompletion(ctx, whole); err != nil {
+		return err
 	}
 	records, err := s.locate(ctx, whole, false)
 	if err != nil {
@@ -104,11 +109,31 @@ func (s *Settler) completeHomes(ctx context.Context, stored *txn.State, all []po
 				return err
 			}
 		}
+		// Two different repeats can pass their checks at the same time. Only one of them may post.
+		if isBound, err := s.BindCompletion(ctx, stored.Gid, digestOf(homes)); err != nil {
+			return fmt.Errorf("record which request completes it: %w", err)
+		} else if !isBound {
+			return stored.MismatchError()
+		}
 		if err := s.post(ctx, homes[i:i+1], posting.Repair); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// digestOf identifies the effects of some postings, in any order. It is stored, so its derivation must not change.
+func digestOf(postings []Posting) string {
+	var lines []string
+	for _, p := range postings {
+		line := fmt.Sprintf("%q %q", p.Branch, p.Participant)
+		for _, e := range p.Effects {
+			line += fmt.Sprintf(" %q %d %t", e.Account, e.Amount, e.Debit)
+		}
+		lines = append(lines, line)
+	}
+	slices.Sort(lines)
+	return fmt.Sprintf("%x", sha256.Sum256([]byte(strings.Join(lines, "\n"))))
 }
 
 // completeReplicas tries every region, also after a failure.

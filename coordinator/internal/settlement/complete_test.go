@@ -1,6 +1,7 @@
 package settlement
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -98,6 +99,12 @@ func withCreditInWest(owner *txn.State) (*Settler, *replicas) {
 		Table: registry.NewTable([]registry.Participant{{Name: "bank", Endpoints: map[string]string{"east": "http://east", "west": "http://west"},
 			Can: &registry.Capabilities{Tries: true, Apply: true, Hold: true}}}),
 		Do: func(context.Context, engine.Request) (engine.Reply, error) { return engine.Reply{State: *owner}, nil }}
+	var bound string
+	s.CheckCompletion = func(context.Context, *txn.State) error { return nil }
+	s.BindCompletion = func(_ context.Context, _ txn.Gid, digest string) (bool, error) {
+		bound = cmp.Or(bound, digest)
+		return bound == digest, nil
+	}
 	s.Owners[slot.Of("g")] = slot.Owner{Region: "west", Epoch: 202}
 	return s, r
 }
@@ -133,6 +140,34 @@ func TestARepeatCompletesARebuiltCommit(t *testing.T) {
 		if calls := strings.Join(r.calls, ", "); calls != c.calls || (err == nil) != (c.failure == "") || err != nil && !strings.Contains(err.Error(), c.failure) {
 			t.Errorf("%s: calls %q, error %v", name, calls, err)
 		}
+	}
+}
+
+func TestOnlyOneCheckedRequestCompletesARebuiltCommit(t *testing.T) {
+	t.Parallel()
+	rebuilt := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: []txn.Branch{{ID: "credit", Confirm: "lockstep://bank" + txn.SettlePath}}}
+	s, r := withCreditInWest(rebuilt)
+	for _, c := range []struct {
+		id       txn.BranchID
+		check    error
+		isPosted bool
+	}{{"unbalanced", rebuilt.MismatchError(), false}, {"first", nil, true}, {"second", nil, false}} {
+		s.CheckCompletion = func(context.Context, *txn.State) error { return c.check }
+		err := s.Complete(t.Context(), rebuilt, &txn.Spec{Branches: []txn.Branch{credit, transferBranch(c.id, string(debit.Payload))}})
+		if _, isPosted := r.posted["west "+string(c.id)]; isPosted != c.isPosted || (err == nil) != c.isPosted {
+			t.Errorf("%s: calls %q, error %v", c.id, r.calls, err)
+		}
+	}
+}
+
+func TestALostCommitIsNotPostedBesideATrimmedRepeatThatDiffers(t *testing.T) {
+	t.Parallel()
+	trimmed := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted}
+	s, r := withCreditInWest(trimmed)
+	s.CheckCompletion = func(context.Context, *txn.State) error { return trimmed.MismatchError() }
+	lost := &record.Tx{State: txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, Branches: []txn.Branch{credit, debit}}}
+	if _, err := s.Settle(t.Context(), "g", lost, false); !errors.Is(err, ErrManual) || len(r.calls) > 0 {
+		t.Errorf("calls %q, error %v", r.calls, err)
 	}
 }
 

@@ -57,6 +57,10 @@ type Settler struct {
 	Do func(context.Context, engine.Request) (engine.Reply, error)
 	// List stores a case for the operator. It may be nil.
 	List func(context.Context, *posting.Stop) error
+	// CheckCompletion fails unless a repeat has every posted branch of its gid, and balances.
+	CheckCompletion func(context.Context, *txn.State) error
+	// BindCompletion stores the first digest that it gets for a gid, and reports whether that is this one.
+	BindCompletion func(ctx context.Context, gid txn.Gid, digest string) (bool, error)
 }
 
 // Settle posts a transaction wherever it is missing and verifies the result. lost is the failed region's decision, or nil.
@@ -69,7 +73,7 @@ func (s *Settler) Settle(ctx context.Context, gid txn.Gid, lost *record.Tx, dryR
 	if lost != nil && !lost.State.Phase.Commit() && !owner.Phase.Commit() {
 		return result, nil
 	}
-	state, err := completeRecord(&owner, lost)
+	state, err := s.completeRecord(ctx, &owner, lost)
 	if err != nil {
 		return result, err
 	}
@@ -159,16 +163,29 @@ func (s *Settler) ownerState(ctx context.Context, gid txn.Gid, lost *record.Tx, 
 }
 
 // completeRecord chooses the record that has all branches of the commit, with their payloads.
-func completeRecord(owner *txn.State, lost *record.Tx) (*txn.State, error) {
+func (s *Settler) completeRecord(ctx context.Context, owner *txn.State, lost *record.Tx) (*txn.State, error) {
 	switch {
 	case owner.Phase.Commit() && !byName(owner) && (lost == nil || !lost.State.Phase.Commit()):
 		return owner, nil
 	case lost != nil && (lost.State.Phase.Commit() || executed(&lost.State)):
-		return &lost.State, nil
+		return s.Merge(ctx, owner, &lost.State)
 	case lost == nil && owner.Phase.Decided() && executed(owner):
 		return owner, nil
 	}
 	return nil, fmt.Errorf("%w: no decided record is known to list all of its branches", ErrManual)
+}
+
+// Merge returns the record from which a failed region's branches are posted; see txn.State.WithLost.
+// If the owner's commit has been trimmed, only its postings can show that it was another request.
+func (s *Settler) Merge(ctx context.Context, owner, lost *txn.State) (*txn.State, error) {
+	if owner.Phase.Commit() && len(owner.Branches) == 0 && lost.Mode == txn.ModeTCC {
+		if err := s.CheckCompletion(ctx, lost); errors.As(err, new(*txn.Error)) {
+			return nil, fmt.Errorf("the failed region's record %w: %w", ErrManual, err)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return owner.WithLost(lost), nil
 }
 
 // byName reports whether a record lacks the payloads, because it was trimmed or rebuilt from participants' barriers.

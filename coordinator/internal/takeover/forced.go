@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
@@ -389,8 +390,23 @@ func (s *Service) finish(records ...posting.Record) error {
 // Post is admin.Late's. What an account has no money for any more at its home is refused there, and all of it can be repeated
 // when the account was paid: past its limit in one region alone, its copies would never agree again (ADR 9).
 func (s *Service) Post(ctx context.Context, tx *record.Tx) error {
-	dep := s.Place.Deployment()
-	return s.Settler().PostEverywhere(ctx, &tx.State, dep.Members())
+	owner, err := s.Runner.Do(ctx, engine.Request{Gid: tx.State.Gid, Want: engine.WantAccepted})
+	if err != nil {
+		return fmt.Errorf("read it at its owner: %w", err)
+	}
+	settler, dep := s.Settler(), s.Place.Deployment()
+	whole, err := settler.Merge(ctx, &owner.State, &tx.State)
+	if errors.Is(err, settlement.ErrManual) {
+		return s.listPartlyPosted(ctx, tx.State.Gid, err)
+	} else if err != nil {
+		return err
+	}
+	regions := slices.Clone(dep.Members())
+	if whole.BranchDigest() == owner.State.BranchDigest() { // Replication delivers it when a failed region returns.
+		failed := settler.Owners.Unrecovered()
+		regions = slices.DeleteFunc(regions, func(name string) bool { return name != s.Region && failed[dep.Index(name)] })
+	}
+	return settler.PostEverywhere(ctx, whole, regions)
 }
 
 // FindDoubts looks for what is in doubt in slots that this process holds.

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/planning"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -46,6 +47,7 @@ type Dependencies struct {
 	Place   *place.Place
 	Replica *replica.Service
 	Applier *applier.Applier
+	Planner *planning.Planner
 }
 
 // Service is one coordinator's takeover state.
@@ -73,6 +75,7 @@ func (s *Service) WithCallbacks(c place.Config) place.Config {
 	c.Arrivals, c.Reached, c.CaughtUp, c.Unapplied = s.arrivals, s.reached, s.CaughtUp, s.unappliedIn
 	c.Cut, c.Noted, c.Decided, c.Ended, c.Close = s.cut, s.noted, s.DecidedPastSeal, s.endedAbroad, s.closeDivergences
 	c.Post, c.Cancel, c.End = s.completeCommit, s.cancelFrom, s.endTry
+	c.CheckEvidence, c.ListPartlyPosted = s.checkEvidence, s.listPartlyPosted
 	return c
 }
 
@@ -80,7 +83,24 @@ func (s *Service) WithCallbacks(c place.Config) place.Config {
 func (s *Service) Settler() *settlement.Settler {
 	p := s.Place
 	return &settlement.Settler{Table: p.Registry().Table(), Owners: p.Owners(), Regions: p.Deployment().Regions, HTTP: s.Participants, Invoker: s.Invoker, Do: s.Runner.Do,
-		List: s.listUnproven}
+		List: s.listUnproven, CheckCompletion: s.Planner.CheckCompletion, BindCompletion: s.bindCompletion}
+}
+
+// checkEvidence is place.Config.CheckEvidence.
+func (s *Service) checkEvidence(ctx context.Context, gid txn.Gid) error {
+	return s.Planner.CheckResolve(ctx, gid, false, s.Runner.Do)
+}
+
+// completionsTable has a row for each rebuilt commit that a repeat has completed.
+const completionsTable = "completions"
+
+// bindCompletion is settlement.Settler.BindCompletion.
+func (s *Service) bindCompletion(ctx context.Context, gid txn.Gid, digest string) (bool, error) {
+	_, err := s.Arbiter.Put(ctx, completionsTable, arbiter.Row{Key: string(gid), Value: []byte(digest)})
+	if errors.Is(err, arbiter.ErrChanged) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // completeCommit is place.Config.Post. The owner has committed the transaction without its record, so it may know only some of its branches, and none of its messages.
@@ -102,7 +122,7 @@ func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
 func (s *Service) listPartlyPosted(ctx context.Context, gid txn.Gid, cause error) error {
 	s.Log.Error("a committed transaction may be partly posted; see docs/runbooks/divergence.md", "gid", gid, "err", cause)
 	f := reconcile.Finding{Class: reconcile.NeverTried, Region: s.Region, Gid: string(gid), Slot: slot.Of(string(gid)),
-		Text: "it was committed without its record, and may be partly posted; post the branch by hand and accept this finding: " + cause.Error()}
+		Text: "it was committed without the failed region's record, and may be partly posted; correct its accounts by hand and accept this finding: " + cause.Error()}
 	if _, err := reconcile.Save(ctx, s.Arbiter, []reconcile.Finding{f}, time.Now()); err != nil {
 		return fmt.Errorf("list it as partly posted: %w", err)
 	}

@@ -1,0 +1,141 @@
+package planning
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+// This file applies the comparison of repeats.go to each way in which a transaction can commit after a failover.
+
+// GuardTries returns an invoker that compares an Execute while its tries are in flight, so it adds no round trip.
+func (p *Planner) GuardTries(next engine.Invoker) engine.Invoker {
+	if p.Participants == nil || p.SkipCommitChecks {
+		return next
+	}
+	return guardedTries{p, next}
+}
+
+type guardedTries struct {
+	*Planner
+	next engine.Invoker
+}
+
+func (g guardedTries) Start(call *engine.Call, done func(engine.CallResult)) {
+	s := call.Repeat
+	if s == nil {
+		g.next.Start(call, done)
+		return
+	}
+	compared := g.shared.DoChan(fmt.Sprintf("compare %q %d %s", s.Gid, call.Epoch, s.BranchDigest()), func() (any, error) {
+		return g.compareWithPosted(context.Background(), s) // Each of its requests has a timeout.
+	})
+	g.next.Start(call, func(result engine.CallResult) {
+		go func() {
+			found := <-compared
+			done(judgeTry(result, s, found.Val.(comparison), found.Err))
+		}()
+	})
+}
+
+// judgeTry lets a try's answer lead to a decision only if no posted branch contradicts that decision.
+// A rejected try leaves the transaction in doubt until the failed region returns its record.
+func judgeTry(result engine.CallResult, s *txn.State, found comparison, unknown error) engine.CallResult {
+	switch alteration := found.alteration(s); {
+	case result.Outcome != txn.Done && result.Outcome != txn.Refused:
+	case unknown != nil:
+		result.Outcome, result.Text = txn.Unknown, unknown.Error()
+	case alteration != nil:
+		result.Outcome, result.Rejected, result.Text = txn.Unknown, true, alteration.Error()
+	case result.Outcome == txn.Refused && !result.Call.Promoted && found.provesCommit(): // The original has passed all of its tries.
+		result.Outcome, result.Rejected = txn.Unknown, true
+	}
+	return result
+}
+
+// checkRecoveringCommit follows the other checks of a client's commit.
+func (p *Planner) checkRecoveringCommit(ctx context.Context, s *txn.State, isBalanced bool) error {
+	if !isBalanced && len(homesOf(p.Participants(), p.Owners(), s)) > 0 {
+		if p.WaitForLostBranches {
+			return &txn.Error{Code: txn.CodeInDoubt, Gid: s.Gid, Text: "a failed region may have more of its branches, and --wait-for-lost-branches is set, so nothing was decided; " +
+				"repeat the commit after that region has recovered"}
+		}
+		p.warnedOfLostBranches.Do(func() {
+			p.Log.Warn("a client's commit may lack branches that it has registered in a failed region; declare a conserved quantity, use Execute, or set --wait-for-lost-branches", "gid", s.Gid)
+		})
+	}
+	found, err := p.compareWithPosted(ctx, s)
+	return cmp.Or(err, found.alteration(s))
+}
+
+// resolve serves the decision of a transaction in doubt.
+func (p *Planner) resolve(ctx context.Context, req engine.Request, decision txn.Resolve, next Do) (engine.Reply, error) {
+	if decision.Commit {
+		if err := p.CheckResolve(ctx, req.Gid, decision.ByOperator, next); err != nil {
+			return engine.Reply{}, err
+		}
+		return next(ctx, req)
+	}
+	reply, err := next(ctx, req)
+	if hasCode(err, txn.CodePhase) && hasCode(p.CheckResolve(ctx, req.Gid, true, next), txn.CodePhase) {
+		// A confirmed branch forbids an abort on an operator's word. But the check proves that this is not the request that was committed.
+		decision.ByOperator = false
+		req.Event = decision
+		return next(ctx, req)
+	}
+	return reply, err
+}
+
+// CheckResolve fails if a transaction in doubt must not commit, on an operator's word or on the evidence of a confirmed branch.
+// It requires no holds, because the failover may have lost them. A rebuilt transaction has no payloads that could be checked.
+func (p *Planner) CheckResolve(ctx context.Context, gid txn.Gid, byOperator bool, next Do) error {
+	table, err := p.awaitTable(ctx)
+	if err != nil || !p.checksCommits(table) {
+		return err
+	}
+	stored, err := next(ctx, engine.Request{Gid: gid, Want: engine.WantAccepted})
+	s := &stored.State
+	if err != nil || s.Mode != txn.ModeTCC || s.Phase.Decided() || isRebuilt(s) {
+		return err
+	}
+	if !s.InDoubt { // It could get a branch, and fall into doubt, before the decision arrives.
+		return &txn.Error{Code: txn.CodePhase, Gid: gid, Phase: s.Phase, Text: fmt.Sprintf("it is %s and not in doubt: there is nothing to resolve", s.Phase)}
+	}
+	if !byOperator && (!s.AbortWithheld() || !s.IsSelfContained()) { // It is the failed region's own record, or it waits for that record.
+		return nil
+	}
+	found, err := p.compareWithPosted(ctx, s)
+	if err != nil {
+		return err
+	}
+	obstacle := found.defect(s)
+	if s.AbortWithheld() {
+		obstacle = cmp.Or(found.alteration(s), found.unregisteredHold(s), obstacle)
+	}
+	if obstacle == nil {
+		return nil
+	}
+	refusal := &txn.Error{Code: txn.CodeInDoubt, Gid: gid, Phase: s.Phase, Text: fmt.Sprintf("it cannot be committed (%v); wait for the failed region, or abort it", obstacle)}
+	if byOperator {
+		refusal.Code = txn.CodePhase
+	}
+	return refusal
+}
+
+// CheckCompletion fails unless a repeat can supply the branches of a commit that was rebuilt from its participants.
+func (p *Planner) CheckCompletion(ctx context.Context, repeat *txn.State) error {
+	if p.SkipCommitChecks {
+		return nil
+	}
+	found, err := p.compareWithPosted(ctx, repeat)
+	if err != nil {
+		return err
+	}
+	if obstacle := cmp.Or(found.alteration(repeat), found.defect(repeat)); obstacle != nil {
+		return &txn.Error{Code: txn.CodeMismatch, Gid: repeat.Gid, Text: "the gid or idempotency key was committed with another body, and this one was not executed: " + obstacle.Error()}
+	}
+	return nil
+}

@@ -1,0 +1,66 @@
+package planning
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+func TestATryCountsOnlyIfNoPostedBranchContradictsIt(t *testing.T) {
+	same := protocol.CommitAnswer{AnyPosted: true, Posted: []string{"01"}}
+	for name, c := range map[string]struct {
+		answer    protocol.CommitAnswer
+		silence   error
+		got, want txn.Outcome
+		rejected  bool
+	}{
+		"a new gid":                {got: txn.Done, want: txn.Done},
+		"its refusal":              {got: txn.Refused, want: txn.Refused},
+		"an identical repeat":      {answer: same, got: txn.Done, want: txn.Done},
+		"a refusal after a commit": {answer: same, got: txn.Refused, want: txn.Unknown, rejected: true},
+		"a missing branch":         {answer: protocol.CommitAnswer{Posted: []string{"02"}}, got: txn.Done, want: txn.Unknown, rejected: true},
+		"an altered branch":        {answer: protocol.CommitAnswer{Posted: same.Posted, Differing: same.Posted}, got: txn.Done, want: txn.Unknown, rejected: true},
+		"a silent database":        {silence: errors.New("timeout"), got: txn.Done, want: txn.Unknown},
+	} {
+		found := comparison{{participant: &registry.Participant{}, answer: c.answer}}
+		result := judgeTry(engine.CallResult{Call: &engine.Call{}, Outcome: c.got}, &txn.State{Branches: []txn.Branch{{ID: "01"}}}, found, c.silence)
+		if result.Outcome != c.want || result.Rejected != c.rejected {
+			t.Errorf("%s: %+v", name, result)
+		}
+	}
+}
+
+func TestACommitThatMayLackBranchesWaitsIfThatIsSet(t *testing.T) {
+	for _, c := range []struct {
+		change  string
+		lost    slot.Epoch
+		commits bool
+	}{{"", 1, false}, {"0", 1, true}, {"", 0, true}} {
+		f := newReplicatedFixture(t)
+		f.planner.WaitForLostBranches, f.owners[slot.Of("g")].Lost, f.holds["01"] = true, c.lost, held(c.change)
+		f.store(branchAt("01", "lockstep://r/earn"))
+		if err := f.send(commitEvent); f.state.Phase.Decided() != c.commits || hasCode(err, txn.CodeInDoubt) == c.commits {
+			t.Errorf("%+v: it is %s: %v", c, f.state.Phase, err)
+		}
+	}
+}
+
+func TestAnOperatorCanEndAProvenRepeatInExactlyOneWay(t *testing.T) {
+	for credit, mustCommit := range map[string]bool{"30": true, "40": false} {
+		for _, commit := range []bool{true, false} {
+			f := newReplicatedFixture(t)
+			f.holds["01"], f.holds["02"] = held("-30"), held(credit)
+			f.store(branchAt("01", "lockstep://r/spend"), branchAt("02", "lockstep://r/earn"))
+			f.state.InDoubt, f.state.Reason, f.state.Labels = true, "timeout", map[string]string{txn.ProvenLabel: "true"}
+			err := f.send(txn.Resolve{Commit: commit, Reason: "ticket", ByOperator: true})
+			if isAllowed := commit == mustCommit; f.state.Phase.Decided() != isAllowed || (err == nil) != isAllowed {
+				t.Errorf("a credit of %s, commit=%t: it is %s: %v", credit, commit, f.state.Phase, err)
+			}
+		}
+	}
+}

@@ -1,0 +1,153 @@
+package planning
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file compares a transaction with the branches that a failed region has posted under its gid.
+//
+// While a slot is recovering, any of its transactions may be the altered repeat of a commit that was never replicated.
+// The homes get only one of the two versions, because:
+//  1. Each replicated database of a region that has homes is fenced before it is asked. The failed region posts nothing there later.
+//  2. The repeat commits only if all of them have answered, and it has every branch that they have posted.
+//  3. The failed region's record is posted only as txn.State.WithLost allows.
+
+// comparison has the answers of all those databases.
+type comparison []*home
+
+// compareWithPosted takes one round trip, and one more at its first use of a database after a failover.
+func (p *Planner) compareWithPosted(ctx context.Context, s *txn.State) (comparison, error) {
+	table, err := p.awaitTable(ctx)
+	if err != nil {
+		return nil, err
+	}
+	owners := p.Owners()
+	databases := survivingDatabases(table, owners, s)
+	var all sync.WaitGroup
+	for _, h := range databases {
+		all.Go(func() {
+			if h.err = p.fence(ctx, h, owners); h.err == nil {
+				h.answer, h.err = p.askHome(ctx, h)
+			}
+		})
+	}
+	all.Wait()
+	for _, h := range databases {
+		if h.err != nil {
+			return nil, unplannedError{fmt.Errorf("%s in %s must say what a failed region has posted under this gid: %w", h.participant.Name, h.region, h.err)}
+		}
+	}
+	return databases, nil
+}
+
+// survivingDatabases gives each one the branches whose accounts it has, as their home or as a replica.
+func survivingDatabases(table *registry.Table, owners *slot.Map, s *txn.State) (databases comparison) {
+	for _, participant := range table.Replicated() {
+		for _, database := range participant.Databases() {
+			asked := home{participant: participant, query: protocol.CommitQuery{Gid: string(s.Gid), Branches: []protocol.QueriedBranch{}, Repeat: true}}
+			for i := range s.Branches {
+				if at, b := queried(table, s, i); at != nil && at.DatabaseOf(b.Slot).Name == database.Name {
+					asked.branches = append(asked.branches, i)
+					asked.query.Branches = append(asked.query.Branches, b)
+				}
+			}
+			for _, region := range slices.Sorted(maps.Keys(database.Endpoints)) {
+				if hasHomes(owners, region) {
+					asked.region, asked.endpoint = region, database.Endpoints[region]
+					databases = append(databases, new(asked))
+				}
+			}
+		}
+	}
+	return databases
+}
+
+func hasHomes(owners *slot.Map, region string) bool {
+	for n := range owners {
+		if owners[n].Region == region {
+			return true
+		}
+	}
+	return false
+}
+
+// fence makes a database refuse the earlier owners of all recovering slots, unless that was done for the gid's slot.
+func (p *Planner) fence(ctx context.Context, h *home, owners *slot.Map) error {
+	own := slot.Of(h.query.Gid)
+	last, wasFenced := p.fenced.Load(h.endpoint)
+	if owners[own].Lost == 0 || wasFenced && last.(*slot.Map)[own].Epoch >= owners[own].Epoch {
+		return nil
+	}
+	var fences []map[string]any
+	for n := range owners {
+		if owners[n].Lost != 0 {
+			fences = append(fences, map[string]any{"slot": n, "epoch": owners[n].Epoch})
+		}
+	}
+	_, err, _ := p.shared.Do(fmt.Sprintf("fence %p %s", owners, h.endpoint), func() (any, error) {
+		return nil, protocol.Client{HTTP: p.HTTP, Endpoint: h.endpoint}.Post(context.WithoutCancel(ctx), protocol.Fence, fences, nil)
+	})
+	if err != nil && !isUnserved(err) { // Without that route, the operator must fence the region.
+		return fmt.Errorf("raise its fences: %w", err)
+	}
+	p.fenced.Store(h.endpoint, owners)
+	return nil
+}
+
+// alteration names a posted branch that the transaction lacks, or has with another effect.
+func (c comparison) alteration(s *txn.State) error {
+	for _, h := range c {
+		for _, id := range h.answer.Posted {
+			if !hasBranch(s, id) || slices.Contains(h.answer.Differing, id) {
+				return fmt.Errorf("%s has posted branch %q before a failover, and this request lacks or alters it; repeat the original request", h.participant.Name, id)
+			}
+		}
+	}
+	return nil
+}
+
+// provesCommit reports whether the gid was committed, with any branches.
+func (c comparison) provesCommit() bool {
+	return slices.ContainsFunc(c, func(h *home) bool { return h.answer.AnyPosted })
+}
+
+// defect says why the transaction could not be posted as a whole, even if it needed no holds.
+func (c comparison) defect(s *txn.State) (invalid error) {
+	branches := slices.Clone(s.Branches)
+	for _, h := range c {
+		for n, report := range h.answer.Branches {
+			b := &branches[h.branches[n]]
+			b.Report = txn.Report{Participant: h.participant.Name, Changes: report.Changes}
+			if report.Invalid {
+				invalid = cmp.Or(invalid, unconfirmable(b.ID, report.Detail))
+			}
+		}
+	}
+	return cmp.Or(invalid, requireBalance(branches))
+}
+
+// unregisteredHold names a hold that belongs to none of the transaction's branches.
+func (c comparison) unregisteredHold(s *txn.State) error {
+	for _, h := range c {
+		for _, id := range h.answer.Held {
+			if !hasBranch(s, id) {
+				return unconfirmable(txn.BranchID(id), "it was tried, but never registered")
+			}
+		}
+	}
+	return nil
+}
+
+func hasBranch(s *txn.State, id string) bool {
+	return slices.ContainsFunc(s.Branches, func(b txn.Branch) bool { return string(b.ID) == id })
+}
