@@ -55,16 +55,45 @@ func (p *Participant) addConfirmed(ctx context.Context, query protocol.CommitQue
 		if slices.Contains(answer.Posted, b.ID) || !slices.Contains(confirmed, b.ID) {
 			continue
 		}
-		difference, err := p.heldOtherwise(ctx, branchOf(b.Path), barrier.BranchKey{Gid: query.Gid, Branch: b.ID}, b.Payload)
+		differs, err := p.isBookedOtherwise(ctx, branchOf(b.Path), barrier.BranchKey{Gid: query.Gid, Branch: b.ID}, b.Payload)
 		if err != nil {
 			return fmt.Errorf("read branch %s of %s: %w", b.ID, query.Gid, err)
-		} else if difference != "" {
+		} else if differs {
 			answer.Differing = append(answer.Differing, b.ID)
 		}
 	}
 	answer.Posted = slices.Compact(slices.Sorted(slices.Values(append(answer.Posted, confirmed...))))
 	answer.AnyPosted = len(answer.Posted) > 0
 	return nil
+}
+
+// isBookedOtherwise reports whether a payload has an effect that a posted branch lacks. It is false unless the participant describes both.
+func (p *Participant) isBookedOtherwise(ctx context.Context, name string, k barrier.BranchKey, payload []byte) (bool, error) {
+	inspectable, hasBooks := p.movable.(Inspectable)
+	if !hasBooks || p.effects[name] == nil {
+		return false, nil
+	}
+	legs, err := p.effects[name](payload)
+	if errors.Is(err, barrier.ErrInvalid) {
+		return true, nil
+	} else if err != nil {
+		return false, err
+	}
+	found, err := inspectable.Inspect(ctx, barrier.Reading(p.barrier.DB()), []barrier.BranchKey{k})
+	if err != nil || len(found) != 1 || found[0] == nil {
+		return false, err
+	}
+	var books protocol.Books
+	if err := json.Unmarshal(found[0], &books); err != nil {
+		return false, err
+	}
+	booked := books.Entries
+	for _, leg := range books.Legs { // A ledger may write some entries later.
+		booked = append(booked, protocol.Effect{Account: leg.Debit, Amount: leg.Amount}, protocol.Effect{Account: leg.Credit, Amount: leg.Amount})
+	}
+	return len(booked) > 0 && slices.ContainsFunc(legs, func(leg Held) bool {
+		return !slices.ContainsFunc(booked, func(e protocol.Effect) bool { return e.Account == leg.Account && e.Amount == leg.Amount })
+	}), nil
 }
 
 func (p *Participant) confirmable(ctx context.Context, query protocol.CommitQuery) (answer protocol.CommitAnswer, err error) {

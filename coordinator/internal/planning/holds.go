@@ -192,6 +192,7 @@ func (p *Planner) askOlderHome(ctx context.Context, client protocol.Client, h *h
 	for i, in := range found {
 		if in.Posted() {
 			answer.Branches[i].Verdict = protocol.HoldPosted
+			answer.AnyPosted, answer.Posted = true, append(answer.Posted, keys[i].Branch)
 		} else if !in.Tried() || in.Cancelled() {
 			answer.Branches[i] = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: "it has no successful try"}
 		}

@@ -64,3 +64,16 @@ func TestAnOperatorCanEndAProvenRepeatInExactlyOneWay(t *testing.T) {
 		}
 	}
 }
+
+func TestAPostedBranchCannotMoveToAnotherDatabase(t *testing.T) {
+	posted := protocol.CommitAnswer{Posted: []string{"01"}}
+	for sharesBarrier, answer := range map[bool]protocol.CommitAnswer{true: posted, false: {}} {
+		found := comparison{
+			{participant: &registry.Participant{}, answer: posted},
+			{participant: &registry.Participant{}, answer: answer, query: protocol.CommitQuery{Branches: []protocol.QueriedBranch{{ID: "01"}}}},
+		}
+		if err := found.alteration(&txn.State{Branches: []txn.Branch{{ID: "01"}}}); (err == nil) != sharesBarrier {
+			t.Errorf("with a shared barrier %t: %v", sharesBarrier, err)
+		}
+	}
+}

@@ -108,12 +108,26 @@ func (p *Planner) fence(ctx context.Context, h *home, owners *slot.Map) error {
 func (c comparison) alteration(s *txn.State) error {
 	for _, h := range c {
 		for _, id := range h.answer.Posted {
-			if !hasBranch(s, id) || slices.Contains(h.answer.Differing, id) {
+			if !hasBranch(s, id) || c.isMoved(id) || slices.Contains(h.answer.Differing, id) {
 				return fmt.Errorf("%s has posted branch %q before a failover, and this request lacks or alters it; repeat the original request", h.participant.Name, id)
 			}
 		}
 	}
 	return nil
+}
+
+// isMoved reports whether a posted id now belongs to a database that has not posted it. Participants can share a barrier, so
+// it is not enough that another database reports it.
+func (c comparison) isMoved(id string) (isMoved bool) {
+	for _, h := range c {
+		if slices.ContainsFunc(h.query.Branches, func(b protocol.QueriedBranch) bool { return b.ID == id }) {
+			if slices.Contains(h.answer.Posted, id) {
+				return false
+			}
+			isMoved = true
+		}
+	}
+	return isMoved
 }
 
 // provesCommit reports whether the gid was committed, with any branches.

@@ -56,14 +56,11 @@ func (s *Settler) Complete(ctx context.Context, stored *txn.State, repeat *txn.S
 			return stored.MismatchError()
 		}
 	}
-	if err := s.CheckCompletion(ctx, whole); err != nil {
-		return err
-	}
 	records, err := s.locate(ctx, whole, false)
 	if err != nil {
 		return err
 	}
-	if err := s.completeHomes(ctx, stored, records); err != nil {
+	if err := s.completeHomes(ctx, stored, whole, records); err != nil {
 		return err
 	}
 	if manual, err := s.ConfirmUnknown(ctx, whole); err != nil || len(manual) > 0 {
@@ -80,7 +77,7 @@ func hasBranch(s *txn.State, id string) bool {
 }
 
 // completeHomes posts one branch after the other, debits first, so that a refusal leaves no hold and credits nobody.
-func (s *Settler) completeHomes(ctx context.Context, stored *txn.State, all []posting.Record) error {
+func (s *Settler) completeHomes(ctx context.Context, stored, whole *txn.State, all []posting.Record) error {
 	homes, err := s.inspect(ctx, slices.DeleteFunc(slices.Clone(all), func(r posting.Record) bool { return !r.Home }))
 	if err != nil {
 		return err
@@ -95,6 +92,11 @@ func (s *Settler) completeHomes(ctx context.Context, stored *txn.State, all []po
 	records, evidence := split(homes)
 	if err := s.runner().RequirePostedPlans(ctx, records, evidence); err != nil {
 		return s.explain(ctx, err)
+	}
+	if slices.ContainsFunc(homes, func(p Posting) bool { return p.Found != Posted }) {
+		if err := s.CheckCompletion(ctx, whole); err != nil {
+			return err
+		}
 	}
 	slices.SortStableFunc(homes, func(a, b Posting) int { return posting.Compare(&a.record, &b.record) })
 	for i := range homes {

@@ -160,14 +160,16 @@ func TestOnlyOneCheckedRequestCompletesARebuiltCommit(t *testing.T) {
 	}
 }
 
-func TestALostCommitIsNotPostedBesideATrimmedRepeatThatDiffers(t *testing.T) {
+func TestALostCommitIsNotPostedBesideARepeatThatDiffers(t *testing.T) {
 	t.Parallel()
-	trimmed := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted}
-	s, r := withCreditInWest(trimmed)
-	s.CheckCompletion = func(context.Context, *txn.State) error { return trimmed.MismatchError() }
-	lost := &record.Tx{State: txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, Branches: []txn.Branch{credit, debit}}}
-	if _, err := s.Settle(t.Context(), "g", lost, false); !errors.Is(err, ErrManual) || len(r.calls) > 0 {
-		t.Errorf("calls %q, error %v", r.calls, err)
+	for name, branches := range map[string][]txn.Branch{"trimmed": nil, "partial": {credit}} {
+		repeat := &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: branches}
+		s, r := withCreditInWest(repeat)
+		s.CheckCompletion = func(context.Context, *txn.State) error { return repeat.MismatchError() }
+		lost := &record.Tx{State: txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, Branches: []txn.Branch{credit, debit}}}
+		if _, err := s.Settle(t.Context(), "g", lost, false); !errors.Is(err, ErrManual) || len(r.calls) > 0 {
+			t.Errorf("%s: calls %q, error %v", name, r.calls, err)
+		}
 	}
 }
 

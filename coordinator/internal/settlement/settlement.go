@@ -176,16 +176,20 @@ func (s *Settler) completeRecord(ctx context.Context, owner *txn.State, lost *re
 }
 
 // Merge returns the record from which a failed region's branches are posted; see txn.State.WithLost.
-// If the owner's commit has been trimmed, only its postings can show that it was another request.
+// Further branches are added only if that record agrees with the postings of the owner's commit, which outlast its payloads.
 func (s *Settler) Merge(ctx context.Context, owner, lost *txn.State) (*txn.State, error) {
-	if owner.Phase.Commit() && len(owner.Branches) == 0 && lost.Mode == txn.ModeTCC {
-		if err := s.CheckCompletion(ctx, lost); errors.As(err, new(*txn.Error)) {
-			return nil, fmt.Errorf("the failed region's record %w: %w", ErrManual, err)
-		} else if err != nil {
-			return nil, err
-		}
+	merged := owner.WithLost(lost)
+	addsBranches := slices.ContainsFunc(merged.Branches, func(b txn.Branch) bool { return !hasBranch(owner, string(b.ID)) })
+	if merged == lost || !addsBranches { // The owner has no request of its own, or nothing else is posted.
+		return merged, nil
 	}
-	return owner.WithLost(lost), nil
+	both := *lost
+	both.Branches = slices.Concat(lost.Branches, slices.DeleteFunc(slices.Clone(owner.Branches), func(b txn.Branch) bool { return hasBranch(lost, string(b.ID)) }))
+	err := s.CheckCompletion(ctx, &both)
+	if errors.As(err, new(*txn.Error)) {
+		err = fmt.Errorf("the failed region's record %w: %w", ErrManual, err)
+	}
+	return merged, err
 }
 
 // byName reports whether a record lacks the payloads, because it was trimmed or rebuilt from participants' barriers.

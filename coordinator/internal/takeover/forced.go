@@ -397,7 +397,7 @@ func (s *Service) Post(ctx context.Context, tx *record.Tx) error {
 	settler, dep := s.Settler(), s.Place.Deployment()
 	whole, err := settler.Merge(ctx, &owner.State, &tx.State)
 	if errors.Is(err, settlement.ErrManual) {
-		return s.listPartlyPosted(ctx, tx.State.Gid, err)
+		return cmp.Or(s.listPartlyPosted(ctx, tx.State.Gid, err), fmt.Errorf("%w; %w", err, errListed))
 	} else if err != nil {
 		return err
 	}

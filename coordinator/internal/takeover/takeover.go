@@ -103,9 +103,13 @@ func (s *Service) bindCompletion(ctx context.Context, gid txn.Gid, digest string
 	return err == nil, err
 }
 
+var errListed = errors.New("it is listed as a drift finding")
+
 // completeCommit is place.Config.Post. The owner has committed the transaction without its record, so it may know only some of its branches, and none of its messages.
 func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
-	if err := s.Post(ctx, tx); err != nil {
+	if err := s.Post(ctx, tx); errors.Is(err, errListed) { // The finding keeps the case, so the hand-back continues.
+		return nil
+	} else if err != nil {
 		return err
 	}
 	manual, err := s.Settler().ConfirmUnknown(ctx, &tx.State)
