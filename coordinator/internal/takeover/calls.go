@@ -38,7 +38,7 @@ func (s *Service) call(owed []*post) {
 		for ; len(owed) > 0 && len(page) < size; owed = owed[1:] {
 			p := owed[0]
 			p.done = p.done || p.applied != nil && p.applied()
-			if !p.done {
+			if !p.done && !p.mayBeVoid {
 				page = append(page, p)
 			}
 		}

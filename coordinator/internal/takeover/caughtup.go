@@ -139,7 +139,7 @@ func (s *Service) retryPosts(ctx context.Context, n int) (bool, error) {
 }
 
 // dropVoid ends the posts whose branches an operator has voided since their unfinished records were read.
-// The caller holds posts.mu.
+// It holds back those whose records are corrupt. The caller holds posts.mu.
 func (s *Service) dropVoid(ctx context.Context, owed []*post) error {
 	// A post with the function applied comes from a finished record.
 	owed = slices.DeleteFunc(slices.Clone(owed), func(p *post) bool { return p.done || p.applied != nil })
@@ -148,20 +148,40 @@ func (s *Service) dropVoid(ctx context.Context, owed []*post) error {
 		gids[i] = string(p.call.Gid)
 	}
 	slices.Sort(gids)
-	records, err := s.Journal.GetAll(ctx, slices.Compact(gids))
-	if errors.Is(err, record.ErrCorrupt) { // It must not keep the slots from serving.
-		s.Log.Error("cannot tell whether some branches were voided, so they are posted; run lockstep drift run", "branches", len(owed), "err", err)
-		return nil
-	} else if err != nil {
+	records, corrupt := map[string]*record.Tx{}, map[string]error{}
+	if err := s.readRecords(ctx, slices.Compact(gids), records, corrupt); err != nil {
 		return fmt.Errorf("%w: %w", ErrBehind, err)
 	}
 	for _, p := range owed {
+		cause := corrupt[string(p.call.Gid)]
+		if cause != nil && !p.mayBeVoid {
+			p.said = "it may be void, and its record cannot be read; run lockstep drift run: " + cause.Error()
+			s.Log.Error("a branch is not posted, and its account will be blocked", "gid", string(p.call.Gid), "branch", string(p.call.Branch), "why", p.said)
+		}
+		p.mayBeVoid = cause != nil
 		if tx := records[string(p.call.Gid)]; tx != nil {
 			i := slices.IndexFunc(tx.State.Branches, func(b txn.Branch) bool { return b.ID == p.call.Branch })
 			p.done = i >= 0 && tx.State.IsVoid(i)
 		}
 	}
 	return nil
+}
+
+// readRecords adds each known transaction to records or to corrupt. It finds the corrupt ones by halving the list.
+func (s *Service) readRecords(ctx context.Context, gids []string, records map[string]*record.Tx, corrupt map[string]error) error {
+	found, err := s.Journal.GetAll(ctx, gids)
+	switch {
+	case !errors.Is(err, record.ErrCorrupt):
+		maps.Copy(records, found)
+		return err
+	case len(gids) == 1:
+		corrupt[gids[0]] = err
+		return nil
+	}
+	if err := s.readRecords(ctx, gids[:len(gids)/2], records, corrupt); err != nil {
+		return err
+	}
+	return s.readRecords(ctx, gids[len(gids)/2:], records, corrupt)
 }
 
 // postAll returns the calls that failed. It repeats them while any succeeds, because a debit can depend on a credit,

@@ -168,6 +168,8 @@ type post struct {
 	// deferred means that the last attempt was held back, such as by an open circuit breaker.
 	deferred bool
 	said     string // by the participant that does not take it
+	// mayBeVoid forbids sending the call, because its record is corrupt.
+	mayBeVoid bool
 	// applied reports whether the applier has made the call meanwhile. It may be nil.
 	applied func() bool
 }
