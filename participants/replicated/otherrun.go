@@ -54,19 +54,30 @@ func (s *store) replacePosted(ctx context.Context, tx *sql.Tx, k barrier.BranchK
 }
 
 // removePosted takes a posting out of a replica. An operator has decided that, because no record names it and its home lacks it.
+// In the answer, needs_import means that the state may include the posting until it is imported from the home.
 func (s *store) removePosted(ctx context.Context, tx *sql.Tx, k barrier.BranchKey, id string) (map[string]any, error) {
-	return s.rewrite(ctx, tx, id, func(a *account) error {
-		was, err := s.entry(ctx, tx, k, s.forUpdate())
+	var needsImport bool
+	answer, err := s.rewrite(ctx, tx, id, func(a *account) error {
+		needsImport = a.Folds > 0
+		stored, err := s.entries(ctx, tx, []barrier.BranchKey{k})
+		was := stored[k]
 		switch {
 		case err != nil:
 			return err
-		case was.State == absent: // This is a repeat, unless the entry is compacted or lost.
+		case was.folded:
+			return fmt.Errorf("%w: branch %s of %s is compacted at account %q, so it cannot be removed; nothing has changed", barrier.ErrRefused, k.Branch, k.Gid, id)
+		case was.State == absent: // This is a repeat, unless the entry is lost.
 			return a.verifyEntries(ctx, posted)
 		case was.State != posted || was.damaged || was.Account != id:
 			return fmt.Errorf("%w: branch %s of %s is no intact posting of account %q", barrier.ErrRefused, k.Branch, k.Gid, id)
 		}
 		return a.unpost(ctx, was)
 	})
+	if err != nil {
+		return nil, err
+	}
+	answer["needs_import"] = needsImport
+	return answer, nil
 }
 
 func (a *account) unpost(ctx context.Context, e entry) error {

@@ -3,6 +3,7 @@ package replicated_test
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -73,4 +74,62 @@ func TestAPostingThatNoRecordNamesIsAFindingAndLagIsNone(t *testing.T) {
 		must(t, err)
 		s.wantFindings(ended, "west "+ann+"other host")
 	})
+}
+
+func TestRepairCancelReportsOnlyWhatItHasDone(t *testing.T) {
+	t.Parallel()
+	compact := func(s *site) {
+		s.age(450)
+		must(s.t, s.compact(time.Minute))
+	}
+	for name, c := range map[string]struct {
+		hasCompacted bool
+		afterScan    func(east, west *site)
+		failure      string
+		spent        int64
+	}{
+		"an intact replica":       {spent: 1},
+		"other compacted entries": {hasCompacted: true, spent: 1},
+		"a lagging replica":       {true, func(east, _ *site) { east.do("late", 0, "try", "confirm") }, "still includes it", 101},
+		"a compacted posting":     {false, func(_, west *site) { compact(west) }, "is compacted", 101},
+		"a posting at the home":   {false, func(east, _ *site) { east.do("stray", 100, "apply") }, "has the posting by now", 101},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withHistory(t, func(t *testing.T, east, west *site) {
+				journal := &journalOf{}
+				journal.add("stray", "02", "lockstep://elsewhere/spend/confirm", true)
+				east.do("old", 1, "try", "confirm")
+				west.do("old", 1, "apply")
+				if c.hasCompacted {
+					compact(east)
+					compact(west)
+				}
+				west.do("stray", 100, "apply")
+				arbiter, _ := arbitertest.Start(t)
+				s := newScanner(t, arbiter, east, west)
+				s.r.Ask = journal
+				found, err := reconcile.Save(t.Context(), arbiter, s.detect(0).Findings, time.Now())
+				must(t, err)
+				found = slices.DeleteFunc(found, func(f reconcile.Finding) bool { return f.Class != reconcile.Unreplicated })
+				s.wantFindings(found, "east "+ann+"stray")
+				if c.afterScan != nil {
+					c.afterScan(east, west)
+				}
+
+				decide := func() error {
+					return s.r.Decide(t.Context(), arbiter, &found[0], reconcile.Decision{What: reconcile.Cancel})
+				}
+				err = decide()
+				if isDone := c.failure == ""; (err == nil) != isDone || (found[0].Status == reconcile.Repaired) != isDone || !strings.Contains(found[0].Outcome, c.failure) {
+					t.Fatalf("the finding is %s: %s", found[0].Status, found[0].Outcome)
+				}
+				west.want(1000-c.spent, 0, c.spent)
+				if c.hasCompacted && err != nil {
+					west.do("late", 0, "apply")
+					must(t, decide())
+					west.want(999, 0, 1)
+				}
+			})
+		})
+	}
 }

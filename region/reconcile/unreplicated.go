@@ -177,7 +177,26 @@ func (r *Reconciler) removeUnreplicated(ctx context.Context, f *Finding) (string
 	}
 	atReplica := *f
 	atReplica.Region = order.Region
-	return r.atParticipant(ctx, &atReplica, protocol.Mend)
+	outcome, err := r.atParticipant(ctx, &atReplica, protocol.Mend)
+	if err != nil {
+		return "", err
+	}
+	var answer struct {
+		NeedsImport bool `json:"needs_import"`
+	}
+	if err := json.Unmarshal([]byte(outcome), &answer); err != nil {
+		return "", fmt.Errorf("decode the answer of %s in %s: %w", f.Participant, order.Region, err)
+	}
+	if !answer.NeedsImport {
+		return outcome, nil
+	}
+	if atReplica.Evidence, err = json.Marshal(accountRepair{Do: "import", Account: f.Account, From: f.Region}); err != nil {
+		return "", err
+	}
+	if outcome, err = r.mendAccount(ctx, &atReplica); err != nil {
+		return "", fmt.Errorf("the posting's entry is removed in %s, but the account's state still includes it; repeat this decision to copy the state from %s: %w", order.Region, f.Region, err)
+	}
+	return outcome, nil
 }
 
 // notPosted returns the branches whose postings a database does not prove.
