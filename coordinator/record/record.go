@@ -71,6 +71,9 @@ type Event struct {
 	Epoch uint64
 	Head  Head
 	Body  []byte
+	// IsNew means that this process has brought the event into its region: it has moved the journal's locked watermark over it,
+	// or committed it to the store. That is true of at most one process, whatever each believes to own. It is not encoded.
+	IsNew bool
 }
 
 // Origin is the index of the region whose chain the event is in (ADR 8).

@@ -364,7 +364,7 @@ type effect struct {
 	tries  int
 	again  time.Time
 	answer string // to the last call
-	// isNew means that no process has sent the effect here before its first try.
+	// isNew means that its first try is the only one, of any process, that is not marked as resent.
 	isNew bool
 }
 
@@ -488,7 +488,7 @@ func (a *Applier) round(ctx context.Context, w *work) (progress bool, err error)
 			return false, err
 		}
 		for i := range events {
-			p, err := a.effectsOf(ctx, w.at, &events[i], events[i].seq > w.inherited)
+			p, err := a.effectsOf(ctx, w.at, &events[i], a.told.takeFresh(w.at, events[i].seq) && events[i].seq > w.inherited)
 			if err != nil {
 				return false, err
 			}

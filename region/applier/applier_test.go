@@ -49,14 +49,15 @@ func (c *copies) Start(call *engine.Call, done func(engine.CallResult)) {
 }
 
 type rig struct {
-	t     *testing.T
-	j     *journal.Journal
-	c     *copies
-	heads map[int]record.Head
-	rows  []engine.Row
-	epoch uint64       // of what is added; 0 means 101
-	mu    sync.Mutex   // of heads
-	reads atomic.Int64 // of the journal
+	t      *testing.T
+	j      *journal.Journal
+	c      *copies
+	heads  map[int]record.Head
+	rows   []engine.Row
+	epoch  uint64       // of what is added; 0 means 101
+	mu     sync.Mutex   // of heads
+	reads  atomic.Int64 // of the journal
+	writer *Applier     // is told of each added finish as new; it may be nil
 }
 
 // counting is a journal that counts what is read of it.
@@ -112,6 +113,9 @@ func (r *rig) add(gid string, mode txn.Mode, commit bool) {
 	r.rows = append(r.rows, row)
 	if err := r.j.Append(r.t.Context(), []engine.Row{row}); err != nil {
 		r.t.Fatal(err)
+	}
+	if r.writer != nil {
+		r.writer.Told([]record.Event{{Slot: n, Kind: record.KindFinish, Gid: row.Gid, Epoch: epoch, Head: row.Finish, Body: row.Progress, IsNew: true}})
 	}
 	r.mu.Lock()
 	r.heads[n] = row.Finish

@@ -1,8 +1,10 @@
 package applier
 
 import (
+	"context"
 	"fmt"
 	"maps"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -38,6 +40,7 @@ func TestOnlyAnEffectThatMayHaveBeenSentIsMarkedAsResent(t *testing.T) {
 	r.add("{s}before the start", txn.ModeTCC, true)
 	r.add("{t}aborted", txn.ModeTCC, false)
 	a, stop := r.startWith(nil, func(c *Config) { c.Invoker, c.Owners = m, func() *slot.Map { return &owners } })
+	r.writer = a
 	caughtUp := func() bool { return a.Lag() == 0 }
 	for _, gid := range []string{"{s}new", "{s}retried", "{t}after a loss"} {
 		r.until("the applier has caught up", caughtUp)
@@ -85,4 +88,42 @@ func TestAChainThatComesBackFromAnotherProcessIsResent(t *testing.T) {
 	if got := m.resent["{s}second/0"]; got != "true " {
 		t.Errorf("marked as resent: %q", got)
 	}
+}
+
+// Both coordinators believe that the chain is theirs, as after a pause.
+func TestOnlyOneOfTwoCoordinatorsSendsAFirstDelivery(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	var owners slot.Map
+	owners[slot.Of("{s}")] = slot.Owner{Region: "east", Epoch: 101, Status: slot.Active}
+	m := &marks{copies: r.c, resent: map[string]string{}}
+	r.add("{s}first", txn.ModeTCC, true)
+	configure := func(c *Config) {
+		c.Invoker, c.Owners, c.Journal = m, func() *slot.Map { return &owners }, &ownPositions{Journal: c.Journal}
+	}
+	paused, stopPaused := r.startWith(nil, configure)
+	holder, stopHolder := r.startWith(nil, configure)
+	r.writer = holder
+	caughtUp := func() bool { return paused.Lag()+holder.Lag() == 0 }
+	r.until("both have caught up", caughtUp)
+	r.add("{s}second", txn.ModeTCC, true)
+	r.until("both have caught up", caughtUp)
+	stopPaused()
+	stopHolder()
+	if got := m.resent["{s}second/0"]; strings.Count(got, "false") != 1 || !strings.Contains(got, "true") {
+		t.Errorf("marked as resent: %q", got)
+	}
+}
+
+// ownPositions hides the progress of other appliers. Only one goroutine at a time calls its two methods.
+type ownPositions struct {
+	Journal
+	positions map[[2]int]uint64
+}
+
+func (j *ownPositions) Applied(context.Context) (map[[2]int]uint64, error) { return j.positions, nil }
+
+func (j *ownPositions) SetApplied(_ context.Context, seqs map[[2]int]uint64) error {
+	j.positions = maps.Clone(seqs)
+	return nil
 }

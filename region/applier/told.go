@@ -11,8 +11,9 @@ import (
 
 // Bounds of what waits in memory. What finds no room is read from the journal.
 const (
-	toldEvents = 20_000
-	toldBytes  = 64 << 20
+	toldEvents  = 20_000
+	toldBytes   = 64 << 20
+	freshEvents = 1 << 20
 )
 
 // told are events that the journal has, as whoever made them durable told of them: reading each chain from the journal again
@@ -23,6 +24,9 @@ type told struct {
 	closed map[txn.Gid][]byte // the closed parts of decisions whose finish has not come
 	events int
 	bytes  int
+	// fresh has the finishes that were told as new, and are not read yet. It outlasts their bodies, so that a backlog stays cheap to deliver.
+	fresh      map[[2]int]map[uint64]bool
+	freshCount int
 }
 
 // toldEvent is one event. Of a finish, closed is nil where its decision was not told.
@@ -34,7 +38,7 @@ type toldEvent struct {
 }
 
 func newTold() *told {
-	return &told{chains: map[[2]int]map[uint64]toldEvent{}, closed: map[txn.Gid][]byte{}}
+	return &told{chains: map[[2]int]map[uint64]toldEvent{}, closed: map[txn.Gid][]byte{}, fresh: map[[2]int]map[uint64]bool{}}
 }
 
 // Told tells of events that are durable in the journal, a transaction's decision before its finish. It does not wait, and
@@ -54,7 +58,34 @@ func (a *Applier) Told(events []record.Event) {
 			t.chains, t.closed, t.events, t.bytes = map[[2]int]map[uint64]toldEvent{}, map[txn.Gid][]byte{}, 0, 0
 		}
 		t.add(e)
+		if e.IsNew && e.Kind == record.KindFinish {
+			t.addFresh([2]int{e.Origin(), e.Slot}, e.Head.Seq)
+		}
 	}
+}
+
+func (t *told) addFresh(at [2]int, seq uint64) {
+	if t.freshCount >= freshEvents {
+		clear(t.fresh)
+		t.freshCount = 0
+	}
+	if t.fresh[at] == nil {
+		t.fresh[at] = map[uint64]bool{}
+	}
+	t.fresh[at][seq] = true
+	t.freshCount++
+}
+
+// takeFresh reports, once, that this process may send an event's first deliveries.
+func (t *told) takeFresh(at [2]int, seq uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.fresh[at][seq] {
+		return false
+	}
+	delete(t.fresh[at], seq)
+	t.freshCount--
+	return true
 }
 
 func (t *told) add(e *record.Event) {
@@ -100,6 +131,15 @@ func (t *told) drop(at [2]int, seq uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.forget(at, seq)
+	for n := range t.fresh[at] {
+		if n <= seq {
+			delete(t.fresh[at], n)
+			t.freshCount--
+		}
+	}
+	if len(t.fresh[at]) == 0 {
+		delete(t.fresh, at)
+	}
 }
 
 // forget is drop with t.mu held.

@@ -146,6 +146,16 @@ type Result struct {
 	Marks []Mark
 	// DecidedAt are the times (unix ms) of the decisions applied.
 	DecidedAt []int64
+	// FirstApplied has, by slot, the first event that this batch has applied. It has also applied the rest, up to the slot's mark.
+	FirstApplied map[int]uint64
+}
+
+func (r *Result) noteApplied(e *record.Event) {
+	r.Applied++
+	if r.FirstApplied == nil {
+		r.FirstApplied = map[int]uint64{}
+	}
+	r.FirstApplied[e.Slot] = cmp.Or(r.FirstApplied[e.Slot], e.Head.Seq)
 }
 
 // Apply writes a batch; calls at once share SQL transactions. On nil everything that Result says is durable; on an error
@@ -338,7 +348,7 @@ func (w *applying) chain(ctx context.Context, tx *sql.Tx, n int) error {
 			continue
 		}
 		m.Head, m.Epoch, m.sealed = e.Head, e.Epoch, e.Kind == record.KindSeal
-		w.res.Applied++
+		w.res.noteApplied(e)
 	}
 	if err := w.repeats(ctx, tx, m, behind); err != nil {
 		return err

@@ -371,6 +371,8 @@ func (p *puller) apply(ctx context.Context, b journal.Batch) (progress bool, err
 				if !ok {
 					break
 				}
+				first, hasApplied := res.FirstApplied[m.Slot]
+				e.IsNew = hasApplied && seq >= first
 				durable = append(durable, e)
 			}
 			l.applied, l.gap, l.again, l.fails = m.Head.Seq, time.Time{}, time.Time{}, 0
