@@ -78,7 +78,6 @@ func (s *store) Runs(branch string) bool {
 // RunBatch implements wholebatch.Runner.
 func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) ([]error, error) {
 	b := s.newBatch(tx)
-	b.sets, b.losses = map[string]*postingSet{}, map[int64]loss{}
 	defer b.returnSets()
 	results, wanted := make([]error, len(calls)), make([]entry, len(calls))
 	var ids []string
@@ -105,7 +104,7 @@ func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Cal
 		if err := b.dropFalseOutcomes(ctx, wanted); err != nil {
 			return err
 		}
-		b.markOvertaken(calls, wanted)
+		b.markRepeats(calls, wanted)
 		if err := b.checkCalls(ctx, calls, wanted, results); err != nil {
 			return err
 		}

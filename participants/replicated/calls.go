@@ -202,8 +202,11 @@ func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) e
 	if err == nil {
 		err = a.requirePostedPlan(ctx, call, e, want)
 	}
-	switch {
-	case err != nil:
+	if err != nil {
+		return err
+	}
+	switch restored, err := a.restoreOverHold(ctx, e, want); {
+	case restored, err != nil:
 		return err
 	case e.State == pending && e.Payload != want.Payload && e.Account == want.Account && e.Handler == want.Handler && plans.Has([]byte(want.Payload)):
 		return a.replaceHold(ctx, call, e, want)
@@ -271,5 +274,16 @@ func (s *store) Settle(ctx context.Context, tx *sql.Tx, gid, branchID, op string
 	if op == barrier.OpConfirm {
 		to = posted
 	}
-	return s.update(ctx, tx, e.Account, func(a *account) error { return a.end(e, to) })
+	return s.update(ctx, tx, e.Account, func(a *account) error {
+		e.mayRepeat = e.ByClient && to == posted
+		deferred := make([]error, 1)
+		defer a.returnSets()
+		if err := a.findLosses(ctx, []entry{e}, deferred); err != nil || deferred[0] != nil {
+			return cmp.Or(err, deferred[0])
+		}
+		if restored, err := a.restoreOverHold(ctx, e, e); restored || err != nil {
+			return err
+		}
+		return a.end(e, to)
+	})
 }

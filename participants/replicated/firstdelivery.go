@@ -8,7 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
-// This file finds the first deliveries of replication that another sender may have overtaken. Only those are checked for lost rows.
+// This file finds the calls that may repeat a posting. Only those are checked for lost rows.
 //
 // Every confirm and apply names the time at which its transaction began. That time is fixed before the decision, and serves only
 // as a label that all senders share. It is never compared with a clock.
@@ -16,6 +16,9 @@ import (
 //  2. Every posting but a first delivery raises the record's Revision to at least its label: a confirm at a former home,
 //     a takeover, a settlement, a repair, a recovery, and a copy. A first delivery with a higher label has therefore not been posted here.
 //  3. A gid has two labels only if a failover has lost its first record. The coordinator marks those deliveries as resent; see posting.DeliveryOf.
+//     At the home, the tries and confirms of the second run have Lockstep-Branches.
+//  4. Only one coordinator of a region sends a first delivery; see record.Event.IsNew.
+//  5. An apply without a label proves nothing, and is always checked.
 //
 // The record is checksummed and is read anyway, and every release preserves its Revision.
 
@@ -28,6 +31,8 @@ type origin struct {
 	BegunBy int64 `json:"begun_by,omitempty"`
 	// isFirstDelivery means that replication sends it, and has not done so before.
 	isFirstDelivery bool
+	// mayRepeat means that the account's state may include the posting, although no entry says so.
+	mayRepeat bool
 }
 
 func originOf(call *barrier.Call) origin {
@@ -43,14 +48,41 @@ func (e entry) forCopy() entry {
 	return e
 }
 
-// markOvertaken treats a first delivery as resent if its account may have the posting. An older coordinator sends no label.
-func (b *batch) markOvertaken(calls []wholebatch.Call, wanted []entry) {
+// markRepeats sets mayRepeat in wanted. It also treats a first delivery as resent if its account may have the posting.
+func (b *batch) markRepeats(calls []wholebatch.Call, wanted []entry) {
 	for i, call := range calls {
 		e := wanted[i]
-		if a := b.accounts[e.Account]; a != nil && e.isFirstDelivery && e.BegunBy > 0 && e.label() <= a.Revision {
+		a := b.accounts[e.Account]
+		if a == nil || call.Op == barrier.OpCancel || call.Restore {
+			continue
+		}
+		isOvertaken := e.label() <= a.Revision
+		if e.isFirstDelivery && e.BegunBy > 0 && isOvertaken {
 			call.Resent = true
 		}
+		if stored, found := b.entries[e.key()]; !found {
+			wanted[i].mayRepeat = mayRepeatWithoutEntry(call.Call)
+		} else if stored.State == pending && !stored.damaged && call.Op == barrier.OpConfirm {
+			wanted[i].mayRepeat = mayRepeatHeld(call.Call, stored, isOvertaken)
+		}
 	}
+}
+
+// mayRepeatWithoutEntry leaves out repairs, which read the history themselves and are never deferred.
+func mayRepeatWithoutEntry(call *barrier.Call) bool {
+	if !call.Apply {
+		return call.Branches != ""
+	}
+	return call.Resent || !call.Repair && call.BegunMillis == 0
+}
+
+// mayRepeatHeld reports whether a confirm or an apply must make up for a try that could not say that it may be a repeat.
+// Those are the tries of clients and of older coordinators.
+func mayRepeatHeld(call *barrier.Call, hold entry, isOvertaken bool) bool {
+	if call.BegunMillis == 0 { // A slot in its first epoch has lost no record.
+		return call.Apply || call.Fence.Epoch >= 2*barrier.RegionsFrom
+	}
+	return hold.ByClient && (call.Branches != "" || call.Repair || call.Resent && isOvertaken)
 }
 
 func (a *account) mark(label int64) { a.Revision = max(a.Revision, label) }

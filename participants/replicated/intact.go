@@ -20,12 +20,13 @@ func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted 
 	mayRepeat := map[string]bool{}
 	for i, call := range calls {
 		id := wanted[i].Account
-		isFirstTry := call.Op == barrier.OpTry && !call.Repair && !call.Resent
+		isFirstTry := call.Op == barrier.OpTry && !call.Repair && !wanted[i].mayRepeat
 		if results[i] != nil || isFirstTry || b.wasReplaced(call.Call, wanted[i].key()) {
+			wanted[i].mayRepeat = false
 			continue
 		}
 		ending = append(ending, wanted[i])
-		if _, known := mayRepeat[id]; call.Resent {
+		if _, known := mayRepeat[id]; wanted[i].mayRepeat {
 			mayRepeat[id] = true
 		} else if call.Apply && !known {
 			var err error
@@ -34,7 +35,7 @@ func (b *batch) checkCalls(ctx context.Context, calls []wholebatch.Call, wanted 
 			}
 		}
 	}
-	if err := b.findLosses(ctx, calls, wanted, results); err != nil {
+	if err := b.findLosses(ctx, wanted, results); err != nil {
 		return err
 	}
 	return b.markIntact(ctx, ending, mayRepeat)
@@ -45,10 +46,13 @@ func (b *batch) markIntact(ctx context.Context, ending []entry, mayRepeat map[st
 	holds, postings := map[string]int64{}, map[string]int64{}
 	for _, e := range ending {
 		a := b.accounts[e.Account]
-		if _, found := b.entries[e.key()]; found || b.failures[e.Account] != nil {
+		_, found := b.entries[e.key()]
+		if found && !e.mayRepeat || b.failures[e.Account] != nil {
 			continue
 		}
-		holds[a.id] = a.Pending
+		if !found {
+			holds[a.id] = a.Pending
+		}
 		if mayRepeat[a.id] && a.isSmall() {
 			postings[a.id] = a.Posted - a.Folded
 		}

@@ -17,13 +17,13 @@ import (
 // This file keeps a branch from posting twice after all of its rows were deleted. The account's record still has the number of
 // its postings and the sum of their fingerprints. Both are compared with the entries under the account's lock.
 
-// findLosses prepares inclusionOf for the resent calls that have found no row at a large account; markIntact reads the others.
-// It defers the calls that must wait for a background read.
-func (b *batch) findLosses(ctx context.Context, calls []wholebatch.Call, wanted []entry, results []error) error {
+// findLosses prepares inclusionOf for the calls that may repeat a posting at a large account; markIntact reads the others.
+// It defers the calls that must wait for a background read. returnSets must follow.
+func (b *batch) findLosses(ctx context.Context, wanted []entry, results []error) error {
+	b.sets, b.losses = map[string]*postingSet{}, map[int64]loss{}
 	rowless := map[string][]int{}
-	for i, call := range calls {
-		e := wanted[i]
-		if _, found := b.entries[e.key()]; !call.Resent || found || results[i] != nil || b.failures[e.Account] != nil || b.wasReplaced(call.Call, e.key()) {
+	for i, e := range wanted {
+		if !e.mayRepeat || b.failures[e.Account] != nil {
 			continue
 		}
 		if a := b.accounts[e.Account]; !a.isSmall() && !a.Unverified {
@@ -69,7 +69,9 @@ func (b *batch) returnSets() {
 func (a *account) isSmall() bool { return a.Postings-a.Folds <= a.store.limits.small }
 
 // mayHaveRun reports whether a call without rows must be compared with the account's whole history.
-func mayHaveRun(call *barrier.Call) bool { return call.Apply && (call.Repair || call.Resent) }
+func mayHaveRun(call *barrier.Call, e entry) bool {
+	return e.mayRepeat || call.Apply && (call.Repair || call.Resent)
+}
 
 // inclusion says whether an account's state includes a posting that has no entry.
 type inclusion int
@@ -107,20 +109,22 @@ func (l loss) inclusionOf(fingerprint int64, isUnverified bool) inclusion {
 
 // includes reports whether an apply may only write its entry, because the state may include the posting.
 // If that is undecidable, no money moves, and the account is unverified: it takes no tries until its entries match its record.
-// A resent call writes no entry, and fails.
+// A delivery writes no entry, and fails.
 func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
 	if a.postingsIntact && !a.Unverified {
 		return false, nil
 	}
-	if !call.Restore && !e.damaged && !mayHaveRun(call) {
-		// This is the normal path at a replica, which must not read the account's history; see firstdelivery.go.
-		if home, _, err := a.isHome(ctx, call); err != nil || !home {
+	// A delivery is most likely a new posting. Any other apply may be a repair, which an older release does not mark.
+	isDelivery := call.Resent && !e.damaged
+	if e.isFirstDelivery && !call.Resent && !e.damaged {
+		home, _, err := a.isHome(ctx, call)
+		if err != nil {
 			return false, err
 		}
-		// It is also the normal path after a promotion.
-		if !call.Tried() && !a.isSmall() {
-			return false, nil
-		}
+		isDelivery = !home || !call.Tried() && !a.isSmall()
+	}
+	if isDelivery && !mayHaveRun(call, e) { // This is the normal path, which must not read the account's history; see firstdelivery.go.
+		return false, nil
 	}
 	found, err := a.inclusionOf(ctx, e)
 	if err != nil {
@@ -129,7 +133,7 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 	if found == excluded {
 		return false, a.reverify(ctx)
 	}
-	if found == undecidable && call.Resent && !e.damaged { // Most such calls are new postings. Their sender repeats and lists them.
+	if found == undecidable && isDelivery { // Its sender repeats and lists it.
 		return false, a.lostSeveral()
 	}
 	wasUnverified := a.Unverified
@@ -239,10 +243,10 @@ func subsetWithSum(entries []entry, count int, sum int64) []entry {
 	return nil
 }
 
-// restoreForHold restores the lost entry of a branch whose hold is being recreated. A second hold would stay forever, or be posted
-// a second time. The branch may be undecided, so an undecidable case gets no entry, and fails.
+// restoreForHold restores the lost entry of a branch that is tried again, or whose hold is being recreated. A second hold would stay
+// forever, or be posted a second time. The branch may be undecided, so an undecidable case gets no entry, and fails.
 func (a *account) restoreForHold(ctx context.Context, call *barrier.Call, e entry) (restored bool, _ error) {
-	if !mayHaveRun(call) {
+	if !mayHaveRun(call, e) {
 		return false, nil
 	}
 	switch held, err := a.find(ctx, e); {
@@ -260,6 +264,30 @@ func (a *account) restoreForHold(ctx context.Context, call *barrier.Call, e entr
 	}
 	a.Unverified, e.hold = false, outcome.Unmarked
 	a.putEntry(e, posted)
+	return true, nil
+}
+
+// restoreOverHold releases a hold in place of posting want, if the state already includes want. The hold's row becomes the lost entry.
+func (a *account) restoreOverHold(ctx context.Context, hold, want entry) (restored bool, _ error) {
+	if !want.mayRepeat || hold.State != pending || hold.Account != want.Account {
+		return false, nil
+	}
+	switch found, err := a.inclusionOf(ctx, want); {
+	case err != nil, found == excluded:
+		return false, err
+	case found == undecidable:
+		return false, a.lostSeveral()
+	}
+	// The row may be an old version of the lost entry, whose hold the state no longer has.
+	if err := a.verifyEntries(ctx, pending); err != nil {
+		return false, err
+	}
+	if err := a.transition(hold, pending, voided); err != nil {
+		return false, err
+	}
+	want.State, want.hold = pending, hold.hold
+	a.Unverified = false
+	a.putEntry(want, posted)
 	return true, nil
 }
 

@@ -18,6 +18,8 @@ const (
 	// A set is kept for keepSetFor, or for keepSetReads times as long as its read took, so that reads leave time for calls.
 	keepSetFor   = time.Minute
 	keepSetReads = 10
+	// A set that is in use is kept until another read costs at most readsPerPosting entries for each posting that it has gained.
+	readsPerPosting = 4
 	// firstSlack allows for the clocks of the other processes. It doubles whenever a set misses a posting.
 	firstSlack     = 2 * time.Second
 	maxSlack       = 24 * time.Hour
@@ -55,9 +57,15 @@ type cachedAccount struct {
 	waiting fingerprints
 	slack   time.Duration
 	// cancel is not nil during a background read. failure is the error of the last one.
-	cancel  context.CancelFunc
-	failure error
-	expiry  *time.Timer
+	cancel    context.CancelFunc
+	failure   error
+	expiry    *time.Timer
+	keptUntil time.Time
+}
+
+func (c *cachedAccount) keepFor(d time.Duration) {
+	c.keptUntil = time.Now().Add(d)
+	c.expiry.Reset(d)
 }
 
 func newPostingCache() *postingCache {
@@ -88,6 +96,9 @@ func (c *postingCache) putBack(id string, set *postingSet) {
 	c.with(id, func(cached *cachedAccount) {
 		if cached.set == nil {
 			cached.set = set
+		}
+		if int64(len(set.known))*readsPerPosting < cached.size && time.Until(cached.keptUntil) < keepSetFor {
+			cached.keepFor(keepSetFor)
 		}
 	})
 }
@@ -157,7 +168,7 @@ func (s *store) deferUntilRead(id string) error {
 			set, err := s.readInBackground(ctx, id)
 			s.sets.with(id, func(cached *cachedAccount) {
 				cached.set, cached.failure, cached.cancel = set, err, nil
-				cached.expiry.Reset(max(keepSetFor, keepSetReads*time.Since(started)))
+				cached.keepFor(max(keepSetFor, keepSetReads*time.Since(started)))
 			})
 		})
 	})
