@@ -228,7 +228,9 @@ func (c *Core) durable(at int64, it *written) {
 		e.gates = nil
 	}
 	if it.decision || it.finish {
-		c.out.Rows = append(c.out.Rows, rowOf(e))
+		row := rowOf(e)
+		row.IsNewFinish = it.finish
+		c.out.Rows = append(c.out.Rows, row)
 		ch := changeOf(e, at)
 		ch.Decided = it.decision
 		if !it.finish {

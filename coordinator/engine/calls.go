@@ -57,13 +57,15 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 		if inv.Op == s.ForwardOp() && !b.Message && s.Mode != txn.ModeMsg {
 			call.URL, call.OnlyResolve = b.Try, b.Unsent
 			if s.Mode == txn.ModeTCC && c.isRecovering(e.slot.n) {
-				call.Branches = branchList(s)
 				call.Repeat = &txn.State{Gid: s.Gid, Mode: s.Mode, Branches: slices.Clone(s.Branches)}
 			}
 		} else {
 			call.URL = s.SecondURL(i)
 			call.WasTried = b.Try != "" && b.One.Status == txn.OpDone
 			call.mutate(s, i)
+		}
+		if s.Mode == txn.ModeTCC && !b.Message && inv.Op != txn.OpCancel && c.isRecovering(e.slot.n) {
+			call.Branches = branchList(s)
 		}
 		if b.UseResults {
 			for _, j := range b.After {

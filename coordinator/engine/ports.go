@@ -317,6 +317,8 @@ type Row struct {
 	Closed, Progress           []byte
 	Decision, Finish           record.Head
 	DecisionEpoch, FinishEpoch uint64
+	// IsNewFinish is record.Event.IsNew of the finish. It is not stored.
+	IsNewFinish bool `json:"-"`
 }
 
 // Filter of a listing. Zero fields do not filter.

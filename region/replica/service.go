@@ -183,7 +183,7 @@ func eventsOf(rows []engine.Row) []record.Event {
 			out = append(out, record.Event{Slot: r.Slot, Kind: record.KindDecision, Gid: r.Gid, Epoch: r.DecisionEpoch, Head: r.Decision, Body: r.Closed})
 		}
 		if r.Finish.Seq != 0 {
-			out = append(out, record.Event{Slot: r.Slot, Kind: record.KindFinish, Gid: r.Gid, Epoch: r.FinishEpoch, Head: r.Finish, Body: r.Progress, IsNew: true})
+			out = append(out, record.Event{Slot: r.Slot, Kind: record.KindFinish, Gid: r.Gid, Epoch: r.FinishEpoch, Head: r.Finish, Body: r.Progress, IsNew: r.IsNewFinish})
 		}
 	}
 	return out

@@ -1,0 +1,55 @@
+package engine
+
+import (
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// commitOne executes "g", and returns its calls and rows.
+func commitOne(isRecovering bool) (c *Core, all Output) {
+	c = NewCore("me", Limits{}, newKnown(16))
+	c.recovering = func(int) bool { return isRecovering }
+	c.Hold(1, Claim{Slot: slot.Of("g"), Term: 1, Epoch: 1}, nil)
+	spec := txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{{ID: "01", Try: "http://p/try", Confirm: "http://p/confirm", Cancel: "http://p/cancel"}}}
+	c.Ask(1, Request{Gid: "g", Event: txn.Execute{Spec: spec}, Want: WantAccepted})
+	for range 10 {
+		c.FlushAll(1)
+		if w := c.NextBatch(); w != nil {
+			c.Written(1, w, Durable, nil)
+		}
+		out := c.Drain()
+		all.Calls, all.Rows = append(all.Calls, out.Calls...), append(all.Rows, out.Rows...)
+		for _, lookup := range out.Lookups {
+			c.Found(1, lookup, nil)
+		}
+		for _, call := range out.Calls {
+			c.Replied(1, CallResult{Call: call, Outcome: txn.Done})
+		}
+	}
+	return c, all
+}
+
+func TestAConfirmListsItsBranchesOnlyDuringARecovery(t *testing.T) {
+	t.Parallel()
+	for isRecovering, want := range map[bool]string{true: "01", false: ""} {
+		if _, out := commitOne(isRecovering); len(out.Calls) != 2 || out.Calls[1].Branches != want {
+			t.Errorf("recovering=%v: the last of %d calls does not list %q", isRecovering, len(out.Calls), want)
+		}
+	}
+}
+
+func TestAFinishIsNewOnlyToTheHolderThatStoredIt(t *testing.T) {
+	t.Parallel()
+	first, out := commitOne(false)
+	if len(out.Rows) != 2 || out.Rows[0].IsNewFinish || !out.Rows[1].IsNewFinish {
+		t.Fatalf("the first holder has %+v", out.Rows)
+	}
+	next := NewCore("next", Limits{}, newKnown(16))
+	next.Hold(2, Claim{Slot: slot.Of("g"), Term: 2, Epoch: 1}, []*record.Tx{&first.slots[slot.Of("g")].txs["g"].tx})
+	if rows := next.Drain().Rows; len(rows) != 1 || rows[0].IsNewFinish {
+		t.Errorf("the next holder has %+v", rows)
+	}
+}
