@@ -56,6 +56,12 @@ func (o Owner) with(losses Losses) Owner {
 	return o
 }
 
+// MayLackCommits reports whether a failed region may have commits of the slot that its owner does not know.
+// After a complete failover, Lost only says that the failed region must clean up.
+func (o Owner) MayLackCommits() bool {
+	return o.Lost != 0 && slices.ContainsFunc(o.Failovers(), func(loss Loss) bool { return !loss.Recovered && !loss.Risk.Complete })
+}
+
 // LostBy returns the epoch that a region has yet to hand back, or 0.
 func (o Owner) LostBy(region int) Epoch {
 	if o.Lost == 0 {
@@ -126,7 +132,7 @@ func (o Owner) TakeAmid(to, op string, index int, risk Risk, unrecovered map[int
 	if o.Region == to {
 		return o, ownsAlready(to)
 	}
-	taken, losses := Owner{Region: to, Epoch: o.Epoch.Next(index), Status: Taken, Op: op}, o.Failovers()
+	taken, losses := Owner{Region: to, Epoch: o.Epoch.Next(index), Status: Taken, Op: op, Strict: o.Strict && risk.Complete}, o.Failovers()
 	latest := Loss{Epoch: o.Epoch, Risk: risk}
 	if o.Status == Taken { // The previous target has begun nothing, so this replaces its failover.
 		latest.Epoch, losses = o.Lost, losses[:max(0, len(losses)-1)]

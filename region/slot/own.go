@@ -89,6 +89,8 @@ type Owner struct {
 	// Seal: in Sealed the end of Epoch; in Active the end of the epoch before, nil for the first owner. Its epoch's region
 	// is where the slot came from.
 	Seal *Seal `json:"seal,omitempty"`
+	// Strict means that every transaction of this epoch begins with global durability, or is refused.
+	Strict bool `json:"strict,omitempty"`
 }
 
 // Policy is what the accounts of a slot may spend whose region was lost. The texts are on the wire of participants.
@@ -104,6 +106,8 @@ const (
 type Risk struct {
 	Policy Policy `json:"policy"`
 	Cap    int64  `json:"cap,omitempty"`
+	// Complete accompanies Allow if the failover has lost nothing; see package survival.
+	Complete bool `json:"complete,omitempty"`
 }
 
 // Equal says that two owners say the same.
@@ -154,7 +158,7 @@ func (o Owner) Give(index int) (Owner, error) {
 	if o.Status != Sealed {
 		return o, fmt.Errorf("it is %s, not sealed", o.Status)
 	}
-	return Owner{Region: o.To, Epoch: o.Epoch.Next(index), Status: Active, Seal: o.Seal}, nil
+	return Owner{Region: o.To, Epoch: o.Epoch.Next(index), Status: Active, Seal: o.Seal, Strict: o.Strict}, nil
 }
 
 // Take is a slot in another region's hands by force, whatever its state; index is the region's. Error when it has it.
@@ -173,6 +177,7 @@ func (o Owner) Retake(op string, index int, risk Risk) (Owner, error) {
 		return o, fmt.Errorf("it is %s by operation %q", o.Status, o.Op)
 	}
 	o.Epoch, o.Op, o.Risk = o.Epoch.Next(index), op, risk
+	o.Strict = o.Strict && risk.Complete
 	if o.Losses != nil {
 		losses := o.Failovers()
 		losses[len(losses)-1].Risk = risk
@@ -189,7 +194,7 @@ func (o Owner) Readopt(index int, risk Risk) (Owner, error) {
 	}
 	seal := *o.Seal
 	seal.Forced = true
-	return Owner{Region: o.Region, Epoch: o.Epoch.Next(index), Status: Active, Lost: seal.Epoch, Risk: risk, Seal: &seal}, nil
+	return Owner{Region: o.Region, Epoch: o.Epoch.Next(index), Status: Active, Lost: seal.Epoch, Risk: risk, Seal: &seal, Strict: o.Strict && risk.Complete}, nil
 }
 
 // Bound says where the epoch ends that a taken slot was taken from. Error when it is not taken, or the seal is not of that epoch.
@@ -236,6 +241,6 @@ func (o Owner) Undo() (Owner, error) {
 	if o.Status != Draining && o.Status != Sealed {
 		return o, fmt.Errorf("it is %s", o.Status)
 	}
-	back := Owner{Region: o.Region, Epoch: o.Epoch.Next(o.Epoch.Region()), Status: Active, Seal: o.Seal}
+	back := Owner{Region: o.Region, Epoch: o.Epoch.Next(o.Epoch.Region()), Status: Active, Seal: o.Seal, Strict: o.Strict}
 	return back, nil
 }

@@ -1,0 +1,257 @@
+package survival
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file chooses a watcher's next action.
+
+// Kind names the work of an action.
+type Kind string
+
+const (
+	// Wait does nothing.
+	Wait Kind = ""
+	// Record only writes the roster.
+	Record Kind = "record"
+	// Enter checks the arbiter's voters and the failover policy.
+	Enter Kind = "enter"
+	// Raise gives each slot that is not strict a strict epoch, and Relax ends that. Both compare the roster.
+	Raise Kind = "raise the epochs"
+	Relax Kind = "leave"
+	// Protect waits until every region has reached the others' heads. Its write also requires unchanged epochs.
+	Protect Kind = "protect"
+	// TakeOver ends any other operation, and fails the region's slots over to the watcher's.
+	TakeOver Kind = "take over"
+	// Recover has the region hand back its slots, and rebuilds what it has lost.
+	Recover Kind = "recover"
+	// Admit waits until the region has reached the others' heads, and has every account definition.
+	Admit Kind = "admit"
+	// FailBack moves the region's slots back to it.
+	FailBack Kind = "fail back"
+)
+
+// Action is one step of a watcher.
+type Action struct {
+	Kind   Kind
+	Region string
+	Why    string
+	// Then, unless nil, replaces the roster once the work has succeeded, if the roster is still the one of the View.
+	Then *Roster
+}
+
+// View is what a watcher knows. Any of it may be outdated.
+type View struct {
+	// Self is the watcher's region, and Member its coordinator.
+	Self, Member string
+	Roster       Roster
+	Owners       *slot.Map
+	// Regions has all members of the deployment, in the order of their indexes.
+	Regions []Health
+	// Moving has the source and the target of the operation in progress.
+	Moving []string
+	// FailbackAfter is how long a region must be healthy before its first failback.
+	FailbackAfter time.Duration
+}
+
+// The waits before a failback that follows a relapse, and the time after which earlier failovers no longer count.
+const (
+	firstRelapseWait = 10 * time.Minute
+	longestWait      = time.Hour
+	stableAfter      = 2 * longestWait
+)
+
+// Decide returns the next action. Usually only one coordinator gets one, but it is safe if several do.
+func Decide(v View) Action {
+	self := v.region(v.Self)
+	if watcherOf(self) != v.Member {
+		return Action{}
+	}
+	if v.Roster.Phase != On {
+		return v.enter()
+	}
+	if !AllStrict(v.Owners) {
+		return Action{Kind: Record, Why: "a manual failover or a restore of the arbiter has ended the protection", Then: &Roster{Phase: Entering}}
+	}
+	if v.Roster.Regions[v.Self].State != Current {
+		return Action{}
+	}
+	for i := range v.Regions {
+		if other := &v.Regions[i]; other != self && !v.Roster.IsOut(other.Name) {
+			if why := v.suspicion(self, other); why != "" {
+				return v.depose(other.Name, why)
+			}
+		}
+	}
+	for _, step := range []func(*Health) Action{v.takeOver, v.failBack, v.rejoin} {
+		for i := range v.Regions {
+			if action := step(&v.Regions[i]); action.Kind != Wait {
+				return action
+			}
+		}
+	}
+	if v.everyCoordinator(false) && v.isSettled() {
+		return Action{Kind: Record, Why: "no coordinator has --survive region", Then: &Roster{}}
+	}
+	return Action{}
+}
+
+// watcherOf returns the region's first coordinator whose own stores work, or "".
+func watcherOf(h *Health) string {
+	for _, r := range h.Reports {
+		if r.FailingStore == "" {
+			return r.Member
+		}
+	}
+	return ""
+}
+
+func (v *View) index(region string) int {
+	return slices.IndexFunc(v.Regions, func(h Health) bool { return h.Name == region })
+}
+
+func (v *View) region(name string) *Health {
+	if i := v.index(name); i >= 0 {
+		return &v.Regions[i]
+	}
+	return &Health{}
+}
+
+func (v *View) ownsSlots(region string) bool {
+	return slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Region == region })
+}
+
+// leads reports whether the watcher's region is the first current one that has a watcher.
+func (v *View) leads() bool {
+	return v.index(v.Self) == slices.IndexFunc(v.Regions, func(h Health) bool { return v.Roster.Regions[h.Name].State == Current && watcherOf(&h) != "" })
+}
+
+// everyCoordinator reports whether all regions report, and all of their coordinators have the flag, or none.
+func (v *View) everyCoordinator(wants bool) bool {
+	return !slices.ContainsFunc(v.Regions, func(h Health) bool {
+		return !h.all(func(r Report) bool { return r.Wants == wants && r.Peers <= len(h.Reports) })
+	})
+}
+
+func (v *View) isSettled() bool {
+	return len(v.Moving) == 0 && !slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Status != slot.Active || o.Lost != 0 })
+}
+
+// enter has the steps into the mode, and the last step out of it. They need every region, so the first one takes them.
+func (v *View) enter() Action {
+	isOff := v.Roster.Phase == Off
+	switch {
+	case v.index(v.Self) != 0 || !v.isSettled():
+	case isOff && AnyStrict(v.Owners):
+		return Action{Kind: Relax, Why: "no coordinator has --survive region"}
+	case !isOff && v.everyCoordinator(false):
+		return Action{Kind: Record, Why: "no coordinator has --survive region", Then: &Roster{}}
+	case !v.everyCoordinator(true) || len(v.Regions) < 2:
+	case isOff:
+		return Action{Kind: Enter, Why: "every coordinator has --survive region", Then: &Roster{Phase: Entering}}
+	case !covers(v.Regions, v.Owners, func(r Report) []int { return r.Adopted }): // A new epoch would forget where the accounts were released.
+	case !AllStrict(v.Owners):
+		return Action{Kind: Raise, Why: "every decision must be global"}
+	case covers(v.Regions, v.Owners, func(r Report) []int { return r.Protected }):
+		protected := &Roster{Phase: On}
+		for _, h := range v.Regions {
+			protected = protected.with(h.Name, Member{State: Current})
+		}
+		return Action{Kind: Protect, Why: "all earlier transactions have finished", Then: protected}
+	}
+	return Action{}
+}
+
+// suspicion says why another region should be put out, or returns "".
+func (v *View) suspicion(self, other *Health) string {
+	switch {
+	case other.isSilent():
+		return fmt.Sprintf("it has not reported to the arbiter for %v", other.Silent.Truncate(time.Second))
+	case other.Failing >= FailingFor && (self.Failing == 0 || watcherOf(other) == ""):
+		return fmt.Sprintf("%s has committed nothing for %v", cmp.Or(other.Reports[0].FailingStore, other.Reports[0].FailingService), other.Failing.Truncate(time.Second))
+	case max(self.CutOff[other.Name], other.CutOff[self.Name]) >= CutOffFor && v.outranks(self, other):
+		return fmt.Sprintf("its link to %s has been down for %v", self.Name, CutOffFor)
+	}
+	return ""
+}
+
+// outranks decides which of two regions continues when their link fails. self is current.
+func (v *View) outranks(self, other *Health) bool {
+	switch {
+	case v.Roster.Regions[other.Name].State != Current:
+		return true
+	case (self.Failing == 0) != (other.Failing == 0):
+		return self.Failing == 0
+	case v.ownsSlots(self.Name) != v.ownsSlots(other.Name):
+		return v.ownsSlots(self.Name)
+	}
+	return v.index(self.Name) < v.index(other.Name)
+}
+
+func (v *View) depose(region, why string) Action {
+	m := v.Roster.Regions[region]
+	m.State = Out
+	if v.ownsSlots(region) {
+		m.Displaced = true
+		m.Failovers++
+	}
+	return Action{Kind: Record, Region: region, Why: "it is out, because " + why, Then: v.Roster.with(region, m)}
+}
+
+// takeOver also covers the slots that a region has handed over without their accounts. Only their owner can promote those.
+func (v *View) takeOver(h *Health) Action {
+	isStranded := slices.ContainsFunc(v.region(v.Self).Reports, func(r Report) bool { return slices.Contains(r.Stranded, h.Name) })
+	hasWork := v.ownsSlots(h.Name) || slices.Contains(v.Moving, h.Name)
+	if v.Roster.IsOut(h.Name) && (hasWork && v.leads() || !hasWork && isStranded) {
+		return Action{Kind: TakeOver, Region: h.Name, Why: "it is out"}
+	}
+	return Action{}
+}
+
+// rejoin does not wait for the region's reports, because a coordinator whose stores are refused writes none.
+func (v *View) rejoin(h *Health) Action {
+	m := v.Roster.Regions[h.Name]
+	switch {
+	case !v.leads() || h.CutOff[v.Self] > 0:
+	case m.State == Out && !v.region(v.Self).all(func(r Report) bool { return slices.Contains(r.Unreachable, h.Name) }):
+		m.State = Joining
+		return Action{Kind: Recover, Region: h.Name, Why: "it answers again", Then: v.Roster.with(h.Name, m)}
+	case m.State == Joining && h.Healthy > 0:
+		m.State = Current
+		return Action{Kind: Admit, Region: h.Name, Why: "it has recovered", Then: v.Roster.with(h.Name, m)}
+	}
+	return Action{}
+}
+
+func (v *View) failBack(h *Health) Action {
+	m := v.Roster.Regions[h.Name]
+	isRecovering := slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 })
+	switch {
+	case !v.leads() || m.State != Current || isRecovering:
+	case m.Displaced && h.Healthy > FailbackWait(m, v.FailbackAfter):
+		m.Displaced = false
+		return Action{Kind: FailBack, Region: h.Name, Why: "it is current and healthy", Then: v.Roster.with(h.Name, m)}
+	case !m.Displaced && m.Failovers > 0 && h.Healthy > stableAfter:
+		m.Failovers = 0
+		return Action{Kind: Record, Region: h.Name, Why: "it is stable again", Then: v.Roster.with(h.Name, m)}
+	}
+	return Action{}
+}
+
+// FailbackWait returns how long a region must be healthy before it gets its slots back.
+func FailbackWait(m Member, first time.Duration) time.Duration {
+	if m.Failovers <= 1 {
+		return first
+	}
+	return max(first, min(firstRelapseWait<<min(m.Failovers-2, 3), longestWait))
+}
+
+// Interrupts reports whether an action must end one that is still running.
+func (a Action) Interrupts(running Action) bool {
+	return a.Kind == Record && running.Kind != Record || a.Kind == TakeOver && (running.Kind != TakeOver || running.Region != a.Region)
+}

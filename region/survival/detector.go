@@ -1,0 +1,173 @@
+package survival
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file turns the coordinators' reports into how long each region has been silent, failing or cut off.
+
+// ReportPrefix starts the key of each coordinator's report in Table.
+const ReportPrefix = "report/"
+
+// Report is what a coordinator writes to the arbiter every second.
+type Report struct {
+	Region string `json:"region"`
+	Member string `json:"member"`
+	// Beat differs between any two reports of a member.
+	Beat uint64 `json:"beat"`
+	// Peers counts the region's running coordinators. Wants means that this one has --survive region.
+	Peers int  `json:"peers"`
+	Wants bool `json:"wants,omitempty"`
+	// Stopping marks the last report of an orderly stop.
+	Stopping bool `json:"stopping,omitempty"`
+	// FailingStore names its etcd or journal, and FailingService a replicated participant, if that commits nothing.
+	FailingStore   string `json:"failing_store,omitempty"`
+	FailingService string `json:"failing_service,omitempty"`
+	// Unreachable lists the regions whose coordinators do not answer this one.
+	Unreachable []string `json:"unreachable,omitempty"`
+	// Stranded lists the regions that have handed over a slot whose accounts this coordinator could not fetch.
+	Stranded []string `json:"stranded,omitempty"`
+	// Problem says why its last action has failed.
+	Problem string `json:"problem,omitempty"`
+
+	// These are set only while the roster is Entering, and hold for the owners with that EpochSum.
+	// Adopted lists the slots that it holds at their epochs, with their accounts. Protected lists those of them that are strict,
+	// and whose unfinished transactions would all survive the region.
+	EpochSum  uint64 `json:"epoch_sum,omitempty"`
+	Adopted   []int  `json:"adopted,omitempty"`
+	Protected []int  `json:"protected,omitempty"`
+}
+
+// The times after which a region is failed over.
+const (
+	SilentFor = 5 * time.Second
+	// RestartingFor replaces SilentFor after an orderly stop.
+	RestartingFor = 30 * time.Second
+	FailingFor    = 30 * time.Second
+	CutOffFor     = 15 * time.Second
+)
+
+// longestGap is the longest time between two readings that counts. After a longer one, the arbiter may have had no majority, so
+// that nobody could report.
+const longestGap = 3 * time.Second
+
+// Health describes a region. Each duration is 0 if its condition does not hold.
+type Health struct {
+	Name string
+	// Reports are those of its coordinators that have reported within SilentFor, ordered by member.
+	Reports []Report
+	Silent  time.Duration
+	// Restarting means that its newest report is that of an orderly stop.
+	Restarting bool
+	// Failing is how long all of its coordinators have named a failing store or service.
+	Failing time.Duration
+	// CutOff is how long none of its coordinators has reached another region that was reporting.
+	CutOff map[string]time.Duration
+	// Healthy is how long it has been reporting, not failing, and connected in both directions to the observer.
+	Healthy time.Duration
+}
+
+func (h *Health) isSilent() bool {
+	return h.Silent >= RestartingFor || h.Silent >= SilentFor && !h.Restarting
+}
+
+// all is false for a region without reports.
+func (h *Health) all(holds func(Report) bool) bool {
+	return len(h.Reports) > 0 && !slices.ContainsFunc(h.Reports, func(r Report) bool { return !holds(r) })
+}
+
+// Detector keeps one observer's timers. The zero value is ready. It is not safe for concurrent use.
+type Detector struct {
+	beats   map[string]beat
+	regions map[string]Health
+}
+
+type beat struct {
+	number uint64
+	age    time.Duration
+}
+
+// Age returns how long a member's report has not changed.
+func (d *Detector) Age(member string) time.Duration { return d.beats[member].age }
+
+// Observe takes a linearizable reading of all reports, and the time since the previous one. self is the observer's region.
+func (d *Detector) Observe(self string, regions []string, reports []Report, elapsed time.Duration) []Health {
+	if elapsed > longestGap {
+		*d, elapsed = Detector{}, 0
+	}
+	elapsed = max(elapsed, time.Nanosecond)
+	beats := map[string]beat{}
+	for _, r := range reports {
+		last, isKnown := d.beats[r.Member]
+		beats[r.Member] = beat{r.Beat, lasting(isKnown && last.number == r.Beat, last.age, elapsed)}
+	}
+	d.beats = beats
+
+	now := map[string]Health{}
+	for _, name := range regions {
+		now[name] = d.gather(name, reports, elapsed)
+	}
+	for name, h := range now {
+		for other := range maps.Keys(now) {
+			isCutOff := len(now[other].Reports) > 0 && h.all(func(r Report) bool { return slices.Contains(r.Unreachable, other) })
+			h.CutOff[other] = lasting(isCutOff, d.regions[name].CutOff[other], elapsed)
+		}
+	}
+	all := make([]Health, len(regions))
+	for i, name := range regions {
+		h := now[name]
+		isHealthy := len(h.Reports) > 0 && h.Failing == 0 && h.CutOff[self] == 0 && now[self].CutOff[name] == 0
+		h.Healthy = lasting(isHealthy, d.regions[name].Healthy, elapsed)
+		now[name], all[i] = h, h
+	}
+	d.regions = now
+	return all
+}
+
+func (d *Detector) gather(region string, reports []Report, elapsed time.Duration) Health {
+	last := d.regions[region]
+	h := Health{Name: region, Silent: last.Silent + elapsed, CutOff: map[string]time.Duration{}}
+	for _, r := range reports {
+		age := d.Age(r.Member)
+		if r.Region != region {
+			continue
+		}
+		if age <= h.Silent {
+			h.Silent, h.Restarting = age, r.Stopping
+		}
+		if age < SilentFor && !r.Stopping {
+			h.Reports = append(h.Reports, r)
+		}
+	}
+	slices.SortFunc(h.Reports, func(a, b Report) int { return cmp.Compare(a.Member, b.Member) })
+	h.Failing = lasting(h.all(func(r Report) bool { return r.FailingStore != "" || r.FailingService != "" }), last.Failing, elapsed)
+	return h
+}
+
+// lasting returns how long a condition has held.
+func lasting(holds bool, before, elapsed time.Duration) time.Duration {
+	if !holds {
+		return 0
+	}
+	return before + elapsed
+}
+
+// covers reports whether the reports about these owners together list every slot.
+func covers(regions []Health, owners *slot.Map, listed func(Report) []int) bool {
+	slots, sum := map[int]bool{}, EpochSum(owners)
+	for _, h := range regions {
+		for _, r := range h.Reports {
+			for _, n := range listed(r) {
+				if r.EpochSum == sum {
+					slots[n] = true
+				}
+			}
+		}
+	}
+	return len(slots) == slot.Count
+}

@@ -1,0 +1,112 @@
+// Package survival decides what the coordinators do under lockstep serve --survive region. It does no I/O, and reads no clock.
+//
+// A failover loses nothing, because:
+//  1. While the roster is On and every slot is strict, each decision is in the arbiter before it takes effect.
+//  2. The arbiter keeps a decision until every region that is not Out has it in its journal.
+//  3. A region becomes Current only after it has reached the heads that were read while it was Joining.
+//  4. Only a Current region takes slots, only from one that is Out, and each of its writes compares the roster.
+//
+// Durations only choose when a step is tried. A false suspicion costs a pause.
+package survival
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// The roster's row in the arbiter.
+const (
+	Table     = "survival"
+	RosterKey = "roster"
+)
+
+// Phase says how far a deployment has entered the mode. The texts are stored.
+type Phase string
+
+const (
+	// Off is also the phase of a deployment without a roster.
+	Off Phase = ""
+	// Entering means that slots are being made strict, and that earlier transactions may be open or unreplicated.
+	Entering Phase = "entering"
+	// On means that all earlier transactions have finished in every journal.
+	On Phase = "on"
+)
+
+// State says whether a region may be promoted. The texts are stored.
+type State string
+
+const (
+	// Out means that the region may lack commits. It is also the state of a region that the roster does not list.
+	Out State = ""
+	// Joining means that it has recovered, and is catching up.
+	Joining State = "joining"
+	// Current means that its journal and the arbiter together have every commit.
+	Current State = "current"
+)
+
+func (s State) String() string {
+	if s == Out {
+		return "out"
+	}
+	return string(s)
+}
+
+// Member is a region's entry in the roster.
+type Member struct {
+	State State `json:"state,omitempty"`
+	// Displaced means that its slots were failed over, and have not been failed back.
+	Displaced bool `json:"displaced,omitempty"`
+	// Failovers counts those since it was last stable. It lengthens the wait before a failback.
+	Failovers int `json:"failovers,omitempty"`
+}
+
+// Roster is stored as JSON, and changes only by comparison with its revision. It is never changed in place.
+type Roster struct {
+	Phase   Phase             `json:"phase,omitempty"`
+	Regions map[string]Member `json:"regions,omitempty"`
+}
+
+func (r Roster) with(region string, m Member) *Roster {
+	changed := Roster{Phase: r.Phase, Regions: map[string]Member{}}
+	maps.Copy(changed.Regions, r.Regions)
+	changed.Regions[region] = m
+	return &changed
+}
+
+// IsOut reports whether decisions may be trimmed, and account definitions acknowledged, without a region.
+func (r Roster) IsOut(region string) bool { return r.Phase == On && r.Regions[region].State == Out }
+
+// CheckTakeover fails unless a failover would lose nothing. Any slot can debit any account, so all of them must be strict.
+func (r Roster) CheckTakeover(from, to string, owners *slot.Map) error {
+	switch {
+	case r.Phase != On || !AllStrict(owners):
+		return errors.New("the deployment is not protected, so a region may have commits that the arbiter lacks")
+	case r.Regions[to].State != Current:
+		return fmt.Errorf("region %s is %s, so it may lack commits", to, r.Regions[to].State)
+	case !r.IsOut(from):
+		return fmt.Errorf("region %s is %s", from, r.Regions[from].State)
+	}
+	return nil
+}
+
+// AllStrict reports whether every slot is strict.
+func AllStrict(owners *slot.Map) bool {
+	return !slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return !o.Strict })
+}
+
+// AnyStrict reports whether some slot is strict.
+func AnyStrict(owners *slot.Map) bool {
+	return slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Strict })
+}
+
+// EpochSum identifies the epochs of all slots, because none of them ever falls.
+func EpochSum(owners *slot.Map) (sum uint64) {
+	for n := range owners {
+		sum += uint64(owners[n].Epoch)
+	}
+	return sum
+}
