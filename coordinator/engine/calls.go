@@ -64,8 +64,9 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 			call.WasTried = b.Try != "" && b.One.Status == txn.OpDone
 			call.mutate(s, i)
 		}
-		if s.Mode == txn.ModeTCC && !b.Message && inv.Op != txn.OpCancel && c.isRecovering(e.slot.n) {
-			call.Branches = branchList(s)
+		if s.Mode == txn.ModeTCC && !b.Message && inv.Op != txn.OpCancel {
+			mayBeHeldAgain := inv.Op == txn.OpConfirm && inv.Attempt > 1 && b.Try == "" // Its client may have repeated the try.
+			call.Rerun = c.isRecovering(e.slot.n) || mayBeHeldAgain
 		}
 		if b.UseResults {
 			for _, j := range b.After {

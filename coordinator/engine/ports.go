@@ -230,8 +230,8 @@ type Call struct {
 	OnlyResolve bool
 	// ByName is the address at which a cancel ends its hold without a payload, or "".
 	ByName string
-	// Branches is the value of the header Lockstep-Branches, or "".
-	Branches string
+	// Rerun is the header Lockstep-Rerun: an earlier run or attempt may have posted the branch of this try or confirm.
+	Rerun bool
 	// Repeat is set for a try while its slot is recovering from a failover. It is the transaction, which may repeat a lost one.
 	Repeat *txn.State
 	// WasTried means that the coordinator's own try has succeeded. An alias of a replicated participant refuses such a try.

@@ -32,11 +32,11 @@ func commitOne(isRecovering bool) (c *Core, all Output) {
 	return c, all
 }
 
-func TestAConfirmListsItsBranchesOnlyDuringARecovery(t *testing.T) {
+func TestAConfirmIsMarkedAsARerunDuringARecovery(t *testing.T) {
 	t.Parallel()
-	for isRecovering, want := range map[bool]string{true: "01", false: ""} {
-		if _, out := commitOne(isRecovering); len(out.Calls) != 2 || out.Calls[1].Branches != want {
-			t.Errorf("recovering=%v: the last of %d calls does not list %q", isRecovering, len(out.Calls), want)
+	for _, isRecovering := range []bool{true, false} {
+		if _, out := commitOne(isRecovering); len(out.Calls) != 2 || out.Calls[1].Rerun != isRecovering {
+			t.Errorf("recovering=%v: the last of %d calls has the wrong mark", isRecovering, len(out.Calls))
 		}
 	}
 }

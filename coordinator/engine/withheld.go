@@ -3,8 +3,6 @@ package engine
 import (
 	"context"
 	"errors"
-	"net/url"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
@@ -112,20 +110,4 @@ func (r *Runner) Withheld(ctx context.Context) (map[txn.Gid][]txn.Branch, error)
 		return nil, err
 	}
 	return out, nil
-}
-
-// maxBranchListBytes keeps the header within the limits of servers and proxies.
-const maxBranchListBytes = 4096
-
-// branchList lets a participant recognize that a request differs from the one that a failed region has committed under its gid.
-// It returns "" if the list is too long.
-func branchList(s *txn.State) string {
-	ids := make([]string, len(s.Branches))
-	for i := range s.Branches {
-		ids[i] = url.QueryEscape(string(s.Branches[i].ID))
-	}
-	if list := strings.Join(ids, ","); len(list) <= maxBranchListBytes {
-		return list
-	}
-	return ""
 }

@@ -370,7 +370,7 @@ func memberOf(c *engine.Call, claim string) (*batchpb.BranchCall, error) {
 
 // headersOf are a member's headers: the client's, and what a participant must know of the transaction.
 func headersOf(c *engine.Call, claim string) map[string]string {
-	clean := !c.Global && c.BegunMark() == "" && c.Branches == "" && !c.Unregistered && claim == ""
+	clean := !c.Global && c.BegunMark() == "" && !c.Rerun && !c.Unregistered && claim == ""
 	for k := range c.Headers {
 		clean = clean && !ours(k)
 	}

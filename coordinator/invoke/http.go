@@ -114,8 +114,8 @@ func said(c *engine.Call, set func(k, v string)) {
 	if begun := c.BegunMark(); begun != "" {
 		set(protocol.BegunHeader, begun)
 	}
-	if c.Branches != "" {
-		set(protocol.BranchesHeader, c.Branches)
+	if c.Rerun {
+		set(protocol.RerunHeader, "true")
 	}
 	if c.Unregistered {
 		set(protocol.UnregisteredHeader, "true")
@@ -125,7 +125,7 @@ func said(c *engine.Call, set func(k, v string)) {
 // ours says that a header is the coordinator's to set: a client's never takes its place.
 func ours(name string) bool {
 	return strings.EqualFold(name, headerDurability) || strings.EqualFold(name, headerSuspense) || strings.EqualFold(name, headerRepair) || strings.EqualFold(name, storecheck.Header) ||
-		strings.EqualFold(name, protocol.UnregisteredHeader) || strings.EqualFold(name, protocol.BegunHeader) || strings.EqualFold(name, protocol.BranchesHeader)
+		strings.EqualFold(name, protocol.UnregisteredHeader) || strings.EqualFold(name, protocol.BegunHeader) || strings.EqualFold(name, protocol.RerunHeader)
 }
 
 // account is the account's slot and its epoch; the transaction's own where nobody has resolved the call.

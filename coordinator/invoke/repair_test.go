@@ -26,7 +26,7 @@ func TestOnlyTheCoordinatorListsATransactionsBranches(t *testing.T) {
 	if got := headersOf(&engine.Call{Headers: forged}, ""); len(got) != 0 {
 		t.Errorf("a client's header has passed: %v", got)
 	}
-	if got := headersOf(&engine.Call{Branches: "01,02"}, ""); got["Lockstep-Branches"] != "01,02" {
+	if got := headersOf(&engine.Call{Rerun: true}, ""); got["Lockstep-Rerun"] != "true" {
 		t.Errorf("a try has %v", got)
 	}
 }

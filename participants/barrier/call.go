@@ -124,8 +124,8 @@ type Call struct {
 	ChecksRepeats bool
 	// BegunMillis is the Unix time at which the transaction of a confirm, an apply or a hold began, or 0 if that is unknown.
 	BegunMillis int64
-	// Branches is the value of the header Lockstep-Branches, or "".
-	Branches string
+	// Rerun is the header Lockstep-Rerun: an earlier run or attempt may have posted the branch of this try or confirm.
+	Rerun bool
 	// Unreplicable means that no coordinator will copy the call's effect to other regions.
 	// A database that is registered as replicated refuses it, unless it only undoes an earlier call.
 	Unreplicable bool
@@ -292,7 +292,7 @@ func parse(identity func(string) string, prefix string, header func(string) stri
 		Repair:    header(HeaderRepair) == "true",
 		Resent:    header(HeaderRepair) == "resent",
 
-		Branches:     header(protocol.BranchesHeader),
+		Rerun:        header(protocol.RerunHeader) == "true",
 		Unreplicable: header(protocol.UnregisteredHeader) == "true",
 	}
 	if err := c.ReadBegun(header(protocol.BegunHeader)); err != nil {

@@ -144,8 +144,8 @@ func readHeaders(call *barrier.Call, headers map[string]string) error {
 			call.Repair, call.Resent = value == "true", value == "resent"
 		case protocol.BegunHeader:
 			errs = append(errs, call.ReadBegun(value))
-		case protocol.BranchesHeader:
-			call.Branches = value
+		case protocol.RerunHeader:
+			call.Rerun = value == "true"
 		case protocol.UnregisteredHeader:
 			call.Unreplicable = value == "true"
 		case storecheck.Header:

@@ -34,7 +34,7 @@ func (a *account) try(ctx context.Context, call *barrier.Call, e entry) error {
 	if err := a.requireNotCompacted(ctx, call, e); err != nil {
 		return err
 	}
-	if err := cmp.Or(a.requireUncommitted(call), a.requirePostedListed(call)); err != nil {
+	if err := a.requireUncommitted(call); err != nil {
 		return err
 	}
 	if err := a.requireVerified(ctx); err != nil {

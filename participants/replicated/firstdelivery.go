@@ -16,7 +16,7 @@ import (
 //  2. Every posting but a first delivery raises the record's Revision to at least its label: a confirm at a former home,
 //     a takeover, a settlement, a repair, a recovery, and a copy. A first delivery with a higher label has therefore not been posted here.
 //  3. A gid has two labels only if a failover has lost its first record. The coordinator marks those deliveries as resent; see posting.DeliveryOf.
-//     At the home, the tries and confirms of the second run have Lockstep-Branches.
+//     At the home, the tries and confirms of the second run have Lockstep-Rerun.
 //  4. Only one coordinator of a region sends a first delivery; see record.Event.IsNew.
 //  5. An apply without a label proves nothing, and is always checked.
 //
@@ -71,7 +71,7 @@ func (b *batch) markRepeats(calls []wholebatch.Call, wanted []entry) {
 // mayRepeatWithoutEntry leaves out repairs, which read the history themselves and are never deferred.
 func mayRepeatWithoutEntry(call *barrier.Call) bool {
 	if !call.Apply {
-		return call.Branches != ""
+		return call.Rerun
 	}
 	return call.Resent || !call.Repair && call.BegunMillis == 0
 }
@@ -82,7 +82,7 @@ func mayRepeatHeld(call *barrier.Call, hold entry, isOvertaken bool) bool {
 	if call.BegunMillis == 0 { // A slot in its first epoch has lost no record.
 		return call.Apply || call.Fence.Epoch >= 2*barrier.RegionsFrom
 	}
-	return hold.ByClient && (call.Branches != "" || call.Repair || call.Resent && isOvertaken)
+	return hold.ByClient && (call.Rerun || call.Repair || call.Resent && isOvertaken)
 }
 
 func (a *account) mark(label int64) { a.Revision = max(a.Revision, label) }

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/url"
 	"slices"
-	"strings"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/region/plans"
@@ -172,21 +170,6 @@ func (b *batch) requireUncommitted(call *barrier.Call) error {
 	for k, e := range b.entries {
 		if k.Gid == call.Gid && e.State == posted && !e.damaged {
 			return fmt.Errorf("%w: transaction %s is already committed without branch %s", barrier.ErrInvalid, call.Gid, call.BranchID)
-		}
-	}
-	return nil
-}
-
-// requirePostedListed fails a new hold if a failed region has committed the gid with a branch that this request lacks. Both would be
-// posted. It is no refusal, because that would prove that nobody has committed the gid.
-func (b *batch) requirePostedListed(call *barrier.Call) error {
-	if call.Branches == "" {
-		return nil
-	}
-	listed := strings.Split(call.Branches, ",")
-	for k, e := range b.entries {
-		if k.Gid == call.Gid && e.State == posted && !e.damaged && !slices.Contains(listed, url.QueryEscape(k.Branch)) {
-			return fmt.Errorf("%w: transaction %s has posted branch %s before a failover; repeat the original request", barrier.ErrInvalid, call.Gid, k.Branch)
 		}
 	}
 	return nil

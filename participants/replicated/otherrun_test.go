@@ -43,20 +43,6 @@ func TestAReturnedCommitReplacesTheHoldOfAnAlteredRepeat(t *testing.T) {
 	})
 }
 
-func TestARepeatWithoutAPostedBranchGetsNoHold(t *testing.T) {
-	withReplacedRows(t, func(t *testing.T, east, _ *site) {
-		east.do("g", 10, "try", "confirm")
-		call := func(branches string) error {
-			try := east.identity("g", "try")
-			try.BranchID, try.Branches = "03", branches
-			return east.p.Call(t.Context(), "/spend/try", try, payload(5))
-		}
-		wantError(t, call("02,03"), http.StatusBadRequest, "repeat the original request")
-		must(t, call("01,03"))
-		east.want(985, 5, 10)
-	})
-}
-
 func TestAnOperatorRemovesAPostingOnlyFromAReplica(t *testing.T) {
 	withReplacedRows(t, func(t *testing.T, east, west *site) {
 		for s, want := range map[*site]credits{east: withPosting, west: withoutBranch} {

@@ -41,7 +41,7 @@ func settling(x *exploration) error {
 
 func byClient(c *barrier.Call)     { c.Fence, c.Account = barrier.Fence{}, barrier.Fence{} }
 func byOlderRelease(*barrier.Call) {}
-func inRecovery(c *barrier.Call)   { c.Branches = "01" }
+func inRecovery(c *barrier.Call)   { c.Rerun = true }
 func begunLater(c *barrier.Call)   { c.BegunMillis = begunMillis + time.Hour.Milliseconds() }
 
 func TestNoSenderPostsABranchAgainAfterItsRowsAreLost(t *testing.T) {

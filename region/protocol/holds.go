@@ -9,9 +9,8 @@ const (
 	UnregisteredHeader = "Lockstep-Unregistered"
 	// BegunHeader accompanies every confirm and apply, and Lockstep-Repair. It has the Unix time in milliseconds at which the transaction began.
 	BegunHeader = "Lockstep-Begun"
-	// BranchesHeader accompanies a coordinator's try while its slot is recovering. It has the transaction's branch ids, each
-	// escaped as in a query, separated by commas.
-	BranchesHeader = "Lockstep-Branches"
+	// RerunHeader is true on a try or a confirm whose branch an earlier run or attempt may have posted.
+	RerunHeader = "Lockstep-Rerun"
 )
 
 // Change is what a branch's try and confirm together add to a conserved quantity.
