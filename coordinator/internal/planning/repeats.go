@@ -109,7 +109,7 @@ func (c comparison) alteration(s *txn.State) error {
 	for _, h := range c {
 		for _, id := range h.answer.Posted {
 			if !hasBranch(s, id) || c.isMoved(id) || slices.Contains(h.answer.Differing, id) {
-				return fmt.Errorf("%s has posted branch %q before a failover, and this request lacks or alters it; repeat the original request", h.participant.Name, id)
+				return fmt.Errorf("%s has posted branch %q before a failover, and this request lacks or alters it; the recovery of the failed region posts the original", h.participant.Name, id)
 			}
 		}
 	}
