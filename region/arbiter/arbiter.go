@@ -38,6 +38,7 @@ const (
 	epochPrefix   = Prefix + "epoch/"
 	sealPrefix    = Prefix + "seal/"
 	decPrefix     = Prefix + "dec/"
+	openPrefix    = Prefix + "open/"
 	genPrefix     = Prefix + "decgen/"
 	tablePrefix   = Prefix + "table/"
 )

@@ -183,7 +183,7 @@ type decided struct {
 	err  error
 }
 
-// sharedMax bounds the decisions of one transaction: three compares at most and one write each, and 1 MiB together.
+// sharedMax bounds the decisions of one transaction: three compares at most and two writes each, and 1 MiB together.
 const (
 	sharedMax      = 40
 	sharedBytesMax = 1 << 20
@@ -266,7 +266,7 @@ func (b *batcher) shared(batch []*deciding) bool {
 		}
 		key := decKey(w.d.Slot, w.d.Gid)
 		cmps = append(cmps, clientv3.Compare(clientv3.CreateRevision(key), "=", 0))
-		ops = append(ops, clientv3.OpPut(key, string(w.d.Body)))
+		ops = append(ops, clientv3.OpPut(key, string(w.d.Body)), clientv3.OpDelete(openKey(w.d.Slot, w.d.Gid)))
 	}
 	ctx, cancel := context.WithTimeout(batch[0].ctx, attemptTimeout)
 	defer cancel()
@@ -282,16 +282,25 @@ func (b *batcher) shared(batch []*deciding) bool {
 
 // decide repeats one decision until its outcome is certain.
 func (a *Arbiter) decide(ctx context.Context, d Decision) ([]byte, error) {
+	stands, err := a.unlessDecided(ctx, d, clientv3.OpPut(decKey(d.Slot, d.Gid), string(d.Body)), clientv3.OpDelete(openKey(d.Slot, d.Gid)))
+	if stands == nil && err == nil {
+		return d.Body, nil
+	}
+	return stands, err
+}
+
+// unlessDecided makes writes under the conditions of a decision. If one is stored already, it returns that instead.
+func (a *Arbiter) unlessDecided(ctx context.Context, d Decision, writes ...clientv3.Op) ([]byte, error) {
 	key := decKey(d.Slot, d.Gid)
 	resp, err := a.settle(ctx, func(t clientv3.Txn) clientv3.Txn {
 		cmps := append(conditions(d.Slot, d.Epoch, d.Generation), clientv3.Compare(clientv3.CreateRevision(key), "=", 0))
-		return t.If(cmps...).Then(clientv3.OpPut(key, string(d.Body))).Else(clientv3.OpGet(key), clientv3.OpGet(epochKey(d.Slot)))
+		return t.If(cmps...).Then(writes...).Else(clientv3.OpGet(key), clientv3.OpGet(epochKey(d.Slot)))
 	})
 	if err != nil {
 		return nil, fmt.Errorf("decide %q: %w", d.Gid, err)
 	}
 	if resp.Succeeded {
-		return d.Body, nil
+		return nil, nil
 	}
 	if kvs := resp.Responses[0].GetResponseRange().GetKvs(); len(kvs) > 0 {
 		return kvs[0].Value, nil

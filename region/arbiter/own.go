@@ -32,7 +32,16 @@ func (a *Arbiter) Change(ctx context.Context, changes ...Change) error {
 // ChangeUnder is Change on the condition that a row of a table has the Rev given; its Value is not looked at. ErrChanged also where it has
 // another one.
 func (a *Arbiter) ChangeUnder(ctx context.Context, row In, changes ...Change) error {
-	return a.change(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(tablePrefix+row.Table+"/"+row.Key), "=", row.Rev)}, changes)
+	return a.ChangeUnderAll(ctx, []In{row}, changes...)
+}
+
+// ChangeUnderAll is ChangeUnder for several rows.
+func (a *Arbiter) ChangeUnderAll(ctx context.Context, rows []In, changes ...Change) error {
+	var cmps []clientv3.Cmp
+	for _, row := range rows {
+		cmps = append(cmps, clientv3.Compare(clientv3.ModRevision(tablePrefix+row.Table+"/"+row.Key), "=", row.Rev))
+	}
+	return a.change(ctx, cmps, changes)
 }
 
 // MaxChanges is the most changes in one call. Each takes up to three of the 128 operations that etcd allows in a transaction.
@@ -46,8 +55,8 @@ func (a *Arbiter) change(ctx context.Context, cmps []clientv3.Cmp, changes []Cha
 	changes = reused(changes)
 	var ops, reads []clientv3.Op
 	for _, c := range changes {
-		cmps = append(cmps, clientv3.Compare(clientv3.Value(ownKey(c.Slot)), "=", mustJSON(c.From)))
-		ops = append(ops, clientv3.OpPut(ownKey(c.Slot), mustJSON(c.To)))
+		cmps = append(cmps, clientv3.Compare(clientv3.Value(ownKey(c.Slot)), "=", encodeOwner(c.From)))
+		ops = append(ops, clientv3.OpPut(ownKey(c.Slot), encodeOwner(c.To)))
 		if c.To.Epoch != c.From.Epoch {
 			if c.To.Epoch < c.From.Epoch {
 				return fmt.Errorf("slot %d: epoch %d after %d", c.Slot, c.To.Epoch, c.From.Epoch)
@@ -68,7 +77,7 @@ func (a *Arbiter) change(ctx context.Context, cmps []clientv3.Cmp, changes []Cha
 	}
 	for i, r := range resp.Responses {
 		kvs := r.GetResponseRange().GetKvs()
-		if len(kvs) == 0 || string(kvs[0].Value) != mustJSON(changes[i].To) {
+		if len(kvs) == 0 || string(kvs[0].Value) != encodeOwner(changes[i].To) {
 			stands := "nothing"
 			if len(kvs) > 0 {
 				stands = string(kvs[0].Value)
@@ -113,7 +122,7 @@ func put(m *slot.Map, key string, value []byte) error {
 		return fmt.Errorf("the arbiter's key %s names no slot", key)
 	}
 	var o slot.Owner // a field that is not there says nothing: what stood in the map before is gone
-	if err := json.Unmarshal(value, &o); err != nil {
+	if err := DecodeOwner(value, &o); err != nil {
 		return fmt.Errorf("the owner of slot %d: %w", n, err)
 	}
 	m[n] = o

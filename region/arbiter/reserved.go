@@ -2,7 +2,6 @@ package arbiter
 
 import (
 	"bytes"
-	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -18,7 +17,7 @@ import (
 var (
 	operatorServices = []string{"/etcdserverpb.KV/", "/etcdserverpb.Lease/", "/etcdserverpb.Maintenance/"}
 	operatorKeys     = []string{epochPrefix, sealPrefix, tablePrefix, Prefix + "probe", Prefix + "stirred"}
-	reservedTables   = []string{tablePrefix + "approval/", tablePrefix + "hold-waiver/", tablePrefix + "participant/", tablePrefix + "participant-tenants/", tablePrefix + "signed-out/", tablePrefix + "stores/", tablePrefix + "stores-reset/"}
+	reservedTables   = []string{tablePrefix + "approval/", tablePrefix + "hold-waiver/", tablePrefix + "participant/", tablePrefix + "participant-tenants/", tablePrefix + "signed-out/", tablePrefix + "stores/", tablePrefix + "stores-reset/", tablePrefix + "survival/"}
 )
 
 const forceFailover = "force a failover or change its recovery"
@@ -92,10 +91,10 @@ func isHandoverStep(key, value []byte, given []*pb.Compare) bool {
 		return bytes.Equal(c.GetKey(), key) && len(c.GetRangeEnd()) == 0 && c.GetTarget() == pb.Compare_VALUE && c.GetResult() == pb.Compare_EQUAL
 	})
 	var from, to slot.Owner
-	if i < 0 || json.Unmarshal(given[i].GetValue(), &from) != nil || json.Unmarshal(value, &to) != nil {
+	if i < 0 || DecodeOwner(given[i].GetValue(), &from) != nil || DecodeOwner(value, &to) != nil {
 		return false
 	}
-	planned := from.Lost == 0 && to.Lost == 0 && (to.Status == slot.Active || to.Status == slot.Draining)
+	planned := from.Strict == to.Strict && from.Lost == 0 && to.Lost == 0 && (to.Status == slot.Active || to.Status == slot.Draining)
 	return planned && (to.Region == from.Region || from.Status == slot.Sealed && to.Region == from.To)
 }
 

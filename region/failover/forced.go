@@ -22,6 +22,8 @@ const (
 	MaySpend Evidence = "may-spend"
 	// Rehearsed: the region lives and hears of it; a drill.
 	Rehearsed Evidence = "drill"
+	// Epoch means that every decision is global, so the new epochs alone fence the region; see package survival.
+	Epoch Evidence = "epoch"
 )
 
 // Loss is what a forced failover's consent is about: part of the plan, and so of its hash.
@@ -46,7 +48,7 @@ func (p *Plan) checkLoss() error {
 		return fmt.Errorf("loss: only valid for a forced failover")
 	case l == nil:
 		return nil
-	case !slices.Contains([]Evidence{Power, Network, Quota, MaySpend, Rehearsed}, l.Evidence):
+	case !slices.Contains([]Evidence{Power, Network, Quota, MaySpend, Rehearsed, Epoch}, l.Evidence):
 		return fmt.Errorf("fenced-by: %q must be power, network, quorum or quota", l.Evidence)
 	case !slices.Contains([]slot.Policy{slot.Block, slot.Limit, slot.Allow}, l.Risk.Policy):
 		return fmt.Errorf("at-risk: %q must be block, limit or allow", l.Risk.Policy)
@@ -54,6 +56,8 @@ func (p *Plan) checkLoss() error {
 		return fmt.Errorf("cap: %d; limit requires a positive amount in minor units", l.Risk.Cap)
 	case l.Risk.Policy != slot.Limit && l.Risk.Cap != 0:
 		return fmt.Errorf("cap: %d; only valid with limit", l.Risk.Cap)
+	case l.Risk.Complete != (l.Evidence == Epoch):
+		return fmt.Errorf("fenced-by: a failover is complete only if its evidence is epoch")
 	case len(l.Epochs) != len(p.Slots):
 		return fmt.Errorf("epochs: %d for %d slots", len(l.Epochs), len(p.Slots))
 	}

@@ -10,7 +10,7 @@ func (m *Map) AtRisk() map[int][]int {
 			continue
 		}
 		for _, loss := range o.Failovers() {
-			if failed := loss.Epoch.Region(); unrecovered[failed] {
+			if failed := loss.Epoch.Region(); unrecovered[failed] && !loss.Risk.Complete {
 				out[failed] = append(out[failed], n)
 			}
 		}

@@ -8,6 +8,7 @@
 package conduct
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -456,10 +457,17 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 		changes = append(changes, arbiter.Change{Slot: n, From: from, To: next})
 	}
 	// A tool that slept between the two writes is not to do what was aborted meanwhile.
-	under := arbiter.In{Table: opTable, Row: arbiter.Row{Key: runKey(s.Run.Plan.ID), Rev: c.rev}}
+	under := []arbiter.In{{Table: opTable, Row: arbiter.Row{Key: runKey(s.Run.Plan.ID), Rev: c.rev}}}
+	if plan := &s.Run.Plan; len(changes) > 0 && plan.Loss != nil && plan.Loss.Risk.Complete {
+		roster, row, err := c.Arbiter.Roster(ctx)
+		if err = cmp.Or(err, roster.CheckTakeover(plan.From, plan.To, owners)); err != nil {
+			return s.Run, err
+		}
+		under = append(under, row)
+	}
 	var g errgroup.Group
 	for part := range slices.Chunk(changes, arbiter.MaxChanges) {
-		g.Go(func() error { return c.Arbiter.ChangeUnder(ctx, under, part...) })
+		g.Go(func() error { return c.Arbiter.ChangeUnderAll(ctx, under, part...) })
 	}
 	if err := g.Wait(); err != nil {
 		return s.Run, err

@@ -24,6 +24,10 @@ type Known struct {
 	Records [][]byte
 	// Decisions are the closed transactions in the arbiter, by gid.
 	Decisions map[txn.Gid][]byte
+	// Open are the undecided records in the arbiter, by gid. Each has every branch that was acknowledged.
+	Open map[txn.Gid][]byte
+	// Complete means that every decision of the lost epoch is in the arbiter or the journal.
+	Complete bool
 	// Finished says that the journal has a transaction's finish.
 	Finished func(txn.Gid) (bool, error)
 	// Ended: the owner had written the end of the epoch that was lost, and everything up to it is known: what is not decided
@@ -79,7 +83,32 @@ func Drive(k Known) ([][]byte, error) {
 			return nil, err
 		}
 	}
+	for _, gid := range slices.Sorted(maps.Keys(k.Open)) {
+		if done, err := k.Finished(gid); err != nil {
+			return nil, err
+		} else if done || seen[gid] {
+			continue
+		}
+		tx, err := k.settleOpen(gid)
+		if err == nil {
+			err = keep(tx)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
 	return out, nil
+}
+
+func (k *Known) settleOpen(gid txn.Gid) (*record.Tx, error) {
+	tx, err := record.Decode(k.Open[gid])
+	if err != nil {
+		return nil, fmt.Errorf("the arbiter's open record of %q: %w", string(gid), err)
+	}
+	if tx.State.Mode == txn.ModeMsg { // Its sender may have committed its own part, so only the check-back can decide.
+		return tx, nil
+	}
+	return k.settleUndecided(tx)
 }
 
 // settle says what becomes of a transaction whose record is known.
@@ -94,7 +123,15 @@ func (k *Known) settle(tx *record.Tx) (*record.Tx, error) {
 	if k.Ended {
 		return tx, nil
 	}
-	if s.Opt.Durability == txn.Global && s.Epoch >= k.RestoredEpoch {
+	if k.Open[s.Gid] != nil { // Branches may have been registered since it was carried.
+		return k.settleOpen(s.Gid)
+	}
+	return k.settleUndecided(tx)
+}
+
+func (k *Known) settleUndecided(tx *record.Tx) (*record.Tx, error) {
+	s := &tx.State
+	if k.Complete || s.Opt.Durability == txn.Global && s.Epoch >= k.RestoredEpoch {
 		return Aborted(tx, k.AtMillis)
 	}
 	s.InDoubt = true
