@@ -55,8 +55,13 @@ type Config struct {
 	RegionsFile      string   `help:"YAML file with the addresses of the arbiter and all regions. Enables multi-region mode. --context is an alias." aliases:"context" placeholder:"FILE" group:"Regions"`
 	ArbiterEndpoints []string `help:"Client addresses of the arbiter's members. Overrides the regions file." placeholder:"HOST:PORT" group:"Regions"`
 	Durability       string   `help:"Default durability of decisions: regional, or global (survives the loss of the region; requires --regions-file)." default:"regional" group:"Regions"`
-	LogLevel         string   `help:"Log level: debug, info, warn or error." default:"info" group:"General"`
-	LogJson          bool     `name:"log-json" help:"Write logs as JSON instead of text." group:"General"`
+
+	Survive          string        `help:"With the value region, every decision is global, and the coordinators fail a region over and back by themselves. Set it on all of them. See docs/survive-region.md." placeholder:"region" group:"Regions"`
+	FailbackAfter    time.Duration `help:"With --survive region: how long a region that has rejoined must be healthy before it gets its slots back." default:"60s" group:"Regions"`
+	ArbiterBudgetMib int64         `help:"With --survive region: the arbiter keeps the decisions that a failed region lacks until it uses so many MiB. 0 means until it is full." default:"512" group:"Regions"`
+
+	LogLevel string `help:"Log level: debug, info, warn or error." default:"info" group:"General"`
+	LogJson  bool   `name:"log-json" help:"Write logs as JSON instead of text." group:"General"`
 
 	MaxUnreplicatedAge time.Duration `help:"Limit the data that a failover can lose. If a commit has not reached another live region within this time, new transactions use global durability or get 503. At least 5s; 0 means no limit." default:"0s" group:"Regions"`
 

@@ -7,6 +7,7 @@ import (
 )
 
 func (c *Config) checkRequestRules(bad func(key, format string, args ...any)) {
+	c.checkSurvival(bad)
 	if !slices.Contains([]string{"", "fenced", "refuse", "allow"}, c.MissingTry) {
 		bad("missing-try", "%q is not fenced, refuse or allow", c.MissingTry)
 	}

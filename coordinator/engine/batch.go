@@ -83,7 +83,7 @@ func (c *Core) fill(w *Writing, hs *heldSlot, head *record.Head, size int) int {
 		if len(w.items)+len(w.slots)+2 > c.lim.BatchOps {
 			break
 		}
-		if e.global() {
+		if e.global() || c.mustKeepOpen(e) {
 			e.queued, e.noted = false, false
 			c.unsaved--
 			taken++

@@ -1,6 +1,7 @@
 package engine
 
 import (
+	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -84,6 +85,9 @@ type Core struct {
 
 	// recovering reports whether a failed region may have unknown decisions in a slot. It is nil without regions.
 	recovering func(n int) bool
+	// strict and orphans are nil without regions; see strict.go.
+	strict  func(n int) bool
+	orphans orphanFinder
 }
 
 // heldSlot is a slot that this process holds or is about to hold.
@@ -135,6 +139,8 @@ type entry struct {
 	timer             timer
 	// original is the failed region's record of a transaction that was rebuilt from its participants. It is not stored.
 	original *txn.State
+	// keptOpen counts the branches that this holder has stored in the arbiter before the decision.
+	keptOpen int
 }
 
 // gate holds what waits for a version to be durable.
@@ -283,6 +289,9 @@ func (c *Core) Apply(at int64, p *pending) {
 			err := c.admit(mode, event)
 			if err == nil {
 				event, err = c.boundLoss(hs.n, event)
+			}
+			if refusal, ok := errors.AsType[*txn.Error](err); ok {
+				refusal.Gid = p.req.Gid
 			}
 			if err != nil {
 				p.finish(answer{err: err})

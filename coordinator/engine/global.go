@@ -36,14 +36,18 @@ func (c *Core) arbitrate(e *entry) {
 		hs.held = append(hs.held, e)
 		return
 	}
-	if err := e.tx.Close(); err != nil {
+	err := e.tx.Close()
+	d := GlobalDecision{Slot: hs.n, Gid: e.tx.State.Gid, Epoch: hs.epoch, Generation: hs.generation, Body: e.tx.Closed}
+	if err == nil && !e.tx.State.Phase.Decided() {
+		d.OpenBranches, d.OpenTerm = len(e.tx.State.Branches), hs.term
+		d.Body, err = e.tx.Encode()
+	}
+	if err != nil {
 		panic(fmt.Sprintf("encode %q: %v", e.tx.State.Gid, err)) // our own state: a bug, not input
 	}
 	e.asked = true
 	hs.deciding++
-	c.out.Decisions = append(c.out.Decisions, Deciding{Term: hs.term, GlobalDecision: GlobalDecision{
-		Slot: hs.n, Gid: e.tx.State.Gid, Epoch: hs.epoch, Generation: hs.generation, Body: e.tx.Closed,
-	}})
+	c.out.Decisions = append(c.out.Decisions, Deciding{Term: hs.term, GlobalDecision: d})
 }
 
 // Arbitrated takes the decision that stands in the arbiter.
@@ -58,6 +62,11 @@ func (c *Core) Arbitrated(at int64, d Deciding, stands []byte) {
 		return
 	}
 	e.asked = false
+	if d.OpenBranches > 0 && stands == nil {
+		e.keptOpen = d.OpenBranches
+		c.enqueue(e)
+		return
+	}
 	if string(stands) == string(e.tx.Closed) {
 		e.arbitrated = true
 		c.enqueue(e)

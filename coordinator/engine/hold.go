@@ -249,6 +249,10 @@ func (c *Core) adopt(at int64, e *entry, p *pending, ad Adopt) {
 			Phase: e.tx.State.Phase, Text: "it is known here already and was left as it is"}})
 		return
 	}
+	if c.isStrict(e.slot.n) && ad.Tx.State.Opt.Durability != txn.Global {
+		p.finish(answer{err: refuseInStrictEpoch("the import of a regional transaction")})
+		return
+	}
 	// The events are numbered here, under this slot's epoch: the bytes that came with it are not those.
 	e.tx = record.Tx{State: ad.Tx.State, Timeline: ad.Tx.Timeline}
 	e.tx.State.Gid, e.tx.State.Epoch = p.req.Gid, e.slot.epoch

@@ -11,13 +11,13 @@ import (
 // boundLoss returns the event with which a new transaction may begin: ev itself, or ev with global durability.
 // The request's digest stays as it is, so a repeat still matches.
 func (c *Core) boundLoss(n int, ev txn.Event) (txn.Event, error) {
-	if c.lagging == nil || globally(ev) {
+	if !c.isStrict(n) && (c.lagging == nil || globally(ev)) {
 		return ev, nil
 	}
 	var err error
 	switch e := ev.(type) {
 	case txn.Prepare:
-		if e.Spec.Mode == txn.ModeXA && e.Spec.Labels[CanaryLabel] != "" {
+		if isCanary(e.Spec.Mode, e.Spec.Labels) {
 			return ev, nil
 		}
 		err = c.makeGlobal(n, &e.Spec)
@@ -37,6 +37,9 @@ func (c *Core) boundLoss(n int, ev txn.Event) (txn.Event, error) {
 const CanaryLabel = "canary"
 
 func (c *Core) makeGlobal(n int, spec *txn.Spec) error {
+	if c.isStrict(n) {
+		return c.requireGlobal(spec)
+	}
 	spec.Opt.Durability = txn.Global
 	var obstacle any
 	switch {

@@ -26,6 +26,10 @@ type GlobalDecision struct {
 	Epoch      uint64
 	Generation int64
 	Body       []byte
+	// OpenBranches is 0 for a decision. Otherwise Body is an undecided record with so many branches, from the holder with OpenTerm.
+	// Regions.Decide then returns nil unless a decision is stored.
+	OpenBranches int
+	OpenTerm     Term
 }
 
 // Move is a slot that leaves this region or comes to it.
@@ -150,7 +154,8 @@ const lostPause = 100 * time.Millisecond
 // it (ADR 9). The try is made again, at the new home.
 func AfterLoss(res CallResult, owner slot.Owner) CallResult {
 	c := res.Call
-	if res.Outcome != txn.Done || c.Op != txn.OpTry || c.Mode != txn.ModeTCC || c.AccountEpoch == 0 || !owner.Forced() || uint64(owner.Epoch) <= c.AccountEpoch {
+	isAnswered := res.Outcome == txn.Done || res.Outcome == txn.Refused && owner.Strict // An unfenced home may refuse by an old balance.
+	if !isAnswered || c.Op != txn.OpTry || c.Mode != txn.ModeTCC || c.AccountEpoch == 0 || !owner.Forced() || uint64(owner.Epoch) <= c.AccountEpoch {
 		return res
 	}
 	res.Outcome, res.RetryAfter, res.Text = txn.Deferred, lostPause, "the account's home was lost before its answer came"

@@ -14,7 +14,7 @@ import (
 // recovering may lag behind the arbiter. That only delays aborts: a slot is held after its failover is known.
 func (r *Runner) recovering(n int) bool {
 	owner, _ := r.owner(n)
-	return owner.Lost != 0
+	return owner.MayLackCommits()
 }
 
 func (c *Core) isRecovering(n int) bool { return c.recovering != nil && c.recovering(n) }

@@ -47,5 +47,5 @@ func (s *Server) recovering(gid string) bool {
 		return false
 	}
 	owners := s.regions.place.Owners()
-	return owners == nil || owners[slot.Of(gid)].Lost != 0
+	return owners == nil || owners[slot.Of(gid)].MayLackCommits()
 }

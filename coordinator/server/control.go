@@ -58,6 +58,7 @@ func (s *Server) runControl(ctx context.Context, g *errgroup.Group) {
 		return
 	}
 	g.Go(func() error { return s.gaugeDrift(ctx) })
+	g.Go(func() error { return s.watchRegions(ctx) })
 	retention := &control.Retention{Service: s.controlService, Active: func() bool { return s.mine(0) }, Log: s.log}
 	if s.cfg.KeepEntries > 0 {
 		retention.Keep = max(s.cfg.KeepEntries, s.cfg.KeepOutcomes)

@@ -99,7 +99,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Log: s.log,
-		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks,
+		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(),
 	}))
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)
@@ -193,7 +193,7 @@ func (s *Server) buildRegions() error {
 		return err
 	}
 	r.takeover.Dependencies = takeover.Dependencies{
-		Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Participants: r.http,
+		Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Participants: r.http, ArbiterBudget: s.cfg.ArbiterBudgetMib << 20,
 		Arbiter: r.arbiter, Journal: s.journal.Merged(), Store: s.regionStore(), Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier, Planner: s.planner,
 	}
 	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}
@@ -297,6 +297,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 		st.KeepFinishedMillis, st.KeepOutcomesMillis = s.cfg.KeepFinished.Milliseconds(), s.cfg.KeepOutcomes.Milliseconds()
 		s.addJournalDamage(&st)
 		st.Paths, st.Stuck = s.paths.Paths(), s.runner.Stuck()
+		st.WantsSurvival = s.cfg.SurvivesRegion()
 		st.ArbiterRestored = r.place.ArbiterRestored()
 		if err := s.lagging(); err != nil {
 			st.Lagging = err.Error()
@@ -337,7 +338,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	})
 	// GET /region/ready is for load balancers: 200 only where begins are accepted.
 	mux.HandleFunc("GET /region/ready", func(w http.ResponseWriter, _ *http.Request) {
-		if !s.ready() || !s.runner.Accepts() {
+		if !s.ready() || !s.runner.Accepts() || s.mayBeDeposed() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
 	})

@@ -75,14 +75,14 @@ func (p *Place) findDoubts(ctx context.Context, moves []engine.Move, partly bool
 	if err != nil && !partly {
 		return err
 	}
-	epochs := map[int]slot.Epoch{}
+	owners := map[int]slot.Owner{}
 	for _, m := range moves {
-		epochs[m.Slot] = m.Owner.Epoch
+		owners[m.Slot] = m.Owner
 	}
 	errs := []error{err}
 	for gid, list := range tries {
 		n := slot.Of(string(gid))
-		if err := p.doubt(ctx, engine.Move{Slot: n, Owner: slot.Owner{Epoch: epochs[n]}}, gid, list, dep.RestoredEpoch == 0, do); err != nil {
+		if err := p.doubt(ctx, engine.Move{Slot: n, Owner: owners[n]}, gid, list, dep.RestoredEpoch == 0, do); err != nil {
 			errs = append(errs, err)
 		}
 	}
@@ -199,6 +199,10 @@ func (p *Place) doubt(ctx context.Context, m engine.Move, gid txn.Gid, tries []r
 	}
 	if rep.State.Phase != txn.PhaseNone {
 		return p.known(ctx, m, &rep.State, tries, proven, do)
+	}
+	if m.Owner.Strict && !m.Owner.MayLackCommits() { // A client's own try does not say that its transaction is global.
+		tx.State.Opt.Durability = txn.Global
+		conclusive = proven == nil || !*proven
 	}
 	if err == nil && tx.State.Opt.Durability == txn.Global && conclusive {
 		// The arbiter's silence is conclusive once abort is written there, and it is before a cancel leaves.

@@ -27,6 +27,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/batching"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
 	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
@@ -65,6 +66,8 @@ type Config struct {
 	CheckEvidence func(ctx context.Context, gid txn.Gid) error
 	// ListPartlyPosted stores a finding that needs manual review. If it is nil, the transaction stays listed as divergent.
 	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
+	// Survive makes ConfirmOwners ask the arbiter even before this process has seen a strict epoch.
+	Survive bool
 	// SkipCommitChecks lets replicated databases take calls at unregistered addresses, and leaves stray holds open.
 	SkipCommitChecks bool
 	// Noted says that an operator has settled what diverges of a transaction, outside of it.
@@ -103,10 +106,11 @@ type Place struct {
 	changed  chan struct{}
 	diverged map[txn.Gid]Diverged
 
-	healthChecks singleflight.Group // by endpoint
-	moving       sync.Map           // endpoint -> chan struct{}, a semaphore
-	demotions    sync.Map           // endpoint -> *batching.Merger
-	undelivered  sync.Map           // relay -> []AccountProblem
+	epochs       batching.Merger[slot.Epoch] // by slot
+	healthChecks singleflight.Group          // by endpoint
+	moving       sync.Map                    // endpoint -> chan struct{}, a semaphore
+	demotions    sync.Map                    // endpoint -> *batching.Merger
+	undelivered  sync.Map                    // relay -> []AccountProblem
 }
 
 var _ engine.Regions = (*Place)(nil)
@@ -131,6 +135,7 @@ func New(ctx context.Context, cfg Config) (*Place, error) {
 		return nil, fmt.Errorf("region %s: %w", cfg.Self, arbiter.ErrRemoved)
 	}
 	p := &Place{cfg: cfg, index: index, dep: dep, registry: registry.New(cfg.Arbiter, cfg.Log), changed: make(chan struct{}), diverged: map[txn.Gid]Diverged{}}
+	p.epochs.Fetch, p.epochs.Timeout = p.readEpochs, confirmTimeout
 	p.heard.Store(time.Now().UnixMilli())
 	return p, nil
 }
@@ -237,7 +242,14 @@ func (p *Place) Decide(ctx context.Context, d engine.GlobalDecision) ([]byte, er
 		}
 		return nil, fmt.Errorf("%w: the arbiter was not heard when it was", engine.ErrOutdated)
 	}
-	stands, err := p.cfg.Arbiter.Decide(ctx, arbiter.Decision{Slot: d.Slot, Gid: string(d.Gid), Epoch: slot.Epoch(d.Epoch), Generation: d.Generation, Body: d.Body})
+	write := arbiter.Decision{Slot: d.Slot, Gid: string(d.Gid), Epoch: slot.Epoch(d.Epoch), Generation: d.Generation, Body: d.Body}
+	var stands []byte
+	var err error
+	if d.OpenBranches > 0 {
+		stands, err = p.cfg.Arbiter.KeepOpen(ctx, write, int64(d.OpenTerm), d.OpenBranches)
+	} else {
+		stands, err = p.cfg.Arbiter.Decide(ctx, write)
+	}
 	if arbiter.Certain(err) {
 		err = fmt.Errorf("%w: %w", engine.ErrOutdated, err)
 	}

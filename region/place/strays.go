@@ -108,7 +108,7 @@ func (p *Place) ReleaseStrays(ctx context.Context, mine func(n int) bool, do fun
 		}
 		var epochs [slot.Count]slot.Epoch
 		for n, o := range owners {
-			if o.Region == p.cfg.Self && o.Status == slot.Active && o.Lost == 0 && mine(n) {
+			if o.Region == p.cfg.Self && o.Status == slot.Active && !o.MayLackCommits() && mine(n) {
 				epochs[n] = o.Epoch
 			}
 		}

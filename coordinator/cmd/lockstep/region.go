@@ -102,13 +102,14 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 	if c.Output == "json" {
 		type withDrift struct {
 			control.Region
-			Drift   control.DriftStatus `json:"drift"`
-			Arbiter []health.Component  `json:"arbiter,omitempty"`
-			Issues  []control.Issue     `json:"issues"`
+			Drift    control.DriftStatus `json:"drift"`
+			Arbiter  []health.Component  `json:"arbiter,omitempty"`
+			Issues   []control.Issue     `json:"issues"`
+			Survival *control.Survival   `json:"survival,omitempty"`
 		}
 		var out []withDrift
 		for _, r := range status.Regions {
-			out = append(out, withDrift{r, status.Drift, status.Arbiter, status.Issues})
+			out = append(out, withDrift{r, status.Drift, status.Arbiter, status.Issues, status.Survival})
 		}
 		return json.NewEncoder(e.out).Encode(out)
 	}
@@ -143,7 +144,7 @@ func (c *regionStatusCmd) print(e *env, o *opened, status *control.Status) error
 	}
 	printAccounts(e, status.Regions)
 	printRetention(e.out, status.Regions)
-	if err := errors.Join(printLastScans(e, status), printVerification(e, status.Drift)); err != nil {
+	if err := errors.Join(printSurvival(e, status.Survival), printLastScans(e, status), printVerification(e, status.Drift)); err != nil {
 		return err
 	}
 	for _, pass := range status.Drift.Passes {

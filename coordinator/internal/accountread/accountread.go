@@ -38,6 +38,8 @@ type Server struct {
 	Participants func() *registry.Table
 	RegionName   func(index int) string
 	HTTP         *http.Client
+	// ConfirmOwners is place.Place.ConfirmOwners. It may be nil.
+	ConfirmOwners func(ctx context.Context, owners *slot.Map, slots ...int) error
 	// Count, unless nil, gets the result of each read in a region. A caller that leaves at once is not counted.
 	Count func(database, region string, took time.Duration, err error)
 
@@ -85,7 +87,29 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 		})
 	}
 	wg.Wait()
+	if err := s.confirm(ctx, owners, reply.Values); err != nil {
+		for _, v := range reply.Values {
+			v.Value, v.Error = nil, err.Error()
+		}
+	}
 	return reply, nil
+}
+
+// confirm fails if a value may come from a deposed region. A failover promotes no account before it has taken all of that
+// region's slots, so any one of them shows it.
+func (s *Server) confirm(ctx context.Context, owners *slot.Map, values []*apipb.AccountValue) error {
+	if s.ConfirmOwners == nil {
+		return nil
+	}
+	var slots []int
+	for _, v := range values {
+		n := slot.Of(v.Account)
+		if owners[n].Region != v.Region {
+			n = slices.IndexFunc(owners[:], func(o slot.Owner) bool { return o.Region == v.Region })
+		}
+		slots = append(slots, n)
+	}
+	return s.ConfirmOwners(ctx, owners, slots...)
 }
 
 // route returns an empty value for each account and region to ask.
@@ -109,7 +133,7 @@ func (s *Server) route(in *apipb.ReadRequest, owners *slot.Map) (values []*apipb
 			if !in.GetEveryRegion() {
 				v.Epoch = int64(owner.Epoch)
 			}
-			if owner.Lost != 0 {
+			if owner.MayLackCommits() {
 				v.FailedRegion = s.RegionName(owner.Lost.Region())
 				v.Blocked = v.Blocked || owner.Risk.Policy == slot.Block
 			}
@@ -122,7 +146,7 @@ func (s *Server) route(in *apipb.ReadRequest, owners *slot.Map) (values []*apipb
 func distinctOwners(owners *slot.Map) (distinct []slot.Owner) {
 	for _, o := range owners {
 		if !slices.ContainsFunc(distinct, func(d slot.Owner) bool {
-			return d.Region == o.Region && d.Lost == o.Lost && d.Risk.Policy == o.Risk.Policy
+			return d.Region == o.Region && d.Lost == o.Lost && d.Risk.Policy == o.Risk.Policy && d.MayLackCommits() == o.MayLackCommits()
 		}) {
 			distinct = append(distinct, o)
 		}

@@ -32,6 +32,8 @@ type RegionStatus struct {
 	// ArbiterPercent is the used share of the arbiter's quota. While ArbiterFull, transactions with global durability are refused.
 	ArbiterPercent int64 `json:"arbiter_percent"`
 	ArbiterFull    bool  `json:"arbiter_full,omitempty"`
+	// WantsSurvival means that a coordinator has --survive region.
+	WantsSurvival bool `json:"wants_survival,omitempty"`
 	// ArbiterRestored means that the arbiter has older owners than the coordinator has seen.
 	ArbiterRestored bool `json:"arbiter_restored,omitempty"`
 	// Paths has the recent outcomes of the work that enters the region.

@@ -151,20 +151,10 @@ func (s Failovers) planFailover(ctx context.Context, a Actor, req *FailoverReque
 	if out.Exposure, err = s.exposure(ctx, req, state, selected.ownedBy(state.owners, req.From)); err != nil {
 		return nil, err
 	}
-	if evidence != failover.Rehearsed {
-		out.Unserved, out.Stranded = state.unserved(req, selected), state.stranded(req, selected)
-	}
-	out.Plan = failover.Plan{
-		ID: newOperationID(), Kind: failover.Forced, From: req.From, To: req.To, Batch: slot.Count, DeadlineMillis: 10_000, Who: s.nameOf(a), Why: req.Why,
-		Loss: &failover.Loss{Evidence: evidence, Risk: slot.Risk{Policy: req.AtRisk, Cap: req.Cap}, Exposure: out.Exposure.digest(), OnSwitch: req.OnSwitch},
-	}
+	out.selectSlots(req, state, selected, &failover.Loss{Evidence: evidence, Risk: slot.Risk{Policy: req.AtRisk, Cap: req.Cap}, Exposure: out.Exposure.digest(), OnSwitch: req.OnSwitch})
 	p := &out.Plan
+	p.Who, p.Why = s.nameOf(a), req.Why
 	out.Refuses = Refusals(req.From, p.Loss.Risk)
-	for n, owner := range state.owners {
-		if owner.Region == req.From && selected.has(n) || slices.Contains(out.Unserved, n) || slices.Contains(out.Stranded, n) {
-			p.Slots, p.Loss.Epochs = append(p.Slots, n), append(p.Loss.Epochs, owner.Epoch)
-		}
-	}
 	if err := p.Check(); err != nil {
 		return nil, &Error{Code: Invalid, Err: err}
 	}
@@ -178,6 +168,19 @@ func (s Failovers) planFailover(ctx context.Context, a Actor, req *FailoverReque
 	return out, nil
 }
 
+// selectSlots starts the plan, with the slots that it takes and their epochs.
+func (p *FailoverPlan) selectSlots(req *FailoverRequest, state *failoverState, selected slotSet, loss *failover.Loss) {
+	if loss.Evidence != failover.Rehearsed {
+		p.Unserved, p.Stranded = state.unserved(req, selected), state.stranded(req, selected)
+	}
+	p.Plan = failover.Plan{ID: newOperationID(), Kind: failover.Forced, From: req.From, To: req.To, Batch: slot.Count, DeadlineMillis: 10_000, Loss: loss}
+	for n, owner := range state.owners {
+		if owner.Region == req.From && selected.has(n) || slices.Contains(p.Unserved, n) || slices.Contains(p.Stranded, n) {
+			p.Plan.Slots, loss.Epochs = append(p.Plan.Slots, n), append(loss.Epochs, owner.Epoch)
+		}
+	}
+}
+
 // StartFailover evaluates every guard again, checks the consent and records the operation. Nothing moves before Drive.
 // planned, if not nil, receives the plan before the consent is checked.
 func (s Failovers) StartFailover(ctx context.Context, a Actor, req FailoverRequest, consent Consent, planned func(*FailoverPlan)) (*Operation, error) {
@@ -188,6 +191,10 @@ func (s Failovers) StartFailover(ctx context.Context, a Actor, req FailoverReque
 	if err := s.checkPolicy(a, p, consent.BreakGlass); err != nil {
 		return nil, err
 	}
+	return s.start(ctx, a, p)
+}
+
+func (s Failovers) start(ctx context.Context, a Actor, p *FailoverPlan) (*Operation, error) {
 	if err := s.blockFindings(ctx, a, p); err != nil {
 		return nil, err
 	}

@@ -85,6 +85,8 @@ type RecoveryRun struct {
 	absent []string
 	// searchIncomplete means that the last search for lost transactions has skipped something.
 	searchIncomplete bool
+	// isUnattended means that a coordinator runs it after a complete failover.
+	isUnattended bool
 }
 
 // StartRecovery validates and audits a recovery. Nothing else happens before Run.

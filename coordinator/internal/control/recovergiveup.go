@@ -58,12 +58,14 @@ func (r *RecoveryRun) giveUp(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !r.req.DisksLost {
+	if !r.consentsToLoss(ctx) {
 		r.showLoss(planned.Loss)
 		return fail(ConsentRequired, Action{}, "%s has started without its transaction records; start it on its own disks, or confirm that they are lost; nothing was given up", r.req.Region)
 	}
-	if err := r.s.recordLoss(ctx, r.actor, r.req.Region, planned.Loss); err != nil {
-		return err
+	if !r.isUnattended {
+		if err := r.s.recordLoss(ctx, r.actor, r.req.Region, planned.Loss); err != nil {
+			return err
+		}
 	}
 	r.givenUp = planned.changes
 	if err := r.sendGiveUp(ctx); adminclient.HasStatus(err, http.StatusNotFound) {

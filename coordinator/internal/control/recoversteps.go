@@ -166,6 +166,11 @@ func (r *RecoveryRun) awaitHandBack(ctx context.Context) (empty, diverged bool, 
 }
 
 func (r *RecoveryRun) settleDivergences(ctx context.Context) error {
+	if r.isUnattended {
+		if err := r.requireNoLostCommit(ctx); err != nil {
+			return err
+		}
+	}
 	result, err := r.s.Settle(ctx, r.actor, SettleRequest{Reason: r.req.Reason, WaitMillis: r.req.WaitMillis, keepsPolicy: r.keepsPolicy()})
 	if result == nil {
 		return err

@@ -154,7 +154,7 @@ func (r *RecoveryRun) restoreRecords(ctx context.Context, sinceMillis int64) (mi
 
 // giveUpLostEvents ends the chains that cannot continue. The later steps settle what follows each gap, and replay what was in it.
 func (r *RecoveryRun) giveUpLostEvents(ctx context.Context, slots []int) error {
-	if !r.req.DisksLost {
+	if !r.consentsToLoss(ctx) {
 		return fail(ConsentRequired, Action{}, "the journal of %s has lost transactions of slots %s that no other region has; restore a newer copy of it, or confirm that they are lost; nothing was given up",
 			r.req.Region, SlotList(slots))
 	}

@@ -32,6 +32,8 @@ type Status struct {
 	Drift     DriftStatus   `json:"drift"`
 	// Arbiter has the arbiter and its members. If the first is down, only Regions and Issues are also set.
 	Arbiter []health.Component `json:"arbiter,omitempty"`
+	// Survival is set with --survive region.
+	Survival *Survival `json:"survival,omitempty"`
 	// Issues lists the conditions that need an operator, most urgent first.
 	Issues []Issue `json:"issues"`
 }
@@ -122,8 +124,11 @@ func (s Monitor) Status(ctx context.Context) (*Status, error) {
 	if out.Drift, err = s.drift.DriftStatus(ctx); err != nil { // The other results must survive unreadable findings.
 		out.Drift.Problem = err.Error()
 	}
+	if err := s.addSurvival(ctx, out, owners); err != nil {
+		return nil, err
+	}
 	out.Drift.holdBack(regions)
-	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift, out.addIssues)
+	out.Issues = issues(regions, progressText(out.Operation, owners), out.Drift, out.addIssues, out.Survival.addIssues)
 	return out, nil
 }
 
@@ -227,6 +232,7 @@ func (r *Region) merge(st *adminclient.RegionStatus) {
 	sum.StoreEmpty = sum.StoreEmpty || st.StoreEmpty
 	sum.Held += st.Held
 	sum.Paths = paths.Merge(sum.Paths, st.Paths)
+	sum.WantsSurvival = sum.WantsSurvival || st.WantsSurvival
 	sum.ArbiterRestored = sum.ArbiterRestored || st.ArbiterRestored
 	sum.ApplyStuck = cmp.Or(sum.ApplyStuck, st.ApplyStuck)
 	sum.Stuck = sum.Stuck.Merge(st.Stuck)

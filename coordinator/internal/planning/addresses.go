@@ -56,7 +56,7 @@ func (s *submission) refuseUnlessStored(ctx context.Context, cause error) (engin
 		return s.next(ctx, s.until(0, s.spec))
 	case !isInvalid:
 		return engine.Reply{}, unplannedError{cause}
-	case !s.clientTries && owners[s.slot()].Lost != 0 && len(s.branches) == 0: // Planned branches were always checked.
+	case !s.clientTries && owners[s.slot()].MayLackCommits() && len(s.branches) == 0: // Planned branches were always checked.
 		return engine.Reply{}, unplannedError{fmt.Errorf("%w. A failed region of an older release may have accepted this request, so it is not refused before that region has recovered", cause)}
 	}
 	return engine.Reply{}, s.refusal(cause)

@@ -85,7 +85,7 @@ func (p *Planner) commit(ctx context.Context, req engine.Request, submit txn.Sub
 // checkOpen returns the labels that tell the state machine what was checked.
 func (p *Planner) checkOpen(ctx context.Context, s *txn.State) (map[string]string, error) {
 	isBalanced, err := p.checkCommit(ctx, p.Participants(), s)
-	if err != nil || p.Owners()[slot.Of(string(s.Gid))].Lost == 0 {
+	if err != nil || !p.Owners()[slot.Of(string(s.Gid))].MayLackCommits() {
 		return nil, err
 	}
 	labels := map[string]string{txn.ComparedLabel: "true"}

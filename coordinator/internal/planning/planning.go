@@ -44,6 +44,8 @@ type Planner struct {
 	Log          *slog.Logger
 	// IsReplicated is invoke.Invoker.IsReplicated.
 	IsReplicated func(ctx context.Context, endpoint string) (bool, error)
+	// ConfirmOwners is place.Place.ConfirmOwners. It may be nil.
+	ConfirmOwners func(ctx context.Context, owners *slot.Map, slots ...int) error
 	// SkipCommitChecks checks nothing but the URLs of planned branches. AllowNoTry admits an Execute's branch without a try.
 	SkipCommitChecks, AllowNoTry bool
 	// WaitForLostBranches decides no client's commit in a recovering slot, unless it conserves a quantity by itself.
@@ -93,6 +95,7 @@ type branch struct {
 // A repeat does not need the plans, because it is compared without them and the stored branches apply. A transaction that
 // exists is therefore answered while its application is down.
 func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engine.Reply, error) {
+	next = p.confirmingAbsence(next)
 	s := submission{Planner: p, req: req, next: next, clientTries: true}
 	switch e := req.Event.(type) {
 	case txn.Execute:
@@ -239,7 +242,7 @@ func (s *submission) withoutPlans(ctx context.Context, owner slot.Owner, cause e
 		return engine.Reply{}, err
 	}
 	_, isInvalid := errors.AsType[invalidError](cause)
-	isFinal := isInvalid && owner.Lost == 0 // Otherwise a failed region may have committed the request.
+	isFinal := isInvalid && !owner.MayLackCommits() // Otherwise a failed region may have committed the request.
 	switch {
 	case isFinal && !s.clientTries && hasNothingStarted(&stored.State):
 		if err := s.abort(ctx, owner.Epoch, cause); err != nil {

@@ -31,6 +31,9 @@ func (s *Service) CaughtUp(ctx context.Context, m engine.Move) error {
 		return last.(setback).err
 	}
 	owners := s.Place.Owners()
+	if m.Owner.Lost != 0 && m.Owner.Risk.Complete && !ownsNothing(owners, s.Place.RegionName(lost)) { // Any of its slots could still commit a debit.
+		return fmt.Errorf("%w: not all of its slots are taken", ErrBehind)
+	}
 	err := s.readDecided(ctx, owners, lost)
 	if err == nil {
 		err = s.recreateHolds(ctx, owners, lost)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // decisionsEvery is how often global decisions are looked through that may be removed.
@@ -67,12 +68,12 @@ func (s *Service) ForgetDecisions(ctx context.Context) {
 
 // everywhere says that every region's journal has the event of a chain, which is in this one: its origin may be the region
 // that had the slot before.
-func (s *Service) everywhere(n, origin int, seq uint64, acks map[int]map[int]uint64) bool {
+func (s *Service) everywhere(n, origin int, seq uint64, acks map[int]map[int]uint64, roster survival.Roster) bool {
 	own := s.Place.Index()
 	dep := s.Place.Deployment()
 	for _, region := range dep.Members() {
 		peer := dep.Index(region)
-		if peer == own || peer == origin {
+		if peer == own || peer == origin || roster.IsOut(region) {
 			continue
 		}
 		have := s.Replica.Has(peer, origin, n)
@@ -84,6 +85,11 @@ func (s *Service) everywhere(n, origin int, seq uint64, acks map[int]map[int]uin
 		}
 	}
 	return true
+}
+
+// isOverBudget reports whether decisions are removed although a region that is out lacks them.
+func (s *Service) isOverBudget() bool {
+	return s.ArbiterBudget > 0 && s.Place.Usage().UsedBytes > s.ArbiterBudget
 }
 
 // decisionsPage is the most that one arbiter transaction removes.
@@ -104,9 +110,16 @@ func (s *Service) forgetSlot(ctx context.Context, n int, cursor *string, acks ma
 		if err != nil {
 			return err
 		}
+		// The roster is read after the finishes. A region that joins later must therefore reach heads that include them.
+		var roster survival.Roster
+		if s.isOverBudget() {
+			if roster, _, err = s.Arbiter.Roster(ctx); err != nil {
+				return err
+			}
+		}
 		var done []txn.Gid
 		for gid, finish := range finishes {
-			if s.everywhere(n, slot.Epoch(finish.Epoch).Region(), finish.Seq, acks) {
+			if s.everywhere(n, slot.Epoch(finish.Epoch).Region(), finish.Seq, acks, roster) {
 				done = append(done, txn.Gid(gid))
 			}
 		}

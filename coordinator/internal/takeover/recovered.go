@@ -31,17 +31,29 @@ func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
 		seals[n] = owners[n].Seal
 	}
 	var (
-		dep     arbiter.Deployment // The arbiter may have been restored since this process started.
-		counts  *[slot.Count]int
-		checks  map[int]journal.SealCheck
-		open    map[int][]journal.Left
-		damaged map[int]error
+		dep       arbiter.Deployment // The arbiter may have been restored since this process started.
+		counts    *[slot.Count]int
+		checks    map[int]journal.SealCheck
+		open      map[int][]journal.Left
+		damaged   map[int]error
+		undecided [slot.Count]map[txn.Gid][]byte
 	)
 	g, gctx := errgroup.WithContext(ctx)
 	g.Go(func() (err error) { dep, err = s.Arbiter.Deployment(gctx); return err })
 	g.Go(func() (err error) { counts, err = s.Arbiter.CountDecisions(gctx, slots); return err })
 	g.Go(func() (err error) { checks, err = s.Journal.CheckSeals(gctx, seals); return err })
 	g.Go(func() (err error) { open, damaged, err = s.Journal.UnfinishedIn(gctx, slots); return err })
+	g.Go(func() error {
+		records, err := s.Arbiter.OpenRecords(gctx)
+		for gid, body := range records {
+			n := slot.Of(gid)
+			if undecided[n] == nil {
+				undecided[n] = map[txn.Gid][]byte{}
+			}
+			undecided[n][txn.Gid(gid)] = body
+		}
+		return err
+	})
 	if err := g.Wait(); err != nil {
 		return nil, err
 	}
@@ -50,6 +62,11 @@ func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
 	var decided []string
 	for _, bodies := range decisions {
 		decided = slices.AppendSeq(decided, maps.Keys(bodies))
+	}
+	for _, n := range slots {
+		for gid := range undecided[n] {
+			decided = append(decided, string(gid)) // A regional repeat may have finished it.
+		}
 	}
 	finishes, err := s.Journal.Finishes(ctx, decided)
 	if err != nil {
@@ -62,13 +79,14 @@ func (s *Service) recovered(ctx context.Context, slots []int) ([]left, error) {
 
 	out := make([]left, len(slots))
 	for i, n := range slots {
-		if counts[n] == 0 && len(open[n]) == 0 && damaged[n] == nil {
+		if counts[n] == 0 && len(open[n])+len(undecided[n]) == 0 && damaged[n] == nil {
 			continue
 		}
 		if out[i].err = cmp.Or(damaged[n], unread[i], checks[n].Err); out[i].err != nil {
 			continue
 		}
 		k := recovery.Known{Decisions: map[txn.Gid][]byte{}, RestoredEpoch: uint64(dep.RestoredEpoch), AtMillis: time.Now().UnixMilli(), Finished: finished, Ended: checks[n].Ended}
+		k.Open, k.Complete = undecided[n], owners[n].Risk.Complete && !owners[n].MayLackCommits()
 		for _, l := range open[n] {
 			k.Records = append(k.Records, l.Record)
 		}

@@ -1,0 +1,95 @@
+package engine
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file keeps the promise of a strict epoch: the arbiter has everything that a survivor needs to end each transaction.
+//
+// The owners are read before a slot is held at their epoch, so a strict epoch is never taken for an ordinary one.
+
+// orphanFinder is a Regions that knows the participants' capabilities.
+type orphanFinder interface {
+	// FindsOrphans reports whether a survivor can list and cancel a try at this address without its record.
+	FindsOrphans(url string) bool
+}
+
+func (r *Runner) strict(n int) bool {
+	owner, _ := r.owner(n)
+	return owner.Strict
+}
+
+func (c *Core) isStrict(n int) bool { return c.strict != nil && c.strict(n) }
+
+// requireGlobal is makeGlobal for a strict epoch.
+func (c *Core) requireGlobal(spec *txn.Spec) error {
+	spec.Opt.Durability = txn.Global
+	switch {
+	case spec.Mode != txn.ModeTCC && spec.Mode != txn.ModeMsg:
+		return refuseInStrictEpoch("a " + spec.Mode.String() + " transaction, because the arbiter cannot hold its progress")
+	case txn.FitsGlobal(spec) != nil:
+		return refuseInStrictEpoch(fmt.Sprintf("a transaction whose branches exceed %d bytes", txn.GlobalBytesMax))
+	case c.global != nil:
+		return fmt.Errorf("%w: no decision can be written: %w; repeat the request", ErrUnavailable, c.global)
+	}
+	return nil
+}
+
+func refuseInStrictEpoch(what string) error {
+	return &txn.Error{Code: txn.CodeInvalid, Text: "--survive region refuses " + what + "; nothing was started; use a deployment without that flag"}
+}
+
+// mustKeepOpen reports whether an undecided transaction must go to the arbiter before its next save. Answers and tries wait for that save.
+//
+// A survivor needs no record of an Execute whose tries it can find. But it must check a prepared message back, cancel the
+// tries that no participant lists, and abort a transaction whose client might continue it with only some of its branches.
+func (c *Core) mustKeepOpen(e *entry) bool {
+	s := &e.tx.State
+	if s.Phase.Decided() || s.Opt.Durability != txn.Global || e.keptOpen == len(s.Branches) || !c.isStrict(e.slot.n) {
+		return false
+	}
+	return s.Phase == txn.PhasePrepared || slices.ContainsFunc(s.Branches, func(b txn.Branch) bool {
+		return b.Try != "" && (c.orphans == nil || !c.orphans.FindsOrphans(b.Try))
+	})
+}
+
+// isProtected reports whether the loss of this region would lose nothing of a transaction, once the journal has replicated.
+func (c *Core) isProtected(e *entry) bool {
+	s := &e.tx.State
+	return e.journal || isCanary(s.Mode, s.Labels) || s.Opt.Durability == txn.Global && !s.InDoubt && !c.mustKeepOpen(e)
+}
+
+func isCanary(mode txn.Mode, labels map[string]string) bool {
+	return mode == txn.ModeXA && labels[CanaryLabel] != ""
+}
+
+// Protected returns the slots that this process holds at the epochs of owners, with their accounts. It also returns those of them
+// that are strict, and have no transaction from before that.
+func (r *Runner) Protected(ctx context.Context, owners *slot.Map) (adopted, protected []int, _ error) {
+	epochs := r.AdoptionStatus().Adopted
+	var held, clean []int
+	err := r.Ask(ctx, func(c *Core, _ int64) {
+		for n, hs := range c.slots {
+			if hs == nil || !hs.ready || hs.epoch != uint64(owners[n].Epoch) || epochs[n] != owners[n].Epoch {
+				continue
+			}
+			held = append(held, n)
+			isClean := owners[n].Strict
+			for _, e := range hs.txs {
+				isClean = isClean && c.isProtected(e)
+			}
+			if isClean {
+				clean = append(clean, n)
+			}
+		}
+	})
+	if err != nil {
+		return nil, nil, err
+	}
+	return held, clean, nil
+}

@@ -1,0 +1,112 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+// Survival says whether a deployment with --survive region would survive the loss of a region now.
+type Survival struct {
+	Survives bool   `json:"survives"`
+	Why      string `json:"why,omitempty"`
+	// Regions says of each region whether it is current, joining or out. It is empty until the deployment is protected.
+	Regions map[string]string `json:"regions,omitempty"`
+	// Problems are the failures of automatic steps, which are retried.
+	Problems []string `json:"problems,omitempty"`
+	// Pinned lists the participants whose accounts are unavailable with their region.
+	Pinned []string `json:"pinned,omitempty"`
+}
+
+// Unreachable returns the other regions of which no coordinator answers, not even with an error.
+func (s Monitor) Unreachable(ctx context.Context, self string, limit time.Duration) (regions []string) {
+	for region, response := range s.Regions.All(ctx, self, "/healthz", nil, func(string) time.Duration { return limit }) {
+		if response.Err != nil && !errors.As(response.Err, new(*adminclient.StatusError)) {
+			regions = append(regions, region)
+		}
+	}
+	slices.Sort(regions)
+	return regions
+}
+
+// addSurvival leaves Survival nil in a deployment that does not use the mode.
+func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.Map) error {
+	if !survival.AnyStrict(owners) && !slices.ContainsFunc(status.Regions, func(r Region) bool { return r.Status != nil && r.Status.WantsSurvival }) {
+		return nil
+	}
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	reports, reportsErr := s.Arbiter.Reports(ctx, nil)
+	roster, _, rosterErr := s.Arbiter.Roster(ctx)
+	policy, policyErr := s.Policy(ctx)
+	table, tableErr := registry.Load(ctx, s.Arbiter)
+	if err := errors.Join(reportsErr, rosterErr, policyErr, tableErr); err != nil {
+		return fail(Unavailable, checkArbiter, "%w", err)
+	}
+	found := &Survival{Regions: map[string]string{}}
+	var names []string
+	for _, r := range status.Regions {
+		names = append(names, r.Region)
+		if roster.Phase == survival.On {
+			found.Regions[r.Region] = roster.Regions[r.Region].State.String()
+		}
+		if r.Status == nil { // One reading cannot show that a report is old.
+			reports = slices.DeleteFunc(reports, func(report survival.Report) bool { return report.Region == r.Region })
+		}
+	}
+	for _, report := range reports {
+		if report.Problem != "" && !report.Stopping {
+			found.Problems = append(found.Problems, report.Problem)
+		}
+	}
+	for _, p := range table.All() {
+		if p.EffectivePlacement() == registry.Pinned {
+			found.Pinned = append(found.Pinned, p.Name)
+		}
+	}
+	found.Why = survival.Obstacle(roster, owners, new(survival.Detector).Observe("", names, reports, 0))
+	switch down := slices.IndexFunc(status.Arbiter, func(c health.Component) bool { return !c.Up }); {
+	case found.Why != "":
+	case down >= 0:
+		found.Why = fmt.Sprintf("%s is down, so another loss may end the arbiter's majority", status.Arbiter[down])
+	case policy != Policy{}:
+		found.Why = errPolicyNeedsPerson.Error()
+	}
+	found.Survives = found.Why == ""
+	status.Survival = found
+	return nil
+}
+
+// isUnattended reports whether the coordinators fail regions over and recover them.
+func (s *Survival) isUnattended() bool { return s != nil && len(s.Regions) > 0 }
+
+const survivalRunbook = "survive-region.md#when-it-needs-you"
+
+// addIssues also withdraws the advice to do by hand what the coordinators are doing.
+func (s *Survival) addIssues(l *issueList) {
+	if s == nil {
+		return
+	}
+	for rank := range l {
+		for i := range l[rank] {
+			if issue := &l[rank][i]; s.isUnattended() && (issue.Action.Kind == WatchRegion || issue.Action.Kind == RecoverRegion || issue.Action.Kind == ListInDoubt) {
+				issue.Effect = "While another region is current, the coordinators fail over, recover and fail back automatically."
+				issue.Action, issue.Runbook = Action{Kind: ShowStatus}, survivalRunbook
+			}
+		}
+	}
+	for _, problem := range s.Problems {
+		l.add(rankOperation, survivalRunbook, Action{Kind: ShowStatus}, "an automatic step has failed, and is retried: %s", problem)
+	}
+	if !s.Survives {
+		l.add(rankRedundancy, survivalRunbook, Action{Kind: ShowStatus}, "the deployment would not survive the loss of a region: %s", s.Why)
+	}
+}

@@ -1,0 +1,253 @@
+package control
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+
+	"github.com/lockstep-tx/lockstep/coordinator/auth"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+// Unattended carries out the actions of package survival with the operator's failover and recovery.
+type Unattended struct {
+	s     Recovery
+	self  string
+	actor Actor
+	log   *slog.Logger
+}
+
+// Unattended returns that task for a coordinator of the service's region.
+func (s *Service) Unattended(member string, log *slog.Logger) Unattended {
+	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin}, log}
+}
+
+func (u Unattended) progress(line string) { u.log.Info("progress of an automatic step", "text", line) }
+
+// Moving returns survival.View.Moving.
+func (u Unattended) Moving(ctx context.Context) ([]string, error) {
+	run, err := u.s.current(ctx)
+	if err != nil || run == nil {
+		return nil, err
+	}
+	return []string{run.Plan.From, run.Plan.To}, nil
+}
+
+// Perform does an action's work, and then writes its roster. owners and roster are those from which it was decided.
+func (u Unattended) Perform(ctx context.Context, action survival.Action, owners *slot.Map, roster arbiter.In) (err error) {
+	if err := u.work(ctx, action, owners, roster); err != nil || action.Then == nil {
+		return err
+	}
+	if roster.Value, err = json.Marshal(action.Then); err != nil {
+		return err
+	}
+	ctx, cancel := u.s.within(ctx)
+	defer cancel()
+	if action.Region == "" { // A change of the phase rests on the owners.
+		err = u.s.Arbiter.PutWhile(ctx, roster.Table, roster.Row, func(now *slot.Map) bool { return survival.EpochSum(now) == survival.EpochSum(owners) })
+	} else {
+		_, err = u.s.Arbiter.Put(ctx, roster.Table, roster.Row)
+	}
+	if err != nil {
+		return err
+	}
+	return u.s.Audit(ctx, u.actor, "survive region", fmt.Sprintf("%s %s: %s", action.Kind, cmp.Or(action.Region, "the deployment"), action.Why), "")
+}
+
+func (u Unattended) work(ctx context.Context, action survival.Action, owners *slot.Map, roster arbiter.In) error {
+	switch action.Kind {
+	case survival.Enter:
+		return u.checkRequirements(ctx)
+	case survival.Raise, survival.Relax:
+		return u.setStrict(ctx, owners, roster, action.Kind == survival.Raise)
+	case survival.Protect:
+		return u.catchUp(ctx, u.s.File.Names()...)
+	case survival.TakeOver:
+		return u.takeOver(ctx, action.Region)
+	case survival.Recover:
+		return u.recoverRegion(ctx, action)
+	case survival.Admit:
+		return u.catchUp(ctx, action.Region)
+	case survival.FailBack:
+		return u.failBack(ctx, action)
+	}
+	return nil
+}
+
+func (u Unattended) checkRequirements(ctx context.Context) error {
+	ctx, cancel := u.s.within(ctx)
+	defer cancel()
+	voters, err := u.s.Arbiter.Voters(ctx)
+	if err != nil {
+		return err
+	}
+	if len(voters) < 3 {
+		return fmt.Errorf("the arbiter has %d voting members; it needs three, in three sites", len(voters))
+	}
+	return u.requireNoPolicy(ctx)
+}
+
+var errPolicyNeedsPerson = errors.New("the failover policy requires an approval or a multi-factor login, so no failover can be automatic")
+
+func (u Unattended) requireNoPolicy(ctx context.Context) error {
+	policy, err := u.s.Policy(ctx)
+	if err == nil && policy != (Policy{}) {
+		return errPolicyNeedsPerson
+	}
+	return err
+}
+
+// setStrict gives a slot a new epoch when it becomes strict. A coordinator that has not seen that can no longer hold the slot.
+func (u Unattended) setStrict(ctx context.Context, owners *slot.Map, roster arbiter.In, isStrict bool) error {
+	var changes []arbiter.Change
+	for _, n := range allSlots.where(owners, func(o slot.Owner) bool { return o.Strict != isStrict }) {
+		to := owners[n]
+		to.Strict = isStrict
+		if isStrict {
+			to.Epoch = to.Epoch.Next(to.Epoch.Region())
+		} else {
+			to.Risk.Complete = false // An older release must be able to compare the stored value.
+			to.Losses = nil
+		}
+		changes = append(changes, arbiter.Change{Slot: n, From: owners[n], To: to})
+	}
+	for part := range slices.Chunk(changes, arbiter.MaxChanges) {
+		if err := u.s.Arbiter.ChangeUnder(ctx, roster, part...); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (u Unattended) catchUp(ctx context.Context, regions ...string) error {
+	for _, region := range regions {
+		if err := u.s.members.refill(ctx, u.actor, region, millis(DefaultRecovery().WaitMillis), u.progress); err != nil {
+			return fmt.Errorf("wait for %s to catch up: %w", region, err)
+		}
+	}
+	return nil
+}
+
+func (u Unattended) takeOver(ctx context.Context, from string) error {
+	if err := u.endOperation(ctx, from); err != nil {
+		return err
+	}
+	p, err := u.planTakeover(ctx, from)
+	if err != nil || len(p.Plan.Slots) == 0 {
+		return err
+	}
+	op, err := u.s.failovers.start(ctx, u.actor, p)
+	if err != nil {
+		return err
+	}
+	_, err = op.Drive(ctx, u.progress)
+	return err
+}
+
+// endOperation completes a failover whose target is current, and aborts any other operation.
+func (u Unattended) endOperation(ctx context.Context, failed string) error {
+	run, err := u.s.current(ctx)
+	if err != nil || run == nil {
+		return err
+	}
+	roster, _, err := u.s.Arbiter.Roster(ctx)
+	if err != nil {
+		return err
+	}
+	p := &run.Plan
+	change := StatusChange{ID: p.ID, To: failover.Aborting, Leave: p.Kind == failover.Forced, Why: "region " + failed + " is out"}
+	if run.Status.Ended() || p.Kind == failover.Forced && !roster.IsOut(p.To) && (roster.IsOut(p.From) || !p.Loss.Risk.Complete) {
+		change.To, change.Leave = failover.Running, false
+	}
+	op, err := u.s.moves.ChangeStatus(ctx, u.actor, change)
+	if err != nil {
+		return err
+	}
+	_, err = op.Drive(ctx, u.progress)
+	return err
+}
+
+// planTakeover does not ask the failed region, and computes no exposure, because there is none.
+func (u Unattended) planTakeover(ctx context.Context, from string) (*FailoverPlan, error) {
+	dep, owners, err := u.s.membership(ctx)
+	if err != nil {
+		return nil, err
+	}
+	roster, _, err := u.s.Arbiter.Roster(ctx)
+	if err = cmp.Or(err, roster.CheckTakeover(from, u.self, owners), u.requireNoPolicy(ctx)); err != nil {
+		return nil, err
+	}
+	req, state := &FailoverRequest{From: from, To: u.self}, &failoverState{dep: *dep, owners: owners, to: u.s.region(ctx, u.self)}
+	if err := state.guard(req); err != nil {
+		return nil, err
+	}
+	p := &FailoverPlan{owners: owners}
+	p.selectSlots(req, state, allSlots, &failover.Loss{Evidence: failover.Epoch, Risk: slot.Risk{Policy: slot.Allow, Complete: true}})
+	p.Plan.Who, p.Plan.Why = u.s.nameOf(u.actor), "--survive region"
+	u.s.failovers.addFindings(ctx, p)
+	return p, nil
+}
+
+func unattendedRecovery(action survival.Action) RecoverRequest {
+	req := DefaultRecovery()
+	req.Region, req.Reason = action.Region, "--survive region: "+action.Why
+	return req
+}
+
+// recoverRegion needs no consent for empty or outdated stores, because they had no commit that the survivor lacks.
+func (u Unattended) recoverRegion(ctx context.Context, action survival.Action) error {
+	req := unattendedRecovery(action)
+	req.NoFailback = true
+	run, err := u.s.StartRecovery(ctx, u.actor, req)
+	if err != nil {
+		return err
+	}
+	run.isUnattended = true
+	return run.Run(ctx, u.progress)
+}
+
+// consentsToLoss reports whether the region's own records may be given up. An unattended recovery proves again that it loses nothing.
+func (r *RecoveryRun) consentsToLoss(ctx context.Context) bool {
+	if !r.isUnattended {
+		return r.req.DisksLost
+	}
+	_, owners, err := r.s.membership(ctx)
+	var roster survival.Roster
+	if err == nil {
+		roster, _, err = r.s.Arbiter.Roster(ctx)
+	}
+	if err != nil {
+		r.progress("could not check that the failover was complete" + because(err))
+		return false
+	}
+	return roster.IsOut(r.req.Region) && survival.AllStrict(owners) && len(allSlots.ownedBy(owners, r.req.Region)) == 0
+}
+
+// requireNoLostCommit stops an unattended recovery that finds what a complete failover cannot leave.
+func (r *RecoveryRun) requireNoLostCommit(ctx context.Context) error {
+	all, err := r.s.divergentOutcomes(ctx)
+	if err != nil {
+		return err
+	}
+	for _, d := range all.Transactions {
+		if d.Theirs == "commit" && d.Ours != "commit" {
+			return fail(Conflict, Action{Kind: ListDivergence}, "%s has committed %s, which is %s in %s, although the failover should have lost nothing; nothing was posted", d.Origin, d.Gid, d.Ours, d.Owner)
+		}
+	}
+	return nil
+}
+
+func (u Unattended) failBack(ctx context.Context, action survival.Action) error {
+	run := &RecoveryRun{s: u.s, req: unattendedRecovery(action), actor: u.actor, progress: u.progress}
+	if err := run.resumeOperation(ctx); err != nil {
+		return err
+	}
+	return run.failBack(ctx)
+}

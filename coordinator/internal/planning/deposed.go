@@ -1,0 +1,43 @@
+package planning
+
+import (
+	"context"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file keeps a deposed region that still runs from acting on what it has read.
+
+// confirmingAbsence returns next, except that "no such transaction" needs the arbiter's confirmation. A new owner may have committed it.
+func (p *Planner) confirmingAbsence(next Do) Do {
+	if p.ConfirmOwners == nil {
+		return next
+	}
+	return func(ctx context.Context, req engine.Request) (engine.Reply, error) {
+		owners := p.Owners()
+		reply, err := next(ctx, req)
+		if isAbsent := err == nil && reply.State.Phase == txn.PhaseNone || hasCode(err, txn.CodeNotFound); isAbsent && owners != nil {
+			if doubt := p.ConfirmOwners(ctx, owners, slot.Of(string(req.Gid))); doubt != nil {
+				return engine.Reply{}, unplannedError{doubt}
+			}
+		}
+		return reply, err
+	}
+}
+
+// confirmHomes proves that the holds were read before any failover of their accounts. Their branches were registered by then,
+// so a later failover recreates those holds before it promotes the accounts.
+func (p *Planner) confirmHomes(ctx context.Context, owners *slot.Map, homes []*home) error {
+	if p.ConfirmOwners == nil {
+		return nil
+	}
+	var slots []int
+	for _, h := range homes {
+		for _, b := range h.query.Branches {
+			slots = append(slots, b.Slot)
+		}
+	}
+	return p.ConfirmOwners(ctx, owners, slots...)
+}

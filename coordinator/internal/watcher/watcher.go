@@ -1,0 +1,222 @@
+// Package watcher runs the decisions of package survival in a coordinator: it reports, observes, and starts one action at a time.
+package watcher
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/place"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+const (
+	reportEvery = time.Second
+	probeEvery  = 2 * time.Second
+	// roundTimeout leaves time to ask another member of the arbiter before this coordinator counts as silent.
+	roundTimeout = 1500 * time.Millisecond
+	// retryPause follows a failed action other than a failover.
+	retryPause = 5 * time.Second
+	// forgetAfter is when the report of a coordinator that has ended is deleted.
+	forgetAfter = 2 * survival.RestartingFor
+)
+
+// Watcher is idle unless its coordinator has the flag, or the deployment has not left the mode.
+type Watcher struct {
+	Member        string
+	Wants         bool
+	FailbackAfter time.Duration
+	Arbiter       *arbiter.Arbiter
+	Place         *place.Place
+	// Probe may take seconds. It does not delay the reports, which repeat its last result.
+	Probe func(context.Context, survival.Phase) survival.Report
+	Task  func() control.Unattended
+	Log   *slog.Logger
+
+	mu       sync.Mutex // guards the next three
+	probed   *survival.Report
+	phase    survival.Phase
+	problem  string
+	survives atomic.Bool
+
+	// The rest belongs to Run.
+	detector survival.Detector
+	beat     uint64
+	lastRead time.Time
+	gone     []string
+	running  *job
+}
+
+// job is an action in progress.
+type job struct {
+	action survival.Action
+	cancel context.CancelFunc
+	ended  <-chan struct{}
+}
+
+// Survives reports whether the last round has found nothing against surviving a region.
+func (w *Watcher) Survives() bool { return w.survives.Load() }
+
+func (w *Watcher) isActive() bool {
+	owners := w.Place.Owners()
+	return owners != nil && (w.Wants || survival.AnyStrict(owners))
+}
+
+// Run watches until ctx ends.
+func (w *Watcher) Run(ctx context.Context) {
+	var background sync.WaitGroup
+	defer background.Wait()
+	background.Go(func() { w.every(ctx, probeEvery, func() { w.probe(ctx) }) })
+	hasFailed := false
+	w.every(ctx, reportEvery, func() {
+		view, roster, err := w.observe(ctx)
+		w.survives.Store(err == nil && survival.Obstacle(view.Roster, view.Owners, view.Regions) == "")
+		if err != nil && !hasFailed && ctx.Err() == nil {
+			w.Log.Warn("the other regions cannot be watched; retrying", "err", err)
+		}
+		// A restored arbiter may lack decisions, so its roster proves nothing.
+		if hasFailed = err != nil; !hasFailed && !w.Place.ArbiterRestored() {
+			w.start(ctx, &background, view, roster)
+		}
+	})
+	if w.beat > 0 {
+		w.reportStop(context.WithoutCancel(ctx))
+	}
+}
+
+func (w *Watcher) every(ctx context.Context, interval time.Duration, work func()) {
+	for ctx.Err() == nil {
+		var due <-chan time.Time
+		changed := w.Place.Changed()
+		if w.isActive() {
+			due, changed = time.After(interval), nil
+			work()
+		}
+		select {
+		case <-due:
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (w *Watcher) probe(ctx context.Context) {
+	w.mu.Lock()
+	phase := w.phase
+	w.mu.Unlock()
+	report := w.Probe(ctx, phase)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.probed = &report
+}
+
+func (w *Watcher) nextReport() *survival.Report {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	report := survival.Report{FailingStore: "a coordinator that is starting"}
+	if w.probed != nil {
+		report = *w.probed
+	}
+	w.beat++
+	report.Region, report.Member, report.Wants = w.Place.Self(), w.Member, w.Wants
+	report.Beat, report.Problem = w.beat, w.problem
+	return &report
+}
+
+func (w *Watcher) reportStop(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	report := w.nextReport()
+	report.Stopping = true
+	if _, err := w.Arbiter.Reports(ctx, report); err != nil {
+		w.Log.Warn("could not announce the stop, so it may be taken for a failure", "err", err)
+	}
+}
+
+// observe also returns the roster's row, whose revision each action compares.
+func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbiter.In, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	view = survival.View{Self: w.Place.Self(), Member: w.Member, FailbackAfter: w.FailbackAfter}
+	var reports []survival.Report
+	var reads errgroup.Group
+	reads.Go(func() (err error) { reports, err = w.Arbiter.Reports(ctx, w.nextReport(), w.gone...); return err })
+	reads.Go(func() (err error) { view.Roster, roster, err = w.Arbiter.Roster(ctx); return err })
+	reads.Go(func() (err error) { view.Moving, err = w.Task().Moving(ctx); return err })
+	if err := reads.Wait(); err != nil {
+		return view, roster, err
+	}
+	deployment := w.Place.Deployment()
+	view.Owners = w.Place.Owners()
+	view.Regions = w.detector.Observe(view.Self, deployment.Members(), reports, time.Since(w.lastRead))
+	w.lastRead, w.gone = time.Now(), nil
+	for _, r := range reports {
+		if w.detector.Age(r.Member) > forgetAfter {
+			w.gone = append(w.gone, r.Member)
+		}
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.phase = view.Roster.Phase
+	return view, roster, nil
+}
+
+// start does not wait for an action that it interrupts, which may be waiting for the failed region.
+func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view survival.View, roster arbiter.In) {
+	action := survival.Decide(view)
+	if j := w.running; j != nil {
+		if action.Interrupts(j.action) || view.Roster.IsOut(view.Self) {
+			j.cancel()
+		}
+		select {
+		case <-j.ended:
+		default:
+			return
+		}
+	}
+	if action.Kind == survival.Wait {
+		w.setProblem("")
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	w.running = &job{action, cancel, ctx.Done()}
+	background.Go(func() {
+		defer cancel()
+		w.perform(ctx, action, view, roster)
+	})
+}
+
+func (w *Watcher) perform(ctx context.Context, action survival.Action, view survival.View, roster arbiter.In) {
+	log := w.Log.With("step", action.Kind, "of", action.Region, "why", action.Why)
+	log.Info("an automatic step has started")
+	switch err := w.Task().Perform(ctx, action, view.Owners, roster); {
+	case err == nil:
+		log.Info("an automatic step is complete")
+		w.setProblem("")
+	case ctx.Err() != nil:
+		log.Info("an automatic step was interrupted", "err", err)
+	default:
+		log.Error("an automatic step has failed; retrying", "err", err)
+		w.setProblem(string(action.Kind) + " " + action.Region + ": " + text.Shorten(access.MaskURLs(err.Error()), 500))
+		if action.Kind != survival.Record && action.Kind != survival.TakeOver {
+			select {
+			case <-time.After(retryPause):
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+func (w *Watcher) setProblem(problem string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.problem = problem
+}

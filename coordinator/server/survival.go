@@ -1,0 +1,93 @@
+package server
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+// This file connects the watcher of --survive region to this coordinator.
+
+func (s *Server) watchRegions(ctx context.Context) error {
+	r := s.regions
+	w := &watcher.Watcher{Member: s.member.ID, Wants: s.cfg.SurvivesRegion(), FailbackAfter: s.cfg.FailbackAfter,
+		Arbiter: r.arbiter, Place: r.place, Probe: s.probeForReport, Log: s.log,
+		Task: func() control.Unattended { return s.controlService().Unattended(s.member.ID, s.log) }}
+	if w.Wants {
+		options := prometheus.GaugeOpts{Name: "lockstep_survives_region", Help: "With --survive region: 1 if the deployment would survive the loss of a region now."}
+		if err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 { return oneIf(w.Survives()) })); err != nil {
+			return err
+		}
+	}
+	w.Run(ctx)
+	return nil
+}
+
+// mayBeDeposed reports whether this coordinator would not have heard of its region's unattended failover.
+func (s *Server) mayBeDeposed() bool {
+	p := s.regions.place
+	owners := p.Owners()
+	return (s.cfg.SurvivesRegion() || owners != nil && survival.AnyStrict(owners)) && time.Since(time.UnixMilli(p.Heard())) > survival.SilentFor
+}
+
+// probeForReport returns the parts of this coordinator's report that take time to find.
+func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (report survival.Report) {
+	var probes sync.WaitGroup
+	probes.Go(func() { report.FailingService = s.failingService(ctx) })
+	probes.Go(func() { report.Unreachable = s.controlService().Monitor().Unreachable(ctx, s.cfg.Region, probeTimeout) })
+	probes.Wait()
+	for name := range s.failing() {
+		if name != "kafka" { // Without it, the regions fetch events from each other.
+			report.FailingStore = max(report.FailingStore, name)
+		}
+	}
+	if view := s.runner.View(); view != nil {
+		report.Peers = len(view.Members)
+	}
+	p := s.regions.place
+	owners := p.Owners()
+	for _, n := range s.runner.Unadopted() {
+		if o := owners[n]; o.Region == s.cfg.Region && o.Seal != nil && !o.Forced() {
+			report.Stranded = append(report.Stranded, p.RegionName(o.Seal.Epoch.Region()))
+		}
+	}
+	for _, o := range owners {
+		if o.Region == s.cfg.Region && o.Status == slot.Taken { // Its failover may have been left unfinished.
+			report.Stranded = append(report.Stranded, p.RegionName(o.Lost.Region()))
+		}
+	}
+	report.Stranded = slices.Compact(slices.Sorted(slices.Values(report.Stranded)))
+	if phase == survival.Entering {
+		var err error
+		report.EpochSum = survival.EpochSum(owners)
+		if report.Adopted, report.Protected, err = s.runner.Protected(ctx, owners); err != nil && ctx.Err() == nil {
+			s.log.Warn("could not list the protected slots; retrying", "err", err)
+		}
+	}
+	return report
+}
+
+// failingService names a replicated participant that is down in this region. A failover would not help any other.
+func (s *Server) failingService(ctx context.Context) string {
+	table := s.regions.place.Registry().Table()
+	if table == nil {
+		return ""
+	}
+	components, _ := s.probeComponents(ctx)
+	for _, c := range components {
+		if part := table.Named(c.Name); c.Kind == health.Participant && !c.Up && part != nil && part.EffectivePlacement() == registry.Replicated {
+			return "participant " + c.Name
+		}
+	}
+	return ""
+}

@@ -1,0 +1,62 @@
+package place
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file has what a coordinator asks in a strict epoch, in which nobody fences a deposed region.
+
+const confirmTimeout = 3 * time.Second
+
+// ConfirmOwners fails unless some slots are still at the epochs of owners. Call it after the read that an answer rests on:
+// it then proves that no failover has preceded that read. Concurrent calls share a request. Ordinary epochs need none.
+func (p *Place) ConfirmOwners(ctx context.Context, owners *slot.Map, slots ...int) error {
+	if !slices.ContainsFunc(slots, func(n int) bool { return p.cfg.Survive || owners[n].Strict }) {
+		return nil
+	}
+	keys := make([]string, len(slots))
+	for i, n := range slots {
+		keys[i] = strconv.Itoa(n)
+	}
+	epochs, _, err := p.epochs.Read(ctx, keys)
+	if err != nil {
+		return fmt.Errorf("this region may have been failed over, and the arbiter does not answer: %w", err)
+	}
+	for i, n := range slots {
+		if epochs[keys[i]] != owners[n].Epoch {
+			return fmt.Errorf("slot %d has moved during the request", n)
+		}
+	}
+	return nil
+}
+
+func (p *Place) readEpochs(ctx context.Context, keys []string) (_ map[string]slot.Epoch, err error) {
+	slots := make([]int, len(keys))
+	for i, key := range keys {
+		if slots[i], err = strconv.Atoi(key); err != nil {
+			return nil, err
+		}
+	}
+	epochs, err := p.cfg.Arbiter.Epochs(ctx, slots)
+	found := map[string]slot.Epoch{}
+	for i, epoch := range epochs {
+		found[keys[i]] = epoch
+	}
+	return found, err
+}
+
+// FindsOrphans reports whether FindDoubts would list and cancel a try at an address, or its hold would be lost with its region.
+func (p *Place) FindsOrphans(url string) bool {
+	table := p.registry.Table()
+	if table == nil {
+		return false
+	}
+	part, _ := table.Split(url)
+	return part != nil && part.Movable() && part.Can.Tries && part.Can.Settle
+}
