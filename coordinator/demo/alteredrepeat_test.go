@@ -75,7 +75,7 @@ func TestOneVersionOfAnAlteredRepeatIsPosted(t *testing.T) {
 	r := startCarelessRun(t)
 	var repeats []*script
 	for service := range carelessServices {
-		for _, accounts := range [][2]string{{"ann", "dan"}, {"eve", "dan"}, {"ann", "joe"}} { // West is the home of eve and joe.
+		for _, accounts := range [][2]string{{"ann", "dan"}, {"eve", "dan"}, {"ann", "joe"}, {"eve", "joe"}} { // West is the home of eve and joe.
 			for name, alter := range alterations {
 				for _, style := range []string{styleExecute, styleBegin} {
 					gid, amount := fmt.Sprintf("{bob}a%d", len(repeats)), 100+len(repeats)

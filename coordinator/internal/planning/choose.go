@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -33,7 +34,7 @@ func (e conflictError) Error() string {
 		today = fmt.Sprintf("the request is now invalid (%v)", e.cause)
 	}
 	return fmt.Sprintf("a failover has lost this transaction. Its branch %q was already run with a plan, and %s, so nothing more was posted. "+
-		"Deploy a version that makes the earlier plans for these payloads, and repeat the same request", string(e.branch), today)
+		"If its payloads have changed, repeat the original request. Otherwise deploy a version that makes the earlier plans, and repeat this one", string(e.branch), today)
 }
 
 // plan changes the payloads of the branches. mayBeLost means that the request may repeat a transaction whose record was lost.
@@ -60,11 +61,14 @@ func (s *submission) plan(ctx context.Context, owners *slot.Map, mayBeLost bool)
 
 // planRepeat plans a request of which some branches have run before.
 func (s *submission) planRepeat(ctx context.Context, owners *slot.Map, used []json.RawMessage) error {
-	if hasAllPlans := !s.clientTries && !slices.ContainsFunc(used, isMissing); hasAllPlans {
-		return s.attach(used)
-	}
 	// It asks for no promise, because that could be the lost transaction's, and so would not show that the application has changed.
 	made, err := s.each(func(b branch) (json.RawMessage, error) { return s.newPlan(ctx, b, owners, false) })
+	if i := firstAltered(used, made); i >= 0 {
+		return fmt.Errorf("a failover has lost this transaction, and its branch %q was already run with another payload; nothing was started; repeat the original request", string(s.branches[i].ID))
+	}
+	if hasAllPlans := !s.clientTries && !slices.ContainsFunc(used, isMissing); hasAllPlans { // The application may have changed, or be down.
+		return s.attach(used)
+	}
 	if err != nil {
 		return err
 	}
@@ -87,6 +91,19 @@ func isMissing(plan json.RawMessage) bool { return len(plan) == 0 }
 func firstChanged(used, made []json.RawMessage) int {
 	for i, plan := range used {
 		if !isMissing(plan) && !plans.Equal(plan, made[i]) {
+			return i
+		}
+	}
+	return -1
+}
+
+// firstAltered returns the index of the first used plan that the same declared version of the application now makes differently, or -1.
+// The participant keeps no payloads, so only this shows that the client has changed one.
+func firstAltered(used, made []json.RawMessage) int {
+	for i := range used {
+		was, _ := plans.CutVersion(used[i])
+		is, _ := plans.CutVersion(made[i])
+		if was["application"] != "" && maps.Equal(was, is) && !plans.Equal(used[i], made[i]) {
 			return i
 		}
 	}
