@@ -72,7 +72,7 @@ func (r *carelessRun) commitAndLoseEast(scripts []*script) {
 }
 
 func TestOneVersionOfAnAlteredRepeatIsPosted(t *testing.T) {
-	r := startCarelessRun(t)
+	r := startCarelessRun(t, false)
 	var repeats []*script
 	for service := range carelessServices {
 		for _, accounts := range [][2]string{{"ann", "dan"}, {"eve", "dan"}, {"ann", "joe"}, {"eve", "joe"}} { // West is the home of eve and joe.

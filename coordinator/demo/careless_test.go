@@ -63,7 +63,7 @@ type carelessRun struct {
 }
 
 // startCarelessRun starts both services in two regions, and opens their accounts.
-func startCarelessRun(t *testing.T) *carelessRun {
+func startCarelessRun(t *testing.T, survives bool) *carelessRun {
 	lockstep, _, _ := programs(t)
 	dir, example, topology := filepath.Join(t.TempDir(), "dev"), filepath.Join(t.TempDir(), "credits"), filepath.Join(t.TempDir(), "topology.yaml")
 	if out, err := build.ForTest("-o", example, "../../participants/replicated/example").CombinedOutput(); err != nil {
@@ -73,7 +73,7 @@ func startCarelessRun(t *testing.T) *carelessRun {
 	noError(t, err)
 	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python), 0o600))
 	d := new(dev)
-	addresses, stop := startDev(t, d, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology})
+	addresses, stop := startDev(t, d, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology, Survive: survives})
 	r := &carelessRun{t: t, dev: d, lockstep: lockstep, dir: dir, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second},
 		acknowledged: map[string]bool{}, stored: map[string][]scriptedBranch{}}
 	t.Cleanup(func() {
@@ -105,7 +105,8 @@ func (r *carelessRun) operate(args ...string) (string, error) {
 
 func (r *carelessRun) loseEast() {
 	r.regions.Store(&[]string{"west"})
-	_, err := AskDev(r.t.Context(), r.dir, DevRequest{Region: "east", AtRisk: "allow"})
+	out, err := AskDev(r.t.Context(), r.dir, DevRequest{Region: "east", AtRisk: "allow"})
+	r.t.Log(out)
 	noError(r.t, err)
 }
 
@@ -144,7 +145,7 @@ func (r *carelessRun) awaitLevel(changes map[string]int64) {
 }
 
 func TestACarelessClientLeavesNothingHalfPosted(t *testing.T) {
-	r := startCarelessRun(t)
+	r := startCarelessRun(t, false)
 	r.transfer(0, nil)
 	r.transfer(1, r.loseEast)
 	r.transfer(2, r.returnEast)
@@ -415,4 +416,26 @@ func (r *carelessRun) differences(changes map[string]int64) (found string) {
 		}
 	}
 	return found
+}
+
+func TestACarelessClientSurvivesARegionWithoutAnOperator(t *testing.T) {
+	r := startCarelessRun(t, true)
+	r.transfer(1, r.loseEast)
+	r.await("every transaction has ended while east is down", func() string {
+		_, _, problem := r.outcomes()
+		return problem
+	})
+	for _, store := range []string{"broker", "coordinator/data", "*.db*"} {
+		files, err := filepath.Glob(filepath.Join(r.dir, "east", store))
+		if noError(t, err); len(files) == 0 {
+			t.Fatalf("east has no %s", store)
+		}
+		for _, file := range files {
+			noError(t, os.RemoveAll(file))
+		}
+	}
+	r.transfer(2, r.returnEast)
+	if commits := r.awaitOutcomes(); r.correct == 0 || commits <= r.correct {
+		t.Errorf("only %d transfers have committed, and %d had to", commits, r.correct)
+	}
 }

@@ -119,7 +119,7 @@ func (r *carelessRun) rebuildLate() {
 
 // Each script runs once for each of its steps. East gets the calls before that step and fails, and west gets the others.
 func TestAFailoverAtAnyStepOfACarelessScriptLeavesNothingHalfPosted(t *testing.T) {
-	r := startCarelessRun(t)
+	r := startCarelessRun(t, false)
 	r.sendUncancellableExecutes()
 	var before, after, executes sync.WaitGroup
 	hasFailedOver := make(chan struct{})

@@ -32,6 +32,8 @@ type DevConfig struct {
 	Keep bool
 	// Topology is the file with the team's services, or "".
 	Topology string
+	// Survive runs the coordinators with --survive region, and gives each region a member of the arbiter.
+	Survive bool
 }
 
 var devRegions = regionNames[:2]
@@ -43,7 +45,7 @@ type dev struct {
 	// mu lets one request at a time lose or return a region.
 	mu      sync.Mutex
 	state   devState
-	arbiter *process
+	arbiter map[string]*process // the running members
 	// running has each region's processes, in the order in which they were started.
 	running map[string]*[]*process
 }
@@ -63,6 +65,10 @@ func (d *dev) run(ctx context.Context, c DevConfig) (err error) {
 	if d.state, existed, err = openDevState(d.Dir); err != nil {
 		return err
 	}
+	if existed && c.Survive && !d.state.Survive {
+		return fmt.Errorf("--survive: %s has an arbiter of one member; name another --data-dir", c.Dir)
+	}
+	d.state.Survive = d.state.Survive || c.Survive
 	if err := d.state.assign(d.addressNames()); err != nil {
 		return err
 	}
@@ -100,6 +106,9 @@ func (d *dev) addressNames() []string {
 		for _, part := range []string{"http", "grpc", "admin", "kafka"} {
 			names = append(names, region+" "+part)
 		}
+		if d.state.Survive {
+			names = append(names, region+"-arbiter", region+"-arbiter peer")
+		}
 		for _, s := range d.services {
 			names = append(names, region+" service "+s.Name, region+" application "+s.Name)
 		}
@@ -116,7 +125,10 @@ func (d *dev) command(ctx context.Context, args ...string) (string, error) {
 }
 
 func (d *dev) start(ctx context.Context) (err error) {
-	file := topology.File{Arbiter: []string{d.address("arbiter")}, Regions: map[string]topology.Region{}}
+	file := topology.File{Regions: map[string]topology.Region{}}
+	for _, member := range d.arbiterMembers() {
+		file.Arbiter = append(file.Arbiter, d.address(member))
+	}
 	for _, name := range devRegions {
 		file.Regions[name] = topology.Region{Grpc: []string{d.address(name, "grpc")}, Admin: []string{"http://" + d.address(name, "admin")}, Kafka: []string{d.address(name, "kafka")}}
 		d.running[name] = new([]*process)
@@ -124,13 +136,11 @@ func (d *dev) start(ctx context.Context) (err error) {
 	if err := errors.Join(d.state.save(d.Dir), writeYAML(d.regionsFile(), file), os.RemoveAll(filepath.Join(d.Dir, "env"))); err != nil {
 		return err
 	}
-	d.arbiter, err = start(d.Lockstep, filepath.Join(d.Dir, "arbiter.log"), "arbiter", "--name", "arbiter", "--data-dir", filepath.Join(d.Dir, "arbiter"),
-		"--client", d.address("arbiter"), "--peer", d.address("arbiter peer"), "--cluster", "arbiter="+d.address("arbiter peer"))
-	if err != nil {
+	if err := d.startArbiter(); err != nil {
 		return err
 	}
 	if _, err := d.command(ctx, "region", "init", "--timeout", startLimit.String(), "--regions", strings.Join(devRegions, ",")); err != nil {
-		return fmt.Errorf("create the deployment: %w: %s", err, d.arbiter.tail())
+		return fmt.Errorf("create the deployment: %w: %s", err, d.arbiter[witnessMember].tail())
 	}
 	group, groupCtx := errgroup.WithContext(ctx)
 	for _, name := range devRegions {
@@ -141,7 +151,11 @@ func (d *dev) start(ctx context.Context) (err error) {
 	if err := group.Wait(); err != nil || d.state.Lost != "" { // A registration needs every region.
 		return err
 	}
-	return d.register(ctx)
+	if err := d.register(ctx); err != nil || !d.state.Survive {
+		return err
+	}
+	_, err = d.awaitStatus(ctx, "the deployment is protected", isProtected)
+	return err
 }
 
 func (d *dev) startRegion(ctx context.Context, name string) error {
@@ -158,7 +172,11 @@ func (d *dev) startRegion(ctx context.Context, name string) error {
 		}
 	}
 	at := addresses{HTTP: d.address(name, "http"), GRPC: d.address(name, "grpc"), Admin: d.address(name, "admin")}
-	c, err := startCoordinator(ctx, d.Lockstep, filepath.Join(dir, "coordinator"), at, "--region", name, "--regions-file", d.regionsFile())
+	flags := []string{"--region", name, "--regions-file", d.regionsFile()}
+	if d.state.Survive {
+		flags = append(flags, "--survive", "region", "--failback-after", devFailbackAfter.String())
+	}
+	c, err := startCoordinator(ctx, d.Lockstep, filepath.Join(dir, "coordinator"), at, flags...)
 	if err != nil {
 		return fmt.Errorf("region %s: %w", name, err)
 	}
@@ -285,8 +303,8 @@ func (d *dev) stop() (err error) {
 		})
 	}
 	regions.Wait()
-	if d.arbiter != nil {
-		err = d.arbiter.kill()
+	for _, member := range d.arbiter {
+		err = errors.Join(err, member.kill())
 	}
 	return err
 }

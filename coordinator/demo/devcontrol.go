@@ -103,13 +103,17 @@ func (d *dev) kill(region string) (err error) {
 
 func (d *dev) lose(ctx context.Context, ask DevRequest) (string, error) {
 	d.state.Lost = ask.Region
-	if err := errors.Join(d.state.save(d.Dir), d.kill(ask.Region)); err != nil {
+	if err := errors.Join(d.state.save(d.Dir), d.kill(ask.Region), d.killArbiterMember(ask.Region)); err != nil {
 		return "", err
 	}
 	done := fmt.Sprintf("Every process of %s was killed.\n", ask.Region)
 	d.say("Region %s is lost.", ask.Region)
 	if ask.Manual {
 		return done, nil
+	}
+	if d.state.Survive {
+		out, err := d.awaitStatus(ctx, "the coordinators have failed it over", isFailedOver)
+		return done + out, err
 	}
 	target := devRegions[1-slices.Index(devRegions, ask.Region)]
 	out, err := d.command(ctx, "region", "failover", "--from", ask.Region, "--to", target, "--at-risk", ask.AtRisk,
@@ -118,6 +122,9 @@ func (d *dev) lose(ctx context.Context, ask DevRequest) (string, error) {
 }
 
 func (d *dev) bringBack(ctx context.Context, ask DevRequest) (done string, err error) {
+	if err := d.startArbiterMember(ask.Region + "-arbiter"); err != nil {
+		return "", err
+	}
 	if len(*d.running[ask.Region]) == 0 {
 		if err := d.startRegion(ctx, ask.Region); err != nil {
 			return "", errors.Join(err, d.kill(ask.Region))
@@ -125,7 +132,7 @@ func (d *dev) bringBack(ctx context.Context, ask DevRequest) (done string, err e
 	}
 	done = fmt.Sprintf("Region %s runs again.\n", ask.Region)
 	if !ask.Manual {
-		out, err := d.command(ctx, "region", "recover", ask.Region, "--reason", "lockstep dev")
+		out, err := d.recoverRegion(ctx, ask.Region)
 		if done += out; err != nil {
 			return done, err
 		}
@@ -133,4 +140,12 @@ func (d *dev) bringBack(ctx context.Context, ask DevRequest) (done string, err e
 	d.state.Lost = ""
 	d.say("Region %s has returned.", ask.Region)
 	return done, d.state.save(d.Dir)
+}
+
+func (d *dev) recoverRegion(ctx context.Context, region string) (string, error) {
+	if !d.state.Survive {
+		return d.command(ctx, "region", "recover", region, "--reason", "lockstep dev")
+	}
+	out, err := d.awaitStatus(ctx, "it has rejoined", isProtected)
+	return out + fmt.Sprintf("Its slots move back once it has been healthy for %v, or for ten minutes or more after a relapse.\n", devFailbackAfter), err
 }

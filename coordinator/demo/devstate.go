@@ -26,6 +26,8 @@ type devState struct {
 	Addresses map[string]string `json:"addresses"`
 	// Lost names a region that was lost and has not returned.
 	Lost string `json:"lost,omitempty"`
+	// Survive means that the directory was created with --survive region.
+	Survive bool `json:"survive,omitempty"`
 }
 
 // readDevState returns fs.ErrNotExist if lockstep dev has not used the directory.

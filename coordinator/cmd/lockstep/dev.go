@@ -19,6 +19,7 @@ type devCmd struct {
 type devUpCmd struct {
 	Topology string `help:"Topology file with your services, which are started and registered in both regions." placeholder:"FILE"`
 	Keep     bool   `help:"Keep the data at the end. A later run continues with it, on the same addresses, and keeps it too."`
+	Survive  string `help:"With the value region, the coordinators fail a lost region over and back by themselves." enum:",region" default:"" placeholder:"region"`
 }
 
 // Run runs until it is interrupted.
@@ -27,7 +28,7 @@ func (c *devUpCmd) Run(e *env, parent *devCmd) error {
 	if err != nil {
 		return err
 	}
-	return demo.Dev(e.ctx, demo.DevConfig{Out: e.out, Lockstep: self, Dir: parent.DataDir, Keep: c.Keep, Topology: c.Topology})
+	return demo.Dev(e.ctx, demo.DevConfig{Out: e.out, Lockstep: self, Dir: parent.DataDir, Keep: c.Keep, Topology: c.Topology, Survive: c.Survive != ""})
 }
 
 type devLoseCmd struct {

@@ -1,0 +1,51 @@
+package demo
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/controlhttp"
+)
+
+// This file waits for what the coordinators do by themselves with --survive region.
+
+const (
+	devFailbackAfter = 10 * time.Second
+	unattendedLimit  = 3 * time.Minute
+)
+
+func isProtected(s *control.Status) bool { return s.Survival != nil && s.Survival.Survives }
+
+// isFailedOver reports whether a region that answers owns all slots.
+func isFailedOver(s *control.Status) bool {
+	owners := slices.Compact(slices.Clone(s.Owners))
+	return s.Operation == nil && len(owners) == 1 && slices.ContainsFunc(s.Regions, func(r control.Region) bool { return r.Region == owners[0] && r.Status != nil })
+}
+
+// awaitStatus returns a line that says how long it has waited.
+func (d *dev) awaitStatus(ctx context.Context, what string, holds func(*control.Status) bool) (string, error) {
+	region := devRegions[slices.IndexFunc(devRegions, func(name string) bool { return name != d.state.Lost })]
+	for began := time.Now(); ; time.Sleep(time.Second) {
+		var status control.Status
+		answer, err := adminclient.Send(ctx, http.DefaultClient, "", http.MethodGet, d.endpoint(region, "admin")+controlhttp.Prefix+"status", nil, adminclient.MaxBytes)
+		if err == nil {
+			err = json.Unmarshal(answer, &status)
+		}
+		if err == nil && holds(&status) {
+			return fmt.Sprintf("After %v and no command, %s.\n", time.Since(began).Round(time.Second), what), nil
+		}
+		if ctx.Err() != nil || time.Since(began) > unattendedLimit {
+			for _, issue := range status.Issues {
+				err = errors.Join(err, errors.New(issue.Summary))
+			}
+			return "", errors.Join(fmt.Errorf("waited in vain until %s; see lockstep region status", what), err)
+		}
+	}
+}
