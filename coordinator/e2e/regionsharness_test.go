@@ -109,7 +109,9 @@ type deployment struct {
 	purse   map[string]*child // the wallets' processes
 	wallet  map[string]string // base URLs
 	serial  int
-	opened  int64 // money that there is
+	// balancer has the clients among which a payment is repeated. If it is empty, a payment stays with its region.
+	balancer []*client.Client
+	opened   int64 // money that there is
 
 	accounts struct{ moving, staying, west []string }
 }
@@ -464,6 +466,9 @@ func (l *load) one(ctx context.Context, c *client.Client, rnd *rand.Rand, name s
 		cancel()
 		if err != nil && client.Retryable(err) && time.Since(began) < time.Minute {
 			time.Sleep(20 * time.Millisecond)
+			if all := l.d.balancer; len(all) > 0 {
+				c = all[(slices.Index(all, c)+1)%len(all)]
+			}
 			continue
 		}
 		l.mu.Lock()

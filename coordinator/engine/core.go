@@ -85,8 +85,8 @@ type Core struct {
 
 	// recovering reports whether a failed region may have unknown decisions in a slot. It is nil without regions.
 	recovering func(n int) bool
-	// strict and orphans are nil without regions; see strict.go.
-	strict  func(n int) bool
+	// owner and orphans are nil without regions; see strict.go.
+	owner   func(n int) (slot.Owner, bool)
 	orphans orphanFinder
 }
 
@@ -284,6 +284,10 @@ func (c *Core) Apply(at int64, p *pending) {
 		return
 	}
 	event := p.req.Event
+	if err := c.requireCurrentHomes(p.req.Gid, event); err != nil {
+		p.finish(answer{err: err})
+		return
+	}
 	if e == nil {
 		if mode, ok := begins(event); ok {
 			err := c.admit(mode, event)

@@ -169,7 +169,7 @@ func NewRunner(cfg Config, store Store, journal Journal, invoker Invoker, forwar
 	r.core.defaults = cfg.Defaults
 	if cfg.Regions != nil {
 		r.core.recovering = r.recovering
-		r.core.strict = r.strict
+		r.core.owner = r.owner
 		r.core.orphans, _ = cfg.Regions.(orphanFinder)
 	}
 	r.inbox.signal = make(chan struct{}, 1)

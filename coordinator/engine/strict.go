@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -19,12 +20,35 @@ type orphanFinder interface {
 	FindsOrphans(url string) bool
 }
 
-func (r *Runner) strict(n int) bool {
-	owner, _ := r.owner(n)
+func (c *Core) isStrict(n int) bool {
+	if c.owner == nil {
+		return false
+	}
+	owner, _ := c.owner(n)
 	return owner.Strict
 }
 
-func (c *Core) isStrict(n int) bool { return c.strict != nil && c.strict(n) }
+// requireCurrentHomes refuses a client's commit whose holds were checked at a home that has been failed over.
+//
+// An account is promoted only after this holder has seen its new epoch and reported its transactions. A commit before that
+// report has its holds recreated, and a later one is refused here and checked again.
+func (c *Core) requireCurrentHomes(gid txn.Gid, ev txn.Event) error {
+	submit, isSubmit := ev.(txn.Submit)
+	if !isSubmit || c.owner == nil {
+		return nil
+	}
+	for pair := range strings.FieldsSeq(submit.Spec.Labels[txn.HomesLabel]) {
+		var n int
+		var epoch slot.Epoch
+		if _, err := fmt.Sscanf(pair, "%d:%d", &n, &epoch); err != nil || n < 0 || n >= slot.Count {
+			return &txn.Error{Code: txn.CodeInvalid, Gid: gid, Text: "labels: only the coordinator sets " + txn.HomesLabel}
+		}
+		if owner, _ := c.owner(n); owner.Epoch > epoch {
+			return &txn.Error{Code: txn.CodeUnchecked, Gid: gid, Text: "an account has moved while its hold was checked; repeat the commit"}
+		}
+	}
+	return nil
+}
 
 // requireGlobal is makeGlobal for a strict epoch.
 func (c *Core) requireGlobal(spec *txn.Spec) error {
@@ -61,7 +85,8 @@ func (c *Core) mustKeepOpen(e *entry) bool {
 // isProtected reports whether the loss of this region would lose nothing of a transaction, once the journal has replicated.
 func (c *Core) isProtected(e *entry) bool {
 	s := &e.tx.State
-	return e.journal || isCanary(s.Mode, s.Labels) || s.Opt.Durability == txn.Global && !s.InDoubt && !c.mustKeepOpen(e)
+	isFromBefore := s.Phase.Decided() && !e.arbitrated && e.tx.Decision.Seq != 0 // A restore of the arbiter may have lost its decision.
+	return e.journal || isCanary(s.Mode, s.Labels) || s.Opt.Durability == txn.Global && !s.InDoubt && !isFromBefore && !c.mustKeepOpen(e)
 }
 
 func isCanary(mode txn.Mode, labels map[string]string) bool {

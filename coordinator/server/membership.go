@@ -141,7 +141,11 @@ func (s *Server) replicationPeers(dep *arbiter.Deployment, file *topology.File) 
 }
 
 func (s *Server) serveApplied(w http.ResponseWriter, r *http.Request) {
-	applied, err := s.journal.Applied(r.Context())
+	read := s.journal.Applied
+	if r.URL.Query().Has("journal") {
+		read = s.journalEnds
+	}
+	applied, err := read(r.Context())
 	positions := control.Positions{}
 	for chain, seq := range applied {
 		if positions[chain[0]] == nil {

@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"time"
@@ -90,4 +92,32 @@ func (s *Server) failingService(ctx context.Context) string {
 		}
 	}
 	return ""
+}
+
+// journalEnds returns the last event of each chain in the journal, by origin and slot, including unpublished ones.
+func (s *Server) journalEnds(ctx context.Context) (map[[2]int]uint64, error) {
+	const page = 1000
+	own := s.regions.place.Index()
+	marks, marksErr := s.journal.Marks(ctx)
+	published, err := s.journal.Published(ctx, own)
+	if err = errors.Join(err, marksErr); err != nil {
+		return nil, err
+	}
+	ends := map[[2]int]uint64{}
+	for _, m := range slices.Concat(marks, published) {
+		ends[[2]int{m.Origin, m.Slot}] = m.Head.Seq
+	}
+	for n := range slot.Count {
+		for chain := [2]int{own, n}; ; {
+			events, err := s.journal.EventsAfter(ctx, own, n, ends[chain], page)
+			if err != nil {
+				return nil, fmt.Errorf("read the end of slot %d: %w", n, err)
+			}
+			if len(events) == 0 {
+				break
+			}
+			ends[chain] = events[len(events)-1].Head.Seq
+		}
+	}
+	return ends, nil
 }

@@ -19,6 +19,9 @@ const BalancedLabel = "lockstep.balanced"
 // that the failed region has posted. It is not stored.
 const ComparedLabel = "lockstep.compared"
 
+// HomesLabel, in a Submit, has the epochs of the account slots whose holds were checked, as SLOT:EPOCH separated by spaces. It is not stored.
+const HomesLabel = "lockstep.homes"
+
 // BranchDigest identifies the registered branches. It is the value for Spec.Checked.
 func (s *State) BranchDigest() string {
 	sum := sha256.New()

@@ -231,6 +231,9 @@ func (p *Place) Ended(ctx context.Context, gid txn.Gid) (string, error) { return
 
 // Generations is engine.Regions's.
 func (p *Place) Generations(ctx context.Context) (map[int]int64, error) {
+	if err := p.awaitOwners(ctx); err != nil {
+		return nil, err
+	}
 	return p.cfg.Arbiter.Generations(ctx)
 }
 

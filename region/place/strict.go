@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // This file has what a coordinator asks in a strict epoch, in which nobody fences a deposed region.
@@ -34,6 +35,27 @@ func (p *Place) ConfirmOwners(ctx context.Context, owners *slot.Map, slots ...in
 		}
 	}
 	return nil
+}
+
+// awaitOwners precedes the first decision of a slot's new holder. The previous one may have reported the slot's holds to a
+// failover, so this one must not send tries to the deposed homes.
+func (p *Place) awaitOwners(ctx context.Context) error {
+	if known := p.Owners(); known == nil || !survival.AnyStrict(known) {
+		return nil
+	}
+	current, err := p.cfg.Arbiter.Owners(ctx)
+	for err == nil {
+		changed := p.Changed()
+		if survival.EpochSum(p.Owners()) >= survival.EpochSum(current) {
+			return nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			err = context.Cause(ctx)
+		}
+	}
+	return fmt.Errorf("wait for the slots' current owners: %w", err)
 }
 
 func (p *Place) readEpochs(ctx context.Context, keys []string) (_ map[string]slot.Epoch, err error) {

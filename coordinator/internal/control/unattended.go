@@ -126,15 +126,6 @@ func (u Unattended) setStrict(ctx context.Context, owners *slot.Map, roster arbi
 	return nil
 }
 
-func (u Unattended) catchUp(ctx context.Context, regions ...string) error {
-	for _, region := range regions {
-		if err := u.s.members.refill(ctx, u.actor, region, millis(DefaultRecovery().WaitMillis), u.progress); err != nil {
-			return fmt.Errorf("wait for %s to catch up: %w", region, err)
-		}
-	}
-	return nil
-}
-
 func (u Unattended) takeOver(ctx context.Context, from string) error {
 	if err := u.endOperation(ctx, from); err != nil {
 		return err
@@ -151,7 +142,7 @@ func (u Unattended) takeOver(ctx context.Context, from string) error {
 	return err
 }
 
-// endOperation completes a failover whose target is current, and aborts any other operation.
+// endOperation completes the region's failover, or an operator's, if its target is not out. It aborts any other operation.
 func (u Unattended) endOperation(ctx context.Context, failed string) error {
 	run, err := u.s.current(ctx)
 	if err != nil || run == nil {
@@ -163,7 +154,7 @@ func (u Unattended) endOperation(ctx context.Context, failed string) error {
 	}
 	p := &run.Plan
 	change := StatusChange{ID: p.ID, To: failover.Aborting, Leave: p.Kind == failover.Forced, Why: "region " + failed + " is out"}
-	if run.Status.Ended() || p.Kind == failover.Forced && !roster.IsOut(p.To) && (roster.IsOut(p.From) || !p.Loss.Risk.Complete) {
+	if run.Status.Ended() || p.Kind == failover.Forced && !roster.IsOut(p.To) && (p.From == failed || !p.Loss.Risk.Complete) {
 		change.To, change.Leave = failover.Running, false
 	}
 	op, err := u.s.moves.ChangeStatus(ctx, u.actor, change)
@@ -193,61 +184,4 @@ func (u Unattended) planTakeover(ctx context.Context, from string) (*FailoverPla
 	p.Plan.Who, p.Plan.Why = u.s.nameOf(u.actor), "--survive region"
 	u.s.failovers.addFindings(ctx, p)
 	return p, nil
-}
-
-func unattendedRecovery(action survival.Action) RecoverRequest {
-	req := DefaultRecovery()
-	req.Region, req.Reason = action.Region, "--survive region: "+action.Why
-	return req
-}
-
-// recoverRegion needs no consent for empty or outdated stores, because they had no commit that the survivor lacks.
-func (u Unattended) recoverRegion(ctx context.Context, action survival.Action) error {
-	req := unattendedRecovery(action)
-	req.NoFailback = true
-	run, err := u.s.StartRecovery(ctx, u.actor, req)
-	if err != nil {
-		return err
-	}
-	run.isUnattended = true
-	return run.Run(ctx, u.progress)
-}
-
-// consentsToLoss reports whether the region's own records may be given up. An unattended recovery proves again that it loses nothing.
-func (r *RecoveryRun) consentsToLoss(ctx context.Context) bool {
-	if !r.isUnattended {
-		return r.req.DisksLost
-	}
-	_, owners, err := r.s.membership(ctx)
-	var roster survival.Roster
-	if err == nil {
-		roster, _, err = r.s.Arbiter.Roster(ctx)
-	}
-	if err != nil {
-		r.progress("could not check that the failover was complete" + because(err))
-		return false
-	}
-	return roster.IsOut(r.req.Region) && survival.AllStrict(owners) && len(allSlots.ownedBy(owners, r.req.Region)) == 0
-}
-
-// requireNoLostCommit stops an unattended recovery that finds what a complete failover cannot leave.
-func (r *RecoveryRun) requireNoLostCommit(ctx context.Context) error {
-	all, err := r.s.divergentOutcomes(ctx)
-	if err != nil {
-		return err
-	}
-	for _, d := range all.Transactions {
-		if d.Theirs == "commit" && d.Ours != "commit" {
-			return fail(Conflict, Action{Kind: ListDivergence}, "%s has committed %s, which is %s in %s, although the failover should have lost nothing; nothing was posted", d.Origin, d.Gid, d.Ours, d.Owner)
-		}
-	}
-	return nil
-}
-
-func (u Unattended) failBack(ctx context.Context, action survival.Action) error {
-	run := &RecoveryRun{s: u.s, req: unattendedRecovery(action), actor: u.actor, progress: u.progress}
-	if err := run.resumeOperation(ctx); err != nil {
-		return err
-	}
-	return run.failBack(ctx)
 }

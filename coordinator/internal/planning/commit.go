@@ -15,7 +15,8 @@ import (
 // This file lets a client's commit through only if every replicated branch can be confirmed.
 //
 // What the check has found stays true until the decision, because:
-//  1. Only a coordinator ends a hold, and only after the decision. A handover moves the hold, and after a failover the confirm needs none.
+//  1. Only a coordinator ends a hold, and only after the decision. A handover moves the hold. If a home is failed over before the decision,
+//     the holder refuses the commit by txn.HomesLabel. If that happens later, the hold is recreated before the account is promoted.
 //  2. The commit names the branches that were checked. The state machine refuses it if another was registered meanwhile.
 //
 // A failed check asks for an abort like any client's. If another copy of the commit was decided first, that decision stands.
@@ -84,11 +85,13 @@ func (p *Planner) commit(ctx context.Context, req engine.Request, submit txn.Sub
 
 // checkOpen returns the labels that tell the state machine what was checked.
 func (p *Planner) checkOpen(ctx context.Context, s *txn.State) (map[string]string, error) {
+	owners := p.Owners() // The check uses these or later ones.
+	labels := map[string]string{txn.HomesLabel: homeEpochs(owners, homesOf(p.Participants(), owners, s))}
 	isBalanced, err := p.checkCommit(ctx, p.Participants(), s)
 	if err != nil || !p.Owners()[slot.Of(string(s.Gid))].MayLackCommits() {
-		return nil, err
+		return labels, err
 	}
-	labels := map[string]string{txn.ComparedLabel: "true"}
+	labels[txn.ComparedLabel] = "true"
 	if isBalanced {
 		labels[txn.BalancedLabel] = "true"
 	}

@@ -2,6 +2,8 @@ package planning
 
 import (
 	"context"
+	"fmt"
+	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
@@ -27,17 +29,13 @@ func (p *Planner) confirmingAbsence(next Do) Do {
 	}
 }
 
-// confirmHomes proves that the holds were read before any failover of their accounts. Their branches were registered by then,
-// so a later failover recreates those holds before it promotes the accounts.
-func (p *Planner) confirmHomes(ctx context.Context, owners *slot.Map, homes []*home) error {
-	if p.ConfirmOwners == nil {
-		return nil
-	}
-	var slots []int
+// homeEpochs returns the value of txn.HomesLabel for holds that are read at these owners.
+func homeEpochs(owners *slot.Map, homes []*home) string {
+	var pairs []string
 	for _, h := range homes {
 		for _, b := range h.query.Branches {
-			slots = append(slots, b.Slot)
+			pairs = append(pairs, fmt.Sprintf("%d:%d", b.Slot, owners[b.Slot].Epoch))
 		}
 	}
-	return p.ConfirmOwners(ctx, owners, slots...)
+	return strings.Join(pairs, " ")
 }

@@ -50,9 +50,6 @@ func (p *Planner) checkCommit(ctx context.Context, table *registry.Table, s *txn
 	if err := judgeHolds(s, homes, mayRepeatLost); err != nil {
 		return false, err
 	}
-	if err := p.confirmHomes(ctx, owners, homes); err != nil {
-		return false, err
-	}
 	others := otherDatabases(table, owners, homes)
 	ctx, cancel := context.WithTimeout(ctx, otherDatabasesPatience)
 	defer cancel()

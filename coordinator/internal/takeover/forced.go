@@ -165,6 +165,8 @@ type post struct {
 	sent    bool
 	done    bool
 	refused bool
+	// isUnproven marks the hold of a branch that a client has registered. Its try may have been refused, or never sent.
+	isUnproven bool
 	// deferred means that the last attempt was held back, such as by an open circuit breaker.
 	deferred bool
 	said     string // by the participant that does not take it

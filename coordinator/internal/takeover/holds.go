@@ -61,7 +61,7 @@ func (s *Service) recreateHolds(ctx context.Context, owners *slot.Map, lost int)
 		return err
 	}
 	calls := slices.Collect(maps.Values(q.holds))
-	s.call(calls)
+	s.callProvenFirst(calls, false)
 	// Unfinished commits and this region's unapplied ones are among the holds. Their credits matter only after a refusal.
 	if slices.ContainsFunc(calls, func(p *post) bool { return !p.done }) {
 		s.posts.mu.Lock()
@@ -85,6 +85,19 @@ func (s *Service) recreateHolds(ctx context.Context, owners *slot.Map, lost int)
 	return nil
 }
 
+// callProvenFirst keeps an unproven hold from taking the money of a proven one, whose transaction commits without another check.
+func (s *Service) callProvenFirst(holds []*post, isRefusalFinal bool) {
+	proven := slices.DeleteFunc(slices.Clone(holds), func(p *post) bool { return p.isUnproven })
+	s.call(proven)
+	isWaiting := map[int]bool{}
+	for _, p := range proven {
+		if !p.done && (!p.refused || !isRefusalFinal) {
+			isWaiting[p.call.AccountSlot] = true
+		}
+	}
+	s.call(slices.DeleteFunc(slices.Clone(holds), func(p *post) bool { return !p.isUnproven || isWaiting[p.call.AccountSlot] }))
+}
+
 // unlessWaived returns nil if nothing is missing, or if an admin has accepted that for all of q's slots.
 func (s *Service) unlessWaived(ctx context.Context, q *inquiry, missing error) error {
 	if missing == nil {
@@ -104,7 +117,7 @@ func (s *Service) retryHolds(n int, allPosted bool) {
 	h := &s.holds
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	s.call(h.owed[n])
+	s.callProvenFirst(h.owed[n], allPosted)
 	for _, p := range h.owed[n] {
 		if p.refused && allPosted {
 			p.done = true

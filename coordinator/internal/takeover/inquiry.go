@@ -198,8 +198,8 @@ func (s *Service) noteAnswer(q *inquiry, region string, a *holdsAnswer) error {
 			q.confirming = append(q.confirming, slices.DeleteFunc(calls, func(c *engine.Call) bool { return q.slots[c.AccountSlot] == 0 })...)
 		}
 		for _, c := range s.Applier.Holds(tx, r.Slot, func(n int) bool { return q.slots[n] != 0 }) {
-			if key := (branchKey{c.Gid, c.Branch}); q.holds[key] == nil {
-				q.holds[key] = &post{call: c}
+			if key := (branchKey{c.Gid, c.Branch}); q.holds[key] == nil || q.holds[key].isUnproven {
+				q.holds[key] = &post{call: c, isUnproven: tx.State.Phase == txn.PhasePrepared}
 			}
 		}
 	}

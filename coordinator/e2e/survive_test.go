@@ -1,0 +1,231 @@
+package e2e
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+var surviveFlags = []string{"--survive=region", "--failback-after=1s"}
+
+// survivor is a deployment whose tests run no command that changes anything. East has the arbiter's first member.
+type survivor struct {
+	*deployment
+	arb *arbiter.Arbiter
+}
+
+func newSurvivor(t *testing.T) survivor {
+	d := newDeployment(t)
+	d.balancer = append(d.balancer, d.coord["west"].client(), d.coord["east"].client())
+	return survivor{d, d.arbiter()}
+}
+
+// restartWith replaces the flags of the mode in a rolling restart.
+func (s survivor) restartWith(flags ...string) {
+	for _, region := range s.names {
+		c := s.coord[region]
+		c.signal(syscall.SIGTERM)
+		eventually(s.t, time.Minute, "the coordinator has stopped", func() bool { return c.cmd.Process.Signal(syscall.Signal(0)) != nil })
+		c.args = append(slices.DeleteFunc(c.args, func(arg string) bool { return slices.Contains(surviveFlags, arg) }), flags...)
+		c.restart()
+	}
+}
+
+func (s survivor) await(what string, holds func(survival.Roster, *slot.Map) bool) {
+	s.t.Helper()
+	began := time.Now()
+	eventually(s.t, 3*time.Minute, what, func() bool {
+		time.Sleep(250 * time.Millisecond)
+		roster, _, rosterErr := s.arb.Roster(s.t.Context())
+		owners, err := s.arb.Owners(s.t.Context())
+		return rosterErr == nil && err == nil && holds(roster, owners)
+	})
+	s.t.Logf("%s after %v", what, time.Since(began).Round(100*time.Millisecond))
+}
+
+func activeSlots(owners *slot.Map) map[string]int {
+	counts := map[string]int{}
+	for _, o := range owners {
+		if o.Status == slot.Active {
+			counts[o.Region]++
+		}
+	}
+	return counts
+}
+
+func (s survivor) awaitProtected() {
+	s.t.Helper()
+	s.await("both regions are current and have their slots", func(r survival.Roster, owners *slot.Map) bool {
+		active := activeSlots(owners)
+		return !slices.ContainsFunc(s.names, func(name string) bool {
+			return r.Regions[name].State != survival.Current || r.Regions[name].Displaced || active[name] != slot.Count/2
+		})
+	})
+	s.awaitOutput("region status", true, "survives a region: yes")
+}
+
+func (s survivor) awaitSoleOwner(region string, l *load) {
+	s.t.Helper()
+	s.await(region+" has all slots", func(_ survival.Roster, owners *slot.Map) bool {
+		active := activeSlots(owners)
+		return active[region] == slot.Count
+	})
+	before := l.count()
+	eventually(s.t, time.Minute, "payments continue", func() bool { return l.count() > before+30 })
+}
+
+// finish allows the aborts of a failover, but no request without a final answer.
+func (s survivor) finish(l *load) {
+	s.t.Helper()
+	l.stop()
+	l.wg.Wait()
+	l.failed = slices.DeleteFunc(l.failed, func(answer string) bool { return strings.Contains(answer, "its region was lost before it was decided") })
+	l.end(time.Minute, nil)
+}
+
+// ask sends a GET if the body is empty.
+func (s survivor) ask(address, body string) (int, string) {
+	s.t.Helper()
+	method := http.MethodPost
+	if body == "" {
+		method = http.MethodGet
+	}
+	request, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+address, strings.NewReader(body))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	text, err := io.ReadAll(response.Body)
+	if closeErr := response.Body.Close(); err != nil || closeErr != nil {
+		s.t.Fatal(err, closeErr)
+	}
+	return response.StatusCode, string(text)
+}
+
+func (s survivor) eastGid(name string) string {
+	return "{" + s.accounts.staying[0] + "}" + name
+}
+
+// dtm sends a request for a gid of east's slots.
+func (s survivor) dtm(region, method, mode, fields, want string) {
+	s.t.Helper()
+	body := fmt.Sprintf(`{"gid":%q,"trans_type":%q,%s}`, s.eastGid(mode), mode, fields)
+	if status, text := s.ask(s.coord[region].addr.HTTP+"/api/dtmsvr/"+method, body); !strings.Contains(text, want) {
+		s.t.Fatalf("%s %s: %d %s, want %q", method, body, status, text, want)
+	}
+}
+
+func TestEachRegionDiesInTurnAndNobodyActs(t *testing.T) {
+	s := newSurvivor(t)
+	l := s.pay(2)
+	s.restartWith(surviveFlags...)
+	s.awaitProtected()
+
+	var calls sync.Map // A participant on DTM's SDK cannot list its tries.
+	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { calls.Store(r.URL.Path, true) }))
+	defer plain.Close()
+	s.dtm("east", "submit", "saga", fmt.Sprintf(`"steps":[{"action":"%[1]s/a","compensate":"%[1]s/c"}],"payloads":["{}"]`, plain.URL), "--survive region refuses a saga")
+	s.dtm("east", "prepare", "tcc", `"timeout_to_fail":600`, "SUCCESS")
+	s.dtm("east", "registerBranch", "tcc", fmt.Sprintf(`"branch_id":"01","confirm":"%[1]s/take","cancel":"%[1]s/release","data":"{}"`, plain.URL), "SUCCESS")
+	s.dtm("east", "prepare", "msg", fmt.Sprintf(`"timeout_to_fail":5,"query_prepared":"%[1]s/check","steps":[{"action":"%[1]s/deliver"}],"payloads":["{}"]`, plain.URL), "SUCCESS")
+	s.killRegion("east")
+	s.members[0].kill()
+	s.awaitSoleOwner("west", l)
+	for _, path := range []string{"/release", "/check", "/deliver"} {
+		eventually(t, time.Minute, "west has called "+path, func() bool { _, wasCalled := calls.Load(path); return wasCalled })
+	}
+	s.dtm("west", "prepare", "tcc", `"timeout_to_fail":600`, "FAILURE") // Its client could otherwise commit only the later branches.
+
+	s.members[0] = startChild(t, s.members[0].log, s.members[0].cmd.Path, s.members[0].cmd.Args[1:]...)
+	s.revive("east")
+	s.awaitProtected()
+	s.finish(l)
+
+	l = s.payMore(l, "b")
+	s.killRegion("west")
+	s.awaitSoleOwner("east", l)
+	s.wipe("west")
+	s.revive("west")
+	s.awaitProtected()
+
+	s.restartWith()
+	s.await("the mode has ended", func(r survival.Roster, owners *slot.Map) bool {
+		return r.Phase == survival.Off && !survival.AnyStrict(owners)
+	})
+	s.finish(l)
+}
+
+// payMore starts a load whose check also counts the payments of an earlier one.
+func (s survivor) payMore(earlier *load, prefix string) *load {
+	l := s.payAs(prefix, 2)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for gid, effect := range earlier.ok {
+		l.ok[gid] = effect
+	}
+	return l
+}
+
+func TestADeposedRegionGivesNoFinalAnswerAndIsNotPromoted(t *testing.T) {
+	s := newSurvivor(t)
+	s.restartWith(surviveFlags...)
+	s.awaitProtected()
+	l := s.pay(2)
+	signal := func(region string, members []*child, sig syscall.Signal) {
+		s.coord[region].signal(sig)
+		for _, c := range slices.Concat(members, []*child{s.purse[region], s.broker[region]}) {
+			c.signal(sig)
+		}
+	}
+	signal("east", s.members[:1], syscall.SIGSTOP)
+	s.awaitSoleOwner("west", l)
+	s.dtm("west", "prepare", "tcc", `"timeout_to_fail":600`, "SUCCESS")
+	s.dtm("west", "submit", "tcc", `"wait_result":true`, "SUCCESS")
+	l.stop()
+
+	signal("west", s.members[1:], syscall.SIGSTOP)
+	signal("east", nil, syscall.SIGCONT)
+	east := s.coord["east"].addr
+	for _, address := range []string{east.Admin + "/region/ready", east.HTTP + "/api/dtmsvr/query?gid=" + url.QueryEscape(s.eastGid("tcc"))} {
+		if status, text := s.ask(address, ""); status < 500 {
+			t.Errorf("%s in the isolated region: %d %s", address, status, text)
+		}
+	}
+
+	for _, member := range s.members {
+		member.signal(syscall.SIGCONT)
+	}
+	var firstBeat uint64
+	s.await("east has watched west's silence for twice the limit", func(r survival.Roster, owners *slot.Map) bool {
+		if active := activeSlots(owners); active["west"] != slot.Count || !r.IsOut("east") {
+			t.Fatalf("the outdated region is promoted: %+v, %v", r, active)
+		}
+		reports, err := s.arb.Reports(t.Context(), nil)
+		i := slices.IndexFunc(reports, func(r survival.Report) bool { return r.Region == "east" })
+		if err != nil || i < 0 {
+			return false
+		}
+		firstBeat = cmp.Or(firstBeat, reports[i].Beat)
+		return reports[i].Beat > firstBeat+uint64(2*survival.SilentFor.Seconds())
+	})
+	signal("west", nil, syscall.SIGCONT)
+	s.awaitProtected()
+	s.finish(l)
+}
