@@ -24,11 +24,11 @@ const (
 	// Raise gives each slot that is not strict a strict epoch, and Relax ends that. Both compare the roster.
 	Raise Kind = "raise the epochs"
 	Relax Kind = "leave"
-	// Protect waits until every region has reached the others' heads. Its write also requires unchanged epochs.
+	// Protect waits until every region has reached the others' heads, and has every account definition. Its write also requires unchanged epochs.
 	Protect Kind = "protect"
-	// TakeOver ends any other operation, and fails the region's slots over to the watcher's.
+	// TakeOver ends any other operation, and fails the region's slots over to the watcher's. It retakes any left unserved there.
 	TakeOver Kind = "take over"
-	// Recover has the region hand back its slots, and rebuilds what it has lost.
+	// Recover has the region hand back its slots, and rebuilds what it has lost. It may be repeated.
 	Recover Kind = "recover"
 	// Admit waits until the region has reached the others' heads, and has every account definition.
 	Admit Kind = "admit"
@@ -45,7 +45,7 @@ type Action struct {
 	Then *Roster
 }
 
-// View is what a watcher knows. Any of it may be outdated.
+// View is what a watcher knows. Any of it may be outdated, but Owners must not be older than Roster.
 type View struct {
 	// Self is the watcher's region, and Member its coordinator.
 	Self, Member string
@@ -65,6 +65,9 @@ const (
 	longestWait      = time.Hour
 	stableAfter      = 2 * longestWait
 )
+
+// recoveredFor is how long a region must be healthy before it puts a failing one out. After a shared fault, one always recovers first.
+const recoveredFor = 10 * time.Second
 
 // Decide returns the next action. Usually only one coordinator gets one, but it is safe if several do.
 func Decide(v View) Action {
@@ -88,14 +91,16 @@ func Decide(v View) Action {
 			}
 		}
 	}
-	for _, step := range []func(*Health) Action{v.takeOver, v.failBack, v.rejoin} {
+	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.rejoin, v.failBack, v.rebuild} {
 		for i := range v.Regions {
 			if action := step(&v.Regions[i]); action.Kind != Wait {
 				return action
 			}
 		}
 	}
-	if v.everyCoordinator(false) && v.isSettled() {
+	// Leaving erases the roster, which is the only record of an outdated region.
+	isOutdated := func(h Health) bool { return v.Roster.Regions[h.Name].State != Current }
+	if v.everyCoordinator(false) && v.isSettled() && !slices.ContainsFunc(v.Regions, isOutdated) {
 		return Action{Kind: Record, Why: "no coordinator has --survive region", Then: &Roster{}}
 	}
 	return Action{}
@@ -128,7 +133,11 @@ func (v *View) ownsSlots(region string) bool {
 
 // leads reports whether the watcher's region is the first current one that has a watcher.
 func (v *View) leads() bool {
-	return v.index(v.Self) == slices.IndexFunc(v.Regions, func(h Health) bool { return v.Roster.Regions[h.Name].State == Current && watcherOf(&h) != "" })
+	return v.index(v.Self) == slices.IndexFunc(v.Regions, v.canAct)
+}
+
+func (v *View) canAct(h Health) bool {
+	return v.Roster.Regions[h.Name].State == Current && watcherOf(&h) != ""
 }
 
 // everyCoordinator reports whether all regions report, and all of their coordinators have the flag, or none.
@@ -172,7 +181,7 @@ func (v *View) suspicion(self, other *Health) string {
 	switch {
 	case other.isSilent():
 		return fmt.Sprintf("it has not reported to the arbiter for %v", other.Silent.Truncate(time.Second))
-	case other.Failing >= FailingFor && (self.Failing == 0 || watcherOf(other) == ""):
+	case other.Failing >= FailingFor && (self.Healthy >= recoveredFor || self.Failing > 0 && watcherOf(other) == ""):
 		return fmt.Sprintf("%s has committed nothing for %v", cmp.Or(other.Reports[0].FailingStore, other.Reports[0].FailingService), other.Failing.Truncate(time.Second))
 	case max(self.CutOff[other.Name], other.CutOff[self.Name]) >= CutOffFor && v.outranks(self, other):
 		return fmt.Sprintf("its link to %s has been down for %v", self.Name, CutOffFor)
@@ -203,27 +212,81 @@ func (v *View) depose(region, why string) Action {
 	return Action{Kind: Record, Region: region, Why: "it is out, because " + why, Then: v.Roster.with(region, m)}
 }
 
-// takeOver also covers the slots that a region has handed over without their accounts. Only their owner can promote those.
-func (v *View) takeOver(h *Health) Action {
-	isStranded := slices.ContainsFunc(v.region(v.Self).Reports, func(r Report) bool { return slices.Contains(r.Stranded, h.Name) })
-	hasWork := v.ownsSlots(h.Name) || slices.Contains(v.Moving, h.Name)
-	if v.Roster.IsOut(h.Name) && (hasWork && v.leads() || !hasWork && isStranded) {
-		return Action{Kind: TakeOver, Region: h.Name, Why: "it is out"}
+// isTaker reports whether the watcher's region should fail over a region that is out. The target of a running operation keeps that task.
+func (v *View) isTaker(from string) bool {
+	if !v.Roster.IsOut(from) {
+		return false
+	}
+	if len(v.Moving) == 2 && v.Moving[0] == from && v.canAct(*v.region(v.Moving[1])) {
+		return v.Moving[1] == v.Self
+	}
+	return v.leads()
+}
+
+func takeOverIf(isDue bool, h *Health) Action {
+	if !isDue {
+		return Action{}
+	}
+	return Action{Kind: TakeOver, Region: h.Name, Why: "it is out"}
+}
+
+// continueTaking keeps a failover running until it has served its slots.
+func (v *View) continueTaking(h *Health) Action {
+	isUnserved := func(o slot.Owner) bool { return o.Region == v.Self && o.Status == slot.Taken }
+	return takeOverIf(slices.Index(v.Moving, h.Name) == 0 && v.isTaker(h.Name) && slices.ContainsFunc(v.Owners[:], isUnserved), h)
+}
+
+// takeSlots precedes finishTaking, because no account is promoted while any region that is out owns a slot.
+func (v *View) takeSlots(h *Health) Action {
+	return takeOverIf(v.isTaker(h.Name) && v.ownsSlots(h.Name), h)
+}
+
+func (v *View) finishTaking(h *Health) Action {
+	return takeOverIf(v.isTaker(h.Name) && slices.Contains(v.Moving, h.Name), h)
+}
+
+// takeStranded covers the slots that have arrived without their accounts. Only their owner can promote those.
+func (v *View) takeStranded(h *Health) Action {
+	return takeOverIf(v.Roster.IsOut(h.Name) && v.region(v.Self).isStrandedBy(h.Name) && !v.isInvolved(h.Name), h)
+}
+
+func (v *View) isInvolved(region string) bool {
+	return slices.Contains(v.Moving, region) || v.ownsSlots(region)
+}
+
+// mayRejoin requires links to all current regions, because any of them would put the region out again.
+func (v *View) mayRejoin(h *Health) bool {
+	return v.leads() && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
+		return v.Roster.Regions[peer.Name].State == Current && (peer.cannotReach(h.Name) || h.CutOff[peer.Name] > 0)
+	})
+}
+
+// mayRecover waits for the region's failover, which can continue only while the region is out.
+func (v *View) mayRecover(h *Health) bool {
+	return v.Roster.IsOut(h.Name) && v.mayRejoin(h) && !v.isInvolved(h.Name) && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
+		return v.canAct(peer) && peer.isStrandedBy(h.Name)
+	})
+}
+
+// rejoin waits until the other watchers have had time to see that the region is healthy.
+func (v *View) rejoin(h *Health) Action {
+	m := v.Roster.Regions[h.Name]
+	switch {
+	case h.Healthy > longestGap && v.mayRecover(h):
+		m.State = Joining
+		return Action{Kind: Recover, Region: h.Name, Why: "it answers again", Then: v.Roster.with(h.Name, m)}
+	case h.Healthy > 0 && m.State == Joining && v.mayRejoin(h):
+		m.State = Current
+		return Action{Kind: Admit, Region: h.Name, Why: "it has recovered", Then: v.Roster.with(h.Name, m)}
 	}
 	return Action{}
 }
 
-// rejoin does not wait for the region's reports, because a coordinator whose stores are refused writes none.
-func (v *View) rejoin(h *Health) Action {
-	m := v.Roster.Regions[h.Name]
-	switch {
-	case !v.leads() || h.CutOff[v.Self] > 0:
-	case m.State == Out && !v.region(v.Self).all(func(r Report) bool { return slices.Contains(r.Unreachable, h.Name) }):
-		m.State = Joining
-		return Action{Kind: Recover, Region: h.Name, Why: "it answers again", Then: v.Roster.with(h.Name, m)}
-	case m.State == Joining && h.Healthy > 0:
-		m.State = Current
-		return Action{Kind: Admit, Region: h.Name, Why: "it has recovered", Then: v.Roster.with(h.Name, m)}
+// rebuild recovers a region that answers but is not healthy, as when its stores are refused. The region stays out.
+// This may never succeed, so it is the last step.
+func (v *View) rebuild(h *Health) Action {
+	if h.Healthy == 0 && v.mayRecover(h) {
+		return Action{Kind: Recover, Region: h.Name, Why: "it answers again"}
 	}
 	return Action{}
 }

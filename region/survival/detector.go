@@ -30,7 +30,8 @@ type Report struct {
 	FailingService string `json:"failing_service,omitempty"`
 	// Unreachable lists the regions whose coordinators do not answer this one.
 	Unreachable []string `json:"unreachable,omitempty"`
-	// Stranded lists the regions that have handed over a slot whose accounts this coordinator could not fetch.
+	// Stranded lists the regions that have handed over a slot whose accounts this coordinator could not fetch,
+	// or from which its region has taken a slot without serving it.
 	Stranded []string `json:"stranded,omitempty"`
 	// Problem says why its last action has failed.
 	Problem string `json:"problem,omitempty"`
@@ -81,6 +82,14 @@ func (h *Health) all(holds func(Report) bool) bool {
 	return len(h.Reports) > 0 && !slices.ContainsFunc(h.Reports, func(r Report) bool { return !holds(r) })
 }
 
+func (h *Health) cannotReach(region string) bool {
+	return h.all(func(r Report) bool { return slices.Contains(r.Unreachable, region) })
+}
+
+func (h *Health) isStrandedBy(region string) bool {
+	return slices.ContainsFunc(h.Reports, func(r Report) bool { return slices.Contains(r.Stranded, region) })
+}
+
 // Detector keeps one observer's timers. The zero value is ready. It is not safe for concurrent use.
 type Detector struct {
 	beats   map[string]beat
@@ -114,13 +123,16 @@ func (d *Detector) Observe(self string, regions []string, reports []Report, elap
 	}
 	for name, h := range now {
 		for other := range maps.Keys(now) {
-			isCutOff := len(now[other].Reports) > 0 && h.all(func(r Report) bool { return slices.Contains(r.Unreachable, other) })
+			isCutOff := len(now[other].Reports) > 0 && h.cannotReach(other)
 			h.CutOff[other] = lasting(isCutOff, d.regions[name].CutOff[other], elapsed)
 		}
 	}
 	all := make([]Health, len(regions))
 	for i, name := range regions {
 		h := now[name]
+		if name != self && now[self].Silent >= longestGap { // The arbiter may be refusing every region's reports.
+			h.Silent = 0
+		}
 		isHealthy := len(h.Reports) > 0 && h.Failing == 0 && h.CutOff[self] == 0 && now[self].CutOff[name] == 0
 		h.Healthy = lasting(isHealthy, d.regions[name].Healthy, elapsed)
 		now[name], all[i] = h, h
@@ -131,7 +143,7 @@ func (d *Detector) Observe(self string, regions []string, reports []Report, elap
 
 func (d *Detector) gather(region string, reports []Report, elapsed time.Duration) Health {
 	last := d.regions[region]
-	h := Health{Name: region, Silent: last.Silent + elapsed, CutOff: map[string]time.Duration{}}
+	h := Health{Name: region, Silent: last.Silent + elapsed, Restarting: last.Restarting, CutOff: map[string]time.Duration{}}
 	for _, r := range reports {
 		age := d.Age(r.Member)
 		if r.Region != region {

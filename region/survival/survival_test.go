@@ -1,0 +1,151 @@
+package survival
+
+import (
+	"reflect"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+var names = []string{"east", "west", "north"}
+
+// healthyView is east's view of three current regions. West owns slot 1, north slot 2, and east the rest.
+func healthyView() *View {
+	v := &View{Self: "east", Member: "east", Roster: Roster{Phase: On, Regions: map[string]Member{}}, Owners: &slot.Map{}, FailbackAfter: time.Minute}
+	for n := range v.Owners {
+		v.Owners[n] = slot.Owner{Region: "east", Status: slot.Active, Strict: true}
+	}
+	for i, name := range names {
+		v.Owners[i].Region, v.Roster.Regions[name] = name, Member{State: Current}
+		v.Regions = append(v.Regions, Health{Name: name, Healthy: 2 * time.Minute, CutOff: map[string]time.Duration{}, Reports: []Report{{Member: name, Wants: true}}})
+	}
+	return v
+}
+
+func TestDecide(t *testing.T) {
+	type changes []func(*View)
+	is := func(region string, m Member) func(*View) { return func(v *View) { v.Roster.Regions[region] = m } }
+	westOut, northOut := is("west", Member{}), is("north", Member{})
+	silent := func(v *View) { v.Regions[1] = Health{Name: "west", Silent: SilentFor} }
+	failing := func(v *View) { v.Regions[1].Failing = FailingFor }
+	cutOff := func(v *View) { v.Regions[1].CutOff["east"] = CutOffFor }
+	cutOffNorth := func(v *View) { v.Regions[1].CutOff["north"] = time.Second }
+	taken := func(v *View) { v.Owners[1].Region = "east" }
+	moving := func(to string) func(*View) { return func(v *View) { v.Moving = []string{"west", to} } }
+	off := func(v *View) { v.Roster = Roster{} }
+	noFlag := func(v *View) {
+		for _, h := range v.Regions {
+			h.Reports[0].Wants = false
+		}
+	}
+	west := func(kind Kind, m Member) Action {
+		return Action{Kind: kind, Region: "west", Then: healthyView().Roster.with("west", m)}
+	}
+	depose, takeWest := west(Record, Member{Displaced: true, Failovers: 1}), Action{Kind: TakeOver, Region: "west"}
+	for _, c := range []struct {
+		name    string
+		changes changes
+		want    Action
+	}{
+		{"healthy", nil, Action{}},
+		{"silent", changes{silent}, depose},
+		{"restarting", changes{silent, func(v *View) { v.Regions[1].Restarting = true }}, Action{}},
+		{"another coordinator watches", changes{silent, func(v *View) { v.Member = "other" }}, Action{}},
+		{"the watcher is joining", changes{silent, is("east", Member{State: Joining})}, Action{}},
+		{"failing", changes{failing}, depose},
+		{"both were failing", changes{failing, func(v *View) { v.Regions[0].Healthy = time.Second }}, Action{}},
+		{"the lower index wins a link fault", changes{cutOff}, depose},
+		{"the higher index waits", changes{cutOff, func(v *View) { v.Self, v.Member = "west", "west" }}, Action{}},
+		{"out with slots", changes{westOut}, takeWest},
+		{"another target finishes its failover", changes{westOut, moving("north")}, Action{}},
+		{"a second loss precedes the promotion", changes{westOut, northOut, taken, moving("east")}, Action{Kind: TakeOver, Region: "north"}},
+		{"taken slots are served first", changes{westOut, northOut, taken, moving("east"), func(v *View) { v.Owners[1].Status = slot.Taken }}, takeWest},
+		{"stranded accounts", changes{westOut, taken, func(v *View) { v.Regions[0].Reports[0].Stranded = []string{"west"} }}, takeWest},
+		{"returned", changes{westOut, taken}, west(Recover, Member{State: Joining})},
+		{"returned without reports", changes{westOut, taken, silent}, Action{Kind: Recover, Region: "west"}},
+		{"cut off from a third region", changes{westOut, taken, cutOffNorth}, Action{}},
+		{"joining", changes{is("west", Member{State: Joining})}, west(Admit, Member{State: Current})},
+		{"displaced", changes{is("west", Member{Current, true, 1})}, west(FailBack, Member{Current, false, 1})},
+		{"relapsed", changes{is("west", Member{Current, true, 2})}, Action{}},
+		{"one slot is not strict", changes{func(v *View) { v.Owners[9].Strict = false }}, Action{Kind: Record, Then: &Roster{Phase: Entering}}},
+		{"leaving", changes{noFlag}, Action{Kind: Record, Then: &Roster{}}},
+		{"leaving with an outdated region", changes{noFlag, westOut, taken, cutOffNorth}, Action{}},
+		{"left", changes{noFlag, off}, Action{Kind: Relax}},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			v := healthyView()
+			for _, change := range c.changes {
+				change(v)
+			}
+			got := Decide(*v)
+			if got.Why = ""; !reflect.DeepEqual(got, c.want) {
+				t.Errorf("got %+v then %v, want %+v then %v", got, got.Then, c.want, c.want.Then)
+			}
+		})
+	}
+}
+
+func TestCheckTakeover(t *testing.T) {
+	for _, c := range []struct {
+		phase           Phase
+		from, to        State
+		strict, allowed bool
+	}{
+		{On, Out, Current, true, true},
+		{On, Out, Current, false, false},
+		{Entering, Out, Current, true, false},
+		{On, Joining, Current, true, false},
+		{On, Current, Current, true, false},
+		{On, Out, Joining, true, false},
+		{On, Out, Out, true, false},
+	} {
+		owners := healthyView().Owners
+		owners[9].Strict = c.strict
+		roster := Roster{c.phase, map[string]Member{"west": {State: c.from}, "east": {State: c.to}}}
+		if err := roster.CheckTakeover("west", "east", owners); (err == nil) != c.allowed {
+			t.Errorf("%+v: got %v", c, err)
+		}
+	}
+}
+
+func TestFailbackWait(t *testing.T) {
+	for failovers, minutes := range map[int]int{1: 1, 2: 10, 3: 20, 4: 40, 5: 60, 100: 60} {
+		if got := FailbackWait(Member{Failovers: failovers}, time.Minute); got != time.Duration(minutes)*time.Minute {
+			t.Errorf("after %d failovers: %v, want %d minutes", failovers, got, minutes)
+		}
+	}
+}
+
+// West reports once, and that report expires after ten readings.
+func TestDetectorFindsSilence(t *testing.T) {
+	for _, c := range []struct {
+		name                   string
+		readings               uint64
+		gap                    time.Duration
+		stopping, full, silent bool
+	}{
+		{name: "four seconds", readings: 4},
+		{name: "five seconds", readings: 5, silent: true},
+		{name: "a restart", readings: 29, stopping: true},
+		{name: "a stop", readings: 30, stopping: true, silent: true},
+		{name: "the arbiter did not answer", readings: 20, gap: longestGap},
+		{name: "the arbiter refuses all reports", readings: 20, full: true},
+	} {
+		var d Detector
+		var west Health
+		for n := range c.readings + 1 {
+			reports := []Report{{Region: "east", Member: "e", Beat: n}}
+			if c.full {
+				reports[0].Beat = 0
+			}
+			if n < 10 {
+				reports = append(reports, Report{Region: "west", Member: "w", Stopping: c.stopping})
+			}
+			west = d.Observe("east", names, reports, time.Second+c.gap)[1]
+		}
+		if west.isSilent() != c.silent {
+			t.Errorf("%s: got %+v, want silent=%v", c.name, west, c.silent)
+		}
+	}
+}
