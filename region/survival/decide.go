@@ -98,9 +98,9 @@ func Decide(v View) Action {
 			}
 		}
 	}
-	// Leaving erases the roster, which is the only record of an outdated region.
+	// Leaving erases the roster, which is the only record of an outdated region. Only the leader knows that no failback is due.
 	isOutdated := func(h Health) bool { return v.Roster.Regions[h.Name].State != Current }
-	if v.everyCoordinator(false) && v.isSettled() && !slices.ContainsFunc(v.Regions, isOutdated) {
+	if v.leads() && v.everyCoordinator(false) && v.isSettled() && !slices.ContainsFunc(v.Regions, isOutdated) {
 		return Action{Kind: Record, Why: "no coordinator has --survive region", Then: &Roster{}}
 	}
 	return Action{}

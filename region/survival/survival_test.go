@@ -71,6 +71,7 @@ func TestDecide(t *testing.T) {
 		{"one slot is not strict", changes{func(v *View) { v.Owners[9].Strict = false }}, Action{Kind: Record, Then: &Roster{Phase: Entering}}},
 		{"leaving", changes{noFlag}, Action{Kind: Record, Then: &Roster{}}},
 		{"leaving with an outdated region", changes{noFlag, westOut, taken, cutOffNorth}, Action{}},
+		{"only the leader leaves", changes{noFlag, func(v *View) { v.Self, v.Member = "west", "west" }}, Action{}},
 		{"left", changes{noFlag, off}, Action{Kind: Relax}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
