@@ -5,5 +5,7 @@
 // find what comes of it; a rule that it cannot find the want of stands in the test as such. The code is not what is
 // searched here: package search does that, within one region. The model's source is DESIGN, sections 3, 4 and 7; ADR 9.
 //
+// survive.pml models lockstep serve --survive region. Each of its mutants must violate a named property.
+//
 // The test needs Spin and a C compiler, which make test installs; -spec.all searches the larger worlds too (minutes, 1 GiB).
 package spec

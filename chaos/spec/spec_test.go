@@ -24,6 +24,10 @@ type world struct {
 	broken bool   // the search must find something
 	why    string // what it finds, or why it finds nothing though a rule is broken
 	large  bool
+	// violates lists the properties, separated by |, of which the search must find one violated.
+	violates string
+	// quick skips the compiler's optimization, which takes longer than a small search.
+	quick bool
 }
 
 var worlds = []world{
@@ -47,6 +51,11 @@ var worlds = []world{
 
 // TestTheModelHoldsAndEachBrokenRuleIsFound searches every state of each world.
 func TestTheModelHoldsAndEachBrokenRuleIsFound(t *testing.T) {
+	searchAll(t, "tcc.pml", worlds)
+}
+
+func searchAll(t *testing.T, file string, worlds []world) {
+	t.Helper()
 	if testing.Short() {
 		t.Skip("Spin: make test-full runs this test")
 	}
@@ -55,7 +64,7 @@ func TestTheModelHoldsAndEachBrokenRuleIsFound(t *testing.T) {
 			t.Fatalf("%s is missing: run the tests with make test, which installs it (%v)", tool, err)
 		}
 	}
-	model, err := filepath.Abs("tcc.pml")
+	model, err := filepath.Abs(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -67,6 +76,10 @@ func TestTheModelHoldsAndEachBrokenRuleIsFound(t *testing.T) {
 			found, states := w.search(t, model)
 			t.Logf("%s: %s states, found %q", w.define, states, found)
 			switch {
+			case w.violates != "":
+				if !regexp.MustCompile(`assertion violated (` + w.violates + `) `).MatchString(found) {
+					t.Errorf("found %q, want a violation of %s", found, w.violates)
+				}
 			case w.broken && found == "":
 				t.Errorf("nothing is found; it should be that %s", w.why)
 			case !w.broken && found != "":
@@ -101,6 +114,9 @@ func (w *world) search(t *testing.T, model string) (found, states string) {
 	spin, cc, pan := []string{"-a"}, []string{"-O2", "-w", "-DCOLLAPSE", "-o", "pan", "pan.c"}, []string{"-n", "-m1000000"}
 	for _, d := range strings.Fields(w.define) {
 		spin = append(spin, "-D"+d)
+	}
+	if w.quick {
+		cc[0] = "-O0"
 	}
 	if w.live {
 		spin, cc, pan = append(spin, "-DLIVE"), append(cc, "-DNFAIR=6"), append(pan, "-a", "-f")
