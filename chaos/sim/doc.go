@@ -18,6 +18,8 @@
 // what a region hands back), the conductor's writes, and the participants: barrier, fence rows, release and adoption. A fault in those
 // is found by the tests of their packages, not here.
 //
+// The TestSurvival tests run the watchers of package survival on the same clock, over a simpler model of the data.
+//
 // It is tested by switching one rule off at a time: each unsafe shortcut must be found within a bounded number of seeds.
 // Source: chaos reference, sections 2.3, 3 and 13; multi-region reference, section 1.4.
 package sim
