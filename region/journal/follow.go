@@ -86,7 +86,7 @@ func againstSeal(e *record.Event, s *slot.Seal) string {
 // region a seal is known to the arbiter only after the journal had everything.
 //
 // A forced seal says nothing of what the journals had: of another region the watermark does, which bind has cut already; of
-// the own region, that it was cut.
+// the own region, that it was cut there or at a later seal.
 func (w *applying) reached(ctx context.Context, tx *sql.Tx, n int, s *slot.Seal) (ok bool, reason string, err error) {
 	if s.Forced {
 		return w.reachedForced(ctx, tx, n, s)
@@ -99,7 +99,7 @@ func (w *applying) reachedForced(ctx context.Context, tx *sql.Tx, n int, s *slot
 	origin := s.Epoch.Region()
 	if origin == w.a.cfg.Own {
 		var cuts int
-		err := tx.QueryRowContext(ctx, w.a.j.d.bind("SELECT count(*) FROM lockstep_cut WHERE origin = ? AND slot = ? AND epoch = ?"), origin, n, int64(s.Epoch)).Scan(&cuts)
+		err := tx.QueryRowContext(ctx, w.a.j.d.bind("SELECT count(*) FROM lockstep_cut WHERE origin = ? AND slot = ? AND epoch >= ?"), origin, n, int64(s.Epoch)).Scan(&cuts)
 		return cuts > 0, "", err
 	}
 	var seq int64

@@ -31,6 +31,11 @@ func (s *Service) Returned(ctx context.Context, n int, seal slot.Seal) ([]record
 	if err := s.regain(ctx, n, &seal); err != nil {
 		return nil, fmt.Errorf("fetch this region's events of slot %d up to event %d: %w", n, seal.Seq, err)
 	}
+	return s.cutOwn(ctx, n, seal)
+}
+
+// cutOwn is Returned for a chain that has reached the seal.
+func (s *Service) cutOwn(ctx context.Context, n int, seal slot.Seal) ([]record.Event, error) {
 	events, err := s.cfg.Journal.Cut(ctx, n, seal)
 	if err != nil {
 		return nil, err

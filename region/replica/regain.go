@@ -14,6 +14,9 @@ import (
 
 // This file gives a journal its own region's events again, after its disks were lost, restored or forked.
 // The other regions have everything up to a seal.
+//
+// A slot's epochs arrive in order, whichever region owned them. Another region's epoch waits until the own chain is cut at each
+// earlier forced seal, and the next own epoch waits for that epoch. So a chain is cut as it passes each of those seals.
 
 // regainHandedOver regains the chains that this region ended by a handover. Until then, the next owner's events wait for the seal.
 func (s *Service) regainHandedOver(ctx context.Context) error {
@@ -40,11 +43,42 @@ func (s *Service) regainHandedOver(ctx context.Context) error {
 	}
 	var failure error
 	for _, n := range slices.Sorted(maps.Keys(last)) { // A slot may wait for another region's events, so the others continue.
-		if err := s.regain(ctx, n, last[n]); err != nil {
+		if err := s.regainToHandover(ctx, n, last[n]); err != nil {
 			failure = fmt.Errorf("slot %d: %w", n, err)
 		}
 	}
 	return failure
+}
+
+// regainToHandover begins with the last failover before the handover, because old disks may have events past its seal.
+func (s *Service) regainToHandover(ctx context.Context, n int, seal *slot.Seal) error {
+	uncut, err := s.uncutBefore(ctx, n, seal)
+	if err == nil && len(uncut) > 0 {
+		_, err = s.Returned(ctx, n, uncut[len(uncut)-1])
+	}
+	if err != nil {
+		return err
+	}
+	return s.regain(ctx, n, seal)
+}
+
+// uncutBefore returns this region's forced seals between the journal's latest cut and a seal, oldest first.
+func (s *Service) uncutBefore(ctx context.Context, n int, seal *slot.Seal) ([]slot.Seal, error) {
+	if s.cfg.Seals == nil {
+		return nil, nil
+	}
+	all, err := s.cfg.Seals(ctx, n)
+	if err != nil {
+		return nil, err
+	}
+	forced := slices.DeleteFunc(slices.Clone(all), func(f slot.Seal) bool {
+		return !f.Forced || f.Epoch.Region() != s.cfg.Index || f.Epoch >= seal.Epoch || slot.Overtaken(all, f)
+	})
+	if len(forced) == 0 {
+		return nil, nil
+	}
+	cuts, err := s.cfg.Journal.Cuts(ctx, s.cfg.Index)
+	return slices.DeleteFunc(forced, func(f slot.Seal) bool { return f.Epoch <= cuts[n].Epoch }), err
 }
 
 // regain makes the own chain of a slot the one that a seal ends. Under a forced seal, events of another branch move to the divergence record.
@@ -56,6 +90,10 @@ func (s *Service) regain(ctx context.Context, n int, seal *slot.Seal) (failure e
 	}
 	own, err := s.cfg.Journal.OwnChain(ctx, n, seal)
 	if err != nil {
+		return err
+	}
+	// A concurrent call may have reached the seal meanwhile, which would look like a fork.
+	if reached, err = s.cfg.Journal.Reached(ctx, n, seal); reached || err != nil && !errors.Is(err, journal.ErrContradicts) {
 		return err
 	}
 	shared, err := lastShared(ctx, seal, own, func(after uint64) ([]record.Event, error) { return s.fillFrom(ctx, s.cfg.Index, nil, n, after) })
@@ -70,7 +108,21 @@ func (s *Service) regain(ctx context.Context, n int, seal *slot.Seal) (failure e
 		s.log.Warn("this region's history of a slot had forked; its events were moved to the divergence record", "slot", n, "after", shared.Seq)
 		s.cfg.Cut(s.cfg.Index, n, shared.Seq)
 	}
-	for after := shared.Seq; after < seal.Seq; {
+	return s.regainAfter(ctx, n, seal, shared.Seq)
+}
+
+// regainAfter applies the rest of an own chain. Its cuts remove nothing, because events past an earlier seal have left as a fork.
+func (s *Service) regainAfter(ctx context.Context, n int, seal *slot.Seal, after uint64) error {
+	uncut, err := s.uncutBefore(ctx, n, seal)
+	if err != nil {
+		return err
+	}
+	for after < seal.Seq {
+		for ; len(uncut) > 0 && uncut[0].Seq <= after; uncut = uncut[1:] {
+			if _, err := s.cutOwn(ctx, n, uncut[0]); err != nil {
+				return err
+			}
+		}
 		if after, err = s.regainPage(ctx, n, seal, after); err != nil {
 			return err
 		}
