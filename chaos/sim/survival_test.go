@@ -132,6 +132,7 @@ func TestSurvivalOfALossDuringTheFailback(t *testing.T) {
 			d.await(t, "failback", 2*minute, func() bool { return d.run != nil })
 			d.play(Script{{Kind: kill, Region: at, At: delay, For: minute}}, 30*second)
 			d.require(t, d.longestOutage <= 15*second, "an outage of %d ms", d.longestOutage)
+			d.require(t, d.run == nil, "an operation is still running")
 		})
 	}
 }
