@@ -14,6 +14,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/status"
 
 	"github.com/lockstep-tx/lockstep/region/reconnect"
@@ -25,6 +26,7 @@ type Cluster struct {
 	CAFile, CertFile, KeyFile string
 	// RequireLeader has a member that sees no leader refuse at once, so that the next one is asked: who cannot wait for a member that
 	// is cut off from the others. Without it a request waits for an election, which is over in a second or two.
+	// It also drops a silent member after about a second.
 	RequireLeader bool
 	// User and Password are for etcd's own authentication.
 	User, Password string
@@ -41,18 +43,38 @@ func (c Cluster) clientConfig() (clientv3.Config, error) {
 		DialOptions: []grpc.DialOption{reconnect.EverySecond()},
 	}
 	if c.RequireLeader {
-		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(requireLeader))
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(c.requireLeader))
 	}
+	var transport credentials.TransportCredentials
 	if c.CAFile != "" || c.CertFile != "" {
 		var err error
 		if cfg.TLS, err = c.loadTLS(); err != nil {
 			return cfg, err
 		}
 		if len(c.Endpoints) > 0 && !strings.HasPrefix(c.Endpoints[0], "http://") { // The client lets this scheme turn TLS off.
-			cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(reloadingTLS{credentials.NewTLS(cfg.TLS), c.loadTLS}))
+			transport = reloadingTLS{credentials.NewTLS(cfg.TLS), c.loadTLS}
 		}
 	}
+	if c.RequireLeader && len(c.Endpoints) > 1 {
+		if transport == nil {
+			transport = defaultCredentials(c.Endpoints[0])
+		}
+		transport = trackingCredentials{transport}
+		check := &silenceCheck{members: len(c.Endpoints)}
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(check.intercept))
+	}
+	if transport != nil {
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(transport))
+	}
 	return cfg, nil
+}
+
+// defaultCredentials are those that etcd's client chooses without TLS files.
+func defaultCredentials(endpoint string) credentials.TransportCredentials {
+	if scheme, _, _ := strings.Cut(strings.ToLower(endpoint), ":"); scheme == "https" || scheme == "unixs" {
+		return credentials.NewTLS(nil)
+	}
+	return insecure.NewCredentials()
 }
 
 // Connect makes a client and proves with a real request that the cluster answers.
@@ -88,6 +110,12 @@ func Connect(ctx context.Context, c Cluster) (*clientv3.Client, error) {
 	return cli, nil
 }
 
-func requireLeader(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
-	return invoke(clientv3.WithRequireLeader(ctx), method, req, reply, cc, opts...)
+// requireLeader also repeats a write, which etcd's client does not. A member without a leader refuses it before proposing it.
+func (c Cluster) requireLeader(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	for attempt := 1; ; attempt++ {
+		err := invoke(clientv3.WithRequireLeader(ctx), method, req, reply, cc, opts...)
+		if attempt >= len(c.Endpoints) || !errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+			return err
+		}
+	}
 }
