@@ -19,11 +19,18 @@ import (
 
 // This file serves the replication of account definitions. See package lifecycle.
 
+// ErrUnconfirmed means that, under --survive region, an account's opening or state has not reached every region that could take over.
+// The change may still take effect. Repeat it, in any region. Status gives it 503.
+var ErrUnconfirmed = lifecycle.ErrUnconfirmed
+
+var errSuperseded = errors.New("this region has a newer definition")
+
 // definitionPage travels unchanged from one region's outbox to another region's participant.
 type definitionPage struct {
 	Version     int                    `json:"version"`
 	Definitions []lifecycle.Definition `json:"definitions"`
 	Next        string                 `json:"next"`
+	Strict      int64                  `json:"strict,omitempty"`
 }
 
 func pageOf(records []lifecycle.Record, err error) (definitionPage, error) {
@@ -84,15 +91,21 @@ func (p *Participant) mountDefinitions(mux *http.ServeMux) {
 		})
 	}
 	route("GET "+protocol.Definitions, func(r *http.Request, store *lifecycle.Store) (any, error) {
-		q := r.URL.Query()
-		if q.Has("refused") {
-			return pageOf(store.Refusals(r.Context(), p.barrier.DB(), q.Get("for"), q.Get("after")))
+		page, err := pageOf(p.outbox(r, store))
+		if err == nil && r.Context().Err() == nil { // A poll may end because its caller has left.
+			page.Strict, err = store.Strict(r.Context(), barrier.Reading(p.barrier.DB()))
 		}
-		limit := lifecycle.DefaultPage
-		if q.Has("bulk") {
-			limit = lifecycle.MaxPage
+		return page, err
+	})
+	route("POST "+protocol.Strictness, func(r *http.Request, store *lifecycle.Store) (any, error) {
+		var in protocol.DefinitionMode
+		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
+			return nil, fmt.Errorf("%w: body: %w", barrier.ErrInvalid, err)
 		}
-		return pageOf(store.Pending(r.Context(), p.barrier.DB(), q.Get("for"), q.Get("after"), limit))
+		if in.Revision <= 0 {
+			return nil, fmt.Errorf("%w: revision must be positive", barrier.ErrInvalid)
+		}
+		return struct{}{}, store.SetMode(r.Context(), p.barrier.DB(), in)
 	})
 	route("GET "+protocol.AllDefinitions, func(r *http.Request, store *lifecycle.Store) (any, error) {
 		return pageOf(store.Page(r.Context(), p.barrier.DB(), r.URL.Query().Get("after")))
@@ -110,7 +123,20 @@ func (p *Participant) mountDefinitions(mux *http.ServeMux) {
 	})
 }
 
+func (p *Participant) outbox(r *http.Request, store *lifecycle.Store) ([]lifecycle.Record, error) {
+	q := r.URL.Query()
+	if q.Has("refused") {
+		return store.Refusals(r.Context(), p.barrier.DB(), q.Get("for"), q.Get("after"))
+	}
+	limit := lifecycle.DefaultPage
+	if q.Has("bulk") {
+		limit = lifecycle.MaxPage
+	}
+	return store.Pending(r.Context(), p.barrier.DB(), q.Get("for"), q.Get("after"), limit)
+}
+
 // receiveDefinitions applies a page. A failure affects only its account. A conflict counts as delivered, and is left to drift repair.
+// With the parameter exact, a conflict is a failure, and so is a change that has lost to another.
 func (p *Participant) receiveDefinitions(r *http.Request, store *lifecycle.Store) (any, error) {
 	var page definitionPage
 	err := json.NewDecoder(r.Body).Decode(&page)
@@ -124,11 +150,21 @@ func (p *Participant) receiveDefinitions(r *http.Request, store *lifecycle.Store
 	var refused []string
 	failed := map[string]string{}
 	results := p.applyDefinitions(r.Context(), store, page.Definitions)
+	isExact := r.URL.Query().Has("exact")
+	var stored map[string]lifecycle.Definition
+	if isExact {
+		if stored, err = store.ByAccount(r.Context(), p.barrier.DB(), page.Definitions); err != nil {
+			return nil, err
+		}
+	}
 	for i, d := range page.Definitions {
+		if results[i] == nil && d.Revision > 1 && stored[d.Account].Supersedes(d) {
+			results[i] = errSuperseded
+		}
 		switch err := results[i]; {
 		case errors.Is(err, lifecycle.ErrHomeRefused):
 			refused = append(refused, d.Account)
-		case errors.Is(err, barrier.ErrRefused):
+		case errors.Is(err, barrier.ErrRefused) && !isExact:
 			p.options.Log.Warn("another region opened this account differently; run lockstep drift run", "account", d.Account, "err", err)
 		case err != nil:
 			failed[d.Account] = err.Error()

@@ -99,7 +99,7 @@ func Status(err error) int {
 	case errors.Is(err, errNoSettler), errors.Is(err, storeguard.ErrNoTable) && !errors.Is(err, barrier.ErrUntrusted):
 		return http.StatusNotImplemented
 	case errors.Is(err, errBusy), errors.Is(err, errClosed), errors.Is(err, ErrUnavailable), errors.Is(err, barrier.ErrUntrusted),
-		errors.Is(err, wholebatch.ErrLocked), errors.Is(err, wholebatch.ErrChanged):
+		errors.Is(err, wholebatch.ErrLocked), errors.Is(err, wholebatch.ErrChanged), errors.Is(err, ErrUnconfirmed):
 		return http.StatusServiceUnavailable
 	}
 	return http.StatusInternalServerError

@@ -81,24 +81,39 @@ func (l *Ledger) changeAccount(ctx context.Context, db *sql.DB, id string, state
 	if _, err := l.definitions.Available(ctx, db); err != nil {
 		return err
 	}
-	err := l.inTx(ctx, db, l.readCommitted(), func(tx *sql.Tx) error {
+	strict, err := l.definitions.Strict(ctx, db)
+	if strict != 0 && state != "" {
+		err = l.definitions.AwaitPrevious(ctx, db, id)
+	}
+	if err != nil {
+		return err
+	}
+	var definition lifecycle.Definition
+	err = l.inTx(ctx, db, l.readCommitted(), func(tx *sql.Tx) error {
 		if err := change(tx); err != nil {
 			return err
 		}
 		w, revision, err := l.recordedWallet(ctx, tx, id)
-		if err != nil || !w.isWallet() || state == "" && revision > 0 {
+		if err != nil || !w.isWallet() {
 			return err
 		}
 		if state != "" {
-			w.State, revision = state, max(revision, 1)
+			w.State, revision = state, max(revision, 1)+1
 		}
-		return l.definitions.Put(ctx, tx, w.at(revision+1), true)
+		definition = w.at(max(revision, 1))
+		if state == "" && revision > 0 && strict == 0 { // In a strict store, a repeat needs a confirmation too.
+			return nil
+		}
+		return l.definitions.Put(ctx, tx, definition, true)
 	})
 	if err != nil {
 		l.forget(id)
 		return err
 	}
-	return l.definitions.Flush(ctx, db, id)
+	if definition.Account == "" { // Only wallets are replicated.
+		return nil
+	}
+	return l.definitions.Flush(ctx, db, definition)
 }
 
 // storedWallet reads a wallet from the ledger's rows.

@@ -36,6 +36,7 @@ type adoptionState struct {
 //
 // It then waits for as long as a coordinator delivers openings from this process. It returns barrier.ErrRefused if an account's
 // home has another state. Undelivered openings are no error: they stay queued.
+// Under --survive region, unconfirmed openings are branch.ErrUnconfirmed.
 func (a *Accounts[S]) AdoptRows(ctx context.Context, progress func(Adoption)) (Adoption, error) {
 	s := a.store
 	if progress == nil {

@@ -19,11 +19,14 @@ import (
 )
 
 // relayFrom runs a region's real delivery of definitions until the test ends.
-func (s scanner) relayFrom(region string) *place.Place {
+func (s scanner) relayFrom(region string) *place.Place { return s.relayWith(place.Config{Self: region}) }
+
+func (s scanner) relayWith(config place.Config) *place.Place {
+	config.Arbiter, config.HTTP = s.arbiter, http.DefaultClient
 	ctx := s.t.Context()
 	must(s.t, s.arbiter.Init(ctx, s.r.Regions, time.Now(), func(int) string { return "east" }))
 	must(s.t, registry.Set(ctx, s.arbiter, s.r.Table.All()[0]))
-	p, err := place.New(ctx, place.Config{Self: region, Arbiter: s.arbiter, HTTP: http.DefaultClient})
+	p, err := place.New(ctx, config)
 	must(s.t, err)
 	var wg sync.WaitGroup
 	wg.Go(func() { p.Registry().Run(ctx) })

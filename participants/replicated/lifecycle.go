@@ -30,17 +30,18 @@ func (s *store) openEverywhere(ctx context.Context, id, opening string) error {
 	if _, err := s.definitions.Available(ctx, s.barrier.DB()); err != nil {
 		return err
 	}
+	definition := lifecycle.Definition{Account: id, Revision: 1, Body: opening}
 	err := s.inOpeningTx(ctx, func(ctx context.Context, tx *sql.Tx) error {
 		failures, err := s.openAll(ctx, tx, map[string]string{id: opening})
 		if err := errors.Join(err, failures[id]); err != nil {
 			return err
 		}
-		return s.definitions.Put(ctx, tx, lifecycle.Definition{Account: id, Revision: 1, Body: opening}, true)
+		return s.definitions.Put(ctx, tx, definition, true)
 	})
 	if err != nil {
 		return err
 	}
-	return s.definitions.Flush(ctx, s.barrier.DB(), id)
+	return s.definitions.Flush(ctx, s.barrier.DB(), definition)
 }
 
 // inOpeningTx runs a transaction that calls openAll. work may run several times.
@@ -68,7 +69,16 @@ func (s *store) receiveOpenings(ctx context.Context, definitions []lifecycle.Def
 		slots = append(slots, barrier.SlotOf(d.Account))
 	}
 	err = s.inOpeningTx(ctx, func(ctx context.Context, tx *sql.Tx) (err error) {
-		if failures, err = s.openAll(ctx, tx, openings); err != nil || len(failures) == 0 {
+		if failures, err = s.openAll(ctx, tx, openings); err != nil {
+			return err
+		}
+		var opened []lifecycle.Definition
+		for _, id := range slices.Sorted(maps.Keys(openings)) {
+			if failures[id] == nil {
+				opened = append(opened, lifecycle.Definition{Account: id, Revision: 1, Body: openings[id]})
+			}
+		}
+		if err := s.definitions.Keep(ctx, tx, opened); err != nil || len(failures) == 0 {
 			return err
 		}
 		maps.DeleteFunc(failures, func(_ string, failure error) bool { return errors.Is(failure, errClosed) }) // The sender will close it too.

@@ -201,6 +201,7 @@ func Handle[S, P any](a *Accounts[S], name string, b Branch[S, P]) {
 // payments. If the author's table already has the account with this state, Open adopts the row.
 // It returns barrier.ErrRefused if the account was opened with another state, or if the row to adopt differs.
 // That includes a refusal by the account's home, if it arrives while Open waits for replication.
+// Under --survive region, it returns branch.ErrUnconfirmed unless every region that could take over has the opening.
 func (a *Accounts[S]) Open(ctx context.Context, id string, state S) error {
 	if err := barrier.CheckID("account", id, maxAccountBytes); err != nil {
 		return err

@@ -56,6 +56,10 @@ func (p *Place) RelayDefinitions(ctx context.Context, active func() bool) {
 			databases = table.Databases()
 		}
 		for _, part := range databases {
+			if r := (relay{part.Name, protocol.EveryRegion}); !started[r] {
+				started[r] = true
+				wg.Go(func() { p.runConfirmations(ctx, r.participant, active) })
+			}
 			for region := range part.Endpoints {
 				if r := (relay{part.Name, region}); region != p.cfg.Self && !started[r] {
 					started[r] = true
@@ -75,7 +79,7 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 	var refusalsDue time.Time
 	for failing := false; ctx.Err() == nil; {
 		part := p.registry.Table().Named(r.participant)
-		if part == nil || part.Can == nil || !part.Can.Apply || !isHTTP(part.Endpoints[p.cfg.Self]) || !isHTTP(part.Endpoints[r.to]) || !active() {
+		if !p.relays(part) || !isHTTP(part.Endpoints[r.to]) || !active() {
 			p.undelivered.Delete(r)
 			pause(ctx, relayRetry/4)
 			continue
@@ -101,10 +105,37 @@ func (p *Place) runRelay(ctx context.Context, r relay, active func() bool) {
 	}
 }
 
+func (p *Place) relays(part *registry.Participant) bool {
+	return part != nil && part.Can != nil && part.Can.Apply && isHTTP(part.Endpoints[p.cfg.Self])
+}
+
+func (p *Place) peersOf(part *registry.Participant) []string {
+	return slices.DeleteFunc(slices.Collect(maps.Keys(part.Endpoints)), func(region string) bool { return region == p.cfg.Self })
+}
+
+// definitionPage is a page of an outbox. Its receivers get raw.
+type definitionPage struct {
+	Definitions []definition
+	Next        string
+	// Strict is the revision of the participant's protocol.DefinitionMode, or 0.
+	Strict int64
+	raw    []byte
+}
+
+func (p *Place) readDefinitions(ctx context.Context, part *registry.Participant, query url.Values) (page definitionPage, err error) {
+	if page.raw, err = p.get(ctx, part.Endpoints[p.cfg.Self], protocol.Definitions+"?"+query.Encode()); err == nil {
+		err = json.Unmarshal(page.raw, &page)
+	}
+	if err == nil {
+		p.strictStores.Store(part.Name, page.Strict)
+	}
+	return page, err
+}
+
 // deliver makes one pass over a participant's outbox, or over the first of its refused definitions.
 func (p *Place) deliver(ctx context.Context, part *registry.Participant, to string, refusals bool) (pass relayPass, _ error) {
 	source := part.Endpoints[p.cfg.Self]
-	peers := slices.DeleteFunc(slices.Collect(maps.Keys(part.Endpoints)), func(region string) bool { return region == p.cfg.Self })
+	peers := p.peersOf(part)
 	note := func(list *[]AccountProblem, account, cause string) {
 		if len(*list) < maxRelayProblems {
 			*list = append(*list, AccountProblem{to, part.Name, account, slot.Of(account), cause})
@@ -118,14 +149,7 @@ func (p *Place) deliver(ctx context.Context, part *registry.Participant, to stri
 		query.Set("refused", "true")
 	}
 	for !refusals || len(pass.refused) < maxRelayProblems {
-		var page struct {
-			Definitions []struct{ Account string }
-			Next        string
-		}
-		raw, err := p.get(ctx, source, protocol.Definitions+"?"+query.Encode())
-		if err == nil {
-			err = json.Unmarshal(raw, &page)
-		}
+		page, err := p.readDefinitions(ctx, part, query)
 		if err != nil || page.Next == "" {
 			return pass, err
 		}
@@ -135,7 +159,8 @@ func (p *Place) deliver(ctx context.Context, part *registry.Participant, to stri
 			Refused   []string
 			Bulk      bool
 		}
-		if raw, err = p.postRaw(ctx, part.Endpoints[to], protocol.Definitions, raw); err == nil {
+		raw, err := p.postRaw(ctx, part.Endpoints[to], protocol.Definitions, page.raw)
+		if err == nil {
 			err = json.Unmarshal(raw, &result)
 		}
 		if err != nil {

@@ -111,6 +111,7 @@ type Place struct {
 	moving       sync.Map                    // endpoint -> chan struct{}, a semaphore
 	demotions    sync.Map                    // endpoint -> *batching.Merger
 	undelivered  sync.Map                    // relay -> []AccountProblem
+	strictStores sync.Map                    // participant -> definitionPage.Strict
 }
 
 var _ engine.Regions = (*Place)(nil)

@@ -21,6 +21,7 @@ const (
 	Cleaned        = "/lockstep/cleaned"
 	Confirmable    = "/lockstep/confirmable"
 	Definitions    = "/lockstep/definitions"
+	Strictness     = "/lockstep/definitions/mode"
 	Delivered      = "/lockstep/delivered"
 	Effects        = "/lockstep/effects"
 	Fence          = "/lockstep/fence"
@@ -66,6 +67,7 @@ var table = []struct {
 	traits Trait
 }{
 	{Definitions, PerDatabase | DuringRecovery},
+	{Strictness, PerDatabase | DuringRecovery},
 	{AllDefinitions, PerDatabase},
 	{Delivered, PerDatabase},
 	{Blocks, PerDatabase},

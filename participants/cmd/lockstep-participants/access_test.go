@@ -150,7 +150,7 @@ var requiredLevels = map[int]string{
 		GET:/lockstep/unheld GET:/lockstep/blocks GET:/lockstep/unusable GET:/lockstep/audit GET:/lockstep/definitions GET:/lockstep/definitions/all
 		POST:/lockstep/health POST:/lockstep/homes POST:/lockstep/release POST:/lockstep/reopen POST:/lockstep/adopt POST:/lockstep/refuse POST:/lockstep/mend POST:/lockstep/restore
 		POST:/lockstep/tries POST:/lockstep/fence POST:/lockstep/risk GET:/lockstep/policy POST:/lockstep/policy POST:/lockstep/settle POST:/lockstep/inspect POST:/lockstep/confirmable POST:/lockstep/blocks DELETE:/lockstep/blocks POST:/lockstep/repair
-		POST:/lockstep/check POST:/lockstep/history POST:/lockstep/format POST:/lockstep/effects POST:/lockstep/definitions POST:/lockstep/delivered ` + strings.Join(branch.RegionPaths, " "),
+		POST:/lockstep/check POST:/lockstep/history POST:/lockstep/format POST:/lockstep/effects POST:/lockstep/definitions POST:/lockstep/definitions/mode POST:/lockstep/delivered ` + strings.Join(branch.RegionPaths, " "),
 }
 
 // muxPatterns returns the patterns registered in a ServeMux and in those mounted on it. net/http has no API for that.

@@ -145,11 +145,15 @@ type querier interface {
 	QueryContext(ctx context.Context, query string, args ...any) (*sql.Rows, error)
 }
 
-func (s *Store) list(ctx context.Context, q querier, clause string, args ...any) (out []Record, err error) {
+func (s *Store) list(ctx context.Context, q querier, clause string, args ...any) ([]Record, error) {
+	return s.listOf(ctx, q, s.Participant, clause, args...)
+}
+
+func (s *Store) listOf(ctx context.Context, q querier, participant, clause string, args ...any) (out []Record, err error) {
 	if !s.Enabled() {
 		return nil, nil
 	}
-	err = bulk.EachRow(ctx, q, s.Dialect.Q(s.query(clause)), append([]any{s.Participant}, args...), collect(&out))
+	err = bulk.EachRow(ctx, q, s.Dialect.Q(s.query(clause)), append([]any{participant}, args...), collect(&out))
 	return out, err
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 const (
@@ -87,8 +88,12 @@ func (s *Store) Acknowledge(ctx context.Context, db *sql.DB, d Delivery) error {
 				return err
 			}
 		}
+		strict, err := s.Strict(ctx, tx)
+		if err != nil {
+			return err
+		}
 		for i := range records {
-			records[i].acknowledge(&d, withdrawn[records[i].Account])
+			records[i].acknowledge(&d, withdrawn[records[i].Account], strict != 0)
 			if records[i].state != queued {
 				s.stalled.Store(false)
 			}
@@ -97,16 +102,21 @@ func (s *Store) Acknowledge(ctx context.Context, db *sql.DB, d Delivery) error {
 	})
 }
 
-func (r *Record) acknowledge(d *Delivery, withdrawn bool) {
-	lacks := func(region string) bool { return !strings.Contains(r.delivered, "<"+region+">") }
-	if slices.Contains(d.Refused, r.Account) && !withdrawn {
+func (r *Record) lacks(region string) bool { return !strings.Contains(r.delivered, "<"+region+">") }
+
+func (r *Record) acknowledge(d *Delivery, withdrawn, isStrict bool) {
+	switch isRefused := slices.Contains(d.Refused, r.Account); {
+	case isRefused && !withdrawn:
 		r.state = refused
 		return
-	}
-	if lacks(d.Region) {
+	case isRefused && d.Region == protocol.EveryRegion: // It can never be confirmed, and no region needs it.
+		r.state = settled
+		return
+	case r.lacks(d.Region):
 		r.delivered += "<" + d.Region + ">"
 	}
-	if !slices.ContainsFunc(d.Peers, lacks) {
+	isUnconfirmed := isStrict && r.state == queued && r.lacks(protocol.EveryRegion)
+	if !isUnconfirmed && !slices.ContainsFunc(d.Peers, r.lacks) {
 		r.state = settled
 	}
 }
@@ -114,15 +124,21 @@ func (r *Record) acknowledge(d *Delivery, withdrawn bool) {
 // Flush waits briefly until all regions have an account's definition, so that the caller can use the account anywhere.
 // It does not wait if no coordinator polls this process, or if no delivery has completed since a wait timed out.
 // It returns barrier.ErrRefused if the account's home refuses the definition meanwhile.
-func (s *Store) Flush(ctx context.Context, db *sql.DB, account string) error {
+// A strict store always waits, and returns ErrUnconfirmed if it gives up.
+func (s *Store) Flush(ctx context.Context, db *sql.DB, d Definition) error {
 	s.written.notify()
+	if strict, err := s.Strict(ctx, barrier.Reading(db)); err != nil {
+		return err
+	} else if strict != 0 {
+		return s.awaitConfirmation(ctx, db, d)
+	}
 	if s.stalled.Load() || time.Since(time.UnixMilli(s.polledMillis.Load())) > flushWait {
 		return nil
 	}
 	for timeout := time.After(flushWait); ; {
 		delivered := s.delivered.next()
-		if r, err := s.Get(ctx, db, account); r.state == refused {
-			return refusalOf(account)
+		if r, err := s.Get(ctx, db, d.Account); r.state == refused {
+			return refusalOf(d.Account)
 		} else if err != nil || !r.Pending {
 			return err
 		}
@@ -141,8 +157,16 @@ func (s *Store) Flush(ctx context.Context, db *sql.DB, account string) error {
 // Drain is Flush for the whole outbox. It reports the counts at least once, and waits for as long as the outbox shrinks.
 func (s *Store) Drain(ctx context.Context, db *sql.DB, report func(undelivered, refused int)) error {
 	s.written.notify()
-	count := "(SELECT count(*) FROM " + s.table() + " WHERE pending = %d AND participant = ?)"
-	query := s.Dialect.Q(fmt.Sprintf("SELECT "+count+", "+count, queued, refused))
+	strict, err := s.Strict(ctx, barrier.Reading(db))
+	if err != nil {
+		return err
+	}
+	unconfirmed := ""
+	if strict != 0 {
+		unconfirmed = " AND delivered NOT LIKE '%<" + protocol.EveryRegion + ">%'"
+	}
+	count := "(SELECT count(*) FROM " + s.table() + " WHERE pending = %d AND participant = ?%s)"
+	query := s.Dialect.Q(fmt.Sprintf("SELECT "+count+", "+count, queued, unconfirmed, refused, ""))
 	least := math.MaxInt
 	var shrank time.Time
 	for {
@@ -158,7 +182,10 @@ func (s *Store) Drain(ctx context.Context, db *sql.DB, report func(undelivered, 
 			shrank = time.Now()
 		}
 		if left == 0 || time.Since(shrank) > drainWait || time.Since(time.UnixMilli(s.polledMillis.Load())) > drainWait {
-			return s.firstRefusal(ctx, db)
+			if err := s.firstRefusal(ctx, db); err != nil || left == 0 || strict == 0 {
+				return err
+			}
+			return fmt.Errorf("%d accounts: %w", left, ErrUnconfirmed)
 		}
 		select {
 		case <-time.After(pause):

@@ -1,0 +1,197 @@
+package place
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+// This file confirms definitions under --survive region, so that their participant may acknowledge them.
+//
+// A page is delivered to every region that is not out, between two readings of the same roster. A region that was out becomes
+// joining after the second reading, so the copy that admits it has the page. Earlier deliveries do not count, because their receiver
+// may have lost its disks since.
+
+var errRosterChanged = errors.New("the roster has changed")
+
+// definition identifies a definition in a participant's answer.
+type definition struct {
+	Account  string `json:"account"`
+	Revision int64  `json:"revision"`
+	Body     string `json:"body"`
+}
+
+// confirmation is the answer of one region, or of all, to a page.
+type confirmation struct {
+	Delivered []definition
+	Refused   []string
+	Bulk      bool
+}
+
+func (p *Place) runConfirmations(ctx context.Context, participant string, active func() bool) {
+	for failing := false; ctx.Err() == nil; {
+		part := p.registry.Table().Named(participant)
+		if !p.relays(part) || !p.mayBeStrict(participant) || !active() {
+			pause(ctx, relayRetry)
+			continue
+		}
+		began := time.Now()
+		confirmed, err := p.confirmDefinitions(ctx, part)
+		if errors.Is(err, errRosterChanged) {
+			continue
+		}
+		if err != nil && !failing && ctx.Err() == nil {
+			p.cfg.Log.Warn("account openings and state changes cannot be confirmed; retrying", "participant", participant, "err", err)
+		}
+		if failing = err != nil; failing {
+			pause(ctx, relayRetry)
+		} else if confirmed == 0 {
+			pause(ctx, relayRetry/4-time.Since(began))
+		}
+	}
+}
+
+// strictRevision returns the mode that a participant has reported last.
+func (p *Place) strictRevision(participant string) int64 {
+	if revision, ok := p.strictStores.Load(participant); ok {
+		return revision.(int64)
+	}
+	return 0
+}
+
+func (p *Place) mayBeStrict(participant string) bool {
+	owners := p.Owners()
+	return p.cfg.Survive || p.strictRevision(participant) != 0 || owners != nil && survival.AnyStrict(owners)
+}
+
+func (p *Place) readRoster(ctx context.Context) (_ survival.Roster, revision int64, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, confirmTimeout)
+	defer cancel()
+	roster, row, err := p.cfg.Arbiter.Roster(ctx)
+	return roster, row.Rev, err
+}
+
+// confirmDefinitions gives a participant the roster's mode, and makes one pass over its unconfirmed definitions.
+func (p *Place) confirmDefinitions(ctx context.Context, part *registry.Participant) (confirmed int, _ error) {
+	mode := protocol.DefinitionMode{Revision: p.strictRevision(part.Name)} // It must be older than the roster's reading.
+	roster, revision, err := p.readRoster(ctx)
+	if err != nil {
+		return 0, err
+	}
+	if isStrict := roster.Phase != survival.Off; isStrict != (mode.Revision != 0) {
+		if isStrict {
+			mode = protocol.StrictDefinitions()
+		}
+		if _, err := p.post(ctx, part.Endpoints[p.cfg.Self], protocol.Strictness, mode); protocol.HasStatus(err, http.StatusNotFound) {
+			return 0, fmt.Errorf("the participant does not wait for confirmations, so a failover can lose its newest definitions; upgrade it: %w", err)
+		} else if err != nil {
+			return 0, err
+		}
+		p.strictStores.Delete(part.Name)
+	}
+	switch state := roster.Regions[p.cfg.Self].State; {
+	case roster.Phase == survival.Off:
+		return 0, nil
+	case roster.Phase == survival.On && state != survival.Current:
+		return 0, fmt.Errorf("this region is %s", state)
+	}
+	return p.confirmPages(ctx, part, roster, revision)
+}
+
+func (p *Place) confirmPages(ctx context.Context, part *registry.Participant, roster survival.Roster, revision int64) (confirmed int, _ error) {
+	var receivers []string
+	for _, region := range p.peersOf(part) {
+		if dep := p.Deployment(); !roster.IsOut(region) && !dep.WasRemoved(region) && isHTTP(part.Endpoints[region]) {
+			receivers = append(receivers, part.Endpoints[region])
+		}
+	}
+	for query := (url.Values{"for": {protocol.EveryRegion}}); ; {
+		page, err := p.readDefinitions(ctx, part, query)
+		if err != nil || page.Next == "" {
+			return confirmed, err
+		}
+		var all confirmation
+		err = p.underRoster(ctx, revision, func(ctx context.Context) (err error) {
+			all, err = p.deliverToAll(ctx, receivers, page)
+			return err
+		})
+		if err == nil {
+			_, err = p.post(ctx, part.Endpoints[p.cfg.Self], protocol.Delivered, map[string]any{
+				"region": protocol.EveryRegion, "peers": append(p.peersOf(part), protocol.EveryRegion), "delivered": all.Delivered, "refused": all.Refused})
+		}
+		if err != nil {
+			return confirmed, err
+		}
+		confirmed += len(all.Delivered)
+		query.Set("after", page.Next)
+		if all.Bulk {
+			query.Set("bulk", "true")
+		}
+	}
+}
+
+// underRoster fails unless the roster still has a revision after work. It also interrupts work, which may wait for a frozen region.
+func (p *Place) underRoster(ctx context.Context, revision int64, work func(context.Context) error) error {
+	group, ctx := errgroup.WithContext(ctx)
+	done := make(chan struct{})
+	group.Go(func() error {
+		defer close(done)
+		return work(ctx)
+	})
+	group.Go(func() error {
+		for isDone := false; !isDone; {
+			select {
+			case <-done:
+				isDone = true
+			case <-time.After(relayRetry):
+			}
+			if _, now, err := p.readRoster(ctx); err != nil {
+				return err
+			} else if now != revision {
+				return errRosterChanged
+			}
+		}
+		return nil
+	})
+	return group.Wait()
+}
+
+// deliverToAll returns as delivered the definitions that all endpoints have taken, and those that their home has refused.
+func (p *Place) deliverToAll(ctx context.Context, endpoints []string, page definitionPage) (confirmation, error) {
+	answers, failures := make([]confirmation, len(endpoints)), make([]error, len(endpoints))
+	var posts sync.WaitGroup
+	for i, endpoint := range endpoints {
+		posts.Go(func() {
+			raw, err := p.postRaw(ctx, endpoint, protocol.Definitions+"?exact=true", page.raw)
+			if failures[i] = err; err == nil {
+				failures[i] = json.Unmarshal(raw, &answers[i])
+			}
+		})
+	}
+	posts.Wait()
+	all, copies := confirmation{Bulk: true}, map[definition]int{}
+	for _, answer := range answers {
+		all.Refused, all.Bulk = append(all.Refused, answer.Refused...), all.Bulk && answer.Bulk
+		for _, d := range answer.Delivered {
+			copies[d]++
+		}
+	}
+	for _, d := range page.Definitions {
+		if copies[d] == len(endpoints) || slices.Contains(all.Refused, d.Account) {
+			all.Delivered = append(all.Delivered, d)
+		}
+	}
+	return all, errors.Join(failures...)
+}
