@@ -14,7 +14,8 @@ func (s *Server) accountReader() *accountread.Server {
 		return &accountread.Server{}
 	}
 	p := s.regions.place
-	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: p.RegionName, HTTP: s.regions.http, MayRead: s.mayReadAccounts, Count: s.countRead, ConfirmOwners: p.ConfirmOwners}
+	return &accountread.Server{Owners: p.Owners, Participants: p.Registry().Table, RegionName: p.RegionName, HTTP: s.regions.http, MayRead: s.mayReadAccounts, Count: s.countRead,
+		ConfirmOwners: p.ConfirmOwners, MayBeDeposed: s.mayBeDeposed}
 }
 
 // mayReadAccounts admits an application only if the participant lists its tenant by name.

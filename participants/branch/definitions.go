@@ -55,6 +55,16 @@ func (p *Participant) definitions(ctx context.Context) (*lifecycle.Store, error)
 	return owner.Definitions(), nil
 }
 
+// SurvivesRegion reports whether a coordinator has recorded in the database that the deployment runs with --survive region.
+func (p *Participant) SurvivesRegion(ctx context.Context) (bool, error) {
+	store, err := p.definitions(ctx)
+	if store == nil {
+		return false, err
+	}
+	strict, err := store.Strict(ctx, barrier.Reading(p.barrier.DB()))
+	return strict != 0, err
+}
+
 // withDefinitions looks for the table of definitions before a request that may use it inside a transaction.
 func (p *Participant) withDefinitions(mux *http.ServeMux) http.Handler {
 	return definitionsFirst{p, mux}

@@ -19,7 +19,9 @@ import (
 )
 
 // relayFrom runs a region's real delivery of definitions until the test ends.
-func (s scanner) relayFrom(region string) *place.Place { return s.relayWith(place.Config{Self: region}) }
+func (s scanner) relayFrom(region string) *place.Place {
+	return s.relayWith(place.Config{Self: region})
+}
 
 func (s scanner) relayWith(config place.Config) *place.Place {
 	config.Arbiter, config.HTTP = s.arbiter, http.DefaultClient

@@ -40,6 +40,8 @@ type Server struct {
 	HTTP         *http.Client
 	// ConfirmOwners is place.Place.ConfirmOwners. It may be nil.
 	ConfirmOwners func(ctx context.Context, owners *slot.Map, slots ...int) error
+	// MayBeDeposed fails a read without accounts, which is the participants' readiness probe. It may be nil.
+	MayBeDeposed func() bool
 	// Count, unless nil, gets the result of each read in a region. A caller that leaves at once is not counted.
 	Count func(database, region string, took time.Duration, err error)
 
@@ -57,6 +59,9 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	owners, table := s.Owners(), s.Participants()
 	if owners == nil || table == nil {
 		return nil, status.Error(codes.Unavailable, "the coordinator has not reached the arbiter yet")
+	}
+	if len(in.GetAccounts()) == 0 && s.MayBeDeposed != nil && s.MayBeDeposed() {
+		return nil, status.Error(codes.Unavailable, "this region may have been failed over, and the arbiter does not answer")
 	}
 	participant := table.Named(in.GetParticipant())
 	if participant == nil || participant.EffectivePlacement() != registry.Replicated {

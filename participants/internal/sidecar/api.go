@@ -14,6 +14,9 @@ import (
 	"slices"
 	"time"
 
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
@@ -78,7 +81,25 @@ func (s *Sidecar) ready(r *http.Request) (any, error) {
 	if err := s.participant.Barrier().DB().PingContext(ctx); err != nil {
 		return nil, problem(http.StatusServiceUnavailable, "the database does not answer: %v", err)
 	}
+	if err := s.checkNotDeposed(ctx); err != nil {
+		return nil, problem(http.StatusServiceUnavailable, "this region is not known to be current: %v", err)
+	}
 	return "ready", nil
+}
+
+// checkNotDeposed asks the coordinator only under --survive region, where no operator fences a failed region.
+func (s *Sidecar) checkNotDeposed(ctx context.Context) error {
+	if s.Coordinator == nil {
+		return nil
+	}
+	if survives, err := s.participant.SurvivesRegion(ctx); !survives {
+		return err
+	}
+	_, err := s.Coordinator.Read(ctx, &client.ReadRequest{Participant: s.Name, EveryRegion: true})
+	if code := status.Code(err); code == codes.NotFound || code == codes.PermissionDenied { // The coordinator checks the region first.
+		return nil
+	}
+	return err
 }
 
 func (s *Sidecar) open(r *http.Request) (any, error) {
