@@ -30,6 +30,13 @@ type survivor struct {
 func newSurvivor(t *testing.T) survivor {
 	d := newDeployment(t)
 	d.balancer = append(d.balancer, d.coord["west"].client(), d.coord["east"].client())
+	t.Cleanup(func() {
+		for region, wallet := range d.purse {
+			if t.Failed() {
+				t.Logf("the wallet in %s: %v\n%.3000s", region, wallet.cmd.ProcessState, wallet.text())
+			}
+		}
+	})
 	return survivor{d, d.arbiter()}
 }
 

@@ -7,6 +7,8 @@ import (
 	"maps"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/region/journal"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -41,13 +43,17 @@ func (s *Service) regainHandedOver(ctx context.Context) error {
 			delete(last, mark.Slot)
 		}
 	}
-	var failure error
+	var chains errgroup.Group // The journal merges concurrent reads and writes.
+	chains.SetLimit(fillsAtOnce)
 	for _, n := range slices.Sorted(maps.Keys(last)) { // A slot may wait for another region's events, so the others continue.
-		if err := s.regainToHandover(ctx, n, last[n]); err != nil {
-			failure = fmt.Errorf("slot %d: %w", n, err)
-		}
+		chains.Go(func() error {
+			if err := s.regainToHandover(ctx, n, last[n]); err != nil {
+				return fmt.Errorf("slot %d: %w", n, err)
+			}
+			return nil
+		})
 	}
-	return failure
+	return chains.Wait()
 }
 
 // regainToHandover begins with the last failover before the handover, because old disks may have events past its seal.

@@ -57,9 +57,10 @@ type Watcher struct {
 
 // job is an action in progress.
 type job struct {
-	action survival.Action
-	cancel context.CancelFunc
-	ended  <-chan struct{}
+	action       survival.Action
+	cancel       context.CancelFunc
+	ended        <-chan struct{}
+	hasSucceeded atomic.Bool
 }
 
 // Survives reports whether the last round has found nothing against surviving a region.
@@ -67,13 +68,16 @@ func (w *Watcher) Survives() bool { return w.survives.Load() }
 
 func (w *Watcher) isActive() bool {
 	owners := w.Place.Owners()
-	return owners != nil && (w.Wants || survival.AnyStrict(owners))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return owners != nil && (w.Wants || w.phase != survival.Off || survival.AnyStrict(owners))
 }
 
 // Run watches until ctx ends.
 func (w *Watcher) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
+	w.readPhase(ctx)
 	background.Go(func() { w.every(ctx, probeEvery, func() { w.probe(ctx) }) })
 	hasFailed := false
 	w.every(ctx, reportEvery, func() {
@@ -90,6 +94,17 @@ func (w *Watcher) Run(ctx context.Context) {
 	if w.beat > 0 {
 		w.reportStop(context.WithoutCancel(ctx))
 	}
+}
+
+// readPhase lets a coordinator without the flag end a mode that has no strict slot yet.
+func (w *Watcher) readPhase(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	roster, _, err := w.Arbiter.Roster(ctx)
+	if err != nil {
+		w.Log.Debug("could not read the roster at the start", "err", err)
+	}
+	w.phase = roster.Phase
 }
 
 func (w *Watcher) every(ctx context.Context, interval time.Duration, work func()) {
@@ -182,25 +197,32 @@ func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view su
 			return
 		}
 	}
+	last := w.running
+	w.running = nil
 	if action.Kind == survival.Wait {
 		w.setProblem("")
 		return
 	}
+	if last != nil && last.hasSucceeded.Load() && last.action.Kind == survival.Recover && action.Kind == survival.Recover && action.Region == last.action.Region && action.Then != nil {
+		action.Kind = survival.Record // The region has become healthy during that recovery, so only the roster is left to write.
+	}
 	ctx, cancel := context.WithCancel(ctx)
-	w.running = &job{action, cancel, ctx.Done()}
+	j := &job{action: action, cancel: cancel, ended: ctx.Done()}
+	w.running = j
 	background.Go(func() {
 		defer cancel()
-		w.perform(ctx, action, view, roster)
+		j.hasSucceeded.Store(w.perform(ctx, action, view, roster))
 	})
 }
 
-func (w *Watcher) perform(ctx context.Context, action survival.Action, view survival.View, roster arbiter.In) {
+func (w *Watcher) perform(ctx context.Context, action survival.Action, view survival.View, roster arbiter.In) (hasSucceeded bool) {
 	log := w.Log.With("step", action.Kind, "of", action.Region, "why", action.Why)
 	log.Info("an automatic step has started")
 	switch err := w.Task().Perform(ctx, action, view.Owners, roster); {
 	case err == nil:
 		log.Info("an automatic step is complete")
 		w.setProblem("")
+		return true
 	case ctx.Err() != nil:
 		log.Info("an automatic step was interrupted", "err", err)
 	default:
@@ -213,6 +235,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 			}
 		}
 	}
+	return false
 }
 
 func (w *Watcher) setProblem(problem string) {
