@@ -93,6 +93,13 @@ func (c *regionWatchCmd) recoverOnReturn(e *env, o *opened) error {
 			return context.Cause(e.ctx)
 		}
 	}
+	return c.recoverReturned(e, o)
+}
+
+func (c *regionWatchCmd) recoverReturned(e *env, o *opened) error {
+	if err := o.Monitor().RequireAttended(e.ctx); err != nil {
+		return err
+	}
 	req := control.DefaultRecovery()
 	req.Region = c.From
 	req.Reason = "watch: the region has returned"

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,8 @@ type regionWatchCmd struct {
 	CoolDown time.Duration `help:"Minimum time between a forced failover and an automatic one." default:"30m"`
 	OnSwitch string        `help:"Shell command that moves client traffic after the failover, as for region failover." placeholder:"CMD"`
 	Once     bool          `help:"Check once, and exit with 1 if the region is not healthy."`
+
+	Continuous bool `help:"Keep watching after a failover, a recovery or a refusal, and also treat a region that cannot commit as failed. With --auto, a handover is aborted, and a drift finding blocks only its account."`
 }
 
 // Run watches until the region is dead, or once.
@@ -44,6 +47,14 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 	if err := o.Monitor().CheckWatch(e.ctx, c.failover().request()); err != nil {
 		return err
 	}
+	if c.Auto {
+		if err := o.Monitor().RequireAttended(e.ctx); err != nil {
+			return err
+		}
+	}
+	if c.Continuous {
+		return (&continuousWatch{regionWatchCmd: c, e: e, o: o, out: linePrinter{e: e}}).watch()
+	}
 	if c.Recover {
 		if waiting, err := c.failedOver(e, o); err != nil {
 			return err
@@ -52,19 +63,10 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 		}
 	}
 	said := ""
-	var hereSince time.Time
+	var unreachable stopwatch
 	for {
 		s := o.Monitor().Health(e.ctx, c.From)
-		if !s.Unreachable {
-			hereSince = time.Time{}
-		} else if hereSince.IsZero() {
-			hereSince = time.Now()
-		}
-		hereFor := time.Duration(0)
-		if !hereSince.IsZero() {
-			hereFor = time.Since(hereSince)
-		}
-		dead, why := s.Dead(hereFor, c.DeadFor)
+		dead, why := s.Dead(unreachable.observe(s.Unreachable), c.DeadFor)
 		switch {
 		case dead:
 			return c.found(e, o)
@@ -88,20 +90,33 @@ func (c *regionWatchCmd) run(e *env, o *opened) error {
 // failover is the command that an operator would run.
 func (c *regionWatchCmd) failover() *regionFailoverCmd {
 	return &regionFailoverCmd{contextFile: c.contextFile, From: c.From, To: c.To, FencedBy: c.FencedBy, ConfirmRegion: c.From, Plan: control.AnyPlan, AtRisk: c.AtRisk, Cap: c.Cap, OnSwitch: c.OnSwitch,
-		Why: fmt.Sprintf("watch: unreachable for %v from here and from every other region", c.DeadFor), Scan: control.DefaultScan}
+		Why: control.NoReason, Scan: control.DefaultScan}
+}
+
+func (c *regionWatchCmd) byHand() string { return c.failover().again("--dry-run") }
+
+func (c *regionWatchCmd) silence() string {
+	return fmt.Sprintf("unreachable for %v from here and from every other region", c.DeadFor)
 }
 
 // found tells that the region is dead, and where that was asked for and every guard allows it, fails over.
 func (c *regionWatchCmd) found(e *env, o *opened) error {
 	fmt.Fprintf(e.out, "%s has failed: it was unreachable for %v from here and from every other region\n", c.From, c.DeadFor)
-	f := c.failover()
-	f.Why = control.NoReason
-	by := f.again("--dry-run")
 	if !c.Auto {
-		next(e.out, by)
+		next(e.out, c.byHand())
 		return nil
 	}
-	if err := o.Failovers().CheckAutomatic(e.ctx, actor(""), f.request(), c.CoolDown); control.CodeOf(err) == control.Forbidden {
+	if err := c.failOver(e, o, c.silence()); err != nil || !c.Recover {
+		return err
+	}
+	return c.recoverOnReturn(e, o)
+}
+
+// failOver checks the guards, fences the region and takes its slots.
+func (c *regionWatchCmd) failOver(e *env, o *opened, cause string) error {
+	f, by := c.failover(), c.byHand()
+	f.Why = "watch: " + cause
+	if err := o.Failovers().CheckAutomatic(e.ctx, actor(""), f.request(), c.CoolDown, c.Continuous); control.CodeOf(err) == control.Forbidden {
 		return err
 	} else if err != nil {
 		return &failure{err, by}
@@ -112,8 +127,11 @@ func (c *regionWatchCmd) found(e *env, o *opened) error {
 	if err := cmd.Run(); err != nil {
 		return &failure{fmt.Errorf("--fence-cmd: %w: %s may still spend money, so no failover was started", err, c.From), by}
 	}
-	if err := c.failover().run(e, o); err != nil || !c.Recover {
-		return err
+	if c.Continuous {
+		out := &linePrinter{e: e}
+		if err := o.Moves().AbortPlanned(e.ctx, actor(""), f.Why, out.line); err != nil || out.err != nil {
+			return cmp.Or(err, out.err)
+		}
 	}
-	return c.recoverOnReturn(e, o)
+	return f.run(e, o)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // Health is one observation of a region.
@@ -80,14 +81,16 @@ func (s Monitor) Health(ctx context.Context, region string) Health {
 
 // autoGuards holds the facts that decide whether a failover may start without an operator.
 type autoGuards struct {
-	Voters      int
-	Unreachable []string
-	LastForced  time.Time
-	Operation   string
-	Stopped     int // slots that do not replicate into the target
-	Findings    int
-	Recovering  int // slots
-	Policy      Policy
+	Voters        int
+	Unreachable   []string
+	LastForced    time.Time
+	Operation     string
+	Stopped       int // slots that do not replicate into the target
+	Findings      int
+	Recovering    int // slots
+	Policy        Policy
+	SourceAnswers bool
+	IsPlanned     bool // Operation is a handover or a failback.
 }
 
 func (g *autoGuards) objections(coolDown time.Duration) (out []string) {
@@ -107,11 +110,38 @@ func (g *autoGuards) objections(coolDown time.Duration) (out []string) {
 	return out
 }
 
+// RequireAttended fails if the coordinators fail regions over and recover them.
+func (s Monitor) RequireAttended(ctx context.Context) error {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	roster, _, err := s.Arbiter.Roster(ctx)
+	if err == nil && roster.Phase == survival.On {
+		return fail(Conflict, Action{Kind: ShowStatus}, "the deployment runs with --survive region, so its coordinators fail over and recover; nothing was changed; watch without --auto")
+	}
+	return err
+}
+
 // CheckAutomatic fails unless a failover may start without an operator. Call it before fencing the region.
-func (s Failovers) CheckAutomatic(ctx context.Context, a Actor, req FailoverRequest, coolDown time.Duration) error {
+// A continuous watcher aborts a planned move, and relies on the failover to block the accounts with findings.
+func (s Failovers) CheckAutomatic(ctx context.Context, a Actor, req FailoverRequest, coolDown time.Duration, isContinuous bool) error {
+	if err := s.monitor.RequireAttended(ctx); err != nil {
+		return err
+	}
 	g, err := s.monitor.autoGuards(ctx, req.From, req.To)
 	if err != nil {
 		return err
+	}
+	if isContinuous {
+		if g.Findings = 0; g.IsPlanned {
+			g.Operation = ""
+		}
+	}
+	if isContinuous && g.SourceAnswers {
+		if failing, err := s.monitor.CannotCommit(ctx, req.To); err != nil {
+			return err
+		} else if failing != "" {
+			return fail(Conflict, Action{}, "automatic failover refused: %s cannot commit either, because its %s is down", req.To, failing)
+		}
 	}
 	if objections := g.objections(coolDown); len(objections) > 0 {
 		return fail(Conflict, Action{}, "automatic failover refused: %s", strings.Join(objections, "; "))
@@ -132,7 +162,8 @@ func (s Monitor) autoGuards(ctx context.Context, from, to string) (*autoGuards, 
 	}
 	g := &autoGuards{Voters: len(voters), Recovering: len(allSlots.where(owners, func(o slot.Owner) bool { return o.Lost != 0 }))}
 	for _, r := range regions {
-		if r.Status == nil {
+		g.SourceAnswers = g.SourceAnswers || r.Region == from && r.Status != nil
+		if r.Status == nil || r.Region == from { // It is about to be fenced.
 			g.Unreachable = append(g.Unreachable, r.Region)
 		} else if r.Region == to {
 			for _, origin := range r.Status.Origins {
@@ -144,9 +175,11 @@ func (s Monitor) autoGuards(ctx context.Context, from, to string) (*autoGuards, 
 			}
 		}
 	}
-	if g.Operation, err = s.inProgress(ctx, owners); err != nil {
+	run, err := s.current(ctx)
+	if err != nil {
 		return nil, err
 	}
+	g.Operation, g.IsPlanned = progressText(run, owners), run != nil && run.Plan.Kind != failover.Forced
 	if g.Policy, err = s.Policy(ctx); err != nil {
 		return nil, err
 	}
