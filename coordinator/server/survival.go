@@ -11,9 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
-	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
@@ -48,11 +46,7 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	probes.Go(func() { report.FailingService = s.failingService(ctx) })
 	probes.Go(func() { report.Unreachable = s.controlService().Monitor().Unreachable(ctx, s.cfg.Region, probeTimeout) })
 	probes.Wait()
-	for name := range s.failing() {
-		if name != "kafka" { // Without it, the regions fetch events from each other.
-			report.FailingStore = max(report.FailingStore, name)
-		}
-	}
+	report.FailingStore = control.FailingStore(s.failing())
 	if view := s.runner.View(); view != nil {
 		report.Peers = len(view.Members)
 	}
@@ -86,12 +80,7 @@ func (s *Server) failingService(ctx context.Context) string {
 		return ""
 	}
 	components, _ := s.probeComponents(ctx)
-	for _, c := range components {
-		if part := table.Named(c.Name); c.Kind == health.Participant && !c.Up && part != nil && part.EffectivePlacement() == registry.Replicated {
-			return "participant " + c.Name
-		}
-	}
-	return ""
+	return control.FailingService(table, components)
 }
 
 // journalEnds returns the last event of each chain in the journal, by origin and slot, including unpublished ones.

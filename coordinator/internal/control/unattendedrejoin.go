@@ -14,6 +14,9 @@ import (
 // catchUp waits until some regions have every account definition, and every event that any journal has now.
 // The goal comes from those journals. What a region has heard of them may be older than the decisions that were trimmed without it.
 func (u Unattended) catchUp(ctx context.Context, regions ...string) error {
+	if err := u.makeDefinitionsStrict(ctx, regions...); err != nil {
+		return err
+	}
 	goal := map[[2]int]uint64{}
 	for _, source := range u.s.File.Names() {
 		ends, err := u.journalEnds(ctx, source)

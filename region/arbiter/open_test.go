@@ -1,0 +1,61 @@
+package arbiter_test
+
+import (
+	"encoding/json"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+func TestAnOpenRecordOnlyGrowsAndEndsWithItsDecision(t *testing.T) {
+	a, _ := arbitertest.Start(t)
+	if err := a.Init(t.Context(), []string{"east", "west"}, time.Now(), func(int) string { return "east" }); err != nil {
+		t.Fatal(err)
+	}
+	keep := func(epoch slot.Epoch, term int64, body, want string) ([]byte, error) {
+		t.Helper()
+		stands, keepErr := a.KeepOpen(t.Context(), arbiter.Decision{Gid: "a/b", Epoch: epoch, Body: []byte(body)}, term, len(body))
+		if open, err := a.OpenRecords(t.Context()); err != nil || string(open["a/b"]) != want {
+			t.Fatalf("after %q: %q, %v, %v", body, open, keepErr, err)
+		}
+		return stands, keepErr
+	}
+	for _, write := range []struct {
+		term       int64
+		body, want string
+	}{{10, "x", "x"}, {10, "x z", "x z"}, {10, "x", "x z"}, {9, "stale", "x z"}, {11, "xy", "xy"}} {
+		if stands, err := keep(101, write.term, write.body, write.want); stands != nil || err != nil {
+			t.Fatal(stands, err)
+		}
+	}
+	if _, err := keep(202, 12, "xyz", "xy"); !errors.Is(err, arbiter.ErrEpoch) {
+		t.Errorf("in another epoch: %v", err)
+	}
+	if _, err := a.Decide(t.Context(), arbiter.Decision{Gid: "a/b", Epoch: 101, Body: []byte("abort")}); err != nil {
+		t.Fatal(err)
+	}
+	if stands, err := keep(101, 12, "late", ""); string(stands) != "abort" || err != nil {
+		t.Errorf("after the decision: %q, %v", stands, err)
+	}
+}
+
+func TestAnOlderReleaseCannotReadAStrictOwner(t *testing.T) {
+	a, client := arbitertest.Start(t)
+	first := slot.Owner{Region: "east", Epoch: 101, Status: slot.Active}
+	strict := slot.Owner{Region: "east", Epoch: 201, Status: slot.Active, Strict: true}
+	if err := errors.Join(a.Init(t.Context(), []string{"east", "west"}, time.Now(), func(int) string { return "east" }),
+		a.Change(t.Context(), arbiter.Change{From: first, To: strict})); err != nil {
+		t.Fatal(err)
+	}
+	if owners, err := a.Owners(t.Context()); err != nil || owners[0] != strict || owners[1] != first {
+		t.Fatalf("the owners were not read back: %v", err)
+	}
+	stored, err := client.Get(t.Context(), arbiter.Prefix+"own/0000")
+	if err != nil || json.Unmarshal(stored.Kvs[0].Value, new(slot.Owner)) == nil {
+		t.Errorf("it is readable as format 1: %v, %v", stored, err)
+	}
+}
