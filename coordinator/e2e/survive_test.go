@@ -2,8 +2,11 @@ package e2e
 
 import (
 	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -14,9 +17,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
+	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
 var surviveFlags = []string{"--survive=region", "--failback-after=1s"}
@@ -37,7 +42,20 @@ func newSurvivor(t *testing.T) survivor {
 			}
 		}
 	})
-	return survivor{d, d.arbiter()}
+	file, err := topology.Load(d.file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	connection, err := services.Arbiter(t.Context(), file) // This client avoids a frozen member.
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := connection.Close(); err != nil && !errors.Is(err, context.Canceled) {
+			t.Error(err)
+		}
+	})
+	return survivor{d, arbiter.New(connection, slog.New(slog.DiscardHandler))}
 }
 
 // restartWith replaces the flags of the mode in a rolling restart.
@@ -56,8 +74,10 @@ func (s survivor) await(what string, holds func(survival.Roster, *slot.Map) bool
 	began := time.Now()
 	eventually(s.t, 3*time.Minute, what, func() bool {
 		time.Sleep(250 * time.Millisecond)
-		roster, _, rosterErr := s.arb.Roster(s.t.Context())
-		owners, err := s.arb.Owners(s.t.Context())
+		ctx, cancel := context.WithTimeout(s.t.Context(), 3*time.Second)
+		defer cancel()
+		roster, _, rosterErr := s.arb.Roster(ctx)
+		owners, err := s.arb.Owners(ctx)
 		return rosterErr == nil && err == nil && holds(roster, owners)
 	})
 	s.t.Logf("%s after %v", what, time.Since(began).Round(100*time.Millisecond))

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	clientv3 "go.etcd.io/etcd/client/v3"
+
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -44,7 +46,11 @@ func TestAnOpenRecordOnlyGrowsAndEndsWithItsDecision(t *testing.T) {
 }
 
 func TestAnOlderReleaseCannotReadAStrictOwner(t *testing.T) {
-	a, client := arbitertest.Start(t)
+	a, address := arbitertest.Start(t)
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{address}, Context: t.Context()})
+	if err != nil {
+		t.Fatal(err)
+	}
 	first := slot.Owner{Region: "east", Epoch: 101, Status: slot.Active}
 	strict := slot.Owner{Region: "east", Epoch: 201, Status: slot.Active, Strict: true}
 	if err := errors.Join(a.Init(t.Context(), []string{"east", "west"}, time.Now(), func(int) string { return "east" }),
