@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
@@ -96,16 +97,29 @@ func (s *Server) journalEnds(ctx context.Context) (map[[2]int]uint64, error) {
 	for _, m := range slices.Concat(marks, published) {
 		ends[[2]int{m.Origin, m.Slot}] = m.Head.Seq
 	}
-	for n := range slot.Count {
-		for chain := [2]int{own, n}; ; {
-			events, err := s.journal.EventsAfter(ctx, own, n, ends[chain], page)
-			if err != nil {
-				return nil, fmt.Errorf("read the end of slot %d: %w", n, err)
+	var reads errgroup.Group
+	merged, ownEnds := s.journal.Merged(), make([]uint64, slot.Count)
+	for n := range ownEnds {
+		ownEnds[n] = ends[[2]int{own, n}]
+		reads.Go(func() error {
+			for {
+				events, err := merged.EventsAfter(ctx, own, n, ownEnds[n], page)
+				if err != nil {
+					return fmt.Errorf("read the end of slot %d: %w", n, err)
+				}
+				if len(events) == 0 {
+					return nil
+				}
+				ownEnds[n] = events[len(events)-1].Head.Seq
 			}
-			if len(events) == 0 {
-				break
-			}
-			ends[chain] = events[len(events)-1].Head.Seq
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
+	for n, end := range ownEnds {
+		if end > 0 {
+			ends[[2]int{own, n}] = end
 		}
 	}
 	return ends, nil
