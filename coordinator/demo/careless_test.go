@@ -421,10 +421,9 @@ func (r *carelessRun) differences(changes map[string]int64) (found string) {
 func TestACarelessClientSurvivesARegionWithoutAnOperator(t *testing.T) {
 	r := startCarelessRun(t, true)
 	r.transfer(1, r.loseEast)
-	r.await("every transaction has ended while east is down", func() string {
-		_, _, problem := r.outcomes()
-		return problem
-	})
+	if _, doubts := r.send(http.MethodGet, "http://"+r.addresses["west admin"]+"/v1/transactions?status=in-doubt", nil); !strings.Contains(doubts, "transactions") || strings.Contains(doubts, "gid") {
+		t.Errorf("in doubt: %s", doubts)
+	}
 	for _, store := range []string{"broker", "coordinator/data", "*.db*"} {
 		files, err := filepath.Glob(filepath.Join(r.dir, "east", store))
 		if noError(t, err); len(files) == 0 {

@@ -15,7 +15,7 @@ import (
 // The transactions are those that release d8093132 left half posted. Ann's home is east, and Eve's is west.
 func TestTxEndEndsAHalfPostedTransaction(t *testing.T) {
 	t.Setenv("LOCKSTEP_SKIP_COMMIT_CHECKS", "true")
-	r := startCarelessRun(t)
+	r := startCarelessRun(t, false)
 	credits, points := carelessServices[0], carelessServices[1]
 	branch := func(service ledgerService, id, name, account string, amount int) scriptedBranch {
 		b := scriptedBranch{ID: id, Name: name, Payload: map[string]any{service.accountField: account, service.amountField: amount}}

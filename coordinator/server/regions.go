@@ -62,6 +62,8 @@ type regions struct {
 
 	client   *clientv3.Client // the arbiter's
 	identity arbiter.Identity
+	// lacksMember means that the watcher's last probe has found a member of the arbiter down.
+	lacksMember atomic.Bool
 }
 
 // openRegions reads the regions file and asks the arbiter who this region is.

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -24,11 +25,9 @@ func (s *Server) watchRegions(ctx context.Context) error {
 	w := &watcher.Watcher{Member: s.member.ID, Wants: s.cfg.SurvivesRegion(), FailbackAfter: s.cfg.FailbackAfter,
 		Arbiter: r.arbiter, Place: r.place, Probe: s.probeForReport, Log: s.log,
 		Task: func() control.Unattended { return s.controlService().Unattended(s.member.ID, s.log) }}
-	if w.Wants {
-		options := prometheus.GaugeOpts{Name: "lockstep_survives_region", Help: "With --survive region: 1 if the deployment would survive the loss of a region now."}
-		if err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 { return oneIf(w.Survives()) })); err != nil {
-			return err
-		}
+	options := prometheus.GaugeOpts{Name: "lockstep_survives_region", Help: "1 if --survive region protects the deployment, and a second region could take over now."}
+	if err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 { return oneIf(w.Survives() && !r.lacksMember.Load()) })); err != nil {
+		return err
 	}
 	w.Run(ctx)
 	return nil
@@ -81,6 +80,7 @@ func (s *Server) failingService(ctx context.Context) string {
 		return ""
 	}
 	components, _ := s.probeComponents(ctx)
+	s.regions.lacksMember.Store(slices.ContainsFunc(components, func(c health.Component) bool { return c.Kind == health.ArbiterMember && !c.Up }))
 	return control.FailingService(table, components)
 }
 

@@ -23,6 +23,9 @@ region: "local"
 regions-file: ""
 arbiter-endpoints: []
 durability: "regional"
+survive: ""
+failback-after: 60s
+arbiter-budget-mib: 512
 log-level: "info"
 log-json: false
 max-unreplicated-age: 0s
@@ -50,6 +53,7 @@ trust-new-database-servers: false
 dtm-answers: false
 missing-try: fenced
 skip-commit-checks: false
+wait-for-lost-branches: false
 quoted-keys: auto
 keyset: ""
 keyset-read-only: false

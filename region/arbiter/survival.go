@@ -15,15 +15,57 @@ import (
 
 // This file stores the roster and the reports of package survival.
 
+// restoreBump is what a restore from a backup adds to the arbiter's revision. RefreshRoster keeps the roster much closer than that.
+const restoreBump = 1_000_000_000
+
+const rosterKey = tablePrefix + survival.Table + "/" + survival.RosterKey
+
 // Roster reads the roster linearizably. The row has its revision, for a comparison.
-func (a *Arbiter) Roster(ctx context.Context) (roster survival.Roster, _ In, _ error) {
-	row, err := a.Get(ctx, survival.Table, survival.RosterKey)
-	if err == nil && row.Rev != 0 {
-		if err = json.Unmarshal(row.Value, &roster); err != nil {
-			err = fmt.Errorf("decode the roster: %w", err)
-		}
+// One from before a restore counts as Entering, because the arbiter may have lost decisions.
+func (a *Arbiter) Roster(ctx context.Context) (survival.Roster, In, error) {
+	row, age, err := a.rosterRow(ctx)
+	if err != nil {
+		return survival.Roster{}, row, err
 	}
-	return roster, In{survival.Table, row}, err
+	roster, err := decodeRoster(row.Value, age)
+	return roster, row, err
+}
+
+// rosterRow also returns how many revisions have passed since the row was written.
+func (a *Arbiter) rosterRow(ctx context.Context) (row In, age int64, _ error) {
+	row = In{survival.Table, Row{Key: survival.RosterKey}}
+	got, err := a.cli.Get(ctx, rosterKey)
+	if err != nil {
+		return row, 0, fmt.Errorf("read the roster: %w", err)
+	}
+	if len(got.Kvs) > 0 {
+		row.Value, row.Rev = got.Kvs[0].Value, got.Kvs[0].ModRevision
+		age = got.Header.Revision - row.Rev
+	}
+	return row, age, nil
+}
+
+func decodeRoster(value []byte, age int64) (roster survival.Roster, _ error) {
+	if value == nil {
+		return roster, nil
+	}
+	if err := json.Unmarshal(value, &roster); err != nil {
+		return roster, fmt.Errorf("decode the roster: %w", err)
+	}
+	if roster.Phase == survival.On && age >= restoreBump {
+		return survival.Roster{Phase: survival.Entering}, nil
+	}
+	return roster, nil
+}
+
+// RefreshRoster writes the roster again before ordinary writes make it look restored.
+func (a *Arbiter) RefreshRoster(ctx context.Context) error {
+	row, age, err := a.rosterRow(ctx)
+	if err != nil || age < restoreBump/10 || age >= restoreBump {
+		return err
+	}
+	_, err = a.Put(ctx, row.Table, row.Row)
+	return err
 }
 
 func reportKey(member string) string {

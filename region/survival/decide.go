@@ -318,3 +318,9 @@ func FailbackWait(m Member, first time.Duration) time.Duration {
 func (a Action) Interrupts(running Action) bool {
 	return a.Kind == Record && running.Kind != Record || a.Kind == TakeOver && (running.Kind != TakeOver || running.Region != a.Region)
 }
+
+// Outdates reports whether a running action must end, because another watcher has taken over or completed it.
+func (v *View) Outdates(running Action) bool {
+	watcher := watcherOf(v.region(v.Self))
+	return watcher != "" && watcher != v.Member || v.Roster.IsOut(v.Self) || running.Kind == Recover && v.Roster.Regions[running.Region].State == Current
+}

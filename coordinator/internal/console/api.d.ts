@@ -119,6 +119,7 @@ interface AdminclientRegionStatus {
   arbiter_ms: number;
   arbiter_percent: number;
   arbiter_full?: boolean;
+  wants_survival?: boolean;
   arbiter_restored?: boolean;
   paths?: Array<PathsPath> | null;
   applied: number;
@@ -178,6 +179,7 @@ interface ApiApproval {
 interface ApiAtRisk {
   policy: string;
   cap?: number;
+  complete?: boolean;
   slots: number;
   refuses: string;
   differing?: Array<string> | null;
@@ -651,12 +653,21 @@ interface ApiStatus {
   operation?: FailoverRun;
   drift: ApiDriftStatus;
   arbiter?: Array<HealthComponent> | null;
+  survival?: ApiSurvival;
   issues: Array<ApiIssue> | null;
 }
 
 interface ApiStatusChange {
   why?: string;
   leave?: boolean;
+}
+
+interface ApiSurvival {
+  survives: boolean;
+  why?: string;
+  regions?: Record<string, string> | null;
+  problems?: Array<string> | null;
+  pinned?: Array<string> | null;
 }
 
 interface ApiUnstopRequest {
@@ -988,6 +999,7 @@ interface SettlementResult {
 interface SlotRisk {
   policy: string;
   cap?: number;
+  complete?: boolean;
 }
 
 interface WitnessRefused {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/region/failover"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 const (
@@ -50,6 +51,13 @@ func (s Failovers) SetPolicy(ctx context.Context, a Actor, p Policy) error {
 	}
 	if p.MFAWithinMillis < 0 {
 		return invalid("mfa_within", "must not be negative")
+	}
+	readCtx, cancel := s.within(ctx)
+	defer cancel()
+	if roster, _, err := s.Arbiter.Roster(readCtx); err != nil {
+		return fail(Unavailable, checkArbiter, "%w", err)
+	} else if roster.Phase != survival.Off && p != (Policy{}) {
+		return fail(Conflict, Action{Kind: ShowStatus}, "the coordinators run with --survive region, and this policy would stop their failovers; nothing was changed; leave that mode first")
 	}
 	return s.audited(ctx, a, "policy", fmt.Sprintf("approval required: %t, multi-factor login within: %v", p.RequireApproval, millis(p.MFAWithinMillis)), func() error {
 		return s.writeRow(ctx, policyTable, policyKey, p)

@@ -23,8 +23,10 @@ const (
 	probeEvery  = 2 * time.Second
 	// roundTimeout leaves time to ask another member of the arbiter before this coordinator counts as silent.
 	roundTimeout = 1500 * time.Millisecond
-	// retryPause follows a failed action other than a failover.
+	// retryPause follows a failed action other than a failover. It doubles up to four times while actions keep failing.
 	retryPause = 5 * time.Second
+	// refreshBeats is the number of reports between two checks of the roster's revision.
+	refreshBeats = 600
 	// forgetAfter is when the report of a coordinator that has ended is deleted.
 	forgetAfter = 2 * survival.RestartingFor
 )
@@ -46,6 +48,7 @@ type Watcher struct {
 	phase    survival.Phase
 	problem  string
 	survives atomic.Bool
+	failures atomic.Int32 // in a row
 
 	// The rest belongs to Run.
 	detector survival.Detector
@@ -82,7 +85,7 @@ func (w *Watcher) Run(ctx context.Context) {
 	hasFailed := false
 	w.every(ctx, reportEvery, func() {
 		view, roster, err := w.observe(ctx)
-		w.survives.Store(err == nil && survival.Obstacle(view.Roster, view.Owners, view.Regions) == "")
+		w.survives.Store(err == nil && !w.Place.ArbiterRestored() && survival.Obstacle(view.Roster, view.Owners, view.Regions) == "")
 		if err != nil && !hasFailed && ctx.Err() == nil {
 			w.Log.Warn("the other regions cannot be watched; retrying", "err", err)
 		}
@@ -163,9 +166,13 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	view = survival.View{Self: w.Place.Self(), Member: w.Member, FailbackAfter: w.FailbackAfter}
 	var reports []survival.Report
 	var reads errgroup.Group
+	refreshes := w.beat%refreshBeats == 0
 	reads.Go(func() (err error) { reports, err = w.Arbiter.Reports(ctx, w.nextReport(), w.gone...); return err })
 	reads.Go(func() (err error) { view.Roster, roster, err = w.Arbiter.Roster(ctx); return err })
 	reads.Go(func() (err error) { view.Moving, err = w.Task().Moving(ctx); return err })
+	if refreshes {
+		reads.Go(func() error { return w.Arbiter.RefreshRoster(ctx) })
+	}
 	if err := reads.Wait(); err != nil {
 		return view, roster, err
 	}
@@ -188,7 +195,7 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view survival.View, roster arbiter.In) {
 	action := survival.Decide(view)
 	if j := w.running; j != nil {
-		if action.Interrupts(j.action) || view.Roster.IsOut(view.Self) {
+		if action.Interrupts(j.action) || view.Outdates(j.action) {
 			j.cancel()
 		}
 		select {
@@ -222,6 +229,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 	case err == nil:
 		log.Info("an automatic step is complete")
 		w.setProblem("")
+		w.failures.Store(0)
 		return true
 	case ctx.Err() != nil:
 		log.Info("an automatic step was interrupted", "err", err)
@@ -230,7 +238,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 		w.setProblem(string(action.Kind) + " " + action.Region + ": " + text.Shorten(access.MaskURLs(err.Error()), 500))
 		if action.Kind != survival.Record && action.Kind != survival.TakeOver {
 			select {
-			case <-time.After(retryPause):
+			case <-time.After(retryPause << min(w.failures.Add(1)-1, 4)):
 			case <-ctx.Done():
 			}
 		}

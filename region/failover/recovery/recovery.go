@@ -90,7 +90,8 @@ func Drive(k Known) ([][]byte, error) {
 			continue
 		}
 		tx, err := k.settleOpen(gid)
-		if err == nil {
+		// A restore can bring back the record of a transaction that has ended. All of those had ended before the protection resumed.
+		if err == nil && (!k.Complete || tx.State.Epoch >= k.RestoredEpoch) {
 			err = keep(tx)
 		}
 		if err != nil {
