@@ -23,6 +23,18 @@ type Owned struct {
 	Epoch    int64  `json:"epoch"`
 }
 
+// decodeOwner also reads the format of --survive region. It repeats arbiter.DecodeOwner, because checkers share no code with the product.
+func decodeOwner(value []byte, into any) error {
+	var strict struct{ Format2 json.RawMessage }
+	if err := json.Unmarshal(value, &strict); err != nil {
+		return err
+	}
+	if strict.Format2 != nil {
+		value = strict.Format2
+	}
+	return json.Unmarshal(value, into)
+}
+
 // ReadOwners reads everything that was written of slots' owners, in the order in which it was: from the first revision, or from the
 // oldest one that the arbiter still keeps.
 func ReadOwners(ctx context.Context, endpoints []string) (out []Owned, err error) {
@@ -57,7 +69,7 @@ func ReadOwners(ctx context.Context, endpoints []string) (out []Owned, err error
 					return nil, err
 				}
 				if e.Type == clientv3.EventTypePut {
-					if err := json.Unmarshal(e.Kv.Value, &o); err != nil {
+					if err := decodeOwner(e.Kv.Value, &o); err != nil {
 						return nil, fmt.Errorf("%s: %w", e.Kv.Key, err)
 					}
 				}
@@ -92,7 +104,7 @@ func ReadMoving(ctx context.Context, endpoints []string) (n int, err error) {
 		var o struct {
 			To string `json:"to"`
 		}
-		if err := json.Unmarshal(kv.Value, &o); err != nil {
+		if err := decodeOwner(kv.Value, &o); err != nil {
 			return 0, fmt.Errorf("%s: %w", kv.Key, err)
 		}
 		if o.To != "" {
