@@ -238,10 +238,10 @@ CHAOS_ARGS ?=
 comma := ,
 CHAOS_WORDS = $(subst =, ,$(subst $(comma), ,$(CHAOS_ARGS)))
 PAYMENT_FLAGS = --seed --verbose --out --bin --every-column --hang-after --kafka-libs
-PAYMENT_FLAGS += $(if $(filter handover drift partition kill region-loss,$(CHAOS_WORDS)),--scenario)
+PAYMENT_FLAGS += $(if $(filter handover drift partition kill region-loss survive,$(CHAOS_WORDS)),--scenario)
 
 .PHONY: chaos
-chaos: ## for pull requests: the payment service through a handover, drift, a partition, kills and a region loss; reports in CHAOS_OUT (docs/chaos.md)
+chaos: ## for pull requests: the payment service through a handover, drift, a partition, kills and a region loss with and without an operator; reports in CHAOS_OUT (docs/chaos.md)
 chaos: $(if $(filter-out $(PAYMENT_FLAGS),$(filter --%,$(CHAOS_WORDS))),chaos-wallet,chaos-payments)
 
 .PHONY: chaos-payments chaos-explore

@@ -33,6 +33,8 @@ type Linked struct {
 	Flags []string
 	// StartLimit bounds the start of each process.
 	StartLimit time.Duration
+	// ThreeArbiters gives the arbiter three members instead of one.
+	ThreeArbiters bool
 }
 
 // startLimit bounds each step of the deployment's start.
@@ -51,7 +53,11 @@ func (d *Deployment) OperatorFile() string { return filepath.Join(d.cfg.Dir, "re
 
 func (b *builder) linkedLayout(l *Linked) layout {
 	b.fail(sweepServers(l.Devctl)) // Otherwise each region would do so at the same time.
-	return layout{names: l.Regions, links: true, taps: true, service: &l.Service, flags: l.Flags, broker: b.planLinkedKafka,
+	members := 0
+	if l.ThreeArbiters {
+		members = 3
+	}
+	return layout{names: l.Regions, etcdMembers: members, links: true, taps: true, service: &l.Service, flags: l.Flags, broker: b.planLinkedKafka,
 		databases: func(r *Region) task { return func(ctx context.Context) error { return b.startLinkedPostgres(ctx, r) } }}
 }
 

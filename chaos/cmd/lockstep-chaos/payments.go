@@ -22,7 +22,7 @@ import (
 )
 
 type paymentCommands struct {
-	Payments paymentsCmd `cmd:"" group:"Test Lockstep itself:" help:"Take the payment service through a handover, drift, a partition, kills and a region loss, on Apache Kafka and PostgreSQL. Exit codes are those of run."`
+	Payments paymentsCmd `cmd:"" group:"Test Lockstep itself:" help:"Take the payment service through a handover, drift, a partition, kills and a region loss with and without an operator, on Apache Kafka and PostgreSQL. Exit codes are those of run."`
 	Explore  exploreCmd  `cmd:"" group:"Test Lockstep itself:" help:"Inject random overlapping faults into the payment service on three regions. Saves and shrinks the first schedule that fails."`
 }
 
@@ -139,18 +139,23 @@ func (r *scheduleRunner) finish() error {
 
 type paymentsCmd struct {
 	paymentFlags
-	Scenario    []string `help:"Run only these of handover, drift, partition, kill and region-loss." enum:"handover,drift,partition,kill,region-loss" placeholder:"NAME"`
+	Scenario    []string `help:"Run only these of handover, drift, partition, kill, region-loss and survive." enum:"handover,drift,partition,kill,region-loss,survive" placeholder:"NAME"`
 	EveryColumn bool     `help:"In the drift scenario, alter every column and delete a row of every table. The default is one random change per table."`
 }
 
-// Run plays the fixed scenarios.
+// Run plays the fixed scenarios. survive has its own deployment, because it needs other flags.
 func (c *paymentsCmd) Run(ctx context.Context, out io.Writer) error {
 	r, err := c.runner(out)
 	if err != nil {
 		return err
 	}
-	s := retries.PullRequest(r.Seed, c.EveryColumn)
-	s.Scenarios = slices.DeleteFunc(s.Scenarios, func(f retries.Fault) bool { return len(c.Scenario) > 0 && !slices.Contains(c.Scenario, f.Kind) })
-	r.run.Scenarios = r.play(ctx, s, "payments")
+	play := func(name string, s retries.Schedule) {
+		s.Scenarios = slices.DeleteFunc(s.Scenarios, func(f retries.Fault) bool { return len(c.Scenario) > 0 && !slices.Contains(c.Scenario, f.Kind) })
+		if len(s.Scenarios) > 0 {
+			r.run.Scenarios = append(r.run.Scenarios, r.play(ctx, s, name)...)
+		}
+	}
+	play("payments", retries.PullRequest(r.Seed, c.EveryColumn))
+	play("unattended", retries.Survival(r.Seed))
 	return r.finish()
 }

@@ -22,6 +22,9 @@ import (
 // This file has the faults that lose a region's disks, or two regions in turn. The load pauses until the failover, so that
 // only the scripted payments are unreplicated. They come from a buyer of their own, whose balance is checked before any repeat.
 
+// emptyDatabases replaces both databases of a region.
+var emptyDatabases = []string{"DROP DATABASE journal WITH (FORCE)", "DROP DATABASE payments WITH (FORCE)", "CREATE DATABASE journal", "CREATE DATABASE payments"}
+
 var windowStart = regexp.MustCompile(`LOST WINDOW: from about (\S+) until`)
 
 // pauseLoad returns when the load has stopped and every region has all of it. resume may be called more than once.
@@ -74,9 +77,7 @@ func (p *player) stopReplication(ctx context.Context, region string) (buyer stri
 }
 
 func (p *player) newPayment(buyer, merchant string, amount int64) *order {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.newOrder(payment, buyer, merchant, amount)
+	return p.addOrder(payment, buyer, merchant, amount)
 }
 
 // refuseOverdraft repeats a payment that the buyer cannot afford in a region, for as long as operation runs.
@@ -162,7 +163,7 @@ func (p *player) loseAllDisks(ctx context.Context, f Fault) error {
 	if err := p.requireInLostWindow(ctx, f.Region, lostAt); err != nil {
 		return err
 	}
-	if err := p.restartRegion(ctx, region, "DROP DATABASE journal WITH (FORCE)", "DROP DATABASE payments WITH (FORCE)", "CREATE DATABASE journal", "CREATE DATABASE payments"); err != nil {
+	if err := p.restartRegion(ctx, region, emptyDatabases...); err != nil {
 		return err
 	}
 	overdraft := p.newPayment(buyer, p.region(f.To).Accounts[0], proc.Deposit-spent+1)

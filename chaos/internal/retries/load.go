@@ -67,12 +67,19 @@ func (p *player) everyRoutePays(ctx context.Context) error {
 func (p *player) startClients(ctx context.Context) (stop func()) {
 	var each []func(context.Context)
 	all := p.d.All()
-	for n := range len(all) * len(all) * (12 / (len(all) * len(all))) {
+	perRoute := 12 / (len(all) * len(all))
+	if p.survives { // More would saturate two cores, and the rejoin would take minutes.
+		perRoute = 1
+	}
+	for n := range len(all) * len(all) * perRoute {
 		random := rand.New(rand.NewPCG(p.Seed, uint64(n)))
 		each = append(each, func(ctx context.Context) { p.client(ctx, random, all[n%len(all)], all[n/len(all)%len(all)]) })
 	}
 	if p.allRequests {
 		each = append(each, p.slowClients()...)
+	}
+	if p.survives {
+		each = append(each, p.openBuyers)
 	}
 	return startAll(ctx, each)
 }
@@ -158,6 +165,8 @@ func (p *player) nextOrder(random *rand.Rand, from, to *proc.Region, refundable 
 	switch choice := random.IntN(choices); {
 	case choice < 3 && refundable != nil && refundable.returned == 0:
 		return p.newReturn(refund, refundable, (refundable.amount+1)/2)
+	case choice == 3 && p.survives:
+		amount += unaffordable
 	case choice == 3:
 		amount += proc.Deposit
 	case choice == 12:

@@ -17,6 +17,8 @@ import (
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
+const accountsPerRegion = 4
+
 // Setup says where a schedule runs.
 type Setup struct {
 	// Out gets the schedule, the clients' answers and the logs.
@@ -67,6 +69,8 @@ type player struct {
 	sending sync.RWMutex
 	// bounded means that the coordinators have --max-unreplicated-age.
 	bounded bool
+	// survives means that they have --survive region.
+	survives bool
 	// scanWindow has the flags that keep drift verify within --keep-finished.
 	scanWindow []string
 	// stage labels the answers of the current scenario.
@@ -126,6 +130,9 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 	if p.bounded = s.MaxUnreplicatedAge != ""; p.bounded {
 		flags = append(flags, "--max-unreplicated-age", s.MaxUnreplicatedAge)
 	}
+	if p.survives = s.survives(); p.survives {
+		flags = append(flags, surviveFlags...)
+	}
 	if s.KeepFinished != "" {
 		keep, err := time.ParseDuration(s.KeepFinished)
 		if err != nil {
@@ -144,7 +151,7 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 		Linked: &proc.Linked{
 			Devctl: p.setup.Devctl, KafkaLibs: p.setup.KafkaLibs, StartLimit: p.setup.HangAfter, Regions: regionNames[:s.Regions],
 			TwoBrokers: regionsWith(kafkaLeader, s.Scenarios), Volumes: regionsWith(fullDisk, s.Scenarios),
-			Service: service, Flags: flags,
+			Service: service, Flags: flags, ThreeArbiters: p.survives,
 		}})
 	p.closers = append(p.closers, p.d.Close)
 	if err != nil {
@@ -157,7 +164,7 @@ func (p *player) openAccounts(ctx context.Context) error {
 	p.opening = map[string]int64{}
 	for i, region := range p.d.All() {
 		p.shops = append(p.shops, region.Wallet)
-		for n := 0; len(region.Accounts) < 4; n++ {
+		for n := 0; len(region.Accounts) < accountsPerRegion; n++ {
 			if id := fmt.Sprint(region.Name, n); slot.Of(id)%len(p.d.All()) == i {
 				region.Accounts = append(region.Accounts, id)
 				p.expectAccount(id)
@@ -172,6 +179,11 @@ func (p *player) openAccounts(ctx context.Context) error {
 
 func (p *player) scenario(ctx context.Context, f Fault) error {
 	p.say("%s", f)
+	if p.survives {
+		if err := p.awaitProtected(ctx); err != nil {
+			return err
+		}
+	}
 	first, batches, began := len(p.orders), p.batches(), time.Now()
 	watched, err := p.watchStatus(ctx, func() error { return p.underLoad(ctx, f, batches) })
 	if err != nil {
@@ -179,6 +191,11 @@ func (p *player) scenario(ctx context.Context, f Fault) error {
 	}
 	if err := p.finalAnswers(ctx, p.orders[first:]); err != nil {
 		return err
+	}
+	if p.survives {
+		if err := checkRefusals(p.orders[first:]); err != nil {
+			return err
+		}
 	}
 	if f.Kind == drift {
 		if err := p.sweep(ctx, f); err != nil {
@@ -201,6 +218,9 @@ func (p *player) committed() string {
 	if p.allRequests {
 		names = append(names, countOf(reversal), countOf(deposit), countOf(topUp), countOf(withdrawal), countOf(bill), countOf(cardSale), countOf(payout), timedOut)
 	}
+	if p.survives {
+		names = append(names, countOf(accountOpening))
+	}
 	for i, name := range names {
 		names[i] = fmt.Sprint(p.counted(name), " ", name)
 	}
@@ -214,7 +234,8 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 		}
 	}
 	p.loadBegan = time.Now()
-	defer p.startClients(ctx)()
+	stopClients := p.startClients(ctx)
+	defer stopClients()
 	if err := p.everyRoutePays(ctx); err != nil {
 		return err
 	}
@@ -227,6 +248,9 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 	}
 	if f.Kind == drift {
 		return p.driftUnderLoad(ctx, f.Region)
+	}
+	if f.Kind == survive {
+		return p.survive(ctx, f, stopClients)
 	}
 	if p.allRequests {
 		defer p.startPayouts(ctx)()

@@ -24,6 +24,7 @@ const (
 	kafkaLeader  = "kafka-leader"
 	handover     = "handover"
 	regionLoss   = "region-loss"
+	survive      = "survive"
 	drift        = "drift"
 	standbyLoss  = "standby-loss"
 	deadHost     = "dead-host"
@@ -66,7 +67,7 @@ var (
 	// scripted faults judge single requests or follow a fixed order, so they overlap no other fault.
 	scripted   = []string{failingAccount, standbyLoss, deadHost, stuckSession, addedPartitions, diskLoss, secondFailover, reversedFailover, forkedRegion}
 	disasters  = slices.Concat(unusableStores, scripted)
-	withTarget = []string{partition, oneWay, handover, regionLoss, diskLoss, secondFailover, reversedFailover, wrongDatabase}
+	withTarget = []string{partition, oneWay, handover, regionLoss, diskLoss, secondFailover, reversedFailover, wrongDatabase, survive}
 )
 
 const paymentsWorkload = "payments"
@@ -112,6 +113,8 @@ type Fault struct {
 	Unreplicated bool `json:"unreplicated,omitempty"`
 	// Drift alters rows during a partition, or before a region loss in the region that takes the slots.
 	Drift bool `json:"drift,omitempty"`
+	// Outage replaces the kill of a survive scenario with one of survivedOutages.
+	Outage string `json:"outage,omitempty"`
 	// EveryColumn makes drift try all alterations of each table instead of one.
 	EveryColumn bool `json:"every_column,omitempty"`
 }
@@ -124,7 +127,7 @@ func (f Fault) String() string {
 	for _, option := range []struct {
 		set  bool
 		name string
-	}{{f.Retried, "retried"}, {f.Restored, "restored"}, {f.Aborted, "aborted"}, {f.Partitioned, "partitioned"}, {f.Unreplicated, "unreplicated"}} {
+	}{{f.Retried, "retried"}, {f.Restored, "restored"}, {f.Aborted, "aborted"}, {f.Partitioned, "partitioned"}, {f.Unreplicated, "unreplicated"}, {f.Outage != "", f.Outage}} {
 		if option.set {
 			text += ", " + option.name
 		}
@@ -175,7 +178,10 @@ func (s Schedule) validate() error {
 			return fmt.Errorf("%s: a region with a standby cannot have %s", f, fullDisk)
 		}
 	}
-	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, disasters, []string{drift}))
+	if err := s.validateSurvival(); err != nil {
+		return err
+	}
+	return validateFaults(s.Scenarios, regionNames[:s.Regions], slices.Concat(degradations, outages, operations, disasters, []string{drift, survive}))
 }
 
 func validateFaults(faults []Fault, regions, kinds []string) error {
@@ -199,6 +205,8 @@ func validateFaults(faults []Fault, regions, kinds []string) error {
 			return fmt.Errorf(`%s: "partitioned" requires a %s without "during"`, f, promotedStandby)
 		case f.Unreplicated && (f.Kind != promotedAsynchronous || len(f.During) > 0):
 			return fmt.Errorf(`%s: "unreplicated" requires a %s without "during"`, f, promotedAsynchronous)
+		case f.Outage != "" && f.Kind != survive:
+			return fmt.Errorf(`%s: "outage" requires %s`, f, survive)
 		case f.Aborted && f.Kind != diskLoss:
 			return fmt.Errorf(`%s: "aborted" requires a disk loss`, f)
 		case f.Kind == secondFailover && len(regions) < 3:
