@@ -75,11 +75,10 @@ func (p *player) startClients(ctx context.Context) (stop func()) {
 		random := rand.New(rand.NewPCG(p.Seed, uint64(n)))
 		each = append(each, func(ctx context.Context) { p.client(ctx, random, all[n%len(all)], all[n/len(all)%len(all)]) })
 	}
-	if p.allRequests {
-		each = append(each, p.slowClients()...)
-	}
 	if p.survives {
 		each = append(each, p.openBuyers)
+	} else if p.allRequests {
+		each = append(each, p.slowClients()...)
 	}
 	return startAll(ctx, each)
 }

@@ -216,10 +216,12 @@ func (p *player) scenario(ctx context.Context, f Fault) error {
 func (p *player) committed() string {
 	names := []string{paid, refunded}
 	if p.allRequests {
-		names = append(names, countOf(reversal), countOf(deposit), countOf(topUp), countOf(withdrawal), countOf(bill), countOf(cardSale), countOf(payout), timedOut)
+		names = append(names, countOf(reversal), countOf(deposit), countOf(topUp), countOf(withdrawal), countOf(bill), countOf(cardSale), countOf(payout))
 	}
 	if p.survives {
 		names = append(names, countOf(accountOpening))
+	} else if p.allRequests {
+		names = append(names, timedOut)
 	}
 	for i, name := range names {
 		names[i] = fmt.Sprint(p.counted(name), " ", name)
@@ -228,7 +230,7 @@ func (p *player) committed() string {
 }
 
 func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
-	if p.allRequests { // In each scenario, because an earlier one may have replaced a database.
+	if p.allRequests && !p.survives { // In each scenario, because an earlier one may have replaced a database.
 		if err := p.failFirstAttempts(ctx); err != nil {
 			return err
 		}

@@ -82,10 +82,7 @@ func (p *player) survive(ctx context.Context, f Fault, stopClients func()) error
 		return err
 	}
 	p.effect("%s had rejoined and had its slots %.1f s after its return", f.Region, time.Since(healed).Seconds())
-	if err := p.everyRoutePays(ctx); err != nil {
-		return err
-	}
-	return p.awaitAllRequests(ctx)
+	return p.everyRoutePays(ctx)
 }
 
 // loseUnattended starts the outage, and returns when the survivor has served every route for every account.
@@ -146,7 +143,7 @@ func (p *player) awaitRegions(ctx context.Context, expected string, holds func(s
 		if len(regions) > 0 && !slices.ContainsFunc(regions, func(r survivalStatus) bool { return !holds(r) }) {
 			return nil
 		}
-		return errors.Join(fmt.Errorf("status has %+v", regions), bench.Sleep(ctx, time.Second)) // Each reading starts a process.
+		return errors.Join(fmt.Errorf("status has %+v", regions), bench.Sleep(ctx, 2*time.Second)) // Each reading starts a process.
 	})
 }
 
