@@ -24,7 +24,7 @@ regions-file: ""
 arbiter-endpoints: []
 durability: "regional"
 survive: ""
-failback-after: 60s
+failback-after: 1m0s
 arbiter-budget-mib: 512
 log-level: "info"
 log-json: false
