@@ -20,6 +20,10 @@ func (r *Reconciler) lostSlot(ctx context.Context, rep *Report, region, name str
 	if account == "" || slices.Contains(in.Slots, slot.Of(account)) || isReleasedStray(in) {
 		return nil, nil
 	}
+	// A client may have named another account than the payload's. A late try would go to the payload's, whose slot has the cancel.
+	if own := r.Table.Account(a.b.URL, "", a.b.Payload); own != "" && in.Ops["cancel"] != "" && slices.Contains(in.Slots, slot.Of(own)) {
+		return nil, nil
+	}
 	var record RowAnswer
 	if err := r.get(ctx, rep, region, "/v1/drift/row?gid="+escape(a.tx.Gid), &record); err != nil {
 		return nil, fmt.Errorf("the record of %q in %s: %w", a.tx.Gid, region, err)
