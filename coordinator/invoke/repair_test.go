@@ -21,8 +21,8 @@ func TestOnlyTheCoordinatorMarksARepair(t *testing.T) {
 	}
 }
 
-func TestOnlyTheCoordinatorListsATransactionsBranches(t *testing.T) {
-	forged := map[string]string{"lockstep-branches": "01"}
+func TestOnlyTheCoordinatorMarksARerun(t *testing.T) {
+	forged := map[string]string{"lockstep-rerun": "true"}
 	if got := headersOf(&engine.Call{Headers: forged}, ""); len(got) != 0 {
 		t.Errorf("a client's header has passed: %v", got)
 	}
