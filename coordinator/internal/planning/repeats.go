@@ -18,7 +18,7 @@ import (
 //
 // While a slot is recovering, any of its transactions may be the altered repeat of a commit that was never replicated.
 // The homes get only one of the two versions, because:
-//  1. Each replicated database of a region that has homes is fenced before it is asked. The failed region posts nothing there later.
+//  1. Each replicated database of a surviving region is fenced before it is asked. The failed region posts nothing there later.
 //  2. The repeat commits only if all of them have answered, and it has every branch that they have posted.
 //  3. The failed region's record is posted only as txn.State.WithLost allows.
 
@@ -52,6 +52,7 @@ func (p *Planner) compareWithPosted(ctx context.Context, s *txn.State) (comparis
 
 // survivingDatabases gives each one the branches whose accounts it has, as their home or as a replica.
 func survivingDatabases(table *registry.Table, owners *slot.Map, s *txn.State) (databases comparison) {
+	isAsked := survivingRegions(table, owners, s)
 	for _, participant := range table.Replicated() {
 		for _, database := range participant.Databases() {
 			asked := home{participant: participant, query: protocol.CommitQuery{Gid: string(s.Gid), Branches: []protocol.QueriedBranch{}, Repeat: true}}
@@ -62,7 +63,7 @@ func survivingDatabases(table *registry.Table, owners *slot.Map, s *txn.State) (
 				}
 			}
 			for _, region := range slices.Sorted(maps.Keys(database.Endpoints)) {
-				if hasHomes(owners, region) {
+				if isAsked[region] {
 					asked.region, asked.endpoint = region, database.Endpoints[region]
 					databases = append(databases, new(asked))
 				}
@@ -70,6 +71,21 @@ func survivingDatabases(table *registry.Table, owners *slot.Map, s *txn.State) (
 		}
 	}
 	return databases
+}
+
+// survivingRegions leaves out a failed region that still owns some slots, unless the transaction needs it anyway. It may be down.
+// If its homes have posted a superseded branch, its hand-back lists that for manual review.
+func survivingRegions(table *registry.Table, owners *slot.Map, s *txn.State) map[string]bool {
+	regions, failed := map[string]bool{owners[slot.Of(string(s.Gid))].Region: true}, owners.Unrecovered()
+	for n := range owners {
+		if !failed[owners[n].Epoch.Region()] {
+			regions[owners[n].Region] = true
+		}
+	}
+	for _, h := range homesOf(table, owners, s) {
+		regions[h.region] = true
+	}
+	return regions
 }
 
 func hasHomes(owners *slot.Map, region string) bool {
