@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -63,8 +62,8 @@ func (s *submission) plan(ctx context.Context, owners *slot.Map, mayBeLost bool)
 func (s *submission) planRepeat(ctx context.Context, owners *slot.Map, used []json.RawMessage) error {
 	// It asks for no promise, because that could be the lost transaction's, and so would not show that the application has changed.
 	made, err := s.each(func(b branch) (json.RawMessage, error) { return s.newPlan(ctx, b, owners, false) })
-	if i := firstAltered(used, made); i >= 0 {
-		return fmt.Errorf("a failover has lost this transaction, and its branch %q was already run with another payload; nothing was started; repeat the original request", string(s.branches[i].ID))
+	if i := firstChanged(used, made); err == nil && i >= 0 && declaresVersion(made[i]) {
+		return conflictError{branch: s.branches[i].ID}
 	}
 	if hasAllPlans := !s.clientTries && !slices.ContainsFunc(used, isMissing); hasAllPlans { // The application may have changed, or be down.
 		return s.attach(used)
@@ -97,17 +96,11 @@ func firstChanged(used, made []json.RawMessage) int {
 	return -1
 }
 
-// firstAltered returns the index of the first used plan that the same declared version of the application now makes differently, or -1.
-// The participant keeps no payloads, so only this shows that the client has changed one.
-func firstAltered(used, made []json.RawMessage) int {
-	for i := range used {
-		was, _ := plans.CutVersion(used[i])
-		is, _ := plans.CutVersion(made[i])
-		if was["application"] != "" && maps.Equal(was, is) && !plans.Equal(used[i], made[i]) {
-			return i
-		}
-	}
-	return -1
+// declaresVersion reports whether a changed plan stops even a repeat whose branches have all run. The participant keeps no payloads,
+// so nothing else shows that a client has altered one. Services without a version may rely on such a repeat's commit.
+func declaresVersion(plan json.RawMessage) bool {
+	version, _ := plans.CutVersion(plan)
+	return len(version) > 0
 }
 
 // each gets a plan for all branches at once.
