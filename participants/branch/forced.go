@@ -177,6 +177,7 @@ func (p *Participant) settle(ctx context.Context, call *barrier.Call) error {
 	o := operation{op: call.Op, run: func(ctx context.Context, tx *sql.Tx, call *barrier.Call, _ []byte, _ bool) error {
 		return settler.Settle(ctx, tx, call.Gid, call.BranchID, call.Op)
 	}}
+	o.keeper, _ = p.movable.(holdKeeper)
 	return doOne(ctx, p, o, call, nil, false)
 }
 

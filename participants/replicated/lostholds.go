@@ -9,21 +9,20 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 )
 
-// This file keeps a cancel from succeeding while its hold stays, after the hold's rows were deleted.
+// This file keeps a cancel from succeeding while its hold stays, because the barrier has run nothing.
 //
-// Without the try's row, the barrier takes the cancel for one that came before its try, and runs nothing. The account's record
+// If the try's row was deleted, the barrier takes the cancel for one that came before its try. If a client has routed the branch by
+// another account, a handover of that account's slot can bring a cancel's row, and the cancel looks like a repeat. The account's record
 // still has the hold. The cancel's row is committed by then, so no confirm can end that hold, and every repeat checks again.
 
 // ReleaseLostHold serves package branch. It locks the account only if there is something to release.
+// name is empty for a cancel by name, which has no payload.
 func (s *store) ReleaseLostHold(ctx context.Context, name string, k barrier.BranchKey, payload []byte) error {
-	want, err := s.wantedEntry(name, k, payload)
-	if errors.Is(err, barrier.ErrInvalid) { // No try has accepted this payload.
-		return nil
-	} else if err != nil {
-		return err
-	}
-	var hold entry
-	err = s.inSnapshot(ctx, func(tx *sql.Tx) error {
+	var want, hold entry
+	err := s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {
+		if want, err = s.cancelledEntry(ctx, tx, name, k, payload); err != nil || want.Account == "" {
+			return err
+		}
 		records, err := s.readRecords(ctx, tx, []string{want.Account}, "")
 		if stored := records[want.Account]; err == nil && stored.err == nil { // An unusable record is rebuilt from the entries.
 			hold, err = s.detached(tx, want.Account, stored.record).remainingHold(ctx, want)
@@ -46,6 +45,22 @@ func (s *store) ReleaseLostHold(ctx context.Context, name string, k barrier.Bran
 			return a.move(hold, voided)
 		})
 	})
+}
+
+// cancelledEntry prefers the stored hold, which may be of another account than the payload's. It is empty if no try can have a hold.
+func (s *store) cancelledEntry(ctx context.Context, tx *sql.Tx, name string, k barrier.BranchKey, payload []byte) (entry, error) {
+	stored, err := s.entry(ctx, tx, k, "")
+	if err != nil || stored.State == pending && !stored.damaged {
+		return stored, err
+	}
+	if name == "" {
+		return entry{}, nil
+	}
+	want, err := s.wantedEntry(name, k, payload)
+	if errors.Is(err, barrier.ErrInvalid) { // No try has accepted this payload.
+		return entry{}, nil
+	}
+	return want, err
 }
 
 // remainingHold returns a pending entry if the account holds a branch, and fails if that cannot be decided.
