@@ -1,6 +1,7 @@
 package place
 
 import (
+	"slices"
 	"cmp"
 	"context"
 	"encoding/hex"
@@ -147,10 +148,11 @@ const lostEvery = time.Second
 // followLosses keeps the forced seals of this region's own epochs: at the start, and while the owners say that somebody's slots
 // were taken.
 func (p *Place) followLosses(ctx context.Context) {
+	var known sealReading
 	for ctx.Err() == nil {
 		changed := p.Changed()
 		if m := p.owners.Load(); m != nil && (p.lost.Load() == nil || anyLost(m)) {
-			if err := p.readLosses(ctx); err != nil && ctx.Err() == nil {
+			if err := p.readLosses(ctx, m, &known); err != nil && ctx.Err() == nil {
 				p.cfg.Log.Warn("the seals of slots that were taken could not be read; trying again", "err", err)
 			}
 		}
@@ -162,6 +164,20 @@ func (p *Place) followLosses(ctx context.Context) {
 	}
 }
 
+// sealReading has all seals, and the owners from before they were read.
+type sealReading struct {
+	seals  map[int][]slot.Seal
+	owners *slot.Map
+	at     time.Time
+}
+
+// covers reports whether no seal has been written since. A hand-back writes none, and only region restored writes one without its owner.
+func (r *sealReading) covers(owners *slot.Map) bool {
+	return time.Since(r.at) < 10*lostEvery && slices.EqualFunc(r.owners[:], owners[:], func(a, b slot.Owner) bool {
+		return a.Epoch == b.Epoch && a.Status == b.Status && (a.Seal == nil) == (b.Seal == nil)
+	})
+}
+
 func anyLost(m *slot.Map) bool {
 	for _, o := range m {
 		if o.Lost != 0 {
@@ -171,16 +187,18 @@ func anyLost(m *slot.Map) bool {
 	return false
 }
 
-func (p *Place) readLosses(ctx context.Context) error {
-	rctx, cancel := context.WithTimeout(ctx, returnedTimeout)
-	defer cancel()
-	seals, err := p.cfg.Arbiter.AllSeals(rctx)
-	if err != nil {
-		return err
+func (p *Place) readLosses(ctx context.Context, owners *slot.Map, known *sealReading) error {
+	if !known.covers(owners) {
+		rctx, cancel := context.WithTimeout(ctx, returnedTimeout)
+		defer cancel()
+		seals, err := p.cfg.Arbiter.AllSeals(rctx)
+		if err != nil {
+			return err
+		}
+		*known = sealReading{seals, owners, time.Now()}
 	}
-	owners := p.owners.Load()
 	var all [slot.Count]*slot.Seal
-	for n, list := range seals {
+	for n, list := range known.seals {
 		for _, s := range list { // oldest first
 			// What was taken after its seal was written is no less lost.
 			if s.Epoch.Region() == p.index && (s.Forced || owners[n].LostBy(p.index) == s.Epoch) {

@@ -27,9 +27,9 @@ import (
 const handedBackTable = "handed-back"
 
 // recordHandBack must follow the hand-back of a slot from intact stores. After a second failover it records nothing, because
-// another region may still have a decision.
+// another region may still have a decision. A complete failover leaves no doubt to end.
 func (p *Place) recordHandBack(ctx context.Context, m engine.Move) error {
-	if m.Owner.Losses != nil || m.Owner.LostBy(p.index) == 0 {
+	if m.Owner.Losses != nil || m.Owner.LostBy(p.index) == 0 || !m.Owner.MayLackCommits() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, returnedTimeout)

@@ -260,6 +260,9 @@ func (s *Service) post(owed []*post) error {
 
 // cut is place.Config.Cut.
 func (s *Service) cut(ctx context.Context, n int, seal slot.Seal, rows []engine.Row, events []record.Event) ([]record.Event, error) {
+	if len(rows)+len(events) == 0 {
+		return s.Replica.Returned(ctx, n, seal)
+	}
 	was, err := s.Journal.Cuts(ctx, s.Place.Index())
 	if err != nil {
 		return nil, err
