@@ -99,6 +99,8 @@ type Arbiter struct {
 	log *slog.Logger
 	dec batcher
 
+	listings, removals *mergedOps
+
 	formatChecked atomic.Bool
 }
 
@@ -107,7 +109,7 @@ func New(cli *clientv3.Client, log *slog.Logger) *Arbiter {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	a := &Arbiter{cli: cli, log: log}
+	a := &Arbiter{cli: cli, log: log, listings: newMergedOps(cli), removals: newMergedOps(cli)}
 	a.dec.a = a
 	return a
 }

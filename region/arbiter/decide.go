@@ -139,17 +139,17 @@ func (a *Arbiter) Remove(ctx context.Context, n int, epoch slot.Epoch, generatio
 		ops = append(ops, clientv3.OpDelete(decKey(n, g)))
 	}
 	// Sent once: a second one would meet the generation that the first has written and not know whose it is.
-	resp, err := a.cli.Txn(ctx).If(conditions(n, epoch, generation)...).Then(ops...).Else(clientv3.OpGet(epochKey(n))).Commit()
+	result, err := a.removals.do(ctx, clientv3.OpTxn(conditions(n, epoch, generation), ops, []clientv3.Op{clientv3.OpGet(epochKey(n))}))
 	if err != nil {
 		return 0, fmt.Errorf("remove decisions of slot %d: %w", n, err)
 	}
-	if !resp.Succeeded {
+	if resp := result.GetResponseTxn(); !resp.Succeeded {
 		if kvs := resp.Responses[0].GetResponseRange().GetKvs(); len(kvs) == 0 || string(kvs[0].Value) != epochValue(epoch) {
 			return 0, fmt.Errorf("remove decisions of slot %d: %w (asked in epoch %d)", n, ErrEpoch, epoch)
 		}
 		return 0, fmt.Errorf("remove decisions of slot %d: %w", n, ErrGeneration)
 	}
-	return resp.Header.Revision, nil
+	return result.revision, nil
 }
 
 func conditions(n int, epoch slot.Epoch, generation int64) []clientv3.Cmp {

@@ -59,10 +59,11 @@ func (a *Arbiter) CountDecisions(ctx context.Context, slots []int) (*[slot.Count
 // DecisionsAfter returns up to limit gids that have a decision in slot n and sort after the given gid.
 func (a *Arbiter) DecisionsAfter(ctx context.Context, n int, after string, limit int) ([]string, error) {
 	prefix := decKey(n, "")
-	got, err := a.cli.Get(ctx, prefix+after+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)), clientv3.WithKeysOnly(), clientv3.WithLimit(int64(limit)))
+	result, err := a.listings.do(ctx, clientv3.OpGet(prefix+after+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(prefix)), clientv3.WithKeysOnly(), clientv3.WithLimit(int64(limit))))
 	if err != nil {
 		return nil, fmt.Errorf("read the decisions of slot %d: %w", n, err)
 	}
+	got := result.GetResponseRange()
 	gids := make([]string, len(got.Kvs))
 	for i, kv := range got.Kvs {
 		gids[i] = string(kv.Key[len(prefix):])
