@@ -58,14 +58,15 @@ func (s *Server) runControl(ctx context.Context, g *errgroup.Group) {
 		return
 	}
 	g.Go(func() error { return s.gaugeDrift(ctx) })
-	g.Go(func() error { return s.watchRegions(ctx) })
+	watcher := s.newWatcher()
+	g.Go(func() error { return s.watchRegions(ctx, watcher) })
 	retention := &control.Retention{Service: s.controlService, Active: func() bool { return s.mine(0) }, Log: s.log}
 	if s.cfg.KeepEntries > 0 {
 		retention.Keep = max(s.cfg.KeepEntries, s.cfg.KeepOutcomes)
 	}
 	g.Go(func() error { retention.Run(ctx); return nil })
 	if s.cfg.DriftScan == "detect" || s.cfg.DriftScan == "repair" {
-		scanner := &control.Scanner{Service: s.controlService, Election: s.regions.client, Owners: s.regions.place.Owners, Member: s.member.ID,
+		scanner := &control.Scanner{Service: s.controlService, Election: s.regions.client, Owners: s.regions.place.Owners, NotCurrent: watcher.NotCurrent, Member: s.member.ID,
 			Interval: s.cfg.DriftScanInterval, Share: s.cfg.DriftScanShare, Repair: s.cfg.DriftScan == "repair", AllowUnreadable: s.cfg.DriftScanAllowUnreadable, Log: s.log}
 		g.Go(func() error { scanner.Run(ctx); return nil })
 	}

@@ -64,6 +64,8 @@ type regions struct {
 	identity arbiter.Identity
 	// lacksMember means that the watcher's last probe has found a member of the arbiter down.
 	lacksMember atomic.Bool
+	// hasRemoved means that requireRemovedDecisions has passed.
+	hasRemoved atomic.Bool
 }
 
 // openRegions reads the regions file and asks the arbiter who this region is.
@@ -195,7 +197,7 @@ func (s *Server) buildRegions() error {
 		return err
 	}
 	r.takeover.Dependencies = takeover.Dependencies{
-		Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Participants: r.http, ArbiterBudget: s.cfg.ArbiterBudgetMib << 20,
+		Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Participants: r.http,
 		Arbiter: r.arbiter, Journal: s.journal.Merged(), Store: s.regionStore(), Invoker: s.invoker, Runner: s.runner, Place: r.place, Replica: r.replica, Applier: r.applier, Planner: s.planner,
 	}
 	r.floors = &floors.Service{Region: s.cfg.Region, Regions: r.addresses, Log: s.log, Admin: r.admin, Journal: s.journal, Runner: s.runner, Place: r.place}

@@ -2,14 +2,11 @@ package server
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
@@ -20,11 +17,18 @@ import (
 
 // This file connects the watcher of --survive region to this coordinator.
 
-func (s *Server) watchRegions(ctx context.Context) error {
+func (s *Server) newWatcher() *watcher.Watcher {
 	r := s.regions
-	w := &watcher.Watcher{Member: s.member.ID, Wants: s.cfg.SurvivesRegion(), FailbackAfter: s.cfg.FailbackAfter,
+	return &watcher.Watcher{Member: s.member.ID, Wants: s.cfg.SurvivesRegion(), FailbackAfter: s.cfg.FailbackAfter,
+		BudgetBytes: s.cfg.ArbiterBudgetMib << 20, KeepFor: s.cfg.KeepOutcomes / 2,
 		Arbiter: r.arbiter, Place: r.place, Probe: s.probeForReport, Log: s.log,
-		Task: func() control.Unattended { return s.controlService().Unattended(s.member.ID, s.log) }}
+		Task: func() control.Unattended {
+			return s.controlService().Unattended(s.member.ID, s.preparePromotion, s.log)
+		}}
+}
+
+func (s *Server) watchRegions(ctx context.Context, w *watcher.Watcher) error {
+	r := s.regions
 	options := prometheus.GaugeOpts{Name: "lockstep_survives_region", Help: "1 if --survive region protects the deployment, and a second region could take over now."}
 	if err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 { return oneIf(w.Survives() && !r.lacksMember.Load()) })); err != nil {
 		return err
@@ -47,6 +51,15 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	probes.Go(func() { report.Unreachable = s.controlService().Monitor().Unreachable(ctx, s.cfg.Region, probeTimeout) })
 	probes.Wait()
 	report.FailingStore = control.FailingStore(s.failing())
+	if report.FailingStore != "" { // The journal may come back from a backup.
+		s.regions.hasRemoved.Store(false)
+	} else if phase == survival.On && !s.regions.hasRemoved.Load() {
+		err := s.requireRemovedDecisions(ctx)
+		if s.regions.hasRemoved.Store(err == nil); err != nil {
+			report.FailingStore = "a journal that may be outdated"
+			s.log.Warn("this region takes no slots until its journal has caught up", "err", err)
+		}
+	}
 	if view := s.runner.View(); view != nil {
 		report.Peers = len(view.Members)
 	}
@@ -82,45 +95,4 @@ func (s *Server) failingService(ctx context.Context) string {
 	components, _ := s.probeComponents(ctx)
 	s.regions.lacksMember.Store(slices.ContainsFunc(components, func(c health.Component) bool { return c.Kind == health.ArbiterMember && !c.Up }))
 	return control.FailingService(table, components)
-}
-
-// journalEnds returns the last event of each chain in the journal, by origin and slot, including unpublished ones.
-func (s *Server) journalEnds(ctx context.Context) (map[[2]int]uint64, error) {
-	const page = 1000
-	own := s.regions.place.Index()
-	marks, marksErr := s.journal.Marks(ctx)
-	published, err := s.journal.Published(ctx, own)
-	if err = errors.Join(err, marksErr); err != nil {
-		return nil, err
-	}
-	ends := map[[2]int]uint64{}
-	for _, m := range slices.Concat(marks, published) {
-		ends[[2]int{m.Origin, m.Slot}] = m.Head.Seq
-	}
-	var reads errgroup.Group
-	merged, ownEnds := s.journal.Merged(), make([]uint64, slot.Count)
-	for n := range ownEnds {
-		ownEnds[n] = ends[[2]int{own, n}]
-		reads.Go(func() error {
-			for {
-				events, err := merged.EventsAfter(ctx, own, n, ownEnds[n], page)
-				if err != nil {
-					return fmt.Errorf("read the end of slot %d: %w", n, err)
-				}
-				if len(events) == 0 {
-					return nil
-				}
-				ownEnds[n] = events[len(events)-1].Head.Seq
-			}
-		})
-	}
-	if err := reads.Wait(); err != nil {
-		return nil, err
-	}
-	for n, end := range ownEnds {
-		if end > 0 {
-			ends[[2]int{own, n}] = end
-		}
-	}
-	return ends, nil
 }

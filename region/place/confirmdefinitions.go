@@ -37,6 +37,7 @@ type definition struct {
 type confirmation struct {
 	Delivered []definition
 	Refused   []string
+	Failed    map[string]string
 	Bulk      bool
 }
 
@@ -124,8 +125,11 @@ func (p *Place) confirmPages(ctx context.Context, part *registry.Participant, ro
 		}
 		var all confirmation
 		err = p.underRoster(ctx, revision, func(ctx context.Context) (err error) {
-			all, err = p.deliverToAll(ctx, receivers, page)
-			return err
+			if all, err = p.deliverToAll(ctx, receivers, page); err != nil || !roster.AnyCovered() {
+				return err
+			}
+			accepted := slices.DeleteFunc(slices.Clone(all.Delivered), func(d definition) bool { return slices.Contains(all.Refused, d.Account) })
+			return p.keepDefinitions(ctx, part.Name, keptPage{page.Version, accepted})
 		})
 		if err == nil {
 			_, err = p.post(ctx, part.Endpoints[p.cfg.Self], protocol.Delivered, map[string]any{

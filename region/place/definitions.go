@@ -115,6 +115,7 @@ func (p *Place) peersOf(part *registry.Participant) []string {
 
 // definitionPage is a page of an outbox. Its receivers get raw.
 type definitionPage struct {
+	Version     int
 	Definitions []definition
 	Next        string
 	// Strict is the revision of the participant's protocol.DefinitionMode, or 0.

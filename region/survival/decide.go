@@ -28,6 +28,9 @@ const (
 	Protect Kind = "protect"
 	// TakeOver ends any other operation, and fails the region's slots over to the watcher's. It retakes any left unserved there.
 	TakeOver Kind = "take over"
+	// Promote checks that the watcher's journal can continue from the arbiter, and gives its region the definitions that are kept there.
+	// Its write also requires unchanged epochs.
+	Promote Kind = "promote"
 	// Recover has the region hand back its slots, and rebuilds what it has lost. It may be repeated.
 	Recover Kind = "recover"
 	// Admit waits until the region has reached the others' heads, and has every account definition.
@@ -57,6 +60,11 @@ type View struct {
 	Moving []string
 	// FailbackAfter is how long a region must be healthy before its first failback.
 	FailbackAfter time.Duration
+	// The arbiter keeps decisions for a region that is out until it is OverBudget, or for KeepFor unless that is 0.
+	// KeepFor must end well before the journals forget the outcomes, because a takeover runs a decision without one again.
+	OverBudget bool
+	KeepFor    time.Duration
+	NowMillis  int64
 }
 
 // The waits before a failback that follows a relapse, and the time after which earlier failovers no longer count.
@@ -82,7 +90,7 @@ func Decide(v View) Action {
 		return Action{Kind: Record, Why: "a manual failover or a restore of the arbiter has ended the protection", Then: &Roster{Phase: Entering}}
 	}
 	if v.Roster.Regions[v.Self].State != Current {
-		return Action{}
+		return v.promote(self)
 	}
 	for i := range v.Regions {
 		if other := &v.Regions[i]; other != self && !v.Roster.IsOut(other.Name) {
@@ -91,7 +99,7 @@ func Decide(v View) Action {
 			}
 		}
 	}
-	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.rejoin, v.failBack, v.rebuild} {
+	for _, step := range []func(*Health) Action{v.continueTaking, v.takeSlots, v.finishTaking, v.takeStranded, v.trim, v.uncover, v.rejoin, v.failBack, v.rebuild} {
 		for i := range v.Regions {
 			if action := step(&v.Regions[i]); action.Kind != Wait {
 				return action
@@ -178,13 +186,22 @@ func (v *View) enter() Action {
 
 // suspicion says why another region should be put out, or returns "".
 func (v *View) suspicion(self, other *Health) string {
+	if why := failure(self, other); why != "" {
+		return why
+	}
+	if max(self.CutOff[other.Name], other.CutOff[self.Name]) >= CutOffFor && v.outranks(self, other) {
+		return fmt.Sprintf("its link to %s has been down for %v", self.Name, CutOffFor)
+	}
+	return ""
+}
+
+// failure says why another region serves nobody, or returns "".
+func failure(self, other *Health) string {
 	switch {
 	case other.isSilent():
 		return fmt.Sprintf("it has not reported to the arbiter for %v", other.Silent.Truncate(time.Second))
 	case other.Failing >= FailingFor && (self.Healthy >= recoveredFor || self.Failing > 0 && watcherOf(other) == ""):
 		return fmt.Sprintf("%s has committed nothing for %v", cmp.Or(other.Reports[0].FailingStore, other.Reports[0].FailingService), other.Failing.Truncate(time.Second))
-	case max(self.CutOff[other.Name], other.CutOff[self.Name]) >= CutOffFor && v.outranks(self, other):
-		return fmt.Sprintf("its link to %s has been down for %v", self.Name, CutOffFor)
 	}
 	return ""
 }
@@ -204,6 +221,8 @@ func (v *View) outranks(self, other *Health) bool {
 
 func (v *View) depose(region, why string) Action {
 	m := v.Roster.Regions[region]
+	m.Covered = m.State == Current
+	m.LeftMillis = cmp.Or(m.LeftMillis, v.NowMillis)
 	m.State = Out
 	if v.ownsSlots(region) {
 		m.Displaced = true
@@ -273,10 +292,10 @@ func (v *View) rejoin(h *Health) Action {
 	m := v.Roster.Regions[h.Name]
 	switch {
 	case h.Healthy > longestGap && v.mayRecover(h):
-		m.State = Joining
+		m = m.in(Joining)
 		return Action{Kind: Recover, Region: h.Name, Why: "it answers again", Then: v.Roster.with(h.Name, m)}
 	case h.Healthy > 0 && m.State == Joining && v.mayRejoin(h):
-		m.State = Current
+		m = m.in(Current)
 		return Action{Kind: Admit, Region: h.Name, Why: "it has recovered", Then: v.Roster.with(h.Name, m)}
 	}
 	return Action{}
@@ -322,5 +341,6 @@ func (a Action) Interrupts(running Action) bool {
 // Outdates reports whether a running action must end, because another watcher has taken over or completed it.
 func (v *View) Outdates(running Action) bool {
 	watcher := watcherOf(v.region(v.Self))
-	return watcher != "" && watcher != v.Member || v.Roster.IsOut(v.Self) || running.Kind == Recover && v.Roster.Regions[running.Region].State == Current
+	return watcher != "" && watcher != v.Member || v.Roster.IsOut(v.Self) && running.Kind != Promote ||
+		running.Kind == Recover && v.Roster.Regions[running.Region].State == Current
 }

@@ -16,6 +16,8 @@ func Obstacle(roster Roster, owners *slot.Map, regions []Health) string {
 	var unfit []string
 	for _, h := range regions {
 		switch state := roster.Regions[h.Name].State; {
+		case roster.Regions[h.Name].Trimmed:
+			unfit = append(unfit, fmt.Sprintf("region %s is out, and the arbiter no longer keeps a copy of finished commits for it", h.Name))
 		case state != Current:
 			unfit = append(unfit, fmt.Sprintf("region %s is %s", h.Name, state))
 		case len(h.Reports) == 0:

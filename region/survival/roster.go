@@ -2,8 +2,8 @@
 //
 // A failover loses nothing, because:
 //  1. While the roster is On and every slot is strict, each decision is in the arbiter before it takes effect.
-//  2. The arbiter keeps a decision until every region that is not Out has it in its journal.
-//  3. A region becomes Current only after it has reached the heads that were read while it was Joining.
+//  2. The arbiter keeps a decision until every region that is not Trimmed has it in its journal.
+//  3. A region becomes Current only after it has reached the heads that were read while it was Joining, or while it is Covered.
 //  4. Only a Current region takes slots, only from one that is Out, and each of its writes compares the roster.
 //
 // Durations only choose when a step is tried. A false suspicion costs a pause.
@@ -62,12 +62,30 @@ type Member struct {
 	Displaced bool `json:"displaced,omitempty"`
 	// Failovers counts those since it was last stable. It lengthens the wait before a failback.
 	Failovers int `json:"failovers,omitempty"`
+	// Covered means that it is Out, and that the arbiter has every decision and account definition that it lacks.
+	// Only a Current region becomes Covered. That ends before a recovery may replace its stores.
+	Covered bool `json:"covered,omitempty"`
+	// Trimmed means that it is Out and not Covered, and that decisions are removed without it.
+	Trimmed bool `json:"trimmed,omitempty"`
+	// LeftMillis is the Unix time at which it was last Current, or 0 if it is.
+	LeftMillis int64 `json:"left_ms,omitempty"`
 }
 
 // Roster is stored as JSON, and changes only by comparison with its revision. It is never changed in place.
 type Roster struct {
 	Phase   Phase             `json:"phase,omitempty"`
 	Regions map[string]Member `json:"regions,omitempty"`
+}
+
+// in returns the entry for another state than Out.
+func (m Member) in(state State) Member {
+	m.State = state
+	m.Covered = false
+	m.Trimmed = false
+	if state == Current {
+		m.LeftMillis = 0
+	}
+	return m
 }
 
 func (r Roster) with(region string, m Member) *Roster {
@@ -77,8 +95,18 @@ func (r Roster) with(region string, m Member) *Roster {
 	return &changed
 }
 
-// IsOut reports whether decisions may be trimmed, and account definitions acknowledged, without a region.
+// IsOut reports whether account definitions may be acknowledged without a region.
 func (r Roster) IsOut(region string) bool { return r.Phase == On && r.Regions[region].State == Out }
+
+// AnyCovered reports whether account definitions must be kept in the arbiter.
+func (r Roster) AnyCovered() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(r.Regions)), func(m Member) bool { return m.Covered })
+}
+
+// NotCurrent returns those of some regions that are out or joining. The others have every commit without them.
+func (r Roster) NotCurrent(regions []string) []string {
+	return slices.DeleteFunc(slices.Clone(regions), func(name string) bool { return r.Phase != On || r.Regions[name].State == Current })
+}
 
 // CheckTakeover fails unless a failover would lose nothing. Any slot can debit any account, so all of them must be strict.
 func (r Roster) CheckTakeover(from, to string, owners *slot.Map) error {

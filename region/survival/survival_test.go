@@ -42,7 +42,7 @@ func TestDecide(t *testing.T) {
 	west := func(kind Kind, m Member) Action {
 		return Action{Kind: kind, Region: "west", Then: healthyView().Roster.with("west", m)}
 	}
-	depose, takeWest := west(Record, Member{Displaced: true, Failovers: 1}), Action{Kind: TakeOver, Region: "west"}
+	depose, takeWest := west(Record, Member{Displaced: true, Failovers: 1, Covered: true}), Action{Kind: TakeOver, Region: "west"}
 	for _, c := range []struct {
 		name    string
 		changes changes
@@ -65,9 +65,15 @@ func TestDecide(t *testing.T) {
 		{"returned", changes{westOut, taken}, west(Recover, Member{State: Joining})},
 		{"returned without reports", changes{westOut, taken, silent}, Action{Kind: Recover, Region: "west"}},
 		{"cut off from a third region", changes{westOut, taken, cutOffNorth}, Action{}},
+		{"a recovery ends the cover", changes{is("west", Member{Covered: true}), taken}, west(Record, Member{})},
+		{"over the budget", changes{is("west", Member{Covered: true}), taken, func(v *View) { v.OverBudget = true }}, west(Record, Member{Trimmed: true})},
+		{"outcomes would expire", changes{is("west", Member{LeftMillis: 1}), taken, func(v *View) { v.KeepFor, v.NowMillis = time.Second, 2000 }},
+			west(Record, Member{Trimmed: true, LeftMillis: 1})},
+		{"trimming awaits it again", changes{is("west", Member{Trimmed: true}), taken}, west(Recover, Member{State: Joining})},
+		{"a joining region is not covered", changes{is("west", Member{State: Joining}), taken, silent}, west(Record, Member{})},
 		{"joining", changes{is("west", Member{State: Joining})}, west(Admit, Member{State: Current})},
-		{"displaced", changes{is("west", Member{Current, true, 1})}, west(FailBack, Member{Current, false, 1})},
-		{"relapsed", changes{is("west", Member{Current, true, 2})}, Action{}},
+		{"displaced", changes{is("west", Member{State: Current, Displaced: true, Failovers: 1})}, west(FailBack, Member{State: Current, Failovers: 1})},
+		{"relapsed", changes{is("west", Member{State: Current, Displaced: true, Failovers: 2})}, Action{}},
 		{"one slot is not strict", changes{func(v *View) { v.Owners[9].Strict = false }}, Action{Kind: Record, Then: &Roster{Phase: Entering}}},
 		{"leaving", changes{noFlag}, Action{Kind: Record, Then: &Roster{}}},
 		{"leaving with an outdated region", changes{noFlag, westOut, taken, cutOffNorth}, Action{}},
@@ -147,6 +153,34 @@ func TestDetectorFindsSilence(t *testing.T) {
 		}
 		if west.isSilent() != c.silent {
 			t.Errorf("%s: got %+v, want silent=%v", c.name, west, c.silent)
+		}
+	}
+}
+
+func TestOnlyACoveredRegionFollowsTheLastCurrentOne(t *testing.T) {
+	for name, change := range map[string]func(*View){
+		"":        func(*View) {},
+		"trimmed": func(v *View) { v.Roster.Regions["east"] = Member{Trimmed: true} },
+		"north only cut off": func(v *View) {
+			v.Regions[2] = Health{Name: "north", CutOff: map[string]time.Duration{"east": time.Hour}}
+		},
+		"unhealthy":           func(v *View) { v.Regions[0].Healthy = 0 },
+		"unfinished failover": func(v *View) { v.Owners[1].Status = slot.Taken },
+	} {
+		v := healthyView()
+		v.Roster.Regions["east"] = Member{Covered: true}
+		v.Regions[1], v.Regions[2] = Health{Name: "west", Silent: SilentFor}, Health{Name: "north", Silent: SilentFor}
+		change(v)
+		var steps, want []string
+		for action := Decide(*v); action.Kind == Promote; action = Decide(*v) {
+			v.Roster = *action.Then
+			steps = append(steps, action.Region+" "+v.Roster.Regions[action.Region].State.String())
+		}
+		if name == "" {
+			want = []string{"north out", "west out", "east current"}
+		}
+		if !reflect.DeepEqual(steps, want) {
+			t.Errorf("%q: got %q, want %q", name, steps, want)
 		}
 	}
 }

@@ -32,6 +32,8 @@ func printLastScans(e *env, status *control.Status) error {
 			survivors += "; the latest attempt was incomplete: " + drift.Problem
 		}
 		out.line(survivors)
+	case drift.LeftOut != "":
+		out.line(last + "; without " + drift.LeftOut + ", which is compared when it rejoins")
 	case drift.Paused:
 		out.line(last + "; paused while slots move or recover")
 	case len(unrecovered) > 0:

@@ -74,6 +74,9 @@ func (s Drift) reconciler(ctx context.Context, a Actor) (*reconcile.Reconciler, 
 		},
 	}
 	r.DropRemoved(dep.Removed)
+	if leftOut := slices.DeleteFunc(slices.Clone(s.leftOut), dep.WasRemoved); len(leftOut) > 0 {
+		return r, r.LeaveOut(leftOut...)
+	}
 	return r, nil
 }
 

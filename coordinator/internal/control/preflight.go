@@ -106,6 +106,11 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		p.add("operation", false, "%s; %s", operation, awaitOperation.Note)
 	}
 	p.checkRecovery(&dep, owners, slots)
+	if roster, _, err := s.Arbiter.Roster(ctx); err != nil {
+		return nil, err
+	} else if len(roster.NotCurrent([]string{req.To})) > 0 {
+		p.add("roster", false, "%s is %s, so it may lack commits and accounts; wait until it has rejoined", req.To, roster.Regions[req.To].State)
+	}
 	loss, err := s.declaredLoss(ctx, req.To)
 	if err != nil {
 		return nil, err

@@ -8,10 +8,12 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
 	"github.com/lockstep-tx/lockstep/region/failover/conduct"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/replica"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
@@ -22,6 +24,7 @@ type deployment struct {
 	Arbiter *arbiter.Arbiter
 	Regions *adminclient.Client
 	Timeout time.Duration
+	leftOut []string
 }
 
 func (s deployment) within(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -39,6 +42,7 @@ func (s deployment) membership(ctx context.Context) (*arbiter.Deployment, *slot.
 	if err != nil {
 		return nil, nil, err
 	}
+	dep.Removed = append(dep.Removed, s.leftOut...)
 	owners, err := s.Arbiter.Owners(ctx)
 	return &dep, owners, err
 }
@@ -97,7 +101,17 @@ func (s deployment) compactingDatabases(ctx context.Context) ([]registry.Partici
 
 // region asks all of a region's coordinators, because each knows only its own transactions and partitions. It counts no slots.
 func (s deployment) region(ctx context.Context, name string) Region {
-	return mergeStatuses(name, s.Regions.Statuses(ctx, name))
+	r := mergeStatuses(name, s.Regions.Statuses(ctx, name))
+	if r.Status != nil {
+		r.Status.Origins = slices.DeleteFunc(r.Status.Origins, func(o replica.OriginStatus) bool { return slices.Contains(s.leftOut, o.Region) })
+		r.Status.Paths = slices.DeleteFunc(r.Status.Paths, func(p paths.Path) bool { return slices.Contains(s.leftOut, p.Home) })
+	}
+	return r
+}
+
+// awaitsHandBack reports whether a member of the deployment has yet to hand a slot back, or the slot may lack commits.
+func awaitsHandBack(dep *arbiter.Deployment, o slot.Owner) bool {
+	return o.MayLackCommits() || o.Lost != 0 && slices.ContainsFunc(dep.Members(), func(name string) bool { return o.LostBy(dep.Index(name)) != 0 })
 }
 
 // inProgress describes the operation that holds the lock or has slots in transit. It returns "" if there is none.

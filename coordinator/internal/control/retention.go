@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -131,13 +132,29 @@ func (s Monitor) addRetention(ctx context.Context, regions []Region) {
 	}
 }
 
+// withoutFailedRegions leaves out the regions that --survive region has put out, until they answer and their recovery begins.
+func (s *Service) withoutFailedRegions(ctx context.Context) (*Service, error) {
+	ctx, cancel := s.deployment().within(ctx)
+	defer cancel()
+	roster, _, err := s.Arbiter.Roster(ctx)
+	if err != nil || roster.IsOut(s.Region) || !slices.ContainsFunc(s.File.Names(), roster.IsOut) {
+		return s, err
+	}
+	silent := s.Monitor().Unreachable(ctx, s.Region, adminclient.Silence)
+	return s.without(slices.DeleteFunc(silent, func(name string) bool { return !roster.IsOut(name) })), nil
+}
+
 // checkCompactable fails while a recovery or a repair may need old entries. No posting is repeated even if it passes wrongly.
 func (s *Service) checkCompactable(ctx context.Context) error {
-	owners, err := s.deployment().owners(ctx)
+	s, err := s.withoutFailedRegions(ctx)
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return o.Lost != 0 || o.Status != slot.Active }) {
+	dep, owners, err := s.deployment().membership(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(owners[:], func(o slot.Owner) bool { return awaitsHandBack(dep, o) || o.Status != slot.Active }) {
 		return errors.New("slots are moving or have not recovered")
 	}
 	status, err := s.Monitor().Status(ctx)

@@ -63,6 +63,8 @@ type scannerState struct {
 	Problem string `json:"problem,omitempty"`
 	// Without names the regions that have not recovered from a failover, while only the others are scanned. Paused is then set too.
 	Without string `json:"without,omitempty"`
+	// LeftOut names the regions that are not current under --survive region. Scans of the others count as complete.
+	LeftOut string `json:"left_out,omitempty"`
 	// Unreadable names the participants that no scan can compare. That needs action unless it is allowed.
 	Unreadable        string `json:"unreadable,omitempty"`
 	UnreadableAllowed bool   `json:"unreadable_allowed,omitempty"`
@@ -124,7 +126,9 @@ type Scanner struct {
 	// Election is the arbiter's client. Owners returns the cached slot owners, or nil.
 	Election *clientv3.Client
 	Owners   func() *slot.Map
-	Member   string
+	// NotCurrent returns the regions that --survive region has put out, and that have not rejoined. The others are scanned in full.
+	NotCurrent func() []string
+	Member     string
 	// Interval is the time between scans. Share is the budget, as a share of one core. If it is 0, only old data has a budget.
 	Interval time.Duration
 	Share    float64
@@ -148,13 +152,18 @@ const (
 // Run stands for election until ctx ends. It waits one Interval first, so that a starting deployment is not reported as incomplete.
 func (sc *Scanner) Run(ctx context.Context) {
 	for wait := sc.Interval; sleep(ctx, wait) == nil; wait = min(sc.Interval, electionTTLSeconds*time.Second) {
+		if sc.isOutdated() {
+			continue
+		}
 		if err := sc.lead(ctx); err != nil && ctx.Err() == nil {
 			sc.Log.Warn("drift scanning stopped and will be restarted", "err", err)
 		}
 	}
 }
 
-// lead waits to be elected, and then scans until the session ends.
+func (sc *Scanner) isOutdated() bool { return slices.Contains(sc.NotCurrent(), sc.Service().Region) }
+
+// lead waits to be elected, and then scans until the session ends or its region is out.
 func (sc *Scanner) lead(ctx context.Context) (err error) {
 	session, err := concurrency.NewSession(sc.Election, concurrency.WithTTL(electionTTLSeconds), concurrency.WithContext(ctx))
 	if err != nil {
@@ -194,7 +203,7 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 			sc.Log.Warn("the drift scanner's state was not saved", "err", err)
 		}
 	}
-	for {
+	for !sc.isOutdated() {
 		if owners := sc.Owners(); !moving(owners) {
 			if err := sc.scanWhileSettled(ctx, owners.Unrecovered(), report); err != nil {
 				return err
@@ -204,6 +213,7 @@ func (sc *Scanner) lead(ctx context.Context) (err error) {
 			return err
 		}
 	}
+	return nil
 }
 
 // awaitCalm returns once no slot has moved for a while. Between the batches of a handover, each scan would start from the
@@ -236,7 +246,7 @@ func (sc *Scanner) request(ctx context.Context, s Drift, unrecovered map[int]boo
 	}
 	req.SinceMillis = max(time.Minute, req.Window).Milliseconds() // The second pass covers older transactions.
 	req.SettleMillis = min(scannerSettle, sc.Interval).Milliseconds()
-	if len(unrecovered) == 0 {
+	if len(unrecovered) == 0 || len(s.leftOut) > 0 {
 		return req, nil
 	}
 	ctx, cancel := s.within(ctx)
@@ -261,8 +271,9 @@ func (sc *Scanner) request(ctx context.Context, s Drift, unrecovered map[int]boo
 func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]bool, report func(scannerState)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	s := sc.Service()
-	req, err := sc.request(ctx, s.Drift(), unrecovered)
+	s, leftOut := sc.Service(), sc.NotCurrent()
+	drift := s.without(leftOut).Drift()
+	req, err := sc.request(ctx, drift, unrecovered)
 	if err != nil {
 		return err
 	} else if req == nil {
@@ -271,15 +282,15 @@ func (sc *Scanner) scanWhileSettled(ctx context.Context, unrecovered map[int]boo
 	}
 	go func() {
 		defer cancel()
-		for sleep(ctx, 250*time.Millisecond) == nil && sc.Service().File == s.File {
+		for sleep(ctx, 250*time.Millisecond) == nil && sc.Service().File == s.File && slices.Equal(sc.NotCurrent(), leftOut) {
 			if owners := sc.Owners(); moving(owners) || !maps.Equal(owners.Unrecovered(), unrecovered) {
 				return
 			}
 		}
 	}()
-	state := scannerState{Paused: req.Survivors, Without: strings.Join(req.Without, ", ")}
+	state := scannerState{Paused: req.Survivors, Without: strings.Join(req.Without, ", "), LeftOut: strings.Join(leftOut, ", ")}
 	report(state)
-	return s.Drift().WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, *req, func(scan WatchEvent) {
+	return drift.WatchDrift(ctx, Actor{Name: "drift scanner " + sc.Member, Role: auth.RoleAdmin}, *req, func(scan WatchEvent) {
 		if ctx.Err() != nil {
 			return
 		}

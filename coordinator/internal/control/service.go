@@ -8,6 +8,7 @@ package control
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"strings"
 	"time"
@@ -37,6 +38,9 @@ type Service struct {
 	Region string
 	// ReconState is the address of the reconciliation database, or empty.
 	ReconState string
+
+	// leftOut lists the regions that its tasks treat as if they had been removed.
+	leftOut []string
 }
 
 // Actor is the caller of a method.
@@ -53,7 +57,21 @@ type Actor struct {
 	Direct bool
 }
 
-func (s *Service) deployment() deployment { return deployment{s.File, s.Arbiter, s.Regions, s.Timeout} }
+func (s *Service) deployment() deployment {
+	return deployment{s.File, s.Arbiter, s.Regions, s.Timeout, s.leftOut}
+}
+
+// without returns a service that neither asks some regions nor waits for them. They must have no commit that the others lack.
+func (s *Service) without(regions []string) *Service {
+	view, file := *s, *s.File
+	file.Regions = maps.Clone(file.Regions)
+	for _, name := range regions {
+		delete(file.Regions, name)
+	}
+	view.File = &file
+	view.leftOut = regions
+	return &view
+}
 
 func (s *Service) editor() editor { return editor{s.deployment(), s.AuditReason} }
 

@@ -220,16 +220,16 @@ func (r *settleRun) settleOne(ctx context.Context, d *Divergent) error {
 
 // recovered fails while a slot is recovering, a replica is stalled, an account is unusable, or an at-risk policy is still in force.
 func (s Recovery) recovered(ctx context.Context) (recovering int, err error) {
-	owners, err := s.owners(ctx)
+	dep, owners, err := s.membership(ctx)
 	if err != nil {
 		return slot.Count, err
 	}
-	taken := map[string][]int{}
+	taken, unrecovered := map[string][]int{}, owners.Unrecovered()
 	for n, owner := range owners {
-		if owner.Lost != 0 {
+		if awaitsHandBack(dep, owner) {
 			recovering++
 		}
-		if owner.Forced() {
+		if owner.Forced() && !owner.AtRiskFrom(unrecovered) {
 			taken[owner.Region] = append(taken[owner.Region], n)
 		}
 	}

@@ -143,11 +143,7 @@ type regionReader func(ctx context.Context, name string) Region
 func (s Monitor) readRegions(ctx context.Context, read regionReader) ([]Region, *slot.Map, error) {
 	ctx, cancel := s.within(ctx)
 	defer cancel()
-	dep, err := s.Arbiter.Deployment(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	owners, err := s.Arbiter.Owners(ctx)
+	dep, owners, err := s.membership(ctx)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -160,7 +156,7 @@ func (s Monitor) readRegions(ctx context.Context, read regionReader) ([]Region, 
 				if owner.Region == name {
 					r.Slots[owner.Status]++
 				}
-				if owner.Lost != 0 && owner.Region == name {
+				if owner.Region == name && awaitsHandBack(dep, owner) {
 					r.Forced++
 				}
 				if owner.LostBy(dep.Index(name)) != 0 {

@@ -22,11 +22,15 @@ type Unattended struct {
 	self  string
 	actor Actor
 	log   *slog.Logger
+	// without returns the recovery that does not ask some regions.
+	without func(regions []string) Recovery
+	promote func(context.Context, *slot.Map) error
 }
 
-// Unattended returns that task for a coordinator of the service's region.
-func (s *Service) Unattended(member string, log *slog.Logger) Unattended {
-	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin}, log}
+// Unattended returns that task for a coordinator of the service's region. promote does the work of survival.Promote.
+func (s *Service) Unattended(member string, promote func(context.Context, *slot.Map) error, log *slog.Logger) Unattended {
+	without := func(regions []string) Recovery { return s.without(regions).Recovery() }
+	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin}, log, without, promote}
 }
 
 func (u Unattended) progress(line string) { u.log.Info("progress of an automatic step", "text", line) }
@@ -50,7 +54,7 @@ func (u Unattended) Perform(ctx context.Context, action survival.Action, owners 
 	}
 	ctx, cancel := u.s.within(ctx)
 	defer cancel()
-	if action.Region == "" { // A change of the phase rests on the owners.
+	if action.Region == "" || action.Kind == survival.Promote { // A change of the phase and a promotion rest on the owners.
 		err = u.s.Arbiter.PutWhile(ctx, roster.Table, roster.Row, func(now *slot.Map) bool { return survival.EpochSum(now) == survival.EpochSum(owners) })
 	} else {
 		_, err = u.s.Arbiter.Put(ctx, roster.Table, roster.Row)
@@ -68,13 +72,16 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 	case survival.Raise, survival.Relax:
 		return u.setStrict(ctx, owners, roster, action.Kind == survival.Raise)
 	case survival.Protect:
+		if err := u.s.Arbiter.ResetTrimMarks(ctx); err != nil {
+			return err
+		}
 		return u.catchUp(ctx, u.s.File.Names()...)
+	case survival.Promote:
+		return u.promote(ctx, owners)
 	case survival.TakeOver:
 		return u.takeOver(ctx, action.Region)
-	case survival.Recover:
-		return u.recoverRegion(ctx, action)
-	case survival.Admit:
-		return u.catchUp(ctx, action.Region)
+	case survival.Recover, survival.Admit:
+		return u.rejoin(ctx, action)
 	case survival.FailBack:
 		return u.failBack(ctx, action)
 	}

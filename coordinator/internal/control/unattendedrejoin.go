@@ -4,12 +4,26 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // This file brings a region back without an operator.
+
+// rejoin asks only the current regions, which have everything. Any other may be dead, or have events past its seals.
+func (u Unattended) rejoin(ctx context.Context, action survival.Action) error {
+	roster, _, err := u.s.Arbiter.Roster(ctx)
+	if err != nil {
+		return err
+	}
+	u.s = u.without(slices.DeleteFunc(roster.NotCurrent(u.s.File.Names()), func(name string) bool { return name == action.Region }))
+	if action.Kind == survival.Admit {
+		return u.catchUp(ctx, action.Region)
+	}
+	return u.recoverRegion(ctx, action)
+}
 
 // catchUp waits until some regions have every account definition, and every event that any journal has now.
 // The goal comes from those journals. What a region has heard of them may be older than the decisions that were trimmed without it.
@@ -94,7 +108,7 @@ func (r *RecoveryRun) consentsToLoss(ctx context.Context) bool {
 		r.progress("could not check that the failover was complete" + because(err))
 		return false
 	}
-	return roster.IsOut(r.req.Region) && survival.AllStrict(owners) && len(allSlots.ownedBy(owners, r.req.Region)) == 0
+	return roster.IsOut(r.req.Region) && !roster.Regions[r.req.Region].Covered && survival.AllStrict(owners) && len(allSlots.ownedBy(owners, r.req.Region)) == 0
 }
 
 // requireNoLostCommit stops an unattended recovery that finds what a complete failover cannot leave.

@@ -2,12 +2,14 @@ package takeover
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
@@ -27,39 +29,7 @@ func (s *Service) ForgetDecisions(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		holds := s.Runner.LocalSlots()
-		var held []int
-		for n := range slot.Count {
-			if holds(n) {
-				held = append(held, n)
-			}
-		}
-		counts, err := s.Arbiter.CountDecisions(ctx, held)
-		if err != nil {
-			if ctx.Err() == nil {
-				s.Log.Warn("the arbiter's decisions could not be read; they are removed later", "err", err)
-			}
-			continue
-		}
-		if *counts == [slot.Count]int{} {
-			continue
-		}
-		acks, err := s.Journal.Acknowledged(ctx, s.Place.Index())
-		if err != nil {
-			s.Log.Warn("what the peers have could not be read; decisions are removed later", "err", err)
-			continue
-		}
-		var group errgroup.Group
-		group.SetLimit(8)
-		for _, n := range held {
-			if counts[n] <= decisionsPage {
-				cursors[n] = ""
-			}
-			if counts[n] > 0 {
-				group.Go(func() error { return s.forgetSlot(ctx, n, &cursors[n], acks) })
-			}
-		}
-		if err := group.Wait(); err != nil && ctx.Err() == nil {
+		if err := s.forgetRound(ctx, &cursors); err != nil && ctx.Err() == nil {
 			s.Log.Warn("global decisions were not removed; it is tried again", "err", err)
 		}
 		tick.Reset(decisionsEvery) // Pause after a long round too.
@@ -73,7 +43,7 @@ func (s *Service) everywhere(n, origin int, seq uint64, acks map[int]map[int]uin
 	dep := s.Place.Deployment()
 	for _, region := range dep.Members() {
 		peer := dep.Index(region)
-		if peer == own || peer == origin || roster.IsOut(region) {
+		if peer == own || peer == origin || roster.Regions[region].Trimmed {
 			continue
 		}
 		have := s.Replica.Has(peer, origin, n)
@@ -87,49 +57,99 @@ func (s *Service) everywhere(n, origin int, seq uint64, acks map[int]map[int]uin
 	return true
 }
 
-// isOverBudget reports whether decisions are removed although a region that is out lacks them.
-func (s *Service) isOverBudget() bool {
-	return s.ArbiterBudget > 0 && s.Place.Usage().UsedBytes > s.ArbiterBudget
-}
-
 // decisionsPage is the most that one arbiter transaction removes.
 const decisionsPage = 100
 
-// forgetSlot removes a slot's obsolete decisions, page by page from cursor. It stops at a page with nothing to remove,
-// so a backlog that must stay costs one page per round.
-func (s *Service) forgetSlot(ctx context.Context, n int, cursor *string, acks map[int]map[int]uint64) error {
-	for {
-		gids, err := s.Arbiter.DecisionsAfter(ctx, n, *cursor, decisionsPage)
-		if err != nil {
-			return err
-		}
-		if *cursor = ""; len(gids) == decisionsPage {
-			*cursor = gids[len(gids)-1]
-		}
-		finishes, err := s.Journal.Finishes(ctx, gids)
-		if err != nil {
-			return err
-		}
-		// The roster is read after the finishes. A region that joins later must therefore reach heads that include them.
-		var roster survival.Roster
-		if s.isOverBudget() {
-			if roster, _, err = s.Arbiter.Roster(ctx); err != nil {
-				return err
-			}
-		}
-		var done []txn.Gid
-		for gid, finish := range finishes {
-			if s.everywhere(n, slot.Epoch(finish.Epoch).Region(), finish.Seq, acks, roster) {
-				done = append(done, txn.Gid(gid))
-			}
-		}
-		if len(done) == 0 {
-			return nil
-		}
-		if err := s.Runner.ForgetDecisions(ctx, n, done); err != nil || *cursor == "" {
+// forgetRound removes the held slots' obsolete decisions, page by page from their cursors. A slot stops at a page with nothing
+// to remove, so a backlog that must stay costs one page per round.
+func (s *Service) forgetRound(ctx context.Context, cursors *[slot.Count]string) error {
+	roster, err := s.roster(ctx)
+	dep := s.Place.Deployment()
+	if err != nil || slices.ContainsFunc(dep.Members(), func(name string) bool { return roster.IsOut(name) && !roster.Regions[name].Trimmed }) {
+		return err
+	}
+	holds := s.Runner.LocalSlots()
+	if roster.Phase == survival.On && holds(0) {
+		if err := s.Place.DropDefinitions(ctx); err != nil {
 			return err
 		}
 	}
+	var slots []int
+	for n := range slot.Count {
+		if holds(n) {
+			slots = append(slots, n)
+		}
+	}
+	counts, err := s.Arbiter.CountDecisions(ctx, slots)
+	if err != nil {
+		return err
+	}
+	for _, n := range slots {
+		if counts[n] <= decisionsPage {
+			cursors[n] = ""
+		}
+	}
+	for slots = slices.DeleteFunc(slots, func(n int) bool { return counts[n] == 0 }); len(slots) > 0; {
+		obsolete, err := s.nextObsolete(ctx, slots, cursors)
+		if err != nil {
+			return err
+		}
+		var removals errgroup.Group
+		removals.SetLimit(readsAtOnce)
+		for n, gids := range obsolete {
+			removals.Go(func() error { return s.Runner.ForgetDecisions(ctx, n, gids) })
+		}
+		if err := removals.Wait(); err != nil {
+			return err
+		}
+		slots = slices.DeleteFunc(slots, func(n int) bool { return len(obsolete[n]) == 0 || cursors[n] == "" })
+	}
+	return nil
+}
+
+// roster is empty in a deployment without --survive region.
+func (s *Service) roster(ctx context.Context) (roster survival.Roster, err error) {
+	if owners := s.Place.Owners(); owners != nil && survival.AnyStrict(owners) {
+		roster, _, err = s.Arbiter.Roster(ctx)
+	}
+	return roster, err
+}
+
+// nextObsolete reads a page of each slot, and returns the decisions that may now be removed.
+func (s *Service) nextObsolete(ctx context.Context, slots []int, cursors *[slot.Count]string) (map[int][]txn.Gid, error) {
+	pages := make([][]string, len(slots))
+	var reads errgroup.Group
+	reads.SetLimit(readsAtOnce)
+	for i, n := range slots {
+		reads.Go(func() (err error) {
+			pages[i], err = s.Arbiter.DecisionsAfter(ctx, n, cursors[n], decisionsPage)
+			if cursors[n] = ""; len(pages[i]) == decisionsPage {
+				cursors[n] = pages[i][decisionsPage-1]
+			}
+			return err
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
+	finishes, finishesErr := s.Journal.Finishes(ctx, slices.Concat(pages...))
+	acks, acksErr := s.Journal.Acknowledged(ctx, s.Place.Index())
+	// The roster is read after the finishes. A region that joins later must therefore reach heads that include them.
+	roster, err := s.roster(ctx)
+	if err := errors.Join(finishesErr, acksErr, err); err != nil {
+		return nil, err
+	}
+	obsolete, marks := map[int][]txn.Gid{}, arbiter.TrimMarks{}
+	for gid, finish := range finishes {
+		if n, origin := slot.Of(gid), slot.Epoch(finish.Epoch).Region(); s.everywhere(n, origin, finish.Seq, acks, roster) {
+			obsolete[n] = append(obsolete[n], txn.Gid(gid))
+			marks.Raise(origin, n, finish.Seq)
+		}
+	}
+	if roster.Phase != survival.On || len(marks) == 0 {
+		return obsolete, nil
+	}
+	return obsolete, s.Arbiter.RaiseTrimMarks(ctx, marks)
 }
 
 // neededDecisions reads the decisions that recovery of slot n needs, given their count and the gids of the slot's open records.

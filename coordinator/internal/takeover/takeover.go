@@ -35,8 +35,6 @@ type Dependencies struct {
 	Region  string
 	Regions func() map[string]topology.Region
 	Log     *slog.Logger
-	// ArbiterBudget is the size in bytes up to which the arbiter keeps decisions for a region that is out. 0 means any.
-	ArbiterBudget int64
 
 	Admin        *http.Client // for other coordinators
 	Participants *http.Client

@@ -36,17 +36,21 @@ type Watcher struct {
 	Member        string
 	Wants         bool
 	FailbackAfter time.Duration
-	Arbiter       *arbiter.Arbiter
-	Place         *place.Place
+	// BudgetBytes and KeepFor limit what the arbiter keeps for a region that is out. 0 means no limit.
+	BudgetBytes int64
+	KeepFor     time.Duration
+	Arbiter     *arbiter.Arbiter
+	Place       *place.Place
 	// Probe may take seconds. It does not delay the reports, which repeat its last result.
 	Probe func(context.Context, survival.Phase) survival.Report
 	Task  func() control.Unattended
 	Log   *slog.Logger
 
-	mu       sync.Mutex // guards the next three
+	mu       sync.Mutex // guards the next four
 	probed   *survival.Report
 	phase    survival.Phase
 	problem  string
+	absent   []string
 	survives atomic.Bool
 	failures atomic.Int32 // in a row
 
@@ -68,6 +72,13 @@ type job struct {
 
 // Survives reports whether the last round has found nothing against surviving a region.
 func (w *Watcher) Survives() bool { return w.survives.Load() }
+
+// NotCurrent returns the regions that were out or joining in the last round.
+func (w *Watcher) NotCurrent() []string {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.absent
+}
 
 func (w *Watcher) isActive() bool {
 	owners := w.Place.Owners()
@@ -163,7 +174,8 @@ func (w *Watcher) reportStop(ctx context.Context) {
 func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbiter.In, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	view = survival.View{Self: w.Place.Self(), Member: w.Member, FailbackAfter: w.FailbackAfter}
+	view = survival.View{Self: w.Place.Self(), Member: w.Member, FailbackAfter: w.FailbackAfter,
+		OverBudget: w.BudgetBytes > 0 && w.Place.Usage().UsedBytes > w.BudgetBytes, KeepFor: w.KeepFor, NowMillis: time.Now().UnixMilli()}
 	var reports []survival.Report
 	var reads errgroup.Group
 	refreshes := w.beat%refreshBeats == 0
@@ -188,6 +200,7 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.phase = view.Roster.Phase
+	w.absent = view.Roster.NotCurrent(deployment.Members())
 	return view, roster, nil
 }
 

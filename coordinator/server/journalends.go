@@ -1,0 +1,98 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file checks that the journal has every commit that the arbiter does not.
+
+// requireRemovedDecisions fails unless the journal has each transaction whose decision the arbiter has removed.
+func (s *Server) requireRemovedDecisions(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	defer cancel()
+	marks, _, err := s.regions.arbiter.TrimMarks(ctx)
+	if err != nil || len(marks) == 0 {
+		return err
+	}
+	ends, err := s.journalEnds(ctx)
+	if err != nil {
+		return err
+	}
+	for origin, chains := range marks {
+		for n, seq := range chains {
+			if end := ends[[2]int{origin, n}]; end < seq {
+				return fmt.Errorf("the journal has slot %d of %s up to event %d, and the arbiter only after event %d", n, s.regions.place.RegionName(origin), end, seq)
+			}
+		}
+	}
+	return nil
+}
+
+// preparePromotion does the work of survival.Promote.
+//
+// The region's own chains must end at their forced seals. The takeover would otherwise skip a decision because of a finish past
+// a seal, and the later cut would remove its only record. A region on empty disks makes no such cut by itself.
+func (s *Server) preparePromotion(ctx context.Context, owners *slot.Map) error {
+	if err := s.requireRemovedDecisions(ctx); err != nil {
+		return err
+	}
+	own := s.regions.place.Index()
+	cuts, err := s.journal.Cuts(ctx, own)
+	if err != nil {
+		return err
+	}
+	for n, o := range owners {
+		if cuts[n].Epoch < o.LostBy(own) {
+			return fmt.Errorf("slot %d was failed over, and the journal is not cut back to its seal yet", n)
+		}
+	}
+	return s.regions.place.RestoreDefinitions(ctx)
+}
+
+// journalEnds returns the last event of each chain in the journal, by origin and slot, including unpublished ones.
+func (s *Server) journalEnds(ctx context.Context) (map[[2]int]uint64, error) {
+	const page = 1000
+	own := s.regions.place.Index()
+	marks, marksErr := s.journal.Marks(ctx)
+	published, err := s.journal.Published(ctx, own)
+	if err = errors.Join(err, marksErr); err != nil {
+		return nil, err
+	}
+	ends := map[[2]int]uint64{}
+	for _, m := range slices.Concat(marks, published) {
+		ends[[2]int{m.Origin, m.Slot}] = m.Head.Seq
+	}
+	var reads errgroup.Group
+	merged, ownEnds := s.journal.Merged(), make([]uint64, slot.Count)
+	for n := range ownEnds {
+		ownEnds[n] = ends[[2]int{own, n}]
+		reads.Go(func() error {
+			for {
+				events, err := merged.EventsAfter(ctx, own, n, ownEnds[n], page)
+				if err != nil {
+					return fmt.Errorf("read the end of slot %d: %w", n, err)
+				}
+				if len(events) == 0 {
+					return nil
+				}
+				ownEnds[n] = events[len(events)-1].Head.Seq
+			}
+		})
+	}
+	if err := reads.Wait(); err != nil {
+		return nil, err
+	}
+	for n, end := range ownEnds {
+		if end > 0 {
+			ends[[2]int{own, n}] = end
+		}
+	}
+	return ends, nil
+}

@@ -1,0 +1,122 @@
+package place
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/coordinator/record"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+)
+
+// This file keeps acknowledged definitions in the arbiter for a region that is out, and may be promoted without their origin.
+
+const (
+	// keptTable has pages under the database's name, a slash and a random id.
+	keptTable    = "definitions"
+	keptBytesMax = 256 << 10
+)
+
+// keptPage is a request to the route protocol.Definitions.
+type keptPage struct {
+	Version     int          `json:"version"`
+	Definitions []definition `json:"definitions"`
+}
+
+func (p *Place) keepDefinitions(ctx context.Context, database string, page keptPage) error {
+	value, err := json.Marshal(page)
+	if err != nil || len(page.Definitions) == 0 {
+		return err
+	}
+	if half := len(page.Definitions) / 2; len(value) > keptBytesMax && half > 0 {
+		if err := p.keepDefinitions(ctx, database, keptPage{page.Version, page.Definitions[:half]}); err != nil {
+			return err
+		}
+		return p.keepDefinitions(ctx, database, keptPage{page.Version, page.Definitions[half:]})
+	}
+	if value, err = record.Encrypt(keptTable, value); err != nil {
+		return err
+	}
+	_, err = p.cfg.Arbiter.Put(ctx, keptTable, arbiter.Row{Key: database + "/" + rand.Text(), Value: value})
+	return err
+}
+
+// RestoreDefinitions gives this region's participants the kept definitions, in the order in which they were written. It may be repeated.
+func (p *Place) RestoreDefinitions(ctx context.Context) error {
+	rows, err := p.cfg.Arbiter.List(ctx, keptTable, "")
+	if err != nil {
+		return err
+	}
+	slices.SortFunc(rows, func(a, b arbiter.Row) int { return cmp.Compare(a.Rev, b.Rev) })
+	table := p.registry.Table()
+	if table == nil {
+		return errUnknown
+	}
+	for _, row := range rows {
+		database, _, _ := strings.Cut(row.Key, "/")
+		if part := table.Named(database); p.relays(part) {
+			if err := p.restorePage(ctx, part.Endpoints[p.cfg.Self], row.Value); err != nil {
+				return fmt.Errorf("restore the account definitions of %s from the arbiter: %w", database, err)
+			}
+		}
+	}
+	return nil
+}
+
+// restorePage fails if an account was opened differently here. A change that a later one has replaced is no failure.
+func (p *Place) restorePage(ctx context.Context, endpoint string, stored []byte) error {
+	var page keptPage
+	raw, err := record.Decrypt(keptTable, stored)
+	if err == nil {
+		err = json.Unmarshal(raw, &page)
+	}
+	if err != nil {
+		return err
+	}
+	byRoute := map[string][]definition{}
+	for _, d := range page.Definitions {
+		route := protocol.Definitions
+		if isOpening := d.Revision == 1; isOpening {
+			route += "?exact=true"
+		}
+		byRoute[route] = append(byRoute[route], d)
+	}
+	for route, definitions := range byRoute {
+		var answer confirmation
+		if raw, err = p.post(ctx, endpoint, route, keptPage{page.Version, definitions}); err == nil {
+			err = json.Unmarshal(raw, &answer)
+		}
+		if err != nil {
+			return err
+		}
+		if len(answer.Delivered) < len(definitions) || len(answer.Refused) > 0 {
+			return fmt.Errorf("refused: %q; failed: %q", answer.Refused, answer.Failed)
+		}
+	}
+	return nil
+}
+
+// DropDefinitions removes the kept definitions unless a region is covered. The roster is read after the list, and a region that
+// is covered later has been current since, so it has them.
+func (p *Place) DropDefinitions(ctx context.Context) error {
+	rows, err := p.cfg.Arbiter.List(ctx, keptTable, "")
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	if roster, _, err := p.readRoster(ctx); err != nil || roster.AnyCovered() {
+		return err
+	}
+	var deletions errgroup.Group
+	deletions.SetLimit(16)
+	for _, row := range rows {
+		deletions.Go(func() error { return p.cfg.Arbiter.Delete(ctx, keptTable, row.Key, row.Rev) })
+	}
+	return deletions.Wait()
+}
