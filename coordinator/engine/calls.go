@@ -65,8 +65,9 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 			call.mutate(s, i)
 		}
 		if s.Mode == txn.ModeTCC && !b.Message && inv.Op != txn.OpCancel {
-			mayBeHeldAgain := inv.Op == txn.OpConfirm && inv.Attempt > 1 && b.Try == "" // Its client may have repeated the try.
-			call.Rerun = c.isRecovering(e.slot.n) || mayBeHeldAgain
+			// A client may have repeated the try since an earlier confirm. The participant knows whose hold it has.
+			mayBeConfirmed := inv.Op == txn.OpConfirm && (inv.Attempt > 1 || e.isInherited)
+			call.Rerun = c.isRecovering(e.slot.n) || mayBeConfirmed
 		}
 		if b.UseResults {
 			for _, j := range b.After {

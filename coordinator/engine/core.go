@@ -141,6 +141,8 @@ type entry struct {
 	original *txn.State
 	// keptOpen counts the branches that this holder has stored in the arbiter before the decision.
 	keptOpen int
+	// isInherited means that the record comes from a store or another coordinator, so it may not count every call that was sent.
+	isInherited bool
 }
 
 // gate holds what waits for a version to be durable.

@@ -99,6 +99,7 @@ func (c *Core) overrule(at int64, e *entry, stands []byte) {
 	e.tx = *tx
 	e.tx.Timeline, e.tx.Closed = timeline, stands
 	e.tx.State = txn.Reloaded(whole)
+	e.isInherited = true
 	given(&e.tx.State)
 	e.gates, e.waiting, e.arbitrated = nil, nil, true
 	c.perform(at, e, []txn.Effect{txn.Save{Decision: true}})

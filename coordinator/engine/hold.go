@@ -51,7 +51,7 @@ func (c *Core) Hold(at int64, claim Claim, loaded []*record.Tx) {
 
 // reloaded takes up a transaction of a slot as it was written down.
 func (c *Core) reloaded(at int64, hs *heldSlot, tx *record.Tx) *entry {
-	e := &entry{tx: *tx, slot: hs, stored: true}
+	e := &entry{tx: *tx, slot: hs, stored: true, isInherited: true}
 	e.tx.State = txn.Reloaded(txn.NotAhead(tx.State, at))
 	if !e.tx.State.Phase.Decided() {
 		// What is in the store was begun here or came under a seal: this epoch may decide it (G4).
@@ -257,6 +257,7 @@ func (c *Core) adopt(at int64, e *entry, p *pending, ad Adopt) {
 	e.tx = record.Tx{State: ad.Tx.State, Timeline: ad.Tx.Timeline}
 	e.tx.State.Gid, e.tx.State.Epoch = p.req.Gid, e.slot.epoch
 	e.tx.State = txn.Reloaded(e.tx.State)
+	e.isInherited = true
 	given(&e.tx.State)
 	if err := txn.Check(&e.tx.State); err != nil {
 		p.finish(answer{err: &txn.Error{Code: txn.CodeInvalid, Gid: p.req.Gid, Text: err.Error()}})

@@ -53,3 +53,23 @@ func TestAFinishIsNewOnlyToTheHolderThatStoredIt(t *testing.T) {
 		t.Errorf("the next holder has %+v", rows)
 	}
 }
+
+// The store has the decision, but does not say whether the previous holder has sent the confirm.
+func TestTheConfirmOfALoadedRecordIsMarkedAsARerun(t *testing.T) {
+	t.Parallel()
+	for _, try := range []string{"", "http://p/try"} {
+		stored := &record.Tx{Decision: record.Head{Seq: 1}, State: txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, Epoch: 1, BegunAt: 1, DecidedAt: 1,
+			Branches: []txn.Branch{{ID: "01", Try: try, Confirm: "http://p/confirm", Cancel: "http://p/cancel",
+				One: txn.OpState{Status: txn.OpDone}, Two: txn.OpState{Status: txn.OpPending}}}}}
+		c := NewCore("next", Limits{}, newKnown(16))
+		c.Hold(2, Claim{Slot: slot.Of("g"), Term: 2, Epoch: 1}, []*record.Tx{stored})
+		c.Expire(2)
+		calls := c.Drain().Calls
+		if len(calls) != 1 {
+			t.Fatalf("try %q: %d calls, want one confirm", try, len(calls))
+		}
+		if !calls[0].Rerun {
+			t.Errorf("try %q: attempt %d is not marked", try, calls[0].Attempt)
+		}
+	}
+}

@@ -70,6 +70,7 @@ func (c *Core) learnt(at int64, e *entry, theirs *record.Tx) {
 	e.tx.State = theirs.State
 	e.tx.State.Gid, e.tx.State.Epoch, e.tx.State.InDoubt, e.tx.State.Stopped = known.Gid, e.slot.epoch, true, false
 	e.tx.State = txn.Reloaded(e.tx.State)
+	e.isInherited = true
 	given(&e.tx.State)
 	c.step(at, e, txn.Resolve{At: at, Epoch: e.slot.epoch, Reason: reasonUndecided}, nil)
 }
