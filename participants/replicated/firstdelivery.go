@@ -79,8 +79,8 @@ func mayRepeatWithoutEntry(call *barrier.Call) bool {
 // mayRepeatHeld reports whether a confirm or an apply must make up for a try that could not say that it may be a repeat.
 // Those are the tries of clients and of older coordinators.
 func mayRepeatHeld(call *barrier.Call, hold entry, isOvertaken bool) bool {
-	if call.BegunMillis == 0 { // A slot in its first epoch has lost no record.
-		return call.Apply || call.Fence.Epoch >= 2*barrier.RegionsFrom
+	if call.BegunMillis == 0 { // An older coordinator marks no repeated confirm. A slot in its first epoch has lost no record.
+		return call.Apply || hold.ByClient && call.Fence.Given() || call.Fence.Epoch >= 2*barrier.RegionsFrom
 	}
 	return hold.ByClient && (call.Rerun || call.Repair || call.Resent && isOvertaken)
 }

@@ -120,3 +120,18 @@ func TestAPaymentOutsideARecoveryDoesNotWaitForTheHistory(t *testing.T) {
 		east.want(995, 0, 5)
 	})
 }
+
+func TestAnOlderCoordinatorDoesNotPostAClientsRepeatedTry(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		for i, x := range []exploration{
+			{stored: "nothing"},
+			{stored: "posted", lostEntry: true, lostRows: true},
+			{stored: "posted", lostEntry: true, lostRows: true, lostOthers: 1},
+		} {
+			x.site, x.home, x.user = east, true, fmt.Sprintf("{%s}case%d", tagOf(annSlot), i)
+			if wrong := x.rerun([]step{calling("try", byClient), calling("confirm", byOlderRelease)}, [2]int64{100, 1000}); wrong != "" {
+				t.Errorf("case %d: %s", i, wrong)
+			}
+		}
+	})
+}
