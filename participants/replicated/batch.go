@@ -49,8 +49,10 @@ type batch struct {
 	used map[string]bool
 	// deferWrites lets a later statement report a failed write. A call that isAlone gets that error itself, and so learns of a locked row.
 	deferWrites, isAlone bool
-	// compactedUntil is the result of readCompactedUntil, or 0 if that was not read.
+	// compactedUntil is a time before which every compacted transaction began, unless its account is closed; see loadCompaction.
 	compactedUntil int64
+	// lostGroups has the rows that lostGroupID names, or is nil if they were not read.
+	lostGroups tallies
 	// sets are taken from the store's cache. losses has their answers by fingerprint, and entriesRead counts the entries read for them.
 	sets        map[string]*postingSet
 	losses      map[int64]loss

@@ -205,7 +205,7 @@ func (a *account) confirm(ctx context.Context, call *barrier.Call, want entry) e
 	if err != nil {
 		return err
 	}
-	switch restored, err := a.restoreOverHold(ctx, e, want); {
+	switch restored, err := a.restoreOverHold(ctx, call, e, want); {
 	case restored, err != nil:
 		return err
 	case e.State == pending && e.Payload != want.Payload && e.Account == want.Account && e.Handler == want.Handler && plans.Has([]byte(want.Payload)):
@@ -281,7 +281,7 @@ func (s *store) Settle(ctx context.Context, tx *sql.Tx, gid, branchID, op string
 		if err := a.findLosses(ctx, []entry{e}, deferred); err != nil || deferred[0] != nil {
 			return cmp.Or(err, deferred[0])
 		}
-		if restored, err := a.restoreOverHold(ctx, e, e); restored || err != nil {
+		if restored, err := a.restoreOverHold(ctx, &barrier.Call{}, e, e); restored || err != nil {
 			return err
 		}
 		return a.end(e, to)

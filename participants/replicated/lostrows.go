@@ -268,13 +268,15 @@ func (a *account) restoreForHold(ctx context.Context, call *barrier.Call, e entr
 }
 
 // restoreOverHold releases a hold in place of posting want, if the state already includes want. The hold's row becomes the lost entry.
-func (a *account) restoreOverHold(ctx context.Context, hold, want entry) (restored bool, _ error) {
+func (a *account) restoreOverHold(ctx context.Context, call *barrier.Call, hold, want entry) (restored bool, _ error) {
 	if !want.mayRepeat || hold.State != pending || hold.Account != want.Account {
 		return false, nil
 	}
 	switch found, err := a.inclusionOf(ctx, want); {
-	case err != nil, found == excluded:
+	case err != nil:
 		return false, err
+	case found == excluded:
+		return false, a.requireHoldNotCompacted(ctx, call, want)
 	case found == undecidable:
 		return false, a.lostSeveral()
 	}

@@ -100,10 +100,13 @@ func (s *store) countOutcomes(ctx context.Context, tx *sql.Tx, prefix string, fo
 
 // outcomeFaults reads the whole table.
 func (s *store) outcomeFaults(ctx context.Context) (faults []rowdiff.Fault, _ error) {
-	var counted tallies
-	found := tallies{}
+	var counted, noted tallies
+	found, damaged := tallies{}, map[byte]bool{}
 	err := s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {
 		if counted, err = s.readTallies(ctx, tx); err != nil {
+			return err
+		}
+		if noted, err = s.readTallyRows(ctx, tx, idsOfGroups(lostGroupID)); err != nil {
 			return err
 		}
 		return s.countOutcomes(ctx, tx, "", found)
@@ -128,6 +131,10 @@ func (s *store) outcomeFaults(ctx context.Context) (faults []rowdiff.Fault, _ er
 		fault.Problem += fmt.Sprintf(", so a late call could run again; restore the rows whose id starts with %q from a backup. "+
 			"If they are intact, delete their tally, the row %q of lockstep_checkpoint", string(rune(first)), id)
 		faults = append(faults, fault)
+		damaged[byte(first)] = true
+	}
+	if err := s.noteLostGroups(ctx, noted, damaged); err != nil {
+		return nil, err
 	}
 	if len(faults) > 0 { // An altered id adds a line to another group.
 		return faults, nil
