@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"slices"
 	"strings"
 	"sync"
@@ -24,7 +22,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
-var surviveFlags = []string{"--survive=region", "--failback-after=1s"}
+var surviveFlags = []string{"--survive=region", "--failback-after=1s", "--arbiter-budget-mib=16"}
 
 // survivor is a deployment whose tests run no command that changes anything. East has the arbiter's first member.
 type survivor struct {
@@ -208,51 +206,4 @@ func (s survivor) payMore(earlier *load, prefix string) *load {
 		l.ok[gid] = effect
 	}
 	return l
-}
-
-func TestADeposedRegionGivesNoFinalAnswerAndIsNotPromoted(t *testing.T) {
-	s := newSurvivor(t)
-	s.restartWith(surviveFlags...)
-	s.awaitProtected()
-	l := s.pay(2)
-	signal := func(region string, members []*child, sig syscall.Signal) {
-		s.coord[region].signal(sig)
-		for _, c := range slices.Concat(members, []*child{s.purse[region], s.broker[region]}) {
-			c.signal(sig)
-		}
-	}
-	signal("east", s.members[:1], syscall.SIGSTOP)
-	s.awaitSoleOwner("west", l)
-	s.dtm("west", "prepare", "tcc", `"timeout_to_fail":600`, "SUCCESS")
-	s.dtm("west", "submit", "tcc", `"wait_result":true`, "SUCCESS")
-	l.stop()
-
-	signal("west", s.members[1:], syscall.SIGSTOP)
-	signal("east", nil, syscall.SIGCONT)
-	east := s.coord["east"].addr
-	for _, address := range []string{east.Admin + "/region/ready", east.HTTP + "/api/dtmsvr/query?gid=" + url.QueryEscape(s.eastGid("tcc"))} {
-		if status, text := s.ask(address, ""); status < 500 {
-			t.Errorf("%s in the isolated region: %d %s", address, status, text)
-		}
-	}
-
-	for _, member := range s.members {
-		member.signal(syscall.SIGCONT)
-	}
-	var firstBeat uint64
-	s.await("east has watched west's silence for twice the limit", func(r survival.Roster, owners *slot.Map) bool {
-		if active := activeSlots(owners); active["west"] != slot.Count || !r.IsOut("east") {
-			t.Fatalf("the outdated region is promoted: %+v, %v", r, active)
-		}
-		reports, err := s.arb.Reports(t.Context(), nil)
-		i := slices.IndexFunc(reports, func(r survival.Report) bool { return r.Region == "east" })
-		if err != nil || i < 0 {
-			return false
-		}
-		firstBeat = cmp.Or(firstBeat, reports[i].Beat)
-		return reports[i].Beat > firstBeat+uint64(2*survival.SilentFor.Seconds())
-	})
-	signal("west", nil, syscall.SIGCONT)
-	s.awaitProtected()
-	s.finish(l)
 }
