@@ -51,3 +51,12 @@ func (s *State) WithLost(lost *State) *State {
 	}
 	return &merged
 }
+
+// OtherVersionOf returns this commit's branch with the id of a failed region's branch, or nil if it has none that may differ.
+func (s *State) OtherVersionOf(lost *Branch) *Branch {
+	i := s.branch(lost.ID)
+	if i < 0 || s.Mode != ModeTCC || !s.Phase.Commit() || s.reconstructed() || s.AsDecided(i).postsLike(lost) {
+		return nil
+	}
+	return &s.Branches[i]
+}

@@ -2,9 +2,11 @@ package place
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"log/slog"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"testing"
 	"time"
@@ -14,6 +16,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
 	"github.com/lockstep-tx/lockstep/region/failover/recovery"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
@@ -120,6 +123,45 @@ func TestASupersededCommitIsListedWhereNobodyCanInspectIt(t *testing.T) {
 		theirs := &record.Tx{State: txn.State{Phase: phase, Branches: []txn.Branch{{ID: "02", Confirm: "http://shop/confirm", Cancel: "http://shop/cancel"}}}}
 		if err := p.endSuperseded(t.Context(), engine.Move{}, theirs, &txn.State{}); err != nil || got != want {
 			t.Errorf("a record that is %s: got %q; error: %v", phase, got, err)
+		}
+	}
+}
+
+func TestAnAlteredBranchIsListedIfItsOriginalStaysPostedAtHome(t *testing.T) {
+	database := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if err := json.NewEncoder(w).Encode(protocol.CommitAnswer{Differing: []string{"altered"}}); err != nil {
+			t.Error(err)
+		}
+	}))
+	t.Cleanup(database.Close)
+	arb, _ := arbitertest.Start(t)
+	wallet := registry.Participant{Name: "wallet", Endpoints: map[string]string{"east": database.URL, "west": database.URL + "/west"}, Can: &registry.Capabilities{Apply: true, Movable: true}}
+	if err := errors.Join(arb.Init(t.Context(), []string{"east", "west"}, time.Now(), func(int) string { return "east" }), registry.Set(t.Context(), arb, wallet)); err != nil {
+		t.Fatal(err)
+	}
+	p, err := New(t.Context(), Config{Self: "east", Arbiter: arb, HTTP: http.DefaultClient})
+	if err != nil {
+		t.Fatal(err)
+	}
+	go p.registry.Run(t.Context())
+	for p.registry.Table() == nil {
+		time.Sleep(10 * time.Millisecond)
+	}
+	for _, c := range []struct {
+		id   txn.BranchID
+		home string
+		want bool
+	}{{"altered", "east", true}, {"altered", "west", false}, {"equivalent", "east", false}} {
+		var owners slot.Map
+		owners[slot.Of("ann")].Region = c.home
+		p.owners.Store(&owners)
+		isListed := false
+		p.cfg.ListPartlyPosted = func(context.Context, txn.Gid, error) error { isListed = true; return nil }
+		commit := func(payload string) *txn.State {
+			return &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: []txn.Branch{{ID: c.id, Confirm: "lockstep://wallet/earn/confirm", Account: "ann", Payload: []byte(payload)}}}
+		}
+		if err := p.listAlteredAtHome(t.Context(), commit("1"), commit("2")); err != nil || isListed != c.want {
+			t.Errorf("%+v: listed: %t; error: %v", c, isListed, err)
 		}
 	}
 }

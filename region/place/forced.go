@@ -257,6 +257,9 @@ func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) erro
 	case err != nil:
 		return err
 	}
+	if err := p.listAlteredAtHome(ctx, &tx.State, &rep.State); err != nil {
+		return p.worked(m, tx, err)
+	}
 	switch here := &rep.State; {
 	case !here.Phase.Decided() || !knowsMore(&tx.State, here):
 		return p.worked(m, tx, nil)

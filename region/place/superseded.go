@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // endSuperseded cancels the branches that only a failed region's record has; see txn.State.Supersedes.
@@ -36,6 +39,53 @@ func (p *Place) endSuperseded(ctx context.Context, m engine.Move, theirs *record
 		doubts = p.cfg.ListPartlyPosted(ctx, theirs.State.Gid, doubts)
 	}
 	return errors.Join(doubts, p.cfg.Cancel(ctx, m, rest))
+}
+
+// listAlteredAtHome lists a commit that has reused the id of a branch which is posted at an account that has stayed in this region.
+// A recovery replaces such a posting only in a replica.
+func (p *Place) listAlteredAtHome(ctx context.Context, theirs, here *txn.State) (doubts error) {
+	for i := range theirs.Branches {
+		lost := &theirs.Branches[i]
+		own := here.OtherVersionOf(lost)
+		if own == nil || lost.Message || !theirs.Phase.Commit() {
+			continue
+		}
+		if differs, err := p.isPostedOtherwise(ctx, theirs.Gid, lost, own); err != nil {
+			return fmt.Errorf("compare branch %s with its posting: %w", lost.ID, err)
+		} else if differs {
+			doubts = errors.Join(doubts, fmt.Errorf("its client has repeated it with another branch %s, and the original stays posted at its home in %s", lost.ID, p.cfg.Self))
+		}
+	}
+	if doubts != nil && p.cfg.ListPartlyPosted != nil {
+		return p.cfg.ListPartlyPosted(ctx, theirs.Gid, doubts)
+	}
+	return doubts
+}
+
+// isPostedOtherwise reports whether the home of a lost branch is in this region, and has posted it with another effect than own.
+func (p *Place) isPostedOtherwise(ctx context.Context, gid txn.Gid, lost, own *txn.Branch) (bool, error) {
+	table, owners := p.registry.Table(), p.owners.Load()
+	if table == nil || owners == nil {
+		return false, errUnknown
+	}
+	slotOf := func(b *txn.Branch) int {
+		return table.AccountSlot(b.Confirm, b.Account, b.Payload, slot.Of(string(gid)))
+	}
+	part, _ := table.Split(lost.Confirm)
+	if part == nil || part.EffectivePlacement() != registry.Replicated || owners[slotOf(lost)].Region != p.cfg.Self {
+		return false, nil
+	}
+	other, path := table.Split(own.Confirm)
+	if other == nil || other.Name != part.Name || part.DatabaseOf(slotOf(own)).Name != part.DatabaseOf(slotOf(lost)).Name {
+		return p.mayBePostedAtHome(ctx, gid, lost)
+	}
+	query := protocol.CommitQuery{Gid: string(gid), Repeat: true, Branches: []protocol.QueriedBranch{{ID: string(own.ID), Path: path, Payload: own.Payload, Slot: slotOf(own)}}}
+	var answer protocol.CommitAnswer
+	err := protocol.Client{HTTP: p.cfg.HTTP, Endpoint: part.DatabaseOf(slotOf(lost)).Endpoints[p.cfg.Self]}.Post(ctx, protocol.Confirmable, query, &answer)
+	if protocol.HasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented) { // An older participant cannot compare.
+		return p.mayBePostedAtHome(ctx, gid, lost)
+	}
+	return slices.Contains(answer.Differing, string(lost.ID)), err
 }
 
 func (p *Place) mayBePostedAtHome(ctx context.Context, gid txn.Gid, b *txn.Branch) (bool, error) {

@@ -25,6 +25,8 @@ type replicatedFixture struct {
 	holds    map[string]protocol.HoldReport
 	isOlder  bool
 	requests int
+	// posted has the ids of the branches that a failed region has posted.
+	posted []string
 }
 
 func newReplicatedFixture(t *testing.T) *replicatedFixture {
@@ -62,7 +64,7 @@ func (f *replicatedFixture) serve(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusNotFound)
 	default:
 		var query protocol.CommitQuery
-		var reports protocol.CommitAnswer
+		reports := protocol.CommitAnswer{Posted: f.posted, AnyPosted: len(f.posted) > 0}
 		err = json.NewDecoder(r.Body).Decode(&query)
 		for _, b := range query.Branches {
 			report, isKnown := f.holds[b.ID]

@@ -30,6 +30,8 @@ type home struct {
 	query    protocol.CommitQuery
 	answer   protocol.CommitAnswer
 	err      error
+	// isOptional means that a comparison goes on without its answer.
+	isOptional bool
 }
 
 // checkCommit returns an unconfirmableError, or another error if it cannot tell yet. See txn.BalancedLabel for isBalanced.

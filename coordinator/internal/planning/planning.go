@@ -49,11 +49,13 @@ type Planner struct {
 	// SkipCommitChecks checks nothing but the URLs of planned branches. AllowNoTry admits an Execute's branch without a try.
 	SkipCommitChecks, AllowNoTry bool
 	// WaitForLostBranches decides no client's commit in a recovering slot, unless it conserves a quantity by itself.
+	// It also makes every commit there wait for the databases of a failed region that still owns slots.
 	WaitForLostBranches bool
 
 	mergers sync.Map // endpoint to *batching.Merger
 	warned  sync.Map // the names of participants that cannot compare holds
 	fenced  sync.Map // endpoint to the *slot.Map whose recovering slots are fenced there
+	silent  sync.Map // endpoint in a failed region to the time.Time of its last timeout
 	shared  singleflight.Group
 
 	warnedOfLostBranches sync.Once

@@ -2,6 +2,8 @@ package planning
 
 import (
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -74,6 +76,27 @@ func TestAPostedBranchCannotMoveToAnotherDatabase(t *testing.T) {
 		}
 		if err := found.alteration(&txn.State{Branches: []txn.Branch{{ID: "01"}}}); (err == nil) != sharesBarrier {
 			t.Errorf("with a shared barrier %t: %v", sharesBarrier, err)
+		}
+	}
+}
+
+func TestAFailedRegionThatStillHasHomesIsAsked(t *testing.T) {
+	for _, c := range []struct{ isDown, waits, passes bool }{{}, {isDown: true, passes: true}, {isDown: true, waits: true}} {
+		f, failed := newReplicatedFixture(t), newReplicatedFixture(t)
+		failed.posted = []string{"02"}
+		east := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if c.isDown {
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return
+			}
+			failed.serve(w, r)
+		}))
+		t.Cleanup(east.Close)
+		f.planner.Participants().Named("r").Endpoints["east"] = east.URL
+		f.owners[slot.Of("g")].Lost, f.owners[slot.Of("stayed")].Region, f.planner.WaitForLostBranches = 1, "east", c.waits
+		f.store(branchAt("01", "lockstep://r/earn"))
+		if err := f.planner.checkRecoveringCommit(t.Context(), &f.state, true); (err == nil) != c.passes {
+			t.Errorf("%+v: %v", c, err)
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/protocol"
@@ -21,6 +22,12 @@ import (
 //  1. Each replicated database of a surviving region is fenced before it is asked. The failed region posts nothing there later.
 //  2. The repeat commits only if all of them have answered, and it has every branch that they have posted.
 //  3. The failed region's record is posted only as txn.State.WithLost allows.
+//
+// A failed region that still owns slots has homes too. If it is silent, the repeat commits without its answer, unless
+// Planner.WaitForLostBranches is set. Its hand-back then lists a posting that contradicts the commit.
+
+// silencePause is how long a failed region's database is left out after a timeout, so that it does not slow every commit.
+const silencePause = 5 * time.Second
 
 // comparison has the answers of all those databases.
 type comparison []*home
@@ -35,13 +42,17 @@ func (p *Planner) compareWithPosted(ctx context.Context, s *txn.State) (comparis
 	databases := survivingDatabases(table, owners, s)
 	var all sync.WaitGroup
 	for _, h := range databases {
+		h.isOptional = h.isOptional && !p.WaitForLostBranches
 		all.Go(func() {
-			if h.err = p.fence(ctx, h, owners); h.err == nil {
-				h.answer, h.err = p.askHome(ctx, h)
+			if h.isOptional {
+				h.err = p.askBriefly(ctx, h, owners)
+			} else {
+				h.err = p.askFenced(ctx, h, owners)
 			}
 		})
 	}
 	all.Wait()
+	databases = slices.DeleteFunc(databases, func(h *home) bool { return h.isOptional && h.err != nil && ctx.Err() == nil })
 	for _, h := range databases {
 		if h.err != nil {
 			return nil, unplannedError{fmt.Errorf("%s in %s must say what a failed region has posted under this gid: %w", h.participant.Name, h.region, h.err)}
@@ -50,9 +61,33 @@ func (p *Planner) compareWithPosted(ctx context.Context, s *txn.State) (comparis
 	return databases, nil
 }
 
+func (p *Planner) askFenced(ctx context.Context, h *home, owners *slot.Map) (err error) {
+	if err = p.fence(ctx, h, owners); err == nil {
+		h.answer, err = p.askHome(ctx, h)
+	}
+	return err
+}
+
+// askBriefly is askFenced for a database that may be down.
+func (p *Planner) askBriefly(ctx context.Context, h *home, owners *slot.Map) error {
+	if at, wasSilent := p.silent.Load(h.endpoint); wasSilent && time.Since(at.(time.Time)) < silencePause {
+		return context.DeadlineExceeded
+	}
+	brief, cancel := context.WithTimeout(ctx, otherDatabasesPatience)
+	defer cancel()
+	err := p.askFenced(brief, h, owners)
+	if err != nil && ctx.Err() == nil {
+		p.Log.Debug("could not ask a failed region for its postings", "gid", h.query.Gid, "participant", h.participant.Name, "region", h.region, "err", err)
+		if brief.Err() != nil {
+			p.silent.Store(h.endpoint, time.Now())
+		}
+	}
+	return err
+}
+
 // survivingDatabases gives each one the branches whose accounts it has, as their home or as a replica.
 func survivingDatabases(table *registry.Table, owners *slot.Map, s *txn.State) (databases comparison) {
-	isAsked := survivingRegions(table, owners, s)
+	mustAnswer := survivingRegions(table, owners, s)
 	for _, participant := range table.Replicated() {
 		for _, database := range participant.Databases() {
 			asked := home{participant: participant, query: protocol.CommitQuery{Gid: string(s.Gid), Branches: []protocol.QueriedBranch{}, Repeat: true}}
@@ -63,7 +98,8 @@ func survivingDatabases(table *registry.Table, owners *slot.Map, s *txn.State) (
 				}
 			}
 			for _, region := range slices.Sorted(maps.Keys(database.Endpoints)) {
-				if isAsked[region] {
+				if mustAnswer[region] || hasHomes(owners, region) {
+					asked.isOptional = !mustAnswer[region]
 					asked.region, asked.endpoint = region, database.Endpoints[region]
 					databases = append(databases, new(asked))
 				}
@@ -74,7 +110,6 @@ func survivingDatabases(table *registry.Table, owners *slot.Map, s *txn.State) (
 }
 
 // survivingRegions leaves out a failed region that still owns some slots, unless the transaction needs it anyway. It may be down.
-// If its homes have posted a superseded branch, its hand-back lists that for manual review.
 func survivingRegions(table *registry.Table, owners *slot.Map, s *txn.State) map[string]bool {
 	regions, failed := map[string]bool{owners[slot.Of(string(s.Gid))].Region: true}, owners.Unrecovered()
 	for n := range owners {
@@ -110,9 +145,16 @@ func (p *Planner) fence(ctx context.Context, h *home, owners *slot.Map) error {
 			fences = append(fences, map[string]any{"slot": n, "epoch": owners[n].Epoch})
 		}
 	}
-	_, err, _ := p.shared.Do(fmt.Sprintf("fence %p %s", owners, h.endpoint), func() (any, error) {
+	raised := p.shared.DoChan(fmt.Sprintf("fence %p %s", owners, h.endpoint), func() (any, error) {
 		return nil, protocol.Client{HTTP: p.HTTP, Endpoint: h.endpoint}.Post(context.WithoutCancel(ctx), protocol.Fence, fences, nil)
 	})
+	var err error
+	select {
+	case result := <-raised:
+		err = result.Err
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
 	if err != nil && !isUnserved(err) { // Without that route, the operator must fence the region.
 		return fmt.Errorf("raise its fences: %w", err)
 	}
