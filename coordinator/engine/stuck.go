@@ -14,6 +14,8 @@ const (
 	stuckAfter = 30 * time.Second
 	// stuckListedMax bounds StuckSummary.Oldest.
 	stuckListedMax = 20
+	// StuckInDoubt is the StuckTransaction.Phase of a repeat that waits for the record of a lost commit.
+	StuckInDoubt = "in-doubt"
 )
 
 // StuckTransaction is a transaction that does not end by itself, or has not for some time.
@@ -62,16 +64,16 @@ func oldestStuck(all []StuckTransaction) []StuckTransaction {
 	return all[:min(len(all), stuckListedMax)]
 }
 
-// add counts a transaction. One in doubt has its own report.
+// add counts a transaction. One in doubt has its own report, unless it is a repeat that keeps the gid of a posted branch.
 func (s *StuckSummary) add(tx *txn.State, nowMillis int64) {
-	if tx.Phase == txn.PhaseNone || tx.Phase.Finished() || tx.InDoubt {
+	if tx.Phase == txn.PhaseNone || tx.Phase.Finished() || tx.InDoubt && (!tx.IsProven() || !tx.AbortWithheld()) {
 		return
 	}
 	unsettled := isUnsettled(tx)
 	if unsettled {
 		s.noteUnsettled(tx.DecidedAt)
 	}
-	if isOverdue := unsettled && nowMillis-tx.DecidedAt >= stuckAfter.Milliseconds(); !isOverdue && !tx.Stopped && tx.MaxFails() < StuckFails {
+	if isOverdue := unsettled && nowMillis-tx.DecidedAt >= stuckAfter.Milliseconds(); !isOverdue && !tx.InDoubt && !tx.Stopped && tx.MaxFails() < StuckFails {
 		return
 	}
 	s.Count++
@@ -95,6 +97,10 @@ func isUnsettled(tx *txn.State) bool {
 
 func describeStuck(tx *txn.State) StuckTransaction {
 	out := StuckTransaction{Gid: string(tx.Gid), Phase: tx.Phase.String(), Stopped: tx.Stopped, BegunMillis: tx.BegunAt, HalfPosted: tx.Phase.Commit() && isUnsettled(tx)}
+	if tx.InDoubt {
+		out.Phase = StuckInDoubt
+		return out
+	}
 	consider := func(branch txn.BranchID, op string, call *txn.OpState) {
 		if call.Status == txn.OpPending && (out.Op == "" || call.Fails > out.Fails) {
 			out.Branch, out.Op, out.Fails, out.Error = string(branch), op, call.Fails, call.LastError

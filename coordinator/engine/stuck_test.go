@@ -58,3 +58,13 @@ func TestTheOldestStuckTransactionsOfAllCoordinatorsAreListed(t *testing.T) {
 		t.Errorf("got %+v", all)
 	}
 }
+
+func TestARepeatThatKeepsThePostedGidIsStuck(t *testing.T) {
+	for label, want := range map[string]int{"true": 1, "": 0} {
+		var summary StuckSummary
+		summary.add(&txn.State{Phase: txn.PhasePrepared, InDoubt: true, Reason: "timeout", Labels: map[string]string{txn.ProvenLabel: label}}, 0)
+		if summary.Count != want {
+			t.Errorf("proven %q: %+v", label, summary)
+		}
+	}
+}

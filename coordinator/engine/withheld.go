@@ -7,6 +7,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file keeps the transactions whose abort waits for a failed region's recovery; see txn.State.AbortWithheld.
@@ -110,4 +111,24 @@ func (r *Runner) Withheld(ctx context.Context) (map[txn.Gid][]txn.Branch, error)
 		return nil, err
 	}
 	return out, nil
+}
+
+// NoteAltered records that another request was committed under the gid of a withheld abort. The end of the recovery then
+// does not release that abort, which would hide the other request's postings.
+func (r *Runner) NoteAltered(ctx context.Context, gid txn.Gid) error {
+	var unready error
+	err := r.Ask(ctx, func(c *Core, at int64) {
+		hs := c.slots[slot.Of(string(gid))]
+		if hs == nil || !hs.ready || hs.still {
+			unready = ErrUnavailable
+			return
+		}
+		if e := hs.txs[gid]; e != nil && e.tx.State.Mode == txn.ModeTCC && e.tx.State.AbortWithheld() {
+			c.step(at, e, txn.Resolve{At: at, Epoch: hs.epoch, Reason: e.tx.State.Reason, OnlyProof: true}, nil)
+		}
+	})
+	if err != nil {
+		return err
+	}
+	return unready
 }

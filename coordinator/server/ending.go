@@ -69,6 +69,7 @@ func (s *Server) end(ctx context.Context, gid txn.Gid, request ending.Request) (
 			return ending.Result{}, errors.New("this coordinator has not read the arbiter yet; repeat the request")
 		}
 		ender.Runner.HTTP, ender.AwaitReplicated = r.http, r.takeover.AwaitEndEverywhere
+		ender.IsAlteredRepeat = s.planner.IsAlteredRepeat
 		ender.RequireUpgraded = func(ctx context.Context) error { return r.takeover.RequireRoute(ctx, ending.Path) }
 	}
 	return ender.End(ctx, gid, request)

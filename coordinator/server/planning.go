@@ -13,6 +13,6 @@ func (s *Server) newPlanner() *planning.Planner {
 	return &planning.Planner{
 		Region: s.cfg.Region, Owners: p.Owners, Participants: p.Registry().Table, HTTP: s.regions.http, Log: s.log,
 		IsReplicated: s.invoker.IsReplicated, SkipCommitChecks: s.cfg.SkipCommitChecks, AllowNoTry: s.cfg.MissingTry == "allow",
-		WaitForLostBranches: s.cfg.WaitForLostBranches, ConfirmOwners: p.ConfirmOwners,
+		WaitForLostBranches: s.cfg.WaitForLostBranches, ConfirmOwners: p.ConfirmOwners, ListPartlyPosted: s.regions.takeover.ListPartlyPosted,
 	}
 }

@@ -89,6 +89,8 @@ type Resolve struct {
 	Reason string
 	// ByOperator means that the decision is an operator's, and that no evidence proves it. An abort then gets OperatorLabel.
 	ByOperator bool
+	// OnlyProof decides nothing, and gives a transaction in doubt ProvenLabel. It is never sent to another process.
+	OnlyProof bool
 }
 
 // Stop is an operator's stop: nothing is called any more until a Retry. A decision that stands, stands.

@@ -450,6 +450,9 @@ func (w *work) resolve(e Resolve) error {
 		return nil
 	case !w.s.InDoubt:
 		return w.s.refuse(CodePhase, "it is %s and not in doubt: there is nothing to resolve", w.s.Phase)
+	case e.OnlyProof:
+		w.awaitRecord()
+		return nil
 	case !e.Commit && e.ByOperator && w.s.IsProven() && !w.isUnbalanced():
 		return w.s.refuse(CodePhase, "a participant has confirmed one of its branches, so it cannot be aborted; wait for the failed region, or commit it")
 	case e.Commit && e.ByOperator && w.isUnbalanced():

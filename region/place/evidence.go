@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/coordinator/clock"
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -18,20 +21,51 @@ import (
 // inspectAtOnce is the most branches that share one timeout.
 const inspectAtOnce = 500
 
+const compareAtOnce = 8
+
 // ProveCommits commits each transaction with a withheld abort if a surviving participant has confirmed one of its branches.
-// FindDoubts misses these, because they have no open try. It runs until ctx ends.
-func (p *Place) ProveCommits(ctx context.Context, runner *engine.Runner) {
-	inspected := map[protocol.BranchKey]bool{}
+// FindDoubts misses these, because they have no open try. It also marks the altered repeats, and runs until ctx ends.
+func (p *Place) ProveCommits(ctx context.Context, runner *engine.Runner, isAltered func(context.Context, *txn.State) (bool, error)) {
+	inspected, compared := map[protocol.BranchKey]bool{}, map[txn.Gid]bool{}
 	for {
 		select {
 		case <-time.After(clock.UntilTick(time.Second)):
 		case <-ctx.Done():
 			return
 		}
-		if err := p.proveCommits(ctx, runner, inspected); err != nil && ctx.Err() == nil {
+		if err := errors.Join(p.proveCommits(ctx, runner, inspected), markAltered(ctx, runner, isAltered, compared)); err != nil && ctx.Err() == nil {
 			p.cfg.Log.Warn("could not check all transactions in doubt for confirmed branches; retrying", "err", err)
 		}
 	}
+}
+
+// markAltered compares each withheld abort once. An inspection of its own branches misses an original that has other ids.
+func markAltered(ctx context.Context, runner *engine.Runner, isAltered func(context.Context, *txn.State) (bool, error), compared map[txn.Gid]bool) error {
+	withheld, err := runner.Withheld(ctx)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(compared, func(gid txn.Gid, _ bool) bool { _, isWithheld := withheld[gid]; return !isWithheld })
+	maps.DeleteFunc(withheld, func(gid txn.Gid, _ []txn.Branch) bool { return compared[gid] })
+	var mu sync.Mutex
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(compareAtOnce)
+	for gid, branches := range withheld {
+		group.Go(func() error {
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			differs, err := isAltered(ctx, &txn.State{Gid: gid, Mode: txn.ModeTCC, Branches: branches})
+			if differs {
+				err = runner.NoteAltered(ctx, gid)
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			compared[gid] = err == nil
+			return err
+		})
+	}
+	return group.Wait()
 }
 
 // proveCommits inspects each branch once: the failed region is fenced and confirms nothing more.

@@ -3,12 +3,19 @@ package control
 import (
 	"context"
 	"fmt"
+	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
@@ -127,7 +134,7 @@ func (s Recovery) replayAtSurvivors(ctx context.Context, a Actor, req AbandonReq
 	if r.progress == nil {
 		r.progress = func(string) {}
 	}
-	return slices.Concat(r.unreplayed(ctx, plan), r.undecided(ctx, plan), r.divergent(ctx, plan))
+	return slices.Concat(r.unreplayed(ctx, plan), r.undecided(ctx, plan), r.displaced(ctx, plan), r.divergent(ctx, plan))
 }
 
 func (r *RecoveryRun) unreplayed(ctx context.Context, plan *Abandoned) (cases []string) {
@@ -154,7 +161,7 @@ func (r *RecoveryRun) unreplayed(ctx context.Context, plan *Abandoned) (cases []
 	return cases
 }
 
-// undecided leaves out withheld aborts: no region has posted any of their branches, and the end of the policy releases them.
+// undecided leaves out withheld aborts: the end of the policy releases them, and displaced lists those whose gid has a posting.
 func (r *RecoveryRun) undecided(ctx context.Context, plan *Abandoned) (cases []string) {
 	for _, region := range r.present(r.s.File.Names()) {
 		doubts, err := r.list(ctx, region, url.Values{"status": {"in-doubt"}})
@@ -168,6 +175,82 @@ func (r *RecoveryRun) undecided(ctx context.Context, plan *Abandoned) (cases []s
 		}
 	}
 	return cases
+}
+
+// displaced lists the lost commits whose gids are taken by repeats that have not committed. No scan reports them as lost,
+// because they seem to have a record.
+func (r *RecoveryRun) displaced(ctx context.Context, plan *Abandoned) (cases []string) {
+	const unknown = "repeats may hide transactions that are only partly posted"
+	participants, err := r.s.Participants(ctx)
+	if err != nil {
+		return []string{unknown + because(err)}
+	}
+	gids, err := r.possibleRepeats(ctx, plan)
+	if err != nil {
+		return []string{unknown + because(err)}
+	}
+	cases = make([]string, len(gids))
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(settleAtOnce)
+	for i, gid := range gids {
+		group.Go(func() error {
+			if isPosted, err := r.hasPosting(ctx, participants, gid); err != nil || !isPosted {
+				return err
+			}
+			tx, err := r.transaction(ctx, gid) // It may have committed since it was listed.
+			if err == nil && tx.Decided() != "commit" {
+				cases[i] = text.Escape(gid) + " may be only partly posted, and a repeat that has not committed has its gid (docs/runbooks/in-doubt.md)"
+			}
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		cases = append(cases, unknown+because(err))
+	}
+	return slices.DeleteFunc(cases, func(description string) bool { return description == "" })
+}
+
+// possibleRepeats leaves out the transactions that undecided lists.
+func (r *RecoveryRun) possibleRepeats(ctx context.Context, plan *Abandoned) ([]string, error) {
+	gids := map[string]bool{}
+	for _, region := range r.present(r.s.File.Names()) {
+		for _, query := range []url.Values{{"status": {"prepared", "running", "aborting"}}, {"status": {"in-doubt"}}, {"label": {txn.ProvenLabel + "=true"}}} {
+			all, err := r.list(ctx, region, query)
+			if err != nil {
+				return nil, fmt.Errorf("list the transactions in %s: %w", region, err)
+			}
+			for _, tx := range all {
+				if plan.covers(tx.Gid) && tx.Mode == txn.ModeTCC.String() && tx.Decided() != "commit" && (tx.Status != "in-doubt" || abortWithheld(tx)) {
+					gids[tx.Gid] = true
+				}
+			}
+		}
+	}
+	return slices.Sorted(maps.Keys(gids)), nil
+}
+
+// hasPosting reports whether a surviving replicated database has posted any branch of a gid. An older participant cannot say.
+func (r *RecoveryRun) hasPosting(ctx context.Context, participants []registry.Participant, gid string) (bool, error) {
+	ctx, cancel := r.s.within(ctx)
+	defer cancel()
+	query := protocol.CommitQuery{Gid: gid, Branches: []protocol.QueriedBranch{}, Repeat: true}
+	for _, p := range participants {
+		if p.EffectivePlacement() != registry.Replicated {
+			continue
+		}
+		for _, database := range p.Databases() {
+			for _, region := range r.present(slices.Collect(maps.Keys(database.Endpoints))) {
+				var answer protocol.CommitAnswer
+				err := r.s.participantAt(database.Endpoints[region]).Post(ctx, protocol.Confirmable, query, &answer)
+				if err != nil && !protocol.HasStatus(err, http.StatusNotFound, http.StatusMethodNotAllowed, http.StatusNotImplemented) {
+					return false, fmt.Errorf("ask %s in %s: %w", database.Name, region, err)
+				} else if answer.AnyPosted {
+					return true, nil
+				}
+			}
+		}
+	}
+	return false, nil
 }
 
 // divergent lists the commits that a survivor has from beyond the seals.

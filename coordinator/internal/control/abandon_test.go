@@ -1,14 +1,21 @@
 package control
 
 import (
+	"encoding/json"
+	"errors"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/arbiter/arbitertest"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/topology"
 )
 
@@ -22,5 +29,39 @@ func TestASurvivorThatDoesNotListItsDivergencesIsAnOpenCase(t *testing.T) {
 	got := strings.Join(r.divergent(t.Context(), &Abandoned{}), "\n")
 	if !strings.Contains(got, "unknown: west did not") || strings.Contains(got, "unknown: east") {
 		t.Errorf("want a case for west only:\n%s", got)
+	}
+}
+
+func TestAWithheldAbortWhoseGidHasAPostingIsAnOpenCase(t *testing.T) {
+	t.Parallel()
+	withheld := func(gid string) admin.Transaction {
+		return admin.Transaction{Gid: gid, Mode: "tcc", Status: "in-doubt", Phase: "running", Reason: "timeout"}
+	}
+	west := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var answer any = withheld(r.URL.Query().Get("gid"))
+		var err error
+		switch r.URL.Path {
+		case "/v1/transactions":
+			answer = admin.List{Transactions: []admin.Transaction{withheld("altered"), withheld("new")}}
+		case protocol.Confirmable:
+			var query protocol.CommitQuery
+			err = json.NewDecoder(r.Body).Decode(&query)
+			answer = protocol.CommitAnswer{AnyPosted: query.Gid == "altered"}
+		}
+		if err := errors.Join(err, json.NewEncoder(w).Encode(answer)); err != nil {
+			t.Error(err)
+		}
+	}))
+	t.Cleanup(west.Close)
+	a, _ := arbitertest.Start(t)
+	wallet := registry.Participant{Name: "wallet", Endpoints: map[string]string{"east": west.URL + "/east", "west": west.URL}, Can: &registry.Capabilities{Apply: true, Movable: true}}
+	if err := errors.Join(a.Init(t.Context(), []string{"east", "west"}, time.Now(), func(int) string { return "west" }), registry.Set(t.Context(), a, wallet)); err != nil {
+		t.Fatal(err)
+	}
+	file := &topology.File{Regions: map[string]topology.Region{"west": {Admin: []string{west.URL}}}}
+	r := &RecoveryRun{s: (&Service{File: file, Arbiter: a, Regions: adminclient.New(file, nil, "", 0), Timeout: time.Minute}).Recovery(), absent: []string{"east"}}
+	got := r.displaced(t.Context(), &Abandoned{changes: []arbiter.Change{{Slot: slot.Of("altered")}, {Slot: slot.Of("new")}}})
+	if len(got) != 1 || !strings.HasPrefix(got[0], "altered may be only partly posted") {
+		t.Errorf("got %q", got)
 	}
 }

@@ -18,6 +18,8 @@ func (l *issueList) addStuck(r *Region) {
 		impact, action := health.Impact{Runbook: stuckRunbook}, Action{Kind: ShowTransaction, Region: r.Region, ID: tx.Gid}
 		if tx.HalfPosted {
 			impact.Effect, action.Kind = "It is committed, and its other branches may be posted.", EndTransaction
+		} else if tx.Phase == engine.StuckInDoubt {
+			impact.Effect, impact.Runbook = "A failed region has committed its gid, and that request may be only partly posted.", "runbooks/in-doubt.md"
 		}
 		l.addImpact(rankStuck, impact, action, "%s", describeStuck(r.Region, tx))
 	}

@@ -93,6 +93,8 @@ type Ender struct {
 	RequireUpgraded func(context.Context) error
 	// AwaitReplicated waits until every region's journal has a transaction's end.
 	AwaitReplicated func(context.Context, txn.Gid) error
+	// IsAlteredRepeat is planning.Planner.IsAlteredRepeat. It is nil without regions.
+	IsAlteredRepeat func(context.Context, *txn.State) (bool, error)
 }
 
 // run is one request.

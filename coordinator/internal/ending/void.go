@@ -9,6 +9,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file voids the missing call. A branch is never both posted and compensated, because:
@@ -39,9 +40,24 @@ func (r *run) recordsOf(i int) []posting.Record {
 	return r.locate(&r.state, b, r.intendedConfirm(&b, b.Confirm))
 }
 
+// offsetsOriginal reports whether the compensation is for a lost commit whose gid an aborted repeat has taken.
+// It fails while the failed region may still return that commit, which would then be both completed and compensated.
+func (r *run) offsetsOriginal(ctx context.Context) (bool, error) {
+	if r.Compensation == nil || r.IsAlteredRepeat == nil || r.state.Mode != txn.ModeTCC || r.state.Phase.Commit() {
+		return false, nil
+	}
+	isAltered, err := r.IsAlteredRepeat(ctx, &r.state)
+	if isAltered && r.Deployment.Owners[slot.Of(string(r.state.Gid))].MayLackCommits() {
+		return false, r.refuse(txn.CodePhase, "a failed region may still return the request that it has committed under this gid, so nothing was compensated; recover or abandon that region first")
+	}
+	return isAltered, err
+}
+
 func (r *run) void(ctx context.Context, chosen []int) error {
 	void := append(r.voided(), chosen...)
-	if len(void) == 0 {
+	if offsets, err := r.offsetsOriginal(ctx); err != nil {
+		return err
+	} else if len(void) == 0 && !offsets {
 		return r.refuse(txn.CodePhase, "it has no pending call, and no void one; use --post to read it back")
 	}
 	for _, i := range chosen {

@@ -46,6 +46,8 @@ type Planner struct {
 	IsReplicated func(ctx context.Context, endpoint string) (bool, error)
 	// ConfirmOwners is place.Place.ConfirmOwners. It may be nil.
 	ConfirmOwners func(ctx context.Context, owners *slot.Map, slots ...int) error
+	// ListPartlyPosted stores a finding for manual review. It may be nil.
+	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
 	// SkipCommitChecks checks nothing but the URLs of planned branches. AllowNoTry admits an Execute's branch without a try.
 	SkipCommitChecks, AllowNoTry bool
 	// WaitForLostBranches decides no client's commit in a recovering slot, unless it conserves a quantity by itself.
@@ -129,6 +131,9 @@ func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engi
 	markUnsent(table, s.spec.Branches)
 	if s.hasUnregistered {
 		s.next = p.explainingWaits(next)
+	}
+	if !s.clientTries && s.spec.Mode == txn.ModeTCC && p.checksCommits(table) && p.Owners()[s.slot()].MayLackCommits() {
+		s.next = p.refusingAltered(s.next)
 	}
 	if len(s.branches) == 0 {
 		return s.next(ctx, req)

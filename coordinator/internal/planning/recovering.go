@@ -3,6 +3,7 @@ package planning
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -11,7 +12,45 @@ import (
 
 // This file applies the comparison of repeats.go to each way in which a transaction can commit after a failover.
 
-// GuardTries returns an invoker that compares an Execute while its tries are in flight, so it adds no round trip.
+// refusingAltered returns next, except that it stores no Execute that contradicts a posting. That would keep the gid from the original.
+// It permits nothing: GuardTries still stands before the decision.
+func (p *Planner) refusingAltered(next Do) Do {
+	return func(ctx context.Context, req engine.Request) (engine.Reply, error) {
+		execute, isExecute := req.Event.(txn.Execute)
+		if !isExecute {
+			return next(ctx, req)
+		}
+		repeat := &txn.State{Gid: req.Gid, Mode: txn.ModeTCC, Branches: execute.Spec.Branches}
+		found, err := p.compareWithPosted(ctx, repeat)
+		if err != nil {
+			p.Log.Debug("could not compare a request before it is stored; its tries wait for the comparison", "gid", req.Gid, "err", err)
+			return next(ctx, req)
+		}
+		cause := found.contradiction(repeat)
+		if cause == nil {
+			return next(ctx, req)
+		}
+		switch stored, err := next(ctx, read(req)); {
+		case err != nil && !hasCode(err, txn.CodeNotFound):
+			return engine.Reply{}, err
+		case stored.State.Phase != txn.PhaseNone:
+			return next(ctx, req)
+		}
+		return engine.Reply{}, &txn.Error{Code: txn.CodeInDoubt, Gid: req.Gid,
+			Text: fmt.Sprintf("it is in doubt: a failed region has committed another request under this gid (%v). This one was not stored; send the original", cause)}
+	}
+}
+
+// IsAlteredRepeat reports whether postings show that another request was committed under a transaction's gid.
+func (p *Planner) IsAlteredRepeat(ctx context.Context, s *txn.State) (bool, error) {
+	if p.SkipCommitChecks || isRebuilt(s) {
+		return false, nil
+	}
+	found, err := p.compareWithPosted(ctx, s)
+	return found.contradiction(s) != nil, err
+}
+
+// GuardTries returns an invoker that compares an Execute while its tries are in flight.
 func (p *Planner) GuardTries(next engine.Invoker) engine.Invoker {
 	if p.Participants == nil || p.SkipCommitChecks {
 		return next
@@ -84,9 +123,16 @@ func (p *Planner) resolve(ctx context.Context, req engine.Request, decision txn.
 		// A confirmed branch forbids an abort on an operator's word. But the check proves that this is not the request that was committed.
 		decision.ByOperator = false
 		req.Event = decision
-		return next(ctx, req)
+		reply, err = next(ctx, req)
 	}
-	return reply, err
+	if err != nil || reply.State.Labels[txn.ProvenLabel] == "" || p.ListPartlyPosted == nil {
+		return reply, err
+	}
+	cause := errors.New("an altered repeat was aborted, and the original's postings remain; if its record is gone, offset them with lockstep tx end --void --compensation")
+	if err := p.ListPartlyPosted(ctx, req.Gid, cause); err != nil {
+		return reply, unplannedError{fmt.Errorf("it is aborted, but the original's postings are not listed; repeat the command: %w", err)}
+	}
+	return reply, nil
 }
 
 // CheckResolve fails if a transaction in doubt must not commit, on an operator's word or on the evidence of a confirmed branch.

@@ -1,6 +1,7 @@
 package planning
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -98,5 +99,40 @@ func TestAFailedRegionThatStillHasHomesIsAsked(t *testing.T) {
 		if err := f.planner.checkRecoveringCommit(t.Context(), &f.state, true); (err == nil) != c.passes {
 			t.Errorf("%+v: %v", c, err)
 		}
+	}
+}
+
+func TestAnAlteredExecuteLeavesTheGidToTheOriginal(t *testing.T) {
+	f := newReplicatedFixture(t)
+	send := func(id string) error {
+		b := branchAt(id, "lockstep://r/earn")
+		b.Try = "lockstep://r/earn/try"
+		return f.send(txn.Execute{At: 1, Epoch: 1, Spec: txn.Spec{Mode: txn.ModeTCC, Digest: id, Branches: []txn.Branch{b}}})
+	}
+	if err := send("01"); err != nil || f.requests != 0 {
+		t.Fatalf("without a failover, it made %d requests; error: %v", f.requests, err)
+	}
+	f.state, f.posted, f.owners[slot.Of("g")].Lost = txn.State{Gid: "g"}, []string{"01"}, 1
+	if err := send("03"); !hasCode(err, txn.CodeInDoubt) {
+		t.Errorf("the altered request got %v", err)
+	}
+	if err := send("01"); err != nil {
+		t.Errorf("the original got %v", err)
+	}
+}
+
+func TestTheAbortOfAnAlteredRepeatListsTheOriginal(t *testing.T) {
+	f, isListed := newReplicatedFixture(t), false
+	f.planner.ListPartlyPosted = func(context.Context, txn.Gid, error) error { isListed = true; return nil }
+	f.store(branchAt("03", "lockstep://r/earn"))
+	f.posted, f.state.InDoubt, f.state.Reason = []string{"01"}, true, "timeout"
+	if isAltered, err := f.planner.IsAlteredRepeat(t.Context(), &f.state); err != nil || !isAltered {
+		t.Fatalf("altered: %t; error: %v", isAltered, err)
+	}
+	if _, err := f.do(t.Context(), engine.Request{Event: txn.Resolve{Reason: "timeout", OnlyProof: true}}); err != nil || !f.state.IsProven() {
+		t.Fatalf("it is %s and not proven; error: %v", f.state.Phase, err)
+	}
+	if err := f.send(txn.Resolve{Reason: "ticket", ByOperator: true}); err != nil || !isListed {
+		t.Errorf("listed: %t; error: %v", isListed, err)
 	}
 }

@@ -193,6 +193,14 @@ func (c comparison) provesCommit() bool {
 	return slices.ContainsFunc(c, func(h *home) bool { return h.answer.AnyPosted })
 }
 
+// contradiction says why the transaction cannot be the request that was committed. It is nil if nothing is posted.
+func (c comparison) contradiction(s *txn.State) error {
+	if !c.provesCommit() {
+		return nil
+	}
+	return cmp.Or(c.alteration(s), c.defect(s))
+}
+
 // defect says why the transaction could not be posted as a whole, even if it needed no holds.
 func (c comparison) defect(s *txn.State) (invalid error) {
 	branches := slices.Clone(s.Branches)

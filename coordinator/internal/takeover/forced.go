@@ -404,7 +404,7 @@ func (s *Service) Post(ctx context.Context, tx *record.Tx) error {
 	settler, dep := s.Settler(), s.Place.Deployment()
 	whole, err := settler.Merge(ctx, &owner.State, &tx.State)
 	if errors.Is(err, settlement.ErrManual) {
-		return cmp.Or(s.listPartlyPosted(ctx, tx.State.Gid, err), fmt.Errorf("%w; %w", err, errListed))
+		return cmp.Or(s.ListPartlyPosted(ctx, tx.State.Gid, err), fmt.Errorf("%w; %w", err, errListed))
 	} else if err != nil {
 		return err
 	}

@@ -15,7 +15,7 @@ func TestAPartlyPostedCommitIsListedOnceForReview(t *testing.T) {
 	a, _ := arbitertest.Start(t)
 	s := &Service{Dependencies: Dependencies{Region: "east", Arbiter: a, Log: slog.New(slog.DiscardHandler)}}
 	for range 2 {
-		if err := s.listPartlyPosted(t.Context(), "g", errors.New("branch b: its try was refused")); err != nil {
+		if err := s.ListPartlyPosted(t.Context(), "g", errors.New("branch b: its try was refused")); err != nil {
 			t.Fatal(err)
 		}
 	}

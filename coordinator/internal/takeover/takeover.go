@@ -75,7 +75,7 @@ func (s *Service) WithCallbacks(c place.Config) place.Config {
 	c.Arrivals, c.Reached, c.CaughtUp, c.Unapplied = s.arrivals, s.reached, s.CaughtUp, s.unappliedIn
 	c.Cut, c.Noted, c.Decided, c.Ended, c.Close = s.cut, s.noted, s.DecidedPastSeal, s.endedAbroad, s.closeDivergences
 	c.Post, c.Cancel, c.End = s.completeCommit, s.cancelFrom, s.endTry
-	c.CheckEvidence, c.ListPartlyPosted = s.checkEvidence, s.listPartlyPosted
+	c.CheckEvidence, c.ListPartlyPosted = s.checkEvidence, s.ListPartlyPosted
 	return c
 }
 
@@ -114,7 +114,7 @@ func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
 	}
 	manual, err := s.Settler().ConfirmUnknown(ctx, &tx.State)
 	if err == nil && len(manual) > 0 {
-		err = s.listPartlyPosted(ctx, tx.State.Gid, errors.Join(manual...))
+		err = s.ListPartlyPosted(ctx, tx.State.Gid, errors.Join(manual...))
 	}
 	if err != nil {
 		return err
@@ -122,8 +122,8 @@ func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
 	return s.Settler().DeliverMessages(ctx, &tx.State)
 }
 
-// listPartlyPosted stores a finding that needs manual review. The failed region's record is handed back only after that.
-func (s *Service) listPartlyPosted(ctx context.Context, gid txn.Gid, cause error) error {
+// ListPartlyPosted stores a finding that needs manual review. The failed region's record is handed back only after that.
+func (s *Service) ListPartlyPosted(ctx context.Context, gid txn.Gid, cause error) error {
 	s.Log.Error("a committed transaction may be partly posted; see docs/runbooks/divergence.md", "gid", gid, "err", cause)
 	f := reconcile.Finding{Class: reconcile.NeverTried, Region: s.Region, Gid: string(gid), Slot: slot.Of(string(gid)),
 		Text: "it was committed without the failed region's record, and may be partly posted; correct its accounts by hand and accept this finding: " + cause.Error()}

@@ -1,0 +1,36 @@
+package ending
+
+import (
+	"context"
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+func TestADisplacedCommitIsCompensatedOnlyAfterItsRecordIsGivenUp(t *testing.T) {
+	for _, c := range []struct {
+		isAltered bool
+		lost      slot.Epoch
+		want      bool
+	}{{true, 0, true}, {true, 1, false}, {false, 0, false}} {
+		var owners slot.Map
+		owners[slot.Of("g")].Lost = c.lost
+		stored := map[txn.Gid]txn.State{"g": {Mode: txn.ModeTCC, Phase: txn.PhaseAborted}}
+		ender := Ender{
+			Engine: func(_ context.Context, req engine.Request) (engine.Reply, error) {
+				return engine.Reply{State: stored[req.Gid]}, nil
+			},
+			Deployment:      &posting.Deployment{Owners: &owners},
+			CheckURL:        func(string) error { return nil },
+			RequireUpgraded: func(context.Context) error { return nil },
+			IsAlteredRepeat: func(context.Context, *txn.State) (bool, error) { return c.isAltered, nil },
+		}
+		result, err := ender.End(t.Context(), "g", Request{Action: Void, Compensation: []Branch{{ID: "refund"}}, DryRun: true})
+		if (err == nil) != c.want || (len(result.Steps) == 1) != c.want {
+			t.Errorf("%+v: %v; error: %v", c, result.Steps, err)
+		}
+	}
+}
