@@ -313,6 +313,7 @@ func (s *Server) build(ctx context.Context) error {
 		s.admin.CheckCommit = func(ctx context.Context, gid txn.Gid) error {
 			return s.planner.CheckResolve(ctx, gid, true, s.runner.Do)
 		}
+		s.admin.Cover = s.planner.Cover
 		s.admin.Late = s.regions.takeover
 		s.admin.Engine = s.regions.floors.Wrap(scoped)
 	}

@@ -17,16 +17,20 @@ func (s *Server) previewResolve(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	decision := r.URL.Query().Get("decision")
-	if decision != "commit" && decision != "abort" {
+	if decision != "commit" && decision != "abort" && decision != CommitIfHeld {
 		writeError(w, http.StatusBadRequest, &Error{Code: "invalid", Text: "decision: must be commit or abort", Next: "lockstep tx resolve --help"})
 		return
 	}
-	rep, err := s.resolvable(r.Context(), txn.Gid(gid), decision == "commit")
+	rep, err := s.resolvable(r.Context(), txn.Gid(gid), decision != "abort")
+	view := ViewOf(&rep, true)
+	if err == nil {
+		view.Warnings, err = s.cover(r.Context(), txn.Gid(gid), decision, true)
+	}
 	if err != nil {
 		refused(w, gid, err)
 		return
 	}
-	write(w, http.StatusOK, ViewOf(&rep, true))
+	write(w, http.StatusOK, view)
 }
 
 func (s *Server) resolvable(ctx context.Context, gid txn.Gid, commit bool) (engine.Reply, error) {

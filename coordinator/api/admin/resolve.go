@@ -20,6 +20,10 @@ type Late interface {
 	Post(ctx context.Context, tx *record.Tx) error
 }
 
+// CommitIfHeld is the decision that commits only if every branch is held or posted.
+// It is not a parameter of its own, because an older coordinator would ignore that and commit.
+const CommitIfHeld = "commit-if-held"
+
 // reasonBytesMax bounds a reason.
 const reasonBytesMax = 500
 
@@ -41,13 +45,24 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 	case reason == "" || len(reason) > reasonBytesMax:
 		bad("reason", "give a reason of 1 to 500 bytes")
 		return
-	case word != "commit" && word != "abort":
+	case word != "commit" && word != "abort" && word != CommitIfHeld:
 		bad("decision", "it is neither commit nor abort")
 		return
 	}
 	isEvidence := word == "commit" && q.Get("evidence") == "true" // A recovery has found a confirmed branch. No operator vouches for the others.
-	rep, err := s.resolved(r.Context(), txn.Gid(gid), txn.Resolve{Commit: word == "commit", Reason: "operator: " + reason, ByOperator: !isEvidence})
+	var rep engine.Reply
+	var gaps []string
+	var err error
+	if !isEvidence {
+		gaps, err = s.cover(r.Context(), txn.Gid(gid), word, false)
+	}
+	if err == nil {
+		rep, err = s.resolved(r.Context(), txn.Gid(gid), txn.Resolve{Commit: word != "abort", Reason: "operator: " + reason, ByOperator: !isEvidence})
+	}
 	on := []any{"gid", gid, "decision", word, "reason", reason}
+	if len(gaps) > 0 {
+		on = append(on, "warnings", strings.Join(gaps, "; "))
+	}
 	if errors.Is(err, errUnposted) {
 		AuditOf(r.Context(), s.Log, "resolve", nil, append(on, "waits", err)...)
 		writeError(w, http.StatusServiceUnavailable, &Error{Code: "unavailable", Text: err.Error(), Next: "lockstep region divergence --context FILE"})
@@ -58,7 +73,32 @@ func (s *Server) resolve(w http.ResponseWriter, r *http.Request) {
 		refused(w, gid, err)
 		return
 	}
-	write(w, http.StatusOK, ViewOf(&rep, true))
+	view := ViewOf(&rep, true)
+	view.Warnings = gaps
+	write(w, http.StatusOK, view)
+}
+
+// cover recreates the holds for an operator's commit, and returns the warnings. A plain commit goes on without a hold,
+// because a client may have seen a commit whose money was spent again after the failover.
+func (s *Server) cover(ctx context.Context, gid txn.Gid, decision string, isDryRun bool) ([]string, error) {
+	if decision == "abort" || s.Cover == nil && decision != CommitIfHeld {
+		return nil, nil
+	}
+	rep, err := s.resolvable(ctx, gid, true)
+	if rep.State.Phase.Decided() { // The decision is not the operator's any more. The caller gives the answer for that.
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	gaps := []string{"its holds cannot be checked without regions"}
+	if s.Cover != nil {
+		gaps, err = s.Cover(ctx, &rep.State, isDryRun)
+	}
+	if err == nil && len(gaps) > 0 && decision == CommitIfHeld {
+		return nil, &txn.Error{Code: txn.CodePhase, Gid: gid, Phase: rep.State.Phase,
+			Text: strings.Join(gaps, "; ") + ". It stays in doubt; remove the cause and repeat the command, or leave out --require-holds"}
+	}
+	return gaps, err
 }
 
 func (s *Server) resolved(ctx context.Context, gid txn.Gid, decision txn.Resolve) (engine.Reply, error) {

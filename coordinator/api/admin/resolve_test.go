@@ -147,3 +147,15 @@ func TestARecoverysEvidenceIsNoOperatorsDecision(t *testing.T) {
 		}
 	}
 }
+
+func TestACommitWithoutAHoldWarnsOrIsRefused(t *testing.T) {
+	for decision, want := range map[string]bool{"commit": true, "commit-if-held": false} {
+		f := &fake{rep: engine.Reply{State: txn.State{Gid: "g1", Mode: txn.ModeTCC, Phase: txn.PhasePrepared, InDoubt: true}}}
+		s, w := serverOf(f), httptest.NewRecorder()
+		s.Cover = func(context.Context, *txn.State, bool) ([]string, error) { return []string{"no hold"}, nil }
+		s.Handler().ServeHTTP(w, httptest.NewRequest("POST", "/v1/transaction/resolve?gid=g1&reason=T-1&decision="+decision, nil))
+		if _, isResolved := f.asks[len(f.asks)-1].Event.(txn.Resolve); isResolved != want || !strings.Contains(w.Body.String(), "no hold") {
+			t.Errorf("%s: resolved: %t; answer: %s", decision, isResolved, w.Body)
+		}
+	}
+}

@@ -38,6 +38,8 @@ type Server struct {
 	Late Late
 	// CheckCommit gives a dry run the refusal that Engine would give an operator's commit. It may be nil.
 	CheckCommit func(ctx context.Context, gid txn.Gid) error
+	// Cover is planning.Planner.Cover. It may be nil.
+	Cover func(ctx context.Context, s *txn.State, isDryRun bool) (gaps []string, _ error)
 	// Advance moves the debug clock and gives the gids that became due; nil without --debug-clock.
 	Advance func(ctx context.Context, by time.Duration) ([]txn.Gid, error)
 	// Foreign reports whether another region owns slot n. If it is nil, every slot is this region's.

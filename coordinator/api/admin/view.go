@@ -43,6 +43,8 @@ type Transaction struct {
 	Region   string            `json:"region,omitempty"`
 	Labels   map[string]string `json:"labels,omitempty"`
 	Accounts []Account         `json:"accounts,omitempty"`
+	// Warnings name the holds that an operator's commit lacks, or could not check. Only the answer to that request has them.
+	Warnings []string `json:"warnings,omitempty"`
 }
 
 // Decided is commit or abort; "" before either.

@@ -15,6 +15,8 @@ type txResolveCmd struct {
 	Abort  bool     `help:"Abort the transactions." xor:"decision" required:""`
 	Reason string   `help:"Reason for the audit log, such as a ticket." required:"" placeholder:"TEXT"`
 	DryRun bool     `help:"Check that each transaction can take this decision, and change nothing."`
+
+	RequireHolds bool `help:"With --commit: refuse a transaction if a hold cannot be recreated or checked. The default is to warn and commit, which can overdraw an account."`
 }
 
 // Run resolves the transactions. It shows a single one in full, and otherwise one line for each.
@@ -50,10 +52,24 @@ func (c *txResolveCmd) decision() string {
 
 func (c *txResolveCmd) resolve(e *env, gid string) (*admin.Transaction, error) {
 	t, q := &admin.Transaction{}, url.Values{"gid": {gid}, "decision": {c.decision()}, "reason": {c.Reason}}
-	if c.DryRun {
-		return t, c.get(e, "/v1/transaction/resolvable", q, t)
+	if c.Commit && c.RequireHolds {
+		q.Set("decision", admin.CommitIfHeld)
 	}
-	return t, c.post(e, "/v1/transaction/resolve", q, nil, t)
+	var err error
+	if c.DryRun {
+		err = c.get(e, "/v1/transaction/resolvable", q, t)
+	} else {
+		err = c.post(e, "/v1/transaction/resolve", q, nil, t)
+	}
+	if err != nil || c.printer(e).json {
+		return t, err
+	}
+	for _, warning := range t.Warnings {
+		if _, err := fmt.Fprintln(e.err, "warning:", shown(gid+": "+warning)); err != nil {
+			return t, err
+		}
+	}
+	return t, nil
 }
 
 func (c *txResolveCmd) report(e *env, t *admin.Transaction) error {

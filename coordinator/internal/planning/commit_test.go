@@ -60,6 +60,11 @@ func (f *replicatedFixture) serve(w http.ResponseWriter, r *http.Request) {
 		}
 		answer = found
 	case r.URL.Path == protocol.Fence:
+	case r.URL.Path == "/spend/hold":
+		w.WriteHeader(http.StatusConflict)
+		answer = "insufficient funds"
+	case r.URL.Path == "/earn/hold":
+		f.holds[r.URL.Query().Get("branch_id")] = held("")
 	case f.isOlder:
 		w.WriteHeader(http.StatusNotFound)
 	default:

@@ -5,9 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/protocol"
+	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file applies the comparison of repeats.go to each way in which a transaction can commit after a failover.
@@ -136,7 +141,7 @@ func (p *Planner) resolve(ctx context.Context, req engine.Request, decision txn.
 }
 
 // CheckResolve fails if a transaction in doubt must not commit, on an operator's word or on the evidence of a confirmed branch.
-// It requires no holds, because the failover may have lost them. A rebuilt transaction has no payloads that could be checked.
+// It leaves the holds to Cover. A rebuilt transaction has no payloads that could be checked.
 func (p *Planner) CheckResolve(ctx context.Context, gid txn.Gid, byOperator bool, next Do) error {
 	table, err := p.awaitTable(ctx)
 	if err != nil || !p.checksCommits(table) {
@@ -169,6 +174,66 @@ func (p *Planner) CheckResolve(ctx context.Context, gid txn.Gid, byOperator bool
 		refusal.Code = txn.CodePhase
 	}
 	return refusal
+}
+
+// Cover recreates the missing holds of a transaction in doubt before an operator commits it. It describes each branch
+// that is not known to be held or posted afterwards. A dry run only reads.
+//
+// The holds belong to stored branches, so either decision ends them. The barrier refuses one that arrives after its cancel.
+func (p *Planner) Cover(ctx context.Context, s *txn.State, isDryRun bool) (gaps []string, _ error) {
+	table, err := p.awaitTable(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case isRebuilt(s):
+		return []string{"it was rebuilt from its surviving holds and has no payloads, so Lockstep could not check that it balances, " +
+			"that it has all of its branches, or that the missing ones have funds"}, nil
+	case s.Mode != txn.ModeTCC || !p.checksCommits(table):
+		return []string{"its holds were not checked, because that needs a TCC transaction, replicated participants and commit checks"}, nil
+	}
+	for i := range s.Branches {
+		if at, _ := queried(table, s, i); at == nil && !s.Branches[i].Message && s.Branches[i].One.Status != txn.OpDone {
+			gaps = append(gaps, fmt.Sprintf("the hold of branch %q was not checked, because its participant is not replicated", string(s.Branches[i].ID)))
+		}
+	}
+	homes := homesOf(table, p.Owners(), s)
+	p.askHomes(ctx, homes)
+	var failures map[int]error
+	if !isDryRun {
+		failures = p.recreateHolds(ctx, table, s, homes)
+		p.askHomes(ctx, homes) // A home also acknowledges a hold that it has with another payload.
+	}
+	return slices.Concat(gaps, uncovered(homes, failures)), nil
+}
+
+// recreateHolds returns the result of each call by the index of its branch.
+func (p *Planner) recreateHolds(ctx context.Context, table *registry.Table, s *txn.State, homes []*home) map[int]error {
+	failures := map[int]error{}
+	for _, h := range homes {
+		for n, i := range h.branches {
+			if h.err != nil || h.answer.Branches[n].Verdict != protocol.HoldMissing {
+				continue
+			}
+			if hold, hasAddress := posting.Replica(table, s, &s.Branches[i], slot.Of(string(s.Gid)), h.region); hasAddress {
+				hold.Goal = posting.Held
+				failures[i] = posting.Runner{HTTP: p.HTTP}.Send(ctx, hold, posting.Repair)
+			}
+		}
+	}
+	return failures
+}
+
+func uncovered(homes []*home, failures map[int]error) (gaps []string) {
+	for _, h := range homes {
+		for n, b := range h.query.Branches {
+			if h.err != nil {
+				gaps = append(gaps, fmt.Sprintf("the hold of branch %q could not be checked at %s in %s: %v", b.ID, h.participant.Name, h.region, h.err))
+			} else if report := h.answer.Branches[n]; report.Verdict != protocol.HoldMatches && report.Verdict != protocol.HoldPosted {
+				gaps = append(gaps, fmt.Sprintf("branch %q has no hold, so a commit may overdraw its account: %v", b.ID, cmp.Or(failures[h.branches[n]], errors.New(report.Detail))))
+			}
+		}
+	}
+	return gaps
 }
 
 // CheckCompletion fails unless a repeat can supply the branches of a commit that was rebuilt from its participants.

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -134,5 +135,20 @@ func TestTheAbortOfAnAlteredRepeatListsTheOriginal(t *testing.T) {
 	}
 	if err := f.send(txn.Resolve{Reason: "ticket", ByOperator: true}); err != nil || !isListed {
 		t.Errorf("listed: %t; error: %v", isListed, err)
+	}
+}
+
+func TestCoverRecreatesHoldsAndNamesTheRest(t *testing.T) {
+	f := newReplicatedFixture(t)
+	f.store(branchAt("debit", "lockstep://r/spend"), branchAt("credit", "lockstep://r/earn"))
+	if gaps, err := f.planner.Cover(t.Context(), &f.state, true); err != nil || len(gaps) != 2 || len(f.holds) != 0 {
+		t.Errorf("a dry run: %q; error: %v", gaps, err)
+	}
+	if gaps, err := f.planner.Cover(t.Context(), &f.state, false); err != nil || len(gaps) != 1 || !strings.Contains(gaps[0], `"debit"`) || !strings.Contains(gaps[0], "insufficient funds") {
+		t.Errorf("got %q; error: %v", gaps, err)
+	}
+	f.store(txn.Branch{ID: "debit", Confirm: "lockstep://r" + txn.SettlePath})
+	if gaps, err := f.planner.Cover(t.Context(), &f.state, false); err != nil || len(gaps) != 1 || !strings.Contains(gaps[0], "no payloads") {
+		t.Errorf("a rebuilt transaction: %q; error: %v", gaps, err)
 	}
 }
