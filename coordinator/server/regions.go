@@ -227,7 +227,8 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.FindDoubts(ctx); return nil })
 	g.Go(func() error { s.regions.place.ReleaseStrays(ctx, s.runner.LocalSlots(), s.runner.Do); return nil })
-	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner, s.planner.IsAlteredRepeat); return nil })
+	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner); return nil })
+	g.Go(func() error { s.regions.place.MarkAltered(ctx, s.runner, s.planner.IsAlteredRepeat); return nil })
 	g.Go(func() error { s.regions.place.AbortUnbegun(ctx, s.runner); return nil })
 }
 

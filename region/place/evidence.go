@@ -24,16 +24,26 @@ const inspectAtOnce = 500
 const compareAtOnce = 8
 
 // ProveCommits commits each transaction with a withheld abort if a surviving participant has confirmed one of its branches.
-// FindDoubts misses these, because they have no open try. It also marks the altered repeats, and runs until ctx ends.
-func (p *Place) ProveCommits(ctx context.Context, runner *engine.Runner, isAltered func(context.Context, *txn.State) (bool, error)) {
-	inspected, compared := map[protocol.BranchKey]bool{}, map[txn.Gid]bool{}
+// FindDoubts misses these, because they have no open try. It runs until ctx ends.
+func (p *Place) ProveCommits(ctx context.Context, runner *engine.Runner) {
+	inspected := map[protocol.BranchKey]bool{}
+	p.watchWithheld(ctx, func() error { return p.proveCommits(ctx, runner, inspected) })
+}
+
+// MarkAltered marks each withheld abort whose gid was committed with another request. It runs until ctx ends.
+func (p *Place) MarkAltered(ctx context.Context, runner *engine.Runner, isAltered func(context.Context, *txn.State) (bool, error)) {
+	compared := map[txn.Gid]bool{}
+	p.watchWithheld(ctx, func() error { return markAltered(ctx, runner, isAltered, compared) })
+}
+
+func (p *Place) watchWithheld(ctx context.Context, check func() error) {
 	for {
 		select {
 		case <-time.After(clock.UntilTick(time.Second)):
 		case <-ctx.Done():
 			return
 		}
-		if err := errors.Join(p.proveCommits(ctx, runner, inspected), markAltered(ctx, runner, isAltered, compared)); err != nil && ctx.Err() == nil {
+		if err := check(); err != nil && ctx.Err() == nil {
 			p.cfg.Log.Warn("could not check all transactions in doubt for confirmed branches; retrying", "err", err)
 		}
 	}
