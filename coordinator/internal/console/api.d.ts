@@ -88,6 +88,7 @@ interface AdminTransaction {
   region?: string;
   labels?: Record<string, string> | null;
   accounts?: Array<AdminAccount> | null;
+  warnings?: Array<string> | null;
 }
 
 interface AdminclientCoordinator {
