@@ -57,6 +57,9 @@ type puller struct {
 	// gatherUntil is when the events that gather has taken are applied. It is zero if there are none.
 	gatherUntil time.Time
 	unsure      time.Time // when it was last said that the arbiter does not answer
+	// backlogEnd is the partition's end at the first read, or at the last interruption. It is valid if hasRead.
+	backlogEnd int64
+	hasRead    bool
 }
 
 // lane is one slot's chain on its way.
@@ -70,6 +73,8 @@ type lane struct {
 	again   time.Time               // when to ask for it again
 	waits   time.Time               // until when a seal is waited for before the next look
 	fails   int
+	// backlog is the last event that an earlier puller may have received. The journal may have lost it since, so it is not new.
+	backlog uint64
 }
 
 // pull runs a puller while the partition is this process's.
@@ -202,6 +207,9 @@ func (p *puller) missed(ctx context.Context, err error) {
 // took looks at how reading went.
 func (p *puller) took(c *eventlog.Chunk) {
 	name := p.o.peer.Name
+	if !p.hasRead || c.Notice != "" {
+		p.backlogEnd, p.hasRead = max(c.High, c.Next), true
+	}
 	if c.Notice != "" {
 		p.s.m.odd.WithLabelValues(name, string(c.Notice)).Inc()
 		p.s.log.Warn("another region's event stream was interrupted; fetching the missing events from it", "origin", name,
@@ -226,6 +234,9 @@ func (p *puller) take(messages []eventlog.Message) {
 		m := &messages[i]
 		switch {
 		case m.Event != nil:
+			if m.Offset < p.backlogEnd {
+				p.noteBacklog(m.Event)
+			}
 			p.add(m.Event)
 		case m.Beat != nil:
 			p.o.learn(m.Beat.Heads, &m.Beat.Live)
@@ -246,6 +257,11 @@ func (p *puller) take(messages []eventlog.Message) {
 			p.offsetDue = time.Time{}
 		}
 	}
+}
+
+func (p *puller) noteBacklog(e *record.Event) {
+	l := p.lane(e.Slot)
+	l.backlog = max(l.backlog, e.Head.Seq)
 }
 
 // add holds an event until its turn; where there is no room, it is asked for later.
@@ -372,7 +388,7 @@ func (p *puller) apply(ctx context.Context, b journal.Batch) (progress bool, err
 					break
 				}
 				first, hasApplied := res.FirstApplied[m.Slot]
-				e.IsNew = hasApplied && seq >= first
+				e.IsNew = hasApplied && seq >= first && seq > l.backlog
 				durable = append(durable, e)
 			}
 			l.applied, l.gap, l.again, l.fails = m.Head.Seq, time.Time{}, time.Time{}, 0
@@ -465,6 +481,7 @@ func (p *puller) fillAll(ctx context.Context) error {
 	p.s.m.filled.WithLabelValues(p.o.peer.Name).Add(float64(len(got)))
 	p.s.log.Info("events missing in Kafka were taken from a region's journal", "origin", p.o.peer.Name, "partition", p.part, "events", len(got))
 	for _, e := range got {
+		p.noteBacklog(&e)
 		if l := p.lane(e.Slot); e.Slot%p.s.cfg.Partitions == p.part && e.Head.Seq > l.applied && !l.has(e.Head.Seq) {
 			l.events[e.Head.Seq] = e
 			p.held++
