@@ -19,11 +19,17 @@ import (
 //     At the home, the tries and confirms of the second run have Lockstep-Rerun.
 //  4. Only one coordinator of a region sends a first delivery; see record.Event.IsNew.
 //  5. An apply without a label proves nothing, and is always checked.
+//  6. A confirm's first attempt has no mark, and may arrive after its retry. A retry or a repair therefore raises Revision to its
+//     label plus retryLead. A client's hold is checked if Revision is that far above its confirm's label.
 //
 // The record is checksummed and is read anyway, and every release preserves its Revision.
 
 // maxLabel leaves Revision room to rise, whatever time a call names.
 const maxLabel = 1 << 52
+
+// retryLead keeps a second label in Revision, because older releases cannot read a compact record with another field.
+// Any value is safe. A lower one checks more slow confirms, and a higher one checks more first deliveries after a retry.
+const retryLead = int64(10 * time.Minute / time.Millisecond)
 
 // origin says where a posting comes from.
 type origin struct {
@@ -31,12 +37,18 @@ type origin struct {
 	BegunBy int64 `json:"begun_by,omitempty"`
 	// isFirstDelivery means that replication sends it, and has not done so before.
 	isFirstDelivery bool
+	// isRetry means that a confirm's first attempt may still arrive. A takeover needs no such mark, because its epoch stops that attempt.
+	isRetry bool
 	// mayRepeat means that the account's state may include the posting, although no entry says so.
 	mayRepeat bool
 }
 
 func originOf(call *barrier.Call) origin {
-	return origin{BegunBy: call.BegunMillis, isFirstDelivery: call.Apply && !call.Resent && !call.Repair && !call.Restore}
+	return origin{
+		BegunBy:         call.BegunMillis,
+		isFirstDelivery: call.Apply && !isMarkedAsRepeat(call),
+		isRetry:         call.Rerun || call.Repair,
+	}
 }
 
 // label returns a value that is at least the label of a posting, whether it is stored or arrives.
@@ -63,7 +75,8 @@ func (b *batch) markRepeats(calls []wholebatch.Call, wanted []entry) {
 		if stored, found := b.entries[e.key()]; !found {
 			wanted[i].mayRepeat = mayRepeatWithoutEntry(call.Call)
 		} else if stored.State == pending && !stored.damaged && call.Op == barrier.OpConfirm {
-			wanted[i].mayRepeat = mayRepeatHeld(call.Call, stored, isOvertaken)
+			mayFollowRetry := stored.ByClient && e.BegunBy > 0 && e.label()+retryLead <= a.Revision
+			wanted[i].mayRepeat = mayFollowRetry || mayRepeatHeld(call.Call, stored, isOvertaken)
 		}
 	}
 }
@@ -89,10 +102,12 @@ func (a *account) mark(label int64) { a.Revision = max(a.Revision, label) }
 
 // notePosting follows the addition of an entry to Posted.
 func (a *account) notePosting(e entry) {
-	if !e.isFirstDelivery {
+	if e.isRetry {
+		a.mark(e.label() + retryLead)
+	} else if !e.isFirstDelivery {
 		a.mark(e.label())
 	}
-	if e.isFirstDelivery || e.BegunBy > 0 {
+	if e.BegunBy > 0 {
 		a.labelled += e.fingerprint()
 	}
 }
@@ -105,6 +120,6 @@ func (a *account) markEntries(ctx context.Context) error {
 // noteUnlabelled precedes the write of a record. An older release sends no labels, so the present time stands in for them.
 func (a *account) noteUnlabelled() {
 	if a.Posted != a.stored.Posted+a.labelled {
-		a.mark(time.Now().Add(clockMargin).UnixMilli())
+		a.mark(time.Now().Add(clockMargin).UnixMilli() + retryLead)
 	}
 }

@@ -114,7 +114,7 @@ func TestOnlyACallThatMayBeARepeatWaitsForTheHistory(t *testing.T) {
 
 			s.start()
 			s.accounts.SetReadLimits(0, 0, 1000)
-			want(applyBegunAt("younger", "", begunMillis+1000), http.StatusOK)
+			want(applyBegunAt("younger", "", time.Now().Add(time.Hour).UnixMilli()), http.StatusOK)
 			want(applyBegunAt("overtaken", "", begunMillis), http.StatusTooEarly)
 		})
 	}

@@ -135,3 +135,39 @@ func TestAnOlderCoordinatorDoesNotPostAClientsRepeatedTry(t *testing.T) {
 		}
 	})
 }
+
+func TestALateFirstAttemptDoesNotPostAClientsRepeatedTry(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		retry := calling("confirm", func(c *barrier.Call) { begunLater(c); c.Rerun = true })
+		finish := func(x *exploration) error {
+			r := x.record("g", 100, posting.Posted)
+			r.Apply = ""
+			return x.send(r, posting.Finish)
+		}
+		for i, overtake := range []step{retry, sending(posting.Overrule), finish} {
+			x := &exploration{site: east, user: fmt.Sprintf("{%s}case%d", tagOf(annSlot), i), home: true, stored: "held", ahead: time.Hour}
+			x.prepare()
+			must(t, overtake(x))
+			x.lose("g", true, true)
+			must(t, calling("try", byClient)(x))
+			must(t, calling("confirm", begunLater)(x))
+			if x.balance() != withPosting {
+				t.Errorf("case %d: the account has %+v", i, x.balance())
+			}
+		}
+	})
+}
+
+func TestAFirstDeliveryRecognizesAnOlderReleasesApply(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, _, west *site) {
+		x := &exploration{site: west, user: "{" + tagOf(annSlot) + "}bob"}
+		x.prepare()
+		x.ahead = time.Since(time.UnixMilli(begunMillis)) + 30*time.Second // The earlier postings have lower labels.
+		must(t, calling("apply", byOlderRelease)(x))
+		x.lose("g", true, true)
+		must(t, sending(posting.Replicate)(x))
+		if x.balance() != withPosting {
+			t.Errorf("the account has %+v", x.balance())
+		}
+	})
+}

@@ -90,6 +90,9 @@ func headerOf(c *engine.Call) http.Header {
 	if mark := c.RepairMark(); mark != "" {
 		header.Set("Lockstep-Repair", mark)
 	}
+	if c.Rerun {
+		header.Set(protocol.RerunHeader, "true")
+	}
 	if begun := c.BegunMark(); begun != "" {
 		header.Set(protocol.BegunHeader, begun)
 	}

@@ -196,6 +196,7 @@ func (r *Record) common(purpose Purpose, op txn.Op, address string) *engine.Call
 func (r *Record) call(purpose Purpose, op txn.Op, address string) *engine.Call {
 	c := r.common(purpose, op, address)
 	c.Epoch, c.AccountSlot, c.AccountEpoch = r.Epoch, r.Slot, r.Epoch
+	c.Rerun = purpose == Finish && op == txn.OpConfirm // A coordinator may have sent this confirm too.
 	if r.AccountEpoch != 0 {
 		c.AccountSlot, c.AccountEpoch = r.AccountSlot, r.AccountEpoch
 	}
