@@ -51,8 +51,8 @@ type batch struct {
 	deferWrites, isAlone bool
 	// compactedUntil is a time before which every compacted transaction began, unless its account is closed; see loadCompaction.
 	compactedUntil int64
-	// lostGroups has the rows that lostGroupID names, or is nil if they were not read.
-	lostGroups tallies
+	// groups has the tallies of lockstep_outcome, or is nil if they were not read.
+	groups tallies
 	// sets are taken from the store's cache. losses has their answers by fingerprint, and entriesRead counts the entries read for them.
 	sets        map[string]*postingSet
 	losses      map[int64]loss

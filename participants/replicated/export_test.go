@@ -2,7 +2,10 @@ package replicated
 
 import (
 	"context"
+	"database/sql"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // SetReadLimits lets a few postings make an account large; see readLimits.
@@ -19,4 +22,16 @@ func (a *Accounts[S]) ForgetSet(id string, slack time.Duration) {
 func (a *Accounts[S]) ScanOutcomes(ctx context.Context) (int, error) {
 	faults, err := a.store.Faults(ctx)
 	return len(faults), err
+}
+
+// FoldPostings compacts all postings of an account.
+func (a *Accounts[S]) FoldPostings(ctx context.Context, id string) error {
+	return a.store.barrier.Fenced(ctx, nil, nil, func(ctx context.Context, tx *sql.Tx) error {
+		return a.store.update(ctx, tx, id, func(locked *account) error { return locked.eachEntry(ctx, posted, locked.fold) })
+	})
+}
+
+// Confirmable runs the check before a commit.
+func (a *Accounts[S]) Confirmable(ctx context.Context, query protocol.CommitQuery, names ...string) (protocol.CommitAnswer, error) {
+	return a.store.Confirmable(ctx, query, names)
 }

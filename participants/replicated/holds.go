@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/plans"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 )
@@ -41,12 +42,21 @@ func (s *store) Confirmable(ctx context.Context, query protocol.CommitQuery, nam
 	if err != nil {
 		return answer, err
 	}
-	stored, err := s.entries(ctx, tx, append(keys, barrier.BranchKey{Gid: query.Gid}))
-	if err != nil {
+	stored, whole := map[barrier.BranchKey]entry{}, []barrier.BranchKey{{Gid: query.Gid}}
+	if err := s.readEntries(ctx, tx, whole, func(e entry) { stored[e.key()] = e }); err != nil {
 		return answer, fmt.Errorf("read the holds of %s: %w", query.Gid, err)
 	}
+	outcomes, err := s.outcomesOf(ctx, tx, whole)
+	if err != nil {
+		return answer, err
+	}
+	addFolded(stored, outcomes)
 	for i, b := range query.Branches {
-		report := judgeHold(stored[keys[i]], wanted[i], homes[slots[i]], b.Slot)
+		hold := stored[keys[i]]
+		if hold.State == pending && outcomes[outcome.Key(keys[i])].Folded == outcome.FoldedPosted { // It was tried while the outcome was lost.
+			hold.folded = true
+		}
+		report := judgeHold(hold, wanted[i], homes[slots[i]], b.Slot)
 		if invalid[i] != nil {
 			report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: invalid[i].Error(), Invalid: true}
 		}

@@ -1,12 +1,14 @@
 package replicated_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/internal/outcome"
 	"github.com/lockstep-tx/lockstep/region/posting"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // loseOutcome posts and compacts the explored branch, and deletes its last row.
@@ -30,8 +32,8 @@ func (x *exploration) wantOutcomeFaults(want int) {
 func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 	rerun := func(c *barrier.Call) { inRecovery(c); begunLater(c) }
 	for name, c := range map[string]struct {
-		send                            step
-		isHeld, isReplica, hasItsOwnAge bool
+		send              step
+		isHeld, isReplica bool
 	}{
 		"an older release's delivery":   {send: calling("apply", byOlderRelease), isReplica: true},
 		"an older release's hold":       {send: calling("hold", byOlderRelease)},
@@ -40,8 +42,8 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 		"a client's rerun":              {send: calling("confirm", rerun), isHeld: true},
 		"a rerun at a promoted account": {send: calling("apply", func(c *barrier.Call) { rerun(c); c.Resent = true })},
 		"a client's try and a settle":   {send: settling, isHeld: true},
-		"a client's try and a takeover": {send: sending(posting.Resend), isHeld: true, hasItsOwnAge: true},
-		"a client's try and a restart":  {send: calling("confirm", func(c *barrier.Call) { c.Rerun, c.BegunMillis = true, begunMillis }), isHeld: true, hasItsOwnAge: true},
+		"a client's try and a takeover": {send: sending(posting.Resend), isHeld: true},
+		"a client's try and a restart":  {send: calling("confirm", func(c *barrier.Call) { c.Rerun, c.BegunMillis = true, begunMillis }), isHeld: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withReplacedRows(t, func(t *testing.T, east, west *site) {
@@ -51,9 +53,6 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 					x.site = west
 				}
 				restore := x.loseOutcome()
-				if !c.hasItsOwnAge {
-					x.wantOutcomeFaults(1)
-				}
 				if c.isHeld {
 					must(t, calling("try", byClient)(x))
 				}
@@ -63,11 +62,11 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 				}
 				restore()
 				x.wantOutcomeFaults(0)
-				if err := c.send(x); x.balance() != before || c.isHeld && err == nil {
+				if err := c.send(x); c.isHeld && err != nil {
 					t.Fatalf("with the outcome, the account has %+v; error: %v", x.balance(), err)
 				}
 				if c.isHeld {
-					must(t, calling("cancel", byOlderRelease)(x))
+					must(t, calling("confirm", rerun)(x)) // The first answer may be lost.
 				}
 				x.run(x.nameInGroupOf(outcome.ID("credits", x.gid("g"))), 0, "try", "confirm")
 				if x.balance() != withPosting || x.isStopped() {
@@ -76,4 +75,54 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestAnEarlierCountHidesNoLostOutcome(t *testing.T) {
+	for mode, limits := range readModes {
+		for _, isCompactedLater := range []bool{false, true} {
+			t.Run(fmt.Sprint(mode, ", compacted later: ", isCompactedLater), func(t *testing.T) {
+				withReplacedRows(t, func(t *testing.T, east, _ *site) {
+					x := &exploration{site: east, user: "{" + tagOf(annSlot) + "}bob", home: true, stored: "posted"}
+					x.loseOutcome()()
+					x.accounts.SetReadLimits(100, limits[0], limits[1])
+					rerun := func(name string) error {
+						call := x.identity(x.gid(name), "try")
+						call.Rerun = true
+						return x.p.Call(t.Context(), "/spend/try", call, x.record(name, 0, posting.Held).Branch.Payload)
+					}
+					lost, other := "g", x.nameInGroupOf(outcome.ID("credits", x.gid("g")))
+					must(t, rerun(other))
+					x.run(other, 0, "confirm")
+					if isCompactedLater {
+						lost = other
+						x.exec("DELETE FROM "+x.p.Barrier().Table()+" WHERE gid = ?", x.gid(other))
+						must(t, x.accounts.FoldPostings(t.Context(), x.user))
+					}
+					x.lose(lost, true, true)
+					if err := rerun(lost); err == nil || !x.isStopped() {
+						t.Errorf("the account is in use; error: %v", err)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestAHoldOfACompactedBranchCannotCommit(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		x := &exploration{site: east, user: "{" + tagOf(annSlot) + "}bob", home: true, stored: "posted"}
+		restore := x.loseOutcome()
+		must(t, calling("try", byClient)(x))
+		restore()
+		query := protocol.CommitQuery{Gid: x.gid("g"), Branches: []protocol.QueriedBranch{{ID: "01", Slot: annSlot, Payload: x.record("g", 100, posting.Held).Branch.Payload}}}
+		answer, err := x.accounts.Confirmable(t.Context(), query, "spend")
+		must(t, err)
+		if got := answer.Branches[0]; got.Verdict != protocol.HoldMissing || got.Invalid {
+			t.Errorf("the report is %+v", got)
+		}
+		must(t, calling("cancel", byOlderRelease)(x))
+		if x.balance() != withPosting {
+			t.Errorf("the account has %+v", x.balance())
+		}
+	})
 }

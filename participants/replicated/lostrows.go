@@ -276,7 +276,7 @@ func (a *account) restoreOverHold(ctx context.Context, call *barrier.Call, hold,
 	case err != nil:
 		return false, err
 	case found == excluded:
-		return false, a.requireHoldNotCompacted(ctx, call, want)
+		return a.releaseIfCompacted(ctx, call, hold, want)
 	case found == undecidable:
 		return false, a.lostSeveral()
 	}

@@ -87,29 +87,26 @@ func (s *store) readTallyRows(ctx context.Context, tx *sql.Tx, ids []string) (ta
 	return found, nil
 }
 
-// countOutcomes adds at least the rows whose id has a prefix to found.
-func (s *store) countOutcomes(ctx context.Context, tx *sql.Tx, prefix string, found tallies) error {
+// eachOutcome visits at least the rows that have a permanent line, and whose id has a prefix.
+func (s *store) eachOutcome(ctx context.Context, tx *sql.Tx, prefix string, visit func(id, lines string)) error {
 	query := s.dialect.Q("SELECT id, branches FROM lockstep_outcome WHERE id LIKE ? AND " + outcome.MayBePermanentSQL)
 	return bulk.EachRow(ctx, tx, query, []any{prefix + "%"}, func(rows *sql.Rows) error {
 		var id, lines string
 		err := rows.Scan(&id, &lines)
-		found.add(id, lines)
+		visit(id, lines)
 		return err
 	})
 }
 
 // outcomeFaults reads the whole table.
 func (s *store) outcomeFaults(ctx context.Context) (faults []rowdiff.Fault, _ error) {
-	var counted, noted tallies
-	found, damaged := tallies{}, map[byte]bool{}
+	var counted tallies
+	found := tallies{}
 	err := s.inSnapshot(ctx, func(tx *sql.Tx) (err error) {
 		if counted, err = s.readTallies(ctx, tx); err != nil {
 			return err
 		}
-		if noted, err = s.readTallyRows(ctx, tx, idsOfGroups(lostGroupID)); err != nil {
-			return err
-		}
-		return s.countOutcomes(ctx, tx, "", found)
+		return s.eachOutcome(ctx, tx, "", found.add)
 	})
 	if err != nil {
 		return nil, fmt.Errorf("check lockstep_outcome: %w", err)
@@ -131,10 +128,6 @@ func (s *store) outcomeFaults(ctx context.Context) (faults []rowdiff.Fault, _ er
 		fault.Problem += fmt.Sprintf(", so a late call could run again; restore the rows whose id starts with %q from a backup. "+
 			"If they are intact, delete their tally, the row %q of lockstep_checkpoint", string(rune(first)), id)
 		faults = append(faults, fault)
-		damaged[byte(first)] = true
-	}
-	if err := s.noteLostGroups(ctx, noted, damaged); err != nil {
-		return nil, err
 	}
 	if len(faults) > 0 { // An altered id adds a line to another group.
 		return faults, nil

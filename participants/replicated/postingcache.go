@@ -202,6 +202,7 @@ func (s *store) readInBackground(ctx context.Context, id string) (set *postingSe
 
 // StopReads implements wholebatch.Runner.
 func (s *store) StopReads() {
+	s.counts.stop()
 	s.sets.mu.Lock()
 	s.sets.isStopped = true
 	for _, cached := range s.sets.accounts {

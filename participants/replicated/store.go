@@ -55,6 +55,7 @@ type store struct {
 	records, entryTable *bulk.Table
 	locked              lockedAccounts
 	sets                *postingCache
+	counts              groupCounts
 	limits              readLimits
 
 	definitions *lifecycle.Store
