@@ -47,7 +47,7 @@ func originOf(call *barrier.Call) origin {
 	return origin{
 		BegunBy:         call.BegunMillis,
 		isFirstDelivery: call.Apply && !isMarkedAsRepeat(call),
-		isRetry:         call.Rerun || call.Repair,
+		isRetry:         call.Rerun && !call.Apply || call.Repair,
 	}
 }
 

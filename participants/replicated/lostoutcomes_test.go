@@ -38,6 +38,7 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 		"an older release's delivery":   {send: calling("apply", byOlderRelease), isReplica: true},
 		"an older release's hold":       {send: calling("hold", byOlderRelease)},
 		"an older release's confirm":    {send: calling("confirm", byOlderRelease), isHeld: true},
+		"a rerun's delivery":            {send: calling("apply", func(c *barrier.Call) { rerun(c); c.Resent = true }), isReplica: true},
 		"a rerun of Execute":            {send: calling("try", inRecovery)},
 		"a client's rerun":              {send: calling("confirm", rerun), isHeld: true},
 		"a rerun at a promoted account": {send: calling("apply", func(c *barrier.Call) { rerun(c); c.Resent = true })},

@@ -13,7 +13,12 @@ import (
 // effect makes the call that a confirmed branch owes here; false where nothing is owed, since its participant keeps no copies.
 // A participant that the branch names and that is not registered may keep some: the effect is owed, and its call not known.
 func (a *Applier) effect(e *effect, n int) (owed bool) {
-	return e.tx.State.Branches[e.branch].Two.Status == txn.OpDone && a.post(e, n, a.cfg.Self, posting.Posted)
+	owed = e.tx.State.Branches[e.branch].Two.Status == txn.OpDone && a.post(e, n, a.cfg.Self, posting.Posted)
+	if owed && e.call != nil && e.call.Resent {
+		owners := a.cfg.Owners()
+		e.call.Rerun = owners == nil || posting.MayBeSecondRun(&e.tx.State, owners[n])
+	}
+	return owed
 }
 
 // Posts gives the calls that post a committed transaction of slot n in a region from its record, whatever became of its

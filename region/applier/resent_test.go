@@ -24,6 +24,9 @@ type marks struct {
 func (m *marks) Start(c *engine.Call, done func(engine.CallResult)) {
 	m.mu.Lock()
 	m.resent[string(c.Gid)+"/"+string(c.Branch)] += fmt.Sprint(c.Resent, " ")
+	if c.Rerun {
+		m.resent[string(c.Gid)+"/"+string(c.Branch)] += "rerun "
+	}
 	m.mu.Unlock()
 	m.copies.Start(c, done)
 }
@@ -51,7 +54,7 @@ func TestOnlyAnEffectThatMayHaveBeenSentIsMarkedAsResent(t *testing.T) {
 	want := map[string]string{
 		"{s}before the start/0": "true ", "{s}new/0": "false ", "{s}retried/0": "false true ",
 		"{s}before the start/1": "true ", "{s}new/1": "true ", "{s}retried/1": "true ",
-		"{t}after a loss/0": "true ", "{t}after a loss/1": "true ",
+		"{t}after a loss/0": "true rerun ", "{t}after a loss/1": "true rerun ",
 	}
 	if !maps.Equal(m.resent, want) {
 		t.Errorf("got %v, want %v", m.resent, want)

@@ -34,10 +34,15 @@ const (
 // After a failover has lost a gid's record, a client may run that gid again. The second run has another BegunAt, so a participant
 // that has posted the first would not recognize it. Only an epoch that is known to have begun without a loss has no such runs.
 func DeliveryOf(tx *txn.State, owner slot.Owner) Purpose {
-	if owner.Status == slot.Active && uint64(owner.Epoch) == tx.Epoch && !owner.Forced() {
+	if owner.Status == slot.Active && !MayBeSecondRun(tx, owner) {
 		return Replicate
 	}
 	return Resend
+}
+
+// MayBeSecondRun reports whether a transaction's epoch may have begun with a loss; see DeliveryOf.
+func MayBeSecondRun(tx *txn.State, owner slot.Owner) bool {
+	return uint64(owner.Epoch) != tx.Epoch || owner.Forced()
 }
 
 // ClockMargin allows for the difference between a participant's clock and the coordinators'.
