@@ -37,11 +37,14 @@ func (b *builder) planEtcd(nodes *[]*Node, cluster string) task {
 	}
 	var peers []string
 	for _, name := range names {
-		peers = append(peers, name+"="+b.next())
+		peers = append(peers, name+"="+b.peerAddress(name))
 	}
 	for _, name := range names {
 		client := b.next()
 		args := b.member(name, client, peers)
+		if b.hasMemberLinks() {
+			args = append(args, "--listen-host", "127.0.0.1")
+		}
 		if b.secured() {
 			args = slices.Concat(args, b.pki.flags("--tls", "--tls-ca", "etcd"), []string{"--tls-member-names", "etcd", "--strict-access"})
 		}

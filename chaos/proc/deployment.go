@@ -49,6 +49,8 @@ type Config struct {
 	Journal string
 	// Three gives the arbiter, and the etcd of a region with two coordinators, three members each instead of one.
 	Three bool
+	// Survive gives the default topology SurviveFlags. It requires Three.
+	Survive bool
 	// Five gives the arbiter five members, each on a host of its own: Deployment.Hosts.
 	Five bool
 	// Wallets are the databases of the regions' wallets; empty: SQLite. Barriers are the schemas of their barriers, which must
@@ -162,6 +164,8 @@ type Deployment struct {
 
 	further  []*Region // those after east and west
 	gateways []string  // REGION=URL of each gateway
+
+	memberLinks []*netproxy.Link // between the arbiter's members
 
 	cfg   Config
 	pki   *pki

@@ -35,6 +35,8 @@ type Linked struct {
 	StartLimit time.Duration
 	// ThreeArbiters gives the arbiter three members instead of one.
 	ThreeArbiters bool
+	// ParticipantLinks adds the calls to other regions' participants to Deployment.Links. MemberLinks puts links between the arbiter's members.
+	ParticipantLinks, MemberLinks bool
 }
 
 // startLimit bounds each step of the deployment's start.

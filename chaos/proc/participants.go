@@ -85,7 +85,7 @@ func (b *builder) endpoint(r *Region, listen, plain string) string {
 		r.Tap.Set(tap.Rules{Batch: true})
 	}
 	if !b.secured() {
-		return r.Tap.URL()
+		return "http://" + b.participantLinks(r, strings.TrimPrefix(r.Tap.URL(), "http://"))
 	}
 	front := b.pki.config("wallet")
 	front.ClientAuth = tls.RequireAndVerifyClientCert
@@ -96,7 +96,7 @@ func (b *builder) endpoint(r *Region, listen, plain string) string {
 // apart by the process that connects.
 func (b *builder) distant(r *Region, address string) string {
 	if b.cfg.Compact == nil || !b.links {
-		return address
+		return b.participantLinks(r, address)
 	}
 	far := b.through(&b.Links, netproxy.Route{Name: "far-" + r.Name + "/participant", To: address})
 	var sockets localPorts

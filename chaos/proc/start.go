@@ -124,6 +124,9 @@ func (b *builder) chooseLayout() layout {
 	if b.cfg.Three {
 		l.etcdMembers = 3
 	}
+	if b.cfg.Survive {
+		l.flags = append(l.flags, SurviveFlags...)
+	}
 	if b.cfg.Clocks {
 		l.flags = append(l.flags, "--debug-clock")
 	}

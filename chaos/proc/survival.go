@@ -1,0 +1,140 @@
+package proc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+
+	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+// This file observes a deployment with --survive region through its arbiter, which is much cheaper than starting the CLI.
+
+// SurviveFlags turn the mode on, with a short wait before the first failback.
+var SurviveFlags = []string{"--survive", "region", "--failback-after", "5s"}
+
+// Survival is the arbiter's record of the regions.
+type Survival struct {
+	survival.Roster
+	// Active counts the slots that each region serves.
+	Active map[string]int
+	// Unrecovered counts the slots whose failed owner has not been recovered.
+	Unrecovered int
+}
+
+// IsCurrent reports whether a region may take slots.
+func (s Survival) IsCurrent(region string) bool { return s.Regions[region].State == survival.Current }
+
+// ServesAllSlots reports whether every slot is active in a current region.
+func (s Survival) ServesAllSlots() bool {
+	served := 0
+	for region, n := range s.Active {
+		if s.IsCurrent(region) {
+			served += n
+		}
+	}
+	return served == slot.Count
+}
+
+// IsSettled reports whether every region is current and has had its failback. It excuses the failback after a relapse, which waits ten minutes.
+func (s Survival) IsSettled() bool {
+	for region, m := range s.Regions {
+		if !s.IsCurrent(region) || m.Displaced && survival.FailbackWait(m, 0) == 0 {
+			return false
+		}
+	}
+	return s.Phase == survival.On && s.Unrecovered == 0 && s.ServesAllSlots()
+}
+
+// Runs reports whether the process is neither dead nor paused.
+func (n *Node) Runs() bool {
+	state, err := n.State()
+	return n.Alive() && err == nil && state != 'T'
+}
+
+func askMember(ctx context.Context, member *Node, ask func(context.Context, *clientv3.Client) error) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	client, err := clientv3.New(clientv3.Config{Endpoints: []string{member.Addr}, Logger: zap.NewNop()})
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(ask(ctx, client), client.Close()); err != nil {
+		return fmt.Errorf("ask %s: %w", member.Name, err)
+	}
+	return nil
+}
+
+// ReadSurvival asks the first member of the arbiter that runs.
+func (d *Deployment) ReadSurvival(ctx context.Context) (Survival, error) {
+	s := Survival{Active: map[string]int{}}
+	i := slices.IndexFunc(d.Arbiter, (*Node).Runs)
+	if i < 0 {
+		return s, errors.New("no member of the arbiter runs")
+	}
+	err := askMember(ctx, d.Arbiter[i], func(ctx context.Context, client *clientv3.Client) (err error) {
+		a := arbiter.New(client, nil)
+		if s.Roster, _, err = a.Roster(ctx); err != nil {
+			return err
+		}
+		owners, err := a.Owners(ctx)
+		if err != nil {
+			return err
+		}
+		for _, o := range owners {
+			if o.Status == slot.Active {
+				s.Active[o.Region]++
+			}
+			if o.Lost != 0 {
+				s.Unrecovered++
+			}
+		}
+		return nil
+	})
+	return s, err
+}
+
+// AwaitSurvival returns the first reading for which a condition holds.
+func (d *Deployment) AwaitSurvival(ctx context.Context, limit time.Duration, holds func(Survival) bool) (Survival, error) {
+	for end := time.Now().Add(limit); ; time.Sleep(400 * time.Millisecond) {
+		s, err := d.ReadSurvival(ctx)
+		if err == nil && holds(s) {
+			return s, nil
+		}
+		if ctx.Err() != nil || time.Now().After(end) {
+			return s, errors.Join(fmt.Errorf("not within %v: the arbiter has %+v", limit, s), err, ctx.Err())
+		}
+	}
+}
+
+// MoveArbiterLeader makes a member the leader. All members must run.
+func (d *Deployment) MoveArbiterLeader(ctx context.Context, to *Node) error {
+	var target uint64
+	for _, member := range append([]*Node{to}, d.Arbiter...) {
+		leads := false
+		err := askMember(ctx, member, func(ctx context.Context, client *clientv3.Client) error {
+			status, err := client.Status(ctx, member.Addr)
+			if err != nil {
+				return err
+			}
+			if member == to {
+				target = status.Header.MemberId
+			}
+			if leads = status.Leader == status.Header.MemberId; leads && member != to {
+				_, err = client.MoveLeader(ctx, target)
+			}
+			return err
+		})
+		if err != nil || leads {
+			return err
+		}
+	}
+	return errors.New("the arbiter has no leader")
+}
