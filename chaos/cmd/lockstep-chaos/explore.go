@@ -17,6 +17,7 @@ import (
 
 type exploreCmd struct {
 	paymentFlags
+	Survive   survivalMode  `help:"With region: draw outages that the coordinators must handle without an operator, on two and three regions in turn." placeholder:"region"`
 	For       time.Duration `help:"Start no further schedule after this time. Each schedule uses the next seed." default:"30m"`
 	ShrinkFor time.Duration `help:"Time limit for shrinking a failed schedule; a run in progress finishes. With 0, the schedule is only saved." default:"15m"`
 }
@@ -30,16 +31,16 @@ func (c *exploreCmd) Run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	noVolumes := volume.Probe()
-	if noVolumes != nil {
-		r.log.Printf("full disks need root, loop devices and ext4, so databases are killed instead: %v", noVolumes)
-	}
+	draw := c.drawer(r)
 	began := time.Now()
 	for seed := r.Seed; ; seed++ {
-		s, name := retries.Draw(seed, noVolumes == nil), fmt.Sprint("seed-", seed)
+		s, name := draw(seed), fmt.Sprint("seed-", seed)
 		results := r.play(ctx, s, name)
 		r.run.Scenarios = append(r.run.Scenarios, results...)
 		r.log.Printf("explored seeds %d to %d in %.1f minutes", r.Seed, seed, time.Since(began).Minutes())
+		if c.Survive != "" {
+			r.log.Printf("in total: %s", automaticSteps(r.run.Scenarios))
+		}
 		if r.run.Exit() == report.ExitViolation {
 			return r.shrink(ctx, s, results, filepath.Join(name, "shrink"), c.ShrinkFor, 1)
 		}
@@ -47,6 +48,17 @@ func (c *exploreCmd) Run(ctx context.Context, out io.Writer) error {
 			return r.finish()
 		}
 	}
+}
+
+func (c *exploreCmd) drawer(r *scheduleRunner) func(seed uint64) retries.Schedule {
+	if c.Survive != "" {
+		return retries.DrawSurvival
+	}
+	noVolumes := volume.Probe()
+	if noVolumes != nil {
+		r.log.Printf("full disks need root, loop devices and ext4, so databases are killed instead: %v", noVolumes)
+	}
+	return func(seed uint64) retries.Schedule { return retries.Draw(seed, noVolumes == nil) }
 }
 
 // firstFailure returns the index of the first failed scenario and the title of its failed check, or "".

@@ -90,6 +90,9 @@ func (r *scheduleRunner) play(ctx context.Context, s retries.Schedule, name stri
 	if err != nil {
 		add(scenario.Result{ID: "deployment", Title: "the test deployment", Harness: err.Error()})
 	}
+	if s.Survives() {
+		r.log.Printf("%s on %d regions: %s", name, s.Regions, automaticSteps(results))
+	}
 	return results
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -65,6 +66,9 @@ func (p *player) everyRoutePays(ctx context.Context) error {
 
 // startClients gives each pair of regions its own clients, so a fault that blocks some of them leaves the others paying.
 func (p *player) startClients(ctx context.Context) (stop func()) {
+	if p.rate > 0 {
+		return startAll(ctx, []func(context.Context){func(ctx context.Context) { p.offer(ctx, p.rate, MostInFlight) }})
+	}
 	var each []func(context.Context)
 	all := p.d.All()
 	perRoute := 12 / (len(all) * len(all))
@@ -117,7 +121,8 @@ func (p *player) sendUntilAnswered(ctx context.Context, o *order) history.Value 
 	for bench.Sleep(ctx, tick-time.Since(p.began)%tick) == nil {
 		value := p.sendOnce(ctx, o)
 		// Repeats of answered requests are not watched: they are quick, so they would hide that other clients get no answer.
-		if o.amount != slowAmount {
+		// Nor are attempts in a region that a load balancer avoids. They only check that it gives no false answer.
+		if o.amount != slowAmount && slices.Contains(p.backends(), p.indexOf(o.Answers[len(o.Answers)-1].Region)) {
 			p.countWatched(value == history.None)
 		}
 		if value != history.None {
@@ -197,6 +202,9 @@ func (p *player) finalAnswers(ctx context.Context, orders []*order) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(clients)
 	for _, o := range orders {
+		if p.rate > 0 && slices.ContainsFunc(o.Answers, isCommit) { // Repeating an open load would take as long as sending it.
+			continue
+		}
 		group.Go(func() error {
 			return p.await(ctx, "every request gets an outcome in every region", func() error {
 				for region := range p.shops {

@@ -41,6 +41,7 @@ type Outcome struct {
 	Counts   map[string]int64
 	InFlight int
 	Seconds  float64
+	Measures Measures
 	// Err is a *Violation, or else a failure of the suite.
 	Err error
 }
@@ -71,6 +72,14 @@ type player struct {
 	bounded bool
 	// survives means that they have --survive region.
 	survives bool
+	// earlierSteps counts their automatic steps before the current scenario.
+	earlierSteps map[string]int64
+	// unready says, by index, whether a region has failed its latest health check.
+	unready sync.Map
+	// rate is Schedule.Rate, and meter measures that load.
+	rate         int
+	meter        loadMeter
+	keepFinished time.Duration
 	// scanWindow has the flags that keep drift verify within --keep-finished.
 	scanWindow []string
 	// stage labels the answers of the current scenario.
@@ -92,10 +101,13 @@ func Play(ctx context.Context, s Schedule, setup Setup, report func(Outcome)) (e
 		return err
 	}
 	defer func() { err = errors.Join(err, proc.KeepLogs(dir, setup.Out), os.RemoveAll(dir)) }()
-	p := &player{run: newRun(nil, Options{Seed: s.Seed, Dir: dir}), setup: setup, began: time.Now(), faultStarted: func() {}}
+	p := &player{run: newRun(nil, Options{Seed: s.Seed, Dir: dir}), setup: setup, rate: s.Rate, began: time.Now(), faultStarted: func() {}}
 	defer func() { err = errors.Join(err, p.close()) }()
 	if err := p.deploy(ctx, s); err != nil {
 		return fmt.Errorf("the deployment did not start: %w", err)
+	}
+	if p.survives {
+		defer p.startHealthChecks(ctx)()
 	}
 	for i, f := range s.Scenarios {
 		began := time.Now()
@@ -130,8 +142,11 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 	if p.bounded = s.MaxUnreplicatedAge != ""; p.bounded {
 		flags = append(flags, "--max-unreplicated-age", s.MaxUnreplicatedAge)
 	}
-	if p.survives = s.survives(); p.survives {
-		flags = append(flags, surviveFlags...)
+	if p.survives = s.Survives(); p.survives {
+		flags = append(flags, proc.SurviveFlags...)
+	}
+	if s.ArbiterBudgetMib > 0 {
+		flags = append(flags, "--arbiter-budget-mib", fmt.Sprint(s.ArbiterBudgetMib))
 	}
 	if s.KeepFinished != "" {
 		keep, err := time.ParseDuration(s.KeepFinished)
@@ -139,6 +154,7 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 			return err
 		}
 		flags = append(flags, "--keep-finished", s.KeepFinished)
+		p.keepFinished = keep
 		p.scanWindow = []string{"--since", (keep * 4 / 5).String()}
 	}
 	service := proc.JoinedPayments(func() []string { return []string{"--signing-key", key} })
@@ -152,12 +168,16 @@ func (p *player) deploy(ctx context.Context, s Schedule) (err error) {
 			Devctl: p.setup.Devctl, KafkaLibs: p.setup.KafkaLibs, StartLimit: p.setup.HangAfter, Regions: regionNames[:s.Regions],
 			TwoBrokers: regionsWith(kafkaLeader, s.Scenarios), Volumes: regionsWith(fullDisk, s.Scenarios),
 			Service: service, Flags: flags, ThreeArbiters: p.survives,
+			ParticipantLinks: s.needsParticipantLinks(), MemberLinks: s.RoundTripMillis > 0,
 		}})
 	p.closers = append(p.closers, p.d.Close)
 	if err != nil {
 		return err
 	}
-	return p.openAccounts(ctx)
+	if err := p.openAccounts(ctx); err != nil || s.RoundTripMillis == 0 {
+		return err
+	}
+	return p.d.SeparateSites(time.Duration(s.RoundTripMillis) * time.Millisecond)
 }
 
 func (p *player) openAccounts(ctx context.Context) error {
@@ -243,7 +263,7 @@ func (p *player) underLoad(ctx context.Context, f Fault, batches int) error {
 	}
 	if err := p.await(ctx, "the load has refunds, batches and requests in flight", func() error {
 		p.outcome.InFlight = int(p.inFlight.Load())
-		return need(p.counted(refunded) > 0 && p.batches() > batches && p.outcome.InFlight > 0,
+		return need(p.rate > 0 || p.counted(refunded) > 0 && p.batches() > batches && p.outcome.InFlight > 0,
 			"%d refunds, %d batches, %d in flight", p.counted(refunded), p.batches()-batches, p.outcome.InFlight)
 	}); err != nil {
 		return err

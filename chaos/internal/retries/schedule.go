@@ -85,6 +85,12 @@ type Schedule struct {
 	KeepFinished string `json:"keep_finished,omitempty"`
 	// AllRequests adds deposits, top-ups, reversals and payouts to the load, and lets some first attempts time out.
 	AllRequests bool `json:"all_requests,omitempty"`
+	// ArbiterBudgetMib is the coordinators' --arbiter-budget-mib.
+	ArbiterBudgetMib int `json:"arbiter_budget_mib,omitempty"`
+	// Rate replaces the clients with an open load of so many payments a second.
+	Rate int `json:"rate,omitempty"`
+	// RoundTripMillis delays the traffic between any two sites.
+	RoundTripMillis int `json:"round_trip_ms,omitempty"`
 }
 
 // Fault is a failure or an operator's action in one region.

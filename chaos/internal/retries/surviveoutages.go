@@ -3,60 +3,99 @@ package retries
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
 
-	"github.com/lockstep-tx/lockstep/chaos/check"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/lockstep-tx/lockstep/chaos/history"
 	"github.com/lockstep-tx/lockstep/chaos/netproxy"
 	"github.com/lockstep-tx/lockstep/chaos/proc"
 )
 
-// The values of Fault.Outage.
-const (
-	databaseOutage = "database"
-	linkOutage     = "link"
-	freezeOutage   = "freeze"
-	disksOutage    = "disks"
-)
+// This file starts and ends the outages that take a region out.
 
-var survivedOutages = []string{databaseOutage, linkOutage, freezeOutage, disksOutage}
+// outage is prepared and has not begun.
+type outage struct {
+	fail, heal func() error
+	// failed are the regions that must be put out. After a link fault, the coordinators choose one of ends instead.
+	failed, ends []string
+}
 
-// planOutage returns the functions that start and end the outage of a survive scenario.
-func (p *player) planOutage(ctx context.Context, f Fault) (fail, heal func() error, _ error) {
-	region := p.region(f.Region)
-	switch f.Outage {
+// planOutage prepares an outage of one region. peer is the other end of a link, or the second region that dies.
+func (p *player) planOutage(ctx context.Context, kind, name, peer string) (outage, error) {
+	region := p.region(name)
+	o := outage{failed: []string{name}, fail: func() error { return killRegion(region) }, heal: func() error { return p.restartRegion(ctx, region) }}
+	switch kind {
 	case databaseOutage:
-		return region.Database.Kill, func() error { return p.startDatabase(ctx, region) }, nil
+		o.fail, o.heal = region.Database.Kill, func() error { return p.startDatabase(ctx, region) }
+		return o, nil
 	case linkOutage:
-		links := slices.Concat(p.links(f.Region, f.To), p.links(f.To, f.Region))
-		return onEach(links, func(k *netproxy.Link) error { return k.Cut(netproxy.Drop) }),
-			onEach(links, func(k *netproxy.Link) error { k.Heal(); return nil }), nil
+		return cutOf(p.linksBetween(name, peer), name, peer), nil
+	case oneWayOutage:
+		return cutOf(p.links(name, peer), name, peer), nil
 	}
-	leader, err := p.arbiterLeader(ctx)
-	if err != nil {
-		return nil, nil, err
-	}
-	p.effect("%s fails with the arbiter's leader, %s", f.Region, leader.Name)
-	if f.Outage == freezeOutage {
-		nodes := []*proc.Node{leader, region.Coordinators[0], region.Wallet, region.Broker}
-		return onEach(nodes, func(n *proc.Node) error { return n.Signal(syscall.SIGSTOP) }),
-			onEach(nodes, func(n *proc.Node) error { return n.Signal(syscall.SIGCONT) }), nil
-	}
-	fail = func() error {
-		leader.Kill()
-		return killRegion(region)
-	}
-	return fail, func() error {
-		if err := leader.Start(ctx); err != nil {
-			return err
+	member := p.d.Arbiter[p.indexOf(name)]
+	leader := outage{fail: func() error { member.Kill(); return nil }, heal: func() error { return member.Start(ctx) }}
+	switch kind {
+	case freezeOutage:
+		o, leader = pauseOf(region.Coordinators[0], region.Wallet, region.Broker), pauseOf(member)
+	case isolationOutage:
+		links := region.ArbiterLinks
+		for _, other := range p.d.All() {
+			links = slices.Concat(links, p.linksBetween(name, other.Name))
 		}
-		if f.Outage == disksOutage {
-			return p.restartBlank(ctx, region)
+		o, leader = cutOf(links), pauseOf(member) // To the other sites, a paused member looks like an isolated one.
+	case disksOutage, expiredDisksOutage:
+		o.heal = func() error { return p.restartBlank(ctx, region) }
+	case oldDisksOutage:
+		if err := p.backUpStores(ctx, region); err != nil {
+			return o, err
 		}
-		return p.restartRegion(ctx, region)
-	}, nil
+		o.heal = func() error { return p.restartOnBackup(ctx, region) }
+	}
+	if err := p.await(ctx, "the arbiter's leader moves to "+name, func() error { return p.d.MoveArbiterLeader(ctx, member) }); err != nil {
+		return o, err
+	}
+	p.effect("%s fails with the arbiter's leader, %s", name, member.Name)
+	o = outage{failed: []string{name}, fail: together(leader.fail, o.fail), heal: together(leader.heal, o.heal)}
+	switch kind {
+	case doubleOutage: // The second region's member stays, or the arbiter would have no majority.
+		o.failed = append(o.failed, peer)
+		o.fail = together(o.fail, func() error { return killRegion(p.region(peer)) })
+		o.heal = together(o.heal, func() error { return p.restartRegion(ctx, p.region(peer)) })
+	case unreplicatedOutage:
+		return o, p.payUnreplicated(ctx, region)
+	}
+	return o, nil
+}
+
+func (p *player) linksBetween(a, b string) []*netproxy.Link {
+	return slices.Concat(p.links(a, b), p.links(b, a))
+}
+
+func cutOf(links []*netproxy.Link, ends ...string) outage {
+	return outage{ends: ends, fail: onEach(links, func(k *netproxy.Link) error { return k.Cut(netproxy.Drop) }),
+		heal: onEach(links, func(k *netproxy.Link) error { k.Heal(); return nil })}
+}
+
+func pauseOf(nodes ...*proc.Node) outage {
+	return outage{fail: onEach(nodes, func(n *proc.Node) error { return n.Signal(syscall.SIGSTOP) }),
+		heal: onEach(nodes, func(n *proc.Node) error { return n.Signal(syscall.SIGCONT) })}
+}
+
+// together returns a function that runs the steps concurrently.
+func together(steps ...func() error) func() error {
+	return func() error {
+		var group errgroup.Group
+		for _, step := range steps {
+			group.Go(step)
+		}
+		return group.Wait()
+	}
 }
 
 func onEach[T any](items []T, do func(T) error) func() error {
@@ -68,20 +107,50 @@ func onEach[T any](items []T, do func(T) error) func() error {
 	}
 }
 
-func (p *player) arbiterLeader(ctx context.Context) (leader *proc.Node, _ error) {
-	var endpoints []string
-	for _, member := range p.d.Arbiter {
-		endpoints = append(endpoints, member.Addr)
+// payUnreplicated commits payments that another region can learn only from the arbiter. The load does not repeat them.
+func (p *player) payUnreplicated(ctx context.Context, region *proc.Region) error {
+	killBrokers(region)
+	var group errgroup.Group
+	for _, id := range region.Accounts {
+		group.Go(func() error { return p.requireAnswer(ctx, region.Name, p.newPayment(id, id, 100), history.Committed) })
 	}
-	err := p.await(ctx, "the arbiter has a leader", func() error {
-		members, err := check.ReadMembers(ctx, "arbiter", endpoints)
-		i := slices.IndexFunc(members, func(m check.Member) bool { return m.ID == m.Leader })
-		if i >= 0 {
-			leader = p.d.Arbiter[i]
-		}
-		return errors.Join(err, need(i >= 0, "no member leads"))
-	})
-	return leader, err
+	return group.Wait()
+}
+
+// backUpStores copies a region's etcd and databases during an orderly restart, and lets the load outdate the copies.
+func (p *player) backUpStores(ctx context.Context, region *proc.Region) error {
+	coordinator := region.Coordinators[0]
+	if err := p.terminate(ctx, coordinator); err != nil {
+		return err
+	}
+	region.Wallet.Kill()
+	if err := errors.Join(os.CopyFS(coordinator.Data()+".backup", os.DirFS(coordinator.Data())),
+		p.execute(ctx, region, "CREATE DATABASE backup TEMPLATE payments", "CREATE DATABASE journal_backup TEMPLATE journal"),
+		region.Wallet.Launch(), coordinator.Start(ctx)); err != nil {
+		return fmt.Errorf("back up %s: %w", region.Name, err)
+	}
+	if err := p.everyRoutePays(ctx); err != nil {
+		return err
+	}
+	return p.awaitProtected(ctx)
+}
+
+func (p *player) restartOnBackup(ctx context.Context, region *proc.Region) error {
+	data := region.Coordinators[0].Data()
+	if err := errors.Join(os.RemoveAll(data), os.Rename(data+".backup", data)); err != nil {
+		return err
+	}
+	restoreJournal := []string{"DROP DATABASE journal WITH (FORCE)", "ALTER DATABASE journal_backup RENAME TO journal"}
+	return p.restartRegion(ctx, region, slices.Concat(restoreBackup, restoreJournal)...)
+}
+
+func (p *player) terminate(ctx context.Context, node *proc.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, p.setup.HangAfter)
+	defer cancel()
+	if err := node.Terminate(ctx); err != nil {
+		return &Violation{node.Name + " stops on SIGTERM", err}
+	}
+	return nil
 }
 
 // restartBlank starts a killed region without its etcd, its databases and its topics. Kafka's directory stays formatted.

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/lockstep-tx/lockstep/chaos/internal/retries"
+	"github.com/lockstep-tx/lockstep/chaos/scenario"
+)
+
+// survivalMode is the value of --survive.
+type survivalMode string
+
+// Validate is called by the flag parser.
+func (m survivalMode) Validate() error {
+	if m != "" && m != "region" {
+		return fmt.Errorf("must be region, not %q", string(m))
+	}
+	return nil
+}
+
+// automaticSteps says what the coordinators have completed in some scenarios.
+func automaticSteps(results []scenario.Result) string {
+	var parts []string
+	for _, name := range []string{retries.Failovers, retries.Rejoins, retries.Promotions} {
+		var n int64
+		for _, res := range results {
+			n += res.Effective.Counts[name]
+		}
+		parts = append(parts, fmt.Sprint(n, " ", name))
+	}
+	return strings.Join(parts, ", ")
+}
