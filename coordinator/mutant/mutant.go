@@ -56,6 +56,8 @@ const (
 	StatusIgnoresPaths = "status-ignores-paths"
 	// VerifyIgnoresFindings lets drift verify succeed with unresolved findings.
 	VerifyIgnoresFindings = "verify-ignores-findings"
+	// TakeoverIgnoresDecisions recovers failed-over slots without the arbiter's decisions.
+	TakeoverIgnoresDecisions = "takeover-ignores-decisions"
 )
 
 // StoreDelay is how late AckBeforeStore stores: as a busy disk would, so that a crash hits what was answered. ApplyDelay is

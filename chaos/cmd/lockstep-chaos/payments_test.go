@@ -55,6 +55,13 @@ func TestPaymentScenariosDetectLostReplication(t *testing.T) {
 	}
 }
 
+func TestPaymentScenariosDetectALossyTakeover(t *testing.T) {
+	code, out := playSchedule(t, "chaos", "replay", "testdata/schedules/survive-unreplicated.json", "--hang-after", "90s", "--env", "LOCKSTEP_MUTANT=takeover-ignores-decisions")
+	if code != report.ExitViolation || !strings.Contains(out, "east was out after") || strings.Contains(out, "the outage has ended") {
+		t.Errorf("exit code %d, want a violation during the outage:\n%s", code, out)
+	}
+}
+
 func TestPaymentScenariosDetectUntrueReports(t *testing.T) {
 	for mutant, c := range map[string]struct{ want, args string }{
 		"status-ignores-paths":    {"status does not stay green while clients fail", "replay testdata/schedules/failing-account.json"},

@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/mutant"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -158,7 +159,7 @@ func (s *Service) neededDecisions(ctx context.Context, n, count int, open []stri
 	const scanPage = 5000
 	arb := s.Arbiter
 	switch {
-	case count == 0:
+	case count == 0, mutant.On(mutant.TakeoverIgnoresDecisions):
 		return nil, nil
 	case count <= decisionsPage:
 		return arb.DecisionsOf(ctx, n)
