@@ -368,8 +368,17 @@ bench-history: regions-benchmark ## handover, failover and drift after a million
 bench-growth: regions-benchmark ## only its rate and failover: large stores against small ones
 	@bin/bench-regions-payments --check history --only throughput,failover $(BENCH_ARGS)
 
-.PHONY: bench-failover
-bench-failover: regions-benchmark ## a region of two, 40 ms apart, is killed under load: time to the first payment, and lost events
+SURVIVE_FLAGS = --rows --rate --round-trip --long-rows --hang-after --verbose --bin --devctl --dir --keep --check --help
+
+.PHONY: bench-failover bench-failover-unattended bench-failover-manual
+bench-failover: ## each outage under --survive region, 80 ms apart, at 30 payments a second; flags of history in BENCH_ARGS select bench-failover-manual
+bench-failover: $(if $(filter-out $(SURVIVE_FLAGS),$(filter --%,$(subst =, ,$(BENCH_ARGS)))),bench-failover-manual,bench-failover-unattended)
+
+bench-failover-unattended: regions-benchmark
+	@bin/devctl run --only kafka -- true
+	@bin/bench-regions-payments survive $(BENCH_ARGS)
+
+bench-failover-manual: regions-benchmark ## a region of two, 40 ms apart, is killed under load and failed over by hand: time to the first payment, and lost events
 	@bin/bench-regions-payments --check history --only failover --large 0 --rtt 40ms $(BENCH_ARGS)
 
 .PHONY: bench-production bench-durable

@@ -77,13 +77,14 @@ func main() {
 		Payments   benchmark     `cmd:"" default:"withargs" help:"The payment API on a new deployment. This is the default."`
 		History    historyCmd    `cmd:"" help:"Handover, failover and drift after a long history, against a short one."`
 		Production productionCmd `cmd:"" help:"Speed, recovery and memory on the production topology."`
+		Survive    surviveCmd    `cmd:"" help:"Outages under lockstep serve --survive region, without an operator."`
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	command := kong.Parse(&cli, kong.BindTo(ctx, (*context.Context)(nil)),
-		kong.Vars{"phases": phaseNames(), "measures": "throughput,scan,handover,failover,backlog,verify,storage"})
+		kong.Vars{"rows": survivalRowNames(), "phases": phaseNames(), "measures": "throughput,scan,handover,failover,backlog,verify,storage"})
 	cli.Payments.common, cli.History.common, cli.Production.common = &cli.Common, &cli.Common, &cli.Common
 	fmt.Printf("%s; %d cores\n", time.Now().Format(time.DateTime), runtime.NumCPU())
-	err := command.Run(&cli.Production)
+	err := command.Run(&cli.Production, &cli.Common)
 	stop()
 	if cli.Common.Check {
 		err = errors.Join(err, cli.Common.targets.Err())
