@@ -163,6 +163,7 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	}
 	cfg := proc.Config{Bin: r.o.Bin, Env: r.o.Env, Pair: r.s.Pair, Three: r.s.Three, Five: r.s.Five, Brokers: r.s.Brokers, Reserve: r.s.AtRisk, Clocks: r.s.Clocks, Volumes: r.volumes(), Syncs: r.s.Syncs, Participant: r.o.Participant, Currencies: true, Now: r.log.Now}
 	cfg.Production = r.o.Production
+	cfg.Survive = r.s.Survive
 	if r.s.retries != nil {
 		cfg.Reserve, cfg.Currencies = true, false
 	}
@@ -197,6 +198,11 @@ func (r *running) play(ctx context.Context) (e *check.Evidence, err error) {
 	if err != nil {
 		r.res.Unstarted = true
 		return nil, fmt.Errorf("the deployment did not start: %w", err)
+	}
+	if r.s.Survive {
+		if _, err := r.d.AwaitSurvival(ctx, r.scaled(2*time.Minute), proc.Survival.IsSettled); err != nil {
+			return nil, fmt.Errorf("the deployment did not enter --survive region: %w", err)
+		}
 	}
 	endTurn := func() {}
 	if r.o.Turn != nil {

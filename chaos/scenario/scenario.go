@@ -32,6 +32,8 @@ type Scenario struct {
 	Brokers bool
 	// Three gives the arbiter, and the etcd of a Pair, three members each.
 	Three bool
+	// Survive runs the coordinators with --survive region. It requires Three.
+	Survive bool
 	// Five gives the arbiter five members that can be cut from each other.
 	Five bool
 	// Wallets is the server that the wallets are on; the zero one is SQLite, or what the run says.
@@ -113,6 +115,12 @@ func All() []Scenario {
 	return all
 }
 
+// Unattended is the region loss of ci --survive region. It belongs to neither set.
+func Unattended() Scenario {
+	return Scenario{ID: "O3-unattended", Title: "a region is killed with the arbiter's leader, and is failed over and back without a command",
+		Fault: fault.Unattended{}, Hold: 2 * time.Second, Arms: armed("I3", "I8"), Crash: true, Lost: true, Three: true, Survive: true}
+}
+
 // PullRequest is All as it is run where nothing is named: what is there once more on a server that is given runs on that one. The
 // others, on SQLite, run with the nightly set then.
 func PullRequest(postgres, mysql string) (run, nightly []Scenario) {
@@ -135,7 +143,7 @@ func Find(ids []string) ([]Scenario, error) {
 	if len(ids) == 0 {
 		return All(), nil
 	}
-	known := append(All(), Nightly()...)
+	known := slices.Concat(All(), Nightly(), []Scenario{Unattended()})
 	var out []Scenario
 	for _, id := range ids {
 		n := len(out)

@@ -4,7 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"time"
+
+	"github.com/lockstep-tx/lockstep/chaos/scenario"
 )
 
 // participantSet has two kills, three faults of branch calls, a partition, a handover and a region loss. It needs no server or privilege.
@@ -19,6 +22,7 @@ type ciCmd struct {
 	Without  []string      `help:"Exclude these scenarios." placeholder:"ID"`
 	Bin      string        `help:"Directory of the lockstep binary. Defaults to this program's directory." type:"path"`
 	DB       string        `help:"Server on which the participants' databases are created. Defaults to SQLite files." name:"db" placeholder:"postgres://…|mysql://…"`
+	Survive  survivalMode  `help:"With region: replace the manual failover O3-forced with O3-unattended, which runs under lockstep serve --survive region." placeholder:"region"`
 }
 
 // Run runs the participant set, and stops at the first violation.
@@ -31,5 +35,16 @@ func (c *ciCmd) Run(ctx context.Context, out io.Writer) error {
 	if len(c.Scenario) > 0 {
 		run.Scenario = c.Scenario
 	}
+	if c.Survive != "" {
+		run.Scenario, run.Without = withUnattendedLoss(run.Scenario), withUnattendedLoss(run.Without)
+	}
 	return run.Run(ctx, out)
+}
+
+func withUnattendedLoss(ids []string) []string {
+	ids = slices.Clone(ids)
+	if i := slices.Index(ids, "O3-forced"); i >= 0 {
+		ids[i] = scenario.Unattended().ID
+	}
+	return ids
 }

@@ -254,6 +254,8 @@ func (listCmd) Run(out io.Writer) error {
 	for _, s := range scenario.Nightly() {
 		describe(out, "nightly; ", &s)
 	}
+	unattended := scenario.Unattended()
+	describe(out, "ci --survive region; ", &unattended)
 	fmt.Fprintf(out, "%-14s the drift sweep, which injects each class of drift and measures recall: %s\n", sweepID, strings.Join(sweep.IDs(), " "))
 	fmt.Fprintf(out, "--profile production: %s %s\n", strings.Join(productionIDs(), " "), sweepID)
 	_, err := fmt.Fprintf(out, "checkers: %s %s %s\n", strings.Join(check.IDs(), " "), check.RetriesID, check.RegionsID)
