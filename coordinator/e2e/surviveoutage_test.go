@@ -55,11 +55,8 @@ func TestADeposedRegionIsPromotedOnlyWhileTheArbiterCoversIt(t *testing.T) {
 	s.names = regionNames
 
 	s.exceedBudget()
-	s.await("east has trimmed and verified without west", func(r survival.Roster, _ *slot.Map) bool {
-		decisions, decisionsErr := s.arb.AllDecisions(t.Context())
-		scanned, err := reconcile.LoadNamedCheckpoint(t.Context(), s.arb, "server")
-		return cmp.Or(decisionsErr, err) == nil && r.Regions["west"].Trimmed && len(decisions) == 0 && scanned.VerifiedTo() > promoted.UnixMilli()
-	})
+	s.await("west is no longer covered", func(r survival.Roster, _ *slot.Map) bool { return r.Regions["west"].Trimmed })
+	s.awaitTrimmedAndVerified(promoted)
 	if findings, err := reconcile.List(t.Context(), s.arb); err != nil || len(findings) > 0 {
 		t.Errorf("the scans without west have found %+v, %v", findings, err)
 	}
@@ -69,6 +66,20 @@ func TestADeposedRegionIsPromotedOnlyWhileTheArbiterCoversIt(t *testing.T) {
 	s.signal("east", syscall.SIGCONT)
 	s.awaitProtected()
 	s.finish(l)
+}
+
+func (s survivor) awaitTrimmedAndVerified(upTo time.Time) {
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
+		decisions, decisionsErr := s.arb.AllDecisions(s.t.Context())
+		scanned, err := reconcile.LoadNamedCheckpoint(s.t.Context(), s.arb, "server")
+		if noError(s.t, cmp.Or(decisionsErr, err)); len(decisions) == 0 && scanned.VerifiedTo() > upTo.UnixMilli() {
+			return
+		}
+		if time.Now().After(deadline) {
+			status, err := s.lockstep("region", "status", "--context", s.file)
+			s.t.Fatalf("decisions %v\nscanned to %d except %+v, want %d\n%s %v", decisions, scanned.To, scanned.Again, upTo.UnixMilli(), status, err)
+		}
+	}
 }
 
 func (s survivor) exceedBudget() {

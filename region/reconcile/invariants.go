@@ -37,17 +37,24 @@ func (s *stateScan) invariants(ctx context.Context, scanned []string) {
 	reporting := slices.DeleteFunc(slices.Clone(regions), func(region string) bool { return !s.audits[region].Invariants })
 	switch covers := s.looked.scopes[s.name]; {
 	case covers.incremental() || len(reporting) == 0 || !slices.Contains(scanned, regions[0]):
-	case len(reporting) < len(s.Table.Named(s.name).Endpoints):
+	case len(reporting) < len(s.Table.Named(s.name).Endpoints) && !s.haveEveryHome(regions, reporting):
 		s.rep.partial("participant %s: not every region reports its invariants, so they were not checked", s.name)
 	case s.rep.repairable(s.name) || covers != nil && covers.repairable:
 		s.rep.partial("participant %s: its invariants are checked after its findings are repaired", s.name)
-	case s.Owners != nil && slices.ContainsFunc(s.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 }):
+	case s.Owners != nil && slices.ContainsFunc(s.Owners[:], slot.Owner.MayLackCommits):
 		s.rep.partial("participant %s: its invariants are checked after post-failover recovery", s.name)
 	default:
 		if err := s.checkInvariants(ctx, regions); err != nil {
 			s.rep.skip("invariants of %s: %v", s.name, err)
 		}
 	}
+}
+
+// haveEveryHome reports whether the regions that were asked all report, and have everything although --survive region has put another out.
+func (s *stateScan) haveEveryHome(asked, reporting []string) bool {
+	isElsewhere := func(o slot.Owner) bool { return !o.Strict || !slices.Contains(reporting, o.Region) }
+	return len(reporting) == len(asked) && s.Owners != nil && !slices.ContainsFunc(s.Owners[:], isElsewhere) &&
+		s.Table.Named(s.name).EffectivePlacement() == registry.Replicated
 }
 
 func (s *stateScan) checkInvariants(ctx context.Context, regions []string) error {

@@ -249,7 +249,7 @@ func (w *Watcher) perform(ctx context.Context, action survival.Action, view surv
 	default:
 		log.Error("an automatic step has failed; retrying", "err", err)
 		w.setProblem(string(action.Kind) + " " + action.Region + ": " + text.Shorten(access.MaskURLs(err.Error()), 500))
-		if action.Kind != survival.Record && action.Kind != survival.TakeOver {
+		if action.Kind != survival.Record && action.Kind != survival.TakeOver && action.Kind != survival.Promote {
 			select {
 			case <-time.After(retryPause << min(w.failures.Add(1)-1, 4)):
 			case <-ctx.Done():
