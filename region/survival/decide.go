@@ -280,9 +280,14 @@ func (v *View) mayRejoin(h *Health) bool {
 	})
 }
 
+// reaches asks only the watcher's own report. A coordinator that is starting has probed nothing, so it lists no region as unreachable.
+func (v *View) reaches(region string) bool {
+	return slices.ContainsFunc(v.region(v.Self).Reports, func(r Report) bool { return r.Member == v.Member && !slices.Contains(r.Unreachable, region) })
+}
+
 // mayRecover waits for the region's failover, which can continue only while the region is out.
 func (v *View) mayRecover(h *Health) bool {
-	return v.Roster.IsOut(h.Name) && v.mayRejoin(h) && !v.isInvolved(h.Name) && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
+	return v.Roster.IsOut(h.Name) && v.reaches(h.Name) && v.mayRejoin(h) && !v.isInvolved(h.Name) && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
 		return v.canAct(peer) && peer.isStrandedBy(h.Name)
 	})
 }
