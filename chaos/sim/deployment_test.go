@@ -3,6 +3,7 @@ package sim
 import (
 	"crypto/sha256"
 	"fmt"
+	"math/big"
 	"math/rand/v2"
 	"slices"
 
@@ -34,9 +35,10 @@ const (
 	minute = 60 * second
 	// Slot n has the owner of slot n % groups.
 	groups = 6
-	// decisionBudget is how many decisions of a slot the arbiter keeps for a region that is out.
-	decisionBudget = 20
-	reportLease    = 10 * second
+	// The arbiter is over its budget with more decisions of one slot. A slot makes two a second.
+	smallBudget = 20
+	largeBudget = 2000
+	reportLease = 10 * second
 )
 
 type site struct {
@@ -44,7 +46,14 @@ type site struct {
 	name    string
 	refused bool
 	journal [groups]int
+	// defined has a bit for each account definition.
+	defined big.Int
 }
+
+func (s *site) loseDisks() { *s = site{at: s.at, name: s.name, refused: true} }
+
+// brokenRules are the mutants of the modelled work.
+type brokenRules struct{ ignoresTrimMarks, trimsPastCovered, keepsNoDefinitions bool }
 
 type deployment struct {
 	w        *World
@@ -52,6 +61,8 @@ type deployment struct {
 	watchers []*watcher
 	faults   []Fault
 	decide   func(survival.View) survival.Action
+	broken   brokenRules
+	budget   int
 
 	roster   survival.Roster
 	revision int
@@ -59,6 +70,8 @@ type deployment struct {
 	run      *failover.Run
 	// The arbiter has a slot's decisions above trimmed, up to commits.
 	commits, trimmed [groups]int
+	// The arbiter has the definitions in kept.
+	acknowledged, kept big.Int
 	// homes are the regions that last adopted each slot's accounts.
 	homes [groups]*site
 
@@ -70,7 +83,7 @@ type deployment struct {
 // newDeployment returns a deployment that has had time to enter the mode.
 func newDeployment(seed uint64, regions int) *deployment {
 	w := &World{rng: rand.New(rand.NewPCG(seed, 7)), now: epochStart, trace: sha256.New(), opt: Options{Keep: true}}
-	d := &deployment{w: w, decide: survival.Decide, done: map[survival.Kind]int{}, lastServed: w.now}
+	d := &deployment{w: w, decide: survival.Decide, budget: smallBudget, done: map[survival.Kind]int{}, lastServed: w.now}
 	for at, name := range regionNames[:regions] {
 		s := &site{at: at, name: name}
 		d.sites = append(d.sites, s)
@@ -105,7 +118,7 @@ func (d *deployment) inject(f Fault) {
 		f.Kind = kill
 		// Losing the only current disks needs an operator.
 		if slices.ContainsFunc(d.sites, func(o *site) bool { return o != s && d.isCurrent(o) && !o.refused }) {
-			s.refused, s.journal = true, [groups]int{}
+			s.loseDisks()
 			d.wiped++
 		}
 	}
@@ -146,6 +159,26 @@ func (d *deployment) isCurrent(s *site) bool {
 	return d.roster.Regions[s.name].State == survival.Current
 }
 
+func (d *deployment) isCovered(s *site) bool { return d.roster.Regions[s.name].Covered }
+
+func (d *deployment) isOverBudget() bool {
+	for g := range groups {
+		if d.commits[g]-d.trimmed[g] > d.budget {
+			return true
+		}
+	}
+	return false
+}
+
+func (d *deployment) lacksTrimmed(s *site) bool {
+	for g := range groups {
+		if s.journal[g] < d.trimmed[g] {
+			return true
+		}
+	}
+	return false
+}
+
 func (d *deployment) named(name string) *site { return d.sites[slices.Index(regionNames[:], name)] }
 
 func (d *deployment) ownerOf(g int) *site { return d.named(d.owners[g].Region) }
@@ -183,18 +216,47 @@ func (d *deployment) tick() {
 		}
 		for _, s := range d.sites {
 			d.replicate(g, s)
-			if d.isCurrent(s) && !s.refused && s.journal[g] < d.trimmed[g] {
-				d.w.fail("%s is current, but lacks commits of slot %d that the arbiter has dropped", s.name, g)
-			}
 		}
 	}
-	if d.roster.Phase == survival.On && !slices.ContainsFunc(d.sites, d.isCurrent) {
-		d.w.fail("no region is current")
+	for _, s := range d.sites {
+		d.define(s)
+		d.checkStores(s)
+	}
+	if d.roster.Phase == survival.On && !slices.ContainsFunc(d.sites, d.isCurrent) && !d.roster.AnyCovered() {
+		d.w.fail("no region is current or covered")
 	}
 	if d.inService() {
 		d.lastServed = d.w.now
 	}
 	d.longestOutage = max(d.longestOutage, d.w.now-d.lastServed)
+}
+
+func (d *deployment) checkStores(s *site) {
+	switch {
+	case s.refused:
+	case (d.isCurrent(s) || d.isCovered(s)) && d.lacksTrimmed(s):
+		d.w.fail("%s is current or covered, but lacks commits that the arbiter has dropped", s.name)
+	case d.isCurrent(s) && s.defined.Cmp(&d.acknowledged) != 0:
+		d.w.fail("%s is current, but lacks acknowledged definitions", s.name)
+	}
+}
+
+// define acknowledges a new definition at a current region, if every region that is not out can store it.
+func (d *deployment) define(at *site) {
+	receivers := slices.DeleteFunc(slices.Clone(d.sites), func(s *site) bool { return d.roster.IsOut(s.name) })
+	if !d.isCurrent(at) || slices.ContainsFunc(receivers, func(s *site) bool { return !d.works(s) || !d.calls(at, s) }) {
+		return
+	}
+	n := d.acknowledged.BitLen()
+	d.acknowledged.SetBit(&d.acknowledged, n, 1)
+	for _, s := range receivers {
+		s.defined.SetBit(&s.defined, n, 1)
+	}
+	if d.roster.AnyCovered() && !d.broken.keepsNoDefinitions {
+		d.kept.SetBit(&d.kept, n, 1)
+	} else {
+		d.kept.SetInt64(0)
+	}
 }
 
 func (d *deployment) replicate(g int, to *site) {
@@ -238,8 +300,7 @@ func (d *deployment) commit(g int, s *site) {
 	for _, peer := range d.sites {
 		switch {
 		case !d.owners[g].Strict: // A regional commit is never in the arbiter.
-		case d.roster.IsOut(peer.name):
-			upTo = min(upTo, max(peer.journal[g], d.commits[g]-decisionBudget))
+		case d.roster.Regions[peer.name].Trimmed, d.broken.trimsPastCovered && d.isCovered(peer):
 		default:
 			upTo = min(upTo, peer.journal[g])
 		}

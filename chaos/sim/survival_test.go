@@ -162,11 +162,12 @@ func TestSurvivalIsLeftAndEnteredAgain(t *testing.T) {
 }
 
 func TestSurvivalUnderRandomFaults(t *testing.T) {
-	var failovers, rejoins, wiped int
+	var failovers, rejoins, wiped, promotions int
 	for seed := range *survivalSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			d := newDeployment(seed, 2+int(seed%2))
 			rng, regions := d.w.rng, len(d.sites)
+			d.budget = []int{smallBudget, largeBudget}[seed/4%2]
 			// Blank disks outside the mode need an operator, so no run has both.
 			kinds := []Kind{kill, freeze, Cut, Crash, restart, pause, link, link, storeDown, serviceDown, noArbiter, noMajority, arbiterFull, []Kind{wipe, flagOff}[seed/2%2]}
 			for range 10 {
@@ -186,9 +187,10 @@ func TestSurvivalUnderRandomFaults(t *testing.T) {
 				d.awaitRestored(t)
 			}
 			failovers, rejoins, wiped = failovers+d.failovers, rejoins+d.done[survival.Admit], wiped+d.wiped
+			promotions += d.done[survival.Promote]
 		})
 	}
-	t.Logf("%d failovers, %d rejoins, %d blank disks", failovers, rejoins, wiped)
+	t.Logf("%d failovers, %d rejoins, %d blank disks, %d steps of promotions", failovers, rejoins, wiped, promotions)
 	if failovers == 0 || rejoins == 0 {
 		t.Error("the faults caused no failover, or no rejoin")
 	}

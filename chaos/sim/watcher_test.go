@@ -12,7 +12,10 @@ import (
 
 // This file runs the production Detector, Decide and failover.Next in each simulated coordinator, and models the work of the actions.
 
-const actionDeadline = 30 * second
+const (
+	actionDeadline = 30 * second
+	keepFor        = 10 * minute
+)
 
 type watcher struct {
 	d    *deployment
@@ -24,10 +27,12 @@ type watcher struct {
 	reportedAt, readAt int64
 	detector           survival.Detector
 
-	action    survival.Action
-	revision  int
-	startedAt int64
-	heads     *[groups]int
+	action      survival.Action
+	revision    int
+	epochSum    uint64
+	startedAt   int64
+	heads       *[groups]int
+	hasRestored bool
 }
 
 func (c *watcher) runs() bool {
@@ -73,6 +78,9 @@ func (c *watcher) publish() {
 			}
 		}
 	}
+	if c.readAt == 0 { // The first report precedes the first probe.
+		r = survival.Report{Region: r.Region, Member: r.Member, Beat: r.Beat, Wants: r.Wants, FailingStore: "a coordinator that is starting"}
+	}
 	c.report, c.reportedAt = r, d.w.now
 }
 
@@ -102,7 +110,8 @@ func (c *watcher) observe() {
 			reports = append(reports, o.report)
 		}
 	}
-	v := survival.View{Self: c.site.name, Member: c.name, Roster: d.roster, Owners: &d.owners, FailbackAfter: time.Minute}
+	v := survival.View{Self: c.site.name, Member: c.name, Roster: d.roster, Owners: &d.owners, FailbackAfter: time.Minute,
+		OverBudget: d.isOverBudget(), KeepFor: keepFor * ms, NowMillis: now}
 	v.Regions = c.detector.Observe(v.Self, regionNames[:len(d.sites)], reports, time.Duration(now-c.readAt)*ms)
 	c.readAt = now
 	if d.run != nil {
@@ -110,6 +119,8 @@ func (c *watcher) observe() {
 	}
 	if next := d.decide(v); c.action.Kind == survival.Wait || next.Interrupts(c.action) || now-c.startedAt > actionDeadline {
 		c.action, c.revision, c.startedAt, c.heads = next, d.revision, now, nil
+		c.hasRestored = false
+		c.epochSum = survival.EpochSum(&d.owners)
 	}
 }
 
@@ -119,7 +130,7 @@ func (c *watcher) work() {
 	if a.Kind == survival.Wait || !c.runs() || !d.writes(c.site) || d.w.chance(25) || !c.advance() {
 		return
 	}
-	if c.action = (survival.Action{}); c.revision != d.revision {
+	if c.action = (survival.Action{}); c.revision != d.revision || a.Kind == survival.Promote && c.epochSum != survival.EpochSum(&d.owners) {
 		return
 	}
 	d.w.say("%s: %s %s: %s", c.name, a.Kind, a.Region, a.Why)
@@ -127,7 +138,7 @@ func (c *watcher) work() {
 	if a.Then == nil {
 		return
 	}
-	if a.Region != "" && a.Then.IsOut(a.Region) {
+	if a.Region != "" && a.Then.IsOut(a.Region) && !d.roster.IsOut(a.Region) {
 		d.deposed++
 	}
 	d.roster = *a.Then
@@ -149,7 +160,9 @@ func (c *watcher) advance() bool {
 	case survival.Protect:
 		return c.haveReached(d.sites...)
 	case survival.Admit:
-		return c.haveReached(d.named(c.action.Region))
+		return c.admit(d.named(c.action.Region))
+	case survival.Promote:
+		return c.promote()
 	case survival.TakeOver:
 		return c.takeOver(c.action.Region)
 	case survival.Recover:
@@ -159,6 +172,27 @@ func (c *watcher) advance() bool {
 	case survival.Wait, survival.Record, survival.Enter:
 	}
 	return true
+}
+
+func (c *watcher) admit(s *site) bool {
+	if !c.haveReached(s) {
+		return false
+	}
+	s.defined.Or(&s.defined, &c.site.defined)
+	return true
+}
+
+// promote restores the definitions one step before the roster's write, so that others can be acknowledged in between.
+func (c *watcher) promote() bool {
+	d, s := c.d, c.site
+	if c.hasRestored || c.revision != d.revision {
+		return true
+	}
+	if d.works(s) && (!d.lacksTrimmed(s) || d.broken.ignoresTrimMarks) {
+		s.defined.Or(&s.defined, &d.kept)
+		c.hasRestored = true
+	}
+	return false
 }
 
 func (c *watcher) haveReached(sites ...*site) bool {
@@ -178,6 +212,9 @@ func (c *watcher) recoverSite(s *site) bool {
 	d := c.d
 	if c.revision != d.revision {
 		return true
+	}
+	if d.isCovered(s) {
+		d.w.fail("%s is being recovered while it may be promoted", s.name)
 	}
 	if !d.calls(c.site, s) || !d.calls(s, c.site) || !d.writes(s) || d.suffers(s, storeDown, serviceDown) {
 		return false
