@@ -90,10 +90,11 @@ func (c *groupCount) remember(id, lines string, isFound map[int64]bool) {
 
 // mayHaveLostOutcome reports whether a branch without an outcome may have had one. loadCompaction must precede it.
 // It defers the call if the group is too large to count now. A repair is never deferred.
+// A rerun skips a large group, because payments would wait for one count after another.
 func (a *account) mayHaveLostOutcome(ctx context.Context, call *barrier.Call, e entry) (bool, error) {
 	s, id := a.store, a.store.hashID(e.Gid)
 	q, current := question{digest(id, outcome.FoldedPosted.Line(e.Branch)), a.checkpoint()}, a.groups[tallyID(id[0])]
-	if current.lines == 0 {
+	if current.lines == 0 || current.lines > s.limits.inCall && a.isOnlyRerun(call) {
 		return false, nil
 	}
 	if isDamaged, isKnown := s.counts.answer(id[0], q, current); isKnown {

@@ -16,7 +16,7 @@ import (
 //
 // The account's record cannot show that loss, because the branch is a part of Folded. The tally of the row's group does; see
 // outcometally.go. Counting a group is slow, so it is done only for a transaction that is old enough to be compacted.
-// An older coordinator names no age, and a second run names its own, so those are always checked. They share counts; see groupcount.go.
+// An older coordinator names no age, and a second run names its own, so those are checked too. They share counts; see groupcount.go.
 
 const (
 	// compactedUntilID names the row of lockstep_checkpoint that has the latest cutoff of a compaction.
@@ -81,6 +81,22 @@ func (a *account) mayBeCompacted(ctx context.Context, call *barrier.Call, e entr
 	return a.Closed || call.Rerun || call.BegunMillis < a.compactedUntil, nil
 }
 
+// isProvenOld reports whether a call's transaction is known to have begun before a compaction's cutoff. loadCompaction must precede it.
+func (b *batch) isProvenOld(call *barrier.Call) bool {
+	return call.BegunMillis > 0 && b.compactedUntil != unknownCutoff && call.BegunMillis < b.compactedUntil
+}
+
+// isOnlyRerun reports whether Lockstep-Rerun is the only reason to suspect a call. Every payment may have it for a whole outage.
+func (a *account) isOnlyRerun(call *barrier.Call) bool {
+	if !call.Rerun || a.Closed {
+		return false
+	}
+	if isMarkedAsRepeat(call) {
+		return call.BegunMillis >= a.compactedUntil
+	}
+	return !a.isProvenOld(call)
+}
+
 // requireNotCompacted fails a call that has found no outcome, and may repeat a branch whose outcome is lost.
 func (a *account) requireNotCompacted(ctx context.Context, call *barrier.Call, e entry) error {
 	if isSuspect, err := a.mayBeCompacted(ctx, call, e); err != nil || !isSuspect {
@@ -100,6 +116,7 @@ func (a *account) requireNotCompacted(ctx context.Context, call *barrier.Call, e
 // releaseIfCompacted releases a hold in place of posting want, if a try has made it while the branch's outcome was lost.
 //
 // The replicas skip the branch too. An outcome names no account or amount to compare, so the release is logged.
+// A transaction that may be younger than the compacted one fails instead: its other branches may post, and it must stay listed.
 func (a *account) releaseIfCompacted(ctx context.Context, call *barrier.Call, hold, want entry) (released bool, _ error) {
 	if a.Folds == 0 {
 		return false, nil
@@ -120,6 +137,9 @@ func (a *account) releaseIfCompacted(ctx context.Context, call *barrier.Call, ho
 		return false, databaseError{err}
 	case isRecovering: // The outcome was copied ahead of the state; see foldCopiedOutcomes.
 		return false, nil
+	case !a.isProvenOld(call):
+		return false, fmt.Errorf("%w: branch %s of %s was posted and compacted, possibly for another request; its hold stays, so check the other branches",
+			barrier.ErrContradiction, want.Branch, want.Gid)
 	}
 	if err := a.verifyEntries(ctx, pending); err != nil {
 		return false, err

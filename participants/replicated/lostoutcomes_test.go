@@ -30,10 +30,10 @@ func (x *exploration) wantOutcomeFaults(want int) {
 }
 
 func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
-	rerun := func(c *barrier.Call) { inRecovery(c); begunLater(c) }
+	rerun := func(c *barrier.Call) { inRecovery(c); c.BegunMillis = time.Now().Add(time.Hour).UnixMilli() }
 	for name, c := range map[string]struct {
-		send              step
-		isHeld, isReplica bool
+		send                     step
+		isHeld, isReplica, isOld bool
 	}{
 		"an older release's delivery":   {send: calling("apply", byOlderRelease), isReplica: true},
 		"an older release's hold":       {send: calling("hold", byOlderRelease)},
@@ -43,8 +43,8 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 		"a client's rerun":              {send: calling("confirm", rerun), isHeld: true},
 		"a rerun at a promoted account": {send: calling("apply", func(c *barrier.Call) { rerun(c); c.Resent = true })},
 		"a client's try and a settle":   {send: settling, isHeld: true},
-		"a client's try and a takeover": {send: sending(posting.Resend), isHeld: true},
-		"a client's try and a restart":  {send: calling("confirm", func(c *barrier.Call) { c.Rerun, c.BegunMillis = true, begunMillis }), isHeld: true},
+		"a client's try and a takeover": {send: sending(posting.Resend), isHeld: true, isOld: true},
+		"a client's try and a restart":  {send: calling("confirm", func(c *barrier.Call) { c.Rerun, c.BegunMillis = true, begunMillis }), isHeld: true, isOld: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withReplacedRows(t, func(t *testing.T, east, west *site) {
@@ -63,11 +63,13 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 				}
 				restore()
 				x.wantOutcomeFaults(0)
-				if err := c.send(x); c.isHeld && err != nil {
+				if err := c.send(x); c.isHeld && (err == nil) != c.isOld {
 					t.Fatalf("with the outcome, the account has %+v; error: %v", x.balance(), err)
 				}
-				if c.isHeld {
+				if c.isOld {
 					must(t, calling("confirm", rerun)(x)) // The first answer may be lost.
+				} else if c.isHeld {
+					must(t, calling("cancel", byOlderRelease)(x))
 				}
 				x.run(x.nameInGroupOf(outcome.ID("credits", x.gid("g"))), 0, "try", "confirm")
 				if x.balance() != withPosting || x.isStopped() {
@@ -88,7 +90,7 @@ func TestAnEarlierCountHidesNoLostOutcome(t *testing.T) {
 					x.accounts.SetReadLimits(100, limits[0], limits[1])
 					rerun := func(name string) error {
 						call := x.identity(x.gid(name), "try")
-						call.Rerun = true
+						call.Rerun, call.BegunMillis = true, begunMillis
 						return x.p.Call(t.Context(), "/spend/try", call, x.record(name, 0, posting.Held).Branch.Payload)
 					}
 					lost, other := "g", x.nameInGroupOf(outcome.ID("credits", x.gid("g")))
@@ -107,6 +109,18 @@ func TestAnEarlierCountHidesNoLostOutcome(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestAPaymentDuringAnOutageCountsNoLargeGroup(t *testing.T) {
+	withReplacedRows(t, func(t *testing.T, east, _ *site) {
+		x := &exploration{site: east, user: "{" + tagOf(annSlot) + "}bob", home: true, stored: "posted"}
+		x.loseOutcome() // A count would find this, and fail the try.
+		x.accounts.SetReadLimits(100, 0, 0)
+		name := x.nameInGroupOf(outcome.ID("credits", x.gid("g")))
+		call := x.identity(x.gid(name), "try")
+		call.Rerun, call.BegunMillis = true, 0
+		must(t, x.p.Call(t.Context(), "/spend/try", call, x.record(name, 0, posting.Held).Branch.Payload))
+	})
 }
 
 func TestAHoldOfACompactedBranchCannotCommit(t *testing.T) {
