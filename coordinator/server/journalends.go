@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // This file checks that the journal has every commit that the arbiter does not.
@@ -35,22 +36,35 @@ func (s *Server) requireRemovedDecisions(ctx context.Context) error {
 	return nil
 }
 
+// prepareRegion precedes a takeover or a promotion. The probe's result may be older than a rollback of the journal.
+func (s *Server) prepareRegion(ctx context.Context, kind survival.Kind, owners *slot.Map) error {
+	if err := s.requireRemovedDecisions(ctx); err != nil || kind != survival.Promote {
+		return err
+	}
+	return s.preparePromotion(ctx, owners)
+}
+
 // preparePromotion does the work of survival.Promote.
 //
 // The region's own chains must end at their forced seals. The takeover would otherwise skip a decision because of a finish past
 // a seal, and the later cut would remove its only record. A region on empty disks makes no such cut by itself.
 func (s *Server) preparePromotion(ctx context.Context, owners *slot.Map) error {
-	if err := s.requireRemovedDecisions(ctx); err != nil {
-		return err
-	}
 	own := s.regions.place.Index()
-	cuts, err := s.journal.Cuts(ctx, own)
-	if err != nil {
+	cuts, cutsErr := s.journal.Cuts(ctx, own)
+	ends, endsErr := s.journalEnds(ctx)
+	seals, err := s.regions.arbiter.AllSeals(ctx)
+	if err := errors.Join(cutsErr, endsErr, err); err != nil {
 		return err
 	}
 	for n, o := range owners {
 		if cuts[n].Epoch < o.LostBy(own) {
 			return fmt.Errorf("slot %d was failed over, and the journal is not cut back to its seal yet", n)
+		}
+		for _, seal := range seals[n] { // The takeover would wait for these events, and the arbiter has only their decisions.
+			origin := seal.Epoch.Region()
+			if origin != own && origin != o.Epoch.Region() && !slot.Overtaken(seals[n], seal) && ends[[2]int{origin, n}] < seal.Seq {
+				return fmt.Errorf("the journal lacks the last events of slot %d from %s; start a region that has them", n, s.regions.place.RegionName(origin))
+			}
 		}
 	}
 	return s.regions.place.RestoreDefinitions(ctx)

@@ -23,7 +23,7 @@ func (s *Server) newWatcher() *watcher.Watcher {
 		BudgetBytes: s.cfg.ArbiterBudgetMib << 20, KeepFor: s.cfg.KeepOutcomes / 2,
 		Arbiter: r.arbiter, Place: r.place, Probe: s.probeForReport, Log: s.log,
 		Task: func() control.Unattended {
-			return s.controlService().Unattended(s.member.ID, s.preparePromotion, s.log)
+			return s.controlService().Unattended(s.member.ID, s.prepareRegion, s.log)
 		}}
 }
 

@@ -1,7 +1,6 @@
 package place
 
 import (
-	"slices"
 	"cmp"
 	"context"
 	"encoding/hex"
@@ -9,6 +8,7 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 

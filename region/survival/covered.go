@@ -38,6 +38,9 @@ func (v *View) promote(self *Health) Action {
 func (v *View) trim(h *Health) Action {
 	m := v.Roster.Regions[h.Name]
 	isOverdue := v.KeepFor > 0 && m.LeftMillis > 0 && v.NowMillis-m.LeftMillis > v.KeepFor.Milliseconds()
+	if v.leads() && m.State == Joining && v.OverBudget && h.Healthy > longestWait {
+		return v.depose(h.Name, "it does not catch up, and the arbiter is over its budget")
+	}
 	if !v.leads() || m.State != Out || m.Trimmed || !v.OverBudget && !isOverdue {
 		return Action{}
 	}

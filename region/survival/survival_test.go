@@ -71,6 +71,7 @@ func TestDecide(t *testing.T) {
 			west(Record, Member{Trimmed: true, LeftMillis: 1})},
 		{"trimming awaits it again", changes{is("west", Member{Trimmed: true}), taken}, west(Recover, Member{State: Joining})},
 		{"a joining region is not covered", changes{is("west", Member{State: Joining}), taken, silent}, west(Record, Member{})},
+		{"joining in vain", changes{is("west", Member{State: Joining}), taken, func(v *View) { v.OverBudget, v.Regions[1].Healthy = true, 2*time.Hour }}, west(Record, Member{})},
 		{"joining", changes{is("west", Member{State: Joining})}, west(Admit, Member{State: Current})},
 		{"displaced", changes{is("west", Member{State: Current, Displaced: true, Failovers: 1})}, west(FailBack, Member{State: Current, Failovers: 1})},
 		{"relapsed", changes{is("west", Member{State: Current, Displaced: true, Failovers: 2})}, Action{}},

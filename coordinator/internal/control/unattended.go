@@ -24,13 +24,13 @@ type Unattended struct {
 	log   *slog.Logger
 	// without returns the recovery that does not ask some regions.
 	without func(regions []string) Recovery
-	promote func(context.Context, *slot.Map) error
+	prepare func(context.Context, survival.Kind, *slot.Map) error
 }
 
-// Unattended returns that task for a coordinator of the service's region. promote does the work of survival.Promote.
-func (s *Service) Unattended(member string, promote func(context.Context, *slot.Map) error, log *slog.Logger) Unattended {
+// Unattended returns that task for a coordinator of the service's region. prepare fails unless that region may be promoted or take slots.
+func (s *Service) Unattended(member string, prepare func(context.Context, survival.Kind, *slot.Map) error, log *slog.Logger) Unattended {
 	without := func(regions []string) Recovery { return s.without(regions).Recovery() }
-	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin}, log, without, promote}
+	return Unattended{s.Recovery(), s.Region, Actor{Name: "coordinator " + member, Role: auth.RoleAdmin}, log, without, prepare}
 }
 
 func (u Unattended) progress(line string) { u.log.Info("progress of an automatic step", "text", line) }
@@ -77,8 +77,11 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 		}
 		return u.catchUp(ctx, u.s.File.Names()...)
 	case survival.Promote:
-		return u.promote(ctx, owners)
+		return u.prepare(ctx, action.Kind, owners)
 	case survival.TakeOver:
+		if err := u.prepare(ctx, action.Kind, owners); err != nil {
+			return err
+		}
 		return u.takeOver(ctx, action.Region)
 	case survival.Recover, survival.Admit:
 		return u.rejoin(ctx, action)
