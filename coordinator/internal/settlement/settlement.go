@@ -169,6 +169,8 @@ func (s *Settler) completeRecord(ctx context.Context, owner *txn.State, lost *re
 		return owner, nil
 	case lost != nil && (lost.State.Phase.Commit() || executed(&lost.State)):
 		return s.Merge(ctx, owner, &lost.State)
+	case lost == nil && owner.Phase.Decided() && !owner.Phase.Commit() && owner.Labels[txn.ProvenLabel] != "":
+		return nil, fmt.Errorf("%w: its only record is an altered repeat, which the postings contradict; see lockstep tx end --void", ErrManual)
 	case lost == nil && owner.Phase.Decided() && executed(owner):
 		return owner, nil
 	}

@@ -71,6 +71,7 @@ func TestSettleAnAbortedTransactionAtASharedParticipant(t *testing.T) {
 		mode                                txn.Mode
 		a, b                                string
 		dryRun, noRecord, dtmSDK, forgetful bool
+		isAltered                           bool
 		calls, failure                      string
 	}{
 		"TCC":                   {mode: txn.ModeTCC, a: "confirm", b: "cancel", calls: redo},
@@ -78,6 +79,7 @@ func TestSettleAnAbortedTransactionAtASharedParticipant(t *testing.T) {
 		"a repeat":              {mode: txn.ModeTCC, a: "confirm", b: "confirm", calls: "action m"},
 		"a dry run":             {mode: txn.ModeTCC, a: "confirm", b: "cancel", dryRun: true},
 		"the record is gone":    {mode: txn.ModeTCC, a: "confirm", b: "cancel", noRecord: true, calls: redo},
+		"an altered repeat":     {mode: txn.ModeTCC, a: "confirm", b: "cancel", noRecord: true, isAltered: true, failure: "altered repeat"},
 		"an ordinary abort":     {mode: txn.ModeTCC, a: "cancel", b: "cancel", noRecord: true, failure: "no record or confirmed branch"},
 		"DTM's SDK":             {mode: txn.ModeTCC, dtmSDK: true, failure: "/lockstep/inspect"},
 		"XA":                    {mode: txn.ModeXA, failure: ErrManual.Error()},
@@ -88,6 +90,9 @@ func TestSettleAnAbortedTransactionAtASharedParticipant(t *testing.T) {
 		owner := txn.State{Gid: "g", Mode: c.mode, Phase: txn.PhaseAborted, DecidedAt: 1, Branches: []txn.Branch{{ID: "m", Message: true, Confirm: "lockstep://seats/mail"}}}
 		for _, id := range []txn.BranchID{"a", "b"} {
 			owner.Branches = append(owner.Branches, txn.Branch{ID: id, Try: "lockstep://seats/book/try", Confirm: "lockstep://seats/book/confirm"})
+		}
+		if c.isAltered {
+			owner.Labels = map[string]string{txn.ProvenLabel: "true"}
 		}
 		lost := &record.Tx{State: owner}
 		if lost.State.Phase = txn.PhaseCommitting; c.noRecord {
