@@ -1,6 +1,7 @@
 package arbiter
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 
@@ -23,13 +24,15 @@ func encodeOwner(o slot.Owner) string {
 
 // DecodeOwner reads the stored value of a slot's owner, in either format.
 func DecodeOwner(value []byte, into *slot.Owner) error {
-	err := json.Unmarshal(value, into)
-	if !errors.As(err, new(*json.UnmarshalTypeError)) {
-		return err
+	if !bytes.HasPrefix(value, []byte(`{"epoch":"`)) {
+		return json.Unmarshal(value, into)
 	}
 	var strict strictOwner
-	if json.Unmarshal(value, &strict) != nil || strict.Owner == nil {
+	if err := json.Unmarshal(value, &strict); err != nil {
 		return err
+	}
+	if strict.Owner == nil {
+		return errors.New("it has the format of a newer release")
 	}
 	*into = *strict.Owner
 	return nil

@@ -1,8 +1,10 @@
 package control
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
@@ -30,11 +32,21 @@ func (u Unattended) makeDefinitionsStrict(ctx context.Context, regions ...string
 			}
 			_, err := u.s.members.callParticipant(ctx, http.MethodPost, p.Endpoints[region], protocol.Strictness, body)
 			if adminclient.HasStatus(err, http.StatusNotFound) {
-				u.log.Warn("a participant does not wait for confirmations, so a failover can lose its newest definitions; upgrade it", "participant", p.Name, "in", region)
-			} else if err != nil {
+				err = u.requireNoDefinitions(ctx, p.Endpoints[region])
+			}
+			if err != nil {
 				return fmt.Errorf("make the account definitions of %s in %s strict: %w", p.Name, region, err)
 			}
 		}
 	}
 	return nil
+}
+
+// requireNoDefinitions accepts a participant without strict definitions only if it replicates none.
+func (u Unattended) requireNoDefinitions(ctx context.Context, endpoint string) error {
+	_, err := u.s.members.callParticipant(ctx, http.MethodGet, endpoint, protocol.AllDefinitions, nil)
+	if adminclient.HasStatus(err, http.StatusNotFound) {
+		return nil
+	}
+	return cmp.Or(err, errors.New("it runs an older release, so a failover could lose its newest accounts; upgrade it"))
 }
