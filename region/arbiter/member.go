@@ -3,6 +3,7 @@ package arbiter
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net"
@@ -31,6 +32,8 @@ type Member struct {
 	// Join says that the cluster exists and that this member was just added to it: it begins with nothing and gets what the others
 	// have. With data in Dir it says nothing.
 	Join bool
+	// Survive lets a member that has lost its disk replace itself. A new cluster then starts only once all members answer.
+	Survive bool
 	// TickMillis is the heartbeat; elections take ten times as long. Defaults to 100: for links of up to 100 ms.
 	TickMillis uint
 	// QuotaBytes is the size at which it refuses writes. Defaults to MemberQuotaBytes.
@@ -110,6 +113,16 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 	if m.Log != nil {
 		cfg.ZapLoggerBuilder = embed.NewZapLoggerBuilder(etcdLogger(m.Log, logLevel))
 	}
+	var joining *newcomer
+	if m.Survive {
+		var err error
+		if joining, err = newNewcomer(cfg, cmp.Or(m.Log, slog.New(slog.DiscardHandler))); err == nil {
+			err = joining.prepare(ctx)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("arbiter member %s: %w", m.Name, err)
+		}
+	}
 	e, err := embed.StartEtcd(cfg)
 	if err != nil {
 		return nil, fmt.Errorf("start arbiter member %s in %s: %w", m.Name, cfg.Dir, err)
@@ -119,8 +132,18 @@ func Start(ctx context.Context, m Member) (*Running, error) {
 		e.Server.HardStop() // Close alone would wait until the server is ready.
 		e.Close()
 	}
+	if m.Survive && joining.id != 0 && joining.id != uint64(e.Server.MemberID()) {
+		abandon()
+		return nil, errors.Join(fmt.Errorf("arbiter member %s got its removed id from an outdated member; start it again", m.Name), joining.setAside())
+	}
 	select {
 	case <-e.Server.ReadyNotify():
+		if m.Survive {
+			if err := joining.promote(ctx, e); err != nil {
+				abandon()
+				return nil, fmt.Errorf("arbiter member %s: %w", m.Name, err)
+			}
+		}
 		return &Running{etcd: e, logLevel: logLevel}, nil
 	case err := <-e.Err():
 		abandon()

@@ -50,6 +50,7 @@ func (m *Member) authorize(ctx context.Context, method string, request any) erro
 	switch {
 	case viewer && !slices.Contains(readMethods, method) && !onlyReads(request):
 		return status.Errorf(codes.PermissionDenied, "the certificate %q is a viewer's and may not change the arbiter", subject.CommonName)
+	case m.Survive && slices.Contains(m.MemberNames, subject.CommonName) && slices.Contains(replacementMethods, method): // It can do more at the peer address.
 	case m.StrictAccess && !viewer && !slices.Contains(units, "operator") && !slices.Contains(units, "admin"):
 		return status.Errorf(codes.PermissionDenied, "the certificate %q needs OU=viewer, operator or admin to use the arbiter", subject.CommonName)
 	case len(m.CoordinatorNames) > 0 && !slices.Contains(units, "admin"):

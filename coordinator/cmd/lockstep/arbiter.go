@@ -19,6 +19,7 @@ type arbiterCmd struct {
 	Peer    string   `help:"Address for the other members." default:"127.0.0.1:36781" placeholder:"HOST:PORT"`
 	Cluster []string `help:"Peer addresses of all members, including this one. Use three or five, in separate failure domains." required:"" placeholder:"NAME=HOST:PORT"`
 	Join    bool     `help:"Join an existing cluster that this member was just added to, as when replacing a lost member."`
+	Survive string   `help:"With region, a member that has lost its disk replaces itself once the coordinators run with --survive region. A new cluster then starts only when all members answer." placeholder:"region"`
 	Tick    uint     `help:"Heartbeat interval in milliseconds. An election takes ten. Use 0.5 to 1.5 times the round trip between members." default:"100"`
 	Quota   uint     `help:"Storage limit in GiB. New transactions of global durability are refused above 60%. Usage grows while a region is unreachable." default:"4"`
 	TlsCert string   `help:"Certificate for client and peer connections." placeholder:"FILE"`
@@ -37,6 +38,9 @@ type arbiterCmd struct {
 func (c *arbiterCmd) Run(e *env) error {
 	if len(c.Cluster)%2 == 0 {
 		return usageError{fmt.Errorf("--cluster: %d members tolerate no more failures than one member fewer; use 1 (for tests), 3 or 5", len(c.Cluster))}
+	}
+	if c.Survive != "" && c.Survive != "region" {
+		return usageError{fmt.Errorf("--survive: %q is not region", c.Survive)}
 	}
 	if (c.TlsCert == "") != (c.TlsKey == "") {
 		return usageError{errors.New("--tls-cert: --tls-cert and --tls-key must be given together")}
@@ -71,7 +75,7 @@ func (c *arbiterCmd) Run(e *env) error {
 	defer stopProbes()
 	log.Info("waiting for a majority of the members", "cluster", c.Cluster)
 	m, err := arbiter.Start(e.ctx, arbiter.Member{
-		Name: c.Name, Dir: c.DataDir, Client: c.Client, Peer: c.Peer, Cluster: c.Cluster, Join: c.Join, TickMillis: c.Tick, QuotaBytes: int64(c.Quota) << 30, Cert: c.TlsCert, Key: c.TlsKey, CA: c.TlsCa,
+		Name: c.Name, Dir: c.DataDir, Client: c.Client, Peer: c.Peer, Cluster: c.Cluster, Join: c.Join, Survive: c.Survive != "", TickMillis: c.Tick, QuotaBytes: int64(c.Quota) << 30, Cert: c.TlsCert, Key: c.TlsKey, CA: c.TlsCa,
 		StrictAccess: c.StrictAccess, MemberNames: c.MemberNames, CoordinatorNames: c.CoordinatorNames, ListenHost: c.ListenHost, Log: log,
 	})
 	if err != nil && e.ctx.Err() != nil {
