@@ -13,6 +13,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/store/etcdstore"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // Runbook is the page of the manual for a refusal.
@@ -129,7 +130,8 @@ func (g *Guard) resetOnOrder(ctx context.Context, member string, s *state) error
 	if err != nil || order.Rev == 0 {
 		return err
 	}
-	if owners, err := g.Arbiter.Owners(ctx); err != nil || !g.idle(owners) {
+	owners, err := g.Arbiter.Owners(ctx)
+	if err != nil || !g.idle(owners) {
 		return err
 	}
 	first, last := g.slots()
@@ -143,6 +145,11 @@ func (g *Guard) resetOnOrder(ctx context.Context, member string, s *state) error
 	rev, err := writeLocal(ctx, g.Etcd, local{Version: s.local.Version, Mark: "its etcd is being reset"}, s.localRev)
 	if err != nil {
 		return err
+	}
+	if survival.AnyStrict(owners) { // No operator has had the chance to keep a copy.
+		if err := g.setAside(ctx, rev); err != nil {
+			return err
+		}
 	}
 	for part := range slices.Chunk(ops, resetOps) {
 		if _, err := commitAt(ctx, g.Etcd, rev, part...); err != nil {
