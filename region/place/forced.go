@@ -222,6 +222,9 @@ func (p *Place) Cut(ctx context.Context, m engine.Move, seal *slot.Seal, rows []
 			return nil, fmt.Errorf("participant %s: %w", part.Name, err)
 		}
 	}
+	if lostNothing(m.Owner) {
+		rows, events = onlyPastSeal(seal, rows, events)
+	}
 	return p.cfg.Cut(ctx, m.Slot, *seal, rows, events)
 }
 
@@ -239,6 +242,11 @@ func (p *Place) Returned(ctx context.Context, m engine.Move, tx *record.Tx) erro
 			p.cfg.Log.Error("etcd has a transaction as undecided that the journal has decided, so etcd may have been restored from a backup; using the journal's decision",
 				"gid", tx.State.Gid, "slot", m.Slot, "decided", decided.State.Phase.String())
 			tx = decided
+		}
+	}
+	if lostNothing(m.Owner) {
+		if isHandled, err := p.endWithoutOwner(ctx, m, tx); isHandled || err != nil {
+			return err
 		}
 	}
 	rep, err := p.Forward(cctx, m.Owner.Region, engine.Request{Gid: tx.State.Gid, Event: engine.Returned{Tx: *tx}, Want: engine.WantAccepted, Border: true})
