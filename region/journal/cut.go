@@ -146,7 +146,8 @@ func (j *Journal) cut(ctx context.Context, tx *sql.Tx, origin, n int, m *Mark, s
 		return nil, "", err
 	}
 	epoch := seal.Epoch // of the last event that stays
-	later := false
+	// Trim may have deleted all events of a later epoch.
+	later := m != nil && m.Epoch > uint64(seal.Epoch)
 	for i := range events {
 		e := &events[i]
 		switch {
