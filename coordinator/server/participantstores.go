@@ -10,9 +10,11 @@ import (
 	"strconv"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/admin"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/seed"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
 	"github.com/lockstep-tx/lockstep/coordinator/invoke"
 	"github.com/lockstep-tx/lockstep/region/failover"
@@ -95,6 +97,8 @@ func (s *Server) buildStoreRecovery() {
 	}
 	if r := s.regions; r != nil {
 		s.storeRecovery.Place, s.storeRecovery.Replica = r.place, r.replica
+		r.seed = &seed.Service{Region: s.cfg.Region, Index: r.place.Index(), Arbiter: r.arbiter, Journal: s.journal, Databases: s.storeRecovery, Log: s.log,
+			Regions: func() *adminclient.Client { return s.controlService().Regions }}
 	}
 }
 

@@ -24,6 +24,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/floors"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/seed"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/unreplicated"
@@ -55,6 +56,7 @@ type regions struct {
 
 	takeover *takeover.Service
 	floors   *floors.Service
+	seed     *seed.Service
 	witness  *witness.Guard
 	work     atomic.Pointer[replicationWork]
 
@@ -222,6 +224,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { return s.regions.replica.Run(ctx) })
 	g.Go(func() error { s.regions.applier.Run(ctx); return nil })
 	g.Go(func() error { s.regions.unreplicated.Run(ctx); return nil })
+	g.Go(func() error { s.regions.seed.Run(ctx); return nil })
 	g.Go(func() error { s.regions.prober.Run(ctx); return nil })
 	g.Go(func() error { s.reportTopic(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
@@ -241,6 +244,7 @@ func (s *Server) mountRegions(mux *http.ServeMux) {
 	}
 	r := s.regions
 	r.replica.Mount(mux)
+	r.seed.Mount(mux, respondJSON)
 	s.mountMoves(mux)
 	s.mountSettlement(mux)
 	held := records{s.regionStore(), s.journal}

@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/journalguard"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/nativehttp"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/participantstore"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/seed"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/settlement"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/signin"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/storerecovery"
@@ -37,7 +38,7 @@ func applicationRoutes() map[string]bool {
 
 // unmaskedRoutes return stored records or topic URLs. They cannot be masked, because their callers verify or use the bytes.
 var unmaskedRoutes = []string{
-	"/v1/drift/row", "/v1/drift/finished", "/v1/region/events", "/v1/region/divergence", settlement.PostingsPath, storerecovery.OpenPath,
+	"/v1/drift/row", "/v1/drift/finished", "/v1/region/events", "/v1/region/divergence", settlement.PostingsPath, storerecovery.OpenPath, seed.StatePath, seed.RowsPath,
 	dtmwire.Prefix + "/scanKV", dtmwire.Prefix + "/queryKV",
 }
 

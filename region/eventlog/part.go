@@ -26,6 +26,7 @@ type part struct {
 	moved   map[int]bool   // heads that no heartbeat has told
 	broken  map[int]string // slots whose next event does not continue the chain
 	bounds  map[int]Bound  // the cuts that are known; never forgotten
+	skipped map[int]bool   // slots whose saved position is past events that the journal lacks
 
 	writeErr error // result of the last write to Kafka
 }
@@ -34,7 +35,7 @@ func newPart(n int) *part {
 	return &part{
 		n: n, signal: make(chan struct{}, 1), active: map[int]bool{}, heads: map[int]record.Head{}, known: map[int]uint64{},
 		pending: map[int]map[uint64]record.Event{}, read: map[int]bool{}, dirty: map[int]bool{}, moved: map[int]bool{},
-		broken: map[int]string{}, bounds: map[int]Bound{},
+		broken: map[int]string{}, bounds: map[int]Bound{}, skipped: map[int]bool{},
 	}
 }
 
@@ -185,6 +186,10 @@ func (p *Publisher) reassign(t *part) (gained []int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for n := t.n; n < slot.Count; n += len(p.parts) {
+		if t.skipped[n] {
+			delete(t.skipped, n)
+			t.release(n)
+		}
 		switch mine := p.cfg.Publishes(n); {
 		case mine && !t.active[n]:
 			gained = append(gained, n)

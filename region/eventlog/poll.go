@@ -112,10 +112,18 @@ func (p *Publisher) search(ctx context.Context) error {
 	for _, h := range saved {
 		t := p.parts[h.Slot%len(p.parts)]
 		t.mu.Lock()
-		if t.active[h.Slot] && h.Head.Seq > t.heads[h.Slot].Seq {
-			slots = append(slots, h.Slot)
-		}
+		isActive, at := t.active[h.Slot], t.heads[h.Slot].Seq
 		t.mu.Unlock()
+		if !isActive || h.Head.Seq <= at {
+			continue
+		}
+		slots = append(slots, h.Slot)
+		if next, err := p.cfg.Source.EventsAfter(ctx, p.cfg.Index, h.Slot, at, 1); len(next) == 0 { // A seed has skipped it.
+			p.cfg.Log.Debug("publishing continues at the saved position", "slot", h.Slot, "err", err)
+			t.mu.Lock()
+			t.skipped[h.Slot] = true
+			t.mu.Unlock()
+		}
 	}
 	for _, n := range slots {
 		t := p.parts[n%len(p.parts)]

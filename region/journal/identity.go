@@ -19,6 +19,7 @@ const (
 	partPaired  = 2
 	partProbe   = 3
 	partTurn    = 4
+	partSeeding = 5
 
 	offsetColumns = "lockstep_offset (origin, part, next_offset)"
 )

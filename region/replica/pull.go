@@ -39,6 +39,9 @@ const (
 
 // puller reads one partition of one origin into the journal. One goroutine.
 type puller struct {
+	// isOutdated makes it start again from the journal's watermarks.
+	isOutdated bool
+
 	s      *Service
 	o      *origin
 	part   int
@@ -89,7 +92,7 @@ func (s *Service) pull(ctx context.Context, o *origin, part int) {
 		p := &puller{s: s, o: o, part: part, lanes: map[int]*lane{}, offset: -1}
 		rewinds := o.rewinds.Load()
 		err := p.begin(ctx)
-		for err == nil && ctx.Err() == nil && s.cfg.Mine(part) && o.rewinds.Load() == rewinds {
+		for err == nil && ctx.Err() == nil && s.cfg.Mine(part) && o.rewinds.Load() == rewinds && !p.isOutdated {
 			err = p.step(ctx)
 			fails = 0
 		}
@@ -446,6 +449,10 @@ func (p *puller) fillAll(ctx context.Context) error {
 	for n := p.part; n < slot.Count; n += p.s.cfg.Partitions {
 		if p.lanes[n] == nil && p.lost(n, now) > 0 {
 			p.lane(n)
+		}
+		if l := p.lanes[n]; l != nil && l.fails > 0 && p.o.appliedOf(n) > l.applied { // A seed has skipped the gap.
+			p.o.note(n, false, "")
+			p.isOutdated = true
 		}
 	}
 	var (

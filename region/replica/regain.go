@@ -41,6 +41,9 @@ func (s *Service) regainHandedOver(ctx context.Context) error {
 	for _, mark := range published {
 		if seal := last[mark.Slot]; seal != nil && (seal.Forced || mark.Head.Seq >= seal.Seq) { // Returned regains up to a forced seal.
 			delete(last, mark.Slot)
+			if mark.Head.Seq >= seal.Seq { // A seed may have skipped its gap.
+				s.gaps.note(s.cfg.Index, mark.Slot, 0, nil)
+			}
 		}
 	}
 	var chains errgroup.Group // The journal merges concurrent reads and writes.

@@ -239,11 +239,11 @@ func requireHistoryKept(region string, status *adminclient.RegionStatus) error {
 	if status.NotKept == "" {
 		return nil
 	}
-	return fail(Conflict, Action{}, "the journal of %[1]s lacks %[2]s, which no other region keeps any more (--keep-finished). Seed it: "+
+	return fail(Conflict, Action{}, "the journal of %[1]s lacks %[2]s, which %[3]w. Seed it: "+
 		"1. Run lockstep backup create region DIR with the serve flags of a surviving region. "+
 		"2. Stop the coordinators of %[1]s, and move its etcd and journal aside; keep its participants' databases. "+
 		"3. Run lockstep backup restore region DIR --seed with the serve flags of %[1]s. "+
-		"4. Start them, and repeat this command. See docs/backup.md", region, text.Escape(status.NotKept))
+		"4. Start them, and repeat this command. See docs/backup.md", region, text.Escape(status.NotKept), errHistoryExpired)
 }
 
 // copyAccounts gives a region the definitions of all replicated accounts. The outbox delivers only new ones.

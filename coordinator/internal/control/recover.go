@@ -87,6 +87,8 @@ type RecoveryRun struct {
 	searchIncomplete bool
 	// isUnattended means that a coordinator runs it after a complete failover.
 	isUnattended bool
+	// seedSource is that coordinator's region.
+	seedSource string
 }
 
 // StartRecovery validates and audits a recovery. Nothing else happens before Run.
@@ -160,8 +162,8 @@ func (r *RecoveryRun) runSteps(ctx context.Context) error {
 		run  func(context.Context) error
 	}{
 		{"check the region", r.awaitRegion},
-		{"recover its unreplicated transactions", r.settle},
-		{"catch up", r.catchUp},
+		{"recover its unreplicated transactions", r.seedingIfNeeded(r.settle)},
+		{"catch up", r.seedingIfNeeded(r.catchUp)},
 		{"check for transactions in doubt", r.checkDoubts},
 		{"replay lost transactions", r.replayLost},
 		{"compare the regions", r.compare},

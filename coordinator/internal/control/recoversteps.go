@@ -127,6 +127,9 @@ func (r *RecoveryRun) settle(ctx context.Context) error {
 // or those whose slot a second failover has returned to their region. The latter may have their policy from this region's failover.
 func (r *RecoveryRun) settleRecorded(ctx context.Context) error {
 	all, err := r.s.divergentOutcomes(ctx)
+	if err == nil {
+		err = r.closeExpired(ctx, all)
+	}
 	if err != nil || !slices.ContainsFunc(all.Transactions, func(d *Divergent) bool { return d.Origin == r.req.Region || d.Origin == d.Owner }) {
 		return err
 	}

@@ -91,6 +91,7 @@ func (u Unattended) recoverRegion(ctx context.Context, action survival.Action) e
 		return err
 	}
 	run.isUnattended = true
+	run.seedSource = u.self
 	return run.Run(ctx, u.progress)
 }
 

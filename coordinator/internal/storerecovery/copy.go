@@ -26,6 +26,12 @@ func (r *recovery) restoreFinished(ctx context.Context, open []*record.Tx) error
 	sourcesOf := make([][]string, len(r.databases))
 	for i, database := range r.databases {
 		sources, unusable := r.sources(ctx, &database)
+		if r.source != "" && database.Can.History {
+			if !slices.Contains(sources, r.source) {
+				return errors.Join(fmt.Errorf("%s cannot supply the history of %s", r.source, database.Name), unusable)
+			}
+			sources = []string{r.source}
+		}
 		if sourcesOf[i] = sources; len(sources) == 0 || !database.Can.History {
 			noSource = errors.Join(noSource, fmt.Errorf("no other region can supply the history of %s", database.Name), unusable)
 		}

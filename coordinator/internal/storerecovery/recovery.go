@@ -34,6 +34,8 @@ type recovery struct {
 	oldServerStopped atomic.Bool
 	// force means that the database counts as behind until it is marked.
 	force bool
+	// source, if set, is the region whose postings it must copy. Neither the journal nor another recovery replaces that.
+	source string
 
 	// These belong to the current attempt.
 	identity storecheck.Identity
@@ -101,6 +103,10 @@ func (r *recovery) needConsent(format string, args ...any) error {
 func (r *recovery) run(ctx context.Context) {
 	for {
 		err := r.attempt(ctx)
+		if err != nil && r.source != "" { // The seed repeats it, perhaps from another region.
+			r.update(func(p *Progress) { p.Stopped = err.Error() })
+			return
+		}
 		if stopped, ok := errors.AsType[stop](err); ok {
 			r.Log.Error("the recovery of a participant's database needs an operator", "participant", r.site.Database, "err", err, "runbook", "docs/"+participantstore.Runbook)
 			r.update(func(p *Progress) {

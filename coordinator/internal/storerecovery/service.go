@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
@@ -39,6 +40,10 @@ type Request struct {
 	OldServerStopped bool `json:"old_server_stopped,omitempty"`
 	// Resume starts again after a recovery that has ended. Otherwise its result is reported.
 	Resume bool `json:"resume,omitempty"`
+
+	// CopyFrom sets these.
+	source  string
+	onStart func(*recovery)
 }
 
 // Progress is the state of a recovery. It is running unless Done or Stopped is set.
@@ -73,6 +78,9 @@ type Service struct {
 	// Leads reports whether this is the one coordinator of the region that starts recoveries by itself.
 	Leads func() bool
 
+	// isSeeding suspends those recoveries. Two participants can share a database, and would interrupt each other.
+	isSeeding atomic.Bool
+
 	mu sync.Mutex
 	// life is the context of Run, or nil before that.
 	life       context.Context
@@ -93,8 +101,10 @@ func (s *Service) Recover(in Request) (_ Progress, started bool, _ error) {
 	r := s.recoveries[in.Database]
 	if started = r == nil || in.Resume && r.ended(); started {
 		previous := r
-		r = &recovery{Service: s, site: participantstore.Site{Region: s.Region, Database: in.Database}, token: rand.Text(), force: in.Force && in.Resume}
-		if previous != nil && !previous.reported { // Nobody has seen the cases of an automatic recovery.
+		r = &recovery{Service: s, site: participantstore.Site{Region: s.Region, Database: in.Database}, token: rand.Text(), force: in.Force && in.Resume, source: in.source}
+		if in.onStart != nil {
+			in.onStart(r)
+		} else if previous != nil && !previous.reported { // Nobody has seen the cases of an automatic recovery.
 			r.state.Cases = previous.progress().Cases
 		}
 		r.report("checking the database")
@@ -132,7 +142,7 @@ func (s *Service) Run(ctx context.Context) {
 	for sleep(ctx, time.Second) == nil {
 		for site, problem := range s.Witness.Problems() {
 			database, err := s.database(site.Database)
-			if err != nil || started[site] == problem || problem.Cause == storecheck.NewServer || !s.Leads() || !s.onlyReplicas(database, s.Place.Owners()) {
+			if err != nil || started[site] == problem || problem.Cause == storecheck.NewServer || !s.Leads() || s.isSeeding.Load() || !s.onlyReplicas(database, s.Place.Owners()) {
 				continue
 			}
 			started[site] = problem

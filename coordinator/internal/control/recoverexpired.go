@@ -1,0 +1,94 @@
+package control
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/lockstep-tx/lockstep/coordinator/internal/seed"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+)
+
+// This file has the steps of an unattended recovery for history that the other regions no longer keep.
+
+var errHistoryExpired = errors.New("no other region keeps any more (--keep-finished)")
+
+// seedingIfNeeded lets a step of an unattended recovery continue past expired history.
+func (r *RecoveryRun) seedingIfNeeded(step func(context.Context) error) func(context.Context) error {
+	if !r.isUnattended {
+		return step
+	}
+	return func(ctx context.Context) error {
+		if err := r.awaitSeed(ctx, false); err != nil { // The rows of an interrupted seed can hide the gap.
+			return err
+		}
+		if err := step(ctx); !errors.Is(err, errHistoryExpired) {
+			return err
+		}
+		if err := r.s.audited(ctx, r.actor, "seed", r.req.Region+" from "+r.seedSource, func() error { return r.awaitSeed(ctx, true) }); err != nil {
+			return err
+		}
+		return step(ctx)
+	}
+}
+
+// awaitSeed returns nil once the region has no unfinished seed. With isNeeded, it starts one.
+func (r *RecoveryRun) awaitSeed(ctx context.Context, isNeeded bool) error {
+	hasRun := false
+	return r.s.await(ctx, r.wait(), r.progress, func(ctx context.Context) (string, error) {
+		state, err := r.askSeed(ctx, isNeeded && !hasRun)
+		switch {
+		case err != nil:
+			return err.Error(), nil
+		case state.Failure != "":
+			return "", fail(Incomplete, Action{Kind: ShowStatus}, "region %s needs expired history, and its seed has stopped: %s", r.req.Region, text.Escape(state.Failure))
+		case state.Step != "":
+			hasRun = true
+			return "seeding: " + text.Escape(state.Step), nil
+		case hasRun:
+			if status := r.s.region(ctx, r.req.Region).Status; status == nil || status.NotKept != "" {
+				return "waiting for replication to continue after the seed", nil
+			}
+		}
+		return "", nil
+	})
+}
+
+// askSeed asks every coordinator, so that one that no longer leads ends its seed.
+func (r *RecoveryRun) askSeed(ctx context.Context, isNeeded bool) (leader seed.Progress, failures error) {
+	query := url.Values{"source": {r.seedSource}, "needed": {strconv.FormatBool(isNeeded)}}
+	for _, base := range r.s.Regions.Addresses(r.req.Region) {
+		var state seed.Progress
+		failures = errors.Join(failures, r.s.Regions.CallAt(ctx, base, http.MethodPost, seed.Path+"?"+query.Encode(), &state))
+		if state.Leads {
+			leader = state
+		}
+	}
+	if !leader.Leads {
+		return leader, fmt.Errorf("waiting for the coordinator that seeds %s%s", r.req.Region, because(failures))
+	}
+	return leader, nil
+}
+
+// closeExpired removes from a list the commits that their owner has forgotten. A settlement would post them again.
+// It must follow the hand-back, which stops at a commit that the arbiter proves to be lost.
+func (r *RecoveryRun) closeExpired(ctx context.Context, all *Divergences) error {
+	isExpired := func(d *Divergent) bool { return d.Ours == "unknown" && d.Waits == "" && d.Origin == r.req.Region }
+	if !r.isUnattended || !slices.ContainsFunc(all.Transactions, isExpired) || !r.consentsToLoss(ctx) {
+		return nil
+	}
+	for _, d := range all.Transactions {
+		if !isExpired(d) {
+			continue
+		}
+		if err := r.s.closeRecords(ctx, d, "the failover was complete, and the outcome has expired"); err != nil {
+			return err
+		}
+	}
+	all.Transactions = slices.DeleteFunc(all.Transactions, isExpired)
+	return nil
+}
