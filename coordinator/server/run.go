@@ -159,6 +159,9 @@ func (s *Server) trim(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
+		if s.isRejoining(ctx) {
+			continue
+		}
 		now := s.clock.Now()
 		for {
 			n, err := s.journal.Trim(ctx, now.Add(-s.cfg.KeepFinished).UnixMilli(), now.Add(-s.cfg.KeepOutcomes).UnixMilli(), 5000)

@@ -44,6 +44,21 @@ func (s *Server) mayBeDeposed() bool {
 	return (s.cfg.SurvivesRegion() || owners != nil && survival.AnyStrict(owners)) && time.Since(time.UnixMilli(p.Heard())) > survival.SilentFor
 }
 
+// isRejoining reports whether the journal must keep its expired rows. A region posts its backlog late, and its recovery would
+// take a recent posting without a row for drift.
+func (s *Server) isRejoining(ctx context.Context) bool {
+	if s.regions == nil || !s.cfg.SurvivesRegion() {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	defer cancel()
+	roster, _, err := s.regions.arbiter.Roster(ctx)
+	if err != nil {
+		s.log.Warn("the journal was not trimmed", "err", err)
+	}
+	return err != nil || len(roster.NotCurrent([]string{s.cfg.Region})) > 0
+}
+
 // probeForReport returns the parts of this coordinator's report that take time to find.
 func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (report survival.Report) {
 	var probes sync.WaitGroup
