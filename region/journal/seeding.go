@@ -9,6 +9,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -52,7 +54,8 @@ func (j *Journal) BeginSeed(ctx context.Context, own int, goal SeedState, seals 
 			s.carried[e.Gid] = nil
 		}
 	}
-	if err := s.eachForced(func(n int, seal *slot.Seal) error { return s.cutAt(ctx, n, seal) }); err != nil {
+	// Each read queues behind the retries of every slot's hand-back.
+	if err := s.eachForced(slot.Count, func(n int, seal *slot.Seal) error { return s.cutAt(ctx, n, seal) }); err != nil {
 		return nil, err
 	}
 	if err := j.SetApplied(ctx, unapplied); err != nil { // Trim then keeps the new rows until Finish.
@@ -82,18 +85,24 @@ func (s *Seeding) aimAt(end Mark) error {
 	return nil
 }
 
-func (s *Seeding) eachForced(visit func(n int, seal *slot.Seal) error) error {
+// eachForced visits each slot's forced seals in order.
+func (s *Seeding) eachForced(slotsAtOnce int, visit func(n int, seal *slot.Seal) error) error {
+	var slots errgroup.Group
+	slots.SetLimit(slotsAtOnce)
 	for n := range slot.Count {
-		for _, seal := range s.seals[n] {
-			if !seal.Forced || slot.Overtaken(s.seals[n], seal) {
-				continue
+		slots.Go(func() error {
+			for _, seal := range s.seals[n] {
+				if !seal.Forced || slot.Overtaken(s.seals[n], seal) {
+					continue
+				}
+				if err := visit(n, &seal); err != nil {
+					return err
+				}
 			}
-			if err := visit(n, &seal); err != nil {
-				return err
-			}
-		}
+			return nil
+		})
 	}
-	return nil
+	return slots.Wait()
 }
 
 func (s *Seeding) cutAt(ctx context.Context, n int, seal *slot.Seal) error {
@@ -166,7 +175,7 @@ func (s *Seeding) Finish(ctx context.Context, latest SeedState) error {
 		if err := s.j.putEvents(ctx, tx, events); err != nil {
 			return err
 		}
-		if err := s.eachForced(func(n int, seal *slot.Seal) error {
+		if err := s.eachForced(1, func(n int, seal *slot.Seal) error {
 			head, err := headOf(seal)
 			if err != nil || seal.Epoch.Region() != s.own {
 				return err

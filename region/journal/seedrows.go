@@ -102,8 +102,13 @@ func (s *Seeding) expired(ctx context.Context, kept []record.Event) ([]record.Ev
 	}
 	events, err := s.j.carriesAndSeals(ctx)
 	events = slices.DeleteFunc(events, func(e record.Event) bool { return e.Kind != record.KindCarry || isKept[positionOf(&e)] })
-	for n := 0; n < slot.Count && err == nil; n++ {
-		err = s.j.eachRow(ctx, selectRow+"WHERE slot = ? AND finish_seq IS NULL", []any{n}, func(rows *sql.Rows) error {
+	if err == nil {
+		all := make([]int, slot.Count)
+		for n := range all {
+			all[n] = n
+		}
+		in, args := s.j.inSlots(all)
+		err = s.j.eachRow(ctx, selectRow+"WHERE slot "+in+" AND finish_seq IS NULL", args, func(rows *sql.Rows) error {
 			var here stored
 			err := here.scan(rows.Scan)
 			if !s.open[here.row.Gid] {
