@@ -30,8 +30,9 @@ type survivor struct {
 	arb *arbiter.Arbiter
 }
 
-func newSurvivor(t *testing.T) survivor {
-	d := newDeployment(t)
+func newSurvivor(t *testing.T) survivor { return survivorOf(t, newDeployment(t)) }
+
+func survivorOf(t *testing.T, d *deployment) survivor {
 	d.balancer = append(d.balancer, d.coord["west"].client(), d.coord["east"].client())
 	t.Cleanup(func() {
 		for region, wallet := range d.purse {
