@@ -37,6 +37,8 @@ type Options struct {
 	Operators []string
 	// PortOffset is added to every default port.
 	PortOffset int
+	// Survive sets up --survive region, with three members of the arbiter and a load balancer.
+	Survive bool
 }
 
 // files maps names to contents.
@@ -118,8 +120,9 @@ func (f files) addConfiguration(o Options) error {
 		return err
 	}
 	parsed, err := template.New("").Funcs(template.FuncMap{
-		"address": o.Address,
-		"file":    func(parts ...string) string { return strconv.Quote(filepath.Join(dir, strings.Join(parts, ""))) },
+		"address":  o.Address,
+		"survives": func() bool { return o.Survive },
+		"file":     func(parts ...string) string { return strconv.Quote(filepath.Join(dir, strings.Join(parts, ""))) },
 	}).Parse(templates)
 	if err != nil {
 		return fmt.Errorf("parse the configuration templates: %w", err)
@@ -134,5 +137,8 @@ func (f files) addConfiguration(o Options) error {
 		}
 		f[file.name] = text.String()
 	}
-	return nil
+	if o.Survive {
+		f["haproxy.cfg"], err = o.balancer(dir).render()
+	}
+	return err
 }
