@@ -29,9 +29,18 @@ func (s *Server) newWatcher() *watcher.Watcher {
 
 func (s *Server) watchRegions(ctx context.Context, w *watcher.Watcher) error {
 	r := s.regions
-	options := prometheus.GaugeOpts{Name: "lockstep_survives_region", Help: "1 if --survive region protects the deployment, and a second region could take over now."}
-	if err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 { return oneIf(w.Survives() && !r.lacksMember.Load()) })); err != nil {
-		return err
+	for _, gauge := range []struct {
+		name, help string
+		holds      func() bool
+	}{
+		{"lockstep_survives_region", "1 if --survive region protects the deployment, and a second region could take over now.", func() bool { return w.Survives() && !r.lacksMember.Load() }},
+		{"lockstep_survival_enabled", "1 if this coordinator has --survive region, or the deployment has not left that mode.", w.IsActive},
+		{"lockstep_no_current_region", "1 if, under --survive region, no current region reports with a working etcd and journal.", w.LacksCurrent},
+	} {
+		options := prometheus.GaugeOpts{Name: gauge.name, Help: gauge.help}
+		if err := s.metrics.Registry().Register(prometheus.NewGaugeFunc(options, func() float64 { return oneIf(gauge.holds()) })); err != nil {
+			return err
+		}
 	}
 	w.Run(ctx)
 	return nil

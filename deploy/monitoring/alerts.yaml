@@ -37,6 +37,20 @@ groups:
         annotations:
           summary: No heartbeat arrives from another region.
           runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/link-down.md
+      - alert: LockstepWouldNotSurviveRegion
+        expr: max(lockstep_survives_region) == 0 and max(lockstep_survival_enabled) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The deployment would not survive the loss of a region.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#would-not-survive-a-region
+      - alert: LockstepNoCurrentRegion
+        expr: max(lockstep_no_current_region) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: No working region is known to have every commit, so payments have stopped.
+          runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#no-current-region
       - alert: LockstepReplicationLagging
         expr: max by (region, origin) (lockstep_replication_lag_seconds) > 60
         for: 2m

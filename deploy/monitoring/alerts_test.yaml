@@ -500,3 +500,37 @@ tests:
             exp_annotations:
               summary: Reconciliation cases wait for an operator.
               runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#day-end-overdue
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_survives_region', values: 1+0x30 0+0x30}
+      - {series: 'lockstep_survival_enabled', values: 1+0x60}
+    alert_rule_test:
+      - {alertname: LockstepWouldNotSurviveRegion, eval_time: 31m, exp_alerts: []}
+      - alertname: LockstepWouldNotSurviveRegion
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              summary: The deployment would not survive the loss of a region.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#would-not-survive-a-region
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_no_current_region', values: 0+0x30 1+0x30}
+    alert_rule_test:
+      - {alertname: LockstepNoCurrentRegion, eval_time: 31m, exp_alerts: []}
+      - alertname: LockstepNoCurrentRegion
+        eval_time: 50m
+        exp_alerts:
+          - exp_labels: {severity: critical}
+            exp_annotations:
+              summary: No working region is known to have every commit, so payments have stopped.
+              runbook_url: https://github.com/lockstep-tx/lockstep/blob/main/docs/runbooks/alerts.md#no-current-region
+  # A deployment without --survive region stays silent.
+  - interval: 1m
+    input_series:
+      - {series: 'lockstep_survives_region', values: 0+0x60}
+      - {series: 'lockstep_survival_enabled', values: 0+0x60}
+      - {series: 'lockstep_no_current_region', values: 0+0x60}
+    alert_rule_test:
+      - {alertname: LockstepWouldNotSurviveRegion, eval_time: 50m, exp_alerts: []}
+      - {alertname: LockstepNoCurrentRegion, eval_time: 50m, exp_alerts: []}

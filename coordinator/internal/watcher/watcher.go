@@ -4,6 +4,7 @@ package watcher
 import (
 	"context"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -46,13 +47,14 @@ type Watcher struct {
 	Task  func() control.Unattended
 	Log   *slog.Logger
 
-	mu       sync.Mutex // guards the next four
-	probed   *survival.Report
-	phase    survival.Phase
-	problem  string
-	absent   []string
-	survives atomic.Bool
-	failures atomic.Int32 // in a row
+	mu           sync.Mutex // guards the next four
+	probed       *survival.Report
+	phase        survival.Phase
+	problem      string
+	absent       []string
+	survives     atomic.Bool
+	lacksCurrent atomic.Bool
+	failures     atomic.Int32 // in a row
 
 	// The rest belongs to Run.
 	detector survival.Detector
@@ -73,6 +75,16 @@ type job struct {
 // Survives reports whether the last round has found nothing against surviving a region.
 func (w *Watcher) Survives() bool { return w.survives.Load() }
 
+// LacksCurrent reports whether the last round has read the roster, and found no current region that works.
+func (w *Watcher) LacksCurrent() bool { return w.lacksCurrent.Load() }
+
+func lacksCurrent(view survival.View) bool {
+	hasStores := func(r survival.Report) bool { return r.FailingStore == "" }
+	return view.Roster.Phase == survival.On && !slices.ContainsFunc(view.Regions, func(h survival.Health) bool {
+		return view.Roster.Regions[h.Name].State == survival.Current && slices.ContainsFunc(h.Reports, hasStores)
+	})
+}
+
 // NotCurrent returns the regions that were out or joining in the last round.
 func (w *Watcher) NotCurrent() []string {
 	w.mu.Lock()
@@ -80,7 +92,8 @@ func (w *Watcher) NotCurrent() []string {
 	return w.absent
 }
 
-func (w *Watcher) isActive() bool {
+// IsActive reports whether the coordinator has the flag, or the deployment has not left the mode.
+func (w *Watcher) IsActive() bool {
 	owners := w.Place.Owners()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -97,6 +110,7 @@ func (w *Watcher) Run(ctx context.Context) {
 	w.every(ctx, reportEvery, func() {
 		view, roster, err := w.observe(ctx)
 		w.survives.Store(err == nil && !w.Place.ArbiterRestored() && survival.Obstacle(view.Roster, view.Owners, view.Regions) == "")
+		w.lacksCurrent.Store(err == nil && lacksCurrent(view))
 		if err != nil && !hasFailed && ctx.Err() == nil {
 			w.Log.Warn("the other regions cannot be watched; retrying", "err", err)
 		}
@@ -125,7 +139,7 @@ func (w *Watcher) every(ctx context.Context, interval time.Duration, work func()
 	for ctx.Err() == nil {
 		var due <-chan time.Time
 		changed := w.Place.Changed()
-		if w.isActive() {
+		if w.IsActive() {
 			due, changed = time.After(interval), nil
 			work()
 		}
