@@ -66,6 +66,9 @@ func TestTheExampleOfTwoRegionsIsLoaded(t *testing.T) {
 		if err != nil {
 			t.Errorf("coordinator-%s.yaml: %v", region, err)
 		}
+		if !c.SurvivesRegion() {
+			t.Errorf("coordinator-%s.yaml lacks survive: region", region)
+		}
 		if warnings := c.AccessWarnings(); !c.Authenticates() || len(warnings) > 0 {
 			t.Errorf("coordinator-%s.yaml leaves protections off: %q", region, warnings)
 		}

@@ -13,15 +13,29 @@ x-lockstep: &lockstep
 x-regions: &regions ./regions.yaml:/etc/lockstep/regions.yaml:ro
 
 services:
-  arbiter:
+  east-arbiter:
     <<: *lockstep
-    command: arbiter --name a --data-dir /data --client 127.0.0.1:36780 --peer 127.0.0.1:36781 --cluster a=127.0.0.1:36781
-    volumes: ["arbiter:/data"]
+    command: >-
+      arbiter --name east --data-dir /data --client 127.0.0.1:36780 --peer 127.0.0.1:36781
+      --cluster east=127.0.0.1:36781,west=127.0.0.1:37781,witness=127.0.0.1:36785
+    volumes: ["east-arbiter:/data"]
+  west-arbiter:
+    <<: *lockstep
+    command: >-
+      arbiter --name west --data-dir /data --client 127.0.0.1:37780 --peer 127.0.0.1:37781
+      --cluster east=127.0.0.1:36781,west=127.0.0.1:37781,witness=127.0.0.1:36785
+    volumes: ["west-arbiter:/data"]
+  witness-arbiter:
+    <<: *lockstep
+    command: >-
+      arbiter --name witness --data-dir /data --client 127.0.0.1:36784 --peer 127.0.0.1:36785
+      --cluster east=127.0.0.1:36781,west=127.0.0.1:37781,witness=127.0.0.1:36785
+    volumes: ["witness-arbiter:/data"]
   init:
     <<: *lockstep
     command: region init --context /etc/lockstep/regions.yaml
     volumes: [*regions]
-    depends_on: [arbiter]
+    depends_on: [east-arbiter, west-arbiter, witness-arbiter]
 
   east-broker:
     <<: *lockstep
@@ -30,7 +44,7 @@ services:
   east:
     <<: *lockstep
     command: >-
-      serve --embedded --data-dir /data --region east --regions-file /etc/lockstep/regions.yaml
+      serve --embedded --data-dir /data --survive region --region east --regions-file /etc/lockstep/regions.yaml
       --admin-addr 127.0.0.1:36788 --http-addr 127.0.0.1:36789 --grpc-addr 127.0.0.1:36790
     volumes: [*regions, "east:/data"]
     depends_on:
@@ -50,7 +64,7 @@ services:
   west:
     <<: *lockstep
     command: >-
-      serve --embedded --data-dir /data --region west --regions-file /etc/lockstep/regions.yaml
+      serve --embedded --data-dir /data --survive region --region west --regions-file /etc/lockstep/regions.yaml
       --admin-addr 127.0.0.1:37788 --http-addr 127.0.0.1:37789 --grpc-addr 127.0.0.1:37790
     volumes: [*regions, "west:/data"]
     depends_on:
@@ -79,10 +93,12 @@ services:
     depends_on: [east-payments, west-payments]
 
 volumes:
-  arbiter:
   east:
+  east-arbiter:
   east-broker:
   east-payments:
   west:
+  west-arbiter:
   west-broker:
   west-payments:
+  witness-arbiter:

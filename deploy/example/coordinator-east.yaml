@@ -1,7 +1,8 @@
 # A coordinator of region east on its first machine; the second differs in the advertised address alone.
 region: "east"
 regions-file: "/etc/lockstep/regions.yaml"
-durability: "regional"
+# The coordinators fail a region over and back. Sagas, XA and workflows are refused; see docs/survive-region.md.
+survive: "region"
 max-unreplicated-age: 30s
 refuse-moved-etcd: true
 etcd-endpoints: ["etcd-1.east.example:2379", "etcd-2.east.example:2379", "etcd-3.east.example:2379"]

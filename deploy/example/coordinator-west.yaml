@@ -1,7 +1,8 @@
 # A coordinator of region west on its first machine; the second differs in the advertised address alone.
 region: "west"
 regions-file: "/etc/lockstep/regions.yaml"
-durability: "regional"
+# The coordinators fail a region over and back. Sagas, XA and workflows are refused; see docs/survive-region.md.
+survive: "region"
 max-unreplicated-age: 30s
 refuse-moved-etcd: true
 etcd-endpoints: ["etcd-1.west.example:2379", "etcd-2.west.example:2379", "etcd-3.west.example:2379"]

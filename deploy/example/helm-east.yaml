@@ -14,6 +14,8 @@ certManager:
 coordinator:
   replicas: 2
   config:
+    # The coordinators fail a region over and back. Sagas, XA and workflows are refused; see docs/survive-region.md.
+    survive: region
     max-unreplicated-age: 30s
     refuse-moved-etcd: true
     # Register each participant with its callers: lockstep participant set payments --tenant payments
@@ -52,6 +54,7 @@ networkPolicy:
   enabled: true
   clients:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: payments}}
+  # List your load balancer here and under clients. It checks /region/ready on the admin port.
   operators:
     - namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: monitoring}}
   regions:
