@@ -23,25 +23,31 @@ var (
 )
 
 // runGuide executes a page's sh blocks in one bash session in an empty directory, and returns their output.
-// Only the port numbers are changed. Any failing command fails the test. The scripts in more run afterwards.
-func runGuide(t *testing.T, page string, more ...string) string {
+// Only the port numbers are changed. Any failing command fails the test.
+func runGuide(t *testing.T, page string) string {
+	t.Helper()
+	return runGuideBetween(t, "", page, "")
+}
+
+// runGuideBetween also runs two scripts in the page's session.
+func runGuideBetween(t *testing.T, before, page, after string) string {
 	t.Helper()
 	bin, err := build.Programs("")
 	if err != nil {
 		t.Fatal(err)
 	}
-	script := "set -euo pipefail\ntrap 'echo \"FAILED: $BASH_COMMAND\"' ERR\n"
+	script := "set -euo pipefail\ntrap 'echo \"FAILED: $BASH_COMMAND\"' ERR\n" + before
 	for _, block := range shellBlock.FindAllStringSubmatch(read(t, page), -1) {
 		script += block[1]
 	}
-	script += strings.Join(more, "\n")
+	script += after
 	// The files of lockstep init get the same ports. The brackets keep each pattern from being replaced below.
 	if command := regexp.MustCompile(`(?m)^lockstep init.*`).FindString(script); command != "" {
 		edit := "\nsed -i"
-		for port := range strings.FieldsSeq("36780 36788 36789 36790 36792 37788 37789 37790 37792") {
+		for port := range strings.FieldsSeq("36780 36784 36788 36789 36790 36792 36795 36796 36797 36798 36800 37780 37788 37789 37790 37792 37800") {
 			edit += " -e 's/:[3]" + port[1:] + "/:" + port + "/'"
 		}
-		script = strings.Replace(script, command, command+edit+" *.yaml", 1)
+		script = strings.Replace(script, command, command+edit+" *.yaml haproxy.cfg", 1)
 	}
 	written := slices.Compact(slices.Sorted(slices.Values(guidePort.FindAllString(script, -1))))
 	free, err := proc.FreePorts(len(written))
@@ -55,7 +61,7 @@ func runGuide(t *testing.T, page string, more ...string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 6*time.Minute)
 	defer cancel()
 	shell := exec.CommandContext(ctx, "bash", "-c", script)
 	shell.Dir, shell.Stdout, shell.Stderr = t.TempDir(), output, output
@@ -130,10 +136,6 @@ func TestTheJavaGuideQuotesTheExample(t *testing.T) {
 	if quoted == nil || !strings.Contains(unindented(example), unindented(quoted[1])) {
 		t.Error("java.md does not quote the example's methods")
 	}
-}
-
-func TestTheTwoRegionGuideRunsAsWritten(t *testing.T) {
-	wantInOrder(t, runGuide(t, "two-regions.md", read(t, "testdata/privileges.sh")), `"state":"paid"`, `"state":"paid"`, `"state":"paid"`, `slots moved`, `0 findings`, `ann`, `"id":"alice","currency":"CNY","deposited":1000,"balance":500,`, `verified`, `privileges checked`)
 }
 
 func TestTheChannelGuideRunsAsWritten(t *testing.T) {

@@ -24,7 +24,8 @@ for name in payments checkout arbiter otto; do
   [ $name = payments ] || says 'status 403' credit $name
 done
 says 'needs OU=admin' lockstep region policy --no-require-approval --context coordinator-regions.yaml
-lockstep region policy --require-approval
+lockstep region policy --no-require-approval
+says 'would stop their failovers' lockstep region policy --require-approval
 says 'tenants of payments: payments' lockstep doctor --config east.yaml
 
 # A permitted caller can still post one side. The transaction names it, and drift reports the money.

@@ -23,6 +23,7 @@ type installed struct {
 	spin, cc                 string // for the model of the protocol, and for the race detector
 	nginx, node              string // participants in the comparison with DTM
 	npm, chromium            string // to lint and test the console
+	haproxy                  string // the load balancer of the two-region tutorial
 	shellcheck               string
 	jars                     bool   // Kafka's, in the cache
 	docker                   string // where an engine answers: then nothing above is needed
@@ -60,6 +61,7 @@ func find() installed {
 	have.nginx, have.node = program("nginx", "/usr/sbin"), program("node", "/usr/bin")
 	have.npm, have.chromium = program("npm", "/usr/bin"), program("chromium", "/usr/bin")
 	have.shellcheck = program("shellcheck", "/usr/bin")
+	have.haproxy = program("haproxy", "/usr/sbin")
 	have.jars = haveJars()
 	return have
 }
@@ -120,6 +122,9 @@ func (h installed) missing() []string {
 	if h.shellcheck == "" {
 		pkgs = append(pkgs, "shellcheck")
 	}
+	if h.haproxy == "" {
+		pkgs = append(pkgs, "haproxy")
+	}
 	return pkgs
 }
 
@@ -132,7 +137,7 @@ func (h installed) describe(w io.Writer, refused error) {
 		fmt.Fprintln(w, "will start, on free ports of 127.0.0.1, with docker compose: postgres, mariadb, redis, redis (appendfsync always), kafka; as processes: etcd x 3")
 		return
 	}
-	for _, p := range []struct{ name, path string }{{"PostgreSQL", h.postgres}, {"MariaDB", h.mariadbd}, {"Redis", h.redis}, {"Java", h.java}, {"javac", h.javac}, {"Maven", h.mvn}, {"Spin", h.spin}, {"nginx", h.nginx}, {"Node.js", h.node}, {"npm", h.npm}, {"Chromium", h.chromium}} {
+	for _, p := range []struct{ name, path string }{{"PostgreSQL", h.postgres}, {"MariaDB", h.mariadbd}, {"Redis", h.redis}, {"Java", h.java}, {"javac", h.javac}, {"Maven", h.mvn}, {"Spin", h.spin}, {"nginx", h.nginx}, {"HAProxy", h.haproxy}, {"Node.js", h.node}, {"npm", h.npm}, {"Chromium", h.chromium}} {
 		if p.path == "" {
 			p.path = "missing"
 		}
@@ -228,7 +233,7 @@ apt-get -qq -o DPkg::Lock::Timeout=300 update
 apt-get -qq -y -o DPkg::Lock::Timeout=300 -o Dpkg::Use-Pty=0 install --no-install-recommends "$@"
 # Nor may they start with the machine.
 if command -v systemctl >/dev/null; then
-  for p in "$@"; do case "$p" in postgresql|redis-server|nginx) systemctl disable "$p" >/dev/null 2>&1 || true;; esac; done
+  for p in "$@"; do case "$p" in postgresql|redis-server|nginx|haproxy) systemctl disable "$p" >/dev/null 2>&1 || true;; esac; done
 fi
 `
 
