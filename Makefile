@@ -53,7 +53,7 @@ DEMO_DB := $(if $(DB), --db "$$LOCKSTEP_TEST_$(if $(filter postgres,$(DB)),POSTG
 DEMO_KAFKA := $(if $(filter real,$(KAFKA)), --kafka "$$LOCKSTEP_TEST_KAFKA_URL")
 
 .PHONY: demo
-demo: $(if $(DB)$(KAFKA),devctl) ## two regions: a kill, a handover, a cut, drift, a region lost and returned; counted to the cent (DB=postgres or mysql, KAFKA=real: private servers)
+demo: $(if $(DB)$(KAFKA),devctl) ## two regions: a kill, a handover, a cut, drift, an unattended failover and failback; counted to the cent (DB=postgres or mysql, KAFKA=real: private servers)
 	$(BUILD) $(PROGRAMS) $(CHAOS_PROGRAM)
 	@$(if $(DB)$(KAFKA),bin/devctl run -- sh -c 'exec bin/lockstep demo$(DEMO_DB)$(DEMO_KAFKA)',bin/lockstep demo)
 

@@ -1,6 +1,6 @@
 // Package demo is `lockstep demo`: real payments on this machine, in two or more regions whose coordinators, brokers,
 // participants and arbiter are processes of their own. A coordinator is killed, slots are moved under load, the link between
-// the regions is cut and healed, drift is planted, found and repaired, a region is lost whole, failed over by force, and
+// the regions is cut and healed, drift is planted, found and repaired, a region is lost whole, failed over with no command, and
 // returns; it ends by counting the money.
 //
 // The law it keeps: it shows nothing that it did not do. The processes are those that anybody runs, faults come from a
@@ -88,7 +88,7 @@ func newDemo(cfg Config) *demo {
 // Run plays the demo. It returns an error when anything did not go as told, and when the money is off.
 func Run(ctx context.Context, cfg Config) error {
 	d := newDemo(cfg)
-	return d.play(ctx, d.open, d.payWithDTM, d.payNative, d.refuse, d.payThroughChannel, d.beginLoad, d.kill, d.moveSlots, d.cutLink, d.heal, d.repair, d.loseRegion, d.bringBack, d.end, d.keep)
+	return d.play(ctx, d.open, d.payWithDTM, d.payNative, d.refuse, d.payThroughChannel, d.beginLoad, d.kill, d.moveSlots, d.cutLink, d.heal, d.repair, d.protect, d.loseRegion, d.bringBack, d.end, d.keep)
 }
 
 // play plays acts in a directory of its own, and cleans up.

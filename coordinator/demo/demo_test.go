@@ -41,7 +41,7 @@ func TestDemo(t *testing.T) {
 	lockstep, participants, chaos := programs(t)
 	tmp, timeline := t.TempDir(), filepath.Join(t.TempDir(), "timeline.html")
 	t.Setenv("TMPDIR", tmp)
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Minute)
 	defer cancel()
 	out := &lines{}
 	cfg := Config{Out: out, Lockstep: lockstep, Participants: participants, Chaos: chaos, Regions: 2, Duration: 15 * time.Second, Rate: 3, Timeline: timeline}
@@ -56,7 +56,8 @@ func TestDemo(t *testing.T) {
 	if err := Run(ctx, cfg); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
-	for _, want := range []string{"DTM's unchanged Go SDK", "POST /v1/payments", "SIGKILL", "lockstep region handover", "got 503 from east", "Restored the link", "The background scanner found", "D12 in east", "D06 in east", "drift verify passes", "Lost region east", "lockstep region failover", "refunded them there", "from its disks", "Recovery took", "failback", "simulated WeChat Pay", "1 matched", "charged exactly once", "REGION LOST", "MONEY BEFORE", "not a cent is off"} {
+	t.Log(out)
+	for _, want := range []string{"DTM's unchanged Go SDK", "POST /v1/payments", "SIGKILL", "lockstep region handover", "got 503 from east", "Restored the link", "The background scanner found", "D12 in east", "D06 in east", "drift verify passes", "Lost region east", "With no command, west took over", "no transaction is in doubt", "refunded them there", "from its disks", "Recovery took", "failback", "simulated WeChat Pay", "1 matched", "charged exactly once", "REGION LOST", "MONEY BEFORE", "not a cent is off"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("it does not say %q:\n%s", want, out)
 		}

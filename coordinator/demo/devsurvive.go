@@ -32,20 +32,32 @@ func isFailedOver(s *control.Status) bool {
 // awaitStatus returns a line that says how long it has waited.
 func (d *dev) awaitStatus(ctx context.Context, what string, holds func(*control.Status) bool) (string, error) {
 	region := devRegions[slices.IndexFunc(devRegions, func(name string) bool { return name != d.state.Lost })]
+	began := time.Now()
+	if err := awaitStatusAt(ctx, d.endpoint(region, "admin"), what, holds); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("After %v and no command, %s.\n", time.Since(began).Round(time.Second), what), nil
+}
+
+func (r *region) awaitStatus(ctx context.Context, what string, holds func(*control.Status) bool) error {
+	return awaitStatusAt(ctx, "http://"+r.addr.Admin, what, holds)
+}
+
+func awaitStatusAt(ctx context.Context, adminURL, what string, holds func(*control.Status) bool) error {
 	for began := time.Now(); ; time.Sleep(time.Second) {
 		var status control.Status
-		answer, err := adminclient.Send(ctx, http.DefaultClient, "", http.MethodGet, d.endpoint(region, "admin")+controlhttp.Prefix+"status", nil, adminclient.MaxBytes)
+		answer, err := adminclient.Send(ctx, http.DefaultClient, "", http.MethodGet, adminURL+controlhttp.Prefix+"status", nil, adminclient.MaxBytes)
 		if err == nil {
 			err = json.Unmarshal(answer, &status)
 		}
 		if err == nil && holds(&status) {
-			return fmt.Sprintf("After %v and no command, %s.\n", time.Since(began).Round(time.Second), what), nil
+			return nil
 		}
 		if ctx.Err() != nil || time.Since(began) > unattendedLimit {
 			for _, issue := range status.Issues {
 				err = errors.Join(err, errors.New(issue.Summary))
 			}
-			return "", errors.Join(fmt.Errorf("waited in vain until %s; see lockstep region status", what), err)
+			return errors.Join(fmt.Errorf("waited in vain until %s; see lockstep region status", what), err)
 		}
 	}
 }

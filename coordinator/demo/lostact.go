@@ -5,62 +5,78 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/region/failover"
-	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
-// The act of the lost region: what it waits for, and what its accounts may spend meanwhile.
+// This file turns on --survive region and kills a region. The demo only watches the failover, the recovery and the failback.
+
 const (
-	// unheard is how long a region must be silent before the story calls it lost: the product's own limit for its lag.
-	unheard = 3 * time.Second
-	// atRiskCap is what an account of the lost region may spend until its return is worked off, in fen.
-	atRiskCap = 200_000
 	// aloneFor is how long the others go on without it, once its accounts pay again.
-	aloneFor      = 3 * time.Second
-	failbackBatch = 256
+	aloneFor = 3 * time.Second
 	// refundsInSurvivor is the number of orders that are refunded while the region is lost.
 	refundsInSurvivor = 10
 )
 
 // loss is what was measured while a region was lost.
 type loss struct {
-	region, heir                    *region
-	killed                          time.Time
-	detect, decide, switched, first time.Duration
-	doubts                          map[string]bool // transactions that were in doubt, by gid
-	resolved                        map[string]bool // committed in the lost region alone, and taken over
-	slots, back                     int             // taken by force; moved back
-	alone                           int64           // payments made without it
+	region, heir            *region
+	killed                  time.Time
+	detect, switched, first time.Duration // since the kill
+	slots, back             int           // failed over; moved back
+	alone                   int64         // payments made without it
 }
 
-// loseRegion kills everything of the first region, and has the second take its slots by force.
+// protect turns the mode on under load. The earlier acts run without it, because it would fail over during a long partition.
+func (d *demo) protect(ctx context.Context) error {
+	before := time.Now()
+	for _, r := range d.world.regions {
+		if err := r.coord.end(); err != nil {
+			return fmt.Errorf("stop the coordinator of %s: %w", r.name, err)
+		}
+		r.coord.args = append(r.coord.args, "--survive", "region", "--failback-after", "1s")
+		restarted, err := r.coord.again(ctx, d.cfg.Lockstep)
+		if err != nil {
+			return err
+		}
+		r.coord = restarted
+	}
+	if err := d.home().awaitStatus(ctx, "the deployment is protected", isProtected); err != nil {
+		return err
+	}
+	d.watch.mark("", "protected", "the coordinators run with --survive region")
+	d.act("Restarted the coordinators with --survive region: the deployment was protected after %.1f s", time.Since(before).Seconds())
+	return nil
+}
+
+// loseRegion kills everything of the first region, with the first member of the arbiter.
 func (d *demo) loseRegion(ctx context.Context) error {
 	if err := d.until(ctx, loseAt); err != nil {
 		return err
 	}
-	from, heir := d.world.regions[0], d.world.regions[1]
-	d.loss = &loss{region: from, heir: heir, doubts: map[string]bool{}, resolved: map[string]bool{}}
-	if _, err := d.findHomes(ctx); err != nil {
+	from, member := d.world.regions[0], d.world.procs[0]
+	d.loss = &loss{region: from, heir: d.world.regions[1]}
+	owners, err := d.findHomes(ctx)
+	if err != nil {
 		return err
 	}
-	pids := from.pids()
+	for _, o := range owners {
+		d.loss.slots += btoi(o.Region == from.name)
+	}
+	pids := fmt.Sprintf("%s, arbiter member %d", from.pids(), member.pid())
 	d.loss.killed = time.Now()
-	if err := from.kill(); err != nil {
+	if err := errors.Join(from.kill(), member.kill()); err != nil {
 		return err
 	}
 	d.watch.mark(from.name, "lost", "everything of %s is killed: %s", from.name, pids)
 	d.act("Lost region %s: killed all of its processes (%s)", from.name, pids)
-	if err := d.detect(ctx); err != nil {
-		return err
-	}
-	return d.takeOver(ctx)
+	return d.awaitFailover(ctx)
 }
 
 // pids names a region's processes.
@@ -85,45 +101,19 @@ func (r *region) kill() error {
 	return g.Wait()
 }
 
-// detect waits until the heir has not heard the lost region for too long.
-func (d *demo) detect(ctx context.Context) error {
-	l := d.loss
-	err := d.poll(ctx, quietLimit, 50*time.Millisecond, func() (bool, error) {
-		st, err := regionStatus(ctx, l.heir)
-		if err != nil {
-			return false, err
-		}
-		for _, o := range st.Origins {
-			if o.Region == l.region.name && o.HeardMillis >= unheard.Milliseconds() {
-				return true, nil
-			}
-		}
-		return false, fmt.Errorf("%s does not miss %s", l.heir.name, l.region.name)
-	})
-	l.detect = time.Since(l.killed)
-	if err == nil {
-		d.act("Detected the loss after %.1f s; %d clients are retrying", l.detect.Seconds(), d.load.waiting.Load())
-	}
-	return err
-}
-
-// failoverArgs are the command's, without consent.
-func (d *demo) failoverArgs(more ...string) []string {
-	return append([]string{"region", "failover", "--context", d.world.context, "--from", d.loss.region.name, "--to", d.loss.heir.name,
-		"--at-risk", "limit", "--cap", strconv.Itoa(atRiskCap), "--fenced-by", "power", "--why", "lockstep demo"}, more...)
-}
-
-// takeOver has the slots taken, and times it from the tool's own record and from the first payment that works again.
-func (d *demo) takeOver(ctx context.Context) error {
+// awaitFailover repeats an order with the lost region's accounts until it is paid, and times the failover from the arbiter's record.
+func (d *demo) awaitFailover(ctx context.Context) error {
 	l := d.loss
 	probe := d.load.newPurchase(l.heir.name, l.region.name, l.region.name)
 	probing, stop := context.WithTimeout(ctx, quietLimit)
-	var prober sync.WaitGroup
-	defer func() { stop(); prober.Wait() }()
-	prober.Go(func() { d.load.pay(probing, probe, l.heir) })
-	out, err := d.lockstep(ctx, d.failoverArgs("--plan", "any", "--confirm-region", l.region.name)...)
-	if err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
+	defer stop()
+	if d.load.pay(probing, probe, l.heir); !probe.paid() {
+		return fmt.Errorf("an order with the accounts of %s was answered with %s", l.region.name, probe.answer)
+	}
+	l.first = probe.answered.Sub(l.killed)
+	d.watch.mark(l.heir.name, "first success", "the first payment from an account of %s works again", l.region.name)
+	if err := l.heir.awaitStatus(ctx, "the failover has ended", func(s *control.Status) bool { return s.Operation == nil }); err != nil {
+		return err
 	}
 	run, err := d.lastRun(ctx, failover.Forced)
 	if err != nil {
@@ -132,16 +122,10 @@ func (d *demo) takeOver(ctx context.Context) error {
 	if len(run.Batches) == 0 {
 		return fmt.Errorf("the failover has ended without slots: %+v", run)
 	}
-	begun := time.UnixMilli(run.BegunMillis)
-	l.slots, l.switched = len(run.Batches[0].Slots), time.UnixMilli(run.Batches[0].Given).Sub(begun)
-	l.decide = begun.Sub(l.killed) - l.detect
-	d.watch.mark(l.heir.name, "failover", "%d slots of %s are taken by force, and given %d ms after the consent", l.slots, l.region.name, l.switched.Milliseconds())
-	if prober.Wait(); !probe.paid() {
-		return fmt.Errorf("an order with the accounts of %s was answered with %s", l.region.name, probe.answer)
-	}
-	l.first = probe.answered.Sub(begun)
-	d.watch.mark(l.heir.name, "first success", "the first payment from an account of %s works again", l.region.name)
-	d.act("lockstep region failover gave %d slots to %s; the accounts of %s paid again %.1f s after it began", l.slots, l.heir.name, l.region.name, l.first.Seconds())
+	given := time.UnixMilli(run.Batches[0].Given)
+	l.detect, l.switched = time.UnixMilli(run.BegunMillis).Sub(l.killed), given.Sub(l.killed)
+	d.watch.markAt(given, l.heir.name, "failover", fmt.Sprintf("%s has taken the %d slots of %s", l.heir.name, l.slots, l.region.name))
+	d.act("With no command, %s took over %d slots; the accounts of %s paid again %.1f s after the kill", l.heir.name, l.slots, l.region.name, l.first.Seconds())
 	if err := d.refundInSurvivor(ctx); err != nil {
 		return err
 	}
@@ -173,58 +157,49 @@ func (d *demo) refundInSurvivor(ctx context.Context) error {
 	return nil
 }
 
-// goOn pays on without the lost region, and looks at what is in doubt.
+// goOn pays on without the lost region, and checks that no transaction waits for it.
 func (d *demo) goOn(ctx context.Context) error {
 	l := d.loss
-	before := d.load.made[l.heir.name].Load()
-	for until := time.Now().Add(aloneFor); time.Now().Before(until); {
-		if err := d.findDoubts(ctx); err != nil {
-			return err
+	began, before := time.Now(), d.load.made[l.heir.name].Load()
+	err := d.poll(ctx, quietLimit, time.Second, func() (bool, error) {
+		if l.alone = d.load.made[l.heir.name].Load() - before; l.alone == 0 {
+			return false, fmt.Errorf("%s made no payment while %s was lost", l.heir.name, l.region.name)
 		}
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(time.Second):
+		open, err := d.inDoubt(ctx)
+		if len(open) > 0 {
+			return false, fmt.Errorf("%d transactions are in doubt, such as %s", len(open), open[0])
 		}
+		return err == nil && time.Since(began) >= aloneFor, err
+	})
+	if err == nil {
+		d.act("Paid %d orders in %s without %s; no transaction is in doubt", l.alone, l.heir.name, l.region.name)
 	}
-	if l.alone = d.load.made[l.heir.name].Load() - before; l.alone == 0 {
-		return fmt.Errorf("%s made no payment while %s was lost", l.heir.name, l.region.name)
-	}
-	d.act("Paid %d orders in %s alone; %d transactions of %s are in doubt", l.alone, l.heir.name, len(l.doubts), l.region.name)
-	return nil
+	return err
 }
 
-// bringBack starts the lost region from its disks, and waits until its return is worked off.
+// bringBack starts the lost region from its disks, and waits until it has rejoined.
 func (d *demo) bringBack(ctx context.Context) error {
-	l := d.loss
+	l, member := d.loss, d.world.procs[0]
 	before := time.Now()
+	member, err := start(member.cmd.Path, member.log, member.cmd.Args[1:]...)
+	if err != nil {
+		return err
+	}
+	d.world.procs[0] = member
 	if err := l.region.revive(ctx, d.cfg.Lockstep); err != nil {
 		return err
 	}
 	d.watch.mark(l.region.name, "return", "everything of %s starts again from its disks: %s", l.region.name, l.region.pids())
 	d.act("Restarted %s from its disks", l.region.name)
-	err := d.poll(ctx, quietLimit, 200*time.Millisecond, func() (bool, error) {
-		if err := errors.Join(d.findDoubts(ctx), d.adoptLate(ctx)); err != nil {
-			return false, err
-		}
-		return d.worked(ctx)
-	})
-	if err != nil {
-		return fmt.Errorf("the recovery of %s is incomplete: %w", l.region.name, err)
-	}
-	err = d.poll(ctx, quietLimit, 200*time.Millisecond, func() (bool, error) { // withheld aborts follow the recovery
-		open, err := d.inDoubt(ctx)
-		if err == nil && len(open) > 0 {
-			err = fmt.Errorf("%d transactions are still in doubt after the return of %s, such as %s", len(open), l.region.name, open[0])
-		}
-		return err == nil, err
+	err = l.heir.awaitStatus(ctx, l.region.name+" has rejoined", func(s *control.Status) bool {
+		return isProtected(s) && s.Survival.Regions[l.region.name] == survival.Current.String()
 	})
 	if err != nil {
 		return err
 	}
-	d.watch.mark(l.region.name, "settled", "%d transactions had been in doubt, %d were taken over; nothing is left", len(l.doubts), len(l.resolved))
-	d.act("Recovery took %.1f s: %d transactions in doubt ended, and %d unreplicated ones were posted", time.Since(before).Seconds(), len(l.doubts), len(l.resolved))
-	return d.failBack(ctx)
+	d.watch.mark(l.region.name, "settled", "%s has every commit again", l.region.name)
+	d.act("Recovery took %.1f s and no command: %s has every commit again", time.Since(before).Seconds(), l.region.name)
+	return d.awaitFailback(ctx)
 }
 
 // revive starts all of a region's processes again.
@@ -244,65 +219,21 @@ func (r *region) revive(ctx context.Context, lockstep string) (err error) {
 	return err
 }
 
-// adoptLate settles the transactions that only the lost region had committed.
-func (d *demo) adoptLate(ctx context.Context) error {
-	diverged := false
-	for _, r := range d.world.regions {
-		st, err := regionStatus(ctx, r)
-		if err != nil {
-			return err
-		}
-		for _, x := range st.Diverged {
-			diverged, d.loss.resolved[string(x.Gid)] = true, true
-		}
-	}
-	if !diverged {
-		return nil
-	}
-	if out, err := d.lockstep(ctx, "region", "divergence", "post", "--reason", "lockstep demo", "--context", d.world.context); err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
-	}
-	return nil
-}
-
-// worked says whether no slot has a loss any more.
-func (d *demo) worked(ctx context.Context) (bool, error) {
-	m, err := d.owners(ctx)
-	if err != nil {
-		return false, err
-	}
-	left := 0
-	for _, o := range m {
-		left += btoi(o.Lost != 0)
-	}
-	if left > 0 {
-		return false, fmt.Errorf("%d slots have not completed recovery", left)
-	}
-	return true, nil
-}
-
-// failBack gives the region its slots back.
-func (d *demo) failBack(ctx context.Context) error {
+// awaitFailback waits until the region has its slots back.
+func (d *demo) awaitFailback(ctx context.Context) error {
 	l := d.loss
-	if err := d.caughtUp(ctx); err != nil {
-		return err
-	}
-	out, err := d.lockstep(ctx, "region", "failback", "--context", d.world.context, "--from", l.heir.name, "--to", l.region.name, "--batch", strconv.Itoa(failbackBatch),
-		"--pause", "100ms", "--max-lag", "60s", "--deadline", "20s", "--why", "lockstep demo")
-	if err != nil {
-		return fmt.Errorf("%w\n%s", err, out)
-	}
-	m, err := d.findHomes(ctx)
+	err := l.heir.awaitStatus(ctx, l.region.name+" has its slots back", func(s *control.Status) bool {
+		l.back = 0
+		for _, owner := range s.Owners {
+			l.back += btoi(owner == l.region.name)
+		}
+		return s.Operation == nil && l.back >= l.slots
+	})
 	if err != nil {
 		return err
-	}
-	for _, o := range m {
-		l.back += btoi(o.Region == l.region.name && o.Status == slot.Active)
-	}
-	if l.back == 0 {
-		return fmt.Errorf("%s has none of its slots back", l.region.name)
 	}
 	d.watch.mark(l.region.name, "failback", "%s has %d slots again", l.region.name, l.back)
-	d.act("lockstep region failback returned %d slots to %s", l.back, l.region.name)
-	return nil
+	d.act("The automatic failback returned %d slots to %s", l.back, l.region.name)
+	_, err = d.findHomes(ctx)
+	return err
 }

@@ -70,21 +70,11 @@ func (d *demo) inDoubt(ctx context.Context) ([]string, error) {
 	return gids, nil
 }
 
-// findDoubts notes what is in doubt now.
-func (d *demo) findDoubts(ctx context.Context) error {
-	gids, err := d.inDoubt(ctx)
-	for _, gid := range gids {
-		d.loss.doubts[gid] = true
-	}
-	return err
-}
-
 // table is the loss's line in the end.
 func (l *loss) table(out io.Writer) error {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "REGION LOST\tTO\tSLOTS\tDETECT\tDECIDE\tSWITCH\tFIRST SUCCESS\tPAID WITHOUT IT\tIN DOUBT\tUNREPLICATED\tSLOTS BACK")
+	fmt.Fprintln(w, "REGION LOST\tTO\tSLOTS\tDETECTED AFTER\tSWITCHED AFTER\tFIRST SUCCESS\tPAID WITHOUT IT\tSLOTS BACK")
 	ms := func(d time.Duration) string { return fmt.Sprintf("%d ms", d.Milliseconds()) }
-	fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%s\t%d\t%d\t%d\t%d\n", l.region.name, l.heir.name, l.slots, ms(l.detect), ms(l.decide), ms(l.switched), ms(l.first),
-		l.alone, len(l.doubts), len(l.resolved), l.back)
+	fmt.Fprintf(w, "%s\t%s\t%d\t%s\t%s\t%s\t%d\t%d\n", l.region.name, l.heir.name, l.slots, ms(l.detect), ms(l.switched), ms(l.first), l.alone, l.back)
 	return w.Flush()
 }

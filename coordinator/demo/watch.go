@@ -1,10 +1,12 @@
 package demo
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -41,9 +43,15 @@ type watcher struct {
 
 // mark notes an event for the timeline.
 func (w *watcher) mark(lane, kind, format string, args ...any) {
+	w.markAt(time.Now(), lane, kind, fmt.Sprintf(format, args...))
+}
+
+// markAt notes an event that may precede others.
+func (w *watcher) markAt(at time.Time, lane, kind, text string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.events = append(w.events, event{time.Since(w.d.start).Seconds(), lane, kind, fmt.Sprintf(format, args...)})
+	w.events = append(w.events, event{at.Sub(w.d.start).Seconds(), lane, kind, text})
+	slices.SortStableFunc(w.events, func(a, b event) int { return cmp.Compare(a.At, b.At) })
 }
 
 func (w *watcher) start(ctx context.Context) {
