@@ -424,6 +424,9 @@ func (a *Applier) chain(ctx context.Context, at [2]int, end uint64) {
 			a.noteDrained(w)
 			return
 		}
+		if a.have(at) >= w.window[0].seq { // A seed or another process has applied what this one waits for.
+			return
+		}
 		a.noteFailures(w)
 		if progress {
 			tries = 0
