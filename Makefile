@@ -376,7 +376,7 @@ bench-failover: $(if $(filter-out $(SURVIVE_FLAGS),$(filter --%,$(subst =, ,$(BE
 
 bench-failover-unattended: regions-benchmark
 	@bin/devctl run --only kafka -- true
-	@bin/bench-regions-payments survive $(BENCH_ARGS)
+	@bin/bench-regions-payments --check survive $(BENCH_ARGS)
 
 bench-failover-manual: regions-benchmark ## a region of two, 40 ms apart, is killed under load and failed over by hand: time to the first payment, and lost events
 	@bin/bench-regions-payments --check history --only failover --large 0 --rtt 40ms $(BENCH_ARGS)

@@ -16,19 +16,19 @@ services:
   east-arbiter:
     <<: *lockstep
     command: >-
-      arbiter --name east --data-dir /data --client 127.0.0.1:36780 --peer 127.0.0.1:36781
+      arbiter --survive region --name east --data-dir /data --client 127.0.0.1:36780 --peer 127.0.0.1:36781
       --cluster east=127.0.0.1:36781,west=127.0.0.1:37781,witness=127.0.0.1:36785
     volumes: ["east-arbiter:/data"]
   west-arbiter:
     <<: *lockstep
     command: >-
-      arbiter --name west --data-dir /data --client 127.0.0.1:37780 --peer 127.0.0.1:37781
+      arbiter --survive region --name west --data-dir /data --client 127.0.0.1:37780 --peer 127.0.0.1:37781
       --cluster east=127.0.0.1:36781,west=127.0.0.1:37781,witness=127.0.0.1:36785
     volumes: ["west-arbiter:/data"]
   witness-arbiter:
     <<: *lockstep
     command: >-
-      arbiter --name witness --data-dir /data --client 127.0.0.1:36784 --peer 127.0.0.1:36785
+      arbiter --survive region --name witness --data-dir /data --client 127.0.0.1:36784 --peer 127.0.0.1:36785
       --cluster east=127.0.0.1:36781,west=127.0.0.1:37781,witness=127.0.0.1:36785
     volumes: ["witness-arbiter:/data"]
   init:

@@ -30,7 +30,7 @@ payments:
   allowClients: [checkout]
 arbiter:
   enabled: true
-  extraArgs: [--tls-coordinator-names=lockstep]
+  extraArgs: [--tls-coordinator-names=lockstep, --survive=region]
   otherMembers:
     - west-lockstep-arbiter-0=lockstep-arbiter-0.lockstep-arbiter.west.svc.cluster.local:36781
     - witness-lockstep-arbiter-0=lockstep-arbiter-0.lockstep-arbiter.witness.svc.cluster.local:36781

@@ -50,7 +50,9 @@ func arbiterCommands(o evaluation.Options) string {
 		client, peer int
 	}
 	members := []member{{"a", "arbiter", 36780, 36781}}
+	command := "lockstep arbiter"
 	if o.Survive {
+		command += " --survive region"
 		members = []member{{"east", "east/arbiter", 36780, 36781}, {"west", "west/arbiter", 37780, 37781}, {"witness", "witness/arbiter", 36784, 36785}}
 	}
 	var cluster, commands []string
@@ -58,9 +60,9 @@ func arbiterCommands(o evaluation.Options) string {
 		cluster = append(cluster, m.name+"="+o.Address(m.peer))
 	}
 	for _, m := range members {
-		commands = append(commands, fmt.Sprintf(`  lockstep arbiter --name %s --data-dir %s --client %s --peer %s --cluster %s \
+		commands = append(commands, fmt.Sprintf(`  %s --name %s --data-dir %s --client %s --peer %s --cluster %s \
     --tls-cert arbiter.crt --tls-key arbiter.key --tls-ca ca.crt --tls-member-names arbiter --tls-coordinator-names lockstep --strict-access 2>%s.log &`,
-			m.name, m.dir, o.Address(m.client), o.Address(m.peer), strings.Join(cluster, ","), strings.ReplaceAll(m.dir, "/", "-")))
+			command, m.name, m.dir, o.Address(m.client), o.Address(m.peer), strings.Join(cluster, ","), strings.ReplaceAll(m.dir, "/", "-")))
 	}
 	return strings.Join(commands, "\n")
 }

@@ -48,7 +48,8 @@ func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.M
 	roster, _, rosterErr := s.Arbiter.Roster(ctx)
 	policy, policyErr := s.Policy(ctx)
 	table, tableErr := registry.Load(ctx, s.Arbiter)
-	if err := errors.Join(reportsErr, rosterErr, policyErr, tableErr); err != nil {
+	voters, votersErr := s.Arbiter.Voters(ctx)
+	if err := errors.Join(reportsErr, rosterErr, policyErr, tableErr, votersErr); err != nil {
 		return fail(Unavailable, checkArbiter, "%w", err)
 	}
 	found := &Survival{Regions: map[string]string{}}
@@ -77,6 +78,8 @@ func (s Monitor) addSurvival(ctx context.Context, status *Status, owners *slot.M
 	case found.Why != "":
 	case down >= 0:
 		found.Why = fmt.Sprintf("%s is down, so another loss may end the arbiter's majority", status.Arbiter[down])
+	case len(voters) < 3: // A replaced member votes once it has caught up.
+		found.Why = fmt.Sprintf("the arbiter has only %d voting members", len(voters))
 	case policy != Policy{}:
 		found.Why = errPolicyNeedsPerson.Error()
 	}
