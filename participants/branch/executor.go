@@ -28,6 +28,8 @@ type executor struct {
 	account func(payload []byte) string // nil where accounts stay
 	// repeatCheck is Participant.repeatCheck.
 	repeatCheck func(*job) func() error
+	// holder is Participant.holder.
+	holder func() Holder
 
 	mu      sync.Mutex
 	queue   []*job
@@ -48,6 +50,8 @@ type job struct {
 
 	aloneSince time.Time // when it arrived; zero for a member of a batch request
 	conflicts  int       // runs that ended with wholebatch.ErrChanged
+
+	wasForgotten bool // it runs again because its try had lost its hold
 }
 
 func newExecutor(b *barrier.Barrier, o Options) *executor {
@@ -184,13 +188,11 @@ func (x *executor) together(jobs []*job, r *runner, lockWait time.Duration) int 
 		},
 	})
 	for i, res := range results {
-		if j := live[i]; res.Outcome == barrier.Repeated || res.Outcome == barrier.Empty {
-			if check := x.repeatCheck(j); check != nil {
-				x.wg.Go(func() { j.done(check()) })
-				continue
-			}
+		if x.mayFollowDroppedHold(live[i], res) {
+			x.wg.Go(func() { x.answerUnlessDropped(live[i], unrun[i], res) })
+		} else {
+			x.answer(live[i], unrun[i], res)
 		}
-		x.finish(live[i], unrun[i], unlessNeedlessCancel(live[i].call, res.Err))
 	}
 	return len(live)
 }

@@ -143,6 +143,7 @@ func New(b *barrier.Barrier, o Options) *Participant {
 	o = o.withDefaults()
 	p := &Participant{wholeBatchMax: wholeBatchMax, barrier: b, options: o, branches: map[string]operation{}, effects: map[string]func([]byte) ([]Held, error){}, exec: newExecutor(b, o), reservations: barrier.NewReservations(b), clients: &clientCounts{}}
 	p.exec.repeatCheck = p.repeatCheck
+	p.exec.holder = p.holder
 	return p
 }
 

@@ -151,7 +151,7 @@ func (s Slots) Held(ctx context.Context, db *sql.DB, branches []barrier.BranchKe
 	}
 	for k, is := range several {
 		if is {
-			delete(out, k)
+			out[k] = branch.Held{} // It is held, but has no single account.
 		}
 	}
 	return out, nil

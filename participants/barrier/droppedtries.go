@@ -1,0 +1,45 @@
+package barrier
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"slices"
+)
+
+// A release or a demotion drops a slot's holds, and keeps the rows of their tries as evidence. If a failover then returns the slot,
+// those branches look tried and hold nothing. A repeated try would succeed for money that others can spend.
+
+// ForgetDroppedTry deletes such a row for a call that has just run, and reports whether the call must run again.
+// isHeld says whether the participant has the branch's hold. A hold that is missing for another reason keeps its row.
+func (b *Barrier) ForgetDroppedTry(ctx context.Context, call *Call, isHeld func() (bool, error)) (mustRepeat bool, _ error) {
+	if !call.moved {
+		return false, nil
+	}
+	k := BranchKey{Gid: call.Gid, Branch: call.BranchID}
+	if held, err := isHeld(); held || err != nil {
+		return false, err
+	}
+	if ops, err := b.opsOf(ctx, Reading(b.db), []BranchKey{k}); err != nil || !isOnlyTried(ops[k]) {
+		return err == nil && len(ops[k]) == 0, err // A concurrent call may have deleted it.
+	}
+	released, err := b.releasedTries(ctx)
+	if err != nil {
+		return false, fmt.Errorf("read the released slots: %w", err)
+	}
+	if !slices.Contains(released, k) {
+		return false, nil
+	}
+	// Every call of the branch locks its gid's slot, so none ends it meanwhile.
+	err = b.change(ctx, []int{SlotOf(k.Gid)}, func(tx *sql.Tx, _ *facts) error {
+		ops, err := b.OpsIn(ctx, tx, k)
+		if err != nil || !isOnlyTried(ops) {
+			return err
+		}
+		_, err = tx.ExecContext(ctx, "DELETE FROM "+b.dialect.table()+" WHERE gid = "+b.dialect.arg(1)+" AND branch_id = "+b.dialect.arg(2), k.Gid, k.Branch)
+		return err
+	})
+	return err == nil, err
+}
+
+func isOnlyTried(ops map[string]string) bool { return len(ops) == 1 && ops[OpTry] == OpTry }

@@ -1,0 +1,50 @@
+package branch
+
+import (
+	"errors"
+
+	"github.com/lockstep-tx/lockstep/participants/barrier"
+)
+
+// This file answers the calls whose barrier rows may not describe their holds.
+
+// mayFollowDroppedHold reports whether a result is one that barrier.ForgetDroppedTry may correct.
+func (x *executor) mayFollowDroppedHold(j *job, res barrier.Result) bool {
+	isRepeatedTry := j.call.Op == barrier.OpTry && res.Outcome == barrier.Repeated
+	isFailedCancel := j.call.Op == barrier.OpCancel && res.Err != nil && !j.cut
+	return (isRepeatedTry || isFailedCancel) && !j.wasForgotten && x.holder() != nil
+}
+
+// answerUnlessDropped runs a call again if the hold of its try has left with its slot.
+func (x *executor) answerUnlessDropped(j *job, unrun barrier.Call, res barrier.Result) {
+	mustRepeat, err := x.barrier.ForgetDroppedTry(j.ctx, j.call, func() (bool, error) {
+		held, err := x.holder().Held(j.ctx, x.barrier.DB(), []barrier.BranchKey{{Gid: j.call.Gid, Branch: j.call.BranchID}})
+		return len(held) > 0, err
+	})
+	switch {
+	case err != nil:
+		j.done(errors.Join(res.Err, err))
+	case mustRepeat:
+		j.wasForgotten = true
+		*j.call = unrun
+		x.start([]*job{j})
+	default:
+		x.answer(j, unrun, res)
+	}
+}
+
+func (x *executor) answer(j *job, unrun barrier.Call, res barrier.Result) {
+	if res.Outcome == barrier.Repeated || res.Outcome == barrier.Empty {
+		if check := x.repeatCheck(j); check != nil {
+			x.wg.Go(func() { j.done(check()) })
+			return
+		}
+	}
+	x.finish(j, unrun, unlessNeedlessCancel(j.call, res.Err))
+}
+
+// holder returns nil if the participant cannot say what branches hold.
+func (p *Participant) holder() Holder {
+	holder, _ := p.movable.(Holder)
+	return holder
+}
