@@ -287,6 +287,7 @@ interface ApiDriftStatus {
   paused?: boolean;
   problem?: string;
   without?: string;
+  left_out?: string;
   unreadable?: string;
   unreadable_allowed?: boolean;
   interval_ms?: number;
