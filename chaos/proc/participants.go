@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
-	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -99,13 +98,7 @@ func (b *builder) distant(r *Region, address string) string {
 		return b.participantLinks(r, address)
 	}
 	far := b.through(&b.Links, netproxy.Route{Name: "far-" + r.Name + "/participant", To: address})
-	var sockets localPorts
-	return b.through(nil, netproxy.Route{Name: r.Name + "/participant", To: address, Choose: func(client net.Addr) (string, error) {
-		if near, err := sockets.has(r.Coordinators[0], client); err != nil || near {
-			return address, err
-		}
-		return far, nil
-	}})
+	return b.byCaller(r.Name+"/participant", map[*Region]string{r: address}, far)
 }
 
 func (b *builder) registerParticipants(ctx context.Context) error {

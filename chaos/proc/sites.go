@@ -2,7 +2,6 @@ package proc
 
 import (
 	"errors"
-	"net"
 	"slices"
 	"strings"
 	"time"
@@ -17,25 +16,13 @@ func (b *builder) participantLinks(r *Region, address string) string {
 	if b.cfg.Linked == nil || !b.cfg.Linked.ParticipantLinks {
 		return address
 	}
-	type path struct {
-		from    *Region
-		link    string
-		sockets localPorts
-	}
-	var paths []*path
+	links := map[*Region]string{}
 	for _, from := range b.regions {
 		if from != r {
-			paths = append(paths, &path{from: from, link: b.through(&b.Links, netproxy.Route{Name: from.Name + "-" + r.Name + "/participant", To: address})})
+			links[from] = b.through(&b.Links, netproxy.Route{Name: from.Name + "-" + r.Name + "/participant", To: address})
 		}
 	}
-	return b.through(nil, netproxy.Route{Name: r.Name + "/participant", To: address, Choose: func(client net.Addr) (string, error) {
-		for _, p := range paths {
-			if found, err := p.sockets.has(p.from.Coordinators[0], client); err != nil || found {
-				return p.link, err
-			}
-		}
-		return address, nil
-	}})
+	return b.byCaller(r.Name+"/participant", links, address)
 }
 
 func (b *builder) hasMemberLinks() bool { return b.cfg.Linked != nil && b.cfg.Linked.MemberLinks }

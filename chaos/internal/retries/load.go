@@ -118,11 +118,7 @@ func (p *player) sendOnce(ctx context.Context, o *order) history.Value {
 
 // sendUntilAnswered repeats a request in one region after another. It returns history.None only when ctx ends.
 func (p *player) sendUntilAnswered(ctx context.Context, o *order) history.Value {
-	pace := tick
-	if p.survives && len(p.shops) > 2 { // Three regions have twice the clients, and each request costs half as much again.
-		pace *= 3
-	}
-	for bench.Sleep(ctx, pace-time.Since(p.began)%pace) == nil {
+	for bench.Sleep(ctx, tick-time.Since(p.began)%tick) == nil {
 		value := p.sendOnce(ctx, o)
 		// Repeats of answered requests are not watched: they are quick, so they would hide that other clients get no answer.
 		// Nor are attempts in a region that a load balancer avoids. They only check that it gives no false answer.
