@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"fmt"
 	"slices"
+	"time"
 )
 
 // A release or a demotion drops a slot's holds, and keeps the rows of their tries as evidence. If a failover then returns the slot,
@@ -12,28 +13,37 @@ import (
 
 // ForgetDroppedTry deletes such a row for a call that has just run, and reports whether the call must run again.
 // isHeld says whether the participant has the branch's hold. A hold that is missing for another reason keeps its row.
-func (b *Barrier) ForgetDroppedTry(ctx context.Context, call *Call, isHeld func() (bool, error)) (mustRepeat bool, _ error) {
+func (b *Barrier) ForgetDroppedTry(ctx context.Context, call *Call, isHeld func(context.Context) (bool, error)) (mustRepeat bool, _ error) {
 	if !call.moved {
 		return false, nil
 	}
 	k := BranchKey{Gid: call.Gid, Branch: call.BranchID}
-	if held, err := isHeld(); held || err != nil {
+	if held, err := isHeld(ctx); held || err != nil {
 		return false, err
 	}
 	if ops, err := b.opsOf(ctx, Reading(b.db), []BranchKey{k}); err != nil || !isOnlyTried(ops[k]) {
 		return err == nil && len(ops[k]) == 0, err // A concurrent call may have deleted it.
 	}
-	released, err := b.releasedTries(ctx)
+	var ofSlot string
+	if call.Op == OpTry { // A cancel by name may not know its account.
+		ofSlot = fmt.Sprint(" WHERE slot = ", call.account())
+	}
+	released, err := b.releasedTries(ctx, ofSlot)
 	if err != nil {
 		return false, fmt.Errorf("read the released slots: %w", err)
 	}
 	if !slices.Contains(released, k) {
 		return false, nil
 	}
-	// Every call of the branch locks its gid's slot, so none ends it meanwhile.
-	err = b.change(ctx, []int{SlotOf(k.Gid)}, func(tx *sql.Tx, _ *facts) error {
+	// Every call of the branch locks its gid's slot, and an adoption its account's. Neither can then end or restore the hold.
+	err = b.change(ctx, slices.Compact([]int{SlotOf(k.Gid), call.account()}), func(tx *sql.Tx, _ *facts) error {
 		ops, err := b.OpsIn(ctx, tx, k)
 		if err != nil || !isOnlyTried(ops) {
+			return err
+		}
+		readCtx, cancel := context.WithTimeout(ctx, 2*time.Second) // It needs a second connection, and calls may have taken them all.
+		defer cancel()
+		if held, err := isHeld(readCtx); held || err != nil {
 			return err
 		}
 		_, err = tx.ExecContext(ctx, "DELETE FROM "+b.dialect.table()+" WHERE gid = "+b.dialect.arg(1)+" AND branch_id = "+b.dialect.arg(2), k.Gid, k.Branch)

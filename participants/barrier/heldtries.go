@@ -29,7 +29,7 @@ func (b *Barrier) HeldTries(ctx context.Context, slots []int, held []BranchKey) 
 		if large > largeSnapshotsBytesMax {
 			return b.open(ctx, asked)
 		}
-		released, err := b.releasedTries(ctx)
+		released, err := b.releasedTries(ctx, "")
 		if err != nil {
 			return nil, fmt.Errorf("read the released slots: %w", err)
 		}
@@ -45,8 +45,8 @@ func (b *Barrier) HeldTries(ctx context.Context, slots []int, held []BranchKey) 
 }
 
 // releasedTries returns the tries that were open when their slots were released or demoted.
-func (b *Barrier) releasedTries(ctx context.Context) (open []BranchKey, _ error) {
-	err := b.each(ctx, "SELECT snapshot FROM "+b.beside("released"), nil, func(rows *sql.Rows) (err error) {
+func (b *Barrier) releasedTries(ctx context.Context, where string) (open []BranchKey, _ error) {
+	err := b.each(ctx, "SELECT snapshot FROM "+b.beside("released")+where, nil, func(rows *sql.Rows) (err error) {
 		var raw []byte
 		if err := rows.Scan(&raw); err != nil {
 			return err

@@ -1,6 +1,7 @@
 package branch
 
 import (
+	"context"
 	"errors"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -12,13 +13,13 @@ import (
 func (x *executor) mayFollowDroppedHold(j *job, res barrier.Result) bool {
 	isRepeatedTry := j.call.Op == barrier.OpTry && res.Outcome == barrier.Repeated
 	isFailedCancel := j.call.Op == barrier.OpCancel && res.Err != nil && !j.cut
-	return (isRepeatedTry || isFailedCancel) && !j.wasForgotten && x.holder() != nil
+	return (isRepeatedTry || isFailedCancel) && !j.wasForgotten && x.holder(&j.op) != nil
 }
 
 // answerUnlessDropped runs a call again if the hold of its try has left with its slot.
 func (x *executor) answerUnlessDropped(j *job, unrun barrier.Call, res barrier.Result) {
-	mustRepeat, err := x.barrier.ForgetDroppedTry(j.ctx, j.call, func() (bool, error) {
-		held, err := x.holder().Held(j.ctx, x.barrier.DB(), []barrier.BranchKey{{Gid: j.call.Gid, Branch: j.call.BranchID}})
+	mustRepeat, err := x.barrier.ForgetDroppedTry(j.ctx, j.call, func(ctx context.Context) (bool, error) {
+		held, err := x.holder(&j.op).Held(ctx, barrier.Reading(x.barrier.DB()), []barrier.BranchKey{{Gid: j.call.Gid, Branch: j.call.BranchID}})
 		return len(held) > 0, err
 	})
 	switch {
@@ -43,8 +44,16 @@ func (x *executor) answer(j *job, unrun barrier.Call, res barrier.Result) {
 	x.finish(j, unrun, unlessNeedlessCancel(j.call, res.Err))
 }
 
-// holder returns nil if the participant cannot say what branches hold.
-func (p *Participant) holder() Holder {
+// holder returns nil unless the participant's Holder tracks the holds of an operation. Other reservations never leave with a slot.
+func (p *Participant) holder(o *operation) Holder {
+	_, hasKeeper := p.movable.(holdKeeper)
+	switch isByName := o.path == ""; {
+	case isByName && hasKeeper && !p.allReplicated():
+		return nil
+	case isByName:
+	case hasKeeper && o.keeper == nil, !o.replicated && o.op != OpHold:
+		return nil
+	}
 	holder, _ := p.movable.(Holder)
 	return holder
 }

@@ -29,7 +29,7 @@ type executor struct {
 	// repeatCheck is Participant.repeatCheck.
 	repeatCheck func(*job) func() error
 	// holder is Participant.holder.
-	holder func() Holder
+	holder func(*operation) Holder
 
 	mu      sync.Mutex
 	queue   []*job

@@ -149,6 +149,15 @@ func (s Slots) Held(ctx context.Context, db *sql.DB, branches []barrier.BranchKe
 			return nil, err
 		}
 	}
+	for holder, k := range by {
+		if _, has := out[k]; has {
+			continue
+		}
+		err := db.QueryRowContext(ctx, s.d.Q("SELECT id FROM inventory_order WHERE state = 'paying' AND holder = ?"), holder).Scan(new(string))
+		if several[k] = err == nil; err != nil && !errors.Is(err, sql.ErrNoRows) { // An order holds its articles under its own name.
+			return nil, err
+		}
+	}
 	for k, is := range several {
 		if is {
 			out[k] = branch.Held{} // It is held, but has no single account.
