@@ -200,6 +200,7 @@ interface ApiBulkItem {
   gid: string;
   status?: string;
   error?: string;
+  warning?: string;
 }
 
 interface ApiBulkResult {

@@ -110,6 +110,8 @@ type BulkItem struct {
 	Gid    string `json:"gid"`
 	Status string `json:"status,omitempty"`
 	Error  string `json:"error,omitempty"`
+	// Warning names the holds that a commit lacks, or could not check.
+	Warning string `json:"warning,omitempty"`
 }
 
 // Retry retries transactions.
@@ -150,7 +152,7 @@ func (s Support) bulk(ctx context.Context, a Actor, gids []string, method, path 
 			query.Set("gid", gid)
 			var tx admin.Transaction
 			err := s.Local.Do(ctx, method, path, query, nil, &tx)
-			if out.Items[i] = (BulkItem{Gid: gid, Status: tx.Status}); err != nil {
+			if out.Items[i] = (BulkItem{Gid: gid, Status: tx.Status, Warning: strings.Join(tx.Warnings, "; ")}); err != nil {
 				out.Items[i].Error = err.Error()
 			}
 			return nil

@@ -172,7 +172,14 @@ func (s *Settler) completeRecord(ctx context.Context, owner *txn.State, lost *re
 	case lost == nil && owner.Phase.Decided() && !owner.Phase.Commit() && owner.Labels[txn.ProvenLabel] != "":
 		return nil, fmt.Errorf("%w: its only record is an altered repeat, which the postings contradict; see lockstep tx end --void", ErrManual)
 	case lost == nil && owner.Phase.Decided() && executed(owner):
-		return owner, nil
+		if owner.Mode != txn.ModeTCC || owner.Phase.Commit() || s.CheckCompletion == nil {
+			return owner, nil
+		}
+		err := s.CheckCompletion(ctx, owner) // It may have been aborted before it was marked as altered.
+		if errors.As(err, new(*txn.Error)) {
+			err = fmt.Errorf("its aborted record %w: %w", ErrManual, err)
+		}
+		return owner, err
 	}
 	return nil, fmt.Errorf("%w: no decided record is known to list all of its branches", ErrManual)
 }

@@ -126,7 +126,7 @@ func (s *Service) completeCommit(ctx context.Context, tx *record.Tx) error {
 func (s *Service) ListPartlyPosted(ctx context.Context, gid txn.Gid, cause error) error {
 	s.Log.Error("a committed transaction may be partly posted; see docs/runbooks/divergence.md", "gid", gid, "err", cause)
 	f := reconcile.Finding{Class: reconcile.NeverTried, Region: s.Region, Gid: string(gid), Slot: slot.Of(string(gid)),
-		Text: "it was committed without the failed region's record, and may be partly posted; correct its accounts by hand and accept this finding: " + cause.Error()}
+		Text: "it may be partly posted; once the failed region has recovered, check its accounts, correct any difference and accept this finding: " + cause.Error()}
 	if _, err := reconcile.Save(ctx, s.Arbiter, []reconcile.Finding{f}, time.Now()); err != nil {
 		return fmt.Errorf("list it as partly posted: %w", err)
 	}

@@ -13,6 +13,7 @@ function report(result, outcome) {
   const items = result.items ?? [];
   return [
     notice(result.failed ? "bad" : "good", `${number(items.length - result.failed)} of ${count(items.length, "transaction")} ${outcome}`),
+    ...items.filter((item) => item.warning).map((item) => notice("bad", `${item.gid}: ${item.warning}`)),
     table(["Gid", "Result"], items.toSorted((a, b) => Number(!a.error) - Number(!b.error)).map((item) => [h("span", { class: "mono" }, item.gid), item.error ?? badge(item.status ?? "")])),
   ];
 }
