@@ -14,7 +14,7 @@ import (
 // A participant that the branch names and that is not registered may keep some: the effect is owed, and its call not known.
 func (a *Applier) effect(e *effect, n int) (owed bool) {
 	owed = e.tx.State.Branches[e.branch].Two.Status == txn.OpDone && a.post(e, n, a.cfg.Self, posting.Posted)
-	if owed && e.call != nil && e.call.Resent {
+	if owed && e.call != nil && e.call.Resent && a.cfg.Owners != nil { // Owed needs no Owners.
 		owners := a.cfg.Owners()
 		e.call.Rerun = owners == nil || posting.MayBeSecondRun(&e.tx.State, owners[n])
 	}
