@@ -107,7 +107,7 @@ type Write struct {
 type Release struct {
 	Slot     int             `json:"slot"`
 	Epoch    int64           `json:"epoch"`
-	Snapshot json.RawMessage `json:"snapshot"`
+	Snapshot json.RawMessage `json:"snapshot,omitempty"` // An adoption without one can only raise the epoch of a home.
 }
 
 // Bucket summarizes a share of a slot's accounts.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -15,6 +16,8 @@ import (
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 // This file adopts released slots. A live release has no history, so its replica first catches up; see package history.
@@ -39,6 +42,8 @@ func (p *Place) adoptReleased(ctx context.Context, part *registry.Participant, m
 	var g errgroup.Group
 	g.SetLimit(adoptionsAtOnce)
 	for from, left := range bySource {
+		ctx, stop := p.untilFailedOver(ctx, from)
+		defer stop()
 		if part.Compacts && part.Endpoints[from] != "" {
 			if err := p.adoptTogether(ctx, part, from, left); err != nil && ctx.Err() == nil {
 				p.cfg.Log.Warn("slots were not adopted together; trying them one by one", "participant", part.Name, "slots", len(left), "err", err)
@@ -56,10 +61,30 @@ func (p *Place) adoptReleased(ctx context.Context, part *registry.Participant, m
 	_ = g.Wait() // It has only nil errors.
 }
 
-// withoutAdopted leaves out the slots from other regions that the participant has adopted. A restarted coordinator checks all its
-// slots again, and their previous region may be down by then.
+// untilFailedOver ends a wait for a region that --survive region has failed over. That wait would delay the promotion of every account.
+// A slot whose adoption has failed is taken again, and is then promoted without its release.
+func (p *Place) untilFailedOver(ctx context.Context, region string) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	deployment := p.Deployment()
+	go func() {
+		for region != p.cfg.Self && ctx.Err() == nil {
+			changed := p.Changed()
+			if owners := p.Owners(); owners != nil && survival.AllStrict(owners) && owners.Unrecovered()[deployment.Index(region)] {
+				cancel(fmt.Errorf("region %s has been failed over", region))
+			}
+			select {
+			case <-changed:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
+}
+
+// withoutAdopted leaves out the slots that need no release. A restarted coordinator checks all its slots again, and
+// another region may be down by then.
 //
-// Such a slot was a replica here, and only an adoption makes a replica a home.
+// A slot from another region was a replica here, and only an adoption makes a replica a home. A slot that has stayed needs only its epoch.
 func (p *Place) withoutAdopted(ctx context.Context, part *registry.Participant, moves []engine.Move) []engine.Move {
 	if len(moves) == 0 {
 		return nil
@@ -69,9 +94,40 @@ func (p *Place) withoutAdopted(ctx context.Context, part *registry.Participant, 
 	if err != nil || json.Unmarshal(raw, &fences) != nil {
 		return moves // Their adoption reports the cause.
 	}
-	return slices.DeleteFunc(slices.Clone(moves), func(m engine.Move) bool {
-		return p.releaser(m) != p.cfg.Self && slices.Contains(fences, home{Slot: m.Slot, Epoch: m.Owner.Epoch, Here: true})
-	})
+	var stayed, others []engine.Move
+	for _, m := range moves {
+		i := slices.IndexFunc(fences, func(h home) bool { return h.Slot == m.Slot && h.Here && h.Epoch.Region() == m.Owner.Epoch.Region() })
+		switch {
+		case i >= 0 && p.releaser(m) == p.cfg.Self && fences[i].Epoch >= slot.Initial(m.Owner.Epoch.Region()):
+			stayed = append(stayed, m)
+		case i < 0 || fences[i].Epoch != m.Owner.Epoch:
+			others = append(others, m)
+		}
+	}
+	if err := p.raiseHomes(ctx, part, stayed); err != nil {
+		p.cfg.Log.Warn("could not raise the epochs of some slots; looking for their releases", "participant", part.Name, "slots", len(stayed), "err", err)
+		return append(others, stayed...)
+	}
+	return others
+}
+
+// raiseHomes adopts slots without their releases. The participant refuses that for a slot that it has released meanwhile.
+func (p *Place) raiseHomes(ctx context.Context, part *registry.Participant, moves []engine.Move) error {
+	var requests errgroup.Group
+	requests.SetLimit(adoptionsAtOnce)
+	var together []history.Release
+	for _, m := range moves {
+		if part.Compacts {
+			together = append(together, history.Release{Slot: m.Slot, Epoch: int64(m.Owner.Epoch)})
+		} else {
+			requests.Go(func() error { return p.give(ctx, part, m, nil) })
+		}
+	}
+	if len(together) == 0 {
+		return requests.Wait()
+	}
+	_, err := history.Ask[struct{}](ctx, p.historyAt(part.Endpoints[p.cfg.Self]), history.DoAdopt, together)
+	return err
 }
 
 // adoptTogether removes the moves that it has adopted.
