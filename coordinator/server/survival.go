@@ -10,6 +10,7 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -116,7 +117,13 @@ func (s *Server) failingService(ctx context.Context) string {
 	if table == nil {
 		return ""
 	}
+	began := time.Now()
 	components, _ := s.probeComponents(ctx)
 	s.regions.lacksMember.Store(slices.ContainsFunc(components, func(c health.Component) bool { return c.Kind == health.ArbiterMember && !c.Up }))
-	return control.FailingService(table, components)
+	// A participant that commits calls while its probe waits is overloaded. A failover would only move that load.
+	isOnlySlow := func(c health.Component) bool {
+		return c.Store == "" && time.Since(began) >= probeTimeout &&
+			s.paths.CommittedSince(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: c.Name}, began)
+	}
+	return control.FailingService(table, slices.DeleteFunc(components, isOnlySlow))
 }

@@ -45,7 +45,7 @@ func (t *Tracker) Request(key Key, req engine.Request, took time.Duration, err e
 func (t *Tracker) Call(key Key, result engine.CallResult) {
 	switch result.Outcome {
 	case txn.Done, txn.Refused, txn.Ongoing:
-		t.Succeeded(key)
+		t.add(key, outcomes{succeeded: 1, hasCommitted: result.Outcome == txn.Done}, "")
 	case txn.Unknown:
 		t.Failed(key, withoutAnswer(result))
 	case txn.Stale, txn.Deferred:

@@ -290,3 +290,15 @@ func TestWaitsOfUnknownAgeAreNotCounted(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyACallThatTookEffectShowsThatADatabaseCommits(t *testing.T) {
+	for _, outcome := range []txn.Outcome{txn.Done, txn.Refused, txn.Ongoing, txn.Unknown} {
+		var tracker Tracker
+		before := time.Now().Add(-time.Second)
+		tracker.Succeeded(westToEast) // a read
+		tracker.Call(westToEast, engine.CallResult{Outcome: outcome})
+		if got := tracker.CommittedSince(westToEast, before); got != (outcome == txn.Done) || tracker.CommittedSince(westToEast, time.Now()) {
+			t.Errorf("after the outcome %v, CommittedSince is %t, or it counts an earlier call", outcome, got)
+		}
+	}
+}

@@ -26,6 +26,8 @@ type tally struct {
 	// used is the time of the last outcome, waited that of the last waiting request, and probed that of the last probe.
 	used, waited, probed time.Time
 	lastError            string
+	// committed is when a branch call last took effect.
+	committed time.Time
 	// probeFailures counts the probes that have failed in a row.
 	probeFailures int
 	probeError    string
@@ -39,6 +41,7 @@ type second struct {
 
 type outcomes struct {
 	succeeded, failed, waiting int
+	hasCommitted               bool
 }
 
 // tallyOf needs t.mu.
@@ -86,12 +89,23 @@ func (t *Tracker) add(key Key, more outcomes, cause string) {
 	s.failed += more.failed
 	s.waiting += more.waiting
 	p.used = now
+	if more.hasCommitted {
+		p.committed = now
+	}
 	if more.waiting > 0 {
 		p.waited = now
 	}
 	if more.failed > 0 {
 		p.lastError = cause
 	}
+}
+
+// CommittedSince reports whether a branch call on a path has taken effect after a time.
+func (t *Tracker) CommittedSince(key Key, since time.Time) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.paths[key]
+	return p != nil && p.committed.After(since)
 }
 
 // probed notes a probe's result. A failure is reported once it has been repeated, or at once if it is final.
