@@ -143,6 +143,7 @@ type Call struct {
 
 	claim     *storecheck.Claim // what its coordinator knows of the database; nil if it has not said
 	recovered bool              // the database has been recovered before
+	unadopted bool              // the account's slot is a replica, or is known to be promoted without a release
 	hasCopies bool              // the database is registered as replicated
 
 	fence *fenceRow // of the account's slot, under this call's lock; nil outside a barrier's function

@@ -52,4 +52,31 @@ func (b *Barrier) ForgetDroppedTry(ctx context.Context, call *Call, isHeld func(
 	return err == nil, err
 }
 
+// LeftWithSlot reports whether a branch was open when its account's slot left this database, and has not ended.
+// Since then, a handover may have returned its hold, or ForgetDroppedTry may have deleted its row.
+func (b *Barrier) LeftWithSlot(ctx context.Context, slot int, k BranchKey) (bool, error) {
+	if ops, err := b.opsOf(ctx, Reading(b.db), []BranchKey{k}); err != nil || len(ops[k]) > 0 && !isOnlyTried(ops[k]) {
+		return false, err
+	}
+	released, err := b.releasedTries(ctx, fmt.Sprint(" WHERE slot = ", slot))
+	if err != nil {
+		return false, fmt.Errorf("read the releases of slot %d: %w", slot, err)
+	}
+	return slices.Contains(released, k), nil
+}
+
+// RefuseDroppedTry takes the place of ForgetDroppedTry if the participant cannot say what it holds. Such a try cannot run again,
+// because nothing would tell its new hold from the dropped one.
+//
+// It returns ErrRefused only if no handover can have returned the hold: in a replica, or under the at-risk policy of a promotion here.
+func (b *Barrier) RefuseDroppedTry(ctx context.Context, call *Call) error {
+	if !call.moved || !call.unadopted {
+		return nil
+	}
+	if left, err := b.LeftWithSlot(ctx, call.account(), BranchKey{Gid: call.Gid, Branch: call.BranchID}); err != nil || !left {
+		return err
+	}
+	return fmt.Errorf("%w: its hold was released when its account left this region, and only a branch.Holder can recreate it", ErrRefused)
+}
+
 func isOnlyTried(ops map[string]string) bool { return len(ops) == 1 && ops[OpTry] == OpTry }

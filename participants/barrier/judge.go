@@ -107,7 +107,9 @@ func (b *Barrier) judge(call *Call, m *member, f *facts, own *found) (Outcome, e
 	if call.Fence.given() && !call.Apply {
 		b.contact.routed.Store(true)
 	}
-	call.moved = f.fences[call.account()].epoch >= 2*RegionsFrom
+	home := f.fences[call.account()]
+	call.moved = home.epoch >= 2*RegionsFrom
+	call.unadopted = home.copied || home.policy.Since == home.epoch
 	call.tried = own.rows[OpTry] == OpTry
 	if call.Op == OpConfirm && own.rows[OpTry] != "" && !call.tried { // An outcome cannot stand for a tombstone.
 		call.Replaceable = false

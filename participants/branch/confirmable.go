@@ -148,7 +148,7 @@ func (p *Participant) reportTry(ctx context.Context, name string, k barrier.Bran
 	case !found.Tried() || found.Cancelled():
 		report = protocol.HoldReport{Verdict: protocol.HoldMissing, Detail: "it has no successful try"}
 	default:
-		if report.Detail, err = p.heldOtherwise(ctx, name, k, b.Payload); err != nil {
+		if report.Detail, err = p.holdDefect(ctx, name, k, b); err != nil {
 			return report, err
 		} else if report.Detail != "" {
 			report.Verdict = protocol.HoldMissing
@@ -159,6 +159,16 @@ func (p *Participant) reportTry(ctx context.Context, name string, k barrier.Bran
 		report = protocol.HoldReport{Verdict: protocol.HoldUnknown, Detail: "its account's home is not here"}
 	}
 	return report, err
+}
+
+// holdDefect says why a successful try does not cover its branch, or returns "".
+func (p *Participant) holdDefect(ctx context.Context, name string, k barrier.BranchKey, b protocol.QueriedBranch) (string, error) {
+	if isDropped, err := p.isDroppedDebit(ctx, name, k, b); err != nil {
+		return "", err
+	} else if isDropped {
+		return "its hold was released when its account left this region", nil
+	}
+	return p.heldOtherwise(ctx, name, k, b.Payload)
 }
 
 // heldOtherwise describes a hold that is none of a payload's effects. It returns "" also if the participant does not describe both.
@@ -204,6 +214,9 @@ func (p *Participant) repeatCheck(j *job) func() error {
 	k := barrier.BranchKey{Gid: j.call.Gid, Branch: j.call.BranchID}
 	if j.op.keeper != nil && j.op.op == barrier.OpCancel {
 		return func() error { return j.op.keeper.ReleaseLostHold(j.ctx, j.op.branch, k, j.payload) }
+	}
+	if p.mayRepeatUntrackedDebit(j) {
+		return func() error { return p.barrier.RefuseDroppedTry(j.ctx, j.call) }
 	}
 	comparesHold := j.op.keeper != nil && j.op.op == barrier.OpTry && !j.overGRPC
 	comparesPlan := p.planner != nil && mayBePlannedAnew(j)

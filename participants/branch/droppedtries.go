@@ -3,8 +3,10 @@ package branch
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // This file answers the calls whose barrier rows may not describe their holds.
@@ -42,6 +44,29 @@ func (x *executor) answer(j *job, unrun barrier.Call, res barrier.Result) {
 		}
 	}
 	x.finish(j, unrun, unlessNeedlessCancel(j.call, res.Err))
+}
+
+// mayRepeatUntrackedDebit reports whether a job reserves funds that leave with their slot, and that no Holder tracks.
+func (p *Participant) mayRepeatUntrackedDebit(j *job) bool {
+	_, tracksHolds := p.movable.(Holder)
+	isReserving := j.op.op == OpHold || j.op.op == barrier.OpTry && j.op.replicated
+	return p.movable != nil && !tracksHolds && isReserving && p.mayDebit(branchOf(j.op.path), j.payload)
+}
+
+// isDroppedDebit reports whether a tried branch has lost its hold with its slot. A credit needs no funds, and may never have had a hold.
+func (p *Participant) isDroppedDebit(ctx context.Context, name string, k barrier.BranchKey, b protocol.QueriedBranch) (bool, error) {
+	holder := p.holder(new(p.branches["/"+name+"/"+barrier.OpTry]))
+	if holder == nil || !p.mayDebit(name, b.Payload) {
+		return false, nil
+	}
+	if held, err := holder.Held(ctx, barrier.Reading(p.barrier.DB()), []barrier.BranchKey{k}); err != nil || len(held) > 0 {
+		return false, err
+	}
+	return p.barrier.LeftWithSlot(ctx, b.Slot, k)
+}
+
+func (p *Participant) mayDebit(name string, payload []byte) bool {
+	return slices.ContainsFunc(p.legsOf(name, payload), func(leg Held) bool { return leg.Debit })
 }
 
 // holder returns nil unless the participant's Holder tracks the holds of an operation. Other reservations never leave with a slot.

@@ -37,6 +37,10 @@ type Movable interface {
 // Move makes the participant's accounts movable. Call it before serving.
 func (p *Participant) Move(m Movable) {
 	p.movable = m
+	if _, tracksHolds := m.(Holder); m != nil && !tracksHolds {
+		p.options.Log.Warn("this Movable is not a branch.Holder; if it is replicated, a try that is open while its slot leaves and returns by a failover " +
+			"can be committed or cancelled without its reservation; implement Held (docs/reference/go-sdk.md)")
+	}
 	if named, ok := m.(Named); ok {
 		p.exec.account = named.AccountOf
 	}
