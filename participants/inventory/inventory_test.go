@@ -132,6 +132,9 @@ func TestAnOrdersReservation(t *testing.T) {
 		t.Fatal(err)
 	}
 	state("paying")
+	if held, err := (inventory.Slots{Inventory: s.Inventory}).Held(ctx, db, []barrier.BranchKey{{Gid: "p1", Branch: "01"}, {Gid: "p2", Branch: "01"}}); err != nil || len(held) != 1 {
+		t.Errorf("want only the payment that has the order, got %v; error: %v", held, err)
+	}
 	if _, err := s.do("p2", "try", order); !errors.Is(err, barrier.ErrRefused) {
 		t.Errorf("a second payment: %v", err)
 	}
