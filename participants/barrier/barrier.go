@@ -116,7 +116,8 @@ type Barrier struct {
 	// fileName is the result of sqliteName.
 	fileName atomic.Pointer[string]
 	// hasBlocks is set once the table of blocks is known to be readable.
-	hasBlocks atomic.Bool
+	hasBlocks  atomic.Bool
+	blockCache atomic.Pointer[blockCache]
 }
 
 // New returns the barrier of db, whose tables Migrate has made. It does not touch db.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/internal/bulk"
 	"github.com/lockstep-tx/lockstep/participants/internal/sqlformat"
@@ -36,6 +37,7 @@ func migrateBlocks(ctx context.Context, db *sql.DB, d dialect, kind Dialect) err
 func (b *Barrier) Block(ctx context.Context, tx *sql.Tx, block Block) error {
 	cause := strings.ReplaceAll(strings.ToValidUTF8(fmt.Sprintf("%.600s", block.Cause), "?"), "\x00", "?")
 	_, err := tx.ExecContext(ctx, b.insertNew("blocked (slot, account, gid, branch_id, is_hold, cause)", b.tuples(1, 6)), block.Slot, block.Account, block.Gid, block.Branch, block.Hold, cause)
+	b.blockCache.Store(nil)
 	return err
 }
 
@@ -92,7 +94,15 @@ func (b *Barrier) BlocksFor(ctx context.Context, tx *sql.Tx, call *Call) ([]Bloc
 func (b *Barrier) BlocksForAll(ctx context.Context, tx *sql.Tx, calls []*Call) ([][]Block, error) {
 	var slots []int
 	for _, call := range calls {
-		if call.moved || call.recovered { // Only an adoption or a recovery creates blocks.
+		mayBeBlocked := call.moved || call.recovered // The blocks of an adoption or a recovery must apply at once.
+		if !mayBeBlocked && (call.hasCopies || call.Account.Epoch >= RegionsFrom) {
+			recent, err := b.recentBlocks(ctx, tx)
+			if err != nil {
+				return make([][]Block, len(calls)), err
+			}
+			mayBeBlocked = len(recent[call.account()]) > 0
+		}
+		if mayBeBlocked {
 			slots = append(slots, call.account())
 		}
 	}
@@ -102,6 +112,30 @@ func (b *Barrier) BlocksForAll(ctx context.Context, tx *sql.Tx, calls []*Call) (
 		all[i] = bySlot[call.account()]
 	}
 	return all, err
+}
+
+// blocksMaxAge is how late a block can take effect in a slot that has never moved. It saves those slots a query for each try.
+const blocksMaxAge = time.Second
+
+// blockCache is immutable.
+type blockCache struct {
+	readAt time.Time
+	bySlot map[int][]Block
+}
+
+func (b *Barrier) recentBlocks(ctx context.Context, tx *sql.Tx) (_ map[int][]Block, err error) {
+	if cached := b.blockCache.Load(); cached != nil && time.Since(cached.readAt) < blocksMaxAge {
+		return cached.bySlot, nil
+	}
+	fresh, slots := &blockCache{readAt: time.Now()}, make([]int, SlotCount)
+	for n := range slots {
+		slots[n] = n
+	}
+	if fresh.bySlot, err = b.blocksOfSlots(ctx, tx, slots); err != nil {
+		return nil, err
+	}
+	b.blockCache.Store(fresh)
+	return fresh.bySlot, nil
 }
 
 // IsBlocked reports whether an account, or its whole slot, has an active block.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -128,7 +129,12 @@ func TestASupersededCommitIsListedWhereNobodyCanInspectIt(t *testing.T) {
 }
 
 func TestAnAlteredBranchIsListedIfItsOriginalStaysPostedAtHome(t *testing.T) {
-	database := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	var isBlocked atomic.Bool
+	database := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var order struct{ Do, Account string }
+		if r.URL.Path == protocol.Repair && json.NewDecoder(r.Body).Decode(&order) == nil {
+			isBlocked.Store(order.Do == "block" && order.Account == "ann")
+		}
 		if err := json.NewEncoder(w).Encode(protocol.CommitAnswer{Differing: []string{"altered"}}); err != nil {
 			t.Error(err)
 		}
@@ -158,10 +164,18 @@ func TestAnAlteredBranchIsListedIfItsOriginalStaysPostedAtHome(t *testing.T) {
 		isListed := false
 		p.cfg.ListPartlyPosted = func(context.Context, txn.Gid, error) error { isListed = true; return nil }
 		commit := func(payload string) *txn.State {
-			return &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: []txn.Branch{{ID: c.id, Confirm: "lockstep://wallet/earn/confirm", Account: "ann", Payload: []byte(payload)}}}
+			return &txn.State{Gid: "g", Mode: txn.ModeTCC, Phase: txn.PhaseCommitted, Branches: []txn.Branch{{ID: c.id, Confirm: "lockstep://wallet/earn/confirm", Cancel: "lockstep://wallet/earn/cancel", Account: "ann", Payload: []byte(payload)}}}
 		}
 		if err := p.listAlteredAtHome(t.Context(), commit("1"), commit("2")); err != nil || isListed != c.want {
 			t.Errorf("%+v: listed: %t; error: %v", c, isListed, err)
+		}
+		if got := isBlocked.Swap(false); got != c.want {
+			t.Errorf("%+v: blocked: %t", c, got)
+		}
+		p.cfg.Cancel = func(context.Context, engine.Move, *record.Tx) error { return nil }
+		err := p.endSuperseded(t.Context(), engine.Move{}, &record.Tx{State: *commit("1")}, &txn.State{})
+		if got := isBlocked.Swap(false); err != nil || got != (c.home == "east") {
+			t.Errorf("%+v, left out of the repeat: blocked: %t; error: %v", c, got, err)
 		}
 	}
 }

@@ -30,7 +30,11 @@ func (p *Place) endSuperseded(ctx context.Context, m engine.Move, theirs *record
 			return fmt.Errorf("inspect branch %s: %w", b.ID, err)
 		case mayBePosted:
 			b.Cancel = ""
-			doubts = errors.Join(doubts, fmt.Errorf("its client has repeated it without branch %s, which may be held or confirmed", b.ID))
+			note, err := p.blockStayed(ctx, theirs.State.Gid, b)
+			if err != nil {
+				return err
+			}
+			doubts = errors.Join(doubts, fmt.Errorf("its client has repeated it without branch %s, which may be held or confirmed%s", b.ID, note))
 		case !here.IsSelfContained():
 			doubts = errors.Join(doubts, fmt.Errorf("its client has repeated it without branch %s, which is cancelled", b.ID))
 		}
@@ -53,13 +57,44 @@ func (p *Place) listAlteredAtHome(ctx context.Context, theirs, here *txn.State) 
 		if differs, err := p.isPostedOtherwise(ctx, theirs.Gid, lost, own); err != nil {
 			return fmt.Errorf("compare branch %s with its posting: %w", lost.ID, err)
 		} else if differs {
-			doubts = errors.Join(doubts, fmt.Errorf("its client has repeated it with another branch %s, and the original stays posted at its home in %s", lost.ID, p.cfg.Self))
+			note, err := p.blockStayed(ctx, theirs.Gid, lost)
+			if err != nil {
+				return err
+			}
+			doubts = errors.Join(doubts, fmt.Errorf("its client has repeated it with another branch %s, and the original stays posted at its home in %s%s", lost.ID, p.cfg.Self, note))
 		}
 	}
 	if doubts != nil && p.cfg.ListPartlyPosted != nil {
 		return p.cfg.ListPartlyPosted(ctx, theirs.Gid, doubts)
 	}
 	return doubts
+}
+
+// blockStayed stops the debits of a replicated account in this region whose posting contradicts the commit, and returns a suffix for the finding.
+// The block names no branch, because that posting would end it. Drift repair lifts it once the account is equal in all regions.
+func (p *Place) blockStayed(ctx context.Context, gid txn.Gid, b *txn.Branch) (note string, _ error) {
+	table, owners := p.registry.Table(), p.owners.Load()
+	if table == nil || owners == nil {
+		return "", nil
+	}
+	part, _ := table.Split(b.Confirm)
+	n := table.AccountSlot(b.Confirm, b.Account, b.Payload, slot.Of(string(gid)))
+	if part == nil || part.EffectivePlacement() != registry.Replicated || owners[n].Region != p.cfg.Self {
+		return "", nil
+	}
+	const unblocked = "; its account could NOT be blocked"
+	account, endpoint := table.Account(b.Confirm, b.Account, b.Payload), part.DatabaseOf(n).Endpoints[p.cfg.Self]
+	if account == "" || !isHTTP(endpoint) {
+		return unblocked, nil
+	}
+	order := map[string]string{"do": "block", "account": account, "cause": fmt.Sprintf("it has posted branch %s of %s, which the committed repeat lacks or alters", b.ID, gid)}
+	switch err := (protocol.Client{HTTP: p.cfg.HTTP, Endpoint: endpoint}).Post(ctx, protocol.Repair, order, nil); {
+	case errors.As(err, new(*protocol.StatusError)): // It may be older, or lack the table of blocks. That must not stall the recovery.
+		return fmt.Sprintf("%s: %v", unblocked, err), nil
+	case err != nil:
+		return "", fmt.Errorf("block the account of branch %s: %w", b.ID, err)
+	}
+	return fmt.Sprintf("; account %q is blocked", account), nil
 }
 
 // isPostedOtherwise reports whether the home of a lost branch is in this region, and has posted it with another effect than own.
