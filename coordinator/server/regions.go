@@ -228,6 +228,7 @@ func (s *Server) runRegions(ctx context.Context, g *errgroup.Group) {
 	g.Go(func() error { s.regions.prober.Run(ctx); return nil })
 	g.Go(func() error { s.reportTopic(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.ForgetDecisions(ctx); return nil })
+	g.Go(func() error { s.regions.takeover.FollowReserved(ctx); return nil })
 	g.Go(func() error { s.regions.takeover.FindDoubts(ctx); return nil })
 	g.Go(func() error { s.regions.place.ReleaseStrays(ctx, s.runner.LocalSlots(), s.runner.Do); return nil })
 	g.Go(func() error { s.regions.place.ProveCommits(ctx, s.runner); return nil })

@@ -299,6 +299,16 @@ func (f *Finding) decode(stored []byte) error {
 	return json.Unmarshal(value, f)
 }
 
+// IsLostTransaction reports whether the finding is a participant's posting or hold whose transaction no region knows.
+func (f *Finding) IsLostTransaction() bool {
+	return f.Class == TxMissing && f.Participant != "" && f.Repair == ""
+}
+
+// WatchFindings calls changed at once, and after the findings have changed, until ctx ends.
+func WatchFindings(ctx context.Context, a *arbiter.Arbiter, changed func()) {
+	a.Watch(ctx, driftTable, changed)
+}
+
 // List reads all findings.
 func List(ctx context.Context, a *arbiter.Arbiter) ([]Finding, error) {
 	rows, err := a.List(ctx, driftTable, "")

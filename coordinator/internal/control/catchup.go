@@ -112,7 +112,7 @@ const lossMargin = time.Hour
 
 // notLost is false for a participant's posting or hold whose transaction no region knows.
 func notLost(f reconcile.Finding) bool {
-	return f.Class != reconcile.TxMissing || f.Participant == "" || f.Repair != ""
+	return !f.IsLostTransaction()
 }
 
 // checkLostTransactions fails if participants have postings of transactions that no region knows. Such postings are in the

@@ -88,8 +88,11 @@ func (p *Planner) checkOpen(ctx context.Context, s *txn.State) (map[string]strin
 	owners := p.Owners() // The check uses these or later ones.
 	labels := map[string]string{txn.HomesLabel: homeEpochs(owners, homesOf(p.Participants(), owners, s))}
 	isBalanced, err := p.checkCommit(ctx, p.Participants(), s)
-	if err != nil || !p.Owners()[slot.Of(string(s.Gid))].MayLackCommits() {
+	if err != nil {
 		return labels, err
+	}
+	if !p.Owners()[slot.Of(string(s.Gid))].MayLackCommits() {
+		return labels, p.checkReserved(ctx, s)
 	}
 	labels[txn.ComparedLabel] = "true"
 	if isBalanced {

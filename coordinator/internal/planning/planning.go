@@ -48,6 +48,8 @@ type Planner struct {
 	ConfirmOwners func(ctx context.Context, owners *slot.Map, slots ...int) error
 	// ListPartlyPosted stores a finding for manual review. It may be nil.
 	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
+	// IsReserved reports whether a gid may have postings of a commit whose record was given up. It may be nil.
+	IsReserved func(txn.Gid) bool
 	// SkipCommitChecks checks nothing but the URLs of planned branches. AllowNoTry admits an Execute's branch without a try.
 	SkipCommitChecks, AllowNoTry bool
 	// WaitForLostBranches decides no client's commit in a recovering slot, unless it conserves a quantity by itself.
@@ -58,6 +60,7 @@ type Planner struct {
 	warned  sync.Map // the names of participants that cannot compare holds
 	fenced  sync.Map // endpoint to the *slot.Map whose recovering slots are fenced there
 	silent  sync.Map // endpoint in a failed region to the time.Time of its last timeout
+	skipped sync.Map // endpoint in a failed region to the time.Time of the last warning about it
 	shared  singleflight.Group
 
 	warnedOfLostBranches sync.Once
@@ -132,7 +135,7 @@ func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engi
 	if s.hasUnregistered {
 		s.next = p.explainingWaits(next)
 	}
-	if !s.clientTries && s.spec.Mode == txn.ModeTCC && p.checksCommits(table) && p.Owners()[s.slot()].MayLackCommits() {
+	if !s.clientTries && s.spec.Mode == txn.ModeTCC && p.checksCommits(table) && (p.Owners()[s.slot()].MayLackCommits() || p.isReserved(req.Gid)) {
 		s.next = p.refusingAltered(s.next)
 	}
 	if len(s.branches) == 0 {

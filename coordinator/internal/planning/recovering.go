@@ -18,7 +18,7 @@ import (
 // This file applies the comparison of repeats.go to each way in which a transaction can commit after a failover.
 
 // refusingAltered returns next, except that it stores no Execute that contradicts a posting. That would keep the gid from the original.
-// It permits nothing: GuardTries still stands before the decision.
+// In a recovering slot it permits nothing, because GuardTries still stands before the decision. Elsewhere every database must answer.
 func (p *Planner) refusingAltered(next Do) Do {
 	return func(ctx context.Context, req engine.Request) (engine.Reply, error) {
 		execute, isExecute := req.Event.(txn.Execute)
@@ -26,13 +26,13 @@ func (p *Planner) refusingAltered(next Do) Do {
 			return next(ctx, req)
 		}
 		repeat := &txn.State{Gid: req.Gid, Mode: txn.ModeTCC, Branches: execute.Spec.Branches}
-		found, err := p.compareWithPosted(ctx, repeat)
-		if err != nil {
-			p.Log.Debug("could not compare a request before it is stored; its tries wait for the comparison", "gid", req.Gid, "err", err)
+		found, unknown := p.compareWithPosted(ctx, repeat)
+		if unknown != nil && p.Owners()[slot.Of(string(req.Gid))].MayLackCommits() {
+			p.Log.Debug("could not compare a request before it is stored; its tries wait for the comparison", "gid", req.Gid, "err", unknown)
 			return next(ctx, req)
 		}
 		cause := found.contradiction(repeat)
-		if cause == nil {
+		if cause == nil && unknown == nil {
 			return next(ctx, req)
 		}
 		switch stored, err := next(ctx, read(req)); {
@@ -40,10 +40,23 @@ func (p *Planner) refusingAltered(next Do) Do {
 			return engine.Reply{}, err
 		case stored.State.Phase != txn.PhaseNone:
 			return next(ctx, req)
+		case unknown != nil:
+			return engine.Reply{}, unknown
 		}
 		return engine.Reply{}, &txn.Error{Code: txn.CodeInDoubt, Gid: req.Gid,
 			Text: fmt.Sprintf("it is in doubt: a failed region has committed another request under this gid (%v). This one was not stored; send the original", cause)}
 	}
+}
+
+func (p *Planner) isReserved(gid txn.Gid) bool { return p.IsReserved != nil && p.IsReserved(gid) }
+
+// checkReserved follows the other checks of a client's commit outside a recovering slot.
+func (p *Planner) checkReserved(ctx context.Context, s *txn.State) error {
+	if !p.isReserved(s.Gid) {
+		return nil
+	}
+	found, err := p.compareWithPosted(ctx, s)
+	return cmp.Or(err, found.alteration(s))
 }
 
 // IsAlteredRepeat reports whether postings show that another request was committed under a transaction's gid.
@@ -211,16 +224,24 @@ func (p *Planner) recreateHolds(ctx context.Context, table *registry.Table, s *t
 	failures := map[int]error{}
 	for _, h := range homes {
 		for n, i := range h.branches {
-			if h.err != nil || h.answer.Branches[n].Verdict != protocol.HoldMissing {
+			if h.err != nil || !h.mayLackHold(n) {
 				continue
 			}
 			if hold, hasAddress := posting.Replica(table, s, &s.Branches[i], slot.Of(string(s.Gid)), h.region); hasAddress {
 				hold.Goal = posting.Held
-				failures[i] = posting.Runner{HTTP: p.HTTP}.Send(ctx, hold, posting.Repair)
+				if err := (posting.Runner{HTTP: p.HTTP}).Send(ctx, hold, posting.Repair); !isUnserved(err) { // Otherwise the home's report decides.
+					failures[i] = err
+				}
 			}
 		}
 	}
 	return failures
+}
+
+// mayLackHold includes a match, which a participant may report from the barrier row of a try whose hold has left with its slot.
+func (h *home) mayLackHold(n int) bool {
+	verdict := h.answer.Branches[n].Verdict
+	return verdict == protocol.HoldMissing || verdict == protocol.HoldMatches && h.participant.Can != nil && h.participant.Can.Hold
 }
 
 func uncovered(homes []*home, failures map[int]error) (gaps []string) {
@@ -228,7 +249,7 @@ func uncovered(homes []*home, failures map[int]error) (gaps []string) {
 		for n, b := range h.query.Branches {
 			if h.err != nil {
 				gaps = append(gaps, fmt.Sprintf("the hold of branch %q could not be checked at %s in %s: %v", b.ID, h.participant.Name, h.region, h.err))
-			} else if report := h.answer.Branches[n]; report.Verdict != protocol.HoldMatches && report.Verdict != protocol.HoldPosted {
+			} else if report := h.answer.Branches[n]; report.Verdict != protocol.HoldPosted && (report.Verdict != protocol.HoldMatches || failures[h.branches[n]] != nil) {
 				gaps = append(gaps, fmt.Sprintf("branch %q has no hold, so a commit may overdraw its account: %v", b.ID, cmp.Or(failures[h.branches[n]], errors.New(report.Detail))))
 			}
 		}

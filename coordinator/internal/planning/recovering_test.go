@@ -3,6 +3,7 @@ package planning
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -97,8 +98,13 @@ func TestAFailedRegionThatStillHasHomesIsAsked(t *testing.T) {
 		f.planner.Participants().Named("r").Endpoints["east"] = east.URL
 		f.owners[slot.Of("g")].Lost, f.owners[slot.Of("stayed")].Region, f.planner.WaitForLostBranches = 1, "east", c.waits
 		f.store(branchAt("01", "lockstep://r/earn"))
+		var log strings.Builder
+		f.planner.Log = slog.New(slog.NewTextHandler(&log, nil))
 		if err := f.planner.checkRecoveringCommit(t.Context(), &f.state, true); (err == nil) != c.passes {
 			t.Errorf("%+v: %v", c, err)
+		}
+		if strings.Contains(log.String(), "--wait-for-lost-branches") != c.passes {
+			t.Errorf("%+v: the log has %q", c, log.String())
 		}
 	}
 }
@@ -150,5 +156,14 @@ func TestCoverRecreatesHoldsAndNamesTheRest(t *testing.T) {
 	f.store(txn.Branch{ID: "debit", Confirm: "lockstep://r" + txn.SettlePath})
 	if gaps, err := f.planner.Cover(t.Context(), &f.state, false); err != nil || len(gaps) != 1 || !strings.Contains(gaps[0], "no payloads") {
 		t.Errorf("a rebuilt transaction: %q; error: %v", gaps, err)
+	}
+}
+
+func TestCoverDoesNotTrustATryRowAlone(t *testing.T) {
+	f := newReplicatedFixture(t)
+	f.planner.Participants().Named("r").Can.Hold, f.isOlder, f.holds["debit"] = true, true, held("")
+	f.store(branchAt("debit", "lockstep://r/spend"))
+	if gaps, err := f.planner.Cover(t.Context(), &f.state, false); err != nil || len(gaps) != 1 || !strings.Contains(gaps[0], "insufficient funds") {
+		t.Errorf("got %q; error: %v", gaps, err)
 	}
 }

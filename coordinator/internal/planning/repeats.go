@@ -24,7 +24,7 @@ import (
 //  3. The failed region's record is posted only as txn.State.WithLost allows.
 //
 // A failed region that still owns slots has homes too. If it is silent, the repeat commits without its answer, unless
-// Planner.WaitForLostBranches is set. Its hand-back then lists a posting that contradicts the commit.
+// Planner.WaitForLostBranches is set. Its hand-back then lists a posting that contradicts the commit, and blocks its account.
 
 // silencePause is how long a failed region's database is left out after a timeout, so that it does not slow every commit.
 const silencePause = 5 * time.Second
@@ -77,7 +77,11 @@ func (p *Planner) askBriefly(ctx context.Context, h *home, owners *slot.Map) err
 	defer cancel()
 	err := p.askFenced(brief, h, owners)
 	if err != nil && ctx.Err() == nil {
-		p.Log.Debug("could not ask a failed region for its postings", "gid", h.query.Gid, "participant", h.participant.Name, "region", h.region, "err", err)
+		if at, wasWarned := p.skipped.Load(h.endpoint); !wasWarned || time.Since(at.(time.Time)) > time.Minute {
+			p.skipped.Store(h.endpoint, time.Now())
+			p.Log.Warn("transactions commit without the answer of a failed region that still owns slots, so an altered repeat can contradict a posting there; "+
+				"fail over all of its slots, or set --wait-for-lost-branches", "gid", h.query.Gid, "participant", h.participant.Name, "region", h.region, "err", err)
+		}
 		if brief.Err() != nil {
 			p.silent.Store(h.endpoint, time.Now())
 		}

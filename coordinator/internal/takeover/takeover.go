@@ -60,6 +60,7 @@ type Service struct {
 	setbacks sync.Map
 	// pageSize limits the calls in flight. 0 means largestPage.
 	pageSize atomic.Int64
+	reserved atomic.Pointer[reservedGids]
 }
 
 // New returns a Service without dependencies.

@@ -1,0 +1,30 @@
+package planning
+
+import (
+	"testing"
+
+	"github.com/lockstep-tx/lockstep/coordinator/txn"
+)
+
+func TestOnlyTheOriginalTakesAReservedGid(t *testing.T) {
+	for name, c := range map[string]struct {
+		id             string
+		isDown, passes bool
+	}{"the original": {id: "01", passes: true}, "an altered request": {id: "03"}, "a database is down": {id: "03", isDown: true}} {
+		f := newReplicatedFixture(t)
+		f.posted, f.holds[c.id], f.planner.IsReserved = []string{"01"}, held(""), func(txn.Gid) bool { return true }
+		if c.isDown {
+			f.planner.Participants().Named("r").Endpoints["west"] = ""
+		}
+		b := branchAt(c.id, "lockstep://r/earn")
+		b.Try = "lockstep://r/earn/try"
+		err := f.send(txn.Execute{At: 1, Epoch: 1, Spec: txn.Spec{Mode: txn.ModeTCC, Digest: c.id, Branches: []txn.Branch{b}}})
+		if (err == nil) != c.passes || (f.state.Phase != txn.PhaseNone) != c.passes {
+			t.Errorf("%s: the Execute is %s; error: %v", name, f.state.Phase, err)
+		}
+		f.store(branchAt(c.id, "lockstep://r/earn"))
+		if _, err := f.planner.checkOpen(t.Context(), &f.state); (err == nil) != c.passes {
+			t.Errorf("%s: a client's commit got %v", name, err)
+		}
+	}
+}
