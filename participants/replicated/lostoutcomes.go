@@ -4,8 +4,8 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
-	"log/slog"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -113,47 +113,53 @@ func (a *account) requireNotCompacted(ctx context.Context, call *barrier.Call, e
 	})
 }
 
-// releaseIfCompacted releases a hold in place of posting want, if a try has made it while the branch's outcome was lost.
+// requireFirstHold fails the posting of a hold that a try has made while the outcome of its compacted branch was lost.
 //
-// The replicas skip the branch too. An outcome names no account or amount to compare, so the release is logged.
-// A transaction that may be younger than the compacted one fails instead: its other branches may post, and it must stay listed.
-func (a *account) releaseIfCompacted(ctx context.Context, call *barrier.Call, hold, want entry) (released bool, _ error) {
+// An outcome names no account or amount, so the hold may be a repeat, or another request under the same gid.
+// Posting the former would move its money twice. Releasing the latter would let its other branches post alone.
+func (a *account) requireFirstHold(ctx context.Context, call *barrier.Call, want entry) error {
 	if a.Folds == 0 {
-		return false, nil
+		return nil
 	}
 	isSuspect, err := a.mayBeCompacted(ctx, call, want)
 	if err != nil || !isSuspect && !isMarkedAsRepeat(call) {
-		return false, err
+		return err
 	}
-	outcomes, err := a.store.outcomesOf(ctx, a.tx, []barrier.BranchKey{want.key()})
-	if err != nil {
-		return false, databaseError{err}
-	}
-	if outcomes[outcome.Key(want.key())].Folded != outcome.FoldedPosted {
-		return false, a.requireNotCompacted(ctx, call, want)
+	switch isCompacted, err := a.isAnyCompacted(ctx, want.key()); {
+	case err != nil:
+		return err
+	case !isCompacted:
+		return a.requireNotCompacted(ctx, call, want)
 	}
 	switch isRecovering, err := a.store.barrier.Recovering(ctx, a.tx); {
 	case err != nil:
-		return false, databaseError{err}
+		return databaseError{err}
 	case isRecovering: // The outcome was copied ahead of the state; see foldCopiedOutcomes.
-		return false, nil
-	case !a.isProvenOld(call):
-		return false, fmt.Errorf("%w: branch %s of %s was posted and compacted, possibly for another request; its hold stays, so check the other branches",
-			barrier.ErrContradiction, want.Branch, want.Gid)
+		return nil
 	}
-	if err := a.verifyEntries(ctx, pending); err != nil {
-		return false, err
-	}
-	if err := a.move(hold, absent); err != nil {
-		return false, err
-	}
-	if err := a.writeEntries(ctx); err != nil {
+	return a.unproven(fmt.Errorf("%w: branch %s of %s was posted and compacted, possibly for another request. Account %q keeps its hold and takes no tries; "+
+		"check the other branches, and then run `lockstep tx end --void`", barrier.ErrContradiction, want.Branch, want.Gid, a.id), nil)
+}
+
+// isAnyCompacted reports whether one of the branches has the outcome of a compacted posting.
+func (b *batch) isAnyCompacted(ctx context.Context, keys ...barrier.BranchKey) (bool, error) {
+	outcomes, err := b.store.outcomesOf(ctx, b.tx, keys)
+	if err != nil {
 		return false, databaseError{err}
 	}
-	slog.Warn("releasing a hold whose branch was already posted and compacted; if its client has reused the gid for another request, check the other branches",
-		"gid", want.Gid, "branch", want.Branch)
-	a.entries[want.key()] = entry{Gid: want.Gid, Branch: want.Branch, State: posted, folded: true}
-	return true, nil
+	return slices.ContainsFunc(keys, func(k barrier.BranchKey) bool { return outcomes[outcome.Key(k)].Folded == outcome.FoldedPosted }), nil
+}
+
+// holdsCompactedBranch reports whether the account has a hold that requireFirstHold refuses.
+func (a *account) holdsCompactedBranch(ctx context.Context) (bool, error) {
+	if a.Folds == 0 || a.Pending == 0 {
+		return false, nil
+	}
+	var held []barrier.BranchKey
+	if err := a.eachEntry(ctx, pending, func(e entry) { held = append(held, e.key()) }); err != nil {
+		return false, err
+	}
+	return a.isAnyCompacted(ctx, held...)
 }
 
 // mayLackOutcomes reports whether the account has compacted postings, and a group that was found damaged is still so.

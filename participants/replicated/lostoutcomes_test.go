@@ -2,6 +2,7 @@ package replicated_test
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
 	"time"
 
@@ -29,11 +30,28 @@ func (x *exploration) wantOutcomeFaults(want int) {
 	}
 }
 
+// void makes the calls of `lockstep tx end --void` at the home.
+func (x *exploration) void() {
+	x.t.Helper()
+	r, runner := x.record("g", 100, posting.Released), posting.Runner{HTTP: &http.Client{Transport: x.site}}
+	r.Epoch, r.AccountEpoch = uint64(x.epoch), uint64(x.epoch)
+	requireUnposted := func() {
+		evidence, err := runner.Inspect(x.t.Context(), []posting.Record{r})
+		must(x.t, err)
+		if found := evidence[0].Found; found.Posted() || found.Confirmed() {
+			x.t.Fatalf("the branch cannot be voided: %+v", found)
+		}
+	}
+	requireUnposted()
+	must(x.t, x.send(r, posting.Repair))
+	requireUnposted()
+}
+
 func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 	rerun := func(c *barrier.Call) { inRecovery(c); c.BegunMillis = time.Now().Add(time.Hour).UnixMilli() }
 	for name, c := range map[string]struct {
-		send                     step
-		isHeld, isReplica, isOld bool
+		send              step
+		isHeld, isReplica bool
 	}{
 		"an older release's delivery":   {send: calling("apply", byOlderRelease), isReplica: true},
 		"an older release's hold":       {send: calling("hold", byOlderRelease)},
@@ -43,8 +61,9 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 		"a client's rerun":              {send: calling("confirm", rerun), isHeld: true},
 		"a rerun at a promoted account": {send: calling("apply", func(c *barrier.Call) { rerun(c); c.Resent = true })},
 		"a client's try and a settle":   {send: settling, isHeld: true},
-		"a client's try and a takeover": {send: sending(posting.Resend), isHeld: true, isOld: true},
-		"a client's try and a restart":  {send: calling("confirm", func(c *barrier.Call) { c.Rerun, c.BegunMillis = true, begunMillis }), isHeld: true, isOld: true},
+		"a client's try and a takeover": {send: sending(posting.Resend), isHeld: true},
+		"a client's try and a repair":   {send: sending(posting.Overrule), isHeld: true},
+		"a client's try and a restart":  {send: calling("confirm", func(c *barrier.Call) { c.Rerun, c.BegunMillis = true, begunMillis }), isHeld: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withReplacedRows(t, func(t *testing.T, east, west *site) {
@@ -63,13 +82,11 @@ func TestNoSuspectedRepeatPostsACompactedBranch(t *testing.T) {
 				}
 				restore()
 				x.wantOutcomeFaults(0)
-				if err := c.send(x); c.isHeld && (err == nil) != c.isOld {
+				if err := c.send(x); c.isHeld && (err == nil || x.balance() != before || !x.isStopped()) {
 					t.Fatalf("with the outcome, the account has %+v; error: %v", x.balance(), err)
 				}
-				if c.isOld {
-					must(t, calling("confirm", rerun)(x)) // The first answer may be lost.
-				} else if c.isHeld {
-					must(t, calling("cancel", byOlderRelease)(x))
+				if c.isHeld {
+					x.void()
 				}
 				x.run(x.nameInGroupOf(outcome.ID("credits", x.gid("g"))), 0, "try", "confirm")
 				if x.balance() != withPosting || x.isStopped() {

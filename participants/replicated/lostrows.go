@@ -188,13 +188,16 @@ func (a *account) unproven(cause error, note func(context.Context, *sql.Tx) erro
 	return wholebatch.UnprovenError{Cause: cause, StopAccount: func(ctx context.Context) error { return s.barrier.Fenced(ctx, nil, nil, stop) }}
 }
 
-// reverify lets an unverified account resume if nothing of it is lost any more.
+// reverify lets an unverified account resume if nothing of it is lost or in doubt any more.
 func (a *account) reverify(ctx context.Context) error {
 	if !a.Unverified {
 		return nil
 	}
 	gap, err := a.gap(ctx, posted)
 	if err != nil || gap != 0 {
+		return err
+	}
+	if isInDoubt, err := a.holdsCompactedBranch(ctx); err != nil || isInDoubt {
 		return err
 	}
 	a.Unverified, err = a.mayLackOutcomes(ctx)
@@ -276,7 +279,7 @@ func (a *account) restoreOverHold(ctx context.Context, call *barrier.Call, hold,
 	case err != nil:
 		return false, err
 	case found == excluded:
-		return a.releaseIfCompacted(ctx, call, hold, want)
+		return false, a.requireFirstHold(ctx, call, want)
 	case found == undecidable:
 		return false, a.lostSeveral()
 	}
