@@ -51,6 +51,8 @@ type batch struct {
 	deferWrites, isAlone bool
 	// compactedUntil is a time before which every compacted transaction began, unless its account is closed; see loadCompaction.
 	compactedUntil int64
+	// compacted has the answers that isAnyCompacted has read.
+	compacted map[barrier.BranchKey]bool
 	// groups has the tallies of lockstep_outcome, or is nil if they were not read.
 	groups tallies
 	// sets are taken from the store's cache. losses has their answers by fingerprint, and entriesRead counts the entries read for them.

@@ -8,7 +8,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/internal/wholebatch"
 )
 
-// This file finds the calls that may repeat a posting. Only those are checked for lost rows.
+// This file finds the calls that may repeat a posting. Only those are checked for lost rows, unless Table.CheckEveryPosting is set.
 //
 // Every confirm and apply names the time at which its transaction began. That time is fixed before the decision, and serves only
 // as a label that all senders share. It is never compared with a clock.
@@ -72,13 +72,22 @@ func (b *batch) markRepeats(calls []wholebatch.Call, wanted []entry) {
 		if e.isFirstDelivery && e.BegunBy > 0 && isOvertaken {
 			call.Resent = true
 		}
-		if stored, found := b.entries[e.key()]; !found {
+		stored, found := b.entries[e.key()]
+		switch {
+		case b.store.checksAlways(call.Call) && (stored.State == pending || !call.Repair && (!found || stored.damaged)):
+			wanted[i].mayRepeat = true
+		case !found:
 			wanted[i].mayRepeat = mayRepeatWithoutEntry(call.Call)
-		} else if stored.State == pending && !stored.damaged && call.Op == barrier.OpConfirm {
+		case stored.State == pending && !stored.damaged && call.Op == barrier.OpConfirm:
 			mayFollowRetry := stored.ByClient && e.BegunBy > 0 && e.label()+retryLead <= a.Revision
 			wanted[i].mayRepeat = mayFollowRetry || mayRepeatHeld(call.Call, stored, isOvertaken)
 		}
 	}
+}
+
+// checksAlways applies Table.CheckEveryPosting. A try needs no check, because its hold is checked when it is posted.
+func (s *store) checksAlways(call *barrier.Call) bool {
+	return s.checkEveryPosting && call.Op == barrier.OpConfirm
 }
 
 // mayRepeatWithoutEntry leaves out repairs, which read the history themselves and are never deferred.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
@@ -78,7 +79,7 @@ func (a *account) mayBeCompacted(ctx context.Context, call *barrier.Call, e entr
 	if err := a.loadCompaction(ctx); err != nil {
 		return false, err
 	}
-	return a.Closed || call.Rerun || call.BegunMillis < a.compactedUntil, nil
+	return a.store.checksAlways(call) || a.Closed || call.Rerun || call.BegunMillis < a.compactedUntil, nil
 }
 
 // isProvenOld reports whether a call's transaction is known to have begun before a compaction's cutoff. loadCompaction must precede it.
@@ -88,7 +89,7 @@ func (b *batch) isProvenOld(call *barrier.Call) bool {
 
 // isOnlyRerun reports whether Lockstep-Rerun is the only reason to suspect a call. Every payment may have it for a whole outage.
 func (a *account) isOnlyRerun(call *barrier.Call) bool {
-	if !call.Rerun || a.Closed {
+	if !call.Rerun || a.Closed || a.store.checksAlways(call) {
 		return false
 	}
 	if isMarkedAsRepeat(call) {
@@ -142,12 +143,20 @@ func (a *account) requireFirstHold(ctx context.Context, call *barrier.Call, want
 }
 
 // isAnyCompacted reports whether one of the branches has the outcome of a compacted posting.
+// One read serves all calls of the batch, because a compaction needs the locks of their accounts.
 func (b *batch) isAnyCompacted(ctx context.Context, keys ...barrier.BranchKey) (bool, error) {
-	outcomes, err := b.store.outcomesOf(ctx, b.tx, keys)
-	if err != nil {
-		return false, databaseError{err}
+	if slices.ContainsFunc(keys, func(k barrier.BranchKey) bool { _, isKnown := b.compacted[k]; return !isKnown }) {
+		all := slices.AppendSeq(slices.Clone(keys), maps.Keys(b.entries))
+		outcomes, err := b.store.outcomesOf(ctx, b.tx, all)
+		if err != nil {
+			return false, databaseError{err}
+		}
+		b.compacted = make(map[barrier.BranchKey]bool, len(all))
+		for _, k := range all {
+			b.compacted[k] = outcomes[outcome.Key(k)].Folded == outcome.FoldedPosted
+		}
 	}
-	return slices.ContainsFunc(keys, func(k barrier.BranchKey) bool { return outcomes[outcome.Key(k)].Folded == outcome.FoldedPosted }), nil
+	return slices.ContainsFunc(keys, func(k barrier.BranchKey) bool { return b.compacted[k] }), nil
 }
 
 // holdsCompactedBranch reports whether the account has a hold that requireFirstHold refuses.

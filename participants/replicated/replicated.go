@@ -68,6 +68,10 @@ type Table[S any] struct {
 	// RequireReservations fails the try of a debit whose Try changes nothing, because concurrent tries could then spend the same funds.
 	// Otherwise the first such try of each branch logs a warning.
 	RequireReservations bool
+	// CheckEveryPosting compares each posting with its account's history, so that none is repeated after its rows were deleted by SQL.
+	// Otherwise only the calls that are marked as possible repeats are compared. It costs further reads; see "Lost rows" in
+	// docs/reference/replicated-sdk.md.
+	CheckEveryPosting bool
 	// Columns is optional, for a table with columns that are derived from the state. It returns an account's columns as they are
 	// stored, and as they should be for a state. A drift finding then names the column. It runs only for a row that differs.
 	Columns func(ctx context.Context, tx *sql.Tx, id string, state S) (stored, expected map[string]any, err error)
@@ -138,6 +142,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 	s.retain = t.Retain
 	s.posted = t.Posted
 	s.requireReservations = t.RequireReservations
+	s.checkEveryPosting = t.CheckEveryPosting
 	s.balances = t.Balances
 	s.readEncoded = t.ReadEncoded
 	if t.Columns != nil {

@@ -42,7 +42,7 @@ type store struct {
 	// initial is the opening state under OpenOnUse, and otherwise empty.
 	initial string
 
-	requireComplete, requireReservations bool
+	requireComplete, requireReservations, checkEveryPosting bool
 	// reserving has the names of the debits that were seen to reserve, or were warned of.
 	reserving sync.Map
 	// reuseValues lets the calls of a batch work on one decoded state.

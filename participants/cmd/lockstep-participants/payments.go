@@ -46,6 +46,8 @@ type paymentsCmd struct {
 	ShutdownDelay  time.Duration `help:"How long to keep serving after SIGTERM while /readyz fails, so that load balancers can stop sending requests." default:"0s"`
 	DrainLimit     time.Duration `help:"How long to wait for calls in progress after SIGTERM." default:"10s"`
 
+	CheckEveryPosting bool `help:"Check every posting for rows that were deleted by SQL, not only possible repeats. This costs further reads; see docs/reference/replicated-sdk.md. Set it in every region."`
+
 	Embedded embeddedFlags    `embed:"" group:"Without --coordinator"`
 	Public   publicFlags      `embed:""`
 	Listener listenerFlags    `embed:""`
@@ -191,6 +193,7 @@ func (c *paymentsCmd) open(ctx context.Context, set *assembly, config payments.C
 		return set.openGateway(ctx, address, schema)
 	}
 	config.Coordinator = set.coordinator.MergeReads(config.Name)
+	config.CheckEveryPosting = c.CheckEveryPosting
 	service, err := payments.Open(ctx, config, openBalances, openGateway)
 	if err == nil {
 		service.Balances.TargetLatency, service.Balances.AnswerAtCommit = c.TargetLatency, c.AnswerAtCommit

@@ -29,6 +29,8 @@ type sidecarCmd struct {
 	ShutdownDelay time.Duration `help:"How long to keep serving after SIGTERM, while /readyz fails." default:"0s"`
 	DrainLimit    time.Duration `help:"How long to wait for calls in progress after --shutdown-delay." default:"10s"`
 
+	CheckEveryPosting bool `help:"Check every posting for rows that were deleted by SQL, not only possible repeats. This costs further reads; see docs/reference/replicated-sdk.md. Set it in every region."`
+
 	Listener listenerFlags    `embed:""`
 	Upstream coordinatorFlags `embed:""`
 }
@@ -89,7 +91,7 @@ func (c *sidecarCmd) open(ctx context.Context, set *assembly) (*sidecar.Sidecar,
 	if err != nil {
 		return nil, fmt.Errorf("--config: %w", err)
 	}
-	options := sidecar.Options{Name: cmp.Or(c.Participant, config.Table), App: c.App, CreateTables: c.CreateTables, Log: set.log}
+	options := sidecar.Options{Name: cmp.Or(c.Participant, config.Table), App: c.App, CreateTables: c.CreateTables, CheckEveryPosting: c.CheckEveryPosting, Log: set.log}
 	if c.Coordinator != "" {
 		if err := set.dial(c.Coordinator); err != nil {
 			return nil, fmt.Errorf("--coordinator: %w", err)

@@ -52,6 +52,8 @@ type Config struct {
 	// Publish writes messages to a Kafka topic, and returns once it has all of them. It may be nil.
 	Publish func(ctx context.Context, topic string, keys []string, values [][]byte) error
 	Log     *slog.Logger
+	// CheckEveryPosting is replicated.Table.CheckEveryPosting, for the documents and the balances.
+	CheckEveryPosting bool
 }
 
 // Service is one process of the payment service. It is safe for concurrent use.
@@ -80,7 +82,7 @@ type Service struct {
 func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*balance.Service, error), openParticipant func() (*branch.Participant, error)) (*Service, error) {
 	s := &Service{Config: c}
 	var err error
-	if s.Balances, err = openBalances(balance.Options{Format: format.ExtendedShop, Screen: s.screen, CheckClose: s.checkClose}); err != nil {
+	if s.Balances, err = openBalances(balance.Options{Format: format.ExtendedShop, Screen: s.screen, CheckClose: s.checkClose, CheckEveryPosting: c.CheckEveryPosting}); err != nil {
 		return nil, err
 	}
 	if s.participant, err = openParticipant(); err != nil {
@@ -93,7 +95,7 @@ func Open(ctx context.Context, c Config, openBalances func(balance.Options) (*ba
 func (s *Service) wire(ctx context.Context, index store.Index) (err error) {
 	s.joinTurn = make(chan struct{}, 1)
 	s.participant.ReportInvariants(s.invariants)
-	if s.store, err = store.New(ctx, s.Name, s.participant, s.Coordinator, index); err != nil {
+	if s.store, err = store.New(ctx, s.Name, s.participant, s.Coordinator, index, s.CheckEveryPosting); err != nil {
 		return err
 	}
 	if index != nil {

@@ -35,6 +35,8 @@ type Options struct {
 	// App replaces the file's key app.
 	App          string
 	CreateTables bool
+	// CheckEveryPosting is replicated.Table.CheckEveryPosting.
+	CheckEveryPosting bool
 	// Coordinator may be nil. The sidecar then closes no accounts, and reads only those whose home is here.
 	Coordinator Coordinator
 	Log         *slog.Logger
@@ -82,6 +84,7 @@ func Open(ctx context.Context, c *Config, p *branch.Participant, o Options) (_ *
 	}
 	accounts := s.table.replicated(s.rules)
 	accounts.Conserved, accounts.StrictTries = c.quantities(), true
+	accounts.CheckEveryPosting = o.CheckEveryPosting
 	if s.accounts, err = replicated.New(ctx, p, accounts); err != nil {
 		return nil, err
 	}

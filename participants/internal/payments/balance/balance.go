@@ -43,6 +43,8 @@ type Options struct {
 	Screen func(ctx context.Context, in payment.Request, id string, uses Uses) (refusal string, _ error)
 	// CheckClose returns a problem if money is on its way to a buyer from outside this service. It may be nil.
 	CheckClose func(ctx context.Context, buyer string) error
+	// CheckEveryPosting is replicated.Table.CheckEveryPosting.
+	CheckEveryPosting bool
 }
 
 // Service is one region's payment service. It is safe for concurrent use.

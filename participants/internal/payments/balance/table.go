@@ -54,7 +54,7 @@ func (s *Service) migrate(ctx context.Context) error {
 
 func (s *Service) table() replicated.Table[core.Account] {
 	return replicated.Table[core.Account]{
-		Name: "shop", ListQuery: "SELECT id FROM shop_account", Balances: balanceIDs, OpenOnUse: true,
+		Name: "shop", ListQuery: "SELECT id FROM shop_account", Balances: balanceIDs, OpenOnUse: true, CheckEveryPosting: s.options.CheckEveryPosting,
 		ReadAll: s.readRows, ReadEncoded: s.readBalances, WriteAll: s.writeRows, Retain: s.retainUnlogged, Columns: s.readColumns,
 	}
 }

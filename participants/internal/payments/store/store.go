@@ -66,13 +66,15 @@ type Store struct {
 }
 
 // New creates the tables and registers the branch with p. Without an index, nothing can be booked.
-func New(ctx context.Context, name string, p *branch.Participant, c Coordinator, index Index) (*Store, error) {
+func New(ctx context.Context, name string, p *branch.Participant, c Coordinator, index Index, checkEveryPosting bool) (*Store, error) {
 	s := &Store{Time: time.Now, name: name, index: index, coordinator: c, barrier: p.Barrier(), db: p.Barrier().DB(), dialect: sqldb.Dialect{Dialect: p.Barrier().Dialect()}}
 	err := s.migrate(ctx)
 	if err != nil {
 		return nil, err
 	}
-	if s.accounts, err = replicated.New(ctx, p, s.table()); err != nil {
+	table := s.table()
+	table.CheckEveryPosting = checkEveryPosting
+	if s.accounts, err = replicated.New(ctx, p, table); err != nil {
 		return nil, err
 	}
 	served := Branch
