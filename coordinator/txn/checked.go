@@ -15,6 +15,10 @@ const resolvedLabel = "lockstep.resolved"
 // Submit, and the transaction keeps it only while its slot is recovering from a failover. Its value is "true".
 const BalancedLabel = "lockstep.balanced"
 
+// MayRepeatLabel marks a TCC transaction that a client began while its slot was recovering from a failover. Its commit is compared with
+// the failed region's postings, even if that region has been given up by then. Its value is "true".
+const MayRepeatLabel = "lockstep.may_repeat"
+
 // ComparedLabel, in a Submit, says that the commit check knew of the slot's failover, and has compared the branches with those
 // that the failed region has posted. It is not stored.
 const ComparedLabel = "lockstep.compared"

@@ -70,6 +70,9 @@ func (p *Place) listAlteredAtHome(ctx context.Context, theirs, here *txn.State) 
 	return doubts
 }
 
+var transientStatuses = []int{http.StatusRequestTimeout, http.StatusTooEarly, http.StatusTooManyRequests,
+	http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout}
+
 // blockStayed stops the debits of a replicated account in this region whose posting contradicts the commit, and returns a suffix for the finding.
 // The block names no branch, because that posting would end it. Drift repair lifts it once the account is equal in all regions.
 func (p *Place) blockStayed(ctx context.Context, gid txn.Gid, b *txn.Branch) (note string, _ error) {
@@ -89,7 +92,7 @@ func (p *Place) blockStayed(ctx context.Context, gid txn.Gid, b *txn.Branch) (no
 	}
 	order := map[string]string{"do": "block", "account": account, "cause": fmt.Sprintf("it has posted branch %s of %s, which the committed repeat lacks or alters", b.ID, gid)}
 	switch err := (protocol.Client{HTTP: p.cfg.HTTP, Endpoint: endpoint}).Post(ctx, protocol.Repair, order, nil); {
-	case errors.As(err, new(*protocol.StatusError)): // It may be older, or lack the table of blocks. That must not stall the recovery.
+	case errors.As(err, new(*protocol.StatusError)) && !protocol.HasStatus(err, transientStatuses...): // It may be older, or lack the table of blocks. That must not stall the recovery.
 		return fmt.Sprintf("%s: %v", unblocked, err), nil
 	case err != nil:
 		return "", fmt.Errorf("block the account of branch %s: %w", b.ID, err)

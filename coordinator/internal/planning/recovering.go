@@ -52,7 +52,7 @@ func (p *Planner) isReserved(gid txn.Gid) bool { return p.IsReserved != nil && p
 
 // checkReserved follows the other checks of a client's commit outside a recovering slot.
 func (p *Planner) checkReserved(ctx context.Context, s *txn.State) error {
-	if !p.isReserved(s.Gid) {
+	if !p.isReserved(s.Gid) && s.Labels[txn.MayRepeatLabel] == "" {
 		return nil
 	}
 	found, err := p.compareWithPosted(ctx, s)

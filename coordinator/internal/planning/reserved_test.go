@@ -28,3 +28,17 @@ func TestOnlyTheOriginalTakesAReservedGid(t *testing.T) {
 		}
 	}
 }
+
+func TestABeginThatOutlastsTheRecoveryIsStillCompared(t *testing.T) {
+	for id, passes := range map[string]bool{"01": true, "03": false} {
+		f := newReplicatedFixture(t)
+		f.posted, f.holds[id] = []string{"01"}, held("")
+		spec := txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{branchAt(id, "lockstep://r/earn")}}
+		if err := f.send(txn.Prepare{At: 1, Epoch: 1, Spec: spec, Recovering: true}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := f.planner.checkOpen(t.Context(), &f.state); (err == nil) != passes {
+			t.Errorf("the commit of branch %s got %v", id, err)
+		}
+	}
+}

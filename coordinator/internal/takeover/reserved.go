@@ -36,7 +36,8 @@ func (r *reservedGids) has(gid txn.Gid, owners *slot.Map) bool {
 	if r == nil {
 		return owners[n].Forced() && owners[n].Lost == 0
 	}
-	return r.gids[gid] || r.owners[n].MayLackCommits()
+	hasMissedFailover := owners[n].Forced() && !owners[n].Risk.Complete && r.owners[n].Epoch != owners[n].Epoch
+	return r.gids[gid] || r.owners[n].MayLackCommits() || hasMissedFailover
 }
 
 // FollowReserved keeps IsReserved up to date until ctx ends.

@@ -22,6 +22,9 @@ func TestTheGidOfALostPostingStaysReservedWithoutAGap(t *testing.T) {
 	if !s.reserved.Load().has("lost", &abandoned) {
 		t.Error("it is free before the first read")
 	}
+	if err := s.readReserved(t.Context(), &slot.Map{}); err != nil || !s.reserved.Load().has("lost", &abandoned) {
+		t.Errorf("it is free by a list from before the failover; error: %v", err)
+	}
 	if err := s.readReserved(t.Context(), &recovering); err != nil || !s.reserved.Load().has("lost", &abandoned) {
 		t.Errorf("it is free by a list from before the end of the recovery; error: %v", err)
 	}
