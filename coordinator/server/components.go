@@ -46,6 +46,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 				}
 			}
 			component := s.checkParticipantStore(ctx, &part, health.Observed(health.Participant, s.cfg.Region, part.Name, problem))
+			component.HasTimedOut = component.Store == "" && errors.Is(problem, context.DeadlineExceeded)
 			component.Cause = access.MaskURLs(component.Cause) // Viewers can read it.
 			mu.Lock()
 			defer mu.Unlock()

@@ -122,8 +122,7 @@ func (s *Server) failingService(ctx context.Context) string {
 	s.regions.lacksMember.Store(slices.ContainsFunc(components, func(c health.Component) bool { return c.Kind == health.ArbiterMember && !c.Up }))
 	// A participant that commits calls while its probe waits is overloaded. A failover would only move that load.
 	isOnlySlow := func(c health.Component) bool {
-		return c.Store == "" && time.Since(began) >= probeTimeout &&
-			s.paths.CommittedSince(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: c.Name}, began)
+		return c.HasTimedOut && s.paths.CommittedSince(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: c.Name}, began)
 	}
 	return control.FailingService(table, slices.DeleteFunc(components, isOnlySlow))
 }

@@ -59,6 +59,8 @@ type Component struct {
 	Store string `json:"store,omitempty"`
 	// Unchecked is set for a participant that has checked its database before, and now answers without that capability.
 	Unchecked bool `json:"unchecked,omitempty"`
+	// HasTimedOut means that its probe got no answer in time. Only the probing process knows it.
+	HasTimedOut bool `json:"-"`
 	Impact
 }
 

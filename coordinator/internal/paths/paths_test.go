@@ -300,5 +300,9 @@ func TestOnlyACallThatTookEffectShowsThatADatabaseCommits(t *testing.T) {
 		if got := tracker.CommittedSince(westToEast, before); got != (outcome == txn.Done) || tracker.CommittedSince(westToEast, time.Now()) {
 			t.Errorf("after the outcome %v, CommittedSince is %t, or it counts an earlier call", outcome, got)
 		}
+		tracker.add(westToEast, outcomes{failed: 3}, "timeout")
+		if tracker.CommittedSince(westToEast, before) {
+			t.Error("a path on which most calls fail counts as committing")
+		}
 	}
 }
