@@ -138,7 +138,7 @@ func (row survivalRow) report(targets *bench.Targets, o retries.Outcome) {
 		fmt.Printf("  %.1f payments a second achieved of %.1f offered, over %.0f s that include the fault\n", float64(m.Load.Paid)/ran, float64(m.Load.Offered)/ran, ran)
 	}
 	duration("until every account has paid", m.EveryAccount, row.within)
-	duration("until every account has used every route, one after another", m.EveryRoute, row.within)
+	duration("until every account has used every route", m.EveryRoute, row.within)
 	duration("those requests without a fault", m.Probe, 0)
 	duration("from the return until the deployment is protected", m.Rejoin, 0)
 	duration("longest wait of a payment during rejoin and failback", m.Load.LongestWait, rejoinWaitTarget)

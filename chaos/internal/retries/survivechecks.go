@@ -65,35 +65,46 @@ func (p *player) addOrder(kind protocol, buyer, merchant string, amount int64) *
 	return p.newOrder(kind, buyer, merchant, amount)
 }
 
-// useEveryRoute sends each kind of request in turn.
+// useEveryRoute sends each kind of request. Only those that depend on another wait for it.
 func (p *player) useEveryRoute(ctx context.Context, region, buyer, merchant string) error {
 	const amount = 100
-	paid, opened := p.newPayment(buyer, merchant, 2*amount), p.newOpening(slot.Of(buyer)%len(p.shops))
-	if err := p.requireAnswer(ctx, region, paid, history.Committed); err != nil {
-		return err
-	}
-	p.mu.Lock()
-	accepted := []*order{
-		p.newReturn(refund, paid, amount), p.newReturn(reversal, paid, amount),
-		p.newOrder(deposit, buyer, merchant, amount), p.newOrder(withdrawal, buyer, merchant, amount), p.newOrder(topUp, buyer, merchant, amount),
-		opened, p.newOrder(bill, opened.from, merchant, opened.amount),
-	}
-	refused := []*order{p.newOrder(payment, buyer, merchant, unaffordable), p.newOrder(withdrawal, buyer, merchant, unaffordable)}
-	p.mu.Unlock()
-	for want, orders := range map[history.Value][]*order{history.Committed: accepted, history.Aborted: refused} {
-		for _, o := range orders {
-			if err := p.requireAnswer(ctx, region, o, want); err != nil {
-				return err
+	routes, ctx := errgroup.WithContext(ctx)
+	inTurn := func(want history.Value, orders ...*order) {
+		routes.Go(func() error {
+			for _, o := range orders {
+				if err := p.requireAnswer(ctx, region, o, want); err != nil {
+					return err
+				}
 			}
+			return nil
+		})
+	}
+	for _, kind := range []protocol{deposit, withdrawal, topUp} {
+		inTurn(history.Committed, p.addOrder(kind, buyer, merchant, amount))
+	}
+	for _, kind := range []protocol{payment, withdrawal} {
+		inTurn(history.Aborted, p.addOrder(kind, buyer, merchant, unaffordable))
+	}
+	opened := p.newOpening(slot.Of(buyer) % len(p.shops))
+	inTurn(history.Committed, opened, p.addOrder(bill, opened.from, merchant, opened.amount))
+	routes.Go(func() error {
+		return p.await(ctx, "an article is sold by card", func() error { // A reservation can expire on a slow machine.
+			value, err := p.answerIn(ctx, region, p.addOrder(cardSale, buyer, merchant, amount))
+			return errors.Join(err, need(value == history.Committed, "%s has sold nothing", merchant))
+		})
+	})
+	routes.Go(func() error {
+		paid := p.newPayment(buyer, merchant, 2*amount)
+		if err := p.requireAnswer(ctx, region, paid, history.Committed); err != nil {
+			return err
 		}
-	}
-	if err := p.await(ctx, "an article is sold by card", func() error { // A reservation can expire on a slow machine.
-		value, err := p.answerIn(ctx, region, p.addOrder(cardSale, buyer, merchant, amount))
-		return errors.Join(err, need(value == history.Committed, "%s has sold nothing", merchant))
-	}); err != nil {
-		return err
-	}
-	return p.requireReadable(ctx, region, paid)
+		p.mu.Lock()
+		returns := []*order{p.newReturn(refund, paid, amount), p.newReturn(reversal, paid, amount)}
+		p.mu.Unlock()
+		inTurn(history.Committed, returns...)
+		return p.requireReadable(ctx, region, paid)
+	})
+	return routes.Wait()
 }
 
 func (p *player) requireReadable(ctx context.Context, region string, paid *order) error {
