@@ -168,7 +168,9 @@ func (p *Place) give(ctx context.Context, part *registry.Participant, m engine.M
 func (p *Place) lastReleased(ctx context.Context, part *registry.Participant, m engine.Move) (last []byte, from string, _ error) {
 	var at slot.Epoch
 	for region, source := range part.Endpoints {
-		raw, epoch, err := p.releasedBelow(ctx, source, m)
+		asking, stop := p.untilFailedOver(ctx, region)
+		raw, epoch, err := p.releasedBelow(asking, source, m)
+		stop()
 		if err != nil {
 			return nil, "", fmt.Errorf("what was released in region %s: %w", region, err)
 		}

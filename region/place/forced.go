@@ -17,6 +17,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
@@ -30,7 +31,7 @@ func (p *Place) Arrivals(ctx context.Context, moves []engine.Move) ([]engine.Arr
 	var seals map[int][]slot.Seal
 	var out []engine.Arrival
 	g, gctx := errgroup.WithContext(ctx)
-	g.Go(func() (err error) { seals, err = p.cfg.Arbiter.AllSeals(gctx); return err })
+	g.Go(func() (err error) { seals, err = p.sealsOf(gctx, moves); return err })
 	g.Go(func() (err error) { out, err = p.cfg.Arrivals(gctx, moves); return err })
 	if err := g.Wait(); err != nil {
 		return nil, err
@@ -49,6 +50,24 @@ func (p *Place) Arrivals(ctx context.Context, moves []engine.Move) ([]engine.Arr
 		}
 	}
 	return out, nil
+}
+
+// sealsOf reads only a batch's own seals. Its payments wait for that, and every move adds to all seals.
+func (p *Place) sealsOf(ctx context.Context, moves []engine.Move) (map[int][]slot.Seal, error) {
+	if len(moves) > arbiter.MaxChanges {
+		return p.cfg.Arbiter.AllSeals(ctx)
+	}
+	lists := make([][]slot.Seal, len(moves))
+	var reads errgroup.Group
+	for i, m := range moves {
+		reads.Go(func() (err error) { lists[i], err = p.cfg.Arbiter.Seals(ctx, m.Slot); return err })
+	}
+	err := reads.Wait()
+	seals := map[int][]slot.Seal{}
+	for i, m := range moves {
+		seals[m.Slot] = lists[i]
+	}
+	return seals, err
 }
 
 // sinceEarlier has what came with slots that were taken by force wait for the seals of earlier epochs too. The epoch that was lost

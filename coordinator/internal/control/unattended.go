@@ -9,6 +9,8 @@ import (
 	"log/slog"
 	"slices"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/lockstep-tx/lockstep/coordinator/auth"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/failover"
@@ -79,10 +81,7 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 	case survival.Promote:
 		return u.prepare(ctx, action.Kind, owners)
 	case survival.TakeOver:
-		if err := u.prepare(ctx, action.Kind, owners); err != nil {
-			return err
-		}
-		return u.takeOver(ctx, action.Region)
+		return u.takeOver(ctx, action.Region, owners)
 	case survival.Recover, survival.Admit:
 		return u.rejoin(ctx, action)
 	case survival.FailBack:
@@ -136,9 +135,19 @@ func (u Unattended) setStrict(ctx context.Context, owners *slot.Map, roster arbi
 	return nil
 }
 
-func (u Unattended) takeOver(ctx context.Context, from string) error {
-	if err := u.endOperation(ctx, from); err != nil {
+// takeOver reads concurrently where it can, because payments wait for each round trip to the arbiter.
+func (u Unattended) takeOver(ctx context.Context, from string, owners *slot.Map) error {
+	var running *failover.Run
+	var reads errgroup.Group
+	reads.Go(func() error { return u.prepare(ctx, survival.TakeOver, owners) })
+	reads.Go(func() (err error) { running, err = u.s.current(ctx); return err })
+	if err := reads.Wait(); err != nil {
 		return err
+	}
+	if running != nil {
+		if err := u.endOperation(ctx, running, from); err != nil {
+			return err
+		}
 	}
 	p, err := u.planTakeover(ctx, from)
 	if err != nil || len(p.Plan.Slots) == 0 {
@@ -153,11 +162,7 @@ func (u Unattended) takeOver(ctx context.Context, from string) error {
 }
 
 // endOperation completes the region's failover, or an operator's, if its target is not out. It aborts any other operation.
-func (u Unattended) endOperation(ctx context.Context, failed string) error {
-	run, err := u.s.current(ctx)
-	if err != nil || run == nil {
-		return err
-	}
+func (u Unattended) endOperation(ctx context.Context, run *failover.Run, failed string) error {
 	roster, _, err := u.s.Arbiter.Roster(ctx)
 	if err != nil {
 		return err
@@ -177,19 +182,23 @@ func (u Unattended) endOperation(ctx context.Context, failed string) error {
 
 // planTakeover does not ask the failed region, and computes no exposure, because there is none.
 func (u Unattended) planTakeover(ctx context.Context, from string) (*FailoverPlan, error) {
-	dep, owners, err := u.s.membership(ctx)
-	if err != nil {
+	req, state := &FailoverRequest{From: from, To: u.self}, &failoverState{}
+	var roster survival.Roster // The conductor reads it again for each write, and compares it.
+	var reads errgroup.Group
+	limited, cancel := u.s.within(ctx)
+	defer cancel()
+	reads.Go(func() (err error) { state.dep, err = u.s.Arbiter.Deployment(limited); return err })
+	reads.Go(func() (err error) { state.owners, err = u.s.Arbiter.Owners(limited); return err })
+	reads.Go(func() (err error) { roster, _, err = u.s.Arbiter.Roster(limited); return err })
+	reads.Go(func() error { return u.requireNoPolicy(ctx) })
+	state.to = u.s.region(ctx, u.self)
+	if err := reads.Wait(); err != nil {
 		return nil, err
 	}
-	roster, _, err := u.s.Arbiter.Roster(ctx)
-	if err = cmp.Or(err, roster.CheckTakeover(from, u.self, owners), u.requireNoPolicy(ctx)); err != nil {
+	if err := cmp.Or(roster.CheckTakeover(from, u.self, state.owners), state.guard(req)); err != nil {
 		return nil, err
 	}
-	req, state := &FailoverRequest{From: from, To: u.self}, &failoverState{dep: *dep, owners: owners, to: u.s.region(ctx, u.self)}
-	if err := state.guard(req); err != nil {
-		return nil, err
-	}
-	p := &FailoverPlan{owners: owners}
+	p := &FailoverPlan{owners: state.owners}
 	p.selectSlots(req, state, allSlots, &failover.Loss{Evidence: failover.Epoch, Risk: slot.Risk{Policy: slot.Allow, Complete: true}})
 	p.Plan.Who, p.Plan.Why = u.s.nameOf(u.actor), "--survive region"
 	u.s.failovers.addFindings(ctx, p)

@@ -62,6 +62,8 @@ type Watcher struct {
 	lastRead time.Time
 	gone     []string
 	running  *job
+	// succeeded starts the next round at once, because one action usually leads to another.
+	succeeded chan struct{}
 }
 
 // job is an action in progress.
@@ -105,9 +107,10 @@ func (w *Watcher) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	w.readPhase(ctx)
-	background.Go(func() { w.every(ctx, probeEvery, func() { w.probe(ctx) }) })
+	w.succeeded = make(chan struct{}, 1)
+	background.Go(func() { w.every(ctx, probeEvery, nil, func() { w.probe(ctx) }) })
 	hasFailed := false
-	w.every(ctx, reportEvery, func() {
+	w.every(ctx, reportEvery, w.succeeded, func() {
 		view, roster, err := w.observe(ctx)
 		w.survives.Store(err == nil && !w.Place.ArbiterRestored() && survival.Obstacle(view.Roster, view.Owners, view.Regions) == "")
 		w.lacksCurrent.Store(err == nil && lacksCurrent(view))
@@ -135,7 +138,7 @@ func (w *Watcher) readPhase(ctx context.Context) {
 	w.phase = roster.Phase
 }
 
-func (w *Watcher) every(ctx context.Context, interval time.Duration, work func()) {
+func (w *Watcher) every(ctx context.Context, interval time.Duration, early <-chan struct{}, work func()) {
 	for ctx.Err() == nil {
 		var due <-chan time.Time
 		changed := w.Place.Changed()
@@ -145,6 +148,7 @@ func (w *Watcher) every(ctx context.Context, interval time.Duration, work func()
 		}
 		select {
 		case <-due:
+		case <-early:
 		case <-changed:
 		case <-ctx.Done():
 		}
@@ -244,8 +248,14 @@ func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view su
 	j := &job{action: action, cancel: cancel, ended: ctx.Done()}
 	w.running = j
 	background.Go(func() {
-		defer cancel()
 		j.hasSucceeded.Store(w.perform(ctx, action, view, roster))
+		cancel()
+		if j.hasSucceeded.Load() && action.Then != nil {
+			select {
+			case w.succeeded <- struct{}{}:
+			default:
+			}
+		}
 	})
 }
 

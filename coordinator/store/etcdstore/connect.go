@@ -36,6 +36,9 @@ type Cluster struct {
 	QuotaBytes int64
 }
 
+// distantWindow lets a distant member send all owners or seals in one round trip. gRPC starts with 64 KiB.
+const distantWindow = 4 << 20
+
 func (c Cluster) clientConfig() (clientv3.Config, error) {
 	cfg := clientv3.Config{
 		Endpoints: c.Endpoints, DialTimeout: DialTimeout, DialKeepAliveTime: 10 * time.Second, DialKeepAliveTimeout: 3 * time.Second,
@@ -43,7 +46,8 @@ func (c Cluster) clientConfig() (clientv3.Config, error) {
 		DialOptions: []grpc.DialOption{reconnect.EverySecond()},
 	}
 	if c.RequireLeader {
-		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(c.requireLeader))
+		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(c.requireLeader),
+			grpc.WithStaticStreamWindowSize(distantWindow), grpc.WithStaticConnWindowSize(distantWindow))
 	}
 	var transport credentials.TransportCredentials
 	if c.CAFile != "" || c.CertFile != "" {

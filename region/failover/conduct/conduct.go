@@ -403,7 +403,16 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 	if len(s.Slots) > 0 {
 		line = c.line(s.Act.String(), fmt.Sprintf("slots %v", s.Slots), s.Run.Plan.ID, time.Now())
 	}
-	if err := c.save(ctx, s.Run, line); err != nil {
+	var under []arbiter.In
+	var reading errgroup.Group
+	if plan := &s.Run.Plan; len(s.Slots) > 0 && plan.Loss != nil && plan.Loss.Risk.Complete {
+		reading.Go(func() error { // The changes compare this row, so it may be read early.
+			roster, row, err := c.Arbiter.Roster(ctx)
+			under = append(under, row)
+			return cmp.Or(err, roster.CheckTakeover(plan.From, plan.To, owners))
+		})
+	}
+	if err := cmp.Or(c.save(ctx, s.Run, line), reading.Wait()); err != nil {
 		return s.Run, err
 	}
 	_, to := s.Run.Direction()
@@ -457,14 +466,7 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 		changes = append(changes, arbiter.Change{Slot: n, From: from, To: next})
 	}
 	// A tool that slept between the two writes is not to do what was aborted meanwhile.
-	under := []arbiter.In{{Table: opTable, Row: arbiter.Row{Key: runKey(s.Run.Plan.ID), Rev: c.rev}}}
-	if plan := &s.Run.Plan; len(changes) > 0 && plan.Loss != nil && plan.Loss.Risk.Complete {
-		roster, row, err := c.Arbiter.Roster(ctx)
-		if err = cmp.Or(err, roster.CheckTakeover(plan.From, plan.To, owners)); err != nil {
-			return s.Run, err
-		}
-		under = append(under, row)
-	}
+	under = append(under, arbiter.In{Table: opTable, Row: arbiter.Row{Key: runKey(s.Run.Plan.ID), Rev: c.rev}})
 	var g errgroup.Group
 	for part := range slices.Chunk(changes, arbiter.MaxChanges) {
 		g.Go(func() error { return c.Arbiter.ChangeUnderAll(ctx, under, part...) })
