@@ -451,8 +451,7 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	if before == txn.PhaseNone {
 		ev = c.defaults.apply(ev)
 		if begin, isBegin := ev.(txn.Prepare); isBegin && c.isRecovering(e.slot.n) {
-			begin.Recovering = true
-			ev = begin
+			ev = begin.DuringRecovery()
 		}
 	}
 	t := trace(&e.tx.State, ev)

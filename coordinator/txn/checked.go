@@ -19,6 +19,14 @@ const BalancedLabel = "lockstep.balanced"
 // the failed region's postings, even if that region has been given up by then. Its value is "true".
 const MayRepeatLabel = "lockstep.may_repeat"
 
+// DuringRecovery returns a begin as it is stored while its slot is recovering.
+func (e Prepare) DuringRecovery() Prepare {
+	if e.Spec.Mode == ModeTCC {
+		e.Spec.Labels = withLabel(e.Spec.Labels, MayRepeatLabel)
+	}
+	return e
+}
+
 // ComparedLabel, in a Submit, says that the commit check knew of the slot's failover, and has compared the branches with those
 // that the failed region has posted. It is not stored.
 const ComparedLabel = "lockstep.compared"

@@ -25,8 +25,6 @@ type Prepare struct {
 	At    int64
 	Epoch uint64
 	Spec  Spec
-	// Recovering: see Tick.
-	Recovering bool
 }
 
 // Register adds a branch to a prepared TCC or XA transaction. An exact repeat is answered without a change.

@@ -118,9 +118,6 @@ func (w *work) prepare(e Prepare) error {
 		if e.Spec.Labels, err = w.admitLabels(e.Spec.Labels); err != nil {
 			return err
 		}
-		if e.Recovering && e.Spec.Mode == ModeTCC {
-			e.Spec.Labels = withLabel(e.Spec.Labels, MayRepeatLabel)
-		}
 		w.begin(e.Spec, PhasePrepared)
 		// A TCC or XA prepare without branches is not yet a fact: no try can have run before a branch is
 		// registered, and that is durable. A message's check-back and a workflow's progress need the record.

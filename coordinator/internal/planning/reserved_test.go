@@ -34,7 +34,7 @@ func TestABeginThatOutlastsTheRecoveryIsStillCompared(t *testing.T) {
 		f := newReplicatedFixture(t)
 		f.posted, f.holds[id] = []string{"01"}, held("")
 		spec := txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{branchAt(id, "lockstep://r/earn")}}
-		if err := f.send(txn.Prepare{At: 1, Epoch: 1, Spec: spec, Recovering: true}); err != nil {
+		if err := f.send(txn.Prepare{At: 1, Epoch: 1, Spec: spec}.DuringRecovery()); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := f.planner.checkOpen(t.Context(), &f.state); (err == nil) != passes {
