@@ -48,6 +48,8 @@ type Scan struct {
 	// Ended lists the earlier findings that no longer apply.
 	Ended []reconcile.Finding `json:"ended,omitempty"`
 
+	// took is the duration of the scan, which is no replication lag.
+	took     time.Duration
 	from, to int64
 }
 
@@ -143,6 +145,7 @@ func (s Drift) Scan(ctx context.Context, a Actor, req ScanRequest) (*Scan, error
 	if out.Ended, err = r.Ended(ctx, s.Arbiter, time.Now()); err != nil {
 		out.Skipped = append(out.Skipped, "recheck of earlier findings: "+err.Error())
 	}
+	out.took = time.Since(now)
 	return out, nil
 }
 
@@ -186,7 +189,7 @@ func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 	if len(scan.Skipped) > 0 {
 		add(ShowStatus, "not everything was compared: %s", text.First(scan.Skipped, same))
 	}
-	if oldest, ok := scan.OldestInFlight(); ok && time.Since(oldest) >= lagMax {
+	if oldest, ok := scan.OldestInFlight(); ok && time.Since(oldest)-scan.took >= lagMax {
 		add(ShowStatus, "%d records or postings were not compared, because they are still replicating; the oldest is from %s", scan.Open, oldest.UTC().Format(time.RFC3339))
 	}
 	if len(problems) == 0 {

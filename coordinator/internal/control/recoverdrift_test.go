@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/region/reconcile"
 )
@@ -25,6 +26,17 @@ func TestARecoverySeparatesItsOwnRepairsFromOtherFindings(t *testing.T) {
 		got := append([]string{describeComparison(&Scan{Report: &reconcile.Report{}}, c.findings, "east")}, describeRepairs(repairable(c.findings, "east"), "east")...)
 		if !slices.EqualFunc(got, c.want, strings.Contains) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestALongScanIsNoReplicationLag(t *testing.T) {
+	report := &reconcile.Report{Open: 1}
+	oldest, _ := report.OldestInFlight()
+	for lag, passes := range map[time.Duration]bool{0: true, lagMax: false} {
+		scan := Scan{Report: report, took: time.Since(oldest) - lag}
+		if err := scan.Verdict(nil); (err == nil) != passes {
+			t.Errorf("with a lag of %v at the scan's start, the verdict is %v", lag, err)
 		}
 	}
 }
