@@ -119,6 +119,10 @@ func (s *Server) Run(ctx context.Context) error {
 		<-s.runner.Done()
 		s.takeLastTurn(gctx)
 		err := s.front.srv.Shutdown(dctx)
+		if errors.Is(err, context.DeadlineExceeded) {
+			s.log.Warn("closing the admin requests that have outlasted --drain-timeout")
+			err = s.front.srv.Close()
+		}
 		stopBack()
 		return err
 	})
