@@ -58,7 +58,7 @@ func (r *run) subscribe(ctx context.Context) error {
 	if r.allRequests {
 		channels = `"channels":{"card":{"currencies":["CNY"]}},`
 	}
-	return r.putEverywhere(ctx, "/settings", fmt.Sprintf(`{"zone":"UTC",%s"subscribers":{"suite":{"url":%q}}}`, channels, server.URL))
+	return r.putEverywhere(ctx, "/settings", fmt.Sprintf(`{"zone":%q,%s"subscribers":{"suite":{"url":%q}}}`, r.zone, channels, server.URL))
 }
 
 func (r *run) putEverywhere(ctx context.Context, path, document string) error {

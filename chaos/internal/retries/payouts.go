@@ -21,6 +21,14 @@ var payout = protocol{"payout", false, (*run).payoutOrder, func(*order) map[stri
 // payoutSpread bounds the random delay of a payout in a scenario.
 const payoutSpread = 30 * time.Second
 
+// businessDay chooses a zone whose day lasts for at least twelve more hours. A schedule expects one cycle to pay out all income.
+func businessDay(now time.Time) (cycle, zone string) {
+	if now = now.UTC(); now.Hour() >= 12 {
+		return now.Format(time.DateOnly), "Etc/GMT+12" // This name means UTC-12.
+	}
+	return now.Format(time.DateOnly), "UTC"
+}
+
 // settle settles today's cycle of one merchant, or of all for "", and returns the payouts by merchant.
 func (r *run) settle(ctx context.Context, region int, merchant string) (map[string]int64, error) {
 	status, raw, err := r.roundTrip(ctx, r.shopURL(region)+"/settlements", nil, map[string]any{"cycle": r.cycle, "early": true, "merchant": merchant})

@@ -67,8 +67,8 @@ type run struct {
 	steps    interruptions
 	messages sync.Map // those of the payment service, by id
 	public   sync.Map // the services' public addresses, by their private ones
-	// cycle is the business day that payouts settle.
-	cycle string
+	// cycle is the business day that payouts settle, and zone is its time zone.
+	cycle, zone string
 	// allRequests is Schedule.AllRequests.
 	allRequests bool
 	status      *truth.Watcher
@@ -80,8 +80,9 @@ type run struct {
 }
 
 func newRun(d *proc.Deployment, o Options) *run {
-	return &run{Options: o, d: d, cycle: time.Now().UTC().Format(time.DateOnly), counts: map[string]int64{},
-		http: bench.HTTP{Client: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: clients}}}}
+	cycle, zone := businessDay(time.Now())
+	return &run{Options: o, d: d, cycle: cycle, zone: zone, counts: map[string]int64{},
+		http: bench.HTTP{Client: &http.Client{Timeout: patience, Transport: &http.Transport{MaxIdleConnsPerHost: OverloadFactor * MostInFlight}}}}
 }
 
 func (r *run) close() (err error) {
