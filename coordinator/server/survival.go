@@ -120,9 +120,25 @@ func (s *Server) failingService(ctx context.Context) string {
 	began := time.Now()
 	components, _ := s.probeComponents(ctx)
 	s.regions.lacksMember.Store(slices.ContainsFunc(components, func(c health.Component) bool { return c.Kind == health.ArbiterMember && !c.Up }))
-	// A participant that commits calls while its probe waits is overloaded. A failover would only move that load.
-	isOnlySlow := func(c health.Component) bool {
-		return c.HasTimedOut && s.paths.CommittedSince(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: c.Name}, began)
+	return control.FailingService(table, withoutOverloaded(components, func(name string) (bool, bool) {
+		return s.paths.Progress(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: name}, began)
+	}))
+}
+
+// withoutOverloaded leaves out the participants that are only slow, because a failover would just move their load.
+// One that commits calls while its probe waits shows an overload. That also excuses an idle one, which may share its servers.
+func withoutOverloaded(components []health.Component, progress func(name string) (hasCommitted, mostlyFails bool)) []health.Component {
+	var others []health.Component
+	isOverloaded := false
+	for _, c := range components {
+		if hasCommitted, mostlyFails := progress(c.Name); c.HasTimedOut && !mostlyFails {
+			isOverloaded = isOverloaded || hasCommitted
+		} else {
+			others = append(others, c)
+		}
 	}
-	return control.FailingService(table, slices.DeleteFunc(components, isOnlySlow))
+	if isOverloaded {
+		return others
+	}
+	return components
 }

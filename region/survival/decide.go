@@ -200,7 +200,7 @@ func failure(self, other *Health) string {
 	switch {
 	case other.isSilent():
 		return fmt.Sprintf("it has not reported to the arbiter for %v", other.Silent.Truncate(time.Second))
-	case other.Failing >= FailingFor && (self.Healthy >= recoveredFor || self.Failing > 0 && watcherOf(other) == ""):
+	case other.Failing >= FailingFor && (self.Healthy >= recoveredFor || self.Failing > 0 && other.StoreFailing >= FailingFor):
 		return fmt.Sprintf("%s has committed nothing for %v", cmp.Or(other.Reports[0].FailingStore, other.Reports[0].FailingService), other.Failing.Truncate(time.Second))
 	}
 	return ""
@@ -343,9 +343,9 @@ func (a Action) Interrupts(running Action) bool {
 	return a.Kind == Record && running.Kind != Record || a.Kind == TakeOver && (running.Kind != TakeOver || running.Region != a.Region)
 }
 
-// Outdates reports whether a running action must end, because another watcher has taken over or completed it.
+// Outdates reports whether a running action must end, because another watcher has taken over or completed it, or its link has failed again.
 func (v *View) Outdates(running Action) bool {
 	watcher := watcherOf(v.region(v.Self))
 	return watcher != "" && watcher != v.Member || v.Roster.IsOut(v.Self) && running.Kind != Promote ||
-		running.Kind == Recover && v.Roster.Regions[running.Region].State == Current
+		running.Kind == Recover && (v.Roster.Regions[running.Region].State == Current || v.region(v.Self).CutOff[running.Region] >= CutOffFor)
 }

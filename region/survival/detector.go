@@ -65,8 +65,8 @@ type Health struct {
 	Silent  time.Duration
 	// Restarting means that its newest report is that of an orderly stop.
 	Restarting bool
-	// Failing is how long all of its coordinators have named a failing store or service.
-	Failing time.Duration
+	// Failing is how long all of its coordinators have named a failing store or service. StoreFailing counts only stores.
+	Failing, StoreFailing time.Duration
 	// CutOff is how long none of its coordinators has reached another region that was reporting.
 	CutOff map[string]time.Duration
 	// Healthy is how long it has been reporting, not failing, and connected in both directions to the observer.
@@ -158,6 +158,7 @@ func (d *Detector) gather(region string, reports []Report, elapsed time.Duration
 	}
 	slices.SortFunc(h.Reports, func(a, b Report) int { return cmp.Compare(a.Member, b.Member) })
 	h.Failing = lasting(h.all(func(r Report) bool { return r.FailingStore != "" || r.FailingService != "" }), last.Failing, elapsed)
+	h.StoreFailing = lasting(h.all(func(r Report) bool { return r.FailingStore != "" }), last.StoreFailing, elapsed)
 	return h
 }
 

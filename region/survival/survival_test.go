@@ -29,6 +29,12 @@ func TestDecide(t *testing.T) {
 	westOut, northOut := is("west", Member{}), is("north", Member{})
 	silent := func(v *View) { v.Regions[1] = Health{Name: "west", Silent: SilentFor} }
 	failing := func(v *View) { v.Regions[1].Failing = FailingFor }
+	storeFailing := func(d time.Duration) func(*View) {
+		return func(v *View) {
+			v.Regions[0].Healthy, v.Regions[0].Failing = 0, FailingFor
+			v.Regions[1].StoreFailing, v.Regions[1].Reports[0].FailingStore = d, "journal"
+		}
+	}
 	cutOff := func(v *View) { v.Regions[1].CutOff["east"] = CutOffFor }
 	cutOffNorth := func(v *View) { v.Regions[1].CutOff["north"] = time.Second }
 	taken := func(v *View) { v.Owners[1].Region = "east" }
@@ -55,6 +61,8 @@ func TestDecide(t *testing.T) {
 		{"the watcher is joining", changes{silent, is("east", Member{State: Joining})}, Action{}},
 		{"failing", changes{failing}, depose},
 		{"both were failing", changes{failing, func(v *View) { v.Regions[0].Healthy = time.Second }}, Action{}},
+		{"both are overloaded, and one store probe fails", changes{failing, storeFailing(time.Second)}, Action{}},
+		{"both are failing, and one has lost its store", changes{failing, storeFailing(FailingFor)}, depose},
 		{"the lower index wins a link fault", changes{cutOff}, depose},
 		{"the higher index waits", changes{cutOff, func(v *View) { v.Self, v.Member = "west", "west" }}, Action{}},
 		{"out with slots", changes{westOut}, takeWest},
@@ -182,6 +190,16 @@ func TestOnlyACoveredRegionFollowsTheLastCurrentOne(t *testing.T) {
 		}
 		if !reflect.DeepEqual(steps, want) {
 			t.Errorf("%q: got %q, want %q", name, steps, want)
+		}
+	}
+}
+
+func TestARecoveryEndsWhenItsLinkFailsAgain(t *testing.T) {
+	for down, ends := range map[time.Duration]bool{time.Second: false, CutOffFor: true} {
+		v := healthyView()
+		v.Roster.Regions["west"], v.Regions[0].CutOff["west"] = Member{}, down
+		if got := v.Outdates(Action{Kind: Recover, Region: "west"}); got != ends {
+			t.Errorf("after %v, Outdates is %t", down, got)
 		}
 	}
 }

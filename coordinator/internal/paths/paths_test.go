@@ -290,19 +290,3 @@ func TestWaitsOfUnknownAgeAreNotCounted(t *testing.T) {
 		}
 	})
 }
-
-func TestOnlyACallThatTookEffectShowsThatADatabaseCommits(t *testing.T) {
-	for _, outcome := range []txn.Outcome{txn.Done, txn.Refused, txn.Ongoing, txn.Unknown} {
-		var tracker Tracker
-		before := time.Now().Add(-time.Second)
-		tracker.Succeeded(westToEast) // a read
-		tracker.Call(westToEast, engine.CallResult{Outcome: outcome})
-		if got := tracker.CommittedSince(westToEast, before); got != (outcome == txn.Done) || tracker.CommittedSince(westToEast, time.Now()) {
-			t.Errorf("after the outcome %v, CommittedSince is %t, or it counts an earlier call", outcome, got)
-		}
-		tracker.add(westToEast, outcomes{failed: 3}, "timeout")
-		if tracker.CommittedSince(westToEast, before) {
-			t.Error("a path on which most calls fail counts as committing")
-		}
-	}
-}

@@ -100,16 +100,16 @@ func (t *Tracker) add(key Key, more outcomes, cause string) {
 	}
 }
 
-// CommittedSince reports whether a branch call on a path has taken effect after a time, and most of its recent work has succeeded.
-func (t *Tracker) CommittedSince(key Key, since time.Time) bool {
+// Progress reports whether a branch call on a path has taken effect after a time, and whether most of its recent work has failed.
+func (t *Tracker) Progress(key Key, since time.Time) (hasCommitted, mostlyFails bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.paths[key]
-	if p == nil || !p.committed.After(since) {
-		return false
+	if p == nil {
+		return false, false
 	}
 	recent := p.path(key, time.Now())
-	return recent.Succeeded > recent.Failed
+	return p.committed.After(since), recent.Failed > recent.Succeeded
 }
 
 // probed notes a probe's result. A failure is reported once it has been repeated, or at once if it is final.
