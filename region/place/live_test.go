@@ -51,14 +51,17 @@ func adoptInWest(t *testing.T, fence string, seal *slot.Seal, east func(*Place, 
 	}))
 	defer source.Close()
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		answer := "{}"
 		switch body, err := io.ReadAll(r.Body); {
 		case r.URL.Path == protocol.State:
-			fmt.Fprint(w, "["+fence+"]")
+			answer = "[" + fence + "]"
 		case err == nil && r.URL.Query().Get("do") == "adopt":
 			adoption = string(body)
-			fmt.Fprint(w, "{}")
 		default:
 			w.WriteHeader(http.StatusNotFound)
+		}
+		if _, err := io.WriteString(w, answer); err != nil {
+			t.Error(err)
 		}
 	}))
 	defer target.Close()
