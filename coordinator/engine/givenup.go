@@ -51,7 +51,9 @@ func (r *Runner) isGivenUp(n int, owner slot.Owner) bool {
 func (r *Runner) handBackGivenUp(ctx context.Context, m Move, seal *slot.Seal) {
 	switch lost := uint64(seal.Epoch); {
 	case r.losing.givenUp[m.Slot].Load() != lost:
-		r.emptied()
+		if m.Owner.MayLackCommits() { // After a complete failover, the recovery needs no operator.
+			r.emptied()
+		}
 	case r.losing.returned[m.Slot].Load() != lost:
 		r.start(m.Slot, func() {
 			if err := r.returnRecords(ctx, m, seal); err != nil {

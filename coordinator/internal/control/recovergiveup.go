@@ -127,6 +127,9 @@ func (r *RecoveryRun) removeMarkers(ctx context.Context) error {
 		}
 	}
 	description := fmt.Sprintf("%s: the unreplicated transactions of %d slots of %s are declared lost", r.req.Reason, len(now.changes), r.req.Region)
+	if r.isUnattended {
+		description = fmt.Sprintf("%s: %d slots of %s are rebuilt from the current regions, which have every commit", r.req.Reason, len(now.changes), r.req.Region)
+	}
 	r.givenUp = nil
 	return r.s.audited(ctx, r.actor, "settle", description, func() error {
 		ctx, cancel := r.s.within(ctx)
