@@ -36,7 +36,12 @@ func (u Unattended) Inject(ctx context.Context, e Env) (Active, error) {
 	}); err != nil {
 		return a, err
 	}
+	// The nodes restart in this order. A sidecar is ready only with its coordinator.
+	participant := e.Deployment.Regions[0].Wallet
 	a.gone.nodes = append([]*proc.Node{member}, a.gone.nodes...)
+	if i := slices.Index(a.gone.nodes, participant); i >= 0 {
+		a.gone.nodes = append(slices.Delete(a.gone.nodes, i, i+1), participant)
+	}
 	for _, n := range a.gone.nodes {
 		n.Kill()
 	}

@@ -36,7 +36,7 @@ const carelessTopology = `participants:
     account_field: user
   - name: points
     application: [python3, "%[2]s/points.py", "{app_port}"]
-    command: [lockstep-participants, sidecar, "--config=%[2]s/points.yaml", --create-tables, "--app={app}", "--db={db}", "--barrier-schema={barrier_schema}", "--listen={listen}"]
+    command: [lockstep-participants, sidecar, "--config=%[2]s/points.yaml", --create-tables, "--app={app}", "--db={db}", "--barrier-schema={barrier_schema}", "--listen={listen}"%[3]s]
     ready: /readyz
     account_field: member
 `
@@ -71,7 +71,11 @@ func startCarelessRun(t *testing.T, survives bool) *carelessRun {
 	}
 	python, err := filepath.Abs("../../participants/sidecar/python")
 	noError(t, err)
-	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python), 0o600))
+	sidecarFlags := ""
+	if survives { // The sidecar's readiness then depends on its coordinator.
+		sidecarFlags = `, "--coordinator={coordinator}", "--participant={participant}"`
+	}
+	noError(t, os.WriteFile(topology, fmt.Appendf(nil, carelessTopology, example, python, sidecarFlags), 0o600))
 	d := new(dev)
 	addresses, stop := startDev(t, d, DevConfig{Lockstep: lockstep, Dir: dir, Topology: topology, Survive: survives})
 	r := &carelessRun{t: t, dev: d, lockstep: lockstep, dir: dir, addresses: addresses, http: &http.Client{Timeout: 20 * time.Second},

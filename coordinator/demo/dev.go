@@ -166,10 +166,13 @@ func (d *dev) startRegion(ctx context.Context, name string) error {
 	if err := d.launch(ctx, name, "broker", []string{d.Lockstep, "broker", "--data-dir", filepath.Join(dir, "broker"), "--listen", d.address(name, "kafka")}, accepts(d.address(name, "kafka"))); err != nil {
 		return err
 	}
-	for _, s := range d.services {
+	services := make([]*process, len(d.services))
+	for i, s := range d.services {
 		if err := d.startService(ctx, name, s); err != nil {
 			return err
 		}
+		running := *d.running[name]
+		services[i] = running[len(running)-1]
 	}
 	at := addresses{HTTP: d.address(name, "http"), GRPC: d.address(name, "grpc"), Admin: d.address(name, "admin")}
 	flags := []string{"--region", name, "--regions-file", d.regionsFile()}
@@ -181,9 +184,16 @@ func (d *dev) startRegion(ctx context.Context, name string) error {
 		return fmt.Errorf("region %s: %w", name, err)
 	}
 	*d.running[name] = append(*d.running[name], c.process)
+	for i, s := range d.services { // A service may be ready only with its coordinator.
+		isReady := func() bool { return ok(ctx, "http://"+d.address(name, "service", s.Name)+s.Ready) }
+		if err := services[i].await(ctx, s.Name+"-service in "+name, isReady); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 
+// startService starts a service after its application, and waits until it listens.
 func (d *dev) startService(ctx context.Context, region string, s service) error {
 	values := proc.Placeholders{
 		Listen: d.address(region, "service", s.Name), App: d.address(region, "application", s.Name), Coordinator: d.address(region, "grpc"),
@@ -202,7 +212,7 @@ func (d *dev) startService(ctx context.Context, region string, s service) error 
 			return err
 		}
 	}
-	return d.launch(ctx, region, s.Name+"-service", command, func() bool { return ok(ctx, "http://"+values.Listen+s.Ready) })
+	return d.launch(ctx, region, s.Name+"-service", command, accepts(values.Listen))
 }
 
 // launch starts one of a region's processes, and waits until it is ready.

@@ -40,7 +40,9 @@ func AskDev(ctx context.Context, dir string, ask DevRequest) (string, error) {
 		return "", err
 	}
 	response, err := http.DefaultClient.Do(request)
-	if err != nil {
+	if errors.Is(err, context.Canceled) {
+		return "", fmt.Errorf("stopped waiting for lockstep dev: %w", err)
+	} else if err != nil {
 		return "", fmt.Errorf("lockstep dev does not run on %s: %w", dir, err)
 	}
 	answer, err := io.ReadAll(response.Body)

@@ -239,9 +239,9 @@ func (c *runCmd) bed(ctx context.Context) string {
 		db = cmp.Or(db, "PostgreSQL")
 	}
 	if c.Topology != "" {
-		return fmt.Sprintf("lockstep %s: two regions of real processes, a one-member arbiter, the participant of %s, and kfake instead of Apache Kafka", strings.TrimSpace(string(v)), c.Topology)
+		return fmt.Sprintf("lockstep %s: two regions of real processes, an arbiter, the participant of %s, and kfake instead of Apache Kafka", strings.TrimSpace(string(v)), c.Topology)
 	}
-	return fmt.Sprintf("lockstep %s: two regions of real processes, a one-member arbiter, wallets on %s unless the scenario names another database, and kfake instead of Apache Kafka", strings.TrimSpace(string(v)), db)
+	return fmt.Sprintf("lockstep %s: two regions of real processes, an arbiter, wallets on %s unless the scenario names another database, and kfake instead of Apache Kafka", strings.TrimSpace(string(v)), db)
 }
 
 type listCmd struct{}
