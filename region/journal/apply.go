@@ -273,6 +273,7 @@ type applying struct {
 	res     Result
 	marks   map[int]*Mark
 	others  map[int]map[int]uint64 // by slot and origin, where an epoch begins
+	earlier map[sealOfSlot]sealState
 	rows    map[txn.Gid]*known
 	changed []*engine.Row // in the order of arrival
 	moved   []record.Event
@@ -311,6 +312,7 @@ func (w *applying) sort() {
 func (w *applying) reset(unknown map[int]bool) {
 	w.unknown = unknown
 	w.res = Result{}
+	w.earlier = map[sealOfSlot]sealState{}
 	w.marks, w.others, w.rows = map[int]*Mark{}, map[int]map[int]uint64{}, map[txn.Gid]*known{}
 	w.changed, w.moved, w.parked, w.bound = nil, nil, nil, nil
 	w.events = maps.Clone(w.sorted) // diverge takes some out
@@ -335,10 +337,7 @@ func (w *applying) chain(ctx context.Context, tx *sql.Tx, n int) error {
 			w.res.Gaps = append(w.res.Gaps, Gap{n, m.Head.Seq, e.Head.Seq})
 			break
 		}
-		wait, reason, err := w.next(ctx, tx, m, e)
-		if err != nil {
-			return err
-		}
+		wait, reason := w.next(m, e)
 		if wait {
 			w.res.Waiting = append(w.res.Waiting, n)
 			break

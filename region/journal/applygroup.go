@@ -37,6 +37,13 @@ func (g applyGroup) run(ctx context.Context, j *Journal, tx *sql.Tx) error {
 	if err := g.lock(ctx, j, tx); err != nil {
 		return err
 	}
+	for _, w := range g {
+		for _, n := range w.slots {
+			if err := w.checkEarlierSeals(ctx, tx, n); err != nil {
+				return err
+			}
+		}
+	}
 	rows, err := j.knownRows(ctx, tx, g.gids())
 	if err != nil {
 		return fmt.Errorf("read the transactions: %w", err)

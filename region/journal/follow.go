@@ -12,40 +12,78 @@ import (
 )
 
 // next takes the event after a watermark. wait: its turn has not come. reason: it contradicts what is here.
-func (w *applying) next(ctx context.Context, tx *sql.Tx, m *Mark, e *record.Event) (wait bool, reason string, err error) {
+func (w *applying) next(m *Mark, e *record.Event) (wait bool, reason string) {
 	switch {
 	case w.held(m, e):
-		return true, "", nil
+		return true, ""
 	case e.Origin() != m.Origin:
-		return false, fmt.Sprintf("event %d is of epoch %d, which belongs to region %d", e.Head.Seq, e.Epoch, e.Origin()), nil
+		return false, fmt.Sprintf("event %d is of epoch %d, which belongs to region %d", e.Head.Seq, e.Epoch, e.Origin())
 	case !e.Follows(m.Head) && inOrder():
-		return false, fmt.Sprintf("event %d does not continue the chain: it was altered, or the origin's history is another", e.Head.Seq), nil
+		return false, fmt.Sprintf("event %d does not continue the chain: it was altered, or the origin's history is another", e.Head.Seq)
 	case e.Epoch < m.Epoch:
-		return false, fmt.Sprintf("event %d is of epoch %d after one of epoch %d", e.Head.Seq, e.Epoch, m.Epoch), nil
+		return false, fmt.Sprintf("event %d is of epoch %d after one of epoch %d", e.Head.Seq, e.Epoch, m.Epoch)
 	case m.sealed && e.Epoch == m.Epoch:
-		return false, fmt.Sprintf("event %d comes after the seal of its epoch %d", e.Head.Seq, e.Epoch), nil
+		return false, fmt.Sprintf("event %d comes after the seal of its epoch %d", e.Head.Seq, e.Epoch)
 	case w.unknown[m.Slot] && e.Epoch > m.Epoch:
-		return true, "", nil
+		return true, ""
 	}
 	for _, s := range w.a.sealsOf(m.Slot) {
 		if s.Epoch == slot.Epoch(e.Epoch) || s.Forced && s.Epoch.Region() == m.Origin {
 			if reason := againstSeal(e, &s); reason != "" {
-				return false, reason, nil
+				return false, reason
 			}
 		}
-		if e.Epoch == m.Epoch || s.Epoch >= slot.Epoch(e.Epoch) || s.Epoch.Region() == m.Origin || slot.Overtaken(w.a.sealsOf(m.Slot), s) {
+		if e.Epoch == m.Epoch || !w.mustAwait(m, e.Epoch, s) {
 			continue
 		}
-		reached, reason, err := w.reached(ctx, tx, m.Slot, &s)
-		if err != nil || reason != "" || !reached {
-			return reason == "", reason, err
+		if found := w.earlier[sealOfSlot{m.Slot, s}]; !found.isReached {
+			return found.contradiction == "", found.contradiction
 		}
 	}
 	if w.strayed(e) {
-		return true, "", nil
+		return true, ""
 	}
 	reason = w.take(e)
-	return false, reason, nil
+	return false, reason
+}
+
+// mustAwait reports whether a seal of another region precedes an epoch of a chain.
+func (w *applying) mustAwait(m *Mark, epoch uint64, s slot.Seal) bool {
+	return s.Epoch < slot.Epoch(epoch) && s.Epoch.Region() != m.Origin && !slot.Overtaken(w.a.sealsOf(m.Slot), s)
+}
+
+type sealOfSlot struct {
+	slot int
+	seal slot.Seal
+}
+
+type sealState struct {
+	isReached     bool
+	contradiction string
+}
+
+// checkEarlierSeals must precede the reading of a slot's transactions. The batch locks only its own origin's chains, so rows that
+// were read before a seal could lack a decision under that seal, or still have one that its cut has removed.
+func (w *applying) checkEarlierSeals(ctx context.Context, tx *sql.Tx, n int) error {
+	m := w.marks[n]
+	newest := m.Epoch
+	for _, e := range w.events[n] {
+		newest = max(newest, e.Epoch)
+	}
+	if newest == m.Epoch {
+		return nil
+	}
+	for _, s := range w.a.sealsOf(n) {
+		if !w.mustAwait(m, newest, s) {
+			continue
+		}
+		isReached, contradiction, err := w.reached(ctx, tx, n, &s)
+		if err != nil {
+			return fmt.Errorf("check the seal of epoch %d in slot %d: %w", s.Epoch, n, err)
+		}
+		w.earlier[sealOfSlot{n, s}] = sealState{isReached, contradiction}
+	}
+	return nil
 }
 
 // strayed says that what is here of an event's transaction is past a forced seal of this region: a process that had not heard of the cut
