@@ -269,6 +269,8 @@ type applying struct {
 	events map[int][]*record.Event // those of them that are not past a forced seal
 	poison map[int]Poison
 
+	// seals stay the same for one attempt. If one appeared between diverge and held, an event past it would be applied.
+	seals   map[int][]slot.Seal
 	unknown map[int]bool
 	res     Result
 	marks   map[int]*Mark
@@ -312,6 +314,7 @@ func (w *applying) sort() {
 func (w *applying) reset(unknown map[int]bool) {
 	w.unknown = unknown
 	w.res = Result{}
+	w.seals = make(map[int][]slot.Seal, len(w.slots))
 	w.earlier = map[sealOfSlot]sealState{}
 	w.marks, w.others, w.rows = map[int]*Mark{}, map[int]map[int]uint64{}, map[txn.Gid]*known{}
 	w.changed, w.moved, w.parked, w.bound = nil, nil, nil, nil
@@ -385,7 +388,7 @@ func (w *applying) repeats(ctx context.Context, tx *sql.Tx, m *Mark, list []*rec
 	for _, e := range list {
 		// What Trim has deleted cannot be compared.
 		if chain, ok := have[e.Head.Seq]; ok && chain != e.Head.Chain {
-			if w.held(m, e) {
+			if w.held(m, e) || w.lacksSeals(m, e) {
 				w.res.Again = append(w.res.Again, *e)
 				continue
 			}

@@ -73,6 +73,7 @@ func (g applyGroup) lock(ctx context.Context, j *Journal, tx *sql.Tx) error {
 	for _, w := range g {
 		for _, n := range w.slots {
 			w.marks[n] = marks[n]
+			w.seals[n] = w.a.sealsOf(n)
 		}
 		if err := w.bind(ctx, tx); err != nil {
 			return err

@@ -18,16 +18,16 @@ func (w *applying) next(m *Mark, e *record.Event) (wait bool, reason string) {
 		return true, ""
 	case e.Origin() != m.Origin:
 		return false, fmt.Sprintf("event %d is of epoch %d, which belongs to region %d", e.Head.Seq, e.Epoch, e.Origin())
+	case w.lacksSeals(m, e):
+		return true, ""
 	case !e.Follows(m.Head) && inOrder():
 		return false, fmt.Sprintf("event %d does not continue the chain: it was altered, or the origin's history is another", e.Head.Seq)
 	case e.Epoch < m.Epoch:
 		return false, fmt.Sprintf("event %d is of epoch %d after one of epoch %d", e.Head.Seq, e.Epoch, m.Epoch)
 	case m.sealed && e.Epoch == m.Epoch:
 		return false, fmt.Sprintf("event %d comes after the seal of its epoch %d", e.Head.Seq, e.Epoch)
-	case w.unknown[m.Slot] && e.Epoch > m.Epoch:
-		return true, ""
 	}
-	for _, s := range w.a.sealsOf(m.Slot) {
+	for _, s := range w.seals[m.Slot] {
 		if s.Epoch == slot.Epoch(e.Epoch) || s.Forced && s.Epoch.Region() == m.Origin {
 			if reason := againstSeal(e, &s); reason != "" {
 				return false, reason
@@ -47,9 +47,14 @@ func (w *applying) next(m *Mark, e *record.Event) (wait bool, reason string) {
 	return false, reason
 }
 
+// lacksSeals reports whether an event begins an epoch whose earlier seals could not be read. One of them may cut the chain first.
+func (w *applying) lacksSeals(m *Mark, e *record.Event) bool {
+	return w.unknown[m.Slot] && e.Epoch > m.Epoch
+}
+
 // mustAwait reports whether a seal of another region precedes an epoch of a chain.
 func (w *applying) mustAwait(m *Mark, epoch uint64, s slot.Seal) bool {
-	return s.Epoch < slot.Epoch(epoch) && s.Epoch.Region() != m.Origin && !slot.Overtaken(w.a.sealsOf(m.Slot), s)
+	return s.Epoch < slot.Epoch(epoch) && s.Epoch.Region() != m.Origin && !slot.Overtaken(w.seals[m.Slot], s)
 }
 
 type sealOfSlot struct {
@@ -73,7 +78,7 @@ func (w *applying) checkEarlierSeals(ctx context.Context, tx *sql.Tx, n int) err
 	if newest == m.Epoch {
 		return nil
 	}
-	for _, s := range w.a.sealsOf(n) {
+	for _, s := range w.seals[n] {
 		if !w.mustAwait(m, newest, s) {
 			continue
 		}
@@ -90,12 +95,12 @@ func (w *applying) checkEarlierSeals(ctx context.Context, tx *sql.Tx, n int) err
 // has appended it since, and it is taken out again soon (see Cut). Until then the event cannot be judged.
 func (w *applying) strayed(e *record.Event) bool {
 	k := w.rows[e.Gid]
-	if k == nil {
+	if k == nil || k.row.Decision == e.Head || e.Kind == record.KindCarry { // These change no row, and the cut may be waiting for them.
 		return false
 	}
 	stray := func(h record.Head, epoch uint64) bool {
 		own := record.Event{Epoch: epoch, Head: h}
-		return h.Seq != 0 && own.Origin() == w.a.cfg.Own && past(w.a.sealsOf(e.Slot), &own) != nil
+		return h.Seq != 0 && own.Origin() == w.a.cfg.Own && past(w.seals[e.Slot], &own) != nil
 	}
 	return stray(k.row.Decision, k.row.DecisionEpoch) || stray(k.row.Finish, k.row.FinishEpoch)
 }

@@ -158,12 +158,12 @@ func sealKnown(seals []slot.Seal, origin int, epoch uint64) bool {
 
 // held says that an event of a frozen chain cannot be judged, as no seal is known that bounds its epoch.
 func (w *applying) held(m *Mark, e *record.Event) bool {
-	return e.Origin() == m.Origin && e.Epoch <= m.Frozen && !sealKnown(w.a.sealsOf(m.Slot), m.Origin, m.Frozen)
+	return e.Origin() == m.Origin && e.Epoch <= m.Frozen && !sealKnown(w.seals[m.Slot], m.Origin, m.Frozen)
 }
 
 // diverge takes the events that are past a forced seal out of a slot's list, and into the divergence record.
 func (w *applying) diverge(ctx context.Context, tx *sql.Tx, n int) error {
-	seals := w.a.sealsOf(n)
+	seals := w.seals[n]
 	if !slices.ContainsFunc(seals, func(s slot.Seal) bool { return s.Forced }) {
 		return nil
 	}
@@ -200,7 +200,7 @@ func (w *applying) bind(ctx context.Context, tx *sql.Tx) error {
 		for _, e := range w.events[n] {
 			top = max(top, e.Epoch)
 		}
-		seals := w.a.sealsOf(n)
+		seals := w.seals[n]
 		for i := range seals {
 			s := &seals[i]
 			origin := s.Epoch.Region()

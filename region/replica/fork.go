@@ -66,6 +66,11 @@ func (s *Service) followSeal(ctx context.Context, o *origin, n int, seal *slot.S
 			return err
 		}
 	}
+	for index := range s.allOrigins() { // The fork may have stopped the next owner's chain. A real conflict stops it again.
+		if _, err := s.Unstop(ctx, index, n); err != nil {
+			return err
+		}
+	}
 	o.settled([]journal.Mark{{Origin: o.peer.Index, Slot: n, Head: boundOf(n, *seal).Head, Bounded: o.boundedAt(n)}})
 	o.setLeavesFork(n, false)
 	return nil

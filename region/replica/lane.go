@@ -48,11 +48,11 @@ func (p *puller) bound(l *lane, m *journal.Mark) {
 	if m.Bounded <= l.bounded {
 		return
 	}
-	l.bounded = m.Bounded
 	seal := p.s.apply.ForcedSeal(p.o.peer.Index, m.Slot)
-	if seal == nil {
+	if seal == nil || uint64(seal.Epoch) < m.Bounded { // A later batch learns the seal.
 		return
 	}
+	l.bounded = m.Bounded
 	p.o.sealed(m.Slot, seal)
 	l.applied = min(l.applied, seal.Seq)
 	l.promise = min(l.promise, seal.Seq)

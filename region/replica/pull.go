@@ -420,6 +420,7 @@ func (p *puller) missing(n int, l *lane, now time.Time) bool {
 	if l.has(l.applied+1) || p.o.stopped(n) {
 		return false
 	}
+	l.promise = p.o.counts(n, l.promise) // A forced seal may have followed the promise.
 	if max(l.promise, p.lost(n, now)) <= l.applied {
 		l.gap = time.Time{}
 		return false

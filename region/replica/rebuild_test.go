@@ -100,3 +100,37 @@ func rebuild(t *testing.T, d *deployment, history []string, disks string) {
 		east.chainIs(owner.index, n, chain)
 	}
 }
+
+func TestAnEventPastASecondForcedSealIsNotAwaited(t *testing.T) {
+	t.Parallel()
+	onEach(t, func(t *testing.T, d *deployment) {
+		east, west := d.region("east"), d.region("west")
+		old := eventsOf(east.tagged("a", 0, 1))
+		n, first := old[0].Slot, forcedSeal(&old[1])
+		_, next := numbered(old[1].Head, uint64(first.Epoch.Next(east.index)), east.tagged("a", 100, 2))
+		s := west.make(west.open())
+		p := &puller{s: s, o: s.origins[east.index], lanes: map[int]*lane{}, offset: -1}
+		deliver := func(events ...record.Event) {
+			for i := range events {
+				p.add(&events[i])
+			}
+			eventually(t, "the events are judged", func() string {
+				if err := p.applyAll(t.Context()); err != nil || p.held > 0 {
+					return fmt.Sprint(p.held, err)
+				}
+				return ""
+			})
+		}
+		d.seals.add(n, first)
+		deliver(slices.Concat(old, next[:2])...)
+		second := forcedSeal(&next[1])
+		d.seals.add(n, second)
+		if err := s.reachSlot(t.Context(), p.o, n, &second); err != nil {
+			t.Fatal(err)
+		}
+		deliver(next[2])
+		if p.waiting() {
+			t.Errorf("it awaits event %d, past the seal at %d", p.lane(n).promise, second.Seq)
+		}
+	})
+}

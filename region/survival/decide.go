@@ -346,6 +346,7 @@ func (a Action) Interrupts(running Action) bool {
 // Outdates reports whether a running action must end, because another watcher has taken over or completed it, or its link has failed again.
 func (v *View) Outdates(running Action) bool {
 	watcher := watcherOf(v.region(v.Self))
+	isCutOff := max(v.region(v.Self).CutOff[running.Region], v.region(running.Region).CutOff[v.Self]) >= CutOffFor
 	return watcher != "" && watcher != v.Member || v.Roster.IsOut(v.Self) && running.Kind != Promote ||
-		running.Kind == Recover && (v.Roster.Regions[running.Region].State == Current || v.region(v.Self).CutOff[running.Region] >= CutOffFor)
+		running.Kind == Recover && (v.Roster.Regions[running.Region].State == Current || isCutOff)
 }
