@@ -117,7 +117,7 @@ func (j *Journal) removeFork(ctx context.Context, tx *sql.Tx, n int, seal *slot.
 		return err
 	}
 	if origin == int(j.own.Load()) && slices.ContainsFunc(events, func(e record.Event) bool { return e.Head == sealed }) {
-		return fmt.Errorf("another coordinator has replaced the fork meanwhile, up to the sealed event %d", seal.Seq)
+		return fmt.Errorf("another coordinator has replaced the fork meanwhile, up to the sealed event %d; nothing was removed", seal.Seq)
 	}
 	if err := j.parkPast(ctx, tx, origin, n, fmt.Sprintf("it is on a fork from event %d, and counts as", shared.Seq+1), seal, events); err != nil {
 		return err

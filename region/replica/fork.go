@@ -45,6 +45,15 @@ func (s *Service) followSeal(ctx context.Context, o *origin, n int, seal *slot.S
 	if err != nil {
 		return err
 	}
+	if chain.End == seal.Seq { // An earlier attempt may have completed the chain. The next owner's events can depend on it by now.
+		last, _, err := chain.At(ctx, seal.Seq)
+		if err != nil {
+			return err
+		}
+		if last == boundOf(n, *seal).Head {
+			shared = last
+		}
+	}
 	forked := shared.Seq < chain.End
 	o.setLeavesFork(n, true)
 	if err := s.cfg.Journal.ResumeOwnChain(ctx, n, seal, shared, forked); err != nil {
@@ -63,11 +72,6 @@ func (s *Service) followSeal(ctx context.Context, o *origin, n int, seal *slot.S
 			after, err = s.applyUpTo(ctx, n, seal, after, events)
 		}
 		if err != nil {
-			return err
-		}
-	}
-	for index := range s.allOrigins() { // The fork may have stopped the next owner's chain. A real conflict stops it again.
-		if _, err := s.Unstop(ctx, index, n); err != nil {
 			return err
 		}
 	}

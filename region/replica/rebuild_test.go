@@ -134,3 +134,23 @@ func TestAnEventPastASecondForcedSealIsNotAwaited(t *testing.T) {
 		}
 	})
 }
+
+func TestFollowingASealAgainRemovesNothing(t *testing.T) {
+	t.Parallel()
+	onEach(t, func(t *testing.T, d *deployment) {
+		east, west := d.region("east"), d.region("west")
+		rows := east.tagged("a", 0, 2)
+		events := eventsOf(rows)
+		n, seal := rows[0].Slot, forcedSeal(&events[len(events)-1])
+		east.start()
+		west.start()
+		east.append(rows...)
+		west.chainIs(east.index, n, events)
+		if err := west.service.followSeal(t.Context(), west.service.allOrigins()[east.index], n, &seal); err != nil {
+			t.Fatal(err)
+		}
+		if parked, err := west.journal.Diverged(t.Context(), east.index, n); err != nil || len(parked) > 0 {
+			t.Errorf("%d sealed events were taken for a fork; error: %v", len(parked), err)
+		}
+	})
+}
