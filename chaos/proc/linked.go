@@ -16,7 +16,7 @@ import (
 )
 
 // LinkedTopology describes a deployment with Config.Linked, for reports.
-const LinkedTopology = "in each region one coordinator with embedded etcd, the payment service, PostgreSQL and Apache Kafka; an arbiter"
+const LinkedTopology = "in each region one coordinator with embedded etcd, the payment service, PostgreSQL and Apache Kafka; one arbiter"
 
 // Linked gives the regions of Compact their own PostgreSQL and Apache Kafka, and puts links between them. It opens no accounts.
 // Of Config's other fields only Dir, Bin, Env and Now apply.
