@@ -100,3 +100,14 @@ func TestALostCommitIsSupersededOnlyByAnotherRequest(t *testing.T) {
 		t.Errorf("of a repeat that may depend on the lost branches, %+v are posted", posted)
 	}
 }
+
+// A client has switched from Execute to its own tries after a failover. Nothing shows that the Execute's tries have succeeded.
+func TestAnUndecidedExecuteAddsNoBranchToAClientsCommit(t *testing.T) {
+	lost := &State{Mode: ModeTCC, Phase: PhaseRunning, Branches: []Branch{{ID: "1", Try: "http://p/try"}, {ID: "2", Try: "http://p/try"}}}
+	for _, own := range [][]Branch{nil, {{ID: "3"}, {ID: "4"}}} {
+		here := &State{Mode: ModeTCC, Phase: PhaseCommitted, Branches: own}
+		if posted := here.WithLost(lost).Branches; !here.Supersedes(lost) || len(posted) != len(own) || len(own) > 0 && posted[0].ID != "3" {
+			t.Errorf("a commit of %+v posts %+v", own, posted)
+		}
+	}
+}

@@ -18,8 +18,8 @@ func (s *State) Supersedes(lost *State) bool {
 	switch {
 	case !s.Phase.Commit(), s.reconstructed(), s.Labels[RebuiltLabel] != "":
 		return false
-	case !lost.Phase.Commit():
-		return s.IsSelfContained()
+	case !lost.Phase.Commit(): // A client can continue only a transaction whose tries it sends itself.
+		return s.IsSelfContained() || lost.isExecute()
 	}
 	return slices.ContainsFunc(s.Branches, func(own Branch) bool {
 		i := lost.branch(own.ID)
