@@ -67,7 +67,7 @@ func (c *Core) call(e *entry, inv txn.Invoke) *Call {
 		if s.Mode == txn.ModeTCC && !b.Message && inv.Op != txn.OpCancel {
 			// A client may have repeated the try since an earlier confirm. The participant knows whose hold it has.
 			mayBeConfirmed := inv.Op == txn.OpConfirm && (inv.Attempt > 1 || e.isInherited)
-			call.Rerun = c.isRecovering(e.slot.n) || mayBeConfirmed
+			call.Rerun = c.isRecovering(e.slot.n) || s.MayRepeat() || mayBeConfirmed
 		}
 		if b.UseResults {
 			for _, j := range b.After {

@@ -450,8 +450,8 @@ func (c *Core) step(at int64, e *entry, ev txn.Event, p *pending) {
 	}
 	if before == txn.PhaseNone {
 		ev = c.defaults.apply(ev)
-		if begin, isBegin := ev.(txn.Prepare); isBegin && c.isRecovering(e.slot.n) {
-			ev = begin.DuringRecovery()
+		if c.isRecovering(e.slot.n) {
+			ev = txn.AsPossibleRepeat(ev)
 		}
 	}
 	t := trace(&e.tx.State, ev)

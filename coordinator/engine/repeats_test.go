@@ -9,11 +9,13 @@ import (
 )
 
 // commitOne executes "g", and returns its calls and rows.
-func commitOne(isRecovering bool) (c *Core, all Output) {
+func commitOne(isRecovering bool) (*Core, Output) { return commitLabelled(isRecovering, nil) }
+
+func commitLabelled(isRecovering bool, labels map[string]string) (c *Core, all Output) {
 	c = NewCore("me", Limits{}, newKnown(16))
 	c.recovering = func(int) bool { return isRecovering }
 	c.Hold(1, Claim{Slot: slot.Of("g"), Term: 1, Epoch: 1}, nil)
-	spec := txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{{ID: "01", Try: "http://p/try", Confirm: "http://p/confirm", Cancel: "http://p/cancel"}}}
+	spec := txn.Spec{Mode: txn.ModeTCC, Labels: labels, Branches: []txn.Branch{{ID: "01", Try: "http://p/try", Confirm: "http://p/confirm", Cancel: "http://p/cancel"}}}
 	c.Ask(1, Request{Gid: "g", Event: txn.Execute{Spec: spec}, Want: WantAccepted})
 	for range 10 {
 		c.FlushAll(1)
@@ -38,6 +40,15 @@ func TestAConfirmIsMarkedAsARerunDuringARecovery(t *testing.T) {
 		if _, out := commitOne(isRecovering); len(out.Calls) != 2 || out.Calls[1].Rerun != isRecovering {
 			t.Errorf("recovering=%v: the last of %d calls has the wrong mark", isRecovering, len(out.Calls))
 		}
+	}
+}
+
+func TestTheCallsOfAPossibleRepeatAreMarkedAfterTheRecovery(t *testing.T) {
+	t.Parallel()
+	recovering, _ := commitOne(true)
+	_, out := commitLabelled(false, recovering.slots[slot.Of("g")].txs["g"].tx.State.Labels)
+	if len(out.Calls) != 2 || !out.Calls[0].Rerun || !out.Calls[1].Rerun {
+		t.Errorf("want a marked try and confirm, got %d calls", len(out.Calls))
 	}
 }
 

@@ -15,17 +15,31 @@ const resolvedLabel = "lockstep.resolved"
 // Submit, and the transaction keeps it only while its slot is recovering from a failover. Its value is "true".
 const BalancedLabel = "lockstep.balanced"
 
-// MayRepeatLabel marks a TCC transaction that a client began while its slot was recovering from a failover. Its commit is compared with
-// the failed region's postings, even if that region has been given up by then. Its value is "true".
+// MayRepeatLabel marks a TCC transaction whose gid may have run before, in a region that has lost its record. Its commit is compared with
+// that region's postings, even if the region has been given up, and its calls are marked as possible repeats. Its value is "true".
 const MayRepeatLabel = "lockstep.may_repeat"
 
-// DuringRecovery returns a begin as it is stored while its slot is recovering.
-func (e Prepare) DuringRecovery() Prepare {
-	if e.Spec.Mode == ModeTCC {
-		e.Spec.Labels = withLabel(e.Spec.Labels, MayRepeatLabel)
+// AsPossibleRepeat adds MayRepeatLabel to an event that begins a TCC transaction. It returns any other event unchanged.
+func AsPossibleRepeat(event Event) Event {
+	mark := func(sp Spec) Spec {
+		if sp.Mode == ModeTCC {
+			sp.Labels = withLabel(sp.Labels, MayRepeatLabel)
+		}
+		return sp
 	}
-	return e
+	switch e := event.(type) {
+	case Prepare:
+		e.Spec = mark(e.Spec)
+		return e
+	case Execute:
+		e.Spec = mark(e.Spec)
+		return e
+	}
+	return event
 }
+
+// MayRepeat reports whether the transaction has MayRepeatLabel.
+func (s *State) MayRepeat() bool { return s.Labels[MayRepeatLabel] != "" }
 
 // ComparedLabel, in a Submit, says that the commit check knew of the slot's failover, and has compared the branches with those
 // that the failed region has posted. It is not stored.

@@ -42,7 +42,7 @@ func DeliveryOf(tx *txn.State, owner slot.Owner) Purpose {
 
 // MayBeSecondRun reports whether a transaction's epoch may have begun with a loss; see DeliveryOf.
 func MayBeSecondRun(tx *txn.State, owner slot.Owner) bool {
-	return uint64(owner.Epoch) != tx.Epoch || owner.Forced()
+	return uint64(owner.Epoch) != tx.Epoch || owner.Forced() || tx.MayRepeat()
 }
 
 // ClockMargin allows for the difference between a participant's clock and the coordinators'.
@@ -194,6 +194,7 @@ func (r *Record) common(purpose Purpose, op txn.Op, address string) *engine.Call
 		Gid: s.Gid, Slot: r.Slot, Mode: s.Mode, Branch: b.ID, Op: op, OpWord: op.String(), URL: address, Protocol: s.Opt.Protocol,
 		Payload: b.Payload, Headers: s.Opt.Headers, Timeout: s.RequestTimeout(), Account: b.Account,
 		Native: s.Digest != "", Global: s.Opt.Durability == txn.Global, Recovery: purpose == Recover, BegunAt: s.BegunAt,
+		Rerun: op != txn.OpCancel && s.MayRepeat(),
 	}
 }
 
@@ -201,7 +202,9 @@ func (r *Record) common(purpose Purpose, op txn.Op, address string) *engine.Call
 func (r *Record) call(purpose Purpose, op txn.Op, address string) *engine.Call {
 	c := r.common(purpose, op, address)
 	c.Epoch, c.AccountSlot, c.AccountEpoch = r.Epoch, r.Slot, r.Epoch
-	c.Rerun = purpose == Finish && op == txn.OpConfirm // A coordinator may have sent this confirm too.
+	if purpose == Finish && op == txn.OpConfirm { // A coordinator may have sent this confirm too.
+		c.Rerun = true
+	}
 	if r.AccountEpoch != 0 {
 		c.AccountSlot, c.AccountEpoch = r.AccountSlot, r.AccountEpoch
 	}

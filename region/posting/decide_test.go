@@ -163,5 +163,23 @@ func TestOnlyAnEpochThatBeganWithoutALossHasFirstDeliveries(t *testing.T) {
 		if got := DeliveryOf(&txn.State{Epoch: 202}, c.owner); got != c.want {
 			t.Errorf("%s: got %d, want %d", name, got, c.want)
 		}
+		if got := DeliveryOf(&txn.State{Epoch: 202, Labels: map[string]string{txn.MayRepeatLabel: "true"}}, c.owner); got != Resend {
+			t.Errorf("%s: a possible repeat got %d", name, got)
+		}
+	}
+}
+
+func TestEverySenderMarksAPossibleRepeat(t *testing.T) {
+	t.Parallel()
+	for purpose := Replicate; purpose <= Recover; purpose++ {
+		for _, isReplicated := range []bool{true, false} {
+			r := sample("", Posted, isReplicated)
+			r.Tx.Labels = map[string]string{txn.MayRepeatLabel: "true"}
+			for _, call := range Decide(r, Evidence{Found: &protocol.Inspected{}}, purpose).Calls {
+				if !call.Rerun {
+					t.Errorf("purpose %d, replicated=%v: %s is not marked", purpose, isReplicated, call.URL)
+				}
+			}
+		}
 	}
 }

@@ -260,4 +260,14 @@ func TestAnUnregisteredDebitIsFoundInAnotherRegion(t *testing.T) {
 	f.holds["credit"], east.holds["debit"] = held(""), held("")
 	f.store(branchAt("credit", "lockstep://r/earn"))
 	f.wantError(commitEvent, true, `branch "debit" cannot be confirmed: it was tried, but never registered`)
+
+	var log strings.Builder
+	f.planner.Log = slog.New(slog.NewTextHandler(&log, nil))
+	down := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
+	defer down.Close()
+	table.Named("r").Endpoints["east"] = down.URL
+	f.store(branchAt("credit", "lockstep://r/earn"))
+	if _, err := f.planner.checkOpen(t.Context(), &f.state); err != nil || !strings.Contains(log.String(), "declare a conserved quantity") {
+		t.Errorf("without that region's answer, the commit got %v, and the log has %q", err, log.String())
+	}
 }

@@ -58,7 +58,7 @@ func (p *Planner) checkCommit(ctx context.Context, table *registry.Table, s *txn
 	p.askHomes(ctx, others)
 	for _, h := range others {
 		if h.err != nil { // No branch is there, so it must not stop the commit.
-			p.Log.Debug("could not look for unregistered holds", "gid", s.Gid, "participant", h.participant.Name, "region", h.region, "err", h.err)
+			p.warnOfSkipped(h, h.err, "clients' transactions commit without a check for unregistered holds at this database; declare a conserved quantity, which makes that check unnecessary")
 		}
 	}
 	return allReportChanges(s, homes), judgeHolds(s, slices.Concat(homes, slices.DeleteFunc(others, func(h *home) bool { return h.err != nil })), mayRepeatLost)

@@ -60,7 +60,7 @@ type Planner struct {
 	warned  sync.Map // the names of participants that cannot compare holds
 	fenced  sync.Map // endpoint to the *slot.Map whose recovering slots are fenced there
 	silent  sync.Map // endpoint in a failed region to the time.Time of its last timeout
-	skipped sync.Map // endpoint in a failed region to the time.Time of the last warning about it
+	skipped sync.Map // endpoint and warning to the time.Time at which it was last logged
 	shared  singleflight.Group
 
 	warnedOfLostBranches sync.Once
@@ -135,8 +135,8 @@ func (p *Planner) Around(ctx context.Context, req engine.Request, next Do) (engi
 	if s.hasUnregistered {
 		s.next = p.explainingWaits(next)
 	}
-	if !s.clientTries && s.spec.Mode == txn.ModeTCC && p.checksCommits(table) && (p.Owners()[s.slot()].MayLackCommits() || p.isReserved(req.Gid)) {
-		s.next = p.refusingAltered(s.next)
+	if s.spec.Mode == txn.ModeTCC && p.checksCommits(table) && (p.Owners()[s.slot()].MayLackCommits() || p.isReserved(req.Gid)) {
+		s.next = p.refusingAltered(markingRepeat(s.next))
 	}
 	if len(s.branches) == 0 {
 		return s.next(ctx, req)

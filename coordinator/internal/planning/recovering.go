@@ -17,6 +17,15 @@ import (
 
 // This file applies the comparison of repeats.go to each way in which a transaction can commit after a failover.
 
+// markingRepeat returns next, except that a transaction begins as a possible repeat.
+// The participants then check its calls against their accounts' histories, in case the first run's rows were deleted.
+func markingRepeat(next Do) Do {
+	return func(ctx context.Context, req engine.Request) (engine.Reply, error) {
+		req.Event = txn.AsPossibleRepeat(req.Event)
+		return next(ctx, req)
+	}
+}
+
 // refusingAltered returns next, except that it stores no Execute that contradicts a posting. That would keep the gid from the original.
 // In a recovering slot it permits nothing, because GuardTries still stands before the decision. Elsewhere every database must answer.
 func (p *Planner) refusingAltered(next Do) Do {
@@ -52,7 +61,7 @@ func (p *Planner) isReserved(gid txn.Gid) bool { return p.IsReserved != nil && p
 
 // checkReserved follows the other checks of a client's commit outside a recovering slot.
 func (p *Planner) checkReserved(ctx context.Context, s *txn.State) error {
-	if !p.isReserved(s.Gid) && s.Labels[txn.MayRepeatLabel] == "" {
+	if !p.isReserved(s.Gid) && !s.MayRepeat() {
 		return nil
 	}
 	found, err := p.compareWithPosted(ctx, s)

@@ -77,16 +77,22 @@ func (p *Planner) askBriefly(ctx context.Context, h *home, owners *slot.Map) err
 	defer cancel()
 	err := p.askFenced(brief, h, owners)
 	if err != nil && ctx.Err() == nil {
-		if at, wasWarned := p.skipped.Load(h.endpoint); !wasWarned || time.Since(at.(time.Time)) > time.Minute {
-			p.skipped.Store(h.endpoint, time.Now())
-			p.Log.Warn("transactions commit without the answer of a failed region that still owns slots, so an altered repeat can contradict a posting there; "+
-				"fail over all of its slots, or set --wait-for-lost-branches", "gid", h.query.Gid, "participant", h.participant.Name, "region", h.region, "err", err)
-		}
+		p.warnOfSkipped(h, err, "transactions commit without the answer of a failed region that still owns slots, so an altered repeat can contradict a posting there; "+
+			"fail over all of its slots, or set --wait-for-lost-branches")
 		if brief.Err() != nil {
 			p.silent.Store(h.endpoint, time.Now())
 		}
 	}
 	return err
+}
+
+// warnOfSkipped logs once a minute that commits go on without a database's answer.
+func (p *Planner) warnOfSkipped(h *home, cause error, message string) {
+	key := [2]string{h.endpoint, message}
+	if at, wasWarned := p.skipped.Load(key); !wasWarned || time.Since(at.(time.Time)) > time.Minute {
+		p.skipped.Store(key, time.Now())
+		p.Log.Warn(message, "gid", h.query.Gid, "participant", h.participant.Name, "region", h.region, "err", cause)
+	}
 }
 
 // survivingDatabases gives each one the branches whose accounts it has, as their home or as a replica.

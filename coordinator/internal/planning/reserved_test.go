@@ -34,11 +34,28 @@ func TestABeginThatOutlastsTheRecoveryIsStillCompared(t *testing.T) {
 		f := newReplicatedFixture(t)
 		f.posted, f.holds[id] = []string{"01"}, held("")
 		spec := txn.Spec{Mode: txn.ModeTCC, Branches: []txn.Branch{branchAt(id, "lockstep://r/earn")}}
-		if err := f.send(txn.Prepare{At: 1, Epoch: 1, Spec: spec}.DuringRecovery()); err != nil {
+		if err := f.send(txn.AsPossibleRepeat(txn.Prepare{At: 1, Epoch: 1, Spec: spec})); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := f.planner.checkOpen(t.Context(), &f.state); (err == nil) != passes {
 			t.Errorf("the commit of branch %s got %v", id, err)
+		}
+	}
+}
+
+func TestOnlyAReservedGidBeginsAsAPossibleRepeat(t *testing.T) {
+	b := branchAt("01", "lockstep://r/earn")
+	b.Try = "lockstep://r/earn/try"
+	for _, begin := range []txn.Event{
+		txn.Execute{At: 1, Epoch: 1, Spec: txn.Spec{Mode: txn.ModeTCC, Digest: "d", Branches: []txn.Branch{b}}},
+		txn.Prepare{At: 1, Epoch: 1, Spec: txn.Spec{Mode: txn.ModeTCC}},
+	} {
+		for _, isReserved := range []bool{true, false} {
+			f := newReplicatedFixture(t)
+			f.holds["01"], f.planner.IsReserved = held(""), func(txn.Gid) bool { return isReserved }
+			if err := f.send(begin); err != nil || f.state.MayRepeat() != isReserved {
+				t.Errorf("%T, reserved=%v: the labels are %v; error: %v", begin, isReserved, f.state.Labels, err)
+			}
 		}
 	}
 }
