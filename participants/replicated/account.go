@@ -23,7 +23,7 @@ type account struct {
 	isNew, changed bool
 	// holdsIntact and postingsIntact mean that the batch has found no such entry lost.
 	holdsIntact, postingsIntact bool
-	// labelled sums the fingerprints of the batch's postings that need no further mark in Revision; see firstdelivery.go.
+	// labelled sums the fingerprints of the batch's postings that need no further mark in Revision; see repeats.go.
 	labelled int64
 	// mayTry means that the batch has found no closing hold.
 	mayTry bool
@@ -97,9 +97,6 @@ func (a *account) transition(e entry, from, to string) error {
 		a.Posted += fingerprint
 		a.Postings++
 		a.notePosting(e)
-		if set := a.sets[a.id]; set != nil {
-			set.expected = append(set.expected, fingerprint)
-		}
 		a.Closed = a.Closed || h.closes()
 	default:
 		ops = append(ops, barrier.OpCancel)

@@ -59,6 +59,8 @@ type batch struct {
 	sets        map[string]*postingSet
 	losses      map[int64]loss
 	entriesRead int64
+	// recent is taken from the store's cache too.
+	recent map[string]*recentPostings
 	// nowMillis is when the first entry was put. All entries get that time, because equal times take little space in an index.
 	nowMillis int64
 }
@@ -82,6 +84,7 @@ func (s *store) Runs(branch string) bool {
 // RunBatch implements wholebatch.Runner.
 func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Call) ([]error, error) {
 	b := s.newBatch(tx)
+	b.recent = map[string]*recentPostings{}
 	defer b.returnSets()
 	results, wanted := make([]error, len(calls)), make([]entry, len(calls))
 	var ids []string
@@ -108,7 +111,9 @@ func (s *store) RunBatch(ctx context.Context, tx *sql.Tx, calls []wholebatch.Cal
 		if err := b.dropFalseOutcomes(ctx, wanted); err != nil {
 			return err
 		}
-		b.markRepeats(calls, wanted)
+		if err := b.markRepeats(ctx, calls, wanted); err != nil {
+			return err
+		}
 		if err := b.checkCalls(ctx, calls, wanted, results); err != nil {
 			return err
 		}

@@ -35,3 +35,10 @@ func (a *Accounts[S]) FoldPostings(ctx context.Context, id string) error {
 func (a *Accounts[S]) Confirmable(ctx context.Context, query protocol.CommitQuery, names ...string) (protocol.CommitAnswer, error) {
 	return a.store.Confirmable(ctx, query, names)
 }
+
+// AgeRecentPostings makes the next call forget an account's older postings.
+func (a *Accounts[S]) AgeRecentPostings(id string) {
+	r := a.store.recent.take(id)
+	r.agedAt = r.agedAt.Add(-keepRecentFor)
+	a.store.recent.putBack(map[string]*recentPostings{id: r})
+}

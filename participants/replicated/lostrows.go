@@ -63,6 +63,7 @@ func (b *batch) returnSets() {
 			b.store.sets.putBack(id, set)
 		}
 	}
+	b.store.recent.putBack(b.recent)
 }
 
 // isSmall reports whether all of the account's entries can be read for each batch.
@@ -123,7 +124,7 @@ func (a *account) includes(ctx context.Context, call *barrier.Call, e entry) (bo
 		}
 		isDelivery = !home || !call.Tried() && !a.isSmall()
 	}
-	if isDelivery && !mayHaveRun(call, e) { // This is the normal path, which must not read the account's history; see firstdelivery.go.
+	if isDelivery && !mayHaveRun(call, e) { // This is the normal path, which must not read the account's history; see repeats.go.
 		return false, nil
 	}
 	found, err := a.inclusionOf(ctx, e)

@@ -98,7 +98,7 @@ func TestOnlyACallThatMayBeARepeatWaitsForTheHistory(t *testing.T) {
 			}
 			want(applyBegunAt("first", "", begunMillis), http.StatusOK)
 			want(applyBegunAt("first", "resent", begunMillis), http.StatusOK)
-			want(applyBegunAt("second", "", begunMillis), http.StatusOK)
+			want(applyBegunAt("second", "", begunMillis+10), http.StatusOK)
 			retried := applyBegunAt("retried", "resent", begunMillis)
 			want(retried, http.StatusTooEarly)
 			for deadline := time.Now().Add(time.Minute); s.batch(retried)[0] != http.StatusOK; time.Sleep(10 * time.Millisecond) {

@@ -55,6 +55,7 @@ type store struct {
 	records, entryTable *bulk.Table
 	locked              lockedAccounts
 	sets                *postingCache
+	recent              recentCache
 	counts              groupCounts
 	limits              readLimits
 

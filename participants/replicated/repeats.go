@@ -13,23 +13,17 @@ import (
 // Every confirm and apply names the time at which its transaction began. That time is fixed before the decision, and serves only
 // as a label that all senders share. It is never compared with a clock.
 //  1. A posted entry's changedMillis is at least its label, and a copy to another region carries it along.
-//  2. Every posting but a first delivery raises the record's Revision to at least its label: a confirm at a former home,
-//     a takeover, a settlement, a repair, a recovery, and a copy. A first delivery with a higher label has therefore not been posted here.
+//  2. Every posting raises the record's Revision to at least its label. A call with a higher label has therefore not been posted
+//     under that label, whoever sends it. Any other call is checked, unless the account's recent postings exclude it.
 //  3. A gid has two labels only if a failover has lost its first record. The coordinator marks those deliveries as resent; see posting.DeliveryOf.
 //     At the home, the tries and confirms of the second run have Lockstep-Rerun.
-//  4. Only one coordinator of a region sends a first delivery; see record.Event.IsNew.
+//  4. An older release records no labels. So every sender also marks the calls that may follow another, and those are always checked.
 //  5. An apply without a label proves nothing, and is always checked.
-//  6. A confirm's first attempt has no mark, and may arrive after its retry. A retry or a repair therefore raises Revision to its
-//     label plus retryLead. A client's hold is checked if Revision is that far above its confirm's label.
 //
 // The record is checksummed and is read anyway, and every release preserves its Revision.
 
 // maxLabel leaves Revision room to rise, whatever time a call names.
 const maxLabel = 1 << 52
-
-// retryLead keeps a second label in Revision, because older releases cannot read a compact record with another field.
-// Any value is safe. A lower one checks more slow confirms, and a higher one checks more first deliveries after a retry.
-const retryLead = int64(10 * time.Minute / time.Millisecond)
 
 // origin says where a posting comes from.
 type origin struct {
@@ -37,18 +31,12 @@ type origin struct {
 	BegunBy int64 `json:"begun_by,omitempty"`
 	// isFirstDelivery means that replication sends it, and has not done so before.
 	isFirstDelivery bool
-	// isRetry means that a confirm's first attempt may still arrive. A takeover needs no such mark, because its epoch stops that attempt.
-	isRetry bool
 	// mayRepeat means that the account's state may include the posting, although no entry says so.
 	mayRepeat bool
 }
 
 func originOf(call *barrier.Call) origin {
-	return origin{
-		BegunBy:         call.BegunMillis,
-		isFirstDelivery: call.Apply && !isMarkedAsRepeat(call),
-		isRetry:         call.Rerun && !call.Apply || call.Repair,
-	}
+	return origin{BegunBy: call.BegunMillis, isFirstDelivery: call.Apply && !isMarkedAsRepeat(call)}
 }
 
 // label returns a value that is at least the label of a posting, whether it is stored or arrives.
@@ -61,15 +49,18 @@ func (e entry) forCopy() entry {
 }
 
 // markRepeats sets mayRepeat in wanted. It also treats a first delivery as resent if its account may have the posting.
-func (b *batch) markRepeats(calls []wholebatch.Call, wanted []entry) {
+func (b *batch) markRepeats(ctx context.Context, calls []wholebatch.Call, wanted []entry) error {
 	for i, call := range calls {
 		e := wanted[i]
 		a := b.accounts[e.Account]
 		if a == nil || call.Op == barrier.OpCancel || call.Restore {
 			continue
 		}
-		isOvertaken := e.label() <= a.Revision
-		if e.isFirstDelivery && e.BegunBy > 0 && isOvertaken {
+		isOvertaken, err := a.mayHavePosted(ctx, e)
+		if err != nil {
+			return err
+		}
+		if e.isFirstDelivery && isOvertaken {
 			call.Resent = true
 		}
 		stored, found := b.entries[e.key()]
@@ -77,12 +68,28 @@ func (b *batch) markRepeats(calls []wholebatch.Call, wanted []entry) {
 		case b.store.checksAlways(call.Call) && (stored.State == pending || !call.Repair && (!found || stored.damaged)):
 			wanted[i].mayRepeat = true
 		case !found:
-			wanted[i].mayRepeat = mayRepeatWithoutEntry(call.Call)
-		case stored.State == pending && !stored.damaged && call.Op == barrier.OpConfirm:
-			mayFollowRetry := stored.ByClient && e.BegunBy > 0 && e.label()+retryLead <= a.Revision
-			wanted[i].mayRepeat = mayFollowRetry || mayRepeatHeld(call.Call, stored, isOvertaken)
+			wanted[i].mayRepeat = isOvertaken && !call.Apply || mayRepeatWithoutEntry(call.Call)
+		case stored.damaged:
+			wanted[i].mayRepeat = isOvertaken && !call.Apply
+		case stored.State == pending && call.Op == barrier.OpConfirm:
+			wanted[i].mayRepeat = isOvertaken || mayRepeatHeld(call.Call, stored)
 		}
 	}
+	return nil
+}
+
+// mayHavePosted reports whether the account may have posted an entry under its label. It must precede the batch's changes.
+// A try has no label, but starts following the postings, so that they cover its confirm.
+func (a *account) mayHavePosted(ctx context.Context, e entry) (bool, error) {
+	isOvertaken := e.BegunBy > 0 && e.label() <= a.Revision
+	if isQuickToCheck := a.isSmall() && a.Folds == 0; isQuickToCheck {
+		return isOvertaken, nil
+	}
+	recent, err := a.followPostings(ctx, isOvertaken)
+	if err != nil {
+		return false, err
+	}
+	return isOvertaken && !recent.excludes(a, e), nil
 }
 
 // checksAlways applies Table.CheckEveryPosting. A try needs no check, because its hold is checked when it is posted.
@@ -100,24 +107,27 @@ func mayRepeatWithoutEntry(call *barrier.Call) bool {
 
 // mayRepeatHeld reports whether a confirm or an apply must make up for a try that could not say that it may be a repeat.
 // Those are the tries of clients and of older coordinators.
-func mayRepeatHeld(call *barrier.Call, hold entry, isOvertaken bool) bool {
+func mayRepeatHeld(call *barrier.Call, hold entry) bool {
 	if call.BegunMillis == 0 { // An older coordinator marks no repeated confirm. A slot in its first epoch has lost no record.
 		return call.Apply || hold.ByClient && call.Fence.Given() || call.Fence.Epoch >= 2*barrier.RegionsFrom
 	}
-	return hold.ByClient && (call.Rerun || call.Repair || call.Resent && isOvertaken)
+	return hold.ByClient && (call.Rerun || call.Repair)
 }
 
 func (a *account) mark(label int64) { a.Revision = max(a.Revision, label) }
 
 // notePosting follows the addition of an entry to Posted.
 func (a *account) notePosting(e entry) {
-	if e.isRetry {
-		a.mark(e.label() + retryLead)
-	} else if !e.isFirstDelivery {
-		a.mark(e.label())
-	}
+	a.mark(e.label())
+	fingerprint := e.fingerprint()
 	if e.BegunBy > 0 {
-		a.labelled += e.fingerprint()
+		a.labelled += fingerprint
+	}
+	if set := a.sets[a.id]; set != nil {
+		set.expected = append(set.expected, fingerprint)
+	}
+	if r := a.recent[a.id]; r != nil {
+		r.set.expected = append(r.set.expected, fingerprint)
 	}
 }
 
@@ -129,6 +139,6 @@ func (a *account) markEntries(ctx context.Context) error {
 // noteUnlabelled precedes the write of a record. An older release sends no labels, so the present time stands in for them.
 func (a *account) noteUnlabelled() {
 	if a.Posted != a.stored.Posted+a.labelled {
-		a.mark(time.Now().Add(clockMargin).UnixMilli() + retryLead)
+		a.mark(time.Now().Add(clockMargin).UnixMilli())
 	}
 }
