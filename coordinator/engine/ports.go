@@ -297,7 +297,7 @@ type CallResult struct {
 	Rejected   bool          // see txn.Reply.Rejected
 	Unsent     bool          // see txn.Reply.Unsent
 	NotHome    bool          // the participant has deferred the call, because it is not the account's home
-	Report     txn.Report    // of a try that was Done
+	Report     txn.Report    // of a try that was Done or Refused
 }
 
 // Invoker calls branches. Start returns at once; done is called exactly once per call, from any goroutine, also when

@@ -59,6 +59,7 @@ func (c *Core) learnt(at int64, e *entry, theirs *record.Tx) {
 	if e.tx.State.AbortWithheld() && !theirs.State.Phase.Commit() {
 		// The retry may have run branches that their record lacks or skips. The failed region cancels any that only it knows.
 		c.step(at, e, txn.Resolve{At: at, Epoch: e.slot.epoch, Reason: cmp.Or(theirs.State.Reason, e.tx.State.Reason),
+			Cause:      cmp.Or(theirs.State.Labels[txn.CauseLabel], txn.CauseUnspecified),
 			ByOperator: theirs.State.Labels[txn.OperatorLabel] != "" && !e.tx.State.IsProven()}, nil)
 		return
 	}

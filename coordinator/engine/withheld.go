@@ -35,6 +35,9 @@ func duringRecovery(ev txn.Event) txn.Event {
 	case txn.Submit:
 		e.Recovering = true
 		return e
+	case txn.Correct:
+		e.Recovering = true
+		return e
 	case txn.Retry:
 		e.Recovering = true
 		return e

@@ -14,12 +14,14 @@ import (
 // ChangesBytesMax bounds Report.Changes.
 const ChangesBytesMax = 1 << 10
 
-// Report is what a participant has said about a branch that it holds.
+// Report is what a participant has said about a branch that it holds or has refused.
 type Report struct {
 	// Participant identifies the service. It is also set if that service conserves nothing.
 	Participant string
 	// Changes is a JSON array of protocol.Change with every quantity that the service conserves, or "" if there is none.
 	Changes string
+	// Cause is the machine-readable cause of a refusal, or "". A refusal's report has nothing else.
+	Cause string
 }
 
 // change is protocol.Change with its origin. This package imports only the standard library.

@@ -9,7 +9,7 @@ import (
 )
 
 func reportOf(participant string, amount int64, more string) Report {
-	return Report{participant, fmt.Sprintf(`[{"name":"points","amount":%d%s}]`, amount, more)}
+	return Report{Participant: participant, Changes: fmt.Sprintf(`[{"name":"points","amount":%d%s}]`, amount, more)}
 }
 
 func TestOnlyABalancedTransactionPasses(t *testing.T) {
@@ -32,7 +32,7 @@ func TestOnlyABalancedTransactionPasses(t *testing.T) {
 		"an exempt debit that is short":  {[]Report{reportOf("p", -25, exempt), credit}, "do not add up"},
 		"two currencies":                 {[]Report{debit, reportOf("p", 30, euro)}, "do not add up"},
 		"a sum that would wrap":          {[]Report{reportOf("p", math.MaxInt64, ""), reportOf("p", math.MaxInt64, ""), reportOf("p", 2, "")}, "do not add up"},
-		"an unreadable report":           {[]Report{{"p", "["}}, "invalid form"},
+		"an unreadable report":           {[]Report{{Participant: "p", Changes: "["}}, "invalid form"},
 	} {
 		var branches []Branch
 		for i, report := range c.reports {

@@ -2,11 +2,15 @@ package txn
 
 // Correct is an operator's change to the calls that a decided transaction still owes. The decision itself stays.
 // The transaction must be stopped, so that the operator has seen a state that no call changes. Correct resumes it.
+//
+// Without addresses, it also aborts an undecided saga, which no client can abort and which may have no timeout.
 type Correct struct {
 	At    int64
 	Epoch uint64
 	// Addresses has the new address of each branch's confirm or cancel. An empty one voids the call: nobody sends it again.
 	Addresses map[BranchID]string
+	// Recovering: see Tick.
+	Recovering bool
 }
 
 func (Correct) isEvent() {}
@@ -41,6 +45,10 @@ func (w *work) correct(e Correct) error {
 	switch {
 	case w.s.Phase == PhaseNone:
 		return w.s.refuse(CodeNotFound, "no such transaction")
+	case w.s.Mode == ModeSaga && !w.s.Phase.Decided() && w.s.Stopped && len(e.Addresses) == 0:
+		w.s.Stopped = false
+		w.giveUp("operator: the saga was ended with lockstep tx end")
+		return nil
 	case !w.s.Phase.Decided() || w.s.Phase.Finished() || !w.s.Stopped:
 		return w.s.refuse(CodePhase, "it is %s; only a decided transaction that is stopped can be corrected", w.s.Phase)
 	}

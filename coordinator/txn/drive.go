@@ -28,6 +28,7 @@ func (w *work) decide(commit bool, reason string) {
 			b.Two.Status = OpSkipped
 		}
 	}
+	w.completeCause(commit)
 	w.s.Phase, w.s.Reason = PhaseAborting, reason
 	if commit {
 		w.s.Phase, w.s.Reason = PhaseCommitting, ""
@@ -137,7 +138,12 @@ func (w *work) advance() {
 		}
 		w.startQuery()
 	case PhaseRunning:
+		if b := w.s.refusedBranch(); b != nil { // The refusal arrived while the transaction was stopped.
+			w.decide(false, b.refusalReason(b.One.LastError))
+			return
+		}
 		if w.timedOut() {
+			w.setCause(CauseTimedOut)
 			w.giveUp(w.timeoutReason())
 			return
 		}
@@ -344,8 +350,11 @@ func (w *work) forwardReply(i int, one *OpState, e Reply) {
 		w.touch()
 		w.emit(Note{})
 	}
+	if refused && (!inconclusive || !w.s.halted()) {
+		w.setCause(e.Report.Cause)
+	}
 	if refused && (!w.s.halted() || w.s.AbortWithheld()) {
-		reason := fmt.Sprintf("url:%s return failed: %s", b.Try, Clip(e.Text))
+		reason := b.refusalReason(e.Text)
 		if inconclusive {
 			w.giveUp(reason)
 		} else {

@@ -91,6 +91,8 @@ type Resolve struct {
 	ByOperator bool
 	// OnlyProof decides nothing, and gives a transaction in doubt ProvenLabel. It is never sent to another process.
 	OnlyProof bool
+	// Cause is the CauseLabel of a failed region's abort. It is never sent to another process.
+	Cause string
 }
 
 // Stop is an operator's stop: nothing is called any more until a Retry. A decision that stands, stands.
@@ -131,7 +133,7 @@ type Reply struct {
 	// Unsent: the outcome is Unknown, and the call was not sent, because no participant has the name in its address.
 	// For the forward call of a branch with Branch.Unsent, it covers any address that could not be resolved.
 	Unsent bool
-	// Report of a try that was Done.
+	// Report of a try that was Done or Refused.
 	Report Report
 }
 

@@ -30,7 +30,7 @@ const ReplayLabel = "lockstep.replay"
 const EpochLabel = "lockstep.epoch"
 
 // ownLabels are set only by the coordinator, because its decisions depend on them.
-var ownLabels = []string{BalancedLabel, ClientHoldsLabel, ProvenLabel, RebuiltEpochLabel, rejectedLabel, resolvedLabel}
+var ownLabels = []string{BalancedLabel, CauseLabel, ClientHoldsLabel, ProvenLabel, RebuiltEpochLabel, rejectedLabel, resolvedLabel}
 
 // admitLabels checks the labels of a new transaction. It applies EpochLabel, and returns the others.
 func (w *work) admitLabels(labels map[string]string) (map[string]string, error) {
@@ -86,6 +86,7 @@ func (w *work) giveUp(reason string) {
 	case !w.mayBeDecidedElsewhere():
 		w.decide(false, reason)
 	case !w.s.InDoubt:
+		w.completeCause(false)
 		w.s.InDoubt, w.s.Reason = true, cmp.Or(reason, "its client aborted it")
 		w.touch()
 		w.emit(Save{})

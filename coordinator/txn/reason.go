@@ -1,6 +1,61 @@
 package txn
 
-import "fmt"
+import (
+	"fmt"
+	"maps"
+	"strings"
+)
+
+// CauseLabel says why an Execute has aborted. Programs read it instead of the reason, whose text can quote a user's input.
+// Its value is the refusing participant's cause, or one of those below.
+const CauseLabel = "lockstep.abort_cause"
+
+// The coordinator's values of CauseLabel.
+const (
+	CauseTimedOut = "timed_out"
+	// CauseUnspecified means that only the reason has the cause, because a participant or an older release has named none.
+	CauseUnspecified = "unspecified"
+	// CauseAborted is any other abort that no participant's refusal has caused.
+	CauseAborted = "aborted"
+)
+
+const causeBytesMax = 64
+
+// setCause stores the cause of an abort. A malformed one counts as unspecified.
+func (w *work) setCause(cause string) {
+	if cause == "" || len(cause) > causeBytesMax || strings.Trim(cause, "abcdefghijklmnopqrstuvwxyz0123456789_-.") != "" {
+		cause = CauseUnspecified
+	}
+	if w.s.isExecute() {
+		w.s.Labels = withLabel(w.s.Labels, CauseLabel)
+		w.s.Labels[CauseLabel] = cause
+	}
+}
+
+// completeCause gives an abort the default cause, and removes that of a withheld abort from a commit.
+func (w *work) completeCause(commit bool) {
+	switch _, isSet := w.s.Labels[CauseLabel]; {
+	case commit && isSet:
+		w.s.Labels = maps.Clone(w.s.Labels)
+		delete(w.s.Labels, CauseLabel)
+	case !commit && !isSet:
+		w.setCause(CauseAborted)
+	}
+}
+
+// refusedBranch returns a branch whose forward call was refused, or nil.
+func (s *State) refusedBranch() *Branch {
+	for i := range s.Branches {
+		if s.Branches[i].One.Status == OpRefused {
+			return &s.Branches[i]
+		}
+	}
+	return nil
+}
+
+func (b *Branch) refusalReason(text string) string {
+	return fmt.Sprintf("url:%s return failed: %s", b.Try, Clip(text))
+}
 
 // timeoutReason says why a transaction timed out. A request over DTM's protocol has no digest and gets DTM's exact text,
 // in which 0 stands for the default timeout.

@@ -22,3 +22,31 @@ func TestTheReasonNamesTheTimeoutAndTheLastError(t *testing.T) {
 		}
 	}
 }
+
+func TestAnAbortedExecuteHasItsCause(t *testing.T) {
+	refusal := func(cause string, isInconclusive bool) Event {
+		return Reply{At: t0, Epoch: 1, Branch: "pay", Op: OpTry, Attempt: 1, Outcome: Refused, Text: "no", Report: Report{Cause: cause}, Recovering: isInconclusive, Promoted: isInconclusive}
+	}
+	withheld := refusal("no_funds", true)
+	ownReason := mustStep(gidState("g"), twoBranchPayment(Options{}), withheld).Reason
+	for name, c := range map[string]struct {
+		events []Event
+		want   string
+	}{
+		"a refusal":               {[]Event{refusal("no_funds", false)}, "no_funds"},
+		"an older participant":    {[]Event{refusal("", false)}, CauseUnspecified},
+		"a malformed cause":       {[]Event{refusal("a\xffb", false)}, CauseUnspecified},
+		"a refusal during a stop": {[]Event{Stop{At: t0, Epoch: 1}, refusal("no_funds", false), Retry{At: t0, Epoch: 1}}, "no_funds"},
+		"a timeout":               {[]Event{Tick{At: t0 + DefaultTimeout.Milliseconds(), Epoch: 1}}, CauseTimedOut},
+		"a client's abort":        {[]Event{Abort{At: t0, Epoch: 1, Reason: "no_funds"}}, CauseAborted},
+		"a released abort":        {[]Event{withheld, Resolve{At: t0, Epoch: 1, Reason: ownReason}}, "no_funds"},
+		"an operator's abort":     {[]Event{withheld, Resolve{At: t0, Epoch: 1, Reason: "ticket", ByOperator: true}}, CauseAborted},
+		"a failed region's abort": {[]Event{withheld, Resolve{At: t0, Epoch: 1, Reason: "theirs", Cause: "frozen"}}, "frozen"},
+		"a proven commit":         {[]Event{withheld, Resolve{At: t0, Epoch: 1, Reason: "confirmed", Commit: true}}, ""},
+	} {
+		s := mustStep(mustStep(gidState("g"), twoBranchPayment(Options{})), c.events...)
+		if got := s.Labels[CauseLabel]; got != c.want || !s.Phase.Decided() {
+			t.Errorf("%s: it is %s with the cause %q, want %q", name, s.Phase, got, c.want)
+		}
+	}
+}

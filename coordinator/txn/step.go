@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 )
@@ -42,7 +43,7 @@ func Step(s State, ev Event) (State, []Effect, error) {
 		w.at, w.epoch = e.At, e.Epoch
 		err = w.resolve(e)
 	case Correct:
-		w.at, w.epoch = e.At, e.Epoch
+		w.at, w.epoch, w.recovering = e.At, e.Epoch, e.Recovering
 		err = w.correct(e)
 	case Stop:
 		w.at, w.epoch = e.At, e.Epoch
@@ -453,15 +454,13 @@ func (w *work) resolve(e Resolve) error {
 	case e.OnlyProof:
 		w.awaitRecord()
 		return nil
-	case !e.Commit && e.ByOperator && w.s.IsProven() && !w.isUnbalanced():
+	case !e.Commit && e.ByOperator && w.s.IsProven() && !w.isUnbalanced() && w.s.refusedBranch() == nil:
 		return w.s.refuse(CodePhase, "a participant has confirmed one of its branches, so it cannot be aborted; wait for the failed region, or commit it")
 	case e.Commit && e.ByOperator && w.isUnbalanced():
 		return w.s.refuse(CodePhase, "%s: it cannot be committed; abort it", Imbalance(w.s.Branches))
 	}
-	for i := range w.s.Branches {
-		if e.Commit && w.s.Branches[i].One.Status == OpRefused {
-			return w.s.refuse(CodePhase, "branch %q refused its part: it cannot be committed; abort it", string(w.s.Branches[i].ID))
-		}
+	if b := w.s.refusedBranch(); e.Commit && b != nil {
+		return w.s.refuse(CodePhase, "branch %q refused its part: it cannot be committed; abort it", string(b.ID))
 	}
 	if e.Commit && !e.ByOperator && w.mayExceedLostCommit() {
 		w.awaitRecord()
@@ -470,8 +469,13 @@ func (w *work) resolve(e Resolve) error {
 	if e.ByOperator && !e.Commit {
 		w.s.Labels = withLabel(w.s.Labels, OperatorLabel)
 	}
-	if e.Commit {
+	switch {
+	case e.Commit:
 		w.markResolved()
+	case e.Reason == w.s.Reason: // The withheld abort is released.
+		w.setCause(w.s.Labels[CauseLabel])
+	default:
+		w.setCause(cmp.Or(e.Cause, CauseAborted))
 	}
 	w.decide(e.Commit, e.Reason) // what may have run is not known: nothing is skipped
 	return nil
