@@ -25,6 +25,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/participants/branch/rawgrpc"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/storecheck"
 )
 
@@ -116,6 +117,9 @@ func (v *Invoker) callGRPC(ctx context.Context, c *engine.Call, res *engine.Call
 		v.offered(c, offer[0])
 	}
 	res.Outcome, res.Text = judgeGRPC(err)
+	if cause := header.Get(protocol.CauseHeader); res.Outcome == txn.Refused && len(cause) > 0 {
+		res.Report.Cause = cause[0]
+	}
 	res.Rejected = status.Code(err) == codes.InvalidArgument && v.rejects(c, http.StatusBadRequest)
 	requireFencing(res, func() string { return "gRPC " + status.Code(err).String() }, func() bool { return len(offer) > 0 })
 	if res.Outcome == txn.Done && c.WantResult {

@@ -58,6 +58,9 @@ func (v *Invoker) callHTTP(ctx context.Context, c *engine.Call, res *engine.Call
 	}
 	res.Rejected = v.rejects(c, a.status)
 	noteReport(res, a.header.Get(protocol.ChangesHeader))
+	if res.Outcome == txn.Refused {
+		res.Report.Cause = a.header.Get(protocol.CauseHeader)
+	}
 	requireFencing(res, a.code, a.fromLockstep)
 	if res.Outcome == txn.Done && c.WantResult {
 		keep(res, a.body, v.cfg.ResultBytesMax)

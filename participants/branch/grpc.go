@@ -15,6 +15,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch/batchpb"
 	"github.com/lockstep-tx/lockstep/participants/branch/rawgrpc"
+	"github.com/lockstep-tx/lockstep/region/protocol"
 )
 
 // GRPCServer returns a server that serves the branches, the batch protocol at BatchMethod and messages' check-back at
@@ -106,6 +107,9 @@ func serveGRPC(ctx context.Context, h host, op string, raw []byte, f func(*barri
 	text := err.Error()
 	if code == codes.Aborted {
 		text = "FAILURE: " + text
+		if unsent := grpc.SetHeader(ctx, metadata.Pairs(protocol.CauseHeader, barrier.CauseOf(err))); unsent != nil {
+			h.log().Warn("could not send the cause of a refusal", "gid", call.Gid, "err", unsent)
+		}
 	}
 	return status.Error(code, text)
 }

@@ -73,6 +73,9 @@ func handler(log *slog.Logger, f func(context.Context, *barrier.Call, []byte) er
 		if status == http.StatusInternalServerError {
 			log.Error("branch call", "gid", call.Gid, "branch", call.BranchID, "op", call.Op, "err", err)
 		}
+		if cause := barrier.CauseOf(err); cause != "" {
+			w.Header().Set(protocol.CauseHeader, cause)
+		}
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
 		_ = json.NewEncoder(w).Encode(answer(status, err))

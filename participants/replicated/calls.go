@@ -108,17 +108,19 @@ func (a *account) checkComplete(call *barrier.Call) error {
 	return nil
 }
 
+const errAtRisk = barrier.Cause(barrier.CauseAccountAtRisk)
+
 // checkPolicy enforces the at-risk policy and counts a debit against its cap.
 func (a *account) checkPolicy(p barrier.Policy, e *entry) error {
 	switch {
 	case e.Debit && p.Risk == barrier.RiskBlock:
-		return fmt.Errorf("%w: account_at_risk: debits of %q are blocked until its failed region is recovered", barrier.ErrRefused, a.id)
+		return fmt.Errorf("%w: %w: debits of %q are blocked until its failed region is recovered", barrier.ErrRefused, errAtRisk, a.id)
 	case e.Debit && p.Risk == barrier.RiskLimit:
 		if a.RiskEpoch != p.Since {
 			a.RiskEpoch, a.RiskUsed = p.Since, 0
 		}
 		if e.Amount > p.Cap-a.RiskUsed && (e.Amount > p.Cap || !mutant.On(mutant.CapForgetsDebits)) {
-			return fmt.Errorf("%w: account_at_risk: %q has used %d of its cap of %d since the failover", barrier.ErrRefused, a.id, a.RiskUsed, p.Cap)
+			return fmt.Errorf("%w: %w: %q has used %d of its cap of %d since the failover", barrier.ErrRefused, errAtRisk, a.id, a.RiskUsed, p.Cap)
 		}
 		a.RiskUsed += e.Amount
 		e.RiskEpoch = p.Since

@@ -3,7 +3,6 @@ package replicated
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 
@@ -14,7 +13,7 @@ import (
 //
 // A region can receive an earlier posting after the closing one. It erases again after each, so all regions reach the same state.
 
-var errClosed = errors.New("account_closed")
+const errClosed = barrier.Cause(barrier.CauseAccountClosed)
 
 func closedError(id string) error {
 	return fmt.Errorf("%w: %w: account %q is closed", barrier.ErrRefused, errClosed, id)

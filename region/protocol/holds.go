@@ -5,6 +5,9 @@ package protocol
 const (
 	// ChangesHeader is in the answer to a coordinator's successful try. It has a JSON array of Changes.
 	ChangesHeader = "Lockstep-Changes"
+	// CauseHeader is in the answer to a refused call. It has the machine-readable cause.
+	// That is not in the body, because the body becomes the abort's reason, which released clients parse.
+	CauseHeader = "Lockstep-Cause"
 	// UnregisteredHeader is true on a call whose address belongs to no registered participant. Its effect is never replicated.
 	UnregisteredHeader = "Lockstep-Unregistered"
 	// BegunHeader accompanies every confirm and apply, and Lockstep-Repair. It has the Unix time in milliseconds at which the transaction began.

@@ -256,6 +256,7 @@ type BranchAnswer struct {
 	Message       string                 `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"` // why, where it is not 200
 	Result        []byte                 `protobuf:"bytes,3,opt,name=result,proto3" json:"result,omitempty"`
 	Changes       string                 `protobuf:"bytes,4,opt,name=changes,proto3" json:"changes,omitempty"` // of a try that succeeded: the value of the header Lockstep-Changes
+	Cause         string                 `protobuf:"bytes,5,opt,name=cause,proto3" json:"cause,omitempty"`     // of a refusal: the value of the header Lockstep-Cause
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -318,6 +319,13 @@ func (x *BranchAnswer) GetChanges() string {
 	return ""
 }
 
+func (x *BranchAnswer) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
 var File_participants_branch_batchpb_batch_proto protoreflect.FileDescriptor
 
 const file_participants_branch_batchpb_batch_proto_rawDesc = "" +
@@ -347,12 +355,13 @@ const file_participants_branch_batchpb_batch_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"M\n" +
 	"\n" +
 	"BatchReply\x12?\n" +
-	"\aanswers\x18\x01 \x03(\v2%.lockstep.participant.v1.BranchAnswerR\aanswers\"r\n" +
+	"\aanswers\x18\x01 \x03(\v2%.lockstep.participant.v1.BranchAnswerR\aanswers\"\x88\x01\n" +
 	"\fBranchAnswer\x12\x16\n" +
 	"\x06status\x18\x01 \x01(\rR\x06status\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12\x16\n" +
 	"\x06result\x18\x03 \x01(\fR\x06result\x12\x18\n" +
-	"\achanges\x18\x04 \x01(\tR\achangesB=Z;github.com/lockstep-tx/lockstep/participants/branch/batchpbb\x06proto3"
+	"\achanges\x18\x04 \x01(\tR\achanges\x12\x14\n" +
+	"\x05cause\x18\x05 \x01(\tR\x05causeB=Z;github.com/lockstep-tx/lockstep/participants/branch/batchpbb\x06proto3"
 
 var (
 	file_participants_branch_batchpb_batch_proto_rawDescOnce sync.Once

@@ -154,6 +154,7 @@ func (f *joinedFixture) Execute(_ context.Context, tx client.Tx, _ client.Until)
 	end, state := barrier.OpConfirm, &apipb.Transaction{Gid: tx.Gid, Phase: apipb.Phase_PHASE_COMMITTED, BegunAt: f.balanceTime().UnixMilli(), DecidedAt: f.balanceTime().UnixMilli()}
 	if err := f.callBranches(tx, barrier.OpTry, tx.Branches...); err != nil {
 		end, state.Phase, state.Reason = barrier.OpCancel, apipb.Phase_PHASE_ABORTED, err.Error()
+		state.Labels = map[string]string{"lockstep.abort_cause": barrier.CauseOf(err)}
 	} else {
 		f.commits = append(f.commits, tx)
 	}

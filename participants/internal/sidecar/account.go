@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/branch"
 	"github.com/lockstep-tx/lockstep/participants/replicated"
 )
@@ -95,7 +96,7 @@ func (r rules) closing() replicated.Branch[state, payload] {
 	b.Check = func(s state, _ payload) error {
 		for _, name := range r.order {
 			if r.Columns[name].Min != nil && s.Columns[name] != 0 {
-				return fmt.Errorf("account_not_empty: %s is %d", name, s.Columns[name])
+				return fmt.Errorf("%w: %s is %d", barrier.Cause("account_not_empty"), name, s.Columns[name])
 			}
 		}
 		return nil

@@ -211,8 +211,20 @@ func (s *Sidecar) readAtHome(ctx context.Context, id string) (row *state, failed
 	return row, values[0].GetFailedRegion(), err
 }
 
-// refusalPattern finds why a closing was refused. The cause precedes the account's id, which may contain any of these words.
+// refusalPattern finds why an older release has refused a closing. The cause precedes the account's id, which may contain any of these words.
 var refusalPattern = regexp.MustCompile(`account_closed|account_not_empty|account_at_risk|account \\?"`)
+
+// refusalOf returns the cause for which the try of a closing was refused, or "" if it was not.
+func refusalOf(tx client.State) string {
+	switch cause := tx.AbortCause(); cause {
+	case "":
+		return refusalPattern.FindString(tx.GetReason())
+	case client.CauseTimedOut, client.CauseAborted:
+		return ""
+	default:
+		return cause
+	}
+}
 
 // close takes a new gid for each request, because a refusal need not last. Closing twice is impossible: the second try is refused.
 func (s *Sidecar) close(r *http.Request) (any, error) {
@@ -234,12 +246,12 @@ func (s *Sidecar) close(r *http.Request) (any, error) {
 		Gid: "{" + slottag.Of(slot.Of(id)) + "}close-" + rand.Text(), Options: client.Options{Durability: client.Global},
 		Branches: []client.Branch{{ID: "1", Account: id, Payload: body, Try: url + "/try", Confirm: url + "/confirm", Cancel: url + "/cancel"}},
 	}, client.Settled)
-	switch refusal := refusalPattern.FindString(tx.GetReason()); {
+	switch refusal := refusalOf(tx); {
 	case err != nil:
 		return nil, problem(http.StatusServiceUnavailable, "the outcome is not known; repeat the request: %v", err)
-	case tx.Committed(), tx.Aborted() && refusal == "account_closed":
+	case tx.Committed(), tx.Aborted() && refusal == barrier.CauseAccountClosed:
 		return nil, nil
-	case tx.Aborted() && refusal != "" && refusal != "account_at_risk":
+	case tx.Aborted() && refusal != "" && refusal != barrier.CauseAccountAtRisk:
 		return nil, problem(http.StatusConflict, "%s", tx.GetReason())
 	}
 	return nil, problem(http.StatusServiceUnavailable, "the account is not closed yet; repeat the request: %s", tx.GetReason())

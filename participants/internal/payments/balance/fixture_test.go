@@ -150,6 +150,7 @@ func (f *fixture) Execute(_ context.Context, tx client.Tx, _ client.Until) (clie
 	case refused != nil:
 		must(f.t, f.call(tx, barrier.OpCancel))
 		state.Phase, state.Reason, state.DecidedAt = aborted, refused.Error(), state.BegunAt
+		state.Labels = map[string]string{"lockstep.abort_cause": barrier.CauseOf(refused)} // An injected refusal has none, as from an older release.
 	default:
 		must(f.t, f.call(tx, barrier.OpConfirm))
 		state.Phase, state.DecidedAt, f.commits = committed, state.BegunAt, append(f.commits, tx)

@@ -125,7 +125,7 @@ func (r *Request) recoveryChecked() Action {
 // notCommitted ends the attempts or moves to the next. A payment, refund or withdrawal can end in any state; another operation commits or fails.
 func (r *Request) notCommitted() Action {
 	a, tx := &r.attempt, r.attempt.last
-	reason, isRefusal := abortReason(tx.GetReason())
+	reason, isRefusal := abortReason(tx)
 	isRefundedPayment := a.lost && a.Pay != nil // It has committed once, so a refusal would be untrue.
 	isFinal := isRefusal || a.Attempt+1 >= MaxAttempts && !isRefundedPayment
 	switch log := r.View[a.Account]; {
@@ -148,7 +148,7 @@ func (r *Request) notCommitted() Action {
 func (r *Request) refusalChecked() Action {
 	a := &r.attempt
 	log := r.View[a.Account]
-	reason, _ := abortReason(a.last.GetReason())
+	reason, _ := abortReason(a.last)
 	switch logged := log.outcome(a.Operation); {
 	case logged.State == payment.Paid:
 		r.task.outcome = *logged

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/http"
@@ -8,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/lockstep-tx/lockstep/coordinator/api/client"
+	"github.com/lockstep-tx/lockstep/participants/barrier"
 	"github.com/lockstep-tx/lockstep/participants/payment"
 )
 
@@ -35,6 +37,18 @@ func (r Refusal) isDuplicate() bool {
 
 func (r Refusal) Error() string { return "reason=" + string(r) + ";" }
 
+// causePrefix sets the service's own causes apart, so that no cause of the SDK or the coordinator becomes a final refusal.
+const causePrefix = "payment."
+
+// RefusalCause returns the cause that the coordinator stores with the abort; see barrier.Cause.
+func (r Refusal) RefusalCause() string { return causePrefix + string(r) }
+
+// refusalIn returns the refusal that an account's check has returned.
+func refusalIn(err error) Refusal {
+	reason, _ := errors.AsType[Refusal](err)
+	return cmp.Or(reason, "aborted")
+}
+
 // notYet is ErrBusy with the problem to report if the caller's time is over.
 type notYet struct{ error }
 
@@ -43,8 +57,22 @@ func (e notYet) Unwrap() error      { return e.error }
 
 var refusalPattern = regexp.MustCompile(`reason=([a-z_]+);`)
 
-// abortReason interprets the coordinator's reason for an abort. business is false if another attempt may succeed.
-func abortReason(text string) (reason Refusal, business bool) {
+// abortReason interprets the cause of an abort. business is false if another attempt may succeed.
+func abortReason(tx client.State) (reason Refusal, business bool) {
+	cause := tx.AbortCause()
+	switch own, isOwn := strings.CutPrefix(cause, causePrefix); {
+	case cause == "":
+		return olderAbortReason(tx.GetReason())
+	case cause == client.CauseTimedOut || cause == barrier.CauseAccountAtRisk:
+		return Refusal(cause), false
+	case isOwn && own != "":
+		return Refusal(own), Refusal(own) != ErrBusy
+	}
+	return "aborted", false
+}
+
+// olderAbortReason is abortReason for a coordinator or participant up to d8093132, which has the cause only in the text.
+func olderAbortReason(text string) (reason Refusal, business bool) {
 	// These two texts can quote a user's id, so they are recognized first.
 	switch {
 	case strings.HasPrefix(text, "Timeout"):

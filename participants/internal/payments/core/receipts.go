@@ -17,7 +17,7 @@ func receiptOf(op Operation, tx client.State) Receipt {
 	case tx.Committed():
 		result.State = payment.Paid
 	case tx.Aborted():
-		reason, _ := abortReason(tx.GetReason())
+		reason, _ := abortReason(tx)
 		result.State, result.Reason = payment.Refused, string(reason)
 	}
 	return result
@@ -155,7 +155,7 @@ func (r *Request) noteAnswered(answer Answer) Action {
 	case tx.Committed():
 		return r.writeNotes(r.State, n.left[1:]...)
 	}
-	reason, _ := abortReason(tx.GetReason())
+	reason, _ := abortReason(tx)
 	if err := noFurtherAttempt(tx, reason, n.isNew); err != nil {
 		return r.receiptFailed(err)
 	}

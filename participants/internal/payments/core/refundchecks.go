@@ -140,8 +140,7 @@ func (r *Request) unloggedListed(reply *client.AccountValue) Action {
 		r.checks.refund, r.checks.next = op, op
 	}
 	if err := order.creditedConflict(op); err != nil && order.lacksTransaction(op) { // A refusal would be wrong: the buyer has the money.
-		reason, _ := abortReason(err.Error())
-		return r.fail(InDoubtProblem("%s has received this refund, but its order has lost it in a failover and cannot log it now (%s)", r.checks.buyer(), string(reason)))
+		return r.fail(InDoubtProblem("%s has received this refund, but its order has lost it in a failover and cannot log it now (%s)", r.checks.buyer(), string(refusalIn(err))))
 	}
 	return r.recheckAmount()
 }

@@ -88,8 +88,7 @@ func (r *Request) replayChecked(replies []*client.AccountValue) Action {
 		if err := branchNamed(s.Branch).Check(snap.Account, s.Posting); errors.Is(err, ErrBusy) {
 			return r.fail(err)
 		} else if err != nil {
-			reason, _ := abortReason(err.Error())
-			return r.fail(payment.NewProblem("refused", "", fmt.Sprintf("account %s would refuse it (%s); nothing was changed; fund or reopen the account and repeat", s.Account, string(reason))))
+			return r.fail(payment.NewProblem("refused", "", fmt.Sprintf("account %s would refuse it (%s); nothing was changed; fund or reopen the account and repeat", s.Account, string(refusalIn(err)))))
 		}
 	}
 	return r.executeReplay()

@@ -146,8 +146,8 @@ func StakeBranches(participant string, before, after Stake) (all []client.Branch
 }
 
 // StakeRefusal returns the problem for which one of those branches aborted a transaction, or nil if a repeat may succeed.
-func StakeRefusal(abort error) error {
-	if reason, business := abortReason(abort.Error()); business {
+func StakeRefusal(tx client.State) error {
+	if reason, business := abortReason(tx); business {
 		return reason.Problem("")
 	}
 	return nil

@@ -56,8 +56,8 @@ func (s *Service) commitPayment(ctx context.Context, before core.Stake, p *Payme
 		branches[len(branches)-1].After = []string{"1"}
 	}
 	err = s.Store.CommitWith(ctx, labels, branches, changes...)
-	if errors.Is(err, store.ErrConflict) {
-		return cmp.Or(core.StakeRefusal(err), err)
+	if abort, ok := errors.AsType[store.AbortError](err); ok {
+		return cmp.Or(core.StakeRefusal(abort.Transaction), err)
 	}
 	return err
 }

@@ -155,6 +155,14 @@ func (s *Store) Read(ctx context.Context, ids ...string) ([]Account, error) {
 	return accounts, nil
 }
 
+// AbortError is ErrConflict with the aborted transaction.
+type AbortError struct{ Transaction client.State }
+
+func (e AbortError) Error() string {
+	return fmt.Sprintf("%v: %s", ErrConflict, e.Transaction.GetReason())
+}
+func (AbortError) Unwrap() error { return ErrConflict }
+
 // Commit applies all changes or none. Each call is a new transaction, so of two equal writes only one returns nil.
 func (s *Store) Commit(ctx context.Context, changes ...Change) error {
 	return s.CommitWith(ctx, nil, nil, changes...)
@@ -175,7 +183,7 @@ func (s *Store) CommitWith(ctx context.Context, labels map[string]string, others
 		case err == nil && state.Committed():
 			return nil
 		case err == nil && state.Aborted():
-			return fmt.Errorf("%w: %s", ErrConflict, state.GetReason())
+			return AbortError{state}
 		case err != nil && (ctx.Err() != nil || !client.Retryable(err)):
 			return fmt.Errorf("%w: %s", ErrUnavailable, status.Convert(err).Message())
 		}
