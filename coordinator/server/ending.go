@@ -59,7 +59,7 @@ func readEndRequest(w http.ResponseWriter, r *http.Request) (request ending.Requ
 func (s *Server) end(ctx context.Context, gid txn.Gid, request ending.Request) (ending.Result, error) {
 	ender := ending.Ender{
 		Engine: s.runner.Do, Client: s.admin.Engine.Do, Runner: posting.Runner{Invoker: s.invoker}, CheckURL: s.checkBranchURL,
-		RequireUpgraded: func(context.Context) error { return nil },
+		RequireUpgraded: func(context.Context, bool) error { return nil },
 		AwaitReplicated: func(context.Context, txn.Gid) error { return nil },
 	}
 	if r := s.regions; r != nil {
@@ -70,7 +70,9 @@ func (s *Server) end(ctx context.Context, gid txn.Gid, request ending.Request) (
 		}
 		ender.Runner.HTTP, ender.AwaitReplicated = r.http, r.takeover.AwaitEndEverywhere
 		ender.IsAlteredRepeat = s.planner.IsAlteredRepeat
-		ender.RequireUpgraded = func(ctx context.Context) error { return r.takeover.RequireRoute(ctx, ending.Path) }
+		ender.RequireUpgraded = func(ctx context.Context, everyRegion bool) error {
+			return r.takeover.RequireRoute(ctx, ending.Path, everyRegion)
+		}
 	}
 	return ender.End(ctx, gid, request)
 }

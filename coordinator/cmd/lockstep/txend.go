@@ -17,7 +17,7 @@ type txEndCmd struct {
 	target
 	Gid            string   `arg:"" help:"The transaction's gid."`
 	Post           bool     `help:"Send the missing confirm or cancel, in every region. A debit without a hold must pass its try first." xor:"action"`
-	Void           bool     `help:"Never send it, and compensate the posted branches in a new transaction." xor:"action"`
+	Void           bool     `help:"Never send it, and compensate the posted branches in a new transaction. Aborts an undecided saga, and compensates its steps." xor:"action"`
 	Branch         []string `help:"Only this branch. The default is every branch with a pending call." placeholder:"ID" sep:"none"`
 	URL            string   `help:"With --post: the correct address of the call. At a replicated participant, the default follows from the branch's other addresses."`
 	Compensation   string   `help:"With --void: a JSON file with the new transaction's branches, as in Execute. That of a transfer with two branches is derived." placeholder:"FILE" xor:"compensation"`

@@ -1,4 +1,4 @@
-// Package ending ends a decided transaction whose confirm or cancel keeps failing. It serves lockstep tx end.
+// Package ending ends a decided transaction whose confirm or cancel keeps failing, or a saga whose step does. It serves lockstep tx end.
 //
 // The decision stands. The operator either has the missing call sent, possibly to another address, or voids it and has the
 // other branches compensated in a new transaction. Every step is safe to repeat, and the result is read back.
@@ -89,8 +89,8 @@ type Ender struct {
 	Deployment *posting.Deployment
 	// CheckURL fails for an address that a branch may not have.
 	CheckURL func(address string) error
-	// RequireUpgraded fails unless every region's coordinators can read a corrected record.
-	RequireUpgraded func(context.Context) error
+	// RequireUpgraded fails if a coordinator cannot read a corrected record. With everyRegion, each region must also answer.
+	RequireUpgraded func(ctx context.Context, everyRegion bool) error
 	// AwaitReplicated waits until every region's journal has a transaction's end.
 	AwaitReplicated func(context.Context, txn.Gid) error
 	// IsAlteredRepeat is planning.Planner.IsAlteredRepeat. It is nil without regions.
@@ -104,11 +104,13 @@ type run struct {
 	result Result
 	// state is the transaction as it was last read.
 	state txn.State
+	// skipped has the regions whose replicas do not answer, and are left to replication.
+	skipped map[string]bool
 }
 
 // End carries out a request. After an error, the result has the steps that were completed.
 func (e *Ender) End(ctx context.Context, gid txn.Gid, request Request) (Result, error) {
-	r := &run{Ender: e, Request: request, result: Result{Gid: string(gid), Steps: []string{}}}
+	r := &run{Ender: e, Request: request, result: Result{Gid: string(gid), Steps: []string{}}, skipped: map[string]bool{}}
 	stored, err := e.Engine(ctx, engine.Request{Gid: gid, Want: engine.WantAccepted})
 	r.state = stored.State
 	r.state.Gid = gid
@@ -123,6 +125,8 @@ func (e *Ender) End(ctx context.Context, gid txn.Gid, request Request) (Result, 
 	case err != nil:
 	case request.Action == Post:
 		err = r.post(ctx, chosen)
+	case r.state.Mode == txn.ModeSaga && !r.state.Phase.Commit():
+		err = r.voidSaga(ctx)
 	default:
 		err = r.void(ctx, chosen)
 	}
@@ -146,6 +150,10 @@ func (r *run) check(isTrimmed bool) error {
 		return r.refuse(txn.CodeNotFound, "no such transaction")
 	case s.Labels[compensatesLabel] != "" && !s.Phase.Decided():
 		return r.refuse(txn.CodePhase, "it compensates %q; repeat lockstep tx end --void for that transaction", s.Labels[compensatesLabel])
+	case s.Mode == txn.ModeSaga && !s.Phase.Decided() && !s.InDoubt:
+		if r.Action != Void {
+			return r.refuse(txn.CodePhase, "the saga is not decided; --void aborts it and compensates its steps")
+		}
 	case !s.Phase.Decided():
 		return r.refuse(txn.CodePhase, "it is not decided; it ends at its timeout, by lockstep tx retry if it is stopped, or by lockstep tx resolve if it is in doubt")
 	case isTrimmed:
@@ -169,7 +177,9 @@ func (r *run) choose() (chosen []int, _ error) {
 	for i := range s.Branches {
 		b := &s.Branches[i]
 		isNamed := slices.Contains(r.Branches, string(b.ID))
-		if !s.Phase.Finished() && s.SecondURL(i) != "" && (isNamed || len(r.Branches) == 0 && b.Two.Status == txn.OpPending) {
+		// The compensation of a step that has succeeded may only be waiting for a later one, and voiding it would lose money.
+		needsName := r.Action == Void && s.Mode == txn.ModeSaga && !b.Message && b.One.Status == txn.OpDone
+		if !s.Phase.Finished() && s.SecondURL(i) != "" && (isNamed || len(r.Branches) == 0 && !needsName && b.Two.Status == txn.OpPending) {
 			chosen = append(chosen, i)
 		}
 	}
@@ -205,13 +215,29 @@ func (r *run) correct(ctx context.Context, addresses map[txn.BranchID]string) er
 	if err := r.send(ctx, txn.Correct{Addresses: addresses}, engine.WantPass); err != nil {
 		return fmt.Errorf("store the correction: %w", err)
 	}
+	return r.requireEnded(ctx)
+}
+
+// retry sends the pending calls now, and waits until the transaction has ended.
+func (r *run) retry(ctx context.Context) error {
+	err := r.send(ctx, txn.Retry{}, engine.WantPass)
+	if refusal, ok := errors.AsType[*txn.Error](err); ok && refusal.Code == txn.CodePhase { // The engine's own retry has ended it.
+		err = r.send(ctx, nil, engine.WantAccepted)
+	}
+	if err != nil {
+		return fmt.Errorf("retry its calls: %w", err)
+	}
+	return r.requireEnded(ctx)
+}
+
+func (r *run) requireEnded(ctx context.Context) error {
 	if r.state.Phase.Finished() {
 		return r.send(ctx, nil, engine.WantAccepted) // A read waits until the end is durable.
 	}
 	var failing []string
 	for i := range r.state.Branches {
 		if b := &r.state.Branches[i]; b.Two.Status == txn.OpPending {
-			cause := cmp.Or(b.Two.LastError, "its call is postponed, because the participant is busy, unreachable or not the account's home")
+			cause := cmp.Or(b.Two.LastError, "its call waits for another, or the participant is busy, unreachable or not the account's home")
 			failing = append(failing, fmt.Sprintf("branch %q: %s", string(b.ID), cause))
 		}
 	}
@@ -250,16 +276,17 @@ func (r *run) intendedConfirm(b *txn.Branch, stored string) string {
 }
 
 // locate returns the databases that must have a TCC branch if it is confirmed at an address, or nil if they cannot be inspected.
-func (e *Ender) locate(s *txn.State, b txn.Branch, confirm string) []posting.Record {
-	if e.Deployment == nil || s.Mode != txn.ModeTCC {
+// It leaves out the skipped replicas.
+func (r *run) locate(s *txn.State, b txn.Branch, confirm string) []posting.Record {
+	if r.Deployment == nil || s.Mode != txn.ModeTCC {
 		return nil
 	}
 	b.Confirm = confirm
-	records, err := e.Deployment.Locate(s, &b)
+	records, err := r.Deployment.Locate(s, &b)
 	if posting.ReasonOf(err) == posting.Uninspectable { // Locate has no other error.
 		return nil
 	}
-	return records
+	return slices.DeleteFunc(records, func(record posting.Record) bool { return !record.Home && r.skipped[record.Region] })
 }
 
 // homeOf returns the record of the account's home, with another goal.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/posting"
@@ -15,11 +16,17 @@ import (
 
 // This file sends the missing confirm or cancel.
 
+// reachTimeout leaves time for the rest of the request if a region is silent.
+const reachTimeout = 3 * time.Second
+
 // post posts a replicated branch in every region before it stores the new address. If a failover loses that address, the
 // barrier rows then keep the wrong one from posting anything.
+//
+// An unchanged address needs only the homes: a region that is out posts the branch from the journal, like any other.
+// Neither does a change between unregistered addresses need every region, because no region posts those from its journal.
 func (r *run) post(ctx context.Context, chosen []int) error {
 	s := r.state
-	addresses, isChanged := map[txn.BranchID]string{}, false
+	addresses, isChanged, needsEveryRegion := map[txn.BranchID]string{}, false, false
 	for _, i := range chosen {
 		b, address := &s.Branches[i], s.SecondURL(i)
 		if s.Phase.Commit() {
@@ -29,31 +36,24 @@ func (r *run) post(ctx context.Context, chosen []int) error {
 			return err
 		}
 		addresses[b.ID] = cmp.Or(r.URL, address)
-		isChanged = isChanged || addresses[b.ID] != s.SecondURL(i)
+		if addresses[b.ID] != s.SecondURL(i) {
+			isChanged = true
+			needsEveryRegion = needsEveryRegion || slices.ContainsFunc([]string{addresses[b.ID], b.Try, b.Confirm, b.Cancel, b.Replaced}, r.mayBeRegistered)
+		}
 		if r.DryRun {
 			r.note("would send the %s of branch %q to %s", s.SecondOp(i, s.Phase.Commit()), string(b.ID), addresses[b.ID])
 		}
 	}
 	if isChanged {
-		if err := r.RequireUpgraded(ctx); err != nil {
+		if err := r.RequireUpgraded(ctx, needsEveryRegion); err != nil {
 			return err
 		}
 	}
-	if r.DryRun {
-		return nil
+	if err := r.reach(ctx, addresses, needsEveryRegion); err != nil || r.DryRun {
+		return err
 	}
 	if !s.Phase.Finished() {
-		if err := r.stop(ctx); err != nil {
-			return err
-		}
-		for _, i := range chosen {
-			if b := s.Branches[i]; s.Phase.Commit() {
-				if err := r.postEverywhere(ctx, r.locate(&s, b, addresses[b.ID])); err != nil {
-					return fmt.Errorf("%w. The transaction stays stopped; remove the cause and repeat the command, or use --void", err)
-				}
-			}
-		}
-		if err := r.correct(ctx, addresses); err != nil {
+		if err := r.sendMissing(ctx, addresses, isChanged); err != nil {
 			return err
 		}
 	}
@@ -64,6 +64,65 @@ func (r *run) post(ctx context.Context, chosen []int) error {
 		return err
 	}
 	return r.readBack(ctx, &r.state)
+}
+
+func (r *run) mayBeRegistered(address string) bool {
+	return strings.HasPrefix(address, registry.Scheme) || r.participantOf(address) != nil
+}
+
+// reach asks every database that the command will need, before anything changes. Unless it needs every region, it skips
+// the replicas of a region in which one does not answer.
+func (r *run) reach(ctx context.Context, addresses map[txn.BranchID]string, needsEveryRegion bool) error {
+	s := &r.state
+	for i, b := range s.Branches {
+		if s.IsVoid(i) || b.Two.Status == txn.OpSkipped {
+			continue
+		}
+		records := homeOf(r.locate(s, b, b.Confirm), posting.Released)
+		if s.Phase.Commit() {
+			records = r.locate(s, b, cmp.Or(addresses[b.ID], b.Confirm))
+		}
+		for _, record := range records {
+			limited, cancel := context.WithTimeout(ctx, reachTimeout)
+			_, err := r.Runner.Inspect(limited, []posting.Record{record})
+			cancel()
+			switch {
+			case err == nil:
+			case record.Home || needsEveryRegion || ctx.Err() != nil:
+				return fmt.Errorf("nothing was changed, because a database in %s does not answer: %w", record.Region, err)
+			default:
+				r.skipped[record.Region] = true
+				r.note("skipped the replicas in %s, which get the transaction by replication: %v", record.Region, err)
+			}
+		}
+	}
+	return nil
+}
+
+// sendMissing stops the engine's calls only if they go to a wrong address.
+func (r *run) sendMissing(ctx context.Context, addresses map[txn.BranchID]string, isChanged bool) error {
+	if isChanged {
+		if err := r.stop(ctx); err != nil {
+			return err
+		}
+	}
+	for _, b := range r.state.Branches {
+		address, isChosen := addresses[b.ID]
+		if !isChosen || !r.state.Phase.Commit() {
+			continue
+		}
+		err := r.postEverywhere(ctx, r.locate(&r.state, b, address))
+		if err != nil && r.state.Stopped {
+			err = fmt.Errorf("%w. The transaction stays stopped", err)
+		}
+		if err != nil {
+			return fmt.Errorf("%w; remove the cause and repeat the command, or use --void", err)
+		}
+	}
+	if isChanged {
+		return r.correct(ctx, addresses)
+	}
+	return r.retry(ctx)
 }
 
 // checkCorrection refuses an operator's URL that cannot be the branch's. Any host may answer 200, and that would end the

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
 	"github.com/lockstep-tx/lockstep/region/posting"
 	"github.com/lockstep-tx/lockstep/region/protocol"
@@ -53,6 +54,56 @@ func (r *run) offsetsOriginal(ctx context.Context) (bool, error) {
 	return isAltered, err
 }
 
+// voidSaga aborts a saga if it is undecided. It voids only compensations that fail, and those only with Unverified.
+func (r *run) voidSaga(ctx context.Context) error {
+	if !r.state.Phase.Decided() {
+		if r.Unverified {
+			if err := r.RequireUpgraded(ctx, true); err != nil {
+				return err
+			}
+		}
+		if r.DryRun {
+			r.note("would abort the saga, and compensate each step that may have run")
+			return nil
+		}
+		if err := r.abortSaga(ctx); err != nil {
+			return err
+		}
+	}
+	chosen, err := r.choose()
+	switch {
+	case err != nil:
+		return err
+	case len(r.voided()) > 0 && r.state.Phase.Finished(), len(chosen) > 0 && r.Unverified, r.state.Phase.Finished() && r.Compensation != nil:
+		return r.void(ctx, chosen)
+	}
+	if err := r.requireEnded(ctx); err != nil {
+		return r.refuse(txn.CodePhase, "the saga is aborted, but %v. Correct a compensation with --post --branch ID --url URL. "+
+			"If its step has not run, or you have undone it, add --branch ID --unverified", err)
+	}
+	return r.readBack(ctx, &r.state)
+}
+
+func (r *run) abortSaga(ctx context.Context) error {
+	before := r.state.Branches
+	if err := r.stop(ctx); err != nil {
+		return err
+	}
+	if err := r.send(ctx, txn.Correct{}, engine.WantPass); err != nil {
+		return fmt.Errorf("abort the saga: %w", err)
+	}
+	if r.state.Phase.Commit() {
+		return r.refuse(txn.CodePhase, "its steps have succeeded meanwhile, and it is committed")
+	}
+	r.note("aborted the saga")
+	for i, b := range r.state.Branches {
+		if r.Unverified && b.Two.Status == txn.OpPending && b.One.Status == txn.OpDone && before[i].One.Status != txn.OpDone {
+			return r.refuse(txn.CodePhase, "the saga is aborted, but step %q has succeeded meanwhile, so nothing was voided; check it again", string(b.ID))
+		}
+	}
+	return nil
+}
+
 func (r *run) void(ctx context.Context, chosen []int) error {
 	void := append(r.voided(), chosen...)
 	if offsets, err := r.offsetsOriginal(ctx); err != nil {
@@ -69,7 +120,7 @@ func (r *run) void(ctx context.Context, chosen []int) error {
 				r.state.SecondOp(i, r.state.Phase.Commit()), string(b.ID))
 		}
 	}
-	if err := r.RequireUpgraded(ctx); err != nil {
+	if err := r.RequireUpgraded(ctx, true); err != nil {
 		return err
 	}
 	if err := r.requireUnposted(ctx, void); err != nil {

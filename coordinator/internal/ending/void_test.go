@@ -25,7 +25,7 @@ func TestADisplacedCommitIsCompensatedOnlyAfterItsRecordIsGivenUp(t *testing.T) 
 			},
 			Deployment:      &posting.Deployment{Owners: &owners},
 			CheckURL:        func(string) error { return nil },
-			RequireUpgraded: func(context.Context) error { return nil },
+			RequireUpgraded: func(context.Context, bool) error { return nil },
 			IsAlteredRepeat: func(context.Context, *txn.State) (bool, error) { return c.isAltered, nil },
 		}
 		result, err := ender.End(t.Context(), "g", Request{Action: Void, Compensation: []Branch{{ID: "refund"}}, DryRun: true})

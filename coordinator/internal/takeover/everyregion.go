@@ -33,8 +33,9 @@ func (s *Service) AwaitEndEverywhere(ctx context.Context, gid txn.Gid) error {
 	return nil
 }
 
-// RequireRoute fails if a running coordinator does not serve a route, and so is of an older release, or if a region does not answer.
-func (s *Service) RequireRoute(ctx context.Context, route string) error {
+// RequireRoute fails if a running coordinator does not serve a route, and so is of an older release.
+// With everyRegion, it also fails if a region does not answer.
+func (s *Service) RequireRoute(ctx context.Context, route string, everyRegion bool) error {
 	for name, region := range s.Regions() {
 		var failures error
 		hasAnswered := false
@@ -47,7 +48,7 @@ func (s *Service) RequireRoute(ctx context.Context, route string) error {
 			}
 			hasAnswered, failures = hasAnswered || err == nil, errors.Join(failures, err)
 		}
-		if !hasAnswered {
+		if !hasAnswered && everyRegion {
 			return fmt.Errorf("nothing was changed, because region %s must read the correction, and does not answer: %w", name, failures)
 		}
 	}
