@@ -112,6 +112,7 @@ func (c *bookCheck) stepAccounts(ctx context.Context, at place, pass AccountPass
 	c.regions = len(s.sources)
 	rests := pass.rests(c.begun)
 	pass = s.step(ctx, pass, c.begun, interval)
+	c.differing = s.differing
 	if s.incomplete && s.rejected { // Start over, because the cursor may be the cause.
 		c.pass = &AccountPass{PeriodMillis: pass.PeriodMillis}
 	} else if !s.incomplete {

@@ -46,9 +46,9 @@ type accountScan struct {
 	entries int64
 	// mixedTypes means that the regions run programs with different state fields.
 	mixedTypes bool
-	// differing has the replicas whose postings differ from their home's, and notFollowed counts those beyond maxFollowedUp.
-	differing   map[replicaOf]*difference
-	notFollowed int
+	// differing has the replicas whose postings differ from their home's. rereading means that only those are still compared.
+	differing map[replicaOf]*difference
+	rereading bool
 	// shown counts the findings that have both states.
 	shown int
 }
@@ -209,11 +209,14 @@ func (s *accountScan) comparePage(ctx context.Context, ids []string, listedBy ma
 		for _, source := range s.sources {
 			s.record(ctx, all, source, id)
 		}
-		if s.AwaitReplicas > 0 {
-			s.notePostings(all, id, true)
-		}
+		s.notePostings(all, id)
 	}
-	s.rep.Accounts += len(ids)
+	if !s.rereading {
+		s.rep.Accounts += len(ids)
+	}
+	if s.mixedTypes {
+		s.rep.partial("accounts of %s: the regions' programs have different fields; their states are compared after the rollout", s.name)
+	}
 }
 
 // unfolded returns the most entries that any region keeps for an account's postings.
@@ -259,7 +262,9 @@ func (s *accountScan) judgeAccount(all regionDigests, source *accountSource, id 
 // record adds an account's finding to the report, and notes any fault that must keep an earlier finding open.
 func (s *accountScan) record(ctx context.Context, all regionDigests, source *accountSource, id string) {
 	if s.awaitsAdoption(all, source.region, id) {
-		s.adopting++
+		if !s.rereading {
+			s.adopting++
+		}
 		return
 	}
 	faulty := false
@@ -291,9 +296,6 @@ func (s *accountScan) finish() {
 			note = s.rep.partial // The next pass compares them, so no operator is needed.
 		}
 		note("accounts of %s: %d rows are waiting for a bulk adoption or for the delivery of their opening; see lockstep region status, and run an interrupted adoption again", s.name, s.adopting)
-	}
-	if s.mixedTypes {
-		s.rep.partial("accounts of %s: the regions' programs have different fields; their states are compared after the rollout", s.name)
 	}
 	if s.omitted > 0 {
 		s.rep.skip("accounts of %s: %d more findings were left out; resolve the others and scan again", s.name, s.omitted)

@@ -35,6 +35,8 @@ type Checkpoint struct {
 	Books int64 `json:"books,omitempty"`
 	// Passes has the progress over replicated accounts, by participant.
 	Passes map[string]AccountPass `json:"passes,omitempty"`
+	// Excluded describes the data that the latest scans have not compared, although VerifiedTo has advanced.
+	Excluded []string `json:"excluded,omitempty"`
 
 	rev int64
 }

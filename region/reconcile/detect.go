@@ -53,6 +53,9 @@ type Reconciler struct {
 	Incremental bool
 	// AwaitReplicas is how long Detect waits for replicas whose postings differ from their home's, before it reports them. 0 ignores them.
 	AwaitReplicas time.Duration
+	// SettledTo returns a Unix time in milliseconds such that every transaction decided before it has finished, or 0 if it cannot tell.
+	// A Watch needs it to tell a lost posting from a half-posted transaction. If it is nil, no transaction is taken to be half posted.
+	SettledTo func(context.Context) int64
 	// Audit is told of a finding that ends by itself, before it is closed; nil for nobody.
 	Audit func(ctx context.Context, text, id string) error
 

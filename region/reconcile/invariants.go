@@ -36,13 +36,14 @@ func (s *stateScan) invariants(ctx context.Context, scanned []string) {
 	regions := slices.Sorted(maps.Keys(s.audits))
 	reporting := slices.DeleteFunc(slices.Clone(regions), func(region string) bool { return !s.audits[region].Invariants })
 	switch covers := s.looked.scopes[s.name]; {
-	case covers.incremental() || len(reporting) == 0 || !slices.Contains(scanned, regions[0]):
+	case len(reporting) == 0 || !slices.Contains(scanned, regions[0]):
 	case len(reporting) < len(s.Table.Named(s.name).Endpoints) && !s.haveEveryHome(regions, reporting):
 		s.rep.partial("participant %s: not every region reports its invariants, so they were not checked", s.name)
 	case s.rep.repairable(s.name) || covers != nil && covers.repairable:
 		s.rep.partial("participant %s: its invariants are checked after its findings are repaired", s.name)
 	case s.Owners != nil && slices.ContainsFunc(s.Owners[:], slot.Owner.MayLackCommits):
 		s.rep.partial("participant %s: its invariants are checked after post-failover recovery", s.name)
+	case covers.incremental(): // It comes last, so that every step of a pass reports the limits above.
 	default:
 		if err := s.checkInvariants(ctx, regions); err != nil {
 			s.rep.skip("invariants of %s: %v", s.name, err)

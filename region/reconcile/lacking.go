@@ -1,10 +1,13 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -13,6 +16,7 @@ import (
 
 // This file follows up the accounts whose replica has other postings than their home. A scan cannot compare their states.
 // Replication normally ends that within a moment. If it does not, the replica lacks postings, however old they are.
+// A scan on demand waits for a few seconds. A watch reads them again with each window; see followed.go.
 
 const (
 	followUpEvery = 250 * time.Millisecond
@@ -20,6 +24,8 @@ const (
 	maxFollowedUp = 10_000
 	// caughtUpMillis is the replication lag up to which a region counts as current.
 	caughtUpMillis = 1000
+	// readingsKept bounds what is remembered of a busy account.
+	readingsKept = 32
 )
 
 // replicaOf is an account in a region that is not its home.
@@ -27,11 +33,53 @@ type replicaOf struct{ region, account string }
 
 // difference is what a scan has seen of an account's postings.
 type difference struct {
-	// atHome has every sum of postings that the home has had. The replica is complete if it ever has one of them.
-	atHome            []string
+	// atHome has the home's latest readings. The replica is complete if it ever has one of them.
+	atHome            []version
 	posted            string
 	changed           bool
 	postings, atLeast int64
+	// shortfalls has the latest distinct ones, and current is that of the last reading.
+	shortfalls []*shortfall
+	current    *shortfall
+}
+
+// version is an account's sum of postings, and the digest of its state.
+type version struct{ posted, settled string }
+
+// shortfall is the home's sum of postings less the replica's. The sums add up fingerprints, so it identifies the postings that only
+// one of them has, whatever else both have posted.
+type shortfall struct {
+	sum int64
+	// seenMillis is when it was first read. finishedMillis, unless 0, is a time by which those postings' transactions had finished.
+	seenMillis, finishedMillis int64
+}
+
+// note adds a reading.
+func (d *difference) note(replica, home *accountDigest) error {
+	var want string
+	d.posted, d.postings = postedOf(replica)
+	want, d.atLeast = postedOf(home)
+	d.atHome = appendRecent(d.atHome, version{want, settledOf(home)})
+	inReplica, replicaErr := strconv.ParseInt(cmp.Or(d.posted, "0"), 10, 64)
+	inHome, homeErr := strconv.ParseInt(cmp.Or(want, "0"), 10, 64)
+	if i := slices.IndexFunc(d.shortfalls, func(s *shortfall) bool { return s.sum == inHome-inReplica }); i >= 0 {
+		d.current = d.shortfalls[i]
+	} else {
+		d.current = &shortfall{sum: inHome - inReplica, seenMillis: time.Now().UnixMilli()}
+		d.shortfalls = appendRecent(d.shortfalls, d.current)
+	}
+	return errors.Join(replicaErr, homeErr)
+}
+
+func appendRecent[T any](list []T, latest T) []T {
+	return append(list[max(0, len(list)+1-readingsKept):], latest)
+}
+
+func settledOf(d *accountDigest) string {
+	if d == nil {
+		return ""
+	}
+	return d.Settled
 }
 
 // postedOf returns "" for an account without postings.
@@ -43,48 +91,66 @@ func postedOf(d *accountDigest) (sum string, count int64) {
 }
 
 // notePostings remembers or updates the replicas of an account that differ from their home, unless a finding explains that.
-func (s *accountScan) notePostings(all regionDigests, id string, first bool) {
+func (s *accountScan) notePostings(all regionDigests, id string) {
 	home := s.Owners[slot.Of(id)].Region
 	if all[home] == nil {
 		return
 	}
-	want, count := postedOf(all[home][id])
+	want, _ := postedOf(all[home][id])
 	for _, source := range s.sources {
 		at := replicaOf{source.region, id}
-		have, postings := postedOf(all[source.region][id])
+		replica := all[source.region][id]
+		have, _ := postedOf(replica)
 		d := s.differing[at]
 		switch {
-		case have == want, d != nil && slices.Contains(d.atHome, have):
+		case have == want, d != nil && slices.Contains(d.atHome, version{have, settledOf(replica)}),
+			source.explained[id], s.faulty[source.region][id], s.faulty[home][id]:
 			delete(s.differing, at)
+			continue
 		case d != nil:
-			d.changed = d.changed || have != d.posted || want != d.atHome[0]
-			d.atHome = append(d.atHome, want)
-		case !first, source.explained[id], s.faulty[source.region][id], s.faulty[home][id]:
+			d.changed = d.changed || have != d.posted || want != d.atHome[0].posted
+		case s.rereading:
+			continue
 		case len(s.differing) == maxFollowedUp:
-			s.notFollowed++
+			s.rep.tooManyDiffer(s.name)
+			continue
 		default:
-			s.differing[at] = &difference{atHome: []string{want}, posted: have, postings: postings, atLeast: count}
+			d = &difference{}
+			s.differing[at] = d
 		}
+		if err := d.note(replica, all[home][id]); err != nil {
+			s.rep.skip("postings of account %s of %s: %v", id, s.name, err)
+		}
+	}
+}
+
+func (rep *Report) tooManyDiffer(name string) {
+	rep.partial("accounts of %s: more than %d replicas have other postings than their home, and the rest were not compared with it", name, maxFollowedUp)
+}
+
+// reread compares the differing accounts again, including their states if they now have the same postings.
+func (s *accountScan) reread(ctx context.Context) {
+	var ids []string
+	for at := range s.differing {
+		ids = append(ids, at.account)
+	}
+	slices.Sort(ids)
+	s.rereading = true
+	for page := range slices.Chunk(slices.Compact(ids), accountsPerPage) {
+		s.comparePage(ctx, page, nil, true)
 	}
 }
 
 // followUp reads the differing accounts again until they are equal, or Reconciler.AwaitReplicas has passed. It reports the others.
 func (s *accountScan) followUp(ctx context.Context) {
+	if s.AwaitReplicas == 0 {
+		return
+	}
 	for until := time.Now().Add(s.AwaitReplicas); len(s.differing) > 0 && time.Now().Before(until) && ctx.Err() == nil; {
 		time.Sleep(followUpEvery)
-		var ids []string
-		for at := range s.differing {
-			ids = append(ids, at.account)
-		}
-		slices.Sort(ids)
-		for page := range slices.Chunk(slices.Compact(ids), accountsPerPage) {
-			all := s.read(ctx, page, true, nil)
-			for _, id := range page {
-				s.notePostings(all, id, false)
-			}
-		}
+		s.reread(ctx)
 	}
-	idle, busy := map[string][]string{}, s.notFollowed
+	idle, busy := map[string][]string{}, 0
 	for at, d := range s.differing {
 		if d.changed {
 			busy++

@@ -58,6 +58,9 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 	case SettlementMissing:
 		return r.hasSettlement(ctx, f)
 	case Unreplicated:
+		if f.Gid == "" {
+			return r.hasSamePostings(ctx, f)
+		}
 		return r.hasBeenPosted(ctx, f)
 	case Invariant:
 		violated, checked := r.looked.faulty[everywhere(f.Participant)]

@@ -53,7 +53,7 @@ func (w *Watch) againWindow() time.Duration {
 // detectWindow is the first comparison of a window.
 func (w *Watch) detectWindow(ctx context.Context, from, to int64) *Report {
 	if w.Interval == 0 {
-		return w.detect(ctx, from, to, firstPass)
+		return w.detect(ctx, from, to, firstPass, func(rep *Report) { w.followUp(ctx, rep) })
 	}
 	if w.recent.compared == nil {
 		w.recent.compared = map[string]*recentGids{}
@@ -67,8 +67,9 @@ func (w *Watch) detectWindow(ctx context.Context, from, to int64) *Report {
 	w.sumNewPostings(ctx)
 	return w.detect(ctx, from, to, quickPass, func(rep *Report) {
 		for _, p := range w.Rec.Table.Databases() {
-			w.Rec.compareChanged(ctx, rep, p.Name, Span{from, to})
+			w.follow(rep, p.Name, w.Rec.compareChanged(ctx, rep, p.Name, Span{from, to}))
 		}
+		w.followUp(ctx, rep)
 		if w.Survivors || to-w.recent.topicsTo < min(slowEvery, w.booksInterval()).Milliseconds() {
 			return
 		}
@@ -79,12 +80,14 @@ func (w *Watch) detectWindow(ctx context.Context, from, to int64) *Report {
 }
 
 // compareChanged compares the accounts whose entries changed in a span with their homes. It closes no finding.
-func (r *Reconciler) compareChanged(ctx context.Context, rep *Report, name string, changed Span) {
+// It returns the replicas that have other postings.
+func (r *Reconciler) compareChanged(ctx context.Context, rep *Report, name string, changed Span) map[replicaOf]*difference {
 	s := r.pagedScan(ctx, rep, name)
 	s.changedBefore = changed.To
 	for at := s.start(); len(at.Cursors) > 0; {
 		at = s.advance(ctx, at, changed.From)
 	}
+	return s.differing
 }
 
 // pagedScan returns a scan of the regions in which a participant serves its accounts in pages.

@@ -129,7 +129,7 @@ var (
 func booksCheck(at place) check { return check{"books", at} }
 
 // gaps is what the latest run of a check has left out.
-type gaps struct{ skipped, unread []string }
+type gaps struct{ skipped, unread, excluded []string }
 
 func (w *Watch) noteGaps(of check, rep *Report) {
 	if w.gaps == nil {
@@ -143,7 +143,50 @@ func (w *Watch) noteGaps(of check, rep *Report) {
 	default:
 		now.unread = rep.Unread
 	}
+	if !rep.Behind {
+		now.excluded = rep.Excluded()
+		if len(rep.Skipped) > 0 {
+			now.excluded = distinctNotes(append(now.excluded, w.gaps[of].excluded...))
+		}
+	}
 	w.gaps[of] = now
+}
+
+// Excluded describes the data that a scan has left out although nothing has failed. A repeat of the scan may leave it out too.
+func (rep *Report) Excluded() []string {
+	all := slices.Concat(rep.Unread, rep.Partial)
+	for _, region := range rep.LeftOut {
+		all = append(all, "region "+region+": it was left out")
+	}
+	return all
+}
+
+// exclusions returns Checkpoint.Excluded after a window.
+func (w *Watch) exclusions(window *Report) []string {
+	w.noteGaps(windowCheck, window)
+	all := slices.Clone(w.gaps[windowCheck].excluded)
+	for _, at := range w.Rec.places() {
+		latest, checked := w.gaps[booksCheck(at)]
+		if !checked && !w.Survivors { // An earlier watch may have checked it.
+			latest.excluded = w.at.Excluded
+		}
+		all = append(all, latest.excluded...)
+	}
+	return distinctNotes(all)
+}
+
+// distinctNotes keeps the order of some notes, and as many as a checkpoint has room for.
+func distinctNotes(notes []string) (out []string) {
+	const most = 50
+	for _, note := range notes {
+		if len(out) == most {
+			return append(out, "further data, which lockstep drift run lists")
+		}
+		if !slices.Contains(out, note) {
+			out = append(out, note)
+		}
+	}
+	return out
 }
 
 // Gaps returns Report.Skipped and Report.Unread of the latest run of every check, so that one success hides no other check's failure.

@@ -118,7 +118,7 @@ func (r *Reconciler) judgeUnnamed(ctx context.Context, rep *Report, source place
 	if err != nil {
 		return fmt.Errorf("the record of %q in %s: %w", h.Gid, region, err)
 	}
-	if tx == nil && !row.Sound { // A trimmed or damaged record may have named it. The comparison of accounts, or of journals, reports that.
+	if tx == nil && !row.Sound { // A trimmed or damaged record may have named it. The follow-up of its account, or the comparison of journals, reports that.
 		return nil
 	}
 	if tx != nil && !tx.Applied {

@@ -52,6 +52,8 @@ type Watch struct {
 	secondAt time.Time
 	recent   recentState
 	gaps     map[check]gaps
+	// followed has, by participant, the replicas that each window compares again.
+	followed map[string]map[replicaOf]*difference
 }
 
 const (
@@ -163,6 +165,7 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 		}
 		next.Sweeps = w.sweeps()
 		next.Baseline = w.baseline()
+		next.Excluded = w.exclusions(rep)
 		done = w.save(ctx, rep, next)
 	}
 	rest = w.restAfter(rep, begun)

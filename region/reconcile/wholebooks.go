@@ -73,6 +73,7 @@ type bookCheck struct {
 	// pass is the progress of the participant's pass, if this check has made any.
 	participant string
 	pass        *AccountPass
+	differing   map[replicaOf]*difference
 }
 
 // wholeFailed is how long after a check that failed the next one begins at the latest: whoever was away may be back.
@@ -183,6 +184,8 @@ func (w *Watch) checked(ctx context.Context, at place, c *bookCheck) {
 			return
 		}
 	} else {
+		w.follow(c.rep, c.participant, c.differing)
+		c.differing = nil
 		stored := w.keep(ctx, c.rec, c.rep, c.begun)
 		if len(c.rep.Skipped) == 0 {
 			c.answered = c.begun.UnixMilli()

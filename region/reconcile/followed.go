@@ -1,0 +1,175 @@
+package reconcile
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/lockstep-tx/lockstep/region/rowdiff"
+	"github.com/lockstep-tx/lockstep/region/slot"
+)
+
+// This file is a watch's follow-up of the replicas whose postings differ from their home's. It finds a lacking posting without its record.
+//
+// A shortfall becomes a finding in three steps, so that neither traffic, nor lag, nor a half-posted transaction causes one:
+// every transaction that was decided when it was first read has finished; the windows have verified those transactions in all
+// regions; and a later reading has the same shortfall.
+
+// maxLackingFindings bounds a participant's unresolved findings of this kind, because each window rechecks them.
+// The other replicas stay followed, and are reported as those findings are resolved.
+const maxLackingFindings = 100
+
+// follow adds some of a participant's replicas to those that each window compares again.
+func (w *Watch) follow(rep *Report, name string, differing map[replicaOf]*difference) {
+	if w.Survivors || len(differing) == 0 || !w.Rec.isReplicated(name) {
+		return
+	}
+	if w.followed == nil {
+		w.followed = map[string]map[replicaOf]*difference{}
+	}
+	if w.followed[name] == nil {
+		w.followed[name] = map[replicaOf]*difference{}
+	}
+	for at, d := range differing {
+		switch followed := w.followed[name]; {
+		case followed[at] != nil:
+		case len(followed) == maxFollowedUp:
+			rep.tooManyDiffer(name)
+		default:
+			followed[at] = d
+		}
+	}
+}
+
+// followUp compares the followed replicas again, and reports those that lack postings.
+func (w *Watch) followUp(ctx context.Context, rep *Report) {
+	for _, name := range slices.Sorted(maps.Keys(w.followed)) {
+		followed := w.followed[name]
+		maps.DeleteFunc(followed, func(at replicaOf, _ *difference) bool { return w.Rec.participants(at.region)[name] == "" })
+		if len(followed) == 0 {
+			delete(w.followed, name)
+			continue
+		}
+		if err := w.followUpAt(ctx, rep, name); err != nil {
+			rep.skip("accounts of %s: %v", name, err)
+		}
+		if len(followed) > 0 {
+			rep.partial("accounts of %s: the states of some replicas, because their postings differ from their home's; each scan compares them again", name)
+		}
+	}
+	if len(rep.Skipped) == 0 {
+		w.noteFinished(ctx)
+	}
+}
+
+func (w *Watch) followUpAt(ctx context.Context, rep *Report, name string) error {
+	known, err := List(ctx, w.Arbiter) // A repair may end a shortfall and its finding just after the reading.
+	if err != nil {
+		return err
+	}
+	known = slices.DeleteFunc(known, func(f Finding) bool { return f.Participant != name || f.Status == Repaired })
+	byAccount, room := map[string][]*Finding{}, maxLackingFindings
+	for i := range known {
+		f := &known[i]
+		byAccount[f.Account] = append(byAccount[f.Account], f)
+		if f.Class == Unreplicated && f.Gid == "" && f.Stands() {
+			room--
+		}
+	}
+	r := *w.Rec
+	r.looked = newLooked(w.at.To)
+	s := r.pagedScan(ctx, rep, name)
+	s.differing = w.followed[name]
+	if s.reread(ctx); s.incomplete {
+		return nil // The scan has reported any failure.
+	}
+	verified, caughtUp := w.at.VerifiedTo(), map[string]bool{}
+	for at, d := range s.differing {
+		owner := r.Owners[slot.Of(at.account)]
+		if d.current.finishedMillis == 0 || d.current.finishedMillis >= verified || owner.MayLackCommits() || !slices.Contains(r.Regions, owner.Region) {
+			continue
+		}
+		f := d.finding(name, at, owner.Region)
+		if slices.ContainsFunc(byAccount[at.account], f.wasAcceptedWith) {
+			delete(s.differing, at)
+			continue
+		}
+		if _, asked := caughtUp[f.Region]; !asked { // A new region may still be applying older transactions.
+			caughtUp[f.Region] = s.caughtUp(ctx, f.Region)
+		}
+		if room > 0 && caughtUp[f.Region] && !slices.ContainsFunc(slices.Concat(byAccount[at.account], byAccount[""]), f.mayFollowFrom) {
+			rep.Findings = append(rep.Findings, *f)
+			room--
+		}
+	}
+	return nil
+}
+
+// noteFinished sets shortfall.finishedMillis. It asks the coordinators only about shortfalls that have outlasted Settle.
+func (w *Watch) noteFinished(ctx context.Context) {
+	var waiting []*shortfall
+	for _, followed := range w.followed {
+		for _, d := range followed {
+			if d.current.finishedMillis == 0 && d.current.seenMillis < w.end() {
+				waiting = append(waiting, d.current)
+			}
+		}
+	}
+	if len(waiting) == 0 {
+		return
+	}
+	settledTo := time.Now().UnixMilli()
+	if w.Rec.SettledTo != nil {
+		settledTo = w.Rec.SettledTo(ctx)
+	}
+	for _, s := range waiting {
+		if s.seenMillis+w.Settle.Milliseconds() < settledTo { // Settle allows for the coordinators' clocks.
+			s.finishedMillis = time.Now().UnixMilli()
+		}
+	}
+}
+
+// finding names the region that has fewer postings, or else the replica.
+func (d *difference) finding(name string, at replicaOf, home string) *Finding {
+	f := &Finding{Class: Unreplicated, Region: at.region, Participant: name, Account: at.account, Slot: slot.Of(at.account),
+		Facts: fmt.Sprint("the sums of its postings differ by ", d.current.sum)}
+	has, peerHas, peer := d.postings, d.atLeast, home
+	if has > peerHas {
+		f.Region, has, peerHas, peer = home, peerHas, has, at.region
+	}
+	f.Text = fmt.Sprintf("account %s in %s lacks postings that %s has, and replication will not deliver them; its home is %s", at.account, f.Region, peer, home)
+	if f.differs(rowdiff.Of("lockstep_account (postings)", has, peerHas)); has == peerHas {
+		f.differs(rowdiff.Of("postings (checksum)", d.posted, d.atHome[len(d.atHome)-1].posted))
+	}
+	return f
+}
+
+// wasAcceptedWith reports whether an operator has accepted f's shortfall with a finding of its account.
+func (f *Finding) wasAcceptedWith(known *Finding) bool {
+	return known.Status == Accepted && (known.Branch != "" || known.Facts == f.Facts)
+}
+
+// mayFollowFrom reports whether an unresolved finding of f's account, or of its whole database, may explain its shortfall.
+func (f *Finding) mayFollowFrom(known *Finding) bool {
+	return known.Stands() && (known.Account != "" || known.Region == f.Region && (known.Class == SetBack || known.Rest != ""))
+}
+
+// hasSamePostings reports whether the account of a finding now has the same postings in every region.
+func (r *Reconciler) hasSamePostings(ctx context.Context, f *Finding) bool {
+	sums := map[string]bool{}
+	for _, region := range r.Regions {
+		source := &accountSource{region: region, endpoint: r.participants(region)[f.Participant]}
+		digests := map[string]*accountDigest{}
+		if source.endpoint == "" && region != f.Region {
+			continue
+		}
+		if source.endpoint == "" || r.readDigests(ctx, &Report{}, source, []string{f.Account}, true, digests) != nil {
+			return false
+		}
+		sum, _ := postedOf(digests[f.Account])
+		sums[sum] = true
+	}
+	return len(sums) == 1 && len(r.leftOut()) == 0
+}
