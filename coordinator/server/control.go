@@ -91,21 +91,28 @@ func (s *Server) gaugeDrift(ctx context.Context) error {
 	finished := prometheus.NewGauge(prometheus.GaugeOpts{Name: "lockstep_drift_scan_finished_timestamp_seconds", Help: "When the last complete drift scan finished; 0 if none has."})
 	verified := prometheus.NewGauge(prometheus.GaugeOpts{Name: "lockstep_drift_verified_timestamp_seconds", Help: "The time before which every finished transaction has been compared; 0 if none has."})
 	loops := prometheus.NewGaugeVec(prometheus.GaugeOpts{Name: "lockstep_drift_loop_seconds", Help: "How long one round of a background check of old data takes."}, []string{"over"})
-	for _, gauge := range []prometheus.Collector{findings, finished, verified, loops} {
+	excluded := prometheus.NewGauge(prometheus.GaugeOpts{Name: "lockstep_drift_verified_exclusions", Help: "The number of exclusions from the verified time, which lockstep region status lists as not verified."})
+	for _, gauge := range []prometheus.Collector{findings, finished, verified, excluded, loops} {
 		if err := s.metrics.Registry().Register(gauge); err != nil {
 			return err
 		}
 	}
 	for {
-		if status, err := s.controlService().Drift().DriftStatus(ctx); err == nil {
+		drift := s.controlService().Drift()
+		status, err := drift.DriftStatus(ctx)
+		if err == nil {
 			findings.WithLabelValues("open").Set(float64(status.Open))
 			findings.WithLabelValues("quarantined").Set(float64(status.Quarantined))
 			finished.Set(float64(status.FinishedMillis / 1000))
-			verified.Set(float64(status.VerifiedMillis / 1000))
+			excluded.Set(float64(len(status.Excluded)))
 			loops.Reset()
 			for _, loop := range status.Loops {
 				loops.WithLabelValues(loop.Over).Set(float64(loop.ExpectedMillis) / 1000)
 			}
+			err = drift.HoldBack(ctx, &status) // It comes last, because it may wait for an unreachable region.
+		}
+		if err == nil {
+			verified.Set(float64(status.VerifiedMillis / 1000))
 		} else if ctx.Err() == nil {
 			s.log.Warn("the drift metrics were not updated", "err", err)
 		}

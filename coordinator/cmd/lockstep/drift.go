@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"text/tabwriter"
@@ -22,7 +23,7 @@ type driftCmd struct {
 	Apply  driftApplyCmd  `cmd:"" help:"Repair the findings that have a source of truth, one at a time."`
 	Decide driftDecideCmd `cmd:"" help:"Repair or accept a quarantined finding."`
 	Watch  driftWatchCmd  `cmd:"" help:"Scan for drift continuously, resuming from the last checkpoint. --share limits CPU use."`
-	Verify driftVerifyCmd `cmd:"" help:"Scan again. Exits with 1 if any finding is unresolved or any data cannot be compared."`
+	Verify driftVerifyCmd `cmd:"" help:"Scan again. Exits with 1 if any finding is unresolved or the scan is incomplete. With --strict, also if it is LIMITED."`
 }
 
 // findingFlags are those of every command that shows findings.
@@ -100,12 +101,17 @@ func (c *findingFlags) print(e *env, list []reconcile.Finding) error {
 	return w.Flush()
 }
 
+// notes returns the writer for everything but findings.
+func (c *findingFlags) notes(e *env) io.Writer {
+	if c.Output == "json" {
+		return e.err // the output is findings alone
+	}
+	return e.out
+}
+
 // summary says what was looked at, so that nothing found is not taken for nothing looked at.
 func (c *findingFlags) summary(e *env, rep *reconcile.Report) {
-	w := e.out
-	if c.Output == "json" {
-		w = e.err // the output is findings alone
-	}
+	w := c.notes(e)
 	fmt.Fprintf(w, "compared %d chains (%d in flight), %d transactions, %d branches and %d participant ledgers; %d in flight; %d bytes exchanged; %d findings\n",
 		rep.Chains, rep.ChainsMoving, rep.Transactions, rep.Branches, rep.Books, rep.Open, rep.Bytes, len(rep.Findings))
 	if rep.Accounts > 0 {
@@ -276,6 +282,7 @@ func (c *driftApplyCmd) run(e *env, o *opened) error {
 type driftVerifyCmd struct {
 	driftFlags
 	RegisteredOnly bool `help:"Pass even if transactions used unregistered participants, which cannot be compared."`
+	Strict         bool `help:"Also fail if any data is LIMITED or LEFT OUT, such as an account that stays busy or an excluded participant."`
 }
 
 // Run looks again.
@@ -295,8 +302,30 @@ func (c *driftVerifyCmd) run(e *env, o *opened) error {
 		return err
 	}
 	c.summary(e, scan.Report)
-	if err := scan.Verdict(list); err != nil || c.RegisteredOnly {
+	if err := scan.Verdict(list); err != nil {
 		return err
 	}
-	return o.Drift().CheckRegistered(e.ctx, scan)
+	if c.Strict {
+		if err := scan.RequireComplete(); err != nil {
+			return err
+		}
+	}
+	var except []string
+	if len(scan.Excluded()) > 0 {
+		except = append(except, "the limited or left-out data above (--strict fails for that)")
+	}
+	if scan.Open > 0 {
+		except = append(except, fmt.Sprintf("%d records or postings in flight", scan.Open))
+	}
+	if c.RegisteredOnly {
+		except = append(except, "any unregistered participants")
+	} else if err := o.Drift().CheckRegistered(e.ctx, scan); err != nil {
+		return err
+	}
+	verdict := "verified"
+	if len(except) > 0 {
+		verdict += ", except " + strings.Join(except, ", and ")
+	}
+	_, err = fmt.Fprintln(c.notes(e), verdict)
+	return err
 }

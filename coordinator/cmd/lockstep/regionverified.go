@@ -59,6 +59,11 @@ func printVerification(e *env, drift control.DriftStatus) error {
 	if drift.Unreadable != "" {
 		out.line("not verified: " + drift.Unreadable)
 	}
+	for _, note := range drift.Excluded {
+		if !strings.Contains(drift.Unreadable, note) {
+			out.line("not verified: " + shown(note))
+		}
+	}
 	for _, loop := range drift.Loops {
 		round := max(time.Duration(loop.ExpectedMillis)*time.Millisecond, time.Second).Round(time.Second)
 		if loop.CoveredMillis == 0 {

@@ -282,6 +282,7 @@ interface ApiDriftStatus {
   verified_ms: number;
   unverified?: string;
   held_back?: boolean;
+  excluded?: Array<string> | null;
   loops?: Array<ApiDriftLoop> | null;
   scanner?: string;
   repairs?: boolean;

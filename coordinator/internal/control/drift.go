@@ -75,6 +75,7 @@ func (s Drift) reconciler(ctx context.Context, a Actor) (*reconcile.Reconciler, 
 			return s.Audit(ctx, a, "drift over", description, id)
 		},
 	}
+	r.SettledTo = func(ctx context.Context) int64 { return settledTo(s.askRegions(ctx, r.Regions), time.Now()) }
 	r.DropRemoved(dep.Removed)
 	if leftOut := slices.DeleteFunc(slices.Clone(s.leftOut), dep.WasRemoved); len(leftOut) > 0 {
 		return r, r.LeaveOut(leftOut...)
@@ -168,7 +169,8 @@ func FindFinding(list []reconcile.Finding, id string) (*reconcile.Finding, error
 	return nil, fail(NotFound, Action{Kind: ListAllFindings}, "no finding %q", id)
 }
 
-// Verdict returns nil if a scan compared everything and no finding is unresolved, including those of earlier scans.
+// Verdict returns nil if a scan compared everything that it can, and no finding is unresolved, including those of earlier scans.
+// A correct deployment may have limits, which Excluded lists and RequireComplete refuses.
 func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 	var problems []error
 	var next Action
@@ -196,6 +198,14 @@ func (scan *Scan) Verdict(unresolved []reconcile.Finding) error {
 		return nil
 	}
 	return &Error{Code: Conflict, Err: errors.Join(problems...), Action: next}
+}
+
+// RequireComplete fails if a scan has excluded any data.
+func (scan *Scan) RequireComplete() error {
+	if excluded := scan.Excluded(); len(excluded) > 0 {
+		return fail(Conflict, Action{Kind: ShowStatus}, "not everything was compared: %s", text.First(excluded, text.Escape))
+	}
+	return nil
 }
 
 // CheckRegistered fails if TCC branches in a scan's period ran at unregistered participants. No scan compares those.

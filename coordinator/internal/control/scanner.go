@@ -42,8 +42,10 @@ type DriftStatus struct {
 	// VerifiedMillis is the Unix time before which every finished transaction has been compared, or 0. Unverified says why that is a problem.
 	VerifiedMillis int64  `json:"verified_ms"`
 	Unverified     string `json:"unverified,omitempty"`
-	// HeldBack means that VerifiedMillis is the decision of a transaction that has not ended. Only Status sets it.
+	// HeldBack means that VerifiedMillis is the decision of a transaction that has not ended. Only Status and HoldBack set it.
 	HeldBack bool `json:"held_back,omitempty"`
+	// Excluded describes the data that the scans behind VerifiedMillis have not compared.
+	Excluded []string `json:"excluded,omitempty"`
 	// Loops are the background checks of old data.
 	Loops []DriftLoop `json:"loops,omitempty"`
 	scannerState
@@ -90,7 +92,9 @@ func (s Drift) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
 			out.Loops = driftLoops(&at, time.Now())
 		}
 		finished[name] = at.At
-		out.VerifiedMillis = max(out.VerifiedMillis, at.VerifiedTo())
+		if at.VerifiedTo() > out.VerifiedMillis {
+			out.VerifiedMillis, out.Excluded = at.VerifiedTo(), at.Excluded
+		}
 	}
 	if err := s.readRow(ctx, scannerTable, scannerKey, &out.scannerState); err != nil {
 		return out, err

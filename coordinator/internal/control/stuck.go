@@ -1,11 +1,15 @@
 package control
 
 import (
+	"context"
 	"fmt"
+	"sync"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
+	"github.com/lockstep-tx/lockstep/region/slot"
 )
 
 // This file reports the transactions that do not end.
@@ -44,6 +48,50 @@ func describeStuck(region string, tx engine.StuckTransaction) string {
 		return line + ": the " + call + " is pending"
 	}
 	return line + ": the " + call + " got: " + text.Escape(tx.Error)
+}
+
+// askRegions returns the merged status of each region's coordinators.
+func (s deployment) askRegions(ctx context.Context, names []string) []Region {
+	ctx, cancel := s.within(ctx)
+	defer cancel()
+	regions := make([]Region, len(names))
+	var all sync.WaitGroup
+	for i, name := range names {
+		all.Go(func() { regions[i] = s.region(ctx, name) })
+	}
+	all.Wait()
+	return regions
+}
+
+// settledTo implements reconcile.Reconciler.SettledTo. It needs an answer from the holder of every slot.
+func settledTo(regions []Region, now time.Time) int64 {
+	held := 0
+	for _, r := range regions {
+		if r.Status != nil {
+			held += r.Status.Held
+		}
+	}
+	if held < slot.Count {
+		return 0
+	}
+	settled := DriftStatus{VerifiedMillis: now.UnixMilli()}
+	settled.holdBack(regions)
+	return settled.VerifiedMillis
+}
+
+// HoldBack asks the coordinators, and gives a result of DriftStatus the verified-up-to time that Monitor.Status reports.
+func (s Drift) HoldBack(ctx context.Context, status *DriftStatus) error {
+	if status.VerifiedMillis == 0 {
+		return nil
+	}
+	regions := s.askRegions(ctx, s.File.Names())
+	for _, r := range regions {
+		if r.Rejects {
+			return fmt.Errorf("ask %s for its unfinished transactions: %s", r.Region, r.Error)
+		}
+	}
+	status.holdBack(regions)
+	return nil
 }
 
 // holdBack keeps the verified-up-to time before every decision that has not reached all its branches. Scans compare only finished transactions.

@@ -11,7 +11,8 @@ import { actionLink, badge, card, empty, gidLink, live, manual, notice, page, ta
 
 /** @param {ApiDriftStatus} drift */
 export function scanSummary(drift) {
-  const last = drift.verified_ms ? `Every transaction that finished until ${ago(drift.verified_ms)} is verified${drift.unreadable ? ", except at the participants that cannot be read" : ""}.`
+  const excluded = drift.excluded?.length ? ` Not verified: ${drift.excluded.join("; ")}.` : "";
+  const last = drift.verified_ms ? `Every transaction that finished until ${ago(drift.verified_ms)} is verified${drift.unreadable ? ", except at the participants that cannot be read" : ""}.${excluded}`
     : "No transaction has been verified yet.";
   if (drift.without) return `${last} Until ${drift.without} has recovered, only the other regions are scanned.`;
   return drift.paused ? `${last} Scanning is paused while slots move or recover.` : last;
