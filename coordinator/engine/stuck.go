@@ -40,21 +40,24 @@ type StuckSummary struct {
 	Oldest []StuckTransaction `json:"oldest,omitempty"`
 	// UnsettledSinceMillis is the earliest decision that still has a pending confirm or cancel, stuck or not. It is 0 without one.
 	UnsettledSinceMillis int64 `json:"unsettled_since_ms,omitempty"`
+	// In Slots slots, every TCC commit that was decided before FinishedToMillis has finished, including its messages.
+	// Replicas post a commit only then. An older release reports neither field.
+	Slots            int   `json:"slots,omitempty"`
+	FinishedToMillis int64 `json:"finished_to_ms,omitempty"`
 }
 
 // Merge returns the summary of two coordinators. It changes neither.
 func (s StuckSummary) Merge(other StuckSummary) StuckSummary {
 	s.Count += other.Count
 	s.Oldest = oldestStuck(slices.Concat(s.Oldest, other.Oldest))
-	s.noteUnsettled(other.UnsettledSinceMillis)
+	s.UnsettledSinceMillis = earlierOfSet(s.UnsettledSinceMillis, other.UnsettledSinceMillis)
+	s.Slots += other.Slots
+	s.FinishedToMillis = earlierOfSet(s.FinishedToMillis, other.FinishedToMillis)
 	return s
 }
 
-func (s *StuckSummary) noteUnsettled(sinceMillis int64) {
-	if sinceMillis != 0 && (s.UnsettledSinceMillis == 0 || sinceMillis < s.UnsettledSinceMillis) {
-		s.UnsettledSinceMillis = sinceMillis
-	}
-}
+// earlierOfSet ignores a time that is 0.
+func earlierOfSet(a, b int64) int64 { return earlier(a, cmp.Or(b, a)) }
 
 // oldestStuck has a fixed order, so that a listed transaction stays listed.
 func oldestStuck(all []StuckTransaction) []StuckTransaction {
@@ -71,7 +74,10 @@ func (s *StuckSummary) add(tx *txn.State, nowMillis int64) {
 	}
 	unsettled := isUnsettled(tx)
 	if unsettled {
-		s.noteUnsettled(tx.DecidedAt)
+		s.UnsettledSinceMillis = earlierOfSet(s.UnsettledSinceMillis, tx.DecidedAt)
+	}
+	if tx.Mode == txn.ModeTCC && tx.Phase.Commit() {
+		s.FinishedToMillis = earlierOfSet(s.FinishedToMillis, tx.DecidedAt)
 	}
 	if isOverdue := unsettled && nowMillis-tx.DecidedAt >= stuckAfter.Milliseconds(); !isOverdue && !tx.InDoubt && !tx.Stopped && tx.MaxFails() < StuckFails {
 		return

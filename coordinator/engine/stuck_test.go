@@ -68,3 +68,12 @@ func TestARepeatThatKeepsThePostedGidIsStuck(t *testing.T) {
 		}
 	}
 }
+
+func TestACommitIsNotFinishedUntilItsMessageIsDelivered(t *testing.T) {
+	t.Parallel()
+	summary := StuckSummary{FinishedToMillis: 900}
+	summary.add(&txn.State{Mode: txn.ModeTCC, Phase: txn.PhaseCommitting, DecidedAt: 500, Branches: []txn.Branch{{Message: true}}}, 900)
+	if summary.Merge(StuckSummary{}).FinishedToMillis != 500 || summary.UnsettledSinceMillis != 0 {
+		t.Errorf("got %+v", summary)
+	}
+}

@@ -92,8 +92,7 @@ func (w *Watch) followUpAt(ctx context.Context, rep *Report, name string) error 
 			continue
 		}
 		f := d.finding(name, at, owner.Region)
-		if slices.ContainsFunc(byAccount[at.account], f.wasAcceptedWith) {
-			delete(s.differing, at)
+		if d.isAccepted(f, byAccount[at.account]) { // It stays followed, and so is listed as not verified.
 			continue
 		}
 		if _, asked := caughtUp[f.Region]; !asked { // A new region may still be applying older transactions.
@@ -146,9 +145,19 @@ func (d *difference) finding(name string, at replicaOf, home string) *Finding {
 	return f
 }
 
-// wasAcceptedWith reports whether an operator has accepted f's shortfall with a finding of its account.
-func (f *Finding) wasAcceptedWith(known *Finding) bool {
-	return known.Status == Accepted && (known.Branch != "" || known.Facts == f.Facts)
+// isAccepted reports whether an operator has accepted the shortfall of f, either as a whole or with one finding for each posting.
+func (d *difference) isAccepted(f *Finding, ofAccount []*Finding) bool {
+	unexplained := max(d.postings-d.atLeast, d.atLeast-d.postings, 1)
+	for _, known := range ofAccount {
+		switch {
+		case known.Status != Accepted:
+		case known.Facts == f.Facts:
+			return true
+		case known.Branch != "":
+			unexplained--
+		}
+	}
+	return unexplained <= 0
 }
 
 // mayFollowFrom reports whether an unresolved finding of f's account, or of its whole database, may explain its shortfall.

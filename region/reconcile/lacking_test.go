@@ -169,7 +169,7 @@ func TestAWatchReportsNoPostingThatMayStillArrive(t *testing.T) {
 }
 
 func TestAWatchAddsNoFindingToOneThatExplainsTheAccount(t *testing.T) {
-	w, _, _ := watchOneAccount(t)
+	w, east, _ := watchOneAccount(t)
 	lost := Finding{Class: NeverTried, Region: "west", Participant: "cards", Account: "ann", Gid: "g", Branch: "01", Text: "lost"}
 	saved, err := Save(t.Context(), w.Arbiter, []Finding{lost}, time.Now())
 	if err != nil {
@@ -183,6 +183,12 @@ func TestAWatchAddsNoFindingToOneThatExplainsTheAccount(t *testing.T) {
 	}
 	if found := scanWindows(t, w, func() {}); len(found) > 0 {
 		t.Errorf("after it was accepted, the findings are %+v", found)
+	}
+	if found := scanWindows(t, w, func() { east.sum.Add(1) }); len(found) != 0 {
+		t.Errorf("while postings arrive, the findings are %+v", found)
+	}
+	if found := scanWindows(t, w, func() {}); len(found) != 1 || found[0].Class != Unreplicated {
+		t.Errorf("after further postings were lost, the findings are %+v", found)
 	}
 }
 

@@ -763,6 +763,8 @@ interface EngineStuckSummary {
   count: number;
   oldest?: Array<EngineStuckTransaction> | null;
   unsettled_since_ms?: number;
+  slots?: number;
+  finished_to_ms?: number;
 }
 
 interface EngineStuckTransaction {

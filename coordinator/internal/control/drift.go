@@ -75,7 +75,7 @@ func (s Drift) reconciler(ctx context.Context, a Actor) (*reconcile.Reconciler, 
 			return s.Audit(ctx, a, "drift over", description, id)
 		},
 	}
-	r.SettledTo = func(ctx context.Context) int64 { return settledTo(s.askRegions(ctx, r.Regions), time.Now()) }
+	r.SettledTo = func(ctx context.Context) int64 { return settledTo(s.askRegions(ctx, r.Regions)) }
 	r.DropRemoved(dep.Removed)
 	if leftOut := slices.DeleteFunc(slices.Clone(s.leftOut), dep.WasRemoved); len(leftOut) > 0 {
 		return r, r.LeaveOut(leftOut...)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
@@ -63,20 +62,18 @@ func (s deployment) askRegions(ctx context.Context, names []string) []Region {
 	return regions
 }
 
-// settledTo implements reconcile.Reconciler.SettledTo. It needs an answer from the holder of every slot.
-func settledTo(regions []Region, now time.Time) int64 {
-	held := 0
+// settledTo implements reconcile.Reconciler.SettledTo. The holder of every slot must answer, and run a release that reports this time.
+func settledTo(regions []Region) int64 {
+	var all engine.StuckSummary
 	for _, r := range regions {
 		if r.Status != nil {
-			held += r.Status.Held
+			all = all.Merge(r.Status.Stuck)
 		}
 	}
-	if held < slot.Count {
+	if all.Slots < slot.Count {
 		return 0
 	}
-	settled := DriftStatus{VerifiedMillis: now.UnixMilli()}
-	settled.holdBack(regions)
-	return settled.VerifiedMillis
+	return all.FinishedToMillis
 }
 
 // HoldBack asks the coordinators, and gives a result of DriftStatus the verified-up-to time that Monitor.Status reports.
