@@ -178,10 +178,14 @@ func (r *run) choose() (chosen []int, _ error) {
 		b := &s.Branches[i]
 		isNamed := slices.Contains(r.Branches, string(b.ID))
 		// The compensation of a step that has succeeded may only be waiting for a later one, and voiding it would lose money.
-		needsName := r.Action == Void && s.Mode == txn.ModeSaga && !b.Message && b.One.Status == txn.OpDone
+		// The same applies to one that has not failed, because its step may have run without an answer.
+		needsName := r.Action == Void && s.Mode == txn.ModeSaga && !b.Message && (b.One.Status == txn.OpDone || b.Two.Fails == 0)
 		if !s.Phase.Finished() && s.SecondURL(i) != "" && (isNamed || len(r.Branches) == 0 && !needsName && b.Two.Status == txn.OpPending) {
 			chosen = append(chosen, i)
 		}
+	}
+	if r.Action == Void && r.Unverified && s.Mode == txn.ModeSaga && len(r.Branches) == 0 && len(chosen) > 1 {
+		return nil, r.refuse(txn.CodeInvalid, "%d steps may have run, and are not compensated yet; name each one that you have checked with --branch", len(chosen))
 	}
 	if r.URL != "" && len(chosen) > 1 {
 		return nil, r.refuse(txn.CodeInvalid, "%d branches have a pending call; name the one that gets the URL with --branch", len(chosen))

@@ -136,6 +136,30 @@ func TestVoidSkipsOnlyTheCompensationOfTheFailingStep(t *testing.T) {
 	f.end(Request{Action: Void, Unverified: true, Branches: []string{"1"}}, true, txn.PhaseAborted, `branch "1" is void`)
 }
 
+func TestVoidNeedsANameIfSeveralStepsMayHaveRun(t *testing.T) {
+	f := newFixture(t)
+	f.begin(txn.Submit{Spec: txn.Spec{Mode: txn.ModeSaga, Opt: txn.Options{Concurrent: true}, Branches: []txn.Branch{
+		{ID: "1", Try: "typo", Cancel: "typo"}, {ID: "2", Try: "typo", Cancel: "typo"},
+	}}})
+	f.end(Request{Action: Void, Unverified: true}, false, txn.PhaseAborting, "name each one")
+	f.end(Request{Action: Void, Unverified: true, Branches: []string{"1", "2"}}, true, txn.PhaseAborted, `branch "2" is void`)
+}
+
+// An older holder takes the abort for a read.
+func TestVoidDoesNotReportAnAbortThatWasIgnored(t *testing.T) {
+	f := stuckSaga(t, "refund", "revoke")
+	serve := f.Engine
+	f.Engine = func(ctx context.Context, req engine.Request) (engine.Reply, error) {
+		if _, isCorrection := req.Event.(txn.Correct); isCorrection {
+			req.Event = txn.Tick{}
+		}
+		return serve(ctx, req)
+	}
+	if _, err := f.End(t.Context(), "g", Request{Action: Void}); err == nil || !strings.Contains(err.Error(), "is not aborted") {
+		t.Errorf("got %v", err)
+	}
+}
+
 // database is a replicated participant with one branch.
 type database struct {
 	*httptest.Server

@@ -57,10 +57,8 @@ func (r *run) offsetsOriginal(ctx context.Context) (bool, error) {
 // voidSaga aborts a saga if it is undecided. It voids only compensations that fail, and those only with Unverified.
 func (r *run) voidSaga(ctx context.Context) error {
 	if !r.state.Phase.Decided() {
-		if r.Unverified {
-			if err := r.RequireUpgraded(ctx, true); err != nil {
-				return err
-			}
+		if err := r.RequireUpgraded(ctx, r.Unverified); err != nil {
+			return err
 		}
 		if r.DryRun {
 			r.note("would abort the saga, and compensate each step that may have run")
@@ -94,6 +92,9 @@ func (r *run) abortSaga(ctx context.Context) error {
 	}
 	if r.state.Phase.Commit() {
 		return r.refuse(txn.CodePhase, "its steps have succeeded meanwhile, and it is committed")
+	}
+	if !r.state.Phase.Decided() {
+		return r.refuse(txn.CodePhase, "the saga is not aborted, and may still commit; if it is in doubt, use lockstep tx resolve, and otherwise repeat the command")
 	}
 	r.note("aborted the saga")
 	for i, b := range r.state.Branches {
