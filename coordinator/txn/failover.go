@@ -30,7 +30,7 @@ const ReplayLabel = "lockstep.replay"
 const EpochLabel = "lockstep.epoch"
 
 // ownLabels are set only by the coordinator, because its decisions depend on them.
-var ownLabels = []string{BalancedLabel, CauseLabel, ClientHoldsLabel, ProvenLabel, RebuiltEpochLabel, rejectedLabel, resolvedLabel}
+var ownLabels = []string{BalancedLabel, ClientHoldsLabel, ProvenLabel, RebuiltEpochLabel, rejectedLabel, resolvedLabel}
 
 // admitLabels checks the labels of a new transaction. It applies EpochLabel, and returns the others.
 func (w *work) admitLabels(labels map[string]string) (map[string]string, error) {
@@ -38,6 +38,10 @@ func (w *work) admitLabels(labels map[string]string) (map[string]string, error) 
 		if _, isSet := labels[name]; isSet {
 			return nil, w.s.refuse(CodeInvalid, "labels: only the coordinator sets %s", name)
 		}
+	}
+	if _, isCopied := labels[CauseLabel]; isCopied { // A client may take the labels of an aborted attempt for its next one.
+		labels = maps.Clone(labels)
+		delete(labels, CauseLabel)
 	}
 	text, isSet := labels[EpochLabel]
 	if !isSet {

@@ -111,3 +111,11 @@ func TestAnUndecidedExecuteAddsNoBranchToAClientsCommit(t *testing.T) {
 		}
 	}
 }
+
+func TestARequestsCauseIsIgnored(t *testing.T) {
+	execute := twoBranchPayment(Options{})
+	execute.Spec.Labels = map[string]string{CauseLabel: "copied", "order": "1"}
+	if s, _, err := Step(gidState("g"), execute); err != nil || len(s.Labels) != 1 || s.Labels["order"] != "1" {
+		t.Errorf("the labels are %v; error: %v", s.Labels, err)
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -214,7 +215,8 @@ func executed(s *txn.State) bool {
 // committed returns the record of a transaction after its settlement.
 func committed(s txn.State) *record.Tx {
 	s.Phase, s.Reason, s.Stopped, s.FinishedAt = txn.PhaseCommitted, "", false, s.DecidedAt
-	s.Branches = slices.Clone(s.Branches)
+	s.Branches, s.Labels = slices.Clone(s.Branches), maps.Clone(s.Labels)
+	delete(s.Labels, txn.CauseLabel)
 	done := txn.OpState{Status: txn.OpDone, DoneAt: s.DecidedAt}
 	for i := range s.Branches {
 		b := &s.Branches[i]
