@@ -77,7 +77,7 @@ func buildBaseline(ctx context.Context, commit string) (baseline, error) {
 		if err := os.Remove(archive); err != nil {
 			return err
 		}
-		build := append([]string{"build", "-buildvcs=false", "-o", base.bin() + "/"}, programs...)
+		build := append([]string{"build", "-buildvcs=false", "-ldflags=-s -w", "-o", base.bin() + "/"}, programs...)
 		hasExample, err := base.has(replicatedExample)
 		if err != nil {
 			return err

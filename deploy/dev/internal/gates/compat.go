@@ -127,7 +127,11 @@ func apiChanges(ctx context.Context, base baseline, file string) ([]string, erro
 // protobufChanges lists the violations of buf's default FILE rules, which cover the wire, JSON and generated code.
 func protobufChanges(ctx context.Context, base baseline, dir string) ([]string, error) {
 	const exitViolations = 100
-	report, err := buf.run(ctx, dir, "breaking", "--against", base.source())
+	modules, err := installFromNPM(ctx, "@bufbuild/buf@1.65.0") // This is its makers' binary. Building it takes minutes.
+	if err != nil {
+		return nil, err
+	}
+	report, err := output(ctx, dir, filepath.Join(modules, ".bin", "buf"), "breaking", "--against", base.source())
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != exitViolations || report == "" {
 		return nil, err
 	}

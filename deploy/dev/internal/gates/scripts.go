@@ -3,8 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -20,17 +18,13 @@ func lintScripts(ctx context.Context, repo string, files []string) (findings []s
 	if len(files) == 0 {
 		return nil, nil
 	}
-	tools, err := cached(strings.ReplaceAll(strings.Join(scriptTools, "-"), "/", "-"), func(dir string) error {
-		log.Printf("installing %s (first use only)", strings.Join(scriptTools, " and "))
-		_, err := output(ctx, dir, "npm", append([]string{"install", "--prefix", dir, "--no-audit", "--no-fund", "--ignore-scripts"}, scriptTools...)...)
-		return err
-	})
+	modules, err := installFromNPM(ctx, scriptTools...)
 	if err != nil {
-		return nil, fmt.Errorf("install the JavaScript checks, which need Node.js and npm: %w", err)
+		return nil, err
 	}
 	// Both tools print their findings and then exit with an error.
 	check := func(tool string, args ...string) (string, error) {
-		out, err := output(ctx, repo, filepath.Join(tools, "node_modules", ".bin", tool), args...)
+		out, err := output(ctx, repo, filepath.Join(modules, ".bin", tool), args...)
 		if _, exited := errors.AsType[*exec.ExitError](err); exited && out != "" {
 			findings, err = append(findings, slices.DeleteFunc(lines(out), filepath.IsAbs)...), nil
 		}
@@ -43,7 +37,7 @@ func lintScripts(ctx context.Context, repo string, files []string) (findings []s
 	for _, file := range files {
 		project := nearest(repo, file, "tsconfig.json")
 		if _, done := checked[project]; !done && project != "" {
-			if checked[project], err = check("tsc", "--project", project, "--pretty", "false", "--listFiles", "--noEmit", "--typeRoots", filepath.Join(tools, "node_modules", "@types")); err != nil {
+			if checked[project], err = check("tsc", "--project", project, "--pretty", "false", "--listFiles", "--noEmit", "--typeRoots", filepath.Join(modules, "@types")); err != nil {
 				return nil, err
 			}
 		}

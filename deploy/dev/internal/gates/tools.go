@@ -10,6 +10,7 @@ import (
 	"path"
 	"path/filepath"
 	"runtime"
+	"strings"
 )
 
 // tool is a pinned Go program. Tools stay out of go.mod so that users' module graphs do not include them.
@@ -17,7 +18,6 @@ type tool struct{ pkg, version string }
 
 var (
 	apidiff      = tool{"golang.org/x/exp/cmd/apidiff", "v0.0.0-20261121134650-e1094eeca1b5"}
-	buf          = tool{"github.com/bufbuild/buf/cmd/buf", "v1.65.0"}
 	golangciLint = tool{"github.com/golangci/golangci-lint/v2/cmd/golangci-lint", "v2.12.2"}
 )
 
@@ -26,13 +26,26 @@ func (t tool) run(ctx context.Context, dir string, args ...string) (string, erro
 	name := path.Base(t.pkg)
 	bin, err := cached(name+"-"+t.version, func(bin string) error {
 		log.Printf("installing %s %s (first use only; this can take a few minutes)", name, t.version)
-		_, err := output(ctx, bin, "env", "GOBIN="+bin, "go", "install", t.pkg+"@"+t.version)
+		_, err := output(ctx, bin, "env", "GOBIN="+bin, "go", "install", "-ldflags=-s -w", t.pkg+"@"+t.version)
 		return err
 	})
 	if err != nil {
 		return "", fmt.Errorf("install %s: %w", name, err)
 	}
 	return output(ctx, dir, filepath.Join(bin, name), args...)
+}
+
+// installFromNPM returns the node_modules directory that has some pinned packages.
+func installFromNPM(ctx context.Context, packages ...string) (string, error) {
+	dir, err := cached(strings.ReplaceAll(strings.Join(packages, "-"), "/", "-"), func(dir string) error {
+		log.Printf("installing %s (first use only)", strings.Join(packages, " and "))
+		_, err := output(ctx, dir, "npm", append([]string{"install", "--prefix", dir, "--no-audit", "--no-fund", "--ignore-scripts"}, packages...)...)
+		return err
+	})
+	if err != nil {
+		return "", fmt.Errorf("install %s, which needs Node.js and npm: %w", strings.Join(packages, " and "), err)
+	}
+	return filepath.Join(dir, "node_modules"), nil
 }
 
 // cached returns a directory in the user's cache, and calls fill to populate it on first use.
