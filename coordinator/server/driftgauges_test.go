@@ -16,7 +16,9 @@ func TestTheVerifiedMetricStopsAtAHalfPostedTransaction(t *testing.T) {
 	var unsettledSince atomic.Int64
 	unsettledSince.Store(1_000_000)
 	north := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"stuck":{"unsettled_since_ms":%d}}`, unsettledSince.Load())
+		if _, err := fmt.Fprintf(w, `{"stuck":{"unsettled_since_ms":%d}}`, unsettledSince.Load()); err != nil {
+			t.Log("the coordinator has not read the status:", err)
+		}
 	}))
 	defer north.Close()
 	s := surviveWith(t, north.URL, func(int) string { return "west" }, "--drift-scan=off", "--drift-scan-interval=1s")
