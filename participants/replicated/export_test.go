@@ -42,3 +42,10 @@ func (a *Accounts[S]) AgeRecentPostings(id string) {
 	r.agedAt = r.agedAt.Add(-keepRecentFor)
 	a.store.recent.putBack(map[string]*recentPostings{id: r})
 }
+
+// HasNeededHistory reports whether a call has recently needed a large account's whole history.
+func (a *Accounts[S]) HasNeededHistory(id string) bool {
+	a.store.sets.mu.Lock()
+	defer a.store.sets.mu.Unlock()
+	return a.store.sets.accounts[id] != nil
+}

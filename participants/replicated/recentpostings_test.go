@@ -10,7 +10,7 @@ import (
 	"github.com/lockstep-tx/lockstep/participants/branch"
 )
 
-// post sends the unmarked calls of a transaction that debits 10, and began some seconds after begunMillis. It does not repeat them.
+// post sends the unmarked calls of a transaction that debits 10, and began some seconds after begunMillis.
 func (x *exploration) post(name string, seconds int64) error {
 	ops := []string{"apply"}
 	if x.home {
@@ -19,7 +19,7 @@ func (x *exploration) post(name string, seconds int64) error {
 	for _, op := range ops {
 		call := x.identity(x.gid(name), op)
 		if op != "try" {
-			call.BegunMillis = begunMillis + seconds*time.Second.Milliseconds()
+			call.BegunMillis = begunMillis + x.ahead.Milliseconds() + seconds*time.Second.Milliseconds()
 		}
 		if err := x.p.Call(x.t.Context(), "/spend/"+op, call, fmt.Appendf(nil, `{"User":%q,"Amount":10}`, x.user)); err != nil {
 			return err
@@ -32,7 +32,7 @@ func (x *exploration) post(name string, seconds int64) error {
 func atHomeAndReplica(t *testing.T, test func(t *testing.T, x, elsewhere *exploration)) {
 	withReplacedRows(t, func(t *testing.T, east, west *site) {
 		for _, s := range []*site{east, west} {
-			x := &exploration{site: s, user: "{" + tagOf(annSlot) + "}bob", home: s == east}
+			x := &exploration{site: s, user: "{" + tagOf(annSlot) + "}bob", home: s == east, ahead: time.Hour} // A hold's own time then raises no label.
 			must(t, x.accounts.Open(t.Context(), x.user, credits{Free: 1000}))
 			must(t, x.post("first", 0))
 			other, elsewhere := *s, *x
@@ -88,6 +88,9 @@ func TestABusyAccountPostsInAnyOrderWithoutItsHistory(t *testing.T) {
 		}
 		if want := (credits{Free: 900, Spent: 100}); x.balance() != want {
 			t.Errorf("the account has %+v", x.balance())
+		}
+		if x.accounts.HasNeededHistory(x.user) || elsewhere.accounts.HasNeededHistory(x.user) {
+			t.Errorf("home=%v: a call has needed the history", x.home)
 		}
 	})
 }

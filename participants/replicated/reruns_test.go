@@ -106,18 +106,24 @@ func (x *exploration) rerun(steps []step, limit [2]int64) string {
 
 func TestAPaymentOutsideARecoveryDoesNotWaitForTheHistory(t *testing.T) {
 	withReplacedRows(t, func(t *testing.T, east, _ *site) {
-		east.do("earlier", 1, "try", "confirm")
+		earlier := east.identity("earlier", "confirm")
+		earlier.BegunMillis = begunMillis
+		east.do("earlier", 1, "try")
+		must(t, east.p.Call(t.Context(), "/spend/confirm", earlier, payload(1)))
 		east.accounts.SetReadLimits(0, 0, 0)
 		for i, op := range []string{"confirm", "apply", "confirm", "apply"} { // A promoted account gets resent applies.
 			try, end := east.identity(fmt.Sprint("g", i), "try"), east.identity(fmt.Sprint("g", i), op)
 			if i >= 2 {
 				byClient(try)
 			}
-			end.Fence.Epoch, end.Resent, end.BegunMillis = 202, op == "apply", time.Now().Add(time.Duration(i)*time.Hour).UnixMilli()
+			end.Fence.Epoch, end.Resent, end.BegunMillis = 202, op == "apply", time.Now().Add(time.Duration(i+1)*time.Hour).UnixMilli()
 			must(t, east.p.Call(t.Context(), "/spend/try", try, payload(1)))
 			must(t, east.p.Call(t.Context(), "/spend/"+op, end, payload(1)))
 		}
 		east.want(995, 0, 5)
+		if east.accounts.HasNeededHistory(ann) {
+			t.Error("a call has needed the history")
+		}
 	})
 }
 
