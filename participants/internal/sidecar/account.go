@@ -122,9 +122,9 @@ func (r rules) check(s state, p plan) error {
 		confirmed := tried + p.Confirm[name]
 		switch {
 		case try < 0 && col.Min != nil && tried < int64(*col.Min):
-			return fmt.Errorf("below_min: %s would be %d, and its min is %d", name, tried, *col.Min)
+			return fmt.Errorf("%w: %s would be %d, and its min is %d", barrier.Cause("below_min"), name, tried, *col.Min)
 		case try > 0 && col.Max != nil && tried > int64(*col.Max):
-			return fmt.Errorf("above_max: %s would be %d, and its max is %d", name, tried, *col.Max)
+			return fmt.Errorf("%w: %s would be %d, and its max is %d", barrier.Cause("above_max"), name, tried, *col.Max)
 		case (try != 0 || p.Confirm[name] != 0) && max(tried, -tried, confirmed, -confirmed) > max(r.capacity[name], s.Columns[name], -s.Columns[name]):
 			return fmt.Errorf("column_full: %s would be too large for its type", name)
 		}

@@ -51,3 +51,11 @@ func TestTheRefusalsOfAClosingNameTheirCauses(t *testing.T) {
 		}
 	}
 }
+
+func TestATryBeyondABoundNamesItsCause(t *testing.T) {
+	s := newSite(t, testdb.SQLite)
+	call := &barrier.Call{TransType: "tcc", Gid: "g", BranchID: "1", Op: barrier.OpTry, Global: true, Fence: barrier.Fence{Slot: barrier.SlotOf("g"), Epoch: 1}}
+	if err := s.participant.Call(t.Context(), "/redeem/try", call, []byte(s.planned("g", "redeem", redeeming(101)))); barrier.CauseOf(err) != "below_min" {
+		t.Errorf("%v has the cause %q", err, barrier.CauseOf(err))
+	}
+}
