@@ -138,7 +138,7 @@ func (d *difference) finding(name string, at replicaOf, home string) *Finding {
 	if has > peerHas {
 		f.Region, has, peerHas, peer = home, peerHas, has, at.region
 	}
-	f.Text = fmt.Sprintf("account %s in %s lacks postings that %s has, and replication will not deliver them; its home is %s", at.account, f.Region, peer, home)
+	f.Text = fmt.Sprintf("account %s in %s lacks postings that %s has, and replication will not deliver them; its home is %s. `lockstep drift run` may find a repair", at.account, f.Region, peer, home)
 	if f.differs(rowdiff.Of("lockstep_account (postings)", has, peerHas)); has == peerHas {
 		f.differs(rowdiff.Of("postings (checksum)", d.posted, d.atHome[len(d.atHome)-1].posted))
 	}
