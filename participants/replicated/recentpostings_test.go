@@ -2,12 +2,10 @@ package replicated_test
 
 import (
 	"fmt"
-	"net/http"
 	"testing"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
-	"github.com/lockstep-tx/lockstep/participants/branch"
 )
 
 // post sends the unmarked calls of a transaction that debits 10, and began some seconds after begunMillis.
@@ -129,9 +127,6 @@ func TestRecentPostingsHideNoRepeat(t *testing.T) {
 				spent := x.balance().Spent
 				x.lose("g", true, true)
 				err := x.post("g", 10)
-				for deadline := time.Now().Add(time.Minute); branch.Status(err) == http.StatusTooEarly && time.Now().Before(deadline); err = x.post("g", 10) {
-					time.Sleep(5 * time.Millisecond)
-				}
 				if want := (credits{Free: 1000 - spent, Spent: spent}); err != nil || x.balance() != want {
 					t.Errorf("home=%v: the account has %+v, want %+v; error: %v", x.home, x.balance(), want, err)
 				}
