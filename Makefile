@@ -10,7 +10,9 @@ SHELL := /bin/bash
 GO ?= go
 # Every target compiles with the release's settings, so all targets and all clones share one build cache.
 export CGO_ENABLED := 0
-export GOFLAGS := $(filter-out -trimpath,$(shell $(GO) env GOFLAGS)) -trimpath
+# The linker drops debug information, so the compiler need not write it.
+COMPILE := -trimpath -gcflags=all=-dwarf=false
+export GOFLAGS := $(COMPILE) $(filter-out $(COMPILE),$(shell $(GO) env GOFLAGS))
 # Lint checks the files added after this commit.
 BASELINE ?= 554ac7a0f76b1dfd44f7148daac582fb24cd720a
 # The released commits that the compatibility checks and the upgrade test compare with. Add one line for each release.
@@ -90,7 +92,7 @@ TESTFLAGS ?=
 TEST_BIN := $(CURDIR)/bin/test
 # The tests spend much of their time waiting, so more of them run at once than two cores could keep busy.
 # GOGC trades memory for less time spent on garbage collection in the many small processes.
-lint compat test-programs: export GOGC = 300
+lint compat test-programs dtm-server devctl: export GOGC = 400
 GOTEST = GOGC=300 LOCKSTEP_TEST_BIN=$(TEST_BIN) $(GO) test -vet=off -count 1 -p 2 -parallel 3 -timeout 30m $(TESTFLAGS)
 # Linking is a seventh of the tests' CPU time, and Go skips it for a test binary that was kept and is up to date.
 keep = -ldflags '-s -w' -o $(TEST_BIN)/$(1)/

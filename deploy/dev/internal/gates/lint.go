@@ -137,14 +137,25 @@ func (r lintRun) findings(ctx context.Context, repo string, paths []string) ([]s
 			return nil, fmt.Errorf("generate the packages of %s: %w", r.module, err)
 		}
 	}
-	args := []string{"run", "--config", filepath.Join(repo, ".golangci.yml"), "--build-tags=" + r.tags,
+	program, err := golangciLint.install(ctx)
+	if err != nil {
+		return nil, err
+	}
+	flags, err := output(ctx, r.module, "go", "env", "GOFLAGS")
+	if err != nil {
+		return nil, err
+	}
+	// With --build-tags, golangci-lint would keep one cache for each tag set, and analyze every dependency again.
+	// Its cache keys include the files that the tags select, so the runs can share it.
+	args := []string{"GOFLAGS=" + strings.TrimSpace(flags) + " -tags=" + r.tags,
+		program, "run", "--config", filepath.Join(repo, ".golangci.yml"),
 		"--issues-exit-code=0", "--show-stats=false", "--path-mode=abs", "--output.json.path=stdout"}
 	for _, path := range paths {
 		if dir := filepath.Dir(path); !slices.Contains(args, dir) {
 			args = append(args, dir)
 		}
 	}
-	out, err := golangciLint.run(ctx, r.module, args...)
+	out, err := output(ctx, r.module, "env", args...)
 	if err != nil {
 		return nil, err
 	}

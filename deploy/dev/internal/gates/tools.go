@@ -23,6 +23,15 @@ var (
 
 // run runs the tool in dir, installing it first if necessary.
 func (t tool) run(ctx context.Context, dir string, args ...string) (string, error) {
+	program, err := t.install(ctx)
+	if err != nil {
+		return "", err
+	}
+	return output(ctx, dir, program, args...)
+}
+
+// install returns the path of the tool, which it builds on first use.
+func (t tool) install(ctx context.Context) (string, error) {
 	name := path.Base(t.pkg)
 	bin, err := cached(name+"-"+t.version, func(bin string) error {
 		log.Printf("installing %s %s (first use only; this can take a few minutes)", name, t.version)
@@ -32,7 +41,7 @@ func (t tool) run(ctx context.Context, dir string, args ...string) (string, erro
 	if err != nil {
 		return "", fmt.Errorf("install %s: %w", name, err)
 	}
-	return output(ctx, dir, filepath.Join(bin, name), args...)
+	return filepath.Join(bin, name), nil
 }
 
 // installFromNPM returns the node_modules directory that has some pinned packages.
