@@ -2,6 +2,8 @@ package replicated_test
 
 import (
 	"fmt"
+	"log"
+	"strings"
 	"testing"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -18,6 +20,21 @@ func (s *site) checkEveryPosting() {
 	table := s.table()
 	table.CheckEveryPosting = true
 	s.startWith(table)
+}
+
+func TestOnlyATableWithoutCheckEveryPostingWarns(t *testing.T) {
+	s := newSite(t, sqlite, true)
+	warns := func(start func()) bool {
+		var logged strings.Builder
+		original := log.Writer()
+		log.SetOutput(&logged)
+		start()
+		log.SetOutput(original)
+		return strings.Contains(logged.String(), "--check-every-posting")
+	}
+	if without, with := warns(s.start), warns(s.checkEveryPosting); !without || with {
+		t.Errorf("warns without the setting: %v; with it: %v", without, with)
+	}
 }
 
 func TestCheckEveryPostingRecognizesAnUnmarkedRepeat(t *testing.T) {

@@ -2,6 +2,7 @@ package replicated
 
 import (
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/participants/barrier"
@@ -95,6 +96,14 @@ func (a *account) mayHavePosted(ctx context.Context, e entry) (bool, error) {
 // checksAlways applies Table.CheckEveryPosting. A try needs no check, because its hold is checked when it is posted.
 func (s *store) checksAlways(call *barrier.Call) bool {
 	return s.checkEveryPosting && call.Op == barrier.OpConfirm
+}
+
+// warnOfUncheckedReruns runs at the start, because such a rerun looks like any new transaction when it arrives.
+func (s *store) warnOfUncheckedReruns() {
+	if !s.checkEveryPosting {
+		slog.Warn("if Lockstep's rows are deleted by SQL, a gid that the coordinators have forgotten can be posted again. "+
+			"Set Table.CheckEveryPosting or --check-every-posting to prevent that", "table", s.name)
+	}
 }
 
 // mayRepeatWithoutEntry leaves out repairs, which read the history themselves and are never deferred.

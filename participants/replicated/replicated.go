@@ -69,8 +69,8 @@ type Table[S any] struct {
 	// Otherwise the first such try of each branch logs a warning.
 	RequireReservations bool
 	// CheckEveryPosting compares each posting with its account's history, so that none is repeated after its rows were deleted by SQL.
-	// Otherwise only the calls that are marked as possible repeats are compared. It costs further reads; see "Lost rows" in
-	// docs/reference/replicated-sdk.md.
+	// Otherwise only the calls that are marked as possible repeats are compared, and New logs a warning. It costs further reads;
+	// see "Lost rows" in docs/reference/replicated-sdk.md.
 	CheckEveryPosting bool
 	// Columns is optional, for a table with columns that are derived from the state. It returns an account's columns as they are
 	// stored, and as they should be for a state. A drift finding then names the column. It runs only for a row that differs.
@@ -175,6 +175,7 @@ func New[S any](ctx context.Context, p *branch.Participant, t Table[S]) (*Accoun
 			return nil, fmt.Errorf("replicated: Table.Erase: %w", err)
 		}
 	}
+	s.warnOfUncheckedReruns()
 	p.Move(s)
 	return &Accounts[S]{participant: p, store: s, erases: t.Erase != nil, conserved: &t.Conserved}, nil
 }
