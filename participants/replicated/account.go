@@ -135,7 +135,7 @@ func (a *account) transition(e entry, from, to string) error {
 func (a *account) eachEntry(ctx context.Context, state string, visit func(entry)) error {
 	err := a.writeEntries(ctx)
 	if err == nil {
-		err = a.store.eachEntry(ctx, a.tx, "AND account = ? AND state = ?", []any{a.id, state}, func(e entry) {
+		err = a.store.eachEntry(ctx, a.tx, "AND account = ? AND "+a.store.accountState(state), []any{a.id, state}, func(e entry) {
 			if !e.damaged {
 				visit(e)
 			}

@@ -106,6 +106,17 @@ func (s *store) selectEntries() string {
 	return "SELECT " + entryColumns + " FROM lockstep_entry WHERE " + s.ownRows() + " "
 }
 
+// accountState is the condition on the column state, for a query that also names the account.
+//
+// Without statistics, PostgreSQL rates the index by state as highly as that by account, and may then read every posting for each
+// account. The expression rules that out. Holds are few, and need the column to skip a large account's history.
+func (s *store) accountState(state string) string {
+	if state == posted && s.dialect.Dialect == barrier.PostgreSQL {
+		return "substr(state, 1) = ?"
+	}
+	return "state = ?"
+}
+
 func (s *store) eachEntry(ctx context.Context, q querier, clause string, args []any, visit func(entry)) error {
 	return bulk.EachRow(ctx, q, s.dialect.Q(s.selectEntries()+clause), append([]any{s.name}, args...), scanEntries(visit))
 }

@@ -75,7 +75,8 @@ func (b *batch) markIntact(ctx context.Context, ending []entry, mayRepeat map[st
 // subtractEntries subtracts the fingerprints of the undamaged entries in a state from each account's sum, unless that is 0.
 func (b *batch) subtractEntries(ctx context.Context, state string, sums map[string]int64) error {
 	ids := slices.DeleteFunc(slices.Collect(maps.Keys(sums)), func(id string) bool { return sums[id] == 0 })
-	err := bulk.Select(ctx, b.tx, b.store.entryTable, b.store.selectEntries()+"AND state = ? AND account "+bulk.Keys, []any{b.store.name, state}, ids, scanEntries(func(e entry) {
+	query := b.store.selectEntries() + "AND " + b.store.accountState(state) + " AND account " + bulk.Keys
+	err := bulk.Select(ctx, b.tx, b.store.entryTable, query, []any{b.store.name, state}, ids, scanEntries(func(e entry) {
 		if _, wanted := sums[e.Account]; wanted && !e.damaged {
 			sums[e.Account] -= e.fingerprint()
 		}

@@ -17,6 +17,7 @@ import (
 // Read returns an account's verified state in this region, including its holds, and whether this region is its home.
 // A replica may lag behind its home. If the account is not open, Read returns sql.ErrNoRows, or the zero state under OpenOnUse.
 // It returns barrier.ErrUntrusted if the database is empty, foreign or outdated, and reports no home until a coordinator has checked that.
+// Under --survive region, an isolated region still reports its former homes. For a final answer, read through the coordinator.
 func (a *Accounts[S]) Read(ctx context.Context, id string) (state S, home bool, err error) {
 	found, err := a.ReadAll(ctx, []string{id})
 	if err != nil {
@@ -186,7 +187,7 @@ func (a *Accounts[S]) Postings(ctx context.Context, id, name string, others ...s
 	for _, other := range others {
 		args = append(args, other)
 	}
-	clause := "AND account = ? AND state = ? AND handler IN (?" + strings.Repeat(", ?", len(others)) + ")"
+	clause := "AND account = ? AND " + s.accountState(posted) + " AND handler IN (?" + strings.Repeat(", ?", len(others)) + ")"
 	if err := s.eachEntry(ctx, barrier.Reading(s.barrier.DB()), clause, args, func(e entry) { found = append(found, e.key()) }); err != nil {
 		return nil, fmt.Errorf("read the postings of account %q: %w", id, err)
 	}

@@ -109,17 +109,40 @@ func TestAParticipantThatTheStatisticsLackReadsOnlyTheRowsOfItsCall(t *testing.T
 	s.exec("ANALYZE lockstep_account, lockstep_entry")
 	fill("credits", ownRows)
 	s.open(1000)
+	s.requireFewerReads(s.table(), 100, ownRows)
+	s.want(900, 0, 100)
+}
 
-	table, read := s.table(), 0
+func TestACheckForLostRowsReadsOnlyItsAccountWithoutStatistics(t *testing.T) {
+	t.Parallel()
+	const otherRows = 5000
+	for _, small := range []int64{100, 0} {
+		s := newSite(t, databases["PostgreSQL"], true)
+		s.exec("ALTER TABLE lockstep_entry SET (autovacuum_enabled = off)")
+		s.exec(`INSERT INTO lockstep_entry SELECT 'credits', md5(n::text), '01', md5(n::text), 1, '', true, 'spend', '', 'posted', 0, 1, 0
+			FROM generate_series(1, ?::int) AS n`, otherRows)
+		s.open(1000)
+		s.do("first", 100, "try", "confirm")
+		table := s.table()
+		table.CheckEveryPosting = true
+		s.requireFewerReads(table, small, otherRows)
+		s.want(800, 0, 200)
+	}
+}
+
+// requireFewerReads spends 100, and counts the index entries that the confirm reads. small is that of SetReadLimits.
+func (s *site) requireFewerReads(table replicated.Table[credits], small int64, limit int) {
+	s.t.Helper()
+	read := 0
 	update := table.Update
 	table.Update = func(ctx context.Context, tx *sql.Tx, id string, c credits) error {
 		const query = `SELECT sum(pg_stat_get_xact_tuples_returned(indexrelid))::int FROM pg_index WHERE indrelid IN ('lockstep_account'::regclass, 'lockstep_entry'::regclass)`
 		return errors.Join(tx.QueryRowContext(ctx, query).Scan(&read), update(ctx, tx, id, c))
 	}
 	s.startWith(table)
+	s.accounts.SetReadLimits(small, 1000, 1000)
 	s.do("paid", 100, "try", "confirm")
-	s.want(900, 0, 100)
-	if read == 0 || read >= ownRows {
-		t.Errorf("a confirm read %d index entries", read)
+	if read == 0 || read >= limit {
+		s.t.Errorf("a confirm read %d index entries", read)
 	}
 }
