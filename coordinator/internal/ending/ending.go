@@ -184,13 +184,26 @@ func (r *run) choose() (chosen []int, _ error) {
 			chosen = append(chosen, i)
 		}
 	}
-	if r.Action == Void && r.Unverified && s.Mode == txn.ModeSaga && len(r.Branches) == 0 && len(chosen) > 1 {
-		return nil, r.refuse(txn.CodeInvalid, "%d steps may have run, and are not compensated yet; name each one that you have checked with --branch", len(chosen))
+	voidsUnnamed := r.Action == Void && r.Unverified && s.Mode == txn.ModeSaga && len(r.Branches) == 0 && len(chosen) > 0
+	if candidates := max(len(chosen), uncertainSteps(s)); voidsUnnamed && candidates > 1 {
+		return nil, r.refuse(txn.CodeInvalid, "%d steps may have run; name each one that you have checked with --branch", candidates)
 	}
 	if r.URL != "" && len(chosen) > 1 {
 		return nil, r.refuse(txn.CodeInvalid, "%d branches have a pending call; name the one that gets the URL with --branch", len(chosen))
 	}
 	return chosen, nil
+}
+
+// uncertainSteps counts an aborted saga's steps that may have run without reporting success.
+// It includes those whose compensations have ended, because the operator may have checked one of them.
+func uncertainSteps(s *txn.State) (n int) {
+	for i, b := range s.Branches {
+		isCompensated := b.Two.Status == txn.OpPending || b.Two.Status == txn.OpDone || s.IsVoid(i)
+		if !b.Message && b.One.Status != txn.OpDone && isCompensated {
+			n++
+		}
+	}
+	return n
 }
 
 // send gives the transaction an event, and keeps the resulting state.

@@ -145,6 +145,28 @@ func TestVoidNeedsANameIfSeveralStepsMayHaveRun(t *testing.T) {
 	f.end(Request{Action: Void, Unverified: true, Branches: []string{"1", "2"}}, true, txn.PhaseAborted, `branch "2" is void`)
 }
 
+func TestVoidNeedsANameForTheLastOfSeveralUncertainSteps(t *testing.T) {
+	for _, firstCompensation := range []string{"typo", "refund"} {
+		f := newFixture(t)
+		f.begin(txn.Submit{Spec: txn.Spec{Mode: txn.ModeSaga, Opt: txn.Options{Concurrent: true}, Branches: []txn.Branch{
+			{ID: "1", Try: "typo", Cancel: firstCompensation}, {ID: "2", Try: "typo", Cancel: "typo"},
+		}}})
+		f.end(Request{Action: Void}, false, txn.PhaseAborting, "--unverified")
+		if firstCompensation == "typo" {
+			f.end(Request{Action: Void, Unverified: true, Branches: []string{"1"}}, false, txn.PhaseAborting, `branch "2"`)
+		}
+		f.end(Request{Action: Void, Unverified: true}, false, txn.PhaseAborting, "name each one")
+	}
+}
+
+func TestVoidNeedsNoNameBesideAStepThatNeverStarted(t *testing.T) {
+	f := newFixture(t)
+	f.begin(txn.Submit{Spec: txn.Spec{Mode: txn.ModeSaga, Branches: []txn.Branch{
+		{ID: "1", Try: "typo", Cancel: "typo"}, {ID: "2", Try: "debit", Cancel: "refund", After: []int{0}},
+	}}})
+	f.end(Request{Action: Void, Unverified: true}, true, txn.PhaseAborted, `branch "1" is void`)
+}
+
 // An older holder takes the abort for a read.
 func TestVoidDoesNotReportAnAbortThatWasIgnored(t *testing.T) {
 	f := stuckSaga(t, "refund", "revoke")
