@@ -153,11 +153,19 @@ func (d *difference) isAccepted(f *Finding, ofAccount []*Finding) bool {
 		case known.Status != Accepted:
 		case known.Facts == f.Facts:
 			return true
-		case known.Branch != "":
+		case known.Branch != "" && (d.postings == d.atLeast || known.explainsShortfallIn(f.Region)):
 			unexplained--
 		}
 	}
 	return unexplained <= 0
+}
+
+// explainsShortfallIn reports whether f is about a posting that a region lacks, or that only another region has.
+func (f *Finding) explainsShortfallIn(region string) bool {
+	if f.Region == region {
+		return slices.Contains([]Class{LostConfirm, EffectMissing, NeverTried}, f.Class)
+	}
+	return slices.Contains([]Class{ConfirmTwice, BothApplied, PhantomEntry, TxMissing, AppliedTwice, Unreplicated}, f.Class)
 }
 
 // mayFollowFrom reports whether an unresolved finding of f's account, or of its whole database, may explain its shortfall.
