@@ -46,6 +46,7 @@ type Server struct {
 	Count func(database, region string, took time.Duration, err error)
 
 	mergers sync.Map // endpoint to *batching.Merger
+	adopted sync.Map // endpoint to *homeEpochs
 }
 
 // Read implements apipb.AccountsServer.
@@ -80,7 +81,13 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	for region, values := range byRegion {
 		wg.Go(func() {
 			began := time.Now()
-			err := s.fetch(ctx, participant.Endpoints[region], values)
+			var err error
+			if in.GetEveryRegion() {
+				err = s.requireAdopted(ctx, participant, region, owners)
+			}
+			if err == nil {
+				err = s.fetch(ctx, participant.Endpoints[region], values)
+			}
 			if took := time.Since(began); s.Count != nil && (ctx.Err() == nil || took > regionTimeout/2) {
 				s.Count(participant.DatabaseOf(slot.Of(values[0].GetAccount())).Name, region, took, err)
 			}
