@@ -187,16 +187,8 @@ func (s *Sidecar) read(r *http.Request) (any, error) {
 // readAtHome returns no row if the account is not open.
 func (s *Sidecar) readAtHome(ctx context.Context, id string) (row *state, failedRegion string, _ error) {
 	if s.Coordinator == nil {
-		local, isHome, err := s.accounts.Read(ctx, id)
-		switch {
-		case err != nil && !errors.Is(err, sql.ErrNoRows):
-			return nil, "", err
-		case !isHome:
-			return nil, "", problem(http.StatusServiceUnavailable, "the home of account %q is another region; start the sidecar with --coordinator to read it here", id)
-		case err != nil:
-			return nil, "", nil
-		}
-		return &local, "", nil
+		row, err := s.readLocally(ctx, id)
+		return row, "", err
 	}
 	values, err := s.Coordinator.Read(ctx, &client.ReadRequest{Participant: s.Name, Accounts: []string{id}})
 	switch {
@@ -209,6 +201,25 @@ func (s *Sidecar) readAtHome(ctx context.Context, id string) (row *state, failed
 	}
 	err = json.Unmarshal(values[0].GetValue(), &row)
 	return row, values[0].GetFailedRegion(), err
+}
+
+// readLocally is readAtHome without a coordinator.
+func (s *Sidecar) readLocally(ctx context.Context, id string) (*state, error) {
+	local, isHome, readErr := s.accounts.Read(ctx, id)
+	if readErr != nil && !errors.Is(readErr, sql.ErrNoRows) {
+		return nil, readErr
+	}
+	switch mayBeDeposed, err := s.participant.SurvivesRegion(ctx); {
+	case err != nil:
+		return nil, err
+	case mayBeDeposed:
+		return nil, problem(http.StatusServiceUnavailable, "under --survive region, only a coordinator can confirm that this region is current; start the sidecar with --coordinator to read accounts")
+	case !isHome:
+		return nil, problem(http.StatusServiceUnavailable, "the home of account %q is another region; start the sidecar with --coordinator to read it here", id)
+	case readErr != nil:
+		return nil, nil
+	}
+	return &local, nil
 }
 
 // refusalPattern finds why an older release has refused a closing. The cause precedes the account's id, which may contain any of these words.

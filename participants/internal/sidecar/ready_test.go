@@ -39,3 +39,13 @@ func TestReadinessNeedsTheCoordinatorOnlyToSurviveARegion(t *testing.T) {
 	s.Coordinator = probedCoordinator{code: codes.OK}
 	want("GET", "/readyz", "", 200)
 }
+
+func TestAReadNeedsTheCoordinatorToSurviveARegion(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, testdb.SQLite)
+	s.Coordinator = nil
+	s.want("GET /accounts/ann", "", 200, "100")
+	s.handler.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("POST", "/lockstep/definitions/mode", strings.NewReader(`{"strict":true,"revision":1}`)))
+	s.want("GET /accounts/ann", "", 503, "--coordinator")
+	s.want("GET /accounts/bob", "", 503, "--coordinator")
+}
