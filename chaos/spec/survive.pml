@@ -8,6 +8,8 @@
  *
  * FAULTS bounds crashes, false suspicions, database restarts, arbiter restores and exits from the mode. TXS is a mask of transactions.
  * ENTER starts outside the mode. CLIENT or MESSAGE changes transaction 1. DEFINE adds an opening or freeze. RESTART adds database restarts.
+ * COVER adds covered and trimmed regions, kept definitions and trim marks. Without it, no region that is out is promoted.
+ * ROLLBACK adds COVER and one restart on an old journal, which FAULTS does not count. With NO_RESTART, a takeover continues on that journal.
  * MUTANT breaks one rule. It changes steps only; no property mentions it. MAY_STALL searches past a stall, for worse outcomes.
  */
 #ifndef FAULTS
@@ -31,17 +33,29 @@
 #ifndef RESTART
 #define RESTART 0
 #endif
+#ifndef ROLLBACK
+#define ROLLBACK 0
+#endif
+#ifndef NO_RESTART
+#define NO_RESTART 0
+#endif
+#ifndef COVER
+#define COVER ROLLBACK
+#endif
+#if COVER && ENTER
+#error "COVER does not model entering or leaving the mode"
+#endif
 #ifndef MUTANT
 #define MUTANT 0
 #endif
 
 mtype = {
-	OFF, ENTERING, ON, OUT, JOINING, CURRENT, VALID, STALE, DEPOSE, ADMIT, PROTECT,
+	OFF, ENTERING, ON, OUT, JOINING, CURRENT, COVERED, TRIMMED, VALID, STALE, DEPOSE, PROMOTE, ADMIT, PROTECT,
 	OPEN, SUBMITTED, TRIED, CREDIT_ONLY, ABORTING,
 
 	ONE_SLOT_PROOF, TRUST_FLAGS, PROMOTE_EARLY, TRUST_CLIENT, ACK_UNDELIVERED, PROMOTE_OUT, BLIND_ROSTER, TRUST_RESTORED,
 	AWAIT_HEALTHY, NO_ROW, ABORT_MESSAGE, TRIM_AT_ONCE, ADMIT_BY_HEADS, ADMIT_AT_ONCE, PROTECT_BY_HEADS, FORGET_CLIENT_HOLD,
-	CACHED_READ, NO_EPOCH, TRUST_DISKS, ACK_AT_OLD_HOME
+	CACHED_READ, NO_EPOCH, TRUST_DISKS, ACK_AT_OLD_HOME, PROMOTE_TRIMMED, KEEP_NOTHING, IGNORE_MARKS, BLIND_MARKS, TRIM_WHILE_OUT
 };
 #define BROKEN(rule) (MUTANT == rule)
 
@@ -62,6 +76,18 @@ bit row, overBudget, released;
 mtype serves[4], tx[4], home[2], plan[2];
 byte up[2], refused[2], restarted[2], lost[2], stored[2], journal[2], ledger[2], holds[2], definition[2], defining[2], heads[2];
 byte adopted, regional; /* Slots whose holder knows that they are strict; open transactions that the arbiter does not protect. */
+
+#if COVER
+/* The arbiter. A mark is represented by the outcomes up to it, and so is a seal. */
+mtype cover[2];
+byte marks, sealed[2], taken; /* taken has the slots that were failed over, and are not imported yet. */
+bit kept;
+
+/* The regions. */
+byte raising[2], removing[2]; /* Picked decisions, before and after their marks are raised. */
+byte checked[2]; /* The running takeover has checked the marks. */
+byte forgotten[2]; /* Outcomes that the journal has acknowledged, and then lost. */
+#endif
 
 /* What clients have seen, and the faults so far. */
 byte told, confirmed, faults;
@@ -84,6 +110,9 @@ bit begun, halfCommitted, acknowledged, wiped;
 #define NEEDS_ROW(t) ((CLIENT || MESSAGE) && t == 1 && (adopted & 2) && !BROKEN(NO_ROW))
 #define ANSWERS(r) (home[r] == VALID || home[r] == STALE && BROKEN(CACHED_READ))
 #define REBUILT(r, t) (tx[AT(r, t)] == TRIED && !IS_MESSAGE(t) && !(BY_CLIENT(t) && BROKEN(FORGET_CLIENT_HOLD)) -> COMMIT(t) : 0)
+#define BEING_TAKEN(r) ((taken & 1) && owner[0] != (r) || (taken & 2) && owner[1] != (r))
+#define UNCHECKED (BROKEN(IGNORE_MARKS) || BROKEN(PROMOTE_TRIMMED))
+#define REACHES_MARKS(r) (WITHIN(marks, journal[r]) || UNCHECKED)
 
 /* The properties. Each has a variable, so that Spin names it. */
 hidden byte final, funded, atomicity, durable, recoverable, defined, fresh, resumes, outcome;
@@ -102,10 +131,15 @@ inline invariants() {
 
 /* Checked whenever the system has no step left. LIVE shows that it always gets there. */
 #define SURVIVES(r) (phase == ON && strict == 3 && roster[r] == CURRENT && RUNS(r))
+#if COVER
+#define MUST_SERVE(r) ((SURVIVES(r) || cover[r] == COVERED && RUNS(r) && !BEING_TAKEN(r)) && WITHIN(marks & forgotten[r], journal[r]))
+#else
+#define MUST_SERVE(r) SURVIVES(r)
+#endif
 inline atRest() {
 	if
 #ifndef MAY_STALL
-	:: RUNS(0) && RUNS(1) || SURVIVES(0) || SURVIVES(1) ->
+	:: RUNS(0) && RUNS(1) || MUST_SERVE(0) || MUST_SERVE(1) ->
 		REQUIRE(resumes, SERVICE && !holds[owner[0]] && WITHIN(told & DEBITS, POSTED(owner[0])) &&
 			(!up[0] || !up[1] || SURVIVES(0) && SURVIVES(1) && owner[0] == first[0] && owner[1] == first[1]));
 		REQUIRE(atomicity, !(MESSAGE && begun) || (told & COMMIT(1)))
@@ -117,10 +151,16 @@ inline atRest() {
 inline revise() {
 	plan[0] = (BROKEN(BLIND_ROSTER) && plan[0] == DEPOSE -> DEPOSE : 0);
 	plan[1] = (BROKEN(BLIND_ROSTER) && plan[1] == DEPOSE -> DEPOSE : 0);
+#if COVER
+	raising[0] = (BROKEN(BLIND_MARKS) -> raising[0] : 0); raising[1] = (BROKEN(BLIND_MARKS) -> raising[1] : 0);
+#endif
 	heads[0] = 0; heads[1] = 0
 }
 
 inline forget(r) {
+#if COVER
+	raising[r] = 0; removing[r] = 0; checked[r] = 0;
+#endif
 	serves[AT(r, 0)] = 0; serves[AT(r, 1)] = 0; tx[AT(r, 0)] = 0; tx[AT(r, 1)] = 0;
 	home[r] = 0; stored[r] = 0; ledger[r] = 0; holds[r] = 0
 }
@@ -166,16 +206,44 @@ inline inSlot(r, o, t) {
 		RUNS(r) && serves[AT(r, t)] == VALID && !tx[AT(r, t)] && !(KNOWS(r) & EITHER(t)) &&
 		home[owner[0]] == VALID && POSTS(owner[0]) && (holds[owner[0]] & COMMIT(t)) -> tx[AT(r, t)] = ABORTING }
 	:: d_step { /* Replication, which ends at a forced seal. */
+#if COVER
+		!(lost[o] & COMMIT(t)) &&
+#endif
 		RUNS(r) && RUNS(o) && !(lost[r] & COMMIT(t)) && !WITHIN(journal[r] & EITHER(t), journal[o]) ->
 		journal[o] = journal[o] | journal[r] & EITHER(t) }
+#if COVER
+	:: d_step { /* Trimming picks a decision, and reads the roster. The other region's acknowledgement may be outdated. */
+		RUNS(r) && serves[AT(r, t)] && (decisions & journal[r] & ~raising[r] & ~removing[r] & EITHER(t)) &&
+		(!IS_OUT(r) || BROKEN(TRIM_WHILE_OUT)) && (cover[o] == TRIMMED || !IS_OUT(o) && ((journal[o] | forgotten[o]) & EITHER(t))) ->
+		raising[r] = raising[r] | journal[r] & EITHER(t) }
+	:: d_step { /* The removal compares only the epoch that the holder has by then. */
+		(removing[r] & EITHER(t)) && serves[AT(r, t)] == VALID && !tx[AT(r, t)] && !(stored[r] & EITHER(t)) ->
+		decisions = decisions & ~EITHER(t); removing[r] = removing[r] & ~EITHER(t) }
+	:: d_step { /* A deposed region gives up the slot, and cuts its journal back to the seal. */
+		RUNS(r) && (lost[r] & COMMIT(t)) ->
+		journal[r] = journal[r] & (sealed[r] | ~EITHER(t)); sealed[r] = sealed[r] & ~EITHER(t); lost[r] = lost[r] & ~COMMIT(t);
+		serves[AT(r, t)] = 0; tx[AT(r, t)] = 0; stored[r] = stored[r] & ~EITHER(t);
+		if
+		:: t == 0 -> home[r] = 0; holds[r] = 0
+		:: else
+		fi }
+#else
 	:: d_step { /* Trimming picks a decision, and reads the roster. */
 		RUNS(r) && serves[AT(r, t)] == VALID && (decisions & journal[r] & ~picked & EITHER(t)) &&
 		((journal[o] & EITHER(t)) || IS_OUT(o) && (overBudget || BROKEN(TRIM_AT_ONCE))) -> picked = picked | EITHER(t) }
 	:: d_step { /* The removal compares only the epoch. */
 		owner[t] == r && (picked & EITHER(t)) -> decisions = decisions & ~EITHER(t); picked = picked & ~EITHER(t) }
+#endif
 	:: d_step { /* The take. */
+#if COVER
+		checked[r] &&
+#endif
 		LEADS(r) && IS_OUT(o) && owner[t] == o ->
 		owner[t] = r; lost[o] = lost[o] | COMMIT(t); picked = picked & ~EITHER(t);
+#if COVER
+		sealed[o] = sealed[o] | journal[r] & EITHER(t); taken = taken | COMMIT(t); checked[r] = OWNS(o);
+		plan[o] = 0; /* Both writes of a promotion compare the epochs. */
+#endif
 		serves[AT(o, t)] = (serves[AT(o, t)] -> STALE : 0);
 		if
 		:: t == 0 -> home[o] = (home[o] -> STALE : 0); released = 0
@@ -183,6 +251,9 @@ inline inSlot(r, o, t) {
 		fi }
 	:: d_step { /* The new owner imports the slot. */
 		LEADS(r) && owner[t] == r && serves[AT(r, t)] != VALID ->
+#if COVER
+		taken = taken & ~COMMIT(t);
+#endif
 		serves[AT(r, t)] = VALID; stored[r] = stored[r] | decisions & ~journal[r] & EITHER(t);
 		tx[AT(r, t)] = (t == 1 && row -> (MESSAGE && !BROKEN(ABORT_MESSAGE) -> OPEN : ABORTING) : 0) }
 	:: d_step { /* The failback of one slot. Its account follows later. */
@@ -202,13 +273,37 @@ inline inSlot(r, o, t) {
 	fi
 }
 
-#define MAY_DEPOSE(r, o) (LEADS(r) && roster[o] != OUT && plan[r] != DEPOSE && !(BROKEN(AWAIT_HEALTHY) && restarted[r]))
+#if COVER
+#define MAY_PROMOTE(r) (POSTS(r) && (cover[r] == COVERED || cover[r] == TRIMMED && BROKEN(PROMOTE_TRIMMED)) && \
+	!BEING_TAKEN(r) && !lost[r] && REACHES_MARKS(r))
+#define WATCHES(r) (LEADS(r) || MAY_PROMOTE(r))
+#else
+#define WATCHES(r) LEADS(r)
+#endif
+#define MAY_DEPOSE(r, o) (WATCHES(r) && roster[o] != OUT && plan[r] != DEPOSE && !(BROKEN(AWAIT_HEALTHY) && restarted[r]))
 inline inRegion(r, o) {
 	if
 	:: inSlot(r, o, 0)
 	:: inSlot(r, o, 1)
 	:: d_step { MAY_DEPOSE(r, o) && !RUNS(o) -> plan[r] = DEPOSE; heads[r] = 0 }
-	:: d_step { plan[r] == DEPOSE -> plan[r] = 0; roster[o] = OUT; revise() }
+	:: d_step {
+		plan[r] == DEPOSE ->
+#if COVER
+		cover[o] = (roster[o] == CURRENT -> COVERED : 0);
+#endif
+		plan[r] = 0; roster[o] = OUT; revise() }
+#if COVER
+	:: d_step { /* Once no region is current, a covered one restores the kept definitions. */
+		MAY_PROMOTE(r) && roster[o] != CURRENT && !plan[r] -> plan[r] = PROMOTE; definition[r] = definition[r] || kept }
+	:: d_step { plan[r] == PROMOTE -> roster[r] = CURRENT; cover[r] = 0; revise() }
+	:: d_step { /* A takeover checks the marks once. A later write of the roster does not void that. */
+		LEADS(r) && IS_OUT(o) && OWNS(o) && !checked[r] && REACHES_MARKS(r) -> checked[r] = 1 }
+	:: d_step { /* Raising the marks compares the roster. */
+		raising[r] -> marks = marks | raising[r]; removing[r] = removing[r] | raising[r]; raising[r] = 0 }
+	:: d_step { RUNS(r) && kept && cover[r] != COVERED && cover[o] != COVERED -> kept = 0 }
+	:: d_step { /* The cover ends before the recovery. */
+		LEADS(r) && cover[o] == COVERED && up[o] && !OWNS(o) && SERVICE -> cover[o] = 0; revise() }
+#endif
 	:: d_step { /* The promotion posts decided debits, and recreates the holds of surviving transactions. */
 		LEADS(r) && POSTS(r) && IS_OUT(o) && owner[0] == r && serves[AT(r, 0)] == VALID && home[r] != VALID && (!OWNS(o) || BROKEN(PROMOTE_EARLY)) ->
 		home[r] = VALID; released = 0; ledger[r] = ledger[r] | decisions | stored[r]; holds[r] = REBUILT(r, 0) | REBUILT(r, 1) }
@@ -216,21 +311,36 @@ inline inRegion(r, o) {
 		released && owner[0] == r && POSTS(r) && POSTS(o) ->
 		released = 0; home[r] = VALID; ledger[r] = ledger[r] | POSTED(o); holds[r] = holds[o]; holds[o] = 0 }
 	:: d_step { /* The recovery. */
+#if COVER
+		cover[o] != COVERED &&
+#endif
 		LEADS(r) && IS_OUT(o) && up[o] && !OWNS(o) && SERVICE ->
+#if COVER
+		cover[o] = 0; sealed[o] = 0;
+#endif
 		forget(o); journal[o] = journal[o] & journal[r]; lost[o] = 0; refused[o] = 0; roster[o] = JOINING; revise() }
 	:: d_step { /* The admission reads the heads, and copies the definitions. */
 		LEADS(r) && roster[o] == JOINING && RUNS(o) && !plan[r] ->
 		plan[r] = ADMIT; heads[r] = (BROKEN(ADMIT_AT_ONCE) -> 0 : journal[r]);
 		definition[o] = definition[o] || definition[r] && !BROKEN(ADMIT_BY_HEADS) }
 	:: d_step { plan[r] == ADMIT && WITHIN(heads[r], journal[o]) -> roster[o] = CURRENT; revise() }
-#if RESTART
+#if RESTART && COVER
+	:: d_step { /* A restarted database awaits each region that owns a slot. */
+		RUNS(r) && restarted[r] && (RUNS(o) || !OWNS(o)) -> restarted[r] = 0 }
+#elif RESTART
 	:: d_step { RUNS(r) && restarted[r] && (RUNS(o) || IS_OUT(o)) -> restarted[r] = 0 }
 #endif
 #if DEFINE
 	:: d_step { RUNS(r) && RUNS(o) && definition[r] && !definition[o] -> definition[o] = 1 }
 	:: d_step {
+#if COVER
+		roster[r] == CURRENT &&
+#endif
 		RUNS(r) && defining[r] && (home[r] == VALID || BROKEN(ACK_AT_OLD_HOME)) &&
 		(definition[o] || IS_OUT(o) || phase == OFF || BROKEN(ACK_UNDELIVERED)) ->
+#if COVER
+		kept = kept || cover[o] == COVERED && !BROKEN(KEEP_NOTHING);
+#endif
 		defining[r] = 0; acknowledged = 1 }
 #endif
 	fi
@@ -260,6 +370,15 @@ inline request(r, t) {
 		regional = regional | COMMIT(t) & ~adopted; row = row || NEEDS_ROW(t); begun = begun || BY_CLIENT(t) || IS_MESSAGE(t) }
 }
 
+/* A region restarts on an old journal, and nothing refuses it. It loses outcomes only in slots that it does not own. */
+#define OWNED(r) ((owner[0] == (r) -> EITHER(0) : 0) | (owner[1] == (r) -> EITHER(1) : 0))
+inline rollBack(r, o, outcomes) {
+	d_step {
+		!wiped && (journal[r] & outcomes) && !(OWNED(r) & outcomes) ->
+		wiped = 1; checked[r] = checked[r] && NO_RESTART; forgotten[r] = journal[r] & journal[o] & outcomes;
+		ledger[r] = (home[r] -> POSTED(r) : ledger[r]); journal[r] = journal[r] & ~outcomes }
+}
+
 /* These steps need not ever happen. */
 inline environment(r, o) {
 	if
@@ -270,8 +389,20 @@ inline environment(r, o) {
 	:: d_step { !up[r] -> up[r] = 1 }
 	:: d_step { /* Blank disks. They are refused until the region has been recovered. */
 		!up[r] && !wiped && !ENTER ->
+#if COVER
+		forgotten[r] = journal[r] & journal[o];
+#endif
 		wiped = 1; forget(r); journal[r] = 0; definition[r] = 0; defining[r] = 0; refused[r] = !BROKEN(TRUST_DISKS) }
+#if COVER
+	:: d_step { LEADS(r) && IS_OUT(o) && cover[o] != TRIMMED -> overBudget = 1; cover[o] = TRIMMED; revise() }
+#else
 	:: d_step { IS_OUT(o) && !overBudget && (decisions & journal[r] & ~journal[o]) -> overBudget = 1 }
+#endif
+#if ROLLBACK
+	:: rollBack(r, o, EITHER(0))
+	:: rollBack(r, o, EITHER(1))
+	:: rollBack(r, o, (EITHER(0) | EITHER(1)))
+#endif
 #if RESTART
 	:: d_step { faults < FAULTS && POSTS(r) -> faults++; restarted[r] = 1 }
 #endif

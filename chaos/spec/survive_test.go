@@ -11,10 +11,24 @@ func TestSurvivingARegionHolds(t *testing.T) {
 		{name: "a message", define: "MESSAGE TXS=2 FAULTS=2", quick: true},
 		{name: "entering, leaving and restoring", define: "ENTER DEFINE TXS=2 FAULTS=2", quick: true},
 		{name: "no livelock", define: "TXS=2 FAULTS=2", live: true, quick: true},
+		{name: "a covered region and a definition", define: "COVER DEFINE TXS=0 FAULTS=3", quick: true},
+		{name: "an old journal and a second loss", define: "ROLLBACK TXS=1 FAULTS=2", quick: true},
+		{name: "no livelock with an old journal", define: "ROLLBACK TXS=2 FAULTS=2", live: true, quick: true},
 
 		{name: "two debits and three faults", define: "FAULTS=3", large: true},
 		{name: "a client's debit and three faults", define: "CLIENT FAULTS=3", large: true},
 		{name: "entering with two debits", define: "ENTER CLIENT FAULTS=2", large: true},
+		{name: "an old journal and two debits", define: "ROLLBACK", large: true},
+		{name: "an old journal and three faults", define: "ROLLBACK TXS=1 FAULTS=3", large: true},
+		{name: "a covered region and a message", define: "COVER MESSAGE TXS=2 FAULTS=2", large: true},
+	})
+}
+
+// These worlds break no rule. Each has a fault that the protocol does not survive.
+func TestEachLimitOfSurvivalViolatesAProperty(t *testing.T) {
+	searchAll(t, "survive.pml", []world{
+		{name: "a covered region's database restarts", define: "COVER RESTART TXS=0 FAULTS=3", violates: "resumes", quick: true},
+		{name: "a journal is rolled back during a takeover", define: "ROLLBACK NO_RESTART TXS=1", violates: "durable", quick: true},
 	})
 }
 
@@ -44,5 +58,10 @@ func TestEachBrokenRuleOfSurvivalViolatesAProperty(t *testing.T) {
 		mutant("a decision does not compare the epoch", "MUTANT=NO_EPOCH TXS=1", "durable"),
 		mutant("a former home acknowledges a definition", "MUTANT=ACK_AT_OLD_HOME DEFINE TXS=0 FAULTS=2", "defined"),
 		mutant("blank disks are not refused", "MUTANT=TRUST_DISKS MAY_STALL TXS=1", "durable"),
+		mutant("a trimmed region is promoted without checking the marks", "MUTANT=PROMOTE_TRIMMED COVER TXS=1 FAULTS=2", "durable"),
+		mutant("definitions are not kept for a covered region", "MUTANT=KEEP_NOTHING COVER DEFINE TXS=0 FAULTS=2", "defined"),
+		mutant("the marks are not checked", "MUTANT=IGNORE_MARKS ROLLBACK TXS=1", "durable"),
+		mutant("the marks are raised without comparing the roster", "MUTANT=BLIND_MARKS ROLLBACK TXS=1", "durable"),
+		mutant("a region that is out picks decisions for removal", "MUTANT=TRIM_WHILE_OUT ROLLBACK TXS=1", "durable"),
 	})
 }
