@@ -21,9 +21,9 @@ type fakeMember struct {
 	pb.UnimplementedKVServer
 	pb.UnimplementedWatchServer
 	net.Listener
-	frozen, leaderless atomic.Bool
-	accepted, writes   atomic.Int64
-	watched            chan<- *fakeMember
+	frozen, leaderless         atomic.Bool
+	accepted, writes, refusals atomic.Int64
+	watched                    chan<- *fakeMember
 }
 
 func (m *fakeMember) Accept() (net.Conn, error) {
@@ -38,6 +38,7 @@ func (*fakeMember) Range(context.Context, *pb.RangeRequest) (*pb.RangeResponse, 
 
 func (m *fakeMember) Put(context.Context, *pb.PutRequest) (*pb.PutResponse, error) {
 	if m.leaderless.Load() {
+		m.refusals.Add(1)
 		return nil, rpctypes.ErrGRPCNoLeader
 	}
 	m.writes.Add(1)
@@ -167,7 +168,11 @@ func TestAWriteSkipsAMemberWithoutALeader(t *testing.T) {
 	t.Parallel()
 	c := newFakeCluster(t)
 	c.members[0].leaderless.Store(true)
-	for range 6 {
+	const writes = 100
+	for range writes {
 		c.must(c.write())
+	}
+	if n := c.members[0].refusals.Load(); n >= writes/4 {
+		t.Errorf("the member has kept its turn, and has refused %d writes", n)
 	}
 }

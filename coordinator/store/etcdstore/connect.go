@@ -26,7 +26,7 @@ type Cluster struct {
 	CAFile, CertFile, KeyFile string
 	// RequireLeader has a member that sees no leader refuse at once, so that the next one is asked: who cannot wait for a member that
 	// is cut off from the others. Without it a request waits for an election, which is over in a second or two.
-	// It also drops a silent member after about a second.
+	// It also prefers the nearest members, and drops a silent one after about a second.
 	RequireLeader bool
 	// User and Password are for etcd's own authentication.
 	User, Password string
@@ -66,6 +66,7 @@ func (c Cluster) clientConfig() (clientv3.Config, error) {
 		transport = trackingCredentials{transport}
 		check := &silenceCheck{members: len(c.Endpoints)}
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithChainUnaryInterceptor(check.intercept))
+		cfg.DialOptions = append(cfg.DialOptions, preferNearest()...)
 	}
 	if transport != nil {
 		cfg.DialOptions = append(cfg.DialOptions, grpc.WithTransportCredentials(transport))
