@@ -141,6 +141,7 @@ func (u Unattended) takeOver(ctx context.Context, from string, owners *slot.Map)
 	var reads errgroup.Group
 	reads.Go(func() error { return u.prepare(ctx, survival.TakeOver, owners) })
 	reads.Go(func() (err error) { running, err = u.s.current(ctx); return err })
+	p, err := u.planTakeover(ctx, from)
 	if err := reads.Wait(); err != nil {
 		return err
 	}
@@ -148,8 +149,8 @@ func (u Unattended) takeOver(ctx context.Context, from string, owners *slot.Map)
 		if err := u.endOperation(ctx, running, from); err != nil {
 			return err
 		}
+		p, err = u.planTakeover(ctx, from)
 	}
-	p, err := u.planTakeover(ctx, from)
 	if err != nil || len(p.Plan.Slots) == 0 {
 		return err
 	}

@@ -62,8 +62,8 @@ type Watcher struct {
 	lastRead time.Time
 	gone     []string
 	running  *job
-	// succeeded starts the next round at once, because one action usually leads to another.
-	succeeded chan struct{}
+	// early starts the next round at once.
+	early chan struct{}
 }
 
 // job is an action in progress.
@@ -107,10 +107,10 @@ func (w *Watcher) Run(ctx context.Context) {
 	var background sync.WaitGroup
 	defer background.Wait()
 	w.readPhase(ctx)
-	w.succeeded = make(chan struct{}, 1)
+	w.early = make(chan struct{}, 1)
 	background.Go(func() { w.every(ctx, probeEvery, nil, func() { w.probe(ctx) }) })
 	hasFailed := false
-	w.every(ctx, reportEvery, w.succeeded, func() {
+	w.every(ctx, reportEvery, w.early, func() {
 		view, roster, err := w.observe(ctx)
 		w.survives.Store(err == nil && !w.Place.ArbiterRestored() && survival.Obstacle(view.Roster, view.Owners, view.Regions) == "")
 		w.lacksCurrent.Store(err == nil && lacksCurrent(view))
@@ -120,6 +120,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		// A restored arbiter may lack decisions, so its roster proves nothing.
 		if hasFailed = err != nil; !hasFailed && !w.Place.ArbiterRestored() {
 			w.start(ctx, &background, view, roster)
+			w.watchSilence(view)
 		}
 	})
 	if w.beat > 0 {
@@ -250,13 +251,26 @@ func (w *Watcher) start(ctx context.Context, background *sync.WaitGroup, view su
 	background.Go(func() {
 		j.hasSucceeded.Store(w.perform(ctx, action, view, roster))
 		cancel()
-		if j.hasSucceeded.Load() && action.Then != nil {
-			select {
-			case w.succeeded <- struct{}{}:
-			default:
-			}
+		if j.hasSucceeded.Load() && action.Then != nil { // One action usually leads to another.
+			w.startRound()
 		}
 	})
+}
+
+func (w *Watcher) startRound() {
+	select {
+	case w.early <- struct{}{}:
+	default:
+	}
+}
+
+// watchSilence adds a round at the moment when a region will have been silent for long enough.
+func (w *Watcher) watchSilence(view survival.View) {
+	for _, h := range view.Regions {
+		if left := survival.SilentFor - h.Silent; left > 0 && left < reportEvery {
+			time.AfterFunc(left, w.startRound)
+		}
+	}
 }
 
 func (w *Watcher) perform(ctx context.Context, action survival.Action, view survival.View, roster arbiter.In) (hasSucceeded bool) {
