@@ -55,7 +55,8 @@ mtype = {
 
 	ONE_SLOT_PROOF, TRUST_FLAGS, PROMOTE_EARLY, TRUST_CLIENT, ACK_UNDELIVERED, PROMOTE_OUT, BLIND_ROSTER, TRUST_RESTORED,
 	AWAIT_HEALTHY, NO_ROW, ABORT_MESSAGE, TRIM_AT_ONCE, ADMIT_BY_HEADS, ADMIT_AT_ONCE, PROTECT_BY_HEADS, FORGET_CLIENT_HOLD,
-	CACHED_READ, NO_EPOCH, TRUST_DISKS, ACK_AT_OLD_HOME, PROMOTE_TRIMMED, KEEP_NOTHING, IGNORE_MARKS, BLIND_MARKS, TRIM_WHILE_OUT
+	CACHED_READ, NO_EPOCH, TRUST_DISKS, ACK_AT_OLD_HOME, PROMOTE_TRIMMED, KEEP_NOTHING, IGNORE_MARKS, BLIND_MARKS, TRIM_WHILE_OUT,
+	SEAL_BELOW_MARKS
 };
 #define BROKEN(rule) (MUTANT == rule)
 
@@ -112,6 +113,8 @@ bit begun, halfCommitted, acknowledged, wiped;
 #define REBUILT(r, t) (tx[AT(r, t)] == TRIED && !IS_MESSAGE(t) && !(BY_CLIENT(t) && BROKEN(FORGET_CLIENT_HOLD)) -> COMMIT(t) : 0)
 #define BEING_TAKEN(r) ((taken & 1) && owner[0] != (r) || (taken & 2) && owner[1] != (r))
 #define UNCHECKED (BROKEN(IGNORE_MARKS) || BROKEN(PROMOTE_TRIMMED))
+/* The check of a seal is a second guard, so the mutants of the first lack it too. */
+#define SEALS_UNCHECKED (UNCHECKED || BROKEN(SEAL_BELOW_MARKS) || BROKEN(BLIND_MARKS) || BROKEN(TRIM_WHILE_OUT))
 #define REACHES_MARKS(r) (WITHIN(marks, journal[r]) || UNCHECKED)
 
 /* The properties. Each has a variable, so that Spin names it. */
@@ -236,7 +239,7 @@ inline inSlot(r, o, t) {
 #endif
 	:: d_step { /* The take. */
 #if COVER
-		checked[r] &&
+		checked[r] && (WITHIN(marks & EITHER(t), journal[r]) || SEALS_UNCHECKED) &&
 #endif
 		LEADS(r) && IS_OUT(o) && owner[t] == o ->
 		owner[t] = r; lost[o] = lost[o] | COMMIT(t); picked = picked & ~EITHER(t);

@@ -13,6 +13,7 @@ func TestSurvivingARegionHolds(t *testing.T) {
 		{name: "no livelock", define: "TXS=2 FAULTS=2", live: true, quick: true},
 		{name: "a covered region and a definition", define: "COVER DEFINE TXS=0 FAULTS=3", quick: true},
 		{name: "an old journal and a second loss", define: "ROLLBACK TXS=1 FAULTS=2", quick: true},
+		{name: "a journal is rolled back during a takeover", define: "ROLLBACK NO_RESTART TXS=1", quick: true},
 		{name: "no livelock with an old journal", define: "ROLLBACK TXS=2 FAULTS=2", live: true, quick: true},
 
 		{name: "two debits and three faults", define: "FAULTS=3", large: true},
@@ -28,7 +29,6 @@ func TestSurvivingARegionHolds(t *testing.T) {
 func TestEachLimitOfSurvivalViolatesAProperty(t *testing.T) {
 	searchAll(t, "survive.pml", []world{
 		{name: "a covered region's database restarts", define: "COVER RESTART TXS=0 FAULTS=3", violates: "resumes", quick: true},
-		{name: "a journal is rolled back during a takeover", define: "ROLLBACK NO_RESTART TXS=1", violates: "durable", quick: true},
 	})
 }
 
@@ -60,6 +60,7 @@ func TestEachBrokenRuleOfSurvivalViolatesAProperty(t *testing.T) {
 		mutant("blank disks are not refused", "MUTANT=TRUST_DISKS MAY_STALL TXS=1", "durable"),
 		mutant("a trimmed region is promoted without checking the marks", "MUTANT=PROMOTE_TRIMMED COVER TXS=1 FAULTS=2", "durable"),
 		mutant("definitions are not kept for a covered region", "MUTANT=KEEP_NOTHING COVER DEFINE TXS=0 FAULTS=2", "defined"),
+		mutant("a slot is sealed below its mark", "MUTANT=SEAL_BELOW_MARKS ROLLBACK NO_RESTART TXS=1", "durable"),
 		mutant("the marks are not checked", "MUTANT=IGNORE_MARKS ROLLBACK TXS=1", "durable"),
 		mutant("the marks are raised without comparing the roster", "MUTANT=BLIND_MARKS ROLLBACK TXS=1", "durable"),
 		mutant("a region that is out picks decisions for removal", "MUTANT=TRIM_WHILE_OUT ROLLBACK TXS=1", "durable"),

@@ -38,8 +38,12 @@ func (s *Server) requireRemovedDecisions(ctx context.Context) error {
 
 // prepareRegion precedes a takeover or a promotion. The probe's result may be older than a rollback of the journal.
 func (s *Server) prepareRegion(ctx context.Context, kind survival.Kind, owners *slot.Map) error {
-	if err := s.requireRemovedDecisions(ctx); err != nil || kind != survival.Promote {
+	if err := s.requireRemovedDecisions(ctx); err != nil {
+		s.regions.hasRemoved.Store(false) // The probe checks again, so that an outdated region gives way to a covered one.
 		return err
+	}
+	if kind != survival.Promote {
+		return nil
 	}
 	return s.preparePromotion(ctx, owners)
 }

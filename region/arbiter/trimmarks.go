@@ -3,8 +3,9 @@ package arbiter
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -26,6 +27,14 @@ func (m TrimMarks) Raise(origin, n int, seq uint64) {
 	m[origin][n] = max(m[origin][n], seq)
 }
 
+// CheckSeal fails if a forced seal would cut off a transaction whose decision was removed.
+func (m TrimMarks) CheckSeal(n int, seal *slot.Seal) error {
+	if marks := m[seal.Epoch.Region()]; marks != nil && seal.Seq < marks[n] {
+		return fmt.Errorf("the journals end at event %d, and the arbiter has only the commits after event %d; restore the newest journal", seal.Seq, marks[n])
+	}
+	return nil
+}
+
 // TrimMarks reads the marks, and returns their revision.
 func (a *Arbiter) TrimMarks(ctx context.Context) (TrimMarks, int64, error) {
 	marks := TrimMarks{}
@@ -39,8 +48,10 @@ func (a *Arbiter) TrimMarks(ctx context.Context) (TrimMarks, int64, error) {
 	return marks, row.Rev, nil
 }
 
-// RaiseTrimMarks must precede the removal.
-func (a *Arbiter) RaiseTrimMarks(ctx context.Context, to TrimMarks) error {
+// RaiseTrimMarks must precede the removal. It returns ErrChanged unless the roster is still the one that allowed the removal.
+// A survivor reads the marks after it has changed the roster, so they cover everything that the deposed region can still remove.
+func (a *Arbiter) RaiseTrimMarks(ctx context.Context, to TrimMarks, roster In) error {
+	const key = tablePrefix + survival.Table + "/" + trimMarksKey
 	for {
 		marks, revision, err := a.TrimMarks(ctx)
 		if err != nil {
@@ -51,8 +62,18 @@ func (a *Arbiter) RaiseTrimMarks(ctx context.Context, to TrimMarks) error {
 				marks.Raise(origin, n, seq)
 			}
 		}
-		if _, err := a.Put(ctx, survival.Table, Row{Key: trimMarksKey, Value: []byte(mustJSON(marks)), Rev: revision}); !errors.Is(err, ErrChanged) {
-			return err
+		response, err := a.settle(ctx, func(t clientv3.Txn) clientv3.Txn {
+			return t.If(clientv3.Compare(clientv3.ModRevision(key), "=", revision), clientv3.Compare(clientv3.ModRevision(rosterKey), "=", roster.Rev)).
+				Then(clientv3.OpPut(key, mustJSON(marks))).Else(clientv3.OpGet(rosterKey))
+		})
+		if err != nil {
+			return fmt.Errorf("raise the trim marks: %w", err)
+		}
+		if response.Succeeded {
+			return nil
+		}
+		if now := response.Responses[0].GetResponseRange().GetKvs(); len(now) == 0 || now[0].ModRevision != roster.Rev {
+			return fmt.Errorf("raise the trim marks: the roster: %w", ErrChanged)
 		}
 	}
 }

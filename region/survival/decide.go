@@ -192,6 +192,10 @@ func (v *View) suspicion(self, other *Health) string {
 	if max(self.CutOff[other.Name], other.CutOff[self.Name]) >= CutOffFor && v.outranks(self, other) {
 		return fmt.Sprintf("its link to %s has been down for %v", self.Name, CutOffFor)
 	}
+	isFitter := self.Healthy > 0 && (!isStalled(self.Name, v.Roster, v.Regions) || v.outranks(self, other))
+	if v.OverBudget && isFitter && isStalled(other.Name, v.Roster, v.Regions) { // A full arbiter would stop every payment.
+		return "it has stopped replicating, and the arbiter is over its budget"
+	}
 	return ""
 }
 
@@ -276,7 +280,7 @@ func (v *View) isInvolved(region string) bool {
 // mayRejoin requires links to all current regions, because any of them would put the region out again.
 func (v *View) mayRejoin(h *Health) bool {
 	return v.leads() && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
-		return v.Roster.Regions[peer.Name].State == Current && (peer.cannotReach(h.Name) || h.CutOff[peer.Name] > 0)
+		return v.Roster.Regions[peer.Name].State == Current && (peer.cannotReach(h.Name) || peer.CutOff[h.Name] > 0 || h.CutOff[peer.Name] > 0)
 	})
 }
 

@@ -30,6 +30,10 @@ type Report struct {
 	FailingService string `json:"failing_service,omitempty"`
 	// Unreachable lists the regions whose coordinators do not answer this one.
 	Unreachable []string `json:"unreachable,omitempty"`
+	// Blocked lists those whose gRPC addresses or replicated participants do not answer it. That may include its own.
+	Blocked []string `json:"blocked,omitempty"`
+	// Stalled lists the regions for which it keeps decisions, and whose journals have not advanced in such a slot for StalledFor.
+	Stalled []string `json:"stalled,omitempty"`
 	// Stranded lists the regions that have handed over a slot whose accounts this coordinator could not fetch,
 	// or from which its region has taken a slot without serving it.
 	Stranded []string `json:"stranded,omitempty"`
@@ -51,6 +55,8 @@ const (
 	RestartingFor = 30 * time.Second
 	FailingFor    = 30 * time.Second
 	CutOffFor     = 15 * time.Second
+	// StalledFor applies only while the arbiter is over its budget.
+	StalledFor = 5 * time.Minute
 )
 
 // longestGap is the longest time between two readings that counts. After a longer one, the arbiter may have had no majority, so
@@ -84,6 +90,21 @@ func (h *Health) all(holds func(Report) bool) bool {
 
 func (h *Health) cannotReach(region string) bool {
 	return h.all(func(r Report) bool { return slices.Contains(r.Unreachable, region) })
+}
+
+// isCutOffFrom blames the link only for what works within the other region.
+func (h *Health) isCutOffFrom(other Health) bool {
+	worksWithin := other.Failing == 0 && other.all(func(r Report) bool { return !slices.Contains(r.Blocked, other.Name) })
+	return len(other.Reports) > 0 && h.all(func(r Report) bool {
+		return slices.Contains(r.Unreachable, other.Name) || worksWithin && slices.Contains(r.Blocked, other.Name)
+	})
+}
+
+// isStalled reports whether a current region has found that another one has stopped replicating.
+func isStalled(region string, roster Roster, regions []Health) bool {
+	return slices.ContainsFunc(regions, func(h Health) bool {
+		return roster.Regions[h.Name].State == Current && slices.ContainsFunc(h.Reports, func(r Report) bool { return slices.Contains(r.Stalled, region) })
+	})
 }
 
 func (h *Health) isStrandedBy(region string) bool {
@@ -123,7 +144,7 @@ func (d *Detector) Observe(self string, regions []string, reports []Report, elap
 	}
 	for name, h := range now {
 		for other := range maps.Keys(now) {
-			isCutOff := len(now[other].Reports) > 0 && h.cannotReach(other)
+			isCutOff := h.isCutOffFrom(now[other])
 			h.CutOff[other] = lasting(isCutOff, d.regions[name].CutOff[other], elapsed)
 		}
 	}

@@ -24,6 +24,8 @@ func Obstacle(roster Roster, owners *slot.Map, regions []Health) string {
 			unfit = append(unfit, fmt.Sprintf("region %s does not report", h.Name))
 		case h.Failing > 0:
 			unfit = append(unfit, fmt.Sprintf("%s is failing in %s", cmp.Or(h.Reports[0].FailingStore, h.Reports[0].FailingService), h.Name))
+		case isStalled(h.Name, roster, regions):
+			unfit = append(unfit, fmt.Sprintf("region %s has stopped replicating", h.Name))
 		}
 	}
 	if len(regions)-len(unfit) >= 2 {

@@ -108,6 +108,12 @@ func (r Roster) NotCurrent(regions []string) []string {
 	return slices.DeleteFunc(slices.Clone(regions), func(name string) bool { return r.Phase != On || r.Regions[name].State == Current })
 }
 
+// MayRemove reports whether a region may remove decisions from the arbiter. members are all regions of the deployment.
+func (r Roster) MayRemove(region string, members []string) bool {
+	isAwaited := func(name string) bool { return r.IsOut(name) && !r.Regions[name].Trimmed }
+	return !r.IsOut(region) && !slices.ContainsFunc(members, isAwaited)
+}
+
 // CheckTakeover fails unless a failover would lose nothing. Any slot can debit any account, so all of them must be strict.
 func (r Roster) CheckTakeover(from, to string, owners *slot.Map) error {
 	switch {

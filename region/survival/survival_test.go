@@ -37,6 +37,8 @@ func TestDecide(t *testing.T) {
 	}
 	cutOff := func(v *View) { v.Regions[1].CutOff["east"] = CutOffFor }
 	cutOffNorth := func(v *View) { v.Regions[1].CutOff["north"] = time.Second }
+	stalled := func(v *View) { v.Regions[0].Reports[0].Stalled = []string{"west"} }
+	overBudget := func(v *View) { v.OverBudget = true }
 	taken := func(v *View) { v.Owners[1].Region = "east" }
 	moving := func(to string) func(*View) { return func(v *View) { v.Moving = []string{"west", to} } }
 	off := func(v *View) { v.Roster = Roster{} }
@@ -65,6 +67,10 @@ func TestDecide(t *testing.T) {
 		{"both are failing, and one has lost its store", changes{failing, storeFailing(FailingFor)}, depose},
 		{"the lower index wins a link fault", changes{cutOff}, depose},
 		{"the higher index waits", changes{cutOff, func(v *View) { v.Self, v.Member = "west", "west" }}, Action{}},
+		{"stalled within the budget", changes{stalled}, Action{}},
+		{"replicating over the budget", changes{overBudget}, Action{}},
+		{"stalled over the budget", changes{stalled, overBudget}, depose},
+		{"a port is still blocked", changes{westOut, taken, func(v *View) { v.Regions[1].Healthy, v.Regions[0].CutOff["west"] = 0, time.Second }}, Action{}},
 		{"out with slots", changes{westOut}, takeWest},
 		{"another target finishes its failover", changes{westOut, moving("north")}, Action{}},
 		{"a second loss precedes the promotion", changes{westOut, northOut, taken, moving("east")}, Action{Kind: TakeOver, Region: "north"}},
@@ -200,6 +206,33 @@ func TestARecoveryEndsWhenItsLinkFailsAgain(t *testing.T) {
 		v.Roster.Regions["west"], v.Regions[0].CutOff["west"] = Member{}, down
 		if got := v.Outdates(Action{Kind: Recover, Region: "west"}); got != ends {
 			t.Errorf("after %v, Outdates is %t", down, got)
+		}
+	}
+}
+
+func TestABlockedPortIsALinkFaultOnlyIfItsRegionIsHealthy(t *testing.T) {
+	for west, want := range map[*Report]time.Duration{{}: time.Second, {FailingService: "wallet"}: 0, {Blocked: []string{"west"}}: 0} {
+		west.Region, west.Member = "west", "w"
+		reports := []Report{{Region: "east", Member: "e", Blocked: []string{"west"}}, *west}
+		if got := new(Detector).Observe("east", names, reports, time.Second)[0].CutOff["west"]; got != want {
+			t.Errorf("with %+v, the link is down for %v", *west, got)
+		}
+	}
+}
+
+func TestAStalledRegionIsAnObstacle(t *testing.T) {
+	v := healthyView()
+	v.Regions[0].Reports[0].Stalled = []string{"west"}
+	if two, three := Obstacle(v.Roster, v.Owners, v.Regions[:2]), Obstacle(v.Roster, v.Owners, v.Regions); two == "" || three != "" {
+		t.Errorf("with two regions: %q; with three: %q", two, three)
+	}
+}
+
+func TestMayRemove(t *testing.T) {
+	current, trimmed := Member{State: Current}, Member{Trimmed: true}
+	for members, want := range map[[2]Member]bool{{current, current}: true, {current, trimmed}: true, {current, {Covered: true}}: false, {trimmed, current}: false} {
+		if got := (Roster{On, map[string]Member{"east": members[0], "west": members[1]}}).MayRemove("east", names[:2]); got != want {
+			t.Errorf("%+v: got %v", members, got)
 		}
 	}
 }

@@ -33,6 +33,7 @@ func (s *Service) ForgetDecisions(ctx context.Context) {
 		if err := s.forgetRound(ctx, &cursors); err != nil && ctx.Err() == nil {
 			s.Log.Warn("global decisions were not removed; it is tried again", "err", err)
 		}
+		s.stalls.endRound(time.Now())
 		tick.Reset(decisionsEvery) // Pause after a long round too.
 	}
 }
@@ -51,6 +52,7 @@ func (s *Service) everywhere(n, origin int, seq uint64, acks map[int]map[int]uin
 		if origin == own {
 			have = max(have, acks[peer][n])
 		}
+		s.stalls.note(lag{region, chain{origin, n}}, have, seq, time.Now())
 		if have < seq {
 			return false
 		}
@@ -64,9 +66,8 @@ const decisionsPage = 100
 // forgetRound removes the held slots' obsolete decisions, page by page from their cursors. A slot stops at a page with nothing
 // to remove, so a backlog that must stay costs one page per round.
 func (s *Service) forgetRound(ctx context.Context, cursors *[slot.Count]string) error {
-	roster, err := s.roster(ctx)
-	dep := s.Place.Deployment()
-	if err != nil || slices.ContainsFunc(dep.Members(), func(name string) bool { return roster.IsOut(name) && !roster.Regions[name].Trimmed }) {
+	roster, _, err := s.roster(ctx)
+	if err != nil || !s.mayRemove(roster) {
 		return err
 	}
 	holds := s.Runner.LocalSlots()
@@ -108,12 +109,17 @@ func (s *Service) forgetRound(ctx context.Context, cursors *[slot.Count]string) 
 	return nil
 }
 
+func (s *Service) mayRemove(roster survival.Roster) bool {
+	dep := s.Place.Deployment()
+	return roster.MayRemove(s.Region, dep.Members())
+}
+
 // roster is empty in a deployment without --survive region.
-func (s *Service) roster(ctx context.Context) (roster survival.Roster, err error) {
+func (s *Service) roster(ctx context.Context) (survival.Roster, arbiter.In, error) {
 	if owners := s.Place.Owners(); owners != nil && survival.AnyStrict(owners) {
-		roster, _, err = s.Arbiter.Roster(ctx)
+		return s.Arbiter.Roster(ctx)
 	}
-	return roster, err
+	return survival.Roster{}, arbiter.In{}, nil
 }
 
 // nextObsolete reads a page of each slot, and returns the decisions that may now be removed.
@@ -136,8 +142,8 @@ func (s *Service) nextObsolete(ctx context.Context, slots []int, cursors *[slot.
 	finishes, finishesErr := s.Journal.Finishes(ctx, slices.Concat(pages...))
 	acks, acksErr := s.Journal.Acknowledged(ctx, s.Place.Index())
 	// The roster is read after the finishes. A region that joins later must therefore reach heads that include them.
-	roster, err := s.roster(ctx)
-	if err := errors.Join(finishesErr, acksErr, err); err != nil {
+	roster, row, err := s.roster(ctx)
+	if err := errors.Join(finishesErr, acksErr, err); err != nil || !s.mayRemove(roster) {
 		return nil, err
 	}
 	obsolete, marks := map[int][]txn.Gid{}, arbiter.TrimMarks{}
@@ -150,7 +156,7 @@ func (s *Service) nextObsolete(ctx context.Context, slots []int, cursors *[slot.
 	if roster.Phase != survival.On || len(marks) == 0 {
 		return obsolete, nil
 	}
-	return obsolete, s.Arbiter.RaiseTrimMarks(ctx, marks)
+	return obsolete, s.Arbiter.RaiseTrimMarks(ctx, marks, row)
 }
 
 // neededDecisions reads the decisions that recovery of slot n needs, given their count and the gids of the slot's open records.

@@ -54,8 +54,9 @@ type Dependencies struct {
 // Place and Runner are built from its callbacks, so set Dependencies after WithCallbacks and before either runs.
 type Service struct {
 	Dependencies
-	posts posts
-	holds holds
+	posts  posts
+	holds  holds
+	stalls stalls
 	// setbacks has the last setback of each failed region, by index.
 	setbacks sync.Map
 	// pageSize limits the calls in flight. 0 means largestPage.
@@ -66,8 +67,9 @@ type Service struct {
 // New returns a Service without dependencies.
 func New() *Service {
 	return &Service{
-		posts: posts{owed: map[int][]*post{}, read: map[int]readAt{}, backlogs: map[chain]backlog{}, accepted: map[branchKey]bool{}},
-		holds: holds{owed: map[int][]*post{}, inquiries: map[int]*inquiry{}},
+		posts:  posts{owed: map[int][]*post{}, read: map[int]readAt{}, backlogs: map[chain]backlog{}, accepted: map[branchKey]bool{}},
+		holds:  holds{owed: map[int][]*post{}, inquiries: map[int]*inquiry{}},
+		stalls: stalls{seen: map[lag]sightings{}},
 	}
 }
 

@@ -404,6 +404,7 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 		line = c.line(s.Act.String(), fmt.Sprintf("slots %v", s.Slots), s.Run.Plan.ID, time.Now())
 	}
 	var under []arbiter.In
+	var removed arbiter.TrimMarks
 	var reading errgroup.Group
 	if plan := &s.Run.Plan; len(s.Slots) > 0 && plan.Loss != nil && plan.Loss.Risk.Complete {
 		reading.Go(func() error { // The changes compare this row, so it may be read early.
@@ -411,6 +412,9 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 			under = append(under, row)
 			return cmp.Or(err, roster.CheckTakeover(plan.From, plan.To, owners))
 		})
+		if s.Act == failover.Bind {
+			reading.Go(func() (err error) { removed, _, err = c.Arbiter.TrimMarks(ctx); return err })
+		}
 	}
 	if err := cmp.Or(c.save(ctx, s.Run, line), reading.Wait()); err != nil {
 		return s.Run, err
@@ -455,6 +459,9 @@ func (c *Conductor) perform(ctx context.Context, s failover.Step) (failover.Run,
 			}
 		case failover.Bind:
 			next, err = from.Bound(seals[n])
+			if err == nil {
+				err = removed.CheckSeal(n, seals[n])
+			}
 		case failover.Serve:
 			next, err = from.Serve()
 		case failover.Wait, failover.Save, failover.Finish:
