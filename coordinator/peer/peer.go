@@ -23,6 +23,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/grpc/status"
 
@@ -80,6 +81,24 @@ func (c *Client) Close() {
 }
 
 func (c *Client) peer(addr string) (peerpb.PeerClient, error) {
+	conn, err := c.connection(addr)
+	if err != nil {
+		return nil, err
+	}
+	return peerpb.NewPeerClient(conn), nil
+}
+
+// Answers reports whether a coordinator answers on the connection that carries requests to it. It need not be ready.
+func (c *Client) Answers(ctx context.Context, addr string) bool {
+	conn, err := c.connection(addr)
+	if err != nil {
+		return false
+	}
+	_, err = healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
+	return status.Code(err) != codes.Unavailable && status.Code(err) != codes.DeadlineExceeded
+}
+
+func (c *Client) connection(addr string) (*grpc.ClientConn, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	conn := c.conns[addr]
@@ -92,7 +111,7 @@ func (c *Client) peer(addr string) (peerpb.PeerClient, error) {
 		}
 		c.conns[addr] = conn
 	}
-	return peerpb.NewPeerClient(conn), nil
+	return conn, nil
 }
 
 // Forward is engine.Forwarder's. When the other one cannot be reached before anything was sent it is ErrNotHolder, so

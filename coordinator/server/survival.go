@@ -49,15 +49,19 @@ func (s *Server) watchRegions(ctx context.Context, w *watcher.Watcher) error {
 
 // mayBeDeposed reports whether this coordinator would not have heard of its region's unattended failover.
 func (s *Server) mayBeDeposed() bool {
-	p := s.regions.place
-	owners := p.Owners()
-	return (s.cfg.SurvivesRegion() || owners != nil && survival.AnyStrict(owners)) && time.Since(time.UnixMilli(p.Heard())) > survival.SilentFor
+	return s.usesSurvival() && time.Since(time.UnixMilli(s.regions.place.Heard())) > survival.SilentFor
+}
+
+// usesSurvival is also true without the flag, until the deployment has left the mode.
+func (s *Server) usesSurvival() bool {
+	owners := s.regions.place.Owners()
+	return s.cfg.SurvivesRegion() || owners != nil && survival.AnyStrict(owners)
 }
 
 // isRejoining reports whether the journal must keep its expired rows. A region posts its backlog late, and its recovery would
 // take a recent posting without a row for drift.
 func (s *Server) isRejoining(ctx context.Context) bool {
-	if s.regions == nil || !s.cfg.SurvivesRegion() {
+	if s.regions == nil || !s.usesSurvival() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
@@ -74,7 +78,9 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	var probes sync.WaitGroup
 	probes.Go(func() { report.FailingService = s.failingService(ctx) })
 	probes.Go(func() { report.Unreachable = s.controlService().Monitor().Unreachable(ctx, s.cfg.Region, probeTimeout) })
+	probes.Go(func() { report.Blocked = s.blockedRegions(ctx) })
 	probes.Wait()
+	report.Stalled = s.regions.takeover.Stalled()
 	report.FailingStore = control.FailingStore(s.failing())
 	if report.FailingStore != "" { // The journal may come back from a backup.
 		s.regions.hasRemoved.Store(false)

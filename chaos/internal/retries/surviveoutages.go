@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
@@ -37,6 +38,10 @@ func (p *player) planOutage(ctx context.Context, kind, name, peer string) (outag
 		return cutOf(p.linksBetween(name, peer), name, peer), nil
 	case oneWayOutage:
 		return cutOf(p.links(name, peer), name, peer), nil
+	case grpcPortOutage, servicePortOutage:
+		port := "/" + strings.TrimSuffix(kind, "-port")
+		isOtherPort := func(k *netproxy.Link) bool { return !strings.Contains(k.Counters().Route, port) }
+		return cutOf(slices.DeleteFunc(p.links(name, peer), isOtherPort), name, peer), nil
 	}
 	member := p.d.Arbiter[p.indexOf(name)]
 	leader := outage{fail: func() error { member.Kill(); return nil }, heal: func() error { return member.Start(ctx) }}

@@ -17,6 +17,8 @@ const (
 	databaseOutage       = "database"
 	linkOutage           = "link"
 	oneWayOutage         = "one-way-link"
+	grpcPortOutage       = "grpc-port"
+	servicePortOutage    = "participant-port"
 	disksOutage          = "disks"
 	oldDisksOutage       = "old-disks"
 	unreplicatedOutage   = "unreplicated"
@@ -36,13 +38,14 @@ const (
 
 var (
 	// singleOutages take one region out once.
-	singleOutages = []string{killOutage, freezeOutage, isolationOutage, databaseOutage, linkOutage, oneWayOutage, disksOutage, oldDisksOutage, unreplicatedOutage}
+	singleOutages = []string{killOutage, freezeOutage, isolationOutage, databaseOutage, linkOutage, oneWayOutage, disksOutage, oldDisksOutage, unreplicatedOutage,
+		grpcPortOutage, servicePortOutage}
 	// drawnOutages begin the schedules of DrawSurvival.
 	drawnOutages = slices.Concat([]string{promotionOutage, doubleOutage, failbackSourceOutage, outdatedOutage, failbackTargetOutage,
-		majorityOutage, successiveOutage, restartOutage, flappingOutage}, singleOutages)
+		majorityOutage, successiveOutage, restartOutage, flappingOutage}, expiredOutages, singleOutages)
 	expiredOutages  = []string{expiredOutage, expiredDisksOutage}
-	survivedOutages = slices.Concat(drawnOutages, expiredOutages, []string{overloadOutage})
-	networkOutages  = []string{isolationOutage, linkOutage, oneWayOutage, promotionOutage, outdatedOutage, flappingOutage}
+	survivedOutages = slices.Concat(drawnOutages, []string{overloadOutage})
+	networkOutages  = []string{isolationOutage, linkOutage, oneWayOutage, servicePortOutage, promotionOutage, outdatedOutage, flappingOutage}
 	// requiredRegions has the outages that work with only one number of regions.
 	requiredRegions = map[string]int{promotionOutage: 2, outdatedOutage: 2, doubleOutage: 3}
 )
