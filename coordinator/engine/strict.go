@@ -54,6 +54,8 @@ func (c *Core) requireCurrentHomes(gid txn.Gid, ev txn.Event) error {
 func (c *Core) requireGlobal(spec *txn.Spec) error {
 	spec.Opt.Durability = txn.Global
 	switch {
+	case spec.Mode == txn.ModeXA:
+		return refuseInStrictEpoch("an XA transaction, because the arbiter cannot hold its progress")
 	case spec.Mode != txn.ModeTCC && spec.Mode != txn.ModeMsg:
 		return refuseInStrictEpoch("a " + spec.Mode.String() + " transaction, because the arbiter cannot hold its progress")
 	case txn.FitsGlobal(spec) != nil:
