@@ -40,7 +40,8 @@ type dtmShop struct {
 	shut atomic.Bool // it answers nobody
 }
 
-func (d *deployment) openDTMShop() *dtmShop {
+// openDTMDatabase creates DTM's barrier and one more table.
+func (d *deployment) openDTMDatabase(createTable string) *sql.DB {
 	d.t.Helper()
 	db, err := sql.Open("dtm-sqlite", "file:"+filepath.Join(d.dir, "shop.db"))
 	if err != nil {
@@ -50,13 +51,18 @@ func (d *deployment) openDTMShop() *dtmShop {
 	d.t.Cleanup(func() { db.Close() })
 	for _, stmt := range []string{
 		"CREATE TABLE barrier (trans_type TEXT, gid TEXT, branch_id TEXT, op TEXT, barrier_id TEXT, reason TEXT, CONSTRAINT uniq_barrier UNIQUE (gid, branch_id, op, barrier_id))",
-		"CREATE TABLE did (gid TEXT, op TEXT)",
+		createTable,
 	} {
 		if _, err := db.Exec(stmt); err != nil {
 			d.t.Fatal(err)
 		}
 	}
-	s := &dtmShop{d: d, db: db}
+	return db
+}
+
+func (d *deployment) openDTMShop() *dtmShop {
+	d.t.Helper()
+	s := &dtmShop{d: d, db: d.openDTMDatabase("CREATE TABLE did (gid TEXT, op TEXT)")}
 	srv := httptest.NewServer(http.HandlerFunc(s.serve))
 	d.t.Cleanup(srv.Close)
 	out, err := d.lockstep("participant", "set", "shop", "--placement", "shared", "--context", d.file, "--endpoint", "east="+srv.URL+"/east,west="+srv.URL+"/west")

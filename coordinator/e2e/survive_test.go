@@ -7,10 +7,8 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -164,25 +162,26 @@ func TestEachRegionDiesInTurnAndNobodyActs(t *testing.T) {
 	s.restartWith(surviveFlags...)
 	s.awaitProtected()
 
-	var calls sync.Map // A participant on DTM's SDK cannot list its tries.
-	plain := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { calls.Store(r.URL.Path, true) }))
-	defer plain.Close()
-	s.dtm("east", "submit", "saga", fmt.Sprintf(`"steps":[{"action":"%[1]s/a","compensate":"%[1]s/c"}],"payloads":["{}"]`, plain.URL), "--survive region refuses a saga")
-	s.dtm("east", "prepare", "tcc", `"timeout_to_fail":600`, "SUCCESS")
-	s.dtm("east", "registerBranch", "tcc", fmt.Sprintf(`"branch_id":"01","confirm":"%[1]s/take","cancel":"%[1]s/release","data":"{}"`, plain.URL), "SUCCESS")
-	s.dtm("east", "prepare", "msg", fmt.Sprintf(`"timeout_to_fail":5,"query_prepared":"%[1]s/check","steps":[{"action":"%[1]s/deliver"}],"payloads":["{}"]`, plain.URL), "SUCCESS")
+	apps := s.openDTMApps()
+	s.broker["east"].kill() // West must not depend on Kafka to learn of the transfers.
+	for _, app := range apps {
+		app.checkRefusals()
+		app.beginTransfers()
+	}
 	s.killRegion("east")
 	s.members[0].kill()
 	s.awaitSoleOwner("west", l)
-	for _, path := range []string{"/release", "/check", "/deliver"} {
-		eventually(t, time.Minute, "west has called "+path, func() bool { _, wasCalled := calls.Load(path); return wasCalled })
+	for _, app := range apps {
+		app.checkFailover()
 	}
-	s.dtm("west", "prepare", "tcc", `"timeout_to_fail":600`, "FAILURE") // Its client could otherwise commit only the later branches.
 
 	s.members[0] = startChild(t, s.members[0].log, s.members[0].cmd.Path, s.members[0].cmd.Args[1:]...)
 	s.revive("east")
 	s.awaitProtected()
 	s.finish(l)
+	for _, app := range apps {
+		app.checkTransfers("east")
+	}
 
 	l = s.payMore(l, "b")
 	s.killRegion("west")
