@@ -37,11 +37,8 @@ func (u Unattended) Inject(ctx context.Context, e Env) (Active, error) {
 		return a, err
 	}
 	// The nodes restart in this order. A sidecar is ready only with its coordinator.
-	participant := e.Deployment.Regions[0].Wallet
-	a.gone.nodes = append([]*proc.Node{member}, a.gone.nodes...)
-	if i := slices.Index(a.gone.nodes, participant); i >= 0 {
-		a.gone.nodes = append(slices.Delete(a.gone.nodes, i, i+1), participant)
-	}
+	r := e.Deployment.Regions[0]
+	a.gone.nodes = slices.Concat([]*proc.Node{member, r.Broker}, r.Etcd, r.Coordinators, []*proc.Node{r.Wallet}, r.Others)
 	for _, n := range a.gone.nodes {
 		n.Kill()
 	}
