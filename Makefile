@@ -278,7 +278,7 @@ chaos-wallet-long: devctl build lockstep-chaos ## the wallet's longer scenarios;
 	@deploy/dev/previous.sh bin/previous
 	@bin/devctl run --faketime -- bin/lockstep-chaos run --nightly --previous bin/previous --out $(CHAOS_OUT) --budget 45m --strict $(CHAOS_ARGS)
 
-JAVA_SCENARIOS ?= P1,P5,N8,M8,O3,O3-forced
+JAVA_SCENARIOS ?= P1,P5,N8,M8,O3,O3-forced,O3-unattended-pairs
 
 .PHONY: sidecar-examples chaos-sidecar
 sidecar-examples: ## build the sidecar's Spring Boot and TypeScript examples; installs the starter in the local Maven repository
@@ -286,11 +286,11 @@ sidecar-examples: ## build the sidecar's Spring Boot and TypeScript examples; in
 	$(MVN) -f participants/java/plan-example/pom.xml package
 	cd participants/sidecar/typescript && npm install --no-audit --no-fund --ignore-scripts && npm run build
 
-chaos-sidecar: test-programs sidecar-examples ## the three examples in one transaction, under a handover, a failover and the drift sweep; reports in CHAOS_OUT
-	@$(TEST_BIN)/lockstep-chaos run --topology participants/sidecar/topology.yaml --scenario O3,O3-forced,R --out $(CHAOS_OUT) --budget 30m $(CHAOS_ARGS)
+chaos-sidecar: test-programs sidecar-examples ## the three examples in one transaction, under a handover, a manual and an unattended failover, and the drift sweep; reports in CHAOS_OUT
+	@$(TEST_BIN)/lockstep-chaos run --topology participants/sidecar/topology.yaml --scenario O3,O3-forced,O3-unattended,R --out $(CHAOS_OUT) --budget 30m $(CHAOS_ARGS)
 
 .PHONY: chaos-java java-chaos-with-servers
-chaos-java: devctl ## the Java example under kills, a partition, handovers and a failover, and its drift checks; reports in CHAOS_OUT
+chaos-java: devctl ## the Java example under kills, a partition, handovers, a manual and an unattended failover, and its drift checks; reports in CHAOS_OUT
 	@bin/devctl run --only postgres,mariadb -- $(MAKE) --no-print-directory java-chaos-with-servers
 
 java-chaos-with-servers: test-programs

@@ -47,6 +47,8 @@ type Config struct {
 	// Pair gives the first region two coordinators on an etcd of their own, with Journal, a URL of PostgreSQL or MySQL.
 	Pair    bool
 	Journal string
+	// SecondJournal gives the second region a pair too. It requires Pair.
+	SecondJournal string
 	// Three gives the arbiter, and the etcd of a region with two coordinators, three members each instead of one.
 	Three bool
 	// Survive gives the default topology SurviveFlags. It requires Three.

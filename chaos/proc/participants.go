@@ -29,6 +29,10 @@ func (b *builder) planParticipant(i int, r *Region) task {
 	plain := "http://" + b.plain(listen)
 	b.endpoints = append(b.endpoints, r.Name+"="+b.endpoint(r, listen, plain))
 	return func(ctx context.Context) (err error) {
+		if b.Participant.Shared() {
+			b.sharedStart.Lock()
+			defer b.sharedStart.Unlock()
+		}
 		if b.Foreign {
 			r.Wallet, err = b.startForeign(ctx, b.Participant, name+"-"+r.Name, proc.Placeholders{
 				Listen: listen, Coordinator: b.listen[r].GRPC[0], DB: r.DB, BarrierSchema: r.Barrier,

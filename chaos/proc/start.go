@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"golang.org/x/sync/errgroup"
 
@@ -58,6 +59,8 @@ type builder struct {
 	// endpoints has REGION=URL for each participant.
 	endpoints []string
 	free      []string
+	// sharedStart lets one instance of a shared participant start at a time. Concurrent CREATE TABLE IF NOT EXISTS can fail on PostgreSQL.
+	sharedStart sync.Mutex
 	// err has the failures of the planning, which stop the next stage.
 	err error
 }
@@ -120,6 +123,9 @@ func (b *builder) chooseLayout() layout {
 		currentFlags: []string{"--ready-without-kafka"}} // Scenarios restart coordinators while their broker is down.
 	if b.cfg.Pair {
 		l.pairs = 1
+	}
+	if b.cfg.SecondJournal != "" {
+		l.pairs = 2
 	}
 	if b.cfg.Three {
 		l.etcdMembers = 3
@@ -184,6 +190,9 @@ func (b *builder) planRegions() {
 	for i, name := range b.names {
 		r, listen := &Region{Name: name}, &Secured{Wallet: b.next()}
 		b.regions, b.listen[r] = append(b.regions, r), listen
+		if i == 1 {
+			r.Journal = b.cfg.SecondJournal
+		}
 		if b.secured() {
 			r.Secured = listen
 		}

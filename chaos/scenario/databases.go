@@ -132,6 +132,9 @@ func (r *running) databases(ctx context.Context, cfg *proc.Config) (drop func() 
 	if r.s.Pair {
 		one(&cfg.Journal, nil, r.o.Journal, "journal")
 	}
+	if r.s.SecondPair {
+		one(&cfg.SecondJournal, nil, r.o.Journal, "journal")
+	}
 	one(&cfg.Wallets[0], &cfg.Barriers[0], r.wallets(), "east")
 	one(&cfg.Wallets[1], &cfg.Barriers[1], r.wallets(), "west")
 	if p := cfg.Participant; p != nil && r.s.retries == nil {

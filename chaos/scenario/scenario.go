@@ -28,6 +28,8 @@ type Scenario struct {
 	Arms []string
 	// Pair wants a region with two coordinators on one etcd, for which a journal server is needed.
 	Pair bool
+	// SecondPair gives the other region two coordinators too. It requires Pair.
+	SecondPair bool
 	// Brokers puts links before the regions' own brokers.
 	Brokers bool
 	// Three gives the arbiter, and the etcd of a Pair, three members each.
@@ -121,6 +123,13 @@ func Unattended() Scenario {
 		Fault: fault.Unattended{}, Hold: 2 * time.Second, Arms: armed("I3", "I8"), Crash: true, Lost: true, Three: true, Survive: true}
 }
 
+// UnattendedPairs is Unattended with two coordinators in each region. It runs only when it is named.
+func UnattendedPairs() Scenario {
+	s := Unattended()
+	s.ID, s.Title, s.Pair, s.SecondPair = s.ID+"-pairs", s.Title+"; two coordinators in each region", true, true
+	return s
+}
+
 // PullRequest is All as it is run where nothing is named: what is there once more on a server that is given runs on that one. The
 // others, on SQLite, run with the nightly set then.
 func PullRequest(postgres, mysql string) (run, nightly []Scenario) {
@@ -143,7 +152,7 @@ func Find(ids []string) ([]Scenario, error) {
 	if len(ids) == 0 {
 		return All(), nil
 	}
-	known := slices.Concat(All(), Nightly(), []Scenario{Unattended()})
+	known := slices.Concat(All(), Nightly(), []Scenario{Unattended(), UnattendedPairs()})
 	var out []Scenario
 	for _, id := range ids {
 		n := len(out)

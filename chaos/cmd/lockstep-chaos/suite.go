@@ -254,8 +254,9 @@ func (listCmd) Run(out io.Writer) error {
 	for _, s := range scenario.Nightly() {
 		describe(out, "nightly; ", &s)
 	}
-	unattended := scenario.Unattended()
+	unattended, pairs := scenario.Unattended(), scenario.UnattendedPairs()
 	describe(out, "ci --survive region; ", &unattended)
+	describe(out, "only when named; ", &pairs)
 	fmt.Fprintf(out, "%-14s the drift sweep, which injects each class of drift and measures recall: %s\n", sweepID, strings.Join(sweep.IDs(), " "))
 	fmt.Fprintf(out, "--profile production: %s %s\n", strings.Join(productionIDs(), " "), sweepID)
 	_, err := fmt.Fprintf(out, "checkers: %s %s %s\n", strings.Join(check.IDs(), " "), check.RetriesID, check.RegionsID)
