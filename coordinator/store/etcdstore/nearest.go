@@ -23,7 +23,7 @@ const (
 	// Members within nearEnough of the fastest take turns. Each other one gets a request after retryFarAfter, in case it has become faster.
 	nearEnough    = 20 * time.Millisecond
 	retryFarAfter = 2 * time.Second
-	// unavailable is the latency of a member that has no leader, or has lost its connection.
+	// unavailable is the latency of a member that has no leader, has lost its connection, is overloaded or is a learner.
 	unavailable = time.Hour
 )
 
@@ -62,7 +62,7 @@ func (l *latency) add(took time.Duration, err error) {
 	case codes.OK, codes.DeadlineExceeded:
 		copy(l.samples[1:], l.samples[:])
 		l.samples[0] = took
-	case codes.Unavailable:
+	case codes.Unavailable, codes.FailedPrecondition, codes.ResourceExhausted:
 		for i := range l.samples {
 			l.samples[i] = unavailable
 		}

@@ -37,3 +37,12 @@ func TestRequestsFollowTheFastestMembers(t *testing.T) {
 		}
 	}
 }
+
+func TestAMemberThatRefusesIsNotTheFastest(t *testing.T) {
+	for _, refusal := range []error{rpctypes.ErrGRPCNotSupportedForLearner, rpctypes.ErrGRPCRequestTooManyRequests} {
+		var l latency
+		if l.add(time.Millisecond, refusal); l.least() != unavailable {
+			t.Errorf("after %v, the latency is %v", refusal, l.least())
+		}
+	}
+}
