@@ -280,7 +280,8 @@ func (v *View) isInvolved(region string) bool {
 // mayRejoin requires links to all current regions, because any of them would put the region out again.
 func (v *View) mayRejoin(h *Health) bool {
 	return v.leads() && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
-		return v.Roster.Regions[peer.Name].State == Current && (peer.cannotReach(h.Name) || peer.CutOff[h.Name] > 0 || h.CutOff[peer.Name] > 0)
+		isCutOff := peer.cannotReach(h.Name) || peer.isBlockedFrom(h) || peer.CutOff[h.Name] > 0 || h.CutOff[peer.Name] > 0
+		return v.Roster.Regions[peer.Name].State == Current && isCutOff
 	})
 }
 

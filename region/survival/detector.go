@@ -30,7 +30,8 @@ type Report struct {
 	FailingService string `json:"failing_service,omitempty"`
 	// Unreachable lists the regions whose coordinators do not answer this one.
 	Unreachable []string `json:"unreachable,omitempty"`
-	// Blocked lists those whose gRPC addresses or replicated participants do not answer it. That may include its own.
+	// Blocked lists those whose gRPC addresses or replicated participants do not answer it.
+	// That includes its own if a participant is down there, or if it has closed its ports to stop.
 	Blocked []string `json:"blocked,omitempty"`
 	// Stalled lists the regions for which it keeps decisions, and whose journals have not advanced in such a slot for StalledFor.
 	Stalled []string `json:"stalled,omitempty"`
@@ -94,10 +95,25 @@ func (h *Health) cannotReach(region string) bool {
 
 // isCutOffFrom blames the link only for what works within the other region.
 func (h *Health) isCutOffFrom(other Health) bool {
-	worksWithin := other.Failing == 0 && other.all(func(r Report) bool { return !slices.Contains(r.Blocked, other.Name) })
+	worksWithin := other.Failing == 0 && other.hasOpenPorts()
 	return len(other.Reports) > 0 && h.all(func(r Report) bool {
 		return slices.Contains(r.Unreachable, other.Name) || worksWithin && slices.Contains(r.Blocked, other.Name)
 	})
+}
+
+// isBlockedFrom also holds while the other region is failing, which a restart is enough for.
+func (h *Health) isBlockedFrom(other *Health) bool {
+	return other.hasOpenPorts() && h.all(func(r Report) bool { return slices.Contains(r.Blocked, other.Name) })
+}
+
+func (h *Health) hasOpenPorts() bool {
+	return h.all(func(r Report) bool { return !slices.Contains(r.Blocked, h.Name) })
+}
+
+// AreCutOff reports whether the latest reports show a fault of the link between two regions, in either direction.
+func AreCutOff(a, b string, reports []Report) bool {
+	regions := new(Detector).Observe(a, []string{a, b}, reports, 0)
+	return regions[0].CutOff[b] > 0 || regions[1].CutOff[a] > 0
 }
 
 // isStalled reports whether a current region has found that another one has stopped replicating.

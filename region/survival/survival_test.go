@@ -71,6 +71,7 @@ func TestDecide(t *testing.T) {
 		{"replicating over the budget", changes{overBudget}, Action{}},
 		{"stalled over the budget", changes{stalled, overBudget}, depose},
 		{"a port is still blocked", changes{westOut, taken, func(v *View) { v.Regions[1].Healthy, v.Regions[0].CutOff["west"] = 0, time.Second }}, Action{}},
+		{"a port is blocked while the region restarts", changes{westOut, taken, func(v *View) { v.Regions[1].Healthy, v.Regions[0].Reports[0].Blocked = 0, []string{"west"} }}, Action{}},
 		{"out with slots", changes{westOut}, takeWest},
 		{"another target finishes its failover", changes{westOut, moving("north")}, Action{}},
 		{"a second loss precedes the promotion", changes{westOut, northOut, taken, moving("east")}, Action{Kind: TakeOver, Region: "north"}},
@@ -216,6 +217,15 @@ func TestABlockedPortIsALinkFaultOnlyIfItsRegionIsHealthy(t *testing.T) {
 		reports := []Report{{Region: "east", Member: "e", Blocked: []string{"west"}}, *west}
 		if got := new(Detector).Observe("east", names, reports, time.Second)[0].CutOff["west"]; got != want {
 			t.Errorf("with %+v, the link is down for %v", *west, got)
+		}
+	}
+}
+
+func TestALinkIsCutOffInEitherDirection(t *testing.T) {
+	for unreachable, want := range map[[2]string]bool{{"west", ""}: true, {"", "east"}: true, {"north", "north"}: false} {
+		reports := []Report{{Region: "east", Member: "e", Unreachable: unreachable[:1]}, {Region: "west", Member: "w", Unreachable: unreachable[1:]}}
+		if got := AreCutOff("east", "west", reports); got != want {
+			t.Errorf("%+v: got %t", reports, got)
 		}
 	}
 }
