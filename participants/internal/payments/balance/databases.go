@@ -78,6 +78,23 @@ func (s *Service) CheckStores(ctx context.Context) error {
 	return nil
 }
 
+// survivesRegion is branch.Participant.SurvivesRegion of the first database that is available.
+func (s *Service) survivesRegion(ctx context.Context) (survives bool, err error) {
+	if s.shards == nil {
+		return s.participant.SurvivesRegion(ctx)
+	}
+	for i := range s.shards.Count() {
+		var database *Service
+		if database, err = s.shards.At(i); err != nil {
+			continue
+		}
+		if survives, err = database.survivesRegion(ctx); err == nil {
+			break
+		}
+	}
+	return survives, err
+}
+
 // Observe is branch.Participant.Observe, with one database or several.
 func (s *Service) Observe(api http.Handler, ready func(context.Context) error) http.Handler {
 	if s.shards != nil {
