@@ -54,3 +54,19 @@ func TestCallsGoToTheRegionThatHasTheData(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheUnattendedModeRefusesABranchAtAFailedRegion(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		placement                      registry.Placement
+		isStrict, isMessage, isRefused bool
+	}{{registry.Pinned, true, false, true}, {registry.Pinned, false, false, false}, {registry.Pinned, true, true, false}, {registry.Shared, true, false, false}} {
+		p, owners := &Place{dep: arbiter.Deployment{Regions: []string{"east", "west"}}}, &slot.Map{}
+		owners[slot.Of("g")] = slot.Owner{Region: "west", Epoch: 202, Lost: 101, Strict: c.isStrict}
+		p.owners.Store(owners)
+		table := registry.NewTable([]registry.Participant{{Name: "credits", Placement: c.placement, Endpoints: map[string]string{"east": "http://east", "west": "http://west"}}})
+		if err := p.RequireRoute(table, "g", &txn.Branch{Confirm: "lockstep://credits/x", Message: c.isMessage}); (err != nil) != c.isRefused {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}

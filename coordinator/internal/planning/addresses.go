@@ -23,6 +23,11 @@ func (s *submission) checkAddresses(ctx context.Context, table *registry.Table) 
 		if err := rules.check(b); err != nil {
 			return invalidError{fmt.Errorf("branch %q: %w", string(b.ID), err)}
 		}
+		if s.spec.Mode == txn.ModeTCC && s.RequireRoute != nil {
+			if err := s.RequireRoute(table, s.req.Gid, b); err != nil {
+				return fmt.Errorf("branch %q: %w", string(b.ID), err)
+			}
+		}
 		if s.spec.Mode != txn.ModeTCC || !s.checksCommits(table) || b.Try != "" { // An alias refuses the coordinator's try.
 			continue
 		}

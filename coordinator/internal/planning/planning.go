@@ -46,6 +46,8 @@ type Planner struct {
 	IsReplicated func(ctx context.Context, endpoint string) (bool, error)
 	// ConfirmOwners is place.Place.ConfirmOwners. It may be nil.
 	ConfirmOwners func(ctx context.Context, owners *slot.Map, slots ...int) error
+	// RequireRoute is place.Place.RequireRoute. It may be nil.
+	RequireRoute func(*registry.Table, txn.Gid, *txn.Branch) error
 	// ListPartlyPosted stores a finding for manual review. It may be nil.
 	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
 	// IsReserved reports whether a gid may have postings of a commit whose record was given up. It may be nil.

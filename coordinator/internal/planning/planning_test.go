@@ -116,6 +116,20 @@ func (f *fixture) wantError(event txn.Event, isFinal bool, text string) {
 	}
 }
 
+func TestOnlyARepeatIsAnsweredWithoutARoute(t *testing.T) {
+	f := newFixture(t)
+	noRoute := func(*registry.Table, txn.Gid, *txn.Branch) error { return errors.New("its region is out") }
+	f.planner.RequireRoute = noRoute
+	f.wantError(execute(`{}`), false, "its region is out")
+	if f.state.Phase != txn.PhaseNone {
+		t.Fatalf("the transaction is %s", f.state.Phase)
+	}
+	f.planner.RequireRoute = nil
+	f.must(f.send(execute(`{}`)))
+	f.planner.RequireRoute = noRoute
+	f.must(f.send(execute(`{}`)))
+}
+
 func TestARepeatKeepsTheFirstPlanAndNeedsNone(t *testing.T) {
 	f := newFixture(t)
 	const stored = `{"lockstep_plan":"east","n":1}`
