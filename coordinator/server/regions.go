@@ -105,7 +105,7 @@ func (s *Server) openRegions(ctx context.Context) (err error) {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }} // nobody redirects who shall get the token
 	s.regions.place, err = place.New(ctx, s.regions.takeover.WithCallbacks(place.Config{
 		Self: c.Region, Topology: f, Arbiter: s.regions.arbiter, Forward: forwarder{s}, HTTP: s.regions.http, Log: s.log,
-		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(),
+		AllAdoptLive: s.allAdoptLive, SkipCommitChecks: c.SkipCommitChecks, Survive: c.SurvivesRegion(), OutcomesLast: c.KeepOutcomes / 2,
 	}))
 	if err == nil {
 		s.regions.identity, err = s.regions.arbiter.Identity(ctx)

@@ -68,6 +68,8 @@ type Config struct {
 	ListPartlyPosted func(ctx context.Context, gid txn.Gid, cause error) error
 	// Survive makes ConfirmOwners ask the arbiter even before this process has seen a strict epoch.
 	Survive bool
+	// OutcomesLast is well below the time for which the regions keep outcomes. A younger commit that its owner lacks is a lost one.
+	OutcomesLast time.Duration
 	// SkipCommitChecks lets replicated databases take calls at unregistered addresses, and leaves stray holds open.
 	SkipCommitChecks bool
 	// Noted says that an operator has settled what diverges of a transaction, outside of it.

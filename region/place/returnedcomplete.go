@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -64,5 +65,7 @@ func (p *Place) mayHaveExpired(ctx context.Context, m engine.Move, tx *record.Tx
 		return false, err
 	}
 	roster, _, err := p.cfg.Arbiter.Roster(ctx) // Unless it says Trimmed now, no decision was removed before that read.
-	return len(decisions) > 0 || !roster.IsOut(p.cfg.Self) || roster.Regions[p.cfg.Self].Trimmed, err
+	// A wrong clock can only stop the recovery at a commit. It never leads to an abort, because the age of an undecided record is not used.
+	isRecentCommit := tx.State.Phase.Commit() && time.Since(time.UnixMilli(tx.State.BegunAt)) < p.cfg.OutcomesLast
+	return len(decisions) > 0 || !roster.IsOut(p.cfg.Self) || roster.Regions[p.cfg.Self].Trimmed && !isRecentCommit, err
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"testing"
+	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/record"
@@ -17,15 +18,16 @@ import (
 func TestAnOwnerGetsNoRecordThatItMayHaveForgotten(t *testing.T) {
 	arb, _ := arbitertest.Start(t)
 	for name, c := range map[string]struct {
-		theirs, here                   txn.Phase
-		decision                       uint64
-		isTrimmed, isSent, isCancelled bool
+		theirs, here                             txn.Phase
+		decision                                 uint64
+		isTrimmed, isRecent, isSent, isCancelled bool
 	}{
-		"undecided, and perhaps committed": {theirs: txn.PhasePrepared, isTrimmed: true},
+		"undecided, and perhaps committed": {theirs: txn.PhasePrepared, isTrimmed: true, isRecent: true},
 		"never decided":                    {theirs: txn.PhasePrepared, isSent: true},
 		"a forgotten commit":               {theirs: txn.PhaseCommitting, decision: 6, isTrimmed: true},
 		"a commit on old disks":            {theirs: txn.PhaseCommitting, decision: 5},
 		"a lost commit":                    {theirs: txn.PhaseCommitting, decision: 6, isSent: true},
+		"a lost commit after trimming":     {theirs: txn.PhaseCommitting, decision: 6, isTrimmed: true, isRecent: true, isSent: true},
 		"a commit without its branches":    {theirs: txn.PhaseCommitting, here: txn.PhaseCommitted},
 		"a contradiction":                  {theirs: txn.PhaseCommitting, here: txn.PhaseAborted, isSent: true, isCancelled: true},
 		"an abort without its branches":    {theirs: txn.PhasePrepared, here: txn.PhaseAborted, isCancelled: true},
@@ -39,7 +41,7 @@ func TestAnOwnerGetsNoRecordThatItMayHaveForgotten(t *testing.T) {
 			t.Fatal(err)
 		}
 		var isSent, isCancelled bool
-		p := &Place{diverged: map[txn.Gid]Diverged{}, cfg: Config{Self: "east", Arbiter: arb, Log: slog.New(slog.DiscardHandler),
+		p := &Place{diverged: map[txn.Gid]Diverged{}, cfg: Config{Self: "east", Arbiter: arb, OutcomesLast: time.Hour, Log: slog.New(slog.DiscardHandler),
 			Topology: &topology.File{Regions: map[string]topology.Region{"west": {Grpc: []string{"unused"}}}},
 			Forward: forwards(func(req engine.Request) (engine.Reply, error) {
 				isSent = isSent || req.Event != nil
@@ -52,6 +54,9 @@ func TestAnOwnerGetsNoRecordThatItMayHaveForgotten(t *testing.T) {
 		p.lost.Store(&[slot.Count]*slot.Seal{{Epoch: 101, Seq: 5, Forced: true}})
 		owner := slot.Owner{Region: "west", Epoch: 202, Status: slot.Active, Strict: true, Lost: 101, Risk: slot.Risk{Complete: true}}
 		tx := &record.Tx{State: txn.State{Gid: "g", Phase: c.theirs, Branches: []txn.Branch{{ID: "1"}}}, Decision: record.Head{Seq: c.decision}, DecisionEpoch: 101}
+		if c.isRecent {
+			tx.State.BegunAt = time.Now().UnixMilli()
+		}
 		if err := p.Returned(t.Context(), engine.Move{Owner: owner}, tx); err != nil || isSent != c.isSent || isCancelled != c.isCancelled {
 			t.Errorf("%s: sent %t, cancelled %t, %v", name, isSent, isCancelled, err)
 		}
