@@ -3,6 +3,7 @@ package watcher
 import (
 	"testing"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
@@ -25,6 +26,17 @@ func TestOnlyAWorkingCurrentRegionSilencesThePage(t *testing.T) {
 		}
 		if got := lacksCurrent(view); got != c.want {
 			t.Errorf("%s: lacksCurrent is %v", name, got)
+		}
+	}
+}
+
+func TestTheBudgetEndsBeforeTheArbiterIsFull(t *testing.T) {
+	for _, c := range []struct {
+		used, budget int64
+		want         bool
+	}{{30, 40, false}, {41, 40, true}, {50, 90, true}, {50, 0, false}} {
+		if got := isOverBudget(engine.Usage{UsedBytes: c.used, QuotaBytes: 100}, c.budget); got != c.want {
+			t.Errorf("%+v: got %t", c, got)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/lockstep-tx/lockstep/coordinator/engine"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/access"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
@@ -194,7 +195,7 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	view = survival.View{Self: w.Place.Self(), Member: w.Member, FailbackAfter: w.FailbackAfter,
-		OverBudget: w.BudgetBytes > 0 && w.Place.Usage().UsedBytes > w.BudgetBytes, KeepFor: w.KeepFor, NowMillis: time.Now().UnixMilli()}
+		OverBudget: isOverBudget(w.Place.Usage(), w.BudgetBytes), KeepFor: w.KeepFor, NowMillis: time.Now().UnixMilli()}
 	var reports []survival.Report
 	var reads errgroup.Group
 	refreshes := w.beat%refreshBeats == 0
@@ -221,6 +222,11 @@ func (w *Watcher) observe(ctx context.Context) (view survival.View, roster arbit
 	w.phase = view.Roster.Phase
 	w.absent = view.Roster.NotCurrent(deployment.Members())
 	return view, roster, nil
+}
+
+// isOverBudget also holds at half of the quota, because the arbiter refuses new transactions soon after that.
+func isOverBudget(usage engine.Usage, budgetBytes int64) bool {
+	return budgetBytes > 0 && (usage.UsedBytes > budgetBytes || usage.Percent() >= 50)
 }
 
 // start does not wait for an action that it interrupts, which may be waiting for the failed region.
