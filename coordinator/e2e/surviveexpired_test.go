@@ -81,6 +81,10 @@ func TestARegionRejoinsAfterItsHistoryHasExpired(t *testing.T) {
 		}
 		s.forgetFailovers("east")
 		s.revive("east")
+		if kind == "its own" {
+			pay(a.west)
+			awaitNoRows(t, "west compacts while only east's service is down", filepath.Join(disks["west"], "shop", "merchant.db"), "lockstep_entry")
+		}
 		a.east.restart()
 		pay(a.west)
 		s.awaitProtected()

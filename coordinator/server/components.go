@@ -31,6 +31,7 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	blocked = map[string]int{}
+	began := time.Now()
 	var mu sync.Mutex
 	var probes sync.WaitGroup
 	for _, part := range s.regions.place.Registry().Table().Databases() {
@@ -58,11 +59,30 @@ func (s *Server) probeComponents(ctx context.Context) (components []health.Compo
 	}
 	members := s.regions.arbiter.CheckMembers(ctx)
 	probes.Wait()
+	markOverloaded(components, func(name string) (bool, bool) {
+		return s.paths.Progress(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: name}, began)
+	})
 	for endpoint, err := range members {
 		components = append(components, health.Observed(health.ArbiterMember, "", endpoint, err))
 	}
 	slices.SortFunc(components, func(a, b health.Component) int { return cmp.Compare(a.String(), b.String()) })
 	return components, blocked
+}
+
+// markOverloaded marks the participants that are only slow.
+// One that commits calls while its probe waits shows an overload. That also excuses an idle one, which may share its servers.
+func markOverloaded(components []health.Component, progress func(name string) (hasCommitted, mostlyFails bool)) {
+	var slow []*health.Component
+	isOverloaded := false
+	for i, c := range components {
+		if hasCommitted, mostlyFails := progress(c.Name); c.HasTimedOut && !mostlyFails {
+			slow = append(slow, &components[i])
+			isOverloaded = isOverloaded || hasCommitted
+		}
+	}
+	for _, c := range slow {
+		c.Overloaded = isOverloaded
+	}
 }
 
 // hasAddress is false for a missing endpoint, and for a name that service discovery resolves.

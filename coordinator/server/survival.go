@@ -10,7 +10,6 @@ import (
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
-	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -117,34 +116,13 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	return report
 }
 
-// failingService names a replicated participant that is down in this region. A failover would not help any other.
+// failingService returns survival.Report.FailingService.
 func (s *Server) failingService(ctx context.Context) string {
 	table := s.regions.place.Registry().Table()
 	if table == nil {
 		return ""
 	}
-	began := time.Now()
 	components, _ := s.probeComponents(ctx)
 	s.regions.lacksMember.Store(slices.ContainsFunc(components, func(c health.Component) bool { return c.Kind == health.ArbiterMember && !c.Up }))
-	return control.FailingService(table, withoutOverloaded(components, func(name string) (bool, bool) {
-		return s.paths.Progress(paths.Key{Kind: paths.Calls, Entry: s.cfg.Region, Home: s.cfg.Region, Participant: name}, began)
-	}))
-}
-
-// withoutOverloaded leaves out the participants that are only slow, because a failover would just move their load.
-// One that commits calls while its probe waits shows an overload. That also excuses an idle one, which may share its servers.
-func withoutOverloaded(components []health.Component, progress func(name string) (hasCommitted, mostlyFails bool)) []health.Component {
-	var others []health.Component
-	isOverloaded := false
-	for _, c := range components {
-		if hasCommitted, mostlyFails := progress(c.Name); c.HasTimedOut && !mostlyFails {
-			isOverloaded = isOverloaded || hasCommitted
-		} else {
-			others = append(others, c)
-		}
-	}
-	if isOverloaded {
-		return others
-	}
-	return components
+	return control.FailingService(table, components)
 }

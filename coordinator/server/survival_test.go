@@ -1,6 +1,7 @@
 package server
 
 import (
+	"slices"
 	"testing"
 	"time"
 
@@ -27,10 +28,10 @@ func TestOnlyAnOverloadExcusesAFailedProbe(t *testing.T) {
 			tracker.Call(paths.Key{Participant: "busy"}, engine.CallResult{Outcome: outcome})
 		}
 		probed := []health.Component{{Name: "busy", HasTimedOut: c.hasTimedOut}, {Name: "idle", HasTimedOut: true}}
-		left := withoutOverloaded(probed, func(participant string) (bool, bool) {
+		markOverloaded(probed, func(participant string) (bool, bool) {
 			return tracker.Progress(paths.Key{Participant: participant}, time.Time{})
 		})
-		if len(left) != c.failing {
+		if left := slices.DeleteFunc(probed, func(c health.Component) bool { return c.Overloaded }); len(left) != c.failing {
 			t.Errorf("%s: %d participants count as failing, want %d", name, len(left), c.failing)
 		}
 	}

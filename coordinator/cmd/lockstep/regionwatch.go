@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"time"
+
+	"github.com/alecthomas/kong"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 )
@@ -25,11 +28,20 @@ type regionWatchCmd struct {
 	FencedBy string        `help:"How --fence-cmd fences the region: power, network or quorum (also spelled quota)." enum:"power,network,quorum,quota" default:"power"`
 	AtRisk   string        `help:"What the failed region's accounts may spend: block, limit or allow. Defaults to block, or to limit with --cap." placeholder:"POLICY"`
 	Cap      int64         `help:"With --at-risk limit: the most each account may spend, in minor units." placeholder:"AMOUNT"`
-	CoolDown time.Duration `help:"Minimum time between a forced failover and an automatic one." default:"30m"`
+	CoolDown time.Duration `help:"Minimum time between a forced failover and an automatic one. With --continuous, it applies only if you set it." default:"30m"`
 	OnSwitch string        `help:"Shell command that moves client traffic after the failover, as for region failover." placeholder:"CMD"`
 	Once     bool          `help:"Check once, and exit with 1 if the region is not healthy."`
 
 	Continuous bool `help:"Keep watching after a failover, a recovery or a refusal, and also treat a region that cannot commit as failed. With --auto, a handover is aborted, and a drift finding blocks only its account."`
+}
+
+// AfterApply is a kong hook. A continuous watcher is a service, so by default it fails over as soon as that is safe.
+func (c *regionWatchCmd) AfterApply(parsed *kong.Context) error {
+	isCoolDown := func(step *kong.Path) bool { return step.Flag != nil && step.Flag.Name == "cool-down" }
+	if c.Continuous && !slices.ContainsFunc(parsed.Path, isCoolDown) {
+		c.CoolDown = 0
+	}
+	return c.contextFile.AfterApply(parsed)
 }
 
 // Run watches until the region is dead, or once.

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/alecthomas/kong"
+
 	"github.com/lockstep-tx/lockstep/region/arbiter"
 	"github.com/lockstep-tx/lockstep/region/slot"
 	"github.com/lockstep-tx/lockstep/region/survival"
@@ -50,6 +52,20 @@ func TestAContinuousWatchOutlastsEveryObstacle(t *testing.T) {
 	run(ctx, watchingEast("--continuous", "--auto", "--fence-cmd", failsOnce, "--context", w.file), out, out, noEnv)
 	if len(out.steps) > 0 || w.owned("west") != slot.Count || !strings.Contains(w.audit(), "watch: unable to commit") {
 		t.Errorf("%d steps are left:\n%s", len(out.steps), &out.text)
+	}
+}
+
+func TestAContinuousWatchHasACoolDownOnlyIfItIsSet(t *testing.T) {
+	t.Parallel()
+	for flags, want := range map[string]time.Duration{"": 30 * time.Minute, "--continuous": 0, "--continuous --cool-down 30m": 30 * time.Minute} {
+		var watch regionWatchCmd
+		parser, err := kong.New(&watch)
+		if err == nil {
+			_, err = parser.Parse(strings.Fields("--from east --to west --context regions.yaml " + flags))
+		}
+		if err != nil || watch.CoolDown != want {
+			t.Errorf("%q: got %v, %v; want %v", flags, watch.CoolDown, err, want)
+		}
 	}
 }
 

@@ -834,6 +834,7 @@ interface HealthComponent {
   cause?: string;
   store?: string;
   unchecked?: boolean;
+  overloaded?: boolean;
   effect?: string;
   runbook?: string;
   alert?: string;

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/lockstep-tx/lockstep/coordinator/internal/adminclient"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
@@ -25,10 +26,10 @@ func FailingStore(failing map[string]string) (store string) {
 	return store
 }
 
-// FailingService names a replicated participant that is down. A failover would not help any other.
+// FailingService names a replicated participant that is down. A failover would not help any other, and would only move an overload.
 func FailingService(table *registry.Table, components []health.Component) string {
 	for _, c := range components {
-		if part := table.Named(c.Name); c.Kind == health.Participant && !c.Up && part != nil && part.EffectivePlacement() == registry.Replicated {
+		if part := table.Named(c.Name); c.Kind == health.Participant && !c.Up && !c.Overloaded && part != nil && part.EffectivePlacement() == registry.Replicated {
 			return "participant " + c.Name
 		}
 	}
@@ -37,6 +38,16 @@ func FailingService(table *registry.Table, components []health.Component) string
 
 // CannotCommit names the store or participant that stops all of a region's answering coordinators, or returns "".
 func (s Monitor) CannotCommit(ctx context.Context, region string) (string, error) {
+	return s.failingPart(ctx, region, func(health.Component) bool { return false })
+}
+
+// lacksServer is CannotCommit, except that a participant whose database only needs a recovery does not count.
+func (s Monitor) lacksServer(ctx context.Context, region string) (bool, error) {
+	part, err := s.failingPart(ctx, region, func(c health.Component) bool { return c.Store != "" })
+	return part != "", err
+}
+
+func (s Monitor) failingPart(ctx context.Context, region string, isExcused func(health.Component) bool) (string, error) {
 	var reports []survival.Report
 	for _, c := range s.Regions.Statuses(ctx, region) {
 		if c.Err == nil {
@@ -58,7 +69,7 @@ func (s Monitor) CannotCommit(ctx context.Context, region string) (string, error
 	if err != nil {
 		return "", err
 	}
-	return FailingService(table, components), nil
+	return FailingService(table, slices.DeleteFunc(components, isExcused)), nil
 }
 
 // FailoverLeft reports whether a failed region still owns slots, and returns the id of its unfinished failover, if there is one.

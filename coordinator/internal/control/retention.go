@@ -14,6 +14,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/text"
 	"github.com/lockstep-tx/lockstep/region/history"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 const (
@@ -132,7 +133,7 @@ func (s Monitor) addRetention(ctx context.Context, regions []Region) {
 	}
 }
 
-// withoutFailedRegions leaves out the regions that --survive region has put out, until they answer and their recovery begins.
+// withoutFailedRegions leaves out the regions that --survive region has put out, until their recovery can begin.
 func (s *Service) withoutFailedRegions(ctx context.Context) (*Service, error) {
 	ctx, cancel := s.deployment().within(ctx)
 	defer cancel()
@@ -140,8 +141,27 @@ func (s *Service) withoutFailedRegions(ctx context.Context) (*Service, error) {
 	if err != nil || roster.IsOut(s.Region) || !slices.ContainsFunc(s.File.Names(), roster.IsOut) {
 		return s, err
 	}
+	reports, err := s.Arbiter.Reports(ctx, nil)
+	if err != nil {
+		return nil, err
+	}
 	silent := s.Monitor().Unreachable(ctx, s.Region, adminclient.Silence)
-	return s.without(slices.DeleteFunc(silent, func(name string) bool { return !roster.IsOut(name) })), nil
+	var failed []string
+	for _, name := range s.File.Names() {
+		if !roster.IsOut(name) {
+			continue
+		}
+		isDown := slices.Contains(silent, name) || survival.AreCutOff(s.Region, name, reports)
+		if !isDown {
+			if isDown, err = s.Monitor().lacksServer(ctx, name); err != nil {
+				return nil, err
+			}
+		}
+		if isDown {
+			failed = append(failed, name)
+		}
+	}
+	return s.without(failed), nil
 }
 
 // checkCompactable fails while a recovery or a repair may need old entries. No posting is repeated even if it passes wrongly.

@@ -61,6 +61,8 @@ type Component struct {
 	Unchecked bool `json:"unchecked,omitempty"`
 	// HasTimedOut means that its probe got no answer in time. Only the probing process knows it.
 	HasTimedOut bool `json:"-"`
+	// Overloaded is set for a participant whose probe has timed out while the region's calls were succeeding.
+	Overloaded bool `json:"overloaded,omitempty"`
 	Impact
 }
 
