@@ -206,9 +206,10 @@ func checkRefusals(orders []*order) error {
 	return nil
 }
 
-// requireUnavailable waits until a region answers a new payment with 503 and raises the alert. No payment may get an outcome meanwhile.
-func (p *player) requireUnavailable(ctx context.Context, region string) error {
-	const expected = "payments get 503, and lockstep_survives_region is 0"
+// requireUnavailable waits until a region answers a new payment with 503, and has the sample of an alert's metric.
+// No payment may get an outcome meanwhile.
+func (p *player) requireUnavailable(ctx context.Context, region, sample string) error {
+	expected := "payments get 503, and the metrics have " + sample
 	i, account := p.indexOf(region), p.region(region).Accounts[0]
 	var answered error
 	err := p.await(ctx, expected, func() error {
@@ -222,7 +223,7 @@ func (p *player) requireUnavailable(ctx context.Context, region string) error {
 			return err
 		}
 		_, metrics, err := p.roundTrip(ctx, p.adminURL(i, "/metrics"), nil, nil)
-		return errors.Join(err, need(bytes.Contains(metrics, []byte("\nlockstep_survives_region 0\n")), "the metric is not 0 in %s", region))
+		return errors.Join(err, need(bytes.Contains(metrics, []byte("\n"+sample+"\n")), "the metric differs in %s", region))
 	})
 	return errors.Join(answered, err)
 }

@@ -111,7 +111,7 @@ func (u *unattended) killLastCurrent(ctx context.Context) error {
 	if err := errors.Join(death.fail(), healLink(), bench.Sleep(ctx, unavailableFor)); err != nil {
 		return err
 	}
-	if err := u.requireUnavailable(ctx, u.out); err != nil {
+	if err := u.requireUnavailable(ctx, u.out, "lockstep_no_current_region 1"); err != nil {
 		return err
 	}
 	if _, err := u.awaitArbiter(ctx, "an outdated region is never promoted", func(s proc.Survival) bool { return s.IsOut(u.out) && s.Active[u.out] == 0 }); err != nil {
@@ -130,7 +130,7 @@ func (u *unattended) loseMajority(ctx context.Context) error {
 		return err
 	}
 	for _, region := range u.d.All() {
-		if err := u.requireUnavailable(ctx, region.Name); err != nil {
+		if err := u.requireUnavailable(ctx, region.Name, "lockstep_survives_region 0"); err != nil {
 			return err
 		}
 	}
