@@ -43,9 +43,6 @@ func (s *Server) blockedRegions(ctx context.Context) (blocked []string) {
 		}
 	}
 	probes.Wait()
-	if s.stopping.Load() { // Otherwise a long drain would look like a link fault.
-		blocked = append(blocked, s.cfg.Region)
-	}
 	slices.Sort(blocked)
 	return slices.Compact(blocked)
 }

@@ -79,6 +79,7 @@ func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (repo
 	probes.Go(func() { report.Unreachable = s.controlService().Monitor().Unreachable(ctx, s.cfg.Region, probeTimeout) })
 	probes.Go(func() { report.Blocked = s.blockedRegions(ctx) })
 	probes.Wait()
+	report.Draining = s.stopping.Load()
 	report.Stalled = s.regions.takeover.Stalled()
 	report.FailingStore = control.FailingStore(s.failing())
 	if report.FailingStore != "" { // The journal may come back from a backup.

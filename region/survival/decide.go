@@ -278,8 +278,9 @@ func (v *View) isInvolved(region string) bool {
 }
 
 // mayRejoin requires links to all current regions, because any of them would put the region out again.
+// While the region is stopping, the reports do not show whether its links work.
 func (v *View) mayRejoin(h *Health) bool {
-	return v.leads() && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
+	return v.leads() && !h.isStopping() && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
 		isCutOff := peer.cannotReach(h.Name) || peer.isBlockedFrom(h) || peer.CutOff[h.Name] > 0 || h.CutOff[peer.Name] > 0
 		return v.Roster.Regions[peer.Name].State == Current && isCutOff
 	})

@@ -30,9 +30,10 @@ type Report struct {
 	FailingService string `json:"failing_service,omitempty"`
 	// Unreachable lists the regions whose coordinators do not answer this one.
 	Unreachable []string `json:"unreachable,omitempty"`
-	// Blocked lists those whose gRPC addresses or replicated participants do not answer it.
-	// That includes its own if a participant is down there, or if it has closed its ports to stop.
+	// Blocked lists those whose gRPC addresses or replicated participants do not answer it. That may include its own.
 	Blocked []string `json:"blocked,omitempty"`
+	// Draining means that it is finishing its requests before a stop, and may have closed its gRPC port.
+	Draining bool `json:"draining,omitempty"`
 	// Stalled lists the regions for which it keeps decisions, and whose journals have not advanced in such a slot for StalledFor.
 	Stalled []string `json:"stalled,omitempty"`
 	// Stranded lists the regions that have handed over a slot whose accounts this coordinator could not fetch,
@@ -95,7 +96,7 @@ func (h *Health) cannotReach(region string) bool {
 
 // isCutOffFrom blames the link only for what works within the other region.
 func (h *Health) isCutOffFrom(other Health) bool {
-	worksWithin := other.Failing == 0 && other.hasOpenPorts()
+	worksWithin := other.Failing == 0 && other.hasOpenPorts() && !other.isStopping()
 	return len(other.Reports) > 0 && h.all(func(r Report) bool {
 		return slices.Contains(r.Unreachable, other.Name) || worksWithin && slices.Contains(r.Blocked, other.Name)
 	})
@@ -104,6 +105,11 @@ func (h *Health) isCutOffFrom(other Health) bool {
 // isBlockedFrom also holds while the other region is failing, which a restart is enough for.
 func (h *Health) isBlockedFrom(other *Health) bool {
 	return other.hasOpenPorts() && h.all(func(r Report) bool { return slices.Contains(r.Blocked, other.Name) })
+}
+
+// isStopping holds from the start of a coordinator's drain until it may be expected back.
+func (h *Health) isStopping() bool {
+	return h.Restarting && h.Silent < RestartingFor || slices.ContainsFunc(h.Reports, func(r Report) bool { return r.Draining })
 }
 
 func (h *Health) hasOpenPorts() bool {

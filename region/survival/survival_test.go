@@ -72,6 +72,8 @@ func TestDecide(t *testing.T) {
 		{"stalled over the budget", changes{stalled, overBudget}, depose},
 		{"a port is still blocked", changes{westOut, taken, func(v *View) { v.Regions[1].Healthy, v.Regions[0].CutOff["west"] = 0, time.Second }}, Action{}},
 		{"a port is blocked while the region restarts", changes{westOut, taken, func(v *View) { v.Regions[1].Healthy, v.Regions[0].Reports[0].Blocked = 0, []string{"west"} }}, Action{}},
+		{"out and draining", changes{westOut, taken, func(v *View) { v.Regions[1].Reports[0].Draining = true }}, Action{}},
+		{"out and stopped", changes{westOut, taken, func(v *View) { v.Regions[1] = Health{Name: "west", Restarting: true} }}, Action{}},
 		{"out with slots", changes{westOut}, takeWest},
 		{"another target finishes its failover", changes{westOut, moving("north")}, Action{}},
 		{"a second loss precedes the promotion", changes{westOut, northOut, taken, moving("east")}, Action{Kind: TakeOver, Region: "north"}},
@@ -212,7 +214,7 @@ func TestARecoveryEndsWhenItsLinkFailsAgain(t *testing.T) {
 }
 
 func TestABlockedPortIsALinkFaultOnlyIfItsRegionIsHealthy(t *testing.T) {
-	for west, want := range map[*Report]time.Duration{{}: time.Second, {FailingService: "wallet"}: 0, {Blocked: []string{"west"}}: 0} {
+	for west, want := range map[*Report]time.Duration{{}: time.Second, {FailingService: "wallet"}: 0, {Blocked: []string{"west"}}: 0, {Draining: true}: 0} {
 		west.Region, west.Member = "west", "w"
 		reports := []Report{{Region: "east", Member: "e", Blocked: []string{"west"}}, *west}
 		if got := new(Detector).Observe("east", names, reports, time.Second)[0].CutOff["west"]; got != want {

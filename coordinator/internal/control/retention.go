@@ -133,7 +133,7 @@ func (s Monitor) addRetention(ctx context.Context, regions []Region) {
 	}
 }
 
-// withoutFailedRegions leaves out the regions that --survive region has put out, until their recovery can begin.
+// withoutFailedRegions leaves out the regions that --survive region has put out, until their links and servers work again.
 func (s *Service) withoutFailedRegions(ctx context.Context) (*Service, error) {
 	ctx, cancel := s.deployment().within(ctx)
 	defer cancel()
