@@ -40,6 +40,9 @@ func TestTheSurvivorEndsTheDayAndTheDeposedServiceGivesNoAnswer(t *testing.T) {
 	status := func(to string) m { return m{"kind": "buyer", "id": eastern.id, "status": to} }
 	purchaseAll(3)
 	refunded := pay("east", "before")
+	var reservation struct{ ID string }
+	noError(t, json.Unmarshal(d.operate("east", "POST", "/v1/orders", m{"merchant": eastern.id, "order_no": "held", "items": []m{{"sku": eastern.id, "n": 1}}}), &reservation))
+	cancelled := "/v1/orders/" + reservation.ID
 	d.operate("east", "POST", "/accounts/status", status("frozen"))
 
 	d.gateways["east"].signal(syscall.SIGSTOP)
@@ -52,6 +55,7 @@ func TestTheSurvivorEndsTheDayAndTheDeposedServiceGivesNoAnswer(t *testing.T) {
 	unknown := pay("west", "after")
 	d.operate("west", "POST", refunded+"/refunds", m{"refund_no": "r", "amount": 50})
 	d.net[eastern.id] -= 50
+	d.operate("west", "POST", cancelled+"/cancel", m{})
 	purchaseAll(6)
 	if today() == firstDay { // After midnight, the payments belong to two cycles.
 		d.dayEnded(firstDay, true)
@@ -62,7 +66,8 @@ func TestTheSurvivorEndsTheDayAndTheDeposedServiceGivesNoAnswer(t *testing.T) {
 	s.signal("east", syscall.SIGCONT)
 	d.gateways["east"].signal(syscall.SIGCONT)
 	var requests sync.WaitGroup
-	for path, body := range map[string]m{"/accounts/status": status("frozen"), unknown: nil, refunded: nil, "/buyers/" + eastern.id: nil, "/readyz": nil} {
+	for path, body := range map[string]m{"/accounts/status": status("frozen"), unknown: nil, refunded: nil, refunded + "/refunds": nil, cancelled: nil,
+		"/buyers/" + eastern.id: nil, "/readyz": nil} {
 		requests.Go(func() { d.requireUnavailable("east", path, body) })
 	}
 	requests.Wait()

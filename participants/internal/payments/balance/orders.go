@@ -22,12 +22,25 @@ func (s *Service) Order(ctx context.Context, publicID string) (*payment.Order, e
 		if err != nil {
 			return nil, err
 		}
-		order, err := p.read(ctx, id)
+		order, err := p.readOrder(ctx, id)
 		if err == nil && order.Order() == nil {
 			err = order.Missing(core.NotFoundProblem(publicID))
 		}
 		return order.Order(), err
 	})
+}
+
+// readOrder reads an order to answer with it. Under --survive region, a replica will not do, because this region may be deposed.
+func (p *pass) readOrder(ctx context.Context, id string) (core.Snapshot, error) {
+	order, err := p.read(ctx, id)
+	if err != nil || order.Stale == nil {
+		return order, err
+	}
+	mayBeDeposed, err := p.service.survivesRegion(ctx)
+	if mayBeDeposed {
+		return order, order.Stale
+	}
+	return order, err
 }
 
 // CancelOrder implements payment.Backend.

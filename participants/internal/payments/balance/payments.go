@@ -1,7 +1,6 @@
 package balance
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -47,7 +46,7 @@ func withPayment[T any](ctx context.Context, s *Service, paymentID string, f fun
 		if err != nil {
 			return none, err
 		}
-		order, err := p.read(ctx, id)
+		order, err := p.readOrder(ctx, id)
 		if err == nil {
 			err = s.awaitConfirm(ctx, order)
 		}
@@ -62,13 +61,10 @@ func withPayment[T any](ctx context.Context, s *Service, paymentID string, f fun
 }
 
 // Get implements payment.Backend. If the home is unavailable, the replica answers only for a paid payment, which is final.
-// Under --survive region it never answers: this region may be deposed, and then lacks any number of refunds.
 func (s *Service) Get(ctx context.Context, id string) (*payment.Payment, error) {
 	return withPayment(ctx, s, id, func(ctx context.Context, _ *pass, _ string, order core.Snapshot) (*payment.Payment, error) {
-		if order.Stale != nil {
-			if mayBeDeposed, err := s.survivesRegion(ctx); mayBeDeposed || err != nil || order.Payment().State != payment.Paid {
-				return nil, cmp.Or(err, order.Stale)
-			}
+		if order.Payment().State != payment.Paid && order.Stale != nil {
+			return nil, order.Stale
 		}
 		return s.present(ctx, order)
 	})
