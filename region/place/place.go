@@ -18,6 +18,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/singleflight"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -234,10 +235,13 @@ func (p *Place) Ended(ctx context.Context, gid txn.Gid) (string, error) { return
 
 // Generations is engine.Regions's.
 func (p *Place) Generations(ctx context.Context) (map[int]int64, error) {
-	if err := p.awaitOwners(ctx); err != nil {
+	var owners errgroup.Group // A generation that is read too early only makes a decision fail.
+	owners.Go(func() error { return p.awaitOwners(ctx) })
+	generations, err := p.cfg.Arbiter.Generations(ctx)
+	if err := errors.Join(err, owners.Wait()); err != nil {
 		return nil, err
 	}
-	return p.cfg.Arbiter.Generations(ctx)
+	return generations, nil
 }
 
 // Decide is engine.Regions's.

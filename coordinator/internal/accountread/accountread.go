@@ -20,6 +20,7 @@ import (
 	"github.com/lockstep-tx/lockstep/region/protocol"
 	"github.com/lockstep-tx/lockstep/region/registry"
 	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
 )
 
 const (
@@ -71,9 +72,25 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 	if s.MayRead != nil && !s.MayRead(ctx, participant) {
 		return nil, status.Errorf(codes.PermissionDenied, "the caller's tenant may not read these accounts; list it with lockstep participant set %s --tenant", participant.Name)
 	}
-	reply := &apipb.ReadReply{Values: s.route(in, owners)}
+	values := s.readAt(ctx, in, participant, owners)
+	err := s.confirm(ctx, owners, values)
+	if newer := s.Owners(); err != nil && survival.EpochSum(newer) > survival.EpochSum(owners) { // The accounts may have a new home.
+		values = s.readAt(ctx, in, participant, newer)
+		err = s.confirm(ctx, newer, values)
+	}
+	if err != nil {
+		for _, v := range values {
+			v.Value, v.Error = nil, err.Error()
+		}
+	}
+	return &apipb.ReadReply{Values: values}, nil
+}
+
+// readAt asks the regions that owners name. A region's failure is in its values.
+func (s *Server) readAt(ctx context.Context, in *apipb.ReadRequest, participant *registry.Participant, owners *slot.Map) []*apipb.AccountValue {
+	all := s.route(in, owners)
 	byRegion := map[string][]*apipb.AccountValue{}
-	for _, v := range reply.Values {
+	for _, v := range all {
 		v.Format = uint32(participant.Format)
 		byRegion[v.Region] = append(byRegion[v.Region], v)
 	}
@@ -99,12 +116,7 @@ func (s *Server) Read(ctx context.Context, in *apipb.ReadRequest) (*apipb.ReadRe
 		})
 	}
 	wg.Wait()
-	if err := s.confirm(ctx, owners, reply.Values); err != nil {
-		for _, v := range reply.Values {
-			v.Value, v.Error = nil, err.Error()
-		}
-	}
-	return reply, nil
+	return all
 }
 
 // confirm fails if a value may come from a deposed region. A failover promotes no account before it has taken all of that
