@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	settlePage   = 200
-	settleAtOnce = 8
+	settlePage = 200
+	// An order waits for several round trips to the arbiter, and an overload leaves thousands of them without their receipts.
+	settleAtOnce = 64
 	// salesPause is the time between two checks whether the deployment has switched to a data format that can sell reservations.
 	salesPause = 30 * time.Second
 )
