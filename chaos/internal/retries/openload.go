@@ -18,6 +18,8 @@ const (
 	// OverloadFactor multiplies the rate and that bound during an overload.
 	OverloadFactor = 10
 	retryPause     = 250 * time.Millisecond
+	// A wait above longWait is logged if it is the longest so far.
+	longWait = 2 * time.Second
 )
 
 // LoadMeasures describe an open load.
@@ -45,16 +47,19 @@ func (m *loadMeter) watchWaits(on bool) {
 	}
 }
 
-// addAttempt takes the time of the payment's first attempt.
-func (m *loadMeter) addAttempt(first time.Time, value history.Value) {
+// addAttempt takes the time of the payment's first attempt, and reports whether its wait is the longest so far.
+func (m *loadMeter) addAttempt(first time.Time, value history.Value) (isLongest bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if value == history.Committed {
 		m.measures.Paid++
 	}
-	if !m.watchedSince.IsZero() && first.After(m.watchedSince) {
-		m.measures.LongestWait = max(m.measures.LongestWait, time.Since(first))
+	waited := time.Since(first)
+	isLongest = !m.watchedSince.IsZero() && first.After(m.watchedSince) && waited > m.measures.LongestWait
+	if isLongest {
+		m.measures.LongestWait = waited
 	}
+	return isLongest
 }
 
 func (m *loadMeter) addRun(began time.Time, rate int) {
@@ -104,7 +109,9 @@ func (p *player) sendToBalancer(ctx context.Context, o *order) history.Value {
 	for first := time.Now(); ; {
 		regions := p.backends()
 		value, err := p.attempt(ctx, p.stage, o, regions[(int(o.amount)+len(o.Answers))%len(regions)], o.send)
-		p.meter.addAttempt(first, value)
+		if p.meter.addAttempt(first, value) && time.Since(first) > longWait {
+			p.say("%s to %s has waited %.1f s since %s: %+v", o.Key, o.to, time.Since(first).Seconds(), first.UTC().Format("15:04:05.0"), o.Answers)
+		}
 		if err == nil || bench.Sleep(ctx, retryPause) != nil {
 			return value
 		}
