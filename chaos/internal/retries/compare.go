@@ -7,7 +7,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/lockstep-tx/lockstep/chaos/check"
@@ -65,23 +64,8 @@ func (p *player) compare(ctx context.Context) (money check.Result, _ error) {
 		return money, err
 	}
 	return money, p.await(ctx, "the regions are equal", func() error {
-		return errors.Join(p.command(ctx, "region", "verify"), p.acceptExpiredPeriod(ctx), p.verifyDrift(ctx))
+		return errors.Join(p.command(ctx, "region", "verify"), p.verifyDrift(ctx))
 	})
-}
-
-// acceptExpiredPeriod deals with the finding that the expired outages cause: scans pause during a failback, which outlasts their
-// short retention. It must follow the comparison of the money, which covers that period.
-func (p *player) acceptExpiredPeriod(ctx context.Context) error {
-	if !p.survives || p.keepFinished == 0 {
-		return nil
-	}
-	found, err := p.printedFindings(ctx, "drift", "list")
-	for _, f := range found {
-		if f.Class == "UNVERIFIED" && strings.Contains(f.Text, "--keep-finished") {
-			err = errors.Join(err, p.command(ctx, "drift", "decide", f.ID, "--accept", "--reason", "the balances match the clients' answers"))
-		}
-	}
-	return err
 }
 
 func (p *player) verifyDrift(ctx context.Context) error {

@@ -52,12 +52,8 @@ func (p *player) sweep(ctx context.Context, f Fault) (err error) {
 }
 
 // scan runs drift run or drift verify. It returns the printed findings even if the command fails.
-func (p *player) scan(ctx context.Context, command string) ([]finding, error) {
-	return p.printedFindings(ctx, append([]string{"drift", command}, scanAll...)...)
-}
-
-func (p *player) printedFindings(ctx context.Context, args ...string) (found []finding, _ error) {
-	out, err := p.operate(ctx, nil, append(args, "-o", "json")...)
+func (p *player) scan(ctx context.Context, command string) (found []finding, _ error) {
+	out, err := p.operate(ctx, nil, append([]string{"drift", command, "-o", "json"}, scanAll...)...)
 	for line := range strings.Lines(out) {
 		if strings.HasPrefix(line, "{") {
 			found = append(found, finding{})
