@@ -6,12 +6,15 @@ import (
 	"time"
 
 	"github.com/lockstep-tx/lockstep/coordinator/engine"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/control"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/health"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/paths"
 	"github.com/lockstep-tx/lockstep/coordinator/txn"
+	"github.com/lockstep-tx/lockstep/region/registry"
 )
 
 func TestOnlyAnOverloadExcusesAFailedProbe(t *testing.T) {
+	table := registry.NewTable([]registry.Participant{{Name: "busy", Placement: registry.Replicated}, {Name: "idle", Placement: registry.Replicated}})
 	for name, c := range map[string]struct {
 		hasTimedOut bool
 		calls       []txn.Outcome
@@ -27,10 +30,13 @@ func TestOnlyAnOverloadExcusesAFailedProbe(t *testing.T) {
 		for _, outcome := range c.calls {
 			tracker.Call(paths.Key{Participant: "busy"}, engine.CallResult{Outcome: outcome})
 		}
-		probed := []health.Component{{Name: "busy", HasTimedOut: c.hasTimedOut}, {Name: "idle", HasTimedOut: true}}
+		probed := []health.Component{{Kind: health.Participant, Name: "busy", HasTimedOut: c.hasTimedOut}, {Kind: health.Participant, Name: "idle", HasTimedOut: true}}
 		markOverloaded(probed, func(participant string) (bool, bool) {
 			return tracker.Progress(paths.Key{Participant: participant}, time.Time{})
 		})
+		if got := control.FailingService(table, probed); (got == "") != (c.failing == 0) {
+			t.Errorf("%s: the failing service is %q", name, got)
+		}
 		if left := slices.DeleteFunc(probed, func(c health.Component) bool { return c.Overloaded }); len(left) != c.failing {
 			t.Errorf("%s: %d participants count as failing, want %d", name, len(left), c.failing)
 		}
