@@ -76,6 +76,42 @@ func TestAPostingThatNoRecordNamesIsAFindingAndLagIsNone(t *testing.T) {
 	})
 }
 
+func TestAnUnreplicatedFindingClosesOnlyWhenNoAccountIncludesItsPosting(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, func(t *testing.T, east, west *site) {
+		west.open(1000)
+		journal := &journalOf{}
+		journal.add("altered", "01", "lockstep://credits/spend/confirm", true)
+		journal.add("stray", "02", "lockstep://elsewhere/spend/confirm", true)
+		arbiter, _ := arbitertest.Start(t)
+		s := newScanner(t, arbiter, east, west)
+		s.r.Ask = journal
+		wantUnresolved := func(want ...string) {
+			t.Helper()
+			_, err := reconcile.Save(t.Context(), arbiter, s.detect(0).Findings, time.Now())
+			must(t, err)
+			_, err = s.r.Ended(t.Context(), arbiter, time.Now())
+			must(t, err)
+			all, err := reconcile.List(t.Context(), arbiter)
+			must(t, err)
+			s.wantFindings(slices.DeleteFunc(all, func(f reconcile.Finding) bool { return f.Class != reconcile.Unreplicated || !f.Stands() }), want...)
+		}
+
+		east.do("altered", 100, "try", "confirm")
+		west.do("altered", 100, "apply")
+		east.exec("UPDATE lockstep_entry SET branch_id = '~'")
+		wantUnresolved("west " + ann + "altered")
+		east.exec("UPDATE lockstep_entry SET branch_id = '01'")
+		wantUnresolved()
+
+		east.do("stray", 100, "try", "confirm")
+		wantUnresolved("west " + ann + "stray")
+		east.exec("DELETE FROM lockstep_entry WHERE gid = 'stray'")
+		east.exec("DELETE FROM " + east.barrierTable("barrier") + " WHERE gid = 'stray'")
+		wantUnresolved("west " + ann + "stray")
+	})
+}
+
 func TestRepairCancelReportsOnlyWhatItHasDone(t *testing.T) {
 	t.Parallel()
 	compact := func(s *site) {

@@ -61,7 +61,7 @@ func (r *Reconciler) overNow(ctx context.Context, f *Finding) bool {
 		if f.Gid == "" {
 			return r.hasSamePostings(ctx, f)
 		}
-		return r.hasBeenPosted(ctx, f)
+		return r.hasBeenPosted(ctx, f) || r.hasBeenRemoved(ctx, f)
 	case Invariant:
 		violated, checked := r.looked.faulty[everywhere(f.Participant)]
 		return checked && f.FoundMillis < r.looked.begun && !violated[f.Account]

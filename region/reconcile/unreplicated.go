@@ -238,3 +238,17 @@ func (r *Reconciler) hasBeenPosted(ctx context.Context, f *Finding) bool {
 	lacking, err := r.notPosted(ctx, &Report{}, place{f.Region, f.Participant}, []branchKey{{f.Gid, f.Branch}})
 	return err == nil && len(lacking) == 0
 }
+
+// hasBeenRemoved reports whether no region has the posting of such a finding any more, as after an operator has corrected an altered row.
+// A missing entry alone proves nothing, because the account still includes a posting whose entry was compacted or deleted.
+func (r *Reconciler) hasBeenRemoved(ctx context.Context, f *Finding) bool {
+	for _, region := range r.Regions {
+		if r.participants(region)[f.Participant] == "" {
+			continue
+		}
+		if lacking, err := r.notPosted(ctx, &Report{}, place{region, f.Participant}, []branchKey{{f.Gid, f.Branch}}); err != nil || len(lacking) == 0 {
+			return false
+		}
+	}
+	return r.hasSamePostings(ctx, f)
+}
