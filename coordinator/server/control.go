@@ -65,7 +65,7 @@ func (s *Server) runControl(ctx context.Context, g *errgroup.Group) {
 		retention.Keep = max(s.cfg.KeepEntries, s.cfg.KeepOutcomes)
 	}
 	g.Go(func() error { retention.Run(ctx); return nil })
-	if s.cfg.DriftScan == "detect" || s.cfg.DriftScan == "repair" {
+	if s.scansForDrift() {
 		scanner := &control.Scanner{Service: s.controlService, Election: s.regions.client, Owners: s.regions.place.Owners, NotCurrent: watcher.NotCurrent, Member: s.member.ID,
 			Interval: s.cfg.DriftScanInterval, Share: s.cfg.DriftScanShare, Repair: s.cfg.DriftScan == "repair", AllowUnreadable: s.cfg.DriftScanAllowUnreadable, Log: s.log}
 		g.Go(func() error { scanner.Run(ctx); return nil })
@@ -122,4 +122,8 @@ func (s *Server) gaugeDrift(ctx context.Context) error {
 			return nil
 		}
 	}
+}
+
+func (s *Server) scansForDrift() bool {
+	return s.cfg.DriftScan == "detect" || s.cfg.DriftScan == "repair"
 }

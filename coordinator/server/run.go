@@ -167,8 +167,13 @@ func (s *Server) trim(ctx context.Context) {
 			continue
 		}
 		now := s.clock.Now()
+		cutoff, err := s.trimCutoff(ctx, now)
+		if err != nil {
+			s.log.Warn("the journal was not trimmed", "err", err)
+			continue
+		}
 		for {
-			n, err := s.journal.Trim(ctx, now.Add(-s.cfg.KeepFinished).UnixMilli(), now.Add(-s.cfg.KeepOutcomes).UnixMilli(), 5000)
+			n, err := s.journal.Trim(ctx, cutoff, now.Add(-s.cfg.KeepOutcomes).UnixMilli(), 5000)
 			if err != nil {
 				if ctx.Err() == nil {
 					s.log.Warn("the journal was not trimmed", "err", err)

@@ -72,6 +72,21 @@ func (s *Server) isRejoining(ctx context.Context) bool {
 	return err != nil || len(roster.NotCurrent([]string{s.cfg.Region})) > 0
 }
 
+// awaitsScans reports whether the journal keeps expired records until the scanner has compared them.
+func (s *Server) awaitsScans() bool { return s.regions != nil && s.usesSurvival() && s.scansForDrift() }
+
+// trimCutoff returns the time before which the journal may drop full records, in Unix milliseconds.
+func (s *Server) trimCutoff(ctx context.Context, now time.Time) (int64, error) {
+	expired := now.Add(-s.cfg.KeepFinished).UnixMilli()
+	if !s.awaitsScans() {
+		return expired, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, controlTimeout)
+	defer cancel()
+	checkpoint, err := control.ScannerCheckpoint(ctx, s.regions.arbiter)
+	return checkpoint.TrimCutoff(expired), err
+}
+
 // probeForReport returns the parts of this coordinator's report that take time to find.
 func (s *Server) probeForReport(ctx context.Context, phase survival.Phase) (report survival.Report) {
 	var probes sync.WaitGroup

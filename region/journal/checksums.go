@@ -63,3 +63,12 @@ func (j *Journal) Reach(ctx context.Context, from, to int64, transactions int) (
 	}
 	return from, nil
 }
+
+// TrimmedBefore returns the time just after the newest transaction that has only its outcome left, or 0 if there is none.
+func (j *Journal) TrimmedBefore(ctx context.Context) (before int64, _ error) {
+	query := "SELECT finished_at + 1 FROM lockstep_journal" + j.d.byFinish + " WHERE body = 0 AND finished_at IS NOT NULL ORDER BY finished_at DESC LIMIT 1"
+	if err := j.read.QueryRowContext(ctx, query).Scan(&before); err != nil && !errors.Is(err, sql.ErrNoRows) {
+		return 0, fmt.Errorf("find the newest trimmed transaction of the journal at %s: %w", j.where, err)
+	}
+	return before, nil
+}

@@ -66,3 +66,18 @@ func TestReach(t *testing.T) {
 		}
 	})
 }
+
+func TestTrimmedBefore(t *testing.T) {
+	onEach(t, func(t *testing.T, url string) {
+		j := open(t, url)
+		rows := onePerSecond(t, j)
+		for _, c := range []struct{ cutoff, want int64 }{{rows[0].FinishedAt, 0}, {rows[3].FinishedAt, rows[2].FinishedAt + 1}} {
+			if _, err := j.Trim(t.Context(), c.cutoff, 0, 100); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := j.TrimmedBefore(t.Context()); err != nil || got != c.want {
+				t.Errorf("after a trim before %d: got %d, want %d: %v", c.cutoff, got, c.want, err)
+			}
+		}
+	})
+}

@@ -1,6 +1,7 @@
 package reconcile
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -91,17 +92,26 @@ func joinDue(all []Due, near int64) (out []Due) {
 func (w *Watch) late(ctx context.Context) (more bool, err error) {
 	came, whole := map[string]*journal.Heads{}, int64(0)
 	var late []Due
+	var awaiting int64
 	for _, region := range w.Rec.Regions {
 		a, err := w.Rec.since(ctx, region, sinceQuestion{Heads: w.heads.by[region], Before: w.at.To})
 		if err != nil {
 			return false, fmt.Errorf("what came late in %s: %w", region, err)
 		}
 		came[region], more, whole = a.Heads, more || a.More, max(whole, a.Whole)
+		awaiting = max(awaiting, cmp.Or(a.Awaiting, a.Whole+wholeMargin.Milliseconds()))
 		for _, s := range a.Late {
 			late = append(late, Due{Span: s, Next: 1})
 		}
 	}
-	w.kept = whole
+	w.kept, w.awaiting = whole, awaiting
+	if w.Awaited {
+		// The others have every commit of a region that is left out, and its recovery compares it. Its last transactions
+		// must not count as late when it returns, because they may have expired by then.
+		for _, region := range w.Rec.leftOut() {
+			delete(w.heads.by, region)
+		}
+	}
 	if len(late) > 0 { // before the heads pass them
 		next := w.at
 		next.due(late...)
@@ -162,7 +172,7 @@ func (w *Watch) again(ctx context.Context, i int) time.Duration {
 	begun := time.Now()
 	next, d := w.at, w.at.Again[i]
 	next.Again = slices.Delete(slices.Clone(w.at.Again), i, i+1)
-	from, first := max(d.From, d.Done), w.first()
+	from, first := max(d.From, d.Done), w.firstUnverified()
 	var passed Report
 	if from < first {
 		if err := w.passOver(ctx, &passed, Span{from, min(d.To, first)}); err != nil {

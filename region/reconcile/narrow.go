@@ -19,7 +19,7 @@ func (s *Served) mountNarrowing(mux *http.ServeMux) {
 			return
 		}
 		var sums map[int64]int64
-		if err = s.has(from); err == nil {
+		if err = s.has(r.Context(), from); err == nil {
 			sums, err = s.Journal.Checksums(r.Context(), from, to)
 		}
 		answer(w, sums, err)

@@ -34,6 +34,8 @@ type Served struct {
 	Keeps time.Duration
 	// Bodies is how long it is remembered whole, so that it can be compared; 0: for ever.
 	Bodies time.Duration
+	// AwaitsScans, unless nil, reports whether the journal is trimmed by Checkpoint.TrimCutoff.
+	AwaitsScans func() bool
 	// Topic is the region's own; nil: its outbox cannot be compared with it.
 	Topic Topic
 	// Audited is called after a repair; nil for nobody.
@@ -188,7 +190,7 @@ func (s *Served) Mount(mux *http.ServeMux) {
 			return
 		}
 		var sums *[slot.Count]journal.Sum
-		if err = s.has(from); err == nil {
+		if err = s.has(r.Context(), from); err == nil {
 			sums, err = s.Journal.Sums(r.Context(), from, to)
 		}
 		if err != nil {
@@ -210,7 +212,7 @@ func (s *Served) Mount(mux *http.ServeMux) {
 			return
 		}
 		var prints []journal.Printed
-		if err = s.has(from); err == nil {
+		if err = s.has(r.Context(), from); err == nil {
 			prints, err = s.Journal.Prints(r.Context(), n, from, to)
 		}
 		out := map[string]string{}

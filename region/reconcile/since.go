@@ -76,6 +76,8 @@ type SinceAnswer struct {
 	Late  []Span         `json:"late,omitempty"`
 	// Whole is from when on (unix ms) finished transactions have their bodies; 0: all have.
 	Whole int64 `json:"whole,omitempty"`
+	// Awaiting is the time from which the journal keeps the bodies until they are verified, or 0 if it does not wait for that.
+	Awaiting int64 `json:"awaiting,omitempty"`
 }
 
 // lateNear joins what came late into few spans.
@@ -90,7 +92,8 @@ func (s *Served) since(ctx context.Context, q *sinceQuestion) (out SinceAnswer, 
 	for _, at := range got.Late {
 		late = append(late, Span{at, at + 1})
 	}
-	return SinceAnswer{Heads: &got.Heads, More: got.More, Late: joined(late, lateNear.Milliseconds()), Whole: s.wholeFrom()}, nil
+	awaiting, err := s.awaitingFrom(ctx, wholeMargin)
+	return SinceAnswer{Heads: &got.Heads, More: got.More, Late: joined(late, lateNear.Milliseconds()), Whole: s.wholeFrom(), Awaiting: awaiting}, err
 }
 
 func (s *Served) mountSince(mux *http.ServeMux) {
@@ -114,8 +117,11 @@ func (s *Served) wholeFrom() int64 {
 }
 
 // has says whether what finished from a time on can be compared here: rows without bodies are in no sum.
-func (s *Served) has(from int64) error {
+func (s *Served) has(ctx context.Context, from int64) error {
 	if whole := s.wholeFrom(); from < whole {
+		if awaiting, err := s.awaitingFrom(ctx, 0); err != nil || awaiting != 0 && from >= awaiting {
+			return err
+		}
 		return fmt.Errorf("from: of transactions that finished before %d only the outcome is kept here (--keep-finished %s): ask for less with --since", whole, s.Bodies)
 	}
 	return nil

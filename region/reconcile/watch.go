@@ -28,6 +28,8 @@ type Watch struct {
 	Survivors bool
 	// Interrupted is the Name of the watch that a watch of the survivors stands in for.
 	Interrupted string
+	// Awaited marks the watch whose checkpoint the journals wait for; see unexpired.go.
+	Awaited bool
 	// Memory, unless nil, lets the watch compare recent rows again; see recheck.go.
 	Memory *Memory
 	// Window is how much time of transactions one look has; Settle is how long what has finished is left alone.
@@ -45,6 +47,8 @@ type Watch struct {
 	heads heads
 	// kept is from when on (unix ms) all regions have finished transactions whole; 0: always.
 	kept int64
+	// awaiting is the time from which all regions keep the transactions that have not been verified.
+	awaiting int64
 	// stride is how much time the second pass looks at next.
 	stride time.Duration
 	whole  whole
@@ -134,7 +138,7 @@ func (w *Watch) next(ctx context.Context) (rest time.Duration, looked bool) {
 		}
 	}
 	var passed Report
-	if first := w.first(); w.at.To < first {
+	if first := w.firstUnverified(); w.at.To < first {
 		if err := w.passOver(ctx, &passed, Span{w.at.To, first}); err != nil {
 			w.tell(ctx, windowCheck, &Report{Skipped: []string{err.Error()}}, w.at.To, first, idle)
 			return idle, true

@@ -61,7 +61,7 @@ func (s Drift) WatchDrift(ctx context.Context, a Actor, req WatchRequest, scanne
 		}
 	}
 	w := &reconcile.Watch{Rec: r, Arbiter: s.Arbiter, Name: req.Name, Interval: req.Interval, KeepUp: req.KeepUp, Survivors: req.Survivors, Interrupted: req.Interrupted,
-		Memory: req.Memory, Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
+		Awaited: req.Name == scannerName, Memory: req.Memory, Share: req.Share, Window: req.Window, Settle: millis(req.SettleMillis), From: time.Now().UnixMilli() - req.SinceMillis,
 		Renew: func(ctx context.Context) (*reconcile.Reconciler, error) { return s.scanner(ctx, a, req.ScanRequest) }}
 	seen := map[string]bool{}
 	wait, retryAt := repairWaitMin, time.Time{}

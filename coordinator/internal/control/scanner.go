@@ -123,6 +123,11 @@ func (s Drift) DriftStatus(ctx context.Context) (out DriftStatus, err error) {
 	return out, err
 }
 
+// ScannerCheckpoint reads how far the coordinators' scanner has compared.
+func ScannerCheckpoint(ctx context.Context, a *arbiter.Arbiter) (reconcile.Checkpoint, error) {
+	return reconcile.LoadNamedCheckpoint(ctx, a, scannerName)
+}
+
 // Scanner scans for drift in one elected coordinator of the deployment.
 type Scanner struct {
 	// Service returns a service for the current regions.
