@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -155,6 +156,33 @@ func TestAnAccountWaitsForTheCommitsOfAThirdRegion(t *testing.T) {
 			deliver()
 			s.wantAdoptionWithHold()
 		})
+	}
+}
+
+func TestOnlyACompleteFailoverWaitsForTheEventsOfAnEarlierOwner(t *testing.T) {
+	t.Parallel()
+	for _, isComplete := range []bool{false, true} {
+		north := httptest.NewServer(http.NotFoundHandler())
+		t.Cleanup(north.Close)
+		s := surviveWith(t, north.URL, func(n int) string { return cmp.Or(map[int]string{accountSlot: "east", northSlot: "north"}[n], "west") })
+		deliver := s.northEnds(func(seal *slot.Seal) []slot.Owner {
+			seal.Forced = true
+			return []slot.Owner{{Region: "west", Epoch: 202, Status: slot.Active, Seal: seal}, {Region: "west", Epoch: 302, Status: slot.Active}}
+		})
+		idle := slot.SealOf(eastEpoch, 0, new(record.Chain)[:])
+		idle.Forced = true
+		taken := slot.Owner{Region: "west", Epoch: westEpoch, Status: slot.Active, Lost: eastEpoch, Seal: idle, Strict: isComplete,
+			Risk: slot.Risk{Policy: slot.Allow, Complete: isComplete}}
+		if err := s.arbiter.Change(t.Context(), arbiter.Change{Slot: accountSlot, From: s.regions.place.Owners()[accountSlot], To: taken}); err != nil {
+			t.Fatal(err)
+		}
+		if isComplete {
+			eventually(t, "the promotion waits for north's event", func() bool {
+				return strings.Contains(s.runner.AdoptionStatus().Failed[accountSlot], "an earlier owner's seal")
+			})
+			deliver()
+		}
+		eventually(t, "the account is adopted", func() bool { return s.wallet.has(accountSlot) })
 	}
 }
 

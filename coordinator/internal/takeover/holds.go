@@ -50,13 +50,19 @@ func (s *Service) recreateHolds(ctx context.Context, owners *slot.Map, lost int)
 		clear(s.posts.accepted)
 		s.posts.mu.Unlock()
 	}
-	s.ask(ctx, q)
+	var asking sync.WaitGroup
+	asking.Go(func() { s.ask(ctx, q) })
+	err := s.readEndedChains(ctx, q)
+	asking.Wait()
+	if err != nil {
+		return fmt.Errorf("%w: %w", ErrBehind, err)
+	}
 
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	// Effects come first, because a hold may depend on a credit.
 	owners = s.Place.Owners()
-	missing := errors.Join(q.incomplete(owners), s.readThirdRegions(ctx, owners, q), s.postBacklog(ctx, owners, q.otherEnds))
+	missing := errors.Join(q.incomplete(owners), s.readThirdRegions(ctx, owners, q), s.oweEndedChains(ctx, owners, q), s.postBacklog(ctx, owners, q.otherEnds))
 	if err := s.unlessWaived(ctx, q, missing); err != nil {
 		return err
 	}

@@ -24,12 +24,16 @@ const (
 	// A request gets firstTimeout, and twice as long after each timeout, up to lastTimeout.
 	firstTimeout = 2 * time.Second
 	lastTimeout  = 2 * time.Minute
+	sealsTimeout = 10 * time.Second
 )
 
 // inquiry collects the holds on some failed-over slots.
 type inquiry struct {
 	lost  int
 	slots map[int]slot.Epoch
+	// ended is the result of readEndedChains for the owners in endedUnder. holds.mu guards both.
+	ended      map[chain]uint64
+	endedUnder *slot.Map
 
 	mu      sync.Mutex
 	sources map[source]*progress

@@ -31,6 +31,9 @@ func (b backlog) readAt(epoch slot.Epoch) uint64 {
 	return b.read
 }
 
+// notReceived means that oweBacklog has read all that the journal has, and that a chain goes further.
+type notReceived struct{ error }
+
 // oweBacklog sorts the unapplied effects of some chains by the slot of their account. Adoption then need not wait for whole chains.
 // It continues where the last call stopped. source names the ends in errors. The caller holds posts.mu.
 func (s *Service) oweBacklog(ctx context.Context, owners *slot.Map, ends map[chain]uint64, source string) error {
@@ -70,7 +73,7 @@ func (s *Service) oweBacklog(ctx context.Context, owners *slot.Map, ends map[cha
 	}
 	for _, span := range spans {
 		if read := p.backlogs[chain{span.Origin, span.Slot}].read; read < span.Last {
-			return fmt.Errorf("%w: slot %d has events up to %d, and %s %d", ErrBehind, span.Slot, read, source, span.Last)
+			return fmt.Errorf("%w: %w", ErrBehind, notReceived{fmt.Errorf("slot %d has events up to %d, and %s %d", span.Slot, read, source, span.Last)})
 		}
 	}
 	return nil

@@ -1,0 +1,54 @@
+package takeover
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/lockstep-tx/lockstep/region/slot"
+	"github.com/lockstep-tx/lockstep/region/survival"
+)
+
+// readEndedChains notes how far the regions' chains go in the slots that they no longer own.
+//
+// A transaction there can have debited any account, and a handover compares only the accounts of its own slots.
+// If its region has failed since, no coordinator reports it, and no slot of this failover has it.
+func (s *Service) readEndedChains(ctx context.Context, q *inquiry) error {
+	owners, deployment := s.Place.Owners(), s.Place.Deployment()
+	if q.endedUnder != nil && survival.EpochSum(q.endedUnder) == survival.EpochSum(owners) {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, sealsTimeout)
+	defer cancel()
+	all, err := s.Arbiter.AllSeals(ctx)
+	if err != nil {
+		return fmt.Errorf("find the chains that have ended: %w", err)
+	}
+	q.ended = map[chain]uint64{}
+	for n, seals := range all {
+		for origin, seal := range owners[n].EndedChains(seals) {
+			if !deployment.WasRemoved(deployment.Name(origin)) {
+				q.ended[chain{origin, n}] = seal.Seq
+			}
+		}
+	}
+	q.endedUnder = owners
+	return nil
+}
+
+// oweEndedChains notes their unapplied effects. Only a failover that must lose nothing waits for events that the journal lacks.
+// In a manual one, such as after a restore from a backup, no region may have them.
+func (s *Service) oweEndedChains(ctx context.Context, owners *slot.Map, q *inquiry) error {
+	s.posts.mu.Lock()
+	defer s.posts.mu.Unlock()
+	err := s.oweBacklog(ctx, owners, q.ended, "an earlier owner's seal is")
+	if _, lacksEvents := errors.AsType[notReceived](err); !lacksEvents {
+		return err
+	}
+	for n := range q.slots {
+		if owners[n].Lost != 0 && owners[n].Risk.Complete {
+			return err
+		}
+	}
+	return nil
+}
