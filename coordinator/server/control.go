@@ -59,6 +59,7 @@ func (s *Server) runControl(ctx context.Context, g *errgroup.Group) {
 	}
 	g.Go(func() error { return s.gaugeDrift(ctx) })
 	watcher := s.newWatcher()
+	s.regions.watcher.Store(watcher)
 	g.Go(func() error { return s.watchRegions(ctx, watcher) })
 	retention := &control.Retention{Service: s.controlService, Active: func() bool { return s.mine(0) }, Log: s.log}
 	if s.cfg.KeepEntries > 0 {

@@ -28,6 +28,7 @@ import (
 	"github.com/lockstep-tx/lockstep/coordinator/internal/services"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/takeover"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/unreplicated"
+	"github.com/lockstep-tx/lockstep/coordinator/internal/watcher"
 	"github.com/lockstep-tx/lockstep/coordinator/internal/witness"
 	"github.com/lockstep-tx/lockstep/region/applier"
 	"github.com/lockstep-tx/lockstep/region/arbiter"
@@ -58,6 +59,7 @@ type regions struct {
 	floors   *floors.Service
 	seed     *seed.Service
 	witness  *witness.Guard
+	watcher  atomic.Pointer[watcher.Watcher]
 	work     atomic.Pointer[replicationWork]
 
 	unreplicated *unreplicated.Tracker
@@ -181,7 +183,7 @@ func (s *Server) buildRegions() error {
 			open, backlog := s.runner.Counts()
 			return eventlog.Live{Member: s.member.ID, Open: open, Unpublished: backlog}
 		},
-		Mine: s.mine, Publishes: s.publishes, OwnersChanged: r.place.Changed, Shared: !s.cfg.Embedded, Registerer: s.metrics.Registry(), Log: s.log,
+		Mine: s.mine, Publishes: s.publishes, OwnersChanged: r.place.Changed, NotCurrent: r.notCurrent, Shared: !s.cfg.Embedded, Registerer: s.metrics.Registry(), Log: s.log,
 	}
 	if cfg.Peers, err = s.replicationPeers(&dep, r.file); err != nil {
 		return err

@@ -27,6 +27,14 @@ func (s *Server) newWatcher() *watcher.Watcher {
 		}}
 }
 
+// notCurrent is Watcher.NotCurrent for the parts that start before the watcher.
+func (r *regions) notCurrent() []string {
+	if w := r.watcher.Load(); w != nil {
+		return w.NotCurrent()
+	}
+	return nil
+}
+
 func (s *Server) watchRegions(ctx context.Context, w *watcher.Watcher) error {
 	r := s.regions
 	for _, gauge := range []struct {

@@ -30,11 +30,12 @@ func (s *Service) fillFrom(ctx context.Context, index int, first *origin, n int,
 	type said struct {
 		events []record.Event
 		err    error
+		region string
 	}
 	origins := s.allOrigins()
 	answers := make(chan said, len(origins)+1)
 	ask := func(from *origin) {
-		var a said
+		a := said{region: from.peer.Name}
 		a.events, a.err = s.eventsAt(ctx, from, index, n, after, fillEvents)
 		answers <- a
 	}
@@ -61,6 +62,7 @@ func (s *Service) fillFrom(ctx context.Context, index int, first *origin, n int,
 	hedge := time.NewTimer(patience)
 	defer hedge.Stop()
 	var errs []error
+	var someLack, someMayHave bool
 	for waiting > 0 {
 		select {
 		case a := <-answers:
@@ -69,12 +71,17 @@ func (s *Service) fillFrom(ctx context.Context, index int, first *origin, n int,
 				return a.events, nil
 			}
 			errs = append(errs, a.err)
+			if errors.Is(a.err, errGone) || errors.Is(a.err, errAbsent) {
+				someLack = true
+			} else if s.cfg.NotCurrent == nil || !slices.Contains(s.cfg.NotCurrent(), a.region) {
+				someMayHave = true
+			}
 			askOthers()
 		case <-hedge.C:
 			askOthers()
 		}
 	}
-	if len(errs) > 0 && !slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, errGone) && !errors.Is(err, errAbsent) }) {
+	if someLack && !someMayHave {
 		errs = append(errs, errNotKept)
 	}
 	return nil, errors.Join(errs...)

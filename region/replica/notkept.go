@@ -11,7 +11,7 @@ import (
 
 var (
 	errAbsent = errors.New("does not have event")
-	// errNotKept means that every other region has answered, and none has the event.
+	// errNotKept means that every other current region has answered, and none has the event.
 	errNotKept = errors.New("no other region keeps it")
 )
 

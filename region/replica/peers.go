@@ -104,6 +104,9 @@ func (s *Service) replicateFrom(ctx, reading context.Context, o *origin) {
 		}
 		readers.Go(func() { s.ask(reading, o) })
 		readers.Go(func() { s.askEach(reading, o) })
+		if s.cfg.Owners != nil && s.cfg.AllSeals != nil {
+			readers.Go(func() { s.followSeals(reading, o) })
+		}
 	}
 	readers.Wait() // A late acknowledgement would make trimming wait for the peer again.
 	if o.removed.Load() {

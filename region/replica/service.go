@@ -74,6 +74,8 @@ type Config struct {
 	// another region, what is missing up to it is asked of all regions at once, and the chain is cut to it here (ADR 9). nil:
 	// a forced seal is heard of by an event that follows it.
 	Owners func() *slot.Map
+	// NotCurrent returns the regions that have no commit which the others lack. Status.NotKept does not wait for their answers. It may be nil.
+	NotCurrent func() []string
 	// OwnersChanged returns a channel that is closed at the next change of Owners. If it is nil, Owners is polled.
 	OwnersChanged func() <-chan struct{}
 	// Cut, where set, is told that this process found a chain past a forced seal in the journal, and that it ends at seq now:
