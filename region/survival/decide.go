@@ -292,8 +292,9 @@ func (v *View) reaches(region string) bool {
 }
 
 // mayRecover waits for the region's failover, which can continue only while the region is out.
+// It waits for any other operation too. The recovery would refuse to start, and would keep an interrupted failback from resuming.
 func (v *View) mayRecover(h *Health) bool {
-	return v.Roster.IsOut(h.Name) && v.reaches(h.Name) && v.mayRejoin(h) && !v.isInvolved(h.Name) && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
+	return v.Roster.IsOut(h.Name) && v.reaches(h.Name) && v.mayRejoin(h) && len(v.Moving) == 0 && !v.ownsSlots(h.Name) && !slices.ContainsFunc(v.Regions, func(peer Health) bool {
 		return v.canAct(peer) && peer.isStrandedBy(h.Name)
 	})
 }
@@ -324,8 +325,9 @@ func (v *View) rebuild(h *Health) Action {
 func (v *View) failBack(h *Health) Action {
 	m := v.Roster.Regions[h.Name]
 	isRecovering := slices.ContainsFunc(v.Owners[:], func(o slot.Owner) bool { return o.Lost != 0 })
+	awaitsOtherMove := len(v.Moving) == 2 && v.Moving[1] != h.Name
 	switch {
-	case !v.leads() || m.State != Current || isRecovering:
+	case !v.leads() || m.State != Current || isRecovering || awaitsOtherMove:
 	case m.Displaced && h.Healthy > FailbackWait(m, v.FailbackAfter):
 		m.Displaced = false
 		return Action{Kind: FailBack, Region: h.Name, Why: "it is current and healthy", Then: v.Roster.with(h.Name, m)}

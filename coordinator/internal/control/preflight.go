@@ -132,13 +132,16 @@ func (s Monitor) Preflight(ctx context.Context, req MoveRequest) ([]Check, error
 		return nil, err
 	}
 	for _, part := range table.All() {
-		can, err := s.probe(ctx, &part)
+		asked := part
+		asked.Endpoints = maps.Clone(part.Endpoints)
+		maps.DeleteFunc(asked.Endpoints, func(region, _ string) bool { return slices.Contains(s.leftOut, region) })
+		can, err := s.probe(ctx, &asked)
 		effect, ok, action := handoverEffect(&part, &dep, owners, slots, req.To)
 		problem := ""
 		switch {
 		case part.Endpoints[req.To] == "" && part.Placement != registry.Pinned:
 			problem, action = "; it has no endpoint in region "+req.To, Action{Kind: SetEndpoint, Participant: part.Name, Region: req.To}
-		case err == nil && outdated(&part, can) != "":
+		case err == nil && len(asked.Endpoints) == len(part.Endpoints) && outdated(&part, can) != "":
 			problem = fmt.Sprintf("; it is registered as %s, but %s", Capabilities(part.Can), outdated(&part, can))
 			action = Action{Kind: ProbeParticipant, Participant: part.Name}
 		}

@@ -28,7 +28,7 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		unresolved = differences(unresolved)
+		unresolved = outside(r.s.leftOut, differences(unresolved))
 		r.progress(describeComparison(scan, unresolved, r.req.Region))
 		verdict := scan.Verdict(unresolved)
 		if verdict == nil {
@@ -48,6 +48,11 @@ func (r *RecoveryRun) compare(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// outside drops the findings in some regions. Only their own recoveries can repair those, and they may be waiting for this one.
+func outside(regions []string, findings []reconcile.Finding) []reconcile.Finding {
+	return slices.DeleteFunc(findings, func(f reconcile.Finding) bool { return slices.Contains(regions, f.Region) })
 }
 
 // removeSuperseded takes out of the region's replicas the postings of its lost commits that their clients have replaced.

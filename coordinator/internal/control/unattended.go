@@ -82,10 +82,8 @@ func (u Unattended) work(ctx context.Context, action survival.Action, owners *sl
 		return u.prepare(ctx, action.Kind, owners)
 	case survival.TakeOver:
 		return u.takeOver(ctx, action.Region, owners)
-	case survival.Recover, survival.Admit:
+	case survival.Recover, survival.Admit, survival.FailBack:
 		return u.rejoin(ctx, action)
-	case survival.FailBack:
-		return u.failBack(ctx, action)
 	}
 	return nil
 }

@@ -19,8 +19,11 @@ func (u Unattended) rejoin(ctx context.Context, action survival.Action) error {
 		return err
 	}
 	u.s = u.without(slices.DeleteFunc(roster.NotCurrent(u.s.File.Names()), func(name string) bool { return name == action.Region }))
-	if action.Kind == survival.Admit {
+	switch action.Kind {
+	case survival.Admit:
 		return u.catchUp(ctx, action.Region)
+	case survival.FailBack:
+		return u.failBack(ctx, action)
 	}
 	return u.recoverRegion(ctx, action)
 }
