@@ -41,7 +41,8 @@ func TestTheSurvivorEndsTheDayAndTheDeposedServiceGivesNoAnswer(t *testing.T) {
 	purchaseAll(3)
 	refunded := pay("east", "before")
 	var reservation struct{ ID string }
-	noError(t, json.Unmarshal(d.operate("east", "POST", "/v1/orders", m{"merchant": eastern.id, "order_no": "held", "items": []m{{"sku": eastern.id, "n": 1}}}), &reservation))
+	held := m{"merchant": eastern.id, "order_no": "held", "items": []m{{"sku": eastern.id, "n": 1}}}
+	noError(t, json.Unmarshal(d.operate("east", "POST", "/v1/orders", held), &reservation))
 	cancelled := "/v1/orders/" + reservation.ID
 	d.operate("east", "POST", "/accounts/status", status("frozen"))
 
@@ -67,7 +68,7 @@ func TestTheSurvivorEndsTheDayAndTheDeposedServiceGivesNoAnswer(t *testing.T) {
 	d.gateways["east"].signal(syscall.SIGCONT)
 	var requests sync.WaitGroup
 	for path, body := range map[string]m{"/accounts/status": status("frozen"), unknown: nil, refunded: nil, refunded + "/refunds": nil, cancelled: nil,
-		"/buyers/" + eastern.id: nil, "/readyz": nil} {
+		"/buyers/" + eastern.id: nil, "/readyz": nil, "/v1/orders": held, "/v1/payments": purchase("before", eastern.id, eastern.id, 300, 1)} {
 		requests.Go(func() { d.requireUnavailable("east", path, body) })
 	}
 	requests.Wait()

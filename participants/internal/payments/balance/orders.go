@@ -12,7 +12,20 @@ func (s *Service) PreOrder(ctx context.Context, in payment.OrderRequest, idempot
 	if err := in.Check(idempotencyKey); err != nil {
 		return nil, err
 	}
-	return serve[*payment.Order](ctx, s, "", core.Reserve{OrderRequest: in, Key: idempotencyKey})
+	return serveOrder[*payment.Order](ctx, s, "", core.OrderID(in.Merchant, in.OrderNo), core.Reserve{OrderRequest: in, Key: idempotencyKey})
+}
+
+// serveOrder is serve for a request whose repeat returns the order's present state, such as its refunded amount.
+func serveOrder[T any](ctx context.Context, s *Service, subject, orderID string, intent core.Intent) (T, error) {
+	return handle(ctx, s, subject, func(ctx context.Context, p *pass) (none T, _ error) {
+		result, err := run[T](ctx, p, intent)
+		if order := p.view[orderID]; err == nil && len(order.Pending)+len(order.Events) > 0 {
+			if err := s.requireCurrent(ctx, order); err != nil {
+				return none, err
+			}
+		}
+		return result, err
+	})
 }
 
 // Order implements payment.Backend.
@@ -30,17 +43,25 @@ func (s *Service) Order(ctx context.Context, publicID string) (*payment.Order, e
 	})
 }
 
-// readOrder reads an order to answer with it. Under --survive region, a replica will not do, because this region may be deposed.
+// readOrder reads an order to answer with it.
 func (p *pass) readOrder(ctx context.Context, id string) (core.Snapshot, error) {
 	order, err := p.read(ctx, id)
-	if err != nil || order.Stale == nil {
+	if err != nil {
 		return order, err
 	}
-	mayBeDeposed, err := p.service.survivesRegion(ctx)
-	if mayBeDeposed {
-		return order, order.Stale
+	return order, p.service.requireCurrent(ctx, order)
+}
+
+// requireCurrent refuses a replica's order under --survive region, because this region may be deposed.
+func (s *Service) requireCurrent(ctx context.Context, order core.Snapshot) error {
+	if order.Stale == nil {
+		return nil
 	}
-	return order, err
+	mayBeDeposed, err := s.survivesRegion(ctx)
+	if mayBeDeposed {
+		return order.Stale
+	}
+	return err
 }
 
 // CancelOrder implements payment.Backend.

@@ -15,7 +15,8 @@ func (s *Service) Pay(ctx context.Context, in payment.Request, idempotencyKey st
 	if err := in.CheckWithOptionalItems(idempotencyKey); err != nil {
 		return nil, err
 	}
-	p, err := serve[*payment.Payment](ctx, s, core.OrderID(in.Merchant, in.OrderNo), core.Pay{Request: in, Key: idempotencyKey, Prefetch: s.usesToRead(in)})
+	id := core.OrderID(in.Merchant, in.OrderNo)
+	p, err := serveOrder[*payment.Payment](ctx, s, id, id, core.Pay{Request: in, Key: idempotencyKey, Prefetch: s.usesToRead(in)})
 	if err == nil && p.Reason == "wrong_currency" {
 		p.Detail = s.describeCurrencies(ctx, in)
 	}
